@@ -14,13 +14,13 @@ import (
 )
 
 // createToken creates an admin token through a client, and returns a client that uses the token.
-func (h household) createToken(t *testing.T, c admin.Client, name, scope string) bearerClient {
+func (h signInFixture) createToken(t *testing.T, c admin.Client, name, scope string) bearerClient {
 	t.Helper()
 	token := callExpecting(t, 200, c, admin.CreateToken, admin.CreateTokenRequest{Name: name, Scope: scope})
 	return bearerClient{http.DefaultClient, h.consoleURLs().URL, token.Secret}
 }
 
-func (h household) changeIdentity(t *testing.T, id string, change admin.IdentityChange) {
+func (h signInFixture) changeIdentity(t *testing.T, id string, change admin.IdentityChange) {
 	t.Helper()
 	callExpecting(t, 200, h.operator, admin.UpdateIdentity.For(id), change)
 }

@@ -26,17 +26,17 @@ import (
 	"granary/prod/config"
 )
 
-// authority is Let's Encrypt's test server, in this process.
-type authority struct {
+// acmeServer is Let's Encrypt's test server, in this process.
+type acmeServer struct {
 	*httptest.Server
 	root  string // file with the certificate by which its directory is known
 	serve http.Handler
 }
 
-func newAuthority(t *testing.T) *authority {
+func newACMEServer(t *testing.T) *acmeServer {
 	t.Helper()
 	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
-	a := &authority{root: filepath.Join(t.TempDir(), "root.pem")}
+	a := &acmeServer{root: filepath.Join(t.TempDir(), "root.pem")}
 	a.Server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a.serve.ServeHTTP(w, r)
 	}))
@@ -49,7 +49,7 @@ func newAuthority(t *testing.T) *authority {
 }
 
 // check makes the authority resolve every name to one node, and returns a pool that trusts its certificates.
-func (a *authority) check(t *testing.T, d *Daemon) *x509.CertPool {
+func (a *acmeServer) check(t *testing.T, d *Daemon) *x509.CertPool {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -80,8 +80,8 @@ func (a *authority) check(t *testing.T, d *Daemon) *x509.CertPool {
 // authority contact. Concurrent visitors of all nodes get the same certificate, a host name without a website
 // gets none, and a mail client gets the mail server's certificate even without SNI.
 func TestACME(t *testing.T) {
-	a := newAuthority(t)
-	ds := trio(t, func(_ int, c *config.Config) {
+	a := newACMEServer(t)
+	ds := startThreeDaemons(t, func(_ int, c *config.Config) {
 		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
 			TLSCert: config.ACME}
 		c.ACME = config.CertAuthority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root,

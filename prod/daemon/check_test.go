@@ -17,8 +17,8 @@ import (
 	"granary/prod/sched"
 )
 
-// stocked returns the options of a --dev store that was stopped with a small and a large object in it.
-func stocked(t *testing.T) Options {
+// newPopulatedStore returns the options of a --dev store that was stopped with a small and a large object in it.
+func newPopulatedStore(t *testing.T) Options {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	d := start(t, opts)
 	for key, size := range map[string]int{"small": 10, "large": 3 << 20} {
@@ -49,7 +49,7 @@ func faultsOf(t *testing.T, c config.Config) []string {
 
 // TestCheck checks that Check reports the faults of a damaged data directory, and none for an intact one.
 func TestCheck(t *testing.T) {
-	opts := stocked(t)
+	opts := newPopulatedStore(t)
 	folder := opts.Config.Data.Folder
 	found, err := CheckDataDir(context.Background(), opts.Config, CheckOptions{Content: true, Leaks: true})
 	if err != nil || found.Faulty != 0 || found.Blocks.Blocks == 0 || found.Metadata.Keys != found.Records {
@@ -97,7 +97,7 @@ func TestCheck(t *testing.T) {
 	if faults := faultsOf(t, opts.Config); len(faults) > 0 {
 		t.Errorf("put back in order: %q", faults)
 	}
-	forget(t, opts, "large")
+	deleteObjectRows(t, opts, "large")
 	want := `of object "large" no longer exists`
 	if text := strings.Join(faultsOf(t, opts.Config), "\n"); !strings.Contains(text, want) {
 		t.Errorf("an object's rows are gone: want %q in %q", want, text)
@@ -109,8 +109,8 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// forget removes an object's rows from a metadata store, but not the references to its blocks.
-func forget(t *testing.T, opts Options, object string) {
+// deleteObjectRows removes an object's rows from a metadata store, but not the references to its blocks.
+func deleteObjectRows(t *testing.T, opts Options, object string) {
 	t.Helper()
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)

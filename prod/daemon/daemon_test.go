@@ -29,19 +29,19 @@ import (
 // waitMax bounds every wait of these tests. A sound run never reaches it.
 const waitMax = 20 * time.Second
 
-// lines is a log that may be written while it is read.
-type lines struct {
+// logBuffer is a log that may be written while it is read.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
@@ -52,7 +52,7 @@ func options(folder string) Options {
 	c := config.Default()
 	c.Data.Folder, c.S3.Listen = folder, "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
-	return Options{Config: c, Dev: true, Version: "test", Log: &lines{},
+	return Options{Config: c, Dev: true, Version: "test", Log: &logBuffer{},
 		Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }}
 }
 

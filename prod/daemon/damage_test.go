@@ -14,7 +14,7 @@ import (
 // A node that cannot start because its metadata is damaged names a remedy that works.
 func TestDamagedMetadataNamesRemedy(t *testing.T) {
 	testtier.SkipIfShort(t)
-	opts := stocked(t)
+	opts := newPopulatedStore(t)
 	path := filepath.Join(opts.Config.Data.Folder, metadataName)
 	startDamaged := func(content []byte) string {
 		t.Helper()

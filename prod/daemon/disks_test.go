@@ -21,15 +21,15 @@ import (
 	"granary/sim/testtier"
 )
 
-// stock is a --dev store that runs with one disk or several.
-type stock struct {
+// multiDiskStore is a --dev store that runs with one disk or several.
+type multiDiskStore struct {
 	t    *testing.T
 	opts Options
 	data []byte
 }
 
 // run starts the store, lets f use it, and stops it.
-func (s *stock) run(f func(ctx context.Context, d *Daemon, c *minio.Client)) {
+func (s *multiDiskStore) run(f func(ctx context.Context, d *Daemon, c *minio.Client)) {
 	s.t.Helper()
 	d, err := Start(context.Background(), s.opts)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *stock) run(f func(ctx context.Context, d *Daemon, c *minio.Client)) {
 }
 
 // put stores an object of twelve blocks.
-func (s *stock) put(ctx context.Context, d *Daemon, c *minio.Client) {
+func (s *multiDiskStore) put(ctx context.Context, d *Daemon, c *minio.Client) {
 	s.t.Helper()
 	if _, err := c.PutObject(ctx, DevBucket, "large", bytes.NewReader(s.data), int64(len(s.data)),
 		minio.PutObjectOptions{}); err != nil {
@@ -53,7 +53,7 @@ func (s *stock) put(ctx context.Context, d *Daemon, c *minio.Client) {
 }
 
 // want reads the object and compares it.
-func (s *stock) want(ctx context.Context, d *Daemon, c *minio.Client) {
+func (s *multiDiskStore) want(ctx context.Context, d *Daemon, c *minio.Client) {
 	s.t.Helper()
 	o, err := c.GetObject(ctx, DevBucket, "large", minio.GetObjectOptions{})
 	if err != nil {
@@ -66,7 +66,7 @@ func (s *stock) want(ctx context.Context, d *Daemon, c *minio.Client) {
 }
 
 // settle waits until the node has compared the names on its disks after a change.
-func (s *stock) settle(ctx context.Context, d *Daemon) admin.ScrubStatus {
+func (s *multiDiskStore) settle(ctx context.Context, d *Daemon) admin.ScrubStatus {
 	s.t.Helper()
 	for {
 		var scrubs admin.ScrubStatus
@@ -86,7 +86,7 @@ func (s *stock) settle(ctx context.Context, d *Daemon) admin.ScrubStatus {
 	}
 }
 
-func files(t *testing.T, disk string) int {
+func countFiles(t *testing.T, disk string) int {
 	t.Helper()
 	list, err := filepath.Glob(filepath.Join(disk, "blocks", "*", "*"))
 	if err != nil {
@@ -101,7 +101,7 @@ func TestSeveralDisks(t *testing.T) {
 	testtier.SkipIfShort(t)
 	base := t.TempDir()
 	a, b, c := filepath.Join(base, "data", "blocks"), filepath.Join(base, "b"), filepath.Join(base, "c")
-	s := &stock{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}
+	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}
 	for i := range s.data {
 		s.data[i] = byte(i ^ i>>8 ^ i>>16 ^ i>>24)
 	}
@@ -113,8 +113,8 @@ func TestSeveralDisks(t *testing.T) {
 		for _, disk := range s.settle(ctx, d).Now.Disks {
 			moved += disk.Moved
 		}
-		if moved == 0 || files(t, b)+files(t, c) != int(moved) || files(t, a) != 12-int(moved) {
-			t.Errorf("%d, %d and %d files, %d moved", files(t, a), files(t, b), files(t, c), moved)
+		if moved == 0 || countFiles(t, b)+countFiles(t, c) != int(moved) || countFiles(t, a) != 12-int(moved) {
+			t.Errorf("%d, %d and %d files, %d moved", countFiles(t, a), countFiles(t, b), countFiles(t, c), moved)
 		}
 		s.want(ctx, d, cl)
 	})
@@ -152,12 +152,12 @@ func TestSeveralDisks(t *testing.T) {
 	s.run(func(ctx context.Context, d *Daemon, cl *minio.Client) {
 		s.settle(ctx, d)
 		s.want(ctx, d, cl)
-		if files(t, a) != 0 || files(t, b)+files(t, c) != 12 {
-			t.Errorf("%d, %d and %d files", files(t, a), files(t, b), files(t, c))
+		if countFiles(t, a) != 0 || countFiles(t, b)+countFiles(t, c) != 12 {
+			t.Errorf("%d, %d and %d files", countFiles(t, a), countFiles(t, b), countFiles(t, c))
 		}
 	})
 
-	other := &stock{t: t, opts: options(filepath.Join(base, "other"))}
+	other := &multiDiskStore{t: t, opts: options(filepath.Join(base, "other"))}
 	other.run(func(context.Context, *Daemon, *minio.Client) {})
 	for want, disks := range map[string][]string{
 		"does not belong to this node": {b, c, filepath.Join(base, "other", "blocks")},
@@ -176,7 +176,7 @@ func TestSeveralDisks(t *testing.T) {
 
 // TestFullDiskIsReportedToPeers checks that a node's full disk appears in the status of the other nodes.
 func TestFullDiskIsReportedToPeers(t *testing.T) {
-	ds := trio(t, func(node int, c *config.Config) {
+	ds := startThreeDaemons(t, func(node int, c *config.Config) {
 		if node == 2 {
 			c.Data.Reserve = 1 << 60
 		}
@@ -199,7 +199,7 @@ func TestFullDiskIsReportedToPeers(t *testing.T) {
 // fails.
 func TestAbsentDisks(t *testing.T) {
 	base, ctx := t.TempDir(), context.Background()
-	s := &stock{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}
+	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}
 	for i := range s.data {
 		s.data[i] = byte(i ^ i>>8 ^ i>>16 ^ i>>24)
 	}
@@ -210,13 +210,13 @@ func TestAbsentDisks(t *testing.T) {
 	}
 	s.run(func(ctx context.Context, d *Daemon, c *minio.Client) {
 		s.put(ctx, d, c)
-		if err := taker(d).takeSnapshot(ctx); err != nil {
+		if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {
 			t.Fatal(err)
 		}
 	})
 	away := 0
 	for _, disk := range disks[1:] {
-		away += files(t, disk)
+		away += countFiles(t, disk)
 		if err := os.Rename(disk, disk+" aside"); err != nil {
 			t.Fatal(err)
 		}
@@ -231,7 +231,7 @@ func TestAbsentDisks(t *testing.T) {
 			t.Errorf("faults %q do not name %s", found.Faults, disk)
 		}
 	}
-	name := names(t, s.opts.Config.Data.Folder)[0]
+	name := listSnapshotNames(t, s.opts.Config.Data.Folder)[0]
 	_, err = RestoreSnapshot(ctx, s.opts.Config, name)
 	if !errors.Is(err, ErrDisksMissing) || !strings.Contains(err.Error(), disks[1]) ||
 		!strings.Contains(err.Error(), disks[2]) {
@@ -260,7 +260,7 @@ func TestAbsentDisks(t *testing.T) {
 
 // A node without a block disk cannot be part of a write quorum, so stopping another node would fail requests.
 func TestStopCheckCountsALostDisk(t *testing.T) {
-	ds := trio(t, func(int, *config.Config) {})
+	ds := startThreeDaemons(t, func(int, *config.Config) {})
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	lost, blocks := ds[2], filepath.Join(ds[2].DataDir(), blocksName)

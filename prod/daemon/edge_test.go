@@ -13,8 +13,8 @@ import (
 	"granary/prod/internal/inbound"
 )
 
-// fields returns so many lines of a header.
-func fields(n int) (text string) {
+// headerLines returns so many lines of a header.
+func headerLines(n int) (text string) {
 	for i := range n {
 		text += fmt.Sprintf("X-%d: a\r\n", i)
 	}
@@ -33,11 +33,11 @@ func TestHeaderFields(t *testing.T) {
 		}
 		d := start(t, opts)
 		const head = "PUT /bucket/key HTTP/1.1\r\nHost: a\r\n"
-		allowed := head + fields(inbound.HeaderFieldsMax-2) + "Content-Length: 9000\r\n\r\n" +
+		allowed := head + headerLines(inbound.HeaderFieldsMax-2) + "Content-Length: 9000\r\n\r\n" +
 			strings.Repeat("\n", 9000)
 		for last, status := range map[string]int{
-			head + fields(inbound.HeaderFieldsMax+1):          http.StatusBadRequest,
-			head + fields(inbound.HeaderFieldsMax+1) + "\r\n": http.StatusRequestHeaderFieldsTooLarge,
+			head + headerLines(inbound.HeaderFieldsMax+1):          http.StatusBadRequest,
+			head + headerLines(inbound.HeaderFieldsMax+1) + "\r\n": http.StatusRequestHeaderFieldsTooLarge,
 		} {
 			c, err := net.Dial("tcp", d.listeners.s3.Addr().String())
 			if err != nil {

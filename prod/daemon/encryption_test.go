@@ -80,14 +80,14 @@ func storeSecrets(t *testing.T, d *Daemon, all map[string][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := taker(d).takeSnapshot(ctx); err != nil {
+	if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// readable returns which of the secrets some file of a folder has. The credentials of a --dev store are left
-// out: granary env reads them.
-func readable(t *testing.T, folder string, all map[string][]byte) map[string]string {
+// findPlaintextSecrets returns which of the secrets some file of a folder has. The credentials of a --dev
+// store are left out: granary env reads them.
+func findPlaintextSecrets(t *testing.T, folder string, all map[string][]byte) map[string]string {
 	t.Helper()
 	found := map[string]string{}
 	err := filepath.WalkDir(folder, func(path string, e fs.DirEntry, err error) error {
@@ -125,7 +125,7 @@ func TestEncryption(t *testing.T) {
 		}
 		all["seed of the node"] = []byte(base64.StdEncoding.EncodeToString(id.Seed[2:])) // as its file has it
 		d.StopWithShortTimeout()
-		found := readable(t, folder, all)
+		found := findPlaintextSecrets(t, folder, all)
 		if file == "" {
 			if len(found) != len(all) {
 				t.Errorf("not encrypted: only %v were found: the test is blind", found)
@@ -138,7 +138,7 @@ func TestEncryption(t *testing.T) {
 		if faults := faultsOf(t, opts.Config); len(faults) > 0 {
 			t.Errorf("check: %q", faults)
 		}
-		if _, err := RestoreSnapshot(t.Context(), opts.Config, names(t, folder)[0]); err != nil {
+		if _, err := RestoreSnapshot(t.Context(), opts.Config, listSnapshotNames(t, folder)[0]); err != nil {
 			t.Error(err)
 		}
 		d = start(t, opts)
@@ -243,7 +243,7 @@ func TestEncryptedDisk(t *testing.T) {
 // directory and resyncing.
 func TestEncryptionOfCluster(t *testing.T) {
 	folders := map[int]string{}
-	ds := trio(t, func(i int, c *config.Config) {
+	ds := startThreeDaemons(t, func(i int, c *config.Config) {
 		folders[i] = c.Data.Folder
 		if i > 0 {
 			c.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())

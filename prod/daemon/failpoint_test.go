@@ -31,7 +31,7 @@ func TestInterruptedRestore(t *testing.T) {
 	data, ctx := opts.Config.Data.Folder, context.Background()
 	d := start(t, opts)
 	putInline(t, d, "large")
-	if err := taker(d).takeSnapshot(ctx); err != nil {
+	if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	putInline(t, d, "large") // the two stores have different value files
@@ -40,7 +40,7 @@ func TestInterruptedRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.StopWithShortTimeout()
-	name := names(t, data)[0]
+	name := listSnapshotNames(t, data)[0]
 	points := map[string]string{"restore-ready": "b", "restore-kept": "b", "restore-values": "b",
 		"restore-renamed": ""}
 	for point, want := range points {
@@ -53,12 +53,12 @@ func TestInterruptedRestore(t *testing.T) {
 			t.Errorf("%s: %q", point, faults)
 		}
 		d := start(t, opts)
-		if found := has(t, d, "b"); found != want {
+		if found := findStoredKeys(t, d, "b"); found != want {
 			t.Errorf("%s: there is %q, want %q", point, found, want)
 		}
 		d.StopWithShortTimeout()
 		if want == "" {
-			kept := names(t, data)
+			kept := listSnapshotNames(t, data)
 			if _, err := RestoreSnapshot(ctx, opts.Config, kept[len(kept)-1]); err != nil {
 				t.Fatal(err)
 			}
@@ -71,7 +71,7 @@ func TestInterruptedRestore(t *testing.T) {
 func TestInterruptedSnapshot(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
 	putInline(t, d, "large")
-	s := taker(d)
+	s := newTestSnapshotter(d)
 	s.keep = 1
 	for _, point := range []string{"snapshot-linked", "snapshot-written", "snapshot-synced", "snapshot-renamed",
 		"snapshot-unlisted"} {
@@ -80,7 +80,7 @@ func TestInterruptedSnapshot(t *testing.T) {
 			t.Errorf("%s: %v", point, err)
 		}
 		off()
-		for _, name := range names(t, d.dir.path) {
+		for _, name := range listSnapshotNames(t, d.dir.path) {
 			path := filepath.Join(d.dir.path, snapshotsName, name+snapshotSuffix)
 			if lost, err := d.dir.verifySnapshot(context.Background(), d.env, path); err != nil || lost > 0 {
 				t.Errorf("%s: %s: %v", point, name, err)

@@ -16,9 +16,9 @@ import (
 	"granary/prod/config"
 )
 
-// trio starts a cluster of three daemons that serve K2V, with three replicas. S3.StallTimeout is shorter than
-// the polls of the test. changes get the number of each node and its configuration.
-func trio(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
+// startThreeDaemons starts a cluster of three daemons that serve K2V, with three replicas. S3.StallTimeout is
+// shorter than the polls of the test. changes get the number of each node and its configuration.
+func startThreeDaemons(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
@@ -59,7 +59,7 @@ func trio(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
 // TestK2VStory exercises the K2V endpoint over real HTTP, and checks that a polling client does not count as
 // stalled.
 func TestK2VStory(t *testing.T) {
-	ds := trio(t)
+	ds := startThreeDaemons(t)
 	d, ctx := ds[0], context.Background()
 	buckets := d.node.Buckets()
 	owner, err := buckets.CreateKey(ctx, "owner", false)

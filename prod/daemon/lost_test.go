@@ -15,7 +15,7 @@ import (
 // A block that every member stores is not marked lost, regardless of the order of the responses. With -race,
 // the test also checks that the calls share no state.
 func TestReplicatedBlockIsNotMarkedLost(t *testing.T) {
-	ds := trio(t)
+	ds := startThreeDaemons(t)
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	buckets := ds[0].node.Buckets()

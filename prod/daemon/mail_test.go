@@ -128,7 +128,7 @@ func TestMailWithoutCluster(t *testing.T) {
 // TestMailKey checks that nodes that create the mail access key concurrently can all use it immediately, and
 // that it cannot be deleted.
 func TestMailKey(t *testing.T) {
-	ds := trio(t)
+	ds := startThreeDaemons(t)
 	err := rt.Each(t.Context(), ds[0].env, "create", 3, 3, func(ctx context.Context, i int) error {
 		if err := ds[i].mail.Prepare(ctx); err != nil {
 			return err

@@ -43,8 +43,8 @@ func (c openCipher) Open(to, _, sealed, _ []byte) ([]byte, error) {
 // pieceSize is the length of the pieces that are looked for.
 const pieceSize = 16
 
-// search looks for every piece of some secrets.
-type search struct {
+// secretScanner looks for every piece of some secrets.
+type secretScanner struct {
 	pieces map[[pieceSize]byte]string // to the name of the secret
 	zstd   *zstd.Decoder
 	found  map[string]bool
@@ -55,8 +55,8 @@ var (
 	zstdMagic = []byte{0x28, 0xb5, 0x2f, 0xfd}
 )
 
-// look searches data, and down to a depth what its zstd frames and runs of base64 hold.
-func (s *search) look(data []byte, depth int) {
+// scan searches data, and down to a depth what its zstd frames and runs of base64 hold.
+func (s *secretScanner) scan(data []byte, depth int) {
 	for i := 0; i+pieceSize <= len(data); i++ {
 		if name, ok := s.pieces[[pieceSize]byte(data[i:])]; ok {
 			s.found[name] = true
@@ -64,7 +64,7 @@ func (s *search) look(data []byte, depth int) {
 		if depth > 0 && bytes.HasPrefix(data[i:], zstdMagic) &&
 			s.zstd.Reset(bytes.NewReader(data[i:])) == nil {
 			inner, _ := io.ReadAll(s.zstd) // what follows the frame is an error
-			s.look(inner, depth-1)
+			s.scan(inner, depth-1)
 		}
 	}
 	if depth == 0 {
@@ -74,14 +74,14 @@ func (s *search) look(data []byte, depth int) {
 		text := strings.NewReplacer("-", "+", "_", "/").Replace(string(run))
 		for skip := range 4 {
 			inner, _ := base64.RawStdEncoding.DecodeString(text[skip:]) // the end may be cut
-			s.look(inner, depth-1)
+			s.scan(inner, depth-1)
 		}
 	}
 }
 
 // onDisks returns the names of the secrets that have a piece in any file of some nodes.
 func onDisks(t *testing.T, ds [3]*Daemon, secrets map[string]string) []string {
-	s := search{pieces: map[[pieceSize]byte]string{}, found: map[string]bool{}}
+	s := secretScanner{pieces: map[[pieceSize]byte]string{}, found: map[string]bool{}}
 	s.zstd, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
 	for name, text := range secrets {
 		for i := 0; i+pieceSize <= len(text); i++ {
@@ -98,13 +98,13 @@ func onDisks(t *testing.T, ds [3]*Daemon, secrets map[string]string) []string {
 			for bytes.HasSuffix(data, emptyPage) {
 				data = data[:len(data)-len(emptyPage)]
 			}
-			s.look(append(data, emptyPage...), 2)
+			s.scan(append(data, emptyPage...), 2)
 			return err
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.look([]byte(d.opts.Log.(*lines).String()), 2)
+		s.scan([]byte(d.opts.Log.(*logBuffer).String()), 2)
 	}
 	return slices.Sorted(maps.Keys(s.found))
 }
@@ -156,7 +156,7 @@ func useMail(t *testing.T, store *coremail.Store, lmtp, imapAddr string) map[str
 // mail. As a control, the same search finds every secret when the vault does not encrypt.
 func TestDisksContainNoPlaintextMail(t *testing.T) {
 	t.Run("vault", func(t *testing.T) {
-		ds := trio(t, withMail)
+		ds := startThreeDaemons(t, withMail)
 		if err := ds[0].mail.Prepare(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,7 @@ func TestDisksContainNoPlaintextMail(t *testing.T) {
 		}
 	})
 	t.Run("no vault", func(t *testing.T) {
-		ds := trio(t)
+		ds := startThreeDaemons(t)
 		d := ds[0]
 		if err := d.mail.Prepare(t.Context()); err != nil {
 			t.Fatal(err)

@@ -35,7 +35,7 @@ func TestReplicationToAnotherStore(t *testing.T) {
 	// The command line is tested elsewhere; this is its request.
 	body := fmt.Sprintf(`{"endpoint":%q,"bucket":%q,"key":%q,"secret":%q}`, there.S3URL(), DevBucket,
 		there.DevCredentials().KeyID, there.DevCredentials().Secret)
-	if code, text := ask(t, here, "PUT", "/v1/buckets/"+DevBucket+"/replication", body); code != 200 ||
+	if code, text := sendAdminRequest(t, here, "PUT", "/v1/buckets/"+DevBucket+"/replication", body); code != 200 ||
 		strings.Contains(text, there.DevCredentials().Secret) {
 		t.Fatal(code, text)
 	}
@@ -57,8 +57,8 @@ func TestReplicationToAnotherStore(t *testing.T) {
 	}
 }
 
-// ask sends a request to the admin API.
-func ask(t *testing.T, d *Daemon, method, path, body string) (int, string) {
+// sendAdminRequest sends a request to the admin API.
+func sendAdminRequest(t *testing.T, d *Daemon, method, path, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://x"+path, strings.NewReader(body))
 	if err != nil {

@@ -89,9 +89,9 @@ func TestFullDiskRejectsOnlyDataWrites(t *testing.T) {
 	}
 }
 
-// survives returns why a panic ends more than the request, or the run of a worker, that it happened in. work
+// checkPanicRecovery returns why a panic ends more than the request, or the run of a worker, that it happened in. work
 // starts a worker of a group.
-func survives(t *testing.T, d *Daemon,
+func checkPanicRecovery(t *testing.T, d *Daemon,
 	work func(g *rt.Group, name string, f func(context.Context) error)) error {
 	t.Helper()
 	panics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(rt.InjectedPanic("in a request")) })
@@ -145,12 +145,12 @@ func TestPanicsAreContained(t *testing.T) {
 		runtime.Goexit() // the process would be gone
 	}
 	d := start(t, opts)
-	if err := survives(t, d, (*rt.Group).Go); err == nil {
+	if err := checkPanicRecovery(t, d, (*rt.Group).Go); err == nil {
 		t.Error("a worker that is not kept passes: the test cannot fail")
 	}
 	d.StopWithShortTimeout()
 	d = start(t, opts)
-	if err := survives(t, d, (*rt.Group).Keep); err != nil {
+	if err := checkPanicRecovery(t, d, (*rt.Group).Keep); err != nil {
 		t.Error(err)
 	}
 	g := rt.NewGroup(d.env, d.env.Background())

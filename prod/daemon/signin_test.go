@@ -71,14 +71,15 @@ func sendExpecting(t *testing.T, status int, method, target, header, body string
 	return string(got)
 }
 
-// household is a store with a provider, whose group family has home folders and whose group staff can read the status.
-type household struct {
+// signInFixture is a store with a provider, whose group family has home folders and whose group staff can
+// read the status.
+type signInFixture struct {
 	*Daemon
 	provider *outside.Provider
 	operator admin.Client
 }
 
-func startHousehold(t *testing.T) household {
+func startHousehold(t *testing.T) signInFixture {
 	testtier.SkipIfShort(t)
 	d, _ := startConsole(t)
 	p := &outside.Provider{Now: time.Now, ClientID: "console", ClientSecret: "secret"}
@@ -86,7 +87,7 @@ func startHousehold(t *testing.T) household {
 	p.Issuer = "http://" + server.Listener.Addr().String()
 	server.Start()
 	t.Cleanup(server.Close)
-	h := household{d, p, bearerClient{overSocket(d), "http://admin", ""}}
+	h := signInFixture{d, p, bearerClient{overSocket(d), "http://admin", ""}}
 	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"), admin.SetProviderRequest{ClientSecret: "secret",
 		ProviderSettings: admin.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"}})
 	for _, g := range []identity.Key{{ID: "group/family", Policy: homePolicy}, {ID: "group/staff", Scope: "read"}} {
@@ -99,12 +100,12 @@ func startHousehold(t *testing.T) household {
 }
 
 // signIn signs a person in, and expects the given status.
-func (h household) signIn(t *testing.T, status int, subject, name string, groups ...any) bearerClient {
+func (h signInFixture) signIn(t *testing.T, status int, subject, name string, groups ...any) bearerClient {
 	t.Helper()
 	return h.signInWithClaims(t, status, map[string]any{"sub": subject, "preferred_username": name, "groups": groups})
 }
 
-func (h household) signInWithClaims(t *testing.T, status int, claims map[string]any) bearerClient {
+func (h signInFixture) signInWithClaims(t *testing.T, status int, claims map[string]any) bearerClient {
 	t.Helper()
 	c, verifier := bearerClient{http.DefaultClient, h.consoleURLs().URL, ""}, strings.Repeat("v", 43)
 	start := callExpecting(t, 200, c, admin.StartLogin, admin.StartLoginRequest{Verifier: verifier})

@@ -66,7 +66,7 @@ func TestSnapshotsYieldToWrites(t *testing.T) {
 					keys = append(keys, lastKey)
 				}
 				for i := 0; i < 3 && err == nil; i++ {
-					err = taker(d).takeSnapshot(ctx)
+					err = newTestSnapshotter(d).takeSnapshot(ctx)
 				}
 				deleteAndCompact(t, d, keys...) // only the snapshots hold the values now
 				if held := snapshotBytes(d.dir.path); err != nil || held < smallDiskSize/10 {

@@ -18,8 +18,8 @@ import (
 	"granary/prod/bolt"
 )
 
-// taker returns the snapshots of a daemon, with a job of their own.
-func taker(d *Daemon) *snapshotter {
+// newTestSnapshotter returns the snapshots of a daemon, with a job of their own.
+func newTestSnapshotter(d *Daemon) *snapshotter {
 	s := d.newSnapshotter(job.NewRegistry(d.env))
 	s.interval, s.keep, s.pause, s.noSync = time.Hour, 3, 0, true
 	return s
@@ -31,8 +31,8 @@ func snapshotBytes(data string) int64 {
 	return totalSize(list)
 }
 
-// names lists the snapshots in a data folder.
-func names(t *testing.T, data string) (names []string) {
+// listSnapshotNames lists the snapshots in a data folder.
+func listSnapshotNames(t *testing.T, data string) (names []string) {
 	t.Helper()
 	list, err := ListSnapshots(data)
 	if err != nil {
@@ -48,7 +48,7 @@ func names(t *testing.T, data string) (names []string) {
 // snapshot nor outlive it.
 func TestSnapshotsAfterClockWasSetBack(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
-	s, dir := taker(d), filepath.Join(d.dir.path, snapshotsName)
+	s, dir := newTestSnapshotter(d), filepath.Join(d.dir.path, snapshotsName)
 	err := createPrivateDir(dir)
 	for i := range s.keep {
 		name := time.Now().UTC().AddDate(56, 0, i).Format(snapshotTimeFormat) + snapshotSuffix
@@ -61,11 +61,12 @@ func TestSnapshotsAfterClockWasSetBack(t *testing.T) {
 		t.Errorf("the next snapshot is due in %v, want %v", delay, snapshotRetry)
 	}
 	for range s.keep + 1 {
-		before := names(t, d.dir.path)
+		before := listSnapshotNames(t, d.dir.path)
 		if err := s.takeSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if after := names(t, d.dir.path); len(after) != 3 || after[0] != before[1] || after[1] != before[2] {
+		after := listSnapshotNames(t, d.dir.path)
+		if len(after) != 3 || after[0] != before[1] || after[1] != before[2] {
 			t.Fatalf("a snapshot changed %v to %v, want the first removed and a new one last", before, after)
 		}
 	}
@@ -79,7 +80,7 @@ func TestSnapshotsAfterClockWasSetBack(t *testing.T) {
 func TestSnapshots(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	d := start(t, opts)
-	ctx, s := context.Background(), taker(d)
+	ctx, s := context.Background(), newTestSnapshotter(d)
 	if s.nextDelay() != snapshotRetry {
 		t.Errorf("the first is due in %v", s.nextDelay())
 	}
@@ -118,10 +119,10 @@ func TestSnapshots(t *testing.T) {
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what a crash left behind is still there: %v", err)
 	}
-	if n := names(t, d.dir.path); len(n) != 3 {
+	if n := listSnapshotNames(t, d.dir.path); len(n) != 3 {
 		t.Errorf("%v, want 3", n)
 	}
-	for _, name := range names(t, d.dir.path) {
+	for _, name := range listSnapshotNames(t, d.dir.path) {
 		path := filepath.Join(d.dir.path, snapshotsName, name+snapshotSuffix)
 		if lost, err := d.dir.verifySnapshot(ctx, d.env, path); err != nil || lost > 0 {
 			t.Errorf("%s: %v", name, err)
@@ -178,8 +179,8 @@ func readNodeKey(t *testing.T, data string) (raw []byte) {
 	return raw
 }
 
-// has reports which of the keys a --dev store has.
-func has(t *testing.T, d *Daemon, keys ...string) (found string) {
+// findStoredKeys reports which of the keys a --dev store has.
+func findStoredKeys(t *testing.T, d *Daemon, keys ...string) (found string) {
 	t.Helper()
 	for _, key := range keys {
 		o, err := s3Client(t, d).GetObject(context.Background(), DevBucket, key, minio.GetObjectOptions{})
@@ -207,11 +208,11 @@ func TestRestore(t *testing.T) {
 		}
 	}
 	put("a")
-	if err := taker(d).takeSnapshot(ctx); err != nil {
+	if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	put("b")
-	name := names(t, data)[0]
+	name := listSnapshotNames(t, data)[0]
 	if _, err := RestoreSnapshot(ctx, opts.Config, name); !errors.Is(err, ErrInUse) {
 		t.Errorf("restore of a running node: %v", err)
 	}
@@ -232,7 +233,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("the restored store: %q", faults)
 	}
 	d = start(t, opts)
-	if found := has(t, d, "a", "b"); found != "a" {
+	if found := findStoredKeys(t, d, "a", "b"); found != "a" {
 		t.Errorf("after the restore there is %q", found)
 	}
 	d.StopWithShortTimeout()
@@ -241,7 +242,7 @@ func TestRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = start(t, opts)
-	if found := has(t, d, "a", "b"); found != "ab" {
+	if found := findStoredKeys(t, d, "a", "b"); found != "ab" {
 		t.Errorf("after the way back there is %q", found)
 	}
 	d.StopWithShortTimeout()
@@ -250,14 +251,14 @@ func TestRestore(t *testing.T) {
 // TestRestoreForgetsBlocks checks that a restore drops the records of blocks missing from the disk, and
 // rejects a damaged snapshot.
 func TestRestoreForgetsBlocks(t *testing.T) {
-	opts := stocked(t)
+	opts := newPopulatedStore(t)
 	data, ctx := opts.Config.Data.Folder, context.Background()
 	d := start(t, opts)
-	if err := taker(d).takeSnapshot(ctx); err != nil {
+	if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	d.StopWithShortTimeout()
-	name := names(t, data)[0]
+	name := listSnapshotNames(t, data)[0]
 	blocks, err := filepath.Glob(filepath.Join(data, "blocks", "blocks", "*", "*"))
 	if err != nil || len(blocks) == 0 {
 		t.Fatal(blocks, err)

@@ -62,7 +62,7 @@ func TestSnapshotsOutliveCompaction(t *testing.T) {
 	for _, link := range []bool{true, false} {
 		opts := options(t.TempDir())
 		d := start(t, opts)
-		data, s := d.dir.path, taker(d)
+		data, s := d.dir.path, newTestSnapshotter(d)
 		expectValues := func(linked, copied int) {
 			t.Helper()
 			want := copied
@@ -91,7 +91,7 @@ func TestSnapshotsOutliveCompaction(t *testing.T) {
 		// The third name is that of the store which the first restore replaces.
 		for i, key := range []string{"a", "b", "d"} {
 			d.StopWithShortTimeout()
-			done, err := RestoreSnapshot(t.Context(), opts.Config, names(t, data)[i])
+			done, err := RestoreSnapshot(t.Context(), opts.Config, listSnapshotNames(t, data)[i])
 			d = start(t, opts)
 			if err = errors.Join(err, readInline(t, d, key)); err != nil || done.DamagedValues > 0 {
 				t.Errorf("link %v: %+v, %v", link, done, err)
@@ -127,7 +127,7 @@ func TestLostValueFile(t *testing.T) {
 
 func TestSnapshotSchedule(t *testing.T) {
 	d := start(t, options(t.TempDir()))
-	s := taker(d)
+	s := newTestSnapshotter(d)
 	s.interval = time.Nanosecond
 
 	// A store of its own keeps the node's background writes out of the test.
@@ -140,10 +140,10 @@ func TestSnapshotSchedule(t *testing.T) {
 	defer s.kv.Close()
 	expect := func(when, key string, taken bool, kept int) {
 		t.Helper()
-		before := names(t, s.dataDir)
+		before := listSnapshotNames(t, s.dataDir)
 		err := s.kv.Update(t.Context(), func(w kv.Writer) error { w.Put([]byte(key), nil); return nil })
 		err = errors.Join(err, s.takeSnapshotIfDue(t.Context()))
-		after := names(t, s.dataDir)
+		after := listSnapshotNames(t, s.dataDir)
 		if err != nil || len(after) != kept || slices.Contains(before, after[kept-1]) == taken {
 			t.Fatalf("%s: %v became %v: %v", when, before, after, err)
 		}

@@ -21,10 +21,10 @@ import (
 
 // A node warns if it starts on metadata that granary check rejects.
 func TestStartWarnsOfDamagedMetadata(t *testing.T) {
-	opts := stocked(t)
+	opts := newPopulatedStore(t)
 	for _, damaged := range []bool{false, true} {
 		if damaged {
-			forget(t, opts, "small") // the digests still count its rows
+			deleteObjectRows(t, opts, "small") // the digests still count its rows
 		}
 		d := start(t, opts)
 		_, status := get(t, overSocket(d), "http://admin/v1/status")
@@ -40,14 +40,14 @@ func TestStartWarnsOfDamagedMetadata(t *testing.T) {
 
 // A replica that has lost a row must not vote that the row does not exist, so it does not start.
 func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
-	d := trio(t)[0]
+	d := startThreeDaemons(t)[0]
 	if _, err := d.node.Buckets().Create(t.Context(), "vanishing", ""); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)
 	}
-	forget(t, d.opts, "vanishing")
+	deleteObjectRows(t, d.opts, "vanishing")
 	again, err := Start(t.Context(), d.opts)
 	if err == nil {
 		defer again.StopWithShortTimeout()
@@ -59,7 +59,7 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 
 // A bit flips in an object's name in the metadata file. The next start corrects it.
 func TestStartCorrectsFlippedName(t *testing.T) {
-	opts := stocked(t)
+	opts := newPopulatedStore(t)
 	path := filepath.Join(opts.Config.Data.Folder, metadataName)
 	var key []byte
 	_, err := bolt.CheckFile(path, bolt.Options{}, func(r kv.Reader) error {

@@ -70,9 +70,9 @@ func TestOrderOfSteps(t *testing.T) {
 	})
 }
 
-// broken returns how a disk breaks the order of durable steps. A file that matters is written to a temporary
-// name, synced, renamed, and the folder synced. After a failed sync nothing more is written.
-func broken(t *testing.T, noSync bool) error {
+// findOrderViolations returns how a disk breaks the order of durable steps. A file that matters is written to
+// a temporary name, synced, renamed, and the folder synced. After a failed sync nothing more is written.
+func findOrderViolations(t *testing.T, noSync bool) error {
 	m := newMachine(t)
 	m.opts.NoSync = noSync
 	_, d, stop := m.open()
@@ -104,10 +104,10 @@ func broken(t *testing.T, noSync bool) error {
 // TestCrashSafetyRequiresSyncs runs the durability check on a disk, and verifies that the check fails without
 // syncs.
 func TestCrashSafetyRequiresSyncs(t *testing.T) {
-	if err := broken(t, false); err != nil {
+	if err := findOrderViolations(t, false); err != nil {
 		t.Error(err)
 	}
-	if err := broken(t, true); err == nil {
+	if err := findOrderViolations(t, true); err == nil {
 		t.Error("a disk that does not sync passes: the test cannot fail")
 	}
 }
@@ -214,9 +214,9 @@ func TestSharedSyncFails(t *testing.T) {
 	}
 }
 
-// crashing runs f on a node that dies at its nth failpoint. From then on every task that reaches a failpoint
+// runUntilCrash runs f on a node that dies at its nth failpoint. From then on every task that reaches a failpoint
 // ends. Only every 64th of the folder syncs in Open counts.
-func (m *machine) crashing(n int, f disktest.DiskTask) (cut bool) {
+func (m *machine) runUntilCrash(n int, f disktest.DiskTask) (cut bool) {
 	var passed, skipped atomic.Int64
 	var opened, dead atomic.Bool
 	off := onStep(m.t, func(name string) {
@@ -261,7 +261,7 @@ func TestConformanceWithCrashes(t *testing.T) {
 				off()
 				off = func() {}
 			},
-			Crash:    m.crashing,
+			Crash:    m.runUntilCrash,
 			FailSync: func(n int) { off = m.failSync(n) },
 		}
 	})
@@ -331,8 +331,8 @@ var (
 	newContent = []byte(strings.Repeat("new", 1<<19))
 )
 
-// dies runs a child that kills itself with SIGKILL.
-func dies(t *testing.T, root, does, at string) {
+// runKilledChild runs a child that kills itself with SIGKILL.
+func runKilledChild(t *testing.T, root, does, at string) {
 	t.Helper()
 	child := exec.Command(os.Args[0], "-test.run=^TestChild$")
 	child.Env = append(os.Environ(), childRoot+"="+root, childDies+"="+at, childDoes+"="+does)
@@ -357,7 +357,7 @@ func TestKilledInWrite(t *testing.T) {
 						}
 					}
 				})
-				dies(t, m.opts.Root, "write", name)
+				runKilledChild(t, m.opts.Root, "write", name)
 				want := old
 				if strings.HasPrefix(name, "folder") || name == "rename-after" {
 					want = newContent
@@ -376,7 +376,7 @@ func TestKilledInRemove(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		dies(t, m.opts.Root, "remove", name)
+		runKilledChild(t, m.opts.Root, "remove", name)
 		m.wantFile(want)
 	}
 }
@@ -385,7 +385,7 @@ func TestKilledInRemove(t *testing.T) {
 func TestKilledInFirstOpen(t *testing.T) {
 	atEveryPoint(func(name string) {
 		m := newMachine(t)
-		dies(t, m.opts.Root, "open", name)
+		runKilledChild(t, m.opts.Root, "open", name)
 		m.wantFile(nil)
 	})
 }

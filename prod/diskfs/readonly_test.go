@@ -44,12 +44,12 @@ func TestReadOnly(t *testing.T) {
 	if _, err := os.Stat(left); err != nil {
 		t.Errorf("what a write left behind was touched: %v", err)
 	}
-	refuse(t, env, Options{Root: filepath.Join(t.TempDir(), "absent"), ReadOnly: true})
-	refuse(t, env, Options{Root: t.TempDir(), ReadOnly: true})
+	expectOpenRefused(t, env, Options{Root: filepath.Join(t.TempDir(), "absent"), ReadOnly: true})
+	expectOpenRefused(t, env, Options{Root: t.TempDir(), ReadOnly: true})
 }
 
-// refuse checks that Open refuses a folder, and leaves it untouched.
-func refuse(t *testing.T, env *sched.Env, opts Options) {
+// expectOpenRefused checks that Open refuses a folder, and leaves it untouched.
+func expectOpenRefused(t *testing.T, env *sched.Env, opts Options) {
 	t.Helper()
 	if _, err := Open(env, opts); !errors.Is(err, ErrWrongDisk) {
 		t.Errorf("%s: %v", opts.Root, err)

@@ -35,7 +35,7 @@ func TestSeeds(t *testing.T) {
 					t.Error(b.String())
 				}
 				if seed < replayed {
-					again(t, r)
+					checkReplay(t, r)
 				}
 			})
 		}
@@ -87,8 +87,8 @@ func TestCorpus(t *testing.T) {
 // replayed is the number of simulations that are run again.
 const replayed = 3
 
-// again replays a seed with all recording on. If the hashes differ, it reports the first event that differs.
-func again(t *testing.T, a *Result) {
+// checkReplay replays a seed with all recording on. If the hashes differ, it reports the first event that differs.
+func checkReplay(t *testing.T, a *Result) {
 	t.Helper()
 	log := func(sched.LogLine) {}
 	b := Run(a.Plan, Options{Log: log})
@@ -104,14 +104,14 @@ func again(t *testing.T, a *Result) {
 	t.Errorf("seed %d: %s", a.Seed, sched.FirstDifference(x.Trace, y.Trace))
 }
 
-// small returns the options of a quick simulation.
-func small() Options { return Options{Ops: 40, Span: 15 * time.Second} }
+// quickOptions returns the options of a quick simulation.
+func quickOptions() Options { return Options{Ops: 40, Span: 15 * time.Second} }
 
 // TestPlanRoundTrips checks that a plan can be written and parsed back, and then runs exactly like its seed.
 func TestPlanRoundTrips(t *testing.T) {
 	testtier.SkipIfShort(t)
 	for seed := range uint64(5) {
-		p := DrawPlan(seed, small())
+		p := DrawPlan(seed, quickOptions())
 		q, err := ReadPlan([]byte("# a comment\n\n" + p.String()))
 		if err != nil {
 			t.Fatal(err)
@@ -119,7 +119,7 @@ func TestPlanRoundTrips(t *testing.T) {
 		if d := cmp.Diff(p, q); d != "" {
 			t.Fatalf("seed %d: %s", seed, d)
 		}
-		if seed == 0 && Run(q, Options{}).Hash != RunSeed(seed, small()).Hash {
+		if seed == 0 && Run(q, Options{}).Hash != RunSeed(seed, quickOptions()).Hash {
 			t.Error("the plan that was read does not run as the seed does")
 		}
 	}
@@ -143,7 +143,7 @@ func TestPlanRoundTrips(t *testing.T) {
 
 // TestPlanPartsAreIndependent checks that each part of a plan is drawn independently of the others.
 func TestPlanPartsAreIndependent(t *testing.T) {
-	calm, full := small(), small()
+	calm, full := quickOptions(), quickOptions()
 	calm.NoFaults, calm.NoHomes, full.NoHomes = true, true, true
 	a, b := DrawPlan(7, calm), DrawPlan(7, full)
 	if len(a.Faults) > 0 || len(b.Faults) == 0 {

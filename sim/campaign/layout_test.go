@@ -8,9 +8,9 @@ import (
 	"granary/sim/testtier"
 )
 
-// changing returns the options of simulations in which layouts change and stores are lost, under all other
+// migrationOptions returns the options of simulations in which layouts change and stores are lost, under all other
 // faults.
-func changing(resting bool) Options {
+func migrationOptions(resting bool) Options {
 	return Options{Always: []fault.Kind{fault.LayoutChange, fault.LostStore}, PauseAntiEntropy: resting}
 }
 
@@ -22,7 +22,7 @@ func TestLayoutChanges(t *testing.T) {
 	const seeds = 6
 	total := NewSummary()
 	for seed := range uint64(seeds) {
-		r := RunSeed(seed, changing(seed%2 == 0))
+		r := RunSeed(seed, migrationOptions(seed%2 == 0))
 		total.Add(r)
 		if r.Failed() {
 			var b strings.Builder
@@ -31,7 +31,7 @@ func TestLayoutChanges(t *testing.T) {
 		}
 	}
 	t.Log(total)
-	for _, kind := range changing(false).Always {
+	for _, kind := range migrationOptions(false).Always {
 		if total.Faults[kind] < seeds {
 			t.Errorf("%d of kind %s in %d seeds", total.Faults[kind], kind, seeds)
 		}

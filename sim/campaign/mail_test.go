@@ -37,7 +37,7 @@ func TestMailSeeds(t *testing.T) {
 			t.Errorf("seed %d: no client has messages at the end", seed)
 		}
 		if seed == 1 {
-			again(t, r)
+			checkReplay(t, r)
 		}
 	}
 }

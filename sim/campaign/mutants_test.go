@@ -72,24 +72,24 @@ var mutants = []mutant{
 	{"mail: an error of the store as 550", 10, Options{Mail: true}, []check.ViolationKind{check.MailRefused}, ""},
 }
 
-// quick returns the options of a mutant's campaign.
-func (m mutant) quick() Options {
+// campaignOptions returns the options of a mutant's campaign.
+func (m mutant) campaignOptions() Options {
 	o := m.o
 	o.NoHomes = true // slow links and calm runs leave fewer chances to notice a mutant
 	if o.Mutants = []string{m.name}; !o.Mail {
-		o.Ops, o.Span = 120, max(o.Span, small().Span)
+		o.Ops, o.Span = 120, max(o.Span, quickOptions().Span)
 	}
 	return o
 }
 
-// found tells how a mutant was detected.
-type found struct {
+// detection tells how a mutant was detected.
+type detection struct {
 	v     check.Violation
 	seeds uint64 // number of seeds until then
 }
 
-// hunt runs a mutant's campaign until a checker finds a violation.
-func (m mutant) hunt(t *testing.T) (f found, ok bool) {
+// findViolation runs a mutant's campaign until a checker finds a violation.
+func (m mutant) findViolation(t *testing.T) (f detection, ok bool) {
 	t.Helper()
 	notices := func(r *Result) bool {
 		if m.ends != "" && r.Err != nil && strings.Contains(r.Err.Error(), m.ends) {
@@ -112,7 +112,7 @@ func (m mutant) hunt(t *testing.T) (f found, ok bool) {
 		return f, notices(Run(p, Options{}))
 	}
 	for seed := range m.seeds {
-		if f.seeds = seed + 1; notices(RunSeed(seed, m.quick())) {
+		if f.seeds = seed + 1; notices(RunSeed(seed, m.campaignOptions())) {
 			return f, true
 		}
 	}
@@ -141,7 +141,7 @@ func TestMutants(t *testing.T) {
 	t.Parallel()
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
-			f, ok := m.hunt(t)
+			f, ok := m.findViolation(t)
 			if !ok {
 				t.Fatalf("no checker found it in %d seeds; last violation: %v", m.seeds, f.v)
 			}
@@ -161,7 +161,7 @@ func TestShrink(t *testing.T) {
 	t.Parallel()
 	p := mutant{name: "quorum of one"}.plan(t)
 	p.Mutants = []string{"quorum of one"}
-	noise := DrawPlan(0, small())
+	noise := DrawPlan(0, quickOptions())
 	p.Items = noise.Items
 	for _, op := range noise.Ops {
 		op.ID, op.Client, op.Node = op.ID+100, op.Client+3, op.Node%len(p.Config.Nodes)
@@ -190,7 +190,7 @@ func TestShrink(t *testing.T) {
 func TestReportFiles(t *testing.T) {
 	testtier.SkipIfShort(t)
 	t.Parallel()
-	o := small()
+	o := quickOptions()
 	o.Mutants = []string{"quorum of one"}
 	for seed := uint64(0); ; seed++ {
 		r := RunSeed(seed, o)

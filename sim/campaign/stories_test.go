@@ -27,7 +27,7 @@ func TestEveryStoryHasATest(t *testing.T) {
 			t.Errorf("no test for %q", line)
 		}
 		for _, m := range tests {
-			if !strings.Contains(sources(t, "../../"+m[1], "_test.go"), "func "+m[2]+"(t *testing.T)") {
+			if !strings.Contains(readGoSources(t, "../../"+m[1], "_test.go"), "func "+m[2]+"(t *testing.T)") {
 				t.Errorf("%s has no %s", m[1], m[2])
 			}
 			if m[3] == "" {
@@ -43,9 +43,9 @@ func TestEveryStoryHasATest(t *testing.T) {
 	}
 }
 
-// sources returns the Go sources below a folder: those with the given ending, or all sources that are not
+// readGoSources returns the Go sources below a folder: those with the given ending, or all sources that are not
 // tests.
-func sources(t *testing.T, dir string, ending ...string) string {
+func readGoSources(t *testing.T, dir string, ending ...string) string {
 	t.Helper()
 	var b strings.Builder
 	err := filepath.Walk(dir, func(path string, _ os.FileInfo, err error) error {

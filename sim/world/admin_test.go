@@ -21,7 +21,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		w, c := withBucket(t, threeSites(seed))
 		w.mustRun(t, 5*time.Second)
 		var may []int
-		w.within(t, func(ctx context.Context) error {
+		w.runAsClient(t, func(ctx context.Context) error {
 			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
 				rec, s := httptest.NewRecorder(), admin.StopCheck{}
 				err := w.serveAdminInTask(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))

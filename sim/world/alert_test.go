@@ -40,7 +40,7 @@ type alertChecker struct {
 func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, []*Machine) {
 	t.Helper()
 	testtier.SkipIfShort(t)
-	topology := preset(t, "3dc-100ms-flat")
+	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := DefaultOptions(seed, topology)
 	o.PingInterval = 1500 * time.Millisecond
@@ -53,7 +53,7 @@ func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, [
 
 func (c *alertChecker) call(at int, method, path, body string) string {
 	c.t.Helper()
-	code, text := operator(c.t, c.w, at, method, path, body, nil)
+	code, text := sendAdminRequest(c.t, c.w, at, method, path, body, nil)
 	if code != 200 {
 		c.t.Fatalf("%s %s: %d %s", method, path, code, text)
 	}
@@ -95,7 +95,7 @@ func (c *alertChecker) poll() map[string]bool {
 			continue
 		}
 		var s admin.Status
-		operator(c.t, c.w, i, "GET", "/v1/status?brief", "", &s)
+		sendAdminRequest(c.t, c.w, i, "GET", "/v1/status?brief", "", &s)
 		for _, w := range s.Warnings {
 			if w.Node == "" || w.Node == m.ID.String() {
 				c.shown[m.Name+w.Key()] = append(c.shown[m.Name+w.Key()], m.Env.Wall())

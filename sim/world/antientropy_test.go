@@ -14,7 +14,7 @@ import (
 // newBucket returns a world of three zones with an empty bucket, and a client of its first machine.
 func newBucket(t *testing.T, seed uint64, mutants ...string) (*World, *client) {
 	t.Helper()
-	topology := preset(t, "3dc-100ms-flat")
+	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	return withBucket(t, DefaultOptions(seed, topology), mutants...)
 }
@@ -37,7 +37,7 @@ func (w *World) mustRun(t *testing.T, d time.Duration) {
 	}
 }
 
-func differences(t *testing.T, w *World) []check.Violation {
+func findReplicaDifferences(t *testing.T, w *World) []check.Violation {
 	t.Helper()
 	replicas, err := w.ReplicaSnapshots()
 	if err != nil {
@@ -66,11 +66,11 @@ func TestCatchUpWithoutReads(t *testing.T) {
 		w.mustRun(t, time.Minute)
 		w.Boot(late)
 		w.mustRun(t, time.Second)
-		if seed == 0 && len(differences(t, w)) == 0 {
+		if seed == 0 && len(findReplicaDifferences(t, w)) == 0 {
 			t.Error("it missed nothing")
 		}
 		w.mustRun(t, 2*time.Minute)
-		for _, v := range differences(t, w) {
+		for _, v := range findReplicaDifferences(t, w) {
 			t.Errorf("seed %d: %v", seed, v)
 		}
 	}

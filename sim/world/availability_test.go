@@ -15,11 +15,11 @@ import (
 	"granary/sim/sched"
 )
 
-// jittery returns a cluster of six machines in three zones, with a client of the first machine of the second
+// newJitteryCluster returns a cluster of six machines in three zones, with a client of the first machine of the second
 // zone. Round trips take 100 ms, with jitter of up to 20 ms.
-func jittery(t *testing.T, seed uint64, mutants ...string) (*World, *client) {
+func newJitteryCluster(t *testing.T, seed uint64, mutants ...string) (*World, *client) {
 	t.Helper()
-	w, c := withBucket(t, DefaultOptions(seed, preset(t, "3dc-100ms")), mutants...)
+	w, c := withBucket(t, DefaultOptions(seed, presetTopology(t, "3dc-100ms")), mutants...)
 	for c.w.Machines[c.at].Zone == w.Machines[0].Zone {
 		c.at++
 	}
@@ -66,7 +66,7 @@ func TestZoneLossBarelyAffectsLatency(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w, c := jittery(t, 1)
+			w, c := newJitteryCluster(t, 1)
 			c.latencies("PUT", 20) // the objects, and connections
 			const n = 300
 			p99 := func(method string) time.Duration { return c.latencies(method, n)[n-n/100-1] }
@@ -104,7 +104,7 @@ func TestBlockReadHedgesAroundPausedPeer(t *testing.T) {
 // stoppedPeer returns the longest latency of some block reads while the other machine in the client's zone is
 // stopped.
 func stoppedPeer(t *testing.T, mutant string) (slowest time.Duration) {
-	w, c := jittery(t, 1, mutant)
+	w, c := newJitteryCluster(t, 1, mutant)
 	const objects = 6
 	for i := range objects {
 		c.expect(200, "PUT", fmt.Sprint("/photos/block", i), bytes.Repeat([]byte{byte(i)}, 200_000))
@@ -137,7 +137,7 @@ func TestPausedReplicaDelaysUploadsOnce(t *testing.T) {
 	const clients = 2
 	load := func(d time.Duration, method string) []time.Duration {
 		end := w.Sched.Now() + d
-		return w.during(t, clients, func() bool { return w.Sched.Now() >= end },
+		return w.measureLatenciesUntil(t, clients, func() bool { return w.Sched.Now() >= end },
 			func(ctx context.Context, task, round int) error {
 				var body []byte
 				if method == "PUT" {
@@ -177,7 +177,8 @@ func TestSlowReplicaReceivesAllCopies(t *testing.T) {
 	w.mustRun(t, 5*time.Second)
 	w.Machines[2].Disk.Timing.BytesPerSecond = 1e6 // all buffers take 1.3 s
 	end := w.Sched.Now() + 3*time.Second
-	w.during(t, 2, func() bool { return w.Sched.Now() >= end }, func(ctx context.Context, task, n int) error {
+	done := func() bool { return w.Sched.Now() >= end }
+	w.measureLatenciesUntil(t, 2, done, func(ctx context.Context, task, n int) error {
 		return c.succeeds(ctx, "PUT", fmt.Sprint("/photos/", task), fmt.Append(content(40_000), task, n))
 	})
 	seen := w.Sched.RareStateCounts()

@@ -18,8 +18,8 @@ type catchingUp struct {
 	behind, fails, left *Machine
 }
 
-// next applies a version that replaces the nodes of zones a and c.
-func (w *catchingUp) next(t *testing.T) {
+// replaceTwoZones applies a version that replaces the nodes of zones a and c.
+func (w *catchingUp) replaceTwoZones(t *testing.T) {
 	t.Helper()
 	come := []*Machine{w.Machines[3], w.Machines[5]}
 	if err := errors.Join(w.stage(w.left, come[0], 1<<40), w.stage(w.left, come[1], 1<<40),
@@ -31,9 +31,9 @@ func (w *catchingUp) next(t *testing.T) {
 	}
 }
 
-// wait stops the node that is behind from fetching blocks, so that it cannot get in sync, until release is
+// holdBlockFetches stops the node that is behind from fetching blocks, so that it cannot get in sync, until release is
 // called.
-func (w *catchingUp) wait(t *testing.T) (release func()) {
+func (w *catchingUp) holdBlockFetches(t *testing.T) (release func()) {
 	t.Helper()
 	fetching := w.behind.Node.Jobs().Find(repair.ResyncJob)
 	fetching.Pause()
@@ -43,18 +43,18 @@ func (w *catchingUp) wait(t *testing.T) (release func()) {
 // catchUps are ways to be behind when the next version is applied, or soon after that.
 var catchUps = map[string]func(*testing.T, *catchingUp){
 	"lost before it is applied": func(t *testing.T, w *catchingUp) {
-		w.lose(t, w.behind, w.left)
-		release := w.wait(t)
+		w.loseStoreAndRejoin(t, w.behind, w.left)
+		release := w.holdBlockFetches(t)
 		w.mustRun(t, 30*time.Second)
-		if synced(w.behind) {
+		if isInSync(w.behind) {
 			t.Fatal("in sync before its blocks were there")
 		}
-		w.next(t)
+		w.replaceTwoZones(t)
 		release()
 	},
 	"lost after it is applied": func(t *testing.T, w *catchingUp) {
-		w.next(t)
-		w.lose(t, w.behind, w.left)
+		w.replaceTwoZones(t)
+		w.loseStoreAndRejoin(t, w.behind, w.left)
 	},
 	"new with the version that is read": func(t *testing.T, w *catchingUp) {
 		replaced := w.behind
@@ -68,12 +68,12 @@ var catchUps = map[string]func(*testing.T, *catchingUp){
 		w.mustSettle(t, before) // without the new node
 		w.Boot(w.behind)
 		w.mustRun(t, 100*time.Millisecond)
-		release := w.wait(t)
+		release := w.holdBlockFetches(t)
 		w.mustRun(t, 10*time.Second)
-		if synced(w.behind) {
+		if isInSync(w.behind) {
 			t.Fatal("in sync before its blocks were there")
 		}
-		w.next(t)
+		w.replaceTwoZones(t)
 		release()
 	},
 }
@@ -86,7 +86,7 @@ func TestCatchUpWithReadVersion(t *testing.T) {
 		for _, mutant := range sched.MutantsToTest("migration: the newest version first") {
 			w, c := spareWorld(t, 1, mutant)
 			s := &catchingUp{w, w.Machines[1], w.Machines[0], w.Machines[2]}
-			m := &moving{client: c, text: map[int]string{}}
+			m := &bucketProbe{client: c, text: map[int]string{}}
 			for i := range 40 {
 				m.put(i, 1)
 			}

@@ -17,8 +17,8 @@ import (
 	"granary/core/store/table/rowkey"
 )
 
-// stocked returns a world of three machines with small and large objects, deletions, an upload and K2V items.
-func stocked(t *testing.T) *World {
+// newPopulatedWorld returns a world of three machines with small and large objects, deletions, an upload and K2V items.
+func newPopulatedWorld(t *testing.T) *World {
 	w, c := newBucket(t, 11)
 	for i := range 20 {
 		c.expect(200, "PUT", fmt.Sprintf("/photos/%02d", i), bytes.Repeat([]byte{'a'}, 100+i))
@@ -44,8 +44,8 @@ func stocked(t *testing.T) *World {
 	return w
 }
 
-// find returns the first record with the prefix whose key is longer than the prefix.
-func find(t *testing.T, r kv.Reader, prefix string) (key, value []byte) {
+// findRecord returns the first record with the prefix whose key is longer than the prefix.
+func findRecord(t *testing.T, r kv.Reader, prefix string) (key, value []byte) {
 	t.Helper()
 	r.Ascend([]byte(prefix), nil, func(k, v []byte) bool {
 		if strings.HasPrefix(string(k), prefix) {
@@ -117,7 +117,7 @@ var damages = []struct {
 		w.Delete(k)
 	}},
 	{"malformed digest", "malformed digest", func(t *testing.T, w kv.Writer) {
-		k, _ := find(t, w, "\x7f\x03")
+		k, _ := findRecord(t, w, "\x7f\x03")
 		w.Put(k, []byte("?"))
 	}},
 	{"a lost item", "counted {Entries:5", func(t *testing.T, w kv.Writer) {
@@ -125,21 +125,21 @@ var damages = []struct {
 		w.Delete(k)
 	}},
 	{"a lost count", "its items were not counted", func(t *testing.T, w kv.Writer) {
-		k, _ := find(t, w, "\x01k2v/count/")
+		k, _ := findRecord(t, w, "\x01k2v/count/")
 		w.Delete(k)
 	}},
 	{"a count of nothing", "without items", func(t *testing.T, w kv.Writer) {
-		k, v := find(t, w, "\x01k2v/count/")
+		k, v := findRecord(t, w, "\x01k2v/count/")
 		k[len(k)-1] ^= 1
 		w.Put(k, v)
 	}},
 	{"a register", "register/", func(t *testing.T, w kv.Writer) {
-		k, v := find(t, w, "\x01register/")
+		k, v := findRecord(t, w, "\x01register/")
 		v[3] ^= 1
 		w.Put(k, v)
 	}},
 	{"the cluster document", "cluster/document", func(t *testing.T, w kv.Writer) {
-		k, v := find(t, w, "\x01cluster/document")
+		k, v := findRecord(t, w, "\x01cluster/document")
 		v[3] ^= 1
 		w.Put(k, v)
 	}},
@@ -150,17 +150,17 @@ var damages = []struct {
 		w.Put([]byte("\x01nobody/knows"), []byte("x"))
 	}},
 	{"a block that is not there", "without a file", func(t *testing.T, w kv.Writer) {
-		k, v := find(t, w, "\x02block/present/")
+		k, v := findRecord(t, w, "\x02block/present/")
 		k[len(k)-1] ^= 1
 		w.Put(k, v)
 	}},
 	{"a block of another size", "recorded as", func(t *testing.T, w kv.Writer) {
-		k, v := find(t, w, "\x02block/present/")
+		k, v := findRecord(t, w, "\x02block/present/")
 		v[7] ^= 1
 		w.Put(k, v)
 	}},
 	{"a missing block that is not queued", "not in the repair queue", func(t *testing.T, w kv.Writer) {
-		k, _ := find(t, w, "\x02block/present/")
+		k, _ := findRecord(t, w, "\x02block/present/")
 		w.Delete(k)
 	}},
 }
@@ -168,7 +168,7 @@ var damages = []struct {
 // TestCheckFindsInjectedDamage checks that Check passes on a healthy cluster and reports each of many
 // injected inconsistencies.
 func TestCheckFindsInjectedDamage(t *testing.T) {
-	w := stocked(t)
+	w := newPopulatedWorld(t)
 	m := w.Machines[0]
 	inspect := func(t *testing.T, image *memkv.DiskImage) *node.CheckReport {
 		t.Helper()
@@ -213,14 +213,14 @@ func TestCheckFindsInjectedDamage(t *testing.T) {
 // TestCheckToleratesCrashLeftovers checks that Check does not report the normal leftovers of a crash as
 // inconsistencies.
 func TestCheckToleratesCrashLeftovers(t *testing.T) {
-	w := stocked(t)
+	w := newPopulatedWorld(t)
 	m := w.Machines[0]
 	image := m.KV.Copy()
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		s := memkv.Open(w.Env, image, memkv.Options{})
 		defer s.Close()
 		return s.Update(ctx, func(w kv.Writer) error {
-			k, _ := find(t, w, "\x02block/present/")
+			k, _ := findRecord(t, w, "\x02block/present/")
 			w.Delete(k)
 			hash := string(k[len(k)-32:])
 			prefix := layout.PrefixOf([]byte(hash))

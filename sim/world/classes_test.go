@@ -53,7 +53,7 @@ func (c *client) putWith(target string, body []byte, header ...string) {
 // name, and the number of nodes that hold a fragment of it.
 func (c *client) expectStored(target, name, class string, fragments int) {
 	c.t.Helper()
-	data := unique(name, classObjectSize)
+	data := uniqueContent(name, classObjectSize)
 	a := c.do("GET", "/photos/"+target, nil)
 	if got := a.Header().Get("X-Amz-Storage-Class"); !bytes.Equal(a.Body.Bytes(), data) || got != class {
 		c.t.Errorf("%s: status %d, %d bytes of class %q, want class %q", target, a.Code, a.Body.Len(), got, class)
@@ -88,7 +88,7 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 	w, c := newCodedWorld(t, 1)
 	const class, source, ia = "X-Amz-Storage-Class", "X-Amz-Copy-Source", "STANDARD_IA"
 	put := func(key, class string) {
-		c.putWith("/photos/"+key, unique(key, classObjectSize), "X-Amz-Storage-Class", class)
+		c.putWith("/photos/"+key, uniqueContent(key, classObjectSize), "X-Amz-Storage-Class", class)
 	}
 	put("standard", "STANDARD")
 	put("coded", ia)
@@ -96,7 +96,7 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 	c.putWith("/photos/warm-copy", nil, source, "/photos/warmed")
 	put("warmed-by-part", ia)
 	c.uploadOnePart("warm-part", "STANDARD", nil, source, "/photos/warmed-by-part")
-	c.uploadOnePart("parts", "GLACIER", unique("parts", classObjectSize))
+	c.uploadOnePart("parts", "GLACIER", uniqueContent("parts", classObjectSize))
 	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/storage-class", `{"class":"ONEZONE_IA"}`)
 	put("default", "STANDARD")
 	c.putWith("/photos/cold-copy", nil, source, "/photos/standard", class, ia)
@@ -113,7 +113,7 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 	c.expectStored("parts", "parts", "GLACIER", 3)
 	c.expectStored("default", "default", "ONEZONE_IA", 3)
 	if a := c.do("GET", "/photos/coded", nil, "Range", "bytes=81000-83000"); !bytes.Equal(a.Body.Bytes(),
-		unique("coded", classObjectSize)[81000:83001]) {
+		uniqueContent("coded", classObjectSize)[81000:83001]) {
 		t.Errorf("a range across two fragments: status %d", a.Code)
 	}
 
@@ -123,7 +123,7 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 		t.Errorf("status has %+v and %+v", s.Coding, s.Space)
 	}
 	r := c.verify(`{"full":true}`)
-	c.finds(r, "intact, 6 with 3 in 3, 3 with 3 in 3")
+	c.expectReport(r, "intact, 6 with 3 in 3, 3 with 3 in 3")
 	if r.Decoded == 0 || r.Classes[len(r.Classes)-1].Needed != 2 {
 		t.Errorf("the report has %d decoded blocks, and %+v", r.Decoded, r.Classes)
 	}
@@ -137,7 +137,7 @@ func TestTooFewFragments(t *testing.T) {
 	opts.Code, opts.Gateways = "2+1", []string{"gateway"}
 	w, c := withBucket(t, opts)
 	c.startAdminAPIs()
-	data := unique("a", classObjectSize)
+	data := uniqueContent("a", classObjectSize)
 	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
 	w.mustRun(t, trimTime)
 	c.expectStored("a", "a", "STANDARD_IA", 3)
@@ -201,7 +201,8 @@ func TestInterruptedUploadLosesNothing(t *testing.T) {
 	w, c := withBucket(t, opts)
 	c.startAdminAPIs()
 	put := func(key string) int {
-		return c.do("PUT", "/photos/"+key, unique(key, 3*classObjectSize), "X-Amz-Storage-Class", "STANDARD_IA").Code
+		return c.do("PUT", "/photos/"+key, uniqueContent(key, 3*classObjectSize), "X-Amz-Storage-Class",
+			"STANDARD_IA").Code
 	}
 	put("kept")
 	c.hangUp = 10 * time.Millisecond
@@ -210,7 +211,7 @@ func TestInterruptedUploadLosesNothing(t *testing.T) {
 	w.Sched.After(10*time.Millisecond, func() { w.Crash(w.Machines[0]) })
 	_ = w.Do(time.Second, func(ctx context.Context) error { // the request never ends
 		return c.ask(ctx, &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}, "PUT",
-			&url.URL{Path: "/photos/crashed"}, unique("crashed", 3*classObjectSize),
+			&url.URL{Path: "/photos/crashed"}, uniqueContent("crashed", 3*classObjectSize),
 			[]string{"X-Amz-Storage-Class", "STANDARD_IA"})
 	})
 	w.Boot(w.Machines[0])
@@ -224,7 +225,7 @@ func TestInterruptedUploadLosesNothing(t *testing.T) {
 	}
 
 	for _, m := range w.Machines[1:] {
-		m.Disk.FlipBit(block.HashOf(unique("kept", classObjectSize)), 9)
+		m.Disk.FlipBit(block.HashOf(uniqueContent("kept", classObjectSize)), 9)
 	}
 	c.verify(`{"full":true}`)
 	w.mustRun(t, time.Minute)
@@ -244,11 +245,11 @@ func TestInterruptedUploadLosesNothing(t *testing.T) {
 // not belong to the block, and that the fragment is then replaced.
 func TestVerifyFindsWrongFragment(t *testing.T) {
 	w, c := newCodedWorld(t, 6)
-	data := unique("a", classObjectSize)
+	data := uniqueContent("a", classObjectSize)
 	h := block.HashOf(data)
 	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
 	w.mustRun(t, trimTime)
-	wrong, err := erasure.Encode(nil, h, unique("other", classObjectSize), 2, 3)
+	wrong, err := erasure.Encode(nil, h, uniqueContent("other", classObjectSize), 2, 3)
 	c.ok(err)
 	for _, m := range w.Machines {
 		if f, _ := erasure.Peek(m.Disk.Peek(h)); f.Position == 2 {
@@ -259,13 +260,13 @@ func TestVerifyFindsWrongFragment(t *testing.T) {
 		t.Errorf("with a wrong fragment: %+v", r)
 	}
 	w.mustRun(t, time.Minute)
-	c.finds(c.verify(`{"full":true}`), "intact, 1 with 3 in 3")
+	c.expectReport(c.verify(`{"full":true}`), "intact, 1 with 3 in 3")
 }
 
 // TestTransferOutlastsRollingRestart checks that a slow upload or download succeeds although one replica is down when
 // it starts, and another one stops before it ends.
 func TestTransferOutlastsRollingRestart(t *testing.T) {
-	data := unique("a", block.SizeMax+classObjectSize)
+	data := uniqueContent("a", block.SizeMax+classObjectSize)
 	for _, method := range []string{"PUT", "GET"} {
 		w, c := newCodedWorld(t, 7)
 		c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
@@ -278,7 +279,7 @@ func TestTransferOutlastsRollingRestart(t *testing.T) {
 		w.Sched.After(8*time.Second, func() { w.Kill(second) })
 		var body []byte
 		if method == "PUT" {
-			body = unique("b", classObjectSize)
+			body = uniqueContent("b", classObjectSize)
 		}
 		if a := c.do(method, "/photos/a", body); a.Code != 200 || body == nil && !bytes.Equal(a.Body.Bytes(), data) {
 			t.Errorf("%s: status %d: %.400s", method, a.Code, a.Body)
@@ -313,7 +314,7 @@ func TestTransition(t *testing.T) {
 	}))
 	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/object-lock", `{"mode":"compliance","days":9,"confirm":true}`)
 	write := func(name string) string {
-		data := unique(name, classObjectSize)
+		data := uniqueContent(name, classObjectSize)
 		sum := md5.Sum(data)
 		return c.do("PUT", "/photos/k", data, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]),
 			"X-Amz-Tagging", "a=b").Header().Get("X-Amz-Version-Id")
@@ -392,12 +393,13 @@ func TestInterruptedTransition(t *testing.T) {
 // first and the last node.
 func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last bool) {
 	w, c := newCodedWorld(t, 5, mutants...)
-	data := unique("a", classObjectSize)
+	data := uniqueContent("a", classObjectSize)
 	c.putWith("/photos/a", data, "X-Amz-Storage-Class", "STANDARD_IA")
 	w.mustRun(t, trimTime)
 	w.Machines[2].Node.Jobs().Find(repair.ResyncJob).Pause()
 	w.Machines[2].Disk.FlipBit(blake3.Sum256(data), 9)
-	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
+	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2",
+		"c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
 	w.mustRun(t, 2*time.Second)
 	return answerOf[admin.StopCheck](c, "GET", "/v1/stop-check", "").MayStop,
 		answerOf[admin.StopCheck](c.from(2), "GET", "/v1/stop-check", "").MayStop

@@ -18,7 +18,7 @@ func TestClusterReports(t *testing.T) {
 	check := func(paused, unreachable string) {
 		t.Helper()
 		jobs = admin.ClusterJobs{}
-		operator(t, w, 0, "GET", "/v1/cluster/jobs", "", &jobs)
+		sendAdminRequest(t, w, 0, "GET", "/v1/cluster/jobs", "", &jobs)
 		var gotPaused, gotUnreachable string
 		for _, n := range jobs.Nodes {
 			for _, j := range n.Jobs {
@@ -35,14 +35,15 @@ func TestClusterReports(t *testing.T) {
 			t.Fatalf("paused on %q, want %q; unreachable %q, want %q", gotPaused, paused, gotUnreachable, unreachable)
 		}
 	}
-	operator(t, w, 2, "GET", "/livez", "", nil) // a simulated node creates its admin API on first use
+	sendAdminRequest(t, w, 2, "GET", "/livez", "", nil) // a simulated node creates its admin API on first use
 	check("", other.Name+": ")
-	operator(t, w, 1, "GET", "/livez", "", nil)
+	sendAdminRequest(t, w, 1, "GET", "/livez", "", nil)
 	check("", "")
 
 	pause := func(job string, want int) {
 		t.Helper()
-		if code, body := operator(t, w, 0, "POST", "/v1/jobs/"+job+"/pause?node="+other.Name, "", nil); code != want {
+		code, body := sendAdminRequest(t, w, 0, "POST", "/v1/jobs/"+job+"/pause?node="+other.Name, "", nil)
+		if code != want {
 			t.Fatalf("pause %s: %d %s, want %d", job, code, body, want)
 		}
 	}
@@ -60,7 +61,7 @@ func TestClusterReports(t *testing.T) {
 	pause(job, 503)
 
 	var s admin.Status
-	operator(t, w, 0, "GET", "/v1/status", "", &s)
+	sendAdminRequest(t, w, 0, "GET", "/v1/status", "", &s)
 	if s.Health.State != admin.Degraded {
 		t.Errorf("health: %+v", s.Health)
 	}

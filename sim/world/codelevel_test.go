@@ -11,11 +11,11 @@ import (
 
 // TestErasureCodeNeedsFeatureLevel checks that no code is staged while a member might ignore it.
 func TestErasureCodeNeedsFeatureLevel(t *testing.T) {
-	w := unformed(t, 1, 3, membership.BuildInfo{Level: membership.LevelErasureCoding - 1})
+	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Level: membership.LevelErasureCoding - 1})
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return w.WithCluster(ctx, w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
 			err := c.StageParams(ctx, func(p *layout.Params) { p.Data = 2 })
 			if !errors.Is(err, membership.ErrUpgradeUnfinished) {

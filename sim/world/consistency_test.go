@@ -9,8 +9,8 @@ import (
 	"granary/core/store/table"
 )
 
-// level sets the consistency level of the client's bucket.
-func (c *client) level(name string, level table.Consistency) {
+// setConsistency sets the consistency level of the client's bucket.
+func (c *client) setConsistency(name string, level table.Consistency) {
 	c.t.Helper()
 	if err := c.w.SetConsistency(name, level); err != nil {
 		c.t.Fatal(err)
@@ -30,7 +30,7 @@ func TestRoundTripsByConsistencyLevel(t *testing.T) {
 		level  table.Consistency
 		rounds float64
 	}{{table.Monotonic, 1}, {table.Eventual, 0}, {table.ReadAfterWrite, 1}} {
-		c.level("bucket", tc.level)
+		c.setConsistency("bucket", tc.level)
 		c.must(200, 1, "PUT", "/bucket/small", small)
 		c.must(200, 1, "PUT", "/bucket/big", big)
 		if err := c.w.Sched.Run(time.Second); err != nil { // the third replica copies the data
@@ -57,7 +57,7 @@ func TestEveryReadKeepsItsLevel(t *testing.T) {
 	w, c := flatWorld(t, 5)
 	c.expect(200, "PUT", "/bucket", nil)
 	c.expect(200, "PUT", "/bucket/k", content(10))
-	upload := between(c.do("POST", "/bucket/k?uploads", nil).Body.String(), "<UploadId>", "</UploadId>")
+	upload := textBetween(c.do("POST", "/bucket/k?uploads", nil).Body.String(), "<UploadId>", "</UploadId>")
 	w.mustRun(t, time.Second)
 	for _, target := range []string{"/k", "/k?partNumber=1", "/k?tagging", "/k?acl", "/k?uploadId=" + upload, "",
 		"?versions", "?uploads"} {
@@ -72,7 +72,7 @@ func TestMonotonicListing(t *testing.T) {
 	for _, level := range []table.Consistency{table.Monotonic, table.ReadAfterWrite} {
 		w, c := flatWorld(t, 6)
 		c.must(200, 2, "PUT", "/bucket", nil)
-		c.level("bucket", level)
+		c.setConsistency("bucket", level)
 		c.must(200, 1, "PUT", "/bucket/known", content(10))
 		model := w.Net.Model()
 		zone := func(i int) string { return w.Machines[i].Zone }

@@ -71,7 +71,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
 		backup := overwriteWithoutThird(t, w, c)
 		w.mustRun(t, admin.ConnectGracePeriod+10*time.Second) // b stores its record of a
-		if warns(t, w, 0, warning) {
+		if hasWarning(t, w, 0, warning) {
 			t.Error("a node that has not restarted warns")
 		}
 		w.Crash(a)
@@ -83,7 +83,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		w.Boot(a)
 		w.Boot(late)
 		w.mustRun(t, 3*time.Second)
-		if !warns(t, w, 0, warning+" "+b.Name) {
+		if !hasWarning(t, w, 0, warning+" "+b.Name) {
 			t.Errorf("rolled back: %v; no warning while %s is away", rolledBack, b.Name)
 		}
 		w.Boot(b)
@@ -93,7 +93,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		}
 		w.Crash(b)
 		w.mustRun(t, 30*time.Second)
-		if warns(t, w, 0, warning) {
+		if hasWarning(t, w, 0, warning) {
 			t.Errorf("rolled back: %v; the warning outlasts the confirmation", rolledBack)
 		}
 	}
@@ -106,13 +106,13 @@ func TestStatusWarnsOfUnreadableRows(t *testing.T) {
 	a := w.Machines[0]
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))
 	a.KV.FlipValueBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
 	})
-	if w.mustRun(t, 5*time.Second); !warns(t, w, 0, warning) {
+	if w.mustRun(t, 5*time.Second); !hasWarning(t, w, 0, warning) {
 		t.Error("no warning")
 	}
-	if w.mustRun(t, time.Minute); warns(t, w, 0, warning) {
+	if w.mustRun(t, time.Minute); hasWarning(t, w, 0, warning) {
 		t.Error("the warning outlasts the repair")
 	}
 }

@@ -20,7 +20,7 @@ func keptGone(t *testing.T, mutant string) (gone bool) {
 	w.mustRun(t, time.Second)
 	c.expect(204, "DELETE", "/photos/x", nil)
 	w.mustRun(t, time.Hour)
-	w.lose(t, loses, knows)
+	w.loseStoreAndRejoin(t, loses, knows)
 	w.Boot(away)
 	w.Crash(knows)
 	w.mustRun(t, 2*time.Second)
@@ -31,7 +31,7 @@ func keptGone(t *testing.T, mutant string) (gone bool) {
 		w.mustRun(t, 5*time.Second)
 	}
 	w.Boot(knows)
-	err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(loses) })
+	err := w.Sched.RunUntil(2*time.Minute, func() bool { return isInSync(loses) })
 	if err != nil && mutant == "" {
 		t.Fatal(w.DescribeMigration())
 	}

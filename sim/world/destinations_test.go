@@ -28,14 +28,14 @@ func contentMD5(doc string) string {
 }
 
 // count returns the number of logged requests that match a regular expression.
-func (e *elsewhere) count(pattern string) int {
+func (e *externalStore) count(pattern string) int {
 	return len(regexp.MustCompile(pattern).FindAllString(strings.Join(e.log, "\n"), -1))
 }
 
 // replicateTo sets the destination of the bucket photos through the admin API.
-func (e *elsewhere) replicateTo(t *testing.T, host, name string, key identity.Key) (int, string) {
+func (e *externalStore) replicateTo(t *testing.T, host, name string, key identity.Key) (int, string) {
 	t.Helper()
-	return operator(t, e.w, 1, "PUT", "/v1/buckets/photos/replication", fmt.Sprintf(
+	return sendAdminRequest(t, e.w, 1, "PUT", "/v1/buckets/photos/replication", fmt.Sprintf(
 		`{"endpoint":"http://%s","bucket":%q,"region":%q,"key":%q,"secret":%q,"deletions":true}`, host, name, Region,
 		key.ID, key.Secret), nil)
 }
@@ -43,7 +43,7 @@ func (e *elsewhere) replicateTo(t *testing.T, host, name string, key identity.Ke
 // TestDestinationIsProbed checks that an unusable destination is refused with the reason, and that the status of
 // every node warns when a destination fails later.
 func TestDestinationIsProbed(t *testing.T) {
-	w, c, e := copied(t, 5, true, func(*World) {})
+	w, c, e := newReplicatedBucket(t, 5, true, func(*World) {})
 	e.settle(t)
 	w.Outside["www"] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html/>") })
 	refuse := ""
@@ -70,14 +70,15 @@ func TestDestinationIsProbed(t *testing.T) {
 	if code, text := e.replicateTo(t, host, "there", e.key); code != 200 {
 		t.Fatal(code, text)
 	}
-	if e.expectEqual(t); warns(t, w, 0, "replication") || e.count("POST .*probe.* 0 ") != e.count("DELETE .*probe") {
+	e.expectEqual(t)
+	if hasWarning(t, w, 0, "replication") || e.count("POST .*probe.* 0 ") != e.count("DELETE .*probe") {
 		t.Errorf("a healthy destination causes a warning, or test uploads remain:\n%s", strings.Join(e.log, "\n"))
 	}
 	refuse = "PUT"
 	c.expect(200, "PUT", "/photos/late", content(1))
 	w.mustRun(t, 5*time.Minute+10*time.Second)
 	for at := range w.Machines {
-		if !warns(t, w, at, "replication of bucket photos is 5m") {
+		if !hasWarning(t, w, at, "replication of bucket photos is 5m") {
 			t.Errorf("node %d does not warn of the lag", at)
 		}
 	}
@@ -88,7 +89,7 @@ func TestDestinationIsProbed(t *testing.T) {
 		t.Fatal(code, text)
 	}
 	delete(w.Outside, "other")
-	if w.mustRun(t, 20*time.Second); !warns(t, w, 0, "replication of bucket photos has stopped") {
+	if w.mustRun(t, 20*time.Second); !hasWarning(t, w, 0, "replication of bucket photos has stopped") {
 		t.Error("no warning that the destination is unreachable")
 	}
 }
@@ -96,7 +97,7 @@ func TestDestinationIsProbed(t *testing.T) {
 // TestReplicationToOpaqueETags checks that a destination whose ETags are not MD5s, as with KMS, receives each
 // object once, and that an interrupted upload to it resumes.
 func TestReplicationToOpaqueETags(t *testing.T) {
-	_, c, e := copied(t, 6, true, func(*World) {})
+	_, c, e := newReplicatedBucket(t, 6, true, func(*World) {})
 	etag := regexp.MustCompile(`(^"|<ETag>|&quot;|&#34;|<ETag>")[0-9a-f]{32}`)
 	scramble := func(text []byte) []byte { // its own inverse
 		for _, at := range etag.FindAllIndex(text, -1) {
@@ -138,7 +139,7 @@ func TestReplicationToOpaqueETags(t *testing.T) {
 // never touches the object of that name, and that a destination that keeps such keys apart receives them.
 func TestMergedKeysAreReported(t *testing.T) {
 	for _, merges := range []bool{true, false} {
-		w, c, e := copied(t, 7, true, func(*World) {})
+		w, c, e := newReplicatedBucket(t, 7, true, func(*World) {})
 		if merges {
 			e.rewrite = func(r *http.Request, _ []byte) {
 				r.URL.Path, r.URL.RawPath = path.Clean(r.URL.Path), ""
@@ -156,7 +157,7 @@ func TestMergedKeysAreReported(t *testing.T) {
 		}
 		if merges {
 			w.mustRun(t, time.Minute)
-			if s := w.waiting(t); len(s.Pending) != 2 || !strings.Contains(s.Pending[0].Error, "slashes") ||
+			if s := w.replicationBacklog(t); len(s.Pending) != 2 || !strings.Contains(s.Pending[0].Error, "slashes") ||
 				!strings.Contains(s.Pending[1].Error, "slashes") {
 				t.Errorf("%+v", s)
 			}
@@ -169,18 +170,18 @@ func TestMergedKeysAreReported(t *testing.T) {
 
 // TestOmittedHeadersAreReported checks that the status names a header that the destination drops without an error.
 func TestOmittedHeadersAreReported(t *testing.T) {
-	w, c, e := copied(t, 7, true, func(*World) {})
+	w, c, e := newReplicatedBucket(t, 7, true, func(*World) {})
 	e.respond = func(rec *httptest.ResponseRecorder) { rec.Header().Del("Cache-Control") }
 	c.do("PUT", "/photos/a", content(1), "Cache-Control", "no-store", "Content-Language", "fr")
-	if e.settle(t); !slices.Equal(w.waiting(t).Unsupported, []string{"Cache-Control"}) {
-		t.Errorf("%+v", w.waiting(t))
+	if e.settle(t); !slices.Equal(w.replicationBacklog(t).Unsupported, []string{"Cache-Control"}) {
+		t.Errorf("%+v", w.replicationBacklog(t))
 	}
 }
 
 // TestUploadsToMinIOAreNotResumed checks that a destination that identifies itself as MinIO gets a new upload
 // after an interruption.
 func TestUploadsToMinIOAreNotResumed(t *testing.T) {
-	_, c, e := copied(t, 8, true, func(*World) {})
+	_, c, e := newReplicatedBucket(t, 8, true, func(*World) {})
 	e.respond = func(rec *httptest.ResponseRecorder) { rec.Header().Set("Server", "MinIO") }
 	e.fails = func(r *http.Request) (int, bool) {
 		return map[bool]int{true: 503}[r.URL.Query().Has("partNumber") && e.count("partNumber") == 0], false
@@ -194,7 +195,7 @@ func TestUploadsToMinIOAreNotResumed(t *testing.T) {
 // TestSettingsAreRereadForEachPage enables versioning and writes two versions after the replicator has read the
 // bucket's settings, but before it reads the changes. Both versions must be replicated.
 func TestSettingsAreRereadForEachPage(t *testing.T) {
-	w, c, e := copied(t, 9, true, func(w *World) {
+	w, c, e := newReplicatedBucket(t, 9, true, func(w *World) {
 		if err := w.SetVersioning("there", bucket.Versioned); err != nil {
 			t.Fatal(err)
 		}
@@ -220,7 +221,7 @@ func TestSettingsAreRereadForEachPage(t *testing.T) {
 // TestLockOfResumedUploadIsUpdated checks that a retention and a legal hold that are set while the upload of their
 // version is interrupted still reach the destination, as does a later change of the mode alone.
 func TestLockOfResumedUploadIsUpdated(t *testing.T) {
-	w, c, e := copied(t, 10, true, withVersions(t, true))
+	w, c, e := newReplicatedBucket(t, 10, true, withVersions(t, true))
 	locked := false
 	e.fails = func(r *http.Request) (int, bool) {
 		return map[bool]int{true: 503}[r.URL.Query().Has("partNumber") && !locked], false
@@ -242,7 +243,7 @@ func TestLockOfResumedUploadIsUpdated(t *testing.T) {
 // TestOutdatedWriteIsRepaired delays the write of an object until a newer state has been replicated and acknowledged,
 // as if by a second node during a partition.
 func TestOutdatedWriteIsRepaired(t *testing.T) {
-	w, c, e := copied(t, 11, true, func(*World) {})
+	w, c, e := newReplicatedBucket(t, 11, true, func(*World) {})
 	e.settle(t)
 	writing, overtaken := false, false
 	e.fails = func(r *http.Request) (int, bool) {
@@ -257,8 +258,8 @@ func TestOutdatedWriteIsRepaired(t *testing.T) {
 	}
 	c.expect(200, "PUT", "/photos/a", []byte("new"))
 	b := w.bucketOf(t, "photos")
-	w.within(t, func(ctx context.Context) error {
-		return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+	w.runAsClient(t, func(ctx context.Context) error {
+		return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) error {
 			page, _, err := n.Objects().ListChanges(ctx, b.ID, bucket.Replicator, nil)
 			return errors.Join(err, n.Objects().AckChanges(ctx, b.ID, bucket.Replicator, page))
 		})

@@ -10,7 +10,7 @@ import (
 )
 
 // checkNoDotSegments fails the test if the other store was sent a path with a dot segment.
-func (e *elsewhere) checkNoDotSegments(t *testing.T) {
+func (e *externalStore) checkNoDotSegments(t *testing.T) {
 	t.Helper()
 	for _, line := range e.log {
 		if path, _, _ := strings.Cut(strings.Fields(line)[2], "?"); strings.Contains(path, "/.") {
@@ -21,7 +21,7 @@ func (e *elsewhere) checkNoDotSegments(t *testing.T) {
 
 // TestReadThroughDotSegments: keys with dot segments reach the source only if the operator allows it.
 func TestReadThroughDotSegments(t *testing.T) {
-	here, there, e := importing(t)
+	here, there, e := newImportingBucket(t)
 	there.expect(200, "PUT", "/there/a/../b", []byte("literal"))
 	for _, key := range []string{"a/../b", "./b", "a/..", "%2E%2E/b"} {
 		here.expect(400, "GET", "/photos/"+key, nil)
@@ -35,20 +35,21 @@ func TestReadThroughDotSegments(t *testing.T) {
 		return s.SetImportSource(ctx, b, &source)
 	}))
 	e.w.mustRun(t, time.Second)
-	here.sees("/photos/a/../b", []byte("literal"))
+	here.expectOnAllNodes("/photos/a/../b", []byte("literal"))
 }
 
 // TestReplicationOfDotSegmentKeys checks that a key with a dot segment stays pending, with a reason, until it
 // is deleted or the operator allows such keys.
 func TestReplicationOfDotSegmentKeys(t *testing.T) {
-	w, c, e := copied(t, 1, true, func(*World) {})
+	w, c, e := newReplicatedBucket(t, 1, true, func(*World) {})
 	c.expect(200, "PUT", "/photos/../kept", []byte("a"))
 	c.expect(200, "PUT", "/photos/../deleted", []byte("b"))
 	w.mustRun(t, 30*time.Second)
 	c.expect(204, "DELETE", "/photos/../deleted", nil)
 	w.mustRun(t, 2*time.Minute)
 	e.checkNoDotSegments(t)
-	if late := w.waiting(t).Pending; len(late) != 1 || !strings.Contains(late[0].Error, "--allow-dot-segments") {
+	late := w.replicationBacklog(t).Pending
+	if len(late) != 1 || !strings.Contains(late[0].Error, "--allow-dot-segments") {
 		t.Errorf("waiting: %+v", late)
 	}
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
@@ -57,7 +58,7 @@ func TestReplicationOfDotSegmentKeys(t *testing.T) {
 		return s.SetReplication(ctx, b, &to)
 	}))
 	e.settle(t)
-	if got := w.holds(t, "there"); len(got) != 2 || !strings.HasPrefix(got[0], "../kept ") {
+	if got := w.describeObjects(t, "there"); len(got) != 2 || !strings.HasPrefix(got[0], "../kept ") {
 		t.Errorf("the other store has %q", got)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"granary/sim/testtier"
 )
 
-// preset returns a built-in topology.
-func preset(t *testing.T, name string) netsim.Topology {
+// presetTopology returns a built-in topology.
+func presetTopology(t *testing.T, name string) netsim.Topology {
 	t.Helper()
 	topology, err := netsim.Preset(name)
 	if err != nil {
@@ -17,9 +17,9 @@ func preset(t *testing.T, name string) netsim.Topology {
 	return topology
 }
 
-// formed returns a world in which all machines are one cluster. It returns an error if the cluster cannot be
+// newFormedCluster returns a world in which all machines are one cluster. It returns an error if the cluster cannot be
 // formed, which mutants may cause. The world is closed at the end of the test.
-func formed(t *testing.T, o Options, mutants ...string) (*World, error) {
+func newFormedCluster(t *testing.T, o Options, mutants ...string) (*World, error) {
 	t.Helper()
 	testtier.SkipIfShort(t, "TestK2VStory")
 	o.Sched.Mutants = mutants
@@ -34,7 +34,7 @@ func formed(t *testing.T, o Options, mutants ...string) (*World, error) {
 // withBucket returns a formed world with a bucket, photos, and a client of the first machine.
 func withBucket(t *testing.T, o Options, mutants ...string) (*World, *client) {
 	t.Helper()
-	w, err := formed(t, o, mutants...)
+	w, err := newFormedCluster(t, o, mutants...)
 	if err != nil {
 		t.Fatal(err)
 	}

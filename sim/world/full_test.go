@@ -88,11 +88,11 @@ func TestUploadIsRefusedByItsLength(t *testing.T) {
 // Uploads that fail before their commit free their space without an operator, except for shared blocks.
 func TestFailedUploadsFreeTheirSpace(t *testing.T) {
 	_, c := withSmallDisks(t)
-	live := unique("/photos/k", 1<<20) // also the first block of the interrupted PutObject
+	live := uniqueContent("/photos/k", 1<<20) // also the first block of the interrupted PutObject
 	c.expect(200, "PUT", "/photos/live", live)
 	for _, target := range c.uploadTargets() {
 		req := RandomUpload(target, 3<<20)
-		req.Body = io.MultiReader(io.LimitReader(req.Body, 5<<19), pause{c.w.Env, 2 * time.Second},
+		req.Body = io.MultiReader(io.LimitReader(req.Body, 5<<19), delayingReader{c.w.Env, 2 * time.Second},
 			iotest.ErrReader(io.ErrClosedPipe))
 		c.expectUpload(0, req)
 	}
@@ -117,7 +117,7 @@ func TestReclaimFreesOrphans(t *testing.T) {
 	c.expectUpload(412, req)
 
 	req = RandomUpload("/photos/killed", 3<<20)
-	req.Body = io.MultiReader(io.LimitReader(req.Body, 5<<19), pause{w.Env, 2 * time.Second}, req.Body)
+	req.Body = io.MultiReader(io.LimitReader(req.Body, 5<<19), delayingReader{w.Env, 2 * time.Second}, req.Body)
 	w.Sched.After(time.Second, func() { w.Kill(w.Machines[0]) })
 	c.expectUpload(0, req)
 	w.BootIfDown(w.Machines[0])
@@ -132,7 +132,7 @@ func TestReclaimFreesOrphans(t *testing.T) {
 func TestFullReplicaTakesPartInGC(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("space: a full replica refuses anti-entropy") {
 		w, c := withSmallDisks(t, mutant)
-		c.without(w.Machines[2], func() { c.store("small", 100) })
+		c.whileDown(w.Machines[2], func() { c.store("small", 100) })
 		c.store("large", smallCapacity)
 		w.mustRun(t, 5*time.Second)
 		c.expect(507, "PUT", "/photos/more", []byte("more"))
@@ -146,8 +146,8 @@ func TestFullReplicaTakesPartInGC(t *testing.T) {
 	}
 }
 
-// without calls f while a machine is down.
-func (c *client) without(m *Machine, f func()) {
+// whileDown calls f while a machine is down.
+func (c *client) whileDown(m *Machine, f func()) {
 	c.w.Kill(m)
 	f()
 	c.w.mustRun(c.t, 15*time.Second)
@@ -162,7 +162,7 @@ func TestDeletionsAreNeverRefused(t *testing.T) {
 	items := k2vClient(w, 0, c.key)
 	items.Bucket = "photos"
 	var token k2v.CausalityToken
-	w.within(t, func(ctx context.Context) (err error) {
+	w.runAsClient(t, func(ctx context.Context) (err error) {
 		token, err = items.Insert(ctx, "pk", "sk", "", k2v.Value("first"))
 		_, second := items.Insert(ctx, "pk", "sk", "", k2v.Value("concurrent"))
 		return errors.Join(err, second)
@@ -187,7 +187,7 @@ func TestDeletionsAreNeverRefused(t *testing.T) {
 			t.Errorf("deletion %d: status %d: %s", i, a.Code, a.Body)
 		}
 	}
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		_, err := items.Insert(ctx, "pk", "sk", token, nil)
 		return err
 	})
@@ -218,7 +218,7 @@ func TestDeletingNothingStoresNothing(t *testing.T) {
 	items := k2vClient(w, 0, c.key)
 	items.Bucket = "photos"
 	var token k2v.CausalityToken
-	w.within(t, func(ctx context.Context) (err error) {
+	w.runAsClient(t, func(ctx context.Context) (err error) {
 		token, err = items.Insert(ctx, "pk", "sk", "", k2v.Value("value"))
 		return err
 	})
@@ -242,7 +242,7 @@ func TestDeletingNothingStoresNothing(t *testing.T) {
 	})
 	expectNoGrowth("conditional", func(key string) { c.do("DELETE", "/photos/"+key, nil, "If-Match", "*") })
 	expectNoGrowth("item", func(key string) {
-		w.within(t, func(ctx context.Context) error {
+		w.runAsClient(t, func(ctx context.Context) error {
 			_, err := items.Insert(ctx, "pk", key, token, nil)
 			return errors.Join(err, items.InsertBatch(ctx, []k2v.BatchWrite{{PK: key, SK: key}}))
 		})
@@ -260,7 +260,7 @@ func TestDeletionBeyondTombstoneBudget(t *testing.T) {
 		w, c := withBucket(t, o, mutant)
 		keys := longKeys("existing", 2)
 		c.store(keys[0], 10)
-		c.without(w.Machines[0], func() { c.from(1).store(keys[1], 10) })
+		c.whileDown(w.Machines[0], func() { c.from(1).store(keys[1], 10) })
 		c.exhaustTombstoneBudget()
 		w.mustRun(t, time.Second)
 

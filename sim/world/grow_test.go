@@ -13,8 +13,8 @@ import (
 	"granary/sim/testtier"
 )
 
-// unformed returns machines in as many zones, which run a program and are in no cluster.
-func unformed(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *World {
+// newUnjoinedMachines returns machines in as many zones, which run a program and are in no cluster.
+func newUnjoinedMachines(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *World {
 	t.Helper()
 	testtier.SkipIfShort(t)
 	w, err := New(DefaultOptions(seed,
@@ -32,11 +32,11 @@ func unformed(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *
 
 const filledObjects = 16
 
-// filled returns the client of a new bucket with some objects. The test fails if it sees anything wrong.
-func filled(t *testing.T, w *World) *moving {
+// newPopulatedBucket returns the client of a new bucket with some objects. The test fails if it sees anything wrong.
+func newPopulatedBucket(t *testing.T, w *World) *bucketProbe {
 	t.Helper()
 	key, err := w.MakeBucket("photos")
-	m := &moving{client: &client{t: t, w: w, key: key}, text: map[int]string{}}
+	m := &bucketProbe{client: &client{t: t, w: w, key: key}, text: map[int]string{}}
 	m.ok(err)
 	for i := range filledObjects {
 		m.put(i, 0)
@@ -49,35 +49,35 @@ func filled(t *testing.T, w *World) *moving {
 	return m
 }
 
-func (m *moving) getAll() {
+func (m *bucketProbe) getAll() {
 	for i := range filledObjects {
 		m.get(i)
 	}
 }
 
-// warns reports whether the status of a machine has a warning with a text.
-func warns(t *testing.T, w *World, at int, text string) bool {
+// hasWarning reports whether the status of a machine has a warning with a text.
+func hasWarning(t *testing.T, w *World, at int, text string) bool {
 	t.Helper()
 	var s admin.Status
-	operator(t, w, at, "GET", "/v1/status", "", &s)
+	sendAdminRequest(t, w, at, "GET", "/v1/status", "", &s)
 	return strings.Contains(s.Warnings.String(), text)
 }
 
-// grown lets a store of one node with objects take two more, the last one with a capacity.
-func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
+// growToThreeNodes lets a store of one node with objects take two more, the last one with a capacity.
+func growToThreeNodes(t *testing.T, seed, capacity uint64) (*World, *bucketProbe) {
 	t.Helper()
-	w := unformed(t, seed, 3, membership.BuildInfo{})
+	w := newUnjoinedMachines(t, seed, 3, membership.BuildInfo{})
 	first, params := w.Machines[0], layout.DefaultParams()
 	params.Replicas = 1
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
 			return c.Bootstrap(ctx, params, w.initialRole(first))
 		})
 	})
 	w.mustRun(t, 5*time.Second)
-	m := filled(t, w)
+	m := newPopulatedBucket(t, w)
 	for i, want := range []string{"two more nodes", "one more node"} {
-		if w.mustRun(t, 5*time.Second); !warns(t, w, i, want) {
+		if w.mustRun(t, 5*time.Second); !hasWarning(t, w, i, want) {
 			t.Errorf("the status does not ask for %s", want)
 		}
 		role := w.initialRole(w.Machines[i+1])
@@ -85,7 +85,7 @@ func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
 			role.Capacity = capacity
 		}
 		via := w.Machines[i*int(seed%2)]
-		w.within(t, func(ctx context.Context) error { return w.joinVia(ctx, w.Machines[i+1], via, role) })
+		w.runAsClient(t, func(ctx context.Context) error { return w.joinVia(ctx, w.Machines[i+1], via, role) })
 	}
 	return w, m
 }
@@ -94,7 +94,7 @@ func grown(t *testing.T, seed, capacity uint64) (*World, *moving) {
 // node crash. Once the status stops warning, the first node can be lost.
 func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 	for seed := range uint64(6) {
-		w, m := grown(t, seed, 1<<40)
+		w, m := growToThreeNodes(t, seed, 1<<40)
 		if seed >= 3 {
 			m.ok(w.Sched.RunUntil(time.Minute, func() bool {
 				return w.Machines[0].Node.Cluster().LayoutNumber() > 1
@@ -104,7 +104,7 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 			w.BootIfDown(w.Machines[seed%3])
 			w.mustRun(t, 10*time.Second)
 		}
-		for n := 0; warns(t, w, 1, "only one replica"); n++ {
+		for n := 0; hasWarning(t, w, 1, "only one replica"); n++ {
 			m.at = n % 2
 			m.put(n%4, n+1)
 			m.get(n % filledObjects)
@@ -122,42 +122,42 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 
 // Encrypted data moves to nodes without encryption only after an operator confirms it.
 func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
-	w := unformed(t, 1, 3, membership.BuildInfo{})
+	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{})
 	first, params := w.Machines[0], layout.DefaultParams()
 	first.Encrypted, params.Replicas = true, 1
 	w.Crash(first)
 	w.BootIfDown(first)
 	w.mustRun(t, time.Second)
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return w.WithCluster(ctx, first, func(ctx context.Context, c *membership.Cluster) error {
 			return c.Bootstrap(ctx, params, w.initialRole(first))
 		})
 	})
 	for _, m := range w.Machines[1:] {
 		w.mustRun(t, 5*time.Second)
-		w.within(t, func(ctx context.Context) error { return w.joinVia(ctx, m, first, w.initialRole(m)) })
+		w.runAsClient(t, func(ctx context.Context) error { return w.joinVia(ctx, m, first, w.initialRole(m)) })
 	}
-	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !warns(t, w, 0, "has no key") {
+	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !hasWarning(t, w, 0, "has no key") {
 		t.Errorf("the data has moved, or the status does not say what to do: %s", w.DescribeMigration())
 	}
 	var s admin.Status
-	if operator(t, w, 2, "GET", "/v1/status", "", &s); !s.Cluster.KeyMissing {
+	if sendAdminRequest(t, w, 2, "GET", "/v1/status", "", &s); !s.Cluster.KeyMissing {
 		t.Error("the node that has joined does not know that it lacks a key")
 	}
-	operator(t, w, 0, "POST", "/v1/layout/params", `{"replicas":3}`, nil)
+	sendAdminRequest(t, w, 0, "POST", "/v1/layout/params", `{"replicas":3}`, nil)
 	for _, c := range []struct {
 		body   string
 		status int
 	}{{"{}", 409}, {`{"confirm":["encryption_ends"]}`, 200}} {
-		if status, text := operator(t, w, 0, "POST", "/v1/layout/apply", c.body, nil); status != c.status {
+		if status, text := sendAdminRequest(t, w, 0, "POST", "/v1/layout/apply", c.body, nil); status != c.status {
 			t.Errorf("apply %s: %d %s", c.body, status, text)
 		}
 	}
 }
 
 func TestNoGrowthWithoutCapacity(t *testing.T) {
-	w, m := grown(t, 1, padding)
-	if w.mustRun(t, time.Minute); !warns(t, w, 0, "if they have space") {
+	w, m := growToThreeNodes(t, 1, padding)
+	if w.mustRun(t, time.Minute); !hasWarning(t, w, 0, "if they have space") {
 		t.Errorf("a node got more than its capacity: %s", w.DescribeMigration())
 	}
 	m.ok(w.stage(w.Machines[0], w.Machines[2], 1<<30))

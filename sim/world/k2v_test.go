@@ -491,7 +491,7 @@ func TestK2VClockFarAhead(t *testing.T) {
 	ahead := uint64(w.Env.Wall().Add(20 * 24 * time.Hour).UnixMilli())
 	for i, m := range w.Machines[:3] {
 		var wrote error
-		w.within(t, func(ctx context.Context) error {
+		w.runAsClient(t, func(ctx context.Context) error {
 			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
 				err := n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 					rows(replica.GlobalPK()).Records().Put([]byte("\x01k2v/clock"),
@@ -516,7 +516,7 @@ func TestK2VSearchReservesMemory(t *testing.T) {
 	b := w.bucketOf(t, "photos")
 	var held int
 	var searched error
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
 			err := insertPlain(ctx, n, b.ID)
 			ctx = items.WithMemoryReservation(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })

@@ -17,19 +17,19 @@ import (
 	"granary/sim/sched"
 )
 
-// collecting is a cluster that collects tombstones of K2V items after a minute.
-type collecting struct {
+// k2vGCCluster is a cluster that collects tombstones of K2V items after a minute.
+type k2vGCCluster struct {
 	*testing.T
 	*World
 	clients []*k2v.Client
 }
 
-func newCollecting(t *testing.T, mutant string) *collecting {
-	topology := preset(t, "3dc-100ms-flat")
+func newK2VGCCluster(t *testing.T, mutant string) *k2vGCCluster {
+	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes) // each has everything
 	o := DefaultOptions(51, topology)
 	o.GC = table.GCConfig{WriteMax: time.Minute, Interval: 40 * time.Second}
-	w, err := formed(t, o, mutant)
+	w, err := newFormedCluster(t, o, mutant)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func newCollecting(t *testing.T, mutant string) *collecting {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &collecting{T: t, World: w}
+	f := &k2vGCCluster{T: t, World: w}
 	for i := range w.Machines {
 		f.clients = append(f.clients, k2vClient(w, i, key))
 	}
@@ -45,14 +45,14 @@ func newCollecting(t *testing.T, mutant string) *collecting {
 }
 
 // do sends one request.
-func (f *collecting) do(what string, request func(ctx context.Context) error) {
+func (f *k2vGCCluster) do(what string, request func(ctx context.Context) error) {
 	f.Helper()
 	if err := f.Do(20*time.Minute, request); err != nil {
 		f.Fatalf("%s: %v", what, err)
 	}
 }
 
-func (f *collecting) insert(at int, sk string, token k2v.CausalityToken, v k2v.Value) (next k2v.CausalityToken) {
+func (f *k2vGCCluster) insert(at int, sk string, token k2v.CausalityToken, v k2v.Value) (next k2v.CausalityToken) {
 	f.Helper()
 	f.do("insert "+sk, func(ctx context.Context) (err error) {
 		next, err = f.clients[at].Insert(ctx, "pk", sk, token, v)
@@ -61,8 +61,8 @@ func (f *collecting) insert(at int, sk string, token k2v.CausalityToken, v k2v.V
 	return next
 }
 
-// reads returns the values of an item through the first node, and the differing results of other nodes.
-func (f *collecting) reads(sk string) (shown string) {
+// readOnAllNodes returns the values of an item through the first node, and the differing results of other nodes.
+func (f *k2vGCCluster) readOnAllNodes(sk string) (shown string) {
 	f.Helper()
 	for i, c := range f.clients {
 		f.do("read "+sk, func(ctx context.Context) error {
@@ -81,11 +81,11 @@ func (f *collecting) reads(sk string) (shown string) {
 	return shown
 }
 
-// collected waits until no node has a row of any item, or of the index.
-func (f *collecting) collected() { f.Helper(); f.collectedBut(0) }
+// awaitCollection waits until no node has a row of any item, or of the index.
+func (f *k2vGCCluster) awaitCollection() { f.Helper(); f.collectedBut(0) }
 
 // collectedBut waits until each node has only so many items, and as many rows of the index.
-func (f *collecting) collectedBut(stay int) {
+func (f *k2vGCCluster) collectedBut(stay int) {
 	f.Helper()
 	for left, wait := 1, 0; left > 0; wait++ {
 		if f.mustRun(f.T, 10*time.Second); wait == 60 {
@@ -98,8 +98,8 @@ func (f *collecting) collectedBut(stay int) {
 	}
 }
 
-// copies returns the items of a node in the form in which they are sent to another one.
-func (f *collecting) copies(m *Machine) (pk []byte, rows []replica.Row) {
+// exportItems returns the items of a node in the form in which they are sent to another one.
+func (f *k2vGCCluster) exportItems(m *Machine) (pk []byte, rows []replica.Row) {
 	f.Helper()
 	for _, k := range m.items() {
 		var stored struct {
@@ -119,8 +119,8 @@ func (f *collecting) copies(m *Machine) (pk []byte, rows []replica.Row) {
 	return pk, rows
 }
 
-// bring lets every node merge old copies.
-func (f *collecting) bring(pk []byte, rows []replica.Row) {
+// mergeOldCopies lets every node merge old copies.
+func (f *k2vGCCluster) mergeOldCopies(pk []byte, rows []replica.Row) {
 	f.Helper()
 	for _, m := range f.Machines {
 		f.do("late copy", func(ctx context.Context) error {
@@ -139,25 +139,25 @@ func (f *collecting) bring(pk []byte, rows []replica.Row) {
 // ignored, whether the item was written again meanwhile or not.
 func TestK2VCollectedItemStaysDeleted(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: a collected item begins again") {
-		f := newCollecting(t, mutant)
+		f := newK2VGCCluster(t, mutant)
 		token := f.insert(0, "sk", "", k2v.Value("old"))
-		pk, late := f.copies(f.Machines[0])
+		pk, late := f.exportItems(f.Machines[0])
 		f.insert(1, "sk", token, nil)
-		f.collected()
-		f.bring(pk, late)
-		before := f.reads("sk")
+		f.awaitCollection()
+		f.mergeOldCopies(pk, late)
+		before := f.readOnAllNodes("sk")
 		f.insert(2, "sk", "", k2v.Value("new"))
-		f.bring(pk, late)
-		after := f.reads("sk")
+		f.mergeOldCopies(pk, late)
+		after := f.readOnAllNodes("sk")
 		if good := before == "[]" && after == `["new"]`; good != (mutant == "") {
 			t.Errorf("mutant %q: reads show %s, and %s after it was written again", mutant, before, after)
 		}
 	}
 }
 
-// follow polls the range until it is stopped. It returns the last values that it got of an item, and whether
+// pollUntilStopped polls the range until it is stopped. It returns the last values that it got of an item, and whether
 // its marker ever expired.
-func (f *collecting) follow(c *k2v.Client, sk string) (stop func() (values []k2v.Value, expired bool)) {
+func (f *k2vGCCluster) pollUntilStopped(c *k2v.Client, sk string) (stop func() (values []k2v.Value, expired bool)) {
 	done, end := false, rt.NewFuture[struct{}](f.Env)
 	var values []k2v.Value
 	expired := false
@@ -188,16 +188,16 @@ func (f *collecting) follow(c *k2v.Client, sk string) (stop func() (values []k2v
 // has expired. A client that polls continuously receives the deletion, and its marker never expires.
 func TestK2VPollMarkerExpiresAfterGC(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: collected deletions are not reported") {
-		f := newCollecting(t, mutant)
+		f := newK2VGCCluster(t, mutant)
 		token := f.insert(0, "sk", "", k2v.Value("x"))
 		var seen k2v.RangeChanges
 		f.do("first look", func(ctx context.Context) (err error) {
 			seen, err = f.clients[1].PollRange(ctx, k2v.Search{PK: "pk"}, "", time.Second)
 			return err
 		})
-		stop := f.follow(f.clients[0], "sk")
+		stop := f.pollUntilStopped(f.clients[0], "sk")
 		f.insert(1, "sk", token, nil)
-		f.collected()
+		f.awaitCollection()
 		if last, expired := stop(); expired || len(last) != 1 || last[0] != nil {
 			t.Errorf("the last poll returned %q; its marker expired: %v", last, expired)
 		}
@@ -218,13 +218,13 @@ func TestK2VPollMarkerExpiresAfterGC(t *testing.T) {
 // All clocks were ahead when tombstones were collected. After the clocks are corrected, new items appear in
 // the index as usual.
 func TestK2VIndexAfterClockCorrection(t *testing.T) {
-	f := newCollecting(t, "")
+	f := newK2VGCCluster(t, "")
 	for _, m := range f.Machines {
 		m.SetWallOffset(10 * time.Minute)
 	}
 	token := f.insert(0, "sk", "", k2v.Value("x"))
 	f.insert(1, "sk", token, nil)
-	f.collected()
+	f.awaitCollection()
 	for _, m := range f.Machines {
 		m.SetWallOffset(0)
 	}
@@ -242,7 +242,7 @@ func TestK2VIndexAfterClockCorrection(t *testing.T) {
 // One replica has an older GC watermark because it was offline when the watermark advanced, and there have
 // been no deletions since. A client that starts over must get a marker that is valid for its next poll.
 func TestK2VMarkerValidWithLaggingWatermark(t *testing.T) {
-	f := newCollecting(t, "")
+	f := newK2VGCCluster(t, "")
 	f.insert(1, "sk", f.insert(0, "sk", "", k2v.Value("x")), nil)
 	f.insert(0, "stays", "", k2v.Value("y"))
 	f.collectedBut(1)

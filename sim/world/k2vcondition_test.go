@@ -18,17 +18,17 @@ import (
 	"granary/sim/sched"
 )
 
-// conditions is a cluster of three nodes, with a client of each.
-type conditions struct {
+// k2vConditionCluster is a cluster of three nodes, with a client of each.
+type k2vConditionCluster struct {
 	*testing.T
 	*World
 	clients []*k2v.Client
 }
 
-func newConditions(t *testing.T, seed uint64, mutants ...string) *conditions {
+func newK2VConditionCluster(t *testing.T, seed uint64, mutants ...string) *k2vConditionCluster {
 	t.Helper()
 	w, c := newBucket(t, seed, mutants...)
-	f := &conditions{T: t, World: w}
+	f := &k2vConditionCluster{T: t, World: w}
 	for i := range w.Machines {
 		client := k2vClient(w, i, c.key)
 		client.Bucket = "photos"
@@ -38,7 +38,8 @@ func newConditions(t *testing.T, seed uint64, mutants ...string) *conditions {
 }
 
 // insert writes a value under a condition through a node, and returns the outcome.
-func (f *conditions) insert(at int, sk string, c k2v.Condition, v k2v.Value) (token k2v.CausalityToken, err error) {
+func (f *k2vConditionCluster) insert(at int, sk string, c k2v.Condition,
+	v k2v.Value) (token k2v.CausalityToken, err error) {
 	if failed := f.Do(time.Minute, func(ctx context.Context) error {
 		token, err = f.clients[at].InsertIf(ctx, "pk", sk, c, v)
 		return nil
@@ -48,14 +49,14 @@ func (f *conditions) insert(at int, sk string, c k2v.Condition, v k2v.Value) (to
 	return token, err
 }
 
-func (f *conditions) want(what string, err, want error) {
+func (f *k2vConditionCluster) want(what string, err, want error) {
 	f.Helper()
 	if !errors.Is(err, want) || want == nil && err != nil {
 		f.Errorf("%s: %v, want %v", what, err, want)
 	}
 }
 
-func (f *conditions) values(at int, sk string) (shown string) {
+func (f *k2vConditionCluster) values(at int, sk string) (shown string) {
 	f.Helper()
 	if err := f.Do(time.Minute, func(ctx context.Context) error {
 		item, err := f.clients[at].Read(ctx, "pk", sk)
@@ -70,7 +71,7 @@ func (f *conditions) values(at int, sk string) (shown string) {
 // TestK2VConditions checks that of two conditional writes with the same token one succeeds and the other
 // receives the current token. An unconditional write that a conditional write has not seen survives.
 func TestK2VConditions(t *testing.T) {
-	f := newConditions(t, 1)
+	f := newK2VConditionCluster(t, 1)
 	_, err := f.insert(0, "a", k2v.Condition{Token: "AAAAAAAAAAMAAAAAAAAAAQAAAAAAAAAC"}, k2v.Value("x"))
 	f.want("a token of an item that is not there", err, k2v.ErrNoSuchItem)
 	if got := f.values(0, "a"); !strings.Contains(got, "no such item") {
@@ -105,7 +106,7 @@ func TestK2VConditions(t *testing.T) {
 // TestK2VConditionalRetry loses the response to a conditional write and has the client resend it.
 func TestK2VConditionalRetry(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: a repeated conditional write is refused") {
-		f := newConditions(t, 2, mutant)
+		f := newK2VConditionCluster(t, 2, mutant)
 		c := k2v.Condition{Absent: true, Request: "one"}
 		first, err := f.insert(0, "a", c, k2v.Value("1"))
 		f.want("the first attempt", err, nil)
@@ -130,11 +131,11 @@ func TestK2VConditionalRetry(t *testing.T) {
 // conditional write. The client is acknowledged only once reads through other nodes return the value.
 func TestK2VConditionalWriteVisibleWhenAcked(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: a decided item is not stored") {
-		f := newConditions(t, 4, mutant)
+		f := newK2VConditionCluster(t, 4, mutant)
 		f.mustRun(t, 10*time.Second)
 		f.Sched.After(roundTrip*7/4, func() {
-			f.delay(f.Machines[0].Name, f.Machines[1].Name)
-			f.delay(f.Machines[0].Name, f.Machines[2].Name)
+			f.delayLink(f.Machines[0].Name, f.Machines[1].Name)
+			f.delayLink(f.Machines[0].Name, f.Machines[2].Name)
 		})
 		_, err := f.insert(0, "a", k2v.Condition{Absent: true}, k2v.Value("1"))
 		f.want("the write", err, nil)
@@ -148,7 +149,7 @@ func TestK2VConditionalWriteVisibleWhenAcked(t *testing.T) {
 // conditional write. The write may have taken effect, so the bucket must not count as empty.
 func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: open items do not count") {
-		f := newConditions(t, 5, mutant)
+		f := newK2VConditionCluster(t, 5, mutant)
 		f.mustRun(t, 10*time.Second)
 		f.Env.Go("client", func() {
 			f.clients[0].InsertIf(f.Env.Background(), "pk", "a", k2v.Condition{Absent: true}, k2v.Value("1"))
@@ -175,8 +176,8 @@ func TestK2VUndecidedWriteKeepsBucketNonEmpty(t *testing.T) {
 	}
 }
 
-// delay lets messages from one node to another take two seconds more.
-func (w *World) delay(from, to string) {
+// delayLink lets messages from one node to another take two seconds more.
+func (w *World) delayLink(from, to string) {
 	if err := w.Net.Model().Degrade(from, to, netsim.Degradation{Delay: 2 * time.Second}); err != nil {
 		w.Sched.Fail(err)
 	}
@@ -187,7 +188,7 @@ func (w *World) delay(from, to string) {
 // node would treat it as superseded and let a second client succeed.
 func TestK2VConditionAfterCollection(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("conditional: creations follow nothing") {
-		f := newCollecting(t, mutant)
+		f := newK2VGCCluster(t, mutant)
 		for _, m := range f.Machines {
 			m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 		}
@@ -211,9 +212,9 @@ func TestK2VConditionAfterCollection(t *testing.T) {
 		token = f.insert(0, "sk", "", k2v.Value("again"))
 		f.mustRun(t, time.Second)
 		first, third := f.Machines[0].Name, f.Machines[2].Name
-		f.delay(first, slow.Name) // so each of the two asks the third node
-		f.delay(slow.Name, first)
-		f.Sched.After(roundTrip*7/4, func() { f.delay(first, third) }) // that has accepted a write then
+		f.delayLink(first, slow.Name) // so each of the two asks the third node
+		f.delayLink(slow.Name, first)
+		f.Sched.After(roundTrip*7/4, func() { f.delayLink(first, third) }) // that has accepted a write then
 		succeeded := 0
 		for i, at := range []int{0, 1} {
 			f.Sched.After(time.Duration(i)*roundTrip*3/2, func() {
@@ -233,7 +234,7 @@ func TestK2VConditionAfterCollection(t *testing.T) {
 
 // TestK2VConditionalRoundTripBudgets compares the round trips of conditional writes with their budgets.
 func TestK2VConditionalRoundTripBudgets(t *testing.T) {
-	f := newConditions(t, 3)
+	f := newK2VConditionCluster(t, 3)
 	if _, err := f.insert(0, "a", k2v.Condition{Absent: true}, k2v.Value("1")); err != nil {
 		t.Fatal(err)
 	}
@@ -264,8 +265,8 @@ type addition struct {
 	value       k2v.Value
 }
 
-// names returns the names in the values of an item.
-func names(values []k2v.Value) (all []string) {
+// namesInItem returns the names in the values of an item.
+func namesInItem(values []k2v.Value) (all []string) {
 	for _, v := range values {
 		all = append(all, strings.Fields(string(v))...)
 	}
@@ -274,14 +275,14 @@ func names(values []k2v.Value) (all []string) {
 }
 
 // add reads the item and writes it with one more name.
-func (f *conditions) add(at int, name string, conditional bool) *addition {
+func (f *k2vConditionCluster) add(at int, name string, conditional bool) *addition {
 	ctx, cancel := f.Env.WithTimeout(f.Env.Background(), 15*time.Second)
 	defer cancel()
 	item, err := f.clients[at].Read(ctx, "pk", "sk")
 	if err != nil && !errors.Is(err, k2v.ErrNoSuchItem) {
 		return nil
 	}
-	a := &addition{name: name, conditional: conditional, seen: names(item.Values), began: f.Sched.Now(),
+	a := &addition{name: name, conditional: conditional, seen: namesInItem(item.Values), began: f.Sched.Now(),
 		condition: k2v.Condition{Absent: item.Token == "", Token: item.Token, Request: name}}
 	a.value = k2v.Value(strings.Join(append(slices.Clone(a.seen), name), " "))
 	if conditional {
@@ -293,8 +294,8 @@ func (f *conditions) add(at int, name string, conditional bool) *addition {
 	return a
 }
 
-// fight lets clients add names, while nodes are cut off or crash. Afterwards the cluster rests.
-func (f *conditions) fight(seed uint64) (all []*addition) {
+// runContendedWrites lets clients add names, while nodes are cut off or crash. Afterwards the cluster rests.
+func (f *k2vConditionCluster) runContendedWrites(seed uint64) (all []*addition) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	within := func(n int) time.Duration { return time.Duration(random.IntN(n)) * time.Millisecond }
 	for i := range 24 {
@@ -325,8 +326,8 @@ func (f *conditions) fight(seed uint64) (all []*addition) {
 	return all
 }
 
-// faults returns what is wrong with a history, given the names that are left.
-func faults(all []*addition, left []string) (wrong []string) {
+// findHistoryViolations returns what is wrong with a history, given the names that are left.
+func findHistoryViolations(all []*addition, left []string) (wrong []string) {
 	has := slices.Contains[[]string]
 	for _, a := range all {
 		switch {
@@ -360,12 +361,12 @@ func TestK2VConditionalContentionUnderFaults(t *testing.T) {
 		"conditional: what is open is not finished") {
 		written, refused, unknown, wrong := 0, 0, 0, []string(nil)
 		for seed := range uint64(20) {
-			f := newConditions(t, 100+seed, mutant)
-			all := f.fight(seed)
+			f := newK2VConditionCluster(t, 100+seed, mutant)
+			all := f.runContendedWrites(seed)
 			var left []string
 			if err := f.Do(time.Minute, func(ctx context.Context) error {
 				item, err := f.clients[0].Read(ctx, "pk", "sk")
-				left = names(item.Values)
+				left = namesInItem(item.Values)
 				return err
 			}); err != nil {
 				t.Fatal(seed, err)
@@ -384,7 +385,7 @@ func TestK2VConditionalContentionUnderFaults(t *testing.T) {
 					}
 				}
 			}
-			if found := faults(all, left); len(found) > 0 {
+			if found := findHistoryViolations(all, left); len(found) > 0 {
 				wrong = append(wrong, fmt.Sprintf("seed %d: %q", seed, found))
 			}
 			f.Close()

@@ -28,8 +28,8 @@ func (m *Machine) rowsOf(id replica.TableID) (keys [][]byte) {
 	return keys
 }
 
-// indexed returns the index entry of a partition key, as a machine's node returns it.
-func indexed(ctx context.Context, c *k2v.Client, pk string) (p k2v.PartitionCounts, err error) {
+// readIndexEntry returns the index entry of a partition key, as a machine's node returns it.
+func readIndexEntry(ctx context.Context, c *k2v.Client, pk string) (p k2v.PartitionCounts, err error) {
 	page, err := c.ReadIndex(ctx, k2v.Search{})
 	for _, one := range page.Partitions {
 		if one.PK == pk {
@@ -43,8 +43,8 @@ func indexed(ctx context.Context, c *k2v.Client, pk string) (p k2v.PartitionCoun
 // old counts are then unknown. After the repair the replica counts them again, and updates the index.
 func TestK2VRepairedItemsAreRecounted(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: a repaired item is not counted again") {
-		o := DefaultOptions(31, preset(t, "3dc-100ms-flat"))
-		w, err := formed(t, o, mutant)
+		o := DefaultOptions(31, presetTopology(t, "3dc-100ms-flat"))
+		w, err := newFormedCluster(t, o, mutant)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestK2VRepairedItemsAreRecounted(t *testing.T) {
 			t.Errorf("mutant %q: %v, %v", mutant, unsound, err)
 		}
 		err = w.Do(time.Minute, func(ctx context.Context) error {
-			p, err := indexed(ctx, k2vClient(w, i, key), "pk")
+			p, err := readIndexEntry(ctx, k2vClient(w, i, key), "pk")
 			if err == nil && mutant == "" && (p.Entries != 3 || p.Values != 5 || p.Conflicts != 1) {
 				t.Errorf("the index says %+v", p)
 			}

@@ -14,8 +14,8 @@ import (
 	"granary/sim/testtier"
 )
 
-// operator sends a request to the admin API of one machine's node.
-func operator(t *testing.T, w *World, at int, method, path, body string, out any) (int, string) {
+// sendAdminRequest sends a request to the admin API of one machine's node.
+func sendAdminRequest(t *testing.T, w *World, at int, method, path, body string, out any) (int, string) {
 	t.Helper()
 	rec := httptest.NewRecorder()
 	err := w.ServeAdmin(w.Machines[at], rec, httptest.NewRequest(method, path, strings.NewReader(body)))
@@ -49,7 +49,7 @@ func TestLayoutByAdmin(t *testing.T) {
 		}
 		must := func(at int, method, path, body string, out any) {
 			t.Helper()
-			if status, text := operator(t, w, at, method, path, body, out); status != http.StatusOK {
+			if status, text := sendAdminRequest(t, w, at, method, path, body, out); status != http.StatusOK {
 				t.Fatalf("seed %d: %s %s: %d %s", seed, method, path, status, text)
 			}
 		}
@@ -99,6 +99,6 @@ func TestLayoutByAdmin(t *testing.T) {
 		}
 		must(1, "POST", "/v1/layout/apply", `{"yes":true}`, &applied)
 		w.mustSettle(t, after.Number-1)
-		c.sees("/photos/cat", []byte("meow"))
+		c.expectOnAllNodes("/photos/cat", []byte("meow"))
 	}
 }

@@ -28,7 +28,7 @@ func loadObjects(ctx context.Context, n *node.Node, b *bucket.Bucket, keys []str
 		if dead {
 			err = n.Objects().Remove(ctx, b, []object.RemoveRequest{{Key: object.Key(k)}})[0].Err
 		} else {
-			_, err = n.Objects().Put(ctx, b, object.Key(k), nil, 1, plain{strings.NewReader("x")},
+			_, err = n.Objects().Put(ctx, b, object.Key(k), nil, 1, plainBody{strings.NewReader("x")},
 				object.WriteOptions{})
 		}
 		if err != nil {

@@ -249,7 +249,7 @@ func TestMaximumRetention(t *testing.T) {
 	setMax := func(path string, days, status int) {
 		t.Helper()
 		body := fmt.Sprintf(`{"max_retention_days":%d}`, days)
-		if code, text := operator(t, w, 1, "PUT", path, body, nil); code != status {
+		if code, text := sendAdminRequest(t, w, 1, "PUT", path, body, nil); code != status {
 			t.Errorf("PUT %s %s: %d %s, want %d", path, body, code, text, status)
 		}
 		w.mustRun(t, time.Second)

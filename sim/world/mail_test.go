@@ -30,7 +30,7 @@ func TestVault(t *testing.T) {
 
 // TestMailConfig: requests reach both endpoints of a machine. They end with their context, and with the node.
 func TestMailConfig(t *testing.T) {
-	w, err := formed(t, ThreeZoneOptions(1, 100*time.Millisecond))
+	w, err := newFormedCluster(t, ThreeZoneOptions(1, 100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}

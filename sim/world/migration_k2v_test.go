@@ -24,8 +24,8 @@ import (
 	"granary/sim/sched"
 )
 
-// slowly delays the messages of a machine to others.
-func slowly(t *testing.T, w *World, m *Machine, late time.Duration, to ...*Machine) {
+// delayMessagesFrom delays the messages of a machine to others.
+func delayMessagesFrom(t *testing.T, w *World, m *Machine, late time.Duration, to ...*Machine) {
 	t.Helper()
 	for _, o := range to {
 		if err := w.Net.Model().Degrade(m.Name, o.Name, netsim.Degradation{Delay: late}); err != nil {
@@ -34,9 +34,9 @@ func slowly(t *testing.T, w *World, m *Machine, late time.Duration, to ...*Machi
 	}
 }
 
-// lacking returns, for each item by its prefix, how many nodes of each live set that m knows lack it; key is
-// part of the items' sort keys.
-func (w *World) lacking(t *testing.T, m *Machine, key string) (lacking map[layout.Prefix][]int) {
+// countMissingReplicas returns, for each item by its prefix, how many nodes of each live set that m knows
+// lack it; key is part of the items' sort keys.
+func (w *World) countMissingReplicas(t *testing.T, m *Machine, key string) (lacking map[layout.Prefix][]int) {
 	t.Helper()
 	has := map[rt.NodeID]map[layout.Prefix]bool{}
 	all := map[layout.Prefix]bool{}
@@ -118,7 +118,7 @@ func batchAcrossAChange(t *testing.T, seed uint64, mutant string) (short int) {
 	for _, m := range w.Machines { // which would bring what the write leaves out
 		m.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 	}
-	slowly(t, w, writer, time.Second, w.Machines[1:]...)
+	delayMessagesFrom(t, w, writer, time.Second, w.Machines[1:]...)
 	batch := make([]k2v.BatchWrite, 64)
 	for i := range batch {
 		batch[i] = k2v.BatchWrite{PK: fmt.Sprint("pk", i), SK: "of the batch", Value: k2v.Value("x")}
@@ -140,7 +140,7 @@ func batchAcrossAChange(t *testing.T, seed uint64, mutant string) (short int) {
 	if n := writer.Node.Cluster().LayoutNumber(); n == before {
 		t.Fatal("nothing changed")
 	}
-	lacking := w.lacking(t, writer, "of the batch")
+	lacking := w.countMissingReplicas(t, writer, "of the batch")
 	for _, sets := range lacking {
 		if slices.Max(sets) > 1 { // of three
 			short++
@@ -238,7 +238,7 @@ func TestEmptyNeedsSyncedReplicas(t *testing.T) {
 			})
 			return empty, err
 		}
-		w.lose(t, lost, knows)
+		w.loseStoreAndRejoin(t, lost, knows)
 		if is, err := empty(); is || err != nil {
 			t.Fatalf("mutant %q: while a node with the item is up: empty %v, %v", mutant, is, err)
 		}
@@ -266,7 +266,7 @@ func TestK2VSyncingStoreDoesNotCountForQuorum(t *testing.T) {
 			})
 		}
 		lost, away := w.Machines[1], w.Machines[2]
-		w.lose(t, lost, w.Machines[0])
+		w.loseStoreAndRejoin(t, lost, w.Machines[0])
 		if err := insert(); err != nil {
 			t.Errorf("mutant %q: two replicas in sync: %v", mutant, err)
 		}

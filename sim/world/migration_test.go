@@ -39,7 +39,7 @@ func makeSpare(t *testing.T, seed uint64, mutants ...string) (*World, *client, e
 	for _, n := range topology.Nodes[3:] {
 		o.Gateways = append(o.Gateways, n.Name)
 	}
-	w, err := formed(t, o, mutants...)
+	w, err := newFormedCluster(t, o, mutants...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -47,14 +47,14 @@ func makeSpare(t *testing.T, seed uint64, mutants ...string) (*World, *client, e
 	return w, &client{t: t, w: w, key: key}, err
 }
 
-// operate changes the layout through a machine, as an operator would.
-func (w *World) operate(m *Machine, f func(context.Context, *membership.Cluster) error) error {
+// operateOnLayout changes the layout through a machine, as an operator would.
+func (w *World) operateOnLayout(m *Machine, f func(context.Context, *membership.Cluster) error) error {
 	return w.Do(time.Minute, func(ctx context.Context) error { return w.WithCluster(ctx, m, f) })
 }
 
 // stage stages the capacity of a machine for the next layout; a negative one removes its role.
 func (w *World) stage(at, m *Machine, capacity int64) error {
-	return w.operate(at, func(ctx context.Context, c *membership.Cluster) error {
+	return w.operateOnLayout(at, func(ctx context.Context, c *membership.Cluster) error {
 		if capacity < 0 {
 			return c.StageRoleRemoval(ctx, m.ID)
 		}
@@ -65,15 +65,15 @@ func (w *World) stage(at, m *Machine, capacity int64) error {
 
 // apply applies the staged layout.
 func (w *World) apply(at *Machine) error {
-	return w.operate(at, func(ctx context.Context, c *membership.Cluster) error {
+	return w.operateOnLayout(at, func(ctx context.Context, c *membership.Cluster) error {
 		_, err := c.ApplyStaged(ctx)
 		return err
 	})
 }
 
-// settled reports whether every machine that is up knows a layout later than number, which is the only live
+// isLayoutSettled reports whether every machine that is up knows a layout later than number, which is the only live
 // one.
-func (w *World) settled(number uint64) bool {
+func (w *World) isLayoutSettled(number uint64) bool {
 	for _, m := range w.Machines {
 		if m.Down() {
 			continue
@@ -88,14 +88,14 @@ func (w *World) settled(number uint64) bool {
 // mustSettle runs until a layout later than number is the only live one.
 func (w *World) mustSettle(t *testing.T, number uint64) {
 	t.Helper()
-	if err := w.Sched.RunUntil(5*time.Minute, func() bool { return w.settled(number) }); err != nil {
+	if err := w.Sched.RunUntil(5*time.Minute, func() bool { return w.isLayoutSettled(number) }); err != nil {
 		t.Fatalf("not settled: %s", w.DescribeMigration())
 	}
 }
 
-// moving is a client in a world whose layout changes. It writes and reads small and large objects, and
+// bucketProbe is a client in a world whose layout changes. It writes and reads small and large objects, and
 // records wrong results.
-type moving struct {
+type bucketProbe struct {
 	*client
 	text  map[int]string
 	wrong []string
@@ -104,7 +104,7 @@ type moving struct {
 // padding makes an object too large to be stored in its row.
 const padding = 100_000
 
-func (m *moving) put(i, version int) {
+func (m *bucketProbe) put(i, version int) {
 	m.text[i] = fmt.Sprintf("%d, version %d", i, version)
 	body := []byte(m.text[i])
 	if i%8 == 0 {
@@ -115,9 +115,9 @@ func (m *moving) put(i, version int) {
 	}
 }
 
-func (m *moving) path(i int) string { return fmt.Sprintf("/photos/%03d", i) }
+func (m *bucketProbe) path(i int) string { return fmt.Sprintf("/photos/%03d", i) }
 
-func (m *moving) get(i int) {
+func (m *bucketProbe) get(i int) {
 	got := m.do("GET", m.path(i), nil)
 	if body := got.Body.String(); got.Code != 200 || !strings.HasPrefix(body, m.text[i]) ||
 		i%8 == 0 && len(body) != len(m.text[i])+padding {
@@ -133,7 +133,7 @@ func addAndDrain(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	if err != nil {
 		return []string{err.Error()}
 	}
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 40 {
 		m.put(i, 0)
 	}
@@ -144,7 +144,7 @@ func addAndDrain(t *testing.T, seed uint64, mutant string) (wrong []string) {
 		t.Fatal(err)
 	}
 	c.at = 4
-	for n := 0; !w.settled(before) && len(m.wrong) == 0; n++ {
+	for n := 0; !w.isLayoutSettled(before) && len(m.wrong) == 0; n++ {
 		m.put(n%40, n/40+1)
 		m.get(n % 40)
 		m.get((n * 7) % 40)
@@ -160,7 +160,7 @@ func addAndDrain(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	}
 	w.Boot(w.Machines[2])
 	w.mustRun(t, time.Minute)
-	for _, v := range differences(t, w) {
+	for _, v := range findReplicaDifferences(t, w) {
 		m.wrong = append(m.wrong, v.String())
 	}
 	return m.wrong
@@ -184,7 +184,7 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 	if err != nil {
 		return []string{err.Error()}
 	}
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	m.put(0, 0)
 	replaced, lags, knows, added := w.Machines[0], w.Machines[1], w.Machines[2], w.Machines[3]
 	w.Crash(lags)
@@ -199,7 +199,7 @@ func replaceBehind(t *testing.T, seed uint64, mutant string) (wrong []string) {
 		t.Fatal(err)
 	}
 	w.mustSettle(t, before)
-	whole := func() bool { return synced(lags) && synced(added) }
+	whole := func() bool { return isInSync(lags) && isInSync(added) }
 	if err := w.Sched.RunUntil(time.Minute, whole); err != nil {
 		t.Fatal(w.DescribeMigration())
 	}
@@ -226,7 +226,7 @@ func TestReplacingNodePreservesQuorum(t *testing.T) {
 func TestInSyncRequiresBlocks(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: in sync without blocks") {
 		w, c := spareWorld(t, 1, mutant)
-		m := &moving{client: c, text: map[int]string{}}
+		m := &bucketProbe{client: c, text: map[int]string{}}
 		for i := range 32 {
 			m.put(i, 1)
 		}
@@ -238,12 +238,12 @@ func TestInSyncRequiresBlocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.mustRun(t, time.Minute)
-		if synced(added) != (mutant != "") {
-			t.Errorf("mutant %q: in sync without blocks: %v", mutant, synced(added))
+		if isInSync(added) != (mutant != "") {
+			t.Errorf("mutant %q: in sync without blocks: %v", mutant, isInSync(added))
 		}
 		fetching.Resume()
 		w.mustRun(t, time.Minute)
-		if !synced(added) {
+		if !isInSync(added) {
 			t.Errorf("mutant %q: not in sync: %s", mutant, w.DescribeMigration())
 		}
 	}
@@ -254,7 +254,7 @@ func TestInSyncRequiresBlocks(t *testing.T) {
 func TestMigrationToleratesNodeFailure(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: no wait for stragglers") {
 		w, c := spareWorld(t, 1, mutant)
-		m := &moving{client: c, text: map[int]string{}}
+		m := &bucketProbe{client: c, text: map[int]string{}}
 		for i := range 32 {
 			m.put(i, 1)
 		}
@@ -289,7 +289,7 @@ func TestMigrationToleratesNodeFailure(t *testing.T) {
 // reads return the last write.
 func TestMigrationProceedsByPartition(t *testing.T) {
 	w, c := spareWorld(t, 2)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	c.at = 1
 	keys := func(f func(i int)) {
 		for i := range 100 {
@@ -379,7 +379,7 @@ func TestMigrationCompletesWithoutFailedNewNode(t *testing.T) {
 // copies only the rest.
 func TestPausedMigrationResumes(t *testing.T) {
 	w, c := spareWorld(t, 1)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 32 {
 		m.put(i, 1)
 	}
@@ -398,7 +398,7 @@ func TestPausedMigrationResumes(t *testing.T) {
 	w.mustRun(t, time.Second)
 	paused := moves.State()
 	w.mustRun(t, 2*time.Minute)
-	if now := moves.State(); now != paused || synced(added) {
+	if now := moves.State(); now != paused || isInSync(added) {
 		t.Errorf("paused at %+v, and then %+v", paused, now)
 	}
 	moves.Resume()
@@ -415,7 +415,7 @@ func TestPausedMigrationResumes(t *testing.T) {
 // object is still listed, and reading it returns an error that names the block.
 func TestBlockMarkedLost(t *testing.T) {
 	w, c := spareWorld(t, 1)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 17 { // three in blocks
 		m.put(i, 1)
 	}
@@ -462,8 +462,8 @@ func TestBlockMarkedLost(t *testing.T) {
 	}
 }
 
-// lose deletes the store of a machine, restarts it, and lets it join again.
-func (w *World) lose(t *testing.T, m, via *Machine) {
+// loseStoreAndRejoin deletes the store of a machine, restarts it, and lets it join again.
+func (w *World) loseStoreAndRejoin(t *testing.T, m, via *Machine) {
 	t.Helper()
 	w.Crash(m)
 	w.mustRun(t, time.Second)
@@ -476,8 +476,8 @@ func (w *World) lose(t *testing.T, m, via *Machine) {
 	}
 }
 
-// synced reports whether a machine is in sync with the newest layout that it knows.
-func synced(m *Machine) bool {
+// isInSync reports whether a machine is in sync with the newest layout that it knows.
+func isInSync(m *Machine) bool {
 	_, far := m.Node.Cluster().PendingMigration()
 	return !m.Down() && !far
 }
@@ -495,7 +495,7 @@ func TestLostStoreDoesNotVote(t *testing.T) {
 			for i := range 20 {
 				c.expect(200, "PUT", fmt.Sprintf("/photos/%03d", i), []byte("known to two"))
 			}
-			w.lose(t, b, a)
+			w.loseStoreAndRejoin(t, b, a)
 			w.Boot(late)
 			w.Crash(a)
 			w.mustRun(t, 2*time.Second)
@@ -514,7 +514,7 @@ func TestLostStoreDoesNotVote(t *testing.T) {
 			}
 			w.Boot(a)
 			w.mustRun(t, time.Second)
-			if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(b) }); err != nil {
+			if err := w.Sched.RunUntil(2*time.Minute, func() bool { return isInSync(b) }); err != nil {
 				t.Fatalf("seed %d: %s", seed, w.DescribeMigration())
 			}
 			w.Crash(a)
@@ -529,7 +529,7 @@ func TestLostStoreDoesNotVote(t *testing.T) {
 // The old node deletes exactly the rows and blocks that have moved to other nodes.
 func TestMovedDataIsDeletedFromOldNode(t *testing.T) {
 	w, c := spareWorld(t, 1)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 40 {
 		m.put(i, 1)
 	}
@@ -562,7 +562,7 @@ func TestMovedDataIsDeletedFromOldNode(t *testing.T) {
 	for _, wrong := range m.wrong {
 		t.Error(wrong)
 	}
-	for _, v := range differences(t, w) {
+	for _, v := range findReplicaDifferences(t, w) {
 		t.Error(v)
 	}
 }
@@ -572,7 +572,7 @@ func TestMovedDataIsDeletedFromOldNode(t *testing.T) {
 // these blocks.
 func TestLostBlocksDoNotBlockMigration(t *testing.T) {
 	w, c := spareWorld(t, 1)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 16 {
 		m.put(i, 1)
 	}

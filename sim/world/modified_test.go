@@ -74,7 +74,7 @@ func TestExplicitDate(t *testing.T) {
 
 // Read-through records the keys that the source serves but does not list, until it is disabled.
 func TestReadThroughRecordsUnlistedKeys(t *testing.T) {
-	here, there, e := importing(t)
+	here, there, e := newImportingBucket(t)
 	recorded := func(want ...string) {
 		t.Helper()
 		here.ok(here.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
@@ -88,7 +88,7 @@ func TestReadThroughRecordsUnlistedKeys(t *testing.T) {
 	for _, key := range []string{"docs/a", "docs/b"} {
 		there.expect(200, "PUT", "/there/"+key, []byte(key))
 	}
-	here.sees("/photos/docs/b", []byte("docs/b"))
+	here.expectOnAllNodes("/photos/docs/b", []byte("docs/b"))
 	recorded()
 	here.w.Outside["old.example.org"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("list-type") {

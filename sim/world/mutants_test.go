@@ -87,7 +87,7 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 		for _, m := range w.Machines[3:] {
 			m.SetPaused(true) // so that no set of theirs is readable
 		}
-		w.lose(t, lost, knows)
+		w.loseStoreAndRejoin(t, lost, knows)
 		lost.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
 		if err := w.Sched.RunUntil(2*time.Minute, func() bool {
 			goal, _ := lost.Node.Cluster().PendingMigration()

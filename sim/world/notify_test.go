@@ -14,15 +14,15 @@ import (
 	"granary/core/store/bucket"
 )
 
-// told is what a webhook has been told: states of keys, by their sequencers. A state is an ETag; empty: the
+// deliveredEvents is what a webhook has been told: states of keys, by their sequencers. A state is an ETag; empty: the
 // key was deleted. Of each five messages one is refused, and of one the answer is lost.
-type told struct {
+type deliveredEvents struct {
 	asked  int
 	states map[string]map[string]string
 	twice  bool // some event came again
 }
 
-func (h *told) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *deliveredEvents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h.asked++; h.asked%5 == 0 {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
@@ -53,7 +53,7 @@ func (h *told) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // history returns the states of a key in the order of their sequencers.
-func (h *told) history(key string) (states []string) {
+func (h *deliveredEvents) history(key string) (states []string) {
 	var order []string
 	for s := range h.states[key] {
 		order = append(order, s)
@@ -75,7 +75,7 @@ func TestNotifications(t *testing.T) {
 			if versioning != bucket.Unversioned {
 				c.ok(w.SetVersioning("photos", versioning))
 			}
-			hook := &told{states: map[string]map[string]string{}}
+			hook := &deliveredEvents{states: map[string]map[string]string{}}
 			w.Outside["hook"] = hook
 			c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 				_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://hook/"}, false)

@@ -141,7 +141,7 @@ func TestOfflineListingWebsiteAndMissingBlock(t *testing.T) {
 
 // A node that does not store the bucket must not report the bucket's objects as missing.
 func TestGatewayHasNoOfflineReads(t *testing.T) {
-	topology := preset(t, "3dc-100ms-flat")
+	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = append(topology.Nodes[1:2:2], oneOfEachZone(topology.Nodes)...)
 	o := DefaultOptions(3, topology)
 	o.Gateways = []string{topology.Nodes[0].Name}

@@ -17,8 +17,8 @@ import (
 	"granary/sim/sched"
 )
 
-// during runs f again and again in each of n tasks, until done. It returns the sorted latencies.
-func (w *World) during(t *testing.T, n int, done func() bool,
+// measureLatenciesUntil runs f again and again in each of n tasks, until done. It returns the sorted latencies.
+func (w *World) measureLatenciesUntil(t *testing.T, n int, done func() bool,
 	f func(ctx context.Context, task, round int) error) (all []time.Duration) {
 	t.Helper()
 	left := n
@@ -51,13 +51,13 @@ func (c client) succeeds(ctx context.Context, method, path string, body []byte) 
 	return err
 }
 
-// overloaded is the store of a machine with too much work. A task that has changed the guard goes on late.
-type overloaded struct {
+// overloadedStore is the store of a machine with too much work. A task that has changed the guard goes on late.
+type overloadedStore struct {
 	kv.Store
 	env *sched.Env
 }
 
-func (s overloaded) Update(ctx context.Context, f func(kv.Writer) error) error {
+func (s overloadedStore) Update(ctx context.Context, f func(kv.Writer) error) error {
 	var before, after migration.Guard
 	err := s.Store.Update(ctx, func(w kv.Writer) error {
 		before, _ = migration.ReadGuard(w)
@@ -77,7 +77,7 @@ func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
 	o := DefaultOptions(1, netsim.UniformTopology("near", 3, 2, netsim.Path{Delay: 2 * time.Millisecond},
 		netsim.Path{}))
 	o.Gateways = []string{"a2", "b2", "c2"}
-	o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store { return overloaded{s, env} }
+	o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store { return overloadedStore{s, env} }
 	w, c := withBucket(t, o)
 	w.mustRun(t, 10*time.Second)
 	first := w.Machines[0]
@@ -94,8 +94,8 @@ func TestFencedCoordinatorLearnsNewLayout(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	settled := func() bool { return w.settled(before) }
-	w.during(t, 8, settled, func(ctx context.Context, task, round int) error {
+	settled := func() bool { return w.isLayoutSettled(before) }
+	w.measureLatenciesUntil(t, 8, settled, func(ctx context.Context, task, round int) error {
 		c, path := *c, fmt.Sprint("/photos/", task)
 		c.at = 1 + task%2 // a gateway, or a replica
 		err := w.Env.Sleep(ctx, 50*time.Millisecond)

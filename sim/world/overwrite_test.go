@@ -13,7 +13,7 @@ import (
 // whole.
 func oldOutlives(t *testing.T) bool {
 	t.Helper()
-	topology := preset(t, "3dc-100ms-flat")
+	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := DefaultOptions(5, topology)
 	o.PauseAntiEntropy = true // otherwise anti-entropy copies it soon

@@ -18,13 +18,13 @@ import (
 	"granary/core/store/bucket"
 )
 
-// importing returns clients of the bucket photos, and of the bucket there, which is its source.
-func importing(t *testing.T) (here, there *client, e *elsewhere) {
+// newImportingBucket returns clients of the bucket photos, and of the bucket there, which is its source.
+func newImportingBucket(t *testing.T) (here, there *client, e *externalStore) {
 	t.Helper()
 	w, here := newBucket(t, 1)
 	key, err := w.MakeBucket("there")
 	here.ok(err)
-	e = &elsewhere{w: w, fails: func(*http.Request) (int, bool) { return 0, false }}
+	e = &externalStore{w: w, fails: func(*http.Request) (int, bool) { return 0, false }}
 	w.Outside["old.example.org"] = e
 	here.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetImportSource(ctx, b, &bucket.ImportSource{Endpoint: "http://old.example.org", Bucket: "there",
@@ -34,7 +34,7 @@ func importing(t *testing.T) (here, there *client, e *elsewhere) {
 }
 
 func TestReadThrough(t *testing.T) {
-	here, there, e := importing(t)
+	here, there, e := newImportingBucket(t)
 	there.do("PUT", "/there/a", []byte("abcdef"), "Content-Type", "text/x", "X-Amz-Meta-Color", "red")
 	there.do("PUT", "/there/secret", []byte("s"), "X-Amz-Tagging", "kind=secret")
 	const deny = `{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":
@@ -73,7 +73,7 @@ func TestReadThrough(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d %s", c.request, got.Code, text, c.status, c.has)
 		}
 	}
-	there.sees("/there/a", []byte("abcdef"))
+	there.expectOnAllNodes("/there/a", []byte("abcdef"))
 	e.fails = func(*http.Request) (int, bool) { return 403, false }
 	here.expect(200, "GET", "/photos/a", nil)
 	here.expect(503, "GET", "/photos/b", nil)
@@ -83,7 +83,7 @@ func TestReadThrough(t *testing.T) {
 
 // A listing with read-through equals that of a bucket which has all objects, whatever the size of its pages.
 func TestReadThroughListing(t *testing.T) {
-	here, there, _ := importing(t)
+	here, there, _ := newImportingBucket(t)
 	here.expect(200, "PUT", "/all", nil)
 	random := here.w.Sched.Rand("keys")
 	for _, side := range []struct {
@@ -134,7 +134,7 @@ func (c *client) listAll(target string) (all []string) {
 // Only a bucket owner may write with read-through disabled. Running the import again does not change its
 // start time.
 func TestReadThroughOff(t *testing.T) {
-	here, there, _ := importing(t)
+	here, there, _ := newImportingBucket(t)
 	there.expect(200, "PUT", "/there/a", nil)
 	here.w.mustRun(t, time.Minute)
 	here.ok(here.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
@@ -158,7 +158,7 @@ func TestReadThroughOff(t *testing.T) {
 // Slow downloads leave connections available, and a single client's downloads leave 6 of 24 slots to other
 // clients.
 func TestReadThroughDownloads(t *testing.T) {
-	here, there, e := importing(t)
+	here, there, e := newImportingBucket(t)
 	there.expect(200, "PUT", "/there/a", []byte("a"))
 	w, now, most := here.w, 0, 0
 	e.fails = func(r *http.Request) (int, bool) {
@@ -170,7 +170,7 @@ func TestReadThroughDownloads(t *testing.T) {
 		}
 		return 0, false
 	}
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return rt.Each(ctx, w.Env, "get", 40, 40, func(ctx context.Context, _ int) error {
 			rec := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
 			err := here.ask(ctx, rec, "GET", &url.URL{Path: "/photos/a"}, nil, nil)

@@ -10,7 +10,7 @@ import (
 // operator has followed its advice.
 func TestMigrationNamesTheNodeThatItWaitsFor(t *testing.T) {
 	w, c := spareWorld(t, 1)
-	c.expect(200, "PUT", "/photos/a", unique("a", 100_000))
+	c.expect(200, "PUT", "/photos/a", uniqueContent("a", 100_000))
 	w.mustRun(t, 10*time.Second)
 	lost, spare := w.Machines[2], w.Machines[5]
 	w.Destroy(lost)

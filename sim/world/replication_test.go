@@ -24,8 +24,8 @@ import (
 	"granary/core/store/object"
 )
 
-// elsewhere shows the cluster to its own nodes as a store outside of it.
-type elsewhere struct {
+// externalStore shows the cluster to its own nodes as a store outside of it.
+type externalStore struct {
 	w *World
 	// fails returns the status of a request that is not served, and whether its answer is lost.
 	fails func(*http.Request) (status int, lost bool)
@@ -38,7 +38,7 @@ type elsewhere struct {
 }
 
 // ServeHTTP implements http.Handler. It runs in the task of the node that sends the request.
-func (e *elsewhere) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e *externalStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, lost := e.fails(r)
 	e.log = append(e.log, fmt.Sprintf("%v %s %s %d %v", e.w.Sched.Now(), r.Method, r.URL, status, lost))
 	if status != 0 {
@@ -72,14 +72,15 @@ func (e *elsewhere) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = rec.Body.WriteTo(w)
 }
 
-// copied has the bucket photos copied to the bucket there.
-func copied(t *testing.T, seed uint64, deletions bool, setup func(*World)) (*World, *client, *elsewhere) {
+// newReplicatedBucket has the bucket photos copied to the bucket there.
+func newReplicatedBucket(t *testing.T, seed uint64, deletions bool,
+	setup func(*World)) (*World, *client, *externalStore) {
 	t.Helper()
 	w, c := newBucket(t, seed)
 	key, err := w.MakeBucket("there")
 	c.ok(err)
 	setup(w)
-	e := &elsewhere{w: w, key: key, fails: func(*http.Request) (int, bool) { return 0, false }}
+	e := &externalStore{w: w, key: key, fails: func(*http.Request) (int, bool) { return 0, false }}
 	w.Outside["s3.example.org"] = e
 	c.expect(200, "PUT", "/photos/from-before", []byte("old"))
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
@@ -92,8 +93,8 @@ func copied(t *testing.T, seed uint64, deletions bool, setup func(*World)) (*Wor
 // versions lists the versions in a bucket.
 func (w *World) versions(t *testing.T, name string) (all []object.VersionEntry) {
 	t.Helper()
-	w.within(t, func(ctx context.Context) error {
-		return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+	w.runAsClient(t, func(ctx context.Context) error {
+		return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, name)
 			if err != nil {
 				return err
@@ -106,8 +107,8 @@ func (w *World) versions(t *testing.T, name string) (all []object.VersionEntry) 
 	return all
 }
 
-// holds says what a bucket has: keys and ETags.
-func (w *World) holds(t *testing.T, name string) (all []string) {
+// describeObjects says what a bucket has: keys and ETags.
+func (w *World) describeObjects(t *testing.T, name string) (all []string) {
 	t.Helper()
 	for _, v := range w.versions(t, name) {
 		all = append(all, strings.TrimSpace(fmt.Sprint(v.Key, " ", v.ETag)))
@@ -115,15 +116,15 @@ func (w *World) holds(t *testing.T, name string) (all []string) {
 	return all
 }
 
-func (w *World) up() *Machine {
+func (w *World) anyRunningMachine() *Machine {
 	return w.Machines[slices.IndexFunc(w.Machines, func(m *Machine) bool { return !m.Down() })]
 }
 
-// waiting asks what is not there yet.
-func (w *World) waiting(t *testing.T) (s replication.Status) {
+// replicationBacklog asks what is not there yet.
+func (w *World) replicationBacklog(t *testing.T) (s replication.Status) {
 	t.Helper()
-	w.within(t, func(ctx context.Context) error {
-		return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+	w.runAsClient(t, func(ctx context.Context) error {
+		return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) error {
 			b, err := n.Buckets().ByName(ctx, "photos")
 			if err == nil {
 				s, err = n.Replicator().Status(ctx, b.ID)
@@ -135,21 +136,21 @@ func (w *World) waiting(t *testing.T) (s replication.Status) {
 }
 
 // settle runs the world until all is there.
-func (e *elsewhere) settle(t *testing.T) {
+func (e *externalStore) settle(t *testing.T) {
 	t.Helper()
 	for range 60 {
-		if e.w.mustRun(t, time.Minute); e.w.waiting(t).Backlog == 0 {
+		if e.w.mustRun(t, time.Minute); e.w.replicationBacklog(t).Backlog == 0 {
 			return
 		}
 	}
-	t.Errorf("not all is there after an hour: %+v\n%s", e.w.waiting(t), strings.Join(e.log, "\n"))
+	t.Errorf("not all is there after an hour: %+v\n%s", e.w.replicationBacklog(t), strings.Join(e.log, "\n"))
 }
 
 // TestBucketReplication checks that the destination receives a bucket's existing objects and every later
 // change, including headers and tags. Deletions are replicated only if enabled.
 func TestBucketReplication(t *testing.T) {
 	for _, deletions := range []bool{true, false} {
-		w, c, e := copied(t, 1, deletions, func(*World) {})
+		w, c, e := newReplicatedBucket(t, 1, deletions, func(*World) {})
 		w.mustRun(t, 30*time.Second)
 		c.do("PUT", "/photos/a b+ü", []byte("new"), "X-Amz-Meta-Color", "red", "X-Amz-Tagging", "a=b",
 			"Content-Type", "text/plain")
@@ -172,29 +173,29 @@ func TestBucketReplication(t *testing.T) {
 	}
 }
 
-// letter is the content "x".
-type letter struct{ io.Reader }
+// oneByteBody is the content "x".
+type oneByteBody struct{ io.Reader }
 
 // Sums implements object.Body.
-func (letter) Sums() (object.BodyDigests, error) {
+func (oneByteBody) Sums() (object.BodyDigests, error) {
 	return object.BodyDigests{ETag: "9dd4e461268c8034f5c8564e155c67a6"}, nil
 }
 
 // SSEC implements object.Body.
-func (letter) SSEC() *ssec.Key { return nil }
+func (oneByteBody) SSEC() *ssec.Key { return nil }
 
 // TestReplicationSkipsRejectedObject checks that a large bucket is replicated although the destination
 // rejects one object. The status reports that object and the reason, and the object is replicated once the
 // destination accepts it.
 func TestReplicationSkipsRejectedObject(t *testing.T) {
 	const many = 1100 // two pages
-	w, _, e := copied(t, 2, false, func(w *World) {
+	w, _, e := newReplicatedBucket(t, 2, false, func(w *World) {
 		b := w.bucketOf(t, "photos")
-		w.within(t, func(ctx context.Context) error {
-			return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+		w.runAsClient(t, func(ctx context.Context) error {
+			return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) error {
 				return rt.Each(ctx, n.Env(), "put", 50, many, func(ctx context.Context, i int) error {
 					_, err := n.Objects().Put(ctx, &b, object.Key(fmt.Sprintf("%04d", i)), nil, 1,
-						letter{strings.NewReader("x")}, object.WriteOptions{})
+						oneByteBody{strings.NewReader("x")}, object.WriteOptions{})
 					return err
 				})
 			})
@@ -208,7 +209,7 @@ func TestReplicationSkipsRejectedObject(t *testing.T) {
 		return 0, false
 	}
 	w.mustRun(t, 3*time.Minute)
-	s := w.waiting(t)
+	s := w.replicationBacklog(t)
 	if s.Backlog != 1 || s.Failed != 1 || len(s.Pending) != 1 || s.Pending[0].Key != "0007" || s.Backfilling ||
 		!strings.Contains(s.Pending[0].Error, "403") {
 		t.Errorf("%+v", s)
@@ -223,7 +224,7 @@ func TestReplicationSkipsRejectedObject(t *testing.T) {
 // TestReplicationPreservesParts checks that a multipart object is replicated with the same part boundaries,
 // so that the ETags match, and that replication resumes at the next part after a crash.
 func TestReplicationPreservesParts(t *testing.T) {
-	w, c, e := copied(t, 3, false, func(*World) {})
+	w, c, e := newReplicatedBucket(t, 3, false, func(*World) {})
 	crashed := false
 	e.fails = func(r *http.Request) (int, bool) {
 		if crashed || r.URL.Query().Get("partNumber") != "3" {
@@ -235,7 +236,7 @@ func TestReplicationPreservesParts(t *testing.T) {
 		}
 		return 503, false
 	}
-	id := between(c.expect(200, "POST", "/photos/film?uploads", nil).Body.String(), "<UploadId>", "<")
+	id := textBetween(c.expect(200, "POST", "/photos/film?uploads", nil).Body.String(), "<UploadId>", "<")
 	var list strings.Builder
 	for n, size := range []int{5 << 20, 6 << 20, 7} {
 		target := fmt.Sprintf("/photos/film?partNumber=%d&uploadId=%s", n+1, id)
@@ -253,7 +254,7 @@ func TestReplicationPreservesParts(t *testing.T) {
 	}
 	w.mustRun(t, 20*time.Second)
 	e.settle(t)
-	if got, want := w.holds(t, "there"), w.holds(t, "photos"); !slices.Equal(got, want) {
+	if got, want := w.describeObjects(t, "there"), w.describeObjects(t, "photos"); !slices.Equal(got, want) {
 		t.Errorf("there are %q, want %q", got, want)
 	}
 	sent := 0
@@ -271,7 +272,7 @@ func TestReplicationPreservesParts(t *testing.T) {
 // destination is interrupted still reach the destination.
 func TestReplicationUpdatesTagsOfResumedUpload(t *testing.T) {
 	for _, versioned := range []bool{false, true} {
-		w, c, e := copied(t, 3, false, func(w *World) {
+		w, c, e := newReplicatedBucket(t, 3, false, func(w *World) {
 			for _, name := range []string{"photos", "there"} {
 				if versioned {
 					if err := w.SetVersioning(name, bucket.Versioned); err != nil {
@@ -289,7 +290,7 @@ func TestReplicationUpdatesTagsOfResumedUpload(t *testing.T) {
 			interrupted = true
 			return 503, false
 		}
-		id := between(c.expect(200, "POST", "/photos/film?uploads", nil).Body.String(), "<UploadId>", "<")
+		id := textBetween(c.expect(200, "POST", "/photos/film?uploads", nil).Body.String(), "<UploadId>", "<")
 		etag := c.expect(200, "PUT", "/photos/film?partNumber=1&uploadId="+id, content(7)).Header().Get("ETag")
 		c.expect(200, "POST", "/photos/film?uploadId="+id, []byte("<CompleteMultipartUpload><Part><PartNumber>1"+
 			"</PartNumber><ETag>"+etag+"</ETag></Part></CompleteMultipartUpload>"))
@@ -299,7 +300,7 @@ func TestReplicationUpdatesTagsOfResumedUpload(t *testing.T) {
 		c.lock("/photos/film?tagging", "<Tagging><TagSet><Tag><Key>v</Key><Value>new</Value></Tag></TagSet></Tagging>")
 		tagged = true
 		e.settle(t)
-		if got, want := w.holds(t, "there"), w.holds(t, "photos"); !slices.Equal(got, want) {
+		if got, want := w.describeObjects(t, "there"), w.describeObjects(t, "photos"); !slices.Equal(got, want) {
 			t.Errorf("versioned=%v: the destination has %q, want %q", versioned, got, want)
 		}
 		c.key = e.key
@@ -309,8 +310,8 @@ func TestReplicationUpdatesTagsOfResumedUpload(t *testing.T) {
 	}
 }
 
-// between returns what is between two texts.
-func between(s, before, after string) string {
+// textBetween returns what is between two texts.
+func textBetween(s, before, after string) string {
 	_, s, _ = strings.Cut(s, before)
 	s, _, _ = strings.Cut(s, after)
 	return s
@@ -320,7 +321,7 @@ func between(s, before, after string) string {
 // including later changes, but that its retention is never shortened. It therefore outlives a deleted source,
 // and the status reports why.
 func TestReplicationPreservesObjectLock(t *testing.T) {
-	w, c, e := copied(t, 4, true, func(w *World) {
+	w, c, e := newReplicatedBucket(t, 4, true, func(w *World) {
 		for _, name := range []string{"photos", "there"} {
 			if err := w.SetVersioning(name, bucket.Versioned); err != nil {
 				t.Fatal(err)
@@ -356,7 +357,7 @@ func TestReplicationPreservesObjectLock(t *testing.T) {
 	c.lock("/photos/a?retention", "<Retention></Retention>", "X-Amz-Bypass-Governance-Retention", "true")
 	c.expect(204, "DELETE", "/photos/a?versionId="+a.Header().Get("X-Amz-Version-Id"), nil)
 	w.mustRun(t, 2*time.Minute)
-	if s := w.waiting(t); len(s.Pending) != 1 || !strings.Contains(s.Pending[0].Error, "AccessDenied") {
+	if s := w.replicationBacklog(t); len(s.Pending) != 1 || !strings.Contains(s.Pending[0].Error, "AccessDenied") {
 		t.Errorf("%+v", s)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // After a node is declared lost, the destination may hold the last copy of objects and items. It receives no request
 // until the operator sets it again.
 func TestLossSuspendsReplication(t *testing.T) {
-	w, c, e := copied(t, 1, true, func(*World) {})
+	w, c, e := newReplicatedBucket(t, 1, true, func(*World) {})
 	itemRequests := 0
 	w.Outside["k2v.example.org"] = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		itemRequests++
@@ -24,8 +24,8 @@ func TestLossSuspendsReplication(t *testing.T) {
 		rw.WriteHeader(http.StatusServiceUnavailable) // so that the item is still being retried after the loss
 	})
 	onNode := func(f func(context.Context, *node.Node, bucket.Bucket, bucket.ReplicationTarget) error) {
-		w.within(t, func(ctx context.Context) error {
-			return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) error {
+		w.runAsClient(t, func(ctx context.Context) error {
+			return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) error {
 				b, err := n.Buckets().ByName(ctx, "photos")
 				if err != nil {
 					return err
@@ -56,7 +56,7 @@ func TestLossSuspendsReplication(t *testing.T) {
 	e.log, itemRequests = nil, 0
 	c.expect(204, "DELETE", "/photos/from-before", nil)
 	w.mustRun(t, 3*time.Minute)
-	if s := w.waiting(t); len(e.log) > 0 || itemRequests > 0 || !strings.Contains(s.Error, "declared lost") {
+	if s := w.replicationBacklog(t); len(e.log) > 0 || itemRequests > 0 || !strings.Contains(s.Error, "declared lost") {
 		t.Errorf("status %+v; %d K2V requests; S3 requests: %q", s, itemRequests, e.log)
 	}
 
@@ -64,7 +64,7 @@ func TestLossSuspendsReplication(t *testing.T) {
 		to.K2VEndpoint = ""
 		return n.Replicator().SetDestination(ctx, b, &to)
 	})
-	if e.settle(t); len(w.holds(t, "there")) > 0 {
-		t.Errorf("replication has not resumed: the destination has %q", w.holds(t, "there"))
+	if e.settle(t); len(w.describeObjects(t, "there")) > 0 {
+		t.Errorf("replication has not resumed: the destination has %q", w.describeObjects(t, "there"))
 	}
 }

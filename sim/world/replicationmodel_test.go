@@ -20,9 +20,9 @@ import (
 	"granary/core/store/object"
 )
 
-// state describes every version of a bucket as a client can see it: content, headers, tags and lock. It shares no
-// code with the comparison that replication makes.
-func (w *World) state(t *testing.T, name string) (all []string) {
+// describeVersions describes every version of a bucket as a client can see it: content, headers, tags and
+// lock. It shares no code with the comparison that replication makes.
+func (w *World) describeVersions(t *testing.T, name string) (all []string) {
 	t.Helper()
 	b, versions := w.bucketOf(t, name), w.versions(t, name)
 	all = make([]string, len(versions))
@@ -31,8 +31,8 @@ func (w *World) state(t *testing.T, name string) (all []string) {
 		if v.Marker {
 			continue
 		}
-		w.within(t, func(ctx context.Context) error {
-			return w.RunOn(ctx, w.up(), func(ctx context.Context, n *node.Node) (err error) {
+		w.runAsClient(t, func(ctx context.Context) error {
+			return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) (err error) {
 				all[i], err = describeVersion(ctx, n.Objects(), b.ID, v)
 				return err
 			})
@@ -66,10 +66,10 @@ func describeVersion(ctx context.Context, s *object.Store, b bucket.BucketID, v 
 }
 
 // expectEqual waits for an empty backlog, and then compares the whole state of both buckets.
-func (e *elsewhere) expectEqual(t *testing.T) {
+func (e *externalStore) expectEqual(t *testing.T) {
 	t.Helper()
 	e.settle(t)
-	if diff := cmp.Diff(e.w.state(t, "photos"), e.w.state(t, "there")); diff != "" {
+	if diff := cmp.Diff(e.w.describeVersions(t, "photos"), e.w.describeVersions(t, "there")); diff != "" {
 		t.Errorf("(-source +destination)\n%s", diff)
 	}
 }
@@ -93,7 +93,7 @@ func withVersions(t *testing.T, locks bool) func(*World) {
 // putInParts writes an object as a multipart upload of one part. Failures are ignored.
 func (c *client) putInParts(path string, data []byte, header ...string) {
 	c.t.Helper()
-	id := between(c.do("POST", path+"?uploads", nil, header...).Body.String(), "<UploadId>", "<")
+	id := textBetween(c.do("POST", path+"?uploads", nil, header...).Body.String(), "<UploadId>", "<")
 	etag := c.do("PUT", path+"?partNumber=1&uploadId="+id, data).Header().Get("ETag")
 	c.do("POST", path+"?uploadId="+id, []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"+etag+
 		"</ETag></Part></CompleteMultipartUpload>"))
@@ -161,7 +161,7 @@ func (c *client) retention(mode string) string {
 }
 
 // run makes changes while nodes crash and the other store fails, and then heals everything.
-func (m randomChanges) run(e *elsewhere, steps int) {
+func (m randomChanges) run(e *externalStore, steps int) {
 	trouble := 0
 	e.fails = func(*http.Request) (int, bool) {
 		if n := m.r.IntN(100); n < trouble {
@@ -209,7 +209,7 @@ func TestReplicationModel(t *testing.T) {
 			if mode != "unversioned" {
 				setup = withVersions(t, mode == "locked")
 			}
-			w, c, e := copied(t, seed, true, setup)
+			w, c, e := newReplicatedBucket(t, seed, true, setup)
 			m := randomChanges{c, w.Sched.Rand("replication model"), mode == "locked"}
 			for round := range 2 {
 				if round == 1 && mode == "suspended" {

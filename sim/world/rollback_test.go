@@ -43,7 +43,7 @@ func rollBack(t *testing.T, seed uint64, mutants ...string) (denied, there int) 
 	}
 	w.Boot(a)
 	w.mustRun(t, time.Second)
-	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(b) && synced(late) }); err != nil {
+	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return isInSync(b) && isInSync(late) }); err != nil {
 		t.Fatalf("seed %d: %s", seed, w.DescribeMigration())
 	}
 	w.mustRun(t, 30*time.Second)
@@ -112,11 +112,11 @@ func TestRollbackDetectedAfterPeerRestart(t *testing.T) {
 	}
 	w.mustRun(t, 5*time.Second)
 	for _, m := range w.Machines {
-		if whole := synced(m); whole == (m == b) {
+		if whole := isInSync(m); whole == (m == b) {
 			t.Errorf("%s answers for everything: %v", m.Name, whole)
 		}
 	}
-	if err := w.Sched.RunUntil(time.Minute, func() bool { return synced(b) }); err != nil {
+	if err := w.Sched.RunUntil(time.Minute, func() bool { return isInSync(b) }); err != nil {
 		t.Error(w.DescribeMigration())
 	}
 }

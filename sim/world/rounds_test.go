@@ -122,9 +122,9 @@ func (c *client) must(status int, rounds float64, method, target string, body []
 
 func flatWorld(t *testing.T, seed uint64) (*World, *client) {
 	t.Helper()
-	o := DefaultOptions(seed, preset(t, "3dc-100ms-flat"))
+	o := DefaultOptions(seed, presetTopology(t, "3dc-100ms-flat"))
 	o.Net.TCP.InitialWindow, o.Net.TCP.KeepWindow = 1<<16, true // count protocol round trips without TCP slow start
-	w, err := formed(t, o)
+	w, err := newFormedCluster(t, o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,23 +12,23 @@ import (
 	"granary/sim/sched"
 )
 
-// promise is a scenario that succeeds, unless the mutant breaks the step that it depends on.
-type promise struct {
+// mutantScenario is a scenario that succeeds, unless the mutant breaks the step that it depends on.
+type mutantScenario struct {
 	mutant string
 	kept   func(w *World, c *client) bool
 }
 
-// holds runs the scenario with the correct protocol, or with the mutant.
-func (p promise) holds(t *testing.T) {
+// check runs the scenario with the correct protocol, or with the mutant.
+func (p mutantScenario) check(t *testing.T) {
 	t.Helper()
 	for _, mutant := range sched.MutantsToTest(p.mutant) {
-		if kept := p.tell(t, mutant); kept != (mutant == "") {
+		if kept := p.runWith(t, mutant); kept != (mutant == "") {
 			t.Errorf("with mutant %q: the promise is kept: %v", mutant, kept)
 		}
 	}
 }
 
-func (p promise) tell(t *testing.T, mutant string) bool {
+func (p mutantScenario) runWith(t *testing.T, mutant string) bool {
 	t.Helper()
 	w, c := newBucket(t, 1, mutant)
 	w.mustRun(t, 5*time.Second)
@@ -51,7 +51,7 @@ var extraDelay = netsim.Degradation{Delay: 500 * time.Millisecond}
 var (
 	// A commit continues after its client has disconnected. A's clock is behind, so the write has to be
 	// retried with a higher timestamp after that.
-	commitOutlivesClient = promise{"table: a write ends with its client", func(w *World, c *client) bool {
+	commitOutlivesClient = mutantScenario{"table: a write ends with its client", func(w *World, c *client) bool {
 		model, a := w.Net.Model(), w.Machines[0]
 		w.Machines[1].SetWallOffset(40 * time.Second)
 		c.ok(model.Isolate(a.Name))
@@ -65,7 +65,7 @@ var (
 	}}
 	// Replicas return tombstones to the coordinator. A missed the deletion of X, and lists the bucket
 	// together with a replica that has the tombstone.
-	deletedStaysDeleted = promise{"listing: filters before merging", func(w *World, c *client) bool {
+	deletedStaysDeleted = mutantScenario{"listing: filters before merging", func(w *World, c *client) bool {
 		c.expect(200, "PUT", "/photos/x", []byte("meow"))
 		for _, zone := range []string{w.Machines[1].Zone, w.Machines[2].Zone} {
 			c.ok(w.Net.Model().Degrade(zone, w.Machines[0].Zone, extraDelay))
@@ -75,7 +75,7 @@ var (
 		return !bytes.Contains(list.Body.Bytes(), []byte("<Key>x</Key>"))
 	}}
 	// Every read of a block verifies it. Bits flip on A's disk.
-	rotIsNoticed = promise{"block: not verified", func(w *World, c *client) bool {
+	rotIsNoticed = mutantScenario{"block: not verified", func(w *World, c *client) bool {
 		body := bytes.Repeat([]byte("meow"), 50_000)
 		c.expect(200, "PUT", "/photos/x", body)
 		disk := w.Machines[0].Disk
@@ -85,7 +85,7 @@ var (
 		return bytes.Equal(c.from(0).expect(200, "GET", "/photos/x", nil).Body.Bytes(), body)
 	}}
 	// Status 200 is sent only after the first block was read. No disk answers.
-	noEarly200 = promise{"s3: 200 before the first block", func(w *World, c *client) bool {
+	noEarly200 = mutantScenario{"s3: 200 before the first block", func(w *World, c *client) bool {
 		c.expect(200, "PUT", "/photos/x", bytes.Repeat([]byte("meow"), 50_000))
 		for _, m := range w.Machines {
 			m.Disk.Dead = true
@@ -93,14 +93,14 @@ var (
 		return c.do("GET", "/photos/x", nil).Code >= 500
 	}}
 	// Headers that would change what is stored are refused, not ignored.
-	effectIsRefused = promise{"s3: headers with an effect are ignored", func(w *World, c *client) bool {
+	effectIsRefused = mutantScenario{"s3: headers with an effect are ignored", func(w *World, c *client) bool {
 		got := c.do("PUT", "/photos/x", []byte("meow"), "X-Amz-Write-Offset-Bytes", "0")
 		return got.Code == 501 && c.do("GET", "/photos/x", nil).Code == 404
 	}}
 	// The memory for buffers has a limit. The other replicas are silent, so blocks stay in A's memory. Of 60
 	// concurrent objects of a megabyte, A accepts 32. A first upload shows A that its uplink is fast, because the
 	// window of an unmeasured uplink would be the tighter limit.
-	memoryIsBounded = promise{"block: no limit for buffers", func(w *World, c *client) bool {
+	memoryIsBounded = mutantScenario{"block: no limit for buffers", func(w *World, c *client) bool {
 		c.expect(200, "PUT", "/photos/first", content(48<<20))
 		w.mustRun(c.t, time.Second)
 		before := len(w.Machines[0].Disk.Files())
@@ -121,14 +121,14 @@ var (
 	}}
 	// If a replica's clock is ahead, a write costs one more round, once: later timestamps exceed all that
 	// were seen.
-	heardStampsAreExceeded = promise{"hlc: stamps of the wall clock", func(w *World, c *client) bool {
+	heardStampsAreExceeded = mutantScenario{"hlc: stamps of the wall clock", func(w *World, c *client) bool {
 		w.Machines[1].SetWallOffset(30 * time.Second)
 		c.from(1).expect(200, "PUT", "/photos/x", []byte("old"))
 		w.mustRun(c.t, 5*time.Second)
 		return c.from(0).expect(200, "PUT", "/photos/x", []byte("new")).took < 150*time.Millisecond
 	}}
 	// A node finds a bucket that was just created at another node, before gossip brings it.
-	newBucketIsThere = promise{"bucket: absence not confirmed", func(w *World, c *client) bool {
+	newBucketIsThere = mutantScenario{"bucket: absence not confirmed", func(w *World, c *client) bool {
 		for _, zone := range []string{w.Machines[0].Zone, w.Machines[1].Zone} {
 			c.ok(w.Net.Model().Degrade(zone, w.Machines[2].Zone, extraDelay))
 		}
@@ -137,11 +137,11 @@ var (
 	}}
 )
 
-func TestCommitContinuesAfterDisconnect(t *testing.T) { commitOutlivesClient.holds(t) }
-func TestTombstonesReachCoordinator(t *testing.T)     { deletedStaysDeleted.holds(t) }
-func TestBlocksAreVerifiedOnRead(t *testing.T)        { rotIsNoticed.holds(t) }
-func TestNoStatus200BeforeFirstBlock(t *testing.T)    { noEarly200.holds(t) }
-func TestUnsupportedHeadersAreRejected(t *testing.T)  { effectIsRefused.holds(t) }
-func TestUploadMemoryIsBounded(t *testing.T)          { memoryIsBounded.holds(t) }
-func TestTimestampsExceedObservedOnes(t *testing.T)   { heardStampsAreExceeded.holds(t) }
-func TestNewBucketIsVisibleOnAllNodes(t *testing.T)   { newBucketIsThere.holds(t) }
+func TestCommitContinuesAfterDisconnect(t *testing.T) { commitOutlivesClient.check(t) }
+func TestTombstonesReachCoordinator(t *testing.T)     { deletedStaysDeleted.check(t) }
+func TestBlocksAreVerifiedOnRead(t *testing.T)        { rotIsNoticed.check(t) }
+func TestNoStatus200BeforeFirstBlock(t *testing.T)    { noEarly200.check(t) }
+func TestUnsupportedHeadersAreRejected(t *testing.T)  { effectIsRefused.check(t) }
+func TestUploadMemoryIsBounded(t *testing.T)          { memoryIsBounded.check(t) }
+func TestTimestampsExceedObservedOnes(t *testing.T)   { heardStampsAreExceeded.check(t) }
+func TestNewBucketIsVisibleOnAllNodes(t *testing.T)   { newBucketIsThere.check(t) }

@@ -27,8 +27,8 @@ func (c *client) expect(status int, method, target string, body []byte) *answer 
 	return a
 }
 
-// sees requires every node to return body for the object; nil: no object.
-func (c *client) sees(target string, body []byte) {
+// expectOnAllNodes requires every node to return body for the object; nil: no object.
+func (c *client) expectOnAllNodes(target string, body []byte) {
 	c.t.Helper()
 	for i := range c.w.Machines {
 		status := http.StatusOK
@@ -56,16 +56,16 @@ func TestSkewedClocks(t *testing.T) {
 				key := fmt.Sprintf("/bucket/key%d", i)
 				right.expect(200, "PUT", key, []byte("first"))
 				wrong.expect(200, "PUT", key, []byte("second"))
-				c.sees(key, []byte("second"))
+				c.expectOnAllNodes(key, []byte("second"))
 				right.expect(200, "PUT", key, []byte("third"))
-				c.sees(key, []byte("third"))
+				c.expectOnAllNodes(key, []byte("third"))
 				wrong.expect(204, "DELETE", key, nil)
-				c.sees(key, nil)
+				c.expectOnAllNodes(key, nil)
 				right.expect(200, "PUT", key, []byte("fourth"))
-				c.sees(key, []byte("fourth"))
+				c.expectOnAllNodes(key, []byte("fourth"))
 				right.expect(204, "DELETE", key, nil)
 				wrong.expect(200, "PUT", key, []byte("fifth"))
-				c.sees(key, []byte("fifth"))
+				c.expectOnAllNodes(key, []byte("fifth"))
 			}
 		})
 	}
@@ -92,7 +92,7 @@ func TestWritesBeyondMaxSkewAreRejected(t *testing.T) {
 		body := []byte{byte(i)}
 		right.expect(200, "PUT", "/bucket/before", body)
 		right.expect(200, "PUT", "/bucket/ahead", body) // one replica may have the other write
-		c.sees("/bucket/before", body)
+		c.expectOnAllNodes("/bucket/before", body)
 	}
 	if off := w.Machines[3].Node.Cluster().Status().ClockOffset; off < 9*time.Minute {
 		t.Errorf("its status says %v", off)
@@ -120,12 +120,12 @@ func TestBootWithAWrongClock(t *testing.T) {
 		for i := range 3 {
 			key, other := fmt.Sprintf("/bucket/key%d", i), fmt.Sprintf("/bucket/other%d", i)
 			c.from(3).expect(200, "PUT", key, []byte("wrong"))
-			c.sees(key, []byte("wrong"))
+			c.expectOnAllNodes(key, []byte("wrong"))
 			c.expect(200, "PUT", key, []byte("right"))
-			c.sees(key, []byte("right"))
+			c.expectOnAllNodes(key, []byte("right"))
 			c.expect(200, "PUT", other, []byte("right"))
 			c.from(3).expect(204, "DELETE", other, nil)
-			c.sees(other, nil)
+			c.expectOnAllNodes(other, nil)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func TestClocksCorrected(t *testing.T) {
 	for i := range w.Machines {
 		body := []byte{byte(i)}
 		c.from(i).expect(200, "PUT", "/bucket/key", body)
-		c.sees("/bucket/key", body)
+		c.expectOnAllNodes("/bucket/key", body)
 		c.from(i).expect(200, "PUT", fmt.Sprintf("/bucket/other%d", i), body)
 	}
 	w.Crash(w.Machines[2])
@@ -158,7 +158,7 @@ func TestClocksCorrected(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.from(2).expect(200, "PUT", "/bucket/key", []byte("after"))
-	c.sees("/bucket/key", []byte("after"))
+	c.expectOnAllNodes("/bucket/key", []byte("after"))
 }
 
 // TestTwoNodesKeepOwnClocks checks that in a two-node cluster, where no majority can identify the wrong
@@ -167,7 +167,7 @@ func TestTwoNodesKeepOwnClocks(t *testing.T) {
 	o := DefaultOptions(8, netsim.UniformTopology("two", 2, 1, netsim.Path{Delay: 10 * time.Millisecond},
 		netsim.Path{}))
 	o.Replicas = 2
-	w, err := formed(t, o)
+	w, err := newFormedCluster(t, o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func TestK2VWriteBypassesStalledLocalCommit(t *testing.T) {
 	w, c := stallCoordinator(t)
 	items, began := k2vClient(w, 0, c.key), w.Sched.Now()
 	items.Bucket = "photos"
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		_, err := items.Insert(ctx, "pk", "sk", "", k2v.Value("value"))
 		return err
 	})

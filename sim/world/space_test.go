@@ -11,7 +11,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-func (c *client) fullness() admin.UsageReport {
+func (c *client) usageReport() admin.UsageReport {
 	c.t.Helper()
 	c.w.mustRun(c.t, 5*time.Second)
 	return answerOf[admin.UsageReport](c, "GET", "/v1/usage", "")
@@ -25,7 +25,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	o.Capacity = 20 * size
 	w, c := withBucket(t, o)
 	for i := range int64(20) {
-		f := c.fullness()
+		f := c.usageReport()
 		left := (20 - i) * size
 		if f.Free > left || f.Free < left-size/5 || (len(f.Warnings) > 0) != (i >= 17) {
 			t.Fatalf("with %d objects: room for %d, warnings %q", i, f.Free, f.Warnings)
@@ -37,7 +37,7 @@ func TestCapacityIsALimit(t *testing.T) {
 		w.BootIfDown(m)
 	}
 	w.mustRun(t, 30*time.Second)
-	c.expect(507, "PUT", "/photos/large", unique("large", size))
+	c.expect(507, "PUT", "/photos/large", uniqueContent("large", size))
 	c.expect(507, "PUT", "/photos/small", []byte("small"))
 	c.expect(200, "GET", "/photos/0", nil)
 	c.expect(204, "DELETE", "/photos/0", nil)
@@ -48,7 +48,7 @@ func TestCapacityIsALimit(t *testing.T) {
 
 	number := w.Machines[0].Node.Cluster().LayoutNumber()
 	c.ok(w.stage(w.Machines[0], w.Machines[0], 10*size))
-	if _, text := operator(t, w, 0, "POST", "/v1/layout/apply", `{"yes":true}`, nil); !strings.Contains(text,
+	if _, text := sendAdminRequest(t, w, 0, "POST", "/v1/layout/apply", `{"yes":true}`, nil); !strings.Contains(text,
 		"no_room") {
 		t.Errorf("a capacity below the data: %s", text)
 	}
@@ -57,7 +57,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	}
 	answerOf[admin.ApplyResult](c, "POST", "/v1/layout/apply", "")
 	w.mustSettle(t, number)
-	if f := c.fullness(); f.Nodes[0].Percent != 50 {
+	if f := c.usageReport(); f.Nodes[0].Percent != 50 {
 		t.Errorf("with twice the capacity: %+v", f.Nodes)
 	}
 	c.store("large", size)
@@ -100,7 +100,7 @@ func TestRepairAtCapacity(t *testing.T) {
 	c.ok(w.stage(small, small, 1<<30))
 	c.ok(w.apply(small))
 	w.mustRun(t, 3*time.Minute)
-	c.finds(c.verify(`{"full":true}`), "intact, 103 with 3 in 3")
+	c.expectReport(c.verify(`{"full":true}`), "intact, 103 with 3 in 3")
 }
 
 // Repairs do not fill a small node beyond its capacity, and the partitions that it lacks are counted.
@@ -114,7 +114,7 @@ func TestRepairRespectsCapacity(t *testing.T) {
 	}
 	w.mustRun(t, 3*time.Minute)
 	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
-		len(small.Disk.Files()) != 2 || c.fullness().LimitedBy != small.Name {
+		len(small.Disk.Files()) != 2 || c.usageReport().LimitedBy != small.Name {
 		t.Errorf("%d blocks on the small node; %s", len(small.Disk.Files()), i.Text)
 	}
 }
@@ -125,14 +125,14 @@ func TestSpaceIsFreedAcrossRestarts(t *testing.T) {
 	o.GC = table.GCForRequestMax(6 * time.Minute)
 	w, c := withBucket(t, o)
 	c.store("k", 1_000_000)
-	before := c.fullness()
+	before := c.usageReport()
 	c.expect(204, "DELETE", "/photos/k", nil)
 	for i := range 24 {
 		w.Kill(w.Machines[i%3])
 		w.BootIfDown(w.Machines[i%3])
 		w.mustRun(t, time.Minute)
 	}
-	if after := c.fullness(); after.Free < before.Free+990_000 {
+	if after := c.usageReport(); after.Free < before.Free+990_000 {
 		t.Errorf("before %+v, after %+v", before.Nodes, after.Nodes)
 	}
 }
@@ -148,7 +148,7 @@ func TestCapacityForecast(t *testing.T) {
 	}
 	w.Crash(w.Machines[0])
 	w.BootIfDown(w.Machines[0])
-	if f := c.fullness(); f.DaysLeft != 10 || !strings.Contains(fmt.Sprint(f.Warnings), "full within 10 days") {
+	if f := c.usageReport(); f.DaysLeft != 10 || !strings.Contains(fmt.Sprint(f.Warnings), "full within 10 days") {
 		t.Errorf("%+v, warnings %q", f.ClusterSpace, f.Warnings)
 	}
 }
@@ -157,7 +157,7 @@ func TestCapacityForecast(t *testing.T) {
 func TestRejoinKeepsCapacity(t *testing.T) {
 	w, _ := withBucket(t, threeSites(5))
 	w.opts.Capacity /= 2
-	w.lose(t, w.Machines[1], w.Machines[0])
+	w.loseStoreAndRejoin(t, w.Machines[1], w.Machines[0])
 	if staged := w.Machines[0].Node.Cluster().Status().Pending; len(staged) > 0 {
 		t.Errorf("staged: %+v", staged)
 	}

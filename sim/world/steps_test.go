@@ -41,7 +41,7 @@ func (m *Machine) votes(t *testing.T) (votes map[string]bool, voter bool) {
 // must copy the registers, so that it knows the votes of the lost store.
 func TestReplacementStoreCopiesVotes(t *testing.T) {
 	w, c := spareWorld(t, 1)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 32 {
 		m.put(8*i, 1)
 	}
@@ -56,7 +56,7 @@ func TestReplacementStoreCopiesVotes(t *testing.T) {
 	if p := operator.Node.Cluster().Status().Change; err != nil || len(full.Live) != 1 || p == nil {
 		t.Fatalf("the global tables are not through, or all is: %+v %s", full, w.DescribeMigration())
 	}
-	w.lose(t, lost, operator)
+	w.loseStoreAndRejoin(t, lost, operator)
 	if _, voter := lost.votes(t); voter {
 		t.Fatal("a store that was just lost votes")
 	}
@@ -81,7 +81,7 @@ func TestReplacementStoreCopiesVotes(t *testing.T) {
 // therefore complete one by one while rows are still being copied.
 func TestPartitionsCompleteIncrementally(t *testing.T) {
 	w, c := spareWorld(t, 2)
-	m := &moving{client: c, text: map[int]string{}}
+	m := &bucketProbe{client: c, text: map[int]string{}}
 	for i := range 200 {
 		m.put(8*i+1, 1) // with its row
 	}
@@ -116,7 +116,7 @@ func TestPartitionsCompleteIncrementally(t *testing.T) {
 func TestReadsSkipStragglers(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: endless wait for stragglers") {
 		w, c := spareWorld(t, 1, mutant)
-		m := &moving{client: c, text: map[int]string{}}
+		m := &bucketProbe{client: c, text: map[int]string{}}
 		for i := range 40 {
 			m.put(8*i, 1) // in a block
 		}
@@ -127,7 +127,7 @@ func TestReadsSkipStragglers(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.mustRun(t, 3*time.Minute)
-		if !synced(added) || synced(lags) {
+		if !isInSync(added) || isInSync(lags) {
 			t.Fatal(w.DescribeMigration())
 		}
 		w.Crash(w.Machines[0])

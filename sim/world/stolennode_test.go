@@ -15,9 +15,9 @@ import (
 	"granary/netsim"
 )
 
-// theft is a cluster of four storage nodes in four zones, with some objects. The last node was stolen, and
+// stolenNodeCluster is a cluster of four storage nodes in four zones, with some objects. The last node was stolen, and
 // goes on running.
-type theft struct {
+type stolenNodeCluster struct {
 	*World
 	*client
 	t      *testing.T
@@ -25,11 +25,11 @@ type theft struct {
 	honest []*Machine
 }
 
-func stolen(t *testing.T, seed uint64) *theft {
+func newStolenNodeCluster(t *testing.T, seed uint64) *stolenNodeCluster {
 	t.Helper()
 	topology := netsim.UniformTopology("theft", 4, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	w, c := withBucket(t, DefaultOptions(seed, topology))
-	s := &theft{World: w, client: c, t: t, thief: w.Machines[3], honest: w.Machines[:3]}
+	s := &stolenNodeCluster{World: w, client: c, t: t, thief: w.Machines[3], honest: w.Machines[:3]}
 	for i := range 20 {
 		c.expect(200, "PUT", fmt.Sprintf("/photos/%03d", i), content(padding))
 	}
@@ -37,26 +37,26 @@ func stolen(t *testing.T, seed uint64) *theft {
 }
 
 // removeNow removes the thief, as an operator at machine at does.
-func (s *theft) removeNow(at *Machine) (r membership.RemovalResult, err error) {
-	err = s.operate(at, func(ctx context.Context, c *membership.Cluster) (err error) {
+func (s *stolenNodeCluster) removeNow(at *Machine) (r membership.RemovalResult, err error) {
+	err = s.operateOnLayout(at, func(ctx context.Context, c *membership.Cluster) (err error) {
 		r, err = c.RemoveNow(ctx, s.thief.ID)
 		return err
 	})
 	return r, err
 }
 
-// refused reports whether a machine refuses the thief's key.
-func (s *theft) refused(m *Machine) bool {
+// refusesThief reports whether a machine refuses the thief's key.
+func (s *stolenNodeCluster) refusesThief(m *Machine) bool {
 	return !m.Down() && !m.Node.Cluster().AllowsConnection(s.thief.ID)
 }
 
-// repaired runs until the honest machines have a layout without the thief, and hold all of its data.
-func (s *theft) repaired() {
+// awaitRepair runs until the honest machines have a layout without the thief, and hold all of its data.
+func (s *stolenNodeCluster) awaitRepair() {
 	s.t.Helper()
 	err := s.Sched.RunUntil(5*time.Minute, func() bool {
 		return !slices.ContainsFunc(s.honest, func(m *Machine) bool {
 			l := m.Node.Cluster().Layouts()
-			return l.Migrating() || slices.Contains(l.Layout.StorageNodes(), s.thief.ID) || !synced(m)
+			return l.Migrating() || slices.Contains(l.Layout.StorageNodes(), s.thief.ID) || !isInSync(m)
 		})
 	})
 	if err != nil {
@@ -68,14 +68,14 @@ func (s *theft) repaired() {
 // writes, while the other nodes keep serving and replace its replicas.
 func TestStolenNodeIsExcluded(t *testing.T) {
 	for seed := range uint64(3) {
-		s := stolen(t, seed)
+		s := newStolenNodeCluster(t, seed)
 		began := s.Sched.Now()
 		r, err := s.removeNow(s.honest[1])
 		if err != nil || len(r.Unnotified) != 0 || r.Delay != nil || r.Layout < 2 {
 			t.Fatalf("seed %d: %+v, %v", seed, r, err)
 		}
 		for _, m := range s.honest {
-			if took := s.Sched.Now() - began; !s.refused(m) || took > 5*time.Second {
+			if took := s.Sched.Now() - began; !s.refusesThief(m) || took > 5*time.Second {
 				t.Errorf("seed %d: %s admits it after %v", seed, m.Name, took)
 			}
 		}
@@ -101,7 +101,7 @@ func TestStolenNodeIsExcluded(t *testing.T) {
 				t.Errorf("seed %d: %s through the stolen node: %d", seed, what, got.Code)
 			}
 		}
-		s.repaired()
+		s.awaitRepair()
 		s.Crash(s.honest[0]) // one of three may fail again
 		s.mustRun(t, 5*time.Second)
 		for i := range 20 {
@@ -113,7 +113,7 @@ func TestStolenNodeIsExcluded(t *testing.T) {
 // Removing a stolen node does not wait for a migration in progress. The next layout, which the cluster
 // creates automatically, replaces the removed node's replicas.
 func TestStolenNodeRemovalDuringMigration(t *testing.T) {
-	s := stolen(t, 5)
+	s := newStolenNodeCluster(t, 5)
 	s.ok(s.stage(s.honest[0], s.honest[0], 1<<41))
 	s.ok(s.apply(s.honest[0]))
 	r, err := s.removeNow(s.honest[2])
@@ -121,12 +121,12 @@ func TestStolenNodeRemovalDuringMigration(t *testing.T) {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	for _, m := range s.honest {
-		if !s.refused(m) {
+		if !s.refusesThief(m) {
 			t.Errorf("%s admits it", m.Name)
 		}
 	}
 	s.expect(200, "PUT", "/photos/new", []byte("written during both"))
-	s.repaired()
+	s.awaitRepair()
 	for i := range 20 {
 		s.expect(200, "GET", fmt.Sprintf("/photos/%03d", i), nil)
 	}
@@ -135,23 +135,23 @@ func TestStolenNodeRemovalDuringMigration(t *testing.T) {
 // Removing a stolen node has no effect without a majority of the other nodes. An offline member learns of the
 // removal when it returns.
 func TestStolenNodeRemovalNeedsMajority(t *testing.T) {
-	s := stolen(t, 6)
+	s := newStolenNodeCluster(t, 6)
 	a, b, c := s.honest[0], s.honest[1], s.honest[2]
 	s.Crash(b)
 	s.Crash(c)
 	s.mustRun(t, 5*time.Second)
-	if r, err := s.removeNow(a); !errors.Is(err, membership.ErrNoMajority) || s.refused(a) {
+	if r, err := s.removeNow(a); !errors.Is(err, membership.ErrNoMajority) || s.refusesThief(a) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	s.Boot(b)
 	s.mustRun(t, 10*time.Second)
 	r, err := s.removeNow(a)
-	if err != nil || !slices.Equal(r.Unnotified, []rt.NodeID{c.ID}) || !s.refused(a) || !s.refused(b) {
+	if err != nil || !slices.Equal(r.Unnotified, []rt.NodeID{c.ID}) || !s.refusesThief(a) || !s.refusesThief(b) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	s.Boot(c)
-	if err := s.Sched.RunUntil(10*time.Second, func() bool { return s.refused(c) }); err != nil {
+	if err := s.Sched.RunUntil(10*time.Second, func() bool { return s.refusesThief(c) }); err != nil {
 		t.Errorf("%s does not learn of it: %v", c.Name, err)
 	}
-	s.repaired()
+	s.awaitRepair()
 }

@@ -12,8 +12,8 @@ import (
 	"granary/sim/sched"
 )
 
-// within runs f as a client outside the cluster.
-func (w *World) within(t *testing.T, f func(ctx context.Context) error) {
+// runAsClient runs f as a client outside the cluster.
+func (w *World) runAsClient(t *testing.T, f func(ctx context.Context) error) {
 	t.Helper()
 	if err := w.Do(10*time.Minute, f); err != nil {
 		t.Fatal(err)
@@ -26,7 +26,7 @@ func TestK2VTokenNeverCoversUnreadSibling(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("k2v: token covers siblings") {
 		w, c := newBucket(t, 1, mutant)
 		ctx, values := w.Env.Background(), []k2v.Value(nil)
-		w.within(t, func(context.Context) error {
+		w.runAsClient(t, func(context.Context) error {
 			k := k2vClient(w, 0, c.key)
 			k.Bucket = "photos"
 			if _, err := k.Insert(ctx, "pk", "sk", "", k2v.Value("theirs")); err != nil {
@@ -59,7 +59,7 @@ func TestK2VNewStoreUsesNewWriterID(t *testing.T) {
 	lost := w.Machines[0]
 	write := func(value string) (writers []uint64) {
 		ctx := w.Env.Background()
-		w.within(t, func(context.Context) error {
+		w.runAsClient(t, func(context.Context) error {
 			k := k2vClient(w, 0, c.key)
 			k.Bucket = "photos"
 			token, err := k.Insert(ctx, "pk", value, "", k2v.Value(value))
@@ -78,8 +78,8 @@ func TestK2VNewStoreUsesNewWriterID(t *testing.T) {
 	before := write("before")
 	w.Crash(lost)
 	lost.SetWallOffset(0)
-	w.lose(t, lost, w.Machines[1])
-	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return synced(lost) }); err != nil {
+	w.loseStoreAndRejoin(t, lost, w.Machines[1])
+	if err := w.Sched.RunUntil(2*time.Minute, func() bool { return isInSync(lost) }); err != nil {
 		t.Fatal(w.DescribeMigration())
 	}
 	after := write("after")
@@ -93,7 +93,7 @@ func TestK2VNewStoreUsesNewWriterID(t *testing.T) {
 func TestK2VFutureTokenIsRejected(t *testing.T) {
 	w, c := newBucket(t, 1)
 	ctx := w.Env.Background()
-	w.within(t, func(context.Context) error {
+	w.runAsClient(t, func(context.Context) error {
 		k := k2vClient(w, 0, c.key)
 		k.Bucket = "photos"
 		token, err := k.Insert(ctx, "pk", "sk", "", k2v.Value("one"))

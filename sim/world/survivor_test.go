@@ -18,7 +18,7 @@ func (c *client) destroyAllButFirst() {
 	}
 	c.w.mustRun(c.t, 15*time.Second)
 	for _, m := range c.w.Machines[1:] {
-		c.ok(c.w.operate(c.w.Machines[0], func(ctx context.Context, cluster *membership.Cluster) error {
+		c.ok(c.w.operateOnLayout(c.w.Machines[0], func(ctx context.Context, cluster *membership.Cluster) error {
 			return cluster.MarkNodeLost(ctx, m.ID)
 		}))
 	}

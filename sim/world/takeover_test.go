@@ -20,7 +20,7 @@ import (
 // took part in the last GC round, and for one whose watermark is behind that of the source.
 func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 	for _, watermarkBehind := range []bool{false, true} {
-		f := newCollecting(t, "")
+		f := newK2VGCCluster(t, "")
 		f.insert(0, "sk", "", k2v.Value("old"))
 		f.insert(0, "deleted", f.insert(0, "deleted", "", k2v.Value("x")), nil) // causes a GC round
 		f.collectedBut(1)
@@ -35,7 +35,7 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 			f.BootIfDown(m)
 		}
 		f.mustRun(t, 10*time.Second)
-		pk, _ := f.copies(target)
+		pk, _ := f.exportItems(target)
 		f.do("take over", func(ctx context.Context) error {
 			return f.RunOn(ctx, target, func(ctx context.Context, n *node.Node) error {
 				err := n.Tables().ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(pk)},
@@ -56,7 +56,7 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 				return err
 			})
 		})
-		if got := f.reads("sk"); strings.Count(got, `"old"`) != 1 || strings.Count(got, `"new"`) != 1 {
+		if got := f.readOnAllNodes("sk"); strings.Count(got, `"old"`) != 1 || strings.Count(got, `"new"`) != 1 {
 			t.Errorf("watermark behind: %v: reads show %s, want both values", watermarkBehind, got)
 		}
 	}

@@ -58,13 +58,13 @@ func (l *slowLog) expectNone() {
 	}
 }
 
-// pause is an empty reader that takes time.
-type pause struct {
+// delayingReader is an empty reader that takes time.
+type delayingReader struct {
 	env *sched.Env
 	d   time.Duration
 }
 
-func (p pause) Read([]byte) (int, error) {
+func (p delayingReader) Read([]byte) (int, error) {
 	if err := p.env.Sleep(p.env.Background(), p.d); err != nil {
 		return 0, err
 	}
@@ -76,9 +76,9 @@ func TestSlowRequestLogNamesASlowClient(t *testing.T) {
 	s3 := w.S3Client(c.key, time.Minute)
 	put := func(size int, wait time.Duration) (id string) {
 		data := content(size)
-		w.within(t, func(context.Context) error {
+		w.runAsClient(t, func(context.Context) error {
 			resp, _, err := s3.Fetch(0, wire.Request{Method: "PUT", Target: "/photos/a", Length: int64(size),
-				Body: io.MultiReader(bytes.NewReader(data[:size/2]), pause{w.Env, wait},
+				Body: io.MultiReader(bytes.NewReader(data[:size/2]), delayingReader{w.Env, wait},
 					bytes.NewReader(data[size/2:]))})
 			if err == nil && resp.Status == http.StatusOK {
 				id = resp.Header.Get("X-Amz-Request-Id")
@@ -99,13 +99,13 @@ func TestSlowRequestLogNamesASlowClient(t *testing.T) {
 	}
 	log.expectNone()
 
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		resp, err := s3.Do(0, wire.Request{Method: "GET", Target: "/photos/a"})
 		if err != nil {
 			return err
 		}
 		defer resp.Close()
-		_, err = io.Copy(io.Discard, io.MultiReader(pause{w.Env, 5 * time.Second}, resp.Body))
+		_, err = io.Copy(io.Discard, io.MultiReader(delayingReader{w.Env, 5 * time.Second}, resp.Body))
 		return err
 	})
 	w.mustRun(t, time.Second)
@@ -130,7 +130,7 @@ func TestSlowRequestLogNamesASlowReplica(t *testing.T) {
 	w.mustRun(t, 10*time.Second) // until c1 has committed the earlier writes
 	items := k2vClient(w, 0, c.key)
 	items.Bucket = "photos"
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		_, err := items.Insert(ctx, "pk", "sk", "", k2v.Value("value"))
 		return err
 	})
@@ -141,7 +141,7 @@ func TestLongPollIsNotSlow(t *testing.T) {
 	w, c, log := withSlowLog(t)
 	items, began := k2vClient(w, 0, c.key), w.Sched.Now()
 	items.Bucket = "photos"
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		token, err := items.Insert(ctx, "pk", "sk", "", k2v.Value("value"))
 		_, _ = items.Poll(ctx, "pk", "sk", token, 5*time.Second) // reports that nothing has changed
 		return err
@@ -194,7 +194,7 @@ func TestTraceFollowsTheCluster(t *testing.T) {
 
 	for _, query := range []string{"cursor=x", "status=teapot", "min_duration=-1s", "bucket=%ff"} {
 		var out any
-		if code, text := operator(t, w, 0, "GET", "/v1/trace?"+query, "", &out); code != http.StatusBadRequest {
+		if code, text := sendAdminRequest(t, w, 0, "GET", "/v1/trace?"+query, "", &out); code != http.StatusBadRequest {
 			t.Errorf("%s: %d %s", query, code, text)
 		}
 	}

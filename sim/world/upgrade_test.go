@@ -17,7 +17,7 @@ var (
 )
 
 // install restarts a machine with a program, while the client works through another one.
-func (m *moving) install(i int, p membership.BuildInfo) {
+func (m *bucketProbe) install(i int, p membership.BuildInfo) {
 	w, machine := m.w, m.w.Machines[i]
 	w.Kill(machine)
 	w.mustRun(m.t, time.Second)
@@ -34,16 +34,16 @@ func (m *moving) install(i int, p membership.BuildInfo) {
 // neither start nor join.
 func TestRollingUpgrade(t *testing.T) {
 	for seed := range uint64(3) {
-		w := unformed(t, seed, 4, oldProgram)
+		w := newUnjoinedMachines(t, seed, 4, oldProgram)
 		if err := w.FormCluster(); err != nil {
 			t.Fatal(err)
 		}
-		m, order := filled(t, w), w.Sched.Rand("upgrade").Perm(len(w.Machines))
+		m, order := newPopulatedBucket(t, w), w.Sched.Rand("upgrade").Perm(len(w.Machines))
 		first, last := order[0], w.Machines[order[3]]
 		says := func(at int, request, want string) {
 			t.Helper()
 			method, path, _ := strings.Cut(request, " ")
-			if _, text := operator(t, w, at, method, path, "", nil); !strings.Contains(text, want) {
+			if _, text := sendAdminRequest(t, w, at, method, path, "", nil); !strings.Contains(text, want) {
 				t.Fatalf("seed %d: %s: %s, want %s", seed, request, text, want)
 			}
 		}
@@ -65,7 +65,7 @@ func TestRollingUpgrade(t *testing.T) {
 		m.install(order[3], newProgram)
 		says(first, finish, `"from":0`)
 		for i := range w.Machines {
-			if says(i, feature, "{}"); warns(t, w, i, "upgrade") {
+			if says(i, feature, "{}"); hasWarning(t, w, i, "upgrade") {
 				t.Errorf("seed %d: node %d still warns", seed, i)
 			}
 		}
@@ -91,7 +91,7 @@ func knowsVersions(t *testing.T, w *World) {
 	}
 	for at := range w.Machines {
 		var nodes []admin.Node
-		operator(t, w, at, "GET", "/v1/nodes", "", &nodes)
+		sendAdminRequest(t, w, at, "GET", "/v1/nodes", "", &nodes)
 		for _, n := range nodes {
 			if n.Version != want[n.Name] {
 				t.Errorf("node %d says that %s runs %q, want %q", at, n.Name, n.Version, want[n.Name])

@@ -33,8 +33,8 @@ func threeSites(seed uint64) Options {
 		netsim.Path{}))
 }
 
-// unique returns content that shares no block with that of another name.
-func unique(name string, size int) []byte {
+// uniqueContent returns content that shares no block with that of another name.
+func uniqueContent(name string, size int) []byte {
 	data := make([]byte, size)
 	rand.NewChaCha8(blake3.Sum256([]byte(name))).Read(data)
 	return data
@@ -43,7 +43,7 @@ func unique(name string, size int) []byte {
 // store writes an object, and returns the hash of its last block.
 func (c *client) store(key string, size int) block.Hash {
 	c.t.Helper()
-	data := unique(key, size)
+	data := uniqueContent(key, size)
 	c.expect(200, "PUT", "/photos/"+key, data)
 	return blake3.Sum256(data[size/block.SizeMax*block.SizeMax:])
 }
@@ -51,7 +51,7 @@ func (c *client) store(key string, size int) block.Hash {
 // answerOf returns the answer of the admin API at the client's machine.
 func answerOf[T any](c *client, method, path, body string) (out T) {
 	c.t.Helper()
-	if code, text := operator(c.t, c.w, c.at, method, path, body, &out); code != http.StatusOK {
+	if code, text := sendAdminRequest(c.t, c.w, c.at, method, path, body, &out); code != http.StatusOK {
 		c.t.Fatalf("%s %s: %d %s", method, path, code, text)
 	}
 	return out
@@ -61,11 +61,11 @@ func answerOf[T any](c *client, method, path, body string) (out T) {
 func (c *client) verify(request string) *verify.Report {
 	c.t.Helper()
 	answerOf[verify.Report](c, "POST", "/v1/verify", request)
-	return c.verified()
+	return c.awaitVerification()
 }
 
-// verified waits for the end of verifications, and returns the latest report.
-func (c *client) verified() *verify.Report {
+// awaitVerification waits for the end of verifications, and returns the latest report.
+func (c *client) awaitVerification() *verify.Report {
 	c.t.Helper()
 	c.ok(c.w.Sched.RunUntil(time.Hour, func() bool {
 		spot, full := c.w.Machines[c.at].Node.Verifier().LocalReports()
@@ -74,8 +74,8 @@ func (c *client) verified() *verify.Report {
 	return answerOf[admin.Integrity](c, "GET", "/v1/verify", "").Last
 }
 
-// finds compares a report with its verdict and counts, then its nodes, then its worst objects.
-func (c *client) finds(r *verify.Report, want ...string) {
+// expectReport compares a report with its verdict and counts, then its nodes, then its worst objects.
+func (c *client) expectReport(r *verify.Report, want ...string) {
 	c.t.Helper()
 	got := []string{string(r.Verdict)}
 	for _, class := range r.Classes {
@@ -102,7 +102,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 	c.store("empty", 0)
 	once, twice, all := c.store("once", 2<<20+5), c.store("twice", padding), c.store("thrice", padding)
 	r := c.verify("")
-	c.finds(r, "intact, 5 with 3 in 3")
+	c.expectReport(r, "intact, 5 with 3 in 3")
 	if want := int64(100 + 2<<20 + 5 + 2*padding); r.Bytes != want || !r.CoversAllData() {
 		t.Errorf("%+v, want all %d bytes", r, want)
 	}
@@ -117,7 +117,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 		one.Disk.FlipBit(all, 1)
 		one.Node.Jobs().Find(blockrepair.ResyncJob).Pause()
 	}
-	c.finds(c.verify(`{"full":true}`),
+	c.expectReport(c.verify(`{"full":true}`),
 		"unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
 		"a1: 2 damaged, 0 missing, 0 unanswered", "b1: 3 damaged, 0 missing, 0 unanswered",
 		"c1: 2 damaged, 0 missing, 0 unanswered", "thrice: 0", "twice: 1", "a-small: 2", "once: 2")
@@ -131,7 +131,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 		one.Node.Jobs().Find(blockrepair.ResyncJob).Resume()
 	}
 	w.mustRun(t, 30*time.Second)
-	c.finds(c.verify(""), "intact, 4 with 3 in 3")
+	c.expectReport(c.verify(""), "intact, 4 with 3 in 3")
 }
 
 // The warning about unreadable objects lasts until their bucket is verified again, whatever is verified in between.
@@ -173,7 +173,8 @@ func TestVerifyFindsMissedWrites(t *testing.T) {
 	c.store("replaced", 20)
 	lacks := func(faults string) {
 		t.Helper()
-		c.finds(c.verify(`{"full":true}`), "degraded, 2 with 2 in 2", "c1: 0 damaged, "+faults, "new: 2", "replaced: 2")
+		c.expectReport(c.verify(`{"full":true}`), "degraded, 2 with 2 in 2", "c1: 0 damaged, "+faults,
+			"new: 2", "replaced: 2")
 	}
 	lacks("0 missing, 3 unanswered")
 	w.mustRun(t, 2*time.Minute)
@@ -182,7 +183,7 @@ func TestVerifyFindsMissedWrites(t *testing.T) {
 	lacks("3 missing, 0 unanswered")
 	w.ResumeAntiEntropy()
 	w.mustRun(t, 3*time.Minute)
-	c.finds(c.verify(""), "intact, 2 with 3 in 3")
+	c.expectReport(c.verify(""), "intact, 2 with 3 in 3")
 }
 
 // Verification reads noncurrent versions and every part of an object.
@@ -194,8 +195,8 @@ func TestVerifyVersionsAndParts(t *testing.T) {
 	c.expect(204, "DELETE", "/photos/k", nil)
 	_, id, _ := strings.Cut(c.expect(200, "POST", "/photos/parts?uploads", nil).Body.String(), "<UploadId>")
 	id, _, _ = strings.Cut(id, "<")
-	list, last := "", unique("last", 7)
-	for i, data := range [][]byte{unique("first", 5<<20+1), last} { // a block more than the size suggests
+	list, last := "", uniqueContent("last", 7)
+	for i, data := range [][]byte{uniqueContent("first", 5<<20+1), last} { // a block more than the size suggests
 		a := c.expect(200, "PUT", fmt.Sprintf("/photos/parts?partNumber=%d&uploadId=%s", i+1, id), data)
 		list += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>", i+1, a.Header().Get("ETag"))
 	}
@@ -204,7 +205,7 @@ func TestVerifyVersionsAndParts(t *testing.T) {
 	w.mustRun(t, time.Second)
 	w.Machines[1].Disk.FlipBit(null, 3)
 	w.Machines[1].Disk.FlipBit(blake3.Sum256(last), 3)
-	c.finds(c.verify(`{"bucket":"photos","full":true}`), "degraded, 1 with 3 in 3, 2 with 2 in 2",
+	c.expectReport(c.verify(`{"bucket":"photos","full":true}`), "degraded, 1 with 3 in 3, 2 with 2 in 2",
 		"b1: 2 damaged, 0 missing, 0 unanswered", "k: 2", "parts: 2")
 }
 
@@ -235,7 +236,7 @@ func TestSpotCheck(t *testing.T) {
 	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
 		t.Errorf("a sample counts as complete: %s", i.Verified)
 	}
-	c.finds(c.from(1).verify(""), "intact, 600 with 3 in 3")
+	c.expectReport(c.from(1).verify(""), "intact, 600 with 3 in 3")
 	c.ok(w.WithBucket("photos", func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		for _, rank := range []uint64{0, 1, 99, 100, 377, 599, 607} {
 			key, err := w.Machines[0].Node.Objects().KeyAtRank(b.ID, rank)
@@ -256,12 +257,12 @@ func TestFullVerification(t *testing.T) {
 		w.mustRun(t, 30*time.Second)
 	}
 	begin()
-	if code, text := operator(t, w, 0, "POST", "/v1/verify", `{"full":true}`, nil); code != 409 {
+	if code, text := sendAdminRequest(t, w, 0, "POST", "/v1/verify", `{"full":true}`, nil); code != 409 {
 		t.Errorf("a second one: %d %s", code, text)
 	}
 	c.store("folder/400", manySize)
 	c.expect(204, "DELETE", "/photos/folder/401", nil)
-	c.finds(c.verified(), "intact, 598 with 3 in 3")
+	c.expectReport(c.awaitVerification(), "intact, 598 with 3 in 3")
 
 	begin()
 	w.Crash(w.Machines[1])
@@ -270,7 +271,7 @@ func TestFullVerification(t *testing.T) {
 	w.BootIfDown(w.Machines[1])
 	w.BootIfDown(w.Machines[2])
 	w.mustRun(t, 3*time.Minute)
-	if r := c.verified(); r.Verdict != verify.Unknown || r.CoversAllData() {
+	if r := c.awaitVerification(); r.Verdict != verify.Unknown || r.CoversAllData() {
 		t.Errorf("without a quorum: %+v", r)
 	}
 
@@ -287,8 +288,8 @@ func TestFullVerification(t *testing.T) {
 	if unsound, err := w.CheckIntegrity(); err != nil || len(unsound) > 0 {
 		t.Error(unsound, err)
 	}
-	r := c.verified()
-	if c.finds(r, "intact, 599 with 3 in 3"); r.Bytes != 599*manySize {
+	r := c.awaitVerification()
+	if c.expectReport(r, "intact, 599 with 3 in 3"); r.Bytes != 599*manySize {
 		t.Errorf("%d bytes", r.Bytes)
 	}
 }
@@ -303,11 +304,11 @@ func TestVerifyDuringMigration(t *testing.T) {
 	}
 	m[4].Node.Jobs().Find(rebalance.JobName).Pause()
 	c.ok(errors.Join(w.stage(m[0], m[0], -1), w.stage(m[0], m[4], 1<<40), w.apply(m[0])))
-	c.finds(c.verify(""), "intact, 1 with 3 in 3")
+	c.expectReport(c.verify(""), "intact, 1 with 3 in 3")
 	number := m[0].Node.Cluster().LayoutNumber()
 	m[4].Node.Jobs().Find(rebalance.JobName).Resume()
 	w.mustSettle(t, number-1)
-	c.finds(c.verify(""), "intact, 1 with 3 in 2")
+	c.expectReport(c.verify(""), "intact, 1 with 3 in 2")
 }
 
 // A report is signed by its node, and cannot be changed.
@@ -337,7 +338,7 @@ func TestVerifyAfterFailedWrite(t *testing.T) {
 	c.store("filler", 1_040_000)
 	w.mustRun(t, 5*time.Second)
 	c.from(2).do("PUT", "/photos/k", []byte("only c1 has room"))
-	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 3 in 3, 1 with 2 in 2",
+	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 3 in 3, 1 with 2 in 2",
 		"c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
 }
 
@@ -349,7 +350,7 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 	w.mustRun(t, time.Minute)
 	m := w.Machines[2]
 	key := m.rowsOf(replica.Object)[0]
-	w.within(t, func(ctx context.Context) error {
+	w.runAsClient(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
 			return n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				rows(key).Records().Delete(key)
@@ -357,7 +358,8 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 			})
 		})
 	})
-	c.finds(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2", "c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
+	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2",
+		"c1: 0 damaged, 1 missing, 0 unanswered", "k: 2")
 }
 
 // Of the two nodes that have a block, only one gets a permit to stop, although the quorums allow both.

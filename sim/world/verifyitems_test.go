@@ -51,7 +51,7 @@ func TestVerifyItems(t *testing.T) {
 	c.insertItems("pk", "a-corrupt", "b-deleted", "c-extended")
 	w.mustRun(t, 10*time.Second)
 	r := c.verify("")
-	if c.finds(r, "intact, 4 with 3 in 3"); r.Objects != 1 || r.Items != 3 || r.Bytes != 10+3*5 {
+	if c.expectReport(r, "intact, 4 with 3 in 3"); r.Objects != 1 || r.Items != 3 || r.Bytes != 10+3*5 {
 		t.Errorf("%+v, want 1 object, 3 items and 25 bytes", r)
 	}
 
@@ -75,7 +75,7 @@ func TestVerifyItems(t *testing.T) {
 	}
 	corrupt(m[1])
 	r = c.verify(`{"full":true}`)
-	c.finds(r, "degraded, 1 with 3 in 3, 3 with 2 in 2", "b1: 1 damaged, 0 missing, 0 unanswered",
+	c.expectReport(r, "degraded, 1 with 3 in 3, 3 with 2 in 2", "b1: 1 damaged, 0 missing, 0 unanswered",
 		"c1: 0 damaged, 2 missing, 0 unanswered", "a-corrupt: 2", "c-extended: 2", "d-new: 2")
 	if len(r.Worst) == 0 || r.Worst[0].PartitionKey != "pk" {
 		t.Errorf("the report does not name the partition key: %+v", r.Worst)
@@ -83,7 +83,7 @@ func TestVerifyItems(t *testing.T) {
 
 	w.ResumeAntiEntropy()
 	w.mustRun(t, 3*time.Minute)
-	c.finds(c.verify(""), "intact, 4 with 3 in 3")
+	c.expectReport(c.verify(""), "intact, 4 with 3 in 3")
 	corrupt(m...)
 	if r := c.verify(""); r.Verdict != verify.Unreadable {
 		t.Errorf("all copies are corrupt: %+v", r)
@@ -104,7 +104,7 @@ func TestVerifyManyItems(t *testing.T) {
 	}
 	w.mustRun(t, 10*time.Second)
 	const want = "intact, 730 with 3 in 3"
-	c.finds(c.verify(""), want)
+	c.expectReport(c.verify(""), want)
 
 	w.Machines[0].Node.Jobs().Find(verify.FullJob).SetSpeedLimit(512 * 5 / 20) // a batch takes 20 seconds
 	answerOf[verify.Report](c, "POST", "/v1/verify", `{"full":true}`)
@@ -115,11 +115,11 @@ func TestVerifyManyItems(t *testing.T) {
 	if _, r := w.Machines[0].Node.Verifier().LocalReports(); !r.Running() || r.Items == 0 || r.Items >= 730 {
 		t.Fatalf("after a crash: %+v", r)
 	}
-	c.finds(c.verified(), want)
+	c.expectReport(c.awaitVerification(), want)
 
 	answerOf[verify.Report](c, "POST", "/v1/verify", "")
 	for range 30 {
 		c.from(1).insertItems("a0", "0")
 	}
-	c.finds(c.verified(), want)
+	c.expectReport(c.awaitVerification(), want)
 }

@@ -85,7 +85,7 @@ func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 	c.ok(errors.Join(w.stage(b, w.Machines[0], -1), w.stage(b, w.Machines[1], -1), w.stage(b, d, 1<<40),
 		w.stage(b, w.Machines[5], 1<<40), w.apply(b)))
 	w.mustSettle(t, before)
-	whole := func() bool { return synced(b) && synced(w.Machines[3]) && synced(d) && synced(w.Machines[5]) }
+	whole := func() bool { return isInSync(b) && isInSync(w.Machines[3]) && isInSync(d) && isInSync(w.Machines[5]) }
 	if err := w.Sched.RunUntil(time.Minute, whole); err != nil {
 		t.Fatal(w.DescribeMigration())
 	}
@@ -105,7 +105,7 @@ func TestMissingZonesAreNamed(t *testing.T) {
 	b := w.Machines[2]
 	why := func() string {
 		var s membership.Status
-		c.ok(w.operate(b, func(_ context.Context, cl *membership.Cluster) error {
+		c.ok(w.operateOnLayout(b, func(_ context.Context, cl *membership.Cluster) error {
 			s = cl.Status()
 			return nil
 		}))
@@ -136,9 +136,9 @@ func TestMissingZonesAreNamed(t *testing.T) {
 	}
 }
 
-// split cuts a cluster of 2 + 1 + 1 nodes in two, through the zone with two nodes. Both sides try to create a
+// splitCluster cuts a cluster of 2 + 1 + 1 nodes in two, through the zone with two nodes. Both sides try to create a
 // bucket of the same name. It returns the number of successes.
-func split(t *testing.T, mutants ...string) (made int) {
+func splitCluster(t *testing.T, mutants ...string) (made int) {
 	t.Helper()
 	w, c := unevenWorld(t, mutants...)
 	sides := [2][]*Machine{{w.Machines[0], w.Machines[2], w.Machines[4]},
@@ -167,7 +167,7 @@ func split(t *testing.T, mutants ...string) (made int) {
 // through a zone could decide.
 func TestSplitThroughAZone(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("voters: one node counts for its zone") {
-		if made := split(t, mutant); (made > 1) != (mutant != "") {
+		if made := splitCluster(t, mutant); (made > 1) != (mutant != "") {
 			t.Errorf("mutant %q: %d sides made a bucket of one name", mutant, made)
 		}
 	}

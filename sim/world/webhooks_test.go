@@ -53,7 +53,7 @@ func (c *client) subscribe(names ...string) (all []*eventReceiver) {
 	for _, name := range names {
 		h := &eventReceiver{w: c.w, events: check.EventLog{}}
 		c.w.Outside[name], all = h, append(all, h)
-		code, text := operator(c.t, c.w, 1, "PUT", "/v1/webhooks/"+name, `{"url":"http://`+name+`/"}`, nil)
+		code, text := sendAdminRequest(c.t, c.w, 1, "PUT", "/v1/webhooks/"+name, `{"url":"http://`+name+`/"}`, nil)
 		if code != 200 {
 			c.t.Fatal(code, text)
 		}
@@ -80,14 +80,14 @@ func TestHangingWebhookDelaysNoOther(t *testing.T) {
 	hooks[1].expect(t, "ObjectRemoved:Delete a")
 	w.mustRun(t, 5*time.Minute)
 	for at := range w.Machines {
-		if !warns(t, w, at, "webhook dead of bucket photos is 5m") || warns(t, w, at, "alive") {
+		if !hasWarning(t, w, at, "webhook dead of bucket photos is 5m") || hasWarning(t, w, at, "alive") {
 			t.Errorf("node %d does not warn of exactly the dead webhook", at)
 		}
 	}
 	hooks[0].hangs = false
 	w.mustRun(t, 4*time.Minute)
 	hooks[0].expect(t, "ObjectCreated:Put a", "ObjectRemoved:Delete a")
-	if warns(t, w, 0, "webhook") {
+	if hasWarning(t, w, 0, "webhook") {
 		t.Error("the warning outlasts the backlog")
 	}
 }
@@ -105,7 +105,8 @@ func TestInterruptedNotificationChangeIsCompleted(t *testing.T) {
 	w.mustRun(t, 5*time.Second)
 	hook.expect(t, "ObjectCreated:Put a")
 	b := w.bucketOf(t, "photos")
-	if enabled, err := w.up().Node.Buckets().ConsumersOf(b.ID); err != nil || enabled != b.NotificationFeeds() {
+	enabled, err := w.anyRunningMachine().Node.Buckets().ConsumersOf(b.ID)
+	if err != nil || enabled != b.NotificationFeeds() {
 		t.Errorf("enabled feeds %b, want %b: %v", enabled, b.NotificationFeeds(), err)
 	}
 }
@@ -138,7 +139,7 @@ func (c *client) postForm(key string) {
 // earlier request on the same object.
 func TestEventNames(t *testing.T) {
 	for _, versioned := range []bool{false, true} {
-		topology := preset(t, "3dc-100ms-flat")
+		topology := presetTopology(t, "3dc-100ms-flat")
 		topology.Nodes = oneOfEachZone(topology.Nodes)
 		o := DefaultOptions(14, topology)
 		o.LifecycleDay = lifecycle.DayLength(15 * time.Second)
@@ -148,7 +149,7 @@ func TestEventNames(t *testing.T) {
 		}
 		hook := c.subscribe("hook")[0]
 		c.postForm("form")
-		id := between(c.expect(200, "POST", "/photos/parts?uploads", nil).Body.String(), "<UploadId>", "<")
+		id := textBetween(c.expect(200, "POST", "/photos/parts?uploads", nil).Body.String(), "<UploadId>", "<")
 		etag := c.expect(200, "PUT", "/photos/parts?partNumber=1&uploadId="+id, content(7)).Header().Get("ETag")
 		c.expect(200, "POST", "/photos/parts?uploadId="+id, []byte("<CompleteMultipartUpload><Part><PartNumber>1"+
 			"</PartNumber><ETag>"+etag+"</ETag></Part></CompleteMultipartUpload>"))

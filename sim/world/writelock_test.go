@@ -19,17 +19,17 @@ import (
 	"granary/core/store/object"
 )
 
-// plain is a body without checksums.
-type plain struct{ io.Reader }
+// plainBody is a body without checksums.
+type plainBody struct{ io.Reader }
 
-func (plain) Sums() (object.BodyDigests, error) { return object.BodyDigests{ETag: "etag"}, nil }
+func (plainBody) Sums() (object.BodyDigests, error) { return object.BodyDigests{ETag: "etag"}, nil }
 
-func (plain) SSEC() *ssec.Key { return nil }
+func (plainBody) SSEC() *ssec.Key { return nil }
 
 func putPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
 	data := []byte("content")
 	_, err := n.Objects().Put(ctx, &bucket.Bucket{ID: b}, "key", nil, int64(len(data)),
-		plain{bytes.NewReader(data)}, object.WriteOptions{})
+		plainBody{bytes.NewReader(data)}, object.WriteOptions{})
 	return err
 }
 
@@ -42,7 +42,7 @@ func insertPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
 // threeZones returns a world of three zones with round trips of 100 ms.
 func threeZones(t *testing.T, mutants ...string) *World {
 	t.Helper()
-	w, err := formed(t, DefaultOptions(7, preset(t, "3dc-100ms-flat")), mutants...)
+	w, err := newFormedCluster(t, DefaultOptions(7, presetTopology(t, "3dc-100ms-flat")), mutants...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestBucketDeletionAbortsUploads(t *testing.T) {
 	var id object.UploadID
 	part := func(ctx context.Context, n *node.Node) error {
 		data := strings.NewReader("content")
-		_, err := n.Objects().PutPart(ctx, b.ID, "key", id, 1, data.Size(), plain{data}, object.PartOptions{})
+		_, err := n.Objects().PutPart(ctx, b.ID, "key", id, 1, data.Size(), plainBody{data}, object.PartOptions{})
 		return err
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {

@@ -81,7 +81,7 @@ func (c *client) expectCurrentWrites() {
 	c.t.Helper()
 	for i := range c.w.Machines {
 		c.from(i).expect(200, "PUT", "/photos/new", []byte{byte(i)})
-		c.sees("/photos/new", []byte{byte(i)})
+		c.expectOnAllNodes("/photos/new", []byte{byte(i)})
 		date, err := http.ParseTime(c.expect(200, "HEAD", "/photos/new", nil).Header().Get("Last-Modified"))
 		if err != nil || c.w.Env.Wall().Sub(date).Abs() > hlc.SkewMax {
 			c.t.Errorf("a write at node %d is dated %v (error: %v), want %v", i, date, err, c.w.Env.Wall())
@@ -102,7 +102,7 @@ func TestWrongDateLeavesNoTrace(t *testing.T) {
 					}
 					c.setClocks(w.Machines[:size.wrong], 0, downtime)
 					c.setClocks(w.Machines, 0, time.Second)
-					c.sees("/photos/cat", []byte("meow"))
+					c.expectOnAllNodes("/photos/cat", []byte("meow"))
 					c.expectCurrentWrites()
 					if c.hasWarningKind("date-unconfirmed") || c.hasWarningKind("future-timestamps") {
 						t.Error("a warning remains")
@@ -146,13 +146,13 @@ func TestWrongDateIsSuspectedAfterDowntime(t *testing.T) {
 			c.setClocks(w.Machines, 0, downtime)
 			c.expectCurrentWrites()
 			w.mustRun(t, 25*time.Second)
-			c.sees("/photos/cat", []byte("meow"))
+			c.expectOnAllNodes("/photos/cat", []byte("meow"))
 			if !c.hasWarningKind("date-unconfirmed") {
 				t.Error("no warning asks for the date")
 			}
 
 			c.confirmDate()
-			c.sees("/photos/cat", nil)
+			c.expectOnAllNodes("/photos/cat", nil)
 			c.expect(200, "GET", "/photos/new", nil)
 			if c.from(nodes - 1).hasWarningKind("date-unconfirmed") {
 				t.Error("the warning remains")
@@ -226,7 +226,7 @@ func TestWrongDateInTheTimestampsOfOneNode(t *testing.T) {
 	c.ok(w.Do(time.Minute, func(ctx context.Context) error { return w.Rejoin(ctx, m) }))
 	c.ok(w.Sched.RunUntil(5*time.Minute, m.InSync))
 	w.mustRun(t, 10*time.Second)
-	c.sees("/photos/cat", []byte("purr"))
+	c.expectOnAllNodes("/photos/cat", []byte("purr"))
 	c.expectCurrentWrites()
 	if c.hasWarningKind("future-timestamps") || c.hasWarningKind("date-unconfirmed") {
 		t.Error("a warning remains")

@@ -21,8 +21,8 @@ import (
 	"granary/sim/sched"
 )
 
-// shelf is a store with the objects of one bucket, which serves them as package s3 does.
-type shelf struct {
+// fakeStore is a store with the objects of one bucket, which serves them as package s3 does.
+type fakeStore struct {
 	site    *website.Config
 	objects map[string]string      // content by key
 	headers map[string]http.Header // kept with it
@@ -31,11 +31,11 @@ type shelf struct {
 	lists   int
 }
 
-func (*shelf) AdmitOfflineRead(context.Context, string) *bucket.OfflineRead { return nil }
+func (*fakeStore) AdmitOfflineRead(context.Context, string) *bucket.OfflineRead { return nil }
 
-func (s *shelf) withOptions(table.ReadOptions) Objects { return s }
+func (s *fakeStore) withOptions(table.ReadOptions) Objects { return s }
 
-func (s *shelf) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
+func (s *fakeStore) ByNameLocal(_ context.Context, name string) (bucket.Bucket, error) {
 	switch name {
 	case "blog", "www.example.net":
 		return bucket.Bucket{Name: "blog", Website: s.site}, nil
@@ -47,7 +47,7 @@ func (s *shelf) ByNameLocal(_ context.Context, name string) (bucket.Bucket, erro
 	return bucket.Bucket{}, bucket.ErrNoSuchBucket
 }
 
-func (s *shelf) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (p object.ListPage, _ error) {
+func (s *fakeStore) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (p object.ListPage, _ error) {
 	s.lists++
 	for key := range s.objects {
 		if strings.HasPrefix(key, q.Prefix) {
@@ -57,7 +57,7 @@ func (s *shelf) List(_ context.Context, _ bucket.BucketID, q object.ListQuery) (
 	return p, nil
 }
 
-func (s *shelf) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *bucket.OfflineRead) {
+func (s *fakeStore) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *bucket.OfflineRead) {
 	key := strings.TrimPrefix(r.URL.Path, "/blog/")
 	data, ok := s.objects[key]
 	status, code := 0, ""
@@ -99,17 +99,17 @@ func (s *shelf) ServeSubrequest(w http.ResponseWriter, r *http.Request, _ *bucke
 	}
 }
 
-// quiet is an environment that only takes log lines.
-type quiet struct{ rt.Env }
+// silentEnv is an environment that only takes log lines.
+type silentEnv struct{ rt.Env }
 
-func (quiet) Warn(string, ...any) {}
+func (silentEnv) Warn(string, ...any) {}
 
-func newShelf() *shelf {
+func newFakeStore() *fakeStore {
 	html := http.Header{"Content-Type": {"text/html"}, "Cache-Control": {"max-age=60"}}
 	elsewhere := func(to string) http.Header {
 		return http.Header{"X-Amz-Website-Redirect-Location": {to}}
 	}
-	return &shelf{
+	return &fakeStore{
 		site: &website.Config{Index: "index.html", Error: "oops.html", Rules: []website.Rule{
 			{Prefix: "old/", NewPrefix: new(string)},
 			{Prefix: "archive/", Error: 404, Target: website.RedirectTarget{Host: "archive.example"}, Status: 302},
@@ -175,8 +175,8 @@ func TestWebsites(t *testing.T) {
 			headers{"Vary": ""}},
 		{"GET blog.web.example/half.css", headers{"Accept-Encoding": "br"}, 404, "oops", nil},
 	}
-	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s,
+	s := newFakeStore()
+	h := New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s,
 		Domains: []string{"other.example", "web.example"}})
 	for _, c := range tests {
 		t.Run(c.ask, func(t *testing.T) {
@@ -208,10 +208,10 @@ func TestWebsites(t *testing.T) {
 // TestPlainErrors checks that a website without an error document serves a default error page that escapes
 // all text from the request and the store.
 func TestPlainErrors(t *testing.T) {
-	s := newShelf()
+	s := newFakeStore()
 	s.site = &website.Config{Index: "index.html"}
 	w := httptest.NewRecorder()
-	New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s}).ServeHTTP(w,
+	New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s}).ServeHTTP(w,
 		httptest.NewRequest("GET", "http://blog/none", nil))
 	body := w.Body.String()
 	for _, want := range []string{"<h1>404 Not Found</h1>", "<li>Code: NoSuchKey</li>",
@@ -227,7 +227,7 @@ func TestPlainErrors(t *testing.T) {
 func TestRatesAndAudit(t *testing.T) {
 	world := sched.New(sched.Options{})
 	defer world.Stop()
-	s, env := newShelf(), world.NewEnv(rt.NodeID{1}, "node")
+	s, env := newFakeStore(), world.NewEnv(rt.NodeID{1}, "node")
 	s.rates = limit.NewClientRateLimiter(env, 1, 0)
 	var got []string
 	h := New(Config{Env: env, Buckets: s, Objects: s.withOptions, S3: s, Rates: s.rates, Audit: func(e audit.Entry) {
@@ -259,8 +259,8 @@ func FuzzPage(f *testing.F) {
 	f.Add("BLOG.web.example:80", "/old/docs/", "Range", "bytes=0-1")
 	f.Add("blog", "/archive/%2f", "If-None-Match", "*")
 	f.Add("[::1]", "/moved", "Origin", "https://a.example")
-	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s, Domains: []string{"web.example"}})
+	s := newFakeStore()
+	h := New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s, Domains: []string{"web.example"}})
 	f.Fuzz(func(t *testing.T, host, target, header, value string) {
 		u, err := url.ParseRequestURI(target)
 		if err != nil || !strings.HasPrefix(target, "/") || h.bucketNameForHost(host) == "down" {

@@ -11,10 +11,10 @@ import (
 )
 
 // squatter has created a site under every bucket name.
-type squatter struct{ *shelf }
+type squatter struct{ *fakeStore }
 
 func (s squatter) ByNameLocal(ctx context.Context, _ string) (bucket.Bucket, error) {
-	return s.shelf.ByNameLocal(ctx, "blog")
+	return s.fakeStore.ByNameLocal(ctx, "blog")
 }
 
 func get(h *Handler, page string) *httptest.ResponseRecorder {
@@ -25,8 +25,8 @@ func get(h *Handler, page string) *httptest.ResponseRecorder {
 
 // TestReservedHosts checks that no bucket is served under the operator's host names.
 func TestReservedHosts(t *testing.T) {
-	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: squatter{s}, Objects: s.withOptions, S3: s,
+	s := newFakeStore()
+	h := New(Config{Env: silentEnv{}, Buckets: squatter{s}, Objects: s.withOptions, S3: s,
 		Domains:  []string{"example.org", "web.store.example"},
 		Reserved: []string{"Mail.example.org", "*.s3.example.org", "*.store.example"}})
 	for host, want := range map[string]int{"example.org": 404, "MAIL.example.org.:443": 404,
@@ -41,10 +41,10 @@ func TestReservedHosts(t *testing.T) {
 // TestValidationPaths checks that certificate validation paths never return an object, an error document or a
 // redirect.
 func TestValidationPaths(t *testing.T) {
-	s := newShelf()
+	s := newFakeStore()
 	s.objects[".well-known/acme-challenge/a"], s.objects[".well-known/security.txt"] = "proof", "contact"
 	s.site.Rules = []website.Rule{{Prefix: ".well-known/pki", Target: website.RedirectTarget{Host: "other.example"}}}
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s})
+	h := New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s})
 	for _, key := range []string{"acme-challenge/a", "%61cme-challenge/b", "pki-validation/a"} {
 		if w := get(h, "blog/.well-known/"+key); w.Code != 404 || w.Body.String() == "oops" {
 			t.Errorf("%s: %d %s", key, w.Code, w.Body)
@@ -58,8 +58,8 @@ func TestValidationPaths(t *testing.T) {
 // TestPrivateBucketsAreHidden checks that a bucket without a website gets the same response as a missing
 // bucket.
 func TestPrivateBucketsAreHidden(t *testing.T) {
-	s := newShelf()
-	h := New(Config{Env: quiet{}, Buckets: s, Objects: s.withOptions, S3: s})
+	s := newFakeStore()
+	h := New(Config{Env: silentEnv{}, Buckets: s, Objects: s.withOptions, S3: s})
 	private, absent := get(h, "plain/").Body.String(), get(h, "other/").Body.String()
 	if strings.ReplaceAll(private, "plain", "other") != absent {
 		t.Errorf("a private bucket:\n%s\nnone:\n%s", private, absent)

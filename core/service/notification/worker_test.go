@@ -25,8 +25,8 @@ import (
 	"granary/sim/sched"
 )
 
-// town has two nodes and the changes of two buckets, each with a webhook. The first node that is up tells it.
-type town struct {
+// testCluster has two nodes and the changes of two buckets, each with a webhook. The first node that is up tells it.
+type testCluster struct {
 	t       *testing.T
 	s       *sched.Sched
 	network *simnet.Net
@@ -50,8 +50,8 @@ type receiver struct {
 
 var photos, docs = bucket.BucketID{1}, bucket.BucketID{2}
 
-func newTown(t *testing.T) *town {
-	w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), addrs: map[rt.NodeID]string{},
+func newTestCluster(t *testing.T) *testCluster {
+	w := &testCluster{t: t, s: sched.New(sched.Options{Seed: 1}), addrs: map[rt.NodeID]string{},
 		feed: map[bucket.BucketID][]object.Change{}, down: make([]bool, 2),
 		hooks: map[string]*receiver{"photos": {}, "docs": {}}}
 	t.Cleanup(w.s.Stop)
@@ -73,7 +73,7 @@ func newTown(t *testing.T) *town {
 	return w
 }
 
-func (w *town) start(i int, name string, id rpc.Identity) {
+func (w *testCluster) start(i int, name string, id rpc.Identity) {
 	env := w.nodes[i]
 	tr, err := w.network.NewTransport(env, name, id)
 	if err != nil {
@@ -96,24 +96,24 @@ func (w *town) start(i int, name string, id rpc.Identity) {
 	})
 }
 
-func (w *town) run(d time.Duration) {
+func (w *testCluster) run(d time.Duration) {
 	w.t.Helper()
 	if err := w.s.Run(d); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *town) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
+func (w *testCluster) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
 	i := slices.Index(w.down, false)
 	return w.nodes[i].Self(), true
 }
 
-func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
+func (w *testCluster) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 	all, err := w.LocalBuckets()
 	return all[slices.IndexFunc(all, func(b bucket.Bucket) bool { return b.Name == name })], err
 }
 
-func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
+func (w *testCluster) LocalBuckets() ([]bucket.Bucket, error) {
 	hook := func(name string) []bucket.NotificationRule {
 		return []bucket.NotificationRule{{Feed: bucket.Notifier, URL: "http://" + name + "/hook", Secret: "secret",
 			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}}
@@ -122,25 +122,25 @@ func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
 		{ID: photos, Name: "photos", PrivateWebhooks: hook("photos")}}, nil
 }
 
-func (w *town) WebhookFor(context.Context, string, string) (bucket.Webhook, error) {
+func (w *testCluster) WebhookFor(context.Context, string, string) (bucket.Webhook, error) {
 	return bucket.Webhook{}, bucket.ErrNoSuchWebhook
 }
 
-func (w *town) ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, error) {
+func (w *testCluster) ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, error) {
 	return bucket.Notifier, nil
 }
 
-func (w *town) SyncNotificationFeeds(context.Context, bucket.Bucket) error { return nil }
+func (w *testCluster) SyncNotificationFeeds(context.Context, bucket.Bucket) error { return nil }
 
 // change appends a change to the feed of a bucket.
-func (w *town) change(b bucket.BucketID, kind object.ChangeKind, key string) {
+func (w *testCluster) change(b bucket.BucketID, kind object.ChangeKind, key string) {
 	n := len(w.feed[b]) + 1
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
 	w.feed[b] = append(w.feed[b], object.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
 		Position: append(order, make([]byte, 16)...), Sequence: order})
 }
 
-func (w *town) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
+func (w *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []object.Change, next []byte, err error) {
 	for _, one := range w.feed[b] {
 		if one.Kind == 0 || string(one.Position) <= string(from) {
@@ -154,14 +154,15 @@ func (w *town) ListChanges(_ context.Context, b bucket.BucketID, c bucket.Change
 	return page, nil, nil
 }
 
-func (w *town) AckChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, page []object.Change) error {
+func (w *testCluster) AckChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
+	page []object.Change) error {
 	for _, one := range page {
 		w.feed[b][binary.BigEndian.Uint64(one.Position)-1].Kind = 0
 	}
 	return nil
 }
 
-func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.ChangeConsumers,
+func (w *testCluster) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.ChangeConsumers,
 	page []object.Change) error {
 	for _, one := range page {
 		if one.Provisional {
@@ -171,7 +172,8 @@ func (w *town) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.Chan
 	return nil
 }
 
-func (w *town) ChangeBacklog(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers) (n int64, err error) {
+func (w *testCluster) ChangeBacklog(_ context.Context, b bucket.BucketID,
+	c bucket.ChangeConsumers) (n int64, err error) {
 	for _, one := range w.feed[b] {
 		if one.Kind != 0 {
 			n++
@@ -211,7 +213,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 }
 
 // expect compares what a webhook was told since.
-func (w *town) expect(name string, want ...string) {
+func (w *testCluster) expect(name string, want ...string) {
 	w.t.Helper()
 	if got := w.hooks[name].got; !slices.Equal(got, want) {
 		w.t.Errorf("%s was told %q, want %q", name, got, want)
@@ -222,7 +224,7 @@ func (w *town) expect(name string, want ...string) {
 // TestDeliversInOrder: a webhook receives the changes that match its filter in order, and receives them again
 // if its response is lost.
 func TestDeliversInOrder(t *testing.T) {
-	w := newTown(t)
+	w := newTestCluster(t)
 	w.change(photos, object.Created, "a.jpg")
 	w.change(photos, object.Created, "a.txt")
 	w.change(photos, object.MetadataChanged, "a.jpg")
@@ -239,7 +241,7 @@ func TestDeliversInOrder(t *testing.T) {
 
 // TestLateChangeIsDelivered: a change that appears behind already delivered changes is still delivered.
 func TestLateChangeIsDelivered(t *testing.T) {
-	w := newTown(t)
+	w := newTestCluster(t)
 	w.change(photos, object.Created, "a.jpg")
 	w.change(photos, object.Created, "b.jpg")
 	w.feed[photos][0].Kind = 0
@@ -252,7 +254,7 @@ func TestLateChangeIsDelivered(t *testing.T) {
 // TestRetriedWriteIsHeldBack: the first attempt of a write is not published if its retry follows within
 // retryHoldback, wherever the attempt falls between two polls. The retry is marked as published, and sent.
 func TestRetriedWriteIsHeldBack(t *testing.T) {
-	w := newTown(t)
+	w := newTestCluster(t)
 	w.run(discoverInterval)
 	for range 4 {
 		w.change(photos, object.Created, "first.jpg")
@@ -272,7 +274,7 @@ func TestRetriedWriteIsHeldBack(t *testing.T) {
 // TestRedeliversAfterCrash: a node crashes after the webhook accepted a message but before acknowledging the
 // changes. Its successor delivers them again.
 func TestRedeliversAfterCrash(t *testing.T) {
-	w := newTown(t)
+	w := newTestCluster(t)
 	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg"} {
 		w.change(photos, object.Created, key)
 	}
@@ -292,7 +294,7 @@ func TestRedeliversAfterCrash(t *testing.T) {
 // TestFailingWebhookIsIsolated: a failing webhook does not delay other webhooks. After recovering, it
 // receives its backlog except for changes older than a week. Any node can report its status.
 func TestFailingWebhookIsIsolated(t *testing.T) {
-	w := newTown(t)
+	w := newTestCluster(t)
 	state := func() (s DeliveryStatus) {
 		t.Helper()
 		done := false
@@ -335,7 +337,7 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 
 // TestBacklogLimitDropsOldest: when the backlog exceeds BacklogMax, the oldest changes are dropped.
 func TestBacklogLimitDropsOldest(t *testing.T) {
-	w := newTown(t)
+	w := newTestCluster(t)
 	w.many = BacklogMax - 1
 	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg", "e.jpg"} {
 		w.change(photos, object.Created, key)

@@ -16,8 +16,8 @@ import (
 	"granary/sim/sched"
 )
 
-// town has buckets of one owner, and counts how often it is asked.
-type town struct {
+// fakeStore has buckets of one owner, and counts how often it is asked.
+type fakeStore struct {
 	objects map[bucket.BucketID]map[object.Key]int64 // sizes, with the charge for metadata
 	quota   bucket.Quota                             // of the owner
 	asked   int
@@ -25,7 +25,7 @@ type town struct {
 	lag     func() // of an answer
 }
 
-func (w *town) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err error) {
+func (w *fakeStore) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err error) {
 	w.asked++
 	w.lag()
 	for _, size := range w.objects[b] {
@@ -34,7 +34,7 @@ func (w *town) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err 
 	return u, w.fails
 }
 
-func (w *town) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string) (object.Info, error) {
+func (w *fakeStore) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string) (object.Info, error) {
 	size, ok := w.objects[b][k]
 	if !ok {
 		return object.Info{}, fmt.Errorf("%s: %w", k, object.ErrNoSuchKey)
@@ -49,7 +49,7 @@ func (noItems) Usage(context.Context, bucket.BucketID) (merkle.Usage, error) {
 	return merkle.Usage{}, nil
 }
 
-func (w *town) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
+func (w *fakeStore) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
 	if w.quota == q {
 		return q, nil, nil
 	}
@@ -59,7 +59,7 @@ func (w *town) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.BucketID
 // client writes through one node.
 type client struct {
 	*Enforcer
-	w *town
+	w *fakeStore
 }
 
 // put stores an object if the quotas allow it.
@@ -76,13 +76,13 @@ func (c client) put(b *bucket.Bucket, k object.Key, size int64) error {
 	return nil
 }
 
-// visit runs f as a task of a node, with a client of another node.
-func visit(t *testing.T, f func(env *sched.Env, w *town, a, b client)) {
+// runWithClients runs f as a task of a node, with a client of another node.
+func runWithClients(t *testing.T, f func(env *sched.Env, w *fakeStore, a, b client)) {
 	t.Helper()
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
 	env := s.NewEnv([32]byte{1}, "a")
-	w := &town{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {}}
+	w := &fakeStore{objects: map[bucket.BucketID]map[object.Key]int64{}, lag: func() {}}
 	node := func() client {
 		return client{New(Config{Env: env, Objects: w, Items: noItems{}, Buckets: w}), w}
 	}
@@ -93,48 +93,48 @@ func visit(t *testing.T, f func(env *sched.Env, w *town, a, b client)) {
 	}
 }
 
-// wants compares an error with the text of a refusal, empty for none.
-func wants(t *testing.T, what string, err error, text string) {
+// expectRefusal compares an error with the text of a refusal, empty for none.
+func expectRefusal(t *testing.T, what string, err error, text string) {
 	t.Helper()
 	if text == "" && err != nil || text != "" && (!errors.Is(err, ErrExceeded) || err.Error() != text) {
 		t.Errorf("%s: %v, want %q", what, err, text)
 	}
 }
 
-func pass(env *sched.Env, d time.Duration) { _ = env.Sleep(context.Background(), d) }
+func advanceTime(env *sched.Env, d time.Duration) { _ = env.Sleep(context.Background(), d) }
 
 func TestBucketQuota(t *testing.T) {
-	visit(t, func(env *sched.Env, w *town, a, _ client) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos",
 			Quota: bucket.Quota{Bytes: 100, Objects: 3}}
-		wants(t, "first", a.put(b, "a", 60), "")
-		wants(t, "too much", a.put(b, "b", 41),
+		expectRefusal(t, "first", a.put(b, "a", 60), "")
+		expectRefusal(t, "too much", a.put(b, "b", 41),
 			"the quota of bucket photos is 100 bytes: 60 are in use, and this would add 41")
-		wants(t, "to the last byte", a.put(b, "b", 40), "")
-		wants(t, "replaced by the same size", a.put(b, "a", 60), "")
-		wants(t, "replaced by more", a.put(b, "a", 61),
+		expectRefusal(t, "to the last byte", a.put(b, "b", 40), "")
+		expectRefusal(t, "replaced by the same size", a.put(b, "a", 60), "")
+		expectRefusal(t, "replaced by more", a.put(b, "a", 61),
 			"the quota of bucket photos is 100 bytes: 100 are in use, and this would add 1")
-		wants(t, "replaced by less", a.put(b, "a", 10), "")
-		pass(env, recheckAfter)
-		wants(t, "in the space that became free", a.put(b, "c", 50), "")
-		wants(t, "too many", a.put(b, "d", 0),
+		expectRefusal(t, "replaced by less", a.put(b, "a", 10), "")
+		advanceTime(env, recheckAfter)
+		expectRefusal(t, "in the space that became free", a.put(b, "c", 50), "")
+		expectRefusal(t, "too many", a.put(b, "d", 0),
 			"the quota of bucket photos is 3 objects: 3 are in use, and this would add 1")
 		delete(w.objects[b.ID], "c")
-		pass(env, recheckAfter)
-		wants(t, "after a deletion", a.put(b, "d", 0), "")
+		advanceTime(env, recheckAfter)
+		expectRefusal(t, "after a deletion", a.put(b, "d", 0), "")
 		b.Quota.Bytes = 1
-		wants(t, "replaced by less, above a new quota", a.put(b, "b", 39), "")
+		expectRefusal(t, "replaced by less, above a new quota", a.put(b, "b", 39), "")
 	})
 }
 
 func TestReplacementFreesNothingEarly(t *testing.T) {
-	visit(t, func(env *sched.Env, _ *town, a, _ client) {
+	runWithClients(t, func(env *sched.Env, _ *fakeStore, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
-		wants(t, "first", a.put(b, "a", 100), "")
-		pass(env, usageTTL)
+		expectRefusal(t, "first", a.put(b, "a", 100), "")
+		advanceTime(env, usageTTL)
 		_, err := a.Admit(context.Background(), WriteRequest{Bucket: b, Replaces: "a", Size: Size{1, 1}})
-		wants(t, "a replacement that does not end", err, "")
-		wants(t, "another object", a.put(b, "b", 99),
+		expectRefusal(t, "a replacement that does not end", err, "")
+		expectRefusal(t, "another object", a.put(b, "b", 99),
 			"the quota of bucket photos is 100 bytes: 101 are in use, and this would add 99")
 	})
 }
@@ -142,40 +142,40 @@ func TestReplacementFreesNothingEarly(t *testing.T) {
 // TestParallelReplacements: a write that will fit once a concurrent overwrite has finished receives a
 // retryable error.
 func TestParallelReplacements(t *testing.T) {
-	visit(t, func(env *sched.Env, _ *town, a, _ client) {
+	runWithClients(t, func(env *sched.Env, _ *fakeStore, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}
-		wants(t, "first", errors.Join(a.put(b, "a", 45), a.put(b, "b", 45)), "")
-		pass(env, usageTTL)
+		expectRefusal(t, "first", errors.Join(a.put(b, "a", 45), a.put(b, "b", 45)), "")
+		advanceTime(env, usageTTL)
 		done, err := a.Admit(context.Background(), WriteRequest{Bucket: b, Replaces: "a", Size: Size{1, 46}})
-		if wants(t, "a replacement", err, ""); !errors.Is(a.put(b, "b", 46), rpc.ErrOverloaded) {
+		if expectRefusal(t, "a replacement", err, ""); !errors.Is(a.put(b, "b", 46), rpc.ErrOverloaded) {
 			t.Error("another one meanwhile is not told to try again")
 		}
 		done()
-		wants(t, "another one afterwards", a.put(b, "b", 46), "")
+		expectRefusal(t, "another one afterwards", a.put(b, "b", 46), "")
 	})
 }
 
 func TestKeyQuota(t *testing.T) {
-	visit(t, func(env *sched.Env, w *town, a, _ client) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
 		w.quota = bucket.Quota{Bytes: 100}
 		one := &bucket.Bucket{ID: bucket.BucketID{1}, Owner: "GK1"}
 		two := &bucket.Bucket{ID: bucket.BucketID{2}, Owner: "GK1"}
-		wants(t, "one bucket", a.put(one, "a", 60), "")
-		wants(t, "another one", a.put(two, "a", 60), "the quota of access key GK1, for all buckets that it "+
+		expectRefusal(t, "one bucket", a.put(one, "a", 60), "")
+		expectRefusal(t, "another one", a.put(two, "a", 60), "the quota of access key GK1, for all buckets that it "+
 			"owns, is 100 bytes: 60 are in use, and this would add 60")
 		w.quota = bucket.Quota{}
-		pass(env, recheckAfter)
-		wants(t, "without a quota", a.put(two, "a", 60), "")
+		advanceTime(env, recheckAfter)
+		expectRefusal(t, "without a quota", a.put(two, "a", 60), "")
 	})
 }
 
 // Requests in progress count against the quota. Usage is fetched once every ten seconds, and never without a
 // quota.
 func TestUsageIsCached(t *testing.T) {
-	visit(t, func(env *sched.Env, w *town, a, _ client) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos"}
 		for i := range 100 {
-			wants(t, "free", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
+			expectRefusal(t, "free", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
 		}
 		if w.asked != 0 {
 			t.Errorf("asked %d times without a quota", w.asked)
@@ -187,22 +187,22 @@ func TestUsageIsCached(t *testing.T) {
 			return
 		}
 		for range 3 {
-			wants(t, "beside a large upload", a.put(b, "x", 101),
+			expectRefusal(t, "beside a large upload", a.put(b, "x", 101),
 				"the quota of bucket photos is 1000 bytes: 900 are in use, and this would add 101")
-			pass(env, time.Minute)
+			advanceTime(env, time.Minute)
 		}
 		done()
-		pass(env, usageTTL)
+		advanceTime(env, usageTTL)
 		w.asked = 0
 		for i := range 100 {
-			wants(t, "in order", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
-			pass(env, 99*time.Millisecond)
+			expectRefusal(t, "in order", a.put(b, object.Key(fmt.Sprint(i)), 1), "")
+			advanceTime(env, 99*time.Millisecond)
 		}
 		if w.asked != 1 {
 			t.Errorf("asked %d times in ten seconds, want once", w.asked)
 		}
 		w.fails = errors.New("no quorum")
-		pass(env, usageTTL)
+		advanceTime(env, usageTTL)
 		if err := a.put(b, "y", 1); !errors.Is(err, w.fails) {
 			t.Errorf("usage unknown: %v", err)
 		}
@@ -212,8 +212,8 @@ func TestUsageIsCached(t *testing.T) {
 // While the replicas are unresponsive, concurrent requests share one fetch. The error of a cancelled request
 // is not passed on to the others.
 func TestOutageSharesOneFetch(t *testing.T) {
-	visit(t, func(env *sched.Env, w *town, a, _ client) {
-		w.lag, w.fails = func() { pass(env, 10*time.Second) }, errors.New("no quorum")
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
+		w.lag, w.fails = func() { advanceTime(env, 10*time.Second) }, errors.New("no quorum")
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Quota: bucket.Quota{Bytes: 100}}
 		puts := func(asked int) {
 			w.asked = 0
@@ -231,7 +231,7 @@ func TestOutageSharesOneFetch(t *testing.T) {
 		puts(1)
 		ctx, cancel := env.WithCancel(context.Background())
 		env.Go("cancelled", func() { _, _ = a.Admit(ctx, WriteRequest{Bucket: b}) })
-		pass(env, time.Second)
+		advanceTime(env, time.Second)
 		cancel()
 		puts(1)
 	})
@@ -239,12 +239,12 @@ func TestOutageSharesOneFetch(t *testing.T) {
 
 // Two nodes together exceed a quota by at most the writes that one of them admits in ten seconds.
 func TestOvershootIsBounded(t *testing.T) {
-	visit(t, func(env *sched.Env, w *town, a, b client) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, b client) {
 		photos := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Objects: 1000}}
 		for i := range 2000 {
 			_ = a.put(photos, object.Key(fmt.Sprint("a", i)), 1)
 			_ = b.put(photos, object.Key(fmt.Sprint("b", i)), 1)
-			pass(env, 100*time.Millisecond)
+			advanceTime(env, 100*time.Millisecond)
 		}
 		if n := len(w.objects[photos.ID]); n < 1000 || n > 1000+100 {
 			t.Errorf("%d objects, the quota is 1000, and a node writes 100 in ten seconds", n)
@@ -253,7 +253,7 @@ func TestOvershootIsBounded(t *testing.T) {
 }
 
 func TestAccountsAreBounded(t *testing.T) {
-	visit(t, func(_ *sched.Env, _ *town, a, _ client) {
+	runWithClients(t, func(_ *sched.Env, _ *fakeStore, a, _ client) {
 		for i := range 3 * cacheEntriesMax {
 			id := bucket.BucketID{byte(i), byte(i >> 8), 7}
 			if _, err := a.Enforcer.Usage(context.Background(), id); err != nil {

@@ -13,7 +13,7 @@ import (
 // Every node sees a bucket policy and a public access block being set, replaced and removed. A policy that
 // names an unknown key is rejected, as is a public policy when public policies are blocked.
 func TestPolicy(t *testing.T) {
-	w := newTown(t, 11)
+	w := newTestCluster(t, 11)
 	b, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)

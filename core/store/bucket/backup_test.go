@@ -21,7 +21,7 @@ import (
 // Buckets and access keys are restored unchanged in another cluster, except that replication stays disabled.
 // An existing key with a different secret is not overwritten.
 func TestBackup(t *testing.T) {
-	before, after := newTown(t, 1), newTown(t, 2)
+	before, after := newTestCluster(t, 1), newTestCluster(t, 2)
 	var saved []bucket.BackupEntry
 	var want bucket.Bucket
 	var key identity.Key

@@ -15,7 +15,7 @@ import (
 // Every node sees CORS rules being set, replaced and removed, despite clock skew. A recreated bucket has no
 // rules, and updates addressed to the deleted bucket are rejected.
 func TestCORS(t *testing.T) {
-	w := newTown(t, 9)
+	w := newTestCluster(t, 9)
 	w.Machines[1].SetWallOffset(10 * time.Minute)
 	w.Machines[2].SetWallOffset(-10 * time.Minute)
 	old, err := w.create(0, "photos", "me")
@@ -55,7 +55,7 @@ func TestCORS(t *testing.T) {
 	if err := set(0, old, rule("http://*.*")); !errors.Is(err, cors.ErrInvalid) {
 		t.Errorf("two wildcards: %v", err)
 	}
-	if err := w.drop(0, "photos"); err != nil {
+	if err := w.deleteBucket(0, "photos"); err != nil {
 		t.Fatal(err)
 	}
 	if err := set(0, old, rule("e")); !errors.Is(err, bucket.ErrNoSuchBucket) {
@@ -77,9 +77,9 @@ func TestCORS(t *testing.T) {
 
 // Anonymous requests for nonexistent buckets cause only a few quorum rounds.
 func TestUnknownBucketsAreLimited(t *testing.T) {
-	w := newTown(t, 10)
+	w := newTestCluster(t, 10)
 	denied, refused := 0, 0
-	for _, err := range w.both(make([]int, 100), func(ctx context.Context, s *bucket.Store) error {
+	for _, err := range w.runOnNodes(make([]int, 100), func(ctx context.Context, s *bucket.Store) error {
 		_, err := s.CORS(ctx, "nowhere")
 		return err
 	}) {
@@ -100,8 +100,8 @@ func TestUnknownBucketsAreLimited(t *testing.T) {
 // One client address cannot exhaust the confirmation rate limit for another address, nor one directory of
 // files for another directory.
 func TestConfirmationsAreShared(t *testing.T) {
-	w, asked := newTown(t, 10), 0
-	w.both(make([]int, 102), func(ctx context.Context, s *bucket.Store) error {
+	w, asked := newTestCluster(t, 10), 0
+	w.runOnNodes(make([]int, 102), func(ctx context.Context, s *bucket.Store) error {
 		from := func(a string) context.Context { return limit.WithClient(ctx, limit.Client{Address: a}) }
 		switch asked++; asked {
 		case 101:

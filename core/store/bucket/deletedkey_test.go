@@ -13,8 +13,8 @@ import (
 	"granary/core/store/table"
 )
 
-// key creates an access key that is valid for a while.
-func (w *town) key(i int, valid time.Duration) (k identity.Key) {
+// createKey creates an access key that is valid for a while.
+func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
 	w.t.Helper()
 	w.must(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		k = identity.Key{}
@@ -28,7 +28,7 @@ func (w *town) key(i int, valid time.Duration) (k identity.Key) {
 }
 
 // must is on for what has to succeed.
-func (w *town) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
+func (w *testCluster) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
 	w.t.Helper()
 	if err := w.on(i, f); err != nil {
 		w.t.Fatal(err)
@@ -37,8 +37,8 @@ func (w *town) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
 
 // A key imported under the ID of a deleted key inherits no permissions.
 func TestDeletedKeyLeavesNoGrant(t *testing.T) {
-	w := newTown(t, 13)
-	k := w.key(0, 0)
+	w := newTestCluster(t, 13)
+	k := w.createKey(0, 0)
 	w.must(0, func(ctx context.Context, s *bucket.Store) error {
 		b, err := s.Create(ctx, "photos", "me")
 		if err != nil {
@@ -76,8 +76,8 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 
 // Deleting a key does not restore a stale bucket policy from the deleting node's copy.
 func TestDeletedKeyAndNewPolicy(t *testing.T) {
-	w := newTown(t, 16)
-	k := w.key(0, 0)
+	w := newTestCluster(t, 16)
+	k := w.createKey(0, 0)
 	both, err := (*policy.Policy)(nil).WithStatements("photos",
 		policy.FolderStatement("photos", "a/", string(k.ID), policy.AccessRead),
 		policy.FolderStatement("photos", "web/", "", policy.AccessRead))
@@ -149,8 +149,8 @@ func TestRevocationAbortsRunningRequests(t *testing.T) {
 			change: deleteKey},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTown(t, 15)
-			k := w.key(0, 0)
+			w := newTestCluster(t, 15)
+			k := w.createKey(0, 0)
 			w.must(0, func(ctx context.Context, s *bucket.Store) error {
 				if _, err := s.Create(ctx, "photos", "me"); err != nil {
 					return err

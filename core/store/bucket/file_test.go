@@ -13,7 +13,7 @@ import (
 // A file is readable on every node from its write until its deletion, even on a node that has not received it
 // yet.
 func TestFiles(t *testing.T) {
-	w := newTown(t, 12)
+	w := newTestCluster(t, 12)
 	write := func(node int, name string, data []byte) {
 		t.Helper()
 		if err := w.on(node, func(ctx context.Context, s *bucket.Store) error {
@@ -62,7 +62,7 @@ func TestFiles(t *testing.T) {
 // Only one node holds a cluster lock at a time. Another node acquires it after the holder releases it or
 // crashes.
 func TestLock(t *testing.T) {
-	w := newTown(t, 13)
+	w := newTestCluster(t, 13)
 	holders, most := 0, 0
 	visit := func(ctx context.Context, s *bucket.Store) error {
 		release, err := s.AcquireClusterLock(ctx, "work")
@@ -75,7 +75,7 @@ func TestLock(t *testing.T) {
 		defer func() { holders-- }()
 		return w.Machines[0].Env.Sleep(ctx, 2*time.Minute) // longer than the lock lasts without a word
 	}
-	for i, err := range w.both([]int{0, 1, 2}, visit) {
+	for i, err := range w.runOnNodes([]int{0, 1, 2}, visit) {
 		if err != nil {
 			t.Errorf("node %d: %v", i, err)
 		}

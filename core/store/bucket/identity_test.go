@@ -28,16 +28,16 @@ func statement(effect, action, resource string) string {
 		effect, action, resource)
 }
 
-// office is a cluster in which anna has signed in, is a member of staff, and has an access key.
-type office struct {
-	*town
+// identityFixture is a cluster in which anna has signed in, is a member of staff, and has an access key.
+type identityFixture struct {
+	*testCluster
 	home      bucket.Bucket
 	user, key identity.Key
 	rule      identity.RuleID
 }
 
-func newOffice(t *testing.T, mutant string) *office {
-	o := &office{town: newTown(t, 0, mutant)}
+func newIdentityFixture(t *testing.T, mutant string) *identityFixture {
+	o := &identityFixture{testCluster: newTestCluster(t, 0, mutant)}
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		errProvider := s.PutProvider(ctx, identity.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
 		_, errGroup := s.CreateIdentity(ctx, identity.Key{ID: staff,
@@ -55,7 +55,7 @@ func newOffice(t *testing.T, mutant string) *office {
 	return o
 }
 
-func (o *office) session(k identity.Key, session identity.Session) identity.Credentials {
+func (o *identityFixture) session(k identity.Key, session identity.Session) identity.Credentials {
 	o.t.Helper()
 	session.Expires = o.Env.Wall().Add(time.Hour)
 	c, err := o.Machines[0].Node.Buckets().IssueSession(k, session)
@@ -66,7 +66,7 @@ func (o *office) session(k identity.Key, session identity.Session) identity.Cred
 }
 
 // assumeRole returns a session of anna's access key, as STS issues it.
-func (o *office) assumeRole() identity.Credentials {
+func (o *identityFixture) assumeRole() identity.Credentials {
 	var who *identity.Caller
 	o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
 		who, err = authenticate(ctx, s, permanent(o.key))
@@ -88,7 +88,7 @@ func authenticate(ctx context.Context, s *bucket.Store, c identity.Credentials) 
 }
 
 // decide returns the decision of node 2 about a request. An error counts as a refusal.
-func (o *office) decide(c identity.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
+func (o *identityFixture) decide(c identity.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
 	if err := o.on(2, func(ctx context.Context, s *bucket.Store) error {
 		who, err := authenticate(ctx, s, c)
 		if err == nil {
@@ -106,7 +106,7 @@ func update(ctx context.Context, s *bucket.Store, id identity.KeyID, change func
 	return err
 }
 
-func (o *office) change(id identity.KeyID, change func(*identity.Key)) {
+func (o *identityFixture) change(id identity.KeyID, change func(*identity.Key)) {
 	o.t.Helper()
 	o.must(0, func(ctx context.Context, s *bucket.Store) error { return update(ctx, s, id, change) })
 	o.run(time.Second)
@@ -115,31 +115,31 @@ func (o *office) change(id identity.KeyID, change func(*identity.Key)) {
 // Each scenario reports whether its promise holds, and is named after the mutant that breaks it.
 var identityScenarios = []struct {
 	mutant string
-	holds  func(o *office) bool
+	holds  func(o *identityFixture) bool
 }{
 	{"identity: a change rewrites every permission", concurrentChangesAllHold},
 	{"identity: a withheld claim lifts a restriction", withheldClaimsGainNothing},
-	{"identity: limit skipped", func(o *office) bool {
+	{"identity: limit skipped", func(o *identityFixture) bool {
 		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
 		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
 	}},
-	{"identity: limit after the owner's exception", func(o *office) bool {
+	{"identity: limit after the owner's exception", func(o *identityFixture) bool {
 		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:GetObject", "*")})
 		o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
 		r := policy.Request{Action: policy.PutBucketPolicy}
 		return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
 	}},
-	{"identity: parent not checked", func(o *office) bool {
+	{"identity: parent not checked", func(o *identityFixture) bool {
 		o.change(anna, func(k *identity.Key) { k.Disabled = true })
 		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
 	}},
-	{"identity: rule not checked", func(o *office) bool {
+	{"identity: rule not checked", func(o *identityFixture) bool {
 		c := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
 		before := o.decide(c, o.home, readHome).Allowed
 		o.change(anna, func(k *identity.Key) { k.Trust = nil })
 		return before && !o.decide(c, o.home, readHome).Allowed
 	}},
-	{"identity: sign-out spares the sessions of keys", func(o *office) bool {
+	{"identity: sign-out spares the sessions of keys", func(o *identityFixture) bool {
 		for range 2 { // the second session begins after a sign-out
 			c := o.assumeRole()
 			before := o.decide(c, o.home, readHome).Allowed
@@ -151,8 +151,8 @@ var identityScenarios = []struct {
 		}
 		return o.decide(permanent(o.key), o.home, readHome).Allowed
 	}},
-	{"identity: sign-in enables the user", func(o *office) bool {
-		o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+	{"identity: sign-in enables the user", func(o *identityFixture) bool {
+		o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			if s == o.Machines[0].Node.Buckets() {
 				return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
 			}
@@ -163,7 +163,7 @@ var identityScenarios = []struct {
 		o.run(time.Second)
 		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
 	}},
-	{"identity: unknown group skipped", func(o *office) bool {
+	{"identity: unknown group skipped", func(o *identityFixture) bool {
 		// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
 		o.isolate(2)
 		o.must(0, func(ctx context.Context, s *bucket.Store) error {
@@ -176,9 +176,9 @@ var identityScenarios = []struct {
 		})
 		return !o.decide(permanent(o.key), o.home, readHome).Allowed
 	}},
-	{"identity: name without the register", func(o *office) bool {
+	{"identity: name without the register", func(o *identityFixture) bool {
 		subjects := 1
-		errs := o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+		errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			subjects++
 			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
 			return err
@@ -192,7 +192,7 @@ var identityScenarios = []struct {
 		})
 		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
 	}},
-	{"identity: running request keeps its caller", func(o *office) bool {
+	{"identity: running request keeps its caller", func(o *identityFixture) bool {
 		m, outcome := o.Machines[2], error(nil)
 		m.Env.Go("request", func() {
 			s, ctx := m.Node.Buckets(), m.Env.Background()
@@ -212,7 +212,7 @@ var identityScenarios = []struct {
 func TestIdentityScenarios(t *testing.T) {
 	for _, c := range identityScenarios {
 		for _, mutant := range sched.MutantsToTest(c.mutant) {
-			if holds := c.holds(newOffice(t, mutant)); holds != (mutant == "") {
+			if holds := c.holds(newIdentityFixture(t, mutant)); holds != (mutant == "") {
 				t.Errorf("%s, with mutant %q: the promise holds: %v", c.mutant, mutant, holds)
 			}
 		}
@@ -220,7 +220,7 @@ func TestIdentityScenarios(t *testing.T) {
 }
 
 func TestDecideForUsersAndLinks(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	var link identity.Key
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		link, err = s.PutKey(ctx, identity.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
@@ -276,7 +276,7 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 
 // Credentials work only where, when and for whom they were issued, and names cannot be taken over.
 func TestIdentityThreats(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	console := o.session(o.user, identity.Session{Use: identity.UseConsole, Rule: o.rule})
 	s3 := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
 	limited := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
@@ -346,7 +346,7 @@ func TestIdentityThreats(t *testing.T) {
 
 // An imported access key can have any ID, so its row can lie before, between or after those of the other kinds.
 func TestKeysAreListedAroundOtherKinds(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		want := []identity.KeyID{o.key.ID, "group", "group0", "role", "role0", "user", "user0"}
 		for _, id := range want[1:] {
@@ -364,7 +364,7 @@ func TestKeysAreListedAroundOtherKinds(t *testing.T) {
 
 // A restore keeps keys, memberships, sessions and sign-outs, and can be repeated.
 func TestBackupOfIdentities(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	ended := o.assumeRole()
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		err := s.EndSessions(ctx, anna)
@@ -380,7 +380,7 @@ func TestBackupOfIdentities(t *testing.T) {
 		entries, err = s.BackupConfig(ctx)
 		return err
 	})
-	o.town = newTown(t, 1)
+	o.testCluster = newTestCluster(t, 1)
 	for _, entry := range slices.Concat(entries, entries) {
 		o.must(0, func(ctx context.Context, s *bucket.Store) error {
 			_, err := s.RestoreEntry(ctx, entry)
@@ -401,7 +401,7 @@ func TestBackupOfIdentities(t *testing.T) {
 // TestSessionEndsWithPreviousSecret checks that the holder of a replaced secret cannot outlast the overlap of the
 // rotation by asking for a session.
 func TestSessionEndsWithPreviousSecret(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	var who *identity.Caller
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		if _, err = s.RotateKey(ctx, o.key.ID, 10*time.Second); err == nil {

@@ -15,11 +15,11 @@ import (
 func TestOneCreatorWins(t *testing.T) {
 	contended := 0
 	for seed := range uint64(20) {
-		w := newTown(t, seed)
+		w := newTestCluster(t, seed)
 		owners := []identity.KeyID{"ann", "bob", "eve"}
 		var won []identity.KeyID
 		next := 0
-		errs := w.both([]int{0, 1, 2}, func(ctx context.Context, s *bucket.Store) error {
+		errs := w.runOnNodes([]int{0, 1, 2}, func(ctx context.Context, s *bucket.Store) error {
 			owner := owners[next]
 			next++
 			_, err := s.Create(ctx, "photos", owner)
@@ -56,12 +56,12 @@ func TestOneCreatorWins(t *testing.T) {
 // A recreated bucket has a new ID, so delayed writes to the old bucket do not appear in it. Deleting the old
 // bucket again fails.
 func TestNewBucketIsEmpty(t *testing.T) {
-	w := newTown(t, 9)
+	w := newTestCluster(t, 9)
 	old, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.drop(1, "photos"); err != nil {
+	if err := w.deleteBucket(1, "photos"); err != nil {
 		t.Fatal(err)
 	}
 	fresh, err := w.create(2, "photos", "me")
@@ -80,7 +80,7 @@ func TestNewBucketIsEmpty(t *testing.T) {
 // TestCreateTakesTwoRounds counts round trips in virtual time, on established connections.
 func TestCreateTakesTwoRounds(t *testing.T) {
 	const roundTrip = 20 * time.Millisecond
-	w := newTown(t, 10)
+	w := newTestCluster(t, 10)
 	for i := range 3 {
 		_, _ = w.find(i, "nothing")
 	}
@@ -99,7 +99,7 @@ func TestCreateTakesTwoRounds(t *testing.T) {
 
 // The voters publish a bucket name whose creator stopped before publishing it.
 func TestSweep(t *testing.T) {
-	w := newTown(t, 11)
+	w := newTestCluster(t, 11)
 	made := false
 	m := w.Machines[0]
 	m.Env.Go("test", func() {

@@ -11,23 +11,24 @@ import (
 	"granary/core/store/bucket"
 )
 
-// notified is a cluster with a bucket whose notifications are being configured.
-type notified struct {
-	*town
+// notificationFixture is a cluster with a bucket whose notifications are being configured.
+type notificationFixture struct {
+	*testCluster
 	t      *testing.T
 	photos bucket.Bucket
 }
 
-func newNotified(t *testing.T, seed uint64) notified {
-	w := newTown(t, seed)
+func newNotificationFixture(t *testing.T, seed uint64) notificationFixture {
+	w := newTestCluster(t, seed)
 	photos, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return notified{w, t, photos}
+	return notificationFixture{w, t, photos}
 }
 
-func (w notified) setPrivate(n bucket.NotificationRule, newSecret bool) (got bucket.NotificationRule, err error) {
+func (w notificationFixture) setPrivate(n bucket.NotificationRule,
+	newSecret bool) (got bucket.NotificationRule, err error) {
 	err = w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		got, err = s.SetPrivateWebhook(ctx, w.photos, n, newSecret)
 		return err
@@ -35,7 +36,7 @@ func (w notified) setPrivate(n bucket.NotificationRule, newSecret bool) (got buc
 	return got, err
 }
 
-func (w notified) setRules(webhooks ...string) error {
+func (w notificationFixture) setRules(webhooks ...string) error {
 	var rules []bucket.NotificationRule
 	for _, name := range webhooks {
 		rules = append(rules, bucket.NotificationRule{Webhook: name, Events: []string{"*"}})
@@ -45,14 +46,14 @@ func (w notified) setRules(webhooks ...string) error {
 	})
 }
 
-func (w notified) remove(destination string) error {
+func (w notificationFixture) remove(destination string) error {
 	return w.on(0, func(ctx context.Context, s *bucket.Store) error {
 		return s.RemoveNotifications(ctx, w.photos, destination)
 	})
 }
 
 // expect checks the destinations that another node sees, and that exactly their feeds are enabled.
-func (w notified) expect(err error, want string) bucket.Bucket {
+func (w notificationFixture) expect(err error, want string) bucket.Bucket {
 	w.t.Helper()
 	w.run(time.Second)
 	b, findErr := w.find(1, "photos")
@@ -69,7 +70,7 @@ func (w notified) expect(err error, want string) bucket.Bucket {
 // TestSeveralWebhooks checks that private webhooks and the S3 configuration never replace each other, and that each
 // destination has a feed of its own.
 func TestSeveralWebhooks(t *testing.T) {
-	w := newNotified(t, 17)
+	w := newNotificationFixture(t, 17)
 	a, err := w.setPrivate(bucket.NotificationRule{URL: "https://a/"}, false)
 	w.expect(err, "[https://a/] []")
 	if len(a.Secret) < 20 || strings.Contains(fmt.Sprintf("%+v %#v", a, a), a.Secret) ||
@@ -101,7 +102,7 @@ func TestSeveralWebhooks(t *testing.T) {
 }
 
 func TestInvalidNotifications(t *testing.T) {
-	w := newNotified(t, 17)
+	w := newNotificationFixture(t, 17)
 	for _, bad := range []bucket.NotificationRule{{}, {URL: "ftp://a/"},
 		{URL: "http://a/", Events: []string{"x"}}, {URL: "http://a/", Events: []string{"ObjectCreated"}},
 		{URL: "http://a/", Prefix: strings.Repeat("a", 1025)}} {
@@ -117,7 +118,7 @@ func TestInvalidNotifications(t *testing.T) {
 
 // TestSharedWebhook checks who may use a shared webhook, and that another URL gets another secret.
 func TestSharedWebhook(t *testing.T) {
-	w := newTown(t, 19)
+	w := newTestCluster(t, 19)
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) error {
 		for _, bad := range []bucket.Webhook{{Name: "a:b", URL: "http://a/"}, {Name: "a"},
 			{Name: "a", URL: "http://a/", Buckets: []string{"["}}} {
@@ -169,10 +170,10 @@ func TestNotificationMatches(t *testing.T) {
 // TestNotificationRace lets one node add a webhook while another removes all. Afterwards, the feed of a configured
 // webhook is enabled.
 func TestNotificationRace(t *testing.T) {
-	w := newNotified(t, 18)
+	w := newNotificationFixture(t, 18)
 	seen := map[int]int{}
 	for i := range 40 {
-		errs := w.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+		errs := w.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			if m := w.Machines[i%2]; s == m.Node.Buckets() {
 				if err := m.Env.Sleep(ctx, time.Duration(i)*15*time.Millisecond); err != nil {
 					return err

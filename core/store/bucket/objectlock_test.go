@@ -12,7 +12,7 @@ import (
 // A bucket with object lock has versioning enabled, wherever the change of the versioning state is
 // interrupted.
 func TestObjectLockRequiresVersioning(t *testing.T) {
-	w := newTown(t, 14)
+	w := newTestCluster(t, 14)
 	locked := 0
 	for after := time.Duration(0); after < 200*time.Millisecond; after += 5 * time.Millisecond {
 		b, err := w.create(0, fmt.Sprintf("vault-%d", after.Milliseconds()), "me")

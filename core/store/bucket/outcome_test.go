@@ -15,7 +15,7 @@ import (
 // bucket must be unchanged.
 func TestInterruptedChanges(t *testing.T) {
 	type store = *bucket.Store
-	w := newTown(t, 16)
+	w := newTestCluster(t, 16)
 	for name, change := range map[string]struct {
 		apply   func(context.Context, store, bucket.Bucket) error
 		visible func(context.Context, store, bucket.Bucket) bool

@@ -14,7 +14,7 @@ import (
 // Every node sees the quotas of buckets and keys. A key's quota survives rotation and covers the buckets that
 // the key owns.
 func TestQuota(t *testing.T) {
-	w := newTown(t, 13)
+	w := newTestCluster(t, 13)
 	var key identity.Key
 	if err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		key, err = s.CreateKey(ctx, "anna", true)

@@ -14,7 +14,7 @@ import (
 // Every node sees a bucket's replication target, its secret is never printed, and invalid targets are
 // rejected.
 func TestReplicationTarget(t *testing.T) {
-	w := newTown(t, 14)
+	w := newTestCluster(t, 14)
 	photos, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)

@@ -55,7 +55,7 @@ var keyChanges = []keyChange{
 
 // concurrentChangesAllHold makes every ordered pair of changes through two nodes, so that both read the row before
 // either writes it. Both must succeed, and a third node must see the effect of both.
-func concurrentChangesAllHold(o *office) bool {
+func concurrentChangesAllHold(o *identityFixture) bool {
 	holds := true
 	for i, first := range keyChanges {
 		for _, second := range slices.Delete(slices.Clone(keyChanges), i, i+1) {
@@ -64,7 +64,7 @@ func concurrentChangesAllHold(o *office) bool {
 				before, err = s.PutKey(ctx, identity.Key{CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 				return err
 			})
-			errs := o.both([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
+			errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 				if s == o.Machines[0].Node.Buckets() {
 					return first.apply(ctx, s, before)
 				}
@@ -87,7 +87,7 @@ func concurrentChangesAllHold(o *office) bool {
 
 // An import that is based on a stale copy of the key does not bring back a replaced secret.
 func TestStaleImportKeepsRotation(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		_, err := s.RotateKey(ctx, o.key.ID, 0)
 		if _, err := s.PutKey(ctx, o.key); !errors.Is(err, identity.ErrKeyExists) {
@@ -99,7 +99,7 @@ func TestStaleImportKeepsRotation(t *testing.T) {
 
 // withheldClaimsGainNothing signs people in for the first time, with claims that match, contradict or leave open the
 // rule of a group. Only a match may give the group's rights, and only a contradiction may lift its restrictions.
-func withheldClaimsGainNothing(o *office) bool {
+func withheldClaimsGainNothing(o *identityFixture) bool {
 	type claims = map[string]any
 	const address, other = "a@example.org", "b@example.org"
 	byTeam, byAddress := map[string]string{"team": "x"}, map[string]string{"email": address}
@@ -159,7 +159,7 @@ func withheldClaimsGainNothing(o *office) bool {
 
 // The holder of a key can derive a session without STS, so a Deny of AssumeRole must also stop its use.
 func TestDenyOfAssumeRoleEndsSessions(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	session := o.assumeRole()
 	for _, condition := range []string{``, `"NotIpAddress":{"aws:SourceIp":"192.0.2.1"}`} {
 		o.change(anna, func(k *identity.Key) {
@@ -176,7 +176,7 @@ func TestDenyOfAssumeRoleEndsSessions(t *testing.T) {
 
 // After a restore, a sign-in cannot take the name, and with it the home folder, of a deleted user or access key.
 func TestBackupKeepsDeletedNames(t *testing.T) {
-	o := newOffice(t, "")
+	o := newIdentityFixture(t, "")
 	var entries []bucket.BackupEntry
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		_, err := s.PutKey(ctx, identity.Key{ID: "scanner", Secret: "secret"})
@@ -192,7 +192,7 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 		return err
 	}
 
-	o.town = newTown(t, 1)
+	o.testCluster = newTestCluster(t, 1)
 	o.must(0, restore)
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		for _, name := range []string{"anna", "scanner", "unused"} {

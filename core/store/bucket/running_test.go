@@ -13,7 +13,7 @@ import (
 
 // A panic while one request is checked or aborted ends that request, and the same pass checks the others.
 func TestPanicAbortsOnlyItsRequest(t *testing.T) {
-	w := newTown(t, 15)
+	w := newTestCluster(t, 15)
 	w.run(5 * time.Second)
 	answer := func(allowed bool) func(*identity.Caller, *bucket.Bucket) bool {
 		return func(*identity.Caller, *bucket.Bucket) bool { return allowed }

@@ -17,13 +17,13 @@ import (
 	"granary/sim/world"
 )
 
-// town is a cluster of three nodes, each in a zone of its own, 20 ms apart.
-type town struct {
+// testCluster is a cluster of three nodes, each in a zone of its own, 20 ms apart.
+type testCluster struct {
 	t *testing.T
 	*world.World
 }
 
-func newTown(t *testing.T, seed uint64, mutants ...string) *town {
+func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	t.Helper()
 	testtier.SkipIfShort(t)
 	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
@@ -38,17 +38,17 @@ func newTown(t *testing.T, seed uint64, mutants ...string) *town {
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
-	return &town{t, w}
+	return &testCluster{t, w}
 }
 
 // on runs f as a task of node i.
-func (w *town) on(i int, f func(ctx context.Context, s *bucket.Store) error) (err error) {
+func (w *testCluster) on(i int, f func(ctx context.Context, s *bucket.Store) error) (err error) {
 	w.t.Helper()
-	return w.both([]int{i}, f)[0]
+	return w.runOnNodes([]int{i}, f)[0]
 }
 
-// both runs f on several nodes at once.
-func (w *town) both(nodes []int, f func(ctx context.Context, s *bucket.Store) error) []error {
+// runOnNodes runs f on several nodes at once.
+func (w *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *bucket.Store) error) []error {
 	w.t.Helper()
 	errs, left := make([]error, len(nodes)), len(nodes)
 	for i, n := range nodes {
@@ -61,7 +61,7 @@ func (w *town) both(nodes []int, f func(ctx context.Context, s *bucket.Store) er
 	return errs
 }
 
-func (w *town) create(i int, name string, owner identity.KeyID) (b bucket.Bucket, err error) {
+func (w *testCluster) create(i int, name string, owner identity.KeyID) (b bucket.Bucket, err error) {
 	w.t.Helper()
 	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		b, err = s.Create(ctx, name, owner)
@@ -70,7 +70,7 @@ func (w *town) create(i int, name string, owner identity.KeyID) (b bucket.Bucket
 	return b, err
 }
 
-func (w *town) find(i int, name string) (b bucket.Bucket, err error) {
+func (w *testCluster) find(i int, name string) (b bucket.Bucket, err error) {
 	w.t.Helper()
 	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		b, err = s.ByName(ctx, name)
@@ -79,7 +79,7 @@ func (w *town) find(i int, name string) (b bucket.Bucket, err error) {
 	return b, err
 }
 
-func (w *town) drop(i int, name string) error {
+func (w *testCluster) deleteBucket(i int, name string) error {
 	w.t.Helper()
 	return w.on(i, func(ctx context.Context, s *bucket.Store) error {
 		b, err := s.ByName(ctx, name)
@@ -90,14 +90,14 @@ func (w *town) drop(i int, name string) error {
 	})
 }
 
-func (w *town) run(d time.Duration) {
+func (w *testCluster) run(d time.Duration) {
 	w.t.Helper()
 	if err := w.Sched.Run(d); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *town) isolate(i int) {
+func (w *testCluster) isolate(i int) {
 	w.t.Helper()
 	if err := w.Net.Model().Isolate(w.Machines[i].Name); err != nil {
 		w.t.Fatal(err)
@@ -114,7 +114,7 @@ func callerOf[ID ~string](id ID) *identity.Caller {
 
 func TestBuckets(t *testing.T) {
 	for seed := range uint64(3) {
-		w := newTown(t, seed)
+		w := newTestCluster(t, seed)
 		if _, err := w.find(0, "photos"); !errors.Is(err, bucket.ErrNoSuchBucket) {
 			t.Errorf("before: %v", err)
 		}
@@ -168,7 +168,7 @@ func TestBuckets(t *testing.T) {
 		if err := w.on(2, allow); err != nil || visible(2, "you") != 0 {
 			t.Errorf("the grant was not taken back: %v", err)
 		}
-		if err := w.drop(1, "photos"); err != nil {
+		if err := w.deleteBucket(1, "photos"); err != nil {
 			t.Fatal(err)
 		}
 		w.run(time.Second)
@@ -187,7 +187,7 @@ func TestBuckets(t *testing.T) {
 
 // Sequential changes take effect in order, regardless of the clocks of the nodes that make them.
 func TestSkewedClocks(t *testing.T) {
-	w := newTown(t, 4)
+	w := newTestCluster(t, 4)
 	w.Machines[1].SetWallOffset(10 * time.Minute)
 	w.Machines[2].SetWallOffset(-10 * time.Minute)
 	for i := range 6 {
@@ -198,7 +198,7 @@ func TestSkewedClocks(t *testing.T) {
 		if b, err := w.find(breaker, "photos"); err != nil || len(b.Grants) != 1 {
 			t.Fatalf("round %d: %+v, %v", i, b, err)
 		}
-		if err := w.drop(breaker, "photos"); err != nil {
+		if err := w.deleteBucket(breaker, "photos"); err != nil {
 			t.Fatalf("round %d: %v", i, err)
 		}
 		w.run(time.Second)
@@ -211,7 +211,7 @@ func TestSkewedClocks(t *testing.T) {
 // A node that missed a write does not report as missing a row that the majority has. When partitioned, it
 // returns an error instead of a wrong answer.
 func TestNegativeAnswersAreConfirmed(t *testing.T) {
-	w := newTown(t, 5)
+	w := newTestCluster(t, 5)
 	w.isolate(2)
 	if _, err := w.create(0, "photos", "me"); err != nil {
 		t.Fatal(err)
@@ -233,7 +233,7 @@ func TestNegativeAnswersAreConfirmed(t *testing.T) {
 // A node that was offline receives all missed changes without any request triggering it.
 func TestCatchUp(t *testing.T) {
 	const n = 300
-	w := newTown(t, 6)
+	w := newTestCluster(t, 6)
 	w.Crash(w.Machines[2])
 	w.run(5 * time.Second)
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) error {
@@ -281,7 +281,7 @@ func TestCatchUp(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	w := newTown(t, 7)
+	w := newTestCluster(t, 7)
 	var key identity.Key
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		key, err = s.CreateKey(ctx, "mine", true)
@@ -326,7 +326,7 @@ func TestKeys(t *testing.T) {
 
 // Guessing access keys causes only a few quorum rounds, and valid keys are still served.
 func TestUnknownKeysAreLimited(t *testing.T) {
-	w := newTown(t, 8)
+	w := newTestCluster(t, 8)
 	var key identity.Key
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		key, err = s.CreateKey(ctx, "mine", true)
@@ -338,7 +338,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	nodes := make([]int, 200)
 	asked := 0
 	denied, refused := 0, 0
-	for _, err := range w.both(nodes, func(ctx context.Context, s *bucket.Store) error {
+	for _, err := range w.runOnNodes(nodes, func(ctx context.Context, s *bucket.Store) error {
 		asked++
 		_, err := s.Key(ctx, identity.KeyID(fmt.Sprint("guess", asked)))
 		return err
@@ -376,7 +376,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 
 // Only the mail server's key can create the bucket of mail addresses.
 func TestMailBucketIsReserved(t *testing.T) {
-	w := newTown(t, 1)
+	w := newTestCluster(t, 1)
 	if _, err := w.create(0, "mail", "tenant"); !errors.Is(err, bucket.ErrInvalidName) {
 		t.Errorf("a tenant: %v", err)
 	}

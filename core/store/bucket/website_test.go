@@ -13,7 +13,7 @@ import (
 
 // Every node sees a bucket's tags. A recreated bucket has no tags.
 func TestTags(t *testing.T) {
-	w := newTown(t, 12)
+	w := newTestCluster(t, 12)
 	old, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestTags(t *testing.T) {
 	if err := set("a=1&a=2"); !errors.Is(err, tagging.ErrInvalid) {
 		t.Errorf("a key twice: %v", err)
 	}
-	if err := w.drop(0, "photos"); err != nil {
+	if err := w.deleteBucket(0, "photos"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.create(1, "photos", "you"); err != nil {
@@ -61,7 +61,7 @@ func TestTags(t *testing.T) {
 // Every node sees website hosting being enabled and disabled. A recreated bucket has no website
 // configuration.
 func TestWebsite(t *testing.T) {
-	w := newTown(t, 11)
+	w := newTestCluster(t, 11)
 	old, err := w.create(0, "photos", "me")
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestWebsite(t *testing.T) {
 			}
 		}
 	}
-	if err := w.drop(0, "photos"); err != nil {
+	if err := w.deleteBucket(0, "photos"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.create(1, "photos", "you"); err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // secrets returns the secrets that may sign for a key at a node.
-func (w *town) secrets(i int, id identity.KeyID) (valid []string, err error) {
+func (w *testCluster) secrets(i int, id identity.KeyID) (valid []string, err error) {
 	w.t.Helper()
 	err = w.on(i, func(ctx context.Context, s *identity.Store) error {
 		signer, err := s.FindSigner(ctx, id, "")
@@ -22,8 +22,8 @@ func (w *town) secrets(i int, id identity.KeyID) (valid []string, err error) {
 	return valid, err
 }
 
-// key creates an access key that is valid for a while.
-func (w *town) key(i int, valid time.Duration) (k identity.Key) {
+// createKey creates an access key that is valid for a while.
+func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
 	w.t.Helper()
 	w.must(i, func(ctx context.Context, s *identity.Store) (err error) {
 		k = identity.Key{}
@@ -37,7 +37,7 @@ func (w *town) key(i int, valid time.Duration) (k identity.Key) {
 }
 
 // must is on for what has to succeed.
-func (w *town) must(i int, f func(ctx context.Context, s *identity.Store) error) {
+func (w *testCluster) must(i int, f func(ctx context.Context, s *identity.Store) error) {
 	w.t.Helper()
 	if err := w.on(i, f); err != nil {
 		w.t.Fatal(err)
@@ -47,8 +47,8 @@ func (w *town) must(i int, f func(ctx context.Context, s *identity.Store) error)
 // After a rotation, both secrets are valid on every node until the overlap ends.
 func TestRotation(t *testing.T) {
 	const overlap = 20 * time.Second
-	w := newTown(t, 11)
-	old := w.key(0, 0)
+	w := newTestCluster(t, 11)
+	old := w.createKey(0, 0)
 	var k identity.Key
 	w.must(1, func(ctx context.Context, s *identity.Store) (err error) {
 		k, err = s.RotateKey(ctx, old.ID, overlap)
@@ -78,8 +78,8 @@ func TestRotation(t *testing.T) {
 
 // Setting a key's quota while another node rotates the key does not make the old secret valid again.
 func TestQuotaChangeDoesNotRestoreSecret(t *testing.T) {
-	w := newTown(t, 16)
-	old := w.key(0, 0)
+	w := newTestCluster(t, 16)
+	old := w.createKey(0, 0)
 	w.run(time.Second)
 	m := w.Machines[0]
 	m.Env.Go("rotate", func() {
@@ -100,12 +100,12 @@ func TestQuotaChangeDoesNotRestoreSecret(t *testing.T) {
 
 // A quota change does not restore a rotated secret even if the key's timestamp is ahead of all clocks.
 func TestQuotaChangeDoesNotRestoreSecretAheadOfClock(t *testing.T) {
-	w := newTown(t, 16)
-	k := w.key(0, 0)
+	w := newTestCluster(t, 16)
+	k := w.createKey(0, 0)
 	w.must(0, func(ctx context.Context, s *identity.Store) error { return s.StampKey(ctx, k, time.Hour) })
 	w.run(time.Second)
 	first := w.Machines[0].Node.Buckets().Store
-	errs := w.both([]int{0, 1}, func(ctx context.Context, s *identity.Store) error {
+	errs := w.runOnNodes([]int{0, 1}, func(ctx context.Context, s *identity.Store) error {
 		if s == first {
 			return s.DeleteKey(ctx, k.ID)
 		}
@@ -124,10 +124,10 @@ func TestQuotaChangeDoesNotRestoreSecretAheadOfClock(t *testing.T) {
 // A key expires on every node, even on one with a wrong clock, and is still listed afterwards.
 func TestKeysExpire(t *testing.T) {
 	const valid = 30 * time.Second
-	w := newTown(t, 12)
+	w := newTestCluster(t, 12)
 	w.Machines[2].Env.SetWallOffset(-time.Hour)
 	w.run(10 * time.Second) // the clocks are compared
-	k := w.key(0, valid)
+	k := w.createKey(0, valid)
 	w.run(time.Second)
 	for i := range 3 {
 		if _, err := w.secrets(i, k.ID); err != nil {
@@ -151,7 +151,7 @@ func TestKeysExpire(t *testing.T) {
 
 // A token is valid on every node until it is revoked or expires, and no node stores its secret.
 func TestTokens(t *testing.T) {
-	w := newTown(t, 14)
+	w := newTestCluster(t, 14)
 	create := func(name string, valid time.Duration) (secret string) {
 		t.Helper()
 		w.must(0, func(ctx context.Context, s *identity.Store) (err error) {
@@ -201,7 +201,7 @@ func TestTokens(t *testing.T) {
 
 // At most TokensMax tokens can exist. Deleted tokens do not count.
 func TestTokensMax(t *testing.T) {
-	w := newTown(t, 15)
+	w := newTestCluster(t, 15)
 	create := func(name string) error {
 		return w.on(0, func(ctx context.Context, s *identity.Store) error {
 			_, _, err := s.CreateToken(ctx, identity.AdminToken{Name: name, Scope: "read"})
@@ -225,8 +225,8 @@ func TestTokensMax(t *testing.T) {
 // A rotation that read the key before its deletion does not restore the key, even with a later timestamp. An
 // import after the deletion does.
 func TestRotationDoesNotRestoreDeletedKey(t *testing.T) {
-	w := newTown(t, 16)
-	k := w.key(0, 0)
+	w := newTestCluster(t, 16)
+	k := w.createKey(0, 0)
 	w.run(time.Second)
 	m := w.Machines[0]
 	m.Env.Go("delete", func() {

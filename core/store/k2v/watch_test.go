@@ -106,11 +106,11 @@ func TestPollsBounded(t *testing.T) {
 	s.Stop()
 }
 
-// distances is a Topology without a network.
-type distances struct{ table.Topology }
+// fakeTopology is a Topology without a network.
+type fakeTopology struct{ table.Topology }
 
-func (distances) Nearest(ids []rt.NodeID) []rt.NodeID { return ids }
-func (distances) Describe(id rt.NodeID) string        { return id.Short() }
+func (fakeTopology) Nearest(ids []rt.NodeID) []rt.NodeID { return ids }
+func (fakeTopology) Describe(id rt.NodeID) string        { return id.Short() }
 
 // A round ends as soon as too few replicas remain to form a quorum.
 func TestAskReplicasEndsEarly(t *testing.T) {
@@ -118,7 +118,7 @@ func TestAskReplicasEndsEarly(t *testing.T) {
 	t.Cleanup(s.Stop)
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	env.Go("ask", func() {
-		store := &Store{env: env, topology: distances{},
+		store := &Store{env: env, topology: fakeTopology{},
 			quorum: quorum.New(env, rt.NewGroup(env, env.Background()))}
 		view := migration.View{Live: []layout.QuorumSet{layout.MajorityQuorumSet(1, []rt.NodeID{{1}, {2}, {3}})}}
 		no := errors.New("no")

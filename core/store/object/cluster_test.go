@@ -136,8 +136,8 @@ func (n *testNode) must(f func(ctx context.Context, s *Store) error) {
 	}
 }
 
-// quiet checks that every node has given back all memory for blocks once all is over.
-func (c *testCluster) quiet() {
+// checkBuffersReleased checks that every node has given back all memory for blocks once all is over.
+func (c *testCluster) checkBuffersReleased() {
 	c.T.Helper()
 	c.Run(2 * time.Minute)
 	for _, n := range c.nodes {
@@ -232,8 +232,8 @@ func readRange(ctx context.Context, o *Object, off, n int64) ([]byte, error) {
 	return data, err
 }
 
-// wants reads an object at a node and compares it.
-func (n *testNode) wants(k Key, data []byte) {
+// expectContent reads an object at a node and compares it.
+func (n *testNode) expectContent(k Key, data []byte) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		got, err := get(ctx, s, k)
@@ -245,8 +245,8 @@ func (n *testNode) wants(k Key, data []byte) {
 	})
 }
 
-// absent expects that an object is not found.
-func (n *testNode) absent(k Key) {
+// expectAbsent expects that an object is not found.
+func (n *testNode) expectAbsent(k Key) {
 	n.c.T.Helper()
 	err := n.do(func(ctx context.Context, s *Store) error {
 		_,
@@ -297,8 +297,8 @@ func (n *testNode) rows() rowsAt {
 	return all
 }
 
-// lingering checks, at every node, that each payload belongs to a winner, and that each winner's is there.
-func (c *testCluster) lingering() {
+// checkContentRows checks, at every node, that each payload belongs to a winner, and that each winner's is there.
+func (c *testCluster) checkContentRows() {
 	c.T.Helper()
 	for _, n := range c.nodes {
 		rows := n.rows()

@@ -37,8 +37,8 @@ func (n *testNode) gcState() (gc replica.GCState) {
 	return gc
 }
 
-// collected waits until no node has a row of any of these keys.
-func (c *testCluster) collected(keys ...Key) {
+// awaitCollection waits until no node has a row of any of these keys.
+func (c *testCluster) awaitCollection(keys ...Key) {
 	c.T.Helper()
 	for end := c.Sched.Now() + 10*time.Minute; ; c.Run(10 * time.Second) {
 		left := 0
@@ -76,9 +76,9 @@ func TestTombstonesAreCollected(t *testing.T) {
 	for _, k := range []Key{"big", "small", "never"} {
 		a.remove(k)
 	}
-	c.collected("big", "small", "never")
-	c.nodes[1].absent("big")
-	c.nodes[2].wants("stays", big)
+	c.awaitCollection("big", "small", "never")
+	c.nodes[1].expectAbsent("big")
+	c.nodes[2].expectContent("stays", big)
 	c.settle()
 	c.clean()
 	if n := a.references(); n != 4 {
@@ -88,10 +88,10 @@ func TestTombstonesAreCollected(t *testing.T) {
 		_, err := put(ctx, s, "big", small)
 		return errors.Join(err, s.tables.CheckDigests())
 	})
-	c.nodes[1].wants("big", small)
+	c.nodes[1].expectContent("big", small)
 	c.Run(5 * time.Minute)
-	c.nodes[2].wants("big", small)
-	c.lingering()
+	c.nodes[2].expectContent("big", small)
+	c.checkContentRows()
 }
 
 // TestUploadDuringGarbageCollection: an upload that takes just under the time limit commits while tombstones
@@ -108,8 +108,8 @@ func TestUploadDuringGarbageCollection(t *testing.T) {
 	if err := wait(); err != nil {
 		t.Fatal(err)
 	}
-	c.collected("gone")
-	c.nodes[1].wants("k", data)
+	c.awaitCollection("gone")
+	c.nodes[1].expectContent("k", data)
 }
 
 // copyOf is what a node has of an object, with its content, as a message has it that is long on its way.
@@ -136,8 +136,8 @@ func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 	return rows
 }
 
-// comes brings rows to a node, which may refuse them.
-func (n *testNode) comes(from replica.Origin, rows []replica.Row) {
+// deliverRows brings rows to a node, which may refuse them.
+func (n *testNode) deliverRows(from replica.Origin, rows []replica.Row) {
 	n.c.T.Helper()
 	err := n.do(func(ctx context.Context, _ *Store) error {
 		return n.tables.UpdateLocal(ctx, func(open func([]byte) *replica.Tx) error {
@@ -162,14 +162,14 @@ func TestLateRowDoesNotResurrectObject(t *testing.T) {
 	c.Run(time.Second)
 	late := b.copyOf("k")
 	a.remove("k")
-	c.collected("k")
+	c.awaitCollection("k")
 	for range 2 {
-		b.comes(replica.Unsynced, late)
+		b.deliverRows(replica.Unsynced, late)
 		c.Run(time.Minute)
 		for _, n := range c.nodes {
-			n.absent("k")
+			n.expectAbsent("k")
 		}
-		c.lingering()
+		c.checkContentRows()
 		a.startPut("k", content(2, 50*kib))
 	}
 }
@@ -185,7 +185,7 @@ func TestReadRepairSkipsCollectedContent(t *testing.T) {
 	})
 	late := a.copyOf("k")
 	a.remove("k")
-	c.collected("k")
+	c.awaitCollection("k")
 	for _, n := range c.nodes { // no comparisons from here on
 		n.crash()
 		n.boot()
@@ -196,7 +196,7 @@ func TestReadRepairSkipsCollectedContent(t *testing.T) {
 			return nil
 		})
 	})
-	a.comes(replica.AntiEntropy, late)
+	a.deliverRows(replica.AntiEntropy, late)
 	err := a.do(func(ctx context.Context, s *Store) error {
 		_, err := get(ctx, s, "k")
 		return err

@@ -15,23 +15,24 @@ func TestOverflowedReading(t *testing.T) {
 	c, a, b := newLockedBucket(t, 36)
 	names := map[Key]string{}
 	for _, k := range []Key{"unchanged", "extended"} {
-		lock := a.in(bucket.Compliance, time.Minute)
-		names[k] = a.locked(k, "data", LockState{})
+		lock := a.retentionFor(bucket.Compliance, time.Minute)
+		names[k] = a.putLocked(k, "data", LockState{})
 		lock.ComplianceEnd = math.MaxInt64
 		a.must(func(ctx context.Context, s *Store) error {
 			return s.changeLock(ctx, testBucket, k, names[k], func(v *version) { v.Lock = lock })
 		})
-		c.refused("deletion before the date", b.deletes(k, names[k], true))
+		c.expectLocked("deletion before the date", b.tryDeleteVersion(k, names[k], true))
 	}
-	c.allowed("extension", b.retains("extended", names["extended"], b.in(bucket.Compliance, 2*time.Minute), false))
+	c.expectAllowed("extension",
+		b.setRetention("extended", names["extended"], b.retentionFor(bucket.Compliance, 2*time.Minute), false))
 	c.Run(90 * time.Second)
-	c.allowed("deletion after the date", b.deletes("unchanged", names["unchanged"], false))
+	c.expectAllowed("deletion after the date", b.tryDeleteVersion("unchanged", names["unchanged"], false))
 	for _, n := range c.nodes {
 		n.Env.SetWallOffset(50 * time.Second)
 	}
-	c.refused("deletion after the wall clocks jumped", b.deletes("extended", names["extended"], false))
+	c.expectLocked("deletion after the wall clocks jumped", b.tryDeleteVersion("extended", names["extended"], false))
 	c.Run(time.Minute)
-	c.allowed("deletion after the later date", b.deletes("extended", names["extended"], false))
+	c.expectAllowed("deletion after the later date", b.tryDeleteVersion("extended", names["extended"], false))
 }
 
 // TestDistantRetention checks that a date beyond the range of the compliance clock is not mistaken for an

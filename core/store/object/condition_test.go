@@ -34,9 +34,9 @@ func TestConditions(t *testing.T) {
 		write(b, k, small, absent, ErrPrecondition)
 		write(b, k, data, Condition{Absent: true, RequestID: request}, nil) // its answer was lost
 		write(b, k, content(3, 9), Condition{Absent: true, RequestID: request}, ErrPrecondition)
-		b.wants(k, data)
+		b.expectContent(k, data)
 		write(b, k, large, Condition{ETag: tagOf(data)}, nil)
-		a.wants(k, large)
+		a.expectContent(k, large)
 		write(a, k, small, Condition{ETag: "other"}, ErrPrecondition)
 		erase := func(cond Condition, want error) {
 			t.Helper()
@@ -52,11 +52,11 @@ func TestConditions(t *testing.T) {
 		erase(Condition{ETag: tagOf(large), RequestID: request}, nil)
 		erase(Condition{ETag: "*"}, ErrNoSuchKey)
 		c.Run(time.Second)
-		b.absent(k)
+		b.expectAbsent(k)
 		write(a, k, data, absent, nil)
 	}
-	c.lingering()
-	c.quiet()
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }
 
 // TestConditionalComplete: a multipart upload whose condition does not hold stays open.
@@ -81,13 +81,13 @@ func TestConditionalComplete(t *testing.T) {
 		}
 	}
 	complete(ErrPrecondition)
-	c.nodes[0].wants("k", other)
+	c.nodes[0].expectContent("k", other)
 	c.nodes[0].must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "k") })
 	complete(nil)
-	c.nodes[2].wants("k", content(1, 100))
+	c.nodes[2].expectContent("k", content(1, 100))
 	complete(nil) // repeated
-	c.lingering()
-	c.quiet()
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }
 
 // TestCopyOfConditional: a copy is an independent write. It overwrites the destination regardless of how its
@@ -111,7 +111,7 @@ func TestCopyOfConditional(t *testing.T) {
 				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 			return err
 		})
-		a.wants(to, data)
+		a.expectContent(to, data)
 		err := a.do(func(ctx context.Context, s *Store) error {
 			return write(ctx, s, to, data, request)
 		})
@@ -119,5 +119,5 @@ func TestCopyOfConditional(t *testing.T) {
 			t.Errorf("the request that wrote the source, for the copy: %v, want %v", err, ErrPrecondition)
 		}
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }

@@ -167,7 +167,7 @@ func measureVersions(t *testing.T, n int) (costs []phaseCost) {
 	})
 	phase("collect versions", c.purge)
 	phase("expire", func() { a.expireFrom(lifecycle.Rule{NoncurrentDays: 1}, nil) })
-	a.wants(k, []byte(fmt.Sprint(n/2-1)))
+	a.expectContent(k, []byte(fmt.Sprint(n/2-1)))
 
 	a.removes(k, names[n/2-1])
 	c.purge()

@@ -72,7 +72,7 @@ func TestEncryptedRanges(t *testing.T) {
 			}
 		})
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestEncryptedParts: parts of an encrypted upload may arrive in any order and more than once, but require
@@ -137,7 +137,7 @@ func TestEncryptedParts(t *testing.T) {
 			return err
 		})
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestEncryptedKeys: an encrypted object is readable only with its key, a key is rejected for other objects,
@@ -191,7 +191,7 @@ func TestEncryptedKeys(t *testing.T) {
 			}
 		}
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestEncryptedAtRest: neither disks nor metadata contain the plaintext, its digests or the key.
@@ -286,5 +286,5 @@ func TestEncryptedTampering(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, x.want)
 		}
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }

@@ -86,12 +86,12 @@ func TestExpire(t *testing.T) {
 		t.Errorf("by prefix: %s", got)
 	}
 	for _, k := range []Key{"log/a", "log/large", "log/tagged"} {
-		a.absent(k)
+		a.expectAbsent(k)
 	}
 	if e.days = 9; e.at(a, b) != fmt.Sprintf("0 objects, 0 versions, 1 uploads, %d bytes", 20*kib) {
 		t.Error("an abandoned upload stays")
 	}
-	a.wants("a", []byte("stays"))
+	a.expectContent("a", []byte("stays"))
 }
 
 // TestExpireReplaced: an object survives expiration if it is overwritten concurrently, or was overwritten or
@@ -114,9 +114,9 @@ func TestExpireReplaced(t *testing.T) {
 				return err
 			})
 		}
-		c.together(all...)
+		c.runConcurrently(all...)
 		for i := range 20 {
-			b.wants(Key(fmt.Sprint("k", i)), []byte("newer"))
+			b.expectContent(Key(fmt.Sprint("k", i)), []byte("newer"))
 		}
 		for _, k := range []Key{"expires", "replaced", "tagged"} {
 			a.writes(k, "old")
@@ -135,9 +135,9 @@ func TestExpireReplaced(t *testing.T) {
 			}
 			return err
 		})
-		a.wants("replaced", []byte("newer"))
-		a.wants("tagged", []byte("old"))
-		a.absent("expires")
+		a.expectContent("replaced", []byte("newer"))
+		a.expectContent("tagged", []byte("old"))
+		a.expectAbsent("expires")
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 	"granary/sim/sched"
 )
 
-// locked stores an object with a lock, and returns the name of its version.
-func (n *testNode) locked(k Key, data string, l LockState) (version string) {
+// putLocked stores an object with a lock, and returns the name of its version.
+func (n *testNode) putLocked(k Key, data string, l LockState) (version string) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		i, err := putWith(ctx, s, plainBucket, k, []byte(data), WriteOptions{Lock: l})
@@ -28,40 +28,40 @@ func (n *testNode) locked(k Key, data string, l LockState) (version string) {
 	return version
 }
 
-// in is a retention that ends after d.
-func (n *testNode) in(mode bucket.RetentionMode, d time.Duration) LockState {
+// retentionFor is a retention that ends after d.
+func (n *testNode) retentionFor(mode bucket.RetentionMode, d time.Duration) LockState {
 	return LockState{Mode: mode, Until: n.Env.Wall().Add(d).UnixMilli()}
 }
 
-// retains changes the retention of a version.
-func (n *testNode) retains(k Key, version string, l LockState, bypass bool) error {
+// setRetention changes the retention of a version.
+func (n *testNode) setRetention(k Key, version string, l LockState, bypass bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
 		return s.SetRetention(ctx, testBucket, k, version, l, bypass)
 	})
 }
 
-func (n *testNode) holds(k Key, version string, on bool) error {
+func (n *testNode) setLegalHold(k Key, version string, on bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
 		return s.SetLegalHold(ctx, testBucket, k, version, on)
 	})
 }
 
-// deletes tries to delete a version.
-func (n *testNode) deletes(k Key, version string, bypass bool) error {
+// tryDeleteVersion tries to delete a version.
+func (n *testNode) tryDeleteVersion(k Key, version string, bypass bool) error {
 	return n.do(func(ctx context.Context, s *Store) error {
 		return s.Remove(ctx, plainBucket, []RemoveRequest{{Key: k, Version: version, Bypass: bypass}})[0].Err
 	})
 }
 
-// refused expects that a lock was in the way.
-func (c *testCluster) refused(what string, err error) {
+// expectLocked expects that a lock was in the way.
+func (c *testCluster) expectLocked(what string, err error) {
 	c.T.Helper()
 	if !errors.Is(err, ErrLocked) {
 		c.T.Errorf("%s: %v, want %v", what, err, ErrLocked)
 	}
 }
 
-func (c *testCluster) allowed(what string, err error) {
+func (c *testCluster) expectAllowed(what string, err error) {
 	c.T.Helper()
 	if err != nil {
 		c.T.Errorf("%s: %v", what, err)
@@ -81,29 +81,33 @@ func newLockedBucket(t *testing.T, seed uint64) (c *testCluster, a, b *testNode)
 func TestRetention(t *testing.T) {
 	for _, data := range []string{"small", string(content(1, 50*kib))} {
 		c, a, b := newLockedBucket(t, 31)
-		hour := a.in(bucket.Compliance, time.Hour)
-		v := a.locked("k", data, hour)
-		g := a.locked("g", data, a.in(bucket.Governance, time.Hour))
-		c.refused("deletion", b.deletes("k", v, false))
-		c.refused("deletion with bypass", b.deletes("k", v, true))
-		c.refused("a shorter retention", b.retains("k", v, b.in(bucket.Compliance, time.Minute), true))
-		c.refused("a weaker retention", b.retains("k", v, b.in(bucket.Governance, 2*time.Hour), true))
-		c.refused("no retention", b.retains("k", v, LockState{}, true))
-		c.refused("deletion without bypass", b.deletes("g", g, false))
-		c.refused("a shorter retention", b.retains("g", g, b.in(bucket.Governance, time.Minute), false))
+		hour := a.retentionFor(bucket.Compliance, time.Hour)
+		v := a.putLocked("k", data, hour)
+		g := a.putLocked("g", data, a.retentionFor(bucket.Governance, time.Hour))
+		c.expectLocked("deletion", b.tryDeleteVersion("k", v, false))
+		c.expectLocked("deletion with bypass", b.tryDeleteVersion("k", v, true))
+		c.expectLocked("a shorter retention",
+			b.setRetention("k", v, b.retentionFor(bucket.Compliance, time.Minute), true))
+		c.expectLocked("a weaker retention",
+			b.setRetention("k", v, b.retentionFor(bucket.Governance, 2*time.Hour), true))
+		c.expectLocked("no retention", b.setRetention("k", v, LockState{}, true))
+		c.expectLocked("deletion without bypass", b.tryDeleteVersion("g", g, false))
+		c.expectLocked("a shorter retention",
+			b.setRetention("g", g, b.retentionFor(bucket.Governance, time.Minute), false))
 		b.removes("k", "")
 		a.writes("k", "newer")
 		a.expect("k", v, data, "", "newer")
-		c.allowed("deletion with bypass", b.deletes("g", g, true))
-		c.allowed("a longer retention", b.retains("k", v, b.in(bucket.Compliance, 2*time.Hour), false))
+		c.expectAllowed("deletion with bypass", b.tryDeleteVersion("g", g, true))
+		c.expectAllowed("a longer retention",
+			b.setRetention("k", v, b.retentionFor(bucket.Compliance, 2*time.Hour), false))
 		c.Run(time.Hour + time.Minute)
-		c.refused("deletion before the later date", a.deletes("k", v, false))
+		c.expectLocked("deletion before the later date", a.tryDeleteVersion("k", v, false))
 		c.Run(time.Hour)
-		c.allowed("deletion afterwards", a.deletes("k", v, false))
+		c.expectAllowed("deletion afterwards", a.tryDeleteVersion("k", v, false))
 		b.expect("k", v, "-", "", "newer")
 		b.expect("g", g, "-")
-		c.lingering()
-		c.quiet()
+		c.checkContentRows()
+		c.checkBuffersReleased()
 	}
 }
 
@@ -114,11 +118,11 @@ func TestLegalHold(t *testing.T) {
 	a, b := c.nodes[0], c.nodes[1]
 	a.writes("old", "from before")
 	c.setVersioning(bucket.Versioned)
-	v := a.locked("k", "held", LockState{LegalHold: true})
-	c.allowed("hold", b.holds("old", "", true))
+	v := a.putLocked("k", "held", LockState{LegalHold: true})
+	c.expectAllowed("hold", b.setLegalHold("old", "", true))
 	a.writes("old", "newer")
-	c.refused("deletion", b.deletes("k", v, true))
-	c.refused("deletion of the null version", b.deletes("old", NullVersion, true))
+	c.expectLocked("deletion", b.tryDeleteVersion("k", v, true))
+	c.expectLocked("deletion of the null version", b.tryDeleteVersion("old", NullVersion, true))
 	a.expect("old", NullVersion, "from before", "", "newer")
 	info := Info{}
 	a.must(func(ctx context.Context, s *Store) (err error) {
@@ -128,20 +132,20 @@ func TestLegalHold(t *testing.T) {
 	if !info.Lock.LegalHold {
 		t.Errorf("the object does not show its hold: %+v", info)
 	}
-	c.allowed("end of a hold", a.holds("k", v, false))
-	c.allowed("end of a hold", a.holds("old", NullVersion, false))
-	c.allowed("deletion", b.deletes("k", v, false))
-	c.allowed("deletion", b.deletes("old", NullVersion, false))
+	c.expectAllowed("end of a hold", a.setLegalHold("k", v, false))
+	c.expectAllowed("end of a hold", a.setLegalHold("old", NullVersion, false))
+	c.expectAllowed("deletion", b.tryDeleteVersion("k", v, false))
+	c.expectAllowed("deletion", b.tryDeleteVersion("old", NullVersion, false))
 	a.expect("k", v, "-")
 	a.expect("old", NullVersion, "-", "", "newer")
-	c.lingering()
-	c.quiet()
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }
 
 // TestLockOfCopies: a copy of a locked version has only the lock that the copy request specifies.
 func TestLockOfCopies(t *testing.T) {
 	c, a, _ := newLockedBucket(t, 33)
-	a.locked("k", "locked", LockState{LegalHold: true})
+	a.putLocked("k", "locked", LockState{LegalHold: true})
 	src := CopySource{Bucket: testBucket, Key: "k", Check: func(Info) error { return nil }}
 	a.must(func(ctx context.Context, s *Store) error {
 		i, err := s.Copy(ctx, plainBucket, "free", src, nil, WriteOptions{})
@@ -150,7 +154,7 @@ func TestLockOfCopies(t *testing.T) {
 		}
 		return err
 	})
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestLockOfUploads: the lock given when an upload is created applies to the completed object.
@@ -161,7 +165,7 @@ func TestLockOfUploads(t *testing.T) {
 		a, b := c.nodes[0], c.nodes[1]
 		var up UploadID
 		a.must(func(ctx context.Context, s *Store) (err error) {
-			lock := a.in(bucket.Compliance, time.Hour)
+			lock := a.retentionFor(bucket.Compliance, time.Hour)
 			up, err = s.CreateUpload(ctx, testBucket, "up", nil, "", "", nil, UploadOptions{Lock: lock})
 			if err != nil {
 				return err
@@ -177,10 +181,10 @@ func TestLockOfUploads(t *testing.T) {
 			v = i.VersionName
 			return err
 		})
-		if err := b.deletes("up", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+		if err := b.tryDeleteVersion("up", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion of an uploaded version: %v, mutant %q", err, mutant)
 		}
-		c.quiet()
+		c.checkBuffersReleased()
 	}
 }
 
@@ -190,13 +194,13 @@ func TestLockAndClocks(t *testing.T) {
 		c := newClusterOf(t, 34, 0, flat(), table.GCConfig{}, mutant)
 		c.setVersioning(bucket.Versioned)
 		a, b := c.nodes[0], c.nodes[1]
-		v := a.locked("k", "locked", a.in(bucket.Compliance, time.Hour))
+		v := a.putLocked("k", "locked", a.retentionFor(bucket.Compliance, time.Hour))
 		for _, n := range c.nodes {
 			n.Env.SetWallOffset(50 * time.Second)
-			c.refused("deletion where the clock jumped", n.deletes("k", v, true))
+			c.expectLocked("deletion where the clock jumped", n.tryDeleteVersion("k", v, true))
 		}
 		c.Run(time.Hour - 40*time.Second) // by the wall clocks it is over
-		if err := b.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+		if err := b.tryDeleteVersion("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion where all clocks jumped: %v, mutant %q", err, mutant)
 		}
 		if mutant != "" {
@@ -204,8 +208,8 @@ func TestLockAndClocks(t *testing.T) {
 		}
 		a.expect("k", v, "locked")
 		c.Run(time.Minute)
-		c.allowed("deletion afterwards", a.deletes("k", v, false))
-		c.quiet()
+		c.expectAllowed("deletion afterwards", a.tryDeleteVersion("k", v, false))
+		c.checkBuffersReleased()
 	}
 }
 
@@ -223,7 +227,7 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 	}
 	for _, n := range c.nodes {
 		if n != gateway {
-			version = n.locked("k", "locked", n.in(bucket.Compliance, 40*time.Second))
+			version = n.putLocked("k", "locked", n.retentionFor(bucket.Compliance, 40*time.Second))
 			break
 		}
 	}
@@ -237,7 +241,7 @@ func wrongGateway(t *testing.T, mutants ...string) (c *testCluster, gateway *tes
 func TestReplicasEnforceRetention(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("lock: no check at the replica") {
 		_, gateway, v := wrongGateway(t, mutant)
-		if err := gateway.deletes("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
+		if err := gateway.tryDeleteVersion("k", v, true); errors.Is(err, ErrLocked) != (mutant == "") {
 			t.Errorf("deletion by a node whose clocks are wrong: %v, mutant %q", err, mutant)
 		}
 		if mutant == "" {
@@ -250,7 +254,7 @@ func TestReplicasEnforceRetention(t *testing.T) {
 // replica holds its proposal, from which a reader can still complete it.
 func TestDeletionRefusedByOneReplicaHasUnknownOutcome(t *testing.T) {
 	c, a, _ := newLockedBucket(t, 36)
-	v := a.locked("k", "locked", a.in(bucket.Compliance, 40*time.Second))
+	v := a.putLocked("k", "locked", a.retentionFor(bucket.Compliance, 40*time.Second))
 	c.Run(time.Second)
 	a.Env.SetWallOffset(50 * time.Second) // the retention has ended by a's clocks only
 	a.ahead = time.Hour
@@ -291,7 +295,7 @@ func TestLegalHoldRacesWithDelete(t *testing.T) {
 		v := a.writes("k", "data")
 		a.writes("k", "newer")
 		var hold, deletion error
-		c.together(
+		c.runConcurrently(
 			func(ctx context.Context, s *Store) error {
 				_ = s.env.Sleep(ctx, time.Duration(seed%4)*2*roundTrip)
 				hold = s.SetLegalHold(ctx, testBucket, "k", v, true)

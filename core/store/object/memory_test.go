@@ -53,7 +53,7 @@ func TestRequestsExceedingMemoryComplete(t *testing.T) {
 			t.Errorf("silent %v: it took %v", silent, took)
 		}
 		c.Model.ClearFaults()
-		c.quiet()
+		c.checkBuffersReleased()
 	}
 }
 
@@ -71,7 +71,7 @@ func request(ctx context.Context, s *Store, i int, name string, data []byte) err
 		}
 		return err
 	}
-	src.Body = func(r io.Reader) Body { return &tagged{Reader: r} }
+	src.Body = func(r io.Reader) Body { return &hashingBody{Reader: r} }
 	_, err := s.Copy(ctx, plainBucket, Key(name), src, nil, WriteOptions{})
 	return err
 }

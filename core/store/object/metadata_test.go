@@ -47,7 +47,7 @@ func TestSetTagsPreservesContent(t *testing.T) {
 			is.Version != was.Version {
 			t.Errorf("%+v after its tags were set, before %+v", is, was)
 		}
-		a.wants(k, data)
+		a.expectContent(k, data)
 		b.must(func(ctx context.Context, s *Store) error {
 			if _, err := put(ctx, s, "copy", content(4, 10)); err != nil {
 				return err
@@ -56,7 +56,7 @@ func TestSetTagsPreservesContent(t *testing.T) {
 				Check: func(Info) error { return nil }}, nil, WriteOptions{})
 			return err
 		})
-		a.wants("copy", data)
+		a.expectContent("copy", data)
 		write(b, content(3, 60*kib))
 		if kept := head(a).Headers; kept != nil {
 			t.Errorf("a new object has %v", kept)
@@ -64,11 +64,11 @@ func TestSetTagsPreservesContent(t *testing.T) {
 		tag(b, nil, "c=")
 		a.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, k) })
 		tag(b, ErrNoSuchKey, "")
-		b.absent(k)
+		b.expectAbsent(k)
 		write(b, data)
 		c.Run(time.Second)
-		a.wants(k, data)
+		a.expectContent(k, data)
 	}
-	c.lingering()
-	c.quiet()
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }

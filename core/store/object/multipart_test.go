@@ -80,7 +80,7 @@ func TestMultipart(t *testing.T) {
 	})
 	whole := slices.Concat(one, two, three)
 	for _, n := range c.nodes {
-		n.wants("multi", whole)
+		n.expectContent("multi", whole)
 	}
 	knows := func(ctx context.Context, s *Store, k Key) error {
 		o, err := s.Get(ctx, testBucket, k, GetOptions{Offset: ObjectMax})
@@ -122,8 +122,8 @@ func TestMultipart(t *testing.T) {
 		}
 		return err
 	})
-	c.nodes[1].wants("copy", whole)
-	c.quiet()
+	c.nodes[1].expectContent("copy", whole)
+	c.checkBuffersReleased()
 }
 
 // TestPartUploadedTwice: a part uploaded twice with the same bytes counts once, and its blocks stay intact
@@ -153,8 +153,8 @@ func TestPartUploadedTwice(t *testing.T) {
 		_, err = u.complete(ctx, s, PartRef{Number: 4, ETag: tagOf(data)})
 		return err
 	})
-	c.nodes[1].wants("again", data)
-	c.quiet()
+	c.nodes[1].expectContent("again", data)
+	c.checkBuffersReleased()
 }
 
 // TestCompleteTwice: a retried completion returns the same version and overwrites no later write; a different
@@ -190,7 +190,7 @@ func TestCompleteTwice(t *testing.T) {
 			}
 			return err
 		})
-		m.wants("k", []byte("later"))
+		m.expectContent("k", []byte("later"))
 	}
 	for _, err := range []error{
 		n.do(func(ctx context.Context, s *Store) error {
@@ -208,7 +208,7 @@ func TestCompleteTwice(t *testing.T) {
 			t.Errorf("after the completion: %v", err)
 		}
 	}
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestSlowComplete: a completion that stalls while its retry succeeds and the object is overwritten must not
@@ -253,12 +253,12 @@ func TestSlowComplete(t *testing.T) {
 		t.Errorf("the slow Complete: %v, want the result of the other", slowErr)
 	}
 	for _, n := range c.nodes {
-		n.wants("k", []byte("later"))
+		n.expectContent("k", []byte("later"))
 	}
 	if c.Sched.RareStateCounts()["two completions of one upload met"] == 0 {
 		t.Error("the story did not happen")
 	}
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestAbort: an aborted upload accepts no parts and no completion, even at a replica that learns of the abort
@@ -299,9 +299,9 @@ func TestAbort(t *testing.T) {
 				t.Errorf("%s after the abort at %s: %v", what, n.Name, err)
 			}
 		}
-		n.absent("k")
+		n.expectAbsent("k")
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestLatePart: the replicas refuse a part whose upload was aborted while its body was being read.
@@ -323,7 +323,7 @@ func TestLatePart(t *testing.T) {
 	if !errors.Is(err, ErrNoSuchUpload) {
 		t.Errorf("part of an upload aborted meanwhile: %v", err)
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // pausedBody calls before when it is read, and is empty.
@@ -354,7 +354,7 @@ func TestCopyPart(t *testing.T) {
 		err := n.do(func(ctx context.Context, s *Store) error {
 			info, err := s.CopyPart(ctx, testBucket, u.k, u.id, 1, CopySource{Bucket: testBucket, Key: "src",
 				Start: r.start, End: r.end, Check: func(Info) error { return nil },
-				Body: func(src io.Reader) Body { return &tagged{Reader: src} }}, PartOptions{})
+				Body: func(src io.Reader) Body { return &hashingBody{Reader: src} }}, PartOptions{})
 			if err == nil && (info.Size != end-r.start || info.ETag != tagOf(data[r.start:end])) {
 				err = fmt.Errorf("%+v", info)
 			}
@@ -364,24 +364,24 @@ func TestCopyPart(t *testing.T) {
 			t.Errorf("bytes %d to %d: %v, want %v", r.start, r.end, err, r.want)
 		}
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
-// tagged is a body that hashes what it reads.
-type tagged struct {
+// hashingBody is a body that hashes what it reads.
+type hashingBody struct {
 	io.Reader
 	all []byte
 }
 
-func (b *tagged) Read(p []byte) (int, error) {
+func (b *hashingBody) Read(p []byte) (int, error) {
 	n, err := b.Reader.Read(p)
 	b.all = append(b.all, p[:n]...)
 	return n, err
 }
 
-func (b *tagged) Sums() (BodyDigests, error) { return BodyDigests{ETag: tagOf(b.all)}, nil }
+func (b *hashingBody) Sums() (BodyDigests, error) { return BodyDigests{ETag: tagOf(b.all)}, nil }
 
-func (*tagged) SSEC() *ssec.Key { return nil }
+func (*hashingBody) SSEC() *ssec.Key { return nil }
 
 // TestListUploads pages through uploads whose keys contain zero bytes and are prefixes of each other.
 func TestListUploads(t *testing.T) {

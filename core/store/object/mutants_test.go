@@ -11,7 +11,7 @@ import (
 func TestCommitBeforeBlockLosesData(t *testing.T) {
 	const sync = 300 * time.Millisecond
 	data := content(3, 1<<20)
-	c := slowly(t, sync, "speculative: rows do not wait")
+	c := newSlowDiskCluster(t, sync, "speculative: rows do not wait")
 	if took, err := c.putAt("k", data); err != nil || took > roundTrip+50*time.Millisecond {
 		t.Fatalf("%v, %v", took, err)
 	}

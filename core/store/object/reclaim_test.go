@@ -195,18 +195,18 @@ func TestReclaim(t *testing.T) {
 	}
 	c.settle()
 	c.clean()
-	c.nodes[2].wants("replaced", content(1, 50*kib))
-	c.nodes[2].wants("kept", content(4, 50*kib))
-	c.nodes[2].wants("big", big[:50*kib])
-	c.nodes[2].wants("multi", bytes.Repeat(part, 2))
-	c.nodes[2].absent("deleted")
+	c.nodes[2].expectContent("replaced", content(1, 50*kib))
+	c.nodes[2].expectContent("kept", content(4, 50*kib))
+	c.nodes[2].expectContent("big", big[:50*kib])
+	c.nodes[2].expectContent("multi", bytes.Repeat(part, 2))
+	c.nodes[2].expectAbsent("deleted")
 	if c.Sched.RareStateCounts()["a replaced version was reclaimed"] == 0 {
 		t.Error("all was left to the look-ups")
 	}
 	b.must(func(ctx context.Context, s *Store) error { return deleteObject(ctx, s, "multi") })
 	c.settle()
 	c.clean()
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 func combineNothing(UploadInfo, []PartInfo) (BodyDigests, error) {

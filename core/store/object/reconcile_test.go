@@ -136,8 +136,8 @@ func TestJobFinishesChange(t *testing.T) {
 	})
 }
 
-// unacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
-func (n *testNode) unacknowledged(data string) (v version) {
+// storeUnacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
+func (n *testNode) storeUnacknowledged(data string) (v version) {
 	n.c.T.Helper()
 	v = version{ID: VersionID{9}, Stamp: n.now(), State: stateComplete, Size: int64(len(data)), Inline: true,
 		Versioning: bucket.Versioned}
@@ -159,7 +159,7 @@ func TestLateVersion(t *testing.T) {
 	a.writes("k", "1")
 	c.Run(time.Second)
 	c.isolate(late)
-	late.unacknowledged("22")
+	late.storeUnacknowledged("22")
 	c.Run(time.Second)
 	a.removes("k", a.writes("k", "333"))
 	a.expect("k", "", "1")
@@ -168,7 +168,7 @@ func TestLateVersion(t *testing.T) {
 	c.Run(20 * time.Minute)
 	a.expect("k", "", "22")
 	a.lists("k:2* k:1")
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestDeletionOfUnacknowledged: a version that one replica has is deleted through the others. The object row
@@ -179,7 +179,7 @@ func TestDeletionOfUnacknowledged(t *testing.T) {
 	a, late := c.nodes[0], c.nodes[2]
 	a.writes("k", "1")
 	c.Run(time.Second)
-	name := late.unacknowledged("22").s3VersionID()
+	name := late.storeUnacknowledged("22").s3VersionID()
 	late.expect("k", name, "22") // read repair spreads the row of the version alone
 	c.Run(time.Second)
 	c.isolate(late)
@@ -261,7 +261,7 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	c := reclaimCluster(t, 65)
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
-	first := a.unacknowledged("22")
+	first := a.storeUnacknowledged("22")
 	c.Run(time.Second)
 	a.writes("k", "1")
 	retry := first.withHead(replica.Head{Stamp: a.now()})
@@ -271,7 +271,7 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	})
 	c.Run(30 * time.Minute)
 	a.lists("k:1*")
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestVersionWithoutObjectRow: the row of an unacknowledged version has spread, and the only replica with its
@@ -303,6 +303,6 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 		})
 		c.Run(time.Minute)
 		a.expect("k", "", "333")
-		c.lingering()
+		c.checkContentRows()
 	}
 }

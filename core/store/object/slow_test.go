@@ -98,9 +98,9 @@ func TestSlowClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range clients {
-			n.wants(Key(fmt.Sprint("slow", i)), data)
+			n.expectContent(Key(fmt.Sprint("slow", i)), data)
 		}
-		c.quiet()
+		c.checkBuffersReleased()
 	}
 }
 
@@ -142,7 +142,7 @@ func TestSlowClientCannotMonopolizeMemory(t *testing.T) {
 		t.Errorf("%d quick clients took %v and ended %d of %d slow ones", quick, took, ended-before, slow)
 	}
 	g.Cancel()
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 func download(ctx context.Context, s *Store, to *slowLine, want []byte) error {

@@ -14,8 +14,8 @@ import (
 	"granary/sim/sched"
 )
 
-// slowly is a cluster in which a sync of the disks of all but the first node takes so long.
-func slowly(t *testing.T, sync time.Duration, mutants ...string) *testCluster {
+// newSlowDiskCluster is a cluster in which a sync of the disks of all but the first node takes so long.
+func newSlowDiskCluster(t *testing.T, sync time.Duration, mutants ...string) *testCluster {
 	t.Helper()
 	c := newClusterOf(t, 1, 0, flat(), table.GCConfig{}, mutants...)
 	c.open()
@@ -43,7 +43,7 @@ func (c *testCluster) putAt(k Key, data []byte) (took time.Duration, err error) 
 func TestSpeculativeCommitWaitsForBlock(t *testing.T) {
 	const sync = 300 * time.Millisecond
 	data := content(3, 1<<20)
-	c := slowly(t, sync)
+	c := newSlowDiskCluster(t, sync)
 	took, err := c.putAt("k", data)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestSpeculativeCommitWaitsForBlock(t *testing.T) {
 // If blocks take longer than a speculative commit may wait, every replica refuses the commit, and it is sent
 // again once all blocks are durable.
 func TestSpeculativeCommitRetriedAfterRefusal(t *testing.T) {
-	c := slowly(t, 3*time.Second)
+	c := newSlowDiskCluster(t, 3*time.Second)
 	data := content(4, 1<<20)
 	took, err := c.putAt("k", data)
 	if err != nil || took < 3*time.Second+2*roundTrip {
@@ -72,14 +72,14 @@ func TestSpeculativeCommitRetriedAfterRefusal(t *testing.T) {
 	if c.Sched.RareStateCounts()["a batch sent ahead was refused everywhere"] == 0 {
 		t.Error("the disks are not slow enough")
 	}
-	c.nodes[2].wants("k", data)
-	c.quiet()
+	c.nodes[2].expectContent("k", data)
+	c.checkBuffersReleased()
 }
 
 // One replica fails during a speculative commit, and the block takes longer than the write timeout to reach
 // another. The write still succeeds, as soon as the block arrives.
 func TestSpeculativeCommitWithSlowBlock(t *testing.T) {
-	c := slowly(t, 8*time.Second) // twice: a file and its folder
+	c := newSlowDiskCluster(t, 8*time.Second) // twice: a file and its folder
 	c.Sched.After(30*time.Millisecond, func() {
 		if err := c.Model.Isolate("c"); err != nil {
 			t.Error(err)
@@ -93,7 +93,7 @@ func TestSpeculativeCommitWithSlowBlock(t *testing.T) {
 	if c.Sched.RareStateCounts()["a batch sent ahead ran out of time"] == 0 {
 		t.Error("the row did not run out of time")
 	}
-	c.nodes[1].wants("k", data)
+	c.nodes[1].expectContent("k", data)
 }
 
 // timedBody comes in parts, each at its time after the first read; the end is a part too.
@@ -127,7 +127,7 @@ func (b *timedBody) Read(p []byte) (int, error) {
 // commit.
 func TestNoSpeculativeCommitAfterBlockFailure(t *testing.T) {
 	story := func(mutant string) error {
-		c := slowly(t, 300*time.Millisecond, mutant)
+		c := newSlowDiskCluster(t, 300*time.Millisecond, mutant)
 		full := func(is bool) {
 			for _, n := range c.nodes[1:] {
 				n.disk.Capacity = 0
@@ -151,7 +151,7 @@ func TestNoSpeculativeCommitAfterBlockFailure(t *testing.T) {
 				t.Errorf("%v, want a failure that is certain", err)
 			}
 			for _, n := range c.nodes {
-				n.absent("k")
+				n.expectAbsent("k")
 			}
 		}
 		return err
@@ -175,9 +175,9 @@ func TestFailedBlockIsDefiniteFailure(t *testing.T) {
 		t.Errorf("put without room: %v, want a failure that is certain", err)
 	}
 	for _, n := range c.nodes {
-		n.absent("k")
+		n.expectAbsent("k")
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 	for _, n := range c.nodes[1:] {
 		n.disk.Capacity = 0
 	}
@@ -185,5 +185,5 @@ func TestFailedBlockIsDefiniteFailure(t *testing.T) {
 	if _, err := c.putAt("k", data); err != nil {
 		t.Errorf("with room again: %v", err)
 	}
-	c.nodes[1].wants("k", data)
+	c.nodes[1].expectContent("k", data)
 }

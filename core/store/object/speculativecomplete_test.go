@@ -66,7 +66,7 @@ func TestCompletionTakesOneRoundTrip(t *testing.T) {
 		if _, took, err := u.timeCompletion(refs...); err != nil || took > roundTrip*3/2 {
 			t.Errorf("with a replica down: %v; the completion took %v: %v", down, took, err)
 		}
-		c.nodes[1].wants("k", []byte("one"))
+		c.nodes[1].expectContent("k", []byte("one"))
 	}
 }
 
@@ -100,7 +100,7 @@ func TestPartAfterMissedAbortIsRefused(t *testing.T) {
 	if !errors.Is(err, ErrNoSuchUpload) {
 		t.Errorf("a part of an aborted upload: %v", err)
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // A completion that is repeated on a node that missed it returns the first result, and does not undo a later
@@ -123,7 +123,7 @@ func TestCompletionAfterMissedCompletion(t *testing.T) {
 		t.Error("the first node did not speculate")
 	}
 	for _, n := range c.nodes {
-		n.wants("k", []byte("later"))
+		n.expectContent("k", []byte("later"))
 	}
 }
 
@@ -180,7 +180,7 @@ func TestCompletionWithLostConfirmation(t *testing.T) {
 		}
 		return err
 	})
-	c.nodes[2].wants("k", []byte("one"))
+	c.nodes[2].expectContent("k", []byte("one"))
 }
 
 // A copy reads the source and commits, however many parts the source has.
@@ -203,7 +203,7 @@ func TestCopyTakesTwoRoundTrips(t *testing.T) {
 		}
 		return err
 	})
-	c.nodes[1].wants("copy", slices.Concat(one, two))
+	c.nodes[1].expectContent("copy", slices.Concat(one, two))
 }
 
 // deleteOneOfTwoCompletions lets two concurrent completions of an upload of "one" create two versions of the key

@@ -30,10 +30,10 @@ func TestSizes(t *testing.T) {
 			}
 			return err
 		})
-		c.nodes[(i+1)%3].wants(k, data)
+		c.nodes[(i+1)%3].expectContent(k, data)
 	}
-	c.lingering()
-	c.quiet()
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }
 
 // TestUnknownLength: a body without a declared length produces the same object.
@@ -45,13 +45,13 @@ func TestUnknownLength(t *testing.T) {
 			_, err := s.Put(ctx, plainBucket, k, nil, -1, newBody(data), WriteOptions{})
 			return err
 		})
-		c.nodes[1].wants(k, data)
+		c.nodes[1].expectContent(k, data)
 		inline := c.nodes[2].rows().objects[string(k)].Winner.Inline
 		if inline != (n <= InlineMax) {
 			t.Errorf("%d bytes: inline %v", n, inline)
 		}
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestSegments reads an object of more than two segments of its block list, whole and in ranges.
@@ -63,7 +63,7 @@ func TestSegments(t *testing.T) {
 		_, err := s.Put(ctx, plainBucket, "big", nil, -1, newBody(data), WriteOptions{})
 		return err
 	})
-	c.nodes[1].wants("big", data)
+	c.nodes[1].expectContent("big", data)
 	size := int64(len(data))
 	c.nodes[2].must(func(ctx context.Context, s *Store) error {
 		for _, at := range []int64{0, 64*32 - 1, 64 * 32, 64*segmentBlocks - 10,
@@ -91,8 +91,8 @@ func TestSegments(t *testing.T) {
 			Check: func(Info) error { return nil }}, nil, WriteOptions{})
 		return err
 	})
-	c.nodes[2].wants("copy", data)
-	c.quiet()
+	c.nodes[2].expectContent("copy", data)
+	c.checkBuffersReleased()
 }
 
 // TestRefusedBody: an error from a body or its Sums is returned unchanged, and no object becomes visible
@@ -114,7 +114,7 @@ func TestRefusedBody(t *testing.T) {
 		if err != broken {
 			t.Errorf("%s: %v, want the body's error itself", name, err)
 		}
-		n.absent(Key(name))
+		n.expectAbsent(Key(name))
 	}
 	for _, announced := range []int64{5, 15, 90 * kib, 110 * kib} {
 		err := n.do(func(ctx context.Context, s *Store) error {
@@ -138,8 +138,8 @@ func TestRefusedBody(t *testing.T) {
 	if panics == nil {
 		t.Error("a panic of the body vanished")
 	}
-	n.absent("short")
-	c.quiet()
+	n.expectAbsent("short")
+	c.checkBuffersReleased()
 }
 
 type failingReader struct{ err error }
@@ -188,8 +188,8 @@ func TestRemove(t *testing.T) {
 		}
 		return nil
 	})
-	n.absent("a")
-	c.nodes[1].absent("b")
+	n.expectAbsent("a")
+	c.nodes[1].expectAbsent("b")
 	for _, other := range c.nodes[1:] {
 		if err := c.Model.Isolate(other.Name); err != nil {
 			t.Fatal(err)
@@ -203,7 +203,7 @@ func TestRemove(t *testing.T) {
 		return nil
 	})
 	c.Model.ClearFaults()
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestClientHangsUp cancels requests midway: memory is released and no partial object becomes visible.
@@ -215,7 +215,7 @@ func TestClientHangsUp(t *testing.T) {
 	n.must(func(ctx context.Context, s *Store) error {
 		for reads := range 20 {
 			ctx, cancel := n.Env.WithCancel(ctx)
-			body := &hangup{Reader: bytes.NewReader(data), after: reads * 7, cancel: cancel}
+			body := &disconnectingBody{Reader: bytes.NewReader(data), after: reads * 7, cancel: cancel}
 			_, err := s.Put(ctx, plainBucket, "half", nil, -1, body, WriteOptions{})
 			cancel()
 			if body.after < 0 && err == nil {
@@ -224,7 +224,7 @@ func TestClientHangsUp(t *testing.T) {
 		}
 		return nil
 	})
-	n.absent("half")
+	n.expectAbsent("half")
 	n.must(func(ctx context.Context, s *Store) error {
 		for blocks := range 20 {
 			ctx, cancel := n.Env.WithCancel(ctx)
@@ -248,17 +248,17 @@ func TestClientHangsUp(t *testing.T) {
 		}
 		return nil
 	})
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
-// hangup is a body whose client goes away after some reads.
-type hangup struct {
+// disconnectingBody is a body whose client goes away after some reads.
+type disconnectingBody struct {
 	io.Reader
 	after  int
 	cancel func()
 }
 
-func (h *hangup) Read(p []byte) (int, error) {
+func (h *disconnectingBody) Read(p []byte) (int, error) {
 	if h.after--; h.after < 0 {
 		h.cancel()
 		return 0, context.Canceled
@@ -266,9 +266,9 @@ func (h *hangup) Read(p []byte) (int, error) {
 	return h.Reader.Read(p[:min(len(p), 1000)])
 }
 
-func (h *hangup) Sums() (BodyDigests, error) { return BodyDigests{}, nil }
+func (h *disconnectingBody) Sums() (BodyDigests, error) { return BodyDigests{}, nil }
 
-func (*hangup) SSEC() *ssec.Key { return nil }
+func (*disconnectingBody) SSEC() *ssec.Key { return nil }
 
 // TestDiskFaults: a corrupt or missing copy is skipped, a quorum suffices when disks are failed or full, and
 // without a quorum the error names the cause.
@@ -282,7 +282,7 @@ func TestDiskFaults(t *testing.T) {
 	if !n.disk.FlipBit(h, 12345) || !c.nodes[1].disk.BreakSector(h) {
 		t.Fatal("the block is not where it should be")
 	}
-	n.wants("x", data)
+	n.expectContent("x", data)
 	if c.Sched.Counter("block_damaged_total") == 0 {
 		t.Error("the damage was not counted")
 	}
@@ -307,8 +307,8 @@ func TestDiskFaults(t *testing.T) {
 	if !errors.Is(err, block.ErrDiskFull) || !errors.Is(err, block.ErrDisk) {
 		t.Errorf("without a quorum of disks: %v", err)
 	}
-	n.absent("z")
-	c.quiet()
+	n.expectAbsent("z")
+	c.checkBuffersReleased()
 }
 
 // TestNoQuorum: a write that fails before its final batch is a definite failure; once that batch is sent, the
@@ -336,5 +336,5 @@ func TestNoQuorum(t *testing.T) {
 		}
 	}
 	c.Model.ClearFaults()
-	c.quiet()
+	c.checkBuffersReleased()
 }

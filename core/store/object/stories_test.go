@@ -113,7 +113,7 @@ func replacedAtOne(c *testCluster) error {
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 	c.Run(time.Second)
 	newer := hlc.At(a.Env.Wall()).Add(time.Hour)
-	last.comes(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: stateComplete,
+	last.deliverRows(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: stateComplete,
 		Size: 1, Inline: true}, []byte("y")))
 	c.Run(30 * time.Minute)
 	last.crash()
@@ -201,11 +201,11 @@ func abortAgainstCompletion(c *testCluster) error {
 	c.isolate(last)
 	a.must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, "k", id) })
 	c.heal()
-	return c.keeps(a, data)
+	return c.expectSurvivesGC(a, data)
 }
 
-// keeps runs all jobs, and expects that an object and its blocks stay.
-func (c *testCluster) keeps(n *testNode, data []byte) error {
+// expectSurvivesGC runs all jobs, and expects that an object and its blocks stay.
+func (c *testCluster) expectSurvivesGC(n *testNode, data []byte) error {
 	c.startAll()
 	c.settle()
 	if c.nodes[1].references() == 0 {
@@ -253,7 +253,7 @@ func replacedAfterRepair(c *testCluster) error {
 	}
 	write(content(1, 50*kib))
 	c.Run(10 * time.Second)
-	first.rot(replica.Object, []byte("k"))
+	first.corruptRow(replica.Object, []byte("k"))
 	first.tables.StartScrub()
 	c.Run(40 * time.Second)
 	var since hlc.Stamp
@@ -279,7 +279,7 @@ func partTwice(c *testCluster) error {
 	data := content(1, 50*kib)
 	id := a.upload("k", data, 2)
 	a.must(func(ctx context.Context, s *Store) error { return completeOne(ctx, s, id) })
-	return c.keeps(a, data)
+	return c.expectSurvivesGC(a, data)
 }
 
 // completeOne completes an upload of one part.
@@ -304,7 +304,7 @@ func sleeper(c *testCluster) error {
 	if wait() == nil {
 		return errors.New("an upload was committed whose blocks are gone")
 	}
-	b.absent("k")
+	b.expectAbsent("k")
 	return nil
 }
 
@@ -345,7 +345,7 @@ func sleepInCompletion(c *testCluster, speculative bool) error {
 	b.must(complete)
 	b.remove("k")
 	b.must(complete) // repeated: it brings nothing back
-	b.absent("k")
+	b.expectAbsent("k")
 	c.settle()
 	if b.references() != 0 {
 		c.T.Fatalf("no story: %d references", b.references())
@@ -359,7 +359,7 @@ func sleepInCompletion(c *testCluster, speculative bool) error {
 	if !done || !errors.Is(late, ErrNoSuchUpload) {
 		return fmt.Errorf("ended: %v, %v", done, late)
 	}
-	b.absent("k")
+	b.expectAbsent("k")
 	return nil
 }
 
@@ -378,7 +378,7 @@ func lostUpload(c *testCluster) error {
 		committed = a.now()
 		c.Run(10 * time.Second)
 	}
-	b.comes(replica.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
+	b.deliverRows(replica.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
 		State: stateComplete, Size: 5, BlockSize: 5}, nil))
 	return b.reads("k", []byte("old"))
 }
@@ -394,17 +394,17 @@ func TestLateCommit(t *testing.T) {
 	if err := wait(); !errors.Is(err, quorum.ErrUnavailable) || !strings.Contains(err.Error(), "too long") {
 		t.Errorf("commit after five minutes: %v", err)
 	}
-	b.absent("k")
+	b.expectAbsent("k")
 	c.settle()
-	b.absent("k")
+	b.expectAbsent("k")
 	c.clean()
 	if c.Sched.RareStateCounts()["a look-up found references without an owner"] == 0 {
 		t.Error("the look-ups had nothing to do")
 	}
 }
 
-// reading begins to read an object, and calls f with its content.
-func reading(ctx context.Context, s *Store, k Key, f func(io.Reader) error) error {
+// startRead begins to read an object, and calls f with its content.
+func startRead(ctx context.Context, s *Store, k Key, f func(io.Reader) error) error {
 	o, err := s.Get(ctx, testBucket, k, GetOptions{})
 	if err != nil {
 		return err
@@ -425,7 +425,7 @@ func TestReadTimesOut(t *testing.T) {
 		if _, err := put(ctx, s, "k", content(1, 60*16*kib)); err != nil {
 			return err
 		}
-		return reading(ctx, s, "k", func(r io.Reader) error {
+		return startRead(ctx, s, "k", func(r io.Reader) error {
 			buf := make([]byte, 16*kib)
 			for i := range 60 {
 				if _, err := r.Read(buf); err != nil {
@@ -441,7 +441,7 @@ func TestReadTimesOut(t *testing.T) {
 			return errors.New("a read of five minutes came to its end")
 		})
 	})
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestReplacedWhileRead: a read that began before its version was overwritten still completes.
@@ -454,7 +454,7 @@ func TestReplacedWhileRead(t *testing.T) {
 		if _, err := put(ctx, s, "k", data); err != nil {
 			return err
 		}
-		return reading(ctx, s, "k", func(r io.Reader) error {
+		return startRead(ctx, s, "k", func(r io.Reader) error {
 			if _, err := put(ctx, s, "k", []byte("new")); err != nil {
 				return err
 			}
@@ -497,7 +497,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 	})
 	v.Stamp = a.now()
 	for _, n := range c.nodes {
-		n.comes(replica.AntiEntropy, n.batch("k", v, nil))
+		n.deliverRows(replica.AntiEntropy, n.batch("k", v, nil))
 	}
 	a.must(func(ctx context.Context, s *Store) error {
 		_, err := put(ctx, s, "k", []byte("new"))
@@ -512,7 +512,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 		up, err := s.CreateUpload(ctx, testBucket, "other", nil, "", "", nil, UploadOptions{})
 		return errors.Join(err, s.AbortUpload(ctx, testBucket, "other", up))
 	})
-	c.nodes[1].wants("k", data)
+	c.nodes[1].expectContent("k", data)
 }
 
 // TestOrphans: orphaned references of objects, copies and parts are released, while references of live
@@ -558,7 +558,7 @@ func TestOrphans(t *testing.T) {
 			ETag: "etag"}}, Size: -1, Combine: combineNothing})
 		return err
 	})
-	a.wants("open", data)
+	a.expectContent("open", data)
 }
 
 // versionReplaced: two versions in blocks, of which the older one is replaced. Its content stays.
@@ -596,7 +596,7 @@ func versionOverwritten(c *testCluster) error {
 			return err
 		}
 	}
-	c.together(write(0, "first", Condition{Absent: true}), write(roundTrip*5/4, "b", Condition{}),
+	c.runConcurrently(write(0, "first", Condition{Absent: true}), write(roundTrip*5/4, "b", Condition{}),
 		write(roundTrip*5/4, "c", Condition{}))
 	c.Run(time.Second)
 	c.isolate(c.nodes[0])
@@ -615,7 +615,7 @@ func versionsDeleted(c *testCluster) error {
 		k := Key(fmt.Sprint(i))
 		a.writes(k, "old")
 		second, third := a.writes(k, "second"), a.writes(k, "third")
-		c.together(removing(k, third), func(ctx context.Context, s *Store) error {
+		c.runConcurrently(removing(k, third), func(ctx context.Context, s *Store) error {
 			if err := s.env.Sleep(ctx, time.Duration(i)*roundTrip/4); err != nil {
 				return err
 			}

@@ -11,9 +11,9 @@ import (
 	"granary/sim/disk"
 )
 
-// opened is a cluster whose lanes are open: a first block measured the round trips, a second one asked for
+// newWarmCluster is a cluster whose lanes are open: a first block measured the round trips, a second one asked for
 // lanes.
-func opened(t *testing.T, seed uint64) *testCluster {
+func newWarmCluster(t *testing.T, seed uint64) *testCluster {
 	t.Helper()
 	c := newTestCluster(t, seed, 0)
 	c.open()
@@ -33,7 +33,7 @@ func (c *testCluster) open() {
 // Blocks are sent to distant nodes in pieces and are read back intact.
 func TestRemoteBlocksAreStriped(t *testing.T) {
 	for seed := range uint64(4) {
-		c := opened(t, seed)
+		c := newWarmCluster(t, seed)
 		data := content(9, 2<<20+11)
 		before := c.Sched.Counter("block_pieces_total")
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
@@ -43,10 +43,10 @@ func TestRemoteBlocksAreStriped(t *testing.T) {
 		if sent := c.Sched.Counter("block_pieces_total") - before; sent < 2*79*2 {
 			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 2 blocks or more", seed, sent)
 		}
-		c.quiet()
+		c.checkBuffersReleased()
 		c.nodes[0].crash()
 		for _, n := range c.nodes[1:] {
-			n.wants("key", data)
+			n.expectContent("key", data)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestRemoteBlocksAreStriped(t *testing.T) {
 // When many blocks are sent concurrently, few are split into pieces, and all arrive.
 func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
 	for seed := range uint64(4) {
-		c := opened(t, seed)
+		c := newWarmCluster(t, seed)
 		data := content(9, 24<<20)
 		before := c.Sched.Counter("block_pieces_total")
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
@@ -65,10 +65,10 @@ func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
 			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of some of 24 blocks, and "+
 				"of less than half", seed, sent)
 		}
-		c.quiet()
+		c.checkBuffersReleased()
 		c.nodes[0].crash()
 		for _, n := range c.nodes[1:] {
-			n.wants("key", data)
+			n.expectContent("key", data)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
 // node completes. The link is used again after it recovers.
 func TestLinkFailureDuringStripedWrite(t *testing.T) {
 	for seed := range uint64(4) {
-		c := opened(t, seed)
+		c := newWarmCluster(t, seed)
 		data := content(8, 1<<20)
 		c.Sched.After(30*time.Millisecond, func() {
 			if err := c.Model.Cut("a", "b"); err != nil {
@@ -91,8 +91,8 @@ func TestLinkFailureDuringStripedWrite(t *testing.T) {
 		c.Run(2 * time.Minute)
 		c.Model.ClearFaults()
 		c.Run(time.Minute)
-		c.quiet()
-		c.nodes[2].wants("key", data)
+		c.checkBuffersReleased()
+		c.nodes[2].expectContent("key", data)
 		for i := range byte(2) {
 			c.nodes[0].must(func(ctx context.Context, s *Store) error {
 				_, err := put(ctx, s, "later", content(4+i, 1<<20))
@@ -106,7 +106,7 @@ func TestLinkFailureDuringStripedWrite(t *testing.T) {
 			}
 			return nil
 		})
-		c.quiet()
+		c.checkBuffersReleased()
 	}
 }
 
@@ -127,7 +127,7 @@ func TestQuorumCopyIsSentFirst(t *testing.T) {
 	if passage := took - roundTrip; passage < 80*time.Millisecond || passage > 120*time.Millisecond {
 		t.Errorf("%v over a round trip, want the 86 ms of one block", passage)
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {
 			d, err := disk.Open(n.Env, n.disk)

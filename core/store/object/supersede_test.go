@@ -117,18 +117,18 @@ func TestReadRepair(t *testing.T) {
 		return err
 	})
 	late.boot()
-	b.wants("k", []byte("two"))
-	b.wants("new", []byte("n"))
+	b.expectContent("k", []byte("two"))
+	b.expectContent("new", []byte("n"))
 	c.Run(10 * time.Second)
-	c.lingering()
+	c.checkContentRows()
 	if got, want := late.rows().objects["k"].Winner.ID, a.rows().objects["k"].Winner.ID; got != want {
 		t.Errorf("the node that was down has version %v, the others %v", got, want)
 	}
 	if err := c.Model.Isolate(a.Name); err != nil {
 		t.Fatal(err)
 	}
-	late.wants("k", []byte("two"))
-	late.wants("new", []byte("n"))
+	late.expectContent("k", []byte("two"))
+	late.expectContent("new", []byte("n"))
 }
 
 // TestWinnerWithoutContent: a winner whose content no replica has is unavailable, not absent.
@@ -146,7 +146,7 @@ func TestWinnerWithoutContent(t *testing.T) {
 	if !errors.Is(err, quorum.ErrUnavailable) {
 		t.Errorf("a block that is nowhere: %v", err)
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestFirstBlockPrefetch: the first block is prefetched based on the local row, and discarded if the quorum
@@ -159,7 +159,7 @@ func TestFirstBlockPrefetch(t *testing.T) {
 	c.Run(time.Second)
 	read := func(want []byte) time.Duration {
 		start := c.Sched.Now()
-		stale.wants("k", want)
+		stale.expectContent("k", want)
 		return (c.Sched.Now() - start + roundTrip/2) / roundTrip
 	}
 	read(first) // opens the connections
@@ -177,7 +177,7 @@ func TestFirstBlockPrefetch(t *testing.T) {
 	if c.Sched.RareStateCounts()["guessed block was right"] != 2 {
 		t.Error("a guess about an older version was used")
 	}
-	c.quiet()
+	c.checkBuffersReleased()
 }
 
 // TestLateOlderVersionLeavesNoPayload: an older version that arrives at a replica after a newer one leaves no payload.
@@ -190,7 +190,7 @@ func TestLateOlderVersionLeavesNoPayload(t *testing.T) {
 	})
 	c.Run(time.Second)
 	n.merge("k", version{ID: VersionID{1}, Stamp: 1, State: stateComplete, Size: 1, Inline: true}, []byte("x"))
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestListedClass: a listing reports the storage class from an object's headers, also after a copy overwrites
@@ -253,10 +253,10 @@ func TestCopies(t *testing.T) {
 			}
 		}
 	}
-	c.nodes[1].wants("small", small)
-	c.nodes[2].wants("copy of small", small)
-	c.nodes[1].wants("large", large)
-	c.nodes[2].wants("copy of large", large)
+	c.nodes[1].expectContent("small", small)
+	c.nodes[2].expectContent("copy of small", small)
+	c.nodes[1].expectContent("large", large)
+	c.nodes[2].expectContent("copy of large", large)
 	refused := errors.New("refused")
 	err := n.do(func(ctx context.Context, s *Store) error {
 		_, err := s.Copy(ctx, plainBucket, "no", CopySource{Bucket: testBucket, Key: "large",
@@ -266,7 +266,7 @@ func TestCopies(t *testing.T) {
 	if err != refused {
 		t.Errorf("refused copy: %v", err)
 	}
-	n.absent("no")
+	n.expectAbsent("no")
 	for _, m := range c.nodes[1:] {
 		if !m.disk.FlipBit(block.HashOf(large[:16*kib]), 99) {
 			t.Fatal("the block is not where it should be")
@@ -275,7 +275,7 @@ func TestCopies(t *testing.T) {
 	if err := copyTo("large", "healed", nil); err != nil || c.Sched.RareStateCounts()["reference needed a body"] == 0 {
 		t.Errorf("copy with damaged replicas: %v", err)
 	}
-	c.nodes[1].wants("healed", large)
-	c.lingering()
-	c.quiet()
+	c.nodes[1].expectContent("healed", large)
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }

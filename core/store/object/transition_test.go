@@ -47,7 +47,7 @@ func overwritesThatWereTransitioned(t *testing.T, mutants ...string) (wrong int)
 			}
 			return err
 		})
-		a.wants("k", []byte("larger"))
+		a.expectContent("k", []byte("larger"))
 	}
 	if transitions == 0 {
 		t.Error("no transition was faster than the overwrite")

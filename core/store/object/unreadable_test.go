@@ -19,8 +19,8 @@ import (
 	"granary/sim/sched"
 )
 
-// rot turns over a bit of a row of the node's store.
-func (n *testNode) rot(id replica.TableID, sort []byte) {
+// corruptRow turns over a bit of a row of the node's store.
+func (n *testNode) corruptRow(id replica.TableID, sort []byte) {
 	n.c.T.Helper()
 	p := layout.PrefixOf(pkOf(testBucket))
 	key := slices.Concat([]byte{rowkey.First, byte(p >> 8), byte(p), byte(id)}, pkOf(testBucket), sort)
@@ -32,8 +32,8 @@ func (n *testNode) rot(id replica.TableID, sort []byte) {
 	}
 }
 
-// mend has the node find its rotten rows, and waits until they are repaired.
-func (n *testNode) mend() {
+// awaitRowRepair has the node find its rotten rows, and waits until they are repaired.
+func (n *testNode) awaitRowRepair() {
 	n.tables.StartScrub()
 	n.c.Run(3 * time.Minute)
 }
@@ -99,14 +99,14 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 			return errors.Join(first, second, third, s.AbortUpload(ctx, testBucket, "aborted", aborted))
 		})
 		for _, k := range []string{"inline", "long", "parts"} {
-			late.rot(replica.Object, []byte(k))
+			late.corruptRow(replica.Object, []byte(k))
 		}
-		late.rot(replica.Upload, uploadSortKey("aborted", aborted))
-		late.rot(replica.Upload, attempt)
-		late.rot(replica.Garbage, garbageSortKey([]byte("one"), one))
-		late.mend()
+		late.corruptRow(replica.Upload, uploadSortKey("aborted", aborted))
+		late.corruptRow(replica.Upload, attempt)
+		late.corruptRow(replica.Garbage, garbageSortKey([]byte("one"), one))
+		late.awaitRowRepair()
 		c.heal()
-		late.mend()
+		late.awaitRowRepair()
 		c.settle()
 		if mutant != "" {
 			if len(c.leaks()) == 0 {
@@ -116,10 +116,10 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		}
 		c.clean()
 		for _, n := range c.nodes {
-			n.wants("inline", []byte("new"))
-			n.wants("long", long[:50*kib])
-			n.wants("parts", long[:60*kib])
-			n.wants("one", []byte("new"))
+			n.expectContent("inline", []byte("new"))
+			n.expectContent("long", long[:50*kib])
+			n.expectContent("parts", long[:60*kib])
+			n.expectContent("one", []byte("new"))
 		}
 	}
 }
@@ -146,18 +146,18 @@ func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 		if err == nil || lonely == before {
 			t.Fatalf("the write went elsewhere: %v", err)
 		}
-		late.rot(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
+		late.corruptRow(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
 		if both {
-			late.rot(replica.Object, []byte("k"))
+			late.corruptRow(replica.Object, []byte("k"))
 		}
 		late.tables.StartScrub()
 		c.Run(time.Second)
 		c.heal()
-		late.mend()
+		late.awaitRowRepair()
 		c.settle()
 		c.clean()
 		for _, n := range c.nodes {
-			n.wants("k", []byte("acknowledged"))
+			n.expectContent("k", []byte("acknowledged"))
 		}
 	}
 }
@@ -181,11 +181,11 @@ func TestStoryCorruptUnacknowledgedVersion(t *testing.T) {
 	if err == nil || lonely == before {
 		t.Fatalf("the write went elsewhere: %v", err)
 	}
-	late.rot(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
+	late.corruptRow(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
 	late.tables.StartScrub()
 	c.Run(time.Second)
 	c.heal()
-	late.mend()
+	late.awaitRowRepair()
 	for _, n := range c.nodes {
 		n.lists(want)
 	}
@@ -210,11 +210,11 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 			return err
 		})
 		c.Run(time.Second)
-		lonely.rot(replica.Content, contentSortKey([]byte("k"), block.Owner(id), 0))
+		lonely.corruptRow(replica.Content, contentSortKey([]byte("k"), block.Owner(id), 0))
 		for _, n := range c.nodes {
 			n.tables.Start()
 		}
-		lonely.mend()
+		lonely.awaitRowRepair()
 		err := a.reads("k", []byte("acknowledged"))
 		if mutant == "" && err != nil {
 			t.Error(err)
@@ -246,7 +246,7 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 		uploaded = err == nil
 	})
 	c.Run(10 * time.Second)
-	b.rot(replica.Object, []byte("k"))
+	b.corruptRow(replica.Object, []byte("k"))
 	b.tables.StartScrub()
 	c.Run(30 * time.Second)
 	a.Env.Go("go on", func() { told.Set(struct{}{}, nil) })
@@ -262,6 +262,6 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	c.settle()
 	c.clean()
 	for _, n := range c.nodes {
-		n.wants("k", data)
+		n.expectContent("k", data)
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// uses demands that all nodes give the same usage of the test bucket, from the replicas and from their own
+// expectUsage demands that all nodes give the same usage of the test bucket, from the replicas and from their own
 // rows. The metadata charge must be that of a recount.
-func (c *testCluster) uses(when string, want Usage) {
+func (c *testCluster) expectUsage(when string, want Usage) {
 	c.T.Helper()
 	for _, n := range c.nodes {
 		n.must(func(ctx context.Context, s *Store) error {
@@ -42,13 +42,13 @@ func TestUsage(t *testing.T) {
 		step++
 		c.nodes[step%3].must(f)
 		c.Run(5 * time.Second)
-		c.uses("after "+what, want)
+		c.expectUsage("after "+what, want)
 		n := c.nodes[(step+1)%3]
 		n.crash()
 		n.boot()
 		n.start()
 		c.Run(5 * time.Second)
-		c.uses("after "+what+" and a crash", want)
+		c.expectUsage("after "+what+" and a crash", want)
 	}
 	write := func(k Key, size int) func(context.Context, *Store) error {
 		return func(ctx context.Context, s *Store) error {
@@ -91,5 +91,5 @@ func TestUsage(t *testing.T) {
 		func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, given.k, given.id) })
 	c.settle()
 	c.clean()
-	c.uses("after garbage collection", Usage{Objects: 3, Bytes: 50 + part + 9})
+	c.expectUsage("after garbage collection", Usage{Objects: 3, Bytes: 50 + part + 9})
 }

@@ -180,8 +180,8 @@ func TestVersions(t *testing.T) {
 		b.removes("old", "null")
 		a.expect("k", "", "-", four, "-")
 		b.lists("")
-		c.lingering()
-		c.quiet()
+		c.checkContentRows()
+		c.checkBuffersReleased()
 	}
 }
 
@@ -215,8 +215,8 @@ func TestSuspended(t *testing.T) {
 	b.writes("k", "bb")
 	b.removes("k", "null")
 	a.expect("k", "", "one", "null", "-")
-	c.lingering()
-	c.quiet()
+	c.checkContentRows()
+	c.checkBuffersReleased()
 }
 
 // TestListedVersions: pages, prefixes and delimiters, also where a null version is between others.
@@ -261,8 +261,8 @@ func TestListedVersions(t *testing.T) {
 	}
 }
 
-// together runs functions at the same time, on one node after the other.
-func (c *testCluster) together(all ...func(context.Context, *Store) error) {
+// runConcurrently runs functions at the same time, on one node after the other.
+func (c *testCluster) runConcurrently(all ...func(context.Context, *Store) error) {
 	c.T.Helper()
 	left := len(all)
 	for i, f := range all {
@@ -310,7 +310,7 @@ func TestConcurrentVersionChanges(t *testing.T) {
 				return err
 			}
 		}
-		c.together(work...)
+		c.runConcurrently(work...)
 		if last != "" {
 			a.expect("k", last, "new", "", "new")
 			a.lists("k:3* k:2 k:1")
@@ -318,11 +318,11 @@ func TestConcurrentVersionChanges(t *testing.T) {
 		}
 		a.expect("k", "", "xx", names[3], "-", names[2], "-", names[1], "xx", names[0], "x")
 		a.lists("k:2* k:1")
-		c.together(removing("k", names[0]), removing("k", names[1]))
+		c.runConcurrently(removing("k", names[0]), removing("k", names[1]))
 		a.expect("k", "", "-")
 		a.lists("")
 		c.Run(time.Second)
-		c.lingering()
+		c.checkContentRows()
 	}
 }
 
@@ -350,7 +350,7 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 		a.removes(k, name)
 		a.expect(k, "", "-")
 	}
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestVersionOfUpload: a multipart upload that is completed twice is one version.
@@ -512,7 +512,7 @@ func TestVersionReadsAtEachConsistency(t *testing.T) {
 	}
 	c.heal()
 	a.expect("k", old, "old", "", "new")
-	c.lingering()
+	c.checkContentRows()
 }
 
 // TestOrderOfVersions: ids, and the sort keys of rows, have the order of the writes.
@@ -554,7 +554,7 @@ func TestListVersionsWhileReplaced(t *testing.T) {
 	}
 	c.setVersioning(bucket.Versioned)
 	var last VersionsPage
-	c.together(func(ctx context.Context, s *Store) error {
+	c.runConcurrently(func(ctx context.Context, s *Store) error {
 		for i := range objects {
 			if _, err := put(ctx, s, Key(fmt.Sprint(i)), []byte("new")); err != nil {
 				return err

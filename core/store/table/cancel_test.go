@@ -21,7 +21,7 @@ func TestAfterCommitRunsDespiteCancellation(t *testing.T) {
 		defer cancel()
 		err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			rows(markPK).AfterCommit(func() { ran = true })
-			return place(rows(markPK), n.marks, "k", mark{Stamp: 5})
+			return mergeUnchecked(rows(markPK), n.marks, "k", mark{Stamp: 5})
 		})
 		if err != nil || !ran {
 			t.Errorf("error %v, After ran: %v", err, ran)
@@ -46,7 +46,7 @@ func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 		}
 		n.Env.Sleep(ctx, n.commit)
 	})
-	if rows := c.local(n, n.lists, markPK); len(rows) != 1 {
+	if rows := c.localRows(n, n.lists, markPK); len(rows) != 1 {
 		t.Errorf("stored %v", rows)
 	}
 }
@@ -54,9 +54,9 @@ func TestApplyDoesNotWaitForASlowCommit(t *testing.T) {
 // Check and Build write to their caller's variables, so they must not run after WriteIf has returned.
 func TestWriteIfCallsNothingAfterItReturned(t *testing.T) {
 	c := newTestCluster(t, 0, false)
-	c.warm()
+	c.openConnections()
 	for _, n := range c.nodes[1:] {
-		c.hold(n, 1) // so the first proposal fails, and the write judges this state a round trip later
+		c.mergeLock(n, 1) // so the first proposal fails, and the write judges this state a round trip later
 	}
 	n, returned := c.nodes[0], false
 	c.do(n, func(ctx context.Context) {

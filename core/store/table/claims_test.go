@@ -61,7 +61,7 @@ func (c *testCluster) writeWithout(writer, absent *testNode) {
 // given read quorum.
 func readAtStaleReplica(t *testing.T, writer, reader, readQuorum int) byte {
 	c := newTestCluster(t, 0, false)
-	c.warm()
+	c.openConnections()
 	c.View.Live[0].Read = readQuorum
 	c.writeWithout(c.nodes[writer], c.nodes[reader])
 	id, _ := c.readCell(c.nodes[reader], ReadAfterWrite)
@@ -96,7 +96,7 @@ func readDuringLayoutChange(t *testing.T, view func(before, after layout.QuorumS
 	for _, h := range c.Hosts {
 		c.nodes, ids = append(c.nodes, c.boot(h, false)), append(ids, h.ID)
 	}
-	c.warm()
+	c.openConnections()
 	before := layout.MajorityQuorumSet(1, ids[:3])
 	after := layout.MajorityQuorumSet(2, []rt.NodeID{ids[0], ids[3], ids[4]})
 	c.View = migration.View{Layout: 1, Live: []layout.QuorumSet{before}}
@@ -131,7 +131,7 @@ func TestReadAfterWriteDuringLayoutChangeNeedsBothLayouts(t *testing.T) {
 // with put, and then decides on the value that it reads. It returns the distinct decisions.
 func proposeConcurrently(t *testing.T, put func(ctx context.Context, n *testNode, value byte) error) map[byte]bool {
 	c := newTestCluster(t, 0, false)
-	c.warm()
+	c.openConnections()
 	decisions, decided := map[byte]bool{}, 0
 	// All nodes find the register empty. Node 0 then writes at once, and the others later.
 	for i, n := range c.nodes {
@@ -160,7 +160,7 @@ func proposeConcurrently(t *testing.T, put func(ctx context.Context, n *testNode
 // A conditional write solves consensus: all proposers decide on the same value.
 func TestConsensusFromConditionalWrites(t *testing.T) {
 	decisions := proposeConcurrently(t, func(ctx context.Context, n *testNode, value byte) error {
-		_, err := n.take(ctx, value, 0, uint16(value))
+		_, err := n.takeLock(ctx, value, 0, uint16(value))
 		return err
 	})
 	if len(decisions) != 1 {
@@ -172,7 +172,7 @@ func TestConsensusFromConditionalWrites(t *testing.T) {
 // and overwrites a value that was already decided.
 func TestConsensusNeedsConditionalWrites(t *testing.T) {
 	decisions := proposeConcurrently(t, func(ctx context.Context, n *testNode, value byte) error {
-		return n.force(ctx, Monotonic, value, uint16(value))
+		return n.forceLock(ctx, Monotonic, value, uint16(value))
 	})
 	if len(decisions) < 2 {
 		t.Errorf("the proposers agreed on %v", decisions)

@@ -150,13 +150,13 @@ func (c *testCluster) do(n *testNode, f func(ctx context.Context)) int {
 	return int((c.Sched.Now() - start + roundTrip/2) / roundTrip)
 }
 
-// have merges rows into the store of one node.
-func (c *testCluster) have(n *testNode, tab replica.Table[mark], pk []byte, rows marks) {
+// mergeRows merges rows into the store of one node.
+func (c *testCluster) mergeRows(n *testNode, tab replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		err := n.tables.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range rows.keys() {
-				if err := place(of(pk), tab, k, rows[k]); err != nil {
+				if err := mergeUnchecked(of(pk), tab, k, rows[k]); err != nil {
 					return err
 				}
 			}
@@ -168,8 +168,8 @@ func (c *testCluster) have(n *testNode, tab replica.Table[mark], pk []byte, rows
 	})
 }
 
-// place merges a row into a store without a check.
-func place[T any](tx *replica.Tx, tab replica.Table[T], sort string, v T) error {
+// mergeUnchecked merges a row into a store without a check.
+func mergeUnchecked[T any](tx *replica.Tx, tab replica.Table[T], sort string, v T) error {
 	row, err := tab.EncodeRow([]byte(sort), v)
 	if err == nil {
 		_, err = tx.MergeFrom(replica.Bootstrap, []replica.Row{row})
@@ -182,8 +182,8 @@ func keyOf[T any](tab replica.Table[T], sort string) []byte {
 	return rowkey.Append(nil, layout.PrefixOf(markPK), byte(tab.ID()), markPK, []byte(sort))
 }
 
-// local returns the rows of one node.
-func (c *testCluster) local(n *testNode, tab replica.Table[mark], pk []byte) marks {
+// localRows returns the rows of one node.
+func (c *testCluster) localRows(n *testNode, tab replica.Table[mark], pk []byte) marks {
 	c.T.Helper()
 	all := marks{}
 	c.do(n, func(context.Context) {
@@ -200,8 +200,8 @@ func (c *testCluster) local(n *testNode, tab replica.Table[mark], pk []byte) mar
 	return all
 }
 
-// warm opens every connection.
-func (c *testCluster) warm() {
+// openConnections opens every connection.
+func (c *testCluster) openConnections() {
 	c.T.Helper()
 	for _, n := range c.nodes {
 		c.do(n, func(ctx context.Context) {
@@ -221,13 +221,13 @@ func TestListRowsOverANetwork(t *testing.T) {
 	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
 		c := newTestCluster(t, seed, false)
-		c.warm()
+		c.openConnections()
 		rows := marks{}
 		for i := range 2_500 {
 			rows[fmt.Sprintf("%02d/%04d", i/50, i)] = mark{Stamp: 1, Dead: i%7 == 0}
 		}
 		for _, n := range c.nodes {
-			c.have(n, n.lists, markPK, rows)
+			c.mergeRows(n, n.lists, markPK, rows)
 		}
 		n := c.nodes[seed]
 		list := func(q ListRequest) (page ListResult[mark]) {
@@ -250,18 +250,18 @@ func TestListRowsOverANetwork(t *testing.T) {
 		var got []string
 		for q := (ListRequest{Max: 400}); ; {
 			page := list(q)
-			if got = append(got, show(page)...); page.Rounds != 1 {
+			if got = append(got, formatPage(page)...); page.Rounds != 1 {
 				t.Errorf("%d rounds", page.Rounds)
 			}
 			if q.From = page.Next; !page.More {
 				break
 			}
 		}
-		if !slices.Equal(got, twin(rows, ListRequest{}, markDef())) {
+		if !slices.Equal(got, listNaively(rows, ListRequest{}, markDef())) {
 			t.Errorf("%d rows", len(got))
 		}
-		c.have(c.nodes[(seed+1)%3], n.lists, markPK, marks{"00/0001": {Stamp: 2, Dead: true}})
-		c.have(c.nodes[(seed+2)%3], n.lists, markPK, marks{"00/0001": {Stamp: 2, Dead: true}})
+		c.mergeRows(c.nodes[(seed+1)%3], n.lists, markPK, marks{"00/0001": {Stamp: 2, Dead: true}})
+		c.mergeRows(c.nodes[(seed+2)%3], n.lists, markPK, marks{"00/0001": {Stamp: 2, Dead: true}})
 		page := list(ListRequest{Delimiter: []byte("/"), Max: 3})
 		if len(page.Items) != 3 || page.Rounds != 2 {
 			t.Errorf("after a missed deletion: %d items in %d rounds", len(page.Items), page.Rounds)

@@ -58,8 +58,8 @@ var lockRow = replica.RowQuery{Table: 204, PK: markPK, Sort: []byte("k"), Query:
 
 var errHeld = errors.New("the condition is false")
 
-// take gives the lock to a holder, 0 for none, if it has the expected one.
-func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (replica.Head, error) {
+// takeLock gives the lock to a holder, 0 for none, if it has the expected one.
+func (n *testNode) takeLock(ctx context.Context, holder, expect byte, id uint16) (replica.Head, error) {
 	return n.tables.WriteIf(ctx, ConditionalWrite{Subject: "lock", Row: lockRow,
 		ID: [16]byte{byte(id >> 8), byte(id)},
 		Check: func(f *FetchResult) error {
@@ -74,8 +74,8 @@ func (n *testNode) take(ctx context.Context, holder, expect byte, id uint16) (re
 		}})
 }
 
-// force gives the lock to a holder by a plain write.
-func (n *testNode) force(ctx context.Context, level Consistency, holder byte, id uint16) error {
+// forceLock gives the lock to a holder by a plain write.
+func (n *testNode) forceLock(ctx context.Context, level Consistency, holder byte, id uint16) error {
 	_, err := n.tables.WriteOne(ctx, Write{Subject: "lock", PK: markPK, Consistency: level,
 		Items: []WriteItem{{Voted: func(s hlc.Stamp) ([]replica.Row, error) {
 			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: replica.Head{Stamp: s, ID: [16]byte{byte(id >> 8),
@@ -127,9 +127,9 @@ var lockModel = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v %+v", input, output) },
 }
 
-// fight lets clients on all nodes fight for the lock, while clocks are wrong, links are slow and nodes are
+// runLockContention lets clients on all nodes fight for the lock, while clocks are wrong, links are slow and nodes are
 // cut off. plain is whether some take it without a condition. It returns the history.
-func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.Operation) {
+func (c *testCluster) runLockContention(level Consistency, plain bool) (history []porcupine.Operation) {
 	random := c.Sched.Rand("fight")
 	for _, n := range c.nodes {
 		n.Env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
@@ -161,9 +161,9 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 				case "get":
 					out.holder, err = n.holder(ctx, level)
 				case "take":
-					_, err = n.take(ctx, in.holder, in.expect, uint16(number+1))
+					_, err = n.takeLock(ctx, in.holder, in.expect, uint16(number+1))
 				case "force":
-					err = n.force(ctx, level, in.holder, uint16(number+1))
+					err = n.forceLock(ctx, level, in.holder, uint16(number+1))
 				}
 				op.Return = int64(c.Sched.Now())
 				switch {
@@ -183,15 +183,15 @@ func (c *testCluster) fight(level Consistency, plain bool) (history []porcupine.
 			})
 		})
 	}
-	c.trouble(random.IntN)
+	c.injectNetworkFaults(random.IntN)
 	if err := c.Sched.Run(40 * time.Second); err != nil {
 		c.T.Fatal(err)
 	}
 	return history
 }
 
-// trouble cuts nodes off and slows links down for ten seconds.
-func (c *testCluster) trouble(random func(int) int) {
+// injectNetworkFaults cuts nodes off and slows links down for ten seconds.
+func (c *testCluster) injectNetworkFaults(random func(int) int) {
 	fail := func(err error) {
 		if err != nil {
 			c.Sched.Fail(err)
@@ -222,7 +222,7 @@ func TestLinearizableConditionalWrites(t *testing.T) {
 		ops, taken := 0, 0
 		for seed := range uint64(seeds) {
 			c := newTestCluster(t, seed, false)
-			history := c.fight(tc.level, tc.plain)
+			history := c.runLockContention(tc.level, tc.plain)
 			ops += len(history)
 			for _, op := range history {
 				if op.Input.(lockInput).kind == "take" && op.Output == (lockOutput{}) {
@@ -259,7 +259,7 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 				})
 			})
 		}
-		history := c.fight(ReadAfterWrite, false)
+		history := c.runLockContention(ReadAfterWrite, false)
 		if got := porcupine.CheckOperationsTimeout(lockModel, history, time.Minute); got != porcupine.Ok {
 			t.Fatalf("seed %d: %s: %v", seed, got, history)
 		}
@@ -271,11 +271,11 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 // node partitioned away it takes two.
 func TestConditionalRounds(t *testing.T) {
 	c := newTestCluster(t, 0, false)
-	c.warm()
+	c.openConnections()
 	take := func(n *testNode, holder, expect byte, want error, trips int) {
 		t.Helper()
 		got := c.do(n, func(ctx context.Context) {
-			if _, err := n.take(ctx, holder, expect, uint16(holder)); !errors.Is(err, want) {
+			if _, err := n.takeLock(ctx, holder, expect, uint16(holder)); !errors.Is(err, want) {
 				t.Errorf("holder %d: %v, want %v", holder, err, want)
 			}
 		})
@@ -317,7 +317,7 @@ func TestConditionalMutants(t *testing.T) {
 				if seed%2 == 1 {
 					level, plain = Monotonic, true
 				}
-				got := porcupine.CheckOperationsTimeout(lockModel, c.fight(level, plain), time.Minute)
+				got := porcupine.CheckOperationsTimeout(lockModel, c.runLockContention(level, plain), time.Minute)
 				c.Sched.Stop()
 				if got == porcupine.Illegal {
 					t.Logf("noticed by porcupine after %d histories", seed+1)
@@ -329,11 +329,11 @@ func TestConditionalMutants(t *testing.T) {
 	}
 }
 
-// hold merges a plain write of the lock into one replica.
-func (c *testCluster) hold(n *testNode, holder byte) lock {
+// mergeLock merges a plain write of the lock into one replica.
+func (c *testCluster) mergeLock(n *testNode, holder byte) lock {
 	c.T.Helper()
 	l := lock{Head: replica.Head{Stamp: c.stamp(), ID: [16]byte{holder}}, Holder: holder}
-	c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
+	c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.locks, "k", l) })
 	return l
 }
 
@@ -358,11 +358,11 @@ func (c *testCluster) accept(holder byte, at ...*testNode) {
 	}
 }
 
-// try has a node take the free lock, and returns whether it succeeded.
-func (c *testCluster) try(n *testNode, holder byte) (taken bool) {
+// tryTakeLock has a node take the free lock, and returns whether it succeeded.
+func (c *testCluster) tryTakeLock(n *testNode, holder byte) (taken bool) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		_, err := n.take(ctx, holder, 0, uint16(holder)<<8)
+		_, err := n.takeLock(ctx, holder, 0, uint16(holder)<<8)
 		if taken = err == nil; !taken && !errors.Is(err, errHeld) {
 			c.T.Errorf("holder %d: %v", holder, err)
 		}
@@ -390,8 +390,8 @@ func (c *testCluster) cut(name string) {
 	}
 }
 
-// rival runs a story in which a second one takes the lock if a rule is broken.
-func rival(t *testing.T, mutant string, play func(c *testCluster) (second bool)) {
+// runRivalScenario runs a story in which a second one takes the lock if a rule is broken.
+func runRivalScenario(t *testing.T, mutant string, play func(c *testCluster) (second bool)) {
 	t.Helper()
 	for _, m := range sched.MutantsToTest(mutant) {
 		c := newGCCluster(t, m)
@@ -406,16 +406,16 @@ func rival(t *testing.T, mutant string, play func(c *testCluster) (second bool))
 // write must then see that plain write too.
 func TestConditionalWriteBack(t *testing.T) {
 	c := newGCCluster(t)
-	c.hold(c.nodes[0], 1)
+	c.mergeLock(c.nodes[0], 1)
 	c.promise(c.nodes[1]) // so b refuses to be fast
 	c.cut("c")
-	if c.try(c.nodes[1], 2) {
+	if c.tryTakeLock(c.nodes[1], 2) {
 		t.Error("b took the lock that a has")
 	}
 	c.Model.ClearFaults()
 	c.Run(5 * time.Second)
 	c.cut("a")
-	if c.try(c.nodes[2], 3) {
+	if c.tryTakeLock(c.nodes[2], 3) {
 		t.Error("c took the lock that b was refused")
 	}
 }
@@ -423,37 +423,37 @@ func TestConditionalWriteBack(t *testing.T) {
 // Two replicas have accepted a conditional write, so it is decided, and one of them loses its store. The
 // replacement store copies the others only after the write is in their rows.
 func TestConditionalNewStore(t *testing.T) {
-	rival(t, "conditional: a new store knows no open row", func(c *testCluster) bool {
+	runRivalScenario(t, "conditional: a new store knows no open row", func(c *testCluster) bool {
 		a, b := c.nodes[0], c.nodes[1]
-		c.guards(a, inSync)
-		c.guards(b, inSync)
+		c.setGuard(a, inSync)
+		c.setGuard(b, inSync)
 		c.accept(1, a, c.nodes[2])
-		c.empty(c.nodes[2])
+		c.replaceStore(c.nodes[2])
 		c.resync(c.nodes[2])
 		c.cut("a")
-		return c.try(b, 2)
+		return c.tryTakeLock(b, 2)
 	})
 }
 
 // A plain write was deleted and its tombstone purged. A delayed copy of that write must lose against the
 // following conditional write.
 func TestConditionalAfterCollection(t *testing.T) {
-	rival(t, "conditional: creations follow nothing", func(c *testCluster) bool {
-		old := c.hold(c.nodes[0], 1)
+	runRivalScenario(t, "conditional: creations follow nothing", func(c *testCluster) bool {
+		old := c.mergeLock(c.nodes[0], 1)
 		c.Run(time.Minute)
 		c.do(c.nodes[0], func(ctx context.Context) {
-			if err := c.nodes[0].force(ctx, ReadAfterWrite, 0, 2); err != nil {
+			if err := c.nodes[0].forceLock(ctx, ReadAfterWrite, 0, 2); err != nil {
 				t.Error(err)
 			}
 		})
 		c.Run(time.Minute)
 		c.mustCollect(c.nodes[0], c.stamp()-1)
-		if !c.try(c.nodes[0], 3) {
+		if !c.tryTakeLock(c.nodes[0], 3) {
 			t.Error("the lock is not free")
 		}
 		c.Run(time.Second)
 		for _, n := range c.nodes {
-			c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", old) })
+			c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.locks, "k", old) })
 		}
 		var holder byte
 		c.do(c.nodes[1], func(ctx context.Context) { holder, _ = c.nodes[1].holder(ctx, ReadAfterWrite) })
@@ -468,7 +468,7 @@ func TestConditionalReachesAll(t *testing.T) {
 	a, missed := c.nodes[0], c.nodes[2]
 	c.cut(missed.Name)
 	c.do(a, func(ctx context.Context) {
-		if _, err := a.take(ctx, 1, 0, 1); err != nil {
+		if _, err := a.takeLock(ctx, 1, 0, 1); err != nil {
 			t.Error(err)
 		}
 	})
@@ -501,7 +501,7 @@ func TestConditionalBehindClock(t *testing.T) {
 	ahead := replica.Ballot{Stamp: c.stamp().Add(time.Hour), ID: [16]byte{9}}
 	l := lock{Head: replica.Head{Stamp: 1}.Next(ahead.Stamp, ahead.ID), Holder: 1, Decided: ahead}
 	for _, n := range c.nodes {
-		c.transact(n, func(tx *replica.Tx) error { return place(tx, n.locks, "k", l) })
+		c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.locks, "k", l) })
 	}
 	for _, late := range []string{"b", "c"} {
 		if err := c.Model.Degrade(late, "a", netsim.Degradation{Delay: 4 * roundTrip}); err != nil {
@@ -509,7 +509,7 @@ func TestConditionalBehindClock(t *testing.T) {
 		}
 	}
 	c.do(c.nodes[0], func(ctx context.Context) {
-		if _, err := c.nodes[0].take(ctx, 2, 1, 2); err != nil {
+		if _, err := c.nodes[0].takeLock(ctx, 2, 1, 2); err != nil {
 			t.Error(err)
 		}
 	})
@@ -525,7 +525,7 @@ func TestConditionalBehindClock(t *testing.T) {
 
 // A listing includes a conditional write that replicas have accepted but not yet learned.
 func TestConditionalListing(t *testing.T) {
-	rival(t, "conditional: listings ignore open proposals", func(c *testCluster) (missed bool) {
+	runRivalScenario(t, "conditional: listings ignore open proposals", func(c *testCluster) (missed bool) {
 		c.accept(1, c.nodes[0], c.nodes[2])
 		c.do(c.nodes[1], func(ctx context.Context) {
 			page, err := ListRows(ctx, c.nodes[1].tables, c.nodes[1].locks, ListRequest{PK: markPK}, ReadOptions{})
@@ -542,7 +542,7 @@ func TestConditionalListing(t *testing.T) {
 func TestAbandonedConditionalIsRecovered(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("conditional: open rows stay open") {
 		c := newTestCluster(t, 1, true, mutant)
-		c.warm()
+		c.openConnections()
 		c.accept(1, c.nodes[0], c.nodes[2])
 		c.Run(30 * time.Second)
 		open := 0

@@ -71,7 +71,7 @@ func (n *testNode) get(ctx context.Context, level Consistency) (byte, error) {
 // put merges a cell into one replica.
 func (c *testCluster) put(n *testNode, v cell) {
 	c.T.Helper()
-	c.transact(n, func(tx *replica.Tx) error { return place(tx, n.cells, "k", v) })
+	c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.cells, "k", v) })
 }
 
 // transact runs a transaction of one replica.
@@ -86,13 +86,13 @@ func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
 }
 
 // stamp returns the current time as a stamp.
-func (c *testCluster) stamp() hlc.Stamp { return hlc.Stamp(far(c, 0).Stamp) }
+func (c *testCluster) stamp() hlc.Stamp { return hlc.Stamp(futureMark(c, 0).Stamp) }
 
 // readMinorityWrite stores write 1 on a single replica, reads at that replica, and then reads at the other two.
 // It returns the two results, and the round trips of the first read.
 func readMinorityWrite(t *testing.T, level Consistency, mutant string) (first, second byte, trips int) {
 	c := newTestCluster(t, 0, false, mutant)
-	c.warm()
+	c.openConnections()
 	c.put(c.nodes[0], cell{c.stamp(), 1})
 	first, trips = c.readCell(c.nodes[0], level)
 	c.isolate(c.nodes[0]) // before read repair gets anywhere at the default level
@@ -121,7 +121,7 @@ func TestMonotonicReadsNeedWriteBack(t *testing.T) {
 // A monotonic read also returns rows that it must not write back, such as block lists.
 func TestMonotonicPruned(t *testing.T) {
 	c := newTestCluster(t, 0, false)
-	c.warm()
+	c.openConnections()
 	a := c.nodes[0]
 	c.put(a, cell{c.stamp(), 1})
 	a.tables.RegisterPruner("cell", func(f *FetchResult) { PruneRows(f, a.cells, func([]byte) bool { return false }) })
@@ -138,7 +138,7 @@ func TestMonotonicPruned(t *testing.T) {
 // A monotonic read takes one round if the replicas agree, including when none of them has the row.
 func TestMonotonicReadTakesOneRoundWhenReplicasAgree(t *testing.T) {
 	c := newTestCluster(t, 1, false)
-	c.warm()
+	c.openConnections()
 	for want := range byte(2) {
 		trips := c.do(c.nodes[1], func(ctx context.Context) {
 			if got, err := c.nodes[1].get(ctx, Monotonic); got != want || err != nil {
@@ -163,7 +163,7 @@ func TestMonotonicReadTakesOneRoundWhenReplicasAgree(t *testing.T) {
 // Replicas may refuse such a row, and it is invisible to readers.
 func TestMonotonicZeroHead(t *testing.T) {
 	c := newTestCluster(t, 1, false)
-	c.warm()
+	c.openConnections()
 	c.put(c.nodes[0], cell{})
 	trips := c.do(c.nodes[0], func(ctx context.Context) {
 		if got, err := c.nodes[0].get(ctx, Monotonic); got != 0 || err != nil {
@@ -179,7 +179,7 @@ func TestMonotonicZeroHead(t *testing.T) {
 // the nearest replica is unresponsive, exactly one other replica is queried.
 func TestEventualRead(t *testing.T) {
 	c := newTestCluster(t, 2, false)
-	c.warm()
+	c.openConnections()
 	a, b := c.nodes[0], c.nodes[1]
 	c.put(b, cell{c.stamp(), 1})
 	read := func(n *testNode) (id byte, trips int) {
@@ -235,9 +235,9 @@ var registerModel = porcupine.Model{
 	},
 }
 
-// storm lets clients on all nodes set and get one register at a level. Meanwhile clocks are wrong, links are
-// slow and nodes are cut off. It returns the history.
-func (c *testCluster) storm(level Consistency) (history []porcupine.Operation) {
+// runRegisterWorkload lets clients on all nodes set and get one register at a level. Meanwhile clocks are
+// wrong, links are slow and nodes are cut off. It returns the history.
+func (c *testCluster) runRegisterWorkload(level Consistency) (history []porcupine.Operation) {
 	random := c.Sched.Rand("storm")
 	for _, n := range c.nodes {
 		n.Env.SetWallOffset(time.Duration(random.Int64N(int64(2 * time.Second))))
@@ -300,7 +300,7 @@ func TestLinearizableAtMonotonicLevel(t *testing.T) {
 	ops, seeds := 0, seedCount(40)
 	for seed := range uint64(seeds) {
 		c := newTestCluster(t, seed, false)
-		history := c.storm(Monotonic)
+		history := c.runRegisterWorkload(Monotonic)
 		ops += len(history)
 		if got := porcupine.CheckOperationsTimeout(registerModel, history, time.Minute); got != porcupine.Ok {
 			t.Fatalf("seed %d: %s: %v", seed, got, history)
@@ -315,7 +315,7 @@ func TestLinearizableAtMonotonicLevel(t *testing.T) {
 func requireNonLinearizableHistory(t *testing.T, level Consistency, mutant string) {
 	for seed := range uint64(400) {
 		c := newTestCluster(t, seed, false, mutant)
-		got := porcupine.CheckOperationsTimeout(registerModel, c.storm(level), time.Minute)
+		got := porcupine.CheckOperationsTimeout(registerModel, c.runRegisterWorkload(level), time.Minute)
 		c.Sched.Stop()
 		if got == porcupine.Illegal {
 			t.Logf("noticed by porcupine after %d seeds", seed+1)
@@ -347,7 +347,7 @@ func TestMonotonicReadWithTwoReplicas(t *testing.T) {
 			continue
 		}
 		c := newTestCluster(t, 0, false, mutant)
-		c.warm()
+		c.openConnections()
 		c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:2])}
 		c.put(c.nodes[0], cell{c.stamp(), 1})
 		for at, want := range []byte{1, want} {

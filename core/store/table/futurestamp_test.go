@@ -45,16 +45,19 @@ var ways = []struct {
 		return err
 	}},
 	{"prepare", func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
+		return liar.sendPaxosRequest(ctx, to,
+			replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
 	}},
 	{"accept", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.PaxosRequest{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1},
-			Recovery:   true,
-			StampFloor: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
+		return liar.sendPaxosRequest(ctx, to,
+			replica.PaxosRequest{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1},
+				Recovery:   true,
+				StampFloor: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
 	}},
 	{"learn", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.asks(ctx, to, replica.PaxosRequest{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
-			Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]}})
+		return liar.sendPaxosRequest(ctx, to,
+			replica.PaxosRequest{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
+				Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]}})
 	}},
 }
 
@@ -64,7 +67,7 @@ func (n *testNode) writesTo(ctx context.Context, to *testNode, req writeRequest)
 	return err
 }
 
-func (n *testNode) asks(ctx context.Context, to *testNode, req replica.PaxosRequest) error {
+func (n *testNode) sendPaxosRequest(ctx context.Context, to *testNode, req replica.PaxosRequest) error {
 	req.Row, req.Plan = lockRow, migration.Plan{Newest: 1, Anchor: 1}
 	_, err := methodPaxos.Call(ctx, n.tables.endpoint, to.Env.Self(), &req)
 	return err
@@ -89,7 +92,7 @@ func TestFutureTimestampsCannotBlockWrites(t *testing.T) {
 func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []replica.Row, hlc.Stamp) error,
 	stamp func(*hlc.Clock) hlc.Stamp) {
 	c := newTestCluster(t, 0, false)
-	c.warm()
+	c.openConnections()
 	a, b, liar := c.nodes[0], c.nodes[1], c.nodes[2]
 	at := stamp(a.tables.clock)
 	taken := at <= a.tables.clock.Horizon()
@@ -110,8 +113,8 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 		})
 	}
 	if taken { // it is a row as any other, and reaches all replicas
-		c.compare(a, liar)
-		c.compare(b, liar)
+		c.syncPair(a, liar)
+		c.syncPair(b, liar)
 	}
 	for _, link := range [][2]string{{"a", "b"}, {"b", "a"}} { // the member answers first
 		if err := c.Model.Degrade(link[0], link[1], netsim.Degradation{Delay: roundTrip / 2}); err != nil {
@@ -133,10 +136,10 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 				if err != nil {
 					t.Errorf("%s: read of the lock: %v", n.Name, err)
 				}
-				if _, err := n.take(ctx, byte(id), was, id); err != nil {
+				if _, err := n.takeLock(ctx, byte(id), was, id); err != nil {
 					t.Errorf("%s: conditional write: %v", n.Name, err)
 				}
-				if err := n.force(ctx, ReadAfterWrite, byte(id), 100+id); err != nil {
+				if err := n.forceLock(ctx, ReadAfterWrite, byte(id), 100+id); err != nil {
 					t.Errorf("%s: write of the lock: %v", n.Name, err)
 				}
 			})
@@ -152,7 +155,7 @@ func testLiar(t *testing.T, send func(context.Context, *testNode, *testNode, []r
 	was := byte(id)
 	for i, n := range []*testNode{a, b} {
 		n.Env.Go("conditional write", func() {
-			_, atOnce[n.Name] = n.take(n.Env.Background(), 200+byte(i), was, uint16(200+i))
+			_, atOnce[n.Name] = n.takeLock(n.Env.Background(), 200+byte(i), was, uint16(200+i))
 		})
 	}
 	c.Run(time.Minute)

@@ -30,7 +30,7 @@ const (
 func newGCCluster(t *testing.T, mutants ...string) *testCluster {
 	testtier.SkipIfShort(t)
 	c := newTestCluster(t, 2, false, mutants...)
-	c.warm()
+	c.openConnections()
 	return c
 }
 
@@ -42,12 +42,12 @@ func (c *testCluster) group() gc.ReplicaGroup {
 // collect has a node make a GC round up to a stamp. Then all nodes remove their tombstones.
 func (c *testCluster) collect(n *testNode, at hlc.Stamp) (err error) {
 	c.do(n, func(ctx context.Context) { err = n.tables.collector.RunRound(ctx, []gc.ReplicaGroup{c.group()}, at) })
-	c.drop(c.nodes)
+	c.purgeTombstones(c.nodes)
 	return err
 }
 
-// drop has nodes remove the tombstones up to their GC watermark, as if it had waited for long.
-func (c *testCluster) drop(at []*testNode) {
+// purgeTombstones has nodes remove the tombstones up to their GC watermark, as if it had waited for long.
+func (c *testCluster) purgeTombstones(at []*testNode) {
 	for _, n := range at {
 		for range 2 { // an older watermark may wait first
 			n.waited += time.Hour
@@ -81,8 +81,8 @@ func (c *testCluster) write(n *testNode, id byte) (stamp hlc.Stamp) {
 	return stamp
 }
 
-// holds is the write that a node has in the cell, 0 if there is no row.
-func (c *testCluster) holds(n *testNode) (id byte) {
+// storedWrite is the write that a node has in the cell, 0 if there is no row.
+func (c *testCluster) storedWrite(n *testNode) (id byte) {
 	c.do(n, func(context.Context) {
 		err := n.tables.ViewLocal(markPK, func(r *replica.Reader) error {
 			v, _, err := n.cells.Get(r, []byte("k"))
@@ -96,10 +96,10 @@ func (c *testCluster) holds(n *testNode) (id byte) {
 	return id
 }
 
-// all is holds of all nodes.
-func (c *testCluster) all() (ids []byte) {
+// storedWrites is holds of all nodes.
+func (c *testCluster) storedWrites() (ids []byte) {
 	for _, n := range c.nodes {
-		ids = append(ids, c.holds(n))
+		ids = append(ids, c.storedWrite(n))
 	}
 	return ids
 }
@@ -118,8 +118,8 @@ func (c *testCluster) gcState(n *testNode) (f replica.GCState) {
 	return f
 }
 
-// comes brings a row to a node as a message does that was long on its way, and returns the vote.
-func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.Vote) {
+// deliverLate brings a row to a node as a message does that was long on its way, and returns the vote.
+func (c *testCluster) deliverLate(n *testNode, v cell, how writeRequest) (vote quorum.Vote) {
 	c.do(n, func(ctx context.Context) {
 		row, err := n.cells.EncodeRow([]byte("k"), v)
 		if err != nil {
@@ -140,8 +140,8 @@ func (c *testCluster) comes(n *testNode, v cell, how writeRequest) (vote quorum.
 	return vote
 }
 
-// compare makes two nodes equal, as anti-entropy does.
-func (c *testCluster) compare(from, with *testNode) {
+// syncPair makes two nodes equal, as anti-entropy does.
+func (c *testCluster) syncPair(from, with *testNode) {
 	c.do(from, func(ctx context.Context) {
 		if err := from.sync(ctx, with); err != nil {
 			c.T.Error(err)
@@ -156,8 +156,8 @@ func (n *testNode) sync(ctx context.Context, with *testNode) error {
 	return err
 }
 
-// empty gives a node a new store in the place of a lost one.
-func (c *testCluster) empty(n *testNode) {
+// replaceStore gives a node a new store in the place of a lost one.
+func (c *testCluster) replaceStore(n *testNode) {
 	c.transact(n, func(tx *replica.Tx) error {
 		kv.DeleteRange(tx.Records(), []byte{0}, []byte{0xff})
 		migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(tx.Records())
@@ -200,7 +200,7 @@ func (c *testCluster) resync(n *testNode) {
 			}
 		})
 	}
-	c.guards(n, inSync)
+	c.setGuard(n, inSync)
 }
 
 var inSync = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
@@ -254,7 +254,7 @@ func TestCopiedWatermark(t *testing.T) {
 		a, copied := c.nodes[0], c.nodes[2]
 		c.write(a, wiped)
 		c.mustCollect(a, c.stamp()-1)
-		c.empty(copied)
+		c.replaceStore(copied)
 		c.resync(copied)
 		if gc := c.gcState(copied); gc.Purged == 0 || gc.PurgeMarkIsFinal() != (mutant != "") {
 			t.Errorf("mutant %q: after the copy: %+v", mutant, gc)
@@ -307,7 +307,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 	for _, n := range c.nodes {
 		pass(n)
 	}
-	if got := c.all(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
+	if got := c.storedWrites(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
 		t.Fatalf("a young marker: %v", got)
 	}
 	c.Run(testKeep * 9 / 8)
@@ -325,7 +325,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		t.Fatalf("GC state %+v, deleted at %v", f, deleted)
 	}
 	for range 2 { // not before who polls has looked again
-		if got := c.all(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
+		if got := c.storedWrites(); !slices.Equal(got, []byte{wiped, wiped, wiped}) {
 			t.Fatalf("removed as soon as the watermark rose: %v", got)
 		}
 		c.Run(time.Hour / 4)
@@ -351,14 +351,14 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		}
 	})
 	c.Run(time.Minute)
-	if trips != 1 || c.holds(c.nodes[1]) != 0 || c.holds(c.nodes[2]) != 0 {
-		t.Errorf("read in %d rounds; now they hold %v", trips, c.all())
+	if trips != 1 || c.storedWrite(c.nodes[1]) != 0 || c.storedWrite(c.nodes[2]) != 0 {
+		t.Errorf("read in %d rounds; now they hold %v", trips, c.storedWrites())
 	}
 	if n := c.Sched.RareStateCounts()["read repair"] - repairs; n > 0 {
 		t.Errorf("%d repairs of what all have known", n)
 	}
-	c.compare(a, c.nodes[1])
-	if got := c.all(); !slices.Equal(got, []byte{0, 0, 0}) {
+	c.syncPair(a, c.nodes[1])
+	if got := c.storedWrites(); !slices.Equal(got, []byte{0, 0, 0}) {
 		t.Errorf("a replica that has dropped it was offered it: %v", got)
 	}
 	trips = c.do(c.nodes[2], func(ctx context.Context) {
@@ -367,7 +367,7 @@ func TestOldTombstonesArePurged(t *testing.T) {
 		}
 	})
 	c.Run(time.Minute)
-	if got := c.all(); trips != 1 || !slices.Equal(got, []byte{2, 2, 2}) {
+	if got := c.storedWrites(); trips != 1 || !slices.Equal(got, []byte{2, 2, 2}) {
 		t.Errorf("written in %d rounds: %v", trips, got)
 	}
 	if c.Sched.RareStateCounts()["tombstones went"] == 0 {
@@ -383,8 +383,8 @@ func TestVotesOnOldRows(t *testing.T) {
 	deleted := cell{c.write(a, wiped), wiped}
 	c.Run(time.Minute)
 	c.mustCollect(a, deleted.Stamp+1)
-	if v := c.comes(b, deleted, writeRequest{WriteBack: true}); v != quorum.Newest || c.holds(b) != 0 {
-		t.Errorf("a collected tombstone: %v, holds %d", v, c.holds(b))
+	if v := c.deliverLate(b, deleted, writeRequest{WriteBack: true}); v != quorum.Newest || c.storedWrite(b) != 0 {
+		t.Errorf("a collected tombstone: %v, holds %d", v, c.storedWrite(b))
 	}
 	old := cell{c.stamp(), 1}
 	c.put(a, old)
@@ -396,8 +396,8 @@ func TestVotesOnOldRows(t *testing.T) {
 		}
 	})
 	for _, how := range []writeRequest{{WriteBack: true}, {ReadRepair: true}, {}} {
-		if v := c.comes(b, old, how); v != quorum.TooOld || c.holds(b) != 0 {
-			t.Errorf("a row that is not here, %+v: %v, holds %d", how, v, c.holds(b))
+		if v := c.deliverLate(b, old, how); v != quorum.TooOld || c.storedWrite(b) != 0 {
+			t.Errorf("a row that is not here, %+v: %v, holds %d", how, v, c.storedWrite(b))
 		}
 	}
 	c.do(a, func(ctx context.Context) {
@@ -405,8 +405,8 @@ func TestVotesOnOldRows(t *testing.T) {
 			t.Errorf("read %d, %v", id, err)
 		}
 	})
-	if v := c.comes(b, old, writeRequest{}); v != quorum.Newest || c.holds(b) != 1 {
-		t.Errorf("after a monotonic read: %v, holds %d", v, c.holds(b))
+	if v := c.deliverLate(b, old, writeRequest{}); v != quorum.Newest || c.storedWrite(b) != 1 {
+		t.Errorf("after a monotonic read: %v, holds %d", v, c.storedWrite(b))
 	}
 }
 
@@ -417,7 +417,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	old := c.write(n, 1)
 	c.Run(time.Minute)
 	c.mustCollect(n, old+1)
-	c.guards(n, migration.Guard{Newest: 2, Synced: 2})
+	c.setGuard(n, migration.Guard{Newest: 2, Synced: 2})
 	c.do(n, func(ctx context.Context) {
 		if dropped, err := n.tables.DropMovedRows(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
 			t.Errorf("dropped %d, %v", dropped, err)
@@ -427,8 +427,8 @@ func TestSurplusForgetsGCState(t *testing.T) {
 		t.Errorf("it still says %+v", f)
 	}
 	how := writeRequest{ReadRepair: true, Plan: migration.Plan{Newest: 2, Anchor: 2}}
-	if v := c.comes(n, cell{old, 1}, how); v == quorum.TooOld || c.holds(n) != 1 {
-		t.Errorf("brought again: %v, %v", v, c.all())
+	if v := c.deliverLate(n, cell{old, 1}, how); v == quorum.TooOld || c.storedWrite(n) != 1 {
+		t.Errorf("brought again: %v, %v", v, c.storedWrites())
 	}
 }
 
@@ -465,7 +465,7 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 	closed := c.stamp()
 	c.mustCollect(n, closed)
 	looks := func(v cell, origin replica.Origin) int {
-		counted := &looking{Store: n.store}
+		counted := &gcCountingStore{Store: n.store}
 		c.do(n, func(ctx context.Context) {
 			rows := replica.NewStore(replica.StoreConfig{Env: n.Env, KV: counted, Clock: n.tables.clock,
 				Registry: n.tables.Registry()})
@@ -491,13 +491,13 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 	}
 }
 
-// looking is a store that counts looks at GC states, and undoes all updates of rows.
-type looking struct {
+// gcCountingStore is a store that counts looks at GC states, and undoes all updates of rows.
+type gcCountingStore struct {
 	kv.Store
 	looks int
 }
 
-func (l *looking) Update(ctx context.Context, f func(kv.Writer) error) error {
+func (l *gcCountingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
 	return l.Store.Update(ctx, func(w kv.Writer) error {
 		if err := f(lookingWriter{w, l}); err != nil {
 			return err
@@ -508,7 +508,7 @@ func (l *looking) Update(ctx context.Context, f func(kv.Writer) error) error {
 
 type lookingWriter struct {
 	kv.Writer
-	l *looking
+	l *gcCountingStore
 }
 
 func (w lookingWriter) Get(key []byte) []byte {

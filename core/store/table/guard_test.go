@@ -18,8 +18,8 @@ import (
 	"granary/sim/sched"
 )
 
-// guards sets the layouts that a node knows.
-func (c *testCluster) guards(n *testNode, g migration.Guard) {
+// setGuard sets the layouts that a node knows.
+func (c *testCluster) setGuard(n *testNode, g migration.Guard) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
 		if err := n.store.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil }); err != nil {
@@ -35,7 +35,7 @@ func (c *testCluster) changeLayout(to string) {
 		if strings.Contains(to, n.Name[:1]) {
 			set.Nodes = append(set.Nodes, n.Env.Self())
 		}
-		c.guards(n, migration.Guard{Newest: 2, Synced: uint64(max(0, 1-i))})
+		c.setGuard(n, migration.Guard{Newest: 2, Synced: uint64(max(0, 1-i))})
 	}
 	old, newest := layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:1]), layout.MajorityQuorumSet(2, set.Nodes)
 	c.View = migration.View{Layout: 2, Live: []layout.QuorumSet{old, newest}}
@@ -45,20 +45,20 @@ func (c *testCluster) changeLayout(to string) {
 // retireLayout ends the migration: the new nodes are in sync, and a is read-fenced.
 func (c *testCluster) retireLayout() {
 	for _, n := range c.nodes {
-		c.guards(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+		c.setGuard(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 	}
 	c.learn()
 }
 
-// change is a step-by-step story of a layout change. Nodes 0 and 1 are the old set; nodes 1 and 2 are the new
+// layoutChange is a step-by-step story of a layout change. Nodes 0 and 1 are the old set; nodes 1 and 2 are the new
 // one, and node 2 is new. Writers are at node 0, which knows only the old layout.
-type change struct {
+type layoutChange struct {
 	*testCluster
 	before, both, after migration.View
 }
 
-func newChange(t *testing.T, mutants ...string) *change {
-	c := &change{testCluster: newTestCluster(t, 1, false, mutants...)}
+func newLayoutChange(t *testing.T, mutants ...string) *layoutChange {
+	c := &layoutChange{testCluster: newTestCluster(t, 1, false, mutants...)}
 	ids := c.View.Live[0].Nodes
 	before, after := layout.MajorityQuorumSet(1, ids[:2]), layout.MajorityQuorumSet(2, ids[1:])
 	c.before = migration.View{Layout: 1, Live: []layout.QuorumSet{before}}
@@ -66,14 +66,14 @@ func newChange(t *testing.T, mutants ...string) *change {
 	c.after = migration.View{Layout: 2, Live: []layout.QuorumSet{after}}
 	c.View = c.before
 	for _, n := range c.nodes[:2] {
-		c.guards(n, migration.Guard{Newest: 1, Synced: 1})
+		c.setGuard(n, migration.Guard{Newest: 1, Synced: 1})
 	}
-	c.guards(c.nodes[2], migration.Guard{Newest: 2})
+	c.setGuard(c.nodes[2], migration.Guard{Newest: 2})
 	return c
 }
 
 // put writes a mark with a view and reports whether it was acknowledged.
-func (c *change) put(v migration.View, name string) (err error) {
+func (c *layoutChange) put(v migration.View, name string) (err error) {
 	c.View = v
 	n := c.nodes[0]
 	c.do(n, func(ctx context.Context) {
@@ -89,7 +89,7 @@ func (c *change) put(v migration.View, name string) (err error) {
 }
 
 // take copies the rows of an old replica to node 2.
-func (c *change) take(from int) (err error) {
+func (c *layoutChange) take(from int) (err error) {
 	c.do(c.nodes[2], func(ctx context.Context) {
 		peer := c.nodes[from].Env.Self()
 		_, err = c.nodes[2].tables.TakeOver(ctx, peer, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
@@ -99,7 +99,7 @@ func (c *change) take(from int) (err error) {
 }
 
 // has reports whether node 2 has a mark.
-func (c *change) has(name string) (has bool) {
+func (c *layoutChange) has(name string) (has bool) {
 	n := c.nodes[2]
 	c.do(n, func(context.Context) {
 		err := n.tables.ViewLocal(markPK, func(r *replica.Reader) (err error) {
@@ -125,7 +125,7 @@ func TestWriteFence(t *testing.T) {
 		if !sched.MutantRunsInThisBuild(mutant) {
 			continue
 		}
-		c := newChange(t, mutant)
+		c := newLayoutChange(t, mutant)
 		early := c.take(0)
 		if (early == nil) != want.early || early != nil && !errors.Is(early, migration.ErrOldLayout) {
 			t.Errorf("mutant %q: taken over from a node without fence: %v", mutant, early)
@@ -134,7 +134,7 @@ func TestWriteFence(t *testing.T) {
 			t.Errorf("mutant %q: between: %v", mutant, err)
 		}
 		for _, n := range c.nodes[:2] {
-			c.guards(n, migration.Guard{Newest: 2, Synced: 1})
+			c.setGuard(n, migration.Guard{Newest: 2, Synced: 1})
 		}
 		if early != nil {
 			if err := c.take(0); err != nil {
@@ -158,9 +158,9 @@ func TestWriteFence(t *testing.T) {
 // already copied the older rows, so the write would otherwise be lost with the old set.
 func TestMigrationWritesToBothSets(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: written to one live set") {
-		c := newChange(t, mutant)
+		c := newLayoutChange(t, mutant)
 		for _, n := range c.nodes[:2] {
-			c.guards(n, migration.Guard{Newest: 2, Synced: 1})
+			c.setGuard(n, migration.Guard{Newest: 2, Synced: 1})
 		}
 		if err := c.take(0); err != nil {
 			t.Fatal(err)
@@ -178,11 +178,11 @@ func TestMigrationWritesToBothSets(t *testing.T) {
 // acknowledged.
 func TestReadFence(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: no read fence") {
-		c := newChange(t, mutant)
+		c := newLayoutChange(t, mutant)
 		for _, n := range c.nodes[:2] {
-			c.guards(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+			c.setGuard(n, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 		}
-		c.guards(c.nodes[2], migration.Guard{Newest: 2, Synced: 2})
+		c.setGuard(c.nodes[2], migration.Guard{Newest: 2, Synced: 2})
 		if err := c.put(c.after, "new"); err != nil {
 			t.Fatal(err)
 		}
@@ -204,13 +204,13 @@ func TestReadFence(t *testing.T) {
 	}
 }
 
-// changing is a store that changes after the first read transaction.
-type changing struct {
+// mutatingStore is a store that changes after the first read transaction.
+type mutatingStore struct {
 	kv.Store
 	change func()
 }
 
-func (s *changing) View(f func(kv.Reader) error) error {
+func (s *mutatingStore) View(f func(kv.Reader) error) error {
 	err := s.Store.View(f)
 	if change := s.change; change != nil {
 		s.change = nil
@@ -222,12 +222,12 @@ func (s *changing) View(f func(kv.Reader) error) error {
 // A replica's read fence is raised between two transactions of a page. The replica may have dropped the
 // remaining rows, so it refuses the page.
 func TestPageAdmitsEveryScan(t *testing.T) {
-	c := newChange(t)
+	c := newLayoutChange(t)
 	n, rows := c.nodes[0], marks{}
 	for i := range 2 * pageRowsPerTx {
 		rows[fmt.Sprintf("%06d", i)] = mark{Stamp: 1}
 	}
-	c.have(n, n.lists, markPK, rows)
+	c.mergeRows(n, n.lists, markPK, rows)
 	req := &pageRequest{Table: 200, PK: markPK, All: true, Plan: c.before.Plan(),
 		Queries: []pageQuery{{LiveLimit: pageRowsPerTx + 1, DeadLimit: 1}}}
 	for _, tt := range []struct {
@@ -237,9 +237,9 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 		{migration.Guard{Newest: 2, Synced: 2, ReadFence: 2}, migration.ErrOldLayout},
 		{migration.Guard{Newest: 2}, migration.ErrSyncing},
 	} {
-		c.guards(n, migration.Guard{Newest: 1, Synced: 1})
+		c.setGuard(n, migration.Guard{Newest: 1, Synced: 1})
 		c.do(n, func(ctx context.Context) {
-			n.tables.store = &changing{n.store, func() {
+			n.tables.store = &mutatingStore{n.store, func() {
 				err := n.store.Update(ctx, func(w kv.Writer) error { tt.then.Put(w); return nil })
 				if err != nil {
 					t.Error(err)
@@ -255,8 +255,8 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 // A replica that is not in sync stores a write without voting, refuses reads, and cannot be copied.
 func TestUnsyncedHasNoVote(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: a syncing store votes") {
-		c := newChange(t, mutant)
-		c.guards(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
+		c := newLayoutChange(t, mutant)
+		c.setGuard(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
 		if err := c.put(c.after, "one"); (err == nil) != (mutant != "") {
 			t.Errorf("mutant %q: acknowledged with one vote: %v", mutant, err)
 		}
@@ -284,9 +284,9 @@ func TestUnsyncedHasNoVote(t *testing.T) {
 // this replica.
 func TestFencedReplicaRefusesToBeCopied(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("migration: copied from a read-fenced set") {
-		c := newChange(t, mutant)
-		c.guards(c.nodes[0], migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
-		c.guards(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
+		c := newLayoutChange(t, mutant)
+		c.setGuard(c.nodes[0], migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+		c.setGuard(c.nodes[1], migration.Guard{Newest: 2, Synced: 2})
 		if err := c.take(0); errors.Is(err, migration.ErrOldLayout) != (mutant == "") {
 			t.Errorf("mutant %q: taken over from a replica that is closed: %v", mutant, err)
 		}

@@ -16,8 +16,8 @@ import (
 	"granary/sim/sched"
 )
 
-// fresh waits for the lease of a node, and returns how many round trips that took.
-func (c *testCluster) fresh(n *testNode) (trips int, err error) {
+// awaitLease waits for the lease of a node, and returns how many round trips that took.
+func (c *testCluster) awaitLease(n *testNode) (trips int, err error) {
 	c.T.Helper()
 	trips = c.do(n, func(ctx context.Context) { err = n.tables.AwaitLease(ctx) })
 	return trips, err
@@ -41,13 +41,13 @@ func (c *testCluster) revoke(n *testNode, sort string) {
 // The lease never expires in an idle cluster.
 func TestIdleLeaseNeverExpires(t *testing.T) {
 	c := newTestCluster(t, 1, true)
-	c.warm()
+	c.openConnections()
 	for range 20 {
 		if err := c.Sched.Run(3700 * time.Millisecond); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range c.nodes {
-			if trips, err := c.fresh(n); err != nil || trips != 0 {
+			if trips, err := c.awaitLease(n); err != nil || trips != 0 {
 				t.Errorf("%s: %v after %d round trips", n.Name, err, trips)
 			}
 		}
@@ -61,7 +61,7 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 	for i := range 300 {
 		rows[fmt.Sprint("key ", i)] = mark{Stamp: 1}
 	}
-	c.have(n, n.lists, replica.GlobalPK(), rows)
+	c.mergeRows(n, n.lists, replica.GlobalPK(), rows)
 	err := n.store.View(func(r kv.Reader) error {
 		scope, want := n.tables.MerkleView(r), merkle.Digest{}
 		for _, at := range n.tables.GlobalRanges() {
@@ -84,20 +84,20 @@ func TestRevocationIsBounded(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("global lease: endless") {
 		c := newTestCluster(t, 2, true, mutant)
 		for _, n := range c.nodes {
-			c.have(n, n.lists, replica.GlobalPK(), marks{"key": {Stamp: 1}})
+			c.mergeRows(n, n.lists, replica.GlobalPK(), marks{"key": {Stamp: 1}})
 		}
-		c.warm()
+		c.openConnections()
 		cut, other := c.nodes[0], c.nodes[1]
 		if err := c.Model.Isolate("a"); err != nil {
 			t.Fatal(err)
 		}
 		c.revoke(other, "key")
 		acts := func() bool {
-			_, err := c.fresh(cut)
+			_, err := c.awaitLease(cut)
 			if err != nil && !errors.Is(err, quorum.ErrUnavailable) {
 				t.Errorf("refused with %v, want unavailable", err)
 			}
-			return err == nil && !c.local(cut, cut.lists, replica.GlobalPK())["key"].Dead
+			return err == nil && !c.localRows(cut, cut.lists, replica.GlobalPK())["key"].Dead
 		}
 		if !acts() {
 			t.Error("it refuses at once")
@@ -116,14 +116,14 @@ func TestRevocationIsBounded(t *testing.T) {
 		}
 		for back, n := false, 0; !back; n++ {
 			if n == 600 {
-				_, err := c.fresh(cut)
+				_, err := c.awaitLease(cut)
 				t.Fatalf("a minute later: %v", err)
 			}
 			if acts() {
 				t.Error("back, and acts on what was revoked")
 			}
 			c.do(cut, func(context.Context) { cut.tables.endpoint.Preconnect(other.Env.Self()) })
-			_, err := c.fresh(cut)
+			_, err := c.awaitLease(cut)
 			back = err == nil
 			if err := c.Sched.Run(100 * time.Millisecond); err != nil {
 				t.Fatal(err)
@@ -136,7 +136,7 @@ func TestRevocationIsBounded(t *testing.T) {
 // while the node connects to the voters.
 func TestRequestsWaitForExpiredLease(t *testing.T) {
 	c := newTestCluster(t, 3, true)
-	c.warm()
+	c.openConnections()
 	if err := c.Sched.Run(2 * time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -148,14 +148,14 @@ func TestRequestsWaitForExpiredLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := c.Sched.Now()
-	if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {
+	if _, err := c.awaitLease(n); !errors.Is(err, quorum.ErrUnavailable) {
 		t.Errorf("when the lease is over: %v", err)
 	}
 	if took := c.Sched.Now() - start; took < leaseWait/2 || took > leaseWait {
 		t.Errorf("refused after %v, want not much less than %v", took, leaseWait)
 	}
 	start = c.Sched.Now()
-	if _, err := c.fresh(n); err == nil || !strings.Contains(err.Error(), "2 of 3 replicas needed") {
+	if _, err := c.awaitLease(n); err == nil || !strings.Contains(err.Error(), "2 of 3 replicas needed") {
 		t.Errorf("later: %v", err)
 	}
 	if took := c.Sched.Now() - start; took > leaseRetry {
@@ -165,7 +165,7 @@ func TestRequestsWaitForExpiredLease(t *testing.T) {
 	if err := c.Sched.Run(leaseRetry); err != nil {
 		t.Fatal(err)
 	}
-	if trips, err := c.fresh(n); err != nil || trips > 8 {
+	if trips, err := c.awaitLease(n); err != nil || trips > 8 {
 		t.Errorf("healed: %v after %d round trips, want the voters to be asked", err, trips)
 	}
 }
@@ -193,7 +193,7 @@ func TestLeaseIgnoresIneligibleVoters(t *testing.T) {
 		if err := c.Sched.Run(2 * LeaseDuration); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.fresh(n); !errors.Is(err, quorum.ErrUnavailable) {
+		if _, err := c.awaitLease(n); !errors.Is(err, quorum.ErrUnavailable) {
 			t.Errorf("voters with %+v: %v", guard, err)
 		}
 	}

@@ -76,17 +76,17 @@ func join(replicas []marks) marks {
 	return all
 }
 
-// heap is a kv.Store of fixed rows.
-type heap struct {
+// fixedStore is a kv.Store of fixed rows.
+type fixedStore struct {
 	kv.Store
 	keys, values [][]byte
 }
 
-func (h *heap) View(f func(kv.Reader) error) error { return f(heapReader{h: h}) }
+func (h *fixedStore) View(f func(kv.Reader) error) error { return f(heapReader{h: h}) }
 
 type heapReader struct {
 	kv.Reader
-	h *heap
+	h *fixedStore
 }
 
 func (r heapReader) Ascend(start, end []byte, f func(k, v []byte) bool) {
@@ -98,8 +98,8 @@ func (r heapReader) Ascend(start, end []byte, f func(k, v []byte) bool) {
 	}
 }
 
-func (m marks) store(t testing.TB, tab replica.Table[mark]) *heap {
-	h := &heap{}
+func (m marks) store(t testing.TB, tab replica.Table[mark]) *fixedStore {
+	h := &fixedStore{}
 	prefix := layout.PrefixOf(markPK)
 	for _, k := range m.keys() {
 		row, err := codec.Marshal(m[k])
@@ -116,9 +116,10 @@ func (m marks) store(t testing.TB, tab replica.Table[mark]) *heap {
 	return h
 }
 
-// run lists one page from stores. pick names those that answer a round. With hasty, answers may stop long
+// listOnePage lists one page from stores. pick names those that answer a round. With hasty, answers may stop long
 // before they have to, and the page may be truncated after any round.
-func run(t testing.TB, tab replica.Table[mark], stores []*heap, l *listMerger, max pageLimits, pick func() []int,
+func listOnePage(t testing.TB, tab replica.Table[mark], stores []*fixedStore, l *listMerger,
+	max pageLimits, pick func() []int,
 	hasty *rand.Rand) ListResult[mark] {
 	t.Helper()
 	for asks := l.nextQueries(); asks != nil; asks = l.nextQueries() {
@@ -159,8 +160,8 @@ func run(t testing.TB, tab replica.Table[mark], stores []*heap, l *listMerger, m
 	return page
 }
 
-// twin lists everything at once from the join of all replicas.
-func twin(m marks, q ListRequest, def replica.TableDef[mark]) (items []string) {
+// listNaively lists everything at once from the join of all replicas.
+func listNaively(m marks, q ListRequest, def replica.TableDef[mark]) (items []string) {
 	for _, k := range m.keys() {
 		start, ok := q.From.startKey()
 		above := q.End != nil && k >= string(q.End)
@@ -188,7 +189,7 @@ func twin(m marks, q ListRequest, def replica.TableDef[mark]) (items []string) {
 	return items
 }
 
-func show(page ListResult[mark]) (items []string) {
+func formatPage(page ListResult[mark]) (items []string) {
 	for _, it := range page.Items {
 		if it.Prefix {
 			items = append(items, string(it.Sort)+"*")
@@ -199,8 +200,8 @@ func show(page ListResult[mark]) (items []string) {
 	return items
 }
 
-// world is a random case.
-type world struct {
+// listingCase is a random case.
+type listingCase struct {
 	def      replica.TableDef[mark]
 	tab      replica.Table[mark]
 	replicas []marks
@@ -220,7 +221,7 @@ func randomKey(r *rand.Rand) string {
 
 func choose[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
 
-func randomWorld(r *rand.Rand, replicas int) *world {
+func randomWorld(r *rand.Rand, replicas int) *listingCase {
 	def := markDef()
 	if r.IntN(4) == 0 {
 		// A key ends at its first 0xff, and rows with two of them are parts of others.
@@ -237,7 +238,7 @@ func randomWorld(r *rand.Rand, replicas int) *world {
 			return nil
 		}
 	}
-	w := &world{def: def, tab: replica.Register(&replica.Registry{}, def), dead: choose(r, 1, 2, 3, 5, 1000)}
+	w := &listingCase{def: def, tab: replica.Register(&replica.Registry{}, def), dead: choose(r, 1, 2, 3, 5, 1000)}
 	w.max = pageLimits{bytes: choose(r, 1, 30, 100, 1<<20), rowsPerTx: choose(r, 1, 2, 5, 1000)}
 	w.q = ListRequest{PK: markPK, Max: choose(r, 1, 2, 3, 5, 1000),
 		Prefix:    []byte(choose(r, "", "", "a", "a/", "/", "b\xff")),
@@ -262,17 +263,17 @@ func randomWorld(r *rand.Rand, replicas int) *world {
 }
 
 // pages lists page after page and returns all items and the rounds of each page.
-func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds []int) {
+func (w *listingCase) pages(t testing.TB, pick func() []int) (items []string, rounds []int) {
 	t.Helper()
-	var stores []*heap
+	var stores []*fixedStore
 	for _, m := range w.replicas {
 		stores = append(stores, m.store(t, w.tab))
 	}
 	q := w.q
 	for {
 		l := newListMerger(w.tab, q, false, w.dead)
-		page := run(t, w.tab, stores, l, w.max, pick, w.hasty)
-		got := show(page)
+		page := listOnePage(t, w.tab, stores, l, w.max, pick, w.hasty)
+		got := formatPage(page)
 		if len(got) > w.q.Max || page.More && len(got) < w.q.Max && w.hasty == nil {
 			t.Fatalf("page of %d items, max %d, more %v", len(got), w.q.Max, page.More)
 		}
@@ -295,7 +296,7 @@ func (w *world) pages(t testing.TB, pick func() []int) (items []string, rounds [
 	}
 }
 
-func (w *world) describe() string {
+func (w *listingCase) describe() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%+v dead %d limits %+v\n", w.q, w.dead, w.max)
 	for i, m := range w.replicas {
@@ -311,7 +312,7 @@ func (w *world) describe() string {
 	return b.String()
 }
 
-func all(n int) func() []int {
+func pickAllReplicas(n int) func() []int {
 	var ids []int
 	for i := range n {
 		ids = append(ids, i)
@@ -333,8 +334,8 @@ func TestListingIsTheFoldOfTheJoin(t *testing.T) {
 				}
 			}
 		}
-		want := twin(join(w.replicas), w.q, w.def)
-		got, _ := w.pages(t, all(len(w.replicas)))
+		want := listNaively(join(w.replicas), w.q, w.def)
+		got, _ := w.pages(t, pickAllReplicas(len(w.replicas)))
 		if !slices.Equal(got, want) {
 			t.Fatalf("seed %d: got %q\nwant %q\n%s", seed, got, want, w.describe())
 		}
@@ -360,8 +361,8 @@ func TestListingOfDivergentReplicas(t *testing.T) {
 			}
 			w.replicas[r.IntN(len(w.replicas))][k] = mark{Stamp: 2, Dead: r.IntN(100) > 0}
 		}
-		want := twin(join(w.replicas), w.q, w.def)
-		got, _ := w.pages(t, all(len(w.replicas)))
+		want := listNaively(join(w.replicas), w.q, w.def)
+		got, _ := w.pages(t, pickAllReplicas(len(w.replicas)))
 		if !slices.Equal(got, want) {
 			t.Fatalf("seed %d: got %q\nwant %q\n%s", seed, got, want, w.describe())
 		}
@@ -390,7 +391,7 @@ func TestAnyReadQuorumListsAcknowledgedRows(t *testing.T) {
 				}
 			}
 		}
-		want := twin(join(w.replicas), w.q, w.def)
+		want := listNaively(join(w.replicas), w.q, w.def)
 		got, _ := w.pages(t, func() []int { return r.Perm(3)[:2] })
 		if !slices.Equal(got, want) {
 			t.Fatalf("seed %d: got %q\nwant %q\n%s", seed, got, want, w.describe())
@@ -409,7 +410,7 @@ func TestConvergedReplicasListInOneRound(t *testing.T) {
 			w.replicas[0][randomKey(r)] = mark{Stamp: 1, Dead: r.IntN(2) == 0}
 		}
 		w.replicas[1] = w.replicas[0]
-		if _, rounds := w.pages(t, all(2)); slices.Max(rounds) > 1 {
+		if _, rounds := w.pages(t, pickAllReplicas(2)); slices.Max(rounds) > 1 {
 			t.Fatalf("seed %d: rounds %v\n%s", seed, rounds, w.describe())
 		}
 	}
@@ -417,20 +418,20 @@ func TestConvergedReplicasListInOneRound(t *testing.T) {
 
 // Each replica has a live row in a/ that is deleted at the other. One more round resolves the group.
 func TestGroupWithConflictingLiveRows(t *testing.T) {
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
+	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: 100,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 10}}
 	w.replicas = []marks{
 		{"a/1": {Stamp: 1}, "a/2": {Stamp: 5, Dead: true}, "b/1": {Stamp: 1}, "c": {Stamp: 1}},
 		{"a/1": {Stamp: 3, Dead: true}, "a/2": {Stamp: 2}, "b/1": {Stamp: 1}, "c": {Stamp: 1}},
 	}
-	got, rounds := w.pages(t, all(2))
+	got, rounds := w.pages(t, pickAllReplicas(2))
 	if want := []string{"b/*", "c=1"}; !slices.Equal(got, want) || !slices.Equal(rounds, []int{2}) {
 		t.Fatalf("got %q in rounds %v, want %q in 2", got, rounds, want)
 	}
 	w.replicas[0]["a/3"] = mark{Stamp: 1}
 	w.replicas[1]["a/3"] = mark{Stamp: 1}
-	got, rounds = w.pages(t, all(2))
+	got, rounds = w.pages(t, pickAllReplicas(2))
 	if want := []string{"a/*", "b/*", "c=1"}; !slices.Equal(got, want) || rounds[0] > 3 {
 		t.Fatalf("got %q in rounds %v, want %q in 3 at most", got, rounds, want)
 	}
@@ -442,7 +443,7 @@ func TestGroupWithConflictingLiveRows(t *testing.T) {
 // A page has more unresolved groups than fit into one request.
 func TestManyUnresolvedGroups(t *testing.T) {
 	const groups = 2*pageQueriesMax + 50
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
+	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
 		max: pageLimits{1 << 20, 1000},
 		q:   ListRequest{Delimiter: []byte("/"), Max: 1000}, replicas: []marks{{}, {}}}
 	for i := range groups {
@@ -452,8 +453,8 @@ func TestManyUnresolvedGroups(t *testing.T) {
 			r[g+"2"] = mark{Stamp: 1, Dead: i%2 == 0}
 		}
 	}
-	want := twin(join(w.replicas), w.q, w.def)
-	got, rounds := w.pages(t, all(2))
+	want := listNaively(join(w.replicas), w.q, w.def)
+	got, rounds := w.pages(t, pickAllReplicas(2))
 	if !slices.Equal(got, want) || len(rounds) > 1 || rounds[0] > 6 {
 		t.Fatalf("%d items in rounds %v, want %d in one page of 6", len(got), rounds, len(want))
 	}
@@ -461,7 +462,7 @@ func TestManyUnresolvedGroups(t *testing.T) {
 
 // Thousands of dead rows are covered in rounds of increasing size, and the page still has an item.
 func TestListingPastManyTombstones(t *testing.T) {
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
+	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
 		max: pageLimits{pageBytesMax, pageRowsPerTx},
 		q:   ListRequest{Max: 10}, replicas: []marks{{}, {}}}
 	for i := range 25_000 {
@@ -469,7 +470,7 @@ func TestListingPastManyTombstones(t *testing.T) {
 	}
 	w.replicas[0]["x"] = mark{Stamp: 7}
 	w.replicas[1] = w.replicas[0]
-	got, rounds := w.pages(t, all(2))
+	got, rounds := w.pages(t, pickAllReplicas(2))
 	if !slices.Equal(got, []string{"x=7"}) || rounds[0] != 3 {
 		t.Fatalf("got %q in rounds %v, want x in 3: 2,000 rows, 8,000, 32,000", got, rounds)
 	}
@@ -477,7 +478,7 @@ func TestListingPastManyTombstones(t *testing.T) {
 
 // A replica that missed thousands of deletions costs rounds in proportion to their bytes, however small the page.
 func TestListingPastMissedDeletions(t *testing.T) {
-	w := &world{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
+	w := &listingCase{def: markDef(), tab: replica.Register(&replica.Registry{}, markDef()), dead: runRowsDefault,
 		max: pageLimits{pageBytesMax, pageRowsPerTx}, replicas: []marks{{"x": {Stamp: 7}}, {}}}
 	for i := range 4000 {
 		k := fmt.Sprintf("a/%04d", i)
@@ -485,7 +486,7 @@ func TestListingPastMissedDeletions(t *testing.T) {
 	}
 	for _, delimiter := range []string{"", "/"} {
 		w.q = ListRequest{Max: 1, Delimiter: []byte(delimiter)}
-		if got, rounds := w.pages(t, all(2)); !slices.Equal(got, []string{"x=7"}) || rounds[0] > 15 {
+		if got, rounds := w.pages(t, pickAllReplicas(2)); !slices.Equal(got, []string{"x=7"}) || rounds[0] > 15 {
 			t.Errorf("delimiter %q: got %q in rounds %v, want x in at most 15", delimiter, got, rounds)
 		}
 	}
@@ -496,10 +497,10 @@ func TestScanShowsAll(t *testing.T) {
 	tab := replica.Register(&replica.Registry{}, markDef())
 	a := marks{"x": {Stamp: 1}, "y": {Stamp: 2, Dead: true}, "z": {Stamp: 1}}
 	b := marks{"x": {Stamp: 1}, "y": {Stamp: 1}}
-	stores := []*heap{a.store(t, tab), b.store(t, tab)}
+	stores := []*fixedStore{a.store(t, tab), b.store(t, tab)}
 	l := newListMerger(tab, ListRequest{End: []byte("zz")}, true, runRowsDefault)
-	page := run(t, tab, stores, l, pageLimits{1 << 20, 1000}, all(2), nil)
-	if got, want := show(page), []string{"x=1", "y=2", "z=1"}; !slices.Equal(got, want) {
+	page := listOnePage(t, tab, stores, l, pageLimits{1 << 20, 1000}, pickAllReplicas(2), nil)
+	if got, want := formatPage(page), []string{"x=1", "y=2", "z=1"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if got := fmt.Sprintf("%s", page.Diverged); got != "[y z]" {

@@ -56,8 +56,8 @@ func summary(dst, row []byte) ([]byte, bool, error) {
 	return dst, replica.PickUint(row, 1, 3) == 1, err
 }
 
-func objectStore(b testing.TB, n int) *heap {
-	h := &heap{}
+func objectStore(b testing.TB, n int) *fixedStore {
+	h := &fixedStore{}
 	prefix := layout.PrefixOf(markPK)
 	for i := range n {
 		o := object{Winner: winner{Stamp: uint64(i) << 30, State: 1, Size: 12345678,

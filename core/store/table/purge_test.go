@@ -24,14 +24,14 @@ func TestOfferedTombstoneIsPurged(t *testing.T) {
 		deleted := c.write(a, wiped)
 		c.Run(time.Minute)
 		c.mustRound(deleted + 1)
-		c.drop(c.nodes[:1])
-		if f := c.gcState(b); f.Watermark <= deleted || f.Purged != 0 || c.holds(b) != wiped {
-			t.Fatalf("before it offers the tombstone: %+v, and it holds %d", f, c.holds(b))
+		c.purgeTombstones(c.nodes[:1])
+		if f := c.gcState(b); f.Watermark <= deleted || f.Purged != 0 || c.storedWrite(b) != wiped {
+			t.Fatalf("before it offers the tombstone: %+v, and it holds %d", f, c.storedWrite(b))
 		}
-		c.compare(b, a)
+		c.syncPair(b, a)
 		f := c.gcState(b)
-		if gone := f.Purged >= deleted && c.holds(a) == 0 && c.holds(b) == 0; gone != (mutant == "") {
-			t.Errorf("mutant %q: then %+v, and they hold %v", mutant, f, c.all())
+		if gone := f.Purged >= deleted && c.storedWrite(a) == 0 && c.storedWrite(b) == 0; gone != (mutant == "") {
+			t.Errorf("mutant %q: then %+v, and they hold %v", mutant, f, c.storedWrites())
 		}
 	}
 }
@@ -57,10 +57,10 @@ func TestOfferedTombstonesArePurgedInBatches(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	c.drop(c.nodes[:1])
-	commits := &committing{Store: b.tables.store}
+	c.purgeTombstones(c.nodes[:1])
+	commits := &txCountingStore{Store: b.tables.store}
 	b.tables.store = commits
-	c.compare(b, a)
+	c.syncPair(b, a)
 	c.do(b, func(context.Context) {
 		err := b.tables.ViewLocal(markPK, func(r *replica.Reader) error {
 			if left := len(b.cells.SortKeys(r, nil, nil)); left > 0 || commits.n > 3 {
@@ -74,13 +74,13 @@ func TestOfferedTombstonesArePurgedInBatches(t *testing.T) {
 	})
 }
 
-// committing counts transactions.
-type committing struct {
+// txCountingStore counts transactions.
+type txCountingStore struct {
 	kv.Store
 	n int
 }
 
-func (s *committing) Update(ctx context.Context, f func(kv.Writer) error) error {
+func (s *txCountingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
 	s.n++
 	return s.Store.Update(ctx, f)
 }
@@ -98,8 +98,8 @@ func TestFrequentRoundsDoNotDelayPurge(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if gone := c.gcState(a).Purged >= deleted; gone != (i > 3) || gone != (c.holds(a) == 0) {
-			t.Errorf("after %d quarters of the wait: %+v, and it holds %d", i, c.gcState(a), c.holds(a))
+		if gone := c.gcState(a).Purged >= deleted; gone != (i > 3) || gone != (c.storedWrite(a) == 0) {
+			t.Errorf("after %d quarters of the wait: %+v, and it holds %d", i, c.gcState(a), c.storedWrite(a))
 		}
 		c.Run(wait / 4)
 	}
@@ -120,7 +120,7 @@ func TestTombstoneBehindAWaitingWatermark(t *testing.T) {
 			}
 		})
 	}
-	if c.holds(a) != 0 {
+	if c.storedWrite(a) != 0 {
 		t.Errorf("it stays: %+v", c.gcState(a))
 	}
 }
@@ -185,7 +185,7 @@ func TestTombstoneOutlivesSlowRead(t *testing.T) {
 		if gone := got.Write == wiped; err != nil || gone != (mutant == "") {
 			t.Errorf("mutant %q: read %d, %v", mutant, got.Write, err)
 		}
-		if c.drop(c.nodes); c.holds(b) != 0 {
+		if c.purgeTombstones(c.nodes); c.storedWrite(b) != 0 {
 			t.Errorf("mutant %q: the tombstone stays", mutant)
 		}
 	}

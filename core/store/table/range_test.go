@@ -21,7 +21,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		c := newTestCluster(t, seed, false)
-		c.warm()
+		c.openConnections()
 		at, want := []marks{{}, {}, {}}, marks{}
 		for range r.IntN(60) {
 			k, v := randomKey(r), mark{Stamp: r.Uint64N(3)}
@@ -34,7 +34,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 			}
 		}
 		for i, n := range c.nodes {
-			c.have(n, n.lists, markPK, at[i])
+			c.mergeRows(n, n.lists, markPK, at[i])
 		}
 		q := RangeRequest{PK: markPK, Reverse: r.IntN(2) == 0, Max: choose(r, 1, 2, 5, 1000)}
 		if r.IntN(2) == 0 {
@@ -73,7 +73,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 		for _, k := range expected {
 			lack := 0
 			for _, n := range c.nodes {
-				if c.local(n, n.lists, markPK)[k].Stamp != want[k].Stamp {
+				if c.localRows(n, n.lists, markPK)[k].Stamp != want[k].Stamp {
 					lack++
 				}
 			}
@@ -89,7 +89,7 @@ func TestRangeRowsIsTheJoin(t *testing.T) {
 func TestRanges(t *testing.T) {
 	for _, long := range []bool{false, true} { // keys that fill answers
 		c := newTestCluster(t, 7, false)
-		c.warm()
+		c.openConnections()
 		r := rand.New(rand.NewPCG(7, 1))
 		var qs []RangeRequest
 		var want [][]string
@@ -105,7 +105,7 @@ func TestRanges(t *testing.T) {
 				all[k] = mark{Stamp: 1}
 			}
 			for _, n := range []int{p % 3, (p + 1) % 3} {
-				c.have(c.nodes[n], c.nodes[n].lists, pk, all)
+				c.mergeRows(c.nodes[n], c.nodes[n].lists, pk, all)
 			}
 			for range 3 {
 				from, to := fmt.Sprintf("%04d", r.IntN(400)), fmt.Sprintf("%04d", r.IntN(400))
@@ -160,11 +160,11 @@ func TestRanges(t *testing.T) {
 // same call still use a quorum. If that replica is unresponsive or refuses, the next replica answers.
 func TestNearestRange(t *testing.T) {
 	c := newTestCluster(t, 1, false)
-	c.warm()
+	c.openConnections()
 	n := c.nodes[0]
-	c.have(n, n.lists, markPK, marks{"here": {Stamp: 1}})
+	c.mergeRows(n, n.lists, markPK, marks{"here": {Stamp: 1}})
 	for _, other := range c.nodes[1:] {
-		c.have(other, other.lists, markPK, marks{"there": {Stamp: 1}})
+		c.mergeRows(other, other.lists, markPK, marks{"there": {Stamp: 1}})
 	}
 	read := func(want string, wantTrips int, qs ...RangeRequest) {
 		t.Helper()
@@ -186,7 +186,7 @@ func TestNearestRange(t *testing.T) {
 	read("[here]", 0, nearest)
 	read("[here][here there]", 1, nearest, RangeRequest{PK: markPK})
 	nearest.Start = []byte("t")
-	c.guards(n, migration.Guard{Newest: 9, ReadFence: 9, Synced: 9})
+	c.setGuard(n, migration.Guard{Newest: 9, ReadFence: 9, Synced: 9})
 	read("[there]", 1, nearest)
 	c.cut(c.nodes[1].Name)
 	read("[there]", 1, nearest)
@@ -196,14 +196,14 @@ func TestNearestRange(t *testing.T) {
 // terminate, and the read fails immediately if too few replicas can answer.
 func TestRangesRetryWithNewerLayout(t *testing.T) {
 	c := newTestCluster(t, 1, false)
-	c.warm()
+	c.openConnections()
 	n := c.nodes[0]
 	qs := []RangeRequest{{PK: []byte("p")}, {PK: []byte("q")}}
 	before, after := c.View, c.View
 	before.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes)}
 	after.Layout, after.Live = 2, []layout.QuorumSet{layout.MajorityQuorumSet(2, c.View.Live[0].Nodes)}
 	for _, other := range c.nodes {
-		c.guards(other, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
+		c.setGuard(other, migration.Guard{Newest: 2, ReadFence: 2, Synced: 2})
 	}
 	learnt, enough := 0, 1
 	c.learn = func() { learnt++ }
@@ -265,7 +265,7 @@ func TestAfterCommit(t *testing.T) {
 			t.Errorf("%v, ran %d times", err, ran)
 		}
 	})
-	if got := c.local(n, n.lists, markPK); got["k"].Stamp != 1 {
+	if got := c.localRows(n, n.lists, markPK); got["k"].Stamp != 1 {
 		t.Errorf("stored %v", got)
 	}
 }

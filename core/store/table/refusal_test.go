@@ -14,7 +14,7 @@ import (
 func TestRefusalIsFinal(t *testing.T) {
 	for _, finisher := range []string{"after the refusal", "before the refusal"} {
 		c := newTestCluster(t, 0, false)
-		c.warm()
+		c.openConnections()
 		a, b, far := c.nodes[0], c.nodes[1], c.nodes[2]
 		stamp := func() (ballot replica.Ballot) {
 			ballot.Stamp = max(a.tables.clock.Last(), b.tables.clock.Last(), b.tables.clock.Wall()) + 1

@@ -44,7 +44,7 @@ func TestStories(t *testing.T) {
 			t.Run(strings.TrimSuffix(filepath.Base(path), ".txt")+mutant, func(t *testing.T) {
 				s := &story{testCluster: newGCCluster(t, mutant), sent: map[string]cell{}}
 				for _, n := range s.nodes {
-					s.guards(n, inSync)
+					s.setGuard(n, inSync)
 				}
 				got := golden.RunScript(t, path, s.execute)
 				if mutant == "" {
@@ -97,18 +97,18 @@ var commands = []struct {
 
 	// Replicas and their stores.
 	{"rows", func(s *story, _ []string) {
-		all := s.all()
+		all := s.storedWrites()
 		s.say("a: %s, b: %s, c: %s", valueOf(all[0]), valueOf(all[1]), valueOf(all[2]))
 	}},
 	{"only _ has _", func(s *story, a []string) { s.put(s.node(a[0]), s.cell(a[1], s.stamp())) }},
-	{"_ syncs with _", func(s *story, a []string) { s.compare(s.node(a[0]), s.node(a[1])) }},
+	{"_ syncs with _", func(s *story, a []string) { s.syncPair(s.node(a[0]), s.node(a[1])) }},
 	{"_ syncs with _ in the background", func(s *story, a []string) {
 		from, with := s.node(a[0]), s.node(a[1])
 		from.Env.Go("sync", func() { s.failed(from.sync(from.Env.Background(), with)) })
 	}},
-	{"_ loses its store", func(s *story, a []string) { s.empty(s.node(a[0])) }},
+	{"_ loses its store", func(s *story, a []string) { s.replaceStore(s.node(a[0])) }},
 	{"_ is rolled back to _", func(s *story, a []string) {
-		s.empty(s.node(a[0]))
+		s.replaceStore(s.node(a[0]))
 		s.put(s.node(a[0]), s.sent[a[1]])
 	}},
 	{"_ recovers", func(s *story, a []string) { s.resync(s.node(a[0])) }},
@@ -117,7 +117,7 @@ var commands = []struct {
 	}},
 	{"the row of _ is corrupted", func(s *story, a []string) {
 		s.repairRows()
-		s.node(a[0]).rot(s.T, keyOf(s.nodes[0].cells, "k"))
+		s.node(a[0]).corruptRow(s.T, keyOf(s.nodes[0].cells, "k"))
 	}},
 	{"_ drops its row", func(s *story, a []string) {
 		cells := s.nodes[0].cells
@@ -252,7 +252,7 @@ func (s *story) read(n *testNode) {
 
 // late brings a copy of a write to a replica.
 func (s *story) late(a []string, how writeRequest) {
-	s.say("%s", outcomes[s.comes(s.node(a[1]), s.sent[a[0]], how) == quorum.Newest])
+	s.say("%s", outcomes[s.deliverLate(s.node(a[1]), s.sent[a[0]], how) == quorum.Newest])
 }
 
 func (s *story) beginRound() {
@@ -273,5 +273,5 @@ func (s *story) endRound(at ...*testNode) {
 	s.do(s.nodes[0], func(ctx context.Context) {
 		s.failed(s.nodes[0].tables.collector.RaiseWatermark(ctx, group, s.round, s.upTo))
 	})
-	s.drop(at)
+	s.purgeTombstones(at)
 }

@@ -12,8 +12,8 @@ import (
 	"granary/sim/sched"
 )
 
-// rot flips a bit of a node's stored row.
-func (n *testNode) rot(t testing.TB, key []byte) {
+// corruptRow flips a bit of a node's stored row.
+func (n *testNode) corruptRow(t testing.TB, key []byte) {
 	t.Helper()
 	draws := 0
 	if !n.image.FlipValueBitFrom(key, func() uint64 { draws++; return uint64(draws-1) * 77 }) {
@@ -49,13 +49,13 @@ func TestStoryUnreadableRow(t *testing.T) {
 	for _, r := range sched.MutantsToTest(mutant) {
 		for seed := range uint64(3) {
 			c := newTestCluster(t, seed, false, r)
-			c.warm()
+			c.openConnections()
 			c.repairRows()
 			a, b, late := c.nodes[0], c.nodes[1], c.nodes[2]
 			for _, n := range []*testNode{a, b} {
-				c.have(n, n.marks, markPK, marks{"k": {Stamp: 5}})
+				c.mergeRows(n, n.marks, markPK, marks{"k": {Stamp: 5}})
 			}
-			a.rot(t, keyOf(a.marks, "k"))
+			a.corruptRow(t, keyOf(a.marks, "k"))
 			if err := c.Model.Isolate("b"); err != nil {
 				t.Fatal(err)
 			}

@@ -30,7 +30,7 @@ func (n *testNode) voted(w Write, stamps *[]hlc.Stamp) Write {
 	return w
 }
 
-func far(w *testCluster, d time.Duration) mark {
+func futureMark(w *testCluster, d time.Duration) mark {
 	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(w.Sched.Now() + d)
 	return mark{Stamp: uint64(hlc.At(at))}
 }
@@ -40,13 +40,13 @@ func far(w *testCluster, d time.Duration) mark {
 func TestRetryWithHigherStamp(t *testing.T) {
 	for seed := range uint64(3) {
 		c := newTestCluster(t, seed, false)
-		c.warm()
+		c.openConnections()
 		n := c.nodes[0]
 		for behind, rounds := range []int{1, 1, 2, 2} {
 			sort := fmt.Sprintf("behind%d", behind)
-			newer := far(c, 24*time.Hour)
+			newer := futureMark(c, 24*time.Hour)
 			for _, other := range c.nodes[3-behind:] {
-				c.have(other, other.marks, markPK, marks{sort: newer})
+				c.mergeRows(other, other.marks, markPK, marks{sort: newer})
 			}
 			var stamps []hlc.Stamp
 			trips := c.do(n, func(ctx context.Context) {
@@ -76,7 +76,7 @@ func TestRetryWithHigherStamp(t *testing.T) {
 // A failed write returns on time, names the missing replicas, and reports whether it may have taken effect.
 func TestWriteErrors(t *testing.T) {
 	c := newTestCluster(t, 5, false)
-	c.warm()
+	c.openConnections()
 	n := c.nodes[0]
 	write := func(limit time.Duration, sort string) (err error) {
 		var stamps []hlc.Stamp

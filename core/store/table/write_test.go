@@ -43,10 +43,10 @@ func TestRefusedItems(t *testing.T) {
 		}
 	})
 	for _, n := range c.nodes {
-		if got := c.local(n, n.marks, markPK).keys(); !slices.Equal(got, []string{"a", "b"}) {
+		if got := c.localRows(n, n.marks, markPK).keys(); !slices.Equal(got, []string{"a", "b"}) {
 			t.Errorf("%s has %q", n.Name, got)
 		}
-		if got := c.local(n, n.lists, markPK).keys(); !slices.Equal(got, []string{"with a", "with b"}) {
+		if got := c.localRows(n, n.lists, markPK).keys(); !slices.Equal(got, []string{"with a", "with b"}) {
 			t.Errorf("%s has %q", n.Name, got)
 		}
 	}
@@ -56,13 +56,13 @@ func TestRefusedItems(t *testing.T) {
 // back.
 func TestWriteExceedsNewerStamp(t *testing.T) {
 	c := newTestCluster(t, 2, false)
-	c.warm()
+	c.openConnections()
 	ahead := uint64(0)
 	c.do(c.nodes[0], func(context.Context) {
 		ahead = uint64(hlc.At(c.nodes[0].Env.Wall()).Add(hlc.SkewMax / 2))
 	})
 	for _, n := range c.nodes[:2] {
-		c.have(n, n.marks, markPK, marks{"k": {Stamp: ahead}})
+		c.mergeRows(n, n.marks, markPK, marks{"k": {Stamp: ahead}})
 	}
 	n := c.nodes[2]
 	var stamp hlc.Stamp
@@ -85,9 +85,9 @@ func TestWriteExceedsNewerStamp(t *testing.T) {
 // A Fetch joins the rows of a read quorum, and sends them to the replicas that lack them.
 func TestFetchRepairs(t *testing.T) {
 	c := newTestCluster(t, 3, false)
-	c.warm()
-	c.have(c.nodes[1], c.nodes[1].marks, markPK, marks{"k": {Stamp: 5}})
-	c.have(c.nodes[2], c.nodes[2].marks, markPK, marks{"k": {Stamp: 7, Dead: true}})
+	c.openConnections()
+	c.mergeRows(c.nodes[1], c.nodes[1].marks, markPK, marks{"k": {Stamp: 5}})
+	c.mergeRows(c.nodes[2], c.nodes[2].marks, markPK, marks{"k": {Stamp: 7, Dead: true}})
 	n := c.nodes[0]
 	trips := c.do(n, func(ctx context.Context) {
 		f, err := n.tables.Fetch(ctx, "row", markPK, []byte("k"), "k", ReadOptions{})
@@ -109,7 +109,7 @@ func TestFetchRepairs(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range c.nodes {
-		if m := c.local(n, n.marks, markPK)["k"]; m.Stamp != 7 || !m.Dead {
+		if m := c.localRows(n, n.marks, markPK)["k"]; m.Stamp != 7 || !m.Dead {
 			t.Errorf("%s has %+v", n.Name, m)
 		}
 	}

@@ -19,13 +19,13 @@ import (
 	"granary/prod/sched"
 )
 
-// from is a connection of a client at an address.
-type from struct {
+// remoteConn is a connection of a client at an address.
+type remoteConn struct {
 	net.Conn
 	host byte
 }
 
-func (f from) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, f.host)} }
+func (f remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, f.host)} }
 
 func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *CertManager {
 	t.Helper()
@@ -50,7 +50,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 		return "", errUnknown
 	})
 	get := func(host byte, name string) error {
-		_, err := c.GetCertificate(&tls.ClientHelloInfo{ServerName: name, Conn: from{host: host}})
+		_, err := c.GetCertificate(&tls.ClientHelloInfo{ServerName: name, Conn: remoteConn{host: host}})
 		return err
 	}
 	if err := get(1, strings.Repeat("a", nameMax+1)); !errors.Is(err, errNameTooLong) {

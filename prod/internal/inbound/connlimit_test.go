@@ -27,18 +27,18 @@ func (c *client) Close() error {
 	return nil
 }
 
-func from(addr string) *client { return &client{from: net.TCPAddr{IP: net.ParseIP(addr)}} }
+func connFrom(addr string) *client { return &client{from: net.TCPAddr{IP: net.ParseIP(addr)}} }
 
-// take takes n places for connections from an address. Those that get none have no place.
-func take(p *ConnLimiter, addr string, n int) (list []*client, places []*ConnSlot) {
+// acquireSlots takes n places for connections from an address. Those that get none have no place.
+func acquireSlots(p *ConnLimiter, addr string, n int) (list []*client, places []*ConnSlot) {
 	for range n {
-		list = append(list, from(addr))
+		list = append(list, connFrom(addr))
 		places = append(places, p.Acquire(list[len(list)-1]))
 	}
 	return list, places
 }
 
-func closed(list []*client) (n int) {
+func countClosed(list []*client) (n int) {
 	for _, c := range list {
 		if c.closed {
 			n++
@@ -51,37 +51,37 @@ func closed(list []*client) (n int) {
 // then evict the busiest address's idle connections.
 func TestOneAddressCannotTakeAllSlots(t *testing.T) {
 	p := NewConnLimiter(LimiterOptions{Max: 16})
-	flood, _ := take(p, "192.0.2.1", 100)
-	if n := closed(flood); n != 88 || closed(flood[:88]) != 88 {
+	flood, _ := acquireSlots(p, "192.0.2.1", 100)
+	if n := countClosed(flood); n != 88 || countClosed(flood[:88]) != 88 {
 		t.Errorf("%d of 100 idle connections were closed, want the first 88", n)
 	}
 	var honest []*client
 	for i := range 8 {
-		one, places := take(p, fmt.Sprint("198.51.100.", i), 1)
+		one, places := acquireSlots(p, fmt.Sprint("198.51.100.", i), 1)
 		if places[0] == nil {
 			t.Fatalf("address %d got no place", i)
 		}
 		honest = append(honest, one...)
 	}
-	if n := closed(flood); n != 92 || closed(honest) != 0 {
-		t.Errorf("%d connections of the flood and %d others were closed, want 92 and 0", n, closed(honest))
+	if n := countClosed(flood); n != 92 || countClosed(honest) != 0 {
+		t.Errorf("%d connections of the flood and %d others were closed, want 92 and 0", n, countClosed(honest))
 	}
 }
 
-// lines is a log.
-type lines struct {
+// logBuffer is a log.
+type logBuffer struct {
 	rt.Logger
 	list []string
 }
 
-func (l *lines) Warn(msg string, kv ...any) { l.list = append(l.list, fmt.Sprint(msg, kv)) }
+func (l *logBuffer) Warn(msg string, kv ...any) { l.list = append(l.list, fmt.Sprint(msg, kv)) }
 
 // TestLogNamesBusiestAddress checks that refusing a client logs the address with the most connections, once.
 func TestLogNamesBusiestAddress(t *testing.T) {
-	log := &lines{}
+	log := &logBuffer{}
 	p := NewConnLimiter(LimiterOptions{Max: 4, Log: log})
 	for i, n := range []int{3, 1, 1, 1} {
-		_, places := take(p, fmt.Sprint("192.0.2.", i), n)
+		_, places := acquireSlots(p, fmt.Sprint("192.0.2.", i), n)
 		for _, place := range places {
 			if place != nil {
 				place.SetIdle(false)
@@ -97,23 +97,23 @@ func TestLogNamesBusiestAddress(t *testing.T) {
 // serves a request.
 func TestActiveConnectionsAreNotEvicted(t *testing.T) {
 	p := NewConnLimiter(LimiterOptions{Max: 16})
-	flood, places := take(p, "192.0.2.1", 12)
+	flood, places := acquireSlots(p, "192.0.2.1", 12)
 	for _, place := range places {
 		place.SetIdle(false)
 	}
-	if _, more := take(p, "192.0.2.1", 1); more[0] != nil {
+	if _, more := acquireSlots(p, "192.0.2.1", 1); more[0] != nil {
 		t.Error("an address got more than three quarters")
 	}
-	take(p, "198.51.100.1", 2)
-	take(p, "198.51.100.2", 2)
-	if _, more := take(p, "198.51.100.3", 1); more[0] == nil {
+	acquireSlots(p, "198.51.100.1", 2)
+	acquireSlots(p, "198.51.100.2", 2)
+	if _, more := acquireSlots(p, "198.51.100.3", 1); more[0] == nil {
 		t.Error("a new address got none of the idle places")
 	}
 	places[3].SetIdle(true)
-	if _, more := take(p, "198.51.100.4", 1); more[0] == nil || !flood[3].closed {
+	if _, more := acquireSlots(p, "198.51.100.4", 1); more[0] == nil || !flood[3].closed {
 		t.Error("a new address did not get the place of the idle connection")
 	}
-	if n := closed(flood); n != 1 {
+	if n := countClosed(flood); n != 1 {
 		t.Errorf("%d of the flood were closed, want the idle one", n)
 	}
 }
@@ -121,7 +121,7 @@ func TestActiveConnectionsAreNotEvicted(t *testing.T) {
 func TestNetwork(t *testing.T) {
 	for addr, want := range map[string]string{"192.0.2.1": "192.0.2.1/32", "::ffff:192.0.2.1": "192.0.2.1/32",
 		"2001:db8:1:2:3:4:5:6": "2001:db8:1:2::/64"} {
-		if got := ClientNetwork(&from(addr).from); got != netip.MustParsePrefix(want) {
+		if got := ClientNetwork(&connFrom(addr).from); got != netip.MustParsePrefix(want) {
 			t.Errorf("Network(%s) = %v, want %s", addr, got, want)
 		}
 	}
@@ -169,7 +169,7 @@ func TestLimiterMatchesModel(t *testing.T) {
 				continue
 			}
 			addr := fmt.Sprint("192.0.2.", rapid.IntRange(1, 4).Draw(t, "address"))
-			c, mine, free := from(addr), count(addr), p.opts.Max-len(all)
+			c, mine, free := connFrom(addr), count(addr), p.opts.Max-len(all)
 			place := p.Acquire(c)
 			var lost *open
 			all = slices.DeleteFunc(all, func(o *open) bool {

@@ -64,8 +64,8 @@ func dial(t *testing.T, l net.Listener) net.Conn {
 	return c
 }
 
-// ask sends a request, behind what begins the connection, and returns the answer.
-func ask(t *testing.T, c net.Conn, begin []byte, path string) *http.Response {
+// sendRequest sends a request, behind what begins the connection, and returns the answer.
+func sendRequest(t *testing.T, c net.Conn, begin []byte, path string) *http.Response {
 	t.Helper()
 	fmt.Fprintf(c, "%sGET %s HTTP/1.1\r\nHost: x\r\n\r\n", begin, path)
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -97,7 +97,7 @@ func TestPROXY(t *testing.T) {
 		{header(1), nil, "400 Bad Request"},
 	} {
 		l, _, _ := serve(t, 4, c.proxies...)
-		resp := ask(t, dial(t, l), c.begin, "/")
+		resp := sendRequest(t, dial(t, l), c.begin, "/")
 		if body, err := io.ReadAll(resp.Body); err != nil || string(body) != c.want {
 			t.Errorf("%q, trusted %v: %q, %v, want %q", c.begin, c.proxies, body, err, c.want)
 		}
@@ -109,7 +109,7 @@ func TestClientsBehindPROXY(t *testing.T) {
 	l, wait, _ := serve(t, 4, netip.MustParsePrefix("127.0.0.1/32"))
 	defer close(wait)
 	for i := range 3 {
-		ask(t, dial(t, l), fmt.Appendf(nil, "PROXY TCP4 192.0.2.%d 192.0.2.9 1 2\r\n", i), "/wait")
+		sendRequest(t, dial(t, l), fmt.Appendf(nil, "PROXY TCP4 192.0.2.%d 192.0.2.9 1 2\r\n", i), "/wait")
 	}
 	l.Limiter.mu.Lock()
 	defer l.Limiter.mu.Unlock()
@@ -129,13 +129,13 @@ func TestListenerCloses(t *testing.T) {
 		}
 	}
 	for range 4 {
-		answers = append(answers, ask(t, dial(t, l), nil, "/wait"))
+		answers = append(answers, sendRequest(t, dial(t, l), nil, "/wait"))
 	}
 	silent, between := dial(t, l), dial(t, l)
-	ask(t, between, nil, "/")
+	sendRequest(t, between, nil, "/")
 	<-idle
 	for _, c := range []net.Conn{silent, between} {
-		answers = append(answers, ask(t, dial(t, l), nil, "/wait"))
+		answers = append(answers, sendRequest(t, dial(t, l), nil, "/wait"))
 		ended("an idle connection", c)
 	}
 	ended("a connection without a place", dial(t, l))

@@ -8,7 +8,7 @@ import (
 // TestUnsentDataIsLimited checks that the kernel buffers little data for a client that does not read.
 func TestUnsentDataIsLimited(t *testing.T) {
 	l, _, idle := serve(t, 4)
-	ask(t, dial(t, l), nil, "/")
+	sendRequest(t, dial(t, l), nil, "/")
 	raw, err := (<-idle).(*headerLimitedConn).Conn.(*slotConn).Conn.(syscall.Conn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)

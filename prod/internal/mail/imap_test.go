@@ -46,12 +46,12 @@ func TestRemotePasswordRequiresTLS(t *testing.T) {
 
 	conn := r.dial(config.Submission, far)
 	s := r.smtp(conn, "EHLO")
-	s.say(plain(alice, password), 538)
+	s.say(authPlainCommand(alice, password), 538)
 	s.say("STARTTLS", 220)
-	s = newTalk(t, tls.Client(conn, r.trust))
+	s = newLineConn(t, tls.Client(conn, r.trust))
 	s.say("EHLO client", 250)
-	s.say(plain(alice, password), 235)
-	r.smtp(tls.Client(r.dial(config.Submissions, far), r.trust), "EHLO").say(plain(alice, password), 235)
+	s.say(authPlainCommand(alice, password), 235)
+	r.smtp(tls.Client(r.dial(config.Submissions, far), r.trust), "EHLO").say(authPlainCommand(alice, password), 235)
 }
 
 // TestFailedLoginsLimitedPerClient checks rule 2: after ten wrong passwords, a client IP address is blocked
@@ -76,7 +76,7 @@ func TestFailedLoginsLimitedPerClient(t *testing.T) {
 	for _, from := range []string{far, near} {
 		for range 10 {
 			s := r.smtp(tls.Client(r.dial(config.Submissions, from), r.trust), "EHLO")
-			s.say(plain(alice, "wrong"), 535)
+			s.say(authPlainCommand(alice, "wrong"), 535)
 			if e := <-entries; e.API != "submission" || e.Status != 401 {
 				t.Fatalf("%+v", e)
 			}
@@ -124,8 +124,8 @@ func runCancelableIO(t *testing.T, in *bufio.Reader, prefix string) string {
 	}
 }
 
-// compressed returns a connection that is logged in and compressed, and what it reads.
-func compressed(r *rig) (net.Conn, *bufio.Reader) {
+// dialCompressed returns a connection that is logged in and compressed, and what it reads.
+func dialCompressed(r *rig) (net.Conn, *bufio.Reader) {
 	c := r.dial(config.IMAP, near)
 	in := bufio.NewReader(c)
 	fmt.Fprintf(c, "a LOGIN %s %s\r\nb COMPRESS DEFLATE\r\n", alice, password)
@@ -139,8 +139,8 @@ func TestCompress(t *testing.T) {
 	r := newRig(t, nil)
 	text := "Subject: long\r\n\r\n" + strings.Repeat("the same line again\r\n", 10_000)
 	r.smtp(r.dial(config.LMTP, near), "LHLO").send("", alice, text, 250)
-	c, in := compressed(r)
-	partial, partialIn := compressed(r)
+	c, in := dialCompressed(r)
+	partial, partialIn := dialCompressed(r)
 	w := must(flate.NewWriter(c, flate.DefaultCompression))
 	for _, noop := range []struct{ tag, deflated string }{
 		{"c", "\x4a\x56\xf0\xf3\xf7\x0f\xe0\xe5\x02\x08"}, {"d", "\xa0\x14\x28\x0d\x10"},

@@ -31,10 +31,10 @@ func (t sevenBits) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// hiding is a session whose mailbox Hiding has one message more than it lists.
-type hiding struct{ imapserver.SessionIMAP4rev2 }
+// underreportingSession is a session whose mailbox Hiding has one message more than it lists.
+type underreportingSession struct{ imapserver.SessionIMAP4rev2 }
 
-func (h hiding) Select(name string, o *imap.SelectOptions) (*imap.SelectData, error) {
+func (h underreportingSession) Select(name string, o *imap.SelectOptions) (*imap.SelectData, error) {
 	data, err := h.SessionIMAP4rev2.Select(name, o)
 	if name == "Hiding" {
 		data.NumMessages++
@@ -49,7 +49,7 @@ func oldServer(t *testing.T) (string, *imapclient.Client) {
 	server := imapserver.New(&imapserver.Options{InsecureAuth: true, DebugWriter: sevenBits{t},
 		Caps: imap.CapSet{imap.CapIMAP4rev1: {}, imap.CapIMAP4rev2: {}, imap.CapListExtended: {}},
 		NewSession: func(*imapserver.Conn) (imapserver.Session, *imapserver.GreetingData, error) {
-			return hiding{users.NewSession().(imapserver.SessionIMAP4rev2)}, nil, nil
+			return underreportingSession{users.NewSession().(imapserver.SessionIMAP4rev2)}, nil, nil
 		}})
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	go server.Serve(l)

@@ -13,7 +13,7 @@ func (r *rig) tryLogin(from, user, password string, code int) {
 	r.Helper()
 	c := tls.Client(r.dial(config.Submissions, from), r.trust)
 	defer c.Close()
-	r.smtp(c, "EHLO").say(plain(user, password), code)
+	r.smtp(c, "EHLO").say(authPlainCommand(user, password), code)
 }
 
 // TestUnknownAddressesShareLoginQueue checks rule 2 over loopback: all nonexistent addresses count as one

@@ -47,13 +47,13 @@ const (
 // messageMax is that of a rig's store.
 const messageMax = 256 << 10
 
-// quick is the real vault without the time that passwords take.
-type quick struct {
+// fastVault is the real vault without the time that passwords take.
+type fastVault struct {
 	*mail.Vault
 	observe func(context.Context) // is called for each password; may be nil
 }
 
-func (q quick) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
+func (q fastVault) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
 	if q.observe != nil {
 		q.observe(ctx)
 	}
@@ -98,7 +98,7 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: paniclog.NewWriter(t.Error)}))
 	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), importMailKey(t, d)
 	r.store = coremail.New(env, coremail.Config{MessageMax: messageMax,
-		Vault: quick{mail.NewVault(env), r.noteClient},
+		Vault: fastVault{mail.NewVault(env), r.noteClient},
 		S3:    s3client.Bucket{Env: env, HTTP: r, Endpoint: d.S3URL(), Key: key.KeyID, Secret: key.Secret},
 		K2V: client.Client{HTTP: r, Endpoint: d.K2VURL(), Region: c.S3.Region, Key: auth.KeyID(key.KeyID),
 			Secret: auth.Secret(key.Secret), Now: time.Now}})
@@ -137,8 +137,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// disguised is a listener whose clients seem to come from another address.
-type disguised struct {
+// spoofedListener is a listener whose clients seem to come from another address.
+type spoofedListener struct {
 	net.Listener
 	from net.Addr
 }
@@ -148,7 +148,7 @@ type disguisedConn struct {
 	from net.Addr
 }
 
-func (l disguised) Accept() (net.Conn, error) {
+func (l spoofedListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	return disguisedConn{c, l.from}, err
 }
@@ -163,7 +163,7 @@ const (
 
 // listen serves a protocol to clients of an address, with some places for them.
 func (r *rig) listen(protocol, from string, places int) string {
-	l := disguised{must(net.Listen("tcp", "127.0.0.1:0")),
+	l := spoofedListener{must(net.Listen("tcp", "127.0.0.1:0")),
 		net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(from), 1))}
 	r.server.Serve(protocol, &inbound.Listener{Listener: l,
 		Limiter: inbound.NewConnLimiter(inbound.LimiterOptions{Max: places})})
@@ -207,31 +207,31 @@ func (r *rig) inbox(user string) (texts []string) {
 	return texts
 }
 
-// talk is a connection of a protocol of lines.
-type talk struct {
+// lineConn is a connection of a protocol of lines.
+type lineConn struct {
 	*testing.T
 	*textproto.Conn
 }
 
-func newTalk(t *testing.T, c net.Conn) talk { return talk{t, textproto.NewConn(c)} }
+func newLineConn(t *testing.T, c net.Conn) lineConn { return lineConn{t, textproto.NewConn(c)} }
 
 // smtp greets a server of LMTP or SMTP on a connection.
-func (r *rig) smtp(c net.Conn, hello string) talk {
+func (r *rig) smtp(c net.Conn, hello string) lineConn {
 	r.Helper()
-	t := newTalk(r.T, c)
+	t := newLineConn(r.T, c)
 	t.want(220)
 	t.say(hello+" client", 250)
 	return t
 }
 
 // say sends a line, and expects answers with these codes.
-func (t talk) say(line string, codes ...int) {
+func (t lineConn) say(line string, codes ...int) {
 	t.Helper()
 	t.PrintfLine("%s", line)
 	t.want(codes...)
 }
 
-func (t talk) want(codes ...int) {
+func (t lineConn) want(codes ...int) {
 	t.Helper()
 	for _, code := range codes {
 		if _, _, err := t.ReadResponse(code); err != nil {
@@ -241,7 +241,7 @@ func (t talk) want(codes ...int) {
 }
 
 // send sends a message to recipients that are accepted, and expects answers with these codes.
-func (t talk) send(from, to, message string, codes ...int) {
+func (t lineConn) send(from, to, message string, codes ...int) {
 	t.Helper()
 	t.say("MAIL FROM:<"+from+">", 250)
 	for _, one := range strings.Fields(to) {

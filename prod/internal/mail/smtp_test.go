@@ -28,12 +28,14 @@ const (
 	letter    = dateAndID + note
 )
 
-func encoded(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-func plain(user, password string) string { return "AUTH PLAIN " + encoded("\x00"+user+"\x00"+password) }
+func authPlainCommand(user, password string) string {
+	return "AUTH PLAIN " + encodeBase64("\x00"+user+"\x00"+password)
+}
 
-// delivered returns a message as its recipient gets it.
-func delivered(from, to, via, message string) string {
+// deliveredMessage returns a message as its recipient gets it.
+func deliveredMessage(from, to, via, message string) string {
 	return "Return-Path: <" + from + ">\r\nDelivered-To: " + to + "\r\nReceived: " + via +
 		"; DATE\r\n" + message
 }
@@ -60,8 +62,8 @@ func TestLMTP(t *testing.T) {
 	l := r.smtp(r.dial(config.LMTP, near), "LHLO")
 	l.send("carol@example.net", bob+" alice+list@example.org", long, 452, 250)
 	l.send("", bob, note, 250)
-	r.wantInbox(alice, delivered("carol@example.net", "alice+list@example.org", byLMTP, long))
-	r.wantInbox(bob, delivered("", bob, byLMTP, note))
+	r.wantInbox(alice, deliveredMessage("carol@example.net", "alice+list@example.org", byLMTP, long))
+	r.wantInbox(bob, deliveredMessage("", bob, byLMTP, note))
 }
 
 // TestReturnPathMatchesSender checks that Return-Path holds the sender as given, even if it is long, and
@@ -76,9 +78,9 @@ func TestReturnPathMatchesSender(t *testing.T) {
 	l.say("MAIL FROM:<\"a\rb\"@example.net>", 553)
 	l.say("DATA", 354)
 	l.say(note+".", 250)
-	r.wantInbox(alice, delivered(quoted, alice, byLMTP, note))
+	r.wantInbox(alice, deliveredMessage(quoted, alice, byLMTP, note))
 	l.send(long, bob, note, 250)
-	r.wantInbox(bob, delivered(long, bob, byLMTP, note))
+	r.wantInbox(bob, deliveredMessage(long, bob, byLMTP, note))
 }
 
 // TestLMTPAcceptsOnlyConfiguredNetworks checks rule 3: a remote mail server can deliver only from a
@@ -86,7 +88,7 @@ func TestReturnPathMatchesSender(t *testing.T) {
 func TestLMTPAcceptsOnlyConfiguredNetworks(t *testing.T) {
 	r := newRig(t, func(c *mail.Config) { c.LMTPFrom = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")} })
 	r.smtp(r.dial(config.LMTP, "10.0.0.7"), "LHLO").send("", alice, note, 250)
-	l := newTalk(t, r.dial(config.LMTP, far))
+	l := newLineConn(t, r.dial(config.LMTP, far))
 	l.want(421)
 	if line, err := l.ReadLine(); err != io.EOF {
 		t.Errorf("after the refusal: %q, %v", line, err)
@@ -120,7 +122,7 @@ func TestOnlyPermanentErrorsBounce(t *testing.T) {
 			t.Errorf("%.14q was cut off: %s", cut, answers)
 		}
 	}
-	r.wantInbox(alice, delivered("", alice, byLMTP, note))
+	r.wantInbox(alice, deliveredMessage("", alice, byLMTP, note))
 }
 
 // TestSubmissionRequiresOwnAddress checks rule 5: a user must authenticate and own both the envelope sender
@@ -132,10 +134,10 @@ func TestSubmissionRequiresOwnAddress(t *testing.T) {
 	}
 	s := r.smtp(r.dial(config.Submission, near), "EHLO")
 	s.say("MAIL FROM:<"+alice+">", 530)
-	s.say("AUTH PLAIN "+encoded(bob+"\x00"+alice+"\x00"+password), 535)
+	s.say("AUTH PLAIN "+encodeBase64(bob+"\x00"+alice+"\x00"+password), 535)
 	s.say("AUTH LOGIN", 334)
-	s.say(encoded(alice), 334)
-	s.say(encoded(password), 235)
+	s.say(encodeBase64(alice), 334)
+	s.say(encodeBase64(password), 235)
 	s.say("MAIL FROM:<"+bob+">", 550)
 	for _, header := range []string{"From: " + bob, "From: " + alice + ", " + bob, "Subject: no author",
 		"From: " + alice + "\r\nFrom: " + bob, "From : " + bob + "\r\nFrom: " + alice} {
@@ -147,7 +149,7 @@ func TestSubmissionRequiresOwnAddress(t *testing.T) {
 	s.say("RSET", 250)
 	text := dateAndID + "From: =?koi8-r?b?4czJ08E=?= <info@example.org>\r\n\r\ntext\r\n"
 	s.send("info@example.org", bob, text, 250)
-	r.wantInbox(bob, delivered("info@example.org", bob, "by test with ESMTPA", text))
+	r.wantInbox(bob, deliveredMessage("info@example.org", bob, "by test with ESMTPA", text))
 
 	s.say("MAIL FROM:<"+alice+">", 250)
 	s.say("RCPT TO:<"+bob+">", 250)
@@ -211,7 +213,7 @@ func TestRelay(t *testing.T) {
 		c.Relay = &mail.Relay{URL: must(url.Parse("smtp://granary@" + l.Addr().String())), Password: "secret"}
 	})
 	s := r.smtp(r.dial(config.Submission, near), "EHLO")
-	s.say(plain(alice, password), 235)
+	s.say(authPlainCommand(alice, password), 235)
 	secrets <- "secret"
 	s.say("MAIL FROM:<"+alice+">", 250)
 	s.say("RCPT TO:<nobody@example.net>", 554)
@@ -230,7 +232,7 @@ func TestRelay(t *testing.T) {
 	other := s
 	for range 16 { // a user gets half of the places at the relay
 		other = r.smtp(r.dial(config.Submission, near), "EHLO")
-		other.say(plain(alice, password), 235)
+		other.say(authPlainCommand(alice, password), 235)
 		secrets <- "secret"
 		other.say("MAIL FROM:<"+alice+">", 250)
 	}
@@ -247,14 +249,14 @@ func TestRelay(t *testing.T) {
 func TestSubmissionRejectsForgedOriginators(t *testing.T) {
 	r := newRig(t, nil)
 	s := r.smtp(r.dial(config.Submission, near), "EHLO")
-	s.say(plain(alice, password), 235)
+	s.say(authPlainCommand(alice, password), 235)
 	for _, field := range []string{"Sender: " + bob, "resent-from: " + bob, "Resent-Sender: " + bob,
 		"Resent-From: " + alice + "\r\nResent-From: " + bob, "Sender: no address"} {
 		s.send(alice, bob, field+"\r\n"+note, 550)
 	}
 	const own, verdict = "Sender: " + alice + "\r\n", "authentication-RESULTS: test;\r\n dkim=pass\r\n"
 	s.send(alice, bob, verdict+own+verdict+letter+verdict, 250)
-	r.wantInbox(bob, delivered(alice, bob, "by test with ESMTPA", own+letter+verdict))
+	r.wantInbox(bob, deliveredMessage(alice, bob, "by test with ESMTPA", own+letter+verdict))
 }
 
 // TestUserAndAliasGetOneCopy checks that every recipient gets a reply, and their user only one copy.
@@ -265,7 +267,7 @@ func TestUserAndAliasGetOneCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.smtp(r.dial(config.LMTP, near), "LHLO").send("", alias+" "+alice+" "+alice, note, 250, 250, 250)
-	r.wantInbox(alice, delivered("", alias, byLMTP, note))
+	r.wantInbox(alice, deliveredMessage("", alias, byLMTP, note))
 }
 
 // TestSubmissionRejectsBareCR checks that a bare CR is rejected without waiting for the end of the message, also
@@ -275,7 +277,7 @@ func TestSubmissionRejectsBareCR(t *testing.T) {
 	const text = note + "a line with\ra bare CR\r\n"
 	c := tls.Client(r.dial(config.Submissions, far), r.trust)
 	s := r.smtp(c, "EHLO")
-	s.say(plain(alice, password), 235)
+	s.say(authPlainCommand(alice, password), 235)
 	begin := func() {
 		s.say("MAIL FROM:<"+alice+">", 250)
 		s.say("RCPT TO:<"+bob+">", 250)

@@ -93,8 +93,8 @@ func bootNode(h *testcluster.Host) *node {
 	return n
 }
 
-// have merges rows into the store of one node.
-func (c *cluster) have(n *node, tab replica.Table[mark], pk []byte, rows marks) {
+// mergeRows merges rows into the store of one node.
+func (c *cluster) mergeRows(n *node, tab replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	n.Do(func(ctx context.Context) {
 		err := n.rows.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
@@ -115,8 +115,8 @@ func (c *cluster) have(n *node, tab replica.Table[mark], pk []byte, rows marks) 
 	})
 }
 
-// local returns the rows of one node.
-func (c *cluster) local(n *node, tab replica.Table[mark], pk []byte) marks {
+// localRows returns the rows of one node.
+func (c *cluster) localRows(n *node, tab replica.Table[mark], pk []byte) marks {
 	c.T.Helper()
 	all := marks{}
 	n.Do(func(context.Context) {

@@ -13,11 +13,11 @@ import (
 func TestScrubFindsCorruptionInUnreadRows(t *testing.T) {
 	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
-		c, rows := filled(t, seed, 3000)
+		c, rows := newPopulatedCluster(t, seed, 3000)
 		a := c.nodes[0]
 		bad := []string{"0000", "1500", "2999"}
 		for _, k := range bad {
-			a.rot(t, k)
+			a.corruptRow(t, k)
 		}
 		a.Do(func(ctx context.Context) {
 			a.Env.Sleep(ctx, time.Minute)
@@ -31,7 +31,7 @@ func TestScrubFindsCorruptionInUnreadRows(t *testing.T) {
 				t.Errorf("seed %d: job %+v", seed, s)
 			}
 		})
-		if got := c.local(a, a.voted, markPK); len(got) != len(rows) {
+		if got := c.localRows(a, a.voted, markPK); len(got) != len(rows) {
 			t.Errorf("seed %d: %d rows after the scrub, want %d", seed, len(got), len(rows))
 		}
 		if done := a.Jobs.Find(RowRepairJob).State().Done; done != int64(len(bad)) {
@@ -86,9 +86,9 @@ func TestScrubAfterClockWasAhead(t *testing.T) {
 // A node restarts after its scrub found a corrupt row but before the repair. The row may never be read
 // otherwise, so the scrub must find it again.
 func TestScrubResumes(t *testing.T) {
-	c, _ := filled(t, 1, 3000)
+	c, _ := newPopulatedCluster(t, 1, 3000)
 	a := c.nodes[0]
-	a.rot(t, "1500")
+	a.corruptRow(t, "1500")
 	a.Do(func(ctx context.Context) {
 		var s *rowScrubber
 		restart := func() {

@@ -50,8 +50,8 @@ func TestSyncIsAJoin(t *testing.T) {
 		want := map[string]marks{}
 		each(func(id string, x, y replica.Table[mark], pk []byte) {
 			mine, theirs := randomMarks(r, seed, n), randomMarks(r, seed, n)
-			c.have(a, x, pk, mine)
-			c.have(b, y, pk, theirs)
+			c.mergeRows(a, x, pk, mine)
+			c.mergeRows(b, y, pk, theirs)
 			want[id] = maps.Clone(mine)
 			for k, v := range theirs {
 				want[id][k] = want[id][k].join(v)
@@ -59,7 +59,7 @@ func TestSyncIsAJoin(t *testing.T) {
 		})
 		done := c.mustSync(a, b)
 		each(func(id string, x, y replica.Table[mark], pk []byte) {
-			at, bt := c.local(a, x, pk), c.local(b, y, pk)
+			at, bt := c.localRows(a, x, pk), c.localRows(b, y, pk)
 			if !maps.EqualFunc(at, want[id], mark.equal) || !maps.EqualFunc(bt, want[id], mark.equal) {
 				t.Errorf("seed %d, %s: %d and %d rows, want %d", seed, id, len(at), len(bt), len(want[id]))
 			}
@@ -93,7 +93,7 @@ func TestSyncOfFewDifferences(t *testing.T) {
 				mine[key] = mark{Stamp: 6}
 			}
 		}
-		c.have(n, n.voted, markPK, mine)
+		c.mergeRows(n, n.voted, markPK, mine)
 	}
 	done := c.mustSync(a, b)
 	t.Logf("%+v", done)
@@ -110,8 +110,8 @@ func TestSyncOfFewDifferences(t *testing.T) {
 func TestSyncedRowsGetTheirVotes(t *testing.T) {
 	c := newCluster(t, 3)
 	a, b := c.nodes[0], c.nodes[1]
-	c.have(a, a.voted, markPK, marks{"new": {Stamp: 50}, "old": {Stamp: 50}})
-	c.have(b, b.voted, markPK, marks{"old": {Stamp: 60}})
+	c.mergeRows(a, a.voted, markPK, marks{"new": {Stamp: 50}, "old": {Stamp: 50}})
+	c.mergeRows(b, b.voted, markPK, marks{"old": {Stamp: 60}})
 	c.mustSync(b, a)
 	vote := func(sort string, stamp uint64) (v quorum.Vote) {
 		b.Do(func(ctx context.Context) {
@@ -158,8 +158,8 @@ func TestFullReplicaStillMergesDeletions(t *testing.T) {
 			all[gone], has[gone] = mark{Stamp: 2, Dead: true}, before
 			all[late] = content
 		}
-		c.have(a, a.plain, markPK, all)
-		c.have(b, b.plain, markPK, has)
+		c.mergeRows(a, a.plain, markPK, all)
+		c.mergeRows(b, b.plain, markPK, has)
 		from, to := a, b
 		if asks {
 			from, to = b, a
@@ -168,7 +168,7 @@ func TestFullReplicaStillMergesDeletions(t *testing.T) {
 		if _, err := c.sync(from, to); !errors.Is(err, replica.ErrFull) {
 			t.Errorf("full replica asks %v: %v", asks, err)
 		}
-		for key, got := range c.local(b, b.plain, markPK) {
+		for key, got := range c.localRows(b, b.plain, markPK) {
 			if !got.Dead || len(got.Pad) > 0 {
 				t.Errorf("full replica asks %v: it has %q: %+v", asks, key, got)
 			}
@@ -178,7 +178,7 @@ func TestFullReplicaStillMergesDeletions(t *testing.T) {
 		if _, err := c.sync(from, to); err != nil {
 			t.Errorf("with room, full replica asks %v: %v", asks, err)
 		}
-		if got := c.local(b, b.plain, markPK); len(got) != len(all) {
+		if got := c.localRows(b, b.plain, markPK); len(got) != len(all) {
 			t.Errorf("with room, full replica asks %v: %d rows, want %d", asks, len(got), len(all))
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"granary/sim/testtier"
 )
 
-// rot flips a bit of a node's stored row.
-func (n *node) rot(t *testing.T, sort string) {
+// corruptRow flips a bit of a node's stored row.
+func (n *node) corruptRow(t *testing.T, sort string) {
 	t.Helper()
 	draws := 0
 	if !n.image.FlipValueBitFrom(keyOf(n.voted, sort), func() uint64 { draws++; return uint64(draws-1) * 77 }) {
@@ -28,15 +28,15 @@ func (n *node) read(sort string) error {
 	})
 }
 
-// filled returns a cluster whose nodes all have the same n rows, and repair unreadable ones.
-func filled(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
+// newPopulatedCluster returns a cluster whose nodes all have the same n rows, and repair unreadable ones.
+func newPopulatedCluster(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
 	t.Helper()
 	c, rows = newCluster(t, seed), marks{}
 	for i := range n {
 		rows[fmt.Sprintf("%04d", i)] = mark{Stamp: 5}
 	}
 	for _, n := range c.nodes {
-		c.have(n, n.voted, markPK, rows)
+		c.mergeRows(n, n.voted, markPK, rows)
 		n.Do(func(context.Context) { n.StartRowRepair() })
 	}
 	return c, rows
@@ -47,13 +47,13 @@ func filled(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
 func TestRowRepair(t *testing.T) {
 	testtier.SkipIfShort(t)
 	for seed := range uint64(3) {
-		c, rows := filled(t, seed, 2000)
+		c, rows := newPopulatedCluster(t, seed, 2000)
 		a := c.nodes[0]
-		c.have(c.nodes[1], c.nodes[1].voted, markPK, marks{"0700": {Stamp: 7}})
-		c.have(a, a.voted, markPK, marks{"only here": {Stamp: 3}})
+		c.mergeRows(c.nodes[1], c.nodes[1].voted, markPK, marks{"0700": {Stamp: 7}})
+		c.mergeRows(a, a.voted, markPK, marks{"only here": {Stamp: 3}})
 		bad := []string{"0000", "0001", "0700", "0701", "1999", "only here"}
 		for _, k := range bad {
-			a.rot(t, k)
+			a.corruptRow(t, k)
 		}
 		a.Do(func(ctx context.Context) {
 			err := a.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
@@ -70,7 +70,7 @@ func TestRowRepair(t *testing.T) {
 			a.Env.Sleep(ctx, time.Minute)
 		})
 		rows["0700"] = mark{Stamp: 7}
-		got := c.local(a, a.voted, markPK)
+		got := c.localRows(a, a.voted, markPK)
 		if len(got) != len(rows) {
 			t.Errorf("seed %d: %d rows, want %d", seed, len(got), len(rows))
 		}
@@ -89,7 +89,7 @@ func TestRowRepair(t *testing.T) {
 // Rows that cannot be repaired during an outage of the other replicas do not block other repairs, and are
 // readable within a minute after the outage.
 func TestRowRepairAfterOutage(t *testing.T) {
-	c, _ := filled(t, 1, 10)
+	c, _ := newPopulatedCluster(t, 1, 10)
 	a := c.nodes[0]
 	wait := func(d time.Duration, k string, want error) {
 		t.Helper()
@@ -103,14 +103,14 @@ func TestRowRepairAfterOutage(t *testing.T) {
 	if err := c.Model.Isolate("a1"); err != nil {
 		t.Fatal(err)
 	}
-	a.rot(t, "0000")
+	a.corruptRow(t, "0000")
 	wait(0, "0000", replica.ErrUnreadable)
 	failed := func() bool { return a.Jobs.Find(RowRepairJob).State().Error != "" }
 	if err := c.Sched.RunUntil(time.Minute, failed); err != nil {
 		t.Fatal(err)
 	}
 	c.Model.ClearFaults()
-	a.rot(t, "0001")
+	a.corruptRow(t, "0001")
 	wait(0, "0001", replica.ErrUnreadable)
 	wait(repairDelay+time.Second, "0001", nil)
 	wait(time.Minute-repairDelay-2*time.Second, "0000", nil)

@@ -13,15 +13,15 @@ import (
 	"granary/sim/testtier"
 )
 
-// digested has tables for tests of digests: two whose rows are compared, and one of parts between them.
-type digested struct {
+// digestFixture has tables for tests of digests: two whose rows are compared, and one of parts between them.
+type digestFixture struct {
 	registry    *Registry
 	first, last *typedTable[mark]
 	parts       *typedTable[mark]
 }
 
-func newDigested() *digested {
-	d := &digested{registry: &Registry{}}
+func newDigestFixture() *digestFixture {
+	d := &digestFixture{registry: &Registry{}}
 	def := markDef()
 	def.ID, def.Name, def.Derived = 201, "part", true
 	d.parts = registerTyped(d.registry, def)
@@ -53,7 +53,7 @@ func newDigested() *digested {
 func partOf(sort []byte, m mark) []byte { return fmt.Appendf(nil, "%s/%d", sort, m.Stamp) }
 
 // merge writes a row of one table, with its part if with is set.
-func (d *digested) merge(t *testing.T, w kv.Writer, tab *typedTable[mark], pk, sort []byte, m mark, with bool) {
+func (d *digestFixture) merge(t *testing.T, w kv.Writer, tab *typedTable[mark], pk, sort []byte, m mark, with bool) {
 	t.Helper()
 	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
 	if with && tab == d.first {
@@ -80,7 +80,7 @@ func TestDigestsEqualARecount(t *testing.T) {
 	testtier.SkipIfShort(t)
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 21))
-		d, w := newDigested(), newWriter()
+		d, w := newDigestFixture(), newWriter()
 		pks := [][]byte{{0}, {7}}
 		keys := digestKeys()
 		for i := range 4000 {
@@ -113,7 +113,7 @@ func TestDigestsAfterCorruption(t *testing.T) {
 	testtier.SkipIfShort(t)
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 24))
-		d, w := newDigested(), newWriter()
+		d, w := newDigestFixture(), newWriter()
 		pk := []byte{0}
 		keys, rots := digestKeys(), 0
 		local := func(sort []byte) []byte {
@@ -156,7 +156,7 @@ func TestDigestsAfterCorruption(t *testing.T) {
 // A row and its part are both corrupted. The row is repaired first, and stays incomplete until the part is
 // repaired.
 func TestRepairRowWithCorruptPart(t *testing.T) {
-	d, w, pk, sort, m := newDigested(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
+	d, w, pk, sort, m := newDigestFixture(), newWriter(), []byte{0}, []byte("k"), mark{Stamp: 5}
 	d.merge(t, w, d.first, pk, sort, m, true)
 	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
 	key := tx.KeyOf(d.first.def.ID, sort)
@@ -181,7 +181,7 @@ func TestRepairRowWithCorruptPart(t *testing.T) {
 
 // repair repairs an unreadable row, or removes it: as a repair does that finds no copy, as DropMovedRows does,
 // or as Remove does.
-func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []byte, m mark) {
+func (d *digestFixture) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []byte, m mark) {
 	t.Helper()
 	tx := &Tx{Reader: *NewReader(w, pk), w: w, registry: d.registry}
 	key := tx.KeyOf(d.last.def.ID, sort)
@@ -201,7 +201,7 @@ func (d *digested) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort []by
 }
 
 // remove deletes a row as the collection of tombstones will.
-func (d *digested) remove(w kv.Writer, tab *typedTable[mark], pk, sort []byte) {
+func (d *digestFixture) remove(w kv.Writer, tab *typedTable[mark], pk, sort []byte) {
 	key := NewReader(nil, pk).KeyOf(tab.def.ID, sort)
 	stored := w.Get(key)
 	if stored == nil {

@@ -12,13 +12,13 @@ import (
 	"granary/sim/world"
 )
 
-// town is a cluster of three nodes, each in a zone of its own, 20 ms apart.
-type town struct {
+// testCluster is a cluster of three nodes, each in a zone of its own, 20 ms apart.
+type testCluster struct {
 	t *testing.T
 	*world.World
 }
 
-func newTown(t *testing.T, seed uint64, mutants ...string) *town {
+func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	t.Helper()
 	testtier.SkipIfShort(t)
 	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
@@ -33,17 +33,17 @@ func newTown(t *testing.T, seed uint64, mutants ...string) *town {
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
-	return &town{t, w}
+	return &testCluster{t, w}
 }
 
 // on runs f as a task of node i.
-func (w *town) on(i int, f func(ctx context.Context, s *identity.Store) error) (err error) {
+func (w *testCluster) on(i int, f func(ctx context.Context, s *identity.Store) error) (err error) {
 	w.t.Helper()
-	return w.both([]int{i}, f)[0]
+	return w.runOnNodes([]int{i}, f)[0]
 }
 
-// both runs f on several nodes at once.
-func (w *town) both(nodes []int, f func(ctx context.Context, s *identity.Store) error) []error {
+// runOnNodes runs f on several nodes at once.
+func (w *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *identity.Store) error) []error {
 	w.t.Helper()
 	errs, left := make([]error, len(nodes)), len(nodes)
 	for i, n := range nodes {
@@ -56,7 +56,7 @@ func (w *town) both(nodes []int, f func(ctx context.Context, s *identity.Store) 
 	return errs
 }
 
-func (w *town) run(d time.Duration) {
+func (w *testCluster) run(d time.Duration) {
 	w.t.Helper()
 	if err := w.Sched.Run(d); err != nil {
 		w.t.Fatal(err)
