@@ -26,6 +26,7 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
 	seen := map[string]bool{}
 	for _, path := range append(pages, "../../README.md", "../../SECURITY.md", "../../CONTRIBUTING.md") {
 		page, err := os.ReadFile(path)
@@ -39,7 +40,6 @@ func TestPages(t *testing.T) {
 					continue
 				}
 				seen[command] = true
-				parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
 				_, err := parser.Parse(strings.Fields(command))
 				if err != nil && !incomplete.MatchString(err.Error()) {
 					t.Errorf("%s: granary %s: %v", filepath.Base(path), command, err)

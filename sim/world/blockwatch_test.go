@@ -60,7 +60,7 @@ func TestFormerReplicaKeepsFragmentsUntilAllAreInSync(t *testing.T) {
 			layouts := former.Node.Cluster().Layouts()
 			return layouts.NewestNumber() == 2 && !layouts.Migrating()
 		}
-		if err := w.Sched.RunUntil(5*time.Minute, retired); err != nil {
+		if err := w.pollUntil(5*time.Minute, retired); err != nil {
 			t.Fatal(w.DescribeMigration())
 		}
 		w.mustRun(t, 20*time.Second)

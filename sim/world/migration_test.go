@@ -310,7 +310,7 @@ func TestMigrationProceedsByPartition(t *testing.T) {
 		_, _, dropped := drained.Node.Cluster().DroppableRanges()
 		return p != nil && p.Retired > p.Parts/4 && dropped > p.Parts/4
 	}
-	if err := w.Sched.RunUntil(5*time.Minute, amidst); err != nil {
+	if err := w.pollUntil(5*time.Minute, amidst); err != nil {
 		t.Fatalf("never in its midst: %s", w.DescribeMigration())
 	}
 	had, _ := drained.rows(t)

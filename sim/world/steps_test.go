@@ -101,7 +101,7 @@ func TestPartitionsCompleteIncrementally(t *testing.T) {
 		s := moves.State()
 		return s.Total > 0 && s.Done == s.Total
 	}
-	if err := w.Sched.RunUntil(10*time.Minute, came); err != nil {
+	if err := w.pollUntil(10*time.Minute, came); err != nil {
 		t.Fatalf("%+v: %s", moves.State(), w.DescribeMigration())
 	}
 	t.Logf("%d of %d parts are retired when the last rows come, after %v", p.Retired, p.Parts, w.Env.Now())

@@ -67,7 +67,7 @@ func (c *client) verify(request string) *verify.Report {
 // awaitVerification waits for the end of verifications, and returns the latest report.
 func (c *client) awaitVerification() *verify.Report {
 	c.t.Helper()
-	c.ok(c.w.Sched.RunUntil(time.Hour, func() bool {
+	c.ok(c.w.pollUntil(time.Hour, func() bool {
 		spot, full := c.w.Machines[c.at].Node.Verifier().LocalReports()
 		return !spot.Running() && !full.Running()
 	}))

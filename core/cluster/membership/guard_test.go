@@ -179,7 +179,7 @@ func TestStragglerAfterMigration(t *testing.T) {
 			return errors.Join(c.SetRegistersTransferred(ctx, 2), c.SetSynced(ctx, 2))
 		})
 	}
-	w.within(2*stragglerTimeout, func() bool { return m.c.Status().Before == nil })
+	w.within(2*stragglerTimeout, func() bool { return !m.c.Layouts().Migrating() })
 	w.boot(late)
 	check := func(upTo int) {
 		t.Helper()
