@@ -12,6 +12,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
+	"sync"
 	"time"
 
 	"granary/bench/harness"
@@ -32,6 +34,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	var s testEnv
 	only := h.Flags.String("only", "", "run one story: "+scenarioNames())
 	budget := h.Flags.Duration("timeout", 10*time.Minute, "stop everything after this time")
+	concurrency := h.Flags.Int("parallel", 3, "number of scenarios that run at once")
 	h.GranaryFlag(&s.binary)
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	h.Flags.IntVar(&s.kills, "kills", 20, "how often a node is killed")
@@ -39,24 +42,51 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
+	if *concurrency < 1 {
+		return fmt.Errorf("-parallel is %d, but must be at least 1", *concurrency)
+	}
 	ctx, cancel := context.WithTimeout(ctx, *budget)
 	defer cancel()
 	s.folder, s.stepReport = h.Dir, newStepReport(os.Stdout)
 	fmt.Printf("binary %s, seed %d, folder %s\n", s.binary, s.seed, s.folder)
-	for _, story := range scenarios {
-		if *only == "" || *only == story.name {
-			story.run(ctx, &s)
-		}
-	}
+	s.runScenarios(ctx, *only, *concurrency)
 	return s.printSummary()
 }
 
-// scenarios lists the end-to-end scenarios in execution order. Each starts and stops its own processes.
+// runScenarios runs the scenario with the given name, or all if it is empty. Scenarios mostly wait for timers, so
+// several run at once. The output of each is printed when it ends.
+func (s *testEnv) runScenarios(ctx context.Context, only string, concurrency int) {
+	var running sync.WaitGroup
+	var reporting sync.Mutex
+	slots := make(chan struct{}, concurrency)
+	for _, scenario := range scenarios {
+		if only != "" && only != scenario.name {
+			continue
+		}
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			var output strings.Builder
+			own := *s
+			own.stepReport = newStepReport(&output)
+			scenario.run(ctx, &own)
+
+			reporting.Lock()
+			defer reporting.Unlock()
+			fmt.Fprint(s.out, output.String())
+			s.addTotals(own.stepReport)
+		})
+	}
+	running.Wait()
+}
+
+// scenarios lists the end-to-end scenarios in starting order. Each starts and stops its own processes.
 var scenarios = []struct {
 	name string
 	run  func(context.Context, *testEnv)
 }{
 	{"dev", runDevScenario},
+	{"kill", runKillScenario},
 	{"expiry", runExpiryScenario},
 	{"offline", runOfflineScenario},
 	{"limit", runLimitScenario},
@@ -67,7 +97,6 @@ var scenarios = []struct {
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},
 	{"mailown", runOwnMailScenario},
-	{"kill", runKillScenario},
 }
 
 func scenarioNames() string {

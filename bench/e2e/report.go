@@ -70,6 +70,15 @@ func (r *stepReport) skipClient(name string) {
 	r.clients = append(r.clients, name+" absent")
 }
 
+// addTotals adds the results of another report to the summary.
+func (r *stepReport) addTotals(other *stepReport) {
+	r.passed += other.passed
+	r.failed += other.failed
+	r.skipped += other.skipped
+	r.failedSteps = append(r.failedSteps, other.failedSteps...)
+	r.clients = append(r.clients, other.clients...)
+}
+
 // printSummary prints the summary, with the totals alone on its last line. It returns an error if a step failed or
 // none ran.
 func (r *stepReport) printSummary() error {
