@@ -17,7 +17,7 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
-.PHONY: help run test test-short check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
+.PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
 	check-console console-speed check-chart bench-erasure bench-scale
 
@@ -29,16 +29,25 @@ run: ## Start a single-node store, with S3 on 127.0.0.1:3900
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(BIN)/granary server --dev
 
-# Simulations allocate heavily but retain little, so a high GOGC speeds them up. "make check" runs vet.
-test test-short: export GOGC ?= 400
+# Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
+test test-short test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 400
+
+# Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
+# first, or they would end up running alone. "make check" runs vet.
+GO_TEST := $(GO) test -vet=off -timeout 20m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
+TEST_PACKAGES := ./sim/world ./prod/cli ./prod/daemon ./sim/campaign ./...
+
 test: ## Run all Go tests
-	$(GO) test -vet=off -timeout 20m ./...
+	$(GO_TEST) $(TEST_PACKAGES)
+
+test-long: ## Run all Go tests with more seeds and random cases
+	LONG_TESTS=1 $(GO_TEST) -count=1 $(TEST_PACKAGES)
 
 test-short: ## Run the quick tests: no campaigns, real processes or long simulations
 	$(GO) test -short -vet=off ./...
 
 check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerability scan
-	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }
+	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }
 	$(GO) vet ./...
 	$(GO) build -o $(BIN)/detlint ./sim/tools/detlint
@@ -82,11 +91,12 @@ e2e: ## Test real processes with real clients while nodes are killed
 
 # TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
 # which can miss their deadlines under the race detector; bench/race has K2V in its load instead. TestGuides and
-# TestStatusAdvice check documentation, and would start hundreds of instrumented processes.
+# TestStatusAdvice check documentation, and would start hundreds of instrumented processes. TestPages and
+# TestGolden only parse commands and format their output.
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -timeout 20m \
-		-skip '^(TestQuestions|TestK2VStory|TestGuides|TestStatusAdvice)$$' ./prod/...
+	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race \
+		-skip '^(TestQuestions|TestK2VStory|TestGuides|TestStatusAdvice|TestPages|TestGolden)$$' ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
 mutants: ## Check that the tests detect deliberately broken protocol steps

@@ -51,7 +51,7 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 		if testing.Short() && (plan.Size != smallSize || plan.Idle > 0) {
 			continue
 		}
-		plan.Count = 30
+		plan.Count = testtier.Repetitions(10, 30)
 		rows, err := p.measurePlan(0, plan)
 		if err != nil {
 			t.Fatal(err)
@@ -81,7 +81,7 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 		topology.Between.Jitter = jitter
 		p := mustOpen(t, topology, gateway)
 		site, far := p.clients[0], p.clients[len(p.clients)-1]
-		for i := range 3 {
+		for i := range testtier.Repetitions(2, 3) {
 			var put, get stopwatch.RequestTiming
 			err := p.world.Do(runTimeout, func(ctx context.Context) (err error) {
 				if put, err = site.TimeRequest("PUT", "/bench/large", largeSize); err != nil {

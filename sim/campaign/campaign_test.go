@@ -16,7 +16,7 @@ import (
 )
 
 // seeds is the number of simulations in the tests. make sim runs hundreds.
-const seeds = 10
+var seeds = testtier.Repetitions(3, 10)
 
 // TestSeeds runs whole clusters under faults. No checker may find a violation, and a seed that is run again
 // must have the same hash.
@@ -54,10 +54,8 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestCorpus runs the plans that failed in the past.
+// Every plan of the corpus can be read, and explains the defect that it found. make sim-fixed runs the plans.
 func TestCorpus(t *testing.T) {
-	testtier.SkipIfShort(t)
-	t.Parallel()
 	files, err := filepath.Glob("../corpus/*.plan")
 	if err != nil || len(files) == 0 {
 		t.Fatal("no corpus", err)
@@ -68,24 +66,18 @@ func TestCorpus(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p, err := ReadPlan(text)
-			if err != nil {
+			if _, err := ReadPlan(text); err != nil {
 				t.Fatal(err)
 			}
 			if !strings.Contains("\n"+string(text), "\n# ") {
 				t.Error("no comment says what it found")
-			}
-			if r := Run(p, Options{}); r.Failed() {
-				var b strings.Builder
-				r.WriteReport(&b)
-				t.Error(b.String())
 			}
 		})
 	}
 }
 
 // replayed is the number of simulations that are run again.
-const replayed = 3
+var replayed = uint64(testtier.Repetitions(1, 3))
 
 // checkReplay replays a seed with all recording on. If the hashes differ, it reports the first event that differs.
 func checkReplay(t *testing.T, a *Result) {

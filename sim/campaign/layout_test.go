@@ -19,7 +19,7 @@ func migrationOptions(resting bool) Options {
 func TestLayoutChanges(t *testing.T) {
 	testtier.SkipIfShort(t)
 	t.Parallel()
-	const seeds = 6
+	seeds := testtier.Repetitions(2, 6)
 	total := NewSummary()
 	for seed := range uint64(seeds) {
 		r := RunSeed(seed, migrationOptions(seed%2 == 0))

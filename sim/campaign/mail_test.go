@@ -16,7 +16,7 @@ import (
 func TestMailSeeds(t *testing.T) {
 	testtier.SkipIfShort(t)
 	t.Parallel()
-	for seed := uint64(1); seed <= 4; seed++ {
+	for seed := uint64(1); seed <= uint64(testtier.Repetitions(1, 4)); seed++ {
 		p := DrawPlan(seed, Options{Mail: true})
 		q, err := ReadPlan([]byte(p.String()))
 		if err != nil {

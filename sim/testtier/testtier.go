@@ -1,9 +1,11 @@
-// Package testtier keeps slow tests out of the quick tier, go test -short.
+// Package testtier divides the tests into three tiers: go test -short skips the slow ones, go test runs all, and
+// make test-long repeats the randomized ones more often.
 //
 // This package is not public API, and may change at any time.
 package testtier
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -17,4 +19,13 @@ func SkipIfShort(t testing.TB, except ...string) {
 	if test, _, _ := strings.Cut(t.Name(), "/"); testing.Short() && !slices.Contains(except, test) {
 		t.Skip("too slow for -short")
 	}
+}
+
+// Repetitions returns the number of seeds, random cases or samples with which a test repeats its check: long if the
+// environment variable LONG_TESTS is set, as in make test-long, and otherwise usual.
+func Repetitions(usual, long int) int {
+	if os.Getenv("LONG_TESTS") != "" {
+		return long
+	}
+	return usual
 }

@@ -18,6 +18,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/sim/testtier"
 )
 
 // describeVersions describes every version of a bucket as a client can see it: content, headers, tags and
@@ -202,7 +203,7 @@ func (m randomChanges) run(e *externalStore, steps int) {
 // TestReplicationModel applies random changes under faults, and checks that an empty backlog means that both buckets
 // have the same state.
 func TestReplicationModel(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range uint64(testtier.Repetitions(4, 8)) {
 		mode := []string{"unversioned", "versioned", "suspended", "locked"}[seed%4]
 		t.Run(fmt.Sprint(mode, seed), func(t *testing.T) {
 			setup := func(*World) {}

@@ -112,16 +112,13 @@ func TestMinimalMovesOfReferenceCluster(t *testing.T) {
 // partition and node.
 func TestMovesAreMinimal(t *testing.T) {
 	testtier.SkipIfShort(t)
-	cases, largest := 300, 4
-	if testing.Short() {
-		cases = 40
-	}
+	cases, largest := testtier.Repetitions(60, 300), 4
 	for seed := range cases {
 		rng := rand.New(rand.NewPCG(uint64(seed), 7))
 		p := layout.Params{Replicas: 3, MinZones: 2 + seed%2, Partitions: 2}
 		switch { // the method takes eight times as long for twice as many
 		case seed == cases-1:
-			p.MinZones, p.Partitions, largest = 3, 32, 1
+			p.MinZones, p.Partitions, largest = 3, testtier.Repetitions(16, 32), 1
 		case seed%50 == 49:
 			p.MinZones, p.Partitions = 3, 8
 		case seed%10 == 9:

@@ -156,7 +156,7 @@ func (f *fleet) left() (n int) {
 // data is copied although one node is dead and some transfers fail.
 func TestConcurrentTransferLimit(t *testing.T) {
 	testtier.SkipIfShort(t)
-	for seed := range uint64(40) {
+	for seed := range uint64(testtier.Repetitions(8, 40)) {
 		f := newFleet(t, seed)
 		steps := 0
 		for ; f.left() > 0; steps++ {

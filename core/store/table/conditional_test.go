@@ -214,7 +214,7 @@ func (c *testCluster) injectNetworkFaults(random func(int) int) {
 // A row that receives only conditional writes is a linearizable register, even for reads at the default
 // level. With concurrent plain writes, this holds for monotonic reads.
 func TestLinearizableConditionalWrites(t *testing.T) {
-	seeds := seedCount(60)
+	seeds := seedCount(testtier.Repetitions(25, 60))
 	for _, tc := range []struct {
 		level Consistency
 		plain bool
