@@ -4,7 +4,8 @@
 // [Job.Start] runs the worker loop that all jobs share. Work is divided into passes: each starts with
 // [Job.BeginPass] and counts up to its total, and a continuous job then starts another. During long steps, a
 // job calls [Job.WaitWhilePaused], or [Job.Throttle], which also enforces the speed limit. Pauses and speed
-// limits do not survive a restart of the node.
+// limits are not persisted. A job that consists of many small operations also makes way for clients, with
+// [Job.ThrottleItem] or [Job.Yield].
 //
 // This package is part of granary's public API.
 package job
@@ -13,6 +14,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
@@ -23,6 +25,8 @@ type Registry struct {
 	env  rt.Env
 	lock rt.Locker
 	jobs []*Job
+
+	clientsUntil atomic.Int64 // the Env.Now reading until which clients count as active
 }
 
 // NewRegistry returns an empty registry.
@@ -31,7 +35,7 @@ func NewRegistry(env rt.Env) *Registry { return &Registry{env: env, lock: env.Ne
 // NewJob registers a job. name must be unique; operators use it in commands. unit is a plural noun for the items
 // that the job counts.
 func (r *Registry) NewJob(name, unit string) *Job {
-	j := &Job{env: r.env, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), name: name, unit: unit}
+	j := &Job{env: r.env, registry: r, lock: r.env.NewLock(), wakeup: r.env.NewWaiter(), name: name, unit: unit}
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	r.jobs = append(r.jobs, j)
@@ -65,10 +69,11 @@ func (r *Registry) Find(name string) *Job {
 
 // Job tracks and controls one kind of background work. It is safe for concurrent use.
 type Job struct {
-	env    rt.Env
-	name   string
-	unit   string
-	wakeup rt.Waiter // wakes the idle worker
+	env      rt.Env
+	registry *Registry
+	name     string
+	unit     string
+	wakeup   rt.Waiter // wakes the idle worker
 
 	lock           rt.Locker
 	passes         int64
@@ -77,7 +82,7 @@ type Job struct {
 	bytes          int64 // transferred in this pass
 	lastError      string
 	bytesPerSecond int64                // speed limit; 0 means unlimited
-	throttledUntil time.Duration        // when the speed limit allows more bytes
+	throttledUntil []time.Duration      // for each lane, when the speed limit allows more bytes
 	passStart      time.Duration        // start of the pass, shifted by time paused
 	passEnd        time.Duration        // when done reached total
 	paused         *rt.Future[struct{}] // set by Resume; nil unless paused
@@ -170,37 +175,6 @@ func (j *Job) AddToTotal(units int64) {
 	}
 	j.total += units
 	j.publishMetrics()
-}
-
-// SetSpeedLimit sets the limit in bytes per second that Throttle enforces; 0 means unlimited.
-func (j *Job) SetSpeedLimit(bytesPerSecond int64) {
-	j.lock.Lock()
-	defer j.lock.Unlock()
-	j.bytesPerSecond, j.throttledUntil = max(0, bytesPerSecond), j.env.Now()
-	j.publishMetrics()
-}
-
-// Throttle records bytes as transferred, then blocks while the job is paused and for as long as its speed
-// limit requires. Concurrent callers share the limit. If ctx is done first, Throttle returns its error.
-func (j *Job) Throttle(ctx context.Context, bytes int64) error {
-	j.lock.Lock()
-	now := j.env.Now()
-	j.bytes += bytes
-	j.env.Count("job_bytes_total", float64(bytes), "job", j.name)
-	var wait time.Duration
-	if j.bytesPerSecond > 0 {
-		seconds, rest := bytes/j.bytesPerSecond, bytes%j.bytesPerSecond
-		j.throttledUntil = max(j.throttledUntil, now) + time.Duration(seconds)*time.Second +
-			time.Duration(rest*int64(time.Second/time.Microsecond)/j.bytesPerSecond)*time.Microsecond
-		wait = j.throttledUntil - now
-	}
-	j.lock.Unlock()
-	if wait > 0 {
-		if err := j.env.Sleep(ctx, wait); err != nil {
-			return err
-		}
-	}
-	return j.WaitWhilePaused(ctx)
 }
 
 // SetError records the error that is blocking the job; nil clears it.

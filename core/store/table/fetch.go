@@ -79,6 +79,7 @@ func PruneRows[T any](f *FetchResult, t replica.Table[T], keep func(sort []byte)
 }
 
 func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
+	t.jobs.NoteClientRequest()
 	return t.fetchLocal(req, false)
 }
 

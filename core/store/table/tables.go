@@ -69,6 +69,7 @@ type Tables struct {
 	endpoint        *rpc.Endpoint
 	expectedDelay   quorum.ExpectedDelay
 	group           *rt.Group
+	jobs            *job.Registry
 	fetchers        map[string]Fetcher
 	pruners         map[string]func(*FetchResult)
 	backgroundReads *rt.Semaphore
@@ -115,7 +116,7 @@ func New(c Config) *Tables {
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
 		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
-		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group,
+		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, jobs: c.Jobs,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}

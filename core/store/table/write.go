@@ -125,6 +125,7 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	if len(req.Items) == 0 || len(req.PK) == 0 {
 		return nil, fmt.Errorf("empty row batch: %w", replica.ErrMalformedRow)
 	}
+	t.jobs.NoteClientRequest()
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
 		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
 	answers, err := t.Merge(ctx, b)

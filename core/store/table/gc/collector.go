@@ -129,8 +129,9 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 func (c *Collector) PurgeTombstones(ctx context.Context, prefixes ...layout.Prefix) (err error) {
 	for next := (replica.PurgeCursor{Prefixes: prefixes}); err == nil && len(next.Prefixes) > 0; {
 		var written int64
+		began := c.Env.Now()
 		if next, written, err = c.Rows.PurgeTombstones(ctx, next); err == nil {
-			err = c.throttle(ctx, written)
+			err = errors.Join(c.job.Yield(ctx, c.Env.Now()-began), c.throttle(ctx, written))
 		}
 	}
 	return err
