@@ -52,6 +52,7 @@ func New(cfg Config) *Collector {
 	c := &Collector{Config: cfg}
 	if cfg.MinAge > 0 {
 		c.job = cfg.Jobs.NewJob(JobName, "hash prefixes with garbage")
+		c.job.SetSpeedLimit(repair.SyncSpeed)
 	}
 	rpc.Handle(cfg.Endpoint, methodCloseTimestamp, c.handleCloseTimestamp)
 	rpc.Handle(cfg.Endpoint, methodRaiseWatermark, c.handleRaiseWatermark)

@@ -52,8 +52,10 @@ type peerBackoff struct {
 }
 
 func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
-	return &antiEntropy{r: r, job: jobs.NewJob(AntiEntropyJob, "partitions compared with their other replicas"),
-		lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{}, failed: map[rt.NodeID]peerBackoff{}}
+	j := jobs.NewJob(AntiEntropyJob, "partitions compared with their other replicas")
+	j.SetSpeedLimit(SyncSpeed)
+	return &antiEntropy{r: r, job: j, lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{},
+		failed: map[rt.NodeID]peerBackoff{}}
 }
 
 // nextInterval returns the delay before the next anti-entropy session.

@@ -70,7 +70,7 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 			return err
 		}
 		for i, ask := range req.Queries {
-			if size > answerBytesMax {
+			if size > compareBytesMax {
 				resp.Answers[i].Deferred = true
 				continue
 			}

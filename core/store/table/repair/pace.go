@@ -2,7 +2,6 @@ package repair
 
 import (
 	"context"
-	"time"
 
 	"granary/core/lib/job"
 )
@@ -11,16 +10,12 @@ import (
 // aborts the session.
 type ThrottleFunc func(ctx context.Context, bytes int) error
 
-// bytesPerSecond limits the average traffic of a job's sync sessions, in both directions combined.
-const bytesPerSecond = 16 << 20
+// SyncSpeed is the default speed limit of the jobs that run sync sessions, in bytes per second in both directions
+// combined.
+const SyncSpeed = 16 << 20
 
-// Throttle returns a ThrottleFunc that limits a job's sync sessions to an average of 16 MiB/s, and blocks
-// while the job is paused.
+// Throttle returns a ThrottleFunc that subjects sync sessions to a job's speed limit, and blocks while the job is
+// paused.
 func (r *Repairer) Throttle(j *job.Job) ThrottleFunc {
-	return func(ctx context.Context, bytes int) error {
-		if err := r.env.Sleep(ctx, time.Duration(bytes)*time.Second/bytesPerSecond); err != nil {
-			return err
-		}
-		return j.WaitWhilePaused(ctx)
-	}
+	return func(ctx context.Context, bytes int) error { return j.Throttle(ctx, int64(bytes)) }
 }

@@ -22,11 +22,16 @@ import (
 // Limits of a sync session.
 const (
 	// queriesMax is the maximum number of key ranges compared per message.
-	queriesMax = 64
-	// answerBytesMax limits the size of a response in bytes. It may be exceeded by one row.
+	queriesMax = 512
+	// compareBytesMax limits the size of the ranges in a comparison, and that of its answers. Either may be exceeded
+	// by one range.
+	compareBytesMax = 256 << 10
+	// answerBytesMax limits the size of the rows in a response. It may be exceeded by one row.
 	answerBytesMax = 1 << 20
-	// flushRows is the number of differing rows that a session accumulates before transferring them.
-	flushRows = 256
+	// A session transfers the differing rows that it has accumulated when their number reaches flushRows, or the
+	// size of their keys reaches flushKeyBytes.
+	flushRows     = 1024
+	flushKeyBytes = 128 << 10
 	// syncTimeout is the timeout of each RPC in a sync session, on a link that is neither paced nor limited.
 	syncTimeout = 30 * time.Second
 	// listPageMax is the maximum number of rows listed per key range at a time.
@@ -44,6 +49,7 @@ type syncSession struct {
 	stack      []rangeQuery  // ranges still to compare; depth-first order keeps the list short
 	toPull     []merkle.Leaf // rows that differ or exist only on the peer, with the peer's hash
 	toOffer    [][]byte      // keys of rows that exist only locally
+	keyBytes   int           // size of the keys in toPull and toOffer
 	stats      SyncStats
 	skipped    error // ErrFull or ErrAhead if either side skipped rows
 }
@@ -96,9 +102,14 @@ func (x *syncSession) recordAndThrottle(ctx context.Context, bytes int) error {
 
 // compareNextRanges pops a batch of key ranges from the stack and compares them with the peer.
 func (x *syncSession) compareNextRanges(ctx context.Context) error {
-	n := max(0, len(x.stack)-queriesMax)
-	asks := slices.Clone(x.stack[n:])
-	x.stack = x.stack[:n]
+	var asks []rangeQuery
+	size := 0
+	for len(x.stack) > 0 && len(asks) < queriesMax && size < compareBytesMax {
+		ask := x.stack[len(x.stack)-1]
+		asks, x.stack = append(asks, ask), x.stack[:len(x.stack)-1]
+		size += len(ask.Lo) + len(ask.Hi) + 32
+	}
+
 	cctx, cancel := x.r.syncContext(ctx, x.peer)
 	defer cancel()
 	resp, err := methodCompare.Call(cctx, x.r.endpoint, x.peer, &compareRequest{asks, x.source})
@@ -108,14 +119,15 @@ func (x *syncSession) compareNextRanges(ctx context.Context) error {
 	if len(resp.Answers) != len(asks) {
 		return fmt.Errorf("%d answers to %d ranges: %w", len(resp.Answers), len(asks), replica.ErrMalformedRow)
 	}
-	size := 0
-	for i, ask := range asks {
-		size += len(ask.Lo) + len(ask.Hi) + 32 + resp.Answers[i].size()
+	for i := range asks {
+		size += resp.Answers[i].size()
 	}
 	if err := x.recordAndThrottle(ctx, size); err != nil {
 		return err
 	}
-	for i, ask := range asks {
+
+	// The peer defers the last ranges. They must return to the stack first, or the search would not be depth-first.
+	for i, ask := range slices.Backward(asks) {
 		if err := x.handleRangeAnswer(ctx, ask, resp.Answers[i]); err != nil {
 			return err
 		}
@@ -198,7 +210,7 @@ func (x *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 			})
 		}
 		x.queueDifferences(mine, theirs[:n])
-		if len(x.toPull)+len(x.toOffer) >= flushRows {
+		if len(x.toPull)+len(x.toOffer) >= flushRows || x.keyBytes >= flushKeyBytes {
 			if err := x.transferRows(ctx); err != nil {
 				return err
 			}
@@ -223,9 +235,11 @@ func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 		switch {
 		case order < 0:
 			x.toOffer = append(x.toOffer, mine[0].Key)
+			x.keyBytes += len(mine[0].Key)
 		case order == 0 && mine[0].Sum == theirs[0].Sum:
 		default:
 			x.toPull = append(x.toPull, theirs[0])
+			x.keyBytes += len(theirs[0].Key)
 		}
 		if order <= 0 {
 			mine = mine[1:]

@@ -79,7 +79,7 @@ func (x *syncSession) transferRows(ctx context.Context) error {
 	if err == nil {
 		err = x.offerRows(ctx, x.toOffer)
 	}
-	x.toPull, x.toOffer = nil, nil
+	x.toPull, x.toOffer, x.keyBytes = nil, nil, 0
 	return err
 }
 
