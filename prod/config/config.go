@@ -21,6 +21,7 @@ type Config struct {
 	Admin    Admin
 	Metadata Metadata
 	Reclaim  Reclaim
+	Jobs     Jobs
 	Log      Log
 	Audit    Audit
 	Dev      Dev

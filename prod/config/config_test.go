@@ -77,6 +77,13 @@ func TestValidationErrors(t *testing.T) {
 		{name: "object lock delay", file: "[admin]\nobject_lock_delay = \"0s\"\n", want: []string{
 			"FILE:2: admin.object_lock_delay: 0s: must be between 1s and 8760h0m0s",
 		}},
+		{name: "jobs", file: "[jobs]\nspeeds = ['scrap=1M', 'scrub=50', 'trim', 'gc=1M', 'gc=2M']\n", want: []string{
+			`FILE:2: jobs.speeds: "scrap=1M": expected NAME=RATE for one of the jobs ` +
+				strings.Join(ThrottledJobs, ", "),
+			`FILE:2: jobs.speeds: "scrub=50": expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited`,
+			`FILE:2: jobs.speeds: "trim": expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited`,
+			`FILE:2: jobs.speeds: "gc=2M": the job is listed twice`,
+		}},
 		{name: "reclaim", file: "[reclaim]\nrequest_max = \"1s\"\n", want: []string{
 			"FILE:2: reclaim.request_max: 1s: must be between 1m0s and 720h0m0s",
 		}},

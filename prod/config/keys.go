@@ -42,6 +42,7 @@ var sections = []struct{ name, doc string }{
 	{"admin", "The admin API. The CLI uses the socket admin.sock in the data directory, which is always enabled."},
 	{"metadata", "The metadata store."},
 	{"reclaim", "When the space of overwritten, deleted and abandoned data is freed."},
+	{"jobs", "Background jobs; see docs/reference/jobs.md."},
 	{"log", "The server log, written to standard error."},
 	{"audit", "The audit log: one line of JSON for each client or admin request."},
 	{"dev", "Settings for testing. Only granary server --dev accepts them."},
@@ -198,6 +199,10 @@ func (c *Config) keySpecs() []keySpec {
 		{"reclaim.request_max", &c.Reclaim.RequestMax,
 			"Maximum duration of an upload or download. Overwritten and deleted data is kept\nfor two to three " +
 				"times as long, because a request may still be reading it."},
+
+		{"jobs.speeds", &c.Jobs.Speeds,
+			"Speed limits that replace the defaults, in bytes per second, such as\n[\"resync=200M\", " +
+				"\"scrub=50M\"]. \"resync=0\" or \"resync=unlimited\" removes a limit."},
 
 		{"log.level", &c.Log.Level,
 			"debug, info, warn or error."},

@@ -80,6 +80,7 @@ func (l *loader) validateAll() {
 	l.recordKeyError("peers.advertise", checkAdvertise(c.Peers.Advertise))
 	l.recordKeyError("peers.upload_limit", checkBandwidthLimit(c.Peers.UploadLimit))
 	l.recordKeyError("peers.download_limit", checkBandwidthLimit(c.Peers.DownloadLimit))
+	l.validateJobs(c.Jobs)
 	l.validateS3(c.S3)
 	l.recordKeyError("k2v.listen", checkListenAddr(c.K2V.Listen, true))
 	l.recordKeyError("k2v.value_max", checkSizeRange(c.K2V.ValueMax, valueSizeMin, valueSizeMax))

@@ -226,6 +226,9 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	d.ballast.createIfRoom()
 	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
 	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
+	if err := applyJobSpeeds(n.Jobs(), c.Jobs); err != nil { // all jobs are registered by now
+		return err
+	}
 	if !d.opts.Dev {
 		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
 		return nil

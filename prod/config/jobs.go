@@ -1,0 +1,64 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Jobs configures the background jobs.
+type Jobs struct {
+	Speeds []string // entries of the form NAME=RATE; see SpeedLimits
+}
+
+// ThrottledJobs names the jobs that observe a speed limit. A limit for any other job would have no effect, and is
+// rejected.
+var ThrottledJobs = []string{"anti-entropy", "copy", "gc", "layout", "lifecycle", "metadata compaction", "reclaim",
+	"references", "removal", "resync", "row-scrub", "scrub", "spot-check", "trim", "verify"}
+
+// jobSpeedMin is the lowest speed limit, in bytes per second. A lower one has most likely lost its unit.
+const jobSpeedMin = 1000
+
+// SpeedLimits returns the configured limits by job name, in bytes per second. 0 means unlimited.
+func (j Jobs) SpeedLimits() (map[string]int64, error) {
+	limits, errs := j.parseSpeeds()
+	return limits, errors.Join(errs...)
+}
+
+func (l *loader) validateJobs(j Jobs) {
+	_, errs := j.parseSpeeds()
+	for _, err := range errs {
+		l.recordKeyError("jobs.speeds", err)
+	}
+}
+
+func (j Jobs) parseSpeeds() (limits map[string]int64, errs []error) {
+	limits = map[string]int64{}
+	for _, entry := range j.Speeds {
+		name, text, _ := strings.Cut(entry, "=")
+		name = strings.TrimSpace(name)
+		speed, err := parseJobSpeed(strings.TrimSpace(text))
+		if !slices.Contains(ThrottledJobs, name) {
+			err = fmt.Errorf("expected NAME=RATE for one of the jobs %s", strings.Join(ThrottledJobs, ", "))
+		} else if _, repeated := limits[name]; repeated {
+			err = errors.New("the job is listed twice")
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%.60q: %w", entry, err))
+		}
+		limits[name] = speed
+	}
+	return limits, errs
+}
+
+func parseJobSpeed(text string) (int64, error) {
+	if text == "0" || text == "unlimited" {
+		return 0, nil
+	}
+	speed, err := parseRate(text)
+	if err != nil || speed < jobSpeedMin {
+		return 0, errors.New("expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited")
+	}
+	return speed, nil
+}
