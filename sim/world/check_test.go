@@ -225,7 +225,7 @@ func TestCheckToleratesCrashLeftovers(t *testing.T) {
 			hash := string(k[len(k)-32:])
 			prefix := layout.PrefixOf([]byte(hash))
 			at := string([]byte{byte(prefix >> 8), byte(prefix)})
-			w.Put([]byte("\x02block/wanted/"+at+hash), []byte{0, 0})
+			w.Put([]byte("\x02block/wanted/"+at+hash), make([]byte, 6))
 			w.Put([]byte("\x02block/rank/\x00"+hash), nil)
 			return nil
 		})

@@ -60,7 +60,7 @@ func newFragmentFreeList(env rt.Env) freeList {
 // Buffer is reference-counted, pooled memory for one block. It starts with one reference, and every holder
 // must call Release exactly once.
 type Buffer struct {
-	// Data is the block's content. Callers may append to it up to SizeMax bytes.
+	// Data is the block's content. Callers may append to it up to SizeMax bytes if IsFullSize is true.
 	Data   []byte
 	mem    []byte
 	pool   *BufferPool
@@ -115,6 +115,7 @@ type BufferPool struct {
 	lock       rt.Locker
 	limit      *limit.Semaphore
 	free       freeList // shared with other pools
+	onRelease  func()   // if not nil, runs after a buffer has been returned
 	stragglers []*stragglingWrite
 	waiting    int  // number of requests waiting for a buffer
 	watching   bool // watchStragglers is running
@@ -223,6 +224,9 @@ func (p *BufferPool) release(b *Buffer) {
 	p.stragglers = slices.DeleteFunc(p.stragglers, func(l *stragglingWrite) bool { return l.buffer == b })
 	p.lock.Unlock()
 	p.limit.Release(b.client, 1)
+	if p.onRelease != nil {
+		p.onRelease()
+	}
 }
 
 // Scratch returns the buffer's memory as an empty slice with its full capacity. Writing to it overwrites Data.

@@ -92,7 +92,7 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 		}
 		last = h
 		found.Missing++
-		if queued := c.KV.Get(repairQueueKey(h)); len(queued) != 2 {
+		if queued := c.KV.Get(repairQueueKey(h)); len(queued) != repairEntryLen {
 			c.Fault("block %v: referenced, not present, and not in the repair queue", h)
 		} else if c.KV.Get(repairRankKey(Rank(queued[0]), h)) == nil {
 			c.Fault("block %v: in the repair queue, but missing from the rank index", h)
@@ -241,7 +241,8 @@ func checkQueueRecord(key, value []byte) (known bool, err error) {
 	for _, q := range []struct {
 		prefix      []byte
 		key, values int // expected lengths of the key between prefix and hash, and of the value
-	}{{keyRepair, 2, 2}, {keyRank, 1, 0}, {keyDelete, 8, 0}, {keyUnknown, 0, 8}, {keyTrim, 0, trimEntryLen}} {
+	}{{keyRepair, 2, repairEntryLen}, {keyRank, 1, 0}, {keyDelete, 8, 0}, {keyUnknown, 0, 8},
+		{keyTrim, 0, trimEntryLen}} {
 		rest, matches := bytes.CutPrefix(key, q.prefix)
 		if !matches {
 			continue

@@ -67,6 +67,13 @@ func (ix *Index) Holding(h Hash) (held Holding, present bool, err error) {
 	return p.Holding, present, err
 }
 
+// StoredSize returns the recorded size of a block's file, or 0 if the block is absent.
+func (ix *Index) StoredSize(h Hash) (int, error) {
+	var p presence
+	err := ix.kv.View(func(r kv.Reader) error { p, _ = readPresence(r, h); return nil })
+	return int(p.size), err
+}
+
 // RepairNeed compares what this node has of a block with what its references require.
 type RepairNeed struct {
 	Needed  bool    // the block has live references, which the node's file does not satisfy
@@ -239,6 +246,7 @@ func (ix *Index) CountPresent() (int64, error) {
 type BlockState struct {
 	Present bool
 	Held    Holding // valid if Present
+	Size    int     // stored size; 0 unless Present
 	// Digest is a hash of the owners of the live references, or nil if these do not allow a trim.
 	Digest []byte
 }
@@ -252,7 +260,7 @@ func (ix *Index) DescribeBlocks(hashes []Hash, digests bool) (states []BlockStat
 		fence = guard.Newest
 		for i, h := range hashes {
 			p, present := readPresence(r, h)
-			states[i] = BlockState{Present: present, Held: p.Holding}
+			states[i] = BlockState{Present: present, Held: p.Holding, Size: int(p.size)}
 			if digests {
 				// Unreadable rows yield no digest, which prevents the trim.
 				states[i].Digest, _ = ix.rows.codedRefsDigest(replica.NewReader(r, h[:]))

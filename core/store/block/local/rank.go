@@ -12,6 +12,7 @@ import (
 // SurveyResult is the state of one block on the other nodes.
 type SurveyResult struct {
 	Holdings   []Holding // what the other nodes hold
+	Size       uint32    // stored size of their largest file
 	Unanswered bool      // some node did not respond, and counts as having nothing
 	InTransit  bool      // some node is sending the block to this node
 	Unused     bool      // the block cannot be restored, and no object needs it
@@ -41,6 +42,7 @@ func (ix *Index) rankBlock(tx *replica.Tx, h Hash, result SurveyResult) error {
 		// This comes before the error, so that an unreadable reference does not fail the survey of an available
 		// block.
 		setRepairRank(w, h, min(Rank(copies), RankMany))
+		setCopySize(w, h, result.copySize(need, ix.Trims.codedSizeMin))
 	case err != nil:
 		return err
 	case !need.Needed:
@@ -72,6 +74,15 @@ func (r SurveyResult) rank(need RepairNeed) int {
 		return n
 	}
 	return 1 // the former holder of this node's position has the fragment
+}
+
+// copySize returns the value for RepairEntry.CopySize.
+func (r SurveyResult) copySize(need RepairNeed, codedSizeMin int) uint32 {
+	hasFragments := slices.ContainsFunc(r.Holdings, func(h Holding) bool { return !h.IsCopy() })
+	if hasFragments || need.Present || need.Coded && int(r.Size) >= codedSizeMin {
+		return 0
+	}
+	return r.Size
 }
 
 // RankBlocks stores the ranks that follow from a survey of queued blocks, in one transaction.

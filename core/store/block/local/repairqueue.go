@@ -47,7 +47,7 @@ func (q *RepairQueue) isMarkedLost(h Hash) (lost bool) {
 
 // Key prefixes of the node-local repair and delete queues, and of files without a presence record:
 //
-//	\x02block/wanted/   | hash prefix, 2 bytes | hash     -> rank and cause, 1 byte each
+//	\x02block/wanted/   | hash prefix, 2 bytes | hash     -> rank and cause, 1 byte each | copy size, 4 bytes
 //	\x02block/rank/     | rank, 1 byte | hash             -> empty
 //	\x02block/unwanted/ | wall time in ms, 8 bytes | hash -> empty
 //	\x02block/unknown/  | hash                            -> wall time in ms when first seen, 8 bytes
@@ -60,6 +60,9 @@ var (
 	keyDelete  = []byte("\x02block/unwanted/")
 	keyUnknown = []byte("\x02block/unknown/")
 )
+
+// repairEntryLen is the length of the values under keyRepair.
+const repairEntryLen = 6
 
 // repairCause records why a block is in the repair queue.
 type repairCause uint8
@@ -105,7 +108,7 @@ func queueRepair(w kv.Writer, h Hash, why repairCause) bool {
 	if w.Get(key) != nil {
 		return false
 	}
-	w.Put(key, []byte{byte(RankUnknown), byte(why)})
+	w.Put(key, []byte{byte(RankUnknown), byte(why), 0, 0, 0, 0})
 	w.Put(repairRankKey(RankUnknown, h), []byte{})
 	return true
 }
@@ -158,8 +161,17 @@ func rewriteRepairEntry(w kv.Writer, h Hash, was, to Rank, why repairCause) {
 		to = RankMarkedLost
 	}
 	w.Delete(repairRankKey(was, h))
-	w.Put(repairQueueKey(h), []byte{byte(to), byte(why)})
+	key := repairQueueKey(h)
+	w.Put(key, append([]byte{byte(to), byte(why)}, w.Get(key)[2:]...))
 	w.Put(repairRankKey(to, h), []byte{})
+}
+
+// setCopySize sets RepairEntry.CopySize of a block if it is still in the repair queue.
+func setCopySize(w kv.Writer, h Hash, size uint32) {
+	key := repairQueueKey(h)
+	if old := w.Get(key); old != nil {
+		w.Put(key, binary.BigEndian.AppendUint32([]byte{old[0], old[1]}, size))
+	}
 }
 
 // ListByRank returns up to limit queued blocks with ranks in [from, to], in rank order.
@@ -223,8 +235,21 @@ func (q *RepairQueue) ListRankAfter(rank Rank, after Hash, limit int) ([]Hash, e
 	return q.listRankRange(lo, kv.PrefixEnd(lo[:len(keyRank)+1]), limit)
 }
 
-// HasRank reports whether a block is queued with the given rank.
-func (q *RepairQueue) HasRank(h Hash, rank Rank) (ok bool, err error) {
-	err = q.kv.View(func(r kv.Reader) error { ok = r.Get(repairRankKey(rank, h)) != nil; return nil })
-	return ok, err
+// RepairEntry is the result of the latest survey of a queued block.
+type RepairEntry struct {
+	Rank Rank
+	// CopySize is the stored size of the largest copy. It is 0 if the repair may have to decode or cut the block, and
+	// so needs a buffer of the full size.
+	CopySize int
+}
+
+// Entry returns the entry of a block, which is zero if the block is not queued.
+func (q *RepairQueue) Entry(h Hash) (e RepairEntry, err error) {
+	err = q.kv.View(func(r kv.Reader) error {
+		if record := r.Get(repairQueueKey(h)); len(record) == repairEntryLen {
+			e = RepairEntry{Rank(record[0]), int(binary.BigEndian.Uint32(record[2:]))}
+		}
+		return nil
+	})
+	return e, err
 }

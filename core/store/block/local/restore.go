@@ -23,7 +23,8 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 			return err
 		}
 
-		written, err := s.writeFile(ctx, h, stored)
+		var written presence
+		err = s.runBackgroundWrite(ctx, func() (err error) { written, err = s.writeFile(ctx, h, stored); return err })
 		if err != nil {
 			return err
 		}

@@ -49,14 +49,15 @@ type Store struct {
 	Memory *Memory
 	Jobs   Jobs
 
-	env        rt.Env
-	kv         kv.Store
-	tables     *replica.Store
-	rows       *RefTable
-	disk       Disk
-	checkSpace func() error
-	checking   *BufferPool     // stored blocks being verified
-	reported   *rt.Queue[Hash] // blocks that readers found damaged, until the scrub checks them
+	env              rt.Env
+	kv               kv.Store
+	tables           *replica.Store
+	rows             *RefTable
+	disk             Disk
+	checkSpace       func() error
+	checking         *BufferPool     // stored blocks being verified
+	backgroundWrites *rt.Semaphore   // see backgroundWritesMax
+	reported         *rt.Queue[Hash] // blocks that readers found damaged, until the scrub checks them
 
 	onCorruptFile func(context.Context, MemberDisk) error
 
@@ -81,8 +82,22 @@ func New(c Config) *Store {
 	return &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
 		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
 		checking: memory.NewPool("checking", checkingMax), reported: rt.NewQueue[Hash](c.Env, reportedMax),
-		lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
+		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
+		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
+}
+
+// backgroundWritesMax is the number of files that resync and removal write or delete at a time. A disk queues the
+// operations beyond twice that number, and the block of a client must not wait behind all those of a job.
+const backgroundWritesMax = 16
+
+// runBackgroundWrite runs f, which writes or deletes a file for a job, subject to backgroundWritesMax.
+func (s *Store) runBackgroundWrite(ctx context.Context, f func() error) error {
+	if err := s.backgroundWrites.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.backgroundWrites.Release(1)
+	return f()
 }
 
 // hashLock serializes all local operations on one hash.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -23,16 +24,16 @@ const ResyncJob = "resync"
 const (
 	// resyncSpeed is the default rate limit of resync, in bytes per second.
 	resyncSpeed = 64 << 20
-	// resyncTasks is the number of blocks that resync fetches concurrently, each from one replica.
-	resyncTasks = 8
-	// resyncBatch is the number of blocks fetched before the repair queue is read again. surveyPagesPerBatch
-	// is the number of pages of unranked blocks surveyed before each batch.
-	resyncBatch         = 64
-	surveyPagesPerBatch = 4
-	// resyncBatchTime is the time after which the rest of a batch is skipped, so that a slow link does not delay
-	// more urgent blocks.
-	resyncBatchTime = 10 * time.Second
-	// surveyInterval is the pause between surveys while a batch is being fetched.
+	// urgentMax is the number of fetches that may compete with clients for the links.
+	urgentMax = 8
+	// resyncPage is the number of blocks started before the repair queue is read again, and surveyPages the number
+	// of pages of unranked blocks that are surveyed meanwhile.
+	resyncPage  = 64
+	surveyPages = 4
+	// resyncStepTime is the time after which a step starts no more blocks, so that on a slow link the rest of a page
+	// does not delay more urgent blocks.
+	resyncStepTime = 10 * time.Second
+	// surveyInterval is the longest pause between surveys while blocks are being fetched.
 	surveyInterval = local.SurveyGrace / 3
 	// overloadedDelay is the pause of a resync task after a replica was too busy to send a block.
 	overloadedDelay = time.Second
@@ -45,9 +46,11 @@ var resyncBackoff = rt.Backoff{Min: 10 * time.Second, Max: 2 * time.Minute}
 // resyncJob fetches blocks that this node references but does not have, starting with the blocks that have
 // the fewest copies.
 type resyncJob struct {
-	s     *Service
-	job   *job.Job
-	queue *local.RepairQueue
+	s      *Service
+	job    *job.Job
+	queue  *local.RepairQueue
+	window *fetchWindow
+	urgent *rt.Semaphore // see urgentMax
 
 	backoff time.Duration // current interval between retries
 	retryAt time.Duration // 0 if no retry is scheduled
@@ -58,12 +61,13 @@ type resyncJob struct {
 	silent atomic.Pointer[[]string]
 }
 
-// runStep performs one batch of resync work. If no block can be fetched now, it returns the time until the
+// runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
 // next retry.
 func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if busy, err := q.surveyAndFetch(ctx); busy || err != nil {
 		return 0, err
 	}
+	q.window.reset()
 	inTransit, err := q.queue.CountRank(local.RankInTransit)
 	if err != nil {
 		return 0, err
@@ -106,31 +110,69 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 	return 0, q.resetStalledRanks(ctx)
 }
 
-// surveyAndFetch surveys some unranked blocks and then fetches a batch of the blocks with the fewest copies.
-// It reports whether there was any work.
+// surveyAndFetch surveys some unranked blocks, and then fetches the blocks with the fewest copies for up to
+// resyncStepTime. It reports whether there was any work.
 func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	if busy, err = q.surveyDue(ctx); err != nil {
 		return busy, err
 	}
-	batch, err := q.queue.ListByFewestCopies(resyncBatch)
-	if err != nil || len(batch) == 0 {
+	page, err := q.queue.ListByFewestCopies(resyncPage)
+	if err != nil || len(page) == 0 {
 		return busy, err
 	}
-	stopSurveys := q.startSurveys(ctx)
-	defer func() { err = cmp.Or(err, stopSurveys()) }()
-	// Set by a local error such as a full disk, after which the rest of the batch is skipped.
-	failed, began := rt.NewFuture[struct{}](q.s.env), q.s.env.Now()
-	err = rt.Each(ctx, q.s.env, ResyncJob, resyncTasks, len(batch), func(ctx context.Context, i int) error {
-		if failed.Done() || q.s.env.Now()-began > resyncBatchTime {
-			return nil
+
+	// The step stops starting blocks at its deadline, or after a local error such as a full disk. Either way, those
+	// in progress are completed.
+	starting, stopStarting := q.s.env.WithTimeout(ctx, resyncStepTime)
+	defer stopStarting()
+	surveyNow, stopSurveys := q.startSurveys(ctx)
+	fetches := rt.NewGroup(q.s.env, ctx)
+	defer func() { err = cmp.Or(err, fetches.Wait(), stopSurveys()) }()
+
+	// A block stays in the queue while it is fetched, so the following pages must skip it.
+	started := map[local.Hash]bool{}
+	for len(page) > 0 && err == nil {
+		for _, h := range page {
+			started[h] = true
+			if err := q.startFetch(starting, fetches, h, stopStarting); starting.Err() != nil {
+				return true, nil
+			} else if err != nil {
+				return true, err
+			}
 		}
-		err := q.resyncBlock(ctx, batch[i])
+		surveyNow()
+		page, err = q.queue.ListByFewestCopies(resyncPage + fetches.Live())
+		page = slices.DeleteFunc(page, func(h local.Hash) bool { return started[h] })
+	}
+	return true, err
+}
+
+// startFetch waits until a block fits into the window, and then resyncs it in a task of fetches. The task calls
+// onError if it fails.
+func (q *resyncJob) startFetch(ctx context.Context, fetches *rt.Group, h local.Hash, onError func()) error {
+	entry, err := q.queue.Entry(h)
+	if err != nil {
+		return err
+	}
+	buf, err := q.s.resyncing.Acquire(ctx, entry.CopySize)
+	if err != nil {
+		return err
+	}
+	if err := q.window.acquire(ctx); err != nil {
+		buf.Release()
+		return err
+	}
+
+	fetches.Go(ResyncJob, func(ctx context.Context) error {
+		began := q.s.env.Now()
+		defer func() { buf.Release(); q.window.release(q.s.env.Now() - began) }()
+		err := q.resyncBlock(ctx, h, entry.Rank == 1, buf)
 		if err != nil {
-			failed.Set(struct{}{}, err)
+			onError()
 		}
 		return err
 	})
-	return true, err
+	return nil
 }
 
 // surveyDue surveys the blocks in transit if that is due, and some unranked blocks. It reports whether there
@@ -139,7 +181,7 @@ func (q *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 	if err := q.recheckTransit(ctx); err != nil {
 		return false, err
 	}
-	for range surveyPagesPerBatch {
+	for range surveyPages {
 		page, err := q.queue.ListByRank(local.RankUnknown, local.RankUnknown, transfer.PresenceQueryMax)
 		if err != nil {
 			return false, err
@@ -155,21 +197,24 @@ func (q *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 	return busy, nil
 }
 
-// startSurveys keeps surveying while a batch is fetched. On a slow link a batch outlasts transitTTL and
-// SurveyGrace, after which blocks in transit would count as missing. stop waits for a running survey, and returns
-// the error that ended the surveys, if any.
-func (q *resyncJob) startSurveys(ctx context.Context) (stop func() error) {
+// startSurveys keeps surveying while blocks are fetched: after each call of wake, so that the surveys stay far ahead
+// of the fetches, and at least every surveyInterval. On a slow link a page outlasts transitTTL and SurveyGrace, after
+// which blocks in transit would count as missing. stop waits for a running survey, and returns the error that ended
+// the surveys, if any.
+func (q *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() error) {
 	running, cancel := q.s.env.WithCancel(ctx)
-	group := rt.NewGroup(q.s.env, ctx)
+	group, wakeup := rt.NewGroup(q.s.env, ctx), q.s.env.NewWaiter()
 	group.Go("survey", func(ctx context.Context) error {
-		for q.s.env.Sleep(running, surveyInterval) == nil {
+		for {
+			if _ = wakeup.ParkFor(running, surveyInterval); running.Err() != nil {
+				return nil
+			}
 			if _, err := q.surveyDue(ctx); err != nil {
 				return err
 			}
 		}
-		return nil
 	})
-	return func() error { cancel(); return group.Wait() }
+	return wakeup.Unpark, func() error { cancel(); return group.Wait() }
 }
 
 // resyncStalledError returns the error that the resync job reports while the remaining blocks cannot be fetched.
@@ -212,7 +257,7 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
 
 // resyncBlock fetches one block from other nodes and stores it. It returns only local errors; if the block cannot
 // be fetched, a later retry asks again.
-func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash) error {
+func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer) error {
 	s := q.s
 	need, err := s.index.RepairNeedOf(h)
 	if err != nil || !need.Needed {
@@ -227,13 +272,15 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash) error {
 	if err != nil {
 		return err
 	}
-	buf, err := s.resyncing.Acquire(ctx)
-	if err != nil {
-		return err
+
+	// Blocks with one copy left keep a fair share of the links, and all others yield to clients. The share grows with
+	// the number of streams, so it must not be granted to the whole window.
+	priority := rpc.Background
+	if lastCopy && q.urgent.TryAcquire(1) {
+		defer q.urgent.Release(1)
+		priority = rpc.Foreground
 	}
-	defer buf.Release()
-	ctx = rpc.WithPriority(ctx, s.repairPriority(h))
-	stored, err := s.fetcher.FetchForRepair(ctx, view, h, need, buf)
+	stored, err := s.fetcher.FetchForRepair(rpc.WithPriority(ctx, priority), view, h, need, buf)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -253,17 +300,10 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash) error {
 	s.env.Count("block_resync_total", 1)
 	s.env.Count("block_resync_bytes_total", float64(len(stored)))
 	s.env.Sometimes("resync brought a block", true)
-	return q.job.Throttle(ctx, int64(len(stored)))
-}
-
-// repairPriority returns the traffic priority for fetching a queued block. A block with one copy left keeps a
-// fair share of the links, and all others yield to clients.
-func (s *Service) repairPriority(h local.Hash) rpc.Priority {
-	lastCopy, err := s.index.Repairs.HasRank(h, 1)
-	if err != nil || lastCopy {
-		return rpc.Foreground
+	if lastCopy {
+		return q.job.Throttle(ctx, int64(len(stored)))
 	}
-	return rpc.Background
+	return q.job.ThrottleItem(ctx, int64(len(stored)))
 }
 
 // recheckTransit surveys the blocks in transit again if that is due, so that resync fetches those whose sender
@@ -294,7 +334,7 @@ func (s *Service) handleRecut(ctx context.Context, _ rt.NodeID,
 	if err != nil {
 		return nil, err
 	}
-	buf, err := s.resyncing.Acquire(ctx)
+	buf, err := s.resyncing.Acquire(ctx, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ type Service struct {
 	endpoint    *rpc.Endpoint
 	group       *rt.Group
 	checkOwners OwnerChecker
-	resyncing   *local.BufferPool // blocks that resync fetches
+	resyncing   *local.SizedPool // blocks that resync fetches
 
 	resync  *resyncJob
 	removal *removalJob
@@ -64,8 +64,9 @@ func New(c Config) *Service {
 	store := c.Blocks.Local
 	r := &Service{env: c.Env, local: store, index: store.Index, fetcher: c.Blocks.Fetcher, blocks: c.Blocks,
 		topology: c.Topology, endpoint: c.Endpoint, group: c.Group, checkOwners: c.CheckOwners,
-		resyncing: store.Memory.NewPool("healing", resyncTasks)}
-	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs}
+		resyncing: store.Memory.NewSizedPool("healing", windowBytes)}
+	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs,
+		window: newFetchWindow(c.Env), urgent: rt.NewSemaphore(c.Env, urgentMax)}
 	r.removal = &removalJob{env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
 	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
 	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock()}

@@ -16,6 +16,9 @@ func addAnswer(results []local.SurveyResult, b transfer.ReplicaBatch, a transfer
 		if held, ok := a.Holding(n); ok {
 			results[at].Holdings = append(results[at].Holdings, held)
 		}
+		if n < len(a.Sizes) {
+			results[at].Size = max(results[at].Size, a.Sizes[n])
+		}
 		results[at].Unanswered = results[at].Unanswered || n >= len(a.Have) || a.Layout < results[at].Layout
 	}
 	markInTransit(results, b, a)

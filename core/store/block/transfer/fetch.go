@@ -39,6 +39,8 @@ type Fetcher struct {
 
 	lock       rt.Locker
 	rangeCache []cachedBlock // oldest first; guarded by lock
+	// repairFetches counts the copies that repairs are fetching from each node. It is guarded by lock.
+	repairFetches map[rt.NodeID]int
 }
 
 // fetchCall is the state of one block fetch from one replica.

@@ -35,6 +35,8 @@ type PresenceResponse struct {
 	Digests [][]byte `cbor:"5,keyasint,omitempty"`
 	// Layout is the responding node's write fence.
 	Layout uint64 `cbor:"6,keyasint,omitempty"`
+	// Sizes has local.BlockState.Size for each requested hash.
+	Sizes []uint32 `cbor:"7,keyasint,omitempty"`
 }
 
 // SetHolding records that the responding node holds a copy or a fragment of block i.
@@ -99,6 +101,7 @@ func (s *server) handlePresenceQuery(_ context.Context, from rt.NodeID, req *Pre
 	states, fence, err := s.local.Index.DescribeBlocks(hashes, req.Digests)
 	resp.Layout = fence
 	for i, state := range states {
+		resp.Sizes = append(resp.Sizes, uint32(state.Size))
 		if state.Present {
 			resp.SetHolding(i, state.Held)
 		}

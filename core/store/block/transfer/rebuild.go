@@ -18,6 +18,8 @@ import (
 const (
 	// rebuildFetchTimeout bounds one fetch of a repair, which fails much earlier if it stops making progress.
 	rebuildFetchTimeout = 24 * time.Hour
+	// repairSpread is the number of concurrent fetches in which repairs are spread over the replicas.
+	repairSpread = 4
 	// recutTimeout is the time that a node has to replace a wrong fragment.
 	recutTimeout = 10 * time.Minute
 )
@@ -123,22 +125,24 @@ type RecutResponse struct{}
 var MethodRecut = rpc.NewMethod[RecutRequest, RecutResponse]("block.recut", rpc.Meta)
 
 // FetchForRepair returns the stored form that a repair needs, in buf. A block that is not erasure coded is fetched
-// from the nearest replica that has it, without being decompressed.
+// from one replica, without being decompressed. If buf is not of the full size, only a copy that fits is accepted.
 func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h local.Hash, need local.RepairNeed,
 	buf *local.Buffer) ([]byte, error) {
-	if need.Coded || need.Present {
+	if (need.Coded || need.Present) && buf.IsFullSize() {
 		return f.rebuild(ctx, view, h, need.Want, buf)
 	}
 	failures := []error{local.ErrNotFound}
-	for _, from := range f.links.orderForRead(view.Targets()) {
-		if from == f.env.Self() {
-			continue
-		}
+	for _, from := range f.orderForRepair(view.Targets()) {
+		f.countRepairFetch(from, 1)
 		stored, err := f.fetchStored(ctx, h, from, buf)
+		f.countRepairFetch(from, -1)
 		if err == nil {
 			err = f.local.Codec.VerifyStored(ctx, stored, h)
 		}
 		switch {
+		case err == nil && !local.HoldingOf(stored).IsCopy() && !buf.IsFullSize():
+			// The replica was trimmed after the survey. The next survey asks for a larger buffer.
+			failures = append(failures, fmt.Errorf("%s: %w", f.topology.Describe(from), local.ErrFragment))
 		case err == nil && !local.HoldingOf(stored).IsCopy():
 			return f.rebuild(ctx, view, h, need.Want, buf)
 		case err == nil || ctx.Err() != nil:
@@ -148,6 +152,39 @@ func (f *Fetcher) FetchForRepair(ctx context.Context, view migration.View, h loc
 		}
 	}
 	return nil, errors.Join(failures...)
+}
+
+// orderForRepair sorts the other replicas of a block by preference. Those in this node's zone come first. Among the
+// remaining connected ones, the nearest is preferred until it has repairSpread more fetches in progress than another.
+// A repair thus uses the uplinks of all zones, and a slow one gets fewer requests because it completes fewer.
+func (f *Fetcher) orderForRepair(replicas []rt.NodeID) []rt.NodeID {
+	var near, remote, offline []rt.NodeID
+	for _, id := range f.links.orderForRead(replicas) {
+		switch {
+		case id == f.env.Self():
+		case !f.endpoint.Connected(id):
+			offline = append(offline, id)
+		case f.topology.SameZone(id):
+			near = append(near, id)
+		default:
+			remote = append(remote, id)
+		}
+	}
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	slices.SortStableFunc(remote, func(a, b rt.NodeID) int {
+		return f.repairFetches[a]/repairSpread - f.repairFetches[b]/repairSpread
+	})
+	return slices.Concat(near, remote, offline)
+}
+
+func (f *Fetcher) countRepairFetch(from rt.NodeID, delta int) {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	if f.repairFetches == nil {
+		f.repairFetches = map[rt.NodeID]int{}
+	}
+	f.repairFetches[from] += delta
 }
 
 // fetchStored fetches the stored form of a block from a node, without verifying it. It has no deadline, since

@@ -22,7 +22,7 @@ type server struct {
 	forwarder     *Forwarder
 	inbound       *local.BufferPool // blocks being received from other nodes
 	serving       *local.BufferPool // blocks being sent to other nodes
-	resyncServing *local.BufferPool // blocks being sent for other nodes' resync
+	resyncServing *local.SizedPool  // blocks being sent for other nodes' resync
 
 	lock         rt.Locker // guards the following fields
 	transfers    map[transferID]*stripedWrite
@@ -32,7 +32,7 @@ type server struct {
 func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 	memory := c.Local.Memory
 	return &server{env: c.Env, local: c.Local, topology: c.Topology, group: c.Group, transit: transit, forwarder: f,
-		inbound: memory.NewPool("inbound", inboundMax), resyncServing: memory.NewPool("helping", resyncServingMax),
+		inbound: memory.NewPool("inbound", inboundMax), resyncServing: memory.NewSizedPool("helping", resyncServingMax),
 		serving: memory.NewPool("serving", servingMax).WithTimeout(servingTimeout), lock: c.Env.NewLock(),
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}}
 }
@@ -107,11 +107,7 @@ func (s *server) handleRefer(ctx context.Context, from rt.NodeID, req *putReques
 // it too; otherwise only the receiver would notice a corrupt copy, and surveys would count that copy forever.
 func (s *server) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ io.Reader) (*getResponse,
 	rpc.Body, error) {
-	from := s.serving
-	if req.Resync {
-		from = s.resyncServing
-	}
-	buf, err := from.Acquire(ctx)
+	buf, err := s.acquireServingBuffer(ctx, req)
 	if err != nil {
 		return nil, rpc.Body{}, err
 	}
@@ -127,6 +123,18 @@ func (s *server) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ 
 		return nil, rpc.Body{}, err
 	}
 	return nil, rpc.ReaderBody(&bufferBody{buf: buf, rest: stored}), nil
+}
+
+func (s *server) acquireServingBuffer(ctx context.Context, req *getRequest) (*local.Buffer, error) {
+	if !req.Resync {
+		return s.serving.Acquire(ctx)
+	}
+	// After an interrupted trim, the file is larger than its record. The read then allocates its own memory.
+	size, err := s.local.Index.StoredSize(req.Hash)
+	if err != nil {
+		return nil, err
+	}
+	return s.resyncServing.Acquire(ctx, size)
 }
 
 // bufferBody is an RPC response body backed by a Buffer. Close releases the buffer.

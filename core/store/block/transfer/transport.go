@@ -20,8 +20,8 @@ const (
 	readingMax = 64
 	inboundMax = 24
 	servingMax = 12
-	// resyncServingMax is the number of buffers for blocks that other nodes fetch for resync.
-	resyncServingMax = 8
+	// resyncServingMax is the total size of the buffers for blocks that other nodes fetch for resync.
+	resyncServingMax = 8 << 20
 	// assemblingMax limits the fragments that the downloads of a node fetch at a time, not counting hedged
 	// requests. The buffers for fragments are bounded by this and by the holders of other buffers, so gatheringMax
 	// is only a backstop.

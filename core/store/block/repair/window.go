@@ -1,0 +1,58 @@
+package repair
+
+import (
+	"context"
+	"time"
+
+	"granary/core/rt"
+)
+
+const (
+	// windowBytes limits the total size of the blocks that resync has in progress. The limit on their number varies
+	// between windowMin and windowMax.
+	windowBytes = 8 << 20
+	windowMin   = 8
+	windowMax   = 128
+	// windowLatency is the time within which a block must be fetched and stored for the window to grow.
+	windowLatency = 500 * time.Millisecond
+)
+
+// fetchWindow limits the number of blocks that resync has in progress. A block that takes less than windowLatency
+// widens it by one, and any other narrows it by one.
+//
+// The window thus doubles with each round trip until the link, the disk or the speed limit is saturated. More blocks
+// would only queue there, and take the share of other background traffic, since streams are served in turn.
+type fetchWindow struct {
+	slots *rt.Semaphore // of which the window itself holds windowMax - size
+	lock  rt.Locker
+	size  int64
+}
+
+func newFetchWindow(env rt.Env) *fetchWindow {
+	w := &fetchWindow{slots: rt.NewSemaphore(env, windowMax), lock: env.NewLock(), size: windowMax}
+	w.reset()
+	return w
+}
+
+// reset returns the window to its initial size.
+func (w *fetchWindow) reset() {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.slots.Overdraw(w.size - windowMin)
+	w.size = windowMin
+}
+
+// acquire waits until another block may start.
+func (w *fetchWindow) acquire(ctx context.Context) error { return w.slots.Acquire(ctx, 1) }
+
+// release ends a block that took the given time.
+func (w *fetchWindow) release(took time.Duration) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	size := min(w.size+1, windowMax)
+	if took >= windowLatency {
+		size = max(w.size-1, windowMin)
+	}
+	w.slots.Release(1 + size - w.size)
+	w.size = size
+}
