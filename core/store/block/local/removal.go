@@ -117,7 +117,7 @@ func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
 		}
 
 		// Remove the file even if there was no record, in order to finish a removal that a crash interrupted.
-		return s.disk.Remove(ctx, h)
+		return s.runBackgroundWrite(ctx, func() error { return s.disk.Remove(ctx, h) })
 	}
 
 	if err = s.withHashLock(ctx, h, locked); err != nil {

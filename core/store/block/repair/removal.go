@@ -1,7 +1,9 @@
 package repair
 
 import (
+	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/job"
@@ -13,9 +15,8 @@ import (
 const RemovalJob = "removal"
 
 const (
-	// removalTasks is the number of blocks removed concurrently. removalBatch is the number of blocks removed
-	// before their queue entries are deleted.
-	removalTasks = 16
+	// removalBatch is the number of blocks removed before their queue entries are deleted. They are removed
+	// concurrently, so that their transactions share a few syncs.
 	removalBatch = 256
 )
 
@@ -37,16 +38,21 @@ func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 	if len(page) == 0 {
 		return next, nil
 	}
-	err = rt.Each(ctx, q.env, RemovalJob, removalTasks, len(page), func(ctx context.Context, i int) error {
-		freed, err := q.local.Remove(ctx, page[i].Hash)
-		if err != nil {
-			return err
-		}
-		return q.job.Throttle(ctx, freed)
+
+	began := q.env.Now()
+	var freed atomic.Int64
+	err = rt.Each(ctx, q.env, RemovalJob, len(page), len(page), func(ctx context.Context, i int) error {
+		size, err := q.local.Remove(ctx, page[i].Hash)
+		freed.Add(size)
+		return err
 	})
 	if err != nil {
 		return 0, err
 	}
+
 	// Delete the queue entries last, so that the removals are repeated after a crash.
-	return 0, q.queue.Dequeue(ctx, page)
+	if err := q.queue.Dequeue(ctx, page); err != nil {
+		return 0, err
+	}
+	return 0, cmp.Or(q.job.Yield(ctx, q.env.Now()-began), q.job.Throttle(ctx, freed.Load()))
 }
