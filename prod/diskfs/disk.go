@@ -324,42 +324,38 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 	return nil
 }
 
-// List implements block.Disk. Each call reads whole directories, so limit should be in the thousands.
-func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
+// List implements block.Disk. Each shard is one directory.
+func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return nil, fmt.Errorf("list blocks: %w", err)
 	}
 	defer func() { <-d.reads }()
-	var page []block.Hash
-	for first := int(after[0]); first < blockDirs && len(page) < limit; first++ {
-		if err := ctx.Err(); err != nil {
-			return nil, fmt.Errorf("list blocks: %w", err)
-		}
-		found, err := listBlockDir(d.blockDir(block.Hash{byte(first)}), byte(first), after)
-		if err != nil {
-			return nil, fmt.Errorf("list blocks: %w", wrapDiskError(err))
-		}
-		page = append(page, found[:min(len(found), limit-len(page))]...)
+	found, err := listBlockDir(d.blockDir(block.Hash{shard}), shard)
+	if err != nil {
+		return nil, fmt.Errorf("list blocks: %w", wrapDiskError(err))
 	}
-	return page, nil
+	return found, nil
 }
 
-// listBlockDir returns the sorted hashes greater than after in one block directory. It ignores files that are not
-// blocks.
-func listBlockDir(path string, first byte, after block.Hash) ([]block.Hash, error) {
+// listBlockDir returns the sorted hashes in one block directory. It ignores files that are not blocks.
+func listBlockDir(path string, shard byte) ([]block.Hash, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	names, err := f.Readdirnames(-1)
-	if err != nil {
-		return nil, err
-	}
 	var found []block.Hash
-	for _, name := range names {
-		if h, ok := parseBlockFileName(name); ok && h[0] == first && h.Compare(after) > 0 {
-			found = append(found, h)
+	for {
+		names, err := f.Readdirnames(1024) // a name takes more memory than its hash
+		if err == io.EOF {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if h, ok := parseBlockFileName(name); ok && h[0] == shard {
+				found = append(found, h)
+			}
 		}
 	}
 	slices.SortFunc(found, block.Hash.Compare)

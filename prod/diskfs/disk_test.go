@@ -175,7 +175,7 @@ func TestListIgnoresOtherFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if page, err := d.List(context.Background(), block.Hash{}, 10); err != nil || len(page) != 0 {
+	if page, err := disktest.ListAll(context.Background(), d); err != nil || len(page) != 0 {
 		t.Fatalf("listed %v, error %v", page, err)
 	}
 }
@@ -316,7 +316,7 @@ func TestDiskGone(t *testing.T) {
 	}
 	ctx := context.Background()
 	_, readErr := d.Read(ctx, block.Hash{1}, nil)
-	_, listErr := d.List(ctx, block.Hash{}, 1)
+	_, listErr := d.List(ctx, 0)
 	for _, err := range []error{readErr, listErr, d.Write(ctx, block.Hash{1}, nil)} {
 		if !errors.Is(err, block.ErrDisk) || errors.Is(err, block.ErrNotFound) {
 			t.Errorf("error %v, want ErrDisk", err)

@@ -399,7 +399,7 @@ func (m *machine) wantFile(data []byte) {
 		if string(got) != string(data) || (data == nil) != errors.Is(err, block.ErrNotFound) {
 			m.t.Errorf("read %d bytes, error %v, want %d bytes", len(got), err, len(data))
 		}
-		page, err := d.List(ctx, block.Hash{}, 10)
+		page, err := d.List(ctx, killed[0])
 		if err != nil || len(page) != map[bool]int{true: 0, false: 1}[data == nil] {
 			m.t.Errorf("listed %v, error %v", page, err)
 		}

@@ -31,7 +31,7 @@ func TestReadOnly(t *testing.T) {
 	env, d, stop = m.open()
 	defer stop()
 	got, err := d.Read(env.Background(), h, nil)
-	if list, e := d.List(env.Background(), block.Hash{}, 9); e != nil || err != nil || len(list) != 1 ||
+	if list, e := d.List(env.Background(), h[0]); e != nil || err != nil || len(list) != 1 ||
 		!bytes.Equal(got, []byte("content")) {
 		t.Errorf("%q, %v, %v, %v", got, err, list, e)
 	}

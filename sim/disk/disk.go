@@ -167,16 +167,20 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 	return nil
 }
 
-// List returns up to limit block hashes greater than after, in ascending order, after one simulated seek.
-func (d *Disk) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
+// List returns the hashes of a shard in ascending order, after one simulated seek unless the shard is empty.
+func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
-		return nil, fmt.Errorf("list after %s: %w", after, err)
+		return nil, fmt.Errorf("list shard %02x: %w", shard, err)
 	}
 	defer d.reads.Release(1)
-	if err := d.simulateIO(0); err != nil {
-		return nil, fmt.Errorf("list after %s: %w", after, err)
+	files, err := d.image.FilesInShards(shard, shard), d.checkUsable()
+	if len(files) > 0 {
+		err = d.simulateIO(0)
 	}
-	return d.image.listFiles(after, limit), nil
+	if err != nil {
+		return nil, fmt.Errorf("list shard %02x: %w", shard, err)
+	}
+	return files, nil
 }
 
 // Usage returns the disk's capacity and free space in bytes. It takes no virtual time.

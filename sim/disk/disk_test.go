@@ -167,7 +167,7 @@ func TestDamage(t *testing.T) {
 		m.image.Dead = true
 		defer func() { m.image.Dead = false }()
 		_, readErr := d.Read(ctx, h, nil)
-		_, listErr := d.List(ctx, block.Hash{}, 5)
+		_, listErr := d.List(ctx, 0)
 		_, usageErr := d.Usage(ctx)
 		for _, err := range []error{readErr, listErr, usageErr, d.Write(ctx, h, nil), d.Remove(ctx, h)} {
 			if !errors.Is(err, block.ErrDisk) {

@@ -233,7 +233,7 @@ func (m *Image) capacityBytes() int64 {
 func (m *Image) UsedBytes() int64 { return m.used }
 
 // Files lists the visible files, in ascending order.
-func (m *Image) Files() []block.Hash { return m.listFiles(block.Hash{}, m.files.Len()) }
+func (m *Image) Files() []block.Hash { return m.FilesInShards(0, 0xff) }
 
 // Peek returns the content of the file named h, or nil, bypassing latency and read errors. The caller must
 // not modify the result.
@@ -244,13 +244,14 @@ func (m *Image) Peek(h block.Hash) []byte {
 	return nil
 }
 
-func (m *Image) listFiles(after block.Hash, limit int) []block.Hash {
+// FilesInShards is like Files for an inclusive range of shards.
+func (m *Image) FilesInShards(firstShard, lastShard byte) []block.Hash {
 	var page []block.Hash
-	m.files.Ascend(&dirEntry{hash: after}, func(f *dirEntry) bool {
-		if len(page) >= limit {
+	m.files.Ascend(&dirEntry{hash: block.Hash{firstShard}}, func(f *dirEntry) bool {
+		if f.hash[0] > lastShard {
 			return false
 		}
-		if f.cached != nil && f.hash != after {
+		if f.cached != nil {
 			page = append(page, f.hash)
 		}
 		return true

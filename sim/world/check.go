@@ -64,15 +64,9 @@ func (i readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte,
 	return append(dst, data...), nil
 }
 
-// List returns up to limit block hashes greater than after, in ascending order.
-func (i readOnlyDisk) List(_ context.Context, after block.Hash, limit int) ([]block.Hash, error) {
-	var page []block.Hash
-	for _, h := range i.Files() {
-		if h.Compare(after) > 0 && len(page) < limit {
-			page = append(page, h)
-		}
-	}
-	return page, nil
+// List returns the hashes of a shard in ascending order.
+func (i readOnlyDisk) List(_ context.Context, shard byte) ([]block.Hash, error) {
+	return i.FilesInShards(shard, shard), nil
 }
 
 // DescribeMigration describes each running machine's view of all nodes' progress in the current layout

@@ -6,9 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/store/block"
 	"granary/core/store/table"
-	"granary/sim/disk"
 )
 
 // newWarmCluster is a cluster whose lanes are open: a first block measured the round trips, a second one asked for
@@ -129,16 +127,8 @@ func TestQuorumCopyIsSentFirst(t *testing.T) {
 	}
 	c.checkBuffersReleased()
 	for _, n := range c.nodes {
-		n.must(func(ctx context.Context, s *Store) error {
-			d, err := disk.Open(n.Env, n.disk)
-			if err != nil {
-				return err
-			}
-			blocks, err := d.List(ctx, block.Hash{}, 10)
-			if len(blocks) != 3 {
-				t.Errorf("%s has %d blocks, want 3", n.Name, len(blocks))
-			}
-			return err
-		})
+		if blocks := n.disk.Files(); len(blocks) != 3 {
+			t.Errorf("%s has %d blocks, want 3", n.Name, len(blocks))
+		}
 	}
 }

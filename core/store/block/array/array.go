@@ -226,14 +226,14 @@ func (a *Array) Remove(ctx context.Context, h block.Hash) error {
 }
 
 // List implements block.Disk. A block on several disks is listed once.
-func (a *Array) List(ctx context.Context, after block.Hash, limit int) ([]block.Hash, error) {
+func (a *Array) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	var all []block.Hash
 	parts := a.MemberDisks()
 	for i, p := range parts {
 		if p.Failed != nil {
 			continue
 		}
-		page, err := p.Disk.List(ctx, after, limit)
+		page, err := p.Disk.List(ctx, shard)
 		if errors.Is(err, block.ErrDisk) && a.TakeOffline(p.ID, err) {
 			continue
 		}
@@ -243,8 +243,7 @@ func (a *Array) List(ctx context.Context, after block.Hash, limit int) ([]block.
 		all = append(all, page...)
 	}
 	slices.SortFunc(all, block.Hash.Compare)
-	all = slices.Compact(all)
-	return all[:max(0, min(limit, len(all)))], nil
+	return slices.Compact(all), nil
 }
 
 // Usage implements block.Disk. It sums the disks in use, excluding disks that are being drained.

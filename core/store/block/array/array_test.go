@@ -138,7 +138,7 @@ func TestFullAndFailedDisks(t *testing.T) {
 		if parts := a.MemberDisks(); parts[1].Failed == nil || parts[0].Failed != nil || parts[2].Failed != nil {
 			t.Errorf("parts %+v", parts)
 		}
-		page, err := d.List(ctx, block.Hash{}, 100)
+		page, err := disktest.ListAll(ctx, d)
 		if err != nil || len(page) != 30-len(onOne) {
 			t.Errorf("%d listed, %v", len(page), err)
 		}

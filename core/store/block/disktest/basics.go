@@ -71,7 +71,7 @@ func testEndedContext(t *testing.T, m DiskHarness) {
 			{"write", func() error { return d.Write(ended, testHash(3), testContent(2, 100)) }},
 			{"remove", func() error { return d.Remove(ended, testHash(3)) }},
 			{"read", func() error { _, err := d.Read(ended, testHash(3), nil); return err }},
-			{"list", func() error { _, err := d.List(ended, block.Hash{}, 9); return err }},
+			{"list", func() error { _, err := d.List(ended, 0); return err }},
 			{"usage", func() error { _, err := d.Usage(ended); return err }},
 		}
 		for _, c := range calls {
@@ -93,44 +93,15 @@ func testList(t *testing.T, m DiskHarness) {
 			}
 		}
 		slices.SortFunc(all, block.Hash.Compare)
-		for _, size := range []int{1, 2, 7, 25, 26, 1000} {
-			if err := wantListing(ctx, d, all, size); err != nil {
-				return fmt.Errorf("pages of %d: %w", size, err)
-			}
-		}
-		for _, size := range []int{0, -1} {
-			if page, err := d.List(ctx, block.Hash{}, size); err != nil || len(page) != 0 {
-				return fmt.Errorf("a page of %d: %d hashes, error %v", size, len(page), err)
-			}
-		}
-		absent := all[3]
-		absent[20]++ // a hash between two existing files
-		page, err := d.List(ctx, absent, 2)
-		if err != nil || !slices.Equal(page, all[4:6]) {
-			return fmt.Errorf("after an absent hash: %v, error %v", page, err)
-		}
-		return nil
+		return wantListing(ctx, d, all)
 	})
 }
 
-// wantListing lists the disk with the given page size and compares the result with the sorted hashes in all.
-func wantListing(ctx context.Context, d block.Disk, all []block.Hash, size int) error {
-	var got []block.Hash
-	for after := (block.Hash{}); ; after = got[len(got)-1] {
-		page, err := d.List(ctx, after, size)
-		if err != nil {
-			return err
-		}
-		if len(page) > size {
-			return fmt.Errorf("a page of %d hashes", len(page))
-		}
-		if len(page) == 0 {
-			break
-		}
-		got = append(got, page...)
-		if len(got) > len(all) {
-			break
-		}
+// wantListing lists the disk and compares the result with the sorted hashes in all.
+func wantListing(ctx context.Context, d block.Disk, all []block.Hash) error {
+	got, err := ListAll(ctx, d)
+	if err != nil {
+		return err
 	}
 	if !slices.Equal(got, all) {
 		return fmt.Errorf("listed %d hashes %v, want %d", len(got), got, len(all))
@@ -170,7 +141,7 @@ func testReopen(t *testing.T, m DiskHarness) {
 				}
 			}
 			slices.SortFunc(all, block.Hash.Compare)
-			return wantListing(ctx, d, all, 4)
+			return wantListing(ctx, d, all)
 		})
 	}
 }
@@ -191,7 +162,7 @@ func testFullDisk(t *testing.T, m DiskHarness) {
 			}
 		}
 		return errors.Join(wantFile(ctx, d, a, testContent(1, 9000)), wantFile(ctx, d, b, testContent(2, 9000)),
-			wantFile(ctx, d, c, nil), wantListing(ctx, d, []block.Hash{a, b}, 10),
+			wantFile(ctx, d, c, nil), wantListing(ctx, d, []block.Hash{a, b}),
 			d.Remove(ctx, b), wantFile(ctx, d, b, nil),
 			d.Write(ctx, a, testContent(3, 4000)), wantFile(ctx, d, a, testContent(3, 4000))) // a smaller file fits
 	})

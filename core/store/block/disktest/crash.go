@@ -66,7 +66,7 @@ func (l *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
 			present[testHash(f)] = data
 		}
 	}
-	return wantListing(ctx, d, present.list(block.Hash{}, fileCount), 4)
+	return wantListing(ctx, d, present.list())
 }
 
 func (l *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {

@@ -17,8 +17,8 @@ import (
 // shrunk.
 type diskOp struct {
 	Kind string // write, read, remove, list
-	File int    // index of the hash; for a list, the hash to start after
-	Size int    // bytes for a write, page size for a list
+	File int    // index of the hash; for a list, of a hash in the shard
+	Size int    // bytes for a write
 }
 
 // fileCount is the number of distinct hashes that plans use.
@@ -31,11 +31,8 @@ func drawPlan(t *rapid.T, n int, kinds ...string) []diskOp {
 			Kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
 			File: rapid.IntRange(0, fileCount-1).Draw(t, "file"),
 		}
-		switch o.Kind {
-		case "write":
+		if o.Kind == "write" {
 			o.Size = rapid.SampledFrom([]int{0, 1, 100, 4095, 4096, 4097, 9000}).Draw(t, "size")
-		case "list":
-			o.Size = rapid.IntRange(1, fileCount+1).Draw(t, "max")
 		}
 		return o
 	})
@@ -45,11 +42,7 @@ func drawPlan(t *rapid.T, n int, kinds ...string) []diskOp {
 // diskModel is an in-memory reference model of a disk.
 type diskModel map[block.Hash][]byte
 
-func (w diskModel) list(after block.Hash, limit int) []block.Hash {
-	all := slices.SortedFunc(maps.Keys(w), block.Hash.Compare)
-	all = slices.DeleteFunc(all, func(h block.Hash) bool { return h.Compare(after) <= 0 })
-	return all[:min(limit, len(all))]
-}
+func (w diskModel) list() []block.Hash { return slices.SortedFunc(maps.Keys(w), block.Hash.Compare) }
 
 // runPlan runs a plan on both the disk and the model and compares the results. file maps the plan's file
 // indexes to hashes.
@@ -71,8 +64,9 @@ func runOp(ctx context.Context, d block.Disk, w diskModel, i int, o diskOp, h bl
 		delete(w, h)
 		return d.Remove(ctx, h)
 	case "list":
-		got, err := d.List(ctx, h, o.Size)
-		if expected := w.list(h, o.Size); err != nil || !slices.Equal(got, expected) {
+		got, err := d.List(ctx, h[0])
+		expected := slices.DeleteFunc(w.list(), func(other block.Hash) bool { return other[0] != h[0] })
+		if err != nil || !slices.Equal(got, expected) {
 			return fmt.Errorf("listed %v, error %v; want %v", got, err, expected)
 		}
 		return nil
@@ -91,7 +85,7 @@ func testAgainstModel(t *testing.T, m DiskHarness) {
 			if err := runPlan(ctx, d, w, plan, testHash); err != nil {
 				return err
 			}
-			return wantListing(ctx, d, w.list(block.Hash{}, fileCount), 3)
+			return wantListing(ctx, d, w.list())
 		})
 	})
 }
@@ -134,12 +128,12 @@ func taskPrivateHash(task, n int) block.Hash {
 func wantDiskMatchesModels(ctx context.Context, d block.Disk, models []diskModel) error {
 	all := diskModel{}
 	for _, w := range models {
-		for _, h := range w.list(block.Hash{}, fileCount) {
+		for _, h := range w.list() {
 			all[h] = w[h]
 			if err := wantFile(ctx, d, h, w[h]); err != nil {
 				return err
 			}
 		}
 	}
-	return wantListing(ctx, d, all.list(block.Hash{}, len(all)), 7)
+	return wantListing(ctx, d, all.list())
 }

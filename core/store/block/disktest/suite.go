@@ -12,6 +12,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/block/local"
 )
 
 // DiskTask is a function that runs on a node with an open disk. ctx ends when the node stops.
@@ -132,17 +133,25 @@ func wantFile(ctx context.Context, d block.Disk, h block.Hash, data []byte) erro
 
 func shortHash(h block.Hash) string { return h.String()[:4] + ".." + h.String()[60:] }
 
-// removeAll removes every file from the disk, page by page.
+// ListAll returns the files of all shards of a disk.
+func ListAll(ctx context.Context, d block.Disk) (all []block.Hash, err error) {
+	for shard := range local.Shards {
+		files, err := d.List(ctx, byte(shard))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, files...)
+	}
+	return all, nil
+}
+
+// removeAll removes every file from the disk.
 func removeAll(ctx context.Context, d block.Disk) error {
-	for {
-		page, err := d.List(ctx, block.Hash{}, 5)
-		if err != nil || len(page) == 0 {
+	files, err := ListAll(ctx, d)
+	for _, h := range files {
+		if err := d.Remove(ctx, h); err != nil {
 			return err
 		}
-		for _, h := range page {
-			if err := d.Remove(ctx, h); err != nil {
-				return err
-			}
-		}
 	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/lib/kv"
 	"granary/core/rt"
@@ -62,8 +63,8 @@ type OfflineChecker struct {
 	partial bool // at least one disk is offline
 }
 
-// listMax is the page size of the disk listings in offline checks.
-const listMax = 4096
+// requeueMax is the number of blocks that QueueMissingForRepair queues per transaction.
+const requeueMax = 4096
 
 // Run checks that every block recorded as present has its file, and that every referenced block is present or
 // queued for repair. Inconsistencies are reported through Fault, not as an error.
@@ -104,19 +105,12 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 
 // checkFiles compares presence records with block files by merging both in hash order.
 func (c *OfflineChecker) checkFiles(ctx context.Context, found *CheckCounts) error {
-	for after, more := (Hash{}), true; more; {
-		page, err := c.Disk.List(ctx, after, listMax)
+	for shard := range Shards {
+		page, err := c.Disk.List(ctx, byte(shard))
 		if err != nil {
 			return err
 		}
-		from, to := append(presenceKey(after), 0), presenceKeysEnd()
-		if after == (Hash{}) {
-			from = presenceKey(after)
-		}
-		if more = len(page) == listMax; more {
-			after = page[len(page)-1]
-			to = append(presenceKey(after), 0)
-		}
+		from, to := presenceRange(byte(shard))
 		c.KV.Ascend(from, to, func(key, value []byte) bool {
 			if known, err := CheckRecord(key, value); !known || err != nil {
 				return true // malformed records are reported by the caller of CheckRecord
@@ -138,13 +132,6 @@ func (c *OfflineChecker) checkFiles(ctx context.Context, found *CheckCounts) err
 		found.Leftover += int64(len(page))
 	}
 	return nil
-}
-
-// presenceKeysEnd returns the exclusive upper bound of the presence record keys.
-func presenceKeysEnd() []byte {
-	end := bytes.Clone(keyPresent)
-	end[len(end)-1]++
-	return end
 }
 
 // checkPresent counts a block that is recorded as present, and reports a fault if its file is missing or,
@@ -199,38 +186,23 @@ func (c *OfflineChecker) isReferenced(h Hash) (live bool) {
 // and returns their number. Use it when the metadata store is older or newer than the disk, as after a
 // restore.
 func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone int, err error) {
-	for after, more := (Hash{}), true; more; {
-		page, err := disk.List(ctx, after, listMax)
+	for shard := range Shards {
+		missing, _, err := listWithoutFile(ctx, store, disk, byte(shard))
 		if err != nil {
 			return gone, err
 		}
-		from, to := append(presenceKey(after), 0), presenceKeysEnd()
-		if more = len(page) == listMax; more {
-			after = page[len(page)-1]
-			to = append(presenceKey(after), 0)
-		}
-		onDisk := map[Hash]bool{}
-		for _, h := range page {
-			onDisk[h] = true
-		}
-		err = store.Update(ctx, func(w kv.Writer) error {
-			var lost [][]byte
-			w.Ascend(from, to, func(key, value []byte) bool {
-				known, err := CheckRecord(key, value)
-				if known && err == nil && !onDisk[Hash(key[len(keyPresent):])] {
-					lost = append(lost, bytes.Clone(key))
+		for page := range slices.Chunk(missing, requeueMax) {
+			err := store.Update(ctx, func(w kv.Writer) error {
+				for _, h := range page {
+					w.Delete(presenceKey(h))
+					queueRepair(w, h, reasonLost) // resync checks for live references
 				}
-				return true
+				return nil
 			})
-			for _, key := range lost {
-				w.Delete(key)
-				queueRepair(w, Hash(key[len(keyPresent):]), reasonLost) // resync checks for live references
+			if err != nil {
+				return gone, err
 			}
-			gone += len(lost)
-			return nil
-		})
-		if err != nil {
-			return gone, err
+			gone += len(page)
 		}
 	}
 	return gone, nil

@@ -18,6 +18,10 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 // Compare orders hashes by their bytes.
 func (h Hash) Compare(o Hash) int { return bytes.Compare(h[:], o[:]) }
 
+// Shards is the number of parts in which a Disk is listed. The shard of a block is the first byte of its hash. A file
+// system cannot list a part of a directory in order, so smaller pages would read each directory many times.
+const Shards = 256
+
 // Errors returned by a Disk, for use with errors.Is.
 var (
 	ErrNotFound = errors.New("block not found")
@@ -47,10 +51,9 @@ type Disk interface {
 	// Remove deletes the file stored under h; a missing file is not an error. The deletion need not survive a
 	// crash, and must work on a full disk.
 	Remove(ctx context.Context, h Hash) error
-	// List returns up to max hashes greater than after, in ascending order. The zero Hash starts at the
-	// beginning, so a file under the zero Hash is never listed. Files written or removed concurrently may or
-	// may not be included.
-	List(ctx context.Context, after Hash, max int) ([]Hash, error)
+	// List returns the hashes of all files in a shard, in ascending order. Files written or removed concurrently
+	// may or may not be included.
+	List(ctx context.Context, shard byte) ([]Hash, error)
 	// Usage returns the disk's total and free space.
 	Usage(ctx context.Context) (DiskUsage, error)
 }

@@ -57,4 +57,10 @@ func hasCopy(r kv.Reader, h Hash) bool {
 
 func presenceKey(h Hash) []byte { return append(append([]byte(nil), keyPresent...), h[:]...) }
 
+// presenceRange returns the key range of the presence records of a shard.
+func presenceRange(shard byte) (lo, hi []byte) {
+	lo = append(append([]byte(nil), keyPresent...), shard)
+	return lo, kv.PrefixEnd(lo)
+}
+
 func decodeStoredSize(record []byte) int64 { return int64(binary.BigEndian.Uint64(record)) }

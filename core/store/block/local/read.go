@@ -110,14 +110,6 @@ func (s *Store) ReportUnreadable(h Hash, err error) {
 	}
 }
 
-// ReportCorruption queues a check of a block. If reportedMax checks are already queued, the block is left to
-// the next pass.
-func (s *Store) ReportCorruption(h Hash) {
-	if s.reported.TryPut(h) {
-		s.Jobs.Scrub.Wake()
-	}
-}
-
 // readVerified reads a block from disk d and reports whether it is intact. An unreadable block is reported as
 // not intact.
 //

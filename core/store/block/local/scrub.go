@@ -4,19 +4,19 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
+	"granary/core/lib/kv"
+	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
 
 const (
 	// scrubGrace is how long a file without a presence record is kept before the scrub removes it.
 	scrubGrace = 24 * time.Hour
-	// ListPageSize is the number of hashes per disk listing. It is large because a real disk reads whole
-	// directories for each listing.
-	ListPageSize = 4096
-	// reportedMax limits the queue of blocks reported as corrupt and not yet checked.
-	reportedMax = 256
+	// confirmTasks is the number of blocks that FindMissing records as missing at a time.
+	confirmTasks = 32
 )
 
 // ScrubResult is the result of a scrub pass for one disk.
@@ -57,52 +57,42 @@ func (s *Store) NewFileScrubber(progress ScrubProgress) *FileScrubber {
 	return &FileScrubber{s, progress}
 }
 
-// CheckReported verifies the blocks that readers have reported as damaged, and queues their repair if necessary.
-func (c *FileScrubber) CheckReported(ctx context.Context) error {
-	for h, ok := c.s.reported.TryGet(); ok; h, ok = c.s.reported.TryGet() {
-		if err := c.s.Reconcile(ctx, h); err != nil {
-			return err
-		}
+// FindMissing queues the repair of the recorded blocks of a shard that have no file, and returns the number of
+// records in the shard.
+func (c *FileScrubber) FindMissing(ctx context.Context, shard byte) (records int64, err error) {
+	missing, records, err := listWithoutFile(ctx, c.s.kv, c.s.disk, shard)
+	if err != nil {
+		return 0, err
 	}
-	return nil
+
+	// Files and records are not one snapshot, so a difference must be confirmed under the hash lock. After the loss
+	// of a disk there are millions, whose transactions have to share their syncs.
+	return records, rt.Each(ctx, c.s.env, "confirm missing blocks", confirmTasks, len(missing),
+		func(ctx context.Context, i int) error {
+			return c.s.withHashLock(ctx, missing[i], func() error { return c.confirmMissing(ctx, missing[i]) })
+		})
 }
 
-// FindMissing looks for recorded blocks that have no file. It merges one page of presence records with the
-// disk listing, in hash order, starting after the given hash.
-func (c *FileScrubber) FindMissing(ctx context.Context, after Hash) (last Hash, n int, err error) {
-	known, err := c.s.Index.ListPresent(after, ListPageSize)
-	if err != nil || len(known) == 0 {
-		return after, 0, err
-	}
-
-	// Files without a record can make the listing longer than the page of records.
-	last = known[len(known)-1]
-	files, err := c.s.disk.List(ctx, after, ListPageSize)
-	for err == nil && len(files)%ListPageSize == 0 && len(files) > 0 && files[len(files)-1].Compare(last) < 0 {
-		var more []Hash
-		if more, err = c.s.disk.List(ctx, files[len(files)-1], ListPageSize); len(more) == 0 {
-			break
-		}
-		files = append(files, more...)
-	}
+// listWithoutFile returns the blocks of a shard that have a presence record but no file, and the number of all records
+// in the shard.
+func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte) (missing []Hash, records int64,
+	err error) {
+	files, err := disk.List(ctx, shard)
 	if err != nil {
-		return after, 0, err
+		return nil, 0, err
 	}
-
-	// The two listings are not one snapshot, so a difference must be confirmed under the hash lock.
-	at := 0
-	for _, h := range known {
-		for at < len(files) && files[at].Compare(h) < 0 {
-			at++
+	lo, hi := presenceRange(shard)
+	records, err = countKeys(store, lo, hi, func(key, _ []byte) bool {
+		if len(key) != len(keyPresent)+len(Hash{}) {
+			return false // CheckRecord reports a malformed key
 		}
-		if at < len(files) && files[at] == h {
-			continue
+		h := Hash(key[len(keyPresent):])
+		if _, found := slices.BinarySearchFunc(files, h, Hash.Compare); !found {
+			missing = append(missing, h)
 		}
-		if err := c.s.withHashLock(ctx, h, func() error { return c.confirmMissing(ctx, h) }); err != nil {
-			return after, 0, err
-		}
-	}
-	return last, len(known), nil
+		return true
+	})
+	return missing, records, err
 }
 
 // confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
@@ -111,12 +101,12 @@ func (c *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 	if here, err := c.s.Index.isPresent(h); err != nil || !here {
 		return err
 	}
-	buf, err := c.s.checking.Acquire(ctx)
+	buf, err := c.s.scrubbing.Acquire(ctx)
 	if err != nil {
 		return err
 	}
-	defer buf.Release()
 	_, err = c.s.disk.Read(ctx, h, buf.Data[:0])
+	buf.Release()
 	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDisk) {
 		return err
 	}
@@ -138,7 +128,7 @@ func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) 
 			return nil
 		}
 
-		buf, err := c.s.checking.Acquire(ctx)
+		buf, err := c.s.scrubbing.Acquire(ctx)
 		if err != nil {
 			return err
 		}

@@ -55,15 +55,18 @@ type Store struct {
 	rows             *RefTable
 	disk             Disk
 	checkSpace       func() error
-	checking         *BufferPool     // stored blocks being verified
-	backgroundWrites *rt.Semaphore   // see backgroundWritesMax
-	reported         *rt.Queue[Hash] // blocks that readers found damaged, until the scrub checks them
+	checking         *BufferPool   // stored blocks being verified
+	backgroundWrites *rt.Semaphore // see backgroundWritesMax
+	scrubbing        *BufferPool   // one buffer for each disk, so that a scrub takes none that writes need
 
 	onCorruptFile func(context.Context, MemberDisk) error
 
 	lock    rt.Locker // guards the following fields
 	hashes  map[Hash]*hashLock
 	waiters map[Hash]*blockWaiters
+	// reported lists the blocks that readers found damaged, until the scrub checks them.
+	reported          []Hash
+	reportsOverflowed bool
 }
 
 // New returns a node's local block store, and attaches it to the hooks of the reference table. The caller must
@@ -79,12 +82,13 @@ func New(c Config) *Store {
 	memory, codecs := NewMemory(c.Env), newBlockCodec(c.Env, c.Compress)
 	codecs.codedSizeMin, codecs.recutting = c.CodedSizeMin, memory.NewFragmentPool("recutting", recuttingMax)
 	c.Rows.index = newIndex(c)
-	return &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
+	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
 		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
-		checking: memory.NewPool("checking", checkingMax), reported: rt.NewQueue[Hash](c.Env, reportedMax),
-		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
-		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
+		checking: memory.NewPool("checking", checkingMax), backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
+		lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
+	s.scrubbing = memory.NewPool("scrubbing", int64(len(s.MemberDisks())))
+	return s
 }
 
 // backgroundWritesMax is the number of files that resync and removal write or delete at a time. A disk queues the

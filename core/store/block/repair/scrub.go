@@ -18,14 +18,14 @@ import (
 const ScrubJob = "scrub"
 
 const (
-	// scrubSpeed is the default rate limit of a scrub, in bytes per second.
+	// scrubSpeed is the default rate limit of a scrub, in bytes per second and disk.
 	scrubSpeed = 16 << 20
 	// scrubInterval is the interval between the starts of consecutive scrubs.
 	scrubInterval = 14 * 24 * time.Hour
 	// scrubPollInterval is how often the wall clock is checked to see whether a scrub is due.
 	scrubPollInterval = time.Hour
-	// scrubPage is the number of blocks checked between saves of the scrub cursor.
-	scrubPage = 64
+	// scrubStepTime is the interval between saves of the scrub's cursors.
+	scrubStepTime = 5 * time.Second
 )
 
 var (
@@ -51,10 +51,10 @@ type ScrubPass struct {
 type scrubState struct {
 	Current ScrubPass `cbor:"1,keyasint"`
 	Last    ScrubPass `cbor:"2,keyasint"` // the last finished pass that verified content
-	// Part is the index in Current.Disks of the disk being checked, or -1 during the initial search for
-	// blocks that are on no disk. Cursor is the last block checked in that phase.
-	Part   int        `cbor:"3,keyasint"`
-	Cursor local.Hash `cbor:"4,keyasint"`
+	// Searched is the number of shards that the initial search for blocks without a file has covered. Cursors has
+	// the position of the subsequent check on each of Current.Disks.
+	Searched int           `cbor:"3,keyasint"`
+	Cursors  []scrubCursor `cbor:"4,keyasint"`
 	// DisksInUse identifies the disks that were in use during the last pass. A change of this set immediately
 	// starts a names-only pass.
 	DisksInUse []string `cbor:"5,keyasint"`
@@ -75,21 +75,22 @@ type scrubJob struct {
 
 	lock      rt.Locker
 	state     scrubState
-	requested bool // StartScrub was called
+	requested bool // a pass that verifies content is wanted before it is due
 
-	// progressStarted is set once the pass has been reported to the job. listed holds the next files to check
-	// on disk listedPart. Only the worker accesses these fields.
+	// progressStarted is set once the pass has been reported to the job. Only the worker accesses it.
 	progressStarted bool
-	listed          []local.Hash
-	listedPart      int
+	// listed has, for each disk, the unchecked files of its current shard. Only the task of that disk accesses them.
+	listed [][]local.Hash
 }
 
 // StartScrub requests a scrub, which starts immediately unless one is already running.
-func (s *Service) StartScrub() {
-	s.scrub.lock.Lock()
-	s.scrub.requested = true
-	s.scrub.lock.Unlock()
-	s.scrub.job.Wake()
+func (s *Service) StartScrub() { s.scrub.requestPass() }
+
+func (c *scrubJob) requestPass() {
+	c.lock.Lock()
+	c.requested = true
+	c.lock.Unlock()
+	c.job.Wake()
 }
 
 // ScrubStatus returns the running or most recent pass, and the last finished pass that verified content.
@@ -132,10 +133,15 @@ func (c *scrubJob) saveState(ctx context.Context) error {
 	return c.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
 }
 
-// runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or checks the next
-// page of the running pass. If there is no work, it returns how long to sleep.
+// runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or continues
+// the running pass. If there is no work, it returns how long to sleep.
 func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if err := c.files.CheckReported(ctx); err != nil {
+	complete, err := c.files.CheckReported(ctx)
+	if !complete && ctx.Err() == nil {
+		c.env.Warn("some reports of damaged blocks could not be checked, so all blocks will be scrubbed")
+		c.requestPass()
+	}
+	if err != nil {
 		return 0, err
 	}
 
@@ -161,7 +167,7 @@ func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 		// The node has restarted during a pass.
 		return 0, c.resumePass(ctx)
 	case running:
-		return 0, c.checkNextPage(ctx)
+		return 0, c.continuePass(ctx)
 	case requested || due <= 0:
 		c.lock.Lock()
 		c.requested = false
@@ -171,14 +177,14 @@ func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	return min(due, scrubPollInterval), nil
 }
 
-// disksInUse returns a sorted fingerprint of the disks in use, including whether each accepts new blocks.
+// disksInUse returns a fingerprint of the disks in use, including whether each accepts new blocks. It also covers
+// their positions, because the cursors of a pass would otherwise apply to the wrong disks after a reordering.
 func (c *scrubJob) disksInUse() (ids []string) {
-	for _, p := range c.local.MemberDisks() {
+	for i, p := range c.local.MemberDisks() {
 		if p.Failed == nil {
-			ids = append(ids, fmt.Sprintf("%s %t", p.ID, p.Weight > 0))
+			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, p.Weight > 0))
 		}
 	}
-	slices.Sort(ids)
 	return ids
 }
 
@@ -193,13 +199,16 @@ func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 		disks = append(disks, r)
 	}
 	c.lock.Lock()
+	if old := c.state.Current; old.Began != 0 && old.Ended == 0 && !old.Names {
+		c.requested = true // the interrupted pass starts again after this one
+	}
 	c.state.Current = ScrubPass{Began: c.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
-	c.state.Part, c.state.Cursor, c.state.DisksInUse, c.state.Seen = -1, local.Hash{}, used, 0
+	c.state.Searched, c.state.Cursors, c.state.DisksInUse, c.state.Seen = 0, make([]scrubCursor, len(disks)), used, 0
 	if !namesOnly {
 		c.state.ageCorruption()
 	}
 	c.lock.Unlock()
-	c.listed = nil
+	c.progressStarted = false
 	c.env.Sometimes("scrub began, for the disks have changed", namesOnly)
 	return c.resumePass(ctx)
 }
@@ -214,37 +223,9 @@ func (c *scrubJob) resumePass(ctx context.Context) error {
 	c.job.BeginPass(2 * n) // each block is counted twice: by FindMissing and on its disk
 	c.lock.Lock()
 	seen := c.state.Seen
+	c.listed = make([][]local.Hash, len(c.state.Cursors))
 	c.lock.Unlock()
 	c.job.AddDone(seen)
-	return c.saveState(ctx)
-}
-
-// checkNextPage checks the next page of blocks, or ends the pass if none remain.
-func (c *scrubJob) checkNextPage(ctx context.Context) error {
-	c.lock.Lock()
-	part, after, pass := c.state.Part, c.state.Cursor, c.state.Current
-	c.lock.Unlock()
-	var last local.Hash
-	var n int
-	var err error
-	switch {
-	case part < 0:
-		last, n, err = c.files.FindMissing(ctx, after)
-	case part < len(pass.Disks):
-		last, n, err = c.checkDiskPage(ctx, part, after)
-	default:
-		return c.endPass(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	c.lock.Lock()
-	if c.state.Cursor = last; n == 0 {
-		c.state.Part, c.state.Cursor = part+1, local.Hash{}
-	}
-	c.state.Seen += int64(n)
-	c.lock.Unlock()
-	c.job.AddDone(int64(n))
 	return c.saveState(ctx)
 }
 
@@ -268,32 +249,6 @@ func (c *scrubJob) UpdateDiskResult(part int, f func(*local.ScrubResult)) {
 	if part >= 0 && part < len(c.state.Current.Disks) {
 		f(&c.state.Current.Disks[part])
 	}
-}
-
-// checkDiskPage checks the next page of files on one disk, starting after the given hash.
-func (c *scrubJob) checkDiskPage(ctx context.Context, part int, after local.Hash) (last local.Hash, n int, err error) {
-	parts := c.local.MemberDisks()
-	if part >= len(parts) || parts[part].Failed != nil {
-		return after, 0, nil
-	}
-	if c.listedPart != part || len(c.listed) == 0 || c.listed[0].Compare(after) <= 0 {
-		c.listedPart = part
-		if c.listed, err = parts[part].Disk.List(ctx, after, local.ListPageSize); err != nil {
-			c.UpdateDiskResult(part, func(r *local.ScrubResult) { r.Failed = err.Error() })
-			return after, 0, nil // continue with the other disks
-		}
-	}
-	for last = after; n < scrubPage && len(c.listed) > 0; n++ {
-		read, err := c.files.CheckFile(ctx, part, parts[part].Disk, c.listed[0])
-		if err == nil {
-			err = c.job.Throttle(ctx, read)
-		}
-		if err != nil {
-			return after, 0, err
-		}
-		last, c.listed = c.listed[0], c.listed[1:]
-	}
-	return last, n, nil
 }
 
 // NamesOnly implements local.ScrubProgress.
