@@ -14,6 +14,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
@@ -42,6 +43,8 @@ type testCluster struct {
 	gc table.GCConfig
 	// compress enables compression on the nodes that boot from now on.
 	compress bool
+	// paced enables the pacing of uplinks on the nodes that boot from now on.
+	paced bool
 }
 
 // testNode is a machine of a cluster and the block store that runs on it.
@@ -145,6 +148,9 @@ func (h *testNode) compose() {
 	h.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: h.local, tables: h.rows}
 	if err := h.store.LoadJobState(); err != nil {
 		panic(err)
+	}
+	if h.c.paced {
+		h.Endpoint.SetHooks(rpc.Hooks{Route: h.Route, Zone: rt.NodeID.Short})
 	}
 	h.Endpoint.Start()
 	h.rows.Start()

@@ -266,3 +266,26 @@ func BenchmarkForm(b *testing.B) {
 		})
 	}
 }
+
+// A SizedPool gives each block a buffer that fits, and is exhausted by bytes, whatever the mix of sizes.
+func TestSizedPoolIsBounded(t *testing.T) {
+	inSim(t, func(ctx context.Context, env *sched.Env) {
+		p := NewMemory(env).NewSizedPool("test", 2*SizeMax)
+		for range 2 {
+			var held []*Buffer
+			for _, size := range []int{1, sizeUnit + sizeSlack, sizeUnit + sizeSlack + 1, 200_000, SizeMax/2 + 1, 0} {
+				b, err := p.Acquire(ctx, size)
+				if err != nil || cap(b.Data) < size || b.IsFullSize() != (size == 0) {
+					t.Fatalf("no suitable buffer for %d bytes: %v", size, err)
+				}
+				held = append(held, b)
+			}
+			if _, err := p.Acquire(ctx, 1); !errors.Is(err, limit.ErrOverloaded) {
+				t.Errorf("a buffer beyond the limit: %v", err)
+			}
+			for _, b := range held {
+				b.Release()
+			}
+		}
+	})
+}

@@ -183,3 +183,17 @@ func TestFullReplicaStillMergesDeletions(t *testing.T) {
 		}
 	}
 }
+
+// Rows that are spread over many hash prefixes, as block references are, move by the hundred in each round trip.
+func TestSyncOfScatteredRows(t *testing.T) {
+	testtier.SkipIfShort(t)
+	const rows = 2048
+	c := newCluster(t, 0)
+	a, b := c.nodes[0], c.nodes[1]
+	for i := range rows {
+		c.mergeRows(b, b.plain, []byte{byte(i)}, marks{fmt.Sprint(i): mark{Stamp: 5}})
+	}
+	if done := c.mustSync(a, b); done.Received != rows || done.Rounds > 5 {
+		t.Errorf("%+v", done)
+	}
+}
