@@ -155,8 +155,11 @@ func (s *snapshotSpace) deleteUntilFree(list []MetadataSnapshot, bytes int64) {
 }
 
 // admitSnapshot makes room for writing a snapshot of the given size to f, which must then be closed with
-// closeSnapshot. It deletes nothing unless the snapshot then fits. Only a snapshot without which the node cannot
-// start may displace the newest one, since a failure would leave neither.
+// closeSnapshot. It deletes nothing unless the snapshot then fits.
+//
+// The newest snapshot is normally spared, since a failure would leave neither. It gives way to a snapshot without
+// which the node cannot start, and to a much smaller one: after a mass deletion, the values that it holds could
+// otherwise prevent its own replacement for ever.
 //
 // Errors: block.ErrDiskFull.
 func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) error {
@@ -164,10 +167,11 @@ func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	spare, newest, _ := s.listExpendable()
-	if required {
-		spare, spareBytes = append(spare, newest...), spareBytes+newestBytes
-	} else {
+	if !required {
 		bytes += snapshotHeadroom
+	}
+	if required || newestBytes > bytes {
+		spare, spareBytes = append(spare, newest...), spareBytes+newestBytes
 	}
 
 	free, err := s.free()

@@ -59,6 +59,11 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 	expect("an unfinished upgrade", !s.makeRoom(total), "12", true)
 	s.upgradeFinished.Store(true)
 	expect("a finished upgrade", !s.makeRoom(total), "1", true)
+
+	create("2020-01-06T00-00-00.000Z.db").Close()
+	total = 2*size + snapshotHeadroom
+	expect("a successor of the same size", s.admitSnapshot(f, size, false) != nil, "61", true)
+	expect("a successor after a mass deletion", s.admitSnapshot(f, 1, false) == nil, "1", false)
 }
 
 func TestIsUpgradeFinished(t *testing.T) {
