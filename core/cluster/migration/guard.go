@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"granary/core/layout"
+	"granary/core/lib/errcode"
 	"granary/core/lib/kv"
-	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
@@ -16,10 +16,10 @@ import (
 var (
 	// ErrOldLayout indicates that the coordinator planned a request with an older layout than the replica's.
 	// The coordinator should fetch the newer layout and resend the request with the same timestamp.
-	ErrOldLayout = rpc.RegisterError("cluster.old_layout", errors.New("planned with an old layout"))
+	ErrOldLayout = errcode.Register("cluster.old_layout", errors.New("planned with an old layout"))
 	// ErrSyncing indicates that the replica is missing acknowledged data, so its response cannot count toward
 	// a quorum.
-	ErrSyncing = rpc.RegisterError("cluster.syncing", errors.New("the replica is not in sync yet"))
+	ErrSyncing = errcode.Register("cluster.syncing", errors.New("the replica is not in sync yet"))
 )
 
 // Plan identifies the layout versions that a coordinator used to route a request.

@@ -3,7 +3,10 @@ package rpc
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
+	"granary/core/lib/errcode"
 	"granary/core/lib/limit"
 	"granary/core/rt"
 )
@@ -94,38 +97,24 @@ type remoteError struct {
 func (e *remoteError) Error() string { return e.text }
 func (e *remoteError) Unwrap() error { return e.base }
 
-// errorRegistry maps between error codes and errors. It is written only during package initialization.
-var errorRegistry struct {
-	byCode map[string]error
-	codes  []string // in order of registration
-}
-
 // RegisterError assigns err a wire code and returns err. When a handler's error matches err under errors.Is,
 // the caller's error then matches it too. If an error matches several registered errors, the code registered
-// first is sent.
+// first is sent, but this package's own codes take precedence.
 //
 // Call it only from package-level variable declarations and init functions. It panics if the code is already
-// registered or too long.
+// registered or too long. Packages that must not depend on the network call errcode.Register instead.
 func RegisterError(code string, err error) error {
-	if errorRegistry.byCode == nil {
-		errorRegistry.byCode = map[string]error{}
-	}
-	if code == "" || len(code) > codeMax || errorRegistry.byCode[code] != nil {
-		rt.Break("error code %q is empty, too long or taken", code)
-	}
-	errorRegistry.byCode[code] = err
-	errorRegistry.codes = append(errorRegistry.codes, code)
-	return err
+	return errcode.Register(code, err)
 }
 
 // toWireError converts an error to its code and message for transmission.
 func toWireError(err error) wireError {
 	f := wireError{text: err.Error()}
-	for _, code := range errorRegistry.codes {
-		if errors.Is(err, errorRegistry.byCode[code]) {
-			f.code = code
-			return f
-		}
+	if codes := errcode.Matching(err); len(codes) > 0 {
+		// A package that does not import this one may have registered its errors earlier.
+		own := slices.IndexFunc(codes, func(code string) bool { return strings.HasPrefix(code, "rpc.") })
+		f.code = codes[max(own, 0)]
+		return f
 	}
 	if call := (*Error)(nil); errors.As(err, &call) {
 		f.code = call.Code // forward the code received from another node
@@ -135,7 +124,7 @@ func toWireError(err error) wireError {
 
 // toError converts a received wireError to an error that wraps the error registered for its code.
 func (f wireError) toError() error {
-	return &remoteError{text: f.text, base: errorRegistry.byCode[f.code]}
+	return &remoteError{text: f.text, base: errcode.Lookup(f.code)}
 }
 
 // errorKind returns the error kind that corresponds to a failed response's status.

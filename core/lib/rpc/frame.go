@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/lib/errcode"
 	"granary/core/lib/hlc"
 )
 
@@ -17,7 +18,7 @@ const (
 	dataMax = payloadMax - headerSize
 	// methodMax, codeMax and textMax limit the length of a method name, an error code and an error message.
 	methodMax = 64
-	codeMax   = 64
+	codeMax   = errcode.LengthMax
 	textMax   = 1 << 10
 
 	magic             = "granary"

@@ -59,6 +59,27 @@ func TestLattice(t *testing.T) {
 	}
 }
 
+// The lattice restricts only direct imports, but a node's own blocks must not depend on rpc indirectly either.
+func TestLocalBlocksDoNotDependOnRPC(t *testing.T) {
+	imports := map[string][]string{}
+	for _, p := range listOf(t, rootOf(t)) {
+		imports[p.Path] = p.Imports
+	}
+	reached := []string{"core/store/block/local"}
+	for i := 0; i < len(reached); i++ {
+		for _, imp := range imports[reached[i]] {
+			if to := relativePath(imp); to == "core/lib/rpc" {
+				t.Errorf("%s depends on rpc through %s", reached[0], reached[i])
+			} else if !slices.Contains(reached, to) {
+				reached = append(reached, to)
+			}
+		}
+	}
+	if len(reached) == 1 {
+		t.Errorf("%s was not found", reached[0])
+	}
+}
+
 // TestLatticeRejectsImports has one import per rule, with a word from the expected reason for rejecting it,
 // or "" if it is allowed.
 func TestLatticeRejectsImports(t *testing.T) {

@@ -7,14 +7,14 @@ import (
 	"fmt"
 
 	"granary/core/lib/codec"
+	"granary/core/lib/errcode"
 	"granary/core/lib/kv"
-	"granary/core/lib/rpc"
 	"granary/core/store/table/merkle"
 )
 
 // ErrUnreadable means that a stored row fails its checksum. The row exists, but its content is unknown. The
 // replica neither returns the row nor votes on it until it has been repaired from other replicas.
-var ErrUnreadable = rpc.RegisterError("table.unreadable", errors.New("unreadable row"))
+var ErrUnreadable = errcode.Register("table.unreadable", errors.New("unreadable row"))
 
 // unreadableError is an ErrUnreadable that carries the row's local key.
 type unreadableError struct {
