@@ -184,8 +184,8 @@ func (a *quorumReader) timeQuorumRead(how readStrategy) (time.Duration, error) {
 		})
 	for heard := 0; heard < 2; {
 		wait := time.Duration(0)
-		if rtt, ok := a.endpoint.RTT(a.replicas[1]); ok && how.hedge {
-			wait = rtt.Mean + 4*rtt.Dev
+		if how.hedge {
+			wait = a.endpoint.Estimate(a.replicas[1]).RTT.Upper()
 		}
 		reply, err := round.Next(ctx, wait)
 		switch {

@@ -194,7 +194,7 @@ func (c *Cluster) distanceTo(cache *derivedState, self, id rt.NodeID) time.Durat
 	if cache.sameZone(self, id) {
 		return 0
 	}
-	if rtt, ok := c.endpoint.RTT(id); ok {
+	if rtt := c.endpoint.Estimate(id).RTT; rtt.IsKnown() {
 		return rtt.Mean
 	}
 	return unknownRTT
@@ -227,11 +227,11 @@ func (c *Cluster) HedgeDelay(nodes []rt.NodeID) time.Duration {
 		if id == c.env.Self() {
 			continue
 		}
-		rtt, ok := c.endpoint.RTT(id)
-		if !ok {
+		rtt := c.endpoint.Estimate(id).RTT
+		if !rtt.IsKnown() {
 			return hedgeDelayUnknown
 		}
-		longest = max(longest, rtt.Mean+4*rtt.Dev)
+		longest = max(longest, rtt.Upper())
 	}
 	return longest
 }

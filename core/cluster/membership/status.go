@@ -163,10 +163,8 @@ func (c *Cluster) Status() Status {
 		n.Connected, n.Disks, n.Starts = c.isReachable(id), c.DiskStateOf(id), c.bootCount(id)
 		n.Path, _ = c.endpoint.PathTo(id)
 		n.NoOpenPort = n.Path.Kind == rpc.Reversed
-		if rtt, ok := c.endpoint.RTT(id); ok {
-			n.RTT = rtt.Mean
-		}
-		n.Bandwidth, n.Link = uint64(c.endpoint.Bandwidth(id)), c.endpoint.Link(id)
+		estimate := c.endpoint.Estimate(id)
+		n.RTT, n.Bandwidth, n.Link = estimate.RTT.Mean, uint64(estimate.SaturatedRate), c.endpoint.Link(id)
 		n.Program, n.Unconfirmed = c.buildInfoOf(id), slices.Contains(unconfirmed, id)
 		s.Nodes = append(s.Nodes, n)
 	}

@@ -95,7 +95,7 @@ func (r *dialRace) run() {
 
 // headStartFor returns how long to wait for a direct connection to a peer before trying other paths as well.
 func (t *Transport) headStartFor(peer rt.NodeID) time.Duration {
-	rtt, _ := t.endpoint.RTT(peer)
+	rtt := t.endpoint.Estimate(peer).RTT
 	t.lock.Lock()
 	defer t.lock.Unlock()
 	if t.peerOf(peer).undiallable {

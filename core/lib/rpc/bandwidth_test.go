@@ -24,7 +24,7 @@ func TestBandwidth(t *testing.T) {
 		w.do(func() { take(t, w, 1000) })
 		w.pass(time.Second)
 	}
-	if got := w.ep[0].Bandwidth(w.peer()); got != 0 {
+	if got := w.ep[0].Estimate(w.peer()).SaturatedRate; got != 0 {
 		t.Errorf("a line that rested has %d bytes per second, want none measured", got)
 	}
 	left := 8
@@ -37,10 +37,10 @@ func TestBandwidth(t *testing.T) {
 		})
 	}
 	w.until(func() bool { return left == 0 })
-	if got := w.ep[0].Bandwidth(w.peer()); got < rate*9/10 || got > rate*11/10 {
+	if got := w.ep[0].Estimate(w.peer()).SaturatedRate; got < rate*9/10 || got > rate*11/10 {
 		t.Errorf("%d bytes per second, the line takes %d", got, rate)
 	}
-	if got := w.ep[0].Bandwidth(w.ep[0].Self()); got != 0 {
+	if got := w.ep[0].Estimate(w.ep[0].Self()).SaturatedRate; got != 0 {
 		t.Errorf("to itself: %d", got)
 	}
 }

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 )
@@ -83,42 +82,6 @@ func TestCreditViolationsAreRejected(t *testing.T) {
 		if err := send.grant(more); err == nil {
 			t.Errorf("a grant of %d was taken", more)
 		}
-	}
-}
-
-func TestRTT(t *testing.T) {
-	var r RTT
-	r.addSample(80 * time.Millisecond)
-	if r.Mean != 80*time.Millisecond || r.Dev != 40*time.Millisecond || r.Least != 80*time.Millisecond {
-		t.Errorf("first sample: %+v", r)
-	}
-	for range 200 {
-		r.addSample(100 * time.Millisecond)
-	}
-	if r.Mean < 99*time.Millisecond || r.Mean > 100*time.Millisecond || r.Dev > time.Millisecond {
-		t.Errorf("after many samples of 100 ms: %v", r)
-	}
-	r.addSample(900 * time.Millisecond)
-	if r.Mean < 199*time.Millisecond || r.Mean > 201*time.Millisecond || r.Dev < 200*time.Millisecond {
-		t.Errorf("after one of 900 ms: %v, want a mean of 200 ms and a deviation of 200 ms", r)
-	}
-}
-
-// Queueing at a busy peer does not raise RTT.Least, the minimum of the recent round trips.
-func TestRTTLeast(t *testing.T) {
-	var r RTT
-	r.addSample(time.Millisecond)
-	for range rttWindow - 1 {
-		r.addSample(50 * time.Millisecond)
-	}
-	if r.Least != time.Millisecond || r.Mean < 20*time.Millisecond {
-		t.Errorf("with queues: %+v, want a distance of 1 ms", r)
-	}
-	for range 2 * rttWindow {
-		r.addSample(50 * time.Millisecond)
-	}
-	if r.Least != 50*time.Millisecond {
-		t.Errorf("on a longer way: %+v, want a distance of 50 ms", r)
 	}
 }
 

@@ -340,6 +340,7 @@ func (t *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, to rt.Node
 		ep.env.Observe("rpc_peer_call_seconds", seconds, "peer", to.Short(), "class", class)
 	}
 	if err == nil {
+		ep.recordResponse(to, info.class)
 		return
 	}
 	kind := "other"

@@ -83,14 +83,14 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		ep.lock.Unlock()
 	}()
 	dialled := func(c *conn) {
-		now, rate := ep.env.Now(), lowerRate(ep.OutboundRate(p.id), ep.InboundRate(p.id))
+		now, estimate := ep.env.Now(), ep.Estimate(p.id)
 		ep.lock.Lock()
 		defer ep.lock.Unlock()
 		p.parallelDials--
 		if c != nil {
 			p.parallel = append(p.parallel, c)
 		}
-		if c == nil || !ParallelConnsHelp(p.rtt.Least, rate) {
+		if c == nil || !ParallelConnsHelp(estimate.RTT.Least, estimate.Limit()) {
 			p.parallelWanted = 0 // stop dialling until the next EnsureParallelConns
 		}
 		ep.startParallelDials(p, now)

@@ -7,43 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/lib/link"
 	"granary/core/rt"
 )
-
-// RTT is an estimate of the round-trip time to a peer.
-type RTT struct {
-	Mean time.Duration // exponentially weighted, 1/8 for each sample
-	Dev  time.Duration // mean deviation, 1/4 for each sample
-	// Least is the minimum over at least the last rttWindow samples. It approximates the path latency without
-	// queueing delay, like min_rtt in BBR.
-	Least time.Duration
-
-	windowMin time.Duration // minimum in this window; Least also covers the previous window
-	samples   int           // number of samples in this window
-}
-
-// rttWindow is the number of samples per window of the minimum RTT. An increase in path latency is detected
-// after two windows. A window lasts about a minute, because under load every ping may be queued for many
-// seconds in a row.
-const rttWindow = 64
-
-// addSample updates the estimate, using the algorithm of RFC 6298, section 2, in integer arithmetic.
-func (r *RTT) addSample(sample time.Duration) {
-	sample = max(sample, 1)
-	if r.Mean == 0 {
-		*r = RTT{Mean: sample, Dev: sample / 2, Least: sample, windowMin: sample, samples: 1}
-		return
-	}
-	if r.samples == rttWindow {
-		r.Least, r.windowMin, r.samples = r.windowMin, sample, 0
-	}
-	r.windowMin = min(r.windowMin, sample)
-	r.Least = min(r.Least, sample)
-	r.samples++
-	diff := sample - r.Mean
-	r.Mean += diff / 8
-	r.Dev += (max(diff, -diff) - r.Dev) / 4
-}
 
 // peer is an endpoint's state for one remote node. It is guarded by the endpoint's lock.
 type peer struct {
@@ -59,14 +25,14 @@ type peer struct {
 	failures     int     // consecutive failed dials
 	retryAt      time.Duration
 	lastErr      error
-	rtt          RTT
 	feature      uint32 // feature level in the peer's last hello
 	greeted      bool
 
 	parallelWanted, parallelDials int
 
-	bandwidth bandwidthEstimator // not guarded by the endpoint's lock
-	link      peerLink
+	// These fields are not guarded by the endpoint's lock.
+	estimator *link.Estimator
+	traffic   peerTraffic
 }
 
 // connSlot holds one dialled connection, or the dial in progress for it.
@@ -81,25 +47,10 @@ func (s *connSlot) isUsable() bool { return s.c != nil && !s.c.unusable.Load() }
 func (ep *Endpoint) getOrCreatePeer(id rt.NodeID) *peer {
 	p := ep.peers[id]
 	if p == nil {
-		p = &peer{id: id, bulk: make([]connSlot, ep.cfg.BulkConnsMax)}
+		p = &peer{id: id, bulk: make([]connSlot, ep.cfg.BulkConnsMax), estimator: link.NewEstimator(ep.env.NewLock())}
 		ep.peers[id] = p
 	}
 	return p
-}
-
-// RTT returns the estimated round-trip time to a peer, measured by pings on the Meta connection. ok is false
-// before the first measurement. The RTT to the local node is 0.
-func (ep *Endpoint) RTT(id rt.NodeID) (rtt RTT, ok bool) {
-	if id == ep.self {
-		return RTT{}, true
-	}
-	ep.lock.Lock()
-	defer ep.lock.Unlock()
-	p := ep.peers[id]
-	if p == nil || p.rtt.Mean == 0 {
-		return RTT{}, false
-	}
-	return p.rtt, true
 }
 
 // FeatureLevel returns the feature level that the peer announced in its latest hello. ok is false before the first
@@ -137,7 +88,8 @@ func (ep *Endpoint) Disconnect(id rt.NodeID) {
 		}
 	}
 	if p != nil {
-		p.rtt, p.failures, p.retryAt, p.called = RTT{}, 0, 0, false
+		p.estimator.ResetRTT()
+		p.failures, p.retryAt, p.called = 0, 0, false
 		ep.prunePeer(p)
 	}
 	ep.lock.Unlock()
@@ -163,10 +115,7 @@ func (ep *Endpoint) Preconnect(id rt.NodeID) {
 }
 
 func (ep *Endpoint) recordRTT(p *peer, sample time.Duration) {
-	ep.lock.Lock()
-	p.rtt.addSample(sample)
-	mean := p.rtt.Mean
-	ep.lock.Unlock()
+	mean := p.estimator.RecordRTT(sample).Mean
 	ep.env.Gauge("rpc_rtt_seconds", mean.Seconds(), "peer", p.id.Short())
 }
 

@@ -43,7 +43,7 @@ type pathMeasurements struct {
 	delivered  pace.RateMeter
 	received   int64 // the peer's count of Bulk bytes in the last report
 	reportedAt time.Duration
-	admitted   int64         // peerLink.admitted when last checked
+	admitted   int64         // peerTraffic.admitted when last checked
 	activeAt   time.Duration // when data was last seen to leave or arrive
 }
 
@@ -89,7 +89,7 @@ func (c *conn) recordPing(token uint64) {
 // recordPong updates the base round-trip time and, unless either node is sending data, the jitter.
 func (c *conn) recordPong(now, rtt time.Duration) {
 	c.ep.classifyLink(c.peer)
-	probedAt := time.Duration(c.peer.link.probedAt.Load())
+	probedAt := time.Duration(c.peer.traffic.probedAt.Load())
 	idle := !c.ep.uplink.probing.Load() && (probedAt == 0 || now-probedAt > time.Second)
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -116,13 +116,14 @@ func (c *conn) onProbe(b []byte) error {
 	if err != nil {
 		return err
 	}
-	sentAt, now, link := words[0], c.env.Now(), &c.peer.link
-	link.rate.Store(words[1])
-	link.probedAt.Store(int64(now))
+	sentAt, now, traffic := words[0], c.env.Now(), &c.peer.traffic
+	c.peer.estimator.RecordPeerLimit(now, words[1])
+	traffic.probedAt.Store(int64(now))
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	delay := max(c.measured.inbound.Add(now, now-time.Duration(sentAt)), 0)
-	return c.enqueueControlFrame(encodeWordsFrame(kindReport, sentAt, int64(now), int64(delay), link.received.Load()))
+	return c.enqueueControlFrame(encodeWordsFrame(kindReport, sentAt, int64(now), int64(delay),
+		traffic.received.Load()))
 }
 
 // onReport records the answer to a probe.
@@ -136,6 +137,7 @@ func (c *conn) onReport(b []byte) error {
 	if rtt < 0 {
 		return fmt.Errorf("%w: report of a probe that was never sent", errFrame)
 	}
+	c.peer.estimator.RecordResponse()
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	p := &c.measured
@@ -238,7 +240,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 	var conns []*conn
 	ep.lock.Lock()
 	for _, c := range ep.conns {
-		if c.peer.link.paced.Load() && (c == c.peer.meta.c || c.class == Bulk && !c.parallel && !c.isIdleBulk()) {
+		if c.peer.isPaced() && (c == c.peer.meta.c || c.class == Bulk && !c.parallel && !c.isIdleBulk()) {
 			conns = append(conns, c)
 		}
 	}
@@ -246,7 +248,8 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 	var blocked []*peer
 	for _, c := range conns {
 		c.lock.Lock()
-		if admitted := c.peer.link.admitted.Load(); admitted != c.measured.admitted || c.peer.link.waiting.Load() > 0 {
+		admitted := c.peer.traffic.admitted.Load()
+		if admitted != c.measured.admitted || c.peer.traffic.waiting.Load() > 0 {
 			c.measured.admitted, c.measured.activeAt = admitted, now
 		}
 		switch {

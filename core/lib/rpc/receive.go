@@ -114,7 +114,7 @@ func (f *frameReader) read(p []byte) (int, error) {
 		f.c.lastRead.Store(int64(f.c.env.Now()))
 		f.c.ep.counters.receivedBytes.Add(int64(n))
 		if f.c.class == Bulk {
-			f.c.peer.link.received.Add(int64(n))
+			f.c.peer.traffic.received.Add(int64(n))
 		}
 	}
 	return n, err

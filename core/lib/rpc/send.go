@@ -255,7 +255,7 @@ func (c *conn) writeBatch(batch, large []byte) error {
 		}
 		c.lastWrite.Store(int64(c.env.Now()))
 		c.ep.counters.sentBytes.Add(int64(len(b)))
-		c.peer.bandwidth.sent.Add(int64(len(b)))
+		c.peer.traffic.sent.Add(int64(len(b)))
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/lib/link"
 	"granary/core/lib/pace"
 	"granary/core/rt"
 )
@@ -15,16 +16,11 @@ import (
 // Meta calls are never delayed. See core/lib/pace/DESIGN.md.
 
 const (
-	// pacedRTTMin is the round-trip time below which a peer is on the local network, even if it is in another
-	// zone. Its traffic does not cross the uplink, and its delays are mostly those of busy processors.
-	pacedRTTMin = 2 * time.Millisecond
 	// ungatedBytesMax is the size up to which the first frame of a message bypasses the gates.
 	ungatedBytesMax = 2 << 10
 	// parallelBytesMin is the bandwidth-delay product from which parallel connections are worthwhile. Below
 	// it, a single connection fills the link within three round trips.
 	parallelBytesMin = 128 << 10
-	// peerRateMemory is how long the rate that a peer announced is assumed to hold.
-	peerRateMemory = 10 * time.Minute
 )
 
 // uplink is an endpoint's state for pacing and bandwidth limits.
@@ -38,6 +34,8 @@ type uplink struct {
 	foreground atomic.Bool
 	// external is the total number of bytes that passed paceExternal, most recently at externalAt.
 	external, externalAt atomic.Int64
+	// backlogChecks counts the calls of sampleBandwidth.
+	backlogChecks int
 
 	lock       rt.Locker
 	controller pace.Controller
@@ -49,35 +47,34 @@ func newUplink(env rt.Env) *uplink {
 		wake: env.NewWaiter(), lock: env.NewLock()}
 }
 
-// peerLink describes the Bulk traffic with one peer. It needs no lock.
-type peerLink struct {
-	remote   atomic.Bool  // the peer is in another zone, so the limits apply
-	paced    atomic.Bool  // it is also beyond the local network
-	admitted atomic.Int64 // total bytes that have passed the gates
-	waiting  atomic.Int64 // bytes waiting at the gates
-	received atomic.Int64 // total bytes from the peer
-	// rate is the peer's own sending rate, or 0 if it has none, according to its probe at probedAt.
-	rate, probedAt atomic.Int64
+// sendLimit returns the lower of the uplink's capacity and the upload limit, or 0 if neither is known.
+func (u *uplink) sendLimit(now time.Duration) int64 {
+	u.lock.Lock()
+	defer u.lock.Unlock()
+	return link.LowerLimit(u.controller.Capacity(now), u.upload.Rate())
 }
 
-// classifyLink decides which gates apply to a peer.
-func (ep *Endpoint) classifyLink(p *peer) {
-	if ep.hooks.Zone == nil {
-		return
-	}
-	zone := ep.hooks.Zone(p.id)
-	remote := zone == "" || zone != ep.hooks.Zone(ep.self)
-	rtt, _ := ep.RTT(p.id)
-	p.link.remote.Store(remote)
-	p.link.paced.Store(remote && rtt.Least >= pacedRTTMin)
+// peerTraffic counts the traffic with one peer. It needs no lock.
+type peerTraffic struct {
+	admitted atomic.Int64 // total bytes that have passed the gates
+	waiting  atomic.Int64 // bytes waiting at the gates
+	sent     atomic.Int64 // total bytes written to the peer's connections
+	received atomic.Int64 // total Bulk bytes from the peer
+	probedAt atomic.Int64 // when the peer's latest probe arrived
 }
+
+// isLimited reports whether the bandwidth limits apply to a peer, which may be nil.
+func (p *peer) isLimited() bool { return p != nil && p.estimator.Class() != link.Local }
+
+// isPaced reports whether pacing applies to a peer, which may be nil.
+func (p *peer) isPaced() bool { return p != nil && p.estimator.Class() == link.Remote }
 
 // sendQuantum returns the maximum payload of the next data frame.
 func (c *conn) sendQuantum() int {
 	n := dataMax
-	if c.class == Bulk && c.peer.link.remote.Load() {
+	if c.class == Bulk && c.peer.isLimited() {
 		n = c.ep.uplink.upload.Quantum(n)
-		if c.peer.link.paced.Load() {
+		if c.peer.isPaced() {
 			n = c.ep.uplink.paced.Quantum(n)
 		}
 	}
@@ -86,17 +83,17 @@ func (c *conn) sendQuantum() int {
 
 // awaitUplink blocks until n bytes may be sent on the connection.
 func (c *conn) awaitUplink(ctx context.Context, n int) error {
-	link, u := &c.peer.link, c.ep.uplink
-	if c.class != Bulk || !link.remote.Load() {
+	traffic, u := &c.peer.traffic, c.ep.uplink
+	if c.class != Bulk || !c.peer.isLimited() {
 		return nil
 	}
 	background := PriorityOf(ctx) == Background
-	link.waiting.Add(int64(n))
-	defer link.waiting.Add(-int64(n))
-	if err := u.upload.Wait(ctx, n, background); err != nil || !link.paced.Load() {
+	traffic.waiting.Add(int64(n))
+	defer traffic.waiting.Add(-int64(n))
+	if err := u.upload.Wait(ctx, n, background); err != nil || !c.peer.isPaced() {
 		return err
 	}
-	link.admitted.Add(int64(n))
+	traffic.admitted.Add(int64(n))
 	return u.awaitPacing(ctx, n, background)
 }
 
@@ -123,7 +120,7 @@ func (u *uplink) awaitPacing(ctx context.Context, n int, background bool) error 
 // callers' bounded concurrency then slow the sender.
 func (c *conn) awaitDownlink(ctx context.Context, n int) error {
 	gate := c.ep.uplink.download
-	if c.class != Bulk || gate.Rate() == 0 || !c.peer.link.remote.Load() {
+	if c.class != Bulk || gate.Rate() == 0 || !c.peer.isLimited() {
 		return nil
 	}
 	return gate.Wait(ctx, n, PriorityOf(ctx) == Background)
@@ -142,7 +139,7 @@ func (c *conn) awaitDownlinkForMessage(ctx context.Context, n int) error {
 // ctx is done first, it returns the context's error.
 func (ep *Endpoint) ThrottleRelayed(ctx context.Context, from, to rt.NodeID, n int) error {
 	throttle := func(gate *pace.Gate, peer rt.NodeID) error {
-		if gate.Rate() == 0 || !ep.isRemote(peer) || n <= ungatedBytesMax && gate.Overdraw(n) {
+		if gate.Rate() == 0 || !ep.findPeer(peer).isLimited() || n <= ungatedBytesMax && gate.Overdraw(n) {
 			return nil
 		}
 		return gate.Wait(ctx, n, false)
@@ -153,15 +150,10 @@ func (ep *Endpoint) ThrottleRelayed(ctx context.Context, from, to rt.NodeID, n i
 	if err := throttle(ep.uplink.upload, to); err != nil || n <= ungatedBytesMax {
 		return err
 	}
-	if p := ep.findPeer(to); p != nil && p.link.paced.Load() {
+	if ep.findPeer(to).isPaced() {
 		return ep.paceExternal(ctx, n)
 	}
 	return nil
-}
-
-func (ep *Endpoint) isRemote(id rt.NodeID) bool {
-	p := ep.findPeer(id)
-	return p != nil && p.link.remote.Load()
 }
 
 // findPeer returns the state of a peer, or nil if there is none.
@@ -224,11 +216,11 @@ func (ep *Endpoint) maintainUplink(conns []*conn) {
 		if c.class != Meta {
 			continue
 		}
-		if ep.classifyLink(c.peer); c.peer.link.paced.Load() {
-			link, name := ep.Link(c.peer.id), c.peer.id.Short()
-			ep.env.Gauge("rpc_link_rate_bytes_per_second", float64(link.Rate), "peer", name)
-			ep.env.Gauge("rpc_link_queue_delay_seconds", link.QueueDelay.Seconds(), "peer", name)
-		} else if c.peer.link.waiting.Load() > 0 && c == ep.probeConn(c.peer.id) {
+		if ep.classifyLink(c.peer); c.peer.isPaced() {
+			status, name := ep.Link(c.peer.id), c.peer.id.Short()
+			ep.env.Gauge("rpc_link_rate_bytes_per_second", float64(status.Rate), "peer", name)
+			ep.env.Gauge("rpc_link_queue_delay_seconds", status.QueueDelay.Seconds(), "peer", name)
+		} else if c.peer.traffic.waiting.Load() > 0 && c == ep.probeConn(c.peer.id) {
 			c.sendProbe(ep.uplink.upload.Rate()) // the peer needs the rate for ExtendTimeout
 		}
 	}
@@ -266,7 +258,7 @@ func (ep *Endpoint) Uplink() UplinkStatus {
 		s.QueueDelay = u.sample.Delay
 	}
 	u.lock.Unlock()
-	s.Rate = lowerRate(s.Capacity, s.UploadLimit)
+	s.Rate = link.LowerLimit(s.Capacity, s.UploadLimit)
 	s.Bottleneck = s.Rate != 0
 	if ep.cfg.UploadLimit.Varies() {
 		s.UploadTimetable = ep.cfg.UploadLimit.String()
@@ -275,14 +267,6 @@ func (ep *Endpoint) Uplink() UplinkStatus {
 		s.DownloadTimetable = ep.cfg.DownloadLimit.String()
 	}
 	return s
-}
-
-// lowerRate returns the lower of two rates, of which 0 means unlimited.
-func lowerRate(a, b int64) int64 {
-	if a == 0 || b == 0 {
-		return max(a, b)
-	}
-	return min(a, b)
 }
 
 // LinkStatus describes the current Bulk traffic from this node to a peer. It is zero between transfers, and
@@ -295,7 +279,7 @@ type LinkStatus struct {
 // Link returns the state of the link to a peer.
 func (ep *Endpoint) Link(id rt.NodeID) LinkStatus {
 	c, now := ep.probeConn(id), ep.env.Now()
-	if c == nil {
+	if c == nil || !c.peer.isPaced() {
 		return LinkStatus{}
 	}
 	c.lock.Lock()
@@ -304,40 +288,6 @@ func (ep *Endpoint) Link(id rt.NodeID) LinkStatus {
 		return LinkStatus{}
 	}
 	return LinkStatus{Rate: c.measured.delivered.Rate(), QueueDelay: c.measured.queueDelay()}
-}
-
-// InboundRate returns the rate to which the peer's uplink or a bandwidth limit restricts Bulk data from a
-// peer, in bytes per second. It returns 0 if no restriction is known.
-func (ep *Endpoint) InboundRate(id rt.NodeID) int64 {
-	p := ep.findPeer(id)
-	if p == nil || !p.link.remote.Load() {
-		return 0
-	}
-	rate := p.link.rate.Load()
-	if ep.env.Now()-time.Duration(p.link.probedAt.Load()) > peerRateMemory {
-		rate = 0
-	}
-	return lowerRate(rate, ep.uplink.download.Rate())
-}
-
-// OutboundRate is like InboundRate, for data to the peer.
-func (ep *Endpoint) OutboundRate(id rt.NodeID) int64 {
-	if !ep.isRemote(id) {
-		return 0
-	}
-	return ep.Uplink().Rate
-}
-
-// ExtendTimeout returns the timeout for a Bulk call that transfers up to the given number of bytes to or from a
-// peer. It adds to base the time that the bytes take at the small share of a slow or limited link that one of
-// several Background calls may get. The result is at most ten times base.
-func (ep *Endpoint) ExtendTimeout(id rt.NodeID, base time.Duration, bytes int64) time.Duration {
-	const share = 40
-	rate := lowerRate(ep.InboundRate(id), ep.OutboundRate(id))
-	if rate == 0 {
-		return base
-	}
-	return base + min(time.Duration(bytes*share/rate)*time.Second, 9*base)
 }
 
 // ParallelConnsHelp reports whether parallel connections speed up a transfer on a path with the given

@@ -48,7 +48,7 @@ func TestBottleneckIsKnownWithinTwoBlocks(t *testing.T) {
 		h.wantShare("the link's rate", h.nodes["a1"].ep.Link(h.nodes["b1"].Self()).Rate, dsl.up, 80, 110)
 	})
 	h.run("b1", func() {
-		h.wantShare("the inbound rate", h.nodes["b1"].ep.InboundRate(h.nodes["a1"].Self()), dsl.up, 80, 110)
+		h.wantShare("the inbound rate", h.nodes["b1"].ep.Estimate(h.nodes["a1"].Self()).ReceiveLimit, dsl.up, 80, 110)
 	})
 	f.stopped = true
 	if h.pass(time.Minute); !h.uplink("a1").Bottleneck {
@@ -226,7 +226,8 @@ func TestLimitsApplyToAllOtherZonesTogether(t *testing.T) {
 		h.wantShare("the download rate", m.rates[2]+m.rates[3], down, 97, 101)
 		h.run("c1", func() {
 			const took = 4 * mebibyte * 10 / up * second // four blocks at a tenth of the limit
-			if got := h.nodes["c1"].ep.ExtendTimeout(h.nodes["a1"].Self(), time.Minute, mebibyte); got < took {
+			estimate := h.nodes["c1"].ep.Estimate(h.nodes["a1"].Self())
+			if got := estimate.ExtendTimeout(time.Minute, mebibyte); got < took {
 				t.Errorf("the timeout for a block is %v, but it may take %v", got, took)
 			}
 		})

@@ -62,7 +62,7 @@ func (s *Store) asPendingBlock(h Hash, owner Owner, view migration.View, called 
 
 	// A replica that was not called may get a forwarded copy, but that never counts (invariant 13).
 	left := slices.DeleteFunc(slices.Clone(called), tally.Answered)
-	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.Links.IsFar(n) })
+	near := slices.ContainsFunc(left, func(n rt.NodeID) bool { return !s.endpoint.Estimate(n).IsFar() })
 	return PendingBlock{Hash: h, Owner: owner, Holders: left, Plan: view.Plan()}, len(left) > 0 && !near
 }
 

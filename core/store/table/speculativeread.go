@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/zeebo/blake3"
 
@@ -16,10 +15,6 @@ import (
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
-
-// speculativeReadRTTMin is the round-trip time to the second replica from which a speculative read pays off.
-// Below it, the round trip that it saves is shorter than the two consecutive disk syncs that it causes.
-const speculativeReadRTTMin = 10 * time.Millisecond
 
 // readCheck asks a replica to confirm that a query returns the same rows there as on the replica that served
 // a speculative read.
@@ -53,7 +48,7 @@ func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args [
 	// Speculation pays off only if the first reply is nearly free, and the second would cost a distant round
 	// trip.
 	nodes := t.topology.Nearest(view.ReadSet().Nodes)
-	if len(nodes) < 2 || t.isDistant(nodes[0]) || !t.isDistant(nodes[1]) ||
+	if len(nodes) < 2 || t.endpoint.Estimate(nodes[0]).IsFar() || !t.endpoint.Estimate(nodes[1]).IsFar() ||
 		len(confirmersOf(view.ReadSet().ForReads(), nodes[0])) == 0 {
 		return nil, nil, false
 	}
@@ -72,12 +67,6 @@ func (t *Tables) FetchSpeculatively(ctx context.Context, name string, pk, args [
 	return f, &SpeculativeCommit{Ready: rt.NewFuture[struct{}](t.env), read: &readCheck{
 		Query: replica.Query{Name: name, Args: args}, Digest: digest, Plan: f.view.Plan(),
 		confirmers: confirmersOf(f.view.ReadSet().ForReads(), first.Node)}}, true
-}
-
-// isDistant reports whether the measured round-trip time to a node is at least speculativeReadRTTMin.
-func (t *Tables) isDistant(node rt.NodeID) bool {
-	rtt, ok := t.endpoint.RTT(node)
-	return node != t.env.Self() && ok && rtt.Least >= speculativeReadRTTMin
 }
 
 // confirmersOf returns the other replicas of a read set that form a quorum together with first.

@@ -182,8 +182,8 @@ func testLocalCall(e *testEnv) {
 		if (resp == req) == encode {
 			e.Errorf("encode %t: the handler's message is shared: %t", encode, resp == req)
 		}
-		if rtt, ok := ep.RTT(ep.Self()); !ok || rtt.Mean != 0 {
-			e.Errorf("round trip to itself: %v, %t", rtt, ok)
+		if rtt := ep.Estimate(ep.Self()).RTT; rtt.Mean != 0 {
+			e.Errorf("round trip to itself: %v", rtt)
 		}
 	}
 }

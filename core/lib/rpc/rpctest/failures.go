@@ -127,8 +127,8 @@ func testSilentPeer(e *testEnv) {
 	if err := e.rt().Sleep(e.ctx(), 3*time.Second); err != nil {
 		e.Errorf("Sleep: %v", err)
 	}
-	if rtt, ok := p.a.RTT(p.idb); !ok || rtt.Mean <= 0 || rtt.Mean > time.Second {
-		e.Errorf("round trip: %v, %t", rtt, ok)
+	if rtt := p.a.Estimate(p.idb).RTT; rtt.Mean <= 0 || rtt.Mean > time.Second {
+		e.Errorf("round trip: %v", rtt)
 	}
 	e.closePair(p)
 }

@@ -83,12 +83,12 @@ func (z *ZoneAffinity) ChooseForwarder(remote []rt.NodeID) rt.NodeID {
 
 	// Rotate among the zones at a similar distance. They are sorted by name, so that the order does not change with
 	// the measurements.
-	nearest, _ := z.links.endpoint.RTT(usable[0])
+	nearest := z.links.endpoint.Estimate(usable[0]).RTT
 	zones := make([]layout.ZoneName, len(usable))
 	var rotation []layout.ZoneName
 	for i, id := range usable {
 		zones[i] = z.links.topology.Zone(id)
-		if rtt, _ := z.links.endpoint.RTT(id); i == 0 || rtt.Least <= 2*nearest.Least+rttSpread {
+		if i == 0 || z.links.endpoint.Estimate(id).RTT.Least <= 2*nearest.Least+rttSpread {
 			rotation = append(rotation, zones[i])
 		}
 	}
@@ -106,20 +106,20 @@ func (z *ZoneAffinity) ChooseForwarder(remote []rt.NodeID) rt.NodeID {
 // dropSlowReplicas returns the replicas that have not failed recently and are at least half as fast as the
 // fastest, or all replicas if there are none. If explore is set, an unknown rate counts as fast.
 func (l *Links) dropSlowReplicas(replicas []rt.NodeID, explore bool) (usable []rt.NodeID) {
-	rates, best := make([]replicaRate, len(replicas)), int64(0)
-	for i, id := range replicas {
-		if rates[i] = l.uplink.rateOf(id); explore && !rates[i].failed {
-			rates[i].rate = cmp.Or(rates[i].rate, slowRate)
-		}
-		best = max(best, rates[i].rate)
-	}
-	for i, r := range rates {
-		if !r.failed && (r.rate == 0 || 2*r.rate >= best) {
-			usable = append(usable, replicas[i])
-		}
-	}
-	if len(usable) == 0 {
+	healthy := slices.DeleteFunc(slices.Clone(replicas), l.isAvoidedAsForwarder)
+	if len(healthy) == 0 {
 		return replicas
+	}
+	rates := make([]int64, len(healthy))
+	for i, id := range healthy {
+		if rates[i] = l.endpoint.Estimate(id).WriteRate; explore {
+			rates[i] = cmp.Or(rates[i], slowRate)
+		}
+	}
+	for i, rate := range rates {
+		if rate == 0 || 2*rate >= slices.Max(rates) {
+			usable = append(usable, healthy[i])
+		}
 	}
 	return usable
 }

@@ -10,7 +10,6 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/erasure"
-	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
@@ -22,7 +21,7 @@ type assembler struct {
 	hash    local.Hash
 	dst     *local.Buffer // receives the content
 	// fetch reads the stored form from one node into a buffer. It runs concurrently with the other methods.
-	fetch   func(ctx context.Context, from rt.NodeID, buf *local.Buffer) ([]byte, error)
+	fetch   func(ctx context.Context, call *fetchCall, buf *local.Buffer) ([]byte, error)
 	timeout time.Duration // of each fetch
 	// k is the number of fragments to fetch concurrently. With 1, the nodes are asked in turn and never hedged.
 	k int
@@ -44,12 +43,6 @@ type receivedFragment struct {
 	erasure.Fragment
 	from rt.NodeID
 	buf  *local.Buffer
-}
-
-// assemblyCall is the state of the fetch from one node.
-type assemblyCall struct {
-	fetchCall
-	done bool // the call has ended, or has stalled and been hedged
 }
 
 func (a *assembler) close() {
@@ -84,30 +77,17 @@ func (a *assembler) run(ctx context.Context, view migration.View, nodes []rt.Nod
 // askInOrder asks the nodes until the block is restored. It adds a node whenever a fetch fails, stalls or brings a
 // useless fragment.
 func (a *assembler) askInOrder(ctx context.Context, view migration.View, nodes []rt.NodeID) error {
-	priority := rpc.PriorityOf(ctx)
-	calls := make([]assemblyCall, len(nodes))
-	a.fetcher.links.markFetchStart(&calls[0].fetchCall, nodes[0])
-	fetch := func(ctx context.Context, from rt.NodeID) (*local.Buffer, error) {
-		return a.fetchFrom(rpc.WithPriority(ctx, priority), from)
+	read := a.fetcher.newHedgedRead(nodes)
+	read.sequential = a.k == 1
+	read.prepare = func(_ *fetchCall, isHedge bool) (bool, error) {
+		a.fetcher.env.Sometimes("a read of fragments was hedged", isHedge)
+		return true, nil // each fetch acquires its own buffer
 	}
-	round := quorum.StartRound(a.fetcher.quorum, nodes, 1, a.timeout, fetch)
-	defer a.fetcher.closeFetchRound(round)
+	read.start(ctx, a.timeout, a.fetchFrom)
+	defer read.close()
 
-	for asked := 1; !a.accepted && (!a.restored || a.exhaustive); {
-		// Keep one active fetch for each missing fragment.
-		for asked < len(nodes) && countActive(calls[:asked]) < a.fragmentsMissing() {
-			a.fetcher.links.markFetchStart(&calls[asked].fetchCall, nodes[asked])
-			round.CallNext()
-			asked++
-		}
-
-		var wait time.Duration
-		if a.k > 1 && asked < len(nodes) {
-			wait = a.fetcher.topology.HedgeDelay(nodes[:asked]) + hedgeSlack
-		}
-		switch reply, err := round.Next(ctx, wait); {
-		case errors.Is(err, rt.ErrTimeout):
-			a.markStalled(nodes, calls[:asked])
+	for !a.accepted && (!a.restored || a.exhaustive) {
+		switch reply, err := read.nextReply(ctx, a.fragmentsMissing()); {
 		case errors.Is(err, quorum.ErrAllAnswered) && a.restored:
 			// Only an exhaustive search continues after the block has been restored.
 			return nil
@@ -116,7 +96,6 @@ func (a *assembler) askInOrder(ctx context.Context, view migration.View, nodes [
 		case err != nil:
 			return err
 		default:
-			calls[slices.Index(nodes, reply.Node)].done = true
 			a.addReply(ctx, reply, slices.Contains(view.Targets(), reply.Node))
 		}
 	}
@@ -124,7 +103,7 @@ func (a *assembler) askInOrder(ctx context.Context, view migration.View, nodes [
 }
 
 // fetchFrom returns a buffer whose Data is the stored form that a node holds.
-func (a *assembler) fetchFrom(ctx context.Context, from rt.NodeID) (_ *local.Buffer, err error) {
+func (a *assembler) fetchFrom(ctx context.Context, call *fetchCall) (_ *local.Buffer, err error) {
 	buf, err := a.fetcher.gathering.Acquire(ctx)
 	if err != nil {
 		return nil, err
@@ -135,31 +114,11 @@ func (a *assembler) fetchFrom(ctx context.Context, from rt.NodeID) (_ *local.Buf
 			buf.Release()
 		}
 	}()
-	if buf.Data, err = a.fetch(ctx, from, buf); err != nil {
+	if buf.Data, err = a.fetch(ctx, call, buf); err != nil {
 		return nil, err
 	}
 	filled = true
 	return buf, nil
-}
-
-func countActive(calls []assemblyCall) (n int) {
-	for _, c := range calls {
-		if !c.done {
-			n++
-		}
-	}
-	return n
-}
-
-// markStalled stops counting on the fetches that make no progress. They still count if they finish.
-func (a *assembler) markStalled(nodes []rt.NodeID, calls []assemblyCall) {
-	for i := range calls {
-		if c := &calls[i]; !c.done && !a.fetcher.links.isProgressing(nodes[i], &c.fetchCall) {
-			c.done = true
-			a.fetcher.env.Sometimes("a read of fragments was hedged", true)
-			a.fetcher.env.Count("block_hedges_total", 1)
-		}
-	}
 }
 
 // fragmentsMissing returns how many fetches should be active.

@@ -3,7 +3,7 @@
 //
 // [Sender.Send] sends one block along a [Route], and returns a [Fanout] from which the caller takes replies until it
 // is satisfied. [Fetcher.Read] fetches one block, from a copy or from fragments, and verifies it. Both rely on
-// [Links] for their estimates of other nodes. The [Forwarder] passes blocks on for coordinators with slow uplinks, and
+// [Links] to apply the estimates of links. The [Forwarder] passes blocks on for coordinators with slow uplinks, and
 // [ClientBuffers] keeps slow clients from exhausting the memory.
 //
 // The package has no durable state. ../DESIGN.md describes the protocols.

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
+	"granary/core/lib/link"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 	"granary/core/store/table/replica"
@@ -92,22 +93,17 @@ type Fanout struct {
 	failed    bool      // some call has failed
 	forwarded bool      // the forwarder has accepted the remaining copies
 
-	// The state of NextReply.
+	started   time.Duration
 	hedgedAt  time.Duration // when a replica was last called as a hedge, or the start
-	wasSilent bool          // a replica was unresponsive at the previous check
-
-	// The state of NextFragmentReply, which only coded payloads need.
-	started, overdueAt time.Duration
-	silentSince        map[rt.NodeID]time.Duration
+	overdueAt time.Duration // when a write of fragments gives up; 0 until a write quorum has responded
 }
 
 // Send starts to send a payload to the direct targets of a route, under the layout plan of view.
 func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Replies) *Fanout {
 	f := &Fanout{s: s, payload: p, route: route, view: view, replies: replies, called: route.Direct,
 		ended: make([]atomic.Bool, len(route.Targets))}
-	if p.Coded {
-		f.started, f.silentSince = s.env.Now(), map[rt.NodeID]time.Duration{}
-	}
+	f.started = s.env.Now()
+	f.hedgedAt = f.started
 
 	// All copies are in transit from now on, including those to be forwarded. Otherwise a replica that learns of
 	// the reference through anti-entropy would fetch the block a second time.
@@ -120,7 +116,6 @@ func (s *Sender) Send(p *Payload, view migration.View, route Route, replies Repl
 	}
 
 	f.round = quorum.StartRound(s.quorum, route.Targets, route.Direct, timeout, f.callReplica)
-	f.hedgedAt = s.env.Now()
 	return f
 }
 
@@ -147,7 +142,7 @@ func (f *Fanout) callReplica(ctx context.Context, to rt.NodeID) (PutResponse, er
 	defer f.releaseBuffer(i)
 	if i == f.route.Forwarder {
 		req.Forward = f.route.Targets[f.route.Direct:]
-	} else if i >= f.route.Urgent && s.links.IsFar(to) {
+	} else if i >= f.route.Urgent && s.endpoint.Estimate(to).IsFar() {
 		// Copies that leave simultaneously over a shared uplink would all finish as late as the last one.
 		if err := s.env.Sleep(ctx, blockTime); err != nil {
 			return PutResponse{}, err
@@ -192,32 +187,46 @@ func (f *Fanout) NextReply(ctx context.Context) (quorum.Reply[PutResponse], erro
 			return reply, err
 		}
 
-		// A single late probe proves little, because it may have been lost in the uplink's queue.
-		silent, now := f.isAnyUnresponsive(), s.env.Now()
-		if silent && f.wasSilent || now-f.hedgedAt > s.links.uplink.hedgeDelay() {
+		if f.needsHedge() {
 			s.env.Sometimes("block write hedged", true)
 			s.env.Count("block_write_hedges_total", 1)
-			f.hedgedAt, silent = now, false
+			f.hedgedAt = s.env.Now()
 			f.CallNext()
 		}
-		f.wasSilent = silent
 	}
 	return quorum.Reply[PutResponse]{}, ErrNoMoreReplies
 }
 
+// awaitReply returns the next reply. If none arrives within wait, it probes the outstanding replicas, so that a
+// later check can tell the slow ones from the unresponsive ones.
 func (f *Fanout) awaitReply(ctx context.Context, wait time.Duration) (quorum.Reply[PutResponse], error) {
 	reply, err := f.round.Next(ctx, wait)
 	if err == nil {
 		f.last, f.failed = reply.Node, f.failed || reply.Err != nil
 		f.forwarded = f.forwarded || reply.Err == nil && reply.Value.Held.IsCopy() && reply.Value.Forwarding
+	} else if errors.Is(err, rt.ErrTimeout) {
+		for _, id := range f.outstandingReplicas() {
+			f.s.endpoint.ProbeLiveness(id)
+		}
 	}
 	return reply, err
 }
 
-// isAnyUnresponsive reports whether an outstanding call is to an unresponsive node.
-func (f *Fanout) isAnyUnresponsive() bool {
-	return slices.ContainsFunc(f.Called(),
-		func(id rt.NodeID) bool { return !f.replies.Answered(id) && f.s.links.isUnresponsive(id) })
+func (f *Fanout) outstandingReplicas() []rt.NodeID {
+	return slices.DeleteFunc(slices.Clone(f.Called()), f.replies.Answered)
+}
+
+// needsHedge reports whether the write is overdue, or is waiting for an unresponsive replica.
+func (f *Fanout) needsHedge() bool {
+	links, waited := f.s.links, f.s.env.Now()-f.hedgedAt
+	if waited > links.uplink.hedgeDelay() {
+		return true
+	}
+
+	// A slightly late probe proves little, because it may have been lost in the uplink's queue. The unresponsive
+	// replica stays outstanding after a hedge, so its replacement gets two checks before another one is called.
+	return waited >= 2*hedgeCheckInterval && slices.ContainsFunc(f.outstandingReplicas(),
+		func(id rt.NodeID) bool { return links.isUnresponsive(id, hedgeCheckInterval) })
 }
 
 // Finish lets the remaining replicas receive the payload in the background. The caller must call it as soon as a
@@ -245,8 +254,10 @@ func (f *Fanout) updateUplinkEstimates() {
 	}
 
 	// The duration of a write measures the uplink only if it was not hedged, and a remote replica ended it.
-	if f.called == f.route.Direct && f.s.links.isRemote(f.last) {
-		f.s.links.uplink.recordQuorum(f.payload.Slot, f.last)
+	if last := f.s.endpoint.Estimate(f.last); f.called == f.route.Direct && last.Class == link.Remote {
+		if sample := f.s.links.uplink.recordQuorum(f.payload.Slot, last.RTT); sample != 0 {
+			f.s.links.recordWriteRate(f.last, sample)
+		}
 	}
 
 	if f.route.Forwarder == NoForwarder {
@@ -255,7 +266,7 @@ func (f *Fanout) updateUplinkEstimates() {
 	first := f.route.Targets[f.route.Forwarder]
 	if !f.replies.Answered(first) ||
 		slices.ContainsFunc(f.replies.Failures(), func(r quorum.ReplicaFailure) bool { return r.Node == first }) {
-		f.s.links.uplink.recordFailure(first)
+		f.s.links.avoidAsForwarder(first)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -43,93 +42,60 @@ type Fetcher struct {
 	repairFetches map[rt.NodeID]int
 }
 
-// fetchCall is the state of one block fetch from one replica.
-type fetchCall struct {
-	buf       *local.Buffer // set before the call starts
-	started   time.Duration
-	bytesSeen int64 // total bytes received from the replica at the last progress check
-}
-
 // readCopy reads a block from one replica, as described at Read. It returns ErrFragment as soon as a replica sends a
 // fragment.
 func (f *Fetcher) readCopy(ctx context.Context, view migration.View, h local.Hash,
 	size int64) (_ *local.Buffer, err error) {
 	nodes := f.links.orderForRead(view.Targets())
-	calls := make([]fetchCall, len(nodes))
-	if calls[0].buf, err = f.reading.Acquire(ctx); err != nil {
+	read := f.newHedgedRead(nodes)
+	if read.calls[0].buf, err = f.reading.Acquire(ctx); err != nil {
 		return nil, err
 	}
-	f.links.markFetchStart(&calls[0], nodes[0])
-	priority := rpc.PriorityOf(ctx)
-	round := quorum.StartRound(f.quorum, nodes, 1, f.links.transferTimeout(nodes, getTimeout, min(size, local.SizeMax)),
-		func(ctx context.Context, from rt.NodeID) (*local.Buffer, error) {
-			ctx = rpc.WithPriority(ctx, priority)
-			return f.fetchInto(ctx, h, from, size, calls[slices.Index(nodes, from)].buf)
+	read.prepare = func(call *fetchCall, isHedge bool) (_ bool, err error) {
+		// A hedge never waits for memory, because this read already holds a buffer of the same pool (invariant 12).
+		// A failed fetch has released its buffer, so its replacement may wait.
+		if isHedge {
+			call.buf = f.reading.TryAcquire(ctx)
+			f.env.Sometimes("block read hedged", call.buf != nil)
+		} else {
+			call.buf, err = f.reading.Acquire(ctx)
+		}
+		return call.buf != nil, err
+	}
+	read.start(ctx, f.links.transferTimeout(nodes, getTimeout, min(size, local.SizeMax)),
+		func(ctx context.Context, call *fetchCall) (*local.Buffer, error) {
+			return f.fetchCopy(ctx, h, call, size)
 		})
-	defer f.closeFetchRound(round)
+	defer read.close()
 
-	// Each case returns, keeps waiting, or acquires a buffer so that the next replica is asked below.
-	e := &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", h), Need: 1, Of: len(nodes)}
-	for asked := 1; ; {
-		reply, err := round.Next(ctx, f.topology.HedgeDelay(nodes[asked-1:asked])+hedgeSlack)
+	var causes []quorum.ReplicaCause
+	for {
+		reply, err := read.nextReply(ctx, 1)
 		switch {
-		case errors.Is(err, rt.ErrTimeout):
-			// A hedge never waits for memory, because this read already holds a buffer of the same pool (invariant
-			// 12).
-			if asked == len(nodes) || f.links.isProgressing(nodes[asked-1], &calls[asked-1]) {
-				continue
-			}
-			if calls[asked].buf = f.reading.TryAcquire(ctx); calls[asked].buf == nil {
-				continue // no buffer is free for a hedged request
-			}
-			f.env.Sometimes("block read hedged", true)
-			f.env.Count("block_hedges_total", 1)
 		case errors.Is(err, quorum.ErrAllAnswered):
 			f.quorum.CountFailure("read")
-			return nil, e
+			return nil, &quorum.Error{Op: "read", Subject: fmt.Sprintf("block %v", h), Need: 1, Of: len(nodes),
+				Causes: causes}
 		case err != nil:
 			return nil, err
 		case reply.Err == nil || errors.Is(reply.Err, local.ErrFragment):
 			// If one replica has a fragment, the others probably do too, so the caller starts again with several at
 			// once.
 			return reply.Value, reply.Err
-		default:
-			// The failed fetch has released its buffer. If no replica is left to ask, an earlier one may still
-			// deliver.
-			e.Causes = append(e.Causes, quorum.ReplicaCause{Node: f.topology.Describe(reply.Node), Err: reply.Err})
-			if asked == len(nodes) {
-				continue
-			}
-			if calls[asked].buf, err = f.reading.Acquire(ctx); err != nil {
-				return nil, err
-			}
 		}
-
-		f.links.markFetchStart(&calls[asked], nodes[asked])
-		asked++
-		round.CallNext()
+		causes = append(causes, quorum.ReplicaCause{Node: f.topology.Describe(reply.Node), Err: reply.Err})
 	}
 }
 
-// closeFetchRound cancels the remaining fetches of a block from its replicas, and releases the buffers of
-// late responses.
-func (f *Fetcher) closeFetchRound(round *quorum.Round[*local.Buffer]) {
-	round.Close()
-	round.DrainReplies(func(late *local.Buffer) { late.Release() })
-}
-
-// fetchInto reads a block from one node into buf, verifies it, and returns buf. It releases buf on error.
-func (f *Fetcher) fetchInto(ctx context.Context, h local.Hash, from rt.NodeID, size int64,
-	buf *local.Buffer) (*local.Buffer, error) {
-	filled := false
-	source, started := f.links.beginFetch(from)
+// fetchCopy reads a block into the call's buffer, verifies it, and returns the buffer. It releases it on error.
+func (f *Fetcher) fetchCopy(ctx context.Context, h local.Hash, call *fetchCall, size int64) (*local.Buffer, error) {
+	from, buf, filled := call.from, call.buf, false
 	defer func() {
-		f.links.endFetch(source, started, filled)
 		if !filled {
 			buf.Release()
 		}
 	}()
-	stored, err := f.readStoredFrom(ctx, h, from, size, buf, source)
+	stored, err := f.readStoredFrom(ctx, h, call, size, buf)
 	if err == nil {
 		buf.Data, err = f.local.Codec.DecodeStored(ctx, stored, h, buf.Scratch())
 	}
@@ -147,12 +113,15 @@ func (f *Fetcher) fetchInto(ctx context.Context, h local.Hash, from rt.NodeID, s
 }
 
 // readStoredFrom reads a block's stored form into buf, from the local disk or from another node.
-func (f *Fetcher) readStoredFrom(ctx context.Context, h local.Hash, from rt.NodeID, size int64, buf *local.Buffer,
-	source *sourceStats) ([]byte, error) {
-	if from == f.env.Self() {
+func (f *Fetcher) readStoredFrom(ctx context.Context, h local.Hash, call *fetchCall, size int64,
+	buf *local.Buffer) (stored []byte, err error) {
+	if call.from == f.env.Self() {
 		return f.local.ReadStored(ctx, h, buf.Data[:0])
 	}
-	return f.receiveStored(ctx, h, from, size, buf, &source.received)
+	sizeMax := min(size, local.SizeMax) + local.TrailerLen
+	f.links.beginFetch(call, sizeMax)
+	defer func() { f.links.endFetch(call, sizeMax, int64(len(stored))) }()
+	return f.receiveStored(ctx, h, call.from, int(sizeMax), buf, &call.source.received)
 }
 
 func (f *Fetcher) logCorruptReply(from rt.NodeID, err error) {
@@ -163,10 +132,10 @@ func (f *Fetcher) logCorruptReply(from rt.NodeID, err error) {
 
 // receiveStored fetches a block's stored form from another node. It uses a striped read if the node is
 // distant and enough parallel connections are free, and otherwise a single call.
-func (f *Fetcher) receiveStored(ctx context.Context, h local.Hash, from rt.NodeID, size int64, buf *local.Buffer,
+func (f *Fetcher) receiveStored(ctx context.Context, h local.Hash, from rt.NodeID, maxLen int, buf *local.Buffer,
 	arrived *atomic.Int64) ([]byte, error) {
-	maxLen := int(min(size, local.SizeMax)) + local.TrailerLen
-	if f.links.useStripes(from, stripeCount(maxLen), f.endpoint.InboundRate) {
+	estimate := f.endpoint.Estimate(from)
+	if f.links.useStripes(from, stripeCount(maxLen), estimate, estimate.ReceiveLimit) {
 		stored, err := f.receiveStripes(ctx, h, from, maxLen, buf, arrived)
 		if err == nil || ctx.Err() != nil || errors.Is(err, rpc.ErrRemote) || errors.Is(err, local.ErrCorrupt) {
 			return stored, err

@@ -31,10 +31,7 @@ const (
 func (f *Fanout) NextFragmentReply(ctx context.Context, mostStored bool,
 	canSucceed func(expected func(rt.NodeID) bool) bool) (quorum.Reply[PutResponse], error) {
 	env := f.s.env
-	responsive := func(id rt.NodeID) bool {
-		since, silent := f.silentSince[id]
-		return !silent || env.Now()-since < fragmentPatienceMin
-	}
+	responsive := func(id rt.NodeID) bool { return !f.s.links.isUnresponsive(id, fragmentPatienceMin) }
 
 	// Until most replicas have responded, a slow replica cannot be told from a slow uplink, so there is no deadline.
 	if f.overdueAt == 0 && mostStored {
@@ -48,18 +45,6 @@ func (f *Fanout) NextFragmentReply(ctx context.Context, mostStored bool,
 		}
 		if reply, err := f.awaitReply(ctx, hedgeCheckInterval); !errors.Is(err, rt.ErrTimeout) {
 			return reply, err
-		}
-		f.probeOutstanding()
-	}
-}
-
-// probeOutstanding updates the times since which the outstanding replicas have been unresponsive.
-func (f *Fanout) probeOutstanding() {
-	for _, id := range f.route.Targets {
-		if f.replies.Answered(id) || !f.s.links.isUnresponsive(id) {
-			delete(f.silentSince, id)
-		} else if _, known := f.silentSince[id]; !known {
-			f.silentSince[id] = f.s.env.Now()
 		}
 	}
 }

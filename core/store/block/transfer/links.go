@@ -6,17 +6,17 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
-// Links holds all estimates of the distance, speed and responsiveness of other nodes. They influence which nodes
-// are asked and when, but never whether a write is durable.
+// Links applies the estimates of package link to blocks, and tracks the blocks in flight on each link. It
+// influences which nodes are asked and when, but never whether a write is durable.
 type Links struct {
 	env        rt.Env
 	topology   Topology
 	endpoint   *rpc.Endpoint
-	group      *rt.Group
 	uplink     *uplinkWindow
 	uploadTurn atomic.Uint64 // rotates the zone that receives an upload
 
@@ -26,12 +26,12 @@ type Links struct {
 }
 
 func newLinks(c Config) *Links {
-	return &Links{env: c.Env, topology: c.Topology, endpoint: c.Endpoint, group: c.Group,
+	return &Links{env: c.Env, topology: c.Topology, endpoint: c.Endpoint,
 		uplink: newUplinkWindow(c.Env, c.Endpoint), lock: c.Env.NewLock(),
 		sources: map[rt.NodeID]*sourceStats{}, targets: map[rt.NodeID]*sendTarget{}}
 }
 
-// LinkClass describes the position of a node relative to this node's uplink.
+// LinkClass combines a node's link.Class with the state of its connection, for planning a write.
 type LinkClass uint8
 
 // The classes of links.
@@ -60,7 +60,7 @@ func (l *Links) transferTimeout(nodes []rt.NodeID, base time.Duration, size int6
 	timeout := base
 	for _, id := range nodes {
 		if size > smallBlockMax && id != l.env.Self() {
-			timeout = max(timeout, l.endpoint.ExtendTimeout(id, base, size))
+			timeout = max(timeout, l.endpoint.Estimate(id).ExtendTimeout(base, size))
 		}
 	}
 	return timeout
@@ -79,25 +79,22 @@ func (l *Links) ReconnectedAmong(failures []quorum.ReplicaFailure) (nodes []rt.N
 }
 
 // useStripes reports whether a block should be transferred to or from peer in n stripes. It opens missing
-// connections in the background. rate returns the known bottleneck in the transfer's direction, or 0: a single
-// connection soon fills a slow link.
-func (l *Links) useStripes(peer rt.NodeID, n int, rate func(rt.NodeID) int64) bool {
-	if n <= 1 {
-		return false
-	}
-	rtt, ok := l.endpoint.RTT(peer)
-	return ok && rtt.Least >= farRTT && rpc.ParallelConnsHelp(rtt.Least, rate(peer)) &&
+// connections in the background. limit is the estimate's limit in the transfer's direction: a single connection
+// soon fills a slow link.
+func (l *Links) useStripes(peer rt.NodeID, n int, estimate link.Estimate, limit int64) bool {
+	return n > 1 && estimate.IsFar() && rpc.ParallelConnsHelp(estimate.RTT.Least, limit) &&
 		l.endpoint.EnsureParallelConns(peer, n) >= n
 }
 
-// IsFar reports whether a node is so distant that it pays to save round trips to it.
-func (l *Links) IsFar(peer rt.NodeID) bool {
-	rtt, ok := l.endpoint.RTT(peer)
-	return ok && rtt.Least >= farRTT
+func (l *Links) isRemote(id rt.NodeID) bool { return l.endpoint.Estimate(id).Class == link.Remote }
+
+// responseTimeout returns the time within which all the nodes normally begin to respond.
+func (l *Links) responseTimeout(nodes ...rt.NodeID) time.Duration {
+	return l.topology.HedgeDelay(nodes) + hedgeSlack
 }
 
-// isRemote reports whether a node is known to be behind this node's uplink.
-func (l *Links) isRemote(id rt.NodeID) bool {
-	rtt, ok := l.endpoint.RTT(id)
-	return ok && rtt.Least >= remoteRTT && !l.topology.SameZone(id)
+// isUnresponsive reports whether a node's response to a liveness probe is late by at least grace.
+func (l *Links) isUnresponsive(id rt.NodeID, grace time.Duration) bool {
+	silence := l.endpoint.Estimate(id).Silence
+	return silence > 0 && silence >= l.responseTimeout(id)+grace
 }

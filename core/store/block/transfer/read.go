@@ -7,7 +7,6 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
-	"granary/core/rt"
 	"granary/core/store/block/local"
 )
 
@@ -99,10 +98,8 @@ func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h loca
 	nodes := f.withOtherMembers(f.links.orderForRead(view.Targets()))
 	a := &assembler{fetcher: f, hash: h, dst: dst, k: k,
 		timeout: f.links.transferTimeout(nodes, getTimeout, min(size, local.SizeMax)),
-		fetch: func(ctx context.Context, from rt.NodeID, buf *local.Buffer) (stored []byte, err error) {
-			source, started := f.links.beginFetch(from)
-			defer func() { f.links.endFetch(source, started, err == nil) }()
-			return f.readStoredFrom(ctx, h, from, size, buf, source)
+		fetch: func(ctx context.Context, call *fetchCall, buf *local.Buffer) ([]byte, error) {
+			return f.readStoredFrom(ctx, h, call, size, buf)
 		}}
 	defer a.close()
 	if err := a.run(ctx, view, nodes); err != nil {

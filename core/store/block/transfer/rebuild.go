@@ -28,11 +28,11 @@ const (
 // have a copy.
 func (f *Fetcher) newRepairAssembler(h local.Hash, dst *local.Buffer) *assembler {
 	return &assembler{fetcher: f, hash: h, dst: dst, k: 1, timeout: rebuildFetchTimeout,
-		fetch: func(ctx context.Context, from rt.NodeID, buf *local.Buffer) ([]byte, error) {
-			if from == f.env.Self() {
+		fetch: func(ctx context.Context, call *fetchCall, buf *local.Buffer) ([]byte, error) {
+			if call.from == f.env.Self() {
 				return f.local.ReadStored(ctx, h, buf.Scratch())
 			}
-			return f.fetchStored(ctx, h, from, buf)
+			return f.fetchStored(ctx, h, call.from, buf)
 		}}
 }
 

@@ -39,21 +39,18 @@ func (s *Sender) IsSendingTo(h local.Hash, to rt.NodeID) bool {
 // enough parallel connections are free and little other data is in flight to it, and otherwise a single call.
 func (s *Sender) sendBlock(ctx context.Context, to rt.NodeID, req *putRequest, raw []byte) (resp PutResponse,
 	err error) {
-	target, size := s.links.sendTargetFor(to), int64(len(raw))
+	target, estimate, size := s.links.sendTargetFor(to), s.endpoint.Estimate(to), int64(len(raw))
 
 	// A distant node needs more bytes in flight than the window allows, so they are only counted.
-	if s.links.IsFar(to) {
+	if estimate.IsFar() {
 		target.window.Overdraw(size)
 	} else if err := target.window.Acquire(ctx, size); err != nil {
 		return resp, err
 	}
-	defer func() {
-		if target.window.Release(size); err == nil {
-			s.links.markResponsive(target)
-		}
-	}()
+	defer target.window.Release(size)
 
-	if target.window.InUse() <= outboundMax && s.links.useStripes(to, stripeCount(len(raw)), s.endpoint.OutboundRate) {
+	if target.window.InUse() <= outboundMax &&
+		s.links.useStripes(to, stripeCount(len(raw)), estimate, estimate.SendLimit) {
 		resp, err := s.sendStripes(ctx, to, req, raw)
 
 		// An error from the receiver is final. A failure of one of the many connections is not, so the block is then

@@ -7,24 +7,44 @@ import (
 	"time"
 
 	"granary/core/layout"
+	"granary/core/lib/link"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
 
-// markFetchStart records the start time and initial byte count of a fetch from a replica.
-func (l *Links) markFetchStart(c *fetchCall, from rt.NodeID) {
-	c.started = l.env.Now()
-	c.bytesSeen, _ = l.transferStats(from)
+// fetchCall is the state of one block fetch from one node.
+type fetchCall struct {
+	from      rt.NodeID
+	buf       *local.Buffer // receives a copy; set before the call starts
+	source    *sourceStats
+	bytesSeen int64 // source.received at the last progress check
+
+	// These fields are guarded by Links.lock.
+	begun    bool // the fetch has its buffer, and transfer is valid
+	transfer link.Transfer
 }
 
-// isProgressing reports whether a fetch is still within the replica's usual transfer time and bytes have
-// arrived from the replica since the last check. The bytes may belong to this block or to an earlier one.
-// On a paced or limited link the transfer time depends on the other traffic, so any progress is enough.
-func (l *Links) isProgressing(from rt.NodeID, c *fetchCall) bool {
-	arrived, usual := l.transferStats(from)
-	progressed := arrived > c.bytesSeen
-	c.bytesSeen = arrived
-	return progressed && (usual == 0 || l.env.Now()-c.started < usual || l.endpoint.InboundRate(from) != 0)
+// watchFetch prepares the progress checks of a fetch that is about to start.
+func (l *Links) watchFetch(c *fetchCall) {
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	c.source = l.sourceStatsFor(c.from)
+	c.bytesSeen = c.source.received.Load()
+}
+
+// isStalled reports whether a fetch is overdue, or no bytes have arrived from its node since the last check. The
+// bytes may belong to this block or to an earlier one.
+func (l *Links) isStalled(c *fetchCall) bool {
+	seen := c.bytesSeen
+	if c.bytesSeen = c.source.received.Load(); c.bytesSeen == seen {
+		return true
+	}
+
+	// On a paced or limited link the transfer time depends on the other traffic, so any progress is enough.
+	estimate, now := l.endpoint.Estimate(c.from), l.env.Now()
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	return estimate.ReceiveLimit == 0 && c.begun && c.source.meter.IsOverdue(now, c.transfer, estimate.RTT)
 }
 
 const (
@@ -39,20 +59,9 @@ const (
 // sourceStats holds the transfer statistics of a node from which this node reads blocks. It is guarded by
 // Links.lock.
 type sourceStats struct {
-	inFlight  int
-	mean, dev time.Duration // smoothed block transfer time and its deviation; 0 before the first sample
-	received  atomic.Int64  // block bytes received over all calls; accessed without the lock
-}
-
-// addSample adds a block's transfer time to the smoothed mean and deviation, as in RFC 6298.
-func (r *sourceStats) addSample(d time.Duration) {
-	if r.mean == 0 {
-		r.mean, r.dev = d, d/2
-		return
-	}
-	diff := d - r.mean
-	r.mean += diff / 8
-	r.dev += (max(diff, -diff) - r.dev) / 4
+	inFlight int // blocks
+	meter    link.Meter
+	received atomic.Int64 // block bytes received over all calls; accessed without the lock
 }
 
 // sourceStatsFor returns the statistics of a node, creating them if necessary. The caller must hold l.lock.
@@ -76,8 +85,8 @@ func (l *Links) orderForRead(replicas []rt.NodeID) []rt.NodeID {
 		if connected && l.topology.SameZone(id) {
 			continue
 		}
-		rtt, ok := l.endpoint.RTT(id)
-		if !ok || !connected {
+		rtt := l.endpoint.Estimate(id).RTT
+		if !rtt.IsKnown() || !connected {
 			rtt.Mean = unknownRTT
 		}
 		l.lock.Lock()
@@ -88,33 +97,26 @@ func (l *Links) orderForRead(replicas []rt.NodeID) []rt.NodeID {
 	return nodes
 }
 
-// beginFetch counts a block as in flight from a node. The matching endFetch updates the node's transfer time
-// if the block was delivered.
-func (l *Links) beginFetch(from rt.NodeID) (r *sourceStats, at time.Duration) {
-	at = l.env.Now()
-	l.lock.Lock()
-	defer l.lock.Unlock()
-	r = l.sourceStatsFor(from)
-	r.inFlight++
-	return r, at
-}
-
-func (l *Links) endFetch(r *sourceStats, started time.Duration, delivered bool) {
+// beginFetch counts a block of at most sizeMax bytes as in flight from a node.
+func (l *Links) beginFetch(c *fetchCall, sizeMax int64) {
 	now := l.env.Now()
 	l.lock.Lock()
 	defer l.lock.Unlock()
-	if r.inFlight--; delivered {
-		r.addSample(now - started)
-	}
+	c.source.inFlight++
+	c.transfer, c.begun = c.source.meter.Begin(now, sizeMax), true
 }
 
-// transferStats returns the total bytes received from a node, and a transfer time that its blocks rarely
-// exceed (mean + 4 deviations), or 0 if unknown.
-func (l *Links) transferStats(from rt.NodeID) (bytes int64, usual time.Duration) {
+// endFetch ends a fetch that delivered size bytes, or 0 if it failed, and updates the node's rate.
+func (l *Links) endFetch(c *fetchCall, sizeMax, size int64) {
+	rtt, now, meter := l.endpoint.Estimate(c.from).RTT, l.env.Now(), &c.source.meter
 	l.lock.Lock()
 	defer l.lock.Unlock()
-	r := l.sourceStatsFor(from)
-	return r.received.Load(), r.mean + 4*r.dev
+	if size > 0 {
+		// A fragment or a compressed block is smaller than expected, and so are probably the others in flight.
+		meter.Sample(now, c.transfer, meter.MeanInFlight(now, c.transfer)*size/sizeMax, rtt)
+	}
+	meter.Resize(now, &c.transfer, 0)
+	c.source.inFlight--
 }
 
 // ReadAheadDepth returns how many blocks must be in flight to sustain 1 Gbit/s from the nearest replica of
@@ -132,6 +134,6 @@ func (l *Links) ReadAheadDepth(h local.Hash, opts ReadOptions) int {
 	if l.topology.SameZone(nearest) {
 		return 2
 	}
-	rtt, _ := l.endpoint.RTT(nearest)
+	rtt := l.endpoint.Estimate(nearest).RTT
 	return min(max(2, 1+int(rtt.Least/blockTime)), depthMax)
 }

@@ -3,7 +3,6 @@ package transfer
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/rpc"
@@ -17,10 +16,6 @@ const (
 	// and an object key of any length, a stripe fits in TCP's initial congestion window: 10 segments of 1460
 	// bytes, in TLS records of 1400 bytes.
 	stripeBytes = 13 << 10
-	// farRTT is the minimum round-trip time at which a node counts as distant and blocks are striped. Below
-	// it, extra round trips are cheap. It is compared with the lowest measured RTT, so a busy nearby node is
-	// not distant.
-	farRTT = 10 * time.Millisecond
 	// outboundMax is the maximum number of block bytes in flight to a node at which the next block is still
 	// striped. It is what a 200 Mbit/s link carries in 100 ms. Striping helps on an idle link; on a busy one,
 	// 64 MiB objects arrive sooner if most blocks are sent unstriped (experiments/latency/real).

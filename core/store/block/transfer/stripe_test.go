@@ -12,7 +12,9 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block/local"
 	"granary/core/store/table/replica"
+	simnet "granary/sim/net"
 	"granary/sim/sched"
+	"granary/sim/testcluster"
 )
 
 // oneFileDisk holds one file.
@@ -220,26 +222,29 @@ func TestStripedReads(t *testing.T) {
 	})
 }
 
-// The usual transfer time of a node is estimated from the blocks it delivers.
-func TestTransferTimeEstimate(t *testing.T) {
-	inSim(t, func(ctx context.Context, env *sched.Env) {
-		s, from := newLinks(Config{Env: env}), rt.NodeID{1}
-		if _, d := s.transferStats(from); d != 0 {
-			t.Errorf("a node that delivered nothing usually takes %v", d)
+// A node's rate is estimated from the bytes that it delivers, and a fetch stalls if it stops or only trickles.
+func TestFetchStalls(t *testing.T) {
+	c := testcluster.New(t, testcluster.FlatTopology(1, 0), 0, sched.Options{Seed: 1}, simnet.DefaultOptions())
+	h := c.Hosts[0]
+	h.Boot(func() {
+		links := newLinks(Config{Env: h.Env, Endpoint: h.Endpoint})
+		fetch := func(took time.Duration, progress, delivered int64) (stalled bool) {
+			call := &fetchCall{from: rt.NodeID{1}}
+			links.watchFetch(call)
+			links.beginFetch(call, 1e6)
+			defer links.endFetch(call, 1e6, delivered)
+			h.Env.Sleep(h.Env.Background(), took)
+			call.source.received.Add(progress)
+			return links.isStalled(call)
 		}
-		for range 50 {
-			r, at := s.beginFetch(from)
-			env.Sleep(ctx, 100*time.Millisecond)
-			s.endFetch(r, at, true)
+		if fetch(100*time.Millisecond, 1, 5e5) || fetch(700*time.Millisecond, 1, 0) {
+			t.Error("a fetch stalled at an unknown or a tolerable rate")
 		}
-		if _, d := s.transferStats(from); d < 100*time.Millisecond || d > 110*time.Millisecond {
-			t.Errorf("after many blocks in 100 ms the usual time is %v", d)
+		if !fetch(time.Millisecond, 0, 0) || !fetch(900*time.Millisecond, 1, 0) {
+			t.Error("a fetch that stopped or trickled did not stall")
 		}
-		r, at := s.beginFetch(from)
-		env.Sleep(ctx, time.Minute)
-		s.endFetch(r, at, false)
-		if _, d := s.transferStats(from); d > 110*time.Millisecond || r.inFlight != 0 {
-			t.Errorf("a block that was not delivered counts: %v, %d under way", d, r.inFlight)
+		if s := links.sources[rt.NodeID{1}]; s.meter.Rate() != 5e6 || s.inFlight != 0 || s.meter.InFlight() != 0 {
+			t.Errorf("failed fetches still count: %+v, %d in flight", s.meter, s.inFlight)
 		}
 	})
 }

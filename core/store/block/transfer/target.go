@@ -1,8 +1,6 @@
 package transfer
 
 import (
-	"cmp"
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -29,12 +27,14 @@ func (l *Links) avoidForFragments(id rt.NodeID) {
 	t.avoidUntil = until
 }
 
-// allUnresponsive reports whether some calls are outstanding and all of them are to unresponsive nodes.
+// allUnresponsive reports whether some calls are outstanding and all of them are to unresponsive nodes. It
+// also probes those nodes, so callers must poll it.
 func (l *Links) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	open, silent := 0, 0
 	for i, to := range targets {
 		if !ended[i].Load() {
-			if open++; l.isUnresponsive(to) {
+			l.endpoint.ProbeLiveness(to)
+			if open++; l.isUnresponsive(to, 0) {
 				silent++
 			}
 		}
@@ -46,19 +46,17 @@ const (
 	// nearWindow is the maximum number of block bytes in flight to a nearby node. Any more would only queue
 	// in that node's memory, waiting for its disk.
 	nearWindow = 6 * (local.SizeMax + local.TrailerLen)
-	// probeInterval is the minimum interval between liveness probes of a node.
-	probeInterval = 50 * time.Millisecond
+	// forwarderAvoidTime is how long uploads avoid a forwarder that has failed or lost against a hedge.
+	forwarderAvoidTime = 5 * time.Minute
 )
 
-// sendTarget holds the flow control and liveness state of a node to which this node sends blocks. It is
+// sendTarget holds the flow control and recent failures of a node to which this node sends blocks. It is
 // guarded by Links.lock.
 type sendTarget struct {
 	// window counts the block bytes in flight to the node. Only sends to a nearby node block on it.
 	window *rt.Semaphore
-	// unansweredSince is when the first probe after the node's last response was sent, or 0 if there is none.
-	unansweredSince time.Duration
-	// probeAt is the earliest time of the next probe.
-	probeAt time.Duration
+	// bypassUntil is the time until which uploads prefer other forwarders.
+	bypassUntil time.Duration
 	// avoidUntil is the time until which no write of fragments relies on the node.
 	avoidUntil time.Duration
 }
@@ -72,43 +70,27 @@ func (l *Links) sendTargetFor(id rt.NodeID) *sendTarget {
 	return l.targets[id]
 }
 
-// markResponsive records that a node has responded to a probe or stored a block.
-func (l *Links) markResponsive(t *sendTarget) {
+// avoidAsForwarder notes that a write had to reach its quorum without the replica that was chosen first.
+func (l *Links) avoidAsForwarder(id rt.NodeID) {
+	t, until := l.sendTargetFor(id), l.env.Now()+forwarderAvoidTime
 	l.lock.Lock()
 	defer l.lock.Unlock()
-	t.unansweredSince = 0
+	t.bypassUntil = until
 }
 
-// isUnresponsive reports whether a node has left a probe unanswered for longer than the hedge delay. It also
-// sends the probes, so callers must poll it. A node with a slow disk or a saturated link still counts as
-// responsive, because probes need no disk access and do not queue behind blocks.
-func (l *Links) isUnresponsive(id rt.NodeID) bool {
-	if id == l.env.Self() {
-		return false
-	}
+// recordWriteRate records a rate sample of a write whose quorum a replica completed, which also makes the replica
+// eligible as a forwarder again.
+func (l *Links) recordWriteRate(id rt.NodeID, sample int64) {
+	l.endpoint.RecordWriteRate(id, sample)
+	t := l.sendTargetFor(id)
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	t.bypassUntil = 0
+}
+
+func (l *Links) isAvoidedAsForwarder(id rt.NodeID) bool {
 	t, now := l.sendTargetFor(id), l.env.Now()
 	l.lock.Lock()
-	due := now >= t.probeAt
-	if due {
-		t.probeAt, t.unansweredSince = now+presenceQueryTimeout, cmp.Or(t.unansweredSince, now)
-	}
-	since := t.unansweredSince
-	l.lock.Unlock()
-	if due {
-		l.group.Go("probe", func(ctx context.Context) error { l.sendProbe(ctx, id, t); return nil })
-	}
-	return since != 0 && now-since >= l.topology.HedgeDelay([]rt.NodeID{id})+hedgeSlack
-}
-
-// sendProbe checks that a node is responsive by sending it an empty PresenceQuery.
-func (l *Links) sendProbe(ctx context.Context, id rt.NodeID, t *sendTarget) {
-	ctx, cancel := l.env.WithTimeout(ctx, presenceQueryTimeout)
-	defer cancel()
-	if _, err := methodPresenceQuery.Call(ctx, l.endpoint, id, &PresenceQuery{}); err == nil {
-		l.markResponsive(t)
-	}
-	next := l.env.Now() + probeInterval
-	l.lock.Lock()
 	defer l.lock.Unlock()
-	t.probeAt = next
+	return now < t.bypassUntil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"granary/core/lib/link"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
 	"granary/core/rt"
@@ -12,9 +13,6 @@ import (
 )
 
 const (
-	// remoteRTT is the minimum round-trip time at which a node of another zone counts as being behind the
-	// uplink. Zones that are racks of one data center are closer.
-	remoteRTT = 2 * time.Millisecond
 	// The uplink becomes slow when blocks reach their quorum at less than slowRate, and fast again at
 	// fastRate, both in bytes per second. They differ by more than the factor that forwarding gains.
 	slowRate = 100e6 / 8
@@ -30,8 +28,6 @@ const (
 	// sampleLoadMin is the minimum number of bytes in flight for a rate sample. Smaller transfers measure the
 	// latency of the disks rather than the link.
 	sampleLoadMin = local.SizeMax / 2
-	// replicaRateTTL is how long the rate or the failure of a replica influences the choice of replicas.
-	replicaRateTTL = 5 * time.Minute
 )
 
 // uplinkWindow measures the rate at which blocks reach write quorums in other zones. While that rate is low
@@ -43,49 +39,36 @@ type uplinkWindow struct {
 	queue    *rt.Mutex // held by the first of the waiting uploads
 	released rt.Waiter // wakes the holder of queue
 
-	lock     rt.Locker
-	waiting  int
-	inFlight int64         // bytes
-	load     int64         // integral of inFlight over time, in byte-milliseconds
-	loadAt   time.Duration // when load was last updated
-	rate     int64         // moving average in bytes per second; 0 before the first sample
-	fast     bool
+	lock    rt.Locker
+	waiting int
+	meter   link.Meter
+	fast    bool
 	// admittedAt and lastSize are the time and size of the latest admission.
 	admittedAt time.Duration
 	lastSize   int64
-	replicas   map[rt.NodeID]replicaRate
-}
-
-// replicaRate is the recent experience with one remote replica. The zero value means that there is none.
-type replicaRate struct {
-	rate   int64 // bytes per second
-	failed bool  // a write reached its quorum without the replica, although it was the first choice
-	at     time.Duration
 }
 
 // Slot is the share of the window that one block occupies until it has reached its quorum.
 type Slot struct {
-	size   int64
-	load   int64 // uplinkWindow.load at admission
-	since  time.Duration
-	waited bool // the window was full
+	transfer link.Transfer // set at admission
+	waited   bool          // the window was full
 }
 
 func newUplinkWindow(env rt.Env, endpoint *rpc.Endpoint) *uplinkWindow {
 	return &uplinkWindow{env: env, endpoint: endpoint, queue: rt.NewMutex(env), released: env.NewWaiter(),
-		lock: env.NewLock(), replicas: map[rt.NodeID]replicaRate{}}
+		lock: env.NewLock()}
 }
 
 // limits returns the size of the window in bytes, or 0 if the uplink is fast and needs none. rate is the
 // uplink's rate in bytes per second, or 0 if unknown. Package rpc notices a saturated uplink before the first
 // block has arrived, but not the other limits of a path, so both measurements are used.
 func (w *uplinkWindow) limits() (window, rate int64) {
-	link := w.endpoint.Uplink()
+	limit := w.endpoint.Uplink().Rate
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	switch rate = w.rate; {
-	case link.Bottleneck && link.Rate < fastRate && (w.fast || rate == 0 || link.Rate < rate):
-		rate = link.Rate
+	switch rate = w.meter.Rate(); {
+	case limit != 0 && limit < fastRate && (w.fast || rate == 0 || limit < rate):
+		rate = limit
 	case w.fast:
 		return 0, rate
 	case rate == 0:
@@ -102,8 +85,8 @@ func (w *uplinkWindow) isLimited() bool {
 
 // acquire waits until a block of the given size may be sent. The caller must release the slot.
 func (w *uplinkWindow) acquire(ctx context.Context, size int64) (*Slot, error) {
-	slot := &Slot{size: size}
-	if w.tryAdmit(slot, false) == 0 {
+	slot := &Slot{}
+	if w.tryAdmit(slot, size, false) == 0 {
 		return slot, nil
 	}
 	w.env.Sometimes("a block waited for the uplink", true)
@@ -116,7 +99,7 @@ func (w *uplinkWindow) acquire(ctx context.Context, size int64) (*Slot, error) {
 	}
 	defer w.queue.Unlock()
 	for stalled := false; ; {
-		wait := w.tryAdmit(slot, stalled)
+		wait := w.tryAdmit(slot, size, stalled)
 		if wait == 0 {
 			return slot, nil
 		}
@@ -138,98 +121,59 @@ func (w *uplinkWindow) addWaiting(n int) {
 //
 // Admissions are at least half a block's transfer time apart. Blocks that start together share the link and end
 // together, which would leave it idle until the next ones start.
-func (w *uplinkWindow) tryAdmit(slot *Slot, force bool) (wait time.Duration) {
+func (w *uplinkWindow) tryAdmit(slot *Slot, size int64, force bool) (wait time.Duration) {
 	window, rate := w.limits()
 	now := w.env.Now()
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	switch {
 	case window == 0 || force:
-	case w.inFlight >= window || w.waiting > 0 && !slot.waited:
+	case w.meter.InFlight() >= window || w.waiting > 0 && !slot.waited:
 		// A new block must not overtake the waiting ones, even if there is space.
 		return windowStallMax
-	case w.inFlight > 0 && rate > 0:
-		transfer := time.Duration(min(w.lastSize, w.inFlight) * int64(time.Second) / rate)
+	case w.meter.InFlight() > 0 && rate > 0:
+		transfer := time.Duration(min(w.lastSize, w.meter.InFlight()) * int64(time.Second) / rate)
 		if wait = w.admittedAt + transfer/2 - now; wait > 0 {
 			return min(wait, windowStallMax)
 		}
 	}
 
-	w.addInFlight(now, slot.size)
-	slot.load, slot.since, w.admittedAt, w.lastSize = w.load, now, now, slot.size
+	slot.transfer, w.admittedAt, w.lastSize = w.meter.Begin(now, size), now, size
 	return 0
-}
-
-// addInFlight changes the number of bytes in flight. The caller must hold w.lock.
-func (w *uplinkWindow) addInFlight(now time.Duration, bytes int64) {
-	if elapsed := now.Milliseconds() - w.loadAt.Milliseconds(); elapsed > 0 {
-		w.load, w.loadAt = w.load+w.inFlight*elapsed, now
-	}
-	w.inFlight += bytes
 }
 
 func (w *uplinkWindow) bytesInFlight() int64 {
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	return w.inFlight
+	return w.meter.InFlight()
 }
 
 // resize changes a slot to the size of the compressed block. A size of 0 releases the slot.
 func (w *uplinkWindow) resize(slot *Slot, size int64) {
 	now := w.env.Now()
 	w.lock.Lock()
-	w.addInFlight(now, size-slot.size)
-	wake := size < slot.size && w.waiting > 0
-	slot.size = size
+	before := w.meter.InFlight()
+	w.meter.Resize(now, &slot.transfer, size)
+	wake := w.meter.InFlight() < before && w.waiting > 0
 	w.lock.Unlock()
 	if wake {
 		w.released.Unpark()
 	}
 }
 
-// recordQuorum takes a rate sample from a block whose quorum was completed by the given remote replica. By
-// Little's law, the rate is the mean number of bytes in flight divided by the time in flight.
-func (w *uplinkWindow) recordQuorum(slot *Slot, last rt.NodeID) {
-	rtt, _ := w.endpoint.RTT(last)
-	now, previous := w.env.Now(), w.rateOf(last)
+// recordQuorum takes and returns a rate sample from a block whose quorum was just completed by a remote replica
+// with the given round-trip time. It returns 0 if too few bytes were in flight.
+func (w *uplinkWindow) recordQuorum(slot *Slot, rtt link.RTT) int64 {
+	now := w.env.Now()
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	w.addInFlight(now, 0)
-	took := now - slot.since
-	load := (w.load - slot.load) / max(1, took.Milliseconds())
+	load := w.meter.MeanInFlight(now, slot.transfer)
 	if load < sampleLoadMin {
-		return
+		return 0
 	}
-	sample := load * 1000 / max(1, (took-rtt.Least).Milliseconds())
-	w.rate = averageRate(w.rate, sample)
-	w.fast = w.rate >= fastRate || w.fast && w.rate >= slowRate
-	w.replicas[last] = replicaRate{rate: averageRate(previous.rate, sample), at: now}
-}
-
-// averageRate adds a sample to a moving average, which is 0 before the first sample.
-func averageRate(mean, sample int64) int64 {
-	if mean == 0 {
-		return sample
-	}
-	return mean + (sample-mean)/3
-}
-
-// recordFailure notes that a write had to reach its quorum without the replica that was chosen first.
-func (w *uplinkWindow) recordFailure(id rt.NodeID) {
-	now := w.env.Now()
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	w.replicas[id] = replicaRate{failed: true, at: now}
-}
-
-func (w *uplinkWindow) rateOf(id rt.NodeID) replicaRate {
-	now := w.env.Now()
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	if r := w.replicas[id]; now-r.at < replicaRateTTL {
-		return r
-	}
-	return replicaRate{}
+	sample := w.meter.Sample(now, slot.transfer, load, rtt)
+	w.fast = w.meter.Rate() >= fastRate || w.fast && w.meter.Rate() >= slowRate
+	return sample
 }
 
 // hedgeDelay returns the time after which a block in the window is overdue: four times the transfer time of
@@ -239,5 +183,5 @@ func (w *uplinkWindow) hedgeDelay() time.Duration {
 	if rate == 0 {
 		return windowStallMax
 	}
-	return time.Second + time.Duration(4*1000*window/rate)*time.Millisecond
+	return time.Second + link.OverdueAfter(window, rate)
 }

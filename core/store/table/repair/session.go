@@ -252,6 +252,6 @@ func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 
 // syncContext returns the context for one Bulk call of a sync session, which yields to clients' traffic.
 func (r *Repairer) syncContext(ctx context.Context, peer rt.NodeID) (context.Context, context.CancelFunc) {
-	timeout := r.endpoint.ExtendTimeout(peer, syncTimeout, answerBytesMax)
+	timeout := r.endpoint.Estimate(peer).ExtendTimeout(syncTimeout, answerBytesMax)
 	return r.env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), timeout)
 }

@@ -1,0 +1,44 @@
+package link
+
+import "time"
+
+// RTT is an estimate of the round-trip time to a peer.
+type RTT struct {
+	Mean time.Duration // exponentially weighted, 1/8 for each sample
+	Dev  time.Duration // mean deviation, 1/4 for each sample
+	// Least is the minimum over at least the last rttWindow samples. It approximates the path latency without
+	// queueing delay, like min_rtt in BBR.
+	Least time.Duration
+
+	windowMin time.Duration // minimum in this window; Least also covers the previous window
+	samples   int           // number of samples in this window
+}
+
+// rttWindow is the number of samples per window of the minimum RTT. An increase in path latency is detected
+// after two windows. A window lasts about a minute, because under load every ping may be queued for many
+// seconds in a row.
+const rttWindow = 64
+
+// addSample updates the estimate, using the algorithm of RFC 6298, section 2, in integer arithmetic.
+func (r *RTT) addSample(sample time.Duration) {
+	sample = max(sample, 1)
+	if r.Mean == 0 {
+		*r = RTT{Mean: sample, Dev: sample / 2, Least: sample, windowMin: sample, samples: 1}
+		return
+	}
+	if r.samples == rttWindow {
+		r.Least, r.windowMin, r.samples = r.windowMin, sample, 0
+	}
+	r.windowMin = min(r.windowMin, sample)
+	r.Least = min(r.Least, sample)
+	r.samples++
+	diff := sample - r.Mean
+	r.Mean += diff / 8
+	r.Dev += (max(diff, -diff) - r.Dev) / 4
+}
+
+// IsKnown reports whether there is at least one sample.
+func (r RTT) IsKnown() bool { return r.Mean != 0 }
+
+// Upper returns a time that round trips rarely exceed: the mean plus four deviations.
+func (r RTT) Upper() time.Duration { return r.Mean + 4*r.Dev }
