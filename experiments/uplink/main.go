@@ -91,7 +91,11 @@ func parseFlags() (e *experiment, err error) {
 		"`name` of the nodes' TCP congestion control, from net.ipv4.tcp_allowed_congestion_control")
 	flag.BoolVar(&e.keep, "keep", false, "keep data directories and logs")
 	flag.StringVar(&e.out, "out", "experiments/uplink", "`directory` for the results of a complete run")
+	ratio := flag.Float64("ratio", 0.5, "target for the time of the PUT relative to -before; 1.05 checks for a "+
+		"regression")
 	flag.Parse()
+	relative := slices.IndexFunc(rows, func(w row) bool { return w.metric == putTime && w.relativeTo == before })
+	rows[relative].limit = *ratio
 	if e.runs < 1 || e.parallel < 1 || e.idle <= 0 || flag.NArg() > 0 {
 		return nil, errors.New("-runs, -parallel and -idle must be positive, and there are no arguments")
 	}

@@ -17,8 +17,9 @@ type metric string
 
 const (
 	putSeconds      metric = "put_seconds"
-	putTime         metric = "put_time"    // in multiples of the time of one copy on the uplink
-	copiesTime      metric = "copies_time" // until every node has the object, in the same unit
+	putTime         metric = "put_time"        // in multiples of the time of one copy on the uplink
+	copiesTime      metric = "copies_time"     // until every node has the object, in the same unit
+	putCPU          metric = "put_cpu_seconds" // of all nodes together, during the PUT
 	uplinkBytes     metric = "uplink_bytes"
 	againBytes      metric = "again_bytes"
 	uploadPing      metric = "upload_ping_ms"

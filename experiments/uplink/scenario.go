@@ -79,6 +79,10 @@ func (b *testbed) measureUpload(ctx context.Context) (values, error) {
 
 // timeUpload uploads the object while it runs the probes, and returns once the network is quiet.
 func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallPut func(uint64) error) (values, error) {
+	usageBefore, err := b.Usage()
+	if err != nil {
+		return nil, err
+	}
 	began := time.Now()
 	ping, err := b.startPing(ctx, 0)
 	if err != nil {
@@ -86,9 +90,10 @@ func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallP
 	}
 	puts := startProbe(smallPutInterval, smallPut)
 	took, err := b.put(ctx, "large", object)
+	usage, usageErr := b.Usage()
 	pingMillis, pingErr := ping.finish()
 	putMillis, putErr := puts.finish()
-	if err := errors.Join(err, pingErr, putErr); err != nil {
+	if err := errors.Join(err, usageErr, pingErr, putErr); err != nil {
 		return nil, err
 	}
 	if err := b.awaitCopies(ctx, object.Size); err != nil {
@@ -101,7 +106,7 @@ func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallP
 	bound := float64(8*object.Size) / float64(b.mbit*1_000_000)
 	return values{
 		putSeconds: took.Seconds(), putTime: took.Seconds() / bound, copiesTime: copied.Seconds() / bound,
-		uploadPing: pingMillis, smallPutLatency: putMillis,
+		uploadPing: pingMillis, smallPutLatency: putMillis, putCPU: (usage.CPU - usageBefore.CPU).Seconds(),
 	}, nil
 }
 

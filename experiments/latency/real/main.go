@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -36,7 +37,7 @@ type experiment struct {
 	congestion   string
 	queue        time.Duration // maximum queueing delay of a link; packets that would wait longer are dropped
 	resyncSpeed  int           // MiB/s
-	only         string
+	only         regexp.Regexp
 	keep         bool
 	rows         []s3lat.Row
 	discarded    []string // names of measurements discarded because the emulation was inaccurate
@@ -64,7 +65,9 @@ func realMain() (err error) {
 		"`name` of a TCP congestion control that namespaces may select; its results are stored in separate rows")
 	flag.DurationVar(&r.queue, "queue", 100*time.Millisecond, "maximum queueing delay of a link")
 	flag.IntVar(&r.resyncSpeed, "resync-speed", 8, "resync rate limit in MiB/s; a higher limit needs more test data")
-	flag.StringVar(&r.only, "only", "", "run only the measurements whose names contain this text")
+	flag.TextVar(&r.only, "only", regexp.MustCompile(""), "run only the measurements whose names match this `regexp`")
+	before := flag.String("before", "", "earlier `binary` to compare with; the results are only printed")
+	rounds := flag.Int("rounds", 3, "with -before: turns of each binary")
 	flag.BoolVar(&r.keep, "keep", false, "keep data directories and logs")
 	out := flag.String("out", "experiments/latency", "`directory` of the experiment; if empty, results are only "+
 		"printed")
@@ -79,24 +82,34 @@ func realMain() (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	if *before != "" {
+		if *before, err = filepath.Abs(*before); err != nil {
+			return err
+		}
+		return r.compareWith(ctx, *before, *rounds)
+	}
 	err = r.runScenarios(ctx)
 	fmt.Print(s3lat.FormatTable(r.rows))
 	if *out != "" && len(r.rows) > 0 {
 		// Measurements that were complete before a failure are published.
 		err = errors.Join(err, r.publishResults(*out))
 	}
-	if len(r.discarded) > 0 {
-		err = errors.Join(err, fmt.Errorf("measurements discarded because the machine was too busy to emulate "+
-			"the network accurately: %s", strings.Join(r.discarded, "; ")))
+	return errors.Join(err, r.checkDiscarded())
+}
+
+func (r *experiment) checkDiscarded() error {
+	if len(r.discarded) == 0 {
+		return nil
 	}
-	return err
+	return fmt.Errorf("measurements discarded because the machine was too busy to emulate the network accurately: %s",
+		strings.Join(r.discarded, "; "))
 }
 
 // runScenarios runs every scenario that has a measurement selected by -only.
 func (r *experiment) runScenarios(ctx context.Context) error {
 	for _, s := range allScenarios(r) {
 		s.measurements = slices.DeleteFunc(s.measurements, func(m measurement) bool {
-			return !strings.Contains(s.measurementName(m), r.only)
+			return !r.only.MatchString(s.measurementName(m))
 		})
 		if len(s.measurements) == 0 {
 			continue
