@@ -80,6 +80,15 @@ func TestUplinkCarriesOneCopy(t *testing.T) {
 	}
 }
 
+// A fast uplink also carries only one copy once an upload has saturated it.
+func TestSaturatedFastUplinkCarriesOneCopy(t *testing.T) {
+	_, c := withBucket(t, DefaultOptions(1, netsim.HomeTopology(1, 400e6, 400e6, 400e6)))
+	c.measurePut("first", randomContent(1, 32*mib), 400e6)
+	if _, amplification := c.measurePut("second", randomContent(2, 12*mib), 400e6); amplification > 1.12 {
+		t.Errorf("%.2f bytes sent per byte", amplification)
+	}
+}
+
 // A block is not forwarded through a relay in the coordinator's zone, where it would cross the uplink again.
 func TestNoForwardingThroughOwnZone(t *testing.T) {
 	for zones, want := range map[string]float64{"oon": 2, "onn": 0} {

@@ -31,8 +31,8 @@ const (
 )
 
 // uplinkWindow measures the rate at which blocks reach write quorums in other zones. While that rate is low
-// or unknown, it limits the bytes in flight and admits waiting uploads in turn. Every upload then advances
-// evenly, and no block waits for the link while its timeout runs.
+// or unknown, or the uplink is saturated, it limits the bytes in flight and admits waiting uploads in turn. Every
+// upload then advances evenly, and no block waits for the link while its timeout runs.
 type uplinkWindow struct {
 	env      rt.Env
 	endpoint *rpc.Endpoint
@@ -67,7 +67,8 @@ func (w *uplinkWindow) limits() (window, rate int64) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	switch rate = w.meter.Rate(); {
-	case limit != 0 && limit < fastRate && (w.fast || rate == 0 || limit < rate):
+	case limit != 0 && (w.fast || rate == 0 || limit < rate):
+		// However fast a saturated uplink is, a second copy on it doubles the time of an upload.
 		rate = limit
 	case w.fast:
 		return 0, rate
@@ -77,7 +78,7 @@ func (w *uplinkWindow) limits() (window, rate int64) {
 	return max(windowMin, rate*windowTime.Milliseconds()/1000), rate
 }
 
-// isLimited reports whether the uplink is slow or has not been measured yet.
+// isLimited reports whether the uplink is slow, is saturated, or has not been measured yet.
 func (w *uplinkWindow) isLimited() bool {
 	window, _ := w.limits()
 	return window > 0
