@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/lib/pace"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/block"
@@ -105,11 +106,21 @@ func TestNoForwardingThroughOwnZone(t *testing.T) {
 
 // The forwarder of a backlog may stop, unless it holds the only intact copy of a block.
 func TestStopCheckCountsCopiesInTransit(t *testing.T) {
-	w, c := withBucket(t, DefaultOptions(1, netsim.HomeTopology(1, 20e6, 20e6, 20e6)))
-	for _, zone := range []string{"b", "c"} {
-		c.ok(w.Net.Model().SetZoneRates(zone, 250e3, 100e6))
+	// A limit delays the copies without congestion, which could make the forwarder seem offline and so free to stop.
+	limit, err := pace.ParseTimetable("1Mbit", time.UTC, func(string) (int64, error) { return 125_000, nil })
+	if err != nil {
+		t.Fatal(err)
 	}
-	content := randomContent(4, 2*mib)
+	opts := DefaultOptions(1, netsim.HomeTopology(1, 20e6, 20e6, 20e6))
+	opts.UploadLimit = limit
+	w, c := withBucket(t, opts)
+	w.opts.UploadLimit = pace.Timetable{} // the coordinator restarts without it
+	w.Crash(w.Machines[0])
+	w.mustRun(t, time.Second)
+	w.Boot(w.Machines[0])
+	w.mustRun(t, 10*time.Second)
+
+	content := randomContent(4, 4*mib)
 	c.expect(200, "PUT", "/photos/k", content)
 	w.mustRun(t, 15*time.Second)
 	forwarder := slices.IndexFunc(w.Machines,
@@ -128,6 +139,9 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 	w.mustRun(t, 3*time.Second)
 	if s := answerOf[admin.StopCheck](c, "GET", path, ""); s.MayStop {
 		t.Errorf("with one copy: %+v", s)
+	}
+	if n := w.Sched.Counter("block_resync_total") + w.Sched.Counter("block_forwards_dropped_total"); n > 0 {
+		t.Errorf("%v copies were fetched or dropped instead of staying in transit", n)
 	}
 }
 
