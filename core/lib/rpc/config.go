@@ -53,9 +53,9 @@ type Hooks struct {
 	// Piggyback, if not nil, returns up to PiggybackMax bytes to attach to each ping and pong on Meta
 	// connections. answer is true for a pong. It must not block.
 	Piggyback func(answer bool) []byte
-	// OnPiggyback, if not nil, receives the bytes that a peer attached to a ping or pong. It must not block
-	// or retain them. For a pong, asked is the time at which this node sent the ping, so the bytes are newer
-	// than that. For a peer's own ping, asked is 0.
+	// OnPiggyback, if not nil, receives the bytes that a peer attached to a ping or pong. It must not block,
+	// and must not modify or retain them. For a pong, asked is the time at which this node sent the ping, so
+	// the bytes are newer than that. For a peer's own ping, asked is 0.
 	OnPiggyback func(from rt.NodeID, news []byte, asked time.Duration)
 	// OnCallback, if not nil, is called when a peer asks this node to dial it; see Endpoint.RequestCallback.
 	OnCallback func(from rt.NodeID)

@@ -35,6 +35,8 @@ type conn struct {
 	activeStreams atomic.Int64 // number of open streams
 	unusable      atomic.Bool  // closed or retired: takes no new calls
 
+	receivedPiggyback piggybackHistory // used only by the reader task
+
 	lock          rt.Locker
 	closeErr      error
 	ready         bool // hellos have been exchanged
@@ -49,6 +51,7 @@ type conn struct {
 	spaceWaiters  []*stream
 	writer        rt.Waiter
 	writerIdle    bool // the writer is parked or about to park
+	sentPiggyback piggybackHistory
 	pingAt        time.Duration
 	usedAt        time.Duration // when the connection last stopped being idle
 	pingToken     uint64        // token of the outstanding ping, or 0
@@ -238,13 +241,12 @@ func (c *conn) checkLiveness(now time.Duration) error {
 // sendPing sends a ping. A non-zero token is the send time, and makes the ping measure the round-trip time;
 // only one such ping is outstanding at a time. With a zero token the ping is only a keepalive.
 func (c *conn) sendPing(token uint64) {
-	frame := pingPayload{token: token, envelope: c.ep.currentEnvelope(),
-		piggyback: c.piggybackData(false)}.encodeFrame(kindPing)
+	ping := pingPayload{token: token, envelope: c.ep.currentEnvelope(), piggyback: c.piggybackData(false)}
 	c.lock.Lock()
 	if token != 0 {
 		c.pingAt, c.pingToken = time.Duration(token), token
 	}
-	err := c.enqueueControlFrame(frame)
+	err := c.enqueueControlFrame(c.sentPiggyback.encodeFrame(kindPing, ping))
 	c.lock.Unlock()
 	if err != nil {
 		c.closeWithError(err)

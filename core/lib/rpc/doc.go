@@ -45,7 +45,8 @@
 // length is the size of the payload, at most 65,536 bytes. The transport (TLS) ensures integrity. The
 // dialling side numbers streams upwards from 1; stream 0 is the connection itself. The flags are 1, end (the
 // last frame in this direction of the stream), 2, body (a body follows the message), and 4, background (a
-// request with that [Priority]). Flag 4, probes and reports require version 2.
+// request with that [Priority]). Flag 4, probes and reports require version 2. Flag 8, repeat, marks a ping
+// or pong that omits its piggyback bytes because they equal those of the sender's previous frame of that type.
 //
 //	type  name      stream  payload
 //	1     hello     0       "granary" (7) | lowest (2) | highest (2) | feature (4) | window (4)

@@ -56,6 +56,8 @@ const (
 	flagBody = 2 // a body follows the message
 	// flagBackground marks a request with Background priority.
 	flagBackground = 4
+	// flagRepeat marks a ping or pong whose piggyback bytes are omitted; see piggybackHistory.
+	flagRepeat = 8
 )
 
 // frameHeader is the fixed-size header of a frame.
@@ -100,7 +102,7 @@ func (h frameHeader) validate() error {
 	case kindHello:
 		low, onStream = helloSize, false
 	case kindPing, kindPong:
-		low, high, onStream = pingSize, pingSize+PiggybackMax, false
+		low, high, flags, onStream = pingSize, pingSize+PiggybackMax, flagRepeat, false
 	case kindProbe:
 		low, high, onStream = probeSize, probeSize, false
 	case kindReport:

@@ -37,6 +37,8 @@ func samples() (names []string, frames [][]byte) {
 	add("reset", wireError{codeCanceled, "gone"}.encodeResetFrame(5))
 	add("ping", pingPayload{token: 11, envelope: now}.encodeFrame(kindPing))
 	add("pong", pingPayload{token: 11, envelope: now}.encodeFrame(kindPong))
+	add("repeated ping", finishFrame(pingPayload{token: 11, envelope: now}.encodeFrame(kindPing), kindPing,
+		flagRepeat, 0))
 	add("ping with news", pingPayload{token: 11, envelope: now, piggyback: []byte("news")}.encodeFrame(kindPing))
 	return names, frames
 }
@@ -79,7 +81,7 @@ func reencode(h frameHeader, b []byte) ([]byte, error) {
 		return f.encodeResetFrame(h.stream), err
 	case kindPing, kindPong:
 		p, err := parsePing(b)
-		return p.encodeFrame(h.kind), err
+		return finishFrame(p.encodeFrame(h.kind), h.kind, h.flags, 0), err
 	}
 	return finishFrame(append(newFrame(len(b)), b...), h.kind, h.flags, h.stream), nil
 }

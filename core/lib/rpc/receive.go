@@ -184,7 +184,7 @@ func (c *conn) dispatchFrame(r *frameReader, h frameHeader) error {
 }
 
 func (c *conn) onPing(h frameHeader, b []byte) error {
-	p, err := parsePing(b)
+	p, err := c.receivedPiggyback.parseFrame(h, b)
 	if err != nil {
 		return err
 	}
@@ -195,11 +195,10 @@ func (c *conn) onPing(h frameHeader, b []byte) error {
 	}
 	c.recordPing(p.token)
 	c.onPiggyback(p, 0)
-	answer := pingPayload{token: p.token, envelope: c.ep.currentEnvelope(),
-		piggyback: c.piggybackData(true)}.encodeFrame(kindPong)
+	answer := pingPayload{token: p.token, envelope: c.ep.currentEnvelope(), piggyback: c.piggybackData(true)}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return c.enqueueControlFrame(answer)
+	return c.enqueueControlFrame(c.sentPiggyback.encodeFrame(kindPong, answer))
 }
 
 // onResponse handles the first frame of a response. Responses to cancelled calls are discarded.

@@ -1,0 +1,32 @@
+package rpc
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestRepeatedPiggybackIsOmittedAndRestored(t *testing.T) {
+	var sender, receiver piggybackHistory
+	for i, step := range []struct {
+		kind    frameKind
+		data    string
+		omitted bool
+	}{
+		{kindPing, "", false}, {kindPing, "a", false}, {kindPong, "a", false}, {kindPing, "a", true},
+		{kindPong, "b", false}, {kindPing, "a", true}, {kindPong, "b", true}, {kindPong, "a", false},
+		{kindPing, "", false}, {kindPing, "", false}, {kindPing, "a", false},
+	} {
+		frame := sender.encodeFrame(step.kind, pingPayload{piggyback: []byte(step.data)})
+		h, err := parseHeader(frame)
+		if err != nil || (int(h.length) < pingSize+len(step.data)) != step.omitted {
+			t.Fatalf("step %d: header %+v, error %v", i, h, err)
+		}
+		if p, err := receiver.parseFrame(h, frame[headerSize:]); err != nil || string(p.piggyback) != step.data {
+			t.Errorf("step %d: received %q, %v; want %q", i, p.piggyback, err, step.data)
+		}
+		if _, err := new(piggybackHistory).parseFrame(h, frame[headerSize:]); errors.Is(err, errFrame) != step.omitted {
+			t.Errorf("step %d on a new connection: %v", i, err)
+		}
+		clear(frame) // the reader reuses its buffer
+	}
+}
