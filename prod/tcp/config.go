@@ -38,7 +38,9 @@ const (
 	// acceptRetryDelay is the pause after a failed accept, which usually means that the process is out of
 	// file descriptors.
 	acceptRetryDelay = 50 * time.Millisecond
-	keepIdle         = 15 * time.Second
-	keepInterval     = 5 * time.Second
-	keepCount        = 3
+	// keepIdle is the silence after which TCP sends keepalive probes. It exceeds the longest ping interval of
+	// package rpc, so that a working connection never pays for both.
+	keepIdle     = 45 * time.Second
+	keepInterval = 5 * time.Second
+	keepCount    = 3
 )
