@@ -36,6 +36,9 @@ type gossipRequest struct {
 	Version string          `cbor:"3,keyasint,omitempty"` // caller's program version
 	// Refused is set if the callee rejected one of the caller's requests because of an outdated layout.
 	Refused bool `cbor:"4,keyasint,omitempty"`
+	// Checked is the nonce of the caller's incarnation, if the caller has already checked the callee's
+	// last-heard record of that incarnation.
+	Checked uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 type gossipResponse struct {
@@ -88,6 +91,11 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 	}
 	resp := &gossipResponse{Wall: c.env.Wall().UnixMilli(), Stamp: c.clock.Reached(),
 		LastHeard: c.peerStoreRecordOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
+	// While the record describes the same incarnation, only its Seq changes, which is no evidence against that
+	// incarnation. The record and its signatures would be most of the response.
+	if m := resp.LastHeard; m != nil && req.Checked != 0 && m.Nonce == req.Checked {
+		resp.LastHeard = nil
+	}
 	if dates, current := c.clock.Dates(); current {
 		resp.Accepted, resp.Confirmed = dates.Accepted, dates.Confirmed
 	}
@@ -113,6 +121,9 @@ func (c *Cluster) gossipWith(ctx context.Context, peer rt.NodeID, full bool) err
 func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipRequest) error {
 	ctx, cancel := c.env.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
+	c.lock.Lock()
+	req.Checked = c.incarnations.checked[peer]
+	c.lock.Unlock()
 	start := c.env.Now()
 	resp, err := methodGossip.Call(ctx, c.endpoint, peer, req)
 	if err != nil {

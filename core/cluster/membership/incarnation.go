@@ -32,6 +32,7 @@ type rollbackDetector struct {
 	onRollback   func(error)
 
 	compared map[rt.NodeID]bool
+	checked  map[rt.NodeID]uint64 // see gossipRequest.Checked
 	peers    map[rt.NodeID]peerStoreRecord
 	dirty    map[rt.NodeID]bool // peers whose records are not yet persisted
 	wake     rt.Waiter          // signaled when a new incarnation must be persisted
@@ -44,7 +45,7 @@ func newRollbackDetector(c Config) rollbackDetector {
 	return rollbackDetector{current: c.Incarnation, base: c.BaseSeq, uncounted: c.UncountedStore,
 		onRollback: c.OnRollback,
 		compared:   map[rt.NodeID]bool{}, peers: map[rt.NodeID]peerStoreRecord{}, dirty: map[rt.NodeID]bool{},
-		wake: c.Env.NewWaiter()}
+		checked: map[rt.NodeID]uint64{}, wake: c.Env.NewWaiter()}
 }
 
 // load reads the last-heard records and the store's unverified flag.
@@ -189,6 +190,9 @@ func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerS
 	}
 	c.lock.Lock()
 	l.compared[peer] = true
+	if m != nil && m.Nonce == inc.Nonce {
+		l.checked[peer] = inc.Nonce
+	}
 	c.lock.Unlock()
 	return c.verifyStoreIfConfirmed(ctx)
 }
