@@ -10,7 +10,9 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/job"
+	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/table/merkle"
 )
 
 const (
@@ -18,6 +20,8 @@ const (
 	syncInterval = 5 * time.Second
 	// hintedSyncInterval replaces syncInterval while a peer is known to have missed a write.
 	hintedSyncInterval = time.Second
+	// unchangedSyncInterval is the minimum time between sessions with a peer while the shared rows do not change.
+	unchangedSyncInterval = time.Minute
 	// sessionTimeMax limits the duration of an anti-entropy session with one peer. An unfinished session is
 	// resumed later.
 	sessionTimeMax = time.Minute
@@ -44,6 +48,15 @@ type antiEntropy struct {
 	failed    map[rt.NodeID]peerBackoff
 	remaining []rt.NodeID // peers not yet visited in the current pass
 	lastErr   error       // result of the last session
+
+	// matched holds the latest session with each peer, if it found no difference. Only the job's task uses it.
+	matched map[rt.NodeID]matchedSession
+}
+
+// matchedSession records when a peer had the same rows as this node, and their digest.
+type matchedSession struct {
+	at   time.Duration
+	rows merkle.Digest
 }
 
 type peerBackoff struct {
@@ -55,7 +68,7 @@ func newAntiEntropy(r *Repairer, jobs *job.Registry) *antiEntropy {
 	j := jobs.NewJob(AntiEntropyJob, "partitions compared with their other replicas")
 	j.SetSpeedLimit(SyncSpeed)
 	return &antiEntropy{r: r, job: j, lock: r.env.NewLock(), hinted: map[rt.NodeID]bool{},
-		failed: map[rt.NodeID]peerBackoff{}}
+		failed: map[rt.NodeID]peerBackoff{}, matched: map[rt.NodeID]matchedSession{}}
 }
 
 // nextInterval returns the delay before the next anti-entropy session.
@@ -76,6 +89,9 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 		return e.lastErr
 	}
 	hinted := e.takeHint(peer) // a write missed during the session adds a new hint
+	if hinted {
+		delete(e.matched, peer)
+	}
 	err := e.syncWithPeer(ctx, peer, shared[peer])
 	if hinted && err != nil || errors.Is(err, errSessionTimeLimit) {
 		e.addHint(peer)
@@ -91,7 +107,27 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 
 // syncWithPeer syncs the key ranges that this node shares with a peer, for at most sessionTimeMax.
 func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *sharedRanges) error {
-	deadline := e.r.env.Now() + sessionTimeMax
+	session := matchedSession{at: e.r.env.Now()}
+	err := e.r.store.View(func(snap kv.Reader) error {
+		for _, at := range shared.ranges {
+			session.rows = session.rows.Add(e.r.rows.MerkleView(snap).Digest(at))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	// Two replicas that were equal can differ only if one of them has changed. That one starts a session, which
+	// repairs both, so the other has no need to ask. It still does occasionally, as the peer's job may be paused.
+	last, ok := e.matched[peer]
+	if ok && last.rows == session.rows && session.at-last.at < unchangedSyncInterval &&
+		e.r.endpoint.Connected(peer) {
+		return nil
+	}
+	delete(e.matched, peer)
+
+	deadline := session.at + sessionTimeMax
 	throttle := e.r.Throttle(e.job)
 	pace := func(ctx context.Context, bytes int) error {
 		if e.r.env.Now() > deadline {
@@ -101,6 +137,9 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 	}
 	done, err := e.r.Sync(ctx, peer, shared.ranges, migration.SourceRequirement{}, pace)
 	e.recordStats(done)
+	if err == nil && done.Received+done.Sent == 0 {
+		e.matched[peer] = session
+	}
 	return err
 }
 
