@@ -55,6 +55,10 @@ type Clock struct {
 	lock    rt.Locker
 	last    Stamp // the highest timestamp issued or merged
 	ceiling Stamp // durable; every issued timestamp is <= ceiling
+	// renew is set if a timestamp was issued, or the clock has jumped, since the ceiling was last raised.
+	renew bool
+	// polled is the clock's reading at the last call of RenewCeiling.
+	polled Stamp
 	// reached is the highest timestamp reached by this node's wall clock or by a majority of members.
 	// Timestamps of individual messages do not advance it.
 	reached Stamp
@@ -70,14 +74,14 @@ type Clock struct {
 func New(env rt.Env, stored Stamp, persist PersistCeilingFunc) *Clock {
 	return &Clock{
 		env: env, persist: persist, persistMu: rt.NewMutex(env),
-		lock: env.NewLock(), last: stored, ceiling: stored,
+		lock: env.NewLock(), last: stored, ceiling: stored, polled: stored,
 	}
 }
 
 // Now issues a timestamp that exceeds every timestamp previously issued or merged, and is not below the wall
-// clock. It waits for the store only when it reaches the persisted ceiling: on the first call after a start,
-// after a jump of the wall clock, or if RenewCeiling falls behind. This happens more often while another
-// node's clock is more than CeilingStep ahead.
+// clock. It waits for the store only when it reaches the persisted ceiling: on the first call after a start
+// or an idle period, after a jump of the wall clock, or if RenewCeiling falls behind. This happens more often
+// while another node's clock is more than CeilingStep ahead.
 //
 // Errors: the error of the PersistCeilingFunc or of ctx; ErrExhausted; ErrDate. No timestamp is issued on error.
 func (c *Clock) Now(ctx context.Context) (Stamp, error) {
@@ -128,17 +132,28 @@ func (c *Clock) tryIssueStamp() (next Stamp, ok bool, err error) {
 	if next > c.ceiling {
 		return next, false, nil
 	}
-	c.last = next
+	c.last, c.renew = next, true
 	return next, true, nil
 }
 
 // RenewCeiling raises the persisted upper bound on timestamps if less than half a CeilingStep remains. The
-// node calls it every RenewInterval.
+// node calls it every RenewInterval. It lets an unused ceiling lapse, so that an idle node does not write to
+// its disk; the next call of Now then waits for one commit.
 //
 // Errors: the error of the PersistCeilingFunc or of ctx.
 func (c *Clock) RenewCeiling(ctx context.Context) error {
-	next := max(c.Last()+1, c.Wall())
-	return c.raiseCeiling(ctx, next, max(c.Wall().Add(CeilingStep/2), next.Add(ceilingMarginMin/2)))
+	wall := c.Wall()
+	c.lock.Lock()
+	next := max(c.last+1, wall)
+	// Even an idle node persists a jump at once. If the new date is wrong, and only a minority remembered it
+	// after a restart, the other nodes would reject that minority's writes.
+	needed := c.renew || next > c.polled.Add(SkewMax)
+	c.renew, c.polled = needed, next
+	c.lock.Unlock()
+	if !needed {
+		return nil
+	}
+	return c.raiseCeiling(ctx, next, max(wall.Add(CeilingStep/2), next.Add(ceilingMarginMin/2)))
 }
 
 // raiseCeiling persists a new ceiling above next, unless the current ceiling is already at least required.
@@ -156,7 +171,7 @@ func (c *Clock) raiseCeiling(ctx context.Context, next, required Stamp) error {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.ceiling = ceiling
+	c.ceiling, c.renew = ceiling, false
 	return nil
 }
 

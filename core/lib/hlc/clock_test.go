@@ -158,13 +158,13 @@ func TestConcurrentNowSharesOneCeilingWrite(t *testing.T) {
 	}
 }
 
-// TestRenewKeepsNowFast: with RenewCeiling running, Now never waits for the store, for an hour.
+// TestRenewKeepsNowFast: with RenewCeiling running, only the first call of Now waits for the store.
 func TestRenewKeepsNowFast(t *testing.T) {
 	inSim(t, 3, func(env *sched.Env) {
 		disk := &store{t: t}
 		renewing := false
 		persist := func(ctx context.Context, ceiling hlc.Stamp) error {
-			if !renewing {
+			if !renewing && disk.writes > 0 {
 				t.Error("Now wrote the ceiling")
 			}
 			return disk.persist(ctx, ceiling)

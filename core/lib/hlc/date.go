@@ -125,7 +125,7 @@ func (c *Clock) Resume(d Dates, reached Stamp) {
 	k.guarded, k.current = true, false
 	k.accepted, k.confirmed = d.Accepted.Time().Add(-now), d.Confirmed.Time().Add(-now)
 
-	// The ceiling is persisted more often than reached, and is at most this far ahead of it.
+	// The ceiling may have been persisted later than reached, and is at most this far ahead of it.
 	c.reached = max(c.reached, reached, c.ceiling.Add(-CeilingStep-SkewMax))
 	c.last = max(c.last, reached)
 }
