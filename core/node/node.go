@@ -247,7 +247,7 @@ func (n *Node) createComponents(c Config) error {
 
 	rows := registerTables()
 	n.tables = table.New(table.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Topology: n.cluster,
-		Quorum: n.quorum, UncountedStore: c.KV, Scan: c.Scan,
+		Quorum: n.quorum, UncountedStore: c.KV, PutClocks: n.cluster.PutClocks, Scan: c.Scan,
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
@@ -282,7 +282,7 @@ func (n *Node) createComponents(c Config) error {
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
 			n.items.CheckNoItems, n.objects.AbortUploads}})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
-	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: n.kv,
+	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
 	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,

@@ -13,8 +13,10 @@ import (
 	"granary/core/rt"
 )
 
-// complianceStoreInterval is the interval at which the compliance clock is persisted.
-const complianceStoreInterval = time.Minute
+// complianceStoreInterval is how far the compliance clock may advance before it is persisted in a commit of its
+// own. It is a little longer than the minute at which the node calls PutClocks, so that such a commit is needed
+// only after the clock has caught up with its peers.
+const complianceStoreInterval = time.Minute + 5*time.Second
 
 // keyCompliance is the key under which the compliance clock (8 bytes) and the value of hlc.Clock.Reached (8
 // bytes) are stored.
@@ -27,7 +29,7 @@ type complianceClock struct {
 	stored time.Duration // last persisted reading
 }
 
-// load restores the state written by persistComplianceClock. The caller merges reached into the HLC, so that
+// load restores the state written by PutClocks. The caller merges reached into the HLC, so that
 // restarting all nodes does not set back clocks that were once far ahead.
 func (k *complianceClock) load(r kv.Reader, now time.Duration) (reached hlc.Stamp) {
 	if raw := r.Get(keyCompliance); len(raw) == 16 {
@@ -157,27 +159,30 @@ func (c *Cluster) advanceComplianceClock(voters []rt.NodeID) {
 	}
 }
 
-// persistComplianceClock persists the compliance clock and the HLC's dates and reached timestamp, at most once per
-// complianceStoreInterval.
+// persistComplianceClock calls PutClocks in a commit of its own if the persisted reading is out of date.
 func (c *Cluster) persistComplianceClock(ctx context.Context) error {
 	now := c.ComplianceTime()
 	c.lock.Lock()
 	due := now >= rt.AddDurations(c.compliance.stored, complianceStoreInterval)
 	c.lock.Unlock()
-	if !due || !c.IsInCluster() { // outside a cluster, nothing has checked the wall clock
+	if !due || !c.IsInCluster() {
 		return nil
 	}
-	err := c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
-		raw := binary.BigEndian.AppendUint64(nil, uint64(now))
-		w.Put(keyCompliance, binary.BigEndian.AppendUint64(raw, uint64(c.clock.Reached())))
-		dates, _ := c.clock.Dates()
-		putDates(w, dates)
-		return nil
-	})
-	if err == nil {
-		c.lock.Lock()
-		c.compliance.stored = now
-		c.lock.Unlock()
+	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error { c.PutClocks(w); return nil })
+}
+
+// PutClocks writes the compliance clock, and the HLC's dates and reached timestamp. The caller must commit w.
+// The reading counts as persisted at once, because a commit that fails also stops the node; see kv.ErrFailed.
+func (c *Cluster) PutClocks(w kv.Writer) {
+	if !c.IsInCluster() { // nothing has checked the wall clock yet
+		return
 	}
-	return err
+	now := c.ComplianceTime()
+	raw := binary.BigEndian.AppendUint64(nil, uint64(now))
+	w.Put(keyCompliance, binary.BigEndian.AppendUint64(raw, uint64(c.clock.Reached())))
+	dates, _ := c.clock.Dates()
+	putDates(w, dates)
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	c.compliance.stored = now
 }

@@ -90,7 +90,13 @@ func (l *globalLease) loadAge() {
 func (l *globalLease) persistAgeLoop(ctx context.Context) error {
 	for {
 		age := l.currentAge()
-		err := l.t.uncountedStore.Update(ctx, func(w kv.Writer) error { w.Put(keyLeaseAge, age.encode()); return nil })
+		err := l.t.uncountedStore.Update(ctx, func(w kv.Writer) error {
+			w.Put(keyLeaseAge, age.encode())
+			if l.t.putClocks != nil {
+				l.t.putClocks(w)
+			}
+			return nil
+		})
 		if err != nil && ctx.Err() == nil {
 			l.t.env.Debug("failed to persist the age of the lease", "err", err)
 		}

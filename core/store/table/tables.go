@@ -41,6 +41,9 @@ type Config struct {
 	// UncountedStore is Store without the commit count that peers record, for periodic writes that carry no
 	// data. Nil means Store.
 	UncountedStore kv.Store
+	// PutClocks, if not nil, adds records to the commit that persists the lease age every minute, so that an
+	// idle node syncs its disk once for all of them.
+	PutClocks func(kv.Writer)
 	// Jobs is the registry in which background work is reported and controlled.
 	Jobs *job.Registry
 	// CheckSpace returns an error that wraps replica.ErrFull if the node has no free space for more data. It
@@ -63,6 +66,7 @@ type Tables struct {
 	env             rt.Env
 	store           kv.Store
 	uncountedStore  kv.Store
+	putClocks       func(kv.Writer)
 	clock           *hlc.Clock
 	topology        Topology
 	quorum          *quorum.RoundRunner
@@ -121,6 +125,7 @@ func New(c Config) *Tables {
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
+	t.putClocks = c.PutClocks
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}
