@@ -20,6 +20,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	blockrepair "granary/core/store/block/repair"
+	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/table"
@@ -76,7 +77,7 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 // Check reads the whole store and reports these faults:
 //   - a record that no package recognizes, or that cannot be decoded;
 //   - a row that is inconsistent with itself, its key or its parts;
-//   - Merkle tree nodes and K2V item counts that do not match the rows;
+//   - Merkle tree nodes, K2V item counts and entries of the bucket index that do not match the rows;
 //   - a block with a missing or corrupt file.
 //
 // Expected leftovers from crashes are counted, but are not faults; see local.CheckCounts.
@@ -95,6 +96,7 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 			report.Rows = append(report.Rows, TableRowCount{rows.registry.TableName(replica.TableID(id)), n})
 		}
 	}
+	rows.buckets.CheckIndex(s.KV, report.AddFault)
 	rows.items.Check(s.KV, report.AddFault)
 	if s.Disk == nil {
 		return report, ctx.Err()
@@ -116,7 +118,8 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, object.CheckRecord} {
+			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, object.CheckRecord,
+			bucket.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.AddFault("record %.160q: %w", key, err)

@@ -28,7 +28,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
-	"granary/core/store/object"
+	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/prod/bolt"
 	"granary/prod/config"
@@ -429,21 +429,26 @@ var bucketColumns = []telemetry.GaugeColumn{
 
 // yieldBucketMetrics yields the name and usage of each bucket stored on this node.
 func (d *Daemon) yieldBucketMetrics(yield func(string, []float64) bool) {
-	all, err := d.node.Buckets().LocalBuckets()
-	for _, b := range all {
-		if err != nil {
-			break
-		}
-		var u object.Usage
-		var here bool
-		u, here, err = d.node.Objects().LocalUsage(b.ID)
-		if here && err == nil && !yield(b.Name, []float64{float64(u.Objects), float64(u.Versions),
-			float64(u.Bytes), float64(u.Uploads), float64(u.UploadBytes)}) {
-			return
-		}
-	}
-	if err != nil {
+	if err := d.scanBucketUsage(yield); err != nil {
 		d.log.Warn("cannot collect bucket usage metrics", "err", err)
+	}
+}
+
+// scanBucketUsage implements yieldBucketMetrics. It reads pages, because a scrape takes only the first buckets.
+func (d *Daemon) scanBucketUsage(yield func(string, []float64) bool) error {
+	for q := (bucket.SearchQuery{Limit: 100}); ; {
+		page, err := d.node.Buckets().Search(q)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		for _, b := range page {
+			u, here, err := d.node.Objects().LocalUsage(b.ID)
+			if err != nil || here && !yield(b.Name, []float64{float64(u.Objects), float64(u.Versions),
+				float64(u.Bytes), float64(u.Uploads), float64(u.UploadBytes)}) {
+				return err
+			}
+			q.From = b.Name + "\x00"
+		}
 	}
 }
 

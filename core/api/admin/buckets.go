@@ -412,7 +412,7 @@ func (h *Handler) describeKey(r request, as func(identity.Key) Key) (Key, error)
 		return Key{}, err
 	}
 	out := as(k)
-	all, err := h.Buckets.LocalBuckets()
+	all, err := h.Buckets.Search(bucket.SearchQuery{Key: k.ID})
 	for _, b := range all {
 		if _, ok := b.Grant(k.ID); ok {
 			out.Buckets = append(out.Buckets, b.Name)

@@ -111,8 +111,8 @@ func (h *Handler) anyBucketHasObjectLock(r request) (bool, error) {
 			return false, err
 		}
 	}
-	all, err := h.Buckets.LocalBuckets()
-	return slices.ContainsFunc(all, func(b bucket.Bucket) bool { return b.ObjectLock != nil }), err
+	found, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithObjectLock(), Limit: 1})
+	return len(found) > 0, err
 }
 
 // findOrStartWaitingPeriod returns the stored delayed request with the ID of d. If there is none, it stores

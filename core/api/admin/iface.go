@@ -96,6 +96,8 @@ type Cluster interface {
 type Buckets interface {
 	// LocalBuckets lists the buckets, ordered by name.
 	LocalBuckets() ([]bucket.Bucket, error)
+	// CountBuckets returns the number of buckets in a set.
+	CountBuckets(bucket.Set) (int, error)
 	// Search lists the buckets that match a query.
 	Search(bucket.SearchQuery) ([]bucket.Bucket, error)
 	// ByName looks up a bucket by name.

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/service/assignment"
 	"granary/core/service/health"
+	"granary/core/store/bucket"
 )
 
 // lagWarningsMax limits the status warnings about webhooks, and those about bucket replication.
@@ -14,7 +15,7 @@ const lagWarningsMax = 5
 
 // lagWarnings returns a status warning for each webhook and each replication destination that is behind.
 func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
-	all, err := h.Buckets.LocalBuckets()
+	all, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations()})
 	if err != nil { // the status must work on a damaged node, whose corruption has its own warning
 		return nil
 	}

@@ -122,19 +122,18 @@ func (h *Handler) localLostBlocks(start []string) (out LostBlocks, err error) {
 	if err != nil {
 		return out, err
 	}
-	buckets, err := h.Buckets.LocalBuckets()
-	if err != nil {
-		return out, err
-	}
-	names := map[bucket.BucketID]string{}
-	for _, b := range buckets {
-		names[b.ID] = b.Name
-	}
 	size := 0
 	for _, l := range list {
 		b := LostBlock{Block: l.Hash.String(), MarkedLost: l.MarkedLost, Objects: []LostObject{}}
 		for _, ref := range l.Refs {
-			name := cmp.Or(names[bucket.BucketID(ref.Bucket)], hex.EncodeToString(ref.Bucket[:]))
+			found, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(bucket.BucketID(ref.Bucket))})
+			if err != nil {
+				return out, err
+			}
+			name := hex.EncodeToString(ref.Bucket[:])
+			if len(found) > 0 {
+				name = found[0].Name
+			}
 			b.Objects = append(b.Objects, LostObject{Bucket: name, Key: ref.Key, Part: ref.Part})
 			size += len(name) + len(ref.Key)
 		}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"granary/core/store/bucket"
@@ -97,8 +96,8 @@ func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
 	if id != MailKeyID {
 		return nil
 	}
-	all, err := h.Buckets.LocalBuckets()
-	if err != nil || !slices.ContainsFunc(all, func(b bucket.Bucket) bool { return b.Owner == id }) {
+	owned, err := h.Buckets.CountBuckets(bucket.OwnedBy(id))
+	if err != nil || owned == 0 {
 		return err
 	}
 	return &Error{Status: http.StatusConflict, Code: "mail_key",

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
+	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
 
@@ -126,7 +127,7 @@ func (h *Handler) endMySessions(r request, c *identity.Caller, _ NoBody) (EmptyR
 }
 
 func (h *Handler) listMyBuckets(r request, c *identity.Caller, _ NoBody) (out []MyBucket, err error) {
-	all, err := h.Accounts.BucketsVisibleTo(r.ctx, c)
+	all, err := h.Accounts.BucketsVisibleTo(r.ctx, c, bucket.Page{})
 	for _, b := range all {
 		folders := b.Folders(c)
 		if len(folders) == 0 { // access comes from a grant

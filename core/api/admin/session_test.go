@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +13,26 @@ import (
 	"granary/core/store/bucket"
 )
 
-func (f *fakeBuckets) Search(bucket.SearchQuery) ([]bucket.Bucket, error) { return f.LocalBuckets() }
+func (f *fakeBuckets) Search(q bucket.SearchQuery) (found []bucket.Bucket, err error) {
+	for _, b := range f.buckets {
+		sets := []bucket.Set{{}, bucket.WithID(b.ID), bucket.OwnedBy(b.Owner), bucket.WithDestinations()}
+		if b.ObjectLock != nil {
+			sets = append(sets, bucket.WithObjectLock())
+		}
+		for _, rule := range b.NotificationRules {
+			sets = append(sets, bucket.WithWebhook(rule.Webhook))
+		}
+		if slices.Contains(sets, q.In) {
+			found = append(found, b)
+		}
+	}
+	return found, f.err
+}
+
+func (f *fakeBuckets) CountBuckets(in bucket.Set) (int, error) {
+	found, err := f.Search(bucket.SearchQuery{In: in})
+	return len(found), err
+}
 
 // sessionEnv has a clock that tests move, and secrets that differ.
 type sessionEnv struct {

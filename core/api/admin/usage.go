@@ -35,11 +35,18 @@ func (h *Handler) describeBucketWithUsage(ctx context.Context, b bucket.Bucket) 
 	return out
 }
 
+// totalUsageBucketsMax is the number of buckets up to which the status includes their total usage, which costs a
+// quorum read for each.
+const totalUsageBucketsMax = 1000
+
 // totalUsage sums the usage of all buckets. Errors are reported in the result so that they do not fail the
 // status request.
 func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 	if h.Usage == nil {
 		return nil
+	}
+	if n, err := h.Buckets.CountBuckets(bucket.Set{}); err == nil && n > totalUsageBucketsMax {
+		return &TotalUsage{Buckets: n, Error: "there are too many buckets to add up here: see granary usage"}
 	}
 	all, err := h.Buckets.LocalBuckets()
 	if err != nil {

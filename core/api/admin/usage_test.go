@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"granary/core/service/quota"
@@ -42,6 +43,11 @@ func TestUsage(t *testing.T) {
 	if b.Usage != nil || b.UsageError != "no quorum" ||
 		s.Stored.Usage != nil || s.Stored.Error != "no quorum" {
 		t.Errorf("%+v, %+v", b, s.Stored)
+	}
+	usages.err, s = nil, Status{}
+	w.buckets.buckets = slices.Repeat(w.buckets.buckets[:1], totalUsageBucketsMax+1)
+	if w.must(t, "GET", "/v1/status", "", &s); s.Stored.Usage != nil || s.Stored.Buckets != totalUsageBucketsMax+1 {
+		t.Errorf("with many buckets: %+v", s.Stored)
 	}
 	w.buckets.err = errors.New("an unreadable row")
 	if w.must(t, "GET", "/v1/status", "", &s); s.Stored.Error != "an unreadable row" {

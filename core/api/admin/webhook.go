@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"slices"
-
 	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 )
@@ -26,26 +24,23 @@ type SetWebhookRequest struct {
 	NewSecret bool `json:"new_secret,omitempty"`
 }
 
-// describeWebhook converts a shared webhook, without its secret.
-func describeWebhook(w bucket.Webhook, all []bucket.Bucket) Webhook {
+// describeWebhook converts a shared webhook, without its secret. users are the buckets whose rules name it.
+func describeWebhook(w bucket.Webhook, users []bucket.Bucket) Webhook {
 	out := Webhook{Name: w.Name, ARN: w.ARN(), URL: w.URL, Buckets: w.Buckets, UsedBy: []string{}}
-	names := func(n bucket.NotificationRule) bool { return n.Webhook == w.Name }
-	for _, b := range all {
-		if slices.ContainsFunc(b.NotificationRules, names) {
-			out.UsedBy = append(out.UsedBy, b.Name)
-		}
+	for _, b := range users {
+		out.UsedBy = append(out.UsedBy, b.Name)
 	}
 	return out
 }
 
 func (h *Handler) listWebhooks(request, NoBody) ([]Webhook, error) {
-	buckets, err := h.Buckets.LocalBuckets()
-	if err != nil {
-		return nil, err
-	}
 	all, err := h.Buckets.Webhooks()
 	out := []Webhook{}
 	for _, w := range all {
+		buckets, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithWebhook(w.Name)})
+		if err != nil {
+			return nil, err
+		}
 		out = append(out, describeWebhook(w, buckets))
 	}
 	return out, err
@@ -56,7 +51,7 @@ func (h *Handler) setWebhook(r request, in SetWebhookRequest) (Webhook, error) {
 	if err := h.Cluster.RequireFeatureLevel(membership.LevelSeveralWebhooks); err != nil {
 		return Webhook{}, err
 	}
-	buckets, err := h.Buckets.LocalBuckets()
+	buckets, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithWebhook(r.http.PathValue("name"))})
 	if err != nil {
 		return Webhook{}, err
 	}
@@ -69,10 +64,10 @@ func (h *Handler) setWebhook(r request, in SetWebhookRequest) (Webhook, error) {
 
 // deleteWebhook deletes a shared webhook. The response lists the buckets whose rules still name it.
 func (h *Handler) deleteWebhook(r request, _ NoBody) (Webhook, error) {
-	buckets, err := h.Buckets.LocalBuckets()
+	name := r.http.PathValue("name")
+	buckets, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithWebhook(name)})
 	if err != nil {
 		return Webhook{}, err
 	}
-	name := r.http.PathValue("name")
 	return describeWebhook(bucket.Webhook{Name: name}, buckets), h.Buckets.DeleteWebhook(r.ctx, name)
 }

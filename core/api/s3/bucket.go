@@ -15,10 +15,6 @@ import (
 
 // listBuckets handles ListBuckets. It lists the buckets that the caller can see.
 func (c *request) listBuckets() error {
-	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.caller)
-	if err != nil {
-		return err
-	}
 	maxBuckets, err := c.parseNumberParam("max-buckets", bucketsPageMax, bucketsPageMax)
 	if err != nil {
 		return err
@@ -27,7 +23,10 @@ func (c *request) listBuckets() error {
 		return invalidArgument("max-buckets", "0", "The value must be between 1 and 10000.")
 	}
 	prefix, after := c.params.get("prefix"), c.params.get("continuation-token")
-	page, next := c.paginateBuckets(all, prefix, after, int(maxBuckets))
+	page, next, err := c.readBucketPage(prefix, after, int(maxBuckets))
+	if err != nil {
+		return err
+	}
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("ListAllMyBucketsResult")
 		d.writeOwner("Owner", string(c.caller.ID()))
@@ -46,23 +45,18 @@ func (c *request) listBuckets() error {
 	})
 }
 
-// paginateBuckets returns up to maxBuckets buckets with names greater than after, and the continuation token if
+// readBucketPage returns up to maxBuckets buckets with names greater than after, and the continuation token if
 // there are more.
-func (c *request) paginateBuckets(all []bucket.Bucket, prefix, after string, maxBuckets int) (page []bucket.Bucket,
-	next string) {
+func (c *request) readBucketPage(prefix, after string, maxBuckets int) (page []bucket.Bucket, next string, err error) {
 	if region := c.params.get("bucket-region"); region != "" && region != c.h.region {
-		return nil, ""
+		return nil, "", nil
 	}
-	for _, b := range all {
-		if b.Name <= after || !strings.HasPrefix(b.Name, prefix) {
-			continue
-		}
-		if len(page) == maxBuckets {
-			return page, page[maxBuckets-1].Name
-		}
-		page = append(page, b)
+	page, err = c.h.buckets.BucketsVisibleTo(c.ctx, c.caller,
+		bucket.Page{From: after + "\x00", Prefix: prefix, Limit: maxBuckets + 1})
+	if len(page) > maxBuckets {
+		page, next = page[:maxBuckets], page[maxBuckets-1].Name
 	}
-	return page, ""
+	return page, next, err
 }
 
 // checkBucketLimit rejects CreateBucket if the access key already owns the maximum number of buckets.
@@ -71,27 +65,22 @@ func (c *request) checkBucketLimit(inFlight int) error {
 	if c.h.bucketsMax == 0 {
 		return nil
 	}
-	all, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.caller)
+	own, err := c.h.buckets.CountBuckets(bucket.OwnedBy(c.caller.ID()))
+	if err != nil || own+inFlight < c.h.bucketsMax {
+		return err
+	}
+	same, err := c.h.buckets.BucketsVisibleTo(c.ctx, c.caller, bucket.Page{Prefix: c.bucketName, Limit: 1})
 	if err != nil {
 		return err
 	}
-	own := 0
-	for _, b := range all {
-		if b.Owner != c.caller.ID() {
-			continue
-		}
-		if own++; b.Name == c.bucketName {
-			return nil // the bucket exists, and Create reports that
-		}
+	if len(same) > 0 && same[0].Name == c.bucketName && same[0].Owner == c.caller.ID() {
+		return nil // the bucket exists, and Create reports that
 	}
 	if own >= c.h.bucketsMax {
 		return newError("TooManyBuckets", "")
 	}
-	if own+inFlight >= c.h.bucketsMax {
-		return newError("SlowDown", "Concurrent requests may use up the bucket limit of this access key: retry "+
-			"after they complete.")
-	}
-	return nil
+	return newError("SlowDown", "Concurrent requests may use up the bucket limit of this access key: retry "+
+		"after they complete.")
 }
 
 // legacyRegion is the region in which, as in S3, creating a bucket that the caller already owns succeeds. Old

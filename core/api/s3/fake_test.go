@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -106,16 +107,26 @@ func (s *fakeStore) Delete_(_ context.Context, b bucket.Bucket) error {
 
 func (s *fakeStore) ConfirmExists(context.Context, bucket.Bucket) error { return s.again }
 
-func (s *fakeStore) BucketsVisibleTo(_ context.Context, who *identity.Caller) ([]bucket.Bucket, error) {
+func (s *fakeStore) CountBuckets(in bucket.Set) (n int, err error) {
+	defer s.lock()()
+	for _, b := range s.buckets {
+		if in == bucket.OwnedBy(b.Owner) {
+			n++
+		}
+	}
+	return n, nil
+}
+
+func (s *fakeStore) BucketsVisibleTo(_ context.Context, who *identity.Caller, p bucket.Page) ([]bucket.Bucket, error) {
 	defer s.lock()()
 	var out []bucket.Bucket
 	for _, b := range s.buckets {
-		if _, ok := b.Grant(who.ID()); ok {
+		if _, ok := b.Grant(who.ID()); ok && b.Name >= p.From && strings.HasPrefix(b.Name, p.Prefix) {
 			out = append(out, b)
 		}
 	}
 	slices.SortFunc(out, func(a, b bucket.Bucket) int { return cmp.Compare(a.Name, b.Name) })
-	return out, nil
+	return out[:min(len(out), p.Limit)], nil
 }
 
 func (s *fakeStore) CORS(ctx context.Context, name string) (cors.Rules, error) {

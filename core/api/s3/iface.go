@@ -160,8 +160,10 @@ type Buckets interface {
 	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
-	// BucketsVisibleTo returns the buckets that a caller can see, ordered by name.
-	BucketsVisibleTo(ctx context.Context, who *identity.Caller) ([]bucket.Bucket, error)
+	// BucketsVisibleTo returns a page of the buckets that a caller can see, ordered by name.
+	BucketsVisibleTo(ctx context.Context, who *identity.Caller, p bucket.Page) ([]bucket.Bucket, error)
+	// CountBuckets returns the number of buckets in a set.
+	CountBuckets(bucket.Set) (int, error)
 	// RefreshCaller resolves the caller of a running request again.
 	RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error)
 	sts.Store

@@ -100,7 +100,7 @@ func (o operatorBuckets) ByName(ctx context.Context, name string) (bucket.Bucket
 }
 
 // BucketsVisibleTo refuses to list buckets, which the admin API does.
-func (operatorBuckets) BucketsVisibleTo(context.Context, *identity.Caller) ([]bucket.Bucket, error) {
+func (operatorBuckets) BucketsVisibleTo(context.Context, *identity.Caller, bucket.Page) ([]bucket.Bucket, error) {
 	return nil, newError("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
 }
 

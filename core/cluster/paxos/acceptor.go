@@ -134,6 +134,9 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 		}
 		return acceptorState{Promised: req.Ballot, Accepted: req.Ballot, Value: req.Value}, true
 	})
+	if err == nil {
+		r.onAccept(req.Key)
+	}
 	return &acceptResponse{before.Promised}, err
 }
 
@@ -177,6 +180,10 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 	})
 	return before, err
 }
+
+// OnAccept sets a function that is called after each commit that may have changed a register's accepted value on
+// this node. f must not block. Call OnAccept before the node starts.
+func (r *Registers) OnAccept(f func(key string)) { r.onAccept = f }
 
 // ScanAccepted calls f, in key order, for each register whose key begins with prefix, until f returns false.
 // value is the last value that this node accepted. It may not be decided; Read decides it. f must be quick

@@ -57,12 +57,13 @@ type Registers struct {
 	quorum        *quorum.RoundRunner
 	endpoint      *rpc.Endpoint
 	expectedDelay quorum.ExpectedDelay
+	onAccept      func(key string)
 }
 
 // New returns a node's Registers and installs the acceptor's RPC handlers on the endpoint.
 func New(c Config) *Registers {
 	r := &Registers{env: c.Env, store: c.Store, clock: c.Clock, stamp: c.Stamp, topology: c.Topology,
-		quorum: c.Quorum, endpoint: c.Endpoint,
+		quorum: c.Quorum, endpoint: c.Endpoint, onAccept: func(string) {},
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay)}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
 	rpc.Handle(c.Endpoint, methodAccept, r.handleAccept)

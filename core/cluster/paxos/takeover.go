@@ -85,6 +85,9 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 		}); err != nil {
 			return err
 		}
+		for _, k := range resp.States {
+			r.onAccept(k.Key)
+		}
 		last := resp.States[len(resp.States)-1].Key
 		if last <= req.After {
 			return fmt.Errorf("register %.300q after %.300q: %w", last, req.After, rpc.ErrMalformed)

@@ -103,8 +103,7 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 		return nil, false
 	}
 	for _, s := range p.statements {
-		if s.deny || !s.principals.contains(r) || !slices.ContainsFunc(folderActions,
-			func(action string) bool { return s.actions.contains(r, action) }) {
+		if !s.allowsFolderAction(r) {
 			continue
 		}
 		if s.resources.negated {
@@ -124,6 +123,44 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 		}
 	}
 	return prefixes, named
+}
+
+func (s *statement) allowsFolderAction(r *Request) bool {
+	return !s.deny && s.principals.contains(r) &&
+		slices.ContainsFunc(folderActions, func(action string) bool { return s.actions.contains(r, action) })
+}
+
+// BucketPatterns returns patterns that cover at least the buckets that Folders reports as named for the sender of
+// r. Each is a bucket name, or a prefix followed by "*".
+func (p *Policy) BucketPatterns(r *Request) (patterns []string) {
+	if p == nil {
+		return nil
+	}
+	for _, s := range p.statements {
+		if !s.allowsFolderAction(r) {
+			continue
+		}
+		if s.resources.negated {
+			return []string{"*"}
+		}
+		for _, pattern := range s.resources.patterns {
+			pattern, ok := expandVariables(pattern, r, true)
+			if !ok {
+				continue
+			}
+			arn, _, _ := strings.Cut(pattern, "/")
+			wildcard := strings.IndexAny(arn, "*?")
+			if wildcard >= 0 {
+				arn = arn[:wildcard] + "*"
+			}
+			if name, ok := strings.CutPrefix(arn, arnPrefix); ok {
+				patterns = append(patterns, name)
+			} else if wildcard >= 0 && strings.HasPrefix(arnPrefix, arn[:wildcard]) {
+				return []string{"*"}
+			}
+		}
+	}
+	return patterns
 }
 
 // MayLimitReads reports whether the policy, used as a limit, could keep the sender of r from reading or listing

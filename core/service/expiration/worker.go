@@ -14,7 +14,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"iter"
 	"time"
 
 	"granary/core/lib/codec"
@@ -34,6 +34,9 @@ const (
 	// pollsPerDay is how often per lifecycle day the job checks for buckets to scan: hourly, unless the day
 	// is shortened.
 	pollsPerDay = 24
+	// saveInterval is the minimum time between commits of the cursor. A commit per page would make an idle node
+	// sync its disk twice a day for every bucket.
+	saveInterval = time.Minute
 	// pagePause is the pause between two pages of a scan.
 	pagePause = 100 * time.Millisecond
 	// defaultSpeed is the default speed limit, in bytes per second of object.ExpirationStats.Traffic. The job waits
@@ -50,8 +53,10 @@ type Objects interface {
 
 // Buckets is the part of *bucket.Store that provides buckets and their lifecycle rules.
 type Buckets interface {
-	// LocalBuckets lists the buckets in this node's local copy of the bucket table.
-	LocalBuckets() ([]bucket.Bucket, error)
+	// IDs yields the IDs of the buckets in this node's copy in ascending order, starting at from.
+	IDs(from bucket.BucketID) iter.Seq2[bucket.BucketID, error]
+	// Search lists the matching buckets in this node's copy.
+	Search(bucket.SearchQuery) ([]bucket.Bucket, error)
 	// ByName looks up a bucket by its name.
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// ByNameFromQuorum is like ByName, but also sees a change that was acknowledged a moment ago.
@@ -77,6 +82,7 @@ type Worker struct {
 	job          *job.Job
 	started      bool
 	cursor       scanCursor
+	saveAt       time.Duration            // earliest time at which the cursor is saved again
 	bucketName   string                   // name of the bucket being scanned; empty until the first page after startup
 	bucketFailed bool                     // a page of the current bucket failed, so the next pass scans it again
 	done         map[bucket.BucketID]bool // buckets finished today, since the node started
@@ -169,16 +175,20 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 			return &b, nil
 		}
 	}
-	all, err := w.Buckets.LocalBuckets()
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(all, func(a, b bucket.Bucket) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	for _, b := range all {
-		order := bytes.Compare(b.ID[:], w.cursor.Bucket[:])
-		unfinished := order > 0 || order == 0 && w.cursor.Next != nil
-		if unfinished && !w.done[b.ID] && assignment.IsAssignedHere(w.Env, w.Topology, b.ID) {
-			return &b, nil
+	for id, err := range w.Buckets.IDs(w.cursor.Bucket) {
+		if err != nil {
+			return nil, err
+		}
+		finished := w.done[id] || id == w.cursor.Bucket && w.cursor.Next == nil
+		if finished || !assignment.IsAssignedHere(w.Env, w.Topology, id) {
+			continue
+		}
+		found, err := w.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(id)})
+		if err != nil {
+			return nil, err
+		}
+		if len(found) > 0 {
+			return &found[0], nil
 		}
 	}
 	return nil, nil
@@ -209,6 +219,10 @@ func (w *Worker) loadCursor() error {
 }
 
 func (w *Worker) saveCursor(ctx context.Context) error {
+	if w.Env.Now() < w.saveAt {
+		return nil
+	}
+	w.saveAt = w.Env.Now() + saveInterval
 	raw, err := codec.Seal(kindCursor, 1, w.cursor)
 	if err != nil {
 		return err

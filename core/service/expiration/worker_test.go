@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -46,9 +47,17 @@ func (w *town) ByNameFromQuorum(ctx context.Context, name string) (bucket.Bucket
 	return w.ByName(ctx, name)
 }
 
-func (w *town) LocalBuckets() ([]bucket.Bucket, error) {
+func (w *town) IDs(from bucket.BucketID) iter.Seq2[bucket.BucketID, error] {
 	w.lists++
-	return []bucket.Bucket{{ID: bucket.BucketID{2}, Name: "b"}, {ID: bucket.BucketID{1}, Name: "a"}}, nil
+	return func(yield func(bucket.BucketID, error) bool) {
+		for id := max(from[0], 1); id <= 2 && yield(bucket.BucketID{id}, nil); id++ {
+		}
+	}
+}
+
+func (w *town) Search(q bucket.SearchQuery) ([]bucket.Bucket, error) {
+	all := []bucket.Bucket{{ID: bucket.BucketID{2}, Name: "b"}, {ID: bucket.BucketID{1}, Name: "a"}}
+	return slices.DeleteFunc(all, func(b bucket.Bucket) bool { return bucket.WithID(b.ID) != q.In }), nil
 }
 
 // node is the town, as a node sees its objects.

@@ -22,7 +22,7 @@ type feedKey struct {
 
 // discoverWebhooks refreshes the list of webhooks assigned to this node, and repairs their buckets' feeds.
 func (w *Worker) discoverWebhooks() error {
-	all, err := w.Buckets.LocalBuckets()
+	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
 		return err
 	}

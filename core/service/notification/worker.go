@@ -83,8 +83,8 @@ type Objects interface {
 
 // Buckets is the part of *bucket.Store that provides buckets and their notification settings.
 type Buckets interface {
-	// LocalBuckets lists the buckets in this node's local copy of the bucket table.
-	LocalBuckets() ([]bucket.Bucket, error)
+	// BucketsWithFeeds lists the buckets that need a change feed or have one, according to this node's copy.
+	BucketsWithFeeds() ([]bucket.Bucket, error)
 	// ByName looks up a bucket by its name. Its settings are at most a few seconds old.
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// WebhookFor looks up a shared webhook on behalf of a bucket.

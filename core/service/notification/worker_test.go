@@ -109,11 +109,11 @@ func (w *testCluster) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
 }
 
 func (w *testCluster) ByName(_ context.Context, name string) (bucket.Bucket, error) {
-	all, err := w.LocalBuckets()
+	all, err := w.BucketsWithFeeds()
 	return all[slices.IndexFunc(all, func(b bucket.Bucket) bool { return b.Name == name })], err
 }
 
-func (w *testCluster) LocalBuckets() ([]bucket.Bucket, error) {
+func (w *testCluster) BucketsWithFeeds() ([]bucket.Bucket, error) {
 	hook := func(name string) []bucket.NotificationRule {
 		return []bucket.NotificationRule{{Feed: bucket.Notifier, URL: "http://" + name + "/hook", Secret: "secret",
 			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}}

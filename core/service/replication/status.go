@@ -161,7 +161,7 @@ func (c *bucketReplicator) refreshLag(ctx context.Context) {
 var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("copier.lags", rpc.Meta)
 
 func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
-	all, err := w.Buckets.LocalBuckets()
+	all, err := w.Buckets.BucketsWithFeeds()
 	report := &assignment.LagReport{}
 	for i := range all {
 		c := w.replicatorFor(all[i].ID)

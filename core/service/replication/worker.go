@@ -130,7 +130,7 @@ func (w *Worker) startReplicators(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return pollInterval, err
 	}
-	all, err := w.Buckets.LocalBuckets()
+	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
 		return pollInterval, err
 	}

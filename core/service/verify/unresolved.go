@@ -34,13 +34,12 @@ func (v *Verifier) UnresolvedReports() ([]*Report, error) {
 	if err != nil || len(reports) == 0 {
 		return nil, err
 	}
-	buckets, err := v.Buckets.LocalBuckets()
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(reports, func(r *Report) bool {
-		return r.Bucket != "" && !slices.ContainsFunc(buckets, func(b bucket.Bucket) bool { return b.Name == r.Bucket })
-	}), nil
+	reports = slices.DeleteFunc(reports, func(r *Report) bool {
+		found, failed := v.Buckets.Search(bucket.SearchQuery{From: r.Bucket, Limit: 1})
+		err = errors.Join(err, failed)
+		return r.Bucket != "" && (len(found) == 0 || found[0].Name != r.Bucket)
+	})
+	return reports, err
 }
 
 func (v *Verifier) readUnreadableReports() (reports []*Report, err error) {

@@ -224,7 +224,11 @@ func (w *verification) addObjectToReport(o *pendingObject) {
 
 // collectRemainingBuckets collects the buckets that remain to be verified. A spot check starts at a random one.
 func (w *verification) collectRemainingBuckets() error {
-	all, err := w.Buckets.LocalBuckets()
+	var q bucket.SearchQuery
+	if w.Report.Bucket != "" {
+		q = bucket.SearchQuery{From: w.Report.Bucket, Limit: 1}
+	}
+	all, err := w.Buckets.Search(q)
 	for _, b := range all {
 		if b.Name > w.At.Name && (w.Report.Bucket == "" || b.Name == w.Report.Bucket) {
 			w.remaining = append(w.remaining, bucketRef{b.ID, b.Name})

@@ -23,6 +23,9 @@
 // A write and a concurrent deletion therefore cannot both succeed. If a deletion is interrupted, any node
 // releases the lock after a few minutes.
 //
+// Each node indexes its bucket rows by ID, owner, grantee and a few settings, so that the cost of a request or
+// a poll does not depend on the number of other buckets; see [Set].
+//
 // The package also provides small replicated files and cluster-wide locks, which are used, for example, to
 // share the endpoints' TLS certificates and to let one node at a time renew them.
 //

@@ -17,14 +17,17 @@ const keyCleanupConcurrency = 8
 
 // removeFromBuckets implements identity.Config.RemoveFromBuckets.
 func (s *Store) removeFromBuckets(ctx context.Context, id identity.KeyID, names []string) error {
-	buckets, err := s.LocalBuckets()
+	ranges := []nameRange{{set: withPrincipal(string(id))}}
+	for _, name := range names {
+		ranges = append(ranges, nameRange{set: withPrincipal(name)})
+	}
+	buckets, err := s.readRanges(ranges, SearchQuery{}, func(b *Bucket) bool {
+		_, ok := b.Grant(id)
+		return ok || slices.ContainsFunc(names, b.Policy.NamesAccessKey)
+	})
 	if err != nil {
 		return err
 	}
-	buckets = slices.DeleteFunc(buckets, func(b Bucket) bool {
-		_, ok := b.Grant(id)
-		return !ok && !slices.ContainsFunc(names, b.Policy.NamesAccessKey)
-	})
 	return rt.Each(ctx, s.env, "forget key", keyCleanupConcurrency, len(buckets),
 		func(ctx context.Context, i int) error { return s.removeKeyAccess(ctx, buckets[i].Name, id, names) })
 }

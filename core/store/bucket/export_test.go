@@ -30,3 +30,20 @@ func (s *Store) ClaimUserName(ctx context.Context, name, claimant string) error 
 	_, err := s.registers.Decide(ctx, string(identity.UserID(name)), []byte(claimant))
 	return err
 }
+
+// DropRow removes this node's row of a bucket, as if it were unreadable and no other replica had it.
+func (s *Store) DropRow(ctx context.Context, name string) error {
+	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(replica.GlobalPK())
+		key := tx.KeyOf(replica.Bucket, []byte(name))
+		return s.rows.buckets.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil)
+	})
+}
+
+// CheckIndex runs Tables.CheckIndex on this node's store.
+func (s *Store) CheckIndex(fault func(string, ...any)) error {
+	return s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		s.rows.CheckIndex(r.Records(), fault)
+		return nil
+	})
+}

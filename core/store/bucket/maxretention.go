@@ -98,7 +98,7 @@ func (s *Store) SetMaxRetention(ctx context.Context, b Bucket, days int) error {
 // SetClusterMaxRetention is like SetMaxRetention, but applies to all buckets. Zero restores
 // DefaultMaxRetentionDays.
 func (s *Store) SetClusterMaxRetention(ctx context.Context, days int) error {
-	all, err := s.LocalBuckets()
+	all, err := s.Search(SearchQuery{In: WithObjectLock()})
 	if err != nil {
 		return err
 	}

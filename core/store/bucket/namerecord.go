@@ -223,38 +223,3 @@ func (s *Store) Start() {
 		}
 	})
 }
-
-// publishAcceptedNames publishes the name records that this node accepted as a Paxos voter but that are missing from
-// its bucket rows.
-func (s *Store) publishAcceptedNames(ctx context.Context) error {
-	accepted := map[string]nameRecord{}
-	var names []string
-	err := s.registers.ScanAccepted(namePrefix, func(key string, value []byte) bool {
-		n, err := decodeNameRecord(value)
-		if err == nil {
-			name := strings.TrimPrefix(key, namePrefix)
-			names, accepted[name] = append(names, name), n
-		}
-		return true
-	})
-	if err != nil {
-		return err
-	}
-	published := 0
-	for _, name := range names {
-		known, err := global.ReadLocal(s.global, s.rows.buckets, name)
-		if err != nil {
-			return err
-		}
-		if known.Incarnation.Stamp >= accepted[name].Stamp {
-			continue
-		}
-		if _, err := s.readNameRecord(ctx, name); err != nil {
-			return fmt.Errorf("bucket %q: %w", name, err)
-		}
-		if published++; published == sweepMax {
-			return nil
-		}
-	}
-	return nil
-}

@@ -99,7 +99,15 @@ func TestCreateTakesTwoRounds(t *testing.T) {
 
 // The voters publish a bucket name whose creator stopped before publishing it.
 func TestSweep(t *testing.T) {
+	t.Run("running voters", func(t *testing.T) { testSweep(t, false) })
+	t.Run("restarted voters", func(t *testing.T) { testSweep(t, true) })
+}
+
+func testSweep(t *testing.T, restart bool) {
 	w := newTestCluster(t, 11)
+	if !restart {
+		w.run(90 * time.Second) // past the first sweep, which examines every name
+	}
 	made := false
 	m := w.Machines[0]
 	m.Env.Go("test", func() {
@@ -115,7 +123,7 @@ func TestSweep(t *testing.T) {
 	}
 	visible := func(i int) (n int) {
 		err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
-			list, err := s.BucketsVisibleTo(ctx, callerOf("me"))
+			list, err := s.BucketsVisibleTo(ctx, callerOf("me"), bucket.Page{})
 			n = len(list)
 			return err
 		})
@@ -127,7 +135,14 @@ func TestSweep(t *testing.T) {
 	if visible(1) != 0 || visible(2) != 0 {
 		t.Fatal("the name was published before its creator stopped")
 	}
-	w.run(3 * time.Minute)
+	if restart {
+		for _, voter := range w.Machines[1:] {
+			w.Crash(voter)
+			w.run(time.Millisecond)
+			w.Boot(voter)
+		}
+	}
+	w.run(100 * time.Second)
 	if visible(1) != 1 || visible(2) != 1 {
 		t.Errorf("%d and %d buckets are visible after the sweep, want 1", visible(1), visible(2))
 	}

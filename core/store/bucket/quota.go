@@ -49,11 +49,9 @@ func (s *Store) KeyQuota(id identity.KeyID) (q Quota, owned []BucketID, err erro
 	if err != nil || k.QuotaBytes == 0 {
 		return q, nil, err
 	}
-	all, err := s.LocalBuckets()
+	all, err := s.Search(SearchQuery{In: OwnedBy(id)})
 	for _, b := range all {
-		if b.Owner == id {
-			owned = append(owned, b.ID)
-		}
+		owned = append(owned, b.ID)
 	}
 	return Quota{Bytes: k.QuotaBytes}, owned, err
 }

@@ -158,17 +158,19 @@ type Tables struct {
 
 // RegisterTables adds this package's tables to a node's registry.
 func RegisterTables(r *replica.Registry) *Tables {
-	return &Tables{
+	t := &Tables{}
+	*t = Tables{
 		identities: identity.RegisterTables(r),
 		buckets: replica.Register(r, replica.TableDef[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
-			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp}),
+			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp, TxHooks: indexHooks()}),
 		writeLocks: replica.Register(r, replica.TableDef[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
 			Kind: kindWriteLock, Version: 1,
-			PKLen: 1, Global: true, Join: writeLockRow.Join}),
+			PKLen: 1, Global: true, Join: writeLockRow.Join, TxHooks: t.writeLockHooks()}),
 		files: replica.Register(r, replica.TableDef[fileRow]{ID: replica.File, Name: "file", Kind: kindFile, Version: 1,
 			PKLen: 1, Global: true, Join: fileRow.Join, Stamp: fileRow.MaxStamp}),
 		webhooks: replica.Register(r, replica.TableDef[webhookRow]{ID: replica.Webhook, Name: "webhook",
 			Kind: kindWebhook, Version: 1, PKLen: 1, Global: true, Join: webhookRow.Join, Stamp: webhookRow.MaxStamp}),
 	}
+	return t
 }

@@ -20,7 +20,6 @@ import (
 	"granary/core/store/global"
 	"granary/core/store/identity"
 	"granary/core/store/table"
-	"granary/core/store/table/replica"
 )
 
 // Config holds the dependencies of a Store. All fields are required.
@@ -54,6 +53,7 @@ type Store struct {
 	deletion   []DeletionStep
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
 	running    runningRequests
+	accepted   acceptedNames
 	buckets    *global.RowCache[bucketRow]
 
 	checkStorageClasses func() error
@@ -66,6 +66,8 @@ func New(c Config) *Store {
 		buckets: global.NewRowCache[bucketRow](c.Env), global: global.NewClient(c.Env, tables, c.Clock),
 		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, deletion: c.DeletionSteps,
 		policies: global.NewPolicyCache(c.Env)}
+	s.accepted = acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}
+	c.Registers.OnAccept(s.accepted.addRegister)
 	s.checkStorageClasses = c.CheckStorageClasses
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
 		Clock: c.Clock, Cluster: c.Cluster, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets})
@@ -386,39 +388,6 @@ func (s *Store) changeSettings(ctx context.Context, b Bucket, set func(*bucketRo
 	delta := bucketRow{Incarnation: row.Incarnation}
 	set(&delta, stamp)
 	return global.Write(ctx, s.global, s.rows.buckets, b.Name, delta)
-}
-
-// LocalBuckets returns the buckets in this node's copy, sorted by name.
-func (s *Store) LocalBuckets() (buckets []Bucket, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.buckets.Scan(r, nil, nil, func(name []byte, row bucketRow) bool {
-			if b, ok := row.toBucket(string(name), s.policies); ok {
-				buckets = append(buckets, b)
-			}
-			return true
-		})
-	})
-	return buckets, err
-}
-
-// BucketsVisibleTo returns the buckets that a caller can see, sorted by name; see Bucket.IsVisibleTo.
-//
-// Errors: *quorum.Error. Cost: no round trip while this node holds its lease.
-func (s *Store) BucketsVisibleTo(ctx context.Context, c *identity.Caller) ([]Bucket, error) {
-	if err := s.tables.AwaitLease(ctx); err != nil {
-		return nil, fmt.Errorf("list of buckets: %w", err)
-	}
-	all, err := s.LocalBuckets()
-	if err != nil {
-		return nil, err
-	}
-	var visible []Bucket
-	for _, b := range all {
-		if b.IsVisibleTo(c) {
-			visible = append(visible, b)
-		}
-	}
-	return visible, nil
 }
 
 // AwaitLease blocks until this node's copy includes every change to buckets, keys and tokens that is older

@@ -152,7 +152,7 @@ func TestBuckets(t *testing.T) {
 		w.run(time.Second)
 		visible := func(i int, key identity.KeyID) (n int) {
 			err := w.on(i, func(ctx context.Context, s *bucket.Store) error {
-				list, err := s.BucketsVisibleTo(ctx, callerOf(key))
+				list, err := s.BucketsVisibleTo(ctx, callerOf(key), bucket.Page{})
 				n = len(list)
 				return err
 			})

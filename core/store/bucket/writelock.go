@@ -12,6 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
+	"granary/core/store/global"
 	"granary/core/store/table/replica"
 )
 
@@ -221,14 +222,13 @@ type lockedBucket struct {
 func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 	var ids []BucketID
 	var rows []writeLockRow
-	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
-		return s.rows.writeLocks.Scan(r, nil, nil, func(id []byte, g writeLockRow) bool {
-			if g.State == writesLocked && len(id) == len(BucketID{}) {
-				ids, rows = append(ids, BucketID(id)), append(rows, g)
-			}
-			return len(ids) < sweepMax
-		})
-	})
+	active, err := s.rows.writeLocks.FlaggedRows(s.tables.Store)
+	for i := 0; i < len(active) && len(ids) < sweepMax && err == nil; i++ {
+		var g writeLockRow
+		if g, err = global.ReadLocal(s.global, s.rows.writeLocks, string(active[i].Sort)); g.State == writesLocked {
+			ids, rows = append(ids, BucketID(active[i].Sort)), append(rows, g)
+		}
+	}
 	if err != nil {
 		return err
 	}

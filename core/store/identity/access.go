@@ -98,3 +98,14 @@ func (c *Caller) Folders(r *policy.Request) (prefixes []string, named bool) {
 	}
 	return prefixes, named
 }
+
+// BucketPatterns combines the results of policy.Policy.BucketPatterns for the caller's identity policies.
+func (c *Caller) BucketPatterns(r *policy.Request) (patterns []string) {
+	for i := 0; c != nil && i < len(c.policies); i++ {
+		if p := c.policies[i]; !p.denyOnly {
+			patterns = append(patterns, p.BucketPatterns(r)...)
+		}
+	}
+	slices.Sort(patterns)
+	return slices.Compact(patterns)
+}
