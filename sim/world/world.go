@@ -71,6 +71,8 @@ type Options struct {
 	// SlowRequest is the threshold of the slow-request log; 0 disables it. Requests are timed either way, which
 	// does not affect the schedule, but looking up a replica's name for a log line does.
 	SlowRequest time.Duration
+	// BucketsMax is the maximum number of buckets per access key; 0 means no limit.
+	BucketsMax int
 	// ExtraDisks is the number of block disks that each machine has besides Machine.Disk. Faults do not affect them.
 	ExtraDisks int
 	// BlockSize, CodedSizeMin and TrimDelay are passed to node.Config.
@@ -197,7 +199,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		cfg.PingEvery = w.opts.PingInterval
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
-		Spool:    m.Disk.Spool,
+		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax,
 		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,

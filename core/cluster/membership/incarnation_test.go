@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
+	"granary/sim/sched"
 )
 
 // rollbackModel is a store that is updated, restarted, and rolled back to backups of itself.
@@ -148,5 +150,27 @@ func TestStartedStoresAreUnverified(t *testing.T) {
 			})
 		})
 		w.within(1e10, func() bool { return done })
+	}
+}
+
+// A witness stops sending a record that the node has checked, but resumes when a copy of the store has started.
+func TestRunningNodeLearnsOfALaterStart(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("membership: a record is checked only once") {
+		w, detected := newTestCluster(t, 0, 3, mutant), false
+		w.rolledBack = func(error) { detected = true }
+		w.form(3)
+		a, witness := w.machines[0], w.machines[1]
+		for boot := uint64(1); boot <= 2; boot++ {
+			w.must(a, func(ctx context.Context, c *Cluster) error {
+				inc := StoreIncarnation{Store: a.store, Boot: boot, Nonce: boot, Seq: 5}
+				inc.Proof = c.signMessage(inc.signedBytes())
+				witness.c.OnHeartbeat(a.env.Self(), inc)
+				_ = c.gossipWith(ctx, witness.env.Self(), false)
+				return nil
+			})
+			if detected != (boot == 2 && mutant == "") {
+				t.Errorf("mutant %q, start %d: rollback detected: %t", mutant, boot, detected)
+			}
+		}
 	}
 }
