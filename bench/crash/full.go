@@ -149,7 +149,8 @@ func useUpFreeSpace(path string) error {
 }
 
 // reclaimSpace recovers from a full disk as docs/how-to/disk-space.md describes: it deletes objects and reclaims
-// their space immediately. Writes must then succeed again.
+// their space immediately. Two thirds of them must then fit again, which is far more than the released ballast
+// alone makes room for.
 func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *minio.Core, large int) error {
 	for i := range large {
 		key := fmt.Sprint("large/", i)
@@ -160,11 +161,14 @@ func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *mini
 	if out, err := n.RunCommand(ctx, "reclaim", "--now", "--yes"); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
-	began, what := time.Now(), content.Content{ID: maxFillObjects + 2, Size: fillSize}
-	for {
-		err := put(ctx, client, "room again", what)
+	for began, written := time.Now(), 0; ; {
+		what := content.Content{ID: uint64(maxFillObjects + 2 + written), Size: fillSize}
+		err := put(ctx, client, fmt.Sprint("again/", written), what)
 		if err == nil {
-			o.Logf("writes succeed again %.0f s after granary reclaim --now", time.Since(began).Seconds())
+			if written++; written < large*2/3 {
+				continue
+			}
+			o.Logf("%d MiB fit again %.0f s after granary reclaim --now", written, time.Since(began).Seconds())
 			return nil
 		}
 		if !isDiskFull(err) || time.Since(began) > reclaimTimeout {
