@@ -45,8 +45,9 @@ func (r *metadataSpaceChecker) checkUncached() error {
 	if err != nil {
 		return fmt.Errorf("cannot determine the free space of %s: %w", r.path, err)
 	}
+	// Free pages may be too scattered for large values. The file then grows, which must not use up the reserve.
 	inside := r.freePageBytes() - deletionReserve
-	if free > 0 || inside > 0 || r.snapshots.makeRoom(1) {
+	if free > 0 || inside > 0 && r.hasHalfOfReserve() || r.snapshots.makeRoom(1) {
 		return nil
 	}
 	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, r.path)
@@ -55,14 +56,15 @@ func (r *metadataSpaceChecker) checkUncached() error {
 // checkRepair is like check for rows of other replicas, which may use half of the reserve.
 func (r *metadataSpaceChecker) checkRepair() error {
 	full := r.check()
-	if full == nil {
-		return nil
-	}
-	total, free, err := diskfs.UsableSpace(r.path, -1)
-	if err == nil && free > cmp.Or(r.reserve, diskfs.DefaultReserve(total))/2 {
+	if full == nil || r.hasHalfOfReserve() {
 		return nil
 	}
 	return full
+}
+
+func (r *metadataSpaceChecker) hasHalfOfReserve() bool {
+	total, free, err := diskfs.UsableSpace(r.path, -1)
+	return err == nil && free > cmp.Or(r.reserve, diskfs.DefaultReserve(total))/2
 }
 
 // measureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that
