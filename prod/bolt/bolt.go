@@ -20,6 +20,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/group"
 	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
 	"granary/core/store/table/rowkey"
 	"granary/prod/internal/durable"
@@ -123,9 +124,9 @@ type Store struct {
 	commits *group.Committer
 	views   viewManager
 
-	compactMu     sync.Mutex      // held during Compact; guards the fields below
-	unmovable     map[fileID]bool // damaged value files, which compaction does not try again
-	postponements int             // consecutive calls of Compact that found a mass deletion in progress
+	compactMu     sync.Mutex // held during Compact; guards the fields below
+	unmovable     liveBytes  // damaged value files, which compaction skips until their live size changes
+	postponements int        // consecutive calls of Compact that found a mass deletion in progress
 
 	commitMu       sync.Mutex // held during a commit and to start a checkpoint; guards the fields below
 	log            *wal.Log
@@ -151,6 +152,7 @@ type Store struct {
 	rowsLogged   atomic.Bool  // whether they include a row
 	revision     atomic.Uint64
 	removedFiles atomic.Uint64
+	damageFound  atomic.Bool
 }
 
 // Open opens the store in the file at path and its write-ahead log. It creates missing files.
@@ -164,7 +166,7 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{env: env, opts: opts, key: opts.valueKey(), checkpointTask: rt.NewGroup(env, env.Background()),
-		path: path, values: newValueFileCache(path), unmovable: map[fileID]bool{}, batchSize: batchInitial}
+		path: path, values: newValueFileCache(path), unmovable: liveBytes{}, batchSize: batchInitial}
 	if err := s.openFile(path); err != nil {
 		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
@@ -207,6 +209,10 @@ func (s *Store) openFile(path string) (err error) {
 	if err == nil && s.opts.Fsync {
 		err = durable.SyncDir(filepath.Dir(path)) // the file may be new, or just renamed by a killed process
 	}
+	var logged *overlay.Layer
+	if err == nil {
+		logged, err = readUnappliedWrites(s.db, path) // no value file is removed if the log is damaged
+	}
 	if err == nil {
 		err = s.loadUsage(marked)
 	}
@@ -215,7 +221,7 @@ func (s *Store) openFile(path string) (err error) {
 	}
 	if err == nil {
 		s.updateSizes()
-		err = (*commitEngine)(s).replayLog(path)
+		err = (*commitEngine)(s).replayLog(path, logged)
 	}
 	if err == nil {
 		err = s.views.init(s.db)
@@ -259,7 +265,11 @@ func (s *Store) ensureRecordsBucket() error {
 	if err != nil || !fresh {
 		return err
 	}
-	if err := s.setAsideValueFiles(); err != nil {
+	ids, err := listValueFiles(s.values.dir)
+	if err == nil {
+		err = s.setAsideValueFiles(ids)
+	}
+	if err != nil {
 		return err
 	}
 	return s.db.Update(func(tx *bbolt.Tx) error {
@@ -324,6 +334,9 @@ func (s *Store) FreePageBytes() int64 { return s.freePageBytes.Load() }
 // Revision returns a number that increases when a new snapshot becomes useful: after a commit that is not mere
 // bookkeeping, and after a compaction, whose gain older snapshots withhold. It restarts at every Open.
 func (s *Store) Revision() uint64 { return s.revision.Load() }
+
+// TakeDamageReport reports whether Open or Compact has found a missing or damaged value file since the last call.
+func (s *Store) TakeDamageReport() bool { return s.damageFound.Swap(false) }
 
 // RemovedValueFiles returns the number of value files removed since Open.
 func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }

@@ -31,11 +31,7 @@ const (
 )
 
 // replayLog applies the log of the previous run to the file, and starts a new log.
-func (e *commitEngine) replayLog(path string) error {
-	writes, err := readUnappliedWrites(e.db, path)
-	if err != nil {
-		return err
-	}
+func (e *commitEngine) replayLog(path string, writes *overlay.Layer) (err error) {
 	at := logPosition{log: rand.Uint64() | 1}
 	if err := e.applyLayer(writes, at); err != nil {
 		return err

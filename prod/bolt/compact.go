@@ -113,7 +113,7 @@ func (c compaction) pickValueFiles() (picked []candidate) {
 	var small []candidate
 	for id, u := range c.usage {
 		switch garbage := u.size - u.live; {
-		case c.unmovable[id]:
+		case c.unmovable[id] == u.live:
 		case c.forced, garbage >= u.size/2, c.urgent && garbage >= u.size/16:
 			picked = append(picked, candidate{id, u})
 		case u.size < smallFileBytes:
@@ -149,6 +149,10 @@ func (c compaction) compactValues() error {
 		if err := c.finishStep("values", live); err != nil {
 			return err
 		}
+		if spare, _ := c.opts.freeSpace(); !c.urgent && spare < lowSpaceBytes {
+			c.urgent = true // pick again, without the files that snapshots share
+			return c.compactValues()
+		}
 	}
 	return nil
 }
@@ -169,8 +173,12 @@ func (c compaction) readLiveEntries(sources []fileID) (live []liveEntry, err err
 	for _, id := range sources {
 		// The file may have become obsolete since it was picked. If it is unreadable instead, it keeps its
 		// references, and mergeValueFiles reports it.
-		content, _ := os.ReadFile(id.pathIn(c.values.dir))
-		err := c.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
+		content, err := os.ReadFile(id.pathIn(c.values.dir))
+		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM) ||
+			errors.Is(err, os.ErrPermission) {
+			return nil, err // no evidence of damage
+		}
+		err = c.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
 			forEachIntactEntry(id, content, func(w overlay.Write, ref valueRef) {
 				if e := (liveEntry{w, ref}); e.isReferencedBy(tree) {
 					e.Key, e.Value = bytes.Clone(w.Key), bytes.Clone(w.Value)
@@ -217,9 +225,12 @@ func (c compaction) mergeValueFiles(sources []fileID) error {
 			return err
 		}
 		for _, id := range sources {
-			if _, referenced := c.usage[id]; referenced {
-				c.unmovable[id] = true
-				c.env.Warn("a value file is partly unreadable, and is kept until its rows are repaired or deleted",
+			if u, referenced := c.usage[id]; referenced {
+				if c.unmovable[id] == 0 {
+					c.damageFound.Store(true)
+				}
+				c.unmovable[id] = u.live
+				c.env.Warn("a value file is partly unreadable, and is kept until its rows are rewritten or deleted",
 					"file", id.pathIn(c.values.dir))
 			}
 		}

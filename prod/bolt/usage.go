@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv/keysum"
+	"granary/prod/internal/durable"
 	"granary/prod/point"
+	"granary/prod/wal"
 )
 
 // usageBucket is the bbolt bucket that stores the usageTable. Its sequence number is the number of its records.
@@ -143,8 +146,7 @@ func (s *Store) loadUsage(recount bool) error {
 	})
 }
 
-// removeUnreferencedFiles deletes the value files that a crash or a restore has left behind, and reports those
-// that are missing.
+// removeUnreferencedFiles deletes the value files that a crash has left behind, and reports missing ones.
 func (s *Store) removeUnreferencedFiles() error {
 	ids, err := listValueFiles(s.values.dir)
 	if err != nil {
@@ -159,8 +161,15 @@ func (s *Store) removeUnreferencedFiles() error {
 		return referenced
 	})
 	if missing > 0 {
+		s.damageFound.Store(true)
 		s.env.Error("value files of the metadata store are missing; their rows must be repaired from other nodes",
 			"files", missing, "directory", s.values.dir)
+	}
+
+	// A crash leaves a log and loses no file. Otherwise the tree may be older than the directory, because bbolt
+	// fell back to its previous meta page or the file was replaced, and the surplus may be the only copy of rows.
+	if _, err := os.Stat(wal.FilePaths(s.path)[0]); err != nil || missing > 0 {
+		return s.setAsideValueFiles(ids)
 	}
 
 	// A killed process may have left its last transaction in the page cache only.
@@ -175,15 +184,21 @@ func (s *Store) removeUnreferencedFiles() error {
 	return err
 }
 
-// setAsideValueFiles preserves value files whose bbolt file is gone. A new store would delete them as
-// unreferenced, although they may be the only copy of their rows.
-func (s *Store) setAsideValueFiles() error {
-	ids, err := listValueFiles(s.values.dir)
-	if err != nil || len(ids) == 0 {
-		return err
+// setAsideValueFiles moves value files to a new directory, which only the operator deletes.
+func (s *Store) setAsideValueFiles(ids []fileID) error {
+	if len(ids) == 0 {
+		return nil
 	}
 	aside := fmt.Sprintf("%s.orphaned-%d", s.values.dir, s.env.Wall().UnixMilli())
-	s.env.Error("the metadata store is new, but value files of an earlier one exist; delete them once the node "+
-		"has recovered", "directory", aside)
-	return os.Rename(s.values.dir, aside)
+	s.env.Error("found value files that do not belong to this state of the metadata store; delete them once the "+
+		"node has recovered", "directory", aside)
+	if err := errors.Join(os.MkdirAll(aside, 0o700), durable.SyncDir(filepath.Dir(aside))); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if err := os.Rename(id.pathIn(s.values.dir), id.pathIn(aside)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(durable.SyncDir(aside), durable.SyncDir(s.values.dir))
 }

@@ -53,6 +53,9 @@ func TestDamagedValueFile(t *testing.T) {
 			m.store, _ = open(t, m.store.path, m.opts)
 			m.must(compactAll(m.store, nil))
 			m.verify()
+			if !m.store.TakeDamageReport() || m.store.TakeDamageReport() {
+				t.Error("the damage was not reported exactly once")
+			}
 
 			m.setRange(0, 10, 1000)
 			m.checkpoint()
@@ -83,6 +86,25 @@ func TestNewStoreKeepsOrphanedValueFiles(t *testing.T) {
 	open(t, m.store.path, m.opts)
 	if found, _ := filepath.Glob(m.store.values.dir + ".orphaned-*/" + filepath.Base(file)); len(found) != 1 {
 		t.Error("the value file is gone")
+	}
+}
+
+func TestOlderTreeKeepsNewerValueFiles(t *testing.T) {
+	for _, crashed := range []bool{false, true} {
+		m, _ := withOneValueFile(t)
+		path := m.store.path
+		old, err := os.ReadFile(path)
+		if crashed {
+			m.must(compactAll(m.store, nil))
+			path = m.crash()
+		} else {
+			m.setRange(10, 20, 1000)
+		}
+		m.must(errors.Join(err, m.store.Close(), os.WriteFile(path, old, 0o600)))
+		open(t, path, m.opts)
+		if found, _ := filepath.Glob(path + ValueDirSuffix + ".orphaned-*/*"); len(found) == 0 {
+			t.Errorf("crashed %v: the newer value file is gone", crashed)
+		}
 	}
 }
 

@@ -23,6 +23,9 @@ func (d *Daemon) startCompaction() {
 	j := d.node.Jobs().NewJob("metadata compaction", "bytes")
 	j.SetSpeedLimit(compactionSpeed)
 	compact := func(ctx context.Context) error {
+		if d.kv.TakeDamageReport() {
+			d.node.Tables().StartScrub() // anti-entropy compares stored digests, which still match
+		}
 		began := false
 		return d.kv.Compact(ctx, func(ctx context.Context, bytes int64) error {
 			if !began {

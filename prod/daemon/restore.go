@@ -142,9 +142,11 @@ func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) erro
 	}
 
 	// Value files with the same name have the same content, so the directory can serve both stores until the
-	// rename decides between them. The next start removes the files of the other one.
+	// rename decides between them. After a crash, the next start clears away the files of the other one.
+	restored := map[string]bool{}
 	if err == nil {
 		err = transferValueFiles(f.filePath(metadataName), fresh, func(to, from string) error {
+			restored[to] = true
 			return os.Rename(from, to)
 		})
 	}
@@ -160,7 +162,18 @@ func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) erro
 	if err != nil {
 		return err
 	}
-	return durable.SyncDir(f.path)
+	if err := durable.SyncDir(f.path); err != nil {
+		return err
+	}
+
+	// The other files have been preserved with the previous store.
+	files, err := listDirPaths(f.filePath(metadataName) + bolt.ValueDirSuffix)
+	for _, file := range files {
+		if !restored[file] {
+			err = errors.Join(err, os.Remove(file))
+		}
+	}
+	return err
 }
 
 // copyMetadataStore copies the files of a metadata store. Unlike a snapshot, a replaced store may have log files.
