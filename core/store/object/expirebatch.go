@@ -122,7 +122,7 @@ func (s *Store) checkMarkerIsAlone(ctx context.Context, b bucket.BucketID, e *ex
 }
 
 // expireVersions permanently deletes versions of one key. This replica may have missed that a version was changed
-// or is current again, so each deletion checks both in the quorum reads of its first round trip.
+// or is current again, so each deletion checks both in quorum reads before it is proposed.
 func (s *Store) expireVersions(ctx context.Context, b *bucket.Bucket, batch []expiredItem) (errs []error) {
 	removals := make([]RemoveRequest, len(batch))
 	for i, e := range batch {

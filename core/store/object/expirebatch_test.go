@@ -31,7 +31,7 @@ func (n *testNode) expireFrom(rule lifecycle.Rule, from []byte) {
 	}
 }
 
-// A window of versions expires in three round trips, whether they belong to one key or to many.
+// A window of versions expires in four round trips, whether they belong to one key or to many.
 func TestExpirationRate(t *testing.T) {
 	const half = expireWindowBytes / expireTrafficMin / 2
 	c := newTestCluster(t, 1, 0)
@@ -45,7 +45,7 @@ func TestExpirationRate(t *testing.T) {
 	}
 	began := a.Env.Now()
 	page := a.expirePage(lifecycle.Rule{NoncurrentDays: 1}, nil)
-	if took := a.Env.Now() - began; page.Versions != 2*half || page.Traffic != expireWindowBytes || took > 4*roundTrip {
+	if took := a.Env.Now() - began; page.Versions != 2*half || page.Traffic != expireWindowBytes || took > 5*roundTrip {
 		t.Errorf("%+v took %v", page, took)
 	}
 }
@@ -162,4 +162,22 @@ func successorAtStaleReplica(c *testCluster) error {
 		return fmt.Errorf("the deletion took %v", took)
 	}
 	return a.reads("k", []byte("successor"))
+}
+
+// expiryDuringUndelete: the deletion of a marker is decided after the scan, but has not reached the object row.
+func expiryDuringUndelete(c *testCluster) error {
+	c.setVersioning(bucket.Versioned)
+	a, marker := c.nodes[0], RemoveRequest{Key: "k"}
+	due := []expiredItem{{key: "k", name: a.writes("k", "1"), traffic: expireTrafficMin}}
+	a.must(func(ctx context.Context, s *Store) error {
+		b := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned}
+		marker.Version = s.Remove(ctx, b, []RemoveRequest{marker})[0].Version
+		if _, r := s.removeVersion(ctx, s.startVersionEdit(ctx, b.ID, "k", marker.Version), marker); r.Err != nil {
+			return r.Err
+		}
+		_, err := s.expireItems(ctx, b, due)
+		return err
+	})
+	a.removes("k", marker.Version)
+	return a.reads("k", []byte("1"))
 }

@@ -30,7 +30,8 @@ type RemoveRequest struct {
 
 	cause Cause // reported for a conditional deletion or the deletion of a version
 	// The deletion of a version fails with errStateChanged if expectedHead is neither zero nor the head of its row,
-	// or if onlyNoncurrent is set and the key's current version is not newer.
+	// or if onlyNoncurrent is set and the key's current version is not newer. The requests for one key must
+	// agree on onlyNoncurrent.
 	expectedHead   replica.Head
 	onlyNoncurrent bool
 }
@@ -137,7 +138,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		lock.Lock()
 		defer lock.Unlock()
 		if currentReads[r.Key] == nil {
-			currentReads[r.Key] = s.startCurrentRead(ctx, b, r.Key)
+			currentReads[r.Key] = s.startCurrentRead(ctx, b, r.Key, r.onlyNoncurrent)
 		}
 		return &versionEdit{bucket: b, key: r.Key, name: r.Version, onlyNoncurrent: r.onlyNoncurrent,
 			currentRead: currentReads[r.Key]}

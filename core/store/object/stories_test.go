@@ -74,6 +74,7 @@ var stories = []story{
 	{"release without a quorum", "reclaim: a failed release is forgotten", releaseInterrupted},
 	{"orphan scan without a replica", "reclaim: an offline replica has no say", orphanScanWithoutReplica},
 	{"expiry of a restored version", "lifecycle: a version that is current again expires", expiryMissedDeletion},
+	{"expiry during an undelete", "lifecycle: an outdated object row is believed", expiryDuringUndelete},
 	{"expiry of a tagged version", "lifecycle: a changed version expires", expiryMissedTags},
 	{"expiry of a marker", "lifecycle: a marker is taken to be alone", expiryMissedVersion},
 	{"successor at a stale replica", "versions: one replica names the successor", successorAtStaleReplica},

@@ -41,22 +41,35 @@ func (e *versionEdit) appliesTo(v *version) bool { return e.onlyID == VersionID{
 
 // startVersionEdit creates a version edit and starts its read of the object row.
 func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
-	return &versionEdit{bucket: b, key: k, name: name, currentRead: s.startCurrentRead(ctx, b, k)}
+	return &versionEdit{bucket: b, key: k, name: name, currentRead: s.startCurrentRead(ctx, b, k, false)}
 }
 
-// startCurrentRead runs readCurrentVersion in the background.
-func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key) *rt.Future[version] {
+// startCurrentRead runs readCurrentVersion in the background, followed by confirmCurrentVersion if confirm is set.
+func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key, confirm bool) *rt.Future[version] {
 	read := rt.NewFuture[version](s.env)
 	s.group.Go("read current version", func(context.Context) error {
 		var v version
 		err := rt.Guard(s.env, "read current version", func() (err error) {
 			v, err = s.readCurrentVersion(ctx, b, k)
+			if err == nil && confirm && v.isListable() {
+				err = s.confirmCurrentVersion(ctx, b, k, v)
+			}
 			return err
 		})
 		read.Set(v, err)
 		return nil
 	})
 	return read
+}
+
+// confirmCurrentVersion returns errStateChanged if an object row lags behind the row of its version. After an
+// interrupted deletion it still names the deleted version, although an older one is about to become current.
+func (s *Store) confirmCurrentVersion(ctx context.Context, b bucket.BucketID, k Key, current version) error {
+	row, err := s.readVersion(ctx, b, k, current.rowVersionID())
+	if err == nil && current.outdatedBy(row.version) {
+		return errStateChanged
+	}
+	return err
 }
 
 // decideVersionEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
