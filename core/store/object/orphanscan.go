@@ -222,8 +222,11 @@ func (l *orphanScanner) releaseOrphans(ctx context.Context, batches []*ownerBatc
 				return err
 			}
 			defer window.Release(b.bytes)
-			found[i], err = l.findOrphans(ctx, b.bucket, b.owners)
-			return err
+			began := l.s.env.Now()
+			if found[i], err = l.findOrphans(ctx, b.bucket, b.owners); err != nil {
+				return err
+			}
+			return l.job.Yield(ctx, l.s.env.Now()-began)
 		})
 
 	orphans := slices.Concat(found...)

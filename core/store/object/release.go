@@ -2,6 +2,7 @@ package object
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -66,6 +67,7 @@ type releaseQueue struct {
 	s    *Store
 	job  *job.Job
 	next []byte // key at which the current pass continues; nil between passes
+	err  error  // latest failure of the current pass
 }
 
 func newReleaseQueue(s *Store, jobs *job.Registry) *releaseQueue {
@@ -144,25 +146,36 @@ func (q *releaseQueue) readPage() (page releasePage, err error) {
 }
 
 // releaseNextPage releases the references of one page of the queue, and then removes its entries. A page that fails
-// stays in the queue for the next pass, so that it does not hold up the others.
+// stays in the queue for the next pass, and its error is returned only at the end of this one, so that the
+// job does not back off before each of the other pages.
 func (q *releaseQueue) releaseNextPage(ctx context.Context) (rest time.Duration, err error) {
 	if q.next == nil {
 		total, err := q.countEntries()
-		if err != nil || total == 0 {
-			return job.Idle, err
+		if err != nil {
+			return 0, err
+		} else if total == 0 {
+			return job.Idle, nil
 		}
 		q.job.BeginPass(total)
 		q.next = keyRelease
 	}
 	page, err := q.readPage()
-	if q.next = page.next; err != nil {
-		return 0, err
+	if err == nil {
+		err = q.releaseAndRemove(ctx, page)
 	}
+	if q.next, q.err = page.next, cmp.Or(err, q.err); q.next != nil {
+		return 0, nil
+	}
+	err, q.err = q.err, nil
+	return 0, err
+}
+
+func (q *releaseQueue) releaseAndRemove(ctx context.Context, page releasePage) error {
 	if err := q.s.releaseReferences(ctx, q.job, page.refs); err != nil {
-		return 0, err
+		return err
 	}
 
-	err = q.s.tables.KV().Update(ctx, func(w kv.Writer) error {
+	err := q.s.tables.KV().Update(ctx, func(w kv.Writer) error {
 		for _, k := range page.keys {
 			w.Delete(k)
 		}
@@ -173,7 +186,7 @@ func (q *releaseQueue) releaseNextPage(ctx context.Context) (rest time.Duration,
 		q.s.env.Sometimes("a replaced version was reclaimed", true)
 		q.job.AddDone(int64(len(page.keys)))
 	}
-	return 0, err
+	return err
 }
 
 // releaseReferences deletes block references in concurrent batches, within the speed limit of a job.
@@ -184,7 +197,11 @@ func (s *Store) releaseReferences(ctx context.Context, j *job.Job, refs []block.
 			if err := j.Throttle(ctx, int64(len(batches[i])*releaseRefBytes)); err != nil {
 				return err
 			}
-			return s.blocks.DeleteReferences(ctx, batches[i])
+			began := s.env.Now()
+			if err := s.blocks.DeleteReferences(ctx, batches[i]); err != nil {
+				return err
+			}
+			return j.Yield(ctx, s.env.Now()-began)
 		})
 }
 

@@ -183,3 +183,24 @@ func TestOrphanScanResumes(t *testing.T) {
 		t.Errorf("after the restart: %+v, with %d transactions", state, c.cost.updates)
 	}
 }
+
+// A page without a quorum makes the job back off only at the end of the pass.
+func TestReleaseContinuesAfterFailure(t *testing.T) {
+	c := newClusterOf(t, 1, 0, flat(), quick())
+	n := c.releaser()
+	var hashes []byte
+	for i := range releasePageRefs + 1 {
+		hashes = fmt.Appendf(hashes, "%0*d", hashLen, i)
+	}
+	n.update(func(open func([]byte) *replica.Tx) error {
+		return n.store.releases.add(open(pkOf(testBucket)), block.Owner{1}, hashes)
+	})
+	c.isolate(n)
+	step := func(ctx context.Context, s *Store) error {
+		_, err := s.releases.releaseNextPage(ctx)
+		return err
+	}
+	if first, last := n.do(step), n.do(step); first != nil || last == nil {
+		t.Errorf("the first page returned %v, and the last %v", first, last)
+	}
+}
