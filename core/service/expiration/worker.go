@@ -41,7 +41,7 @@ const (
 	pagePause = 100 * time.Millisecond
 	// defaultSpeed is the default speed limit, in bytes per second of object.ExpirationStats.Traffic. The job waits
 	// only between pages, so that it never acts on rules that it read before a long pause.
-	defaultSpeed = 2 << 20
+	defaultSpeed = 1 << 20
 )
 
 // Objects is the part of *object.Store that deletes expired objects.

@@ -16,8 +16,10 @@ import (
 const (
 	// expireWindowBytes bounds the estimated traffic of the expirations in flight.
 	expireWindowBytes = 512 << 10
+	// expireWindowsPerSecond limits the window to what a slow uplink sends in 50 ms.
+	expireWindowsPerSecond = 20
 	// expireTrafficMin is the traffic that is assumed for an item without content.
-	expireTrafficMin = 4 << 10
+	expireTrafficMin = 2 << 10
 	// expireBatchMax is the number of a key's versions that share the reads of its object row. A batch of the
 	// largest items fills the window.
 	expireBatchMax = expireWindowBytes / InlineMax
@@ -61,10 +63,14 @@ func (s *Store) expireItems(ctx context.Context, b *bucket.Bucket, items []expir
 	for i := range items {
 		items[i].skipped = true
 	}
-	batches, window := batchExpiredItems(items), rt.NewSemaphore(s.env, expireWindowBytes)
+	size := int64(expireWindowBytes)
+	if rate := s.endpoint.Uplink().Rate; rate > 0 { // the requests of clients queue behind the window
+		size = min(size, max(InlineMax, rate/expireWindowsPerSecond))
+	}
+	batches, window := batchExpiredItems(items), rt.NewSemaphore(s.env, size)
 	err = rt.Each(ctx, s.env, "expire", expireWindowBytes/expireTrafficMin, len(batches),
 		func(ctx context.Context, i int) (failed error) {
-			bytes := sumTraffic(batches[i])
+			bytes := min(size, sumTraffic(batches[i]))
 			if err := window.Acquire(ctx, bytes); err != nil {
 				return err
 			}
