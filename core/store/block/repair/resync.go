@@ -274,9 +274,18 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	}
 
 	// Blocks with one copy left keep a fair share of the links, and all others yield to clients. The share grows with
-	// the number of streams, so it must not be granted to the whole window.
+	// the number of streams, so it must not be granted to the whole window. On a limited link the others wait
+	// for their turn, because a fetch that starts in the background stays there.
+	urgent := lastCopy && q.urgent.TryAcquire(1)
+	isLimited := func(id rt.NodeID) bool { return s.endpoint.Estimate(id).ReceiveLimit != 0 }
+	if lastCopy && !urgent && slices.ContainsFunc(view.Targets(), isLimited) {
+		if err := q.urgent.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		urgent = true
+	}
 	priority := rpc.Background
-	if lastCopy && q.urgent.TryAcquire(1) {
+	if urgent {
 		defer q.urgent.Release(1)
 		priority = rpc.Foreground
 	}
