@@ -2,7 +2,10 @@ package local
 
 import (
 	"context"
+	"errors"
 	"slices"
+
+	"granary/core/lib/limit"
 )
 
 // reportedMax limits the number of blocks that have been reported as corrupt and not yet checked.
@@ -11,7 +14,13 @@ const reportedMax = 256
 // ReportCorruption queues a check of a block. If reportedMax other checks are already queued, it requests a scrub of
 // all blocks instead.
 func (s *Store) ReportCorruption(h Hash) {
+	s.queueReport(h)
+	s.Jobs.Scrub.Wake()
+}
+
+func (s *Store) queueReport(h Hash) {
 	s.lock.Lock()
+	defer s.lock.Unlock()
 	switch {
 	case slices.Contains(s.reported, h):
 	case len(s.reported) < reportedMax:
@@ -19,8 +28,6 @@ func (s *Store) ReportCorruption(h Hash) {
 	default:
 		s.reportsOverflowed = true
 	}
-	s.lock.Unlock()
-	s.Jobs.Scrub.Wake()
 }
 
 // HasReports reports whether CheckReported has any work.
@@ -31,7 +38,7 @@ func (c *FileScrubber) HasReports() bool {
 }
 
 // CheckReported verifies the blocks that readers have reported as damaged, and queues their repair if necessary. It
-// returns false if any report since the last call has gone unchecked, in which case only a scrub can find the block.
+// returns false if any report since the last call has been dropped, in which case only a scrub can find the block.
 func (c *FileScrubber) CheckReported(ctx context.Context) (complete bool, err error) {
 	s := c.s
 	s.lock.Lock()
@@ -39,10 +46,16 @@ func (c *FileScrubber) CheckReported(ctx context.Context) (complete bool, err er
 	s.reported, s.reportsOverflowed = nil, false
 	s.lock.Unlock()
 
+	complete = !overflowed
 	for _, h := range reported {
-		if failed := s.Reconcile(ctx, h); failed != nil {
+		switch failed := s.Reconcile(ctx, h); {
+		case errors.Is(failed, limit.ErrOverloaded):
+			s.queueReport(h)
 			err = failed
+		case failed != nil:
+			// The error may be permanent, and retrying it would then keep the scrub from ever running.
+			complete, err = false, failed
 		}
 	}
-	return !overflowed && err == nil, err
+	return complete, err
 }
