@@ -21,7 +21,6 @@ func TestReadAll(t *testing.T) {
 	}
 }
 
-// BenchmarkForm hashes a block, makes its stored form and verifies it, as every block costs at least.
 // inSim runs f as the only node of a simulation.
 func inSim(t testing.TB, f func(ctx context.Context, env *sched.Env)) *sched.Sched {
 	t.Helper()

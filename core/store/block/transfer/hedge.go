@@ -61,12 +61,16 @@ func (r *hedgedRead) activateNext() {
 //
 // Errors: quorum.ErrAllAnswered; the errors of prepare; the context's error.
 func (r *hedgedRead) nextReply(ctx context.Context, wanted int) (reply quorum.Reply[*local.Buffer], err error) {
+	var stalled []rt.NodeID
+
 	// The first pass replaces the fetches that have ended, and later passes those that have stalled.
 	for isHedge := false; ; isHedge = true {
 		for len(r.active) < wanted && r.asked < len(r.nodes) {
 			if ok, err := r.prepare(&r.calls[r.asked], isHedge); err != nil {
 				return reply, err
 			} else if !ok {
+				// Fetches that could not be replaced are examined again, since they may resume in the meantime.
+				r.active = append(r.active, stalled[:min(len(stalled), wanted-len(r.active))]...)
 				break
 			}
 			if isHedge {
@@ -87,7 +91,9 @@ func (r *hedgedRead) nextReply(ctx context.Context, wanted int) (reply quorum.Re
 		}
 
 		// A stalled fetch is not cancelled, since it may still finish before its replacement.
+		stalled = slices.Clone(r.active)
 		r.active = slices.DeleteFunc(r.active, func(id rt.NodeID) bool { return r.f.links.isStalled(r.callTo(id)) })
+		stalled = slices.DeleteFunc(stalled, func(id rt.NodeID) bool { return slices.Contains(r.active, id) })
 	}
 }
 
