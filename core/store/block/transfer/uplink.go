@@ -63,10 +63,11 @@ func newUplinkWindow(env rt.Env, endpoint *rpc.Endpoint) *uplinkWindow {
 // uplink's rate in bytes per second, or 0 if unknown. Package rpc notices a saturated uplink before the first
 // block has arrived, but not the other limits of a path, so both measurements are used.
 func (w *uplinkWindow) limits() (window, rate int64) {
-	limit := w.endpoint.Uplink().Rate
+	uplink := w.endpoint.Uplink()
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	switch rate = w.meter.Rate(); {
+	rate = w.meter.Rate()
+	switch limit := bindingLimit(uplink, rate); {
 	case limit != 0 && (w.fast || rate == 0 || limit < rate):
 		// However fast a saturated uplink is, a second copy on it doubles the time of an upload.
 		rate = limit
@@ -76,6 +77,16 @@ func (w *uplinkWindow) limits() (window, rate int64) {
 		return windowInitial, 0
 	}
 	return max(windowMin, rate*windowTime.Milliseconds()/1000), rate
+}
+
+// bindingLimit returns the rate that restricts the uplink, or 0. It ignores a high configured limit that uploads at
+// the measured rate would not reach even if they sent several copies of each block.
+func bindingLimit(uplink rpc.UplinkStatus, measured int64) int64 {
+	const copies = 4
+	if measured > 0 && uplink.UploadLimit >= max(fastRate, copies*measured) && uplink.Capacity == 0 {
+		return 0
+	}
+	return uplink.Rate
 }
 
 // isLimited reports whether the uplink is slow, is saturated, or has not been measured yet.
