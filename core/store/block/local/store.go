@@ -84,8 +84,9 @@ func New(c Config) *Store {
 	c.Rows.index = newIndex(c)
 	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
 		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,
-		checking: memory.NewPool("checking", checkingMax), backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
-		lock: c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
+		checking:         memory.NewPool("checking", checkingMax),
+		backgroundWrites: rt.NewSemaphore(c.Env, backgroundWritesMax),
+		lock:             c.Env.NewLock(), hashes: map[Hash]*hashLock{}, waiters: map[Hash]*blockWaiters{},
 		onCorruptFile: func(context.Context, MemberDisk) error { return nil }}
 	s.scrubbing = memory.NewPool("scrubbing", int64(len(s.MemberDisks())))
 	return s
