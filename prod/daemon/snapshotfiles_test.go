@@ -85,6 +85,8 @@ func TestSnapshotsOutliveCompaction(t *testing.T) {
 		}
 		expectValues(0, 6)
 		deleteAndCompact(t, d, "a", "b")
+		d.StopWithShortTimeout() // a background job's read transaction may still have needed the old file
+		d = start(t, opts)
 		expectValues(3, 6)
 		putInline(t, d, "d")
 
