@@ -42,7 +42,7 @@ func (c *bucketReplicator) unlessDeleted(ctx context.Context, dest *destination,
 	if !isUnsendable(reason) && !s3client.IsPermanentError(reason) {
 		return reason
 	}
-	source := &sourceVersionList{c: c, key: k}
+	source := c.newSourceVersionList(k)
 	if err := source.readAll(ctx); err != nil {
 		return err
 	}

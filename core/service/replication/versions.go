@@ -32,6 +32,10 @@ type sourceVersionList struct {
 	complete bool
 }
 
+func (c *bucketReplicator) newSourceVersionList(key object.Key) *sourceVersionList {
+	return &sourceVersionList{c: c, key: key, indexes: map[string]int{}}
+}
+
 // readPage appends the next page of the key's versions, which may be empty.
 func (h *sourceVersionList) readPage(ctx context.Context) error {
 	h.next.Prefix, h.next.ExactKey, h.next.Max = string(h.key), true, object.PageMax
@@ -115,7 +119,7 @@ type versionReconciler struct {
 // changes to the versions that the destination already has.
 func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
 	s := &versionReconciler{c: c, dest: dest, key: dest.target.Prefix + string(it.key),
-		source: &sourceVersionList{c: c, key: it.key, indexes: map[string]int{}}, changed: map[string]bool{}, last: -1}
+		source: c.newSourceVersionList(it.key), changed: map[string]bool{}, last: -1}
 	for _, change := range it.changes {
 		if change.Kind == object.BackfillKey {
 			s.fullScan = true
