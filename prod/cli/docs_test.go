@@ -26,7 +26,6 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
 	seen := map[string]bool{}
 	for _, path := range append(pages, "../../README.md", "../../SECURITY.md", "../../CONTRIBUTING.md") {
 		page, err := os.ReadFile(path)
@@ -40,6 +39,8 @@ func TestPages(t *testing.T) {
 					continue
 				}
 				seen[command] = true
+				// A parser remembers the flags of earlier commands, so it cannot be shared.
+				parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
 				_, err := parser.Parse(strings.Fields(command))
 				if err != nil && !incomplete.MatchString(err.Error()) {
 					t.Errorf("%s: granary %s: %v", filepath.Base(path), command, err)
