@@ -51,7 +51,10 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 		if testing.Short() && (plan.Size != smallSize || plan.Idle > 0) {
 			continue
 		}
-		plan.Count = testtier.Repetitions(10, 30)
+		plan.Count = 30
+		if plan.Size != smallSize {
+			plan.Count = testtier.Repetitions(12, 30)
+		}
 		rows, err := p.measurePlan(0, plan)
 		if err != nil {
 			t.Fatal(err)
@@ -101,6 +104,7 @@ func TestLargeObjectThroughputBudget(t *testing.T) {
 			if get.Bytes != largeSize {
 				t.Errorf("%d bytes came back", get.Bytes)
 			}
+			t.Logf("jitter %v: PUT took %v, GET %v", jitter, put.Total, get.Total)
 			most := transmissionTime(topology.Between.Bandwidth, largeSize) * 10 / 8
 			if i > 0 && (put.Total > most || get.Total > most) { // the first opens the parallel connections
 				t.Errorf("jitter %v: PUT took %v, GET %v; want %v at most", jitter, put.Total, get.Total, most)

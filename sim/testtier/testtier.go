@@ -24,7 +24,7 @@ func SkipIfShort(t testing.TB, except ...string) {
 // Repetitions returns the number of seeds, random cases or samples with which a test repeats its check: long if the
 // environment variable LONG_TESTS is set, as in make test-long, and otherwise usual.
 func Repetitions(usual, long int) int {
-	if os.Getenv("LONG_TESTS") != "" {
+	if os.Getenv("LONG_TESTS") != "" { //det:ok it selects how many runs a test makes, and affects none of them
 		return long
 	}
 	return usual

@@ -58,6 +58,10 @@ func (m meteredTx) Ascend(start, end []byte, f func(key, value []byte) bool) {
 	m.r.Ascend(start, end, func(k, v []byte) bool { m.a.reads++; return f(k, v) })
 }
 
+func (m meteredTx) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	m.r.AscendKeys(start, end, func(k []byte) bool { m.a.reads++; return f(k) })
+}
+
 func (m meteredTx) Descend(start, end []byte, f func(key, value []byte) bool) {
 	m.r.Descend(start, end, func(k, v []byte) bool { m.a.reads++; return f(k, v) })
 }
