@@ -31,8 +31,8 @@ const (
 )
 
 // uplinkWindow measures the rate at which blocks reach write quorums in other zones. While that rate is low
-// or unknown, or the uplink is saturated, it limits the bytes in flight and admits waiting uploads in turn. Every
-// upload then advances evenly, and no block waits for the link while its timeout runs.
+// or unknown, it limits the bytes in flight and admits waiting uploads in turn. Every upload then advances
+// evenly, and no block waits for the link while its timeout runs.
 type uplinkWindow struct {
 	env      rt.Env
 	endpoint *rpc.Endpoint
@@ -63,13 +63,11 @@ func newUplinkWindow(env rt.Env, endpoint *rpc.Endpoint) *uplinkWindow {
 // uplink's rate in bytes per second, or 0 if unknown. Package rpc notices a saturated uplink before the first
 // block has arrived, but not the other limits of a path, so both measurements are used.
 func (w *uplinkWindow) limits() (window, rate int64) {
-	uplink := w.endpoint.Uplink()
+	limit := w.endpoint.Uplink().Rate
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	rate = w.meter.Rate()
-	switch limit := bindingLimit(uplink, rate); {
-	case limit != 0 && (w.fast || rate == 0 || limit < rate):
-		// However fast a saturated uplink is, a second copy on it doubles the time of an upload.
+	switch rate = w.meter.Rate(); {
+	case limit != 0 && limit < fastRate && (w.fast || rate == 0 || limit < rate):
 		rate = limit
 	case w.fast:
 		return 0, rate
@@ -91,8 +89,10 @@ func bindingLimit(uplink rpc.UplinkStatus, measured int64) int64 {
 
 // isLimited reports whether the uplink is slow, is saturated, or has not been measured yet.
 func (w *uplinkWindow) isLimited() bool {
-	window, _ := w.limits()
-	return window > 0
+	// However fast a saturated uplink is, a second copy on it doubles the time of an upload. It needs no window,
+	// though: no block waits long enough to time out, and spacing the blocks would slow a long link down.
+	window, rate := w.limits()
+	return window > 0 || bindingLimit(w.endpoint.Uplink(), rate) != 0
 }
 
 // acquire waits until a block of the given size may be sent. The caller must release the slot.
