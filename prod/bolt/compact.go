@@ -54,6 +54,12 @@ func (c compaction) run() error {
 		return err
 	}
 
+	if c.values.closeVanishedFiles() {
+		c.damageFound.Store(true)
+		c.env.Error("value files of the metadata store were deleted; their rows must be repaired from other nodes",
+			"directory", c.values.dir)
+	}
+
 	// A deletion frees nothing while it is only in the log, and no further commit may come to move it.
 	if c.rowsLogged.Load() {
 		if err := (*commitEngine)(c.Store).checkpointAndWait(); err != nil {

@@ -106,6 +106,20 @@ func (c *valueFileCache) closeAll() {
 	}
 }
 
+// closeVanishedFiles closes the files that something else has deleted, and reports whether there were any. Their
+// descriptors would otherwise hide the loss from reads and scrubs until the next restart.
+func (c *valueFileCache) closeVanishedFiles() (found bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.files {
+		if _, err := os.Stat(id.pathIn(c.dir)); errors.Is(err, fs.ErrNotExist) {
+			c.closeLocked(id)
+			found = true
+		}
+	}
+	return found
+}
+
 // removeFile deletes a value file that no reader needs. It ignores a missing file.
 func (c *valueFileCache) removeFile(id fileID) error {
 	c.mu.Lock()

@@ -2,6 +2,7 @@ package bolt
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -63,6 +64,21 @@ func TestDamagedValueFile(t *testing.T) {
 			m.verifyUsage()
 		})
 	}
+}
+
+// An open descriptor must not hide that a value file is gone.
+func TestValueFileDeletedWhileOpen(t *testing.T) {
+	m, file := withOneValueFile(t)
+	m.verify()
+	m.must(os.Remove(file))
+	m.must(m.store.Compact(t.Context(), func(context.Context, int64) error { return nil }))
+	if !m.store.TakeDamageReport() {
+		t.Error("the loss was not reported")
+	}
+	for i := range 10 {
+		m.want[string(namedKey(i))] = string(make([]byte, 1000))
+	}
+	m.verify()
 }
 
 // A corrupt usage table must not make Open delete files as unreferenced.
