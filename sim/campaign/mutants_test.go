@@ -141,6 +141,7 @@ func TestMutants(t *testing.T) {
 	t.Parallel()
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
+			t.Parallel()
 			f, ok := m.findViolation(t)
 			if !ok {
 				t.Fatalf("no checker found it in %d seeds; last violation: %v", m.seeds, f.v)
