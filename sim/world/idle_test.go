@@ -69,9 +69,9 @@ func (m meteredTx) Descend(start, end []byte, f func(key, value []byte) bool) {
 const idleRoundTrip = 24 * time.Millisecond
 
 // idleCluster returns three nodes in three zones that stored an object a while ago.
-func idleCluster(t *testing.T, o Options, mutants ...string) (*World, *client) {
+func idleCluster(t *testing.T, o Options) (*World, *client) {
 	t.Helper()
-	w, c := withBucket(t, o, mutants...)
+	w, c := withBucket(t, o)
 	c.expect(200, "PUT", "/photos/cat", []byte("purr"))
 	w.mustRun(t, 25*time.Second)
 	return w, c
@@ -125,25 +125,21 @@ func TestIdleNodeIsQuiet(t *testing.T) {
 // Heartbeats alone must tell an idle node of a revocation that it has missed, although its connections stayed open
 // and have long carried only repeated heartbeats.
 func TestIdleNodeLearnsOfRevocation(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("rpc: changed piggyback bytes count as repeated") {
-		o, refuse := ThreeZoneOptions(1, idleRoundTrip), map[*sched.Env]bool{}
-		o.PauseAntiEntropy = true
-		o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store {
-			return refusingStore{s, func() bool { return refuse[env] }}
-		}
-		w, c := idleCluster(t, o, mutant)
-		refuse[w.Machines[0].Env] = true
-		c.ok(w.manage(w.Machines[1], func(ctx context.Context, s *bucket.Store) error {
-			return s.DeleteKey(ctx, c.key.ID)
-		}))
-		w.mustRun(t, time.Second)
-		c.expect(200, "GET", "/", nil)
-		clear(refuse)
-		w.mustRun(t, table.LeaseDuration-time.Second)
-		if code := c.do("GET", "/", nil).Code; (code == 403) != (mutant == "") {
-			t.Errorf("mutant %q: status %d for the revoked key", mutant, code)
-		}
+	o, refuse := ThreeZoneOptions(1, idleRoundTrip), map[*sched.Env]bool{}
+	o.PauseAntiEntropy = true
+	o.wrapStore = func(env *sched.Env, s kv.Store) kv.Store {
+		return refusingStore{s, func() bool { return refuse[env] }}
 	}
+	w, c := idleCluster(t, o)
+	refuse[w.Machines[0].Env] = true
+	c.ok(w.manage(w.Machines[1], func(ctx context.Context, s *bucket.Store) error {
+		return s.DeleteKey(ctx, c.key.ID)
+	}))
+	w.mustRun(t, time.Second)
+	c.expect(200, "GET", "/", nil)
+	clear(refuse)
+	w.mustRun(t, table.LeaseDuration-time.Second)
+	c.expect(403, "GET", "/", nil)
 }
 
 // refusingStore fails its updates while refuses returns true.

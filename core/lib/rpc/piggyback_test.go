@@ -1,8 +1,11 @@
 package rpc
 
 import (
+	"cmp"
 	"errors"
 	"testing"
+
+	"granary/sim/sched"
 )
 
 func TestRepeatedPiggybackIsOmittedAndRestored(t *testing.T) {
@@ -28,5 +31,16 @@ func TestRepeatedPiggybackIsOmittedAndRestored(t *testing.T) {
 			t.Errorf("step %d on a new connection: %v", i, err)
 		}
 		clear(frame) // the reader reuses its buffer
+	}
+}
+
+func TestChangedPiggybackIsSent(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("rpc: changed piggyback bytes count as repeated") {
+		var sender piggybackHistory // has no Env, so the first bytes enable the mutant
+		sender.encodeFrame(kindPong, pingPayload{piggyback: []byte(cmp.Or(mutant, "old"))})
+		h, err := parseHeader(sender.encodeFrame(kindPong, pingPayload{piggyback: []byte("new")}))
+		if omitted := h.flags&flagRepeat != 0; err != nil || omitted != (mutant != "") {
+			t.Errorf("mutant %q: header %+v, error %v", mutant, h, err)
+		}
 	}
 }
