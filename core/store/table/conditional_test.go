@@ -10,6 +10,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/codec"
@@ -340,6 +341,11 @@ func (c *testCluster) mergeLock(n *testNode, holder byte) lock {
 // accept has replicas accept that a holder takes the free lock, as if the coordinator stopped then.
 func (c *testCluster) accept(holder byte, at ...*testNode) {
 	c.T.Helper()
+	c.acceptInPhase(replica.Accept, holder, at...)
+}
+
+func (c *testCluster) acceptInPhase(phase replica.Phase, holder byte, at ...*testNode) {
+	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
 	head := replica.PaxosState{Absent: true}.NextHead(0, b.Stamp, b.ID)
 	for _, n := range at {
@@ -348,7 +354,7 @@ func (c *testCluster) accept(holder byte, at ...*testNode) {
 			if err != nil {
 				c.T.Error(err)
 			}
-			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: replica.Accept,
+			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: phase,
 				Row:    lockRow,
 				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.View.Plan()})
 			if err != nil || !resp.OK {
@@ -432,6 +438,19 @@ func TestConditionalNewStore(t *testing.T) {
 		c.resync(c.nodes[2])
 		c.cut("a")
 		return c.tryTakeLock(b, 2)
+	})
+}
+
+// All old replicas have accepted a fast proposal, so it is decided, when a migration starts. The new replicas are
+// established members, whose stores are in sync although they have never seen this partition.
+func TestFastProposalSurvivesMigration(t *testing.T) {
+	runRivalScenario(t, "conditional: a new replica rules out a fast proposal", func(c *testCluster) bool {
+		c.acceptInPhase(replica.FastAccept, 1, c.nodes[0])
+		c.changeLayout("bc")
+		for _, n := range c.nodes {
+			c.setGuard(n, migration.Guard{Newest: 2, Synced: 1})
+		}
+		return c.tryTakeLock(c.nodes[1], 2)
 	})
 }
 

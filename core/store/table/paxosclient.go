@@ -184,11 +184,16 @@ func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, 
 	if err != nil {
 		return false, err
 	}
+
+	// A fast proposal needs all replicas, so one that lacks it rules it out. That holds only for the read set: a
+	// node that is gaining the partition in a migration was never asked, although its store is in sync.
+	witnesses := view.ReadSet().Nodes
 	var found *replica.Proposal
 	for _, reply := range replies {
 		p := reply.Value.Accepted
 		lacks := func(o quorum.Reply[*fetchResponse]) bool {
-			return o.Value.InSync && (o.Value.Accepted == nil || o.Value.Accepted.Head != p.Head)
+			return o.Value.InSync && slices.Contains(witnesses, o.Node) &&
+				(o.Value.Accepted == nil || o.Value.Accepted.Head != p.Head)
 		}
 		if p == nil || now.HasResolved(p) || p.Fast && slices.ContainsFunc(replies, lacks) {
 			continue
