@@ -82,7 +82,7 @@ func (m mutant) campaignOptions() Options {
 	return o
 }
 
-// detection tells how a mutant was detected.
+// detection holds the violation that exposed a mutant, and the number of seeds needed.
 type detection struct {
 	v     check.Violation
 	seeds uint64 // number of seeds until then

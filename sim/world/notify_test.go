@@ -14,8 +14,8 @@ import (
 	"granary/core/store/bucket"
 )
 
-// deliveredEvents is what a webhook has been told: states of keys, by their sequencers. A state is an ETag; empty: the
-// key was deleted. Of each five messages one is refused, and of one the answer is lost.
+// deliveredEvents records the key states that a webhook received, by sequencer. A state is an ETag, or empty for
+// a deletion. Of every five messages, one is refused and one loses its response.
 type deliveredEvents struct {
 	asked  int
 	states map[string]map[string]string

@@ -107,7 +107,7 @@ func (w *World) versions(t *testing.T, name string) (all []object.VersionEntry) 
 	return all
 }
 
-// describeObjects says what a bucket has: keys and ETags.
+// describeObjects returns the keys and ETags of the objects in a bucket.
 func (w *World) describeObjects(t *testing.T, name string) (all []string) {
 	t.Helper()
 	for _, v := range w.versions(t, name) {
