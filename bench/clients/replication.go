@@ -165,8 +165,8 @@ func (r *replicatedBucket) awaitBacklog(ctx context.Context) (s *admin.Replicati
 			return err
 		}
 		unexplained := func(k admin.PendingKey) bool { return !strings.Contains(k.Error, "slashes") }
-		if s = to.State; s == nil || s.Listing || slices.ContainsFunc(s.Pending, unexplained) ||
-			s.Waiting > 0 && len(s.Pending) == 0 {
+		if s = to.State; s == nil || s.Listing || slices.ContainsFunc(s.PendingKeys, unexplained) ||
+			s.Pending > 0 && len(s.PendingKeys) == 0 {
 			return fmt.Errorf("replication has not caught up: %s", out)
 		}
 		return nil
@@ -186,7 +186,7 @@ func (r *replicatedBucket) compare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, k := range s.Pending {
+	for _, k := range s.PendingKeys {
 		r.reported = append(r.reported, "the key `"+k.Key+"`")
 		want = slices.DeleteFunc(want, func(line string) bool { return strings.HasPrefix(line, k.Key+"\t") })
 	}

@@ -21,7 +21,7 @@ var terraform = terraformTrial{shellClient("terraform", "terraform", endpointEnv
 // run has Terraform create, update and destroy the resources while nodes are being killed. The nodes encrypt
 // data at rest, because buckets have no encryption configuration otherwise.
 func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
-	key, err := cluster.RunStandalone(ctx, cluster.Options{Binary: s.binary, Folder: s.runDir}, "config", "key")
+	key, err := cluster.RunStandalone(ctx, cluster.Options{Binary: s.binary, Folder: s.runDir}, "config", "keygen")
 	if err != nil {
 		return nil, err
 	}

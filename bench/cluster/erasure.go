@@ -31,7 +31,7 @@ func (c *Cluster) EnableErasureCode(ctx context.Context) error {
 
 // SetCodedClass makes CodedClass the default storage class of a bucket.
 func (c *Cluster) SetCodedClass(ctx context.Context, bucket string) error {
-	_, err := c.Nodes[0].RunCommand(ctx, "bucket", "class", bucket, CodedClass)
+	_, err := c.Nodes[0].RunCommand(ctx, "bucket", "storage-class", bucket, CodedClass)
 	return err
 }
 

@@ -67,7 +67,7 @@ func (o Options) prepareNode(p NodeSpec) *Node {
 			n.env = append(n.env, e)
 		}
 	}
-	n.env = append(n.env, "GRANARY_DATA_FOLDER="+n.DataDir, "GRANARY_S3_LISTEN="+n.S3,
+	n.env = append(n.env, "GRANARY_DATA_DIR="+n.DataDir, "GRANARY_S3_LISTEN="+n.S3,
 		"GRANARY_PEERS_LISTEN="+p.Peers, "GRANARY_K2V_LISTEN="+p.K2V, "GRANARY_NODE_NAME="+p.Name)
 	n.env = append(n.env, o.Env...)
 	return n

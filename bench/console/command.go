@@ -44,7 +44,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	at := admin.ConsoleOrigins{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
 	api, link := c.startAdminAPIs(at), httptest.NewRecorder()
 	c.bridgeHandler(api.WithoutAuth()).ServeHTTP(link,
-		httptest.NewRequest("POST", "/v1/sessions", strings.NewReader(`{"scope":"admin"}`)))
+		httptest.NewRequest("POST", "/v1/sign-in-links", strings.NewReader(`{"scope":"admin"}`)))
 	fmt.Print(link.Body)
 	go func() {
 		fatalOnError(http.Serve(s3, console.AllowOrigin(at.URL, c.bridgeHandler(c.Machines[0].Node.S3()))))

@@ -17,7 +17,7 @@ import (
 
 // shortTrimDelay makes nodes replace full copies by fragments within seconds, so that kills can interrupt that. The
 // delay is a twelfth of this setting.
-const shortTrimDelay = "GRANARY_RECLAIM_REQUEST_MAX=1m"
+const shortTrimDelay = "GRANARY_GC_MAX_REQUEST_DURATION=1m"
 
 const (
 	// stockObjects is the number of objects of stockSize bytes that CheckConversion writes before the conversion.

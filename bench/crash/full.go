@@ -25,7 +25,7 @@ const (
 	fillSize       = 1 << 20  // size of large objects
 	smallSize      = 20 << 10 // size of small objects, which are stored inline in the metadata
 	maxFillObjects = 400      // more objects than the disk holds
-	// reclaimTimeout is the time allowed for freeing the space of deleted objects after granary reclaim.
+	// reclaimTimeout is the time allowed for freeing the space of deleted objects after granary gc.
 	reclaimTimeout = 10 * time.Minute
 )
 
@@ -158,7 +158,7 @@ func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *mini
 			return wrapError("DELETE", key, err)
 		}
 	}
-	if out, err := n.RunCommand(ctx, "reclaim", "--now", "--yes"); err != nil {
+	if out, err := n.RunCommand(ctx, "gc", "--now", "--yes"); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	for began, written := time.Now(), 0; ; {
@@ -168,7 +168,7 @@ func (o Options) reclaimSpace(ctx context.Context, n *cluster.Node, client *mini
 			if written++; written < large*2/3 {
 				continue
 			}
-			o.Logf("%d MiB fit again %.0f s after granary reclaim --now", written, time.Since(began).Seconds())
+			o.Logf("%d MiB fit again %.0f s after granary gc --now", written, time.Since(began).Seconds())
 			return nil
 		}
 		if !isDiskFull(err) || time.Since(began) > reclaimTimeout {

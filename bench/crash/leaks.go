@@ -20,7 +20,7 @@ const (
 // CheckBlockLeaks kills nodes under load and then waits long enough for all unreferenced data to be reclaimed. granary
 // check must then find no block that belongs to no object.
 func CheckBlockLeaks(ctx context.Context, o Options) error {
-	c, l, err := o.startLoadedCluster(ctx, "leaks", "GRANARY_RECLAIM_REQUEST_MAX=1m")
+	c, l, err := o.startLoadedCluster(ctx, "leaks", "GRANARY_GC_MAX_REQUEST_DURATION=1m")
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ type natTest struct {
 // NATFaults runs three nodes in network namespaces, first with two and then with one of them behind nftables
 // masquerading. Under load, mappings expire, public addresses change and nodes are killed. Requests through the
 // unaffected nodes must succeed unless the only open node is down, and no acknowledged write may be lost. After
-// each fault, status and stop-check must give the expected answer at every node.
+// each fault, status and ok-to-stop must give the expected answer at every node.
 //
 // Errors: errors.ErrUnsupported without root or /dev/net/tun; checker violations; wrong answers.
 func NATFaults(ctx context.Context, o Options) error {
@@ -140,13 +140,13 @@ func (r *natTest) checkAnswers(ctx context.Context) error {
 			return fmt.Errorf("status at %s: %+v and %q, want %q", asked.Name, s.FaultTolerance, s.Warnings, want)
 		}
 		for i, n := range r.cluster.Nodes {
-			check, err := askJSON[admin.StopCheck](ctx, asked, "node", "stop-check", n.Name, "--dry-run")
+			check, err := askJSON[admin.StopCheck](ctx, asked, "node", "ok-to-stop", n.Name, "--dry-run")
 			if err != nil {
 				return err
 			}
 			closed := slices.ContainsFunc(s.Nodes, func(o admin.Node) bool { return o.Name == n.Name && o.NoOpenPort })
-			if check.MayStop != (i > 0 || r.open > 1) || closed != (i >= r.open) {
-				return fmt.Errorf("%s about %s: stop-check %+v, no open port: %t", asked.Name, n.Name, check, closed)
+			if check.OKToStop != (i > 0 || r.open > 1) || closed != (i >= r.open) {
+				return fmt.Errorf("%s about %s: ok-to-stop %+v, no open port: %t", asked.Name, n.Name, check, closed)
 			}
 		}
 	}
@@ -221,7 +221,7 @@ func (r *natTest) changeAddresses(ctx context.Context) error {
 	return nil
 }
 
-// killRelay kills the first open node, and checks that the others behave as stop-check has predicted.
+// killRelay kills the first open node, and checks that the others behave as ok-to-stop has predicted.
 func (r *natTest) killRelay(ctx context.Context) error {
 	relay := r.cluster.Nodes[0]
 	return r.underFault(ctx, 0, "restart after SIGKILL", func() error {

@@ -110,7 +110,7 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 	}
 	// Tombstones are collected during the run, so that conditional writes encounter purge marks.
 	nodes := cluster.Options{Binary: o.Binary, Folder: filepath.Join(o.Folder, "network"),
-		Env: []string{"GRANARY_RECLAIM_REQUEST_MAX=1m"}}
+		Env: []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m"}}
 	topology := netsim.UniformTopology("crash", 3, 1, healthyPath, netsim.Path{})
 	wanCluster, err := cluster.StartOnWAN(ctx, nodes, o.Wan, topology)
 	if err != nil {

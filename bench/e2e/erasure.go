@@ -20,7 +20,7 @@ func runErasureScenario(ctx context.Context, s *testEnv) {
 	var clients []*minio.Core
 	if !s.runStep("three nodes serve", func() (err error) {
 		c, err = cluster.StartThreeNodes(ctx, cluster.Options{Binary: s.binary,
-			Folder: filepath.Join(s.folder, "erasure"), Env: []string{"GRANARY_RECLAIM_REQUEST_MAX=1m"}})
+			Folder: filepath.Join(s.folder, "erasure"), Env: []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m"}})
 		return err
 	}) {
 		return

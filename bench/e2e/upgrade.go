@@ -70,7 +70,7 @@ func runUpgradeScenario(ctx context.Context, s *testEnv) {
 // restartWithBinary restarts a node with the given binary, following the documented upgrade procedure. It
 // writes and reads objects before, during and after the restart.
 func (c *populatedCluster) restartWithBinary(ctx context.Context, n *cluster.Node, binary string) error {
-	err := errors.Join(c.writeAndVerify(ctx), awaitOutput(ctx, n, "", "node", "stop-check", "--wait", "1m"),
+	err := errors.Join(c.writeAndVerify(ctx), awaitOutput(ctx, n, "", "node", "ok-to-stop", "--wait", "1m"),
 		n.Stop(ctx), c.writeAndVerify(ctx))
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (c *populatedCluster) restartWithBinary(ctx context.Context, n *cluster.Nod
 // version for all nodes.
 func checkUpgraded(ctx context.Context, c *cluster.Cluster) error {
 	for _, n := range c.Nodes {
-		if out, err := n.RunCommand(ctx, "restore"); err != nil || !strings.Contains(out, "upgrade-") {
+		if out, err := n.RunCommand(ctx, "snapshot", "list"); err != nil || !strings.Contains(out, "upgrade-") {
 			return errors.Join(err, fmt.Errorf("the snapshots of %s: %s", n.Name, out))
 		}
 	}

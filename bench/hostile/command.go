@@ -88,7 +88,7 @@ func (b *benchmark) clusterOptions(folder string) cluster.Options {
 	o := cluster.Options{Binary: b.binary, Folder: filepath.Join(b.harness.Dir, folder),
 		Env: []string{fmt.Sprint("GOMEMLIMIT=", memoryMax*9/10)}}
 	if b.connections > 0 {
-		o.Env = append(o.Env, fmt.Sprint("GRANARY_S3_CONNECTIONS_MAX=", b.connections))
+		o.Env = append(o.Env, fmt.Sprint("GRANARY_S3_MAX_CONNECTIONS=", b.connections))
 	}
 	return o
 }

@@ -26,7 +26,7 @@ type devStore struct {
 func startDev(b *testing.B) *devStore {
 	b.Helper()
 	c := config.Default()
-	c.Data.Folder = b.TempDir()
+	c.Data.Dir = b.TempDir()
 	c.S3.Listen = "127.0.0.1:0"
 	c.Log.Level = "error"
 	d, err := daemon.Start(context.Background(), daemon.Options{Config: c, Dev: true, Log: io.Discard})

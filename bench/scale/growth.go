@@ -20,7 +20,7 @@ const (
 	readsPerStep = 10_000
 	// snapshotsKept is the default of metadata.snapshots.
 	snapshotsKept = 3
-	snapshotJob   = "metadata snapshot"
+	snapshotJob   = "metadata-snapshot"
 	// compactionInterval is how often a node looks for unused space in its metadata store.
 	compactionInterval = time.Minute
 )
@@ -241,7 +241,7 @@ func (t *trial) awaitQuiet(ctx context.Context) error {
 }
 
 func (t *trial) takeSnapshot(ctx context.Context) error {
-	out, err := t.cluster.Nodes[0].RunCommand(ctx, "snapshot", "--json")
+	out, err := t.cluster.Nodes[0].RunCommand(ctx, "snapshot", "create", "--json")
 	if err != nil {
 		return err
 	}

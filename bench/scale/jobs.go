@@ -39,7 +39,7 @@ func (t *trial) removeSpeedLimits(ctx context.Context, jobs ...string) (err erro
 	for _, n := range t.cluster.Nodes {
 		client := n.AdminClient(requestTimeout)
 		for _, job := range jobs {
-			err = errors.Join(err, admin.SetJobSpeed.For(job).Call(ctx, client, admin.SetJobSpeedRequest{}, nil))
+			err = errors.Join(err, admin.ThrottleJob.For(job).Call(ctx, client, admin.ThrottleJobRequest{}, nil))
 		}
 	}
 	return err
@@ -86,7 +86,7 @@ func (t *trial) measureRebuild(ctx context.Context) error {
 // block consists mostly of fixed waiting periods, and is reported separately.
 func (t *trial) measureResync(ctx context.Context, name string, n *cluster.Node) error {
 	began := time.Now()
-	if err := t.removeSpeedLimits(ctx, "resync", "anti-entropy", "layout"); err != nil {
+	if err := t.removeSpeedLimits(ctx, "resync", "anti-entropy", "rebalance"); err != nil {
 		return err
 	}
 	early, err := awaitCount(ctx, n.BlocksResynced, 1)
@@ -119,8 +119,8 @@ func (t *trial) measureFreeing(ctx context.Context) error {
 		return err
 	}
 	// The short delay would make the daily orphan scan run every two minutes.
-	err := errors.Join(t.setJobsPaused(ctx, true, "gc", "removal", "references", snapshotJob),
-		t.removeSpeedLimits(ctx, "gc", "reclaim", "removal"),
+	err := errors.Join(t.setJobsPaused(ctx, true, "gc", "block-gc", "ref-gc", snapshotJob),
+		t.removeSpeedLimits(ctx, "gc", "ref-release", "block-gc"),
 		t.fillBucket(ctx, distantClients, t.jobObjects, t.jobObjectBytes))
 	if err != nil {
 		return err
@@ -141,13 +141,13 @@ func (t *trial) measureFreeing(ctx context.Context) error {
 	t.record("release"+perSecond, releaseRate)
 
 	// The gc job would otherwise go on to collect the references, which normally happens a day later.
-	err = errors.Join(t.setJobsPaused(ctx, true, "gc", "reclaim"), harness.Sleep(ctx, removeDelay),
-		t.setJobsPaused(ctx, false, "removal"))
+	err = errors.Join(t.setJobsPaused(ctx, true, "gc", "ref-release"), harness.Sleep(ctx, removeDelay),
+		t.setJobsPaused(ctx, false, "block-gc"))
 	if err != nil {
 		return err
 	}
 	replicas := int64(len(t.cluster.Nodes))
-	_, copyRate, err := t.followJob(ctx, "removal", t.sumOverNodes("granary_block_removed_total"), replicas*released)
+	_, copyRate, err := t.followJob(ctx, "block-gc", t.sumOverNodes("granary_block_removed_total"), replicas*released)
 	if err != nil {
 		return err
 	}

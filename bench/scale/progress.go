@@ -21,7 +21,7 @@ const (
 	pollInterval = 100 * time.Millisecond
 	// progressTimeout is how long a node may take to begin a job.
 	progressTimeout = 5 * time.Minute
-	purgedCounter   = "granary_table_tombstones_total"
+	purgedCounter   = "granary_table_tombstones_removed_total"
 	// probeBucket receives the PUTs whose latency is measured.
 	probeBucket = "probe"
 )

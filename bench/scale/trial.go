@@ -196,7 +196,7 @@ func (t *trial) setJobsPaused(ctx context.Context, paused bool, jobs ...string) 
 }
 
 // shortPurgeDelay is the setting for the shortest purge delay that a node accepts.
-const shortPurgeDelay = "GRANARY_RECLAIM_REQUEST_MAX=1m"
+const shortPurgeDelay = "GRANARY_GC_MAX_REQUEST_DURATION=1m"
 
 // awaitPurge waits until the nodes begin to purge the objects that were just deleted. They must have been
 // started with shortPurgeDelay, and the gc job must be paused.

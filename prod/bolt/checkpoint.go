@@ -150,7 +150,7 @@ func (e *commitEngine) runCheckpoint(writes *overlay.Layer, at logPosition) erro
 		return err
 	}
 	(*Store)(e).runCleanups()
-	e.env.Observe("kv_checkpoint_seconds", (e.env.Now() - began).Seconds())
+	e.env.Observe("metadata_checkpoint_seconds", (e.env.Now() - began).Seconds())
 	return point.Pass("bolt/checkpoint-after")
 }
 

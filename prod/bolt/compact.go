@@ -78,7 +78,7 @@ func (c compaction) run() error {
 // finishStep releases the files that a step has replaced, and returns an error if the compaction must stop.
 func (c compaction) finishStep(kind string, written int64) error {
 	c.runCleanups()
-	c.env.Count("kv_compaction_bytes_total", float64(written), "kind", kind)
+	c.env.Count("metadata_compaction_bytes_total", float64(written), "kind", kind)
 	return cmp.Or(c.pace(c.ctx, written), c.ctx.Err(), c.commits.Err())
 }
 

@@ -87,7 +87,7 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	}
 	_, used := e.log.CurrentSegment()
 	e.logged.Store(used)
-	e.env.Observe("kv_commit_seconds", (e.env.Now() - began).Seconds())
+	e.env.Observe("metadata_commit_seconds", (e.env.Now() - began).Seconds())
 	return nil
 }
 

@@ -121,15 +121,15 @@ func (a *app) getenv(name string) string {
 	return value
 }
 
-// dataDir returns the data directory from --data or GRANARY_DATA_FOLDER, or else the default.
+// dataDir returns the data directory from --data or GRANARY_DATA_DIR, or else the default.
 func (a *app) dataDir() string {
 	if a.Data != "" {
 		return a.Data
 	}
-	if v := a.getenv("GRANARY_DATA_FOLDER"); v != "" {
+	if v := a.getenv("GRANARY_DATA_DIR"); v != "" {
 		return v
 	}
-	return config.DefaultFolder
+	return config.DefaultDir
 }
 
 // configFile returns the path of the configuration file, or "" if there is none. It tries --config,
@@ -145,7 +145,7 @@ func (a *app) configFile() string {
 	if path := filepath.Join(a.dataDir(), config.FileName); pathExists(path) {
 		return path
 	}
-	none := a.dataDir() == config.DefaultFolder && !pathExists(config.DefaultFolder)
+	none := a.dataDir() == config.DefaultDir && !pathExists(config.DefaultDir)
 	if none && !a.dev && pathExists(config.SystemFile) {
 		return config.SystemFile
 	}
@@ -178,7 +178,7 @@ func (a *app) loadConfig(s configFlags) (*config.Loaded, error) {
 func (a *app) configSources(flags []config.FlagSetting) config.Sources {
 	file := a.configFile()
 	if a.Data != "" || file == filepath.Join(a.dataDir(), config.FileName) {
-		flags = append(flags, config.FlagSetting{Key: "data.folder", Value: a.dataDir(), Flag: "--data"})
+		flags = append(flags, config.FlagSetting{Key: "data.dir", Value: a.dataDir(), Flag: "--data"})
 	}
 	return config.Sources{File: file, Env: a.Env, Flags: flags}
 }

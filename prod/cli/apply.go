@@ -241,7 +241,7 @@ func (p *applyPlan) executeAndPrint(c applyManifestCmd) error {
 		}
 		list = append(list, s.description)
 	}
-	return p.a.printResult(map[string]any{"changes": list, "made": c.Yes}, func() {
+	return p.a.printResult(map[string]any{"changes": list, "applied": c.Yes}, func() {
 		for _, description := range list {
 			p.a.printf("%s\n", description)
 		}

@@ -34,7 +34,7 @@ func TestApply(t *testing.T) {
 func TestApplyWebsite(t *testing.T) {
 	dir := t.TempDir()
 	b, _ := startDevStore(t, dir, "blog")
-	writeFiles(t, dir, map[string]string{"f": "[buckets.blog]\nowner = 'dev'\nsite = { error = '404.html' }\n"})
+	writeFiles(t, dir, map[string]string{"f": "[buckets.blog]\nowner = 'dev'\nwebsite = { error = '404.html' }\n"})
 	for _, c := range []struct{ args, want string }{
 		{"apply --yes -f f", "blog: allow anonymous reads of the whole bucket\nblog: host a website"},
 		{"apply -f f", "No changes: "},

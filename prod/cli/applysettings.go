@@ -44,7 +44,6 @@ type bucketManifest struct {
 	ACLs          *bool                 `toml:"acls"`
 	ACLPublicList *bool                 `toml:"acl_public_list"`
 	Website       *websiteSpec          `toml:"website"`
-	Site          *websiteSpec          `toml:"site"` // the former name of website
 	CORS          *[]corsRuleSpec       `toml:"cors"`
 
 	Notify    *[]webhookSpec   `toml:"notify"`
@@ -121,7 +120,6 @@ func sameJSON(a, b any) bool {
 
 // planAll plans all settings, in an order in which no change is refused because of a later one.
 func (p *settingsPlan) planAll() {
-	p.want.Website = cmp.Or(p.want.Website, p.want.Site)
 	p.planVersioningAndLock()
 	p.planPublicAccess()
 	p.planWebsite()

@@ -140,7 +140,7 @@ func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient
 	error)) func(*adminClient, admin.InitialRole) (admin.Status, error) {
 	return func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
 		var apiErr *admin.Error
-		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "in_cluster" {
+		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "already_in_cluster" {
 			if err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err == nil {
 				s = a.awaitLayoutAndPrintMembership(server, s, "This node already belongs to a cluster.\n")
 			}

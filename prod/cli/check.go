@@ -22,7 +22,7 @@ type checkReport struct {
 	BlocksRead    bool             `json:"blocks_read"`
 	Missing       int64            `json:"blocks_missing"`
 	Unreferenced  int64            `json:"blocks_unreferenced"`
-	Away          int64            `json:"blocks_away"`
+	Away          int64            `json:"blocks_offline"`
 	Leftover      int64            `json:"files_left_over"`
 	Faulty        int64            `json:"faulty"`
 	Faults        []string         `json:"faults"`
@@ -49,7 +49,7 @@ func (c checkDataDirCmd) Run(a *app) error {
 	err = a.printResult(r, func() { a.printCheckReport(found, c.Blocks) })
 	if err == nil && r.Faulty > 0 {
 		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", formatCount(int(r.Faulty), "error"),
-			loaded.Config.Data.Folder)
+			loaded.Config.Data.Dir)
 	}
 	return err
 }

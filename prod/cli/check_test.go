@@ -42,7 +42,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// TestRestoreListsSnapshots checks that granary restore lists a stopped node's snapshots and rejects an
+// TestRestoreListsSnapshots checks that granary snapshot lists a stopped node's snapshots and rejects an
 // unknown name.
 func TestRestoreListsSnapshots(t *testing.T) {
 	dir := t.TempDir()
@@ -54,7 +54,7 @@ func TestRestoreListsSnapshots(t *testing.T) {
 	var found []string
 	late := time.After(testTimeout)
 	for found == nil {
-		_, text := startGranary(t, dir, "restore").awaitExit()
+		_, text := startGranary(t, dir, "snapshot", "list").awaitExit()
 		found = list.FindStringSubmatch(text)
 		select {
 		case <-late:
@@ -63,16 +63,16 @@ func TestRestoreListsSnapshots(t *testing.T) {
 		}
 	}
 	code, text := startGranary(t, dir, "job", "list").awaitExit()
-	if code != 0 || !strings.Contains(text, "metadata snapshot") {
+	if code != 0 || !strings.Contains(text, "metadata-snapshot") {
 		t.Errorf("job list: exit %d: %s", code, text)
 	}
-	if code, text := startGranary(t, dir, "restore", found[1]).awaitExit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "snapshot", "restore", found[1]).awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "in use by process") {
 		t.Errorf("restore of a running node: exit %d: %s", code, text)
 	}
 	server.signal(syscall.SIGTERM)
 	server.awaitExit()
-	if code, text := startGranary(t, dir, "restore", "yesterday").awaitExit(); code != ExitFailed ||
+	if code, text := startGranary(t, dir, "snapshot", "restore", "yesterday").awaitExit(); code != ExitFailed ||
 		!strings.Contains(text, "no such snapshot") {
 		t.Errorf("restore of nothing: exit %d: %s", code, text)
 	}
@@ -81,7 +81,7 @@ func TestRestoreListsSnapshots(t *testing.T) {
 		t.Fatal(newest, err)
 	}
 	name := strings.TrimSuffix(filepath.Base(newest[0]), ".db")
-	if code, text := startGranary(t, dir, "restore", name).awaitExit(); code != 0 ||
+	if code, text := startGranary(t, dir, "snapshot", "restore", name).awaitExit(); code != 0 ||
 		!strings.Contains(text, "Restored") {
 		t.Errorf("restore: exit %d: %s", code, text)
 	}

@@ -35,8 +35,8 @@ func (f *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 const (
-	statusJSON = `{"version":"v1","survival":{"loss":"nothing","text":"nothing; stopped now: some reads",
-"buckets":["photos","docs"]},"ready":false,"missing":"1 more node needed","node":{"id":"aaaabbbbcccc",
+	statusJSON = `{"version":"v1","fault_tolerance":{"loss":"nothing","text":"nothing; stopped now: some reads",
+"buckets":["photos","docs"]},"ready":false,"not_ready_reason":"1 more node needed","node":{"id":"aaaabbbbcccc",
 "name":"alpha",
 "uptime_seconds":3725.5},"s3":{"endpoint":"http://127.0.0.1:3900","region":"us-east-1"},
 "storage":{"metadata_bytes":1234567,
@@ -46,7 +46,7 @@ const (
 "founder":"aaaabbbbcccc",
 "replicas":3,"min_zones":0,"partitions":256,"layout_version":2,"usable_bytes":1500000000000,
 "layout_change":{"from":1,"to":2,"parts":257,"readable":30,"retired":0,"syncing":["alpha","beta"],
-"carrying":[],"closing":["alpha"]}},
+"transferring":[],"fencing":["alpha"]}},
 "nodes":[{"id":"aaaabbbbcccc",
 "name":"alpha","address":"a:3901","zone":"paris","capacity_bytes":1000000000000,"partitions":256,"self":true,
 "connected":true},{"id":"ddddeeeeffff","zone":"lyon","address":"b:3901","capacity_bytes":0,
@@ -94,17 +94,17 @@ const (
 "staged_params":{"replicas":3,"min_zones":0,"partitions":512,"tolerance":150}}`
 	revertedJSON = `{"version":2,"replicas":3,"min_zones":2,"partitions":256,"usable_bytes":1000000000000,
 "roles":[],"staged":[]}`
-	historyJSON = `[{"version":1,"hash":"00","made":"2026-03-04T05:06:07Z","replicas":3,"min_zones":0,
+	historyJSON = `[{"version":1,"hash":"00","created":"2026-03-04T05:06:07Z","replicas":3,"min_zones":0,
 "partitions":256,"tolerance":0,"usable_bytes":1000000000000,"moves":768,"changes":[
 {"node":"aaaabbbbcccc","name":"alpha","to":{"node":"aaaabbbbcccc","zone":"paris",
 "capacity_bytes":1000000000000}}]},
-{"version":2,"hash":"01","made":"2026-03-05T05:06:07Z","live":true,"replicas":3,"min_zones":2,
+{"version":2,"hash":"01","created":"2026-03-05T05:06:07Z","live":true,"replicas":3,"min_zones":2,
 "partitions":256,"tolerance":100,"usable_bytes":2000000000000,"moves":1,"changes":[
 {"node":"ddddeeeeffff","from":{"node":"ddddeeeeffff","zone":"lyon","capacity_bytes":5000000000}}]}]`
 	noLayoutJSON = `{"version":0,"replicas":3,"min_zones":0,"partitions":256,"roles":[],"staged":[],
-"missing":"2 more nodes needed"}`
+"not_ready_reason":"2 more nodes needed"}`
 	planJSON = `{"refusals":[],"warnings":[
-{"code":"usable_falls","text":"usable capacity falls from 14.9 TB to 10 TB","remedy":"add capacity",
+{"code":"usable_capacity_reduced","text":"usable capacity falls from 14.9 TB to 10 TB","remedy":"add capacity",
 "confirm":true},
 {"code":"few_partitions","text":"128 would be more","confirm":false}],"confirm":true,"version":3,
 "settings":{"replicas":3,"min_zones":3,"partitions":256,"partitions_advised":128,"tolerance":0},
@@ -118,12 +118,12 @@ const (
 {"bucket":"0011","key":"c"}]}],"next":"00aa"}`
 	rotatedJSON = `{"id":"GKA","secret":"new","name":"ci","create_buckets":false,
 "created":"2026-03-04T05:06:07Z","expires":"2026-06-04T05:06:07Z",
-"former_secret_until":"2026-03-05T05:06:07Z"}`
+"old_secret_expires":"2026-03-05T05:06:07Z"}`
 	copyJSON = `{"endpoint":"https://s3.example.org","bucket":"backup","key":"GKX","prefix":"paris/","state":{
-"waiting":12,"lag_seconds":95,"late":[{"key":"a.jpg","since":"2026-03-04T05:06:07Z",
+"pending":12,"lag_seconds":95,"pending_keys":[{"key":"a.jpg","since":"2026-03-04T05:06:07Z",
 "error":"PUT \"paris/a.jpg\": status 403: AccessDenied"},
 {"key":"b.jpg","since":"2026-03-04T05:07:07Z"}],"listing":true,"listed":12000,
-"failed":1,"not_kept":["versions","tags"]}}`
+"failed":1,"unsupported":["versions","tags"]}}`
 	apiTokenJSON = `{"name":"monitor","scope":"metrics","created":"2026-03-04T05:06:07Z",
 "expires":"2026-03-04T17:06:07Z","secret":"granary-admin-XYZ"}`
 	tokenJSON = `{"token":"granary-join-XYZ","expires":"2026-03-04T05:06:07Z","address":"a.example:3901"}`
@@ -144,10 +144,10 @@ var applyResponses = map[string]string{
 // exampleRolesFile is a roles file that describes an example cluster.
 const exampleRolesFile = "../internal/roles/testdata/talk.toml"
 
-// TestConfigKey checks that the output of granary config key is a valid key file.
+// TestConfigKey checks that the output of granary config keygen is a valid key file.
 func TestConfigKey(t *testing.T) {
 	var out bytes.Buffer
-	if code := Main(t.Context(), Invocation{Args: []string{"config", "key"}, Out: &out, Err: &out}); code != 0 {
+	if code := Main(t.Context(), Invocation{Args: []string{"config", "keygen"}, Out: &out, Err: &out}); code != 0 {
 		t.Fatalf("exit %d: %s", code, &out)
 	}
 	path := filepath.Join(t.TempDir(), "key")
@@ -194,7 +194,7 @@ func TestGolden(t *testing.T) {
 			map[string]string{"GET /v1/buckets/photos/replication": copyJSON}, ""},
 		"bucket-replicate-done": {"bucket replicate photos", map[string]string{"GET /v1/buckets/photos/replication": `{
 "endpoint":"https://s3.example.org","bucket":"photos","key":"GKX","deletions":true,
-"state":{"waiting":0,"lag_seconds":0,"late":[]}}`}, ""},
+"state":{"pending":0,"lag_seconds":0,"pending_keys":[]}}`}, ""},
 		"bucket-replicate-none": {"bucket replicate photos",
 			map[string]string{"GET /v1/buckets/photos/replication": "{}"}, ""},
 		"bucket-replicate-set": {"bucket replicate photos https://s3.example.org --key GK --region eu --prefix p",
@@ -202,16 +202,16 @@ func TestGolden(t *testing.T) {
 "bucket":"photos","region":"eu","key":"GK","prefix":"p"}`}, "secret\n"},
 		"bucket-replicate-url": {"bucket replicate photos --allow-dot-segments", nil, ""},
 		"bucket-replicate-key": {"bucket replicate photos https://s3.example.org", nil, ""},
-		"bucket-replicate-off": {"bucket replicate photos --off",
+		"bucket-replicate-off": {"bucket replicate photos --disable",
 			map[string]string{"DELETE /v1/buckets/photos/replication": "{}"}, ""},
 		"bucket-quota-bad": {"bucket quota photos --size much", nil, ""},
 		"bucket-notify": {"bucket notify photos", map[string]string{
-			"GET /v1/buckets/photos/notification": `{"destinations":[{"url":"https://example.org/hook",` +
-				`"rules":[{"events":["Object*"],"suffix":".jpg"}],"state":{"waiting":3,` +
+			"GET /v1/buckets/photos/notifications": `{"destinations":[{"url":"https://example.org/hook",` +
+				`"rules":[{"events":["Object*"],"suffix":".jpg"}],"state":{"pending":3,` +
 				`"oldest":"2026-03-04T05:06:07Z","dropped":2,"error":"it answers 503 Service Unavailable"}},` +
 				`{"webhook":"index","rules":[{"id":"new","events":["ObjectCreated:*"]}],"state":{}}]}`}, ""},
-		"bucket-notify-remove": {"bucket notify photos index --off",
-			map[string]string{"POST /v1/buckets/photos/notification/remove": `{}`}, ""},
+		"bucket-notify-remove": {"bucket notify photos index --disable",
+			map[string]string{"POST /v1/buckets/photos/notifications/remove": `{}`}, ""},
 		"webhook-set": {"webhook set index https://example.org/hook --buckets app-*", map[string]string{
 			"PUT /v1/webhooks/index": `{"arn":"arn:aws:sqs:::index","url":"https://example.org/hook",` +
 				`"buckets":["app-*"],"secret":"s3cr3t"}`}, ""},
@@ -220,13 +220,13 @@ func TestGolden(t *testing.T) {
 		"webhook-delete": {"webhook delete index",
 			map[string]string{"DELETE /v1/webhooks/index": `{"used_by":["photos"]}`}, ""},
 		"bucket-notify-none": {"bucket notify photos", map[string]string{
-			"GET /v1/buckets/photos/notification": `{}`}, ""},
+			"GET /v1/buckets/photos/notifications": `{}`}, ""},
 		"bucket-notify-set": {"bucket notify photos https://example.org/hook --events " +
 			"ObjectCreated:*,ObjectTagging:*", map[string]string{
-			"PUT /v1/buckets/photos/notification": `{"url":"https://example.org/hook",` +
+			"PUT /v1/buckets/photos/notifications": `{"url":"https://example.org/hook",` +
 				`"rules":[{"events":["ObjectCreated:*","ObjectTagging:*"]}],"secret":"s3cr3t"}`}, ""},
-		"bucket-notify-off": {"bucket notify photos --off",
-			map[string]string{"DELETE /v1/buckets/photos/notification": `{}`}, ""},
+		"bucket-notify-off": {"bucket notify photos --disable",
+			map[string]string{"DELETE /v1/buckets/photos/notifications": `{}`}, ""},
 		"key-quota": {"key quota GKA 1.5T", map[string]string{"PUT /v1/keys/GKA/quota": `{"id":"GKA",
 "quota_bytes":1500000000000}`}, ""},
 		"bucket-allow": {"bucket allow photos --key GKB --read", map[string]string{
@@ -241,7 +241,7 @@ func TestGolden(t *testing.T) {
 		"bucket-lifecycle-dry-run": {"bucket lifecycle photos --dry-run", map[string]string{
 			"GET /v1/buckets/photos/lifecycle/preview": `{"objects":12,"versions":1,"uploads":0,` +
 				`"bytes":1073741824,"next":"00ab"}`,
-			"GET /v1/buckets/photos/lifecycle/preview?from=00ab": `{"objects":1,"versions":0,"uploads":2,` +
+			"GET /v1/buckets/photos/lifecycle/preview?cursor=00ab": `{"objects":1,"versions":0,"uploads":2,` +
 				`"bytes":1073741824}`}, ""},
 		"bucket-cors-none": {"bucket cors photos",
 			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
@@ -250,7 +250,7 @@ func TestGolden(t *testing.T) {
 		"bucket-offline-reads": {"bucket offline-reads photos --max-age 3d", map[string]string{
 			"PUT /v1/buckets/photos/offline-reads": `{"name":"photos",
 "offline_reads":{"max_age_seconds":259200}}`}, ""},
-		"bucket-offline-reads-off": {"bucket offline-reads photos --off", map[string]string{
+		"bucket-offline-reads-off": {"bucket offline-reads photos --disable", map[string]string{
 			"PUT /v1/buckets/photos/offline-reads": bucketJSON}, ""},
 		"bucket-offline-reads-listings": {"bucket offline-reads photos --listings", nil, ""},
 		"bucket-consistency-bad":        {"bucket consistency photos strong", nil, ""},
@@ -335,12 +335,12 @@ func TestGolden(t *testing.T) {
 			map[string]string{"POST /v1/keys/GKA/rotate": secretJSON}, ""},
 		"key-info-rotated": {"key info GKA", map[string]string{"GET /v1/keys/GKA": rotatedJSON}, ""},
 		"console": {"console",
-			map[string]string{"POST /v1/sessions": `{"url":"http://127.0.0.1:3903/#sign-in?code=C"}`}, ""},
+			map[string]string{"POST /v1/sign-in-links": `{"url":"http://127.0.0.1:3903/#sign-in?code=C"}`}, ""},
 		"console-sign-out": {"console --sign-out", map[string]string{"DELETE /v1/sessions": "{}"}, ""},
 		"traffic": {"traffic",
-			map[string]string{"GET /v1/traffic": `[{"requests":3,"refused":1,"sent_bytes":2000},{}]`}, ""},
+			map[string]string{"GET /v1/traffic": `[{"requests":3,"denied":1,"sent_bytes":2000},{}]`}, ""},
 		"denied-requests": {"denied-requests",
-			map[string]string{"GET /v1/denied-requests": `[{"from":"192.0.2.1:9","key":"GKA",
+			map[string]string{"GET /v1/denied-requests": `[{"client_address":"192.0.2.1:9","key":"GKA",
 			"operation":"GetObject","bucket":"b","object":"a\nb","status":403,"error":"AccessDenied"}]`}, ""},
 		"token-create": {"token create monitor --scope metrics --expires 12h",
 			map[string]string{"POST /v1/tokens": apiTokenJSON}, ""},
@@ -358,7 +358,7 @@ func TestGolden(t *testing.T) {
 			"POST /v1/layout/apply": `{"version":3}`}, ""},
 		"layout-apply-nothing": {"layout apply", map[string]string{
 			"POST /v1/layout/apply": `{"version":3,"unchanged":true}`}, ""},
-		"layout-apply-confirm": {"layout apply --confirm usable_falls,idle_node", map[string]string{
+		"layout-apply-confirm": {"layout apply --confirm usable_capacity_reduced,idle_node", map[string]string{
 			"POST /v1/layout/apply": `{"version":3}`}, ""},
 		"layout-apply-refused": {"layout apply --yes --json", nil, ""},
 		"layout-plan": {"layout plan --bandwidth 100M", map[string]string{
@@ -389,18 +389,20 @@ func TestGolden(t *testing.T) {
 		"layout-simulate-previous": {"layout simulate --roles " + exampleRolesFile + " --previous " +
 			exampleRolesFile, nil, ""},
 		"layout-simulate-both": {"layout simulate --staged --roles " + exampleRolesFile, nil, ""},
-		"layout-buy": {"layout buy --to 25T --price neptune=1,jupiter=2.5 --price atuin=1 --roles " +
+		"layout-capacity-plan": {"layout capacity-plan --to 25T --price neptune=1,jupiter=2.5 --price atuin=1 " +
+			"--roles " + exampleRolesFile, nil, ""},
+		"layout-capacity-plan-new": {"layout capacity-plan --to 20T --price neptune=3,pluto=1 --new-node pluto=1 " +
+			"--max-node-capacity 25T --unit 1T --roles " + exampleRolesFile, nil, ""},
+		"layout-capacity-plan-nothing": {"layout capacity-plan --to 1T --price neptune=1 --roles " +
 			exampleRolesFile, nil, ""},
-		"layout-buy-new": {"layout buy --to 20T --price neptune=3,pluto=1 --new-node pluto=1 " +
-			"--node-max 25T --unit 1T --roles " + exampleRolesFile, nil, ""},
-		"layout-buy-nothing": {"layout buy --to 1T --price neptune=1 --roles " + exampleRolesFile, nil, ""},
-		"layout-buy-price":   {"layout buy --to 25T --price neptune=-1 --roles " + exampleRolesFile, nil, ""},
-		"layout-buy-to":      {"layout buy --to much --price neptune=1", nil, ""},
-		"layout-buy-none":    {"layout buy --to 25T", nil, ""},
-		"layout-buy-server": {"layout buy --to 25T --price neptune=1 --staged --node-max 8T " +
-			"--new-node x=2", map[string]string{
-			"POST /v1/layout/buy": `{"before_bytes":30000000000000,"items":[]}`}, ""},
-		"layout-rebalance": {"layout rebalance --budget 500G --confirm usable_falls", map[string]string{
+		"layout-capacity-plan-price": {"layout capacity-plan --to 25T --price neptune=-1 --roles " +
+			exampleRolesFile, nil, ""},
+		"layout-capacity-plan-to":   {"layout capacity-plan --to much --price neptune=1", nil, ""},
+		"layout-capacity-plan-none": {"layout capacity-plan --to 25T", nil, ""},
+		"layout-capacity-plan-server": {"layout capacity-plan --to 25T --price neptune=1 --staged " +
+			"--max-node-capacity 8T --new-node x=2", map[string]string{
+			"POST /v1/layout/capacity-plan": `{"before_bytes":30000000000000,"items":[]}`}, ""},
+		"layout-rebalance": {"layout rebalance --budget 500G --confirm usable_capacity_reduced", map[string]string{
 			"POST /v1/layout/rebalance": `{"version":3,"report":` + planJSON + `}`}, ""},
 		"layout-rebalance-dry": {"layout rebalance --budget 1T --dry-run", map[string]string{
 			"POST /v1/layout/rebalance": `{"version":3,"report":` + planJSON + `}`}, ""},
@@ -425,32 +427,32 @@ func TestGolden(t *testing.T) {
 			"GET /v1/layout/history": historyJSON}, ""},
 		"layout-history-none": {"layout history", map[string]string{"GET /v1/layout/history": "[]"}, ""},
 		"node-list":           {"node list", map[string]string{"GET /v1/nodes": "[]"}, ""},
-		"reclaim-now": {"reclaim --now --yes", map[string]string{"POST /v1/reclaim": "{}"},
+		"gc-now": {"gc --now --yes", map[string]string{"POST /v1/gc": "{}"},
 			`{"yes":true}`},
-		"node-stop-check": {"node stop-check", map[string]string{
-			"POST /v1/stop-check": `{"may_stop":true,"nodes":["alpha"]}`}, ""},
-		"node-stop-check-no": {"node stop-check alpha", map[string]string{
-			"POST /v1/stop-check?node=alpha": `{"nodes":["alpha"],"stops":"writes",
+		"node-ok-to-stop": {"node ok-to-stop", map[string]string{
+			"POST /v1/stop-permits": `{"ok_to_stop":true,"nodes":["alpha"]}`}, ""},
+		"node-ok-to-stop-no": {"node ok-to-stop alpha", map[string]string{
+			"POST /v1/stop-permits?node=alpha": `{"nodes":["alpha"],"impact":"writes",
 "until":"beta is up"}`}, ""},
-		"node-stop-check-never": {"node stop-check --zone paris --json", map[string]string{
-			"POST /v1/stop-check?zone=paris": `{"nodes":["alpha","beta"],"stops":"everything"}`}, ""},
+		"node-ok-to-stop-never": {"node ok-to-stop --zone paris --json", map[string]string{
+			"POST /v1/stop-permits?zone=paris": `{"nodes":["alpha","beta"],"impact":"everything"}`}, ""},
 		"node-accept-loss": {"node accept-loss old --yes",
 			map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, `{"yes":true}`},
 		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,
-			"GET /v1/blocks/lost?after=00aa": `{"blocks":[{"block":"00bb","marked_lost":true,"objects":[
+			"GET /v1/blocks/lost?cursor=00aa": `{"blocks":[{"block":"00bb","marked_lost":true,"objects":[
 {"bucket":"photos","key":"b\n","part":7}]}]}`}, ""},
 		"block-lost-none": {"block lost", map[string]string{"GET /v1/blocks/lost": `{"blocks":[],
 "unreachable":[{"id":"bb","name":"beta","error":"offline"}]}`}, ""},
 		"block-mark-lost-which": {"block mark-lost --yes", nil, ""},
 		"block-mark-lost": {"block mark-lost --all --yes", map[string]string{
-			"GET /v1/blocks/lost": lostJSON, "GET /v1/blocks/lost?after=00aa": `{"blocks":[]}`,
+			"GET /v1/blocks/lost": lostJSON, "GET /v1/blocks/lost?cursor=00aa": `{"blocks":[]}`,
 			"POST /v1/blocks/mark-lost": `{"marked_lost":["00aa"],"refused":[{"block":"00cc",
-"cause":"beta (zone lyon) has it"}]}`}, ""},
+"reason":"beta (zone lyon) has it"}]}`}, ""},
 		"node-remove-now": {"node remove --now old", map[string]string{
-			"POST /v1/nodes/old/remove-now": `{"unheard":[],"layout_version":7}`}, ""},
+			"POST /v1/nodes/old/remove-now": `{"not_notified":[],"layout_version":7}`}, ""},
 		"node-remove-now-waits": {"node remove old --now", map[string]string{
-			"POST /v1/nodes/old/remove-now": `{"unheard":["a","b"],"layout_version":7,
-"waits":"too few"}`}, ""},
+			"POST /v1/nodes/old/remove-now": `{"not_notified":["a","b"],"layout_version":7,
+"delay_reason":"too few"}`}, ""},
 		"node-remove":     {"node remove old", map[string]string{"DELETE /v1/nodes/old": "{}"}, ""},
 		"node-invite":     {"node invite", map[string]string{"POST /v1/nodes": tokenJSON}, ""},
 		"refused":         {"bucket info photos", nil, ""},
@@ -461,7 +463,7 @@ func TestGolden(t *testing.T) {
 		"config-faults": {"config check --set s3.lissen=x --set log.level=loud --set " +
 			"metadata.fsync=perhaps --set x", nil, ""},
 		"config-faults-2": {"config check --set s3.lissen=x --set log.level=loud --region US", nil, ""},
-		"config-show":     {"config show --set s3.region=eu-1 --zone paris --plain-http", nil, ""},
+		"config-show":     {"config show --set s3.region=eu-1 --zone paris --allow-http", nil, ""},
 		"config-check":    {"config check", nil, ""},
 		"config-example":  {"config example", nil, ""},
 		"help":            {"--help", nil, ""},
@@ -480,7 +482,7 @@ func TestGolden(t *testing.T) {
 			code := Main(context.Background(), Invocation{Args: strings.Fields(c.args),
 				In: strings.NewReader(c.in), Out: &out,
 				Err: &errOut, Env: []string{"GRANARY_ADMIN_URL=" + server.URL,
-					"GRANARY_DATA_FOLDER=no-such-folder"}})
+					"GRANARY_DATA_DIR=no-such-folder"}})
 			got := fmt.Sprintf("$ granary %s\n%s", c.args, out.String())
 			if errOut.Len() > 0 {
 				got += "-- error\n" + errOut.String()

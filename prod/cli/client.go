@@ -60,7 +60,7 @@ func (a *app) newAdminClient() (*adminClient, error) {
 		if err != nil {
 			return nil, err
 		}
-		folder = loaded.Config.Data.Folder
+		folder = loaded.Config.Data.Dir
 	}
 	return newSocketClient(folder), nil
 }
@@ -142,14 +142,14 @@ func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s adm
 	if err != nil {
 		return dev, s, err
 	}
-	dev, err = daemon.LoadDevCredentials(loaded.Config.Data.Folder)
+	dev, err = daemon.LoadDevCredentials(loaded.Config.Data.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return dev, s, usageError{fmt.Errorf("no endpoint or credentials: set %s, AWS_ACCESS_KEY_ID and "+
 			"AWS_SECRET_ACCESS_KEY (granary env --key KEY prints them), or select a --dev store with --data",
 			endpointEnv)}
 	}
 	if err == nil {
-		err = admin.GetStatus.Call(a.ctx, newSocketClient(loaded.Config.Data.Folder), admin.StatusQuery{}, &s)
+		err = admin.GetStatus.Call(a.ctx, newSocketClient(loaded.Config.Data.Dir), admin.StatusQuery{}, &s)
 	}
 	return dev, s, err
 }

@@ -4,8 +4,7 @@ import (
 	"granary/prod/config"
 )
 
-// commandGrammar defines the commands and flags for kong. A topic tag starts a new section of granary --help. An
-// aliases tag holds a former name, which is still accepted but never shown.
+// commandGrammar defines the commands and flags for kong. A topic tag starts a new section of granary --help.
 type commandGrammar struct {
 	globalFlags
 
@@ -18,7 +17,7 @@ type commandGrammar struct {
 	Bucket     bucketCmd     `cmd:"" topic:"Buckets and data" help:"Manage buckets, their permissions and settings."`
 	Object     objectCmd     `cmd:"" help:"List, restore and undelete object versions."`
 	ObjectLock objectLockCmd `cmd:"" help:"Manage object lock limits and delayed admin requests."`
-	Website    websiteCmd    `cmd:"" aliases:"site" help:"Host static websites."`
+	Website    websiteCmd    `cmd:"" help:"Host static websites."`
 	Webhook    webhookCmd    `cmd:"" help:"Manage the webhooks that S3 clients can send events to."`
 	Import     importCmd     `cmd:"" help:"Import buckets from another S3 store or a directory."`
 	K2V        k2vCmd        `cmd:"" name:"k2v" help:"Read and write items in the K2V key-value store."`
@@ -47,17 +46,16 @@ type commandGrammar struct {
 	Usage          spaceUsageCmd     `cmd:"" help:"Show space usage by zone, node, bucket and key."`
 	Traffic        trafficCmd        `cmd:"" help:"Show this node's requests per minute for the last hour."`
 	Trace          traceCmd          `cmd:"" help:"Show the cluster's requests live, and where they spend their time."`
-	DeniedRequests deniedRequestsCmd `cmd:"" aliases:"refusals" help:"List the latest requests that this node denied."`
+	DeniedRequests deniedRequestsCmd `cmd:"" help:"List the latest requests that this node denied."`
 	Job            jobCmd            `cmd:"" help:"List, pause and throttle background jobs."`
 
-	Verify   verifyCmd          `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
-	Scrub    scrubCmd           `cmd:"" help:"Find and repair corrupt data on this node."`
-	Check    checkDataDirCmd    `cmd:"" help:"Check a stopped node's data directory for corruption."`
-	Block    blockCmd           `cmd:"" help:"List lost blocks and mark them as lost."`
-	Reclaim  reclaimCmd         `cmd:"" help:"Free the space of overwritten and deleted data early."`
-	Backup   backupCmd          `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
-	Snapshot snapshotCmd        `cmd:"" help:"Take a snapshot of this node's metadata now."`
-	Restore  restoreSnapshotCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+	Verify   verifyCmd       `cmd:"" topic:"Integrity and recovery" help:"Read objects and compare their replicas."`
+	Scrub    scrubCmd        `cmd:"" help:"Find and repair corrupt data on this node."`
+	Check    checkDataDirCmd `cmd:"" help:"Check a stopped node's data directory for corruption."`
+	Block    blockCmd        `cmd:"" help:"List lost blocks and mark them as lost."`
+	GC       gcCmd           `cmd:"" help:"Free the space of overwritten and deleted data early."`
+	Backup   backupCmd       `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
+	Snapshot snapshotCmd     `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
 
 	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command."`
 	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`
@@ -81,16 +79,16 @@ type bucketCmd struct {
 	Versioning  bucketVersioningCmd  `cmd:"" help:"Show, enable or suspend versioning."`
 	Lock        bucketLockCmd        `cmd:"" help:"Show or enable object lock, and set the default retention."`
 	Lifecycle   bucketLifecycleCmd   `cmd:"" help:"Show or change the rules that expire or transition objects."`
-	Class       bucketClassCmd       `cmd:"" help:"Show or set the storage class of new objects, for erasure coding."`
 	Website     bucketWebsiteCmd     `cmd:"" help:"Show, enable or disable static website hosting."`
 	Tags        bucketTagsCmd        `cmd:"" help:"Show, set or remove a bucket's tags."`
 	Encryption  bucketEncryptionCmd  `cmd:"" help:"Show or set whether SSE-C uploads are accepted."`
 	CORS        bucketCORSCmd        `cmd:"" name:"cors" help:"Show or set a bucket's CORS rules."`
 	Quota       bucketQuotaCmd       `cmd:"" help:"Show or set a bucket's size and object quota."`
 	Notify      bucketNotifyCmd      `cmd:"" help:"Show or configure event notifications."`
-	Replicate   bucketReplicateCmd   `cmd:"" aliases:"copy-to" help:"Show or set up replication to another S3 store."`
-	ReadThrough bucketReadThroughCmd `cmd:"" aliases:"source" help:"Show or disable read-through to an import source."`
+	Replicate   bucketReplicateCmd   `cmd:"" help:"Show or set up replication to another S3 store."`
+	ReadThrough bucketReadThroughCmd `cmd:"" help:"Show or disable read-through to an import source."`
 
+	StorageClass bucketClassCmd        `cmd:"" help:"Show or set the storage class of new objects."`
 	OfflineReads bucketOfflineReadsCmd `cmd:"" help:"Show or set whether a node that is cut off serves reads."`
 }
 
@@ -135,24 +133,24 @@ type nodeCmd struct {
 	List       nodeListCmd       `cmd:"" help:"List the nodes of the cluster."`
 	Invite     nodeInviteCmd     `cmd:"" help:"Issue a one-time join token for a new node."`
 	Remove     nodeRemoveCmd     `cmd:"" help:"Permanently remove a node from the cluster."`
-	StopCheck  nodeStopCheckCmd  `cmd:"" help:"Check whether a node or zone can be stopped safely."`
+	OKToStop   nodeOKToStopCmd   `cmd:"" help:"Check whether a node or zone can be stopped safely."`
 	Restart    nodeRestartCmd    `cmd:"" help:"Safely restart this node, or all nodes in turn."`
 	AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare a node's data permanently lost."`
 }
 
 type layoutCmd struct {
-	Show      layoutShowCmd      `cmd:"" help:"Show node roles and staged changes."`
-	Assign    layoutAssignCmd    `cmd:"" help:"Stage a node's role: zone, capacity and tags."`
-	Remove    layoutRemoveCmd    `cmd:"" help:"Stage the removal of a node's role."`
-	Params    layoutParamsCmd    `cmd:"" help:"Stage replicas, zones, partitions or tolerance."`
-	Plan      layoutPlanCmd      `cmd:"" help:"Preview the effect of the staged changes."`
-	Apply     layoutApplyCmd     `cmd:"" help:"Apply the staged changes as a new layout version."`
-	Revert    layoutRevertCmd    `cmd:"" help:"Discard staged changes, or stage an earlier version."`
-	History   layoutHistoryCmd   `cmd:"" help:"List layout versions and their changes."`
-	Explain   layoutExplainCmd   `cmd:"" help:"Explain the limit on usable capacity or a node's share."`
-	Simulate  layoutSimulateCmd  `cmd:"" help:"Compute a hypothetical layout without applying it."`
-	Buy       layoutBuyCmd       `cmd:"" help:"Find the cheapest way to reach a usable capacity."`
-	Rebalance layoutRebalanceCmd `cmd:"" help:"Spread data more evenly, within a transfer budget."`
+	Show         layoutShowCmd      `cmd:"" help:"Show node roles and staged changes."`
+	Assign       layoutAssignCmd    `cmd:"" help:"Stage a node's role: zone, capacity and tags."`
+	Remove       layoutRemoveCmd    `cmd:"" help:"Stage the removal of a node's role."`
+	Params       layoutParamsCmd    `cmd:"" help:"Stage replicas, zones, partitions or tolerance."`
+	Plan         layoutPlanCmd      `cmd:"" help:"Preview the effect of the staged changes."`
+	Apply        layoutApplyCmd     `cmd:"" help:"Apply the staged changes as a new layout version."`
+	Revert       layoutRevertCmd    `cmd:"" help:"Discard staged changes, or stage an earlier version."`
+	History      layoutHistoryCmd   `cmd:"" help:"List layout versions and their changes."`
+	Explain      layoutExplainCmd   `cmd:"" help:"Explain the limit on usable capacity or a node's share."`
+	Simulate     layoutSimulateCmd  `cmd:"" help:"Compute a hypothetical layout without applying it."`
+	CapacityPlan layoutCapacityCmd  `cmd:"" help:"Find the cheapest way to reach a usable capacity."`
+	Rebalance    layoutRebalanceCmd `cmd:"" help:"Spread data more evenly, within a transfer budget."`
 }
 
 type upgradeCmd struct {
@@ -167,19 +165,25 @@ type configCmd struct {
 	Check   configCheckCmd           `cmd:"" help:"Validate the configuration and report all errors."`
 	Show    configShowCmd            `cmd:"" help:"Show every setting with its value and origin."`
 	Example configExampleCmd         `cmd:"" help:"Print an annotated example configuration file."`
-	Key     generateEncryptionKeyCmd `cmd:"" help:"Generate a key for encryption at rest (encryption.key_file)."`
+	Keygen  generateEncryptionKeyCmd `cmd:"" help:"Generate a key for encryption at rest (encryption.key_file)."`
 }
 
 type jobCmd struct {
-	List   jobListCmd   `cmd:"" help:"List this node's background jobs and their progress."`
-	Pause  jobPauseCmd  `cmd:"" help:"Pause a job until it is resumed or the node restarts."`
-	Resume jobResumeCmd `cmd:"" help:"Resume a paused job."`
-	Speed  jobSpeedCmd  `cmd:"" help:"Limit a job's throughput in bytes per second."`
+	List     jobListCmd     `cmd:"" help:"List this node's background jobs and their progress."`
+	Pause    jobPauseCmd    `cmd:"" help:"Pause a job until it is resumed or the node restarts."`
+	Resume   jobResumeCmd   `cmd:"" help:"Resume a paused job."`
+	Throttle jobThrottleCmd `cmd:"" help:"Limit a job's throughput in bytes per second."`
 }
 
 type scrubCmd struct {
 	Start  scrubStartCmd  `cmd:"" help:"Check every block and row on this node and repair corruption."`
 	Status scrubStatusCmd `cmd:"" help:"Show scrub results for each disk."`
+}
+
+type snapshotCmd struct {
+	Create  snapshotCreateCmd  `cmd:"" help:"Take a snapshot of this node's metadata now."`
+	List    snapshotListCmd    `cmd:"" help:"List this node's metadata snapshots."`
+	Restore snapshotRestoreCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
 }
 
 type blockCmd struct {
@@ -203,7 +207,7 @@ type configFlags struct {
 	Advertise   *string  `placeholder:"HOST[:PORT]" help:"Address at which other nodes reach this node."`
 	PeersListen *string  `placeholder:"ADDR" help:"Listen address for traffic between nodes."`
 	S3Listen    *string  `name:"s3-listen" placeholder:"ADDR" help:"S3 address (default: 127.0.0.1:3900)."`
-	PlainHTTP   bool     `name:"plain-http" help:"Allow remote clients to connect without TLS."`
+	AllowHTTP   bool     `name:"allow-http" help:"Allow remote clients to connect without TLS."`
 	AdminListen *string  `placeholder:"ADDR" help:"TCP listen address of the admin API (default: none)."`
 	Region      *string  `placeholder:"REGION" help:"S3 region for request signatures (default: us-east-1)."`
 	LogLevel    *string  `placeholder:"LEVEL" help:"Log level: debug, info, warn or error (default: info)."`
@@ -227,8 +231,8 @@ func (s configFlags) overrides() ([]config.FlagSetting, error) {
 			list = append(list, config.FlagSetting{Key: f.key, Value: *f.value, Flag: f.flag})
 		}
 	}
-	if s.PlainHTTP {
-		list = append(list, config.FlagSetting{Key: "s3.plain_http", Value: "true", Flag: "--plain-http"})
+	if s.AllowHTTP {
+		list = append(list, config.FlagSetting{Key: "s3.allow_http", Value: "true", Flag: "--allow-http"})
 	}
 	sets, err := parseSetFlags(s.Set)
 	return append(list, sets...), err

@@ -29,7 +29,7 @@ func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 		if err := admin.ApplyLayout.Call(a.ctx, server, apply, nil); err != nil {
 			return s, errors.Join(err, admin.StageRevert.Call(a.ctx, server, admin.RevertRequest{}, nil))
 		}
-		err = errors.Join(a.saveConfig(loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Folder),
+		err = errors.Join(a.saveConfig(loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Dir),
 			admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s))
 		if err != nil {
 			return s, err

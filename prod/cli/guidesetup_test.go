@@ -118,7 +118,7 @@ var guides = map[string]guide{
 		before: hooks{
 			"init --from":    func(s *sandbox) { s.stopNode("oak"); s.at = "" },
 			"granary import": useOwnKey,
-			"granary restore": func(s *sandbox) {
+			"granary snapshot list": func(s *sandbox) {
 				s.stopNode(s.at)
 				s.run("cd " + s.at + "; mkdir -p snapshots; cp metadata.db snapshots/2026-11-26T23-00-13.120Z.db")
 			},

@@ -37,7 +37,6 @@ func (c helpCmd) Run(a *app) error {
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	root := ctx.Model.Node
 	if ctx.Selected() != nil {
-		hideAliases(root)
 		return kong.DefaultHelpPrinter(options, ctx)
 	}
 	var b strings.Builder
@@ -57,12 +56,4 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	b.WriteString("\nRun \"granary help <command>\" for its subcommands and flags.\n")
 	_, err := fmt.Fprint(ctx.Stdout, b.String())
 	return err
-}
-
-// hideAliases removes the former command names from a parsed model, because kong would print them.
-func hideAliases(n *kong.Node) {
-	n.Aliases = nil
-	for _, child := range n.Children {
-		hideAliases(child)
-	}
 }

@@ -345,7 +345,7 @@ func (c endSessionsCmd) Run(a *app) error {
 			return fmt.Errorf("%s: %w\n%d of %d are done; run the command again", all[i].ID, err, i, len(all))
 		}
 	}
-	return a.printResult(map[string]any{"identities": len(all), "made": c.Yes}, func() {
+	return a.printResult(map[string]any{"identities": len(all), "applied": c.Yes}, func() {
 		if c.Yes {
 			a.printf("Gave %d users, roles and share links a new secret. The sessions of access keys that belong to "+
 				"no user end with granary key rotate.\n", len(all))

@@ -22,11 +22,11 @@ func (a *app) printJobs(list []admin.Job) {
 		switch {
 		case j.Paused:
 			state = "paused"
-		case j.Done == j.Total && j.Cause == "":
+		case j.Done == j.Total && j.Error == "":
 			state = "idle"
 		}
-		if j.Cause != "" {
-			state += ": " + j.Cause
+		if j.Error != "" {
+			state += ": " + j.Error
 		}
 		rate, eta := "", ""
 		if j.Rate > 0 {
@@ -64,19 +64,19 @@ func (c jobResumeCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ResumeJob.For(c.Job), admin.JobQuery{Node: c.Node}, a.printJob)
 }
 
-type jobSpeedCmd struct {
+type jobThrottleCmd struct {
 	Job   string `arg:"" help:"Job name, as shown by granary job list."`
 	Speed string `arg:"" help:"Bytes per second, such as 100M; 0 removes the limit."`
 }
 
 // Run limits the throughput of a background job.
-func (c jobSpeedCmd) Run(a *app) error {
+func (c jobThrottleCmd) Run(a *app) error {
 	size, err := config.ParseSize(c.Speed)
 	if err != nil {
 		return err
 	}
-	in := admin.SetJobSpeedRequest{BytesPerSecond: int64(size)}
-	return callAndPrint(a, admin.SetJobSpeed.For(c.Job), in, a.printJob)
+	in := admin.ThrottleJobRequest{BytesPerSecond: int64(size)}
+	return callAndPrint(a, admin.ThrottleJob.For(c.Job), in, a.printJob)
 }
 
 func (a *app) printJob(j admin.Job) { a.printJobs([]admin.Job{j}) }

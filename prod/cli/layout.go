@@ -188,7 +188,7 @@ func (layoutHistoryCmd) Run(a *app) error {
 			if v.Live {
 				live = ", live"
 			}
-			a.printf("version %d, %s%s: usable %s, %s\n", v.Version, formatTime(v.Made), live, formatSize(v.Usable),
+			a.printf("version %d, %s%s: usable %s, %s\n", v.Version, formatTime(v.Created), live, formatSize(v.Usable),
 				formatCount(v.Moves, "replica")+" moved")
 			if i == 0 || v.Params != list[i-1].Params {
 				a.printf("  %s\n", formatLayoutParams(v.Params))

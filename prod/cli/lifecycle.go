@@ -174,7 +174,7 @@ func (c bucketLifecycleCmd) previewExpiration(a *app) error {
 	var all admin.LifecyclePreview
 	for from := ""; ; {
 		var part admin.LifecyclePreview
-		err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), admin.LifecyclePreviewQuery{From: from}, &part)
+		err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), admin.LifecyclePreviewQuery{Cursor: from}, &part)
 		if err != nil {
 			return err
 		}

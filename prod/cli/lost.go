@@ -51,7 +51,7 @@ func (a *app) listLostBlocks() ([]admin.LostBlock, error) {
 			warned[n.ID] = true
 		}
 		list = append(list, page.Blocks...)
-		if query.After = page.Next; query.After == "" {
+		if query.Cursor = page.Next; query.Cursor == "" {
 			return list, nil
 		}
 	}
@@ -97,7 +97,7 @@ func (c blockMarkLostCmd) Run(a *app) error {
 	return a.printResult(all, func() {
 		a.printf("marked %d blocks as lost: the affected objects cannot be read\n", len(all.Marked))
 		for _, r := range all.Refused {
-			a.printf("not marked: %s: %s\n", r.Block, r.Cause)
+			a.printf("not marked: %s: %s\n", r.Block, r.Reason)
 		}
 	})
 }

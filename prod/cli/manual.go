@@ -11,7 +11,6 @@ import (
 // ManPage returns the granary(1) man page in roff format, generated from the command grammar.
 func ManPage() string {
 	root := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Model.Node
-	hideAliases(root)
 	var b strings.Builder
 	b.WriteString(`.TH GRANARY 1
 .SH NAME

@@ -15,18 +15,18 @@ type bucketNotifyCmd struct {
 	Prefix    string   `placeholder:"PREFIX" help:"Notify only for keys with this prefix."`
 	Suffix    string   `placeholder:"SUFFIX" help:"Notify only for keys with this suffix."`
 	NewSecret bool     `help:"Generate a new secret for signing notifications."`
-	Off       bool     `help:"Remove the webhook with this URL or name, or all webhooks of the bucket."`
+	Disable   bool     `help:"Remove the webhook with this URL or name, or all webhooks of the bucket."`
 }
 
 // Run adds, changes or removes a webhook of a bucket, or shows the delivery status of all its webhooks.
 func (c bucketNotifyCmd) Run(a *app) error {
 	switch {
-	case (c.Off || c.URL == "") && (len(c.Events) > 0 || c.Prefix+c.Suffix != "" || c.NewSecret):
-		return usageError{errors.New("these flags configure a webhook: specify its URL, and omit --off")}
-	case c.Off && c.URL == "":
+	case (c.Disable || c.URL == "") && (len(c.Events) > 0 || c.Prefix+c.Suffix != "" || c.NewSecret):
+		return usageError{errors.New("these flags configure a webhook: specify its URL, and omit --disable")}
+	case c.Disable && c.URL == "":
 		return callAndPrintSuccess(a, admin.DeleteNotifications.For(c.Name), nil,
 			"disabled event notifications for bucket %s\n", c.Name)
-	case c.Off:
+	case c.Disable:
 		return callAndPrintSuccess(a, admin.RemoveNotification.For(c.Name),
 			admin.RemoveNotificationRequest{Destination: c.URL}, "removed webhook %s from bucket %s\n", c.URL, c.Name)
 	case c.URL == "":
@@ -77,7 +77,7 @@ func (a *app) printNotificationDestination(to admin.NotificationDestination) {
 	if s == nil {
 		return
 	}
-	a.printf("backlog  %s", formatCount(int(s.Waiting), "change"))
+	a.printf("backlog  %s", formatCount(int(s.Pending), "change"))
 	if !s.Oldest.IsZero() {
 		a.printf(", the oldest from %s UTC", formatTime(s.Oldest))
 	}
@@ -132,7 +132,7 @@ func (c webhookDeleteCmd) Run(a *app) error {
 	return callAndPrint(a, admin.DeleteWebhook.For(c.Name), nil, func(w admin.Webhook) {
 		a.printf("deleted webhook %s\n", c.Name)
 		for _, name := range w.UsedBy {
-			a.printf("bucket %s still queues events for it; to stop that: granary bucket notify %[1]s %s --off\n",
+			a.printf("bucket %s still queues events for it; to stop that: granary bucket notify %[1]s %s --disable\n",
 				name, c.Name)
 		}
 	})

@@ -12,20 +12,20 @@ type bucketOfflineReadsCmd struct {
 	Name     string        `arg:"" help:"Bucket name."`
 	MaxAge   *durationFlag `placeholder:"TIME" help:"How long a cut-off node serves reads, such as 3d."`
 	Listings bool          `help:"Also serve listings. Sync tools may delete files that a stale listing lacks."`
-	Off      bool          `help:"Disable offline reads."`
+	Disable  bool          `help:"Disable offline reads."`
 }
 
 // Run shows or changes a bucket's setting for offline reads.
 func (c bucketOfflineReadsCmd) Run(a *app) error {
 	var in admin.OfflineReads
 	switch {
-	case c.Off && (c.MaxAge != nil || c.Listings):
-		return usageError{errors.New("--off cannot be combined with --max-age or --listings")}
+	case c.Disable && (c.MaxAge != nil || c.Listings):
+		return usageError{errors.New("--disable cannot be combined with --max-age or --listings")}
 	case c.MaxAge != nil:
 		in = admin.OfflineReads{MaxAgeSeconds: c.MaxAge.seconds(), Listings: c.Listings}
 	case c.Listings:
 		return usageError{errors.New("--listings requires --max-age")}
-	case !c.Off:
+	case !c.Disable:
 		return callAndPrint(a, admin.GetBucket.For(c.Name), nil, a.printOfflineReads)
 	}
 	return callAndPrint(a, admin.SetOfflineReads.For(c.Name), in, a.printOfflineReads)

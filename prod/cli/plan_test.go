@@ -13,9 +13,9 @@ import (
 
 // simulationJSON holds the fields of layout simulate --json that scripts may rely on. They must not change.
 type simulationJSON struct {
-	Usable        uint64             `json:"usable"`
-	Bound         uint64             `json:"bound"`
-	PartitionSize uint64             `json:"partition_size"`
+	Usable        uint64             `json:"usable_bytes"`
+	Bound         uint64             `json:"bound_bytes"`
+	PartitionSize uint64             `json:"partition_size_bytes"`
 	Limiting      []string           `json:"limiting"`
 	Prices        map[string]float64 `json:"prices"`
 	Moves         int                `json:"moves"`
@@ -28,7 +28,7 @@ func simulateJSON(t *testing.T, args string) (simulationJSON, string) {
 	var out, errOut bytes.Buffer
 	code := Main(context.Background(), Invocation{Args: strings.Fields("layout simulate --json " + args),
 		In: strings.NewReader(""), Out: &out, Err: &errOut,
-		Env: []string{"GRANARY_DATA_FOLDER=no-such-folder"}})
+		Env: []string{"GRANARY_DATA_DIR=no-such-folder"}})
 	if code != 0 {
 		t.Fatalf("%s: exit %d: %s", args, code, &errOut)
 	}

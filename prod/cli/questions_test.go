@@ -130,7 +130,7 @@ func (s *simCluster) runStep(words []string) string {
 	return ""
 }
 
-// TestQuestions records the output of status, verify, usage and stop-check for simulated clusters with
+// TestQuestions records the output of status, verify, usage and ok-to-stop for simulated clusters with
 // failures. In the story files, a dot stands for an empty line.
 func TestQuestions(t *testing.T) {
 	for _, name := range []string{"healthy", "zone-down", "disk-lost", "layout-changing", "all-at-once"} {

@@ -45,7 +45,7 @@ func (c importCmd) disableCompletedReadThrough(a *app, moves []importer.BucketTa
 	for n, r := range receipts {
 		if !r.Complete {
 			fmt.Fprintf(a.Err, "%s: read-through remains enabled: run the import again for bucket %s:%[1]s only, or "+
-				"run granary bucket read-through %[1]s --off\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
+				"run granary bucket read-through %[1]s --disable\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
 			continue
 		}
 		if err := callAdmin(a, admin.DisableReadThrough.For(r.Bucket), nil, nil); err != nil {
@@ -57,14 +57,14 @@ func (c importCmd) disableCompletedReadThrough(a *app, moves []importer.BucketTa
 }
 
 type bucketReadThroughCmd struct {
-	Name string `arg:"" help:"Bucket name."`
-	Off  bool   `help:"Disable read-through. Objects not yet imported become unavailable."`
+	Name    string `arg:"" help:"Bucket name."`
+	Disable bool   `help:"Disable read-through. Objects not yet imported become unavailable."`
 }
 
 // Run shows or disables a bucket's read-through, which serves objects that have not been imported yet from
 // the import source.
 func (c bucketReadThroughCmd) Run(a *app) error {
-	if c.Off {
+	if c.Disable {
 		if err := callAdmin(a, admin.DisableReadThrough.For(c.Name), nil, nil); err != nil {
 			return err
 		}

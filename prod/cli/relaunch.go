@@ -42,7 +42,7 @@ func (a *app) newRelauncher(flags configFlags, initial bool) *relauncher {
 // another value, because editing them has no effect.
 func (r *relauncher) warnOfOverriddenSettings(loaded *config.Loaded) {
 	for _, v := range loaded.Values() {
-		if inFile, ok := r.fileAtStart[v.Key]; ok && inFile != v.Value && v.Key != "data.folder" &&
+		if inFile, ok := r.fileAtStart[v.Key]; ok && inFile != v.Value && v.Key != "data.dir" &&
 			!strings.HasPrefix(v.Origin, loaded.File+":") {
 			fmt.Fprintf(r.a.Err, "warning: %s in %s is ignored, because %s overrides it\n", v.Key, loaded.File,
 				v.Origin)

@@ -17,7 +17,7 @@ type bucketReplicateCmd struct {
 	Region    string `placeholder:"REGION" help:"Destination region (default: us-east-1)."`
 	Prefix    string `placeholder:"PREFIX" help:"Prefix to add to all destination keys."`
 	Deletions bool   `help:"Replicate deletions. By default, destination objects are never deleted."`
-	Off       bool   `help:"Disable replication. Objects at the destination are kept."`
+	Disable   bool   `help:"Disable replication. Objects at the destination are kept."`
 
 	AllowDotSegments bool `help:"Also replicate keys with . or .. segments; read the documentation first."`
 
@@ -27,10 +27,10 @@ type bucketReplicateCmd struct {
 // Run configures or disables bucket replication, or shows its status.
 func (c bucketReplicateCmd) Run(a *app) error {
 	switch {
-	case (c.Off || c.URL == "") && c != (bucketReplicateCmd{Name: c.Name, URL: c.URL, Off: c.Off}):
+	case (c.Disable || c.URL == "") && c != (bucketReplicateCmd{Name: c.Name, URL: c.URL, Disable: c.Disable}):
 		return usageError{errors.New("these flags configure the destination: to change one, repeat the URL and " +
 			"all other flags")}
-	case c.Off:
+	case c.Disable:
 		return callAndPrintSuccess(a, admin.DisableReplication.For(c.Name), nil,
 			"disabled replication of bucket %s\n", c.Name)
 	case c.URL == "":
@@ -87,20 +87,20 @@ func (a *app) printReplication(name string, to admin.ReplicationTarget) {
 	if s.Listing {
 		a.printf("initial sync  %s scanned so far\n", formatCount(int(s.Listed), "key"))
 	}
-	if s.Waiting == 0 {
+	if s.Pending == 0 {
 		if !s.Listing {
 			a.printf("backlog       empty\n")
 		}
 		return
 	}
-	a.printf("backlog       %s, the oldest pending for %v\n", formatCount(int(s.Waiting), "change"),
+	a.printf("backlog       %s, the oldest pending for %v\n", formatCount(int(s.Pending), "change"),
 		time.Duration(s.Lag)*time.Second)
 	if s.Failed > 0 {
 		a.printf("failed        %s, to be retried within minutes\n", formatCount(s.Failed, "key"))
 	}
 	a.printf("\n")
 	t := a.newTable("PENDING KEY", "SINCE", "ERROR")
-	for _, l := range s.Pending {
+	for _, l := range s.PendingKeys {
 		t.addRow(l.Key, formatTime(l.Since), cmp.Or(l.Error, "-"))
 	}
 	t.flush("")

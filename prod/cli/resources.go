@@ -258,11 +258,11 @@ func (c keyRotateCmd) Run(a *app) error {
 	}
 	return a.printResult(shown, func() {
 		a.printf("key id   %s\nsecret   %s\n\n", k.ID, k.Secret)
-		if k.FormerSecretUntil.IsZero() {
+		if k.OldSecretExpires.IsZero() {
 			a.printf("The old secret is no longer valid.\n")
 			return
 		}
-		a.printf("The old secret expires at %s UTC. Update all clients before then.\n", formatTime(k.FormerSecretUntil))
+		a.printf("The old secret expires at %s UTC. Update all clients before then.\n", formatTime(k.OldSecretExpires))
 	})
 }
 
@@ -303,8 +303,8 @@ func (c keyInfoCmd) Run(a *app) error {
 		if k.SetDates {
 			a.printf("dates           can set\n")
 		}
-		if !k.FormerSecretUntil.IsZero() {
-			a.printf("old secret      valid until %s\n", formatTime(k.FormerSecretUntil))
+		if !k.OldSecretExpires.IsZero() {
+			a.printf("old secret      valid until %s\n", formatTime(k.OldSecretExpires))
 		}
 		if k.Secret != "" {
 			a.printf("secret          %s\n", k.Secret)

@@ -76,7 +76,7 @@ func (a *app) restartNode(id string, deadline time.Time) error {
 	if err != nil {
 		return err
 	}
-	if !s.MayStop {
+	if !s.OKToStop {
 		return errors.New(unsafeStopReason(s))
 	}
 	_, err = a.awaitNodeStart(id, starts, deadline)

@@ -78,7 +78,7 @@ func TestRollingRestart(t *testing.T) {
 		p.awaitOutput(`granary \S+ is running in`)
 	}
 	ok(regexp.QuoteMeta(moved), "node", "list")
-	ok("safe to stop", "node", "stop-check", "--dry-run", "--wait", testTimeout.String())
+	ok("safe to stop", "node", "ok-to-stop", "--dry-run", "--wait", testTimeout.String())
 	report := ok(`(?s).*`, "verify", "--full", "--wait", "--json")[0]
 	if err := os.WriteFile(filepath.Join(dir, "report"), []byte(report), 0o600); err != nil {
 		t.Fatal(err)

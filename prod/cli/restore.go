@@ -6,10 +6,10 @@ import (
 	"granary/prod/daemon"
 )
 
-type snapshotCmd struct{}
+type snapshotCreateCmd struct{}
 
 // Run takes a metadata snapshot on a running node.
-func (snapshotCmd) Run(a *app) error {
+func (snapshotCreateCmd) Run(a *app) error {
 	return callAndPrint(a, admin.CreateSnapshot, nil, func(s admin.SnapshotResult) {
 		if s.Complete {
 			a.printf("Took the metadata snapshot %s.\n", s.Name)
@@ -19,8 +19,8 @@ func (snapshotCmd) Run(a *app) error {
 	})
 }
 
-type restoreSnapshotCmd struct {
-	Snapshot string `arg:"" optional:"" help:"Snapshot to restore. Omit it to list the snapshots."`
+type snapshotRestoreCmd struct {
+	Snapshot string `arg:"" help:"Snapshot to restore, as shown by granary snapshot list."`
 }
 
 // snapshotJSON is the --json representation of a metadata snapshot.
@@ -29,22 +29,19 @@ type snapshotJSON struct {
 	Bytes int64  `json:"bytes"`
 }
 
-// Run restores a metadata snapshot, or lists the snapshots if none is named.
-func (c restoreSnapshotCmd) Run(a *app) error {
+// Run restores a metadata snapshot.
+func (c snapshotRestoreCmd) Run(a *app) error {
 	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return err
 	}
-	folder := loaded.Config.Data.Folder
-	if c.Snapshot == "" {
-		return a.printSnapshots(folder)
-	}
+	folder := loaded.Config.Data.Dir
 	done, err := daemon.RestoreSnapshot(a.ctx, loaded.Config, c.Snapshot)
 	if err != nil {
 		return err
 	}
-	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced, "blocks_gone": done.MissingBlocks,
-		"damaged_values": done.DamagedValues}
+	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced,
+		"blocks_missing": done.MissingBlocks, "damaged_values": done.DamagedValues}
 	return a.printResult(out, func() {
 		a.printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
 			done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
@@ -64,8 +61,15 @@ func (c restoreSnapshotCmd) Run(a *app) error {
 	})
 }
 
-// printSnapshots lists the metadata snapshots in a data directory.
-func (a *app) printSnapshots(folder string) error {
+type snapshotListCmd struct{}
+
+// Run lists the metadata snapshots. The node may be running or stopped.
+func (snapshotListCmd) Run(a *app) error {
+	loaded, err := a.loadConfig(configFlags{})
+	if err != nil {
+		return err
+	}
+	folder := loaded.Config.Data.Dir
 	list, err := daemon.ListSnapshots(folder)
 	if err != nil {
 		return err

@@ -51,7 +51,7 @@ func (s *sandbox) start(command string, env ...string) *process {
 	s.t.Helper()
 	cmd := exec.Command("sh", "-ec", command)
 	cmd.Dir, cmd.Stdin = s.dir, strings.NewReader(strings.Repeat(s.secret+"\n", 3))
-	cmd.Env = slices.Concat(s.env, []string{"GRANARY_DATA_FOLDER=" + s.at}, env)
+	cmd.Env = slices.Concat(s.env, []string{"GRANARY_DATA_DIR=" + s.at}, env)
 	return startProcess(s.t, cmd)
 }
 
@@ -68,7 +68,7 @@ func (s *sandbox) run(command string) string {
 		var out strings.Builder
 		code = Main(s.t.Context(), Invocation{Args: strings.Fields(command)[1:], Out: &out, Err: &out,
 			In:  strings.NewReader(s.secret + "\n"),
-			Env: append(slices.Clip(s.env), "GRANARY_DATA_FOLDER="+filepath.Join(s.dir, s.at))})
+			Env: append(slices.Clip(s.env), "GRANARY_DATA_DIR="+filepath.Join(s.dir, s.at))})
 		text = out.String()
 	} else {
 		code, text = s.start(command).awaitExit()
@@ -112,7 +112,7 @@ func (s *sandbox) startNode(name, command string) {
 	command = joinToken.ReplaceAllStringFunc(command, func(string) string {
 		return s.find(`granary-join-\S+`, "granary node invite")
 	})
-	s.nodes[name] = s.start("exec env "+command, "GRANARY_DATA_FOLDER="+name, "GRANARY_NODE_NAME="+name,
+	s.nodes[name] = s.start("exec env "+command, "GRANARY_DATA_DIR="+name, "GRANARY_NODE_NAME="+name,
 		"GRANARY_NODE_CAPACITY=2G", "GRANARY_PEERS_ADVERTISE="+address, "GRANARY_S3_LISTEN=127.0.0.1:0",
 		"GRANARY_K2V_LISTEN=127.0.0.1:0", "GRANARY_WEB_LISTEN=127.0.0.1:0")
 	s.nodes[name].awaitOutput("This process is the node|Press Ctrl-C|is running in")

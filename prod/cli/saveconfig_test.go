@@ -14,7 +14,7 @@ func TestFlagsCountAsSavedOnlyIfTheFileIsFound(t *testing.T) {
 			a.Data = dir
 		}
 		loaded, err := config.Load(config.Sources{Flags: []config.FlagSetting{
-			{Key: "data.folder", Value: dir, Flag: "--set"}, {Key: "node.zone", Value: "paris", Flag: "--set"}}})
+			{Key: "data.dir", Value: dir, Flag: "--set"}, {Key: "node.zone", Value: "paris", Flag: "--set"}}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,18 +22,18 @@ func (scrubStatusCmd) Run(a *app) error {
 
 func (a *app) printScrubStatus(s admin.ScrubStatus) {
 	switch {
-	case s.Now == nil && s.Last == nil:
+	case s.Current == nil && s.Last == nil:
 		a.printf("this node has not been scrubbed yet: a scrub runs every 14 days, or with granary scrub start\n")
-	case s.Now == nil:
+	case s.Current == nil:
 		a.printScrubPass("last scrub", s.Last)
-	case s.Now.NamesOnly:
-		a.printScrubPass("file name check after a disk change", s.Now)
+	case s.Current.NamesOnly:
+		a.printScrubPass("file name check after a disk change", s.Current)
 		if s.Last != nil {
 			a.printf("\n")
 			a.printScrubPass("last scrub", s.Last)
 		}
 	default:
-		a.printScrubPass("current scrub", s.Now)
+		a.printScrubPass("current scrub", s.Current)
 	}
 }
 
@@ -42,15 +42,15 @@ func (a *app) printScrubPass(title string, p *admin.ScrubPass) {
 	if p.Ended != nil {
 		state = "finished " + formatTime(*p.Ended)
 	}
-	a.printf("%s: started %s, %s\n", title, formatTime(p.Began), state)
-	a.printf("missing  %d\nrepaired %d\n\n", p.Missing, p.Healed)
+	a.printf("%s: started %s, %s\n", title, formatTime(p.Started), state)
+	a.printf("missing  %d\nrepaired %d\n\n", p.Missing, p.Repaired)
 	t := a.newTable("DISK", "CHECKED", "READ", "CORRUPT", "UNKNOWN", "REMOVED", "ADOPTED", "MOVED", "STATE")
 	for _, d := range p.Disks {
 		state := "ok"
 		if d.Failed != "" {
 			state = d.Failed
 		}
-		t.addRow(d.Name, d.Checked, formatSize(d.Bytes), d.Bad, d.Unknown, d.Removed, d.Adopted, d.Moved, state)
+		t.addRow(d.Name, d.Checked, formatSize(d.Bytes), d.Corrupt, d.Unknown, d.Removed, d.Adopted, d.Moved, state)
 	}
 	t.flush("no disks")
 }

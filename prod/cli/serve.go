@@ -152,8 +152,8 @@ func freePortOrZero(port string) string {
 // printDevBanner prints the endpoints of a --dev store and instructions for using it.
 func (a *app) printDevBanner(d *daemon.Daemon, c config.Config) {
 	data := ""
-	if filepath.Clean(c.Data.Folder) != config.DefaultFolder {
-		data = " --data " + shellQuoteIfNeeded(c.Data.Folder)
+	if filepath.Clean(c.Data.Dir) != config.DefaultDir {
+		data = " --data " + shellQuoteIfNeeded(c.Data.Dir)
 	}
 	a.printf(`granary is ready: a development store in %s
 
@@ -170,7 +170,7 @@ To configure the AWS CLI and SDKs, including the secret key, run in another shel
   eval "$(%s)"
 
 Press Ctrl-C to stop the server. The data is kept.
-`, c.Data.Folder, d.S3URL(), d.DevCredentials().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
+`, c.Data.Dir, d.S3URL(), d.DevCredentials().KeyID, c.S3.Region, daemon.DevBucket, d.K2VURL(), d.WebURL(),
 		devMailBanner(d), a.programName()+" console"+data, a.programName()+" env"+data)
 }
 
@@ -186,7 +186,7 @@ func devMailBanner(d *daemon.Daemon) string {
 
 type initCmd struct {
 	Replicas int  `default:"3" help:"Replicas of each object, on distinct nodes (default: ${default})."`
-	Zones    int  `xor:"zones,from" aliases:"sites" placeholder:"N" help:"Number of zones that the nodes will span."`
+	Zones    int  `xor:"zones,from" placeholder:"N" help:"Number of zones that the nodes will span."`
 	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
 	Gateway  bool `help:"Make this node a gateway, which stores no data."`
 	// Code overrides Replicas.
@@ -214,7 +214,7 @@ func (c initCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	isDevStore := daemon.IsDevDataDir(loaded.Config.Data.Folder)
+	isDevStore := daemon.IsDevDataDir(loaded.Config.Data.Dir)
 	if coded.HasCode() && (isDevStore || c.From != "" ||
 		c.Replicas != coded.Replicas && c.Replicas != layout.DefaultParams().Replicas) {
 		return usageError{errors.New("--code cannot be combined with --replicas, --from or a --dev store; set the " +
@@ -355,7 +355,7 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 	if s.Zone != nil && *s.Zone == "ZONE" {
 		return usageError{errors.New("--zone ZONE: replace ZONE with the name of this machine's zone")}
 	}
-	server := newSocketClient(loaded.Config.Data.Folder)
+	server := newSocketClient(loaded.Config.Data.Dir)
 	var status admin.Status
 	err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &status)
 	if err == nil {
@@ -473,11 +473,11 @@ func (s configFlags) checkNoServerFlags() error {
 // saveConfig writes the non-default settings to the data directory, unless a configuration file already
 // exists.
 func (a *app) saveConfig(loaded *config.Loaded) error {
-	text := loaded.OverridesTOML("data.folder")
+	text := loaded.OverridesTOML("data.dir")
 	if loaded.File != "" || text == "" {
 		return nil
 	}
-	path := filepath.Join(loaded.Config.Data.Folder, config.FileName)
+	path := filepath.Join(loaded.Config.Data.Dir, config.FileName)
 	text = "# Written when the node joined its cluster. For all settings, run: granary config example\n\n" + text
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -488,7 +488,7 @@ func (a *app) saveConfig(loaded *config.Loaded) error {
 	}
 	_, err = f.WriteString(text)
 	err = errors.Join(err, f.Sync(), f.Close())
-	// If only data.folder names the directory, the next process does not find the file and still needs the flags.
+	// If only data.dir names the directory, the next process does not find the file and still needs the flags.
 	found, _ := filepath.Abs(a.configFile())
 	saved, _ := filepath.Abs(path)
 	a.configSaved.Store(err == nil && found == saved)

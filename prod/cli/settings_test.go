@@ -124,7 +124,7 @@ var settingCases = []settingCase{
 	{name: "consistency", fields: []string{"Consistency"}, path: "consistency", info: `consistency +monotonic`,
 		commands: []string{"bucket consistency B monotonic"}, manifest: `consistency = "monotonic"`},
 	{name: "storage-class", fields: []string{"StorageClass"}, path: "storage-class", info: `class +GLACIER_IR .full`,
-		commands: []string{"bucket class B glacier_ir"}, manifest: `storage_class = "GLACIER_IR"`},
+		commands: []string{"bucket storage-class B glacier_ir"}, manifest: `storage_class = "GLACIER_IR"`},
 	{name: "offline-reads", fields: []string{"OfflineReads"}, path: "offline-reads", info: `up to 3 days`,
 		commands: []string{"bucket offline-reads B --max-age 3d"}, manifest: `offline_reads = { max_age = "3d" }`},
 	{name: "tags", fields: []string{"Tags"}, path: "tags", info: `tags +a=1\n +b=2\n`,

@@ -199,8 +199,8 @@ func (a *app) printMigration(c *admin.MigrationProgress) {
 	for _, w := range []struct {
 		nodes []string
 		what  string
-	}{{c.Syncing, "to sync data"}, {c.Carrying, "to transfer Paxos registers"},
-		{c.Closing, "to fence the previous layout"}} {
+	}{{c.Syncing, "to sync data"}, {c.Transferring, "to transfer Paxos registers"},
+		{c.Fencing, "to fence the previous layout"}} {
 		if len(w.nodes) > 0 {
 			a.printf("         waiting for %s %s\n", strings.Join(w.nodes, ", "), w.what)
 		}

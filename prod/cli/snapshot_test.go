@@ -63,7 +63,7 @@ func TestSnapshotOfDeletedObjects(t *testing.T) {
 		must(err)
 	}
 	var snapshot admin.SnapshotResult
-	must(json.Unmarshal([]byte(run("snapshot", "--json")), &snapshot))
+	must(json.Unmarshal([]byte(run("snapshot", "create", "--json")), &snapshot))
 	expectValueFiles(1)
 	for i := range objects {
 		must(client.RemoveObject(t.Context(), daemon.DevBucket, fmt.Sprint(i), minio.RemoveObjectOptions{}))
@@ -73,7 +73,7 @@ func TestSnapshotOfDeletedObjects(t *testing.T) {
 	expectValueFiles(0)
 	kill(server)
 
-	run("restore", snapshot.Name)
+	run("snapshot", "restore", snapshot.Name)
 	_, client = serve()
 	for i := range objects {
 		o, err := client.GetObject(t.Context(), daemon.DevBucket, fmt.Sprint(i), minio.GetObjectOptions{})

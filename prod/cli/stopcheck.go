@@ -10,7 +10,7 @@ import (
 	"granary/core/service/restart"
 )
 
-type nodeStopCheckCmd struct {
+type nodeOKToStopCmd struct {
 	Node   string        `arg:"" optional:"" help:"Node name, ID or ID prefix (default: this node)."`
 	Zone   string        `placeholder:"ZONE" help:"Check all nodes in this zone."`
 	Wait   time.Duration `placeholder:"TIME" help:"Wait up to this long until stopping is safe, such as 10m."`
@@ -18,7 +18,7 @@ type nodeStopCheckCmd struct {
 }
 
 // Run checks whether a node or zone can be stopped without failing requests, and returns an error if not.
-func (c nodeStopCheckCmd) Run(a *app) error {
+func (c nodeOKToStopCmd) Run(a *app) error {
 	op := admin.RequestStopPermit
 	if c.DryRun {
 		op = admin.CheckStop
@@ -27,7 +27,7 @@ func (c nodeStopCheckCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if !s.MayStop {
+	if !s.OKToStop {
 		return errors.Join(a.printResult(s, func() {}), errors.New(unsafeStopReason(s)))
 	}
 	return a.printResult(s, func() {
@@ -46,7 +46,7 @@ func awaitSafeToStop[In any](a *app, op admin.Operation[In, admin.StopCheck], in
 	for lastReason := ""; ; a.sleepPollInterval() {
 		var s admin.StopCheck
 		err := callAdmin(a, op, in, &s)
-		if err != nil || s.MayStop || s.Until == "" || !time.Now().Before(deadline) {
+		if err != nil || s.OKToStop || s.Until == "" || !time.Now().Before(deadline) {
 			return s, err
 		}
 		if reason := unsafeStopReason(s); reason != lastReason {

@@ -58,7 +58,7 @@ func (c verifyCmd) awaitResult(a *app, started *verify.Report) error {
 		if c.Full {
 			r = now.Full
 		}
-		if r == nil || !r.Began.Equal(started.Began) {
+		if r == nil || !r.Started.Equal(started.Started) {
 			return errors.New("the verification was cancelled or the node restarted: see granary verify --last")
 		}
 		if r.Running() {
@@ -126,16 +126,16 @@ func verdictLine(r *verify.Report) string {
 	}
 	switch r.Verdict {
 	case verify.Intact:
-		return "intact: every verified " + one + " has " + admin.FormatReplicas(r.CopiesWanted)
+		return "intact: every verified " + one + " has " + admin.FormatReplicas(r.Replicas)
 	case verify.Degraded:
-		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.FormatReplicas(r.CopiesWanted),
-			count(r.ObjectsWithFewerCopies(r.CopiesWanted)))
+		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.FormatReplicas(r.Replicas),
+			count(r.ObjectsWithFewerCopies(r.Replicas)))
 	case verify.Unreadable:
 		return "UNREADABLE: no complete replica is reachable for " + count(r.ObjectsWithFewerCopies(1))
 	case verify.Unknown:
 		return "UNKNOWN: " + formatCount(r.Unlisted, "bucket") + " could not be listed"
 	}
-	return "running since " + formatTime(r.Began) + " UTC"
+	return "running since " + formatTime(r.Started) + " UTC"
 }
 
 func (a *app) printVerifyReport(r *verify.Report) {
@@ -171,7 +171,7 @@ func (a *app) printVerifyReport(r *verify.Report) {
 		a.printf("not read %s\n", text)
 	}
 	if !r.Running() {
-		a.printf("period   %s to %s UTC\n", formatTime(r.Began), formatTime(r.Ended))
+		a.printf("period   %s to %s UTC\n", formatTime(r.Started), formatTime(r.Ended))
 		a.printf("signed   by %s, id %s\n", r.Node, r.Signer())
 	}
 	a.printMissingReplicas(r)
@@ -198,7 +198,7 @@ func (a *app) printMissingReplicas(r *verify.Report) {
 		}
 		t.flush("")
 	}
-	if more := r.ObjectsWithFewerCopies(r.CopiesWanted) - int64(len(r.Worst)); more > 0 {
+	if more := r.ObjectsWithFewerCopies(r.Replicas) - int64(len(r.Worst)); more > 0 {
 		a.printf("and %d more\n", more)
 	}
 }

@@ -20,7 +20,7 @@ type Config struct {
 	ACME     CertAuthority
 	Admin    Admin
 	Metadata Metadata
-	Reclaim  Reclaim
+	GC       GC
 	Jobs     Jobs
 	Log      Log
 	Audit    Audit
@@ -38,9 +38,9 @@ type Node struct {
 
 // Data configures the data directory and the block disks.
 type Data struct {
-	Folder string
-	Blocks string // directory for the blocks; defaults to the subdirectory "blocks" of Folder
-	// Disks lists several block disks in the syntax of ParseBlockDisk. If it is empty, only Blocks is used.
+	Dir      string
+	BlockDir string // directory for the blocks; defaults to the subdirectory "blocks" of Dir
+	// Disks lists several block disks in the syntax of ParseBlockDisk. If it is empty, only BlockDir is used.
 	Disks   []string
 	Reserve Size // free space that blocks may not use; 0 selects diskfs.DefaultReserve
 	Fsync   bool
@@ -68,17 +68,17 @@ type S3 struct {
 	SignatureV2    string
 	TLSCert        string
 	TLSKey         string
-	PlainHTTP      bool     // allows S3, K2V and websites without TLS on non-loopback addresses
+	AllowHTTP      bool     // allows S3, K2V and websites without TLS on non-loopback addresses
 	TrustedProxies []string // addresses or networks of reverse proxies; see ParseTrustedProxies
-	HeaderMax      Size
+	MaxHeaderSize  Size
 	HeaderTimeout  time.Duration
 	StallTimeout   time.Duration
 	IdleTimeout    time.Duration
-	ConnectionsMax int
+	MaxConnections int
 	// RequestRate and ByteRate are per-client limits, in requests and bytes per second. 0 means unlimited.
 	RequestRate int
 	ByteRate    Size
-	BucketsMax  int // per access key; 0: unlimited
+	MaxBuckets  int // per access key; 0: unlimited
 }
 
 // TLS reports whether the S3 endpoint uses TLS.
@@ -112,8 +112,8 @@ func parseNetworks(texts []string, kind string) (list []netip.Prefix, err error)
 
 // K2V configures the K2V endpoint. It shares the region, certificate and connection limits of S3.
 type K2V struct {
-	Listen   string // empty: disabled
-	ValueMax Size
+	Listen       string // empty: disabled
+	MaxValueSize Size
 }
 
 // K2VPort is the K2V port of a --dev store.
@@ -143,10 +143,10 @@ const ACME = "acme"
 type CertAuthority struct {
 	Email     string
 	Directory string
-	Root      string // empty: the system's root certificates
-	// TenantNamesMax limits the number of new bucket host names per week for which the cluster orders
+	CAFile    string // empty: the system's root certificates
+	// MaxTenantNames limits the number of new bucket host names per week for which the cluster orders
 	// certificates.
-	TenantNamesMax int
+	MaxTenantNames int
 }
 
 // WebPort is the website port of a --dev store.
@@ -181,10 +181,10 @@ type Metadata struct {
 	Snapshots     int           // number of snapshots to keep; 0 disables snapshots
 }
 
-// Reclaim controls when the space of overwritten, deleted and abandoned data is freed.
-type Reclaim struct {
-	// RequestMax is the maximum duration of a request.
-	RequestMax time.Duration
+// GC controls when the space of overwritten, deleted and abandoned data is freed.
+type GC struct {
+	// MaxRequestDuration is the maximum duration of a request.
+	MaxRequestDuration time.Duration
 }
 
 // Dev has the settings that only a --dev store accepts.
@@ -207,15 +207,15 @@ const Syslog = "syslog"
 // Audit configures the audit log.
 type Audit struct {
 	File    string // empty: disabled
-	SizeMax Size
+	MaxSize Size
 	Keep    int
 }
 
 // PeersPort is the default port for traffic between nodes.
 const PeersPort = "3901"
 
-// DefaultFolder is the default data directory.
-const DefaultFolder = "granary-data"
+// DefaultDir is the default data directory.
+const DefaultDir = "granary-data"
 
 // SystemFile is the configuration file of a node that runs as a system service. The OS package creates it.
 const SystemFile = "/etc/granary/granary.toml"
@@ -226,22 +226,22 @@ const FileName = "granary.toml"
 // Default returns the default configuration.
 func Default() Config {
 	return Config{
-		Data:  Data{Folder: DefaultFolder, Fsync: true},
+		Data:  Data{Dir: DefaultDir, Fsync: true},
 		Peers: Peers{},
 		S3: S3{
-			Listen: "127.0.0.1:3900", Region: "us-east-1", SignatureV2: "links", HeaderMax: 32 << 10,
+			Listen: "127.0.0.1:3900", Region: "us-east-1", SignatureV2: "links", MaxHeaderSize: 32 << 10,
 			HeaderTimeout: 10 * time.Second, StallTimeout: 30 * time.Second,
-			IdleTimeout: 2 * time.Minute, ConnectionsMax: 4096, BucketsMax: 100,
+			IdleTimeout: 2 * time.Minute, MaxConnections: 4096, MaxBuckets: 100,
 		},
-		K2V:      K2V{ValueMax: 1 << 20},
-		ACME:     CertAuthority{Directory: "https://acme-v02.api.letsencrypt.org/directory", TenantNamesMax: 40},
+		K2V:      K2V{MaxValueSize: 1 << 20},
+		ACME:     CertAuthority{Directory: "https://acme-v02.api.letsencrypt.org/directory", MaxTenantNames: 40},
 		Web:      Web{Domains: []string{"web.localhost"}},
-		Mail:     Mail{MessageMax: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
+		Mail:     Mail{MaxMessageSize: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
 		Admin:    Admin{Listen: AdminAuto, ObjectLockDelay: 24 * time.Hour},
 		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},
-		Reclaim:  Reclaim{RequestMax: 12 * time.Hour},
+		GC:       GC{MaxRequestDuration: 12 * time.Hour},
 		Log:      Log{Level: "info", Format: "text", SlowRequest: 2 * time.Second},
-		Audit:    Audit{SizeMax: 100 << 20, Keep: 10},
+		Audit:    Audit{MaxSize: 100 << 20, Keep: 10},
 		Dev:      Dev{LifecycleDay: 24 * time.Hour},
 	}
 }

@@ -47,20 +47,20 @@ func TestValidationErrors(t *testing.T) {
 			"FILE:2: unknown key \"log.levle\", did you mean log.level?",
 			"FILE:3: unknown key \"nothinglikeit\"",
 		}},
-		{name: "types", file: "[s3]\nlisten = 3900\ndomains = \"a\"\nconnections_max = " +
+		{name: "types", file: "[s3]\nlisten = 3900\ndomains = \"a\"\nmax_connections = " +
 			"\"many\"\nidle_timeout = \"soon\"\n" +
 			"[metadata]\nfsync = \"yes\"\n[node]\ncapacity = \"1X\"\n",
 			want: []string{
 				"FILE:2: s3.listen: 3900: expected a quoted string",
 				"FILE:3: s3.domains: \"a\": expected a list of strings",
-				"FILE:4: s3.connections_max: \"many\": expected an integer",
+				"FILE:4: s3.max_connections: \"many\": expected an integer",
 				"FILE:5: s3.idle_timeout: \"soon\": expected a duration such as 30s or 2m",
 				"FILE:7: metadata.fsync: \"yes\": expected true or false",
 				"FILE:9: node.capacity: size \"1X\": not a number; expected a number of bytes or a size such as " +
 					"500G, 1.5T, 64Mi",
 			}},
-		{name: "bounds", file: "[s3]\nheader_max = 1\nregion = \"EU\"\nstall_timeout = " +
-			"\"1ns\"\nconnections_max = 1\n" +
+		{name: "bounds", file: "[s3]\nmax_header_size = 1\nregion = \"EU\"\nstall_timeout = " +
+			"\"1ns\"\nmax_connections = 1\n" +
 			"listen = \"here\"\ndomains = [\"a:1\"]\ntls_cert = \"x\"\n[log]\nlevel = \"loud\"\nformat = " +
 			"\"xml\"\n",
 			want: []string{
@@ -68,24 +68,26 @@ func TestValidationErrors(t *testing.T) {
 				"FILE:3: s3.region: \"EU\": must contain only lowercase letters, digits and hyphens",
 				"FILE:7: s3.domains: \"a:1\": expected a domain name without a port",
 				"FILE:8: s3.tls_cert: requires s3.tls_key",
-				"FILE:2: s3.header_max: 1: must be between 8Ki and 1Mi",
+				"FILE:2: s3.max_header_size: 1: must be between 8Ki and 1Mi",
 				"FILE:4: s3.stall_timeout: 1ns: must be between 100ms and 1h",
-				"FILE:5: s3.connections_max: 1: must be between 16 and 1048576",
+				"FILE:5: s3.max_connections: 1: must be between 16 and 1048576",
 				"FILE:10: log.level: \"loud\": must be one of debug, info, warn, error",
 				"FILE:11: log.format: \"xml\": must be one of text, json",
 			}},
 		{name: "object lock delay", file: "[admin]\nobject_lock_delay = \"0s\"\n", want: []string{
 			"FILE:2: admin.object_lock_delay: 0s: must be between 1s and 8760h0m0s",
 		}},
-		{name: "jobs", file: "[jobs]\nspeeds = ['scrap=1M', 'scrub=50', 'trim', 'gc=1M', 'gc=2M']\n", want: []string{
-			`FILE:2: jobs.speeds: "scrap=1M": expected NAME=RATE for one of the jobs ` +
+		{name: "jobs", file: "[jobs]\nspeed_limits = ['scrap=1M','scrub=50','trim','gc=1M','gc=2M']\n", want: []string{
+			`FILE:2: jobs.speed_limits: "scrap=1M": expected NAME=RATE for one of the jobs ` +
 				strings.Join(ThrottledJobs, ", "),
-			`FILE:2: jobs.speeds: "scrub=50": expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited`,
-			`FILE:2: jobs.speeds: "trim": expected a rate of at least 1K, such as 50M or 20Mbit/s, or unlimited`,
-			`FILE:2: jobs.speeds: "gc=2M": the job is listed twice`,
+			`FILE:2: jobs.speed_limits: "scrub=50": expected a rate of at least 1K, ` +
+				`such as 50M or 20Mbit/s, or unlimited`,
+			`FILE:2: jobs.speed_limits: "trim": expected a rate of at least 1K, ` +
+				`such as 50M or 20Mbit/s, or unlimited`,
+			`FILE:2: jobs.speed_limits: "gc=2M": the job is listed twice`,
 		}},
-		{name: "reclaim", file: "[reclaim]\nrequest_max = \"1s\"\n", want: []string{
-			"FILE:2: reclaim.request_max: 1s: must be between 1m0s and 720h0m0s",
+		{name: "gc", file: "[gc]\nmax_request_duration = \"1s\"\n", want: []string{
+			"FILE:2: gc.max_request_duration: 1s: must be between 1m0s and 720h0m0s",
 		}},
 		{name: "lifecycle day", file: "[dev]\nlifecycle_day = \"1500ms\"\n", want: []string{
 			"FILE:2: dev.lifecycle_day: 1.5s: must be whole seconds between 1s and 24h",
@@ -103,10 +105,10 @@ func TestValidationErrors(t *testing.T) {
 			"GRANARY_K2V_LISTEN=127.0.0.1:3904", "GRANARY_WEB_LISTEN=:80"}, want: []string{
 			"GRANARY_S3_LISTEN: s3.listen: 0.0.0.0:3900 is not a loopback address, and plain HTTP can be read " +
 				"by anyone on the network path: set s3.tls_cert, list your reverse proxy in " +
-				"s3.trusted_proxies, or set s3.plain_http = true (--plain-http)",
+				"s3.trusted_proxies, or set s3.allow_http = true (--allow-http)",
 			"GRANARY_WEB_LISTEN: web.listen: :80 is not a loopback address, and plain HTTP can be read by " +
 				"anyone on the network path: set web.tls_cert, list your reverse proxy in " +
-				"s3.trusted_proxies, or set s3.plain_http = true (--plain-http)",
+				"s3.trusted_proxies, or set s3.allow_http = true (--allow-http)",
 		}},
 		{name: "proxies", env: []string{"GRANARY_S3_TRUSTED_PROXIES=10.0.0.1,nginx,0.0.0.0/0"},
 			want: []string{
@@ -153,10 +155,10 @@ func TestValidationErrors(t *testing.T) {
 	}
 }
 
-// TestPlainHTTP checks that a non-loopback listener without TLS is accepted with s3.plain_http or trusted
+// TestPlainHTTP checks that a non-loopback listener without TLS is accepted with s3.allow_http or trusted
 // proxies.
 func TestPlainHTTP(t *testing.T) {
-	for _, ask := range []string{"GRANARY_S3_PLAIN_HTTP=true", "GRANARY_S3_TLS_CERT=acme",
+	for _, ask := range []string{"GRANARY_S3_ALLOW_HTTP=true", "GRANARY_S3_TLS_CERT=acme",
 		"GRANARY_S3_TRUSTED_PROXIES=10.0.0.1,2001:db8::/64"} {
 		_, err := Load(Sources{Env: []string{"GRANARY_S3_LISTEN=:3900", "GRANARY_K2V_LISTEN=:3904", ask,
 			"GRANARY_ACME_EMAIL=a@example.org"}})
@@ -169,7 +171,7 @@ func TestPlainHTTP(t *testing.T) {
 // TestSourcePrecedence checks that flags override the environment, which overrides the file.
 func TestSourcePrecedence(t *testing.T) {
 	file := write(t, "[s3]\nlisten = \"127.0.0.1:1\"\nregion = \"a\"\nidle_timeout = "+
-		"\"5m\"\n[data]\nfolder = \"here\"\n")
+		"\"5m\"\n[data]\ndir = \"here\"\n")
 	got, err := Load(Sources{File: file,
 		Env:   []string{"GRANARY_S3_REGION=b", "GRANARY_S3_LISTEN=127.0.0.1:2", "HOME=/"},
 		Flags: []FlagSetting{{"s3.listen", "127.0.0.1:3", "--s3-listen"}}})
@@ -178,7 +180,7 @@ func TestSourcePrecedence(t *testing.T) {
 	}
 	want := Default()
 	want.S3.Listen, want.S3.Region, want.S3.IdleTimeout = "127.0.0.1:3", "b", 5*time.Minute
-	want.Data.Folder = filepath.Join(filepath.Dir(file), "here")
+	want.Data.Dir = filepath.Join(filepath.Dir(file), "here")
 	if d := cmp.Diff(want, got.Config); d != "" {
 		t.Errorf("Load (-want +got):\n%s", d)
 	}
@@ -200,7 +202,7 @@ func TestExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Default()
-	want.Data.Folder = filepath.Join(filepath.Dir(got.File), DefaultFolder)
+	want.Data.Dir = filepath.Join(filepath.Dir(got.File), DefaultDir)
 	got.Config.S3.Domains = nil // an empty list
 	if d := cmp.Diff(want, got.Config); d != "" {
 		t.Errorf("the example (-want +got):\n%s", d)
@@ -233,15 +235,15 @@ func TestEveryFieldHasAKey(t *testing.T) {
 func TestOverridesRoundTrip(t *testing.T) {
 	first, err := Load(Sources{Flags: []FlagSetting{{"peers.advertise", "a.example", "--advertise"},
 		{"node.capacity", "1.5T", ""}, {"s3.domains", "s3.example, s4.example", ""},
-		{"data.folder", "/x", "--data"}, {"encryption.key_file", "key", ""}, {"data.disks", "a=1T", ""}}})
+		{"data.dir", "/x", "--data"}, {"encryption.key_file", "key", ""}, {"data.disks", "a=1T", ""}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := Load(Sources{File: write(t, first.OverridesTOML("data.folder"))})
+	second, err := Load(Sources{File: write(t, first.OverridesTOML("data.dir"))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	second.Data.Folder = first.Data.Folder
+	second.Data.Dir = first.Data.Dir
 	if d := cmp.Diff(first.Config, second.Config); d != "" {
 		t.Errorf("Chosen (-want +got):\n%s", d)
 	}

@@ -14,8 +14,8 @@ type Jobs struct {
 
 // ThrottledJobs names the jobs that observe a speed limit. A limit for any other job would have no effect, and is
 // rejected.
-var ThrottledJobs = []string{"anti-entropy", "copy", "gc", "layout", "lifecycle", "metadata compaction", "reclaim",
-	"references", "removal", "resync", "row-scrub", "scrub", "spot-check", "trim", "verify"}
+var ThrottledJobs = []string{"anti-entropy", "block-gc", "gc", "lifecycle", "metadata-compaction", "rebalance",
+	"ref-gc", "ref-release", "replication", "resync", "row-scrub", "scrub", "spot-check", "trim", "verify"}
 
 // jobSpeedMin is the lowest speed limit, in bytes per second. A lower one has most likely lost its unit.
 const jobSpeedMin = 1000
@@ -29,7 +29,7 @@ func (j Jobs) SpeedLimits() (map[string]int64, error) {
 func (l *loader) validateJobs(j Jobs) {
 	_, errs := j.parseSpeeds()
 	for _, err := range errs {
-		l.recordKeyError("jobs.speeds", err)
+		l.recordKeyError("jobs.speed_limits", err)
 	}
 }
 

@@ -41,7 +41,7 @@ var sections = []struct{ name, doc string }{
 	{"acme", "The ACME authority for automatic certificates; see docs/how-to/website.md."},
 	{"admin", "The admin API. The CLI uses the socket admin.sock in the data directory, which is always enabled."},
 	{"metadata", "The metadata store."},
-	{"reclaim", "When the space of overwritten, deleted and abandoned data is freed."},
+	{"gc", "When the space of overwritten, deleted and abandoned data is freed."},
 	{"jobs", "Background jobs; see docs/reference/jobs.md."},
 	{"log", "The server log, written to standard error."},
 	{"audit", "The audit log: one line of JSON for each client or admin request."},
@@ -61,13 +61,13 @@ func (c *Config) keySpecs() []keySpec {
 			"Storage capacity of this node, used by init and join: 500G, 1.5T, 2Ti.\n0: the disk size minus the " +
 				"reserve."},
 
-		{"data.folder", &c.Data.Folder,
+		{"data.dir", &c.Data.Dir,
 			"The data directory. It holds the metadata, the node key, the admin socket and, by\ndefault, the " +
 				"blocks. The first start creates it, accessible only to its owner."},
-		{"data.blocks", &c.Data.Blocks,
+		{"data.block_dir", &c.Data.BlockDir,
 			"Directory for the blocks, to store them on a separate disk."},
 		{"data.disks", &c.Data.Disks,
-			"Block directories on several disks, instead of data.blocks. Blocks are spread in\nproportion to " +
+			"Block directories on several disks, instead of data.block_dir. Blocks are spread in\nproportion to " +
 				"disk size, or to an explicit capacity: \"/mnt/b=4T\". A disk with\n\"=0\" is drained " +
 				"onto the others; see granary scrub status."},
 		{"data.reserve", &c.Data.Reserve,
@@ -78,7 +78,7 @@ func (c *Config) keySpecs() []keySpec {
 				"data."},
 
 		{"encryption.key_file", &c.Encryption.KeyFile,
-			"File with the master key, outside the data directory. Generate a key with granary\nconfig key. To " +
+			"File with the master key, outside the data directory. Generate a key with granary\nconfig keygen. To " +
 				"rotate, add the new key above the old ones and restart.\nEmpty: no encryption. " +
 				"Encryption can be enabled only on an empty data directory."},
 
@@ -109,14 +109,14 @@ func (c *Config) keySpecs() []keySpec {
 				"s3.domains. A renewed file is reloaded without a restart."},
 		{"s3.tls_key", &c.S3.TLSKey,
 			"Private key of the certificate, in PEM. It must not be world-readable."},
-		{"s3.plain_http", &c.S3.PlainHTTP,
+		{"s3.allow_http", &c.S3.AllowHTTP,
 			"Allow S3, K2V and websites without TLS on non-loopback addresses. Anyone on the\nnetwork path can " +
 				"then read the data."},
 		{"s3.trusted_proxies", &c.S3.TrustedProxies,
 			"Addresses or networks of reverse proxies in front of any endpoint. They may use\nplain HTTP, and " +
 				"are trusted to report the client's address through\nX-Forwarded-For and " +
 				"X-Forwarded-Proto, or through the PROXY protocol."},
-		{"s3.header_max", &c.S3.HeaderMax,
+		{"s3.max_header_size", &c.S3.MaxHeaderSize,
 			"Maximum size of a request's headers."},
 		{"s3.header_timeout", &c.S3.HeaderTimeout,
 			"Timeout for receiving a request's headers."},
@@ -124,7 +124,7 @@ func (c *Config) keySpecs() []keySpec {
 			"A client that neither sends nor receives data for this long is disconnected."},
 		{"s3.idle_timeout", &c.S3.IdleTimeout,
 			"How long an idle connection stays open between requests."},
-		{"s3.connections_max", &c.S3.ConnectionsMax,
+		{"s3.max_connections", &c.S3.MaxConnections,
 			"Maximum number of concurrent client connections. One address can use at most three\nquarters of " +
 				"them. At the limit, idle connections are closed."},
 		{"s3.request_rate", &c.S3.RequestRate,
@@ -132,12 +132,12 @@ func (c *Config) keySpecs() []keySpec {
 				"Excess requests get SlowDown. 0: no limit."},
 		{"s3.byte_rate", &c.S3.ByteRate,
 			"Bytes per second that each client may send and receive. 0: no limit."},
-		{"s3.buckets_max", &c.S3.BucketsMax,
+		{"s3.max_buckets", &c.S3.MaxBuckets,
 			"Maximum number of buckets that an access key may create through S3. 0: no limit."},
 
 		{"k2v.listen", &c.K2V.Listen,
 			"Listen address for K2V clients. Empty: disabled (127.0.0.1:3904 with --dev)."},
-		{"k2v.value_max", &c.K2V.ValueMax,
+		{"k2v.max_value_size", &c.K2V.MaxValueSize,
 			"Maximum size of a value. With n replicas, the concurrent values that one replica\nwrites to an " +
 				"item are limited to 3.5Mi / n in total: 1.1Mi with 3 replicas."},
 
@@ -150,7 +150,7 @@ func (c *Config) keySpecs() []keySpec {
 			"Host names under which no bucket is served, such as \"www.example.org\" or\n\"*.example.org\". " +
 				"Host names used elsewhere in this file are always reserved."},
 		{"web.tls_cert", &c.Web.TLSCert,
-			"Certificate chain in PEM. Empty: plain HTTP, see s3.plain_http. \"acme\": obtained\nfrom [acme]."},
+			"Certificate chain in PEM. Empty: plain HTTP, see s3.allow_http. \"acme\": obtained\nfrom [acme]."},
 		{"web.tls_key", &c.Web.TLSKey,
 			"Private key of the certificate, in PEM."},
 		{"web.http_listen", &c.Web.HTTPListen,
@@ -160,9 +160,9 @@ func (c *Config) keySpecs() []keySpec {
 			"Contact address for the certificate authority. Setting it accepts the authority's\nterms of service."},
 		{"acme.directory", &c.ACME.Directory,
 			"ACME directory URL of Let's Encrypt or of your own certificate authority."},
-		{"acme.root", &c.ACME.Root,
+		{"acme.ca_file", &c.ACME.CAFile,
 			"Root certificates of your own certificate authority, in PEM. Empty: the system roots."},
-		{"acme.tenant_names_max", &c.ACME.TenantNamesMax,
+		{"acme.max_tenant_names", &c.ACME.MaxTenantNames,
 			"Maximum number of new bucket host names that get certificates per week. One access\nkey can use " +
 				"half. Keep it below the authority's rate limit, so that certificates\nfor your own host " +
 				"names can still be issued."},
@@ -191,16 +191,16 @@ func (c *Config) keySpecs() []keySpec {
 				"writes, or all of the node's metadata."},
 		{"metadata.snapshot_every", &c.Metadata.SnapshotEvery,
 			"Interval between snapshots of the metadata store. They are kept in the data\ndirectory for granary " +
-				"restore. An unchanged store is skipped, and one above 64 MiB\nis copied at most every 6h. " +
+				"snapshot restore. An unchanged store is skipped, and one above\n64 MiB is copied at most every 6h. " +
 				"0s: no periodic snapshots."},
 		{"metadata.snapshots", &c.Metadata.Snapshots,
 			"Number of snapshots to keep. Each is at most as large as the metadata store.\n0: no snapshots."},
 
-		{"reclaim.request_max", &c.Reclaim.RequestMax,
+		{"gc.max_request_duration", &c.GC.MaxRequestDuration,
 			"Maximum duration of an upload or download. Overwritten and deleted data is kept\nfor two to three " +
 				"times as long, because a request may still be reading it."},
 
-		{"jobs.speeds", &c.Jobs.Speeds,
+		{"jobs.speed_limits", &c.Jobs.Speeds,
 			"Speed limits that replace the defaults, in bytes per second, such as\n[\"resync=200M\", " +
 				"\"scrub=50M\"]. \"resync=0\" or \"resync=unlimited\" removes a limit."},
 
@@ -214,7 +214,7 @@ func (c *Config) keySpecs() []keySpec {
 
 		{"audit.file", &c.Audit.File,
 			"Destination of the audit log: a file path, or syslog. Empty: disabled."},
-		{"audit.size_max", &c.Audit.SizeMax,
+		{"audit.max_size", &c.Audit.MaxSize,
 			"Size at which the file is rotated. Rotated files have a timestamp in their name."},
 		{"audit.keep", &c.Audit.Keep,
 			"Number of rotated files to keep. 0: all."},

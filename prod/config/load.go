@@ -100,7 +100,7 @@ func Load(src Sources) (*Loaded, error) {
 
 // pathKeys maps each key whose value is a path to the keyword that it accepts instead of a path, if any.
 var pathKeys = map[string]string{
-	"data.folder": "", "data.blocks": "", "encryption.key_file": "", "acme.root": "", "audit.file": Syslog,
+	"data.dir": "", "data.block_dir": "", "encryption.key_file": "", "acme.ca_file": "", "audit.file": Syslog,
 	"s3.tls_cert": ACME, "s3.tls_key": "",
 	"web.tls_cert": ACME, "web.tls_key": "",
 	"admin.tls_cert": ACME, "admin.tls_key": "",
@@ -133,7 +133,7 @@ func (l *loader) resolvePath(key, path string) string {
 	if l.out.File != "" && strings.HasPrefix(l.out.origin[key], l.out.File+":") {
 		return filepath.Join(filepath.Dir(l.out.File), path)
 	}
-	if key == "data.folder" {
+	if key == "data.dir" {
 		return path
 	}
 	absolute, err := filepath.Abs(path)

@@ -40,7 +40,7 @@ type Mail struct {
 	RelayPasswordFile string
 	TLSCert           string
 	TLSKey            string
-	MessageMax        Size
+	MaxMessageSize    Size
 	KeepDeleted       time.Duration
 }
 
@@ -138,7 +138,7 @@ func (m *Mail) keySpecs() []keySpec {
 				"[acme] for mail.host; web.tls_cert or s3.tls_cert must also be \"acme\"."},
 		{"mail.tls_key", &m.TLSKey,
 			"Private key of the certificate, in PEM."},
-		{"mail.message_max", &m.MessageMax,
+		{"mail.max_message_size", &m.MaxMessageSize,
 			"Maximum size of a message."},
 		{"mail.keep_deleted", &m.KeepDeleted,
 			"How long deleted messages can be recovered with granary mail restore. Use the same\nvalue on all " +
@@ -166,7 +166,7 @@ func (l *loader) validateMail(m Mail) {
 	l.recordKeyError("mail.lmtp_from", err)
 	_, err = m.RelayURL()
 	l.recordKeyError("mail.relay", err)
-	l.recordKeyError("mail.message_max", checkSizeRange(m.MessageMax, messageSizeMin, messageSizeMax))
+	l.recordKeyError("mail.max_message_size", checkSizeRange(m.MaxMessageSize, messageSizeMin, messageSizeMax))
 	if d := m.KeepDeleted; d < keepDeletedMin || d > keepDeletedMax {
 		l.recordKeyError("mail.keep_deleted", fmt.Errorf("%s: must be between %s and %s", shortDuration(d),
 			shortDuration(keepDeletedMin), shortDuration(keepDeletedMax)))

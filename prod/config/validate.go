@@ -33,7 +33,7 @@ const (
 	snapshotIntervalMin = time.Second
 	snapshotIntervalMax = 30 * 24 * time.Hour
 	snapshotsMax        = 1000
-	// requestTimeMin is the lower bound of reclaim.request_max. It exceeds the clock error between nodes and
+	// requestTimeMin is the lower bound of gc.max_request_duration. It exceeds the clock error between nodes and
 	// the longest write deadline.
 	requestTimeMin = time.Minute
 	requestTimeMax = 30 * 24 * time.Hour
@@ -63,13 +63,13 @@ func (l *loader) validateAll() {
 	l.recordKeyError("node.name", checkDisplayName(c.Node.Name))
 	l.recordKeyError("node.zone", checkDisplayName(c.Node.Zone))
 	l.recordKeyError("node.capacity", checkSizeRange(c.Node.Capacity, 0, 1<<60))
-	if c.Data.Folder == "" {
-		l.addError(l.originOf("data.folder"), "data.folder: must not be empty")
+	if c.Data.Dir == "" {
+		l.addError(l.originOf("data.dir"), "data.dir: must not be empty")
 	}
 	if _, err := c.Data.BlockDisks(); err != nil {
 		l.addError(l.originOf("data.disks"), "data.disks: %v", err)
-	} else if len(c.Data.Disks) > 0 && c.Data.Blocks != "" {
-		l.addError(l.originOf("data.disks"), "data.disks: cannot be combined with data.blocks: move that "+
+	} else if len(c.Data.Disks) > 0 && c.Data.BlockDir != "" {
+		l.addError(l.originOf("data.disks"), "data.disks: cannot be combined with data.block_dir: move that "+
 			"directory into data.disks")
 	}
 	l.recordKeyError("data.reserve", checkSizeRange(c.Data.Reserve, 0, 1<<60))
@@ -83,7 +83,7 @@ func (l *loader) validateAll() {
 	l.validateJobs(c.Jobs)
 	l.validateS3(c.S3)
 	l.recordKeyError("k2v.listen", checkListenAddr(c.K2V.Listen, true))
-	l.recordKeyError("k2v.value_max", checkSizeRange(c.K2V.ValueMax, valueSizeMin, valueSizeMax))
+	l.recordKeyError("k2v.max_value_size", checkSizeRange(c.K2V.MaxValueSize, valueSizeMin, valueSizeMax))
 	l.validateWeb(c.Web)
 	l.validateMail(c.Mail)
 	l.checkPlainHTTP("s3.listen", c.S3.Listen, c.S3.TLS())
@@ -92,14 +92,14 @@ func (l *loader) validateAll() {
 	if !strings.HasPrefix(c.ACME.Directory, "https://") {
 		l.addError(l.originOf("acme.directory"), "acme.directory: %.80q: expected an https:// URL", c.ACME.Directory)
 	}
-	if n := c.ACME.TenantNamesMax; n < 0 || n > tenantNamesMax {
-		l.addError(l.originOf("acme.tenant_names_max"), "acme.tenant_names_max: %d: must be between 0 and %d", n,
+	if n := c.ACME.MaxTenantNames; n < 0 || n > tenantNamesMax {
+		l.addError(l.originOf("acme.max_tenant_names"), "acme.max_tenant_names: %d: must be between 0 and %d", n,
 			tenantNamesMax)
 	}
 	l.validateAdmin(c.Admin)
 	l.validateAudit(c.Audit)
 	l.validateMetadata(c.Metadata)
-	l.validateReclaim(c.Reclaim)
+	l.validateGC(c.GC)
 	l.validateDev(c.Dev)
 	l.recordKeyError("log.level", checkOneOf(c.Log.Level, "debug", "info", "warn", "error"))
 	l.recordKeyError("log.format", checkOneOf(c.Log.Format, "text", "json"))
@@ -134,12 +134,12 @@ func (l *loader) validateS3(s S3) {
 	l.checkTLSPair("s3", s.TLSCert, s.TLSKey)
 	_, err = s.ParseTrustedProxies()
 	l.recordKeyError("s3.trusted_proxies", err)
-	l.recordKeyError("s3.header_max", checkSizeRange(s.HeaderMax, headerSizeMin, headerSizeMax))
+	l.recordKeyError("s3.max_header_size", checkSizeRange(s.MaxHeaderSize, headerSizeMin, headerSizeMax))
 	l.recordKeyError("s3.header_timeout", checkTimeout(s.HeaderTimeout))
 	l.recordKeyError("s3.stall_timeout", checkTimeout(s.StallTimeout))
 	l.recordKeyError("s3.idle_timeout", checkTimeout(s.IdleTimeout))
-	if n := s.ConnectionsMax; n < connectionsMin || n > connectionsMax {
-		l.addError(l.originOf("s3.connections_max"), "s3.connections_max: %d: must be between %d and %d", n,
+	if n := s.MaxConnections; n < connectionsMin || n > connectionsMax {
+		l.addError(l.originOf("s3.max_connections"), "s3.max_connections: %d: must be between %d and %d", n,
 			connectionsMin, connectionsMax)
 	}
 	if n := s.RequestRate; n < 0 || n > requestRateMax {
@@ -148,8 +148,8 @@ func (l *loader) validateS3(s S3) {
 	if s.ByteRate != 0 {
 		l.recordKeyError("s3.byte_rate", checkSizeRange(s.ByteRate, byteRateMin, byteRateMax))
 	}
-	if n := s.BucketsMax; n < 0 || n > bucketsMax {
-		l.addError(l.originOf("s3.buckets_max"), "s3.buckets_max: %d: must be between 0 and %d", n, bucketsMax)
+	if n := s.MaxBuckets; n < 0 || n > bucketsMax {
+		l.addError(l.originOf("s3.max_buckets"), "s3.max_buckets: %d: must be between 0 and %d", n, bucketsMax)
 	}
 }
 
@@ -161,7 +161,7 @@ func (l *loader) checkDomains(name string, domains []string) {
 	}
 }
 
-// tenantNamesMax is the upper bound of acme.tenant_names_max. A week's host names must fit in one small file.
+// tenantNamesMax is the upper bound of acme.max_tenant_names. A week's host names must fit in one small file.
 const tenantNamesMax = 200
 
 func (l *loader) validateWeb(w Web) {
@@ -178,9 +178,9 @@ func (l *loader) validateWeb(w Web) {
 	}
 }
 
-func (l *loader) validateReclaim(r Reclaim) {
-	if d := r.RequestMax; d < requestTimeMin || d > requestTimeMax {
-		l.addError(l.originOf("reclaim.request_max"), "reclaim.request_max: %v: must be between %v and %v", d,
+func (l *loader) validateGC(r GC) {
+	if d := r.MaxRequestDuration; d < requestTimeMin || d > requestTimeMax {
+		l.addError(l.originOf("gc.max_request_duration"), "gc.max_request_duration: %v: must be between %v and %v", d,
 			requestTimeMin, requestTimeMax)
 	}
 }
@@ -193,7 +193,7 @@ func (l *loader) validateDev(d Dev) {
 }
 
 func (l *loader) validateAudit(a Audit) {
-	l.recordKeyError("audit.size_max", checkSizeRange(a.SizeMax, auditSizeMin, auditSizeMax))
+	l.recordKeyError("audit.max_size", checkSizeRange(a.MaxSize, auditSizeMin, auditSizeMax))
 	if a.Keep < 0 || a.Keep > auditKeepMax {
 		l.addError(l.originOf("audit.keep"), "audit.keep: %d: must be between 0 and %d", a.Keep, auditKeepMax)
 	}
@@ -252,7 +252,7 @@ func (l *loader) checkTLSPair(section, cert, key string) {
 // configured.
 func (l *loader) checkPlainHTTP(name, addr string, tls bool) {
 	s := l.out.S3
-	if tls || s.PlainHTTP || len(s.TrustedProxies) > 0 || !hasPort(addr) || IsLoopback(addr) {
+	if tls || s.AllowHTTP || len(s.TrustedProxies) > 0 || !hasPort(addr) || IsLoopback(addr) {
 		return
 	}
 	cert := "s3.tls_cert"
@@ -260,8 +260,8 @@ func (l *loader) checkPlainHTTP(name, addr string, tls bool) {
 		cert = "web.tls_cert"
 	}
 	l.addError(l.originOf(name), "%s: %s is not a loopback address, and plain HTTP can be read by anyone on the "+
-		"network path: set %s, list your reverse proxy in s3.trusted_proxies, or set s3.plain_http = true "+
-		"(--plain-http)", name, addr, cert)
+		"network path: set %s, list your reverse proxy in s3.trusted_proxies, or set s3.allow_http = true "+
+		"(--allow-http)", name, addr, cert)
 }
 
 func checkDisplayName(s string) error {

@@ -105,7 +105,7 @@ func TestTokenCannotSilenceAlertsUnderObjectLock(t *testing.T) {
 func TestMetricsNameBucketsOnlyWithToken(t *testing.T) {
 	h := startHousehold(t)
 	token := h.createToken(t, h.operator, "prometheus", "metrics")
-	h.meter.Gauge("copy_waiting", 1, "bucket", DevBucket)
+	h.meter.Gauge("replication_pending_changes", 1, "bucket", DevBucket)
 	for header, want := range map[string]bool{"": false, "Authorization: Bearer " + token.bearer: true} {
 		got := sendExpecting(t, 200, "GET", token.base+"/metrics", header, "")
 		if strings.Contains(got, DevBucket+`"`) != want || !strings.Contains(got, "granary_ready") {

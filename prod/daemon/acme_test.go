@@ -84,8 +84,8 @@ func TestACME(t *testing.T) {
 	ds := startThreeDaemons(t, func(_ int, c *config.Config) {
 		c.Web = config.Web{Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Domains: []string{"web.example"},
 			TLSCert: config.ACME}
-		c.ACME = config.CertAuthority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, Root: a.root,
-			TenantNamesMax: 6}
+		c.ACME = config.CertAuthority{Email: "me@web.example", Directory: a.URL + wfe.DirectoryPath, CAFile: a.root,
+			MaxTenantNames: 6}
 		c.S3.Domains = []string{"s3.example"}
 		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
 	})

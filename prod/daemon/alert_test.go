@@ -87,7 +87,7 @@ func TestAlertDestinationIsSecretAndBackedUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	call(200, "POST", "backup", string(entry))
+	call(200, "POST", "backup/restore", string(entry))
 	if call(200, "POST", "alerts/phone/test", ""); received.Load() == 0 {
 		t.Error("the webhook received nothing")
 	}

@@ -90,4 +90,4 @@ func TestAudit(t *testing.T) {
 
 // wrongKey is the filter for fail2ban in docs/how-to/audit-log.md, with an address for <HOST>.
 var wrongKey = regexp.MustCompile(
-	`"from":"\[?127\.0\.0\.1\]?:\d+","key":"[^"]+","verified":false,.*"status":403`)
+	`"client_address":"\[?127\.0\.0\.1\]?:\d+","key":"[^"]+","verified":false,.*"status":403`)

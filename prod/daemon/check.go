@@ -82,7 +82,7 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	case checkErr != nil:
 		return nil, checkErr
 	case errors.Is(err, fs.ErrNotExist):
-		result.AddFault("the metadata store %s is missing: restore a snapshot with granary restore",
+		result.AddFault("the metadata store %s is missing: restore a snapshot with granary snapshot restore",
 			f.filePath(metadataName))
 	case err != nil:
 		result.AddFault("%w", err)

@@ -50,7 +50,7 @@ func faultsOf(t *testing.T, c config.Config) []string {
 // TestCheck checks that Check reports the faults of a damaged data directory, and none for an intact one.
 func TestCheck(t *testing.T) {
 	opts := newPopulatedStore(t)
-	folder := opts.Config.Data.Folder
+	folder := opts.Config.Data.Dir
 	found, err := CheckDataDir(context.Background(), opts.Config, CheckOptions{Content: true, Leaks: true})
 	if err != nil || found.Faulty != 0 || found.Blocks.Blocks == 0 || found.Metadata.Keys != found.Records {
 		t.Fatalf("%+v, %v", found, err)
@@ -103,7 +103,7 @@ func TestCheck(t *testing.T) {
 		t.Errorf("an object's rows are gone: want %q in %q", want, text)
 	}
 	empty := opts.Config
-	empty.Data.Folder = t.TempDir()
+	empty.Data.Dir = t.TempDir()
 	if _, err := CheckDataDir(context.Background(), empty, CheckOptions{}); !errors.Is(err, ErrNotDataDir) {
 		t.Errorf("an empty folder: %v", err)
 	}
@@ -114,7 +114,7 @@ func deleteObjectRows(t *testing.T, opts Options, object string) {
 	t.Helper()
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
-	store, err := bolt.Open(env, filepath.Join(opts.Config.Data.Folder, metadataName), bolt.DefaultOptions())
+	store, err := bolt.Open(env, filepath.Join(opts.Config.Data.Dir, metadataName), bolt.DefaultOptions())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -133,7 +133,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 		return nil, explainStartError(opts.Config, err)
 	}
 	d.startServers()
-	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Folder,
+	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Dir,
 		"node", d.env.Self().Short(), "took", time.Since(d.startTime).Round(time.Millisecond))
 	return d, nil
 }
@@ -146,7 +146,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
 	}
-	if d.dir, err = openDataDir(c.Data.Folder, kind); err != nil {
+	if d.dir, err = openDataDir(c.Data.Dir, kind); err != nil {
 		return err
 	}
 	d.ballast = newBallast(d.dir.path, d.log)
@@ -191,16 +191,16 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("bandwidth limits: %w", err)
 	}
-	gc := table.GCForRequestMax(c.Reclaim.RequestMax)
+	gc := table.GCForRequestMax(c.GC.MaxRequestDuration)
 	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk,
 		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
-		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.ValueMax),
+		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.MaxValueSize),
 		CheckFreeSpace: d.space.check, CheckRepairSpace: d.space.checkRepair,
 		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
-		BucketsMax: c.S3.BucketsMax, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
+		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
 		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
@@ -291,7 +291,7 @@ func (d *Daemon) openBlockDisks() (err error) {
 // singleDiskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
 // start, or zero on the first start.
 func (f *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
-	opts := diskfs.Options{Root: c.Blocks, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
+	opts := diskfs.Options{Root: c.BlockDir, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
 	opts.Root = cmp.Or(opts.Root, f.filePath(blocksName))
 	raw, err := os.ReadFile(f.filePath(diskName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -329,7 +329,7 @@ func (d *Daemon) startServers() {
 	}
 	d.serveMail()
 	d.serveWeb()
-	limits.HeaderMax = 64 << 10
+	limits.MaxHeaderSize = 64 << 10
 	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(asSecure(h.WithoutAuth())), limits))
 	if d.listeners.admin != nil {
 		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3,
@@ -404,11 +404,11 @@ func (d *Daemon) registerGauges() {
 		func() float64 { return float64(d.snapshots.totalBytes()) })
 	g("metadata_free_bytes", "Unused space inside the metadata store, in bytes.",
 		func() float64 { return float64(d.kv.Stats().FreeBytes) })
-	g("metadata_queued", "Number of metadata updates waiting for the next commit.",
+	g("metadata_queued_updates", "Number of metadata updates waiting for the next commit.",
 		func() float64 { return float64(d.kv.Stats().Queued) })
-	g("metadata_commits", "Number of metadata commits since the node started.",
+	d.meter.RegisterCounterFunc("metadata_commits_total", "Number of metadata commits since the node started.",
 		func() float64 { return float64(d.kv.Stats().Commits) })
-	g("metadata_updates", "Number of metadata updates since the node started.",
+	d.meter.RegisterCounterFunc("metadata_updates_total", "Number of metadata updates since the node started.",
 		func() float64 { return float64(d.kv.Stats().Updates) })
 	g("disk_total_bytes", "Total size of the block disks, in bytes.",
 		func() float64 { return float64(d.collectProcessInfo(d.env.Background()).DiskTotal) })
@@ -505,7 +505,7 @@ func dialAddress(a net.Addr) string {
 // allowsPlainHTTP reports whether remote clients may use an S3 or K2V listener without TLS.
 func (d *Daemon) allowsPlainHTTP(l net.Listener) bool {
 	c := d.opts.Config.S3
-	return c.PlainHTTP && !c.TLS() && !config.IsLoopback(l.Addr().String())
+	return c.AllowHTTP && !c.TLS() && !config.IsLoopback(l.Addr().String())
 }
 
 // onBrokenInvariant logs an invariant violation and terminates the process.
@@ -570,9 +570,9 @@ func (d *Daemon) AdminAddr() string {
 
 // DataDir returns the absolute path of the data directory.
 func (d *Daemon) DataDir() string {
-	path, err := filepath.Abs(d.opts.Config.Data.Folder)
+	path, err := filepath.Abs(d.opts.Config.Data.Dir)
 	if err != nil {
-		return d.opts.Config.Data.Folder
+		return d.opts.Config.Data.Dir
 	}
 	return path
 }

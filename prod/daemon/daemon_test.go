@@ -50,7 +50,7 @@ func (l *logBuffer) String() string {
 // options are those of a --dev store in a folder, on free ports, that does not wait for the disk.
 func options(folder string) Options {
 	c := config.Default()
-	c.Data.Folder, c.S3.Listen = folder, "127.0.0.1:0"
+	c.Data.Dir, c.S3.Listen = folder, "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
 	return Options{Config: c, Dev: true, Version: "test", Log: &logBuffer{},
 		Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }}
@@ -128,8 +128,8 @@ func TestDev(t *testing.T) {
 	}
 	if code, text := get(t, overSocket(d), "http://x/metrics"); code != 200 ||
 		!strings.Contains(text, `granary_s3_requests_total{operation="PutObject",status="200"} 2`) ||
-		!strings.Contains(text, `granary_job_speed_bytes{job="scrub"} 1.6777216e+07`) ||
-		!strings.Contains(text, `granary_job_blocked{job="scrub"} 0`) ||
+		!strings.Contains(text, `granary_job_speed_limit_bytes_per_second{name="scrub"} 1.6777216e+07`) ||
+		!strings.Contains(text, `granary_job_blocked{name="scrub"} 0`) ||
 		!strings.Contains(text, "granary_disk_free_bytes") {
 		t.Errorf("metrics: %d %.300s", code, text)
 	}
@@ -444,7 +444,7 @@ func TestStartFails(t *testing.T) {
 			o.Config.S3.TLSCert, o.Config.S3.TLSKey = "none", "none"
 		},
 		"peers.listen": func(o *Options) {
-			o.Config.Data.Folder, o.Dev = t.TempDir(), false
+			o.Config.Data.Dir, o.Dev = t.TempDir(), false
 			o.Config.Peers.Listen = taken.Addr().String()
 		},
 	} {

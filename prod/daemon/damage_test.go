@@ -15,7 +15,7 @@ import (
 func TestDamagedMetadataNamesRemedy(t *testing.T) {
 	testtier.SkipIfShort(t)
 	opts := newPopulatedStore(t)
-	path := filepath.Join(opts.Config.Data.Folder, metadataName)
+	path := filepath.Join(opts.Config.Data.Dir, metadataName)
 	startDamaged := func(content []byte) string {
 		t.Helper()
 		if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -46,7 +46,7 @@ func TestDamagedMetadataNamesRemedy(t *testing.T) {
 	var named []string
 	for _, content := range [][]byte{intact[:5000], noise, append(intact[:headers:headers], noise...)} {
 		text := startDamaged(content)
-		if named = regexp.MustCompile(`granary restore (\S+)\n`).FindStringSubmatch(text); named == nil {
+		if named = regexp.MustCompile(`granary snapshot restore (\S+)\n`).FindStringSubmatch(text); named == nil {
 			t.Fatalf("no snapshot is named: %s", text)
 		}
 	}

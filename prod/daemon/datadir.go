@@ -128,7 +128,7 @@ func (f *dataDir) writeFormat(kind string) error {
 //
 // Errors: ErrNotDataDir, ErrInUse, ErrFormat, ErrWrongEncryptionKey, ErrWrongOwner, or a file system error.
 func lockExistingDataDir(c config.Config) (*dataDir, error) {
-	path := c.Data.Folder
+	path := c.Data.Dir
 	kind, err := readDataDirKind(path)
 	if err == nil && kind == "" {
 		err = fmt.Errorf("%w: it has no %s file", ErrNotDataDir, formatName)

@@ -75,12 +75,12 @@ func (s *multiDiskStore) settle(ctx context.Context, d *Daemon) admin.ScrubStatu
 		} else if err := json.Unmarshal([]byte(text), &scrubs); err != nil {
 			s.t.Fatal(err)
 		}
-		if scrubs.Now != nil && scrubs.Now.Ended != nil {
+		if scrubs.Current != nil && scrubs.Current.Ended != nil {
 			return scrubs
 		}
 		select {
 		case <-ctx.Done():
-			s.t.Fatalf("%+v\n%v", scrubs.Now, s.opts.Log)
+			s.t.Fatalf("%+v\n%v", scrubs.Current, s.opts.Log)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
@@ -110,7 +110,7 @@ func TestSeveralDisks(t *testing.T) {
 	s.opts.Config.Data.Disks = []string{a + "=1T", b + "=1T", c + "=1T"}
 	s.run(func(ctx context.Context, d *Daemon, cl *minio.Client) {
 		moved := int64(0)
-		for _, disk := range s.settle(ctx, d).Now.Disks {
+		for _, disk := range s.settle(ctx, d).Current.Disks {
 			moved += disk.Moved
 		}
 		if moved == 0 || countFiles(t, b)+countFiles(t, c) != int(moved) || countFiles(t, a) != 12-int(moved) {
@@ -231,7 +231,7 @@ func TestAbsentDisks(t *testing.T) {
 			t.Errorf("faults %q do not name %s", found.Faults, disk)
 		}
 	}
-	name := listSnapshotNames(t, s.opts.Config.Data.Folder)[0]
+	name := listSnapshotNames(t, s.opts.Config.Data.Dir)[0]
 	_, err = RestoreSnapshot(ctx, s.opts.Config, name)
 	if !errors.Is(err, ErrDisksMissing) || !strings.Contains(err.Error(), disks[1]) ||
 		!strings.Contains(err.Error(), disks[2]) {

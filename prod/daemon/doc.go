@@ -11,7 +11,7 @@
 //	snapshots/     metadata snapshots, and stores replaced by a restore
 //	DISK           the ID of the block disk, so that an empty mount point is not mistaken for it
 //	DISKS          replaces DISK if data.disks is set: the ID and directory of each disk
-//	blocks/        the block disk, unless data.blocks is set
+//	blocks/        the block disk, unless data.block_dir is set
 //	dev.json       the credentials of a --dev store
 //	admin.sock     the admin API, while the process runs
 //	granary.toml   the configuration, if init or join wrote one

@@ -115,7 +115,7 @@ func TestEncryption(t *testing.T) {
 		all := secrets()
 		opts := options(filepath.Join(t.TempDir(), "data"))
 		opts.Config.Encryption.KeyFile = file
-		folder := opts.Config.Data.Folder
+		folder := opts.Config.Data.Dir
 		opts.Config.Data.Disks = []string{filepath.Join(folder, "a"), filepath.Join(folder, "b")}
 		d := start(t, opts)
 		storeSecrets(t, d, all)
@@ -204,7 +204,7 @@ func TestEncryptionKeys(t *testing.T) {
 			t.Errorf("%s: check works", step.name)
 		}
 	}
-	inside, link := filepath.Join(opts.Config.Data.Folder, "key"), filepath.Join(t.TempDir(), "key")
+	inside, link := filepath.Join(opts.Config.Data.Dir, "key"), filepath.Join(t.TempDir(), "key")
 	if err := errors.Join(os.Rename(keyFile(t, next), inside), os.Symlink(inside, link)); err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func TestEncryptedDisk(t *testing.T) {
 		blocks := filepath.Join(t.TempDir(), "blocks")
 		at := func(file string) Options {
 			opts := options(filepath.Join(t.TempDir(), "data"))
-			opts.Config.Data.Blocks, opts.Config.Encryption.KeyFile = blocks, file
+			opts.Config.Data.BlockDir, opts.Config.Encryption.KeyFile = blocks, file
 			return opts
 		}
 		start(t, at(c.filled)).StopWithShortTimeout()
@@ -244,7 +244,7 @@ func TestEncryptedDisk(t *testing.T) {
 func TestEncryptionOfCluster(t *testing.T) {
 	folders := map[int]string{}
 	ds := startThreeDaemons(t, func(i int, c *config.Config) {
-		folders[i] = c.Data.Folder
+		folders[i] = c.Data.Dir
 		if i > 0 {
 			c.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())
 		}
@@ -277,8 +277,8 @@ func TestEncryptionOfCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	last.Config.Data.Folder, last.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.GenerateMasterKey())
-	if err := os.WriteFile(filepath.Join(last.Config.Data.Folder, keyName), identity, 0o600); err != nil {
+	last.Config.Data.Dir, last.Config.Encryption.KeyFile = t.TempDir(), keyFile(t, encryption.GenerateMasterKey())
+	if err := os.WriteFile(filepath.Join(last.Config.Data.Dir, keyName), identity, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	d := start(t, last)

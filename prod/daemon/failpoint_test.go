@@ -28,7 +28,7 @@ func enable(t *testing.T, name string) (off func()) {
 // remain intact.
 func TestInterruptedRestore(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
-	data, ctx := opts.Config.Data.Folder, context.Background()
+	data, ctx := opts.Config.Data.Dir, context.Background()
 	d := start(t, opts)
 	putInline(t, d, "large")
 	if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {

@@ -23,7 +23,7 @@ func (d *Daemon) registerHealthGauges() {
 	ofCluster("partitions_degraded", "Number of partitions with fewer reachable in-sync replicas than the "+
 		"layout requires.",
 		func(s health.ClusterSurvey) float64 { return float64(s.DegradedPartitions()) })
-	ofCluster("room_bytes", "Bytes that clients can still store before the first node is full.",
+	ofCluster("cluster_free_bytes", "Bytes that clients can still store before the first node is full.",
 		func(s health.ClusterSurvey) float64 { return float64(s.Space().Free) })
 	ofNode := func(name, help string, f func(health.SpaceUsage) int64) {
 		d.meter.RegisterGaugeFunc(name, help, func() float64 {
@@ -67,7 +67,7 @@ func (d *Daemon) yieldVerificationMetrics(yield func(string, []float64) bool) {
 	}
 	row := func(name string, r *verify.Report) bool {
 		return r == nil ||
-			yield(name, []float64{float64(r.Ended.Unix()), float64(r.ObjectsWithFewerCopies(r.CopiesWanted)),
+			yield(name, []float64{float64(r.Ended.Unix()), float64(r.ObjectsWithFewerCopies(r.Replicas)),
 				float64(r.ObjectsWithFewerCopies(1))})
 	}
 	if row("last", last) {

@@ -11,12 +11,12 @@ import (
 func applyJobSpeeds(jobs *job.Registry, c config.Jobs) error {
 	limits, err := c.SpeedLimits()
 	if err != nil {
-		return fmt.Errorf("jobs.speeds: %w", err)
+		return fmt.Errorf("jobs.speed_limits: %w", err)
 	}
 	for name, speed := range limits {
 		j := jobs.Find(name)
 		if j == nil {
-			return fmt.Errorf("jobs.speeds: this node has no job named %q", name)
+			return fmt.Errorf("jobs.speed_limits: this node has no job named %q", name)
 		}
 		j.SetSpeedLimit(speed)
 	}

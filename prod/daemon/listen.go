@@ -80,12 +80,12 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 		return l, fmt.Errorf("s3.trusted_proxies: %w", err)
 	}
 	if l.s3, err = l.listenTCP("S3", "s3.listen", c.S3.Listen, c.S3.TLSCert, c.S3.TLSKey, http1,
-		l.newConnLimiter("s3", c.S3.ConnectionsMax)); err != nil {
+		l.newConnLimiter("s3", c.S3.MaxConnections)); err != nil {
 		return l, err
 	}
 	if c.K2V.Listen != "" {
 		if l.k2v, err = l.listenTCP("K2V", "k2v.listen", c.K2V.Listen, c.S3.TLSCert, c.S3.TLSKey, http1,
-			l.newConnLimiter("k2v", c.S3.ConnectionsMax)); err != nil {
+			l.newConnLimiter("k2v", c.S3.MaxConnections)); err != nil {
 			return l, err
 		}
 	}
@@ -231,10 +231,10 @@ func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.S
 	protocols.SetHTTP1(true)
 	return &http.Server{
 		Handler: &clientGuardHandler{env: d.env, next: h, stallTimeout: s.StallTimeout, proxies: d.listeners.proxies,
-			allowPlainHTTP: s.PlainHTTP},
+			allowPlainHTTP: s.AllowHTTP},
 		ReadHeaderTimeout: s.HeaderTimeout,
 		IdleTimeout:       s.IdleTimeout,
-		MaxHeaderBytes:    int(s.HeaderMax),
+		MaxHeaderBytes:    int(s.MaxHeaderSize),
 		Protocols:         protocols,
 		ErrorLog:          log.New(d.log.LineWriter(name+" connection"), "", 0),
 		BaseContext:       func(net.Listener) context.Context { return d.env.Background() },

@@ -39,7 +39,7 @@ func (l *listeners) listenMail(c config.Config) (err error) {
 			return err
 		}
 		l.mail[setting.Protocol] = &inbound.Listener{Listener: raw,
-			Limiter: l.newConnLimiter(setting.Protocol, c.S3.ConnectionsMax)}
+			Limiter: l.newConnLimiter(setting.Protocol, c.S3.MaxConnections)}
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (d *Daemon) serveMail() {
 	}
 	c, env := d.opts.Config.Mail, d.mail.Env
 	store := mail.NewStoreConfig(env, d.mail.Gateway)
-	store.MessageMax, store.KeepDeleted = int64(c.MessageMax), c.KeepDeleted
+	store.MessageMax, store.KeepDeleted = int64(c.MaxMessageSize), c.KeepDeleted
 	store.ConfirmedDate = d.node.Clock().Confirmed
 	store.CheckUpgrade = func() error { return d.node.Cluster().RequireFeatureLevel(membership.LevelMailFiling) }
 	d.mail.config.Store = coremail.New(env, store)
@@ -197,7 +197,7 @@ func (m *mailService) stop(ctx context.Context) error {
 func (d *Daemon) MailSettings() admin.MailConfig {
 	c := d.opts.Config.Mail
 	m := admin.MailConfig{Host: d.mailHost(), Listen: map[string]string{},
-		MessageMax: int64(c.MessageMax), KeepDeletedSeconds: int64(c.KeepDeleted.Seconds())}
+		MessageMax: int64(c.MaxMessageSize), KeepDeletedSeconds: int64(c.KeepDeleted.Seconds())}
 	for protocol, l := range d.listeners.mail {
 		m.Listen[protocol] = l.Addr().String()
 	}

@@ -37,7 +37,7 @@ func TestWebhook(t *testing.T) {
 	d := start(t, options(t.TempDir()))
 	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, "PUT", "http://x/v1/buckets/"+DevBucket+"/notification",
+	r, err := http.NewRequestWithContext(ctx, "PUT", "http://x/v1/buckets/"+DevBucket+"/notifications",
 		strings.NewReader(`{"url":"`+hook.URL+`"}`))
 	if err != nil {
 		t.Fatal(err)

@@ -48,9 +48,9 @@ func CheckConfigFiles(c config.Config) error {
 			add("audit.file", log.Close())
 		}
 	} else if c.Audit.File != "" {
-		add("audit.file", checkWritableFile(c.Audit.File, c.Data.Folder))
+		add("audit.file", checkWritableFile(c.Audit.File, c.Data.Dir))
 	}
-	_, rootErr := acme.LoadRoots(c.ACME.Root)
+	_, rootErr := acme.LoadRoots(c.ACME.CAFile)
 	_, relayErr := loadRelay(c.Mail)
 	return errors.Join(append(errs, rootErr, relayErr, checkDataDirUsable(c))...)
 }
@@ -105,7 +105,7 @@ func checkCreatableDir(parent string) error {
 
 // checkDataDirUsable checks the data directory's format, the encryption key and the block disks against each other.
 func checkDataDirUsable(c config.Config) error {
-	f := &dataDir{path: c.Data.Folder}
+	f := &dataDir{path: c.Data.Dir}
 	kind, err := readDataDirKind(f.path)
 	if err != nil {
 		return fmt.Errorf("data directory %s: %w", f.path, err)
@@ -183,9 +183,9 @@ func (d *Daemon) checkRestart(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if then, err := os.Stat(next.Data.Folder); err != nil || !os.SameFile(now, then) {
-		return fmt.Errorf("data.folder is %s, but this node's data is in %s: to move the data, stop the node first",
-			next.Data.Folder, d.dir.path)
+	if then, err := os.Stat(next.Data.Dir); err != nil || !os.SameFile(now, then) {
+		return fmt.Errorf("data.dir is %s, but this node's data is in %s: to move the data, stop the node first",
+			next.Data.Dir, d.dir.path)
 	}
 	running := d.opts.Config
 	running.Admin.Listen = d.AdminAddr()

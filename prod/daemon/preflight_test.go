@@ -22,7 +22,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	blocks := filepath.Join(opts.Config.Data.Folder, blocksName)
+	blocks := filepath.Join(opts.Config.Data.Dir, blocksName)
 	for _, tt := range []struct {
 		want   string // in the error; empty for none
 		change func(*config.Config)
@@ -35,7 +35,7 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		{"mail.relay_password_file", func(c *config.Config) {
 			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
 		}},
-		{"check that it is mounted", func(c *config.Config) { c.Data.Blocks = missing }},
+		{"check that it is mounted", func(c *config.Config) { c.Data.BlockDir = missing }},
 		{"cannot write to /proc", func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
 		{"unrelated files", func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
 		{"", func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
@@ -69,10 +69,10 @@ func TestCheckRestart(t *testing.T) {
 	}
 	foreign := strings.Replace(ports[0], "127.0.0.1", "192.0.2.1", 1) // not an address of this machine
 	d := &Daemon{opts: options(t.TempDir()), listeners: &listeners{}}
-	d.dir, d.opts.Config.Peers.Listen = &dataDir{path: d.opts.Config.Data.Folder}, ports[0]
+	d.dir, d.opts.Config.Peers.Listen = &dataDir{path: d.opts.Config.Data.Dir}, ports[0]
 	for want, change := range map[string]func(*config.Config){
 		"":             func(*config.Config) {},
-		"data.folder":  func(c *config.Config) { c.Data.Folder = t.TempDir() },
+		"data.dir":     func(c *config.Config) { c.Data.Dir = t.TempDir() },
 		"s3.listen":    func(c *config.Config) { c.S3.Listen = ports[1] },
 		"k2v.listen":   func(c *config.Config) { c.K2V.Listen = ports[0] },
 		"peers.listen": func(c *config.Config) { c.Peers.Listen = foreign },

@@ -21,8 +21,8 @@ func TestTrustedProxy(t *testing.T) {
 		status  int
 		from    string
 	}{
-		{[]string{"127.0.0.0/8"}, http.StatusOK, `"from":"192.0.2.7:0"`},
-		{[]string{"192.0.2.7"}, http.StatusForbidden, `"from":"127.0.0.1:`},
+		{[]string{"127.0.0.0/8"}, http.StatusOK, `"client_address":"192.0.2.7:0"`},
+		{[]string{"192.0.2.7"}, http.StatusForbidden, `"client_address":"127.0.0.1:`},
 	} {
 		opts := options(t.TempDir())
 		opts.Config.S3.TrustedProxies = c.proxies
@@ -84,7 +84,7 @@ func TestPlainRequests(t *testing.T) {
 		{from: "127.0.0.1:5", status: http.StatusOK},
 	} {
 		limits := opts.Config.S3
-		limits.PlainHTTP = c.plain
+		limits.AllowHTTP = c.plain
 		r := httptest.NewRequest("GET", "/", nil)
 		r.RemoteAddr = c.from
 		r.Header.Set("X-Forwarded-For", "127.0.0.1")

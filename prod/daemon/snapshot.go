@@ -143,7 +143,7 @@ const (
 // newSnapshotter returns a snapshotter with the configured interval and retention.
 func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	c := d.opts.Config
-	return &snapshotter{env: d.env, job: jobs.NewJob("metadata snapshot", "bytes"), kv: d.kv,
+	return &snapshotter{env: d.env, job: jobs.NewJob("metadata-snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, space: d.snapshots, noSync: !c.Metadata.Fsync, largeBytes: largeSnapshotBytes,
 		canLink: canLinkSnapshots(d.dir.path)}

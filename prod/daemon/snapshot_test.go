@@ -155,13 +155,13 @@ func TestSnapshots(t *testing.T) {
 func TestSnapshotJob(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	d := start(t, opts)
-	if d.node.Jobs().Find("metadata snapshot") == nil {
+	if d.node.Jobs().Find("metadata-snapshot") == nil {
 		t.Error("there is no such job")
 	}
 	d.StopWithShortTimeout()
 	opts.Config.Metadata.Snapshots = 0
 	d = start(t, opts)
-	if d.node.Jobs().Find("metadata snapshot") != nil {
+	if d.node.Jobs().Find("metadata-snapshot") != nil {
 		t.Error("there is such a job though none are to be kept")
 	}
 }
@@ -198,7 +198,7 @@ func findStoredKeys(t *testing.T, d *Daemon, keys ...string) (found string) {
 // TestRestore restores a snapshot, and then restores the store that it replaced.
 func TestRestore(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
-	data, ctx := opts.Config.Data.Folder, context.Background()
+	data, ctx := opts.Config.Data.Dir, context.Background()
 	d := start(t, opts)
 	put := func(key string) {
 		t.Helper()
@@ -252,7 +252,7 @@ func TestRestore(t *testing.T) {
 // rejects a damaged snapshot.
 func TestRestoreForgetsBlocks(t *testing.T) {
 	opts := newPopulatedStore(t)
-	data, ctx := opts.Config.Data.Folder, context.Background()
+	data, ctx := opts.Config.Data.Dir, context.Background()
 	d := start(t, opts)
 	if err := newTestSnapshotter(d).takeSnapshot(ctx); err != nil {
 		t.Fatal(err)

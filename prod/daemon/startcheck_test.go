@@ -60,7 +60,7 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 // A bit flips in an object's name in the metadata file. The next start corrects it.
 func TestStartCorrectsFlippedName(t *testing.T) {
 	opts := newPopulatedStore(t)
-	path := filepath.Join(opts.Config.Data.Folder, metadataName)
+	path := filepath.Join(opts.Config.Data.Dir, metadataName)
 	var key []byte
 	_, err := bolt.CheckFile(path, bolt.Options{}, func(r kv.Reader) error {
 		for _, k := range kv.Keys(r, []byte{rowkey.First}, nil) {

@@ -22,7 +22,7 @@ func TestSnapshotBeforeUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.StopWithShortTimeout()
-		if list, err = ListSnapshots(opts.Config.Data.Folder); err != nil || len(list) != c.snapshots {
+		if list, err = ListSnapshots(opts.Config.Data.Dir); err != nil || len(list) != c.snapshots {
 			t.Fatalf("%+v: %v, %v", c, list, err)
 		}
 	}

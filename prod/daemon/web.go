@@ -41,7 +41,7 @@ func (l *listeners) listenWeb(c config.Config) (err error) {
 	if w.Listen == "" {
 		return nil
 	}
-	limiter := l.newConnLimiter("web", c.S3.ConnectionsMax)
+	limiter := l.newConnLimiter("web", c.S3.MaxConnections)
 	l.web, err = l.listenTCP(webListener, "web.listen", w.Listen, w.TLSCert, w.TLSKey,
 		[]string{"h2", "http/1.1"}, limiter)
 	if err == nil && w.HTTPListen != "" {
@@ -55,7 +55,7 @@ func (d *Daemon) serveWeb() {
 	if d.listeners.web == nil {
 		return
 	}
-	streams := limit.NewSemaphore(d.env, int64(d.opts.Config.S3.ConnectionsMax))
+	streams := limit.NewSemaphore(d.env, int64(d.opts.Config.S3.MaxConnections))
 	s := d.newHTTPServer("web", limitHTTP2Streams(d.withMailPages(d.node.WebsiteHandler()), streams),
 		d.opts.Config.S3)
 	s.Protocols.SetHTTP2(true)
@@ -69,7 +69,7 @@ func (d *Daemon) serveWeb() {
 			h = d.acme.ChallengeHandler(h)
 		}
 		limits := d.opts.Config.S3
-		limits.PlainHTTP = true
+		limits.AllowHTTP = true
 		d.startHTTPServer(d.listeners.http, d.newHTTPServer("web", h, limits))
 	}
 }
@@ -124,9 +124,9 @@ func (d *Daemon) openACME() (err error) {
 		return nil
 	}
 	addr := tlsListener.Addr().(*net.TCPAddr)
-	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.Root,
+	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.CAFile,
 		Files: d.node.Buckets(), Allow: d.findHostOwner, Log: d.log.LineWriter("certificates"), TLSPort: addr.Port,
-		TenantNamesMax: c.ACME.TenantNamesMax}
+		MaxTenantNames: c.ACME.MaxTenantNames}
 	if !addr.IP.IsUnspecified() {
 		o.Host = addr.IP.String()
 	}

@@ -133,7 +133,7 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	if err := d.writeBlock(h, data); err != nil {
 		return fmt.Errorf("write block %s: %w", h, err)
 	}
-	d.env.Count("disk_bytes_total", float64(len(data)), "op", "write")
+	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "write")
 	return nil
 }
 
@@ -293,7 +293,7 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 	if err != nil {
 		return dst, fmt.Errorf("read block %s: %w", h, d.classifyReadError(err))
 	}
-	d.env.Count("disk_bytes_total", float64(len(got)-len(dst)), "op", "read")
+	d.env.Count("disk_bytes_total", float64(len(got)-len(dst)), "operation", "read")
 	return got, nil
 }
 

@@ -76,8 +76,8 @@ func TestConfiguration(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.Data.Folder != "/var/lib/granary" {
-			t.Errorf("the data is in %s, where the service may not write", c.Data.Folder)
+		if c.Data.Dir != "/var/lib/granary" {
+			t.Errorf("the data is in %s, where the service may not write", c.Data.Dir)
 		}
 	}
 }

@@ -187,7 +187,7 @@ func (e *Env) Sometimes(string, bool) {}
 // the node.
 func (e *Env) Always(cond bool, what string) {
 	if !cond {
-		e.Count("always_violated_total", 1, "what", what)
+		e.Count("assertion_failures_total", 1, "assertion", what)
 		e.Error("invariant violated; please report this bug", "what", what)
 	}
 }

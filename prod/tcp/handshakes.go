@@ -26,7 +26,7 @@ func newHandshakeLimiter(cfg Config) *handshakeLimiter {
 		return inbound.NewConnLimiter(inbound.LimiterOptions{Listener: name, Max: cfg.HandshakesMax, Log: cfg.Log,
 			Meter: cfg.Meter})
 	}
-	return &handshakeLimiter{members: newLimiter("members"), others: newLimiter("strangers"),
+	return &handshakeLimiter{members: newLimiter("peers"), others: newLimiter("unknown_peers"),
 		known: map[netip.Prefix]struct{}{}}
 }
 

@@ -67,7 +67,7 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 	if err := d.write(h, data); err != nil {
 		return fmt.Errorf("write %s: %w", h, err)
 	}
-	d.env.Count("disk_bytes_total", float64(len(data)), "op", "write")
+	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "write")
 	return nil
 }
 
@@ -147,7 +147,7 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 		d.env.Sometimes("disk: unreadable sector", true)
 		return dst, fmt.Errorf("read %s: %w: unreadable sector", h, block.ErrDisk)
 	}
-	d.env.Count("disk_bytes_total", float64(len(data)), "op", "read")
+	d.env.Count("disk_bytes_total", float64(len(data)), "operation", "read")
 	return append(dst, data...), nil
 }
 

@@ -24,8 +24,8 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		w.runAsClient(t, func(ctx context.Context) error {
 			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
 				rec, s := httptest.NewRecorder(), admin.StopCheck{}
-				err := w.serveAdminInTask(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-check", nil))
-				if json.Unmarshal(rec.Body.Bytes(), &s); s.MayStop {
+				err := w.serveAdminInTask(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-permits", nil))
+				if json.Unmarshal(rec.Body.Bytes(), &s); s.OKToStop {
 					may = append(may, i)
 				}
 				return err
@@ -38,8 +38,8 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		asks := func(method, path string, waitsFor *Machine) {
 			t.Helper()
 			s := answerOf[admin.StopCheck](c, method, path, "")
-			if s.MayStop != (waitsFor == nil) ||
-				!s.MayStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
+			if s.OKToStop != (waitsFor == nil) ||
+				!s.OKToStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
 				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)
 			}
 		}
@@ -48,11 +48,11 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		if w.mustRun(t, 20*time.Second); first.Boots() != 2 || second.Boots() != 1 {
 			t.Fatalf("seed %d: %d and %d starts", seed, first.Boots(), second.Boots())
 		}
-		asks("GET", "/v1/stop-check?node="+first.Name, nil) // which gives no permit
-		asks("POST", "/v1/stop-check?zone="+second.Zone, nil)
-		asks("GET", "/v1/stop-check?node="+first.Name, second)
+		asks("GET", "/v1/ok-to-stop?node="+first.Name, nil) // which gives no permit
+		asks("POST", "/v1/stop-permits?zone="+second.Zone, nil)
+		asks("GET", "/v1/ok-to-stop?node="+first.Name, second)
 		w.mustRun(t, restart.PermitTTL)
-		asks("POST", "/v1/stop-check?node="+first.Name, nil)
+		asks("POST", "/v1/stop-permits?node="+first.Name, nil)
 	}
 }
 

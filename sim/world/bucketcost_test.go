@@ -83,7 +83,7 @@ func TestCostDoesNotGrowWithBuckets(t *testing.T) {
 	}
 	for _, path := range []string{"status?brief=true", "alerts", "blocks/lost", "buckets/photos", "keys",
 		"keys/tenant", "bucket-search?key=" + string(tenant.key.ID), "identities", "nodes", "object-lock", "verify",
-		"webhooks", "stop-check", "layout"} {
+		"webhooks", "ok-to-stop", "layout"} {
 		work[path] = func() { call("GET", "/v1/"+path, "") }
 	}
 	measure := func(from, to int) map[string]int {

@@ -86,7 +86,7 @@ func (w *World) DescribeMigration() (s string) {
 			s += fmt.Sprintf(" %s=%d/%d/%d", n.Member.Name, n.Synced, n.RegistersTransferred, n.ReadFenced)
 		}
 		for _, j := range m.Node.Jobs().States() {
-			if j.Name == "layout" {
+			if j.Name == "rebalance" {
 				s += fmt.Sprintf(" job %d/%d %s", j.Done, j.Total, j.Error)
 			}
 		}

@@ -167,7 +167,7 @@ func TestTooFewFragments(t *testing.T) {
 	done := answerOf[admin.MarkLostResult](c.from(3), "POST", "/v1/blocks/mark-lost",
 		`{"blocks":["`+h+`","`+unknown+`"],"yes":true}`)
 	if diff := cmp.Diff(admin.MarkLostResult{Marked: []string{h},
-		Refused: []admin.RefusedBlock{{Block: unknown, Cause: repair.ErrNoReference.Error()}}}, done); diff != "" {
+		Refused: []admin.RefusedBlock{{Block: unknown, Reason: repair.ErrNoReference.Error()}}}, done); diff != "" {
 		t.Errorf("marking through the gateway (-want +got):\n%s", diff)
 	}
 	w.mustRun(t, time.Second)
@@ -389,7 +389,7 @@ func TestInterruptedTransition(t *testing.T) {
 	}
 }
 
-// mayStopWhileFragmentIsDamaged damages the fragment of the last node, and returns the results of stop-check for the
+// mayStopWhileFragmentIsDamaged damages the fragment of the last node, and returns the results of ok-to-stop for the
 // first and the last node.
 func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last bool) {
 	w, c := newCodedWorld(t, 5, mutants...)
@@ -401,8 +401,8 @@ func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last
 	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2",
 		"c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
 	w.mustRun(t, 2*time.Second)
-	return answerOf[admin.StopCheck](c, "GET", "/v1/stop-check", "").MayStop,
-		answerOf[admin.StopCheck](c.from(2), "GET", "/v1/stop-check", "").MayStop
+	return answerOf[admin.StopCheck](c, "GET", "/v1/ok-to-stop", "").OKToStop,
+		answerOf[admin.StopCheck](c.from(2), "GET", "/v1/ok-to-stop", "").OKToStop
 }
 
 // TestStopCheckNeedsKReplicas checks that a node may not stop while it holds one of the last k fragments of a block.

@@ -54,8 +54,8 @@ func (c *client) awaitFreeSpace(live int64) error {
 	return nil
 }
 
-func (c *client) reclaimNow() {
-	answerOf[admin.EmptyResponse](c, "POST", "/v1/reclaim", `{"yes":true}`)
+func (c *client) expediteGC() {
+	answerOf[admin.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
 }
 
 // uploadTargets returns the targets of a PutObject and of an UploadPart request.
@@ -123,7 +123,7 @@ func TestReclaimFreesOrphans(t *testing.T) {
 	w.BootIfDown(w.Machines[0])
 	w.mustRun(t, 15*time.Second)
 
-	c.reclaimNow()
+	c.expediteGC()
 	c.ok(c.awaitFreeSpace(1 << 20))
 	c.expect(200, "GET", "/photos/live", nil)
 }
@@ -139,7 +139,7 @@ func TestFullReplicaTakesPartInGC(t *testing.T) {
 		w.ResumeAntiEntropy()
 
 		c.expect(204, "DELETE", "/photos/large", nil)
-		c.reclaimNow()
+		c.expediteGC()
 		if err := c.awaitFreeSpace(0); (err != nil) != (mutant != "") {
 			t.Errorf("mutant %q: %v", mutant, err)
 		}

@@ -148,7 +148,7 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 	for _, c := range []struct {
 		body   string
 		status int
-	}{{"{}", 409}, {`{"confirm":["encryption_ends"]}`, 200}} {
+	}{{"{}", 409}, {`{"confirm":["unencrypted_node"]}`, 200}} {
 		if status, text := sendAdminRequest(t, w, 0, "POST", "/v1/layout/apply", c.body, nil); status != c.status {
 			t.Errorf("apply %s: %d %s", c.body, status, text)
 		}

@@ -114,9 +114,9 @@ func TestSkippedLayoutVersionIsNotServed(t *testing.T) {
 	}
 }
 
-// If stop-check is content with one complete replica, it lets a node stop whose fragment is needed.
+// If ok-to-stop is content with one complete replica, it lets a node stop whose fragment is needed.
 func TestStopCheckWithOneReplicaIsNoticed(t *testing.T) {
-	if first, _ := mayStopWhileFragmentIsDamaged(t, "stop-check: content with fewer than k replicas"); !first {
+	if first, _ := mayStopWhileFragmentIsDamaged(t, "ok-to-stop: content with fewer than k replicas"); !first {
 		t.Error("the mutant has no effect")
 	}
 }

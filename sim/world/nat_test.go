@@ -64,14 +64,14 @@ func TestStopCheckIsTrueBehindNAT(t *testing.T) {
 			if !strings.HasPrefix(report, want) {
 				t.Errorf("%s: the status is %q, want %q", zones, report, want)
 			}
-			check := agreedAnswer(c, "/v1/stop-check?node="+m.Name,
+			check := agreedAnswer(c, "/v1/ok-to-stop?node="+m.Name,
 				func(s admin.StopCheck) admin.StopCheck { return s })
-			if check.MayStop == slices.Contains(needed, i) || check.MayStop != (check.Remedy == "") {
+			if check.OKToStop == slices.Contains(needed, i) || check.OKToStop != (check.Remedy == "") {
 				t.Errorf("%s: stopping %s: %+v", zones, m.Name, check)
 			}
 			w.Crash(m)
 			w.mustRun(t, 2*table.LeaseDuration)
-			status := map[bool]int{true: 200, false: 503}[check.MayStop]
+			status := map[bool]int{true: 200, false: 503}[check.OKToStop]
 			for j := range w.Machines {
 				if j != i {
 					c.from(j).expect(status, "PUT", "/photos/"+m.Name, make([]byte, 100<<10))
@@ -90,10 +90,10 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.mustRun(t, 20*time.Second)
-	if s := answerOf[admin.StopCheck](c, "GET", "/v1/stop-check", ""); s.MayStop || s.Until == "" {
+	if s := answerOf[admin.StopCheck](c, "GET", "/v1/ok-to-stop", ""); s.OKToStop || s.Until == "" {
 		t.Errorf("stopping the node in the middle: %+v", s)
 	}
-	if s := answerOf[admin.StopCheck](c, "GET", "/v1/stop-check?node="+w.Machines[1].Name, ""); !s.MayStop {
+	if s := answerOf[admin.StopCheck](c, "GET", "/v1/ok-to-stop?node="+w.Machines[1].Name, ""); !s.OKToStop {
 		t.Errorf("stopping a node at the cut: %+v", s)
 	}
 	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); len(s.Warnings) != 1 ||

@@ -49,7 +49,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	number := w.Machines[0].Node.Cluster().LayoutNumber()
 	c.ok(w.stage(w.Machines[0], w.Machines[0], 10*size))
 	if _, text := sendAdminRequest(t, w, 0, "POST", "/v1/layout/apply", `{"yes":true}`, nil); !strings.Contains(text,
-		"no_room") {
+		"insufficient_space") {
 		t.Errorf("a capacity below the data: %s", text)
 	}
 	for _, m := range w.Machines {

@@ -128,8 +128,8 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 	if forwarder < 0 {
 		t.Fatal("no node has a backlog")
 	}
-	path := "/v1/stop-check?node=" + w.Machines[forwarder].Name
-	if s := answerOf[admin.StopCheck](c, "GET", path, ""); !s.MayStop {
+	path := "/v1/ok-to-stop?node=" + w.Machines[forwarder].Name
+	if s := answerOf[admin.StopCheck](c, "GET", path, ""); !s.OKToStop {
 		t.Errorf("with two copies: %+v", s)
 	}
 	w.Machines[0].Node.Jobs().Find(repair.ResyncJob).Pause()
@@ -137,7 +137,7 @@ func TestStopCheckCountsCopiesInTransit(t *testing.T) {
 	c.hangUp = time.Second
 	c.do("GET", "/photos/k", nil) // finds the damage
 	w.mustRun(t, 3*time.Second)
-	if s := answerOf[admin.StopCheck](c, "GET", path, ""); s.MayStop {
+	if s := answerOf[admin.StopCheck](c, "GET", path, ""); s.OKToStop {
 		t.Errorf("with one copy: %+v", s)
 	}
 	if n := w.Sched.Counter("block_resync_total") + w.Sched.Counter("block_forwards_dropped_total"); n > 0 {

@@ -230,7 +230,7 @@ func manyObjects(t *testing.T) (*World, *client) {
 func TestSpotCheck(t *testing.T) {
 	w, c := manyObjects(t)
 	r := c.verify("")
-	if !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Began) > time.Minute {
+	if !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Started) > time.Minute {
 		t.Errorf("slowly: %+v", r)
 	}
 	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
@@ -320,7 +320,7 @@ func TestReportIsSigned(t *testing.T) {
 	if r, err := verify.ParseSignedReport(raw); err != nil || r.Signer() != w.Machines[1].ID {
 		t.Errorf("%+v, %v", r, err)
 	}
-	changed := bytes.Replace(raw, []byte(`"sites": 3`), []byte(`"sites": 4`), 1)
+	changed := bytes.Replace(raw, []byte(`"zones": 3`), []byte(`"zones": 4`), 1)
 	if _, err := verify.ParseSignedReport(changed); !errors.Is(err, verify.ErrSignature) {
 		t.Errorf("changed: %v", err)
 	}
@@ -376,7 +376,7 @@ func TestStopPermitsKeepLastCopy(t *testing.T) {
 	c.verify("")
 	w.mustRun(t, 5*time.Second)
 	for i, want := range []bool{true, false, true} {
-		if s := answerOf[admin.StopCheck](c.from(i), "POST", "/v1/stop-check", ""); s.MayStop != want {
+		if s := answerOf[admin.StopCheck](c.from(i), "POST", "/v1/stop-permits", ""); s.OKToStop != want {
 			t.Errorf("node %d: %+v", i, s)
 		}
 	}

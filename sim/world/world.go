@@ -150,7 +150,7 @@ func New(o Options) (*World, error) {
 // startNode opens and starts the node of a new incarnation of m.
 func (w *World) startNode(m *Machine, env *sched.Env) error {
 	n, err := w.openNode(m, env)
-	if errors.Is(err, membership.ErrOldProgram) {
+	if errors.Is(err, membership.ErrOldVersion) {
 		env.Warn("node failed to start", "error", err)
 		w.Kill(m)
 		return nil

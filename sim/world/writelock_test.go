@@ -114,7 +114,7 @@ func deletionRaces(t *testing.T, w *World, what string, write func(context.Conte
 		switch {
 		case deleted == nil && put == nil:
 			both = append(both, later)
-		case errors.Is(put, bucket.ErrClosed) || deleted == nil && errors.Is(put, quorum.ErrUnknown):
+		case errors.Is(put, bucket.ErrWriteLocked) || deleted == nil && errors.Is(put, quorum.ErrUnknown):
 			refused++
 		case errors.Is(deleted, bucket.ErrBucketNotEmpty):
 			full++
@@ -155,7 +155,7 @@ func TestPutRacesWithBucketDeletion(t *testing.T) {
 	}
 	gone := w.makeBucket(t, "again")
 	deleted, put = deletionRace(t, w, gone, time.Second, putPlain)
-	if deleted != nil || !errors.Is(put, bucket.ErrClosed) {
+	if deleted != nil || !errors.Is(put, bucket.ErrWriteLocked) {
 		t.Errorf("deletion %v, put into a deleted bucket: %v", deleted, put)
 	}
 	if again := w.makeBucket(t, "again"); again.ID == gone.ID {
@@ -233,7 +233,7 @@ func TestWriteLockIsReleasedAfterCrash(t *testing.T) {
 			})
 		})
 	}
-	if err := try(); !errors.Is(err, bucket.ErrClosed) {
+	if err := try(); !errors.Is(err, bucket.ErrWriteLocked) {
 		t.Fatalf("put while the bucket is locked: %v", err)
 	}
 	if err := w.Sched.Run(6 * time.Minute); err != nil {

@@ -247,9 +247,9 @@ func TestPolicy(t *testing.T) {
 		t.Errorf("public %v, policy %s", b.Public, b.Policy)
 	}
 	for request, want := range map[string]AccessDecision{
-		`{"action":"s3:ListBucket","from":"192.0.2.7","prefix":"web/"}`: {true,
+		`{"action":"s3:ListBucket","source_ip":"192.0.2.7","prefix":"web/"}`: {true,
 			"statement 1 (lan) of the policy", ""},
-		`{"action":"s3:ListBucket","from":"192.0.2.7"}`: {false,
+		`{"action":"s3:ListBucket","source_ip":"192.0.2.7"}`: {false,
 			"no grant and no statement of the policy allows it", ""},
 		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key a", ""},
 	} {
@@ -437,10 +437,10 @@ func TestErrorCodes(t *testing.T) {
 		{"PUT", "/v1/buckets/docs/consistency", `{"level":"monotonic"}`, nil, 404, "no_such_bucket"},
 		{"PUT", "/v1/buckets/docs/quota", `{"quota_bytes":1}`, nil, 404, "no_such_bucket"},
 		{"PUT", "/v1/buckets/photos/quota", `{}`, nil, 400, "bad_request"},
-		{"PUT", "/v1/buckets/docs/notification", `{"url":"http://a"}`, nil, 404, "no_such_bucket"},
-		{"DELETE", "/v1/buckets/docs/notification", "", nil, 404, "no_such_bucket"},
+		{"PUT", "/v1/buckets/docs/notifications", `{"url":"http://a"}`, nil, 404, "no_such_bucket"},
+		{"DELETE", "/v1/buckets/docs/notifications", "", nil, 404, "no_such_bucket"},
 		{"PUT", "/v1/keys/GKX/quota", `{"quota_bytes":1}`, nil, 404, "no_such_key"},
-		{"PUT", "/v1/buckets/photos/consistency", `{"level":"strong"}`, nil, 400, "bad_consistency"},
+		{"PUT", "/v1/buckets/photos/consistency", `{"level":"strong"}`, nil, 400, "invalid_consistency"},
 		{"PUT", "/v1/buckets/photos/cors", `{"CORSRules":[{"AllowedOrigins":["*"]}]}`, nil, 400,
 			"invalid_cors_rules"},
 		{"PUT", "/v1/buckets/photos/policy", `{"policy":{"Statement":[]}}`, nil, 400, "malformed_policy"},
@@ -453,7 +453,7 @@ func TestErrorCodes(t *testing.T) {
 		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:GetObject"}`, nil, 400, "bad_request"},
 		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:ListBucket","object":"a"}`, nil, 400,
 			"bad_request"},
-		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:ListBucket","from":"home"}`, nil, 400,
+		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:ListBucket","source_ip":"home"}`, nil, 400,
 			"bad_request"},
 		{"GET", "/v1/keys/GKX", "", nil, 404, "no_such_key"},
 		{"DELETE", "/v1/keys/GKX", "", nil, 404, "no_such_key"},
@@ -486,7 +486,7 @@ func TestErrorCodes(t *testing.T) {
 		{"POST", "/v1/layout/apply", "", alone, 409, "no_cluster"},
 		{"POST", "/v1/layout/apply", "", nil, 503, "not_ready"},
 		{"POST", "/v1/layout/apply", `{"version":9}`, staged, 409, "layout_changed"},
-		{"POST", "/v1/layout/apply", "", staged, 409, "needs_confirmation"},
+		{"POST", "/v1/layout/apply", "", staged, 409, "confirmation_required"},
 		{"POST", "/v1/layout/apply", `{"confirm":"x"}`, staged, 400, "bad_request"},
 		{"GET", "/v1/layout/plan", "", alone, 409, "no_cluster"},
 		{"GET", "/v1/layout/plan?bandwidth=fast", "", staged, 400, "bad_request"},
@@ -495,13 +495,13 @@ func TestErrorCodes(t *testing.T) {
 		{"GET", "/v1/layout/explain/nowhere", "", staged, 404, "no_such_node"},
 		{"POST", "/v1/layout/simulate", `{}`, alone, 409, "no_cluster"},
 		{"POST", "/v1/layout/simulate", "", staged, 400, "bad_request"},
-		{"POST", "/v1/layout/buy", `{"target_bytes":9,"prices":{"lyon":1}}`, alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/buy", "", staged, 400, "bad_request"},
-		{"POST", "/v1/layout/buy", `{"prices":{"lyon":1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/buy", `{"target_bytes":9,"prices":{"nowhere":1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/buy", `{"target_bytes":9,"prices":{"lyon":-1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/buy", `{"target_bytes":9,"new_nodes":{"lyon":-1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/buy", `{"target_bytes":200000000000,"prices":{"lyon":1}}`, staged, 409,
+		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"prices":{"lyon":1}}`, alone, 409, "no_cluster"},
+		{"POST", "/v1/layout/capacity-plan", "", staged, 400, "bad_request"},
+		{"POST", "/v1/layout/capacity-plan", `{"prices":{"lyon":1}}`, staged, 400, "bad_request"},
+		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"prices":{"nowhere":1}}`, staged, 400, "bad_request"},
+		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"prices":{"lyon":-1}}`, staged, 400, "bad_request"},
+		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"new_nodes":{"lyon":-1}}`, staged, 400, "bad_request"},
+		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":200000000000,"prices":{"lyon":1}}`, staged, 409,
 			"unreachable_target"},
 		{"POST", "/v1/layout/simulate", `{"remove":["nowhere"]}`, staged, 404, "no_such_node"},
 		{"POST", "/v1/layout/simulate", `{"remove":["there","there"]}`, staged, 404, "no_such_node"},
@@ -510,7 +510,7 @@ func TestErrorCodes(t *testing.T) {
 		{"POST", "/v1/layout/simulate", `{"add":[{"name":"there","zone":"x"}]}`, staged, 400, "bad_request"},
 		{"POST", "/v1/layout/simulate", `{"add":[{"zone":"x"}]}`, staged, 400, "bad_request"},
 		{"POST", "/v1/layout/simulate", `{"add":[{"name":"new","zone":" x"}]}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/apply", "", fails(membership.ErrHasData), 409, "has_data"},
+		{"POST", "/v1/layout/apply", "", fails(membership.ErrHasData), 409, "node_has_data"},
 		{"POST", "/v1/layout/apply", "", fails(membership.ErrChanged), 409, "layout_changed"},
 		{"POST", "/v1/layout/apply", "", func(w *world) {
 			w.cluster.live()
@@ -533,17 +533,17 @@ func TestErrorCodes(t *testing.T) {
 		{"POST", "/v1/layout/apply", "", fails(membership.ErrNotReady), 503, "not_ready"},
 		{"POST", "/v1/layout/apply", "", fails(context.DeadlineExceeded), 504, "timeout"},
 		{"DELETE", "/v1/nodes/nowhere", "", nil, 404, "no_such_node"},
-		{"DELETE", "/v1/nodes/there", "", fails(membership.ErrHasData), 409, "has_data"},
+		{"DELETE", "/v1/nodes/there", "", fails(membership.ErrHasData), 409, "node_has_data"},
 		{"POST", "/v1/nodes", "", dev, 409, "dev_store"},
 		{"POST", "/v1/nodes", "", fails(membership.ErrNoCluster), 409, "no_cluster"},
 		{"POST", "/v1/init", `{"replicas":3}`, dev, 409, "dev_store"},
-		{"POST", "/v1/init", `{"replicas":3}`, fails(membership.ErrInCluster), 409, "in_cluster"},
+		{"POST", "/v1/init", `{"replicas":3}`, fails(membership.ErrInCluster), 409, "already_in_cluster"},
 		{"POST", "/v1/init", `{"replicas":99}`, fails(membership.ErrUnsuitable), 400, "unsuitable_layout"},
 		{"POST", "/v1/init", `{}`, func(w *world) { w.facts.Zone = "" }, 400, "bad_request"},
 		{"POST", "/v1/init", `{}`, func(w *world) { w.facts.Capacity = 0 }, 400, "bad_request"},
 		{"POST", "/v1/join", join, dev, 409, "dev_store"},
-		{"POST", "/v1/join", `{"token":"granary-join-x"}`, nil, 400, "bad_token"},
-		{"POST", "/v1/join", join, fails(membership.ErrTokenRefused), 403, "token_refused"},
+		{"POST", "/v1/join", `{"token":"granary-join-x"}`, nil, 400, "invalid_join_token"},
+		{"POST", "/v1/join", join, fails(membership.ErrTokenRefused), 403, "join_token_refused"},
 		{"POST", "/v1/join", join, fails(rpc.ErrIdentity), 403, "refused_by_peer"},
 		{"POST", "/v1/join", join, fails(rpc.ErrUnreachable), 502, "peer_unreachable"},
 	} {
@@ -626,7 +626,7 @@ func TestAcceptLoss(t *testing.T) {
 	var s Status
 	w.must(t, "GET", "/v1/status", "", &s)
 	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"there"},
-		Carrying: []string{}, Closing: []string{}}
+		Transferring: []string{}, Fencing: []string{}}
 	if diff := cmp.Diff(want, s.Cluster.Migration); diff != "" {
 		t.Errorf("change (-want +got):\n%s", diff)
 	}

@@ -16,7 +16,7 @@ type Backup struct {
 	Layout Layout `json:"layout"`
 	// Entries lists all identity providers, groups, roles, users, access keys, share links, shared webhooks, buckets
 	// and alert destinations, in the order in which they must be restored.
-	Entries []BackupEntry `json:"saved"`
+	Entries []BackupEntry `json:"entries"`
 }
 
 // BackupEntry is one entry of a Backup, with all its settings. Key also names users, groups, roles and share links.

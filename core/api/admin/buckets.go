@@ -239,7 +239,7 @@ func (h *Handler) keyOf(k identity.Key) Key {
 		Expires: k.Expires, QuotaBytes: k.QuotaBytes, EnableObjectLock: k.EnableObjectLock, SetDates: k.SetDates,
 		User: k.Parent.Name(), Limit: k.Limit, Disabled: k.Disabled}
 	if k.PreviousSecretUntil.After(h.Env.Wall()) {
-		out.FormerSecretUntil = k.PreviousSecretUntil
+		out.OldSecretExpires = k.PreviousSecretUntil
 	}
 	return out
 }

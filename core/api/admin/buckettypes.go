@@ -63,7 +63,7 @@ type Bucket struct {
 	Notifications []NotificationDestination `json:"notifications,omitempty"`
 	Tags          map[string]string         `json:"tags,omitempty"`
 	// BlockSSEC is set if uploads with customer-provided keys are rejected.
-	BlockSSEC bool `json:"block_ssec,omitempty"`
+	BlockSSEC bool `json:"block_sse_c,omitempty"`
 	// Usage is absent in bucket lists, and when it is unknown. In the latter case UsageError gives the
 	// reason.
 	Usage      *Usage `json:"usage,omitempty"`
@@ -87,7 +87,7 @@ type AccessQuery struct {
 	Key    string `json:"key,omitempty"` // also user/NAME or role/NAME; empty for an anonymous request
 	Action string `json:"action"`        // for example s3:GetObject
 	Object string `json:"object,omitempty"`
-	From   string `json:"from,omitempty"` // client IP address
+	From   string `json:"source_ip,omitempty"` // client IP address
 	TLS    bool   `json:"tls,omitempty"`
 	Prefix string `json:"prefix,omitempty"` // prefix parameter of a listing
 	// SessionPolicy is the JSON text of the policy of temporary credentials.
@@ -143,10 +143,10 @@ type Key struct {
 	CreateBuckets bool      `json:"create_buckets"`
 	Created       time.Time `json:"created"`
 	Expires       time.Time `json:"expires,omitzero"` // absent if it never expires
-	// FormerSecretUntil is when the secret replaced by the last rotation expires. It is absent if no previous
+	// OldSecretExpires is when the secret replaced by the last rotation expires. It is absent if no previous
 	// secret is valid.
-	FormerSecretUntil time.Time `json:"former_secret_until,omitzero"`
-	Buckets           []string  `json:"buckets,omitempty"` // buckets on which the key has a grant
+	OldSecretExpires time.Time `json:"old_secret_expires,omitzero"`
+	Buckets          []string  `json:"buckets,omitempty"` // buckets on which the key has a grant
 	// QuotaBytes limits the total size of the buckets that the key owns. 0 means no limit.
 	QuotaBytes int64 `json:"quota_bytes,omitempty"`
 	// EnableObjectLock allows the key to enable object lock on a bucket.

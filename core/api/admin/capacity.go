@@ -38,6 +38,6 @@ func checkInitialCapacity(role layout.Role, f ProcessInfo, confirmed []string) e
 	if len(warnings) == 0 || slices.Contains(confirmed, string(plan.CapacityAboveDisks)) {
 		return nil
 	}
-	return &Error{Status: http.StatusConflict, Code: "needs_confirmation", Message: formatNotices(warnings),
+	return &Error{Status: http.StatusConflict, Code: CodeConfirmationRequired, Message: formatNotices(warnings),
 		Hint: "if this is intended, confirm it with --confirm " + string(plan.CapacityAboveDisks), Notices: warnings}
 }

@@ -35,7 +35,7 @@ func checkInitialCode(p layout.Params, confirmed []string) error {
 	for _, n := range plan.CheckDurability(p, p.Replicas-max(1, p.MinZones)+1) {
 		if !slices.Contains(confirmed, string(n.Code)) {
 			notices := []plan.Notice{n}
-			return &Error{Status: http.StatusConflict, Code: "needs_confirmation", Message: formatNotices(notices),
+			return &Error{Status: http.StatusConflict, Code: CodeConfirmationRequired, Message: formatNotices(notices),
 				Hint: "if this is intended, confirm it with --confirm " + string(n.Code), Notices: notices}
 		}
 	}

@@ -23,11 +23,11 @@ func TestErasureCodeNeedsConfirmation(t *testing.T) {
 	if p := l.StagedParams; p == nil || p.Code != "2+1" || p.Replicas != 3 {
 		t.Fatalf("staged %+v", p)
 	}
-	status, text := w.do(t, "POST", "/v1/layout/apply", `{"confirm":["usable_falls"]}`, nil)
+	status, text := w.do(t, "POST", "/v1/layout/apply", `{"confirm":["usable_capacity_reduced"]}`, nil)
 	if status != http.StatusConflict || !strings.Contains(text, "no_spare_fragment") {
 		t.Errorf("without confirmation: %d %s", status, text)
 	}
-	w.must(t, "POST", "/v1/layout/apply", `{"confirm":["usable_falls","no_spare_fragment"]}`, nil)
+	w.must(t, "POST", "/v1/layout/apply", `{"confirm":["usable_capacity_reduced","no_spare_fragment"]}`, nil)
 }
 
 // TestFirstLayoutGetsNoUnconfirmedCode covers the layout that the cluster applies by itself.

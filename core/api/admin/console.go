@@ -26,9 +26,9 @@ type BucketPage struct {
 
 // BucketSearchQuery selects a page of buckets.
 type BucketSearchQuery struct {
-	Text string `query:"text" json:"-"` // part of the bucket name
-	Key  string `query:"key" json:"-"`  // ID of an access key that has a grant on the bucket
-	From string `query:"from" json:"-"` // value of next in the previous page
+	Text   string `query:"text" json:"-"`   // part of the bucket name
+	Key    string `query:"key" json:"-"`    // ID of an access key that has a grant on the bucket
+	Cursor string `query:"cursor" json:"-"` // value of next in the previous page
 }
 
 func (h *Handler) getTraffic(request, NoBody) ([]audit.MinuteStats, error) {
@@ -40,7 +40,7 @@ func (h *Handler) listDeniedRequests(request, NoBody) ([]audit.DeniedRequest, er
 }
 
 func (h *Handler) searchBuckets(r request, q BucketSearchQuery) (page BucketPage, err error) {
-	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.From, Text: q.Text, Key: identity.KeyID(q.Key),
+	found, err := h.Buckets.Search(bucket.SearchQuery{From: q.Cursor, Text: q.Text, Key: identity.KeyID(q.Key),
 		Limit: pageSize + 1})
 	if err != nil {
 		return page, err

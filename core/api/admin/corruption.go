@@ -18,7 +18,7 @@ func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list h
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
 			if s := j.State(); s.Total > s.Done {
-				list.Add("rows-damaged", "", "%d rows of this node fail their checksum and await repair "+
+				list.Add("rows-unreadable", "", "%d rows of this node fail their checksum and await repair "+
 					"from other nodes: check the disk", s.Total-s.Done)
 			}
 		}

@@ -18,7 +18,8 @@ func TestSimulationsAreBounded(t *testing.T) {
 		t.Errorf("a simulation whose request has ended: %v", err)
 	}
 	_, errAdd := w.api.simulateLayout(r, SimulateRequest{Add: make([]HypotheticalNode, newNodesMax+1)})
-	_, errBuy := w.api.planPurchase(r, PurchaseRequest{Target: 1, NewNodes: map[string]int{"a": newNodesMax, "b": 1}})
+	_, errBuy := w.api.planCapacity(r,
+		CapacityPlanRequest{Target: 1, NewNodes: map[string]int{"a": newNodesMax, "b": 1}})
 	for _, err := range []error{errAdd, errBuy} {
 		if err == nil || !strings.Contains(err.Error(), "want at most 1000") {
 			t.Errorf("too many new nodes: %v", err)

@@ -170,9 +170,9 @@ func TestStopCheck(t *testing.T) {
 		change   func(*membership.NodeStatus)
 		want     StopCheck
 	}{
-		{"", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"paris-1"}}},
-		{"?node=lyon-2", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"lyon-2"}}},
-		{"?zone=Lyon", 3, three, 0, same, StopCheck{MayStop: true, Nodes: []string{"lyon-2"}}},
+		{"", 3, three, 0, same, StopCheck{OKToStop: true, Nodes: []string{"paris-1"}}},
+		{"?node=lyon-2", 3, three, 0, same, StopCheck{OKToStop: true, Nodes: []string{"lyon-2"}}},
+		{"?zone=Lyon", 3, three, 0, same, StopCheck{OKToStop: true, Nodes: []string{"lyon-2"}}},
 		{"?node=lyon-2", 3, three, 2, down, StopCheck{Nodes: []string{"lyon-2"}, Impact: "everything",
 			Until: "lille-3 is online"}},
 		{"", 3, three, 2, syncing, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything",
@@ -186,7 +186,7 @@ func TestStopCheck(t *testing.T) {
 		w := clusterOf(t, tt.replicas, tt.zones...)
 		w.change(tt.at, tt.change)
 		var got StopCheck
-		w.must(t, "GET", "/v1/stop-check"+tt.query, "", &got)
+		w.must(t, "GET", "/v1/ok-to-stop"+tt.query, "", &got)
 		if fmt.Sprint(got) != fmt.Sprint(tt.want) {
 			t.Errorf("%s in %v: %+v, want %+v", tt.query, tt.zones, got, tt.want)
 		}
@@ -194,7 +194,7 @@ func TestStopCheck(t *testing.T) {
 	w := clusterOf(t, 3, three...)
 	for query, want := range map[string]int{"?zone=nice": http.StatusNotFound, "?node=x": http.StatusNotFound,
 		"?node=paris-1&zone=paris": http.StatusBadRequest} {
-		if code, text := w.do(t, "GET", "/v1/stop-check"+query, "", nil); code != want {
+		if code, text := w.do(t, "GET", "/v1/ok-to-stop"+query, "", nil); code != want {
 			t.Errorf("%s: %d %s", query, code, text)
 		}
 	}

@@ -23,20 +23,20 @@ type Job struct {
 	Bytes     int64   `json:"bytes,omitempty"`
 	BytesRate float64 `json:"bytes_per_second,omitempty"`
 	// Speed is the job's rate limit in bytes per second, or 0 for no limit.
-	Speed  int64  `json:"speed_bytes_per_second,omitempty"`
+	Speed  int64  `json:"speed_limit_bytes_per_second,omitempty"`
 	Paused bool   `json:"paused,omitempty"`
-	Cause  string `json:"cause,omitempty"` // why the job is not making progress
+	Error  string `json:"error,omitempty"` // why the job is not making progress
 }
 
-// SetJobSpeedRequest is a request to change the rate limit of a job.
-type SetJobSpeedRequest struct {
+// ThrottleJobRequest is a request to change the rate limit of a job.
+type ThrottleJobRequest struct {
 	BytesPerSecond int64 `json:"bytes_per_second"` // 0: no limit
 }
 
 func jobOf(s job.State) Job {
 	return Job{Name: s.Name, Unit: s.Unit, Done: s.Done, Total: s.Total, Passes: s.Passes, Rate: s.Rate,
 		ETASeconds: s.ETA.Seconds(), Bytes: s.Bytes, BytesRate: s.BytesRate, Speed: s.Speed,
-		Paused: s.Paused, Cause: s.Error}
+		Paused: s.Paused, Error: s.Error}
 }
 
 func (h *Handler) listJobs(request, NoBody) ([]Job, error) { return h.localJobs(), nil }
@@ -64,9 +64,9 @@ func (h *Handler) resumeJob(r request, q JobQuery) (Job, error) {
 	return askNamedNode[Job](r.ctx, h, q.Node, peerRequest{Action: actionResumeJob, Job: r.http.PathValue("name")})
 }
 
-func (h *Handler) setJobSpeed(r request, in SetJobSpeedRequest) (Job, error) {
+func (h *Handler) throttleJob(r request, in ThrottleJobRequest) (Job, error) {
 	if in.BytesPerSecond < 0 {
-		return Job{}, &Error{Status: http.StatusBadRequest, Code: "bad_speed",
+		return Job{}, &Error{Status: http.StatusBadRequest, Code: "invalid_speed_limit",
 			Message: fmt.Sprintf("bytes_per_second: %d, want 0 (no limit) or more", in.BytesPerSecond)}
 	}
 	return h.updateJob(r.http.PathValue("name"), func(j *job.Job) { j.SetSpeedLimit(in.BytesPerSecond) })

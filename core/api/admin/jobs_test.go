@@ -27,13 +27,13 @@ func TestJobs(t *testing.T) {
 		t.Errorf("%+v, then %+v", paused, resumed)
 	}
 	var quick Job
-	w.must(t, "POST", "/v1/jobs/scrub/speed", `{"bytes_per_second": 5000}`, &quick)
+	w.must(t, "POST", "/v1/jobs/scrub/throttle", `{"bytes_per_second": 5000}`, &quick)
 	if quick.Speed != 5000 || scrub.State().Speed != 5000 {
 		t.Errorf("%+v", quick)
 	}
 	var refused Error
-	if code, _ := w.do(t, "POST", "/v1/jobs/scrub/speed", `{"bytes_per_second": -1}`, &refused); code !=
-		http.StatusBadRequest || refused.Code != "bad_speed" {
+	if code, _ := w.do(t, "POST", "/v1/jobs/scrub/throttle", `{"bytes_per_second": -1}`, &refused); code !=
+		http.StatusBadRequest || refused.Code != "invalid_speed_limit" {
 		t.Errorf("%d %+v", code, refused)
 	}
 	code, _ := w.do(t, "POST", "/v1/jobs/scrubs/pause", "", &refused)
@@ -46,11 +46,11 @@ func TestJobs(t *testing.T) {
 func TestReclaimNow(t *testing.T) {
 	w := newWorld()
 	var refused Error
-	if code, _ := w.do(t, "POST", "/v1/reclaim", "{}", &refused); code != http.StatusBadRequest ||
+	if code, _ := w.do(t, "POST", "/v1/gc", "{}", &refused); code != http.StatusBadRequest ||
 		w.rows.collected != 0 {
 		t.Errorf("without a yes: %d, %+v", code, refused)
 	}
-	w.must(t, "POST", "/v1/reclaim", `{"yes":true}`, nil)
+	w.must(t, "POST", "/v1/gc", `{"yes":true}`, nil)
 	if w.rows.collected != 1 {
 		t.Errorf("%d times", w.rows.collected)
 	}

@@ -32,7 +32,7 @@ func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 func describeLags(lags []assignment.Lag, command string) (warnings health.Warnings) {
 	for i, l := range lags {
 		if i == lagWarningsMax {
-			warnings.Add("bucket-behind", command, "%d more are behind: see granary bucket %s BUCKET",
+			warnings.Add("bucket-lagging", command, "%d more are behind: see granary bucket %s BUCKET",
 				len(lags)-i, command)
 			break
 		}
@@ -40,7 +40,7 @@ func describeLags(lags []assignment.Lag, command string) (warnings health.Warnin
 		if l.Stopped {
 			state = "has stopped"
 		}
-		warnings.Add("bucket-behind", l.Bucket+": "+l.Consumer, "%s of bucket %s %s: see granary bucket %s %[2]s",
+		warnings.Add("bucket-lagging", l.Bucket+": "+l.Consumer, "%s of bucket %s %s: see granary bucket %s %[2]s",
 			l.Consumer, l.Bucket, state, command)
 	}
 	return warnings

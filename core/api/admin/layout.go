@@ -181,7 +181,7 @@ func (h *Handler) layoutHistory(request, NoBody) ([]LayoutHistoryEntry, error) {
 	}
 	list := []LayoutHistoryEntry{}
 	for _, v := range h.Cluster.LayoutHistory() {
-		list = append(list, LayoutHistoryEntry{Version: v.Number, Hash: v.Hash.String(), Made: v.Made.Time(),
+		list = append(list, LayoutHistoryEntry{Version: v.Number, Hash: v.Hash.String(), Created: v.Made.Time(),
 			Live: c.Layout != nil && v.Number == c.Layout.Number, Params: paramsOf(v.Params),
 			Changes: changesOf(c, v.Changes), Usable: v.Usable, Moves: v.Moves})
 	}

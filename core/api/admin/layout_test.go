@@ -63,8 +63,9 @@ func TestLayoutHistory(t *testing.T) {
 	var list []LayoutHistoryEntry
 	w.must(t, "GET", "/v1/layout/history", "", &list)
 	to := Role{Node: other.String(), Name: "there", Zone: "lyon", Capacity: 5}
-	want := []LayoutHistoryEntry{{Version: 1, Hash: layout.Hash{0xab}.String(), Made: epoch.Truncate(time.Millisecond),
-		Live: true, Params: Params{Replicas: 2, Partitions: 8}, Usable: 80, Moves: 16,
+	want := []LayoutHistoryEntry{{Version: 1, Hash: layout.Hash{0xab}.String(),
+		Created: epoch.Truncate(time.Millisecond),
+		Live:    true, Params: Params{Replicas: 2, Partitions: 8}, Usable: 80, Moves: 16,
 		Changes: []RoleChange{{Node: other.String(), Name: "there", To: &to}}}}
 	if d := cmp.Diff(want, list); d != "" {
 		t.Errorf("history (-want +got):\n%s", d)

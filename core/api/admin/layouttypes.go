@@ -33,7 +33,7 @@ type Layout struct {
 	UsableCoded uint64 `json:"usable_coded_bytes,omitempty"`
 	// StagedParams are the parameters of the next version, if they differ.
 	StagedParams *Params `json:"staged_params,omitempty"`
-	Missing      string  `json:"missing,omitempty"`
+	Missing      string  `json:"not_ready_reason,omitempty"`
 	// Warnings lists the staged capacities that are far above the size of the node's disks.
 	Warnings []plan.Notice `json:"warnings,omitempty"`
 }
@@ -94,7 +94,7 @@ type RevertRequest struct {
 type LayoutHistoryEntry struct {
 	Version uint64    `json:"version"`
 	Hash    string    `json:"hash"`
-	Made    time.Time `json:"made"`
+	Created time.Time `json:"created"`
 	Live    bool      `json:"live"`
 	Params
 	Changes []RoleChange `json:"changes"` // role changes since the previous version
@@ -137,14 +137,14 @@ type RebalanceResult struct {
 	Report      *plan.Report `json:"report"`
 }
 
-// PurchaseRequest asks for the cheapest additional capacity that reaches a target usable size.
-type PurchaseRequest struct {
+// CapacityPlanRequest asks for the cheapest additional capacity that reaches a target usable size.
+type CapacityPlanRequest struct {
 	Target uint64 `json:"target_bytes"`
 	// Prices holds the price per terabyte of capacity in each zone. No capacity is bought in zones without a
 	// price.
 	Prices map[string]float64 `json:"prices"`
 	// NodeMax limits the capacity of an enlarged node. 0 means no limit.
-	NodeMax uint64 `json:"node_max_bytes,omitempty"`
+	NodeMax uint64 `json:"max_node_bytes,omitempty"`
 	// NewNodes limits the number of nodes to add in each zone. It may name new zones.
 	NewNodes map[string]int `json:"new_nodes,omitempty"`
 	// Unit is the smallest capacity that can be bought. 0 means one gigabyte.
@@ -186,9 +186,9 @@ type ResizedNode struct {
 
 // LayoutSimulation is the result of a layout simulation. It can be the starting point of another simulation.
 type LayoutSimulation struct {
-	Usable        uint64 `json:"usable"`         // capacity after replication, in bytes
-	Bound         uint64 `json:"bound"`          // upper bound on Usable for any assignment, rounded down
-	PartitionSize uint64 `json:"partition_size"` // bytes
+	Usable        uint64 `json:"usable_bytes"`         // capacity after replication, in bytes
+	Bound         uint64 `json:"bound_bytes"`          // upper bound on Usable for any assignment, rounded down
+	PartitionSize uint64 `json:"partition_size_bytes"` // bytes
 	// Limiting names the nodes or zones that limit Usable.
 	Limiting []string `json:"limiting"`
 	// Prices maps each node name to its shadow price: the increase in Bound per additional byte on that node.
@@ -210,7 +210,7 @@ type LayoutSimulation struct {
 type SimulatedNode struct {
 	Name       string `json:"name"`
 	Zone       string `json:"zone"`
-	Capacity   uint64 `json:"capacity"` // bytes
+	Capacity   uint64 `json:"capacity_bytes"` // bytes
 	Partitions int    `json:"partitions"`
 }
 

@@ -27,12 +27,12 @@ type LifecyclePreview struct {
 
 // LifecyclePreviewQuery selects a page of a lifecycle preview.
 type LifecyclePreviewQuery struct {
-	From string `query:"from" json:"-"` // value of next in the previous page
+	Cursor string `query:"cursor" json:"-"` // value of next in the previous page
 }
 
 // previewLifecycle counts the objects, versions and uploads that a bucket's lifecycle rules would delete now.
 func (h *Handler) previewLifecycle(r request, q LifecyclePreviewQuery) (LifecyclePreview, error) {
-	from, err := hex.DecodeString(q.From)
+	from, err := hex.DecodeString(q.Cursor)
 	if err != nil {
 		return LifecyclePreview{}, badRequest("invalid from parameter: use the value of next from the previous " +
 			"response")

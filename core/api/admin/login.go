@@ -85,7 +85,7 @@ func (h *Handler) loginApplication(r request) (app oidc.Application, usernameCla
 	}
 	p, ok := findLoginProvider(all)
 	if !ok || h.Console.URL == "" {
-		return app, "", &Error{Status: http.StatusConflict, Code: "no_sign_in",
+		return app, "", &Error{Status: http.StatusConflict, Code: "sign_in_not_configured",
 			Message: "single sign-on is not set up", Hint: "see granary provider add --help"}
 	}
 	return oidc.Application{Provider: oidc.Provider{Issuer: p.Issuer, JWKS: p.JWKS}, ClientID: p.ClientID,

@@ -29,7 +29,7 @@ type LostBlocks struct {
 
 // LostBlocksQuery selects a page of lost blocks.
 type LostBlocksQuery struct {
-	After string `query:"after" json:"-"` // value of next in the previous page
+	Cursor string `query:"cursor" json:"-"` // value of next in the previous page
 }
 
 // LostBlock is a referenced block that no reachable replica holds.
@@ -63,14 +63,14 @@ type MarkLostResult struct {
 
 // RefusedBlock is a block that could not be marked lost, with the reason.
 type RefusedBlock struct {
-	Block string `json:"block"`
-	Cause string `json:"cause"`
+	Block  string `json:"block"`
+	Reason string `json:"reason"`
 }
 
 // lostBlocks merges the lists of all nodes. A node knows only of the blocks that it lacks itself, which excludes
 // those of other partitions and those of which it holds one of the last fragments.
 func (h *Handler) lostBlocks(r request, q LostBlocksQuery) (out LostBlocks, err error) {
-	after := []string{cmp.Or(q.After, block.Hash{}.String())}
+	after := []string{cmp.Or(q.Cursor, block.Hash{}.String())}
 	if _, err := parseHashes(after); err != nil {
 		return out, err
 	}
@@ -175,7 +175,7 @@ func (h *Handler) markLost(ctx context.Context, blocks []string, out *MarkLostRe
 	for ; err == nil; others = others[1:] {
 		out.Marked, blocks = append(out.Marked, done.Marked...), nil
 		for _, b := range done.Refused {
-			if b.Cause == repair.ErrNoReference.Error() && len(others) > 0 {
+			if b.Reason == repair.ErrNoReference.Error() && len(others) > 0 {
 				blocks = append(blocks, b.Block)
 			} else {
 				out.Refused = append(out.Refused, b)
@@ -206,7 +206,7 @@ func (h *Handler) markLostLocally(ctx context.Context, blocks []string) (out Mar
 	}
 	for i, b := range list {
 		if causes[i] != nil {
-			out.Refused = append(out.Refused, RefusedBlock{Block: b.String(), Cause: causes[i].Error()})
+			out.Refused = append(out.Refused, RefusedBlock{Block: b.String(), Reason: causes[i].Error()})
 			continue
 		}
 		h.Env.Warn("block marked lost", "block", b)

@@ -26,7 +26,7 @@ func TestLostBlocks(t *testing.T) {
 		got.Blocks[0].Objects[1].Part != 3 || !got.Blocks[1].MarkedLost || got.Next != "" {
 		t.Errorf("%+v", got)
 	}
-	w.must(t, "GET", "/v1/blocks/lost?after="+h.String(), "", &got)
+	w.must(t, "GET", "/v1/blocks/lost?cursor="+h.String(), "", &got)
 	if w.blocks.after != h {
 		t.Errorf("asked behind %v", w.blocks.after)
 	}

@@ -28,7 +28,7 @@ type MailConfig struct {
 	Host string `json:"host"`
 	// Listen maps each protocol (imap, imaps, lmtp, submission, submissions) to its listen address.
 	Listen             map[string]string `json:"listen,omitempty"`
-	MessageMax         int64             `json:"message_max"`
+	MessageMax         int64             `json:"max_message_bytes"`
 	KeepDeletedSeconds int64             `json:"keep_deleted_seconds"`
 	// FeatureLevel is the cluster's feature level, which limits the formats that mail commands may write.
 	FeatureLevel uint32 `json:"feature_level,omitempty"`

@@ -33,7 +33,7 @@ type NotificationRule struct {
 
 // NotificationStatus reports a webhook's backlog and last error.
 type NotificationStatus struct {
-	Waiting int64     `json:"waiting"` // number of changes in the backlog
+	Pending int64     `json:"pending"` // number of changes in the backlog
 	Oldest  time.Time `json:"oldest,omitzero"`
 	// Dropped counts the events that were discarded after waiting too long.
 	Dropped int64  `json:"dropped"`

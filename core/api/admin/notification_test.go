@@ -36,11 +36,11 @@ func TestNotificationStatus(t *testing.T) {
 	b := &w.buckets.buckets[0]
 	b.PrivateWebhooks = []bucket.NotificationRule{{URL: "https://a/", Secret: "hush", Feed: 1}}
 	b.NotificationRules = []bucket.NotificationRule{{ID: "1", Webhook: "x", Feed: 4}, {ID: "2", Webhook: "x", Feed: 4}}
-	const path = "/v1/buckets/photos/notification"
+	const path = "/v1/buckets/photos/notifications"
 	var n Notifications
 	text := w.must(t, "GET", path, "", &n)
-	if d := n.Destinations; len(d) != 2 || d[0].URL != "https://a/" || d[0].State.Waiting != 1 ||
-		d[1].Webhook != "x" || len(d[1].Rules) != 2 || d[1].State.Waiting != 4 {
+	if d := n.Destinations; len(d) != 2 || d[0].URL != "https://a/" || d[0].State.Pending != 1 ||
+		d[1].Webhook != "x" || len(d[1].Rules) != 2 || d[1].State.Pending != 4 {
 		t.Errorf("got %s", text)
 	}
 	text += w.must(t, "GET", "/v1/webhooks", "", nil)

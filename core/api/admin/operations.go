@@ -21,7 +21,7 @@ var (
 	// CreateBackup returns the cluster's configuration, including secrets.
 	CreateBackup = newOperation(ScopeAdmin, "GET /v1/backup", (*Handler).createBackup)
 	// RestoreBackupEntry restores one access key, shared webhook, bucket or alert destination from a backup.
-	RestoreBackupEntry = newOperation(ScopeAdmin, "POST /v1/backup", (*Handler).restoreBackupEntry)
+	RestoreBackupEntry = newOperation(ScopeAdmin, "POST /v1/backup/restore", (*Handler).restoreBackupEntry)
 )
 
 // Nodes: adding, stopping and removing the members of a cluster.
@@ -42,9 +42,9 @@ var (
 	// installed program, and changes nothing.
 	CheckRestart = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/restart-check", (*Handler).checkRestart)
 	// CheckStop reports whether a node or a zone can stop without failing requests.
-	CheckStop = newOperation(ScopeRead, "GET /v1/stop-check", (*Handler).handleStopCheck)
+	CheckStop = newOperation(ScopeRead, "GET /v1/ok-to-stop", (*Handler).handleStopCheck)
 	// RequestStopPermit checks whether a node or a zone can stop, and if so keeps conflicting nodes from stopping.
-	RequestStopPermit = newOperation(ScopeAdmin, "POST /v1/stop-check", (*Handler).handleStopCheck)
+	RequestStopPermit = newOperation(ScopeAdmin, "POST /v1/stop-permits", (*Handler).handleStopCheck)
 )
 
 // Layout: staging, planning and applying the assignment of partitions to nodes.
@@ -74,8 +74,8 @@ var (
 	ExplainNodeShare = newResourceOperation(ScopeRead, "GET /v1/layout/explain/{node}", (*Handler).explainLayout)
 	// SimulateLayout returns the layout that hypothetical changes would produce, without staging them.
 	SimulateLayout = newOperation(ScopeRead, "POST /v1/layout/simulate", (*Handler).simulateLayout)
-	// PlanPurchase computes the cheapest additional capacity that reaches a target usable size.
-	PlanPurchase = newOperation(ScopeRead, "POST /v1/layout/buy", (*Handler).planPurchase)
+	// PlanCapacity computes the cheapest additional capacity that reaches a target usable size.
+	PlanCapacity = newOperation(ScopeRead, "POST /v1/layout/capacity-plan", (*Handler).planCapacity)
 )
 
 // Buckets: creating buckets and changing their settings.
@@ -231,19 +231,19 @@ var (
 // Notifications: the webhooks that receive events of buckets.
 var (
 	// GetNotifications returns a bucket's webhooks with their delivery status.
-	GetNotifications = newResourceOperation(ScopeKeys, "GET /v1/buckets/{name}/notification",
+	GetNotifications = newResourceOperation(ScopeKeys, "GET /v1/buckets/{name}/notifications",
 		(*Handler).notificationStatus)
 	// SetNotification adds a private webhook to a bucket, or changes the one with the same URL.
-	SetNotification = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/notification",
+	SetNotification = newResourceOperation(ScopeAdmin, "PUT /v1/buckets/{name}/notifications",
 		(*Handler).setNotification)
 	// SubscribeWebhook sends a bucket's events to a shared webhook.
-	SubscribeWebhook = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/notification/shared",
+	SubscribeWebhook = newResourceOperation(ScopeKeys, "PUT /v1/buckets/{name}/notifications/shared",
 		(*Handler).subscribeWebhook)
 	// RemoveNotification removes one webhook from a bucket.
-	RemoveNotification = newResourceOperation(ScopeAdmin, "POST /v1/buckets/{name}/notification/remove",
+	RemoveNotification = newResourceOperation(ScopeAdmin, "POST /v1/buckets/{name}/notifications/remove",
 		(*Handler).removeNotification)
 	// DeleteNotifications removes all webhooks from a bucket.
-	DeleteNotifications = newResourceOperation(ScopeAdmin, "DELETE /v1/buckets/{name}/notification",
+	DeleteNotifications = newResourceOperation(ScopeAdmin, "DELETE /v1/buckets/{name}/notifications",
 		(*Handler).deleteAllNotifications)
 	// ListWebhooks lists the shared webhooks.
 	ListWebhooks = newOperation(ScopeKeys, "GET /v1/webhooks", (*Handler).listWebhooks)
@@ -289,8 +289,8 @@ var (
 	ListLostBlocks = newOperation(ScopeRead, "GET /v1/blocks/lost", (*Handler).lostBlocks)
 	// MarkBlocksLost marks blocks that no node holds as lost.
 	MarkBlocksLost = newOperation(ScopeAdmin, "POST /v1/blocks/mark-lost", (*Handler).markBlocksLost)
-	// ReclaimSpace reclaims the space of overwritten and deleted data within minutes.
-	ReclaimSpace = newOperation(ScopeAdmin, "POST /v1/reclaim", (*Handler).reclaimNow)
+	// ExpediteGC reclaims the space of overwritten and deleted data within minutes.
+	ExpediteGC = newOperation(ScopeAdmin, "POST /v1/gc", (*Handler).expediteGC)
 	// CreateSnapshot takes a snapshot of the responding node's metadata.
 	CreateSnapshot = newOperation(ScopeAdmin, "POST /v1/snapshots", (*Handler).createSnapshot)
 	// ListJobs lists the background jobs of the responding node.
@@ -299,8 +299,8 @@ var (
 	PauseJob = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/pause", (*Handler).pauseJob)
 	// ResumeJob resumes a paused background job.
 	ResumeJob = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/resume", (*Handler).resumeJob)
-	// SetJobSpeed sets the rate limit of a background job.
-	SetJobSpeed = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/speed", (*Handler).setJobSpeed)
+	// ThrottleJob sets the rate limit of a background job.
+	ThrottleJob = newResourceOperation(ScopeAdmin, "POST /v1/jobs/{name}/throttle", (*Handler).throttleJob)
 )
 
 // Tokens: admin tokens and console sessions.
@@ -312,7 +312,7 @@ var (
 	// DeleteToken revokes an admin token.
 	DeleteToken = newResourceOperation(ScopeAdmin, "DELETE /v1/tokens/{name}", (*Handler).deleteToken)
 	// CreateSignInLink creates a single-use link to the console. It is served only on the node's socket.
-	CreateSignInLink = newOperation(ScopeAdmin, "POST /v1/sessions", (*Handler).createSignInLink)
+	CreateSignInLink = newOperation(ScopeAdmin, "POST /v1/sign-in-links", (*Handler).createSignInLink)
 	// SignOutAll ends the sessions from the responding node's sign-in links. People who signed in through the
 	// OpenID provider stay signed in: see SignOutIdentity.
 	SignOutAll = newOperation(ScopeAdmin, "DELETE /v1/sessions", (*Handler).signOutAll)
@@ -343,11 +343,11 @@ var (
 // Sharing: links that let anybody read a folder, or upload to it.
 var (
 	// ListShareLinks lists all share links, without their URLs.
-	ListShareLinks = newOperation(ScopeRead, "GET /v1/links", (*Handler).listShareLinks)
+	ListShareLinks = newOperation(ScopeRead, "GET /v1/share-links", (*Handler).listShareLinks)
 	// CreateShareLink creates a share link, and returns it with its URL.
-	CreateShareLink = newOperation(ScopeKeys, "POST /v1/links", (*Handler).createShareLink)
+	CreateShareLink = newOperation(ScopeKeys, "POST /v1/share-links", (*Handler).createShareLink)
 	// DeleteShareLink revokes a share link.
-	DeleteShareLink = newResourceOperation(ScopeKeys, "DELETE /v1/links/{id}", (*Handler).deleteShareLink)
+	DeleteShareLink = newResourceOperation(ScopeKeys, "DELETE /v1/share-links/{id}", (*Handler).deleteShareLink)
 )
 
 // Account: the files, access keys and share links of the person who has signed in.
@@ -368,11 +368,11 @@ var (
 	// DeleteMyKey revokes one of the person's access keys.
 	DeleteMyKey = newResourceOperation(ScopeUser, "DELETE /v1/my/keys/{id}", asPerson((*Handler).deleteMyKey))
 	// ListMyShareLinks lists the person's share links with their URLs.
-	ListMyShareLinks = newOperation(ScopeUser, "GET /v1/my/links", asPerson((*Handler).listMyShareLinks))
+	ListMyShareLinks = newOperation(ScopeUser, "GET /v1/my/share-links", asPerson((*Handler).listMyShareLinks))
 	// CreateMyShareLink creates a share link for a folder that the person has access to.
-	CreateMyShareLink = newOperation(ScopeUser, "POST /v1/my/links", asPerson((*Handler).createMyShareLink))
+	CreateMyShareLink = newOperation(ScopeUser, "POST /v1/my/share-links", asPerson((*Handler).createMyShareLink))
 	// DeleteMyShareLink revokes one of the person's share links.
-	DeleteMyShareLink = newResourceOperation(ScopeUser, "DELETE /v1/my/links/{id}",
+	DeleteMyShareLink = newResourceOperation(ScopeUser, "DELETE /v1/my/share-links/{id}",
 		asPerson((*Handler).deleteMyShareLink))
 )
 

@@ -155,7 +155,7 @@ func (c Confirmation) checkPlan(r *plan.Report) error {
 	if len(unconfirmed) == 0 {
 		return nil
 	}
-	return &Error{Status: http.StatusConflict, Code: "needs_confirmation",
+	return &Error{Status: http.StatusConflict, Code: CodeConfirmationRequired,
 		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
 		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ","), Notices: unconfirmed}
 }

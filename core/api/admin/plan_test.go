@@ -77,18 +77,18 @@ func TestApplyRequiresConfirmation(t *testing.T) {
 	w := halved()
 	var e Error
 	status, text := w.do(t, "POST", "/v1/layout/apply", "", &e)
-	if status != http.StatusConflict || e.Code != "needs_confirmation" || w.cluster.adopted != nil {
+	if status != http.StatusConflict || e.Code != "confirmation_required" || w.cluster.adopted != nil {
 		t.Fatalf("%d %s", status, text)
 	}
-	if !slices.ContainsFunc(e.Notices, func(n plan.Notice) bool { return n.Code == plan.UsableFalls }) ||
+	if !slices.ContainsFunc(e.Notices, func(n plan.Notice) bool { return n.Code == plan.UsableCapacityReduced }) ||
 		!strings.Contains(e.Message, "usable capacity falls from 99 GB to 49.5 GB") ||
-		!strings.Contains(e.Hint, "--confirm usable_falls") {
+		!strings.Contains(e.Hint, "--confirm usable_capacity_reduced") {
 		t.Errorf("%+v", e)
 	}
 	if status, _ := w.do(t, "POST", "/v1/layout/apply", `{"confirm":["idle_node"]}`, nil); status != 409 {
 		t.Errorf("confirmed by another code: %d", status)
 	}
-	for _, body := range []string{`{"confirm":["idle_node","usable_falls"]}`, `{"yes":true}`} {
+	for _, body := range []string{`{"confirm":["idle_node","usable_capacity_reduced"]}`, `{"yes":true}`} {
 		w.cluster.adopted = nil
 		w.must(t, "POST", "/v1/layout/apply", body, nil)
 		if w.cluster.adopted == nil {
@@ -112,11 +112,11 @@ func TestReducedFaultToleranceRequiresConfirmation(t *testing.T) {
 	var e Error
 	w.do(t, "POST", "/v1/layout/apply", "", &e)
 	const why = "the loss of any node; without zone paris, everything stops. Now it survives the loss of any zone"
-	if !strings.Contains(e.Message, why) || !strings.Contains(e.Hint, "--confirm less_safe") ||
+	if !strings.Contains(e.Message, why) || !strings.Contains(e.Hint, "--confirm fault_tolerance_reduced") ||
 		w.cluster.adopted != nil {
 		t.Errorf("%+v", e)
 	}
-	w.must(t, "POST", "/v1/layout/apply", `{"confirm":["less_safe"]}`, nil)
+	w.must(t, "POST", "/v1/layout/apply", `{"confirm":["fault_tolerance_reduced"]}`, nil)
 	w.cluster.status.Layout = w.cluster.adopted
 	w.cluster.status.Nodes[2].Zone = "lille"
 	w.cluster.want(nil)
@@ -184,7 +184,7 @@ func TestSimulateEncrypted(t *testing.T) {
 	for name, ends := range map[string]bool{"idle": true, "new": false} {
 		code, text := w.do(t, "POST", "/v1/layout/simulate",
 			`{"add":[{"name":"`+name+`","zone":"nice","capacity_bytes":99000000000}]}`, nil)
-		if code != 200 || strings.Contains(text, "encryption_ends") != ends {
+		if code != 200 || strings.Contains(text, "unencrypted_node") != ends {
 			t.Errorf("with %s: %d %s", name, code, text)
 		}
 	}

@@ -26,16 +26,16 @@ type ReplicationTarget struct {
 
 // ReplicationStatus reports a bucket's replication backlog and errors.
 type ReplicationStatus struct {
-	Waiting int64        `json:"waiting"`     // number of changes in the backlog
-	Lag     int64        `json:"lag_seconds"` // age of the oldest pending change
-	Pending []PendingKey `json:"late"`        // first pending keys; empty for the read scope
+	Pending     int64        `json:"pending"`      // number of changes in the backlog
+	Lag         int64        `json:"lag_seconds"`  // age of the oldest pending change
+	PendingKeys []PendingKey `json:"pending_keys"` // first pending keys; empty for the read scope
 	// Listing is set while the initial copy is still enumerating objects. Listed counts the objects
 	// enumerated so far.
 	Listing     bool     `json:"listing,omitempty"`
 	Listed      int64    `json:"listed,omitempty"`
-	Failed      int      `json:"failed,omitempty"`   // keys that failed and will be retried
-	Error       string   `json:"error,omitempty"`    // error that blocks all replication
-	Unsupported []string `json:"not_kept,omitempty"` // features the target or headers that the target does not keep
+	Failed      int      `json:"failed,omitempty"`      // keys that failed and will be retried
+	Error       string   `json:"error,omitempty"`       // error that blocks all replication
+	Unsupported []string `json:"unsupported,omitempty"` // features or headers that the target does not keep
 	// ItemsSyncedAt is the time up to which the target has the K2V items. It is absent until the first pass ends.
 	ItemsSyncedAt time.Time `json:"items_synced_at,omitzero"`
 	ItemsError    string    `json:"items_error,omitempty"` // error of the last pass over the K2V items
@@ -67,7 +67,7 @@ func (h *Handler) replicationStatus(r request, _ NoBody) (ReplicationTarget, err
 		return ReplicationTarget{}, err
 	}
 	out := replicationTargetOf(b.Replication)
-	out.State = &ReplicationStatus{Waiting: s.Backlog, Pending: []PendingKey{}, Listing: s.Backfilling,
+	out.State = &ReplicationStatus{Pending: s.Backlog, PendingKeys: []PendingKey{}, Listing: s.Backfilling,
 		Listed: s.Backfilled,
 		Failed: s.Failed, Error: s.Error, Unsupported: s.Unsupported, ItemsError: s.Items.Error}
 	if s.Items.SyncedAt > 0 {
@@ -86,7 +86,7 @@ func (h *Handler) replicationStatus(r request, _ NoBody) (ReplicationTarget, err
 	}
 	for _, l := range s.Pending {
 		since := time.UnixMilli(l.Since).UTC()
-		out.State.Pending = append(out.State.Pending, PendingKey{string(l.Key), since, l.Error})
+		out.State.PendingKeys = append(out.State.PendingKeys, PendingKey{string(l.Key), since, l.Error})
 	}
 	return out, nil
 }

@@ -39,9 +39,9 @@ func TestReplicationHidesSecret(t *testing.T) {
 	var to ReplicationTarget
 	text := w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, &to)
 	text += w.must(t, "GET", path, "", &to) + w.must(t, "GET", "/v1/buckets/photos", "", nil)
-	want := ReplicationTarget{Endpoint: "https://a", Bucket: "b", Key: "GKX", State: &ReplicationStatus{Waiting: 2,
+	want := ReplicationTarget{Endpoint: "https://a", Bucket: "b", Key: "GKX", State: &ReplicationStatus{Pending: 2,
 		Lag:    9,
-		Failed: 1, Pending: []PendingKey{{"k", epoch, "refused"}}, Unsupported: []string{"tags"}}}
+		Failed: 1, PendingKeys: []PendingKey{{"k", epoch, "refused"}}, Unsupported: []string{"tags"}}}
 	if !reflect.DeepEqual(to, want) {
 		t.Errorf("%+v, want %+v", to, want)
 	}
@@ -75,7 +75,7 @@ func TestReplicationStatusHidesKeys(t *testing.T) {
 		r, rec := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer "+token.Secret)
 		w.api.WithTokenAuth().ServeHTTP(rec, r)
-		if text := rec.Body.String(); !strings.Contains(text, `"waiting":1`) ||
+		if text := rec.Body.String(); !strings.Contains(text, `"pending":1`) ||
 			!strings.Contains(text, `"error"`) || strings.Contains(text, "salaries") != sees {
 			t.Errorf("scope %s: %s", scope, text)
 		}

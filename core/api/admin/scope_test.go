@@ -206,7 +206,7 @@ func TestKeyExpiryAndRotation(t *testing.T) {
 	}
 	k = Key{}
 	w.must(t, "POST", "/v1/keys/a/rotate", `{"overlap_seconds":60}`, &k)
-	if k.Secret != "rotated secret" || !k.FormerSecretUntil.Equal(epoch.Add(time.Minute)) {
+	if k.Secret != "rotated secret" || !k.OldSecretExpires.Equal(epoch.Add(time.Minute)) {
 		t.Errorf("rotated %+v", k)
 	}
 	var imported Key

@@ -9,21 +9,21 @@ import (
 
 // ScrubStatus is the state of the block scrub on the responding node.
 type ScrubStatus struct {
-	// Now is the current or latest pass. It is absent if no scrub has run.
-	Now *ScrubPass `json:"now,omitempty"`
+	// Current is the current or latest pass. It is absent if no scrub has run.
+	Current *ScrubPass `json:"current,omitempty"`
 	// Last is the last completed pass that read block contents. It is absent if there was none.
 	Last *ScrubPass `json:"last,omitempty"`
 }
 
 // ScrubPass is one pass over all blocks of a node.
 type ScrubPass struct {
-	Began time.Time  `json:"began"`
-	Ended *time.Time `json:"ended,omitempty"` // absent while the pass is running
+	Started time.Time  `json:"started"`
+	Ended   *time.Time `json:"ended,omitempty"` // absent while the pass is running
 	// NamesOnly is set if the pass only checked which block files exist, without reading them. Such a pass
 	// runs when the set of disks changes.
 	NamesOnly bool        `json:"names_only,omitempty"`
-	Missing   int64       `json:"missing"` // blocks that had no file
-	Healed    int64       `json:"healed"`  // corrupt and missing blocks that have since been fetched
+	Missing   int64       `json:"missing"`  // blocks that had no file
+	Repaired  int64       `json:"repaired"` // corrupt and missing blocks that have since been fetched
 	Disks     []ScrubDisk `json:"disks"`
 }
 
@@ -32,7 +32,7 @@ type ScrubDisk struct {
 	Name    string `json:"name"`
 	Checked int64  `json:"checked"` // blocks read and found intact
 	Bytes   int64  `json:"bytes"`   // size of the checked blocks
-	Bad     int64  `json:"bad"`
+	Corrupt int64  `json:"corrupt"`
 	Unknown int64  `json:"unknown"` // files on the disk that the metadata store has no record of
 	Removed int64  `json:"removed"` // unknown files that were removed
 	Adopted int64  `json:"adopted"` // unknown files that were needed, and recorded as present
@@ -46,7 +46,7 @@ func (h *Handler) scrubStatus(request, NoBody) (ScrubStatus, error) {
 			Message: "this node stores no blocks"}
 	}
 	now, last := h.Blocks.ScrubStatus()
-	return ScrubStatus{Now: scrubPassOf(now), Last: scrubPassOf(last)}, nil
+	return ScrubStatus{Current: scrubPassOf(now), Last: scrubPassOf(last)}, nil
 }
 
 func (h *Handler) startScrub(r request, _ NoBody) (ScrubStatus, error) {
@@ -63,14 +63,14 @@ func scrubPassOf(p repair.ScrubPass) *ScrubPass {
 	if p.Began == 0 || len(p.Disks) == 0 { // no scrub has run yet
 		return nil
 	}
-	out := &ScrubPass{Began: time.UnixMilli(p.Began).UTC(), NamesOnly: p.Names, Missing: p.Missing,
-		Healed: p.Healed, Disks: []ScrubDisk{}}
+	out := &ScrubPass{Started: time.UnixMilli(p.Began).UTC(), NamesOnly: p.Names, Missing: p.Missing,
+		Repaired: p.Healed, Disks: []ScrubDisk{}}
 	if p.Ended != 0 {
 		ended := time.UnixMilli(p.Ended).UTC()
 		out.Ended = &ended
 	}
 	for _, d := range p.Disks {
-		out.Disks = append(out.Disks, ScrubDisk{Name: d.Name, Checked: d.Checked, Bytes: d.Bytes, Bad: d.Bad,
+		out.Disks = append(out.Disks, ScrubDisk{Name: d.Name, Checked: d.Checked, Bytes: d.Bytes, Corrupt: d.Bad,
 			Unknown: d.Unknown, Removed: d.Removed, Adopted: d.Adopted, Moved: d.Moved, Failed: d.Failed})
 	}
 	return out

@@ -13,7 +13,7 @@ func TestScrub(t *testing.T) {
 	w := newWorld()
 	var s ScrubStatus
 	w.must(t, "GET", "/v1/scrub", "", &s)
-	if s.Now != nil || s.Last != nil {
+	if s.Current != nil || s.Last != nil {
 		t.Errorf("before any: %+v", s)
 	}
 	w.blocks.now = repair.ScrubPass{Began: epoch.UnixMilli(), Missing: 4, Healed: 3,
@@ -22,13 +22,13 @@ func TestScrub(t *testing.T) {
 	if w.blocks.started != 1 || w.rows.started != 1 {
 		t.Errorf("%d scrubs of blocks and %d of rows began, want one each", w.blocks.started, w.rows.started)
 	}
-	if s.Now == nil || s.Now.Ended != nil || !s.Now.Began.Equal(epoch) || s.Now.Missing != 4 ||
-		s.Now.Healed != 3 || s.Now.Disks[0].Bad != 2 || s.Now.Disks[1].Failed != "gone" {
-		t.Errorf("%+v", s.Now)
+	if s.Current == nil || s.Current.Ended != nil || !s.Current.Started.Equal(epoch) || s.Current.Missing != 4 ||
+		s.Current.Repaired != 3 || s.Current.Disks[0].Corrupt != 2 || s.Current.Disks[1].Failed != "gone" {
+		t.Errorf("%+v", s.Current)
 	}
 	w.blocks.last, w.blocks.now.Ended = w.blocks.now, epoch.UnixMilli()
 	w.must(t, "GET", "/v1/scrub", "", &s)
-	if s.Now.Ended == nil || s.Last == nil {
+	if s.Current.Ended == nil || s.Last == nil {
 		t.Errorf("%+v", s)
 	}
 	w.facts.Disks = []Disk{{Path: "/mnt/a"}, {Path: "/mnt/b", Error: "is it mounted?"}}

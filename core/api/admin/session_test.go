@@ -56,7 +56,7 @@ func TestSessions(t *testing.T) {
 	w.api.Console = ConsoleOrigins{URL: "http://here", S3: "http://s3"}
 	link := func(scope string) string {
 		var l ExpiringURL
-		w.must(t, "POST", "/v1/sessions", `{"scope":"`+scope+`"}`, &l)
+		w.must(t, "POST", "/v1/sign-in-links", `{"scope":"`+scope+`"}`, &l)
 		return strings.TrimPrefix(l.URL, "http://here/#sign-in?code=")
 	}
 	signIn := func(code string) string {
@@ -81,7 +81,7 @@ func TestSessions(t *testing.T) {
 	want(401, "POST", "/v1/session", reader, "a session as a link")
 	want(403, "GET", "/v1/buckets/photos/presign?op=list&key=GKA", reader, "a reader presigns")
 	want(200, "GET", "/v1/buckets/photos/presign?op=list&key=GKA", root, "an admin presigns")
-	want(409, "POST", "/v1/sessions", root, "a session makes a link")
+	want(409, "POST", "/v1/sign-in-links", root, "a session makes a link")
 	want(200, "DELETE", "/v1/session", root, "signing out")
 	want(401, "GET", "/v1/status", root, "signed out")
 	env.now += SignInLinkLifetime

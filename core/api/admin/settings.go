@@ -107,7 +107,7 @@ func (h *Handler) changeTags(r request, in ChangeTagsRequest) (Bucket, error) {
 // SetEncryptionRequest is a request to change a bucket's encryption configuration.
 type SetEncryptionRequest struct {
 	// BlockSSEC rejects uploads with customer-provided keys.
-	BlockSSEC bool `json:"block_ssec"`
+	BlockSSEC bool `json:"block_sse_c"`
 }
 
 func (h *Handler) setEncryption(r request, in SetEncryptionRequest) (Bucket, error) {

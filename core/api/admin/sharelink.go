@@ -23,7 +23,7 @@ type ShareSettings struct {
 	// Upload makes a link that only uploads new files. Other links only list and download.
 	Upload bool `json:"upload,omitempty"`
 	// FileBytesMax limits the size of each uploaded file. 0 means 5 GiB.
-	FileBytesMax int64 `json:"file_bytes_max,omitempty"`
+	FileBytesMax int64 `json:"max_file_bytes,omitempty"`
 }
 
 // ShareLink is a URL that gives everybody who has it access to a folder.
@@ -70,7 +70,7 @@ func (in CreateMyShareLinkRequest) validate() error {
 	case in.FileBytesMax != 0 && !in.Upload:
 		return badRequest("only a link for uploads can limit the size of files")
 	case in.FileBytesMax < 0 || in.FileBytesMax > share.FileBytesMax:
-		return badRequest("file_bytes_max=%d: want at most %d", in.FileBytesMax, int64(share.FileBytesMax))
+		return badRequest("max_file_bytes=%d: want at most %d", in.FileBytesMax, int64(share.FileBytesMax))
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (h *Handler) deleteShareLink(r request, _ NoBody) (EmptyResponse, error) {
 	case k.Share != nil: // it may have expired
 		err = h.Accounts.DeleteKey(r.ctx, id)
 	case err == nil || errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired):
-		err = &Error{Status: http.StatusNotFound, Code: "no_such_link", Hint: "see granary share list",
+		err = &Error{Status: http.StatusNotFound, Code: "no_such_share_link", Hint: "see granary share list",
 			Message: fmt.Sprintf("no such share link: %.40q", id)}
 	}
 	return EmptyResponse{}, err

@@ -11,7 +11,7 @@ const snapshotWait = 20 * time.Second
 // SnapshotResult describes a requested metadata snapshot.
 type SnapshotResult struct {
 	// Complete is false if the snapshot was not finished after 20 seconds. It then continues in the background,
-	// and the job "metadata snapshot" reports its progress and any error.
+	// and the job "metadata-snapshot" reports its progress and any error.
 	Complete bool   `json:"complete"`
 	Name     string `json:"name,omitempty"` // set if the snapshot is complete
 }

@@ -33,7 +33,7 @@ type UsageEntry struct {
 	Quota
 	// FreeBytes is how much more can be stored: the minimum of the remaining quota, the owner's remaining
 	// quota and the cluster's free space.
-	FreeBytes int64  `json:"room_bytes"`
+	FreeBytes int64  `json:"free_bytes"`
 	Error     string `json:"error,omitempty"` // why the usage is unknown
 }
 

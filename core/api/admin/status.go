@@ -126,7 +126,7 @@ func migrationProgress(c membership.Status) *MigrationProgress {
 		return list
 	}
 	return &MigrationProgress{From: p.From, To: p.To, Parts: p.Parts, Readable: p.Readable, Retired: p.Retired,
-		Syncing: names(p.Syncing), Carrying: names(p.Transferring), Closing: names(p.Fencing)}
+		Syncing: names(p.Syncing), Transferring: names(p.Transferring), Fencing: names(p.Fencing)}
 }
 
 func displayName(n membership.NodeStatus) string {

@@ -20,7 +20,7 @@ type Status struct {
 	Health  Health `json:"health,omitzero"`
 	// FaultTolerance reports the failures that the cluster can survive. It is absent if the node is not in a
 	// cluster.
-	FaultTolerance *FaultTolerance `json:"survival,omitempty"`
+	FaultTolerance *FaultTolerance `json:"fault_tolerance,omitempty"`
 	// Stop reports whether this node can stop safely, assuming that no other node stops. It is set only with
 	// ?brief.
 	Stop StopCheck `json:"stop,omitzero"`
@@ -35,7 +35,7 @@ type Status struct {
 	Coding *health.CodingStatus `json:"erasure_coding,omitempty"`
 	// Ready is set if S3 requests are being served. Otherwise NotReadyReason explains why not.
 	Ready          bool              `json:"ready"`
-	NotReadyReason string            `json:"missing,omitempty"`
+	NotReadyReason string            `json:"not_ready_reason,omitempty"`
 	Node           LocalNode         `json:"node"`
 	S3             S3Endpoint        `json:"s3"`
 	K2V            string            `json:"k2v,omitempty"`  // K2V endpoint URL; the region is the same as for S3
@@ -83,10 +83,10 @@ type FaultTolerance struct {
 
 // StopCheck reports whether nodes can be stopped now without causing requests to fail.
 type StopCheck struct {
-	MayStop bool     `json:"may_stop"`
-	Nodes   []string `json:"nodes"` // node names
+	OKToStop bool     `json:"ok_to_stop"`
+	Nodes    []string `json:"nodes"` // node names
 	// Impact describes the requests that would fail without the nodes.
-	Impact string `json:"stops,omitempty"`
+	Impact string `json:"impact,omitempty"`
 	// Until is the condition to wait for before stopping the nodes. It is empty if they can never stop safely
 	// with this layout.
 	Until string `json:"until,omitempty"`
@@ -204,11 +204,11 @@ type MigrationProgress struct {
 	Parts    int `json:"parts"`
 	Readable int `json:"readable"`
 	Retired  int `json:"retired"`
-	// Syncing names the nodes that are still copying data, Carrying the nodes that have not yet transferred
-	// their Paxos registers, and Closing the nodes that have not yet fenced the previous layout.
-	Syncing  []string `json:"syncing"`
-	Carrying []string `json:"carrying"`
-	Closing  []string `json:"closing"`
+	// Syncing names the nodes that are still copying data, Transferring the nodes that have not yet transferred
+	// their Paxos registers, and Fencing the nodes that have not yet fenced the previous layout.
+	Syncing      []string `json:"syncing"`
+	Transferring []string `json:"transferring"`
+	Fencing      []string `json:"fencing"`
 }
 
 // Node describes a cluster member as seen by the responding node.
@@ -259,10 +259,10 @@ type Node struct {
 type RemovalResult struct {
 	// NotNotified names the nodes that could not be informed. They keep trusting the removed node until they
 	// are back online.
-	NotNotified []string `json:"unheard"`
+	NotNotified []string `json:"not_notified"`
 	Layout      uint64   `json:"layout_version"`
 	// DelayReason explains why the layout has not yet reassigned the node's data. It is empty if it has.
-	DelayReason string `json:"waits,omitempty"`
+	DelayReason string `json:"delay_reason,omitempty"`
 }
 
 // AcceptLossRequest is a request to mark a node as permanently lost.

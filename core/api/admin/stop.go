@@ -28,7 +28,7 @@ func (h *Handler) handleStopCheck(r request, q StopCheckQuery) (StopCheck, error
 		return StopCheck{}, err
 	}
 	out := h.checkStop(r, c, nodes)
-	if !out.MayStop || c.Layout == nil || h.Permits == nil {
+	if !out.OKToStop || c.Layout == nil || h.Permits == nil {
 		return out, nil
 	}
 	d, err := h.Permits.RequestStop(r.ctx, nodes, r.http.Method == http.MethodPost)
@@ -46,7 +46,7 @@ func (h *Handler) restartNode(r request, _ NoBody) (StopCheck, error) {
 		return StopCheck{}, errMissingComponent("cannot restart nodes")
 	}
 	out := h.checkStop(r, c, nodes)
-	if !out.MayStop {
+	if !out.OKToStop {
 		return out, nil
 	}
 	d, err := h.Permits.Restart(r.ctx, nodes[0])
@@ -99,11 +99,11 @@ func (h *Handler) checkStop(r request, c membership.Status, nodes []rt.NodeID) S
 		out.Impact, out.Until = "it is not yet known which requests", "this node is connected to "+joinNames(names)
 		return out
 	case c.Layout == nil:
-		out.MayStop = true // no requests are served and no data is stored yet
+		out.OKToStop = true // no requests are served and no data is stored yet
 		return out
 	}
 	effect := c.Needs.FailuresWithout(stopping)
-	if out.MayStop = effect.IsZero(); !out.MayStop {
+	if out.OKToStop = effect.IsZero(); !out.OKToStop {
 		out.Impact, out.Until = effect.Text(len(c.Needs.Partitions)), stopPrecondition(c, stopping)
 		if c.Needs.QuorumFailuresWithout(stopping).IsZero() {
 			out.Until, out.Remedy = relayPrecondition(c, stopping)
@@ -113,9 +113,9 @@ func (h *Handler) checkStop(r request, c membership.Status, nodes []rt.NodeID) S
 }
 
 // withPermitDecision updates a successful check with the outcome of the request for stop permits, which keep
-// other nodes from stopping at the same time. MayStop becomes false if they were denied.
+// other nodes from stopping at the same time. OKToStop becomes false if they were denied.
 func (s StopCheck) withPermitDecision(c membership.Status, d restart.StopDecision) StopCheck {
-	if s.MayStop = d.Stops.IsZero(); s.MayStop {
+	if s.OKToStop = d.Stops.IsZero(); s.OKToStop {
 		return s
 	}
 	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), allConnected

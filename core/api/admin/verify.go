@@ -28,7 +28,7 @@ type Integrity struct {
 	Unresolved []*verify.Report `json:"unresolved,omitempty"`
 	// Spot and Full are the responding node's latest spot check and full verification, which may still be
 	// running.
-	Spot *verify.Report `json:"spot,omitempty"`
+	Spot *verify.Report `json:"spot_check,omitempty"`
 	Full *verify.Report `json:"full,omitempty"`
 }
 

@@ -53,7 +53,7 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 	list.AddIf(!f.BlocksFsync, "fsync-off", "data",
 		"data.fsync is off: acknowledged objects may be lost when power fails")
 	const plain = "%s is served to other machines without TLS (%s): data and client identities are visible in " +
-		"transit; set s3.tls_cert and s3.tls_key, or replace s3.plain_http with s3.trusted_proxies"
+		"transit; set s3.tls_cert and s3.tls_key, or replace s3.allow_http with s3.trusted_proxies"
 	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", f.K2VListen)
 	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", f.S3Listen)
 	for _, d := range f.LostDisks {

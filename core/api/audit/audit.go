@@ -12,19 +12,19 @@ import (
 
 // Entry is the audit log record of one request.
 type Entry struct {
-	API       string `json:"api"`                // s3, k2v, web, admin, imap or submission
-	From      string `json:"from"`               // client address and port; @ for the local socket
-	Key       string `json:"key,omitempty"`      // access key ID, admin token name or mail address, if any
-	Verified  bool   `json:"verified"`           // the credentials were valid; otherwise Key is only claimed
-	Operation string `json:"operation"`          // S3 or K2V operation; method and URI for the admin API
-	Bucket    string `json:"bucket,omitempty"`   // bucket name
-	Object    string `json:"object,omitempty"`   // object key, or K2V partition key
-	Source    string `json:"source,omitempty"`   // copy source, as given in the request
-	Batch     bool   `json:"batch,omitempty"`    // one object of a batch request, which has its own entry
-	Status    int    `json:"status"`             // HTTP status
-	Error     string `json:"error,omitempty"`    // error code from S3 or the admin API
-	Received  int64  `json:"received,omitempty"` // size of the request body in bytes
-	Sent      int64  `json:"sent,omitempty"`     // size of the response body in bytes
+	API       string `json:"api"`                      // s3, k2v, web, admin, imap or submission
+	From      string `json:"client_address"`           // client address and port; @ for the local socket
+	Key       string `json:"key,omitempty"`            // access key ID, admin token name or mail address, if any
+	Verified  bool   `json:"verified"`                 // the credentials were valid; otherwise Key is only claimed
+	Operation string `json:"operation"`                // S3 or K2V operation; method and URI for the admin API
+	Bucket    string `json:"bucket,omitempty"`         // bucket name
+	Object    string `json:"object,omitempty"`         // object key, or K2V partition key
+	Source    string `json:"source,omitempty"`         // copy source, as given in the request
+	Batch     bool   `json:"batch,omitempty"`          // one object of a batch request, which has its own entry
+	Status    int    `json:"status"`                   // HTTP status
+	Error     string `json:"error,omitempty"`          // error code from S3 or the admin API
+	Received  int64  `json:"received_bytes,omitempty"` // size of the request body in bytes
+	Sent      int64  `json:"sent_bytes,omitempty"`     // size of the response body in bytes
 
 	// Principal is the user or access key that Key acts as, if that is not Key itself.
 	Principal string `json:"principal,omitempty"`

@@ -24,8 +24,8 @@ type DeniedRequest struct {
 // MinuteStats counts the S3 and K2V requests that completed in one minute.
 type MinuteStats struct {
 	Requests int64 `json:"requests"`
-	Denied   int64 `json:"refused"` // client errors
-	Failed   int64 `json:"failed"`  // server errors (status 500 and above)
+	Denied   int64 `json:"denied"` // client errors
+	Failed   int64 `json:"failed"` // server errors (status 500 and above)
 	Received int64 `json:"received_bytes"`
 	Sent     int64 `json:"sent_bytes"`
 }

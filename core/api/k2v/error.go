@@ -47,7 +47,7 @@ var errorKinds = []struct {
 	{k2v.ErrNoChanges, "NotModified"},
 	{k2v.ErrMarkerExpired, "MarkerExpired"},
 	{k2v.ErrTooManyPolls, "SlowDown"},
-	{bucket.ErrClosed, "OutcomeUnknown"},
+	{bucket.ErrWriteLocked, "OutcomeUnknown"},
 	{block.ErrDiskFull, "InsufficientStorage"},
 	{limit.ErrRateExceeded, "SlowDown"},
 	{intake.ErrFull, "SlowDown"},

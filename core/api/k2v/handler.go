@@ -70,7 +70,7 @@ type Buckets interface {
 	ByName(ctx context.Context, name string) (bucket.Bucket, error)
 	// CORS returns a bucket's CORS rules for a request that has not been authenticated.
 	CORS(ctx context.Context, name string) (cors.Rules, error)
-	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
+	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrWriteLocked. It returns nil if
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
@@ -163,7 +163,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header()["Server"] = []string{"granary"}
 	w.Header()["X-Content-Type-Options"] = []string{"nosniff"}
 	err := rt.Guard(h.Env, "k2v request", c.serve)
-	if errors.Is(err, bucket.ErrClosed) {
+	if errors.Is(err, bucket.ErrWriteLocked) {
 		if changed := h.Buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
 			err = changed
 		}

@@ -359,7 +359,7 @@ func TestErrorMapping(t *testing.T) {
 // of the bucket's name.
 func TestClosedBucket(t *testing.T) {
 	w := newWorld(t)
-	w.store.fail = fmt.Errorf("put: %w", bucket.ErrClosed)
+	w.store.fail = fmt.Errorf("put: %w", bucket.ErrWriteLocked)
 	w.refused(503, "OutcomeUnknown", ask{method: "PUT", target: "/bucket/a", body: "x"})
 	w.store.again = fmt.Errorf("bucket: %w", bucket.ErrNoSuchBucket)
 	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/bucket/a", body: "x"})

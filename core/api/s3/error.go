@@ -144,7 +144,7 @@ var errorKinds = []struct {
 	exposed bool
 }{
 	{quorum.ErrUnknown, "OutcomeUnknown", true},
-	{bucket.ErrClosed, "OutcomeUnknown", true},
+	{bucket.ErrWriteLocked, "OutcomeUnknown", true},
 	{block.ErrDiskFull, "InsufficientStorage", true},
 	{limit.ErrRateExceeded, "SlowDown", true},
 	{intake.ErrFull, "SlowDown", true},

@@ -227,7 +227,7 @@ func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offlin
 	header["X-Amz-Id-2"] = []string{h.host}
 	header["Server"] = []string{"granary"}
 	err := rt.Guard(h.env, "s3 request", func() error { return c.serve(offline) })
-	if errors.Is(err, bucket.ErrClosed) {
+	if errors.Is(err, bucket.ErrWriteLocked) {
 		if changed := h.buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
 			err = changed
 		}

@@ -157,7 +157,7 @@ type Buckets interface {
 	SetEncryption(ctx context.Context, b bucket.Bucket, e bucket.Encryption) error
 	// SetMFADeleteDisabled records that a bucket's versioning configuration explicitly disables MFA delete.
 	SetMFADeleteDisabled(ctx context.Context, b bucket.Bucket) error
-	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrClosed. It returns nil if
+	// ConfirmExists looks up a bucket's name again after a write failed with bucket.ErrWriteLocked. It returns nil if
 	// the name still refers to the same bucket.
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 	// BucketsVisibleTo returns a page of the buckets that a caller can see, ordered by name.

@@ -38,7 +38,7 @@ type signingResponse struct {
 	Bucket       string    `json:"bucket"`
 	Prefix       string    `json:"prefix"`
 	Upload       bool      `json:"upload"`
-	FileBytesMax int64     `json:"file_bytes_max"`
+	FileBytesMax int64     `json:"max_file_bytes"`
 	Expires      time.Time `json:"expires"`
 
 	URL string `json:"url,omitempty"` // relative to the S3 endpoint

@@ -27,7 +27,7 @@ var (
 	ErrNoLayout  = errors.New("the cluster has no layout yet")
 	ErrInCluster = errors.New("this node belongs to a cluster already")
 	ErrNotMember = errors.New("no such member")
-	ErrBadMember = rpc.RegisterError("cluster.bad_member", errors.New("malformed member"))
+	ErrBadMember = rpc.RegisterError("cluster.invalid_member", errors.New("malformed member"))
 	ErrRemoved   = rpc.RegisterError("cluster.removed", errors.New("the node was removed permanently"))
 	ErrFounder   = errors.New("the founder of a cluster without a layout cannot be removed")
 	// ErrHasData indicates that a member cannot be removed because it may hold the last replica of some data.
@@ -45,7 +45,7 @@ var (
 	ErrChanged = rpc.RegisterError("cluster.layout_changed",
 		errors.New("the layout or the staged changes were modified concurrently"))
 	ErrNotReady   = rpc.RegisterError("cluster.not_ready", errors.New("the cluster is not complete"))
-	ErrUnsuitable = rpc.RegisterError("cluster.unsuitable", errors.New("unsuitable layout"))
+	ErrUnsuitable = rpc.RegisterError("cluster.unsuitable_layout", errors.New("unsuitable layout"))
 )
 
 // Config holds the dependencies and settings of a Cluster.
@@ -130,7 +130,7 @@ type Cluster struct {
 // Open loads the cluster document from the store and writes the matching migration guard. The returned
 // Cluster serves lookups immediately; call Start to begin gossip.
 //
-// Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldProgram.
+// Errors: store errors; codec.ErrCorrupt if the document is damaged; ErrOldVersion.
 func Open(c Config) (*Cluster, error) {
 	cl := &Cluster{env: c.Env, store: c.Store, clock: c.Clock, group: c.Group, identity: c.Identity,
 		self: c.Self, storeID: c.StoreID, program: c.Program, storedBytes: c.StoredBytes,

@@ -38,11 +38,11 @@ var (
 
 // Reasons for denying consent to a removal, for use with errors.Is.
 var (
-	ErrManyRemovals = rpc.RegisterError("cluster.many_removals", errors.New(
+	ErrManyRemovals = rpc.RegisterError("cluster.too_many_removals", errors.New(
 		"this node has requested too many removals in the last hour: run the command on another node"))
 	ErrNoVoter = rpc.RegisterError("cluster.no_voter", errors.New(
 		"only a storage node may remove members: run the command there"))
-	ErrSkew = rpc.RegisterError("cluster.clocks", errors.New(
+	ErrSkew = rpc.RegisterError("cluster.clock_skew", errors.New(
 		"the clocks of the nodes differ by more than 15 minutes: synchronize them, for example with NTP"))
 )
 
@@ -65,10 +65,10 @@ type removalRequestLog struct {
 var (
 	// methodConsent is sent by the node that removes a member to each other member, to obtain consent.
 	// Without having consented, the receiver would not accept the removal from that node's gossip.
-	methodConsent = rpc.NewMethod[removalRequest, struct{}]("cluster.consent", rpc.Meta)
+	methodConsent = rpc.NewMethod[removalRequest, struct{}]("cluster.removal_consent", rpc.Meta)
 	// methodRemovalRequestLog is sent by a node that was asked for consent to the other voters, to compare the removal
 	// requests that each has received from the same member.
-	methodRemovalRequestLog = rpc.NewMethod[removalRequestLog, removalRequestLog]("cluster.requests", rpc.Meta)
+	methodRemovalRequestLog = rpc.NewMethod[removalRequestLog, removalRequestLog]("cluster.removal_log", rpc.Meta)
 )
 
 // removalConsents records the removal requests that members have made and the consent they were given. It is

@@ -48,20 +48,20 @@ type BuildInfo struct {
 
 // Upgrade errors, for use with errors.Is.
 var (
-	ErrOldProgram = rpc.RegisterError("cluster.old_program",
+	ErrOldVersion = rpc.RegisterError("cluster.old_version",
 		errors.New("this version of granary is too old for the cluster"))
 	ErrUpgradeUnfinished = errors.New("the upgrade of the cluster is not finished")
 	ErrMixedVersions     = errors.New("all nodes must be reachable and run the new version")
 )
 
-// checkFeatureLevel returns ErrOldProgram if a program with the given level does not support the cluster's feature
+// checkFeatureLevel returns ErrOldVersion if a program with the given level does not support the cluster's feature
 // level.
 func (d document) checkFeatureLevel(level FeatureLevel) error {
 	if level >= d.Level {
 		return nil
 	}
 	return fmt.Errorf("%w: it supports feature level %d, and the cluster has %d: install the version of "+
-		"the other nodes", ErrOldProgram, level, d.Level)
+		"the other nodes", ErrOldVersion, level, d.Level)
 }
 
 // storageFormatVersion returns the format version with which the document is persisted. Level 0 programs are unaware

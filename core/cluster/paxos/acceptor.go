@@ -74,10 +74,10 @@ type acceptResponse struct {
 var (
 	// methodPrepare is sent by a proposer to an acceptor. The acceptor promises to reject lower ballots and
 	// returns its last accepted value (CASPaxos phase 1).
-	methodPrepare = rpc.NewMethod[prepareRequest, prepareResponse]("register.prepare", rpc.Meta)
+	methodPrepare = rpc.NewMethod[prepareRequest, prepareResponse]("paxos.prepare", rpc.Meta)
 	// methodAccept is sent by a proposer to an acceptor. The acceptor accepts the value unless it has
 	// promised a higher ballot (CASPaxos phase 2).
-	methodAccept = rpc.NewMethod[acceptRequest, acceptResponse]("register.accept", rpc.Meta)
+	methodAccept = rpc.NewMethod[acceptRequest, acceptResponse]("paxos.accept", rpc.Meta)
 )
 
 // checkRoundLimit rejects a round or value timestamp from another node that is too high for a later proposal to

@@ -318,7 +318,7 @@ func (c *proposal) refreshLayout(ctx context.Context, view migration.View, tally
 // quorumError returns the error for a failed change. Its outcome is unknown only if an accept request was
 // sent.
 func (c *proposal) quorumError(tally *quorum.Tally, cause error) error {
-	c.quorum.CountFailure("register")
+	c.quorum.CountFailure("paxos")
 	sent := c.sent != (ballot{})
 	e := tally.QuorumError(fmt.Sprintf("register %q", c.key), c.topology.Describe, sent)
 	e.Op, e.Unknown = "change", sent

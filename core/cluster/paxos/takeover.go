@@ -34,7 +34,7 @@ type listStatesResponse struct {
 
 // methodListStates is sent by a new voter to an existing one. It copies promises and accepted values before the
 // new voter starts to vote.
-var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("register.states", rpc.Bulk)
+var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("paxos.list_states", rpc.Bulk)
 
 // handleListAcceptorStates returns a page of this voter's acceptor states, starting after the requested key.
 func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,

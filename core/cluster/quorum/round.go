@@ -50,7 +50,9 @@ func BeforeDeadline(env rt.Env, ctx context.Context) bool {
 }
 
 // CountFailure increments the metric of operations ("read", "write" or "list") that failed to reach a quorum.
-func (e *RoundRunner) CountFailure(op string) { e.env.Count("quorum_failures_total", 1, "op", op) }
+func (e *RoundRunner) CountFailure(op string) {
+	e.env.Count("quorum_failures_total", 1, "operation", op)
+}
 
 // BackgroundCalls returns the number of calls still running after their writes were acknowledged.
 func (e *RoundRunner) BackgroundCalls() int {

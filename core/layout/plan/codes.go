@@ -198,7 +198,7 @@ func (m *reportBuilder) warnCodeChange() {
 		m.addWarning(FragmentsExpand, "", "%s; the migration estimate does not include this", text)
 		return
 	}
-	m.requireConfirmation(NoRoomForCopies, "add capacity or delete data first, unless little of it is erasure-coded",
+	m.requireConfirmation(NoSpaceForCopies, "add capacity or delete data first, unless little of it is erasure-coded",
 		"%s; if all data is erasure-coded, %s will run out of space, and the migration cannot finish", text,
 		formatNames(tight))
 }

@@ -57,14 +57,15 @@ func TestCodeWarnings(t *testing.T) {
 		{"new code", "none", "2+1", three, three, 0, 0, "no_spare_fragment!"},
 		{"accepted before", "2+1", "2+1", three, four, 0, 0, ""},
 		{"fragment to spare", "2+1", "2+2", three, four, 0, 0, ""},
-		{"two fragments in a zone", "2+1", "2+1", three, twoZones, 0, 0, "less_safe! zone_loss_destroys_data!"},
+		{"two fragments in a zone", "2+1", "2+1", three, twoZones, 0, 0,
+			"fault_tolerance_reduced! zone_loss_destroys_data!"},
 		{"slow uplinks", "2+1", "2+1", three, three, 0, 2_500_000, "slow_rebuild"},
 		{"fast uplinks", "2+1", "2+1", three, three, 0, 12_500_000, ""},
 		{"bound by a small zone", "2+2", "2+2", append(three[:3:3], role(9, "zd", terabyte)),
 			append(three[:3:3], role(9, "zd", terabyte)), 0, 0, "below_three_copies"},
 		{"removed", "2+1", "none", three, three, 3 * terabyte, 0, "fragments_expand"},
-		{"removed without room", "2+1", "none", three, three, 5 * terabyte, 0, "no_room_for_copies!"},
-		{"other k without room", "2+1", "3+1", three, four, 5 * terabyte, 0, "no_room_for_copies! no_spare_fragment!"},
+		{"removed without room", "2+1", "none", three, three, 5 * terabyte, 0, "no_space_for_copies!"},
+		{"other k without room", "2+1", "3+1", three, four, 5 * terabyte, 0, "no_space_for_copies! no_spare_fragment!"},
 	}
 	for _, tt := range tests {
 		in := ReportInput{Roles: tt.after, Params: withCode(t, tt.to), AnyBandwidth: tt.speed,
@@ -97,7 +98,7 @@ func TestMigrationOfFragments(t *testing.T) {
 		t.Errorf("%g s from both other fragments, want 256000", got)
 	}
 	in.Down = append(in.Down, node(2))
-	if got := codes(make1(t, in).Warnings); !strings.Contains(got, string(NoSource)) {
+	if got := codes(make1(t, in).Warnings); !strings.Contains(got, string(SourcesOffline)) {
 		t.Errorf("warnings with one fragment left: %q", got)
 	}
 }

@@ -127,7 +127,7 @@ func (m *reportBuilder) fillDispersion() {
 		m.DispersionBefore = MeasureDispersion(m.in.Previous)
 	}
 	if d := m.Dispersion; d.Excess > clumpedThreshold {
-		m.addWarning(Clumped, "run a rebalance",
+		m.addWarning(LowDispersion, "run a rebalance",
 			"two nodes share %s times the expected number of partitions; if a node is lost, a single peer "+
 				"must send up to %s of its data",
 			formatNumber(d.Excess), formatPercent(d.Rebuild))

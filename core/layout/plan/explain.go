@@ -125,7 +125,7 @@ func (r *Report) explainLoad(t *explanationBuilder, n *NodeSummary) {
 	fits := int(min(n.Capacity/max(r.Usable.PartitionSize, 1), uint64(r.Settings.Partitions)))
 	zone := r.Zones[slices.IndexFunc(r.Zones, func(z ZoneSummary) bool { return z.Name == n.Zone })]
 	switch {
-	case n.BelowSize:
+	case n.TooSmall:
 		t.addLine("A partition can hold %s, which exceeds this node's capacity, so it gets none. A higher "+
 			"partition count makes partitions smaller.", size)
 	case n.After == r.Settings.Partitions:

@@ -103,7 +103,7 @@ func TestRegions(t *testing.T) {
 	}
 	p.MinRegions = 0
 	in := ReportInput{Previous: r.Next, Roles: roles, Params: p}
-	if got := codes(make1(t, in).Warnings); got != "spread_falls!" {
+	if got := codes(make1(t, in).Warnings); got != "spread_reduced!" {
 		t.Errorf("warnings %q", got)
 	}
 }
@@ -119,7 +119,7 @@ func TestDoubled(t *testing.T) {
 		t.Errorf("%d replicas move, usable %d, before %d", r.Migration.Replicas, r.Usable.After, first.Usable.After)
 	}
 	got := codes(r.Warnings)
-	if !strings.Contains(got, string(OnlyDoubled)) || strings.Contains(got, "falls") {
+	if !strings.Contains(got, string(SplitOnly)) || strings.Contains(got, "falls") {
 		t.Errorf("warnings %q", got)
 	}
 }

@@ -187,14 +187,14 @@ func (m *reportBuilder) describeNode(c *nodeChange) NodeSummary {
 		ID: c.id.String(), Name: m.in.nodeName(c.id), Zone: string(r.Zone), Capacity: c.newRole.Capacity,
 		CapacityBefore: c.oldRole.Capacity, Before: c.oldLoad, After: c.newLoad, Gained: c.newLoad - c.kept,
 		Lost:   c.oldLoad - c.kept,
-		Stored: c.bytesBefore, WillStore: c.bytesAfter, Added: m.in.Previous != nil && c.oldRole.Node.IsZero(),
+		Stored: c.bytesBefore, StoredAfter: c.bytesAfter, Added: m.in.Previous != nil && c.oldRole.Node.IsZero(),
 		Removed: c.newRole.Node.IsZero(), Down: m.in.isDown(c.id),
 	}
 	if m.Next == nil || !c.newRole.IsStorageNode() {
 		return n
 	}
 	n.Used = m.utilization(c.newLoad, n.Capacity)
-	n.BelowSize = n.Capacity < m.Next.Size
+	n.TooSmall = n.Capacity < m.Next.Size
 	n.Limits = m.bound.MarginalLoss(c.id) > 0
 	n.Price, _ = m.bound.MarginalGain(c.id).Rat().Float64()
 	n.LossPrice, _ = m.bound.MarginalLoss(c.id).Rat().Float64()

@@ -116,7 +116,7 @@ func (m *reportBuilder) fillOptimum() {
 		n.Share, n.ShadowPrice = byID[n.ID].Share, byID[n.ID].ShadowPrice
 	}
 	if math.Abs(o.Usable/exact-1) > optimumTolerance {
-		m.addWarning(CheckFails, "report this bug and include this plan; the layout is not affected",
+		m.addWarning(BoundMismatch, "report this bug and include this plan; the layout is not affected",
 			"the bound is %.0f bytes, but the linear program finds %.0f", exact, o.Usable)
 	}
 }

@@ -204,7 +204,7 @@ func TestReportDetectsWrongBound(t *testing.T) {
 	}
 	m := &reportBuilder{Report: newReport(), in: ReportInput{Roles: talk(), Params: layout.DefaultParams()},
 		bound: bound}
-	if m.fillOptimum(); codes(m.Warnings) != string(CheckFails) {
+	if m.fillOptimum(); codes(m.Warnings) != string(BoundMismatch) {
 		t.Errorf("a wrong bound passes: %+v", m.LP)
 	}
 }
@@ -217,7 +217,7 @@ func TestSolvePlacementRejectsImpossibleCluster(t *testing.T) {
 
 // agreesWithLP reports whether the linear program was solved and confirmed the report's bound.
 func agreesWithLP(r *Report) bool {
-	return r.LP.Error == "" && !strings.Contains(codes(r.Warnings), string(CheckFails))
+	return r.LP.Error == "" && !strings.Contains(codes(r.Warnings), string(BoundMismatch))
 }
 
 // randomCluster has unlike nodes, one class each.

@@ -6,8 +6,8 @@ import "granary/core/layout"
 // replication, and nodes appear by display name. The Text method renders the report for operators.
 type Report struct {
 	// Refusals lists the reasons why the layout is impossible, and is empty if it is possible. With any
-	// refusal other than NoRoom, only Settings, UsableCapacity.Before, Zones and Nodes are set, as far as they can be
-	// computed.
+	// refusal other than InsufficientSpace, only Settings, UsableCapacity.Before, Zones and Nodes are set, as
+	// far as they can be computed.
 	Refusals []Notice `json:"refusals"`
 	Warnings []Notice `json:"warnings"`
 	// Confirm is true if a warning needs the operator's confirmation before the layout is applied.
@@ -77,24 +77,24 @@ const (
 	TooLittleCapacity NoticeCode = "too_little_capacity"
 	// InvalidParameter means that a role or parameter is out of range.
 	InvalidParameter NoticeCode = "invalid_parameter"
-	// NoRoom means that the data currently in a node's partitions would exceed its capacity.
-	NoRoom NoticeCode = "no_room"
+	// InsufficientSpace means that the data currently in a node's partitions would exceed its capacity.
+	InsufficientSpace NoticeCode = "insufficient_space"
 )
 
 // Codes of warnings.
 const (
-	// UsableFalls means that the usable capacity decreases. It requires confirmation.
-	UsableFalls NoticeCode = "usable_falls"
-	// LessSafe means that the loss of a single zone or node would fail requests that currently survive such a
-	// loss. It requires confirmation.
-	LessSafe NoticeCode = "less_safe"
-	// SpreadFalls means that partitions will span fewer zones or regions. It requires confirmation.
-	SpreadFalls NoticeCode = "spread_falls"
-	// ReplicasFall means that partitions will have fewer replicas. It requires confirmation.
-	ReplicasFall NoticeCode = "replicas_fall"
-	// EncryptionEnds means that all data is currently encrypted at rest, but some no longer will be. It
+	// UsableCapacityReduced means that the usable capacity decreases. It requires confirmation.
+	UsableCapacityReduced NoticeCode = "usable_capacity_reduced"
+	// FaultToleranceReduced means that the loss of a single zone or node would fail requests that currently
+	// survive such a loss. It requires confirmation.
+	FaultToleranceReduced NoticeCode = "fault_tolerance_reduced"
+	// SpreadReduced means that partitions will span fewer zones or regions. It requires confirmation.
+	SpreadReduced NoticeCode = "spread_reduced"
+	// ReplicasReduced means that partitions will have fewer replicas. It requires confirmation.
+	ReplicasReduced NoticeCode = "replicas_reduced"
+	// UnencryptedNode means that all data is currently encrypted at rest, but some no longer will be. It
 	// requires confirmation.
-	EncryptionEnds NoticeCode = "encryption_ends"
+	UnencryptedNode NoticeCode = "unencrypted_node"
 	// CapacityAboveDisks means that a node's new capacity is far above the size of its disks. It requires
 	// confirmation.
 	CapacityAboveDisks NoticeCode = "capacity_above_disks"
@@ -102,26 +102,26 @@ const (
 	IdleNode NoticeCode = "idle_node"
 	// IdleCapacity means that added capacity does not increase the usable capacity.
 	IdleCapacity NoticeCode = "idle_capacity"
-	// BelowSize means that some nodes are too small to hold a single partition.
-	BelowSize NoticeCode = "below_size"
+	// TooSmall means that some nodes are too small to hold a single partition.
+	TooSmall NoticeCode = "too_small"
 	// FewPartitions means that the partition count is low enough to lose capacity to rounding.
 	FewPartitions NoticeCode = "few_partitions"
-	// OnlyDoubled means that partitions were split in place without moving data, and that reoptimizing the
+	// SplitOnly means that partitions were split in place without moving data, and that reoptimizing the
 	// table would increase the usable capacity.
-	OnlyDoubled NoticeCode = "only_doubled"
-	// TightRoom means that a node lacks the space to hold its old and new partitions at the same time. It
+	SplitOnly NoticeCode = "split_only"
+	// LowMigrationSpace means that a node lacks the space to hold its old and new partitions at the same time. It
 	// requires confirmation.
-	TightRoom NoticeCode = "tight_room"
-	// DownGains means that an offline node is assigned new partitions. It requires confirmation.
-	DownGains NoticeCode = "down_gains"
-	// NoSource means that every node holding a partition that must be copied is offline. It requires
+	LowMigrationSpace NoticeCode = "low_migration_space"
+	// TargetOffline means that an offline node is assigned new partitions. It requires confirmation.
+	TargetOffline NoticeCode = "target_offline"
+	// SourcesOffline means that every node holding a partition that must be copied is offline. It requires
 	// confirmation.
-	NoSource NoticeCode = "no_source"
+	SourcesOffline NoticeCode = "sources_offline"
 	// UnevenPartitions means that some partitions are much larger than the mean.
 	UnevenPartitions NoticeCode = "uneven_partitions"
-	// Clumped means that nodes share partitions unevenly, so rebuilding a lost node would burden only a few
+	// LowDispersion means that nodes share partitions unevenly, so rebuilding a lost node would burden only a few
 	// peers.
-	Clumped NoticeCode = "clumped"
+	LowDispersion NoticeCode = "low_dispersion"
 	// NoSpareFragment means that after the loss of a zone, one more fault loses erasure-coded data. It requires
 	// confirmation.
 	NoSpareFragment NoticeCode = "no_spare_fragment"
@@ -134,11 +134,11 @@ const (
 	BelowThreeCopies NoticeCode = "below_three_copies"
 	// FragmentsExpand means that the number of data fragments changes, so fragments are replaced by full copies.
 	FragmentsExpand NoticeCode = "fragments_expand"
-	// NoRoomForCopies is like FragmentsExpand, but some nodes may lack the space. It requires confirmation.
-	NoRoomForCopies NoticeCode = "no_room_for_copies"
-	// CheckFails means that the capacity bound disagrees with the linear program. This indicates a bug but
+	// NoSpaceForCopies is like FragmentsExpand, but some nodes may lack the space. It requires confirmation.
+	NoSpaceForCopies NoticeCode = "no_space_for_copies"
+	// BoundMismatch means that the capacity bound disagrees with the linear program. This indicates a bug but
 	// does not affect the layout.
-	CheckFails NoticeCode = "check_fails"
+	BoundMismatch NoticeCode = "bound_mismatch"
 )
 
 // Settings are the effective parameters of the layout.
@@ -240,10 +240,10 @@ type NodeSummary struct {
 	After          int     `json:"partitions_after"`
 	Gained         int     `json:"gained"`
 	Lost           int     `json:"lost"`
-	// Stored and WillStore are the current sizes of the node's partitions before and after the change, or 0
+	// Stored and StoredAfter are the current sizes of the node's partitions before and after the change, or 0
 	// if not measured.
-	Stored    uint64 `json:"stored_bytes"`
-	WillStore uint64 `json:"will_store_bytes"`
+	Stored      uint64 `json:"stored_bytes"`
+	StoredAfter uint64 `json:"stored_after_bytes"`
 	// Price is the increase of the capacity bound per byte added to this node.
 	Price float64 `json:"price"`
 	// LossPrice is the decrease of the capacity bound per byte removed from this node. It exceeds Price if
@@ -255,11 +255,11 @@ type NodeSummary struct {
 	ShadowPrice float64 `json:"shadow_price"`
 	// Limits is true if reducing the node's capacity would reduce the usable capacity.
 	Limits bool `json:"limits"`
-	// BelowSize is true if the node is too small for one partition.
-	BelowSize bool `json:"below_size"`
-	Added     bool `json:"added"` // false in a first layout
-	Removed   bool `json:"removed"`
-	Down      bool `json:"down"`
+	// TooSmall is true if the node is too small for one partition.
+	TooSmall bool `json:"too_small"`
+	Added    bool `json:"added"` // false in a first layout
+	Removed  bool `json:"removed"`
+	Down     bool `json:"down"`
 }
 
 // MigrationEstimate describes the data that the layout change copies.
@@ -275,7 +275,7 @@ type MigrationEstimate struct {
 	// replicas, and no partition changes more replicas than its write quorum can spare. Nodes copy in this
 	// order but do not wait for each other.
 	Rounds       int `json:"waves"`
-	TransfersMax int `json:"transfers_max"`
+	TransfersMax int `json:"max_transfers"`
 	// Seconds is the minimum duration that the network links allow, or nil if their bandwidth is unknown.
 	Seconds *float64 `json:"seconds"`
 	// Method is how Seconds was computed: "linear program", or "greedy", which may overestimate. It is empty
@@ -327,7 +327,7 @@ type CapacityAfterLoss struct {
 // LPSummary compares the planned table with the result of SolvePlacement, which does not affect the layout.
 type LPSummary struct {
 	// Usable is the optimum in bytes. It equals UsableCapacity.Bound up to rounding errors; otherwise the
-	// report has the warning CheckFails.
+	// report has the warning BoundMismatch.
 	Usable float64 `json:"usable_bytes"`
 	// Reached is the fraction of Usable that the planned table holds.
 	Reached float64 `json:"reached"`

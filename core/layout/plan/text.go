@@ -207,7 +207,7 @@ func (n *NodeSummary) tableRow(r *Report) string {
 	for _, mark := range []struct {
 		is   bool
 		text string
-	}{{n.Added, "new"}, {n.Down, "down"}, {n.BelowSize, "too small"}} {
+	}{{n.Added, "new"}, {n.Down, "down"}, {n.TooSmall, "too small"}} {
 		if mark.is {
 			marks = append(marks, mark.text)
 		}

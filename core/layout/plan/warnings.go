@@ -83,7 +83,7 @@ func (m *reportBuilder) fillFaultTolerance() (lessSafe bool) {
 	if !after.WorseThan(before) {
 		return false
 	}
-	m.requireConfirmation(LessSafe, "keep the current number of replicas and zones",
+	m.requireConfirmation(FaultToleranceReduced, "keep the current number of replicas and zones",
 		"the cluster will survive the loss of %s. Now it survives the loss of %s", m.Survives, m.SurvivesBefore)
 	return true
 }
@@ -105,24 +105,24 @@ func (m *reportBuilder) fillWarnings() {
 }
 
 // warnRegressions warns about reduced capacity, spread or replication compared with the live version. The
-// warning about fewer zones is omitted if lessSafe is set, because the LessSafe warning covers it.
+// warning about fewer zones is omitted if lessSafe is set, because the FaultToleranceReduced warning covers it.
 func (m *reportBuilder) warnRegressions(lessSafe bool) {
 	u, s := m.Usable, m.Settings
 	if rounding := uint64(m.Next.Params.Partitions); m.Next.Split == 0 && u.After < u.Before ||
 		u.After+rounding < u.Before { // splitting an odd partition size loses a byte
-		m.requireConfirmation(UsableFalls, "add capacity to the limiting zones or nodes, or remove less",
+		m.requireConfirmation(UsableCapacityReduced, "add capacity to the limiting zones or nodes, or remove less",
 			"usable capacity falls from %s to %s", formatBytes(u.Before), formatBytes(u.After))
 	}
 	if s.MinZones < s.MinZonesBefore && !lessSafe {
-		m.requireConfirmation(SpreadFalls, "keep storage nodes in the current number of zones",
+		m.requireConfirmation(SpreadReduced, "keep storage nodes in the current number of zones",
 			"each partition will span %s instead of %d", plural(s.MinZones, "zone"), s.MinZonesBefore)
 	}
 	if s.MinRegions < s.MinRegionsBefore {
-		m.requireConfirmation(SpreadFalls, "keep the current minimum number of regions",
+		m.requireConfirmation(SpreadReduced, "keep the current minimum number of regions",
 			"each partition will span %s instead of %d", plural(s.MinRegions, "region"), s.MinRegionsBefore)
 	}
 	if before := m.in.Previous.Params.Replicas; s.Replicas < before {
-		m.requireConfirmation(ReplicasFall, "", "each partition will have %s instead of %d",
+		m.requireConfirmation(ReplicasReduced, "", "each partition will have %s instead of %d",
 			plural(s.Replicas, "replica"), before)
 	}
 }
@@ -133,7 +133,7 @@ func (m *reportBuilder) warnUnencrypted() {
 	plain := func(id rt.NodeID) bool { return !slices.Contains(m.in.Encrypted, id) }
 	before, after := m.in.Previous.StorageNodes(), m.Next.StorageNodes()
 	if i := slices.IndexFunc(after, plain); i >= 0 && !slices.ContainsFunc(before, plain) {
-		m.requireConfirmation(EncryptionEnds, "configure an encryption key on every storage node first",
+		m.requireConfirmation(UnencryptedNode, "configure an encryption key on every storage node first",
 			"all data is encrypted now, but node %s will store it without encryption, and requests that require "+
 				"encryption will be denied", m.in.nodeName(after[i]))
 	}
@@ -159,13 +159,13 @@ func (m *reportBuilder) warnUnusedCapacity() {
 func (m *reportBuilder) warnCoarsePartitions() {
 	var small []string
 	for _, n := range m.Nodes {
-		if n.BelowSize {
+		if n.TooSmall {
 			small = append(small, n.Name)
 		}
 	}
 	s, u := m.Settings, m.Usable
 	if len(small) > 0 {
-		m.addWarning(BelowSize, "enlarge them, make them gateways, or use more partitions",
+		m.addWarning(TooSmall, "enlarge them, make them gateways, or use more partitions",
 			"these nodes are smaller than one partition of %s and store no data: %s", formatBytes(u.PartitionSize),
 			formatNames(small))
 	}
@@ -175,7 +175,7 @@ func (m *reportBuilder) warnCoarsePartitions() {
 			s.Partitions, formatPercent(u.Rounding), s.PartitionsAdvised, formatBytes(u.Advised))
 	}
 	if m.Next.Split > 0 && u.Optimum > u.After {
-		m.addWarning(OnlyDoubled, "the next layout change or a rebalance will use the finer partitions",
+		m.addWarning(SplitOnly, "the next layout change or a rebalance will use the finer partitions",
 			"partitions are split in place; a table optimized for %d partitions would make %s more usable",
 			s.Partitions, formatBytes(u.Optimum-u.After))
 	}
@@ -189,11 +189,12 @@ func (m *reportBuilder) warnFreeSpace() {
 		switch {
 		case c.bytesAfter > c.newRole.Capacity && (c.bytesAfter > c.bytesBefore ||
 			c.newRole.Capacity < c.oldRole.Capacity):
-			m.Refusals = append(m.Refusals, Notice{Code: NoRoom, Remedy: "add capacity, or delete data first",
+			m.Refusals = append(m.Refusals, Notice{Code: InsufficientSpace,
+				Remedy: "add capacity, or delete data first",
 				Text: fmt.Sprintf("%s would hold %s at current partition sizes, %s more than its %s", name,
 					formatBytes(c.bytesAfter), formatBytes(c.bytesAfter-c.newRole.Capacity), capacity)})
 		case c.bytesIncoming > 0 && c.bytesBefore+c.bytesIncoming > c.newRole.Capacity:
-			m.requireConfirmation(TightRoom, "let the node drop partitions before it receives new ones",
+			m.requireConfirmation(LowMigrationSpace, "let the node drop partitions before it receives new ones",
 				"%s holds %s and receives %s, together %s more than its %s", name, formatBytes(c.bytesBefore),
 				formatBytes(c.bytesIncoming), formatBytes(c.bytesBefore+c.bytesIncoming-c.newRole.Capacity), capacity)
 		}
@@ -216,7 +217,7 @@ func (m *reportBuilder) warnOfflineNodes() {
 		}
 	}
 	if len(gaining) > 0 {
-		m.requireConfirmation(DownGains, "wait until they are back online, or remove them",
+		m.requireConfirmation(TargetOffline, "wait until they are back online, or remove them",
 			"partitions are assigned to nodes that are down: %s", formatNames(gaining))
 	}
 	lost := 0
@@ -228,11 +229,11 @@ func (m *reportBuilder) warnOfflineNodes() {
 	switch {
 	case lost == 0:
 	case m.in.Previous.Params.HasCode():
-		m.requireConfirmation(NoSource, "bring the nodes that store them back online",
+		m.requireConfirmation(SourcesOffline, "bring the nodes that store them back online",
 			"%s cannot be rebuilt because fewer than %d of the nodes that store their fragments are up",
 			plural(lost, "replica"), m.in.Previous.Params.Data)
 	default:
-		m.requireConfirmation(NoSource, "bring one of the nodes that store them back online",
+		m.requireConfirmation(SourcesOffline, "bring one of the nodes that store them back online",
 			"%s cannot be copied because every node that stores them is down", plural(lost, "replica"))
 	}
 }

@@ -45,15 +45,15 @@ func TestWarnings(t *testing.T) {
 		{"plain", nil, ReportInput{Roles: three, Params: p}, "", ""},
 		{"unchanged", three, ReportInput{Roles: three, Params: p}, "", ""},
 		{"grows", three, ReportInput{Roles: with(three, fourth), Params: p}, "", ""},
-		{"falls", three, ReportInput{Roles: sized(0, 9*terabyte), Params: p}, "usable_falls!",
+		{"falls", three, ReportInput{Roles: sized(0, 9*terabyte), Params: p}, "usable_capacity_reduced!",
 			"falls from 10 TB to 9 TB"},
 		{"zone goes", with(three, role(9, "za", 10*terabyte)), ReportInput{Roles: with(three[:2],
-			role(9, "za", 10*terabyte)), Params: p}, "less_safe!",
+			role(9, "za", 10*terabyte)), Params: p}, "fault_tolerance_reduced!",
 			"loss of any node; without zone za, everything stops. Now it survives the loss of any zone"},
-		{"fewer replicas", three, ReportInput{Roles: three, Params: two}, "less_safe! replicas_fall!",
+		{"fewer replicas", three, ReportInput{Roles: three, Params: two}, "fault_tolerance_reduced! replicas_reduced!",
 			"2 replicas instead of 3"},
 		{"idle node", three, ReportInput{Roles: with(sized(2, 5*terabyte), role(9, "za", terabyte)), Params: p},
-			"usable_falls! idle_node!", "adds 1 TB to za but gets no partition"},
+			"usable_capacity_reduced! idle_node!", "adds 1 TB to za but gets no partition"},
 		{"idle capacity", three, ReportInput{Roles: sized(1, 11*terabyte), Params: p}, "idle_capacity",
 			"grows by 1 TB, but usable capacity does not increase"},
 		{"above disks", three, ReportInput{Roles: with(three, fourth), Params: p,
@@ -64,20 +64,20 @@ func TestWarnings(t *testing.T) {
 		{"slightly above disks, or accepted before", three, ReportInput{Roles: with(three, fourth), Params: p,
 			DiskBytes: map[rt.NodeID]uint64{node(1): terabyte, node(9): 9 * terabyte}}, "", ""},
 		{"below size", three, ReportInput{Roles: with(three, role(9, "za", 1000)), Params: p},
-			"idle_node! below_size", "smaller than one partition of 39.1 GB"},
+			"idle_node! too_small", "smaller than one partition of 39.1 GB"},
 		{"few partitions", nil, ReportInput{Roles: three, Params: layout.Params{Replicas: 3, Partitions: 2}},
 			"", ""}, // nothing is lost with equal nodes
 		{"lost to rounding", nil, ReportInput{Roles: randomCluster(20, 5),
 			Params: layout.Params{Replicas: 3, Partitions: 64}}, "few_partitions",
 			"64 partitions lose 4.87 % to rounding; with 256, 60.2 TB would be usable"},
 		{"no room", three, ReportInput{Roles: sized(0, terabyte/2), Params: p, PartitionBytes: bytes},
-			"usable_falls!", "would hold 1 TB at current partition sizes, 500 GB more than its 500 GB"},
+			"usable_capacity_reduced!", "would hold 1 TB at current partition sizes, 500 GB more than its 500 GB"},
 		{"uneven", three, ReportInput{Roles: three, Params: p, PartitionBytes: uneven}, "uneven_partitions",
 			"the largest partition holds 19.5 GB, the mean is 3.97 GB"},
 		{"down gains", three, ReportInput{Roles: with(three, fourth), Params: p, Down: []rt.NodeID{node(9)}},
-			"down_gains!", "assigned to nodes that are down: "},
+			"target_offline!", "assigned to nodes that are down: "},
 		{"no source", three, ReportInput{Roles: with(three, fourth), Params: p,
-			Down: []rt.NodeID{node(1), node(2), node(3)}}, "no_source!", "192 replicas cannot be copied"},
+			Down: []rt.NodeID{node(1), node(2), node(3)}}, "sources_offline!", "192 replicas cannot be copied"},
 	}
 	for _, tt := range tests {
 		if tt.first != nil {
@@ -142,7 +142,7 @@ func TestTightRoom(t *testing.T) {
 	next.Table[here], next.Table[there] = last, 0
 	in := ReportInput{Previous: first, Next: &next, PartitionBytes: slices.Repeat([]uint64{1900}, 4)}
 	r := make1(t, in)
-	if got := codes(r.Warnings); got != "tight_room! tight_room!" || r.Migration.Bytes != 3800 {
+	if got := codes(r.Warnings); got != "low_migration_space! low_migration_space!" || r.Migration.Bytes != 3800 {
 		t.Errorf("warnings %q, %d bytes", got, r.Migration.Bytes)
 	}
 	in.PartitionBytes = slices.Repeat([]uint64{1000}, 4)
@@ -202,7 +202,7 @@ func TestMeasuredPartitionSizes(t *testing.T) {
 		in.PartitionBytes = []uint64{40, 80, 120, 160}
 		r := make1(t, in)
 		for _, n := range r.Nodes {
-			if n.Stored != 400 || n.WillStore != 400 || n.Before != partitions || n.Gained != 0 {
+			if n.Stored != 400 || n.StoredAfter != 400 || n.Before != partitions || n.Gained != 0 {
 				t.Errorf("%d partitions: %+v", partitions, n)
 			}
 		}

@@ -135,11 +135,11 @@ func (j *Job) publishMetrics() {
 		}
 		return 0
 	}
-	j.env.Gauge("job_done", float64(j.done), "job", j.name)
-	j.env.Gauge("job_total", float64(j.total), "job", j.name)
-	j.env.Gauge("job_paused", boolGauge(j.paused != nil), "job", j.name)
-	j.env.Gauge("job_blocked", boolGauge(j.lastError != ""), "job", j.name)
-	j.env.Gauge("job_speed_bytes", float64(j.bytesPerSecond), "job", j.name)
+	j.env.Gauge("job_completed_units", float64(j.done), "name", j.name)
+	j.env.Gauge("job_units", float64(j.total), "name", j.name)
+	j.env.Gauge("job_paused", boolGauge(j.paused != nil), "name", j.name)
+	j.env.Gauge("job_blocked", boolGauge(j.lastError != ""), "name", j.name)
+	j.env.Gauge("job_speed_limit_bytes_per_second", float64(j.bytesPerSecond), "name", j.name)
 }
 
 // AddDone counts units as done, raising the total if necessary.

@@ -54,7 +54,7 @@ func (j *Job) chargeAndWait(ctx context.Context, lane int, bytes, cost int64) er
 	j.lock.Lock()
 	now := j.env.Now()
 	j.bytes += bytes
-	j.env.Count("job_bytes_total", float64(bytes), "job", j.name)
+	j.env.Count("job_bytes_total", float64(bytes), "name", j.name)
 	var wait time.Duration
 	if j.bytesPerSecond > 0 {
 		for len(j.throttledUntil) <= lane {

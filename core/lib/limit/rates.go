@@ -102,7 +102,7 @@ func (r *ClientRateLimiter) Admit(name string) error {
 		most time.Duration
 	}{{r.bytes, "bytes", 0, byteBacklogMax}, {r.requests, "requests", 1, 0}} {
 		if wait, ok := l.Reserve(name, l.n, l.most); !ok {
-			r.env.Count("requests_limited_total", 1, "what", l.what)
+			r.env.Count("requests_throttled_total", 1, "resource", l.what)
 			return &RateError{l.what, wait - l.most}
 		}
 	}

@@ -345,7 +345,7 @@ func (t *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, to rt.Node
 	}
 	kind := "other"
 	if e := (*Error)(nil); errors.As(err, &e) {
-		kind = e.Kind.Error()
+		kind = failureLabel(e.Kind)
 	}
 	ep.env.Count("rpc_failed_calls_total", 1, "method", info.name, "kind", kind)
 }

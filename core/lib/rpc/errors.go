@@ -31,6 +31,27 @@ var (
 	ErrUnknownPeer = errors.New("unknown peer")
 )
 
+// failureLabel returns the metric label for an error kind. Unlike the error's text, it must never change.
+func failureLabel(kind error) string {
+	switch kind {
+	case ErrUnsent:
+		return "not_sent"
+	case ErrUnknown:
+		return "outcome_unknown"
+	case ErrRemote:
+		return "remote_error"
+	case ErrOverloaded:
+		return "overloaded"
+	case ErrUnknownMethod:
+		return "unknown_method"
+	case ErrRefused:
+		return "refused"
+	case ErrUnknownPeer:
+		return "unknown_peer"
+	}
+	return "other"
+}
+
 // Causes of failed calls, for use with errors.Is.
 var (
 	// ErrTooLarge means that a message exceeds MessageMax.

@@ -40,13 +40,13 @@ type Rule struct {
 	Date int64 `cbor:"11,keyasint,omitempty" json:"date,omitempty"`
 	// Markers enables the removal of delete markers that have no noncurrent versions left
 	// (ExpiredObjectDeleteMarker).
-	Markers bool `cbor:"12,keyasint,omitempty" json:"markers,omitempty"`
+	Markers bool `cbor:"12,keyasint,omitempty" json:"expire_delete_markers,omitempty"`
 	// NoncurrentDays is the number of days after which a noncurrent version is deleted, counted from when it
 	// became noncurrent. The newest NoncurrentKept noncurrent versions are retained.
 	NoncurrentDays int `cbor:"13,keyasint,omitempty" json:"noncurrent_days,omitempty"`
-	NoncurrentKept int `cbor:"14,keyasint,omitempty" json:"noncurrent_kept,omitempty"`
+	NoncurrentKept int `cbor:"14,keyasint,omitempty" json:"keep_noncurrent,omitempty"`
 	// UploadDays is the number of days after initiation at which an incomplete multipart upload is aborted.
-	UploadDays int `cbor:"15,keyasint,omitempty" json:"upload_days,omitempty"`
+	UploadDays int `cbor:"15,keyasint,omitempty" json:"abort_upload_days,omitempty"`
 	// Transitions apply to current versions, and NoncurrentTransitions to noncurrent ones.
 	Transitions           []Transition `cbor:"18,keyasint,omitempty" json:"transitions,omitempty"`
 	NoncurrentTransitions []Transition `cbor:"19,keyasint,omitempty" json:"noncurrent_transitions,omitempty"`
@@ -65,8 +65,8 @@ type Filter struct {
 	// Tags lists tags that an object must all have.
 	Tags tagging.Set `cbor:"4,keyasint,omitempty" json:"tags,omitempty"`
 	// SizeMin and SizeMax are inclusive limits on the object size, in bytes. A SizeMax of 0 means no limit.
-	SizeMin int64 `cbor:"5,keyasint,omitempty" json:"size_min,omitempty"`
-	SizeMax int64 `cbor:"6,keyasint,omitempty" json:"size_max,omitempty"`
+	SizeMin int64 `cbor:"5,keyasint,omitempty" json:"min_size_bytes,omitempty"`
+	SizeMax int64 `cbor:"6,keyasint,omitempty" json:"max_size_bytes,omitempty"`
 	// LegacyPrefix records that the rule had its Prefix outside a Filter element, as before 2016, so that it
 	// is returned in the same form.
 	LegacyPrefix bool `cbor:"7,keyasint,omitempty" json:"-"`

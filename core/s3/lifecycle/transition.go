@@ -45,7 +45,7 @@ type Transition struct {
 	// Date replaces Days for current versions. It is a midnight UTC, in seconds since the Unix epoch.
 	Date int64 `cbor:"3,keyasint,omitempty" json:"date,omitempty"`
 	// Kept is the number of the newest noncurrent versions that are not transitioned.
-	Kept int `cbor:"4,keyasint,omitempty" json:"kept,omitempty"`
+	Kept int `cbor:"4,keyasint,omitempty" json:"keep,omitempty"`
 }
 
 // HasTransitions reports whether any rule has a transition.

@@ -197,7 +197,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 func (w *Worker) recordMetrics(page object.ExpirationStats) {
 	if page.Transitions > 0 {
 		w.Env.Count("lifecycle_transitions_total", float64(page.Transitions))
-		w.Env.Count("lifecycle_moved_bytes_total", float64(page.TransitionBytes))
+		w.Env.Count("lifecycle_transition_bytes_total", float64(page.TransitionBytes))
 	}
 	for _, c := range []struct {
 		what string

@@ -22,11 +22,11 @@ const forecastDaysMax = 3650
 type ClusterSpace struct {
 	// Free is how many more bytes clients can store before the first node is full. Usable is the same figure
 	// for an empty cluster with this layout.
-	Free   int64 `json:"room_bytes"`
+	Free   int64 `json:"free_bytes"`
 	Usable int64 `json:"usable_bytes"`
 	// CodedFree and CodedUsable are the same figures for erasure-coded objects. They are absent if the layout has
 	// no code.
-	CodedFree   int64 `json:"coded_room_bytes,omitempty"`
+	CodedFree   int64 `json:"coded_free_bytes,omitempty"`
 	CodedUsable int64 `json:"coded_usable_bytes,omitempty"`
 	// LimitedBy names the node that will fill up first if new data spreads evenly.
 	LimitedBy string `json:"limited_by"`
@@ -35,7 +35,7 @@ type ClusterSpace struct {
 	Estimated bool `json:"estimated,omitempty"`
 	// DaysLeft is the forecast number of days until the first node is full, or 0 if no node has a forecast.
 	DaysLeft int         `json:"days_left,omitempty"`
-	Zones    []ZoneSpace `json:"sites"` // ordered by zone
+	Zones    []ZoneSpace `json:"zones"` // ordered by zone
 	Nodes    []NodeSpace `json:"nodes"` // storage nodes, ordered by zone and then name
 }
 

@@ -33,7 +33,7 @@ type statusResponse struct {
 }
 
 // methodStatus asks the node that delivers a bucket's notifications for its delivery status.
-var methodStatus = rpc.NewMethod[statusRequest, statusResponse]("notify.state", rpc.Meta)
+var methodStatus = rpc.NewMethod[statusRequest, statusResponse]("notification.status", rpc.Meta)
 
 func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest) (*statusResponse, error) {
 	w.lock.Lock()
@@ -78,7 +78,7 @@ func (w *Worker) Status(ctx context.Context, b bucket.BucketID, feed bucket.Chan
 }
 
 // methodLags asks a node for the webhooks to which its deliveries are behind.
-var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("notify.lags", rpc.Meta)
+var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("notification.lags", rpc.Meta)
 
 func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
 	w.lock.Lock()

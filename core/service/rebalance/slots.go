@@ -13,7 +13,7 @@ import (
 
 // ErrSourceBusy means that a source has no free transfer slot. The caller should try another source first, and this
 // one again later.
-var ErrSourceBusy = rpc.RegisterError("transition.busy", errors.New("the source has no free transfer slot"))
+var ErrSourceBusy = rpc.RegisterError("rebalance.busy", errors.New("the source has no free transfer slot"))
 
 const (
 	// leaseTTL is how long a source keeps a slot for a node that has stopped renewing it, and may be dead or
@@ -32,7 +32,7 @@ type slotResponse struct{}
 
 // methodSlot is sent by a node that is copying data for a new layout, to lease one of a source's transfer
 // slots.
-var methodSlot = rpc.NewMethod[slotRequest, slotResponse]("transition.place", rpc.Meta)
+var methodSlot = rpc.NewMethod[slotRequest, slotResponse]("rebalance.slot", rpc.Meta)
 
 // transferSlots limits the number of transfers that a source serves. Each slot is leased to one node.
 type transferSlots struct {
@@ -69,7 +69,7 @@ func (m *Migrator) handleSlot(_ context.Context, from rt.NodeID, req *slotReques
 		m.Env.Sometimes("a source had no place", true)
 		return nil, fmt.Errorf("%d transfers at once: %w", layout.TransfersPerNode, ErrSourceBusy)
 	}
-	m.Env.Gauge("layout_served", float64(len(m.slots.expiry)))
+	m.Env.Gauge("rebalance_receivers", float64(len(m.slots.expiry)))
 	return &slotResponse{}, nil
 }
 

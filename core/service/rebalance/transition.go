@@ -39,7 +39,7 @@ const (
 )
 
 // JobName is the name of the layout migration job.
-const JobName = "layout"
+const JobName = "rebalance"
 
 // Blocks is the part of a *repair.Service that a Migrator needs.
 type Blocks interface {
@@ -221,7 +221,7 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 			return total, err
 		}
 		n, err := m.Tables.DropMovedRows(ctx, r.First, r.Last, version, dropRowsMax)
-		m.Env.Count("layout_dropped_rows_total", float64(n))
+		m.Env.Count("rebalance_dropped_rows_total", float64(n))
 		if total += n; err != nil || n < dropRowsMax {
 			return total, err
 		}
@@ -309,8 +309,8 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 		}
 		return lease.acquireOrRenew(ctx)
 	})
-	m.Env.Count("layout_taken_bytes_total", float64(done.Bytes))
-	m.Env.Count("layout_taken_rows_total", float64(done.Received))
+	m.Env.Count("rebalance_received_bytes_total", float64(done.Bytes))
+	m.Env.Count("rebalance_received_rows_total", float64(done.Received))
 	m.Env.Sometimes("rows taken over for a layout", done.Received > 0)
 	if err == nil && m.pending.Lost && global {
 		err = m.Registers.CopyVotesFrom(ctx, peer, source)

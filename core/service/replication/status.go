@@ -44,7 +44,7 @@ type statusRequest struct {
 }
 
 // methodStatus asks the node that replicates a bucket for its replication status.
-var methodStatus = rpc.NewMethod[statusRequest, Status]("copier.state", rpc.Meta)
+var methodStatus = rpc.NewMethod[statusRequest, Status]("replication.status", rpc.Meta)
 
 // Status returns the replication status of a bucket. It may be called on any node.
 //
@@ -158,7 +158,7 @@ func (c *bucketReplicator) refreshLag(ctx context.Context) {
 }
 
 // methodLags asks a node for the buckets whose replication is behind or has stopped.
-var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("copier.lags", rpc.Meta)
+var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("replication.lags", rpc.Meta)
 
 func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
 	all, err := w.Buckets.BucketsWithFeeds()
@@ -196,6 +196,6 @@ func (w *Worker) Lags(ctx context.Context, buckets []bucket.Bucket) []assignment
 }
 
 func (c *bucketReplicator) setGauges(waiting int64, lag time.Duration) {
-	c.w.Env.Gauge("copy_waiting", float64(waiting), "bucket", c.name)
-	c.w.Env.Gauge("copy_lag_seconds", lag.Seconds(), "bucket", c.name)
+	c.w.Env.Gauge("replication_pending_changes", float64(waiting), "bucket", c.name)
+	c.w.Env.Gauge("replication_lag_seconds", lag.Seconds(), "bucket", c.name)
 }

@@ -36,7 +36,7 @@ import (
 )
 
 // JobName is the name of the bucket replication job.
-const JobName = "copy"
+const JobName = "replication"
 
 const (
 	// pollInterval is the interval between scans for buckets to replicate, and between polls of an idle

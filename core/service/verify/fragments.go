@@ -67,7 +67,7 @@ func (w *verification) sampleDecoding(ctx context.Context, o *pendingObject, h b
 	case errors.Is(err, block.ErrCorrupt):
 		w.Report.Decoded, w.Report.Inconsistent = w.Report.Decoded+1, w.Report.Inconsistent+1
 		r := o.redundancy
-		r.Copies = max(1, r.Needed, min(r.Copies, w.Report.CopiesWanted-1))
+		r.Copies = max(1, r.Needed, min(r.Copies, w.Report.Replicas-1))
 		o.redundancy = o.redundancy.limitedBy(r)
 		w.Env.Warn("a block has a wrong fragment", "block", h, "bucket", w.At.Name, "key", o.Key, "err", err)
 	default: // a replica went offline, or the object was deleted

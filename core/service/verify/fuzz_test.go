@@ -14,7 +14,7 @@ import (
 //fuzz:others
 func FuzzParse(f *testing.F) {
 	at := time.Unix(1e9, 0).UTC()
-	good := &Report{Cluster: "c", Node: "n", Began: at, Ended: at, Verdict: Degraded, CopiesWanted: 2}
+	good := &Report{Cluster: "c", Node: "n", Started: at, Ended: at, Verdict: Degraded, Replicas: 2}
 	good.addObject(ObjectRedundancy{Bucket: "b", Key: "k", Redundancy: Redundancy{Copies: 1, Zones: 1}})
 	good.faultsEntryFor("n").Missing++
 	failed := good.signWith(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))

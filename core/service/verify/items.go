@@ -37,7 +37,7 @@ type inspectItemsResponse struct {
 }
 
 // methodInspectItems asks a replica to read its copies of K2V items and report which writes they hold.
-var methodInspectItems = rpc.NewMethod[inspectItemsRequest, inspectItemsResponse]("verify.items", rpc.Bulk)
+var methodInspectItems = rpc.NewMethod[inspectItemsRequest, inspectItemsResponse]("verify.inspect_items", rpc.Bulk)
 
 func (v *Verifier) handleInspectItems(_ context.Context, _ rt.NodeID,
 	req *inspectItemsRequest) (*inspectItemsResponse, error) {
@@ -239,7 +239,7 @@ func (w *verification) tallyItem(item *inspectedItem) {
 		}
 		w.Counted, w.Report.Bytes = w.Counted+v.Bytes, w.Report.Bytes+v.Bytes
 	}
-	tally := &pendingObject{redundancy: Redundancy{Copies: w.Report.CopiesWanted, Zones: w.Report.CopiesWanted}}
+	tally := &pendingObject{redundancy: Redundancy{Copies: w.Report.Replicas, Zones: w.Report.Replicas}}
 	w.tallyCopies(tally, worst)
 	w.Report.addObject(ObjectRedundancy{Bucket: w.At.Name, PartitionKey: item.PK, Key: item.SK,
 		Redundancy: tally.redundancy})

@@ -109,7 +109,7 @@ type randomKeyResponse struct {
 }
 
 // methodRandomKey asks a replica of a bucket for the key at a random rank, where a spot check will start.
-var methodRandomKey = rpc.NewMethod[randomKeyRequest, randomKeyResponse]("verify.key", rpc.Meta)
+var methodRandomKey = rpc.NewMethod[randomKeyRequest, randomKeyResponse]("verify.random_key", rpc.Meta)
 
 func (v *Verifier) handleRandomKey(_ context.Context, _ rt.NodeID, req *randomKeyRequest) (*randomKeyResponse, error) {
 	key, err := v.Objects.KeyAtRank(req.Bucket, req.Rank)

@@ -34,7 +34,7 @@ type Report struct {
 	Cluster string    `json:"cluster"`
 	Node    string    `json:"node"`             // name and zone of the node that ran the verification
 	Bucket  string    `json:"bucket,omitempty"` // empty if all buckets were verified
-	Began   time.Time `json:"began"`
+	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`    // unset while the verification is running
 	Verdict Verdict   `json:"verdict,omitempty"` // unset while the verification is running
 	// Sample is set if the time limit expired before all objects were read.
@@ -50,8 +50,8 @@ type Report struct {
 	// a replica holds a different fragment.
 	Decoded      int64 `json:"decoded,omitempty"`
 	Inconsistent int64 `json:"inconsistent,omitempty"`
-	// CopiesWanted is the layout's replication factor.
-	CopiesWanted int `json:"copies_wanted"`
+	// Replicas is the layout's replication factor.
+	Replicas int `json:"replicas"`
 	// Classes counts the objects by their number of intact copies and zones, most redundant first.
 	Classes []RedundancyCount `json:"classes,omitempty"`
 	// Nodes lists the nodes with faulty copies, ordered by name.
@@ -71,7 +71,7 @@ type Report struct {
 // minimum over the object's row and blocks. A fragment counts as a copy, unless too few remain to decode the block.
 type Redundancy struct {
 	Copies int `json:"copies"`
-	Zones  int `json:"sites"`
+	Zones  int `json:"zones"`
 	// Needed is the number of the copies that must remain if some of them are fragments. It is absent if any one
 	// is enough.
 	Needed int `json:"needed,omitempty"`
@@ -138,7 +138,7 @@ func (r *Report) addObject(o ObjectRedundancy) {
 		r.Classes = slices.Insert(r.Classes, i, RedundancyCount{Redundancy: o.Redundancy})
 	}
 	r.Classes[i].Objects++
-	if o.Copies < r.CopiesWanted {
+	if o.Copies < r.Replicas {
 		r.Worst = append(r.Worst, o)
 		slices.SortStableFunc(r.Worst, func(a, b ObjectRedundancy) int { return a.compare(b.Redundancy) })
 		r.Worst = r.Worst[:min(len(r.Worst), reportExamplesMax)]
@@ -162,7 +162,7 @@ func (r *Report) computeVerdict() Verdict {
 		return Unreadable
 	case r.Unlisted > 0:
 		return Unknown
-	case r.ObjectsWithFewerCopies(r.CopiesWanted) > 0:
+	case r.ObjectsWithFewerCopies(r.Replicas) > 0:
 		return Degraded
 	}
 	return Intact

@@ -153,7 +153,7 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 	o.redundancy = o.redundancy.limitedBy(Redundancy{Copies: distinct, Zones: len(zones), Needed: needed})
 	for _, c := range copies {
 		// during a migration, the extra replicas need not have a copy
-		if c.State == copyIntact || c.State != copyCorrupt && n >= w.Report.CopiesWanted {
+		if c.State == copyIntact || c.State != copyCorrupt && n >= w.Report.Replicas {
 			continue
 		}
 		switch faults := w.Report.faultsEntryFor(w.Cluster.Describe(c.node)); c.State {

@@ -158,7 +158,7 @@ func (w *verification) listNextPage(ctx context.Context) error {
 		if v.Marker {
 			continue
 		}
-		o := &pendingObject{redundancy: Redundancy{Copies: w.Report.CopiesWanted, Zones: w.Report.CopiesWanted},
+		o := &pendingObject{redundancy: Redundancy{Copies: w.Report.Replicas, Zones: w.Report.Replicas},
 			InspectRequest: object.InspectRequest{
 				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Written.UnixMilli(), Latest: v.Latest}}
 		if v.Size > object.InlineMax {

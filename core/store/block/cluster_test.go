@@ -468,7 +468,7 @@ func TestRelease(t *testing.T) {
 		if files := h.disk.Files(); len(files) != 1 || files[0] != hashes[0] {
 			t.Errorf("%s: %d files", h.Name, len(files))
 		}
-		if s := h.Jobs.Find(repair.RemovalJob).State(); s.Done != 5 || s.Total != 5 {
+		if s := h.Jobs.Find(repair.BlockGCJob).State(); s.Done != 5 || s.Total != 5 {
 			t.Errorf("%s: job %+v", h.Name, s)
 		}
 	}

@@ -404,7 +404,7 @@ func TestFragmentConfirmsNoSpeculativeCommit(t *testing.T) {
 				Holders: []rt.NodeID{c.nodes[1].ID}, Plan: c.View.Plan()})
 		})
 		c.check(errors.Is(err, table.ErrPrecondition), "waiting for a copy: %v", err)
-	}, "erasure: block.held for a fragment")
+	}, "erasure: block.await_durable for a fragment")
 }
 
 // A disk returns with an old fragment of a block of which the node now has a copy on its other disk.

@@ -23,7 +23,7 @@ var (
 	ErrNeedBody = rpc.RegisterError("block.need_body", local.ErrNeedBody)
 	// ErrLost means that an operator marked the block as lost.
 	ErrLost = rpc.RegisterError("block.lost", local.ErrLost)
-	_       = rpc.RegisterError("block.here", local.ErrBlockPresent)
+	_       = rpc.RegisterError("block.present", local.ErrBlockPresent)
 	// ErrReferenceDeleted means that a block's reference had already been deleted because its upload was aborted.
-	ErrReferenceDeleted = rpc.RegisterError("block.given_up", local.ErrReferenceDeleted)
+	ErrReferenceDeleted = rpc.RegisterError("block.ref_deleted", local.ErrReferenceDeleted)
 )

@@ -48,7 +48,7 @@ type awaitDurableResponse struct{}
 
 // methodAwaitDurable is sent by a replica of an object row to a replica of one of its blocks. It returns once the
 // block is durable there, so that a speculative write can commit.
-var methodAwaitDurable = rpc.NewMethod[awaitDurableRequest, awaitDurableResponse]("block.held", rpc.Meta)
+var methodAwaitDurable = rpc.NewMethod[awaitDurableRequest, awaitDurableResponse]("block.await_durable", rpc.Meta)
 
 // asPendingBlock returns the PendingBlock for a block write that is exactly one copy short of its quorum, if
 // all outstanding replicas are distant. A speculative write gains no time with a nearby replica, which can

@@ -157,7 +157,7 @@ func TestRemovalAndCollectionRate(t *testing.T) {
 		}
 		c.commit, n.disk.Timing = 20*time.Millisecond, disk.SSDTiming()
 
-		for _, counter := range []string{"table_tombstones_total", "block_removed_total"} {
+		for _, counter := range []string{"table_tombstones_removed_total", "block_removed_total"} {
 			reaches := func(want float64) func() bool {
 				return func() bool {
 					if clients {

@@ -48,20 +48,20 @@ func (g writeLockRow) Join(o writeLockRow) writeLockRow {
 	return g
 }
 
-// ErrClosed is returned by replicas when a bucket refuses writes because it is being deleted or has been
+// ErrWriteLocked is returned by replicas when a bucket refuses writes because it is being deleted or has been
 // deleted. Other replicas may have stored the refused write, which then becomes visible if the bucket is
 // unlocked.
-var ErrClosed = rpc.RegisterError("bucket.closed", errClosed)
+var ErrWriteLocked = rpc.RegisterError("bucket.write_locked", errWriteLocked)
 
-var errClosed = &replica.Refusal{Code: "bucket-closed", Msg: "the bucket is being deleted and does not accept " +
-	"writes"}
+var errWriteLocked = &replica.Refusal{Code: "bucket-write-locked",
+	Msg: "the bucket is being deleted and does not accept writes"}
 
 // CheckWritable refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
 // transaction of the write.
 func (r *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
 	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	if err == nil && g.State != writesOpen {
-		return errClosed
+		return errWriteLocked
 	}
 	return err
 }
@@ -78,7 +78,7 @@ func (r *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) 
 		// unversioned, which leaves a spurious null version.
 		return nil
 	case g.State != writesOpen:
-		return errClosed
+		return errWriteLocked
 	case g.Versioning != as:
 		return &replica.Refusal{Code: refusedVersioning + g.Versioning.String(),
 			Msg: "the bucket's versioning state has just changed: retry the request"}
@@ -264,7 +264,7 @@ func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 }
 
 // ConfirmExists checks with a quorum that a bucket's name still refers to b. Call it after a write was refused
-// with ErrClosed.
+// with ErrWriteLocked.
 //
 // Errors: ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
 func (s *Store) ConfirmExists(ctx context.Context, b Bucket) error {

@@ -96,7 +96,7 @@ func (c *Client) AdmitLookupMiss(ctx context.Context, kind, name string) error {
 	if ok {
 		return nil
 	}
-	c.env.Count("confirmations_refused_total", 1)
+	c.env.Count("lookups_throttled_total", 1)
 	return fmt.Errorf("%s %.40q: %w: too many requests for unknown names, try again in a second", kind, name,
 		quorum.ErrUnavailable)
 }

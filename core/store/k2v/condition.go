@@ -59,7 +59,7 @@ var errAlreadyApplied = errors.New("an earlier attempt succeeded")
 // case both values are kept.
 //
 // Errors: *PreconditionFailed; ErrNoSuchItem if the client's context refers to an item that no longer exists;
-// ErrConflict; ErrInvalid; bucket.ErrClosed; *quorum.Error, which matches quorum.ErrUnknown if the write may
+// ErrConflict; ErrInvalid; bucket.ErrWriteLocked; *quorum.Error, which matches quorum.ErrUnknown if the write may
 // have taken effect.
 // Cost: three round trips, or one if the condition is false.
 // Source: DESIGN.md, "Conditional writes".

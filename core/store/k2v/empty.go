@@ -37,7 +37,7 @@ type hasItemsResponse struct {
 
 // methodHasItems asks a node whether it stores a live item of a bucket. It is sent to every node before the
 // bucket is deleted.
-var methodHasItems = rpc.NewMethod[hasItemsRequest, hasItemsResponse]("k2v.holds", rpc.Meta)
+var methodHasItems = rpc.NewMethod[hasItemsRequest, hasItemsResponse]("k2v.has_items", rpc.Meta)
 
 func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRequest) (*hasItemsResponse, error) {
 	resp := &hasItemsResponse{Next: req.From}

@@ -118,7 +118,7 @@ func (s *Store) sendMerge(ctx context.Context, m *mergeCall, subject string) err
 	if s.learnNewerLayout(ctx, m, tally) {
 		return s.replicateItems(ctx, m.Parts, subject)
 	}
-	s.quorum.CountFailure("k2v write")
+	s.quorum.CountFailure("k2v_write")
 	return tally.QuorumError(subject, s.topology.Describe, true)
 }
 

@@ -117,7 +117,7 @@ type changesResponse struct {
 }
 
 // methodChanges asks a replica for the items of a range that have changed since a poll's marker.
-var methodChanges = rpc.NewMethod[changesRequest, changesResponse]("k2v.news", rpc.Meta)
+var methodChanges = rpc.NewMethod[changesRequest, changesResponse]("k2v.changes", rpc.Meta)
 
 // handleChanges returns the local items of a range that have changed since the request's marker.
 func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesRequest) (*changesResponse, error) {

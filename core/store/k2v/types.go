@@ -47,7 +47,7 @@ var (
 	// ErrInvalid means that a request is invalid. The error message gives the reason.
 	ErrInvalid = rpc.RegisterError("k2v.invalid", errors.New("invalid request"))
 	// ErrFull means that an item's concurrent values exceed the limit on their number or total size.
-	ErrFull = rpc.RegisterError("k2v.full", errors.New("item full"))
+	ErrFull = rpc.RegisterError("k2v.item_full", errors.New("item full"))
 	// ErrNoChanges means that a poll timed out without any change.
 	ErrNoChanges = errors.New("nothing new")
 	// ErrMarkerExpired means that tombstones newer than a PollRange marker may have been purged. The client

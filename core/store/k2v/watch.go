@@ -56,7 +56,7 @@ var (
 )
 
 // errTooManyWatches means that a replica already has subscriptions for watchesMax partition keys.
-var errTooManyWatches = rpc.RegisterError("k2v.watches", errors.New("too many partitions watched"))
+var errTooManyWatches = rpc.RegisterError("k2v.too_many_watches", errors.New("too many partitions watched"))
 
 // subscriptions is the replica side of polling: it records the nodes that are subscribed to each partition
 // key.
@@ -313,7 +313,7 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, m
 		count(reply)
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		s.quorum.CountFailure("k2v poll")
+		s.quorum.CountFailure("k2v_poll")
 		return tally.QuorumError(subject, s.topology.Describe, false)
 	}
 	for more != nil && more() {

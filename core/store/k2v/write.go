@@ -58,14 +58,14 @@ type writeResult struct {
 }
 
 // methodWriteItems asks a replica to write items and then replicate them to a write quorum.
-var methodWriteItems = rpc.NewMethod[writeItemsRequest, writeItemsResponse]("k2v.store", rpc.Meta)
+var methodWriteItems = rpc.NewMethod[writeItemsRequest, writeItemsResponse]("k2v.write", rpc.Meta)
 
 // errNoReplica is returned by a node that is not a replica of the partition.
-var errNoReplica = rpc.RegisterError("k2v.no_replica", errors.New("not a replica of the partition"))
+var errNoReplica = rpc.RegisterError("k2v.not_replica", errors.New("not a replica of the partition"))
 
 // errClockAhead is returned by a node whose next dot would be too far in the future for the other replicas to
 // accept.
-var errClockAhead = rpc.RegisterError("k2v.ahead", errors.New(
+var errClockAhead = rpc.RegisterError("k2v.clock_ahead", errors.New(
 	"the K2V clock is many days ahead, because of a sustained rate above 1,000 writes per second or future "+
 		"times in the item"))
 
@@ -267,7 +267,7 @@ func (s *Store) sendWriteGroup(ctx context.Context, g *writeGroup, maybeWritten 
 			break
 		}
 	}
-	s.quorum.CountFailure("k2v write")
+	s.quorum.CountFailure("k2v_write")
 	return missed
 }
 
@@ -297,7 +297,7 @@ func (s *Store) refreshLayout(ctx context.Context, g *writeGroup, node rt.NodeID
 
 // isPermanent reports whether every replica would refuse a write with the same error.
 func isPermanent(err error) bool {
-	return errors.Is(err, ErrInvalid) || errors.Is(err, ErrFull) || errors.Is(err, bucket.ErrClosed)
+	return errors.Is(err, ErrInvalid) || errors.Is(err, ErrFull) || errors.Is(err, bucket.ErrWriteLocked)
 }
 
 // isLayoutMismatch reports whether a replica refused a write because it has a different layout.

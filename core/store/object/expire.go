@@ -348,7 +348,7 @@ type previewRequest struct {
 
 // methodPreviewExpiration asks a replica of a bucket to count the items that a lifecycle configuration would
 // expire.
-var methodPreviewExpiration = rpc.NewMethod[previewRequest, ExpirationStats]("object.expiring", rpc.Meta)
+var methodPreviewExpiration = rpc.NewMethod[previewRequest, ExpirationStats]("object.lifecycle_preview", rpc.Meta)
 
 func (s *Store) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req *previewRequest) (*ExpirationStats,
 	error) {

@@ -88,7 +88,7 @@ func (s *Store) expireItems(ctx context.Context, b *bucket.Bucket, items []expir
 // hasItemChanged reports whether an expiration failed only because its item is no longer due.
 func hasItemChanged(err error) bool {
 	changes := []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked, ErrNoSuchVersion,
-		ErrDeleteMarker, bucket.ErrClosed}
+		ErrDeleteMarker, bucket.ErrWriteLocked}
 	return slices.ContainsFunc(changes, func(change error) bool { return errors.Is(err, change) })
 }
 

@@ -77,7 +77,7 @@ type findOrphansResponse struct {
 
 // methodFindOrphans is sent by a node that stores blocks to a replica of their bucket, to ask which block owners
 // are permanently gone.
-var methodFindOrphans = rpc.NewMethod[findOrphansRequest, findOrphansResponse]("object.look_up", rpc.Meta)
+var methodFindOrphans = rpc.NewMethod[findOrphansRequest, findOrphansResponse]("object.find_orphans", rpc.Meta)
 
 func (s *Store) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *findOrphansRequest) (*findOrphansResponse,
 	error) {

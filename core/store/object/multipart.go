@@ -279,7 +279,7 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 // mapUploadRefusal translates a replica's refusal of a multipart write into the corresponding client error.
 func mapUploadRefusal(err error) error {
 	var r *replica.Refusal
-	if !errors.As(err, &r) || errors.Is(err, bucket.ErrClosed) {
+	if !errors.As(err, &r) || errors.Is(err, bucket.ErrWriteLocked) {
 		return err
 	}
 	if _, changing := bucket.RequiredVersioning(err); changing {

@@ -16,8 +16,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ReferencesJob is the name of the background job that finds and releases orphaned block references.
-const ReferencesJob = "references"
+// RefGCJob is the name of the background job that finds and releases orphaned block references.
+const RefGCJob = "ref-gc"
 
 const (
 	// orphanScanSpeed is the default speed limit, in bytes of requests per second and replica.
@@ -62,7 +62,7 @@ type orphanScanner struct {
 }
 
 func newOrphanScanner(s *Store, jobs *job.Registry) *orphanScanner {
-	l := &orphanScanner{s: s, job: jobs.NewJob(ReferencesJob, "block references checked"), pageRefs: orphanPageRefs}
+	l := &orphanScanner{s: s, job: jobs.NewJob(RefGCJob, "block references checked"), pageRefs: orphanPageRefs}
 	l.job.SetSpeedLimit(orphanScanSpeed)
 	return l
 }

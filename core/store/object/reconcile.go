@@ -96,7 +96,7 @@ func (s *Store) readVersion(ctx context.Context, b bucket.BucketID, k Key, name 
 // may be about to restore the changed version in its old state. Either that write loses to this one, or the
 // next iteration corrects it.
 //
-// Errors: ErrConflict, *quorum.Error, bucket.ErrClosed.
+// Errors: ErrConflict, *quorum.Error, bucket.ErrWriteLocked.
 // Cost: 1 round trip if guess is correct and up to date.
 // Source: DESIGN.md, "Changes of versions".
 func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key, guess version) error {
@@ -153,7 +153,7 @@ func (s *Store) updateOutdatedObjectRow(ctx context.Context, b bucket.BucketID, 
 // replaceObjectRow sets an object row to a copy of version next, provided that the row's state is still
 // expected. A zero next means that no version remains.
 //
-// Errors: errStateChanged, ErrConflict, *quorum.Error, bucket.ErrClosed.
+// Errors: errStateChanged, ErrConflict, *quorum.Error, bucket.ErrWriteLocked.
 func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, expected version,
 	next versionWithContent) error {
 	row, err := rowQuery(b, k, "", fetchObjectArgs{WithContent: true})

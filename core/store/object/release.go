@@ -18,8 +18,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ReclaimJob is the name of the background job that releases the block references of freed owners.
-const ReclaimJob = "reclaim"
+// RefReleaseJob is the name of the background job that releases the block references of freed owners.
+const RefReleaseJob = "ref-release"
 
 const (
 	// releaseRefBytes is the size of one reference in a release request.
@@ -71,7 +71,7 @@ type releaseQueue struct {
 }
 
 func newReleaseQueue(s *Store, jobs *job.Registry) *releaseQueue {
-	q := &releaseQueue{s: s, job: jobs.NewJob(ReclaimJob, "block lists released")}
+	q := &releaseQueue{s: s, job: jobs.NewJob(RefReleaseJob, "block lists released")}
 	q.job.SetSpeedLimit(releaseSpeed)
 	return q
 }

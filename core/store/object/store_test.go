@@ -283,7 +283,7 @@ func TestDiskFaults(t *testing.T) {
 		t.Fatal("the block is not where it should be")
 	}
 	n.expectContent("x", data)
-	if c.Sched.Counter("block_damaged_total") == 0 {
+	if c.Sched.Counter("block_corrupt_total") == 0 {
 		t.Error("the damage was not counted")
 	}
 	n.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "again", data); return err })

@@ -33,12 +33,12 @@ func TestRemoteBlocksAreStriped(t *testing.T) {
 	for seed := range uint64(4) {
 		c := newWarmCluster(t, seed)
 		data := content(9, 2<<20+11)
-		before := c.Sched.Counter("block_pieces_total")
+		before := c.Sched.Counter("block_stripes_total")
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		if sent := c.Sched.Counter("block_pieces_total") - before; sent < 2*79*2 {
+		if sent := c.Sched.Counter("block_stripes_total") - before; sent < 2*79*2 {
 			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of 2 blocks or more", seed, sent)
 		}
 		c.checkBuffersReleased()
@@ -54,12 +54,12 @@ func TestConcurrentRemoteBlocksAreRarelyStriped(t *testing.T) {
 	for seed := range uint64(4) {
 		c := newWarmCluster(t, seed)
 		data := content(9, 24<<20)
-		before := c.Sched.Counter("block_pieces_total")
+		before := c.Sched.Counter("block_stripes_total")
 		c.nodes[0].must(func(ctx context.Context, s *Store) error {
 			_, err := put(ctx, s, "key", data)
 			return err
 		})
-		if sent := c.Sched.Counter("block_pieces_total") - before; sent < 2*79 || sent > 2*79*24/2 {
+		if sent := c.Sched.Counter("block_stripes_total") - before; sent < 2*79 || sent > 2*79*24/2 {
 			t.Errorf("seed %d: %v pieces were sent to two nodes, want 79 for each of some of 24 blocks, and "+
 				"of less than half", seed, sent)
 		}

@@ -12,7 +12,7 @@ import (
 
 // methodPaxos runs one Paxos phase (prepare, accept or learn) of a conditional write on a replica and
 // returns the row.
-var methodPaxos = rpc.NewMethod[replica.PaxosRequest, fetchResponse]("table.decide", rpc.Meta)
+var methodPaxos = rpc.NewMethod[replica.PaxosRequest, fetchResponse]("table.paxos", rpc.Meta)
 
 func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*fetchResponse, error) {
 	resp := &fetchResponse{}

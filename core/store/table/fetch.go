@@ -517,7 +517,7 @@ func (f *FetchResult) readRepair(ctx context.Context) {
 			continue
 		}
 		t.env.Sometimes("read repair", true)
-		t.env.Count("table_repairs_total", 1)
+		t.env.Count("table_read_repairs_total", 1)
 		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.buildRepairBatch(rows)}, ReadRepair: true,
 			Plan: f.view.Plan()}
 		resp, err := methodWrite.Call(ctx, t.endpoint, reply.Node, req)

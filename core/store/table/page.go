@@ -80,7 +80,7 @@ type pageAnswer struct {
 }
 
 // methodListPage asks a replica for one page of a listing, with common prefixes folded.
-var methodListPage = rpc.NewMethod[pageRequest, pageResponse]("table.page", rpc.Meta)
+var methodListPage = rpc.NewMethod[pageRequest, pageResponse]("table.list", rpc.Meta)
 
 // pageLimits bounds the work that a replica does for one listing response.
 type pageLimits struct {

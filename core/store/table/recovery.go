@@ -110,7 +110,8 @@ type resolvePendingRequest struct {
 type resolvePendingResponse struct{}
 
 // methodResolvePending asks a replica to resolve its pending conditional writes before the sender copies its rows.
-var methodResolvePending = rpc.NewMethod[resolvePendingRequest, resolvePendingResponse]("table.settle", rpc.Bulk)
+var methodResolvePending = rpc.NewMethod[resolvePendingRequest, resolvePendingResponse]("table.resolve_pending",
+	rpc.Bulk)
 
 // errMorePending means that a replica has more pending conditional writes than one request can resolve.
 var errMorePending = errors.New("more conditional writes are pending: retry the request")

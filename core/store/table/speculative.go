@@ -15,7 +15,7 @@ import (
 
 // ErrPrecondition means that a replica did not apply a speculative write and never will, because it could not
 // confirm in time that the referenced blocks are durable, or could not confirm a speculative read.
-var ErrPrecondition = rpc.RegisterError("table.unmet",
+var ErrPrecondition = rpc.RegisterError("table.precondition_failed",
 	errors.New("the preconditions of a speculative write do not hold"))
 
 const (
@@ -55,7 +55,7 @@ type speculativeRequest struct {
 
 // methodSpeculative asks a replica to merge a batch of rows as soon as the referenced blocks are durable
 // (speculative commit), or if it confirms the coordinator's speculative read.
-var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.ahead", rpc.Meta)
+var methodSpeculative = rpc.NewMethod[speculativeRequest, writeResponse]("table.write_speculative", rpc.Meta)
 
 // EnableSpeculativeWrites enables speculative writes on this node. wait must block until a write's preconditions
 // hold, and return an error if it cannot confirm them. EnableSpeculativeWrites must be called once, before the node

@@ -77,7 +77,7 @@ func (r *experiment) replaceDisk(ctx context.Context, n *cluster.Node) error {
 	if err := n.ReplaceDisk(ctx, n.DataDir+"-new-disk"); err != nil {
 		return err
 	}
-	_, err := n.RunCommand(ctx, "job", "speed", "resync", fmt.Sprint(r.resyncSpeed<<20))
+	_, err := n.RunCommand(ctx, "job", "throttle", "resync", fmt.Sprint(r.resyncSpeed<<20))
 	return err
 }
 

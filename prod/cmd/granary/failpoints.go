@@ -17,7 +17,7 @@ import (
 )
 
 // In a build with failpoints, a control file can make the program kill itself. The file's path is
-// $GRANARY_DATA_FOLDER with the suffix .die-at. The program reads and removes it at startup and on each
+// $GRANARY_DATA_DIR with the suffix .die-at. The program reads and removes it at startup and on each
 // SIGUSR1.
 //
 // For example, the line "diskfs/sync-after 3" sends SIGKILL when that failpoint is next reached for the third
@@ -43,7 +43,7 @@ func init() {
 }
 
 func armKillPoint() {
-	path := os.Getenv("GRANARY_DATA_FOLDER") + ".die-at"
+	path := os.Getenv("GRANARY_DATA_DIR") + ".die-at"
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return
@@ -71,7 +71,7 @@ func armKillPoint() {
 var syncPoints = []string{"wal/written", "bolt/commit-before", "diskfs/sync-before", "diskfs/folder-before"}
 
 func slowDownSyncs() {
-	path := os.Getenv("GRANARY_DATA_FOLDER") + ".slow-syncs"
+	path := os.Getenv("GRANARY_DATA_DIR") + ".slow-syncs"
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return

@@ -68,9 +68,9 @@ type Options struct {
 	// Allow decides whether a host name may get a certificate, and returns an error if not. It returns the
 	// tenant that owns the name, or "" for the operator's own names.
 	Allow func(ctx context.Context, name string) (tenant string, err error)
-	// TenantNamesMax limits the number of new tenant host names per week for which the cluster orders
+	// MaxTenantNames limits the number of new tenant host names per week for which the cluster orders
 	// certificates.
-	TenantNamesMax int
+	MaxTenantNames int
 	Log            io.Writer
 	// Host and TLSPort are the address of this node's TLS listener, and HTTPPort is the port of its plain
 	// HTTP listener. A port of 0 disables the corresponding challenge.
@@ -99,11 +99,11 @@ func LoadRoots(path string) (*x509.CertPool, error) {
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("acme.root: %w", err)
+		return nil, fmt.Errorf("acme.ca_file: %w", err)
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(raw) {
-		return nil, fmt.Errorf("acme.root: %s contains no PEM certificate", path)
+		return nil, fmt.Errorf("acme.ca_file: %s contains no PEM certificate", path)
 	}
 	return roots, nil
 }

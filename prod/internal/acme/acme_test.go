@@ -30,7 +30,7 @@ func (f remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192
 func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *CertManager {
 	t.Helper()
 	c, err := New(Options{Env: sched.New(rt.NodeID{}, sched.Options{}), Allow: allow, Log: io.Discard,
-		TenantNamesMax: 4})
+		MaxTenantNames: 4})
 	if err != nil {
 		t.Fatal(err)
 	}

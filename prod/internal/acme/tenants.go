@@ -95,9 +95,9 @@ func (l *tenantOrderLimiter) reserveTenantName(ctx context.Context, files certma
 			own++
 		}
 	}
-	if len(names) >= l.TenantNamesMax || 2*own >= l.TenantNamesMax {
+	if len(names) >= l.MaxTenantNames || 2*own >= l.MaxTenantNames {
 		return fmt.Errorf("%s: certificates were ordered for %d new tenant host names within a week, %d of them "+
-			"for access key %s: wait, or raise acme.tenant_names_max", name, len(names), own, tenant)
+			"for access key %s: wait, or raise acme.max_tenant_names", name, len(names), own, tenant)
 	}
 	if raw, err = json.Marshal(append(names, tenantNameRecord{name, tenant, now})); err != nil {
 		return err

@@ -42,12 +42,12 @@ func ReadKeyFile(path string) (keys []*Key, err error) {
 		secret, err := hex.DecodeString(line)
 		if err != nil || len(secret) != SecretSize || len(keys) == keysMax {
 			return nil, fmt.Errorf("%w: %s: expected 1 to %d lines of %d hexadecimal digits, as printed by "+
-				"granary config key", ErrKeyFile, path, keysMax, 2*SecretSize)
+				"granary config keygen", ErrKeyFile, path, keysMax, 2*SecretSize)
 		}
 		keys = append(keys, NewKey(secret))
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: %s is empty: generate a key with granary config key", ErrKeyFile, path)
+		return nil, fmt.Errorf("%w: %s is empty: generate a key with granary config keygen", ErrKeyFile, path)
 	}
 	return keys, nil
 }

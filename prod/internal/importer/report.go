@@ -48,7 +48,7 @@ type Report struct {
 	// Newer counts the differing keys that are newer in the destination.
 	Newer int64 `json:"newer,omitempty"`
 	// OnlyInDestination counts the keys that the source does not have.
-	OnlyInDestination int64 `json:"only_here"`
+	OnlyInDestination int64 `json:"only_in_destination"`
 	// ExtraVersions counts the versions of the source's keys that only the destination has.
 	ExtraVersions int64 `json:"extra_versions,omitempty"`
 	// Settings names the bucket settings of the source that the destination has too.
@@ -64,13 +64,13 @@ type Report struct {
 // Difference describes a key that differs between the source and the destination.
 type Difference struct {
 	Key    string `json:"key"`
-	Reason string `json:"why"`
+	Reason string `json:"reason"`
 }
 
 // Omission describes a property of the source that the destination lacks.
 type Omission struct {
-	Property string `json:"what"` // one of Properties
-	Reason   string `json:"why"`
+	Property string `json:"property"` // one of Properties
+	Reason   string `json:"reason"`
 }
 
 func (r *Report) addOmission(property, format string, args ...any) {

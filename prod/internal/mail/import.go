@@ -151,7 +151,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 		case body == nil:
 			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: the source did not return the message", m.uid))
 		case int64(len(body)) > im.MessageMax:
-			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: larger than mail.message_max", m.uid))
+			r.Errors = append(r.Errors, fmt.Sprintf("UID %d: larger than mail.max_message_size", m.uid))
 		case present:
 			r.Present++
 		default:

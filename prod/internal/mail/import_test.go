@@ -108,7 +108,7 @@ func TestImport(t *testing.T) {
 	add("Big", strings.Repeat("x", messageMax))
 	add("Big", "small")
 	old.Subscribe("Reisen/Köln & Bonn").Wait()
-	const tooBig = " [UID 1: larger than mail.message_max]"
+	const tooBig = " [UID 1: larger than mail.max_message_size]"
 	run("Big 2 0 1"+tooBig, "INBOX 3 0 3 []", "Reisen/Köln & Bonn 1 0 1 []")
 	add("INBOX", "six")
 	add("INBOX", "two")

@@ -93,7 +93,7 @@ func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Helper()
 	testtier.SkipIfShort(t)
 	c := config.Default()
-	c.Data.Folder, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
+	c.Data.Dir, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false
 	d := must(daemon.Start(t.Context(), daemon.Options{Config: c, Dev: true, Log: paniclog.NewWriter(t.Error)}))
 	r, env, key := &rig{T: t}, sched.New(rt.NodeID{}, sched.Options{}), importMailKey(t, d)

@@ -173,7 +173,7 @@ type checkedNode struct {
 
 func startCheckedNode(t *testing.T) *checkedNode {
 	c := config.Default()
-	c.Data.Folder, c.Data.Fsync, c.Metadata.Fsync = t.TempDir(), false, false
+	c.Data.Dir, c.Data.Fsync, c.Metadata.Fsync = t.TempDir(), false, false
 	c.Node.Name, c.S3.Listen, c.Peers.Listen, c.Admin.Listen = "alpha", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	d, err := daemon.Start(context.Background(), daemon.Options{Config: c, Version: "test",
 		Log: paniclog.NewWriter(t.Error), Exit: func(code int) { panic(fmt.Sprint("exit ", code)) }})
@@ -181,7 +181,7 @@ func startCheckedNode(t *testing.T) *checkedNode {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { d.StopWithShortTimeout() })
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return daemon.DialAdmin(ctx, c.Data.Folder) }
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return daemon.DialAdmin(ctx, c.Data.Dir) }
 	n := &checkedNode{newValidator(t), d, &http.Client{Transport: &http.Transport{DialContext: dial}},
 		http.NewServeMux(), map[string]*admin.Description{}}
 	for _, d := range admin.Operations() {
@@ -304,7 +304,7 @@ func TestRealResponses(t *testing.T) {
 		PUT /v1/buckets/photos/website {"index":"index.html"}
 		PUT /v1/buckets/photos/offline-reads {"max_age_seconds":60}
 		PUT /v1/buckets/photos/max-retention {"max_retention_days":7}
-		PUT /v1/buckets/photos/notification {"url":"http://127.0.0.1:9/"}
+		PUT /v1/buckets/photos/notifications {"url":"http://127.0.0.1:9/"}
 		PUT /v1/buckets/photos/versioning {"enabled":true}
 		POST /v1/buckets/photos/lifecycle/rules {"noncurrent_days":30}
 		POST /v1/buckets/photos/lifecycle/run
@@ -315,9 +315,9 @@ func TestRealResponses(t *testing.T) {
 		PUT /v1/webhooks/events {"url":"http://127.0.0.1:9/"}
 		POST /v1/keys/guest/rotate {"overlap_seconds":60}
 		POST /v1/tokens {"name":"monitor","scope":"read"}
-		POST /v1/sessions {"scope":"read"}
+		POST /v1/sign-in-links {"scope":"read"}
 		PUT /v1/providers/home {"issuer":"https://id.example","client_id":"console","skip_check":true}
-		POST /v1/links {"bucket":"photos","prefix":"web/","valid_seconds":60}
+		POST /v1/share-links {"bucket":"photos","prefix":"web/","valid_seconds":60}
 		POST /v1/nodes
 		POST /v1/verify
 		POST /v1/scrub
@@ -325,11 +325,12 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/upgrade/finish
 		POST /v1/layout/assign {"node":"alpha","capacity_bytes":20000000000,"tags":["ssd"]}
 		POST /v1/layout/simulate {"add":[{"name":"beta","zone":"lyon","capacity_bytes":10000000000}]}
-		POST /v1/layout/buy {"target_bytes":50000000000,"prices":{"paris":20}}
+		POST /v1/layout/capacity-plan {"target_bytes":50000000000,"prices":{"paris":20}}
 		GET /v1/status?brief`)
 	n.readEverything(true)
 	for _, kind := range []string{"key", "webhook", "bucket"} {
-		if status, body := n.send(`POST /v1/backup {"` + kind + `":"name","row":""}`); status != http.StatusBadRequest {
+		status, body := n.send(`POST /v1/backup/restore {"` + kind + `":"name","row":""}`)
+		if status != http.StatusBadRequest {
 			t.Errorf("restoring a %s from an empty row: %d %s, want status 400", kind, status, body)
 		}
 	}

@@ -35,7 +35,7 @@ var pathParams = map[string]string{
 	"identities/{id}":  "ID of the user, group or role, such as user/anna, with the slash percent-encoded.",
 	"jobs/{name}":      "Job name.",
 	"keys/{id}":        "Access key ID or name.",
-	"links/{id}":       "ID of the share link.",
+	"share-links/{id}": "ID of the share link.",
 	"providers/{name}": "Name of the OpenID provider.",
 	"nodes/{node}":     "Node name, ID or ID prefix.",
 	"requests/{id}":    "ID of the delayed request.",

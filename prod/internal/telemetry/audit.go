@@ -36,7 +36,7 @@ func OpenAuditLog(c config.Audit, log *Log) (*AuditLog, error) {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
 	f.Close()
-	out := &lumberjack.Logger{Filename: c.File, MaxSize: int(c.SizeMax >> 20), MaxBackups: c.Keep}
+	out := &lumberjack.Logger{Filename: c.File, MaxSize: int(c.MaxSize >> 20), MaxBackups: c.Keep}
 	return &AuditLog{out, log}, nil
 }
 

@@ -15,7 +15,7 @@ import (
 func TestAuditRotation(t *testing.T) {
 	log, out := newLog(t, LogOptions{})
 	folder := t.TempDir()
-	a, err := OpenAuditLog(config.Audit{File: filepath.Join(folder, "audit"), SizeMax: 1 << 20}, log)
+	a, err := OpenAuditLog(config.Audit{File: filepath.Join(folder, "audit"), MaxSize: 1 << 20}, log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestAuditRotation(t *testing.T) {
 func TestLongFieldsAreTruncated(t *testing.T) {
 	log, out := newLog(t, LogOptions{})
 	path, long := filepath.Join(t.TempDir(), "audit"), strings.Repeat("x", 64<<10)
-	a, err := OpenAuditLog(config.Audit{File: path, SizeMax: 1 << 20}, log)
+	a, err := OpenAuditLog(config.Audit{File: path, MaxSize: 1 << 20}, log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestLongFieldsAreTruncated(t *testing.T) {
 func TestAuditReopen(t *testing.T) {
 	log, out := newLog(t, LogOptions{})
 	path := filepath.Join(t.TempDir(), "audit")
-	a, err := OpenAuditLog(config.Audit{File: path, SizeMax: 1 << 20}, log)
+	a, err := OpenAuditLog(config.Audit{File: path, MaxSize: 1 << 20}, log)
 	if err != nil {
 		t.Fatal(err)
 	}

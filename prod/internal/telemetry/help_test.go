@@ -28,6 +28,9 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 				if !strings.Contains(line, `("`) && !strings.Contains(line, `_total"`) {
 					continue
 				}
+				if strings.Contains(line, "RegisterCounterFunc(") { // has its help text in the call
+					continue
+				}
 				for _, m := range metricName.FindAllStringSubmatch(line, -1) {
 					used[m[1]+m[2]] = path
 				}

@@ -99,6 +99,14 @@ func (m *Meter) RegisterGaugeFunc(name, help string, f func() float64) {
 	}
 }
 
+// RegisterCounterFunc is like RegisterGaugeFunc for a value that never decreases.
+func (m *Meter) RegisterCounterFunc(name, help string, f func() float64) {
+	c := prometheus.NewCounterFunc(prometheus.CounterOpts{Name: prefix + name, Help: help}, f)
+	if err := m.registry.Register(c); err != nil {
+		m.reportMisuse(name, err.Error())
+	}
+}
+
 // GaugeColumn describes one gauge registered with RegisterGaugeTable.
 type GaugeColumn struct{ Name, Help string }
 

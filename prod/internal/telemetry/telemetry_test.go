@@ -92,15 +92,15 @@ func scrape(m *Meter) string {
 func TestMeter(t *testing.T) {
 	l, out := newLog(t, LogOptions{})
 	m := NewMeter(l)
-	m.Count("requests_total", 2, "op", "Get", "status", "200")
-	m.Count("requests_total", 1, "op", "Get", "status", "200")
-	m.Count("requests_total", 1, "op", "Put", "status", "\xff")
+	m.Count("requests_total", 2, "operation", "Get", "status", "200")
+	m.Count("requests_total", 1, "operation", "Get", "status", "200")
+	m.Count("requests_total", 1, "operation", "Put", "status", "\xff")
 	m.Gauge("depth", 7)
 	m.Observe("request_seconds", 0.003, "op", "Get")
 	m.RegisterGaugeFunc("asked", "Asked for.", func() float64 { return 42 })
 	text := scrape(m)
 	for _, want := range []string{
-		`granary_requests_total{op="Get",status="200"} 3`, `granary_requests_total{op="Put",status="` +
+		`granary_requests_total{operation="Get",status="200"} 3`, `granary_requests_total{operation="Put",status="` +
 			"\uFFFD" + `"} 1`,
 		"granary_depth 7", `granary_request_seconds_bucket{op="Get",le="0.005"} 1`,
 		`granary_request_seconds_bucket{op="Get",le="0.0025"} 0`, "granary_asked 42", "process_open_fds",

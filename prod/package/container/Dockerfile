@@ -3,7 +3,7 @@
 FROM scratch
 ARG TARGETARCH
 COPY granary-${TARGETARCH} /usr/bin/granary
-ENV PATH=/usr/bin GRANARY_DATA_FOLDER=/data/granary
+ENV PATH=/usr/bin GRANARY_DATA_DIR=/data/granary
 VOLUME /data
 ENTRYPOINT ["/usr/bin/granary"]
 CMD ["server"]

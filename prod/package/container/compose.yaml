@@ -12,7 +12,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
 x-s3: &s3
   GRANARY_S3_LISTEN: 0.0.0.0:3900
-  GRANARY_S3_PLAIN_HTTP: "true" # local use only: the ports below are published on loopback
+  GRANARY_S3_ALLOW_HTTP: "true" # local use only: the ports below are published on loopback
 
 services:
   paris:

@@ -59,7 +59,7 @@ spec:
             - {name: GRANARY_NODE_ZONE, value: $(GRANARY_NODE_NAME)} # one zone per machine
             - {name: GRANARY_PEERS_ADVERTISE, value: "$(GRANARY_NODE_NAME).granary-nodes:3901"}
             - {name: GRANARY_S3_LISTEN, value: "0.0.0.0:3900"}
-            - {name: GRANARY_S3_PLAIN_HTTP, value: "true"}
+            - {name: GRANARY_S3_ALLOW_HTTP, value: "true"}
           ports: [{name: s3, containerPort: 3900}, {name: nodes, containerPort: 3901}]
           readinessProbe: {exec: {command: [granary, status, --ready]}, periodSeconds: 10, timeoutSeconds: 5}
           securityContext:

@@ -9,7 +9,7 @@ trap 'kill "${pids[@]}" 2>/dev/null || true; wait; rm -rf "$tmp"' EXIT
 
 helm lint --strict "$chart"
 if helm template granary "$chart" --set nodes=2 >/dev/null 2>&1; then echo "two nodes were accepted"; exit 1; fi
-printf 'persistence: {size: 256Mi}\nsettings: {s3.region: eu-west-1, s3.buckets_max: 1000}\n' >"$tmp/values.yaml"
+printf 'persistence: {size: 256Mi}\nsettings: {s3.region: eu-west-1, s3.max_buckets: 1000}\n' >"$tmp/values.yaml"
 helm template granary "$chart" -f "$tmp/values.yaml" >"$tmp/rendered.yaml"
 
 # pod N COMMAND... runs a command in the environment that Kubernetes gives to pod N.
@@ -17,7 +17,7 @@ pod() {
 	local name=granary-$1 settings
 	mapfile -t settings < <(sed -nE 's/^ *- \{name: (GRANARY_\w+), value: "(.*)"\}$/\1=\2/p' "$tmp/rendered.yaml" |
 		sed "s/\$(GRANARY_NODE_NAME)/$name/")
-	exec env -i GRANARY_NODE_NAME="$name" GRANARY_DATA_FOLDER="$tmp/$name" "${settings[@]}" "${@:2}"
+	exec env -i GRANARY_NODE_NAME="$name" GRANARY_DATA_DIR="$tmp/$name" "${settings[@]}" "${@:2}"
 }
 # node N ARGS... runs granary as pod N, with addresses on loopback.
 node() {

@@ -16,11 +16,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running but not ready to serve requests: see granary status."
       - alert: GranaryNoQuorum
-        expr: sum by (op) (rate(granary_quorum_failures_total[5m])) > 0
+        expr: sum by (operation) (rate(granary_quorum_failures_total[5m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Requests ({{ $labels.op }}) cannot reach a quorum: see granary status for the affected nodes."
+          summary: "Requests ({{ $labels.operation }}) cannot reach a quorum: see granary status for the affected nodes."
       - alert: GranaryErrors
         expr: >-
           sum(rate(granary_s3_requests_total{status=~"5.."}[10m])) / sum(rate(granary_s3_requests_total[10m])) > 0.01
@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "A disk on {{ $labels.instance }} has failed. This alert clears when the node restarts."
       - alert: GranaryDataCorruption
-        expr: granary_block_damaged_total > 0 or granary_table_unreadable_total > 0
+        expr: granary_block_corrupt_total > 0 or granary_table_unreadable_rows_total > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found corrupt data and is repairing it from other nodes: check the disk."
@@ -83,15 +83,15 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "The job {{ $labels.job }} on {{ $labels.instance }} is blocked: see granary job list."
+          summary: "The job {{ $labels.name }} on {{ $labels.instance }} is blocked: see granary job list."
       - alert: GranaryReplicationLag
-        expr: max by (bucket) (granary_copy_lag_seconds) > 3600
+        expr: max by (bucket) (granary_replication_lag_seconds) > 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Replication of bucket {{ $labels.bucket }} is {{ $value | humanizeDuration }} behind."
       - alert: GranaryInternalError
-        expr: granary_panics_total > 0 or granary_worker_restarts_total > 0 or granary_always_violated_total > 0
+        expr: granary_panics_total > 0 or granary_worker_restarts_total > 0 or granary_assertion_failures_total > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} hit a bug in granary: please report it with the log."

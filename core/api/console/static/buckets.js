@@ -21,7 +21,7 @@ import {
 } from "./ui.js";
 
 export default async function ({ text, from }) {
-  const page = await get(path`bucket-search?text=${text}&from=${from}`);
+  const page = await get(path`bucket-search?text=${text}&cursor=${from}`);
   return [
     pageHeader(
       "Buckets",

@@ -23,7 +23,7 @@ import {
 
 export const live = true;
 
-const isIdle = j => j.done === j.total && !j.cause && !j.paused;
+const isIdle = j => j.done === j.total && !j.error && !j.paused;
 
 export default async function ({ idle }) {
   const { nodes, unreachable } = await get("cluster/jobs");
@@ -61,7 +61,7 @@ const jobTable = (jobs, placeholder) =>
     jobs.map(j => [
       h("span.word", j.name),
       h("span.word", displayName(j.node)),
-      h("div", jobBadge(j), j.cause && h("small", j.cause)),
+      h("div", jobBadge(j), j.error && h("small", j.error)),
       j.total > j.done && jobProgress(j),
       j.eta_seconds && h("span.word", formatDuration(j.eta_seconds)),
       hasScope("admin") &&
@@ -76,7 +76,7 @@ const jobTable = (jobs, placeholder) =>
 const jobBadge = j =>
   j.paused
     ? badge("warn", "paused")
-    : j.cause
+    : j.error
       ? badge("warn", "waiting")
       : isIdle(j)
         ? badge("plain", "idle")

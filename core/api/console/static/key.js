@@ -18,7 +18,7 @@ import {
 } from "./ui.js";
 
 export default async function ({ id, from }) {
-  const [keys, page] = await Promise.all([get("keys"), get(path`bucket-search?key=${id}&from=${from}`)]);
+  const [keys, page] = await Promise.all([get("keys"), get(path`bucket-search?key=${id}&cursor=${from}`)]);
   const key = keys.find(k => k.id === id);
   if (!key) throw new Error("Access key not found.");
   return [

@@ -51,7 +51,7 @@ export default async function (params) {
   return [
     head,
     migrationCard(s.cluster.layout_change),
-    layout.missing && h("p.card", capitalize(layout.missing)),
+    layout.not_ready_reason && h("p.card", capitalize(layout.not_ready_reason)),
     staged &&
       h(
         "div.card",

@@ -18,7 +18,7 @@ import {
 } from "./ui.js";
 
 export default async function () {
-  const links = await get("my/links");
+  const links = await get("my/share-links");
   return [
     pageHeader("Links", h("small", "To create a link, open a folder in Files and choose Share this folder.")),
     table(
@@ -28,7 +28,7 @@ export default async function () {
         h(
           "div.row",
           button("Show link", () => showLink(l), "link"),
-          button("Revoke", () => revokeLink(l, "my/links"), "link"),
+          button("Revoke", () => revokeLink(l, "my/share-links"), "link"),
         ),
       ]),
       "You have no share links.",
@@ -75,9 +75,9 @@ export const createLink = (bucket, prefix) =>
       submitLabel: "Create link",
       run({ access, days, size }) {
         const upload = access === "upload",
-          file_bytes_max = upload && size ? parseSize(size) : 0;
-        const settings = { bucket, prefix, upload, file_bytes_max, valid_seconds: days * 86400 };
-        return callAPI("POST", "my/links", settings).then(showLink);
+          max_file_bytes = upload && size ? parseSize(size) : 0;
+        const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: days * 86400 };
+        return callAPI("POST", "my/share-links", settings).then(showLink);
       },
     },
   );

@@ -31,7 +31,7 @@ export default async function () {
     "Overview",
     h("small", `As seen from node ${displayName(s.node)} · granary ${s.version}`),
   );
-  if (!s.survival) return [head, healthCard(s)];
+  if (!s.fault_tolerance) return [head, healthCard(s)];
   return [
     head,
     healthCard(s),
@@ -39,10 +39,10 @@ export default async function () {
       "div.answers",
       summaryCard(
         "Fault tolerance",
-        s.cluster.layout_version ? faultToleranceSummary(s.survival) : noLayout,
+        s.cluster.layout_version ? faultToleranceSummary(s.fault_tolerance) : noLayout,
         command`granary status`,
       ),
-      summaryCard("Stopping this node", stopCheckSummary(s.stop), command`granary node stop-check --dry-run`),
+      summaryCard("Stopping this node", stopCheckSummary(s.stop), command`granary node ok-to-stop --dry-run`),
       summaryCard(
         "Data integrity",
         integritySummary(s),
@@ -98,7 +98,7 @@ function alertsSection(destinations) {
 
 const healthTones = { healthy: "good", degraded: "warn", offline: "bad" };
 
-function healthCard({ health: { state, reasons }, ready, missing }) {
+function healthCard({ health: { state, reasons }, ready, not_ready_reason }) {
   const tone = healthTones[state] ?? "plain",
     sentences = reasons ?? ["all requests are served, and no replica is missing"];
   return h(
@@ -107,7 +107,7 @@ function healthCard({ health: { state, reasons }, ready, missing }) {
     h(
       "p",
       sentences.map(text => capitalize(text) + ".").join(" "),
-      !ready && h("small", capitalize(missing) + "."),
+      !ready && h("small", capitalize(not_ready_reason) + "."),
     ),
   );
 }
@@ -179,8 +179,8 @@ function faultToleranceSummary({ loss, text, stopped, buckets }) {
   ];
 }
 
-function stopCheckSummary({ may_stop, nodes, stops, until, remedy }) {
-  if (may_stop)
+function stopCheckSummary({ ok_to_stop, nodes, impact, until, remedy }) {
+  if (ok_to_stop)
     return [
       "good",
       "Safe",
@@ -189,16 +189,16 @@ function stopCheckSummary({ may_stop, nodes, stops, until, remedy }) {
   return [
     "warn",
     until ? "Not safe now" : "Not safe",
-    `${stops} would stop without ${nodes.join(", ")}`,
+    `${impact} would stop without ${nodes.join(", ")}`,
     until ? "wait until " + until : remedy || "this layout never allows it",
   ];
 }
 
-function integritySummary({ integrity: i, survival, copy_backlog: backlog, erasure_coding: coding }) {
+function integritySummary({ integrity: i, fault_tolerance, copy_backlog: backlog, erasure_coding: coding }) {
   if (!i) return noLayout;
-  if (!survival.loss) return ["plain", "Unknown", "the node is still connecting"];
+  if (!fault_tolerance.loss) return ["plain", "Unknown", "the node is still connecting"];
   const found = verdict => [i.last, i.last_complete].some(report => report?.verdict === verdict);
-  const running = [i.spot, i.full].find(report => report && !report.ended);
+  const running = [i.spot_check, i.full].find(report => report && !report.ended);
   const headline = found("unreadable")
     ? ["bad", "Objects were unreadable"]
     : i.degraded_partitions
@@ -246,7 +246,7 @@ function spaceSummary(space) {
     tone = usageTone(percent);
   return [
     tone,
-    `${space.estimated ? "About " : ""}${formatSize(space.room_bytes)} available`,
+    `${space.estimated ? "About " : ""}${formatSize(space.free_bytes)} available`,
     bar([tone, percent / 100]),
     `the fullest node is at ${percent} %. Node ${space.limited_by} will be full first`,
     space.days_left &&
@@ -258,8 +258,8 @@ export function migrationCard(change) {
   if (!change) return null;
   const pending = [
     [change.syncing, "sync data"],
-    [change.carrying, "transfer Paxos registers"],
-    [change.closing, "fence the previous layout"],
+    [change.transferring, "transfer Paxos registers"],
+    [change.fencing, "fence the previous layout"],
   ].find(([names]) => names.length);
   return h(
     "section.card",
@@ -282,9 +282,9 @@ function healthBadge({ loss, stopped }, needed) {
 
 function zoneCard(s, zone, list) {
   const down = list.every(n => !n.connected && !n.connecting);
-  const { needed_zones = [], needed_nodes = [] } = s.survival;
+  const { needed_zones = [], needed_nodes = [] } = s.fault_tolerance;
   const needed = needed_zones.includes(zone) || list.some(n => needed_nodes.includes(n.id));
-  const verdict = down ? ["bad", "offline"] : healthBadge(s.survival, needed);
+  const verdict = down ? ["bad", "offline"] : healthBadge(s.fault_tolerance, needed);
   return h(
     "div.card",
     h("div.spread", h("h3", zone || "No role"), zone && badge(...verdict)),
@@ -302,7 +302,7 @@ const nodeState = (s, n) =>
       ? ["plain", "connecting"]
       : !n.connected
         ? ["bad", "offline"]
-        : healthBadge(s.survival ?? {}, s.survival?.needed_nodes?.includes(n.id));
+        : healthBadge(s.fault_tolerance ?? {}, s.fault_tolerance?.needed_nodes?.includes(n.id));
 
 export const nodeBadges = (s, n) => [
   badge(...nodeState(s, n)),
@@ -320,7 +320,7 @@ const nodeButton = (s, n) =>
   );
 
 export async function showNodeDetails(n) {
-  const [tone, headline, ...reasons] = stopCheckSummary(await get(path`stop-check?node=${n.id}`));
+  const [tone, headline, ...reasons] = stopCheckSummary(await get(path`ok-to-stop?node=${n.id}`));
   dialog("Node " + displayName(n), [
     h(
       "p",
@@ -337,6 +337,6 @@ export async function showNodeDetails(n) {
     ),
     h("div.row", h("h3", "Stopping this node"), badge(tone, headline)),
     reasons.map(asParagraph),
-    command`granary node stop-check --dry-run ${n.id.slice(0, 8)}`,
+    command`granary node ok-to-stop --dry-run ${n.id.slice(0, 8)}`,
   ]);
 }

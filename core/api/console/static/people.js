@@ -31,7 +31,7 @@ const views = new Map([
 export default async function ({ kind, text = "", from }) {
   if (!views.has(kind)) kind = "user";
   const [all, providers] = await Promise.all([
-    get(kind === "link" ? "links" : path`identities?kind=${kind}`),
+    get(kind === "link" ? "share-links" : path`identities?kind=${kind}`),
     get("providers"),
   ]);
   const found = all.filter(e => `${e.id} ${e.owner ?? ""} ${e.bucket ?? ""}`.includes(text)),
@@ -92,7 +92,7 @@ const linkTable = list =>
     list.map(l => [
       ...describeLink(l),
       l.owner,
-      hasScope("keys") && h("div.row", button("Revoke", () => revokeLink(l, "links"), "link")),
+      hasScope("keys") && h("div.row", button("Revoke", () => revokeLink(l, "share-links"), "link")),
     ]),
     "No share links.",
   );

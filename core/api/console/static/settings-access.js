@@ -340,19 +340,19 @@ function editCORSRule(b, rule) {
 
 // setting: encryption
 function encryption(b) {
-  const verb = b.block_ssec ? "Allow" : "Block";
+  const verb = b.block_sse_c ? "Allow" : "Block";
   const change = () =>
     confirmChange(
       `${verb} SSE-C in ${b.name}?`,
       "An object that is uploaded with SSE-C cannot be read without the client's key. Existing objects do not change.",
       verb,
-      command`granary bucket encryption ${b.name} ${b.block_ssec ? "--allow-sse-c" : "--block-sse-c"}`,
-      () => updateBucket(b, "PUT", "/encryption", { block_ssec: !b.block_ssec }),
+      command`granary bucket encryption ${b.name} ${b.block_sse_c ? "--allow-sse-c" : "--block-sse-c"}`,
+      () => updateBucket(b, "PUT", "/encryption", { block_sse_c: !b.block_sse_c }),
     );
   return setting(
     "SSE-C",
     "Encryption with keys that clients provide.",
-    b.block_ssec ? "Blocked" : "Allowed",
+    b.block_sse_c ? "Blocked" : "Allowed",
     action(verb, change),
   );
 }

@@ -108,7 +108,7 @@ function storageClass(b) {
       ],
       {
         submitLabel: "Save",
-        cliCommand: v => command`granary bucket class ${b.name} ${v.class}`,
+        cliCommand: v => command`granary bucket storage-class ${b.name} ${v.class}`,
         run: v => updateBucket(b, "PUT", "/storage-class", v),
       },
     );
@@ -131,7 +131,7 @@ function offlineReads(b) {
         submitLabel: "Save",
         cliCommand: v =>
           command`granary bucket offline-reads ${b.name} ${
-            Number(v.hours) ? [flag("max-age", v.hours, "h"), v.listings && "--listings"] : "--off"
+            Number(v.hours) ? [flag("max-age", v.hours, "h"), v.listings && "--listings"] : "--disable"
           }`,
         run: v =>
           updateBucket(b, "PUT", "/offline-reads", {
@@ -159,15 +159,15 @@ async function notifications(b) {
   // The full URLs, which may contain tokens, and the delivery states require the keys scope.
   const { destinations = b.notifications ?? [], error } =
     b.notifications && hasScope("keys")
-      ? await get(path`buckets/${b.name}/notification`).catch(error => ({ error }))
+      ? await get(path`buckets/${b.name}/notifications`).catch(error => ({ error }))
       : {};
   const remove = destination =>
     confirmChange(
       "Remove this webhook?",
       `Events that were not yet delivered to ${destination} are discarded.`,
       "Remove",
-      command`granary bucket notify ${b.name} ${destination} --off`,
-      () => updateBucket(b, "POST", "/notification/remove", { destination }),
+      command`granary bucket notify ${b.name} ${destination} --disable`,
+      () => updateBucket(b, "POST", "/notifications/remove", { destination }),
     );
   const describeRule = r =>
     [r.events.join(", "), r.prefix && "prefix " + r.prefix, r.suffix && "suffix " + r.suffix]
@@ -177,7 +177,7 @@ async function notifications(b) {
     [
       h("code", webhook ?? url),
       rules.map(r => h("small", describeRule(r))),
-      state?.error && badge("warn", `${pluralize(state.waiting, "event")} waiting: ${state.error}`),
+      state?.error && badge("warn", `${pluralize(state.pending, "event")} waiting: ${state.error}`),
     ],
     !error && action("Remove", () => remove(webhook ?? url), "admin"),
   ];
@@ -216,9 +216,9 @@ async function addWebhook(b) {
         const rule = { events: events(v), prefix: v.prefix, suffix: v.suffix };
         if (!rule.events.length) throw new Error("Select at least one kind of event.");
         if (shared.some(w => w.name === v.target)) {
-          return updateBucket(b, "PUT", "/notification/shared", { webhook: v.target, ...rule });
+          return updateBucket(b, "PUT", "/notifications/shared", { webhook: v.target, ...rule });
         }
-        const { secret } = await updateBucket(b, "PUT", "/notification", { url: v.target, ...rule });
+        const { secret } = await updateBucket(b, "PUT", "/notifications", { url: v.target, ...rule });
         copyDialog("Signing secret", "The webhook can verify each notification with this secret.", secret);
       },
     },
@@ -267,7 +267,7 @@ function readThrough(b) {
       `Disable read-through for ${b.name}?`,
       "Objects that have not been imported yet become unreadable here.",
       "Disable",
-      command`granary bucket read-through ${b.name} --off`,
+      command`granary bucket read-through ${b.name} --disable`,
       () => updateBucket(b, "DELETE", "/read-through"),
     );
   return (

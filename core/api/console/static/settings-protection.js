@@ -157,14 +157,14 @@ function describeRule(r) {
     r.days && "objects " + after(r.days),
     r.date && `objects from ${new Date(1000 * r.date).toISOString().slice(0, 10)} on`,
     r.noncurrent_days &&
-      `old versions ${after(r.noncurrent_days)}${r.noncurrent_kept ? `, except the newest ${r.noncurrent_kept}` : ""}`,
-    r.markers && "delete markers without versions",
-    r.upload_days && "unfinished uploads " + after(r.upload_days),
+      `old versions ${after(r.noncurrent_days)}${r.keep_noncurrent ? `, except the newest ${r.keep_noncurrent}` : ""}`,
+    r.expire_delete_markers && "delete markers without versions",
+    r.abort_upload_days && "unfinished uploads " + after(r.abort_upload_days),
   ];
   const day = seconds => new Date(1000 * seconds).toISOString().slice(0, 10);
   const move = what => t =>
     `${what} to ${t.class} ${t.date ? `from ${day(t.date)} on` : t.days ? after(t.days) : "at once"}` +
-    (t.kept ? `, except the newest ${t.kept}` : "");
+    (t.keep ? `, except the newest ${t.keep}` : "");
   const moves = [
     ...(r.transitions ?? []).map(move("objects")),
     ...(r.noncurrent_transitions ?? []).map(move("old versions")),
@@ -173,8 +173,8 @@ function describeRule(r) {
   const filters = [
     r.prefix && "with the prefix " + r.prefix,
     ...(r.tags ?? []).map(t => `tagged ${t.key}=${t.value}`),
-    r.size_min && "of at least " + formatSize(r.size_min),
-    r.size_max && "of at most " + formatSize(r.size_max),
+    r.min_size_bytes && "of at least " + formatSize(r.min_size_bytes),
+    r.max_size_bytes && "of at most " + formatSize(r.max_size_bytes),
   ].filter(Boolean);
   return [
     [moves.length && "Moves " + moves.join("; "), deletions.length && "Deletes " + deletions.join("; ")]
@@ -200,7 +200,7 @@ async function saveRule(b, rule) {
 // editRule adds or changes a rule. It keeps the filters and the date that only S3 clients can set.
 function editRule(b, rule) {
   const r = rule ?? {},
-    numbers = ["days", "noncurrent_days", "noncurrent_kept", "upload_days"];
+    numbers = ["days", "noncurrent_days", "keep_noncurrent", "abort_upload_days"];
   // The form shows the days of a rule's first transition. The transitions are replaced only if that is edited.
   const shown = name => (r[name]?.length && !r[name][0].date ? String(r[name][0].days ?? 0) : "");
   const transitions = (name, v) =>
@@ -208,7 +208,7 @@ function editRule(b, rule) {
       ? r[name]
       : v[name] === ""
         ? []
-        : [{ class: r[name]?.[0]?.class ?? "STANDARD_IA", kept: r[name]?.[0]?.kept, days: Number(v[name]) }];
+        : [{ class: r[name]?.[0]?.class ?? "STANDARD_IA", keep: r[name]?.[0]?.keep, days: Number(v[name]) }];
   const transitionFlag = (option, name, v) =>
     v[name] !== shown(name) && flag(option, v[name] === "" ? "never" : Number(v[name]) ? v[name] + "d" : "now");
   const transitionField = (label, name) => numberField(label, name, shown(name), { min: 0 });
@@ -224,13 +224,13 @@ function editRule(b, rule) {
       h(
         "div.fields",
         numberField("Delete objects after (days)", "days", r.days),
-        numberField("Abort uploads after (days)", "upload_days", r.upload_days),
+        numberField("Abort uploads after (days)", "abort_upload_days", r.abort_upload_days),
         numberField("Delete old versions after (days)", "noncurrent_days", r.noncurrent_days),
-        numberField("Old versions to keep anyway", "noncurrent_kept", r.noncurrent_kept),
+        numberField("Old versions to keep anyway", "keep_noncurrent", r.keep_noncurrent),
         transitionField("Erasure-code objects after (days)", "transitions"),
         transitionField("Erasure-code old versions after (days)", "noncurrent_transitions"),
       ),
-      checkbox("Remove delete markers that have no versions left", "markers", { checked: r.markers }),
+      checkbox("Remove delete markers that have no versions left", "markers", { checked: r.expire_delete_markers }),
       rule && checkbox("Disable this rule", "disabled", { checked: r.disabled }),
       h(
         "small",
@@ -247,8 +247,8 @@ function editRule(b, rule) {
           flag("prefix", v.prefix) || (idFor(v) !== "expire" && "--prefix="),
           flag("expire", v.days, "d"),
           flag("expire-noncurrent", v.noncurrent_days, "d"),
-          flag("keep-noncurrent", v.noncurrent_kept),
-          flag("abort-uploads", v.upload_days, "d"),
+          flag("keep-noncurrent", v.keep_noncurrent),
+          flag("abort-uploads", v.abort_upload_days, "d"),
           transitionFlag("transition", "transitions", v),
           transitionFlag("transition-noncurrent", "noncurrent_transitions", v),
           v.markers && "--expire-delete-markers",
@@ -261,7 +261,7 @@ function editRule(b, rule) {
           noncurrent_transitions: transitions("noncurrent_transitions", v),
           id: idFor(v),
           prefix: v.prefix,
-          markers: Boolean(v.markers),
+          expire_delete_markers: Boolean(v.markers),
           disabled: Boolean(v.disabled),
         }),
     },
@@ -276,7 +276,7 @@ async function replication(b) {
       `Stop replicating ${b.name}?`,
       "The destination keeps its objects.",
       "Stop",
-      command`granary bucket replicate ${b.name} --off`,
+      command`granary bucket replicate ${b.name} --disable`,
       () => updateBucket(b, "DELETE", "/replication"),
     );
   return setting(
@@ -305,15 +305,15 @@ const describeBacklog = s => [
     ? badge("bad", "Stopped: " + s.error)
     : s.listing
       ? badge("plain", `Copying existing objects: ${s.listed ?? 0} listed`)
-      : s.waiting
+      : s.pending
         ? badge(
             s.failed ? "warn" : "plain",
-            `${pluralize(s.waiting, "change")} waiting, the oldest for ${formatDuration(s.lag_seconds)}`,
+            `${pluralize(s.pending, "change")} waiting, the oldest for ${formatDuration(s.lag_seconds)}`,
           )
         : badge("good", "Up to date"),
-  hasScope("keys") && s.late.filter(k => k.error).slice(0, 3).map(k => h("small", `${k.key}: ${k.error}`)),
+  hasScope("keys") && s.pending_keys.filter(k => k.error).slice(0, 3).map(k => h("small", `${k.key}: ${k.error}`)),
   s.items_error && badge("warn", "K2V items: " + s.items_error),
-  s.not_kept && h("small", "The destination does not keep: " + s.not_kept.join(", ")),
+  s.unsupported && h("small", "The destination does not keep: " + s.unsupported.join(", ")),
 ];
 
 const editReplication = (b, to) =>

@@ -22,7 +22,7 @@ export const live = true;
 
 const charts = [
   ["Requests", "requests", formatNumber, "grain"],
-  ["Denied", "refused", formatNumber, "warn"],
+  ["Denied", "denied", formatNumber, "warn"],
   ["Failed", "failed", formatNumber, "bad"],
   ["Received", "received_bytes", formatSize, "grain"],
   ["Sent", "sent_bytes", formatSize, "grain"],
@@ -106,7 +106,7 @@ const deniedRequestRow = r => [
   badge(r.status >= 500 ? "bad" : "warn", `${r.status} ${r.error ?? ""}`),
   h(
     "div",
-    r.from === "@" ? "command line" : r.from,
+    r.client_address === "@" ? "command line" : r.client_address,
     r.key && h("small", r.verified ? r.key : r.key + " (unverified)"),
   ),
   h("div", timeLabel(r.time), h("small", "on " + displayName(r.node))),

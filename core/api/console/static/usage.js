@@ -45,8 +45,8 @@ export default async function () {
       "Zones and nodes",
       h(
         "small",
-        `Free space for ${formatSize(space.room_bytes)} of objects`,
-        space.coded_usable_bytes ? `, or ${formatSize(space.coded_room_bytes ?? 0)} if they are erasure-coded.` : ".",
+        `Free space for ${formatSize(space.free_bytes)} of objects`,
+        space.coded_usable_bytes ? `, or ${formatSize(space.coded_free_bytes ?? 0)} if they are erasure-coded.` : ".",
       ),
       h(
         "div.cards",
@@ -55,7 +55,7 @@ export default async function () {
             "div.card",
             usageBar(
               h("h3", zone),
-              space.sites.find(z => z.zone === zone),
+              space.zones.find(z => z.zone === zone),
             ),
             list.map(n => usageBar(n.name, n)),
           ),
@@ -98,7 +98,7 @@ function ranking(kind, list, toURL) {
           link(toURL(s), displayName(s)),
           ...(s.error
             ? ["unknown", "", ""]
-            : [formatNumber(s.objects), formatSize(s.bytes), formatSize(s.room_bytes)]),
+            : [formatNumber(s.objects), formatSize(s.bytes), formatSize(s.free_bytes)]),
         ]),
       `No ${kind} yet.`,
     ),

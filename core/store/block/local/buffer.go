@@ -19,8 +19,8 @@ const (
 	SizeMax = 1 << 20
 	// checkingMax is the number of stored blocks that a node verifies concurrently.
 	checkingMax = 4
-	// recuttingMax is the number of blocks that trims and repairs cut into fragments at a time.
-	recuttingMax = 2
+	// reencodingMax is the number of blocks that trims and repairs cut into fragments at a time.
+	reencodingMax = 2
 	// BufferTimeout is how long a request waits for a buffer before it fails as overloaded.
 	BufferTimeout = 20 * time.Second
 	// stragglerGrace is how long writes to the remaining replicas may continue after a block reached its
@@ -204,7 +204,7 @@ func (p *BufferPool) cancelIfOverdue(l *stragglingWrite) {
 	p.lock.Unlock()
 	if i >= 0 {
 		p.env.Sometimes("lagging block write ended", true)
-		p.env.Count("block_laggards_total", 1)
+		p.env.Count("block_slow_replicas_total", 1)
 		l.cancel()
 	}
 }

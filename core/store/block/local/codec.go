@@ -48,7 +48,7 @@ type Codec struct {
 
 	// These fields are needed only to cut fragments.
 	codedSizeMin int
-	recutting    *BufferPool
+	reencoding   *BufferPool
 }
 
 func newBlockCodec(env rt.Env, compress bool) *Codec {

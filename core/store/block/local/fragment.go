@@ -71,7 +71,7 @@ func joinTrailers(fragments [][]byte) (trailers []byte) {
 // replaceWithFragment replaces the content of block h in buf with the stored form of one of its fragments, and
 // returns that.
 func (f *Codec) replaceWithFragment(ctx context.Context, h Hash, buf *Buffer, want Holding) ([]byte, error) {
-	mem, err := f.recutting.Acquire(ctx)
+	mem, err := f.reencoding.Acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -129,5 +129,5 @@ func (f *Codec) MayBeCoded(size int64) bool { return size+TrailerLen >= int64(f.
 // AcquireFragmentBuffer waits for a buffer that holds all fragments of a block. The caller must release it without
 // waiting for anything else.
 func (f *Codec) AcquireFragmentBuffer(ctx context.Context) (*Buffer, error) {
-	return f.recutting.Acquire(ctx)
+	return f.reencoding.Acquire(ctx)
 }

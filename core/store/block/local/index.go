@@ -218,7 +218,7 @@ func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 // live reference. The caller must hold the hash lock.
 func (ix *Index) recordMissing(ctx context.Context, h Hash) error {
 	ix.env.Warn("a block is corrupt or missing and will be fetched again", "block", h)
-	ix.env.Count("block_damaged_total", 1)
+	ix.env.Count("block_corrupt_total", 1)
 	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		live, err := ix.rows.hasLiveRef(&tx.Reader)

@@ -64,9 +64,9 @@ func (s *Store) CancelRepair(ctx context.Context, h Hash) error {
 	return s.withHashLock(ctx, h, func() error { return s.Index.unqueueIfUnneeded(ctx, h) })
 }
 
-// RecutFragment overwrites this node's fragment of a block, if it has one, with a new one that it cuts from the
+// RebuildFragment overwrites this node's fragment of a block, if it has one, with a new one that it cuts from the
 // verified content in buf.
-func (s *Store) RecutFragment(ctx context.Context, h Hash, buf *Buffer) error {
+func (s *Store) RebuildFragment(ctx context.Context, h Hash, buf *Buffer) error {
 	return s.withHashLock(ctx, h, func() error {
 		held, present, err := s.Index.Holding(h)
 		if err != nil || !present || held.IsCopy() {

@@ -80,7 +80,7 @@ func New(c Config) *Store {
 	c.CodedSizeMin = cmp.Or(c.CodedSizeMin, defaultCodedSizeMin)
 
 	memory, codecs := NewMemory(c.Env), newBlockCodec(c.Env, c.Compress)
-	codecs.codedSizeMin, codecs.recutting = c.CodedSizeMin, memory.NewFragmentPool("recutting", recuttingMax)
+	codecs.codedSizeMin, codecs.reencoding = c.CodedSizeMin, memory.NewFragmentPool("reencoding", reencodingMax)
 	c.Rows.index = newIndex(c)
 	s := &Store{Index: c.Rows.index, Codec: codecs, Memory: memory, Jobs: c.Jobs,
 		env: c.Env, kv: c.KV, tables: c.Tables, rows: c.Rows, disk: c.Disk, checkSpace: c.CheckSpace,

@@ -172,7 +172,7 @@ func (s *Service) searchAllMembers(ctx context.Context, hashes []local.Hash) ([]
 
 // methodSearchDisks is sent to every member before blocks are marked lost, to ask which of them are on its disks,
 // regardless of its presence records.
-var methodSearchDisks = rpc.NewMethod[transfer.PresenceQuery, transfer.PresenceResponse]("block.seek", rpc.Meta)
+var methodSearchDisks = rpc.NewMethod[transfer.PresenceQuery, transfer.PresenceResponse]("block.search_disks", rpc.Meta)
 
 // handleSearchDisks searches this node's disks for blocks, ignoring presence records. It fails if any disk is
 // offline.
@@ -209,7 +209,7 @@ type markLostResponse struct{}
 
 // methodMarkLost is sent to the replicas of blocks that no member holds, to set the lost mark on their
 // references.
-var methodMarkLost = rpc.NewMethod[markLostRequest, markLostResponse]("block.give_up", rpc.Meta)
+var methodMarkLost = rpc.NewMethod[markLostRequest, markLostResponse]("block.mark_lost", rpc.Meta)
 
 // sendLostMarks writes the marked reference rows to a write quorum of their blocks' replicas.
 func (s *Service) sendLostMarks(ctx context.Context, at []local.Hash, rows []replica.Row) error {

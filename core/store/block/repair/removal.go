@@ -11,8 +11,8 @@ import (
 	"granary/core/store/block/local"
 )
 
-// RemovalJob is the name of the background job that removes unreferenced blocks.
-const RemovalJob = "removal"
+// BlockGCJob is the name of the background job that removes unreferenced blocks.
+const BlockGCJob = "block-gc"
 
 const (
 	// removalBatch is the number of blocks removed before their queue entries are deleted. They are removed
@@ -41,7 +41,7 @@ func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 
 	began := q.env.Now()
 	var freed atomic.Int64
-	err = rt.Each(ctx, q.env, RemovalJob, len(page), len(page), func(ctx context.Context, i int) error {
+	err = rt.Each(ctx, q.env, BlockGCJob, len(page), len(page), func(ctx context.Context, i int) error {
 		size, err := q.local.Remove(ctx, page[i].Hash)
 		freed.Add(size)
 		return err

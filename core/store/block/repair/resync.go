@@ -334,10 +334,10 @@ func (q *resyncJob) recheckTransit(ctx context.Context) error {
 	}
 }
 
-// handleRecut restores a block from the other nodes, and overwrites this node's fragment with the right one.
+// handleRebuildFragment restores a block from the other nodes, and overwrites this node's fragment with the right one.
 // Nothing is deleted on the word of the reader, which may itself be the faulty node.
-func (s *Service) handleRecut(ctx context.Context, _ rt.NodeID,
-	req *transfer.RecutRequest) (*transfer.RecutResponse, error) {
+func (s *Service) handleRebuildFragment(ctx context.Context, _ rt.NodeID,
+	req *transfer.RebuildRequest) (*transfer.RebuildResponse, error) {
 	h := req.Hash
 	view, err := s.topology.View(layout.PrefixOf(h[:]))
 	if err != nil {
@@ -348,5 +348,5 @@ func (s *Service) handleRecut(ctx context.Context, _ rt.NodeID,
 		return nil, err
 	}
 	defer buf.Release()
-	return nil, s.fetcher.WithContent(ctx, view, h, buf, func() error { return s.local.RecutFragment(ctx, h, buf) })
+	return nil, s.fetcher.WithContent(ctx, view, h, buf, func() error { return s.local.RebuildFragment(ctx, h, buf) })
 }

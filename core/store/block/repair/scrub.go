@@ -108,7 +108,7 @@ func (c *scrubJob) countHealed() {
 	c.lock.Lock()
 	c.state.Current.Healed++
 	c.lock.Unlock()
-	c.env.Count("block_healed_total", 1)
+	c.env.Count("block_repaired_total", 1)
 	c.env.Sometimes("a damaged or lost block was healed", true)
 }
 

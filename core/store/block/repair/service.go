@@ -51,7 +51,7 @@ type Service struct {
 // RegisterJobs adds the four jobs to a node's registry, with their default rate limits. The result belongs in the
 // configuration of the local store.
 func RegisterJobs(r *job.Registry) local.Jobs {
-	jobs := local.Jobs{Resync: r.NewJob(ResyncJob, "blocks"), Removal: r.NewJob(RemovalJob, "blocks"),
+	jobs := local.Jobs{Resync: r.NewJob(ResyncJob, "blocks"), Removal: r.NewJob(BlockGCJob, "blocks"),
 		Scrub: r.NewJob(ScrubJob, "blocks"), Trim: r.NewJob(TrimJob, "blocks")}
 	jobs.Resync.SetSpeedLimit(resyncSpeed)
 	jobs.Scrub.SetSpeedLimit(scrubSpeed)
@@ -74,7 +74,7 @@ func New(c Config) *Service {
 	store.OnCorruptFile(r.scrub.recordCorruption)
 	rpc.Handle(c.Endpoint, methodSearchDisks, r.handleSearchDisks)
 	rpc.Handle(c.Endpoint, methodMarkLost, r.handleMarkLost)
-	rpc.Handle(c.Endpoint, transfer.MethodRecut, r.handleRecut)
+	rpc.Handle(c.Endpoint, transfer.MethodRebuildFragment, r.handleRebuildFragment)
 	return r
 }
 

@@ -25,8 +25,8 @@ type bucketResponse struct {
 	Found bool `cbor:"1,keyasint,omitempty"`
 }
 
-// methodBucketQuery asks a replica in the coordinator's zone whether it holds a block for a bucket.
-var methodBucketQuery = rpc.NewMethod[bucketQuery, bucketResponse]("block.in_bucket", rpc.Meta)
+// methodFindDuplicate asks a replica in the coordinator's zone whether it holds a block for a bucket.
+var methodFindDuplicate = rpc.NewMethod[bucketQuery, bucketResponse]("block.find_duplicate", rpc.Meta)
 
 // IsInBucket reports whether a replica in this node's zone holds a block with a live reference from the
 // bucket. The result is only a hint, since the replicas verify their copies before they accept a reference. It
@@ -47,7 +47,7 @@ func (s *Sender) IsInBucket(ctx context.Context, h local.Hash, bucket [16]byte) 
 	}
 	ctx, cancel := s.env.WithTimeout(ctx, bucketQueryTimeout)
 	defer cancel()
-	resp, err := methodBucketQuery.Call(ctx, s.endpoint, replicas[i], &bucketQuery{Hash: h, Bucket: bucket})
+	resp, err := methodFindDuplicate.Call(ctx, s.endpoint, replicas[i], &bucketQuery{Hash: h, Bucket: bucket})
 	return err == nil && resp.Found, nil // without an answer, the block is sent
 }
 

@@ -126,7 +126,7 @@ func (f *Fetcher) readStoredFrom(ctx context.Context, h local.Hash, call *fetchC
 
 func (f *Fetcher) logCorruptReply(from rt.NodeID, err error) {
 	f.env.Error("a replica returned a corrupt block", "node", f.topology.Describe(from), "err", err)
-	f.env.Count("block_damaged_total", 1)
+	f.env.Count("block_corrupt_total", 1)
 	f.env.Sometimes("replica delivered a damaged block", true)
 }
 

@@ -74,7 +74,7 @@ func (r *hedgedRead) nextReply(ctx context.Context, wanted int) (reply quorum.Re
 				break
 			}
 			if isHedge {
-				r.f.env.Count("block_hedges_total", 1)
+				r.f.env.Count("block_read_hedges_total", 1)
 			}
 			r.activateNext()
 			r.round.CallNext()

@@ -79,7 +79,7 @@ type BlockCoordinator struct {
 
 // methodPresenceQuery is sent between the replicas of blocks to count their copies, so that resync can repair the
 // least replicated blocks first.
-var methodPresenceQuery = rpc.NewMethod[PresenceQuery, PresenceResponse]("block.have", rpc.Meta)
+var methodPresenceQuery = rpc.NewMethod[PresenceQuery, PresenceResponse]("block.presence", rpc.Meta)
 
 const presenceQueryTimeout = 10 * time.Second
 

@@ -20,8 +20,8 @@ const (
 	rebuildFetchTimeout = 24 * time.Hour
 	// repairSpread is the number of concurrent fetches in which repairs are spread over the replicas.
 	repairSpread = 4
-	// recutTimeout is the time that a node has to replace a wrong fragment.
-	recutTimeout = 10 * time.Minute
+	// rebuildTimeout is the time that a node has to replace a wrong fragment.
+	rebuildTimeout = 10 * time.Minute
 )
 
 // newRepairAssembler returns an assembler for background work. It asks one node at a time, because the first may
@@ -99,9 +99,9 @@ func (a *assembler) correctWrongFragments(ctx context.Context) ([]rt.NodeID, err
 	wrong, err := a.findWrongFragments(ctx)
 	for _, id := range wrong {
 		a.fetcher.group.Go("report a wrong fragment", func(ctx context.Context) error {
-			ctx, cancel := a.fetcher.env.WithTimeout(ctx, recutTimeout)
+			ctx, cancel := a.fetcher.env.WithTimeout(ctx, rebuildTimeout)
 			defer cancel()
-			if _, err := MethodRecut.Call(ctx, a.fetcher.endpoint, id, &RecutRequest{Hash: h}); err != nil {
+			if _, err := MethodRebuildFragment.Call(ctx, a.fetcher.endpoint, id, &RebuildRequest{Hash: h}); err != nil {
 				a.fetcher.env.Warn("failed to replace a wrong fragment", "block", h, "node",
 					a.fetcher.topology.Describe(id),
 					"err", err)
@@ -112,17 +112,17 @@ func (a *assembler) correctWrongFragments(ctx context.Context) ([]rt.NodeID, err
 	return wrong, err
 }
 
-// RecutRequest names the block whose fragment is wrong.
-type RecutRequest struct {
+// RebuildRequest names the block whose fragment is wrong.
+type RebuildRequest struct {
 	Hash local.Hash `cbor:"1,keyasint"`
 }
 
-// RecutResponse confirms a RecutRequest.
-type RecutResponse struct{}
+// RebuildResponse confirms a RebuildRequest.
+type RebuildResponse struct{}
 
-// MethodRecut asks a node to cut its fragment of a block again, because a reader found it wrong. Package
+// MethodRebuildFragment asks a node to cut its fragment of a block again, because a reader found it wrong. Package
 // repair handles it.
-var MethodRecut = rpc.NewMethod[RecutRequest, RecutResponse]("block.recut", rpc.Meta)
+var MethodRebuildFragment = rpc.NewMethod[RebuildRequest, RebuildResponse]("block.rebuild_fragment", rpc.Meta)
 
 // FetchForRepair returns the stored form that a repair needs, in buf. A block that is not erasure coded is fetched
 // from one replica, without being decompressed. If buf is not of the full size, only a copy that fits is accepted.

@@ -85,7 +85,7 @@ func (s *Sender) addReferenceOnReplica(ctx context.Context, to rt.NodeID, req *p
 		held, err := s.local.AddReference(ctx, req.Hash, req.Ref, req.Coded, req.Plan)
 		return PutResponse{Held: held}, err
 	}
-	resp, err := methodRefer.Call(ctx, s.endpoint, to, req)
+	resp, err := methodAddRef.Call(ctx, s.endpoint, to, req)
 	if err != nil {
 		return PutResponse{}, err
 	}
@@ -98,7 +98,7 @@ type putRequest struct {
 	Plan migration.Plan `cbor:"3,keyasint,omitzero"`
 	// Forward lists the replicas to which the receiver is asked to forward the block.
 	Forward []rt.NodeID `cbor:"4,keyasint,omitempty"`
-	// Coded is set if a fragment satisfies the reference. Only methodRefer uses it.
+	// Coded is set if a fragment satisfies the reference. Only methodAddRef uses it.
 	Coded bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -113,8 +113,8 @@ type PutResponse struct {
 var (
 	// methodPut sends a block and its reference to a replica, which responds once both are durable.
 	methodPut = rpc.NewMethod[putRequest, PutResponse]("block.put", rpc.Bulk)
-	// methodRefer sends only a reference, without the content, to a replica that already has the block.
-	methodRefer = rpc.NewMethod[putRequest, PutResponse]("block.refer", rpc.Meta)
+	// methodAddRef sends only a reference, without the content, to a replica that already has the block.
+	methodAddRef = rpc.NewMethod[putRequest, PutResponse]("block.add_ref", rpc.Meta)
 	// methodGet fetches a block's stored form from a replica, for a read or for resync. The caller verifies
 	// the hash.
 	methodGet = rpc.NewMethod[getRequest, getResponse]("block.get", rpc.Bulk)

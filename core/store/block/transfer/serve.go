@@ -32,8 +32,9 @@ type server struct {
 func newServer(c Config, transit *transitTracker, f *Forwarder) *server {
 	memory := c.Local.Memory
 	return &server{env: c.Env, local: c.Local, topology: c.Topology, group: c.Group, transit: transit, forwarder: f,
-		inbound: memory.NewPool("inbound", inboundMax), resyncServing: memory.NewSizedPool("helping", resyncServingMax),
-		serving: memory.NewPool("serving", servingMax).WithTimeout(servingTimeout), lock: c.Env.NewLock(),
+		inbound:       memory.NewPool("inbound", inboundMax),
+		resyncServing: memory.NewSizedPool("resync_serving", resyncServingMax),
+		serving:       memory.NewPool("serving", servingMax).WithTimeout(servingTimeout), lock: c.Env.NewLock(),
 		transfers: map[transferID]*stripedWrite{}, stripedReads: map[transferID]*stripedRead{}}
 }
 

@@ -61,7 +61,7 @@ type spoolStream struct {
 
 // newSpoolStream creates an empty spool file. op is the metric label, "read" or "write".
 func (cb *ClientBuffers) newSpoolStream(op string) (*spoolStream, error) {
-	cb.env.Count("block_spooled_total", 1, "op", op)
+	cb.env.Count("block_spooled_total", 1, "operation", op)
 	file, err := cb.spool()
 	if err != nil {
 		return nil, err
@@ -253,7 +253,7 @@ func (t *bufferHold) checkFairShare() error {
 		return nil
 	}
 	t.env.Sometimes("a slow client was ended", true)
-	t.env.Count("block_slow_clients_ended_total", 1)
+	t.env.Count("block_slow_client_disconnects_total", 1)
 	return fmt.Errorf("%w: the client was too slow while others waited for memory, and there is no free space "+
 		"for a spool file", rpc.ErrOverloaded)
 }

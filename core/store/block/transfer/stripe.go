@@ -36,7 +36,7 @@ type writeStripeRequest struct {
 }
 
 // methodWriteStripe sends one stripe of a block from a coordinator to a distant replica.
-var methodWriteStripe = rpc.NewMethod[writeStripeRequest, PutResponse]("block.piece", rpc.Bulk)
+var methodWriteStripe = rpc.NewMethod[writeStripeRequest, PutResponse]("block.write_stripe", rpc.Bulk)
 
 // stripeCount returns the number of stripes needed for size bytes.
 func stripeCount(size int) int { return (size + stripeBytes - 1) / stripeBytes }
@@ -50,7 +50,7 @@ func (s *Sender) sendStripes(ctx context.Context, to rt.NodeID, req *putRequest,
 			Plan: req.Plan, Data: raw[off:min(off+stripeBytes, len(raw))]})
 	}
 	reqs[0].Ref, reqs[0].Forward = &req.Ref, req.Forward
-	s.env.Count("block_pieces_total", float64(len(reqs)))
+	s.env.Count("block_stripes_total", float64(len(reqs)))
 	s.env.Sometimes("block sent in pieces", true)
 	// The receiver responds once, for the whole block.
 	err = methodWriteStripe.CallParallel(ctx, s.endpoint, to, reqs,

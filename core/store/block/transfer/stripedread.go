@@ -26,7 +26,7 @@ type readStripeResponse struct {
 }
 
 // methodReadStripe fetches one stripe of a block from a distant replica.
-var methodReadStripe = rpc.NewMethod[readStripeRequest, readStripeResponse]("block.lend", rpc.Bulk)
+var methodReadStripe = rpc.NewMethod[readStripeRequest, readStripeResponse]("block.read_stripe", rpc.Bulk)
 
 // stripedRead is a replica's state for a block that it serves in stripes. The block is read from disk once
 // and held until all stripes have been requested or stripedReadTimeout has passed.
@@ -173,7 +173,7 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, from rt.Node
 	if err != nil {
 		return nil, err
 	}
-	f.env.Count("block_pieces_total", float64(n))
+	f.env.Count("block_stripes_total", float64(n))
 	f.env.Sometimes("block fetched in pieces", true)
 	return dst[:size], nil
 }

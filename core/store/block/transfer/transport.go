@@ -84,8 +84,8 @@ func New(c Config) *Transport {
 	rpc.HandleBody(c.Endpoint, methodGet, srv.handleGet)
 	rpc.Handle(c.Endpoint, methodWriteStripe, srv.handleWriteStripe)
 	rpc.Handle(c.Endpoint, methodReadStripe, srv.handleReadStripe)
-	rpc.Handle(c.Endpoint, methodRefer, srv.handleRefer)
+	rpc.Handle(c.Endpoint, methodAddRef, srv.handleRefer)
 	rpc.Handle(c.Endpoint, methodPresenceQuery, srv.handlePresenceQuery)
-	rpc.Handle(c.Endpoint, methodBucketQuery, srv.handleBucketQuery)
+	rpc.Handle(c.Endpoint, methodFindDuplicate, srv.handleBucketQuery)
 	return &Transport{Links: links, Sender: sender, Fetcher: fetcher, Forwarder: fwd, Buffers: buffers}
 }

@@ -20,7 +20,7 @@ type expediteResponse struct{}
 
 // methodExpedite asks a node to temporarily shorten the garbage collection delay from hours to minutes. It is
 // sent to every node at an operator's request.
-var methodExpedite = rpc.NewMethod[expediteRequest, expediteResponse]("table.hurry", rpc.Meta)
+var methodExpedite = rpc.NewMethod[expediteRequest, expediteResponse]("table.gc_expedite", rpc.Meta)
 
 // Expedite asks all nodes to collect garbage now. For the next 15 minutes, requests are limited to
 // replica.ExpeditedRequestMax: longer uploads are refused, and the blocks of longer downloads may be deleted.

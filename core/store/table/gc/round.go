@@ -31,10 +31,10 @@ type roundResponse struct{}
 var (
 	// methodCloseTimestamp asks a replica to close a timestamp for a GC round, after which it accepts older rows only
 	// by pulling them from in-sync replicas.
-	methodCloseTimestamp = rpc.NewMethod[roundRequest, roundResponse]("table.close", rpc.Meta)
+	methodCloseTimestamp = rpc.NewMethod[roundRequest, roundResponse]("table.gc_close", rpc.Meta)
 	// methodRaiseWatermark asks a replica to raise its GC watermark to the closed timestamp, once all replicas have
 	// identical rows.
-	methodRaiseWatermark = rpc.NewMethod[roundRequest, roundResponse]("table.raise", rpc.Meta)
+	methodRaiseWatermark = rpc.NewMethod[roundRequest, roundResponse]("table.gc_watermark", rpc.Meta)
 )
 
 func (q *roundRequest) validate() error {

@@ -145,10 +145,10 @@ func (e *antiEntropy) syncWithPeer(ctx context.Context, peer rt.NodeID, shared *
 
 func (e *antiEntropy) recordStats(s SyncStats) {
 	env := e.r.env
-	env.Count("table_entropy_rounds_total", float64(s.Rounds))
-	env.Count("table_entropy_bytes_total", float64(s.Bytes))
-	env.Count("table_entropy_rows_total", float64(s.Received), "to", "this node")
-	env.Count("table_entropy_rows_total", float64(s.Sent), "to", "others")
+	env.Count("anti_entropy_rounds_total", float64(s.Rounds))
+	env.Count("anti_entropy_bytes_total", float64(s.Bytes))
+	env.Count("anti_entropy_rows_total", float64(s.Received), "direction", "received")
+	env.Count("anti_entropy_rows_total", float64(s.Sent), "direction", "sent")
 	env.Sometimes("anti-entropy brought a row", s.Received > 0)
 	env.Sometimes("anti-entropy sent a row", s.Sent > 0)
 }

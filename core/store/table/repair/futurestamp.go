@@ -17,7 +17,7 @@ func (r *Repairer) ReportFutureStamp(member rt.NodeID, err error) error {
 	if !errors.Is(err, hlc.ErrAhead) {
 		return err
 	}
-	r.env.Count("table_stamps_refused_total", 1)
+	r.env.Count("future_timestamps_rejected_total", 1)
 	now, last := int64(r.env.Now()), r.lastClockWarning.Load()
 	if last == 0 || now-last >= int64(clockWarningInterval) {
 		r.lastClockWarning.Store(now)

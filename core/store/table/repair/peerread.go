@@ -73,7 +73,7 @@ type rowResponse struct {
 }
 
 // methodGetRow fetches a single row from another replica to replace an unreadable copy.
-var methodGetRow = rpc.NewMethod[rowRequest, rowResponse]("table.row", rpc.Meta)
+var methodGetRow = rpc.NewMethod[rowRequest, rowResponse]("table.get_row", rpc.Meta)
 
 func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest) (*rowResponse, error) {
 	s, _, err := r.rows.Registry().ParseKey(req.Key)

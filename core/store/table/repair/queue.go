@@ -62,7 +62,7 @@ func (q *UnreadableQueue) Add(key []byte) {
 	}
 	q.env.Error("a row is unreadable and will be repaired from other replicas; check the disk",
 		"key", fmt.Sprintf("%.80x", key))
-	q.env.Count("table_unreadable_total", 1)
+	q.env.Count("table_unreadable_rows_total", 1)
 	q.env.Sometimes("unreadable row found", true)
 	if first {
 		q.job.BeginPass(1)

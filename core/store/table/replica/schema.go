@@ -161,7 +161,7 @@ var (
 	ErrUnknownTable = errors.New("unknown table")
 	ErrMalformedRow = errors.New("malformed row")
 	// ErrFull means that a node has too little free space for more data. The operation had no effect.
-	ErrFull = errcode.Register("table.full", errors.New("disk full"))
+	ErrFull = errcode.Register("table.disk_full", errors.New("disk full"))
 )
 
 // Row is the wire form of a row. Value is the codec encoding of the table's row type.

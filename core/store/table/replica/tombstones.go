@@ -269,7 +269,7 @@ func (s *Store) PurgeTombstones(ctx context.Context, at PurgeCursor) (next Purge
 		return nil
 	})
 	s.env.Sometimes("tombstones went", b.purged > 0 && err == nil)
-	s.env.Count("table_tombstones_total", float64(b.purged))
+	s.env.Count("table_tombstones_removed_total", float64(b.purged))
 	return at, b.written, runAfterCommit(b.after, err)
 }
 

@@ -48,7 +48,7 @@ spec:
             - {name: GRANARY_NODE_CAPACITY, value: {{ .Values.persistence.size | quote }}}
             - {name: GRANARY_PEERS_ADVERTISE, value: "$(GRANARY_NODE_NAME).{{ $name }}-nodes:3901"}
             - {name: GRANARY_S3_LISTEN, value: "0.0.0.0:3900"}
-            - {name: GRANARY_S3_PLAIN_HTTP, value: "true"}
+            - {name: GRANARY_S3_ALLOW_HTTP, value: "true"}
             {{- range $key, $value := .Values.settings }}
             {{- /* toJson keeps a large number from being written with an exponent. */}}
             {{- $text := ternary $value (toJson $value) (kindIs "string" $value) }}

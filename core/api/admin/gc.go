@@ -2,15 +2,15 @@ package admin
 
 import "net/http"
 
-// ReclaimRequest is a request to reclaim the space of overwritten and deleted data within minutes. Yes
+// ExpediteGCRequest is a request to reclaim the space of overwritten and deleted data within minutes. Yes
 // confirms that long-running requests may fail in the meantime.
-type ReclaimRequest struct {
+type ExpediteGCRequest struct {
 	Yes bool `json:"yes"`
 }
 
-func (h *Handler) reclaimNow(r request, in ReclaimRequest) (EmptyResponse, error) {
+func (h *Handler) expediteGC(r request, in ExpediteGCRequest) (EmptyResponse, error) {
 	if h.Rows == nil {
-		return EmptyResponse{}, &Error{Status: http.StatusNotFound, Code: "no_rows",
+		return EmptyResponse{}, &Error{Status: http.StatusNotFound, Code: "no_metadata",
 			Message: "this node stores no metadata"}
 	}
 	if !in.Yes {

@@ -8,9 +8,9 @@ import (
 	"granary/core/layout/plan"
 )
 
-// planPurchase returns the cheapest additional capacity that reaches a target usable size. It does not stage
+// planCapacity returns the cheapest additional capacity that reaches a target usable size. It does not stage
 // any change.
-func (h *Handler) planPurchase(r request, in PurchaseRequest) (plan.ExpansionPlan, error) {
+func (h *Handler) planCapacity(r request, in CapacityPlanRequest) (plan.ExpansionPlan, error) {
 	c, err := h.statusForPlanning(r)
 	if err != nil {
 		return plan.ExpansionPlan{}, err
@@ -26,7 +26,7 @@ func (h *Handler) planPurchase(r request, in PurchaseRequest) (plan.ExpansionPla
 // the Roles, Params and Names of the input.
 //
 // Errors: *Error if the target is unreachable or a number is invalid.
-func (in PurchaseRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
+func (in CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
 	p := plan.ExpansionRequest{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: in.Target,
 		Prices: map[layout.ZoneName]float64{}, NewNodes: map[layout.ZoneName]int{}, AnyNodeMax: in.NodeMax,
 		Unit: in.Unit}

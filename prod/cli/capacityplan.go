@@ -12,19 +12,19 @@ import (
 	"granary/prod/internal/roles"
 )
 
-type layoutBuyCmd struct {
-	To      string             `required:"" placeholder:"SIZE" help:"Target usable capacity, such as 25T."`
-	Price   map[string]float64 `required:"" mapsep:"," placeholder:"ZONE=PRICE" help:"Price per terabyte in a zone."`
-	NodeMax string             `placeholder:"SIZE" help:"Maximum capacity to which a node can grow."`
-	NewNode map[string]int     `mapsep:"," placeholder:"ZONE=N" help:"Maximum number of new nodes in a zone."`
-	Unit    string             `placeholder:"SIZE" help:"Smallest capacity for sale (default: 1G)."`
-	Roles   string             `placeholder:"FILE" help:"Read node roles from a file, without a server."`
-	Staged  bool               `help:"Start from the staged changes instead of the live layout."`
+type layoutCapacityCmd struct {
+	To              string             `required:"" placeholder:"SIZE" help:"Target usable capacity, such as 25T."`
+	Price           map[string]float64 `required:"" mapsep:"," placeholder:"ZONE=PRICE" help:"Price per TB in a zone."`
+	MaxNodeCapacity string             `placeholder:"SIZE" help:"Maximum capacity to which a node can grow."`
+	NewNode         map[string]int     `mapsep:"," placeholder:"ZONE=N" help:"Maximum number of new nodes in a zone."`
+	Unit            string             `placeholder:"SIZE" help:"Smallest capacity for sale (default: 1G)."`
+	Roles           string             `placeholder:"FILE" help:"Read node roles from a file, without a server."`
+	Staged          bool               `help:"Start from the staged changes instead of the live layout."`
 }
 
 // Run prints the cheapest combination of added capacity and new nodes that brings the cluster's usable
 // capacity to the target.
-func (c layoutBuyCmd) Run(a *app) error {
+func (c layoutCapacityCmd) Run(a *app) error {
 	in, err := c.buildRequest()
 	if err != nil {
 		return err
@@ -34,9 +34,9 @@ func (c layoutBuyCmd) Run(a *app) error {
 	case c.Roles != "" && c.Staged:
 		return usageError{errStagedWithRoles}
 	case c.Roles != "":
-		order, err = planPurchaseOffline(c.Roles, in)
+		order, err = planCapacityOffline(c.Roles, in)
 	default:
-		err = callAdmin(a, admin.PlanPurchase, in, &order)
+		err = callAdmin(a, admin.PlanCapacity, in, &order)
 	}
 	if err != nil {
 		return err
@@ -48,12 +48,13 @@ func (c layoutBuyCmd) Run(a *app) error {
 var errStagedWithRoles = errors.New("--staged requires a running cluster and cannot be combined with --roles")
 
 // buildRequest validates the flags and converts them to an admin API request.
-func (c layoutBuyCmd) buildRequest() (admin.PurchaseRequest, error) {
-	in := admin.PurchaseRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
+func (c layoutCapacityCmd) buildRequest() (admin.CapacityPlanRequest, error) {
+	in := admin.CapacityPlanRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
 	for _, f := range []struct {
 		flag, text string
 		to         *uint64
-	}{{"--to", c.To, &in.Target}, {"--node-max", c.NodeMax, &in.NodeMax}, {"--unit", c.Unit, &in.Unit}} {
+	}{{"--to", c.To, &in.Target}, {"--max-node-capacity", c.MaxNodeCapacity, &in.NodeMax},
+		{"--unit", c.Unit, &in.Unit}} {
 		if f.text == "" {
 			continue
 		}
@@ -71,8 +72,8 @@ func (c layoutBuyCmd) buildRequest() (admin.PurchaseRequest, error) {
 	return in, nil
 }
 
-// planPurchaseOffline computes the purchase for the cluster described in a roles file, without a server.
-func planPurchaseOffline(path string, in admin.PurchaseRequest) (order plan.ExpansionPlan, err error) {
+// planCapacityOffline computes the purchase for the cluster described in a roles file, without a server.
+func planCapacityOffline(path string, in admin.CapacityPlanRequest) (order plan.ExpansionPlan, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return order, usageError{err}
