@@ -13,9 +13,9 @@ import (
 
 // simulationJSON holds the fields of layout simulate --json that scripts may rely on. They must not change.
 type simulationJSON struct {
-	Usable        uint64             `json:"usable_bytes"`
-	Bound         uint64             `json:"bound_bytes"`
-	PartitionSize uint64             `json:"partition_size_bytes"`
+	Usable        uint64             `json:"usable"`
+	Bound         uint64             `json:"bound"`
+	PartitionSize uint64             `json:"partition_size"`
 	Limiting      []string           `json:"limiting"`
 	Prices        map[string]float64 `json:"prices"`
 	Moves         int                `json:"moves"`

@@ -320,7 +320,8 @@ func (l *loader) suggestEnv(name string) string {
 func suggestNearest(name string, candidates []string) string {
 	best, least := "", max(3, len(name)/2+1)
 	for _, c := range candidates {
-		if d := editDistance(name, c); d < least {
+		// A very short candidate is within a few edits of any short name, without resembling it.
+		if d := editDistance(name, c); d < min(least, len(c)) {
 			best, least = c, d
 		}
 	}

@@ -133,7 +133,7 @@ def check_layout():
     expect_error("layout_changed", "ApplyLayout", body=models.ApplyRequest(version=live.version + 2))
     assert call("ApplyLayout", body=models.ApplyRequest(version=live.version + 1, yes=True)).version == live.version + 1
     added = models.HypotheticalNodeInput(name="node4", zone="zone4", capacity_bytes=live.roles[0].capacity_bytes)
-    assert call("SimulateLayout", body=models.SimulateRequest(add=[added])).usable_bytes > live.usable_bytes
+    assert call("SimulateLayout", body=models.SimulateRequest(add=[added])).usable > live.usable_bytes
     assert call("InviteNode").token.startswith("granary-join-")
 
 

@@ -186,9 +186,9 @@ type ResizedNode struct {
 
 // LayoutSimulation is the result of a layout simulation. It can be the starting point of another simulation.
 type LayoutSimulation struct {
-	Usable        uint64 `json:"usable_bytes"`         // capacity after replication, in bytes
-	Bound         uint64 `json:"bound_bytes"`          // upper bound on Usable for any assignment, rounded down
-	PartitionSize uint64 `json:"partition_size_bytes"` // bytes
+	Usable        uint64 `json:"usable"`         // capacity after replication, in bytes
+	Bound         uint64 `json:"bound"`          // upper bound on Usable for any assignment, rounded down
+	PartitionSize uint64 `json:"partition_size"` // bytes
 	// Limiting names the nodes or zones that limit Usable.
 	Limiting []string `json:"limiting"`
 	// Prices maps each node name to its shadow price: the increase in Bound per additional byte on that node.
@@ -210,7 +210,7 @@ type LayoutSimulation struct {
 type SimulatedNode struct {
 	Name       string `json:"name"`
 	Zone       string `json:"zone"`
-	Capacity   uint64 `json:"capacity_bytes"` // bytes
+	Capacity   uint64 `json:"capacity"` // bytes
 	Partitions int    `json:"partitions"`
 }
 
