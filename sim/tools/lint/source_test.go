@@ -4,14 +4,24 @@ import (
 	"go/ast"
 	"go/types"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 )
 
+// parsedTree caches the module's syntax trees, which the tests only read.
+var parsedTree struct {
+	once  sync.Once
+	files []*File
+	err   error
+}
+
 func filesOf(t *testing.T) []*File {
 	t.Helper()
-	files, err := ParseGoFiles(rootOf(t))
+	root := rootOf(t)
+	parsedTree.once.Do(func() { parsedTree.files, parsedTree.err = ParseGoFiles(root) })
+	files, err := parsedTree.files, parsedTree.err
 	if err != nil {
 		t.Fatal(err)
 	}
