@@ -50,9 +50,6 @@ func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
 		default:
 			a.Others = append(a.Others, u.name)
 		}
-		if len(a.Others) > 0 || isCatchAll(name) {
-			return s.requireUpgrade("shared aliases and catch-alls")
-		}
 		return nil
 	})
 }

@@ -16,15 +16,6 @@ func (a *Account) ReplaceKey(ctx context.Context) error {
 	})
 }
 
-// ReadTreeWithoutFiling reads the mailbox tree as a server does that predates the filing table.
-func (a *Account) ReadTreeWithoutFiling(ctx context.Context) error {
-	found, err := a.readBatch(ctx, itemSearch(accountPartition, treeKey))
-	if err != nil {
-		return err
-	}
-	return a.decryptValue(ctx, treeKey, firstLiveValue(found[0]...), &mailboxTree{})
-}
-
 // EmptyBucket deletes the objects and K2V items of a bucket.
 func (s *Store) EmptyBucket(ctx context.Context, name string) error {
 	return s.userByBucket(name).emptyBucket(ctx)

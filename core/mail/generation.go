@@ -75,9 +75,6 @@ func (u *user) checkGeneration(p *profile) error {
 // A replica may lack a content key that its newest log rows need. Promote deletes such rows, which would make
 // their mailbox unreadable, and reports them and any missing checkpoint as Problems.
 func (s *Store) Promote(ctx context.Context) ([]TransferResult, error) {
-	if err := s.requireUpgrade("promotion"); err != nil {
-		return nil, err
-	}
 	_, users, err := s.readDirectory(ctx)
 	for i := range users {
 		users[i].addProblem(s.newBucket(users[i].Bucket).promoteUser(ctx, &users[i]))

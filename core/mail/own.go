@@ -101,9 +101,6 @@ func (s *Store) AttachUser(ctx context.Context, address, bucket string) error {
 	} else if actual != name {
 		return fmt.Errorf("%w address: the account in the bucket %s is that of %.100q", ErrInvalid, bucket, actual)
 	}
-	if err := s.requireUpgrade("attached buckets"); err != nil {
-		return err
-	}
 	if err := s.newBucket(DirectoryBucket).ensureBucket(ctx); err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 			return client.Search{PK: mailboxPartition(id), Prefix: claimPrefix, Start: claimKey(next, "")}
 		}
 		searches := []client.Search{claimsFrom(inboxID, stored.InboxNext)}
-		for _, id := range new(splitStoredTree(firstLiveValue(found[1]...)).Filing).destinations() {
+		for _, id := range decodeFilingTable(firstLiveValue(found[1]...)).destinations() {
 			searches = append(searches, claimsFrom(id, stored.Next[id]))
 		}
 		found, err = u.readBatch(ctx, searches...)

@@ -29,9 +29,6 @@ type RestoreOptions struct {
 //
 // Errors: ErrNoUser if the archive has no snapshot of the directory, or that lacks the address.
 func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) ([]TransferResult, error) {
-	if err := s.requireUpgrade("restores"); err != nil {
-		return nil, err
-	}
 	users, lacksAccount := []TransferResult{{Bucket: s.config.Bucket}}, []bool{true}
 	if s.config.Bucket == "" {
 		var err error

@@ -45,29 +45,24 @@ type storedTree struct {
 	Filing filingTable `cbor:"2,keyasint"`
 }
 
-// splitStoredTree decodes the K2V value of the mailbox tree without decrypting it. A value that was
-// written before the upgrade to filing is only the encrypted tree, and files everything in INBOX.
-func splitStoredTree(value []byte) storedTree {
+// decodeFilingTable returns the filing table in the K2V value of the mailbox tree. If the value is unreadable, the
+// table files everything in INBOX, because a deferred message would eventually be bounced.
+func decodeFilingTable(value []byte) *filingTable {
 	if value == nil {
-		return storedTree{Filing: initialTree(0).buildFilingTable()}
+		return new(initialTree(0).buildFilingTable())
 	}
 	stored, err := codec.Load[storedTree](value, kindTree)
 	if err != nil {
-		return storedTree{Sealed: value}
+		return &filingTable{}
 	}
-	return stored
+	return &stored.Filing
 }
 
-// sealTree returns the K2V value of a mailbox tree that replaces the value old. During an upgrade it omits the
-// filing table, which older servers cannot read. If old has one, this server has merely not yet heard that the
-// upgrade is finished.
-func (a *Account) sealTree(ctx context.Context, t *mailboxTree, old []byte) ([]byte, error) {
+// sealTree returns the K2V value of a mailbox tree.
+func (a *Account) sealTree(ctx context.Context, t *mailboxTree) ([]byte, error) {
 	sealed, err := a.encryptValue(ctx, treeKey, t)
 	if err != nil {
 		return nil, err
-	}
-	if _, err := codec.Load[storedTree](old, kindTree); err != nil && a.requireUpgrade("filing") != nil {
-		return sealed, nil
 	}
 	return codec.Seal(kindTree, 1, storedTree{sealed, t.buildFilingTable()})
 }
@@ -158,11 +153,11 @@ func (u *user) readFilingTable(ctx context.Context) (*filingTable, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := splitStoredTree(firstLiveValue(found[0]...)).Filing
+	f := decodeFilingTable(firstLiveValue(found[0]...))
 	u.lock.Lock()
 	defer u.lock.Unlock()
-	u.filing = &f
-	return &f, nil
+	u.filing = f
+	return f, nil
 }
 
 // cachedFilingTable returns the last filing table that this server has read, which may be arbitrarily old.
@@ -194,9 +189,6 @@ func (a *Account) AddRule(ctx context.Context, r Rule) error {
 		strings.ContainsFunc(r.Field, func(c rune) bool { return c <= ' ' || c > '~' || c == ':' }) {
 		return fmt.Errorf("%w rule: expected the name of a header field, such as From, and at most %d bytes of text",
 			ErrInvalid, ruleLenMax)
-	}
-	if err := a.requireUpgrade("rules"); err != nil {
-		return err
 	}
 	return a.updateTree(ctx, func(t *mailboxTree) error {
 		switch {

@@ -37,8 +37,8 @@ func (a *Account) reserveMailboxIDs(ctx context.Context, last MailboxID) error {
 	})
 }
 
-// highestMailboxID returns an upper bound of a user's mailbox IDs. The partition keys matter only for accounts
-// that are older than profile.MailboxIDs, and for replicas whose profile lags behind.
+// highestMailboxID returns an upper bound of a user's mailbox IDs. The partition keys matter only for replicas
+// whose profile lags behind.
 func highestMailboxID(p *profile, partitions []string) (MailboxID, error) {
 	last := max(p.MailboxIDs, mailboxIDBlock)
 	for _, pk := range partitions {

@@ -43,9 +43,6 @@ type Config struct {
 	MessageMax  int64         // maximum message size in bytes; default 50 MiB
 	MailboxMax  int           // messages per mailbox, enforced on append and copy; default 2,000,000
 	KeepDeleted time.Duration // retention of expunged messages; default 7 days, minimum 1 hour
-	// CheckUpgrade returns an error while servers that predate mail filing may share the buckets. Until then, the
-	// Store writes nothing that those would drop or misread. Nil means that there are none.
-	CheckUpgrade func() error
 	// ConfirmedDate returns a time that is not ahead of the true time, by which deleted mail is purged. Nil means
 	// the wall clock.
 	ConfirmedDate func() time.Time
@@ -83,17 +80,6 @@ func New(env rt.Env, c Config) *Store {
 
 // MessageMax returns the maximum message size in bytes.
 func (s *Store) MessageMax() int64 { return s.config.MessageMax }
-
-// requireUpgrade returns ErrInvalid, naming the feature, while Config.CheckUpgrade fails.
-func (s *server) requireUpgrade(feature string) error {
-	if s.config.CheckUpgrade == nil {
-		return nil
-	}
-	if err := s.config.CheckUpgrade(); err != nil {
-		return fmt.Errorf("%w request: %s cannot be used yet: %w", ErrInvalid, feature, err)
-	}
-	return nil
-}
 
 // Run performs background maintenance until ctx is done: checkpointing, garbage collection and eviction of
 // idle users. The Store must not be used after Run returns.

@@ -163,7 +163,9 @@ func (a *Account) decodeTree(ctx context.Context, value []byte) (*mailboxTree, e
 	t := &mailboxTree{}
 	if value == nil {
 		t = initialTree(a.created)
-	} else if err := a.decryptValue(ctx, treeKey, splitStoredTree(value).Sealed, t); err != nil {
+	} else if stored, err := decodeUnencrypted[storedTree](value, kindTree); err != nil {
+		return nil, err
+	} else if err := a.decryptValue(ctx, treeKey, stored.Sealed, t); err != nil {
 		return nil, err
 	}
 	a.lock.Lock()
@@ -187,7 +189,7 @@ func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, er
 	if a.tree != nil && t.Version <= a.tree.Version {
 		return a.tree, nil
 	}
-	a.tree, a.filing = t, new(splitStoredTree(value).Filing)
+	a.tree, a.filing = t, decodeFilingTable(value)
 	live := map[MailboxID]bool{}
 	for _, i := range t.Names {
 		live[i.ID] = true
@@ -226,7 +228,7 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 			return nil, err
 		}
 		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
-		if value, err = a.sealTree(ctx, t, old); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
+		if value, err = a.sealTree(ctx, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
 		} else if err == nil {
 			err = a.reserveMailboxIDs(ctx, t.LastID)

@@ -61,9 +61,6 @@ func (a *Account) SetVacation(ctx context.Context, v Vacation) error {
 	case v.End != 0 && v.End <= max(v.Start, a.env.Wall().Unix()):
 		return fmt.Errorf("%w vacation reply: its end must be in the future, and after its start", ErrInvalid)
 	}
-	if err := a.requireUpgrade("vacation replies"); err != nil {
-		return err
-	}
 	return a.updateProfile(ctx, func(p *profile) error {
 		p.Vacation = v
 		return nil

@@ -276,8 +276,7 @@ func (n *Node) createComponents(c Config) error {
 		ValueMax: c.ValueMax})
 	env := n.Env()
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
-		Registers: n.registers, Clock: n.clock, Group: n.group, Cluster: n.cluster,
-		CheckStorageClasses: func() error { return n.cluster.RequireFeatureLevel(membership.LevelErasureCoding) },
+		Registers: n.registers, Clock: n.clock, Group: n.group,
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
 			n.items.CheckNoItems, n.objects.AbortUploads}})

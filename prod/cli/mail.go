@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"granary/core/api/admin"
-	"granary/core/cluster/membership"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/daemon"
@@ -68,11 +67,6 @@ func (a *app) openMailStore() (*mail.Store, error) {
 	env := sched.New(rt.NodeID{}, sched.Options{})
 	c := mailserver.NewStoreConfig(env, mailGatewayClient{server})
 	c.MessageMax, c.KeepDeleted = m.MessageMax, time.Duration(m.KeepDeletedSeconds)*time.Second
-	if membership.FeatureLevel(m.FeatureLevel) < membership.LevelMailFiling {
-		c.CheckUpgrade = func() error {
-			return fmt.Errorf("%w: see granary upgrade finish", membership.ErrUpgradeUnfinished)
-		}
-	}
 	return mail.New(env, c), nil
 }
 

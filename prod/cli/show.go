@@ -103,7 +103,7 @@ func (a *app) printFaultTolerance(s *admin.FaultTolerance) {
 // maxBucketsShown is the number of buckets after which a list is truncated.
 const maxBucketsShown = 10
 
-// printHealth prints the cluster's health in one word, with the reasons. Older nodes do not report it.
+// printHealth prints the cluster's health in one word, with the reasons.
 func (a *app) printHealth(h admin.Health) {
 	if len(h.Reasons) > 0 {
 		a.printf("health   %s: %s\n", h.State, strings.Join(h.Reasons, "; "))

@@ -13,7 +13,6 @@ import (
 	"syscall"
 
 	"granary/core/api/admin"
-	"granary/core/cluster/membership"
 	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/config"
@@ -149,7 +148,6 @@ func (d *Daemon) serveMail() {
 	store := mail.NewStoreConfig(env, d.mail.Gateway)
 	store.MessageMax, store.KeepDeleted = int64(c.MaxMessageSize), c.KeepDeleted
 	store.ConfirmedDate = d.node.Clock().Confirmed
-	store.CheckUpgrade = func() error { return d.node.Cluster().RequireFeatureLevel(membership.LevelMailFiling) }
 	d.mail.config.Store = coremail.New(env, store)
 	d.mail.server = mail.New(d.mail.config)
 	for protocol, l := range d.listeners.mail {

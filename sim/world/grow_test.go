@@ -66,7 +66,7 @@ func hasWarning(t *testing.T, w *World, at int, text string) bool {
 // growToThreeNodes lets a store of one node with objects take two more, the last one with a capacity.
 func growToThreeNodes(t *testing.T, seed, capacity uint64) (*World, *bucketProbe) {
 	t.Helper()
-	w := newUnjoinedMachines(t, seed, 3, membership.BuildInfo{})
+	w := newUnjoinedMachines(t, seed, 3, membership.BuildInfo{Level: membership.LevelMax})
 	first, params := w.Machines[0], layout.DefaultParams()
 	params.Replicas = 1
 	w.runAsClient(t, func(ctx context.Context) error {
@@ -122,7 +122,7 @@ func TestSingleNodeGrowsToThreeReplicas(t *testing.T) {
 
 // Encrypted data moves to nodes without encryption only after an operator confirms it.
 func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
-	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{})
+	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Level: membership.LevelMax})
 	first, params := w.Machines[0], layout.DefaultParams()
 	first.Encrypted, params.Replicas = true, 1
 	w.Crash(first)

@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -12,8 +13,8 @@ import (
 )
 
 var (
-	oldProgram = membership.BuildInfo{Version: "old"}
-	newProgram = membership.BuildInfo{Version: "new", Level: membership.LevelMax}
+	oldProgram = membership.BuildInfo{Version: "old", Level: membership.LevelMax}
+	newProgram = membership.BuildInfo{Version: "new", Level: membership.LevelMax + 1}
 )
 
 // install restarts a machine with a program, while the client works through another one.
@@ -47,7 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 				t.Fatalf("seed %d: %s: %s, want %s", seed, request, text, want)
 			}
 		}
-		const finish, feature = "POST /v1/upgrade/finish", "DELETE /v1/buckets/photos/read-through"
+		const finish = "POST /v1/upgrade/finish"
 		for _, i := range order[:3] {
 			m.install(i, newProgram)
 			says(first, "GET /v1/status", "different versions")
@@ -61,12 +62,16 @@ func TestRollingUpgrade(t *testing.T) {
 		m.install(order[3], newProgram)
 		w.Crash(last)
 		says(first, finish, "no answer: "+last.Name)
-		says(first, feature, "upgrade_unfinished")
+		err := w.Machines[first].Node.Cluster().RequireFeatureLevel(newProgram.Level)
+		if !errors.Is(err, membership.ErrUpgradeUnfinished) {
+			t.Fatalf("seed %d: the new level before the upgrade is finished: %v", seed, err)
+		}
 		m.install(order[3], newProgram)
-		says(first, finish, `"from":0`)
+		says(first, finish, fmt.Sprintf(`"from":%d`, oldProgram.Level))
 		for i := range w.Machines {
-			if says(i, feature, "{}"); hasWarning(t, w, i, "upgrade") {
-				t.Errorf("seed %d: node %d still warns", seed, i)
+			err := w.Machines[i].Node.Cluster().RequireFeatureLevel(newProgram.Level)
+			if err != nil || hasWarning(t, w, i, "upgrade") {
+				t.Errorf("seed %d: node %d still warns, or lacks the new level: %v", seed, i, err)
 			}
 		}
 		if m.install(order[3], oldProgram); !last.Down() {

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
@@ -203,12 +202,7 @@ const (
 )
 
 // validateNewKey validates the name, ID and secret of a new access key.
-func (h *Handler) validateNewKey(in CreateKeyRequest) error {
-	if in.SetDates {
-		if err := h.Cluster.RequireFeatureLevel(membership.LevelExplicitDates); err != nil {
-			return err
-		}
-	}
+func validateNewKey(in CreateKeyRequest) error {
 	if len(in.Name) > keyNameMax {
 		return badRequest("the name is %d bytes long; the maximum is %d", len(in.Name), keyNameMax)
 	}
@@ -267,7 +261,7 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if in.ID != "" || in.Secret != "" {
 		return Key{}, badRequest("the node generates the ID and secret of a new key; use import to supply your own")
 	}
-	if err := h.validateNewKey(in); err != nil {
+	if err := validateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	if err := h.checkKeyNameUnused(in.Name); err != nil && in.User == "" {
@@ -310,7 +304,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 	if in.ID == "" || in.Secret == "" {
 		return Key{}, badRequest("importing a key requires an ID and a secret")
 	}
-	if err := h.validateNewKey(in); err != nil {
+	if err := validateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	expires, err := h.expiryAfter(in.ValidSeconds)

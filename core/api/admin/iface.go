@@ -73,8 +73,6 @@ type Cluster interface {
 	// FinishUpgrade raises the cluster's feature level to the level of this binary, and returns the new
 	// level.
 	FinishUpgrade(context.Context) (membership.FeatureLevel, error)
-	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
-	RequireFeatureLevel(membership.FeatureLevel) error
 	// MarkNodeLost marks a node as permanently lost, along with any data that only this node held.
 	MarkNodeLost(context.Context, rt.NodeID) error
 	// RemoveEmptyMember permanently removes a node from the cluster.

@@ -1,9 +1,6 @@
 package admin
 
-import (
-	"granary/core/cluster/membership"
-	"granary/core/store/bucket"
-)
+import "granary/core/store/bucket"
 
 // ImportSource is a bucket in another S3 store that is being imported.
 type ImportSource struct {
@@ -34,9 +31,6 @@ func (h *Handler) clearImportSource(r request, _ NoBody) (EmptyResponse, error) 
 }
 
 func (h *Handler) updateImportSource(r request, s *bucket.ImportSource) error {
-	if err := h.Cluster.RequireFeatureLevel(membership.LevelReadThrough); err != nil {
-		return err
-	}
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
 	if err != nil {
 		return err

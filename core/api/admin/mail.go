@@ -30,8 +30,6 @@ type MailConfig struct {
 	Listen             map[string]string `json:"listen,omitempty"`
 	MessageMax         int64             `json:"max_message_bytes"`
 	KeepDeletedSeconds int64             `json:"keep_deleted_seconds"`
-	// FeatureLevel is the cluster's feature level, which limits the formats that mail commands may write.
-	FeatureLevel uint32 `json:"feature_level,omitempty"`
 }
 
 // MailGateway sends S3 and K2V requests signed with the mail access key. The mail commands use it so that
@@ -44,9 +42,7 @@ type MailGateway interface {
 }
 
 func (h *Handler) getMailConfig(r request, _ NoBody) (MailConfig, error) {
-	c := h.ProcessInfo(r.ctx).Mail
-	c.FeatureLevel = uint32(h.Cluster.Status().Level)
-	return c, nil
+	return h.ProcessInfo(r.ctx).Mail, nil
 }
 
 func (h *Handler) proxyMailS3(w http.ResponseWriter, r *http.Request, _ Unparsed) error {

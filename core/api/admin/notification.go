@@ -3,7 +3,6 @@ package admin
 import (
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 )
 
@@ -81,9 +80,6 @@ func (h *Handler) notificationStatus(r request, _ NoBody) (Notifications, error)
 // setNotification adds or changes a private webhook. The response includes the secret that signs its events.
 func (h *Handler) setNotification(r request, in SetNotificationRequest) (NotificationDestination, error) {
 	b, err := h.Buckets.ByName(r.ctx, r.http.PathValue("name"))
-	if err == nil {
-		err = h.Cluster.RequireFeatureLevel(membership.LevelSeveralWebhooks)
-	}
 	if err != nil {
 		return NotificationDestination{}, err
 	}

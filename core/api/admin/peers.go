@@ -210,8 +210,6 @@ func askNode[T any](ctx context.Context, h *Handler, n membership.NodeStatus, re
 	switch {
 	case err == nil:
 		return out, nil
-	case errors.Is(err, rpc.ErrUnknownMethod):
-		err = errors.New("runs an older version")
 	case ctx.Err() != nil:
 		err = errors.New("did not respond in time")
 	}

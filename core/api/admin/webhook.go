@@ -1,9 +1,6 @@
 package admin
 
-import (
-	"granary/core/cluster/membership"
-	"granary/core/store/bucket"
-)
+import "granary/core/store/bucket"
 
 // Webhook is a shared webhook, which S3 clients select by its ARN in a bucket's notification configuration.
 type Webhook struct {
@@ -48,9 +45,6 @@ func (h *Handler) listWebhooks(request, NoBody) ([]Webhook, error) {
 
 // setWebhook creates or changes a shared webhook. The response includes the secret that signs its events.
 func (h *Handler) setWebhook(r request, in SetWebhookRequest) (Webhook, error) {
-	if err := h.Cluster.RequireFeatureLevel(membership.LevelSeveralWebhooks); err != nil {
-		return Webhook{}, err
-	}
 	buckets, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithWebhook(r.http.PathValue("name"))})
 	if err != nil {
 		return Webhook{}, err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
@@ -46,7 +45,6 @@ var errorCodes = []struct {
 	{oidc.ErrExpiredToken, "ExpiredTokenException"},
 	{policy.ErrMalformed, "MalformedPolicyDocument"},
 	{identity.ErrSessionPolicyTooLarge, "PackedPolicyTooLarge"},
-	{membership.ErrUpgradeUnfinished, "InvalidAction"},
 }
 
 // translateError converts an error to an *Error if STS has a code of its own for it.

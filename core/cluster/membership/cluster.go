@@ -355,7 +355,7 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 		next = deriveState(after, encodeDocument(after), next)
 	}
 
-	sealed, err := codec.Seal(kindDocument, after.storageFormatVersion(), next.raw)
+	sealed, err := codec.Seal(kindDocument, 1, next.raw)
 	if err != nil {
 		return false, err
 	}

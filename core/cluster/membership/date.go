@@ -29,7 +29,7 @@ func (c *Cluster) loadClocks(r kv.Reader) {
 		return
 	}
 	newest := max(c.clock.Ceiling(), c.doc.newestStamp())
-	d := hlc.Dates{Accepted: newest, Confirmed: newest} // for a store of an older version
+	d := hlc.Dates{Accepted: newest, Confirmed: newest} // if the record is damaged
 	if raw := r.Get(keyDates); len(raw) == 16 {
 		d.Accepted, d.Confirmed = hlc.Stamp(binary.BigEndian.Uint64(raw)), hlc.Stamp(binary.BigEndian.Uint64(raw[8:]))
 	}

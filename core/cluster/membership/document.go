@@ -13,7 +13,7 @@ import (
 	"granary/core/rt"
 )
 
-var kindDocument = codec.Register(0x01, 2, "cluster document")
+var kindDocument = codec.Register(0x01, 1, "cluster document")
 
 // Limits on the fields of Member.
 const (

@@ -42,11 +42,6 @@ func (c *Cluster) StageParams(ctx context.Context, change func(*layout.Params)) 
 		if err := params.Validate(); err != nil {
 			return doc, fmt.Errorf("%w: %w", ErrUnsuitable, err)
 		}
-		if params.Data != 0 {
-			if err := doc.requireLevel(LevelErasureCoding); err != nil {
-				return doc, err
-			}
-		}
 		return document{Staged: layout.StagedChanges{}.WithParams(stamp, params)}, nil
 	})
 }

@@ -20,25 +20,15 @@ import (
 // Source: etcd's cluster version and Kafka's feature levels (KIP-584).
 type FeatureLevel uint32
 
-// Every change that an older program would drop or misread gets a new level, and its code calls RequireFeatureLevel.
+// Every change that an older program would refuse or misread gets a new level, and the code that writes or sends it
+// calls RequireFeatureLevel. See "Add a feature level" in CONTRIBUTING.md.
 const (
-	// LevelReadThrough adds the import source to bucket rows.
-	LevelReadThrough FeatureLevel = 1
-	// LevelExplicitDates adds modification dates to object rows, and the permission to set them to access keys.
-	LevelExplicitDates FeatureLevel = 2
-	// LevelSeveralWebhooks adds shared webhooks, and lists of notification rules to bucket rows.
-	LevelSeveralWebhooks FeatureLevel = 2
-	// LevelErasureCoding adds erasure codes to layouts, and fragments to the block store.
-	LevelErasureCoding FeatureLevel = 3
-	// LevelIdentity adds users, groups, roles, share links and temporary credentials. An older node would treat
-	// a key that has a limiting policy as unlimited.
-	LevelIdentity FeatureLevel = 3
-	// LevelMailFiling adds filing rules, vacation replies, shared aliases, attached buckets and restored
-	// accounts to mail.
-	LevelMailFiling FeatureLevel = 3
-	// LevelMax is the highest level that this build supports.
-	LevelMax = LevelErasureCoding
+	// LevelInitial has the formats of version 0.1.
+	LevelInitial FeatureLevel = 1
 )
+
+// LevelMax is the highest level that this build supports.
+const LevelMax = LevelInitial
 
 // BuildInfo is the build of granary that a node runs.
 type BuildInfo struct {
@@ -63,10 +53,6 @@ func (d document) checkFeatureLevel(level FeatureLevel) error {
 	return fmt.Errorf("%w: it supports feature level %d, and the cluster has %d: install the version of "+
 		"the other nodes", ErrOldVersion, level, d.Level)
 }
-
-// storageFormatVersion returns the format version with which the document is persisted. Level 0 programs are unaware
-// of feature levels, but they reject format version 2.
-func (d document) storageFormatVersion() uint8 { return 1 + uint8(min(d.Level, 1)) }
 
 // RequireFeatureLevel returns an error if the cluster's feature level is below level.
 //

@@ -10,10 +10,11 @@ import (
 	"granary/core/rt"
 )
 
-// The range of supported protocol versions.
+// The range of supported protocol versions. Version 3 is that of granary 0.1; the lower ones were never released.
+// Raising VersionLowest ends rolling upgrades from older releases, which docs/how-to/upgrade.md restricts.
 const (
-	VersionLowest  = 1
-	VersionHighest = 2
+	VersionLowest  = 3
+	VersionHighest = 3
 )
 
 // MessageMax is the maximum encoded size of a request or response message, in bytes. Larger data must be sent

@@ -45,7 +45,7 @@
 // length is the size of the payload, at most 65,536 bytes. The transport (TLS) ensures integrity. The
 // dialling side numbers streams upwards from 1; stream 0 is the connection itself. The flags are 1, end (the
 // last frame in this direction of the stream), 2, body (a body follows the message), and 4, background (a
-// request with that [Priority]). Flag 4, probes and reports require version 2. Flag 8, repeat, marks a ping
+// request with that [Priority]). Flag 8, repeat, marks a ping
 // or pong that omits its piggyback bytes because they equal those of the sender's previous frame of that type.
 //
 //	type  name      stream  payload
@@ -62,7 +62,7 @@
 //	9     probe     0       send time in ns (8) | sender's uplink rate in bytes/s, 0 for unknown (8)
 //	10    report    0       time of the probe (8) | arrival time in ns (8) | queueing delay in ns (8)
 //	                        | total bytes received from the peer on Bulk connections (8)
-//	11    callback  0       none; from version 2 (see [Endpoint.RequestCallback])
+//	11    callback  0       none (see [Endpoint.RequestCallback])
 //
 // Each side first sends a hello, and sends no other frame until it has read the peer's hello. Both then use
 // the highest version that both support. A longer hello is legal, so that later versions can append fields.

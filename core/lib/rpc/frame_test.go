@@ -14,7 +14,7 @@ import (
 	"granary/core/lib/golden"
 )
 
-// samples are frames of every type, as version 1 writes them.
+// samples are frames of every type.
 func samples() (names []string, frames [][]byte) {
 	add := func(name string, frame []byte) {
 		names, frames = append(names, name), append(frames, frame)

@@ -32,9 +32,6 @@ type IndirectConn interface {
 	Path() Path
 }
 
-// versionCallback is the lowest protocol version with callback frames.
-const versionCallback = 2
-
 func (c *conn) path() Path {
 	if indirect, ok := c.raw.(IndirectConn); ok {
 		return indirect.Path()
@@ -80,7 +77,7 @@ func (ep *Endpoint) newestInbound(id rt.NodeID) *conn {
 // recordInbound remembers an established, accepted connection for PathFrom. The caller must hold the
 // endpoint's lock.
 func (p *peer) recordInbound(c *conn) {
-	if c.class == Meta && c.peerHello.highest >= versionCallback {
+	if c.class == Meta {
 		p.inbound = append(slices.DeleteFunc(p.inbound, func(o *conn) bool { return o.unusable.Load() }), c)
 	}
 }

@@ -103,7 +103,7 @@ func (c *conn) recordPong(now, rtt time.Duration) {
 func (c *conn) sendProbe(rate int64) {
 	var err error
 	c.lock.Lock()
-	if c.supportsPacing() {
+	if c.ready {
 		err = c.enqueueControlFrame(encodeWordsFrame(kindProbe, int64(c.env.Now()), rate))
 	}
 	c.lock.Unlock()
@@ -257,7 +257,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 			if c.queuedBytes >= dataMax {
 				blocked = append(blocked, c.peer)
 			}
-		case !c.supportsPacing():
+		case !c.ready:
 		case c.measured.isActive(now):
 			active = append(active, c)
 		default:
@@ -305,7 +305,3 @@ func combineReports(conns []*conn, now, maxAge time.Duration) (s pace.Sample, ok
 	}
 	return s, ok
 }
-
-// supportsPacing reports whether the peer understands probes and priorities. The hellos must have been
-// exchanged.
-func (c *conn) supportsPacing() bool { return c.peerHello.highest >= 2 }

@@ -3,7 +3,6 @@ package alert
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -225,7 +224,7 @@ func (w *Worker) syncLedger(ctx context.Context, peers []peer) {
 			w.mergeLocked(out.Ledger)
 			w.lock.Unlock()
 		}
-		if err == nil || errors.Is(err, rpc.ErrUnknownMethod) {
+		if err == nil {
 			p.push, p.pull = false, false
 		}
 		return nil

@@ -38,7 +38,6 @@ func TestSmallDisk(t *testing.T) {
 		want                      SpaceUsage
 	}{
 		"a small disk":           {90, 10, 100, SpaceUsage{Free: 10, Percent: 90}},
-		"an older node":          {90, 10, 0, SpaceUsage{Free: 10, Percent: 90}},
 		"others fill the disk":   {1, 100, 1000, SpaceUsage{Free: 100, Other: 899, Percent: 90}},
 		"others leave nothing":   {0, 0, 1000, SpaceUsage{Other: 1000, Percent: 100}},
 		"others fill a big disk": {0, 250, 9000, SpaceUsage{Free: 250, Other: 750, Percent: 75}},

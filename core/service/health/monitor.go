@@ -10,7 +10,6 @@ package health
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -275,9 +274,7 @@ func (m *Monitor) collectReports(nodes []membership.NodeStatus) map[rt.NodeID]no
 			return nil
 		}
 		r, err := methodReport.Call(ctx, m.Endpoint, nodes[i].ID, &struct{}{})
-		if errors.Is(err, rpc.ErrUnknownMethod) {
-			r = &nodeReport{} // an older version has no report, and must not block its own upgrade
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		lock.Lock()

@@ -84,7 +84,7 @@ type nodeReport struct {
 	Missing []layout.Prefix `cbor:"6,keyasint,omitempty"`
 	// Recoverable is the subset of Missing with a missing block that another replica may hold.
 	Recoverable []layout.Prefix `cbor:"7,keyasint,omitempty"`
-	// DiskTotal is the total size of the disks in bytes, or 0 if the node runs an older version.
+	// DiskTotal is the total size of the disks in bytes.
 	DiskTotal int64 `cbor:"8,keyasint,omitempty"`
 	// Paths lists the members to which the node has no direct connection.
 	Paths []peerPath `cbor:"20,keyasint,omitempty"`

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 )
@@ -23,17 +22,6 @@ type Warning struct {
 
 // Key returns the warning's identity as one string.
 func (w Warning) Key() string { return w.Kind + "/" + w.Node + "/" + w.Subject }
-
-// UnmarshalJSON also accepts a plain text, which is how nodes of earlier versions report a warning during a
-// rolling upgrade.
-func (w *Warning) UnmarshalJSON(raw []byte) error {
-	*w = Warning{}
-	if len(raw) > 0 && raw[0] == '"' {
-		return json.Unmarshal(raw, &w.Text)
-	}
-	type fields Warning // without this method
-	return json.Unmarshal(raw, (*fields)(w))
-}
 
 // Warnings is a list of warnings.
 type Warnings []Warning

@@ -15,15 +15,11 @@ var ErrWouldNotStart = rpc.RegisterError("restart.would_not_start", errors.New("
 // methodCheck asks a node whether it would start again with its installed program and current configuration.
 var methodCheck = rpc.NewMethod[struct{}, struct{}]("restart.check", rpc.Meta)
 
-// CheckStart asks a node whether it would start again after a restart. A node whose version has no such check is
-// assumed to, so that it does not block its own upgrade.
+// CheckStart asks a node whether it would start again after a restart.
 //
 // Errors: ErrWouldNotStart, RPC errors.
 func (p *Coordinator) CheckStart(ctx context.Context, node rt.NodeID) error {
 	_, err := methodCheck.Call(ctx, p.config.Endpoint, node, &struct{}{})
-	if errors.Is(err, rpc.ErrUnknownMethod) {
-		return nil
-	}
 	return err
 }
 

@@ -24,13 +24,9 @@ func CheckStorageClass(class string) error {
 // SetStorageClass sets the storage class of new objects whose request names no class, or STANDARD. Existing objects
 // keep their class. Concurrent updates are resolved by last writer wins. Cost: two round trips.
 //
-// Errors: ErrInvalidStorageClass; the error of Config.CheckStorageClasses; ErrNoSuchBucket, including when the
-// bucket was recreated; *quorum.Error.
+// Errors: ErrInvalidStorageClass; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetStorageClass(ctx context.Context, b Bucket, class string) error {
 	if err := CheckStorageClass(class); err != nil {
-		return err
-	}
-	if err := s.checkStorageClasses(); err != nil {
 		return err
 	}
 	if class == lifecycle.ClassStandard {

@@ -26,8 +26,8 @@ func (s ImportSource) String() string { return s.Endpoint + "/" + s.Bucket }
 // GoString returns the same as String, to keep the secret out of logs.
 func (s ImportSource) GoString() string { return s.String() }
 
-// SetImportSource sets the remote bucket from which missing objects are read; nil disables read-through. The
-// cluster must have reached membership.LevelReadThrough. Cost and errors are the same as for SetReplication.
+// SetImportSource sets the remote bucket from which missing objects are read; nil disables read-through.
+// Cost and errors are the same as for SetReplication.
 func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSource) error {
 	if from != nil {
 		other := ReplicationTarget{Endpoint: from.Endpoint, Bucket: from.Bucket, Region: from.Region, Key: from.Key,

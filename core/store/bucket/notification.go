@@ -105,8 +105,8 @@ func (s *Store) changeRules(ctx context.Context, b Bucket, list setting[ruleList
 		return err
 	}
 	now := list(&row).Value
-	next, err := now.replace(change(slices.Clone(now.all())), pool)
-	if err != nil || len(now.all())+len(next.Rules) == 0 {
+	next, err := now.replace(change(slices.Clone(now.Rules)), pool)
+	if err != nil || len(now.Rules)+len(next.Rules) == 0 {
 		return err
 	}
 	if err := global.Write(ctx, s.global, s.rows.buckets, b.Name, list.delta(row, stamp, next)); err != nil {
@@ -133,7 +133,7 @@ func (s *Store) SyncNotificationFeeds(ctx context.Context, b Bucket) error {
 		return err
 	}
 	enabled &^= Replicator
-	used := feedsOf(row.PrivateWebhooks.Value.all()) | feedsOf(row.NotificationRules.Value.all())
+	used := feedsOf(row.PrivateWebhooks.Value.Rules) | feedsOf(row.NotificationRules.Value.Rules)
 	if enabled|used == 0 {
 		return nil
 	}

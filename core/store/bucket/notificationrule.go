@@ -86,30 +86,10 @@ func (n NotificationRule) validate() error {
 
 // ruleList is the stored form of either a bucket's private webhooks or its S3 notification configuration.
 type ruleList struct {
-	Rules []NotificationRule `cbor:"6,keyasint,omitempty"`
+	Rules []NotificationRule `cbor:"1,keyasint,omitempty"`
 	// LastFeed is the feed that was assigned last. The changes of a removed destination stay in its feed for some
 	// days, so feeds are assigned in rotation to keep them from the next destination.
-	LastFeed ChangeConsumers `cbor:"7,keyasint,omitempty"`
-
-	// The remaining fields hold the only webhook of a row that was written before buckets could have several.
-	URL    string   `cbor:"1,keyasint,omitempty"`
-	Events []string `cbor:"2,keyasint,omitempty"`
-	Prefix string   `cbor:"3,keyasint,omitempty"`
-	Suffix string   `cbor:"4,keyasint,omitempty"`
-	Secret string   `cbor:"5,keyasint,omitempty"`
-}
-
-// all returns the rules, which the caller must not modify.
-func (l ruleList) all() []NotificationRule {
-	if l.URL == "" {
-		return l.Rules
-	}
-	n := NotificationRule{URL: l.URL, Events: l.Events, Prefix: l.Prefix, Suffix: l.Suffix, Secret: l.Secret,
-		Feed: Notifier}
-	if n.Matches(EventDeleted, l.Prefix+l.Suffix) { // expiration used to be reported as a deletion
-		n.Events = append(slices.Clone(l.Events), expirationEvents)
-	}
-	return []NotificationRule{n}
+	LastFeed ChangeConsumers `cbor:"2,keyasint,omitempty"`
 }
 
 // replace returns the list with other rules. A destination keeps its feed, and a new one gets the next unused
@@ -119,7 +99,7 @@ func (l ruleList) all() []NotificationRule {
 func (l ruleList) replace(rules []NotificationRule, pool ChangeConsumers) (ruleList, error) {
 	next := ruleList{LastFeed: l.LastFeed}
 	for _, n := range rules {
-		known := slices.Concat(l.all(), next.Rules)
+		known := slices.Concat(l.Rules, next.Rules)
 		i := slices.IndexFunc(known, func(o NotificationRule) bool { return o.Destination() == n.Destination() })
 		if i >= 0 {
 			n.Feed = known[i].Feed

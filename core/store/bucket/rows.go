@@ -117,7 +117,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		PublicAccessBlock: b.PublicAccessBlock.Value, OfflineReads: b.OfflineReads.Value,
 		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
-		PrivateWebhooks: b.PrivateWebhooks.Value.all(), NotificationRules: b.NotificationRules.Value.all(),
+		PrivateWebhooks: b.PrivateWebhooks.Value.Rules, NotificationRules: b.NotificationRules.Value.Rules,
 		Replication: b.Replication.Value, Source: b.Source.Value}
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value

@@ -30,11 +30,8 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
-	Cluster   identity.FeatureGate
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
-	// CheckStorageClasses fails while some nodes would drop default storage classes and lifecycle transitions.
-	CheckStorageClasses func() error
 }
 
 // Store is a node's interface to buckets and grants. It includes the identity store, because every endpoint needs
@@ -55,8 +52,6 @@ type Store struct {
 	running    runningRequests
 	accepted   acceptedNames
 	buckets    *global.RowCache[bucketRow]
-
-	checkStorageClasses func() error
 }
 
 // New returns the node's bucket store.
@@ -68,9 +63,8 @@ func New(c Config) *Store {
 		policies: global.NewPolicyCache(c.Env)}
 	s.accepted = acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}
 	c.Registers.OnAccept(s.accepted.addRegister)
-	s.checkStorageClasses = c.CheckStorageClasses
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
-		Clock: c.Clock, Cluster: c.Cluster, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets})
+		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")
@@ -313,11 +307,6 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 	if len(rules) > 0 {
 		if err := rules.CheckAndAssignIDs(); err != nil {
 			return err
-		}
-	}
-	if rules.HasTransitions() {
-		if err := s.checkStorageClasses(); err != nil {
-			return fmt.Errorf("%w: transitions: %w", lifecycle.ErrInvalid, err)
 		}
 	}
 	return lifecycleSetting.set(ctx, s, b, rules)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
@@ -125,16 +124,11 @@ func errMissing(id KeyID) error {
 	return fmt.Errorf("access key %.40q: %w", id, ErrNoSuchKey)
 }
 
-// requireIdentityLevel returns an error while some node may not know users, limits and sessions.
-func (s *Store) requireIdentityLevel() error {
-	return s.cluster.RequireFeatureLevel(membership.LevelIdentity)
-}
-
 // CreateIdentity creates the user, role or group k.ID for an operator, who may also take the name of a deleted
 // user or of an access key. The secret is generated, unless k has one.
 //
 // Errors: ErrIdentityExists, ErrInvalidKey, ErrTooMany, ErrNoSuchKey for an unknown group, ErrNoSuchProvider,
-// policy.ErrMalformed, membership.ErrUpgradeUnfinished; *quorum.Error.
+// policy.ErrMalformed; *quorum.Error.
 func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.Secret == "" && k.Kind() != KindGroup {
 		k.Secret = NewSecret(s.env)
@@ -142,7 +136,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if k.ID.Kind() == KindAccessKey {
 		return k, fmt.Errorf("%.70q: %w: want user/NAME, role/NAME or group/NAME", k.ID, ErrInvalidKey)
 	}
-	if err := errors.Join(k.validateIdentity(), s.requireIdentityLevel()); err != nil {
+	if err := k.validateIdentity(); err != nil {
 		return k, err
 	}
 	row, stamp, err := s.readKeyForChange(ctx, k.ID)
@@ -194,7 +188,7 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	k.Policy, k.Groups, k.Trust, k.Scope, k.Disabled = want.Policy, want.Groups, want.Trust, want.Scope, want.Disabled
 	k.CreateBuckets, k.EnableObjectLock, k.SetDates = want.CreateBuckets, want.EnableObjectLock, want.SetDates
 	k.QuotaBytes = want.QuotaBytes
-	if err := errors.Join(k.validateIdentity(), s.requireIdentityLevel()); err != nil {
+	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {

@@ -296,9 +296,6 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if k.Share != nil {
 		err = errors.Join(err, s.checkBucketName(k.Share.Bucket))
 	}
-	if err == nil && k.needsIdentityLevel() {
-		err = s.requireIdentityLevel()
-	}
 	if err != nil {
 		return k, err
 	}
@@ -498,7 +495,7 @@ func (s *Store) KeyName(id KeyID) string {
 	return k.Name
 }
 
-// SetQuotaBytes sets Key.QuotaBytes. Unlike UpdateIdentity, it works at every feature level.
+// SetQuotaBytes sets Key.QuotaBytes.
 //
 // Errors: ErrInvalidKey, ErrNoSuchKey; *quorum.Error.
 func (s *Store) SetQuotaBytes(ctx context.Context, id KeyID, bytes int64) (Key, error) {

@@ -98,9 +98,9 @@ func isIssuerURL(issuer string) bool {
 
 // PutProvider adds a provider, or replaces the one with the same issuer. It does not check the JWKS.
 //
-// Errors: ErrInvalidProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
+// Errors: ErrInvalidProvider; *quorum.Error.
 func (s *Store) PutProvider(ctx context.Context, p Provider) error {
-	if err := errors.Join(s.requireIdentityLevel(), s.tables.AwaitLease(ctx)); err != nil {
+	if err := s.tables.AwaitLease(ctx); err != nil {
 		return err
 	}
 	all, err := s.Providers()
@@ -123,9 +123,6 @@ func (s *Store) PutProvider(ctx context.Context, p Provider) error {
 //
 // Errors: ErrNoSuchProvider; *quorum.Error.
 func (s *Store) DeleteProvider(ctx context.Context, issuer string) error {
-	if err := s.requireIdentityLevel(); err != nil {
-		return err
-	}
 	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.providers, "provider", issuer)
 	if err != nil {
 		return err

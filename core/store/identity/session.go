@@ -135,11 +135,8 @@ func (s *Session) suits(kind Kind) bool {
 // IssueSession returns temporary credentials for an access key, a user or a role. It writes nothing and sends
 // no message. For the access key of a user, k must come from Caller.SigningKey.
 //
-// Errors: policy.ErrMalformed, ErrSessionPolicyTooLarge, ErrInvalidSession, membership.ErrUpgradeUnfinished.
+// Errors: policy.ErrMalformed, ErrSessionPolicyTooLarge, ErrInvalidSession.
 func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
-	if err := s.requireIdentityLevel(); err != nil {
-		return Credentials{}, err
-	}
 	var err error
 	if session.Policy, err = compactSessionPolicy(session.Policy); err != nil {
 		return Credentials{}, err

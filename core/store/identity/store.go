@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
@@ -45,12 +44,6 @@ func RegisterTables(r *replica.Registry) *Tables {
 	}
 }
 
-// FeatureGate reports which features all nodes of the cluster support. *membership.Cluster implements it.
-type FeatureGate interface {
-	// RequireFeatureLevel returns an error if the cluster's feature level is below the given level.
-	RequireFeatureLevel(membership.FeatureLevel) error
-}
-
 // Config holds the dependencies of a Store. All fields are required.
 type Config struct {
 	Env       rt.Env // its wall clock determines the expiry of keys and tokens
@@ -58,7 +51,6 @@ type Config struct {
 	Rows      *Tables
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
-	Cluster   FeatureGate
 	// CheckBucketName validates the bucket of a share link.
 	CheckBucketName func(name string) error
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
@@ -74,7 +66,6 @@ type Store struct {
 	rows      *Tables
 	registers *paxos.Registers
 	clock     *hlc.Clock
-	cluster   FeatureGate
 	keys      *global.RowCache[keyRow]
 	providers *global.RowCache[providerRow]
 	policies  *global.PolicyCache
@@ -87,7 +78,7 @@ type Store struct {
 // New returns the node's identity store.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, global: global.NewClient(c.Env, c.Tables, c.Clock), rows: c.Rows,
-		registers: c.Registers, clock: c.Clock, cluster: c.Cluster,
+		registers: c.Registers, clock: c.Clock,
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env),
 		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets}

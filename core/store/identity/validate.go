@@ -35,11 +35,6 @@ func (e invalidError) Error() string { return string(e) }
 // Unwrap returns ErrInvalidKey.
 func (invalidError) Unwrap() error { return ErrInvalidKey }
 
-// needsIdentityLevel reports whether an access key has a field that nodes below membership.LevelIdentity ignore.
-func (k Key) needsIdentityLevel() bool {
-	return k.Parent != "" || k.Limit != "" || k.Share != nil || k.Policy != "" || len(k.Groups) > 0 || k.Disabled
-}
-
 // validateIdentity checks that the fields of k suit its kind, and reports all violations together.
 func (k Key) validateIdentity() error {
 	var faults []error

@@ -44,12 +44,11 @@ type SpeculativeCommit struct {
 // isConfirmedRead reports whether the write depends on a speculative read that has been confirmed.
 func (c *SpeculativeCommit) isConfirmedRead() bool { return c.read != nil && c.Ready.Done() }
 
-// speculativeRequest is a write with its preconditions. It uses a separate RPC method so that older nodes
-// reject it; they would ignore an unknown field in writeRequest and apply the rows immediately.
+// speculativeRequest is a write with its preconditions.
 type speculativeRequest struct {
 	Write         writeRequest `cbor:"1,keyasint"`
 	Preconditions []byte       `cbor:"2,keyasint"`
-	// Read, if not nil, replaces Preconditions. A node that does not know it rejects the empty Preconditions.
+	// Read, if not nil, replaces Preconditions.
 	Read *readCheck `cbor:"3,keyasint,omitempty"`
 }
 

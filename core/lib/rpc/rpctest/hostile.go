@@ -41,7 +41,7 @@ type protocolViolation struct {
 }
 
 func protocolViolations() []protocolViolation {
-	ok := rawHello(1, 1, 1<<20)
+	ok := rawHello(rpc.VersionLowest, rpc.VersionHighest, 1<<20)
 	call := func(flags byte, size uint32, part []byte) []byte {
 		return rawFrame(2, flags, 1, rawRequest("rpctest.bulk", size, part))
 	}
@@ -54,9 +54,10 @@ func protocolViolations() []protocolViolation {
 	}
 	return []protocolViolation{
 		{"not a hello", [][]byte{[]byte("GET / HTTP/1.1\r\nHost: granary\r\n\r\n")}},
+		{"an earlier protocol only", [][]byte{rawHello(1, rpc.VersionLowest-1, 1<<20)}},
 		{"a later protocol only", [][]byte{rawHello(7, 9, 1<<20)}},
 		{"an inverted version range", [][]byte{rawHello(2, 1, 1<<20)}},
-		{"no window", [][]byte{rawHello(1, 1, 0)}},
+		{"no window", [][]byte{rawHello(rpc.VersionLowest, rpc.VersionHighest, 0)}},
 		{"two hellos", [][]byte{ok, ok}},
 		{"an unknown frame", [][]byte{ok, rawFrame(99, 0, 1, nil)}},
 		{"a frame too long", [][]byte{ok, {4, 0, 1, 0, 1, 0, 0, 0, 1}}},
@@ -95,7 +96,7 @@ func FuzzSeeds() (all [][]byte) {
 			all = append(all, whole)
 		}
 	}
-	return append(all, slices.Concat(rawHello(1, 1, 1<<20),
+	return append(all, slices.Concat(rawHello(rpc.VersionLowest, rpc.VersionHighest, 1<<20),
 		rawFrame(2, 0, 1, rawRequest("rpctest.echo", 1, nil)), rawFrame(4, 1, 1, []byte{0xa0}),
 		rawFrame(2, 2, 2, rawRequest("rpctest.bulk", 1, []byte{0xa0})), rawFrame(4, 0, 2, []byte("body")),
 		rawFrame(5, 0, 2, []byte{0, 0, 0, 1}), rawFrame(6, 0, 2, []byte{1, 'x'})))
