@@ -84,9 +84,12 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 //
 // The node must be stopped, or at least must not write during the check.
 //
-// Errors: context errors, and failure to list a disk. The report then holds the faults found so far.
+// Errors: ErrFormat, context errors, and failure to list a disk. The report then holds the faults found so far.
 // Cost: several reads of the whole store, plus a read of all blocks if Content is set.
 func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
+	if _, err := ReadStoreFormat(s.KV, membership.LevelMax); errors.Is(err, ErrFormat) {
+		return &CheckReport{}, err
+	}
 	report := &CheckReport{}
 	rows := registerTables()
 	s.checkRecords(report)
@@ -149,6 +152,9 @@ func checkRecord(key, value []byte) (known bool, err error) {
 		if err == nil && (len(id.ID) != 16 || id.Boot == 0 && !id.NeedsBlockCheck) {
 			err = errors.New("the store ID is missing, or the store was never started")
 		}
+		return true, err
+	case bytes.Equal(key, keyStoreFormat):
+		_, err = codec.Load[StoreFormat](value, kindStoreFormat)
 		return true, err
 	case bytes.Equal(key, keyCommits):
 		if len(value) != 8 {

@@ -106,6 +106,9 @@ type Config struct {
 	// Program is the version and feature level of this node. The level is membership.LevelMax except in
 	// simulations.
 	Program membership.BuildInfo
+	// RecordLevel, if not nil, durably records a higher feature level outside KV, before the node stores anything of
+	// that level.
+	RecordLevel func(membership.FeatureLevel) error
 	// Encrypted is set if KV and Disk encrypt data at rest.
 	Encrypted bool
 	Rates     *limit.ClientRateLimiter // per-client rate limits; nil means no limit
@@ -184,20 +187,27 @@ type Node struct {
 	k2vConfig  k2vapi.Config
 	web        *web.Handler
 	storeID    storeIdentity
+
+	format      StoreFormat // after Open, only raiseStoreLevel uses it
+	recordLevel func(membership.FeatureLevel) error
 }
 
 // Open loads a node's state and assembles its components. It opens no connections and starts no task that
 // contacts other nodes.
 //
-// Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt.
+// Errors: errors from the store; codec.ErrCorrupt if one of the node's own records is corrupt; ErrFormat,
+// in which case nothing was written.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{env: c.Env, kv: &commitCountingStore{Store: c.KV}, onRollback: c.OnRollback,
-		group: rt.NewGroup(c.Env, c.Env.Background())}
+		group: rt.NewGroup(c.Env, c.Env.Background()), recordLevel: c.RecordLevel}
 	if n.onRollback == nil {
 		n.onRollback = func(error) {}
 	}
 	var ceiling hlc.Stamp
 	err := c.KV.View(func(r kv.Reader) (err error) {
+		if n.format, err = ReadStoreFormat(r, c.Program.Level); err != nil {
+			return err
+		}
 		if raw := r.Get(keyClockCeiling); len(raw) == 8 {
 			ceiling = hlc.Stamp(binary.BigEndian.Uint64(raw))
 		}
@@ -222,7 +232,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		Group: n.group, Identity: c.Identity,
 		Self:    membership.MemberInfo{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
 		StoreID: n.storeID.ID, Incarnation: n.currentIncarnation, BaseSeq: n.storeID.Base, UncountedStore: c.KV,
-		OnRollback: n.handleRollback, Program: c.Program, StoredBytes: n.storedBytes})
+		OnRollback: n.handleRollback, Program: c.Program, StoredBytes: n.storedBytes, RecordLevel: n.raiseStoreLevel})
 	if err != nil {
 		return nil, err
 	}
@@ -360,13 +370,16 @@ func (n *Node) incrementBootCount(ctx context.Context) error {
 	return n.saveStoreIdentity(ctx)
 }
 
-// saveStoreIdentity persists the store's identity, and marks the store as unverified until peers confirm that
-// it was not rolled back.
+// saveStoreIdentity persists the store's identity and format, and marks the store as unverified until peers
+// confirm that it was not rolled back.
 func (n *Node) saveStoreIdentity(ctx context.Context) error {
 	err := n.kv.Store.Update(ctx, func(w kv.Writer) error {
 		trusted, err := membership.MarkUnverified(w, n.env.Self())
 		if trusted {
 			n.storeID.Base = readCommitCount(w)
+		}
+		if err == nil {
+			err = n.format.put(w)
 		}
 		if err != nil {
 			return err

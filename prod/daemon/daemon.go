@@ -179,6 +179,9 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.openStores(); err != nil {
 		return err
 	}
+	if err := d.dir.admitStore(d.kv); err != nil {
+		return err
+	}
 	d.probes = d.newDiskProbes()
 	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
 		return err
@@ -204,6 +207,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
+		RecordLevel:  d.dir.raiseLevel,
 		SlowRequest:  c.Log.SlowRequest,
 		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
 		OnRollback:   func(err error) { d.failed <- err }})

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"granary/core/node"
 	"granary/prod/config"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
@@ -20,7 +21,7 @@ import (
 // Errors from opening a data directory, for use with errors.Is.
 var (
 	ErrInUse            = errors.New("data directory is in use")
-	ErrFormat           = errors.New("unsupported data directory format")
+	ErrFormat           = node.ErrFormat
 	ErrNotDataDir       = errors.New("not a data directory")
 	ErrWrongDataDirKind = errors.New("wrong kind of data directory")
 	ErrWrongOwner       = errors.New("data directory is owned by another user")
@@ -49,27 +50,6 @@ const (
 	// snapshotsName is a subdirectory.
 	snapshotsName = "snapshots"
 )
-
-// The format number changes whenever the data directory becomes incompatible with earlier programs:
-//
-//   - Format 2 stores payloads and block lists under their object's key.
-//   - Format 3 records when block references were deleted.
-//   - Format 4 merges both kinds of content into one table and adds a shard number to keys.
-//   - Format 5 adds a tombstone index.
-//   - Format 6 uses that index for garbage collection.
-//   - Format 7 has nodes sign the records that their peers keep about their stores.
-//   - Format 8 adds the write-ahead log of the metadata store.
-//   - Format 9 adds a checksum of the key to each metadata value, and row sizes to the digests.
-//   - Format 10 moves large metadata values to value files.
-const (
-	formatHeader  = "granary data folder\n"
-	formatVersion = "format 10\n"
-)
-
-// lastCompatibleCommit maps each older format to the last commit that can read it.
-var lastCompatibleCommit = map[string]string{"format 3": "c0d6b13", "format 4": "825af84",
-	"format 5": "93526c4", "format 6": "92c75b4", "format 7": "1859bc2", "format 8": "16453e77",
-	"format 9": "ba3892cf"}
 
 // dataDir is a data directory locked by this process.
 type dataDir struct {
@@ -108,7 +88,7 @@ func acquireDataDir(path, kind string) (*dataDir, error) {
 		return nil, err
 	}
 	if have, err = readDataDirKind(path); err == nil && have == "" { // check again while holding the lock
-		have, err = kind, f.writeFormat(kind)
+		have, err = kind, formatFile{StoreFormat: node.InitialFormat(), kind: kind}.write(path)
 	}
 	if err == nil {
 		err = checkDataDirKind(have, kind)
@@ -118,10 +98,6 @@ func acquireDataDir(path, kind string) (*dataDir, error) {
 		return nil, err
 	}
 	return f, nil
-}
-
-func (f *dataDir) writeFormat(kind string) error {
-	return writeDurable(f.filePath(formatName), formatHeader+formatVersion+"kind "+kind+"\n")
 }
 
 // lockExistingDataDir locks an existing data directory of any kind. It modifies only the lock file.
@@ -143,6 +119,9 @@ func lockExistingDataDir(c config.Config) (*dataDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", path, err)
 	}
+	if _, err := readFormatFile(path); err != nil { // the last holder of the lock may have raised the level
+		return nil, errors.Join(err, f.close())
+	}
 	if err := f.loadDataKeyReadOnly(c.Encryption); err != nil {
 		return nil, errors.Join(err, f.close())
 	}
@@ -159,37 +138,6 @@ func checkDataDirKind(have, want string) error {
 	}
 	return fmt.Errorf("%w: it belongs to a cluster node; start it without --dev, or choose another directory "+
 		"with --data", ErrWrongDataDirKind)
-}
-
-// readDataDirKind returns the kind of a data directory, or "" if it has no FORMAT file.
-func readDataDirKind(path string) (kind string, err error) {
-	raw, err := os.ReadFile(filepath.Join(path, formatName))
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	rest, ok := strings.CutPrefix(string(raw), formatHeader)
-	if !ok {
-		return "", fmt.Errorf("%w: the %s file was not written by granary: %.60q", ErrFormat, formatName, raw)
-	}
-	if rest, ok = strings.CutPrefix(rest, formatVersion); !ok {
-		line, _, _ := strings.Cut(rest, "\n")
-		reader := "the version of granary that wrote it"
-		if commit := lastCompatibleCommit[line]; commit != "" {
-			reader = "granary at commit " + commit + ", the last one that can read it"
-		}
-		return "", fmt.Errorf("%w: found %.40q, but this version supports %q: use %s", ErrFormat, line,
-			strings.TrimSpace(formatVersion), reader)
-	}
-	switch rest {
-	case "kind " + kindNode + "\n":
-		return kindNode, nil
-	case "kind " + kindDev + "\n":
-		return kindDev, nil
-	}
-	return "", fmt.Errorf("%w: corrupt FORMAT file: %.60q", ErrFormat, raw)
 }
 
 // checkNoUnrelatedFiles rejects a directory without a FORMAT file if it contains files other than those that may exist

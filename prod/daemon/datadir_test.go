@@ -9,7 +9,7 @@ import (
 
 // TestDataDirValidation checks which directories are accepted, and that a rejected directory is not modified.
 func TestDataDirValidation(t *testing.T) {
-	const head = formatHeader + formatVersion
+	const head = formatHeader + "format 11\nlevel 1\n"
 	for name, c := range map[string]struct {
 		files map[string]string // nil: no folder
 		kind  string
@@ -25,10 +25,13 @@ func TestDataDirValidation(t *testing.T) {
 		"dev":                {map[string]string{formatName: head + "kind dev\n"}, kindDev, nil},
 		"a cluster from dev": {map[string]string{formatName: head + "kind dev\n"}, kindNode, ErrWrongDataDirKind},
 		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, kindDev, ErrWrongDataDirKind},
-		"older": {map[string]string{formatName: formatHeader + "format 1\nkind node\n"},
+		"older": {map[string]string{formatName: formatHeader + "format 10\nkind node\n"},
 			kindNode, ErrFormat},
 		"newer": {map[string]string{formatName: formatHeader + "format 999\nkind node\n"},
 			kindNode, ErrFormat},
+		"no level": {map[string]string{formatName: formatHeader + "format 11\nkind node\n"},
+			kindNode, ErrFormat},
+		"two levels":          {map[string]string{formatName: head + "kind node\nlevel 1\n"}, kindNode, ErrFormat},
 		"damaged":             {map[string]string{formatName: head + "kind no"}, kindNode, ErrFormat},
 		"another's FORMAT":    {map[string]string{formatName: "1\n"}, kindNode, ErrFormat},
 		"empty FORMAT":        {map[string]string{formatName: ""}, kindNode, ErrFormat},
@@ -110,17 +113,16 @@ func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 
 //fuzz:others
 func FuzzFormat(f *testing.F) {
-	f.Add(formatHeader + formatVersion + "kind dev\n")
+	f.Add(formatHeader + "format 11\nkind dev\nlevel 1\n")
+	f.Add(formatHeader + "level 1\nshape round\nformat 11\nkind node\n")
 	f.Add(formatHeader + "format 3\n")
-	f.Add(formatHeader + formatVersion)
-	path := f.TempDir()
 	f.Fuzz(func(t *testing.T, text string) {
-		if err := os.WriteFile(filepath.Join(path, formatName), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
+		file, err := parseFormatFile(text)
+		if err != nil {
+			return
 		}
-		kind, err := readDataDirKind(path)
-		if err == nil && text != formatHeader+formatVersion+"kind "+kind+"\n" {
-			t.Fatalf("%q was read as kind %q", text, kind)
+		if again, err := parseFormatFile(file.encode()); again != file || err != nil {
+			t.Fatalf("%q was read as %+v, and after rewriting as %+v, %v", text, file, again, err)
 		}
 	})
 }

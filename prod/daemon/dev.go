@@ -44,7 +44,9 @@ func IsDevDataDir(data string) bool {
 
 // ConvertDevDataDir permanently converts the data directory of a store started with Options.FromDev into a cluster
 // node's.
-func ConvertDevDataDir(data string) error { return (&dataDir{path: data}).writeFormat(kindNode) }
+func ConvertDevDataDir(data string) error {
+	return updateFormatFile(data, func(f *formatFile) { f.kind = kindNode })
+}
 
 // LoadDevCredentials reads the credentials of the --dev store in a data directory.
 //
@@ -94,9 +96,6 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 		}
 	}
 	n.Clock().Confirm(n.Clock().Corrected()) // a --dev store is off most of the time, and has no operator to ask
-	if _, err := n.Cluster().FinishUpgrade(ctx); err != nil {
-		return err
-	}
 	id := identity.KeyID(c.KeyID)
 	have, err := n.Buckets().Key(ctx, id)
 	if errors.Is(err, identity.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {

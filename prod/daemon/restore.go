@@ -83,7 +83,9 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 	if err != nil {
 		return result, err
 	}
-	result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk)
+	if err = f.admitStore(store); err == nil {
+		result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk)
+	}
 	if err = errors.Join(err, store.Close()); err != nil {
 		return result, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -58,6 +59,9 @@ type Config struct {
 	Self     MemberInfo   // this node's address and name
 	// Program describes the running build. The RPC endpoint must announce its feature level.
 	Program BuildInfo
+	// RecordLevel, if not nil, durably locks out the programs that do not support a level. It is called before the
+	// node stores or sends anything of that level. Calls are not concurrent, and may be repeated.
+	RecordLevel func(FeatureLevel) error
 	// StoredBytes returns the total size of the objects on this node. If it is nil, the node is assumed to
 	// hold none.
 	StoredBytes func() (uint64, error)
@@ -90,6 +94,8 @@ type Cluster struct {
 	storedBytes func() (uint64, error)
 	endpoint    *rpc.Endpoint
 	agreement   Consensus
+	recordLevel func(FeatureLevel) error
+	level       atomic.Uint32 // copy of doc.Level
 
 	joinMu      *rt.Mutex     // held by Bootstrap and JoinWith
 	applyMu     *rt.Mutex     // held by applyVersion
@@ -134,8 +140,8 @@ type Cluster struct {
 func Open(c Config) (*Cluster, error) {
 	cl := &Cluster{env: c.Env, store: c.Store, clock: c.Clock, group: c.Group, identity: c.Identity,
 		self: c.Self, storeID: c.StoreID, program: c.Program, storedBytes: c.StoredBytes,
-		versions: map[rt.NodeID]string{},
-		joinMu:   rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
+		versions: map[rt.NodeID]string{}, recordLevel: c.RecordLevel,
+		joinMu: rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
 		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),
 		lock: c.Env.NewLock(), tokens: map[rt.NodeID]issuedToken{}, joining: map[rt.NodeID]rpc.Route{},
 		stragglerSince: map[rt.NodeID]time.Duration{}, unreachableSince: map[rt.NodeID]time.Duration{},
@@ -161,9 +167,10 @@ func Open(c Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cl.doc.checkFeatureLevel(c.Program.Level); err != nil {
+	if err := cl.doc.Level.CheckSupport(c.Program.Level); err != nil {
 		return nil, err
 	}
+	cl.level.Store(uint32(cl.doc.Level))
 	cl.cache = deriveState(cl.doc, encodeDocument(cl.doc), &derivedState{})
 	cl.removals, cl.claims = newRemovalNotices(cl.doc), map[rt.NodeID]unconfirmedClaims{}
 	cl.introduced = map[rt.NodeID]newMemberCount{}
@@ -187,9 +194,10 @@ func (c *Cluster) rewriteStaleGuard(stored migration.Guard) error {
 	return nil
 }
 
-// RPCHooks returns the routing, authorization and layout callbacks for the RPC endpoint.
+// RPCHooks returns the routing, authorization, layout and feature level callbacks for the RPC endpoint.
 func (c *Cluster) RPCHooks() rpc.Hooks {
-	return rpc.Hooks{Route: c.routeTo, Permit: c.permitCall, Layout: c.LayoutNumber, OnLayout: c.onNewerLayout}
+	return rpc.Hooks{Route: c.routeTo, Permit: c.permitCall, Layout: c.LayoutNumber, OnLayout: c.onNewerLayout,
+		Level: func() uint16 { return uint16(c.FeatureLevel()) }, OnLevel: c.adoptPeerLevel}
 }
 
 // Start registers the cluster's RPC handlers and starts gossip. agree is used to decide new layout versions.
@@ -346,6 +354,11 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	if form.digest == cache.digest {
 		return false, nil
 	}
+	if after.Level > before.Level {
+		if err := c.prepareLevel(after.Level); err != nil {
+			return false, err
+		}
+	}
 
 	// Retirement is derived from the nodes' progress. Recording it makes it permanent, even if a node later
 	// loses its store and with it that progress.
@@ -378,6 +391,7 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 
 	// Publish the document only now that it is durable. Peers rely on the fences that it announces, so a
 	// crash must not take them back.
+	c.level.Store(uint32(after.Level))
 	c.lock.Lock()
 	c.doc, c.cache = after, next
 	onChange := c.onChange

@@ -29,9 +29,8 @@ const (
 // except the feature level, because its join token authenticated the admitting member and there is no data to
 // harm yet.
 func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
-	if theirs.Level > ours.Level && (theirs.Level > c.program.Level ||
-		len(c.membersBelowLevel(ours, theirs.Level)) > 0) {
-		theirs.Level = ours.Level
+	if len(ours.ID) > 0 {
+		theirs.Level = ours.Level // a member learns the level only through adoptPeerLevel
 	}
 	if ours.Layout == nil {
 		return theirs

@@ -239,7 +239,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 		return nil, refused
 	}
 	level, _ := c.endpoint.FeatureLevel(from)
-	if err := c.currentDocument().checkFeatureLevel(FeatureLevel(level)); err != nil {
+	if err := c.FeatureLevel().CheckSupport(FeatureLevel(level)); err != nil {
 		return nil, err
 	}
 	if err := c.consumeJoinToken(ctx, from); err != nil {

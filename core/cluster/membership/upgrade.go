@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"unicode"
@@ -18,7 +19,7 @@ import (
 // until then.
 //
 // Source: etcd's cluster version and Kafka's feature levels (KIP-584).
-type FeatureLevel uint32
+type FeatureLevel uint16
 
 // Every change that an older program would refuse or misread gets a new level, and the code that writes or sends it
 // calls RequireFeatureLevel. See "Add a feature level" in CONTRIBUTING.md.
@@ -44,27 +45,59 @@ var (
 	ErrMixedVersions     = errors.New("all nodes must be reachable and run the new version")
 )
 
-// checkFeatureLevel returns ErrOldVersion if a program with the given level does not support the cluster's feature
-// level.
-func (d document) checkFeatureLevel(level FeatureLevel) error {
-	if level >= d.Level {
+// CheckSupport returns ErrOldVersion if a program whose highest level is supported cannot work at level l.
+func (l FeatureLevel) CheckSupport(supported FeatureLevel) error {
+	if supported >= l {
 		return nil
 	}
-	return fmt.Errorf("%w: it supports feature level %d, and the cluster has %d: install the version of "+
-		"the other nodes", ErrOldVersion, level, d.Level)
+	return fmt.Errorf("%w: it supports feature level %d, and the cluster has %d: install the version with which "+
+		"the upgrade was finished, or a later one", ErrOldVersion, supported, l)
 }
 
-// RequireFeatureLevel returns an error if the cluster's feature level is below level.
+// FeatureLevel returns the cluster's feature level, or 0 if this node belongs to no cluster. It takes no lock, so
+// it may be called inside a transaction.
+func (c *Cluster) FeatureLevel() FeatureLevel { return FeatureLevel(c.level.Load()) }
+
+// RequireFeatureLevel returns an error if the cluster's feature level is below level. Once it has succeeded, the
+// formats of that level may be stored and sent.
 //
 // Errors: ErrUpgradeUnfinished.
 func (c *Cluster) RequireFeatureLevel(level FeatureLevel) error {
-	return c.currentDocument().requireLevel(level)
+	if have := c.FeatureLevel(); have < level {
+		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d", ErrUpgradeUnfinished, level, have)
+	}
+	return nil
 }
 
-func (d document) requireLevel(level FeatureLevel) error {
-	if d.Level < level {
-		return fmt.Errorf("%w: this needs feature level %d, and the cluster has %d", ErrUpgradeUnfinished, level,
-			d.Level)
+// adoptPeerLevel durably raises this node's feature level to the one in a peer's message. The message may contain
+// data of that level, so it is processed only if adoptPeerLevel succeeds (invariant 10).
+func (c *Cluster) adoptPeerLevel(from rt.NodeID, announced uint16) error {
+	level := FeatureLevel(announced)
+	err := level.CheckSupport(c.program.Level)
+
+	// Only the messages of a join are exchanged with a non-member, and the response carries the level itself.
+	if err == nil && c.currentDocument().isMember(from) {
+		err = c.updateDocument(c.env.Background(), func(doc document, _ hlc.Stamp) (document, error) {
+			// One member's word must not lock out the nodes that are still serving with an older program. An
+			// unreachable node does not count, because it may have been upgraded since this node heard from it.
+			older := slices.DeleteFunc(c.membersBelowLevel(doc, level),
+				func(id rt.NodeID) bool { return !c.isReachable(id) })
+			return document{Level: level}, c.upgradeBlockedError("older", older)
+		})
+	}
+	if err != nil {
+		c.env.Warn("refused a peer that uses a higher feature level", "peer", c.Describe(from), "err", err)
+	}
+	return err
+}
+
+// prepareLevel must succeed before a document with a higher feature level is stored.
+func (c *Cluster) prepareLevel(level FeatureLevel) error {
+	if err := level.CheckSupport(c.program.Level); err != nil || c.recordLevel == nil {
+		return err
+	}
+	if err := c.recordLevel(level); err != nil {
+		return fmt.Errorf("record feature level %d: %w", level, err)
 	}
 	return nil
 }
@@ -92,7 +125,7 @@ func (c *Cluster) buildInfoOf(id rt.NodeID) *BuildInfo {
 	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	return &BuildInfo{Version: c.versions[id], Level: FeatureLevel(level)}
+	return &BuildInfo{Version: c.versions[id], Level: FeatureLevel(min(level, math.MaxUint16))}
 }
 
 // activeMembers returns the members that are not marked as lost.
@@ -110,7 +143,7 @@ func (c *Cluster) membersBelowLevel(doc document, level FeatureLevel) []rt.NodeI
 
 // FinishUpgrade raises the cluster's feature level to that of this program and returns it. On success, all
 // members have been notified. Afterwards, older programs can neither start on a store with the new level nor
-// join the cluster. It is idempotent.
+// connect to the cluster. It is idempotent.
 //
 // Errors: ErrNoCluster; ErrMixedVersions, naming the nodes.
 func (c *Cluster) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {

@@ -36,7 +36,7 @@ type Route struct {
 }
 
 // Hooks holds callbacks into the upper layers. They are called frequently from many tasks, and must not
-// block.
+// block, except for OnLevel.
 type Hooks struct {
 	// Route returns the route to a peer; ok is false if the peer is unknown. If Route is nil, all peers are
 	// unknown.
@@ -51,6 +51,13 @@ type Hooks struct {
 	Layout func() uint64
 	// OnLayout, if not nil, is called when a received message has a layout version other than Layout's.
 	OnLayout func(from rt.NodeID, version uint64)
+	// Level returns the feature level to include in every message. If nil, the level is 0. A peer that does not
+	// support it fails the handshake.
+	Level func() uint16
+	// OnLevel, if not nil, is called before a message with a higher level than Level's is processed. The
+	// connection stalls until it returns, so it may wait for the disk, but not for a peer. An error closes the
+	// connection.
+	OnLevel func(from rt.NodeID, level uint16) error
 	// Piggyback, if not nil, returns up to PiggybackMax bytes to attach to each ping and pong on Meta
 	// connections. answer is true for a pong. It must not block.
 	Piggyback func(answer bool) []byte
@@ -69,7 +76,7 @@ const PiggybackMax = 256
 type Config struct {
 	// Clock provides the timestamp of every message. It is required.
 	Clock Clock
-	// Feature is the feature level announced to peers.
+	// Feature is the highest feature level that this node supports, which it announces to peers.
 	Feature uint32
 
 	// MetaWindowBytes and BulkWindowBytes bound the data that one stream buffers at the receiver.

@@ -105,10 +105,16 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 		return fmt.Errorf("%w: this node supports %d to %d, the peer %d to %d", ErrVersion, mine.lowest, mine.highest,
 			theirs.lowest, theirs.highest)
 	}
-	c.ep.mergeEnvelope(c.peer.id, theirs.envelope)
 	c.ep.lock.Lock()
 	c.peer.feature, c.peer.greeted = theirs.feature, true
 	c.ep.lock.Unlock()
+	if theirs.feature < uint32(mine.envelope.level) {
+		return fmt.Errorf("%w: this node uses feature level %d, and the peer supports only %d", ErrVersion,
+			mine.envelope.level, theirs.feature)
+	}
+	if err := c.ep.mergeEnvelope(c.peer.id, theirs.envelope); err != nil {
+		return err
+	}
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.peerHello, c.ready = theirs, c.closeErr == nil

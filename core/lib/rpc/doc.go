@@ -50,19 +50,22 @@
 //
 //	type  name      stream  payload
 //	1     hello     0       "granary" (7) | lowest (2) | highest (2) | feature (4) | window (4)
-//	                        | timestamp (8) | layout (8) [ | flags: 1 parallel (1) ]
+//	                        | envelope (16) [ | flags: 1 parallel (1) ]
 //	2     request   n       n (1) | method (n) | timeout in µs, 0 for none (8)
-//	                        | timestamp (8) | layout (8) | size (4) | bytes
-//	3     response  n       status (1) | timestamp (8) | layout (8) | size (4) | bytes
+//	                        | envelope (16) | size (4) | bytes
+//	3     response  n       status (1) | envelope (16) | size (4) | bytes
 //	4     data      n       bytes
 //	5     credit    n       additional bytes that may be sent (4)
 //	6     reset     n       n (1) | code (n) | text
-//	7     ping      0       token (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
-//	8     pong      0       token of the ping (8) | timestamp (8) | layout (8) [ | piggyback (1 to 256) ]
+//	7     ping      0       token (8) | envelope (16) [ | piggyback (1 to 256) ]
+//	8     pong      0       token of the ping (8) | envelope (16) [ | piggyback (1 to 256) ]
 //	9     probe     0       send time in ns (8) | sender's uplink rate in bytes/s, 0 for unknown (8)
 //	10    report    0       time of the probe (8) | arrival time in ns (8) | queueing delay in ns (8)
 //	                        | total bytes received from the peer on Bulk connections (8)
 //	11    callback  0       none (see [Endpoint.RequestCallback])
+//
+// An envelope is: timestamp (8) | feature level in use (2) | layout version (6). The feature field of a hello is
+// the highest level that the sender supports.
 //
 // Each side first sends a hello, and sends no other frame until it has read the peer's hello. Both then use
 // the highest version that both support. A longer hello is legal, so that later versions can append fields.

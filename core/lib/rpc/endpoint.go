@@ -114,9 +114,16 @@ func (ep *Endpoint) handlerContext(timeout time.Duration) (context.Context, cont
 	return ep.env.WithTimeout(ep.ctx, timeout)
 }
 
-// currentEnvelope returns this node's timestamp and layout version for an outgoing message.
+// currentEnvelope returns the envelope of an outgoing message.
 func (ep *Endpoint) currentEnvelope() envelope {
-	return envelope{stamp: ep.cfg.Clock.Last(), layout: ep.layoutVersion()}
+	return envelope{stamp: ep.cfg.Clock.Last(), level: ep.levelInUse(), layout: ep.layoutVersion()}
+}
+
+func (ep *Endpoint) levelInUse() uint16 {
+	if ep.hooks.Level == nil {
+		return 0
+	}
+	return ep.hooks.Level()
 }
 
 func (ep *Endpoint) layoutVersion() uint64 {
@@ -126,13 +133,19 @@ func (ep *Endpoint) layoutVersion() uint64 {
 	return ep.hooks.Layout()
 }
 
-// mergeEnvelope merges a received message's timestamp into the clock and reports a differing layout version.
-// It runs before the message is processed.
-func (ep *Endpoint) mergeEnvelope(from rt.NodeID, e envelope) {
+// mergeEnvelope merges a received message's timestamp into the clock, and reports a higher feature level or a
+// differing layout version. It runs before the message is processed, which an error forbids.
+func (ep *Endpoint) mergeEnvelope(from rt.NodeID, e envelope) error {
+	if ep.hooks.OnLevel != nil && e.level > ep.levelInUse() {
+		if err := ep.hooks.OnLevel(from, e.level); err != nil {
+			return err
+		}
+	}
 	ep.cfg.Clock.Merge(e.stamp)
 	if ep.hooks.OnLayout != nil && e.layout != ep.layoutVersion() {
 		ep.hooks.OnLayout(from, e.layout)
 	}
+	return nil
 }
 
 // admitRequest decides whether to accept an inbound request and, if so, reserves memory for it.

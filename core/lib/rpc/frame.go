@@ -141,19 +141,28 @@ type helloPayload struct {
 	parallel        bool // this is a parallel connection
 }
 
-// envelope is the metadata in every message: the sender's clock timestamp and layout version.
+// envelope is the metadata in every message: the sender's clock timestamp, and the feature level and layout
+// version that it uses.
 type envelope struct {
 	stamp  hlc.Stamp
+	level  uint16
 	layout uint64
 }
 
+// The layout version occupies the low 48 bits of a word, below the feature level.
+const (
+	layoutBits = 48
+	layoutMask = 1<<layoutBits - 1
+)
+
 func (e envelope) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(e.stamp))
-	return binary.BigEndian.AppendUint64(b, e.layout)
+	return binary.BigEndian.AppendUint64(b, uint64(e.level)<<layoutBits|e.layout&layoutMask)
 }
 
 func parseEnvelope(b []byte) envelope {
-	return envelope{stamp: hlc.Stamp(binary.BigEndian.Uint64(b)), layout: binary.BigEndian.Uint64(b[8:])}
+	return envelope{stamp: hlc.Stamp(binary.BigEndian.Uint64(b)), level: binary.BigEndian.Uint16(b[8:]),
+		layout: binary.BigEndian.Uint64(b[8:]) & layoutMask}
 }
 
 // newFrame returns a buffer with a blank header and capacity for size bytes of payload.

@@ -188,7 +188,9 @@ func (c *conn) onPing(h frameHeader, b []byte) error {
 	if err != nil {
 		return err
 	}
-	c.ep.mergeEnvelope(c.peer.id, p.envelope)
+	if err := c.ep.mergeEnvelope(c.peer.id, p.envelope); err != nil {
+		return err
+	}
 	if h.kind == kindPong {
 		c.onPong(p)
 		return nil
@@ -207,7 +209,9 @@ func (c *conn) onResponse(h frameHeader, b []byte) error {
 	if err != nil {
 		return err
 	}
-	c.ep.mergeEnvelope(c.peer.id, m.envelope)
+	if err := c.ep.mergeEnvelope(c.peer.id, m.envelope); err != nil {
+		return err
+	}
 	c.lock.Lock()
 	st := c.streams[h.stream]
 	if st == nil {

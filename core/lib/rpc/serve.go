@@ -43,7 +43,9 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 	if err != nil {
 		return err
 	}
-	c.ep.mergeEnvelope(c.peer.id, m.envelope)
+	if err := c.ep.mergeEnvelope(c.peer.id, m.envelope); err != nil {
+		return err
+	}
 	status := c.ep.admitRequest(c.peer, st, m.method)
 	c.lock.Lock()
 	if h.stream <= c.lastStreamID {
