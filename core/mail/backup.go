@@ -205,7 +205,7 @@ func (b *bucketClient) readStoredProfile(ctx context.Context) (p profile, stored
 	} else if firstLiveValue(found[0]...) == nil {
 		return p, nil, fmt.Errorf("%w: the bucket %s holds no mail account", ErrNoUser, b.name)
 	}
-	p, err = decodeUnencrypted[profile](firstLiveValue(found[0]...), kindProfile)
+	p, err = decodeProfile(firstLiveValue(found[0]...))
 	return p, found[0], err
 }
 

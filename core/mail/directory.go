@@ -183,7 +183,8 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 		return "", err
 	}
 	u := s.userByBucket(DirectoryBucket + "-" + hex.EncodeToString(s.env.Secret(8)))
-	p := &profile{Address: name, Quota: quota, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
+	p := &profile{Format: formatInitial, Address: name, Quota: quota, Created: s.env.Wall().Unix(),
+		Salt: s.env.Secret(16)}
 	recovery, err := u.generateRootKey(ctx, p, password, nil)
 	if err != nil {
 		return "", err

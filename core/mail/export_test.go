@@ -20,3 +20,8 @@ func (a *Account) ReplaceKey(ctx context.Context) error {
 func (s *Store) EmptyBucket(ctx context.Context, name string) error {
 	return s.userByBucket(name).emptyBucket(ctx)
 }
+
+// RaiseFormat gives the account a format that this build does not support, as a later version would.
+func (a *Account) RaiseFormat(ctx context.Context) error {
+	return a.updateProfile(ctx, func(p *profile) error { p.Format = formatMax + 1; return nil })
+}

@@ -97,7 +97,7 @@ func (b *bucketClient) promoteUser(ctx context.Context, r *TransferResult) error
 		return err
 	}
 	err = b.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
-		p, err := decodeUnencrypted[profile](old, kindProfile)
+		p, err := decodeProfile(old)
 		if err != nil || old == nil {
 			return old, err
 		}

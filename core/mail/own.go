@@ -64,7 +64,7 @@ func (s *Store) InitAccount(ctx context.Context, address, password string) (reco
 		return "", err
 	}
 	u := s.userByBucket(s.config.Bucket)
-	p := &profile{Address: name, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
+	p := &profile{Format: formatInitial, Address: name, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
 	if recovery, err = u.generateRootKey(ctx, p, password, nil); err != nil {
 		return "", err
 	}

@@ -35,6 +35,9 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 			a.usage, a.usageExpiry = used, a.env.Now()+usageTTL
 		}
 	}()
+	if _, err := a.recentProfile(ctx); err != nil { // checks the format, since the usage is stored below
+		return 0, 0, err
+	}
 	found, err := a.readBatch(ctx, itemSearch(accountPartition, usageKey))
 	if err != nil {
 		return 0, 0, err

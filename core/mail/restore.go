@@ -88,7 +88,7 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 	if i < 0 {
 		return fmt.Errorf("the snapshot is %w: it has no profile", ErrDamaged)
 	}
-	p, err := decodeUnencrypted[profile](f.items[i].Values[0], kindProfile)
+	p, err := decodeProfile(f.items[i].Values[0])
 	if f.items = slices.Delete(f.items, i, i+1); err != nil {
 		return err
 	}

@@ -145,6 +145,9 @@ func (s *server) randomSuffix() string { return hex.EncodeToString(s.env.Secret(
 //
 // Errors: errConflict, for a conditional change.
 func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error) {
+	if _, err := u.recentProfile(ctx); err != nil { // checks the format
+		return err
+	}
 	if r.Stamp != 0 {
 		if r.Sealed, err = u.encryptValue(ctx, r.associatedData(id), r.record); err != nil {
 			return err

@@ -30,6 +30,7 @@ type profile struct {
 	Salt      []byte            `cbor:"5,keyasint"` // shared by all passwords, so a login derives only one key
 	Passwords map[string][]byte `cbor:"6,keyasint"` // by password name: the encrypted root keys, newest first
 	Vacation  Vacation          `cbor:"7,keyasint,omitempty"`
+	Format    accountFormat     `cbor:"8,keyasint"`
 
 	// Generation is 0 until the account is restored or promoted, and then about the Unix time of that event.
 	Generation int64 `cbor:"20,keyasint,omitempty"`
@@ -86,7 +87,7 @@ func (u *user) readProfile(ctx context.Context) (*profile, error) {
 
 // cacheProfile decodes and caches the stored profile. Errors: errUserRemoved if value is nil.
 func (u *user) cacheProfile(value []byte) (*profile, error) {
-	p, err := decodeUnencrypted[profile](value, kindProfile)
+	p, err := decodeProfile(value)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +120,7 @@ func (u *user) recentProfile(ctx context.Context) (*profile, error) {
 func (u *user) updateProfile(ctx context.Context, change func(*profile) error) error {
 	var value []byte
 	err := u.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
-		p, err := decodeUnencrypted[profile](old, kindProfile)
+		p, err := decodeProfile(old)
 		if old == nil {
 			return nil, errUserRemoved
 		} else if err == nil {
