@@ -10,6 +10,10 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/core/node"
+	"granary/core/store/bucket"
+	"granary/sim/sched"
+	"granary/sim/testtier"
 )
 
 var (
@@ -103,4 +107,100 @@ func knowsVersions(t *testing.T, w *World) {
 			}
 		}
 	}
+}
+
+// newUpgradedWorld returns a cluster of three nodes that was formed by the old program and now runs the new one.
+// The upgrade is not finished. recordLevel stands for the FORMAT file of the last node.
+func newUpgradedWorld(t *testing.T, mutant string, recordLevel func(membership.FeatureLevel) error) *World {
+	t.Helper()
+	testtier.SkipIfShort(t)
+	o := ThreeZoneOptions(1, 20*time.Millisecond)
+	if mutant != "" {
+		o.Sched.Mutants = []string{mutant}
+	}
+	w, err := New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Close)
+	if err := w.FormCluster(); err != nil {
+		t.Fatal(err)
+	}
+	w.Machines[2].recordLevel = recordLevel
+	for _, m := range w.Machines {
+		w.restartWith(t, m, newProgram)
+	}
+	return w
+}
+
+func (w *World) restartWith(t *testing.T, m *Machine, p membership.BuildInfo) {
+	t.Helper()
+	w.Kill(m)
+	w.mustRun(t, time.Second)
+	m.Program = p
+	w.BootIfDown(m)
+	w.mustRun(t, 10*time.Second)
+}
+
+func (w *World) finishUpgrade() error {
+	return w.operateOnLayout(w.Machines[0], func(ctx context.Context, c *membership.Cluster) error {
+		_, err := c.FinishUpgrade(ctx)
+		return err
+	})
+}
+
+func (w *World) createBucketAt(t *testing.T, m *Machine, name string) {
+	t.Helper()
+	err := w.manage(m, func(ctx context.Context, s *bucket.Store) error {
+		_, err := s.Create(ctx, name, "owner")
+		return err
+	})
+	if err != nil {
+		t.Fatalf("create %s at %s: %v", name, m.Name, err)
+	}
+}
+
+// A node receives no data from nodes at a higher feature level until it has recorded that level, whether a disk
+// error or an old program prevents that. Afterwards it catches up without another upgrade finish.
+func TestLevelIsRecordedBeforeItsData(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("levels: a message is processed before its level is recorded") {
+		diskError := errors.New("disk full")
+		w := newUpgradedWorld(t, mutant, func(membership.FeatureLevel) error { return diskError })
+		late := w.Machines[2]
+		finishErr := w.finishUpgrade()
+		w.createBucketAt(t, w.Machines[0], "after-the-upgrade")
+		w.mustRun(t, 10*time.Second)
+		if stored := late.ContainsText("after-the-upgrade"); stored != (mutant != "") {
+			t.Fatalf("mutant %q: stored without the level: %t", mutant, stored)
+		} else if stored {
+			continue
+		}
+		if !errors.Is(finishErr, membership.ErrMixedVersions) {
+			t.Errorf("finishing without one node: %v", finishErr)
+		}
+
+		w.restartWith(t, late, oldProgram)
+		if late.ContainsText("after-the-upgrade") || late.Node.CheckServing() == nil ||
+			!hasWarning(t, w, 0, "too old") {
+			t.Error("the old program is not locked out, or the status does not report it")
+		}
+
+		diskError = nil
+		w.restartWith(t, late, newProgram)
+		format, err := node.ReadStoreFormat(late.KV.Reader(), newProgram.Level)
+		if err != nil || format.Level != newProgram.Level || !late.ContainsText("after-the-upgrade") {
+			t.Errorf("the node has not caught up: %+v, %v", format, err)
+		}
+	}
+}
+
+// A store that the new program creates during an upgrade has the cluster's level, so the old program can use it.
+func TestNodeWipedDuringUpgradeRollsBack(t *testing.T) {
+	w := newUpgradedWorld(t, "", func(level membership.FeatureLevel) error {
+		return level.CheckSupport(oldProgram.Level)
+	})
+	wiped := w.Machines[2]
+	w.loseStoreAndRejoin(t, wiped, w.Machines[0])
+	w.restartWith(t, wiped, oldProgram)
+	w.createBucketAt(t, wiped, "after-the-rollback")
 }

@@ -95,6 +95,8 @@ type Machine struct {
 	Node *node.Node // nil while the machine is down
 	// Program is the software version that the machine runs from its next boot.
 	Program membership.BuildInfo
+	// recordLevel stands for the FORMAT file in tests; see node.Config.RecordLevel.
+	recordLevel func(membership.FeatureLevel) error
 	// Encrypted is whether the machine advertises encrypted disks from its next boot.
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
@@ -200,7 +202,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax,
-		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted,
+		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
