@@ -1,15 +1,19 @@
 package node
 
-import "slices"
+import (
+	"slices"
+
+	"granary/core/lib/kv/keyspace"
+)
 
 // bookkeepingPrefixes lists the records that a node rewrites merely because time passes.
 var bookkeepingPrefixes = []string{
 	// Clocks, leases and liveness.
-	string(keyClockCeiling), string(keyCommits), "\x01cluster/compliance", "\x01cluster/dates", "\x01cluster/mark/",
-	"\x01table/lease age",
+	keyspace.ClockCeiling, keyspace.CommitCount, keyspace.ComplianceClock, keyspace.Dates, keyspace.LastHeard,
+	keyspace.LeaseAge,
 	// The progress of periodic jobs. If a job finds work, it changes other records too.
-	"\x01table/gc/", "\x02block/scrub", "\x02table/scrub", "\x02expiry/place", "\x02health/history",
-	"\x02object/orphan scan",
+	keyspace.GCState, keyspace.BlockScrub, keyspace.TableScrub, keyspace.LifecycleCursor, keyspace.UsageHistory,
+	keyspace.OrphanScan,
 }
 
 // IsBookkeepingKey reports whether a record of the metadata store changes even on an idle node, so that its change

@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 )
 
 // DataFormat is the format number of the data directories and metadata stores of granary 0.1 and later. The lower
@@ -19,7 +20,7 @@ var ErrFormat = errors.New("unsupported data format")
 // The format record makes a copy of the store, such as a snapshot, self-describing. Every version must be able to
 // read it, so neither its key nor its fields can ever change.
 var (
-	keyStoreFormat  = []byte("\x01node/format")
+	keyStoreFormat  = []byte(keyspace.StoreFormat)
 	kindStoreFormat = codec.Register(0x0f, 1, "store format")
 )
 

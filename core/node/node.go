@@ -29,6 +29,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/limit"
 	"granary/core/lib/oidc"
 	"granary/core/lib/pace"
@@ -60,8 +61,8 @@ import (
 
 // Keys of this package's records in the local metadata store.
 var (
-	keyClockCeiling  = []byte("\x01node/hlc ceiling")
-	keyStoreIdentity = []byte("\x01node/store")
+	keyClockCeiling  = []byte(keyspace.ClockCeiling)
+	keyStoreIdentity = []byte(keyspace.StoreIdentity)
 )
 
 var kindStoreIdentity = codec.Register(0x02, 1, "store identity")

@@ -10,12 +10,13 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 )
 
 // keyCommits is the key under which the store's commit count is kept.
-var keyCommits = []byte("\x01node/commits")
+var keyCommits = []byte(keyspace.CommitCount)
 
 // commitCountingStore is a kv.Store that increments a commit count within each update. A peer that has seen a
 // higher count can conclude that the store was rolled back.

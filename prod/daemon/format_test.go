@@ -13,6 +13,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/node"
 )
 
@@ -57,7 +58,7 @@ func TestUnsupportedFormatIsRefusedUntouched(t *testing.T) {
 			opts := options(dir)
 			d := start(t, opts)
 			err := d.kv.Update(ctx, func(w kv.Writer) error {
-				key := []byte("\x01node/format")
+				key := []byte(keyspace.StoreFormat)
 				sealed, err := codec.Seal(codec.Kind(w.Get(key)[0]), 1, format)
 				if w.Put(key, sealed); format.Format < node.DataFormat {
 					w.Delete(key)

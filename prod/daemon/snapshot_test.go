@@ -14,6 +14,7 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
 	"granary/prod/bolt"
 )
@@ -170,7 +171,7 @@ func TestSnapshotJob(t *testing.T) {
 func readNodeKey(t *testing.T, data string) (raw []byte) {
 	t.Helper()
 	_, err := bolt.CheckFile(filepath.Join(data, metadataName), bolt.Options{}, func(r kv.Reader) error {
-		raw = bytes.Clone(r.Get([]byte("\x01node/store")))
+		raw = bytes.Clone(r.Get([]byte(keyspace.StoreIdentity)))
 		return nil
 	})
 	if err != nil || raw == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/node"
 	"granary/prod/bolt"
 )
@@ -151,7 +152,7 @@ func TestSnapshotSchedule(t *testing.T) {
 		}
 	}
 
-	const row, clock = "\x80row", "\x01node/hlc ceiling"
+	const row, clock = "\x80row", keyspace.ClockCeiling
 	for _, kept := range []int{1, 2, 3, 3} {
 		expect("changed", row, true, kept)
 	}

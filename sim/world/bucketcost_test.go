@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/lib/kv/keyspace"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -118,7 +119,7 @@ func TestLifecycleCostPerBucket(t *testing.T) {
 	w.mustRun(t, 90*time.Second)
 	activity.reset()
 	w.mustRun(t, day)
-	if activity.reads > 60*n || activity.updates > n/10 || !activity.written["\x02expiry/place"] {
+	if activity.reads > 60*n || activity.updates > n/10 || !activity.written[keyspace.LifecycleCursor] {
 		t.Errorf("a day with %d buckets: %d reads, and %d commits of %v", n, activity.reads, activity.updates,
 			activity.written)
 	}

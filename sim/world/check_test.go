@@ -11,6 +11,7 @@ import (
 	k2v "granary/core/api/k2v/client"
 	"granary/core/layout"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/kv/memkv"
 	"granary/core/node"
 	"granary/core/store/table/replica"
@@ -125,42 +126,42 @@ var damages = []struct {
 		w.Delete(k)
 	}},
 	{"a lost count", "its items were not counted", func(t *testing.T, w kv.Writer) {
-		k, _ := findRecord(t, w, "\x01k2v/count/")
+		k, _ := findRecord(t, w, keyspace.K2VCount)
 		w.Delete(k)
 	}},
 	{"a count of nothing", "without items", func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, "\x01k2v/count/")
+		k, v := findRecord(t, w, keyspace.K2VCount)
 		k[len(k)-1] ^= 1
 		w.Put(k, v)
 	}},
-	{"a register", "register/", func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, "\x01register/")
+	{"a register", "paxos/", func(t *testing.T, w kv.Writer) {
+		k, v := findRecord(t, w, keyspace.PaxosRegister)
 		v[3] ^= 1
 		w.Put(k, v)
 	}},
 	{"the cluster document", "cluster/document", func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, "\x01cluster/document")
+		k, v := findRecord(t, w, keyspace.ClusterDocument)
 		v[3] ^= 1
 		w.Put(k, v)
 	}},
 	{"no store identity", "no identity", func(t *testing.T, w kv.Writer) {
-		w.Delete([]byte("\x01node/store"))
+		w.Delete([]byte(keyspace.StoreIdentity))
 	}},
 	{"an unknown record", "not recognized", func(t *testing.T, w kv.Writer) {
 		w.Put([]byte("\x01nobody/knows"), []byte("x"))
 	}},
 	{"a block that is not there", "without a file", func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, "\x02block/present/")
+		k, v := findRecord(t, w, keyspace.BlockPresence)
 		k[len(k)-1] ^= 1
 		w.Put(k, v)
 	}},
 	{"a block of another size", "recorded as", func(t *testing.T, w kv.Writer) {
-		k, v := findRecord(t, w, "\x02block/present/")
+		k, v := findRecord(t, w, keyspace.BlockPresence)
 		v[7] ^= 1
 		w.Put(k, v)
 	}},
 	{"a missing block that is not queued", "not in the repair queue", func(t *testing.T, w kv.Writer) {
-		k, _ := findRecord(t, w, "\x02block/present/")
+		k, _ := findRecord(t, w, keyspace.BlockPresence)
 		w.Delete(k)
 	}},
 }
@@ -220,13 +221,13 @@ func TestCheckToleratesCrashLeftovers(t *testing.T) {
 		s := memkv.Open(w.Env, image, memkv.Options{})
 		defer s.Close()
 		return s.Update(ctx, func(w kv.Writer) error {
-			k, _ := findRecord(t, w, "\x02block/present/")
+			k, _ := findRecord(t, w, keyspace.BlockPresence)
 			w.Delete(k)
 			hash := string(k[len(k)-32:])
 			prefix := layout.PrefixOf([]byte(hash))
 			at := string([]byte{byte(prefix >> 8), byte(prefix)})
-			w.Put([]byte("\x02block/wanted/"+at+hash), make([]byte, 6))
-			w.Put([]byte("\x02block/rank/\x00"+hash), nil)
+			w.Put([]byte(keyspace.BlockRepairQueue+at+hash), make([]byte, 6))
+			w.Put([]byte(keyspace.BlockRepairRank+"\x00"+hash), nil)
 			return nil
 		})
 	})

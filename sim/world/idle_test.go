@@ -9,6 +9,7 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/sim/net"
@@ -116,7 +117,7 @@ func TestIdleNodeIsQuiet(t *testing.T) {
 	if megabytes > megabytesMax || activity.updates > nodeMinutes {
 		t.Errorf("want at most %d MB and one commit", megabytesMax)
 	}
-	want := []string{"\x01cluster/compliance", "\x01cluster/dates", "\x01table/lease age"}
+	want := []string{keyspace.ComplianceClock, keyspace.Dates, keyspace.LeaseAge}
 	if got := slices.Sorted(maps.Keys(activity.written)); !slices.Equal(got, want) {
 		t.Errorf("wrote the records %q, want %q", got, want)
 	}

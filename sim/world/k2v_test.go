@@ -19,6 +19,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/crdt"
 	"granary/core/lib/golden"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/auth"
@@ -494,7 +495,7 @@ func TestK2VClockFarAhead(t *testing.T) {
 		w.runAsClient(t, func(ctx context.Context) error {
 			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
 				err := n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-					rows(replica.GlobalPK()).Records().Put([]byte("\x01k2v/clock"),
+					rows(replica.GlobalPK()).Records().Put([]byte(keyspace.K2VClock),
 						binary.BigEndian.AppendUint64(nil, ahead))
 					return nil
 				})

@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -248,7 +249,7 @@ func TestK2VMarkerValidWithLaggingWatermark(t *testing.T) {
 	f.collectedBut(1)
 	f.do("forget the watermark", func(ctx context.Context) error {
 		return f.Machines[0].Node.Tables().KV().Update(ctx, func(w kv.Writer) error {
-			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))
+			kv.DeleteRange(w, []byte(keyspace.GCState), kv.PrefixEnd([]byte(keyspace.GCState)))
 			return nil
 		})
 	})

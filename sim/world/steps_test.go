@@ -10,6 +10,8 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/service/rebalance"
 	"granary/core/store/block/repair"
 	"granary/core/store/table/replica"
@@ -24,7 +26,8 @@ func (m *Machine) votes(t *testing.T) (votes map[string]bool, voter bool) {
 	err := m.Node.Tables().ViewLocal(nil, func(r *replica.Reader) error {
 		g, ok := migration.ReadGuard(r.Records())
 		voter = ok && !g.Replacement && !g.Unverified
-		r.Records().Ascend([]byte("\x01register/"), []byte("\x01register0"), func(k, _ []byte) bool {
+		prefix := []byte(keyspace.PaxosRegister)
+		r.Records().Ascend(prefix, kv.PrefixEnd(prefix), func(k, _ []byte) bool {
 			votes[string(k)] = true
 			return true
 		})
@@ -155,7 +158,7 @@ func TestChosenLayoutSurvivesProposerCrash(t *testing.T) {
 	next := others[0].Node.Cluster().LayoutNumber() + 1
 	accepted := func(m *Machine) (all bool) {
 		err := m.Node.Tables().ViewLocal(nil, func(r *replica.Reader) error {
-			vote := r.Records().Get(fmt.Appendf(nil, "\x01register/layout/%d", next))
+			vote := r.Records().Get(fmt.Appendf(nil, keyspace.PaxosRegister+"layout/%d", next))
 			all = len(vote) > layout.DefaultParams().Partitions // an accepted value, not only a promise
 			return nil
 		})

@@ -12,14 +12,15 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
 
 // Local store keys used by this package. Table rows sort after them.
 var (
-	keyDocument = []byte("\x01cluster/document")
-	keyTokens   = []byte("\x01cluster/token/")
+	keyDocument = []byte(keyspace.ClusterDocument)
+	keyTokens   = []byte(keyspace.JoinToken)
 )
 
 // Sentinel errors for use with errors.Is.

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 )
 
@@ -20,7 +21,7 @@ const complianceStoreInterval = time.Minute + 5*time.Second
 
 // keyCompliance is the key under which the compliance clock (8 bytes) and the value of hlc.Clock.Reached (8
 // bytes) are stored.
-var keyCompliance = []byte("\x01cluster/compliance")
+var keyCompliance = []byte(keyspace.ComplianceClock)
 
 // complianceClock measures how long the cluster has been running, for object lock retention. It is driven
 // only by the monotonic clock, so changing a wall clock does not affect it. It may lag but never runs ahead.

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -33,7 +34,7 @@ const (
 
 var (
 	kindRequests = codec.Register(0x04, 1, "requests for removals")
-	keyRequests  = []byte("\x01cluster/removals")
+	keyRequests  = []byte(keyspace.RemovalLog)
 )
 
 // Reasons for denying consent to a removal, for use with errors.Is.

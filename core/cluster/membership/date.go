@@ -9,10 +9,11 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 )
 
 // keyDates is the key under which the accepted date (8 bytes) and the confirmed date (8 bytes) are stored.
-var keyDates = []byte("\x01cluster/dates")
+var keyDates = []byte(keyspace.Dates)
 
 // ErrOtherDate means that an operator tried to confirm a date that the cluster's clocks do not show.
 var ErrOtherDate = errors.New("the clocks show another date")

@@ -12,6 +12,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 )
 
@@ -51,7 +52,7 @@ type peerStoreRecord struct {
 var kindLastHeard = codec.Register(0x03, 1, "mark of a peer's store")
 
 // keyLastHeard is the key prefix of last-heard records. It is followed by the peer's node ID.
-var keyLastHeard = []byte("\x01cluster/mark/")
+var keyLastHeard = []byte(keyspace.LastHeard)
 
 func lastHeardKey(peer rt.NodeID) []byte { return append(slices.Clone(keyLastHeard), peer[:]...) }
 

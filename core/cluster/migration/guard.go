@@ -9,6 +9,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/errcode"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 )
 
@@ -74,7 +75,7 @@ type Guard struct {
 const guardLen = 35
 
 // keyGuard is the guard's key in the local store.
-var keyGuard = []byte("\x01cluster/guard")
+var keyGuard = []byte(keyspace.MigrationGuard)
 
 // Put writes g as the store's guard.
 func (g Guard) Put(w kv.Writer) { w.Put(keyGuard, g.encode()) }

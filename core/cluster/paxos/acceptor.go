@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 )
@@ -24,7 +25,7 @@ const (
 )
 
 // keyPrefix is the prefix of this package's keys in the local store.
-const keyPrefix = "\x01register/"
+const keyPrefix = keyspace.PaxosRegister
 
 var kindState = codec.Register(0x60, 1, "register state")
 

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/service/health"
@@ -28,7 +29,7 @@ const (
 )
 
 var (
-	keyLedger  = []byte("\x01alert/ledger")
+	keyLedger  = []byte(keyspace.AlertLedger)
 	kindLedger = codec.Register(0xa0, 1, "alert ledger")
 )
 

@@ -20,6 +20,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/assignment"
@@ -93,7 +94,7 @@ type Worker struct {
 }
 
 var (
-	keyCursor  = []byte("\x02expiry/place")
+	keyCursor  = []byte(keyspace.LifecycleCursor)
 	kindCursor = codec.Register(0x80, 1, "place of the lifecycle job")
 )
 

@@ -9,6 +9,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 )
 
 // A node samples its used space every sampleInterval and keeps the samples for historyRetention.
@@ -18,7 +19,7 @@ const (
 )
 
 var (
-	keyHistory  = []byte("\x02health/history")
+	keyHistory  = []byte(keyspace.UsageHistory)
 	kindHistory = codec.Register(0x89, 1, "history of used space")
 )
 

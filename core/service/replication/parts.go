@@ -11,6 +11,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
@@ -30,7 +31,7 @@ type uploadRecord struct {
 }
 
 var (
-	prefixUpload = []byte("\x02copier/upload/")
+	prefixUpload = []byte(keyspace.ReplicationUpload)
 	kindUpload   = codec.Register(0x81, 1, "upload of a copy")
 )
 

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 )
 
@@ -23,7 +24,7 @@ const (
 )
 
 var (
-	keyProgress  = []byte("\x02verify/progress")
+	keyProgress  = []byte(keyspace.VerifyProgress)
 	kindProgress = codec.Register(0x88, 1, "progress of a verification")
 )
 

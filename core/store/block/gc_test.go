@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -151,7 +152,7 @@ func (h *testNode) forgetGCStates() {
 	h.c.T.Helper()
 	h.must(func(ctx context.Context, _ *testStore) error {
 		return h.local.Update(ctx, func(w kv.Writer) error {
-			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))
+			kv.DeleteRange(w, []byte(keyspace.GCState), kv.PrefixEnd([]byte(keyspace.GCState)))
 			return nil
 		})
 	})

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
@@ -34,7 +35,7 @@ type testStore struct {
 	tables *table.Tables
 }
 
-func presenceKey(h block.Hash) []byte { return append([]byte("\x02block/present/"), h[:]...) }
+func presenceKey(h block.Hash) []byte { return append([]byte(keyspace.BlockPresence), h[:]...) }
 
 // deletePresence deletes the record of a present block, without a change to the queues.
 func (s *testStore) deletePresence(ctx context.Context, h block.Hash) error {

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/identity"
 	"granary/core/store/table/replica"
 )
@@ -23,8 +24,8 @@ import (
 //
 // A set is one byte for its kind, followed by 16 bytes: a bucket ID, or the hash of its argument.
 const (
-	keyIndex = "\x01bucket/index/"
-	keyCount = "\x01bucket/count/"
+	keyIndex = keyspace.BucketIndex
+	keyCount = keyspace.BucketCount
 	setSize  = 1 + len(BucketID{})
 )
 

@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -165,8 +166,8 @@ func (r indexRow) mostCurrentCount(replicas []rt.NodeID) (best replicaCount) {
 
 // Key prefixes of node-local records. A dirty record marks a count that has not been sent to the index yet.
 var (
-	prefixCount = []byte("\x01k2v/count/")
-	prefixDirty = []byte("\x01k2v/dirty/")
+	prefixCount = []byte(keyspace.K2VCount)
+	prefixDirty = []byte(keyspace.K2VDirty)
 )
 
 // localCount is the node-local record of this replica's count for a partition key.

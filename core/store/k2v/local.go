@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
@@ -107,7 +108,7 @@ type itemWrite struct {
 }
 
 // keyClock is the key of the record that stores the time of this node's latest write.
-var keyClock = []byte("\x01k2v/clock")
+var keyClock = []byte(keyspace.K2VClock)
 
 // applyWrites applies the writes, stores their results in done, and returns the items to replicate.
 func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]partitionRows, error) {

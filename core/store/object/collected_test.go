@@ -9,6 +9,7 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/replica"
 )
 
@@ -192,7 +193,7 @@ func TestReadRepairSkipsCollectedContent(t *testing.T) {
 	}
 	a.must(func(ctx context.Context, s *Store) error { // as it was when it was read
 		return a.local.Update(ctx, func(w kv.Writer) error {
-			kv.DeleteRange(w, []byte("\x01table/gc/"), []byte("\x01table/gc0"))
+			kv.DeleteRange(w, []byte(keyspace.GCState), kv.PrefixEnd([]byte(keyspace.GCState)))
 			return nil
 		})
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
@@ -171,7 +172,7 @@ func measureVersions(t *testing.T, n int) (costs []phaseCost) {
 
 	a.removes(k, names[n/2-1])
 	c.purge()
-	index := []byte("\x01table/index/")
+	index := []byte(keyspace.SecondaryIndex)
 	if left := kv.Keys(a.kv.Reader(), index, kv.PrefixEnd(index)); len(left) > 0 {
 		t.Errorf("index records outlive their rows: %q", left)
 	}

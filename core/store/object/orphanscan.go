@@ -9,6 +9,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
@@ -35,7 +36,7 @@ const (
 )
 
 var (
-	keyOrphanCursor  = []byte("\x02object/orphan scan")
+	keyOrphanCursor  = []byte(keyspace.OrphanScan)
 	kindOrphanCursor = codec.Register(0x37, 1, "orphan scan cursor")
 )
 

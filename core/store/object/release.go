@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/table/replica"
@@ -36,7 +37,7 @@ var (
 	// keyRelease is the key prefix of the release queue. It is followed by:
 	//
 	//	owner, 16 bytes | number of the entry among those of its owner, 4 bytes
-	keyRelease  = []byte("\x02object/release/")
+	keyRelease  = []byte(keyspace.ReleaseQueue)
 	kindRelease = codec.Register(0x36, 1, "release queue entry")
 )
 

@@ -13,6 +13,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/gc"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
@@ -512,7 +513,7 @@ type lookingWriter struct {
 }
 
 func (w lookingWriter) Get(key []byte) []byte {
-	if bytes.HasPrefix(key, []byte("\x01table/gc/")) {
+	if bytes.HasPrefix(key, []byte(keyspace.GCState)) {
 		w.l.looks++
 	}
 	return w.Writer.Get(key)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 )
 
@@ -23,7 +24,7 @@ const (
 // keyLeaseAge is the key of the persisted lease age:
 //
 //	age in ns, 8 bytes | wall clock at that age, in Unix ms, 8
-var keyLeaseAge = []byte("\x01table/lease age")
+var keyLeaseAge = []byte(keyspace.LeaseAge)
 
 // leaseAge is an upper bound on the time since the node's copy of the global tables was last known to be
 // current. It only decreases when the lease is renewed.

@@ -4,11 +4,12 @@ import (
 	"encoding/binary"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 )
 
 // keyPresent is the key prefix of presence records, which list the blocks stored on this node. The value is
 // an encoded presence.
-var keyPresent = []byte("\x02block/present/")
+var keyPresent = []byte(keyspace.BlockPresence)
 
 // presence is a decoded presence record. It is stored as the size in 8 bytes and, for a fragment, k and the
 // position in one byte each.

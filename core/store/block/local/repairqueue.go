@@ -8,6 +8,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -47,18 +48,18 @@ func (q *RepairQueue) isMarkedLost(h Hash) (lost bool) {
 
 // Key prefixes of the node-local repair and delete queues, and of files without a presence record:
 //
-//	\x02block/wanted/   | hash prefix, 2 bytes | hash     -> rank and cause, 1 byte each | copy size, 4 bytes
-//	\x02block/rank/     | rank, 1 byte | hash             -> empty
-//	\x02block/unwanted/ | wall time in ms, 8 bytes | hash -> empty
-//	\x02block/unknown/  | hash                            -> wall time in ms when first seen, 8 bytes
+//	keyRepair  | hash prefix, 2 bytes | hash     -> rank and cause, 1 byte each | copy size, 4 bytes
+//	keyRank    | rank, 1 byte | hash             -> empty
+//	keyDelete  | wall time in ms, 8 bytes | hash -> empty
+//	keyUnknown | hash                            -> wall time in ms when first seen, 8 bytes
 //
 // A block is in the repair queue if it has a live reference on this node that the node's file, if any, does
 // not satisfy. Resync fetches blocks in rank order.
 var (
-	keyRepair  = []byte("\x02block/wanted/")
-	keyRank    = []byte("\x02block/rank/")
-	keyDelete  = []byte("\x02block/unwanted/")
-	keyUnknown = []byte("\x02block/unknown/")
+	keyRepair  = []byte(keyspace.BlockRepairQueue)
+	keyRank    = []byte(keyspace.BlockRepairRank)
+	keyDelete  = []byte(keyspace.BlockDeleteQueue)
+	keyUnknown = []byte(keyspace.BlockUnknown)
 )
 
 // repairEntryLen is the length of the values under keyRepair.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
 )
@@ -29,8 +30,8 @@ type TrimBacklog struct {
 
 // keyTrim is the key prefix of the trim queue, which lists the copies that may be replaced by fragments:
 //
-//	\x02block/trim/ | hash -> wall time in ms when queued, 8 bytes | stored size of the copy, 8 bytes
-var keyTrim = []byte("\x02block/trim/")
+//	keyTrim | hash -> wall time in ms when queued, 8 bytes | stored size of the copy, 8 bytes
+var keyTrim = []byte(keyspace.BlockTrimQueue)
 
 const trimEntryLen = 16
 

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 )
@@ -29,7 +30,7 @@ const (
 )
 
 var (
-	keyScrub  = []byte("\x02block/scrub")
+	keyScrub  = []byte(keyspace.BlockScrub)
 	kindScrub = codec.Register(0x41, 1, "scrub state")
 )
 

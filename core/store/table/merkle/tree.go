@@ -19,6 +19,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/rowkey"
 )
 
@@ -27,7 +28,7 @@ import (
 type RowHashFunc func(key, stored []byte) Digest
 
 // recordPrefix is the first byte of every digest key. Digests are node-local records and sort below all rows.
-const recordPrefix = 0x7f
+const recordPrefix = keyspace.MerkleNode
 
 // The levels of the tree. Rows are level 0.
 //

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/kv/memkv"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
@@ -124,7 +125,7 @@ func TestMalformedRequests(t *testing.T) {
 				t.Errorf("%v: %+v, %v", req, resp, err)
 			}
 		}
-		for _, key := range []string{"", "\x01node/store", "\x80\x00\x00\xffx", "\x80\x00\x00\xc9"} {
+		for _, key := range []string{"", keyspace.StoreIdentity, "\x80\x00\x00\xffx", "\x80\x00\x00\xc9"} {
 			if got, err := n.readRowsForPull([][]byte{[]byte(key)}, 0, migration.SourceRequirement{}); err == nil {
 				t.Errorf("%x: %+v", key, got)
 			}

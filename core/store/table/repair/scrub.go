@@ -9,6 +9,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/table/rowkey"
 )
@@ -34,7 +35,7 @@ const (
 )
 
 var (
-	keyScrub  = []byte("\x02table/scrub")
+	keyScrub  = []byte(keyspace.TableScrub)
 	kindScrub = codec.Register(0x21, 1, "row scrub state")
 )
 

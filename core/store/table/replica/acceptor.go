@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/rowkey"
 )
 
@@ -58,7 +59,7 @@ func (p *Proposal) Size() (n int64) {
 var kindAcceptor = codec.Register(0x24, 1, "acceptor of a row")
 
 // keyAcceptor is the key prefix of Acceptor records. It is followed by the row's local key.
-var keyAcceptor = []byte("\x01table/acceptor/")
+var keyAcceptor = []byte(keyspace.RowAcceptor)
 
 func acceptorKey(row []byte) []byte { return append(bytes.Clone(keyAcceptor), row...) }
 

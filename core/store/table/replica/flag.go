@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/rowkey"
 )
 
@@ -12,7 +13,7 @@ import (
 // replicated. The record has an empty value, and the prefix is followed by:
 //
 //	table, 1 byte | local key of the row
-var keyFlag = []byte("\x01table/flag/")
+var keyFlag = []byte(keyspace.RowFlag)
 
 func flagKey(id TableID, row []byte) []byte {
 	return append(append(bytes.Clone(keyFlag), byte(id)), row...)

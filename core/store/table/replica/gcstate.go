@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 )
 
@@ -51,7 +52,7 @@ func (s GCState) PurgeMarkIsFinal() bool { return s.Purged > s.CopiedWatermark }
 var (
 	kindGCState = codec.Register(0x20, 1, "state of garbage collection")
 	// keyGCState is the key prefix of GCState records. It is followed by the 2-byte hash prefix.
-	keyGCState = []byte("\x01table/gc/")
+	keyGCState = []byte(keyspace.GCState)
 )
 
 func gcStateKey(p layout.Prefix) []byte {

@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 )
 
 // keyIndex is the key prefix of the secondary indexes; see TableDef.Index. A record has an empty value, and the
 // prefix is followed by:
 //
 //	table, 1 byte | partition key | entry
-var keyIndex = []byte("\x01table/index/")
+var keyIndex = []byte(keyspace.SecondaryIndex)
 
 func (t *typedTable[T]) indexKey(pk, entry []byte) []byte {
 	return slices.Concat(keyIndex, []byte{byte(t.def.ID)}, pk, entry)

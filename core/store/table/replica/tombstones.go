@@ -9,6 +9,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/rowkey"
 )
@@ -17,7 +18,7 @@ import (
 // which the prefix is followed by:
 //
 //	hash prefix, 2 bytes | newest timestamp, 8 bytes | local key of the row
-var keyTombstone = []byte("\x01table/tombstone/")
+var keyTombstone = []byte(keyspace.TombstoneIndex)
 
 // tombstoneLen is the offset of the row's local key within a tombstone index key.
 var tombstoneLen = len(keyTombstone) + 10

@@ -12,11 +12,12 @@ import (
 	"math"
 
 	"granary/core/layout"
+	"granary/core/lib/kv/keyspace"
 )
 
 const (
 	// First is the first byte of every row key.
-	First = 0x80
+	First = keyspace.Row
 	// GroupLen is the offset of the partition key within a row key. Rows that share these leading bytes form
 	// a group: the rows of one table under one hash prefix.
 	GroupLen = 4
