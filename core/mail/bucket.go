@@ -21,9 +21,9 @@ var (
 	kindAddress = codec.Register(0x90, 1, "mail address")
 	kindProfile = codec.Register(0x91, 1, "mail user")
 	kindUsage   = codec.Register(0x92, 1, "mail usage")
-	kindLastGC  = codec.Register(0x93, 1, "time of a mail sweep")
-	kindRow     = codec.Register(0x94, 1, "row of a mailbox")
-	kindPointer = codec.Register(0x95, 1, "checkpoint of a mailbox")
+	kindLastGC  = codec.Register(0x93, 1, "mail GC time")
+	kindRow     = codec.Register(0x94, 1, "mailbox row")
+	kindPointer = codec.Register(0x95, 1, "mailbox checkpoint")
 )
 
 // bucketClient provides K2V and S3 access to one bucket: either the address directory or a user's bucket.

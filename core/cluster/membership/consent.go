@@ -33,7 +33,7 @@ const (
 )
 
 var (
-	kindRequests = codec.Register(0x04, 1, "requests for removals")
+	kindRequests = codec.Register(0x04, 1, "removal log")
 	keyRequests  = []byte(keyspace.RemovalLog)
 )
 

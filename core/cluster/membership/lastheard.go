@@ -49,7 +49,7 @@ type peerStoreRecord struct {
 	Earlier StoreIncarnation `cbor:"6,keyasint,omitzero"`
 }
 
-var kindLastHeard = codec.Register(0x03, 1, "mark of a peer's store")
+var kindLastHeard = codec.Register(0x03, 1, "last-heard record")
 
 // keyLastHeard is the key prefix of last-heard records. It is followed by the peer's node ID.
 var keyLastHeard = []byte(keyspace.LastHeard)

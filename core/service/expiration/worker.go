@@ -95,7 +95,7 @@ type Worker struct {
 
 var (
 	keyCursor  = []byte(keyspace.LifecycleCursor)
-	kindCursor = codec.Register(0x80, 1, "place of the lifecycle job")
+	kindCursor = codec.Register(0x80, 1, "lifecycle cursor")
 )
 
 // scanCursor is the persistent position of a pass over the buckets, which are scanned in ID order.

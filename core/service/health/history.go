@@ -20,7 +20,7 @@ const (
 
 var (
 	keyHistory  = []byte(keyspace.UsageHistory)
-	kindHistory = codec.Register(0x89, 1, "history of used space")
+	kindHistory = codec.Register(0x89, 1, "usage history")
 )
 
 // usageSample is a node's used space at one point in time.

@@ -32,7 +32,7 @@ type uploadRecord struct {
 
 var (
 	prefixUpload = []byte(keyspace.ReplicationUpload)
-	kindUpload   = codec.Register(0x81, 1, "upload of a copy")
+	kindUpload   = codec.Register(0x81, 1, "replication upload")
 )
 
 // uploadRecordKey returns the metadata store key of the uploadRecord for an object key.

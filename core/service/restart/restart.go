@@ -32,7 +32,7 @@ const restartDelay = time.Second
 
 const registerKey = "stop permits"
 
-var kindPermits = codec.Register(0x8a, 1, "permits to stop")
+var kindPermits = codec.Register(0x8a, 1, "stop permits")
 
 // stopPermit allows a node to stop once. It ends when the node restarts or after PermitTTL.
 type stopPermit struct {

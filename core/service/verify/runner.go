@@ -25,7 +25,7 @@ const (
 
 var (
 	keyProgress  = []byte(keyspace.VerifyProgress)
-	kindProgress = codec.Register(0x88, 1, "progress of a verification")
+	kindProgress = codec.Register(0x88, 1, "verification progress")
 )
 
 // verificationRunner is a background job that runs one verification at a time.

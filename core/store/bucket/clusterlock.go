@@ -20,7 +20,7 @@ const (
 	lockRetryInterval = time.Second
 )
 
-var kindLock = codec.Register(0x55, 1, "lock")
+var kindLock = codec.Register(0x55, 1, "cluster lock")
 
 // clusterLockState is the value of a cluster lock's Paxos register.
 type clusterLockState struct {

@@ -29,7 +29,7 @@ const (
 	setSize  = 1 + len(BucketID{})
 )
 
-var kindCount = codec.Register(0x5b, 1, "number of buckets")
+var kindCount = codec.Register(0x5b, 1, "bucket count")
 
 // The kinds of sets. They are stored, and must not change.
 const (

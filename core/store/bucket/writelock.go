@@ -16,7 +16,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-var kindWriteLock = codec.Register(0x53, 1, "gate row")
+var kindWriteLock = codec.Register(0x53, 1, "write lock row")
 
 // writeLockState indicates whether a bucket accepts writes. A bucket without a write lock row accepts them.
 type writeLockState uint8

@@ -155,7 +155,7 @@ func (s *Store) Read(ctx context.Context, k Key) (Item, error) {
 }
 
 // fetchItem is the name of the table.Fetcher that reads a single item.
-const fetchItem = "k2v item"
+const fetchItem = "k2v_item"
 
 // registerFetch registers the table.Fetcher that reads a single item.
 func (s *Store) registerFetch() {

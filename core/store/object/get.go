@@ -22,8 +22,8 @@ import (
 const (
 	fetchObject      = "object"
 	fetchVersion     = "version"
-	fetchSegment     = "block list"
-	fetchNextVersion = "next version"
+	fetchSegment     = "block_list"
+	fetchNextVersion = "next_version"
 )
 
 // fetchObjectArgs are the arguments of fetchObject.

@@ -19,7 +19,7 @@ import (
 
 const (
 	fetchUpload = "upload"
-	fetchParts  = "upload and parts"
+	fetchParts  = "upload_parts"
 )
 
 // fetchUpload returns an upload's row; its argument is the sort key.

@@ -31,7 +31,7 @@ const (
 
 var (
 	keyScrub  = []byte(keyspace.BlockScrub)
-	kindScrub = codec.Register(0x41, 1, "scrub state")
+	kindScrub = codec.Register(0x41, 1, "block scrub state")
 )
 
 // ScrubPass describes one scrub of all of a node's disks.

@@ -56,7 +56,7 @@ func (p *Proposal) Size() (n int64) {
 	return n
 }
 
-var kindAcceptor = codec.Register(0x24, 1, "acceptor of a row")
+var kindAcceptor = codec.Register(0x24, 1, "row acceptor")
 
 // keyAcceptor is the key prefix of Acceptor records. It is followed by the row's local key.
 var keyAcceptor = []byte(keyspace.RowAcceptor)

@@ -50,7 +50,7 @@ type GCState struct {
 func (s GCState) PurgeMarkIsFinal() bool { return s.Purged > s.CopiedWatermark }
 
 var (
-	kindGCState = codec.Register(0x20, 1, "state of garbage collection")
+	kindGCState = codec.Register(0x20, 1, "GC state")
 	// keyGCState is the key prefix of GCState records. It is followed by the 2-byte hash prefix.
 	keyGCState = []byte(keyspace.GCState)
 )

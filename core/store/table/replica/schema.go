@@ -27,7 +27,6 @@ const (
 	BlockRef  TableID = 5
 	Upload    TableID = 6
 	WriteLock TableID = 7
-	Counter   TableID = 8
 	K2VItem   TableID = 9
 	K2VIndex  TableID = 10
 	Bucket    TableID = 11
