@@ -33,22 +33,18 @@ func (s *Store) shouldCode(headers []Header) bool {
 	return StorageClassOf(headers) != ClassStandard && s.blocks.CodeEnabled()
 }
 
-// codedUploadSuffix ends the ID of a multipart upload whose parts are erasure-coded. A part's blocks are stored
-// before the upload's row has been read, so the ID must carry this decision. The ID is part of the row's key, so
-// a client cannot change it. The suffix is long because earlier builds chose these bytes at random.
-const codedUploadSuffix = "\xc0\xde\xd0"
+// codedUploadBit is set in the last byte of the ID of a multipart upload whose parts are erasure-coded. A part's
+// blocks are stored before the upload's row has been read, so the ID must carry this decision. The ID is part of
+// the row's key, so a client cannot change it.
+const codedUploadBit = 1
 
 // isCoded reports whether the parts of the upload are erasure-coded.
-func (u UploadID) isCoded() bool {
-	return string(u[len(u)-len(codedUploadSuffix):]) == codedUploadSuffix
-}
+func (u UploadID) isCoded() bool { return u[len(u)-1]&codedUploadBit != 0 }
 
 // withCoding returns the ID, changed so that isCoded returns coded.
 func (u UploadID) withCoding(coded bool) UploadID {
-	if coded {
-		copy(u[len(u)-len(codedUploadSuffix):], codedUploadSuffix)
-	} else if u.isCoded() {
-		u[len(u)-1]++
+	if u.isCoded() != coded {
+		u[len(u)-1] ^= codedUploadBit
 	}
 	return u
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"granary/core/cluster/quorum"
@@ -30,19 +29,6 @@ type LockState struct {
 	HoldReleased bool `cbor:"5,keyasint,omitempty"`
 }
 
-// overflowedComplianceEnd is the ComplianceEnd that earlier builds stored for every date because of an
-// integer overflow. New retentions always store a smaller value.
-const overflowedComplianceEnd = time.Duration(math.MaxInt64)
-
-// validComplianceEnd returns ComplianceEnd, or zero if the stored value overflowed, in which case only the
-// date applies.
-func (l LockState) validComplianceEnd() time.Duration {
-	if l.ComplianceEnd == overflowedComplianceEnd {
-		return 0
-	}
-	return l.ComplianceEnd
-}
-
 // RetainUntil returns the end of the retention period, in UTC.
 func (l LockState) RetainUntil() time.Time { return time.UnixMilli(l.Until).UTC() }
 
@@ -58,7 +44,7 @@ func (s *Store) readClocks() clockReading {
 
 // isRetained reports whether the retention period is still in effect.
 func (l LockState) isRetained(now clockReading) bool {
-	return l.Mode != bucket.NoRetention && (now.wall.Before(l.RetainUntil()) || now.compliance < l.validComplianceEnd())
+	return l.Mode != bucket.NoRetention && (now.wall.Before(l.RetainUntil()) || now.compliance < l.ComplianceEnd)
 }
 
 // checkDelete returns an error wrapping ErrLocked if the lock forbids deleting the version. bypass overrides
@@ -76,7 +62,7 @@ func (l LockState) checkDelete(now clockReading, bypass bool) error {
 // checkRetentionChange returns an error wrapping ErrLocked if the retention may not be replaced by that of
 // next. Without bypass, an active retention can only be extended.
 func (l LockState) checkRetentionChange(next LockState, now clockReading, bypass bool) error {
-	longer := next.Mode == l.Mode && next.Until >= l.Until && next.validComplianceEnd() >= l.validComplianceEnd()
+	longer := next.Mode == l.Mode && next.Until >= l.Until && next.ComplianceEnd >= l.ComplianceEnd
 	l.LegalHold = false
 	if longer {
 		return nil
@@ -134,7 +120,7 @@ func (s *Store) setComplianceEnd(l *LockState) error {
 	if err != nil {
 		return fmt.Errorf("retention: %w: %w", quorum.ErrUnavailable, err)
 	}
-	l.ComplianceEnd = min(reading, overflowedComplianceEnd-1)
+	l.ComplianceEnd = reading
 	return nil
 }
 
@@ -156,7 +142,7 @@ func (s *Store) SetRetention(ctx context.Context, b bucket.BucketID, k Key, name
 		v.Lock.LegalHold, v.Lock.HoldReleased = now.LegalHold, now.HoldReleased
 		if next.Mode == now.Mode && next.Until >= now.Until {
 			// Cluster downtime since the retention was set must not shorten it.
-			v.Lock.ComplianceEnd = max(next.ComplianceEnd, now.validComplianceEnd())
+			v.Lock.ComplianceEnd = max(next.ComplianceEnd, now.ComplianceEnd)
 		}
 	})
 }

@@ -214,9 +214,6 @@ func (o objectRow) Join(p objectRow) objectRow {
 	if order := o.Winner.head().Compare(p.Winner.head()); order < 0 || order == 0 && o.Winner.Pending {
 		j.Winner = p.Winner
 	}
-	if o.Winner.head() == p.Winner.head() { // a node that runs an older version drops the cause
-		j.Winner.Cause = max(o.Winner.Cause, p.Winner.Cause)
-	}
 	j.Decided, j.Lasted = o.Decided.Max(p.Decided), o.Lasted.Max(p.Lasted)
 	j.Applied = max(o.Applied, p.Applied)
 	return j
