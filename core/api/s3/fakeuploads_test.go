@@ -14,15 +14,14 @@ import (
 )
 
 func (s *fakeStore) CreateUpload(_ context.Context, b bucket.BucketID, k object.Key, h []object.Header,
-	algo, typ string, key *ssec.Key, _ object.UploadOptions) (object.UploadID, error) {
+	algo, typ string, key *ssec.Key, opts object.UploadOptions) (object.UploadID, error) {
 	defer s.lock()()
 	s.seq++
 	var id object.UploadID
 	binary.BigEndian.PutUint64(id[8:], s.seq)
 	s.uploads[id] = &fakeUpload{bucket: b, headers: h, parts: map[int]*fakePart{}, key: key,
 		info: object.UploadInfo{Key: k, ID: id, Initiated: s.now(), Algo: algo, Type: typ,
-			Class: object.StorageClassOf(h), Encrypted: key != nil}}
-	s.uploads[id].headers, s.uploads[id].info.Request = object.CutUploadRequest(h)
+			Class: object.StorageClassOf(h), Encrypted: key != nil, Request: opts.Request}}
 	return id, s.fail
 }
 

@@ -28,12 +28,12 @@ func (c *request) createUpload() error {
 	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
-	headers = c.withUploadRequest(headers)
-	if err := c.reserveQuota("", 0, object.EstimateQuotaBytes(c.key, headers)); err != nil {
+	request := c.encodeUploadRequest()
+	if err := c.reserveQuota("", 0, object.EstimateQuotaBytes(c.key, headers)+int64(len(request))); err != nil {
 		return err
 	}
 	id, err := c.objects.CreateUpload(c.ctx, c.bucket.ID, c.key, headers, algo.String(), typ.String(),
-		c.ssec, object.UploadOptions{Lock: c.write.Lock, Modified: c.modified})
+		c.ssec, object.UploadOptions{Lock: c.write.Lock, Modified: c.modified, Request: request})
 	if err != nil {
 		return err
 	}

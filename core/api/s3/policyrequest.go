@@ -55,22 +55,19 @@ func (c *request) describeSignature() (s policy.Signature) {
 	return s
 }
 
-// withUploadRequest adds to the headers of a new upload the request headers that a policy may test when it
+// encodeUploadRequest returns the headers of a CreateMultipartUpload request that a policy may test when it
 // authorizes the upload's parts and completion. Clients cannot repeat them with those requests.
-func (c *request) withUploadRequest(headers []object.Header) []object.Header {
+func (c *request) encodeUploadRequest() string {
 	values := url.Values{}
 	for _, name := range policy.UploadHeaderNames {
 		if sent := c.headers[name]; len(sent) > 0 {
 			values[name] = sent
 		}
 	}
-	if len(values) == 0 {
-		return headers
-	}
-	return append(headers, object.Header{Name: object.HeaderUploadRequest, Value: values.Encode()})
+	return values.Encode()
 }
 
-// loadUploadHeaders reads the headers that withUploadRequest stored, if the request continues an upload and a
+// loadUploadHeaders reads the headers from encodeUploadRequest, if the request continues an upload and a
 // policy depends on them. A missing upload has none, so that a client cannot learn whether it exists
 // before it is authorized.
 func (c *request) loadUploadHeaders(b *bucket.Bucket) error {

@@ -131,13 +131,15 @@ func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version
 	if err != nil {
 		return v, err
 	}
-	v.Headers, _ = CutUploadRequest(up.Headers)
-	v.Headers, c.w.Modified = cutUploadDate(v.Headers)
+	v.Headers, c.w.Modified = up.Headers, up.Modified
 	v.ID, v.ETag, v.Checksums = c.versionID, newETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
-	v.storePartSums(infos)
+	if err := v.storePartSums(infos); err != nil {
+		return v, err
+	}
 	if o.SSEC != nil {
-		v.EncryptedSums, err = encryptChecksums(o.SSEC, v.objectScope(c.w.bucket, c.w.key), v.extractPartSums())
+		scope := v.objectScope(c.w.bucket, c.w.key)
+		v.EncryptedSums, err = encryptChecksums(o.SSEC, scope, v.Checksums, v.extractPartSums()...)
 	}
 	v.stampHistory, v.Coded = &c.stamps, id.isCoded()
 	return v, err

@@ -51,14 +51,22 @@ func (s *Store) encryptMessage(key *ssec.Key, a cipherScope, n int, message []by
 	return key.Seal(s.env.Secret(ssec.SaltSize), a.associatedData(n), message)
 }
 
+// secretChecksums is the plaintext of an EncryptedSums field. The server lacks the key, so it can never migrate
+// this record.
+type secretChecksums struct {
+	Checksums []Checksum `cbor:"1,keyasint,omitempty"`
+	// PartSums holds objectPart.Sum for each part of a multipart object that has a checksum.
+	PartSums [][]byte `cbor:"2,keyasint,omitempty"`
+}
+
 // encryptChecksums encrypts checksums, which would otherwise let anyone confirm a guess of the plaintext. The
 // ciphertext also serves to verify the SSE-C key; it is nil if key is nil. Encryption is deterministic, so
 // that two concurrent completions of an upload produce the same version.
-func encryptChecksums(key *ssec.Key, a cipherScope, sums []Checksum) ([]byte, error) {
+func encryptChecksums(key *ssec.Key, a cipherScope, sums []Checksum, partSums ...[]byte) ([]byte, error) {
 	if key == nil {
 		return nil, nil
 	}
-	raw, err := codec.Marshal(sums)
+	raw, err := codec.Marshal(secretChecksums{sums, partSums})
 	if err != nil {
 		return nil, err
 	}
@@ -70,21 +78,22 @@ func encryptChecksums(key *ssec.Key, a cipherScope, sums []Checksum) ([]byte, er
 // plain.
 //
 // Errors: ErrEncrypted, ErrNotEncrypted, ErrWrongKey.
-func decryptChecksumList(key *ssec.Key, a cipherScope, encrypted []byte, plain []Checksum) (sums []Checksum,
+func decryptChecksumList(key *ssec.Key, a cipherScope, encrypted []byte, plain []Checksum) (sums secretChecksums,
 	err error) {
 	switch {
 	case key == nil && encrypted == nil:
-		return plain, nil
+		return secretChecksums{Checksums: plain}, nil
 	case key == nil:
-		return nil, ErrEncrypted
+		return sums, ErrEncrypted
 	case encrypted == nil:
-		return nil, ErrNotEncrypted
+		return sums, ErrNotEncrypted
 	}
 	raw, err := key.Open(a.associatedData(checksumsIndex), bytes.Clone(encrypted))
 	if err != nil {
-		return nil, ErrWrongKey
+		return sums, ErrWrongKey
 	}
-	return sums, codec.Unmarshal(raw, &sums)
+	err = codec.Unmarshal(raw, &sums)
+	return sums, err
 }
 
 // uploadScope returns the cipher scope of a multipart upload, which the completed object shares.
@@ -129,7 +138,7 @@ func (v version) partScope(b bucket.BucketID, k Key, at blockPosition) cipherSco
 // decryptChecksums verifies the version's SSE-C key and restores its checksums, including those of its parts.
 //
 // Errors: as decryptChecksumList; block.ErrCorrupt if the part list has been tampered with.
-func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err error) {
+func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) error {
 	if v.EncryptedSums != nil && v.Multipart {
 		last := 0
 		for _, p := range v.Parts {
@@ -143,26 +152,29 @@ func (v *version) decryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) (err
 				block.ErrCorrupt)
 		}
 	}
-	v.Checksums, err = decryptChecksumList(key, v.objectScope(b, k), v.EncryptedSums, v.Checksums)
-	if whole := len(v.Checksums) - len(v.Parts); v.EncryptedSums != nil && v.Multipart && whole > 0 {
-		v.Parts = slices.Clone(v.Parts)
-		for i := range v.Parts {
-			v.Parts[i].Sum = v.Checksums[whole+i].Value
-		}
-		v.Checksums = v.Checksums[:whole]
+	sums, err := decryptChecksumList(key, v.objectScope(b, k), v.EncryptedSums, v.Checksums)
+	if v.Checksums = sums.Checksums; err != nil || len(sums.PartSums) == 0 {
+		return err
 	}
-	return err
+	if len(sums.PartSums) != len(v.Parts) {
+		return fmt.Errorf("object %s: %d parts, but checksums of %d: %w", quoteKey(k), len(v.Parts),
+			len(sums.PartSums), block.ErrCorrupt)
+	}
+	v.Parts = slices.Clone(v.Parts)
+	for i := range v.Parts {
+		v.Parts[i].Sum = sums.PartSums[i]
+	}
+	return nil
 }
 
 // extractPartSums clears the plaintext checksums of the parts, which would leak information about the
-// content. It returns the object's checksums followed, if there are any, by one checksum per part.
-func (v version) extractPartSums() []Checksum {
-	sums := slices.Clone(v.Checksums)
+// content, and returns them. It returns nil if the object has no checksum.
+func (v version) extractPartSums() (sums [][]byte) {
 	for i := range v.Parts {
 		if len(v.Checksums) > 0 {
-			sums = append(sums, Checksum{Value: v.Parts[i].Sum})
+			sums = append(sums, v.Parts[i].Sum)
 		}
-		v.Parts[i].Sum = ""
+		v.Parts[i].Sum = nil
 	}
 	return sums
 }
@@ -201,7 +213,7 @@ func decryptPartSums(b bucket.BucketID, k Key, id UploadID, up uploadRow, attemp
 		if err != nil {
 			return fmt.Errorf("part %d: %w", a.Number, err)
 		}
-		a.Checksums = sums
+		a.Checksums = sums.Checksums
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package object
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -25,7 +26,7 @@ type secretBody struct {
 }
 
 func (b secretBody) Sums() (BodyDigests, error) {
-	return BodyDigests{ETag: b.tag, Checksums: []Checksum{{Algo: "SHA256", Value: "sum of " + b.tag}}}, nil
+	return BodyDigests{ETag: b.tag, Checksums: []Checksum{{Algo: "SHA256", Value: legibleSum(b.tag)}}}, nil
 }
 func (b secretBody) SSEC() *ssec.Key { return b.key }
 
@@ -62,7 +63,7 @@ func TestEncryptedRanges(t *testing.T) {
 				defer o.Close()
 				got, err := readRange(ctx, o, int64(off), int64(n))
 				if err == nil && (!bytes.Equal(got, data[off:off+n]) ||
-					o.Info().Checksums[0].Value != "sum of "+tagOf(data)) {
+					o.Info().Checksums[0].Value != legibleSum(tagOf(data))) {
 					err = fmt.Errorf("%d bytes from %d of %d differ", n, off, size)
 				}
 				return err
@@ -130,7 +131,7 @@ func TestEncryptedParts(t *testing.T) {
 			for i, data := range [][]byte{one, two} {
 				sums := o.Parts()[i].Checksums
 				if err == nil && (len(sums) > 0) != (key != nil) ||
-					len(sums) > 0 && sums[0].Value != "sum of "+tagOf(data) {
+					len(sums) > 0 && sums[0].Value != legibleSum(tagOf(data)) {
 					err = fmt.Errorf("part %d has the checksums %v", i+1, sums)
 				}
 			}
@@ -215,7 +216,7 @@ func TestEncryptedAtRest(t *testing.T) {
 		_, err = s.CompleteUpload(ctx, plainBucket, "upload", id, CompleteOptions{Size: -1, SSEC: key,
 			Parts: []PartRef{{Number: 1, ETag: tagOf(text)}},
 			Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) {
-				return BodyDigests{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: "sum of all"}}}, nil
+				return BodyDigests{ETag: "x-1", Checksums: []Checksum{{Algo: "SHA256", Value: legibleSum("all")}}}, nil
 			}})
 		return err
 	})
@@ -287,4 +288,9 @@ func TestEncryptedTampering(t *testing.T) {
 		}
 	}
 	c.checkBuffersReleased()
+}
+
+// legibleSum returns a checksum whose stored form is easy to search for.
+func legibleSum(name string) string {
+	return base64.StdEncoding.EncodeToString([]byte("sum of " + name))
 }

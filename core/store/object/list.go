@@ -192,10 +192,11 @@ func decodeEntry(k Key, row []byte) (ListEntry, error) {
 	err := replica.SplitFields(f[:], replica.PickAt(row, 1))
 	sum := replica.PickFirstElement(f[checksums])
 	return ListEntry{Key: k, Size: int64(replica.PickUint(f[size])),
-		ETag:     etag(replica.PickBytes(f[tag])).String(),
-		Modified: modifiedTime(int64(replica.PickUint(f[modified])), hlc.Stamp(replica.PickUint(f[stamp]))),
-		Checksum: string(replica.PickBytes(sum, 1)), ChecksumType: string(replica.PickBytes(sum, 3)),
-		Class: cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
+		ETag:         etag(replica.PickBytes(f[tag])).String(),
+		Modified:     modifiedTime(int64(replica.PickUint(f[modified])), hlc.Stamp(replica.PickUint(f[stamp]))),
+		Checksum:     checksumAlgorithm(replica.PickUint(sum, 1)).String(),
+		ChecksumType: checksumType(replica.PickUint(sum, 3)).String(),
+		Class:        cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
 }
 
 // CheckNoObjects is a bucket.DeletionStep that fails if a read quorum has an object in the bucket. It must

@@ -50,8 +50,12 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
-	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), uploadRow{Created: stamp, Algo: algo, Type: typ,
-		Headers: withUploadDate(headers, opts.Modified), EncryptedSums: sums, Lock: lock})
+	up := uploadRow{Created: stamp, Headers: headers, EncryptedSums: sums, Lock: lock, Modified: opts.Modified,
+		Request: opts.Request}
+	if up.Algo, up.Type, err = parseChecksumNames(algo, typ); err != nil {
+		return id, err
+	}
+	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
 	if err != nil {
 		return id, err
 	}
@@ -93,20 +97,8 @@ func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id
 }
 
 func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
-	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo, Type: row.Type,
-		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock,
-		Request: headerValue(row.Headers, HeaderUploadRequest)}
-}
-
-// HeaderUploadRequest is a header of CreateUpload that is stored with the upload but not with its object. The
-// S3 API records in it the properties of the creating request that bucket policies can test.
-const HeaderUploadRequest = "X-Granary-Upload-Request"
-
-// CutUploadRequest splits the headers of an upload into those of its object and the value of
-// HeaderUploadRequest.
-func CutUploadRequest(headers []Header) (ofObject []Header, request string) {
-	return slices.DeleteFunc(slices.Clone(headers), func(h Header) bool { return h.Name == HeaderUploadRequest }),
-		headerValue(headers, HeaderUploadRequest)
+	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo.String(), Type: row.Type.String(),
+		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock, Request: row.Request}
 }
 
 // HeadUpload returns the parameters with which an upload was created. They never change, so it prefers the
@@ -175,8 +167,8 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	}
 	var info PartInfo
 	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
-		p := partRow{Size: w.size, ETag: newETag(sums.ETag), Checksums: sums.PartChecksums(up.Algo, up.Type),
-			BlockSize: w.blockCapacity}
+		p := partRow{Size: w.size, ETag: newETag(sums.ETag),
+			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
 		if p.EncryptedSums, err = encryptChecksums(key, cipherScope{w.ref, size}, p.Checksums); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ func (c *testCluster) upload(k Key) *uploadTest {
 	c.T.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"a", "b"}}, "", "", nil, UploadOptions{})
+		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"Expires", "b"}}, "", "", nil, UploadOptions{})
 		return err
 	})
 	return u
@@ -47,7 +47,7 @@ func (u *uploadTest) completeIf(ctx context.Context, s *Store, cond Condition, p
 	return s.CompleteUpload(ctx, plainBucket, u.k, u.id, CompleteOptions{Parts: parts, Size: -1, Condition: cond,
 		Combine: func(_ UploadInfo, parts []PartInfo) (BodyDigests, error) {
 			return BodyDigests{ETag: fmt.Sprintf("whole-%d", len(parts)),
-				Checksums: []Checksum{{Algo: "CRC32", Value: "whole", Type: "COMPOSITE"}}}, nil
+				Checksums: []Checksum{{Algo: "CRC32", Value: "AAAAAA==-2", Type: "COMPOSITE"}}}, nil
 		}})
 }
 

@@ -47,11 +47,14 @@ type WriteOptions struct {
 	Modified int64
 }
 
-// UploadOptions are the parameters of a multipart upload that apply to the object that it creates.
+// UploadOptions are the parameters of a multipart upload.
 type UploadOptions struct {
 	// Lock and Modified are as in WriteOptions. A default retention starts when the upload is completed.
 	Lock     LockState
 	Modified int64
+	// Request is stored with the upload but not with its object. The S3 API records in it the headers of the
+	// creating request that bucket policies can test, encoded as a URL query.
+	Request string
 }
 
 // PartOptions are the per-request parameters of the upload of a part. The zero value sends every block.

@@ -81,7 +81,7 @@ func TestExplicitDate(t *testing.T) {
 		for _, k := range []Key{u.k, "inline", "blocks", "copy"} {
 			info, err := s.Head(ctx, testBucket, k, "")
 			if err != nil || (info.ExplicitDate == date) == (k == "copy") ||
-				headerValue(info.Headers, headerModified) != "" {
+				len(info.Headers) > 0 {
 				t.Errorf("%s: %+v, %v", k, info, err)
 			}
 		}

@@ -3,6 +3,7 @@ package object
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/binary"
 	"slices"
 
@@ -91,7 +92,7 @@ type version struct {
 	// block may still, or also, be stored as full copies.
 	Coded bool `cbor:"27,keyasint,omitempty"`
 	// Cause is the request that produced this state. Every write and amendment replaces it.
-	Cause Cause `cbor:"40,keyasint,omitempty"`
+	Cause Cause `cbor:"10,keyasint,omitempty"`
 
 	// stampHistory records the timestamps attempted by a write in progress. It is not stored.
 	stampHistory *attemptStamps
@@ -116,7 +117,7 @@ type objectPart struct {
 	// BlockSize is the part's block size, or 0 if it equals version.BlockSize.
 	BlockSize int64 `cbor:"4,keyasint,omitempty"`
 	// Sum is the part's checksum in the version's checksum algorithm, or empty if the part has none.
-	Sum string `cbor:"5,keyasint,omitempty"`
+	Sum []byte `cbor:"5,keyasint,omitempty"`
 }
 
 // head returns the value by which replicas order this state among the writes to its row: that of the latest
@@ -155,9 +156,9 @@ func (v version) describeParts() []PartInfo {
 	all := make([]PartInfo, len(v.Parts))
 	for i, p := range v.Parts {
 		all[i] = PartInfo{Number: p.Number, Size: p.Size}
-		if p.Sum != "" && len(v.Checksums) > 0 {
+		if len(p.Sum) > 0 && len(v.Checksums) > 0 {
 			sum := v.Checksums[0]
-			sum.Value = p.Sum
+			sum.Value = base64.StdEncoding.EncodeToString(p.Sum)
 			all[i].Checksums = []Checksum{sum}
 		}
 	}
@@ -165,14 +166,19 @@ func (v version) describeParts() []PartInfo {
 }
 
 // storePartSums copies into v.Parts the part checksums that use the version's checksum algorithm.
-func (v version) storePartSums(infos []PartInfo) {
+func (v version) storePartSums(infos []PartInfo) error {
 	for i, info := range infos {
 		for _, sum := range info.Checksums {
 			if len(v.Checksums) > 0 && sum.Algo == v.Checksums[0].Algo {
-				v.Parts[i].Sum = sum.Value
+				stored, err := sum.toStored()
+				if err != nil {
+					return err
+				}
+				v.Parts[i].Sum = stored.Digest
 			}
 		}
 	}
+	return nil
 }
 
 // blockSize returns the size of every block of part p except the last.

@@ -94,7 +94,8 @@ func genBytes(t *rapid.T) []byte {
 func genUpload(t *rapid.T) uploadRow {
 	var u uploadRow
 	if rapid.Bool().Draw(t, "created") {
-		u = uploadRow{Created: 5, Headers: []Header{{"a", "b"}}, Algo: "CRC32", Type: "COMPOSITE"}
+		u = uploadRow{Created: 5, Headers: []Header{{"Expires", "b"}}, Algo: 1, Type: 2,
+			Modified: 7, Request: "a=b"}
 	}
 	u.State = uploadState(rapid.IntRange(0, 2).Draw(t, "state"))
 	if u.State == uploadCompleted {
@@ -154,7 +155,7 @@ func TestDecodeEntry(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := genVersion(t)
 		v.Stamp, v.Size = hlc.Stamp(rapid.Uint64().Draw(t, "at")), rapid.Int64Min(0).Draw(t, "size")
-		v.Checksums = rapid.SliceOfN(rapid.Make[Checksum](), 0, 2).Draw(t, "checksums")
+		v.Checksums = rapid.SliceOfN(rapid.Custom(genChecksum), 0, 2).Draw(t, "checksums")
 		raw, err := codec.Marshal(objectRow{Winner: v})
 		if err != nil {
 			t.Fatal(err)
@@ -175,7 +176,7 @@ func goldenRows() map[string]any {
 		Checksums: []Checksum{{"CRC32C", "AAAAAA==", "FULL_OBJECT"}}, BlockSize: 1 << 20}
 	multi := v
 	multi.Multipart, multi.Upload = true, bytes.Repeat([]byte{5}, 16)
-	multi.Parts = []objectPart{{1, block.Owner{9}, 50_000, 0, ""}, {7, block.Owner{8}, 20_000, 4096, "AAAAAA=="}}
+	multi.Parts = []objectPart{{1, block.Owner{9}, 50_000, 0, nil}, {7, block.Owner{8}, 20_000, 4096, make([]byte, 4)}}
 	return map[string]any{
 		"object": objectRow{Winner: v},
 		"object-inline": objectRow{Winner: version{ID: VersionID{6}, Stamp: 9, State: stateComplete, Size: 3,
@@ -187,7 +188,7 @@ func goldenRows() map[string]any {
 		"content-bytes":    contentRow{Data: []byte("abc")},
 		"content-blocks":   contentRow{Hashes: bytes.Repeat([]byte{0xcd}, 2*hashLen)},
 		"content-ahead":    contentRow{Hashes: bytes.Repeat([]byte{0xcd}, hashLen), Began: 6},
-		"upload":           uploadRow{Created: 5, Headers: v.Headers, Algo: "CRC32", Type: "COMPOSITE"},
+		"upload":           uploadRow{Created: 5, Headers: v.Headers, Algo: 1, Type: 2},
 		"upload-completed": uploadRow{Created: 5, State: uploadCompleted, Ended: 6, Completion: &multi,
 			CompletionNonce: 11},
 		"upload-aborted": uploadRow{State: uploadAborted, Ended: 6},

@@ -228,7 +228,7 @@ func TestCopies(t *testing.T) {
 	n := c.nodes[0]
 	small, large := content(1, 100), content(2, 700*kib)
 	n.must(func(ctx context.Context, s *Store) error {
-		_, err := s.Put(ctx, plainBucket, "small", []Header{{"a", "b"}}, 100, newBody(small), WriteOptions{})
+		_, err := s.Put(ctx, plainBucket, "small", []Header{{"Expires", "b"}}, 100, newBody(small), WriteOptions{})
 		if err == nil {
 			_, err = put(ctx, s, "large", large)
 		}
@@ -246,7 +246,7 @@ func TestCopies(t *testing.T) {
 	}
 	for _, k := range []Key{"small", "large"} {
 		for _, to := range []Key{k, "copy of " + k} {
-			for _, h := range []*[]Header{nil, {{"c", "d"}}} {
+			for _, h := range []*[]Header{nil, {{"x-amz-meta-c", "d"}}} {
 				if err := copyTo(k, to, h); err != nil {
 					t.Fatal(err)
 				}

@@ -41,13 +41,6 @@ type UploadID [16]byte
 // String returns the id in hexadecimal.
 func (u UploadID) String() string { return hex.EncodeToString(u[:]) }
 
-// Checksum is an S3 additional checksum of an object or part.
-type Checksum struct {
-	Algo  string `cbor:"1,keyasint"`           // S3 algorithm name, such as "CRC32" or "SHA256"
-	Value string `cbor:"2,keyasint"`           // base64, with the suffix "-N" for a composite checksum
-	Type  string `cbor:"3,keyasint,omitempty"` // "FULL_OBJECT" or "COMPOSITE"
-}
-
 // BodyDigests holds the ETag and checksums of a completely read body.
 type BodyDigests struct {
 	ETag      string // hexadecimal MD5, without quotes
@@ -65,13 +58,6 @@ type Body interface {
 	Sums() (BodyDigests, error)
 	// SSEC returns the SSE-C key to encrypt the content with, or nil for no encryption.
 	SSEC() *ssec.Key
-}
-
-// Header is a header stored with an object: a standard header under its canonical name (Content-Type,
-// Cache-Control, …), user metadata as lowercase "x-amz-meta-name", HeaderClass, HeaderTagging or HeaderACL.
-type Header struct {
-	Name  string `cbor:"1,keyasint"`
-	Value string `cbor:"2,keyasint"`
 }
 
 // Info is the metadata of an existing object or version.
@@ -167,7 +153,7 @@ type UploadInfo struct {
 	Class     string    // storage class of the resulting object
 	Encrypted bool      // the upload uses SSE-C, so every part requires the key
 	Lock      LockState // lock of the resulting object; zero for the bucket's default
-	Request   string    // the value of HeaderUploadRequest, or empty
+	Request   string    // see UploadOptions
 }
 
 // UploadsPage is a page of the uploads in progress, ordered by key, then age, with common prefixes in

@@ -27,11 +27,11 @@ const (
 // uploadRow is a multipart upload or one of its part attempts. Both share a table because replicas validate
 // them in one transaction.
 type uploadRow struct {
-	Created hlc.Stamp   `cbor:"1,keyasint,omitempty"`
-	Headers []Header    `cbor:"2,keyasint,omitempty"`
-	Algo    string      `cbor:"3,keyasint,omitempty"`
-	Type    string      `cbor:"4,keyasint,omitempty"`
-	State   uploadState `cbor:"5,keyasint,omitempty"`
+	Created hlc.Stamp         `cbor:"1,keyasint,omitempty"`
+	Headers []Header          `cbor:"2,keyasint,omitempty"`
+	Algo    checksumAlgorithm `cbor:"3,keyasint,omitempty"`
+	Type    checksumType      `cbor:"4,keyasint,omitempty"`
+	State   uploadState       `cbor:"5,keyasint,omitempty"`
 	// Ended is when the upload was aborted or completed.
 	Ended hlc.Stamp `cbor:"6,keyasint,omitempty"`
 	// Completion is the version that the upload created. It is set when State is uploadCompleted.
@@ -50,6 +50,9 @@ type uploadRow struct {
 	Lock LockState `cbor:"12,keyasint,omitzero"`
 	// PartsCharge is the metadata size, in bytes, that quotas count for the part attempts included in Size.
 	PartsCharge int64 `cbor:"13,keyasint,omitempty"`
+	// Modified and Request are the UploadOptions of the same names.
+	Modified int64  `cbor:"14,keyasint,omitempty"`
+	Request  string `cbor:"15,keyasint,omitempty"`
 }
 
 // partRow is the stored metadata of one part attempt. The attempt's block owner is in the sort key.
@@ -117,7 +120,7 @@ func (u uploadRow) Join(o uploadRow) uploadRow {
 	u.Ended = max(u.Ended, o.Ended)
 	if u.Created == 0 {
 		u.Created, u.Headers, u.Algo, u.Type = o.Created, o.Headers, o.Algo, o.Type
-		u.EncryptedSums, u.Lock = o.EncryptedSums, o.Lock
+		u.EncryptedSums, u.Lock, u.Modified, u.Request = o.EncryptedSums, o.Lock, o.Modified, o.Request
 	}
 	return u
 }
