@@ -12,7 +12,7 @@ import (
 func TestComplete(t *testing.T) {
 	for typed, want := range map[string]string{
 		"buc":                           "bucket",
-		"bucket c":                      "create consistency class cors",
+		"bucket c":                      "create consistency cors",
 		"--data bucket lay":             "layout", // here "bucket" is the value of --data
 		"--data=x -d y --json lay":      "layout",
 		"bucket create --ow":            "--owner",

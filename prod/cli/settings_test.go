@@ -107,7 +107,7 @@ var settingCases = []settingCase{
 	{name: "cors", fields: []string{"CORS"}, path: "cors/rules", info: `CORS +GET, PUT from https://a.example`,
 		commands: []string{"bucket cors B --allow https://a.example --methods get,put"},
 		manifest: `cors = [{ origins = ["https://a.example"], methods = ["GET", "PUT"] }]`},
-	{name: "notifications", fields: []string{"PrivateWebhooks", "NotificationRules"}, path: "notification",
+	{name: "notifications", fields: []string{"PrivateWebhooks", "NotificationRules"}, path: "notifications",
 		info: `notifications +a private webhook for \*.jpg.*\n +shared for \*: ObjectCreated:\*\n`,
 		commands: []string{"bucket notify B http://127.0.0.1:1/token --suffix .jpg",
 			"bucket notify B shared --events ObjectCreated:*"},

@@ -109,8 +109,8 @@ func TestBucketSearch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for query, want := range map[string]string{"": "25 b00 b25", "from=b25": "3 b25 ", "text=6": "3 b06 ",
-		"key=" + d.DevCredentials().KeyID: "1 demo ", "from=b02&key=" + string(key.ID): "25 b02 "} {
+	for query, want := range map[string]string{"": "25 b00 b25", "cursor=b25": "3 b25 ", "text=6": "3 b06 ",
+		"key=" + d.DevCredentials().KeyID: "1 demo ", "cursor=b02&key=" + string(key.ID): "25 b02 "} {
 		var p admin.BucketPage
 		get("bucket-search?"+query, &p)
 		if got := fmt.Sprint(len(p.Buckets), " ", p.Buckets[0].Name, " ", p.Next); got != want {
