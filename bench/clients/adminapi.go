@@ -14,6 +14,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/core/api/admin"
+	"granary/netsim/loopback"
 )
 
 // adminAPITrial generates a client from the OpenAPI document that a node serves, and manages a cluster with it.
@@ -25,7 +26,7 @@ func (t adminAPITrial) run(ctx context.Context, s *testEnv) (cells []string, err
 	if err := s.installClient(ctx, "admin"); err != nil {
 		return nil, err
 	}
-	addrs, err := cluster.FreeLoopbackAddrs(1)
+	addrs, err := loopback.Reserve(1)
 	if err != nil {
 		return nil, err
 	}

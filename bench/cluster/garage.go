@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+
+	"granary/netsim/loopback"
 )
 
 // garageConfig uses Garage's defaults, except that it can enable fsync to match granary.
@@ -41,7 +43,7 @@ type GarageCluster struct {
 // StartGarage starts Garage nodes, each in its own zone and with a full replica of the data, and creates an
 // access key. o.Binary is the path of the garage binary.
 func StartGarage(ctx context.Context, o Options, nodes int) (*GarageCluster, error) {
-	ports, err := FreeLoopbackAddrs(2 * nodes)
+	ports, err := loopback.Reserve(2 * nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +84,7 @@ func randomHex(bytes int) string {
 // addNode starts a Garage node, connects the other nodes to it, and assigns it a zone and capacity in the
 // staged layout.
 func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, replicas int) error {
-	ports, err := FreeLoopbackAddrs(1)
+	ports, err := loopback.Reserve(1)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -14,11 +13,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"granary/core/api/admin"
+	"granary/netsim/loopback"
 )
 
 // Timeouts for node operations.
@@ -50,7 +49,7 @@ func newNode(o Options, name, zone string) (*Node, error) {
 	if err := os.MkdirAll(o.Folder, 0o700); err != nil {
 		return nil, err
 	}
-	ports, err := FreeLoopbackAddrs(3)
+	ports, err := loopback.Reserve(3)
 	if err != nil {
 		return nil, err
 	}
@@ -71,30 +70,6 @@ func (o Options) prepareNode(p NodeSpec) *Node {
 		"GRANARY_PEERS_LISTEN="+p.Peers, "GRANARY_K2V_LISTEN="+p.K2V, "GRANARY_NODE_NAME="+p.Name)
 	n.env = append(n.env, o.Env...)
 	return n
-}
-
-// The port range for servers. It lies below the kernel's ephemeral range, whose ports could be taken by an
-// outgoing connection before a server starts or while it is down.
-const portFirst, portCount = 20_000, 12_768
-
-// Ports are tried sequentially so that a process never reuses one. Each process starts at a random offset.
-var (
-	portOffset = rand.Int64N(portCount)
-	portsTried atomic.Int64
-)
-
-// FreeLoopbackAddrs returns addresses on loopback that were free a moment ago.
-func FreeLoopbackAddrs(count int) (addrs []string, err error) {
-	for failed := 0; len(addrs) < count; {
-		addr := fmt.Sprint("127.0.0.1:", portFirst+(portOffset+portsTried.Add(1))%portCount)
-		if l, err := net.Listen("tcp", addr); err == nil {
-			l.Close()
-			addrs = append(addrs, addr)
-		} else if failed++; failed == portCount {
-			return nil, fmt.Errorf("no free port: %w", err)
-		}
-	}
-	return addrs, nil
 }
 
 // Binary returns the path of the node's executable.

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+
+	"granary/netsim/loopback"
 )
 
 // StartMinIO starts a MinIO server with one drive, and waits until it serves requests. o.Binary is the path
@@ -31,7 +33,7 @@ func StartSeaweedFS(ctx context.Context, o Options) (*Cluster, error) {
 			"-master.telemetry=false"}
 		flags := []string{"-master.port", "-master.port.grpc", "-volume.port", "-volume.port.grpc", "-filer.port",
 			"-filer.port.grpc", "-s3.port.grpc"}
-		addresses, err := FreeLoopbackAddrs(len(flags))
+		addresses, err := loopback.Reserve(len(flags))
 		for i, address := range addresses {
 			args = append(args, flags[i], port(address))
 		}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"granary/bench/cluster"
+	"granary/netsim/loopback"
 )
 
 const (
@@ -94,7 +95,7 @@ func (p *mailCluster) start(ctx context.Context, binary string) error {
 }
 
 func (p *mailCluster) startNodes(ctx context.Context, binary string) error {
-	ports, err := cluster.FreeLoopbackAddrs(9)
+	ports, err := loopback.Reserve(9)
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ import (
 	"granary/core/lib/codec"
 	_ "granary/core/mail" // registers the encoding of the profile
 	"granary/core/s3/auth"
+	"granary/netsim/loopback"
 )
 
 const ownBucket = "alices-mail"
@@ -132,7 +133,7 @@ func (m *ownMachine) derivePrivateKeys(ctx context.Context) error {
 }
 
 func (m *ownMachine) exchangeMail(ctx context.Context) (err error) {
-	if m.listen, err = cluster.FreeLoopbackAddrs(3); err != nil {
+	if m.listen, err = loopback.Reserve(3); err != nil {
 		return err
 	}
 	m.server = exec.CommandContext(ctx, m.binary, "mail", "serve", "--bucket", ownBucket, "--listen", m.listen[0],

@@ -14,6 +14,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/internal/dovecot"
 	"granary/netsim"
+	"granary/netsim/loopback"
 )
 
 // protocol identifies a mail protocol port of a node.
@@ -105,7 +106,7 @@ func (g *granaryServer) enableMail(ctx context.Context, users map[string]string)
 		return err
 	}
 	for _, n := range g.Nodes {
-		ports, err := cluster.FreeLoopbackAddrs(2)
+		ports, err := loopback.Reserve(2)
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/cluster/membership"
+	"granary/netsim/loopback"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
@@ -311,15 +312,14 @@ func putAndGet(t *testing.T, url, id, secret, bucket string) {
 	}
 }
 
-// freePort returns a loopback address with an unused port.
+// freePort returns a loopback address whose port stays reserved for the caller.
 func freePort(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addrs, err := loopback.Reserve(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return addrs[0]
 }
 
 // TestInitAndJoinThreeZones creates a three-zone cluster with three commands, stores an object, and restarts

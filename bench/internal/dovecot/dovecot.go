@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
+	"granary/netsim/loopback"
 )
 
 // Binary is the path of Dovecot's master process.
@@ -51,7 +52,7 @@ type Server struct {
 
 // Start starts Dovecot in a new temporary directory and waits for its IMAP greeting.
 func Start(ctx context.Context, o Options) (*Server, error) {
-	ports, err := cluster.FreeLoopbackAddrs(3)
+	ports, err := loopback.Reserve(3)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"granary/bench/harness"
 	"granary/bench/internal/dovecot"
 	"granary/bench/mail/internal/client"
+	"granary/netsim/loopback"
 )
 
 // orderCommands lists the commands whose responses are compared, up to their charset.
@@ -35,7 +36,7 @@ func SortMain(ctx context.Context, h *harness.Harness) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, oracle.Close()) }()
-	ports, err := cluster.FreeLoopbackAddrs(1)
+	ports, err := loopback.Reserve(1)
 	if err != nil {
 		return err
 	}

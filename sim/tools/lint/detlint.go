@@ -28,7 +28,7 @@ var Analyzer = &analysis.Analyzer{
 // The parts of the tree that must be deterministic, and the exceptions within them.
 var (
 	checkedParts = []string{"core", "netsim", "sim"}
-	exemptParts  = []string{"netsim/wan", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden"}
+	exemptParts  = []string{"netsim/wan", "netsim/loopback", "netsim/cmd", "sim/cmd", "sim/tools", "core/lib/golden"}
 	exemptFiles  = []string{"sim/sched/coro.go", "sim/explore/seeds.go"} // switch coroutines; run seeds in parallel
 	spawners     = []string{"core/rt", "sim/sched"}
 )
