@@ -121,6 +121,12 @@ bench-scale: ## Measure costs as a store grows; BEFORE=FILE and GARAGE=FILE add 
 		-garage '$(GARAGE)' $(if $(ONLY),-only $(ONLY)) $(FLAGS) || status=$$?; \
 		$(BIN)/plots bench/results/scale && exit $$status
 
+.PHONY: soak
+soak: ## Run three real nodes under churn, kills and restarts for TIME (default 1h), and plot their resource usage
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench ./plots/cmd/plots
+	@status=0; $(BIN)/bench soak -granary $(BIN)/granary $(if $(TIME),-time $(TIME)) || status=$$?; \
+		$(BIN)/plots bench/results/soak && exit $$status
+
 hostile: ## Measure normal clients and a restart among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench hostile -granary $(BIN)/granary

@@ -6,9 +6,10 @@ import (
 	"granary/bench/mail"
 	"granary/bench/mail/compare"
 	"granary/bench/scale"
+	"granary/bench/soak"
 )
 
-// These subcommands use network namespaces or Debian's Dovecot.
+// These subcommands use network namespaces, /proc or Debian's Dovecot.
 func init() {
 	commands = append(commands, []harness.Command{
 		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
@@ -16,5 +17,6 @@ func init() {
 		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},
 		{Name: "scale", Main: scale.Main, Summary: "measure requests, background jobs and idle nodes as a store grows"},
+		{Name: "soak", Main: soak.Main, Summary: "check that resource usage stays flat under churn and restarts"},
 	}...)
 }

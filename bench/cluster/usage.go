@@ -1,10 +1,14 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -67,4 +71,23 @@ func UsageWithChildren(pid int) (ResourceUsage, error) {
 		}
 	}
 	return sum, err
+}
+
+// DirectoryBytes returns the disk space allocated below dir. A file with several hard links counts once.
+func DirectoryBytes(dir string) (total int64, err error) {
+	seen := map[uint64]bool{}
+	err = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if errors.Is(err, fs.ErrNotExist) && path != dir { // the node has just removed it
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if stat := info.Sys().(*syscall.Stat_t); !seen[stat.Ino] {
+			seen[stat.Ino] = true
+			total += stat.Blocks * 512
+		}
+		return nil
+	})
+	return total, err
 }

@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"crypto/rand"
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -23,5 +26,17 @@ func TestOwnUsage(t *testing.T) {
 	}
 	if err != nil || u.CPU <= 0 || u.PeakRSS < u.RSS || u.RSS < 1<<20 {
 		t.Errorf("usageOf: %+v, %v", u, err)
+	}
+}
+
+func TestDirectoryBytesCountsHardLinksOnce(t *testing.T) {
+	dir := t.TempDir()
+	file, data := filepath.Join(dir, "file"), make([]byte, 1<<20)
+	rand.Read(data) // some file systems compress
+	if err := errors.Join(os.WriteFile(file, data, 0o600), os.Link(file, file+"2")); err != nil {
+		t.Fatal(err)
+	}
+	if size, err := DirectoryBytes(dir); err != nil || size < 1<<20 || size >= 2<<20 {
+		t.Errorf("got %d, %v, want about 1 MiB", size, err)
 	}
 }

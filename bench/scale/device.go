@@ -6,13 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -100,23 +97,4 @@ func (d device) syncAndReadCounters() (deviceCounters, error) {
 		return deviceCounters{}, fmt.Errorf("sync the file system of %s: %w", d.dir, err)
 	}
 	return d.readCounters()
-}
-
-// directoryBytes returns the disk space allocated below dir. A file with several hard links counts once.
-func directoryBytes(dir string) (total int64, err error) {
-	seen := map[uint64]bool{}
-	err = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && path != dir { // the node has just removed it
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if stat := info.Sys().(*syscall.Stat_t); !seen[stat.Ino] {
-			seen[stat.Ino] = true
-			total += stat.Blocks * 512
-		}
-		return nil
-	})
-	return total, err
 }

@@ -136,7 +136,7 @@ func (t *trial) measureGrowth(ctx context.Context, total, size int) (fillBytes f
 		t.recordCost("PUT", cost, added)
 		cpuPerPut = append(cpuPerPut, cost.cpu.Seconds()/float64(added))
 		written, writtenErr := t.takeWrittenBytes()
-		used, usedErr := directoryBytes(t.cluster.Nodes[0].DataDir)
+		used, usedErr := cluster.DirectoryBytes(t.cluster.Nodes[0].DataDir)
 		if err := errors.Join(writtenErr, usedErr); err != nil {
 			return 0, err
 		}
@@ -185,7 +185,7 @@ func (t *trial) measureReads(ctx context.Context, size int) error {
 func (t *trial) measureDeletion(ctx context.Context, fillBytes float64) (peakBytes int64, err error) {
 	var size int64
 	sampleSize := func() (err error) {
-		size, err = directoryBytes(t.cluster.Nodes[0].DataDir)
+		size, err = cluster.DirectoryBytes(t.cluster.Nodes[0].DataDir)
 		peakBytes = max(peakBytes, size)
 		return err
 	}
@@ -280,7 +280,7 @@ func (t *trial) measurePurge(ctx context.Context, peakBytes int64) error {
 		}
 	}
 	written, writtenErr := t.takeWrittenBytes()
-	size, sizeErr := directoryBytes(t.cluster.Nodes[0].DataDir)
+	size, sizeErr := cluster.DirectoryBytes(t.cluster.Nodes[0].DataDir)
 	if err := errors.Join(writtenErr, sizeErr); err != nil {
 		return err
 	}

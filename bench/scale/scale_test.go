@@ -3,9 +3,6 @@
 package scale
 
 import (
-	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -44,16 +41,5 @@ func TestRepeatedTrialKeepsOtherSystems(t *testing.T) {
 	}
 	if err := d.writePage([]string{"catch-up"}); err == nil || !strings.HasSuffix(err.Error(), "3, want at least 4") {
 		t.Errorf("got %v, want a missed target", err)
-	}
-}
-
-func TestDirectoryBytesCountsHardLinksOnce(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "file")
-	if err := errors.Join(os.WriteFile(file, randomBytes()[:1<<20], 0o600), os.Link(file, file+"2")); err != nil {
-		t.Fatal(err)
-	}
-	if size, err := directoryBytes(dir); err != nil || size < 1<<20 || size >= 2<<20 {
-		t.Errorf("got %d, %v, want about 1 MiB", size, err)
 	}
 }

@@ -1,0 +1,27 @@
+package soak
+
+import (
+	"testing"
+	"time"
+)
+
+func TestGrowthCheck(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		usage func(minute int) int
+		leaks bool
+	}{
+		{"warm-up", func(minute int) int { return min(minute, 15) }, false},
+		{"periodic collection", func(minute int) int { return 10 + minute%8 }, false},
+		{"one descriptor a minute", func(minute int) int { return 40 + minute }, true},
+	} {
+		var s timeSeries
+		for minute := range 60 {
+			at := time.Duration(minute) * time.Minute
+			s = append(s, sample{at, "descriptors", "a", 50}, sample{at, "descriptors", "b", float64(test.usage(minute))})
+		}
+		if _, err := s.checkGrowth(time.Hour); (err != nil) != test.leaks {
+			t.Errorf("%s: got the error %v, want a leak: %t", test.name, err, test.leaks)
+		}
+	}
+}
