@@ -64,6 +64,9 @@ const (
 	ReplaceFlags                   // FLAGS
 )
 
+// Known implements codec.Enum.
+func (o FlagOp) Known() bool { return o <= ReplaceFlags }
+
 // Apply returns the result of applying op with the given flags to f.
 func (f Flags) Apply(op FlagOp, with Flags) Flags {
 	switch op {

@@ -86,5 +86,5 @@ func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, 
 func isUndecodable(err error) bool {
 	is := func(kind error) bool { return errors.Is(err, kind) }
 	return !is(quorum.ErrUnavailable) && !is(quorum.ErrUnknown) && slices.ContainsFunc([]error{codec.ErrCorrupt,
-		codec.ErrVersion, codec.ErrKind, codec.ErrMalformed, codec.ErrLimit, codec.ErrText}, is)
+		codec.ErrVersion, codec.ErrUnsupported, codec.ErrKind, codec.ErrMalformed, codec.ErrLimit, codec.ErrText}, is)
 }

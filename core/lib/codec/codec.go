@@ -3,6 +3,7 @@ package codec
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 	"sync/atomic"
 
 	"github.com/fxamacker/cbor/v2"
@@ -111,8 +112,14 @@ func encodeChecked(b *bytes.Buffer, v any) error {
 
 // Unmarshal decodes data into v, which must be a non-nil pointer to a zero value. It does not retain data.
 //
-// Errors: ErrMalformed, ErrLimit. After an error, *v may be partially filled.
-func Unmarshal(data []byte, v any) error {
+// Errors: ErrUnsupported, ErrMalformed, ErrLimit. After an error, *v may be partially filled.
+func Unmarshal(data []byte, v any) error { return unmarshal(data, v, false) }
+
+// UnmarshalEnvelope is like Unmarshal, but ignores unknown keys of the outermost struct. The values of its known
+// keys are decoded strictly. The result may be incomplete, so it must not be stored or passed on as a whole.
+func UnmarshalEnvelope(data []byte, v any) error { return unmarshal(data, v, true) }
+
+func unmarshal(data []byte, v any, envelope bool) error {
 	if len(data) > SizeMax {
 		cause := fmt.Errorf("%d bytes, at most %d", len(data), SizeMax)
 		return &Error{Op: "decode", Subject: typeName(v), Kind: ErrLimit, Cause: cause}
@@ -120,7 +127,8 @@ func Unmarshal(data []byte, v any) error {
 	if err := decMode.Unmarshal(data, v); err != nil {
 		return &Error{Op: "decode", Subject: typeName(v), Kind: ErrMalformed, Cause: err}
 	}
-	return nil
+	c := shapeChecker{data: data, decoded: true, envelope: envelope}
+	return c.checkAll(shapeOf(reflect.TypeOf(v).Elem()))
 }
 
 func typeName(v any) string { return fmt.Sprintf("%T", v) }

@@ -137,21 +137,6 @@ func TestEncodingIsCanonical(t *testing.T) {
 	}
 }
 
-func TestForwardCompatible(t *testing.T) {
-	type newRow struct {
-		Stamp uint64            `cbor:"2,keyasint"`
-		New   map[string][]byte `cbor:"99,keyasint"`
-	}
-	wire, err := Marshal(newRow{Stamp: 5, New: map[string][]byte{"x": {1}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var old row
-	if err := Unmarshal(wire, &old); err != nil || old.Stamp != 5 {
-		t.Fatalf("stamp %d, %v; want 5", old.Stamp, err)
-	}
-}
-
 func TestUnmarshalRejectsInvalidInput(t *testing.T) {
 	tests := []struct{ name, hex string }{
 		{"empty", ""},

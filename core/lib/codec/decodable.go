@@ -16,11 +16,16 @@ func (u *decodabilityError) Error() string { return u.detail }
 
 // CBOR major types and the first additional-information value that announces length bytes (RFC 8949 §3).
 const (
-	majorText  = 3
-	majorBytes = 2
-	majorArray = 4
-	majorMap   = 5
-	argInline  = 24
+	majorUint     = 0
+	majorNegative = 1
+	majorBytes    = 2
+	majorText     = 3
+	majorArray    = 4
+	majorMap      = 5
+	majorTag      = 6
+	majorSimple   = 7
+	argInline     = 24
+	itemNull      = 0xf6 // the encoding of nil
 )
 
 // checkDecodable verifies that Unmarshal will accept data: all text is UTF-8 and no limit is exceeded. data

@@ -12,6 +12,8 @@ var (
 	ErrCorrupt = errors.New("corrupt")
 	// ErrVersion means that the value was written by a newer release of granary.
 	ErrVersion = errors.New("unknown version")
+	// ErrUnsupported means that the value has a key or an enum value that this release does not know.
+	ErrUnsupported = errors.New("unsupported format")
 	// ErrKind means that the bytes are a valid value of another kind.
 	ErrKind = errors.New("wrong kind")
 	// ErrMalformed means that the bytes are not a valid encoding of the requested type.
@@ -23,6 +25,8 @@ var (
 	// ErrType means that a Go type has no encoding.
 	ErrType = errors.New("no encoding for this type")
 )
+
+const upgradeHint = "upgrade granary to at least the release that wrote this data"
 
 // Error is the type of the errors that this package returns.
 type Error struct {

@@ -23,8 +23,12 @@ func FuzzUnmarshal(f *testing.F) {
 	f.Add([]byte{0xa2, 2, 5, 2, 6})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var r row
+		checked := Check[row](data)
 		if Unmarshal(data, &r) != nil {
 			return
+		}
+		if checked != nil {
+			t.Fatalf("decoded %x, but Check fails: %v", data, checked)
 		}
 		once, err := Marshal(r)
 		if err != nil {

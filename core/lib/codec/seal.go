@@ -105,7 +105,7 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 	version = body[1]
 	if version == 0 || version > kind.NewestVersion() {
 		_, _, err := openError(ErrVersion, "stored as version %d, newest known is %d", version, kind.NewestVersion())
-		err.(*Error).Hint = "upgrade granary to at least the release that wrote this data"
+		err.(*Error).Hint = upgradeHint
 		return version, nil, err
 	}
 	return version, body[headerSize:], nil
@@ -113,7 +113,7 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 
 // Load verifies a sealed value and decodes its payload. Use it for kinds whose versions all decode into T.
 //
-// Errors: as Open, and ErrMalformed.
+// Errors: as Open and Unmarshal.
 func Load[T any](data []byte, kind Kind) (T, error) {
 	var v T
 	_, payload, err := Open(data, kind)

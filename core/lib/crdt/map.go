@@ -129,6 +129,9 @@ func (m Map[K, V]) MarshalCBOR() ([]byte, error) {
 	return codec.Marshal(m.entries)
 }
 
+// EncodedAs implements codec.Wrapper.
+func (Map[K, V]) EncodedAs() any { return []entry[K, V](nil) }
+
 // UnmarshalCBOR decodes the output of MarshalCBOR. It rejects keys that are out of order or duplicated.
 func (m *Map[K, V]) UnmarshalCBOR(data []byte) error {
 	var entries []entry[K, V]

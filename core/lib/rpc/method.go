@@ -13,6 +13,9 @@ import (
 // Method is a remote procedure with request type Req and response type Resp, both encoded by package codec.
 // Declare methods as package-level variables with NewMethod. The name is sent on the wire, so its meaning
 // must never change.
+//
+// A request with an unknown field fails with ErrMalformed before its handler runs. Unknown fields of Resp itself
+// are ignored, but not those of the values inside it, which the caller may store.
 type Method[Req, Resp any] struct{ info *methodInfo }
 
 // methodInfo is the non-generic part of a Method. It is immutable and shared by all nodes in a process.
@@ -139,7 +142,7 @@ func (m Method[Req, Resp]) callBody(
 		return nil, nil, err
 	}
 	resp := new(Resp)
-	if err := codec.Unmarshal(answer, resp); err != nil {
+	if err := codec.UnmarshalEnvelope(answer, resp); err != nil {
 		body.Close()
 		cause := fmt.Errorf("%w: %w", ErrMalformed, err)
 		return nil, nil, &Error{Method: m.info.name, Peer: to, Kind: ErrUnknown, Cause: cause}

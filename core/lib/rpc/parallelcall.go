@@ -22,7 +22,7 @@ func (m Method[Req, Resp]) CallParallel(ctx context.Context, ep *Endpoint, to rt
 	if err == nil {
 		err = w.gatherResponses(ctx, func(i int, msg []byte) (bool, error) {
 			resp := new(Resp)
-			if err := codec.Unmarshal(msg, resp); err != nil {
+			if err := codec.UnmarshalEnvelope(msg, resp); err != nil {
 				return false, &Error{Method: m.info.name, Peer: to, Kind: ErrUnknown, Cause: err}
 			}
 			return take(i, resp)

@@ -17,6 +17,9 @@ const (
 	Relayed                  // a third node forwards the encrypted stream
 )
 
+// Known implements codec.Enum.
+func (k PathKind) Known() bool { return k <= Relayed }
+
 // String returns "direct", "reversed" or "relayed".
 func (k PathKind) String() string { return [...]string{"direct", "reversed", "relayed"}[k] }
 

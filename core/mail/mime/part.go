@@ -29,6 +29,9 @@ const (
 	kindOpaque                    // not parsed because a limit was reached
 )
 
+// Known implements codec.Enum.
+func (k partKind) Known() bool { return k <= kindOpaque }
+
 // storedPart is the serialized form of one part. Parts are stored as a flat list in preorder, because a tree
 // would exceed the codec's nesting limit.
 type storedPart struct {

@@ -31,6 +31,9 @@ const (
 	copyReplaced // rows only: the node has a newer version
 )
 
+// Known implements codec.Enum.
+func (s copyState) Known() bool { return s <= copyReplaced }
+
 // copyStateFromError maps the error of an inspection to a copyState.
 func copyStateFromError(err error) copyState {
 	switch {

@@ -22,6 +22,9 @@ const (
 	NoOwnershipControls Ownership = 3
 )
 
+// Known implements codec.Enum.
+func (o Ownership) Known() bool { return o <= NoOwnershipControls }
+
 var ownershipNames = [...]string{"BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter", ""}
 
 // String returns the S3 name of the setting, or "" for NoOwnershipControls.

@@ -21,6 +21,9 @@ const (
 	Compliance RetentionMode = 2
 )
 
+// Known implements codec.Enum.
+func (m RetentionMode) Known() bool { return m <= Compliance }
+
 var retentionModes = [...]string{"", "GOVERNANCE", "COMPLIANCE"}
 
 // String returns the S3 name of the mode.

@@ -25,6 +25,9 @@ const (
 	Suspended Versioning = 2
 )
 
+// Known implements codec.Enum.
+func (v Versioning) Known() bool { return v <= Suspended }
+
 var versionings = [...]string{"Unversioned", "Enabled", "Suspended"}
 
 // String returns the S3 name of the state.

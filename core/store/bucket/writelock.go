@@ -27,6 +27,9 @@ const (
 	bucketDeleted writeLockState = 2 // the bucket was deleted
 )
 
+// Known implements codec.Enum.
+func (s writeLockState) Known() bool { return s <= bucketDeleted }
+
 // writeLockRow holds the settings that replicas check in the transaction of every write to a bucket. It is
 // replicated to every node, with the bucket ID as its sort key. Its changes are decided and numbered by the
 // register of the bucket's name.

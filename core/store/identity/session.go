@@ -44,6 +44,9 @@ const (
 	UseConsole SessionUse = 2
 )
 
+// Known implements codec.Enum.
+func (u SessionUse) Known() bool { return u <= UseConsole }
+
 // Session is the content of a session token. A session is not stored: its secret is derived from the token and
 // the secret of a row, so a signature with that secret proves the token at any node. A session only narrows the
 // rights that the row has at the time of each request.

@@ -7,12 +7,6 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Kinds of synthetic changes with which a consumer backfills a bucket's existing objects.
-const (
-	BackfillKey    ChangeKind = 7 // the key existed when the backfill reached it
-	BackfillCursor ChangeKind = 8 // keys after this one remain to be backfilled; see ContinueBackfill
-)
-
 // StartBackfill begins to add every existing key of a bucket to a consumer's change feed. It appends one
 // BackfillCursor change, which the consumer passes to ContinueBackfill.
 //

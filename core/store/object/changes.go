@@ -30,6 +30,15 @@ const (
 	MetadataChanged  ChangeKind = 6 // the tags, the ACL, the storage class or the object lock changed
 )
 
+// Kinds of synthetic changes with which a consumer backfills a bucket's existing objects.
+const (
+	BackfillKey    ChangeKind = 7 // the key existed when the backfill reached it
+	BackfillCursor ChangeKind = 8 // keys after this one remain to be backfilled; see ContinueBackfill
+)
+
+// Known implements codec.Enum.
+func (k ChangeKind) Known() bool { return k <= BackfillCursor }
+
 // Cause identifies the request that produced a state of an object, where the state itself does not reveal it. Event
 // notifications are named after it.
 type Cause uint8
@@ -44,6 +53,9 @@ const (
 	CauseACL        Cause = 6 // PutObjectAcl
 	CauseTransition Cause = 7 // a lifecycle transition
 )
+
+// Known implements codec.Enum.
+func (c Cause) Known() bool { return c <= CauseTransition }
 
 // Change is an entry of a bucket's change feed: one change to an object or a version.
 type Change struct {

@@ -40,6 +40,9 @@ const (
 	stateMoved versionState = 4
 )
 
+// Known implements codec.Enum.
+func (s versionState) Known() bool { return s <= stateMoved }
+
 // version is the stored metadata of one version of an object.
 type version struct {
 	ID        VersionID    `cbor:"1,keyasint"`

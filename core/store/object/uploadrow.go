@@ -24,6 +24,9 @@ const (
 	uploadCompleted uploadState = 2
 )
 
+// Known implements codec.Enum.
+func (s uploadState) Known() bool { return s <= uploadCompleted }
+
 // uploadRow is a multipart upload or one of its part attempts. Both share a table because replicas validate
 // them in one transaction.
 type uploadRow struct {

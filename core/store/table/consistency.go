@@ -31,6 +31,9 @@ const (
 	Eventual
 )
 
+// Known implements codec.Enum.
+func (c Consistency) Known() bool { return c <= Eventual }
+
 var consistencyNames = [...]string{"read-after-write", "monotonic", "eventual"}
 
 // String returns the name of the level, as accepted by ParseConsistency.

@@ -56,6 +56,16 @@ func testEcho(e *testEnv) {
 			return echo(ctx, id, req)
 		})
 	}, nil)
+
+	// Unknown fields are rejected in a request, and ignored in a response.
+	otherVersion := rpc.NewMethod[map[int]int, struct{}](methodEcho.Name(), rpc.Meta)
+	if _, err := otherVersion.Call(e.ctx(), p.a, p.idb, &map[int]int{9: 1}); !errors.Is(err, rpc.ErrMalformed) {
+		e.Errorf("request with an unknown field: %v", err)
+	}
+	if _, err := otherVersion.Call(e.ctx(), p.a, p.idb, &map[int]int{1: 1}); err != nil {
+		e.Errorf("response with unknown fields: %v", err)
+	}
+
 	resp, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{N: 5, Data: []byte("granary")})
 	if err != nil || resp.N != 5 || string(resp.Data) != "granary" {
 		e.Errorf("Call = %+v, %v", resp, err)

@@ -292,6 +292,9 @@ const (
 	Learn Phase = 4
 )
 
+// Known implements codec.Enum.
+func (p Phase) Known() bool { return p <= Learn }
+
 // PaxosRequest is the message that the coordinator of a conditional write sends to a replica in each phase.
 type PaxosRequest struct {
 	Phase  Phase    `cbor:"1,keyasint"`
