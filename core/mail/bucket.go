@@ -123,8 +123,10 @@ func causalityTokenOf(items []client.Item) client.CausalityToken {
 // decodeUnencrypted decodes an unencrypted stored value. A nil value decodes to the zero T.
 func decodeUnencrypted[T any](value []byte, kind codec.Kind) (v T, err error) {
 	if value != nil {
-		if v, err = codec.Load[T](value, kind); err != nil {
+		if v, err = codec.Load[T](value, kind); errors.Is(err, codec.ErrCorrupt) {
 			err = fmt.Errorf("%w: %w", ErrDamaged, err)
+		} else if err != nil {
+			err = fmt.Errorf("%w: %w", ErrUnsupported, err)
 		}
 	}
 	return v, err

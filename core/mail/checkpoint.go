@@ -98,8 +98,11 @@ var errBadCheckpoint = fmt.Errorf("the checkpoint is %w", ErrDamaged)
 func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 	var h checkpointHeader
 	size, n := binary.Uvarint(data)
-	if n <= 0 || size > uint64(len(data)-n) || codec.Unmarshal(data[n:n+int(size)], &h) != nil {
+	if n <= 0 || size > uint64(len(data)-n) {
 		return nil, errBadCheckpoint
+	}
+	if err := decodeValue("the checkpoint", data[n:n+int(size)], &h); err != nil {
+		return nil, err
 	}
 	data = data[n+int(size):]
 	if min(h.Messages, h.Expunged) < 0 || max(h.Messages, h.Expunged) > len(data)/len(BlobID{}) {
@@ -122,6 +125,9 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 		m = Message{m.UID + UID(f[0]), uint32(f[1]), m.ModSeq + uint64(f[2]), m.Blob, h.Flags[f[4]],
 			m.date + packedDate(f[3])}
 		list[i] = m
+	}
+	if len(data) > 0 {
+		return nil, fmt.Errorf("the checkpoint is %w: %d bytes follow its messages", ErrUnsupported, len(data))
 	}
 	v := &View{Messages: NewMessageList(list[:h.Messages]), UIDNext: h.UIDNext, HighestModSeq: h.Stamp,
 		expunged: NewMessageList(list[h.Messages:]), expungeHorizon: h.Forgotten, lastConditional: h.Conditional}

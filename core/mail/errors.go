@@ -24,8 +24,11 @@ var (
 	ErrTooBig = errors.New("the message is too big")
 	// ErrQuota means that storing a message would exceed the user's quota.
 	ErrQuota = errors.New("over quota")
-	// ErrDamaged means that a stored value cannot be decrypted or decoded.
+	// ErrDamaged means that a stored value fails its checksum, cannot be decrypted, or is inconsistent.
 	ErrDamaged = errors.New("damaged")
+	// ErrUnsupported means that a stored value is intact, but has a format that this version does not know. Unlike
+	// a damaged value, it is never skipped, rebuilt or deleted.
+	ErrUnsupported = errors.New("not supported by this version of granary")
 )
 
 // SMTPReply maps the result of a delivery to an SMTP or LMTP reply code and enhanced status code (RFC 5321,

@@ -34,17 +34,18 @@ func FuzzValues(f *testing.F) {
 			}
 		}
 		r, err := decodeRow(client.Item{SortKey: key, Values: []client.Value{nil, value, value}})
-		if !errors.Is(err, ErrDamaged) && (err != nil || r.key != key || r.isClaim() && r.First > r.last) {
+		rejected := errors.Is(err, ErrDamaged) || errors.Is(err, ErrUnsupported)
+		if !rejected && (err != nil || r.key != key || r.isClaim() && r.First > r.last) {
 			t.Fatalf("%q with %x: %+v, %v", key, data, r, err)
 		}
 	})
 }
 
-// restore decodes a value, and checks that it stays the same when it is stored again. nil: it is damaged.
+// restore decodes a value, and checks that it stays the same when it is stored again. nil: it is rejected.
 func restore[T any](t *testing.T, data []byte) *T {
 	var v, again T
 	err := decodeValue("value", data, &v)
-	if errors.Is(err, ErrDamaged) {
+	if errors.Is(err, ErrUnsupported) {
 		return nil
 	}
 	first, err1 := codec.Marshal(v)

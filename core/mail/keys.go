@@ -142,10 +142,11 @@ func (a *Account) decryptValue(ctx context.Context, location string, sealed []by
 	return decodeValue(location, plain, v)
 }
 
-// decodeValue decodes the plaintext returned by decryptBytes into v. Errors: ErrDamaged.
+// decodeValue decodes the plaintext returned by decryptBytes into v. The plaintext is authenticated, so a
+// failure is not damage. Errors: ErrUnsupported.
 func decodeValue(location string, plain []byte, v any) error {
 	if err := codec.Unmarshal(plain, v); err != nil {
-		return fmt.Errorf("%s is %w: %w", location, ErrDamaged, err)
+		return fmt.Errorf("%s is %w: %w", location, ErrUnsupported, err)
 	}
 	return nil
 }

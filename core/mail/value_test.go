@@ -69,7 +69,7 @@ func FuzzCheckpoint(f *testing.F) {
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, err := decodeCheckpoint(1, data)
-		if errors.Is(err, ErrDamaged) {
+		if errors.Is(err, ErrDamaged) || errors.Is(err, ErrUnsupported) {
 			return
 		}
 		data, err = c.marshal()
