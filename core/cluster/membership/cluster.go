@@ -129,6 +129,7 @@ type Cluster struct {
 	consents          removalConsents
 	contestedStamp    hlc.Stamp // newest timestamp of a peer's claim about this node
 	claims            map[rt.NodeID]unconfirmedClaims
+	rejection         documentRejection
 	introduced        map[rt.NodeID]newMemberCount
 	versions          map[rt.NodeID]string // program version of each member
 	onChange          []func()             // called when the document changes
@@ -303,6 +304,7 @@ func (c *Cluster) stampAfter(doc document) hlc.Stamp {
 func (c *Cluster) mergeEncodedDocument(ctx context.Context, from rt.NodeID, raw []byte) (bool, error) {
 	var theirs document
 	if err := codec.Unmarshal(raw, &theirs); err != nil {
+		c.reportRejectedDocument(from, err)
 		return false, err
 	}
 	return c.mergeDocument(ctx, from, theirs)

@@ -58,6 +58,8 @@ type Status struct {
 	Roles  []layout.Role
 	Params layout.Params
 	Layout *layout.Version // nil before the first layout
+	// GossipError is set if this node has recently failed to decode a peer's cluster document.
+	GossipError error
 	// Before is the version that precedes Layout during a migration, and nil otherwise.
 	Before *layout.Version
 	// Change is the progress of the running migration, or nil if there is none.
@@ -132,6 +134,7 @@ func (c *Cluster) Status() Status {
 	doc, cache := c.snapshot()
 	s := Status{ID: doc.ID, Founder: doc.Founder, Layout: doc.Layout, Missing: c.NotReadyReason(),
 		ClockOffset: c.ClockOffset(), Date: c.dateStatus(), Removed: doc.isRemoved(c.env.Self())}
+	s.GossipError = c.rejectedDocumentError()
 	s.Level, s.Growth, s.Uplink = doc.Level, doc.growthStatus(), c.endpoint.Uplink()
 	if doc.Migrating() {
 		s.Before = doc.Before
