@@ -53,6 +53,8 @@ type CheckReport struct {
 	Blocks  local.CheckCounts
 	Faults  []string // the first FaultsMax faults
 	Faulty  int64    // total number of faults
+	// Unsupported counts the faults that are not damage, but intact records with an unknown format.
+	Unsupported int64 `json:"-"`
 	// RowsMissing is set if rows have been lost, so that reads would wrongly report them as absent.
 	RowsMissing bool `json:"-"`
 	// LocalStateDamaged is set if a record other than a row is faulty. Other nodes cannot repair it.
@@ -69,6 +71,10 @@ type TableRowCount struct {
 func (r *CheckReport) AddFault(format string, args ...any) {
 	err := fmt.Errorf(format, args...)
 	r.RowsMissing = r.RowsMissing || errors.Is(err, merkle.ErrRowsMissing)
+	if errors.Is(err, replica.ErrUnsupportedRow) || errors.Is(err, codec.ErrUnsupported) ||
+		errors.Is(err, codec.ErrVersion) {
+		r.Unsupported++
+	}
 	if r.Faulty++; r.Faulty <= FaultsMax {
 		r.Faults = append(r.Faults, err.Error())
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/lib/codec"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/store/block/local"
@@ -126,6 +127,9 @@ func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path strin
 		return 0, failed
 	case err != nil:
 		return 0, fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+	case report.Unsupported > 0:
+		return 0, fmt.Errorf("%d records of the snapshot have an %w: restore it with the version of granary that "+
+			"wrote it", report.Unsupported, codec.ErrUnsupported)
 	case report.Faulty > 0 && (files.DamagedValues == 0 || report.RowsMissing || report.LocalStateDamaged):
 		return 0, fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
 	}

@@ -38,7 +38,8 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context) error {
 	if report.RowsMissing && err == nil && len(view.ReadSet().Nodes) > 1 {
 		return errRowsMissing
 	}
-	d.log.Error("the metadata store is damaged: see granary status", "faults", d.metadataFaults.Load())
+	d.log.Error("the metadata store has faults: see granary status", "damaged", d.metadataFaults.Load(),
+		"unsupported", report.Unsupported)
 	d.node.Tables().StartScrub()
 	rt.NewGroup(d.env, d.env.Background()).Go("metadata check", func(ctx context.Context) error {
 		for d.metadataFaults.Load() > 0 && d.env.Sleep(ctx, recheckInterval) == nil {
@@ -57,7 +58,7 @@ func (d *Daemon) checkMetadata(ctx context.Context) (report *node.CheckReport, e
 		if report, err = (node.OfflineChecker{Env: d.env, KV: r}).Check(ctx); err != nil {
 			return fmt.Errorf("check the metadata store: %w", err)
 		}
-		d.metadataFaults.Store(report.Faulty)
+		d.metadataFaults.Store(report.Faulty - report.Unsupported)
 		return nil
 	})
 	return report, err

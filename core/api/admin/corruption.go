@@ -9,7 +9,8 @@ import (
 	"granary/core/store/table/repair"
 )
 
-// corruptionWarnings returns warnings if this node's metadata is corrupt or may have been rolled back.
+// corruptionWarnings returns warnings if this node's metadata is corrupt, has an unsupported format, or may have
+// been rolled back.
 func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 	if f.MetadataFaults > 0 {
 		list.Add("metadata-damaged", "", "the metadata store of this node is damaged (faults: %d): check the "+
@@ -22,6 +23,16 @@ func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list h
 					"from other nodes: check the disk", s.Total-s.Done)
 			}
 		}
+	}
+	if h.Rows != nil {
+		if err := h.Rows.UnsupportedRowError(); err != nil {
+			list.Add("rows-unsupported", "", "since it started, this node has found rows that its version of granary "+
+				"cannot read, and has left them unchanged: install the newest version that the cluster has run (%v)",
+				err)
+		}
+	}
+	if c.GossipError != nil {
+		list.Add("document-unsupported", "", "this node %v", c.GossipError)
 	}
 	// Connected peers confirm within one round trip that this node's store was not rolled back, so only
 	// disconnected peers are reported.

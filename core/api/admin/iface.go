@@ -238,6 +238,8 @@ type TableMaintainer interface {
 	StartScrub()
 	// CorruptRows returns the number of corrupt rows that the latest scrub found.
 	CorruptRows() (int64, error)
+	// UnsupportedRowError describes the first row with an unknown format since the node started, or is nil.
+	UnsupportedRowError() error
 	// ExpediteClusterGC makes all nodes reclaim the space of overwritten and deleted data within minutes.
 	ExpediteClusterGC(context.Context) error
 }

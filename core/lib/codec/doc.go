@@ -19,7 +19,7 @@
 //     them again, so a reader that ignored a field would destroy it. A missing key decodes as the zero value.
 //  2. A new meaning takes a new key or a new enum value, and a new field is omitted while it is zero. It may be
 //     written only once the cluster's feature level shows that every member can read it. Only writers test the
-//     level: it spreads by gossip, so a reader may receive a new value before it learns of the new level.
+//     level: a reader accepts everything that its program knows.
 //  3. A Go string is text and must be valid UTF-8. Marshal rejects other strings, so that every stored row
 //     can be read back. Use []byte or [N]byte for binary data.
 //  4. Values that exceed a limit of this package are rejected on both encoding and decoding.
@@ -32,7 +32,7 @@
 //     understood, and must not be overwritten, deleted or treated as absent. Records that a node can recompute
 //     or do without, such as the position of a job, are exempt.
 //  9. [UnmarshalEnvelope] is the one exception to rule 1. It is for RPC responses and pings, whose outermost
-//     struct may gain fields that are safe to ignore, and for reading the feature level from a newer value.
+//     struct may gain fields that are safe to ignore.
 //
 // All functions are pure and safe for concurrent use.
 //

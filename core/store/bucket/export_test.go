@@ -36,7 +36,7 @@ func (s *Store) DropRow(ctx context.Context, name string) error {
 	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(replica.GlobalPK())
 		key := tx.KeyOf(replica.Bucket, []byte(name))
-		return s.rows.buckets.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil)
+		return s.rows.buckets.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
 	})
 }
 

@@ -242,10 +242,13 @@ func (r *Tables) hasOtherReference(reader *replica.Reader, key []byte, owner blo
 func (r *Tables) freeOwnerContent(tx *replica.Tx, key []byte, owner block.Owner) error {
 	start := garbageSortKey(key, owner)
 	var hashes []byte
-	_ = r.contents.ScanReadable(&tx.Reader, start, prefixEnd(start), func(_ []byte, c contentRow) bool {
+	err := r.contents.ScanReadable(&tx.Reader, start, prefixEnd(start), func(_ []byte, c contentRow) bool {
 		hashes = append(hashes, c.Hashes...)
 		return true
 	})
+	if err != nil {
+		return err
+	}
 	for _, sort := range r.contents.SortKeys(&tx.Reader, start, prefixEnd(start)) {
 		r.contents.Drop(tx, sort)
 	}

@@ -386,7 +386,10 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	})
 	rows.contents = replica.Register(r, replica.TableDef[contentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: contentRow.Join,
-		PartHooks:  replica.PartHooks[contentRow]{PartOf: rows.findContentParents},
+		PartHooks: replica.PartHooks[contentRow]{
+			PartOf:    rows.findContentParents,
+			Immutable: func(c contentRow) bool { return len(c.Data) > 0 },
+		},
 		TxHooks:    replica.TxHooks[contentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
 		SpaceHooks: replica.SpaceHooks[contentRow]{Data: func(c contentRow) bool { return len(c.Data) > 0 }},
 	})

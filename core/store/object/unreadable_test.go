@@ -265,3 +265,33 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 		n.expectContent("k", data)
 	}
 }
+
+// A small object is repaired from the third node if two nodes have damaged its payload, its row, or both.
+func TestStoryCorruptOnTwoNodes(t *testing.T) {
+	c := reclaimCluster(t, 54)
+	keys := []Key{"payload", "row", "both"}
+	for _, k := range keys {
+		c.nodes[0].must(func(ctx context.Context, s *Store) error {
+			_, err := put(ctx, s, k, []byte(k))
+			return err
+		})
+	}
+	c.Run(20 * time.Second)
+	objects := c.nodes[0].rows().objects
+	for _, n := range c.nodes[:2] {
+		for _, k := range keys {
+			if k != "row" {
+				n.corruptRow(replica.Content, contentSortKey([]byte(k), block.Owner(objects[string(k)].Winner.ID), 0))
+			}
+			if k != "payload" {
+				n.corruptRow(replica.Object, []byte(k))
+			}
+		}
+		n.tables.StartScrub()
+	}
+	c.Run(3 * time.Minute)
+	c.isolate(c.nodes[2])
+	for _, k := range keys {
+		c.nodes[0].expectContent(k, []byte(k))
+	}
+}

@@ -67,9 +67,9 @@ type heartbeat struct {
 	Newest uint64 `cbor:"1,keyasint"` // newest layout version known to the node
 	// Since and Synced are the first and last layout versions with which the node's store is in sync. Synced
 	// is 0 if the store is not in sync with any version.
-	Since  uint64        `cbor:"4,keyasint"`
-	Synced uint64        `cbor:"2,keyasint"`
-	Rows   merkle.Digest `cbor:"3,keyasint"`
+	Since  uint64             `cbor:"4,keyasint"`
+	Synced uint64             `cbor:"2,keyasint"`
+	Rows   merkle.Fingerprint `cbor:"3,keyasint"`
 }
 
 // countsIn reports whether the node counts toward a quorum of the voters. Its store must have every write that was
@@ -99,7 +99,7 @@ func (t *Tables) localHeartbeat() (p heartbeat, err error) {
 			p.Newest = g.Newest
 			p.Since, p.Synced = g.GlobalSyncRange()
 		}
-		p.Rows = t.GlobalDigest(r)
+		p.Rows = t.GlobalDigest(r).Fingerprint()
 		return nil
 	})
 	if err == nil {
@@ -132,7 +132,7 @@ func (t *Tables) OnHeartbeat(from rt.NodeID, raw []byte, sentAt time.Duration) {
 	}
 	var theirs heartbeat
 	view, err := t.topology.GlobalView()
-	if err != nil || !slices.Contains(view.ReadSet().Nodes, from) || codec.Unmarshal(raw, &theirs) != nil {
+	if err != nil || !slices.Contains(view.ReadSet().Nodes, from) || codec.UnmarshalEnvelope(raw, &theirs) != nil {
 		return
 	}
 	mine, err := t.localHeartbeat()

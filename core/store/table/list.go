@@ -102,7 +102,7 @@ func (r *ListResult[T]) TruncateAtDiverged() bool {
 // The page includes every row in its range that was acknowledged before the call and has not been replaced
 // since, but it is not a snapshot. The returned sort keys and values keep the memory of the whole page alive.
 //
-// Errors: *quorum.Error, replica.ErrMalformedRow.
+// Errors: *quorum.Error, replica.ErrMalformedRow, replica.ErrUnsupportedRow.
 // Cost: one round trip if the replicas agree. More are needed if a replica missed deletions, if the page spans
 // thousands of dead rows, or if its rows exceed 512 KiB.
 func ListRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q ListRequest,
@@ -113,7 +113,12 @@ func ListRows[T any](ctx context.Context, t *Tables, tab replica.Table[T], q Lis
 // ListRowsAs is like ListRows, but decodes rows with the given function, for callers that need only some fields.
 func ListRowsAs[V any](ctx context.Context, t *Tables, tab replica.Schema, q ListRequest, opts ReadOptions,
 	decode func(row []byte) (V, error)) (ListResult[V], error) {
-	return listRows(ctx, t, tab, q, opts, false, decode)
+	return listRows(ctx, t, tab, q, opts, false, func(row []byte) (v V, err error) {
+		if err := tab.CheckFormat(row); err != nil {
+			return v, err
+		}
+		return decode(row)
+	})
 }
 
 // ScanRows is like ListRows, but returns every row in the range, including tombstones. It ignores the

@@ -111,6 +111,7 @@ var helpTexts = map[string]string{
 	"table_repaired_rows_total":      "Number of unreadable rows that were replaced from other replicas.",
 	"table_tombstones_removed_total": "Number of tombstones removed by garbage collection.",
 	"table_unreadable_rows_total":    "Number of rows that failed their checksum.",
+	"table_unsupported_rows_total":   "Number of times that a row had a format unknown to this version.",
 	"table_writebacks_total":         "Number of rows that monotonic reads wrote back before responding.",
 
 	"worker_restarts_total": "Number of background tasks restarted after a panic.",

@@ -77,7 +77,7 @@ type BlockRef struct {
 
 // ListReferences returns up to max of this node's live references in storage order, starting at cursor from, or
 // at the beginning if from is nil. next is the cursor of the following page, or nil at the end. A page may be
-// empty even though more follow.
+// empty even though more follow. References with an unsupported format are omitted, and so are never released.
 func (ix *Index) ListReferences(from []byte, max int) (page []BlockRef, next []byte, err error) {
 	next, err = ix.rows.refs.Walk(ix.tables, from, max, func(at replica.Address, row refRow) {
 		if !row.isLive() || len(at.Sort) != len(Owner{}) {
@@ -85,6 +85,9 @@ func (ix *Index) ListReferences(from []byte, max int) (page []BlockRef, next []b
 		}
 		page = append(page, BlockRef{Hash: Hash(at.PK), Ref: row.toRef(at.Sort)})
 	})
+	if errors.Is(err, replica.ErrUnsupportedRow) {
+		err = nil
+	}
 	return page, next, err
 }
 

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -118,6 +120,10 @@ func (c *Collector) RunRound(ctx context.Context, groups []ReplicaGroup, at hlc.
 		}
 		if err == nil {
 			err = c.RaiseWatermark(ctx, g, id, at)
+		} else if skipped, ok := errors.AsType[*repair.SkippedRowsError](err); ok {
+			// A row that cannot be synced holds up only its own hash prefix.
+			synced := ReplicaGroup{g.Set, slices.DeleteFunc(slices.Clone(g.Prefixes), skipped.Contains)}
+			err = cmp.Or(c.RaiseWatermark(ctx, synced, id, at), err)
 		}
 
 		// A failure stops only its own group. One offline node fails many groups, and is reported once.
@@ -174,18 +180,24 @@ func (c *Collector) otherReplicas(g ReplicaGroup) []rt.NodeID {
 
 // SyncReplicas is the second step of a GC round: it makes the rows identical on all replicas. This node syncs with
 // each peer, and then again with every peer except the last, which has already received all rows.
+//
+// Errors: those of Repairer.Sync. A *repair.SkippedRowsError covers all sessions.
 func (c *Collector) SyncReplicas(ctx context.Context, g ReplicaGroup) error {
 	ranges, source := keyRangesOf(g.Prefixes), migration.SourceRequirement{Fenced: g.Set.Version, Synced: g.Set.Version}
 	peers := c.otherReplicas(g)
 	if len(peers) == 0 {
 		return nil
 	}
+	var skipped repair.SkippedRowsError
 	for _, peer := range append(slices.Clone(peers), peers[:len(peers)-1]...) {
-		if _, err := c.Repair.Sync(ctx, peer, ranges, source, c.Repair.Throttle(c.job)); err != nil {
+		_, err := c.Repair.Sync(ctx, peer, ranges, source, c.Repair.Throttle(c.job))
+		if some, ok := errors.AsType[*repair.SkippedRowsError](err); ok {
+			skipped.Add(some.Prefixes)
+		} else if err != nil {
 			return fmt.Errorf("sync rows with %s: %w", c.Topology.Describe(peer), err)
 		}
 	}
-	return nil
+	return skipped.OrNil()
 }
 
 // keyRangesOf returns the key ranges that cover a sorted list of hash prefixes. Adjacent prefixes are

@@ -12,10 +12,20 @@ import (
 // and their usage. Digests can be added and subtracted, so rows may be inserted and removed in any order, and
 // the digest of a range is the sum of the digests of its subranges.
 type Digest struct {
-	Rows  int64     `cbor:"1,keyasint,omitempty"`
-	Sum   [2]uint64 `cbor:"2,keyasint"`
-	Usage Usage     `cbor:"3,keyasint,omitzero"`
+	Rows  int64
+	Sum   [2]uint64
+	Usage Usage
 }
+
+// Fingerprint is the part of a Digest that replicas exchange and compare. It omits the usage, which two releases
+// may compute differently for the same rows.
+type Fingerprint struct {
+	Rows int64     `cbor:"1,keyasint,omitempty"`
+	Sum  [2]uint64 `cbor:"2,keyasint"`
+}
+
+// Fingerprint returns the row count and the hash sum.
+func (d Digest) Fingerprint() Fingerprint { return Fingerprint{d.Rows, d.Sum} }
 
 // Usage is the amount of user data that a set of rows accounts for. It depends only on the rows, so identical
 // rows have identical usage.

@@ -117,20 +117,20 @@ func (t Tree) addDelta(record []byte, delta Digest, keepEmpty bool) {
 // addToPrecedingRange adds delta to the digest of the last range that starts before key in the same group, if
 // there is such a range.
 func (t Tree) addToPrecedingRange(level int, key []byte, delta Digest) {
-	if at := t.lastRecordBefore(level, key, recordKey(level, key)); at != nil {
+	if at := lastRecordBefore(t, level, key, recordKey(level, key)); at != nil {
 		t.addDelta(at, delta, true)
 	}
 }
 
 // coveringRecord returns the key of the digest that covers a row at a level, or nil if no range covers the
 // row.
-func (t Tree) coveringRecord(level int, key []byte) []byte {
-	return t.lastRecordBefore(level, key, append(recordKey(level, key), 0))
+func coveringRecord(r kv.Reader, level int, key []byte) []byte {
+	return lastRecordBefore(r, level, key, append(recordKey(level, key), 0))
 }
 
 // lastRecordBefore returns the greatest digest key below end at a level within the group of key, or nil.
-func (t Tree) lastRecordBefore(level int, key, end []byte) (at []byte) {
-	t.Descend(recordKey(level, rowkey.GroupPrefix(key)), end, func(k, _ []byte) bool {
+func lastRecordBefore(r kv.Reader, level int, key, end []byte) (at []byte) {
+	r.Descend(recordKey(level, rowkey.GroupPrefix(key)), end, func(k, _ []byte) bool {
 		at = bytes.Clone(k)
 		return false
 	})
@@ -180,13 +180,7 @@ func (t Tree) RecountCorruptRow(key, stored []byte) (was Digest) {
 func (t Tree) recountRange(key []byte, own Digest) {
 	group := rowkey.GroupPrefix(key)
 	end := kv.PrefixEnd(group)
-	from, recorded := group, decode(t.Get(recordKey(levelGroup, group)))
-	if at := t.coveringRecord(levelRange, key); at != nil {
-		from, recorded = rowKeyOf(at), decode(t.Get(at))
-	} else {
-		broad := nextRangeStart(t, levelBroad, group, end)
-		recorded = recorded.sub(sumDigests(t, levelRange, group, broad)).sub(sumDigests(t, levelBroad, broad, end))
-	}
+	from, recorded := recordedRange(t, key)
 	actual := own
 	t.Ascend(from, nextRangeStart(t, levelRange, append(bytes.Clone(key), 0), end), func(k, stored []byte) bool {
 		if !bytes.Equal(k, key) {
@@ -200,10 +194,23 @@ func (t Tree) recountRange(key []byte, own Digest) {
 	}
 	t.addDelta(recordKey(levelGroup, group), delta, false)
 	for level := levelRange; level <= levelBroad; level++ {
-		if at := t.coveringRecord(level, key); at != nil {
+		if at := coveringRecord(t, level, key); at != nil {
 			t.addDelta(at, delta, true)
 		}
 	}
+}
+
+// recordedRange returns the start of the smallest range around a key, and its digest according to the stored
+// digests alone. The rows before the first range of a group count as a range.
+func recordedRange(r kv.Reader, key []byte) (from []byte, d Digest) {
+	if at := coveringRecord(r, levelRange, key); at != nil {
+		return rowKeyOf(at), decode(r.Get(at))
+	}
+	group := rowkey.GroupPrefix(key)
+	end := kv.PrefixEnd(group)
+	broad := nextRangeStart(r, levelBroad, group, end)
+	d = decode(r.Get(recordKey(levelGroup, group)))
+	return group, d.sub(sumDigests(r, levelRange, group, broad)).sub(sumDigests(r, levelBroad, broad, end))
 }
 
 // nextRangeStart returns the first row key in [from, end) that starts a range at a level, or end if there is

@@ -51,6 +51,13 @@ func (v View) Digest(at rowkey.Range) (all Digest) {
 	return all
 }
 
+// RecordedRange returns the fingerprint of the smallest range around a key. It reads no rows, so a damaged row
+// counts with the content that was written, unless the range has been recounted since.
+func (v View) RecordedRange(key []byte) Fingerprint {
+	_, d := recordedRange(v.Reader, key)
+	return d.Fingerprint()
+}
+
 // hasRow reports whether there is a row in [lo, hi).
 func (v View) hasRow(lo, hi []byte) (found bool) {
 	v.Ascend(lo, hi, func(_, _ []byte) bool {

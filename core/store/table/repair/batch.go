@@ -26,6 +26,8 @@ type rowBatch struct {
 	Next int           `cbor:"3,keyasint,omitempty"`
 	// Syncing is set if the sender is not in sync for the partition, and so may still have deleted rows.
 	Syncing bool `cbor:"4,keyasint,omitempty"`
+	// Skipped is set if the row exists, but it or one of its parts is unreadable or unsupported.
+	Skipped bool `cbor:"5,keyasint,omitempty"`
 }
 
 // pullRequest requests rows and their parts by local key. Skip is the number of leading parts of the first
@@ -65,7 +67,9 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 				return nil
 			}
 			b, n, err := r.readRowWithParts(snap, key, skip, answerBytesMax-size)
-			if err != nil {
+			if !errors.Is(err, replica.ErrUnknownTable) && r.rows.ReportRowError(err) {
+				b = rowBatch{Skipped: true}
+			} else if err != nil {
 				return err
 			}
 			b.Syncing = source == migration.SourceRequirement{} && !r.inSync(snap, rowkey.Prefix(key))
@@ -143,6 +147,7 @@ var errClosedDuringPull = errors.New("a timestamp was closed during the pull")
 // it came from its coordinator. A batch is skipped if there is no free space for it or its timestamps are
 // beyond the horizon; the other batches, such as deletions, are still merged. closeCount is the value of
 // Store.CloseCount before the pull. purged lists the purge marks that caused old tombstones to be skipped.
+// A batch that involves an unreadable or unsupported row is marked as Skipped, which is not an error.
 //
 // Errors: replica.ErrFull or hlc.ErrAhead if a batch was skipped. After any other error, including
 // errClosedDuringPull, no rows were merged.
@@ -157,7 +162,7 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse, origin
 			return errClosedDuringPull
 		}
 
-		for _, b := range in.Batches {
+		for i, b := range in.Batches {
 			from := origin
 			if b.Syncing {
 				// The peer may be a rolled-back store with rows that were deleted long ago, so only new rows
@@ -168,6 +173,8 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse, origin
 			switch {
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):
 				skipped = err
+			case r.rows.ReportRowError(err):
+				in.Batches[i].Skipped, in.Batches[i].Next = true, 0 // the row must not follow without these parts
 			case err != nil:
 				return err
 			case purge > 0:

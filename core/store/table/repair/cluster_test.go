@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/memkv"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	simnet "granary/sim/net"
@@ -63,11 +64,11 @@ type node struct {
 	full  error               // why there is no room
 }
 
-func newCluster(t *testing.T, seed uint64) *cluster {
+func newCluster(t *testing.T, seed uint64, mutants ...string) *cluster {
 	t.Helper()
 	const roundTrip = 100 * time.Millisecond
 	c := &cluster{Cluster: testcluster.New(t, testcluster.FlatTopology(3, roundTrip), roundTrip,
-		testcluster.SchedOptions(seed), simnet.DefaultOptions())}
+		testcluster.SchedOptions(seed, mutants...), simnet.DefaultOptions())}
 	for _, h := range c.Hosts {
 		c.nodes = append(c.nodes, bootNode(h))
 	}
@@ -81,6 +82,8 @@ func bootNode(h *testcluster.Host) *node {
 		n.plain = replica.Register(registry, markDef(200, "mark"))
 		def := markDef(202, "voted mark")
 		def.Head = func(m mark) replica.Head { return replica.Head{Stamp: hlc.Stamp(m.Stamp)} }
+		// Each node accounts for rows differently, as two releases may. That must not make their digests differ.
+		def.Usage = func(_, _ []byte) merkle.Usage { return merkle.Usage{Bytes: int64(h.Env.Name()[0])} }
 		n.voted = replica.Register(registry, def)
 		queue := NewUnreadableQueue(n.Env, n.Jobs)
 		rows := replica.NewStore(replica.StoreConfig{Env: n.Env,

@@ -17,7 +17,7 @@ import (
 // rangeQuery asks a peer to compare a key range with the requester's Digest of that range.
 type rangeQuery struct {
 	rowkey.Range
-	Digest merkle.Digest `cbor:"3,keyasint"`
+	Digest merkle.Fingerprint `cbor:"3,keyasint"`
 }
 
 // rangeAnswer is the responder's result for a rangeQuery. It reports that the digests match, or lists
@@ -28,8 +28,8 @@ type rangeAnswer struct {
 	Deferred bool `cbor:"2,keyasint,omitempty"`
 	// Starts holds the start keys of all subranges except the first. Digests holds the digests of all
 	// subranges.
-	Starts  [][]byte        `cbor:"3,keyasint,omitempty"`
-	Digests []merkle.Digest `cbor:"4,keyasint,omitempty"`
+	Starts  [][]byte             `cbor:"3,keyasint,omitempty"`
+	Digests []merkle.Fingerprint `cbor:"4,keyasint,omitempty"`
 	// Keys and Sums list the keys and hashes of the rows before Next, with the common Prefix removed from the
 	// keys. Next is the first omitted key, or empty if the list is complete.
 	Prefix []byte   `cbor:"5,keyasint,omitempty"`
@@ -95,13 +95,13 @@ func (a *rangeAnswer) size() (n int) {
 // compareRange compares a peer's digest of a key range with the local rows.
 func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
 	mine := v.Digest(ask.Range)
-	if mine == ask.Digest {
+	if mine.Fingerprint() == ask.Digest {
 		return rangeAnswer{Same: true}
 	}
 	a.Starts = v.Split(ask.Range, mine.Rows)
 	if len(a.Starts) > 0 {
 		for _, part := range ask.Range.SplitAt(a.Starts) {
-			a.Digests = append(a.Digests, v.Digest(part))
+			a.Digests = append(a.Digests, v.Digest(part).Fingerprint())
 		}
 		return a
 	}

@@ -12,18 +12,37 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
-// readRowFromPeers returns the join of a row over R replicas other than this node, or nil if none of them has
-// the row. A full read quorum is needed because a peer may have missed a write that this replica
-// acknowledged.
+// peerRows holds the copies of a row on other replicas.
+type peerRows struct {
+	copies []*rowResponse
+	joined []byte // join of the copies; nil if there are none
+}
+
+// findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
+// to. recorded is the local RecordedRange of the row, which still includes the hash of the lost content. A peer
+// with the same fingerprint has the same rows in that range.
+func (p peerRows) findLostRow(recorded merkle.Fingerprint) []byte {
+	for _, c := range p.copies {
+		if c.Range.Rows > 0 && c.Range == recorded {
+			return c.Value
+		}
+	}
+	return nil
+}
+
+// readRowFromPeers reads a row from R replicas other than this node. A full read quorum is needed because a peer
+// may have missed a write that this replica acknowledged. Without one, it returns the copies that it could get
+// together with the error.
 func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view migration.View, key []byte) (
-	row []byte, err error) {
+	rows peerRows, err error) {
 	set := view.ReadSet()
 	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
 	if len(others) == 0 {
-		return row, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
+		return rows, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
 	}
 	if (set.Reduced || set.Salvage) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
 		set = layout.QuorumSet{Nodes: others, Read: len(others)} // the other replicas will never return
@@ -38,28 +57,35 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		})
 	defer round.Close()
 	tally := quorum.NewReadTally(set.ForReads())
-	for reply := range round.Gather(ctx, 0, tally) {
+	addReply := func(reply quorum.Reply[*rowResponse]) {
 		if reply.Err == nil && reply.Value.Value != nil {
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
 		}
-		if tally.Add(reply.Node, reply.ToAnswer(quorum.Stored)); reply.Err != nil {
-			continue
+		if tally.Add(reply.Node, reply.ToAnswer(quorum.Stored)); reply.Err == nil && reply.Value.Value != nil {
+			rows.copies = append(rows.copies, reply.Value)
 		}
-		switch theirs := reply.Value.Value; {
-		case theirs == nil:
-		case row == nil:
-			row = theirs
-		default:
-			if row, err = s.Join(row, theirs); err != nil {
-				return nil, err
-			}
+	}
+	// Keep waiting even when a quorum has become impossible, because a single copy may suffice.
+	for tally.Verdict(false) != quorum.Acked {
+		reply, err := round.Next(ctx, 0)
+		if err != nil {
+			break
+		}
+		addReply(reply)
+	}
+
+	for _, c := range rows.copies {
+		if rows.joined == nil {
+			rows.joined = c.Value
+		} else if rows.joined, err = s.Join(rows.joined, c.Value); err != nil {
+			return peerRows{}, err
 		}
 	}
 	if tally.Verdict(false) != quorum.Acked {
-		return nil, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
+		return rows, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
 	}
-	return row, nil
+	return rows, nil
 }
 
 // rowRequest asks for the row at a local key.
@@ -70,6 +96,9 @@ type rowRequest struct {
 
 type rowResponse struct {
 	Value []byte `cbor:"1,keyasint,omitempty"` // nil if the row does not exist
+	// Range is the replica's merkle.View.RecordedRange of the row. It is zero if the row is incomplete or is not
+	// in the Merkle tree.
+	Range merkle.Fingerprint `cbor:"2,keyasint,omitzero"`
 }
 
 // methodGetRow fetches a single row from another replica to replace an unreadable copy.
@@ -88,6 +117,10 @@ func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest)
 		if stored := snap.Get(req.Key); stored != nil {
 			row, err := s.Unseal(stored)
 			resp.Value = bytes.Clone(row)
+			tree := r.rows.MerkleView(snap)
+			if err == nil && tree.Hash(req.Key, stored).Sum == merkle.DigestOfRow(req.Key, row, false).Sum {
+				resp.Range = tree.RecordedRange(req.Key)
+			}
 			return replica.WrapUnreadable(req.Key, err)
 		}
 		return nil

@@ -11,6 +11,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
 
@@ -190,14 +191,15 @@ func (c *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad
 	return next, size, bad, err
 }
 
-// isUnreadable reports whether a row fails its checksum. Keys of unknown tables are left for replica.Check to
-// report.
+// isUnreadable reports whether a row fails its checksum. It reports an unsupported row to the operator.
 func (c *rowScrubber) isUnreadable(key, stored []byte) bool {
 	s, _, err := c.r.rows.Registry().ParseKey(key)
-	if err != nil {
-		return false
+	if err == nil {
+		_, err = s.Unseal(stored)
 	}
-	_, err = s.Unseal(stored)
+	if errors.Is(err, replica.ErrUnsupportedRow) {
+		c.r.rows.ReportRowError(replica.WrapUnreadable(key, err))
+	}
 	return errors.Is(err, codec.ErrCorrupt)
 }
 

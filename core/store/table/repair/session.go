@@ -51,7 +51,8 @@ type syncSession struct {
 	toOffer    [][]byte      // keys of rows that exist only locally
 	keyBytes   int           // size of the keys in toPull and toOffer
 	stats      SyncStats
-	skipped    error // ErrFull or ErrAhead if either side skipped rows
+	skipped    error            // ErrFull or ErrAhead if either side skipped rows
+	undecoded  SkippedRowsError // rows that either side could not read
 }
 
 // SyncStats counts the work done by sync sessions.
@@ -71,7 +72,8 @@ func (x SyncStats) add(y SyncStats) SyncStats {
 //
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if the peer is not in that state; replica.ErrFull if
 // either side lacked free space for some rows; hlc.ErrAhead if the peer has rows with timestamps beyond this
-// node's horizon; errors from pace, RPCs and the kv store. Rows transferred before an error are kept.
+// node's horizon; errors from pace, RPCs and the kv store; *SkippedRowsError if nothing else failed. Rows
+// transferred before an error are kept.
 func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range, source migration.SourceRequirement,
 	pace ThrottleFunc) (SyncStats, error) {
 	return (&syncSession{r: r, peer: peer, source: source, pace: pace}).run(ctx, ranges)
@@ -80,7 +82,7 @@ func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Ran
 func (x *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats, error) {
 	err := x.r.store.View(func(snap kv.Reader) error {
 		for _, at := range slices.Backward(ranges) {
-			x.stack = append(x.stack, rangeQuery{at, x.r.rows.MerkleView(snap).Digest(at)})
+			x.stack = append(x.stack, rangeQuery{at, x.r.rows.MerkleView(snap).Digest(at).Fingerprint()})
 		}
 		return nil
 	})
@@ -90,7 +92,7 @@ func (x *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats
 	if err == nil {
 		err = x.transferRows(ctx)
 	}
-	return x.stats, cmp.Or(err, x.skipped)
+	return x.stats, cmp.Or(err, x.skipped, x.undecoded.OrNil())
 }
 
 // recordAndThrottle adds a round trip of the given size to the statistics, and throttles the session.
@@ -167,7 +169,7 @@ func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 // refreshDigest sets the digest of a range query from the current local rows.
 func (x *syncSession) refreshDigest(ask *rangeQuery) error {
 	return x.r.store.View(func(snap kv.Reader) error {
-		ask.Digest = x.r.rows.MerkleView(snap).Digest(ask.Range)
+		ask.Digest = x.r.rows.MerkleView(snap).Digest(ask.Range).Fingerprint()
 		return nil
 	})
 }
@@ -183,7 +185,7 @@ func (x *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 			if bytes.Compare(part.Lo, part.Hi) >= 0 {
 				return fmt.Errorf("invalid subrange [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
 			}
-			if mine := x.r.rows.MerkleView(snap).Digest(part); mine != a.Digests[i] {
+			if mine := x.r.rows.MerkleView(snap).Digest(part).Fingerprint(); mine != a.Digests[i] {
 				x.stack = append(x.stack, rangeQuery{part, mine})
 			}
 		}

@@ -197,3 +197,11 @@ func TestSyncOfScatteredRows(t *testing.T) {
 		t.Errorf("%+v", done)
 	}
 }
+
+// Equal rows need one comparison and no list of keys, although the nodes disagree on their usage.
+func TestSyncIgnoresUsage(t *testing.T) {
+	c, _ := newPopulatedCluster(t, 1, 100)
+	if done := c.mustSync(c.nodes[0], c.nodes[1]); done.Rounds != 1 || done.Bytes > 100 {
+		t.Errorf("%+v", done)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // offerRequest asks a replica to pull rows by local key. The replica pulls as many as fit into one message.
@@ -34,6 +35,8 @@ type offerResponse struct {
 	Full  bool `cbor:"4,keyasint,omitempty"` // some rows were skipped for lack of free space
 	// Purged lists the purge marks that caused the receiver to skip tombstones.
 	Purged []purgeMark `cbor:"5,keyasint,omitempty"`
+	// Skipped lists the hash prefixes of rows that are unreadable or unsupported on either node. Whole counts them.
+	Skipped []layout.Prefix `cbor:"6,keyasint,omitempty"`
 }
 
 // purgeMark reports that a replica may have removed the tombstones of a hash prefix up to the timestamp At.
@@ -93,6 +96,10 @@ func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 		if err := x.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
+		x.undecoded.Add(got.Skipped)
+		for _, p := range got.Skipped {
+			delete(x.watermarks, p) // a row that did not arrive must not be mirrored as a deletion
+		}
 		x.stats.Received += got.Whole
 		keys, skip = keys[got.Whole:], got.Next
 	}
@@ -132,6 +139,11 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		if err != nil {
 			return p, err
 		}
+		for i, b := range got.Batches {
+			if b.Skipped && len(keys[i]) >= rowkey.GroupLen {
+				p.Skipped = append(p.Skipped, rowkey.Prefix(keys[i]))
+			}
+		}
 		p.Size = got.size()
 		p.Whole, p.Next, err = got.countProgress(skip)
 		return p, err
@@ -150,6 +162,7 @@ func (x *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 		if err != nil {
 			return err
 		}
+		x.undecoded.Add(got.Skipped)
 		if got.Full {
 			x.skipped = fmt.Errorf("%s: %w", x.r.topology.Describe(x.peer), replica.ErrFull)
 		}
@@ -181,16 +194,18 @@ func (r *Repairer) sendOffer(ctx context.Context, to rt.NodeID, req *offerReques
 
 // OfferRows asks one replica (to) to pull the rows at the given local keys from another replica (from).
 //
-// Errors: RPC errors.
+// Errors: RPC errors; *SkippedRowsError.
 func (r *Repairer) OfferRows(ctx context.Context, to, from rt.NodeID, keys [][]byte) error {
+	var skipped SkippedRowsError
 	for skip := 0; len(keys) > 0; {
 		got, err := r.sendOffer(ctx, to, &offerRequest{Keys: keys, Skip: skip, From: from})
 		if err != nil {
 			return err
 		}
+		skipped.Add(got.Skipped)
 		keys, skip = keys[got.Whole:], got.Next
 	}
-	return nil
+	return skipped.OrNil()
 }
 
 // handleOffer pulls the offered rows from the replica that holds them.

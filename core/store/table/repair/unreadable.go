@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/codec"
 	"granary/core/lib/job"
 	"granary/core/store/table/replica"
 )
@@ -29,7 +30,7 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 }
 
 // repairRow reads the row at a local key from a read quorum of the other replicas, and replaces the
-// unreadable copy with their join.
+// unreadable copy with their join. Fewer replicas suffice if one of them provably has the content that was lost.
 //
 // If the row is a part that no other replica has, then the rows that need it either reached too few replicas
 // or have been superseded there. They are replaced in the same way, because they would otherwise be served
@@ -47,14 +48,16 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		return err
 	}
 
-	theirs, err := r.readRowFromPeers(ctx, s, view, key)
+	_, name, _ := s.Describe()
+	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
 	var broken []rowWithLostPart
-	if err == nil && theirs == nil {
-		broken, err = r.findRowsWithLostPart(ctx, s, view, at)
-	}
-	if err != nil {
-		_, name, _ := s.Describe()
-		return fmt.Errorf("repair a row of table %s: %w", name, err)
+	if theirs.joined == nil {
+		if err = noQuorum; err == nil {
+			broken, err = r.findRowsWithLostPart(ctx, s, view, at)
+		}
+		if err != nil {
+			return fmt.Errorf("repair a row of table %s: %w", name, err)
+		}
 	}
 
 	// The row may have been removed or repaired while the peers were read. Replacing it then could undo a
@@ -65,13 +68,18 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 		if stored == nil {
 			return nil
 		}
-		if _, err := s.Unseal(stored); err == nil {
+		if _, err := s.Unseal(stored); !errors.Is(err, codec.ErrCorrupt) {
 			return nil
+		}
+
+		lost := theirs.findLostRow(r.rows.MerkleView(tx.Records()).RecordedRange(key))
+		if noQuorum != nil && lost == nil && !s.IsImmutable(theirs.joined) {
+			return fmt.Errorf("repair a row of table %s: %w", name, noQuorum)
 		}
 
 		r.env.Count("table_repaired_rows_total", 1)
 		r.env.Sometimes("unreadable row repaired", true)
-		if err := s.ReplaceUnreadable(tx, key, stored, theirs); err != nil {
+		if err := s.ReplaceUnreadable(tx, key, stored, theirs.joined, lost); err != nil {
 			return err
 		}
 		return replaceLocalRows(tx, broken)
@@ -83,7 +91,7 @@ type rowWithLostPart struct {
 	replica.Schema
 	key    []byte
 	stored []byte // local record
-	theirs []byte // join of the other replicas' rows; nil if none of them has the row
+	theirs peerRows
 }
 
 // errChangedDuringRepair means that the local row changed while its replacement was being read from other
@@ -119,7 +127,7 @@ func replaceLocalRows(tx *replica.Tx, broken []rowWithLostPart) error {
 	for _, b := range broken {
 		// The hooks of one replacement may have changed the next row.
 		if stored := bytes.Clone(tx.Records().Get(b.key)); stored != nil {
-			if err := b.ReplaceUnreadable(tx, b.key, stored, b.theirs); err != nil {
+			if err := b.ReplaceUnreadable(tx, b.key, stored, b.theirs.joined, nil); err != nil {
 				return err
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/store/table/replica"
+	"granary/sim/sched"
 	"granary/sim/testtier"
 )
 
@@ -29,9 +30,9 @@ func (n *node) read(sort string) error {
 }
 
 // newPopulatedCluster returns a cluster whose nodes all have the same n rows, and repair unreadable ones.
-func newPopulatedCluster(t *testing.T, seed uint64, n int) (c *cluster, rows marks) {
+func newPopulatedCluster(t *testing.T, seed uint64, n int, mutants ...string) (c *cluster, rows marks) {
 	t.Helper()
-	c, rows = newCluster(t, seed), marks{}
+	c, rows = newCluster(t, seed, mutants...), marks{}
 	for i := range n {
 		rows[fmt.Sprintf("%04d", i)] = mark{Stamp: 5}
 	}
@@ -114,4 +115,38 @@ func TestRowRepairAfterOutage(t *testing.T) {
 	wait(0, "0001", replica.ErrUnreadable)
 	wait(repairDelay+time.Second, "0001", nil)
 	wait(time.Minute-repairDelay-2*time.Second, "0000", nil)
+}
+
+// Rows that are damaged on two replicas are repaired from the third, unless it has missed a write: that would
+// silently undo an acknowledged write.
+func TestRowRepairFromOneReplica(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("table: any copy repairs a row") {
+		for _, stale := range []bool{false, true} {
+			c, _ := newPopulatedCluster(t, 1, 300, mutant)
+			bad := []string{"0000", "0001", "0002", "0298", "0299"}
+			for _, n := range c.nodes[:2] {
+				if stale {
+					bad = bad[:1]
+					c.mergeRows(n, n.voted, markPK, marks{bad[0]: {Stamp: 7}})
+				}
+				for _, k := range bad {
+					n.corruptRow(t, k)
+				}
+				n.Do(func(context.Context) { n.StartScrub() })
+			}
+			c.Run(time.Minute)
+			for _, n := range c.nodes[:2] {
+				n.Do(func(context.Context) {
+					for _, k := range bad {
+						if err := n.read(k); (err != nil) != (stale && mutant == "") {
+							t.Errorf("mutant %q, stale %v: row %s: %v", mutant, stale, k, err)
+						}
+					}
+				})
+				if !stale {
+					c.checkDigests(n)
+				}
+			}
+		}
+	}
 }

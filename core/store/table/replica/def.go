@@ -92,6 +92,9 @@ type PartHooks[T any] struct {
 	// PartOf is the inverse of Parts, and is set on the table of the parts. It returns the local keys of
 	// the rows that need the part at an address.
 	PartOf func(r *Reader, at Address) (keys [][]byte, err error)
+	// Immutable reports whether a part is the only value that its address can ever have, so that a single copy
+	// suffices to repair it. It is optional, and is set on the table of the parts.
+	Immutable func(T) bool
 }
 
 // GCHooks enable the garbage collection of tombstones. Newest and Tombstone must be set together; without them

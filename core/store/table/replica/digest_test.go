@@ -168,7 +168,7 @@ func TestRepairRowWithCorruptPart(t *testing.T) {
 	}
 	value, err := codec.Marshal(m)
 	if err == nil {
-		err = d.first.ReplaceUnreadable(tx, key, w.Get(key), value)
+		err = d.first.ReplaceUnreadable(tx, key, w.Get(key), value, nil)
 	}
 	rec, bad := codec.Load[storedRow](w.Get(key), d.first.def.Kind)
 	if err != nil || bad != nil || !rec.Incomplete {
@@ -189,9 +189,9 @@ func (d *digestFixture) repair(t *testing.T, r *rand.Rand, w kv.Writer, pk, sort
 	switch {
 	case err != nil:
 	case r.IntN(3) > 0:
-		err = d.last.ReplaceUnreadable(tx, key, w.Get(key), value)
+		err = d.last.ReplaceUnreadable(tx, key, w.Get(key), value, nil)
 	case r.IntN(2) > 0:
-		err = d.last.ReplaceUnreadable(tx, key, w.Get(key), nil)
+		err = d.last.ReplaceUnreadable(tx, key, w.Get(key), nil, nil)
 	default:
 		err = d.last.dropMoved(tx, key, w.Get(key))
 	}

@@ -33,7 +33,7 @@ func (t *typedTable[T]) hasStamps() bool {
 // that later writes could not exceed it.
 func (t *typedTable[T]) checkStamp(clock *hlc.Clock, row []byte) error {
 	if !t.hasStamps() {
-		return nil
+		return t.CheckFormat(row)
 	}
 	v, err := t.Decode(row)
 	if err != nil {
@@ -51,15 +51,17 @@ func checkHorizon(clock *hlc.Clock, subject string, at hlc.Stamp) error {
 	return nil
 }
 
-// CheckStamp rejects a row from another node if its timestamps are beyond hlc.Clock.Horizon.
+// CheckStamp rejects a row from another node if its timestamps are beyond hlc.Clock.Horizon, or if its format
+// is unknown.
 //
-// Errors: hlc.ErrAhead; ErrMalformedRow, ErrUnknownTable.
+// Errors: hlc.ErrAhead; ErrUnsupportedRow.
 func (s *Store) CheckStamp(row Row) error {
 	schema, err := s.registry.Schema(row.Table)
-	if err != nil {
-		return err
+	if err == nil {
+		err = schema.checkStamp(s.clock, row.Value)
 	}
-	return schema.checkStamp(s.clock, row.Value)
+	s.ReportRowError(err)
+	return err
 }
 
 // CheckBallot is like CheckStamp, but checks a ballot from another node and, if p is not nil, a proposal.

@@ -212,11 +212,11 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAns
 	var old *T
 	if stored := tx.storedRecord(t.def.ID, at.Sort); stored != nil {
 		if rec, err = codec.Load[storedRow](stored, t.def.Kind); err != nil {
-			return quorum.WriteAnswer{}, WrapUnreadable(tx.key, fmt.Errorf("table %s: %w", t.def.Name, err))
+			return quorum.WriteAnswer{}, WrapUnreadable(tx.key, t.wrapDecodeError(err))
 		}
 		v, err := t.Decode(rec.Row)
 		if err != nil {
-			return quorum.WriteAnswer{}, err
+			return quorum.WriteAnswer{}, WrapUnreadable(tx.key, err)
 		}
 		old = &v
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
@@ -48,6 +49,8 @@ type Address struct {
 type typedTable[T any] struct {
 	def         TableDef[T]
 	splitsByAge bool // rows hold values of different ages, which the Above hook separates
+	// lastLargeRecord is the length and checksum of the latest large record that Unseal accepted.
+	lastLargeRecord atomic.Uint64
 }
 
 // Schema is the type-erased form of a Table. A row argument is encoded like Row.Value, and a stored argument
@@ -78,13 +81,18 @@ type Schema interface {
 	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
 	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
 	PartOf(r *Reader, addressOf Address) (keys [][]byte, err error)
-	// Unseal verifies the checksum of a stored record and returns the encoded row, which aliases stored.
+	// Unseal verifies the checksum and the format of a stored record, and returns the encoded row, which aliases
+	// stored. Errors: codec.ErrCorrupt, ErrUnsupportedRow.
 	Unseal(stored []byte) ([]byte, error)
+	// CheckFormat returns ErrUnsupportedRow if a row from another node has an unknown format.
+	CheckFormat(row []byte) error
+	IsImmutable(row []byte) bool
 	// ProjectForListing appends the listing projection of a stored row to dst.
 	ProjectForListing(dst, stored []byte) (row []byte, live bool, err error)
 	SkipTarget(sort []byte) []byte
 	// ReplaceUnreadable stores value in place of an unreadable row, or removes the row if value is nil.
-	ReplaceUnreadable(tx *Tx, key, stored, value []byte) error
+	// lost is the complete row that the Merkle tree still counts under the key, or nil if that is unknown.
+	ReplaceUnreadable(tx *Tx, key, stored, value, lost []byte) error
 
 	addressOf(key []byte) Address
 	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.WriteAnswer, error)
@@ -157,7 +165,7 @@ func addressFromKey(key []byte, pkLen int) Address {
 
 // Sentinel errors, for use with errors.Is.
 var (
-	ErrUnknownTable = errors.New("unknown table")
+	ErrUnknownTable = fmt.Errorf("%w: unknown table", ErrUnsupportedRow)
 	ErrMalformedRow = errors.New("malformed row")
 	// ErrFull means that a node has too little free space for more data. The operation had no effect.
 	ErrFull = errcode.Register("table.disk_full", errors.New("disk full"))
@@ -183,7 +191,7 @@ func (t *typedTable[T]) EncodeRow(sort []byte, v T) (Row, error) {
 func (t *typedTable[T]) Decode(value []byte) (T, error) {
 	var v T
 	if err := codec.Unmarshal(value, &v); err != nil {
-		return v, fmt.Errorf("table %s: %w: %w", t.def.Name, ErrMalformedRow, err)
+		return *new(T), t.wrapDecodeError(err)
 	}
 	return v, nil
 }

@@ -61,6 +61,9 @@ type Store struct {
 	purgeDelay      time.Duration
 	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
 	onExpedite      func()
+
+	onUnreadable     func(key []byte)
+	firstUnsupported atomic.Pointer[error]
 }
 
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
@@ -93,9 +96,11 @@ func NewStore(c StoreConfig) *Store {
 	if c.ComplianceClock == nil {
 		c.ComplianceClock = c.Env.Now
 	}
-	return &Store{env: c.Env, kv: corruptionReportingStore{c.KV, c.OnUnreadable}, clock: c.Clock, registry: c.Registry,
+	s := &Store{env: c.Env, onUnreadable: c.OnUnreadable, clock: c.Clock, registry: c.Registry,
 		checkSpace: c.checkSpace, minAge: c.MinAge, closed: newClosedStampSummary(c.Env, c.Clock, c.MinAge),
 		complianceClock: c.ComplianceClock, purgeDelay: c.PurgeDelay}
+	s.kv = reportingStore{c.KV, s}
+	return s
 }
 
 // Registry returns the node's table registry.

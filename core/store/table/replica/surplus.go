@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"context"
+	"errors"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -13,7 +14,7 @@ import (
 // DropMovedRows removes up to limit rows in the hash prefixes from first to last, which the given layout
 // version has assigned to other nodes. It leaves no tombstones and skips global tables. It returns the number
 // of rows removed; a result below limit means that no rows remain. It has no effect if this node has learned
-// a newer layout version.
+// a newer layout version. Unsupported rows are kept, because their index entries and hooks need their content.
 //
 // Errors: kv store errors; errors from OnMove hooks.
 func (s *Store) DropMovedRows(ctx context.Context, first, last layout.Prefix, version uint64, limit int) (n int,
@@ -34,8 +35,12 @@ func (s *Store) DropMovedRows(ctx context.Context, first, last layout.Prefix, ve
 
 func (s *Store) dropRows(w kv.Writer, at rowkey.Range, limit int, after *[]func()) (n int, err error) {
 	var keys [][]byte
-	w.AscendKeys(at.Lo, at.Hi, func(k []byte) bool {
+	w.Ascend(at.Lo, at.Hi, func(k, stored []byte) bool {
 		if tab, err := s.registry.Schema(TableID(rowkey.Table(k))); err == nil && !tab.Global() {
+			if _, err := tab.Unseal(stored); errors.Is(err, ErrUnsupportedRow) {
+				s.ReportRowError(WrapUnreadable(k, err))
+				return true
+			}
 			keys = append(keys, bytes.Clone(k))
 		}
 		return len(keys) < limit

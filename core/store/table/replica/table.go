@@ -34,7 +34,7 @@ type Table[T any] interface {
 	// transaction ends.
 	ScanRows(r *Reader, start, end []byte, f func(Row) bool) error
 
-	// ScanReadable is like Scan, but skips unreadable rows.
+	// ScanReadable is like Scan, but skips unreadable rows. It still fails on an unsupported row.
 	ScanReadable(r *Reader, start, end []byte, f func(sort []byte, v T) bool) error
 
 	// SortKeys returns the sort keys of the partition key's local rows in [start, end), in ascending order,
@@ -70,7 +70,7 @@ type Table[T any] interface {
 	// starts at from, or at the beginning if from is nil, and returns the key at which to continue, or nil at the
 	// end. The arguments of f are valid until Walk returns.
 	//
-	// Errors: kv store errors; ErrUnreadable.
+	// Errors: kv store errors; ErrUnreadable; ErrUnsupportedRow, in which case next is the key after that row.
 	// Cost: one short read transaction.
 	Walk(s *Store, from []byte, max int, f func(at Address, v T)) (next []byte, err error)
 

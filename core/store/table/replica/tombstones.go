@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"granary/core/layout"
@@ -295,7 +296,7 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 			return entry, nil
 		}
 		b.examined++
-		gone, err := s.purgeEntry(b, entry, &b.after)
+		gone, err := s.purgeIfSupported(b, entry)
 		if err != nil {
 			return nil, err
 		}
@@ -307,6 +308,22 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 		}
 	}
 	return nil, nil
+}
+
+// purgeIfSupported calls purgeEntry, and undoes its changes if the tombstone or a row that its hooks read has an
+// unsupported format. The tombstone is then retained, and does not hold up the others.
+func (s *Store) purgeIfSupported(b *purgeBatch, entry []byte) (purged bool, err error) {
+	callbacks := len(b.after)
+	err = b.Try(func() (err error) {
+		purged, err = s.purgeEntry(b, entry, &b.after)
+		return err
+	})
+	if errors.Is(err, ErrUnsupportedRow) {
+		s.ReportRowError(err)
+		b.after = b.after[:callbacks]
+		return false, nil
+	}
+	return purged, err
 }
 
 // purgeEntry removes the tombstone to which an index entry refers. The repair of an unreadable row can leave

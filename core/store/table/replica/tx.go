@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"errors"
-	"fmt"
 
 	"granary/core/layout"
 	"granary/core/lib/codec"
@@ -85,12 +84,8 @@ func (t *typedTable[T]) Get(r *Reader, sort []byte) (v T, ok bool, err error) {
 	if stored == nil {
 		return v, false, nil
 	}
-	row, err := t.Unseal(stored)
-	if err != nil {
-		return v, false, WrapUnreadable(r.key, err)
-	}
-	v, err = t.Decode(row)
-	return v, err == nil, err
+	v, err = t.decodeStored(stored)
+	return v, err == nil, WrapUnreadable(r.key, err)
 }
 
 // GetRow implements Table.
@@ -137,12 +132,11 @@ func (t *typedTable[T]) ScanReadable(r *Reader, start, end []byte, f func(sort [
 	lo, hi := r.KeyBounds(t.def.ID, start, end)
 	var failed error
 	r.kv.Ascend(lo, hi, func(k, stored []byte) bool {
-		row, err := t.Unseal(stored)
-		if err != nil {
+		v, err := t.decodeStored(stored)
+		if errors.Is(err, codec.ErrCorrupt) {
 			return true
 		}
-		var v T
-		if v, failed = t.Decode(row); failed != nil {
+		if failed = WrapUnreadable(k, err); failed != nil {
 			return false
 		}
 		return f(t.addressOf(k).Sort, v)
@@ -197,19 +191,4 @@ func (t *typedTable[T]) Drop(tx *Tx, sort []byte) {
 		rt.Break("table %s: Drop on a table that is not derived", t.def.Name)
 	}
 	tx.w.Delete(tx.KeyOf(t.def.ID, sort))
-}
-
-// Unseal verifies the checksum of a stored record and returns the encoded row, which aliases stored.
-func (t *typedTable[T]) Unseal(stored []byte) ([]byte, error) {
-	_, payload, err := codec.Open(stored, t.def.Kind)
-	if err == nil {
-		if row, ok := rowInRecord(payload); ok {
-			return row, nil
-		}
-	}
-	rec, err := codec.Load[storedRow](stored, t.def.Kind)
-	if err != nil {
-		return nil, fmt.Errorf("table %s: %w", t.def.Name, err)
-	}
-	return rec.Row, nil
 }

@@ -29,49 +29,54 @@ func (u *unreadableError) Error() string { return fmt.Sprintf("%v: %v", ErrUnrea
 func (u *unreadableError) Unwrap() []error { return []error{ErrUnreadable, u.err} }
 
 // WrapUnreadable converts codec.ErrCorrupt into an ErrUnreadable that carries the row's local key, so that
-// the row is queued for repair. It returns any other error unchanged.
+// the row is queued for repair. It adds the key to an ErrUnsupportedRow, and returns other errors unchanged.
 func WrapUnreadable(key []byte, err error) error {
+	if errors.Is(err, ErrUnsupportedRow) {
+		return fmt.Errorf("row %.80x: %w", bytes.Clone(key), err)
+	}
 	if !errors.Is(err, codec.ErrCorrupt) {
 		return err
 	}
 	return &unreadableError{bytes.Clone(key), err}
 }
 
-// corruptionReportingStore is a kv.Store that calls onUnreadable when a transaction fails on an unreadable row.
-type corruptionReportingStore struct {
+// reportingStore is a kv.Store that passes the errors of its transactions to Store.ReportRowError.
+type reportingStore struct {
 	kv.Store
-	onUnreadable func(key []byte)
+	rows *Store
 }
 
-// View runs a read transaction, and calls onUnreadable if it fails on a corrupt row.
-func (s corruptionReportingStore) View(f func(kv.Reader) error) error {
-	return s.reportUnreadable(s.Store.View(f))
+// View implements kv.Store.
+func (s reportingStore) View(f func(kv.Reader) error) error {
+	err := s.Store.View(f)
+	s.rows.ReportRowError(err)
+	return err
 }
 
-// Update runs a write transaction, and calls onUnreadable if it fails on a corrupt row.
-func (s corruptionReportingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
-	return s.reportUnreadable(s.Store.Update(ctx, f))
-}
-
-func (s corruptionReportingStore) reportUnreadable(err error) error {
-	if err == nil {
-		return nil
-	}
-	if u := (*unreadableError)(nil); errors.As(err, &u) {
-		s.onUnreadable(u.key)
-	}
+// Update implements kv.Store.
+func (s reportingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
+	err := s.Store.Update(ctx, f)
+	s.rows.ReportRowError(err)
 	return err
 }
 
 // ReplaceUnreadable implements Schema. It stores value in place of an unreadable row, or removes the row if value is
 // nil. OnMerge is not called, because it already ran when the row was first merged.
-func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value []byte) error {
+func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value, lost []byte) error {
 	at := t.addressOf(key)
-	was := t.merkleTree(tx).RecountCorruptRow(key, stored)
 	if old, err := t.decodeStored(stored); err == nil { // the row is intact, but one of its parts is lost
 		updateIndexes(tx.w, t.indexKeys(key, old), nil)
+	} else if errors.Is(err, ErrUnsupportedRow) {
+		return WrapUnreadable(key, err)
 	}
-	var digest merkle.Digest
+
+	// A recount also erases the hashes of other unreadable rows nearby, which their repair may need.
+	var was, digest merkle.Digest
+	if lost != nil {
+		was = t.digestOfRecord(key, storedRow{Row: lost})
+	} else {
+		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
+	}
 	var row *T
 	if value == nil {
 		tx.w.Delete(key)
@@ -125,4 +130,13 @@ func (t *typedTable[T]) PartOf(r *Reader, at Address) (keys [][]byte, err error)
 		return nil, nil
 	}
 	return t.def.PartOf(r, at)
+}
+
+// IsImmutable applies the table's Immutable hook to an encoded row.
+func (t *typedTable[T]) IsImmutable(row []byte) bool {
+	if t.def.Immutable == nil {
+		return false
+	}
+	v, err := t.Decode(row)
+	return err == nil && t.def.Immutable(v)
 }

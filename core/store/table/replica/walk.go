@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 
 	"granary/core/lib/kv"
 	"granary/core/store/table/rowkey"
@@ -43,7 +44,9 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 				}
 				var v T
 				if v, failed = t.decodeStored(stored); failed != nil {
-					failed = WrapUnreadable(k, failed)
+					if failed = WrapUnreadable(k, failed); errors.Is(failed, ErrUnsupportedRow) {
+						key = append(bytes.Clone(k), 0)
+					}
 					return false
 				}
 				max--
@@ -61,9 +64,9 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 
 // decodeStored verifies the checksum of a stored record and decodes its row.
 func (t *typedTable[T]) decodeStored(stored []byte) (v T, err error) {
-	row, err := t.Unseal(stored)
+	row, err := t.openRecord(stored)
 	if err != nil {
-		return v, err
+		return v, t.wrapDecodeError(err)
 	}
 	return t.Decode(row)
 }
