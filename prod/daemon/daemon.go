@@ -28,6 +28,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
+	"granary/core/service/health"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/prod/bolt"
@@ -100,6 +101,7 @@ type Daemon struct {
 
 	audit          *telemetry.AuditLog // nil if disabled
 	recent         *audit.RecentRequests
+	keyWarnings    health.Warnings // about an unfinished key rotation; constant after Start
 	stopping       atomic.Bool
 	metadataFaults atomic.Int64 // faults found by the last check of the metadata store
 	failed         chan error
@@ -151,11 +153,9 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	}
 	d.ballast = newBallast(d.dir.path, d.log)
 	d.ballast.releaseIfDiskFull()
-	if rotated, err := d.dir.loadOrCreateDataKey(c.Encryption); err != nil {
+	rotating, err := d.dir.loadOrCreateDataKey(c.Encryption)
+	if err != nil {
 		return err
-	} else if rotated {
-		d.log.Info("encryption key rotated; the older keys can be removed from the key file", "file",
-			c.Encryption.KeyFile)
 	}
 	if err := d.openAuditLog(); err != nil {
 		return err
@@ -180,6 +180,9 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 	if err := d.dir.admitStore(d.kv); err != nil {
+		return err
+	}
+	if err := d.reportKeyRotation(rotating); err != nil {
 		return err
 	}
 	d.probes = d.newDiskProbes()
@@ -481,6 +484,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotsStarved = d.snapshots.starved.Load()
+	f.Warnings = d.keyWarnings
 	f.LostDisks = d.probeDisks()
 	f.Disks = d.disk.diskStatuses(ctx)
 	usage, err := d.disk.Usage(ctx)

@@ -56,6 +56,8 @@ type dataDir struct {
 	path string
 	lock *os.File
 	key  *encryption.Key // the data key; nil if the directory is not encrypted
+
+	wrappedKey []byte // key, encrypted with a master key
 }
 
 // openDataDir locks a data directory of the given kind. It initializes the directory if it is missing or

@@ -16,7 +16,6 @@ import (
 	"granary/core/store/block/transfer"
 	"granary/prod/config"
 	"granary/prod/diskfs"
-	"granary/prod/internal/encryption"
 	"granary/prod/sched"
 )
 
@@ -102,7 +101,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 	if err != nil {
 		return nil, err
 	}
-	opts.Failed, opts.ReadOnly, opts.Encryption = failed, readOnly, f.key
+	opts.Failed, opts.ReadOnly, opts.Encryption, opts.WrappedKey = failed, readOnly, f.key, f.wrappedKey
 	disk, err := diskfs.Open(env, opts)
 	if err != nil {
 		return nil, err
@@ -168,7 +167,7 @@ func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk
 	if err != nil {
 		return nil, err
 	}
-	s := &diskOpener{env: env, data: c, key: f.key, known: known, failed: failed, readOnly: readOnly,
+	s := &diskOpener{env: env, data: c, dir: f, known: known, failed: failed, readOnly: readOnly,
 		parts: make([]local.MemberDisk, len(list)), disks: make([]*diskfs.Disk, len(list))}
 	errs := make([]error, len(list))
 	var wg sync.WaitGroup
@@ -201,7 +200,7 @@ func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk
 type diskOpener struct {
 	env      *sched.Env
 	data     config.Data
-	key      *encryption.Key
+	dir      *dataDir
 	known    []knownDisk
 	failed   func(error)
 	readOnly bool
@@ -216,7 +215,7 @@ type diskOpener struct {
 // in its local.MemberDisk. Failing to open a new directory is an error.
 func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
 	opts := diskfs.Options{Root: d.Path, Reserve: int64(s.data.Reserve), NoSync: !s.data.Fsync,
-		ReadOnly: s.readOnly, Encryption: s.key}
+		ReadOnly: s.readOnly, Encryption: s.dir.key, WrappedKey: s.dir.wrappedKey}
 	found, err := diskfs.ReadDiskID(d.Path)
 	used := false
 	for _, k := range s.known {

@@ -32,6 +32,8 @@
 //     the cause. Reads, deletions and other metadata updates continue.
 //  7. A snapshot is either complete or absent. An interrupted restore leaves either the old store or the
 //     restored one, and a restored store has a new identity.
+//  8. Every block disk of an encrypted node has the wrapped data key. A key rotation is reported as finished only
+//     when the data directory and all configured disks have the new wrapping.
 //
 // This package is not public API, and may change at any time.
 package daemon

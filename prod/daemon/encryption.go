@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"granary/prod/config"
+	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 )
 
@@ -22,11 +24,12 @@ const dataKeyName = "ENCRYPTION"
 
 const dataKeyHeader = "granary data key 1\n"
 
-// loadOrCreateDataKey loads the directory's data key, or creates one for a new directory. If the data key is encrypted
-// with an older master key, loadOrCreateDataKey re-encrypts it with the first key in the key file and reports rotated.
+// loadOrCreateDataKey loads the directory's data key, or creates one for a new directory. If the data key is wrapped
+// with an older master key, it is rewrapped with the first key in the key file. The block disks follow when they are
+// opened. rotating reports whether the key file has older keys.
 //
 // Errors: ErrWrongEncryptionKey, encryption.ErrKeyFile, or a file system error.
-func (f *dataDir) loadOrCreateDataKey(c config.Encryption) (rotated bool, err error) {
+func (f *dataDir) loadOrCreateDataKey(c config.Encryption) (rotating bool, err error) {
 	masters, err := f.readMasterKeys(c)
 	if err != nil {
 		return false, err
@@ -34,11 +37,44 @@ func (f *dataDir) loadOrCreateDataKey(c config.Encryption) (rotated bool, err er
 	if _, err := os.Lstat(f.filePath(dataKeyName)); len(masters) > 0 && errors.Is(err, os.ErrNotExist) {
 		return false, f.createDataKey(masters[0])
 	}
-	secret, used, err := f.readDataKey(masters)
+	used, err := f.readDataKey(masters)
 	if err == nil && used > 0 {
-		err = f.writeDataKey(masters[0], secret)
+		err = f.writeDataKey(encryption.WrapDataKey(masters[0], f.key))
 	}
-	return used > 0, err
+	return len(masters) > 1, err
+}
+
+// reportKeyRotation tells the operator whether the older master keys are still needed. A rotation records no progress:
+// every start compares each disk with the data directory, which also covers crashes and disks that return later.
+func (d *Daemon) reportKeyRotation(rotating bool) error {
+	former, err := d.dir.readKnownDisks()
+	if err != nil {
+		return err
+	}
+	for _, member := range d.disk.MemberDisks() {
+		former = slices.DeleteFunc(former, func(k knownDisk) bool { return k.id.String() == member.ID })
+		var cause error
+		if disk, open := member.Disk.(*diskfs.Disk); open {
+			cause = disk.WrappedKeyError()
+		} else if rotating {
+			cause = member.Failed
+		}
+		if cause != nil {
+			d.log.Warn("key rotation is not finished; keep the older keys", "disk", member.Name, "cause", cause)
+			d.keyWarnings.Add("key-rotation", member.Name, "key rotation is not finished, because the disk at %s "+
+				"cannot be updated: %v; keep the older keys, repair or remove the disk, and restart the node",
+				member.Name, cause)
+		}
+	}
+	if !rotating || len(d.keyWarnings) > 0 {
+		return nil
+	}
+	for _, k := range former {
+		d.log.Warn("an older key may still open a disk that is no longer configured; erase that disk", "disk", k.path)
+	}
+	d.log.Info("encryption key rotated on all disks; the older keys can be removed from the key file", "file",
+		d.opts.Config.Encryption.KeyFile)
+	return nil
 }
 
 // loadDataKeyReadOnly loads the directory's data key without modifying any file.
@@ -47,7 +83,7 @@ func (f *dataDir) loadOrCreateDataKey(c config.Encryption) (rotated bool, err er
 func (f *dataDir) loadDataKeyReadOnly(c config.Encryption) error {
 	masters, err := f.readMasterKeys(c)
 	if err == nil {
-		_, _, err = f.readDataKey(masters)
+		_, err = f.readDataKey(masters)
 	}
 	return err
 }
@@ -89,30 +125,27 @@ func realPath(path string) (string, error) {
 
 // readDataKey decrypts the data key into f.key, which stays nil if the directory is not encrypted. used is
 // the index of the master key that decrypted it.
-func (f *dataDir) readDataKey(masters []*encryption.Key) (secret []byte, used int, err error) {
+func (f *dataDir) readDataKey(masters []*encryption.Key) (used int, err error) {
 	raw, err := os.ReadFile(f.filePath(dataKeyName))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return nil, 0, nil
+		return 0, nil
 	case err != nil:
-		return nil, 0, err
+		return 0, err
 	case len(masters) == 0:
-		return nil, 0, fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
+		return 0, fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
 			ErrWrongEncryptionKey, f.path)
 	}
 	text, ok := strings.CutPrefix(string(raw), dataKeyHeader)
-	encrypted, err := hex.DecodeString(strings.TrimSuffix(text, "\n"))
+	f.wrappedKey, err = hex.DecodeString(strings.TrimSuffix(text, "\n"))
 	if !ok || err != nil {
-		return nil, 0, fmt.Errorf("%w: the file %s is corrupt: restore it from a backup", ErrWrongEncryptionKey,
+		return 0, fmt.Errorf("%w: the file %s is corrupt: restore it from a backup", ErrWrongEncryptionKey,
 			f.filePath(dataKeyName))
 	}
-	for used, master := range masters {
-		if secret, err := master.Decrypt(nil, encrypted, []byte(dataKeyHeader)); err == nil {
-			f.key = encryption.NewKey(secret)
-			return secret, used, nil
-		}
+	if f.key, used, err = encryption.UnwrapDataKey(masters, f.wrappedKey); err == nil {
+		return used, nil
 	}
-	return nil, 0, fmt.Errorf("%w: the data directory %s is encrypted with a key that is not in "+
+	return 0, fmt.Errorf("%w: the data directory %s is encrypted with a key that is not in "+
 		"encryption.key_file: set it to the correct key file", ErrWrongEncryptionKey, f.path)
 }
 
@@ -124,7 +157,7 @@ func (f *dataDir) createDataKey(master *encryption.Key) error {
 	secret := make([]byte, encryption.SecretSize)
 	rand.Read(secret)
 	f.key = encryption.NewKey(secret)
-	return f.writeDataKey(master, secret)
+	return f.writeDataKey(encryption.WrapDataKey(master, f.key))
 }
 
 // checkEncryptionCanBegin rejects a directory without a data key that already holds data.
@@ -137,8 +170,8 @@ func (f *dataDir) checkEncryptionCanBegin() error {
 	return nil
 }
 
-// writeDataKey encrypts the data key with a master key and atomically replaces the file that stores it.
-func (f *dataDir) writeDataKey(master *encryption.Key, secret []byte) error {
-	encrypted := master.Encrypt(nil, secret, []byte(dataKeyHeader))
-	return writeDurable(f.filePath(dataKeyName), dataKeyHeader+hex.EncodeToString(encrypted)+"\n")
+// writeDataKey atomically replaces the file that stores the wrapped data key.
+func (f *dataDir) writeDataKey(wrapped []byte) error {
+	f.wrappedKey = wrapped
+	return writeDurable(f.filePath(dataKeyName), dataKeyHeader+hex.EncodeToString(wrapped)+"\n")
 }

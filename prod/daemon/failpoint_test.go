@@ -118,3 +118,26 @@ func TestInterruptedKeyRotation(t *testing.T) {
 		start(t, opts).StopWithShortTimeout()
 	}
 }
+
+// A rotation that stops at one of two disks leaves both readable, and the next start completes it.
+func TestInterruptedDiskKeyRotation(t *testing.T) {
+	opts, key := options(t.TempDir()), encryption.GenerateMasterKey()
+	opts.Config.Data.Disks, opts.Config.Encryption.KeyFile = []string{t.TempDir(), t.TempDir()}, keyFile(t, key)
+	start(t, opts).StopWithShortTimeout()
+	for _, step := range []string{"created", "synced", "renamed"} {
+		old := key
+		key = encryption.GenerateMasterKey()
+		opts.Config.Encryption.KeyFile = keyFile(t, key, old)
+		mustSucceed(t, failpoint.Enable("diskfs/marker-"+step, `1*return("EIO")`))
+		for _, interrupted := range []bool{true, false} {
+			d := start(t, opts)
+			expectStatusText(t, d, "key rotation is not finished", interrupted)
+			d.StopWithShortTimeout()
+			for _, root := range opts.Config.Data.Disks {
+				if !opensDisk(t, key, root) && !(interrupted && opensDisk(t, old, root)) {
+					t.Errorf("%s, interrupted %v: cannot open %s", step, interrupted, root)
+				}
+			}
+		}
+	}
+}

@@ -57,6 +57,9 @@ type Options struct {
 	// Encryption, if not nil, encrypts the content of block files, but not their names. A disk must always be
 	// opened with the key that it was created with.
 	Encryption *encryption.Key
+	// WrappedKey, if not nil, is Encryption wrapped with the current master key. Open stores it in the DISK file,
+	// so that the master key alone suffices to read the disk. See Disk.WrappedKeyError.
+	WrappedKey []byte
 	// Failed, if not nil, is called once with the cause when a failed sync makes the disk reject writes. It
 	// must not wait for operations on the disk. The node should then stop (rule 4).
 	Failed func(error)
@@ -77,6 +80,8 @@ type Disk struct {
 	failure  atomic.Pointer[error] // set by the first failed sync
 	closed   atomic.Bool
 	failOnce sync.Once
+
+	wrappedKeyErr error
 }
 
 var _ block.Disk = (*Disk)(nil)

@@ -146,7 +146,7 @@ func TestLayoutOnDisk(t *testing.T) {
 		t.Fatalf("file holds %q, error %v", got, err)
 	}
 	marker, err := os.ReadFile(filepath.Join(m.opts.Root, "DISK"))
-	if err != nil || string(marker) != "granary disk 1\n"+d.ID().String()+"\n" {
+	if err != nil || string(marker) != "granary disk 2\nid "+d.ID().String()+"\n" {
 		t.Fatalf("marker %q, error %v", marker, err)
 	}
 	if left, err := os.ReadDir(filepath.Join(m.opts.Root, "tmp")); err != nil || len(left) != 0 {
@@ -198,7 +198,7 @@ func TestOpenRemovesTemporaryFiles(t *testing.T) {
 func TestWrongDirectoriesAreRejected(t *testing.T) {
 	marker := func(id string) func(root string) error {
 		return func(root string) error {
-			return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 1\n"+id+"\n"), 0o600)
+			return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 2\nid "+id+"\n"), 0o600)
 		}
 	}
 	file := func(path string) func(root string) error {
@@ -219,6 +219,11 @@ func TestWrongDirectoriesAreRejected(t *testing.T) {
 		{"absent folder", os.Remove, one, ErrWrongDisk, "mounted"},
 		{"another disk", marker(ID{15: 2}.String()), one, ErrWrongDisk, "were swapped"},
 		{"damaged marker", marker("xyz"), ID{}, ErrWrongDisk, "damaged"},
+		{"two IDs", marker(one.String() + "\nid " + one.String()), one, ErrWrongDisk, "damaged"},
+		{"damaged key check", marker(one.String() + "\nkey-chuck 0a\ndata-key 0b"), one, ErrWrongDisk, "damaged"},
+		{"unreleased format", func(root string) error {
+			return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 1\n"+one.String()+"\n"), 0o600)
+		}, ID{}, ErrWrongDisk, "the version of granary that wrote it"},
 		{"zero marker", marker(ID{}.String()), ID{}, ErrWrongDisk, "damaged"},
 		{"somebody's files", file("letters/one.txt"), ID{}, ErrNotEmpty, "empty directory"},
 		{"blocks without marker", file("blocks/ab/some"), ID{}, ErrNotEmpty, "restore"},
@@ -343,12 +348,13 @@ func TestClosed(t *testing.T) {
 //fuzz:others
 func FuzzMarker(f *testing.F) {
 	f.Add("granary disk 1\n000102030405060708090a0b0c0d0e0f\n")
-	f.Add("granary disk 1\n")
-	f.Add("granary disk 1\n000102030405060708090a0b0c0d0e0f\nencrypted 0a\n")
-	f.Add("granary disk 2\n000102030405060708090a0b0c0d0e0f\n")
+	f.Add("granary disk 2\n")
+	f.Add("granary disk 2\nid 000102030405060708090a0b0c0d0e0f\nkey-check 0a\ndata-key 0b\n")
+	f.Add("granary disk 2\nnew line\n\nid 000102030405060708090a0b0c0d0e0f\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		m, err := parseMarker(text)
-		if err == nil && (m.encode() != text || m.id == ID{}) {
+		again, _ := parseMarker(m.encode())
+		if err == nil && (len(m.encode()) != len(text) || again.encode() != m.encode() || m.id == ID{}) {
 			t.Errorf("%q was read as %+v", text, m)
 		}
 	})

@@ -1,11 +1,12 @@
 // Package diskfs is the production [block.Disk]. It stores one file per block on a local file system.
 //
 //	root/
-//	  DISK            "granary disk 1" and the disk's ID, to distinguish it from an empty mount point;
-//	                  if encrypted, also "encrypted" and the encrypted ID, to detect a wrong key
+//	  DISK            "granary disk 2" and the disk's ID, to distinguish it from an empty mount point;
+//	                  if encrypted, also a key check and the wrapped data key (see marker.go)
 //	  LOCK            locked by the process that uses the disk
 //	  tmp/            files being written; emptied by Open
 //	  blocks/00..ff/  block files, named by their hash in hexadecimal and grouped by its first byte
+//	  snapshot/       a copy of the node's metadata, if package daemon keeps one here
 //
 // With Options.Encryption, a file consists of separately encrypted 64 KiB pieces (see package encryption).
 //

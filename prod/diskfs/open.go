@@ -35,13 +35,10 @@ func ParseID(s string) (id ID, err error) {
 	return id, fmt.Errorf("disk ID %q: expected %d hexadecimal digits", s, 2*len(id))
 }
 
-const (
-	markerName   = "DISK"
-	markerHeader = "granary disk 1\n"
-	// keyCheckPrefix starts the marker line that holds the encrypted ID of an encrypted disk.
-	keyCheckPrefix = "encrypted "
-	lockName       = "LOCK"
-)
+const lockName = "LOCK"
+
+// SnapshotPath returns the path of the metadata snapshot that a node may keep on the disk in root.
+func SnapshotPath(root string) string { return filepath.Join(root, "snapshot", "metadata.db") }
 
 // Open locks the disk in opts.Root, creating it if opts allow that. It removes the temporary files of
 // interrupted writes, and makes all visible blocks durable.
@@ -117,7 +114,10 @@ func (d *Disk) open() error {
 	if d.id == (ID{}) {
 		return d.writeMarker()
 	}
-	return d.verifyMarker(m)
+	if err := d.verifyMarker(m); err != nil {
+		return err
+	}
+	return d.updateWrappedKey(m)
 }
 
 func (d *Disk) verifyMarker(m diskMarker) error {
@@ -140,53 +140,6 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 			"directory, or empty the disk", ErrWrongDisk)
 	}
 	return nil
-}
-
-// diskMarker is the content of the DISK file: the disk's ID and, for an encrypted disk, the encrypted ID.
-type diskMarker struct {
-	id       ID
-	keyCheck []byte
-}
-
-// ReadDiskID returns the ID of the disk in a directory, or the zero ID if there is none. It modifies nothing.
-//
-// Errors: ErrWrongDisk if the DISK file is corrupt, or block.ErrDisk.
-func ReadDiskID(root string) (ID, error) {
-	m, err := readMarker(root)
-	return m.id, err
-}
-
-// readMarker reads the DISK file in root. It returns the zero marker if the file does not exist.
-func readMarker(root string) (diskMarker, error) {
-	raw, err := os.ReadFile(filepath.Join(root, markerName))
-	if errors.Is(err, os.ErrNotExist) {
-		return diskMarker{}, nil
-	}
-	if err != nil {
-		return diskMarker{}, wrapDiskError(err)
-	}
-	return parseMarker(string(raw))
-}
-
-func (m diskMarker) encode() string {
-	text := markerHeader + m.id.String() + "\n"
-	if m.keyCheck != nil {
-		text += keyCheckPrefix + hex.EncodeToString(m.keyCheck) + "\n"
-	}
-	return text
-}
-
-func parseMarker(text string) (m diskMarker, err error) {
-	rest, _ := strings.CutPrefix(text, markerHeader)
-	line, rest, _ := strings.Cut(rest, "\n")
-	if m.id, err = ParseID(line); err == nil && rest != "" {
-		m.keyCheck, err = hex.DecodeString(strings.TrimSuffix(strings.TrimPrefix(rest, keyCheckPrefix), "\n"))
-	}
-	if err != nil || m.id == (ID{}) || m.encode() != text {
-		return diskMarker{}, fmt.Errorf("%w: the %s file is damaged or from another version: %.60q", ErrWrongDisk,
-			markerName, text)
-	}
-	return m, nil
 }
 
 // checkNoUnrelatedFiles rejects a directory without a DISK file, unless it contains only files from an interrupted
@@ -312,7 +265,7 @@ func (d *Disk) writeMarker() error {
 	}
 	m := diskMarker{id: ID(d.env.Secret(len(ID{})))}
 	if d.key != nil {
-		m.keyCheck = d.key.Encrypt(nil, m.id[:], nil)
+		m.keyCheck, m.wrappedKey = d.key.Encrypt(nil, m.id[:], nil), d.opts.WrappedKey
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
 	if err := d.writeTemp(temp, strings.NewReader(m.encode())); err != nil {

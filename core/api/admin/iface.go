@@ -385,6 +385,8 @@ type ProcessInfo struct {
 	MetadataFull  string // why the metadata store rejects small objects and K2V items; empty if it accepts them
 	// SnapshotsStarved is set if the newest metadata snapshot was deleted or skipped for lack of space.
 	SnapshotsStarved bool
+	// Warnings describes other problems with the node's files.
+	Warnings health.Warnings
 
 	// MetadataFaults is the number of faults that the node's last check of its metadata store found.
 	MetadataFaults int64

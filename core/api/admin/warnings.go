@@ -75,7 +75,7 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 		list.AddIf(d.Error != "" && !lost, "disk-failed", d.Path, "the disk at %s is offline until the node "+
 			"restarts: %s; its blocks are being fetched from other nodes: see granary job list", d.Path, d.Error)
 	}
-	return list
+	return append(list, f.Warnings...)
 }
 
 // panicWarnings returns a warning if a node has recovered from any panic.

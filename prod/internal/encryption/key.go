@@ -2,8 +2,8 @@
 // is stored elsewhere.
 //
 // It uses envelope encryption. The operator keeps the master key outside the data directory. The data key
-// encrypts the data, and is stored in the data directory, encrypted with the master key. Rotating the master
-// key therefore does not rewrite the data.
+// encrypts the data, and is stored in the data directory and on every block disk, wrapped (encrypted) with the
+// master key. Rotating the master key therefore does not rewrite the data.
 //
 // A ciphertext is Overhead bytes longer than its plaintext:
 //
