@@ -153,6 +153,7 @@ type Store struct {
 	revision     atomic.Uint64
 	removedFiles atomic.Uint64
 	damageFound  atomic.Bool
+	missingFiles atomic.Int64 // value files that the last snapshot found missing
 }
 
 // Open opens the store in the file at path and its write-ahead log. It creates missing files.
@@ -335,7 +336,7 @@ func (s *Store) FreePageBytes() int64 { return s.freePageBytes.Load() }
 // bookkeeping, and after a compaction, whose gain older snapshots withhold. It restarts at every Open.
 func (s *Store) Revision() uint64 { return s.revision.Load() }
 
-// TakeDamageReport reports whether Open or Compact has found a missing or damaged value file since the last call.
+// TakeDamageReport reports whether the store has found a missing or damaged value file since the last call.
 func (s *Store) TakeDamageReport() bool { return s.damageFound.Swap(false) }
 
 // RemovedValueFiles returns the number of value files removed since Open.
@@ -346,6 +347,8 @@ func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }
 //
 // It first calls begin with the size of the copy and the paths of the value files that the copy references. begin
 // must link or copy these into the copy's own directory (see ValueDirSuffix), or abort by returning an error.
+//
+// Errors: ErrValueFileMissing, errors of w and begin, or the failure of the store.
 func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []string) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
@@ -368,6 +371,9 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 		return err
 	}
 	defer s.views.release(snap)
+	if err := s.checkValueFilesExist(files); err != nil {
+		return err
+	}
 	if err := begin(snap.tx.Size(), files); err != nil {
 		return err
 	}

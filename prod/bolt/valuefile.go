@@ -71,6 +71,26 @@ func listValueFiles(dir string) (ids []fileID, err error) {
 	return ids, err
 }
 
+// ErrValueFileMissing means that a snapshot would be incomplete. The store stops needing the file once all of its rows
+// have been repaired, overwritten or deleted.
+var ErrValueFileMissing = errors.New("a value file of the metadata store is missing")
+
+// checkValueFilesExist returns ErrValueFileMissing unless all paths exist. Only a new loss causes a damage report, so
+// that the retries of a snapshot do not start one scrub after another.
+func (s *Store) checkValueFilesExist(paths []string) (err error) {
+	var missing int64
+	for _, path := range paths {
+		if _, statErr := os.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
+			missing++
+			err = fmt.Errorf("%w: %s (%d in all)", ErrValueFileMissing, path, missing)
+		}
+	}
+	if s.missingFiles.Swap(missing) < missing {
+		s.damageFound.Store(true)
+	}
+	return err
+}
+
 // valueRef locates a value in a value file.
 type valueRef struct {
 	file   fileID

@@ -99,6 +99,8 @@ type Daemon struct {
 
 	takeSnapshot func(context.Context) (name string, err error) // nil if snapshots are disabled
 
+	snapshotFailure lastError
+
 	audit          *telemetry.AuditLog // nil if disabled
 	recent         *audit.RecentRequests
 	keyWarnings    health.Warnings // about an unfinished key rotation; constant after Start
@@ -484,7 +486,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotsStarved = d.snapshots.starved.Load()
-	f.Warnings = d.keyWarnings
+	f.Warnings = append(d.snapshotWarnings(), d.keyWarnings...)
 	f.LostDisks = d.probeDisks()
 	f.Disks = d.disk.diskStatuses(ctx)
 	usage, err := d.disk.Usage(ctx)

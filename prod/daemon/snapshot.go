@@ -121,6 +121,7 @@ type snapshotter struct {
 	pause    time.Duration // sleep after every snapshotStep bytes written
 	space    *snapshotSpace
 	noSync   bool
+	failure  *lastError
 
 	largeBytes int64       // see largeSnapshotBytes
 	requested  atomic.Bool // a snapshot on request is waiting or in progress
@@ -146,7 +147,7 @@ func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	return &snapshotter{env: d.env, job: jobs.NewJob("metadata-snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, space: d.snapshots, noSync: !c.Metadata.Fsync, largeBytes: largeSnapshotBytes,
-		canLink: canLinkSnapshots(d.dir.path)}
+		canLink: canLinkSnapshots(d.dir.path), failure: &d.snapshotFailure}
 }
 
 // copiedValueBytes returns the size of the value files that a snapshot would have to copy.
@@ -181,6 +182,7 @@ func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
 // shared, the caller holds s.mu.
 func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	defer func() {
+		s.failure.set(err)
 		if err != nil && ctx.Err() == nil {
 			s.env.Warn("metadata snapshot failed", "err", err)
 		}
@@ -216,10 +218,6 @@ func (s *snapshotter) addValueFile(ctx context.Context, to, from string) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case errors.Is(err, os.ErrNotExist):
-		// The other rows still deserve a snapshot, and on a single node these are never repaired.
-		s.env.Warn("a value file is missing, so the metadata snapshot lacks it too", "file", from)
-		return nil
 	case err != nil:
 		return err
 	case s.canLink:

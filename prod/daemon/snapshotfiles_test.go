@@ -103,27 +103,38 @@ func TestSnapshotsOutliveCompaction(t *testing.T) {
 	}
 }
 
-// A lost value file costs only its own objects: the node starts, takes snapshots and can restore them.
+// A lost value file costs only its own objects. While the store needs it, snapshots fail instead of displacing the
+// complete ones.
 func TestLostValueFile(t *testing.T) {
 	opts := options(t.TempDir())
+	opts.Config.Metadata.Snapshots = 1
 	d := start(t, opts)
 	putInline(t, d, "lost")
+	name, err := d.takeSnapshot(t.Context())
 	d.StopWithShortTimeout()
-	if err := os.RemoveAll(d.dir.filePath(metadataName + bolt.ValueDirSuffix)); err != nil {
-		t.Fatal(err)
-	}
+	mustSucceed(t, err, os.RemoveAll(d.dir.filePath(metadataName+bolt.ValueDirSuffix)))
 	if len(faultsOf(t, opts.Config)) == 0 {
 		t.Error("check finds no fault")
 	}
 	d = start(t, opts)
 	putInline(t, d, "kept")
-	name, err := d.takeSnapshot(t.Context())
-	if err != nil {
-		t.Fatal(err)
+	if _, err := d.takeSnapshot(t.Context()); !errors.Is(err, bolt.ErrValueFileMissing) {
+		t.Errorf("a snapshot without a value file: %v", err)
 	}
+	expectStatusText(t, d, "snapshot failed", true)
+	if names := listSnapshotNames(t, d.dir.path); !slices.Equal(names, []string{name}) {
+		t.Errorf("snapshots %v, want %s", names, name)
+	}
+
+	deleteAndCompact(t, d, "lost")
+	name, err = d.takeSnapshot(t.Context())
+	mustSucceed(t, err, readInline(t, d, "kept"))
+	expectStatusText(t, d, "snapshot failed", false)
+
+	// A snapshot that loses a value file later can still be restored.
 	d.StopWithShortTimeout()
-	done, err := RestoreSnapshot(t.Context(), opts.Config, name)
-	if err = errors.Join(err, readInline(t, start(t, opts), "kept")); err != nil || done.DamagedValues != 1 {
+	mustSucceed(t, os.RemoveAll(snapshotPath(d.dir.path, name)+bolt.ValueDirSuffix))
+	if done, err := RestoreSnapshot(t.Context(), opts.Config, name); err != nil || done.DamagedValues != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}
 }

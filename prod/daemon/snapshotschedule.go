@@ -3,9 +3,12 @@ package daemon
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/core/store/block"
 )
 
 const (
@@ -87,4 +90,24 @@ func (s *snapshotter) takeSnapshotIfDue(ctx context.Context) error {
 	s.skips++
 	s.lastSkip = time.Now()
 	return s.removeOldSnapshots(max(1, s.keep-s.skips))
+}
+
+// lastError holds the result of the latest attempt at something. It is safe for concurrent use.
+type lastError struct{ err atomic.Pointer[error] }
+
+func (l *lastError) set(err error) { l.err.Store(&err) }
+
+func (l *lastError) get() error {
+	if err := l.err.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// snapshotWarnings reports failed snapshots. A lack of space in the data directory has its own warning.
+func (d *Daemon) snapshotWarnings() (list health.Warnings) {
+	err := d.snapshotFailure.get()
+	list.AddIf(err != nil && !errors.Is(err, block.ErrDiskFull), "snapshot-failed", "",
+		"the last metadata snapshot failed: %v; see docs/how-to/recover.md", err)
+	return list
 }
