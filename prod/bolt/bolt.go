@@ -60,6 +60,11 @@ type Options struct {
 	// Failed, if not nil, is called once when the store fails, on one of the store's goroutines. The process
 	// must then exit.
 	Failed func(error)
+
+	// ValueDirs, if not nil, lists the directories in which CheckFile looks for each value file, in this order.
+	ValueDirs []string
+	// Interrupt, if not nil, is called by CheckFile for every record that is scanned. An error ends the check.
+	Interrupt func() error
 }
 
 // DefaultOptions returns the options for production use.

@@ -26,8 +26,8 @@ type CheckReport struct {
 
 // CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
 // with ordered keys, and each page must be either used or free exactly once. If so, visit (unless nil) is
-// called with the content and may return an error. Check modifies nothing, and uses only the Encryption and
-// LockTimeout options.
+// called with the content and may return an error. Check modifies nothing, and uses only the Encryption,
+// LockTimeout, ValueDirs and Interrupt options.
 //
 // Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
 func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
@@ -56,13 +56,16 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			}
 			var inaccessible error
 			var damaged int64
-			tree := &verifyingReader{bucket: bucket}
+			tree := interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt}
 			r := &decodingReader{base: log.ReaderOver(tree), files: newValueFileCache(path), onError: func(err error) {
 				if damaged++; !errors.Is(err, errValueDamaged) {
 					inaccessible = err
 				}
 			}}
 			defer r.files.closeAll()
+			if len(opts.ValueDirs) > 0 {
+				r.files.dir, r.files.fallbacks = opts.ValueDirs[0], opts.ValueDirs[1:]
+			}
 
 			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
 			scanRecords(r, &report)
@@ -79,6 +82,27 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 		return report, fmt.Errorf("kv: check %s: %w", path, err)
 	}
 	return report, nil
+}
+
+// interruptibleReader implements Options.Interrupt. A kv.Reader cannot return an error, and a scan that merely ended
+// early would look like missing rows, so it panics with an interruption, which withReadOnlyDB recovers.
+type interruptibleReader struct {
+	kv.Reader
+	interrupt func() error
+}
+
+type interruption struct{ cause error }
+
+// Ascend implements kv.Reader.
+func (r interruptibleReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	r.Reader.Ascend(start, end, func(key, value []byte) bool {
+		if r.interrupt != nil {
+			if err := r.interrupt(); err != nil {
+				panic(interruption{err})
+			}
+		}
+		return f(key, value)
+	})
 }
 
 // faultsMax is the maximum number of faults that Check reports.
@@ -134,7 +158,11 @@ func checkPages(tx *bbolt.Tx, hasFreelist bool) error {
 func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
-		if v := recover(); v != nil {
+		switch v := recover().(type) {
+		case nil:
+		case interruption:
+			err = v.cause
+		default:
 			err = newDamageError(v)
 		}
 	}()

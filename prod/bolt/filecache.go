@@ -23,7 +23,8 @@ var errValueDamaged = errors.New("damaged value")
 
 // valueFileCache reads value files through a bounded set of descriptors. It is safe for concurrent use.
 type valueFileCache struct {
-	dir string
+	dir       string
+	fallbacks []string // directories for the files that dir lacks
 
 	mu    sync.Mutex
 	files map[fileID]*os.File
@@ -74,6 +75,11 @@ func (c *valueFileCache) openFile(id fileID) (*os.File, error) {
 		return f, nil
 	}
 	f, err := os.Open(id.pathIn(c.dir))
+	for _, dir := range c.fallbacks {
+		if errors.Is(err, fs.ErrNotExist) {
+			f, err = os.Open(id.pathIn(dir))
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -157,6 +157,15 @@ func forEachIntactEntry(id fileID, content []byte, f func(overlay.Write, valueRe
 	}
 }
 
+// IsValueFileIntact reports whether the content of a value file consists of whole entries with valid checksums.
+func IsValueFileIntact(content []byte) bool {
+	rest, intact := bytes.CutPrefix(content, []byte(valueFileMagic))
+	for size := 0; intact && len(rest) > 0; rest = rest[size:] {
+		_, size, intact = decodeEntry(rest)
+	}
+	return intact
+}
+
 // writeValueFile durably creates a value file, and returns the references to its entries. After an error, the
 // store is unchanged and remains usable.
 func (s *Store) writeValueFile(entries []overlay.Write) (refs []valueRef, err error) {

@@ -70,7 +70,7 @@ func (snapshotListCmd) Run(a *app) error {
 		return err
 	}
 	folder := loaded.Config.Data.Dir
-	list, err := daemon.ListSnapshots(folder)
+	list, err := daemon.ListRestorableSnapshots(loaded.Config.Data)
 	if err != nil {
 		return err
 	}

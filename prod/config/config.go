@@ -179,6 +179,7 @@ type Metadata struct {
 	Fsync         bool
 	SnapshotEvery time.Duration // 0 disables snapshots
 	Snapshots     int           // number of snapshots to keep; 0 disables snapshots
+	DiskSnapshot  bool          // keep a daily snapshot on a block disk
 }
 
 // GC controls when the space of overwritten, deleted and abandoned data is freed.
@@ -238,7 +239,7 @@ func Default() Config {
 		Web:      Web{Domains: []string{"web.localhost"}},
 		Mail:     Mail{MaxMessageSize: 50 << 20, KeepDeleted: 7 * 24 * time.Hour},
 		Admin:    Admin{Listen: AdminAuto, ObjectLockDelay: 24 * time.Hour},
-		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3},
+		Metadata: Metadata{Fsync: true, SnapshotEvery: time.Hour, Snapshots: 3, DiskSnapshot: true},
 		GC:       GC{MaxRequestDuration: 12 * time.Hour},
 		Log:      Log{Level: "info", Format: "text", SlowRequest: 2 * time.Second},
 		Audit:    Audit{MaxSize: 100 << 20, Keep: 10},

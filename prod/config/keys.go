@@ -194,7 +194,11 @@ func (c *Config) keySpecs() []keySpec {
 				"snapshot restore. An unchanged store is skipped, and one above\n64 MiB is copied at most every 6h. " +
 				"0s: no periodic snapshots."},
 		{"metadata.snapshots", &c.Metadata.Snapshots,
-			"Number of snapshots to keep. Each is at most as large as the metadata store.\n0: no snapshots."},
+			"Number of snapshots to keep. Each is at most as large as the metadata store.\n" +
+				"0: no snapshots in the data directory."},
+		{"metadata.disk_snapshot", &c.Metadata.DiskSnapshot,
+			"Keep a daily snapshot of the metadata on a block disk, if one is on another\ndevice. That disk then " +
+				"holds the node's secrets. false: delete the snapshot."},
 
 		{"gc.max_request_duration", &c.GC.MaxRequestDuration,
 			"Maximum duration of an upload or download. Overwritten and deleted data is kept\nfor two to three " +

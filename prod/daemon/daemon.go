@@ -230,6 +230,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 	d.node.Start()
+	d.startDiskSnapshots()
 	d.startSnapshots()
 	d.startCompaction()
 	d.ballast.createIfRoom()

@@ -27,7 +27,7 @@ func explainStartError(c config.Config, err error) error {
 // restoreAdvice tells the operator how to recover from a damaged metadata store.
 func restoreAdvice(c config.Config) string {
 	const fact = "The metadata of this node is damaged. Check the disk, then "
-	list, _ := ListSnapshots(c.Data.Dir) // unreadable snapshots cannot be restored either
+	list, _ := ListRestorableSnapshots(c.Data) // unreadable snapshots cannot be restored either
 	list = slices.DeleteFunc(list, func(s MetadataSnapshot) bool { return strings.HasPrefix(s.Name, replacedPrefix) })
 	if len(list) == 0 {
 		return fact + "let the node copy its data from the other nodes, because there is no snapshot to " +

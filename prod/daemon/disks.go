@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"granary/core/api/admin"
@@ -28,6 +29,8 @@ type blockDisks struct {
 	open []*diskfs.Disk
 	// snapshots is nil unless a disk shares its file system with the metadata snapshots.
 	snapshots *snapshotSpace
+	// snapshotter is nil until the node has started.
+	snapshotter atomic.Pointer[diskSnapshotter]
 }
 
 // shareSpaceWith lets blocks displace snapshots, if a disk that receives blocks is on their file system.
@@ -47,12 +50,25 @@ func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error
 	// ways that snapshots do not help with, such as a lack of inodes.
 	const attemptsMax = 8
 	for attempt := 1; ; attempt++ {
+		evictable := b.diskSnapshotBytes() > 0 // read first, because a concurrent write may evict the snapshot
 		err := b.Array.Write(ctx, h, data)
-		if !errors.Is(err, block.ErrDiskFull) || b.snapshots == nil || attempt == attemptsMax ||
-			!b.snapshots.makeRoom(int64(len(data))) {
+		switch {
+		case !errors.Is(err, block.ErrDiskFull) || attempt == attemptsMax:
+			return err
+		case b.snapshots != nil && b.snapshots.makeRoom(int64(len(data))):
+		case evictable:
+			b.snapshotter.Load().evict()
+		default:
 			return err
 		}
 	}
+}
+
+func (b *blockDisks) diskSnapshotBytes() int64 {
+	if s := b.snapshotter.Load(); s != nil {
+		return s.bytes.Load()
+	}
+	return 0
 }
 
 // Usage implements local.Disk. The space of snapshots that Write would delete counts as free.
@@ -61,6 +77,7 @@ func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
 	if err == nil && b.snapshots != nil {
 		usage.Free += b.snapshots.expendableBytes()
 	}
+	usage.Free += b.diskSnapshotBytes()
 	return usage, err
 }
 
@@ -101,6 +118,10 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 	if err != nil {
 		return nil, err
 	}
+	if place := diskSnapshot(opts.Root); opts.ID == (diskfs.ID{}) && !readOnly && place.exists() {
+		// A new data directory references none of the disk's blocks, so its scrub would delete them.
+		return nil, place.foreignError()
+	}
 	opts.Failed, opts.ReadOnly, opts.Encryption, opts.WrappedKey = failed, readOnly, f.key, f.wrappedKey
 	disk, err := diskfs.Open(env, opts)
 	if err != nil {
@@ -124,6 +145,9 @@ func (f *dataDir) errDisksUnlisted(known []knownDisk) error {
 }
 
 func errForeignDisk(path string, id diskfs.ID) error {
+	if place := diskSnapshot(path); place.exists() {
+		return place.foreignError()
+	}
 	return fmt.Errorf("data.disks: %s: %w: disk %s does not belong to this node: if its data is not needed, empty "+
 		"the directory", path, diskfs.ErrWrongDisk, id)
 }

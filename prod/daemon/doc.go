@@ -34,6 +34,8 @@
 //     restored one, and a restored store has a new identity.
 //  8. Every block disk of an encrypted node has the wrapped data key. A key rotation is reported as finished only
 //     when the data directory and all configured disks have the new wrapping.
+//  9. The snapshot on a block disk is replaced only by a verified snapshot of the same node and cluster. It gives
+//     way to blocks, and is used only on the operator's command.
 //
 // This package is not public API, and may change at any time.
 package daemon

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/service/health"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
@@ -51,6 +52,7 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 	if err != nil {
 		return err
 	}
+	var list health.Warnings
 	for _, member := range d.disk.MemberDisks() {
 		former = slices.DeleteFunc(former, func(k knownDisk) bool { return k.id.String() == member.ID })
 		var cause error
@@ -61,12 +63,12 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 		}
 		if cause != nil {
 			d.log.Warn("key rotation is not finished; keep the older keys", "disk", member.Name, "cause", cause)
-			d.keyWarnings.Add("key-rotation", member.Name, "key rotation is not finished, because the disk at %s "+
-				"cannot be updated: %v; keep the older keys, repair or remove the disk, and restart the node",
-				member.Name, cause)
 		}
+		list.AddIf(cause != nil, "key-rotation", member.Name, "key rotation is not finished, because the disk at %s "+
+			"cannot be updated: %v; keep the older keys, repair or remove the disk, and restart the node",
+			member.Name, cause)
 	}
-	if !rotating || len(d.keyWarnings) > 0 {
+	if d.keyWarnings = list; !rotating || len(list) > 0 {
 		return nil
 	}
 	for _, k := range former {

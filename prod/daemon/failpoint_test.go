@@ -141,3 +141,22 @@ func TestInterruptedDiskKeyRotation(t *testing.T) {
 		}
 	}
 }
+
+// An interruption on either side of the rename leaves a complete disk snapshot.
+func TestInterruptedDiskSnapshot(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		for _, point := range []string{"disk-snapshot-verified", "disk-snapshot-renamed"} {
+			putInline(t, d, "key")
+			mustSucceed(t, updateDiskSnapshot(t, d, true))
+			putInline(t, d, "key") // the two snapshots have different value files
+			off := enable(t, point)
+			if err := updateDiskSnapshot(t, d, true); err == nil || !strings.Contains(err.Error(), "here") {
+				t.Errorf("%s: %v", point, err)
+			}
+			off()
+			expectIntactSnapshot(t, d, place)
+		}
+	})
+}

@@ -41,11 +41,20 @@ type RestoreResult struct {
 
 // RestoreSnapshot replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
 // the snapshots directory. The restored store gets a new identity, because it lacks the writes that the node
-// acknowledged after the snapshot. A crash at any point leaves one of the two stores in place.
+// acknowledged after the snapshot. A crash at any point leaves one of the two stores in place. A snapshot on a
+// block disk can also be restored into an empty data directory.
 //
 // Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrSnapshotDamaged if granary check
 // would reject the snapshot for more than its value files; context and file system errors.
 func RestoreSnapshot(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
+	for _, snap := range listDiskSnapshots(c.Data) {
+		if snap.Name != name {
+			continue
+		}
+		if err := snap.disk.rebuildDataDir(c.Data.Dir); err != nil {
+			return RestoreResult{}, fmt.Errorf("rebuild the data directory from %s: %w", snap.disk.dir(), err)
+		}
+	}
 	f, err := lockExistingDataDir(c)
 	if err != nil {
 		return RestoreResult{}, err
@@ -55,12 +64,15 @@ func RestoreSnapshot(ctx context.Context, c config.Config, name string) (Restore
 }
 
 func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name string) (result RestoreResult, err error) {
-	if result.Snapshot, err = f.findSnapshot(name); err != nil {
+	if result.Snapshot, err = findSnapshot(c, name); err != nil {
 		return result, err
 	}
 	fresh := f.filePath(restoredName)
-	defer bolt.RemoveFiles(fresh)
+	defer removeRestoreLeftovers(f.path)
 	from := snapshotPath(f.path, result.Snapshot.Name)
+	if result.Snapshot.disk != "" {
+		from = result.Snapshot.disk.storePath()
+	}
 	if err := copyMetadataStore(fresh, from); err != nil {
 		return result, err
 	}
@@ -94,8 +106,8 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 }
 
 // findSnapshot looks up a snapshot by name.
-func (f *dataDir) findSnapshot(name string) (MetadataSnapshot, error) {
-	list, err := ListSnapshots(f.path)
+func findSnapshot(c config.Data, name string) (MetadataSnapshot, error) {
+	list, err := ListRestorableSnapshots(c)
 	if err != nil {
 		return MetadataSnapshot{}, err
 	}

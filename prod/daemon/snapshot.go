@@ -23,7 +23,7 @@ import (
 	"granary/prod/point"
 )
 
-// MetadataSnapshot describes a consistent copy of the metadata store in the data directory.
+// MetadataSnapshot describes a consistent copy of the metadata store.
 type MetadataSnapshot struct {
 	Name string
 	Time time.Time // according to the node's clock, which may have been wrong
@@ -34,6 +34,7 @@ type MetadataSnapshot struct {
 	// epoch counts how often the clock was found behind the newest snapshot. Snapshots are ordered by epoch and
 	// then by time, so that a wrong date cannot make a new snapshot look like the oldest.
 	epoch int
+	disk  diskSnapshot // empty for a snapshot in the data directory
 }
 
 const (
@@ -239,7 +240,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	w := &pacedSnapshotWriter{snapshotter: s, ctx: ctx, file: f}
+	w := &pacedSnapshotWriter{env: s.env, job: s.job, pause: s.pause, noSync: s.noSync, ctx: ctx, file: f}
 	err = s.kv.WriteSnapshot(w, func(bytes int64, valueFiles []string) error {
 		bytes += s.copiedValueBytes()
 		if err := s.space.admitSnapshot(f, bytes, s.prefix == upgradePrefix); err != nil {
@@ -273,7 +274,10 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 
 // pacedSnapshotWriter writes a snapshot file with periodic syncs and pauses. It fails once ctx is done.
 type pacedSnapshotWriter struct {
-	*snapshotter
+	env      rt.Env
+	job      *job.Job
+	pause    time.Duration
+	noSync   bool
 	ctx      context.Context
 	file     *os.File
 	unsynced int64 // bytes since the last pause

@@ -48,7 +48,19 @@ func removeSnapshotLeftovers(data string) error {
 			err = errors.Join(err, os.RemoveAll(path))
 		}
 	}
-	return errors.Join(err, bolt.RemoveFiles(filepath.Join(data, restoredName)))
+	return errors.Join(err, removeRestoreLeftovers(data))
+}
+
+// removeRestoreLeftovers deletes the working copy of a restore, including any surplus value files that bolt.Open has
+// set aside. The snapshot still has those.
+func removeRestoreLeftovers(data string) error {
+	paths, err := listDirPaths(data)
+	for _, path := range paths {
+		if strings.HasPrefix(filepath.Base(path), restoredName) {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+	}
+	return err
 }
 
 // listDirPaths returns the paths of the entries of a directory, which need not exist.

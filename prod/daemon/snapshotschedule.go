@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -27,14 +28,18 @@ func (d *Daemon) startSnapshots() {
 	}
 	s := d.newSnapshotter(d.node.Jobs())
 	tasks := rt.NewGroup(d.env, d.env.Background())
-	d.takeSnapshot = func(ctx context.Context) (string, error) { return s.takeRequestedSnapshot(ctx, tasks) }
+	d.takeSnapshot = func(ctx context.Context) (string, error) {
+		return s.takeRequestedSnapshot(ctx, tasks, d.disk.snapshotter.Load())
+	}
 	if s.interval > 0 {
 		s.job.StartEvery(tasks, s.nextDelay, s.takeSnapshotIfDue)
 	}
 }
 
-// takeRequestedSnapshot takes a snapshot regardless of the schedule. It continues if ctx ends first.
-func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group) (name string, err error) {
+// takeRequestedSnapshot takes a snapshot and updates the disk snapshot, regardless of their schedules. It continues
+// if ctx ends first.
+func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group,
+	disk *diskSnapshotter) (name string, err error) {
 	if s.requested.Swap(true) {
 		return "", errors.New("the snapshot of an earlier request is still being written: see granary job list")
 	}
@@ -43,8 +48,14 @@ func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		err := s.takeSnapshot(s.env.Background())
-		s.job.SetError(err)
-		return s.lastName, err
+		name := s.lastName
+		if s.job.SetError(err); err != nil {
+			return "", err
+		}
+		if err := disk.update(s.env.Background(), true); err != nil {
+			return name, fmt.Errorf("%s is complete, but the snapshot on a block disk is not: %w", name, err)
+		}
+		return name, nil
 	})
 }
 
@@ -109,5 +120,10 @@ func (d *Daemon) snapshotWarnings() (list health.Warnings) {
 	err := d.snapshotFailure.get()
 	list.AddIf(err != nil && !errors.Is(err, block.ErrDiskFull), "snapshot-failed", "",
 		"the last metadata snapshot failed: %v; see docs/how-to/recover.md", err)
+	if s := d.disk.snapshotter.Load(); s != nil {
+		err := s.failure.get()
+		list.AddIf(err != nil, "snapshot-failed", "disk", "the metadata snapshot on a block disk needs attention: "+
+			"%v; see docs/how-to/backup.md", err)
+	}
 	return list
 }

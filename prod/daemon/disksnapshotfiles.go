@@ -1,0 +1,198 @@
+package daemon
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"granary/prod/bolt"
+	"granary/prod/config"
+	"granary/prod/diskfs"
+	"granary/prod/internal/durable"
+)
+
+// diskSnapshot is the place for a metadata snapshot on a block disk, identified by the disk's root directory:
+//
+//	snapshot/
+//	  OWNER                 the IDs of the cluster and the node; modified when an attempt begins
+//	  metadata.db           the bbolt file; created last and removed first
+//	  metadata.db-values/   its value files, and possibly others
+//	  node/                 copies of nodeFileNames
+//
+// FORMAT is not beside metadata.db, so a node refuses to use the snapshot as its data directory.
+type diskSnapshot string
+
+// nodeFileNames lists the other files that are needed to rebuild a data directory, in the order of their restoration.
+// ENCRYPTION is rebuilt from the disk's own DISK file, so that a key rotation has no further copy to update.
+var nodeFileNames = []string{formatName, keyName, diskName, disksName, versionName, configName}
+
+func (p diskSnapshot) storePath() string { return diskfs.SnapshotPath(string(p)) }
+func (p diskSnapshot) tempPath() string  { return p.storePath() + ".tmp" }
+func (p diskSnapshot) valueDir() string  { return p.storePath() + bolt.ValueDirSuffix }
+func (p diskSnapshot) dir() string       { return filepath.Dir(p.storePath()) }
+func (p diskSnapshot) nodeDir() string   { return filepath.Join(p.dir(), "node") }
+func (p diskSnapshot) ownerPath() string { return filepath.Join(p.dir(), "OWNER") }
+
+// valuePath returns the path for the copy of one of the store's value files.
+func (p diskSnapshot) valuePath(original string) string {
+	return filepath.Join(p.valueDir(), filepath.Base(original))
+}
+
+// exists reports whether the disk has a complete snapshot.
+func (p diskSnapshot) exists() bool {
+	_, err := os.Stat(p.storePath())
+	return err == nil
+}
+
+// isForeign reports whether the disk has a snapshot of another node or cluster. After the loss of its metadata store,
+// a machine may well restart with an empty one, and must not then destroy the snapshot that was kept for this case.
+// Later versions may append lines to the OWNER file.
+func (p diskSnapshot) isForeign(owner string) bool {
+	raw, _ := os.ReadFile(p.ownerPath()) // if in doubt, the snapshot is kept
+	return p.exists() && !strings.HasPrefix(string(raw), owner)
+}
+
+func (p diskSnapshot) foreignError() error {
+	return fmt.Errorf("%w: %s is from an earlier data directory, and may be the only copy of its metadata: restore "+
+		"it (see \"Lost data directory\" in docs/how-to/recover.md), or delete it", diskfs.ErrWrongDisk, p.dir())
+}
+
+// untilDue returns the rest of diskSnapshotInterval since the last attempt. It is the schedule's only use of the wall
+// clock. A date in the future is reset, or else a node that restarts daily would wait until that date.
+func (p diskSnapshot) untilDue() time.Duration {
+	info, err := os.Stat(p.ownerPath())
+	if err != nil {
+		return 0
+	}
+	age := time.Since(info.ModTime())
+	if age < 0 {
+		_ = os.Chtimes(p.ownerPath(), time.Time{}, time.Now()) // the next start tries again
+	}
+	return diskSnapshotInterval - min(max(age, 0), diskSnapshotInterval)
+}
+
+// size returns the size of the snapshot and of the remains of an interrupted attempt, in bytes.
+func (p diskSnapshot) size() (bytes int64) {
+	paths, _ := listDirPaths(p.valueDir())
+	for _, path := range append(paths, p.storePath(), p.tempPath()) {
+		if info, err := os.Stat(path); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
+
+// removeContent deletes everything but the OWNER file, which keeps the schedule.
+func (p diskSnapshot) removeContent() error {
+	if _, err := os.Lstat(p.dir()); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := errors.Join(os.RemoveAll(p.storePath()), durable.SyncDir(p.dir())); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(p.tempPath()), os.RemoveAll(p.valueDir()), os.RemoveAll(p.nodeDir()),
+		durable.SyncDir(p.dir()))
+}
+
+func (p diskSnapshot) remove() error {
+	if err := p.removeContent(); err != nil {
+		return err
+	}
+	return os.RemoveAll(p.dir())
+}
+
+// saveNodeFiles copies those of nodeFileNames that have changed. They may be newer than the snapshot, and should be:
+// a restore has to know the disks that were added since.
+func (p diskSnapshot) saveNodeFiles(from *dataDir) error {
+	for _, name := range nodeFileNames {
+		content, err := os.ReadFile(from.filePath(name))
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		to := filepath.Join(p.nodeDir(), name)
+		if old, _ := os.ReadFile(to); err == nil && !bytes.Equal(old, content) {
+			err = writeDurable(to, string(content))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rebuildDataDir creates a data directory, or completes one of the same node, with everything but the metadata store
+// and the configuration. It overwrites nothing, and can be repeated after a crash.
+func (p diskSnapshot) rebuildDataDir(path string) error {
+	_, savedErr := readDataDirKind(p.nodeDir())
+	savedKey, keyErr := os.ReadFile(filepath.Join(p.nodeDir(), keyName))
+	wrapped, diskErr := diskfs.ReadWrappedKey(string(p))
+	kind, err := readDataDirKind(path)
+	if err = errors.Join(err, savedErr, keyErr, diskErr); err == nil && kind == "" {
+		err = checkNoUnrelatedFiles(path)
+	}
+	f := &dataDir{path: path}
+	if err == nil {
+		err = createDataDir(path)
+	}
+	if err == nil {
+		err = f.takeLock()
+	}
+	if err != nil {
+		return err
+	}
+	defer f.close()
+
+	if key, err := os.ReadFile(f.filePath(keyName)); err == nil && !bytes.Equal(key, savedKey) {
+		return fmt.Errorf("its %s differs from that of the snapshot: move everything but %s out of the directory",
+			keyName, configName)
+	}
+	lacks := func(name string) bool {
+		_, err := os.Lstat(f.filePath(name))
+		return errors.Is(err, os.ErrNotExist)
+	}
+	for _, name := range nodeFileNames {
+		content, err := os.ReadFile(filepath.Join(p.nodeDir(), name))
+		if err == nil && name != configName && lacks(name) {
+			err = writeDurable(f.filePath(name), string(content))
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	if wrapped != nil && lacks(dataKeyName) {
+		if err := f.writeDataKey(wrapped); err != nil {
+			return err
+		}
+	}
+	return createPrivateDir(f.filePath(snapshotsName))
+}
+
+// listDiskSnapshots lists the snapshots on the configured block disks. There are several only if a node was
+// interrupted while it moved its snapshot, or if a disk has returned.
+func listDiskSnapshots(c config.Data) (list []MetadataSnapshot) {
+	disks, _ := c.BlockDisks() // the configuration is valid
+	if len(disks) == 0 {
+		single, _ := (&dataDir{path: c.Dir}).singleDiskOptions(c) // only the ID can be missing
+		disks = []config.BlockDisk{{Path: single.Root}}
+	}
+	for _, disk := range disks {
+		place := diskSnapshot(disk.Path)
+		if info, err := os.Stat(place.storePath()); err == nil {
+			snap := MetadataSnapshot{Time: info.ModTime().UTC(), Bytes: place.size(), prefix: "disk-", disk: place}
+			snap.Name = snap.formatName()
+			list = append(list, snap)
+		}
+	}
+	return list
+}
+
+// ListRestorableSnapshots returns the result of ListSnapshots, followed by the snapshots on the block disks. The data
+// directory need not exist.
+func ListRestorableSnapshots(c config.Data) ([]MetadataSnapshot, error) {
+	list, err := ListSnapshots(c.Dir)
+	return append(list, listDiskSnapshots(c)...), err
+}
