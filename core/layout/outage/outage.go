@@ -35,8 +35,8 @@ type PartitionQuorums struct {
 	// Complete lists the replicas that have all blocks, if other replicas are missing some. Reads also need
 	// one of these replicas, or k of them if Read.Set has an erasure code.
 	Complete []rt.NodeID
-	// Partial lists the replicas if none of them has all blocks. Each may hold the only copy of a block, so
-	// reads need all of them.
+	// Partial lists the replicas that may each hold the only copy of a block or of a needed fragment, so that
+	// none of them may be lost. It can include replicas that are not eligible at the moment.
 	Partial []rt.NodeID
 }
 

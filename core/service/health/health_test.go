@@ -81,3 +81,31 @@ func TestLastCopy(t *testing.T) {
 		}
 	}
 }
+
+// A node that appears offline may stop only if the other replicas can serve every block without it.
+func TestLastCopyOnUnreachableNode(t *testing.T) {
+	ids, first := []rt.NodeID{{1}, {2}, {3}}, []layout.Prefix{0}
+	lacks, lost := nodeReport{Missing: first, Recoverable: first}, nodeReport{Missing: first}
+	for name, c := range map[string]struct {
+		second, third nodeReport
+		coded, may    bool
+	}{
+		"another is complete":   {third: lacks, may: true},
+		"both lack blocks":      {second: lacks, third: lacks},
+		"last in transit":       {second: lacks, third: nodeReport{InTransit: first}},
+		"no replica has it":     {second: lost, third: lost, may: true},
+		"enough fragments":      {coded: true, may: true},
+		"a fragment is missing": {third: lacks, coded: true},
+	} {
+		needs := outage.PartitionQuorums{Read: outage.QuorumRequirement{Set: layout.QuorumSet{Nodes: ids, Write: 2},
+			Eligible: func(id rt.NodeID) bool { return id != ids[0] }}}
+		if c.coded {
+			needs.Read.Set.Code = layout.ErasureCode{Data: 2}
+		}
+		s := ClusterSurvey{reports: map[rt.NodeID]nodeReport{ids[1]: c.second, ids[2]: c.third}}
+		s.cluster.Needs = outage.ClusterQuorums{Global: needs, Partitions: []outage.PartitionQuorums{needs}}
+		if e := s.Status().Needs.FailuresWithout(func(id rt.NodeID) bool { return id == ids[0] }); e.IsZero() != c.may {
+			t.Errorf("%s: %+v", name, e)
+		}
+	}
+}
