@@ -107,7 +107,9 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 			continue
 		}
 		if s.resources.negated {
-			prefixes, named = append(prefixes, ""), true
+			if !s.excludesBucket(r) {
+				prefixes, named = append(prefixes, ""), true
+			}
 			continue
 		}
 		for _, pattern := range s.resources.patterns {
@@ -123,6 +125,24 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 		}
 	}
 	return prefixes, named
+}
+
+// excludesBucket reports whether the NotResource element of a statement leaves none of its folder actions anything
+// in r.Bucket to apply to.
+func (s *statement) excludesBucket(r *Request) bool {
+	arn := arnPrefix + r.Bucket
+	excludesObjects := slices.ContainsFunc(s.resources.patterns, func(pattern string) bool {
+		// A pattern that matches the empty key and ends in a wildcard matches every key.
+		pattern, ok := expandVariables(pattern, r, true)
+		return ok && strings.HasSuffix(pattern, "*") && r.matcher.match(pattern, arn+"/")
+	})
+	applies := slices.ContainsFunc(folderActions, func(action string) bool {
+		if strings.HasSuffix(action, "object") {
+			return s.actions.contains(r, action) && !excludesObjects
+		}
+		return s.actions.contains(r, action) && s.resources.contains(r, arn)
+	})
+	return !applies || r.matcher.steps > stepsMax
 }
 
 func (s *statement) allowsFolderAction(r *Request) bool {

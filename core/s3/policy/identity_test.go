@@ -85,3 +85,30 @@ func TestOnlyEnforcedRestrictionsAreAccepted(t *testing.T) {
 		t.Errorf("a bucket policy with actions of MinIO: effect %v, %v", effect, err)
 	}
 }
+
+// A statement with NotResource names a bucket only if it allows something in that bucket.
+func TestNotResourceHidesExcludedBuckets(t *testing.T) {
+	for _, c := range []struct {
+		action, excluded string
+		named            bool
+	}{
+		{"s3:*", `"arn:aws:s3:::secret","arn:aws:s3:::secret/*"`, false},
+		{"*", `"arn:aws:s3:::sec*"`, false},
+		{"s3:ListBucket", `"arn:aws:s3:::secret"`, false},
+		{"k2v:Read", `"arn:aws:s3:::secret"`, false},
+		{"s3:GetObject", `"arn:aws:s3:::secret/*"`, false},
+		{"s3:GetObject", `"arn:aws:s3:::secret/a/*","arn:aws:s3:::secret/"`, true},
+		{"s3:*", `"arn:aws:s3:::secret"`, true},
+		{"s3:*", `"arn:aws:s3:::secret/*"`, true},
+		{"s3:*", `"arn:aws:s3:::other*"`, true},
+	} {
+		p, err := ParseIdentity(`{"Statement":{"Effect":"Allow","Action":"` + c.action + `","NotResource":[` +
+			c.excluded + `]}}`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, named := p.Folders(&Request{Key: "user/anna", Bucket: "secret"}); named != c.named {
+			t.Errorf("%s except on %s: named is %v", c.action, c.excluded, named)
+		}
+	}
+}
