@@ -107,7 +107,7 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 		head.timeout = max(left, 1)
 	}
 	flags := out.body.firstFrameFlags()
-	if c.class == Bulk && PriorityOf(ctx) == Background {
+	if PriorityOf(ctx) == Background {
 		flags |= flagBackground
 	}
 	frame, rest := encodeRequestFrame(0, flags, head, out.msg)

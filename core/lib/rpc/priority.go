@@ -2,8 +2,8 @@ package rpc
 
 import "context"
 
-// Priority decides which Bulk traffic is sent first when a link between zones is saturated or limited. It has
-// no effect on Meta calls.
+// Priority decides which Bulk traffic is sent first when a link between zones is saturated or limited. It does
+// not delay Meta calls, but lets their handlers distinguish background jobs from clients.
 type Priority uint8
 
 // The priorities.
@@ -18,7 +18,7 @@ const (
 type priorityKey struct{}
 
 // WithPriority returns a context whose calls have priority p. The priority applies to the request, the
-// response and both bodies of a Bulk call, and its handler's context inherits it.
+// response and both bodies of a Bulk call, and the context of any call's handler inherits it.
 func WithPriority(ctx context.Context, p Priority) context.Context {
 	if PriorityOf(ctx) == p {
 		return ctx

@@ -71,7 +71,8 @@ func (w *Worker) scanRequestedPage(ctx context.Context) (worked bool, err error)
 
 // scanPage applies the rules to the page of a bucket that starts at from, and returns the start of the next page.
 func (w *Worker) scanPage(ctx context.Context, b *bucket.Bucket, from []byte) (next []byte, err error) {
+	began := w.Env.Now()
 	page, err := w.Objects.ExpirePage(ctx, b, w.Env.Wall(), from)
 	w.recordMetrics(page)
-	return page.Next, cmp.Or(err, w.job.Throttle(ctx, page.Traffic))
+	return page.Next, cmp.Or(err, w.restAfterPage(ctx, page, began))
 }

@@ -155,6 +155,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.cursor.Bucket, w.cursor.Next, w.bucketFailed = b.ID, nil, false
 	}
 	w.bucketName = b.Name
+	began := w.Env.Now()
 	page, err := w.Objects.ExpirePage(ctx, b, now, w.cursor.Next)
 	if w.cursor.Next = page.Next; err != nil { // continue after the failed page, so that it does not block the rest
 		w.lastErr, w.bucketFailed = fmt.Errorf("bucket %q: %w", b.Name, err), true
@@ -164,7 +165,12 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.job.AddDone(1)
 	}
 	w.recordMetrics(page)
-	return pagePause, cmp.Or(w.saveCursor(ctx), w.job.Throttle(ctx, page.Traffic))
+	return pagePause, cmp.Or(w.saveCursor(ctx), w.restAfterPage(ctx, page, began))
+}
+
+// restAfterPage yields to clients and enforces the speed limit, after a page whose processing began at the given time.
+func (w *Worker) restAfterPage(ctx context.Context, page object.ExpirationStats, began time.Duration) error {
+	return cmp.Or(w.job.Yield(ctx, w.Env.Now()-began), w.job.Throttle(ctx, page.Traffic))
 }
 
 // nextBucket returns the bucket of the next page with its current rules, or nil if the pass is finished.

@@ -154,3 +154,26 @@ func TestRestartResumesFromCursor(t *testing.T) {
 	w.start(nodes[0], image)
 	w.expect(3, "1:1a0 2:1a1 2:1b0 2:1b1")
 }
+
+// The job rests after a page only while clients are active.
+func TestYieldsToClients(t *testing.T) {
+	const lag = 200 * time.Millisecond
+	for clients, want := range map[bool]time.Duration{false: lag + pagePause, true: 4*lag + pagePause} {
+		w := &town{t: t, s: sched.New(sched.Options{Seed: 1}), lag: lag}
+		t.Cleanup(w.s.Stop)
+		_, jobs := w.start(nodes[0], memkv.NewDiskImage())
+		awaitPage := func(n int) time.Duration {
+			if err := w.s.RunUntil(2*time.Hour, func() bool { return len(w.log) == n }); err != nil {
+				t.Fatal(err)
+			}
+			return w.s.Now()
+		}
+		began := awaitPage(1)
+		if clients {
+			jobs.NoteClientRequest()
+		}
+		if got := awaitPage(2) - began; (got - want).Abs() > lag/2 {
+			t.Errorf("clients=%v: %v between pages, want %v", clients, got, want)
+		}
+	}
+}

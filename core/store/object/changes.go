@@ -11,6 +11,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
+	"granary/core/lib/rpc"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
@@ -338,7 +339,7 @@ func (s *Store) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Cha
 			return err
 		}
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "changes", PK: pkOf(b),
+	_, err = s.tables.WriteOne(rpc.WithPriority(ctx, rpc.Background), table.Write{Subject: "changes", PK: pkOf(b),
 		Items: []table.WriteItem{{With: rows}}})
 	return err
 }

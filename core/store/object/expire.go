@@ -332,7 +332,7 @@ func (s *Store) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time,
 		return ExpirationStats{}, err
 	}
 	done := ExpirationStats{Next: page.next}
-	done.Traffic, err = s.expireItems(ctx, b, page.expired)
+	done.Traffic, err = s.expireItems(rpc.WithPriority(ctx, rpc.Background), b, page.expired)
 	done.addItems(page.expired)
 	return done, err
 }

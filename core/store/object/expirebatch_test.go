@@ -181,3 +181,34 @@ func expiryDuringUndelete(c *testCluster) error {
 	a.removes("k", marker.Version)
 	return a.reads("k", []byte("1"))
 }
+
+// No replica mistakes the requests of an expiration for those of clients, to which the job would then yield.
+func TestExpirationIsNotClientActivity(t *testing.T) {
+	c := newTestCluster(t, 1, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	countYielding := func() (count int) {
+		a.must(func(ctx context.Context, _ *Store) error { return a.Env.Sleep(ctx, 2*roundTrip) })
+		for _, n := range c.nodes {
+			n.must(func(ctx context.Context, s *Store) error {
+				began := n.Env.Now()
+				err := s.releases.job.Yield(ctx, time.Millisecond)
+				if n.Env.Now()-began > time.Millisecond {
+					count++
+				}
+				return err
+			})
+		}
+		return count
+	}
+	a.writes("key", "old")
+	a.writes("key", "new")
+	if n := countYielding(); n != len(c.nodes) {
+		t.Errorf("%d nodes yield after a PUT", n)
+	}
+	a.must(func(ctx context.Context, _ *Store) error { return a.Env.Sleep(ctx, time.Second) })
+	page := a.expirePage(lifecycle.Rule{Days: 1, NoncurrentDays: 1}, nil)
+	if n := countYielding(); n > 0 || page.Objects != 1 || page.Versions != 1 {
+		t.Errorf("%d nodes yield after %+v", n, page)
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -217,7 +218,7 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 func (s *Store) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
 	s.group.Go("clear pending versions", func(ctx context.Context) error {
 		for batch := range slices.Chunk(edits, versionDeletesMax) {
-			if err := s.clearPending(ctx, b, batch); err != nil {
+			if err := s.clearPending(rpc.WithPriority(ctx, rpc.Background), b, batch); err != nil {
 				s.env.Debug("failed to clear pending version changes", "err", err)
 				break
 			}

@@ -78,8 +78,15 @@ func PruneRows[T any](f *FetchResult, t replica.Table[T], keep func(sort []byte)
 	}
 }
 
-func (t *Tables) handleFetch(_ context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
-	t.jobs.NoteClientRequest()
+// noteRequest makes this node's jobs yield, unless the request is itself the work of a job.
+func (t *Tables) noteRequest(ctx context.Context) {
+	if rpc.PriorityOf(ctx) == rpc.Foreground {
+		t.jobs.NoteClientRequest()
+	}
+}
+
+func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
+	t.noteRequest(ctx)
 	return t.fetchLocal(req, false)
 }
 
@@ -246,6 +253,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 
 	rctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
+	priority := rpc.PriorityOf(ctx)
 	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
 			if offline {
@@ -253,7 +261,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 				// it.
 				return t.fetchLocal(req, true)
 			}
-			return t.checkReplyStamps(methodFetch.Call(ctx, t.endpoint, to, req))
+			return t.checkReplyStamps(methodFetch.Call(rpc.WithPriority(ctx, priority), t.endpoint, to, req))
 		})
 
 	// On success the round stays open, because AwaitReply and read repair use the remaining replies.

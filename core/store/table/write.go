@@ -125,7 +125,9 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	if len(req.Items) == 0 || len(req.PK) == 0 {
 		return nil, fmt.Errorf("empty row batch: %w", replica.ErrMalformedRow)
 	}
-	t.jobs.NoteClientRequest()
+	if req.origin() == replica.Coordinator { // any other write repairs what a read has found
+		t.noteRequest(ctx)
+	}
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
 		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
 	answers, err := t.Merge(ctx, b)
@@ -170,7 +172,7 @@ func (t *Tables) Write(ctx context.Context, w Write) []WriteResult {
 
 // runDetached runs write in a background task of the node, so that it continues until ctx's deadline even if
 // ctx is cancelled. On error, sent reports whether the write may have started. The task inherits only the
-// request's timing record, which has no effect on the write.
+// request's priority and timing record, which have no effect on the outcome.
 func runDetached[R any](ctx context.Context, t *Tables, write func(context.Context) R) (r R, sent bool, err error) {
 	limit, err := replica.WriteTimeout, ctx.Err()
 	if d, ok := t.env.Remaining(ctx); ok {
@@ -186,7 +188,7 @@ func runDetached[R any](ctx context.Context, t *Tables, write func(context.Conte
 	defer timing.From(ctx).Begin(timing.Commit).End()
 	done := rt.NewFuture[R](t.env)
 	t.group.Go("table write", func(node context.Context) error {
-		wctx, cancel := t.env.WithTimeout(node, limit)
+		wctx, cancel := t.env.WithTimeout(rpc.WithPriority(node, rpc.PriorityOf(ctx)), limit)
 		defer cancel()
 		var result R
 		err := rt.Guard(t.env, "table write", func() error {
@@ -361,10 +363,10 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 		// Send to all replicas at once. One whose call fails, even after the quorum is reached, gets a hint,
 		// so that it catches up before the next regular anti-entropy pass.
 		targets, view, req := a.view.Targets(), a.view, a.req
-		send := t.senderFor(a, len(targets))
+		send, priority := t.senderFor(a, len(targets)), rpc.PriorityOf(ctx)
 		round := quorum.StartRound(t.quorum, t.topology.Nearest(targets), 0, replica.WriteTimeout,
 			func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
-				resp, err := send(ctx, to, req)
+				resp, err := send(rpc.WithPriority(ctx, priority), to, req)
 				if err != nil {
 					t.HintMissedWrite(to, view)
 				}
