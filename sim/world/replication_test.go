@@ -99,8 +99,11 @@ func (w *World) versions(t *testing.T, name string) (all []object.VersionEntry) 
 			if err != nil {
 				return err
 			}
-			page, err := n.Objects().ListVersions(ctx, b.ID, object.VersionsQuery{Max: 1000})
-			all = page.Versions
+			for page := (object.VersionsPage{Truncated: true}); page.Truncated && err == nil; {
+				page, err = n.Objects().ListVersions(ctx, b.ID,
+					object.VersionsQuery{KeyMarker: page.NextKey, VersionMarker: page.NextVersion, Max: 1000})
+				all = append(all, page.Versions...)
+			}
 			return err
 		})
 	})

@@ -7,79 +7,11 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	s3client "granary/core/s3/client"
 	"granary/core/store/object"
 )
-
-// sourceVersion is the part of a listed version that replication needs. It is small, because all versions of a key
-// may be in memory at once.
-type sourceVersion struct {
-	Version string
-	ID      object.VersionID
-	Size    int64
-	Marker  bool
-}
-
-// sourceVersionList is the list of a key's versions in the source bucket, newest first. It is read lazily, page
-// by page.
-type sourceVersionList struct {
-	c        *bucketReplicator
-	key      object.Key
-	versions []sourceVersion
-	indexes  map[string]int // of the versions, by client-visible ID
-	next     object.VersionsQuery
-	complete bool
-}
-
-func (c *bucketReplicator) newSourceVersionList(key object.Key) *sourceVersionList {
-	return &sourceVersionList{c: c, key: key, indexes: map[string]int{}}
-}
-
-// readPage appends the next page of the key's versions, which may be empty.
-func (h *sourceVersionList) readPage(ctx context.Context) error {
-	h.next.Prefix, h.next.ExactKey, h.next.Max = string(h.key), true, object.PageMax
-	page, err := h.c.w.Objects.ListVersions(ctx, h.c.id, h.next)
-	if err != nil {
-		return err
-	}
-	for _, v := range page.Versions {
-		h.indexes[v.Version] = len(h.versions)
-		h.versions = append(h.versions, sourceVersion{v.Version, v.ID, v.Size, v.Marker})
-	}
-	h.complete = !page.Truncated
-	h.next.KeyMarker, h.next.VersionMarker = page.NextKey, page.NextVersion
-	return nil
-}
-
-// readAll reads the remaining pages.
-func (h *sourceVersionList) readAll(ctx context.Context) error {
-	for !h.complete {
-		if err := h.readPage(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// findVersion returns the index, at or after from, of the version whose sourceVersionID is sourceID, or -1 if
-// there is none.
-func (h *sourceVersionList) findVersion(ctx context.Context, sourceID string, from int) (int, error) {
-	name, _, _ := strings.Cut(sourceID, ".")
-	for {
-		if i, ok := h.indexes[name]; ok && i >= from {
-			if v := h.versions[i]; !v.Marker && sourceVersionID(v.Version, v.ID) == sourceID {
-				return i, nil
-			}
-		}
-		if h.complete {
-			return -1, nil
-		}
-		if err := h.readPage(ctx); err != nil {
-			return -1, err
-		}
-	}
-}
 
 // remoteVersion is a version or delete marker at the destination.
 type remoteVersion struct {
@@ -104,8 +36,15 @@ type versionReconciler struct {
 	// the source lacks is kept: it may be the last copy of an object whose source was lost.
 	deleted  bool
 	fullScan bool // compare every destination version instead of stopping early
-	// last is the source index of the latest match, or -1 before the first.
-	last int
+	// targets holds the IDs in changed, other than that of the null version, newest first. See nextTarget.
+	targets []string
+	since   time.Time // time of the oldest change
+	// matched is set once a destination version has been matched with an existing source version, and rank is the
+	// object.VersionRank of the latest match that has one. The source list begins after the latest match.
+	matched bool
+	rank    string
+	// heads caches the versions of the current page of the destination, by their ID there.
+	heads map[string]remoteVersion
 	// anonymous holds the destination's anonymous versions since the latest match, newest first.
 	anonymous []remoteVersion
 	// missing holds the source versions that are newer than all that the destination has, newest first.
@@ -119,7 +58,7 @@ type versionReconciler struct {
 // changes to the versions that the destination already has.
 func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
 	s := &versionReconciler{c: c, dest: dest, key: dest.target.Prefix + string(it.key),
-		source: c.newSourceVersionList(it.key), changed: map[string]bool{}, last: -1}
+		source: c.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At}
 	for _, change := range it.changes {
 		if change.Kind == object.BackfillKey {
 			s.fullScan = true
@@ -130,10 +69,15 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 		removes := change.Kind == object.VersionDeleted ||
 			name == object.NullVersion && change.Kind != object.MetadataChanged
 		if removes = removes && dest.target.Deletions; removes || change.Kind == object.MetadataChanged {
-			s.changed[name] = true
+			if s.changed[name] = true; name != object.NullVersion {
+				s.targets = append(s.targets, name)
+			}
 		}
 		s.deleted = s.deleted || removes
 	}
+	slices.SortFunc(s.targets, func(a, b string) int {
+		return strings.Compare(object.VersionRank(b), object.VersionRank(a))
+	})
 	if err := s.scanDestination(ctx); err != nil {
 		return err
 	}
@@ -155,29 +99,23 @@ func (s *versionReconciler) deferRefusal(err error) error {
 }
 
 // scanDestination scans the destination's versions, newest first, until it has found the newest replicated
-// version and all changed versions.
+// version, and has found or passed all changed versions.
 func (s *versionReconciler) scanDestination(ctx context.Context) error {
 	for after, id := "", ""; ; {
 		page, err := s.dest.ListVersions(ctx, s.key, after, id)
 		if err != nil {
 			return err
 		}
-		for _, v := range page.Versions {
-			switch {
-			case v.Key != s.key: // a longer key with the same prefix
-			case s.last >= 0 && len(s.changed) == 0 && !s.fullScan:
-				return nil
-			case v.IsDeleteMarker():
-				s.anonymous = append(s.anonymous, remoteVersion{id: v.VersionId})
-			default:
-				if err := s.matchVersion(ctx, v.VersionId); err != nil {
-					return err
-				}
-			}
+		isLongerKey := func(v s3client.Version) bool { return v.Key != s.key }
+		if err := s.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil || s.isScanComplete() {
+			return err
 		}
 		if after, id = page.NextKey, page.NextVersion; after != s.key {
 			break
 		}
+	}
+	if s.matched && len(s.anonymous) == 0 {
+		return nil
 	}
 	if err := s.source.readAll(ctx); err != nil {
 		return err
@@ -185,41 +123,148 @@ func (s *versionReconciler) scanDestination(ctx context.Context) error {
 	return s.matchAnonymous(ctx, len(s.source.versions))
 }
 
+func (s *versionReconciler) isScanComplete() bool {
+	return s.matched && len(s.changed) == 0 && len(s.anonymous) == 0 && !s.fullScan
+}
+
+// scanPage matches one page of the destination's versions. It tries to skip ahead at the start and after each match.
+func (s *versionReconciler) scanPage(ctx context.Context, page []s3client.Version) (err error) {
+	s.heads = map[string]remoteVersion{}
+	for skippedTo := ""; len(page) > 0 && !s.isScanComplete() && err == nil; {
+		switch v := page[0]; {
+		case s.rank != skippedTo:
+			page, err = s.skipUnchanged(ctx, page)
+			skippedTo = s.rank
+		case v.IsDeleteMarker():
+			page, s.anonymous = page[1:], append(s.anonymous, remoteVersion{id: v.VersionId})
+		default:
+			page, err = page[1:], s.matchVersion(ctx, v.VersionId)
+		}
+	}
+	return err
+}
+
+// skipUnchanged passes the versions at the start of a page that are newer than all changed ones, and returns the rest.
+//
+// Only a HEAD request reveals the source of a destination version, so this is a binary search, which tries the end of
+// the page first. It skips only to a version that still exists at the source, because nothing older is replicated
+// after such a version. A deleted version gives no such guarantee.
+func (s *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.Version) ([]s3client.Version, error) {
+	target := object.VersionRank(s.nextTarget())
+	if s.fullScan || s.changed[object.NullVersion] || target == "" || target > s.rank {
+		return page, nil
+	}
+	lo, hi := 0, len(page)
+	for mid := hi - 1; lo < hi; mid = (lo + hi) / 2 {
+		at := mid
+		for at > lo && page[at].IsDeleteMarker() {
+			at--
+		}
+		if page[at].IsDeleteMarker() {
+			break
+		}
+		v, err := s.headVersion(ctx, page[at].VersionId)
+		sourceID, exists := v.header.Get(headerSourceVersion), false
+		rank := object.VersionRank(sourceID)
+		if err == nil && target < rank && rank < s.rank {
+			exists, err = s.source.hasVersion(ctx, sourceID)
+		}
+		switch {
+		case err != nil:
+			return nil, err
+		case exists:
+			s.source.advancePast(sourceID)
+			lo, s.rank, s.anonymous = at+1, rank, nil
+		default:
+			hi = at
+		}
+	}
+	return page[lo:], nil
+}
+
+// nextTarget returns the ID of the newest version in s.changed other than the null version, or "".
+func (s *versionReconciler) nextTarget() string {
+	for ; len(s.targets) > 0; s.targets = s.targets[1:] {
+		if s.changed[s.targets[0]] {
+			return s.targets[0]
+		}
+	}
+	return ""
+}
+
+// headVersion returns the metadata of a version on the current page of the destination.
+func (s *versionReconciler) headVersion(ctx context.Context, id string) (remoteVersion, error) {
+	if _, ok := s.heads[id]; !ok {
+		h, size, err := s.dest.Head(ctx, s.key, id)
+		if err != nil {
+			return remoteVersion{}, err
+		}
+		s.heads[id] = remoteVersion{id, h, size}
+	}
+	return s.heads[id], nil
+}
+
 // matchVersion matches one destination version, which is not a delete marker, with its source version, and
 // applies any pending change to it.
 func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
-	h, size, err := s.dest.Head(ctx, s.key, id)
+	v, err := s.headVersion(ctx, id)
 	if err != nil {
 		return err
 	}
-	v, sourceID := remoteVersion{id, h, size}, h.Get(headerSourceVersion)
+	sourceID := v.header.Get(headerSourceVersion)
 	if sourceID == "" {
-		if !hasRoomForSourceVersion(h) {
+		if !hasRoomForSourceVersion(v.header) {
 			s.anonymous = append(s.anonymous, v)
 		}
 		return nil
 	}
-	at, err := s.source.findVersion(ctx, sourceID, s.last+1)
+	at, err := s.source.findVersion(ctx, sourceID)
 	if err != nil {
 		return err
 	}
 	if name, _, _ := strings.Cut(sourceID, "."); s.changed[name] || s.fullScan && at >= 0 {
 		delete(s.changed, name)
-		if err := s.deferRefusal(s.applyVersionChange(ctx, v, sourceID)); err != nil {
-			return err
-		}
+		err = s.applyVersionChange(ctx, v, sourceID)
+	} else if at < 0 {
+		err = s.applyLaterDeletion(ctx, v, sourceID)
 	}
-	if at < 0 {
+	if err = s.deferRefusal(err); err != nil || at < 0 {
+		return err
+	}
+	if err := s.matchAnonymous(ctx, at); err != nil {
+		return err
+	}
+
+	// Stop looking for the changed versions that the scan has passed: they are anonymous, or not at the destination.
+	// Compare with the previous match, because this one may be a duplicate that a second node has written on top of
+	// newer versions.
+	for s.rank != "" && object.VersionRank(s.nextTarget()) > s.rank {
+		delete(s.changed, s.nextTarget())
+	}
+	s.source.advancePast(sourceID)
+	s.rank = cmp.Or(object.VersionRank(sourceID), s.rank)
+	return nil
+}
+
+// applyLaterDeletion deletes a destination version if its deletion is further on in the change feed. Otherwise, after
+// a mass deletion, every page of changes would examine the versions of all later pages again. The evidence is the
+// version's tombstone, so a version that the source has merely lost is kept.
+func (s *versionReconciler) applyLaterDeletion(ctx context.Context, v remoteVersion, sourceID string) error {
+	if !s.dest.target.Deletions || object.VersionRank(sourceID) == "" {
 		return nil
 	}
-	return s.matchAnonymous(ctx, at)
+	at, err := s.c.w.Objects.VersionDeletedAt(ctx, s.c.id, s.source.key, sourceID)
+	if err != nil || at.Before(s.since) {
+		return err
+	}
+	return s.deleteVersion(ctx, v)
 }
 
 // matchAnonymous aligns the anonymous destination versions, oldest first, with the source versions between the
 // latest match and the next, at source index at. A destination version without a counterpart was deleted at the
 // source. Before the first match, the source versions that remain are the ones to replicate.
 func (s *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
-	between, newest := s.source.versions[s.last+1:at], s.last < 0
+	between, newest := s.source.versions[:at], !s.matched
 	for _, v := range slices.Backward(s.anonymous) {
 		i, info, err := s.findCounterpart(ctx, v, between, newest)
 		switch {
@@ -238,7 +283,7 @@ func (s *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 	if newest {
 		s.missing = between
 	}
-	s.last, s.anonymous = at, nil
+	s.matched, s.anonymous = true, nil
 	return nil
 }
 
@@ -252,7 +297,7 @@ func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 		case c.Marker && v.header == nil:
 			return i, nil, nil
 		case !c.Marker && v.header != nil && c.Size == v.size:
-			info, found, err := s.readSourceVersion(ctx, sourceVersionID(c.Version, c.ID))
+			info, found, err := s.source.readVersion(ctx, sourceVersionID(c.Version, c.ID))
 			if err != nil {
 				return -1, nil, err
 			}
@@ -268,18 +313,6 @@ func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 	return -1, nil, nil
 }
 
-// readSourceVersion returns the metadata of a source version. found is false if it has been deleted, or was the
-// null version and has been replaced.
-func (s *versionReconciler) readSourceVersion(ctx context.Context, sourceID string) (info object.Info, found bool,
-	err error) {
-	name, _, _ := strings.Cut(sourceID, ".")
-	info, err = s.c.w.Objects.Head(ctx, s.c.id, s.source.key, name)
-	if isVersionGone(err) {
-		return info, false, nil
-	}
-	return info, err == nil && sourceVersionID(name, info.Version) == sourceID, err
-}
-
 // isVersionGone reports whether reading a source version failed because it no longer has content.
 func isVersionGone(err error) bool {
 	return errors.Is(err, object.ErrNoSuchVersion) || errors.Is(err, object.ErrDeleteMarker)
@@ -287,7 +320,7 @@ func isVersionGone(err error) bool {
 
 // applyVersionChange deletes or amends a destination version to match the current state of its source version.
 func (s *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string) error {
-	info, found, err := s.readSourceVersion(ctx, sourceID)
+	info, found, err := s.source.readVersion(ctx, sourceID)
 	switch {
 	case err != nil:
 		return err
@@ -295,7 +328,12 @@ func (s *versionReconciler) applyVersionChange(ctx context.Context, v remoteVers
 		return s.c.syncMetadata(ctx, s.dest, &info, v.id, v.header)
 	case !s.deleted:
 		return nil
-	case v.header.Get(headerHold) == "ON" && s.dest.locks: // the source released its hold before the deletion
+	}
+	return s.deleteVersion(ctx, v)
+}
+
+func (s *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) error {
+	if v.header.Get(headerHold) == "ON" && s.dest.locks { // the source released its hold before the deletion
 		if err := s.dest.SetLegalHold(ctx, s.key, v.id, false); err != nil {
 			return err
 		}

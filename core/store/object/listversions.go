@@ -366,3 +366,28 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 	key, prefix := res.Next.After()
 	return all, &versionsEnd{key: string(key), prefix: prefix}, nil
 }
+
+// VersionRank returns a string that sorts the versions of a key from oldest to newest, given a version's ID. It returns
+// "" for the null version, whose ID does not reveal its age, and for an invalid ID.
+func VersionRank(id string) string {
+	raw, err := base64.RawURLEncoding.DecodeString(id)
+	if err != nil || len(raw) != ballotOrderLen && len(raw) != 2*ballotOrderLen {
+		return ""
+	}
+	return string(raw)
+}
+
+// VersionDeletedAt returns the time at which a version was permanently deleted. It returns the zero time if the
+// version exists or is unknown, as it is once its tombstone has been collected.
+//
+// Errors: ErrBadVersion; *quorum.Error. Cost: 1 round trip.
+func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, id string) (at time.Time, err error) {
+	v, f, err := s.readRowState(ctx, b, k, id, fetchObjectArgs{})
+	if err != nil {
+		return at, err
+	}
+	if f.Close(); v.State == stateRemoved {
+		at = v.head().Stamp.Time()
+	}
+	return at, nil
+}
