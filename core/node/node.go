@@ -40,6 +40,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
+	"granary/core/service/assignment"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
 	"granary/core/service/notification"
@@ -294,12 +295,7 @@ func (n *Node) createComponents(c Config) error {
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
-	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
-		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,
-		ConfirmedDate: n.clock.Confirmed})
-	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
-		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
-		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes})
+	n.createFeedConsumers(c, rows)
 	n.oidc = oidc.NewClient(env, c.Outbound)
 	n.createAdminComponents(c)
 	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
@@ -322,6 +318,21 @@ func (n *Node) createComponents(c Config) error {
 		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient}
 	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
+}
+
+// createFeedConsumers creates the workers for event notifications and bucket replication.
+func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
+	env := n.Env()
+	signals := assignment.NewSignals(assignment.SignalsConfig{Env: c.Env, Cluster: n.cluster, Buckets: n.buckets,
+		Endpoint: n.endpoint, Group: n.group})
+	rows.objects.OnChange, rows.items.OnIndexChange = signals.Signal, signals.Signal
+	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
+		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,
+		ConfirmedDate: n.clock.Confirmed, Watcher: signals})
+	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
+		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
+		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
+		Watcher: signals})
 }
 
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.

@@ -120,3 +120,11 @@ func TestStopCheckWithOneReplicaIsNoticed(t *testing.T) {
 		t.Error("the mutant has no effect")
 	}
 }
+
+// Without the signals of other replicas, an idle feed is not read after its node has missed a write.
+func TestFeedsStayIdleWithoutSignals(t *testing.T) {
+	events, objects, items := writeBehindAssignedNode(t, "assignment: signals stay local")
+	if events || objects || items {
+		t.Errorf("sent events: %v, objects: %v, items: %v", events, objects, items)
+	}
+}

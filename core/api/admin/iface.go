@@ -257,8 +257,8 @@ type ObjectReader interface {
 type WebhookStatusSource interface {
 	// Status returns the backlog and last error of the webhook that consumes a feed of a bucket.
 	Status(context.Context, bucket.BucketID, bucket.ChangeConsumers) (notification.DeliveryStatus, error)
-	// Lags returns the webhooks of the buckets whose deliveries are behind.
-	Lags(context.Context, []bucket.Bucket) []assignment.Lag
+	// Lags returns the webhooks to which the deliveries of the given nodes are behind.
+	Lags(context.Context, []rt.NodeID) []assignment.Lag
 }
 
 // Replicator replicates buckets to other S3 stores. *replication.Worker implements it.
@@ -267,8 +267,8 @@ type Replicator interface {
 	SetDestination(context.Context, bucket.Bucket, *bucket.ReplicationTarget) error
 	// Status returns a bucket's replication backlog and errors.
 	Status(context.Context, bucket.BucketID) (replication.Status, error)
-	// Lags returns the buckets whose replication is behind or has stopped.
-	Lags(context.Context, []bucket.Bucket) []assignment.Lag
+	// Lags returns the buckets whose replication on the given nodes is behind or has stopped.
+	Lags(context.Context, []rt.NodeID) []assignment.Lag
 }
 
 // Config holds the dependencies of a Handler. Env, Cluster, Buckets and ProcessInfo are required.

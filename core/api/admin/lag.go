@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/rt"
 	"granary/core/service/assignment"
 	"granary/core/service/health"
 	"granary/core/store/bucket"
@@ -15,15 +16,21 @@ const lagWarningsMax = 5
 
 // lagWarnings returns a status warning for each webhook and each replication destination that is behind.
 func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
-	all, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations()})
-	if err != nil { // the status must work on a damaged node, whose corruption has its own warning
-		return nil
+	some, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations(), Limit: 1})
+	if err != nil || len(some) == 0 {
+		return nil // the status must work on a damaged node, whose corruption has its own warning
+	}
+	var nodes []rt.NodeID
+	for _, n := range h.Cluster.Status().Nodes {
+		if n.Connected && !n.Removed {
+			nodes = append(nodes, n.ID)
+		}
 	}
 	if h.Webhooks != nil {
-		warnings = describeLags(h.Webhooks.Lags(ctx, all), "notify")
+		warnings = describeLags(h.Webhooks.Lags(ctx, nodes), "notify")
 	}
 	if h.Replicator != nil {
-		warnings = append(warnings, describeLags(h.Replicator.Lags(ctx, all), "replicate")...)
+		warnings = append(warnings, describeLags(h.Replicator.Lags(ctx, nodes), "replicate")...)
 	}
 	return warnings
 }

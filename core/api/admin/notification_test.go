@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/rt"
 	"granary/core/service/assignment"
 	"granary/core/service/notification"
 	"granary/core/store/bucket"
@@ -20,7 +21,7 @@ func (f *fakeWebhooks) Status(_ context.Context, _ bucket.BucketID, feed bucket.
 	return notification.DeliveryStatus{Backlog: int64(feed)}, f.err
 }
 
-func (f *fakeWebhooks) Lags(context.Context, []bucket.Bucket) []assignment.Lag {
+func (f *fakeWebhooks) Lags(context.Context, []rt.NodeID) []assignment.Lag {
 	return []assignment.Lag{{Bucket: "photos", Consumer: "webhook x", Age: time.Hour}}
 }
 

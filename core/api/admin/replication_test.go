@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/rt"
 	"granary/core/service/assignment"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
@@ -29,7 +30,7 @@ func (f fakeCopies) Status(context.Context, bucket.BucketID) (replication.Status
 		Pending: []replication.PendingKey{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
 }
 
-func (fakeCopies) Lags(context.Context, []bucket.Bucket) []assignment.Lag { return nil }
+func (fakeCopies) Lags(context.Context, []rt.NodeID) []assignment.Lag { return nil }
 
 // TestReplicationHidesSecret checks that no response contains the secret of the replication target.
 func TestReplicationHidesSecret(t *testing.T) {

@@ -18,13 +18,15 @@ type derivedState struct {
 	zones map[rt.NodeID]layout.ZoneName
 	// encrypted is true if every storage node of the live layouts encrypts data at rest.
 	encrypted bool
+	// changes counts the documents that this process has had.
+	changes uint64
 }
 
 // deriveState computes the replica sets, zones and encryption status that follow from a cluster document. It
 // reuses parts of prev, the derived state of the previous document.
 func deriveState(d document, form encodedDocument, prev *derivedState) *derivedState {
 	v := &derivedState{migration.NewRoutingState(d.Layouts, d.progressOf, prev.RoutingState), form,
-		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted()}
+		map[rt.NodeID]layout.ZoneName{}, d.allEncrypted(), prev.changes + 1}
 	v.encrypted = v.encrypted && !slices.ContainsFunc(v.StandIns(), d.isUnencrypted)
 	roles, _ := d.effectiveStaged().DesiredRoles(d.Layout)
 	for _, r := range roles {
@@ -117,6 +119,13 @@ func (c *Cluster) View(prefix layout.Prefix) (migration.View, error) {
 func (c *Cluster) FirstInSyncReplica(prefix layout.Prefix) (id rt.NodeID, ok bool) {
 	_, cache := c.snapshot()
 	return cache.FirstInSyncReplica(prefix, c.isReachable)
+}
+
+// TopologyEpoch returns a number that grows whenever the cluster document changes, or a peer connects or disconnects.
+// While it stays the same, so do the results of FirstInSyncReplica. It must not be called before Start.
+func (c *Cluster) TopologyEpoch() uint64 {
+	_, cache := c.snapshot()
+	return cache.changes + c.endpoint.ConnectionChanges()
 }
 
 // EachView calls f for every partition in order, with its first and last hash prefix and its live replica

@@ -34,6 +34,7 @@ type Endpoint struct {
 	requests     int     // inbound requests in progress
 	inboundBytes int64   // memory reserved for inbound requests
 	parallel     int     // parallel connections open or being dialled
+	metaDials    uint64  // Meta connections established so far
 	closed       bool
 }
 

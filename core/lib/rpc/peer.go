@@ -76,6 +76,19 @@ func (ep *Endpoint) Connected(id rt.NodeID) bool {
 	return p != nil && p.meta.isUsable()
 }
 
+// ConnectionChanges returns how often a connection that Connected reports has been established or has ended.
+func (ep *Endpoint) ConnectionChanges() uint64 {
+	ep.lock.Lock()
+	defer ep.lock.Unlock()
+	n := 2 * ep.metaDials
+	for _, p := range ep.peers { //det:ok a count does not depend on the order
+		if p.meta.isUsable() {
+			n--
+		}
+	}
+	return n
+}
+
 // Disconnect closes all connections to and from a peer, failing their calls, and resets its RTT estimate and
 // dial backoff. Use it when the peer has been removed or its route has changed.
 func (ep *Endpoint) Disconnect(id rt.NodeID) {
@@ -249,6 +262,9 @@ func (ep *Endpoint) finishDial(p *peer, s *connSlot, future *rt.Future[*conn], c
 		return
 	}
 	s.c, s.dial = c, nil
+	if err == nil && s == &p.meta {
+		ep.metaDials++
+	}
 	if err == nil {
 		p.failures, p.retryAt = 0, 0
 	} else if !errors.Is(err, ErrUnknownPeer) {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/store/bucket"
 )
 
 // LagThreshold is the age of its oldest pending change at which a consumer of a bucket's changes counts as behind.
@@ -32,22 +31,10 @@ type LagReport struct {
 	Lags []Lag `cbor:"1,keyasint,omitempty"`
 }
 
-// CollectLags calls ask for each node that is assigned one of the selected buckets, and returns the lags that the
-// nodes report. It omits the nodes that do not answer promptly, whose buckets are about to be reassigned.
-func CollectLags(ctx context.Context, env rt.Env, t Topology, buckets []bucket.Bucket,
-	selected func(*bucket.Bucket) bool, ask func(context.Context, rt.NodeID) (*LagReport, error)) []Lag {
-	var nodes []rt.NodeID
-	for i := range buckets {
-		if !selected(&buckets[i]) {
-			continue
-		}
-		if node, err := NodeForBucket(t, buckets[i].ID); err == nil && !slices.Contains(nodes, node) {
-			nodes = append(nodes, node)
-		}
-	}
-	if len(nodes) == 0 {
-		return nil
-	}
+// CollectLags calls ask for each node, and returns the lags that the nodes report. It omits the nodes that do not
+// answer promptly, whose buckets are about to be reassigned.
+func CollectLags(ctx context.Context, env rt.Env, nodes []rt.NodeID,
+	ask func(context.Context, rt.NodeID) (*LagReport, error)) []Lag {
 	ctx, cancel := env.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	lags := make([][]Lag, len(nodes))

@@ -2,6 +2,7 @@ package notification
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"granary/core/rt"
@@ -20,8 +21,14 @@ type feedKey struct {
 	destination string
 }
 
-// discoverWebhooks refreshes the list of webhooks assigned to this node, and repairs their buckets' feeds.
+// discoverWebhooks refreshes the list of webhooks assigned to this node, and repairs their buckets' feeds. It
+// reads no buckets if nothing has changed and no repair is pending.
 func (w *Worker) discoverWebhooks() error {
+	epoch, err := w.Watcher.Epoch()
+	if err != nil || epoch == w.epoch && len(w.unsynced) == 0 {
+		return err
+	}
+	w.epoch = assignment.Epoch{} // repeat the scan if it fails
 	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
 		return err
@@ -33,10 +40,14 @@ func (w *Worker) discoverWebhooks() error {
 		}
 	}
 	w.updateWebhooks(assigned)
-	return w.repairFeeds(assigned)
+	if err = w.repairFeeds(assigned); err == nil {
+		w.epoch = epoch
+	}
+	return err
 }
 
-// updateWebhooks replaces w.hooks with the webhooks of the buckets, keeping the state of known ones.
+// updateWebhooks replaces w.hooks with the webhooks of the buckets, keeping the state of known ones. It
+// activates all of them.
 func (w *Worker) updateWebhooks(buckets []*bucket.Bucket) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -44,7 +55,7 @@ func (w *Worker) updateWebhooks(buckets []*bucket.Bucket) {
 	for _, h := range w.hooks {
 		former[feedKey{h.id, h.feed, h.destination}], slots[h.destination] = h, h.slots
 	}
-	w.hooks = nil
+	w.hooks, w.byBucket = nil, map[bucket.BucketID][]*webhookState{}
 	for _, b := range buckets {
 		for _, feed := range b.NotificationFeeds().Split() {
 			rule := b.RulesOfFeed(feed)[0]
@@ -60,9 +71,11 @@ func (w *Worker) updateWebhooks(buckets []*bucket.Bucket) {
 					h.label = "webhook " + rule.Webhook
 				}
 			}
-			w.hooks = append(w.hooks, h)
+			h.active, h.signaled = true, true
+			w.hooks, w.byBucket[b.ID] = append(w.hooks, h), append(w.byBucket[b.ID], h)
 		}
 	}
+	w.active = slices.Clone(w.hooks)
 }
 
 // repairFeeds completes changes of notification rules that were interrupted after the rules were stored. Such a
@@ -83,6 +96,7 @@ func (w *Worker) repairFeeds(buckets []*bucket.Bucket) error {
 		case now-since < repairDelay:
 			w.unsynced[b.ID] = since
 		default:
+			w.unsynced[b.ID] = now // in case the repair fails
 			w.group.Go("repair feeds", func(ctx context.Context) error {
 				if err := w.Buckets.SyncNotificationFeeds(ctx, *b); err != nil && ctx.Err() == nil {
 					w.Env.Warn("failed to complete a change of notification rules", "bucket", b.Name, "err", err)

@@ -38,8 +38,8 @@ var methodStatus = rpc.NewMethod[statusRequest, statusResponse]("notification.st
 func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest) (*statusResponse, error) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
-	for _, h := range w.hooks {
-		if h.id == req.Bucket && h.feed == req.Feed {
+	for _, h := range w.byBucket[req.Bucket] {
+		if h.feed == req.Feed {
 			resp := &statusResponse{Dropped: h.dropped}
 			if !h.oldest.IsZero() {
 				resp.Oldest = h.oldest.UnixMilli()
@@ -84,7 +84,7 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	report := &assignment.LagReport{}
-	for _, h := range w.hooks {
+	for _, h := range w.active {
 		if age := w.Env.Wall().Sub(h.oldest); !h.oldest.IsZero() && age >= assignment.LagThreshold {
 			report.Lags = append(report.Lags, assignment.Lag{Bucket: h.name, Consumer: h.label, Age: age})
 		}
@@ -92,12 +92,11 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 	return report, nil
 }
 
-// Lags returns the webhooks of the buckets whose deliveries are behind. It may be called on any node.
+// Lags returns the webhooks to which the deliveries of the given nodes are behind.
 //
-// Cost: one call to each node that delivers events of these buckets.
-func (w *Worker) Lags(ctx context.Context, buckets []bucket.Bucket) []assignment.Lag {
-	return assignment.CollectLags(ctx, w.Env, w.Topology, buckets,
-		func(b *bucket.Bucket) bool { return b.NotificationFeeds() != 0 },
+// Cost: one call to each node.
+func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []assignment.Lag {
+	return assignment.CollectLags(ctx, w.Env, nodes,
 		func(ctx context.Context, node rt.NodeID) (*assignment.LagReport, error) {
 			return methodLags.Call(ctx, w.Endpoint, node, &assignment.LagRequest{})
 		})

@@ -7,6 +7,8 @@
 // While nodes disagree about which of them are up, two may post the same changes. Receivers can detect
 // duplicates by each event's sequencer.
 //
+// An empty feed is not polled again until assignment.Watcher reports a reason.
+//
 // Webhooks share no feed, task or concurrency limit, so one that fails or hangs does not delay another.
 //
 // This package is not public API, and may change at any time.
@@ -36,8 +38,8 @@ import (
 const JobName = "notifications"
 
 const (
-	// pollInterval is the interval between polls of the change feeds. discoverInterval is the interval
-	// between scans for buckets that have a webhook.
+	// pollInterval is the interval between polls of the change feeds that may have a backlog. discoverInterval is
+	// the minimum interval between scans for buckets that have a webhook.
 	pollInterval     = time.Second
 	discoverInterval = 5 * time.Second
 	// postTimeout is the timeout of one request to a webhook.
@@ -101,6 +103,7 @@ type Config struct {
 	Objects  Objects
 	Buckets  Buckets
 	Topology assignment.Topology
+	Watcher  assignment.Watcher
 	Endpoint *rpc.Endpoint
 	Outbound outbound.Client
 	Jobs     *job.Registry
@@ -115,12 +118,15 @@ type Worker struct {
 	Config
 	job        *job.Job
 	group      *rt.Group
-	discoverAt time.Duration // when to scan for webhooks again
+	discoverAt time.Duration    // when to scan for webhooks again
+	epoch      assignment.Epoch // as of the last scan
 	// unsynced holds the buckets whose enabled feeds have differed from their rules since the given time.
 	unsynced map[bucket.BucketID]time.Duration
 
-	lock  rt.Locker
-	hooks []*webhookState // webhooks assigned to this node
+	lock     rt.Locker
+	hooks    []*webhookState // webhooks assigned to this node
+	byBucket map[bucket.BucketID][]*webhookState
+	active   []*webhookState // the webhooks that are polled, because they may have a backlog
 }
 
 // webhookState is the delivery state of one webhook of one bucket.
@@ -133,6 +139,8 @@ type webhookState struct {
 	slots       *rt.Semaphore // limits concurrent deliveries; shared by all buckets with the same destination
 	destination string
 	busy        bool
+	active      bool          // it is in Worker.active
+	signaled    bool          // a change may have arrived since the last poll began
 	pollAt      time.Duration // earliest time of the next poll
 	backoff     time.Duration // delay after the last failure; 0 after a success
 	err         error
@@ -145,6 +153,7 @@ type deliveryProgress struct {
 	rewindAt time.Duration // earliest time at which cursor may be reset
 	oldest   time.Time     // time of the oldest undelivered change; zero if there is none
 	dropped  int64
+	drained  bool // the last poll found no backlog
 }
 
 // New returns a node's Worker and registers its job and RPC handler.
@@ -155,7 +164,19 @@ func New(c Config) *Worker {
 	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "changes"), lock: c.Env.NewLock()}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
+	c.Watcher.OnSignal(w.activateBucket)
 	return w
+}
+
+// activateBucket resumes polling for the webhooks of a bucket.
+func (w *Worker) activateBucket(b bucket.BucketID) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	for _, h := range w.byBucket[b] {
+		if h.signaled = true; !h.active {
+			h.active, w.active = true, append(w.active, h)
+		}
+	}
 }
 
 // Start runs the job in group g.
@@ -175,13 +196,17 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 	}
 	w.lock.Lock()
 	defer w.lock.Unlock()
+	w.active = slices.DeleteFunc(w.active, func(h *webhookState) bool {
+		h.active = h.busy || h.signaled || h.err != nil || !h.drained
+		return !h.active
+	})
 	var failed error
-	for _, h := range w.hooks {
+	for _, h := range w.active {
 		if h.err != nil {
 			failed = fmt.Errorf("%s of bucket %q: %w", h.label, h.name, h.err)
 		}
 		if !h.busy && w.Env.Now() >= h.pollAt {
-			h.busy = true
+			h.busy, h.signaled = true, false
 			w.group.Go("notify", func(ctx context.Context) error { w.runDelivery(ctx, h); return nil })
 		}
 	}
@@ -207,7 +232,7 @@ func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
 // backlog limits.
 func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliveryProgress) error {
 	backlog, err := w.Objects.ChangeBacklog(ctx, h.id, h.feed)
-	if err != nil || backlog == 0 {
+	if p.drained = err == nil && backlog == 0; err != nil || p.drained {
 		p.oldest = time.Time{}
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/netsim"
@@ -89,7 +90,7 @@ func (w *testCluster) start(i int, name string, id rpc.Identity) {
 			return rpc.Route{Addr: w.addrs[p]}, true
 		}})
 		servers := outside.Servers{"photos": w.hooks["photos"], "docs": w.hooks["docs"]}
-		w.workers[i] = New(Config{Env: env, Objects: w, Buckets: w, Topology: w, Endpoint: ep,
+		w.workers[i] = New(Config{Env: env, Objects: w, Buckets: w, Topology: w, Watcher: w, Endpoint: ep,
 			Outbound: servers.Client(env), Jobs: job.NewRegistry(env), Region: "north"})
 		ep.Start()
 		w.workers[i].Start(rt.NewGroup(env, env.Background()))
@@ -138,6 +139,19 @@ func (w *testCluster) change(b bucket.BucketID, kind object.ChangeKind, key stri
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
 	w.feed[b] = append(w.feed[b], object.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
 		Position: append(order, make([]byte, 16)...), Sequence: order})
+	w.signal(b)
+}
+
+func (w *testCluster) signal(b bucket.BucketID) {
+	for i, env := range w.nodes {
+		env.Go("signal", func() { w.workers[i].activateBucket(b) })
+	}
+}
+
+func (w *testCluster) OnSignal(func(bucket.BucketID)) {}
+
+func (w *testCluster) Epoch() (assignment.Epoch, error) {
+	return assignment.Epoch{Topology: uint64(1 + slices.Index(w.down, false))}, nil
 }
 
 func (w *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
@@ -247,6 +261,7 @@ func TestLateChangeIsDelivered(t *testing.T) {
 	w.feed[photos][0].Kind = 0
 	w.run(2 * pollInterval)
 	w.feed[photos][0].Kind = object.Created
+	w.signal(photos)
 	w.run(2 * rewindInterval)
 	w.expect("photos", "b.jpg Created:Put", "a.jpg Created:Put")
 }

@@ -36,6 +36,8 @@ type bucketReplicator struct {
 	slots *rt.Semaphore
 	// mustProbe makes the next probeDestination ignore its cached result. Only the bucket's own task uses it.
 	mustProbe bool
+	// wakeObjects and wakeItems end the waits of run and replicateItems for changes.
+	wakeObjects, wakeItems rt.Waiter
 
 	lock          rt.Locker
 	b             bucket.Bucket // the bucket with its latest settings
@@ -53,8 +55,16 @@ type bucketReplicator struct {
 	backfilled  int64
 	items       ItemStatus
 	// itemsSince is the start of the last complete pass over the K2V items, or else of the first attempt. It is
-	// zero if items are not replicated.
+	// zero if items are not replicated, or have not changed since that pass.
 	itemsSince time.Time
+	// nextItemPass is set when the next pass over the items ends. It is nil unless that pass awaits wakeItems.
+	nextItemPass *rt.Future[struct{}]
+}
+
+// wake makes the replicator reread the bucket's settings and look for changes.
+func (c *bucketReplicator) wake() {
+	c.wakeObjects.Unpark()
+	c.wakeItems.Unpark()
 }
 
 // keyFailure is the retry state of a key that could not be replicated.
@@ -91,6 +101,7 @@ func (c *bucketReplicator) run(ctx context.Context) {
 			itemsStarted = true
 			tasks.Go("copy items", c.replicateItems)
 		}
+		c.wakeItems.Unpark() // the destination may have changed
 		var idle bool
 		if err == nil {
 			from, idle, err = c.processChangePage(ctx, tasks, from)
@@ -99,12 +110,23 @@ func (c *bucketReplicator) run(ctx context.Context) {
 			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
 		}
 		if err != nil {
+			c.w.markActive(c)
 			c.refreshLag(ctx)
 			_ = c.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), rescanInterval))
 			tries++
 		} else if tries = 0; idle && from == nil {
-			_ = c.w.Env.Sleep(ctx, pollInterval)
+			c.awaitChanges(ctx)
 		}
+	}
+}
+
+// awaitChanges waits for the next poll of the change feed. An empty feed is not polled until the replicator is woken.
+func (c *bucketReplicator) awaitChanges(ctx context.Context) {
+	c.lock.Lock()
+	drained := c.oldest.IsZero() && len(c.busy) == 0
+	c.lock.Unlock()
+	if c.w.Env.Sleep(ctx, pollInterval) == nil && drained {
+		_ = c.wakeObjects.ParkFor(ctx, idleCheckInterval)
 	}
 }
 
@@ -363,6 +385,13 @@ func (c *bucketReplicator) setError(err error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.err = err
+}
+
+// isUpToDate reports whether the replicator has neither a known backlog nor an error.
+func (c *bucketReplicator) isUpToDate() bool {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	return c.err == nil && c.oldest.IsZero() && c.itemsSince.IsZero()
 }
 
 // jobError returns the error to show in the job's status, or nil if replication is healthy. It contains no

@@ -46,12 +46,16 @@ type partitionProgress struct {
 	marker  string   // poll marker of the replicated writes; empty if all items must be compared
 }
 
-// replicateItems makes a pass over the bucket's K2V items every pollInterval, until ctx ends.
+// replicateItems makes a pass over the bucket's K2V items whenever they may have changed, but at most once
+// per pollInterval, until ctx ends.
 func (c *bucketReplicator) replicateItems(ctx context.Context) error {
 	var target bucket.ReplicationTarget
 	var progress map[string]*partitionProgress
 	var compareAt time.Duration
 	for pause, failures := time.Duration(0), 0; c.w.Env.Sleep(ctx, pause) == nil; {
+		if pause > 0 && failures == 0 {
+			c.awaitItemChanges(ctx, max(compareAt-c.w.Env.Now(), time.Hour))
+		}
 		c.lock.Lock()
 		to := c.b.Replication
 		if to == nil || *to != target {
@@ -62,11 +66,14 @@ func (c *bucketReplicator) replicateItems(ctx context.Context) error {
 		}
 		c.lock.Unlock()
 		if pause = pollInterval; to == nil || to.K2VEndpoint == "" {
+			failures = 0
+			c.finishItemPass()
 			continue
 		}
 		if *to != target || c.w.Env.Now() > compareAt {
 			target, progress, compareAt = *to, map[string]*partitionProgress{}, c.w.Env.Now()+itemCompareInterval
 		}
+		c.w.markActive(c)
 		began := c.w.Env.Wall()
 		err := c.syncChangedPartitions(ctx, c.w.DialItems(target, suspendableClient{c.w, target}), progress)
 		c.lock.Lock()
@@ -77,8 +84,45 @@ func (c *bucketReplicator) replicateItems(ctx context.Context) error {
 			failures++
 		}
 		c.lock.Unlock()
+		c.finishItemPass()
 	}
 	return nil
+}
+
+// awaitItemChanges waits until the replicator is woken, or for at most timeout. The destination does not
+// fall behind meanwhile.
+func (c *bucketReplicator) awaitItemChanges(ctx context.Context, timeout time.Duration) {
+	if c.wakeItems.ParkFor(ctx, 0) == nil {
+		return
+	}
+	c.lock.Lock()
+	c.itemsSince, c.nextItemPass = time.Time{}, rt.NewFuture[struct{}](c.w.Env)
+	c.lock.Unlock()
+	_ = c.wakeItems.ParkFor(ctx, timeout)
+}
+
+// finishItemPass releases the callers of refreshItemStatus.
+func (c *bucketReplicator) finishItemPass() {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	if c.nextItemPass != nil {
+		c.nextItemPass.Set(struct{}{}, nil)
+		c.nextItemPass = nil
+	}
+}
+
+// refreshItemStatus requests a pass over the items of an idle bucket and waits briefly for it, so that
+// ItemStatus.SyncedAt is recent. Operators rely on that time before they fail over.
+func (c *bucketReplicator) refreshItemStatus(ctx context.Context) {
+	c.lock.Lock()
+	pass := c.nextItemPass
+	c.lock.Unlock()
+	if pass != nil {
+		ctx, cancel := c.w.Env.WithTimeout(ctx, time.Second)
+		defer cancel()
+		c.wakeItems.Unpark()
+		_, _ = pass.Get(ctx)
+	}
 }
 
 // syncChangedPartitions replicates the partition keys whose version differs from that in progress. One that

@@ -64,6 +64,7 @@ func (w *Worker) Status(ctx context.Context, b bucket.BucketID) (Status, error) 
 func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest) (*Status, error) {
 	s := &Status{}
 	if c := w.replicatorFor(q.Bucket); c != nil {
+		c.refreshItemStatus(ctx)
 		s = c.localStatus()
 	}
 	hasFeed, err := w.isChangeFeedEnabled(q.Bucket)
@@ -139,6 +140,7 @@ func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.C
 	c.lock.Lock()
 	c.oldest = oldest
 	c.lock.Unlock()
+	c.w.markActive(c)
 	if more {
 		var err error
 		if waiting, err = c.w.Objects.ChangeBacklog(ctx, c.id, bucket.Replicator); err != nil {
@@ -161,13 +163,8 @@ func (c *bucketReplicator) refreshLag(ctx context.Context) {
 var methodLags = rpc.NewMethod[assignment.LagRequest, assignment.LagReport]("replication.lags", rpc.Meta)
 
 func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) (*assignment.LagReport, error) {
-	all, err := w.Buckets.BucketsWithFeeds()
 	report := &assignment.LagReport{}
-	for i := range all {
-		c := w.replicatorFor(all[i].ID)
-		if c == nil {
-			continue
-		}
+	for _, c := range w.listActive() {
 		c.lock.Lock()
 		lag := assignment.Lag{Bucket: c.name, Consumer: "replication", Stopped: c.err != nil}
 		if !c.oldest.IsZero() {
@@ -181,15 +178,14 @@ func (w *Worker) handleLags(context.Context, rt.NodeID, *assignment.LagRequest) 
 			report.Lags = append(report.Lags, lag)
 		}
 	}
-	return report, err
+	return report, nil
 }
 
-// Lags returns the buckets whose replication is behind or has stopped. It may be called on any node.
+// Lags returns the buckets whose replication on the given nodes is behind or has stopped.
 //
-// Cost: one call to each node that replicates any of the buckets.
-func (w *Worker) Lags(ctx context.Context, buckets []bucket.Bucket) []assignment.Lag {
-	return assignment.CollectLags(ctx, w.Env, w.Topology, buckets,
-		func(b *bucket.Bucket) bool { return b.Replication != nil },
+// Cost: one call to each node.
+func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []assignment.Lag {
+	return assignment.CollectLags(ctx, w.Env, nodes,
 		func(ctx context.Context, node rt.NodeID) (*assignment.LagReport, error) {
 			return methodLags.Call(ctx, w.Endpoint, node, &assignment.LagRequest{})
 		})

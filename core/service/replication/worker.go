@@ -19,9 +19,13 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"granary/core/lib/job"
@@ -39,9 +43,12 @@ import (
 const JobName = "replication"
 
 const (
-	// pollInterval is the interval between scans for buckets to replicate, and between polls of an idle
-	// change feed.
+	// pollInterval is the minimum interval between scans for buckets to replicate, and between polls of a change
+	// feed that yields no work.
 	pollInterval = 5 * time.Second
+	// idleCheckInterval is how often the destination of a bucket without changes is checked. Until then the bucket
+	// is left alone, unless assignment.Watcher reports a reason.
+	idleCheckInterval = 24 * time.Hour
 	// keysPerBucketMax is the number of keys replicated concurrently per bucket, and keysPerNodeMax the
 	// number across all buckets.
 	keysPerBucketMax = 16
@@ -55,6 +62,7 @@ type Config struct {
 	Objects  *object.Store
 	Buckets  *bucket.Store
 	Topology assignment.Topology
+	Watcher  assignment.Watcher
 	Endpoint *rpc.Endpoint
 	HTTP     outbound.Client
 	Jobs     *job.Registry
@@ -74,15 +82,24 @@ type Worker struct {
 
 	lock        rt.Locker
 	replicators map[bucket.BucketID]*bucketReplicator
+	active      map[bucket.BucketID]*bucketReplicator // includes all replicators that have a backlog or an error
+	// epoch is that of the last scan for buckets. It is zero if the scan must be repeated.
+	epoch assignment.Epoch
 }
 
 // New returns a node's Worker and registers its job and RPC handler.
 func New(c Config) *Worker {
 	w := &Worker{Config: c, job: c.Jobs.NewJob(JobName, "objects copied"), nodeSlots: rt.NewSemaphore(c.Env,
 		keysPerNodeMax),
-		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{}}
+		lock: c.Env.NewLock(), replicators: map[bucket.BucketID]*bucketReplicator{},
+		active: map[bucket.BucketID]*bucketReplicator{}}
 	rpc.Handle(c.Endpoint, methodStatus, w.handleStatus)
 	rpc.Handle(c.Endpoint, methodLags, w.handleLags)
+	c.Watcher.OnSignal(func(b bucket.BucketID) {
+		if r := w.replicatorFor(b); r != nil {
+			r.wake()
+		}
+	})
 	return w
 }
 
@@ -90,7 +107,7 @@ func New(c Config) *Worker {
 func (w *Worker) Start(g *rt.Group) {
 	w.group = g
 	w.job.BeginPass(0)
-	w.job.Start(g, w.startReplicators)
+	w.job.Start(g, w.superviseReplicators)
 }
 
 // SetDestination sets a bucket's replication destination, or disables replication if to is nil. All existing
@@ -123,21 +140,72 @@ func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket
 	return w.Objects.StartBackfill(ctx, b.ID, bucket.Replicator)
 }
 
-// startReplicators starts a replicator for each bucket that is assigned to this node and has none, and
-// returns the errors of the running replicators.
-func (w *Worker) startReplicators(ctx context.Context) (time.Duration, error) {
-	err := w.Buckets.AwaitLease(ctx)
-	if err != nil {
+// superviseReplicators scans the buckets if the epoch has changed, and returns the errors of the running replicators.
+func (w *Worker) superviseReplicators(ctx context.Context) (time.Duration, error) {
+	if err := w.Buckets.AwaitLease(ctx); err != nil {
 		return pollInterval, err
+	}
+	epoch, err := w.Watcher.Epoch()
+	if err == nil && w.swapEpoch(epoch) != epoch {
+		if err = rt.Guard(w.Env, "start replicators", w.startReplicators); err != nil {
+			w.swapEpoch(assignment.Epoch{})
+		}
+	}
+	failed := []error{err}
+	for _, c := range w.listActive() {
+		failed = append(failed, c.jobError())
+	}
+	return pollInterval, errors.Join(failed...)
+}
+
+func (w *Worker) swapEpoch(epoch assignment.Epoch) (old assignment.Epoch) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	old, w.epoch = w.epoch, epoch
+	return old
+}
+
+// markActive must be called after a replicator has recorded a backlog or an error.
+func (w *Worker) markActive(c *bucketReplicator) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.active[c.id] = c
+}
+
+// listActive returns the replicators that have a backlog or an error, sorted by bucket.
+func (w *Worker) listActive() []*bucketReplicator {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	for _, c := range sortReplicators(w.active) {
+		if c.isUpToDate() {
+			delete(w.active, c.id)
+		}
+	}
+	return sortReplicators(w.active)
+}
+
+func sortReplicators(all map[bucket.BucketID]*bucketReplicator) []*bucketReplicator {
+	return slices.SortedFunc(maps.Values(all), func(a, b *bucketReplicator) int {
+		return cmp.Or(strings.Compare(a.name, b.name), slices.Compare(a.id[:], b.id[:]))
+	})
+}
+
+// startReplicators wakes the running replicators, and starts one for each bucket that is assigned to this node and
+// has none.
+func (w *Worker) startReplicators() error {
+	w.lock.Lock()
+	running := sortReplicators(w.replicators)
+	w.lock.Unlock()
+	for _, c := range running {
+		c.wake()
 	}
 	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
-		return pollInterval, err
+		return err
 	}
 	var failed []error
 	for i := range all {
-		if c := w.replicatorFor(all[i].ID); c != nil {
-			failed = append(failed, c.jobError())
+		if w.replicatorFor(all[i].ID) != nil {
 			continue
 		}
 		hasFeed, err := w.isChangeFeedEnabled(all[i].ID)
@@ -146,7 +214,7 @@ func (w *Worker) startReplicators(ctx context.Context) (time.Duration, error) {
 			w.startReplicator(all[i])
 		}
 	}
-	return pollInterval, errors.Join(failed...)
+	return errors.Join(failed...)
 }
 
 // isChangeFeedEnabled reports whether replication is registered as a consumer of a bucket's changes.
@@ -164,7 +232,8 @@ func (w *Worker) replicatorFor(b bucket.BucketID) *bucketReplicator {
 
 func (w *Worker) startReplicator(b bucket.Bucket) {
 	c := &bucketReplicator{w: w, id: b.ID, name: b.Name, slots: rt.NewSemaphore(w.Env, keysPerBucketMax),
-		lock: w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{}}
+		lock: w.Env.NewLock(), busy: map[object.Key]bool{}, failed: map[object.Key]*keyFailure{},
+		wakeObjects: w.Env.NewWaiter(), wakeItems: w.Env.NewWaiter()}
 	w.lock.Lock()
 	w.replicators[b.ID] = c
 	w.lock.Unlock()
@@ -172,6 +241,8 @@ func (w *Worker) startReplicator(b bucket.Bucket) {
 		defer func() {
 			w.lock.Lock()
 			delete(w.replicators, b.ID)
+			delete(w.active, b.ID)
+			w.epoch = assignment.Epoch{} // the last scan may have counted on this replicator
 			w.lock.Unlock()
 		}()
 		c.run(ctx)

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 )
 
@@ -179,4 +180,15 @@ func (s *Store) BucketsWithFeeds() ([]Bucket, error) {
 		}
 	}
 	return found, err
+}
+
+// SettingsDigest returns a digest of the settings and consumers of all buckets in this node's copy.
+//
+// Cost: two reads.
+func (s *Store) SettingsDigest() (d merkle.Digest, err error) {
+	err = s.tables.KV().View(func(r kv.Reader) error {
+		d = s.tables.GlobalTableDigest(r, replica.Bucket).Add(s.tables.GlobalTableDigest(r, replica.WriteLock))
+		return nil
+	})
+	return d, err
 }

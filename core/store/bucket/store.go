@@ -20,6 +20,7 @@ import (
 	"granary/core/store/global"
 	"granary/core/store/identity"
 	"granary/core/store/table"
+	"granary/core/store/table/merkle"
 )
 
 // Config holds the dependencies of a Store. All fields are required.
@@ -49,9 +50,11 @@ type Store struct {
 	policies   *global.PolicyCache
 	deletion   []DeletionStep
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
-	running    runningRequests
-	accepted   acceptedNames
-	buckets    *global.RowCache[bucketRow]
+	// writeLocksDigest is the SettingsDigest at which writeLocks was collected.
+	writeLocksDigest merkle.Digest
+	running          runningRequests
+	accepted         acceptedNames
+	buckets          *global.RowCache[bucketRow]
 }
 
 // New returns the node's bucket store.

@@ -223,6 +223,11 @@ type lockedBucket struct {
 // releaseAbandonedWriteLocks releases write locks left by interrupted bucket deletions. If the bucket was in fact
 // deleted, it records the deletion instead.
 func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
+	// The rows of buckets with change feeds are flagged too, so an idle node must not read them in every sweep.
+	digest, err := s.SettingsDigest()
+	if err != nil || digest == s.writeLocksDigest && len(s.writeLocks) == 0 {
+		return err
+	}
 	var ids []BucketID
 	var rows []writeLockRow
 	active, err := s.rows.writeLocks.FlaggedRows(s.tables.Store)
@@ -239,7 +244,7 @@ func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 	// A lock's age is the time for which this node has seen it unchanged, so no wrong wall clock can cut it
 	// short.
 	before := s.writeLocks
-	s.writeLocks = map[BucketID]lockedBucket{}
+	s.writeLocks, s.writeLocksDigest = map[BucketID]lockedBucket{}, digest
 	for i, id := range ids {
 		seen := before[id]
 		if seen.count != rows[i].Count {

@@ -84,6 +84,9 @@ type Tables struct {
 	index      replica.Table[indexRow]
 	writeLocks *bucket.Tables
 	store      *Store // set before the node starts; the table hooks use it to count items
+	// OnIndexChange, if set before the node starts, is called after this replica has committed a row of the index of
+	// a replicated bucket. It must not block.
+	OnIndexChange func(bucket.BucketID)
 }
 
 // RegisterTables adds this package's tables to a node's registry.
@@ -121,6 +124,17 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		ListHooks:  replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},
 		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newestStamp, Tombstone: indexRow.isEmpty},
 		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},
+		TxHooks:    replica.TxHooks[indexRow]{OnMerge: rows.onIndexMerged},
 	})
 	return rows
+}
+
+// onIndexMerged is the merge hook of the index table.
+func (t *Tables) onIndexMerged(tx *replica.Tx, at replica.Address, _ *indexRow, _, _ indexRow) error {
+	b := bucket.BucketID(at.PK)
+	consumers, err := t.writeLocks.Consumers(&tx.Reader, b)
+	if consumers&bucket.Replicator != 0 && t.OnIndexChange != nil {
+		tx.AfterCommit(func() { t.OnIndexChange(b) })
+	}
+	return err
 }

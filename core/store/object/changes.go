@@ -146,7 +146,7 @@ func (r *Tables) registerChanges(to *replica.Registry) {
 				return c.Acked == 0 && all&consumerOfSortKey(at.Sort) != 0, err
 			},
 		},
-		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.reportRetractedVersion},
+		TxHooks:    replica.TxHooks[changeRow]{OnMerge: r.onChangeMerged},
 		SpaceHooks: replica.SpaceHooks[changeRow]{Usage: usageOfChange},
 	})
 }
@@ -215,10 +215,17 @@ func (v version) changeSequence() []byte {
 	return order[:]
 }
 
-// reportRetractedVersion is the merge hook of the change table. If a version ID was retracted after the consumer
-// may have published it, the hook appends a deletion of that ID to the feed, so that a mirror does not keep
-// it forever.
-func (r *Tables) reportRetractedVersion(tx *replica.Tx, at replica.Address, old *changeRow, _, c changeRow) error {
+// onChangeMerged is the merge hook of the change table.
+func (r *Tables) onChangeMerged(tx *replica.Tx, at replica.Address, old *changeRow, _, c changeRow) error {
+	if b := bucketOf(at.PK); old == nil && c.Acked == 0 && r.OnChange != nil {
+		tx.AfterCommit(func() { r.OnChange(b) })
+	}
+	return r.reportRetractedVersion(tx, at, old, c)
+}
+
+// reportRetractedVersion appends the deletion of a version ID to the feed if the ID was retracted after the consumer
+// may have published it, so that a mirror does not keep it forever.
+func (r *Tables) reportRetractedVersion(tx *replica.Tx, at replica.Address, old *changeRow, c changeRow) error {
 	if !c.needsCorrection() || old != nil && old.needsCorrection() {
 		return nil
 	}

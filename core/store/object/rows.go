@@ -350,6 +350,9 @@ type Tables struct {
 	// onFreed is called with the block hashes of each owner whose content a transaction drops. New sets it before
 	// any row is merged.
 	onFreed func(*replica.Tx, block.Owner, []byte) error
+	// OnChange, if set before the node starts, is called after this replica has committed a new entry of a bucket's
+	// change feed. It must not block.
+	OnChange func(bucket.BucketID)
 	// readClocks reads this node's wall and compliance clocks. New sets it.
 	readClocks func() clockReading
 }

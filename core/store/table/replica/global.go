@@ -33,3 +33,8 @@ func (s *Store) GlobalDigest(r kv.Reader) (all merkle.Digest) {
 	}
 	return all
 }
+
+// GlobalTableDigest returns the digest of the rows of one global table.
+func (s *Store) GlobalTableDigest(r kv.Reader, id TableID) merkle.Digest {
+	return s.MerkleView(r).GroupDigest(globalRange(id).Lo)
+}
