@@ -18,7 +18,7 @@ const (
 	profileKey       = "user"
 	treeKey          = "tree"
 	usageKey         = "usage"
-	lastGCKey        = "swept"
+	lastGCKey        = "last-gc"
 )
 
 // profile is a user's stored account record. A cached profile is immutable.

@@ -57,8 +57,9 @@ type ClusterQuorums struct {
 
 // FailedRequests describes the requests that fail during an outage.
 type FailedRequests struct {
-	Reads, Writes int  // number of affected partitions
-	Changes       bool // whether changes to buckets, access keys and layouts fail
+	Reads   int  `cbor:"1,keyasint,omitempty"` // number of partitions that cannot be read
+	Writes  int  `cbor:"2,keyasint,omitempty"` // number of partitions that cannot be written
+	Changes bool `cbor:"3,keyasint,omitempty"` // whether changes to buckets, access keys and layouts fail
 }
 
 // IsZero reports whether no requests are affected.

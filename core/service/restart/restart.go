@@ -30,7 +30,7 @@ const PermitTTL = 2 * time.Minute
 // restartDelay is how long a node waits before restarting, so that its RPC response can be delivered.
 const restartDelay = time.Second
 
-const registerKey = "stop permits"
+const registerKey = "stop-permits"
 
 var kindPermits = codec.Register(0x8a, 1, "stop permits")
 

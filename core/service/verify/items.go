@@ -18,7 +18,10 @@ import (
 const roundPartitionKeysMax = 128
 
 // itemMarker is the position of the next K2V item to verify in a bucket. The zero value is the start.
-type itemMarker struct{ PK, SK string }
+type itemMarker struct {
+	PK string `json:"partition_key"`
+	SK string `json:"sort_key"`
+}
 
 // itemScan is the state of the verification of the current bucket's K2V items.
 type itemScan struct {

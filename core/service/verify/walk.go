@@ -28,23 +28,26 @@ const (
 )
 
 // listMarker is a position in a bucket's version listing.
-type listMarker struct{ Key, Version string }
+type listMarker struct {
+	Key     string `json:"key"`
+	Version string `json:"version"`
+}
 
 // bucketRef identifies a bucket to verify.
 type bucketRef struct {
-	ID   bucket.BucketID
-	Name string
+	ID   bucket.BucketID `json:"id"`
+	Name string          `json:"name"`
 }
 
 // savedProgress is the persistent state from which a full verification resumes after a restart.
 type savedProgress struct {
-	Report  *Report
-	At      bucketRef  // current bucket; buckets are verified in name order
-	After   listMarker // the last object added to the report
-	Counted int64      // bytes of the objects up to and including After
-	Total   int64      // number of objects, as estimated at the start
+	Report  *Report    `json:"report"`
+	At      bucketRef  `json:"bucket"`        // current bucket; buckets are verified in name order
+	After   listMarker `json:"after"`         // the last object added to the report
+	Counted int64      `json:"counted_bytes"` // bytes of the objects up to and including After
+	Total   int64      `json:"total_objects"` // number of objects, as estimated at the start
 	// NextItem is the first K2V item of the current bucket that has not been added to the report.
-	NextItem itemMarker
+	NextItem itemMarker `json:"next_item"`
 }
 
 // verification is the state of one full verification or spot check. Only its job's task uses it.
