@@ -61,3 +61,19 @@ func TestSmallRowSize(t *testing.T) {
 		t.Errorf("the row has %d bytes, want 107", n)
 	}
 }
+
+func TestUnknownHeadersAndChecksumsAreRejected(t *testing.T) {
+	type fields = map[int]any
+	for _, row := range []fields{
+		{2: []fields{{1: len(headerNames), 2: "value"}}},
+		{2: []fields{{1: 1, 2: "value", 3: "name"}}},
+		{3: 11},
+		{4: 3},
+		{8: fields{4: []fields{{1: 11}}}},
+		{8: fields{4: []fields{{1: 1, 3: 5}}}},
+	} {
+		if err := codec.Unmarshal(mustMarshal(t, row), new(uploadRow)); err == nil {
+			t.Errorf("%v was accepted", row)
+		}
+	}
+}
