@@ -6,8 +6,11 @@ package golden
 
 import (
 	"flag"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,6 +41,27 @@ func Check(t testing.TB, path, got string) {
 	if diff := cmp.Diff(string(want), got); diff != "" {
 		t.Errorf("%s (-want +got); run the test with -update to rewrite it:\n%s", path, diff)
 	}
+}
+
+// CheckEncodings compares samples of a package's hand-written encodings with its file testdata/encodings.hex. A
+// sample is named after the function that produces it, such as "Guard.encode", optionally followed by a space and
+// the name of a variant. The samples become part of the schema, so that -update cannot change released ones; see
+// sim/tools/lint/schema.
+func CheckEncodings(t testing.TB, samples map[string][]byte) {
+	t.Helper()
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(samples)) {
+		fmt.Fprintf(&text, "%s\t%x\n", name, samples[name])
+	}
+	Check(t, filepath.Join("testdata", "encodings.hex"), text.String())
+}
+
+// Must returns the result of an encoder, and panics if it failed.
+func Must[T any](result T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return result
 }
 
 // RunScript runs a story file: a script in which lines starting with "> " are commands, lines starting with #

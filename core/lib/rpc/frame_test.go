@@ -3,9 +3,6 @@ package rpc
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/hex"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -44,13 +41,13 @@ func samples() (names []string, frames [][]byte) {
 }
 
 // The wire format must never change, because nodes of different releases communicate with each other.
-func TestGolden(t *testing.T) {
+func TestGoldenEncodings(t *testing.T) {
 	names, frames := samples()
-	var b strings.Builder
-	for i, f := range frames {
-		fmt.Fprintf(&b, "%s\n%s", names[i], hex.Dump(f))
+	byName := map[string][]byte{}
+	for i, name := range names {
+		byName["finishFrame "+name] = frames[i]
 	}
-	golden.Check(t, "testdata/frames.txt", b.String())
+	golden.CheckEncodings(t, byName)
 }
 
 // reencode parses a frame and writes it again.

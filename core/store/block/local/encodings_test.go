@@ -1,0 +1,19 @@
+package local
+
+import (
+	"testing"
+
+	"granary/core/lib/golden"
+)
+
+func TestGoldenEncodings(t *testing.T) {
+	hash := HashOf([]byte("block"))
+	golden.CheckEncodings(t, map[string][]byte{
+		"HashOf":                   hash[:],
+		"presence.encode":          presence{size: 1000}.encode(),
+		"presence.encode fragment": presence{Holding{Data: 2, Position: 1}, 1000}.encode(),
+		"presenceKey":              presenceKey(hash),
+		"deleteQueueKey":           deleteQueueKey(1, hash),
+		"repairQueueKey":           repairQueueKey(hash),
+	})
+}
