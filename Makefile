@@ -46,6 +46,15 @@ test-long: ## Run all Go tests with more seeds and random cases
 test-short: ## Run the quick tests: no campaigns, real processes or long simulations
 	$(GO) test -short -vet=off ./...
 
+.PHONY: schema schema-release
+schema: ## Record the stored and transmitted formats of an unreleased feature level
+	$(GO) test -vet=off $$(git grep -l --untracked 'golden[.]CheckEncodings(' -- '*_test.go' | sed 's,^,./,; s,/[^/]*$$,,') \
+		-run TestGoldenEncodings -update
+	$(GO) test -vet=off ./sim/tools/lint -run TestSchema -update
+
+schema-release: ## Freeze the formats of this build's feature level for good
+	$(GO) test -vet=off ./sim/tools/lint -run TestSchema -release
+
 check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerability scan
 	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
 	@! git grep -nE '^(<<<<<<<|>>>>>>>) ' || { echo "finish merging these"; exit 1; }

@@ -86,28 +86,41 @@ func TestSuppressionCoversOnlyItsLine(t *testing.T) {
 	}
 }
 
-// TestDeterminism runs the analyzer over the repository and logs every suppression.
-func TestDeterminism(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
+var typedPackagesCache []*packages.Package
+
+// typedPackages type-checks the deterministic packages and those of prod, once for all tests.
+func typedPackages(t *testing.T) []*packages.Package {
+	t.Helper()
+	if typedPackagesCache != nil {
+		return typedPackagesCache
 	}
 	root := rootOf(t)
 	var paths []string
 	for _, p := range listOf(t, root) {
-		if MustBeDeterministic(Module + "/" + p.Path) {
+		if MustBeDeterministic(Module+"/"+p.Path) || isUnder(p.Path, "prod") {
 			paths = append(paths, Module+"/"+p.Path)
 		}
 	}
 	const mode = packages.NeedName | packages.NeedFiles | packages.NeedCompiledGoFiles | packages.NeedModule |
 		packages.NeedImports | packages.NeedTypes | packages.NeedTypesSizes | packages.NeedTypesInfo |
 		packages.NeedSyntax
-	pkgs, err := packages.Load(&packages.Config{Mode: mode, Dir: root}, paths...)
-	if err != nil {
+	var err error
+	if typedPackagesCache, err = packages.Load(&packages.Config{Mode: mode, Dir: root}, paths...); err != nil {
 		t.Fatal(err)
 	}
+	return typedPackagesCache
+}
+
+// TestDeterminism runs the analyzer over the repository and logs every suppression.
+func TestDeterminism(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	root := rootOf(t)
 	var sound []*packages.Package
-	for _, p := range pkgs {
+	for _, p := range typedPackages(t) {
 		switch {
+		case !MustBeDeterministic(p.PkgPath):
 		case len(p.Errors) > 0:
 			lines := strings.SplitN(p.Errors[0].Error(), "\n", 3)
 			t.Errorf("%s does not compile, so it was not checked: %s",

@@ -9,6 +9,7 @@
 //     that has no reason or matches no finding is itself reported. Test files are not checked.
 //  3. Documentation. Every package and every exported name needs a doc comment; see [CheckDocComments].
 //  4. Sizes. [CheckSizeLimits] limits the length of files and lines, and [LongFuncs] lists long functions.
+//  5. Formats. Nothing that a released version stores or sends may change; see the subpackage schema.
 //
 // go test ./sim/tools/lint applies all rules to the whole module. The analyzer also runs as a vet tool:
 //
