@@ -17,7 +17,7 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
-.PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants e2e bench hostile clients \
+.PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants next-level e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
 	check-console console-speed check-chart bench-erasure bench-scale
 
@@ -94,9 +94,16 @@ sim-cover: ## Choose new seeds for sim-fixed
 	set -e; for topic in $(TOPICS); do \
 		$(TOPIC_SIM) -rare -first $(FIRST) -seeds $(TOPIC_SEEDS) -cover sim/seeds/$$topic.txt; done
 
-e2e: ## Test real processes with real clients while nodes are killed
+NEXT_LEVEL := -overlay $(BIN)/_nextlevel/overlay.json
+
+next-level: ## Build bin/granary-next, which has a feature level that exists only for upgrade tests
+	$(GO) run ./sim/cmd/nextlevel
+	$(GO) build $(NEXT_LEVEL) -ldflags '-X granary/prod/cli.version=next-level' -o $(BIN)/granary-next ./prod/cmd/granary
+
+e2e: next-level ## Test real processes with real clients while nodes are killed
+	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
-	$(GO) run ./bench e2e -granary $(BIN)/granary
+	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 
 # TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
 # which can miss their deadlines under the race detector; bench/race has K2V in its load instead. TestGuides and
