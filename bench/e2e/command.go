@@ -21,11 +21,11 @@ import (
 
 // testEnv holds the configuration and report shared by all end-to-end scenarios.
 type testEnv struct {
-	binary      string
-	folder      string // directory for data, logs and client files
-	upgradeFrom string // commit to upgrade from; empty means the previous commit
-	seed        uint64
-	kills       int
+	binary     string
+	folder     string // directory for data, logs and client files
+	nextBinary string // built by make next-level
+	seed       uint64
+	kills      int
 	*stepReport
 }
 
@@ -38,7 +38,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.GranaryFlag(&s.binary)
 	h.Flags.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed of the load under kills")
 	h.Flags.IntVar(&s.kills, "kills", 20, "how often a node is killed")
-	h.Flags.StringVar(&s.upgradeFrom, "before", "", "commit from which to upgrade (the last one)")
+	h.Flags.StringVar(&s.nextBinary, "next", "bin/granary-next", "`path` of the binary that make next-level builds")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}

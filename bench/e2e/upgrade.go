@@ -5,77 +5,151 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
 
 	"granary/bench/cluster"
+	"granary/bench/content"
 )
 
-// runUpgradeScenario performs a rolling upgrade from the previous commit's binary to the current one.
+// runUpgradeScenario upgrades clusters from released versions to this build, and then to the next feature level.
 func runUpgradeScenario(ctx context.Context, s *testEnv) {
-	s.printHeading("Rolling upgrade from the previous commit")
-	var err error
-	if s.upgradeFrom == "" {
-		if s.upgradeFrom, err = previousCommit(ctx); err != nil {
-			s.skipStep("the upgrade", fmt.Sprintf("there is no history to build the last commit from (%v); in "+
-				"a shallow clone, run git fetch --deepen=1", err))
-			return
+	s.printHeading("Rolling upgrades")
+	var releases []release
+	if !s.runStep("the releases and the next-level binary are found", func() (err error) {
+		if s.nextBinary, err = filepath.Abs(s.nextBinary); err == nil {
+			_, err = os.Stat(s.nextBinary)
 		}
-	}
-	opts := cluster.Options{Folder: filepath.Join(s.folder, "upgrade")}
-	var c populatedCluster
-	if !s.runStep("commit "+s.upgradeFrom+" is built", func() error {
-		opts.Binary, err = buildCommit(ctx, s.upgradeFrom, filepath.Join(s.folder, "before"))
-		return err
-	}) || !s.runStep("it runs on three nodes", func() error {
-		c.Cluster, err = cluster.StartThreeNodes(ctx, opts)
+		if err != nil {
+			return fmt.Errorf("%w: run make next-level", err)
+		}
+		releases, err = releasesToUpgradeFrom()
 		return err
 	}) {
 		return
 	}
-	defer c.Close()
-	first := c.Nodes[0]
-	first.SetBinary(s.binary)
-	// granary check verifies the data format before it notices that the directory is in use.
-	if _, err := first.RunCommand(ctx, "check"); err != nil && strings.Contains(err.Error(),
-		"unsupported data directory format") {
-		s.skipStep("the upgrade", fmt.Sprintf("the data formats differ, so there is none from %s: %v",
-			s.upgradeFrom, err))
+	s.runStep("this build would notice a row of the next level", func() error { return checkUngatedRow(ctx, s) })
+	for _, r := range releases {
+		upgradeFromRelease(ctx, s, r)
+	}
+}
+
+func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
+	opts := cluster.Options{Folder: filepath.Join(s.folder, "upgrade-"+r.version)}
+	var c populatedCluster
+	if !s.runStep("version "+r.version+" is built", func() (err error) {
+		opts.Binary, err = buildCommit(ctx, r.commit, filepath.Join(s.folder, "release-"+r.version))
+		return err
+	}) || !s.runStep("it runs on three nodes", func() (err error) {
+		if c.Cluster, err = cluster.StartThreeNodes(ctx, opts); err != nil {
+			return err
+		}
+		return c.WaitConnected(ctx)
+	}) {
+		if c.Cluster != nil {
+			c.Close()
+		}
 		return
 	}
-	for _, step := range []struct {
-		name, binary string
-		node         int
-	}{
-		{"one node is upgraded", s.binary, 0}, {"it is rolled back", opts.Binary, 0},
-		{"it is upgraded again", s.binary, 0}, {"the second follows", s.binary, 1},
-		{"the third follows", s.binary, 2},
-	} {
-		if !s.runStep(step.name+", and no request fails", func() error {
-			err := c.restartWithBinary(ctx, c.Nodes[step.node], step.binary)
-			if err == nil && step.node == 1 {
-				err = awaitStatusText(ctx, first, "different versions")
+	defer c.Close()
+
+	install := func(binary string, nodes ...int) func() error {
+		return func() error {
+			for _, i := range nodes {
+				err := c.underLoad(ctx, i, func(n *cluster.Node) error { return c.restartWithBinary(ctx, n, binary) })
+				if err != nil {
+					return err
+				}
 			}
-			return err
-		}) {
+			return nil
+		}
+	}
+	first := c.Nodes[0]
+	finish := func() error { _, err := first.RunCommand(ctx, "upgrade", "finish"); return err }
+	for _, step := range []struct {
+		name string
+		run  func() error
+	}{
+		{"it stores objects", func() error { return c.writeAndVerify(ctx) }},
+		{"one node is upgraded to this build under load", install(s.binary, 0)},
+		{"status reports the mixed versions",
+			func() error { return awaitStatusText(ctx, first, "different versions") }},
+		{"the node is rolled back", install(opts.Binary, 0)},
+		{"all nodes are upgraded", install(s.binary, 0, 1, 2)},
+		{"each took a snapshot before, and status has its version",
+			func() error { return checkUpgraded(ctx, c.Cluster) }},
+		{"the upgrade is finished", finish},
+
+		{"two nodes are upgraded to the next level", install(s.nextBinary, 0, 1)},
+		{"the upgrade cannot be finished yet", func() error { return expectErrorText(finish(), "older: ") }},
+		{"the third is wiped, and rejoins with the new version", func() error {
+			c.Nodes[2].SetBinary(s.nextBinary)
+			return errors.Join(c.WipeAndRejoin(ctx, c.Nodes[2]), c.WaitConnected(ctx), c.WaitLayoutStable(ctx),
+				c.writeAndVerify(ctx))
+		}},
+		{"it and the first are rolled back, and hold nothing new", install(s.binary, 2, 0)},
+		{"they are upgraded again", install(s.nextBinary, 2, 0)},
+		{"the upgrade is finished, and a node is killed during the migration", func() error {
+			return c.underLoad(ctx, 1, func(n *cluster.Node) error {
+				if err := finish(); err != nil {
+					return err
+				}
+				return c.killDuringMigration(ctx, n)
+			})
+		}},
+		{"the stores are intact, and the old version refuses them without a change",
+			func() error { return c.checkOldBinaryRefuses(ctx, s.binary) }},
+	} {
+		if !s.runStep(step.name, step.run) {
 			return
 		}
 	}
-	s.runStep("each node took a snapshot before, and status has its version",
-		func() error { return checkUpgraded(ctx, c.Cluster) })
-	s.runStep("granary upgrade finish; the old program starts only if the feature level stays",
-		func() error { return c.finishUpgrade(ctx, opts.Binary) })
 }
 
-// restartWithBinary restarts a node with the given binary, following the documented upgrade procedure. It
-// writes and reads objects before, during and after the restart.
+// underLoad calls disturb with a node, while a client writes and reads objects through the next node. No request may
+// fail, and each object must be readable through the disturbed node afterwards.
+func (c *populatedCluster) underLoad(ctx context.Context, node int, disturb func(*cluster.Node) error) error {
+	clients, err := allClients(c.Cluster)
+	if err != nil {
+		return err
+	}
+	client, bucket := clients[(node+1)%len(clients)], fmt.Sprint("load", len(c.objects))
+	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { done <- disturb(c.Nodes[node]) }()
+
+	var written []content.Content
+	for tick := time.Tick(100 * time.Millisecond); err == nil && len(done) == 0; <-tick {
+		v := content.Content{ID: uint64(len(written)), Size: []int64{100, 50_000}[len(written)%2]}
+		_, err = client.PutObject(ctx, bucket, fmt.Sprint(v.ID), v.Reader(), v.Size, "", "", minio.PutObjectOptions{})
+		if written = append(written, v); err == nil {
+			err = expectObject(ctx, client, bucket, fmt.Sprint(v.ID), v)
+		}
+	}
+	err = errors.Join(err, <-done)
+	for i := 0; i < len(written) && err == nil; i++ {
+		err = expectObject(ctx, clients[node], bucket, fmt.Sprint(i), written[i])
+	}
+	return err
+}
+
+// restartWithBinary restarts a node with the given binary, following the documented upgrade procedure. The
+// binary first checks the directory, which fails if that holds any key or field that the binary does not know.
 func (c *populatedCluster) restartWithBinary(ctx context.Context, n *cluster.Node, binary string) error {
-	err := errors.Join(c.writeAndVerify(ctx), awaitOutput(ctx, n, "", "node", "ok-to-stop", "--wait", "1m"),
-		n.Stop(ctx), c.writeAndVerify(ctx))
+	err := errors.Join(awaitOutput(ctx, n, "", "node", "ok-to-stop", "--wait", "1m"), n.Stop(ctx))
 	if err != nil {
 		return err
 	}
 	n.SetBinary(binary)
+	if err := checkDataDir(ctx, n); err != nil {
+		return err
+	}
 	if _, err := n.Restart(ctx); err != nil {
 		return err
 	}
@@ -101,26 +175,6 @@ func checkUpgraded(ctx context.Context, c *cluster.Cluster) error {
 		}
 	}
 	return err
-}
-
-// finishUpgrade runs granary upgrade finish, and checks that the old binary starts on another node only if
-// the feature level is unchanged.
-func (c *populatedCluster) finishUpgrade(ctx context.Context, old string) error {
-	var level struct{ From, To int }
-	if err := runJSONCommand(ctx, c.Nodes[0], &level, "upgrade", "finish"); err != nil {
-		return err
-	}
-	n := c.Nodes[1]
-	err := c.restartWithBinary(ctx, n, old)
-	if level.From == level.To {
-		return err
-	}
-	if n.Running() || !strings.Contains(n.LogTail(1), "version") {
-		return errors.Join(err, fmt.Errorf("feature level %d was not refused:\n%s", level.To, n.LogTail(5)))
-	}
-	n.SetBinary(c.Nodes[0].Binary())
-	_, err = n.Restart(ctx)
-	return errors.Join(err, c.writeAndVerify(ctx))
 }
 
 func runJSONCommand(ctx context.Context, n *cluster.Node, out any, args ...string) error {

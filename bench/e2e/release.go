@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -23,24 +24,45 @@ func runGit(ctx context.Context, args ...string) (string, error) {
 // sourcePaths lists the files and directories from which the granary binary is built.
 var sourcePaths = []string{"core", "prod", "go.mod", "go.sum"}
 
-// previousCommit returns the commit that precedes the working tree: HEAD if the program's sources have
-// uncommitted changes, and otherwise HEAD's parent.
-func previousCommit(ctx context.Context) (string, error) {
-	changes, err := runGit(ctx, append([]string{"status", "--porcelain", "--"}, sourcePaths...)...)
+// releasesFile has a line with the version and the commit of each release, oldest first.
+const releasesFile = "prod/package/releases.txt"
+
+type release struct{ version, commit string }
+
+// releasesToUpgradeFrom returns the oldest release and the newest one, which may be the same.
+func releasesToUpgradeFrom() ([]release, error) {
+	text, err := os.ReadFile(releasesFile)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	name := "HEAD^"
-	if changes != "" {
-		name = "HEAD"
+	var all []release
+	for line := range strings.Lines(string(text)) {
+		switch fields := strings.Fields(line); {
+		case len(fields) == 0 || strings.HasPrefix(line, "#"):
+		case len(fields) == 2:
+			all = append(all, release{fields[0], fields[1]})
+		default:
+			return nil, fmt.Errorf("%s: %q: want VERSION COMMIT", releasesFile, line)
+		}
 	}
-	commit, err := runGit(ctx, "rev-parse", "--short", "--verify", name)
-	return strings.TrimSpace(commit), err
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%s lists no release", releasesFile)
+	}
+	return slices.Compact([]release{all[0], all[len(all)-1]}), nil
 }
 
 // buildCommit builds the granary binary of a commit in a directory. It overlays the commit's files on the
 // source tree (go build -overlay), so that unchanged packages come from the build cache.
 func buildCommit(ctx context.Context, commit, folder string) (binary string, err error) {
+	if _, err := runGit(ctx, "cat-file", "-e", commit+"^{commit}"); err != nil {
+		return "", fmt.Errorf("%w; in a shallow clone, run git fetch --unshallow", err)
+	}
+	// The module may have been renamed since the commit.
+	goMod, err := runGit(ctx, "show", commit+":go.mod")
+	if err != nil {
+		return "", err
+	}
+	module, _, _ := strings.Cut(strings.TrimPrefix(goMod, "module "), "\n")
 	replace, err := extractChangedFiles(ctx, commit, folder)
 	if err != nil {
 		return "", err
@@ -51,7 +73,7 @@ func buildCommit(ctx context.Context, commit, folder string) (binary string, err
 		return "", err
 	}
 	out, err := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-overlay", overlay, "-ldflags",
-		"-s -X granary/prod/cli.version="+commit, "-o", binary, "./prod/cmd/granary").CombinedOutput()
+		"-s -X "+module+"/prod/cli.version="+commit, "-o", binary, "./prod/cmd/granary").CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}
