@@ -1,9 +1,6 @@
 package mail
 
-import (
-	"errors"
-	"fmt"
-)
+import "fmt"
 
 // accountFormat determines the encodings that may be written to a user's bucket. It takes the place of the
 // cluster's feature level, which a server outside the cluster cannot see. See "Formats" in DESIGN.md.
@@ -16,17 +13,14 @@ const (
 	formatMax = formatInitial
 )
 
-// ErrFormat means that this version can neither read nor write an account. Deliveries fail temporarily.
-var ErrFormat = errors.New("unsupported mail format")
-
 // decodeProfile decodes a stored profile. A nil value decodes to the zero profile.
 //
-// Errors: ErrFormat, ErrDamaged.
+// Errors: ErrUnsupported, ErrDamaged.
 func decodeProfile(value []byte) (profile, error) {
 	p, err := decodeUnencrypted[profile](value, kindProfile)
 	if err == nil && value != nil && (p.Format < formatInitial || p.Format > formatMax) {
 		return profile{}, fmt.Errorf("%w: the account has format %d, but this version supports %d to %d: use the "+
-			"version of granary that wrote it", ErrFormat, p.Format, formatInitial, formatMax)
+			"version of granary that wrote it", ErrUnsupported, p.Format, formatInitial, formatMax)
 	}
 	return p, err
 }

@@ -23,7 +23,7 @@ func TestLaterFormatStopsEveryWriter(t *testing.T) {
 			check(s.deliver(store, "before"))
 		}
 		inbox := s.open(sessions[1], "INBOX")
-		s.refused("raising the format", s.login(2).RaiseFormat(s.ctx), mail.ErrFormat)
+		s.refused("raising the format", s.login(2).RaiseFormat(s.ctx), mail.ErrUnsupported)
 		s.sleep(61 * time.Second)
 
 		contents := func() []any {
@@ -36,18 +36,18 @@ func TestLaterFormatStopsEveryWriter(t *testing.T) {
 		before := contents()
 		for i, a := range sessions {
 			_, err := stores[i].Login(s.ctx, world.MailAddress, world.MailPassword)
-			s.refused("login", err, mail.ErrFormat)
+			s.refused("login", err, mail.ErrUnsupported)
 			code, _ := mail.SMTPReply(s.deliver(stores[i], "after"))
 			s.want("delivery", code, 451)
 			_, _, err = a.Append(s.ctx, "INBOX", mail.MessageToAppend{Bytes: []byte("after")})
-			s.refused("append", err, mail.ErrFormat)
+			s.refused("append", err, mail.ErrUnsupported)
 			_, _, err = a.Usage(s.ctx)
-			s.refused("usage", err, mail.ErrFormat)
-			s.refused("subscription", a.Subscribe(s.ctx, "INBOX", false), mail.ErrFormat)
-			s.refused("password", a.SetPassword(s.ctx, "phone", "a long password"), mail.ErrFormat)
+			s.refused("usage", err, mail.ErrUnsupported)
+			s.refused("subscription", a.Subscribe(s.ctx, "INBOX", false), mail.ErrUnsupported)
+			s.refused("password", a.SetPassword(s.ctx, "phone", "a long password"), mail.ErrUnsupported)
 		}
-		s.refused("checkpoint", inbox.Checkpoint(s.ctx), mail.ErrFormat)
-		s.refused("quota", stores[0].SetQuota(s.ctx, world.MailAddress, 1), mail.ErrFormat)
+		s.refused("checkpoint", inbox.Checkpoint(s.ctx), mail.ErrUnsupported)
+		s.refused("quota", stores[0].SetQuota(s.ctx, world.MailAddress, 1), mail.ErrUnsupported)
 		s.want("contents", contents(), before)
 	})
 }
