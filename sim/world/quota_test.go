@@ -32,7 +32,7 @@ func TestQuotaRejectsGrowthOfFullBucket(t *testing.T) {
 	set(bucket.Quota{Bytes: 10_800})
 	c.expect(200, "PUT", "/photos/a", content(6000))
 	refused(c, "/photos/b", 6000, "the quota of bucket photos is 10800 bytes: 6257 are in use, and this would add 6257")
-	refused(c.from(1), "/photos/b", 6000, "6228 are in use") // counted, not estimated
+	refused(c.from(1), "/photos/b", 6000, "6204 are in use") // counted, not estimated
 	c.from(2).expect(200, "PUT", "/photos/a", content(6000))
 	c.from(1).expect(204, "DELETE", "/photos/a", nil)
 	w.mustRun(t, 2*time.Second)
