@@ -51,10 +51,14 @@ func (d *Daemon) startDiskSnapshots() {
 		func(ctx context.Context) error { return s.update(ctx, false) })
 }
 
-// isOnOtherDevice reports whether two paths exist on different file systems.
-func isOnOtherDevice(a, b string) bool {
-	var x, y syscall.Stat_t
-	return syscall.Stat(a, &x) == nil && syscall.Stat(b, &y) == nil && x.Dev != y.Dev
+// isOnSameDevice reports whether two paths are on one file system.
+func isOnSameDevice(a, b string) (bool, error) {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	if err := errors.Join(errA, errB); err != nil {
+		return false, err
+	}
+	return x.Sys().(*syscall.Stat_t).Dev == y.Sys().(*syscall.Stat_t).Dev, nil
 }
 
 // reconcileDisks returns the places that may hold the snapshot, even if it also returns an error. It refreshes the
@@ -63,13 +67,17 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 	cluster := s.node.Cluster().Status().ID
 	s.owner = fmt.Sprintf("cluster %x\nnode %s\n", cluster, s.env.Self())
 	for _, disk := range s.disk.MemberDisks() {
+		// Ask about a file in the data directory, because an empty mount point is on another file system.
+		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
 		switch place := diskSnapshot(disk.Name); {
 		case disk.Failed != nil:
 		case !s.opts.Config.Metadata.DiskSnapshot:
 			err = errors.Join(err, place.remove())
 		case place.isForeign(s.owner):
 			err = errors.Join(err, place.foreignError())
-		case disk.Weight == 0 || !isOnOtherDevice(disk.Name, s.dir.path):
+		case statErr != nil: // the metadata's device may have failed, which is when the snapshot is needed
+			err = errors.Join(err, statErr)
+		case disk.Weight == 0 || sameDevice:
 			err = errors.Join(err, place.remove())
 		case len(cluster) > 0:
 			if places = append(places, place); place.exists() {

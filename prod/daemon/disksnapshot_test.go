@@ -197,3 +197,17 @@ func TestDiskSnapshotSurvivesEmptyDataDir(t *testing.T) {
 		}
 	})
 }
+
+// A node whose data directory becomes inaccessible while it runs keeps the snapshot (rule 9).
+func TestDiskSnapshotSurvivesFailingDataDir(t *testing.T) {
+	onSmallDisk(t, func(mount string) {
+		opts, place := diskSnapshotOptions(t, mount)
+		d := start(t, opts)
+		mustSucceed(t, updateDiskSnapshot(t, d, true), os.Rename(d.dir.path, d.dir.path+".gone"))
+		err := updateDiskSnapshot(t, d, false)
+		if mustSucceed(t, os.Rename(d.dir.path+".gone", d.dir.path)); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("an update without the data directory: %v", err)
+		}
+		expectIntactSnapshot(t, d, place)
+	})
+}
