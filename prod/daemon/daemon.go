@@ -150,6 +150,9 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
 	}
+	if err := checkBlockDirAdoption(c.Data); err != nil {
+		return err
+	}
 	if d.dir, err = openDataDir(c.Data.Dir, kind); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -137,6 +138,22 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		err = writeDurable(f.filePath(diskName), disk.ID().String()+"\n")
 	}
 	return b, err
+}
+
+// checkBlockDirAdoption keeps a new node from adopting a data.block_dir that contains blocks, which its scrub would
+// delete. An operator who wants a node to rejoin with its blocks provides the node's old key. The check must therefore
+// precede the creation of a key, or the next attempt to start would pass it.
+func checkBlockDirAdoption(c config.Data) error {
+	_, err := os.Lstat(filepath.Join(c.Dir, keyName))
+	if c.BlockDir == "" || !errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if used, err := diskfs.HasBlocks(c.BlockDir); !used {
+		return err
+	}
+	return fmt.Errorf("data.block_dir: %w: %s contains blocks, but the data directory %s has no %s: check that it is "+
+		"mounted, or see \"Lost data directory\" in docs/how-to/recover.md", diskfs.ErrWrongDisk, c.BlockDir, c.Dir,
+		keyName)
 }
 
 func (f *dataDir) errDisksUnlisted(known []knownDisk) error {

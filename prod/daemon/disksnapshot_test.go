@@ -11,6 +11,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/prod/bolt"
+	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 )
 
@@ -210,4 +211,22 @@ func TestDiskSnapshotSurvivesFailingDataDir(t *testing.T) {
 		}
 		expectIntactSnapshot(t, d, place)
 	})
+}
+
+// Even without a snapshot, an empty data directory takes over existing blocks only if it is given a node's key.
+func TestNewNodeRefusesUsedBlockDir(t *testing.T) {
+	opts := options(filepath.Join(t.TempDir(), "data"))
+	opts.Config.Data.BlockDir, opts.Config.Metadata.DiskSnapshot = t.TempDir(), false
+	d := start(t, opts)
+	mustSucceed(t, d.disk.Write(t.Context(), block.Hash{255}, []byte("content")), d.StopWithShortTimeout())
+
+	opts.Config.Data.Dir = t.TempDir()
+	for attempt := range 2 {
+		if _, err := Start(t.Context(), opts); !errors.Is(err, diskfs.ErrWrongDisk) {
+			t.Fatalf("attempt %d: %v", attempt, err)
+		}
+	}
+	mustSucceed(t, os.Rename(d.dir.filePath(keyName), filepath.Join(opts.Config.Data.Dir, keyName)))
+	_, err := start(t, opts).disk.Read(t.Context(), block.Hash{255}, nil)
+	mustSucceed(t, err)
 }

@@ -281,3 +281,15 @@ func (d *Disk) writeMarker() error {
 	d.env.Info("initialized a new disk", "root", d.opts.Root, "disk", m.id.String())
 	return nil
 }
+
+// HasBlocks reports whether a directory, which need not exist, contains a block. It modifies nothing.
+func HasBlocks(root string) (bool, error) {
+	d := &Disk{opts: Options{Root: root}}
+	for shard := range blockDirs {
+		found, err := listBlockDir(d.blockDir(block.Hash{byte(shard)}), byte(shard))
+		if len(found) > 0 || err != nil && !errors.Is(err, os.ErrNotExist) {
+			return len(found) > 0, err
+		}
+	}
+	return false, nil
+}
