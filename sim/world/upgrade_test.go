@@ -85,7 +85,7 @@ func TestRollingUpgrade(t *testing.T) {
 		m.install(order[3], oldProgram)
 		if err := w.Do(time.Minute, func(ctx context.Context) error {
 			return w.joinVia(ctx, last, w.Machines[first], w.initialRole(last))
-		}); !errors.Is(err, membership.ErrOldVersion) {
+		}); !errors.Is(err, membership.ErrOldVersion) || errors.Is(err, membership.ErrInviterUnreachable) {
 			t.Errorf("seed %d: the old program joins: %v", seed, err)
 		}
 	}

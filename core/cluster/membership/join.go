@@ -303,7 +303,8 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 			t.Addr, err)
 	}
 	unanswered := errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded)
-	if errors.Is(err, rpc.ErrUnsent) && unanswered {
+	incompatible := errors.Is(err, rpc.ErrVersion) || errors.Is(err, ErrOldVersion) // these fail the handshake
+	if errors.Is(err, rpc.ErrUnsent) && unanswered && !incompatible {
 		return fmt.Errorf("%w (join through %s: %w)", ErrInviterUnreachable, t.Addr, err)
 	}
 	if err != nil {
