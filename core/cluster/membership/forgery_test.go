@@ -123,6 +123,8 @@ func (f *forger) leaf(t *testing.T, of reflect.Type, v any, path string) any {
 		lies = []any{"forged", "", strings.Repeat("x", 100_000)}
 	case reflect.Uint8:
 		lies = []any{uint64(math.MaxUint8), uint64(0)}
+	case reflect.Uint16:
+		lies = []any{uint64(math.MaxUint16), uint64(0)}
 	case reflect.Uint32:
 		lies = []any{uint64(math.MaxUint32), uint64(0)}
 	case reflect.Uint64:
@@ -565,7 +567,7 @@ func TestCheckRecordKnowsAllRecords(t *testing.T) {
 	w := newLied(t, 70)
 	w.token(w.honest[0])
 	w.end()
-	guard := []byte("/guard") // of package migration
+	guard := []byte("/migration-guard") // of package migration
 	w.honest[0].c.store.View(func(r kv.Reader) error {
 		r.Ascend([]byte("\x01cluster/"), []byte("\x01cluster0"), func(key, value []byte) bool {
 			known, err := CheckRecord(key, value)
