@@ -32,7 +32,7 @@ const (
 )
 
 // nodeSettings shortens the delays that would otherwise keep a node from reaching its steady state for days.
-var nodeSettings = []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m", "GRANARY_METADATA_SNAPSHOT_INTERVAL=5m"}
+var nodeSettings = []string{"GRANARY_GC_MAX_REQUEST_DURATION=1m", "GRANARY_METADATA_SNAPSHOT_EVERY=5m"}
 
 // Main runs the soak subcommand.
 func Main(ctx context.Context, h *harness.Harness) (err error) {

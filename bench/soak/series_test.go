@@ -18,7 +18,8 @@ func TestGrowthCheck(t *testing.T) {
 		var s timeSeries
 		for minute := range 60 {
 			at := time.Duration(minute) * time.Minute
-			s = append(s, sample{at, "descriptors", "a", 50}, sample{at, "descriptors", "b", float64(test.usage(minute))})
+			s = append(s, sample{at, "descriptors", "a", 50},
+				sample{at, "descriptors", "b", float64(test.usage(minute))})
 		}
 		if _, err := s.checkGrowth(time.Hour); (err != nil) != test.leaks {
 			t.Errorf("%s: got the error %v, want a leak: %t", test.name, err, test.leaks)
