@@ -55,7 +55,7 @@ const (
 "partitions":0}],
 "erasure_coding":{"code":"2+1","durability":"any zone may be lost","trim_blocks":3,"trim_bytes":3000000,
 "trim_waiting":"waiting for beta"},
-"warnings":["something burns"]}`
+"warnings":[{"kind":"example","text":"something burns"}]}`
 	aloneJSON = `{"version":"v1","dev":true,"ready":true,"node":{"id":"aaaabbbbcccc","name":"alpha",
 "uptime_seconds":1},
 "s3":{"endpoint":"http://127.0.0.1:3900","region":"us-east-1"},"storage":{"metadata_bytes":0,
