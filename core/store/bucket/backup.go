@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"granary/core/lib/codec"
-	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/identity"
 	"granary/core/store/table/replica"
@@ -105,7 +104,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 // timestamp.
 func (b bucketRow) restoreInto(delta *bucketRow, stamp hlc.Stamp) {
 	for key, g := range b.Grants.All() {
-		delta.Grants = delta.Grants.JoinKey(key, crdt.LWW[uint8]{Stamp: stamp, Value: g.Value})
+		delta.Grants = delta.Grants.JoinKey(key, grantEntry{Stamp: stamp, Value: g.Value})
 	}
 	for _, s := range plainSettings {
 		s.restore(delta, &b, stamp)

@@ -6,9 +6,11 @@ import (
 	"slices"
 
 	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/table/replica"
 )
 
 // keyCleanupConcurrency is the number of buckets from which a deleted key's permissions are removed in
@@ -50,11 +52,30 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.Ke
 		}
 	}
 	delta := bucketRow{Incarnation: row.Incarnation}
-	if _, ok := b.Grant(id); ok {
-		delta.Grants = delta.Grants.JoinKey(id, crdt.LWW[uint8]{Stamp: stamp})
+	if g, _ := row.Grants.Get(id); g.Value != 0 {
+		delta.Grants = delta.Grants.JoinKey(id, grantEntry{Stamp: stamp, KeyBorn: g.KeyBorn})
 	}
 	if p != b.Policy {
 		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}
 	}
 	return global.Write(ctx, s.global, s.rows.buckets, name, delta)
+}
+
+// grantBirthHooks returns the hooks that drop the grants of collected keys. Without them, a bucket's row would grow
+// with every key that ever had access to it.
+func grantBirthHooks() replica.BirthHooks[bucketRow] {
+	return replica.BirthHooks[bucketRow]{
+		Births: func(b bucketRow) (all []replica.Birth) {
+			for _, g := range b.Grants.All() {
+				all = append(all, replica.Birth{At: g.KeyBorn, Role: replica.BirthOfReferent})
+			}
+			return all
+		},
+		DropReferences: func(b bucketRow, isCollected func(hlc.Stamp) bool) bucketRow {
+			b.Grants = b.Grants.FilterMap(func(_ identity.KeyID, g grantEntry) (grantEntry, bool) {
+				return g, !isCollected(g.KeyBorn)
+			})
+			return b
+		},
+	}
 }

@@ -205,10 +205,11 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 }
 
 // Start starts the background work: publishing bucket names whose coordinator failed before doing so,
-// releasing write locks left by interrupted deletions, and aborting running requests that are no longer
-// authorized.
+// releasing write locks left by interrupted deletions, deleting expired share links, and aborting running
+// requests that are no longer authorized.
 func (s *Store) Start() {
 	s.group.Keep("check running requests", s.abortRevokedRequests)
+	s.group.Keep("delete expired links", s.deleteExpiredLinksDaily)
 	s.group.Keep("sweep names", func(ctx context.Context) error {
 		for {
 			if s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/sweep"), sweepInterval)) != nil {

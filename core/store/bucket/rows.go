@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"granary/core/lib/codec"
@@ -39,12 +40,28 @@ const (
 	grantOwner = uint8(policy.Owner)
 )
 
+// grantEntry is the latest change of one key's grant on a bucket.
+type grantEntry struct {
+	Stamp hlc.Stamp `cbor:"1,keyasint"`
+	Value uint8     `cbor:"2,keyasint,omitempty"` // permission bits; none after a revocation
+	// KeyBorn is the birth timestamp of the key, with which the entry is collected. If it is zero, the entry stays.
+	KeyBorn hlc.Stamp `cbor:"3,keyasint,omitempty"`
+}
+
+// Join implements crdt.Lattice. The last writer wins.
+func (g grantEntry) Join(o grantEntry) grantEntry {
+	if cmp.Or(cmp.Compare(g.Stamp, o.Stamp), cmp.Compare(g.Value, o.Value), cmp.Compare(g.KeyBorn, o.KeyBorn)) < 0 {
+		return o
+	}
+	return g
+}
+
 // bucketRow is a row of the bucket table. Its sort key is the bucket name. Grants and settings belong to the
 // latest incarnation and are discarded with it, regardless of their timestamps.
 type bucketRow struct {
-	Incarnation crdt.LWW[bucketIncarnation]               `cbor:"1,keyasint"`
-	Grants      crdt.Map[identity.KeyID, crdt.LWW[uint8]] `cbor:"2,keyasint"`
-	CORS        crdt.LWW[cors.Rules]                      `cbor:"3,keyasint,omitzero"`
+	Incarnation crdt.LWW[bucketIncarnation]          `cbor:"1,keyasint"`
+	Grants      crdt.Map[identity.KeyID, grantEntry] `cbor:"2,keyasint"`
+	CORS        crdt.LWW[cors.Rules]                 `cbor:"3,keyasint,omitzero"`
 	// Consistency is the default consistency level of requests.
 	Consistency crdt.LWW[table.Consistency] `cbor:"4,keyasint,omitzero"`
 	// Policy is the bucket policy's original JSON document, or empty.
@@ -163,7 +180,8 @@ func RegisterTables(r *replica.Registry) *Tables {
 		identities: identity.RegisterTables(r),
 		buckets: replica.Register(r, replica.TableDef[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
-			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp, TxHooks: indexHooks()}),
+			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp, TxHooks: indexHooks(),
+			BirthHooks: grantBirthHooks()}),
 		writeLocks: replica.Register(r, replica.TableDef[writeLockRow]{ID: replica.WriteLock, Name: "write lock",
 			Kind: kindWriteLock, Version: 1,
 			PKLen: 1, Global: true, Join: writeLockRow.Join, TxHooks: t.writeLockHooks()}),

@@ -38,7 +38,7 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "grants") {
 		key := identity.KeyID(rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key"))
-		row.Grants = row.Grants.JoinKey(key, crdt.LWW[uint8]{Stamp: drawStamp(t),
+		row.Grants = row.Grants.JoinKey(key, grantEntry{Stamp: drawStamp(t), KeyBorn: drawStamp(t),
 			Value: uint8(rapid.IntRange(0, 7).Draw(t, "bits"))})
 	}
 	if rapid.Bool().Draw(t, "rules") {

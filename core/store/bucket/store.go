@@ -9,7 +9,6 @@ import (
 
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
-	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/cors"
@@ -176,8 +175,8 @@ func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (
 	return b, err
 }
 
-func fullGrant(stamp hlc.Stamp) crdt.LWW[uint8] {
-	return crdt.LWW[uint8]{Stamp: stamp, Value: grantRead | grantWrite | grantOwner}
+func fullGrant(stamp hlc.Stamp) grantEntry {
+	return grantEntry{Stamp: stamp, Value: grantRead | grantWrite | grantOwner}
 }
 
 // Delete deletes an empty bucket and aborts its multipart uploads. It locks the bucket against writes before
@@ -247,7 +246,7 @@ func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
 
 // ChangeGrant applies change to an access key's grant on a bucket, as read from a quorum, and returns the
 // updated bucket. A grant without permissions is removed. Concurrent updates for the same key are resolved by
-// last writer wins. Cost: two round trips.
+// last writer wins. Cost: up to three round trips.
 func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*Grant)) (Bucket, error) {
 	row, stamp, err := s.readBucketForChange(ctx, name)
 	if err != nil {
@@ -256,8 +255,16 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID
 	b, _ := row.toBucket(name, s.policies)
 	g, _ := b.Grant(key)
 	change(&g)
-	delta := bucketRow{Incarnation: row.Incarnation, Grants: crdt.Map[identity.KeyID, crdt.LWW[uint8]]{}.JoinKey(key,
-		crdt.LWW[uint8]{Stamp: stamp, Value: g.permissionBits()})}
+
+	// An entry without a birth, such as the owner's, must not get one. No range tombstone would cover its older copies.
+	entry := grantEntry{Stamp: stamp, Value: g.permissionBits()}
+	if old, exists := row.Grants.Get(key); !exists || old.KeyBorn != 0 {
+		if entry.KeyBorn, err = s.BirthOf(ctx, key); err != nil {
+			return Bucket{}, err
+		}
+	}
+	delta := bucketRow{Incarnation: row.Incarnation}
+	delta.Grants = delta.Grants.JoinKey(key, entry)
 	if err := global.Write(ctx, s.global, s.rows.buckets, name, delta); err != nil {
 		return Bucket{}, err
 	}

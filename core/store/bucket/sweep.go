@@ -91,3 +91,15 @@ func (s *Store) isPublished(name string) (bool, error) {
 	known, err := global.ReadLocal(s.global, s.rows.buckets, name)
 	return err == nil && known.Incarnation.Stamp >= accepted.Stamp, err
 }
+
+// deleteExpiredLinksDaily deletes old share links until the node stops. The first pass comes early, for the sake of
+// nodes that never run for a whole day.
+func (s *Store) deleteExpiredLinksDaily(ctx context.Context) error {
+	for wait := time.Hour; s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/links"), wait)) == nil; {
+		wait = fullSweepInterval
+		if err := s.DeleteExpiredLinks(ctx); err != nil && ctx.Err() == nil {
+			s.env.Warn("failed to delete expired share links", "err", err)
+		}
+	}
+	return nil
+}

@@ -165,7 +165,7 @@ func (s *Store) restoreSignIn(ctx context.Context, id KeyID, record signInRecord
 		if err != nil || !group.State.Value.Live {
 			return cmp.Or(err, errMissing(claimed.Group))
 		}
-		record.Groups[i].Reference = reference{group.Generation}
+		record.Groups[i].Reference = group.reference()
 	}
 	row.Claimed = row.Claimed.Set(stamp, record)
 	return global.Write(ctx, s.global, s.rows.keys, string(id), row)

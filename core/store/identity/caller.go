@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
 	"granary/core/s3/policy"
 	"granary/core/store/global"
 	"granary/core/store/table"
@@ -141,7 +142,7 @@ func readMissingRow[T any](r *resolver, t replica.Table[T], fetch, sort string) 
 }
 
 func (r *resolver) refresh(c *Caller) (*Caller, error) {
-	row, err := r.readLocal(c.Key.ID)
+	row, err := r.readLocal(c.Key.ID, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -250,18 +251,20 @@ func (r *resolver) addGroups(c *Caller, principal keyRow) error {
 	return nil
 }
 
-func (r *resolver) readLocal(id KeyID) (keyRow, error) {
-	row, err := r.s.keys.ReadLocal(r.s.global, r.s.rows.keys, string(id))
-	if at := slices.IndexFunc(r.known, func(k namedRow) bool { return k.id == id }); at >= 0 {
-		row = row.Join(r.known[at].keyRow)
+// readLocal joins the result of Store.readLocalKey with the row as it was read earlier.
+func (r *resolver) readLocal(id KeyID, born hlc.Stamp) (keyRow, error) {
+	at := slices.IndexFunc(r.known, func(k namedRow) bool { return k.id == id })
+	if at < 0 {
+		return r.s.readLocalKey(id, born)
 	}
-	return row, err
+	row, err := r.s.readLocalKey(id, r.known[at].Born)
+	return row.Join(r.known[at].keyRow), err
 }
 
 // follow returns the target of a reference. The row is empty if the target was deleted. A target that has not
 // reached this node yet is read from a quorum, and never skipped, because its policy may deny the request.
 func (r *resolver) follow(id KeyID, ref reference) (namedRow, error) {
-	row, err := r.readLocal(id)
+	row, err := r.readLocal(id, ref.Born)
 	if err == nil && row.precedes(ref) && r.ctx != nil {
 		row, err = readMissingRow(r, r.s.rows.keys, "key", string(id))
 		if err == nil && row.precedes(ref) {

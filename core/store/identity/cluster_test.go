@@ -25,6 +25,11 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50
 	o.Sched.Mutants = slices.DeleteFunc(mutants, func(name string) bool { return name == "" })
+	return formTestCluster(t, o)
+}
+
+func formTestCluster(t *testing.T, o world.Options) *testCluster {
+	t.Helper()
 	w, err := world.New(o)
 	if err != nil {
 		t.Fatal(err)

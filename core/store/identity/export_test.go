@@ -2,11 +2,44 @@ package identity
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
+	"granary/core/store/global"
+	"granary/core/store/table/replica"
 )
 
 // StampKey writes an access key as a member whose clock is ahead would.
 func (s *Store) StampKey(ctx context.Context, k Key, ahead time.Duration) error {
 	_, err := s.writeKey(ctx, k, keyRow{}, s.clock.Wall().Add(ahead))
+	return err
+}
+
+// DelayRotation reads a key now, and returns a function that writes it with a new secret and a current timestamp.
+func (s *Store) DelayRotation(id KeyID) func(context.Context) error {
+	row, errRead := global.ReadLocal(s.global, s.rows.keys, string(id))
+	return func(ctx context.Context) error {
+		k, _ := row.toKey(id)
+		k.Secret = NewSecret(s.env)
+		_, err := s.writeKey(ctx, k, row, s.clock.Wall())
+		return errors.Join(errRead, err)
+	}
+}
+
+// DeleteLocally is a DeleteKey that is interrupted once this node has the tombstone.
+func (s *Store) DeleteLocally(ctx context.Context, id KeyID) error {
+	row, errRead := global.ReadLocal(s.global, s.rows.keys, string(id))
+	row = keyRow{Generation: row.Generation + 1, Born: row.Born}
+	row.State.Stamp = s.clock.Wall()
+	encoded, err := s.rows.keys.EncodeRow([]byte(id), row)
+	return errors.Join(errRead, err, s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{encoded}))
+}
+
+// ConfirmBirth asks this node to confirm a range tombstone for one birth.
+func (s *Store) ConfirmBirth(ctx context.Context, born hlc.Stamp) error {
+	ranges := []replica.BirthRange{{First: born, Last: born}}
+	_, err := s.tables.ConfirmRanges(ctx, ranges, func(kv.Reader) error { return nil })
 	return err
 }

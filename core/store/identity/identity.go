@@ -225,14 +225,15 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 		if !group.State.Value.Live {
 			return row, errMissing(id)
 		}
-		row.Groups = row.Groups.JoinKey(id, crdt.LWW[*reference]{Stamp: stamp, Value: &reference{group.Generation}})
+		ref := group.reference()
+		row.Groups = row.Groups.JoinKey(id, crdt.LWW[*reference]{Stamp: stamp, Value: &ref})
 	}
 	return s.applyTrust(ctx, row, k, stamp)
 }
 
 // isDeleted reports whether this node knows that the target of a reference was deleted.
 func (s *Store) isDeleted(id KeyID, ref reference) bool {
-	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
+	row, err := s.readLocalKey(id, ref.Born)
 	return err == nil && row.Generation > ref.Generation
 }
 
@@ -368,5 +369,5 @@ func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
 		err = fmt.Errorf("%w: %s has %d access keys and share links; delete one first", ErrTooMany,
 			parent.Describe(), len(children))
 	}
-	return reference{row.Generation}, err
+	return row.reference(), err
 }

@@ -117,13 +117,14 @@ type keyState struct {
 // reference binds the ID of a parent or group to one incarnation of that row, so that a later row with the same
 // name inherits nothing, even if the deletion of the first was interrupted.
 type reference struct {
-	Generation uint64 `cbor:"1,keyasint,omitempty"`
+	Generation uint64    `cbor:"1,keyasint,omitempty"`
+	Born       hlc.Stamp `cbor:"2,keyasint,omitempty"`
 }
 
 // keyRow is a row of the access key table. Its sort key is the key ID.
 type keyRow struct {
 	State crdt.LWW[keyState] `cbor:"1,keyasint"`
-	// Generation counts the deletions of the key. Every other update keeps the generation that it read, and
+	// Generation grows with each deletion. Every other update keeps the generation that it read, and
 	// so loses against a concurrent deletion regardless of timestamps.
 	Generation uint64 `cbor:"2,keyasint,omitempty"`
 
@@ -142,6 +143,9 @@ type keyRow struct {
 	// SecretRevoked is the timestamp of the latest State whose secret was replaced without an overlap. A concurrent
 	// rotation with an overlap cannot keep that secret valid.
 	SecretRevoked hlc.Stamp `cbor:"11,keyasint,omitempty"`
+	// Born is the birth timestamp of a row with a generated ID, and of its tombstone; see replica.BirthHooks.
+	// It is zero in all other rows, whose tombstones are kept.
+	Born hlc.Stamp `cbor:"12,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -155,7 +159,8 @@ func (k keyRow) Join(o keyRow) keyRow {
 	return keyRow{State: k.State.Join(o.State), Generation: k.Generation, Policy: k.Policy.Join(o.Policy),
 		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
 		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
-		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked)}
+		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
+		Born: max(k.Born, o.Born)}
 }
 
 // MaxStamp implements global.TimestampedRow.
@@ -263,7 +268,7 @@ func (s *Store) lookUpKeyRow(ctx context.Context, id KeyID, offline bool) (keyRo
 	if offline {
 		return keyRow{}, fmt.Errorf("key %q: %w", id, table.ErrOffline)
 	}
-	row, err = global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	row, err = s.readQuorumKey(ctx, id)
 	if err == nil && !row.State.Value.Live {
 		return keyRow{}, errMissing(id)
 	}
@@ -285,7 +290,8 @@ func NewSecret(env rt.Env) string { return base64.RawURLEncoding.EncodeToString(
 // Errors: ErrInvalidKey, also if the key exists with another Parent, Limit or Share; ErrKeyExists if k is a copy of the
 // key from before a rotation; those of CreateIdentity.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
-	if k.ID == "" {
+	generated := k.ID == ""
+	if generated {
 		prefix := "GK"
 		if k.Share != nil {
 			prefix = "GL"
@@ -304,6 +310,9 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		return k, err
 	}
 	if old, exists := row.toKey(k.ID); !exists {
+		if !generated {
+			row.Generation, row.Born = max(row.Generation, generationImported), 0
+		}
 		if row, err = s.applyAttributes(ctx, row, k, stamp); err == nil && k.Parent != "" {
 			row.State.Value.ParentReference, err = s.attachToParent(ctx, k)
 		}
@@ -318,7 +327,15 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
-	return s.writeKey(ctx, k, row, stamp)
+	if !generated {
+		return s.writeKey(ctx, k, row, stamp)
+	}
+	err = s.tables.CreateWithBirth(ctx, func(born hlc.Stamp) (err error) {
+		row.Born = born
+		k, err = s.writeKey(ctx, k, row, stamp)
+		return err
+	})
+	return k, err
 }
 
 // readKeyForChange is readForChange for the table of access keys.
@@ -426,7 +443,7 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 		found = claimant != nil
 	}
 	if found {
-		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1}
+		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1, Born: row.Born}
 	}
 	if row.Generation > 0 { // an interrupted deletion may not have reached a quorum
 		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {

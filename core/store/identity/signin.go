@@ -110,7 +110,7 @@ func (s *Store) matchGroups(issuer string, claims map[string]any) ([]claimedGrou
 	var matched, undecided []claimedGroup
 	rows, err := s.scanKeys(KindGroup, issuer)
 	for _, row := range rows {
-		g := claimedGroup{Group: row.id, Reference: reference{row.Generation}}
+		g := claimedGroup{Group: row.id, Reference: row.reference()}
 		if g.Rule = row.matchRule(issuer, claims, ruleSatisfied); g.Rule != "" {
 			matched = append(matched, g)
 		} else if g.Rule = row.matchRule(issuer, claims, ruleUndecided); g.Rule != "" {

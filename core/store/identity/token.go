@@ -74,10 +74,13 @@ type tokenState struct {
 // tokenRow is a row of the token table. Its sort key is the hash of the token's secret.
 type tokenRow struct {
 	State crdt.LWW[tokenState] `cbor:"1,keyasint"`
+	Born  hlc.Stamp            `cbor:"2,keyasint"` // see replica.BirthHooks
 }
 
 // Join implements crdt.Lattice.
-func (t tokenRow) Join(o tokenRow) tokenRow { return tokenRow{State: t.State.Join(o.State)} }
+func (t tokenRow) Join(o tokenRow) tokenRow {
+	return tokenRow{State: t.State.Join(o.State), Born: max(t.Born, o.Born)}
+}
 
 func (t tokenRow) toToken() AdminToken {
 	s := t.State.Value
@@ -121,9 +124,12 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 	if err != nil {
 		return t, "", err
 	}
-	row := tokenRow{crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
+	row := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
 		Scope: t.Scope, Created: stamp.Time().UnixMilli(), Expires: toMillis(t.Expires), Owner: t.Owner}}}
-	return row.toToken(), secret, global.Write(ctx, s.global, s.rows.tokens, hashSecret(secret), row)
+	return row.toToken(), secret, s.tables.CreateWithBirth(ctx, func(born hlc.Stamp) error {
+		row.Born = born
+		return global.Write(ctx, s.global, s.rows.tokens, hashSecret(secret), row)
+	})
 }
 
 // Token looks up an admin token by its secret in this node's copy. Call AwaitLease first, unless accepting a
@@ -151,7 +157,7 @@ func (s *Store) checkTokenOwner(owner TokenOwner) error {
 		return nil
 	}
 	r := resolver{s: s}
-	row, err := r.follow(owner.User, reference{owner.Generation})
+	row, err := r.follow(owner.User, reference{Generation: owner.Generation})
 	if err != nil {
 		return err
 	}
@@ -188,22 +194,22 @@ func (s *Store) deleteTokensOf(ctx context.Context, user KeyID, generation uint6
 
 // deleteTokens deletes the matching tokens in this node's copy, and returns their number.
 func (s *Store) deleteTokens(ctx context.Context, matches func(tokenState) bool) (int, error) {
-	found := map[string]hlc.Stamp{}
+	found := map[string]tokenRow{}
 	var hashes []string
 	err := s.scanTokens(func(hash string, row tokenRow) {
 		if matches(row.State.Value) {
-			hashes, found[hash] = append(hashes, hash), row.State.Stamp
+			hashes, found[hash] = append(hashes, hash), row
 		}
 	})
 	if err != nil {
 		return 0, err
 	}
 	for _, hash := range hashes {
-		stamp, err := s.clock.NowAfter(ctx, found[hash])
+		stamp, err := s.clock.NowAfter(ctx, found[hash].State.Stamp)
 		if err != nil {
 			return 0, err
 		}
-		revoked := tokenRow{crdt.LWW[tokenState]{Stamp: stamp}}
+		revoked := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp}, Born: found[hash].Born}
 		if err := global.Write(ctx, s.global, s.rows.tokens, hash, revoked); err != nil {
 			return 0, err
 		}

@@ -57,6 +57,8 @@ func New(cfg Config) *Collector {
 	rpc.Handle(cfg.Endpoint, methodCloseTimestamp, c.handleCloseTimestamp)
 	rpc.Handle(cfg.Endpoint, methodRaiseWatermark, c.handleRaiseWatermark)
 	rpc.Handle(cfg.Endpoint, methodExpedite, c.handleExpedite)
+	rpc.Handle(cfg.Endpoint, methodConfirmRanges, c.handleConfirmRanges)
+	rpc.Handle(cfg.Endpoint, methodDeleteRanges, c.handleDeleteRanges)
 	return c
 }
 
@@ -84,7 +86,7 @@ func (c *Collector) runPass(ctx context.Context) error {
 }
 
 // CollectOnce purges the tombstones below the purge marks, and runs a GC round for the hash prefixes that have
-// sufficiently old tombstones above the watermark.
+// sufficiently old tombstones above the watermark. It then collects the deleted rows of the global tables.
 //
 // Errors: the errors of failed rounds, which name the unreachable replicas.
 func (c *Collector) CollectOnce(ctx context.Context) error {
@@ -122,7 +124,7 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.Join(fails...)
+	return errors.Join(append(fails, c.collectGlobalRows(ctx, at))...)
 }
 
 // PurgeTombstones removes the tombstones of hash prefixes up to their purge marks, in small, throttled

@@ -3,6 +3,7 @@ package repair
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -69,7 +70,7 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 	source migration.SourceRequirement) (all []replica.GCState, err error) {
 	req := &gcStateRequest{Source: source}
 	for _, keys := range ranges {
-		if len(keys.Lo) < rowkey.GroupLen { // longer keys denote global tables, which are never collected
+		if len(keys.Lo) < rowkey.GroupLen { // longer keys denote global tables, which have no GC states
 			req.Ranges = append(req.Ranges, keys)
 		}
 	}
@@ -107,6 +108,9 @@ func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		if done = done.add(some); failed != nil {
 			return done, failed
 		}
+		if err = x.catchUpRangeTombstones(ctx, ranges); err != nil {
+			break
+		}
 		// The peer may have purged tombstones before they were copied. Only a changed watermark reveals this,
 		// and the copy must then be repeated.
 		if states, err = r.fetchGCStates(ctx, peer, ranges, source); err != nil {
@@ -117,6 +121,29 @@ func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		}
 	}
 	return done, err
+}
+
+// rangeTombstoneSyncsMax limits the sessions of catchUpRangeTombstones.
+const rangeTombstoneSyncsMax = 4
+
+var errRangeTombstonesChanging = errors.New("the range tombstones kept changing during the copy")
+
+// catchUpRangeTombstones completes a session that has copied the global tables. The peer may have replaced a tombstone
+// by a range after the session compared the ranges, and before it pulled the tombstone. This node would then have
+// neither, and could accept a deleted key. Only a session of a single round trip sees one state of the peer.
+func (x *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowkey.Range) error {
+	keys := replica.RangeTombstoneKeys()
+	isCopied := slices.ContainsFunc(copied, func(at rowkey.Range) bool { return bytes.Equal(at.Lo, keys.Lo) })
+	if !isCopied || x.stats.Rounds == 1 {
+		return nil
+	}
+	for range rangeTombstoneSyncsMax {
+		again := &syncSession{r: x.r, peer: x.peer, source: x.source, pace: x.pace, watermarks: x.watermarks}
+		if done, err := again.run(ctx, []rowkey.Range{keys}); err != nil || done.Rounds == 1 {
+			return err
+		}
+	}
+	return errRangeTombstonesChanging
 }
 
 // adoptGCStates adopts a peer's closed timestamps and, if the copy is complete, its watermarks.

@@ -38,6 +38,7 @@ type TableDef[T any] struct {
 	ListHooks[T]
 	PartHooks[T]
 	GCHooks[T]
+	BirthHooks[T]
 	TxHooks[T]
 	SpaceHooks[T]
 }
@@ -98,7 +99,7 @@ type PartHooks[T any] struct {
 }
 
 // GCHooks enable the garbage collection of tombstones. Newest and Tombstone must be set together; without them
-// rows are never collected.
+// rows are never collected. Global tables use BirthHooks instead.
 type GCHooks[T any] struct {
 	// Newest returns the newest timestamp in a row. A join must never be older than its arguments.
 	Newest func(T) hlc.Stamp

@@ -19,7 +19,7 @@ func (t *typedTable[T]) indexKey(pk, entry []byte) []byte {
 	return slices.Concat(keyIndex, []byte{byte(t.def.ID)}, pk, entry)
 }
 
-// indexKeys returns the keys of a row's records in the secondary index and in the tombstone index.
+// indexKeys returns the keys of a row's records in the secondary index, the tombstone index and the birth index.
 func (t *typedTable[T]) indexKeys(key []byte, v T) (keys [][]byte) {
 	if t.def.Index != nil {
 		at := t.addressOf(key)
@@ -30,7 +30,7 @@ func (t *typedTable[T]) indexKeys(key []byte, v T) (keys [][]byte) {
 	if entry := t.tombstoneEntry(key, v); entry != nil {
 		keys = append(keys, entry)
 	}
-	return keys
+	return append(keys, t.birthEntries(key, v)...)
 }
 
 // updateIndexes replaces the index records of a row. The arguments are results of indexKeys.

@@ -195,7 +195,13 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 }
 
 // applyRow checks the encoded row in, merges it into the local row, and returns this replica's vote.
-func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (quorum.WriteAnswer, error) {
+func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteAnswer, err error) {
+	// Whatever its origin, a row loses against a range tombstone as it would against its own tombstone.
+	if t.def.Births != nil {
+		if in, err = t.filterCollected(tx, in); in == nil {
+			return quorum.WriteAnswer{Vote: quorum.Stored}, err
+		}
+	}
 	incoming, err := t.Decode(in)
 	if err != nil {
 		return quorum.WriteAnswer{}, err

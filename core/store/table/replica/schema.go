@@ -37,6 +37,8 @@ const (
 	Change    TableID = 17
 	Webhook   TableID = 20
 	Provider  TableID = 21
+
+	RangeTombstone TableID = 22
 )
 
 // Address identifies a row within its table by partition key and sort key.
@@ -101,6 +103,7 @@ type Schema interface {
 	checkStamp(clock *hlc.Clock, row []byte) error
 	dropMoved(tx *Tx, key, stored []byte) error
 	collectRow(tx *Tx, key []byte) error
+	removeCollected(tx *Tx, key []byte) error
 	mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error)
 	digestOf(key, stored []byte) merkle.Digest
 	verifyStored(r *Reader, addressOf Address, stored []byte) error
@@ -110,6 +113,8 @@ type Schema interface {
 type Registry struct {
 	tables [256]Schema
 	global []rowkey.Range // key ranges of the global tables, sorted
+
+	rangeTombstones Table[rangeTombstoneRow]
 }
 
 // Register adds a table to the registry and returns it. It panics if the ID is already registered.

@@ -77,6 +77,15 @@ func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value, lost []byt
 	} else {
 		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
 	}
+	if t.def.Births != nil {
+		deleteBirthEntries(tx.w, key)
+		if value != nil {
+			var err error
+			if value, err = t.filterCollected(tx, value); err != nil {
+				return err
+			}
+		}
+	}
 	var row *T
 	if value == nil {
 		tx.w.Delete(key)

@@ -1,0 +1,85 @@
+package identity
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"granary/core/lib/hlc"
+	"granary/core/store/global"
+	"granary/core/store/table/replica"
+)
+
+// The generations of an access key or share link. A row with a generated ID begins at 0.
+const (
+	// generationDeleted is that of the tombstone of a row with a generated ID.
+	generationDeleted = 1
+	// generationImported is the first of a row whose ID the caller chose. The ID may be that of a collected row.
+	// The new row must then win against the tombstone on nodes that still have it, and must inherit no share links.
+	generationImported = 2
+)
+
+// ExpiredLinkRetention is how long an expired share link stays in the list before it is deleted.
+const ExpiredLinkRetention = 30 * 24 * time.Hour
+
+func (k keyRow) births() []replica.Birth { return replica.OwnBirth(k.Born, k.State.Value.Live) }
+
+func (t tokenRow) births() []replica.Birth { return replica.OwnBirth(t.Born, t.State.Value.Live) }
+
+// reference returns a reference to the current incarnation of the row.
+func (k keyRow) reference() reference { return reference{k.Generation, k.Born} }
+
+// readLocalKey reads a row from this node's copy, for a caller who knows of an incarnation with the given birth.
+// If that was collected, it returns a tombstone. A missing row would look like one that has not arrived yet.
+func (s *Store) readLocalKey(id KeyID, born hlc.Stamp) (keyRow, error) {
+	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
+	if err != nil || row.State.Stamp != 0 {
+		return row, err
+	}
+	collected, err := s.tables.IsCollected(born)
+	if collected {
+		row = keyRow{Generation: generationDeleted, Born: born}
+	}
+	return row, err
+}
+
+// readQuorumKey reads a row from a quorum. A voter that has collected the row returns no tombstone that would override
+// the copy of a rolled-back voter, so this node's own record of the deletion does that.
+func (s *Store) readQuorumKey(ctx context.Context, id KeyID) (keyRow, error) {
+	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	if err != nil || row.Born == 0 {
+		return row, err
+	}
+	local, err := s.readLocalKey(id, row.Born)
+	if local.Generation == generationDeleted {
+		return local, nil
+	}
+	return row, err
+}
+
+// BirthOf returns the birth timestamp with which a reference to a row can be collected together with it. It is zero if
+// the row does not exist or is never collected.
+//
+// Errors: *quorum.Error.
+func (s *Store) BirthOf(ctx context.Context, id KeyID) (hlc.Stamp, error) {
+	if id.Kind() != KindAccessKey {
+		return 0, nil
+	}
+	row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
+	return row.Born, err
+}
+
+// DeleteExpiredLinks deletes the share links that expired more than ExpiredLinkRetention before the confirmed date.
+//
+// Errors: *quorum.Error.
+func (s *Store) DeleteExpiredLinks(ctx context.Context) error {
+	links, err := s.Identities(KindShareLink)
+	for i := 0; i < len(links) && err == nil; i++ {
+		if hasExpired(links[i].Expires, s.clock.Confirmed().Add(-ExpiredLinkRetention)) {
+			if err = s.DeleteKey(ctx, links[i].ID); errors.Is(err, ErrNoSuchKey) {
+				err = nil // another node was faster
+			}
+		}
+	}
+	return err
+}
