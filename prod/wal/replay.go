@@ -69,13 +69,18 @@ func (s segmentID) replayRecords(b []byte, offset int64, f func(record []byte) e
 // readRecord returns the payload of the record at offset and the offset of the next record. payload is nil if
 // there is no valid record.
 func (s segmentID) readRecord(b []byte, offset int64) (payload []byte, next int64) {
+	return s.readCorrectedRecord(b, offset, 0)
+}
+
+// readCorrectedRecord is like readRecord, for a header whose checksum differs from that of segment s by correction.
+func (s segmentID) readCorrectedRecord(b []byte, offset int64, correction uint32) (payload []byte, next int64) {
 	if int64(len(b)) < offset+headerSize {
 		return nil, 0
 	}
 	header, rest := b[offset:offset+headerSize], b[offset+headerSize:]
 	length, sum := binary.LittleEndian.Uint32(header), binary.LittleEndian.Uint32(header[4:])
 	if length == 0 || uint64(length) > uint64(len(rest)) ||
-		binary.LittleEndian.Uint32(header[8:]) != s.headerChecksum(offset, length, sum) {
+		binary.LittleEndian.Uint32(header[8:]) != s.headerChecksum(offset, length, sum)^correction {
 		return nil, 0
 	}
 	payload = rest[:length:length]
