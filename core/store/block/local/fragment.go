@@ -107,20 +107,8 @@ func InspectFile(h Hash, stored []byte) (Holding, error) {
 		f, err := ParseFragment(h, stored)
 		return Holding{Data: f.Data, Position: f.Position}, err
 	}
-	var content []byte
-	var err error
-	switch end := len(stored) - TrailerLen; {
-	case end >= 0 && stored[end] == formPlain:
-		content = stored[:end]
-	case end >= 0 && stored[end] == formZstd:
-		content, err = newDecoder().decode(stored[:end])
-	default:
-		err = errors.New("unknown encoding")
-	}
-	if err != nil || HashOf(content) != h {
-		return Holding{}, errors.Join(fmt.Errorf("block %v: %w", h, ErrCorrupt), err)
-	}
-	return Holding{}, nil
+	_, err := new(Salvager).decodeCopy(h, stored)
+	return Holding{}, err
 }
 
 // MayBeCoded reports whether a block with size bytes of content is large enough for erasure coding.

@@ -1,0 +1,38 @@
+package local
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+
+	"granary/core/lib/erasure"
+)
+
+func TestRestoreBlock(t *testing.T) {
+	content := bytes.Repeat([]byte("content"), 100)
+	h := HashOf(content)
+	cut := func(content []byte, k int) [][]byte {
+		fragments, err := erasure.Encode(nil, h, content, k, k+1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fragments
+	}
+	good, otherCode, miscomputed := cut(content, 2), cut(content, 3), cut(bytes.ToUpper(content), 2)
+	for i, test := range []struct {
+		files [][]byte
+		want  error
+	}{
+		{nil, ErrNotFound},
+		{[][]byte{{}, {1, formPlain}}, ErrCorrupt},
+		{[][]byte{{1, formZstd}, append(bytes.Clone(content), formPlain)}, nil},
+		{[][]byte{good[0], good[0], otherCode[1], miscomputed[1]}, ErrNotFound},
+		{[][]byte{miscomputed[1], otherCode[1], good[0], good[2]}, nil},
+	} {
+		got, err := new(Salvager).RestoreBlock(h, slices.Values(test.files))
+		if !errors.Is(err, test.want) || err == nil && !bytes.Equal(got, content) {
+			t.Errorf("case %d: %d bytes, %v, want %v", i, len(got), err, test.want)
+		}
+	}
+}
