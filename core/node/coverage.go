@@ -1,0 +1,20 @@
+package node
+
+import (
+	"granary/core/cluster/membership"
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+)
+
+// ReadStoreCoverage determines the cluster of a stopped node's store, and the rows of which it was a replica.
+//
+// Errors: ErrFormat, unless the record of the format is lost; those of membership.ReadStoreCoverage.
+func ReadStoreCoverage(r kv.Reader, level membership.FeatureLevel) (membership.StoreCoverage, error) {
+	if format, err := codec.Load[StoreFormat](r.Get(keyStoreFormat), kindStoreFormat); err == nil {
+		if err := format.Check(level); err != nil {
+			return membership.StoreCoverage{}, err
+		}
+	}
+	id, _ := codec.Load[storeIdentity](r.Get(keyStoreIdentity), kindStoreIdentity) // without one, it covers nothing
+	return membership.ReadStoreCoverage(r, id.ID)
+}
