@@ -56,6 +56,7 @@ type commandGrammar struct {
 	GC       gcCmd           `cmd:"" help:"Free the space of overwritten and deleted data early."`
 	Backup   backupCmd       `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
 	Snapshot snapshotCmd     `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
+	Salvage  salvageCmd      `cmd:"" help:"Write the objects on stopped nodes' disks as ordinary files."`
 
 	Help     helpCmd          `cmd:"" topic:"Other" help:"Show help for a command."`
 	Version  versionCmd       `cmd:"" help:"Print the version (also: granary --version)."`

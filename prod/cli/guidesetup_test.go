@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"slices"
+	"syscall"
 
 	"granary/core/api/admin"
 )
@@ -239,6 +240,14 @@ var guides = map[string]guide{
 	"replication":   {start: withRemoteStore(withBuckets("photos-copy notes")), setup: withBuckets("photos notes")},
 	"restart-nodes": {start: (*sandbox).startCluster},
 	"run-at-home":   {start: noNodes},
+	"salvage": {setup: withBuckets("photos") + withObjects, before: hooks{"granary salvage": func(s *sandbox) {
+		s.nodes["oak"].signal(syscall.SIGKILL)
+		s.nodes["oak"].awaitExit()
+		defines("/mnt/old", "oak", "/mnt/new/", "")(s)
+	}}, check: func(s *sandbox) {
+		s.run("diff -r files rescued/objects/photos")
+		s.find("may be missing", "rm oak/metadata.db-log0; ! granary salvage oak --to again")
+	}},
 	"security-incidents": {
 		start:  (*sandbox).startCluster,
 		setup:  "granary key create me; granary token create old --scope read",

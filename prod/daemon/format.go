@@ -16,6 +16,9 @@ import (
 
 const formatHeader = "granary data folder\n"
 
+// errCorruptFormatFile is the case of ErrFormat in which the file names no other version.
+var errCorruptFormatFile = fmt.Errorf("%w", ErrFormat)
+
 // formatFile is the content of a data directory's FORMAT file, which every command checks before it writes
 // anything. The header is followed by lines with a name and a value, in any order:
 //
@@ -36,7 +39,8 @@ type formatFile struct {
 func parseFormatFile(text string) (f formatFile, err error) {
 	lines, ok := strings.CutPrefix(text, formatHeader)
 	if !ok {
-		return f, fmt.Errorf("%w: the %s file was not written by granary: %.60q", ErrFormat, formatName, text)
+		return f, fmt.Errorf("%w: the %s file was not written by granary: %.60q",
+			errCorruptFormatFile, formatName, text)
 	}
 	values, wellFormed := map[string]string{}, strings.HasSuffix(lines, "\n")
 	for line := range strings.Lines(lines) {
@@ -57,7 +61,7 @@ func parseFormatFile(text string) (f formatFile, err error) {
 		return formatFile{}, err
 	}
 	if !wellFormed || formatErr != nil || levelErr != nil || level == 0 || f.kind != kindNode && f.kind != kindDev {
-		return formatFile{}, fmt.Errorf("%w: corrupt %s file: %.100q", ErrFormat, formatName, text)
+		return formatFile{}, fmt.Errorf("%w: corrupt %s file: %.100q", errCorruptFormatFile, formatName, text)
 	}
 	return f, nil
 }

@@ -18,7 +18,12 @@ import (
 
 // startThreeDaemons starts a cluster of three daemons that serve K2V, with three replicas. S3.StallTimeout is
 // shorter than the polls of the test. changes get the number of each node and its configuration.
-func startThreeDaemons(t *testing.T, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
+func startThreeDaemons(t *testing.T, changes ...func(int, *config.Config)) [3]*Daemon {
+	t.Helper()
+	return startThreeDaemonsWith(t, layout.DefaultParams(), changes...)
+}
+
+func startThreeDaemonsWith(t *testing.T, params layout.Params, changes ...func(int, *config.Config)) (ds [3]*Daemon) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
@@ -33,7 +38,7 @@ func startThreeDaemons(t *testing.T, changes ...func(int, *config.Config)) (ds [
 		role := layout.Role{Node: ds[i].env.Self(), Zone: layout.ZoneName("abc"[i : i+1]), Capacity: 1 << 40}
 		c := ds[i].node.Cluster()
 		if i == 0 {
-			if err := c.Bootstrap(ctx, layout.DefaultParams(), role); err != nil {
+			if err := c.Bootstrap(ctx, params, role); err != nil {
 				t.Fatal(err)
 			}
 			continue
