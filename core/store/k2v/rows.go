@@ -121,8 +121,10 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 	})
 	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
 		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
-		ListHooks:  replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},
-		GCHooks:    replica.GCHooks[indexRow]{Newest: indexRow.newestStamp, Tombstone: indexRow.isEmpty},
+		ListHooks: replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},
+		GCHooks: replica.GCHooks[indexRow]{
+			Newest: indexRow.newestStamp, Oldest: indexRow.oldestStamp, Tombstone: indexRow.isEmpty,
+		},
 		SpaceHooks: replica.SpaceHooks[indexRow]{Usage: usageOfIndex},
 		TxHooks:    replica.TxHooks[indexRow]{OnMerge: rows.onIndexMerged},
 	})

@@ -57,6 +57,16 @@ func (r indexRow) newestStamp() (at hlc.Stamp) {
 	return at
 }
 
+// oldestStamp returns the oldest timestamp among the replicas' counts. A restored store can add a new count to a row
+// that the others have collected, which must not make the row's old counts look new.
+func (r indexRow) oldestStamp() hlc.Stamp {
+	at := r.newestStamp()
+	for _, c := range r.Replicas.All() {
+		at = min(at, hlc.Stamp(c.At))
+	}
+	return at
+}
+
 // isEmpty reports whether every replica has counted zero live items.
 func (r indexRow) isEmpty() bool {
 	for _, c := range r.Replicas.All() {
