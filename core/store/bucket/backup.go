@@ -94,17 +94,33 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 			return nil, err
 		}
 	}
-	if err := s.changeSettings(ctx, b, row.restoreInto); err != nil {
+	if err := s.restoreSettings(ctx, b, row); err != nil {
 		return nil, err
 	}
 	return row.Replication.Value, s.SyncNotificationFeeds(ctx, b)
+}
+
+// restoreSettings writes the grants and settings of a backed-up row. The grants get the births that their keys have in
+// this cluster.
+func (s *Store) restoreSettings(ctx context.Context, b Bucket, saved bucketRow) error {
+	current, _, err := s.readSameBucketForChange(ctx, b)
+	saved.Grants = saved.Grants.FilterMap(func(key identity.KeyID, g grantEntry) (grantEntry, bool) {
+		if err == nil {
+			g.KeyBorn, err = s.birthForGrant(ctx, current, key)
+		}
+		return g, true
+	})
+	if err != nil {
+		return err
+	}
+	return s.changeSettings(ctx, b, saved.restoreInto)
 }
 
 // restoreInto copies the grants and the settings in plainSettings from a backed-up row into delta, with a new
 // timestamp.
 func (b bucketRow) restoreInto(delta *bucketRow, stamp hlc.Stamp) {
 	for key, g := range b.Grants.All() {
-		delta.Grants = delta.Grants.JoinKey(key, grantEntry{Stamp: stamp, Value: g.Value})
+		delta.Grants = delta.Grants.JoinKey(key, grantEntry{Stamp: stamp, Value: g.Value, KeyBorn: g.KeyBorn})
 	}
 	for _, s := range plainSettings {
 		s.restore(delta, &b, stamp)

@@ -79,3 +79,12 @@ func grantBirthHooks() replica.BirthHooks[bucketRow] {
 		},
 	}
 }
+
+// birthForGrant returns the KeyBorn of a new entry in a bucket's row. An entry without a birth, such as the owner's,
+// must not get one, because no range tombstone would cover its older copies.
+func (s *Store) birthForGrant(ctx context.Context, row bucketRow, key identity.KeyID) (hlc.Stamp, error) {
+	if old, exists := row.Grants.Get(key); exists && old.KeyBorn == 0 {
+		return 0, nil
+	}
+	return s.BirthOf(ctx, key)
+}

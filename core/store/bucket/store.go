@@ -255,13 +255,9 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID
 	b, _ := row.toBucket(name, s.policies)
 	g, _ := b.Grant(key)
 	change(&g)
-
-	// An entry without a birth, such as the owner's, must not get one. No range tombstone would cover its older copies.
 	entry := grantEntry{Stamp: stamp, Value: g.permissionBits()}
-	if old, exists := row.Grants.Get(key); !exists || old.KeyBorn != 0 {
-		if entry.KeyBorn, err = s.BirthOf(ctx, key); err != nil {
-			return Bucket{}, err
-		}
+	if entry.KeyBorn, err = s.birthForGrant(ctx, row, key); err != nil {
+		return Bucket{}, err
 	}
 	delta := bucketRow{Incarnation: row.Incarnation}
 	delta.Grants = delta.Grants.JoinKey(key, entry)

@@ -2,7 +2,6 @@ package identity
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"granary/core/lib/hlc"
@@ -73,12 +72,14 @@ func (s *Store) BirthOf(ctx context.Context, id KeyID) (hlc.Stamp, error) {
 //
 // Errors: *quorum.Error.
 func (s *Store) DeleteExpiredLinks(ctx context.Context) error {
-	links, err := s.Identities(KindShareLink)
-	for i := 0; i < len(links) && err == nil; i++ {
-		if hasExpired(links[i].Expires, s.clock.Confirmed().Add(-ExpiredLinkRetention)) {
-			if err = s.DeleteKey(ctx, links[i].ID); errors.Is(err, ErrNoSuchKey) {
-				err = nil // another node was faster
-			}
+	isDue := func(row keyRow) bool {
+		k, _ := row.toKey("")
+		return k.Share != nil && hasExpired(k.Expires, s.clock.Confirmed().Add(-ExpiredLinkRetention))
+	}
+	rows, err := s.scanKeys(KindAccessKey, "")
+	for i := 0; i < len(rows) && err == nil; i++ {
+		if isDue(rows[i].keyRow) {
+			err = s.deleteKeyIf(ctx, rows[i].id, isDue) // this node's copy may be out of date
 		}
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -224,5 +225,29 @@ func TestRangeTombstoneInTheFuture(t *testing.T) {
 		k := w.createKey(0, 0)
 		w.run(collectionTime)
 		return errors.Join(err, w.expectCopies(k.ID, 4))
+	})
+}
+
+// A wider range replaces a narrower one whose record is damaged on every node, and so cannot be repaired.
+func TestDamagedRangeTombstoneIsReplaced(t *testing.T) {
+	withCollection(t, func(w *testCluster) error {
+		w.deleteKey(w.createKey(0, 0).ID)
+		w.run(collectionTime)
+		for i, m := range w.Machines {
+			w.must(i, func(ctx context.Context, _ *identity.Store) error {
+				return m.Node.Tables().KV().Update(ctx, func(tx kv.Writer) error {
+					at := replica.RangeTombstoneKeys()
+					key := kv.Keys(tx, at.Lo, at.Hi)[0]
+					value := slices.Clone(tx.Get(key))
+					value[len(value)-1] ^= 1
+					tx.Put(key, value)
+					return nil
+				})
+			})
+		}
+		k := w.createKey(0, 0)
+		w.deleteKey(k.ID)
+		w.run(collectionTime)
+		return w.expectCopies(k.ID, 0)
 	})
 }

@@ -18,13 +18,19 @@ func (s *Store) StampKey(ctx context.Context, k Key, ahead time.Duration) error 
 }
 
 // DelayRotation reads a key now, and returns a function that writes it with a new secret and a current timestamp.
+// The write must be refused. The function then delivers the old row as anti-entropy would.
 func (s *Store) DelayRotation(id KeyID) func(context.Context) error {
 	row, errRead := global.ReadLocal(s.global, s.rows.keys, string(id))
 	return func(ctx context.Context) error {
 		k, _ := row.toKey(id)
 		k.Secret = NewSecret(s.env)
-		_, err := s.writeKey(ctx, k, row, s.clock.Wall())
-		return errors.Join(errRead, err)
+		if _, err := s.writeKey(ctx, k, row, s.clock.Wall()); err == nil {
+			return errors.New("the write of a collected key was acknowledged")
+		}
+		encoded, err := s.rows.keys.EncodeRow([]byte(id), row)
+		return errors.Join(errRead, err, s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			return rows(replica.GlobalPK()).ApplyRows([]replica.Row{encoded})
+		}))
 	}
 }
 

@@ -310,6 +310,12 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		return k, err
 	}
 	if old, exists := row.toKey(k.ID); !exists {
+		// Grants that an interrupted deletion has left would work for the new key, but be collected with the old one.
+		if row.Born != 0 {
+			if err := s.removeFromBuckets(ctx, k.ID, nil); err != nil {
+				return k, err
+			}
+		}
 		if !generated {
 			row.Generation, row.Born = max(row.Generation, generationImported), 0
 		}
@@ -430,8 +436,13 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 // Errors: ErrNoSuchKey, after cleaning up anything left by an interrupted call; *quorum.Error, in which case
 // the row may be revoked while some grants remain, and the call should be repeated.
 func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
+	return s.deleteKeyIf(ctx, id, func(keyRow) bool { return true })
+}
+
+// deleteKeyIf is DeleteKey, but does nothing unless the row, as read from a quorum, meets a condition.
+func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow) bool) error {
 	row, stamp, err := s.readKeyForChange(ctx, id)
-	if err != nil {
+	if err != nil || !condition(row) {
 		return err
 	}
 	found := row.State.Value.Live
@@ -466,7 +477,8 @@ func (s *Store) DeleteKey(ctx context.Context, id KeyID) error {
 func (s *Store) deleteChildren(ctx context.Context, parent KeyID, generation uint64) error {
 	rows, err := s.scanKeys(KindAccessKey, string(parent))
 	for i := 0; i < len(rows) && err == nil; i++ {
-		if state := rows[i].State.Value; state.Parent == parent && state.ParentReference.Generation < generation {
+		if state := rows[i].State.Value; state.Parent == parent &&
+			(state.ParentReference.Generation < generation || s.isDeleted(parent, state.ParentReference)) {
 			if err = s.DeleteKey(ctx, rows[i].id); errors.Is(err, ErrNoSuchKey) {
 				err = nil
 			}

@@ -121,8 +121,27 @@ func (s *Store) CreateWithBirth(ctx context.Context, write func(born hlc.Stamp) 
 
 	// From now on ConfirmRanges finds the row. An earlier call may have missed it.
 	collected, err := s.IsCollected(born)
-	if collected || uint64(born) <= s.confirmedBirths.Load() {
+	if collected || uint64(born) <= s.closed.confirmedBirths.Load() {
 		return fmt.Errorf("%w: the request took so long that its result may be garbage collected", quorum.ErrUnknown)
+	}
+	return err
+}
+
+var errLateBirth = &Refusal{Code: RefusedLate,
+	Msg: "the key or token was deleted, or the clock of the node that created it is behind: retry the request"}
+
+// checkBirth refuses a coordinator's live row if a range tombstone covers it, or may do so because this node has
+// confirmed a range without having the row. The coordinator is unaware of that if it has resumed from an old image.
+func (t *typedTable[T]) checkBirth(tx *Tx, at Address, row []byte) error {
+	if tx.origin != Coordinator || tx.storedRecord(t.def.ID, at.Sort) != nil {
+		return nil
+	}
+	v, err := t.Decode(row)
+	for _, b := range t.def.Births(v) {
+		if b.Role == BirthOfLiveRow && b.At != 0 &&
+			(uint64(b.At) <= tx.closed.confirmedBirths.Load() || tx.IsCollected(b.At)) {
+			return errLateBirth
+		}
 	}
 	return err
 }
@@ -177,8 +196,8 @@ func (s *Store) ConfirmRanges(ctx context.Context, ranges []BirthRange, admit fu
 	} else if last >= now {
 		return nil, fmt.Errorf("range tombstone up to %v: %w", last, hlc.ErrAhead)
 	}
-	for old := s.confirmedBirths.Load(); old < uint64(last); old = s.confirmedBirths.Load() {
-		s.confirmedBirths.CompareAndSwap(old, uint64(last))
+	for old := s.closed.confirmedBirths.Load(); old < uint64(last); old = s.closed.confirmedBirths.Load() {
+		s.closed.confirmedBirths.CompareAndSwap(old, uint64(last))
 	}
 
 	var deleted []byte

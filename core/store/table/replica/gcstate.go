@@ -251,6 +251,8 @@ type closedStampSummary struct {
 	// slack is added to the minimum timestamp that an unsynced replica reports, so that the coordinator's
 	// retry is safely above the limit.
 	slack hlc.Stamp
+	// confirmedBirths is the newest birth timestamp that ConfirmRanges has examined since the process started.
+	confirmedBirths atomic.Uint64
 }
 
 func newClosedStampSummary(env rt.Env, clock *hlc.Clock, keep time.Duration) *closedStampSummary {

@@ -198,6 +198,9 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteAnswer, err error) {
 	// Whatever its origin, a row loses against a range tombstone as it would against its own tombstone.
 	if t.def.Births != nil {
+		if err := t.checkBirth(tx, at, in); err != nil {
+			return quorum.WriteAnswer{}, err
+		}
 		if in, err = t.filterCollected(tx, in); in == nil {
 			return quorum.WriteAnswer{Vote: quorum.Stored}, err
 		}

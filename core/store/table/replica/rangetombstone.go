@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -109,9 +110,12 @@ func (tx *Tx) applyRangeTombstone(sort []byte) error {
 		return b.Last <= added.Last
 	})
 	for _, b := range redundant {
-		if err := tx.registry.rangeTombstones.collectRow(tx, tx.KeyOf(RangeTombstone, b.sortKey())); err != nil {
-			return err
+		// A damaged record need not wait for its repair, since it has no content.
+		table, key := tx.registry.rangeTombstones, tx.KeyOf(RangeTombstone, b.sortKey())
+		if _, err := table.Unseal(tx.w.Get(key)); errors.Is(err, ErrUnsupportedRow) {
+			return WrapUnreadable(key, err)
 		}
+		table.removeRow(tx, key, tx.w.Get(key))
 	}
 
 	// An unreadable row fails the merge, as it would fail that of its own tombstone.

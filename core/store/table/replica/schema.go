@@ -103,6 +103,7 @@ type Schema interface {
 	checkStamp(clock *hlc.Clock, row []byte) error
 	dropMoved(tx *Tx, key, stored []byte) error
 	collectRow(tx *Tx, key []byte) error
+	removeRow(tx *Tx, key, stored []byte)
 	removeCollected(tx *Tx, key []byte) error
 	mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error)
 	digestOf(key, stored []byte) merkle.Digest

@@ -64,8 +64,6 @@ type Store struct {
 
 	onUnreadable     func(key []byte)
 	firstUnsupported atomic.Pointer[error]
-	// confirmedBirths is the newest birth timestamp that ConfirmRanges has examined since the process started.
-	confirmedBirths atomic.Uint64
 }
 
 // ExpeditedRequestMax is the maximum duration of a request while garbage collection is expedited.
