@@ -35,7 +35,8 @@ var identityFaults = []fault.Kind{fault.Crash, fault.Kill, fault.Pause, fault.Zo
 
 // identityRareStates lists the rare states that the fixed seeds of the identity topic must reach.
 var identityRareStates = []string{"a revocation was retried", "a revoked credential still worked",
-	"a running request was revoked", "a subject lost the race for a name"}
+	"a running request was revoked", "a subject lost the race for a name", "deleted keys were collected",
+	"the collection of deleted keys waited for a member"}
 
 // drawIdentity fills in a plan in which credentials of every kind are used and revoked under faults.
 func (p *Plan) drawIdentity(stream func(uint64) *rand.Rand) {
@@ -43,6 +44,7 @@ func (p *Plan) drawIdentity(stream func(uint64) *rand.Rand) {
 	c.drawNodes(stream(1), false)
 	c.drawSimulatorSettings(stream(2))
 	c.NoSync = false
+	c.drawGCAge(stream(7), true)
 	for range 10 {
 		kind := credentialKinds[r.IntN(len(credentialKinds))]
 		c.Credentials = append(c.Credentials, Credential{Kind: kind.name, SignsIn: kind.name != "role session" &&
@@ -71,6 +73,8 @@ func (r *simulation) runIdentity() (err error) {
 	if err := r.w.Sched.Run(propagationTime); err != nil {
 		return err
 	}
+	restored := r.w.Sched.Rand("restored node").IntN(len(r.w.Machines))
+	image, keys := r.w.Machines[restored].Backup(), &churnedKeys{}
 	r.startedAt, r.faults = r.w.Sched.Now(), r.w.InjectFaults(r.plan.Faults)
 	var signIns []check.SignIn
 	err = r.w.Do(phaseTimeout, func(ctx context.Context) error {
@@ -81,6 +85,7 @@ func (r *simulation) runIdentity() (err error) {
 			g.Go("change", h.changeConcurrently)
 			g.Go("run", h.runLongRequest)
 		}
+		g.Go("churn", func(ctx context.Context) error { return r.churnKeys(ctx, keys) })
 		for subject := range 3 {
 			g.Go("sign in", func(ctx context.Context) error { return r.raceForNames(ctx, subject, &signIns) })
 		}
@@ -103,6 +108,9 @@ func (r *simulation) runIdentity() (err error) {
 		}
 		return nil
 	})
+	if err == nil {
+		err = r.checkKeyCollection(keys, holders, restored, image)
+	}
 	for _, h := range holders {
 		r.Violations = slices.Concat(r.Violations, check.Credentials(&h.requests, table.LeaseDuration))
 		h.steps.RevocationAcked = h.requests.RevocationAcked

@@ -234,7 +234,7 @@ func (r *simulation) checkRetentionsExpire() error {
 	if err := r.deleteRetained(contents, due); err != nil || len(later) == 0 {
 		return err
 	}
-	if err := r.skipTime(last.Sub(r.w.Env.Wall())); err != nil {
+	if err := r.w.SkipTime(last.Sub(r.w.Env.Wall())); err != nil {
 		return err
 	}
 	return r.deleteRetained(contents, later)
@@ -278,17 +278,4 @@ func (r *simulation) deleteRetained(c *check.BucketContents, pending []retainedV
 		})
 		return left, err
 	})
-}
-
-// skipTime advances virtual time with all machines paused, so that clocks advance without the cost of
-// simulating events.
-func (r *simulation) skipTime(d time.Duration) error {
-	for _, m := range r.w.Machines {
-		m.SetPaused(true)
-	}
-	err := r.w.Sched.Run(max(d, 0))
-	for _, m := range r.w.Machines {
-		m.SetPaused(false)
-	}
-	return err
 }

@@ -81,5 +81,5 @@ func (r *simulation) pauseUntil(until time.Duration) error {
 	if until <= r.w.Sched.Now() {
 		return nil
 	}
-	return r.skipTime(until - r.w.Sched.Now())
+	return r.w.SkipTime(until - r.w.Sched.Now())
 }

@@ -125,3 +125,16 @@ func (m *Machine) InSync() bool {
 	_, pending := m.Node.Cluster().PendingMigration()
 	return !pending
 }
+
+// SkipTime advances virtual time with all machines paused, so that clocks advance without the cost of
+// simulating events.
+func (w *World) SkipTime(d time.Duration) error {
+	for _, m := range w.Machines {
+		m.SetPaused(true)
+	}
+	err := w.Sched.Run(max(d, 0))
+	for _, m := range w.Machines {
+		m.SetPaused(false)
+	}
+	return err
+}
