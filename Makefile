@@ -137,6 +137,11 @@ bench-scale: ## Measure costs as a store grows; BEFORE=FILE and GARAGE=FILE add 
 		-garage '$(GARAGE)' $(if $(ONLY),-only $(ONLY)) $(FLAGS) || status=$$?; \
 		$(BIN)/plots bench/results/scale && exit $$status
 
+.PHONY: years
+years: export GOGC ?= 400
+years: ## Simulate five years for N seeds (default 1), from a random seed or from FIRST, and check that nothing grows
+	$(GO) run ./sim/cmd/years -first $(FIRST) -seeds $(or $(N),1) $(FLAGS)
+
 .PHONY: soak
 soak: ## Run three real nodes under churn, kills and restarts for TIME (default 1h), and plot their resource usage
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench ./plots/cmd/plots
