@@ -12,6 +12,8 @@ import (
 	"testing"
 )
 
+const module = "granary"
+
 // sourceComments reads the doc comments of types and operations from the source tree.
 type sourceComments struct {
 	t     *testing.T
@@ -28,7 +30,7 @@ func (c *sourceComments) parseFile(name string) *ast.File {
 
 // declaration returns the declaration of a named type, or nil for any other type.
 func (c *sourceComments) declaration(t reflect.Type) *ast.TypeSpec {
-	dir, ok := strings.CutPrefix(t.PkgPath(), "granary/")
+	dir, ok := strings.CutPrefix(t.PkgPath(), module+"/")
 	if !ok {
 		return nil
 	}

@@ -25,6 +25,8 @@ import (
 	"time"
 )
 
+const module = "granary"
+
 // cpuTimesFile records the accumulated CPU time of each target.
 const cpuTimesFile = "sim/FUZZING.md"
 
@@ -115,7 +117,7 @@ func (c *fuzzSession) fuzzOneTimeSlice(ctx context.Context, t *target) error {
 	}
 	// Give a target that is just short of its goal enough time to be useful.
 	turn := min(c.timeSlice, max(10*time.Second, t.timeGoal()*time.Duration(c.multiplier)-t.spent))
-	found := filepath.Join(c.cache, "granary", t.dir)
+	found := filepath.Join(c.cache, module, t.dir)
 	cmd := newCommand(ctx, t.dir, binary, "-test.run", "^$", "-test.fuzz", t.runPattern(), "-test.parallel", "1",
 		"-test.fuzztime", turn.String(), "-test.fuzzcachedir", found,
 		"-test.fuzzminimizetime", "100x") // otherwise Go spends up to a minute minimizing each new input

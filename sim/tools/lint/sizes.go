@@ -98,6 +98,8 @@ func CheckSizeLimits(files []*File) []string {
 				f.Path, len(lines), FileLinesMax))
 		}
 		for i, line := range lines {
+			// The module path counts as the program's name, so that moving the module makes no line too long.
+			line = strings.ReplaceAll(line, Module, "granary")
 			if n := columnCount(line); n > LineColumnsMax && longLines[f.Path] != "" {
 				used[f.Path] = true
 			} else if n > LineColumnsMax {
