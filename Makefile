@@ -14,6 +14,12 @@ KILLS ?= $(or $(N),50)
 ARCHS ?= amd64 arm64
 PUBLISH := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) build -trimpath
 PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/package
+VERSION = $(shell prod/package/version.sh)
+NEXT_VERSION = $(firstword $(subst +, ,$(VERSION)))+next
+# These take a version, and return the flags for go build and for PACKAGE.
+link_flags = -ldflags '-X granary/prod/cli.version=$1 -X granary/prod/cli.commit=$(shell git rev-parse HEAD 2>/dev/null)'
+package_flags = -version $1 -time $(or $(SOURCE_DATE_EPOCH),$(shell git log -1 --format=%ct))
+STAMP = $(call link_flags,$(VERSION))
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
@@ -25,8 +31,11 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-run: ## Start a single-node store, with S3 on 127.0.0.1:3900
-	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
+.PHONY: build
+build: ## Build bin/granary
+	$(GO) build $(STAMP) -o $(BIN)/granary ./prod/cmd/granary
+
+run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
 	$(BIN)/granary server --dev
 
 # Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
@@ -98,7 +107,7 @@ NEXT_LEVEL := -overlay $(BIN)/_nextlevel/overlay.json
 
 next-level: ## Build bin/granary-next, which has a feature level that exists only for upgrade tests
 	$(GO) run ./sim/cmd/nextlevel
-	$(GO) build $(NEXT_LEVEL) -ldflags '-X granary/prod/cli.version=next-level' -o $(BIN)/granary-next ./prod/cmd/granary
+	$(GO) build $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/granary-next ./prod/cmd/granary
 
 e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world
@@ -196,8 +205,15 @@ crash: ## Kill real processes N times, freeze one, fill a disk, drop packets, us
 package: ## Build release binaries and Debian packages for ARCHS
 	rm -rf $(BIN)/release
 	set -e; for arch in $(ARCHS); do \
-		GOOS=linux GOARCH=$$arch $(PUBLISH) -o $(BIN)/release/granary-$$arch ./prod/cmd/granary; done
-	$(PACKAGE) $(PROGRAMS)
+		GOOS=linux GOARCH=$$arch $(PUBLISH) $(STAMP) -o $(BIN)/release/granary-$$arch ./prod/cmd/granary; done
+	$(PACKAGE) $(call package_flags,$(VERSION)) $(PROGRAMS)
+
+.PHONY: next-package record-release is-release set-home
+next-package: ## Build a Debian package of the test-only feature level in bin/next
+	rm -rf $(BIN)/next
+	$(GO) run ./sim/cmd/nextlevel
+	$(PUBLISH) $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/next/granary ./prod/cmd/granary
+	$(PACKAGE) $(call package_flags,$(NEXT_VERSION)) $(BIN)/next/granary
 
 $(BIN)/browser/node_modules: bench/console/package.json bench/console/package-lock.json
 	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
@@ -210,8 +226,8 @@ console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulate
 	$(GO) build -o $(BIN)/ ./bench
 	node bench/console/speed.js
 
-check-package: $(BIN)/browser/node_modules
-check-package: ## Run the installation guide on disposable machines (needs root)
+check-package: next-package $(if $(ONLY),,$(BIN)/browser/node_modules)
+check-package: ## Run the installation guide, an upgrade and a rollback on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
 
@@ -219,20 +235,38 @@ check-chart: ## Lint the Helm chart, and form a local cluster with its settings 
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	prod/package/helm/check.sh $(BIN)/granary
 
-release: package ## Build binaries, also for macOS and FreeBSD, packages, bills of materials and checksums
+set-home: ## Set the Go module path to MODULE, and the address of the download page to DOWNLOAD
+	prod/package/set-home.sh '$(MODULE)' '$(DOWNLOAD)'
+
+record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/cli/version.go)
+record-release: build ## Record the last commit as the release that prod/cli/version.go names
+	@[ -z "$$(git status --porcelain)" ] || { echo "commit your changes first"; exit 1; }
+	@[ -d prod/compat/testdata/$(RELEASE) ] || { echo "run make fixtures RELEASE=$(RELEASE) first"; exit 1; }
+	@grep -qw "^$$($(BIN)/granary version | sed -n 's/^feature level: *//p')" sim/tools/lint/schema/released.txt || \
+		{ echo "run make schema-release first"; exit 1; }
+	{ git show HEAD:prod/package/releases.txt | awk '$$1 != "$(RELEASE)"'; \
+		echo $(RELEASE) $$(git rev-parse HEAD); } >prod/package/releases.txt
+
+is-release:
+	@[[ $(VERSION) != *+* ]] || { echo "$(VERSION) is not a release; see docs/internals/releasing.md"; exit 1; }
+
+release: is-release package ## Build binaries, also for macOS and FreeBSD, packages, bills of materials and checksums
 	set -e; for platform in $(OTHER_PLATFORMS); do GOOS=$${platform%-*} GOARCH=$${platform#*-} \
-		$(PUBLISH) -o $(BIN)/release/granary-$$platform ./prod/cmd/granary; done
+		$(PUBLISH) $(STAMP) -o $(BIN)/release/granary-$$platform ./prod/cmd/granary; done
 	set -e; for program in $(PROGRAMS) $(OTHER_PLATFORMS:%=$(BIN)/release/granary-%); do \
 		GOFLAGS= $(GO) run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std \
-			-noserial -notimestamp -output $$program.cdx.json $$program; done
+			-version v$(VERSION) -noserial -notimestamp -output $$program.cdx.json $$program; done
+	cp CHANGELOG.md LICENSE $(BIN)/release
 	cd $(BIN)/release && sha256sum * | tee SHA256SUMS
 
 reproducible: ## Check that two independent builds of the last commit are identical
 	@set -e; tmp=$$(mktemp -d); trap "rm -rf $$tmp" EXIT; \
 	git clone -q . $$tmp/a; git clone -q . $$tmp/another/folder; \
-	(cd $$tmp/a && $(PUBLISH) -o $$tmp/1/granary ./prod/cmd/granary && $(PACKAGE) $$tmp/1/granary); \
+	(cd $$tmp/a && $(PUBLISH) $(STAMP) -o $$tmp/1/granary ./prod/cmd/granary && \
+		$(PACKAGE) $(call package_flags,$(VERSION)) $$tmp/1/granary); \
 	(cd $$tmp/another/folder && export GOCACHE=$$tmp/cache && \
-		$(PUBLISH) -o $$tmp/2/granary ./prod/cmd/granary && $(PACKAGE) $$tmp/2/granary); \
+		$(PUBLISH) $(STAMP) -o $$tmp/2/granary ./prod/cmd/granary && \
+		$(PACKAGE) $(call package_flags,$(VERSION)) $$tmp/2/granary); \
 	diff -r $$tmp/1 $$tmp/2; cd $$tmp/1; sha256sum *
 
 fuzz: ## Run the fuzz targets until each has used its time budget (ONLY selects some)

@@ -6,14 +6,13 @@ name: Release
 
 on:
   push:
-    tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
   workflow_dispatch:
 
 permissions:
   contents: read
 
 env:
-  VERSION: ${{ github.event_name == 'push' && github.ref_name || 'v0.0.0' }}
   IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
 
 jobs:
@@ -23,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the binary's version comes from the tags
+          fetch-depth: 0 # the binary's version depends on the commit in releases.txt
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
@@ -32,17 +31,22 @@ jobs:
           cache: false
       - uses: azure/setup-helm@v4
       - uses: docker/setup-buildx-action@v3
+      - name: Check that the tag names this version
+        run: |
+          version=$(prod/package/version.sh)
+          [ "$GITHUB_EVENT_NAME" != push ] || [ "$GITHUB_REF_NAME" = "v$version" ]
+          echo "VERSION=$version" >>"$GITHUB_ENV"
       - name: Build the binaries, packages and bills of materials
         run: make release
       - name: Check and package the Helm chart
         run: |
           prod/package/helm/check.sh bin/release/granary-amd64
-          helm package prod/package/helm/granary --version "${VERSION#v}" --app-version "$VERSION" -d bin/release
+          helm package prod/package/helm/granary -d bin/release
       - name: Build the container image, and run it
         run: |
           build=(docker buildx build -f prod/package/container/Dockerfile)
           "${build[@]}" --platform linux/amd64 --load -t granary bin/release
-          docker run --rm granary --help
+          docker run --rm granary version | grep -Fx "granary $VERSION"
           "${build[@]}" --platform linux/amd64,linux/arm64 -t "granary:$VERSION" \
             --output "type=oci,dest=$RUNNER_TEMP/granary-image.tar" bin/release
           mv "$RUNNER_TEMP/granary-image.tar" bin/release/
@@ -74,11 +78,11 @@ jobs:
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
           skopeo login --username "$REGISTRY_USER" --password-stdin "${IMAGE_REPOSITORY%%/*}" <<<"$REGISTRY_PASSWORD"
-          skopeo copy --all oci-archive:granary-image.tar "docker://$IMAGE_REPOSITORY:$VERSION"
+          skopeo copy --all oci-archive:granary-image.tar "docker://$IMAGE_REPOSITORY:${GITHUB_REF_NAME#v}"
       - name: Create a draft release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          gh release create "$VERSION" --draft --verify-tag --title "granary $VERSION" \
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "granary ${GITHUB_REF_NAME#v}" \
             --notes "See CHANGELOG.md. The binaries for macOS and FreeBSD are cross-compiled and untested." ./*

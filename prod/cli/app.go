@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"strings"
 	"sync/atomic"
 
@@ -222,43 +221,4 @@ func (a *app) printResult(v any, printText func()) error {
 	e := json.NewEncoder(a.Out)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
-}
-
-// Version returns the program's version: the value set at link time, or else the module version or VCS
-// revision from the build information.
-func Version() string {
-	if version != "" {
-		return version
-	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
-	}
-	revision, dirty := "", ""
-	for _, s := range info.Settings {
-		switch {
-		case s.Key == "vcs.revision":
-			revision = s.Value[:min(len(s.Value), 12)]
-		case s.Key == "vcs.modified" && s.Value == "true":
-			dirty = "+changes"
-		}
-	}
-	switch {
-	case info.Main.Version != "" && info.Main.Version != "(devel)":
-		return info.Main.Version
-	case revision != "":
-		return "devel-" + revision + dirty
-	}
-	return "devel"
-}
-
-// version overrides the version for builds outside a git checkout: go build -ldflags "-X
-// granary/prod/cli.version=NAME".
-var version string
-
-type versionCmd struct{}
-
-// Run prints the version.
-func (versionCmd) Run(a *app) error {
-	return a.printResult(map[string]string{"version": Version()}, func() { a.printf("granary %s\n", Version()) })
 }

@@ -14,6 +14,9 @@ import (
 	"granary/core/node"
 )
 
+// DataFormat is the format of the data directories that this build creates.
+const DataFormat = node.DataFormat
+
 const formatHeader = "granary data folder\n"
 
 // errCorruptFormatFile is the case of ErrFormat in which the file names no other version.

@@ -1,10 +1,10 @@
 // Command package builds a Debian package for each granary binary, in the binary's directory:
 //
-//	go run ./prod/package bin/release/granary-amd64 bin/release/granary-arm64
+//	go run ./prod/package -version 1.2.3 -time 1800000000 bin/release/granary-amd64 bin/release/granary-arm64
 //
-// The version, timestamp and architecture are read from the binary, so identical binaries produce identical
-// packages. Run it from the root of the source tree. The subdirectories of prod/package hold the package's
-// other files and the container definitions.
+// Identical binaries, sources and flags produce identical packages. Run it from the root of the source tree, or
+// use make package. The subdirectories of prod/package hold the package's other files and the container
+// definitions.
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"debug/buildinfo"
 	"embed"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,12 +26,15 @@ import (
 var files embed.FS
 
 func main() {
-	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./prod/package PROGRAM…")
+	version := flag.String("version", "", "the version with which the binaries were linked")
+	seconds := flag.Int64("time", 0, "the Unix time of their commit")
+	flag.Parse()
+	if *version == "" || *seconds == 0 || flag.NArg() == 0 {
+		fmt.Fprintln(os.Stderr, "usage: go run ./prod/package -version VERSION -time SECONDS PROGRAM…")
 		os.Exit(2)
 	}
-	for _, program := range os.Args[1:] {
-		path, err := writeDebForBinary(program)
+	for _, program := range flag.Args() {
+		path, err := writeDebForBinary(program, buildInfo{version: *version, time: time.Unix(*seconds, 0)})
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "package:", err)
 			os.Exit(1)
@@ -40,9 +44,8 @@ func main() {
 }
 
 // writeDebForBinary writes the package for a binary into the binary's directory and returns its path.
-func writeDebForBinary(program string) (path string, err error) {
-	b, err := readBuildInfo(program)
-	if err != nil {
+func writeDebForBinary(program string, b buildInfo) (path string, err error) {
+	if b.arch, err = readArchitecture(program); err != nil {
 		return "", err
 	}
 	list, err := packageFiles(program)
@@ -57,34 +60,24 @@ func writeDebForBinary(program string) (path string, err error) {
 	return path, os.WriteFile(path, out.Bytes(), 0o644)
 }
 
-// buildInfo is the version information embedded in a binary.
+// buildInfo describes a binary.
 type buildInfo struct {
 	version string // in Debian's version syntax
 	arch    string
 	time    time.Time // commit time
 }
 
-// readBuildInfo reads the version, architecture and commit time from a binary.
-func readBuildInfo(program string) (b buildInfo, err error) {
+func readArchitecture(program string) (string, error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
-		return b, err
+		return "", err
 	}
-	version, ok := strings.CutPrefix(info.Main.Version, "v")
-	b.version = strings.ReplaceAll(version, "-", "~") // 1.0.0~rc1 sorts before 1.0.0
 	for _, s := range info.Settings {
-		switch s.Key {
-		case "GOARCH":
-			b.arch = s.Value
-		case "vcs.time":
-			b.time, err = time.Parse(time.RFC3339, s.Value)
+		if s.Key == "GOARCH" {
+			return s.Value, nil
 		}
 	}
-	if !ok || b.time.IsZero() || err != nil {
-		return b, errors.Join(err, fmt.Errorf("%s has no version information: run make package in a clone of "+
-			"the repository, not in a worktree", program))
-	}
-	return b, nil
+	return "", fmt.Errorf("%s does not record its architecture", program)
 }
 
 // packageFiles lists the files that the package installs.
@@ -111,6 +104,7 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	addEmbedded("usr/share/doc/granary/examples/alerts.yaml", "monitoring/alerts.yaml")
 	addEmbedded("usr/share/doc/granary/examples/dashboard.json", "monitoring/dashboard.json")
 	addFromDisk("usr/share/doc/granary/copyright", "LICENSE", 0o644)
+	addFromDisk("usr/share/doc/granary/CHANGELOG.md", "CHANGELOG.md", 0o644)
 	pages, readErr := filepath.Glob("docs/*/*.md")
 	err = errors.Join(err, readErr)
 	for _, page := range append(pages, "docs/README.md") {
