@@ -2,6 +2,7 @@
 # Runs the commands of docs/how-to/install.md and checks their effects. Each machine is a systemd in its own namespaces,
 # on a disposable overlay of this system's files. Needs root, Chromium, and the files that make check-package builds. If
 # Postfix and swaks are installed, it also runs the commands of docs/how-to/mail.md; ONLY=mail runs only those.
+# ONLY=upgrade runs only the upgrade and rollback of the package. Neither needs Chromium.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 cgroups=/sys/fs/cgroup
@@ -9,7 +10,9 @@ cgroups=/sys/fs/cgroup
 cgroup=$cgroups/granary-check
 
 if [ "${1:-}" != inside ]; then
-	for tool in unshare nsenter ip curl apt dpkg node chromium systemd-analyze /lib/systemd/systemd; do
+	browser=(node chromium)
+	[ -z "${ONLY:-}" ] || browser=()
+	for tool in unshare nsenter ip curl apt dpkg "${browser[@]}" systemd-analyze /lib/systemd/systemd; do
 		command -v $tool >/dev/null || { echo "not checked: $tool is missing"; exit 0; }
 	done
 	[ "$(id -u)" = 0 ] || { echo "not checked: this needs root"; exit 0; }
@@ -121,6 +124,64 @@ mail() {
 	on post "$(block 'Connect Postfix' 2 mail)"
 	on post "$tools"'from_outside alice@example.org socket; await has socket; logged "/run/granary/lmtp.*status=sent"'
 }
+
+# upgrade moves a node to the package of the test-only feature level and back, and then upgrades it for good. Every
+# stage writes objects, and reads those of all earlier stages.
+upgrade() {
+	boot attic 10.9.0.7
+	cp bin/next/*.deb "$work/attic/root/root/next.deb"
+	on attic "$(block 'One machine' 1)"
+	on attic '
+		key=$(granary key create check --create-buckets --json --show-secret)
+		field() { sed -n "s/.*\"$1\": \"\(.*\)\".*/\1/p" <<<"$key"; }
+		s3() {
+			curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 --user "$(field id):$(field secret)" \
+				-H "x-amz-content-sha256: UNSIGNED-PAYLOAD" "http://127.0.0.1:3900/$1" "${@:2}"
+		}
+		switch_to() { apt-get install -qq --allow-downgrades "$1"; systemctl restart granary; }
+		# stage NAME PACKAGE LEVEL
+		stage() {
+			local version file
+			version=$(dpkg-deb --field "$2" Version)
+			echo "== $1: expecting version $version at feature level $3"
+			granary version | grep -Fx "granary $version"
+			granary status --ready --json | grep -F "\"version\": \"$version\""
+			grep -x "level $3" /var/lib/granary/FORMAT
+			grep -qx "# mine" /etc/granary/granary.toml
+			mkdir -p "objects/$1"
+			s3 "$1" -X PUT
+			for size in 100 3000000; do
+				head -c $size /dev/urandom >"objects/$1/$size"
+				s3 "$1/$size" -T "objects/$1/$size"
+			done
+			for file in objects/*/*; do s3 "${file#objects/}" | cmp - "$file"; done
+		}
+		check_store() { systemctl stop granary; runuser -u granary -- env -C / granary check; }
+		this=$(echo ./granary_*.deb) next=./next.deb
+		level=$(granary version | sed -n "s/^feature level: *//p")
+		dpkg --compare-versions "$(dpkg-deb --field $this Version)" lt "$(dpkg-deb --field $next Version)"
+		echo "# mine" >>/etc/granary/granary.toml
+
+		stage installed $this $level
+		switch_to $next; stage upgraded $next $level
+		ls -d /var/lib/granary/snapshots/upgrade-*
+		switch_to $this; stage rolled-back $this $level
+		check_store
+		switch_to $next; granary upgrade finish; stage finished $next $((level + 1))
+
+		if switch_to $this; then echo "the old version started after the upgrade was finished"; exit 1; fi
+		journalctl --sync
+		journalctl --no-pager -u granary | grep "too old"
+		systemctl stop granary
+		switch_to $next; stage reinstalled $next $((level + 1))
+		check_store'
+}
+
+if [ "${ONLY:-}" != mail ]; then
+	echo "== Upgrade and rollback"
+	upgrade
+fi
+[ "${ONLY:-}" != upgrade ] || exit 0
 
 echo "== Mail"
 if hash postfix swaks; then mail; else echo "not checked: this needs Postfix and swaks"; fi
