@@ -4,7 +4,7 @@
 #   docker compose exec lyon granary join TOKEN1
 #   docker compose exec lille granary join TOKEN2
 x-node: &node
-  image: granary
+  image: granary:0.1.0
   restart: on-failure
   stop_grace_period: 45s
   read_only: true

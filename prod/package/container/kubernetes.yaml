@@ -53,7 +53,7 @@ spec:
           labelSelector: {matchLabels: {app: granary}}
       containers:
         - name: granary
-          image: granary
+          image: granary:0.1.0
           env:
             - {name: GRANARY_NODE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: GRANARY_NODE_ZONE, value: $(GRANARY_NODE_NAME)} # one zone per machine
