@@ -73,8 +73,7 @@ func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 	})
 	end()
 	records := 0
-	counts := prefixedKey(prefixCount[:len(prefixCount)-1], []byte{'/' + 1})
-	kvr.Ascend(prefixCount, counts, func(_, raw []byte) bool {
+	kvr.Ascend(prefixCount, kv.PrefixEnd(prefixCount), func(_, raw []byte) bool {
 		local, err := codec.Load[localCount](raw, kindCount)
 		if err != nil || !local.Count.Progress.isEmpty() { // an empty count remains if corrupt items had no other copy
 			records++

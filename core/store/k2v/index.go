@@ -350,11 +350,10 @@ func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, e
 	var dirty []dirtyCount
 	err = s.store.View(func(r kv.Reader) (err error) {
 		var pks [][]byte
-		r.Ascend(from, prefixedKey(prefixDirty[:len(prefixDirty)-1], []byte{'/' + 1}),
-			func(k, _ []byte) bool {
-				pks = append(pks, append([]byte(nil), k[len(prefixDirty):]...))
-				return len(pks) < indexPageSize
-			})
+		r.Ascend(from, kv.PrefixEnd(prefixDirty), func(k, _ []byte) bool {
+			pks = append(pks, append([]byte(nil), k[len(prefixDirty):]...))
+			return len(pks) < indexPageSize
+		})
 		for _, pk := range pks {
 			local, err := codec.Load[localCount](r.Get(prefixedKey(prefixCount, pk)), kindCount)
 			if err != nil {
