@@ -109,6 +109,13 @@ next-level: ## Build bin/granary-next, which has a feature level that exists onl
 	$(GO) run ./sim/cmd/nextlevel
 	$(GO) build $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/granary-next ./prod/cmd/granary
 
+.PHONY: fixtures
+fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds must read
+	$(GO) build -ldflags '-X granary/prod/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
+	$(GO) test -vet=off -count=1 ./prod/compat -run TestGenerate -release '$(RELEASE)' \
+		-granary '$(abspath $(BIN))/granary-fixtures'
+	$(GO) test -vet=off -count=1 ./prod/compat
+
 e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

@@ -70,6 +70,8 @@ type Options struct {
 	CheckRestart func(context.Context) (*config.Config, error)
 	// Signals, if not nil, holds the signals received before Run. Its capacity must be two.
 	Signals chan os.Signal
+	// MapPeerAddr is tcp.Config.MapAddr. It lets a test run a copy of a cluster on other ports.
+	MapPeerAddr func(advertised string) string
 
 	scan table.ScanLimits // lets tests get empty pages with few deleted keys
 }
@@ -174,7 +176,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	}
 	d.env = sched.New(tcp.NodeIDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
 	d.recent = audit.NewRecentRequests(d.env)
-	peers := tcp.Config{Identity: identity, Advertise: "none", Log: d.log, Meter: d.meter}
+	peers := tcp.Config{Identity: identity, Advertise: "none", MapAddr: d.opts.MapPeerAddr, Log: d.log, Meter: d.meter}
 	if !d.opts.Dev {
 		peers.Listen, peers.Advertise = c.PeerListenAddr(), c.Peers.Advertise
 	}

@@ -16,6 +16,8 @@ type Config struct {
 	Listen string
 	// Advertise is the address that other nodes dial. It defaults to the listen address.
 	Advertise string
+	// MapAddr, if not nil, returns the address to dial in place of the one that a peer advertises.
+	MapAddr func(advertised string) string
 	// HandshakeTimeout limits the duration of incoming and outgoing handshakes. The default is 5 s.
 	HandshakeTimeout time.Duration
 	// HandshakesMax limits concurrent incoming handshakes with an inbound.ConnLimiter. The limit applies

@@ -225,7 +225,11 @@ func (t *Transport) dial(ctx context.Context, to rpc.Target) (*peerConn, error) 
 	if to.Parallel {
 		dialer.Control = disablePacing
 	}
-	raw, err := dialer.DialContext(ctx, "tcp", to.Addr)
+	addr := to.Addr
+	if t.cfg.MapAddr != nil {
+		addr = t.cfg.MapAddr(addr)
+	}
+	raw, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,225 @@
+package compat
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/prod/config"
+	"granary/prod/daemon"
+	"granary/sim/paniclog"
+	"granary/sim/testtier"
+)
+
+// TestFixtures starts this build on copies of the data directories of every release.
+func TestFixtures(t *testing.T) {
+	testtier.SkipIfShort(t)
+	archives, err := filepath.Glob("testdata/*/*" + archiveSuffix)
+	check(t, err)
+	for _, archive := range archives {
+		fixture := strings.TrimSuffix(archive, archiveSuffix)
+		name := strings.TrimPrefix(fixture, "testdata/")
+		t.Run(name+"/serve", func(t *testing.T) {
+			t.Parallel()
+			c := openFixture(t, fixture)
+			c.checkDataDirs()
+			nodes := c.startNodes()
+			c.checkContent(true)
+			c.checkWrites()
+			if len(nodes) > 1 { // without one node, reads need the parity fragments
+				c.stopNodes(nodes[len(nodes)-1])
+				for _, o := range c.Objects {
+					if o.Size >= codedSize {
+						c.checkDownload(o.readRequest("GET"), o)
+					}
+				}
+			}
+			c.stopNodes(nodes...)
+			c.checkDataDirs()
+		})
+		t.Run(name+"/restore", func(t *testing.T) {
+			t.Parallel()
+			c := openFixture(t, fixture)
+			if c.SnapshotOnDisk {
+				check(t, os.RemoveAll(c.dataDir(0)))
+				// Its name depends on the time at which the file was unpacked.
+				c.Snapshot = c.matchOutput("snapshot list", `disk-\S+`)[0]
+			}
+			c.runCommand(0, "snapshot restore "+c.Snapshot, "")
+			nodes := c.startNodes()
+			// This half of the test runs at the newest feature level, and the other at that of the release.
+			c.await(func() error { // fails until the node has heard from all others
+				_, err := c.tryCommand(0, "upgrade finish", "")
+				return err
+			})
+			c.checkContent(len(c.Nodes) > 1) // other nodes supply the writes that followed the snapshot
+			c.stopNodes(nodes...)
+			c.checkDataDirs()
+		})
+	}
+}
+
+func openFixture(t *testing.T, fixture string) *cluster {
+	var m manifest
+	d := json.NewDecoder(bytes.NewReader(readFile(t, fixture+manifestSuffix)))
+	d.DisallowUnknownFields()
+	check(t, d.Decode(&m))
+	c := newCluster(t, m)
+	unpackArchive(t, fixture+archiveSuffix, c.root)
+	return c
+}
+
+// createLog returns a file for the output of a node, which is shown if the test fails.
+func createLog(t *testing.T) *os.File {
+	f, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	check(t, err)
+	t.Cleanup(func() {
+		f.Close()
+		text := string(readFile(t, f.Name()))
+		if err := paniclog.Check(text); err != nil {
+			t.Error(err)
+		}
+		if t.Failed() {
+			t.Log(text)
+		}
+	})
+	return f
+}
+
+// startNodes runs all nodes in this process, and waits until they serve requests.
+func (c *cluster) startNodes() (nodes []*daemon.Daemon) {
+	listeners := map[string]string{}
+	for i, n := range c.Nodes {
+		listeners[n.PeerAddr] = c.addrs[i]["peers"]
+	}
+	for i := range c.Nodes {
+		loaded, err := config.Load(config.Sources{File: c.configFile(i), Env: c.environment(i)})
+		check(c.t, err)
+		d, err := daemon.Start(c.t.Context(), daemon.Options{Config: loaded.Config, Version: "test",
+			Log: createLog(c.t), Exit: func(code int) { c.t.Errorf("node %d exits with %d", i, code) },
+			MapPeerAddr: func(addr string) string { return listeners[addr] }})
+		check(c.t, err)
+		c.t.Cleanup(func() { c.stopNodes(d) })
+		nodes = append(nodes, d)
+	}
+	for i := range c.Nodes {
+		c.await(func() error { // fails if midnight passes
+			_, err := c.tryCommand(i, "clock confirm "+time.Now().UTC().Format(time.DateOnly), "")
+			return err
+		})
+	}
+	c.awaitReady()
+	return nodes
+}
+
+func (c *cluster) stopNodes(nodes ...*daemon.Daemon) {
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	defer cancel()
+	for _, d := range nodes {
+		check(c.t, d.Stop(ctx))
+	}
+}
+
+func (c *cluster) checkDataDirs() {
+	c.t.Helper()
+	for i := range c.Nodes {
+		c.runCommand(i, "check --blocks", "")
+	}
+}
+
+// checkContent compares the cluster with the manifest. withLog selects the final state over that of the snapshot.
+func (c *cluster) checkContent(withLog bool) {
+	// The probes come first, because they include attempts to delete locked versions.
+	c.checkProbes(c.Probes)
+	if withLog {
+		c.checkProbes(c.LogProbes)
+	} else {
+		c.checkProbes(c.SnapshotProbes)
+	}
+	for _, o := range c.Objects {
+		if withLog || o.Bucket != logBucket {
+			c.checkDownload(o.readRequest("GET"), o)
+		}
+	}
+
+	signed := c.sendOK(request{KeyID: anonymous, Line: "POST /.share",
+		Header: []string{"Authorization: Bearer " + c.ShareLink, "Content-Type: application/json"},
+		Body:   fmt.Sprintf(`{"op":"download","path":%q}`, c.Objects[0].Key)})
+	c.checkDownload(request{KeyID: anonymous, Line: "GET " + jsonField(c.t, signed.body, "url")}, c.Objects[0])
+
+	if c.Mail != nil {
+		if got := c.listMail(); !slices.Equal(got, c.Mail) {
+			c.t.Errorf("mail: got %q, want %q", got, c.Mail)
+		}
+	}
+}
+
+func (c *cluster) checkProbes(probes []probe) {
+	for _, p := range probes {
+		r := c.send(p.request)
+		got := responseFields(c.t, r)
+		missing := slices.DeleteFunc(slices.Clone(p.Fields), func(f string) bool { return slices.Contains(got, f) })
+		if r.status != p.Status || len(missing) > 0 {
+			c.t.Errorf("%s: status %d, want %d; missing %q in %q", p.Line, r.status, p.Status, missing, got)
+		}
+	}
+}
+
+func (c *cluster) checkDownload(q request, want objectEntry) {
+	c.t.Helper()
+	if got := c.sendOK(q).body; hashOf(got) != want.SHA256 {
+		c.t.Errorf("%s: %d bytes with SHA-256 %s, want %+v", q.Line, len(got), hashOf(got), want)
+	}
+}
+
+// checkWrites checks that new writes succeed, and take precedence over the old ones whatever the date.
+func (c *cluster) checkWrites() {
+	for _, u := range c.Uploads {
+		c.sendOK(u.Complete)
+		c.checkDownload(u.Object.readRequest("GET"), u.Object)
+	}
+
+	// Creating a bucket and deleting an old one both use the consensus state of their names.
+	c.sendOK(request{Line: "PUT /new-bucket"})
+	c.sendOK(request{Line: "DELETE /settings"})
+	for _, path := range []string{"new-bucket/new", "objects/inline", "objects/conditional", "objects/deleted",
+		"objects/plain-block", "versions/history", logBucket + "/created"} {
+		content := randomContent("new "+path, blockSize)
+		o, put := newObjectEntry(path, content, nil), request{Line: "PUT /" + path, Body: content}
+		if o.Key == "conditional" {
+			put.Header = []string{"If-Match: " + c.sendOK(o.readRequest("HEAD")).header.Get("ETag")}
+		}
+		c.sendOK(put)
+		c.checkDownload(o.readRequest("GET"), o)
+	}
+
+	const item = "/items/p?sort_key=conflict"
+	c.sendOK(request{API: "k2v", Line: "PUT " + item, Body: "resolved", Header: c.causalityHeader(item)})
+	r := c.sendOK(request{API: "k2v", Line: "GET " + item, Header: []string{"Accept: application/octet-stream"}})
+	if string(r.body) != "resolved" {
+		c.t.Errorf("the K2V item is %q after it was replaced", r.body)
+	}
+
+	if c.Mail != nil {
+		c.deliverMail("info@example.org", "new", "A new message.")
+		got := c.listMail()
+		lost := slices.ContainsFunc(c.Mail, func(m string) bool { return !slices.Contains(got, m) })
+		if lost || len(got) != len(c.Mail)+1 {
+			c.t.Errorf("mail after a delivery: got %q, want one more than %q", got, c.Mail)
+		}
+	}
+}
+
+// causalityHeader returns the header with which a write replaces all current values of a K2V item.
+func (c *cluster) causalityHeader(item string) []string {
+	const name = "X-Garage-Causality-Token"
+	r := c.sendOK(request{API: "k2v", Line: "GET " + item, Header: []string{"Accept: application/json"}})
+	return []string{name + ": " + r.header.Get(name)}
+}

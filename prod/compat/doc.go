@@ -1,0 +1,27 @@
+// Package compat tests that this build can use the data directories of every release. It consists only of tests.
+//
+// Each directory testdata/RELEASE holds fixtures that the release's own binary wrote. A fixture is an archive of
+// data directories, NAME.tar.zst, and a manifest of their content, NAME.json:
+//
+//   - plain is a single node without encryption.
+//   - encrypted is a single node with encryption at rest and two block disks, of which one holds a snapshot.
+//   - coded is three nodes with the erasure code 2+1. Encrypted fragments would make the archive too large.
+//
+// The nodes were killed, so their last writes exist only in the write-ahead log.
+//
+// Fixtures never change, and SHA256SUMS pins them. If TestFixtures fails, users' disks would fail in the same way:
+// fix the program. "make fixtures RELEASE=X.Y.Z" adds those of a new release. The test takes its expectations from
+// the manifests, so the generator is free to cover new features.
+//
+// The test does not depend on the machine or the date:
+//
+//   - The nodes keep advertising their original peer addresses, which the test maps to free ports.
+//   - The configuration has only relative paths, and the archives record no owners.
+//   - The test confirms the date, as an operator must after a long downtime.
+//   - Retentions, credentials and open uploads last 99 years, and lifecycle rules match no object.
+//
+// Nothing in a fixture is secret. Master keys, data keys, node keys, the main access key, the SSE-C key and the mail
+// password derive from a public constant. The other secrets are random, because only the server can choose them.
+//
+// This package is not public API, and may change at any time.
+package compat

@@ -1,0 +1,200 @@
+package compat
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"granary/core/lib/erasure"
+	"granary/prod/internal/encryption"
+)
+
+var (
+	releaseFlag = flag.String("release", "", "the release for which TestGenerate writes fixtures")
+	binaryFlag  = flag.String("granary", "", "the absolute path of that release's binary")
+)
+
+// TestGenerate writes the fixtures of a new release.
+func TestGenerate(t *testing.T) {
+	if *binaryFlag == "" {
+		t.Skip("only for make fixtures")
+	}
+	if !regexp.MustCompile(`^\d+\.\d+\.\d+$`).MatchString(*releaseFlag) {
+		t.Fatalf("the release %q is not of the form X.Y.Z", *releaseFlag)
+	}
+	dir := filepath.Join("testdata", *releaseFlag)
+	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+		t.Fatalf("%s exists, and the fixtures of a release are never replaced", dir)
+	}
+	staging := t.TempDir()
+	for name, g := range map[string]*generator{"plain": {}, "encrypted": {encrypted: true}, "coded": {coded: true}} {
+		t.Run(name, func(t *testing.T) { g.writeFixture(t, filepath.Join(staging, name)) })
+	}
+	writeFile(t, filepath.Join(staging, checksumsName), []byte(listChecksums(t, staging)))
+	if !t.Failed() {
+		check(t, os.CopyFS(dir, os.DirFS(staging)))
+	}
+}
+
+// generator runs the release's binary, and records in the manifest what it stores there.
+type generator struct {
+	*cluster
+	coded     bool
+	encrypted bool
+	processes []*exec.Cmd
+}
+
+func (g *generator) writeFixture(t *testing.T, fixture string) {
+	nodes := []nodeEntry{{Dir: "node"}}
+	if g.coded {
+		nodes = []nodeEntry{{Dir: "a"}, {Dir: "b"}, {Dir: "c"}}
+	}
+	version, err := exec.Command(*binaryFlag, "version").Output()
+	check(t, err)
+	g.cluster = newCluster(t, manifest{Nodes: nodes,
+		Program: strings.TrimSpace(string(version)), Secrets: map[string]string{}})
+	defer g.stopProcesses(syscall.SIGKILL)
+	for i := range nodes {
+		g.Nodes[i].PeerAddr = g.addrs[i]["peers"]
+		g.prepareDataDir(i)
+	}
+	g.startProcesses()
+	g.formCluster()
+	g.writeContent()
+
+	// A clean stop moves the log into the bbolt file and the value files.
+	g.stopProcesses(syscall.SIGTERM)
+	g.checkDataDirs()
+	g.startProcesses()
+	g.awaitReady()
+	g.recordProbes()
+	g.SnapshotProbes = g.probeLogBucket()
+	g.Snapshot = jsonField(t, g.runCommand(0, "snapshot create --json", ""), "name")
+	g.SnapshotOnDisk = g.encrypted
+	g.writeAfterSnapshot()
+	g.LogProbes = g.probeLogBucket()
+	g.runCommand(0, "verify --full --wait", "")
+	g.stopProcesses(syscall.SIGKILL)
+	g.checkCoverage()
+
+	text, err := json.MarshalIndent(g.manifest, "", "\t")
+	check(t, err)
+	writeFile(t, fixture+manifestSuffix, append(text, '\n'))
+	writeFile(t, fixture+archiveSuffix, packArchive(t, g.root))
+}
+
+// prepareDataDir writes a node's configuration, and the keys that it would otherwise choose at random.
+func (g *generator) prepareDataDir(node int) {
+	name, dir := g.Nodes[node].Dir, g.dataDir(node)
+	der, err := x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(deriveKey("node key " + name)))
+	check(g.t, err)
+	writeFile(g.t, filepath.Join(dir, "node.key"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+
+	// The default reserve grows with the disk, and a nearly full one would refuse the test's writes.
+	text := fmt.Sprintf("[node]\nname = %q\nzone = %[1]q\ncapacity = '1G'\n[data]\ndir = %[1]q\nreserve = '1M'\n", name)
+	if g.encrypted {
+		text += "disks = ['disk1', 'disk2']\n"
+		check(g.t, os.Mkdir(filepath.Join(g.root, "disk1"), 0o700))
+		other, err := os.MkdirTemp("/dev/shm", "compat") // only a disk on another device gets a snapshot
+		check(g.t, err)
+		g.t.Cleanup(func() { os.RemoveAll(other) })
+		check(g.t, os.Symlink(other, filepath.Join(g.root, "disk2")))
+
+		text += "[encryption]\nkey_file = 'master.key'\n"
+		writeFile(g.t, filepath.Join(g.root, "master.key"), []byte(derivePassword("master key")+"\n"))
+		wrapped := encryption.WrapDataKey(encryption.NewKey(deriveKey("master key")),
+			encryption.NewKey(deriveKey("data key "+name)))
+		writeFile(g.t, filepath.Join(dir, "ENCRYPTION"), fmt.Appendf(nil, "granary data key 1\n%x\n", wrapped))
+	}
+	text += "[mail]\nhost = 'mail.example.org'\ndomains = ['example.org']\n"
+	writeFile(g.t, g.configFile(node), []byte(text))
+}
+
+func (g *generator) startProcesses() {
+	for i := range g.Nodes {
+		cmd, log := exec.Command(*binaryFlag, "server"), createLog(g.t)
+		cmd.Env, cmd.Stdout, cmd.Stderr = g.environment(i), log, log
+		check(g.t, cmd.Start())
+		g.processes = append(g.processes, cmd)
+		g.await(func() error {
+			_, err := g.tryCommand(i, "job list", "")
+			return err
+		})
+	}
+}
+
+func (g *generator) stopProcesses(signal syscall.Signal) {
+	for _, cmd := range g.processes {
+		cmd.Process.Signal(signal)
+	}
+	for _, cmd := range g.processes {
+		if err := cmd.Wait(); err != nil && signal != syscall.SIGKILL {
+			g.t.Errorf("stopping a node: %v", err)
+		}
+	}
+	g.processes = nil
+}
+
+func (g *generator) formCluster() {
+	command := "init --replicas 1"
+	if g.coded {
+		command = "init --zones 3 --code 2+1 --confirm no_spare_fragment"
+	}
+	g.runCommand(0, command, "")
+	for i := 1; i < len(g.Nodes); i++ {
+		g.runCommand(i, "join "+g.matchOutput("node invite", `granary-join-\S+`)[0], "")
+	}
+	g.awaitReady()
+}
+
+// checkCoverage checks that the files have the forms that the content is meant to produce. Otherwise a changed
+// threshold could silently leave a format untested.
+func (g *generator) checkCoverage() {
+	count := func(pattern string, matches func(content string) bool) (n int) {
+		paths, err := filepath.Glob(filepath.Join(g.root, pattern))
+		check(g.t, err)
+		for _, path := range paths {
+			if matches(string(readFile(g.t, path))) {
+				n++
+			}
+		}
+		return n
+	}
+	require := func(what string, ok bool) {
+		if !ok {
+			g.t.Errorf("the fixture lacks %s", what)
+		}
+	}
+	hasLateKey := func(s string) bool { return strings.Contains(s, lateKey) }
+	hasValue := func(s string) bool { return strings.Contains(s, "value-file") }
+	require("an unfinished log", count("*/metadata.db-log?", hasLateKey) >= len(g.Nodes) &&
+		count("*/metadata.db", hasLateKey) == 0)
+	require("value files", count("*/metadata.db-values/*", hasValue) >= len(g.Nodes))
+	if g.encrypted {
+		require("a snapshot on a block disk", count("disk2/snapshot/metadata.db", hasValue) == 1)
+		require("a block of several encrypted pieces",
+			count("disk?/blocks/*/*", func(s string) bool { return len(s) > 64<<10+encryption.Overhead }) > 0)
+		return
+	}
+	for _, n := range g.Nodes {
+		blocks := n.Dir + "/blocks/blocks/*/*"
+		require("a plain block", count(blocks, func(s string) bool { return s[len(s)-1] == 0 }) > 0)
+		require("fragments", !g.coded || count(blocks, func(s string) bool { return s[len(s)-1] == erasure.Form }) > 0)
+	}
+	require("a data fragment on the node that the test stops", !g.coded || count("c/blocks/blocks/*/*",
+		func(s string) bool {
+			f, ok := erasure.Peek([]byte(s))
+			return ok && f.Position < f.Data
+		}) > 0)
+}
