@@ -1,0 +1,85 @@
+package compat
+
+import (
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+
+	"granary/sim/testtier"
+)
+
+// TestExtractProgram checks the description of the on-disk format, by running the reader that was written from it.
+func TestExtractProgram(t *testing.T) {
+	testtier.SkipIfShort(t)
+	for _, program := range []string{"python3", "zstd"} {
+		_, err := exec.LookPath(program)
+		if err != nil && os.Getenv("CI") != "true" {
+			t.Skip(err)
+		}
+		check(t, err)
+	}
+	c := openFixture(t, "testdata/0.1.0/plain")
+	checkExtraction(c, "")
+
+	// The release writes no compressed blocks, so compress them here. Also damage the block of one object.
+	var damaged string
+	for _, o := range c.Objects {
+		if o.Key == "plain-block" {
+			damaged = o.SHA256
+		}
+	}
+	compressor, err := zstd.NewWriter(nil)
+	check(t, err)
+	blocks, err := filepath.Glob(filepath.Join(c.dataDir(0), "blocks/blocks/*/*"))
+	check(t, err)
+	for _, path := range blocks {
+		content := readFile(t, path)
+		if content = content[:len(content)-1]; hashOf(content) == damaged {
+			content[0] ^= 1
+		}
+		writeFile(t, path, append(compressor.EncodeAll(content, nil), 1))
+	}
+	checkExtraction(c, damaged)
+}
+
+// checkExtraction expects extract.py to write exactly the current objects, except that it must report and skip
+// those that use SSE-C or whose SHA-256 hash equals damaged.
+func checkExtraction(c *cluster, damaged string) {
+	t, folder := c.t, c.t.TempDir()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), "python3", "-", c.dataDir(0), folder)
+	// Reading the program here makes the test cache depend on it.
+	cmd.Stdin, cmd.Stderr = strings.NewReader(string(readFile(t, "../../docs/reference/extract.py"))), &stderr
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 3 {
+		t.Fatalf("extract.py: %v, want exit status 3\n%s", err, &stderr)
+	}
+
+	got, want, skipped := map[string]string{}, map[string]string{}, 0
+	for _, o := range c.Objects {
+		switch name := o.Bucket + "/" + o.Key; {
+		case !o.Current:
+		case o.SSEC || o.SHA256 == damaged:
+			skipped++
+			if !strings.Contains(stderr.String(), "skipped '"+name+"'") {
+				t.Errorf("no message about %s", name)
+			}
+		default:
+			want[name] = o.SHA256
+		}
+	}
+	check(t, fs.WalkDir(os.DirFS(folder), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() && !strings.HasPrefix(name, "mail") { // the manifest omits mail
+			got[name] = hashOf(readFile(t, filepath.Join(folder, name)))
+		}
+		return err
+	}))
+	if !maps.Equal(got, want) || strings.Count(stderr.String(), "\n") != skipped {
+		t.Errorf("extracted %v\nwant %v\nand %d messages; got:\n%s", got, want, skipped, &stderr)
+	}
+}
