@@ -93,6 +93,17 @@ func (r *SalvageReader) readLog(path string) {
 		at = *r.tree.position
 		r.LogErr = errors.Join(r.LogErr, wal.Replay(path, at.log, at.applied, collect))
 	}
+	empty := 0
+	for _, name := range wal.FilePaths(path) {
+		// A log file grows by whole sectors and never shrinks. One may be unused despite checkpoints.
+		size, err := fileSize(name)
+		if size == 0 {
+			empty++
+		}
+		if err == nil && (size%512 != 0 || empty == 2 && at.applied > 0) {
+			r.LogErr = errors.Join(r.LogErr, fmt.Errorf("%s is truncated", name))
+		}
+	}
 	if r.LogErr != nil { // further errors would only repeat it
 		writes = nil
 		_ = wal.Salvage(path, at.log, at.applied, func(record []byte) { _ = collect(record) })

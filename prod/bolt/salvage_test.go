@@ -67,7 +67,7 @@ func newCrashedStore(t *testing.T) crashedStore {
 func (c crashedStore) openDamaged(t *testing.T, name string, damage func([]byte)) *SalvageReader {
 	path := filepath.Join(c.dir, name)
 	original, err := os.ReadFile(path)
-	original = original[:min(len(original), len(bytes.TrimRight(original, "\x00"))+pageSizeMax)]
+	original = original[:min(len(original), len(bytes.TrimRight(original, "\x00"))&^511+pageSizeMax)]
 	changed := bytes.Clone(original)
 	if damage(changed); err != nil || os.WriteFile(path, changed, 0o600) != nil {
 		t.Fatal("cannot change ", path, err)

@@ -49,6 +49,9 @@ func (f *sourceFinder) findSources(paths, keyFiles []string, destination string)
 		if err := f.addPath(path); err != nil {
 			return from, err
 		}
+		if dir, err := realPath(path); err == nil && isInside(destination, dir) {
+			return from, fmt.Errorf("the destination is inside the source %s: name a folder on another disk", dir)
+		}
 	}
 	for _, dir := range slices.Concat(f.dataDirs, f.disks) {
 		if isInside(destination, dir) {
@@ -126,6 +129,9 @@ func (f *sourceFinder) searchDir(dir string, depth int) (found bool) {
 		f.logf("warning: %v", err)
 	}
 	for _, e := range entries {
+		if path := filepath.Join(dir, e.Name()); e.Type() == os.ModeSymlink && hasAnyEntry(path, formatName, diskName) {
+			f.logf("warning: not following the symbolic link %s: name it as a source to read it", path)
+		}
 		if e.IsDir() && f.searchDir(filepath.Join(dir, e.Name()), depth-1) {
 			found = true
 		}
@@ -260,6 +266,9 @@ func (f *sourceFinder) addKeysAndDisks(from *salvage.Sources, keyFiles []string)
 		masters = append(masters, keys...)
 	}
 	errNoKey := func(dir string) error {
+		if len(keyFiles) == 0 {
+			return fmt.Errorf("%s is encrypted: pass that node's key file with --key-file", dir)
+		}
 		return fmt.Errorf("%w: %s is encrypted, and no given key fits: pass that node's key file (its setting "+
 			"encryption.key_file) with --key-file, or leave the directory out", ErrWrongEncryptionKey, dir)
 	}

@@ -233,6 +233,11 @@ func testSalvageCrashedNode(t *testing.T, blockDevice string) {
 		})
 	}
 	f.expect(salvage.Summary{Stale: 5, Gaps: 1}, mount, disk)
+	for _, size := range []int64{100, 0} {
+		f.must(os.Truncate(filepath.Join(dir, metadataName+"-log0"), size))
+		f.must(os.Truncate(filepath.Join(dir, metadataName+"-log1"), size))
+		f.expect(salvage.Summary{Stale: 4, Gaps: 1}, mount, disk)
+	}
 	f.must(os.Remove(filepath.Join(dir, metadataName)))
 	f.expect(salvage.Summary{Stale: 3, Lost: 1, Gaps: 1}, mount)
 	f.expect(salvage.Summary{Stale: 4, Gaps: 1}, disk)
@@ -253,6 +258,7 @@ func TestSalvageRefusals(t *testing.T) {
 	expect("is mounted", to, dir, t.TempDir())
 	expect("no metadata", to, d.dir.filePath(blocksName))
 	expect("inside the source", filepath.Join(dir, "a/b"), dir)
+	expect("inside the source", dir+"-out", filepath.Dir(dir))
 	expect("not empty", other.DataDir(), dir)
 	f.must(d.dir.raiseLevel(99))
 	expect("99", to, dir)
