@@ -187,6 +187,8 @@ func TestSalvageReader(t *testing.T) {
 }
 
 // FuzzSalvageTree checks that no content of the root page causes a panic or an endless scan.
+//
+//fuzz:others
 func FuzzSalvageTree(f *testing.F) {
 	f.Add([]byte("\x01\x00\x01\x00\x00\x00\x00\x00\x10\x00\x00\x00\x01\x00\x00\x00\x02"))
 	f.Add([]byte("\x02\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x10\x00\x00\x00\x01\x00\x00\x00\x05"))

@@ -47,7 +47,7 @@ func (s *simulation) measure() (sample, error) {
 	out[quantity{"tasks of all nodes", memory}] = int64(strings.Count(s.w.Sched.DescribeTasks(), "\n"))
 
 	for _, m := range s.w.Machines {
-		for q, n := range measureStore(m) { //det:ok each quantity is updated by itself
+		for q, n := range measureStore(m) {
 			out[q] = max(out[q], n)
 		}
 		for _, job := range m.Node.Jobs().States() {
