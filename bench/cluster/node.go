@@ -192,7 +192,7 @@ func (n *Node) Setenv(keyValue string) { n.env = append(n.env, keyValue) }
 // CheckReady requests /readyz once over the admin socket in the data directory, and returns nil if the node is
 // ready.
 func (n *Node) CheckReady(ctx context.Context) error {
-	code, text, err := n.adminGet(ctx, "/readyz", 1<<10)
+	code, text, err := n.adminGet(ctx, "/readyz", 1<<10, pollTimeout)
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("%w: %d %s: %s", errNotReady, code, http.StatusText(code), strings.TrimSpace(text))
 	}
@@ -225,7 +225,7 @@ func (n *Node) checkLayoutStable(ctx context.Context) error {
 
 // Metrics returns the node's metrics in the text format of Prometheus.
 func (n *Node) Metrics(ctx context.Context) (string, error) {
-	code, text, err := n.adminGet(ctx, "/metrics", 1<<22)
+	code, text, err := n.adminGet(ctx, "/metrics", 1<<22, readyTimeout)
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("metrics of %s: status %d", n.Name, code)
 	}
@@ -259,12 +259,13 @@ func (s adminSocket) Send(r *http.Request) (*http.Response, error) {
 }
 
 // adminGet returns the status and text of a response from the admin socket.
-func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64) (code int, text string, err error) {
+func (n *Node) adminGet(ctx context.Context, path string, maxBytes int64, timeout time.Duration) (
+	code int, text string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return 0, "", err
 	}
-	resp, err := n.AdminClient(pollTimeout).Send(req)
+	resp, err := n.AdminClient(timeout).Send(req)
 	if err != nil {
 		return 0, "", err
 	}
