@@ -234,6 +234,11 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.checkMetadataAtStart(ctx); err != nil {
 		return err
 	}
+	return d.startComponents(ctx)
+}
+
+// startComponents starts the node and the daemon's background tasks, and bootstraps a --dev store.
+func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	d.node.Start()
 	d.startDiskSnapshots()
 	d.startSnapshots()
@@ -241,7 +246,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	d.ballast.createIfRoom()
 	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
 	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
-	if err := applyJobSpeeds(n.Jobs(), c.Jobs); err != nil { // all jobs are registered by now
+	if err := applyJobSpeeds(d.node.Jobs(), d.opts.Config.Jobs); err != nil { // all jobs are registered by now
 		return err
 	}
 	if !d.opts.Dev {
