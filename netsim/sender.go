@@ -129,7 +129,9 @@ func (s *Stream) handleAck(e arrivalEvent) {
 		s.detectLosses(order)
 		s.resetRTO(e.at)
 	}
-	s.sendPending(e.at)
+	// Acknowledgements are handled late while they have no effect. A loss that is noticed in the meantime can give
+	// one of them something to send, and that cannot happen in the past.
+	s.sendPending(max(e.at, s.path.m.now))
 }
 
 // markAcked marks the segment burst with the given number as acknowledged and returns its size in bytes, or 0

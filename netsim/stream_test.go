@@ -483,3 +483,16 @@ func TestUnusedWindowDecays(t *testing.T) {
 		t.Errorf("window of %d bytes, %d after 20 s of a byte in 200 ms; want it to close", open, s.CongestionWindow())
 	}
 }
+
+// An acknowledgement may be handled after other traffic has advanced the model's clock. The data that it releases is
+// then sent at the current time.
+func TestOverdueAckDoesNotSendInThePast(t *testing.T) {
+	m := mustModel(t, flat())
+	s := mustStream(t, m, DefaultTCP())
+	s.Send(0, int(s.CongestionWindow())+1)
+	s.AdvanceTo(60 * ms)
+	mustStream(t, m, DefaultTCP()).Send(150*ms, 1)
+	if got := pass(s, time.Hour); got != 200*ms {
+		t.Errorf("the last byte arrived at %v, want 200ms", got)
+	}
+}
