@@ -154,6 +154,9 @@ func (r *Tables) registerChanges(to *replica.Registry) {
 // recordChange appends the new state of an object or version to the change feed of each of the bucket's
 // consumers. old is the local row before the merge, or nil if there was none.
 func (r *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, old *objectRow, now version) error {
+	if now.State == 0 {
+		return nil // the row carries only the ballot of a Paxos round that decided to write nothing
+	}
 	head := now.head()
 	if o := tx.Origin(); o != replica.Coordinator && o != replica.Learned {
 		// The replica that sent the row has recorded the change, unless the row is a conditional write that a

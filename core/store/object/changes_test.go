@@ -283,3 +283,20 @@ func TestRetractedVersion(t *testing.T) {
 		}
 	}
 }
+
+// A Paxos round that decides to write nothing stores only its ballot, and must not report the object as created.
+func TestEmptyDecisionIsNoChange(t *testing.T) {
+	c := newTestCluster(t, 3, 1<<20)
+	c.setBucket(bucket.Unversioned, bucket.Notifier)
+	decision := objectRow{Decided: replica.Ballot{Stamp: hlc.At(c.nodes[0].Env.Wall())}}
+	for _, n := range c.nodes {
+		row, err := n.store.rows.objects.EncodeRow([]byte("k"), decision)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.deliverRows(replica.Learned, []replica.Row{row})
+	}
+	if got := c.nodes[0].changes(bucket.Notifier); got != "" {
+		t.Errorf("the feed reports %q, want nothing", got)
+	}
+}
