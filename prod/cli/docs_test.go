@@ -28,6 +28,9 @@ func TestPages(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, path := range append(pages, "../../README.md", "../../SECURITY.md", "../../CONTRIBUTING.md") {
+		if filepath.Base(path) == "disk-format.md" {
+			continue // it quotes file headers that begin with "granary", but are not commands
+		}
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
