@@ -28,7 +28,7 @@ type conn struct {
 	raw           Conn
 	class         Class
 	dialled       bool
-	parallel      bool // see parallel.go; on the accepting end, set by the hello
+	parallel      atomic.Bool // see parallel.go; on the accepting end, set by the hello
 	started       time.Duration
 	lastRead      atomic.Int64 // env.Now when data last arrived
 	lastWrite     atomic.Int64 // env.Now of the last Write
@@ -77,7 +77,7 @@ func newConn(ep *Endpoint, raw Conn, dialled bool) *conn {
 func (c *conn) exchangeHellos(r *frameReader) error {
 	mine := helloPayload{
 		lowest: VersionLowest, highest: VersionHighest, feature: c.ep.cfg.Feature,
-		window: uint32(c.ep.cfg.windowFor(c.class)), envelope: c.ep.currentEnvelope(), parallel: c.parallel,
+		window: uint32(c.ep.cfg.windowFor(c.class)), envelope: c.ep.currentEnvelope(), parallel: c.parallel.Load(),
 	}
 	if _, err := c.raw.Write(mine.encodeFrame()); err != nil {
 		return err
@@ -118,7 +118,9 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.peerHello, c.ready = theirs, c.closeErr == nil
-	c.parallel = c.parallel || theirs.parallel && !c.dialled
+	if theirs.parallel && !c.dialled {
+		c.parallel.Store(true)
+	}
 	return c.closeErr
 }
 
@@ -261,7 +263,7 @@ func (c *conn) sendPing(token uint64) {
 
 // piggybackData returns the upper layers' bytes to attach to a ping or pong on this connection.
 func (c *conn) piggybackData(answer bool) []byte {
-	if c.class != Meta || c.parallel || c.ep.hooks.Piggyback == nil {
+	if c.class != Meta || c.parallel.Load() || c.ep.hooks.Piggyback == nil {
 		return nil
 	}
 	return c.ep.hooks.Piggyback(answer)

@@ -220,7 +220,7 @@ func (ep *Endpoint) acceptLoop(ctx context.Context) error {
 // returns nil.
 func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 	c := newConn(ep, raw, dialled)
-	c.parallel = parallel
+	c.parallel.Store(parallel)
 	ep.lock.Lock()
 	if ep.closed {
 		ep.lock.Unlock()

@@ -38,7 +38,7 @@ func (c *conn) checkIdleLiveness(now time.Duration) error {
 	switch {
 	case !c.dialled && silent >= idleSilenceMax, c.dialled && unanswered && pinged >= c.ep.cfg.SilenceMax:
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
-	case c.dialled && c.parallel && used >= c.ep.cfg.ParallelIdleTimeout:
+	case c.dialled && c.parallel.Load() && used >= c.ep.cfg.ParallelIdleTimeout:
 		c.closeWithError(errIdleTimeout)
 	case c.dialled && !unanswered && pinged >= idlePingInterval:
 		c.sendPing(uint64(now))
