@@ -17,6 +17,9 @@ var (
 	commandsIn = regexp.MustCompile("(?m)\\bgranary ([a-z0-9][a-z0-9-]*(?: [^`#|>);\\\\\n]*)?)")
 	// incomplete are errors of commands that a page names without their arguments.
 	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of`)
+	// formatConstants are the strings of the on-disk format that resemble commands.
+	formatConstants = regexp.MustCompile(
+		`granary (data folder|disk 2)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
 )
 
 // TestPages checks that every granary command in the documentation parses.
@@ -28,15 +31,12 @@ func TestPages(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, path := range append(pages, "../../README.md", "../../SECURITY.md", "../../CONTRIBUTING.md") {
-		if filepath.Base(path) == "disk-format.md" {
-			continue // it quotes file headers that begin with "granary", but are not commands
-		}
 		page, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, code := range codeOf.FindAllString(string(page), -1) {
-			for _, m := range commandsIn.FindAllStringSubmatch(code, -1) {
+			for _, m := range commandsIn.FindAllStringSubmatch(formatConstants.ReplaceAllString(code, ""), -1) {
 				command, _, _ := strings.Cut(strings.TrimPrefix(m[1], "granary "), ", ")
 				if seen[command] {
 					continue
