@@ -181,8 +181,8 @@ func (d *destination) makeDirs(elements []string) (dir string, err error) {
 	return dir, nil
 }
 
-// claimName calls create with paths in dir until one is both unused and valid. Only the file system knows which
-// names it accepts, and which it considers equal. identity distinguishes the elements that compete for a name.
+// claimName calls create with paths in dir until one is both unused and valid. The rules for valid and equal
+// names depend on the file system. identity distinguishes the elements that compete for a name.
 func claimName(dir, element, identity string, create func(name string) error) (string, error) {
 	for attempt := range nameAttemptsMax {
 		name := path.Join(dir, fileName(element, identity, attempt))
