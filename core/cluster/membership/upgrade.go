@@ -26,10 +26,12 @@ type FeatureLevel uint16
 const (
 	// LevelInitial has the formats of version 0.1.
 	LevelInitial FeatureLevel = 1
+	// LevelHousehold adds built-in sign-in, passwords and limits for share links, and roles that trust access keys.
+	LevelHousehold FeatureLevel = 2
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = LevelInitial
+const LevelMax = LevelHousehold
 
 // BuildInfo is the build of granary that a node runs.
 type BuildInfo struct {
