@@ -33,6 +33,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/oidc"
 	"granary/core/lib/pace"
+	"granary/core/lib/password"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
 	"granary/core/rt"
@@ -125,6 +126,8 @@ type Config struct {
 	// AlertSender delivers alerts, and ProcessInfo supplies the part of their warnings that concerns the process.
 	AlertSender alert.Sender
 	ProcessInfo func(context.Context) admin.ProcessInfo
+	// PasswordKDF is argon2.IDKey, except in simulations.
+	PasswordKDF password.KDF
 	// BucketsMax is the maximum number of buckets per access key; see s3.Config.
 	BucketsMax int
 	// GC configures garbage collection. The zero value disables it.
@@ -179,6 +182,7 @@ type Node struct {
 	health     *health.Monitor
 	alerts     *alert.Worker
 	oidc       *oidc.Client
+	passwords  *password.Hasher
 	verifier   *verify.Verifier
 	permits    *restart.Coordinator
 	adminPeers *admin.Peers
@@ -287,8 +291,10 @@ func (n *Node) createComponents(c Config) error {
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
 	env := n.Env()
+	n.passwords = password.NewHasher(env, c.PasswordKDF)
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group,
+		Passwords: n.passwords, RequireLevel: n.cluster.RequireFeatureLevel,
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
 			n.items.CheckNoItems, n.objects.AbortUploads}})

@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/crypto/argon2"
+
 	"granary/core/api/admin"
 	"granary/core/api/audit"
 	"granary/core/api/console"
@@ -214,7 +216,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
-		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo,
+		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo, PasswordKDF: argon2.IDKey,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
 		RecordLevel:  d.dir.raiseLevel,

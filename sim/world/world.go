@@ -208,7 +208,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
 		Outbound:  w.Outside.Client(env),
 		BlockSize: w.opts.BlockSize, CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
-		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m),
+		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF,
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
 		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})
 }

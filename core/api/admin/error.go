@@ -12,6 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/oidc"
+	"granary/core/lib/password"
 	"granary/core/lib/rpc"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -59,6 +60,14 @@ var errorKinds = []struct {
 	{identity.ErrDenied, http.StatusForbidden, "access_denied", ""},
 	{identity.ErrNoSuchProvider, http.StatusNotFound, "no_such_provider", "see granary provider list"},
 	{identity.ErrInvalidProvider, http.StatusBadRequest, "invalid_provider", ""},
+	{identity.ErrInvalidInvitation, http.StatusForbidden, "invalid_invitation", "ask for a new invitation"},
+	{identity.ErrInvitationUsed, http.StatusConflict, "invitation_used",
+		"sign in with the password that you chose; if you chose none, ask for a new invitation"},
+	{identity.ErrHasProvider, http.StatusConflict, "has_provider",
+		"to replace that with a password, use granary user invite --replace-openid"},
+	{password.ErrWrong, http.StatusForbidden, "wrong_password", ""},
+	{password.ErrInvalid, http.StatusBadRequest, "invalid_password", ""},
+	{password.ErrBusy, http.StatusTooManyRequests, "slow_down", "try again in a moment"},
 	{oidc.ErrProvider, http.StatusBadGateway, "provider_unusable", ""},
 	{oidc.ErrSignIn, http.StatusForbidden, "sign_in_failed", "sign in again"},
 	{oidc.ErrInvalidToken, http.StatusForbidden, "sign_in_failed", ""},
@@ -149,6 +158,9 @@ var errorKinds = []struct {
 func toError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
+	}
+	if _, ok := errors.AsType[*password.LimitError](err); ok {
+		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down", Message: err.Error()}
 	}
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) {

@@ -51,9 +51,12 @@ type FinishLoginRequest struct {
 // LoginSession is the session of a person who has signed in. It is valid at every node.
 type LoginSession struct {
 	Account
-	Subject string    `json:"subject"` // the person's ID at the provider
+	Subject string    `json:"subject"` // the person's ID at the provider, or empty
 	Secret  string    `json:"secret"`  // the bearer token
 	Expires time.Time `json:"expires"`
+	// Device is a token to keep after signing out, and to send with the next password. The wrong guesses of others
+	// then cannot lock this client out.
+	Device string `json:"device,omitempty"`
 }
 
 // findLoginProvider returns the provider with a client ID. ok is false if there is none.
@@ -133,13 +136,21 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 		h.Env.Info("sign-in refused", "issuer", app.Issuer, "subject", claims.Text("sub"), "err", err)
 		return out, err
 	}
+	out, err = h.openSession(r, identity.Login{User: user, Rule: rule})
+	out.Subject = claims.Text("sub")
+	return out, err
+}
+
+// openSession returns a console session for a person who has authenticated.
+func (h *Handler) openSession(r request, login identity.Login) (out LoginSession, err error) {
+	user := login.User
 	// Each sign-out is a write to all nodes. It must never be refused, so the sign-ins that precede it are limited.
 	if _, ok := h.creations.Reserve("sign-in of "+string(user.ID), int(creationInterval/time.Second), 0); !ok {
 		return out, &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
 			Message: "too many sign-ins of " + string(user.ID), Hint: "try again in a minute"}
 	}
 	credentials, err := h.Accounts.IssueSession(user, identity.Session{Use: identity.UseConsole,
-		Expires: h.Env.Wall().Add(SessionLifetime), Rule: rule})
+		Expires: h.Env.Wall().Add(SessionLifetime), Rule: login.Rule})
 	if err != nil {
 		return out, err
 	}
@@ -147,7 +158,8 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 	if err != nil {
 		return out, err
 	}
-	return LoginSession{h.accountOf(r.ctx, caller), claims.Text("sub"), credentials.Bearer(), credentials.Expires}, nil
+	return LoginSession{Account: h.accountOf(r.ctx, caller), Secret: credentials.Bearer(),
+		Expires: credentials.Expires, Device: login.Device}, nil
 }
 
 // lowerASCII converts only ASCII letters to lower case. strings.ToLower would also turn the Kelvin sign into k, and

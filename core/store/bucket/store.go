@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -30,6 +32,9 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
+	Passwords *password.Hasher
+	// RequireLevel is membership.Cluster.RequireFeatureLevel.
+	RequireLevel func(membership.FeatureLevel) error
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
 }
@@ -66,7 +71,8 @@ func New(c Config) *Store {
 	s.accepted = acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}
 	c.Registers.OnAccept(s.accepted.addRegister)
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
-		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets})
+		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets,
+		Passwords: c.Passwords, RequireLevel: c.RequireLevel})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")

@@ -126,7 +126,10 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 	if _, err = s.CreateIdentity(ctx, k); err != nil && !errors.Is(err, ErrIdentityExists) {
 		return err
 	}
-	return s.restoreSignIn(ctx, k.ID, row.Claimed.Value)
+	if err := s.restoreSignIn(ctx, k.ID, row.Claimed.Value); err != nil {
+		return err
+	}
+	return s.restoreCredential(ctx, k.ID, row.Credential)
 }
 
 // reservesUserName reports whether a row with the ID, even a deleted one, keeps sign-ins from taking a name. The

@@ -158,7 +158,10 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 	if secret != "" && !slices.Contains(c.Key.validSecrets(r.s.env.Wall()), secret) {
 		return nil, refusal("the secret of %s was replaced", c.Key.Describe())
 	}
-	if session != nil && session.Rule != "" {
+	if c.HasPassword() && !row.Credential.admits(session.Rule) {
+		return nil, refusal("the password of %s was changed or reset", row.id)
+	}
+	if session != nil && session.Rule != "" && !c.HasPassword() {
 		if ok, err := r.isRuleActive(row.keyRow, session.Rule); err != nil {
 			return nil, err
 		} else if !ok {

@@ -10,6 +10,10 @@
 //  3. A reference to a parent, group or token owner names one incarnation, so a namesake inherits nothing.
 //  4. A sign-in never takes a name that is or was in use.
 //  5. A missing or unverified claim grants nothing, and lifts no restriction.
+//  6. An invitation sets at most one password. A Paxos register decides which, and holds the hash until the row has
+//     it, so any node can complete an interrupted acceptance.
+//  7. A new invitation wins against every change made under an earlier one, regardless of clocks.
+//  8. A built-in session is valid only under the password with which it began.
 //
 // This package is not public API, and may change at any time.
 package identity

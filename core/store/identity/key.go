@@ -58,6 +58,9 @@ type Key struct {
 	// Claimed holds the groups whose trust rules a user matched at the sign-in recorded in SignedIn.
 	Claimed  []KeyID
 	SignedIn time.Time // accurate to a day; zero if the user has never signed in
+	// HasPassword is set if a user has accepted their latest invitation. Until then, InvitedUntil is its expiry.
+	HasPassword  bool
+	InvitedUntil time.Time
 	// Trust holds the trust rules, sorted by ID.
 	Trust []TrustRule
 	// Scope is the scope in the admin API that a group gives its members, or empty.
@@ -146,6 +149,8 @@ type keyRow struct {
 	// Born is the birth timestamp of a row with a generated ID, and of its tombstone; see replica.BirthHooks.
 	// It is zero in all other rows, whose tombstones are kept.
 	Born hlc.Stamp `cbor:"12,keyasint,omitempty"`
+
+	Credential credential `cbor:"13,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -160,13 +165,13 @@ func (k keyRow) Join(o keyRow) keyRow {
 		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
 		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
 		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
-		Born: max(k.Born, o.Born)}
+		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential)}
 }
 
 // MaxStamp implements global.TimestampedRow.
 func (k keyRow) MaxStamp() hlc.Stamp {
 	newest := max(k.State.Stamp, k.Policy.Stamp, k.Claimed.Stamp, k.Scope.Stamp, k.Disabled.Stamp,
-		k.Settings.MaxStamp())
+		k.Settings.MaxStamp(), k.Credential.MaxStamp())
 	for _, m := range k.Groups.All() {
 		newest = max(newest, m.Stamp)
 	}
@@ -195,7 +200,8 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 		QuotaBytes:       s.QuotaBytes,
 		EnableObjectLock: s.ObjectLock, SetDates: s.SetDates, Parent: s.Parent, Limit: s.Limit, Share: s.Share,
 		Policy: k.Policy.Value, SignedIn: fromMillis(k.Claimed.Value.At), Scope: k.Scope.Value,
-		Disabled: k.Disabled.Value, SignedOut: k.SignedOut}
+		Disabled: k.Disabled.Value, SignedOut: k.SignedOut,
+		HasPassword: k.Credential.hasPassword(), InvitedUntil: k.Credential.invitedUntil()}
 	for group, m := range k.Groups.All() {
 		if m.Value != nil {
 			out.Groups = append(out.Groups, group)
@@ -445,7 +451,7 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 	if err != nil || !condition(row) {
 		return err
 	}
-	found := row.State.Value.Live
+	found, previous := row.State.Value.Live, row
 	if !found && row.Generation == 0 && id.Kind() == KindUser { // an interrupted sign-in may hold the name
 		claimant, err := s.registers.Read(ctx, string(id))
 		if err != nil {
@@ -461,6 +467,7 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 			return err
 		}
 	}
+	s.eraseClaimedHash(ctx, id, previous)
 	if err := s.deleteChildren(ctx, id, row.Generation); err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ type Session struct {
 	Use     SessionUse
 	Expires time.Time // truncated to seconds
 	Name    string    // chosen by the client, for the audit log; see IsSessionName
-	Rule    RuleID    // the trust rule that admitted a user or role; empty for an access key
+	Rule    RuleID    // the trust rule or password that admitted a user or role; empty for an access key
 	Policy  string    // the session policy, or empty
 
 	id KeyID // the temporary access key ID

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
+	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/store/global"
 	"granary/core/store/table"
@@ -54,6 +56,9 @@ type Config struct {
 	Rows      *Tables
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
+	Passwords *password.Hasher
+	// RequireLevel is membership.Cluster.RequireFeatureLevel.
+	RequireLevel func(membership.FeatureLevel) error
 	// CheckBucketName validates the bucket of a share link.
 	CheckBucketName func(name string) error
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
@@ -69,11 +74,13 @@ type Store struct {
 	rows      *Tables
 	registers *paxos.Registers
 	clock     *hlc.Clock
+	passwords *password.Hasher
 	keys      *global.RowCache[keyRow]
 	providers *global.RowCache[providerRow]
 	policies  *global.PolicyCache
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
 
+	requireLevel      func(membership.FeatureLevel) error
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
 }
@@ -81,7 +88,7 @@ type Store struct {
 // New returns the node's identity store.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, global: global.NewClient(c.Env, c.Tables, c.Clock), rows: c.Rows,
-		registers: c.Registers, clock: c.Clock,
+		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireLevel: c.RequireLevel,
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env),
 		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets}
@@ -89,3 +96,8 @@ func New(c Config) *Store {
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")
 	return s
 }
+
+// RequireHousehold must succeed before anything of membership.LevelHousehold is stored or sent.
+//
+// Errors: membership.ErrUpgradeUnfinished.
+func (s *Store) RequireHousehold() error { return s.requireLevel(membership.LevelHousehold) }

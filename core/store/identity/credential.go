@@ -1,0 +1,219 @@
+package identity
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"granary/core/lib/crdt"
+	"granary/core/lib/hlc"
+	"granary/core/lib/password"
+	"granary/core/store/global"
+)
+
+// PasswordLengthMin is the minimum number of characters in the password of a user.
+const PasswordLengthMin = 10
+
+// passwordRulePrefix begins the Session.Rule of a built-in sign-in. The IDs of trust rules are hexadecimal.
+const passwordRulePrefix = "password:"
+
+// credential holds the secrets of a user's built-in sign-in. It is not part of Key, so no listing can reveal it.
+type credential struct {
+	Generation credentialGeneration    `cbor:"1,keyasint"`
+	Invitation crdt.LWW[invitation]    `cbor:"2,keyasint,omitzero"`
+	Password   crdt.LWW[password.Hash] `cbor:"3,keyasint,omitzero"`
+}
+
+// credentialGeneration identifies the invitation from which a credential descends. Every other change keeps the
+// generation that it read, and so loses against a concurrent invitation regardless of timestamps.
+type credentialGeneration struct {
+	Stamp     hlc.Stamp `cbor:"1,keyasint"`           // above that of every generation which the inviter has read
+	TokenHash string    `cbor:"2,keyasint,omitempty"` // empty in a restored credential
+}
+
+func (g credentialGeneration) compare(o credentialGeneration) int {
+	return cmp.Or(cmp.Compare(g.Stamp, o.Stamp), cmp.Compare(g.TokenHash, o.TokenHash))
+}
+
+// Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
+func (c credential) Join(o credential) credential {
+	switch order := c.Generation.compare(o.Generation); {
+	case order > 0:
+		return c
+	case order < 0:
+		return o
+	}
+	c.Invitation = c.Invitation.Join(o.Invitation)
+	c.Password = c.Password.Join(o.Password)
+	return c
+}
+
+// MaxStamp implements global.TimestampedRow.
+func (c credential) MaxStamp() hlc.Stamp { return max(c.Generation.Stamp, c.Password.Stamp) }
+
+func (c credential) hasPassword() bool { return c.Password.Value != "" }
+
+// admits reports whether a session with the given rule began under the current password.
+func (c credential) admits(rule RuleID) bool {
+	return c.hasPassword() && rule == passwordRule(c.Password.Value)
+}
+
+// passwordRule returns the Session.Rule that binds a session to a password, so that a change or reset ends the
+// session. Clients can read the rule, but cannot test guesses against it without the salt.
+func passwordRule(h password.Hash) RuleID {
+	return RuleID(passwordRulePrefix + hashSecret(string(h))[:32])
+}
+
+func (r RuleID) isPasswordRule() bool { return strings.HasPrefix(string(r), passwordRulePrefix) }
+
+// HasPassword reports whether the caller's session comes from the built-in sign-in.
+func (c *Caller) HasPassword() bool { return c.Session != nil && c.Session.Rule.isPasswordRule() }
+
+// Login is the result of a sign-in, from which IssueSession makes a session.
+type Login struct {
+	User   Key
+	Rule   RuleID
+	Device string // see password.Attempt.Device; empty after a sign-in through a provider
+}
+
+// SignInWithPassword verifies the password of the named user. An unknown user, one without a password and a
+// wrong password cause the same work and the same error.
+//
+// Errors: those of password.Hasher.Verify; ErrDenied for the right password of a disabled user; *quorum.Error.
+func (s *Store) SignInWithPassword(ctx context.Context, name, secret, device string) (Login, error) {
+	if err := s.tables.AwaitLease(ctx); err != nil {
+		return Login{}, err
+	}
+	if CheckIdentityName(name) != nil {
+		return Login{}, password.ErrWrong
+	}
+	id := UserID(name)
+	row, err := s.readLocalKey(id, 0)
+	if err != nil {
+		return Login{}, err
+	}
+	attempt := password.Attempt{Subject: string(id), Hash: row.Credential.Password.Value, Password: secret,
+		Device: device}
+	if err := s.passwords.Verify(ctx, attempt); err != nil {
+		return Login{}, err
+	}
+	return s.startSession(ctx, id, row)
+}
+
+// startSession completes the sign-in of a person who has authenticated against the given copy of their row.
+func (s *Store) startSession(ctx context.Context, id KeyID, verified keyRow) (Login, error) {
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil {
+		return Login{}, err
+	}
+	row = row.Join(verified)
+	hash := verified.Credential.Password.Value
+	switch {
+	case !row.Credential.admits(passwordRule(hash)):
+		return Login{}, refusal("the password of %s has just been changed or reset", id)
+	case row.Disabled.Value:
+		return Login{}, refusal("%s is disabled", id)
+	}
+
+	// The record of a user who also signs in through a provider is left alone, because rewriting it could bring back
+	// groups that a concurrent sign-in has removed.
+	now, last := s.env.Wall(), time.UnixMilli(row.Claimed.Value.At).UTC()
+	isDue := !row.usesProvider() && now.Sub(last).Abs() >= claimedRefreshInterval
+	if isDue {
+		row.Claimed = row.Claimed.Set(stamp, signInRecord{At: now.UnixMilli()})
+	}
+	// The write also brings this node the current secret, without which it would refuse the new session.
+	if isDue || row.State.Stamp != verified.State.Stamp {
+		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
+			s.env.Warn("failed to record a sign-in", "user", id, "err", err) // a full disk must not lock people out
+		}
+	}
+	k, _ := s.currentKey(id, row)
+	return Login{User: k, Rule: passwordRule(hash), Device: s.passwords.NewDeviceToken(hash)}, nil
+}
+
+// ConfirmPassword verifies the password of a person who is signed in, before a change to their credential.
+//
+// Errors: ErrDenied; those of password.Hasher.Verify.
+func (s *Store) ConfirmPassword(ctx context.Context, c *Caller, secret string) error {
+	if !c.HasPassword() {
+		return refusal("%s has signed in through an OpenID provider", c.ID())
+	}
+	// The subject differs from that of sign-ins, so that only the holder of a session can exhaust its limit.
+	return s.passwords.Verify(ctx, password.Attempt{Subject: "session of " + string(c.ID()),
+		Hash: c.rows[0].Credential.Password.Value, Password: secret})
+}
+
+// ChangePassword replaces the password of a person who has passed ConfirmPassword. That ends all their built-in
+// sessions, so it returns a new Login.
+//
+// Errors: ErrDenied; those of password.Hasher.Hash; *quorum.Error.
+func (s *Store) ChangePassword(ctx context.Context, c *Caller, secret string) (Login, error) {
+	hash, err := s.hashNewPassword(ctx, c.ID(), secret)
+	if err != nil {
+		return Login{}, err
+	}
+	row, err := s.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
+		cred.Password = cred.Password.Set(stamp, hash)
+		return nil
+	})
+	if err != nil {
+		return Login{}, err
+	}
+	return s.startSession(ctx, c.ID(), row)
+}
+
+func (s *Store) hashNewPassword(ctx context.Context, id KeyID, secret string) (password.Hash, error) {
+	if utf8.RuneCountInString(secret) < PasswordLengthMin || strings.EqualFold(secret, id.Name()) {
+		return "", fmt.Errorf("%w: it must have at least %d characters, and differ from the user name",
+			password.ErrInvalid, PasswordLengthMin)
+	}
+	return s.passwords.Hash(ctx, secret)
+}
+
+// changeCredential applies change to the caller's credential, and returns the row that it has written.
+func (s *Store) changeCredential(ctx context.Context, c *Caller,
+	change func(*credential, hlc.Stamp) error) (keyRow, error) {
+	if err := s.RequireHousehold(); err != nil {
+		return keyRow{}, err
+	}
+	row, stamp, err := s.readKeyForChange(ctx, c.ID())
+	if err != nil {
+		return keyRow{}, err
+	}
+
+	// The session was checked against this node's copy, which may not have a reset yet. It must not write into the
+	// generation of that reset.
+	if !c.HasPassword() || !row.Credential.admits(c.Session.Rule) {
+		return keyRow{}, refusal("this session did not begin under the current password of %s: sign in again", c.ID())
+	}
+	if err := change(&row.Credential, stamp); err != nil {
+		return keyRow{}, err
+	}
+	return row, global.Write(ctx, s.global, s.rows.keys, string(c.ID()), row)
+}
+
+// restoreCredential restores a credential from a backup, unless the user has been invited since. An open invitation
+// is not restored, because it may have been used after the backup was made.
+func (s *Store) restoreCredential(ctx context.Context, id KeyID, saved credential) error {
+	if !saved.hasPassword() {
+		return nil
+	}
+	if err := s.RequireHousehold(); err != nil {
+		return fmt.Errorf("the password of %s: %w", id, err)
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil || !row.State.Value.Live {
+		return err
+	}
+	if row.Credential.Generation.Stamp == 0 {
+		// The lowest generation loses against a concurrent invitation.
+		saved.Generation, saved.Invitation = credentialGeneration{Stamp: 1}, crdt.LWW[invitation]{}
+		saved.Password.Stamp = stamp
+		row.Credential = saved
+	}
+	return global.Write(ctx, s.global, s.rows.keys, string(id), row) // an earlier attempt may not have reached a quorum
+}

@@ -1,0 +1,326 @@
+package identity
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/codec"
+	"granary/core/lib/crdt"
+	"granary/core/lib/password"
+	"granary/core/store/global"
+	"granary/core/store/table"
+)
+
+// Errors related to invitations.
+var (
+	ErrInvalidInvitation = errors.New("this invitation has expired or is no longer valid")
+	ErrInvitationUsed    = errors.New("this invitation has already been used")
+	ErrHasProvider       = errors.New("signs in through an OpenID provider")
+)
+
+// invitation holds the terms of an invitation. The hash of its token is part of the credentialGeneration.
+type invitation struct {
+	Expires int64 `cbor:"1,keyasint"`           // Unix milliseconds
+	ByAdmin bool  `cbor:"2,keyasint,omitempty"` // see InviteOptions
+}
+
+// invitedUntil returns the expiry of an invitation that has not been accepted, or the zero time.
+func (c credential) invitedUntil() time.Time {
+	if c.hasPassword() {
+		return time.Time{}
+	}
+	return fromMillis(c.Invitation.Value.Expires)
+}
+
+// usesProvider reports whether a user has a subject or groups at an OpenID provider.
+func (k keyRow) usesProvider() bool {
+	user, _ := k.toKey("")
+	return len(user.Trust)+len(k.Claimed.Value.Groups) > 0
+}
+
+// InviteOptions are the arguments of Invite.
+type InviteOptions struct {
+	Expires time.Time
+	// ByAdmin states that the inviter has AdminScope. Otherwise the user must not be in a group that has a scope,
+	// neither now nor when the invitation is accepted.
+	ByAdmin bool
+	// ReplaceProvider removes the user's subjects at OpenID providers, and the groups of the last sign-in there.
+	ReplaceProvider bool
+}
+
+// Invite returns a token with which a person can set the password of a user, once. The same write removes the
+// user's credential and previous invitation, and ends the user's sessions as EndSessions does.
+//
+// Errors: ErrNoSuchKey, ErrInvalidKey, ErrDenied, ErrHasProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
+func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token string, err error) {
+	if err := s.RequireHousehold(); err != nil {
+		return "", fmt.Errorf("invite %.80s: %w", id, err)
+	}
+	if id.Kind() != KindUser {
+		return "", invalidError("only a user can be invited")
+	}
+	row, stamp, err := s.readKeyForChange(ctx, id)
+	if err != nil {
+		return "", err
+	}
+	k, ok := row.toKey(id)
+	if !ok {
+		return "", errMissing(id)
+	}
+	if err := s.checkInvitee(ctx, id, row, o.ByAdmin); err != nil {
+		return "", err
+	}
+
+	if row.usesProvider() {
+		if !o.ReplaceProvider {
+			return "", fmt.Errorf("%s %w", id, ErrHasProvider)
+		}
+		// The groups must not stay, because no later sign-in would update them.
+		k.Trust, row.Claimed = nil, row.Claimed.Set(stamp, signInRecord{At: row.Claimed.Value.At})
+		if row, err = s.applyTrust(ctx, row, k, stamp); err != nil {
+			return "", err
+		}
+	}
+
+	// Messengers cut off punctuation at the end of a link, and the newline makes the token end in a letter.
+	token = base64.RawURLEncoding.EncodeToString(append(s.env.Secret(invitationSecretBytes), id.Name()+"\n"...))
+	previous := row
+	row.Credential = credential{Generation: credentialGeneration{stamp, hashSecret(token)},
+		Invitation: crdt.LWW[invitation]{Stamp: stamp, Value: invitation{o.Expires.UnixMilli(), o.ByAdmin}}}
+	k.Secret, k.PreviousSecret, k.PreviousSecretUntil = NewSecret(s.env), "", time.Time{}
+	k.SignedOut, row.SecretRevoked = max(stamp.Time().UnixMilli(), k.SignedOut+1), row.State.Stamp
+	if _, err := s.writeKey(ctx, k, row, stamp); err != nil {
+		return "", err
+	}
+	s.eraseClaimedHash(ctx, id, previous)
+	return token, nil
+}
+
+// invitationSecretBytes is the number of random bytes in a token. The user's name and a newline follow them.
+const invitationSecretBytes = 32
+
+// checkInvitee refuses a disabled user, and one whose account would raise the scope of the inviter. It reads the
+// groups from a quorum, because a scope may have been granted a moment ago.
+func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin bool) error {
+	k, _ := s.currentKey(id, row)
+	if k.Disabled {
+		return refusal("%s is disabled", id)
+	}
+	if byAdmin {
+		return nil
+	}
+	for _, groupID := range slices.Concat(k.Groups, k.Claimed) {
+		group, err := s.readQuorumKey(ctx, groupID)
+		if err != nil {
+			return err
+		}
+		if group.Scope.Value != "" {
+			return refusal("%s is in %s, which has a scope, so the invitation must come from an operator with the "+
+				"scope admin", id, groupID)
+		}
+	}
+	return nil
+}
+
+// RevokeIssued deletes the access keys, share links and admin tokens of a user whose sessions have just ended.
+// Other nodes may honor those sessions for table.LeaseDuration, so it waits that long, and then also deletes
+// whatever they have created.
+//
+// Errors: *quorum.Error and context errors, after which the call should be repeated.
+func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
+	row, err := s.readQuorumKey(ctx, id)
+	if err != nil {
+		return err
+	}
+	revoke := func() error {
+		if err := s.tables.AwaitLease(ctx); err != nil {
+			return err
+		}
+		return errors.Join(s.deleteTokensOf(ctx, id, row.Generation+1), s.deleteChildren(ctx, id, row.Generation+1))
+	}
+
+	if err := revoke(); err != nil {
+		return err
+	}
+	if err := s.env.Sleep(ctx, table.LeaseDuration); err != nil {
+		return err
+	}
+	return revoke()
+}
+
+// CheckInvitation returns the user of an invitation that can be accepted.
+//
+// Errors: ErrInvalidInvitation, which does not reveal whether the user exists; ErrInvitationUsed, ErrDenied;
+// *quorum.Error.
+func (s *Store) CheckInvitation(ctx context.Context, token string) (Key, error) {
+	row, err := s.findOpenInvitation(ctx, token)
+	if err != nil {
+		return Key{}, err
+	}
+	k, _ := s.currentKey(row.id, row.keyRow)
+	return k, nil
+}
+
+// findInvitedUser returns the row, as read from a quorum, whose latest invitation has the given token.
+func (s *Store) findInvitedUser(ctx context.Context, token string) (namedRow, error) {
+	raw, err := base64.RawURLEncoding.DecodeString(token)
+	name := strings.TrimSuffix(string(raw[min(len(raw), invitationSecretBytes):]), "\n")
+	if err != nil || CheckIdentityName(name) != nil {
+		return namedRow{}, ErrInvalidInvitation
+	}
+	id, hash := UserID(name), hashSecret(token)
+
+	row, err := s.readLocalKey(id, 0)
+	if err == nil && row.Credential.Generation.TokenHash != hash {
+		err = s.global.AdmitLookupMiss(ctx, "invitation of", name)
+	}
+	if err == nil {
+		row, err = s.readQuorumKey(ctx, id)
+	}
+	if err == nil && row.Credential.Generation.TokenHash != hash {
+		err = ErrInvalidInvitation
+	}
+	return namedRow{id, row}, err
+}
+
+// findOpenInvitation implements CheckInvitation. It also completes an acceptance that was interrupted.
+func (s *Store) findOpenInvitation(ctx context.Context, token string) (namedRow, error) {
+	row, err := s.findInvitedUser(ctx, token)
+	if err != nil {
+		return row, err
+	}
+	raw, err := s.registers.Read(ctx, claimPrefix+string(row.id))
+	if err != nil {
+		return row, err
+	}
+	claim, err := decodeClaim(raw)
+
+	switch {
+	case err != nil:
+		return row, err
+	case claim.compareTo(row.keyRow) == 0:
+		return row, cmp.Or(s.completeClaim(ctx, &row, claim.Hash), ErrInvitationUsed)
+	case row.Credential.hasPassword():
+		return row, ErrInvitationUsed
+	case !s.env.Wall().Before(row.Credential.invitedUntil()), row.usesProvider():
+		return row, ErrInvalidInvitation
+	}
+	return row, s.checkInvitee(ctx, row.id, row.keyRow, row.Credential.Invitation.Value.ByAdmin)
+}
+
+// AcceptInvitation sets the password of an invited user, and signs the person in. Of all calls with one token, at
+// all nodes, at most one sets its password, and only that one can succeed.
+//
+// Errors: those of CheckInvitation and password.Hasher.Hash. After a *quorum.Error the call should be repeated. If
+// the result is then ErrInvitationUsed, the password of the first call works, unless another person was faster.
+func (s *Store) AcceptInvitation(ctx context.Context, token, secret string) (Login, error) {
+	row, err := s.findOpenInvitation(ctx, token)
+	if err != nil {
+		return Login{}, err
+	}
+	hash, err := s.hashNewPassword(ctx, row.id, secret)
+	if err != nil {
+		return Login{}, err
+	}
+
+	winner, err := s.claimInvitation(ctx, row, hash)
+	if errors.Is(err, quorum.ErrUnknown) { // typically, a rival has completed this node's proposal
+		winner, err = s.claimInvitation(ctx, row, hash)
+	}
+	switch {
+	case err != nil:
+		return Login{}, err
+	case winner.compareTo(row.keyRow) != 0:
+		return Login{}, ErrInvalidInvitation
+	case winner.Rule != passwordRule(hash):
+		return Login{}, cmp.Or(s.completeClaim(ctx, &row, winner.Hash), ErrInvitationUsed)
+	}
+
+	if err := s.completeClaim(ctx, &row, hash); err != nil {
+		return Login{}, err
+	}
+	return s.startSession(ctx, row.id, row.keyRow)
+}
+
+// claimPrefix and a user's ID name the Paxos register that holds the user's latest invitationClaim.
+const claimPrefix = "invitation/"
+
+var kindInvitationClaim = codec.Register(0x5e, 1, "invitation claim")
+
+// invitationClaim decides which acceptance of an invitation counts. A row cannot do that, because concurrent writes
+// all succeed.
+type invitationClaim struct {
+	UserGeneration uint64               `cbor:"1,keyasint,omitempty"`
+	Generation     credentialGeneration `cbor:"2,keyasint"`
+	Rule           RuleID               `cbor:"3,keyasint"` // the passwordRule of the winner
+	// Hash lets any node write the winner's password to the row, should the winner crash. It is erased afterwards.
+	Hash password.Hash `cbor:"4,keyasint,omitempty"`
+}
+
+// compareTo orders the claimed invitation relative to the invitation of a row.
+func (c invitationClaim) compareTo(row keyRow) int {
+	return cmp.Or(cmp.Compare(c.UserGeneration, row.Generation), c.Generation.compare(row.Credential.Generation))
+}
+
+func decodeClaim(raw []byte) (invitationClaim, error) {
+	if raw == nil {
+		return invitationClaim{}, nil
+	}
+	return codec.Load[invitationClaim](raw, kindInvitationClaim)
+}
+
+// claimInvitation proposes a password for the invitation of a row, and returns the decided claim.
+func (s *Store) claimInvitation(ctx context.Context, row namedRow, hash password.Hash) (invitationClaim, error) {
+	decided, err := s.registers.Change(ctx, claimPrefix+string(row.id), func(raw []byte) ([]byte, error) {
+		if claim, err := decodeClaim(raw); err != nil || claim.compareTo(row.keyRow) >= 0 {
+			return raw, err
+		}
+		return codec.Seal(kindInvitationClaim, 1,
+			invitationClaim{row.Generation, row.Credential.Generation, passwordRule(hash), hash})
+	})
+	if err != nil {
+		return invitationClaim{}, err
+	}
+	return decodeClaim(decided)
+}
+
+// completeClaim writes the hash of a decided claim to the row. An erased hash has been written already.
+func (s *Store) completeClaim(ctx context.Context, row *namedRow, hash password.Hash) error {
+	if hash == "" {
+		return nil
+	}
+	// The timestamp is the lowest of the generation, so that a delayed write cannot undo a change of the password.
+	first := crdt.LWW[password.Hash]{Stamp: row.Credential.Generation.Stamp, Value: hash}
+	row.Credential.Password = row.Credential.Password.Join(first)
+	if err := global.Write(ctx, s.global, s.rows.keys, string(row.id), row.keyRow); err != nil {
+		return err
+	}
+	s.eraseClaimedHash(ctx, row.id, row.keyRow)
+	return nil
+}
+
+// eraseClaimedHash removes the hash from a claim for the row's invitation or an earlier one. A hash that is left
+// grants no access, so a failure is only logged. The next reset or the deletion of the user tries again.
+func (s *Store) eraseClaimedHash(ctx context.Context, id KeyID, row keyRow) {
+	if row.Credential.Generation.TokenHash == "" {
+		return
+	}
+	_, err := s.registers.Change(ctx, claimPrefix+string(id), func(raw []byte) ([]byte, error) {
+		claim, err := decodeClaim(raw)
+		if err != nil || claim.Hash == "" || claim.compareTo(row) > 0 {
+			return raw, err
+		}
+		claim.Hash = ""
+		return codec.Seal(kindInvitationClaim, 1, claim)
+	})
+	if err != nil {
+		s.env.Debug("failed to erase the password hash of an invitation claim", "user", id, "err", err)
+	}
+}
