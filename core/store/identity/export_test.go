@@ -34,6 +34,18 @@ func (s *Store) DelayRotation(id KeyID) func(context.Context) error {
 	}
 }
 
+// ChangePasswordAround is a change of the password by a node whose clock is ahead. It calls between after it has read
+// the row, and before it writes.
+func (s *Store) ChangePasswordAround(ctx context.Context, c *Caller, secret string, between func()) error {
+	_, err := s.changeCredential(ctx, c, func(cred *credential, stamp hlc.Stamp) error {
+		between()
+		hash, err := s.passwords.Hash(ctx, secret)
+		cred.Password = cred.Password.Set(stamp.Add(5*time.Second), hash)
+		return err
+	})
+	return err
+}
+
 // DeleteLocally is a DeleteKey that is interrupted once this node has the tombstone.
 func (s *Store) DeleteLocally(ctx context.Context, id KeyID) error {
 	row, errRead := global.ReadLocal(s.global, s.rows.keys, string(id))

@@ -23,6 +23,8 @@ func TestKeyRowLaws(t *testing.T) {
 					Secret: rapid.SampledFrom([]string{"", "s", "t"}).Draw(t, "secret")}}
 			row.Generation = rapid.Uint64Range(0, 2).Draw(t, "generation")
 			row.SignedOut = rapid.Int64Range(0, 2).Draw(t, "signed out")
+			row.Credential.Generation = credentialGeneration{drawStamp(t) / 3, fmt.Sprint(drawStamp(t) / 3)}
+			row.Credential.Password = row.Credential.Password.Set(drawStamp(t), "hash")
 			row.SecretRevoked, row.Born = drawStamp(t), drawStamp(t)
 			row.Settings.CreateBuckets = crdt.LWW[bool]{Stamp: drawStamp(t), Value: rapid.Bool().Draw(t, "creates")}
 		}

@@ -1,0 +1,135 @@
+package password
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/lib/limit"
+	"granary/core/rt"
+	"granary/sim/sched"
+)
+
+const rightPassword = "caf\u00e9 au lait"
+
+// fixture is a Hasher on a simulated node, where a hash takes 10 ms.
+type fixture struct {
+	*Hasher
+	hash         Hash // of rightPassword
+	active, peak int  // concurrent hashes
+}
+
+func withFixture(t *testing.T, test func(*fixture)) {
+	s := sched.New(sched.Options{Seed: 1})
+	defer s.Stop()
+	env, f, done := s.NewEnv(rt.NodeID{1}, "node"), &fixture{}, false
+	f.Hasher = NewHasher(env, func(password, salt []byte, _, memory uint32, _ uint8, _ uint32) []byte {
+		if memory != memoryKiB {
+			t.Errorf("a hash uses %d KiB", memory)
+		}
+		f.active++
+		f.peak = max(f.peak, f.active)
+		env.Sleep(env.Background(), 10*time.Millisecond)
+		f.active--
+		sum := sha256.Sum256(slices.Concat(salt, password))
+		return sum[:]
+	})
+	env.Go("test", func() {
+		f.hash, _ = f.Hash(env.Background(), rightPassword)
+		test(f)
+		done = true
+	})
+	if err := s.RunUntil(time.Hour, func() bool { return done }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (f *fixture) try(address, subject, password, device string) error {
+	ctx := limit.WithClient(f.env.Background(), limit.Client{Address: address})
+	return f.Verify(ctx, Attempt{subject, f.hash, password, device})
+}
+
+// countGuesses makes 200 attempts, 12 at a time, and returns how many were checked.
+func (f *fixture) countGuesses(guess func(n string) error) (checked int) {
+	rt.Each(f.env.Background(), f.env, "guess", 12, 200, func(_ context.Context, i int) error {
+		if errors.Is(guess(fmt.Sprint(i)), ErrWrong) {
+			checked++
+		}
+		return nil
+	})
+	return checked
+}
+
+func TestVerify(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		for range 100 {
+			if err := f.try("home", "anna", "cafe\u0301 au lait", ""); err != nil {
+				t.Errorf("the right password, decomposed: %v", err)
+			}
+		}
+		if text := fmt.Sprintf("%v %#v", f.hash, Attempt{Hash: f.hash}); strings.Contains(text, "argon") {
+			t.Errorf("the hash is printed: %s", text)
+		}
+		for _, f.hash = range []Hash{"", hashPrefix, f.hash[:len(f.hash)-1],
+			Hash(strings.Replace(string(f.hash), "m=", "m=9", 1))} {
+			start := f.env.Now()
+			if err := f.try("home", "anna", rightPassword, ""); !errors.Is(err, ErrWrong) || f.env.Now() == start {
+				t.Errorf("hash %q: %v after %v", string(f.hash), err, f.env.Now()-start)
+			}
+		}
+	})
+}
+
+func TestGuessesAreLimited(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		want  int
+		guess func(f *fixture, n string) error
+	}{
+		{"one address", 10, func(f *fixture, n string) error { return f.try("a", "anna", n, "") }},
+		{"one /48", 10, func(f *fixture, n string) error { return f.try("2001:db8:1:"+n+"::/64", "anna", n, "") }},
+		{"many accounts", 30, func(f *fixture, n string) error { return f.try("a", n, n, "") }},
+		{"many addresses", 60, func(f *fixture, n string) error { return f.try(n, "anna", n, "") }},
+		{"forged devices", 10, func(f *fixture, n string) error { return f.try("a", "anna", n, signDevice("", n)) }},
+		{"stolen device", 10, func(f *fixture, n string) error { return f.try(n, "anna", n, signDevice(f.hash, "x")) }},
+	} {
+		withFixture(t, func(f *fixture) {
+			f.try("home", "anna", rightPassword, "")
+			if got := f.countGuesses(func(n string) error { return c.guess(f, n) }); got != c.want {
+				t.Errorf("%s: %d guesses were checked, want %d", c.name, got, c.want)
+			}
+			if err := errors.Join(f.try("home", "anna", rightPassword, ""),
+				f.try("a", "anna", rightPassword, f.NewDeviceToken(f.hash))); err != nil {
+				t.Errorf("%s: a known client is locked out: %v", c.name, err)
+			}
+			f.env.Sleep(f.env.Background(), 5*time.Minute)
+			if err := f.try("a", "anna", rightPassword, ""); err != nil {
+				t.Errorf("%s: the limit does not end: %v", c.name, err)
+			}
+		})
+	}
+}
+
+func TestFloodIsBounded(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		const flood = 100
+		refused := 0
+		for i := range flood {
+			f.env.(*sched.Env).Go("stranger", func() {
+				if errors.Is(f.try(fmt.Sprint(i), fmt.Sprint(i), "guess", ""), ErrBusy) {
+					refused++
+				}
+			})
+		}
+		f.env.Sleep(f.env.Background(), time.Millisecond)
+		err := f.try("home", "anna", rightPassword, f.NewDeviceToken(f.hash))
+		if err != nil || f.peak != runningMax || refused != flood-queueMax {
+			t.Errorf("known device: %v; %d concurrent hashes; %d refused", err, f.peak, refused)
+		}
+	})
+}
