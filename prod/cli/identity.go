@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"granary/core/api/admin"
 	"granary/core/s3/policy"
@@ -17,6 +18,7 @@ import (
 type userCmd struct {
 	List    identityListCmd   `cmd:"" help:"List users."`
 	Create  userCreateCmd     `cmd:"" help:"Create a user."`
+	Invite  userInviteCmd     `cmd:"" help:"Print a link to set a password. Resets an existing one."`
 	Info    identityInfoCmd   `cmd:"" help:"Show a user's groups, keys and trust rules."`
 	Disable userDisableCmd    `cmd:"" help:"Refuse a user's keys, sessions and share links."`
 	Enable  userEnableCmd     `cmd:"" help:"Enable a disabled user."`
@@ -107,6 +109,8 @@ func (c identityListCmd) Run(a *app) error {
 				note = "disabled"
 			} else if i.Scope != "" {
 				note = "scope " + i.Scope
+			} else if time.Now().Before(i.InvitedUntil) {
+				note = "invited"
 			}
 			t.addRow(identity.KeyID(i.ID).Name(), formatTime(i.Created), yesNo(i.Policy != ""),
 				joinOrDash(slices.Concat(i.Groups, i.ClaimedGroups)), len(i.Trust), note)
@@ -179,6 +183,8 @@ func (c identityInfoCmd) Run(a *app) error {
 		show(i.EnableObjectLock, "object lock", "can enable")
 		show(len(i.Groups) > 0, "groups", joinOrDash(i.Groups))
 		show(len(i.ClaimedGroups) > 0, "from sign-in", joinOrDash(i.ClaimedGroups))
+		show(i.Password, "password", "set")
+		show(!i.InvitedUntil.IsZero(), "invited until", formatTime(i.InvitedUntil))
 		show(!i.SignedIn.IsZero(), "signed in", formatTime(i.SignedIn))
 		show(len(i.Keys) > 0, "keys and links", joinOrDash(i.Keys))
 		show(len(i.Members) > 0, "members", joinOrDash(i.Members))

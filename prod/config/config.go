@@ -166,6 +166,8 @@ type Admin struct {
 	S3URL   string // public S3 URL that the console uses; empty: derived from S3.Listen
 	TLSCert string
 	TLSKey  string
+	// AllowHTTPPasswords accepts passwords that a proxy has received without TLS.
+	AllowHTTPPasswords bool
 	// ObjectLockDelay is the waiting period before a token may add a node or reduce the replica count while a
 	// bucket has object lock.
 	ObjectLockDelay time.Duration

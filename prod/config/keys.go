@@ -181,6 +181,9 @@ func (c *Config) keySpecs() []keySpec {
 			"Certificate chain in PEM."},
 		{"admin.tls_key", &c.Admin.TLSKey,
 			"Private key of the certificate, in PEM."},
+		{"admin.allow_http_passwords", &c.Admin.AllowHTTPPasswords,
+			"Accept passwords and invitations that a proxy has received over plain HTTP.\nUse it only on an " +
+				"encrypted network, such as a VPN."},
 		{"admin.object_lock_delay", &c.Admin.ObjectLockDelay,
 			"While any bucket has object lock, a token must wait this long before it can add a\nnode or reduce " +
 				"the replica count. Requests through the Unix socket are not\ndelayed. Use the same value " +

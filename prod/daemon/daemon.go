@@ -341,7 +341,7 @@ func (d *Daemon) startServers() {
 	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
 		Metrics: d.meter.Handler, Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
 		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document,
-		TakeSnapshot: d.takeSnapshot})
+		TakeSnapshot: d.takeSnapshot, AllowHTTPPasswords: d.opts.Config.Admin.AllowHTTPPasswords})
 	d.registerGauges()
 	d.registerHealthGauges()
 	limits := d.opts.Config.S3

@@ -32,7 +32,12 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	}
 	e := auditEntry(r, h.scopes[r.Pattern] != ScopeNone, failure)
 	switch in := in.(type) {
-	case FinishLoginRequest:
+	case PasswordLoginRequest:
+		s, _ := out.(LoginSession)
+		e.Key, e.Scope, e.Verified = h.auditedUser(in), s.Scope, failure == nil
+	case InviteUserRequest:
+		e.Grantee, e.Change = r.PathValue("id"), formatJSON(in)
+	case FinishLoginRequest, AcceptInvitationRequest:
 		s, _ := out.(LoginSession)
 		e.Key, e.Subject, e.Scope, e.Verified = s.User, s.Subject, s.Scope, failure == nil
 	case SetProviderRequest:
@@ -93,8 +98,8 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 }
 
 // formatJSON encodes a change to an identity, which holds no secret.
-func formatJSON(in IdentityChange) string {
-	text, _ := json.Marshal(in) // strings and Booleans can always be encoded
+func formatJSON[T IdentityChange | InviteUserRequest](in T) string {
+	text, _ := json.Marshal(in) // strings, integers and Booleans can always be encoded
 	return string(text)
 }
 

@@ -36,6 +36,10 @@ type Identity struct {
 	Groups []string `json:"groups,omitempty"`
 	// ClaimedGroups lists the names of the groups whose trust rules a user matched at the last sign-in.
 	ClaimedGroups []string `json:"claimed_groups,omitempty"`
+	// Password is set if a user has a password.
+	Password bool `json:"password,omitempty"`
+	// InvitedUntil is the expiry of an invitation that the user has not accepted. It may be in the past.
+	InvitedUntil time.Time `json:"invited_until,omitzero"`
 	// SignedIn is the time of a user's last sign-in, accurate to a day.
 	SignedIn time.Time   `json:"signed_in,omitzero"`
 	Trust    []TrustRule `json:"trust,omitempty"`
@@ -95,6 +99,7 @@ func namesOf(ids []identity.KeyID) (names []string) {
 
 func identityOf(k identity.Key, providers []identity.Provider) Identity {
 	out := Identity{ID: string(k.ID), Created: k.Created, Policy: k.Policy, Groups: namesOf(k.Groups),
+		Password: k.HasPassword, InvitedUntil: k.InvitedUntil,
 		ClaimedGroups: namesOf(k.Claimed), SignedIn: k.SignedIn, Scope: k.Scope, Disabled: k.Disabled,
 		CreateBuckets: k.CreateBuckets, EnableObjectLock: k.EnableObjectLock, QuotaBytes: k.QuotaBytes}
 	for _, rule := range k.Trust {

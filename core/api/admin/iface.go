@@ -336,6 +336,8 @@ type Config struct {
 	// Console holds the origins at which browsers reach the node. An empty URL means that no console is
 	// served.
 	Console ConsoleOrigins
+	// AllowHTTPPasswords accepts passwords and invitations from other machines without TLS.
+	AllowHTTPPasswords bool
 	// Mail gives access to the mail server's buckets. If nil, such requests fail.
 	Mail MailGateway
 	// ObjectLockDelay is how long a token must wait for a protected operation while any bucket has object

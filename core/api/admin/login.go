@@ -27,6 +27,8 @@ type LoginOptions struct {
 	Provider string `json:"provider,omitempty"` // name of the provider; absent if single sign-on is not set up
 	// ConsoleURL is the origin to which the provider sends people back, and at which they must start.
 	ConsoleURL string `json:"console_url,omitempty"`
+	// HTTPPasswords is set if the node accepts passwords from other machines without HTTPS.
+	HTTPPasswords bool `json:"http_passwords,omitempty"`
 }
 
 // StartLoginRequest is a request to start a sign-in at the OpenID provider.
@@ -72,11 +74,12 @@ func (h *Handler) getLoginOptions(request, NoBody) (LoginOptions, error) {
 	if h.Accounts == nil {
 		return LoginOptions{}, nil
 	}
+	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords}
 	all, err := h.Accounts.Providers()
 	if p, ok := findLoginProvider(all); ok {
-		return LoginOptions{p.Name, h.Console.URL}, err
+		out.Provider, out.ConsoleURL = p.Name, h.Console.URL
 	}
-	return LoginOptions{}, err
+	return out, err
 }
 
 // loginApplication returns the console's registration at the provider, and the claim that names new users. The
@@ -114,10 +117,18 @@ func (h *Handler) hideProviderError(err error) error {
 	return fmt.Errorf("%w: the node's log has the reason", oidc.ErrProvider)
 }
 
-func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSession, err error) {
+// admitLogin counts an unauthenticated request against the rate limit of its address.
+func (h *Handler) admitLogin(r request) error {
 	if _, ok := h.logins.Reserve(limit.ClientFrom(limit.ContextForRequest(r.http)).Address, 1, 0); !ok {
-		return out, &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
+		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
 			Message: "too many sign-ins from this address", Hint: "try again in a minute"}
+	}
+	return nil
+}
+
+func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSession, err error) {
+	if err := h.admitLogin(r); err != nil {
+		return out, err
 	}
 	app, usernameClaim, err := h.loginApplication(r)
 	if err != nil {

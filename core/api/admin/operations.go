@@ -313,8 +313,8 @@ var (
 	DeleteToken = newResourceOperation(ScopeAdmin, "DELETE /v1/tokens/{name}", (*Handler).deleteToken)
 	// CreateSignInLink creates a single-use link to the console. It is served only on the node's socket.
 	CreateSignInLink = newOperation(ScopeAdmin, "POST /v1/sign-in-links", (*Handler).createSignInLink)
-	// SignOutAll ends the sessions from the responding node's sign-in links. People who signed in through the
-	// OpenID provider stay signed in: see SignOutIdentity.
+	// SignOutAll ends the sessions from the responding node's sign-in links. People who signed in with their
+	// account stay signed in: see SignOutIdentity.
 	SignOutAll = newOperation(ScopeAdmin, "DELETE /v1/sessions", (*Handler).signOutAll)
 	// SignIn exchanges the code of a sign-in link for a console session. The code is sent as the bearer token.
 	SignIn = newRawOperation[Token](ScopeNone, "POST /v1/session", MediaJSON, (*Handler).signIn)
@@ -338,6 +338,22 @@ var (
 	StartLogin = newOperation(ScopeNone, "POST /v1/login", (*Handler).startLogin)
 	// FinishLogin exchanges the provider's authorization code for a session of 12 hours.
 	FinishLogin = newOperation(ScopeNone, "POST /v1/login/finish", (*Handler).finishLogin)
+)
+
+// Passwords: invitations and the built-in sign-in. Passwords and invitation tokens need HTTPS or loopback.
+var (
+	// InviteUser returns a link with which a person sets a user's password. It removes the previous password and
+	// passkeys, and ends the user's sessions. If a group of the user has a scope, it requires the scope admin.
+	InviteUser = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}/invitation", (*Handler).inviteUser)
+	// CheckInvitation returns the user of an invitation, without using it up.
+	CheckInvitation = newOperation(ScopeNone, "POST /v1/invitation/check", (*Handler).checkInvitation)
+	// AcceptInvitation sets the password, and returns a session. If a retry fails with invitation_used, sign in with
+	// the password of the first attempt.
+	AcceptInvitation = newOperation(ScopeNone, "POST /v1/invitation/accept", (*Handler).acceptInvitation)
+	// LoginWithPassword exchanges a name and a password for a session of 12 hours.
+	LoginWithPassword = newOperation(ScopeNone, "POST /v1/login/password", (*Handler).loginWithPassword)
+	// ChangeMyPassword changes the person's password, which ends their sessions, and returns a new session.
+	ChangeMyPassword = newOperation(ScopeUser, "POST /v1/my/password", asPerson((*Handler).changeMyPassword))
 )
 
 // Sharing: links that let anybody read a folder, or upload to it.

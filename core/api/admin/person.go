@@ -30,6 +30,8 @@ type Account struct {
 	Scope    string `json:"scope,omitempty"`
 	S3URL    string `json:"s3_url"`
 	S3Region string `json:"s3_region"`
+	// Password is set if the person has used the built-in sign-in, and not an OpenID provider.
+	Password bool `json:"password,omitempty"`
 }
 
 // MyBucket is a bucket as the person who has signed in sees it.
@@ -63,7 +65,7 @@ func (h *Handler) findPerson(ctx context.Context, r *http.Request) (*identity.Ca
 
 func errNotPerson() *Error {
 	return &Error{Status: http.StatusForbidden, Code: "forbidden",
-		Message: "this request requires the session of a person who has signed in through the OpenID provider"}
+		Message: "this request requires the session of a person who has signed in"}
 }
 
 // groupScope returns the name of the highest scope among a person's groups, or "" if they have none.
@@ -108,7 +110,7 @@ func asPerson[In, Out any](
 
 func (h *Handler) accountOf(ctx context.Context, c *identity.Caller) Account {
 	out := Account{User: string(c.Principal.ID), Scope: groupScope(c), S3URL: h.Console.S3,
-		S3Region: h.ProcessInfo(ctx).S3Region}
+		S3Region: h.ProcessInfo(ctx).S3Region, Password: c.HasPassword()}
 	for _, g := range c.Groups {
 		out.Groups = append(out.Groups, string(g.ID))
 	}

@@ -194,7 +194,11 @@ func isLocalRequest(r *http.Request) bool {
 		slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
 		return false
 	}
-	host := (&url.URL{Host: r.Host}).Hostname()
+	return isLoopbackHost(r.Host)
+}
+
+func isLoopbackHost(hostPort string) bool {
+	host := (&url.URL{Host: hostPort}).Hostname()
 	at, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && at.IsLoopback()
 }

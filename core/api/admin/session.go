@@ -97,9 +97,7 @@ func (h *Handler) createSignInLink(r request, in SignInLinkRequest) (ExpiringURL
 		return ExpiringURL{}, badRequest("scope %.40q: want read, keys or admin", in.Scope)
 	}
 	if h.Console.URL == "" {
-		return ExpiringURL{}, &Error{Status: http.StatusConflict, Code: "no_console",
-			Message: "the console is not enabled on this node",
-			Hint:    `write listen = "auto" under [admin] in its granary.toml, and restart it`}
+		return ExpiringURL{}, errNoConsole()
 	}
 	t := h.sessions.add(in.Scope, true, SignInLinkLifetime)
 	// browsers do not send the fragment to the server

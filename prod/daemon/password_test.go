@@ -1,0 +1,82 @@
+package daemon
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/core/store/identity"
+	"granary/sim/testtier"
+)
+
+func TestPasswordSignIn(t *testing.T) {
+	testtier.SkipIfShort(t)
+	opts := options(t.TempDir())
+	opts.Config.Admin.Listen, opts.Config.S3.TrustedProxies = "127.0.0.1:0", []string{"127.0.0.1"}
+	opts.Config.Audit.File = filepath.Join(t.TempDir(), "audit")
+	d := start(t, opts)
+	s, api := d.node.Buckets(), "http://"+d.AdminAddr()+"/v1/"
+	_, secret, err := s.CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
+	for _, k := range []identity.Key{{ID: "user/anna"}, {ID: "group/admins", Scope: "admin"},
+		{ID: "user/root", Groups: []identity.KeyID{"group/admins"}}} {
+		if err == nil {
+			_, err = s.CreateIdentity(t.Context(), k)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	post := func(status int, path, header, body string) (out struct{ URL, Secret, Code, Message string }) {
+		t.Helper()
+		if err := json.Unmarshal([]byte(sendExpecting(t, status, "POST", api+path, header, body)), &out); err != nil {
+			t.Fatal(err)
+		}
+		return out
+	}
+	const bearer, invite = "Authorization: Bearer ", "identities/user%2Fanna/invitation"
+	operator := bearer + secret
+
+	post(403, "identities/user%2Froot/invitation", operator, `{}`)
+	post(403, invite, operator, `{"replace_openid":true}`)
+	post(400, invite, operator, `{"valid_seconds":9999999}`)
+	_, token, _ := strings.Cut(post(200, invite, operator, `{}`).URL, "#invitation?token=")
+	accept, login := `{"token":"`+token+`","password":"walnut tree"}`, `{"name":"Anna","password":"walnut tree"}`
+	for _, proxied := range []string{"X-Forwarded-For: 192.0.2.7", "Origin: http://attic.example.org"} {
+		post(403, "invitation/accept", proxied, accept)
+		if got := post(403, "login/password", proxied, login); got.Code != "https_required" {
+			t.Errorf("with %s: %+v", proxied, got)
+		}
+	}
+	first := bearer + post(200, "invitation/accept", "Origin: http://localhost:3903", accept).Secret
+	post(409, "invitation/accept", "", accept)
+
+	post(200, "login/password", "X-Forwarded-Proto: https", login)
+	post(400, "login/password", "Sec-Fetch-Site: cross-site", login)
+	wrong := post(403, "login/password", "", `{"name":"anna","password":"walnut"}`)
+	if unknown := post(403, "login/password", "", `{"name":"walnut","password":"x"}`); unknown != wrong {
+		t.Errorf("an unknown user gets %+v, and a wrong password %+v", unknown, wrong)
+	}
+
+	post(403, "my/password", first, `{"current":"walnut","new":"walnut grove"}`)
+	second := bearer + post(200, "my/password", first, `{"current":"walnut tree","new":"walnut grove"}`).Secret
+	sendExpecting(t, 401, "GET", api+"my/account", first, "")
+	sendExpecting(t, 200, "GET", api+"my/account", second, "")
+	listing := sendExpecting(t, 200, "GET", api+"identities", operator, "")
+	post(200, invite, operator, `{}`)
+	sendExpecting(t, 401, "GET", api+"my/account", second, "")
+
+	if err := d.StopWithShortTimeout(); err != nil {
+		t.Fatal(err)
+	}
+	log, err := os.ReadFile(opts.Config.Audit.File)
+	if !strings.Contains(string(log), "wrong_password") {
+		t.Errorf("the audit log lacks the failed sign-ins: %s %v", log, err)
+	}
+	for _, secret := range []string{token, "walnut", "argon2"} {
+		if strings.Contains(listing+string(log), secret) {
+			t.Errorf("the listing or the audit log contains %q", secret)
+		}
+	}
+}
