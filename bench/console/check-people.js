@@ -128,7 +128,8 @@ export async function checkPeople({ child, folder, granary, link }) {
   await eve.close();
 
   const anna = await signIn(origin, "anna");
-  assert.deepEqual(await anna.locator("header nav a:visible").allInnerTexts(), ["Files", "Keys", "Links"]);
+  const menu = await anna.locator("header nav a:visible").allInnerTexts();
+  assert.deepEqual(menu, ["Files", "Keys", "Links", "My account"]);
   await chooseFile(anna, "diary.txt", "Dear diary");
   await anna.getByRole("button", { name: "diary.txt" }).waitFor();
   await checkScreen(anna, "my-files");
@@ -150,6 +151,7 @@ export async function checkPeople({ child, folder, granary, link }) {
   await operator.getByRole("combobox").selectOption("family");
   await expectText(operator, "granary user create carl --group=family");
   await checkScreen(operator, "new-user");
+  await operator.getByLabel("Create an invitation").uncheck();
   await press(operator, "Create");
   await operator.getByRole("row", { name: /carl.*family.*never/ }).waitFor();
   await checkScreen(operator, "people");

@@ -9,6 +9,7 @@ import { tmpdir } from "node:os";
 import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
 import { checkPeople } from "./check-people.js";
+import { checkSignIn } from "./check-sign-in.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
 // checkOverview compares the text of the overview page with a golden file. Numbers are masked, because they
@@ -240,8 +241,9 @@ async function checkAccessControl(page, granary) {
 async function checkReadOnly(link, granary) {
   const page = await open(link);
   const signIn = async name => {
+    await page.getByText("For operators").click();
     await page.getByLabel("Token").fill(granary("token", "create", name, "--scope", "read").split("\n")[0]);
-    await press(page, "Sign in");
+    await press(page, "Use token");
     await expectText(page, "Scope: read");
   };
   await expectText(page, /This link .* used/);
@@ -254,7 +256,7 @@ async function checkReadOnly(link, granary) {
   await expectText(page, "Data protection");
   assert.equal(await page.locator("main button").count(), 0);
   await press(page, "Sign out");
-  await expectText(page, "With a link");
+  await expectText(page, "For operators");
 
   // A reload requests only the page's data, and that request must detect a revoked token.
   await signIn("tablet");
@@ -263,7 +265,7 @@ async function checkReadOnly(link, granary) {
   const requested = [];
   page.on("request", request => requested.push(...(request.url().match(/\/v1\/.*/) ?? [])));
   await page.reload();
-  await expectText(page, "With a link");
+  await expectText(page, "For operators");
   assert.deepEqual(requested, ["/v1/cluster/jobs", "/v1/login"]); // the latter is for the sign-in form
   await page.close();
 }
@@ -336,6 +338,7 @@ const scenes = {
 const real = {
   real: checkRealNode,
   "new-user": checkNewUser,
+  "sign-in": () => startNode("attic").then(checkSignIn),
   settings: checkSettings,
   people: () => startNode("attic").then(checkPeople),
 };

@@ -63,9 +63,20 @@ export async function finishProviderSignIn(query) {
   if (query.has("error")) {
     throw new Error("The provider refused the sign-in: " + (query.get("error_description") ?? query.get("error")));
   }
-  const { secret, scope, user } = await callAPI("POST", "login/finish", { code: query.get("code"), verifier }, "");
+  storeSession(await callAPI("POST", "login/finish", { code: query.get("code"), verifier }, ""));
+}
+
+export async function signInWithPassword(name, password) {
+  const device = localStorage["device of user/" + name.trim().toLowerCase()];
+  storeSession(await callAPI("POST", "login/password", { name, password, device }, ""));
+}
+
+// storeSession keeps the session of a person. The device token outlasts it, and exempts this browser from the limit
+// that the wrong guesses of strangers can exhaust.
+export function storeSession({ secret, scope, user, device }) {
   clearSession();
   localStorage.session = JSON.stringify({ secret, scope, user });
+  if (device) localStorage["device of " + user] = device;
 }
 
 export const signOut = () =>

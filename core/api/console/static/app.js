@@ -2,31 +2,8 @@
 // Each page is a module. Its default export takes the query parameters and returns DOM elements. A page that
 // exports live = true is refreshed periodically.
 
-import {
-  finishProviderSignIn,
-  get,
-  hasScope,
-  session,
-  signInWithLink,
-  signInWithToken,
-  signOut,
-  startProviderSignIn,
-} from "./api.js";
-import {
-  button,
-  command,
-  field,
-  flattenChildren,
-  h,
-  link,
-  pageHeader,
-  refresh,
-  runAction,
-  setChildren,
-  showError,
-  showStatus,
-  timeZone,
-} from "./ui.js";
+import { finishProviderSignIn, hasScope, session, signInWithLink, signOut } from "./api.js";
+import { button, flattenChildren, h, pageHeader, refresh, setChildren, showError, showStatus, timeZone } from "./ui.js";
 
 const refreshInterval = 5000; // ms
 const parentPages = new Map([
@@ -52,6 +29,7 @@ async function loadPage() {
     history.replaceState(null, "", "/");
     await finishProviderSignIn(callback).catch(showError);
   }
+  if (name === "invitation") return { content: await invitationForm(params.token) };
   if (!session()) return { content: await signInForm() };
   for (const a of menu.children) a.hidden = "personal" in a.dataset ? !session().user : !hasScope("read");
   const available = [...menu.children].filter(a => !a.hidden).map(a => a.hash.slice(1));
@@ -107,7 +85,7 @@ function render(content, live) {
   if (live && samePage && parts.length === old.length)
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
   else setChildren(view, parts);
-  const current = session();
+  const current = !location.hash.startsWith("#invitation") && session();
   if (!samePage || menu.hidden === Boolean(current)) {
     setChildren(
       document.getElementById("session"),
@@ -126,40 +104,9 @@ function render(content, live) {
   if (!samePage) scrollTo(0, 0);
 }
 
-async function signInForm() {
-  const { provider, console_url } = await get("login").catch(() => ({}));
-  const submit = h("button.primary", "Sign in");
-  const onsubmit = event => {
-    event.preventDefault();
-    runAction(submit, () => signInWithToken(event.target.elements.token.value.trim()).then(refresh));
-  };
-  return [
-    pageHeader("Sign in"),
-    provider &&
-      h(
-        "div.card.narrow",
-        h("h2", "With your account"),
-        // The provider returns only to the configured origin, which must be the one that holds the verifier.
-        location.origin === console_url
-          ? h("div", button("Sign in with " + provider, startProviderSignIn, "primary"))
-          : h("p", `To sign in with ${provider}, open `, link(console_url, console_url), "."),
-      ),
-    h(
-      "div.card.narrow",
-      h("h2", "With a link"),
-      h("p", "Run this command on the node and open the link that it prints."),
-      command`sudo granary console`,
-    ),
-    h(
-      "form.card.narrow",
-      { onsubmit },
-      h("h2", "With a token"),
-      field("Token", "token", { type: "password", autocomplete: "current-password" }),
-      command`granary token create phone --scope read --expires 90d`,
-      h("div", submit),
-    ),
-  ];
-}
+// These pages are loaded on demand, because most visits already have a session.
+const signInForm = async () => (await import("./sign-in.js")).signInPage();
+const invitationForm = async token => (await import("./sign-in.js")).invitationPage(token);
 
 addEventListener("refresh", showPage);
 addEventListener("click", () => showStatus(""));

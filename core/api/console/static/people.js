@@ -1,10 +1,12 @@
 // The operator's view of users, groups, roles, OpenID providers and share links.
 
 import { callAPI, get, hasScope, path } from "./api.js";
+import { inviteNewUser, inviteUser, signInBadge } from "./invite.js";
 import { describeLink, revokeLink } from "./links.js";
 import {
   badge,
   button,
+  checkbox,
   command,
   dialog,
   dropdown,
@@ -60,7 +62,7 @@ export default async function ({ kind, text = "", from }) {
           h("code", p.issuer),
           [p.client_id && "sign-in", p.audience && "roles"].filter(Boolean).join(", "),
         ]),
-        "No providers. To let people sign in, add one with granary provider add.",
+        "No providers. For single sign-on, add one with granary provider add.",
       ),
     ),
   ];
@@ -74,11 +76,12 @@ const identityTable = (list, kind) =>
     list.map(i => [
       button(nameOf(i), () => showIdentity(i, kind), "link"),
       kind === "group" ? i.scope : [...new Set([...(i.groups ?? []), ...(i.claimed_groups ?? [])])].join(", "),
-      i.disabled ? badge("warn", "disabled") : badge("good", "enabled"),
+      i.disabled ? badge("warn", "disabled") : kind === "user" ? signInBadge(i) : badge("good", "enabled"),
       ...(kind === "user" ? [i.signed_in ? timeLabel(i.signed_in) : "never"] : []),
       hasScope("keys") &&
         h(
           "div.row",
+          kind === "user" && !i.disabled && button(i.password ? "Reset" : "Invite", () => inviteUser(i), "link"),
           kind !== "group" && button("End sessions", () => endSessions(i, kind), "link"),
           kind === "user" && button(i.disabled ? "Enable" : "Disable", () => toggleUser(i), "link"),
         ),
@@ -119,12 +122,15 @@ async function createUser() {
     [
       field("Name", "name", { placeholder: "anna" }),
       dropdown("Group", "group", [["", "None"], ...groups.map(name => [name, name])]),
-      h("small", "To let a person sign in as this user, add a trust rule with granary trust add."),
+      checkbox("Create an invitation to sign in with a password", "invite", { checked: true }),
     ],
     {
       submitLabel: "Create",
       cliCommand: v => command`granary user create ${[v.name || "NAME", v.group && "--group=" + v.group]}`,
-      run: v => callAPI("POST", "identities", { id: "user/" + v.name, add_groups: v.group ? [v.group] : [] }),
+      async run(v) {
+        await callAPI("POST", "identities", { id: "user/" + v.name, add_groups: v.group ? [v.group] : [] });
+        if (v.invite) await inviteNewUser(v.name);
+      },
     },
   );
 }

@@ -1,0 +1,36 @@
+// The account of the person who has signed in.
+
+import { callAPI, get, storeSession } from "./api.js";
+import { actionForm, newPasswordField, passwordField } from "./password-form.js";
+import { h, pageHeader, refresh, showStatus } from "./ui.js";
+
+export default async function () {
+  const account = await get("my/account"),
+    name = account.user.replace("user/", "");
+  return [
+    pageHeader("My account", h("small", `You are signed in as ${name}.`)),
+    account.password
+      ? passwordCard(name)
+      : h("p.card.narrow", "You sign in through another service. Change your password there."),
+  ];
+}
+
+const passwordCard = name =>
+  h(
+    "div.card.narrow.account",
+    h("h2", "Change your password"),
+    h("p", "This signs you out on your other devices. Your apps and links keep working."),
+    actionForm(
+      "Change password",
+      changePassword,
+      h("input", { hidden: true, value: name, autocomplete: "username" }), // for password managers
+      passwordField("Current password", "current", { autocomplete: "current-password" }),
+      newPasswordField(),
+    ),
+  );
+
+async function changePassword({ current, password }) {
+  storeSession(await callAPI("POST", "my/password", { current, new: password }));
+  refresh();
+  showStatus("Your password has been changed.");
+}
