@@ -363,6 +363,7 @@ func TestGolden(t *testing.T) {
 		"layout-apply-refused": {"layout apply --yes --json", nil, ""},
 		"layout-plan": {"layout plan --bandwidth 100M", map[string]string{
 			"GET /v1/layout/plan?bandwidth=100000000": planJSON}, ""},
+		"layout-plan-details": {"layout plan --details", map[string]string{"GET /v1/layout/plan": planJSON}, ""},
 		"layout-plan-refused": {"layout plan", map[string]string{
 			"GET /v1/layout/plan": refusedPlanJSON}, ""},
 		"layout-plan-nothing": {"layout plan", map[string]string{

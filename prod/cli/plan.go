@@ -31,7 +31,10 @@ func (f bandwidthFlag) parseBandwidth() (uint64, error) {
 	return uint64(size), nil
 }
 
-type layoutPlanCmd struct{ bandwidthFlag }
+type layoutPlanCmd struct {
+	Details bool `help:"Also show each node's share, the bottleneck, alternatives and erasure codes."`
+	bandwidthFlag
+}
 
 // Run previews the layout version that the staged changes would produce.
 func (c layoutPlanCmd) Run(a *app) error {
@@ -49,10 +52,16 @@ func (c layoutPlanCmd) Run(a *app) error {
 				p.Headline())
 			return
 		}
-		a.printf("%s", p.Text())
-		if len(p.Refusals) == 0 {
-			a.printf("\nApply it with granary layout apply --version %d%s\n", p.Number, formatConfirmFlag(&p.Report))
+		switch {
+		case len(p.Refusals) > 0:
+			a.printf("%s", p.Text())
+			return
+		case c.Details:
+			a.printf("%s\n", p.Text())
+		default:
+			a.printf("%s\nSee the full report with granary layout plan --details\n", p.BriefText())
 		}
+		a.printf("Apply it with granary layout apply --version %d%s\n", p.Number, formatConfirmFlag(&p.Report))
 	})
 	if err == nil && len(p.Refusals) > 0 {
 		err = errors.New("the staged changes cannot be applied")

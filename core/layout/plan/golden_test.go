@@ -32,13 +32,17 @@ func TestText(t *testing.T) {
 	first := ReportInput{Roles: talk(), Params: layout.DefaultParams(), Names: names()}
 	r := make1(t, first)
 	golden.Check(t, "testdata/first.txt", r.Text())
+	brief := "== first\n" + r.BriefText()
 	for _, e := range events() {
 		in := ReportInput{
 			Previous: r.Next, Roles: e.roles, Params: layout.DefaultParams(), Names: names(),
 			AnyBandwidth: 100_000_000,
 		}
-		golden.Check(t, "testdata/"+e.name+".txt", make1(t, in).Text())
+		changed := make1(t, in)
+		golden.Check(t, "testdata/"+e.name+".txt", changed.Text())
+		brief += "\n== " + e.name + "\n" + changed.BriefText()
 	}
+	golden.Check(t, "testdata/brief.txt", brief)
 	order, err := CheapestExpansion(ExpansionRequest{
 		Roles: talk(), Params: layout.DefaultParams(), Names: names(), Target: 25 * terabyte,
 		Prices: map[layout.ZoneName]float64{"atuin": 1, "jupiter": 1, "neptune": 1.5},

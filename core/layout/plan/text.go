@@ -5,13 +5,30 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 	"strings"
 	"text/tabwriter"
 )
 
-// Text renders the report for operators.
+// Text renders the whole report for operators.
 func (r *Report) Text() string {
+	return r.render(func(w *textWriter) {
+		w.writeSummary(r)
+		w.writeZones(r)
+		w.writeWhatIf(r)
+		w.writeToleranceTradeoffs(r)
+		w.writeLosses(r)
+		w.writeCodes(r)
+	})
+}
+
+// BriefText renders the part of the report that decides whether to apply it: the fault tolerance, the usable
+// capacity, the data to move, and all warnings. It has no line per node or zone.
+func (r *Report) BriefText() string {
+	return r.render(func(w *textWriter) { w.writeBriefSummary(r) })
+}
+
+// render surrounds the figures with the headline and the warnings. A refused plan has no figures.
+func (r *Report) render(writeFigures func(*textWriter)) string {
 	var b strings.Builder
 	w := &textWriter{out: &b}
 	if r.Survives != "" {
@@ -23,12 +40,7 @@ func (r *Report) Text() string {
 		w.writeNotices("refused", r.Refusals)
 		return b.String()
 	}
-	w.writeSummary(r)
-	w.writeZones(r)
-	w.writeWhatIf(r)
-	w.writeToleranceTradeoffs(r)
-	w.writeLosses(r)
-	w.writeCodes(r)
+	writeFigures(w)
 	if len(r.Warnings) > 0 {
 		w.writeLine("")
 		w.writeNotices("warning", r.Warnings)
@@ -82,32 +94,52 @@ func (w *textWriter) writeNotices(kind string, notices []Notice) {
 	}
 }
 
+// capacityRows returns the table rows for the usable capacity, without and with the erasure code.
+func (r *Report) capacityRows() []string {
+	formatCurrent := func(bytes uint64) string {
+		if bytes == 0 {
+			return ""
+		}
+		return ", now " + formatBytes(bytes)
+	}
+	u := r.Usable
+	rows := []string{"usable\t" + formatBytes(u.After) + formatCurrent(u.Before)}
+	if code := r.Settings.Code; code != "" {
+		rows = append(rows, fmt.Sprintf("coded\t%s with the code %s%s", formatBytes(u.CodedAfter), code,
+			formatCurrent(u.CodedBefore)))
+	}
+	return rows
+}
+
+// writeBriefSummary writes the usable capacity and the cost of the migration.
+func (w *textWriter) writeBriefSummary(r *Report) {
+	rows, g := r.capacityRows(), r.Migration
+	switch {
+	case r.Usable.Before == 0: // the first layout has no migration
+	case g.Replicas == 0:
+		rows = append(rows, "to move\tnothing")
+	default:
+		rows = append(rows, fmt.Sprintf("to move\t%s (%s of the replicas)", g.bytesText(), formatPercent(g.Share)),
+			"time\t"+g.timeText())
+	}
+	w.writeTable(rows)
+}
+
 // writeSummary writes the cluster-wide figures.
 func (w *textWriter) writeSummary(r *Report) {
 	s, u, g := r.Settings, r.Usable, r.Migration
-	now, regions := "", ""
+	regions := ""
 	if s.MinRegions > 1 {
 		regions = fmt.Sprintf(" of %d regions", s.MinRegions)
 	}
-	if u.Before > 0 {
-		now = fmt.Sprintf(", now %s", formatBytes(u.Before))
-	}
-	rows := []string{
-		fmt.Sprintf("usable\t%s%s", formatBytes(u.After), now),
+	rows := append(r.capacityRows(),
 		fmt.Sprintf("bound\t%s, of which rounding to whole partitions takes %s", formatBytes(u.Bound),
 			formatPercent(u.Rounding)),
-		"LP\t" + r.LP.text(),
+		"LP\t"+r.LP.text(),
 		fmt.Sprintf("table\t%d replicas in %s%s; %d partitions of at most %s", s.Replicas,
 			plural(s.MinZones, "zone"), regions, s.Partitions, formatBytes(u.PartitionSize)),
 		fmt.Sprintf("limit\t%s", r.Limit.Text),
-	}
-	if s.Code != "" {
-		if now = ""; u.CodedBefore > 0 {
-			now = ", now " + formatBytes(u.CodedBefore)
-		}
-		rows = slices.Insert(rows, 1, fmt.Sprintf("coded\t%s with the code %s%s", formatBytes(u.CodedAfter), s.Code,
-			now))
-	}
+	)
 	if s.Tolerance > 0 {
 		rows = append(rows, fmt.Sprintf("tolerance\t%s, which leaves %s unused", formatTolerance(s.Tolerance),
 			formatBytes(u.Optimum-u.After)))
@@ -137,13 +169,16 @@ func (g *MigrationEstimate) text() string {
 	if g.Replicas == 0 {
 		return "nothing"
 	}
-	bytes := formatBytes(g.Bytes)
-	if !g.Measured {
-		bytes = "at most " + bytes
-	}
 	return fmt.Sprintf("%s (%s), %s, in the order of %s; at most %d transfers at once per node",
-		plural(g.Replicas, "replica"), formatPercent(g.Share), bytes, plural(g.Rounds, "transfer round"),
+		plural(g.Replicas, "replica"), formatPercent(g.Share), g.bytesText(), plural(g.Rounds, "transfer round"),
 		g.TransfersMax)
+}
+
+func (g *MigrationEstimate) bytesText() string {
+	if g.Measured {
+		return formatBytes(g.Bytes)
+	}
+	return "at most " + formatBytes(g.Bytes)
 }
 
 func (g *MigrationEstimate) timeText() string {

@@ -293,7 +293,7 @@ async function planSection() {
   if (r.unchanged) return h("p.empty", "No changes are staged.");
   return section(
     "Plan for version " + r.version,
-    command`granary layout plan`,
+    command`granary layout plan --details`,
     planPreview(r),
     !hasScope("admin")
       ? scopeNotice("admin", "Applying the plan")
