@@ -49,9 +49,9 @@ func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warn
 // processWarnings returns warnings about the settings and disks of this node's process.
 func processWarnings(f ProcessInfo) (list health.Warnings) {
 	list.AddIf(!f.MetadataFsync, "fsync-off", "metadata", "metadata.fsync is off: acknowledged writes, or all "+
-		"metadata of this node, may be lost when power fails")
+		"metadata of this node, may be lost when power fails; turn it on and restart the node")
 	list.AddIf(!f.BlocksFsync, "fsync-off", "data",
-		"data.fsync is off: acknowledged objects may be lost when power fails")
+		"data.fsync is off: acknowledged objects may be lost when power fails; turn it on and restart the node")
 	const plain = "%s is served to other machines without TLS (%s): data and client identities are visible in " +
 		"transit; set s3.tls_cert and s3.tls_key, or replace s3.allow_http with s3.trusted_proxies"
 	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", f.K2VListen)
@@ -67,9 +67,10 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 	list.AddIf(f.SnapshotsStarved, "disk-nearly-full", "snapshots", "the disk has no room for a metadata snapshot, "+
 		"so this node has no recent one to restore: free up space")
 	list.AddIf(f.dataDiskFull(), "disk-full", "data",
-		"the disk is full: uploads are rejected; reads and deletions still work")
+		"the disk is full: uploads are rejected; reads and deletions still work; free up space or enlarge the disk")
 	list.AddIf(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
-		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left")
+		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left; "+
+			"free up space or enlarge the disk")
 	for _, d := range f.Disks {
 		lost := slices.ContainsFunc(f.LostDisks, func(l Disk) bool { return l.Path == d.Path })
 		list.AddIf(d.Error != "" && !lost, "disk-failed", d.Path, "the disk at %s is offline until the node "+
@@ -122,7 +123,7 @@ func layoutWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 			"until nodes are back online: %s", c.Undecided)
 	}
 	list.AddIf(c.Layout.Params.Replicas > 1 && len(zones) == 1, "single-zone", "",
-		"all nodes are in one zone: losing that zone loses all data")
+		"all nodes are in one zone: losing that zone loses all data; add nodes in other zones")
 	// with new nodes waiting for the switch to three replicas, applying the staged roles would only spread
 	// the single replica
 	joined := c.Growth != nil && c.Growth.Missing < 2
