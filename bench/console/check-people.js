@@ -155,6 +155,12 @@ export async function checkPeople({ child, folder, granary, link }) {
   await press(operator, "Create");
   await operator.getByRole("row", { name: /carl.*family.*never/ }).waitFor();
   await checkScreen(operator, "people");
+  await press(operator, "anna");
+  await expectText(operator, "link to home/anna/");
+  await expectText(operator, "phone");
+  await press(operator, "Close");
+  await followLink(operator, "Share links");
+  await operator.getByRole("cell", { name: "anna", exact: true }).first().waitFor();
   await operator.close();
 
   granary("user", "disable", "anna");

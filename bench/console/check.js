@@ -75,6 +75,9 @@ async function checkErasureCoding(page) {
   await followLink(page, "photos");
   await followLink(page, "Settings");
   await checkStorageClasses(page);
+  await visitPage(page, "Buckets");
+  await page.getByRole("row", { name: /photos.*erasure-coded/ }).waitFor();
+  await checkScreen(page, "coded-buckets");
 }
 
 async function checkJobs(page) {
@@ -87,6 +90,9 @@ async function checkJobs(page) {
 
 // checkOfflineNodes verifies that the pages for the whole cluster name the nodes that they lack.
 async function checkOfflineNodes(page) {
+  await press(page, "1 more like this");
+  await expectText(page, "Node lyon-2 (zone lyon) is offline");
+  await press(page, "Close");
   await visitPage(page, "Nodes");
   await page.getByRole("row", { name: /lyon-1.*offline.*\d\d:\d\d/ }).waitFor();
   await page.getByRole("row", { name: /lille-1.* free of .* (seconds|minutes) .*now/ }).waitFor();
@@ -232,6 +238,8 @@ async function checkAccessControl(page, granary) {
   await press(page, "Revoke");
   await expectText(page, "New key");
   assert.equal(allowed(), 1);
+  await visitPage(page, "Nodes");
+  await page.getByRole("cell", { name: JSON.parse(granary("status", "--json")).version, exact: true }).waitFor();
   await visitPage(page, "Traffic");
   await expectText(page, "403 SignatureDoesNotMatch");
   await checkScreen(page, "traffic");
@@ -318,6 +326,7 @@ async function checkRealNode() {
   granary("alert", "add", "pager", "http://127.0.0.1:9/token");
   await page.goto(linkIn(granary("console", "--scope=admin")));
   await page.getByRole("row", { name: /pager http:..127.0.0.1/ }).waitFor();
+  await expectText(page, /^28 objects; .* on disk/);
   await press(page, "Verify now");
   await press(page, "Verify");
   await expectText(page, /Verified.*: intact/);

@@ -53,6 +53,18 @@ type Identity struct {
 	Keys []string `json:"keys,omitempty"`
 	// Members lists the IDs of a group's members. Only GetIdentity reports it.
 	Members []string `json:"members,omitempty"`
+	// Names maps the IDs in keys and members to display names: the name of an access key, if it has one, or a
+	// description of a share link.
+	Names map[string]string `json:"names,omitempty"`
+}
+
+func (i *Identity) addDisplayName(k identity.Key) {
+	switch {
+	case k.Share != nil:
+		i.Names[string(k.ID)] = "link to " + k.Share.Bucket + "/" + k.Share.Prefix
+	case k.Kind() == identity.KindAccessKey && k.Name != "":
+		i.Names[string(k.ID)] = k.Name
+	}
 }
 
 // TrustRule selects the tokens of an identity provider that sign in as a user, join a group or assume a role.
@@ -160,10 +172,12 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 		return Identity{}, err
 	}
 	out := identityOf(k, providers)
+	out.Names = map[string]string{}
 	if k.Kind() != identity.KindGroup {
 		children, err := h.Directory.Children(k.ID)
 		for _, child := range children {
 			out.Keys = append(out.Keys, string(child.ID))
+			out.addDisplayName(child)
 		}
 		return out, err
 	}
@@ -175,6 +189,7 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 		for _, member := range all {
 			if slices.Contains(member.Groups, k.ID) || slices.Contains(member.Claimed, k.ID) {
 				out.Members = append(out.Members, string(member.ID))
+				out.addDisplayName(member)
 			}
 		}
 	}

@@ -30,6 +30,8 @@ type ShareSettings struct {
 type ShareLink struct {
 	ID string `json:"id"`
 	ShareSettings
+	// OwnerName is the name of the owner, if it has one. Only the operators' list reports it.
+	OwnerName string `json:"owner_name,omitempty"`
 	// Owner is the user or access key whose permissions the link uses. The link ends when its owner does.
 	Owner   string    `json:"owner"`
 	Created time.Time `json:"created"`
@@ -147,7 +149,9 @@ func (h *Handler) listShareLinks(request, NoBody) (out []ShareLink, err error) {
 	}
 	all, err := h.Accounts.Identities(identity.KindShareLink)
 	for _, k := range all {
-		out = append(out, shareLinkOf(k))
+		link := shareLinkOf(k)
+		link.OwnerName = h.Buckets.KeyName(k.Parent)
+		out = append(out, link)
 	}
 	return out, err
 }

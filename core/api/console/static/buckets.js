@@ -35,7 +35,7 @@ export default async function ({ text, from }) {
         ["Name", "Owner", "Objects", "Size", "Created"],
         page.buckets.map(b => [
           bucketLink(b),
-          h("span.word", b.owner_name ?? b.owner.slice(0, 8)),
+          h("span.word", b.owner_name ?? b.owner.split("/")[1] ?? b.owner.slice(0, 8)),
           b.usage ? formatNumber(b.usage.objects) : "unknown",
           formatBucketSize(b),
           timeLabel(b.created),
@@ -51,7 +51,16 @@ export const bucketBadges = b => [
   b.public && badge("warn", "public"),
   b.object_lock ? badge("plain", "locked") : b.versioning === "enabled" && badge("plain", "versioned"),
   b.replication && badge("plain", "replicated"),
+  b.erasure_coding && codingBadge(b),
 ];
+
+// codingBadge describes the bucket's settings. Single objects may have been uploaded with another class.
+function codingBadge({ storage_class, lifecycle }) {
+  if (storage_class !== "STANDARD") return badge("plain", "erasure-coded");
+  const hasTransition = r => !r.disabled && (r.transitions?.length || r.noncurrent_transitions?.length);
+  return lifecycle?.some(hasTransition) && badge("plain", "erasure-coded by rule");
+}
+
 export const bucketLink = b => h("span.badges", link(path`#bucket?name=${b.name}`, b.name), bucketBadges(b));
 export const formatBucketSize = b =>
   (b.usage ? formatSize(b.quota_bytes ? b.usage.charged_bytes : b.usage.bytes) : "unknown") +

@@ -1,4 +1,4 @@
-// The nodes page: the state, disks, uptime, round-trip time and last contact of every node.
+// The nodes page: the state, version, disks, uptime, round-trip time and last contact of every node.
 
 import { get } from "./api.js";
 import { formatDelay, nodeBadges, showNodeDetails, usageTone } from "./overview.js";
@@ -28,10 +28,14 @@ export default async function () {
     return [
       h("div", button(displayName(n), () => showNodeDetails(n), "link"), h("small", n.zone || "no role")),
       h("div.badges", nodeBadges(s, n)),
+      n.version ?? "unknown",
       report ? h("div.disks", report.disks.map(diskUsage)) : "unknown",
       report ? formatElapsed(report.uptime_seconds) : "unknown",
-      n.self ? "this node" : n.connected && n.rtt_ms ? formatDelay(n.rtt_ms) : "unknown",
-      n.connected ? "now" : n.last_contact ? timeLabel(n.last_contact) : `before ${displayName(s.node)} started`,
+      h(
+        "div",
+        n.connected ? "now" : n.last_contact ? timeLabel(n.last_contact) : `before ${displayName(s.node)} started`,
+        h("small", n.self ? "this node" : n.connected && n.rtt_ms && "round trip " + formatDelay(n.rtt_ms)),
+      ),
     ];
   };
   return [
@@ -44,7 +48,7 @@ export default async function () {
     h(
       "section",
       table(
-        ["Node", "State", "Disks", "Uptime", "Round trip", "Last contact"],
+        ["Node", "State", "Version", "Disks", "Uptime", "Last contact"],
         nodes.map(row),
         "This node is not in a cluster yet.",
       ),

@@ -1,4 +1,4 @@
-// The overview page: the cluster's health, four summaries, warnings, and the state of each zone and node.
+// The overview page: the cluster's health and warnings, four summaries, and the state of each zone and node.
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import {
@@ -26,7 +26,11 @@ export const live = true;
 
 export default async function () {
   // The page must work on a node that cannot read the alert destinations.
-  const [s, alerts] = await Promise.all([get("status?brief"), get("alerts").catch(error => error)]);
+  const [s, alerts, stored] = await Promise.all([
+    get("status?brief"),
+    get("alerts").catch(error => error),
+    sumBucketUsage(),
+  ]);
   const head = pageHeader(
     "Overview",
     h("small", `As seen from node ${displayName(s.node)} · granary ${s.version}`),
@@ -49,21 +53,9 @@ export default async function () {
         command`granary verify`,
         s.integrity && hasScope("admin") && button("Verify now", startVerification, "link"),
       ),
-      summaryCard("Free space", spaceSummary(s.space), command`granary usage`, link("#usage", "Details")),
+      summaryCard("Storage", spaceSummary(s.space, stored), command`granary usage`, link("#usage", "Details")),
     ),
     migrationCard(s.cluster.layout_change),
-    s.warnings.length &&
-      section(
-        "Warnings",
-        null,
-        h(
-          "div.card",
-          h(
-            "ul",
-            s.warnings.map(w => h("li", capitalize(w.text))),
-          ),
-        ),
-      ),
     section(
       "Zones and nodes",
       command`granary node list`,
@@ -98,18 +90,49 @@ function alertsSection(destinations) {
 
 const healthTones = { healthy: "good", degraded: "warn", offline: "bad" };
 
-function healthCard({ health: { state, reasons }, ready, not_ready_reason }) {
-  const tone = healthTones[state] ?? "plain",
-    sentences = reasons ?? ["all requests are served, and no replica is missing"];
+// healthCard shows the cluster's state, followed by the warnings, which say what to do about it.
+function healthCard({ health: { state, reasons }, warnings, ready, not_ready_reason }) {
+  const [tone, headline] =
+    state === "healthy" && warnings.length
+      ? ["warn", "Healthy, with " + pluralize(warnings.length, "warning")]
+      : [healthTones[state] ?? "plain", capitalize(state)];
+  const sentences = reasons ?? ["all requests are served, and no replica is missing"];
   return h(
     "section.card.health." + tone,
-    h("h2", badge(tone, capitalize(state))),
+    h("h2", badge(tone, headline)),
+    warnings.length && warningList(warnings),
     h(
       "p",
       sentences.map(text => capitalize(text) + ".").join(" "),
       !ready && h("small", capitalize(not_ready_reason) + "."),
     ),
   );
+}
+
+// These kinds of warning report a fault that needs action now. They precede those about lasting risks.
+const urgentKinds = [
+  "blocks-unavailable",
+  "objects-unreadable",
+  "metadata-damaged",
+  "disk-failed",
+  "disk-full",
+  "node-offline",
+];
+
+// warningList shows one warning of each kind, so that a large zone that is offline does not bury the others.
+function warningList(warnings) {
+  const kinds = new Set([...urgentKinds, ...warnings.map(w => w.kind)]),
+    groups = [...kinds].map(kind => warnings.filter(w => w.kind === kind)).filter(group => group.length);
+  const showAll = group => dialog("Warnings", h("ul.warnings", group.map(w => warningItem(w))));
+  const moreButton = group =>
+    group.length > 1 && button(`${group.length - 1} more like this`, () => showAll(group), "link");
+  return h("ul.warnings", groups.map(group => warningItem(group[0], moreButton(group))));
+}
+
+// warningItem emphasizes the fact, which ends at the first colon, and puts the remedy below it.
+function warningItem({ text }, action) {
+  const [fact, ...remedy] = text.split(": ");
+  return h("li", h("strong", capitalize(fact)), asParagraph(remedy.join(": ")), action);
 }
 
 const formatBitRate = bytesPerSecond => `${((bytesPerSecond * 8) / 1e6).toFixed(1)} Mbit/s`;
@@ -240,14 +263,32 @@ const startVerification = () =>
 
 export const usageTone = percent => (percent >= 100 ? "bad" : percent >= 85 ? "warn" : "good");
 
-function spaceSummary(space) {
+let hasManyBuckets = false;
+
+// sumBucketUsage returns the number and size of all objects, or null if they are unknown. Each bucket costs a
+// quorum read, so it gives up for good once the buckets do not fit on one page of the bucket list.
+async function sumBucketUsage() {
+  const page = hasManyBuckets ? null : await get("bucket-search").catch(() => null);
+  hasManyBuckets ||= Boolean(page?.next);
+  if (hasManyBuckets || !page?.buckets.every(b => b.usage)) return null;
+  const sum = name => page.buckets.reduce((total, b) => total + (b.usage[name] ?? 0), 0);
+  return { objects: sum("objects"), bytes: sum("bytes") + sum("item_bytes") };
+}
+
+function spaceSummary(space, stored) {
   if (!space) return noLayout;
   const percent = Math.max(0, ...space.nodes.map(n => n.percent)),
     tone = usageTone(percent);
+  const used = formatSize(space.nodes.reduce((total, n) => total + n.used_bytes, 0)),
+    onDisk = `${space.nodes.some(n => n.unknown) ? "at least " : ""}${used} on disk`;
   return [
     tone,
-    `${space.estimated ? "About " : ""}${formatSize(space.free_bytes)} available`,
+    stored ? `${formatSize(stored.bytes)} stored` : capitalize(onDisk),
     bar([tone, percent / 100]),
+    stored
+      ? `${pluralize(stored.objects, "object")}; ${onDisk} with replicas and metadata`
+      : "this includes replicas and metadata",
+    h("strong", `${space.estimated ? "About " : ""}${formatSize(space.free_bytes)} available`),
     `the fullest node is at ${percent} %. Node ${space.limited_by} will be full first`,
     space.days_left &&
       `at last week's growth rate, a node will be full in ${pluralize(space.days_left, "day")}`,

@@ -36,7 +36,7 @@ export default async function ({ kind, text = "", from }) {
     get(kind === "link" ? "share-links" : path`identities?kind=${kind}`),
     get("providers"),
   ]);
-  const found = all.filter(e => `${e.id} ${e.owner ?? ""} ${e.bucket ?? ""}`.includes(text)),
+  const found = all.filter(e => `${e.id} ${e.owner ?? ""} ${e.owner_name ?? ""} ${e.bucket ?? ""}`.includes(text)),
     first = Number(from) || 0,
     next = first + pageSize;
   return [
@@ -70,6 +70,10 @@ export default async function ({ kind, text = "", from }) {
 
 const nameOf = i => i.id.split("/")[1];
 
+// displayID returns the name of a user, or the kind and name of a role or an access key.
+const displayID = (id, keyName) =>
+  id.includes("/") ? id.replace("user/", "").replace("/", " ") : "key " + (keyName ?? id);
+
 const identityTable = (list, kind) =>
   table(
     ["Name", kind === "group" ? "Scope" : "Groups", "Status", ...(kind === "user" ? ["Last sign-in"] : []), ""],
@@ -94,7 +98,7 @@ const linkTable = list =>
     ["Folder", "Access", "Expires", "Owner", ""],
     list.map(l => [
       ...describeLink(l),
-      l.owner,
+      displayID(l.owner, l.owner_name),
       hasScope("keys") && h("div.row", button("Revoke", () => revokeLink(l, "share-links"), "link")),
     ]),
     "No share links.",
@@ -104,10 +108,10 @@ async function showIdentity({ id }, kind) {
   const i = await get(path`identities/${id}`),
     list = (heading, items) => items?.length && [h("h3", heading), h("ul", items.map(item => h("li", item)))],
     describeRule = r => `${r.provider}: ${Object.entries(r.claims).map(claim => claim.join("=")).join(", ")}`;
-  dialog(id, [
+  dialog(nameOf(i), [
     list("Trust rules", i.trust?.map(describeRule)),
-    list("Members", i.members),
-    list("Access keys and share links", i.keys),
+    list("Members", i.members?.map(id => displayID(id, i.names?.[id]))),
+    list("Access keys and share links", i.keys?.map(id => i.names?.[id] ?? id)),
     h("h3", "Policy"),
     i.policy ? h("pre", { tabindex: 0 }, JSON.stringify(JSON.parse(i.policy), null, 2)) : h("p", "None of its own."),
     command`granary ${kind} info ${nameOf(i)}`,
