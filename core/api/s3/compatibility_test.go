@@ -56,7 +56,8 @@ func TestTablesAreComplete(t *testing.T) {
 		if s.name == "" && (s.op == opNone || opsSetting.has(s.op)) {
 			t.Errorf("selector %s: op %d, name %q", s.param, s.op, s.name)
 		}
-		if s.op != opNone && (operations[s.op].at != s.at || operations[s.op].method != s.method) {
+		hasMethod := operations[s.op].method == s.method || s.op == opDownloadZip && s.method == post
+		if s.op != opNone && (operations[s.op].at != s.at || !hasMethod) {
 			t.Errorf("selector %s contradicts the operation %s", s.param, operations[s.op].name)
 		}
 	}

@@ -21,7 +21,7 @@
 //     error from Read or Sums before it can commit an invalid body.
 //  6. Memory per request is bounded: one copy buffer for a read, none for a write. limits.go limits
 //     documents, headers and parameters, and package intake limits the total memory for the documents of all
-//     requests.
+//     requests. zip.go has the limits of ZIP downloads.
 //
 // A [Handler] is safe for concurrent use. It makes no decisions about data: the storage layers determine the
 // contents of a key and the outcome of a write.

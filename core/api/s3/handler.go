@@ -95,6 +95,9 @@ type Handler struct {
 	unsigned   *limit.Semaphore
 	downloads  *limit.Semaphore // limits downloads from import sources
 	creating   *limit.Semaphore // counts each access key's CreateBucket requests in flight
+
+	zipIndexes, zipPrefetches *limit.Semaphore // the memory of ZIP downloads, in bytes
+
 	// The remaining fields are documented in Config.
 	ready      func() error
 	onSigned   func(time.Time) // Config.OnClientTime
@@ -132,6 +135,8 @@ func New(c Config) *Handler {
 		creating:   limit.NewSemaphore(c.Env, math.MaxInt64),
 		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas, offline: c.Offline,
 		audit: c.Audit, tracer: c.Tracer, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
+		zipIndexes:    limit.NewSemaphore(c.Env, zipNodeIndexBytesMax),
+		zipPrefetches: limit.NewSemaphore(c.Env, zipNodePrefetchBytesMax),
 	}
 	if h.ready == nil {
 		h.ready = func() error { return nil }
@@ -307,11 +312,16 @@ func (c *request) run() error {
 		Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes)},
 		func(ctx context.Context) error {
 			c.ctx = ctx
-			if from := c.importSourceClient(&c.bucket); from != nil {
-				return c.runWithImportFallback(from)
-			}
-			return c.op.run(c)
+			return c.runOperation()
 		})
+}
+
+// runOperation calls the handler of the operation.
+func (c *request) runOperation() error {
+	if from := c.importSourceClient(&c.bucket); from != nil {
+		return c.runWithImportFallback(from)
+	}
+	return c.op.run(c)
 }
 
 // NewRequestID returns a random request ID of 16 hexadecimal digits.

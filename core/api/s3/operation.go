@@ -84,6 +84,7 @@ const (
 	opGetObjectLegalHold
 	opPutObjectLegalHold
 	opRestoreObject
+	opDownloadZip
 	opCount
 )
 
@@ -202,6 +203,7 @@ var operations = [opCount]operation{
 	opPutObjectLegalHold: {"PutObjectLegalHold", put, atObject, "s3:PutObjectLegalHold", true,
 		(*request).putLegalHold},
 	opRestoreObject: {"RestoreObject", post, atObject, "s3:RestoreObject", true, (*request).restoreObject},
+	opDownloadZip:   {"DownloadZip", get, atBucket, "s3:ListBucket", false, nil}, // zip.go sets the handler
 
 	// The entries of settingOps are derived from these three.
 	opGetBucketSetting:    {"GetBucketSetting", get, atBucket, "", false, (*request).getFixedSetting},

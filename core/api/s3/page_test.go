@@ -97,6 +97,7 @@ func (p *page) operations() {
 	p.line("")
 	p.line("Each operation requires an action, which either the bucket policy or a grant with the listed")
 	p.line("permission must allow. See [Access control](../how-to/access-control.md).")
+	p.line("[DownloadZip](zip.md) is an extension, which also requires `s3:GetObject` for each object.")
 	p.line("")
 	p.line("The bucket is named in the path or, for a configured domain, in the host name.")
 	p.line("")

@@ -87,6 +87,8 @@ var subresourceRoutes = slices.Concat(settingRoutes, []subresourceRoute{
 	{"versioning", atBucket, get, opGetBucketVersioning, ""},
 	{"versioning", atBucket, put, opPutBucketVersioning, ""},
 	{"versions", atBucket, get, opListObjectVersions, ""},
+	{"x-granary-zip", atBucket, get, opDownloadZip, ""},
+	{"x-granary-zip", atBucket, post, opDownloadZip, ""}, // with a selection in the body
 })
 
 const (

@@ -204,7 +204,7 @@ var paramRules = []supportRule{
 	{"versionId", everyOther, rejected, nil, "InvalidArgument", "the operation does not apply to a version"},
 	{"id", opsSetting, used, nil, "", "names one of several configurations"},
 
-	{"prefix", opsList | opsOf(opListBuckets), used, nil, "", ""},
+	{"prefix", opsList | opsOf(opListBuckets, opDownloadZip), used, nil, "", ""},
 	{"delimiter", opsList, used, nil, "", ""},
 	{"encoding-type", opsList | opsOf(opListParts), used, nil, "", "url"},
 	{"max-keys", opsOf(opListObjects, opListObjectsV2, opListObjectVersions), used, nil, "",

@@ -62,10 +62,20 @@ func (e *testEnv) WithCancel(ctx context.Context) (context.Context, context.Canc
 	return context.WithCancel(ctx)
 }
 
-// testWaiter waits for its token however long that takes.
+// testWaiter is a Waiter that ignores timeouts.
 type testWaiter chan struct{}
 
-func (w testWaiter) Park(context.Context) error                   { <-w; return nil }
+func (w testWaiter) Park(ctx context.Context) error {
+	if ctx == rt.Forever {
+		ctx = context.Background()
+	}
+	select {
+	case <-w:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
 func (w testWaiter) ParkFor(context.Context, time.Duration) error { <-w; return nil }
 func (w testWaiter) Unpark() {
 	select {

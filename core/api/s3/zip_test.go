@@ -1,0 +1,196 @@
+package s3
+
+import (
+	"archive/zip"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/core/api/audit"
+	"granary/core/lib/limit"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+	"granary/core/store/object"
+)
+
+func zipSelectionForm(names []string) string {
+	var escaped []string
+	for _, name := range names {
+		escaped = append(escaped, url.PathEscape(name))
+	}
+	return "names=" + url.QueryEscape(strings.Join(escaped, ","))
+}
+
+// askZip returns the guest's request for the folder d/, or for a selection in it.
+func askZip(names ...string) ask {
+	a := ask{method: "GET", target: "/bucket?x-granary-zip&prefix=d/", key: guestKey}
+	if len(names) > 0 {
+		a.method, a.body = "POST", zipSelectionForm(names)
+	}
+	return a
+}
+
+func newZipWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.grant(bucket.Grant{Read: true})
+	for key, data := range map[string]string{"d/": "", "d/a": "one", "d/b,\n%+": "two", "d/e/": "", "d/s/c": "three",
+		"d/s/z": "", "d2": "outside"} {
+		w.put(key, data)
+	}
+	t.Cleanup(func() {
+		if n := w.h.zipIndexes.UnitsInUse() + w.h.zipPrefetches.UnitsInUse(); n != 0 {
+			t.Errorf("%d bytes are still reserved", n)
+		}
+	})
+	return w
+}
+
+func TestZipContent(t *testing.T) {
+	w := newZipWorld(t)
+	for want, a := range map[string]ask{
+		"d.zip a=one b,_%+=two e/= s/c=three s/z=": askZip(),
+		"d.zip b,_%+=two s/c=three s/z=":           askZip("s/c", "b,\n%+", "s/"),
+		"s.zip s/c=three s/z=":                     askZip("s/"),
+	} {
+		a.headers = []string{"Range: bytes=1-", "If-None-Match: *"}
+		resp, body := w.must(200, a)
+		r, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
+		if err != nil || resp.ContentLength != int64(len(body)) {
+			t.Fatalf("%d of %d bytes: %v", len(body), resp.ContentLength, err)
+		}
+		got := strings.TrimPrefix(resp.Header.Get("Content-Disposition"), "attachment; filename=")
+		for _, f := range r.File {
+			content, err := f.Open()
+			if err != nil {
+				t.Fatal(err)
+			}
+			data, err := io.ReadAll(content)
+			if err != nil || f.Modified.Unix() != epoch.Unix() {
+				t.Errorf("%s of %v: %v", f.Name, f.Modified, err)
+			}
+			got += " " + f.Name + "=" + string(data)
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+
+		a.headers = []string{"Accept: application/json"}
+		files := len(r.File) - strings.Count(want, "/=")
+		if _, summary := w.must(200, a); summary != fmt.Sprintf(`{"files":%d,"bytes":%d}`, files, len(body)) {
+			t.Errorf("the summary of %q is %s", want, summary)
+		}
+	}
+}
+
+func TestZipRefusals(t *testing.T) {
+	w := newZipWorld(t)
+	w.refused(404, "NoSuchKey", askZip("a", "missing"))
+	w.refused(404, "NoSuchKey", askZip("a", "missing/"))
+	w.refused(404, "NoSuchKey", ask{method: "GET", target: "/bucket?x-granary-zip&prefix=d/e/"})
+	w.refused(400, "InvalidArgument", ask{method: "GET", target: "/bucket?x-granary-zip&prefix=d"})
+	w.refused(400, "InvalidRequest", askZip(slices.Repeat([]string{"a"}, zipNamesMax+1)...))
+
+	guest := limit.Client{Credential: guestKey}
+	w.h.zipIndexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
+	w.refused(503, "SlowDown", askZip())
+	w.must(200, ask{method: "GET", target: askZip().target})
+	w.h.zipIndexes.Release(guest, zipNodeIndexBytesMax/2)
+
+	w.setPolicy(everything)
+	w.refused(403, "AccessDenied", ask{method: "GET", target: askZip().target, key: "-"})
+	v2 := &request{verified: auth.Verified{Mechanism: auth.ByQuery, V2: true}}
+	if err := v2.downloadZip(); toAPIError(err, false).name != "AccessDenied" {
+		t.Errorf("Signature Version 2: %v", err)
+	}
+}
+
+func TestZipIndexIsBounded(t *testing.T) {
+	for length, want := range map[int]int{10: zipEntriesMax, 1000: zipIndexBytesMax / (1000 + zipEntryBytes)} {
+		w, key, added := newWorld(t), object.Key(strings.Repeat("k", length)), 0
+		z := &zipDownload{outer: &request{h: w.h}, lock: w.env.NewLock()}
+		for z.addEntry(key, 1, 0) == nil {
+			added++
+		}
+		if added != want {
+			t.Errorf("the index took %d keys of %d bytes, want %d", added, length, want)
+		}
+	}
+}
+
+func TestZipObeysPolicies(t *testing.T) {
+	w := newZipWorld(t)
+	w.put("d/s/c", "three", object.Header{Name: object.HeaderTagging, Value: "private=yes"})
+	denyIf := func(action, resource, condition string) string {
+		return strings.TrimSuffix(allowed("Deny", guestKey, action, resource), "}") + `,"Condition":{` + condition + "}}"
+	}
+	for _, statement := range []string{
+		allowed("Deny", guestKey, "s3:GetObject", "/d/s/c"),
+		denyIf("s3:GetObject", "/*", `"StringEquals":{"s3:ExistingObjectTag/private":"yes"}`),
+		denyIf("s3:GetObject", "/d/s/*", `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`),
+		denyIf("s3:ListBucket", "", `"StringEquals":{"s3:prefix":"d/s/"}`),
+		denyIf("s3:ListBucket", "", `"StringNotEquals":{"s3:delimiter":"/"}`),
+	} {
+		w.setPolicy(statement)
+		file, folder := askZip("a"), askZip("a", "s/")
+		file.target += "&delimiter=/" // it must not count for the recursive listing
+		folder.target = file.target
+		w.must(200, file)
+		w.refused(403, "AccessDenied", folder)
+	}
+}
+
+func TestZipAudit(t *testing.T) {
+	w := newZipWorld(t)
+	var got []string
+	w.h.audit = func(e audit.Entry) {
+		defer w.store.lock()()
+		got = append(got, fmt.Sprintf("%s %s %s %d %v", e.Operation, e.Object, e.Key, e.Status, e.Batch))
+	}
+	w.must(200, askZip("a", "e/"))
+	slices.Sort(got)
+	if want := []string{"DownloadZip  GKGUEST 200 false", "GetObject d/a GKGUEST 200 true",
+		"HeadObject d/a GKGUEST 200 true", "ListObjectsV2  GKGUEST 200 true"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A change after the listing aborts the connection, and the archive has no end.
+func TestZipAborts(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"deleted":    func(w *world) { delete(w.store.objects[bucketID("bucket")], "d/s/z") },
+		"longer":     func(w *world) { w.put("d/s/z", "more") },
+		"emptied":    func(w *world) { w.put("d/s/c", "") },
+		"unreadable": func(w *world) { w.store.failAt = 4 },
+		"denied":     func(w *world) { w.setPolicy(allowed("Deny", guestKey, "s3:GetObject", "/d/s/c")) },
+		"revoked":    func(w *world) { delete(w.store.keys, identity.KeyID(guestKey)) },
+	} {
+		w := newZipWorld(t)
+		w.h.audit = func(e audit.Entry) {
+			if e.Operation == "ListObjectsV2" {
+				change(w)
+			}
+		}
+		if resp := w.do(askZip()); resp.StatusCode != -1 || strings.Contains(text(resp), "PK\x05\x06") {
+			t.Errorf("%s: the download ended with status %d", name, resp.StatusCode)
+		}
+	}
+}
+
+func FuzzZipSelection(f *testing.F) {
+	f.Add("names=a%2Cb%252C%2F")
+	f.Add("names=%25&names=")
+	f.Fuzz(func(t *testing.T, form string) {
+		names, err := parseZipSelection(form)
+		if err != nil {
+			return
+		}
+		again, err := parseZipSelection(zipSelectionForm(names))
+		if err != nil || !slices.Equal(names, again) || slices.Contains(names, "") {
+			t.Errorf("%q became %q: %v", names, again, err)
+		}
+	})
+}
