@@ -149,6 +149,9 @@ func (h *Handler) presignMyURL(r request, c *identity.Caller, q PresignQuery) (o
 	valid := min(time.Duration(cmp.Or(q.Seconds, 60))*time.Second, c.Session.Expires.Sub(h.Env.Wall()))
 	q.Seconds = uint32(max(valid/time.Second, 1))
 	return h.presignWith(r, q, func(expires time.Time) (auth.Signer, error) {
+		if q.Op == "zip" || q.Op == "zip-selection" { // such a download ends when its credentials expire
+			expires = c.Session.Expires
+		}
 		s, err := h.Accounts.IssueSession(c.Principal, identity.Session{Use: identity.UseS3,
 			Expires: expires, Name: "console", Rule: c.Session.Rule})
 		return auth.Signer{Key: auth.KeyID(s.ID), Secret: auth.Secret(s.Secret), Token: s.Token}, err

@@ -23,7 +23,8 @@ const listingMax = 1000
 // PresignQuery describes an S3 request to presign.
 type PresignQuery struct {
 	// Op is list or versions for a listing; get, download, image, put or delete for an object; restore to copy a
-	// version over its object; or delete-many for DeleteObjects.
+	// version over its object; or delete-many for DeleteObjects. zip downloads the folder in Object as a ZIP file,
+	// and zip-selection the parts of it that the request body names.
 	Op     string `query:"op" json:"-"`
 	Object string `query:"object" json:"-"` // object key, or the prefix of a listing
 	Key    string `query:"key" json:"-"`    // ID of the access key that signs the request
@@ -108,6 +109,14 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		r.Query = listingQuery(q)
 		return r, nil
+	case "zip", "zip-selection":
+		if q.Version != "" {
+			return r, badRequest("op=%s does not take a version", q.Op)
+		}
+		if r.Query = "x-granary-zip&prefix=" + auth.EscapeQuery(q.Object); q.Op == "zip-selection" {
+			r.Method = http.MethodPost
+		}
+		return r, nil
 	case "delete-many":
 		if sum, err := base64.StdEncoding.DecodeString(q.SHA256); err != nil || len(sum) != sha256.Size {
 			return r, badRequest("sha256=%.60q: want the checksum of the request body in Base64", q.SHA256)
@@ -128,8 +137,8 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		r.Method, params = http.MethodPut, nil
 	default:
-		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, restore, delete or "+
-			"delete-many", q.Op)
+		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, restore, delete, "+
+			"delete-many, zip or zip-selection", q.Op)
 	}
 	r.Path, r.Query = r.Path+auth.EscapePath(q.Object), encodeQuery(params)
 	if q.Object == "" || strings.Contains(r.Path+"/", "/./") || strings.Contains(r.Path+"/", "/../") {

@@ -67,7 +67,7 @@ func loadFiles() map[string]staticFile {
 func NewHandler(s3 string, api http.Handler) http.Handler {
 	all := loadFiles()
 	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' " + s3 +
-		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action " + s3 + "; frame-ancestors 'none'; " +
 		"require-trusted-types-for 'script'; trusted-types 'none'"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()

@@ -1,0 +1,44 @@
+// ZIP downloads. The S3 endpoint streams the archive, and the browser saves it like any other download.
+
+import { h } from "./ui.js";
+
+// downloadZip downloads the objects and folders with the given keys, which start with prefix, or else the whole
+// folder. It returns the {files, bytes} of the archive once the download has been handed to the browser.
+export async function downloadZip(client, prefix, keys = []) {
+  const names = keys.map(key => encodeURIComponent(key.slice(prefix.length))).join(",");
+  const sign = () => client.sign(names ? "zip-selection" : "zip", prefix);
+  const summary = await checkDownload(await sign(), names);
+
+  // The check of a large folder may have used up the lifetime of the first URL.
+  const { method, url } = await sign();
+  if (names) {
+    // A selection does not fit in a URL. The form stays in the document, since browsers submit it later.
+    const field = h("input", { type: "hidden", name: "names", value: names });
+    const form = h("form.zip-selection", { method, action: url, style: { display: "none" } }, field);
+    document.querySelector("form.zip-selection")?.remove();
+    document.body.append(form);
+    form.submit();
+  } else {
+    h("a", { href: url }).click();
+  }
+  return summary;
+}
+
+// checkDownload makes a dry run, because a page cannot read the error of a download.
+async function checkDownload({ method, url }, names) {
+  const request = new XMLHttpRequest();
+  request.open(method, url);
+  request.setRequestHeader("Accept", "application/json");
+  await new Promise(done => {
+    request.onloadend = done;
+    request.send(names ? new URLSearchParams({ names }) : null);
+  });
+  if (request.status === 0) throw new Error(`The browser cannot reach ${new URL(url).origin}. Try again later.`);
+  if (request.status !== 200) {
+    const message = request.responseXML?.querySelector("Message")?.textContent;
+    throw new Error(message ?? `The download failed with status ${request.status}.`);
+  }
+  // Version 0.1 takes the request for a listing.
+  if (request.responseXML) throw new Error("This server cannot make ZIP files until it has been upgraded.");
+  return JSON.parse(request.responseText);
+}
