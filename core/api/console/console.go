@@ -68,7 +68,7 @@ func NewHandler(s3 string, api http.Handler) http.Handler {
 	all := loadFiles()
 	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' " + s3 +
 		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action " + s3 + "; frame-ancestors 'none'; " +
-		"require-trusted-types-for 'script'; trusted-types 'none'"
+		"require-trusted-types-for 'script'; trusted-types 'none'; media-src " + s3
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
