@@ -1,0 +1,88 @@
+package passkey_test
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"granary/core/lib/passkey"
+	"granary/core/lib/passkey/passkeytest"
+)
+
+var (
+	party     = passkey.RelyingParty{ID: "home.example", Origin: "https://home.example:3903"}
+	challenge = []byte("a challenge of some length")
+)
+
+type authenticator = passkeytest.Authenticator
+
+func registerPhone(t testing.TB) (*authenticator, passkey.Credential) {
+	t.Helper()
+	phone := passkeytest.New(party, "anna", "phone")
+	c, err := party.VerifyRegistration(phone.Register(challenge))
+	if err = errors.Join(err, party.VerifyAssertion(c, phone.Assert(challenge))); err != nil {
+		t.Fatal(err)
+	}
+	return phone, c
+}
+
+func TestNewRelyingParty(t *testing.T) {
+	for _, c := range []struct{ origin, id string }{{party.Origin, party.ID}, {"https://localhost", "localhost"},
+		{"", ""}, {"http://home.example", ""}, {"https://192.0.2.1:3903", ""}, {"https://[2001:db8::1]", ""}} {
+		if p, ok := passkey.NewRelyingParty(c.origin); p.ID != c.id || ok != (c.id != "") {
+			t.Errorf("%q: got %q, %t, want %q", c.origin, p.ID, ok, c.id)
+		}
+	}
+}
+
+func TestBothCeremoniesReject(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*authenticator)
+	}{
+		{"the port of S3", func(a *authenticator) { a.Party.Origin = "https://home.example:3900" }},
+		{"a subdomain", func(a *authenticator) { a.Party.Origin = "https://www.home.example:3903" }},
+		{"another relying party", func(a *authenticator) { a.Party.ID = "other.example" }},
+		{"a frame", func(a *authenticator) { a.CrossOrigin = true }},
+		{"an unverified user", func(a *authenticator) { a.Flags = passkeytest.UserPresent }},
+		{"an absent user", func(a *authenticator) { a.Flags = passkeytest.UserVerified }},
+		{"a long ID", func(a *authenticator) { a.CredentialID = make([]byte, 1024) }},
+	} {
+		phone, credential := registerPhone(t)
+		c.change(phone)
+		if _, err := party.VerifyRegistration(phone.Register(challenge)); !errors.Is(err, passkey.ErrInvalid) {
+			t.Errorf("registration with %s: %v", c.name, err)
+		}
+		if err := party.VerifyAssertion(credential, phone.Assert(challenge)); !errors.Is(err, passkey.ErrInvalid) {
+			t.Errorf("assertion with %s: %v", c.name, err)
+		}
+	}
+}
+
+func TestResponseIsBoundToChallengeAndHost(t *testing.T) {
+	phone, credential := registerPhone(t)
+	r, a := phone.Register(challenge), phone.Assert(challenge)
+	r.Challenge, a.Challenge = []byte("another"), []byte("another")
+	_, err := party.VerifyRegistration(r)
+	phone.Party, _ = passkey.NewRelyingParty("https://other.example")
+	for i, err := range []error{err, party.VerifyAssertion(credential, a),
+		phone.Party.VerifyAssertion(credential, phone.Assert(challenge))} {
+		if !errors.Is(err, passkey.ErrInvalid) {
+			t.Errorf("case %d: %v", i, err)
+		}
+	}
+}
+
+func TestPublicKeyLimits(t *testing.T) {
+	const rs256, rs1 = -257, -65535
+	for _, c := range []struct {
+		algorithm, bits int
+		want            error
+	}{{rs256, 4096, nil}, {rs256, 8192, passkey.ErrInvalid}, {rs1, 2048, passkey.ErrInvalid}} {
+		a := passkeytest.New(party, "anna", "laptop")
+		a.PublicKey = map[int]any{1: 3, 3: c.algorithm, -1: bytes.Repeat([]byte{0xc1}, c.bits/8), -2: []byte{1, 0, 1}}
+		if _, err := party.VerifyRegistration(a.Register(challenge)); !errors.Is(err, c.want) {
+			t.Errorf("algorithm %d with %d bits: got %v, want %v", c.algorithm, c.bits, err, c.want)
+		}
+	}
+}
