@@ -33,6 +33,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/oidc"
 	"granary/core/lib/pace"
+	"granary/core/lib/passkey"
 	"granary/core/lib/password"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
@@ -295,6 +296,7 @@ func (n *Node) createComponents(c Config) error {
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group,
 		Passwords: n.passwords, RequireLevel: n.cluster.RequireFeatureLevel,
+		Challenges: passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
 			n.items.CheckNoItems, n.objects.AbortUploads}})

@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
+	"granary/core/lib/passkey"
 	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/s3/cors"
@@ -35,6 +36,7 @@ type Config struct {
 	Passwords *password.Hasher
 	// RequireLevel is membership.Cluster.RequireFeatureLevel.
 	RequireLevel func(membership.FeatureLevel) error
+	Challenges   *passkey.Challenges
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
 }
@@ -72,7 +74,7 @@ func New(c Config) *Store {
 	c.Registers.OnAccept(s.accepted.addRegister)
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
 		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets,
-		Passwords: c.Passwords, RequireLevel: c.RequireLevel})
+		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")

@@ -25,6 +25,8 @@ type credential struct {
 	Generation credentialGeneration    `cbor:"1,keyasint"`
 	Invitation crdt.LWW[invitation]    `cbor:"2,keyasint,omitzero"`
 	Password   crdt.LWW[password.Hash] `cbor:"3,keyasint,omitzero"`
+	// Passkeys is indexed by passkeyID.
+	Passkeys crdt.Map[crdt.StringKey, passkeyEntry] `cbor:"4,keyasint,omitzero"`
 }
 
 // credentialGeneration identifies the invitation from which a credential descends. Every other change keeps the
@@ -48,6 +50,7 @@ func (c credential) Join(o credential) credential {
 	}
 	c.Invitation = c.Invitation.Join(o.Invitation)
 	c.Password = c.Password.Join(o.Password)
+	c.Passkeys = c.Passkeys.Join(o.Passkeys)
 	return c
 }
 

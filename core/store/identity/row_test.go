@@ -25,6 +25,8 @@ func TestKeyRowLaws(t *testing.T) {
 			row.SignedOut = rapid.Int64Range(0, 2).Draw(t, "signed out")
 			row.Credential.Generation = credentialGeneration{drawStamp(t) / 3, fmt.Sprint(drawStamp(t) / 3)}
 			row.Credential.Password = row.Credential.Password.Set(drawStamp(t), "hash")
+			row.Credential.Passkeys = row.Credential.Passkeys.JoinKey(crdt.StringKey(fmt.Sprint(drawStamp(t))),
+				passkeyEntry{Deleted: rapid.Bool().Draw(t, "removed")})
 			row.SecretRevoked, row.Born = drawStamp(t), drawStamp(t)
 			row.Settings.CreateBuckets = crdt.LWW[bool]{Stamp: drawStamp(t), Value: rapid.Bool().Draw(t, "creates")}
 		}

@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
 	"granary/core/lib/hlc"
+	"granary/core/lib/passkey"
 	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/store/global"
@@ -59,6 +60,7 @@ type Config struct {
 	Passwords *password.Hasher
 	// RequireLevel is membership.Cluster.RequireFeatureLevel.
 	RequireLevel func(membership.FeatureLevel) error
+	Challenges   *passkey.Challenges
 	// CheckBucketName validates the bucket of a share link.
 	CheckBucketName func(name string) error
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
@@ -81,6 +83,7 @@ type Store struct {
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
 
 	requireLevel      func(membership.FeatureLevel) error
+	challenges        *passkey.Challenges
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
 }
@@ -91,7 +94,7 @@ func New(c Config) *Store {
 		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireLevel: c.RequireLevel,
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env),
-		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets}
+		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges}
 	global.RegisterFetch(s.global, c.Rows.keys, "key")
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")
 	return s
