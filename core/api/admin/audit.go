@@ -37,7 +37,10 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 		e.Key, e.Scope, e.Verified = h.auditedUser(in), s.Scope, failure == nil
 	case InviteUserRequest:
 		e.Grantee, e.Change = r.PathValue("id"), formatJSON(in)
-	case FinishLoginRequest, AcceptInvitationRequest:
+	case AddPasskeyRequest:
+		p, _ := out.(Passkey)
+		e.Name, e.Grantee = p.Name, p.ID
+	case FinishLoginRequest, AcceptInvitationRequest, PasskeyLoginRequest:
 		s, _ := out.(LoginSession)
 		e.Key, e.Subject, e.Scope, e.Verified = s.User, s.Subject, s.Scope, failure == nil
 	case SetProviderRequest:

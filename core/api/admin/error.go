@@ -12,6 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/lib/oidc"
+	"granary/core/lib/passkey"
 	"granary/core/lib/password"
 	"granary/core/lib/rpc"
 	"granary/core/s3/cors"
@@ -68,6 +69,10 @@ var errorKinds = []struct {
 	{password.ErrWrong, http.StatusForbidden, "wrong_password", ""},
 	{password.ErrInvalid, http.StatusBadRequest, "invalid_password", ""},
 	{password.ErrBusy, http.StatusTooManyRequests, "slow_down", "try again in a moment"},
+	{identity.ErrNoSuchPasskey, http.StatusNotFound, "no_such_passkey", ""},
+	{passkey.ErrInvalid, http.StatusForbidden, "invalid_passkey", ""},
+	{passkey.ErrChallenge, http.StatusForbidden, "invalid_challenge", "try again"},
+	{passkey.ErrTooFrequent, http.StatusTooManyRequests, "slow_down", "try again in five minutes"},
 	{oidc.ErrProvider, http.StatusBadGateway, "provider_unusable", ""},
 	{oidc.ErrSignIn, http.StatusForbidden, "sign_in_failed", "sign in again"},
 	{oidc.ErrInvalidToken, http.StatusForbidden, "sign_in_failed", ""},

@@ -29,6 +29,8 @@ type LoginOptions struct {
 	ConsoleURL string `json:"console_url,omitempty"`
 	// HTTPPasswords is set if the node accepts passwords from other machines without HTTPS.
 	HTTPPasswords bool `json:"http_passwords,omitempty"`
+	// PasskeyURL is the origin at which the node accepts passkeys. It is absent if there is none.
+	PasskeyURL string `json:"passkey_url,omitempty"`
 }
 
 // StartLoginRequest is a request to start a sign-in at the OpenID provider.
@@ -74,7 +76,7 @@ func (h *Handler) getLoginOptions(request, NoBody) (LoginOptions, error) {
 	if h.Accounts == nil {
 		return LoginOptions{}, nil
 	}
-	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords}
+	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords, PasskeyURL: h.passkeyURL()}
 	all, err := h.Accounts.Providers()
 	if p, ok := findLoginProvider(all); ok {
 		out.Provider, out.ConsoleURL = p.Name, h.Console.URL

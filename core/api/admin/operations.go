@@ -356,6 +356,23 @@ var (
 	ChangeMyPassword = newOperation(ScopeUser, "POST /v1/my/password", asPerson((*Handler).changeMyPassword))
 )
 
+// Passkeys: sign-in with WebAuthn. A challenge works once, at any node whose console has the same host name.
+var (
+	// StartPasskeyLogin returns a challenge for a passkey to sign.
+	StartPasskeyLogin = newOperation(ScopeNone, "POST /v1/login/passkey/start", (*Handler).startPasskeyLogin)
+	// FinishPasskeyLogin exchanges a signed challenge for a session of 12 hours.
+	FinishPasskeyLogin = newOperation(ScopeNone, "POST /v1/login/passkey", (*Handler).finishPasskeyLogin)
+	// ListMyPasskeys lists the person's passkeys, oldest first.
+	ListMyPasskeys = newOperation(ScopeUser, "GET /v1/my/passkeys", asPerson((*Handler).listMyPasskeys))
+	// StartMyPasskey verifies the person's password, and returns a challenge with which this session can add a passkey.
+	StartMyPasskey = newOperation(ScopeUser, "POST /v1/my/passkeys/start", asPerson((*Handler).startMyPasskey))
+	// AddMyPasskey stores the passkey that a device has created.
+	AddMyPasskey = newOperation(ScopeUser, "POST /v1/my/passkeys", asPerson((*Handler).addMyPasskey))
+	// RemoveMyPasskey removes one of the person's passkeys. It ends no session.
+	RemoveMyPasskey = newResourceOperation(ScopeUser, "DELETE /v1/my/passkeys/{id}",
+		asPerson((*Handler).removeMyPasskey))
+)
+
 // Sharing: links that let anybody read a folder, or upload to it.
 var (
 	// ListShareLinks lists all share links, without their URLs.

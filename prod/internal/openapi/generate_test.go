@@ -36,6 +36,7 @@ var pathParams = map[string]string{
 	"jobs/{name}":      "Job name.",
 	"keys/{id}":        "Access key ID or name.",
 	"share-links/{id}": "ID of the share link.",
+	"passkeys/{id}":    "The ID of the passkey.",
 	"providers/{name}": "Name of the OpenID provider.",
 	"nodes/{node}":     "Node name, ID or ID prefix.",
 	"requests/{id}":    "ID of the delayed request.",
