@@ -30,8 +30,9 @@ export async function start(name, ...args) {
 
 // open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the
 // script.
-export async function open(url) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, timezoneId: "Europe/Paris" });
+export async function open(url, options) {
+  const viewport = { width: 1280, height: 800 },
+    page = await browser.newPage({ viewport, timezoneId: "Europe/Paris", ...options });
   page.setDefaultTimeout(120_000); // only a failing check waits this long, unless the machine is overloaded
   page.on("pageerror", error => {
     throw error;

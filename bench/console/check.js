@@ -8,6 +8,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
+import { checkPasskeys } from "./check-passkeys.js";
 import { checkPeople } from "./check-people.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
@@ -348,6 +349,7 @@ const real = {
   real: checkRealNode,
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
+  passkeys: () => checkPasskeys(startNode),
   settings: checkSettings,
   people: () => startNode("attic").then(checkPeople),
 };

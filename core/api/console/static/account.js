@@ -1,6 +1,7 @@
 // The account of the person who has signed in.
 
 import { callAPI, get, storeSession } from "./api.js";
+import { passkeySection } from "./passkeys.js";
 import { actionForm, newPasswordField, passwordField } from "./password-form.js";
 import { h, pageHeader, refresh, showStatus } from "./ui.js";
 
@@ -12,6 +13,7 @@ export default async function () {
     account.password
       ? passwordCard(name)
       : h("p.card.narrow", "You sign in through another service. Change your password there."),
+    account.password && (await passkeySection()),
   ];
 }
 
@@ -19,7 +21,7 @@ const passwordCard = name =>
   h(
     "div.card.narrow.account",
     h("h2", "Change your password"),
-    h("p", "This signs you out on your other devices. Your apps and links keep working."),
+    h("p", "This signs you out on your other devices. Your apps, links and passkeys keep working."),
     actionForm(
       "Change password",
       changePassword,

@@ -1,6 +1,7 @@
 // The pages that need no session: the sign-in form, and the acceptance of an invitation.
 
 import { callAPI, get, signInWithPassword, signInWithToken, startProviderSignIn, storeSession } from "./api.js";
+import { passkeyButton } from "./passkeys.js";
 import { actionForm, newPasswordField, passwordField } from "./password-form.js";
 import { button, capitalize, command, field, h, link, pageHeader, refresh } from "./ui.js";
 
@@ -12,6 +13,7 @@ export async function signInPage() {
       "div.card.narrow.account",
       h("h2", "With your account"),
       options.provider && providerButton(options),
+      passkeyButton(options),
       passwordForm(options),
     ),
     h("details.narrow", h("summary", "For operators"), h("div.stack", operatorForms())),
