@@ -138,14 +138,9 @@ func (c *blockCopier) copyPart(ctx context.Context, p objectPart, ref block.Ref)
 		if err != nil {
 			return err
 		}
-		if err := c.acquireBlockSlot(ctx); err != nil {
+		if err := c.addReference(ctx, h, ref); err != nil {
 			return err
 		}
-		c.recordReference(ref.Owner, h)
-		c.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {
-			defer c.slots.Release(1)
-			return c.s.blocks.AddReference(ctx, h, ref, pending)
-		})
 		if hashes = append(hashes, h[:]...); (i+1)%segmentBlocks != 0 && i < blocks-1 {
 			continue
 		}

@@ -34,6 +34,10 @@ func (s *Store) writeOne(ctx context.Context, w table.Write) (hlc.Stamp, error) 
 type WriteOptions struct {
 	// Condition must hold for the current object, or the write fails.
 	Condition Condition
+	// FallbackKey, if not empty, is the key under which Put stores the content if Condition fails, or the write
+	// loses to concurrent ones. Condition applies to it too. Info.Key reports the key that was written. It cannot
+	// be combined with SSE-C, which binds the content to its key.
+	FallbackKey Key
 	// Lock is the retention and legal hold of the new version; its ComplianceEnd is ignored. If it has no
 	// retention mode, the bucket's default retention applies.
 	Lock LockState

@@ -26,6 +26,9 @@ func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Head
 	if err := CheckKey(k); err != nil {
 		return Info{}, err
 	}
+	if w.FallbackKey != "" && (body.SSEC() != nil || CheckKey(w.FallbackKey) != nil) {
+		return Info{}, fmt.Errorf("fallback key %s: %w, or used with SSE-C", quoteKey(w.FallbackKey), ErrBadKey)
+	}
 	if size > PutMax {
 		return Info{}, fmt.Errorf("object of %d bytes: %w: at most %d in one request, use a multipart upload",
 			size, ErrTooLarge, int64(PutMax))
@@ -111,7 +114,12 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []
 	if err != nil {
 		return Info{}, err
 	}
-	return s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
+	info, err := s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
+	if fallback, ok := w.fallbackAfter(err); ok {
+		v.ID = s.newID()
+		return s.putInline(ctx, fallback, v, data, body)
+	}
+	return info, err
 }
 
 func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *block.Buffer,
@@ -154,5 +162,8 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})
+	if fallback, ok := w.fallbackAfter(err); ok {
+		return s.commitFallback(ctx, fallback, v, g.blockList)
+	}
 	return info, err
 }

@@ -123,9 +123,9 @@ type uploadWriter struct {
 	scopeSize     int64     // content size in the blocks' cipherScope
 	blockCapacity int64     // plaintext bytes per block
 	hashes        []byte    // hashes of the current, incomplete block list segment
-	blocks        int
 	size          int64
 	began         hlc.Stamp
+	blockList     []block.Hash  // all blocks so far, in order
 	references    []block.RefID // all references that replicas may have stored
 	commitSent    bool          // a commit may have left this node
 
@@ -238,7 +238,7 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 		return err
 	}
 	g.size += int64(len(buf.Data))
-	buf.Data = g.s.encryptMessage(g.key, cipherScope{g.ref, g.scopeSize}, g.blocks, buf.Data)
+	buf.Data = g.s.encryptMessage(g.key, cipherScope{g.ref, g.scopeSize}, len(g.blockList), buf.Data)
 	h := block.HashOf(buf.Data)
 	g.s.env.Charge(rt.BLAKE3, len(buf.Data))
 	admitted, err := g.upload.Admit(ctx, h, buf, g.ref)
@@ -256,14 +256,27 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 	return g.appendHash(h)
 }
 
+// addReference starts to add a reference to a block that is already stored.
+func (g *uploadWriter) addReference(ctx context.Context, h block.Hash, ref block.Ref) error {
+	if err := g.acquireBlockSlot(ctx); err != nil {
+		return err
+	}
+	g.recordReference(ref.Owner, h)
+	g.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {
+		defer g.slots.Release(1)
+		return g.s.blocks.AddReference(ctx, h, ref, pending)
+	})
+	return nil
+}
+
 // appendHash adds a hash to the block list, and starts to store the current segment once it is full.
 func (g *uploadWriter) appendHash(h block.Hash) error {
 	g.hashes = append(g.hashes, h[:]...)
-	g.blocks++
-	if g.blocks%segmentBlocks != 0 {
+	g.blockList = append(g.blockList, h)
+	if len(g.blockList)%segmentBlocks != 0 {
 		return nil
 	}
-	full, segment := contentRow{Hashes: g.hashes, Began: g.began}, g.blocks/segmentBlocks-1
+	full, segment := contentRow{Hashes: g.hashes, Began: g.began}, len(g.blockList)/segmentBlocks-1
 	g.hashes = nil
 	g.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
 		return g.s.saveSegment(ctx, g.ref, segment, full)
@@ -335,7 +348,7 @@ func (g *uploadWriter) lastSegment() ([]replica.Row, error) {
 	if len(g.hashes) == 0 {
 		return nil, nil
 	}
-	sort := contentSortKey([]byte(g.ref.Key), g.ref.Owner, (g.blocks-1)/segmentBlocks)
+	sort := contentSortKey([]byte(g.ref.Key), g.ref.Owner, (len(g.blockList)-1)/segmentBlocks)
 	row, err := g.s.rows.contents.EncodeRow(sort, contentRow{Hashes: g.hashes})
 	return []replica.Row{row}, err
 }
