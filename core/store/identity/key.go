@@ -296,6 +296,11 @@ func NewSecret(env rt.Env) string { return base64.RawURLEncoding.EncodeToString(
 // Errors: ErrInvalidKey, also if the key exists with another Parent, Limit or Share; ErrKeyExists if k is a copy of the
 // key from before a rotation; those of CreateIdentity.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
+	if k.Share != nil && k.Share.Password != "" {
+		if err := s.RequireHousehold(); err != nil {
+			return k, fmt.Errorf("share link with a password: %w", err)
+		}
+	}
 	generated := k.ID == ""
 	if generated {
 		prefix := "GK"

@@ -1,10 +1,20 @@
 package identity
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
+	"unicode/utf8"
 
+	"granary/core/lib/password"
 	"granary/core/s3/policy"
 )
+
+// ShareFileNameMax is the maximum length of the name of a file that is uploaded through a share link, in bytes.
+const ShareFileNameMax = 255
+
+// sharePasswordMin is the minimum length of a share link's password, in characters.
+const sharePasswordMin = 8
 
 // Share describes the folder that a share link opens.
 type Share struct {
@@ -14,6 +24,18 @@ type Share struct {
 	Upload bool `cbor:"3,keyasint,omitempty"`
 	// FileBytesMax limits the size of each uploaded file. Zero means no limit.
 	FileBytesMax int64 `cbor:"4,keyasint,omitempty"`
+	// Password is the hash of the password that guests must enter, or empty. It needs membership.LevelHousehold.
+	Password password.Hash `cbor:"5,keyasint,omitempty"`
+}
+
+// HashSharePassword returns the Share.Password for a password.
+//
+// Errors: those of password.Hasher.Hash.
+func (s *Store) HashSharePassword(ctx context.Context, text string) (password.Hash, error) {
+	if utf8.RuneCountInString(text) < sharePasswordMin {
+		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, sharePasswordMin)
+	}
+	return s.passwords.Hash(ctx, text)
 }
 
 // limit returns the policy that confines the link to its folder, or "" for a nil Share.
