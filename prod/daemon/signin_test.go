@@ -253,8 +253,8 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 	form.upload(t, 400, "", "five!")
 	form.upload(t, 204, "", "four")
 	listing := sendExpecting(t, 200, "GET", useLink(t, 200, read.URL, "list", "").URL, "", "")
-	if strings.Count(listing, "<CommonPrefixes>") != 1 || strings.Count(listing, "<Key>") != 1 {
-		t.Errorf("want one file and the folder of the upload: %s", listing)
+	if strings.Count(listing, "<CommonPrefixes>") != 0 || strings.Count(listing, "<Key>") != 2 {
+		t.Errorf("want the upload next to the file with the same name: %s", listing)
 	}
 	for _, l := range callExpecting(t, 200, h.operator, admin.ListShareLinks, nil) {
 		if l.URL != "" {

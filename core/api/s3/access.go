@@ -132,6 +132,9 @@ func (c *request) checkBucketAccess(who *identity.Caller, b *bucket.Bucket, tags
 		action := actionForVersion(c.op.action, normalizeVersion(b, c.params.get("versionId")))
 		err = c.authorizeCaller(who, b, action, c.key, c.headers, tags)
 	}
+	if err == nil && c.guest.fallbackKey != "" { // even if it stays unused, or a denial would reveal a collision
+		err = c.authorizeCaller(who, b, c.op.action, c.guest.fallbackKey, c.headers, tags)
+	}
 	// HeadBucket reveals no more than GetBucketLocation, and clients that are confined to a folder need it.
 	if err != nil && c.opID == opHeadBucket && !c.decide(who, b, c.op.action, "", c.headers, tags).ExplicitDeny {
 		err = c.authorizeCaller(who, b, "s3:GetBucketLocation", "", c.headers, c.lazyTagsOf(b, "", ""))

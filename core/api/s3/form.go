@@ -192,10 +192,13 @@ func (c *request) postObject() error {
 	if maxSize < 0 || maxSize > object.PutMax {
 		maxSize = object.PutMax
 	}
+	c.write.Cause = object.CauseForm
+	if c.guest.fallbackKey != "" {
+		return c.storeGuestUpload(headers, maxSize)
+	}
 	if err := c.reserveObjectQuota(headers, maxSize); err != nil {
 		return err
 	}
-	c.write.Cause = object.CauseForm
 	info, err := c.objects.Put(c.ctx, &c.bucket, c.key, headers, -1, c.body, c.write)
 	if err != nil {
 		return c.body.preferReadError(err)

@@ -190,6 +190,8 @@ type request struct {
 
 	write object.WriteOptions // the condition and the object lock that the request specifies
 
+	guest guestUpload
+
 	headerGrants []aclGrant // the ACL entries in x-amz-grant-* headers
 
 	modified int64 // explicit modification date in Unix seconds, or 0
@@ -274,7 +276,8 @@ func (c *request) serve(offline *bucket.OfflineRead) error {
 		return c.serveSTS()
 	}
 	if err := c.passChecks((*request).rejectS3Control, (*request).selectOperation, (*request).checkHeadersAndParams,
-		(*request).authenticate, (*request).applyClientRateLimit, (*request).readGrantHeaders); err != nil {
+		(*request).authenticate, (*request).applyClientRateLimit, (*request).readGrantHeaders,
+		(*request).chooseGuestKeys); err != nil {
 		return err
 	}
 	if c.isAnonymous() { // before authorization, which may read the object's tags or ACL
@@ -355,8 +358,8 @@ func (c *request) recordRequest() {
 // auditEntry returns the audit log entry for the request.
 func (c *request) auditEntry() audit.Entry {
 	e := audit.Entry{API: "s3", From: c.http.RemoteAddr, Operation: c.opName,
-		Bucket: c.bucketName, Object: string(c.key), Source: c.headers.Get("X-Amz-Copy-Source"),
-		Status: c.status, Error: c.errorCode, Sent: c.sent, RequestID: c.id}
+		Bucket: c.bucketName, Object: string(cmp.Or(c.guest.storedKey, c.key)),
+		Source: c.headers.Get("X-Amz-Copy-Source"), Status: c.status, Error: c.errorCode, Sent: c.sent, RequestID: c.id}
 	e.Version, e.Bypass, e.Policy = c.params.get("versionId"), c.requestsGovernanceBypass(), c.storedPolicy
 	e.SetAccessKey(c.verified.Key, c.authRequest())
 	signer.Describe(&e, &c.signer)

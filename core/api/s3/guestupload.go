@@ -1,0 +1,77 @@
+package s3
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"strings"
+
+	"granary/core/service/quota"
+	"granary/core/store/identity"
+	"granary/core/store/object"
+)
+
+// guestUpload is the state of a PostObject request that a share link has signed. The file keeps its name if that
+// is free, and otherwise gets a suffix. The guest may not list the folder, so the response is the same either way.
+//
+// The form's key has a random folder between the link's folder and the name, which is dropped here. A node of
+// version 0.1 stores the file unconditionally under that key, so the form replaces no file at any node.
+type guestUpload struct {
+	fallbackKey object.Key // the key with the suffix; empty for all other requests
+	storedKey   object.Key // set after success, for the audit log
+}
+
+// chooseGuestKeys sets the two possible keys of a guest's upload. It must precede the authorization.
+func (c *request) chooseGuestKeys() error {
+	if c.opID != opPostObject || c.caller == nil || c.caller.Key.Share == nil {
+		return nil
+	}
+	folder, name := c.caller.Key.Share.Prefix, path.Base(string(c.key))
+
+	// A counter would need a search for the first free number, whose duration would also reveal that number.
+	suffix := fmt.Sprintf(" (%x)", c.h.env.Secret(5))
+	c.key, c.guest.fallbackKey = object.Key(folder+name), object.Key(folder+insertSuffix(name, suffix))
+	return nil
+}
+
+// insertSuffix inserts a suffix before the extension of a file name. It shortens a name that would become too
+// long for file systems.
+func insertSuffix(name, suffix string) string {
+	space, extension := identity.ShareFileNameMax-len(suffix), path.Ext(name)
+	if extension == name || len(extension) >= space {
+		extension = ""
+	}
+	stem := name[:min(len(name), space)-len(extension)]
+	return strings.ToValidUTF8(stem, "") + suffix + extension
+}
+
+// storeGuestUpload stores a guest's file of at most maxSize bytes, and sends the response.
+func (c *request) storeGuestUpload(headers []object.Header, maxSize int64) error {
+	// The upload replaces nothing, so an object with the same name earns it no credit.
+	err := c.reserveQuota("", 1, maxSize+quota.ObjectMetadataBytes(&c.bucket, c.guest.fallbackKey, headers))
+	if err != nil {
+		return err
+	}
+
+	key := c.key
+	c.write.Condition, c.write.FallbackKey = object.Condition{Absent: true}, c.guest.fallbackKey
+	if c.isKeyTaken() {
+		key, c.write.FallbackKey = c.guest.fallbackKey, ""
+	}
+	info, err := c.objects.Put(c.ctx, &c.bucket, key, headers, -1, c.body, c.write)
+	if err != nil {
+		failure := toAPIError(c.body.preferReadError(err), true)
+		failure.message = "" // it may name the key
+		return failure
+	}
+	c.guest.storedKey = info.Key
+	return c.sendEmpty(http.StatusNoContent)
+}
+
+// isKeyTaken reports whether the request's key is known to exist, or may exist in the bucket's import source. For
+// the bucket's own objects this only saves work, since the write is conditional.
+func (c *request) isKeyTaken() bool {
+	return c.checkImported(&c.bucket, c.key) != nil ||
+		errors.Is(c.objects.CheckCondition(c.ctx, c.bucket.ID, c.key, c.write.Condition), object.ErrPrecondition)
+}
