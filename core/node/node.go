@@ -317,7 +317,7 @@ func (n *Node) createComponents(c Config) error {
 	n.s3Config.OnClientTime = n.clock.ObserveClient
 	s3Handler := s3.New(n.s3Config)
 	n.s3 = share.New(share.Config{Env: env, Buckets: n.buckets, S3: s3Handler, Region: c.Region, Domains: c.Domains,
-		Ready: n.Ready, Rates: c.Rates, Audit: c.Audit})
+		Ready: n.Ready, Rates: c.Rates, Audit: c.Audit, Passwords: n.passwords})
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler,
 		Objects: func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})

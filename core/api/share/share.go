@@ -3,8 +3,10 @@
 // A link has the form S3_URL/.share#ID.CODE, where CODE derives from the secret of the link's row. Browsers do not
 // send the fragment, so it appears in no log. The page presents it as a bearer token to POST /.share, which signs
 // one S3 request with the link's secret. The S3 endpoint then authorizes that request like any other, so this
-// package decides no access. It only keeps the secret from the link's holder, who therefore cannot choose the
-// name of an upload or exceed its size limit.
+// package checks only the link's password. It keeps the secret from the link's holder, who therefore cannot bypass
+// the password, choose the type of a response, or exceed the size limit of an upload.
+//
+// The page shares its origin with stored objects. It keeps its secrets in memory, never in cookies or web storage.
 //
 // This package is not public API, and may change at any time.
 package share
@@ -13,7 +15,6 @@ import (
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
-	_ "embed"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -25,6 +26,7 @@ import (
 
 	"granary/core/api/audit"
 	"granary/core/lib/limit"
+	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -36,9 +38,6 @@ const Path = "/.share"
 // bodyMax is the maximum size of a request body, in bytes.
 const bodyMax = 8 << 10
 
-//go:embed page.html
-var page string
-
 // URL returns the secret URL of a share link at an S3 endpoint.
 func URL(endpoint string, link identity.Key) string {
 	return endpoint + Path + "#" + string(link.ID) + "." + linkCode(link)
@@ -46,15 +45,25 @@ func URL(endpoint string, link identity.Key) string {
 
 // linkCode returns the part of a link's URL that proves its possession.
 func linkCode(link identity.Key) string {
+	if link.Share.Password != "" {
+		// Version 0.1 knows no passwords. It rejects this code, even if it gets the row from a backup.
+		return deriveCode(link, "granary share link with password 1")
+	}
+	return deriveCode(link, "granary share link 1")
+}
+
+// deriveCode derives a value for one purpose from a link's secret.
+func deriveCode(link identity.Key, purpose string) string {
 	mac := hmac.New(sha256.New, []byte(link.Secret))
-	io.WriteString(mac, "granary share link 1")
+	io.WriteString(mac, purpose)
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil)[:24])
 }
 
 // Config holds the dependencies of a Handler. Rates and Audit may be nil.
 type Config struct {
-	Env     rt.Env
-	Buckets *bucket.Store
+	Env       rt.Env
+	Buckets   *bucket.Store
+	Passwords *password.Hasher
 	// S3 serves all other requests. Region and Domains are its region and the base domains of its virtual hosts.
 	S3      http.Handler
 	Region  string
@@ -65,27 +74,10 @@ type Config struct {
 }
 
 // Handler serves share links in front of an S3 endpoint. It is safe for concurrent use.
-type Handler struct {
-	Config
-	contentPolicy string
-}
+type Handler struct{ Config }
 
 // New returns a Handler.
-func New(c Config) *Handler {
-	// The origin also serves objects, so the policy names the page's script and style by hash, and not by 'self'.
-	return &Handler{c, "default-src 'none'; script-src " + inlineHash("script") + "; style-src " + inlineHash("style") +
-		"; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
-		"require-trusted-types-for 'script'; trusted-types 'none'"}
-}
-
-// inlineHash returns the hash by which a content security policy allows the page's element with the given tag.
-func inlineHash(tag string) string {
-	_, rest, _ := strings.Cut(page, "<"+tag)
-	_, rest, _ = strings.Cut(rest, ">")
-	content, _, _ := strings.Cut(rest, "</"+tag+">")
-	sum := sha256.Sum256([]byte(content))
-	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
-}
+func New(c Config) *Handler { return &Handler{c} }
 
 // namesBucket reports whether a host is that of a bucket, where Path is an object key.
 func (h *Handler) namesBucket(host string) bool {
@@ -106,7 +98,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	header := w.Header()
-	header.Set("Content-Security-Policy", h.contentPolicy)
+	header.Set("Content-Security-Policy", contentPolicy)
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Cache-Control", "no-store")
 	switch r.Method {
@@ -156,7 +148,13 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 		if err := json.NewDecoder(io.LimitReader(r.Body, bodyMax)).Decode(&in); err != nil {
 			return badRequest("Invalid JSON in the request body: %v.", err)
 		}
-		out, err = h.signRequest(link, r.Host, in)
+		proof, err := h.checkPassword(limit.ContextForRequest(r), link, in)
+		if err != nil {
+			return err
+		}
+		signed, err := h.signRequest(link, r.Host, in)
+		signed.Proof = proof
+		out = signed
 		return err
 	})
 	if err != nil {

@@ -18,8 +18,6 @@ import (
 const (
 	// FileBytesMax is the size of the largest file that a link can upload.
 	FileBytesMax = 5 << 30
-	// fileNameMax is the maximum length of the name of an uploaded file, in bytes.
-	fileNameMax = 255
 	// signatureLifetime is the time within which a signed request must start.
 	signatureLifetime = time.Minute
 	// lookupTimeout limits the wait for a link's row.
@@ -28,9 +26,13 @@ const (
 
 // signingRequest asks for a signed S3 request.
 type signingRequest struct {
-	Op   string `json:"op"`   // describe, list, download or upload
+	Op   string `json:"op"`   // describe, list, download, image, zip or upload
 	Path string `json:"path"` // a folder or an object below the link's prefix, or the name of a file to upload
 	From string `json:"from"` // the continuation token of a listing
+
+	// A link with a password requires either the password, or the proof from an earlier response.
+	Password string `json:"password"`
+	Proof    string `json:"proof"`
 }
 
 // signingResponse describes a link and, except for the operation describe, holds a signed request.
@@ -40,6 +42,7 @@ type signingResponse struct {
 	Upload       bool      `json:"upload"`
 	FileBytesMax int64     `json:"max_file_bytes"`
 	Expires      time.Time `json:"expires"`
+	Proof        string    `json:"proof,omitempty"` // see checkPassword
 
 	URL string `json:"url,omitempty"` // relative to the S3 endpoint
 	// Fields holds the names and values of the form fields that precede the file in the POST of an upload.
@@ -65,12 +68,17 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 		if in.From != "" {
 			r.Query += "&continuation-token=" + auth.EscapeQuery(in.From)
 		}
-	case in.Op == "download" && !s.Upload:
+	case in.Op == "zip" && !s.Upload:
+		r.Query = "x-granary-zip=&prefix=" + auth.EscapeQuery(s.Prefix+in.Path)
+	case (in.Op == "download" || in.Op == "image") && !s.Upload:
 		if key := s.Prefix + in.Path; key == "" || slices.ContainsFunc(strings.Split(key, "/"), isDotSegment) {
 			return out, badRequest("Browsers cannot download a file named %.80q.", in.Path)
 		}
 		// As an attachment, an HTML file cannot run scripts in the origin of the page.
 		r.Path, r.Query = r.Path+auth.EscapePath(s.Prefix+in.Path), "response-content-disposition=attachment"
+		if in.Op == "image" { // under this type, browsers decode every raster format, but never SVG
+			r.Query += "&response-content-type=image%2Fpng"
+		}
 	default:
 		return out, &refusal{http.StatusForbidden, "AccessDenied", fmt.Sprintf("This link cannot %.20q.", in.Op)}
 	}
@@ -81,10 +89,13 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 
 func isDotSegment(name string) bool { return name == "." || name == ".." }
 
-// signUpload returns the form of a POST that stores one file in a new folder, so that it replaces no object. Unlike
-// a presigned PUT, a POST policy also fixes the metadata: the file is never served as a web page.
+// signUpload returns the form of a POST that stores one file without replacing any. Unlike a presigned PUT, a
+// POST policy also fixes the metadata: the file is never served as a web page.
+//
+// The S3 endpoint drops the random folder from the key, and writes conditionally. The folder is for nodes of
+// version 0.1, which do neither, and to which a guest could take the form.
 func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name string) (fields [][2]string, err error) {
-	if name == "" || len(name) > fileNameMax || isDotSegment(name) || strings.ContainsAny(name, `/\`) ||
+	if name == "" || len(name) > identity.ShareFileNameMax || isDotSegment(name) || strings.ContainsAny(name, `/\`) ||
 		strings.ContainsFunc(name, unicode.IsControl) || strings.Contains(name, "${filename}") {
 		return nil, badRequest("The file name %.80q is not allowed.", name)
 	}
