@@ -253,9 +253,13 @@ var guides = map[string]guide{
 		setup:  "granary key create me; granary token create old --scope read",
 		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "NAME", "old")},
 	},
-	"share-links": {setup: withBuckets("photos"), before: hooks{"share delete": func(s *sandbox) {
-		s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
-	}}},
+	"share-links": {
+		setup: withBuckets("photos") + "mv files/documents files/2026/wedding; echo 'open sesame' > password.txt\n" +
+			withObjects,
+		before: hooks{"share delete": func(s *sandbox) {
+			s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
+		}},
+	},
 	"single-sign-on": {
 		// The Ed25519 key is the example of RFC 8037. With fixed keys, no provider is contacted.
 		setup: `echo '{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a",` +

@@ -20,16 +20,20 @@ type shareCreateCmd struct {
 	Upload      bool       `help:"Only upload new files, instead of listing and downloading."`
 	MaxFileSize string     `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
 	Owner       string     `placeholder:"WHO" help:"User or key whose rights apply (default: the bucket's owner)."`
+	NewFolder   bool       `help:"Allow a folder that has no files yet."`
+
+	Password     bool   `xor:"password" help:"Prompt for a password that guests must enter."`
+	PasswordFile string `xor:"password" placeholder:"FILE" help:"File with a password that guests must enter."`
 }
 
 // Run creates a share link.
-func (c shareCreateCmd) Run(a *app) error {
+func (c shareCreateCmd) Run(a *app) (err error) {
 	in := admin.CreateShareLinkRequest{Owner: c.Owner}
 	in.Bucket, in.Prefix, _ = strings.Cut(strings.TrimPrefix(c.Folder, "s3://"), "/")
 	if in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
 	}
-	in.Upload, in.ValidSeconds = c.Upload, c.Expires.seconds()
+	in.Upload, in.ValidSeconds, in.NewFolder = c.Upload, c.Expires.seconds(), c.NewFolder
 	if c.MaxFileSize != "" {
 		size, err := config.ParseSize(c.MaxFileSize)
 		if err != nil || size <= 0 {
@@ -37,8 +41,15 @@ func (c shareCreateCmd) Run(a *app) error {
 		}
 		in.FileBytesMax = int64(size)
 	}
+	needs := "this link"
+	if c.Password || c.PasswordFile != "" {
+		if in.Password, err = a.readPassword(c.PasswordFile, "password", true); err != nil {
+			return err
+		}
+		needs += " and its password"
+	}
 	return callAndPrint(a, admin.CreateShareLink, in, func(l admin.ShareLink) {
-		a.printf("%s\n\nAnybody with this link can %s %s/%s until %s.\nTo revoke it: granary share delete %s\n", l.URL,
+		a.printf("%s\n\nAnybody with %s can %s %s/%s until %s.\nTo revoke it: granary share delete %s\n", l.URL, needs,
 			map[bool]string{false: "read", true: "upload to"}[l.Upload], l.Bucket, l.Prefix,
 			formatTime(l.Expires), l.ID)
 	})
@@ -49,10 +60,10 @@ type shareListCmd struct{}
 // Run lists the share links.
 func (shareListCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ListShareLinks, nil, func(all []admin.ShareLink) {
-		t := a.newTable("ID", "FOLDER", "ACCESS", "OWNER", "EXPIRES")
+		t := a.newTable("ID", "FOLDER", "ACCESS", "OWNER", "EXPIRES", "PASSWORD")
 		for _, l := range all {
 			t.addRow(l.ID, l.Bucket+"/"+l.Prefix, map[bool]string{false: "read", true: "upload"}[l.Upload], l.Owner,
-				formatTime(l.Expires))
+				formatTime(l.Expires), map[bool]string{false: "no", true: "yes"}[l.HasPassword])
 		}
 		t.flush("no share links; create one with granary share create BUCKET/FOLDER --expires 7d")
 	})

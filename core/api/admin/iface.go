@@ -248,6 +248,8 @@ type TableMaintainer interface {
 type ObjectReader interface {
 	// Head returns the metadata of an object, or of the given version if version is not empty.
 	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
+	// List returns one page of an object listing.
+	List(ctx context.Context, b bucket.BucketID, q object.ListQuery) (object.ListPage, error)
 	// PreviewExpiration counts the data that a bucket's lifecycle rules would delete, in one page of the
 	// bucket.
 	PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)

@@ -14,6 +14,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/core/store/object"
 )
 
 // ShareSettings describes what a share link gives access to.
@@ -37,12 +38,18 @@ type ShareLink struct {
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
 	URL     string    `json:"url,omitempty"` // the secret link; absent from the operators' list
+	// HasPassword is set if guests must also enter a password.
+	HasPassword bool `json:"has_password,omitempty"`
 }
 
 // CreateMyShareLinkRequest is a request for a share link of the person who has signed in.
 type CreateMyShareLinkRequest struct {
 	ShareSettings
 	ValidSeconds int64 `json:"valid_seconds"` // must be positive
+	// Password, if set, must be entered by guests. It has at least 8 characters, and cannot be changed.
+	Password string `json:"password,omitempty"`
+	// NewFolder allows a folder without any objects, which is otherwise refused as misspelt.
+	NewFolder bool `json:"new_folder,omitempty"`
 }
 
 // CreateShareLinkRequest is an operator's request for a share link.
@@ -54,6 +61,7 @@ type CreateShareLinkRequest struct {
 
 func shareLinkOf(k identity.Key) ShareLink {
 	return ShareLink{ID: string(k.ID), Owner: string(k.Parent), Created: k.Created, Expires: k.Expires,
+		HasPassword:   k.Share.Password != "",
 		ShareSettings: ShareSettings{k.Share.Bucket, k.Share.Prefix, k.Share.Upload, k.Share.FileBytesMax}}
 }
 
@@ -102,6 +110,28 @@ func (h *Handler) checkShareable(r request, owner *identity.Caller, b *bucket.Bu
 	return nil
 }
 
+// checkFolderExists refuses a link to a folder without objects.
+func (h *Handler) checkFolderExists(r request, owner *identity.Caller, b *bucket.Bucket, prefix string) error {
+	if prefix == "" || h.Objects == nil || b.Source != nil { // an import may not have reached the folder yet
+		return nil
+	}
+	if h.checkShareable(r, owner, b, ShareSettings{Bucket: b.Name, Prefix: prefix}) != nil {
+		return nil // an owner who may only upload must not learn which folders exist
+	}
+
+	for query := (object.ListQuery{Prefix: prefix, Max: object.PageMax}); ; {
+		page, err := h.Objects.List(r.ctx, b.ID, query)
+		if err != nil || len(page.Entries) > 0 {
+			return err
+		}
+		if query.Token = page.NextToken; !page.Truncated { // a page of deleted keys is empty
+			return &Error{Status: http.StatusNotFound, Code: "no_such_folder",
+				Message: fmt.Sprintf("the folder %.200q of bucket %s has no files", prefix, b.Name),
+				Hint:    "check the spelling, or add a file first"}
+		}
+	}
+}
+
 // putShareLink creates a link that uses the permissions of owner.
 func (h *Handler) putShareLink(r request, owner *identity.Caller, in CreateMyShareLinkRequest) (ShareLink, error) {
 	expires, err := h.expiryAfter(in.ValidSeconds)
@@ -112,11 +142,17 @@ func (h *Handler) putShareLink(r request, owner *identity.Caller, in CreateMySha
 	if err == nil {
 		err = h.checkShareable(r, owner, &b, in.ShareSettings)
 	}
+	if err == nil && !in.NewFolder {
+		err = h.checkFolderExists(r, owner, &b, in.Prefix)
+	}
+	s := &identity.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}
+	if err == nil && in.Password != "" {
+		s.Password, err = h.Accounts.HashSharePassword(r.ctx, in.Password)
+	}
 	if err != nil {
 		return ShareLink{}, err
 	}
-	k, err := h.Accounts.PutKey(r.ctx, identity.Key{Parent: owner.Key.ID, Expires: expires,
-		Share: &identity.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}})
+	k, err := h.Accounts.PutKey(r.ctx, identity.Key{Parent: owner.Key.ID, Expires: expires, Share: s})
 	if err != nil {
 		return ShareLink{}, err
 	}
@@ -140,7 +176,11 @@ func (h *Handler) createShareLink(r request, in CreateShareLinkRequest) (ShareLi
 	if err != nil {
 		return ShareLink{}, err
 	}
-	return h.putShareLink(r, owner, in.CreateMyShareLinkRequest)
+	link, err := h.putShareLink(r, owner, in.CreateMyShareLinkRequest)
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == "no_such_folder" {
+		e.Hint = "check the spelling, or add --new-folder if its files will come later"
+	}
+	return link, err
 }
 
 func (h *Handler) listShareLinks(request, NoBody) (out []ShareLink, err error) {

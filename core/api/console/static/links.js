@@ -41,14 +41,15 @@ const folderOf = l => `${l.bucket}/${l.prefix ?? ""}`;
 // describeLink returns the table cells for a link's folder, access and expiry.
 export const describeLink = l => [
   folderOf(l),
-  l.upload ? "upload only" : "read",
+  (l.upload ? "upload only" : "read") + (l.has_password ? ", with password" : ""),
   new Date(l.expires) < Date.now() ? badge("plain", "expired") : timeLabel(l.expires),
 ];
 
 const showLink = l =>
   copyDialog(
     "Share link",
-    `Anyone with this link can ${l.upload ? "upload to" : "read"} ${folderOf(l)} until ${formatTime(l.expires)}.`,
+    `Anyone with this link ${l.has_password ? "and its password " : ""}can ` +
+      `${l.upload ? "upload to" : "read"} ${folderOf(l)} until ${formatTime(l.expires)}.`,
     l.url,
     loopbackWarning(l.url),
   );
@@ -60,24 +61,35 @@ export const revokeLink = (l, collection) =>
     run: () => callAPI("DELETE", collection + path`/${l.id}`),
   });
 
-export const createLink = (bucket, prefix) =>
+export function createLink(bucket, prefix) {
+  const accessField = dropdown("Anyone with the link can", "access", [
+    ["read", "View and download files"],
+    ["upload", "Only upload new files"],
+  ]);
+  const sizeField = field("Size limit of each uploaded file", "size", { required: false, placeholder: "5GiB" });
+  sizeField.hidden = true;
+  accessField.onchange = event => (sizeField.hidden = event.target.value !== "upload");
+
   formDialog(
     "Share " + folderOf({ bucket, prefix }),
     [
-      dropdown("Anyone with the link can", "access", [
-        ["read", "List and download files"],
-        ["upload", "Only upload new files"],
-      ]),
+      accessField,
       dropdown("Valid for", "days", [[1, "1 day"], [7, "7 days"], [30, "30 days"], [365, "1 year"]], 7),
-      field("Size limit of each uploaded file", "size", { required: false, placeholder: "5GiB" }),
+      sizeField,
+      // The password is visible, since it must be passed on, and browsers would fill in the person's own.
+      field("Password (optional)", "password", { required: false, minlength: 8, spellcheck: "false" }),
+      h("small", "At least 8 characters. Send it separately from the link. It cannot be shown again."),
     ],
     {
       submitLabel: "Create link",
-      run({ access, days, size }) {
+      run({ access, days, size, password }) {
         const upload = access === "upload",
           max_file_bytes = upload && size ? parseSize(size) : 0;
         const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: days * 86400 };
+        if (password) settings.password = password.trimEnd() || password; // phones append a space
+        if (upload) settings.new_folder = true; // a person's own folder may still be empty
         return callAPI("POST", "my/share-links", settings).then(showLink);
       },
     },
   );
+}
