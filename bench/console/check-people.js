@@ -65,20 +65,26 @@ async function takeSecret(page) {
   return text;
 }
 
-async function shareFolder(page, access) {
+async function shareFolder(page, access, password = "") {
   await press(page, "Share this folder");
   await page.getByLabel("Anyone with the link can").selectOption(access);
+  await page.getByLabel("Password (optional)").fill(password);
+  if (password) await checkScreen(page, "new-link");
   await press(page, "Create link");
   const url = await takeSecret(page),
     guest = await page.context().browser().newPage();
   guest.on("pageerror", assert.fail);
   await guest.goto(url);
+  if (password) {
+    await guest.getByLabel("Password").fill(password);
+    await press(guest, "Open");
+  }
   await expectText(guest, "This link is valid until");
   return guest;
 }
 
 async function checkShareLinks(anna) {
-  const inbox = await shareFolder(anna, "upload"),
+  const inbox = await shareFolder(anna, "upload", "open sesame"),
     name = "<b>photo ü+%41.txt"; // a guest's file name must stay text
   await chooseFile(inbox, name, "From a guest");
   await expectText(inbox, /^Uploaded$/);
@@ -87,7 +93,6 @@ async function checkShareLinks(anna) {
   const guest = await shareFolder(anna, "read");
   await expectText(guest, "diary.txt");
   await checkScreen(guest, "share-read");
-  await guest.getByRole("button", { name: /^\d{8}T/ }).click();
   const [download] = await Promise.all([guest.waitForEvent("download"), press(guest, name)]);
   assert.equal(readFileSync(await download.path(), "utf8"), "From a guest");
   await visitPage(anna, "Links");

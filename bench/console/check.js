@@ -10,6 +10,7 @@ import { bin, browser, firstBucket, open, press, scene, start } from "./browser.
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
 import { checkPasskeys } from "./check-passkeys.js";
 import { checkPeople } from "./check-people.js";
+import { checkShare } from "./check-share.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
@@ -351,6 +352,7 @@ const real = {
   "sign-in": () => startNode("attic").then(checkSignIn),
   passkeys: () => checkPasskeys(startNode),
   settings: checkSettings,
+  share: () => startNode("attic").then(checkShare),
   people: () => startNode("attic").then(checkPeople),
 };
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys({ ...real, ...scenes })) {

@@ -1,0 +1,127 @@
+// Tests the guest's page of a share link with a password.
+
+import assert from "node:assert/strict";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { browser, press } from "./browser.js";
+import { checkScreen, expectText } from "./screens.js";
+
+const password = "open sesame",
+  drawing = '<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><rect width="9" height="9"/></svg>';
+
+// silentWave returns a WAV file with 8,000 samples of one byte per second.
+function silentWave(seconds) {
+  const wave = Buffer.alloc(44 + 8000 * seconds, 128);
+  wave.write("RIFF....WAVEfmt ....................data");
+  const fields = { 4: wave.length - 8, 16: 16, 20: 0x10001, 24: 8000, 28: 8000, 32: 0x80001, 40: wave.length - 44 };
+  for (const [offset, value] of Object.entries(fields)) wave.writeUInt32LE(value, Number(offset));
+  return wave;
+}
+
+async function writeAlbum(page, folder) {
+  const photos = await page.evaluate(() =>
+    Array.from({ length: 7 }, (_, i) => {
+      const context = document.createElement("canvas").getContext("2d");
+      context.fillStyle = `hsl(${50 * i} 50% 65%)`;
+      context.fillRect(0, 0, 300, 150);
+      context.fillStyle = "white";
+      context.arc(150, 60, 30, 0, 7);
+      context.fill();
+      return context.canvas.toDataURL("image/jpeg").split(",")[1];
+    }),
+  );
+  mkdirSync(folder + "/party", { recursive: true });
+  for (let i = 0; i < 300; i++) writeFileSync(`${folder}/party/${100 + i}.jpg`, photos[i % 7], "base64");
+  for (let i = 0; i < 7; i++) writeFileSync(`${folder}/photo ${i}.jpg`, photos[i], "base64");
+  for (const name of ["drawing.svg", "drawing.png"]) writeFileSync(`${folder}/${name}`, drawing);
+  writeFileSync(folder + "/speech.wav", silentWave(3000));
+}
+
+const thumbnailOf = (page, name) => page.getByRole("button", { name }).locator("canvas");
+
+async function enterPassword(page, text) {
+  await page.getByLabel("Password").fill(text);
+  await page.keyboard.press("Enter");
+}
+
+async function downloadWith(page, name) {
+  const [download] = await Promise.all([page.waitForEvent("download"), press(page, name)]);
+  return [download.suggestedFilename(), readFileSync(await download.path(), "latin1")];
+}
+
+async function checkViewing(page) {
+  await press(page, "photo 0.jpg");
+  await page.keyboard.press("ArrowRight");
+  await page.waitForFunction(() => document.querySelector("dialog img[src*='1.jpg']")?.naturalWidth);
+  await checkScreen(page, "guest-viewer");
+  await press(page, "Close");
+
+  // A long pause outlasts the signature of the recording's URL.
+  await press(page, "speech.wav");
+  await page.waitForFunction(() => document.querySelector("audio")?.duration > 0);
+  const expired = await page.locator("audio").evaluate(audio => audio.src);
+  await page.route(url => url.href === expired, route => route.fulfill({ status: 403 }));
+  await page.waitForFunction(signedAt => Date.now() > signedAt + 1000, Date.now()); // signatures count seconds
+  await page.clock.setFixedTime(Date.now() + 3600_000);
+  await page.locator("audio").evaluate(audio => (audio.currentTime = 2900));
+  await page.waitForFunction(expired => {
+    const audio = document.querySelector("audio");
+    return audio?.src !== expired && audio?.currentTime >= 2900 && audio.readyState > 2;
+  }, expired);
+  await page.unrouteAll();
+  await press(page, "Close");
+}
+
+async function checkLargeFolder(page) {
+  await press(page, "party/");
+  await thumbnailOf(page, "100.jpg").waitFor();
+  for (let i = 11; i < 300; i += 12) {
+    assert.ok((await page.locator("canvas").count()) < i + 60, "thumbnails are loaded only near the viewport");
+    const tile = page.locator("#tiles li").nth(i);
+    await tile.scrollIntoViewIfNeeded();
+    await tile.locator("canvas").waitFor();
+  }
+  const kept = await page.locator("canvas").count();
+  assert.ok(kept > 240 && kept <= 258, `${kept} thumbnails are in memory`);
+  await page.goBack();
+  await thumbnailOf(page, "photo 6.jpg").waitFor();
+}
+
+export async function checkShare({ child, folder, granary }) {
+  const page = await browser.newPage();
+  page.setDefaultTimeout(120_000);
+  page.on("pageerror", assert.fail);
+  page.on("console", message => assert.doesNotMatch(message.text(), /Content Security Policy/));
+  await writeAlbum(page, folder + "/files/Wedding");
+  writeFileSync(folder + "/password", password);
+  granary("key", "create", "owner");
+  granary("bucket", "create", "photos", "--owner=owner");
+  granary("import", folder + "/files", "photos");
+  const options = ["--expires=1d", `--password-file=${folder}/password`, "--json"],
+    link = JSON.parse(granary("share", "create", "photos/Wedding", ...options));
+
+  let passwordsSent = 0;
+  page.on("request", request => (passwordsSent += Boolean(request.postData()?.includes(password))));
+  await page.goto(link.url);
+  await enterPassword(page, "a wrong guess");
+  await expectText(page, "The password is wrong");
+  await checkScreen(page, "guest-password");
+  await page.route(/photo%206/, route => route.fulfill({ status: 503 }), { times: 1 }); // as at a rate limit
+  await enterPassword(page, password);
+  await thumbnailOf(page, "photo 6.jpg").waitFor();
+  await checkScreen(page, "guest-folder");
+  assert.equal(await thumbnailOf(page, "drawing").count(), 0);
+  assert.deepEqual(await downloadWith(page, "drawing.svg"), ["drawing.svg", drawing]);
+
+  await checkViewing(page);
+  await checkLargeFolder(page);
+  const [name, archive] = await downloadWith(page, "Download all");
+  assert.ok(name === "Wedding.zip" && archive.includes("party/399.jpg") && archive.includes(drawing));
+  assert.equal(passwordsSent, 1);
+  assert.equal(await page.evaluate(() => localStorage.length + sessionStorage.length + document.cookie.length), 0);
+
+  granary("share", "delete", link.id);
+  await press(page, "Download all");
+  await expectText(page, "was revoked");
+  await page.close();
+  child.kill();
+}

@@ -1,0 +1,296 @@
+package world
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"mime/multipart"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/cluster/membership"
+	"granary/core/node"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/sim/sched"
+)
+
+// linkGuest uses a share link at the node of its client.
+type linkGuest struct {
+	*client
+	link                     admin.ShareLink
+	address, password, proof string
+}
+
+// guestSignature is the response of the share endpoint.
+type guestSignature struct {
+	URL, Proof string
+	Fields     [][2]string
+}
+
+// tripLinkRequest returns the request for a link to the folder photos/trip, with further JSON fields.
+func tripLinkRequest(fields string) string {
+	return `{"bucket":"photos","prefix":"trip/","valid_seconds":3600` + fields + `}`
+}
+
+func newLinkGuest(c *client, fields string) linkGuest {
+	c.t.Helper()
+	link := answerOf[admin.ShareLink](c, "POST", "/v1/share-links", tripLinkRequest(fields))
+	return linkGuest{client: c, link: link, address: "192.0.2.1"}
+}
+
+func (g linkGuest) atNode(i int) linkGuest {
+	g.client = g.from(i)
+	return g
+}
+
+// serve sends a request from a task outside the cluster. The status is 0 if the node does not respond.
+func (g linkGuest) serve(ctx context.Context, r *http.Request) *httptest.ResponseRecorder {
+	response := httptest.NewRecorder()
+	r.RemoteAddr = g.address + ":1234"
+	if g.w.RunOn(ctx, g.w.Machines[g.at], func(ctx context.Context, _ *node.Node) error {
+		_, handler, _ := g.w.ServeS3(g.at)
+		handler.ServeHTTP(response, r.WithContext(ctx))
+		return nil
+	}) != nil {
+		response.Code = 0
+	}
+	return response
+}
+
+func (g linkGuest) expectStatus(status int, r *http.Request) (response *httptest.ResponseRecorder) {
+	g.t.Helper()
+	g.ok(g.w.Do(time.Minute, func(ctx context.Context) error {
+		response = g.serve(ctx, r)
+		return nil
+	}))
+	if response.Code != status {
+		g.t.Fatalf("%s %s: status %d, want %d: %s", r.Method, r.URL, response.Code, status, response.Body)
+	}
+	return response
+}
+
+func (g linkGuest) sign(status int, op, path string) (out guestSignature) {
+	g.t.Helper()
+	body, _ := json.Marshal(map[string]string{"op": op, "path": path, "password": g.password, "proof": g.proof})
+	r := httptest.NewRequest("POST", "/.share", bytes.NewReader(body))
+	_, code, _ := strings.Cut(g.link.URL, "#")
+	r.Header.Set("Authorization", "Bearer "+code)
+	text := g.expectStatus(status, r).Body.Bytes()
+	if status != 200 && regexp.MustCompile(`photos|trip|proof`).Match(text) {
+		g.t.Errorf("the refusal of %s reveals %s", op, text)
+	}
+	g.ok(json.Unmarshal(text, &out))
+	return out
+}
+
+func (s guestSignature) uploadRequest(content []byte) *http.Request {
+	var body bytes.Buffer
+	form := multipart.NewWriter(&body)
+	for _, f := range s.Fields {
+		form.WriteField(f[0], f[1])
+	}
+	file, _ := form.CreateFormFile("file", "ignored")
+	file.Write(content)
+	form.Close()
+	r := httptest.NewRequest("POST", s.URL, &body)
+	r.Header.Set("Content-Type", form.FormDataContentType())
+	return r
+}
+
+// readTripFolder returns the contents of the files in photos/trip by name.
+func (c *client) readTripFolder() map[string]string {
+	files, listing := map[string]string{}, c.do("GET", "/photos?list-type=2", nil).Body.String()
+	for _, key := range regexp.MustCompile(`<Key>trip/(.*?)</Key>`).FindAllStringSubmatch(listing, -1) {
+		files[key[1]] = c.do("GET", "/photos/trip/"+url.PathEscape(key[1]), nil).Body.String()
+	}
+	return files
+}
+
+func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	c.expect(200, "PUT", "/photos/trip/a.jpg", []byte("photo"))
+	const withPassword = `,"password":"open sesame"`
+	guest, inbox := newLinkGuest(c, withPassword), newLinkGuest(c, withPassword+`,"upload":true`)
+	inbox.sign(401, "upload", "a.jpg")
+	inbox.password = "open sesame"
+	for _, guest.proof = range []string{"", inbox.sign(200, "describe", "").Proof} {
+		for _, op := range []string{"describe", "list", "download", "image", "zip"} {
+			guest.sign(401, op, "a.jpg")
+		}
+	}
+	if _, list := sendAdminRequest(t, w, 0, "GET", "/v1/share-links", "", nil); strings.Contains(list, "argon") ||
+		!strings.Contains(list, "has_password") {
+		t.Errorf("the list of links: %s", list)
+	}
+
+	// A guesser runs out of attempts, and other guests do not.
+	guesser := guest
+	guesser.address, guesser.password = "198.51.100.1", "a wrong guess"
+	for range 10 {
+		guesser.sign(401, "describe", "")
+	}
+	guesser.password, guest.password = "open sesame", "open sesame"
+	for range 100 {
+		guesser.sign(429, "describe", "")
+	}
+	guest.password, guest.proof = "", guest.sign(200, "describe", "").Proof
+
+	// The password survives a backup.
+	_, restored := withBucket(t, threeSites(2))
+	for _, entry := range answerOf[admin.Backup](c, "GET", "/v1/backup", "").Entries {
+		if body, _ := json.Marshal(entry); entry.Key != "" {
+			sendAdminRequest(t, restored.w, 0, "POST", "/v1/backup/restore", string(body), nil)
+		}
+	}
+	inbox.client = restored
+	inbox.sign(200, "describe", "")
+	inbox.password = ""
+	inbox.sign(401, "describe", "")
+
+	// The proof outlives the node that issued it, and the signatures that were made with it, but not the link.
+	w.Crash(w.Machines[0])
+	w.mustRun(t, 2*time.Minute)
+	guest = guest.atNode(1)
+	seek := httptest.NewRequest("GET", guest.sign(200, "image", "a.jpg").URL, nil)
+	seek.Header.Set("Range", "bytes=3-")
+	if got := guest.expectStatus(206, seek).Body.String(); got != "to" {
+		t.Errorf("the range has %q", got)
+	}
+	answerOf[admin.EmptyResponse](c.from(2), "DELETE", "/v1/share-links/"+guest.link.ID, "")
+	w.mustRun(t, table.LeaseDuration)
+	guest.expectStatus(403, seek)
+	guest.sign(403, "list", "")
+}
+
+func TestLinkCreationAtLevelOne(t *testing.T) {
+	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Version: "old", Level: membership.LevelHousehold - 1})
+	c := &client{t: t, w: w}
+	c.ok(w.FormCluster())
+	_, err := w.MakeBucket("photos")
+	c.ok(err)
+	expectRefusal := func(fields, want string) {
+		t.Helper()
+		status, text := sendAdminRequest(t, w, 0, "POST", "/v1/share-links", tripLinkRequest(fields), nil)
+		if status < 400 || !strings.Contains(text, want) {
+			t.Errorf("with %q: %d %s, want %s", fields, status, text, want)
+		}
+	}
+
+	expectRefusal("", "no_such_folder")
+	expectRefusal(`,"upload":true`, "no_such_folder")
+	inbox := newLinkGuest(c, `,"upload":true,"new_folder":true`)
+	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
+	newLinkGuest(c, "").sign(200, "list", "")
+	expectRefusal(`,"password":"short"`, "at least 8")
+	expectRefusal(`,"password":"open sesame"`, "upgrade")
+}
+
+func TestGuestUploadHidesCollisions(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	inbox := newLinkGuest(c, `,"upload":true,"new_folder":true`)
+	var responses []string
+	for _, name := range []string{"a.jpg", ".profile", strings.Repeat("ü", 125) + ".jpeg"} {
+		form := inbox.sign(200, "upload", name)
+		for _, text := range []string{"first", "again"} {
+			response := inbox.expectStatus(204, form.uploadRequest([]byte(text)))
+			response.Header().Del("X-Amz-Request-Id")
+			responses = append(responses, fmt.Sprint(response.Header(), response.Body))
+			if responses[len(responses)-1] != responses[0] {
+				t.Fatalf("the responses differ: %q", responses)
+			}
+		}
+	}
+	files := c.readTripFolder()
+	suffixed := regexp.MustCompile(`^(a \(\w{10}\)\.jpg|\.profile \(\w{10}\)|ü{118} \(\w{10}\)\.jpeg)$`)
+	for name, text := range files {
+		if suffixed.MatchString(name) != (text == "again") {
+			t.Errorf("%s has the content %q", name, text)
+		}
+		c.expect(204, "DELETE", "/photos/trip/"+url.PathEscape(name), nil)
+	}
+	if len(files) != len(responses) {
+		t.Errorf("%d uploads left %d files", len(responses), len(files))
+	}
+
+	// The quota would admit a replacement of this object.
+	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
+	w.mustRun(t, 2*time.Second)
+	c.expect(200, "PUT", "/photos/trip/big", content(smallQuota-500))
+	w.mustRun(t, 2*time.Second)
+	refusal := inbox.expectStatus(403, inbox.sign(200, "upload", "big").uploadRequest(content(1000)))
+	if !strings.Contains(refusal.Body.String(), "QuotaExceeded") {
+		t.Errorf("at a full quota: %s", refusal.Body)
+	}
+}
+
+// raceGuestUploads uploads files with one name at all nodes at once, and returns the acknowledged contents. Each
+// upload must succeed unless its node crashes.
+func raceGuestUploads(inbox linkGuest, name string, size int, crashAfter time.Duration) (stored []string) {
+	w, form := inbox.w, inbox.sign(200, "upload", name)
+	if crashAfter > 0 {
+		w.Sched.After(crashAfter, func() { w.Crash(w.Machines[2]) })
+	}
+	inbox.ok(w.Do(2*time.Minute, func(ctx context.Context) error {
+		return rt.Each(ctx, w.Env, "guest", 3, 3, func(ctx context.Context, i int) error {
+			data := uniqueContent(fmt.Sprint(name, i), size)
+			if response := inbox.atNode(i).serve(ctx, form.uploadRequest(data)); response.Code == 204 {
+				stored = append(stored, string(data))
+			} else if !w.Machines[i].Down() {
+				return fmt.Errorf("%s at node %d: status %d: %s", name, i, response.Code, response.Body)
+			}
+			return nil
+		})
+	}))
+	w.mustRun(inbox.t, time.Second)
+	w.BootIfDown(w.Machines[2])
+	w.mustRun(inbox.t, 10*time.Second)
+	return stored
+}
+
+// Each acknowledged upload is stored exactly once, and survives the collection of the attempts that lost the name.
+func TestRacingGuestsKeepTheirFiles(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("object: fallback without references") {
+		for seed, versioning := range []bucket.Versioning{bucket.Unversioned, bucket.Versioned} {
+			o := threeSites(uint64(seed))
+			o.BlockSize = 64 << 10
+			o.GC = table.GCConfig{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 15 * time.Second}
+			w, c := withBucket(t, o, mutant)
+			if versioning != bucket.Unversioned {
+				c.ok(w.SetVersioning("photos", versioning))
+			}
+			inbox := newLinkGuest(c, `,"upload":true,"new_folder":true`)
+			var stored []string
+			for i := range 8 {
+				size, crashAfter := []int{100, 150_000}[i%2], time.Duration(i/2)*4*time.Millisecond
+				stored = append(stored, raceGuestUploads(inbox, fmt.Sprint(i, ".jpg"), size, crashAfter)...)
+			}
+			answerOf[admin.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
+			w.mustRun(t, 10*time.Minute)
+
+			files, copies, wrong := c.readTripFolder(), map[string]int{}, 0
+			for _, text := range files {
+				copies[text]++
+			}
+			for _, text := range stored {
+				if copies[text] != 1 {
+					wrong++
+				}
+			}
+			if (wrong > 0) != (mutant != "") {
+				t.Errorf("mutant %q: %d of %d files were lost or duplicated", mutant, wrong, len(stored))
+			}
+			if files["0.jpg"] == "" || files["1.jpg"] == "" {
+				t.Error("no guest kept the name")
+			}
+		}
+	}
+}
