@@ -174,7 +174,7 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 	}
 	k.lock.Lock()
 	defer k.lock.Unlock()
-	if owner.quota != (bucket.Quota{}) {
+	if owner.quota != (bucket.Quota{}) && !b.Place {
 		counted = append(counted, owner)
 	}
 	for _, a := range counted {

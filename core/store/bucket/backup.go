@@ -11,21 +11,26 @@ import (
 )
 
 // BackupEntry is an entry of a configuration backup: a row of the table of access keys, an identity provider or a
-// shared webhook with its secrets, or a bucket with its settings and grants. Exactly one of the names is set.
+// shared webhook with its secrets, a cluster setting, or a bucket with its settings and grants. Exactly one of
+// the names is set.
 type BackupEntry struct {
 	Provider string // the issuer
 	Key      identity.KeyID
 	Webhook  string
 	Bucket   string
+	Setting  string // one of clusterSettings
 	Row      []byte // the encoded table row
 	// Deleted is set if Key was deleted, and the entry only keeps sign-ins from taking its name.
 	Deleted bool
 }
 
-// BackupConfig returns all identity providers, rows of the table of access keys, shared webhooks and buckets from this
-// node's copy, in an order in which they can be restored.
+// BackupConfig returns all cluster settings, identity providers, rows of the table of access keys, shared webhooks
+// and buckets from this node's copy, in an order in which they can be restored.
 func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error) {
 	if err := s.tables.AwaitLease(ctx); err != nil {
+		return nil, err
+	}
+	if all, err = s.backupClusterSettings(); err != nil {
 		return nil, err
 	}
 	identities, err := s.BackupIdentities()
@@ -63,6 +68,9 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 // Errors: identity.ErrKeyExists; ErrBucketExists if the bucket has another owner; errors from codec.Load;
 // *quorum.Error.
 func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *ReplicationTarget, err error) {
+	if entry.Setting != "" {
+		return nil, s.restoreClusterSetting(ctx, entry)
+	}
 	if entry.Provider != "" {
 		return nil, s.RestoreProvider(ctx, entry.Row)
 	}
@@ -77,10 +85,13 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, s.RestoreKey(ctx, entry.Key, entry.Row)
 	}
 	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
+	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
+		err = s.RequireHousehold()
+	}
 	if err != nil {
 		return nil, err
 	}
-	b, err := s.Create(ctx, entry.Bucket, row.Incarnation.Value.Owner)
+	b, err := s.createBucket(ctx, entry.Bucket, row.Incarnation.Value.Owner, row.Incarnation.Value.PlaceBytes)
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err
 	}

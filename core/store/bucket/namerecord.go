@@ -48,10 +48,14 @@ type nameRecord struct {
 }
 
 // toBucketRow converts the name record into a bucket row. For a live bucket, the row grants the owner all
-// permissions.
+// permissions. The row of a place has its quota instead of the owner permission.
 func (n nameRecord) toBucketRow() bucketRow {
 	row := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: n.Stamp, Value: n.Incarnation}}
-	if n.Incarnation.Live {
+	switch {
+	case n.Incarnation.PlaceBytes > 0:
+		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, grantEntry{Stamp: n.Stamp, Value: grantRead | grantWrite})
+		quotaSetting.assign(&row, n.Stamp, Quota{Bytes: n.Incarnation.PlaceBytes})
+	case n.Incarnation.Live:
 		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, fullGrant(n.Stamp))
 	}
 	return row

@@ -43,7 +43,7 @@ func (s *Store) SetKeyQuota(ctx context.Context, id identity.KeyID, bytes int64)
 }
 
 // KeyQuota returns the quota of an access key and, if it has a quota, the buckets that it owns, according to
-// this node's copy.
+// this node's copy. Places are left out, because each has its own quota.
 func (s *Store) KeyQuota(id identity.KeyID) (q Quota, owned []BucketID, err error) {
 	k, err := s.LocalKey(id)
 	if err != nil || k.QuotaBytes == 0 {
@@ -51,7 +51,9 @@ func (s *Store) KeyQuota(id identity.KeyID) (q Quota, owned []BucketID, err erro
 	}
 	all, err := s.Search(SearchQuery{In: OwnedBy(id)})
 	for _, b := range all {
-		owned = append(owned, b.ID)
+		if !b.Place {
+			owned = append(owned, b.ID)
+		}
 	}
 	return Quota{Bytes: k.QuotaBytes}, owned, err
 }

@@ -27,10 +27,13 @@ type bucketIncarnation struct {
 	ID      []byte         `cbor:"2,keyasint,omitempty"`
 	Owner   identity.KeyID `cbor:"3,keyasint,omitempty"`
 	Created int64          `cbor:"4,keyasint,omitempty"` // Unix milliseconds
+	// PlaceBytes is the initial quota of a place, and 0 for other buckets; see Store.CreatePlace.
+	PlaceBytes int64 `cbor:"5,keyasint,omitempty"`
 }
 
 func (l bucketIncarnation) equal(o bucketIncarnation) bool {
-	return l.Live == o.Live && bytes.Equal(l.ID, o.ID) && l.Owner == o.Owner && l.Created == o.Created
+	return l.Live == o.Live && bytes.Equal(l.ID, o.ID) && l.Owner == o.Owner && l.Created == o.Created &&
+		l.PlaceBytes == o.PlaceBytes
 }
 
 // Permission bits of a grant.
@@ -136,6 +139,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
 		PrivateWebhooks: b.PrivateWebhooks.Value.Rules, NotificationRules: b.NotificationRules.Value.Rules,
 		Replication: b.Replication.Value, Source: b.Source.Value}
+	out.Place = incarnation.PlaceBytes > 0
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
 	out.Encryption, out.MFADeleteDisabled = b.Encryption.Value, b.MFADeleteDisabled.Value

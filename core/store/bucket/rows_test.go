@@ -34,6 +34,7 @@ func drawBucketRow(t *rapid.T) (row bucketRow) {
 			id := BucketID{1, 2, 3}
 			row.Incarnation.Value = bucketIncarnation{Live: true, ID: id[:],
 				Owner: identity.KeyID(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "owner"))}
+			row.Incarnation.Value.PlaceBytes = rapid.Int64Range(0, 1).Draw(t, "place")
 		}
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "grants") {
@@ -107,6 +108,7 @@ func TestFormerIncarnation(t *testing.T) {
 		for _, r := range []bucketRow{a, b} {
 			if r.Incarnation.Stamp == row.Incarnation.Stamp &&
 				r.Incarnation.Value.Owner == row.Incarnation.Value.Owner &&
+				r.Incarnation.Value.PlaceBytes == row.Incarnation.Value.PlaceBytes &&
 				r.Incarnation.Value.Live {
 				want = bucketRow{Grants: want.Grants.Join(r.Grants), CORS: want.CORS.Join(r.CORS)}
 			}

@@ -73,7 +73,7 @@ func New(c Config) *Store {
 	s.accepted = acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}
 	c.Registers.OnAccept(s.accepted.addRegister)
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
-		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets,
+		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets, DefaultQuota: s.DefaultQuota,
 		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
@@ -157,6 +157,12 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 // Errors: ErrInvalidName; ErrBucketOwned, returned together with the bucket; ErrBucketExists; *quorum.Error,
 // which matches quorum.ErrUnknown if the bucket may have been created.
 func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (Bucket, error) {
+	return s.createBucket(ctx, name, owner, 0)
+}
+
+// createBucket implements Create. If placeBytes is not 0, it creates a place with that quota, and the caller must
+// have checked the feature level.
+func (s *Store) createBucket(ctx context.Context, name string, owner identity.KeyID, placeBytes int64) (Bucket, error) {
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
@@ -177,7 +183,7 @@ func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (
 		case now.Live:
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
 		}
-		return bucketIncarnation{Live: true, ID: id, Owner: owner}, nil
+		return bucketIncarnation{Live: true, ID: id, Owner: owner, PlaceBytes: placeBytes}, nil
 	})
 	b, _ := n.toBucketRow().toBucket(name, s.policies)
 	return b, err

@@ -146,6 +146,12 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if row.State.Value.Live {
 		return k, fmt.Errorf("%s: %w", k.ID, ErrIdentityExists)
 	}
+	// An interrupted deletion may have left grants, which would open the place of an earlier user to this one.
+	if row.Generation > 0 {
+		if err := s.removeFromBuckets(ctx, k.ID, nil); err != nil {
+			return k, err
+		}
+	}
 	if err := s.checkIdentityCount(k.Kind()); err != nil {
 		return k, err
 	}

@@ -142,6 +142,10 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	if row.State.Stamp != 0 || key.State.Stamp != 0 {
 		return row, taken
 	}
+	quota, err := s.defaultQuota()
+	if err != nil {
+		return row, err
+	}
 	if err := s.checkIdentityCount(KindUser); err != nil {
 		return row, err
 	}
@@ -153,7 +157,8 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	// The lowest timestamp loses against every later change, should this write be delayed while another sign-in
 	// of the same person creates the user.
 	const first hlc.Stamp = 1
-	row.State = row.State.Set(first, keyState{Live: true, Secret: NewSecret(s.env), Created: stamp.Time().UnixMilli()})
+	row.State = row.State.Set(first, keyState{Live: true, Secret: NewSecret(s.env), Created: stamp.Time().UnixMilli(),
+		QuotaBytes: quota})
 	row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: first, Value: &rule})
 	return row, nil
 }

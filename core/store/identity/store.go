@@ -61,6 +61,8 @@ type Config struct {
 	// RequireLevel is membership.Cluster.RequireFeatureLevel.
 	RequireLevel func(membership.FeatureLevel) error
 	Challenges   *passkey.Challenges
+	// DefaultQuota returns the quota in bytes of a user whom a sign-in creates, or 0 for none.
+	DefaultQuota func() (int64, error)
 	// CheckBucketName validates the bucket of a share link.
 	CheckBucketName func(name string) error
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
@@ -84,6 +86,7 @@ type Store struct {
 
 	requireLevel      func(membership.FeatureLevel) error
 	challenges        *passkey.Challenges
+	defaultQuota      func() (int64, error)
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
 }
@@ -93,7 +96,7 @@ func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, global: global.NewClient(c.Env, c.Tables, c.Clock), rows: c.Rows,
 		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireLevel: c.RequireLevel,
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
-		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env),
+		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env), defaultQuota: c.DefaultQuota,
 		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges}
 	global.RegisterFetch(s.global, c.Rows.keys, "key")
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")

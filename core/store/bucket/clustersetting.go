@@ -1,0 +1,60 @@
+package bucket
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"granary/core/lib/codec"
+)
+
+// clusterSettings lists the replicated files that each hold one non-negative number, and are part of a backup.
+var clusterSettings = []string{defaultQuotaFile}
+
+// readClusterSetting returns a setting from this node's copy, or fallback if it was never set.
+func (s *Store) readClusterSetting(name string, fallback int64) (value int64, err error) {
+	raw, err := s.LocalFile(name)
+	if err != nil || raw == nil {
+		return fallback, err
+	}
+	err = codec.Unmarshal(raw, &value)
+	return value, err
+}
+
+// writeClusterSetting replaces a setting. It requires feature level 2, because older nodes would ignore it.
+func (s *Store) writeClusterSetting(ctx context.Context, name string, value int64) error {
+	if err := s.RequireHousehold(); err != nil {
+		return err
+	}
+	raw, err := codec.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return s.WriteFile(ctx, name, raw)
+}
+
+// backupClusterSettings returns an entry for each setting that has been set.
+func (s *Store) backupClusterSettings() (all []BackupEntry, err error) {
+	for _, name := range clusterSettings {
+		raw, err := s.LocalFile(name)
+		if err != nil {
+			return nil, err
+		}
+		if raw != nil {
+			all = append(all, BackupEntry{Setting: name, Row: raw})
+		}
+	}
+	return all, nil
+}
+
+// restoreClusterSetting accepts only known names, so that an entry cannot replace another replicated file.
+func (s *Store) restoreClusterSetting(ctx context.Context, entry BackupEntry) error {
+	var value int64
+	if err := codec.Unmarshal(entry.Row, &value); err != nil {
+		return err
+	}
+	if !slices.Contains(clusterSettings, entry.Setting) || value < 0 {
+		return fmt.Errorf("setting %.80q with the value %d: %w", entry.Setting, value, codec.ErrUnsupported)
+	}
+	return s.writeClusterSetting(ctx, entry.Setting, value)
+}
