@@ -59,7 +59,7 @@ type backupCounts struct {
 func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
 	for _, entry := range all {
 		switch {
-		case entry.Deleted:
+		case entry.Deleted, entry.Setting != "":
 		case entry.Provider != "" || strings.Contains(entry.Key, "/"):
 			n.Identities++
 		case entry.Key != "":
@@ -179,7 +179,7 @@ func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry)
 		}
 		if err != nil {
 			fmt.Fprintf(a.Err, "not restored: %s: %v\n",
-				entry.Provider+entry.Key+entry.Webhook+entry.Bucket+entry.Alert, err)
+				entry.Provider+entry.Key+entry.Webhook+entry.Bucket+entry.Alert+entry.Setting, err)
 			continue
 		}
 		restored = append(restored, entry)

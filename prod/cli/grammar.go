@@ -26,6 +26,7 @@ type commandGrammar struct {
 	Key      keyCmd            `cmd:"" topic:"Access control" help:"Manage S3 access keys."`
 	User     userCmd           `cmd:"" help:"Manage users."`
 	Group    groupCmd          `cmd:"" help:"Manage groups of users, roles and access keys."`
+	Place    placeCmd          `cmd:"" help:"Give a user or group a bucket with a quota."`
 	Role     roleCmd           `cmd:"" help:"Manage roles, which CI jobs and pods assume."`
 	Policy   identityPolicyCmd `cmd:"" help:"Manage the policies of users, groups, roles and keys."`
 	Trust    trustCmd          `cmd:"" help:"Choose who signs in, joins a group or assumes a role."`

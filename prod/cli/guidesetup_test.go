@@ -125,6 +125,13 @@ var guides = map[string]guide{
 			},
 		},
 	},
+	"places": {before: hooks{"user delete": func(s *sandbox) {
+		s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
+		s.find(`quota +50.0 GB`, "granary user create ben; granary user info ben")
+		s.expectAccess("allowed", "user/anna s3:PutObject family/a")
+		s.expectAccess("denied", "user/anna s3:PutBucketPolicy anna")
+		s.expectAccess("denied", "user/ben s3:GetObject anna/a")
+	}}},
 	"backup-bucket": {before: hooks{
 		"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal
 		"key create replica": func(s *sandbox) {

@@ -25,6 +25,8 @@ type userCmd struct {
 	SignOut signOutCmd        `cmd:"" help:"End a user's console sessions and temporary credentials."`
 	Delete  identityDeleteCmd `cmd:"" help:"Delete a user with all keys, share links and grants."`
 	Import  userImportCmd     `cmd:"" help:"Import users, groups, keys and policies from MinIO."`
+
+	DefaultQuota defaultQuotaCmd `cmd:"" help:"Show or set the quota of new users and places."`
 }
 
 type groupCmd struct {
@@ -183,6 +185,10 @@ func (c identityInfoCmd) Run(a *app) error {
 		show(i.EnableObjectLock, "object lock", "can enable")
 		show(len(i.Groups) > 0, "groups", joinOrDash(i.Groups))
 		show(len(i.ClaimedGroups) > 0, "from sign-in", joinOrDash(i.ClaimedGroups))
+		show(i.QuotaBytes > 0, "quota", formatSize(i.QuotaBytes)+" for buckets other than places")
+		for _, p := range i.Places {
+			show(true, "place", formatPlace(p))
+		}
 		show(i.Password, "password", "set")
 		show(!i.InvitedUntil.IsZero(), "invited until", formatTime(i.InvitedUntil))
 		show(!i.SignedIn.IsZero(), "signed in", formatTime(i.SignedIn))
@@ -229,7 +235,14 @@ type identityDeleteCmd struct{ identityArg }
 
 // Run deletes a user, group or role.
 func (c identityDeleteCmd) Run(a *app) error {
-	return callAndPrintSuccess(a, admin.DeleteIdentity.For(c.id()), nil, "deleted %s\n", c.id())
+	// A failed lookup must not prevent the deletion, which also completes one that was interrupted.
+	var before admin.Identity
+	_ = callAdmin(a, admin.GetIdentity.For(c.id()), nil, &before)
+	kept := ""
+	for _, p := range before.Places {
+		kept += "the bucket " + p.Bucket + " and its files are kept\n"
+	}
+	return callAndPrintSuccess(a, admin.DeleteIdentity.For(c.id()), nil, "deleted %s\n%s", c.id(), kept)
 }
 
 type groupAddCmd struct {

@@ -99,6 +99,7 @@ func (c userImportCmd) importEntry(a *app, k identity.Key) (refusal, err error) 
 		return nil, nil
 	case k.Parent == "":
 		err = callAdmin(a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: string(k.ID),
+			QuotaBytes:     new(int64), // imported users are not new, and may already have more than the default quota
 			IdentityChange: admin.IdentityChange{Policy: &k.Policy, AddGroups: groups, Disabled: &k.Disabled}}, nil)
 	default:
 		in := admin.CreateKeyRequest{ID: string(k.ID), Secret: k.Secret, Name: k.Name, User: k.Parent.Name(),

@@ -79,6 +79,9 @@ func (h *Handler) auditOperation(r *http.Request, in, out any, failure *Error) {
 	case CreateBucketRequest:
 		b, _ := out.(Bucket)
 		e.Bucket, e.Grantee, e.Permissions = in.Name, cmp.Or(b.Owner, in.Owner), "read,write,owner"
+	case Place:
+		p, _ := out.(Place)
+		e.Bucket, e.Grantee, e.Permissions = cmp.Or(p.Bucket, in.Bucket), in.Owner, "read,write"
 	case Grant:
 		id, _ := h.resolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
 		e.Grantee, e.Permissions, e.Object = cmp.Or(string(id), in.Key), formatPermissions(in), in.Prefix

@@ -14,8 +14,8 @@ import (
 // Backup holds the configuration needed to recreate a cluster without its objects. It contains secrets.
 type Backup struct {
 	Layout Layout `json:"layout"`
-	// Entries lists all identity providers, groups, roles, users, access keys, share links, shared webhooks, buckets
-	// and alert destinations, in the order in which they must be restored.
+	// Entries lists all identity providers, groups, roles, users, access keys, share links, shared webhooks, buckets,
+	// cluster settings and alert destinations, in the order in which they must be restored.
 	Entries []BackupEntry `json:"entries"`
 }
 
@@ -26,6 +26,7 @@ type BackupEntry struct {
 	Webhook  string `json:"webhook,omitempty"`
 	Bucket   string `json:"bucket,omitempty"`
 	Alert    string `json:"alert,omitempty"`
+	Setting  string `json:"setting,omitempty"`
 	Row      []byte `json:"row"`
 	// Deleted marks a user or access key that was deleted. Its entry keeps sign-ins from taking the name.
 	Deleted bool `json:"deleted,omitempty"`
@@ -50,7 +51,7 @@ func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
 	for _, one := range all {
 		out.Entries = append(out.Entries,
 			BackupEntry{Key: string(one.Key), Webhook: one.Webhook, Bucket: one.Bucket, Row: one.Row,
-				Provider: one.Provider, Deleted: one.Deleted})
+				Provider: one.Provider, Deleted: one.Deleted, Setting: one.Setting})
 	}
 	alerts, err := h.backupAlertDestinations()
 	out.Entries = append(out.Entries, alerts...)
@@ -58,17 +59,17 @@ func (h *Handler) createBackup(r request, _ NoBody) (Backup, error) {
 }
 
 func (h *Handler) restoreBackupEntry(r request, in BackupEntry) (RestoreResult, error) {
-	name := cmp.Or(in.Key, in.Webhook, in.Bucket, in.Alert, in.Provider)
-	if name == "" || name != in.Key+in.Webhook+in.Bucket+in.Alert+in.Provider {
+	name := cmp.Or(in.Key, in.Webhook, in.Bucket, in.Alert, in.Provider, in.Setting)
+	if name == "" || name != in.Key+in.Webhook+in.Bucket+in.Alert+in.Provider+in.Setting {
 		return RestoreResult{}, badRequest("specify either a key, a webhook, a bucket or an alert destination, " +
-			"or an identity provider")
+			"or an identity provider or a setting")
 	}
 	if in.Alert != "" {
 		_, err := h.putAlertDestination(r, in.Alert, string(in.Row))
 		return RestoreResult{}, err
 	}
 	target, err := h.Buckets.RestoreEntry(r.ctx, bucket.BackupEntry{Key: identity.KeyID(in.Key), Bucket: in.Bucket,
-		Webhook: in.Webhook, Provider: in.Provider, Row: in.Row})
+		Webhook: in.Webhook, Provider: in.Provider, Setting: in.Setting, Row: in.Row})
 	if isUndecodable(err) {
 		e := badRequest("the backup entry is invalid: %v", err)
 		e.Hint = "send the entry unchanged, to the version of granary that made the backup or a later one"

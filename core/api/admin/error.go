@@ -110,6 +110,7 @@ var errorKinds = []struct {
 	{bucket.ErrInvalidMaxRetention, http.StatusBadRequest, "invalid_max_retention", ""},
 	{bucket.ErrRetentionTooLong, http.StatusConflict, "retention_too_long",
 		"shorten the default retention of the bucket, or choose a higher maximum"},
+	{bucket.ErrInvalidPlace, http.StatusBadRequest, "invalid_place", ""},
 	{bucket.ErrInvalidQuota, http.StatusBadRequest, "invalid_quota", ""},
 	{bucket.ErrInvalidNotification, http.StatusBadRequest, "invalid_notification", ""},
 	{bucket.ErrNoSuchWebhook, http.StatusNotFound, "no_such_webhook",

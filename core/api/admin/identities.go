@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
 
@@ -22,6 +23,15 @@ type Directory interface {
 	UpdateIdentity(ctx context.Context, id identity.KeyID, change func(*identity.Key) error) (identity.Key, error)
 	// EndSessions ends the sessions of a role, or of a user and its access keys. A share link gets a new URL.
 	EndSessions(context.Context, identity.KeyID) error
+	// CreatePlace creates the place of a user or group, or changes its quota.
+	CreatePlace(ctx context.Context, name string, owner identity.KeyID, quotaBytes int64) (bucket.Bucket, error)
+	// Places lists the places of a user or group.
+	Places(owner identity.KeyID) ([]bucket.Bucket, error)
+	// KeyQuota returns the quota of a user, and the buckets that count toward it.
+	KeyQuota(identity.KeyID) (bucket.Quota, []bucket.BucketID, error)
+	// DefaultQuota returns the quota of new users and places in bytes, and SetDefaultQuota replaces it.
+	DefaultQuota() (int64, error)
+	SetDefaultQuota(ctx context.Context, bytes int64) error
 	// Providers lists the identity providers.
 	Providers() ([]identity.Provider, error)
 }
@@ -49,6 +59,8 @@ type Identity struct {
 	CreateBuckets    bool   `json:"create_buckets,omitempty"`
 	EnableObjectLock bool   `json:"enable_object_lock,omitempty"`
 	QuotaBytes       int64  `json:"quota_bytes,omitempty"`
+	// Places lists the places of a user or group. Only GetIdentity reports it.
+	Places []Place `json:"places,omitempty"`
 	// Keys lists the IDs of a user's access keys and share links. Only GetIdentity reports it.
 	Keys []string `json:"keys,omitempty"`
 	// Members lists the IDs of a group's members. Only GetIdentity reports it.
@@ -99,6 +111,8 @@ type IdentityChange struct {
 // CreateIdentityRequest is a request to create a user, group or role.
 type CreateIdentityRequest struct {
 	ID string `json:"id"` // user/NAME, group/NAME or role/NAME
+	// QuotaBytes is the quota of a user or role; 0 means none. If it is absent, a user gets the default quota.
+	QuotaBytes *int64 `json:"quota_bytes,omitempty"`
 	IdentityChange
 }
 
@@ -172,6 +186,13 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 		return Identity{}, err
 	}
 	out := identityOf(k, providers)
+	places, err := h.Directory.Places(k.ID)
+	if err != nil {
+		return out, err
+	}
+	for _, b := range places {
+		out.Places = append(out.Places, placeOf(b))
+	}
 	out.Names = map[string]string{}
 	if k.Kind() != identity.KindGroup {
 		children, err := h.Directory.Children(k.ID)
@@ -199,6 +220,10 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 func (h *Handler) createIdentity(r request, in CreateIdentityRequest) (Identity, error) {
 	providers, err := h.knownProviders()
 	k := identity.Key{ID: identity.KeyID(in.ID)}
+	if err == nil && k.Kind() == identity.KindUser {
+		k.QuotaBytes, err = h.Directory.DefaultQuota()
+	}
+	assignIfSet(&k.QuotaBytes, in.QuotaBytes)
 	if err == nil {
 		err = h.applyIdentityChange(r, &k, in.IdentityChange, providers)
 	}

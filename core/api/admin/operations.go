@@ -193,6 +193,13 @@ var (
 	UpdateIdentity = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}", (*Handler).updateIdentity)
 	// DeleteIdentity deletes a user, group or role, with its access keys, share links and grants.
 	DeleteIdentity = newResourceOperation(ScopeKeys, "DELETE /v1/identities/{id}", (*Handler).deleteIdentity)
+	// CreatePlace creates a private place for a user, or a shared one for a group. It is safe to repeat, and never
+	// grants access to an existing bucket.
+	CreatePlace = newOperation(ScopeKeys, "POST /v1/places", (*Handler).createPlace)
+	// GetDefaultQuota returns the quota of new users and places.
+	GetDefaultQuota = newOperation(ScopeRead, "GET /v1/default-quota", (*Handler).getDefaultQuota)
+	// SetDefaultQuota replaces the quota of new users and places. Existing ones keep theirs.
+	SetDefaultQuota = newOperation(ScopeKeys, "PUT /v1/default-quota", (*Handler).setDefaultQuota)
 	// SignOutIdentity ends the sessions of a user or role, or gives a share link a new URL. For a user, that
 	// includes the temporary credentials that were obtained with its access keys.
 	SignOutIdentity = newResourceOperation(ScopeKeys, "POST /v1/identities/{id}/sign-out", (*Handler).signOutIdentity)
@@ -391,6 +398,8 @@ var (
 	EndMySessions = newOperation(ScopeUser, "POST /v1/my/sign-out", asPerson((*Handler).endMySessions))
 	// ListMyBuckets lists the buckets and folders that the person has access to.
 	ListMyBuckets = newOperation(ScopeUser, "GET /v1/my/buckets", asPerson((*Handler).listMyBuckets))
+	// ListMyUsage lists the usage of the person's private places, shared places and other buckets, in that order.
+	ListMyUsage = newOperation(ScopeUser, "GET /v1/my/usage", asPerson((*Handler).listMyUsage))
 	// PresignMyURL returns a presigned URL with the person's permissions. It expires with the session at the latest.
 	PresignMyURL = newResourceOperation(ScopeUser, "GET /v1/my/buckets/{name}/presign",
 		asPerson((*Handler).presignMyURL))

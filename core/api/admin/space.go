@@ -136,6 +136,9 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 	keys = slices.DeleteFunc(keys, func(k identity.Key) bool { return k.Parent != "" }) // their users own the buckets
 	owners := map[identity.KeyID]UsageEntry{}
 	for i, b := range buckets {
+		if b.Place { // it does not count toward its owner's quota
+			continue
+		}
 		if _, seen := owners[b.Owner]; !seen && b.Owner.Kind() != identity.KindAccessKey {
 			if k, err := h.Buckets.Key(r.ctx, b.Owner); err == nil {
 				keys = append(keys, k)
@@ -154,7 +157,10 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 		if b.StorageClass != "" {
 			free = max(free, out.CodedFree)
 		}
-		out.Buckets[i] = out.Buckets[i].withFreeBytes(owners[b.Owner].withFreeBytes(free).FreeBytes)
+		if !b.Place {
+			free = owners[b.Owner].withFreeBytes(free).FreeBytes
+		}
+		out.Buckets[i] = out.Buckets[i].withFreeBytes(free)
 	}
 	largest := func(a, b UsageEntry) int { return cmp.Compare(b.Bytes, a.Bytes) }
 	slices.SortStableFunc(out.Buckets, largest)
