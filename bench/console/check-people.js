@@ -102,11 +102,13 @@ async function checkShareLinks(anna) {
 
 // createKey creates an access key, and returns a function that reports the status of a GET that is signed with it.
 async function createKey(anna) {
-  await visitPage(anna, "Keys");
+  await visitPage(anna, "Connect an app");
   await press(anna, "New key");
   await anna.getByLabel("Name").fill("phone");
   await press(anna, "Create");
-  const [endpoint, region, id, secret] = (await takeSecret(anna)).split("\n").map(line => line.split("=")[1]);
+  await anna.getByText("Another app", { exact: true }).click();
+  const [endpoint, region, id, secret] = await anna.locator("details[open] pre").allInnerTexts();
+  await press(anna, "Close");
   await anna.getByRole("row", { name: /^phone/ }).waitFor();
   await checkScreen(anna, "my-keys");
   const options = ["-so/dev/null", "-w%{http_code}", "-Hx-amz-content-sha256: UNSIGNED-PAYLOAD", `-u${id}:${secret}`];
@@ -134,7 +136,7 @@ export async function checkPeople({ child, folder, granary, link }) {
 
   const anna = await signIn(origin, "anna");
   const menu = await anna.locator("header nav a:visible").allInnerTexts();
-  assert.deepEqual(menu, ["Files", "Keys", "Links", "My account"]);
+  assert.deepEqual(menu, ["Files", "Connect an app", "Links", "My account"]);
   await chooseFile(anna, "diary.txt", "Dear diary");
   await anna.getByRole("button", { name: "diary.txt" }).waitFor();
   await checkScreen(anna, "my-files");

@@ -11,6 +11,7 @@ import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./ch
 import { checkPasskeys } from "./check-passkeys.js";
 import { checkPeople } from "./check-people.js";
 import { checkShare } from "./check-share.js";
+import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
@@ -351,6 +352,7 @@ const real = {
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
   passkeys: () => checkPasskeys(startNode),
+  places: () => startNode("attic").then(checkPlaces),
   settings: checkSettings,
   share: () => startNode("attic").then(checkShare),
   people: () => startNode("attic").then(checkPeople),

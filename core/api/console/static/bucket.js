@@ -32,6 +32,7 @@ function objectsTab(b, keys, params) {
   // Sign S3 requests with the unexpired key that has the most permissions, preferring the owner.
   const rank = g => 4 * g.read + 2 * g.write + (g.key === b.owner);
   const signer = b.grants
+    .filter(g => !g.key.includes("/")) // users, groups and roles have no secret to sign with
     .toSorted((x, y) => rank(y) - rank(x))
     .map(g => keys.find(k => k.id === g.key) ?? { id: g.key })
     .find(k => !k.expires || new Date(k.expires) > Date.now());

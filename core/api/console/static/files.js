@@ -2,23 +2,27 @@
 
 import { get, path } from "./api.js";
 import { createLink } from "./links.js";
+import { loadUsage, usageCard, usageMeter } from "./my-usage.js";
 import { objectBrowser } from "./objects.js";
 import { PersonalClient } from "./s3.js";
 import { button, h, link, pageHeader, table } from "./ui.js";
 
 export default async function (params) {
-  const buckets = await get("my/buckets"),
+  const [buckets, usage] = await Promise.all([get("my/buckets"), loadUsage()]),
     folders = buckets.flatMap(b => b.folders.map(prefix => ({ name: b.name, prefix })));
   if (!params.name && folders.length === 1) params = folders[0];
   const bucket = buckets.find(b => b.name === params.name);
   if (!bucket) {
+    const others = folders.filter(f => !usage.some(u => u.bucket === f.name));
     return [
       pageHeader("Files"),
-      table(
-        ["Folder"],
-        folders.map(f => [link(path`#files?name=${f.name}&prefix=${f.prefix}`, `${f.name}/${f.prefix}`)]),
-        "You have no folders yet. Ask an administrator for access.",
-      ),
+      usage.length && h("div.cards", usage.map(usageCard)),
+      (others.length || !usage.length) &&
+        table(
+          ["Folder"],
+          others.map(f => [link(path`#files?name=${f.name}&prefix=${f.prefix}`, `${f.name}/${f.prefix}`)]),
+          "You have no folders yet. Ask an administrator for access.",
+        ),
     ];
   }
   const prefix = params.prefix ?? "",
@@ -29,6 +33,7 @@ export default async function (params) {
       h("small", `${bucket.name}/${folder}`),
       button("Share this folder", () => createLink(bucket.name, folder)),
     ),
+    usage.filter(u => u.bucket === bucket.name || folders.length === 1).map(usageMeter),
     await objectBrowser(bucket, null, params, new PersonalClient(bucket)),
   ];
 }

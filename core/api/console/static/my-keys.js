@@ -1,19 +1,20 @@
-// The access keys of the person who has signed in.
+// The page "Connect an app": the access keys of the person who has signed in.
 
 import { callAPI, get, path } from "./api.js";
-import { showCredentials } from "./keys.js";
+import { showAppSettings } from "./app-settings.js";
+import { loadUsage } from "./my-usage.js";
 import { button, dropdown, field, formDialog, h, pageHeader, table, timeLabel } from "./ui.js";
 
 export default async function () {
   const keys = await get("my/keys");
   return [
     pageHeader(
-      "Keys",
-      h("small", "A key gives an app the same access to files as you have."),
+      "Connect an app",
+      h("small", "A key gives an app the same access to files as you have. Create one for each device."),
       button("New key", createKey, "primary"),
     ),
     table(
-      ["Name", "ID", "Created", "Expires", ""],
+      ["Device", "ID", "Created", "Expires", ""],
       keys.map(k => [
         k.name || k.id,
         h("code", k.id),
@@ -21,16 +22,22 @@ export default async function () {
         k.expires ? timeLabel(k.expires) : "never",
         h("div.row", button("Revoke", () => revokeKey(k), "link")),
       ]),
-      "You have no keys.",
+      "No apps are connected. Choose New key to get the settings for rclone, restic or another app.",
     ),
   ];
 }
 
-const createKey = () =>
+async function createKey() {
+  const [account, buckets, usage] = await Promise.all([get("my/account"), get("my/buckets"), loadUsage()]);
+  // The private place is preselected, so that a backup does not end up in a shared one by accident.
+  const folders = buckets.flatMap(b => b.folders.map(prefix => `${b.name}/${prefix}`)),
+    privatePlace = usage.find(u => u.bucket && u.owner === account.user);
   formDialog(
     "New key",
     [
-      field("Name", "name", { placeholder: "phone" }),
+      field("Name of the device", "name", { placeholder: "laptop" }),
+      folders.length > 1 &&
+        dropdown("Store files in", "folder", folders.map(f => [f, f]), privatePlace && privatePlace.bucket + "/"),
       dropdown("Valid for", "days", [
         [0, "No expiry"],
         [30, "30 days"],
@@ -40,13 +47,13 @@ const createKey = () =>
     ],
     {
       submitLabel: "Create",
-      async run({ name, days }) {
-        const account = await get("my/account"),
-          key = await callAPI("POST", "my/keys", { name, valid_seconds: days * 86400 });
-        showCredentials(key, account.s3_url, account.s3_region);
+      async run({ name, days, folder = folders[0] ?? "BUCKET/" }) {
+        const key = await callAPI("POST", "my/keys", { name, valid_seconds: days * 86400 });
+        showAppSettings(key, account, folder);
       },
     },
   );
+}
 
 const revokeKey = key =>
   formDialog(`Revoke key ${key.name || key.id}?`, h("p", "Apps that use it lose their access. Your files are kept."), {

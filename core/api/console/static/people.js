@@ -1,16 +1,14 @@
 // The operator's view of users, groups, roles, OpenID providers and share links.
 
 import { callAPI, get, hasScope, path } from "./api.js";
-import { inviteNewUser, inviteUser, signInBadge } from "./invite.js";
+import { inviteUser, signInBadge } from "./invite.js";
 import { describeLink, revokeLink } from "./links.js";
+import { createUser, editPlace } from "./places.js";
 import {
   badge,
   button,
-  checkbox,
   command,
   dialog,
-  dropdown,
-  field,
   formDialog,
   h,
   pageHeader,
@@ -86,6 +84,7 @@ const identityTable = (list, kind) =>
         h(
           "div.row",
           kind === "user" && !i.disabled && button(i.password ? "Reset" : "Invite", () => inviteUser(i), "link"),
+          kind !== "role" && button("Place", () => editPlace(i.id), "link"),
           kind !== "group" && button("End sessions", () => endSessions(i, kind), "link"),
           kind === "user" && button(i.disabled ? "Enable" : "Disable", () => toggleUser(i), "link"),
         ),
@@ -116,27 +115,6 @@ async function showIdentity({ id }, kind) {
     i.policy ? h("pre", { tabindex: 0 }, JSON.stringify(JSON.parse(i.policy), null, 2)) : h("p", "None of its own."),
     command`granary ${kind} info ${nameOf(i)}`,
   ]);
-}
-
-async function createUser() {
-  // A group with a scope makes its members operators, so only the scope admin can add to it.
-  const groups = (await get("identities?kind=group")).filter(g => !g.scope || hasScope("admin")).map(nameOf);
-  formDialog(
-    "New user",
-    [
-      field("Name", "name", { placeholder: "anna" }),
-      dropdown("Group", "group", [["", "None"], ...groups.map(name => [name, name])]),
-      checkbox("Create an invitation to sign in with a password", "invite", { checked: true }),
-    ],
-    {
-      submitLabel: "Create",
-      cliCommand: v => command`granary user create ${[v.name || "NAME", v.group && "--group=" + v.group]}`,
-      async run(v) {
-        await callAPI("POST", "identities", { id: "user/" + v.name, add_groups: v.group ? [v.group] : [] });
-        if (v.invite) await inviteNewUser(v.name);
-      },
-    },
-  );
 }
 
 function toggleUser(user) {

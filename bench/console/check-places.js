@@ -1,0 +1,101 @@
+// Tests places and their quotas, and runs the settings of "Connect an app" with rclone, restic and the AWS CLI.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { dirname } from "node:path";
+import { open, press } from "./browser.js";
+import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
+
+// createPlaces creates a user whose name is taken by a bucket, and a shared place. It returns the user's invitation.
+async function createPlaces(operator, granary) {
+  granary("key", "create", "other");
+  granary("bucket", "create", "anna");
+  granary("group", "create", "family");
+  granary("user", "default-quota", "1K");
+  await visitPage(operator, "People");
+  await press(operator, "New user");
+  await operator.getByLabel("Name", { exact: true }).fill("anna");
+  await operator.getByRole("combobox").selectOption("family");
+  await operator.getByLabel("Storage limit").fill("1 MB");
+  await checkScreen(operator, "new-user-with-place");
+  await press(operator, "Create");
+  await expectText(operator, "was created, but not the place");
+  await operator.getByLabel("Name of the place").fill("own-files");
+  const shown = await operator.locator("dialog .command").innerText();
+  await press(operator, "Create");
+  const invitation = await operator.locator("dialog pre").innerText();
+  await press(operator, "Close");
+  assert.match(granary("user", "info", "anna"), /quota +1.0 kB.*own-files, with a quota of 1.0 MB/is);
+  assert.match(granary(...shown.split(" ").slice(1)), /own-files, with a quota of 1.0 MB/);
+
+  await followLink(operator, "Groups");
+  await operator.getByRole("button", { name: "family" }).waitFor();
+  await press(operator, "Place");
+  await operator.getByLabel("Storage limit").fill("500 gb");
+  await checkScreen(operator, "shared-place");
+  await press(operator, "Create place");
+  await expectText(operator, "The place family can hold 500 GB");
+  await visitPage(operator, "Buckets");
+  await followLink(operator, "family");
+  await expectText(operator, "To browse objects");
+  return invitation;
+}
+
+async function readSnippets(page, app) {
+  await page.locator("summary", { hasText: app }).click();
+  return page.locator("details[open] pre").allInnerTexts();
+}
+
+// checkApps follows the instructions for each program in an empty home directory.
+async function checkApps(page, home) {
+  const env = { PATH: process.env.PATH, HOME: home, RESTIC_PASSWORD: "typed at the prompt" },
+    run = (...lines) => String(execFileSync("sh", ["-ec", lines.join("\n")], { cwd: home, env, stdio: "pipe" }));
+  function write(file, content) {
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, content);
+  }
+  await visitPage(page, "Connect an app");
+  await press(page, "New key");
+  await page.getByLabel("Name of the device").fill("laptop");
+  await press(page, "Create");
+
+  const [remote, copy] = await readSnippets(page, "rclone");
+  await checkScreen(page, "app-settings");
+  write(home + "/Documents/a.txt", "first");
+  write(run("rclone config file").trim().split("\n").at(-1), remote);
+  assert.equal(run(copy, "rclone cat granary:own-files/Documents/a.txt"), "first");
+  run("rclone copyto Documents/a.txt granary:family/a.txt");
+  assert.throws(() => run("rclone ls granary:anna"), /AccessDenied/);
+
+  assert.match(run(...(await readSnippets(page, "restic")), "restic dump latest /Documents/a.txt"), /first$/);
+
+  const [profile, sync] = await readSnippets(page, "AWS CLI");
+  write(home + "/.aws/config", profile);
+  write(home + "/Documents/b.txt", "b".repeat(900_000));
+  run(sync, "rclone check Documents granary:own-files/Documents");
+
+  write(home + "/Documents/c.txt", "c".repeat(200_000));
+  assert.throws(() => run(copy + " --retries 1"), /QuotaExceeded/);
+  await press(page, "Close");
+}
+
+export async function checkPlaces({ child, folder, granary, link }) {
+  const operator = await open(link),
+    anna = await open(await createPlaces(operator, granary));
+  await operator.close();
+  await anna.getByLabel("New password").fill("a long password");
+  await press(anna, "Set password");
+  await expectText(anna, "0 B of 1.0 MB used");
+  await checkApps(anna, folder + "/home");
+  await visitPage(anna, "Files");
+  await expectText(anna, "Shared with everybody in family");
+  await checkScreen(anna, "places");
+  await followLink(anna, "own-files");
+  await expectText(anna, "Documents");
+  await expectText(anna, "of 1.0 MB used");
+  await checkScreen(anna, "place");
+  assert.match(granary("user", "delete", "anna"), /own-files and its files are kept/);
+  await anna.close();
+  child.kill();
+}

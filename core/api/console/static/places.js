@@ -1,0 +1,98 @@
+// The operator's dialogs for new users, and for the places of users and groups.
+
+import { callAPI, get, hasScope, path } from "./api.js";
+import { inviteNewUser } from "./invite.js";
+import { checkbox, command, dropdown, field, formatSize, formDialog, h, parseSize, showStatus } from "./ui.js";
+
+const quotaText = bytes => (bytes ? formatSize(bytes).replace(".0 ", " ") : "");
+const quotaField = (bytes, required = true) =>
+  field("Storage limit", "quota", { value: quotaText(bytes), placeholder: "100 GB", required });
+
+// parseQuota returns the quota in bytes. The field shows the initial value rounded, which must not change it.
+function parseQuota(text, initial) {
+  const bytes = text === quotaText(initial) ? initial : parseSize(text.toUpperCase().replace("I", "i"));
+  if (!bytes || !/[a-z]/i.test(text)) throw new Error("Enter a storage limit with its unit, such as 100 GB.");
+  return bytes;
+}
+
+const placeCommand = (owner, { quota, bucket }) =>
+  command`granary place create ${[
+    owner,
+    quota && "--quota=" + quota.replace(" ", ""),
+    bucket && "--name=" + bucket,
+  ]}`;
+
+export async function createUser() {
+  const [allGroups, { quota_bytes: initial }] = await Promise.all([get("identities?kind=group"), get("default-quota")]);
+  // A group with a scope makes its members operators, so only the scope admin can add to it.
+  const groups = allGroups.filter(g => !g.scope || hasScope("admin")).map(g => g.id.split("/")[1]);
+  const nameField = field("Name", "name", { placeholder: "anna" }),
+    groupField = dropdown("Group", "group", [["", "None"], ...groups.map(name => [name, name])]),
+    placeFields = h("div.stack", { hidden: !initial }, quotaField(initial, false));
+  let created = false;
+
+  formDialog(
+    "New user",
+    [
+      nameField,
+      groupField,
+      checkbox("Create a private place for their files", "place", {
+        checked: initial > 0,
+        onchange: event => (placeFields.hidden = !event.target.checked),
+      }),
+      placeFields,
+      checkbox("Create an invitation to sign in with a password", "invite", { checked: true }),
+    ],
+    {
+      submitLabel: "Create",
+      cliCommand: v => [
+        !created && h("div", command`granary user create ${[v.name || "NAME", v.group && "--group=" + v.group]}`),
+        v.place && placeCommand("user/" + (v.name || "NAME"), v),
+      ],
+      async run(v) {
+        const owner = "user/" + v.name,
+          quota_bytes = v.place && parseQuota(v.quota, initial);
+
+        // If the place fails, the dialog stays open, and submitting it again continues with the same user.
+        if (!created) await callAPI("POST", "identities", { id: owner, add_groups: v.group ? [v.group] : [] });
+        created = nameField.control.readOnly = groupField.control.disabled = true;
+        try {
+          if (v.place) await callAPI("POST", "places", { owner, quota_bytes, bucket: v.bucket });
+        } catch (error) {
+          if (v.bucket === undefined) placeFields.append(field("Name of the place", "bucket", { required: false }));
+          throw new Error(`The user ${v.name} was created, but not the place: ${error.message}`);
+        }
+        if (v.invite) await inviteNewUser(v.name);
+      },
+    },
+  );
+}
+
+// editPlace creates the place of a user or group, or changes its quota.
+export async function editPlace(owner) {
+  const [identity, defaults] = await Promise.all([get(path`identities/${owner}`), get("default-quota")]);
+  const [kind, name] = owner.split("/"),
+    place = identity.places?.[0],
+    initial = place ? place.quota_bytes : (identity.quota_bytes ?? defaults.quota_bytes);
+  formDialog(
+    `${kind === "user" ? "Private" : "Shared"} place for ${name}`,
+    [
+      h("p", `Here, ${kind === "user" ? name : "all members of " + name} can add, read and delete files.`),
+      field("Name of the place", "bucket", {
+        value: place?.bucket,
+        readonly: Boolean(place),
+        placeholder: name,
+        required: false,
+      }),
+      quotaField(initial),
+    ],
+    {
+      submitLabel: place ? "Save" : "Create place",
+      cliCommand: v => placeCommand(owner, v),
+      async run({ bucket, quota }) {
+        const saved = await callAPI("POST", "places", { owner, bucket, quota_bytes: parseQuota(quota, initial) });
+        showStatus(`The place ${saved.bucket} can hold ${quotaText(saved.quota_bytes)}.`);
+      },
+    },
+  );
+}
