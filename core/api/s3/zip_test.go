@@ -125,7 +125,8 @@ func TestZipObeysPolicies(t *testing.T) {
 	w := newZipWorld(t)
 	w.put("d/s/c", "three", object.Header{Name: object.HeaderTagging, Value: "private=yes"})
 	denyIf := func(action, resource, condition string) string {
-		return strings.TrimSuffix(allowed("Deny", guestKey, action, resource), "}") + `,"Condition":{` + condition + "}}"
+		deny := allowed("Deny", guestKey, action, resource)
+		return strings.TrimSuffix(deny, "}") + `,"Condition":{` + condition + "}}"
 	}
 	for _, statement := range []string{
 		allowed("Deny", guestKey, "s3:GetObject", "/d/s/c"),

@@ -19,6 +19,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/sim/sched"
 	"granary/sim/testtier"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
@@ -34,9 +35,11 @@ type zipCluster struct {
 }
 
 // newZipCluster stores count files, of which the first is too large to be prefetched.
-func newZipCluster(t *testing.T, count int) *zipCluster {
+func newZipCluster(t *testing.T, count int, mutants ...string) *zipCluster {
 	testtier.SkipIfShort(t)
-	w, err := world.New(world.ThreeZoneOptions(1, 50*time.Millisecond))
+	o := world.ThreeZoneOptions(1, 50*time.Millisecond)
+	o.Sched.Mutants = mutants
+	w, err := world.New(o)
 	c := &zipCluster{World: w, t: t, files: make([][]byte, count)}
 	c.must(err)
 	t.Cleanup(func() { w.Close() })
@@ -159,12 +162,12 @@ func TestZipAcrossZones(t *testing.T) {
 func TestZipIsRevoked(t *testing.T) {
 	c := newZipCluster(t, 3)
 	const lifetime = 5 * time.Second
-	for _, cause := range []string{"link deleted", "link expired", "session expired", "0", "2"} {
+	for _, cause := range []string{"link deleted", "link expired", "session expired"} {
 		t.Log(cause)
 		link := identity.Key{Parent: c.owner.ID, Expires: c.Env.Wall().Add(time.Hour),
 			Share: &identity.Share{Bucket: "photos"}}
 		var signer auth.Signer
-		c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) (err error) {
+		c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) (err error) {
 			switch soon := c.Env.Wall().Add(lifetime); cause {
 			case "session expired":
 				session, err := s.IssueSession(c.owner, identity.Session{Use: identity.UseS3, Expires: soon})
@@ -174,11 +177,9 @@ func TestZipIsRevoked(t *testing.T) {
 			case "link expired":
 				link.Expires = soon
 			}
-			if link, err = s.PutKey(ctx, link); err != nil {
-				return err
-			}
+			link, err = s.PutKey(ctx, link)
 			signer = signerOf(link)
-			return s.SetPolicy(ctx, b, nil)
+			return err
 		}))
 		d := c.startDownload(signer, true)
 		c.must(c.Sched.Run(lifetime / 2))
@@ -186,20 +187,32 @@ func TestZipIsRevoked(t *testing.T) {
 			t.Fatalf("the download ended early, with status %d", d.Code)
 		}
 
-		c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
-			switch cause {
-			case "link deleted":
+		if cause == "link deleted" {
+			c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) error {
 				return s.DeleteKey(ctx, link.ID)
-			case "0", "2": // deny the file that is being sent, or one that was prefetched
-				p, err := policy.Parse("photos", `{"Version":"2012-10-17","Statement":[{"Effect":"Deny",`+
-					`"Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/`+cause+`"}]}`)
-				if err != nil {
-					return err
-				}
-				return s.SetPolicy(ctx, b, p)
-			}
-			return nil
-		}))
+			}))
+		}
 		c.awaitAbort(d, lifetime)
+	}
+}
+
+// A new policy stops a download if it denies the file that is being sent, or one that has been prefetched.
+func TestZipEntriesAreRechecked(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("zip: entries are not rechecked") {
+		for _, file := range []string{"0", "2"} {
+			c := newZipCluster(t, 3, mutant)
+			d := c.startDownload(signerOf(c.owner), true)
+			c.must(c.Sched.Run(time.Second))
+			p, err := policy.Parse("photos", `{"Version":"2012-10-17","Statement":[{"Effect":"Deny",`+
+				`"Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/`+file+`"}]}`)
+			c.must(err)
+			c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+				return s.SetPolicy(ctx, b, p)
+			}))
+			c.must(c.Sched.Run(3 * time.Second))
+			if d.aborted != (mutant == "") {
+				t.Errorf("file %s, mutant %q: aborted = %v", file, mutant, d.aborted)
+			}
+		}
 	}
 }
