@@ -27,6 +27,7 @@ import (
 	"granary/bench/race"
 	"granary/bench/record"
 	"granary/bench/s3lat"
+	"granary/bench/zip"
 )
 
 // commands lists the subcommands. main_linux.go adds those that need Linux.
@@ -44,6 +45,7 @@ var commands = []harness.Command{
 	{Name: "record", Main: record.Main, Summary: "proxy an S3 client and print its requests for replay in tests"},
 	{Name: "s3lat", Main: s3lat.Main, Summary: "measure the request latency of any S3 endpoint"},
 	{Name: "slow", Main: hostile.SlowMain, Summary: "measure what 1,000 slow clients cost ten fast ones"},
+	{Name: "zip", Main: zip.Main, Summary: "measure the memory and the revocation of a ZIP download of 5 GiB"},
 }
 
 func main() {

@@ -13,6 +13,7 @@ import { checkPeople } from "./check-people.js";
 import { checkShare } from "./check-share.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
+import { checkZip } from "./check-zip.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
 // checkOverview compares the text of the overview page with a golden file. Numbers are masked, because they
@@ -348,6 +349,7 @@ const scenes = {
   coded: checkErasureCoding,
 };
 const real = {
+  zip: () => startNode("attic").then(checkZip),
   real: checkRealNode,
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
