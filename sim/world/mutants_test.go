@@ -11,6 +11,7 @@ import (
 
 	"granary/core/node"
 	"granary/core/service/rebalance"
+	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/table/repair"
 )
@@ -20,6 +21,15 @@ import (
 func TestMigrationMutants(t *testing.T) {
 	goesWrong(t, "migration: retired before readable", addAndDrain)
 	goesWrong(t, "migration: in sync without a copy", replaceBehind)
+}
+
+// TestMoveMutant checks that a move loses data if it identifies its source by the ETag.
+func TestMoveMutant(t *testing.T) {
+	wrong := raceMoves(t, bucket.Unversioned, "move: the source is deleted by its ETag")
+	if len(wrong) == 0 {
+		t.Fatal("nothing was lost")
+	}
+	t.Logf("found: %s", wrong[0])
 }
 
 // goesWrong runs a layout change with a mutant, under several seeds, until a client finds a fault.

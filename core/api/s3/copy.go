@@ -120,6 +120,9 @@ func (c *request) copyObject() error {
 	if err := c.applyLockHeaders(); err != nil {
 		return err
 	}
+	if c.requestsMove() {
+		return c.moveObject(src, use)
+	}
 	replaced, err := c.replacedHeaders()
 	if err != nil {
 		return err
@@ -152,7 +155,12 @@ func (c *request) copyObject() error {
 	if err != nil {
 		return copySourceError(err, &src)
 	}
-	c.setExpirationHeader(&info)
+	return c.sendCopyResult(&info)
+}
+
+// sendCopyResult sends the response to a successful CopyObject request.
+func (c *request) sendCopyResult(info *object.Info) error {
+	c.setExpirationHeader(info)
 	c.setVersionHeader(info.VersionName)
 	return c.sendXMLResult(func(d *xmlWriter) {
 		d.openRoot("CopyObjectResult")

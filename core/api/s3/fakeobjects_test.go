@@ -312,3 +312,8 @@ func (s *fakeStore) Copy(_ context.Context, in *bucket.Bucket, k object.Key, src
 }
 
 func (s *fakeStore) WithOptions(table.ReadOptions) Objects { return s }
+
+// Move is tested with the real store, in sim/world.
+func (s *fakeStore) Move(context.Context, *bucket.Bucket, object.MoveRequest) (object.Info, error) {
+	return object.Info{}, object.ErrConflict
+}

@@ -109,7 +109,8 @@ var headerRules = []supportRule{
 	{"x-amz-copy-source*", opsOf(opPostObject), rejected, nil, "InvalidArgument",
 		"a form uploads its own content"},
 	{"x-amz-metadata-directive", opsOf(opCopyObject), used, nil, "",
-		"COPY keeps the source's metadata and, as in S3, ignores the request's; REPLACE uses the request's"},
+		"COPY keeps the source's metadata and, as in S3, ignores the request's; REPLACE uses the request's; " +
+			"MOVE is an [extension](move.md) that also deletes the source"},
 	{"x-amz-tagging-directive", opsOf(opCopyObject), used, nil, "",
 		"COPY keeps the source's tags, regardless of the metadata directive; REPLACE uses the request's"},
 

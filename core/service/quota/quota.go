@@ -113,7 +113,10 @@ type WriteRequest struct {
 	// Replaces is the key whose current object the write would overwrite, or empty if it cannot overwrite an
 	// object.
 	Replaces object.Key
-	Size     Size
+	// Move means that Replaces is deleted after the write, instead of being overwritten by it. An interruption
+	// leaves both objects, so a move is refused while the usage is above a quota. This bounds the excess.
+	Move bool
+	Size Size
 }
 
 // Admit refuses a write that would exceed a quota of the bucket or of its owner. An admitted write counts in
@@ -181,6 +184,12 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 		quota, subject := b.Quota, "bucket "+b.Name
 		if a == owner {
 			quota, subject = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
+		}
+		if w.Move { // the usage includes the moved object, which must fit
+			others := a.chargedSize().minus(a.replaced).minus(w.Size)
+			if err := checkQuota(quota, subject, others, w.Size); err != nil {
+				return nil, err
+			}
 		}
 		if err := checkQuota(quota, subject, a.chargedSize(), growth); err != nil {
 			if checkQuota(quota, subject, a.chargedSize().minus(a.replaced), growth) == nil {

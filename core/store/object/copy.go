@@ -50,9 +50,6 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	if headers != nil {
 		stored = *headers
 	}
-	if o.version.EncryptedSums != nil && src.Body == nil {
-		return Info{}, fmt.Errorf("copy of %s by reference: %w", quoteKey(src.Key), ErrEncrypted)
-	}
 	if src.Body != nil {
 		r, err := o.Open(ctx, 0, o.version.Size)
 		if err != nil {
@@ -62,15 +59,25 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 		return s.Put(ctx, b, k, stored, o.version.Size, src.Body(r), w.WriteOptions)
 	}
 	v := o.version
-	v.ID, v.Headers, v.Upload, v.Began, v.RequestID = s.newID(), stored, nil, 0, nil
-	v.Lock = LockState{}
+	v.Headers = stored
 	if src.Sums != nil {
 		if v.Checksums, err = src.Sums(o.Info(), o.Parts()); err != nil {
 			return Info{}, err
 		}
 	}
+	return s.copyByReference(ctx, w, o, v)
+}
+
+// copyByReference commits a new object that shares the blocks of o. v is the version of o, with the headers and
+// checksums of the copy.
+func (s *Store) copyByReference(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
+	if v.EncryptedSums != nil {
+		return Info{}, fmt.Errorf("copy of %s by reference: %w", quoteKey(o.key), ErrEncrypted)
+	}
+	v.ID, v.Upload, v.Began, v.RequestID = s.newID(), nil, 0, nil
+	v.Lock = LockState{}
 	if v.Inline {
-		payload, err := s.rows.contents.EncodeRow(contentSortKey([]byte(k), block.Owner(v.ID), 0),
+		payload, err := s.rows.contents.EncodeRow(contentSortKey([]byte(w.key), block.Owner(v.ID), 0),
 			contentRow{Data: o.payload})
 		if err != nil {
 			return Info{}, err

@@ -1,0 +1,107 @@
+package object
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/cluster/quorum"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+)
+
+// ErrSourceChanged means that a move stored its copy, but kept the source because it was written meanwhile.
+var ErrSourceChanged = errors.New("the source changed while it was being moved")
+
+// MoveRequest describes a move of the current version of an object within its bucket.
+type MoveRequest struct {
+	From, To Key
+	// Prepare is called with the source before anything is written. It returns the headers of the copy, or an
+	// error that cancels the move.
+	Prepare func(source Info) ([]Header, error)
+	// Replace is the ETag of the object to replace at To, or "*" for any. If it is empty, To must be free. An
+	// object that is equal to the copy satisfies either condition.
+	Replace string
+	// Lock is the retention and legal hold of the copy, as in WriteOptions.
+	Lock LockState
+}
+
+// Move copies an object of any size by reference, and then deletes the source if it is still in the state that
+// was copied. It is not atomic: a failure may leave both objects, and repeating the call finishes the move.
+//
+// Errors: as Copy; ErrLocked, ErrSourceChanged. ErrNoSuchKey always refers to the source, and ErrPrecondition to
+// the target.
+// Source: DESIGN.md, "Moves".
+func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info, error) {
+	if err := cmp.Or(CheckKey(m.To), s.checkRowFits(pkOf(b.ID))); err != nil {
+		return Info{}, err
+	}
+
+	// Whatever the bucket's consistency level is, a stale read must not bring back a deleted object.
+	s = s.atLevel(table.Monotonic)
+	source, err := s.get(ctx, b.ID, m.From, GetOptions{}, false)
+	if err != nil {
+		return Info{}, err
+	}
+	defer source.Close()
+	if err := source.version.Lock.checkDelete(s.readClocks(), false); err != nil {
+		return Info{}, fmt.Errorf("object %s: %w", quoteKey(m.From), err)
+	}
+	copied := source.version
+	if copied.Headers, err = m.Prepare(source.Info()); err != nil {
+		return Info{}, err
+	}
+
+	condition, err := s.chooseTargetCondition(ctx, b.ID, m, copied)
+	if err != nil {
+		return Info{}, err
+	}
+	w := s.newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: CauseCopy})
+	info, err := s.copyByReference(ctx, w, source, copied)
+	if errors.Is(err, errStateChanged) || errors.Is(err, ErrNoSuchKey) {
+		return Info{}, fmt.Errorf("object %s: %w", quoteKey(m.To), ErrConflict)
+	} else if err != nil {
+		return Info{}, err
+	}
+
+	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
+	unchanged := Condition{ETag: "*", expectedHead: source.version.head()}
+	switch err := s.removeIf(ctx, b, RemoveRequest{Key: m.From, Condition: unchanged}).Err; {
+	case err == nil, errors.Is(err, ErrNoSuchKey):
+		return info, nil
+	case errors.Is(err, errStateChanged):
+		return Info{}, fmt.Errorf("object %s: %w", quoteKey(m.From), ErrSourceChanged)
+	default:
+		return Info{}, quorum.WrapPartialFailure("move of object "+quoteKey(m.From), err)
+	}
+}
+
+// chooseTargetCondition returns the condition under which a move may store its copy.
+//
+// A target that equals the copy, as after an interrupted move, is written again. If the move relied on it instead,
+// a concurrent move in the opposite direction could rely on the source, and together they would delete both.
+func (s *Store) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m MoveRequest,
+	copied version) (Condition, error) {
+	target, f, err := s.readExistingVersion(ctx, b, m.To, "", fetchObjectArgs{})
+	if err == nil {
+		f.Close()
+		if target.isDuplicateOf(copied) {
+			return Condition{ETag: "*", expectedHead: target.head()}, nil
+		}
+	} else if !errors.Is(err, ErrNoSuchKey) {
+		return Condition{}, err
+	}
+	requested := Condition{Absent: m.Replace == "", ETag: m.Replace}
+	if requested.Check(m.To, target.ETag.String()) != nil {
+		return Condition{}, fmt.Errorf("object %s: %w", quoteKey(m.To), ErrPrecondition)
+	}
+	return requested, nil
+}
+
+// isDuplicateOf reports whether two versions have the same content, metadata and tags.
+func (v version) isDuplicateOf(other version) bool {
+	return v.Size == other.Size && v.ETag.String() == other.ETag.String() &&
+		slices.Equal(v.Checksums, other.Checksums) && slices.Equal(v.Headers, other.Headers)
+}

@@ -1,0 +1,202 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/sim/testtier"
+)
+
+const moveRoundTrip = 10 * time.Millisecond
+
+// moveStep is a PUT request in the tests of moves.
+type moveStep struct {
+	target, body string
+	header       []string
+}
+
+func moveOf(from, to string, header ...string) moveStep {
+	return moveStep{to, "", append(header, "X-Amz-Copy-Source", from, "X-Amz-Metadata-Directive", "MOVE")}
+}
+
+func (c *client) expectStep(status int, s moveStep) {
+	c.t.Helper()
+	if a := c.do("PUT", s.target, []byte(s.body), s.header...); a.Code != status {
+		c.t.Fatalf("PUT %s %q: status %d, want %d: %s", s.target, s.header, a.Code, status, a.Body)
+	}
+}
+
+// describeObjects returns the content and the number of tags of each object, or "-" if it does not exist.
+func (c *client) describeObjects(paths ...string) string {
+	c.t.Helper()
+	var states []string
+	for _, path := range paths {
+		switch a := c.do("GET", path, nil, "X-Granary-Consistency", "monotonic"); a.Code {
+		case 200:
+			states = append(states, a.Body.String()+a.Header().Get("X-Amz-Tagging-Count"))
+		case 404:
+			states = append(states, "-")
+		default:
+			c.t.Fatalf("GET %s: status %d: %s", path, a.Code, a.Body)
+		}
+	}
+	return strings.Join(states, " ")
+}
+
+// raceMoves runs a move of "old" from a to b against one other request, and returns the forbidden outcomes.
+func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (wrong []string) {
+	w, c := withBucket(t, zoneOptions(3, moveRoundTrip), mutants...)
+	if versioning != bucket.Unversioned {
+		c.ok(w.SetVersioning("photos", versioning))
+	}
+	const tagging = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>"
+	races := []struct {
+		name      string
+		duplicate bool // b starts as a copy of a
+		rival     func(a, b string) moveStep
+		allowed   []string // states of a and b if the rival succeeds
+	}{
+		{"upload-source", false, func(a, _ string) moveStep { return moveStep{a, "new", nil} },
+			[]string{"new old", "- new"}},
+		{"tag-source", false, func(a, _ string) moveStep { return moveStep{a + "?tagging", tagging, nil} },
+			[]string{"old1 old", "- old1"}},
+		{"create-target", false,
+			func(_, b string) moveStep { return moveStep{b, "new", []string{"If-None-Match", "*"}} },
+			[]string{"old new"}},
+		{"upload-target", true, func(_, b string) moveStep { return moveStep{b, "new", nil} },
+			[]string{"old new", "- new"}},
+		{"same", false, func(a, b string) moveStep { return moveOf(a, b) }, []string{"- old"}},
+		{"opposite", true, func(a, b string) moveStep { return moveOf(b, a) }, []string{"old -", "- old"}},
+	}
+	random, rounds := w.Sched.Rand("start times"), testtier.Repetitions(16, 200)
+	for round := range rounds {
+		if round == rounds/2 {
+			w.Kill(w.Machines[2])
+		}
+		for _, race := range races {
+			a := fmt.Sprintf("/photos/%s-%d", race.name, round)
+			b := a + "-moved"
+			version := c.expect(200, "PUT", a, []byte("old")).Header().Get("X-Amz-Version-Id")
+			if race.duplicate {
+				c.expect(200, "PUT", b, []byte("old"))
+			}
+			steps, status := []moveStep{moveOf(a, b), race.rival(a, b)}, [2]int{}
+			send := func(ctx context.Context, n int) error {
+				if err := w.Env.Sleep(ctx, time.Duration(random.Int64N(int64(5*moveRoundTrip)))); err != nil {
+					return err
+				}
+				path, query, _ := strings.Cut(steps[n].target, "?")
+				got := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
+				err := c.from(n).ask(ctx, got, "PUT", &url.URL{Path: path, RawQuery: query}, []byte(steps[n].body),
+					steps[n].header)
+				status[n] = got.Code
+				return err
+			}
+			c.ok(w.Do(time.Minute, func(ctx context.Context) error {
+				return rt.Each(ctx, w.Env, "client", 2, 2, send)
+			}))
+			state := c.describeObjects(a, b)
+			if state == "- old" && version != "" && c.describeObjects(a+"?versionId="+version) == "old1" {
+				continue // the tags belong to a version, and that version stays at the old key
+			}
+			if state == "- -" || status[1] == 200 && !slices.Contains(race.allowed, state) {
+				wrong = append(wrong, fmt.Sprintf("%s: statuses %v leave %q", a, status, state))
+			}
+		}
+	}
+	return wrong
+}
+
+// A move loses neither its object nor a concurrent write, also while a replica is down.
+func TestMoveRaces(t *testing.T) {
+	for _, versioning := range []bucket.Versioning{bucket.Unversioned, bucket.Versioned} {
+		for _, wrong := range raceMoves(t, versioning) {
+			t.Errorf("versioning %v: %s", versioning, wrong)
+		}
+	}
+}
+
+// Whenever its node crashes, a move keeps the object, and another node can finish it.
+func TestMoveIsRepeatableAfterCrash(t *testing.T) {
+	w, c := withBucket(t, zoneOptions(4, moveRoundTrip))
+	body, seen := strings.Repeat("x", 20_000), map[string]bool{}
+	for i := range 12 {
+		a, b := fmt.Sprint("/photos/a", i), fmt.Sprint("/photos/b", i)
+		describe := func() string { return strings.ReplaceAll(c.describeObjects(a, b), body, "x") }
+		c.from(1).expect(200, "PUT", a, []byte(body))
+		w.Env.Go("client", func() {
+			lost := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
+			_ = c.from(1).ask(w.Env.Background(), lost, "PUT", &url.URL{Path: b}, nil, moveOf(a, b).header)
+		})
+		w.mustRun(t, time.Duration(i+1)*moveRoundTrip*2/3)
+		w.Crash(w.Machines[1])
+		w.mustRun(t, time.Second)
+		before := describe()
+		seen[before] = true
+		c.do("PUT", b, nil, moveOf(a, b).header...)
+		w.Boot(w.Machines[1])
+		w.mustRun(t, 10*time.Second)
+		if after := describe(); after != "- x" {
+			t.Errorf("crash %d left %.20q, and the repetition %.20q", i, before, after)
+		}
+	}
+	if len(seen) != 3 {
+		t.Errorf("the crashes left the states %v, want one before, between and after the two writes", seen)
+	}
+}
+
+func TestMoveKeepsMetadataAndOtherObjects(t *testing.T) {
+	w, c := newBucket(t, 5)
+	const a, b = "/photos/a", "/photos/b"
+	metadata := []string{"Content-Type", "text/x", "x-amz-meta-camera", "old", "X-Amz-Storage-Class", "STANDARD_IA"}
+	c.expectStep(200, moveStep{a, "cat", append(metadata, "X-Amz-Tagging", "k=v")})
+	etag := c.do("PUT", b, []byte("cat"), metadata...).Header().Get("ETag")
+	c.expectStep(412, moveOf(a, b)) // only the tags differ
+	c.expectStep(412, moveOf(a, b, "If-Match", "other"))
+	c.expectStep(400, moveOf(a, a))
+	c.expectStep(200, moveOf(a, b, "If-Match", etag))
+	c.expectStep(404, moveOf(a, b))
+	got := c.expect(200, "HEAD", b, nil).Header()
+	for pair := range slices.Chunk(metadata, 2) {
+		if !slices.Equal(got[pair[0]], pair[1:]) {
+			t.Errorf("%s is %q, want %q", pair[0], got[pair[0]], pair[1])
+		}
+	}
+
+	c.expect(204, "PUT", "/photos?policy", []byte(`{"Version": "2012-10-17", "Statement": [{"Effect": "Deny",
+		"Principal": "*", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::photos/b"}]}`))
+	c.expectStep(403, moveOf(b, a))
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.ok(w.EnableObjectLock("photos"))
+	c.expectStep(200, moveStep{"/photos/held", "dog", []string{"X-Amz-Object-Lock-Legal-Hold", "ON",
+		"Content-MD5", "BtgOsMULSaUJtJ8kJOjIBQ=="}})
+	c.expectStep(403, moveOf("/photos/held", a))
+	if got := c.describeObjects(a, b, "/photos/held"); got != "- cat1 dog" {
+		t.Errorf("the refused moves leave %q", got)
+	}
+}
+
+// A bucket at its quota allows moves. One above its quota allows only those that remove a duplicate.
+func TestMoveInFullBucket(t *testing.T) {
+	w, c := newBucket(t, 5)
+	c.expect(200, "PUT", "/photos/a", content(6000))
+	c.expect(200, "PUT", "/photos/b", content(6000))
+	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		_, err := s.SetQuota(ctx, b, func(q *bucket.Quota) { *q = bucket.Quota{Bytes: 7000, Objects: 1} })
+		return err
+	}))
+	w.mustRun(t, 5*time.Second)
+	c.expectStep(403, moveOf("/photos/a", "/photos/c"))
+	c.expectStep(200, moveOf("/photos/a", "/photos/b"))
+	w.mustRun(t, 5*time.Second)
+	c.expectStep(200, moveOf("/photos/b", "/photos/longer"))
+	c.expectOnAllNodes("/photos/longer", content(6000))
+}
