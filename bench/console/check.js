@@ -9,6 +9,7 @@ import { tmpdir } from "node:os";
 import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
 import { checkPasskeys } from "./check-passkeys.js";
+import { checkFiles } from "./check-files.js";
 import { checkPeople } from "./check-people.js";
 import { checkShare } from "./check-share.js";
 import { checkPlaces } from "./check-places.js";
@@ -165,7 +166,7 @@ async function checkObjectBrowser(page, folder) {
   await page.getByLabel("Select day-10.txt").check();
   await checkScreen(page, "folder");
   await press(page, "beach.png");
-  await page.getByAltText("Preview").evaluate(image => image.decode());
+  await page.getByAltText("beach.png").evaluate(image => image.decode());
   await checkScreen(page, "preview");
   await press(page, "Close");
   await press(page, awkwardName);
@@ -351,6 +352,7 @@ const scenes = {
 const real = {
   zip: () => startNode("attic").then(checkZip),
   real: checkRealNode,
+  files: () => startNode("attic").then(checkFiles),
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
   passkeys: () => checkPasskeys(startNode),

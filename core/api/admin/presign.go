@@ -24,7 +24,7 @@ const listingMax = 1000
 type PresignQuery struct {
 	// Op is list or versions for a listing; get, download, image, put or delete for an object; restore to copy a
 	// version over its object; or delete-many for DeleteObjects. zip downloads the folder in Object as a ZIP file,
-	// and zip-selection the parts of it that the request body names.
+	// and zip-selection the parts of it that the request body names. move moves Source to Object.
 	Op     string `query:"op" json:"-"`
 	Object string `query:"object" json:"-"` // object key, or the prefix of a listing
 	Key    string `query:"key" json:"-"`    // ID of the access key that signs the request
@@ -36,6 +36,10 @@ type PresignQuery struct {
 	Limit     uint32 `query:"limit" json:"-"`     // number of entries in a listing, at most 1000; 0 means 25
 	// SHA256 is the Base64 checksum of the body of delete-many. The URL is valid for no other body.
 	SHA256 string `query:"sha256" json:"-"`
+	// Source is the key of the object to move.
+	Source string `query:"source" json:"-"`
+	// Replace is the ETag of the object that a move may replace. If it is empty, the target must be free.
+	Replace string `query:"replace" json:"-"`
 	// Seconds is how long the URL stays valid, at most seven days. 0 means one minute.
 	Seconds uint32 `query:"seconds" json:"-"`
 }
@@ -129,6 +133,15 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		params.Set("response-content-type", "image/png")
 	case "get", "delete":
 		r.Method = strings.ToUpper(q.Op)
+	case "move":
+		if q.Source == "" || q.Version != "" {
+			return r, badRequest("op=move requires a source, and does not take a version")
+		}
+		r.Method, r.Header = http.MethodPut, http.Header{headerCopySource: {r.Path + auth.EscapePath(q.Source)}}
+		params = url.Values{"x-amz-metadata-directive": {"MOVE"}, "If-Match": {q.Replace}}
+		if q.Replace == "" {
+			params.Set("If-None-Match", "*")
+		}
 	case "put", "restore":
 		if restores := q.Op == "restore"; restores != (q.Version != "") {
 			return r, badRequest("op=restore requires a version, and op=put does not take one")
@@ -137,7 +150,7 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		r.Method, params = http.MethodPut, nil
 	default:
-		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, restore, delete, "+
+		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, restore, move, delete, "+
 			"delete-many, zip or zip-selection", q.Op)
 	}
 	r.Path, r.Query = r.Path+auth.EscapePath(q.Object), encodeQuery(params)

@@ -41,11 +41,11 @@ async function collect(entries, find, condition) {
   return found;
 }
 
-function describeSelection(entries) {
+function describeSelection(s3, entries) {
   if (entries.length === 1) return entries[0].key;
   const folders = entries.filter(e => e.folder).length,
     objects = entries.length - folders;
-  return joinNames([folders && pluralize(folders, "folder"), objects && pluralize(objects, "object")].filter(Boolean));
+  return joinNames([folders && pluralize(folders, "folder"), objects && pluralize(objects, s3.noun)].filter(Boolean));
 }
 
 function keyList(keys) {
@@ -95,11 +95,11 @@ export async function confirmDeletion(s3, entries) {
   const single = entries.length === 1 && !entries[0].folder,
     bytes = objects.reduce((sum, o) => sum + o.size, 0);
   formDialog(
-    `Delete ${describeSelection(entries)}?`,
+    `Delete ${describeSelection(s3, entries)}?`,
     [
       describeReversibility(bucket, objects),
       !single && [
-        h("p", `${pluralize(objects.length, "object")}, ${formatSize(bytes)}:`),
+        h("p", `${pluralize(objects.length, s3.noun)}, ${formatSize(bytes)}:`),
         keyList(objects.map(o => o.key)),
       ],
     ],
@@ -107,7 +107,7 @@ export async function confirmDeletion(s3, entries) {
       submitLabel: "Delete",
       kind: "danger",
       cliCommand: () =>
-        entries.length === 1 && command`aws s3 rm ${s3.uri(entries[0].key)} ${!single && "--recursive"}`,
+        s3.key && entries.length === 1 && command`aws s3 rm ${s3.uri(entries[0].key)} ${!single && "--recursive"}`,
       async run() {
         const failures = await s3
           .deleteAll(
@@ -117,7 +117,7 @@ export async function confirmDeletion(s3, entries) {
           .finally(() => showStatus(""));
         throwFailures(failures, "deleted");
         const undo = bucket.versioning === "enabled" ? " To undo this, choose Show deleted." : "";
-        showStatus(`Deleted ${pluralize(objects.length, "object")}.${undo}`);
+        showStatus(`Deleted ${pluralize(objects.length, s3.noun)}.${undo}`);
       },
     },
   );
@@ -138,7 +138,7 @@ export async function confirmUndeletion(s3, entries) {
   const choices = deletionBursts(restorable.map(deletedAt)),
     list = h("div");
   formDialog(
-    `Undelete ${describeSelection(entries)}?`,
+    `Undelete ${describeSelection(s3, entries)}?`,
     [
       choices.length > 1
         ? dropdown(
@@ -209,7 +209,7 @@ export async function showVersions(s3, key) {
         "div.row",
         button("Download", () => download(s3, key, v.version), "link"),
         i > 0 && button("Restore", thenClose(() => confirmRestore(s3, bucket, v)), "link"),
-        button("Delete…", thenClose(() => confirmVersionDeletion(s3, bucket, v)), "link"),
+        button("Delete…", thenClose(() => confirmVersionDeletion(s3, bucket, v)), "delete"),
       ),
   ];
   const form = dialog("Versions of " + key, [

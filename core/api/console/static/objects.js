@@ -2,7 +2,8 @@
 
 import { path } from "./api.js";
 import { confirmDeletion, confirmUndeletion, showVersions } from "./deletion.js";
-import { previewObject, shareObject, thumbnail } from "./preview.js";
+import { moveEntries, renameEntry } from "./move.js";
+import { previewObject, shareObject, thumbnail, viewMedia } from "./preview.js";
 import { BucketClient, compareKeys, take } from "./s3.js";
 import {
   badge,
@@ -16,14 +17,18 @@ import {
   h,
   link,
   pager,
+  pluralize,
   searchForm,
   section,
   setChildren,
   showError,
+  showStatus,
   table,
   timeLabel,
 } from "./ui.js";
-import { confirmAndUpload, dropZone } from "./upload.js";
+import { confirmAndUpload, dropZone, pickFolder } from "./upload.js";
+import { mediaKind } from "./viewer.js";
+import { downloadZip } from "./zip.js";
 
 const pageSize = 25;
 
@@ -56,7 +61,9 @@ export async function objectBrowser(bucket, key, params, s3 = new BucketClient(b
     picker.value = "";
   };
   const isPublic = key => bucket.public_prefixes?.some(p => key.startsWith(p.prefix ?? ""));
-  const browser = { s3, folder, url, isPublic, versioned: bucket.versioning !== "off", roots: bucket.folders };
+  const open = async e =>
+    mediaKind(e.key) ? viewMedia(s3, await loadNeighbors(s3, prefix, from, page, e), e) : previewObject(s3, e);
+  const browser = { s3, folder, url, open, isPublic, versioned: bucket.versioning !== "off", roots: bucket.folders };
   return dropZone(
     onFiles,
     section(
@@ -64,12 +71,16 @@ export async function objectBrowser(bucket, key, params, s3 = new BucketClient(b
       key && command`aws s3 ls ${s3.uri(prefix)}`,
       h(
         "div.spread",
-        searchForm("Filter by prefix", prefix.slice(folder.length), text => url({ prefix: folder + text })),
+        searchForm(key ? "Filter by prefix" : "Name starts with", prefix.slice(folder.length), text =>
+          url({ prefix: folder + text }),
+        ),
         picker,
         h(
-          "div.row",
+          "div.row.tools",
           browser.versioned && link(url({ deleted: deleted ? "" : 1 }), deleted ? "Hide deleted" : "Show deleted"),
           button("New folder", () => createFolder(browser)),
+          page.entries.length && button("Download folder", () => downloadEntries(browser, [])),
+          button("Upload folder", () => pickFolder(onFiles)),
           button("Upload files", () => picker.click(), "primary"),
         ),
       ),
@@ -81,7 +92,7 @@ export async function objectBrowser(bucket, key, params, s3 = new BucketClient(b
         ),
       page.entries.length
         ? entryTable(browser, page.entries, view.sort)
-        : h("p.empty", page.error?.message ?? "No objects."),
+        : h("p.empty", page.error?.message ?? `No ${s3.noun}s.`),
       pager(url(), from, page.next),
       h(
         "small",
@@ -116,17 +127,36 @@ async function loadPage(s3, folder, { prefix, sort, deleted }, from) {
     entries: foldersFirst(entries.sort((a, b) => direction * compare(a, b))).slice(first, end),
     next: end < entries.length && end,
     partial: more,
+    sorted: entries,
   };
+}
+
+// loadNeighbors returns the entries through which the viewer steps: the whole folder in the order of the page or, in
+// a huge folder, a part of it that includes the given entry.
+async function loadNeighbors(s3, prefix, from, page, entry) {
+  if (page.sorted) return page.sorted;
+  if (!from && !page.next) return page.entries;
+  for (const after of new Set([undefined, from])) {
+    const entries = await take(s3.list(prefix, { after }), sortMax);
+    if (entries.some(e => e.key === entry.key)) return entries;
+  }
+  return page.entries;
+}
+
+// downloadEntries downloads the given entries as a ZIP file, or the whole folder if there are none.
+async function downloadEntries({ s3, folder }, entries) {
+  const { files, bytes } = await downloadZip(s3, folder, entries.map(e => e.key));
+  showStatus(`Downloading ${pluralize(files, "file")} (${formatSize(bytes)}) as a ZIP file.`);
 }
 
 const foldersFirst = entries => [...entries.filter(e => e.folder), ...entries.filter(e => !e.folder)];
 
 // breadcrumbs links to the folder and its parents, but not to those above the prefixes in roots.
-function breadcrumbs({ folder, url, roots = [""] }) {
+function breadcrumbs({ s3, folder, url, roots = [""] }) {
   const segments = folder.split("/").slice(0, -1),
     crumb = (prefix, text) => (roots.some(root => prefix.startsWith(root)) ? link(url({ prefix }), text) : text);
   return [
-    folder ? crumb("", "All objects") : "All objects",
+    folder ? crumb("", `All ${s3.noun}s`) : `All ${s3.noun}s`,
     segments.map((name, i) => [" / ", crumb(segments.slice(0, i + 1).join("/") + "/", name || "(empty)")]),
   ];
 }
@@ -139,6 +169,8 @@ function entryTable(browser, entries, sort) {
   );
   const selectAll = h("input", { type: "checkbox" }),
     actions = h("div.row");
+  const action = (verb, run, kind = "link") =>
+    Object.assign(button(verb, run, kind), { ariaLabel: verb + " selected" });
   const update = event => {
     if (event.target === selectAll) for (const box of boxes) box.checked = selectAll.checked;
     const selected = entries.filter((_, i) => boxes[i].checked),
@@ -149,8 +181,10 @@ function entryTable(browser, entries, sort) {
     setChildren(
       actions,
       selected.length && h("small", `${selected.length} selected`),
-      restorable.length && button("Undelete selected", () => confirmUndeletion(s3, restorable), "link"),
-      live.length && button("Delete selected", () => confirmDeletion(s3, live), "link"),
+      live.length && action("Download", () => downloadEntries(browser, live)),
+      live.length && action("Move", () => moveEntries(browser, live)),
+      restorable.length && action("Undelete", () => confirmUndeletion(s3, restorable)),
+      live.length && action("Delete", () => confirmDeletion(s3, live), "delete"),
     );
   };
   // The first click shows names from A to Z, but the largest and the newest objects first.
@@ -173,7 +207,8 @@ function entryTable(browser, entries, sort) {
   );
 }
 
-function entryRow({ s3, folder, url, isPublic, versioned }, e, box) {
+function entryRow(browser, e, box) {
+  const { s3, folder, url, open, isPublic, versioned } = browser;
   const name = e.key.slice(folder.length) || e.key,
     readable = !e.folder && !e.deleted;
   return [
@@ -183,7 +218,7 @@ function entryRow({ s3, folder, url, isPublic, versioned }, e, box) {
       readable ? thumbnail(s3, e) : h(`span.icon.${e.folder ? "folder" : "file"}${e.deleted ? ".deleted" : ""}`),
       e.folder
         ? link(url({ prefix: e.key }), name)
-        : button(name, () => (e.deleted ? showVersions(s3, e.key) : previewObject(s3, e)), "link"),
+        : button(name, () => (e.deleted ? showVersions(s3, e.key) : open(e)), "link"),
       isPublic(e.key) && !isPublic(folder) && badge("warn", "public"),
     ),
     e.deleted ? badge("plain", "deleted") : readable && formatSize(e.size),
@@ -192,9 +227,10 @@ function entryRow({ s3, folder, url, isPublic, versioned }, e, box) {
       "div.row",
       readable && s3.key && button("Share", () => shareObject(s3, e), "link"),
       versioned && !e.folder && button("Versions", () => showVersions(s3, e.key), "link"),
+      !e.deleted && button("Rename", () => renameEntry(browser, e), "link"),
       e.deleted
         ? button("Undelete", () => confirmUndeletion(s3, [e]), "link")
-        : button("Delete", () => confirmDeletion(s3, [e]), "link"),
+        : button("Delete", () => confirmDeletion(s3, [e]), "delete"),
     ),
   ];
 }
@@ -204,9 +240,9 @@ function createFolder({ s3, folder }) {
   const keyOf = name => `${folder}${name || "NAME"}/`;
   formDialog("New folder", field("Name, without slashes", "name", { pattern: "[^\\/]+" }), {
     submitLabel: "Create",
-    cliCommand: v => command`aws s3api put-object --bucket ${s3.bucket} --key ${keyOf(v.name)}`,
+    cliCommand: v => s3.key && command`aws s3api put-object --bucket ${s3.bucket} --key ${keyOf(v.name)}`,
     async run({ name }) {
-      if (await s3.has(keyOf(name))) throw new Error(`The folder ${name} already exists.`);
+      if (await s3.find(keyOf(name))) throw new Error(`The folder ${name} already exists.`);
       await s3.send("put", keyOf(name));
     },
   });

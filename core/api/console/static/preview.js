@@ -1,5 +1,5 @@
-// Previews, thumbnails and share links. Object content is shown only as text or as an image, so it cannot run
-// scripts.
+// Previews, thumbnails and share links. Object content is shown only as text or in a media element, so it cannot
+// run scripts.
 
 import {
   badge,
@@ -15,15 +15,16 @@ import {
   link,
   timeZone,
 } from "./ui.js";
+import { drawThumbnail, mediaKind, openViewer } from "./viewer.js";
 
 // Size limits for text previews, image previews and the sources of thumbnails, in bytes.
 const textMax = 64_000,
   imageMax = 50e6,
   thumbnailSourceMax = 8e6;
 
-// A small file can describe a huge image, so pixelsMax limits the memory for decoding a thumbnail's source.
-const pixelsMax = 50e6,
-  thumbnailPixels = 96,
+const mediaSeconds = 600; // the lifetime of the URL of a video or an audio file
+
+const thumbnailPixels = 96,
   thumbnailsCached = 500;
 
 const thumbnails = new Map(); // canvases, or null for unusable images, by bucket, key and ETag
@@ -42,7 +43,7 @@ export function thumbnail(s3, o) {
       if (!icon.isConnected) return;
       const id = `${s3.uri(o.key)} ${o.etag}`;
       if (thumbnails.size >= thumbnailsCached) thumbnails.clear();
-      if (!thumbnails.has(id)) thumbnails.set(id, await drawThumbnail(s3, o).catch(() => null));
+      if (!thumbnails.has(id)) thumbnails.set(id, await loadThumbnail(s3, o).catch(() => null));
       if (thumbnails.get(id)) icon.replaceWith(thumbnails.get(id));
     });
   });
@@ -50,23 +51,26 @@ export function thumbnail(s3, o) {
   return icon;
 }
 
-// drawThumbnail returns a canvas with the central square of an image, or null if the image has too many pixels.
-// Browsers know the dimensions of a loaded image before they decode it.
-async function drawThumbnail(s3, o) {
-  const { url } = await s3.sign("image", o.key);
-  const image = await new Promise((loaded, onerror) =>
-    h("img", { onload: event => loaded(event.target), onerror, src: url }),
-  );
-  const { naturalWidth: width, naturalHeight: height } = image,
-    side = Math.min(width, height);
-  if (width * height > pixelsMax) return null;
-  const canvas = h("canvas.icon", { width: thumbnailPixels, height: thumbnailPixels, "aria-hidden": true });
-  const context = Object.assign(canvas.getContext("2d"), { imageSmoothingQuality: "high" });
-  context.drawImage(image, (width - side) / 2, (height - side) / 2, side, side, 0, 0, canvas.width, canvas.height);
+async function loadThumbnail(s3, o) {
+  const canvas = await drawThumbnail((await s3.sign("image", o.key)).url, thumbnailPixels);
+  canvas?.classList.add("icon");
   return canvas;
 }
 
 export const download = async (s3, key, version) => link((await s3.sign("download", key, { version })).url).click();
+
+// viewMedia opens the viewer at one of the entries of a folder.
+export function viewMedia(s3, entries, current) {
+  const items = entries.filter(e => !e.deleted && mediaKind(e.key)).map(e => ({ ...e, name: e.key.split("/").at(-1) }));
+  const sign = key =>
+    mediaKind(key) === "image" ? s3.sign("image", key) : s3.sign("download", key, { seconds: mediaSeconds });
+  openViewer({
+    items,
+    index: items.findIndex(item => item.key === current.key),
+    url: async item => (await sign(item.key)).url,
+    download: item => download(s3, item.key),
+  });
+}
 
 export async function previewObject(s3, o) {
   dialog(
@@ -74,7 +78,7 @@ export async function previewObject(s3, o) {
     [
       h("small", `${formatSize(o.size)} · ${formatTime(o.time)}`),
       o.size && (await previewContent(s3, o)),
-      command`aws s3 cp ${s3.uri(o.key)} .`,
+      s3.key && command`aws s3 cp ${s3.uri(o.key)} .`,
     ],
     "Close",
     button("Download", () => download(s3, o.key), "primary"),
@@ -86,7 +90,7 @@ async function previewContent(s3, o) {
   if (start.getResponseHeader("Content-Type").startsWith("image/") && o.size <= imageMax) {
     return h("img", { src: (await s3.sign("get", o.key)).url, alt: "Preview of " + o.key });
   }
-  if (/[\0-\x08]/.test(start.responseText)) return h("p.empty", "No preview is available for this object.");
+  if (/[\0-\x08]/.test(start.responseText)) return h("p.empty", `No preview is available for this ${s3.noun}.`);
   return [
     h("pre", { tabindex: 0 }, start.responseText),
     o.size > textMax && h("small", `Showing the first ${formatSize(textMax)}.`),

@@ -10,6 +10,11 @@ export class BucketClient {
     Object.assign(this, { bucket, key });
   }
 
+  // noun is the word for an object. Operators know the terms of S3, and other people do not.
+  get noun() {
+    return this.key ? "object" : "file";
+  }
+
   uri(key) {
     return `s3://${this.bucket}/${key}`;
   }
@@ -48,9 +53,11 @@ export class BucketClient {
       );
     }
     // A copy can fail after its status was sent.
-    const failedLate = op === "restore" && request.responseXML?.documentElement.tagName !== "CopyObjectResult";
+    const copies = op === "restore" || op === "move",
+      failedLate = copies && request.responseXML?.documentElement.tagName !== "CopyObjectResult";
     if (request.status < 300 && !failedLate) return request;
-    throw new Error(elementText(request.responseXML, "Message") ?? `S3 returned status ${request.status}.`);
+    const error = new Error(elementText(request.responseXML, "Message") ?? `S3 returned status ${request.status}.`);
+    throw Object.assign(error, { status: request.status, code: elementText(request.responseXML, "Code") });
   }
 
   // list yields the objects and folders under a prefix that sort after a key, in key order. With versions, it
@@ -88,8 +95,15 @@ export class BucketClient {
     return value?.[0].key === key ? value : [];
   }
 
-  async has(key) {
-    return (await this.list(key, { limit: 1 }).next()).value?.key === key;
+  // first returns the first object or folder under a prefix, if there is one.
+  async first(prefix) {
+    return (await this.list(prefix, { limit: 1 }).next()).value;
+  }
+
+  // find returns the listing entry of an object, if it exists.
+  async find(key) {
+    const entry = await this.first(key);
+    return entry?.key === key ? entry : undefined;
   }
 
   // deleteAll deletes the given {key, version} entries in order, and returns a {key, message} for each failure.

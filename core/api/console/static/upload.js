@@ -1,6 +1,6 @@
 // Uploads from the object browser.
 
-import { command, formDialog, h, pluralize, refresh, showError, showStatus } from "./ui.js";
+import { button, dialog, h, pluralize, refresh, showError, showStatus } from "./ui.js";
 
 const uploadMax = 5 * 2 ** 30; // bytes
 
@@ -19,7 +19,20 @@ export function dropZone(onFiles, zone) {
   return zone;
 }
 
-// collectFiles walks dropped files and folders recursively, and returns [path, File] pairs.
+// pickFolder lets the user choose a folder without a mouse, and calls onFiles with the files in it.
+export function pickFolder(onFiles) {
+  const picker = h("input", { type: "file", webkitdirectory: true, multiple: true, hidden: true });
+  picker.oncancel = () => picker.remove();
+  picker.onchange = () => {
+    onFiles([...picker.files].map(file => [file.webkitRelativePath || file.name, file]));
+    picker.remove();
+  };
+  document.body.append(picker);
+  picker.click();
+}
+
+// collectFiles walks dropped files and folders recursively, and returns [path, File] pairs. An empty folder becomes
+// an empty object whose key ends in a slash.
 async function collectFiles(entries, found = []) {
   for (const entry of entries) {
     if (entry.isFile) {
@@ -27,30 +40,45 @@ async function collectFiles(entries, found = []) {
       continue;
     }
     const reader = entry.createReader(),
+      before = found.length,
       readBatch = () => new Promise(reader.readEntries.bind(reader));
     for (let batch; (batch = await readBatch()).length;) await collectFiles(batch, found);
+    if (found.length === before) found.push([entry.fullPath.slice(1) + "/", new Blob()]);
   }
   return found;
 }
 
 // confirmAndUpload uploads files under a folder prefix, asking for confirmation before it overwrites objects.
 export async function confirmAndUpload(s3, folder, files) {
-  const existing = [];
-  for (const [name, file] of files) {
-    if (file.size > uploadMax) throw new Error(`${name} is larger than 5 GiB: use an S3 client.`);
-    if (await s3.has(folder + name)) existing.push(name);
-  }
-  if (!existing.length) return uploadFiles(s3, folder, files);
-  formDialog(
-    `Overwrite ${pluralize(existing.length, "object")}?`,
-    h("pre", { tabindex: 0 }, existing.join("\n")),
-    {
-      submitLabel: "Overwrite",
-      kind: "danger",
-      cliCommand: () => command`aws s3 cp ${existing[0]} ${s3.uri(folder + existing[0])}`,
-      run: () => void uploadFiles(s3, folder, files).catch(showError),
-    },
+  const [tooLarge] = files.find(([, file]) => file.size > uploadMax) ?? [];
+  if (tooLarge) throw new Error(`${tooLarge} is larger than 5 GiB: use an S3 client.`);
+  const existing = await findExisting(s3, folder, files).finally(() => showStatus(""));
+  if (!existing.size) return uploadFiles(s3, folder, files);
+  const others = files.filter(([name]) => !existing.has(name));
+  const upload = chosen => () => {
+    form.parentElement.close();
+    return uploadFiles(s3, folder, chosen);
+  };
+  const form = dialog(
+    `Overwrite ${pluralize(existing.size, s3.noun)}?`,
+    h("pre", { tabindex: 0 }, [...existing].join("\n")),
+    "Cancel",
+    others.length && button("Skip these", upload(others)),
+    button("Overwrite", upload(files), "danger"),
   );
+}
+
+// findExisting returns the set of the names that are taken. One request suffices for all the files of a new folder.
+async function findExisting(s3, folder, files) {
+  const existing = new Set(),
+    isNew = new Map();
+  for (const [i, [name]] of files.entries()) {
+    showStatus(`Preparing the upload (${i + 1} of ${files.length})`);
+    const parent = folder + name.slice(0, name.indexOf("/") + 1);
+    if (!isNew.has(parent)) isNew.set(parent, !(await s3.first(parent)));
+    if (!isNew.get(parent) && (await s3.find(folder + name))) existing.add(name);
+  }
+  return existing;
 }
 
 async function uploadFiles(s3, folder, files) {

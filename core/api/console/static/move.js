@@ -1,0 +1,170 @@
+// The dialogs for renaming and moving files and folders.
+
+import { Mover, checkMoves, isFolderMarker, listMoves } from "./mover.js";
+import { take } from "./s3.js";
+import {
+  button,
+  dialog,
+  field,
+  formatNumber,
+  formatSize,
+  formatTime,
+  h,
+  pluralize,
+  refresh,
+  runAction,
+  setChildren,
+  showError,
+  showStatus,
+} from "./ui.js";
+
+// The most files that are counted for the progress bar, and the most entries that are searched for subfolders.
+const countedMax = 10_000,
+  searchedMax = 5000;
+
+const parentOf = key => key.replace(/[^/]*\/?$/, "");
+const nameOf = key => key.slice(parentOf(key).length).replace(/\/$/, "");
+
+const describeLimits = ({ versioned }) =>
+  h(
+    "small",
+    "Old versions, locked files and share links stay behind: a link to the old name will no longer show what you " +
+      "move. Whoever can see the new place will see the files.",
+    versioned && " This place keeps old versions, so moved files count twice toward its quota.",
+  );
+
+// ask opens a dialog that closes when its action has succeeded. Unlike formDialog it does not refresh the page, so
+// the keyboard focus can return to the control that opened it.
+function ask(heading, content, submit, prepareNextStep, cancel = "Cancel") {
+  const form = dialog(heading, content, cancel, submit);
+  form.onsubmit = event => {
+    event.preventDefault();
+    runAction(submit, async () => {
+      const nextStep = await prepareNextStep(form.elements);
+      if (!form.parentElement.open) return; // the user has canceled in the meantime
+      form.parentElement.close();
+      await nextStep();
+    });
+  };
+  return form;
+}
+
+export function renameEntry(browser, entry) {
+  const name = nameOf(entry.key);
+  const form = ask(
+    `Rename ${name}`,
+    [field("New name", "newName", { value: name }), describeLimits(browser)],
+    h("button.primary", "Rename"),
+    ({ newName }) => {
+      const value = newName.value.trim();
+      if (!value || value.includes("/")) throw new Error("A name cannot be empty or contain a slash.");
+      return prepareMoves(browser.s3, [{ ...entry, target: parentOf(entry.key) + value + (entry.folder ? "/" : "") }]);
+    },
+  );
+  const extension = entry.folder ? -1 : name.lastIndexOf(".");
+  form.elements.newName.setSelectionRange(0, extension > 0 ? extension : name.length);
+}
+
+export function moveEntries(browser, entries) {
+  const { s3, folder, roots = [""] } = browser,
+    destination = field("To folder", "destination", { required: false, placeholder: "The top folder" }),
+    choices = h("div.folders", { tabindex: -1, autofocus: true, role: "group", "aria-label": "Folders" });
+  const open = async prefix => {
+    destination.control.value = prefix;
+    const found = await take(s3.list(prefix), searchedMax);
+    if (destination.control.value !== prefix) return;
+    const choice = (text, key) => button([h("span.icon.folder"), text], () => open(key));
+    if (choices.contains(document.activeElement)) choices.focus();
+    setChildren(
+      choices,
+      prefix && roots.some(root => parentOf(prefix).startsWith(root))
+        ? choice("Up one folder", parentOf(prefix))
+        : roots.filter(root => !root.startsWith(prefix)).map(root => choice(root, root)),
+      found.filter(f => f.folder && !entries.some(e => e.key === f.key)).map(f => choice(nameOf(f.key) || "/", f.key)),
+      found.length === searchedMax && h("small", "There may be more folders. Type the name of one above."),
+    );
+  };
+  ask(
+    `Move ${entries.length === 1 ? nameOf(entries[0].key) : pluralize(entries.length, "item")}`,
+    [destination, choices, describeLimits(browser)],
+    h("button.primary", "Move here"),
+    () => {
+      const prefix = destination.control.value.replace(/^\/+/, "").replace(/[^/]$/, "$&/");
+      return prepareMoves(s3, entries.map(e => ({ ...e, target: prefix + e.key.slice(folder.length) })));
+    },
+  );
+  open(folder).catch(showError);
+}
+
+// prepareMoves validates moves, and returns the function that starts them. Merging two folders cannot be undone, so
+// that function asks first.
+async function prepareMoves(s3, moves) {
+  checkMoves(moves);
+  const merged = [],
+    start = () => runMoves(s3, moves);
+  for (const { folder, target } of moves) if (folder && (await s3.first(target))) merged.push(target);
+  if (!merged.length) return start;
+  const content = [
+    h("p", `${merged.length === 1 ? "This folder exists" : "These folders exist"} already:`),
+    h("pre.keys", { tabindex: 0 }, merged.join("\n")),
+    h("p", "Merging adds your files, and asks before it replaces any. It also finishes a move that was interrupted."),
+  ];
+  return () => ask("Merge the folders?", content, h("button.primary", "Merge"), () => start);
+}
+
+// runMoves shows the progress in a dialog. Closing the dialog stops the work. earlierStop is the reason why the
+// rest of the user's selection has not been moved, if these moves only resolve its conflicts.
+async function runMoves(s3, moves, earlierStop) {
+  const bar = h("progress", { "aria-label": "Progress" }),
+    text = h("p", "Counting the files…"),
+    modal = dialog("Moving", [bar, text, h("small", "Keep this page open.")], "Stop").parentElement;
+  let total = Infinity;
+  const showProgress = () => {
+    const known = total < countedMax && mover.moved <= total;
+    if (known) bar.value = mover.moved / (total || 1);
+    setChildren(text, `${formatNumber(mover.moved)}${known ? " of " + formatNumber(total) : ""} moved`);
+  };
+  const mover = new Mover(s3, showProgress),
+    stop = () => mover.stop("You stopped the move."),
+    preventUnload = event => event.preventDefault();
+  modal.addEventListener("close", stop);
+  addEventListener("beforeunload", preventUnload);
+  try {
+    total = (await take(listMoves(s3, moves), countedMax, o => !isFolderMarker(o))).length;
+    showProgress();
+    await mover.run(moves);
+  } finally {
+    removeEventListener("beforeunload", preventUnload);
+    modal.removeEventListener("close", stop);
+    modal.close();
+    refresh();
+  }
+  mover.stop(earlierStop);
+  reportResult(s3, earlierStop ? null : moves, mover);
+}
+
+// reportResult names the files that were left behind. It offers to replace their targets or, given moves, to retry.
+function reportResult(s3, moves, { moved, missing, conflicts, failures, stopReason }) {
+  const summary =
+    `Moved ${pluralize(moved, "file")}.` +
+    (missing ? ` ${pluralize(missing, "file")} had been moved or deleted in the meantime.` : "");
+  if (!stopReason && !conflicts.length && !failures.length) return showStatus(summary);
+
+  const describe = o => `${formatSize(o.size)}, ${formatTime(o.time)}`;
+  const list = (text, lines) => lines.length && [h("p", text), h("pre.keys", { tabindex: 0 }, lines.join("\n"))];
+  const heading = "Not everything was moved";
+  const content = [
+    h("p", summary, " The rest is still in the old place."),
+    stopReason && h("p", stopReason, " Repeat the move to finish it."),
+    list("These files could not be moved:", failures.map(f => `${f.key}: ${f.message}`)),
+    list(
+      "Other files already have these names. Replacing them discards their content:",
+      conflicts.map(c => `${c.target}\n  there: ${describe(c.existing)}\n  yours: ${describe(c)}`),
+    ),
+  ];
+  if (conflicts.length) {
+    const replace = h("button.danger", `Replace ${pluralize(conflicts.length, "file")}`);
+    ask(heading, content, replace, () => () => runMoves(s3, conflicts, stopReason), "Keep both");
+  } else if (moves) ask(heading, content, h("button.primary", "Try again"), () => () => runMoves(s3, moves), "Close");
+  else dialog(heading, content);
+}
