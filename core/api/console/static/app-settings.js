@@ -81,7 +81,7 @@ export function showAppSettings(key, account, folder) {
   const target = { key, folder, endpoint: account.s3_url.replace(/\/$/, ""), region: account.s3_region };
   dialog("Settings for " + key.name, [
     h("p", "Choose your app. These settings contain a secret that opens all your files, and are not shown again."),
-    apps.map(([name, settings]) => h("details.app", { name: "app" }, h("summary", name), settings(target))),
     loopbackWarning(target.endpoint),
+    apps.map(([name, settings]) => h("details.app", { name: "app" }, h("summary", name), settings(target))),
   ]);
 }

@@ -65,7 +65,7 @@ export async function showSecret(key) {
   showCredentials(key, s.console.s3_url, s.s3.region);
 }
 
-export function showCredentials(key, endpoint, region) {
+function showCredentials(key, endpoint, region) {
   copyDialog(
     "Access key " + displayName(key),
     "Configure S3 clients with these settings. Do not share the secret.",
