@@ -13,6 +13,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/netsim"
+	"granary/sim/sched"
 	"granary/sim/world"
 )
 
@@ -78,16 +79,27 @@ func TestPlaceNeverTakesOverABucket(t *testing.T) {
 	o.expectPlace(1, "ben", "user/ben", 0, identity.ErrNoSuchKey)
 	o.expectPlace(1, "key", o.key.ID, 0, bucket.ErrInvalidPlace)
 	o.expectPlace(1, "negative", anna, -1, bucket.ErrInvalidPlace)
+}
 
-	// A new user with the same name gets nothing, even if an interrupted deletion has left the grant behind.
-	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		errDelete := s.DeleteKey(ctx, anna)
-		_, err := s.ChangeGrant(ctx, "anna", anna, func(g *bucket.Grant) { g.Read = true })
-		return errors.Join(errDelete, err)
-	})
-	o.run(time.Second)
-	o.must(1, createAnna)
-	o.expectPlace(2, "anna", anna, 0, bucket.ErrBucketExists)
+// A new user with the same name gets nothing, even if an interrupted deletion has left the grant behind.
+func TestPlaceIsNotInherited(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("identity: a namesake inherits grants") {
+		w := newTestCluster(t, 0, mutant)
+		w.must(0, createAnna)
+		w.expectPlace(0, "anna", anna, 0, nil)
+		w.must(0, func(ctx context.Context, s *bucket.Store) error {
+			errDelete := s.DeleteKey(ctx, anna)
+			_, err := s.ChangeGrant(ctx, "anna", anna, func(g *bucket.Grant) { g.Read = true })
+			return errors.Join(errDelete, err)
+		})
+		w.run(time.Second)
+		w.must(1, createAnna)
+		want := bucket.ErrBucketExists
+		if mutant != "" {
+			want = nil
+		}
+		w.expectPlace(2, "anna", anna, 0, want)
+	}
 }
 
 // TestInterruptedPlaceCreation cuts off the coordinator at successive moments. No node may see the place without its

@@ -140,6 +140,9 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		PrivateWebhooks: b.PrivateWebhooks.Value.Rules, NotificationRules: b.NotificationRules.Value.Rules,
 		Replication: b.Replication.Value, Source: b.Source.Value}
 	out.Place = incarnation.PlaceBytes > 0
+	if b.Quota.Stamp == 0 { // a later grant can reach this node before the row that the creation has published
+		out.Quota.Bytes = incarnation.PlaceBytes
+	}
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
 	out.Encryption, out.MFADeleteDisabled = b.Encryption.Value, b.MFADeleteDisabled.Value

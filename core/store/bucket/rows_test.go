@@ -104,6 +104,9 @@ func TestFormerIncarnation(t *testing.T) {
 		if !ok {
 			return
 		}
+		if shown.Place && row.Quota.Stamp == 0 && shown.Quota.Bytes == 0 {
+			t.Fatalf("a place lacks its initial quota: %+v", row)
+		}
 		var want bucketRow
 		for _, r := range []bucketRow{a, b} {
 			if r.Incarnation.Stamp == row.Incarnation.Stamp &&
