@@ -25,7 +25,7 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
 .PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants next-level e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
-	check-console console-speed check-chart bench-erasure bench-scale
+	check-console check-journey console-speed check-chart bench-erasure bench-scale
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -228,6 +228,10 @@ $(BIN)/browser/node_modules: bench/console/package.json bench/console/package-lo
 check-console: $(BIN)/browser/node_modules ## Test the console in Chromium, with accessibility checks and screenshots
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
 	node bench/console/check.js $(ONLY)
+
+check-journey: $(BIN)/browser/node_modules ## Follow a new user and a guest in Chromium and Firefox, with screenshots
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary
+	node bench/console/journey.js $(ONLY)
 
 console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulated nodes and 10,000 buckets
 	$(GO) build -o $(BIN)/ ./bench

@@ -1,32 +1,11 @@
-// What the scripts here share: Chromium, and processes that end with the script.
+// The Chromium instance and the helpers that the Playwright scripts share.
 
-import { spawn } from "node:child_process";
-import { createRequire } from "node:module";
-import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
-
-export const bin = fileURLToPath(new URL("../../bin/", import.meta.url));
-export const require = createRequire(bin + "browser/");
+import { bin, require, start } from "./processes.js";
 
 export const browser = await require("playwright-core").chromium.launch({
   executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
   args: ["--disable-gpu"],
 });
-
-process.setMaxListeners(0); // each child process and temporary folder adds a listener for the exit
-
-// start runs a program of bin, and returns it with the first line that it prints. A panic in its log ends the
-// script.
-export async function start(name, ...args) {
-  const child = spawn(bin + name, args, { stdio: ["ignore", "pipe", "pipe"] });
-  createInterface(child.stderr).on("line", line => {
-    if (line.includes("level=ERROR msg=panic ")) throw new Error(line);
-    console.error(line);
-  });
-  process.on("exit", () => child.kill());
-  for await (const line of createInterface(child.stdout)) return { child, line };
-  throw new Error(`${name} ${args.join(" ")} ended without a word`);
-}
 
 // open visits a URL in a new profile. Uncaught errors, and breaches of the content security policy, end the
 // script.

@@ -6,7 +6,8 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { pathToFileURL } from "node:url";
-import { bin, drawn, open, press, require } from "./browser.js";
+import { drawn, open, press } from "./browser.js";
+import { bin, require } from "./processes.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
 
 const homePolicy = {

@@ -3,10 +3,8 @@
 // bin/screenshots. UPDATE=1 rewrites the golden overview texts in testdata.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { bin, browser, firstBucket, open, press, scene, start } from "./browser.js";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { browser, firstBucket, open, press, scene } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
 import { checkPasskeys } from "./check-passkeys.js";
 import { checkFiles } from "./check-files.js";
@@ -15,6 +13,7 @@ import { checkShare } from "./check-share.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkZip } from "./check-zip.js";
+import { linkIn, startNode } from "./processes.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
 
 // checkOverview compares the text of the overview page with a golden file. Numbers are masked, because they
@@ -281,25 +280,6 @@ async function checkReadOnly(link, granary) {
   await expectText(page, "For operators");
   assert.deepEqual(requested, ["/v1/cluster/jobs", "/v1/login"]); // the latter is for the sign-in form
   await page.close();
-}
-
-const linkIn = text => text.match(/http\S*#sign-in\S*/)[0];
-
-// startNode starts and initializes a node without any setting for the console, and returns the link that init prints.
-async function startNode(name) {
-  const folder = mkdtempSync(tmpdir() + "/console-"),
-    data = ["--data", folder + "/data"];
-  const granary = (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" });
-  const { child } = await start(
-    "granary",
-    "server",
-    ...data,
-    "--name=" + name,
-    "--log-level=error",
-    ...["s3", "peers"].map(name => `--${name}-listen=127.0.0.1:0`),
-  );
-  process.on("exit", () => rmSync(folder, { recursive: true, maxRetries: 5 }));
-  return { child, folder, granary, link: linkIn(granary("init", "--replicas=1", "--zone=home")) };
 }
 
 // checkNewUser uses only the consoles of two new stores on one machine.

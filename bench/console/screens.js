@@ -1,6 +1,7 @@
 // Checks and navigation that all tests of the console share.
 
-import { bin, drawn, require } from "./browser.js";
+import { drawn } from "./browser.js";
+import { bin, require } from "./processes.js";
 
 export let screens = 0;
 

@@ -1,0 +1,197 @@
+// Follows an operator, a new user and her guest through a real node's pages: node journey.js [BROWSER-SCREEN...]
+// Without arguments it runs all combinations, such as firefox-phone. Screenshots are saved in bin/screenshots/journey.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, readdirSync, statSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { photoName, photoSize, writePhotos } from "./photos.js";
+import { bin, startNode } from "./processes.js";
+import { Visitor, browsers, launch, timeout } from "./visitor.js";
+
+const viewports = { phone: { width: 390, height: 750, hasTouch: true }, desktop: { width: 1280, height: 800 } };
+const photoCount = 200,
+  albumName = "Summer in Málaga",
+  linkPassword = "sand and sea";
+
+async function inviteUser(operator) {
+  await operator.expectText("0 B stored");
+  await operator.checkScreen("overview");
+  await operator.press("People");
+  await operator.press("New user");
+  await operator.fill("Name", "anna");
+  await operator.checkScreen("new-user");
+  await operator.press("Create");
+  const invitation = await operator.readLink();
+  await operator.checkScreen("invitation");
+  return invitation;
+}
+
+async function acceptInvitation(user) {
+  await user.fill("New password", "three green bicycles");
+  await user.checkScreen("invitation");
+  await user.press("Set password");
+  await user.expectText("No files");
+  await user.checkScreen("empty");
+}
+
+async function uploadPhotos(user, folder) {
+  await user.chooseFolder("Upload folder", folder);
+  await user.expectText(` of ${photoCount}`);
+  await user.checkScreen("uploading");
+  await user.expectText(`Uploaded ${photoCount} of ${photoCount} files`);
+  await user.find("Camera/");
+  await user.checkScreen("uploaded");
+}
+
+// expectThumbnails waits until each photo on the screen has a thumbnail.
+const expectThumbnails = visitor =>
+  visitor.waitFor("thumbnails", () => {
+    const isOnScreen = ({ top, bottom }) => top >= 0 && bottom <= innerHeight;
+    const entries = [...document.querySelectorAll("li, tr")].filter(
+      e => e.innerText.includes(".JPG") && isOnScreen(e.getBoundingClientRect()),
+    );
+    return entries.length > 0 && entries.every(e => e.querySelector("canvas"));
+  });
+
+function expectPhoto(visitor, number) {
+  const isShown = (position, [width, height]) => {
+    const viewer = document.querySelector("dialog[open]"),
+      image = viewer?.querySelector("img");
+    if (!image?.complete || !viewer.innerText.includes(position)) return false;
+    const { right, bottom } = image.getBoundingClientRect(),
+      fits = right <= innerWidth && bottom <= innerHeight;
+    return fits && image.naturalWidth === width && image.naturalHeight === height;
+  };
+  return visitor.waitFor(`photo ${number}`, isShown, `${number} of ${photoCount}`, photoSize(number));
+}
+
+// viewPhotos steps through the first photos of the open folder, with the buttons and then with the keyboard.
+async function viewPhotos(visitor, count) {
+  await expectThumbnails(visitor);
+  await visitor.checkScreen("thumbnails");
+  await visitor.pressElement((await visitor.page.$$("canvas"))[1]);
+  await expectPhoto(visitor, 2);
+  await visitor.checkScreen("portrait");
+  await visitor.press("Previous");
+  await expectPhoto(visitor, 1);
+  for (let number = 2; number <= count; number++) {
+    await (number <= 3 ? visitor.press("Next") : visitor.page.keyboard.press("ArrowRight"));
+    await expectPhoto(visitor, number);
+    if (number === 3) await visitor.checkScreen("large-photo");
+  }
+  await visitor.press("Close");
+}
+
+async function renameFolder(user) {
+  await user.press("All files");
+  await user.find("Camera/");
+  await user.press("Rename");
+  await user.fill("New name", albumName);
+  await user.checkScreen("rename");
+  await user.press("Rename");
+  await user.expectText(`Moved ${photoCount} files`);
+  await user.find(albumName + "/");
+  await user.checkScreen("renamed");
+  assert.doesNotMatch(await user.page.evaluate(() => document.body.innerText), /Camera/);
+}
+
+async function shareFolder(user) {
+  await user.press("Share");
+  await user.fill("Password (optional)", linkPassword);
+  await user.checkScreen("share");
+  await user.press("Create link");
+  const link = await user.readLink();
+  await user.checkScreen("link");
+  return link;
+}
+
+async function unlockLink(guest) {
+  await guest.fill("Password", "a wrong guess");
+  await guest.press("Open");
+  await guest.expectText("The password is wrong");
+  await guest.checkScreen("wrong-password");
+  assert.ok(!(await guest.page.content()).includes(photoName(1)));
+  await guest.fill("Password", linkPassword);
+  await guest.press("Open");
+  await guest.expectText(albumName);
+}
+
+// downloadAll compares the archive with the original photos, using Info-ZIP's unzip and diff.
+async function downloadAll(guest, originals) {
+  await guest.press("Download all");
+  await guest.expectText(`Downloading ${photoCount} files`);
+  await guest.checkScreen("download");
+
+  // Browsers write to a temporary name. Firefox reserves the final one with an empty file.
+  const cwd = guest.downloads,
+    archive = albumName + ".zip",
+    deadline = Date.now() + timeout;
+  while (!statSync(`${cwd}/${archive}`, { throwIfNoEntry: false })?.size) {
+    assert.ok(Date.now() < deadline, `${archive} is not among the downloads: ${readdirSync(cwd)}`);
+    await setTimeout(100);
+  }
+  execFileSync("unzip", ["-q", archive, "-d", "unpacked"], { cwd, stdio: "inherit" });
+  execFileSync("diff", ["-r", originals, "unpacked"], { cwd, stdio: "inherit" });
+  console.log(`${archive} has ${statSync(`${cwd}/${archive}`).size} bytes, and its content equals the upload`);
+}
+
+let photos; // the folder, which the first journey generates
+
+async function runJourney(name) {
+  const [browserName, screen] = name.split("-"),
+    node = await startNode("attic"),
+    browser = await launch(browserName);
+  console.log("==", name, await browser.version());
+
+  // visit runs one person's steps in a new session, and returns their result.
+  const visit = async (person, url, steps) => {
+    const visitor = await Visitor.open(browser, {
+      viewport: viewports[screen],
+      screenshots: `${bin}screenshots/journey/${name}-${person}`,
+      downloads: `${node.folder}/${person}`,
+    });
+    try {
+      await visitor.page.goto(url);
+      return await steps(visitor);
+    } catch (error) {
+      console.error("uncaught in the page:", visitor.errors);
+      await visitor.saveScreenshot("failure");
+      throw error;
+    } finally {
+      await visitor.page.close();
+    }
+  };
+
+  try {
+    if (!photos) await writePhotos(await browser.newPage(), (photos = node.folder + "/Camera"), photoCount);
+    const invitation = await visit("operator", node.link, inviteUser);
+    const link = await visit("user", invitation, async user => {
+      await acceptInvitation(user);
+      await uploadPhotos(user, photos);
+      await user.press("Camera/");
+      await viewPhotos(user, photoCount);
+      await renameFolder(user);
+      return shareFolder(user);
+    });
+    await visit("guest", link, async guest => {
+      await unlockLink(guest);
+      await viewPhotos(guest, 5);
+      await (await guest.find(photoName(photoCount))).scrollIntoView();
+      await expectThumbnails(guest);
+      await guest.checkScreen("last-thumbnails");
+      await downloadAll(guest, photos);
+    });
+  } finally {
+    await browser.close();
+    node.child.kill();
+  }
+}
+
+const journeys = Object.keys(browsers).flatMap(b => Object.keys(viewports).map(screen => `${b}-${screen}`));
+mkdirSync(bin + "screenshots/journey", { recursive: true });
+for (const name of process.argv.length > 2 ? process.argv.slice(2) : journeys) {
+  assert.ok(journeys.includes(name), `unknown journey ${name}: choose from ${journeys.join(", ")}`);
+  await runJourney(name);
+}
+console.log("passed");
