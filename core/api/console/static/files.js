@@ -31,7 +31,8 @@ export default async function (params) {
     pageHeader(
       "Files",
       h("small", `${bucket.name}/${folder}`),
-      button("Share this folder", () => createLink(bucket.name, folder)),
+      // At the top, "this folder" would be mistaken for one in the list, and publish the whole place.
+      button(folder ? "Share this folder" : "Share all files", () => createLink(bucket.name, folder)),
     ),
     usage.filter(u => u.bucket === bucket.name || folders.length === 1).map(usageMeter),
     await objectBrowser(bucket, null, params, new PersonalClient(bucket)),

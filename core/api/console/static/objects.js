@@ -2,6 +2,7 @@
 
 import { path } from "./api.js";
 import { confirmDeletion, confirmUndeletion, showVersions } from "./deletion.js";
+import { createLink } from "./links.js";
 import { moveEntries, renameEntry } from "./move.js";
 import { previewObject, shareObject, thumbnail, viewMedia } from "./preview.js";
 import { BucketClient, compareKeys, take } from "./s3.js";
@@ -96,7 +97,7 @@ export async function objectBrowser(bucket, key, params, s3 = new BucketClient(b
       pager(url(), from, page.next),
       h(
         "small",
-        "Drop files or folders here to upload them.",
+        h("span.mouse-only", "Drop files or folders here to upload them."),
         key && ` Requests are signed with key ${displayName(key)}.`,
       ),
     ),
@@ -211,14 +212,18 @@ function entryRow(browser, e, box) {
   const { s3, folder, url, open, isPublic, versioned } = browser;
   const name = e.key.slice(folder.length) || e.key,
     readable = !e.folder && !e.deleted;
+  const icon = readable
+    ? thumbnail(s3, e)
+    : h(`span.icon.${e.folder ? "folder" : "file"}${e.deleted ? ".deleted" : ""}`);
+  const opener = e.folder
+    ? link(url({ prefix: e.key }), name)
+    : button(name, () => (e.deleted ? showVersions(s3, e.key) : open(e)), "link");
   return [
     h(
       "div.entry",
       box,
-      readable ? thumbnail(s3, e) : h(`span.icon.${e.folder ? "folder" : "file"}${e.deleted ? ".deleted" : ""}`),
-      e.folder
-        ? link(url({ prefix: e.key }), name)
-        : button(name, () => (e.deleted ? showVersions(s3, e.key) : open(e)), "link"),
+      h("span.picture", { onclick: () => opener.click() }, icon),
+      opener,
       isPublic(e.key) && !isPublic(folder) && badge("warn", "public"),
     ),
     e.deleted ? badge("plain", "deleted") : readable && formatSize(e.size),
@@ -226,6 +231,7 @@ function entryRow(browser, e, box) {
     h(
       "div.row",
       readable && s3.key && button("Share", () => shareObject(s3, e), "link"),
+      e.folder && !e.deleted && !s3.key && button("Share", () => createLink(s3.bucket, e.key), "link"),
       versioned && !e.folder && button("Versions", () => showVersions(s3, e.key), "link"),
       !e.deleted && button("Rename", () => renameEntry(browser, e), "link"),
       e.deleted

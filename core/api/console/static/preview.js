@@ -1,6 +1,7 @@
 // Previews, thumbnails and share links. Object content is shown only as text or in a media element, so it cannot
 // run scripts.
 
+import { session } from "./api.js";
 import {
   badge,
   button,
@@ -24,8 +25,8 @@ const textMax = 64_000,
 
 const mediaSeconds = 600; // the lifetime of the URL of a video or an audio file
 
-const thumbnailPixels = 96,
-  thumbnailsCached = 500;
+const thumbnailPixels = 160,
+  thumbnailsCached = 250;
 
 const thumbnails = new Map(); // canvases, or null for unusable images, by bucket, key and ETag
 let thumbnailQueue = Promise.resolve();
@@ -106,8 +107,10 @@ export function loopbackWarning(url) {
     badge("warn", `This address works only on this computer, because it names ${hostname}.`),
     h(
       "small",
-      "For other people, set admin.s3_url in the node's granary.toml to the public address of its S3 endpoint, " +
-        "and restart the node.",
+      session()?.scope
+        ? "For other people, set admin.s3_url in the node's granary.toml to the public address of its S3 endpoint, " +
+            "and restart the node."
+        : "To use it elsewhere, ask an administrator to set the server's public address (admin.s3_url).",
     ),
   );
 }

@@ -83,14 +83,20 @@ async function findExisting(s3, folder, files) {
 
 async function uploadFiles(s3, folder, files) {
   const preventUnload = event => event.preventDefault();
-  let done = 0;
+  const totalBytes = files.reduce((sum, [, file]) => sum + file.size, 0);
+  let done = 0,
+    doneBytes = 0;
   addEventListener("beforeunload", preventUnload);
   try {
     for (const [name, body] of files) {
-      const progress = share =>
-        showStatus(`Uploading ${name} (${done + 1} of ${files.length}): ${Math.floor(100 * share)} %`);
+      const progress = share => {
+        const percent = Math.floor((100 * (doneBytes + share * body.size)) / (totalBytes || 1));
+        showStatus(`Uploading file ${done + 1} of ${files.length} (${percent} %). Keep this page open.`);
+      };
+      progress(0);
       await s3.send("put", folder + name, { body, progress });
       done++;
+      doneBytes += body.size;
     }
   } finally {
     removeEventListener("beforeunload", preventUnload);
