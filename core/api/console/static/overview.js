@@ -279,17 +279,19 @@ function spaceSummary(space, stored) {
   if (!space) return noLayout;
   const percent = Math.max(0, ...space.nodes.map(n => n.percent)),
     tone = usageTone(percent);
+  const fullest = space.nodes.find(n => n.percent === percent),
+    cause = fullest?.other_bytes > fullest?.used_bytes ? ", mostly with other files" : "";
   const used = formatSize(space.nodes.reduce((total, n) => total + n.used_bytes, 0)),
     onDisk = `${space.nodes.some(n => n.unknown) ? "at least " : ""}${used} on disk`;
   return [
     tone,
     stored ? `${formatSize(stored.bytes)} stored` : capitalize(onDisk),
-    bar([tone, percent / 100]),
     stored
       ? `${pluralize(stored.objects, "object")}; ${onDisk} with replicas and metadata`
       : "this includes replicas and metadata",
     h("strong", `${space.estimated ? "About " : ""}${formatSize(space.free_bytes)} available`),
-    `the fullest node is at ${percent} %. Node ${space.limited_by} will be full first`,
+    bar([tone, percent / 100]),
+    `the fullest node is at ${percent} %${cause}. Node ${space.limited_by} will be full first`,
     space.days_left &&
       `at last week's growth rate, a node will be full in ${pluralize(space.days_left, "day")}`,
   ];
