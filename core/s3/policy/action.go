@@ -19,7 +19,8 @@ const (
 	K2VWrite           Action = "k2v:Write"
 )
 
-// The actions that issue credentials. Credentials add no rights, so these need no Allow; see Policy.DeniesIssuing.
+// The actions that issue credentials. Only AssumeRole of another role adds rights and needs an Allow; see
+// Policy.AllowsIssuing and Policy.DeniesIssuing.
 const (
 	AssumeRole                Action = "sts:AssumeRole"
 	AssumeRoleWithWebIdentity Action = "sts:AssumeRoleWithWebIdentity"

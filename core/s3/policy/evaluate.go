@@ -206,4 +206,7 @@ type PublicAccessBlock struct {
 	BlockPublicPolicy bool `cbor:"3,keyasint,omitempty"`
 	// RestrictPublicBuckets limits a public policy to the access keys that it names explicitly.
 	RestrictPublicBuckets bool `cbor:"4,keyasint,omitempty"`
+	// BlockShareLinks refuses all requests of share links. Clients cannot choose it: from feature level 2, it is
+	// stored together with RestrictPublicBuckets. Older blocks lack it, so that the upgrade ends no link.
+	BlockShareLinks bool `cbor:"5,keyasint,omitempty" json:"-" xml:"-"`
 }

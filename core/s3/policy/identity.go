@@ -8,8 +8,8 @@ import (
 // ParseIdentity parses and validates an identity policy: the policy of a user, group, role or access key, or a
 // session policy. Unlike a bucket policy it has no Principal, may name any bucket, and may use s3:CreateBucket,
 // s3:ListAllMyBuckets and the actions of K2V. Actions and resources of other services are accepted and match
-// nothing, because Iceberg catalogs and MinIO put them in their policies. The exception is a Deny of an action that
-// issues credentials; see DeniesIssuing.
+// nothing, because Iceberg catalogs and MinIO put them in their policies. The exception is an action that issues
+// credentials; see AllowsIssuing and DeniesIssuing.
 //
 // Errors: ErrMalformed.
 func ParseIdentity(document string) (*Policy, error) { return parse(parser{identity: true}, document) }

@@ -121,7 +121,8 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 	seen := map[string]bool{}
 	s.deny = slices.ContainsFunc(o, func(m jsonMember) bool { return m.name == "Effect" && m.value == "Deny" })
 
-	// A statement that never decides a request may use the resources and condition keys of other services.
+	// Statements that are neither about data nor deny credentials may use the resources and condition keys of
+	// other services.
 	onData, onCredentials := r.classifyStatement(o)
 	foreign := !onData && !(onCredentials && s.deny)
 	for _, m := range o {
@@ -167,6 +168,9 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 	if r.identity {
 		s.principals.everyone = true
 		r.checkDenyHasResources(&s)
+		if foreign {
+			r.parseForeignScope(o, &s)
+		}
 		return s
 	}
 	if s.principals.negated && !s.deny {
