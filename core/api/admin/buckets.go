@@ -20,8 +20,8 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	out := Bucket{Name: b.Name, ID: b.ID.String(), Owner: string(b.Owner), Created: b.Created,
 		Grants: []Grant{}, Consistency: b.Consistency.String(), CORS: CORS{b.CORS},
 		Policy: json.RawMessage(b.Policy.Document()), Public: b.Policy.IsPublic(),
-		PublicAccessBlock: b.PublicAccessBlock,
-		Lifecycle:         b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
+		PublicAccessBlock: b.PublicAccessBlock, BlocksShareLinks: b.BlocksShareLinks(),
+		Lifecycle: b.Lifecycle, Quota: Quota{b.Quota.Bytes, b.Quota.Objects}}
 	out.ReadThrough, out.Website = importSourceOf(b.Source), websiteOf(b.Website)
 	out.OfflineReads = offlineReadsOf(b.OfflineReads)
 	h.describeStorageClass(&b, &out)

@@ -46,6 +46,8 @@ type Bucket struct {
 	Lifecycle lifecycle.Rules `json:"lifecycle,omitempty"`
 	// PublicAccessBlock is the bucket's S3 Block Public Access configuration.
 	PublicAccessBlock *policy.PublicAccessBlock `json:"public_access_block,omitempty"`
+	// BlocksShareLinks is set if that block has RestrictPublicBuckets, and was saved at feature level 2 or later.
+	BlocksShareLinks bool `json:"blocks_share_links,omitempty"`
 	Quota
 	// ObjectLock is set if the bucket has object lock.
 	ObjectLock bool `json:"object_lock,omitempty"`

@@ -65,8 +65,8 @@ type Identity struct {
 	Keys []string `json:"keys,omitempty"`
 	// Members lists the IDs of a group's members. Only GetIdentity reports it.
 	Members []string `json:"members,omitempty"`
-	// Names maps the IDs in keys and members to display names: the name of an access key, if it has one, or a
-	// description of a share link.
+	// Names maps the IDs in keys, members and trust to display names: the name of an access key, if it has one,
+	// or a description of a share link.
 	Names map[string]string `json:"names,omitempty"`
 }
 
@@ -85,6 +85,8 @@ type TrustRule struct {
 	Provider string `json:"provider"`
 	// Claims holds the required value of each claim. A value that ends in * requires only that prefix.
 	Claims map[string]string `json:"claims"`
+	// Key is an access key or user/NAME that may assume a role. Such a rule has an empty provider and no claims.
+	Key string `json:"key,omitempty"`
 }
 
 // IdentityQuery selects the identities to list.
@@ -133,7 +135,10 @@ func identityOf(k identity.Key, providers []identity.Provider) Identity {
 		if at := slices.IndexFunc(providers, func(p identity.Provider) bool { return p.Issuer == name }); at >= 0 {
 			name = providers[at].Name
 		}
-		out.Trust = append(out.Trust, TrustRule{name, rule.Claims})
+		if rule.Claims == nil {
+			rule.Claims = map[string]string{} // clients expect an object
+		}
+		out.Trust = append(out.Trust, TrustRule{name, rule.Claims, string(rule.Key)})
 	}
 	return out
 }
@@ -194,6 +199,11 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 		out.Places = append(out.Places, placeOf(b))
 	}
 	out.Names = map[string]string{}
+	for _, rule := range k.Trust {
+		if rule.Key != "" {
+			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Buckets.KeyName(rule.Key)})
+		}
+	}
 	if k.Kind() != identity.KindGroup {
 		children, err := h.Directory.Children(k.ID)
 		for _, child := range children {
@@ -353,19 +363,23 @@ func (h *Handler) applyIdentityChange(r request, k *identity.Key, in IdentityCha
 	assignIfSet(&k.Disabled, in.Disabled)
 	assignIfSet(&k.CreateBuckets, in.CreateBuckets)
 	assignIfSet(&k.EnableObjectLock, in.EnableObjectLock)
-	return changeTrustRules(k, in, providers)
+	return h.changeTrustRules(k, in, providers)
 }
 
-func changeTrustRules(k *identity.Key, in IdentityChange, providers []identity.Provider) error {
+func (h *Handler) changeTrustRules(k *identity.Key, in IdentityChange, providers []identity.Provider) error {
 	for i, given := range slices.Concat(in.RemoveTrust, in.AddTrust) {
-		rule := identity.TrustRule{Issuer: given.Provider, Claims: given.Claims}
+		key, err := h.resolveKeyID(given.Key)
+		if err != nil {
+			return err
+		}
+		rule := identity.TrustRule{Issuer: given.Provider, Claims: given.Claims, Key: key}
 		if at := slices.IndexFunc(providers, func(p identity.Provider) bool { return p.Name == rule.Issuer }); at >= 0 {
 			rule.Issuer = providers[at].Issuer
 		}
 		at := slices.IndexFunc(k.Trust, func(t identity.TrustRule) bool { return t.ID() == rule.ID() })
 		switch removes := i < len(in.RemoveTrust); {
 		case removes && at < 0:
-			return badRequest("%s has no trust rule with this provider and exactly these claims", k.ID)
+			return badRequest("%s has no trust rule for this key, or with this provider and exactly these claims", k.ID)
 		case removes:
 			k.Trust = slices.Delete(k.Trust, at, at+1)
 		case at < 0:

@@ -386,6 +386,10 @@ var (
 	ListShareLinks = newOperation(ScopeRead, "GET /v1/share-links", (*Handler).listShareLinks)
 	// CreateShareLink creates a share link, and returns it with its URL.
 	CreateShareLink = newOperation(ScopeKeys, "POST /v1/share-links", (*Handler).createShareLink)
+	// GetShareLimits returns the maximum lifetime of share links.
+	GetShareLimits = newOperation(ScopeRead, "GET /v1/share-limits", (*Handler).getShareLimits)
+	// SetShareLimits sets the maximum lifetime of share links, including existing ones.
+	SetShareLimits = newOperation(ScopeAdmin, "PUT /v1/share-limits", (*Handler).setShareLimits)
 	// DeleteShareLink revokes a share link.
 	DeleteShareLink = newResourceOperation(ScopeKeys, "DELETE /v1/share-links/{id}", (*Handler).deleteShareLink)
 )
@@ -409,6 +413,8 @@ var (
 	CreateMyKey = newOperation(ScopeUser, "POST /v1/my/keys", asPerson((*Handler).createMyKey))
 	// DeleteMyKey revokes one of the person's access keys.
 	DeleteMyKey = newResourceOperation(ScopeUser, "DELETE /v1/my/keys/{id}", asPerson((*Handler).deleteMyKey))
+	// GetMyShareLimits returns the maximum lifetime of the person's share links.
+	GetMyShareLimits = newOperation(ScopeUser, "GET /v1/my/share-limits", asPerson((*Handler).getMyShareLimits))
 	// ListMyShareLinks lists the person's share links with their URLs.
 	ListMyShareLinks = newOperation(ScopeUser, "GET /v1/my/share-links", asPerson((*Handler).listMyShareLinks))
 	// CreateMyShareLink creates a share link for a folder that the person has access to.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -201,9 +200,7 @@ func (h *Handler) createMyKey(r request, c *identity.Caller, in CreateMyKeyReque
 	if err == nil && (in.Name == "" || strings.ContainsFunc(in.Name, unicode.IsControl)) {
 		err = badRequest("the key needs a name without control characters")
 	}
-	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
-	denial := c.CheckIssuing(policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.http.TLS != nil,
-		Time: h.Env.Wall(), Header: r.http.Header}, c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
+	denial := c.CheckIssuing(h.describeConnection(r), c.ID(), policy.CreateAccessKey, policy.CreateServiceAccount)
 	if err := cmp.Or(err, denial, h.admitCreation(c)); err != nil {
 		return Key{}, err
 	}

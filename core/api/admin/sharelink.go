@@ -40,6 +40,8 @@ type ShareLink struct {
 	URL     string    `json:"url,omitempty"` // the secret link; absent from the operators' list
 	// HasPassword is set if guests must also enter a password.
 	HasPassword bool `json:"has_password,omitempty"`
+	// Blocked is set if the link does not work because its bucket blocks public access.
+	Blocked bool `json:"blocked,omitempty"`
 }
 
 // CreateMyShareLinkRequest is a request for a share link of the person who has signed in.
@@ -142,6 +144,9 @@ func (h *Handler) putShareLink(r request, owner *identity.Caller, in CreateMySha
 	if err == nil {
 		err = h.checkShareable(r, owner, &b, in.ShareSettings)
 	}
+	if err == nil {
+		err = h.checkPublishing(r, owner, &b, in.ValidSeconds)
+	}
 	if err == nil && !in.NewFolder {
 		err = h.checkFolderExists(r, owner, &b, in.Prefix)
 	}
@@ -193,7 +198,7 @@ func (h *Handler) listShareLinks(request, NoBody) (out []ShareLink, err error) {
 		link.OwnerName = h.Buckets.KeyName(k.Parent)
 		out = append(out, link)
 	}
-	return out, err
+	return out, cmp.Or(err, h.applyLinkLimits(out))
 }
 
 func (h *Handler) deleteShareLink(r request, _ NoBody) (EmptyResponse, error) {
@@ -224,7 +229,7 @@ func (h *Handler) listMyShareLinks(_ request, c *identity.Caller, _ NoBody) (out
 	for _, k := range all {
 		out = append(out, h.shareLinkWithURL(k))
 	}
-	return out, err
+	return out, cmp.Or(err, h.applyLinkLimits(out))
 }
 
 func (h *Handler) deleteMyShareLink(r request, c *identity.Caller, _ NoBody) (EmptyResponse, error) {

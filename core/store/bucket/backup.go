@@ -85,7 +85,8 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, s.RestoreKey(ctx, entry.Key, entry.Row)
 	}
 	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
-	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
+	block := row.PublicAccessBlock.Value
+	if err == nil && (row.Incarnation.Value.PlaceBytes != 0 || block != nil && block.BlockShareLinks) {
 		err = s.RequireHousehold()
 	}
 	if err != nil {

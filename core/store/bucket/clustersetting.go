@@ -9,7 +9,7 @@ import (
 )
 
 // clusterSettings lists the replicated files that each hold one non-negative number, and are part of a backup.
-var clusterSettings = []string{defaultQuotaFile}
+var clusterSettings = []string{defaultQuotaFile, linkLifetimeFile}
 
 // readClusterSetting returns a setting from this node's copy, or fallback if it was never set.
 func (s *Store) readClusterSetting(name string, fallback int64) (value int64, err error) {
@@ -35,6 +35,9 @@ func (s *Store) writeClusterSetting(ctx context.Context, name string, value int6
 
 // backupClusterSettings returns an entry for each setting that has been set.
 func (s *Store) backupClusterSettings() (all []BackupEntry, err error) {
+	if s.RequireHousehold() != nil { // version 0.1 must be able to restore the backup; see KeepLinksUnlimited
+		return nil, nil
+	}
 	for _, name := range clusterSettings {
 		raw, err := s.LocalFile(name)
 		if err != nil {

@@ -119,6 +119,7 @@ var identityScenarios = []struct {
 }{
 	{"identity: a change rewrites every permission", concurrentChangesAllHold},
 	{"identity: a withheld claim lifts a restriction", withheldClaimsGainNothing},
+	{"identity: source key not checked", assumedRoleEndsWithItsKey},
 	{"identity: limit skipped", func(o *identityFixture) bool {
 		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
 		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"

@@ -74,7 +74,8 @@ func New(c Config) *Store {
 	c.Registers.OnAccept(s.accepted.addRegister)
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
 		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets, DefaultQuota: s.DefaultQuota,
-		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel})
+		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel,
+		LinkLifetime: s.enforcedLinkLifetime})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")
@@ -369,11 +370,14 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 	return policySetting.set(ctx, s, b, p.Document())
 }
 
-// SetPublicAccessBlock replaces a bucket's Block Public Access configuration; nil removes it. Concurrent
-// updates are resolved by last writer wins. Cost: two round trips.
+// SetPublicAccessBlock replaces a bucket's Block Public Access configuration; nil removes it. It sets
+// block.BlockShareLinks. Concurrent updates are resolved by last writer wins. Cost: two round trips.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
+	if block != nil {
+		block.BlockShareLinks = block.RestrictPublicBuckets && s.RequireHousehold() == nil
+	}
 	return blockSetting.set(ctx, s, b, block)
 }
 

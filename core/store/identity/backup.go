@@ -62,7 +62,7 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all, children []namedRow
+	var all, children, trusting []namedRow
 	for _, kind := range [...]Kind{KindGroup, KindRole, KindUser, KindAccessKey} {
 		rows, err := s.scanKeys(kind, "")
 		if err != nil {
@@ -72,21 +72,36 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 			row.Groups = row.Groups.FilterMap(func(id KeyID, m crdt.LWW[*reference]) (crdt.LWW[*reference], bool) {
 				return m, m.Value != nil && !s.isDeleted(id, *m.Value)
 			})
+			trustsKeys := false
 			row.Trust = row.Trust.FilterMap(func(_ RuleID, r crdt.LWW[*TrustRule]) (crdt.LWW[*TrustRule], bool) {
+				if r.Value != nil && r.Value.Key != "" {
+					trustsKeys = true
+					return r, s.isRestorable(r.Value.Key, r.Value.Reference)
+				}
 				return r, r.Value != nil &&
 					slices.ContainsFunc(providers, func(p Provider) bool { return p.Issuer == r.Value.Issuer })
 			})
 			claimed := &row.Claimed.Value.Groups
 			*claimed = slices.DeleteFunc(*claimed,
 				func(c claimedGroup) bool { return s.isDeleted(c.Group, c.Reference) })
-			if state := row.State.Value; state.Parent == "" {
+			if state := row.State.Value; trustsKeys {
+				trusting = append(trusting, row)
+			} else if state.Parent == "" {
 				all = append(all, row)
 			} else if !s.isDeleted(state.Parent, state.ParentReference) {
 				children = append(children, row)
 			}
 		}
 	}
-	return append(all, children...), nil
+	return slices.Concat(all, children, trusting), nil
+}
+
+// isRestorable reports whether the target of a reference is part of a backup.
+func (s *Store) isRestorable(id KeyID, ref reference) bool {
+	row, err := s.readLocalKey(id, ref.Born)
+	state := row.State.Value
+	return err == nil && state.Live && row.Generation == ref.Generation &&
+		(state.Parent == "" || !s.isDeleted(state.Parent, state.ParentReference))
 }
 
 // RestoreProvider recreates a provider from the Row of its BackupEntry. It is idempotent.

@@ -168,6 +168,11 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 			return nil, refusal("the trust rule of %s that admitted this session, or its provider, was removed", row.id)
 		}
 	}
+	if session != nil && session.source != nil {
+		if err := r.checkSource(c); err != nil {
+			return nil, err
+		}
+	}
 	if c.Principal = c.Key; c.Key.Parent != "" {
 		if row, err = r.follow(c.Key.Parent, row.State.Value.ParentReference); err != nil {
 			return nil, err
@@ -205,6 +210,12 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 // usableKey returns the key of a row that is live, enabled and not expired.
 func (r *resolver) usableKey(row namedRow) (Key, error) {
 	k, ok := row.toKey(row.id)
+	if k.Share != nil {
+		var err error
+		if k.Expires, err = r.s.LinkExpiry(k); err != nil {
+			return k, err
+		}
+	}
 	switch {
 	case !ok:
 		return k, refusal("%s was deleted", row.id.Describe())
@@ -283,8 +294,8 @@ func (r *resolver) follow(id KeyID, ref reference) (namedRow, error) {
 // isRuleActive reports whether a row still has a trust rule, and the rule's provider still exists.
 func (r *resolver) isRuleActive(row keyRow, id RuleID) (bool, error) {
 	rule := row.findRule(id)
-	if rule == nil {
-		return false, nil
+	if rule == nil || rule.Key != "" { // see checkSource
+		return rule != nil, nil
 	}
 	provider, err := r.s.providers.ReadLocal(r.s.global, r.s.rows.providers, rule.Issuer)
 	if err == nil && provider.State.Stamp == 0 { // it has not reached this node yet

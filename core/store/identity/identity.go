@@ -212,6 +212,11 @@ func setIfChanged[T comparable](r *crdt.LWW[T], stamp hlc.Stamp, value T) {
 
 // applyAttributes returns row with the policy, scope, status, groups and trust rules of k.
 func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hlc.Stamp) (keyRow, error) {
+	if k.Policy != "" && k.Policy != row.Policy.Value {
+		if err := s.checkNewPolicy(k.Policy); err != nil {
+			return row, err
+		}
+	}
 	setIfChanged(&row.Policy, stamp, k.Policy)
 	setIfChanged(&row.Scope, stamp, k.Scope)
 	setIfChanged(&row.Disabled, stamp, k.Disabled)
@@ -243,9 +248,10 @@ func (s *Store) isDeleted(id KeyID, ref reference) bool {
 	return err == nil && row.Generation > ref.Generation
 }
 
-// currentKey is like keyRow.toKey, but omits the memberships in deleted groups.
+// currentKey is like keyRow.toKey, but omits the memberships in deleted groups and the trust in deleted keys.
 func (s *Store) currentKey(id KeyID, row keyRow) (Key, bool) {
 	k, ok := row.toKey(id)
+	k.Trust = slices.DeleteFunc(k.Trust, s.isOrphaned)
 	k.Groups = slices.DeleteFunc(k.Groups, func(group KeyID) bool {
 		m, _ := row.Groups.Get(group)
 		return s.isDeleted(group, *m.Value)

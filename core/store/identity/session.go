@@ -63,6 +63,7 @@ type Session struct {
 	// so clock skew cannot make a session outlast a sign-out. The holder of the key could forge it, but may start a
 	// new session anyway.
 	signedOut int64
+	source    *sessionSource // set if an access key assumed the role
 }
 
 // ID returns the temporary access key ID of a session that was parsed from a token.
@@ -79,7 +80,8 @@ type sessionToken struct {
 	Policy  string     `cbor:"7,keyasint,omitempty"`
 	Nonce   []byte     `cbor:"8,keyasint"`
 
-	SignedOut int64 `cbor:"9,keyasint,omitempty"`
+	SignedOut int64          `cbor:"9,keyasint,omitempty"`
+	Source    *sessionSource `cbor:"10,keyasint,omitempty"`
 }
 
 const sessionVersion = 1
@@ -125,7 +127,7 @@ func sessionSecret(rowSecret, token string) string {
 // tokens without the cluster, so this is checked at every use.
 func (s *Session) suits(kind Kind) bool {
 	switch {
-	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax:
+	case !IsSessionName(s.Name) || len(s.Policy) > SessionPolicyMax || s.source != nil && kind != KindRole:
 		return false
 	case kind == KindAccessKey:
 		return s.Use == UseS3 && s.Rule == ""
@@ -149,11 +151,14 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 	}
 	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
 		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,
-		Nonce: s.env.Secret(8), SignedOut: k.SignedOut})
+		Nonce: s.env.Secret(8), SignedOut: k.SignedOut, Source: session.source})
 	if err != nil {
 		return Credentials{}, fmt.Errorf("%w: %w", ErrInvalidSession, err)
 	}
 	token := base64.RawURLEncoding.EncodeToString(encoded)
+	if len(token) > SessionTokenMax {
+		return Credentials{}, ErrSessionPolicyTooLarge
+	}
 	return Credentials{ID: sessionID(token), Secret: sessionSecret(k.Secret, token), Token: token,
 		Expires: time.Unix(session.Expires.Unix(), 0).UTC()}, nil
 }
@@ -186,7 +191,7 @@ func parseSession(token string) (*Session, error) {
 		return nil, ErrInvalidSession
 	}
 	return &Session{Key: t.Key, Use: t.Use, Expires: time.Unix(t.Expires, 0).UTC(), Name: t.Name, Rule: t.Rule,
-		Policy: t.Policy, id: sessionID(token), signedOut: t.SignedOut}, nil
+		Policy: t.Policy, id: sessionID(token), signedOut: t.SignedOut, source: t.Source}, nil
 }
 
 // Signer is the row that a request names as its signer, before the signature is verified.

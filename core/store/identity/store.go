@@ -3,6 +3,7 @@ package identity
 import (
 	"context"
 	"errors"
+	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/paxos"
@@ -63,6 +64,8 @@ type Config struct {
 	Challenges   *passkey.Challenges
 	// DefaultQuota returns the quota in bytes of a user whom a sign-in creates, or 0 for none.
 	DefaultQuota func() (int64, error)
+	// LinkLifetime returns the time after its creation at which every share link ends, or 0 for none.
+	LinkLifetime func() (time.Duration, error)
 	// CheckBucketName validates the bucket of a share link.
 	CheckBucketName func(name string) error
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
@@ -87,6 +90,7 @@ type Store struct {
 	requireLevel      func(membership.FeatureLevel) error
 	challenges        *passkey.Challenges
 	defaultQuota      func() (int64, error)
+	linkLifetime      func() (time.Duration, error)
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
 }
@@ -97,7 +101,8 @@ func New(c Config) *Store {
 		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireLevel: c.RequireLevel,
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env), defaultQuota: c.DefaultQuota,
-		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges}
+		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges,
+		linkLifetime: c.LinkLifetime}
 	global.RegisterFetch(s.global, c.Rows.keys, "key")
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")
 	return s

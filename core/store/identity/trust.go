@@ -24,11 +24,16 @@ const (
 )
 
 // TrustRule selects tokens of an OpenID Connect provider. It identifies a user's subject, a group's members,
-// or the subjects that may assume a role.
+// or the subjects that may assume a role. The rule of a role can instead name an access key or a user.
 type TrustRule struct {
 	Issuer string `cbor:"1,keyasint"`
 	// Claims holds the required value of each claim. A value that ends in * requires only that prefix.
 	Claims map[string]string `cbor:"2,keyasint"`
+
+	// Key is an access key, or a user with all their access keys. It needs membership.LevelHousehold.
+	Key KeyID `cbor:"3,keyasint,omitempty"`
+	// Reference is the incarnation of Key that is trusted. The store sets it.
+	Reference reference `cbor:"4,keyasint,omitzero"`
 }
 
 // RuleID identifies a trust rule by its content.
@@ -43,7 +48,7 @@ func (t TrustRule) ID() RuleID {
 	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
 		text = strconv.AppendQuoteToASCII(strconv.AppendQuoteToASCII(text, name), t.Claims[name])
 	}
-	sum := sha256.Sum256(text)
+	sum := sha256.Sum256(append(text, t.Key...))
 	return RuleID(hex.EncodeToString(sum[:]))
 }
 
@@ -106,6 +111,12 @@ func matchesClaim(want string, claim any) bool {
 
 // findProblem returns the reason why the rule is not valid for a row of the given kind, or "".
 func (t TrustRule) findProblem(kind Kind) string {
+	if t.Key != "" {
+		if kind != KindRole || t.Key.Kind() > KindUser || t.Issuer != "" || len(t.Claims) > 0 {
+			return "only a role can trust a key, and its rule names one access key or user, and no provider or claims"
+		}
+		return ""
+	}
 	if t.Issuer == "" || len(t.Claims) == 0 || len(t.Claims) > ruleClaimsMax {
 		return fmt.Sprintf("want a provider, and 1 to %d claims", ruleClaimsMax)
 	}
@@ -153,7 +164,15 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 		}
 	}
 	for _, rule := range k.Trust {
-		if row.findRule(rule.ID()) != nil {
+		if old := row.findRule(rule.ID()); old != nil && !s.isOrphaned(*old) {
+			continue
+		}
+		if rule.Key != "" {
+			bound, err := s.bindKeyRule(ctx, rule.Key)
+			if err != nil {
+				return row, err
+			}
+			row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: stamp, Value: bound})
 			continue
 		}
 		provider, err := global.ReadQuorum(ctx, s.global, s.rows.providers, "provider", rule.Issuer)

@@ -59,5 +59,8 @@ func Describe(e *audit.Entry, s *identity.Signer) {
 	e.Key, e.Principal = cmp.Or(string(s.Key.ID), e.Key), string(s.Key.Parent)
 	if s.Session != nil {
 		e.Session, e.SessionName = string(s.Session.ID()), s.Session.Name
+		if source := s.Session.SourceKey(); source != "" {
+			e.Key, e.Principal = string(source), string(s.Key.ID)
+		}
 	}
 }
