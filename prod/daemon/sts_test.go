@@ -83,7 +83,7 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 	expect(reader, "GET", "u0/a", "user/u0 is disabled")
 }
 
-// An access key obtains only its own rights, and a session cannot prolong itself.
+// An access key that no role trusts obtains only its own rights, and a session cannot prolong itself.
 func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
 	key := createUsers(t, d, 2)[0]
@@ -97,8 +97,8 @@ func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
 		return sts.RetrieveWithCredContext(nil)
 	}
 	permanent := credentials.Value{AccessKeyID: string(key.ID), SecretAccessKey: key.Secret}
-	for _, role := range []string{"role/deploy", "user/u1"} {
-		if _, err := assume(permanent, role); err == nil || !strings.Contains(err.Error(), "only assume its own") {
+	for role, reason := range map[string]string{"role/deploy": "no policy of", "user/u1": "must have the form"} {
+		if _, err := assume(permanent, role); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%s: %v", role, err)
 		}
 	}

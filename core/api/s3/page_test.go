@@ -92,7 +92,7 @@ func (p *page) operations() {
 		}
 	}
 	p.row("STS GetCallerIdentity", "`POST /`", "any key")
-	p.row("STS AssumeRole", "`POST /`", "any permanent key")
+	p.row("STS AssumeRole, GetSessionToken", "`POST /`", "any permanent key")
 	p.row("CORS preflight", "`OPTIONS /bucket/key`", "no signature")
 	p.line("")
 	p.line("Each operation requires an action, which either the bucket policy or a grant with the listed")

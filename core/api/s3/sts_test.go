@@ -28,7 +28,7 @@ func TestSTS(t *testing.T) {
 		{"changed form", "", callerIdentityForm, "a=b", guestKey, "guest-secret", region, 403, "SignatureDoesNotMatch"},
 		{"unknown key", "", callerIdentityForm, "", "GKNOBODY", "other", region, 403, "InvalidClientTokenId"},
 		{"unsigned", "", callerIdentityForm, "", "", "", region, 403, "MissingAuthenticationToken"},
-		{"other action", "", "Action=GetSessionToken", "", guestKey, "guest-secret", region, 400, "InvalidAction"},
+		{"other action", "", "Action=ListUsers", "", guestKey, "guest-secret", region, 400, "InvalidAction"},
 		{"repeated", "Action=x", callerIdentityForm, "", guestKey, "guest-secret", region, 400, "ValidationError"},
 		{"too large", "", strings.Repeat("a", sts.FormMax+1), "", "", "", region, 400, "ValidationError"},
 	} {

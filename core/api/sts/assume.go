@@ -18,19 +18,26 @@ const (
 	durationMin     = 900
 	durationDefault = 3600
 	durationMax     = 43200
+
+	// GetSessionToken has longer ones.
+	tokenDurationDefault = 43200
+	tokenDurationMax     = 129600
 )
 
 // defaultSessionName appears in the ARN of a session that has no name.
 const defaultSessionName = "session"
 
-// issuedCredentials holds the elements that the results of all actions which issue credentials have in common.
+// credentials is the XML form of identity.Credentials.
+type credentials struct {
+	AccessKeyID                               string `xml:"AccessKeyId"`
+	SecretAccessKey, SessionToken, Expiration string
+}
+
+// issuedCredentials holds the elements that the results of all actions which assume a role have in common.
 type issuedCredentials struct {
-	AccessKeyID     string `xml:"Credentials>AccessKeyId"`
-	SecretAccessKey string `xml:"Credentials>SecretAccessKey"`
-	SessionToken    string `xml:"Credentials>SessionToken"`
-	Expiration      string `xml:"Credentials>Expiration"`
-	ARN             string `xml:"AssumedRoleUser>Arn"`
-	AssumedRoleID   string `xml:"AssumedRoleUser>AssumedRoleId"`
+	Credentials   credentials
+	ARN           string `xml:"AssumedRoleUser>Arn"`
+	AssumedRoleID string `xml:"AssumedRoleUser>AssumedRoleId"`
 }
 
 // formatARN returns the ARN of a principal. That of a role includes the name of the session.
@@ -42,31 +49,78 @@ func formatARN(principal identity.KeyID, sessionName string) string {
 	return "arn:aws:iam::" + AccountID + ":user/" + principal.Name()
 }
 
-// assumeRole handles AssumeRole, which gives an access key temporary credentials with its own rights. No key can
-// assume the rights of another. ExternalId, Tags, TransitiveTagKeys and SourceIdentity are ignored, because no
-// condition can read them.
-func (c *call) assumeRole() (any, error) {
+// authenticateKey is like authenticate, but refuses sessions and share links, which must not obtain credentials.
+func (c *call) authenticateKey() (*identity.Caller, error) {
 	who, err := c.authenticate()
+	if err == nil && !who.IsPermanentKey() {
+		err = newError("AccessDenied", "%s must be signed with a permanent access key.", c.response.Action)
+	}
+	return who, err
+}
+
+// getSessionToken handles GetSessionToken. Its sessions are those of the role self, so a Deny of that role also
+// refuses it.
+func (c *call) getSessionToken() (any, error) {
+	who, err := c.authenticateKey()
 	if err != nil {
 		return nil, err
 	}
-	if who.Session != nil || who.Key.Kind() != identity.KindAccessKey {
-		return nil, newError("AccessDenied", "AssumeRole must be signed with a permanent access key.")
-	}
-	if arn := c.params.Get("RoleArn"); arn != "" && !strings.HasSuffix(arn, ":role/"+identity.SelfRole) {
-		return nil, newError("AccessDenied", "An access key can only assume its own rights: set RoleArn to "+
-			"arn:aws:iam::%s:role/%s, or omit it. Roles are assumed with AssumeRoleWithWebIdentity.", AccountID,
-			identity.SelfRole)
-	}
-	if err := who.CheckIssuing(c.request.Describe(), identity.RoleID(identity.SelfRole),
-		c.assumeActions()...); err != nil {
+	if err := who.CheckIssuing(c.request.Describe(), identity.RoleID(identity.SelfRole), policy.GetSessionToken,
+		policy.AssumeRole); err != nil {
 		return nil, err
 	}
 	issued, err := c.issueCredentials(who.SigningKey(), "")
 	return struct {
+		XMLName     xml.Name `xml:"GetSessionTokenResult"`
+		Credentials credentials
+	}{Credentials: issued.Credentials}, err
+}
+
+// assumeRole handles AssumeRole, which gives an access key temporary credentials with the rights of a role, or with
+// its own. ExternalId, Tags, TransitiveTagKeys and SourceIdentity are ignored, because no condition can read them.
+func (c *call) assumeRole() (any, error) {
+	who, err := c.authenticateKey()
+	if err != nil {
+		return nil, err
+	}
+	name := identity.SelfRole
+	if arn := c.params.Get("RoleArn"); arn != "" {
+		_, name, _ = strings.Cut(arn, ":role/")
+	}
+	if identity.CheckIdentityName(name) != nil {
+		return nil, newError("AccessDenied", "RoleArn must have the form arn:aws:iam::%s:role/NAME. The role %s has "+
+			"the key's own rights.", AccountID, identity.SelfRole)
+	}
+	if err := who.CheckIssuing(c.request.Describe(), identity.RoleID(name), c.assumeActions()...); err != nil {
+		return nil, err
+	}
+	var issued issuedCredentials
+	if name == identity.SelfRole {
+		issued, err = c.issueCredentials(who.SigningKey(), "")
+	} else {
+		issued, err = c.issueRoleCredentials(who, identity.RoleID(name))
+	}
+	return struct {
 		XMLName xml.Name `xml:"AssumeRoleResult"`
 		issuedCredentials
 	}{issuedCredentials: issued}, err
+}
+
+// issueRoleCredentials issues a session of a role to an access key.
+func (c *call) issueRoleCredentials(who *identity.Caller, role identity.KeyID) (issuedCredentials, error) {
+	if c.WebIdentity == nil {
+		return issuedCredentials{}, newError("AccessDenied", "This endpoint has no roles.")
+	}
+	session, err := c.parseSession()
+	if err != nil {
+		return issuedCredentials{}, err
+	}
+	creds, err := c.WebIdentity.Roles.AssumeRole(c.ctx, who, role, c.request.Describe(), session)
+	if err != nil {
+		return issuedCredentials{}, err
+	}
+	c.response.Subject = string(who.Key.ID)
+	return c.reportCredentials(identity.Key{ID: role}, session.Name, creds), nil
 }
 
 // assumeActions returns the actions that AWS requires for the parameters of an AssumeRole request.
@@ -92,11 +146,18 @@ func (c *call) issueCredentials(k identity.Key, rule identity.RuleID) (issuedCre
 	if err != nil {
 		return issuedCredentials{}, err
 	}
-	c.response.Issued, c.response.Key, c.response.SessionName = creds.ID, k.ID, session.Name
+	return c.reportCredentials(k, session.Name, creds), nil
+}
+
+// reportCredentials records a new session of k for the audit log, and returns its description for the client.
+func (c *call) reportCredentials(k identity.Key, name string, creds identity.Credentials) issuedCredentials {
+	c.response.Issued, c.response.Key, c.response.SessionName = creds.ID, k.ID, name
 	principal := cmp.Or(k.Parent, k.ID)
-	return issuedCredentials{AccessKeyID: string(creds.ID), SecretAccessKey: creds.Secret, SessionToken: creds.Token,
-		Expiration: creds.Expires.Format(time.RFC3339), ARN: formatARN(principal, session.Name),
-		AssumedRoleID: string(principal) + ":" + cmp.Or(session.Name, defaultSessionName)}, nil
+	return issuedCredentials{
+		Credentials:   credentials{string(creds.ID), creds.Secret, creds.Token, creds.Expires.Format(time.RFC3339)},
+		ARN:           formatARN(principal, name),
+		AssumedRoleID: string(principal) + ":" + cmp.Or(name, defaultSessionName),
+	}
 }
 
 // parseSession reads the parameters that describe the session. It refuses those that would restrict the session at
@@ -108,15 +169,18 @@ func (c *call) parseSession() (s identity.Session, err error) {
 				"devices.", name)
 		}
 	}
-	seconds := durationDefault
+	seconds, most := durationDefault, durationMax
+	if c.response.Action == "GetSessionToken" {
+		seconds, most = tokenDurationDefault, tokenDurationMax
+	}
 	if c.params.Has("DurationSeconds") {
 		seconds, err = strconv.Atoi(c.params.Get("DurationSeconds"))
 	}
 	s = identity.Session{Use: identity.UseS3, Name: c.params.Get("RoleSessionName"), Policy: c.params.Get("Policy"),
 		Expires: c.Env.Wall().Add(time.Duration(seconds) * time.Second)}
 	switch {
-	case err != nil || seconds < durationMin || seconds > durationMax:
-		return s, newError("ValidationError", "DurationSeconds must be between %d and %d.", durationMin, durationMax)
+	case err != nil || seconds < durationMin || seconds > most:
+		return s, newError("ValidationError", "DurationSeconds must be between %d and %d.", durationMin, most)
 	case !identity.IsSessionName(s.Name):
 		return s, newError("ValidationError", "RoleSessionName must have at most 64 letters, digits and characters "+
 			"of _+=,.@-.")

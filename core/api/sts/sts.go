@@ -44,7 +44,7 @@ type Store interface {
 type Service struct {
 	Env   rt.Env
 	Store Store
-	// WebIdentity verifies the tokens of OpenID providers. If nil, all are refused.
+	// WebIdentity verifies the tokens of OpenID providers. If nil, no role can be assumed.
 	WebIdentity *WebIdentity
 }
 
@@ -63,7 +63,7 @@ type Request struct {
 type Response struct {
 	Body    []byte // the XML document, without a declaration
 	Action  string
-	Subject string // the claim sub of a verified web identity token
+	Subject string // the claim sub of a verified web identity token, or the access key that assumed a role
 	// Issued is the ID of the new temporary credentials, SessionName their name, and Key the row behind them.
 	Issued, Key identity.KeyID
 	SessionName string
@@ -92,11 +92,15 @@ func (s *Service) Handle(ctx context.Context, r *Request) (Response, error) {
 		run = c.getCallerIdentity
 	case "AssumeRole":
 		run = c.assumeRole
+	case "GetSessionToken":
+		run = c.getSessionToken
 	case "AssumeRoleWithWebIdentity":
 		run = c.assumeRoleWithWebIdentity
 	default:
 		return c.response, newError("InvalidAction",
-			"The supported STS actions are GetCallerIdentity, AssumeRole and AssumeRoleWithWebIdentity.")
+			"The supported STS actions are GetCallerIdentity, GetSessionToken, AssumeRole and "+
+				"AssumeRoleWithWebIdentity. The IAM API is not supported: manage identities with `granary user`, "+
+				"`granary group`, `granary role`, `granary key` and `granary policy`.")
 	}
 	c.response.Action = c.params.Get("Action")
 	result, err := run()

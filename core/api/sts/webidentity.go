@@ -12,7 +12,7 @@ import (
 	"granary/core/store/identity"
 )
 
-// WebIdentity holds the dependencies of AssumeRoleWithWebIdentity.
+// WebIdentity holds the dependencies for assuming roles.
 type WebIdentity struct {
 	Roles *bucket.Store // also stores the providers
 	OIDC  *oidc.Client
