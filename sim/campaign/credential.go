@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"granary/core/s3/auth"
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/sim/check"
@@ -34,6 +35,10 @@ var (
 	sessionRevocations = append(slices.Clone(anyRevocations), "remove rule", "remove provider")
 
 	keySessionRevocations = append(slices.Clone(childRevocations), "sign out")
+	linkRevocations       = append(slices.Clone(childRevocations), "block public access", "limit lifetime")
+	// The principal of an assumed role is the role, and its row is the access key of the user who assumed it.
+	assumedRevocations = append(slices.Clone(keySessionRevocations), "remove rule", "disable user", "delete user",
+		"sign out user", "remove allow")
 )
 
 // credentialKinds lists the kinds of credential with the revocations that apply to them.
@@ -42,7 +47,8 @@ var credentialKinds = []struct {
 	revocations []string
 }{
 	{"key", childRevocations}, {"limited key", childRevocations}, {"key session", keySessionRevocations},
-	{"link", childRevocations}, {"user session", sessionRevocations}, {"role session", sessionRevocations},
+	{"link", linkRevocations}, {"user session", sessionRevocations}, {"role session", sessionRevocations},
+	{"assumed role", assumedRevocations},
 }
 
 // The objects that credentials try to read. Principals may read the first two, and limits allow the first and
@@ -157,6 +163,9 @@ func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store)
 	if h.Kind == "role session" {
 		k.ID, k.Trust = identity.RoleID(h.name), ruleOn("sub")
 	}
+	if h.Kind == "assumed role" {
+		k.Groups, k.Policy = nil, `{"Statement":{"Effect":"Allow","Action":"sts:AssumeRole","Resource":"*"}}`
+	}
 	if err := ensureIdentity(ctx, s, k); err != nil || h.Kind != "role session" {
 		return k, "", err
 	}
@@ -174,6 +183,8 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 	case "key", "key session":
 		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID})
 		rule = ""
+	case "assumed role":
+		return h.assumeRole(ctx, s, identity.Session{Use: identity.UseS3, Expires: end, Policy: limit})
 	case "limited key":
 		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID, Limit: limit})
 	case "link":
@@ -189,12 +200,40 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 	return err
 }
 
+// assumeRole creates a role that trusts the holder's user, and assumes it with a new access key of that user.
+func (h *credentialHolder) assumeRole(ctx context.Context, s *bucket.Store, session identity.Session) error {
+	role := identity.Key{ID: identity.RoleID(h.name), Groups: []identity.KeyID{identity.GroupID(h.name)},
+		Trust: []identity.TrustRule{{Key: h.principal}}}
+	k, err := s.PutKey(ctx, identity.Key{Parent: h.principal})
+	if err := errors.Join(err, ensureIdentity(ctx, s, role)); err != nil {
+		return err
+	}
+	found, err := s.FindSigner(ctx, k.ID, "")
+	who, errCaller := s.ResolveCaller(ctx, found, k.Secret)
+	if err := errors.Join(err, errCaller); err != nil {
+		return err
+	}
+	c, err := s.AssumeRole(ctx, who, role.ID, policy.Request{}, session)
+	h.principal, h.row = role.ID, k.ID
+	signer := &h.client.Signer
+	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
+	return err
+}
+
+// alsoRevokes reports whether the holder's revocation ends the credential of another holder too.
+func (h *credentialHolder) alsoRevokes(other *credentialHolder) bool {
+	if h.Revocation == "block public access" || h.Revocation == "limit lifetime" {
+		return other.Kind == "link"
+	}
+	return h.Revocation == "remove provider" && other.Revocation == h.Revocation
+}
+
 func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err error) {
 	update := func(id identity.KeyID, change func(*identity.Key)) error {
 		_, err := s.UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
 		return err
 	}
-	switch group := identity.GroupID(h.name); h.Revocation {
+	switch group, user := identity.GroupID(h.name), identity.UserID(h.name); h.Revocation {
 	case "disable":
 		return update(h.principal, func(k *identity.Key) { k.Disabled = true })
 	case "deny":
@@ -216,6 +255,22 @@ func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err err
 		return s.DeleteProvider(ctx, h.issuer())
 	case "sign out":
 		return s.EndSessions(ctx, h.principal)
+	case "disable user":
+		return update(user, func(k *identity.Key) { k.Disabled = true })
+	case "remove allow":
+		return update(user, func(k *identity.Key) { k.Policy = "" })
+	case "delete user":
+		return s.DeleteKey(ctx, user)
+	case "sign out user":
+		return s.EndSessions(ctx, user)
+	case "limit lifetime":
+		return s.SetMaxLinkSeconds(ctx, 1)
+	case "block public access":
+		b, err := s.ByName(ctx, bucketName)
+		if err != nil {
+			return err
+		}
+		return s.SetPublicAccessBlock(ctx, b, &policy.PublicAccessBlock{RestrictPublicBuckets: true})
 	case "rotate":
 		_, err = s.RotateKey(ctx, h.row, 0)
 		return err

@@ -47,9 +47,10 @@ func (p *Plan) drawIdentity(stream func(uint64) *rand.Rand) {
 	c.drawGCAge(stream(7), true)
 	for range 10 {
 		kind := credentialKinds[r.IntN(len(credentialKinds))]
-		c.Credentials = append(c.Credentials, Credential{Kind: kind.name, SignsIn: kind.name != "role session" &&
-			r.IntN(2) == 0 || kind.name == "user session", Revocation: kind.revocations[r.IntN(len(kind.revocations))],
-			At: time.Duration(1 + r.Int64N(int64(identitySpan-15*time.Second)))})
+		signsIn := !strings.Contains(kind.name, "role") && r.IntN(2) == 0 || kind.name == "user session"
+		c.Credentials = append(c.Credentials, Credential{Kind: kind.name, SignsIn: signsIn,
+			Revocation: kind.revocations[r.IntN(len(kind.revocations))],
+			At:         time.Duration(1 + r.Int64N(int64(identitySpan-15*time.Second)))})
 	}
 	t, err := c.buildTopology()
 	if err != nil {
@@ -179,9 +180,8 @@ func (h *credentialHolder) revokeInTime(ctx context.Context) error {
 		if h.requests.RevocationBegan == 0 {
 			h.requests.RevocationBegan = h.w.Sched.Now()
 		}
-		for _, other := range h.all { // they share the provider
-			if h.Revocation == "remove provider" && other.Revocation == h.Revocation &&
-				other.requests.RevocationBegan == 0 {
+		for _, other := range h.all {
+			if h.alsoRevokes(other) && other.requests.RevocationBegan == 0 {
 				other.requests.RevocationBegan = h.w.Sched.Now()
 			}
 		}

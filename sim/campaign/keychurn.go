@@ -70,7 +70,9 @@ func (r *simulation) awaitKeysCollected(keys *churnedKeys) error {
 func (r *simulation) checkKeyCollection(keys *churnedKeys, holders []*credentialHolder, node int,
 	image machine.Backup) error {
 	for _, h := range holders {
-		deletes := h.Revocation == "delete row" || h.Revocation == "delete principal"
+		// The key that assumed a role is deleted with its user, and not with the role.
+		deletes := h.Revocation == "delete row" || h.Revocation == "delete user" ||
+			h.Revocation == "delete principal" && h.Kind != "assumed role"
 		if deletes && h.row != h.principal && h.requests.RevocationAcked != 0 {
 			keys.deleted = append(keys.deleted, h.row)
 		}
