@@ -10,6 +10,7 @@ import { checkPasskeys } from "./check-passkeys.js";
 import { checkFiles } from "./check-files.js";
 import { checkPeople } from "./check-people.js";
 import { checkShare } from "./check-share.js";
+import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkZip } from "./check-zip.js";
@@ -336,6 +337,7 @@ const real = {
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
   passkeys: () => checkPasskeys(startNode),
+  "link-limits": () => startNode("porch").then(checkLinkLimits),
   places: () => startNode("attic").then(checkPlaces),
   settings: checkSettings,
   share: () => startNode("attic").then(checkShare),

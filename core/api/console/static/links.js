@@ -1,6 +1,7 @@
 // The share links of the person who has signed in.
 
 import { callAPI, get, path } from "./api.js";
+import { lifetimeField } from "./link-limits.js";
 import { loopbackWarning } from "./preview.js";
 import {
   badge,
@@ -41,7 +42,9 @@ const folderOf = l => `${l.bucket}/${l.prefix ?? ""}`;
 // describeLink returns the table cells for a link's folder, access and expiry.
 export const describeLink = l => [
   folderOf(l),
-  (l.upload ? "upload only" : "read") + (l.has_password ? ", with password" : ""),
+  l.blocked
+    ? badge("warn", "blocked")
+    : (l.upload ? "upload only" : "read") + (l.has_password ? ", with password" : ""),
   new Date(l.expires) < Date.now() ? badge("plain", "expired") : timeLabel(l.expires),
 ];
 
@@ -61,7 +64,7 @@ export const revokeLink = (l, collection) =>
     run: () => callAPI("DELETE", collection + path`/${l.id}`),
   });
 
-export function createLink(bucket, prefix) {
+export async function createLink(bucket, prefix) {
   const accessField = dropdown("Anyone with the link can", "access", [
     ["read", "View and download files"],
     ["upload", "Only upload new files"],
@@ -74,7 +77,7 @@ export function createLink(bucket, prefix) {
     "Share " + folderOf({ bucket, prefix }),
     [
       accessField,
-      dropdown("Valid for", "days", [[1, "1 day"], [7, "7 days"], [30, "30 days"], [365, "1 year"]], 7),
+      await lifetimeField(),
       sizeField,
       // The password is visible, since it must be passed on, and browsers would fill in the person's own.
       field("Password (optional)", "password", { required: false, minlength: 8, spellcheck: "false" }),
@@ -85,7 +88,7 @@ export function createLink(bucket, prefix) {
       run({ access, days, size, password }) {
         const upload = access === "upload",
           max_file_bytes = upload && size ? parseSize(size) : 0;
-        const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: days * 86400 };
+        const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: Math.round(days * 86400) };
         if (password) settings.password = password.trimEnd() || password; // phones append a space
         if (upload) settings.new_folder = true; // a person's own folder may still be empty
         return callAPI("POST", "my/share-links", settings).then(showLink);

@@ -2,6 +2,7 @@
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import { inviteUser, signInBadge } from "./invite.js";
+import { lifetimeSection } from "./link-limits.js";
 import { describeLink, revokeLink } from "./links.js";
 import { createUser, editPlace } from "./places.js";
 import {
@@ -50,6 +51,7 @@ export default async function ({ kind, text = "", from }) {
       (kind === "link" ? linkTable : identityTable)(found.slice(first, next), kind),
       pager(path`#people?kind=${kind}&text=${text}`, from, next < found.length && next),
     ),
+    kind === "link" && (await lifetimeSection()),
     section(
       "OpenID providers",
       command`granary provider list`,
@@ -108,7 +110,7 @@ async function showIdentity({ id }, kind) {
     list = (heading, items) => items?.length && [h("h3", heading), h("ul", items.map(item => h("li", item)))],
     describeRule = r => `${r.provider}: ${Object.entries(r.claims).map(claim => claim.join("=")).join(", ")}`;
   dialog(nameOf(i), [
-    list("Trust rules", i.trust?.map(describeRule)),
+    list("Trust rules", i.trust?.map(r => (r.key ? displayID(r.key, i.names?.[r.key]) : describeRule(r)))),
     list("Members", i.members?.map(id => displayID(id, i.names?.[id]))),
     list("Access keys and share links", i.keys?.map(id => i.names?.[id] ?? id)),
     h("h3", "Policy"),

@@ -160,7 +160,7 @@ function policy(b) {
 
 const blockOptions = {
   BlockPublicPolicy: "Reject public policies",
-  RestrictPublicBuckets: "Ignore an existing public policy",
+  RestrictPublicBuckets: "Ignore an existing public policy, and block share links",
   BlockPublicAcls: "Reject public ACLs",
   IgnorePublicAcls: "Ignore existing public ACLs",
 };
@@ -184,7 +184,9 @@ function publicAccessBlock(b) {
     );
   return setting(
     "Block Public Access",
-    "Guards against accidental publication.",
+    active.includes("RestrictPublicBuckets") && !b.blocks_share_links
+      ? "Share links still work. To block them, save this setting again once the upgrade is finished."
+      : "Guards against accidental publication.",
     active.length === names.length ? "On" : items(active.map(name => [blockOptions[name]]), "Off"),
     action("Edit", edit),
   );
