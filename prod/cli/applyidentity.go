@@ -31,7 +31,8 @@ func (d applyManifest) mentionsIdentities() bool {
 	return len(d.Users)+len(d.Groups)+len(d.Roles) > 0
 }
 
-// planIdentities plans the creation and the changes of the declared groups, roles and users.
+// planIdentities plans the creation and the changes of the declared groups, users and roles, in that
+// order because each can refer to the former.
 func (p *applyPlan) planIdentities(d applyManifest) error {
 	if !d.mentionsIdentities() {
 		return nil
@@ -44,8 +45,8 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 	for _, i := range existing {
 		current[i.ID], p.ids[i.ID] = i, i.ID
 	}
-	for at, declared := range [...]map[string]identityManifest{d.Groups, d.Roles, d.Users} {
-		kind := [...]identity.Kind{identity.KindGroup, identity.KindRole, identity.KindUser}[at]
+	for at, declared := range [...]map[string]identityManifest{d.Groups, d.Users, d.Roles} {
+		kind := [...]identity.Kind{identity.KindGroup, identity.KindUser, identity.KindRole}[at]
 		for _, name := range slices.Sorted(maps.Keys(declared)) {
 			id := string(kind.ID(name))
 			if err := identity.CheckIdentityName(name); err != nil {
@@ -102,6 +103,14 @@ func (p *applyPlan) diffIdentity(section string, have admin.Identity, want ident
 	if in.RemoveGroups = subtractList(have.Groups, want.Groups, strings.Clone); len(in.AddGroups) > 0 ||
 		len(in.RemoveGroups) > 0 {
 		changed = append(changed, "groups")
+	}
+	for i, rule := range want.Trust {
+		// A key that this plan creates has no ID yet. It keeps its name, which the node resolves.
+		if id, ok := p.ids[rule.Key]; ok && rule.Key != "" && id != ambiguousID {
+			want.Trust[i].Key = id
+		} else if rule.Key != "" {
+			p.addProblem("%s: trust: the key or user %q is unknown or ambiguous", section, rule.Key)
+		}
 	}
 	in.AddTrust = subtractList(want.Trust, have.Trust, formatTrustRule)
 	if in.RemoveTrust = subtractList(have.Trust, want.Trust, formatTrustRule); len(in.AddTrust) > 0 ||

@@ -186,12 +186,14 @@ func hasOtherPublicStatements(b admin.Bucket) bool {
 
 func describePublicAccessBlock(b admin.Bucket) []string {
 	block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
+	links := lineIf(block.RestrictPublicBuckets && !b.BlocksShareLinks,
+		"share links still work: to block them, set the block again after granary upgrade finish")
 	if *block == fullPublicAccessBlock(true) {
-		return []string{"all public access is blocked"}
+		return append([]string{"all public access is blocked"}, links...)
 	}
-	return lineIfSet(strings.Join(slices.Concat(lineIf(block.BlockPublicAcls, "BlockPublicAcls"),
+	return append(lineIfSet(strings.Join(slices.Concat(lineIf(block.BlockPublicAcls, "BlockPublicAcls"),
 		lineIf(block.IgnorePublicAcls, "IgnorePublicAcls"), lineIf(block.BlockPublicPolicy, "BlockPublicPolicy"),
-		lineIf(block.RestrictPublicBuckets, "RestrictPublicBuckets")), ", "))
+		lineIf(block.RestrictPublicBuckets, "RestrictPublicBuckets")), ", ")), links...)
 }
 
 func describeACLs(b admin.Bucket) []string {

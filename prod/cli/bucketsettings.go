@@ -82,7 +82,7 @@ func (a *app) askToContinue(warning string) bool {
 
 type bucketBlockPublicCmd struct {
 	Name    string `arg:"" help:"Bucket name."`
-	Enable  bool   `xor:"change" help:"Reject new public policies and ACLs, and ignore existing ones."`
+	Enable  bool   `xor:"change" help:"Reject new public policies, ACLs and links, and ignore existing ones."`
 	Disable bool   `xor:"change" help:"Remove the block, so that public policies and ACLs take effect."`
 }
 

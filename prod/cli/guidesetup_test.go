@@ -260,7 +260,10 @@ var guides = map[string]guide{
 		setup:  "granary key create me; granary token create old --scope read",
 		before: hooks{"node remove": defines("NODE", "gamma", "KEY", "me", "NAME", "old")},
 	},
+	"roles": {setup: withBuckets("photos"), files: map[string]string{"assume.json": "sts:AssumeRole"},
+		check: checkRoles},
 	"share-links": {
+		files: map[string]string{"no-publishing.json": "granary:CreateShareLink"},
 		setup: withBuckets("photos") + "mv files/documents files/2026/wedding; echo 'open sesame' > password.txt\n" +
 			withObjects,
 		before: hooks{"share delete": func(s *sandbox) {

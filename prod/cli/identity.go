@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -202,6 +203,9 @@ func (c identityInfoCmd) Run(a *app) error {
 
 // formatTrustRule returns the flags of granary trust that describe a rule.
 func formatTrustRule(rule admin.TrustRule) string {
+	if rule.Key != "" {
+		return "--key " + shellQuoteIfNeeded(rule.Key)
+	}
 	text := "--provider " + shellQuoteIfNeeded(rule.Provider)
 	for _, name := range slices.Sorted(maps.Keys(rule.Claims)) {
 		text += " --claim " + shellQuoteIfNeeded(name+"="+rule.Claims[name])
@@ -303,18 +307,22 @@ func (c identityPolicyDeleteCmd) Run(a *app) error {
 }
 
 type trustCmd struct {
-	Add    trustAddCmd    `cmd:"" help:"Trust the tokens of a provider that have certain claims."`
+	Add    trustAddCmd    `cmd:"" help:"Trust a key, a user, or the tokens of a provider with certain claims."`
 	Remove trustRemoveCmd `cmd:"" help:"Remove a trust rule, which ends its sessions."`
 }
 
 type trustAddCmd struct {
 	Who      string   `arg:"" help:"user/NAME, group/NAME or role/NAME."`
-	Provider string   `required:"" placeholder:"NAME" help:"Identity provider."`
-	Claim    []string `required:"" sep:"none" placeholder:"NAME=VALUE" help:"Required claim. Can be repeated."`
+	Provider string   `placeholder:"NAME" help:"Identity provider."`
+	Claim    []string `sep:"none" placeholder:"NAME=VALUE" help:"Required claim. Can be repeated."`
+	Key      string   `placeholder:"KEY" help:"Access key or user/NAME that may assume the role."`
 }
 
 func (c trustAddCmd) parseRule() ([]admin.TrustRule, error) {
-	rule := admin.TrustRule{Provider: c.Provider, Claims: map[string]string{}}
+	if forKey := c.Key != ""; forKey == (c.Provider != "") || forKey == (len(c.Claim) > 0) {
+		return nil, usageError{errors.New("give either --key, or --provider and --claim")}
+	}
+	rule := admin.TrustRule{Provider: c.Provider, Key: c.Key, Claims: map[string]string{}}
 	for _, claim := range c.Claim {
 		name, value, ok := strings.Cut(claim, "=")
 		if _, repeated := rule.Claims[name]; !ok || repeated {

@@ -12,6 +12,8 @@ type shareCmd struct {
 	Create shareCreateCmd `cmd:"" help:"Create a link that lets anybody read a folder, or upload to it."`
 	List   shareListCmd   `cmd:"" help:"List the share links."`
 	Delete shareDeleteCmd `cmd:"" help:"Revoke a share link."`
+
+	MaxLifetime shareMaxLifetimeCmd `cmd:"" help:"Show or set the maximum lifetime of all links."`
 }
 
 type shareCreateCmd struct {
@@ -62,7 +64,11 @@ func (shareListCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ListShareLinks, nil, func(all []admin.ShareLink) {
 		t := a.newTable("ID", "FOLDER", "ACCESS", "OWNER", "EXPIRES", "PASSWORD")
 		for _, l := range all {
-			t.addRow(l.ID, l.Bucket+"/"+l.Prefix, map[bool]string{false: "read", true: "upload"}[l.Upload], l.Owner,
+			access := map[bool]string{false: "read", true: "upload"}[l.Upload]
+			if l.Blocked {
+				access += " (blocked)"
+			}
+			t.addRow(l.ID, l.Bucket+"/"+l.Prefix, access, l.Owner,
 				formatTime(l.Expires), map[bool]string{false: "no", true: "yes"}[l.HasPassword])
 		}
 		t.flush("no share links; create one with granary share create BUCKET/FOLDER --expires 7d")
@@ -76,4 +82,21 @@ type shareDeleteCmd struct {
 // Run revokes a share link.
 func (c shareDeleteCmd) Run(a *app) error {
 	return callAndPrintSuccess(a, admin.DeleteShareLink.For(c.ID), nil, "revoked share link %s\n", c.ID)
+}
+
+type shareMaxLifetimeCmd struct {
+	Time string `arg:"" optional:"" help:"Limit for new and existing links, such as 30d, or 0 for none."`
+}
+
+// Run shows or sets the maximum lifetime of share links.
+func (c shareMaxLifetimeCmd) Run(a *app) error {
+	show := func(l admin.ShareLimits) { a.printf("maximum lifetime of share links: %s\n", l.DescribeLifetime()) }
+	if c.Time == "" {
+		return callAndPrint(a, admin.GetShareLimits, nil, show)
+	}
+	var limit durationFlag
+	if err := limit.UnmarshalText([]byte(c.Time)); err != nil {
+		return usageError{err}
+	}
+	return callAndPrint(a, admin.SetShareLimits, admin.ShareLimits{MaxLifetimeSeconds: limit.seconds()}, show)
 }
