@@ -40,9 +40,11 @@ func (e *LimitError) Error() string {
 //
 // Source: OWASP, "Slow Down Online Guessing Attacks with Device Cookies".
 type attemptLimiter struct {
-	perClient  failureRate // one device or network, for one subject
-	perNetwork failureRate // one network, for all subjects
-	perSubject failureRate // all strangers, for one subject
+	perClient  attemptRate // one device or network, for one subject
+	perNetwork attemptRate // one network, for all subjects
+	perSubject attemptRate // all strangers, for one subject
+	// successes limits the right passwords of one network for one subject, which cost as much CPU time as wrong ones.
+	successes attemptRate
 
 	lock          rt.Locker
 	knownNetworks []string // results of budgetName, least recently used first
@@ -50,30 +52,31 @@ type attemptLimiter struct {
 
 func newAttemptLimiter(env rt.Env) *attemptLimiter {
 	return &attemptLimiter{
-		perClient:  newFailureRate(env, 10, 5*time.Minute),
-		perNetwork: newFailureRate(env, 30, time.Minute),
-		perSubject: newFailureRate(env, 60, time.Minute),
+		perClient:  newAttemptRate(env, 10, 5*time.Minute),
+		perNetwork: newAttemptRate(env, 30, time.Minute),
+		perSubject: newAttemptRate(env, 60, time.Minute),
+		successes:  newAttemptRate(env, 60, time.Second),
 		lock:       env.NewLock(),
 	}
 }
 
-// failureRate allows each name a burst of failures, and then one per interval.
-type failureRate struct {
+// attemptRate allows each name a burst of attempts, and then one per interval.
+type attemptRate struct {
 	limiter         *limit.Limiter // its unit is a second
 	intervalSeconds int
 }
 
-func newFailureRate(env rt.Env, burst int, interval time.Duration) failureRate {
-	return failureRate{limit.NewLimiter(env, 1, time.Duration(burst)*interval), int(interval / time.Second)}
+func newAttemptRate(env rt.Env, burst int, interval time.Duration) attemptRate {
+	return attemptRate{limit.NewLimiter(env, 1, time.Duration(burst)*interval), int(interval / time.Second)}
 }
 
 // budgetList holds the token buckets against which an attempt counts.
 type budgetList []struct {
-	failureRate
+	attemptRate
 	name string
 }
 
-// charge counts a failure against all budgets, or against none if one is exhausted.
+// charge counts an attempt against all budgets, or against none if one is exhausted.
 func (l budgetList) charge() error {
 	for i, b := range l {
 		if wait, ok := b.limiter.Reserve(b.name, b.intervalSeconds, 0); !ok {

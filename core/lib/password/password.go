@@ -93,7 +93,8 @@ func (h *Hasher) Hash(ctx context.Context, password string) (Hash, error) {
 	if password == "" || len(password) > BytesMax {
 		return "", fmt.Errorf("%w: it must have 1 to %d bytes", ErrInvalid, BytesMax)
 	}
-	return h.computeHash(ctx, h.knownQueue, password, h.env.Secret(saltBytes))
+	client := limit.Client{Address: clientNetwork(ctx)}
+	return h.computeHash(ctx, h.knownQueue, client, password, h.env.Secret(saltBytes))
 }
 
 // Attempt is a client's attempt to prove that it has a password.
@@ -121,24 +122,35 @@ func (h *Hasher) Verify(ctx context.Context, a Attempt) error {
 	if err := budgets.charge(); err != nil {
 		return err
 	}
-	queue := h.strangerQueue
+	successes := budgetList{{h.attempts.successes, a.budgetName(network)}}
+	if successes.charge() != nil {
+		budgets.refund()
+		return ErrBusy
+	}
+
+	// Anybody who has one password, such as the guest of a link, is a known client. A network and a subject therefore
+	// each get only a share of a queue.
+	queue, client := h.strangerQueue, limit.Client{Address: network, Credential: a.budgetName("")}
 	if known {
 		queue = h.knownQueue
 	}
-	computed, err := h.computeHash(ctx, queue, a.Password, a.Hash.salt())
+	computed, err := h.computeHash(ctx, queue, client, a.Password, a.Hash.salt())
 	if err == nil && subtle.ConstantTimeCompare([]byte(computed), []byte(a.Hash)) != 1 {
+		successes.refund()
 		return ErrWrong
 	}
 
 	budgets.refund()
-	if err == nil {
-		h.attempts.rememberNetwork(a, network)
+	if err != nil {
+		successes.refund()
+		return err
 	}
-	return err
+	h.attempts.rememberNetwork(a, network)
+	return nil
 }
 
-func (h *Hasher) computeHash(ctx context.Context, queue *limit.Semaphore, password string, salt []byte) (Hash, error) {
-	client := limit.ClientFrom(ctx)
+func (h *Hasher) computeHash(ctx context.Context, queue *limit.Semaphore, client limit.Client, password string,
+	salt []byte) (Hash, error) {
 	if !queue.TryAcquireShare(client, 1) {
 		return "", ErrBusy
 	}

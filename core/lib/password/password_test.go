@@ -68,6 +68,7 @@ func (f *fixture) countGuesses(guess func(n string) error) (checked int) {
 func TestVerify(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		for range 100 {
+			f.env.Sleep(f.env.Background(), time.Second)
 			if err := f.try("home", "anna", "cafe\u0301 au lait", ""); err != nil {
 				t.Errorf("the right password, decomposed: %v", err)
 			}
@@ -130,6 +131,43 @@ func TestFloodIsBounded(t *testing.T) {
 		err := f.try("home", "anna", rightPassword, f.NewDeviceToken(f.hash))
 		if err != nil || f.peak != runningMax || refused != flood-queueMax {
 			t.Errorf("known device: %v; %d concurrent hashes; %d refused", err, f.peak, refused)
+		}
+	})
+}
+
+// The holder of a password must not keep other people from signing in.
+func TestKnownClientGetsOnlyItsShare(t *testing.T) {
+	for name, sender := range map[string]func(n string) (address, subject string){
+		"one subject": func(n string) (string, string) { return n, "link" },
+		"one /48":     func(n string) (string, string) { return "2001:db8:1:" + n + "::/64", n },
+	} {
+		withFixture(t, func(f *fixture) {
+			for i := range 2 * queueMax {
+				address, subject := sender(fmt.Sprint(i))
+				f.env.(*sched.Env).Go("guest", func() {
+					f.try(address, subject, rightPassword, f.NewDeviceToken(f.hash))
+				})
+			}
+			f.env.Sleep(f.env.Background(), time.Millisecond)
+			if err := f.try("home", "anna", rightPassword, f.NewDeviceToken(f.hash)); err != nil {
+				t.Errorf("during a flood from %s: %v", name, err)
+			}
+		})
+	}
+}
+
+func TestRightPasswordsAreLimited(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		accepted := 0
+		for range 200 {
+			if f.try("a", "link", rightPassword, "") == nil {
+				accepted++
+			}
+		}
+		others := errors.Join(f.try("a", "anna", rightPassword, ""), f.try("b", "link", rightPassword, ""))
+		f.env.Sleep(f.env.Background(), time.Second)
+		if later := f.try("a", "link", rightPassword, ""); accepted != 60 || others != nil || later != nil {
+			t.Errorf("%d accepted, want 60; other clients: %v; a second later: %v", accepted, others, later)
 		}
 	})
 }
