@@ -64,8 +64,21 @@ func TestPasswordSignIn(t *testing.T) {
 	sendExpecting(t, 401, "GET", api+"my/account", first, "")
 	sendExpecting(t, 200, "GET", api+"my/account", second, "")
 	listing := sendExpecting(t, 200, "GET", api+"identities", operator, "")
-	post(200, invite, operator, `{}`)
+
+	// The inviter may hold this password, so a promotion gives it no more than the inviter's scope.
+	_, secret, err = s.CreateToken(t.Context(), identity.AdminToken{Name: "owner", Scope: "admin"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const newToken = `{"name":"script","scope":"admin"}`
+	post(200, "identities/user%2Fanna", bearer+secret, `{"add_groups":["admins"]}`)
+	post(200, "identities", second, `{"id":"user/ben"}`)
+	post(403, "tokens", second, newToken)
+	post(403, invite, second, `{}`)
+	_, reset, _ := strings.Cut(post(200, invite, bearer+secret, `{}`).URL, "token=")
 	sendExpecting(t, 401, "GET", api+"my/account", second, "")
+	third := bearer + post(200, "invitation/accept", "", strings.Replace(accept, token, reset, 1)).Secret
+	post(200, "tokens", third, newToken)
 
 	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)

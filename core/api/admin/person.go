@@ -25,7 +25,8 @@ const creationInterval = time.Minute
 type Account struct {
 	User   string   `json:"user"` // the user's ID, such as user/anna
 	Groups []string `json:"groups,omitempty"`
-	// Scope is the highest scope of the user's groups. It is absent if the user is not an operator.
+	// Scope is the highest scope of the user's groups, up to that of the inviter. It is absent if the user is not
+	// an operator.
 	Scope    string `json:"scope,omitempty"`
 	S3URL    string `json:"s3_url"`
 	S3Region string `json:"s3_region"`
@@ -79,6 +80,15 @@ func groupScope(c *identity.Caller) string {
 	return Scopes[highest]
 }
 
+// sessionScope is groupScope, limited to the scope of the operator who invited the person.
+func sessionScope(c *identity.Caller) string {
+	scope := groupScope(c)
+	if scope == identity.AdminScope && !c.MayHaveAdminScope() {
+		return ScopeKeys.String()
+	}
+	return scope
+}
+
 // authorizePerson is authorize for the session of a person. It describes the session as a token with the name of
 // the user and the scope of their groups.
 func (h *Handler) authorizePerson(r *http.Request, needed Scope) (t identity.AdminToken, err error) {
@@ -86,9 +96,14 @@ func (h *Handler) authorizePerson(r *http.Request, needed Scope) (t identity.Adm
 	if err != nil {
 		return t, err
 	}
-	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: groupScope(c), Owner: c.TokenOwner(),
+	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: sessionScope(c), Owner: c.TokenOwner(),
 		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
+		if t.Scope != groupScope(c) {
+			return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
+				Message: "this request requires the scope admin, but " + t.Name + " was invited with the scope keys",
+				Hint:    "ask an operator with the scope admin for a new invitation"}
+		}
 		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
 			Message: fmt.Sprintf("this request requires the scope %s, which no group of %s has", needed, t.Name)}
 	}
@@ -108,7 +123,7 @@ func asPerson[In, Out any](
 }
 
 func (h *Handler) accountOf(ctx context.Context, c *identity.Caller) Account {
-	out := Account{User: string(c.Principal.ID), Scope: groupScope(c), S3URL: h.Console.S3,
+	out := Account{User: string(c.Principal.ID), Scope: sessionScope(c), S3URL: h.Console.S3,
 		S3Region: h.ProcessInfo(ctx).S3Region, Password: c.HasPassword()}
 	for _, g := range c.Groups {
 		out.Groups = append(out.Groups, string(g.ID))

@@ -75,6 +75,12 @@ func (r RuleID) isPasswordRule() bool { return strings.HasPrefix(string(r), pass
 // HasPassword reports whether the caller's session comes from the built-in sign-in.
 func (c *Caller) HasPassword() bool { return c.Session != nil && c.Session.Rule.isPasswordRule() }
 
+// MayHaveAdminScope reports whether groups can give the caller's session AdminScope. They cannot if the invitation
+// came from a lower scope, because the inviter may have used it and waited for a promotion.
+func (c *Caller) MayHaveAdminScope() bool {
+	return !c.HasPassword() || c.rows[0].Credential.Invitation.Value.ByAdmin
+}
+
 // Login is the result of a sign-in, from which IssueSession makes a session.
 type Login struct {
 	User   Key
@@ -214,8 +220,8 @@ func (s *Store) restoreCredential(ctx context.Context, id KeyID, saved credentia
 	}
 	if row.Credential.Generation.Stamp == 0 {
 		// The lowest generation loses against a concurrent invitation.
-		saved.Generation, saved.Invitation = credentialGeneration{Stamp: 1}, crdt.LWW[invitation]{}
-		saved.Password.Stamp = stamp
+		saved.Generation = credentialGeneration{Stamp: 1}
+		saved.Invitation.Stamp, saved.Password.Stamp = stamp, stamp
 		row.Credential = saved
 	}
 	return global.Write(ctx, s.global, s.rows.keys, string(id), row) // an earlier attempt may not have reached a quorum

@@ -49,7 +49,7 @@ func (k keyRow) usesProvider() bool {
 type InviteOptions struct {
 	Expires time.Time
 	// ByAdmin states that the inviter has AdminScope. Otherwise the user must not be in a group that has a scope,
-	// neither now nor when the invitation is accepted.
+	// neither now nor when the invitation is accepted. See also Caller.MayHaveAdminScope.
 	ByAdmin bool
 	// ReplaceProvider removes the user's subjects at OpenID providers, and the groups of the last sign-in there.
 	ReplaceProvider bool

@@ -62,11 +62,15 @@ func (a accountTest) invite(o identity.InviteOptions) string {
 // enroll invites the user, sets goodPassword, and returns the caller of the resulting session.
 func (a accountTest) enroll(o identity.InviteOptions) *identity.Caller {
 	a.t.Helper()
-	login, errAccept := a.AcceptInvitation(a.ctx, a.invite(o), goodPassword)
+	return a.openSession(a.AcceptInvitation(a.ctx, a.invite(o), goodPassword))
+}
+
+func (a accountTest) openSession(login identity.Login, errLogin error) *identity.Caller {
+	a.t.Helper()
 	session, errIssue := a.IssueSession(login.User,
 		identity.Session{Use: identity.UseConsole, Rule: login.Rule, Expires: a.env.Wall().Add(time.Hour)})
 	c, err := a.ConsoleCaller(a.ctx, session.Bearer())
-	a.expect(nil)(nil, errors.Join(errAccept, errIssue, err))
+	a.expect(nil)(nil, errors.Join(errLogin, errIssue, err))
 	return c
 }
 
@@ -232,12 +236,14 @@ func TestPasswordBackupAndFeatureLevel(t *testing.T) {
 	var saved []identity.BackupEntry
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
 		a.create(identity.Key{ID: invitee})
-		a.enroll(identity.InviteOptions{})
+		a.enroll(identity.InviteOptions{ByAdmin: true})
 		saved, _ = a.BackupIdentities()
 	})
 	newTestCluster(t, 4).withAccount(0, func(a accountTest) {
 		a.expect(nil)(nil, a.RestoreKey(a.ctx, invitee, saved[0].Row))
-		a.expect(nil)(a.signIn(goodPassword))
+		if !a.openSession(a.signIn(goodPassword)).MayHaveAdminScope() {
+			t.Error("the restored account has lost the scope of its inviter")
+		}
 		a.enroll(identity.InviteOptions{})
 	})
 
