@@ -133,11 +133,22 @@ func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin 
 // Other nodes may honor those sessions for table.LeaseDuration, so it waits that long, and then also deletes
 // whatever they have created.
 //
-// Errors: *quorum.Error and context errors, after which the call should be repeated.
+// Errors: membership.ErrUpgradeUnfinished; *quorum.Error and context errors, after which the call should be repeated.
 func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
+	if err := s.RequireHousehold(); err != nil {
+		return err
+	}
 	row, err := s.readQuorumKey(ctx, id)
 	if err != nil {
 		return err
+	}
+
+	// Deleting tokens is not enough, because a token can create its successor between the scan and the deletion.
+	if row.State.Value.Live {
+		row.TokenEpoch++
+		if err := global.Write(ctx, s.global, s.rows.keys, string(id), row); err != nil {
+			return err
+		}
 	}
 	revoke := func() error {
 		if err := s.tables.AwaitLease(ctx); err != nil {

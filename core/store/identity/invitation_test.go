@@ -232,6 +232,26 @@ func TestRevokeIssued(t *testing.T) {
 	})
 }
 
+// A token inherits the owner of the token that creates it, and may be written after the last scan of a revocation.
+func TestRevokeIssuedEndsChainsOfTokens(t *testing.T) {
+	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
+		a.create(identity.Key{ID: "group/admins", Scope: identity.AdminScope})
+		a.create(identity.Key{ID: invitee, Groups: []identity.KeyID{"group/admins"}})
+		createAndUse := func(name string, c *identity.Caller) (identity.AdminToken, error) {
+			_, secret, err := a.CreateToken(a.ctx, identity.AdminToken{Name: name, Owner: c.TokenOwner()})
+			a.expect(nil)(nil, err)
+			return a.Token(secret)
+		}
+		thief := a.enroll(identity.InviteOptions{ByAdmin: true})
+		a.expect(nil)(createAndUse("first", thief))
+		a.expect(nil)(nil, a.RevokeIssued(a.ctx, invitee))
+
+		owner := a.enroll(identity.InviteOptions{ByAdmin: true})
+		a.expect(identity.ErrNoSuchToken)(createAndUse("successor", thief))
+		a.expect(nil)(createAndUse("new", owner))
+	})
+}
+
 func TestPasswordBackupAndFeatureLevel(t *testing.T) {
 	var saved []identity.BackupEntry
 	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
@@ -261,6 +281,7 @@ func TestPasswordBackupAndFeatureLevel(t *testing.T) {
 	(&testCluster{t, old}).withAccount(0, func(a accountTest) {
 		a.expect(membership.ErrUpgradeUnfinished)(nil, a.RestoreKey(a.ctx, invitee, saved[0].Row))
 		a.expect(membership.ErrUpgradeUnfinished)(a.Invite(a.ctx, invitee, identity.InviteOptions{}))
+		a.expect(membership.ErrUpgradeUnfinished)(nil, a.RevokeIssued(a.ctx, invitee))
 		a.expect(password.ErrWrong)(a.signIn(goodPassword))
 	})
 }

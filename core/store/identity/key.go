@@ -151,6 +151,8 @@ type keyRow struct {
 	Born hlc.Stamp `cbor:"12,keyasint,omitempty"`
 
 	Credential credential `cbor:"13,keyasint,omitzero"`
+	// TokenEpoch grows each time that all admin tokens of a user are revoked; see TokenOwner. The maximum wins.
+	TokenEpoch uint64 `cbor:"14,keyasint,omitempty"`
 }
 
 // Join implements crdt.Lattice. The higher generation wins, and within one generation the later of each field.
@@ -165,7 +167,8 @@ func (k keyRow) Join(o keyRow) keyRow {
 		Groups: k.Groups.Join(o.Groups), Trust: k.Trust.Join(o.Trust), Claimed: k.Claimed.Join(o.Claimed),
 		Scope: k.Scope.Join(o.Scope), Disabled: k.Disabled.Join(o.Disabled), SignedOut: max(k.SignedOut, o.SignedOut),
 		Settings: k.Settings.Join(o.Settings), SecretRevoked: max(k.SecretRevoked, o.SecretRevoked),
-		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential)}
+		Born: max(k.Born, o.Born), Credential: k.Credential.Join(o.Credential),
+		TokenEpoch: max(k.TokenEpoch, o.TokenEpoch)}
 }
 
 // MaxStamp implements global.TimestampedRow.

@@ -22,6 +22,7 @@ func TestKeyRowLaws(t *testing.T) {
 				Value: keyState{Live: rapid.Bool().Draw(t, "live"),
 					Secret: rapid.SampledFrom([]string{"", "s", "t"}).Draw(t, "secret")}}
 			row.Generation = rapid.Uint64Range(0, 2).Draw(t, "generation")
+			row.TokenEpoch = rapid.Uint64Range(0, 2).Draw(t, "token epoch")
 			row.SignedOut = rapid.Int64Range(0, 2).Draw(t, "signed out")
 			row.Credential.Generation = credentialGeneration{drawStamp(t) / 3, fmt.Sprint(drawStamp(t) / 3)}
 			row.Credential.Password = row.Credential.Password.Set(drawStamp(t), "hash")

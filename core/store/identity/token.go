@@ -53,10 +53,14 @@ type TokenOwner struct {
 	User KeyID `cbor:"1,keyasint"`
 	// Generation tells the user from a later one with the same name.
 	Generation uint64 `cbor:"2,keyasint,omitempty"`
+	// Epoch is the user's token epoch when the person created the first token. A token of an earlier epoch is refused.
+	Epoch uint64 `cbor:"3,keyasint,omitempty"`
 }
 
 // TokenOwner returns the owner of the admin tokens that a caller from ConsoleCaller creates.
-func (c *Caller) TokenOwner() TokenOwner { return TokenOwner{c.Key.ID, c.rows[0].Generation} }
+func (c *Caller) TokenOwner() TokenOwner {
+	return TokenOwner{c.Key.ID, c.rows[0].Generation, c.rows[0].TokenEpoch}
+}
 
 var kindToken = codec.Register(0x56, 1, "token row")
 
@@ -162,7 +166,7 @@ func (s *Store) checkTokenOwner(owner TokenOwner) error {
 		return err
 	}
 	c, err := r.resolve(row, nil, "")
-	if errors.Is(err, ErrDenied) ||
+	if errors.Is(err, ErrDenied) || owner.Epoch < row.TokenEpoch ||
 		err == nil && !slices.ContainsFunc(c.Groups, func(g Key) bool { return g.Scope == AdminScope }) {
 		return ErrNoSuchToken
 	}
