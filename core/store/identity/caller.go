@@ -158,6 +158,9 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 	if secret != "" && !slices.Contains(c.Key.validSecrets(r.s.env.Wall()), secret) {
 		return nil, refusal("the secret of %s was replaced", c.Key.Describe())
 	}
+	if c.HasPassword() && row.usesProvider() {
+		return nil, errUsesProvider(row.id)
+	}
 	if c.HasPassword() && !row.Credential.admits(session.Rule) {
 		return nil, refusal("the password of %s was changed or reset", row.id)
 	}

@@ -125,12 +125,12 @@ func (s *Store) startSession(ctx context.Context, id KeyID, verified keyRow) (Lo
 		return Login{}, refusal("the password of %s has just been changed or reset", id)
 	case row.Disabled.Value:
 		return Login{}, refusal("%s is disabled", id)
+	case row.usesProvider():
+		return Login{}, errUsesProvider(id)
 	}
 
-	// The record of a user who also signs in through a provider is left alone, because rewriting it could bring back
-	// groups that a concurrent sign-in has removed.
 	now, last := s.env.Wall(), time.UnixMilli(row.Claimed.Value.At).UTC()
-	isDue := !row.usesProvider() && now.Sub(last).Abs() >= claimedRefreshInterval
+	isDue := now.Sub(last).Abs() >= claimedRefreshInterval
 	if isDue {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{At: now.UnixMilli()})
 	}
@@ -142,6 +142,12 @@ func (s *Store) startSession(ctx context.Context, id KeyID, verified keyRow) (Lo
 	}
 	k, _ := s.currentKey(id, row)
 	return Login{User: k, Rule: passwordRule(hash), Device: s.passwords.NewDeviceToken(hash)}, nil
+}
+
+// errUsesProvider refuses the built-in sign-in of a user who has since been given single sign-on. A password would
+// bypass the provider's second factor, and keep the provider's groups after the person has lost them there.
+func errUsesProvider(id KeyID) error {
+	return refusal("%s has single sign-on, so passwords and passkeys are not accepted", id)
 }
 
 // ConfirmPassword verifies the password of a person who is signed in, before a change to their credential.

@@ -13,7 +13,8 @@
 //  6. An invitation sets at most one password. A Paxos register decides which, and holds the hash until the row has
 //     it, so any node can complete an interrupted acceptance.
 //  7. A new invitation wins against every change made under an earlier one, regardless of clocks.
-//  8. A built-in session is valid only under the password with which it began.
+//  8. A built-in session is valid only under the password with which it began, and while the user has no
+//     single sign-on.
 //
 // This package is not public API, and may change at any time.
 package identity

@@ -205,6 +205,24 @@ func TestInvitationReplacesProviderOnRequest(t *testing.T) {
 	})
 }
 
+func TestProviderSuspendsPassword(t *testing.T) {
+	newTestCluster(t, 2).withAccount(0, func(a accountTest) {
+		const issuer = "https://id.example.org"
+		a.expect(nil)(nil, a.PutProvider(a.ctx, identity.Provider{Name: "home", Issuer: issuer, ClientID: "console"}))
+		a.create(identity.Key{ID: invitee})
+		session := a.enroll(identity.InviteOptions{})
+		setTrust := func(rules ...identity.TrustRule) {
+			a.expect(nil)(a.UpdateIdentity(a.ctx, invitee, func(k *identity.Key) error { k.Trust = rules; return nil }))
+		}
+
+		setTrust(identity.TrustRule{Issuer: issuer, Claims: map[string]string{"sub": "1"}})
+		a.expect(identity.ErrDenied)(a.signIn(goodPassword))
+		a.expect(identity.ErrDenied)(a.RefreshCaller(a.ctx, session))
+		setTrust()
+		a.expect(nil)(a.signIn(goodPassword))
+	})
+}
+
 // A key that an old session creates at a lagging node is revoked too.
 func TestRevokeIssued(t *testing.T) {
 	w := newTestCluster(t, 2)

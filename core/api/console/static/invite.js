@@ -5,8 +5,8 @@ import { badge, capitalize, checkbox, command, copyDialog, dialog, formatTime, f
 
 // signInBadge describes how an enabled user signs in.
 export function signInBadge(user) {
-  if (user.password) return badge("good", "has a password");
   if (user.trust) return badge("good", "single sign-on");
+  if (user.password) return badge("good", "has a password");
   if (!user.invited_until) return badge("plain", "not invited");
   return new Date(user.invited_until) > new Date() ? badge("plain", "invited") : badge("warn", "invitation expired");
 }
