@@ -154,15 +154,24 @@ func (h *Handler) finishLogin(r request, in FinishLoginRequest) (out LoginSessio
 	return out, err
 }
 
+// admitSession counts a sign-in against the rate limit of its user. Each sign-out is a write to all nodes, and must
+// never be refused, so the sign-ins that precede it are limited. A new password starts a new count, because it is
+// already stored, and a refusal would suggest otherwise.
+func (h *Handler) admitSession(login identity.Login) error {
+	budget := fmt.Sprintf("sign-in of %s by %s", login.User.ID, login.Rule)
+	if _, ok := h.creations.Reserve(budget, int(creationInterval/time.Second), 0); !ok {
+		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
+			Message: "too many sign-ins of " + string(login.User.ID), Hint: "try again in a minute"}
+	}
+	return nil
+}
+
 // openSession returns a console session for a person who has authenticated.
 func (h *Handler) openSession(r request, login identity.Login) (out LoginSession, err error) {
-	user := login.User
-	// Each sign-out is a write to all nodes. It must never be refused, so the sign-ins that precede it are limited.
-	if _, ok := h.creations.Reserve("sign-in of "+string(user.ID), int(creationInterval/time.Second), 0); !ok {
-		return out, &Error{Status: http.StatusTooManyRequests, Code: "slow_down",
-			Message: "too many sign-ins of " + string(user.ID), Hint: "try again in a minute"}
+	if err := h.admitSession(login); err != nil {
+		return out, err
 	}
-	credentials, err := h.Accounts.IssueSession(user, identity.Session{Use: identity.UseConsole,
+	credentials, err := h.Accounts.IssueSession(login.User, identity.Session{Use: identity.UseConsole,
 		Expires: h.Env.Wall().Add(SessionLifetime), Rule: login.Rule})
 	if err != nil {
 		return out, err
