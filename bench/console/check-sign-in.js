@@ -26,8 +26,17 @@ export async function checkSignIn({ child, granary, link }) {
   await checkScreen(operator, "invitation-link");
   const url = await takeInvitation(operator);
 
-  // The response to the first attempt is lost.
   const anna = await open(url);
+  await expectText(anna, "Welcome");
+  await anna.evaluate(() => {
+    Object.defineProperty(window, "isSecureContext", { value: false });
+    location.hash += "&unencrypted";
+  });
+  await expectText(anna, "not encrypted");
+  await anna.reload();
+  await expectText(anna, "Welcome");
+
+  // The response to the first attempt is lost.
   await checkScreen(anna, "invitation");
   await anna.route("**/invitation/accept", route => route.fetch().then(() => route.abort()), { times: 1 });
   await anna.getByLabel("New password").fill("the first password");

@@ -43,7 +43,8 @@ func TestPasswordSignIn(t *testing.T) {
 	post(400, invite, operator, `{"valid_seconds":9999999}`)
 	_, token, _ := strings.Cut(post(200, invite, operator, `{}`).URL, "#invitation?token=")
 	accept, login := `{"token":"`+token+`","password":"walnut tree"}`, `{"name":"Anna","password":"walnut tree"}`
-	for _, proxied := range []string{"X-Forwarded-For: 192.0.2.7", "Origin: http://attic.example.org"} {
+	for _, proxied := range []string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Proto: http",
+		"Origin: http://attic.example.org"} {
 		post(403, "invitation/accept", proxied, accept)
 		if got := post(403, "login/password", proxied, login); got.Code != "https_required" {
 			t.Errorf("with %s: %+v", proxied, got)

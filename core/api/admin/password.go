@@ -32,6 +32,10 @@ func (h *Handler) isSecure(r *http.Request) bool {
 		return true
 	}
 
+	if r.Header.Get("X-Forwarded-Proto") != "" { // the proxy has reported HTTP, or is not trusted
+		return false
+	}
+
 	// A proxy on this machine connects over loopback too, and need not add any header. The Origin that the browser
 	// has sent then shows that the page was loaded over the network.
 	if origin, err := url.Parse(r.Header.Get("Origin")); err == nil && isLoopbackHost(origin.Host) {

@@ -66,6 +66,10 @@ const operatorForms = () => [
 export async function invitationPage(token) {
   let name;
   try {
+    // The node would refuse the token too, but it would have crossed the network and still be valid.
+    if (!isSecureContext && !(await get("login")).http_passwords) {
+      throw new Error("This connection is not encrypted. To accept the invitation, open this page with https.");
+    }
     name = (await callAPI("POST", "invitation/check", { token }, "")).user.replace("user/", "");
   } catch (error) {
     const isFinal = [403, 409].includes(error.status);
