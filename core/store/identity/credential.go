@@ -65,9 +65,10 @@ func (c credential) admits(rule RuleID) bool {
 }
 
 // passwordRule returns the Session.Rule that binds a session to a password, so that a change or reset ends the
-// session. Clients can read the rule, but cannot test guesses against it without the salt.
+// session. Clients can read the rule, but cannot test guesses against it without the salt. The prefix is hashed too,
+// because HMAC turns the hash into its plain SHA-256 when it signs device tokens.
 func passwordRule(h password.Hash) RuleID {
-	return RuleID(passwordRulePrefix + hashSecret(string(h))[:32])
+	return RuleID(passwordRulePrefix + hashSecret(passwordRulePrefix + string(h))[:32])
 }
 
 func (r RuleID) isPasswordRule() bool { return strings.HasPrefix(string(r), passwordRulePrefix) }
