@@ -3,6 +3,7 @@ package passkey_test
 import (
 	"bytes"
 	"errors"
+	"reflect"
 	"testing"
 
 	"granary/core/lib/passkey"
@@ -85,4 +86,41 @@ func TestPublicKeyLimits(t *testing.T) {
 			t.Errorf("algorithm %d with %d bits: got %v, want %v", c.algorithm, c.bits, err, c.want)
 		}
 	}
+}
+
+// FuzzAssertion checks that only the response which the device has signed is accepted.
+//
+//fuzz:strangers
+func FuzzAssertion(f *testing.F) {
+	phone, credential := registerPhone(f)
+	signed := phone.Assert(challenge)
+	f.Add(signed.ClientData, signed.AuthenticatorData, signed.Signature)
+	f.Fuzz(func(t *testing.T, client, data, signature []byte) {
+		a := signed
+		a.ClientData, a.AuthenticatorData, a.Signature = client, data, signature
+		if err := party.VerifyAssertion(credential, a); (err == nil) != reflect.DeepEqual(a, signed) {
+			t.Errorf("%+v: %v", a, err)
+		}
+	})
+}
+
+// FuzzRegistration checks that no key which can be registered accepts the signature of another device.
+//
+//fuzz:others
+func FuzzRegistration(f *testing.F) {
+	seed := passkeytest.New(party, "anna", "phone").Register(challenge)
+	forged := passkeytest.New(party, "anna", "thief").Assert(challenge)
+	f.Add(seed.ClientData, seed.AttestationObject)
+	f.Fuzz(func(t *testing.T, client, object []byte) {
+		r := seed
+		r.ClientData, r.AttestationObject = client, object
+		c, err := party.VerifyRegistration(r)
+		if err == nil {
+			forged.CredentialID = c.ID
+			err = party.VerifyAssertion(c, forged)
+		}
+		if !errors.Is(err, passkey.ErrInvalid) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	})
 }

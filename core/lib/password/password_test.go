@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/crypto/argon2"
+
 	"granary/core/lib/limit"
 	"granary/core/rt"
 	"granary/sim/sched"
@@ -82,6 +84,17 @@ func TestVerify(t *testing.T) {
 			if err := f.try("home", "anna", rightPassword, ""); !errors.Is(err, ErrWrong) || f.env.Now() == start {
 				t.Errorf("hash %q: %v after %v", string(f.hash), err, f.env.Now()-start)
 			}
+		}
+	})
+}
+
+// Stored hashes must stay valid. This one is from libargon2, the reference implementation.
+func TestReferenceHash(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.kdf = argon2.IDKey
+		f.hash = "$argon2id$v=19$m=19456,t=2,p=1$c2l4dGVlbiBieXRlIHNhbA$CUGwur2mpLbvAJzyVN5RH5WAvYkubJItU0Us8+sAAGg"
+		if err := f.try("home", "anna", rightPassword, ""); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -179,11 +179,17 @@ func (s *Store) CheckInvitation(ctx context.Context, token string) (Key, error) 
 	return k, nil
 }
 
+// parseInvitation returns the user name in a token that has not been verified yet.
+func parseInvitation(token string) (name string, ok bool) {
+	raw, err := base64.RawURLEncoding.DecodeString(token)
+	name = strings.TrimSuffix(string(raw[min(len(raw), invitationSecretBytes):]), "\n")
+	return name, err == nil && CheckIdentityName(name) == nil
+}
+
 // findInvitedUser returns the row, as read from a quorum, whose latest invitation has the given token.
 func (s *Store) findInvitedUser(ctx context.Context, token string) (namedRow, error) {
-	raw, err := base64.RawURLEncoding.DecodeString(token)
-	name := strings.TrimSuffix(string(raw[min(len(raw), invitationSecretBytes):]), "\n")
-	if err != nil || CheckIdentityName(name) != nil {
+	name, ok := parseInvitation(token)
+	if !ok {
 		return namedRow{}, ErrInvalidInvitation
 	}
 	id, hash := UserID(name), hashSecret(token)

@@ -24,3 +24,16 @@ func FuzzSessionToken(f *testing.F) {
 		}
 	})
 }
+
+// FuzzInvitation checks that a token either is refused or names a user who could exist.
+//
+//fuzz:strangers
+func FuzzInvitation(f *testing.F) {
+	f.Add("")
+	f.Add(base64.RawURLEncoding.EncodeToString(append(make([]byte, invitationSecretBytes), "anna\n"...)))
+	f.Fuzz(func(t *testing.T, token string) {
+		if name, ok := parseInvitation(token); ok && (Key{ID: UserID(name)}).validateIdentity() != nil {
+			t.Errorf("%q names the user %q", token, name)
+		}
+	})
+}
