@@ -35,7 +35,7 @@ func (c shareCreateCmd) Run(a *app) (err error) {
 	if in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
 	}
-	in.Upload, in.ValidSeconds, in.NewFolder = c.Upload, c.Expires.seconds(), c.NewFolder
+	in.Upload, in.ValidSeconds, in.CheckFolder = c.Upload, c.Expires.seconds(), !c.NewFolder
 	if c.MaxFileSize != "" {
 		size, err := config.ParseSize(c.MaxFileSize)
 		if err != nil || size <= 0 {
@@ -50,7 +50,18 @@ func (c shareCreateCmd) Run(a *app) (err error) {
 		}
 		needs += " and its password"
 	}
-	return callAndPrint(a, admin.CreateShareLink, in, func(l admin.ShareLink) {
+
+	var l admin.ShareLink
+	err = callAdmin(a, admin.CreateShareLink, in, &l)
+	if err != nil && strings.Contains(err.Error(), `unknown field "check_folder"`) {
+		// A node runs version 0.1 until its restart, even if this program has already been upgraded.
+		in.CheckFolder = false
+		err = callAdmin(a, admin.CreateShareLink, in, &l)
+	}
+	if err != nil {
+		return err
+	}
+	return a.printResult(l, func() {
 		a.printf("%s\n\nAnybody with %s can %s %s/%s until %s.\nTo revoke it: granary share delete %s\n", l.URL, needs,
 			map[bool]string{false: "read", true: "upload to"}[l.Upload], l.Bucket, l.Prefix,
 			formatTime(l.Expires), l.ID)

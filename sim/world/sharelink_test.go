@@ -185,18 +185,19 @@ func TestLinkCreationAtLevelOne(t *testing.T) {
 		}
 	}
 
-	expectRefusal("", "no_such_folder")
-	expectRefusal(`,"upload":true`, "no_such_folder")
-	inbox := newLinkGuest(c, `,"upload":true,"new_folder":true`)
+	expectRefusal(`,"check_folder":true`, "no_such_folder")
+	expectRefusal(`,"upload":true,"check_folder":true`, "no_such_folder")
+	newLinkGuest(c, "") // clients of version 0.1 can still share an empty folder
+	inbox := newLinkGuest(c, `,"upload":true`)
 	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
-	newLinkGuest(c, "").sign(200, "list", "")
+	newLinkGuest(c, `,"check_folder":true`).sign(200, "list", "")
 	expectRefusal(`,"password":"short"`, "at least 8")
 	expectRefusal(`,"password":"open sesame"`, "upgrade")
 }
 
 func TestGuestUploadHidesCollisions(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
-	inbox := newLinkGuest(c, `,"upload":true,"new_folder":true`)
+	inbox := newLinkGuest(c, `,"upload":true`)
 	var responses []string
 	for _, name := range []string{"a.jpg", ".profile", strings.Repeat("ü", 125) + ".jpeg"} {
 		form := inbox.sign(200, "upload", name)
@@ -267,7 +268,7 @@ func TestRacingGuestsKeepTheirFiles(t *testing.T) {
 			if versioning != bucket.Unversioned {
 				c.ok(w.SetVersioning("photos", versioning))
 			}
-			inbox := newLinkGuest(c, `,"upload":true,"new_folder":true`)
+			inbox := newLinkGuest(c, `,"upload":true`)
 			var stored []string
 			for i := range 8 {
 				size, crashAfter := []int{100, 150_000}[i%2], time.Duration(i/2)*4*time.Millisecond

@@ -50,8 +50,8 @@ type CreateMyShareLinkRequest struct {
 	ValidSeconds int64 `json:"valid_seconds"` // must be positive
 	// Password, if set, must be entered by guests. It has at least 8 characters, and cannot be changed.
 	Password string `json:"password,omitempty"`
-	// NewFolder allows a folder without any objects, which is otherwise refused as misspelt.
-	NewFolder bool `json:"new_folder,omitempty"`
+	// CheckFolder refuses a folder without any objects, whose name is probably misspelt.
+	CheckFolder bool `json:"check_folder,omitempty"`
 }
 
 // CreateShareLinkRequest is an operator's request for a share link.
@@ -147,7 +147,7 @@ func (h *Handler) putShareLink(r request, owner *identity.Caller, in CreateMySha
 	if err == nil {
 		err = h.checkPublishing(r, owner, &b, in.ValidSeconds)
 	}
-	if err == nil && !in.NewFolder {
+	if err == nil && in.CheckFolder {
 		err = h.checkFolderExists(r, owner, &b, in.Prefix)
 	}
 	s := &identity.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}

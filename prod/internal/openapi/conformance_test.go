@@ -317,7 +317,7 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/tokens {"name":"monitor","scope":"read"}
 		POST /v1/sign-in-links {"scope":"read"}
 		PUT /v1/providers/home {"issuer":"https://id.example","client_id":"console","skip_check":true}
-		POST /v1/share-links {"bucket":"photos","prefix":"web/","valid_seconds":60,"new_folder":true}
+		POST /v1/share-links {"bucket":"photos","prefix":"web/","valid_seconds":60}
 		POST /v1/nodes
 		POST /v1/verify
 		POST /v1/scrub

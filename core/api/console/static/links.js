@@ -90,7 +90,7 @@ export async function createLink(bucket, prefix) {
           max_file_bytes = upload && size ? parseSize(size) : 0;
         const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: Math.round(days * 86400) };
         if (password) settings.password = password.trimEnd() || password; // phones append a space
-        if (upload) settings.new_folder = true; // a person's own folder may still be empty
+        if (!upload) settings.check_folder = true; // a folder for uploads may still be empty
         return callAPI("POST", "my/share-links", settings).then(showLink);
       },
     },
