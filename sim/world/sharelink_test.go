@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
@@ -293,5 +294,42 @@ func TestRacingGuestsKeepTheirFiles(t *testing.T) {
 				t.Error("no guest kept the name")
 			}
 		}
+	}
+}
+
+func TestBrokenGuestUploadsRevealNoNames(t *testing.T) {
+	const roundTrip = 50 * time.Millisecond
+	w, c := withBucket(t, ThreeZoneOptions(1, roundTrip))
+	c.expect(200, "PUT", "/photos/trip/taken", nil)
+	inbox := newLinkGuest(c, `,"upload":true`)
+	timeProbe := func(name string) time.Duration {
+		r := inbox.sign(200, "upload", name).uploadRequest(content(100))
+		r.Body = io.NopCloser(io.LimitReader(r.Body, r.ContentLength-100))
+		start := w.Sched.Now()
+		inbox.expectStatus(400, r)
+		return w.Sched.Now() - start
+	}
+	if taken, free := timeProbe("taken"), timeProbe("free"); (taken - free).Abs() > roundTrip/10 {
+		t.Errorf("the refusal takes %v for a taken name, and %v for a free one", taken, free)
+	}
+}
+
+func TestGuestUploadKeepsNullVersion(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	c.expect(200, "PUT", "/photos/trip/old", []byte("owner"))
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.expect(204, "DELETE", "/photos/trip/old", nil)
+	c.ok(w.SetVersioning("photos", bucket.Suspended))
+	c.expect(204, "DELETE", "/photos/trip/marker", nil)
+
+	inbox := newLinkGuest(c, `,"upload":true`)
+	for _, name := range []string{"old", "marker", "new"} {
+		inbox.expectStatus(204, inbox.sign(200, "upload", name).uploadRequest([]byte("guest")))
+	}
+	if got := c.do("GET", "/photos/trip/old?versionId=null", nil).Body.String(); got != "owner" {
+		t.Errorf("the old version has the content %q", got)
+	}
+	if files := c.readTripFolder(); len(files) != 3 || files["marker"] == "" || files["new"] == "" {
+		t.Errorf("the folder has %q", files)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"granary/core/service/quota"
+	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
 )
@@ -56,7 +57,7 @@ func (c *request) storeGuestUpload(headers []object.Header, maxSize int64) error
 
 	key := c.key
 	c.write.Condition, c.write.FallbackKey = object.Condition{Absent: true}, c.guest.fallbackKey
-	if c.isKeyTaken() {
+	if c.mayHoldHiddenObject() {
 		key, c.write.FallbackKey = c.guest.fallbackKey, ""
 	}
 	info, err := c.objects.Put(c.ctx, &c.bucket, key, headers, -1, c.body, c.write)
@@ -69,9 +70,23 @@ func (c *request) storeGuestUpload(headers []object.Header, maxSize int64) error
 	return c.sendEmpty(http.StatusNoContent)
 }
 
-// isKeyTaken reports whether the request's key is known to exist, or may exist in the bucket's import source. For
-// the bucket's own objects this only saves work, since the write is conditional.
-func (c *request) isKeyTaken() bool {
-	return c.checkImported(&c.bucket, c.key) != nil ||
-		errors.Is(c.objects.CheckCondition(c.ctx, c.bucket.ID, c.key, c.write.Condition), object.ErrPrecondition)
+// mayHoldHiddenObject reports whether a write to the request's key could displace an object that the write's
+// condition does not see.
+//
+// Current objects are deliberately left to the condition. Confirming one takes longer than finding none, so a guest
+// could test any number of names without storing a file, by timing uploads that break off.
+func (c *request) mayHoldHiddenObject() bool {
+	if from := c.importSourceClient(&c.bucket); from != nil {
+		if failIfInSource(c.ctx, from, c.key, errNotImported()) != nil {
+			return true
+		}
+	}
+	if c.bucket.Versioning != bucket.Suspended {
+		return false
+	}
+
+	// The write would destroy the null version, even if that lies below a delete marker.
+	_, err := c.objects.Head(c.ctx, c.bucket.ID, c.key, object.NullVersion)
+	return !errors.Is(err, object.ErrNoSuchKey) && !errors.Is(err, object.ErrNoSuchVersion) &&
+		!errors.Is(err, object.ErrDeleteMarker)
 }
