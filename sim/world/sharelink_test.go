@@ -333,3 +333,13 @@ func TestGuestUploadKeepsNullVersion(t *testing.T) {
 		t.Errorf("the folder has %q", files)
 	}
 }
+
+func TestGuestUploadReservesOnlyItsSizeLimit(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
+	w.mustRun(t, 2*time.Second)
+	inbox := newLinkGuest(c, `,"upload":true,"max_file_bytes":10`)
+	r := inbox.sign(200, "upload", "a").uploadRequest(content(10))
+	r.ContentLength = 2 * smallQuota
+	inbox.expectStatus(204, r)
+}

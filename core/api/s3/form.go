@@ -192,6 +192,9 @@ func (c *request) postObject() error {
 	if maxSize < 0 || maxSize > object.PutMax {
 		maxSize = object.PutMax
 	}
+	if allowed := c.form.policy.SizeMax; allowed >= 0 { // or a false length could reserve the whole quota
+		maxSize = min(maxSize, allowed)
+	}
 	c.write.Cause = object.CauseForm
 	if c.guest.fallbackKey != "" {
 		return c.storeGuestUpload(headers, maxSize)
