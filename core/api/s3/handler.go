@@ -97,6 +97,7 @@ type Handler struct {
 	creating   *limit.Semaphore // counts each access key's CreateBucket requests in flight
 
 	zipIndexes, zipPrefetches *limit.Semaphore // the memory of ZIP downloads, in bytes
+	zipGuests                 *limit.Semaphore // counts the part of zipIndexes that each zipDownload.guest holds
 
 	// The remaining fields are documented in Config.
 	ready      func() error
@@ -136,6 +137,7 @@ func New(c Config) *Handler {
 		documents:  c.Documents, rates: c.Rates, bucketsMax: c.BucketsMax, quotas: c.Quotas, offline: c.Offline,
 		audit: c.Audit, tracer: c.Tracer, outbound: c.Outbound, lifecycleDay: c.LifecycleDay,
 		zipIndexes:    limit.NewSemaphore(c.Env, zipNodeIndexBytesMax),
+		zipGuests:     limit.NewSemaphore(c.Env, math.MaxInt64),
 		zipPrefetches: limit.NewSemaphore(c.Env, zipNodePrefetchBytesMax),
 	}
 	if h.ready == nil {

@@ -33,6 +33,9 @@ const (
 	zipEntriesMax        = 50_000
 	zipIndexBytesMax     = 24 << 20
 	zipNodeIndexBytesMax = 128 << 20
+	// zipGuestIndexBytesMax limits the indexes of one key at one address. A key or an address can get half of the
+	// node's memory, so this leaves space for the largest download of another guest of the same link or proxy.
+	zipGuestIndexBytesMax = zipNodeIndexBytesMax / 4
 	// zipBaseBytes is charged for the tasks of a download, and zipEntryBytes for an entry without its strings.
 	zipBaseBytes  = 1 << 20
 	zipEntryBytes = 160
@@ -54,6 +57,7 @@ type zipDownload struct {
 	prefix  string
 	headers http.Header  // of the subrequests
 	client  limit.Client // the holder of the download's memory
+	guest   limit.Client // one name for the pair of client's address and key
 
 	lock     rt.Locker // guards the remaining fields while the index is built
 	reserved int64     // bytes of Handler.zipIndexes
@@ -80,7 +84,8 @@ func (c *request) downloadZip() error {
 	// Memory is charged to the key and not to the signature, of which a link's guests can obtain any number.
 	z := &zipDownload{outer: c, prefix: prefix, headers: withoutReadConditions(c.headers), lock: c.h.env.NewLock(),
 		client: limit.Client{Address: limit.ClientFrom(c.ctx).Address, Credential: string(c.caller.Key.ID)}}
-	defer func() { c.h.zipIndexes.Release(z.client, z.reserved) }()
+	z.guest.Credential = z.client.Address + " " + z.client.Credential
+	defer z.releaseMemory()
 	if err := z.buildIndex(names); err != nil {
 		return err
 	}
@@ -242,9 +247,12 @@ func (z *zipDownload) nameEntries() error {
 	return nil
 }
 
-// reserveMemory charges n more bytes of the index to the download and to the node.
+// reserveMemory charges n more bytes of the index to the download, its guest and the node.
 func (z *zipDownload) reserveMemory(n int) error {
-	if !z.outer.h.zipIndexes.TryAcquireShare(z.client, int64(n)) {
+	h := z.outer.h
+	h.zipGuests.TryAcquireShare(z.guest, int64(n)) // cannot fail, since the capacity is unlimited
+	if h.zipGuests.UnitsHeldBy(z.guest) > zipGuestIndexBytesMax || !h.zipIndexes.TryAcquireShare(z.client, int64(n)) {
+		h.zipGuests.Release(z.guest, int64(n))
 		return newError("SlowDown", "Too many ZIP downloads are in progress. Try again in a few minutes.")
 	}
 	z.lock.Lock()
@@ -253,6 +261,11 @@ func (z *zipDownload) reserveMemory(n int) error {
 		return errZipTooLarge()
 	}
 	return nil
+}
+
+func (z *zipDownload) releaseMemory() {
+	z.outer.h.zipIndexes.Release(z.client, z.reserved)
+	z.outer.h.zipGuests.Release(z.guest, z.reserved)
 }
 
 func errZipTooLarge() error {

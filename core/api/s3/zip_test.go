@@ -42,7 +42,7 @@ func newZipWorld(t *testing.T) *world {
 		w.put(key, data)
 	}
 	t.Cleanup(func() {
-		if n := w.h.zipIndexes.UnitsInUse() + w.h.zipPrefetches.UnitsInUse(); n != 0 {
+		if n := w.h.zipIndexes.UnitsInUse() + w.h.zipGuests.UnitsInUse() + w.h.zipPrefetches.UnitsInUse(); n != 0 {
 			t.Errorf("%d bytes are still reserved", n)
 		}
 	})
@@ -105,6 +105,27 @@ func TestZipRefusals(t *testing.T) {
 	v2 := &request{verified: auth.Verified{Mechanism: auth.ByQuery, V2: true}}
 	if err := v2.downloadZip(); toAPIError(err, false).name != "AccessDenied" {
 		t.Errorf("Signature Version 2: %v", err)
+	}
+}
+
+func TestZipGuestLeavesMemoryForOthers(t *testing.T) {
+	w := newZipWorld(t)
+	refused := false
+	// Each download starts another while it holds its memory, until one is refused.
+	w.h.audit = func(e audit.Entry) {
+		if e.Operation != "ListObjectsV2" || w.do(askZip()).StatusCode != 503 || refused {
+			return
+		}
+		refused = true
+		other := &zipDownload{outer: &request{h: w.h}, lock: w.env.NewLock(),
+			client: limit.Client{Address: "elsewhere", Credential: guestKey}}
+		defer other.releaseMemory()
+		if err := other.reserveMemory(zipIndexBytesMax); err != nil {
+			t.Errorf("another guest of the link: %v", err)
+		}
+	}
+	if w.must(200, askZip()); !refused {
+		t.Error("no download was refused")
 	}
 }
 
