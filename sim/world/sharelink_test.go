@@ -163,8 +163,9 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 	guest = guest.atNode(1)
 	seek := httptest.NewRequest("GET", guest.sign(200, "image", "a.jpg").URL, nil)
 	seek.Header.Set("Range", "bytes=3-")
-	if got := guest.expectStatus(206, seek).Body.String(); got != "to" {
-		t.Errorf("the range has %q", got)
+	got := guest.expectStatus(206, seek)
+	if got.Body.String() != "to" || got.Header().Get("Cache-Control") != "private" {
+		t.Errorf("the range has %q, with the headers %v", got.Body, got.Header())
 	}
 	answerOf[admin.EmptyResponse](c.from(2), "DELETE", "/v1/share-links/"+guest.link.ID, "")
 	w.mustRun(t, table.LeaseDuration)

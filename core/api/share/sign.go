@@ -76,6 +76,8 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 		}
 		// As an attachment, an HTML file cannot run scripts in the origin of the page.
 		r.Path, r.Query = r.Path+auth.EscapePath(s.Prefix+in.Path), "response-content-disposition=attachment"
+		// Under the object's own Cache-Control, a proxy might keep serving it after the link has ended.
+		r.Query += "&response-cache-control=private"
 		if in.Op == "image" { // under this type, browsers decode every raster format, but never SVG
 			r.Query += "&response-content-type=image%2Fpng"
 		}
