@@ -230,7 +230,7 @@ func TestGuestUploadHidesCollisions(t *testing.T) {
 	c.expect(200, "PUT", "/photos/trip/big", content(smallQuota-500))
 	w.mustRun(t, 2*time.Second)
 	refusal := inbox.expectStatus(403, inbox.sign(200, "upload", "big").uploadRequest(content(1000)))
-	if !strings.Contains(refusal.Body.String(), "QuotaExceeded") {
+	if text := refusal.Body.String(); !strings.Contains(text, "QuotaExceeded") || strings.Contains(text, "in use") {
 		t.Errorf("at a full quota: %s", refusal.Body)
 	}
 }

@@ -52,7 +52,7 @@ func (c *request) storeGuestUpload(headers []object.Header, maxSize int64) error
 	// The upload replaces nothing, so an object with the same name earns it no credit.
 	err := c.reserveQuota("", 1, maxSize+quota.ObjectMetadataBytes(&c.bucket, c.guest.fallbackKey, headers))
 	if err != nil {
-		return err
+		return withoutMessage(err)
 	}
 
 	key := c.key
@@ -62,12 +62,18 @@ func (c *request) storeGuestUpload(headers []object.Header, maxSize int64) error
 	}
 	info, err := c.objects.Put(c.ctx, &c.bucket, key, headers, -1, c.body, c.write)
 	if err != nil {
-		failure := toAPIError(c.body.preferReadError(err), true)
-		failure.message = "" // it may name the key
-		return failure
+		return withoutMessage(c.body.preferReadError(err))
 	}
 	c.guest.storedKey = info.Key
 	return c.sendEmpty(http.StatusNoContent)
+}
+
+// withoutMessage returns the error of an upload for a guest. Its own message may name the key, or state how much
+// the owner has stored.
+func withoutMessage(err error) error {
+	failure := toAPIError(err, true)
+	failure.message = ""
+	return failure
 }
 
 // mayHoldHiddenObject reports whether a write to the request's key could displace an object that the write's
