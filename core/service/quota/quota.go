@@ -113,8 +113,7 @@ type WriteRequest struct {
 	// Replaces is the key whose current object the write would overwrite, or empty if it cannot overwrite an
 	// object.
 	Replaces object.Key
-	// Move means that Replaces is deleted after the write, instead of being overwritten by it. An interruption
-	// leaves both objects, so a move is refused while the usage is above a quota. This bounds the excess.
+	// Move means that Replaces is deleted after the write, instead of being overwritten by it; see checkMove.
 	Move bool
 	Size Size
 }
@@ -125,7 +124,7 @@ type WriteRequest struct {
 // Errors: *ExceededError; rpc.ErrOverloaded if the write will fit once concurrent overwrites have finished;
 // *quorum.Error if the usage cannot be fetched.
 // Cost: none without a quota. With a quota, one round trip every ten seconds, and one or two more before a
-// refusal.
+// refusal, or for a move that is larger than the free quota.
 func (k *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err error) {
 	done, err = k.tryAdmit(ctx, &w, w.Size, usageTTL)
 	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errOverwritesPending) {
@@ -139,6 +138,9 @@ func (k *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err 
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
 			return nil, err
 		}
+	}
+	if w.Move { // only the replicas know whether earlier moves have freed their sources
+		return k.tryAdmit(ctx, &w, growth, 0)
 	}
 	return k.tryAdmit(ctx, &w, growth, recheckAfter)
 }
@@ -185,9 +187,8 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 		if a == owner {
 			quota, subject = a.quota, "access key "+string(b.Owner)+", for all buckets that it owns,"
 		}
-		if w.Move { // the usage includes the moved object, which must fit
-			others := a.chargedSize().minus(a.replaced).minus(w.Size)
-			if err := checkQuota(quota, subject, others, w.Size); err != nil {
+		if w.Move {
+			if err := a.checkMove(quota, subject, w.Size); err != nil {
 				return nil, err
 			}
 		}
@@ -203,13 +204,30 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 	}
 	// the write may fail, so do not count the space that it would free
 	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
-	return k.reserveWrite(counted, w.Size, growth), nil
+	return k.reserveWrite(counted, w, growth), nil
+}
+
+// checkMove refuses a move while the usage, with all admitted writes in full, is above quota q.
+//
+// Unlike an overwrite, a move may free nothing: it can be interrupted, its source can change, and concurrent moves
+// can share one source. A node therefore lets only one move at a time exceed the quota, which limits the lasting
+// excess to one object. The caller must hold Enforcer.lock.
+func (a *cachedUsage) checkMove(q bucket.Quota, subject string, size Size) error {
+	err := checkQuota(q, subject, a.chargedSize().minus(size), size) // the usage includes the source
+	if err != nil && a.replaced != (Size{}) {
+		return errOverwritesPending
+	}
+	return err
 }
 
 // reserveWrite adds a write's size to the cached usage of its bucket and owner. It returns the function to
-// call when the write ends, after which only its net growth is counted. The caller must hold k.lock.
-func (k *Enforcer) reserveWrite(accounts []*cachedUsage, size, growth Size) (done func()) {
-	replaced := size.minus(growth)
+// call when the write ends, after which only its net growth is counted, unless it is a move. The caller must
+// hold k.lock.
+func (k *Enforcer) reserveWrite(accounts []*cachedUsage, w *WriteRequest, growth Size) (done func()) {
+	size, replaced := w.Size, w.Size.minus(growth)
+	if w.Move {
+		growth = size
+	}
 	for _, a := range accounts {
 		a.inFlight, a.replaced = a.inFlight.plus(size), a.replaced.plus(replaced)
 	}

@@ -127,6 +127,29 @@ func TestBucketQuota(t *testing.T) {
 	})
 }
 
+// Moves that share a source, or that fail to delete it, cannot multiply an object in a full bucket.
+func TestMovesExceedQuotaByOneObject(t *testing.T) {
+	runWithClients(t, func(_ *sched.Env, w *fakeStore, a, _ client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Quota: bucket.Quota{Bytes: 100}}
+		move := func(step string, want error) (done func()) {
+			done, err := a.Admit(t.Context(), WriteRequest{Bucket: b, Replaces: "a", Move: true, Size: Size{1, 90}})
+			if !errors.Is(err, want) {
+				t.Errorf("%s: %v, want %v", step, err, want)
+			}
+			return done
+		}
+		expectRefusal(t, "upload", a.put(b, "a", 90), "")
+		move("first move", nil)()
+		done := move("after a move that left one object", nil)
+		move("during another move", rpc.ErrOverloaded)
+
+		w.lag = done
+		move("with usage from before the end of another move", ErrExceeded)
+		w.lag, w.objects[b.ID]["copy"] = func() {}, 90
+		move("after a move that left both objects", ErrExceeded)
+	})
+}
+
 func TestReplacementFreesNothingEarly(t *testing.T) {
 	runWithClients(t, func(env *sched.Env, _ *fakeStore, a, _ client) {
 		b := &bucket.Bucket{ID: bucket.BucketID{1}, Name: "photos", Quota: bucket.Quota{Bytes: 100}}

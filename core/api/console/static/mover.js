@@ -9,7 +9,13 @@ const leftMax = 1000;
 
 // Concurrent moves can exceed a quota for a moment, so that error may be transient too.
 const isTransient = error => !error.status || error.status >= 500 || transientCodes.includes(error.code);
-const transientCodes = ["ConditionalRequestConflict", "QuotaExceeded", "OutcomeUnknown", "ServiceUnavailable"];
+const transientCodes = [
+  "ConditionalRequestConflict",
+  "OutcomeUnknown",
+  "QuotaExceeded",
+  "ServiceUnavailable",
+  "SlowDown",
+];
 
 // checkMoves validates a list of {key, folder, target}. If a source and a target overlapped, an object that has been
 // moved could be taken for one that has not, and be moved again.
