@@ -80,6 +80,31 @@ async function checkApps(page, home) {
   await press(page, "Close");
 }
 
+// checkMoveToSharedPlace moves a folder under the same name, and then a file whose name is taken in the other place.
+async function checkMoveToSharedPlace(page) {
+  const move = async (name, folder) => {
+    await page.getByLabel("Select " + name).check();
+    await press(page, "Move selected");
+    await page.getByLabel("To place").selectOption("family (shared with family)");
+    if (folder) await page.getByRole("group", { name: "Folders" }).getByText(folder.trim()).waitFor();
+    await page.getByLabel("To folder").fill(folder);
+    await checkScreen(page, "move-to-place");
+    await press(page, "Move here");
+  };
+  await move("Documents/", "");
+  await expectText(page, "Moved 2 files.");
+  await page.getByLabel("Select Documents/").waitFor({ state: "detached" });
+  await page.locator("[type=file]").setInputFiles({ name: "a.txt", mimeType: "", buffer: Buffer.from("second") });
+  await move("a.txt", "Documents ");
+  await expectText(page, "there: 5 B");
+  await press(page, "Replace 1 file");
+  await expectText(page, "Moved 1 file.");
+  await visitPage(page, "Files");
+  await followLink(page, "family");
+  await followLink(page, "Documents/");
+  await page.getByRole("row", { name: /a.txt.*6 B/ }).waitFor();
+}
+
 export async function checkPlaces({ child, folder, granary, link }) {
   const operator = await open(link),
     anna = await open(await createPlaces(operator, granary));
@@ -95,6 +120,7 @@ export async function checkPlaces({ child, folder, granary, link }) {
   await expectText(anna, "Documents");
   await expectText(anna, "of 1.0 MB used");
   await checkScreen(anna, "place");
+  await checkMoveToSharedPlace(anna);
   assert.match(granary("user", "delete", "anna"), /own-files and its files are kept/);
   await anna.close();
   child.kill();

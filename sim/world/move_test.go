@@ -57,6 +57,7 @@ func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (w
 	if versioning != bucket.Unversioned {
 		c.ok(w.SetVersioning("photos", versioning))
 	}
+	c.expect(200, "PUT", "/family", nil)
 	const tagging = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>"
 	races := []struct {
 		name      string
@@ -84,6 +85,9 @@ func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (w
 		for _, race := range races {
 			a := fmt.Sprintf("/photos/%s-%d", race.name, round)
 			b := a + "-moved"
+			if round%2 == 1 {
+				b = strings.Replace(a, "photos", "family", 1)
+			}
 			version := c.expect(200, "PUT", a, []byte("old")).Header().Get("X-Amz-Version-Id")
 			if race.duplicate {
 				c.expect(200, "PUT", b, []byte("old"))
@@ -127,9 +131,10 @@ func TestMoveRaces(t *testing.T) {
 // Whenever its node crashes, a move keeps the object, and another node can finish it.
 func TestMoveIsRepeatableAfterCrash(t *testing.T) {
 	w, c := withBucket(t, zoneOptions(4, moveRoundTrip))
+	c.expect(200, "PUT", "/family", nil)
 	body, seen := strings.Repeat("x", 20_000), map[string]bool{}
 	for i := range 12 {
-		a, b := fmt.Sprint("/photos/a", i), fmt.Sprint("/photos/b", i)
+		a, b := fmt.Sprint("/photos/a", i), fmt.Sprint([]string{"/photos/b", "/family/b"}[i%2], i)
 		describe := func() string { return strings.ReplaceAll(c.describeObjects(a, b), body, "x") }
 		c.from(1).expect(200, "PUT", a, []byte(body))
 		w.Env.Go("client", func() {
@@ -199,4 +204,34 @@ func TestMoveInFullBucket(t *testing.T) {
 	w.mustRun(t, 5*time.Second)
 	c.expectStep(200, moveOf("/photos/b", "/photos/longer"))
 	c.expectOnAllNodes("/photos/longer", content(6000))
+}
+
+// A move between buckets obeys the policy and the versioning of its source, and the quota of its target.
+func TestMoveBetweenBuckets(t *testing.T) {
+	w, c := newBucket(t, 5)
+	c.expect(200, "PUT", "/family", nil)
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.ok(w.WithBucket("family", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		_, err := s.SetQuota(ctx, b, func(q *bucket.Quota) { q.Bytes = 30_000 })
+		return err
+	}))
+	c.expectStep(200, moveStep{"/photos/kept", "cat", nil})
+	c.expectStep(200, moveStep{"/photos/tagged", "dog", []string{"X-Amz-Tagging", "k=v"}})
+	c.expect(204, "PUT", "/photos?policy", []byte(`{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::photos/kept"},
+		{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObjectTagging", "Resource": "arn:aws:s3:::photos/*"}]}`))
+	c.expectStep(403, moveOf("/photos/kept", "/family/b"))
+	c.expectStep(403, moveOf("/photos/tagged", "/family/b"))
+
+	version := c.expect(200, "PUT", "/photos/a", content(20_000)).Header().Get("X-Amz-Version-Id")
+	c.expectStep(200, moveOf("/photos/a", "/family/a"))
+	c.expectOnAllNodes("/family/a", content(20_000))
+	c.expect(404, "HEAD", "/photos/a", nil)
+	c.expect(200, "HEAD", "/photos/a?versionId="+version, nil)
+
+	// The target bucket has an object with the source's key, but the move would not free it.
+	c.expect(200, "PUT", "/photos/a", content(20_000))
+	c.expectStep(403, moveOf("/photos/a", "/family/b"))
+	c.expect(404, "HEAD", "/family/b", nil)
+	c.expectStep(200, moveOf("/photos/a", "/family/a"))
 }

@@ -38,6 +38,8 @@ type PresignQuery struct {
 	SHA256 string `query:"sha256" json:"-"`
 	// Source is the key of the object to move.
 	Source string `query:"source" json:"-"`
+	// SourceBucket is the bucket of Source, if that is another one.
+	SourceBucket string `query:"source_bucket" json:"-"`
 	// Replace is the ETag of the object that a move may replace. If it is empty, the target must be free.
 	Replace string `query:"replace" json:"-"`
 	// Seconds is how long the URL stays valid, at most seven days. 0 means one minute.
@@ -67,7 +69,7 @@ func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, e
 func (h *Handler) presignWith(r request, q PresignQuery, credentials func(time.Time) (auth.Signer, error)) (
 	out PresignedRequest, err error) {
 	name := r.http.PathValue("name")
-	if err := bucket.CheckName(name); err != nil {
+	if err := cmp.Or(bucket.CheckName(name), bucket.CheckName(cmp.Or(q.SourceBucket, name))); err != nil {
 		return out, err
 	}
 	signed, err := buildS3Request(name, q)
@@ -137,7 +139,8 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		if q.Source == "" || q.Version != "" {
 			return r, badRequest("op=move requires a source, and does not take a version")
 		}
-		r.Method, r.Header = http.MethodPut, http.Header{headerCopySource: {r.Path + auth.EscapePath(q.Source)}}
+		source := auth.EscapePath("/" + cmp.Or(q.SourceBucket, name) + "/" + q.Source)
+		r.Method, r.Header = http.MethodPut, http.Header{headerCopySource: {source}}
 		params = url.Values{"x-amz-metadata-directive": {"MOVE"}, "If-Match": {q.Replace}}
 		if q.Replace == "" {
 			params.Set("If-None-Match", "*")

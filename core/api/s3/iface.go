@@ -56,7 +56,7 @@ type Objects interface {
 	// headers.
 	Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
 		headers *[]object.Header, opts object.WriteOptions) (object.Info, error)
-	// Move copies an object within its bucket, and deletes the source unless it has changed meanwhile.
+	// Move copies an object to bucket b, and deletes the source unless it has changed meanwhile.
 	Move(ctx context.Context, b *bucket.Bucket, m object.MoveRequest) (object.Info, error)
 
 	// CreateUpload starts a multipart upload. algo and typ are its checksum algorithm and type, or "" for

@@ -17,9 +17,9 @@ func (c *request) requestsMove() bool { return c.headers.Get("X-Amz-Metadata-Dir
 
 // moveObject handles CopyObject with the directive MOVE.
 func (c *request) moveObject(src object.CopySource, use bucket.RequestAuthorization) error {
-	if src.Bucket != c.bucket.ID || src.Key == c.key || src.Version != "" {
-		return newError("InvalidRequest", "The source of a move must be another key in the same bucket, without "+
-			"a version ID.")
+	from := &use.Bucket
+	if from.ID == c.bucket.ID && src.Key == c.key || src.Version != "" {
+		return newError("InvalidRequest", "The source of a move must be another object, without a version ID.")
 	}
 	for _, name := range []string{"X-Amz-Tagging-Directive", "X-Amz-Checksum-Algorithm", object.HeaderClass,
 		redirectHeader} {
@@ -33,14 +33,18 @@ func (c *request) moveObject(src object.CopySource, use bucket.RequestAuthorizat
 	if err := c.authorizeMove(src.Key, &use); err != nil {
 		return err
 	}
-	move := object.MoveRequest{From: src.Key, To: c.key, Replace: c.write.Condition.ETag, Lock: c.write.Lock,
-		Prepare: func(source object.Info) ([]object.Header, error) {
+	move := object.MoveRequest{FromBucket: from, From: src.Key, To: c.key, Replace: c.write.Condition.ETag,
+		Lock: c.write.Lock, Prepare: func(source object.Info) ([]object.Header, error) {
 			if err := src.Check(source); err != nil {
 				return nil, err
 			}
-			headers, err := c.movedHeaders(&source)
+			headers, err := c.movedHeaders(from, &source)
 			if err != nil {
 				return nil, err
+			}
+			if from.ID != c.bucket.ID {
+				headers = c.withDefaultClass(headers)
+				return headers, c.reserveObjectQuota(headers, source.Size)
 			}
 			return headers, c.reserveMoveQuota(&source, headers)
 		}}
@@ -57,7 +61,8 @@ func (c *request) moveObject(src object.CopySource, use bucket.RequestAuthorizat
 	}
 	if c.h.audit != nil {
 		e := c.auditEntry()
-		e.Operation, e.Object, e.Source, e.Status = "DeleteObject", string(src.Key), "", http.StatusNoContent
+		e.Operation, e.Status = "DeleteObject", http.StatusNoContent
+		e.Bucket, e.Object, e.Source = from.Name, string(src.Key), ""
 		c.h.audit(e)
 	}
 	return c.sendCopyResult(&info)
@@ -70,8 +75,8 @@ func (c *request) authorizeMove(source object.Key, use *bucket.RequestAuthorizat
 	if err := c.authorizeExtraAction("s3:GetObject"); err != nil {
 		return err
 	}
-	tags, mayRead := c.lazyTagsOf(&c.bucket, source, ""), use.Allowed
-	if err := c.evaluatePolicy(&c.bucket, "s3:DeleteObject", source, c.headers, tags); err != nil {
+	tags, mayRead := c.lazyTagsOf(&use.Bucket, source, ""), use.Allowed
+	if err := c.evaluatePolicy(&use.Bucket, "s3:DeleteObject", source, c.headers, tags); err != nil {
 		return err
 	}
 	use.Allowed = func(who *identity.Caller, b *bucket.Bucket) bool {
@@ -80,7 +85,7 @@ func (c *request) authorizeMove(source object.Key, use *bucket.RequestAuthorizat
 	}
 
 	// A running import would bring the source back, and may not have copied an existing target yet.
-	if from := c.importSourceClient(&c.bucket); from != nil {
+	if from := c.importSourceClient(&use.Bucket); from != nil {
 		if err := checkNotInSource(c.ctx, from, source); err != nil {
 			return err
 		}
@@ -90,8 +95,8 @@ func (c *request) authorizeMove(source object.Key, use *bucket.RequestAuthorizat
 
 // movedHeaders returns the source's headers with the request's ACL. Unlike a copy, a move keeps the storage class
 // and the redirect location, so the policy must allow an upload that sets them.
-func (c *request) movedHeaders(source *object.Info) ([]object.Header, error) {
-	tags, err := c.copiedTags(&c.bucket, "", source)
+func (c *request) movedHeaders(from *bucket.Bucket, source *object.Info) ([]object.Header, error) {
+	tags, err := c.copiedTags(from, "", source)
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +112,9 @@ func (c *request) movedHeaders(source *object.Info) ([]object.Header, error) {
 	return c.withRequestedACL(source.Headers)
 }
 
-// reserveMoveQuota charges a move like an overwrite of its source, so that it needs no free quota unless the source
-// is kept as a version. Failing that, it may fit as an overwrite of its target, as a repeated move does.
+// reserveMoveQuota charges a move within a bucket like an overwrite of its source, so that it needs no free quota
+// unless the source is kept as a version. Failing that, it may fit as an overwrite of its target, as a repeated
+// move does.
 func (c *request) reserveMoveQuota(source *object.Info, headers []object.Header) error {
 	if c.h.quotas == nil {
 		return nil

@@ -15,9 +15,10 @@ import (
 // ErrSourceChanged means that a move stored its copy, but kept the source because it was written meanwhile.
 var ErrSourceChanged = errors.New("the source changed while it was being moved")
 
-// MoveRequest describes a move of the current version of an object within its bucket.
+// MoveRequest describes a move of the current version of an object.
 type MoveRequest struct {
-	From, To Key
+	FromBucket *bucket.Bucket
+	From, To   Key
 	// Prepare is called with the source before anything is written. It returns the headers of the copy, or an
 	// error that cancels the move.
 	Prepare func(source Info) ([]Header, error)
@@ -28,8 +29,8 @@ type MoveRequest struct {
 	Lock LockState
 }
 
-// Move copies an object of any size by reference, and then deletes the source if it is still in the state that
-// was copied. It is not atomic: a failure may leave both objects, and repeating the call finishes the move.
+// Move copies an object of any size to bucket b by reference, and then deletes the source if it is still in the
+// state that was copied. It is not atomic: a failure may leave both objects, and repeating the call finishes it.
 //
 // Errors: as Copy; ErrLocked, ErrSourceChanged. ErrNoSuchKey always refers to the source, and ErrPrecondition to
 // the target.
@@ -41,7 +42,7 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 	// Whatever the bucket's consistency level is, a stale read must not bring back a deleted object.
 	s = s.atLevel(table.Monotonic)
-	source, err := s.get(ctx, b.ID, m.From, GetOptions{}, false)
+	source, err := s.get(ctx, m.FromBucket.ID, m.From, GetOptions{}, false)
 	if err != nil {
 		return Info{}, err
 	}
@@ -68,7 +69,7 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
 	unchanged := Condition{ETag: "*", expectedHead: source.version.head()}
-	switch err := s.removeIf(ctx, b, RemoveRequest{Key: m.From, Condition: unchanged}).Err; {
+	switch err := s.removeIf(ctx, m.FromBucket, RemoveRequest{Key: m.From, Condition: unchanged}).Err; {
 	case err == nil, errors.Is(err, ErrNoSuchKey):
 		return info, nil
 	case errors.Is(err, errStateChanged):

@@ -25,7 +25,7 @@ func TestMoveMultipartObject(t *testing.T) {
 			return err
 		}
 		b := &bucket.Bucket{ID: testBucket}
-		move := MoveRequest{From: o.k, To: "moved", Prepare: func(Info) ([]Header, error) {
+		move := MoveRequest{FromBucket: b, From: o.k, To: "moved", Prepare: func(Info) ([]Header, error) {
 			_, err := s.SetTags(ctx, b, o.k, "", "k=v")
 			return nil, err
 		}}

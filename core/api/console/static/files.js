@@ -35,6 +35,13 @@ export default async function (params) {
       button(folder ? "Share this folder" : "Share all files", () => createLink(bucket.name, folder)),
     ),
     usage.filter(u => u.bucket === bucket.name || folders.length === 1).map(usageMeter),
-    await objectBrowser(bucket, null, params, new PersonalClient(bucket)),
+    await objectBrowser(bucket, null, params, new PersonalClient(bucket), buckets.map(b => describePlace(b, usage))),
   ];
+}
+
+// describePlace returns a bucket as the destination of a move, with a label that names the group that shares it.
+function describePlace(bucket, usage) {
+  const [kind, owner] = usage.find(u => u.bucket === bucket.name)?.owner.split("/") ?? [],
+    audience = { user: " (private)", group: ` (shared with ${owner})` }[kind] ?? "";
+  return { s3: new PersonalClient(bucket), roots: bucket.folders, label: bucket.name + audience };
 }

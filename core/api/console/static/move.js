@@ -5,6 +5,7 @@ import { take } from "./s3.js";
 import {
   button,
   dialog,
+  dropdown,
   field,
   formatNumber,
   formatSize,
@@ -30,7 +31,7 @@ const describeLimits = ({ versioned }) =>
     "small",
     "Old versions, locked files and share links stay behind: a link to the old name will no longer show what you " +
       "move. Whoever can see the new place will see the files.",
-    versioned && " This place keeps old versions, so moved files count twice toward its quota.",
+    versioned && " This place keeps old versions, so the old names still count toward its quota.",
   );
 
 // ask opens a dialog that closes when its action has succeeded. Unlike formDialog it does not refresh the page, so
@@ -58,7 +59,8 @@ export function renameEntry(browser, entry) {
     ({ newName }) => {
       const value = newName.value.trim();
       if (!value || value.includes("/")) throw new Error("A name cannot be empty or contain a slash.");
-      return prepareMoves(browser.s3, [{ ...entry, target: parentOf(entry.key) + value + (entry.folder ? "/" : "") }]);
+      const target = parentOf(entry.key) + value + (entry.folder ? "/" : "");
+      return prepareMoves({ from: browser.s3, to: browser.s3 }, [{ ...entry, target }]);
     },
   );
   const extension = entry.folder ? -1 : name.lastIndexOf(".");
@@ -66,13 +68,17 @@ export function renameEntry(browser, entry) {
 }
 
 export function moveEntries(browser, entries) {
-  const { s3, folder, roots = [""] } = browser,
+  const { s3: from, folder, places } = browser,
+    placeField = dropdown("To place", "place", places.map(p => [p.s3.bucket, p.label]), from.bucket),
+    chosenPlace = () => places[placeField.control.selectedIndex] ?? browser,
     destination = field("To folder", "destination", { required: false, placeholder: "The top folder" }),
     choices = h("div.folders", { tabindex: -1, autofocus: true, role: "group", "aria-label": "Folders" });
   const open = async prefix => {
+    const { s3, roots = [""] } = chosenPlace(),
+      isSelected = key => s3.bucket === from.bucket && entries.some(e => e.key === key);
     destination.control.value = prefix;
     const found = await take(s3.list(prefix), searchedMax);
-    if (destination.control.value !== prefix) return;
+    if (destination.control.value !== prefix || chosenPlace().s3 !== s3) return;
     const choice = (text, key) => button([h("span.icon.folder"), text], () => open(key));
     if (choices.contains(document.activeElement)) choices.focus();
     setChildren(
@@ -80,17 +86,24 @@ export function moveEntries(browser, entries) {
       prefix && roots.some(root => parentOf(prefix).startsWith(root))
         ? choice("Up one folder", parentOf(prefix))
         : roots.filter(root => !root.startsWith(prefix)).map(root => choice(root, root)),
-      found.filter(f => f.folder && !entries.some(e => e.key === f.key)).map(f => choice(nameOf(f.key) || "/", f.key)),
+      found.filter(f => f.folder && !isSelected(f.key)).map(f => choice(nameOf(f.key) || "/", f.key)),
       found.length === searchedMax && h("small", "There may be more folders. Type the name of one above."),
     );
   };
+  placeField.onchange = () => {
+    setChildren(choices);
+    showError(null);
+    open(chosenPlace().roots[0]).catch(showError);
+  };
   ask(
     `Move ${entries.length === 1 ? nameOf(entries[0].key) : pluralize(entries.length, "item")}`,
-    [destination, choices, describeLimits(browser)],
+    [places.length > 1 && placeField, destination, choices, describeLimits(browser)],
     h("button.primary", "Move here"),
     () => {
-      const prefix = destination.control.value.replace(/^\/+/, "").replace(/[^/]$/, "$&/");
-      return prepareMoves(s3, entries.map(e => ({ ...e, target: prefix + e.key.slice(folder.length) })));
+      // The keyboard of a phone adds a space after a suggested word.
+      const prefix = destination.control.value.trimEnd().replace(/^\/+/, "").replace(/[^/]$/, "$&/"),
+        route = { from, to: chosenPlace().s3 };
+      return prepareMoves(route, entries.map(e => ({ ...e, target: prefix + e.key.slice(folder.length) })));
     },
   );
   open(folder).catch(showError);
@@ -98,11 +111,11 @@ export function moveEntries(browser, entries) {
 
 // prepareMoves validates moves, and returns the function that starts them. Merging two folders cannot be undone, so
 // that function asks first.
-async function prepareMoves(s3, moves) {
-  checkMoves(moves);
+async function prepareMoves(route, moves) {
+  checkMoves(route, moves);
   const merged = [],
-    start = () => runMoves(s3, moves);
-  for (const { folder, target } of moves) if (folder && (await s3.first(target))) merged.push(target);
+    start = () => runMoves(route, moves);
+  for (const { folder, target } of moves) if (folder && (await route.to.first(target))) merged.push(target);
   if (!merged.length) return start;
   const content = [
     h("p", `${merged.length === 1 ? "This folder exists" : "These folders exist"} already:`),
@@ -114,7 +127,7 @@ async function prepareMoves(s3, moves) {
 
 // runMoves shows the progress in a dialog. Closing the dialog stops the work. earlierStop is the reason why the
 // rest of the user's selection has not been moved, if these moves only resolve its conflicts.
-async function runMoves(s3, moves, earlierStop) {
+async function runMoves(route, moves, earlierStop) {
   const bar = h("progress", { "aria-label": "Progress" }),
     text = h("p", "Counting the files…"),
     modal = dialog("Moving", [bar, text, h("small", "Keep this page open.")], "Stop").parentElement;
@@ -124,13 +137,13 @@ async function runMoves(s3, moves, earlierStop) {
     if (known) bar.value = mover.moved / (total || 1);
     setChildren(text, `${formatNumber(mover.moved)}${known ? " of " + formatNumber(total) : ""} moved`);
   };
-  const mover = new Mover(s3, showProgress),
+  const mover = new Mover(route, showProgress),
     stop = () => mover.stop("You stopped the move."),
     preventUnload = event => event.preventDefault();
   modal.addEventListener("close", stop);
   addEventListener("beforeunload", preventUnload);
   try {
-    total = (await take(listMoves(s3, moves), countedMax, o => !isFolderMarker(o))).length;
+    total = (await take(listMoves(route.from, moves), countedMax, o => !isFolderMarker(o))).length;
     showProgress();
     await mover.run(moves);
   } finally {
@@ -140,11 +153,11 @@ async function runMoves(s3, moves, earlierStop) {
     refresh();
   }
   mover.stop(earlierStop);
-  reportResult(s3, earlierStop ? null : moves, mover);
+  reportResult(route, earlierStop ? null : moves, mover);
 }
 
 // reportResult names the files that were left behind. It offers to replace their targets or, given moves, to retry.
-function reportResult(s3, moves, { moved, missing, conflicts, failures, stopReason }) {
+function reportResult(route, moves, { moved, missing, conflicts, failures, stopReason }) {
   const summary =
     `Moved ${pluralize(moved, "file")}.` +
     (missing ? ` ${pluralize(missing, "file")} had been moved or deleted in the meantime.` : "");
@@ -164,7 +177,8 @@ function reportResult(s3, moves, { moved, missing, conflicts, failures, stopReas
   ];
   if (conflicts.length) {
     const replace = h("button.danger", `Replace ${pluralize(conflicts.length, "file")}`);
-    ask(heading, content, replace, () => () => runMoves(s3, conflicts, stopReason), "Keep both");
-  } else if (moves) ask(heading, content, h("button.primary", "Try again"), () => () => runMoves(s3, moves), "Close");
-  else dialog(heading, content);
+    ask(heading, content, replace, () => () => runMoves(route, conflicts, stopReason), "Keep both");
+  } else if (moves) {
+    ask(heading, content, h("button.primary", "Try again"), () => () => runMoves(route, moves), "Close");
+  } else dialog(heading, content);
 }

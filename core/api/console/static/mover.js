@@ -1,5 +1,7 @@
 // Moving files and folders. The server moves each object safely, so this module only walks the folders. It keeps no
 // record of its work: a moved object is gone from the source, so repeating a move continues it.
+//
+// A route is a pair {from, to} of clients for the buckets of the sources and the targets, which may be the same.
 
 const concurrency = 6,
   retryDelays = [0, 1500, 3000]; // ms
@@ -19,11 +21,12 @@ const transientCodes = [
 
 // checkMoves validates a list of {key, folder, target}. If a source and a target overlapped, an object that has been
 // moved could be taken for one that has not, and be moved again.
-export function checkMoves(moves) {
+export function checkMoves({ from, to }, moves) {
   const folders = moves.filter(m => m.folder);
   for (const { key, folder, target } of moves) {
-    if (key === target) throw new Error("It is already there. Choose another name or folder.");
     if (/(^|\/)\.\.?(\/|$)/.test(target)) throw new Error('The names "." and ".." cannot be used.');
+    if (from.bucket !== to.bucket) continue;
+    if (key === target) throw new Error("It is already there. Choose another name or folder.");
     if (folders.some(f => target.startsWith(f.key))) throw new Error("A folder cannot be moved into itself.");
     if (folder && key.startsWith(target)) {
       throw new Error("A folder cannot take the place of a folder that contains it. Rename it first.");
@@ -54,8 +57,8 @@ export class Mover {
   failures = []; // {key, message}
   stopReason = null;
 
-  constructor(s3, onProgress) {
-    Object.assign(this, { s3, onProgress });
+  constructor({ from, to }, onProgress) {
+    Object.assign(this, { from, to, onProgress });
   }
 
   // stop ends the work once the requests in flight have been answered.
@@ -67,7 +70,7 @@ export class Mover {
   async run(moves) {
     const batch = [];
     try {
-      for await (const move of listMoves(this.s3, moves)) {
+      for await (const move of listMoves(this.from, moves)) {
         if (this.conflicts.length + this.failures.length >= leftMax) this.stop("Too many files could not be moved.");
         if (this.stopReason) return;
         if (batch.push(move) === concurrency) await this.#moveBatch(batch.splice(0));
@@ -96,15 +99,16 @@ export class Mover {
   async #moveObject(move) {
     const files = isFolderMarker(move) ? 0 : 1;
     try {
-      await this.s3.send("move", move.target, { source: move.key, replace: move.existing?.etag });
+      const source = { source: move.key, source_bucket: this.from.bucket };
+      await this.to.send("move", move.target, { ...source, replace: move.existing?.etag });
       this.moved += files;
     } catch (error) {
       if (error.code === "NoSuchKey") {
         // The response to an earlier attempt may have been lost.
-        if ((await this.s3.find(move.target))?.etag === move.etag) this.moved += files;
+        if ((await this.to.find(move.target))?.etag === move.etag) this.moved += files;
         else this.missing += files;
       } else if (error.code === "PreconditionFailed") {
-        const existing = await this.s3.find(move.target);
+        const existing = await this.to.find(move.target);
         // There is nothing to ask if the target has vanished, or if both only mark a folder.
         const harmless = !existing || (isFolderMarker(move) && isFolderMarker(existing));
         if (harmless && existing?.etag !== move.existing?.etag) return this.#moveObject({ ...move, existing });

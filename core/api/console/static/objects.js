@@ -44,8 +44,9 @@ const orders = new Map([
 
 // objectBrowser renders one page of a folder. In view, sort is the name of an order, with a minus sign to reverse
 // it, and deleted includes deleted objects. from is a key in name order, and an offset in any other order.
-// key is the access key that signs requests, or null if s3 acts as the person who has signed in.
-export async function objectBrowser(bucket, key, params, s3 = new BucketClient(bucket.name, key.id)) {
+// key is the access key that signs requests, or null if s3 acts as the person who has signed in. places lists
+// the buckets to which that person can move files, as {s3, roots, label}.
+export async function objectBrowser(bucket, key, params, s3 = new BucketClient(bucket.name, key.id), places = []) {
   const { prefix = "", from, sort = "name", deleted = "" } = params;
   const view = { prefix, sort: orders.has(sort.replace(/^-/, "")) ? sort : "name", deleted };
   const pageName = key ? "bucket" : "files",
@@ -64,7 +65,8 @@ export async function objectBrowser(bucket, key, params, s3 = new BucketClient(b
   const isPublic = key => bucket.public_prefixes?.some(p => key.startsWith(p.prefix ?? ""));
   const open = async e =>
     mediaKind(e.key) ? viewMedia(s3, await loadNeighbors(s3, prefix, from, page, e), e) : previewObject(s3, e);
-  const browser = { s3, folder, url, open, isPublic, versioned: bucket.versioning !== "off", roots: bucket.folders };
+  const versioned = bucket.versioning !== "off",
+    browser = { s3, folder, url, open, isPublic, versioned, places, roots: bucket.folders };
   return dropZone(
     onFiles,
     section(
