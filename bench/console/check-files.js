@@ -163,6 +163,31 @@ async function checkConflicts(page, s3) {
   assert.equal(await s3.send("get", "2026/b.txt"), "Hello");
 }
 
+// checkUploadRaces writes a file between the page's check and its upload.
+async function checkUploadRaces(page, s3) {
+  const file = (name, text) => ({ name, mimeType: "text/plain", buffer: Buffer.from(text) }),
+    large = "x".repeat(8e6);
+  for (const rival of ["created", "changed"]) {
+    const interfere = route => s3.send("put", "race.txt", rival).then(() => route.continue());
+    await page.route("**/presign?op=upload*", interfere, { times: 1 });
+    if (rival === "created") await page.locator("[type=file]").setInputFiles(file("race.txt", large));
+    else await press(page, "Overwrite");
+    await page.getByRole("dialog", { name: "Overwrite 1 object?" }).waitFor();
+    assert.equal(await s3.send("get", "race.txt"), rival);
+  }
+  await s3.send("delete", "race.txt");
+  await press(page, "Overwrite");
+  await expectText(page, "Uploaded 1 of 1 file");
+  assert.ok((await s3.send("get", "race.txt")) === large);
+
+  // Files from different folders of a device can have the same name.
+  await page.locator("[type=file]").setInputFiles([file("twin.txt", "first"), file("twin.txt", "second")]);
+  await expectText(dialog(page), "twin.txt");
+  assert.equal(await s3.send("get", "twin.txt"), "first");
+  await press(page, "Overwrite");
+  await row(page, "twin.txt").getByText("6 B").waitFor();
+}
+
 export async function checkFiles({ child, folder, granary, link }) {
   const page = await open(link),
     trip = folder + "/trip";
@@ -191,6 +216,7 @@ export async function checkFiles({ child, folder, granary, link }) {
   await followLink(page, "All objects");
   await checkInterruptions(page, s3);
   await checkConflicts(page, s3);
+  await checkUploadRaces(page, s3);
   await page.close();
   child.kill();
 }

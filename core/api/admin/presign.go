@@ -24,7 +24,8 @@ const listingMax = 1000
 type PresignQuery struct {
 	// Op is list or versions for a listing; get, download, image, put or delete for an object; restore to copy a
 	// version over its object; or delete-many for DeleteObjects. zip downloads the folder in Object as a ZIP file,
-	// and zip-selection the parts of it that the request body names. move moves Source to Object.
+	// and zip-selection the parts of it that the request body names. move moves Source to Object. upload is a put
+	// that overwrites only the object named by Replace.
 	Op     string `query:"op" json:"-"`
 	Object string `query:"object" json:"-"` // object key, or the prefix of a listing
 	Key    string `query:"key" json:"-"`    // ID of the access key that signs the request
@@ -40,7 +41,7 @@ type PresignQuery struct {
 	Source string `query:"source" json:"-"`
 	// SourceBucket is the bucket of Source, if that is another one.
 	SourceBucket string `query:"source_bucket" json:"-"`
-	// Replace is the ETag of the object that a move may replace. If it is empty, the target must be free.
+	// Replace is the ETag of the object that a move or an upload may replace. If it is empty, Object must be free.
 	Replace string `query:"replace" json:"-"`
 	// Seconds is how long the URL stays valid, at most seven days. 0 means one minute.
 	Seconds uint32 `query:"seconds" json:"-"`
@@ -141,10 +142,13 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		source := auth.EscapePath("/" + cmp.Or(q.SourceBucket, name) + "/" + q.Source)
 		r.Method, r.Header = http.MethodPut, http.Header{headerCopySource: {source}}
-		params = url.Values{"x-amz-metadata-directive": {"MOVE"}, "If-Match": {q.Replace}}
-		if q.Replace == "" {
-			params.Set("If-None-Match", "*")
+		params = writeCondition(q)
+		params.Set("x-amz-metadata-directive", "MOVE")
+	case "upload":
+		if q.Version != "" {
+			return r, badRequest("op=upload does not take a version")
 		}
+		r.Method, params = http.MethodPut, writeCondition(q)
 	case "put", "restore":
 		if restores := q.Op == "restore"; restores != (q.Version != "") {
 			return r, badRequest("op=restore requires a version, and op=put does not take one")
@@ -153,14 +157,22 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		r.Method, params = http.MethodPut, nil
 	default:
-		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, restore, move, delete, "+
-			"delete-many, zip or zip-selection", q.Op)
+		return r, badRequest("op=%.40q: want list, versions, get, download, image, put, upload, restore, move, "+
+			"delete, delete-many, zip or zip-selection", q.Op)
 	}
 	r.Path, r.Query = r.Path+auth.EscapePath(q.Object), encodeQuery(params)
 	if q.Object == "" || strings.Contains(r.Path+"/", "/./") || strings.Contains(r.Path+"/", "/../") {
 		return r, badRequest("object %.80q: browsers cannot request this key; use an S3 client", q.Object)
 	}
 	return r, nil
+}
+
+// writeCondition returns the parameters that keep a write from replacing any object but q.Replace.
+func writeCondition(q PresignQuery) url.Values {
+	if q.Replace == "" {
+		return url.Values{"If-None-Match": {"*"}}
+	}
+	return url.Values{"If-Match": {q.Replace}}
 }
 
 // listingQuery returns the query of a ListObjectsV2 or ListObjectVersions request.

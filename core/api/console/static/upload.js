@@ -53,36 +53,52 @@ export async function confirmAndUpload(s3, folder, files) {
   const [tooLarge] = files.find(([, file]) => file.size > uploadMax) ?? [];
   if (tooLarge) throw new Error(`${tooLarge} is larger than 5 GiB: use an S3 client.`);
   const existing = await findExisting(s3, folder, files).finally(() => showStatus(""));
-  if (!existing.size) return uploadFiles(s3, folder, files);
+  if (!existing.size) return uploadFiles(s3, folder, files, existing);
   const others = files.filter(([name]) => !existing.has(name));
   const upload = chosen => () => {
     form.parentElement.close();
-    return uploadFiles(s3, folder, chosen);
+    return uploadFiles(s3, folder, chosen, existing);
   };
   const form = dialog(
     `Overwrite ${pluralize(existing.size, s3.noun)}?`,
-    h("pre", { tabindex: 0 }, [...existing].join("\n")),
+    h("pre", { tabindex: 0 }, [...existing.keys()].join("\n")),
     "Cancel",
     others.length && button("Skip these", upload(others)),
     button("Overwrite", upload(files), "danger"),
   );
 }
 
-// findExisting returns the set of the names that are taken. One request suffices for all the files of a new folder.
+// findExisting maps the names that are taken to their ETags. One request suffices for all the files of a new folder.
 async function findExisting(s3, folder, files) {
-  const existing = new Set(),
+  const existing = new Map(),
     isNew = new Map();
   for (const [i, [name]] of files.entries()) {
     showStatus(`Preparing the upload (${i + 1} of ${files.length})`);
     const parent = folder + name.slice(0, name.indexOf("/") + 1);
     if (!isNew.has(parent)) isNew.set(parent, !(await s3.first(parent)));
-    if (!isNew.get(parent) && (await s3.find(folder + name))) existing.add(name);
+    const found = !isNew.get(parent) && (await s3.find(folder + name));
+    if (found) existing.set(name, found.etag);
   }
   return existing;
 }
 
-async function uploadFiles(s3, folder, files) {
-  const preventUnload = event => event.preventDefault();
+// uploadFile returns false if the key no longer has the ETag in options.replace or, without one, is no longer free.
+async function uploadFile(s3, key, options) {
+  try {
+    await s3.send("upload", key, options);
+    return true;
+  } catch (error) {
+    // The server refuses a large file before it has been sent, which a browser may report as a network error.
+    const mayHaveChanged = !error.status || [404, 409, 412].includes(error.status);
+    if (mayHaveChanged && (await s3.find(key))?.etag !== options.replace) return false;
+    throw error;
+  }
+}
+
+// uploadFiles overwrites only the objects in existing. It asks again about those that have appeared or changed since.
+async function uploadFiles(s3, folder, files, existing) {
+  const preventUnload = event => event.preventDefault(),
+    changed = [];
   const totalBytes = files.reduce((sum, [, file]) => sum + file.size, 0);
   let done = 0,
     doneBytes = 0;
@@ -94,8 +110,8 @@ async function uploadFiles(s3, folder, files) {
         showStatus(`Uploading file ${done + 1} of ${files.length} (${percent} %). Keep this page open.`);
       };
       progress(0);
-      await s3.send("put", folder + name, { body, progress });
-      done++;
+      if (await uploadFile(s3, folder + name, { body, progress, replace: existing.get(name) })) done++;
+      else changed.push([name, body]);
       doneBytes += body.size;
     }
   } finally {
@@ -103,4 +119,5 @@ async function uploadFiles(s3, folder, files) {
     showStatus(`Uploaded ${done} of ${pluralize(files.length, "file")}.`);
     refresh();
   }
+  if (changed.length) await confirmAndUpload(s3, folder, changed);
 }
