@@ -7,6 +7,25 @@ import { dirname } from "node:path";
 import { open, press } from "./browser.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
 
+// createGroup creates a group with a member and a place in one dialog, although a bucket has the group's name.
+async function createGroup(operator, granary) {
+  granary("user", "create", "ben");
+  granary("bucket", "create", "kids");
+  await press(operator, "New group");
+  await operator.getByLabel("Name", { exact: true }).fill("kids");
+  await operator.getByLabel("ben").check();
+  await operator.getByLabel("Storage limit").fill("2 GB");
+  await checkScreen(operator, "new-group");
+  const addMember = await operator.locator("dialog .command").nth(1).innerText();
+  await press(operator, "Create");
+  await operator.getByLabel("Name of the place").fill("homework");
+  await press(operator, "Create");
+  await operator.getByRole("dialog").waitFor({ state: "detached" });
+  const { members, places } = JSON.parse(granary("group", "info", "kids", "--json"));
+  assert.deepEqual([members, places], [["user/ben"], [{ owner: "group/kids", bucket: "homework", quota_bytes: 2e9 }]]);
+  granary(...addMember.split(" ").slice(1));
+}
+
 // createPlaces creates a user whose name is taken by a bucket, and a shared place. It returns the user's invitation.
 async function createPlaces(operator, granary) {
   granary("key", "create", "other");
@@ -36,6 +55,7 @@ async function createPlaces(operator, granary) {
   await checkScreen(operator, "shared-place");
   await press(operator, "Create place");
   await expectText(operator, "The place family can hold 500 GB");
+  await createGroup(operator, granary);
   await visitPage(operator, "Buckets");
   await followLink(operator, "family");
   await expectText(operator, "To browse objects");

@@ -4,7 +4,7 @@ import { callAPI, get, hasScope, path } from "./api.js";
 import { inviteUser, signInBadge } from "./invite.js";
 import { lifetimeSection } from "./link-limits.js";
 import { describeLink, revokeLink } from "./links.js";
-import { createUser, editPlace } from "./places.js";
+import { createGroup, createUser, editPlace } from "./places.js";
 import {
   badge,
   button,
@@ -43,6 +43,7 @@ export default async function ({ kind, text = "", from }) {
       "People",
       command`granary ${kind === "link" ? "share" : kind} list`,
       kind === "user" && hasScope("keys") && button("New user", createUser, "primary"),
+      kind === "group" && hasScope("keys") && button("New group", createGroup, "primary"),
     ),
     tabs("People", ...[...views].map(([k, label]) => [label, path`#people?kind=${k}`, k === kind])),
     h(

@@ -1,4 +1,4 @@
-// The operator's dialogs for new users, and for the places of users and groups.
+// The operator's dialogs for new users and groups, and for their places.
 
 import { callAPI, get, hasScope, path } from "./api.js";
 import { inviteNewUser } from "./invite.js";
@@ -21,6 +21,16 @@ const placeCommand = (owner, { quota, bucket }) =>
     quota && "--quota=" + quota.replace(" ", ""),
     bucket && "--name=" + bucket,
   ]}`;
+
+// createFirstPlace creates the place of a new user or group. If that fails, it adds a field for another name.
+async function createFirstPlace(place, placeFields) {
+  try {
+    await callAPI("POST", "places", place);
+  } catch (error) {
+    if (place.bucket === undefined) placeFields.append(field("Name of the place", "bucket", { required: false }));
+    throw new Error(`The ${place.owner.replace("/", " ")} was created, but not the place: ${error.message}`);
+  }
+}
 
 export async function createUser() {
   const [allGroups, { quota_bytes: initial }] = await Promise.all([get("identities?kind=group"), get("default-quota")]);
@@ -56,13 +66,52 @@ export async function createUser() {
         // If the place fails, the dialog stays open, and submitting it again continues with the same user.
         if (!created) await callAPI("POST", "identities", { id: owner, add_groups: v.group ? [v.group] : [] });
         created = nameField.control.readOnly = groupField.control.disabled = true;
-        try {
-          if (v.place) await callAPI("POST", "places", { owner, quota_bytes, bucket: v.bucket });
-        } catch (error) {
-          if (v.bucket === undefined) placeFields.append(field("Name of the place", "bucket", { required: false }));
-          throw new Error(`The user ${v.name} was created, but not the place: ${error.message}`);
-        }
+        if (v.place) await createFirstPlace({ owner, quota_bytes, bucket: v.bucket }, placeFields);
         if (v.invite) await inviteNewUser(v.name);
+      },
+    },
+  );
+}
+
+export async function createGroup() {
+  const [users, { quota_bytes: initial }] = await Promise.all([get("identities?kind=user"), get("default-quota")]);
+  const nameField = field("Name", "name", { placeholder: "family" }),
+    members = users.map(({ id }) => checkbox(id.split("/")[1], id)),
+    membersToAdd = () => members.map(label => label.control).filter(box => box.checked && !box.disabled),
+    placeFields = h("div.stack", quotaField(initial, false));
+  let created = false;
+
+  formDialog(
+    "New group",
+    [
+      nameField,
+      members.length && h("div.stack", { role: "group", "aria-label": "Members" }, h("h3", "Members"), members),
+      h("h3", "Files"),
+      checkbox("Create a shared place for their files", "place", {
+        checked: true,
+        onchange: event => (placeFields.hidden = !event.target.checked),
+      }),
+      placeFields,
+    ],
+    {
+      submitLabel: "Create",
+      cliCommand: v => [
+        !created && h("div", command`granary group create ${v.name || "NAME"}`),
+        membersToAdd().map(box => h("div", command`granary group add ${[v.name || "NAME", box.name]}`)),
+        v.place && placeCommand("group/" + (v.name || "NAME"), v),
+      ],
+      async run(v) {
+        const owner = "group/" + v.name,
+          quota_bytes = v.place && parseQuota(v.quota, initial);
+
+        // Each step locks its field, so that submitting the dialog again after a failure continues with the next.
+        if (!created) await callAPI("POST", "identities", { id: owner });
+        created = nameField.control.readOnly = true;
+        for (const box of membersToAdd()) {
+          await callAPI("POST", path`identities/${box.name}`, { add_groups: [v.name] });
+          box.disabled = true;
+        }
+        if (v.place) await createFirstPlace({ owner, quota_bytes, bucket: v.bucket }, placeFields);
       },
     },
   );
