@@ -11,6 +11,7 @@
 //
 // Writes that do not grow a bucket are never refused. These are deletions that add no delete marker, and
 // overwrites with an object that is no larger. The S3 API also admits the delete marker of an existing object.
+// An overwrite may have to be retried if those in progress on its node add up to more than the quota.
 //
 // This package is not public API, and may change at any time.
 package quota

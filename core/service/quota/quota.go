@@ -198,6 +198,9 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 			}
 			return nil, err
 		}
+		if err := a.checkOverwriteCredit(quota, w.Size.Bytes-max(growth.Bytes, 0)); err != nil {
+			return nil, err
+		}
 	}
 	if len(counted) == 0 {
 		return func() {}, nil
@@ -205,6 +208,17 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 	// the write may fail, so do not count the space that it would free
 	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
 	return k.reserveWrite(counted, w, growth), nil
+}
+
+// checkOverwriteCredit postpones a write that expects to free credit bytes, if the overwrites in progress would then
+// expect to free more than can be stored. Otherwise a client could stall an overwrite, delete its object, store
+// another through a second node, and repeat that without limit. The caller must hold Enforcer.lock.
+func (a *cachedUsage) checkOverwriteCredit(q bucket.Quota, credit int64) error {
+	pending := a.replaced.Bytes
+	if q.Bytes > 0 && credit > 0 && pending > 0 && pending+credit > max(q.Bytes, a.usage.ChargedBytes()) {
+		return errOverwritesPending
+	}
+	return nil
 }
 
 // checkMove refuses a move while the usage, with all admitted writes in full, is above quota q.

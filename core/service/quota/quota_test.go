@@ -178,6 +178,24 @@ func TestParallelReplacements(t *testing.T) {
 	})
 }
 
+// Overwrites whose objects are deleted while they run cannot accumulate beyond the quota.
+func TestStalledOverwritesAreBounded(t *testing.T) {
+	runWithClients(t, func(env *sched.Env, w *fakeStore, a, other client) {
+		b := &bucket.Bucket{ID: bucket.BucketID{1}, Quota: bucket.Quota{Bytes: 100}}
+		expectRefusal(t, "first", other.put(b, "a", 90), "")
+		done, err := a.Admit(t.Context(), WriteRequest{Bucket: b, Replaces: "a", Size: Size{1, 90}})
+		expectRefusal(t, "its overwrite", err, "")
+		delete(w.objects[b.ID], "a")
+		advanceTime(env, recheckAfter)
+		expectRefusal(t, "second", other.put(b, "b", 90), "")
+		if err := a.put(b, "b", 90); !errors.Is(err, rpc.ErrOverloaded) {
+			t.Errorf("a second overwrite meanwhile: %v, want a retryable error", err)
+		}
+		done()
+		expectRefusal(t, "a second overwrite afterwards", a.put(b, "b", 90), "")
+	})
+}
+
 func TestKeyQuota(t *testing.T) {
 	runWithClients(t, func(env *sched.Env, w *fakeStore, a, _ client) {
 		w.quota = bucket.Quota{Bytes: 100}
