@@ -12,7 +12,7 @@ export async function checkLinkLimits({ child, granary, link }) {
   const operator = await open(link);
   await visitPage(operator, "People");
   await followLink(operator, "Share links");
-  await expectText(operator, "at most 365 days");
+  await expectText(operator, "is not limited");
   await press(operator, "Change the limit");
   await operator.getByLabel("Days, or 0").fill("3");
   await press(operator, "Save");

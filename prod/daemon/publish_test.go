@@ -20,6 +20,7 @@ func TestWhoMayPublish(t *testing.T) {
 		callExpecting(t, status, who, admin.CreateMyShareLink, admin.CreateMyShareLinkRequest{
 			ShareSettings: admin.ShareSettings{Bucket: DevBucket}, ValidSeconds: days * 86400})
 	}
+	callExpecting(t, 200, h.operator, admin.SetShareLimits, admin.ShareLimits{MaxLifetimeSeconds: 365 * 86400})
 	share(anna, 365, 200)
 	share(anna, 366, 400)
 

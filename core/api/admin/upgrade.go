@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,12 +16,6 @@ type UpgradeResult struct {
 
 func (h *Handler) finishUpgrade(r request, _ NoBody) (UpgradeResult, error) {
 	from := h.Cluster.Status().Level
-	if from == membership.LevelInitial && h.Accounts != nil {
-		// A cluster without a layout has neither users nor links, and counts as new.
-		if err := h.Accounts.KeepLinksUnlimited(r.ctx); err != nil && !errors.Is(err, membership.ErrNoLayout) {
-			return UpgradeResult{}, err
-		}
-	}
 	to, err := h.Cluster.FinishUpgrade(r.ctx)
 	return UpgradeResult{uint32(from), uint32(to)}, err
 }

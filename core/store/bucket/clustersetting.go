@@ -35,9 +35,6 @@ func (s *Store) writeClusterSetting(ctx context.Context, name string, value int6
 
 // backupClusterSettings returns an entry for each setting that has been set.
 func (s *Store) backupClusterSettings() (all []BackupEntry, err error) {
-	if s.RequireHousehold() != nil { // version 0.1 must be able to restore the backup; see KeepLinksUnlimited
-		return nil, nil
-	}
 	for _, name := range clusterSettings {
 		raw, err := s.LocalFile(name)
 		if err != nil {

@@ -86,6 +86,13 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	call("POST", "share-links", century, http.StatusOK)
 	call("POST", "upgrade/finish", "", http.StatusOK)
 	expectLink(true)
+	o.must(0, func(_ context.Context, s *bucket.Store) error {
+		raw, err := s.LocalFile("share-links/max-lifetime")
+		if raw != nil {
+			t.Error("the upgrade has stored a limit")
+		}
+		return err
+	})
 	call("POST", "share-links", century, http.StatusOK)
 
 	call("PUT", "share-limits", `{"max_lifetime_seconds":3600}`, http.StatusOK)

@@ -75,7 +75,7 @@ func New(c Config) *Store {
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
 		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets, DefaultQuota: s.DefaultQuota,
 		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel,
-		LinkLifetime: s.enforcedLinkLifetime})
+		LinkLifetime: s.maxLinkLifetime})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")
