@@ -18,6 +18,7 @@ func TestPersonDownloadsZip(t *testing.T) {
 	useFile(t, 200, anna, "put", "anna/a")
 	useFile(t, 403, ben, "zip", "anna/")
 	useFile(t, 403, ben, "zip", "")
+	callExpecting(t, 400, anna, admin.PresignMyURL.For("demo"), admin.PresignQuery{Op: "zip", Seconds: 901})
 
 	for op, form := range map[string]string{"zip": "", "zip-selection": "names=a"} {
 		r := callExpecting(t, 200, anna, admin.PresignMyURL.For("demo"), admin.PresignQuery{Op: op, Object: "anna/"})

@@ -43,7 +43,8 @@ type PresignQuery struct {
 	SourceBucket string `query:"source_bucket" json:"-"`
 	// Replace is the ETag of the object that a move or an upload may replace. If it is empty, Object must be free.
 	Replace string `query:"replace" json:"-"`
-	// Seconds is how long the URL stays valid, at most seven days. 0 means one minute.
+	// Seconds is how long the URL stays valid, at most seven days, or 15 minutes for a ZIP file.
+	// 0 means one minute.
 	Seconds uint32 `query:"seconds" json:"-"`
 }
 
@@ -119,6 +120,9 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 	case "zip", "zip-selection":
 		if q.Version != "" {
 			return r, badRequest("op=%s does not take a version", q.Op)
+		}
+		if most := uint32(auth.SkewMax / time.Second); q.Seconds > most {
+			return r, badRequest("the URL of a ZIP download lasts at most %d seconds: create a share link", most)
 		}
 		if r.Query = "x-granary-zip&prefix=" + auth.EscapeQuery(q.Object); q.Op == "zip-selection" {
 			r.Method = http.MethodPost

@@ -16,6 +16,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/zipstream"
 	"granary/core/rt"
+	"granary/core/s3/auth"
 	"granary/core/store/object"
 )
 
@@ -71,6 +72,11 @@ func (c *request) downloadZip() error {
 	// Version 2 does not sign the query, so the holder of a URL for a listing could turn it into a download.
 	if c.isAnonymous() || c.verified.V2 {
 		return newError("AccessDenied", "A ZIP download must be signed with Signature Version 4.")
+	}
+	// A lasting URL for a folder would be a share link that escapes the rules on who may publish. It gets only the
+	// time for which any signed request can be replayed.
+	if c.describeSignature().Age > auth.SkewMax {
+		return newError("AccessDenied", "The URL of this ZIP download has expired. Use a share link to share a folder.")
 	}
 	prefix := c.params.get("prefix")
 	if !isFolderPrefix(prefix) {

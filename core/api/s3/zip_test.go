@@ -165,6 +165,17 @@ func TestZipObeysPolicies(t *testing.T) {
 	}
 }
 
+func TestZipURLCannotReplaceShareLink(t *testing.T) {
+	w := newZipWorld(t)
+	folder := w.presigned("GET", "/bucket", url.Values{"x-granary-zip": {""}}, "")
+	file := w.presigned("GET", "/bucket/d/a", nil, "")
+	w.env.wall = w.env.wall.Add(auth.SkewMax / 2)
+	w.must(200, folder)
+	w.env.wall = w.env.wall.Add(auth.SkewMax)
+	w.refused(403, "AccessDenied", folder)
+	w.must(200, file)
+}
+
 func TestZipAudit(t *testing.T) {
 	w := newZipWorld(t)
 	var got []string
