@@ -40,6 +40,8 @@ func TestWhoMayPublish(t *testing.T) {
 	h.changeIdentity(t, "group/family",
 		admin.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"granary:CreateShareLink"}}`)})
 	share(anna, 1, 403)
+	callExpecting(t, 400, h.operator, admin.UpdateIdentity.For("group/family"),
+		admin.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"iam:CreateShareLink"}}`)})
 
 	callExpecting(t, 200, h.operator, admin.SetShareLimits, admin.ShareLimits{MaxLifetimeSeconds: 3600})
 	callExpecting(t, 200, h.operator, admin.SetPublicAccessBlock.For(DevBucket),

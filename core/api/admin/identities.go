@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
@@ -358,6 +359,11 @@ func (h *Handler) applyIdentityChange(r request, k *identity.Key, in IdentityCha
 		func(id identity.KeyID) bool { return slices.Contains(removed, id) })
 	slices.Sort(k.Groups)
 	k.Groups = slices.Compact(k.Groups)
+	if in.Policy != nil && *in.Policy != "" && *in.Policy != k.Policy {
+		if err := policy.ParseIdentityOrDenyAll(*in.Policy).CheckOwnActions(); err != nil {
+			return err
+		}
+	}
 	assignIfSet(&k.Policy, in.Policy)
 	assignIfSet(&k.Scope, in.Scope)
 	assignIfSet(&k.Disabled, in.Disabled)

@@ -46,28 +46,51 @@ func (p *Policy) AllowsIssuing(r *Request, identity string, ignoreConditions boo
 	})
 }
 
-// CheckOwnActions reports whether a policy names any action with the prefix "granary:". It is for policies that are
-// about to be stored, and refuses statements about these actions that would have no effect.
+// NamesOwnAction reports whether a policy names any action with the prefix "granary:".
+func (p *Policy) NamesOwnAction() bool {
+	isOwn := func(pattern string) bool { return strings.HasPrefix(pattern, ownService) }
+	return slices.ContainsFunc(p.statements,
+		func(s statement) bool { return slices.ContainsFunc(s.actions.patterns, isOwn) })
+}
+
+// CheckOwnActions refuses statements about share links that would not have the intended effect. It is only for
+// policies that an operator submits, because those that version 0.1 has stored or backed up must stay valid.
 //
 // Errors: ErrMalformed.
-func (p *Policy) CheckOwnActions() (found bool, err error) {
-	action := actionInfo{name: CreateShareLink, kind: onIdentity}
+func (p *Policy) CheckOwnActions() error {
 	for i, s := range p.statements {
 		for _, pattern := range s.actions.patterns {
-			if !strings.HasPrefix(pattern, ownService) {
-				continue
-			}
-			switch found = true; {
-			case !matchPattern(pattern, strings.ToLower(string(action.name))):
-				return true, fmt.Errorf("%w: %s: %.80q is no action: want %s", ErrMalformed, s.displayName(i), pattern,
-					action.name)
-			case s.deny && !s.actions.negated && (s.resources.negated && slices.ContainsFunc(s.resources.patterns,
-				func(resource string) bool { return !action.acceptsResource(resource) }) ||
-				!s.resources.negated && !slices.ContainsFunc(s.resources.patterns, action.acceptsResource)):
-				return true, fmt.Errorf("%w: %s: %s applies to users, and not to buckets: use the Resource *, or "+
-					"block public access to the bucket", ErrMalformed, s.displayName(i), action.name)
+			if problem := s.findShareLinkProblem(pattern); problem != "" {
+				return fmt.Errorf("%w: %s: %.80q %s", ErrMalformed, s.displayName(i), pattern, problem)
 			}
 		}
 	}
-	return found, nil
+	return nil
+}
+
+// findShareLinkProblem implements CheckOwnActions for one action pattern. It returns "" if there is no problem.
+func (s *statement) findShareLinkProblem(pattern string) string {
+	action := actionInfo{name: CreateShareLink, kind: onIdentity}
+	users := 0 // the resources that can match a user
+	for _, resource := range s.resources.patterns {
+		if action.acceptsResource(resource) && !strings.Contains(resource, ":group/") &&
+			!strings.Contains(resource, ":role/") {
+			users++
+		}
+	}
+
+	switch {
+	case !strings.HasPrefix(pattern, ownService) && !strings.HasSuffix(pattern, ":createsharelink"):
+		return ""
+	case !matchPattern(pattern, strings.ToLower(string(action.name))):
+		return "is no action: want " + string(action.name)
+	case !s.deny || s.actions.negated:
+		return ""
+	case s.resources.negated && users < len(s.resources.patterns), !s.resources.negated && users == 0:
+		return "applies to users, and not to buckets, groups or roles: use the Resource * in the policy of a user or " +
+			"group, or block public access to the bucket"
+	case slices.ContainsFunc(s.conditions, func(c condition) bool { return strings.HasPrefix(c.key.name, "s3:") }):
+		return "cannot depend on the condition keys of S3"
+	}
+	return ""
 }

@@ -18,13 +18,16 @@ func TestDenyOfShareLinks(t *testing.T) {
 		{`"Action":"granary:*","Resource":"*","Condition":{"Bool":{"other:Key":"true"}}`, true, false},
 		{`"Action":"granary:*","Resource":"arn:aws:s3:::photos/*"`, false, true},
 		{`"Action":"granary:CreateLink","Resource":"*"`, false, true},
+		{`"Action":"iam:CreateShareLink","Resource":"*"`, false, true},
+		{`"Action":"granary:*","Resource":"arn:aws:iam::*:group/children"`, false, true},
+		{`"Action":"granary:*","Resource":"*","Condition":{"StringLike":{"s3:prefix":"*"}}`, false, true},
 	} {
 		p, err := ParseIdentity(`{"Statement":{"Effect":"Deny",` + c.elements + `}}`)
 		if err != nil {
 			t.Fatal(err)
 		}
 		by := p.DeniesIssuing(&Request{Action: CreateShareLink, Key: "user/anna"}, "user/anna", false)
-		if _, err := p.CheckOwnActions(); (by != "") != c.denies || (err != nil) != c.refused {
+		if err := p.CheckOwnActions(); (by != "") != c.denies || (err != nil) != c.refused {
 			t.Errorf("%s: denied by %q, refused with %v", c.elements, by, err)
 		}
 	}

@@ -131,6 +131,8 @@ func TestBackupKeepsTrustAndLinkRules(t *testing.T) {
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		return errors.Join(s.SetMaxLinkSeconds(ctx, 60), blockHome(ctx, s))
 	})
+	// Version 0.1 accepted any action of an unknown service.
+	o.change(reader, func(k *identity.Key) { k.Policy = policyOf(`"Effect":"Allow","Action":"granary:Read"`) })
 	var saved []bucket.BackupEntry
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		saved, err = s.BackupConfig(ctx)

@@ -20,9 +20,8 @@ func (s *Store) LinkExpiry(link Key) (time.Time, error) {
 // checkNewPolicy checks an identity policy that is about to be stored. Version 0.1 would ignore a Deny of
 // policy.CreateShareLink, so that action needs membership.LevelHousehold.
 func (s *Store) checkNewPolicy(document string) error {
-	found, err := policy.ParseIdentityOrDenyAll(document).CheckOwnActions()
-	if err != nil || !found {
-		return err
+	if !policy.ParseIdentityOrDenyAll(document).NamesOwnAction() {
+		return nil
 	}
 	if err := s.RequireHousehold(); err != nil {
 		return fmt.Errorf("policy with the action %s: %w", policy.CreateShareLink, err)
