@@ -109,6 +109,10 @@ func assumedRoleEndsWithItsKey(o *identityFixture) bool {
 		func(ctx context.Context, s *bucket.Store) error { _, err := s.RotateKey(ctx, key.ID, 0); return err },
 		func(ctx context.Context, s *bucket.Store) error { return s.EndSessions(ctx, anna) },
 		func(ctx context.Context, s *bucket.Store) error {
+			return errors.Join(update(ctx, s, reader, func(k *identity.Key) { k.Trust = nil }),
+				update(ctx, s, reader, func(k *identity.Key) { k.Trust = []identity.TrustRule{{Key: anna}} }))
+		},
+		func(ctx context.Context, s *bucket.Store) error {
 			return update(ctx, s, anna, func(k *identity.Key) { k.Policy = "" })
 		},
 	} {

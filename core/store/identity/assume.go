@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/lib/hlc"
 	"granary/core/s3/policy"
 )
 
@@ -18,6 +19,8 @@ type sessionSource struct {
 	Fingerprint string `cbor:"3,keyasint"`
 	// SignedOut is Key.SignedOut of the key's user when the session began.
 	SignedOut int64 `cbor:"4,keyasint,omitempty"`
+	// RuleAdded is the timestamp of the trust rule, so that removing the rule ends the session for good.
+	RuleAdded hlc.Stamp `cbor:"5,keyasint,omitempty"`
 }
 
 // fingerprintSecret identifies the secret of an access key. Tokens appear in presigned URLs, so the result is keyed
@@ -70,7 +73,8 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 	if err != nil {
 		return Credentials{}, err
 	}
-	session.source = &sessionSource{Key: c.Key.ID, Reference: c.rows[0].reference(),
+	rule, _ := row.Trust.Get(session.Rule)
+	session.source = &sessionSource{Key: c.Key.ID, Reference: c.rows[0].reference(), RuleAdded: rule.Stamp,
 		Fingerprint: fingerprintSecret(role.Secret, c.secret), SignedOut: c.Principal.SignedOut}
 	return s.IssueSession(role, session)
 }
@@ -113,13 +117,16 @@ func (r *resolver) checkSource(c *Caller) error {
 	if err != nil {
 		return err
 	}
+	rule, _ := c.rows[0].Trust.Get(c.Session.Rule)
 	signed := func(secret string) bool { return fingerprintSecret(c.secret, secret) == source.Fingerprint }
 	switch {
 	case !slices.ContainsFunc(holder.Key.validSecrets(r.s.env.Wall()), signed):
 		return refusal("the secret of %s was replaced", holder.Key.Describe())
 	case source.SignedOut < holder.Principal.SignedOut:
 		return refusal("%s was signed out after this session began", holder.ID())
-	case !holder.matchesRule(c.rows[0].findRule(c.Session.Rule)):
+	case source.RuleAdded < rule.Stamp:
+		return refusal("the trust rule of %s was replaced after this session began", c.Key.ID)
+	case !holder.matchesRule(rule.Value):
 		return refusal("%s no longer trusts %s", c.Key.ID, holder.Key.Describe())
 	}
 	c.rows = append(c.rows, holder.rows...)
