@@ -48,6 +48,10 @@ func TestWhoMayPublish(t *testing.T) {
 		policy.PublicAccessBlock{RestrictPublicBuckets: true})
 	links := callExpecting(t, 200, anna, admin.ListMyShareLinks, nil)
 	if len(links) != 1 || !links[0].Blocked || links[0].Expires.Sub(links[0].Created).Hours() != 1 {
-		t.Errorf("got %+v, want a blocked link that lasts one hour", links)
+		t.Fatalf("got %+v, want a blocked link that lasts one hour", links)
 	}
+	page, code, _ := strings.Cut(links[0].URL, "#")
+	sendExpecting(t, 403, "POST", page, "Authorization: Bearer "+code, `{"op":"describe"}`)
+	callExpecting(t, 200, h.operator, admin.SetPublicAccessBlock.For(DevBucket), policy.PublicAccessBlock{})
+	sendExpecting(t, 200, "POST", page, "Authorization: Bearer "+code, `{"op":"describe"}`)
 }

@@ -193,5 +193,15 @@ func (h *Handler) authenticate(ctx context.Context, authorization string) (link 
 	case c.Key.Share == nil || !hmac.Equal([]byte(code), []byte(linkCode(c.Key))):
 		return link, errInvalidLink
 	}
+
+	// The S3 endpoint enforces the block. Without this check, guests would still see the folder's name and an
+	// upload form, and could try passwords.
+	b, err := h.Buckets.ByNameLocal(ctx, c.Key.Share.Bucket)
+	switch {
+	case err != nil && !errors.Is(err, bucket.ErrNoSuchBucket):
+		return link, err
+	case b.BlocksShareLinks():
+		return link, errInvalidLink
+	}
 	return c.Key, nil
 }
