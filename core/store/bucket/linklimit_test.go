@@ -58,13 +58,14 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 			t.Errorf("the link got %+v", d)
 		}
 	}
-	call := func(method, path, body string, status int) {
+	call := func(method, path, body string, status int) string {
 		t.Helper()
 		resp := httptest.NewRecorder()
 		err := w.ServeAdmin(w.Machines[0], resp, httptest.NewRequest(method, "/v1/"+path, strings.NewReader(body)))
 		if err != nil || resp.Code != status {
 			t.Errorf("%s %s: %d %s, %v", path, body, resp.Code, resp.Body, err)
 		}
+		return resp.Body.String()
 	}
 	useNewFeatures := func(status int) {
 		t.Helper()
@@ -101,6 +102,10 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	call("PUT", "share-limits", `{"max_lifetime_seconds":10}`, http.StatusOK)
 	expectLink(false)
 	useNewFeatures(http.StatusOK)
+	const oldApply = `{"remove_trust":[{"provider":"","claims":{}}]}`
+	if got := call("POST", "identities/role%2Fr", oldApply, http.StatusBadRequest); !strings.Contains(got, "0.1") {
+		t.Errorf("a client of version 0.1 is told %s", got)
+	}
 	expectLink(true)
 	o.must(0, blockHome)
 	expectLink(false)
