@@ -478,11 +478,13 @@ func (d *paxosStep) acceptProposal() error {
 // applyDecision merges the decided rows and reports whether the local row now reflects the decision. The
 // request may omit the rows if this replica has accepted them or already stores the decided state.
 func (d *paxosStep) applyDecision() (ok bool, err error) {
+	// A decision about a missing row has an empty list, which only encoding turns into nil. A request from this
+	// node is not encoded.
 	rows, head := d.Proposal.Rows, d.Proposal.Head
-	if rows == nil && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == head {
+	if len(rows) == 0 && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == head {
 		rows = d.acceptor.Accepted.Rows
 	}
-	if rows == nil {
+	if len(rows) == 0 {
 		// Without the rows, a replica that is behind must not record the ballot, which would claim that its
 		// row reflects the decision. One that has the decided state, or a later one, lacks only the ballot.
 		if d.state.Head.Compare(head) < 0 {
