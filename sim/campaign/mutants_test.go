@@ -62,6 +62,14 @@ var mutants = []mutant{
 		[]check.ViolationKind{check.Undelivered}, ""},
 	{"replication: a failed key is acknowledged", 4, Options{Replication: true},
 		[]check.ViolationKind{check.ReplicaDiffers}, ""},
+	householdMutant("identity: a claim replaces its rival", check.UsedTwice),
+	householdMutant("identity: interrupted acceptance not completed", check.ValidCredentialRefused),
+	householdMutant("global lease: endless", check.LateRevocation),
+	householdMutant("passkey: a challenge can be redeemed twice", check.UsedTwice),
+	householdMutant("passkey: the local copy decides", check.LateRevocation),
+	householdMutant("move: the source is deleted by its ETag", check.Lost),
+	householdMutant("move: the target is written unconditionally", check.Lost),
+	householdMutant("object: fallback without references", check.Lost),
 	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
 	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},
@@ -70,6 +78,10 @@ var mutants = []mutant{
 	{"mail: a late change is not written again", 40, Options{Mail: true}, []check.ViolationKind{check.MailStale}, ""},
 	{"mail: a gap is not written down", 200, Options{Mail: true}, []check.ViolationKind{check.MailBelowUIDNext}, ""},
 	{"mail: an error of the store as 550", 10, Options{Mail: true}, []check.ViolationKind{check.MailRefused}, ""},
+}
+
+func householdMutant(name string, by check.ViolationKind) mutant {
+	return mutant{name: name, seeds: 80, o: Options{Focus: "household"}, by: []check.ViolationKind{by}}
 }
 
 // campaignOptions returns the options of a mutant's campaign.

@@ -69,6 +69,8 @@ type Config struct {
 	Topic string `json:"topic,omitempty"`
 	// Credentials is not empty in plans of the identity topic, which have no other clients.
 	Credentials []Credential `json:"credentials,omitempty"`
+	// Household is the zero value except in plans of the household topic, which have no other clients.
+	Household Household `json:"household,omitzero"`
 	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
 	// heal when all clients have finished.
 	Span time.Duration `json:"span,omitempty"`

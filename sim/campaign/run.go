@@ -71,7 +71,7 @@ type Options struct {
 	// shape plans are ignored.
 	Focus string
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
-	// mail and identities have none.
+	// mail, identities and households have none.
 	Disaster bool
 
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
@@ -164,7 +164,7 @@ func Run(p *Plan, o Options) *Result {
 	}
 	r.Hash, r.Events, r.Virtual = w.Sched.TraceHash(), w.Sched.EventCount(), w.Sched.Now()
 	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.RareStateCounts(), w.Sched.RecordedEvents(), w.Sched.HashCheckpoints()
-	r.Ops = len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops) + len(run.archive.Ops)
+	r.Ops += len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops) + len(run.archive.Ops)
 	return r
 }
 
@@ -201,6 +201,9 @@ func (r *simulation) runPhases() error {
 	}
 	if len(r.plan.Config.Credentials) > 0 {
 		return r.runIdentity()
+	}
+	if r.plan.Config.Household.isEnabled() {
+		return r.runHousehold()
 	}
 	var err error
 	if r.key, err = r.w.MakeBucket(bucketName); err != nil {

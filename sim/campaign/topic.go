@@ -19,6 +19,7 @@ type topic struct {
 var topics = []topic{
 	{"identity", (*Plan).drawIdentity, identityRareStates},
 	{"erasure", (*Plan).drawErasure, erasureRareStates},
+	{"household", (*Plan).drawHousehold, householdRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

@@ -70,4 +70,5 @@ const (
 	ExcessiveAccess        ViolationKind = "excessive access"
 	ValidCredentialRefused ViolationKind = "valid credential refused"
 	SharedUserName         ViolationKind = "shared user name"
+	UsedTwice              ViolationKind = "single-use secret used twice"
 )
