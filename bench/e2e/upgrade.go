@@ -70,19 +70,34 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 	}
 	first := c.Nodes[0]
 	finish := func() error { _, err := first.RunCommand(ctx, "upgrade", "finish"); return err }
+	household := householdUpgrade{c: &c, folder: opts.Folder}
+	fromLevel1 := func(step func(context.Context) error) func() error {
+		if !strings.HasPrefix(r.version, "0.1.") {
+			return nil
+		}
+		return func() error { return step(ctx) }
+	}
 	for _, step := range []struct {
 		name string
-		run  func() error
+		run  func() error // nil if the step does not apply to the release
 	}{
 		{"it stores objects", func() error { return c.writeAndVerify(ctx) }},
+		{"it creates a user and a share link", fromLevel1(household.createOldLink)},
 		{"one node is upgraded to this build under load", install(s.binary, 0)},
 		{"status reports the mixed versions",
 			func() error { return awaitStatusText(ctx, first, "different versions") }},
+		{"the features of level 2 are refused", fromLevel1(household.checkGates)},
 		{"the node is rolled back", install(opts.Binary, 0)},
-		{"all nodes are upgraded", install(s.binary, 0, 1, 2)},
+		{"all nodes are upgraded", func() error {
+			for _, n := range c.Nodes {
+				n.Setenv("GRANARY_ADMIN_ALLOW_HTTP_PASSWORDS=true") // the test signs in over the admin socket
+			}
+			return install(s.binary, 0, 1, 2)()
+		}},
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
 		{"the upgrade is finished", finish},
+		{"the old link and the features of level 2 work", fromLevel1(household.useFeatures)},
 
 		{"two nodes are upgraded to the next level", install(s.nextBinary, 0, 1)},
 		{"the upgrade cannot be finished yet", func() error { return expectErrorText(finish(), "older: ") }},
@@ -104,7 +119,7 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"the stores are intact, and the old version refuses them without a change",
 			func() error { return c.checkOldBinaryRefuses(ctx, s.binary) }},
 	} {
-		if !s.runStep(step.name, step.run) {
+		if step.run != nil && !s.runStep(step.name, step.run) {
 			return
 		}
 	}
