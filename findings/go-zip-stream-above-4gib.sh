@@ -3,10 +3,12 @@
 # the FileHeader has the size. It still writes 64-bit sizes after the content, which a sequential reader takes for
 # 32-bit ones. core/lib/zipstream therefore writes its own headers.
 #
-# Seen with Go 1.26 and bsdtar 3.6.2: ZIP compressed data is wrong size (read 4296015872, expected 1048576)
-# Exits 0 while that is so. Needs Go and bsdtar, and no disk space.
+# Seen with Go 1.26.8 and bsdtar 3.6.2: ZIP compressed data is wrong size (read 4296015872, expected 1048576)
+# That is the version in Debian 12. bsdtar 3.7.7 reads the same stream without an error.
+# Exits 0 while that is so. Needs Go and micromamba. The archive is never stored.
 set -euo pipefail
 dir=$(mktemp -d); trap 'rm -rf "$dir"' EXIT
+micromamba create --quiet --yes --prefix "$dir/env" --override-channels --channel conda-forge libarchive=3.6.2
 cat > "$dir/main.go" <<'GO'
 package main
 
@@ -25,5 +27,5 @@ func main() {
 	archive.Close()
 }
 GO
-go run "$dir/main.go" | bsdtar -xOf - > /dev/null 2> "$dir/errors" || true
+GOTOOLCHAIN=go1.26.8 go run "$dir/main.go" | "$dir/env/bin/bsdtar" -xOf - > /dev/null 2> "$dir/errors" || true
 grep 'wrong size' "$dir/errors"
