@@ -48,4 +48,8 @@ func TestBackupRestoresIntoNewCluster(t *testing.T) {
 		"z").awaitExit(); code != ExitFailed || !strings.Contains(text, "wrong key") {
 		t.Errorf("another passphrase: exit %d: %s", code, text)
 	}
+	if code, text := node("d", "--from", "file", "--replicas", "2").awaitExit(); code != ExitUsage ||
+		!strings.Contains(text, "from the backup") {
+		t.Errorf("another replica count: exit %d: %s", code, text)
+	}
 }

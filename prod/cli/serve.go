@@ -234,6 +234,11 @@ func (c initCmd) Run(a *app) error {
 			return err
 		}
 		params = backup.Layout.Params
+		if c.Replicas != params.Replicas && c.Replicas != layout.DefaultParams().Replicas ||
+			c.MinZones != params.MinZones && c.MinZones != 0 {
+			return usageError{errors.New("--from takes --replicas and --min-zones from the backup; change them " +
+				"afterwards with granary layout params")}
+		}
 		c.Replicas = params.Replicas
 		if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
 			c.Confirm = append(c.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
