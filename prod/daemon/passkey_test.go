@@ -7,7 +7,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/lib/passkey"
-	"granary/core/lib/passkey/passkeytest"
+	"granary/sim/securitykey"
 	"granary/sim/testtier"
 )
 
@@ -32,7 +32,7 @@ func TestPasskeySignIn(t *testing.T) {
 
 	callExpecting(t, 403, anna, admin.StartMyPasskey, admin.StartPasskeyRequest{Name: "phone", Password: "a guess"})
 	o := callExpecting(t, 200, anna, admin.StartMyPasskey, admin.StartPasskeyRequest{Name: "phone", Password: password})
-	phone := passkeytest.New(passkey.RelyingParty{ID: o.Host, Origin: origin}, string(o.UserHandle), "phone")
+	phone := securitykey.New(passkey.RelyingParty{ID: o.Host, Origin: origin}, string(o.UserHandle), "phone")
 	r := phone.Register(o.Challenge)
 	added := callExpecting(t, 200, anna, admin.AddMyPasskey, admin.AddPasskeyRequest{Name: "phone",
 		Challenge: r.Challenge, ClientData: r.ClientData, AttestationObject: r.AttestationObject})

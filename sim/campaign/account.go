@@ -9,12 +9,12 @@ import (
 
 	"granary/core/lib/limit"
 	"granary/core/lib/passkey"
-	"granary/core/lib/passkey/passkeytest"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/sim/check"
+	"granary/sim/securitykey"
 )
 
 var householdParty = passkey.RelyingParty{ID: "home.example", Origin: "https://home.example"}
@@ -232,7 +232,7 @@ func (a *account) changePassword(ctx context.Context, from *invitation) {
 // usePasskey adds a passkey, and sends one assertion to two nodes. It then removes the passkey or leaves that to
 // the next reset. A fault may end this sequence at any step.
 func (a *account) usePasskey(ctx context.Context) {
-	device := passkeytest.New(householdParty, a.name, a.latest.token)
+	device := securitykey.New(householdParty, a.name, a.latest.token)
 	key := a.addSecret(a.latest, "passkey", func(ctx context.Context, s *bucket.Store) error {
 		challenge, err := s.StartPasskeySignIn()
 		if err == nil {

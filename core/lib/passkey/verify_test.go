@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"granary/core/lib/passkey"
-	"granary/core/lib/passkey/passkeytest"
+	"granary/sim/securitykey"
 )
 
 var (
@@ -15,11 +15,11 @@ var (
 	challenge = []byte("a challenge of some length")
 )
 
-type authenticator = passkeytest.Authenticator
+type authenticator = securitykey.Authenticator
 
 func registerPhone(t testing.TB) (*authenticator, passkey.Credential) {
 	t.Helper()
-	phone := passkeytest.New(party, "anna", "phone")
+	phone := securitykey.New(party, "anna", "phone")
 	c, err := party.VerifyRegistration(phone.Register(challenge))
 	if err = errors.Join(err, party.VerifyAssertion(c, phone.Assert(challenge))); err != nil {
 		t.Fatal(err)
@@ -45,8 +45,8 @@ func TestBothCeremoniesReject(t *testing.T) {
 		{"a subdomain", func(a *authenticator) { a.Party.Origin = "https://www.home.example:3903" }},
 		{"another relying party", func(a *authenticator) { a.Party.ID = "other.example" }},
 		{"a frame", func(a *authenticator) { a.CrossOrigin = true }},
-		{"an unverified user", func(a *authenticator) { a.Flags = passkeytest.UserPresent }},
-		{"an absent user", func(a *authenticator) { a.Flags = passkeytest.UserVerified }},
+		{"an unverified user", func(a *authenticator) { a.Flags = securitykey.UserPresent }},
+		{"an absent user", func(a *authenticator) { a.Flags = securitykey.UserVerified }},
 		{"a long ID", func(a *authenticator) { a.CredentialID = make([]byte, 1024) }},
 	} {
 		phone, credential := registerPhone(t)
@@ -80,7 +80,7 @@ func TestPublicKeyLimits(t *testing.T) {
 		algorithm, bits int
 		want            error
 	}{{rs256, 4096, nil}, {rs256, 8192, passkey.ErrInvalid}, {rs1, 2048, passkey.ErrInvalid}} {
-		a := passkeytest.New(party, "anna", "laptop")
+		a := securitykey.New(party, "anna", "laptop")
 		a.PublicKey = map[int]any{1: 3, 3: c.algorithm, -1: bytes.Repeat([]byte{0xc1}, c.bits/8), -2: []byte{1, 0, 1}}
 		if _, err := party.VerifyRegistration(a.Register(challenge)); !errors.Is(err, c.want) {
 			t.Errorf("algorithm %d with %d bits: got %v, want %v", c.algorithm, c.bits, err, c.want)
@@ -108,8 +108,8 @@ func FuzzAssertion(f *testing.F) {
 //
 //fuzz:others
 func FuzzRegistration(f *testing.F) {
-	seed := passkeytest.New(party, "anna", "phone").Register(challenge)
-	forged := passkeytest.New(party, "anna", "thief").Assert(challenge)
+	seed := securitykey.New(party, "anna", "phone").Register(challenge)
+	forged := securitykey.New(party, "anna", "thief").Assert(challenge)
 	f.Add(seed.ClientData, seed.AttestationObject)
 	f.Fuzz(func(t *testing.T, client, object []byte) {
 		r := seed

@@ -11,10 +11,10 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/passkey"
-	"granary/core/lib/passkey/passkeytest"
 	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/sched"
+	"granary/sim/securitykey"
 	"granary/sim/world"
 )
 
@@ -22,15 +22,15 @@ const passkeyOwner identity.KeyID = "user/anna"
 
 var homeParty = passkey.RelyingParty{ID: "home.example", Origin: "https://home.example"}
 
-func newDevice(name string) *passkeytest.Authenticator {
-	return passkeytest.New(homeParty, passkeyOwner.Name(), name)
+func newDevice(name string) *securitykey.Authenticator {
+	return securitykey.New(homeParty, passkeyOwner.Name(), name)
 }
 
 // passkeyFixture is a cluster with a person who is signed in and has a passkey on her phone.
 type passkeyFixture struct {
 	*testCluster
 	caller *identity.Caller
-	phone  *passkeytest.Authenticator
+	phone  *securitykey.Authenticator
 }
 
 func newPasskeyFixture(t *testing.T, mutants ...string) *passkeyFixture {
@@ -124,7 +124,7 @@ func (f *passkeyFixture) sendAssertion(a passkey.Assertion, nodes ...int) []erro
 }
 
 // signIn starts a sign-in at node 1, and completes it at node 2.
-func (f *passkeyFixture) signIn(device *passkeytest.Authenticator) error {
+func (f *passkeyFixture) signIn(device *securitykey.Authenticator) error {
 	return f.sendAssertion(device.Assert(f.startSignIn(1)), 2)[0]
 }
 

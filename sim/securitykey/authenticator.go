@@ -1,7 +1,7 @@
-// Package passkeytest provides a deterministic software authenticator for tests.
+// Package securitykey provides a deterministic software authenticator for tests.
 //
 // This package is not public API, and may change at any time.
-package passkeytest
+package securitykey
 
 import (
 	"crypto/ed25519"
@@ -83,7 +83,7 @@ func encodeCBOR(v any) (encoded []byte) {
 		encoded, err = mode.Marshal(v)
 	}
 	if err != nil {
-		rt.Break("passkeytest: %v", err)
+		rt.Break("securitykey: %v", err)
 	}
 	return encoded
 }
