@@ -21,7 +21,7 @@ func TestIdentities(t *testing.T) {
 		fails      bool
 	}{
 		{"bucket create home", "home", false},
-		{"apply --yes -f f", "create group/family\ncreate role/ci\ncreate user/anna\n", false},
+		{"apply --yes -f f", "create group/family\ncreate user/anna\ncreate role/ci\n", false},
 		{"apply -f f", "No changes: ", false},
 		{"role list", "ci ", false},
 		{"user create anna", "user/anna: already exists", true},

@@ -213,6 +213,7 @@ func TestZipAborts(t *testing.T) {
 	}
 }
 
+//fuzz:others
 func FuzzZipSelection(f *testing.F) {
 	f.Add("names=a%2Cb%252C%2F")
 	f.Add("names=%25&names=")

@@ -42,6 +42,8 @@ func TestNames(t *testing.T) {
 
 // FuzzNames extracts the names into a model of a file system that ignores case and normalization. Each file and
 // each folder must get a valid path of its own.
+//
+//fuzz:others
 func FuzzNames(f *testing.F) {
 	for _, c := range nameCases {
 		f.Add(c[0], true)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	reader      identity.KeyID = "role/reader"
-	allowReader                = `"Effect":"Allow","Action":"sts:AssumeRole","Resource":"arn:aws:iam::1:role/reader"`
+	reader      = identity.KeyID("role/reader")
+	allowReader = `"Effect":"Allow","Action":"sts:AssumeRole","Resource":"arn:aws:iam::1:role/reader"`
 )
 
 func policyOf(statements string) string { return `{"Statement":[{` + statements + `}]}` }

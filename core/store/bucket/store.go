@@ -73,9 +73,9 @@ func New(c Config) *Store {
 	s.accepted = acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}
 	c.Registers.OnAccept(s.accepted.addRegister)
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
-		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets, DefaultQuota: s.DefaultQuota,
+		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets,
 		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel,
-		LinkLifetime: s.maxLinkLifetime})
+		DefaultQuota: s.DefaultQuota, LinkLifetime: s.maxLinkLifetime})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")

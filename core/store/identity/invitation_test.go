@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	invitee      identity.KeyID = "user/anna"
-	goodPassword                = "correct horse battery"
+	invitee      = identity.KeyID("user/anna")
+	goodPassword = "correct horse battery"
 )
 
 // accountTest calls the store of one node from a task of that node, and reports unexpected errors.
