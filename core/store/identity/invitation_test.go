@@ -130,9 +130,10 @@ func TestInvitationWorksOnce(t *testing.T) {
 		w := newTestCluster(t, 1, mutant)
 		w.withAccount(0, func(a accountTest) { a.create(identity.Key{ID: invitee}) })
 		err := w.raceForInvitation(3, 5*time.Second)
-		// A round trip takes 20 ms, so the crashes fall into every step of the protocol.
+		// A round trip takes 20 ms, so several crashes fall into every step of the protocol, whose timing varies.
 		for delay := 30 * time.Millisecond; delay < 250*time.Millisecond && err == nil; delay += 15 * time.Millisecond {
-			err = errors.Join(w.raceForInvitation(1, delay), w.raceForInvitation(3, 2*delay))
+			err = errors.Join(w.raceForInvitation(1, delay), w.raceForInvitation(1, delay+5*time.Millisecond),
+				w.raceForInvitation(1, delay+10*time.Millisecond), w.raceForInvitation(3, 2*delay))
 		}
 		if (err != nil) != (mutant != "") {
 			t.Errorf("with mutant %q: %v", mutant, err)
