@@ -235,3 +235,23 @@ func TestMoveBetweenBuckets(t *testing.T) {
 	c.expect(404, "HEAD", "/family/b", nil)
 	c.expectStep(200, moveOf("/photos/a", "/family/a"))
 }
+
+// While versioning is suspended, a write replaces the null version of its key, even if that is an old version.
+func TestMoveKeepsOldNullVersions(t *testing.T) {
+	w, c := newBucket(t, 5)
+	for _, key := range []string{"overwritten", "deleted", "current"} {
+		c.expect(200, "PUT", "/photos/"+key, []byte(key))
+	}
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	c.expect(200, "PUT", "/photos/overwritten", []byte("new"))
+	c.expect(204, "DELETE", "/photos/deleted", nil)
+	c.ok(w.SetVersioning("photos", bucket.Suspended))
+
+	c.expectStep(400, moveOf("/photos/overwritten", "/photos/free"))
+	c.expectStep(400, moveOf("/photos/current", "/photos/deleted"))
+	c.expectStep(200, moveOf("/photos/current", "/photos/free"))
+	c.expectStep(200, moveOf("/photos/free", "/photos/current"))
+	for _, key := range []string{"overwritten", "deleted", "current"} {
+		c.expectOnAllNodes("/photos/"+key+"?versionId=null", []byte(key))
+	}
+}

@@ -56,6 +56,9 @@ func (c *request) moveObject(src object.CopySource, use bucket.RequestAuthorizat
 	if errors.Is(err, object.ErrSourceChanged) {
 		return wrapError("ConditionalRequestConflict", "The source changed while it was being moved, and was "+
 			"kept. The target has its earlier state.", err)
+	} else if errors.Is(err, object.ErrOldNullVersion) {
+		return wrapError("InvalidRequest", "The move would destroy an old version of the source or the target, "+
+			"because versioning is suspended. Enable versioning, or delete that version.", err)
 	} else if err != nil {
 		return copySourceError(err, &src)
 	}

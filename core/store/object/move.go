@@ -15,6 +15,9 @@ import (
 // ErrSourceChanged means that a move stored its copy, but kept the source because it was written meanwhile.
 var ErrSourceChanged = errors.New("the source changed while it was being moved")
 
+// ErrOldNullVersion means that a move was refused because it would have destroyed a noncurrent version.
+var ErrOldNullVersion = errors.New("the key has an old null version, and versioning is suspended")
+
 // MoveRequest describes a move of the current version of an object.
 type MoveRequest struct {
 	FromBucket *bucket.Bucket
@@ -32,8 +35,8 @@ type MoveRequest struct {
 // Move copies an object of any size to bucket b by reference, and then deletes the source if it is still in the
 // state that was copied. It is not atomic: a failure may leave both objects, and repeating the call finishes it.
 //
-// Errors: as Copy; ErrLocked, ErrSourceChanged. ErrNoSuchKey always refers to the source, and ErrPrecondition to
-// the target.
+// Errors: as Copy; ErrLocked, ErrOldNullVersion, ErrSourceChanged. ErrNoSuchKey always refers to the source, and
+// ErrPrecondition to the target.
 // Source: DESIGN.md, "Moves".
 func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info, error) {
 	if err := cmp.Or(CheckKey(m.To), s.checkRowFits(pkOf(b.ID))); err != nil {
@@ -55,6 +58,9 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		return Info{}, err
 	}
 
+	if err := cmp.Or(s.checkNullVersion(ctx, m.FromBucket, m.From), s.checkNullVersion(ctx, b, m.To)); err != nil {
+		return Info{}, err
+	}
 	condition, err := s.chooseTargetCondition(ctx, b.ID, m, copied)
 	if err != nil {
 		return Info{}, err
@@ -105,4 +111,23 @@ func (s *Store) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m 
 func (v version) isDuplicateOf(other version) bool {
 	return v.Size == other.Size && v.ETag.String() == other.ETag.String() &&
 		slices.Equal(v.Checksums, other.Checksums) && slices.Equal(v.Headers, other.Headers)
+}
+
+// checkNullVersion returns ErrOldNullVersion if writing or deleting key k would destroy a noncurrent version. While
+// versioning is suspended, both replace the null version, wherever it lies in the key's history.
+func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) error {
+	if b.Versioning != bucket.Suspended {
+		return nil
+	}
+	null, err := s.Head(ctx, b.ID, k, NullVersion)
+	if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrNoSuchVersion) || errors.Is(err, ErrDeleteMarker) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	current, err := s.Head(ctx, b.ID, k, "")
+	if errors.Is(err, ErrNoSuchKey) || err == nil && current.Version != null.Version {
+		return fmt.Errorf("object %s: %w", quoteKey(k), ErrOldNullVersion)
+	}
+	return err
 }
