@@ -30,12 +30,16 @@ func (c *request) moveObject(src object.CopySource, use bucket.RequestAuthorizat
 	if c.usesSSEC() {
 		return newError("InvalidRequest", "A move does not support SSE-C: copy and delete the object instead.")
 	}
-	if err := c.authorizeMove(src.Key, &use); err != nil {
+	tags := c.lazyTagsOf(from, src.Key, "")
+	if err := c.authorizeMove(src.Key, tags, &use); err != nil {
 		return err
 	}
 	move := object.MoveRequest{FromBucket: from, From: src.Key, To: c.key, Replace: c.write.Condition.ETag,
 		Lock: c.write.Lock, Prepare: func(source object.Info) ([]object.Header, error) {
 			if err := src.Check(source); err != nil {
+				return nil, err
+			}
+			if err := c.reauthorizeIfTagsChanged(from, "s3:DeleteObject", &source, tags); err != nil {
 				return nil, err
 			}
 			headers, err := c.movedHeaders(from, &source)
@@ -73,12 +77,12 @@ func (c *request) moveObject(src object.CopySource, use bucket.RequestAuthorizat
 
 // authorizeMove checks the requirements that a move adds to a copy, and extends use so that the move is canceled if
 // the permission to delete is revoked.
-func (c *request) authorizeMove(source object.Key, use *bucket.RequestAuthorization) error {
+func (c *request) authorizeMove(source object.Key, tags *lazyTags, use *bucket.RequestAuthorization) error {
 	// The response reveals whether the target was equal to the source.
 	if err := c.authorizeExtraAction("s3:GetObject"); err != nil {
 		return err
 	}
-	tags, mayRead := c.lazyTagsOf(&use.Bucket, source, ""), use.Allowed
+	mayRead := use.Allowed
 	if err := c.evaluatePolicy(&use.Bucket, "s3:DeleteObject", source, c.headers, tags); err != nil {
 		return err
 	}
