@@ -491,13 +491,23 @@ func (n *Node) Ready() error {
 	return nil
 }
 
-// CheckServing returns nil if the node is ready and has synchronized its buckets and access keys with a quorum of
-// the storage nodes within the last few seconds. Otherwise it returns an error with the reason.
+// CheckServing returns nil if the node is ready, has synchronized its buckets and access keys with a quorum of the
+// storage nodes within the last few seconds, and has passed its rollback check. Otherwise it returns an error with the
+// reason.
 func (n *Node) CheckServing() error {
 	if err := n.Ready(); err != nil {
 		return err
 	}
-	return n.tables.CheckLease(0)
+	if err := n.tables.CheckLease(0); err != nil {
+		return err
+	}
+
+	// The node could already serve clients from the other replicas. But a rolling restart stops one of those as soon
+	// as this node is ready, and then needs this node's store for a quorum.
+	if !n.cluster.StoreVerified() {
+		return errors.New("waiting for the other nodes to confirm that this node's data was not rolled back")
+	}
+	return nil
 }
 
 // S3 returns the S3 endpoint.

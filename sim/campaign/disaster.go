@@ -203,8 +203,7 @@ func (d *disasterRun) weakenCluster(ctx context.Context) error {
 		d.w.LoseStore(m)
 		d.w.Boot(m)
 		// The clients' keys must survive, and a node has them once it holds a lease.
-		hasLease := func() bool { return m.Node.CheckServing() == nil }
-		if err := errors.Join(d.w.Rejoin(ctx, m), d.await(ctx, time.Minute, "a lease", hasLease)); err != nil {
+		if err := errors.Join(d.w.Rejoin(ctx, m), d.await(ctx, time.Minute, "a lease", m.HoldsLease)); err != nil {
 			return err
 		}
 	}
@@ -254,7 +253,7 @@ func (d *disasterRun) waitInSilence(ctx context.Context) error {
 		l := m.Node.Cluster().Layouts()
 		hasQuorum := l.Layout.Voters().HasReadQuorum(survives) ||
 			l.Migrating() && l.Before.Voters().HasReadQuorum(survives)
-		if !hasQuorum && m.Node.CheckServing() == nil {
+		if !hasQuorum && m.HoldsLease() {
 			d.report(check.ServedWithoutQuorum, "%s holds a lease %v after the loss", m.Name, d.Silence)
 		}
 	}

@@ -117,6 +117,12 @@ func (m *Machine) Down() bool { return m.Node == nil }
 // back. The node serves its data only after that check.
 func (m *Machine) RollbackChecked() bool { return !m.Down() && m.Node.Cluster().Heartbeat().Boot > 0 }
 
+// HoldsLease reports whether the machine's node is up and may use its copy of the buckets and access keys. It then
+// accepts requests, even if its own store does not count towards quorums yet.
+func (m *Machine) HoldsLease() bool {
+	return !m.Down() && m.Node.Ready() == nil && m.Node.Tables().CheckLease(0) == nil
+}
+
 // InSync reports whether the machine's node is up, is a cluster member and is in sync with the newest layout.
 func (m *Machine) InSync() bool {
 	if m.Down() || m.Node.Cluster().LayoutNumber() == 0 {

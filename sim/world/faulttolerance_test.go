@@ -1,6 +1,7 @@
 package world
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -43,4 +44,42 @@ func TestReportedFaultToleranceIsAccurate(t *testing.T) {
 	w.BootIfDown(w.Machines[2])
 	w.mustRun(t, 30*time.Second)
 	is(outage.AnyZone, false)
+}
+
+// TestReadyNodesCountTowardsQuorums checks the promise on which a rolling restart relies: as soon as all nodes report
+// that they are ready, one of them may stop. The node that starts first is the critical one, because it finds no peer
+// that could confirm its store, and may obtain its lease before it asks again.
+func TestReadyNodesCountTowardsQuorums(t *testing.T) {
+	leaseCameFirst := false
+	for seed := range uint64(24) {
+		w, c := newBucket(t, seed)
+		c.expect(200, "PUT", "/photos/a", []byte("a"))
+		for _, m := range w.Machines {
+			w.Kill(m)
+		}
+		w.BootIfDown(w.Machines[0])
+		w.mustRun(t, 200*time.Millisecond)
+		w.BootIfDown(w.Machines[1])
+		w.BootIfDown(w.Machines[2])
+
+		notReady := func(m *Machine) bool { return m.Down() || m.Node.CheckServing() != nil }
+		for start := w.Sched.Now(); slices.ContainsFunc(w.Machines, notReady); w.mustRun(t, time.Millisecond) {
+			if w.Sched.Now()-start > 10*time.Second {
+				t.Fatalf("seed %d: the nodes do not become ready", seed)
+			}
+			if first := w.Machines[0]; first.HoldsLease() && !first.RollbackChecked() {
+				leaseCameFirst = true
+			}
+		}
+		for _, m := range w.Machines {
+			if !m.RollbackChecked() {
+				t.Errorf("seed %d: %s is ready, but its store refuses reads", seed, m.Name)
+			}
+		}
+		w.Kill(w.Machines[2])
+		c.from(0).expect(200, "GET", "/photos/a", nil)
+	}
+	if !leaseCameFirst {
+		t.Error("no seed gave the first node a lease before its store was confirmed")
+	}
 }

@@ -180,7 +180,7 @@ func TestLevelIsRecordedBeforeItsData(t *testing.T) {
 		}
 
 		w.restartWith(t, late, oldProgram)
-		if late.ContainsText("after-the-upgrade") || late.Node.CheckServing() == nil ||
+		if late.ContainsText("after-the-upgrade") || late.HoldsLease() ||
 			!hasWarning(t, w, 0, "too old") {
 			t.Error("the old program is not locked out, or the status does not report it")
 		}

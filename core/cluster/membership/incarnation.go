@@ -115,10 +115,7 @@ func (d document) witnessesNeeded(self rt.NodeID) int {
 // Heartbeat returns the signed store incarnation to include in this node's pings. It returns the zero value
 // while the store is unverified, so that peers record only states in which the store served requests.
 func (c *Cluster) Heartbeat() (inc StoreIncarnation) {
-	c.lock.Lock()
-	unverified := c.incarnations.unverified
-	c.lock.Unlock()
-	if c.incarnations.current == nil || unverified {
+	if c.incarnations.current == nil || !c.StoreVerified() {
 		return inc
 	}
 	inc = c.incarnations.current()
@@ -237,12 +234,36 @@ func (c *Cluster) markStoreVerified(ctx context.Context) error {
 		return err
 	}
 	defer c.writeMu.Unlock()
+
+	// Another witness may have confirmed or contradicted the store while this call waited for writeMu.
 	c.lock.Lock()
-	c.incarnations.unverified = false
+	decided := !c.incarnations.unverified || c.incarnations.isRolledBack
 	c.lock.Unlock()
+	if decided {
+		return nil
+	}
+
 	_, cache := c.snapshot()
 	guard := c.guardOf(cache)
-	return c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil })
+	guard.Unverified = false
+	if err := c.store.Update(c.env.Background(), func(w kv.Writer) error { guard.Put(w); return nil }); err != nil {
+		return err
+	}
+
+	// Requests are checked against the stored guard, so the node may report the store as verified only now. This
+	// order also lets the next gossip round repeat an update that failed.
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	c.incarnations.unverified = c.incarnations.isRolledBack
+	return nil
+}
+
+// StoreVerified reports whether this node's store has passed the rollback check that follows each start. Until then,
+// the store counts towards no quorum.
+func (c *Cluster) StoreVerified() bool {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	return !c.incarnations.unverified
 }
 
 // guardOf returns the record against which this node's store checks the layout version of each request. It
@@ -259,11 +280,9 @@ func (c *Cluster) guardOf(cache *derivedState) migration.Guard {
 // node's store was not rolled back. While the store is unverified it contacts all of them; afterwards, only
 // the connected ones.
 func (c *Cluster) gossipWithPendingWitnesses() {
-	c.lock.Lock()
-	unverified := c.incarnations.unverified
-	c.lock.Unlock()
+	verified := c.StoreVerified()
 	c.startGossip(slices.DeleteFunc(c.pendingWitnesses(),
-		func(id rt.NodeID) bool { return !unverified && !c.isReachable(id) }), false)
+		func(id rt.NodeID) bool { return verified && !c.isReachable(id) }), false)
 }
 
 // pendingWitnesses returns the storage nodes that have not confirmed, since this node started, that its store
