@@ -51,6 +51,27 @@ func (c *client) describeObjects(paths ...string) string {
 	return strings.Join(states, " ")
 }
 
+// raceSteps sends the steps concurrently, step n to node n after delay(n), and returns their statuses.
+func (c *client) raceSteps(delay func(n int) time.Duration, steps ...moveStep) []int {
+	c.t.Helper()
+	statuses := make([]int, len(steps))
+	send := func(ctx context.Context, n int) error {
+		if err := c.w.Env.Sleep(ctx, delay(n)); err != nil {
+			return err
+		}
+		path, query, _ := strings.Cut(steps[n].target, "?")
+		got := &answer{ResponseRecorder: httptest.NewRecorder(), env: c.w.Sched}
+		err := c.from(n).ask(ctx, got, "PUT", &url.URL{Path: path, RawQuery: query}, []byte(steps[n].body),
+			steps[n].header)
+		statuses[n] = got.Code
+		return err
+	}
+	c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {
+		return rt.Each(ctx, c.w.Env, "client", len(steps), len(steps), send)
+	}))
+	return statuses
+}
+
 // raceMoves runs a move of "old" from a to b against one other request, and returns the forbidden outcomes.
 func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (wrong []string) {
 	w, c := withBucket(t, zoneOptions(3, moveRoundTrip), mutants...)
@@ -78,6 +99,7 @@ func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (w
 		{"opposite", true, func(a, b string) moveStep { return moveOf(b, a) }, []string{"old -", "- old"}},
 	}
 	random, rounds := w.Sched.Rand("start times"), testtier.Repetitions(16, 200)
+	randomDelay := func(int) time.Duration { return time.Duration(random.Int64N(int64(5 * moveRoundTrip))) }
 	for round := range rounds {
 		if round == rounds/2 {
 			w.Kill(w.Machines[2])
@@ -92,21 +114,7 @@ func raceMoves(t *testing.T, versioning bucket.Versioning, mutants ...string) (w
 			if race.duplicate {
 				c.expect(200, "PUT", b, []byte("old"))
 			}
-			steps, status := []moveStep{moveOf(a, b), race.rival(a, b)}, [2]int{}
-			send := func(ctx context.Context, n int) error {
-				if err := w.Env.Sleep(ctx, time.Duration(random.Int64N(int64(5*moveRoundTrip)))); err != nil {
-					return err
-				}
-				path, query, _ := strings.Cut(steps[n].target, "?")
-				got := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
-				err := c.from(n).ask(ctx, got, "PUT", &url.URL{Path: path, RawQuery: query}, []byte(steps[n].body),
-					steps[n].header)
-				status[n] = got.Code
-				return err
-			}
-			c.ok(w.Do(time.Minute, func(ctx context.Context) error {
-				return rt.Each(ctx, w.Env, "client", 2, 2, send)
-			}))
+			status := c.raceSteps(randomDelay, moveOf(a, b), race.rival(a, b))
 			state := c.describeObjects(a, b)
 			if state == "- old" && version != "" && c.describeObjects(a+"?versionId="+version) == "old1" {
 				continue // the tags belong to a version, and that version stays at the old key
@@ -253,5 +261,29 @@ func TestMoveKeepsOldNullVersions(t *testing.T) {
 	c.expectStep(200, moveOf("/photos/free", "/photos/current"))
 	for _, key := range []string{"overwritten", "deleted", "current"} {
 		c.expectOnAllNodes("/photos/"+key+"?versionId=null", []byte(key))
+	}
+}
+
+// A tag that forbids deleting an object also stops a move that was authorized just before the tag was set.
+func TestMoveObeysConcurrentProtectiveTag(t *testing.T) {
+	_, c := withBucket(t, zoneOptions(3, moveRoundTrip))
+	c.expect(204, "PUT", "/photos?policy", []byte(`{"Version": "2012-10-17", "Statement": [{"Effect": "Deny",
+		"Principal": "*", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::photos/*",
+		"Condition": {"StringEquals": {"s3:ExistingObjectTag/keep": "yes"}}}]}`))
+
+	seen := map[string]bool{}
+	for i := range 40 {
+		a, b := fmt.Sprint("/photos/a", i), fmt.Sprint("/photos/b", i)
+		c.expect(200, "PUT", a, []byte("old"))
+		statuses := c.raceSteps(func(n int) time.Duration {
+			return []time.Duration{3 * moveRoundTrip, time.Duration(i) * moveRoundTrip / 4}[n]
+		}, moveOf(a, b), moveStep{a, "new", []string{"X-Amz-Tagging", "keep=yes"}})
+		seen[c.describeObjects(b)] = true
+		if got := c.describeObjects(a); got != "new1" {
+			t.Errorf("round %d: statuses %v leave %q instead of the protected object", i, statuses, got)
+		}
+	}
+	if !seen["-"] || !seen["old"] {
+		t.Errorf("the targets are %v, want moves both before and after the tag", seen)
 	}
 }
