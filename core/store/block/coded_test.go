@@ -263,6 +263,26 @@ func TestInterruptedTrimIsFinished(t *testing.T) {
 	})
 }
 
+func (c *codedCluster) markCoded(owner byte) error {
+	return c.nodes[1].do(func(ctx context.Context, s *testStore) error {
+		return s.MarkCoded(ctx, block.Owner{owner}, []block.Hash{c.hash})
+	})
+}
+
+// One replica has missed a write, and another misses its transition. A mark on the third alone is not durable.
+func TestMarkCodedNeedsQuorumOfReferences(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		c.placeCopies(refOf(1), 0, 2)
+		c.nodes[2].crash()
+		err := c.markCoded(1)
+		c.check(errors.Is(err, migration.ErrSyncing), "marking one of three replicas returned %v", err)
+
+		c.placeCopies(refOf(1), 1)
+		err = c.markCoded(1)
+		c.check(err == nil, "marking two of three replicas returned %v", err)
+	}, "erasure: an absent reference counts as marked")
+}
+
 // A transition moves no content, works on full nodes, and does not create references.
 func TestMarkCoded(t *testing.T) {
 	runCodedStory(t, 3, func(c *codedCluster) {
@@ -271,11 +291,8 @@ func TestMarkCoded(t *testing.T) {
 		for _, h := range c.nodes {
 			h.full, h.disk.Capacity = true, h.disk.UsedBytes()
 		}
-		for _, owner := range []block.Owner{{1}, {2}} {
-			c.nodes[1].must(func(ctx context.Context, s *testStore) error {
-				return s.MarkCoded(ctx, owner, []block.Hash{c.hash})
-			})
-		}
+		c.check(c.markCoded(1) == nil, "an existing reference was not marked")
+		c.check(errors.Is(c.markCoded(2), migration.ErrSyncing), "a reference that does not exist was marked")
 		c.wantSettled(allFragments)
 		c.check(c.nodes[0].refers(c.hash) == 1, "MarkCoded created a reference")
 	}, "erasure: mark_coded creates a reference", "erasure: a full node cannot trim")

@@ -166,9 +166,10 @@ var methodMarkCoded = rpc.NewMethod[markCodedRequest, markCodedResponse]("block.
 
 // MarkCoded sets Ref.Coded in an owner's references to the given blocks, which the trim job then replaces with
 // fragments. It changes only references that exist, so it cannot revive the blocks of a deleted owner. It returns
-// once a write quorum of every live replica set of each block has responded, and is idempotent.
+// once a write quorum of every live replica set of each block has the marks, and is idempotent.
 //
-// Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been marked.
+// Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been marked. It matches
+// migration.ErrSyncing if a replica has not received the references yet.
 // Cost: 1 round trip per 256 hashes.
 func (s *Store) MarkCoded(ctx context.Context, owner Owner, hashes []Hash) error {
 	for page := range slices.Chunk(hashes, ReleaseBatchMax) {

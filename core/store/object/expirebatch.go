@@ -85,7 +85,8 @@ func (s *Store) expireItems(ctx context.Context, b *bucket.Bucket, items []expir
 	return sumTraffic(items), err
 }
 
-// hasItemChanged reports whether an expiration failed only because its item is no longer due.
+// hasItemChanged reports whether an expiration failed only because its item is no longer due, or must wait for a
+// later scan.
 func hasItemChanged(err error) bool {
 	changes := []error{errStateChanged, ErrNoSuchKey, ErrNoSuchUpload, ErrConflict, ErrLocked, ErrNoSuchVersion,
 		ErrDeleteMarker, bucket.ErrWriteLocked}

@@ -2,8 +2,10 @@ package object
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"granary/core/cluster/migration"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
@@ -41,7 +43,12 @@ func (s *Store) transitionVersion(ctx context.Context, b *bucket.Bucket, e *expi
 	}
 	coded := s.awaitsCoding(v)
 	if coded {
-		if err := s.markBlocksCoded(ctx, b.ID, e.key, v); err != nil {
+		switch err := s.markBlocksCoded(ctx, b.ID, e.key, v); {
+		case errors.Is(err, migration.ErrSyncing):
+			// Replicas can lack references for as long as a migration takes, which is no failure of the lifecycle
+			// job. The version stays due for the next scan.
+			return errStateChanged
+		case err != nil:
 			return err
 		}
 	}

@@ -134,16 +134,26 @@ func (ix *Index) ReleaseRefs(ctx context.Context, owners []Owner, hashes []Hash,
 
 // MarkRefsCoded sets Ref.Coded in an owner's live references to the given blocks. It creates no reference.
 //
-// Errors: migration.ErrOldLayout if the plan is outdated.
+// Errors: migration.ErrOldLayout if the plan is outdated; migration.ErrSyncing if this node lacks some of the
+// references, in which case it has marked the others.
 func (ix *Index) MarkRefsCoded(ctx context.Context, owner Owner, hashes []Hash, p migration.Plan) error {
-	return ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, _ int) error {
+	absent := make([]bool, len(hashes))
+	err := ix.updateRefsIfPlanCurrent(ctx, hashes, p, func(tx *replica.Tx, i int) error {
 		ref, exists, err := ix.rows.refs.Get(&tx.Reader, owner[:])
+		absent[i] = !exists
 		if err != nil || !exists || !ref.isLive() || ref.Coded {
 			return err
 		}
 		ref.Coded = true
 		return ix.rows.refs.Merge(tx, owner[:], ref)
 	})
+
+	// A replica that stored no mark must not count towards the quorum. The mark could otherwise exist on only one
+	// node and be lost with it, and the block would keep its full copies forever.
+	if i := slices.Index(absent, true); err == nil && i >= 0 {
+		return fmt.Errorf("%w: it lacks a reference to block %v", migration.ErrSyncing, hashes[i])
+	}
+	return err
 }
 
 // MarkRefsLost merges rows from RefsWithLostMark, one for each element of hashes.
