@@ -93,6 +93,18 @@ func NewTally(view migration.View, voted bool) *Tally {
 	return &Tally{sets: view.Live, readSet: view.Read, voted: voted}
 }
 
+// NewRecoveryTally returns a tally for a Paxos phase that only completes or rules out earlier proposals. It needs a
+// write quorum of every live set, but only a read quorum of the read set must answer Newest, and so be in sync. With
+// an odd number of replicas, that is the rule of a voted write.
+//
+// Any two such quorums share a replica that was in sync for the later one, and therefore remembers the earlier one.
+//
+// Source: Howard, Malkhi and Spiegelman, "Flexible Paxos" (2016).
+func NewRecoveryTally(view migration.View) *Tally {
+	sets := append(slices.Clone(view.Live), view.ReadSet().ForReads())
+	return &Tally{sets: sets, readSet: len(sets) - 1, voted: true}
+}
+
 // NewReadTally returns a tally for a read. Its verdict is Acked once a write quorum of set has answered
 // Stored. To wait for a read quorum, pass the result of [layout.QuorumSet.ForReads].
 func NewReadTally(set layout.QuorumSet) *Tally {

@@ -252,7 +252,7 @@ func (c *proposer) tryFastPath(ctx context.Context, current *FetchResult) (repli
 }
 
 // sendFastAccept sends a fast proposal to all replicas. If a write quorum accepts it but another replica
-// rejects it or is unresponsive, a regular Accept round decides it. If a write quorum has become impossible,
+// rejects it or is unresponsive, a regular Accept round decides it. If it can no longer be decided at all,
 // it returns the join of the replicas' rows along with errPreempted.
 func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b replica.Ballot) (seen *FetchResult,
 	err error) {
@@ -266,12 +266,12 @@ func (c *proposer) sendFastAccept(ctx context.Context, view migration.View, b re
 		c.promised[n] = b
 	}
 
-	// Collect replies until a write quorum is impossible, or is reached while unanimity is impossible, or the
-	// remaining replicas are overdue. A failed call counts as neither answer, since the replica may have
-	// accepted.
+	// Collect replies until a decision is impossible, or a write quorum is reached without unanimity, or the rest
+	// are overdue. A failed call counts as neither answer, since the replica may have accepted. A decision is
+	// possible if a read quorum may have accepted, because a recovery may find no other replica in sync.
 	accepted, refused, begun := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}, c.env.Now()
 	quorate := func() bool { return set.HasWriteQuorum(func(n rt.NodeID) bool { return accepted[n] }) }
-	possible := func() bool { return set.HasWriteQuorum(func(n rt.NodeID) bool { return !refused[n] }) }
+	possible := func() bool { return set.HasReadQuorum(func(n rt.NodeID) bool { return !refused[n] }) }
 	answered := func(n rt.NodeID) bool { return accepted[n] || refused[n] }
 	for round.Outstanding() > 0 && possible() && !(quorate() && len(refused) > 0) {
 		wait := begun + c.expectedDelay(set.Nodes, answered) - c.env.Now()

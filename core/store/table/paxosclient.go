@@ -30,6 +30,9 @@ type paxosClient struct {
 	// if the last Prepare found a higher promise on some replica.
 	promised         map[rt.NodeID]replica.Ballot
 	sawHigherPromise bool
+	// countsUnsynced selects quorum.NewRecoveryTally. Such a client must propose nothing new, and its caller must not
+	// use the row's state.
+	countsUnsynced bool
 }
 
 func (d *paxosClient) currentView() (migration.View, error) {
@@ -73,6 +76,12 @@ func (d *paxosClient) sendToAll(view migration.View, req replica.PaxosRequest) *
 func (d *paxosClient) awaitQuorum(ctx context.Context, view migration.View, round *quorum.Round[*fetchResponse],
 	f func(quorum.Reply[*fetchResponse])) error {
 	tally := quorum.NewTally(view, true)
+	if d.countsUnsynced {
+		// A replica cannot sync before its sources have resolved their pending writes. If half of the replicas
+		// have lost their stores, waiting for a write quorum that is in sync would therefore deadlock.
+		tally = quorum.NewRecoveryTally(view)
+	}
+
 	for reply := range round.GatherBallot(ctx, d.expectedDelay, tally) {
 		d.observeStamps(reply)
 		answer := paxosVoteOf(reply)
@@ -196,6 +205,12 @@ func (d *paxosClient) recoverProposal(ctx context.Context, view migration.View, 
 				(o.Value.Accepted == nil || o.Value.Accepted.Head != p.Head)
 		}
 		if p == nil || now.HasResolved(p) || p.Fast && slices.ContainsFunc(replies, lacks) {
+			continue
+		}
+
+		// A store that has not noticed its rollback yet may hold the proposal of a row that has been purged since.
+		// Any proposal that must be completed is also on a replica that is in sync.
+		if !reply.Value.InSync && p.Ballot.Stamp <= f.purged {
 			continue
 		}
 		if found == nil || found.Ballot.Compare(p.Ballot) < 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -92,7 +93,8 @@ func (t *Tables) resolvePendingRows(ctx context.Context, rows []replica.RowQuery
 		func(ctx context.Context, i int) error {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
-			d := &paxosClient{Tables: t, row: rows[i], subject: "row with a pending conditional write"}
+			d := &paxosClient{Tables: t, row: rows[i], subject: "row with a pending conditional write",
+				countsUnsynced: t.mayCountUnsynced != nil && t.mayCountUnsynced()}
 			f, err := d.retryPreempted(ctx, d.resolvePending)
 			if err == nil {
 				f.Close()
@@ -144,8 +146,8 @@ func (t *Tables) handleResolvePending(ctx context.Context, _ rt.NodeID,
 
 // TakeOver copies the rows of the given key ranges from a peer, like repair.Repairer.TakeOver, after asking
 // the peer to resolve its pending conditional writes. Paxos promises and accepted proposals need not be
-// copied: their outcome is then stored in the rows, and a write quorum that excludes this node has promised a
-// higher ballot.
+// copied: their outcome is then stored in the rows, and a write quorum has promised a ballot above any that this
+// node has forgotten.
 //
 // Errors: the same as Sync; *quorum.Error if a pending write cannot be resolved.
 func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
@@ -153,7 +155,21 @@ func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.R
 	pace repair.ThrottleFunc) (repair.SyncStats, error) {
 	req := &resolvePendingRequest{Ranges: ranges, Source: source}
 	if _, err := methodResolvePending.Call(ctx, t.endpoint, peer, req); err != nil {
-		return repair.SyncStats{}, fmt.Errorf("resolve pending conditional writes: %w", err)
+		// With an even number of replicas, the peer may need this node's vote, and this node cannot confirm the
+		// peer's state while it holds a different row, for example one from a restored image. A copy reconciles
+		// the rows for the next attempt. It does not count as complete, so its own error does not matter.
+		var done repair.SyncStats
+		if errors.Is(err, rpc.ErrRemote) && slices.ContainsFunc(ranges, t.hasSmallerReadQuorum) {
+			done, _ = t.Repairer.TakeOver(ctx, peer, ranges, source, pace)
+		}
+		return done, fmt.Errorf("resolve pending conditional writes: %w", err)
 	}
 	return t.Repairer.TakeOver(ctx, peer, ranges, source, pace)
+}
+
+// hasSmallerReadQuorum reports whether a read quorum of a partition's replicas may be too small for a write quorum.
+func (t *Tables) hasSmallerReadQuorum(partition rowkey.Range) bool {
+	first, _ := partition.Prefixes()
+	view, err := t.topology.View(first)
+	return err == nil && view.ReadSet().Read < view.ReadSet().Write
 }

@@ -54,6 +54,10 @@ type Config struct {
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
+	// MayCountUnsynced reports whether the recovery of a conditional write may count replicas that are not in sync.
+	// That is unsafe while a node may run version 0.1, which reports a write as failed although such a recovery can
+	// still decide it. Nil means never.
+	MayCountUnsynced func() bool
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -81,6 +85,8 @@ type Tables struct {
 	recovery        *recoveryJob
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
+
+	mayCountUnsynced func() bool
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -125,7 +131,7 @@ func New(c Config) *Tables {
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
-	t.putClocks = c.PutClocks
+	t.putClocks, t.mayCountUnsynced = c.PutClocks, c.MayCountUnsynced
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}
