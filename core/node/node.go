@@ -268,7 +268,7 @@ func (n *Node) createComponents(c Config) error {
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
-		MayCountUnsynced: func() bool { return n.cluster.RequireFeatureLevel(membership.LevelHousehold) == nil },
+		PastInitialLevel: func() bool { return n.cluster.RequireFeatureLevel(membership.LevelHousehold) == nil },
 		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime})
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,

@@ -9,6 +9,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
+	"granary/core/store/table/replica"
 )
 
 // RenewStoreIdentity gives a store that was restored from a copy a new identity, so that peers distinguish it from
@@ -22,7 +23,11 @@ func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk bl
 	}
 	sealed, err := codec.Seal(kindStoreIdentity, 1, storeIdentity{ID: env.Secret(16), Boot: 1})
 	if err == nil {
-		err = store.Update(ctx, func(w kv.Writer) error { w.Put(keyStoreIdentity, sealed); return nil })
+		err = store.Update(ctx, func(w kv.Writer) error {
+			w.Put(keyStoreIdentity, sealed)
+			replica.DeleteAllAcceptors(w)
+			return nil
+		})
 	}
 	if err != nil {
 		return dropped, fmt.Errorf("assign a new store identity: %w", err)

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/kv/keyspace"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
+	"granary/core/store/table/replica"
 )
 
 // keyCommits is the key under which the store's commit count is kept.
@@ -100,6 +101,7 @@ func (n *Node) handleRollback(cause error) {
 		if err == nil {
 			err = n.kv.Store.Update(ctx, func(w kv.Writer) error {
 				w.Put(keyStoreIdentity, sealed)
+				replica.DeleteAllAcceptors(w)
 				_, err := membership.MarkUnverified(w, n.env.Self()) // the store serves no requests from here on
 				return err
 			})

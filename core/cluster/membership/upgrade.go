@@ -27,7 +27,7 @@ const (
 	// LevelInitial has the formats of version 0.1.
 	LevelInitial FeatureLevel = 1
 	// LevelHousehold adds built-in sign-in, passwords and limits for share links, and roles that trust access keys.
-	// It also enables table.Config.MayCountUnsynced.
+	// It also changes the recovery of conditional writes; see table.Config.PastInitialLevel.
 	LevelHousehold FeatureLevel = 2
 )
 

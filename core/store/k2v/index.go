@@ -198,7 +198,7 @@ func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, jo
 		}
 	}
 	c := &local.Count
-	local.PK = joined.PK
+	local.PK = cmp.Or(joined.PK, local.PK) // a row that holds only a ballot has no partition key
 	c.Progress = c.Progress.removeItem(before).addItem(joined.State)
 	c.addItem(at.Sort, before, -1)
 	c.addItem(at.Sort, joined.State, 1)
@@ -224,9 +224,9 @@ func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemR
 		return err
 	}
 	if repaired != nil {
-		local.PK = repaired.PK
+		local.PK = cmp.Or(repaired.PK, local.PK)
 	}
-	if local.PK == "" { // the item was never counted
+	if local.PK == "" && local.Count.At == 0 && local.Count.Progress.isEmpty() { // the item was never counted
 		return nil
 	}
 	tx.AfterCommit(func() { s.notifySubscribers(at) })

@@ -179,6 +179,9 @@ func (d *paxosClient) replicateState(ctx context.Context, view migration.View, b
 		has[node] = !slices.Contains(rest, node)
 	}
 	p := &replica.Proposal{Head: now.Head, Rows: f.buildRepairBatch(f.sortedRows())}
+	if rows := d.absentRows(f); rows != nil {
+		p.Rows, has = rows, nil
+	}
 	below := replica.Ballot{Stamp: b.Stamp - 1, ID: b.ID}
 	round := d.sendLearn(view, below, p, has)
 	defer round.FinishInBackground(p.Size())
@@ -281,5 +284,19 @@ func (d *paxosClient) layoutChanged(view migration.View) bool {
 // that f is the row's resulting state. It does not wait for the replies.
 func (d *paxosClient) closeBallot(view migration.View, b replica.Ballot, f *FetchResult) *quorum.Round[*fetchResponse] {
 	now, _ := f.paxosState(d.row) // cannot fail: the row has been decoded before
-	return d.sendLearn(view, b, &replica.Proposal{Head: now.Head}, nil)
+	return d.sendLearn(view, b, &replica.Proposal{Head: now.Head, Rows: d.absentRows(f)}, nil)
+}
+
+// absentRows returns the row in which replicas store a ballot if f has no row, or nil if the zero row will do. Only a
+// quorum can tell that a row was purged, and not lost by one replica. Version 0.1 would miscount the new row.
+func (d *paxosClient) absentRows(f *FetchResult) []replica.Row {
+	schema, err := d.Registry().Schema(d.row.Table)
+	if err != nil || len(f.rows) > 0 || !d.pastInitialLevel() {
+		return nil
+	}
+	row, err := schema.AbsentRow(f.purged)
+	if err != nil || row == nil {
+		return nil
+	}
+	return []replica.Row{{Table: d.row.Table, Sort: d.row.Sort, Value: row}}
 }

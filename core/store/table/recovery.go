@@ -94,7 +94,7 @@ func (t *Tables) resolvePendingRows(ctx context.Context, rows []replica.RowQuery
 			ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 			defer cancel()
 			d := &paxosClient{Tables: t, row: rows[i], subject: "row with a pending conditional write",
-				countsUnsynced: t.mayCountUnsynced != nil && t.mayCountUnsynced()}
+				countsUnsynced: t.pastInitialLevel()}
 			f, err := d.retryPreempted(ctx, d.resolvePending)
 			if err == nil {
 				f.Close()

@@ -54,10 +54,10 @@ type Config struct {
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
-	// MayCountUnsynced reports whether the recovery of a conditional write may count replicas that are not in sync.
-	// That is unsafe while a node may run version 0.1, which reports a write as failed although such a recovery can
-	// still decide it. Nil means never.
-	MayCountUnsynced func() bool
+	// PastInitialLevel reports whether the cluster's feature level excludes version 0.1; nil means that it does. Two
+	// rules of Paxos recovery depend on that. Counting replicas that are not in sync could decide a write that 0.1 has
+	// reported as failed, and 0.1 would miscount the K2V row that replica.Schema.AbsentRow returns.
+	PastInitialLevel func() bool
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -86,7 +86,7 @@ type Tables struct {
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
 
-	mayCountUnsynced func() bool
+	pastInitialLevel func() bool
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -131,7 +131,10 @@ func New(c Config) *Tables {
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
-	t.putClocks, t.mayCountUnsynced = c.PutClocks, c.MayCountUnsynced
+	t.putClocks, t.pastInitialLevel = c.PutClocks, c.PastInitialLevel
+	if t.pastInitialLevel == nil {
+		t.pastInitialLevel = func() bool { return true }
+	}
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}

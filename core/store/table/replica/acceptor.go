@@ -117,6 +117,11 @@ func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, A
 	return failed
 }
 
+// DeleteAllAcceptors deletes the Paxos acceptors of a store that was restored from a copy. Their proposals may have
+// been decided, deleted and purged since, and a recovery would then decide them again. The store must get a new
+// identity in the same transaction, so that it does not vote before it has synced.
+func DeleteAllAcceptors(w kv.Writer) { deleteAcceptors(w, 0, 0xffff) }
+
 // deleteAcceptors deletes the Paxos acceptors of hash prefixes whose rows have moved to other nodes.
 func deleteAcceptors(w kv.Writer, first, last layout.Prefix) {
 	in := rowkey.RangeOfPrefixes(first, last)
@@ -219,6 +224,20 @@ func (t *typedTable[T]) RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error)
 		}
 	}
 	return codec.Marshal(t.def.Decide(v, b.Max(t.def.Decided(v))))
+}
+
+// AbsentRow implements Schema. It returns the encoded row in which a ballot is stored if the row is missing; nil stands
+// for the zero row.
+//
+// A replica rejects purged values only while it has no row, and otherwise relies on the join. In a table that keeps
+// concurrent values, the new row must therefore supersede all values up to the purge mark.
+func (t *typedTable[T]) AbsentRow(purged hlc.Stamp) ([]byte, error) {
+	if !t.splitsByAge || purged == 0 {
+		return nil, nil
+	}
+	var zero T
+	row, _ := t.def.Above(zero, purged)
+	return codec.Marshal(row)
 }
 
 // checkProposed implements Schema. It applies the free space and validation checks of a coordinator's write

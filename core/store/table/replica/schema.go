@@ -77,6 +77,8 @@ type Schema interface {
 	// resolved ballot. A nil row means that the row is missing.
 	State(row []byte) (PaxosState, error)
 	RaiseDecidedBallot(row []byte, b Ballot) ([]byte, error)
+	// AbsentRow returns the row that holds a ballot in place of a missing row, given the purge mark.
+	AbsentRow(purged hlc.Stamp) ([]byte, error)
 	// NewestStamp returns the newest timestamp in a row, and whether the row is a tombstone.
 	NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, err error)
 	// RetainsTombstone reports whether the tombstone at a local key must be kept regardless of its age.

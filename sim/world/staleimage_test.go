@@ -1,0 +1,121 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	k2v "granary/core/api/k2v/client"
+	"granary/core/store/table"
+	"granary/sim/machine"
+)
+
+// purgeTime is enough for a cluster of newPurgingCluster to purge a tombstone.
+const purgeTime = 5 * time.Minute
+
+func newPurgingCluster(t *testing.T, replicas int) (*World, *client) {
+	o := replicaOptions(replicas)
+	o.GC = table.GCConfig{WriteMax: time.Minute, ReadMax: time.Minute, Interval: 10 * time.Second}
+	return withBucket(t, o)
+}
+
+// restoreImage restarts a machine from an image, and runs until its node has noticed that and restarted again.
+func (w *World) restoreImage(t *testing.T, m *Machine, image machine.Backup) {
+	w.Crash(m)
+	w.mustRun(t, time.Second)
+	w.RollBack(m, image)
+	w.Boot(m)
+	w.mustRun(t, 3*time.Second)
+}
+
+// An image may hold the proposal of a conditional write whose object has since been deleted and purged.
+func TestRestoredProposalRevivesNoObject(t *testing.T) {
+	for step := range 5 {
+		w, c := newPurgingCluster(t, 3)
+		w.Kill(w.Machines[2]) // so that the write takes the slow path
+		w.mustRun(t, 10*time.Second)
+		c.from(1).startCreation("/photos/a", "deleted")
+		w.mustRun(t, time.Duration(step)*replicaRoundTrip)
+		m := w.Machines[0]
+		image := m.Backup()
+		w.Boot(w.Machines[2])
+		w.mustRun(t, 20*time.Second)
+		c.expect(200, "GET", "/photos/a", nil)
+		c.expect(204, "DELETE", "/photos/a", nil)
+		w.mustRun(t, purgeTime)
+
+		w.restoreImage(t, m, image)
+		w.mustRun(t, time.Minute)
+		if status := c.do("GET", "/photos/a", nil).Code; status != 404 || !m.InSync() {
+			t.Errorf("image after %d round trips: status %d, in sync: %t", step, status, m.InSync())
+		}
+	}
+}
+
+// itemsViaSecondNode returns a K2V client for the client's bucket.
+func (c *client) itemsViaSecondNode(t *testing.T) *k2vConditionCluster {
+	items := k2vClient(c.w, 1, c.key)
+	items.Bucket = "photos"
+	return &k2vConditionCluster{T: t, World: c.w, clients: []*k2v.Client{items}}
+}
+
+// abandonInsert restarts the second node after it has sent the Prepare of a conditional write, and runs until the
+// replicas have resolved the write.
+func (f *k2vConditionCluster) abandonInsert(sortKey string, c k2v.Condition) {
+	f.Env.Go("client", func() { _, _ = f.clients[0].InsertIf(f.Env.Background(), "pk", sortKey, c, k2v.Value("new")) })
+	f.mustRun(f.T, replicaRoundTrip*2/3)
+	f.Restart(f.Machines[1], f.Machines[1].Env)
+	f.mustRun(f.T, 2*time.Minute)
+}
+
+// An abandoned conditional write of a purged item leaves a row that holds only a ballot. That row must still supersede
+// the deleted value in an image, and the value must not keep the restored node from syncing.
+func TestAbandonedWriteRevivesNoItem(t *testing.T) {
+	for _, replicas := range []int{2, 3} {
+		w, c := newPurgingCluster(t, replicas)
+		f := c.itemsViaSecondNode(t)
+		token, err := f.insert(0, "a", k2v.Condition{Absent: true}, k2v.Value("deleted"))
+		c.ok(err)
+		w.mustRun(t, 5*time.Second)
+		m := w.Machines[0]
+		image := m.Backup()
+		_, err = f.insert(0, "a", k2v.Condition{Token: token}, nil)
+		c.ok(err)
+		w.mustRun(t, purgeTime)
+
+		w.restoreImage(t, m, image)
+		f.abandonInsert("a", k2v.Condition{Absent: true})
+		if got := f.values(0, "a"); !strings.Contains(got, "no such item") || !m.InSync() {
+			t.Errorf("%d replicas: the item is %s, in sync: %t", replicas, got, m.InSync())
+		}
+	}
+}
+
+// A row that holds only a ballot has no partition key. It must not appear in the index, and must be collected.
+func TestAbandonedWriteLeavesIndexUnchanged(t *testing.T) {
+	w, c := newPurgingCluster(t, 3)
+	f := c.itemsViaSecondNode(t)
+	_, err := f.insert(0, "live", k2v.Condition{Absent: true}, k2v.Value("kept"))
+	c.ok(err)
+	token, err := f.insert(0, "a", k2v.Condition{Absent: true}, k2v.Value("deleted"))
+	c.ok(err)
+	_, err = f.insert(0, "a", k2v.Condition{Token: token}, nil)
+	c.ok(err)
+	describe := func() (text string) {
+		w.mustRun(t, purgeTime)
+		c.ok(w.Do(time.Minute, func(ctx context.Context) error {
+			index, err := f.clients[0].ReadIndex(ctx, k2v.Search{})
+			text = fmt.Sprintf("%+v, %d rows", index, len(w.Machines[0].items()))
+			return err
+		}))
+		return text
+	}
+
+	before := describe()
+	f.abandonInsert("a", k2v.Condition{Absent: true})
+	if after := describe(); after != before {
+		t.Errorf("the index is %s, want %s", after, before)
+	}
+}
