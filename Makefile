@@ -89,6 +89,7 @@ TOPIC_SIM = $(GO) run ./sim/cmd/sim -focus $$topic -out $(BIN)/failures/$$topic
 
 sim: ## Simulate clusters under faults, from a random seed or from FIRST
 	$(SIM) -swarm -first $(FIRST) -seeds $(SEEDS) -shard $(SHARD)
+	set -e; for n in 2 4; do $(SIM)/replicas-$$n -replicas $$n -first $(FIRST) -seeds $(TOPIC_SEEDS) -shard $(SHARD); done
 	$(MAIL_SIM) -first $(FIRST) -seeds $(MAIL_SEEDS) -shard $(SHARD)
 	set -e; for topic in $(TOPICS); do $(TOPIC_SIM) -first $(FIRST) -seeds $(TOPIC_SEEDS) -shard $(SHARD); done
 

@@ -52,6 +52,11 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 		p.drawTimingAndBackgroundWork(stream(livenessStream), o)
 		return p
 	}
+	if o.Replicas > 0 {
+		p.Config.Replicas = o.Replicas
+		p.drawFocused(stream(focusStream), stream)
+		return p
+	}
 	if r := stream(focusStream); o.Swarm && r.IntN(broadPlanInterval) > 0 {
 		p.drawFocused(r, stream)
 		p.drawWrongClocks(stream(wrongClocksStream), p.Config.Span, o.Clocks)
@@ -130,7 +135,7 @@ func (o *Options) commandFlags() (s string) {
 		text string
 	}{{o.NoFaults, " -calm"}, {o.Items, " -items"}, {o.PauseAntiEntropy, " -resting"}, {o.FastGC, " -collect"},
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}, {o.Clocks, " -clocks"},
-		{o.SmallDisks, " -small-disks"},
+		{o.SmallDisks, " -small-disks"}, {o.Replicas > 0, fmt.Sprint(" -replicas ", o.Replicas)},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
 		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {

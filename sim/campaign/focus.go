@@ -83,6 +83,10 @@ func (p *Plan) drawFocused(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	if c.Span = time.Duration(6+r.IntN(15)) * time.Second; r.IntN(8) == 0 || resyncs && r.IntN(3) == 0 {
 		c.Span, w = time.Duration(35+r.IntN(25))*time.Second, drawWorkloadSet(r, 75)
 	}
+	if c.Replicas > 0 { // the sizes of quorums matter most while a replica syncs
+		c.Span, w.conditional, w.blocks = 40*time.Second, true, false
+		kinds = append(kinds, fault.LostStore)
+	}
 	if w.blocks && r.IntN(2) == 0 {
 		kinds = append(kinds, pick(r, blockKinds))
 	}
@@ -104,6 +108,7 @@ func (p *Plan) drawFocused(r *rand.Rand, stream func(uint64) *rand.Rand) {
 		panic(err) // unreachable: the values are drawn within bounds
 	}
 	scope := fault.Constraints{Topology: t, Length: c.Span, Permanent: !c.SafetyOnly && r.IntN(3) == 0}
+	scope.Permanent = scope.Permanent && c.Replicas == 0 // other counts may need the victims for a write quorum
 	victims := scope.DrawVictims(r)
 	p.Faults = fault.DrawFocusedPlan(stream(3), scope, victims, kinds)
 	if scope.Permanent {
@@ -136,8 +141,10 @@ func (c *Config) keepFewNodes(r *rand.Rand, changesLayout bool) {
 	if changesLayout {
 		n = pick(r, []int{4, 4, 4, 5})
 	}
+	extra := max(c.Replicas-3, 0)
+	n += extra
 	c.Nodes, c.Gateways = nodeNames(n, c.Zones), nil
-	if n > 3 && r.IntN(3) == 0 {
+	if n > 3+extra && r.IntN(3) == 0 {
 		c.Gateways = c.Nodes[n-1:]
 	}
 }

@@ -52,6 +52,8 @@ type Plan struct {
 type Config struct {
 	Zones int      `json:"zones"`
 	Nodes []string `json:"nodes"` // for example "a1": the first node of zone a
+	// Replicas is the number of replicas if there is no erasure code; 0 means three.
+	Replicas int `json:"replicas,omitempty"`
 	// Gateways are the nodes that store no data in the first layout.
 	Gateways       []string      `json:"gateways,omitempty"`
 	Delay          time.Duration `json:"delay"` // one-way latency between zones
@@ -147,6 +149,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
 	w.Sched.Sites = []string{"mail early checkpoint"}
 	w.Net.Observe = o.Observe
+	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf
 	w.PauseAntiEntropy, w.Gateways, w.GC = c.PauseAntiEntropy, c.Gateways, table.GCConfig{
 		WriteMax: cmp.Or(c.GCAge, time.Minute), ReadMax: downloadDurationMax, Interval: gcInterval}

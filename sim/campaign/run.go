@@ -64,6 +64,8 @@ const (
 // Options control which plan is generated from a seed, and which logs and events a run records. The zero
 // value selects broad plans.
 type Options struct {
+	// Replicas, if not 0, selects focused plans with that many replicas, conditional writes and lost stores.
+	Replicas int
 	// Swarm makes most plans focused: short, with a few workloads and kinds of fault. The other options that
 	// shape plans apply only to the remaining, broad plans.
 	Swarm bool

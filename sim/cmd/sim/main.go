@@ -61,6 +61,7 @@ type flags struct {
 	clocks      bool
 	collect     bool
 	smallDisks  bool
+	replicas    int
 	background  bool
 	replication bool
 	homes       bool
@@ -92,6 +93,8 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.calm, "calm", false, "inject no faults")
 	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
+	flag.IntVar(&f.replicas, "replicas", 0,
+		"run conditional writes with this many replicas while stores are lost, except with -mail or -focus")
 	flag.BoolVar(&f.smallDisks, "small-disks", false, "make the nodes run out of space in every seed")
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
 	flag.BoolVar(&f.clocks, "clocks", false, "make clocks wrong by years in every seed, except with -mail or -focus")
@@ -109,7 +112,7 @@ func parseFlags() (f flags) {
 
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
-		Clocks:   f.clocks,
+		Clocks: f.clocks, Replicas: f.replicas,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
 		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster, SmallDisks: f.smallDisks}
 	if f.mutant != "" {
