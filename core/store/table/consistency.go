@@ -238,7 +238,9 @@ func (f *FetchResult) newestVotedStamp() (voted bool, newest hlc.Stamp, err erro
 		if err != nil {
 			return false, 0, err
 		}
-		voted, newest = true, max(newest, head.Stamp)
+		if head != (replica.Head{}) { // replicas do not vote on a row that holds only a ballot or upload markers
+			voted, newest = true, max(newest, head.Stamp)
+		}
 	}
 	return voted, newest, nil
 }
