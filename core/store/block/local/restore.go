@@ -59,6 +59,22 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 	})
 }
 
+// AdoptFile restores a queued block from an intact local file that has no presence record, as a node has after it
+// lost its metadata but not its disks. It does nothing if there is no such file.
+func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func()) error {
+	if present, err := s.Index.isPresent(h); err != nil || present {
+		return err
+	}
+	switch stored, intact, err := s.readVerified(ctx, s.disk, h, buf); {
+	case intact:
+		return s.Restore(ctx, h, stored, healed) // writes the file again, because it may not have been synced
+	case errors.Is(err, ErrNotFound):
+		return nil
+	default:
+		return err
+	}
+}
+
 // CancelRepair removes a block from the repair queue, unless it still needs repair.
 func (s *Store) CancelRepair(ctx context.Context, h Hash) error {
 	return s.withHashLock(ctx, h, func() error { return s.Index.unqueueIfUnneeded(ctx, h) })

@@ -252,7 +252,29 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
 	if err != nil {
 		return err
 	}
+
+	// Surveys see only recorded files. If the others cannot restore a block, an unrecorded file on this node may be
+	// its last copy or a missing fragment, and must not wait for the next scrub.
+	for i, r := range results {
+		if r.InTransit || r.Unused || local.Redundancy(r.Holdings) > 0 {
+			continue
+		}
+		if err := q.adoptFile(ctx, page[i]); errors.Is(err, rpc.ErrOverloaded) {
+			break // fetches hold the buffers, so leave the rest to the next survey
+		} else if err != nil { // must not hold up the other blocks
+			q.s.env.Debug("failed to adopt the file of a missing block", "block", page[i], "err", err)
+		}
+	}
 	return q.s.index.RankBlocks(ctx, page, results)
+}
+
+func (q *resyncJob) adoptFile(ctx context.Context, h local.Hash) error {
+	buf, err := q.s.resyncing.Acquire(ctx, 0)
+	if err != nil {
+		return err
+	}
+	defer buf.Release()
+	return q.s.local.AdoptFile(ctx, h, buf, q.s.scrub.countHealed)
 }
 
 // resyncBlock fetches one block from other nodes and stores it. It returns only local errors; if the block cannot
