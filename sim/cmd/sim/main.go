@@ -35,6 +35,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/layout"
 	"granary/sim/campaign"
 	"granary/sim/fault"
 	"granary/sim/sched"
@@ -93,8 +94,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.calm, "calm", false, "inject no faults")
 	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
-	flag.IntVar(&f.replicas, "replicas", 0,
-		"run conditional writes with this many replicas while stores are lost, except with -mail or -focus")
+	flag.IntVar(&f.replicas, "replicas", 0, "run conditional writes with this many replicas while stores are lost")
 	flag.BoolVar(&f.smallDisks, "small-disks", false, "make the nodes run out of space in every seed")
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
 	flag.BoolVar(&f.clocks, "clocks", false, "make clocks wrong by years in every seed, except with -mail or -focus")
@@ -135,10 +135,14 @@ func main() {
 		err = errors.New("this binary was built without mutants; see sim/cmd/mutants for how to build with them")
 	case f.focus != "" && !slices.Contains(campaign.Topics(), f.focus):
 		err = fmt.Errorf("-focus %q: want one of %s", f.focus, strings.Join(campaign.Topics(), ", "))
-	case (f.swarm || f.focus != "") && (f.calm || f.items || f.resting || f.collect || f.versions || f.locks ||
-		f.mail || f.background || f.replication || f.homes || f.always != ""):
-		err = errors.New("-swarm and -focus draw the features of each seed, so they cannot be combined with flags " +
-			"that select them")
+	case f.replicas != 0 && (f.replicas < 2 || f.replicas > layout.ReplicasMax):
+		err = fmt.Errorf("-replicas %d: want 2 to %d", f.replicas, layout.ReplicasMax)
+	case f.replicas != 0 && (f.swarm || f.focus != "" || f.clocks || f.smallDisks):
+		err = errors.New("-replicas cannot be combined with -swarm, -focus, -clocks or -small-disks")
+	case (f.swarm || f.focus != "" || f.replicas != 0) && (f.calm || f.items || f.resting || f.collect ||
+		f.versions || f.locks || f.mail || f.background || f.replication || f.homes || f.always != ""):
+		err = errors.New("-swarm, -focus and -replicas draw the features of each seed, so they cannot be combined " +
+			"with flags that select them")
 	case f.plan != "":
 		var p *campaign.Plan
 		if p, err = loadPlan(f.plan); err == nil {
