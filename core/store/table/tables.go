@@ -54,7 +54,7 @@ type Config struct {
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
-	// PastInitialLevel reports whether the cluster's feature level excludes version 0.1; nil means that it does. Two
+	// PastInitialLevel reports whether the cluster's feature level excludes version 0.1; nil means false. Two
 	// rules of Paxos recovery depend on that. Counting replicas that are not in sync could decide a write that 0.1 has
 	// reported as failed, and 0.1 would miscount the K2V row that replica.Schema.AbsentRow returns.
 	PastInitialLevel func() bool
@@ -133,7 +133,7 @@ func New(c Config) *Tables {
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
 	t.putClocks, t.pastInitialLevel = c.PutClocks, c.PastInitialLevel
 	if t.pastInitialLevel == nil {
-		t.pastInitialLevel = func() bool { return true }
+		t.pastInitialLevel = func() bool { return false }
 	}
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
