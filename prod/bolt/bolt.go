@@ -188,6 +188,11 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 func (s *Store) openFile(path string) (err error) {
 	_, err = os.Stat(path + markerSuffix)
 	marked := err == nil
+	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
+		if err := s.createFile(); err != nil {
+			return err
+		}
+	}
 	size, err := fileSize(path)
 	if err == nil && size > 0 {
 		err = s.restoreFreelist()
@@ -209,8 +214,14 @@ func (s *Store) openFile(path string) (err error) {
 	}
 
 	// Leftovers are removed before the replay, which may need their space.
-	if err = os.RemoveAll(path + compactSuffix); err == nil {
-		err = s.ensureRecordsBucket()
+	err = os.RemoveAll(path + compactSuffix)
+	if err == nil && s.opts.Fsync {
+		// A killed process may have left its last transaction in the page cache only. It must be durable before the
+		// pages and value files that it freed are reused or removed.
+		err = durable.SyncWith(path, s.db.Sync)
+	}
+	if err == nil {
+		err = s.ensureRecordsBucket(path)
 	}
 	if err == nil && s.opts.Fsync {
 		err = durable.SyncDir(filepath.Dir(path)) // the file may be new, or just renamed by a killed process
@@ -240,6 +251,22 @@ func (s *Store) openFile(path string) (err error) {
 	return nil
 }
 
+// createFile creates the bbolt file of an empty store. It uses a temporary name, because a file that a power failure
+// has left empty or torn could not be told from a damaged store.
+func (s *Store) createFile() (err error) {
+	temp := s.path + compactSuffix
+	if err := os.RemoveAll(temp); err != nil {
+		return err
+	}
+	if s.db, err = s.openBolt(temp, 0); err != nil {
+		return err
+	}
+	if err := errors.Join(s.ensureRecordsBucket(temp), s.db.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temp, s.path)
+}
+
 // openBolt opens a bbolt file for writing, with a memory map that suits the given size.
 func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
 	mapped := int(max(mmapBytes, 4*size))
@@ -257,8 +284,8 @@ func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
 }
 
 // ensureRecordsBucket creates the records bucket in a new file. For an existing store, it only checks
-// that the bucket is present.
-func (s *Store) ensureRecordsBucket() error {
+// that the bucket is present. path is the current path of s.db.
+func (s *Store) ensureRecordsBucket(path string) error {
 	fresh := false
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		first, _ := tx.Cursor().First()
@@ -278,10 +305,15 @@ func (s *Store) ensureRecordsBucket() error {
 	if err != nil {
 		return err
 	}
-	return s.db.Update(func(tx *bbolt.Tx) error {
+	return commitTx(s.db, path, func(tx *bbolt.Tx) error {
 		_, err := tx.CreateBucket(bucketName)
 		return err
 	})
+}
+
+// commitTx runs f in a write transaction. path is the file's current path, which differs from db.Path after a rename.
+func commitTx(db *bbolt.DB, path string, f func(*bbolt.Tx) error) error {
+	return durable.Commit(path, !db.NoSync, func() error { return db.Update(f) })
 }
 
 // explainOpenError adds error kinds and explanations to the errors of bbolt.Open.
@@ -404,10 +436,13 @@ func (s *Store) Close() error {
 	}
 	if err == nil && s.db.NoFreelistSync {
 		s.db.NoFreelistSync = false
-		err = s.db.Update(func(*bbolt.Tx) error { return nil })
+		err = commitTx(s.db, s.path, func(*bbolt.Tx) error { return nil })
 	}
 	s.views.close()
 	s.runCleanups()
+	if err == nil {
+		err = s.finishValueFileRemovals()
+	}
 	if err == nil {
 		err = wal.RemoveFiles(s.path) // while the file lock is still held
 	}

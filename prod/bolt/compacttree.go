@@ -31,12 +31,13 @@ const (
 // Store.treeMu is free, the copy has exactly the records of the tree whose keys are below next.
 type treeCopy struct {
 	db   *bbolt.DB
+	path string
 	fill float64
 	next []byte
 	err  error // the first failure, after which the copy is useless
 }
 
-// update runs f in a transaction of the copy, which is not synced.
+// update runs f in a transaction of the copy. Only the last transaction is synced.
 func (t *treeCopy) update(f func(*bbolt.Tx) error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -46,7 +47,7 @@ func (t *treeCopy) update(f func(*bbolt.Tx) error) {
 	}()
 	if t.err == nil {
 		limitFreelistWrites(t.db)
-		t.err = t.db.Update(f)
+		t.err = commitTx(t.db, t.path, f)
 	}
 }
 
@@ -99,7 +100,7 @@ func (c compaction) compactTree() (err error) {
 		return errors.Join(err, os.RemoveAll(path))
 	}
 	db.NoSync = true
-	target := &treeCopy{db: db, fill: float64(c.opts.FillPercent) / 100}
+	target := &treeCopy{db: db, path: path, fill: float64(c.opts.FillPercent) / 100}
 	defer func() {
 		c.treeMu.Lock()
 		c.copy = nil
@@ -127,7 +128,7 @@ func (c compaction) compactTree() (err error) {
 
 		// Syncing every step keeps the last sync short, for which checkpoints have to wait.
 		if err = cmp.Or(err, abandon); err == nil && !done && c.opts.Fsync {
-			err = db.Sync()
+			err = durable.SyncWith(path, db.Sync)
 		}
 		if err == nil {
 			err = c.finishStep("tree", copied)

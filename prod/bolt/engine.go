@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keysum"
 	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/durable"
 	"granary/prod/point"
 )
 
@@ -136,7 +137,7 @@ func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int6
 		tx.Rollback()
 		return 0, 0, err
 	}
-	if err := tx.Commit(); err != nil {
+	if err := durable.Commit(e.path, !e.db.NoSync, tx.Commit); err != nil {
 		return 0, 0, err
 	}
 	stats := tx.Stats()

@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"granary/prod/internal/durable"
 	"granary/prod/point"
 )
 
@@ -157,7 +158,8 @@ func (p *pageFile) visitPage(id uint64, page []byte, used []bool) (children []ui
 }
 
 // commitFreelist adds a freelist to the file in the way that a bbolt transaction would: it writes the list after
-// the last page, and once that is durable, replaces the older meta page.
+// the last page, and once that is durable, replaces the older meta page. Open syncs that page before any other
+// write.
 func (p *pageFile) commitFreelist(free []uint64) error {
 	first := native.Uint64(p.meta[metaPagesAt:])
 	span := (pageHeaderSize + 8*int64(1+len(free)) + p.pageSize - 1) / p.pageSize
@@ -170,7 +172,10 @@ func (p *pageFile) commitFreelist(free []uint64) error {
 	for _, id := range free {
 		list = native.AppendUint64(list, id)
 	}
-	if err := errors.Join(p.writePage(list[:cap(list)]), point.Pass("bolt/freelist-written")); err != nil {
+	if err := p.writePage(list[:cap(list)]); err != nil {
+		return err
+	}
+	if err := errors.Join(durable.SyncFile(p.File), point.Pass("bolt/freelist-written")); err != nil {
 		return err
 	}
 
@@ -183,12 +188,10 @@ func (p *pageFile) commitFreelist(free []uint64) error {
 	return p.writePage(p.meta)
 }
 
-// writePage durably writes a page at the position that its header names.
+// writePage writes a page at the position that its header names.
 func (p *pageFile) writePage(page []byte) error {
-	if _, err := p.WriteAt(page, int64(native.Uint64(page))*p.pageSize); err != nil {
-		return err
-	}
-	return p.Sync()
+	_, err := p.WriteAt(page, int64(native.Uint64(page))*p.pageSize)
+	return err
 }
 
 // restoreFreelist reconstructs the freelist of the store's file, if it has none.

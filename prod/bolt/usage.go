@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -136,7 +135,7 @@ func (s *Store) loadUsage(recount bool) error {
 		return nil
 	}
 	s.usage = usageTable{}
-	return s.db.Update(func(tx *bbolt.Tx) error {
+	return commitTx(s.db, s.path, func(tx *bbolt.Tx) error {
 		if tx.Bucket(usageBucket) != nil {
 			if err := tx.DeleteBucket(usageBucket); err != nil {
 				return err
@@ -172,16 +171,22 @@ func (s *Store) removeUnreferencedFiles() error {
 		return s.setAsideValueFiles(ids)
 	}
 
-	// A killed process may have left its last transaction in the page cache only.
-	if len(ids) > 0 && s.opts.Fsync {
-		if err := s.db.Sync(); err != nil {
-			return err
-		}
-	}
 	for _, id := range ids {
 		err = errors.Join(err, s.values.removeFile(id))
 	}
 	return err
+}
+
+// finishValueFileRemovals makes the removals of value files durable, and must precede the removal of the log. Without
+// a log, Open would take a file that a power failure has brought back for the only copy of its rows.
+func (s *Store) finishValueFileRemovals() error {
+	if !s.opts.Fsync {
+		return nil
+	}
+	if err := durable.SyncDir(s.values.dir); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // setAsideValueFiles moves value files to a new directory, which only the operator deletes.
@@ -192,7 +197,7 @@ func (s *Store) setAsideValueFiles(ids []fileID) error {
 	aside := fmt.Sprintf("%s.orphaned-%d", s.values.dir, s.env.Wall().UnixMilli())
 	s.env.Error("found value files that do not belong to this state of the metadata store; delete them once the "+
 		"node has recovered", "directory", aside)
-	if err := errors.Join(os.MkdirAll(aside, 0o700), durable.SyncDir(filepath.Dir(aside))); err != nil {
+	if err := durable.MkdirAll(aside); err != nil {
 		return err
 	}
 	for _, id := range ids {
@@ -200,5 +205,8 @@ func (s *Store) setAsideValueFiles(ids []fileID) error {
 			return err
 		}
 	}
-	return errors.Join(durable.SyncDir(aside), durable.SyncDir(s.values.dir))
+	if err := durable.SyncDir(aside); err != nil {
+		return err
+	}
+	return durable.SyncDir(s.values.dir) // or else the files could return, and be removed as leftovers of a crash
 }

@@ -197,7 +197,11 @@ func (s *Store) writeValueFile(entries []overlay.Write) (refs []valueRef, err er
 	}
 
 	if s.opts.Fsync {
-		if err := errors.Join(f.Sync(), durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir))); err != nil {
+		if err := errors.Join(
+			durable.SyncFile(f),
+			durable.SyncDir(dir),
+			durable.SyncDir(filepath.Dir(dir)),
+		); err != nil {
 			return nil, err
 		}
 	}

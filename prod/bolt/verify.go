@@ -113,14 +113,14 @@ func (s *Store) replaceByCorrectedCopy(tx *bbolt.Tx, path string) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(s.copyCorrected(tx, db), db.Sync(), db.Close())
+	err = errors.Join(s.copyCorrected(tx, db), durable.SyncWith(fresh, db.Sync), db.Close())
 	if err == nil {
 		err = os.Rename(fresh, path)
 	}
 	if err != nil {
 		return err
 	}
-	return durable.SyncDir(filepath.Dir(path))
+	return durable.SyncDir(filepath.Dir(path)) // before the marker is removed
 }
 
 func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
@@ -149,10 +149,10 @@ func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
 		if size += len(key) + len(value); size < repairBatchBytes {
 			return nil
 		}
-		return to.Update(flush)
+		return commitTx(to, to.Path(), flush)
 	})
 	if err != nil {
 		return err
 	}
-	return to.Update(flush)
+	return commitTx(to, to.Path(), flush)
 }

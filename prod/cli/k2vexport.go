@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
 	k2v "granary/core/api/k2v/client"
 	"granary/prod/internal/durable"
@@ -35,16 +34,12 @@ func (c k2vExportCmd) Run(a *app) error {
 	if info, err := os.Lstat(c.File); err == nil && !info.Mode().IsRegular() {
 		return usageError{fmt.Errorf("%s is not a regular file: use - for standard output", c.File)}
 	}
-	temp, err := os.CreateTemp(filepath.Dir(c.File), filepath.Base(c.File)+".*.tmp")
+	var n int
+	err = durable.WriteStream(c.File, func(w io.Writer) (err error) {
+		n, err = export(w)
+		return err
+	})
 	if err != nil {
-		return err
-	}
-	defer os.Remove(temp.Name())
-	n, err := export(temp)
-	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
-		return err
-	}
-	if err := errors.Join(os.Rename(temp.Name(), c.File), durable.SyncDir(filepath.Dir(c.File))); err != nil {
 		return err
 	}
 	return a.printResult(map[string]int{"items": n}, func() {

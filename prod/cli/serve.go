@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"os/signal"
@@ -21,6 +20,7 @@ import (
 	"granary/core/layout/plan"
 	"granary/prod/config"
 	"granary/prod/daemon"
+	"granary/prod/internal/durable"
 )
 
 type serverCmd struct {
@@ -484,20 +484,17 @@ func (a *app) saveConfig(loaded *config.Loaded) error {
 	}
 	path := filepath.Join(loaded.Config.Data.Dir, config.FileName)
 	text = "# Written when the node joined its cluster. For all settings, run: granary config example\n\n" + text
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, fs.ErrExist) {
+	if _, err := os.Lstat(path); err == nil {
 		return nil
 	}
-	if err != nil {
+	if err := durable.WriteFile(path, []byte(text), func(string) error { return nil }); err != nil {
 		return fmt.Errorf("save the configuration: %w", err)
 	}
-	_, err = f.WriteString(text)
-	err = errors.Join(err, f.Sync(), f.Close())
 	// If only data.dir names the directory, the next process does not find the file and still needs the flags.
 	found, _ := filepath.Abs(a.configFile())
 	saved, _ := filepath.Abs(path)
-	a.configSaved.Store(err == nil && found == saved)
-	return err
+	a.configSaved.Store(found == saved)
+	return nil
 }
 
 // awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then

@@ -166,6 +166,9 @@ func checkNoUnrelatedFiles(path string) error {
 
 // createDataDir creates the directory if it is missing, and restricts it to its owner.
 func createDataDir(path string) error {
+	if err := durable.MkdirAll(filepath.Dir(filepath.Clean(path))); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}

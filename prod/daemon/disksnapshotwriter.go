@@ -100,7 +100,8 @@ func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
 		}
 		return w.claimSpace(treeBytes)
 	})
-	return needed, errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(w.target.valueDir()))
+	err = errors.Join(err, durable.SyncFile(f), f.Close())
+	return needed, errors.Join(err, durable.SyncDir(w.target.valueDir()))
 }
 
 // claimSpace accounts for a file that is about to be written, unless it would use the disk's reserve.

@@ -254,7 +254,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		err = point.Pass("daemon/snapshot-written")
 	}
 	if err == nil && !s.noSync {
-		err = f.Sync()
+		err = durable.SyncFile(f)
 	}
 	err = errors.Join(s.space.closeSnapshot(f), err)
 	if err == nil {
@@ -296,7 +296,7 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 	}
 	p.unsynced = 0
 	if !p.noSync {
-		err = p.file.Sync()
+		err = durable.SyncFile(p.file)
 	}
 	if err == nil {
 		err = p.env.Sleep(p.ctx, p.pause)

@@ -104,7 +104,7 @@ func copyAndSyncFile(to, from string) error {
 	}
 	_, err = io.Copy(out, in)
 	if err == nil {
-		err = out.Sync()
+		err = durable.SyncFile(out)
 	}
 	return errors.Join(err, out.Close())
 }

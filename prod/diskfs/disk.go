@@ -49,7 +49,7 @@ type Options struct {
 	// Reserve is the free space that Write leaves unused, in bytes. Zero selects the default, 1 % of the file
 	// system but at least 256 MiB and at most 4 GiB. A negative value disables the reserve.
 	Reserve int64
-	// NoSync skips all syncs. A power failure can then lose or tear acknowledged writes.
+	// NoSync skips the syncs of blocks. A power failure can then lose or tear acknowledged writes.
 	NoSync bool
 	// ReadOnly opens an existing disk without creating, removing or syncing any block file, so the data that
 	// it reads may not be durable. Write and Remove fail.
@@ -156,7 +156,7 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 		return err
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
-	if err := d.writeTemp(temp, d.encodeBlock(h, data)); err != nil {
+	if err := d.writeTemp(temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {
 		return errors.Join(err, removeTemp(temp))
 	}
 	if err := renameFile(temp, d.blockPath(h)); err != nil {
@@ -188,8 +188,8 @@ func (d *Disk) hasLargerFile(h block.Hash, size int) bool {
 	return err == nil && info.Size() > int64(size)
 }
 
-// writeTemp writes and syncs a temporary file.
-func (d *Disk) writeTemp(temp string, content io.WriterTo) error {
+// writeTemp writes a temporary file, and syncs it if sync is set.
+func (d *Disk) writeTemp(temp string, content io.WriterTo, sync bool) error {
 	f, err := createFile(temp)
 	if err != nil {
 		return errors.Join(wrapDiskError(err), closeFile(f))
@@ -197,7 +197,7 @@ func (d *Disk) writeTemp(temp string, content io.WriterTo) error {
 	if err := writeFile(f, content); err != nil {
 		return errors.Join(wrapDiskError(err), closeFile(f))
 	}
-	if !d.opts.NoSync {
+	if sync {
 		if err := d.syncAndRecordLatency(func() error { return syncFile(f) }); err != nil {
 			_ = f.Close()
 			if isOutOfSpace(err) {

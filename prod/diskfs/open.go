@@ -12,6 +12,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/internal/durable"
 )
 
 // Errors that Open returns in addition to those of block.Disk, for use with errors.Is.
@@ -167,26 +168,10 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 	return err
 }
 
-// makeRoot durably creates the disk's directory and any missing parents.
-func (d *Disk) makeRoot() error {
-	root := filepath.Clean(d.opts.Root)
-	var parents []string
-	for path := root; ; path = filepath.Dir(path) {
-		if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) || path == filepath.Dir(path) {
-			break
-		}
-		parents = append(parents, filepath.Dir(path))
-	}
-	if err := os.MkdirAll(root, 0o700); err != nil {
-		return err
-	}
-	return d.syncDirs(parents)
-}
-
 // syncParent syncs the parent of the disk's directory, in case an interrupted Open created the directory. An
 // unreadable parent is not an error: both directories were then created by another user.
 func (d *Disk) syncParent() error {
-	err := d.syncDirs([]string{filepath.Dir(filepath.Clean(d.opts.Root))})
+	err := syncDir(filepath.Dir(filepath.Clean(d.opts.Root)))
 	if errors.Is(err, os.ErrPermission) {
 		return nil
 	}
@@ -197,7 +182,7 @@ func (d *Disk) syncParent() error {
 // exit.
 func (d *Disk) takeLock() error {
 	if !d.opts.ReadOnly {
-		if err := d.makeRoot(); err != nil {
+		if err := durable.MkdirAll(d.opts.Root); err != nil {
 			return wrapDiskError(err)
 		}
 	}
@@ -258,7 +243,8 @@ func (d *Disk) syncDirs(paths []string) error {
 	return errors.Join(errs...)
 }
 
-// writeMarker writes the DISK file, which is the last step of creating a disk.
+// writeMarker writes the DISK file, which is the last step of creating a disk. Like updateWrappedKey, it ignores
+// Options.NoSync.
 func (d *Disk) writeMarker() error {
 	if err := d.syncParent(); err != nil {
 		return wrapDiskError(err)
@@ -268,13 +254,13 @@ func (d *Disk) writeMarker() error {
 		m.keyCheck, m.wrappedKey = d.key.Encrypt(nil, m.id[:], nil), d.opts.WrappedKey
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
-	if err := d.writeTemp(temp, strings.NewReader(m.encode())); err != nil {
+	if err := d.writeTemp(temp, strings.NewReader(m.encode()), true); err != nil {
 		return err
 	}
 	if err := renameFile(temp, filepath.Join(d.opts.Root, markerName)); err != nil {
 		return wrapDiskError(err)
 	}
-	if err := d.syncDirs([]string{d.opts.Root}); err != nil {
+	if err := syncDir(d.opts.Root); err != nil {
 		return wrapDiskError(err)
 	}
 	d.id = m.id

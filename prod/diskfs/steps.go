@@ -41,7 +41,9 @@ func writeFile(f *os.File, content io.WriterTo) error {
 	})
 }
 
-func syncFile(f *os.File) error { return withFailpoints("sync", f.Sync) }
+func syncFile(f *os.File) error {
+	return withFailpoints("sync", func() error { return durable.SyncFile(f) })
+}
 
 func renameFile(from, to string) error {
 	return withFailpoints("rename", func() error { return os.Rename(from, to) })

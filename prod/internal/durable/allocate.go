@@ -19,7 +19,7 @@ func AllocateFile(path string, size int64) error {
 	if err = allocate(f, size); errors.Is(err, errors.ErrUnsupported) {
 		// Zeros would take no space on a file system that compresses.
 		if _, err = io.CopyN(f, rand.Reader, size); err == nil {
-			err = f.Sync()
+			err = SyncFile(f)
 		}
 	}
 	if err = errors.Join(err, f.Close()); err != nil {

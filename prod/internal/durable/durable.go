@@ -1,10 +1,15 @@
-// Package durable writes small files atomically and durably.
+// Package durable makes changes to files survive a power failure.
+//
+// Every sync of the program goes through this package, so that package powercut can observe it. A new call of
+// one of the Sync functions, or of Commit, needs a line in that package's syncs.txt.
 //
 // This package is not public API, and may change at any time.
 package durable
 
 import (
 	"errors"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -16,26 +21,44 @@ import (
 // Errors: file system errors and errors from step. The previous file is then unchanged, unless the rename has
 // already happened.
 func WriteFile(path string, content []byte, step func(name string) error) error {
-	temp := path + ".tmp"
-	file, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	temp, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	if err = step("created"); err == nil {
-		_, err = file.Write(content)
+	return replaceFile(path, temp, step, func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	})
+}
+
+// WriteStream is like WriteFile for the content that write produces. Its temporary file has a random name, so it
+// suits directories that hold other people's files.
+func WriteStream(path string, write func(io.Writer) error) error {
+	temp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.tmp")
+	if err != nil {
+		return err
+	}
+	return replaceFile(path, temp, func(string) error { return nil }, write)
+}
+
+// replaceFile fills and closes the empty file temp, and renames it to path.
+func replaceFile(path string, temp *os.File, step func(name string) error, write func(io.Writer) error) error {
+	err := step("created")
+	if err == nil {
+		err = write(temp)
 	}
 	if err == nil {
-		err = file.Sync()
+		err = SyncFile(temp)
 	}
-	err = errors.Join(err, file.Close())
+	err = errors.Join(err, temp.Close())
 	if err == nil {
 		err = step("synced")
 	}
 	if err == nil {
-		err = os.Rename(temp, path)
+		err = os.Rename(temp.Name(), path)
 	}
 	if err != nil {
-		return errors.Join(err, os.Remove(temp))
+		return errors.Join(err, os.Remove(temp.Name()))
 	}
 	if err := step("renamed"); err != nil {
 		return err
@@ -43,11 +66,18 @@ func WriteFile(path string, content []byte, step func(name string) error) error 
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the entries of a directory durable.
-func SyncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
+// MkdirAll durably creates a directory and its missing parents, with mode 0700. It does nothing if path exists.
+func MkdirAll(path string) error {
+	path = filepath.Clean(path)
+	parent := filepath.Dir(path)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || parent == path {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	if err := MkdirAll(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil { // unlike Mkdir, it tolerates a concurrent call
+		return err
+	}
+	return SyncDir(parent)
 }

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// SyncData makes a file's content and size durable with fdatasync. It skips other metadata such as the
-// modification time, which saves a journal commit if the size is unchanged.
-func SyncData(f *os.File) error {
+func syncfs(f *os.File) error { return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd()))) }
+
+func fdatasync(f *os.File) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return err

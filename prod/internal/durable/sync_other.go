@@ -5,11 +5,15 @@ package durable
 import (
 	"errors"
 	"os"
+	"syscall"
 )
 
-// SyncData makes a file's content and size durable. On macOS, os.File.Sync uses F_FULLFSYNC, because fsync leaves
-// the data in the drive's cache there.
-func SyncData(f *os.File) error { return f.Sync() }
+// syncfs flushes all file systems, because there is no call for only the one that holds f.
+func syncfs(f *os.File) error { return errors.Join(syscall.Sync(), f.Sync()) }
+
+// fdatasync syncs the whole file. On macOS, os.File.Sync uses F_FULLFSYNC, because fsync leaves the data in the
+// drive's cache there.
+func fdatasync(f *os.File) error { return f.Sync() }
 
 // allocate always returns errors.ErrUnsupported.
 func allocate(*os.File, int64) error { return errors.ErrUnsupported }

@@ -27,24 +27,10 @@ func (d DirArchive) pathOf(name string) string {
 
 // Put implements mail.Archive.
 func (d DirArchive) Put(_ context.Context, name string, content []byte) error {
-	if err := makeDurableDir(filepath.Dir(d.pathOf(name))); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(d.pathOf(name))); err != nil {
 		return err
 	}
 	return durable.WriteFile(d.pathOf(name), content, func(string) error { return nil })
-}
-
-// makeDurableDir creates a directory and its parents, and syncs their entries.
-func makeDurableDir(path string) error {
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := makeDurableDir(filepath.Dir(path)); err != nil {
-		return err
-	}
-	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(path))
 }
 
 func ignoreNotExist(err error) error {

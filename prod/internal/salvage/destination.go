@@ -16,6 +16,7 @@ import (
 	"unicode"
 
 	"granary/core/store/object"
+	"granary/prod/internal/durable"
 )
 
 const (
@@ -77,8 +78,11 @@ func (d *destination) createFile(name string) (*os.File, error) {
 // only once all files are durable, because the operator may erase the sources next.
 func (d *destination) finish(err error) error {
 	defer d.root.Close()
-	if err = cmp.Or(err, syncFileSystem(d.manifest), d.manifest.Close()); err == nil {
-		return d.root.Rename(ManifestName+partialSuffix, ManifestName)
+	if err = cmp.Or(err, durable.SyncFileSystem(d.manifest), d.manifest.Close()); err == nil {
+		if err := d.root.Rename(ManifestName+partialSuffix, ManifestName); err != nil {
+			return err
+		}
+		return durable.SyncDir(d.root.Name())
 	}
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the destination is full: %w\nThe %d files written so far are complete. Use a larger disk, "+
