@@ -160,6 +160,18 @@ func (w *World) createBucketAt(t *testing.T, m *Machine, name string) {
 	}
 }
 
+// The command must not report success on the one node that has yet to be upgraded.
+func TestUpgradeDoesNotFinishOnOldNode(t *testing.T) {
+	w := newUpgradedWorld(t, "", nil)
+	old := newProgram
+	old.Level--
+	w.restartWith(t, w.Machines[0], old)
+	if err := w.finishUpgrade(); !errors.Is(err, membership.ErrMixedVersions) ||
+		!strings.Contains(err.Error(), w.Machines[0].Name) {
+		t.Errorf("got %v, want an error that names the old node", err)
+	}
+}
+
 // A node receives no data from nodes at a higher feature level until it has recorded that level, whether a disk
 // error or an old program prevents that. Afterwards it catches up without another upgrade finish.
 func TestLevelIsRecordedBeforeItsData(t *testing.T) {

@@ -144,11 +144,22 @@ func (c *Cluster) membersBelowLevel(doc document, level FeatureLevel) []rt.NodeI
 	})
 }
 
+// highestLevel returns the highest level that any active member is known to support, this node included.
+func (c *Cluster) highestLevel(doc document) FeatureLevel {
+	highest := c.program.Level
+	for _, id := range doc.activeMembers() {
+		if p := c.buildInfoOf(id); p != nil {
+			highest = max(highest, p.Level)
+		}
+	}
+	return highest
+}
+
 // FinishUpgrade raises the cluster's feature level to that of this program and returns it. On success, all
 // members have been notified. Afterwards, older programs can neither start on a store with the new level nor
 // connect to the cluster. It is idempotent.
 //
-// Errors: ErrNoCluster; ErrMixedVersions, naming the nodes.
+// Errors: ErrNoCluster; ErrMixedVersions, naming the nodes, also if this node is the one that is older.
 func (c *Cluster) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {
 	if len(c.currentDocument().ID) == 0 {
 		return 0, ErrNoCluster
@@ -158,7 +169,7 @@ func (c *Cluster) FinishUpgrade(ctx context.Context) (FeatureLevel, error) {
 	}
 	err := c.updateDocument(ctx, func(doc document, _ hlc.Stamp) (document, error) {
 		return document{Level: c.program.Level}, c.upgradeBlockedError("older",
-			c.membersBelowLevel(doc, c.program.Level))
+			c.membersBelowLevel(doc, c.highestLevel(doc)))
 	})
 	if err != nil {
 		return 0, err
