@@ -288,7 +288,8 @@ func (n *Node) createComponents(c Config) error {
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.objects.FindUnusedOwners})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
-		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs})
+		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
+		EndSessions: func(ctx context.Context) error { return n.buckets.EndSessionsAfterRollback(ctx) }})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
@@ -296,7 +297,7 @@ func (n *Node) createComponents(c Config) error {
 	n.passwords = password.NewHasher(env, c.PasswordKDF)
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
 		Registers: n.registers, Clock: n.clock, Group: n.group,
-		Passwords: n.passwords, RequireLevel: n.cluster.RequireFeatureLevel,
+		Passwords: n.passwords, RequireLevel: n.cluster.RequireFeatureLevel, IsUncorrectable: n.isUncorrectable,
 		Challenges: passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,

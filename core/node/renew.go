@@ -34,3 +34,9 @@ func RenewStoreIdentity(ctx context.Context, env rt.Env, store kv.Store, disk bl
 	}
 	return dropped, nil
 }
+
+// isUncorrectable returns migration.PendingWork.Uncorrectable for this node.
+func (n *Node) isUncorrectable() bool {
+	work, _ := n.cluster.PendingMigration()
+	return work.Uncorrectable
+}

@@ -3,6 +3,7 @@ package migration
 import (
 	"slices"
 
+	"granary/core/layout"
 	"granary/core/rt"
 )
 
@@ -17,6 +18,9 @@ type PendingWork struct {
 	Sync           bool
 	Synced         uint64
 	Lost, Replaced bool
+	// Uncorrectable is true if the store replaces a lost one, and no store that is in sync is left to give it the
+	// later state of the global tables. Whatever it has forgotten, such as a revocation, stays forgotten.
+	Uncorrectable bool
 	// Step is the last step of the migration to Newest for which the store holds all data.
 	Step int
 	// TransferRegisters is true if the node, as a voter of the previous version, must transfer its Paxos
@@ -40,9 +44,20 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWor
 	}
 	p.Version = wanted.Number
 	p.Sync = wanted.IsStorageNode(self) && guard.Synced < p.Version
+	p.Uncorrectable = p.Lost && p.Sync && !s.hasGlobalSourceFor(self)
 	p.TransferRegisters = (!guard.Replacement || s.Global.Live[0].Salvage) &&
 		progress.RegistersTransferred < p.Newest && slices.Contains(s.outgoing, self)
 	return p, p.Sync || p.TransferRegisters
+}
+
+// hasGlobalSourceFor reports whether a node other than self holds the global tables of a live version.
+func (s *RoutingState) hasGlobalSourceFor(self rt.NodeID) bool {
+	return slices.ContainsFunc(s.Global.Live, func(set layout.QuorumSet) bool {
+		return slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool {
+			progress := s.Node(id)
+			return id != self && !progress.Lost && progress.holdsData(set.Version, layout.GlobalStep)
+		})
+	})
 }
 
 // readsUseVersion reports whether reads of any partition, or of the global tables, are served by the given

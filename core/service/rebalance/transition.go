@@ -62,6 +62,8 @@ type Config struct {
 	Endpoint  *rpc.Endpoint
 	Group     *rt.Group // the node's task group, which runs background work
 	Jobs      *job.Registry
+	// EndSessions is identity.Store.EndSessionsAfterRollback.
+	EndSessions func(context.Context) error
 }
 
 // Migrator copies the data that a new layout assigns to one node, and deletes the rows that it assigns
@@ -78,6 +80,7 @@ type Migrator struct {
 	reportAt     time.Duration                        // earliest time of the next progress report
 	dropped      unassignedPartitions                 // the partitions whose rows were deleted last
 	dropAt       time.Duration                        // when to check those partitions for late rows
+	signedOut    bool                                 // whether EndSessions has succeeded
 	lock         rt.Locker                            // guards the fields below
 	// copied records the finished copies. Their sources already reject writes from coordinators that do not
 	// know the newest layout version.
@@ -144,9 +147,13 @@ func (m *Migrator) advanceMigration(ctx context.Context, pending migration.Pendi
 // syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
 // have arrived, and reports the result to the cluster.
 func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
+	if err := m.endSessionsIfUncorrectable(ctx); err != nil { // early, because people cannot sign in until then
+		return err
+	}
+
 	// this node is the only replica, so no data needs copying
 	if s := m.partitionsToCopy(); len(s) > 0 && len(sourceNodesOf(s, m.Env.Self())) == 0 {
-		return m.Cluster.SetSynced(ctx, pending.Version)
+		return m.markSynced(ctx, pending.Version)
 	}
 
 	// A write in progress may count an acknowledgement of the lost store, and reach the other replicas only
@@ -180,7 +187,26 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	m.Env.Info("this node holds all data that the layout assigns to it", "version", pending.Version)
 	m.Env.Sometimes("a lost store synced while a layout changed",
 		pending.Lost && m.Cluster.Status().Before != nil)
-	return m.Cluster.SetSynced(ctx, pending.Version)
+	return m.markSynced(ctx, pending.Version)
+}
+
+// markSynced records that the store is in sync with a version. After that, nothing shows that the store was restored,
+// so any sessions must have ended before. Its sources may have been declared lost since the copy began.
+func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
+	if err := m.endSessionsIfUncorrectable(ctx); err != nil {
+		return err
+	}
+	return m.Cluster.SetSynced(ctx, version)
+}
+
+// endSessionsIfUncorrectable ends all sessions once if no replica can tell this store which of them it has revived.
+func (m *Migrator) endSessionsIfUncorrectable(ctx context.Context) error {
+	if pending, _ := m.Cluster.PendingMigration(); !pending.Uncorrectable || m.signedOut {
+		return nil
+	}
+	err := m.EndSessions(ctx)
+	m.signedOut = err == nil
+	return err
 }
 
 // transferRegisters ensures that the values of this node's Paxos registers are also decided among the

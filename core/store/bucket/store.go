@@ -37,6 +37,8 @@ type Config struct {
 	// RequireLevel is membership.Cluster.RequireFeatureLevel.
 	RequireLevel func(membership.FeatureLevel) error
 	Challenges   *passkey.Challenges
+	// IsUncorrectable is identity.Config.IsUncorrectable.
+	IsUncorrectable func() bool
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
 }
@@ -75,7 +77,7 @@ func New(c Config) *Store {
 	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
 		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets,
 		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel,
-		DefaultQuota: s.DefaultQuota, LinkLifetime: s.maxLinkLifetime})
+		DefaultQuota: s.DefaultQuota, LinkLifetime: s.maxLinkLifetime, IsUncorrectable: c.IsUncorrectable})
 	global.RegisterFetch(s.global, rows.buckets, "bucket")
 	global.RegisterFetch(s.global, rows.webhooks, "webhook")
 	global.RegisterFetch(s.global, rows.files, "file")

@@ -15,6 +15,7 @@
 //  7. A new invitation wins against every change made under an earlier one, regardless of clocks.
 //  8. A built-in session is valid only under the password with which it began, and while the user has no
 //     single sign-on.
+//  9. A restore that no replica can correct revives no session of a user, and no invitation.
 //
 // This package is not public API, and may change at any time.
 package identity

@@ -209,6 +209,9 @@ func (s *Store) findInvitedUser(ctx context.Context, token string) (namedRow, er
 
 // findOpenInvitation implements CheckInvitation. It also completes an acceptance that was interrupted.
 func (s *Store) findOpenInvitation(ctx context.Context, token string) (namedRow, error) {
+	if err := s.checkSignedOut(ctx); err != nil {
+		return namedRow{}, err
+	}
 	row, err := s.findInvitedUser(ctx, token)
 	if err != nil {
 		return row, err

@@ -242,6 +242,11 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 	if session != nil && !now.Before(session.Expires) {
 		return Signer{}, ErrSessionExpired
 	}
+	if session != nil && !offline {
+		if err := s.checkSignedOut(ctx); err != nil {
+			return Signer{}, err
+		}
+	}
 	row, err := s.lookUpKeyRow(ctx, id, offline)
 	if err != nil {
 		return Signer{}, err

@@ -3,6 +3,7 @@ package identity
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -71,6 +72,9 @@ type Config struct {
 	// RemoveFromBuckets removes the grants of a deleted row from all buckets, and the statements for the given
 	// principals from their policies. It must be idempotent.
 	RemoveFromBuckets func(ctx context.Context, id KeyID, principals []string) error
+	// IsUncorrectable reports whether this node's copy has gone back in time and no replica has the later state.
+	// Sessions and invitations are then refused until EndSessionsAfterRollback has succeeded.
+	IsUncorrectable func() bool
 }
 
 // Store is a node's interface to identities and their credentials. It is safe for concurrent use.
@@ -93,6 +97,9 @@ type Store struct {
 	linkLifetime      func() (time.Duration, error)
 	checkBucketName   func(string) error
 	removeFromBuckets func(context.Context, KeyID, []string) error
+
+	isUncorrectable        func() bool
+	signedOutAfterRollback atomic.Bool
 }
 
 // New returns the node's identity store.
@@ -102,7 +109,7 @@ func New(c Config) *Store {
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env), defaultQuota: c.DefaultQuota,
 		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges,
-		linkLifetime: c.LinkLifetime}
+		linkLifetime: c.LinkLifetime, isUncorrectable: c.IsUncorrectable}
 	global.RegisterFetch(s.global, c.Rows.keys, "key")
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")
 	return s

@@ -1,0 +1,98 @@
+package identity
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/store/table/replica"
+)
+
+// signOutBatchSize is the number of users that EndSessionsAfterRollback rewrites in one transaction.
+const signOutBatchSize = 256
+
+var errSignOutPending = fmt.Errorf("%w: this node was restored, and is ending all sessions and invitations",
+	quorum.ErrUnavailable)
+
+// EndSessionsAfterRollback ends the sessions and the open invitation of every user in this node's copy. It is needed
+// when the copy has gone back in time and no replica has the later state, in which a session may have been ended or
+// an invitation used. Access keys, share links, admin tokens, passwords and passkeys do not change.
+//
+// It needs no quorum and sends no message; the rows reach other nodes like any that they lack. After an error or a
+// crash, call it again.
+//
+// Errors: those of the clock and the kv store.
+// Cost: one transaction for every signOutBatchSize users.
+func (s *Store) EndSessionsAfterRollback(ctx context.Context) error {
+	// A corrupt row authenticates nobody, and must not keep the node from serving everybody else.
+	var users []namedRow
+	start, end := KindUser.keyRange()
+	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		return s.rows.keys.ScanReadable(r, start, end, func(id []byte, row keyRow) bool {
+			if row.State.Value.Live {
+				users = append(users, namedRow{KeyID(id), row})
+			}
+			return true
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("list the users: %w", err)
+	}
+
+	for batch := range slices.Chunk(users, signOutBatchSize) {
+		if err := s.signOutLocally(ctx, batch); err != nil {
+			return fmt.Errorf("end the sessions of %s and other users: %w", batch[0].id, err)
+		}
+	}
+	s.signedOutAfterRollback.Store(true)
+	return nil
+}
+
+func (s *Store) signOutLocally(ctx context.Context, users []namedRow) error {
+	rows := make([]replica.Row, len(users))
+	for i, user := range users {
+		stamp, err := s.clock.NowAfter(ctx, max(user.MaxStamp(), user.Credential.Invitation.Stamp))
+		if err != nil {
+			return err
+		}
+		if rows[i], err = s.rows.keys.EncodeRow([]byte(user.id), user.signedOut(stamp, NewSecret(s.env))); err != nil {
+			return err
+		}
+	}
+	return s.tables.Apply(ctx, replica.GlobalPK(), rows)
+}
+
+// signedOut returns the row of a user as EndSessions would leave it, and with an open invitation expired.
+func (k keyRow) signedOut(stamp hlc.Stamp, secret string) keyRow {
+	state := k.State.Value
+	state.Secret, state.PreviousSecret, state.PreviousSecretUntil, state.PreviousStamp = secret, "", 0, 0
+	k.SecretRevoked, k.State = k.State.Stamp, k.State.Set(stamp, state)
+	k.SignedOut = max(stamp.Time().UnixMilli(), k.SignedOut+1)
+
+	// The invitation keeps its generation, so that a password survives if another replica has seen it accepted.
+	if terms := k.Credential.Invitation.Value; !k.Credential.invitedUntil().IsZero() {
+		terms.Expires = min(terms.Expires, stamp.Time().Add(-invitationBackdating).UnixMilli())
+		k.Credential.Invitation = k.Credential.Invitation.Set(stamp, terms)
+	}
+	return k
+}
+
+// invitationBackdating is how far into the past the expiry of an ended invitation is moved, so that it has also
+// expired on a node whose clock is behind.
+const invitationBackdating = 24 * time.Hour
+
+// checkSignedOut refuses sessions and invitations until EndSessionsAfterRollback has run, if it must. A restored store
+// normally serves nothing before then, but it does as soon as the other replicas are declared lost.
+// The caller must read the user's row only afterwards.
+func (s *Store) checkSignedOut(ctx context.Context) error {
+	if err := s.tables.AwaitLease(ctx); err != nil { // that declaration may arrive during this wait
+		return err
+	}
+	if !s.signedOutAfterRollback.Load() && s.isUncorrectable() {
+		return errSignOutPending
+	}
+	return nil
+}
