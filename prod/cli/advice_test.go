@@ -162,7 +162,11 @@ func TestStatusAdvice(t *testing.T) {
 	f.stopNode("beta")
 	f.stopNode("new")
 	f.awaitAdvice("no-quorum")
-	f.follow(f.awaitAdvice("node-offline")...)
+	advice = f.awaitAdvice("node-offline")
+	f.define("ADDRESS", freePort(t))
+	f.find("cannot connect to node", "! "+f.fill(advice[0])) // the recovery guide's test has a node to connect to
+	f.followed = append(f.followed, advice[0])
+	f.follow(advice[1:]...)
 	f.stopNode("alpha")
 	f.follow("granary check")
 

@@ -437,6 +437,9 @@ func TestGolden(t *testing.T) {
 "until":"beta is up"}`}, ""},
 		"node-ok-to-stop-never": {"node ok-to-stop --zone paris --json", map[string]string{
 			"POST /v1/stop-permits?zone=paris": `{"nodes":["alpha","beta"],"impact":"everything"}`}, ""},
+		"node-connect": {"node connect old 192.0.2.7",
+			map[string]string{"POST /v1/nodes/old/connect": `{"advertised":"192.0.2.1:3901"}`},
+			`{"address":"192.0.2.7:3901"}`},
 		"node-accept-loss": {"node accept-loss old --yes",
 			map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, `{"yes":true}`},
 		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,

@@ -137,6 +137,7 @@ type nodeCmd struct {
 	Remove     nodeRemoveCmd     `cmd:"" help:"Permanently remove a node from the cluster."`
 	OKToStop   nodeOKToStopCmd   `cmd:"" help:"Check whether a node or zone can be stopped safely."`
 	Restart    nodeRestartCmd    `cmd:"" help:"Safely restart this node, or all nodes in turn."`
+	Connect    nodeConnectCmd    `cmd:"" help:"Give this node the new address of another node."`
 	AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare a node's data permanently lost."`
 }
 

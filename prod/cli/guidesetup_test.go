@@ -86,6 +86,21 @@ func loseNode(s *sandbox, name string) {
 	})
 }
 
+// moveCluster restarts the nodes of startCluster at new addresses, and checks that alpha accepts no other node in the
+// place of beta.
+func moveCluster(s *sandbox) {
+	names := []string{"alpha", "beta", "gamma"}
+	for _, name := range names {
+		s.stopNode(name)
+	}
+	addresses := map[string]string{}
+	for _, name := range names {
+		addresses[name] = s.startNode(name, "granary server")
+	}
+	s.find("is not beta", "! granary node connect beta "+addresses["gamma"])
+	defines("192.168.7.21", addresses["beta"], "lille.example.org", addresses["gamma"])(s)
+}
+
 // checkHomeFolder checks that a user has everything that clients need in their own folder, and nothing in another.
 func checkHomeFolder(s *sandbox, name string) {
 	s.expectAccess("allowed", "user/"+name+" s3:GetBucketLocation home")
@@ -234,7 +249,8 @@ var guides = map[string]guide{
 		},
 	},
 	"quotas": {setup: withBuckets("photos"), before: hooks{"key quota": defines("KEY", "me")}},
-	"recover": {start: (*sandbox).startCluster, before: hooks{"accept-loss": func(s *sandbox) {
+	"recover": {start: (*sandbox).startCluster, before: hooks{"connect": moveCluster, "accept-loss": func(s *sandbox) {
+		s.awaitSettled()
 		loseNode(s, "beta")
 		loseNode(s, "gamma")
 		s.run("granary node accept-loss beta --yes")

@@ -105,7 +105,8 @@ var (
 )
 
 // startNode runs init, join or server on the named machine, with free ports. The current node issues the join token.
-func (s *sandbox) startNode(name, command string) {
+// It returns the node's address.
+func (s *sandbox) startNode(name, command string) string {
 	s.t.Helper()
 	address, joins := freePort(s.t), joinToken.MatchString(command)
 	command = advertiseFlag.ReplaceAllString(command, "--advertise "+address)
@@ -122,6 +123,7 @@ func (s *sandbox) startNode(name, command string) {
 				func(n admin.Node) bool { return n.Address == address && n.Connected })
 		})
 	}
+	return address
 }
 
 func (s *sandbox) stopNode(name string) {

@@ -73,8 +73,8 @@ func (l *loader) validateAll() {
 			"directory into data.disks")
 	}
 	l.recordKeyError("data.reserve", checkSizeRange(c.Data.Reserve, 0, 1<<60))
-	if c.Peers.Advertise != "" && !hasPort(c.Peers.Advertise) {
-		c.Peers.Advertise = net.JoinHostPort(strings.Trim(c.Peers.Advertise, "[]"), PeersPort)
+	if c.Peers.Advertise != "" {
+		c.Peers.Advertise = withPeersPort(c.Peers.Advertise)
 	}
 	l.recordKeyError("peers.listen", checkListenAddr(c.Peers.Listen, true))
 	l.recordKeyError("peers.advertise", checkAdvertise(c.Peers.Advertise))
@@ -311,6 +311,19 @@ func checkListenAddr(addr string, mayBeEmpty bool) error {
 		return fmt.Errorf("%.60q: the port must be a number up to 65535", addr)
 	}
 	return nil
+}
+
+// ParsePeerAddr validates the address of another node, given as HOST or HOST:PORT, and returns it as HOST:PORT.
+func ParsePeerAddr(addr string) (string, error) {
+	addr = withPeersPort(addr)
+	return addr, checkAdvertise(addr)
+}
+
+func withPeersPort(addr string) string {
+	if hasPort(addr) {
+		return addr
+	}
+	return net.JoinHostPort(strings.Trim(addr, "[]"), PeersPort)
 }
 
 func checkAdvertise(addr string) error {

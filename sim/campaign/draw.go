@@ -34,6 +34,7 @@ const firstVersionsOpID = 1 << 22
 func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
+	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
 	return p
 }
 

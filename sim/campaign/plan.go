@@ -110,6 +110,8 @@ type Config struct {
 	Replication bool `json:"replication,omitempty"`
 	// Erasure is the zero value unless the plan uses erasure coding.
 	Erasure Erasure `json:"erasure,omitzero"`
+	// AddressChange, if not empty, gives all nodes other addresses at once, after the main phases.
+	AddressChange AddressChange `json:"addresschange,omitempty"`
 	// Disaster is the zero value unless the plan ends with the loss of an arbitrary subset of the nodes.
 	Disaster Disaster `json:"disaster,omitzero"`
 	// SmallDisks is the zero value unless the nodes run out of space.

@@ -13,6 +13,7 @@ import (
 // disables a fault or makes a protocol step unreachable.
 var RareStates = []string{
 	"a block's lanes failed it",
+	"a cluster reconnected at new addresses",
 	"a cluster was rebuilt from one node",
 	"a failed upload was released",
 	"a full node was emptied",

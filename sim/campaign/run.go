@@ -269,6 +269,9 @@ func (r *simulation) runPhases() error {
 	if err := r.checkHistory(); err != nil || len(r.Violations) > 0 {
 		return err
 	}
+	if err := r.checkAddressChange(); err != nil {
+		return fmt.Errorf("after all addresses have changed: %w", err)
+	}
 	return r.checkDisaster()
 }
 

@@ -115,8 +115,8 @@ type Net struct {
 	opts       Options
 	draw       netsim.RandFunc
 	hosts      map[string]string      // node by address
+	addrs      map[string]string      // address by node
 	names      map[string]uint64      // digest by node, for the trace hash
-	indexed    int                    // number of topology nodes already added to hosts
 	transports map[string]*Transport  // the latest transport of each node
 	gateways   map[string]*natGateway // by zone
 	conns      uint64
@@ -137,7 +137,8 @@ func New(s *sched.Sched, m *netsim.Model, o Options) (*Net, error) {
 	}
 	return &Net{
 		gateways: gateways, sched: s, model: m, opts: o, draw: s.Rand("net").Uint64,
-		hosts: map[string]string{}, names: map[string]uint64{}, transports: map[string]*Transport{},
+		hosts: map[string]string{}, addrs: map[string]string{}, names: map[string]uint64{},
+		transports: map[string]*Transport{},
 	}, nil
 }
 
@@ -149,15 +150,33 @@ func NodeIDOf(id rpc.Identity) rt.NodeID {
 	return rt.NodeID(ed25519.NewKeyFromSeed(id.Seed[:]).Public().(ed25519.PublicKey))
 }
 
+// indexAddrs records the addresses of the nodes that were added to the topology since the last call.
+func (n *Net) indexAddrs() {
+	nodes := n.model.Topology().Nodes
+	for _, node := range nodes[len(n.addrs):] {
+		n.hosts[node.Addr()], n.addrs[node.Name] = node.Name, node.Addr()
+	}
+}
+
 // resolveAddr returns the name of the node with the given address.
 func (n *Net) resolveAddr(addr string) (string, bool) {
-	nodes := n.model.Topology().Nodes
-	for _, node := range nodes[n.indexed:] {
-		n.hosts[node.Addr()] = node.Name
-	}
-	n.indexed = len(nodes)
+	n.indexAddrs()
 	name, ok := n.hosts[addr]
 	return name, ok
+}
+
+// Addr returns the current address of a node, or "" if the topology has no such node.
+func (n *Net) Addr(node string) string {
+	n.indexAddrs()
+	return n.addrs[node]
+}
+
+// SetAddr moves a stopped node to another address, at which it replaces any other node.
+func (n *Net) SetAddr(node, addr string) {
+	if old := n.Addr(node); n.hosts[old] == node {
+		delete(n.hosts, old)
+	}
+	n.hosts[addr], n.addrs[node] = node, addr
 }
 
 // sendPacket sends a packet of size bytes and calls f on arrival. f is not called if the packet is lost.

@@ -31,12 +31,7 @@ var _ rpc.Transport = (*Transport)(nil)
 // again with its new Env. It fails if the node is not in the topology, or if it is running and already has a
 // transport.
 func (n *Net) NewTransport(env *sched.Env, node string, id rpc.Identity) (*Transport, error) {
-	addr := ""
-	for _, t := range n.model.Topology().Nodes {
-		if t.Name == node {
-			addr = t.Addr()
-		}
-	}
+	addr := n.Addr(node)
 	if addr == "" {
 		return nil, fmt.Errorf("transport of %q: no such node in topology %q", node, n.model.Topology().Name)
 	}

@@ -351,6 +351,10 @@ func (f *fakeCluster) StageRole(_ context.Context, r layout.Role) error {
 	return f.err
 }
 
+func (f *fakeCluster) ConnectAt(_ context.Context, _ rt.NodeID, addr string) (string, error) {
+	return addr, nil
+}
+
 func (f *fakeCluster) MarkNodeLost(_ context.Context, n rt.NodeID) error {
 	f.lost = append(f.lost, n)
 	return f.err

@@ -75,6 +75,8 @@ type Cluster interface {
 	FinishUpgrade(context.Context) (membership.FeatureLevel, error)
 	// MarkNodeLost marks a node as permanently lost, along with any data that only this node held.
 	MarkNodeLost(context.Context, rt.NodeID) error
+	// ConnectAt connects to a member at a new address, and returns the address that the member advertises.
+	ConnectAt(ctx context.Context, member rt.NodeID, addr string) (advertised string, err error)
 	// RemoveEmptyMember permanently removes a node from the cluster.
 	RemoveEmptyMember(context.Context, rt.NodeID) error
 	// RemoveNow permanently removes a node that still stores data and may still be running, such as a stolen

@@ -36,6 +36,8 @@ var (
 	RemoveNodeNow = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/remove-now", (*Handler).removeNodeNow)
 	// AcceptNodeLoss marks a node as permanently lost, which excludes it from quorums.
 	AcceptNodeLoss = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", (*Handler).acceptNodeLoss)
+	// ConnectNode gives the responding node the new address of a member, for when all addresses have changed.
+	ConnectNode = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/connect", (*Handler).connectNode)
 	// RestartNode restarts a node if it can stop without failing requests.
 	RestartNode = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/restart", (*Handler).restartNode)
 	// CheckRestart has a node check that it would start again. It validates the node's configuration with the

@@ -114,8 +114,8 @@ func layoutWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 			"data without encryption while other nodes encrypt it, so requests for server-side encryption are "+
 			"rejected", displayName(n))
 		list.AddIf(!starting && !n.Connected && !n.Lost, "node-offline", n.ID.String(), "node %s (zone %s) is "+
-			"offline: bring it back online; if it is permanently lost, %s", displayName(n), n.Zone,
-			replacementRemedy(c, n))
+			"offline: bring it back online; %sif it is permanently lost, %s", displayName(n), n.Zone,
+			newAddressRemedy(c, n), replacementRemedy(c, n))
 	}
 	if !starting {
 		list = slices.Concat(list, connectionWarnings(f, c), underReplicationWarnings(c))
@@ -196,6 +196,16 @@ func underReplicationRemedy(c membership.Status) string {
 		return "add replacements for the nodes that are marked lost, then run granary layout apply"
 	}
 	return "the syncing nodes are creating more replicas: see granary job list on those nodes"
+}
+
+// newAddressRemedy returns the advice for an offline node that may only have moved. A node with a quorum needs none,
+// because it learns of new addresses from the others.
+func newAddressRemedy(c membership.Status, n membership.NodeStatus) string {
+	if c.Undecided == "" {
+		return ""
+	}
+	return fmt.Sprintf("if it is running but no longer at %s, run granary node connect %s ADDRESS; ", n.Member.Addr,
+		n.ID.Short())
 }
 
 // replacementRemedy returns advice on how to replace a node that will not come back. The commands use its ID,

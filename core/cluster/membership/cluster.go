@@ -98,7 +98,7 @@ type Cluster struct {
 	recordLevel func(FeatureLevel) error
 	level       atomic.Uint32 // copy of doc.Level
 
-	joinMu      *rt.Mutex     // held by Bootstrap and JoinWith
+	joinMu      *rt.Mutex     // held by Bootstrap, JoinWith and ConnectAt
 	applyMu     *rt.Mutex     // held by applyVersion
 	writeMu     *rt.Mutex     // serializes updates of the document
 	broadcasts  *rt.Semaphore // limits concurrent background gossip exchanges
@@ -114,7 +114,7 @@ type Cluster struct {
 	doc              document
 	cache            *derivedState
 	tokens           map[rt.NodeID]issuedToken // outstanding join tokens, by public key
-	joining          map[rt.NodeID]rpc.Route   // peers that this node dials with a join token's identity
+	routeOverrides   map[rt.NodeID]rpc.Route   // see overrideRoute
 	newerPeer        rt.NodeID                 // a peer that has a newer layout; zero if none is known
 	clocks           peerClocks
 	compliance       complianceClock
@@ -145,7 +145,7 @@ func Open(c Config) (*Cluster, error) {
 		versions: map[rt.NodeID]string{}, recordLevel: c.RecordLevel,
 		joinMu: rt.NewMutex(c.Env), applyMu: rt.NewMutex(c.Env), writeMu: rt.NewMutex(c.Env),
 		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),
-		lock: c.Env.NewLock(), tokens: map[rt.NodeID]issuedToken{}, joining: map[rt.NodeID]rpc.Route{},
+		lock: c.Env.NewLock(), tokens: map[rt.NodeID]issuedToken{}, routeOverrides: map[rt.NodeID]rpc.Route{},
 		stragglerSince: map[rt.NodeID]time.Duration{}, unreachableSince: map[rt.NodeID]time.Duration{},
 		disks:  map[rt.NodeID]DiskState{},
 		clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}, incarnations: newRollbackDetector(c)}
@@ -236,7 +236,7 @@ func (c *Cluster) permitCall(peer rt.NodeID, method string, bytes int64) bool {
 func (c *Cluster) routeTo(peer rt.NodeID) (rpc.Route, bool) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if r, ok := c.joining[peer]; ok {
+	if r, ok := c.routeOverrides[peer]; ok {
 		return r, true
 	}
 	m, ok := c.doc.Members.Get(peer)

@@ -322,13 +322,9 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 
 // callJoin calls cluster.join with the token's identity, over a separate connection.
 func (c *Cluster) callJoin(ctx context.Context, t JoinToken, req *joinRequest) (*joinResponse, error) {
-	c.lock.Lock()
-	c.joining[t.Node] = rpc.Route{Addr: t.Addr, As: &rpc.Identity{Seed: [32]byte(t.Secret)}}
-	c.lock.Unlock()
+	restoreRoute := c.overrideRoute(t.Node, rpc.Route{Addr: t.Addr, As: &rpc.Identity{Seed: [32]byte(t.Secret)}})
 	resp, err := methodJoin.Call(ctx, c.endpoint, t.Node, req)
-	c.lock.Lock()
-	delete(c.joining, t.Node)
-	c.lock.Unlock()
+	restoreRoute()
 	c.endpoint.Disconnect(t.Node)
 	return resp, err
 }

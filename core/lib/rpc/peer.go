@@ -127,6 +127,30 @@ func (ep *Endpoint) Preconnect(id rt.NodeID) {
 	}
 }
 
+// Connect opens a Meta connection to a peer unless there is one, regardless of any dial backoff. Use it after the
+// peer's route has changed: an error describes a dial that began after the call, and so used the new route.
+//
+// Errors: ErrUnknownPeer, ErrClosed, and the errors of the transport and ctx.
+func (ep *Endpoint) Connect(ctx context.Context, id rt.NodeID) error {
+	ep.lock.Lock()
+	earlier := ep.getOrCreatePeer(id).meta.dial
+	ep.lock.Unlock()
+	if earlier != nil {
+		_, _ = earlier.Get(ctx) // if it has succeeded, pickConn finds its connection
+	}
+
+	now := ep.env.Now()
+	ep.lock.Lock()
+	p := ep.getOrCreatePeer(id)
+	p.called, p.retryAt = true, 0
+	c, dial, err := ep.pickConn(p, Meta, now)
+	ep.lock.Unlock()
+	if c == nil && err == nil {
+		_, err = dial.Get(ctx)
+	}
+	return err
+}
+
 func (ep *Endpoint) recordRTT(p *peer, sample time.Duration) {
 	mean := p.estimator.RecordRTT(sample).Mean
 	ep.env.Gauge("rpc_rtt_seconds", mean.Seconds(), "peer", p.id.Short())

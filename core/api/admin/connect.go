@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"errors"
+	"net/http"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/rpc"
+)
+
+// ConnectRequest gives the responding node the new address of another member.
+type ConnectRequest struct {
+	// Address is the host and port at which the member accepts connections from other nodes.
+	Address string `json:"address"`
+}
+
+// ConnectResult describes the member to which the responding node has connected.
+type ConnectResult struct {
+	// Advertised is the address that the member advertises, at which all nodes dial it from now on.
+	Advertised string `json:"advertised"`
+}
+
+func (h *Handler) connectNode(r request, in ConnectRequest) (ConnectResult, error) {
+	n, err := h.findNode(h.Cluster.Status(), r.http.PathValue("node"))
+	if err != nil {
+		return ConnectResult{}, err
+	}
+	advertised, err := h.Cluster.ConnectAt(r.ctx, n.ID, in.Address)
+
+	switch {
+	case err == nil || errors.Is(err, membership.ErrNotMember) || errors.Is(err, membership.ErrBadMember):
+		return ConnectResult{advertised}, err
+	case errors.Is(err, rpc.ErrIdentity):
+		return ConnectResult{}, &Error{Status: http.StatusBadGateway, Code: "wrong_node",
+			Message: "the node at " + in.Address + " is not " + displayName(n) + ": " + err.Error(),
+			Hint:    "granary status on that machine shows its name and address"}
+	}
+	return ConnectResult{}, &Error{Status: http.StatusBadGateway, Code: "node_unreachable",
+		Message: "cannot connect to node " + displayName(n) + ": " + err.Error(),
+		Hint: "check that it is running and that its peer port is open; if it has no open port, run this command " +
+			"on it instead, with the address of a node that has one"}
+}

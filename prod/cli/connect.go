@@ -1,0 +1,27 @@
+package cli
+
+import (
+	"granary/core/api/admin"
+	"granary/prod/config"
+)
+
+type nodeConnectCmd struct {
+	Node    string `arg:"" help:"Node name, ID or ID prefix."`
+	Address string `arg:"" help:"Its new address, as HOST or HOST:PORT."`
+}
+
+// Run gives this node the new address of another member.
+func (c nodeConnectCmd) Run(a *app) error {
+	addr, err := config.ParsePeerAddr(c.Address)
+	if err != nil {
+		return err
+	}
+	request := admin.ConnectRequest{Address: addr}
+	return callAndPrint(a, admin.ConnectNode.For(c.Node), request, func(r admin.ConnectResult) {
+		a.printf("Connected to node %s, which advertises %s.\n", c.Node, r.Advertised)
+		if r.Advertised != addr {
+			a.printf("The other nodes dial it there, not at %s. If that address is out of date, change "+
+				"peers.advertise on that node and restart it.\n", addr)
+		}
+	})
+}
