@@ -210,6 +210,13 @@ crash: ## Kill real processes N times, freeze one, fill a disk, drop packets, us
 	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) \
 		$(if $(ONLY),-only $(ONLY))
 
+.PHONY: damage damage-sample
+damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)
+	$(GO) run ./bench damage $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
+
+damage-sample: ## Run the fixed sample of the damage matrix
+	$(GO) run ./bench damage -sample
+
 package: ## Build release binaries and Debian packages for ARCHS
 	rm -rf $(BIN)/release
 	set -e; for arch in $(ARCHS); do \

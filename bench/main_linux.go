@@ -2,6 +2,7 @@ package main
 
 import (
 	"granary/bench/clients"
+	"granary/bench/damage"
 	"granary/bench/harness"
 	"granary/bench/mail"
 	"granary/bench/mail/compare"
@@ -13,6 +14,7 @@ import (
 func init() {
 	commands = append(commands, []harness.Command{
 		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
+		{Name: "damage", Main: damage.Main, Summary: "start nodes on damaged directories, and follow their advice"},
 		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
 		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},

@@ -112,7 +112,7 @@ func StartFirstNode(ctx context.Context, o Options, replicas int) (*Cluster, err
 // Init starts the node with "granary init" and waits until it prints a join token. With one replica it prints
 // none, so Init waits until it is ready.
 func (n *Node) Init(ctx context.Context, replicas int) error {
-	if err := n.startProcess("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
+	if err := n.StartProcess("init", "--replicas", fmt.Sprint(replicas), "--zone", n.Zone); err != nil {
 		return err
 	}
 	if replicas == 1 {
@@ -167,7 +167,7 @@ func StartFromSpecs(ctx context.Context, o Options, specs []NodeSpec) (*Cluster,
 // startNodes starts the nodes one at a time and applies a layout that includes all of them.
 func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) error {
 	for i, p := range specs {
-		n := o.prepareNode(p)
+		n := o.PrepareNode(p)
 		args := []string{"init", "--replicas", "3", "--min-zones", "3", "--zone", p.Zone}
 		member := func() error { _, err := n.printedJoinTokens(); return err }
 		if i > 0 {
@@ -182,7 +182,7 @@ func (c *Cluster) startNodes(ctx context.Context, o Options, specs []NodeSpec) e
 			args = append(args, "--gateway")
 		}
 		c.Nodes = append(c.Nodes, n)
-		if err := n.startProcess(args...); err != nil {
+		if err := n.StartProcess(args...); err != nil {
 			return err
 		}
 		if err := n.awaitCondition(ctx, "become a member", member); err != nil {
@@ -214,7 +214,7 @@ func (c *Cluster) AddNode(ctx context.Context, o Options) error {
 		return err
 	}
 	c.Nodes = append(c.Nodes, n)
-	if err := n.startProcess("join", token, "--zone", n.Zone); err != nil {
+	if err := n.StartProcess("join", token, "--zone", n.Zone); err != nil {
 		return err
 	}
 	return n.awaitCondition(ctx, "join", func() error { return n.checkMember(ctx) })
@@ -239,7 +239,7 @@ func (c *Cluster) WipeAndRejoin(ctx context.Context, n *Node) error {
 	if err != nil {
 		return err
 	}
-	if err := n.startProcess("join", token, "--zone", n.Zone); err != nil {
+	if err := n.StartProcess("join", token, "--zone", n.Zone); err != nil {
 		return err
 	}
 	return n.WaitReady(ctx)

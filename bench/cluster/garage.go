@@ -88,7 +88,7 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, r
 	if err != nil {
 		return err
 	}
-	n := o.prepareNode(spec)
+	n := o.PrepareNode(spec)
 	g.Admin = "http://" + ports[0]
 	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0],
 		!o.GarageNoSync)
@@ -99,7 +99,7 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, r
 	n.Setenv("RUST_LOG=warn") // by default Garage logs every request
 	others := g.Nodes
 	g.Nodes = append(g.Nodes, n)
-	if err := errors.Join(n.startProcess("server"), n.retryCommand(ctx, "status")); err != nil {
+	if err := errors.Join(n.StartProcess("server"), n.retryCommand(ctx, "status")); err != nil {
 		return err
 	}
 	address, err := n.RunCommand(ctx, "node", "id", "-q")

@@ -53,11 +53,11 @@ func newNode(o Options, name, zone string) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return o.prepareNode(NodeSpec{Name: name, Zone: zone, S3: ports[0], Peers: ports[1], K2V: ports[2]}), nil
+	return o.PrepareNode(NodeSpec{Name: name, Zone: zone, S3: ports[0], Peers: ports[1], K2V: ports[2]}), nil
 }
 
-// prepareNode creates a Node from a spec, without starting it.
-func (o Options) prepareNode(p NodeSpec) *Node {
+// PrepareNode creates a Node from a spec, without starting it.
+func (o Options) PrepareNode(p NodeSpec) *Node {
 	n := &Node{Name: p.Name, Zone: p.Zone, DataDir: filepath.Join(o.Folder, p.Name),
 		LogFile: filepath.Join(cmp.Or(o.LogFolder, o.Folder), p.Name+".log"),
 		S3:      p.S3, K2V: p.K2V, Peers: p.Peers, binary: o.Binary, prefix: p.Prefix}
@@ -107,8 +107,8 @@ func (n *Node) RunCommand(ctx context.Context, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// startProcess starts the node with a command that serves in the foreground, such as init, join or server.
-func (n *Node) startProcess(args ...string) error {
+// StartProcess starts the node with a command that serves in the foreground, such as init, join or server.
+func (n *Node) StartProcess(args ...string) error {
 	if n.Running() {
 		return fmt.Errorf("node %s is already running", n.Name)
 	}
@@ -122,6 +122,14 @@ func (n *Node) startProcess(args ...string) error {
 
 // Running reports whether the node's process is running.
 func (n *Node) Running() bool { return n.proc != nil && !n.proc.hasExited() }
+
+// ExitCode returns the exit code of the node's last process, or -1 if that is running or was killed by a signal.
+func (n *Node) ExitCode() int {
+	if n.proc == nil || n.Running() {
+		return -1
+	}
+	return n.proc.cmd.ProcessState.ExitCode()
+}
 
 // Restart starts a stopped node, waits until it is ready, and returns the startup time.
 func (n *Node) Restart(ctx context.Context) (time.Duration, error) {
@@ -153,7 +161,7 @@ func (n *Node) Start() error {
 	if n.Zone == "" {
 		args = append(args, "--dev")
 	}
-	return n.startProcess(args...)
+	return n.StartProcess(args...)
 }
 
 // WaitReady polls /readyz until the node is ready. It fails at once if the process ends.
@@ -338,4 +346,16 @@ func (n *Node) LogTail(lines int) string {
 	}
 	all := strings.Split(strings.TrimSpace(string(raw)), "\n")
 	return "    " + strings.Join(all[max(0, len(all)-lines):], "\n    ")
+}
+
+// CheckSuspended returns nil if all threads of the process have stopped after a SIGSTOP, or if it has exited. It reads
+// /proc, so it needs Linux.
+func (n *Node) CheckSuspended() error {
+	paths, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.proc.cmd.Process.Pid))
+	for _, path := range paths {
+		if stat, err := os.ReadFile(path); err == nil && !strings.Contains(string(stat), ") T ") {
+			return fmt.Errorf("node %s is still running", n.Name)
+		}
+	}
+	return err
 }

@@ -58,7 +58,7 @@ func startPeer(ctx context.Context, o Options, name string,
 	}
 	client, err := c.S3Client(0)
 	if err == nil {
-		err = n.startProcess(args...)
+		err = n.StartProcess(args...)
 	}
 	if err == nil {
 		err = n.awaitCondition(ctx, "serve", func() error { return probeWrite(ctx, client) })
@@ -114,7 +114,7 @@ func StartMinIOCluster(ctx context.Context, o Options) (*Cluster, error) {
 	}
 	for _, n := range c.Nodes {
 		args := append([]string{"server", "--quiet", "--address", n.S3}, drives...)
-		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.startProcess(args...)); err != nil {
+		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.StartProcess(args...)); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
