@@ -186,11 +186,20 @@ func (s *fakeStore) Remove(_ context.Context, in *bucket.Bucket, all []object.Re
 	return done
 }
 
-func (s *fakeStore) SetRetention(context.Context, bucket.BucketID, object.Key, string, object.LockState, bool) error {
-	return object.ErrLocked
+func (s *fakeStore) SetRetention(_ context.Context, _ bucket.BucketID, _ object.Key, version string,
+	_ object.LockState, _ bool) error {
+	return s.refuseLockChange(version)
 }
 
-func (s *fakeStore) SetLegalHold(context.Context, bucket.BucketID, object.Key, string, bool) error {
+func (s *fakeStore) SetLegalHold(_ context.Context, _ bucket.BucketID, _ object.Key, version string, _ bool) error {
+	return s.refuseLockChange(version)
+}
+
+func (s *fakeStore) refuseLockChange(version string) error {
+	defer s.lock()()
+	if version != "" && s.versions[version] == nil {
+		return object.ErrNoSuchVersion
+	}
 	return object.ErrLocked
 }
 
@@ -278,7 +287,7 @@ func fold(keys []string, prefix, delimiter, after string, most int, key, common 
 }
 
 func (s *fakeStore) Copy(_ context.Context, in *bucket.Bucket, k object.Key, src object.CopySource,
-	h *[]object.Header, _ object.WriteOptions) (object.Info, error) {
+	h *[]object.Header, opts object.WriteOptions) (object.Info, error) {
 	b := in.ID
 	defer s.lock()()
 	from, err := s.find(src.Bucket, src.Key, src.Version)
@@ -289,6 +298,9 @@ func (s *fakeStore) Copy(_ context.Context, in *bucket.Bucket, k object.Key, src
 		return object.Info{}, err
 	}
 	if err := src.Check(from.info); err != nil {
+		return object.Info{}, err
+	}
+	if err := s.allowed(b, k, opts.Condition); err != nil {
 		return object.Info{}, err
 	}
 	o := &fakeObject{data: from.data, info: from.info}

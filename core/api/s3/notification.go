@@ -106,17 +106,12 @@ type notificationRule struct {
 // parseNotification parses the body of a PutBucketNotificationConfiguration request.
 func parseNotification(b []byte) (rules []bucket.NotificationRule, err error) {
 	var x struct {
-		Topic       []notificationRule `xml:"TopicConfiguration"`
-		Queue       []notificationRule `xml:"QueueConfiguration"`
-		Function    []notificationRule `xml:"CloudFunctionConfiguration"`
-		EventBridge *struct{}          `xml:"EventBridgeConfiguration"`
+		Topic    []notificationRule `xml:"TopicConfiguration"`
+		Queue    []notificationRule `xml:"QueueConfiguration"`
+		Function []notificationRule `xml:"CloudFunctionConfiguration"`
 	}
 	if err := unmarshalConfig(b, "NotificationConfiguration", &x); err != nil {
 		return nil, err
-	}
-	if x.EventBridge != nil {
-		return nil, newError("NotImplemented", "EventBridge is not supported. Send the events to a webhook instead.").
-			addDetail("Element", "EventBridgeConfiguration")
 	}
 	for i, list := range [len(destinationKinds)][]notificationRule{x.Topic, x.Queue, x.Function} {
 		for _, r := range list {

@@ -83,6 +83,7 @@ const (
 	opPutObjectRetention
 	opGetObjectLegalHold
 	opPutObjectLegalHold
+	opListObjectAnnotations
 	opRestoreObject
 	opDownloadZip
 	opCount
@@ -202,6 +203,8 @@ var operations = [opCount]operation{
 		(*request).getLegalHold},
 	opPutObjectLegalHold: {"PutObjectLegalHold", put, atObject, "s3:PutObjectLegalHold", true,
 		(*request).putLegalHold},
+	opListObjectAnnotations: {"ListObjectAnnotations", get, atObject, "s3:ListObjectAnnotations", false,
+		(*request).listAnnotations},
 	opRestoreObject: {"RestoreObject", post, atObject, "s3:RestoreObject", true, (*request).restoreObject},
 	opDownloadZip:   {"DownloadZip", get, atBucket, "s3:ListBucket", false, nil}, // zip.go sets the handler
 
@@ -258,7 +261,7 @@ var (
 	opsSetting    = opsPutSetting | opsOf(opGetBucketSetting, opDeleteBucketSetting)
 	opsVersion    = opsReadObject | opsOf(opDeleteObject, opGetObjectAttributes, opRestoreObject,
 		opGetObjectAcl, opPutObjectAcl, opGetObjectTagging, opPutObjectTagging, opDeleteObjectTagging,
-		opGetObjectRetention, opPutObjectRetention, opGetObjectLegalHold, opPutObjectLegalHold)
+		opGetObjectRetention, opPutObjectRetention, opGetObjectLegalHold, opPutObjectLegalHold, opListObjectAnnotations)
 	opsConditional = opsReadObject | opsOf(opGetObjectAttributes)
 	// opsIfNoneMatch and opsIfMatch are the writes that can be conditional on the existing object.
 	opsIfNoneMatch = opsOf(opPutObject, opCopyObject, opCompleteMultipartUpload)

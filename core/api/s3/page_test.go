@@ -28,6 +28,10 @@ func compatibilityPage() string {
 	p.line("the stored data, its visibility or its expiration; the exceptions are listed under")
 	p.line("[Known limitations](known-limitations.md#s3-compatibility). See also the [tested clients](clients.md).")
 	p.line("")
+	p.line("A test sends every operation, header, query parameter and XML element in the S3 model of " +
+		modelVersion() + ",")
+	p.line("and checks that it is implemented, rejected, or listed below as ignored.")
+	p.line("")
 	p.b.WriteString(knownDifferences)
 	p.operations()
 	p.settings()
@@ -97,6 +101,7 @@ func (p *page) operations() {
 	p.line("")
 	p.line("Each operation requires an action, which either the bucket policy or a grant with the listed")
 	p.line("permission must allow. See [Access control](../how-to/access-control.md).")
+	p.line("ListObjectAnnotations returns an empty list, because annotations cannot be written.")
 	p.line("[DownloadZip](zip.md) is an extension, which also requires `s3:GetObject` for each object.")
 	p.line("")
 	p.line("The bucket is named in the path or, for a configured domain, in the host name.")
@@ -168,8 +173,10 @@ func (p *page) missing() {
 	p.line("")
 	p.line("## Operations that return 501 NotImplemented")
 	p.table("Operation", "Request")
+	listed := map[string]bool{}
 	for _, s := range subresourceRoutes {
-		if s.op == opNone {
+		if s.op == opNone && !listed[s.name] {
+			listed[s.name] = true
 			p.row(s.name, "`"+s.method+" "+[...]string{"/", "/bucket", "/bucket/key"}[s.at]+"?"+s.param+"`")
 		}
 	}

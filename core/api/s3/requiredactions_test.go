@@ -42,6 +42,8 @@ func TestRequiredActions(t *testing.T) {
 		{"GET /bucket/k?attributes", attributes, "", "GetObject GetObjectAttributes"},
 		{"GET /bucket/k?attributes&versionId=null", attributes, "", "GetObjectVersion GetObjectVersionAttributes"},
 		{"GET /bucket/k?acl&versionId=null", "", "", "GetObjectVersionAcl"},
+		{"GET /bucket/k?annotation", "", "", "ListObjectAnnotations"},
+		{"GET /bucket/k?annotation&versionId=null", "", "", "ListObjectVersionAnnotations"},
 		{"PUT /bucket/k?tagging", "", "<Tagging><TagSet>" + tags + "</TagSet></Tagging>", "PutObjectTagging"},
 		{"PUT /bucket/k", "X-Amz-Acl: private", "x", "PutObject"},
 		{"PUT /bucket/k", "If-Match: " + md5Of("x"), "x", "PutObject GetObject"},

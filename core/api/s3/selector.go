@@ -46,9 +46,12 @@ var subresourceRoutes = slices.Concat(settingRoutes, []subresourceRoute{
 	{"acl", atBucket, put, opPutBucketAcl, ""},
 	{"acl", atObject, get, opGetObjectAcl, ""},
 	{"acl", atObject, put, opPutObjectAcl, ""},
-	{"annotation", atObject, get, opNone, "GetObjectAnnotation"},
+	{"annotation", atObject, get, opListObjectAnnotations, ""},
 	{"annotation", atObject, put, opNone, "PutObjectAnnotation"},
 	{"annotation", atObject, del, opNone, "DeleteObjectAnnotation"},
+	{"annotationName", atObject, get, opNone, "GetObjectAnnotation"}, // distinguishes it from the listing
+	{"annotationName", atObject, put, opNone, "PutObjectAnnotation"},
+	{"annotationName", atObject, del, opNone, "DeleteObjectAnnotation"},
 	{"attributes", atObject, get, opGetObjectAttributes, ""},
 	{"default-storage-class", atBucket, get, opNone, "GetBucketDefaultStorageClass"},
 	{"default-storage-class", atBucket, put, opNone, "PutBucketDefaultStorageClass"},

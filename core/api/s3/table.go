@@ -37,6 +37,12 @@ type supportRule struct {
 
 const everyOther = everyOp
 
+// Notes that several rules share.
+const (
+	noteEventHolds  = "event holds are not supported; use a legal hold, and set a retention before releasing it"
+	noteNoNewObject = "only the request that starts an upload or a copy sets its lock"
+)
+
 // headerRules specifies the handling of request headers. Unlisted headers are ignored, because clients add
 // new telemetry, hint and version headers all the time. Every header that is known to affect stored data,
 // access to it or its deletion must therefore have a rule. The rules also apply to query parameters and
@@ -113,6 +119,7 @@ var headerRules = []supportRule{
 			"MOVE is an [extension](move.md) that also deletes the source"},
 	{"x-amz-tagging-directive", opsOf(opCopyObject), used, nil, "",
 		"COPY keeps the source's tags, regardless of the metadata directive; REPLACE uses the request's"},
+	{"x-amz-object-annotation-directive", opsOf(opCopyObject), ignored, nil, "", "no object has annotations"},
 
 	{"x-amz-expected-bucket-owner", everyOp ^ opsOf(opListBuckets, opCreateBucket), used, nil, "",
 		"access key ID of the bucket's owner"},
@@ -126,6 +133,8 @@ var headerRules = []supportRule{
 	{"x-granary-last-modified", everyOther, rejected, nil, "", "the operation cannot set a modification date"},
 	{"x-amz-skip-destination-validation", opsOf(opPutBucketSetting), ignored, nil, "",
 		"webhooks get no test event, and must exist in any case"},
+	{"x-amz-confirm-remove-self-bucket-access", opsOf(opPutBucketPolicy), ignored, nil, "",
+		"a bucket policy cannot lock out the bucket's owners"},
 	{"x-amz-request-payer", everyOp, ignored, nil, "", "there is no billing"},
 	{"x-amz-acl", opsACLHeaders, used, nil, "",
 		"private, bucket-owner-* and, if the bucket has ACLs enabled, public-read"},
@@ -151,6 +160,7 @@ var headerRules = []supportRule{
 	{"x-amz-server-side-encryption-customer-key", opsCustomerKey, used, nil, "",
 		"requires TLS or a local client; never stored"},
 	{"x-amz-server-side-encryption-customer-key-MD5", opsCustomerKey, used, nil, "", "checked"},
+	{"x-amz-server-side-encryption-customer-*", opsOf(opListParts), used, nil, "", "validated, but not required"},
 	{"x-amz-server-side-encryption-customer-*", everyOther, ignored, nil, "",
 		"the operation does not write or read object data"},
 	{"x-amz-server-side-encryption", opsStoreHeaders, fixed, []string{"AES256"}, "",
@@ -159,6 +169,13 @@ var headerRules = []supportRule{
 	{"x-amz-object-lock-mode", opsStoreHeaders, used, nil, "", "GOVERNANCE or COMPLIANCE"},
 	{"x-amz-object-lock-retain-until-date", opsStoreHeaders, used, nil, "", ""},
 	{"x-amz-object-lock-legal-hold", opsStoreHeaders, used, nil, "", "ON or OFF"},
+	{"x-amz-object-lock-mode", everyOther, ignored, nil, "", noteNoNewObject},
+	{"x-amz-object-lock-retain-until-date", everyOther, ignored, nil, "", noteNoNewObject},
+	{"x-amz-object-lock-legal-hold", everyOther, ignored, nil, "", noteNoNewObject},
+	{"x-amz-object-lock-event-hold*", everyOp, rejected, nil, "", noteEventHolds},
+	{"x-amz-object-lock-*", everyOp, rejected, nil, "", "ignoring it could leave the object unprotected"},
+	{"x-amz-bucket-object-lock-token", opsOf(opPutObjectLock, opPutBucketSetting), ignored, nil, "",
+		"enabling object lock needs a permission of the access key instead"},
 	{"x-amz-bypass-governance-retention", opsDelete | opsOf(opPutObjectRetention), used, nil, "",
 		"true; requires s3:BypassGovernanceRetention"},
 	{"x-amz-mfa", opsDelete | opsOf(opPutBucketVersioning), ignored, nil, "",
@@ -213,6 +230,8 @@ var paramRules = []supportRule{
 	{"marker", opsOf(opListObjects), used, nil, "", ""},
 	{"start-after", opsOf(opListObjectsV2), used, nil, "", ""},
 	{"continuation-token", opsOf(opListObjectsV2, opListBuckets), used, nil, "", ""},
+	{"continuation-token", opsOf(opGetBucketSetting, opListObjectAnnotations), ignored, nil, "",
+		"the list is always empty"},
 	{"fetch-owner", opsOf(opListObjectsV2), used, nil, "", ""},
 	{"key-marker", opsOf(opListObjectVersions, opListMultipartUploads), used, nil, "", ""},
 	{"version-id-marker", opsOf(opListObjectVersions), used, nil, "", "only with key-marker"},
@@ -222,6 +241,10 @@ var paramRules = []supportRule{
 	{"max-parts", opsOf(opListParts), used, nil, "", "0 to 1000; larger values are treated as 1000"},
 	{"max-buckets", opsOf(opListBuckets), used, nil, "", "1 to 10000"},
 	{"bucket-region", opsOf(opListBuckets), used, nil, "", ""},
+	{"max-directory-buckets", opsOf(opListBuckets), rejected, nil, "", "directory buckets are not supported"},
+	{"annotation-prefix", opsOf(opListObjectAnnotations), used, nil, "", "the list is always empty"},
+	{"max-annotation-results", opsOf(opListObjectAnnotations), used, nil, "",
+		"0 to 1000; larger values are treated as 1000"},
 
 	{"response-cache-control", opsReadObject, used, nil, "", "overrides the header"},
 	{"response-content-disposition", opsReadObject, used, nil, "", "overrides the header"},
@@ -239,6 +262,14 @@ var elementRules = []supportRule{
 	{"Object/Size", opsOf(opDeleteObjects), rejected, nil, "", "S3 supports it only for directory buckets"},
 	{"Expiration/ExpiredObjectAllVersions", opsOf(opPutBucketLifecycle), rejected, nil, "",
 		"it is an extension of MinIO; add a NoncurrentVersionExpiration instead"},
+	{"Retention/EventHold", opsOf(opPutObjectRetention), rejected, nil, "", noteEventHolds},
+	{"Retention/EventHoldDuration", opsOf(opPutObjectRetention), rejected, nil, "", noteEventHolds},
+	{"DefaultRetention/DefaultEventHold", opsOf(opPutObjectLock), rejected, nil, "", noteEventHolds},
+	{"NotificationConfiguration/EventBridgeConfiguration", opsPutSetting, rejected, nil, "",
+		"EventBridge is not supported; send the events to a webhook instead"},
+	{"CloudFunctionConfiguration/InvocationRole", opsPutSetting, rejected, nil, "", "webhooks assume no role"},
+	{"RestoreRequest/SelectParameters", opsOf(opRestoreObject), rejected, nil, "", "S3 Select is not supported"},
+	{"RestoreRequest/OutputLocation", opsOf(opRestoreObject), rejected, nil, "", "S3 Select is not supported"},
 	{"CreateBucketConfiguration/Bucket", opsOf(opCreateBucket), rejected, nil, "",
 		"directory buckets are not supported"},
 	{"CreateBucketConfiguration/Location", opsOf(opCreateBucket), rejected, nil, "",

@@ -4,6 +4,7 @@ import "strings"
 
 // absentActions lists, in lower case, the actions of AWS and MinIO for operations that granary does not have. They
 // match no request. Knowing them tells a policy that was written for another store from one with a typing error.
+// The list also keeps the names in laterActions.
 //
 // Source: the AWS service authorization reference for S3 and STS, and MinIO's list of policy actions.
 var absentActions = strings.Fields(strings.ToLower(`

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 )
 
@@ -188,10 +189,18 @@ var lowerActionNames = func() []string {
 	return names
 }()
 
-// actionByName indexes actionTable by action name.
+// laterActions lists the actions whose operations were added after a release had accepted them as absentActions.
+// They govern requests like any other, but validation still treats them as absent. Stored policies are validated
+// whenever they are loaded, so a stricter check would turn some of them into policies that deny everything.
+var laterActions = []actionInfo{
+	{"s3:ListObjectAnnotations", onObject, Read},
+	{"s3:ListObjectVersionAnnotations", onObject, Read},
+}
+
+// actionByName indexes actionTable and laterActions by action name.
 var actionByName = func() map[Action]actionInfo {
 	m := make(map[Action]actionInfo, len(actionTable))
-	for _, r := range actionTable {
+	for _, r := range slices.Concat(actionTable, laterActions) {
 		m[r.name] = r
 	}
 	return m
@@ -220,6 +229,8 @@ var versionActions = map[Action]Action{
 	"s3:PutObjectTagging":    "s3:PutObjectVersionTagging",
 	"s3:DeleteObject":        "s3:DeleteObjectVersion",
 	"s3:DeleteObjectTagging": "s3:DeleteObjectVersionTagging",
+
+	"s3:ListObjectAnnotations": "s3:ListObjectVersionAnnotations",
 }
 
 // WithVersionID returns the action that the same request requires when it names a version ID, such as

@@ -1,0 +1,387 @@
+package s3
+
+import (
+	"cmp"
+	_ "embed"
+	"net/http"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/core/api/audit"
+	"granary/core/s3/auth"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+)
+
+// The tests in this file send every request that the AWS SDKs can make, so that a new feature of S3 cannot be
+// accepted and dropped unnoticed. testdata/model.py explains how to move to a newer SDK.
+
+//go:embed testdata/model.txt
+var modelText string
+
+// modelVersion returns the name and version of the SDK from which the model was taken.
+func modelVersion() string {
+	version, _, _ := strings.Cut(modelText, "\n")
+	return version
+}
+
+// modelOperation is an operation of the SDK's model, with the names that its request can contain.
+type modelOperation struct {
+	name, method, uri string
+	headers, params   []string
+	requiredParams    []string
+	elements          []string // paths from the root, such as Tagging/TagSet/Tag/Key
+}
+
+func parseModel(t *testing.T) (all []*modelOperation) {
+	var o *modelOperation
+	for line := range strings.Lines(modelText) {
+		switch f := strings.Fields(line); f[0] {
+		case "botocore", "#":
+		case "operation":
+			o = &modelOperation{name: f[1], method: f[2], uri: f[3]}
+			all = append(all, o)
+		case "header":
+			if strings.HasSuffix(f[1], "-") {
+				f[1] += "name"
+			}
+			o.headers = append(o.headers, f[1])
+		case "parameter":
+			name, required := strings.CutSuffix(f[1], "!")
+			if o.params = append(o.params, name); required {
+				o.requiredParams = append(o.requiredParams, name)
+			}
+		case "element":
+			o.elements = append(o.elements, f[1])
+		default:
+			t.Fatalf("unexpected line in the model: %s", line)
+		}
+	}
+	if len(all) < 100 {
+		t.Fatalf("the model has only %d operations", len(all))
+	}
+	return all
+}
+
+// sameRequests maps an operation to the one that serves it, where the two share a request.
+var sameRequests = map[string]string{
+	// Deprecated names.
+	"GetBucketLifecycle":    "GetBucketLifecycleConfiguration",
+	"PutBucketLifecycle":    "PutBucketLifecycleConfiguration",
+	"GetBucketNotification": "GetBucketNotificationConfiguration",
+	"PutBucketNotification": "PutBucketNotificationConfiguration",
+	// Without the parameter id, these return the list.
+	"ListBucketAnalyticsConfigurations":          "GetBucketAnalyticsConfiguration",
+	"ListBucketIntelligentTieringConfigurations": "GetBucketIntelligentTieringConfiguration",
+	"ListBucketInventoryConfigurations":          "GetBucketInventoryConfiguration",
+	"ListBucketMetricsConfigurations":            "GetBucketMetricsConfiguration",
+	// AWS tells these apart by the host.
+	"ListDirectoryBuckets": "ListBuckets",
+}
+
+// servedName returns the name under which the endpoint serves the operation.
+func (o *modelOperation) servedName() string { return cmp.Or(sameRequests[o.name], o.name) }
+
+// id returns the operation's ID, or opNone if it is not implemented.
+func (o *modelOperation) id() opID {
+	name := o.servedName()
+	if i := slices.IndexFunc(settingRoutes, func(r subresourceRoute) bool { return r.name == name }); i >= 0 {
+		return settingRoutes[i].op
+	}
+	return opID(max(0, slices.IndexFunc(operations[:], func(op operation) bool { return op.name == name })))
+}
+
+const modelContent = "precious"
+
+// modelBodies holds a valid body for the operations that need one.
+var modelBodies = map[string]string{
+	"PutObject":          "new",
+	"UploadPart":         "new",
+	"PutObjectTagging":   "<Tagging><TagSet/></Tagging>",
+	"PutObjectRetention": "<Retention/>",
+	"PutObjectLegalHold": "<LegalHold><Status>ON</Status></LegalHold>",
+	"RestoreObject":      "<RestoreRequest/>",
+	"DeleteObjects":      "<Delete><Object><Key>key</Key></Object></Delete>",
+	"CompleteMultipartUpload": "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" +
+		md5Of(modelContent) + "</ETag></Part></CompleteMultipartUpload>",
+}
+
+// request returns the smallest request for the operation, on the resources of newModelWorld.
+func (o *modelOperation) request() ask {
+	bucketName := "bucket"
+	if o.name == "CreateBucket" {
+		bucketName = "new"
+	}
+	a := ask{method: o.method, body: modelBodies[o.name],
+		target: strings.NewReplacer("{Bucket}", bucketName, "{Key+}", "key").Replace(o.uri)}
+	for _, name := range o.requiredParams {
+		value := "1"
+		if name == "uploadId" {
+			value = object.UploadID{15: 1}.String()
+		}
+		a = withParam(a, name, value)
+	}
+	switch o.name {
+	case "CopyObject":
+		a.headers = []string{"x-amz-copy-source: bucket/source", "x-amz-metadata-directive: REPLACE",
+			"x-amz-tagging-directive: REPLACE"}
+	case "PutObjectAcl":
+		a = withHeader(a, "x-amz-acl", "private")
+	case "ListMultipartUploads":
+		a = withParam(a, "key-marker", "a") // upload-id-marker applies only with it
+	case "UploadPartCopy":
+		a = withHeader(a, "x-amz-copy-source", "bucket/source")
+	case "GetObjectAttributes":
+		a = withHeader(a, "x-amz-object-attributes", "ETag")
+	}
+	return a
+}
+
+// withParam returns the request with a query parameter added or replaced.
+func withParam(a ask, name, value string) ask {
+	path, raw, _ := strings.Cut(a.target, "?")
+	query, _ := url.ParseQuery(raw)
+	query.Set(name, value)
+	a.target = path + "?" + strings.ReplaceAll(query.Encode(), "+", "%20")
+	return a
+}
+
+// withHeader returns the request with a header added or replaced.
+func withHeader(a ask, name, value string) ask {
+	isSame := func(h string) bool { return strings.HasPrefix(h, name+": ") }
+	a.headers = append(slices.DeleteFunc(slices.Clone(a.headers), isSame), name+": "+value)
+	return a
+}
+
+// newModelWorld returns a bucket with object lock, the objects "key" and "source", and an upload of "key" with one
+// part.
+func newModelWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.must(200, ask{method: put, target: "/bucket/key", body: modelContent})
+	w.must(200, ask{method: put, target: "/bucket/source", body: "source",
+		headers: []string{"X-Amz-Storage-Class: GLACIER"}})
+	w.must(200, ask{method: post, target: "/bucket/key?uploads"})
+	w.must(200, ask{method: put, target: "/bucket/key?partNumber=1&uploadId=" + object.UploadID{15: 1}.String(),
+		body: modelContent})
+	b := w.store.buckets["bucket"]
+	b.Versioning, b.ObjectLock = bucket.Versioned, &bucket.ObjectLock{}
+	w.store.buckets["bucket"] = b
+	return w
+}
+
+// outcome is the response to a request, and the content of the store afterwards.
+type outcome struct {
+	operation string
+	status    int
+	header    http.Header
+	body      string
+	stored    []any
+}
+
+// outcomeOf sends one request to a new model world.
+func outcomeOf(t *testing.T, build func(*world) *http.Request) (o outcome) {
+	w := newModelWorld(t)
+	w.h.audit = func(e audit.Entry) { o.operation = e.Operation }
+	resp := w.serve(build(w))
+	o.status, o.header, o.body, o.stored = resp.StatusCode, resp.Header, text(resp), w.stored()
+	return o
+}
+
+func (w *world) stored() []any { return []any{w.store.buckets, w.store.objects, w.store.uploads} }
+
+func (a ask) build(w *world) *http.Request { return w.request(a) }
+
+// expectRefusal checks that a request has failed with a code and a message that names the cause, and has changed
+// nothing.
+func (o outcome) expectRefusal(t *testing.T, code, cause string) {
+	t.Helper()
+	isNamed := errorCode(o.body) == code && strings.Contains(strings.ToLower(o.body), strings.ToLower(cause))
+	if o.status != errorCodeByName[code].status || !isNamed && o.body != "" { // a response to HEAD has no body
+		t.Errorf("%s with %s: status %d, want %s: %s", o.operation, cause, o.status, code, o.body)
+	}
+	if !reflect.DeepEqual(o.stored, newModelWorld(t).stored()) {
+		t.Errorf("%s with %s has changed the store", o.operation, cause)
+	}
+}
+
+// Each operation is served as itself or refused, and never taken for another.
+func TestModelOperations(t *testing.T) {
+	for _, o := range parseModel(t) {
+		got := outcomeOf(t, o.request().build)
+		switch {
+		case o.name == "WriteGetObjectResponse": // its path looks like a bucket or, with a virtual host, like a key
+			got.expectRefusal(t, "InvalidBucketName", o.name)
+			a := o.request()
+			a.host = "bucket.s3.example.org"
+			outcomeOf(t, a.build).expectRefusal(t, "MethodNotAllowed", post)
+		case got.operation != o.servedName():
+			t.Errorf("%s is served as %s: add it to subresourceRoutes", o.name, got.operation)
+		case o.id() == opNone:
+			got.expectRefusal(t, "NotImplemented", o.name)
+		}
+	}
+}
+
+// A write with a sub-resource that S3 adds later must not act on the object or bucket itself.
+func TestModelWritesWithUnknownSubresource(t *testing.T) {
+	for _, o := range parseModel(t) {
+		if operations[o.id()].writes {
+			outcomeOf(t, withParam(o.request(), "invented", "").build).expectRefusal(t, "NotImplemented", "invented")
+		}
+	}
+}
+
+// sampleValues holds the values for the headers and parameters that would ignore an invalid one.
+var sampleValues = map[string]string{
+	"Range":               "bytes=1-2",
+	"If-None-Match":       "*",
+	"If-Modified-Since":   epoch.Format(http.TimeFormat),
+	"If-Unmodified-Since": "Thu, 01 Jan 2015 00:00:00 GMT",
+
+	"x-amz-copy-source-if-none-match":       md5Of("source"),
+	"x-amz-copy-source-if-modified-since":   epoch.Format(http.TimeFormat),
+	"x-amz-copy-source-if-unmodified-since": "Thu, 01 Jan 2015 00:00:00 GMT",
+	"x-amz-checksum-mode":                   "ENABLED",
+	"x-amz-optional-object-attributes":      "RestoreStatus",
+	"fetch-owner":                           "true",
+}
+
+// effectsTestedElsewhere lists the implemented names that make no difference to a single request in a model world.
+var effectsTestedElsewhere = map[string]string{
+	"Content-Length":                    "package net/http consumes it",
+	"x-amz-bypass-governance-retention": "the fake store has no locks; see the lock tests in sim/world",
+	"id":                                "no configuration exists, so all IDs are alike; see TestBadInput",
+}
+
+// checkRule sends requests with a header or parameter, and checks that the endpoint does what its rule says.
+func checkRule(t *testing.T, o *modelOperation, name string, rule *supportRule, with func(ask, string, string) ask) {
+	t.Helper()
+	if rule == nil {
+		t.Errorf("%s: %s has no rule in table.go, and would be ignored", o.name, name)
+		return
+	}
+	value := cmp.Or(sampleValues[name], "invalid")
+	if rule.handling == fixed {
+		value = "invalid"
+	}
+	got := outcomeOf(t, with(o.request(), name, value).build)
+	hasEffect := !reflect.DeepEqual(got, outcomeOf(t, o.request().build))
+	switch rule.handling {
+	case rejected, fixed:
+		got.expectRefusal(t, cmp.Or(rule.code, "NotImplemented"), name)
+	case ignored:
+		if hasEffect || rule.note == "" {
+			t.Errorf("%s: %s is listed as ignored, but has an effect or lacks a reason", o.name, name)
+		}
+	case used:
+		if !hasEffect && effectsTestedElsewhere[name] == "" {
+			t.Errorf("%s: %s is listed as used, but has no effect: status %d %s", o.name, name, got.status,
+				errorCode(got.body))
+		}
+	}
+}
+
+// Each header and parameter of an implemented operation has an effect, is refused, or is ignored for a reason.
+func TestModelHeadersAndParams(t *testing.T) {
+	for _, o := range parseModel(t) {
+		id := o.id()
+		if id == opNone {
+			continue
+		}
+		for _, name := range o.headers {
+			checkRule(t, o, name, headerIndex.find(http.CanonicalHeaderKey(name), id), withHeader)
+		}
+		for _, name := range o.params {
+			checkRule(t, o, name, paramIndex.find(name, id), withParam)
+		}
+	}
+}
+
+// documentWith returns the XML document that consists of one path of elements.
+func documentWith(path, content string) string {
+	for _, name := range slices.Backward(strings.Split(path, "/")) {
+		content = "<" + name + ">" + content + "</" + name + ">"
+	}
+	return content
+}
+
+// isReadByLenientParser reports whether DeleteObjects or CompleteMultipartUpload reads an element. Unlike the
+// parsers of configurations, theirs do not report the others.
+func isReadByLenientParser(path string) bool {
+	if name, ok := strings.CutPrefix(path, "CompleteMultipartUpload/Part/"); ok {
+		_, found := reflect.TypeFor[completedPartElement]().FieldByName(name)
+		return found
+	}
+	return slices.Contains([]string{"Delete/Quiet", "Delete/Object/Key", "Delete/Object/VersionId",
+		"Delete/Object/ETag"}, path)
+}
+
+// Each XML element of an implemented operation is read by its parser, or refused with a reason.
+func TestModelElements(t *testing.T) {
+	for _, o := range parseModel(t) {
+		id := o.id()
+		isFixed := slices.ContainsFunc(fixedSettings, func(s fixedSetting) bool { return s.ops[1] == o.name })
+		if id == opNone || isFixed { // a fixed setting accepts only one document
+			continue
+		}
+		for _, path := range o.elements {
+			a := o.request()
+			a.body = strings.Replace(documentWith(path, ""), "<Object>", "<Object><Key>key</Key>", 1)
+			got := outcomeOf(t, a.build)
+			rule := slices.IndexFunc(elementRules, func(r supportRule) bool {
+				return r.ops.has(id) && strings.Contains("/"+path+"/", "/"+r.name+"/")
+			})
+			isUnknown := errorCode(got.body) == "MalformedXML" && strings.Contains(got.body, "<Element>")
+			isLenient := id == opDeleteObjects || id == opCompleteMultipartUpload
+			switch {
+			case rule >= 0:
+				got.expectRefusal(t, "NotImplemented", elementRules[rule].note)
+			case isUnknown || isLenient && !isReadByLenientParser(path):
+				t.Errorf("%s: the element %s is not read, and has no rule in table.go", o.name, path)
+			}
+		}
+	}
+}
+
+// An event hold, or any other unknown kind of lock, is refused in every form in which a header can arrive. Other
+// unknown headers are accepted.
+func TestUnknownLocksAreRefused(t *testing.T) {
+	lock := url.Values{"x-amz-object-lock-mode": {"COMPLIANCE"},
+		"x-amz-object-lock-retain-until-date": {"2030-01-01T00:00:00Z"}}.Encode()
+	for _, tt := range []struct {
+		name    string
+		refused bool
+	}{
+		{name: "x-amz-object-lock-event-hold", refused: true},
+		{name: "X-AMZ-OBJECT-LOCK-EVENT-HOLD-DURATION-DAYS", refused: true},
+		{name: "x-amz-object-lock-event-hold-duration-years", refused: true},
+		{name: "x-amz-object-lock-invented", refused: true},
+		{name: "x-amz-object-invented"},
+	} {
+		requests := []func(*world) *http.Request{func(w *world) *http.Request {
+			return w.form(formAsk{fields: []string{"key=up/key", tt.name + "=ON"}})
+		}}
+		for _, a := range []ask{
+			{method: put, target: "/bucket/key?" + lock, body: "new",
+				headers: []string{"Content-MD5: " + checksum(auth.MD5, "new")}},
+			{method: put, target: "/bucket/key?x-amz-copy-source=bucket%2Fsource&" + lock},
+			{method: post, target: "/bucket/key?uploads&" + lock},
+		} {
+			requests = append(requests, withHeader(a, tt.name, "ON").build, func(w *world) *http.Request {
+				path, raw, _ := strings.Cut(withParam(a, tt.name, "ON").target, "?")
+				query, _ := url.ParseQuery(raw)
+				return w.request(w.presigned(a.method, path, query, a.body))
+			})
+		}
+		for _, build := range requests {
+			if got := outcomeOf(t, build); tt.refused {
+				got.expectRefusal(t, "NotImplemented", tt.name)
+			} else if got.status >= 300 {
+				t.Errorf("%s with %s: status %d: %s", got.operation, tt.name, got.status, got.body)
+			}
+		}
+	}
+}
