@@ -16,6 +16,8 @@ import (
 	s3client "granary/core/s3/client"
 )
 
+const versioningEnabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+
 // fakeVersion is an entry in the listing of a fakeSource.
 type fakeVersion struct {
 	key, id, content string
@@ -59,7 +61,8 @@ func (f *fakeSource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key != "":
 		f.serveObject(w, r, key)
 	case q.Has("versions") || q.Has("list-type"):
-		io.WriteString(w, "<ListBucketResult>")
+		root := map[bool]string{true: "ListVersionsResult", false: "ListBucketResult"}[q.Has("versions")]
+		io.WriteString(w, "<"+root+">")
 		for _, v := range f.versions {
 			if !v.unlisted && (v.latest || q.Has("versions")) && v.key > q.Get("start-after") {
 				fmt.Fprintf(w, "<Version><Key>%s</Key><VersionId>%s</VersionId><IsLatest>%v</IsLatest><Size>%d</Size>"+
@@ -68,7 +71,7 @@ func (f *fakeSource) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 					v.date().Format(time.RFC3339), v.class)
 			}
 		}
-		io.WriteString(w, "</ListBucketResult>")
+		io.WriteString(w, "</"+root+">")
 	case f.settings[name] == "denied":
 		w.WriteHeader(http.StatusForbidden)
 	case f.settings[name] != "":
@@ -95,8 +98,10 @@ func (f *fakeSource) serveObject(w http.ResponseWriter, r *http.Request, key str
 	case q.Has("retention") && v.retention == "" || q.Has("legal-hold") && v.hold == "":
 		w.WriteHeader(http.StatusBadRequest) // like MinIO
 		io.WriteString(w, "<Error><Code>NoSuchObjectLockConfiguration</Code></Error>")
-	case q.Has("retention") || q.Has("legal-hold"):
-		io.WriteString(w, "<Lock>"+v.retention+v.hold+"</Lock>")
+	case q.Has("retention"):
+		io.WriteString(w, "<Retention>"+v.retention+"</Retention>")
+	case q.Has("legal-hold"):
+		io.WriteString(w, "<LegalHold>"+v.hold+"</LegalHold>")
 	case !v.latest && r.Header.Get("If-Match") != "": // SeaweedFS compares with the current version
 		w.WriteHeader(http.StatusPreconditionFailed)
 	default:
@@ -176,7 +181,8 @@ func TestImportFromOtherStores(t *testing.T) {
 }
 
 func testImportDisorder(c importCase, f *fakeSource) {
-	f.settings = map[string]string{"versioning": "<V><Status>Suspended</Status></V>"}
+	f.settings = map[string]string{
+		"versioning": "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>"}
 	f.versions = []fakeVersion{{key: "p/a", id: "1", content: "22", day: 1, latest: true},
 		{key: "p/a", id: "null", content: "1", day: 1},
 		{key: "p.zip", id: "3", content: "333", day: 3}, {key: "p.zip", id: "2", content: "22", day: 2},
@@ -236,7 +242,8 @@ func testImportSettings(c importCase, f *fakeSource) {
 		"<Expiration><Days>%d</Days></Expiration></Rule></LifecycleConfiguration>"
 	f.versions = []fakeVersion{{key: "k", content: "1", day: 1, latest: true}}
 	f.settings = map[string]string{"lifecycle": fmt.Sprintf(rules, 30), "website": "denied",
-		"notification": "<N><QueueConfiguration><Queue>q</Queue></QueueConfiguration></N>",
+		"notification": "<NotificationConfiguration><QueueConfiguration><Queue>q</Queue></QueueConfiguration>" +
+			"</NotificationConfiguration>",
 		"cors": "<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin>" +
 			"<MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>",
 		"policy": `{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",
@@ -272,7 +279,7 @@ func testImportLocks(c importCase, f *fakeSource) {
 			c.Errorf("%s: %+v, %v; want %+v", key, got, err, want)
 		}
 	}
-	f.settings = map[string]string{"versioning": "<V><Status>Enabled</Status></V>",
+	f.settings = map[string]string{"versioning": versioningEnabled,
 		"object-lock": "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
 			"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>" +
 			"</ObjectLockConfiguration>"}
@@ -288,6 +295,8 @@ func testImportLocks(c importCase, f *fakeSource) {
 	c.expectImport(0, "all found")
 	expectLock("a", s3client.VersionLock{Mode: "COMPLIANCE", RetainUntilDate: until, LegalHold: true})
 	c.expectVersions("a:0@1 expired:0@1")
+	f.update(func() { f.versions[0].retention += "<EventHold>ON</EventHold>" })
+	c.expectImport(1, "locks: some versions have event holds")
 }
 
 func testImportLostProperties(c importCase, f *fakeSource) {

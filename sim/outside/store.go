@@ -53,7 +53,8 @@ func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "<ListBucketResult/>")
 	case query.Has("uploads"):
 		s.uploads = append(s.uploads, &upload{r.Header, map[int]storedPart{}})
-		fmt.Fprintf(w, "<Result><UploadId>%d</UploadId></Result>", len(s.uploads)-1)
+		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%d</UploadId></InitiateMultipartUploadResult>",
+			len(s.uploads)-1)
 	case query.Has("uploadId"):
 		s.serveUpload(w, r, path, body)
 	case len(query) > 0:

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"path"
 	"regexp"
 	"slices"
@@ -38,6 +39,31 @@ func (e *externalStore) replicateTo(t *testing.T, host, name string, key identit
 	return sendAdminRequest(t, e.w, 1, "PUT", "/v1/buckets/photos/replication", fmt.Sprintf(
 		`{"endpoint":"http://%s","bucket":%q,"region":%q,"key":%q,"secret":%q,"deletions":true}`, host, name, Region,
 		key.ID, key.Secret), nil)
+}
+
+// rewriteURLs makes the store change the URL of each request before it serves it.
+func (e *externalStore) rewriteURLs(change func(*url.URL)) {
+	e.rewrite = func(r *http.Request, _ []byte) {
+		change(r.URL)
+		r.RequestURI = r.URL.RequestURI()
+		r.Header.Del("Authorization")
+		signer := auth.Signer{Key: auth.KeyID(e.key.ID), Secret: auth.Secret(e.key.Secret), Region: Region,
+			Service: "s3"}
+		_, _ = signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
+			Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, e.w.Env.Wall(),
+			auth.PayloadHash(auth.Unsigned, [32]byte{}))
+	}
+}
+
+// ignoreParams makes the store ignore query parameters, as rclone does with the sub-resources that it lacks.
+func (e *externalStore) ignoreParams(names ...string) {
+	e.rewriteURLs(func(u *url.URL) {
+		query := u.Query()
+		for _, name := range names {
+			query.Del(name)
+		}
+		u.RawQuery = query.Encode()
+	})
 }
 
 // TestDestinationIsProbed checks that an unusable destination is refused with the reason, and that the status of
@@ -141,16 +167,7 @@ func TestMergedKeysAreReported(t *testing.T) {
 	for _, merges := range []bool{true, false} {
 		w, c, e := newReplicatedBucket(t, 7, true, func(*World) {})
 		if merges {
-			e.rewrite = func(r *http.Request, _ []byte) {
-				r.URL.Path, r.URL.RawPath = path.Clean(r.URL.Path), ""
-				r.RequestURI = r.URL.RequestURI()
-				r.Header.Del("Authorization")
-				signer := auth.Signer{Key: auth.KeyID(e.key.ID), Secret: auth.Secret(e.key.Secret), Region: Region,
-					Service: "s3"}
-				_, _ = signer.Sign(&auth.Request{Method: r.Method, Path: r.URL.EscapedPath(), Query: r.URL.RawQuery,
-					Host: r.Host, Header: r.Header, ContentLength: r.ContentLength}, w.Env.Wall(),
-					auth.PayloadHash(auth.Unsigned, [32]byte{}))
-			}
+			e.rewriteURLs(func(u *url.URL) { u.Path, u.RawPath = path.Clean(u.Path), "" })
 		}
 		for _, key := range []string{"a", "b/c", "/a", "b//c"} {
 			c.expect(200, "PUT", "/photos/"+key, []byte(key))
@@ -175,6 +192,44 @@ func TestOmittedHeadersAreReported(t *testing.T) {
 	c.do("PUT", "/photos/a", content(1), "Cache-Control", "no-store", "Content-Language", "fr")
 	if e.settle(t); !slices.Equal(w.replicationBacklog(t).Unsupported, []string{"Cache-Control"}) {
 		t.Errorf("%+v", w.replicationBacklog(t))
+	}
+}
+
+// TestIgnoredTaggingLeavesCopiesIntact checks that a destination that takes a request for an object's tags for one
+// for the object keeps its copies, whatever they contain, and that the status reports the tags.
+func TestIgnoredTaggingLeavesCopiesIntact(t *testing.T) {
+	for _, text := range []string{"<svg/>", "<Tagging><TagSet/></Tagging>"} {
+		w, c, e := newReplicatedBucket(t, 7, true, func(*World) {})
+		e.ignoreParams("tagging")
+		c.do("PUT", "/photos/a", []byte(text), "X-Amz-Tagging", "team=web")
+		e.settle(t)
+		if got, want := w.describeObjects(t, "there"), w.describeObjects(t, "photos"); !slices.Equal(got, want) {
+			t.Errorf("%s: the destination has %q, want %q", text, got, want)
+		}
+		if s := w.replicationBacklog(t); !slices.Equal(s.Unsupported, []string{"tags"}) {
+			t.Errorf("%s: %+v", text, s)
+		}
+	}
+}
+
+// TestIgnoredLocksAreNotWritten checks that a change of a lock that the destination would ignore is not sent, stays
+// in the backlog, and does not hold back newer versions.
+func TestIgnoredLocksAreNotWritten(t *testing.T) {
+	w, c, e := newReplicatedBucket(t, 10, true, withVersions(t, true))
+	e.ignoreParams("retention", "legal-hold")
+	c.expect(200, "PUT", "/photos/a", []byte("first"))
+	e.settle(t)
+	c.lock("/photos/a?retention", c.retention("GOVERNANCE"))
+	c.lock("/photos/a?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>")
+	c.expect(200, "PUT", "/photos/a", []byte("second"))
+	w.mustRun(t, time.Minute)
+
+	if got, want := w.describeObjects(t, "there"), w.describeObjects(t, "photos"); !slices.Equal(got, want) {
+		t.Errorf("the destination has %q, want %q", got, want)
+	}
+	if s := w.replicationBacklog(t); !slices.Equal(s.Unsupported, []string{"legal holds", "retention"}) ||
+		len(s.Pending) != 1 || !strings.Contains(s.Pending[0].Error, "ignores the sub-resource") {
+		t.Errorf("%+v", s)
 	}
 }
 

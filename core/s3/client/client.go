@@ -4,6 +4,10 @@
 // verifies each upload against the MD5 or CRC-64/NVME in the response. It never retries, because only the
 // caller knows which requests are safe to repeat, and when.
 //
+// Some stores ignore a sub-resource that they lack, and apply the request to the object or bucket itself. Every
+// response must therefore be the document that was requested (see [ErrUnexpectedDocument]), and the tags or
+// lock of an object are written only after the store has shown that it knows that sub-resource.
+//
 // This package is not public API, and may change at any time.
 package client
 
@@ -105,11 +109,11 @@ func IsPermanentError(err error) bool {
 }
 
 // IsUnsupported reports whether err indicates that the remote endpoint does not implement the operation or
-// one of its headers.
+// one of its headers: it said so, or it ignored the sub-resource of the request.
 func IsUnsupported(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && (e.Status == http.StatusNotImplemented ||
-		e.Status == http.StatusMethodNotAllowed || e.Code == "NotImplemented")
+	return errors.Is(err, errIgnoredSubresource) || errors.As(err, &e) &&
+		(e.Status == http.StatusNotImplemented || e.Status == http.StatusMethodNotAllowed || e.Code == "NotImplemented")
 }
 
 // request describes an S3 request on the bucket or, if key is not empty, on an object.
@@ -169,19 +173,10 @@ func (b *Bucket) handleResponse(q request, resp *http.Response, handle func(*htt
 		return handle(resp)
 	}
 	e := &Error{Op: b.describeRequest(q), Status: resp.StatusCode, Header: resp.Header}
-	if err := decodeXML(resp, e); err != nil || resp.StatusCode/100 == 3 {
+	if raw, err := readBody(resp); err != nil || xml.Unmarshal(raw, e) != nil || resp.StatusCode/100 == 3 {
 		e.Message = resp.Header.Get("Location") // a redirect to another region or host is not followed
 	}
 	return e
-}
-
-// decodeXML decodes the XML body of a response.
-func decodeXML(resp *http.Response, into any) error {
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, responseDocumentMax))
-	if err != nil {
-		return err
-	}
-	return xml.Unmarshal(raw, into)
 }
 
 // newSignedRequest builds and signs the HTTP request for q. sent is set once the HTTP client has finished

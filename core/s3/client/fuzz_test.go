@@ -29,12 +29,13 @@ func (c canned) Do(r *http.Request) (*http.Response, error) {
 //fuzz:others
 func FuzzAnswers(f *testing.F) {
 	for _, body := range []string{
-		"<R><EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>" +
+		"<ListVersionsResult><EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>" +
 			"<NextKeyMarker>a%20</NextKeyMarker><CommonPrefixes><Prefix>p%2F</Prefix></CommonPrefixes>" +
 			"<DeleteMarker><Key>a</Key></DeleteMarker>" +
 			`<Version><Key>a+b</Key><ETag>"e"</ETag><Size>1</Size>` +
-			"<LastModified>2020-01-01T00:00:00Z</LastModified></Version><Name>b</Name></R>",
-		`<R><UploadId>u</UploadId><Part><PartNumber>1</PartNumber><ETag>"00"</ETag></Part></R>`,
+			"<LastModified>2020-01-01T00:00:00Z</LastModified></Version><Name>b</Name></ListVersionsResult>",
+		`<ListPartsResult><Part><PartNumber>1</PartNumber><ETag>"00"</ETag></Part></ListPartsResult>`,
+		"<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>",
 		"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>",
 		"<Error><Code>Busy</Code><Message>later</Message></Error>",
 		"<Error><Status>404</Status></Error>",
@@ -67,6 +68,9 @@ func FuzzAnswers(f *testing.F) {
 			check(b.Put(ctx, "k", nil, strings.NewReader("x"), 1))
 			check(b.ListBuckets(ctx))
 			check(b.Tags(ctx, "k", ""))
+			check(b.ReadLock(ctx, "k", ""))
+			doc, _, err := b.GetSubresource(ctx, "policy")
+			check(doc, err)
 			check(b.CreateUpload(ctx, "k", nil))
 			check(b.ListUploads(ctx, "k"))
 			parts, err := b.ListParts(ctx, "k", "u", 0)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/xml"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -36,12 +35,6 @@ type ListPage struct {
 	NextKey, NextVersion string
 }
 
-// getBucketXML sends a GET request for the bucket and decodes the XML response into doc.
-func (b *Bucket) getBucketXML(ctx context.Context, query url.Values, doc any) error {
-	return b.doRequest(ctx, request{method: http.MethodGet, query: query},
-		func(answer *http.Response) error { return decodeXML(answer, doc) })
-}
-
 // ListVersions returns a page of the versions of all keys with a prefix, starting after the markers.
 func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMarker string) (ListPage, error) {
 	q := url.Values{"versions": {""}, "prefix": {prefix}}
@@ -49,7 +42,7 @@ func (b *Bucket) ListVersions(ctx context.Context, prefix, keyMarker, versionMar
 		q.Set("key-marker", keyMarker)
 		q.Set("version-id-marker", versionMarker)
 	}
-	return b.listPage(ctx, q)
+	return b.listPage(ctx, q, "ListVersionsResult")
 }
 
 // List returns a page of the objects whose keys start with prefix. marker is the NextKey of the previous
@@ -80,13 +73,13 @@ func (b *Bucket) ListWithQuery(ctx context.Context, by ListQuery) (ListPage, err
 	if by.Max > 0 {
 		q.Set("max-keys", strconv.Itoa(by.Max))
 	}
-	return b.listPage(ctx, q)
+	return b.listPage(ctx, q, rootListing)
 }
 
 // ErrNoMarker means that a listing is truncated, but has no marker from which to continue.
 var ErrNoMarker = errors.New("the listing is truncated, but has no marker for the next page")
 
-func (b *Bucket) listPage(ctx context.Context, q url.Values) (page ListPage, err error) {
+func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page ListPage, err error) {
 	q.Set("encoding-type", "url")
 	var doc struct {
 		EncodingType, NextKeyMarker, NextVersionIdMarker, NextContinuationToken string
@@ -95,7 +88,7 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values) (page ListPage, err
 		CommonPrefixes []struct{ Prefix string }
 		All            []Version `xml:",any"`
 	}
-	if err := b.getBucketXML(ctx, q, &doc); err != nil {
+	if err := b.getBucketXML(ctx, q, root, &doc); err != nil {
 		return page, err
 	}
 	unescape := url.QueryUnescape
@@ -138,7 +131,7 @@ func (b *Bucket) ListBuckets(ctx context.Context) (names []string, err error) {
 	var doc struct {
 		Name []string `xml:"Buckets>Bucket>Name"`
 	}
-	err = all.getBucketXML(ctx, nil, &doc)
+	err = all.getBucketXML(ctx, nil, "ListAllMyBucketsResult", &doc)
 	return doc.Name, err
 }
 
@@ -152,20 +145,9 @@ func (b *Bucket) DeleteBucket(ctx context.Context) error {
 	return b.doRequest(ctx, request{method: http.MethodDelete}, nil)
 }
 
-// GetSubresource returns the document of a bucket sub-resource, such as "policy", and the response header.
-func (b *Bucket) GetSubresource(ctx context.Context, name string) (doc []byte, h http.Header, err error) {
-	err = b.doRequest(ctx, request{method: http.MethodGet, query: url.Values{name: {""}}},
-		func(answer *http.Response) error {
-			h = answer.Header
-			doc, err = io.ReadAll(io.LimitReader(answer.Body, responseDocumentMax))
-			return err
-		})
-	return doc, h, err
-}
-
 // PutSubresource replaces the document of a bucket sub-resource and returns the response header.
 func (b *Bucket) PutSubresource(ctx context.Context, name string, doc []byte) (h http.Header, err error) {
-	err = b.doRequest(ctx, withBodyAndMD5(request{method: http.MethodPut, query: url.Values{name: {""}}}, doc),
+	err = b.doRequest(ctx, asDocumentPut(request{query: url.Values{name: {""}}}, doc),
 		func(answer *http.Response) error {
 			h = answer.Header
 			return nil
@@ -180,7 +162,7 @@ const VersioningEnabled = "Enabled"
 // enabled or is not supported.
 func (b *Bucket) VersioningStatus(ctx context.Context) (string, error) {
 	var doc struct{ Status string }
-	err := b.getBucketXML(ctx, url.Values{"versioning": {""}}, &doc)
+	err := b.getSetting(ctx, "versioning", &doc)
 	if IsUnsupported(err) {
 		err = nil
 	}
@@ -194,16 +176,20 @@ func (b *Bucket) EnableVersioning(ctx context.Context) error {
 
 // SetVersioning sets the bucket's versioning status to "Enabled" or "Suspended".
 func (b *Bucket) SetVersioning(ctx context.Context, status string) error {
-	return b.putXML(ctx, "", url.Values{"versioning": {""}}, struct {
+	doc, err := xml.Marshal(struct {
 		XMLName xml.Name `xml:"VersioningConfiguration"`
 		Status  string
 	}{Status: status})
+	if err == nil {
+		_, err = b.PutSubresource(ctx, "versioning", doc)
+	}
+	return err
 }
 
 // ObjectLockEnabled reports whether the bucket has Object Lock enabled.
 func (b *Bucket) ObjectLockEnabled(ctx context.Context) (bool, error) {
 	var doc struct{ ObjectLockEnabled string }
-	err := b.getBucketXML(ctx, url.Values{"object-lock": {""}}, &doc)
+	err := b.getSetting(ctx, "object-lock", &doc)
 	if IsNotFound(err) || IsUnsupported(err) {
 		err = nil
 	}

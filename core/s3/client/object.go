@@ -10,13 +10,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 
 	"granary/core/s3/auth"
-	"granary/core/s3/tagging"
 )
 
 // ErrUnconfirmed means that the response to an upload has no digest matching the data sent.
@@ -116,6 +116,11 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 		if answer.ContentLength != n {
 			return fmt.Errorf("%w: %d bytes, not %d", ErrLength, answer.ContentLength, n)
 		}
+		// The status is no guide, because rclone returns a range with 200.
+		if got := answer.Header.Get("Content-Range"); n > 0 && (got != "" || off > 0) &&
+			!strings.HasPrefix(got, fmt.Sprintf("bytes %d-", off)) {
+			return fmt.Errorf("%w: want the bytes from %d, got the range %.60q", ErrUnexpectedDocument, off, got)
+		}
 		return use(answer.Body)
 	})
 }
@@ -123,8 +128,8 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 // RestoreVersion makes an earlier version of an object current by copying it onto the same key.
 func (b *Bucket) RestoreVersion(ctx context.Context, key, id string) error {
 	from := auth.EscapePath(b.Name+"/"+key) + "?versionId=" + url.QueryEscape(id)
-	return b.doRequest(ctx, request{method: http.MethodPut, key: key,
-		header: http.Header{"X-Amz-Copy-Source": {from}}}, checkEmbeddedError("PUT", key))
+	q := request{method: http.MethodPut, key: key, header: http.Header{"X-Amz-Copy-Source": {from}}}
+	return b.requestDocument(ctx, q, &struct{}{}, "CopyObjectResult")
 }
 
 // Delete deletes an object, or permanently deletes one version if id is not empty.
@@ -132,68 +137,13 @@ func (b *Bucket) Delete(ctx context.Context, key, id string) error {
 	return b.doRequest(ctx, request{method: http.MethodDelete, key: key, query: versionQuery(id)}, nil)
 }
 
-// putXML sends doc as XML in a PUT request for an object or, if key is empty, for the bucket.
-func (b *Bucket) putXML(ctx context.Context, key string, query url.Values, doc any) error {
-	raw, err := xml.Marshal(doc)
-	if err != nil {
-		return err
-	}
-	return b.doRequest(ctx, withBodyAndMD5(request{method: http.MethodPut, key: key, query: query}, raw), nil)
-}
-
-// withBodyAndMD5 returns q with doc as its body and the matching Content-MD5 header.
-func withBodyAndMD5(q request, doc []byte) request {
+// asDocumentPut returns q as a PUT request with doc as its body and the matching Content-MD5 header.
+func asDocumentPut(q request, doc []byte) request {
 	sum := md5.Sum(doc)
-	q.header = http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
-	q.body, q.size = bytes.NewReader(doc), int64(len(doc))
+	h := http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
+	maps.Copy(h, q.header)
+	q.method, q.header, q.body, q.size = http.MethodPut, h, bytes.NewReader(doc), int64(len(doc))
 	return q
-}
-
-// Tags returns the tags of an object, or of a version.
-func (b *Bucket) Tags(ctx context.Context, key, id string) (tagging.Set, error) {
-	var doc struct {
-		Tag []struct{ Key, Value string } `xml:"TagSet>Tag"`
-	}
-	err := b.doRequest(ctx, request{method: http.MethodGet, key: key, query: versionQuery(id, "tagging")},
-		func(answer *http.Response) error { return decodeXML(answer, &doc) })
-	var tags tagging.Set
-	for _, t := range doc.Tag {
-		tags = append(tags, tagging.Tag(t))
-	}
-	return tags, err
-}
-
-// SetTags replaces the tags of an object, or of a version.
-func (b *Bucket) SetTags(ctx context.Context, key, id string, tags tagging.Set) error {
-	type pair struct{ Key, Value string }
-	doc := struct {
-		XMLName xml.Name `xml:"Tagging"`
-		Tags    []pair   `xml:"TagSet>Tag"`
-	}{}
-	for _, t := range tags {
-		doc.Tags = append(doc.Tags, pair(t))
-	}
-	if len(tags) == 0 {
-		return b.doRequest(ctx, request{method: http.MethodDelete, key: key, query: versionQuery(id, "tagging")}, nil)
-	}
-	return b.putXML(ctx, key, versionQuery(id, "tagging"), doc)
-}
-
-// SetRetention sets the Object Lock retention of a version. mode and until have the format of the
-// corresponding headers.
-func (b *Bucket) SetRetention(ctx context.Context, key, id, mode, until string) error {
-	return b.putXML(ctx, key, versionQuery(id, "retention"), struct {
-		XMLName               xml.Name `xml:"Retention"`
-		Mode, RetainUntilDate string
-	}{Mode: mode, RetainUntilDate: until})
-}
-
-// SetLegalHold places or removes a legal hold on a version.
-func (b *Bucket) SetLegalHold(ctx context.Context, key, id string, on bool) error {
-	return b.putXML(ctx, key, versionQuery(id, "legal-hold"), struct {
-		XMLName xml.Name `xml:"LegalHold"`
-		Status  string
-	}{Status: map[bool]string{true: "ON", false: "OFF"}[on]})
 }
 
 // Part is a part of a multipart upload.
@@ -206,8 +156,9 @@ type Part struct {
 // CreateUpload starts a multipart upload and returns its ID.
 func (b *Bucket) CreateUpload(ctx context.Context, key string, h http.Header) (upload string, err error) {
 	var doc struct{ UploadId string }
-	err = b.doRequest(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: h},
-		func(answer *http.Response) error { return decodeXML(answer, &doc) })
+	q := request{method: http.MethodPost, key: key, query: url.Values{"uploads": {""}}, header: h}
+	err = b.requestDocument(ctx, q, &doc, "InitiateMultipartUploadResult",
+		"InitiateMultipartUpload") // rclone's name
 	if err == nil && doc.UploadId == "" {
 		err = fmt.Errorf("POST %q: the response has no upload ID", key)
 	}
@@ -225,9 +176,8 @@ func (b *Bucket) PutPart(ctx context.Context, key, upload string, n int, h http.
 // ListParts returns up to 1,000 parts of a multipart upload with part numbers greater than after.
 func (b *Bucket) ListParts(ctx context.Context, key, upload string, after int) ([]Part, error) {
 	var doc struct{ Part []Part }
-	err := b.doRequest(ctx, request{method: http.MethodGet, key: key, query: url.Values{"uploadId": {upload},
-		"part-number-marker": {strconv.Itoa(after)}}},
-		func(answer *http.Response) error { return decodeXML(answer, &doc) })
+	query := url.Values{"uploadId": {upload}, "part-number-marker": {strconv.Itoa(after)}}
+	err := b.requestDocument(ctx, request{method: http.MethodGet, key: key, query: query}, &doc, "ListPartsResult")
 	for i := range doc.Part {
 		doc.Part[i].ETag = strings.Trim(doc.Part[i].ETag, `"`)
 	}
@@ -253,7 +203,7 @@ func (b *Bucket) ListUploads(ctx context.Context, key string) (ids []string, err
 			IsTruncated                       bool
 			NextKeyMarker, NextUploadIdMarker string
 		}
-		err = b.getBucketXML(ctx, query, &doc)
+		err = b.getBucketXML(ctx, query, "ListMultipartUploadsResult", &doc)
 		for _, u := range doc.Upload {
 			if u.Key == key {
 				ids = append(ids, u.UploadId)
@@ -286,24 +236,9 @@ func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, h http.
 	if err != nil {
 		return err
 	}
-	return b.doRequest(ctx, request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}},
-		header: h, body: bytes.NewReader(raw), size: int64(len(raw))}, checkEmbeddedError("POST", key))
-}
-
-// checkEmbeddedError returns a response handler that detects an error document sent with a success status.
-func checkEmbeddedError(method, key string) func(*http.Response) error {
-	return func(resp *http.Response) error {
-		var result struct {
-			XMLName xml.Name
-			Error
-		}
-		err := decodeXML(resp, &result)
-		if err == nil && result.XMLName.Local == "Error" {
-			result.Op, result.Status = fmt.Sprintf("%s %q", method, key), resp.StatusCode
-			err = &result.Error
-		}
-		return err
-	}
+	q := request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}}, header: h,
+		body: bytes.NewReader(raw), size: int64(len(raw))}
+	return b.requestDocument(ctx, q, &struct{}{}, "CompleteMultipartUploadResult")
 }
 
 // AbortUpload aborts a multipart upload and frees its parts.

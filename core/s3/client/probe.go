@@ -2,7 +2,7 @@ package client
 
 import (
 	"context"
-	"encoding/xml"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -14,15 +14,17 @@ import (
 // with which the endpoint identifies itself, which may be empty.
 func (b *Bucket) Probe(ctx context.Context, prefix string) (server string, err error) {
 	query := url.Values{"list-type": {"2"}, "prefix": {prefix}, "max-keys": {"1"}, "encoding-type": {"url"}}
-	err = b.doRequest(ctx, request{method: http.MethodGet, query: query}, func(resp *http.Response) error {
+	q := request{method: http.MethodGet, query: query}
+	err = b.doRequest(ctx, q, func(resp *http.Response) error {
 		server = resp.Header.Get("Server")
-		var doc struct {
-			XMLName xml.Name `xml:"ListBucketResult"`
+		raw, err := readBody(resp)
+		if err == nil {
+			err = b.checkRoot(q, resp, raw, rootListing)
 		}
-		if err := decodeXML(resp, &doc); err != nil {
+		if errors.Is(err, ErrUnexpectedDocument) {
 			return fmt.Errorf("the response is not an S3 listing: %w", err)
 		}
-		return nil
+		return err
 	})
 	return server, err
 }
@@ -38,19 +40,4 @@ func HasOpaqueETag(h http.Header) bool {
 	etag := h.Get("Etag")
 	return etag != "" && !md5ETag.MatchString(etag) ||
 		strings.HasPrefix(h.Get("X-Amz-Server-Side-Encryption"), "aws:kms")
-}
-
-// OverrideRetention is like SetRetention, but bypasses a retention in governance mode, as S3 requires for a change
-// of the mode.
-func (b *Bucket) OverrideRetention(ctx context.Context, key, id, mode, until string) error {
-	doc, err := xml.Marshal(struct {
-		XMLName               xml.Name `xml:"Retention"`
-		Mode, RetainUntilDate string
-	}{Mode: mode, RetainUntilDate: until})
-	if err != nil {
-		return err
-	}
-	q := withBodyAndMD5(request{method: http.MethodPut, key: key, query: versionQuery(id, "retention")}, doc)
-	q.header.Set("X-Amz-Bypass-Governance-Retention", "true")
-	return b.doRequest(ctx, q, nil)
 }

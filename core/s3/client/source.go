@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"net/http"
 	"time"
@@ -34,35 +33,6 @@ func (b *Bucket) FirstPartSize(ctx context.Context, key, id string) (size int64,
 		return nil
 	})
 	return size, err
-}
-
-// VersionLock is the Object Lock state of a version. The zero value does not protect it.
-type VersionLock struct {
-	Mode            string // GOVERNANCE, COMPLIANCE or empty
-	RetainUntilDate time.Time
-	LegalHold       bool `xml:"-"`
-}
-
-// ReadLock returns the retention and legal hold of a version. Unlike Head, which omits them if the access key
-// may not read them, it then fails. Cost: two requests.
-func (b *Bucket) ReadLock(ctx context.Context, key, id string) (lock VersionLock, err error) {
-	read := func(name string, into any) error {
-		err := b.doRequest(ctx, request{method: http.MethodGet, key: key, query: versionQuery(id, name)},
-			func(answer *http.Response) error { return decodeXML(answer, into) })
-		if e := new(Error); errors.As(err, &e) {
-			switch e.Code { // MinIO sends the first with status 400, and SeaweedFS sends the others
-			case "NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError", "NoSuchObjectLegalHold":
-				return nil
-			}
-		}
-		return err
-	}
-	var hold struct{ Status string }
-	if err = read("retention", &lock); err == nil {
-		err = read("legal-hold", &hold)
-	}
-	lock.LegalHold = hold.Status == "ON"
-	return lock, err
 }
 
 // MinIOKeyCount returns the number of keys that MinIO's background scanner last counted in the bucket, and the

@@ -30,7 +30,7 @@ type destination struct {
 	// As a precaution it receives only the most ordinary requests: an interrupted upload is never inspected or
 	// resumed, and no request has a version ID that it did not issue or a key with an empty segment.
 	plain bool
-	// noTags is set once the destination has rejected tags as unsupported.
+	// noTags is set once the destination has rejected or ignored a request for tags.
 	noTags atomic.Bool
 }
 

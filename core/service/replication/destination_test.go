@@ -15,10 +15,15 @@ import (
 // lockedDestination answers probes like a bucket with versioning and object lock, and counts them.
 type lockedDestination struct{ requests int }
 
-func (d *lockedDestination) Do(*http.Request) (*http.Response, error) {
+func (d *lockedDestination) Do(r *http.Request) (*http.Response, error) {
 	d.requests++
-	const body = "<ListBucketResult><Status>Enabled</Status><ObjectLockEnabled>Enabled</ObjectLockEnabled>" +
-		"</ListBucketResult>"
+	body := "<ListBucketResult/>"
+	switch r.URL.RawQuery {
+	case "versioning=":
+		body = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+	case "object-lock=":
+		body = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
+	}
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, nil
 }
 

@@ -40,6 +40,11 @@ func (c *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, 
 	return errors.Join(dest.syncTags(ctx, info, id), c.syncLock(ctx, dest, info, id, h))
 }
 
+// lacksFeature reports whether a request for tags or a lock failed because the destination does not support them.
+func lacksFeature(err error) bool {
+	return s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrUnexpectedDocument)
+}
+
 // syncTags replaces the tags of a destination object if they differ from the source's.
 func (d *destination) syncTags(ctx context.Context, info *object.Info, id string) error {
 	key := d.target.Prefix + string(info.Key)
@@ -52,7 +57,7 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 			err = d.SetTags(ctx, key, id, want)
 		}
 	}
-	if s3client.IsUnsupported(err) {
+	if lacksFeature(err) {
 		d.noTags.Store(true)
 		err = nil
 	}
@@ -74,7 +79,14 @@ func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, info
 	if held := h.Get(headerHold) == "ON"; l.LegalHold != held && (l.LegalHold || dest.target.Deletions) {
 		err = dest.SetLegalHold(ctx, key, id, l.LegalHold)
 	}
-	return errors.Join(err, dest.syncRetention(ctx, key, id, l, h, c.w.Env.Wall()))
+	if lacksFeature(err) {
+		dest.noteOmitted("legal holds")
+	}
+	retentionErr := dest.syncRetention(ctx, key, id, l, h, c.w.Env.Wall())
+	if lacksFeature(retentionErr) {
+		dest.noteOmitted("retention")
+	}
+	return errors.Join(err, retentionErr)
 }
 
 // syncRetention makes the retention of a destination version at least as long and as strict as the source's. It

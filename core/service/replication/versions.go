@@ -91,7 +91,7 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 
 // deferRefusal records a permanent error in s.refused, and returns any other error.
 func (s *versionReconciler) deferRefusal(err error) error {
-	if !s3client.IsPermanentError(err) {
+	if !s3client.IsPermanentError(err) && !lacksFeature(err) {
 		return err
 	}
 	s.refused = cmp.Or(s.refused, err)

@@ -90,6 +90,9 @@ func (i *Importer) readSourceTags(ctx context.Context, m *BucketTask, v *s3clien
 func (i *Importer) readSourceLock(ctx context.Context, m *BucketTask, v *s3client.Version) (s3client.VersionLock,
 	error) {
 	lock, err := m.remote.ReadLock(ctx, v.Key, v.VersionId)
+	if lock.EventHold {
+		i.updateTally(m, func(t *tally) { t.eventHolds = true })
+	}
 	lock.RetainUntilDate = lock.RetainUntilDate.UTC().Truncate(time.Millisecond)
 	if lock.RetainUntilDate.Before(i.env.Wall().Add(retentionMargin)) {
 		lock.Mode, lock.RetainUntilDate = "", time.Time{}

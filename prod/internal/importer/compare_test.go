@@ -241,7 +241,8 @@ func TestSortListing(t *testing.T) {
 func TestListingThatCannotContinue(t *testing.T) {
 	for _, marker := range []string{"", "<NextContinuationToken>same</NextContinuationToken>"} {
 		b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
-			io.WriteString(w, "<R><IsTruncated>true</IsTruncated>"+marker+"<Contents><Key>k</Key></Contents></R>")
+			io.WriteString(w, "<ListBucketResult><IsTruncated>true</IsTruncated>"+marker+
+				"<Contents><Key>k</Key></Contents></ListBucketResult>")
 		})
 		for v, err := range sortListing(b.ListObjects(t.Context(), false), sortRunMax) {
 			if !IsPermanentError(err) {
@@ -258,7 +259,6 @@ func TestParseSetting(t *testing.T) {
 		subresource, a, b string // an empty b stands for no setting
 		equal             bool
 	}{
-		{"website", "<ListBucketResult><Name>b</Name></ListBucketResult>", "", true},
 		{"ownershipControls", "<O><Rule><ObjectOwnership></ObjectOwnership></Rule></O>", "", true},
 		{"object-lock", "<O><ObjectLockEnabled>Enabled</ObjectLockEnabled></O>", "", true},
 		{"acl", "<P><AccessControlList>" + grant + "</AccessControlList></P>", "", true},

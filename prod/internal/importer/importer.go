@@ -205,7 +205,8 @@ func (p permanentError) Unwrap() error { return p.error }
 // IsPermanentError reports whether repeating an import, or one of its requests, would produce the same error.
 func IsPermanentError(err error) bool {
 	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrNoMarker) ||
-		errors.As(err, new(*fs.PathError)) || errors.As(err, new(permanentError))
+		errors.Is(err, s3client.ErrUnexpectedDocument) || errors.As(err, new(*fs.PathError)) ||
+		errors.As(err, new(permanentError))
 }
 
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.

@@ -103,6 +103,7 @@ type tally struct {
 	lostClasses  []string
 	tagsProbed   bool
 	tagsDenied   bool
+	eventHolds   bool // a version in the source has an event hold
 }
 
 func (t *tally) addLostClass(class string) {
@@ -124,6 +125,10 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	}
 	if slices.Sort(t.lostClasses); len(t.lostClasses) > 0 {
 		r.addOmission(propertyClass, "objects of the classes %q have another class here", t.lostClasses)
+	}
+	if t.eventHolds {
+		r.addOmission(propertyLocks, "some versions have event holds, which granary does not support. Their copies "+
+			"are locked only until their current retain-until dates: place legal holds on them")
 	}
 	if t.tagsDenied {
 		r.addOmission(propertyTags, "the source denies reading object tags. Allow it, and add --sync-tags")

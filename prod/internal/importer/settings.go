@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"encoding/xml"
@@ -148,7 +147,7 @@ type settingDocument struct {
 func readSetting(ctx context.Context, b *Bucket, s *bucketSetting) (settingDocument, error) {
 	raw, _, err := b.GetSubresource(ctx, s.subresource)
 	switch {
-	case s3client.IsNotFound(err) || s3client.IsUnsupported(err) || err == nil && len(bytes.TrimSpace(raw)) == 0:
+	case s3client.IsNotFound(err) || s3client.IsUnsupported(err) || err == nil && raw == nil:
 		return settingDocument{}, nil
 	case err != nil:
 		return settingDocument{}, err
@@ -168,8 +167,6 @@ func parseSetting(s *bucketSetting, raw []byte) (settingDocument, error) {
 	var root xmlElement
 	err := xml.Unmarshal(raw, &root)
 	switch {
-	case err == nil && root.XMLName.Local == "ListBucketResult":
-		return settingDocument{}, nil // SeaweedFS ignores a sub-resource that it lacks, and lists the bucket
 	case s.name == settingPolicy:
 		var value any
 		if err = json.Unmarshal(raw, &value); err == nil {
