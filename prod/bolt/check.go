@@ -171,7 +171,28 @@ func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB)
 		return explainOpenError(err)
 	}
 	defer db.Close()
+	if err := db.View(checkRootPage); err != nil {
+		return err
+	}
 	return f(db)
+}
+
+// checkRootPage verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may still be a
+// page of another type, which bbolt's cursor would follow in circles until the memory is exhausted.
+func checkRootPage(tx *bbolt.Tx) error {
+	p, err := openPageFile(tx, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	header, root := make([]byte, pageHeaderSize), native.Uint64(p.meta[metaRootAt:])
+	if err := p.readPage(header, root); err != nil {
+		return err
+	}
+	if native.Uint16(header[pageFlagsAt:]) != leafPage {
+		return newDamageError(fmt.Sprintf("the root page %d is not a leaf", root))
+	}
+	return nil
 }
 
 // scanRecords reads every record and adds it to the report. The reader verifies the keys and their order, and

@@ -58,6 +58,9 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if first, _ := tx.Cursor().First(); first == nil {
 		return nil // the file's creation was interrupted
 	}
+	if _, err := checkPageLinks(tx); err != nil { // a cursor would not survive a cycle
+		return err
+	}
 	corrected, err := forEachCorrectedRecord(tx, func(_, _ []byte) error { return nil })
 	if err != nil {
 		return err
