@@ -435,8 +435,7 @@ func (s *Store) Close() error {
 		err = (*commitEngine)(s).runCheckpoint((*commitEngine)(s).sealSegment())
 	}
 	if err == nil && s.db.NoFreelistSync {
-		s.db.NoFreelistSync = false
-		err = commitTx(s.db, s.path, func(*bbolt.Tx) error { return nil })
+		err = s.writeFreelist()
 	}
 	s.views.close()
 	s.runCleanups()

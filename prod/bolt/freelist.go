@@ -32,6 +32,12 @@ func limitFreelistWrites(db *bbolt.DB) {
 	db.NoFreelistSync = 8*(stats.FreePageN+stats.PendingPageN) > freelistBytesMax
 }
 
+// writeFreelist commits an empty transaction that includes the freelist, however long it is.
+func (s *Store) writeFreelist() error {
+	s.db.NoFreelistSync = false
+	return commitTx(s.db, s.path, func(*bbolt.Tx) error { return nil })
+}
+
 const (
 	// Offsets in the header of a page, which starts with the page's number.
 	pageFlagsAt, pageCountAt, pageOverflowAt, pageHeaderSize = 8, 10, 12, 16

@@ -208,5 +208,5 @@ func (s *Store) setAsideValueFiles(ids []fileID) error {
 	if err := durable.SyncDir(aside); err != nil {
 		return err
 	}
-	return durable.SyncDir(s.values.dir) // or else the files could return, and be removed as leftovers of a crash
+	return durable.SyncDir(s.values.dir)
 }
