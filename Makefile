@@ -204,10 +204,10 @@ latency: ## Measure S3 latency between three distant zones in the simulator
 test-failpoints: ## Test crashes between the durable steps of the real stores
 	$(GO) test -tags failpoints ./prod/bolt ./prod/diskfs ./prod/tcp ./prod/daemon
 
-crash: ## Kill real processes N times, freeze one, fill a disk, drop packets, use NAT
+crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
 	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
-	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) \
+	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) -cuts $(KILLS) \
 		$(if $(ONLY),-only $(ONLY))
 
 .PHONY: damage damage-sample

@@ -20,16 +20,17 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	h.ProgramFlag(&o.Binary, "granary", "bin/granary-failpoints", "`path` of the granary binary")
 	h.WANFlag(&o.Wan)
 	h.Flags.IntVar(&o.Kills, "kills", 50, "number of kills")
+	h.Flags.IntVar(&o.PowerCuts, "cuts", 50, "number of power cuts")
 	h.Flags.Uint64Var(&o.Seed, "seed", uint64(time.Now().UnixNano()),
 		"seed of the random choices; it does not determine the timing of the kills")
 	h.Flags.DurationVar(&o.TimeLimit, "most", 0, "approximate time limit for the kills; 0: none")
 	h.Flags.DurationVar(&o.Window, "window", 15*time.Second, "measurement time for each network fault")
 	only := h.Flags.String("only", "",
-		"run one part: kills, frozen, full, alerts, network, nat, erasure, conversion or leaks (20 minutes)")
+		"run one part: kills, power, frozen, full, alerts, network, nat, erasure, conversion or leaks (20 minutes)")
 	if err := h.Setup(ctx); err != nil {
 		return err
 	}
-	names := []string{"kills", "frozen", "full", "alerts", "network", "nat", "erasure", "conversion", "leaks"}
+	names := []string{"kills", "power", "frozen", "full", "alerts", "network", "nat", "erasure", "conversion", "leaks"}
 	if *only != "" && !slices.Contains(names, *only) {
 		return fmt.Errorf("-only %s: want one of %s", *only, strings.Join(names, ", "))
 	}
@@ -40,6 +41,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 		run  func(context.Context, Options) error
 	}{
 		{"kills", runAndReportKills},
+		{"power", CheckPowerCuts},
 		{"frozen", CheckFrozenNodes},
 		{"full", CheckFullDisk},
 		{"alerts", CheckAlerts},

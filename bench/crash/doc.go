@@ -6,9 +6,11 @@
 // two durable steps; see [Failpoints]. Before a node restarts, granary check reads all of its data and must
 // report no errors.
 //
+// Killing a process does not discard its unsynced writes. [CheckPowerCuts] does, by stopping the file system
+// too. A journal makes many missing syncs harmless even then, so prod/internal/powercut tests each in a model.
+//
 // Other tests freeze a node, fill a disk, drop packets ([NetworkFaults]) and put nodes behind NAT
-// ([NATFaults]). Killing a process does not discard unsynced writes as a power failure does; the simulator
-// covers that case. [CheckErasureKills] and [CheckConversion] test erasure coding.
+// ([NATFaults]). [CheckErasureKills] and [CheckConversion] test erasure coding.
 //
 // This package is not public API, and may change at any time.
 package crash

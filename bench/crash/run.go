@@ -17,6 +17,7 @@ type Options struct {
 	Binary    string
 	Folder    string // an empty directory; Run removes the data of clusters that passed
 	Kills     int
+	PowerCuts int
 	TimeLimit time.Duration // no new cluster is started after this duration; 0 means no limit
 	Seed      uint64
 	Wan       string                           // path of netsim/cmd/wan, for NetworkFaults and NATFaults

@@ -1,0 +1,14 @@
+//go:build !linux
+
+package crash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// CheckPowerCuts needs the loop devices of Linux.
+func CheckPowerCuts(context.Context, Options) error {
+	return fmt.Errorf("%w: power cuts need Linux", errors.ErrUnsupported)
+}
