@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -75,6 +76,9 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 	if d.writeErr != nil {
 		return d.writeErr
 	}
+	if err := d.image.checkWritable(); err != nil {
+		return cmp.Or(d.checkUsable(), err)
+	}
 	size := allocatedBytes(len(data))
 	shrinks := len(d.image.Peek(h)) > len(data) // a real disk lends its reserve to such a write
 	if d.image.used+size > d.image.capacityBytes() && !shrinks {
@@ -84,7 +88,7 @@ func (d *Disk) write(h block.Hash, data []byte) error {
 	}
 	d.image.used += size // space of the temporary file, which is then renamed
 	n, err := d.writeTempFile(h, data)
-	if err != nil {
+	if err = cmp.Or(err, d.image.checkWritable()); err != nil {
 		d.image.used -= size
 		return err
 	}
@@ -158,7 +162,7 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
 	defer d.writes.Release(1)
-	if err := d.simulateIO(0); err != nil {
+	if err := cmp.Or(d.simulateIO(0), d.image.checkWritable()); err != nil {
 		return fmt.Errorf("remove %s: %w", h, err)
 	}
 	if d.image.lookupInode(h) != nil {
@@ -192,7 +196,15 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 		return block.DiskUsage{}, fmt.Errorf("usage: %w", err)
 	}
 	total := d.image.capacityBytes()
-	return block.DiskUsage{Total: total, Free: max(0, total-d.image.used) / PageSize * PageSize}, nil
+	return block.DiskUsage{Total: total, Free: max(0, total-d.image.used) / PageSize * PageSize,
+		ReadOnly: d.image.checkWritable()}, nil
+}
+
+func (m *Image) checkWritable() error {
+	if m.ReadOnly {
+		return block.ErrDiskReadOnly
+	}
+	return nil
 }
 
 // acquireSlot blocks until the concurrency limit admits another operation.

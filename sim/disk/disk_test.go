@@ -80,6 +80,8 @@ func TestConformance(t *testing.T) {
 			Crash:    m.crash,
 			Fill:     func() { m.image.Capacity = m.image.UsedBytes() },
 			FailSync: m.image.FailNthSync,
+
+			SetReadOnly: func(on bool) { m.image.ReadOnly = on },
 		}
 	})
 }

@@ -23,6 +23,8 @@ type Image struct {
 	Capacity int64
 	// Dead makes every call fail with ErrDisk.
 	Dead bool
+	// ReadOnly makes Write and Remove fail with ErrDiskReadOnly, unless they have already changed the directory.
+	ReadOnly bool
 	// NoSync turns syncs into no-ops, like fsync = false or a disk that ignores flush commands.
 	NoSync bool
 	// MisdirectNext is the number of upcoming writes that will each put one page into the wrong file.

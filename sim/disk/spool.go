@@ -9,11 +9,13 @@ import (
 )
 
 // Spool creates an in-memory temporary file for transfer.SpoolFileFactory. Spool files consume neither time nor
-// space, but cannot be created on a full or dead disk.
+// space, but cannot be created on a full, read-only or dead disk.
 func (m *Image) Spool() (transfer.SpoolFile, error) {
 	switch {
 	case m.Dead:
 		return nil, fmt.Errorf("%w: dead", block.ErrDisk)
+	case m.ReadOnly:
+		return nil, block.ErrDiskReadOnly
 	case m.used+block.SizeMax > m.capacityBytes():
 		return nil, fmt.Errorf("%w: spool file", block.ErrDiskFull)
 	}

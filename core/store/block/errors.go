@@ -17,6 +17,8 @@ var (
 	ErrDiskFull = local.ErrDiskFull
 	// ErrDisk means that a disk operation failed.
 	ErrDisk = rpc.RegisterError("block.disk", local.ErrDisk)
+	// ErrDiskReadOnly means that a disk can be read but not changed. It shares the code of ErrDisk.
+	ErrDiskReadOnly = local.ErrDiskReadOnly
 	// ErrTooFewFragments means that the reachable nodes together cannot restore an erasure-coded block.
 	ErrTooFewFragments = rpc.RegisterError("block.too_few_fragments", transfer.ErrTooFewFragments)
 	// ErrNeedBody means that a replica received only a reference, and does not have the block.

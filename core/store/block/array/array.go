@@ -1,6 +1,7 @@
 package array
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,25 +17,21 @@ const readFailuresMax = 16
 
 // Array is a local.MultiDisk that distributes blocks over several disks. It is safe for concurrent use.
 type Array struct {
-	env     rt.Env
-	ids     []string
-	weights []int64
-	names   []string
-	disks   []block.Disk
+	env rt.Env
+	ids []string
 
-	lock      rt.Locker
-	failed    []error // per disk, why it is offline; nil while in use
-	failures  []int   // consecutive failed reads, by disk
-	onFailure func()
+	lock     rt.Locker
+	members  []local.MemberDisk // replaced rather than modified, so that it can be read without the lock
+	failures []int              // consecutive failed reads, by disk
+	onChange func()
 }
 
 var _ local.MultiDisk = (*Array)(nil)
 
 // New returns an array of the given disks. Each part needs a unique ID, a Name and a Weight, and either a
-// Disk or, in Failed, the reason why it could not be opened. New fails if no disk is usable.
+// Disk or, in Failed, the reason why it could not be opened.
 func New(env rt.Env, parts []local.MemberDisk) (*Array, error) {
-	a := &Array{env: env, lock: env.NewLock(), onFailure: func() {}}
-	var reasons []error
+	a := &Array{env: env, lock: env.NewLock(), failures: make([]int, len(parts)), onChange: func() {}}
 	for _, p := range parts {
 		if slices.Contains(a.ids, p.ID) {
 			return nil, fmt.Errorf("disk %s at %s is listed twice", p.ID, p.Name)
@@ -42,148 +39,121 @@ func New(env rt.Env, parts []local.MemberDisk) (*Array, error) {
 		if p.Disk == nil && p.Failed == nil {
 			p.Failed = block.ErrDisk
 		}
-		a.ids, a.names = append(a.ids, p.ID), append(a.names, p.Name)
-		a.weights, a.disks = append(a.weights, p.Weight), append(a.disks, p.Disk)
-		a.failed, a.failures = append(a.failed, p.Failed), append(a.failures, 0)
-		if p.Failed != nil {
-			reasons = append(reasons, fmt.Errorf("%s: %w", p.Name, p.Failed))
-		}
-	}
-	if len(reasons) == len(parts) {
-		return nil, fmt.Errorf("%w: no disk can be used: %w", block.ErrDisk, errors.Join(reasons...))
+		a.ids, a.members = append(a.ids, p.ID), append(a.members, p)
 	}
 	return a, nil
 }
 
-// MemberDisks returns the current state of each disk, in the order given to New.
-func (a *Array) MemberDisks() []local.MemberDisk {
-	a.lock.Lock()
-	defer a.lock.Unlock()
-	parts := make([]local.MemberDisk, len(a.ids))
-	for i := range parts {
-		parts[i] = local.MemberDisk{ID: a.ids[i], Name: a.names[i], Disk: a.disks[i], Failed: a.failed[i],
-			Weight: a.weights[i]}
-	}
-	return parts
-}
-
-// OnDiskFailure registers f to be called whenever a disk goes offline, replacing any earlier function.
-func (a *Array) OnDiskFailure(f func()) {
-	a.lock.Lock()
-	defer a.lock.Unlock()
-	a.onFailure = f
-}
-
-// HomeDisk returns the index of the online disk on which a block belongs, or -1 if there is none.
+// HomeDisk returns the index of the online disk on which a block belongs, or -1 if there is none. A disk remains the
+// home of its blocks while it is read-only.
 func (a *Array) HomeDisk(h block.Hash) int {
-	if places := a.preferredDisks(h); len(places) > 0 {
-		return places[0]
+	if disks := a.rankOnlineDisks(h); len(disks) > 0 {
+		return slices.Index(a.ids, disks[0].ID)
 	}
 	return -1
 }
 
-// preferredDisks returns the indexes of the disks in use, in the block's order of preference.
-func (a *Array) preferredDisks(h block.Hash) []int {
-	places := rankDisks(a.ids, a.weights, h)
-	a.lock.Lock()
-	defer a.lock.Unlock()
-	return slices.DeleteFunc(places, func(i int) bool { return a.failed[i] != nil })
+// rankOnlineDisks returns the disks in use, starting with the block's home disk.
+func (a *Array) rankOnlineDisks(h block.Hash) []local.MemberDisk {
+	members := a.currentMembers()
+	weights := make([]int64, len(members))
+	for i, m := range members {
+		weights[i] = m.Weight
+	}
+	ranked := make([]local.MemberDisk, 0, len(members))
+	for _, i := range rankDisks(a.ids, weights, h) {
+		if members[i].Failed == nil {
+			ranked = append(ranked, members[i])
+		}
+	}
+	return ranked
 }
 
-// TakeOffline takes a disk offline, unless it is the last disk in use. It reports whether another disk remains in
-// use.
-func (a *Array) TakeOffline(id string, cause error) bool {
-	i := slices.Index(a.ids, id)
-	if i < 0 {
-		rt.Break("array: no disk %q", id)
-	}
-	a.lock.Lock()
-	first, othersInUse := a.failed[i] == nil, false
-	for at, err := range a.failed {
-		othersInUse = othersInUse || at != i && err == nil
-	}
-	if first = first && othersInUse; first {
-		a.failed[i] = cause
-	}
-	watch := a.onFailure
-	a.lock.Unlock()
-	if first {
-		a.env.Error("a disk failed and is offline until the node restarts", "disk", id, "at", a.names[i],
-			"cause", cause)
-		a.env.Count("disk_failures_total", 1)
-		a.env.Sometimes("disk of several failed", true)
-		watch()
-	}
-	return othersInUse
+// preferredDisks returns the disks in use, in the block's order of preference. Read-only disks come last, because
+// they keep their file of a block when Write replaces it, as the repair of a corrupt file does.
+func (a *Array) preferredDisks(h block.Hash) []local.MemberDisk {
+	disks := a.rankOnlineDisks(h)
+	slices.SortStableFunc(disks, func(x, y local.MemberDisk) int {
+		switch {
+		case (x.ReadOnly == nil) == (y.ReadOnly == nil):
+			return 0
+		case x.ReadOnly == nil:
+			return -1
+		}
+		return 1
+	})
+	return disks
 }
 
 // notFoundError returns the error for a block that is on no disk in use: block.ErrNotFound, annotated with
 // the cause if a disk is offline.
 func (a *Array) notFoundError() error {
-	a.lock.Lock()
-	defer a.lock.Unlock()
-	for i, err := range a.failed {
-		if err != nil {
-			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound, a.names[i], err)
+	for _, m := range a.currentMembers() {
+		if m.Failed != nil {
+			return fmt.Errorf("%w: it may be on disk %s, which is not in use: %w", block.ErrNotFound, m.Name, m.Failed)
 		}
 	}
 	return block.ErrNotFound
 }
 
 // Write stores a block on the first disk in its order of preference that accepts it, and removes it from the
-// others. A disk that returns block.ErrDisk is taken offline, unless it is the last disk.
+// others. A disk that fails without being full or read-only is taken offline, unless it is the last disk.
 func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
-	var full error
-	for _, i := range a.preferredDisks(h) {
-		err := a.disks[i].Write(ctx, h, data)
+	var full, readOnly error
+	for _, m := range a.preferredDisks(h) {
+		err := m.Disk.Write(ctx, h, data)
 		switch {
 		case err == nil:
-			return a.removeFromOtherDisks(ctx, h, i)
+			a.removeFromOtherDisks(ctx, h, m.ID)
+			return nil
 		case errors.Is(err, block.ErrDiskFull):
 			full = err
 			a.env.Sometimes("a block went to another disk, its own being full", true)
-		case errors.Is(err, block.ErrDisk):
-			if !a.TakeOffline(a.ids[i], err) {
-				return err
-			}
-		default:
+		case errors.Is(err, block.ErrDiskReadOnly):
+			readOnly = err
+			a.setReadOnly(m, err)
+		case !errors.Is(err, block.ErrDisk) || !a.recordFailure(m, err):
 			return err
 		}
 	}
-	if full != nil {
-		return full
+	if err := cmp.Or(full, readOnly); err != nil {
+		return err
 	}
-	return a.noDiskError("write", h)
+	return fmt.Errorf("write block %v: %w", h, a.noDiskError())
 }
 
-func (a *Array) noDiskError(op string, h block.Hash) error {
-	return fmt.Errorf("%s block %v: %w: every disk is offline", op, h, block.ErrDisk)
+// noDiskError returns the error for an operation that found no disk in use.
+func (a *Array) noDiskError() error {
+	return fmt.Errorf("%w: no disk can be used: %w", block.ErrDisk,
+		errors.Join(local.OfflineDiskErrors(a.currentMembers())...))
 }
 
 // removeFromOtherDisks removes a block from every disk except keep. Failures are only logged, since the block is
 // stored and the scrub will clean up.
-func (a *Array) removeFromOtherDisks(ctx context.Context, h block.Hash, keep int) error {
-	for _, i := range a.preferredDisks(h) {
-		if i == keep {
+func (a *Array) removeFromOtherDisks(ctx context.Context, h block.Hash, keep string) {
+	for _, m := range a.preferredDisks(h) {
+		if m.ID == keep {
 			continue
 		}
-		if err := a.disks[i].Remove(ctx, h); err != nil && ctx.Err() == nil {
-			a.env.Warn("failed to remove an old copy of a block from another disk", "block", h, "at", a.names[i],
+		switch err := m.Disk.Remove(ctx, h); {
+		case errors.Is(err, block.ErrDiskReadOnly):
+			a.setReadOnly(m, err)
+		case err != nil && ctx.Err() == nil:
+			a.env.Warn("failed to remove an old copy of a block from another disk", "block", h, "at", m.Name,
 				"err", err)
 		}
 	}
-	return nil
 }
 
 // Read tries the online disks in the block's order of preference and returns the first file found. A disk
 // whose reads fail persistently is taken offline.
 func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, error) {
 	var failure error
-	for _, i := range a.preferredDisks(h) {
-		got, err := a.disks[i].Read(ctx, h, dst)
+	for _, m := range a.preferredDisks(h) {
+		got, err := m.Disk.Read(ctx, h, dst)
 		if err == nil || errors.Is(err, block.ErrNotFound) {
 			a.lock.Lock()
-			a.failures[i] = 0
+			a.failures[slices.Index(a.ids, m.ID)] = 0
 			a.lock.Unlock()
 		}
 		switch {
@@ -191,7 +161,7 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 			return got, nil
 		case errors.Is(err, block.ErrDisk):
 			failure = err
-			a.recordReadFailure(ctx, i, err)
+			a.recordReadFailure(ctx, m, err)
 		case !errors.Is(err, block.ErrNotFound):
 			return dst, err
 		}
@@ -204,64 +174,95 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 
 // recordReadFailure counts a failed read. It takes the disk offline after readFailuresMax consecutive failures,
 // or immediately if the disk cannot report its usage either.
-func (a *Array) recordReadFailure(ctx context.Context, i int, cause error) {
+func (a *Array) recordReadFailure(ctx context.Context, m local.MemberDisk, cause error) {
+	i := slices.Index(a.ids, m.ID)
 	a.lock.Lock()
 	a.failures[i]++
 	out := a.failures[i] >= readFailuresMax
 	a.lock.Unlock()
-	if _, err := a.disks[i].Usage(ctx); out || errors.Is(err, block.ErrDisk) {
-		a.TakeOffline(a.ids[i], cause)
+	if _, err := m.Disk.Usage(ctx); out || errors.Is(err, block.ErrDisk) {
+		a.recordFailure(m, cause)
 	}
 }
 
-// Remove deletes a block from every online disk.
+// Remove deletes a block from every writable disk. It fails if there is none. Otherwise a read-only or offline disk
+// keeps its file for a later scrub, because an error would keep the other disks from freeing space.
 func (a *Array) Remove(ctx context.Context, h block.Hash) error {
-	var failed error
-	for _, i := range a.preferredDisks(h) {
-		if err := a.disks[i].Remove(ctx, h); err != nil {
+	var failed, readOnly error
+	removed := false
+	for _, m := range a.preferredDisks(h) {
+		switch err := m.Disk.Remove(ctx, h); {
+		case err == nil:
+			removed = true
+		case errors.Is(err, block.ErrDiskReadOnly):
+			readOnly = err
+			a.setReadOnly(m, err)
+		default:
 			failed = err
 		}
 	}
-	return failed
+	if removed || failed != nil {
+		return failed
+	}
+	return cmp.Or(readOnly, a.noDiskError())
 }
 
 // List implements block.Disk. A block on several disks is listed once.
 func (a *Array) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	var all []block.Hash
-	parts := a.MemberDisks()
-	for i, p := range parts {
-		if p.Failed != nil {
-			continue
-		}
-		page, err := p.Disk.List(ctx, shard)
-		if errors.Is(err, block.ErrDisk) && a.TakeOffline(p.ID, err) {
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("disk %s: %w", parts[i].Name, err)
-		}
+	err := a.eachOnlineDisk(func(m local.MemberDisk) error {
+		page, err := m.Disk.List(ctx, shard)
 		all = append(all, page...)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	slices.SortFunc(all, block.Hash.Compare)
 	return slices.Compact(all), nil
 }
 
-// Usage implements block.Disk. It sums the disks in use, excluding disks that are being drained.
-func (a *Array) Usage(ctx context.Context) (sum block.DiskUsage, err error) {
-	for _, p := range a.MemberDisks() {
-		if p.Failed != nil {
-			continue
-		}
-		u, err := p.Disk.Usage(ctx)
-		if errors.Is(err, block.ErrDisk) && a.TakeOffline(p.ID, err) {
-			continue
-		}
+// Usage implements block.Disk. It sums the disks that receive blocks or, if there is none, the read-only disks. It
+// also updates MemberDisk.ReadOnly, so regular calls notice a change on an idle node.
+func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {
+	var writable, readOnly block.DiskUsage
+	err := a.eachOnlineDisk(func(m local.MemberDisk) error {
+		u, err := m.Disk.Usage(ctx)
 		if err != nil {
-			return sum, fmt.Errorf("disk %s: %w", p.Name, err)
+			return err
 		}
-		if p.Weight > 0 { // a weight of 0 means that the disk is being drained
-			sum.Total, sum.Free = sum.Total+u.Total, sum.Free+u.Free
+		a.setReadOnly(m, u.ReadOnly)
+		sum := &writable
+		if u.ReadOnly != nil {
+			sum = &readOnly
 		}
+		if m.Weight > 0 { // a weight of 0 means that the disk is being drained
+			*sum = block.DiskUsage{Total: sum.Total + u.Total, Free: sum.Free + u.Free, ReadOnly: u.ReadOnly}
+		}
+		return nil
+	})
+	if writable.Total == 0 {
+		return readOnly, err
 	}
-	return sum, nil
+	return writable, err
+}
+
+// eachOnlineDisk calls f for each disk in use. A disk for which f returns block.ErrDisk is taken offline, unless it is
+// the last one. It fails if no disk is in use, which must not look like an empty disk.
+func (a *Array) eachOnlineDisk(f func(local.MemberDisk) error) error {
+	served := false
+	for _, m := range a.currentMembers() {
+		if m.Failed != nil {
+			continue
+		}
+		err := f(m)
+		if err != nil && (!errors.Is(err, block.ErrDisk) || !a.recordFailure(m, err)) {
+			return fmt.Errorf("disk %s: %w", m.Name, err)
+		}
+		served = served || err == nil
+	}
+	if !served {
+		return a.noDiskError()
+	}
+	return nil
 }

@@ -92,6 +92,11 @@ func TestConformance(t *testing.T) {
 					image.Capacity = max(1, image.UsedBytes()) // 0 would be without end
 				}
 			},
+			SetReadOnly: func(on bool) {
+				for _, image := range m.images {
+					image.ReadOnly = on
+				}
+			},
 		}
 	})
 }
@@ -118,7 +123,7 @@ func TestFullAndFailedDisks(t *testing.T) {
 	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
 		a := d.(*array.Array)
 		failed := 0
-		a.OnDiskFailure(func() { failed++ })
+		a.OnDiskChange(func() { failed++ })
 		for n := range 30 {
 			if err := d.Write(ctx, hash(n), []byte{byte(n)}); err != nil {
 				t.Fatal(err)
@@ -184,7 +189,7 @@ func TestMisplaced(t *testing.T) {
 	})
 }
 
-// A missing disk starts offline. New fails if no disk is usable or a disk is listed twice.
+// A missing disk starts offline. New fails if a disk is listed twice.
 func TestNew(t *testing.T) {
 	s := sched.New(sched.Options{Seed: 1})
 	t.Cleanup(s.Stop)
@@ -200,10 +205,63 @@ func TestNew(t *testing.T) {
 		!errors.Is(a.MemberDisks()[1].Failed, gone) {
 		t.Errorf("%v", err)
 	}
-	if _, err := array.New(env, []local.MemberDisk{{ID: "b", Failed: gone}}); !errors.Is(err, gone) {
-		t.Errorf("without any disk: %v", err)
-	}
 	if _, err := array.New(env, []local.MemberDisk{{ID: "a", Disk: d}, {ID: "a", Disk: d}}); err == nil {
 		t.Error("one disk twice")
 	}
+}
+
+// A read-only disk serves its blocks, and does not get in the way of writes and removals on the other disk.
+func TestReadOnlyDisk(t *testing.T) {
+	m := newRig(t, 1, 1)
+	m.run(-1, func(ctx context.Context, _ rt.Env, d block.Disk) {
+		a := d.(*array.Array)
+		for n := range 10 {
+			if err := d.Write(ctx, hash(n), []byte("old")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		m.images[0].ReadOnly = true
+		stuck := m.images[0].Files()
+		other := m.images[1].Files()[0]
+		if err := errors.Join(d.Write(ctx, stuck[0], []byte("new")), d.Remove(ctx, other)); err != nil {
+			t.Error(err)
+		}
+		for i, want := range []string{"new", "old"} {
+			if got, err := d.Read(ctx, stuck[i], nil); err != nil || string(got) != want || a.HomeDisk(stuck[i]) != 0 {
+				t.Errorf("block %d: %q, %v, want %q; home disk %d", i, got, err, want, a.HomeDisk(stuck[i]))
+			}
+		}
+		if u, err := d.Usage(ctx); err != nil || u.ReadOnly != nil || u.Total != 1<<40 {
+			t.Errorf("usage %+v, %v, want that of the writable disk", u, err)
+		}
+	})
+}
+
+// Without any disk, the array does not pass for an empty one. It serves again once a disk has appeared.
+func TestLastDiskDisappearsAndReturns(t *testing.T) {
+	m := newRig(t, 1)
+	m.run(-1, func(ctx context.Context, env rt.Env, d block.Disk) {
+		a, h, gone, changes := d.(*array.Array), hash(1), errors.New("not mounted"), 0
+		a.OnDiskChange(func() { changes++ })
+		if err := d.Write(ctx, h, []byte("content")); err != nil || a.TakeOffline("disk 0", gone) {
+			t.Fatalf("%v, or another disk is in use", err)
+		}
+		_, readErr := d.Read(ctx, h, nil)
+		_, listErr := d.List(ctx, h[0])
+		_, usageErr := d.Usage(ctx)
+		for i, err := range []error{readErr, listErr, usageErr, d.Write(ctx, h, nil), d.Remove(ctx, h)} {
+			if !errors.Is(err, gone) {
+				t.Errorf("call %d without a disk: %v", i, err)
+			}
+		}
+
+		reopened, err := disk.Open(env, m.images[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.BringOnline("disk 0", reopened, 1)
+		if got, err := d.Read(ctx, h, nil); err != nil || string(got) != "content" || changes != 2 {
+			t.Errorf("%q, %v, %d changes", got, err, changes)
+		}
+	})
 }

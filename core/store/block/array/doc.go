@@ -4,14 +4,16 @@
 // disk thus receives a share proportional to its weight, no placement table is stored, and adding or removing
 // a disk moves only that disk's share. The rules are:
 //
-//  1. Write stores a block on its home disk or, if that is full, on the next disk in the block's order of
-//     preference. It then removes the block from all other disks.
-//  2. Read tries the disks in the block's order of preference and returns the first file found.
-//  3. A disk goes offline until the node restarts if a write fails for any reason other than lack of space,
-//     if its reads fail persistently, or if [Array.TakeOffline] is called for it. Its blocks then count as absent,
-//     and the other disks continue. The last disk never goes offline; the array returns its errors.
+//  1. Write stores a block on its home disk or, if that is full or read-only, on the next disk in the block's
+//     order of preference. It then removes the block from all other writable disks.
+//  2. Read tries the disks in the block's order of preference, read-only disks last, and returns the first
+//     file found.
+//  3. A disk goes offline if a write fails although the disk is neither full nor read-only, or if its reads
+//     fail persistently. Its blocks then count as absent, and the other disks continue. The last disk stays
+//     in use after such failures; the array returns its errors.
 //  4. A disk that could not be opened, because it is missing or is not the expected disk, is offline from the
-//     start.
+//     start. [Array.TakeOffline] and [Array.BringOnline] follow a disk that disappears and appears. Without
+//     any disk in use, all operations fail.
 //
 // Reading a block that is on no disk in use returns [block.ErrNotFound], with the cause if a disk is offline.
 // Package block resyncs such blocks from other nodes, and its scrub moves misplaced blocks to their home

@@ -167,3 +167,41 @@ func testFullDisk(t *testing.T, m DiskHarness) {
 			d.Write(ctx, a, testContent(3, 4000)), wantFile(ctx, d, a, testContent(3, 4000))) // a smaller file fits
 	})
 }
+
+// testReadOnlyDisk checks a disk that becomes read-only while it is open, is opened in that state, and then becomes
+// writable again.
+func testReadOnlyDisk(t *testing.T, m DiskHarness) {
+	a, b, content := testHash(3), testHash(50), testContent(1, 9000)
+	wantReadOnly := func(ctx context.Context, d block.Disk) error {
+		u, err := d.Usage(ctx) // comes first, because an idle node has nothing else to go by
+		for i, refusal := range []error{u.ReadOnly, d.Write(ctx, a, nil), d.Write(ctx, b, nil), d.Remove(ctx, a)} {
+			if !errors.Is(refusal, block.ErrDiskReadOnly) {
+				err = errors.Join(err, fmt.Errorf("call %d on a read-only disk: %v", i, refusal))
+			}
+		}
+		return errors.Join(err, wantFile(ctx, d, a, content), wantListing(ctx, d, []block.Hash{a}))
+	}
+	wantWritable := func(ctx context.Context, d block.Disk) error {
+		u, err := d.Usage(ctx)
+		return errors.Join(err, u.ReadOnly, d.Write(ctx, b, content), wantFile(ctx, d, b, content), d.Remove(ctx, b))
+	}
+
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		err := d.Write(ctx, a, content)
+		m.SetReadOnly(true)
+		return errors.Join(err, wantReadOnly(ctx, d))
+	})
+	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
+		err := wantReadOnly(ctx, d)
+		m.SetReadOnly(false)
+		err = errors.Join(err, wantWritable(ctx, d))
+
+		// This time, a write is the first to meet the read-only disk.
+		m.SetReadOnly(true)
+		if refusal := d.Write(ctx, b, nil); !errors.Is(refusal, block.ErrDiskReadOnly) {
+			err = errors.Join(err, fmt.Errorf("first write to a read-only disk: %v", refusal))
+		}
+		m.SetReadOnly(false)
+		return errors.Join(err, wantWritable(ctx, d))
+	})
+}

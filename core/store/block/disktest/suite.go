@@ -30,6 +30,8 @@ type DiskHarness struct {
 	Crash func(n int, f DiskTask) bool
 	// Fill makes the disk so full, from the next boot on, that every non-empty Write fails.
 	Fill func()
+	// SetReadOnly makes the disk read-only or writable, with immediate effect.
+	SetReadOnly func(on bool)
 	// FailSync makes the nth sync issued by Write calls fail, counting from 0 and only during the next boot.
 	FailSync func(n int)
 }
@@ -53,6 +55,7 @@ func Run(t *testing.T, open func(t *testing.T) DiskHarness) {
 		{"Model", testAgainstModel, nil},
 		{"Concurrent", testConcurrent, nil},
 		{"Full", testFullDisk, func(m DiskHarness) bool { return m.Fill != nil }},
+		{"ReadOnly", testReadOnlyDisk, func(m DiskHarness) bool { return m.SetReadOnly != nil }},
 		{"FailedSync", testFailedSync, func(m DiskHarness) bool { return m.FailSync != nil }},
 		{"Crash", testCrash, func(m DiskHarness) bool { return m.Crash != nil }},
 		{"CrashRandom", testCrashRandom, func(m DiskHarness) bool { return m.Crash != nil }},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"fmt"
 
 	"granary/core/store/table/replica"
 )
@@ -27,6 +28,8 @@ var (
 	ErrNotFound = errors.New("block not found")
 	ErrDiskFull = replica.ErrFull
 	ErrDisk     = errors.New("disk error")
+	// ErrDiskReadOnly is the ErrDisk of a disk that can be read but not changed, possibly only for a while.
+	ErrDiskReadOnly = fmt.Errorf("%w: the disk is read-only", ErrDisk)
 )
 
 // Disk stores opaque files addressed by hash. It does not verify their content; Store does. A Disk is safe
@@ -42,19 +45,20 @@ type Disk interface {
 	//
 	// Replacing a file with a smaller one must succeed on a full disk, as long as its reserve lasts.
 	//
-	// Errors: ErrDiskFull, with no change; ErrDisk, after which either file may be present. A failed sync is
-	// not retried: the disk refuses all later writes.
+	// Errors: ErrDiskFull or ErrDiskReadOnly, with no change; any other ErrDisk, after which either file may be
+	// present. A failed sync is not retried: the disk refuses all later writes.
 	Write(ctx context.Context, h Hash, data []byte) error
 	// Read appends the file stored under h to dst and returns the result. On ErrNotFound or ErrDisk it
 	// returns dst unchanged.
 	Read(ctx context.Context, h Hash, dst []byte) ([]byte, error)
 	// Remove deletes the file stored under h; a missing file is not an error. The deletion need not survive a
-	// crash, and must work on a full disk.
+	// crash, and must work on a full disk. A read-only disk returns ErrDiskReadOnly.
 	Remove(ctx context.Context, h Hash) error
 	// List returns the hashes of all files in a shard, in ascending order. Files written or removed concurrently
 	// may or may not be included.
 	List(ctx context.Context, shard byte) ([]Hash, error)
-	// Usage returns the disk's total and free space.
+	// Usage returns the disk's total and free space, and whether it is read-only. A disk that has become writable
+	// again may reject changes until the next call of Usage.
 	Usage(ctx context.Context) (DiskUsage, error)
 }
 
@@ -62,4 +66,6 @@ type Disk interface {
 type DiskUsage struct {
 	Total int64
 	Free  int64 // space available to Write, excluding any reserve
+	// ReadOnly is nil, or the ErrDiskReadOnly that Write would return.
+	ReadOnly error
 }

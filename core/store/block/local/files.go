@@ -81,8 +81,8 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 	return presenceOf(stored), nil
 }
 
-// reconcileFiles makes the record of a present block describe its best file, and removes its other files. If no
-// file is intact, the block is queued for repair.
+// reconcileFiles makes the record of a present block describe its best file, and removes its other files unless
+// they are on a read-only disk. If no file is intact, the block is queued for repair.
 func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	recorded, present, err := s.Index.Holding(h)
 	if err != nil || !present {
@@ -111,8 +111,17 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	}
 	for _, d := range best.others {
 		if err == nil {
-			err = d.Remove(ctx, h)
+			err = ignoreReadOnly(d.Remove(ctx, h))
 		}
+	}
+	return err
+}
+
+// ignoreReadOnly returns nil for ErrDiskReadOnly, and otherwise err. It suits cleanups that a later scrub repeats, so
+// that one read-only disk does not hold up the work on all others.
+func ignoreReadOnly(err error) error {
+	if errors.Is(err, ErrDiskReadOnly) {
+		return nil
 	}
 	return err
 }

@@ -12,13 +12,15 @@ type MemberDisk struct {
 	Disk Disk   // nil if it could not be opened
 	// Failed is the reason why the disk is offline, or nil if the disk is in use.
 	Failed error
+	// ReadOnly is the reason why a disk in use only serves reads, or nil if it was writable when it was last used.
+	ReadOnly error
 	// Weight determines the disk's share of the blocks, in bytes. Zero drains the disk: its blocks move to
 	// the other disks.
 	Weight int64
 }
 
 // MultiDisk is a Disk that spans several physical disks. Read finds a block on any disk in use. Write stores
-// a block on its home disk and removes it from the others.
+// a block on its home disk and removes it from the others, except from those that are read-only.
 type MultiDisk interface {
 	Disk
 	// MemberDisks returns the current state of the member disks, in a stable order.
@@ -26,8 +28,9 @@ type MultiDisk interface {
 	// HomeDisk returns the index in MemberDisks of the disk on which a block belongs, or -1 if no disk is in
 	// use.
 	HomeDisk(Hash) int
-	// OnDiskFailure registers f to be called whenever a disk fails, replacing any earlier function. f must not block.
-	OnDiskFailure(f func())
+	// OnDiskChange registers f to be called whenever a disk goes offline or online, or becomes read-only or writable.
+	// It replaces any earlier function. f must not block.
+	OnDiskChange(f func())
 }
 
 // SoleDisk is the ID and name of a node's disk if it is not a MultiDisk.
@@ -60,10 +63,10 @@ func OfflineDiskErrors(parts []MemberDisk) (errs []error) {
 	return errs
 }
 
-// OnDiskFailure registers f to be called whenever one of several disks fails. f must not block.
-func (s *Store) OnDiskFailure(f func()) {
+// OnDiskChange registers f as described by [MultiDisk], if the node's disk is one.
+func (s *Store) OnDiskChange(f func()) {
 	if d, ok := s.disk.(MultiDisk); ok {
-		d.OnDiskFailure(f)
+		d.OnDiskChange(f)
 	}
 }
 

@@ -142,6 +142,12 @@ func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) 
 			if err = c.s.reconcileFiles(ctx, h, buf); err == nil {
 				stored, intact, err = c.s.readVerified(ctx, d, h, buf)
 			}
+			if err == nil {
+				recorded, _, err = c.s.Index.Holding(h)
+			}
+			if err == nil && intact && HoldingOf(stored) != recorded {
+				return nil // a worse file that could not be removed from a read-only disk
+			}
 		}
 
 		switch {
@@ -156,7 +162,7 @@ func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) 
 		}
 		return c.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
-	return read, err
+	return read, ignoreReadOnly(err)
 }
 
 // handleIntactFile handles an intact file of a present block: it queues the block's removal if it is unreferenced,

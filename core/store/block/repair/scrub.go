@@ -183,7 +183,7 @@ func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 func (c *scrubJob) disksInUse() (ids []string) {
 	for i, p := range c.local.MemberDisks() {
 		if p.Failed == nil {
-			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, p.Weight > 0))
+			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, p.Weight > 0 && p.ReadOnly == nil))
 		}
 	}
 	return ids

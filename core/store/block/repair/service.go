@@ -88,7 +88,7 @@ func (s *Service) LoadJobState() error {
 
 // Start launches the background jobs: resync, removal, scrub and trim.
 func (s *Service) Start() {
-	s.local.OnDiskFailure(s.scrub.job.Wake)
+	s.local.OnDiskChange(s.scrub.job.Wake)
 	s.resync.job.Start(s.group, s.resync.runStep)
 	s.removal.job.Start(s.group, s.removal.removeDue)
 	s.scrub.job.Start(s.group, s.scrub.runStep)

@@ -1,0 +1,105 @@
+package array
+
+import (
+	"slices"
+
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
+)
+
+// MemberDisks returns the current state of each disk, in the order given to New.
+func (a *Array) MemberDisks() []local.MemberDisk { return slices.Clone(a.currentMembers()) }
+
+// currentMembers is like MemberDisks, but the caller must not modify the result.
+func (a *Array) currentMembers() []local.MemberDisk {
+	a.lock.Lock()
+	defer a.lock.Unlock()
+	return a.members
+}
+
+// OnDiskChange implements local.MultiDisk.
+func (a *Array) OnDiskChange(f func()) {
+	a.lock.Lock()
+	defer a.lock.Unlock()
+	a.onChange = f
+}
+
+// updateMember calls change under the lock with a copy of a disk's state. If change returns true, it stores the copy
+// and announces the change. It returns the result of change.
+func (a *Array) updateMember(id string, change func(*local.MemberDisk) bool) bool {
+	i := slices.Index(a.ids, id)
+	if i < 0 {
+		rt.Break("array: no disk %q", id)
+	}
+	a.lock.Lock()
+	m, announce := a.members[i], a.onChange
+	changed := change(&m)
+	if changed {
+		a.members = slices.Clone(a.members)
+		a.members[i], a.failures[i] = m, 0
+	}
+	a.lock.Unlock()
+	if changed {
+		announce()
+	}
+	return changed
+}
+
+// TakeOffline takes a disk offline, even the last one. It reports whether another disk remains in use.
+func (a *Array) TakeOffline(id string, cause error) bool {
+	return a.takeOfflineIf(id, cause, func(local.MemberDisk, bool) bool { return true })
+}
+
+// recordFailure takes a disk offline after a failed operation, unless it is the last disk in use or has been reopened
+// since the operation began. It reports whether another disk remains in use.
+func (a *Array) recordFailure(used local.MemberDisk, cause error) bool {
+	return a.takeOfflineIf(used.ID, cause, func(now local.MemberDisk, othersInUse bool) bool {
+		return othersInUse && now.Disk == used.Disk
+	})
+}
+
+func (a *Array) takeOfflineIf(id string, cause error, cond func(now local.MemberDisk, othersInUse bool) bool) bool {
+	name, othersInUse := "", false
+	if a.updateMember(id, func(m *local.MemberDisk) bool {
+		othersInUse = slices.ContainsFunc(a.members, func(o local.MemberDisk) bool {
+			return o.ID != id && o.Failed == nil
+		})
+		change := m.Failed == nil && cond(*m, othersInUse)
+		name, m.Failed, m.ReadOnly = m.Name, cause, nil
+		return change
+	}) {
+		a.env.Error("a disk failed and is offline", "disk", id, "at", name, "cause", cause)
+		a.env.Count("disk_failures_total", 1)
+		a.env.Sometimes("disk of several failed", true)
+	}
+	return othersInUse
+}
+
+// BringOnline puts an offline disk back in use, with a newly opened handle and the given weight. It does nothing if
+// the disk is in use.
+func (a *Array) BringOnline(id string, d block.Disk, weight int64) {
+	name := ""
+	if a.updateMember(id, func(m *local.MemberDisk) bool {
+		wasOffline := m.Failed != nil
+		name, m.Disk, m.Weight, m.Failed = m.Name, d, weight, nil
+		return wasOffline
+	}) {
+		a.env.Info("a disk has appeared and is in use", "disk", id, "at", name)
+	}
+}
+
+// setReadOnly records why a disk is read-only or, if cause is nil, that it is writable.
+func (a *Array) setReadOnly(used local.MemberDisk, cause error) {
+	changed := a.updateMember(used.ID, func(m *local.MemberDisk) bool {
+		change := m.Failed == nil && m.Disk == used.Disk && (m.ReadOnly == nil) != (cause == nil)
+		m.ReadOnly = cause
+		return change
+	})
+	switch {
+	case changed && cause != nil:
+		a.env.Error("a disk is read-only and only serves reads", "disk", used.ID, "at", used.Name, "cause", cause)
+	case changed:
+		a.env.Info("a disk is writable again", "disk", used.ID, "at", used.Name)
+	}
+}

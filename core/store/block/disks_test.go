@@ -1,0 +1,130 @@
+package block_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/store/block"
+	"granary/core/store/block/array"
+	"granary/core/store/block/repair"
+	"granary/sim/disk"
+	"granary/sim/sched"
+)
+
+// addSecondDisk restarts the node with another disk, and waits until the disk has its share of the blocks.
+func (h *testNode) addSecondDisk() {
+	h.crash()
+	h.more = []*disk.Image{disk.NewImage()}
+	h.boot()
+	h.scrubbed(true)
+}
+
+// pollDisks asks for the usage of the node's disks, as the health monitor does periodically.
+func (h *testNode) pollDisks() {
+	h.must(func(ctx context.Context, s *testStore) error { _, err := s.disk.Usage(ctx); return err })
+}
+
+// A read-only disk holds up neither repairs, nor scrubs, nor removals. Once it is writable, it gets its blocks back.
+func TestReadOnlyDisk(t *testing.T) {
+	blocks := some(40, 5000)
+	c := clusterWithBlocks(t, sched.Options{Seed: 6}, blocks[:30])
+	a := c.nodes[0]
+	a.addSecondDisk()
+	stuck, other := a.more[0].Files(), a.disk.Files()
+	a.more[0].ReadOnly = true
+	a.more[0].FlipBit(stuck[0], 999)
+	for _, b := range blocks[30:] {
+		if err := a.put(b, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := a.release(1, stuck[1], other[0]); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(time.Minute)
+	if pass := a.scrubbed(false); pass.Disks[1].Bad != 1 || pass.Disks[1].Failed != "" || pass.Missing != 0 {
+		t.Errorf("the scrub of the read-only disk: %+v", pass)
+	}
+	c.Run(30 * time.Minute)
+	if a.disk.Peek(stuck[0]) == nil || a.disk.Peek(other[0]) != nil ||
+		a.Jobs.Find(repair.BlockGCJob).State().Error != "" {
+		t.Error("the corrupt block was not repaired onto the other disk, or the deleted blocks were not removed")
+	}
+	a.must(func(ctx context.Context, s *testStore) error { return s.Local.VerifyLocalCopy(ctx, stuck[0]) })
+
+	a.more[0].ReadOnly = false
+	a.pollDisks()
+	a.scrubbed(true)
+	for _, h := range a.disk.Files() {
+		if a.store.disk.(*array.Array).HomeDisk(h) != 0 {
+			t.Errorf("block %v has not moved home", h)
+		}
+	}
+	a.must(func(ctx context.Context, s *testStore) error { return s.Local.VerifyLocalCopy(ctx, stuck[0]) })
+}
+
+// On a single node, the blocks of an absent disk cannot be marked lost. They are back as soon as the disk is, even if
+// it is read-only.
+func TestLateDisk(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 7})
+	a, blocks := c.nodes[0], some(20, 5000)
+	for _, b := range blocks {
+		if err := a.put(b, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.addSecondDisk()
+	late := a.more[0]
+	a.crash()
+
+	// The power cut brings back some of the files that had moved to the late disk.
+	away := slices.DeleteFunc(late.Files(), func(h block.Hash) bool { return a.disk.Peek(h) != nil })
+	late.Dead = true
+	a.boot()
+	c.Run(time.Minute)
+	if n, err := a.store.CountUnavailable(); err != nil || n != int64(len(away)) {
+		t.Errorf("%d blocks are unavailable, want %d; %v", n, len(away), err)
+	}
+	if a.do(func(ctx context.Context, s *testStore) error {
+		rejections, err := s.MarkLost(ctx, away[:1])
+		return errors.Join(append(rejections, err)...)
+	}) == nil {
+		t.Error("a block on the absent disk was marked lost")
+	}
+
+	late.Dead, late.ReadOnly = false, true
+	a.must(func(_ context.Context, s *testStore) error {
+		d, err := disk.Open(a.Env, late)
+		s.disk.(*array.Array).BringOnline("disk 1", d, 1<<40)
+		return err
+	})
+	c.Run(time.Second)
+	if n, err := a.store.CountUnavailable(); err != nil || n != 0 {
+		t.Errorf("%d blocks are still unavailable; %v", n, err)
+	}
+	c.wantAll(blocks...)
+}
+
+// An old fragment that cannot be removed from a read-only disk must not be moved over the copy on its home disk.
+func TestReadOnlyFragmentDoesNotReplaceCopy(t *testing.T) {
+	runCodedStory(t, 3, func(c *codedCluster) {
+		h := c.nodes[0]
+		c.pause(repair.ResyncJob)
+		h.crash()
+		h.more, h.drain = []*disk.Image{disk.NewImage()}, true
+		h.boot()
+		h.Jobs.Find(repair.ResyncJob).Pause()
+		c.place(0, c.fullCopy(), refOf(1))
+		h.must(func(ctx context.Context, s *testStore) error {
+			defer func() { h.disk.ReadOnly = true }()
+			return s.Local.MemberDisks()[0].Disk.Write(ctx, c.hash, c.fragment(2, 0))
+		})
+		h.store.StartScrub()
+		c.Run(time.Second)
+		c.check(bytes.Equal(h.more[0].Peek(c.hash), c.fullCopy()), "the copy was replaced")
+	})
+}
