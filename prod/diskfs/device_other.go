@@ -7,4 +7,4 @@ type blockDevice struct{}
 
 func findBlockDevice(string) blockDevice { return blockDevice{} }
 
-func (blockDevice) check() error { return nil }
+func (blockDevice) check(string) error { return nil }

@@ -33,9 +33,6 @@ const (
 	ReserveMax = 4 << 30
 )
 
-// errReadOnly is returned by Write and Remove on a read-only disk.
-var errReadOnly = fmt.Errorf("%w: opened read-only", block.ErrDisk)
-
 // blockDirs is the number of block directories, one for each value of a hash's first byte.
 const blockDirs = 256
 
@@ -71,7 +68,7 @@ type Disk struct {
 	opts     Options
 	id       ID
 	key      *encryption.Key // encrypts block files; nil if encryption is disabled
-	lock     *os.File
+	lock     *os.File        // nil while a read-only disk has no usable lock file
 	writes   chan struct{}
 	reads    chan struct{}
 	temps    atomic.Uint64
@@ -80,6 +77,9 @@ type Disk struct {
 	failure  atomic.Pointer[error] // set by the first failed sync
 	closed   atomic.Bool
 	failOnce sync.Once
+
+	readOnly atomic.Pointer[error] // why the disk rejects changes; see readonly.go
+	resuming sync.Mutex            // held during an attempt to clear readOnly
 
 	wrappedKeyErr error
 }
@@ -102,7 +102,7 @@ func (d *Disk) Close() error {
 			<-slots
 		}
 	}
-	return d.lock.Close()
+	return closeFile(d.lock)
 }
 
 // acquireSlot waits for a slot of a concurrency limit. The caller releases it by receiving from slots.
@@ -143,10 +143,7 @@ func (d *Disk) Write(ctx context.Context, h block.Hash, data []byte) error {
 }
 
 func (d *Disk) writeBlock(h block.Hash, data []byte) error {
-	if d.opts.ReadOnly {
-		return errReadOnly
-	}
-	if err := d.failureErr(); err != nil {
+	if err := cmp.Or(d.failureErr(), d.readOnlyErr()); err != nil {
 		return err
 	}
 	if len(data) > FileMax {
@@ -157,10 +154,10 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	}
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
 	if err := d.writeTemp(temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {
-		return errors.Join(err, removeTemp(temp))
+		return d.noteRefusal(err, removeTemp(temp))
 	}
 	if err := renameFile(temp, d.blockPath(h)); err != nil {
-		return errors.Join(wrapDiskError(err), removeTemp(temp))
+		return d.noteRefusal(wrapDiskError(err), removeTemp(temp))
 	}
 	if d.opts.NoSync {
 		return nil
@@ -259,7 +256,7 @@ func (d *Disk) failureErr() error {
 // FailureCause returns the error that made the disk reject writes, or nil if it is healthy.
 func (d *Disk) FailureCause() error { return d.failureErr() }
 
-// checkFreeSpace returns block.ErrDiskFull if writing n bytes would use the reserve.
+// checkFreeSpace returns block.ErrDiskFull if a new file of n bytes would use the reserve.
 func (d *Disk) checkFreeSpace(n int64) error {
 	_, free, err := d.usableSpace()
 	if err != nil {
@@ -269,7 +266,7 @@ func (d *Disk) checkFreeSpace(n int64) error {
 		return fmt.Errorf("%w: %d bytes are free outside the reserve, but %d are needed: free up space on %s or "+
 			"add a disk", block.ErrDiskFull, free, n, d.opts.Root)
 	}
-	return nil
+	return d.CheckInodes()
 }
 
 // usableSpace returns the size of the disk's file system and its free space outside the reserve.
@@ -320,11 +317,11 @@ func (d *Disk) Remove(ctx context.Context, h block.Hash) error {
 		return fmt.Errorf("remove block %s: %w", h, err)
 	}
 	defer func() { <-d.writes }()
-	if d.opts.ReadOnly {
-		return errReadOnly
+	if err := d.readOnlyErr(); err != nil {
+		return fmt.Errorf("remove block %s: %w", h, err)
 	}
 	if err := removeFile(d.blockPath(h)); err != nil {
-		return fmt.Errorf("remove block %s: %w", h, wrapDiskError(err))
+		return fmt.Errorf("remove block %s: %w", h, d.noteRefusal(wrapDiskError(err), nil))
 	}
 	return nil
 }
@@ -337,7 +334,9 @@ func (d *Disk) List(ctx context.Context, shard byte) ([]block.Hash, error) {
 	defer func() { <-d.reads }()
 	found, err := listBlockDir(d.blockDir(block.Hash{shard}), shard)
 	if err != nil {
-		return nil, fmt.Errorf("list blocks: %w", wrapDiskError(err))
+		if err = d.classifyReadError(err); !errors.Is(err, block.ErrNotFound) { // a deleted directory has no blocks
+			return nil, fmt.Errorf("list blocks: %w", err)
+		}
 	}
 	return found, nil
 }
@@ -376,7 +375,8 @@ func parseBlockFileName(name string) (h block.Hash, ok bool) {
 	return h, err == nil && h.String() == name // lowercase only
 }
 
-// Usage implements block.Disk.
+// Usage implements block.Disk. A disk that is out of inodes has no free space. Usage does not access the drive, except
+// to resume writing to a disk that was read-only.
 func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 	if err := d.acquireSlot(ctx, d.reads); err != nil {
 		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", err)
@@ -386,5 +386,8 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 	if err != nil {
 		return block.DiskUsage{}, fmt.Errorf("disk usage: %w", wrapDiskError(err))
 	}
-	return block.DiskUsage{Total: total, Free: free}, nil
+	if d.CheckInodes() != nil {
+		free = 0
+	}
+	return block.DiskUsage{Total: total, Free: free, ReadOnly: d.refreshReadOnly()}, nil
 }

@@ -75,6 +75,8 @@ func TestConformance(t *testing.T) {
 				return disktest.DiskHarness{
 					Run:  m.run,
 					Fill: func() { m.opts.Reserve = 1 << 62 },
+
+					SetReadOnly: m.readOnlySwitch(),
 				}
 			})
 		})
@@ -183,13 +185,20 @@ func TestListIgnoresOtherFiles(t *testing.T) {
 func TestOpenRemovesTemporaryFiles(t *testing.T) {
 	m := newMachine(t)
 	m.run(func(context.Context, rt.Env, block.Disk) {})
-	left := filepath.Join(m.opts.Root, "tmp", "left")
-	if err := os.WriteFile(left, []byte("x"), 0o600); err != nil {
-		t.Fatal(err)
+	temp := block.Hash{1}.String() + ".7"
+	removed := map[string]bool{temp: true, "spool.8": true, "DISK": true,
+		temp + ".bak": false, ".DS_Store": false, "@eaDir/x": false}
+	for name := range removed {
+		path := filepath.Join(m.opts.Root, "tmp", name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
 	}
 	m.run(func(context.Context, rt.Env, block.Disk) {})
-	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("left: %v", err)
+	for name, want := range removed {
+		if _, err := os.Stat(filepath.Join(m.opts.Root, "tmp", name)); errors.Is(err, os.ErrNotExist) != want {
+			t.Errorf("%s: %v, want removed: %t", name, err, want)
+		}
 	}
 }
 

@@ -4,7 +4,7 @@
 //	  DISK            "granary disk 2" and the disk's ID, to distinguish it from an empty mount point;
 //	                  if encrypted, also a key check and the wrapped data key (see marker.go)
 //	  LOCK            locked by the process that uses the disk
-//	  tmp/            files being written; emptied by Open
+//	  tmp/            files being written; Open removes them, but no files of other programs
 //	  blocks/00..ff/  block files, named by their hash in hexadecimal and grouped by its first byte
 //	  snapshot/       a copy of the node's metadata, if package daemon keeps one here
 //
@@ -25,8 +25,11 @@
 //     succeeded, and calls Options.Failed. The exception is a temporary file whose sync fails for lack of
 //     space: it is removed, and the disk is reported as full.
 //  5. Write fails if free space would fall below the reserve, so that metadata updates and removals keep
-//     working. The check ignores concurrent writes, which amount to at most WritesMax files.
+//     working. The check ignores concurrent writes, which amount to at most WritesMax files. Inodes have a
+//     reserve too.
 //  6. A directory that does not contain the expected disk is rejected and left unmodified.
+//  7. A disk whose file system or permissions refuse a change serves reads, and rejects all changes until Usage
+//     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.
 //
 // Each durable step has a failpoint before and after it (see package point).
 //

@@ -107,13 +107,16 @@ func (d *Disk) updateWrappedKey(m diskMarker) error {
 	if d.opts.WrappedKey == nil || bytes.Equal(m.wrappedKey, d.opts.WrappedKey) {
 		return nil
 	}
+	if d.wrappedKeyErr = d.readOnlyErr(); d.wrappedKeyErr != nil {
+		return nil
+	}
 	m.wrappedKey = d.opts.WrappedKey
 	err := durable.WriteFile(filepath.Join(d.opts.Root, markerName), []byte(m.encode()),
 		func(step string) error { return point.Pass("diskfs/marker-" + step) })
-	if err != nil && !isOutOfSpace(err) {
+	if err != nil && !isOutOfSpace(err) && !isRefusal(err) {
 		return wrapDiskError(err)
 	}
-	d.wrappedKeyErr = err // a full disk must still serve reads and removals
+	d.wrappedKeyErr = err // a full or read-only disk must still serve reads
 	return nil
 }
 

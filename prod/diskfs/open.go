@@ -1,11 +1,13 @@
 package diskfs
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -42,7 +44,8 @@ const lockName = "LOCK"
 func SnapshotPath(root string) string { return filepath.Join(root, "snapshot", "metadata.db") }
 
 // Open locks the disk in opts.Root, creating it if opts allow that. It removes the temporary files of
-// interrupted writes, and makes all visible blocks durable.
+// interrupted writes, and makes all visible blocks durable. An existing disk that cannot be changed is opened for
+// reads (rule 7).
 //
 // Errors: ErrWrongDisk, ErrNotEmpty, ErrInUse, block.ErrDiskFull, block.ErrDisk. After the first two, the
 // directory is unmodified.
@@ -98,19 +101,20 @@ func (d *Disk) open() error {
 	if err := d.checkRoot(); err != nil {
 		return err
 	}
-	if err := d.takeLock(); err != nil {
-		return err
-	}
+	lockErr := d.takeLock()
 	m, err := readMarker(d.opts.Root) // read again while holding the lock
-	if err != nil {
+	d.id = m.id
+	if err = cmp.Or(d.fallBackToReadOnly(lockErr), err); err != nil {
 		return err
 	}
-	d.id = m.id
 	if d.opts.ReadOnly {
+		_ = d.markReadOnly(errors.New("it was opened for inspection"))
 		return d.verifyMarker(m)
 	}
-	if err := d.prepareDirs(); err != nil {
-		return wrapDiskError(err)
+	if lockErr == nil {
+		if err := d.fallBackToReadOnly(d.prepareDirs()); err != nil {
+			return wrapDiskError(err)
+		}
 	}
 	if d.id == (ID{}) {
 		return d.writeMarker()
@@ -186,21 +190,39 @@ func (d *Disk) takeLock() error {
 			return wrapDiskError(err)
 		}
 	}
-	f, err := os.OpenFile(filepath.Join(d.opts.Root, lockName), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return wrapDiskError(err)
+	return d.acquireLockFile()
+}
+
+// acquireLockFile sets d.lock. It prefers a descriptor without write access, which works on a read-only file system
+// and does not prevent remounting one as such. NFS, however, grants an exclusive lock only to writers.
+func (d *Disk) acquireLockFile() error {
+	f, err := lockFile(filepath.Join(d.opts.Root, lockName), os.O_RDONLY)
+	if errors.Is(err, syscall.EBADF) {
+		f, err = lockFile(filepath.Join(d.opts.Root, lockName), os.O_RDWR)
 	}
-	d.lock = f
-	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
+	switch {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		return ErrInUse
 	case err != nil:
-		return wrapDiskError(fmt.Errorf("lock %s: %w", f.Name(), err))
+		return wrapDiskError(err)
 	}
+	d.lock = f
 	return nil
 }
 
-// prepareDirs creates missing directories, empties tmp, and syncs all directories.
+func lockFile(path string, access int) (*os.File, error) {
+	f, err := os.OpenFile(path, access|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return nil, errors.Join(&os.PathError{Op: "lock", Path: path, Err: err}, f.Close())
+	}
+	return f, nil
+}
+
+// prepareDirs creates missing directories, checks that all are writable, removes the temporary files, and syncs all
+// directories.
 func (d *Disk) prepareDirs() error {
 	root := d.opts.Root
 	paths := []string{filepath.Join(root, "tmp"), filepath.Join(root, "blocks")}
@@ -211,17 +233,31 @@ func (d *Disk) prepareDirs() error {
 		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 			return err
 		}
+		if err := CheckWritable(path, filepath.Join(root, markerName)); err != nil {
+			return err
+		}
 	}
 	leftovers, err := os.ReadDir(paths[0])
 	if err != nil {
 		return err
 	}
 	for _, e := range leftovers {
-		if err := os.Remove(filepath.Join(paths[0], e.Name())); err != nil {
+		if !isTempName(e.Name()) {
+			continue // it belongs to another program
+		}
+		if err := removeTemp(filepath.Join(paths[0], e.Name())); err != nil {
 			return err
 		}
 	}
 	return d.syncDirs(append(paths, root))
+}
+
+// isTempName reports whether a Disk creates files with this name in tmp.
+func isTempName(name string) bool {
+	stem, number, _ := strings.Cut(name, ".")
+	_, isBlock := parseBlockFileName(stem)
+	_, err := strconv.ParseUint(number, 10, 64)
+	return name == markerName || err == nil && (isBlock || stem+"." == spoolPrefix)
 }
 
 // syncDirs syncs directories concurrently, so that the kernel can commit them together.
@@ -243,13 +279,17 @@ func (d *Disk) syncDirs(paths []string) error {
 	return errors.Join(errs...)
 }
 
-// writeMarker writes the DISK file, which is the last step of creating a disk. Like updateWrappedKey, it ignores
+// writeMarker writes the DISK file, which is the last step of creating a disk. Unless the disk has an ID, it
+// draws one. Like updateWrappedKey, it ignores
 // Options.NoSync.
 func (d *Disk) writeMarker() error {
 	if err := d.syncParent(); err != nil {
 		return wrapDiskError(err)
 	}
-	m := diskMarker{id: ID(d.env.Secret(len(ID{})))}
+	m := diskMarker{id: d.id}
+	if m.id == (ID{}) {
+		m.id = ID(d.env.Secret(len(ID{})))
+	}
 	if d.key != nil {
 		m.keyCheck, m.wrappedKey = d.key.Encrypt(nil, m.id[:], nil), d.opts.WrappedKey
 	}

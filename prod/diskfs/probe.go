@@ -8,9 +8,6 @@ import (
 	"syscall"
 )
 
-// accessWrite is W_OK of access(2).
-const accessWrite = 2
-
 // Probe detects the loss of a directory that is not being used. It only asks questions that the kernel answers
 // from its caches, so it does not keep a disk spinning. For the same reason, it misses a drive that is still
 // attached and fails only when it is read.
@@ -30,8 +27,8 @@ func NewProbe(file string) *Probe {
 // Probe returns a probe of the disk's directory.
 func (d *Disk) Probe() *Probe { return NewProbe(filepath.Join(d.opts.Root, markerName)) }
 
-// Check returns an error if the directory was removed, unmounted or replaced, if its file system was shut down or
-// made read-only, or, on Linux, if its device was detached. It is safe for concurrent use.
+// Check returns an error if the directory was removed, unmounted or replaced, if its file system was shut down,
+// or, on Linux, if its device was detached. It is safe for concurrent use.
 func (p *Probe) Check() error {
 	content, err := os.ReadFile(p.file)
 	switch {
@@ -42,10 +39,10 @@ func (p *Probe) Check() error {
 	case err != nil:
 		return err
 	case p.err == nil && string(content) != p.content:
-		return fmt.Errorf("%s has changed, so another disk was mounted in its place", p.file)
+		return fmt.Errorf("%s has changed, so it is damaged or another disk was mounted in its place", p.file)
 	}
-	if err := syscall.Access(filepath.Dir(p.file), accessWrite); errors.Is(err, syscall.EROFS) {
-		return errors.New("the file system has become read-only")
-	}
-	return p.device.check()
+	return p.CheckDevice()
 }
+
+// CheckDevice returns an error if the directory is still on its original device, and that device was detached.
+func (p *Probe) CheckDevice() error { return p.device.check(p.file) }

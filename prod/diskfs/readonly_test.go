@@ -2,11 +2,14 @@ package diskfs
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
+	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/sched"
 )
@@ -24,7 +27,7 @@ func TestReadOnly(t *testing.T) {
 		t.Errorf("while it is in use: %v", err)
 	}
 	stop()
-	left := filepath.Join(m.opts.Root, "tmp", "left")
+	left := filepath.Join(m.opts.Root, "tmp", "spool.1")
 	if err := os.WriteFile(left, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -57,4 +60,71 @@ func expectOpenRefused(t *testing.T, env *sched.Env, opts Options) {
 	if inside, err := os.ReadDir(opts.Root); err == nil && len(inside) > 0 {
 		t.Errorf("%s: made %v", opts.Root, inside)
 	}
+}
+
+// readOnlySwitch returns a function that makes the disk read-only or writable, or nil if that is impossible. Root
+// ignores permissions, and so needs a mount.
+func (m *machine) readOnlySwitch() func(on bool) {
+	root, isOn := m.opts.Root, false
+	commands := map[bool][]string{true: {"chmod", "-R", "u-w", root}, false: {"chmod", "-R", "u+w", root}}
+	if os.Geteuid() == 0 {
+		if exec.Command("unshare", "-m", "true").Run() != nil {
+			return nil
+		}
+		commands = map[bool][]string{true: {"mount", "-o", "bind,ro", root, root}, false: {"umount", "-l", root}}
+	}
+	set := func(on bool) {
+		if on == isOn {
+			return
+		}
+		if out, err := exec.Command(commands[on][0], commands[on][1:]...).CombinedOutput(); err != nil {
+			m.t.Errorf("%v: %v: %s", commands[on], err, out)
+		}
+		isOn = on
+	}
+	m.t.Cleanup(func() { set(false) })
+	return set
+}
+
+// A disk that was opened without a lock file takes the lock before it accepts writes.
+func TestReadOnlyDiskWithoutLockFile(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync = true
+	setReadOnly := m.readOnlySwitch()
+	if setReadOnly == nil {
+		t.Skip("cannot make a directory read-only")
+	}
+	m.run(func(context.Context, rt.Env, block.Disk) {})
+	if err := os.Remove(filepath.Join(m.opts.Root, lockName)); err != nil {
+		t.Fatal(err)
+	}
+	setReadOnly(true)
+	m.run(func(ctx context.Context, env rt.Env, d block.Disk) {
+		setReadOnly(false)
+		if u, err := d.Usage(ctx); err != nil || u.ReadOnly != nil {
+			t.Errorf("usage %+v, %v", u, err)
+		}
+		if _, err := Open(env, m.opts); !errors.Is(err, ErrInUse) {
+			t.Errorf("second open: %v", err)
+		}
+	})
+}
+
+// A block directory that is deleted under a running node lists as empty, and is created again.
+func TestDeletedBlockDir(t *testing.T) {
+	m := newMachine(t)
+	m.opts.NoSync = true
+	m.run(func(ctx context.Context, _ rt.Env, d block.Disk) {
+		if err := os.Remove(filepath.Join(m.opts.Root, "blocks", "01")); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.Write(ctx, block.Hash{1}, nil); !errors.Is(err, block.ErrDiskReadOnly) {
+			t.Errorf("first write: %v", err)
+		}
+		_, listErr := d.List(ctx, 1)
+		_, usageErr := d.Usage(ctx)
+		if err := errors.Join(listErr, usageErr, d.Write(ctx, block.Hash{1}, nil)); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -25,10 +25,10 @@ func (d *Disk) Spool() (transfer.SpoolFile, error) {
 
 // createUnlinked creates an unlinked temporary file, provided that the given number of bytes is free.
 func (d *Disk) createUnlinked(free int64) (*os.File, error) {
-	if err := errors.Join(d.failureErr(), d.checkFreeSpace(free)); err != nil {
+	if err := errors.Join(d.failureErr(), d.readOnlyErr(), d.checkFreeSpace(free)); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(d.opts.Root, "tmp", "spool."+strconv.FormatUint(d.temps.Add(1), 10))
+	path := filepath.Join(d.opts.Root, "tmp", spoolPrefix+strconv.FormatUint(d.temps.Add(1), 10))
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, wrapDiskError(err)
@@ -38,6 +38,9 @@ func (d *Disk) createUnlinked(free int64) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// spoolPrefix starts the name of a spool file.
+const spoolPrefix = "spool."
 
 // writebackInterval is how often writeback is started for a spool file that is still growing. Most spool
 // files are closed sooner. Without it, the kernel would write back the files of all slow uploads at once and

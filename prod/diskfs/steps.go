@@ -78,16 +78,17 @@ func wrapDiskError(err error) error {
 
 // statSpace returns the size of a file system and the space available to unprivileged users, in bytes.
 func statSpace(path string) (total, free int64, err error) {
-	var s syscall.Statfs_t
+	s, err := statFileSystem(path)
+	unit := int64(s.Bsize)
+	return int64(s.Blocks) * unit, int64(s.Bavail) * unit, err
+}
+
+func statFileSystem(path string) (s syscall.Statfs_t, err error) {
 	for {
-		err = syscall.Statfs(path, &s)
-		if err != syscall.EINTR {
-			break
+		if err = syscall.Statfs(path, &s); err == nil {
+			return s, nil
+		} else if err != syscall.EINTR {
+			return syscall.Statfs_t{}, &os.PathError{Op: "statfs", Path: path, Err: err}
 		}
 	}
-	if err != nil {
-		return 0, 0, &os.PathError{Op: "statfs", Path: path, Err: err}
-	}
-	unit := int64(s.Bsize)
-	return int64(s.Blocks) * unit, int64(s.Bavail) * unit, nil
 }

@@ -1,0 +1,77 @@
+package diskfs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"granary/core/rt"
+	"granary/prod/internal/durable"
+)
+
+// Adopt makes opts.Root a disk that Open accepts with the returned ID. opts.ID is the disk that was expected there,
+// or zero. No block is changed, and Adopt can be repeated after a crash.
+//
+// An intact DISK file is kept. Otherwise a new one is written, and the old one is saved as DISK.replaced. A directory
+// without blocks gets a new ID, so that the node notices that the blocks of the expected disk are gone.
+//
+// Errors: ErrWrongDisk if the disk was written with another key, ErrInUse, block.ErrDiskFull, block.ErrDisk.
+func Adopt(env rt.Env, opts Options) (ID, error) {
+	d := &Disk{env: env, opts: opts, key: opts.Encryption.DeriveSubkey("blocks")}
+	defer func() { _ = closeFile(d.lock) }()
+	d.opts.ID = ID{}
+	if err := d.adopt(opts.ID); err != nil {
+		return ID{}, fmt.Errorf("adopt disk %s: %w", opts.Root, err)
+	}
+	return d.id, nil
+}
+
+func (d *Disk) adopt(expected ID) error {
+	m, err := readMarker(d.opts.Root)
+	if err != nil && !errors.Is(err, ErrWrongDisk) {
+		return err
+	}
+	if m.id != (ID{}) {
+		// If the ID and the key check disagree, either of them still identifies a disk of this node.
+		if err := d.verifyMarker(m); err == nil || m.id != expected && !d.canDecrypt(m.keyCheck) {
+			d.id = m.id
+			return err
+		}
+	}
+
+	if err := d.takeLock(); err != nil {
+		return err
+	}
+	used, err := HasBlocks(d.opts.Root)
+	if err == nil {
+		err = errors.Join(d.prepareDirs(), d.saveOldMarker())
+	}
+	if err != nil {
+		return wrapDiskError(err)
+	}
+	if used {
+		d.id = expected
+	}
+	return d.writeMarker()
+}
+
+func (d *Disk) canDecrypt(keyCheck []byte) bool {
+	if d.key == nil {
+		return false
+	}
+	_, err := d.key.Decrypt(nil, keyCheck, nil)
+	return err == nil
+}
+
+// saveOldMarker keeps a copy of a damaged DISK file, which may have the last copy of another node's data key.
+func (d *Disk) saveOldMarker() error {
+	path := filepath.Join(d.opts.Root, markerName)
+	old, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return durable.WriteFile(path+".replaced", old, func(string) error { return nil })
+}
