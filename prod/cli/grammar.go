@@ -54,6 +54,7 @@ type commandGrammar struct {
 	Scrub    scrubCmd        `cmd:"" help:"Find and repair corrupt data on this node."`
 	Check    checkDataDirCmd `cmd:"" help:"Check a stopped node's data directory for corruption."`
 	Block    blockCmd        `cmd:"" help:"List lost blocks and mark them as lost."`
+	Disk     diskCmd         `cmd:"" help:"Replace a block disk, or repair its identity."`
 	GC       gcCmd           `cmd:"" help:"Free the space of overwritten and deleted data early."`
 	Backup   backupCmd       `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
 	Snapshot snapshotCmd     `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
@@ -187,6 +188,10 @@ type snapshotCmd struct {
 	Create  snapshotCreateCmd  `cmd:"" help:"Take a snapshot of this node's metadata now."`
 	List    snapshotListCmd    `cmd:"" help:"List this node's metadata snapshots."`
 	Restore snapshotRestoreCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+}
+
+type diskCmd struct {
+	Adopt diskAdoptCmd `cmd:"" help:"Make a configured directory a block disk of this stopped node."`
 }
 
 type blockCmd struct {

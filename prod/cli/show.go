@@ -182,6 +182,8 @@ func (a *app) printDisk(d admin.Disk) {
 	switch {
 	case d.Error != "":
 		a.printf("  disk   %s: NOT IN USE: %s\n", d.Path, d.Error)
+	case d.ReadOnly:
+		a.printf("  disk   %s: READ-ONLY\n", d.Path)
 	case d.Share == 0:
 		a.printf("  disk   %s: %s free of %s, draining\n", d.Path, formatSize(d.Free), formatSize(d.Total))
 	default:

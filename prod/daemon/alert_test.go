@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -10,22 +11,28 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"granary/core/api/admin"
 )
 
-// A node notices that a directory has gone without any request that uses it. A disk among several stays offline,
-// whereas the warning about the last one clears when it returns.
+// A node notices that a directory has gone without any request that uses it. The warning clears when it
+// returns.
 func TestProbeFindsLostDisks(t *testing.T) {
 	base := t.TempDir()
 	a, b := filepath.Join(base, "a"), filepath.Join(base, "b")
 	o := options(filepath.Join(base, "data"))
 	o.Config.Data.Disks = []string{a, b}
 	d := start(t, o)
+	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
+	defer cancel()
 	move := func(from, to string, wantFailed ...string) {
 		t.Helper()
 		if err := os.Rename(from, to); err != nil {
 			t.Fatal(err)
+		}
+		for len(wantFailed) == 0 && len(d.collectProcessInfo(ctx).DiskFaults) > 0 && ctx.Err() == nil {
+			_ = d.env.Sleep(ctx, 20*time.Millisecond) // until the disk has been opened again
 		}
 		var s admin.Status
 		if _, text := get(t, overSocket(d), "http://x/v1/status?brief"); json.Unmarshal([]byte(text), &s) != nil {
@@ -44,11 +51,11 @@ func TestProbeFindsLostDisks(t *testing.T) {
 	// Only the marker moves, as if the directories were empty mount points.
 	aside, key := filepath.Join(base, "aside"), d.dir.filePath(keyName)
 	move(filepath.Join(a, "DISK"), aside, a)
-	move(aside, filepath.Join(a, "DISK"), a)
-	move(filepath.Join(b, "DISK"), aside, b, a)
-	move(aside, filepath.Join(b, "DISK"), a)
-	move(key, aside, d.dir.path, a)
-	move(aside, key, a)
+	move(aside, filepath.Join(a, "DISK"))
+	move(key, aside, d.dir.path)
+	move(aside, key)
+	move(filepath.Join(b, "DISK"), aside, b)
+	move(filepath.Join(a, "DISK"), aside, a, b)
 }
 
 // A destination survives a backup and a restore, and its URL appears in no other response.

@@ -96,7 +96,7 @@ type Daemon struct {
 	snapshots *snapshotSpace
 	space     metadataSpaceChecker
 	disk      *blockDisks
-	probes    diskProbes
+	dirProbe  *diskfs.Probe
 	node      *node.Node
 	servers   []*http.Server
 	mail      *mailService
@@ -194,7 +194,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.reportKeyRotation(rotating); err != nil {
 		return err
 	}
-	d.probes = d.newDiskProbes()
+	d.dirProbe = diskfs.NewProbe(d.dir.filePath(keyName))
 	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
 		return err
 	}
@@ -247,6 +247,7 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	d.startCompaction()
 	d.ballast.createIfRoom()
 	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
+	rt.NewGroup(d.env, d.env.Background()).Keep("disk watch", d.watchDisksLoop)
 	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
 	if err := applyJobSpeeds(d.node.Jobs(), d.opts.Config.Jobs); err != nil { // all jobs are registered by now
 		return err
@@ -500,17 +501,9 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	}
 	f.SnapshotsStarved = d.snapshots.starved.Load()
 	f.Warnings = append(d.snapshotWarnings(), d.keyWarnings...)
-	f.LostDisks = d.probeDisks()
-	f.Disks = d.disk.diskStatuses(ctx)
-	usage, err := d.disk.Usage(ctx)
-	if err != nil {
-		f.DiskError = err.Error()
-		return f
-	}
-	f.DiskTotal, f.DiskFree = usage.Total, usage.Free
-	if f.Capacity == 0 {
-		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(usage.Total))
-		f.Capacity = uint64(max(usage.Total-reserve, 0))
+	if d.describeDisks(ctx, &f); f.Capacity == 0 {
+		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
+		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
 	}
 	return f
 }
@@ -647,7 +640,8 @@ func (d *Daemon) close() error {
 	if d.env != nil && !d.env.Stop(taskTimeout) {
 		errs = append(errs, errors.New("some background tasks did not stop in time"))
 	}
-	if d.kv != nil {
+	// Closing the store deletes its log by name. In a directory that was mounted since, that is another store's log.
+	if d.kv != nil && !d.dir.isReplaced() {
 		errs = append(errs, d.kv.Close())
 	}
 	if d.disk != nil {

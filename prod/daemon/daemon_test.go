@@ -460,20 +460,3 @@ func TestStartFails(t *testing.T) {
 	}
 	start(t, options(folder)) // nothing holds the folder
 }
-
-// TestLostDisk checks that an empty directory in place of the block disk is rejected.
-func TestLostDisk(t *testing.T) {
-	folder := t.TempDir()
-	if err := start(t, options(folder)).StopWithShortTimeout(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(filepath.Join(folder, blocksName)); err != nil {
-		t.Fatal(err)
-	}
-	if d, err := Start(context.Background(), options(folder)); err == nil {
-		d.StopWithShortTimeout()
-		t.Error("a node without its blocks was started")
-	} else if !strings.Contains(err.Error(), "check that it is mounted") {
-		t.Errorf("Start: %v", err)
-	}
-}

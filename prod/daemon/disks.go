@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,10 +25,10 @@ import (
 // disksName is the file that records the block disks of a node with several, one "id path" line per disk.
 const disksName = "DISKS"
 
-// blockDisks combines the open block disks into one array.
+// blockDisks combines the block disks into one array.
 type blockDisks struct {
 	*array.Array
-	open []*diskfs.Disk
+	slots []*diskSlot // in the order of the array
 	// snapshots is nil unless a disk shares its file system with the metadata snapshots.
 	snapshots *snapshotSpace
 	// snapshotter is nil until the node has started.
@@ -48,13 +49,13 @@ func (b *blockDisks) shareSpaceWith(s *snapshotSpace) {
 // Write implements local.Disk. If all disks are full, it deletes snapshots to make room.
 func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error {
 	// Concurrent writes can take the freed space. The attempts are bounded because a disk can also be full in
-	// ways that snapshots do not help with, such as a lack of inodes.
+	// ways that snapshots do not help with, such as a quota.
 	const attemptsMax = 8
 	for attempt := 1; ; attempt++ {
 		evictable := b.diskSnapshotBytes() > 0 // read first, because a concurrent write may evict the snapshot
 		err := b.Array.Write(ctx, h, data)
 		switch {
-		case !errors.Is(err, block.ErrDiskFull) || attempt == attemptsMax:
+		case !errors.Is(err, block.ErrDiskFull) || errors.Is(err, diskfs.ErrNoInodes) || attempt == attemptsMax:
 			return err
 		case b.snapshots != nil && b.snapshots.makeRoom(int64(len(data))):
 		case evictable:
@@ -75,69 +76,132 @@ func (b *blockDisks) diskSnapshotBytes() int64 {
 // Usage implements local.Disk. The space of snapshots that Write would delete counts as free.
 func (b *blockDisks) Usage(ctx context.Context) (local.DiskUsage, error) {
 	usage, err := b.Array.Usage(ctx)
-	if err == nil && b.snapshots != nil {
+	if err != nil || usage.ReadOnly != nil || usage.Free == 0 && slices.ContainsFunc(b.MemberDisks(), lacksInodes) {
+		return usage, err
+	}
+	if b.snapshots != nil {
 		usage.Free += b.snapshots.expendableBytes()
 	}
 	usage.Free += b.diskSnapshotBytes()
-	return usage, err
+	return usage, nil
+}
+
+// lacksInodes reports whether a disk would accept blocks if it had inodes left.
+func lacksInodes(m local.MemberDisk) bool {
+	disk, open := m.Disk.(*diskfs.Disk)
+	return open && m.Failed == nil && m.ReadOnly == nil && m.Weight > 0 && disk.CheckInodes() != nil
 }
 
 // Close closes all block disks.
 func (b *blockDisks) Close() error {
 	var errs []error
-	for _, d := range b.open {
-		errs = append(errs, d.Close())
+	for _, s := range b.slots {
+		errs = append(errs, s.close())
 	}
 	return errors.Join(errs...)
 }
 
 // Spool implements transfer.SpoolFileFactory on the first disk with enough free space.
 func (b *blockDisks) Spool() (f transfer.SpoolFile, err error) {
-	for _, d := range b.open {
-		if f, err = d.Spool(); err == nil {
+	err = fmt.Errorf("%w: every disk is offline: see granary status", block.ErrDisk)
+	for _, m := range b.MemberDisks() {
+		if m.Failed != nil {
+			continue
+		}
+		if f, err = m.Disk.(*diskfs.Disk).Spool(); err == nil {
 			return f, nil
 		}
 	}
 	return nil, err
 }
 
-// openDisks opens the block disks and verifies that they are the ones used at the last start. A node with
-// several disks starts without the missing or mismatched ones, as long as one remains. failed is called when
-// no writable disk is left. If readOnly is set, no disk is modified.
+// openDisks opens the block disks and verifies that they are the ones used at the last start. A node starts without
+// those that are missing or mismatched; see checkAnyDiskUsable. failed is called when a sync fails on the last disk in
+// use. If readOnly is set, no disk is modified.
 func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks, error) {
-	known, err := f.readKnownDisks()
+	slots, known, err := f.planDisks(c)
 	if err != nil {
 		return nil, err
 	}
-	if len(c.Disks) > 0 {
-		return f.openDiskArray(env, c, known, failed, readOnly)
-	}
-	if len(known) > 0 {
-		return nil, f.errDisksUnlisted(known)
-	}
-	opts, err := f.singleDiskOptions(c)
-	if err != nil {
-		return nil, err
-	}
-	if place := diskSnapshot(opts.Root); opts.ID == (diskfs.ID{}) && !readOnly && place.exists() {
+	if place := diskSnapshot(slots[0].opts.Root); len(c.Disks) == 0 && len(known) == 0 && !readOnly && place.exists() {
 		// A new data directory references none of the disk's blocks, so its scrub would delete them.
 		return nil, place.foreignError()
 	}
-	opts.Failed, opts.ReadOnly, opts.Encryption, opts.WrappedKey = failed, readOnly, f.key, f.wrappedKey
-	disk, err := diskfs.Open(env, opts)
-	if err != nil {
-		return nil, err
+
+	b := &blockDisks{slots: slots}
+	parts, errs := make([]local.MemberDisk, len(slots)), make([]error, len(slots))
+	var wg sync.WaitGroup
+	for i, s := range slots {
+		s.opts.ReadOnly = readOnly
+		s.opts.Failed = func(cause error) { // Open itself calls this for a new disk, before there is an array
+			if b.Array == nil || !b.TakeOffline(s.opts.ID.String(), cause) {
+				failed(cause)
+			}
+		}
+		wg.Go(func() { parts[i], errs[i] = s.openAtStart(env) })
 	}
-	b := &blockDisks{open: []*diskfs.Disk{disk}}
-	b.Array, err = array.New(env, []local.MemberDisk{{ID: disk.ID().String(), Name: opts.Root, Disk: disk,
-		Weight: 1}})
+	wg.Wait()
+
+	if err = errors.Join(errs...); err == nil {
+		err = checkAnyDiskUsable(parts, !readOnly)
+	}
+	if err == nil {
+		b.Array, err = array.New(env, parts)
+	}
+	if err == nil && !readOnly {
+		err = f.recordOpenDisks(c, known, parts)
+	}
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	if opts.ID == (diskfs.ID{}) && !readOnly {
-		err = writeDurable(f.filePath(diskName), disk.ID().String()+"\n")
+	return b, nil
+}
+
+// planDisks returns a slot for each configured disk, and the disks that the node has used before. It modifies nothing.
+func (f *dataDir) planDisks(c config.Data) (slots []*diskSlot, known []knownDisk, err error) {
+	known, knownErr := f.readKnownDisks()
+	single, singleErr := f.singleDiskOptions(c)
+	list, listErr := c.BlockDisks()
+	single.Encryption, single.WrappedKey = f.key, f.wrappedKey
+	switch err := errors.Join(knownErr, singleErr, listErr); {
+	case err != nil:
+		return nil, nil, err
+	case len(list) == 0 && len(known) > 0:
+		return nil, nil, f.errDisksUnlisted(known)
+	case len(known) == 0 && single.ID != diskfs.ID{}: // the node has had a single disk until now
+		known = []knownDisk{{single.ID, single.Root}}
 	}
-	return b, err
+	if len(list) == 0 {
+		return []*diskSlot{{opts: single, capacity: 1}}, known, nil
+	}
+
+	for _, d := range list {
+		s := &diskSlot{opts: single, capacity: int64(d.Capacity)}
+		s.opts.Root, s.opts.ID = d.Path, diskfs.ID{}
+		found, _ := diskfs.ReadDiskID(d.Path) // opening the disk reports the error
+		for _, k := range known {
+			// The ID takes precedence, because the disk may have moved to another mount point.
+			if k.id == found || k.path == d.Path && s.isNew() {
+				s.opts.ID = k.id
+			}
+		}
+		if s.isNew() && found != (diskfs.ID{}) {
+			err = errors.Join(err, errForeignDisk(d.Path, found))
+		}
+		slots = append(slots, s)
+	}
+	return slots, known, err
+}
+
+// checkAnyDiskUsable returns an error if all disks have failed. If mayBeLate is set, it accepts that all are merely
+// absent, since they may yet be mounted. A directory that has blocks needs the operator instead.
+func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
+	errs := local.OfflineDiskErrors(parts)
+	isPresent := func(m local.MemberDisk) bool { found, err := diskfs.HasBlocks(m.Name); return found || err != nil }
+	if len(errs) < len(parts) || mayBeLate && !slices.ContainsFunc(parts, isPresent) {
+		return nil
+	}
+	return fmt.Errorf("no block disk is usable: %w", errors.Join(errs...))
 }
 
 // checkBlockDirAdoption keeps a new node from adopting a data.block_dir that contains blocks, which its scrub would
@@ -175,7 +239,8 @@ type knownDisk struct {
 	path string
 }
 
-// readKnownDisks reads the DISKS file. It returns nil if the node has never used data.disks.
+// readKnownDisks reads the DISKS file. It returns nil if the node has never used data.disks. If lines are
+// damaged, it returns an error and the disks of the other lines.
 func (f *dataDir) readKnownDisks() (known []knownDisk, err error) {
 	raw, err := os.ReadFile(f.filePath(disksName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -186,140 +251,36 @@ func (f *dataDir) readKnownDisks() (known []knownDisk, err error) {
 	}
 	for _, line := range strings.Split(strings.TrimSuffix(string(raw), "\n"), "\n") {
 		text, path, ok := strings.Cut(line, " ")
-		id, err := diskfs.ParseID(text)
-		if err != nil || !ok {
-			return nil, fmt.Errorf("file %s: line %.80q: expected a disk ID and a directory", f.filePath(disksName),
-				line)
-		}
-		known = append(known, knownDisk{id, path})
-	}
-	return known, nil
-}
-
-// openDiskArray opens the disks listed in data.disks.
-func (f *dataDir) openDiskArray(env *sched.Env, c config.Data, known []knownDisk, failed func(error),
-	readOnly bool) (*blockDisks, error) {
-	if single, err := f.singleDiskOptions(c); err != nil {
-		return nil, err
-	} else if len(known) == 0 && single.ID != (diskfs.ID{}) { // the node had a single disk until now
-		known = append(known, knownDisk{single.ID, single.Root})
-	}
-	list, err := c.BlockDisks()
-	if err != nil {
-		return nil, err
-	}
-	s := &diskOpener{env: env, data: c, dir: f, known: known, failed: failed, readOnly: readOnly,
-		parts: make([]local.MemberDisk, len(list)), disks: make([]*diskfs.Disk, len(list))}
-	errs := make([]error, len(list))
-	var wg sync.WaitGroup
-	for i, d := range list {
-		wg.Go(func() { errs[i] = s.openDisk(i, d) })
-	}
-	wg.Wait()
-	b := &blockDisks{}
-	for _, d := range s.disks {
-		if d != nil {
-			b.open = append(b.open, d)
+		if id, idErr := diskfs.ParseID(text); idErr == nil && ok {
+			known = append(known, knownDisk{id, path})
+		} else {
+			err = fmt.Errorf("file %s: line %.80q: expected a disk ID and a directory", f.filePath(disksName), line)
 		}
 	}
-	err = errors.Join(errs...)
-	if err == nil {
-		if b.Array, err = array.New(env, s.parts); err == nil {
-			s.setArray(b.Array)
+	return known, err
+}
+
+// recordOpenDisks records the disks that a start has opened, so that the next one recognizes them.
+func (f *dataDir) recordOpenDisks(c config.Data, known []knownDisk, parts []local.MemberDisk) error {
+	if len(c.Disks) == 0 {
+		if len(known) > 0 {
+			return nil
 		}
+		return writeDurable(f.filePath(diskName), parts[0].ID+"\n")
 	}
-	if err == nil && !readOnly {
-		err = f.recordDisks(known, s.disks, list)
-	}
-	if err != nil {
-		return nil, errors.Join(err, b.Close())
-	}
-	return b, nil
-}
-
-// diskOpener holds the shared state for opening the disks of data.disks concurrently.
-type diskOpener struct {
-	env      *sched.Env
-	data     config.Data
-	dir      *dataDir
-	known    []knownDisk
-	failed   func(error)
-	readOnly bool
-	parts    []local.MemberDisk
-	disks    []*diskfs.Disk
-
-	lock  sync.Mutex
-	array *array.Array
-}
-
-// openDisk opens the i-th disk. If a previously used disk is missing or mismatched, the failure is recorded
-// in its local.MemberDisk. Failing to open a new directory is an error.
-func (s *diskOpener) openDisk(i int, d config.BlockDisk) error {
-	opts := diskfs.Options{Root: d.Path, Reserve: int64(s.data.Reserve), NoSync: !s.data.Fsync,
-		ReadOnly: s.readOnly, Encryption: s.dir.key, WrappedKey: s.dir.wrappedKey}
-	found, err := diskfs.ReadDiskID(d.Path)
-	used := false
-	for _, k := range s.known {
-		if k.id == found && err == nil {
-			opts.ID = k.id // the disk may have moved to another mount point
-		} else if k.path == d.Path && opts.ID == (diskfs.ID{}) {
-			opts.ID = k.id
-		}
-		used = used || k.path == d.Path || k.id == found && err == nil
-	}
-	if !used && err == nil && found != (diskfs.ID{}) {
-		return errForeignDisk(d.Path, found)
-	}
-	var disk *diskfs.Disk
-	opts.Failed = func(err error) { s.failDisk(disk.ID().String(), err) }
-	disk, err = diskfs.Open(s.env, opts)
-	if err == nil {
-		s.disks[i] = disk
-		s.parts[i] = local.MemberDisk{ID: disk.ID().String(), Name: d.Path, Disk: disk, Weight: int64(d.Capacity)}
-		if d.Capacity < 0 {
-			var u local.DiskUsage
-			if u, err = disk.Usage(s.env.Background()); err == nil {
-				s.parts[i].Weight = u.Total
-			}
-		}
-	}
-	if err != nil && (!used || errors.Is(err, diskfs.ErrInUse)) {
-		return fmt.Errorf("data.disks: %w", err)
-	}
-	if err != nil {
-		s.env.Error("disk is unusable; starting without it", "at", d.Path, "cause", err)
-		s.parts[i] = local.MemberDisk{ID: opts.ID.String(), Name: d.Path, Failed: err}
-	}
-	return nil
-}
-
-// setArray sets the array from which failDisk removes disks.
-func (s *diskOpener) setArray(a *array.Array) {
-	s.lock.Lock()
-	defer s.lock.Unlock()
-	s.array = a
-}
-
-// failDisk takes a disk out of service after a failed sync. If no disk remains, the node stops.
-func (s *diskOpener) failDisk(id string, cause error) {
-	s.lock.Lock()
-	a := s.array
-	s.lock.Unlock()
-	if a == nil || !a.TakeOffline(id, cause) {
-		s.failed(cause)
-	}
-}
-
-// recordDisks writes the current and the previously used disks to the DISKS file.
-func (f *dataDir) recordDisks(known []knownDisk, disks []*diskfs.Disk, list []config.BlockDisk) error {
 	var now []knownDisk
-	for i, d := range disks {
-		if d != nil {
-			now = append(now, knownDisk{d.ID(), list[i].Path})
+	for _, p := range parts {
+		if disk, open := p.Disk.(*diskfs.Disk); open {
+			now = append(now, knownDisk{disk.ID(), p.Name})
 		}
 	}
+	return f.recordDisks(append(now, known...))
+}
+
+// recordDisks writes the DISKS file. Of several entries for one disk, the first is kept.
+func (f *dataDir) recordDisks(disks []knownDisk) error {
 	text := ""
-	for _, k := range append(now, known...) {
+	for _, k := range disks {
 		if !strings.Contains(text, k.id.String()) {
 			text += k.id.String() + " " + k.path + "\n"
 		}
@@ -337,11 +298,12 @@ func (b *blockDisks) diskStatuses(ctx context.Context) (list []admin.Disk) {
 		return nil // the node's totals already describe a single disk
 	}
 	for _, p := range parts {
-		d := admin.Disk{ID: p.ID, Path: p.Name, Share: p.Weight}
+		d := admin.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.ReadOnly != nil}
 		err := p.Failed
-		if p.Disk != nil {
-			u, usageErr := p.Disk.Usage(ctx)
-			d.Total, d.Free, err = u.Total, u.Free, errors.Join(err, usageErr)
+		if err == nil {
+			var u local.DiskUsage
+			u, err = p.Disk.Usage(ctx)
+			d.Total, d.Free = u.Total, u.Free
 		}
 		if err != nil {
 			d.Error = err.Error()

@@ -75,7 +75,7 @@ func (s *multiDiskStore) settle(ctx context.Context, d *Daemon) admin.ScrubStatu
 		} else if err := json.Unmarshal([]byte(text), &scrubs); err != nil {
 			s.t.Fatal(err)
 		}
-		if scrubs.Current != nil && scrubs.Current.Ended != nil {
+		if c := scrubs.Current; c != nil && c.Ended != nil && c.Started.UnixMilli() >= d.startTime.UnixMilli() {
 			return scrubs
 		}
 		select {

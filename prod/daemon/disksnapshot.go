@@ -70,7 +70,7 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		// Ask about a file in the data directory, because an empty mount point is on another file system.
 		sameDevice, statErr := isOnSameDevice(disk.Name, s.dir.filePath(formatName))
 		switch place := diskSnapshot(disk.Name); {
-		case disk.Failed != nil:
+		case disk.Failed != nil || disk.ReadOnly != nil:
 		case !s.opts.Config.Metadata.DiskSnapshot:
 			err = errors.Join(err, place.remove())
 		case place.isForeign(s.owner):

@@ -45,6 +45,9 @@ func (r *metadataSpaceChecker) checkUncached() error {
 	if err != nil {
 		return fmt.Errorf("cannot determine the free space of %s: %w", r.path, err)
 	}
+	if err := diskfs.CheckInodes(r.path, r.reserve); err != nil { // the values of small objects need files too
+		return fmt.Errorf("%w: delete files or enlarge the file system", err)
+	}
 	// Free pages may be too scattered for large values. The file then grows, which must not use up the reserve.
 	inside := r.freePageBytes() - deletionReserve
 	if free > 0 || inside > 0 && r.hasHalfOfReserve() || r.snapshots.makeRoom(1) {
@@ -64,7 +67,8 @@ func (r *metadataSpaceChecker) checkRepair() error {
 
 func (r *metadataSpaceChecker) hasHalfOfReserve() bool {
 	total, free, err := diskfs.UsableSpace(r.path, -1)
-	return err == nil && free > cmp.Or(r.reserve, diskfs.DefaultReserve(total))/2
+	return err == nil && free > cmp.Or(r.reserve, diskfs.DefaultReserve(total))/2 &&
+		diskfs.CheckInodes(r.path, -1) == nil
 }
 
 // measureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that

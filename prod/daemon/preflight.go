@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"granary/core/store/block/local"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/internal/acme"
@@ -126,48 +128,26 @@ func checkDataDirUsable(c config.Config) error {
 	if err != nil {
 		return err
 	}
-	return f.checkDisksUsable(c.Data)
+	// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
+	return f.checkDisksUsable(c.Data, false)
 }
 
-// checkDisksUsable returns the errors with which openDisks would fail. Like openDisks, it accepts that some disks
-// of an array have failed.
-func (f *dataDir) checkDisksUsable(c config.Data) error {
-	known, knownErr := f.readKnownDisks()
-	single, singleErr := f.singleDiskOptions(c)
-	list, listErr := c.BlockDisks()
-	single.Encryption = f.key
-	switch err := errors.Join(knownErr, singleErr, listErr); {
-	case err != nil:
+// checkDisksUsable returns the errors with which openDisks would fail, without opening a disk. mayBeLate is as for
+// checkAnyDiskUsable.
+func (f *dataDir) checkDisksUsable(c config.Data, mayBeLate bool) error {
+	slots, _, err := f.planDisks(c)
+	if err != nil {
 		return err
-	case len(c.Disks) == 0 && len(known) > 0:
-		return f.errDisksUnlisted(known)
-	case len(c.Disks) == 0:
-		return diskfs.Check(single)
-	case len(known) == 0 && single.ID != diskfs.ID{}:
-		known = []knownDisk{{single.ID, single.Root}}
 	}
-	var errs []error
-	usable := false
-	for _, d := range list {
-		id, err := diskfs.ReadDiskID(d.Path)
-		switch {
-		case err == nil && slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == id }):
-			usable = true
-		case slices.ContainsFunc(known, func(k knownDisk) bool { return k.path == d.Path }): // a failed disk
-		case id != diskfs.ID{}:
-			errs = append(errs, errForeignDisk(d.Path, id))
-		default:
-			usable = true
-			err := errors.Join(diskfs.Check(diskfs.Options{Root: d.Path}), checkWritableDir(d.Path))
-			if err != nil {
-				errs = append(errs, fmt.Errorf("data.disks: %w", err))
-			}
+	var parts []local.MemberDisk
+	for _, s := range slots {
+		part := local.MemberDisk{Name: s.opts.Root, Failed: diskfs.Check(s.opts)}
+		if s.isNew() {
+			err = errors.Join(err, part.Failed, checkWritableDir(s.opts.Root))
 		}
+		parts = append(parts, part)
 	}
-	if !usable && len(errs) == 0 {
-		return errors.New("data.disks: none of the disks is usable: check that they are mounted")
-	}
-	return errors.Join(errs...)
+	return cmp.Or(err, checkAnyDiskUsable(parts, mayBeLate))
 }
 
 // checkRestart returns an error if the next process would fail to start, or would not be this node.

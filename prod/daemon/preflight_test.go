@@ -12,7 +12,8 @@ import (
 	"granary/sim/testtier"
 )
 
-// CheckConfigFiles rejects exactly the configurations with which the node fails to start.
+// CheckConfigFiles rejects exactly the configurations with which the node fails to start, and one with which it would
+// wait for its only block disk.
 func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 	testtier.SkipIfShort(t)
 	opts, dir := newPopulatedStore(t), t.TempDir()
@@ -21,6 +22,11 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
+	}
+	mistyped := opts.Config
+	mistyped.Data.BlockDir = missing
+	if err := CheckConfigFiles(mistyped); err == nil || !strings.Contains(err.Error(), "check that it is mounted") {
+		t.Errorf("without any block disk: %v", err)
 	}
 	blocks := filepath.Join(opts.Config.Data.Dir, blocksName)
 	for _, tt := range []struct {
@@ -35,7 +41,6 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		{"mail.relay_password_file", func(c *config.Config) {
 			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
 		}},
-		{"check that it is mounted", func(c *config.Config) { c.Data.BlockDir = missing }},
 		{"cannot write to /proc", func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
 		{"unrelated files", func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
 		{"", func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},

@@ -1,37 +1,93 @@
 package daemon
 
 import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
 	"granary/core/api/admin"
+	"granary/core/store/block"
 	"granary/prod/diskfs"
 )
 
-// diskProbes detects lost disks, even on a node that serves no requests.
-type diskProbes struct {
-	dataDir *diskfs.Probe
-	blocks  map[string]*diskfs.Probe // by disk ID
+// diskWatchInterval is how often a node looks for disks that have appeared or disappeared.
+const diskWatchInterval = time.Second
+
+// watchDisksLoop takes block disks offline when they disappear, and back online when they appear. It asks for a
+// restart if a data directory appears in place of one that belongs to no cluster.
+func (d *Daemon) watchDisksLoop(ctx context.Context) error {
+	for d.env.Sleep(ctx, diskWatchInterval) == nil {
+		// A mount point whose file system is late looks like the directory of a first start.
+		if d.dir.isReplaced() && len(d.node.Cluster().Status().ID) == 0 && !d.opts.Dev {
+			d.log.Warn("the data directory has been mounted or replaced; restarting", "data", d.dir.path)
+			d.restartFunc()()
+			return nil
+		}
+		d.reopenAbsentDisks()
+	}
+	return nil
 }
 
-func (d *Daemon) newDiskProbes() diskProbes {
-	p := diskProbes{dataDir: diskfs.NewProbe(d.dir.filePath(keyName)), blocks: map[string]*diskfs.Probe{}}
-	for _, disk := range d.disk.open {
-		p.blocks[disk.ID().String()] = disk.Probe()
-	}
-	return p
+// isReplaced reports whether the path now leads to another directory than the locked one.
+func (f *dataDir) isReplaced() bool {
+	held, heldErr := f.lock.Stat()
+	_, dirErr := os.Stat(f.path)
+	now, err := os.Stat(f.filePath(lockName))
+	return heldErr == nil && dirErr == nil && (errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(held, now))
 }
 
-// probeDisks takes lost block disks offline. It returns the lost directories that the node cannot do without:
-// its data directory, and its last block disk.
-func (d *Daemon) probeDisks() (lost []admin.Disk) {
-	if err := d.probes.dataDir.Check(); err != nil {
-		lost = append(lost, admin.Disk{Path: d.dir.path, Error: err.Error()})
-	}
-	for _, disk := range d.disk.MemberDisks() {
-		if disk.Failed != nil {
+// reopenAbsentDisks tries to open each disk that is or was absent. A disk that went offline because of I/O errors
+// stays offline, since opening it would succeed without proving anything.
+func (d *Daemon) reopenAbsentDisks() {
+	for _, s := range d.disk.slots {
+		cause := s.checkPresence()
+		if cause == nil {
 			continue
 		}
-		if err := d.probes.blocks[disk.ID].Check(); err != nil && !d.disk.TakeOffline(disk.ID, err) {
-			lost = append(lost, admin.Disk{Path: disk.Name, Error: err.Error()})
+		d.disk.TakeOffline(s.opts.ID.String(), cause)
+		if disk, weight, err := s.open(d.env); err == nil {
+			d.disk.BringOnline(s.opts.ID.String(), disk, weight)
 		}
 	}
-	return lost
+}
+
+// describeDisks fills in the state of the data directory and the block disks, which it probes so that an idle node
+// notices faults too.
+func (d *Daemon) describeDisks(ctx context.Context, f *admin.ProcessInfo) {
+	addFault := func(path string, kind admin.DiskFaultKind, cause error) {
+		text := strings.TrimPrefix(cause.Error(), block.ErrDiskReadOnly.Error()+": ")
+		f.DiskFaults = append(f.DiskFaults, admin.DiskFault{Path: path, Kind: kind, Cause: text})
+	}
+	if err := d.dirProbe.Check(); err != nil {
+		addFault(d.dir.path, admin.DataDirLost, err)
+	} else if err := diskfs.CheckWritable(d.dir.path, d.dir.filePath(lockName)); errors.Is(err, syscall.EROFS) ||
+		errors.Is(err, os.ErrPermission) {
+		addFault(d.dir.path, admin.DataDirReadOnly, err)
+	}
+
+	usage, err := d.disk.Usage(ctx) // also notices read-only disks
+	if f.DiskTotal, f.DiskFree = usage.Total, usage.Free; err != nil {
+		f.DiskError = err.Error()
+	}
+	f.Disks, f.NoWritableDisk = d.disk.diskStatuses(ctx), true
+	for i, m := range d.disk.MemberDisks() {
+		switch absence := d.disk.slots[i].checkPresence(); {
+		case absence != nil:
+			addFault(m.Name, admin.DiskAbsent, absence)
+			if f.Disks != nil {
+				f.Disks[i] = admin.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
+			}
+		case m.Failed != nil:
+			addFault(m.Name, admin.DiskBroken, m.Failed)
+		case m.ReadOnly != nil:
+			addFault(m.Name, admin.DiskReadOnly, m.ReadOnly)
+		default:
+			if f.NoWritableDisk = false; lacksInodes(m) {
+				addFault(m.Name, admin.DiskOutOfInodes, diskfs.ErrNoInodes)
+			}
+		}
+	}
 }

@@ -12,7 +12,7 @@ import (
 func (w *World) processInfoOf(m *Machine) func(context.Context) admin.ProcessInfo {
 	return func(context.Context) admin.ProcessInfo {
 		return admin.ProcessInfo{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
-			S3Region: Region, MetadataFsync: true, BlocksFsync: true, LostDisks: w.LostDisks[m.Name]}
+			S3Region: Region, MetadataFsync: true, BlocksFsync: true, DiskFaults: w.LostDisks[m.Name]}
 	}
 }
 

@@ -46,7 +46,7 @@ func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, [
 	o.PingInterval = 1500 * time.Millisecond
 	w, s3 := withBucket(t, o, mutant)
 	c := &alertChecker{t: t, w: w, s3: s3, active: map[string]bool{}, shown: map[string][]time.Time{}}
-	w.ReceiveAlert, w.LostDisks = c.receive, map[string][]admin.Disk{}
+	w.ReceiveAlert, w.LostDisks = c.receive, map[string][]admin.DiskFault{}
 	c.call(0, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)
 	return c, slices.SortedFunc(slices.Values(w.Machines), func(a, b *Machine) int { return a.ID.Compare(b.ID) })
 }
@@ -142,7 +142,8 @@ func (c *alertChecker) expectAgreement(d time.Duration) {
 
 func (c *alertChecker) setDiskLost(m *Machine, lost bool) {
 	if c.w.LostDisks[m.Name] = nil; lost {
-		c.w.LostDisks[m.Name] = []admin.Disk{{Path: "/mnt/a", Error: "input/output error"}}
+		c.w.LostDisks[m.Name] = []admin.DiskFault{{Path: "/mnt/a", Kind: admin.DataDirLost,
+			Cause: "input/output error"}}
 	}
 }
 

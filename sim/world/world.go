@@ -118,7 +118,7 @@ type World struct {
 	// ReceiveAlert receives the alerts of all nodes, in a task of the sending node. If nil, deliveries fail.
 	ReceiveAlert func(ctx context.Context, from *Machine, url string, m alert.Message) error
 	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
-	LostDisks map[string][]admin.Disk
+	LostDisks map[string][]admin.DiskFault
 	opts      Options
 	watcher   *BlockWatcher // nil until WatchBlocks is called
 }

@@ -139,7 +139,7 @@ func TestWarnings(t *testing.T) {
 			live(w)
 			w.cluster.status.Nodes[1].Disks = membership.DisksFull
 		},
-		"a disk of node there failed: run granary status": func(w *world) {
+		"a disk of node there failed or is read-only: run granary status": func(w *world) {
 			live(w)
 			w.cluster.status.Nodes[1].Disks = membership.DisksFailed
 		},

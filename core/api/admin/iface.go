@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"net/http"
-	"slices"
 	"time"
 
 	"granary/core/api/audit"
@@ -399,31 +398,12 @@ type ProcessInfo struct {
 
 	// Disks lists the data disks if there are several, and is empty for a single disk.
 	Disks []Disk
-	// LostDisks lists the failed directories that the node cannot take offline: its data directory, and its last
-	// data disk. Only Path and Error are set.
-	LostDisks []Disk
+	// DiskFaults lists the faults of the data directory and of the data disks.
+	DiskFaults []DiskFault
+	// NoWritableDisk is set if every data disk is offline or read-only.
+	NoWritableDisk bool
 
 	// Zone and Capacity are the defaults used when the node creates or joins a cluster.
 	Zone     string
 	Capacity uint64
-}
-
-// DiskState summarizes the state of the disks for gossip to other nodes.
-func (f ProcessInfo) DiskState() (s membership.DiskState) {
-	if f.MetadataFull != "" || f.dataDiskFull() {
-		s |= membership.DisksFull
-	}
-	if f.DiskError != "" || len(f.LostDisks) > 0 ||
-		slices.ContainsFunc(f.Disks, func(d Disk) bool { return d.Error != "" }) {
-		s |= membership.DisksFailed
-	}
-	if len(f.LostDisks) > 0 {
-		s |= membership.NoUsableDisk
-	}
-	return s
-}
-
-// dataDiskFull reports whether the disks have no free space for blocks.
-func (f ProcessInfo) dataDiskFull() bool {
-	return f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < 1<<20
 }

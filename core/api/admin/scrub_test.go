@@ -32,6 +32,7 @@ func TestScrub(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	w.facts.Disks = []Disk{{Path: "/mnt/a"}, {Path: "/mnt/b", Error: "is it mounted?"}}
+	w.facts.DiskFaults = []DiskFault{{Path: "/mnt/b", Kind: DiskAbsent, Cause: "is it mounted?"}}
 	var status Status
 	w.must(t, "GET", "/v1/status", "", &status)
 	if len(status.Storage.Disks) != 2 ||

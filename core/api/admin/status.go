@@ -69,6 +69,9 @@ func (h *Handler) getStatus(r request, q StatusQuery) (Status, error) {
 func (h *Handler) describeNodes(f ProcessInfo, c membership.Status) []Node {
 	var list []Node
 	for _, n := range c.Nodes {
+		if n.ID == h.Env.Self() { // the state that this node has published is a few seconds old
+			n.Disks = n.Disks&membership.AtCapacity | f.DiskState()
+		}
 		list = append(list, Node{
 			ID: n.ID.String(), Name: n.Member.Name, Address: n.Member.Addr, Zone: string(n.Zone),
 			Capacity: n.Capacity, Partitions: n.Partitions, Self: n.ID == h.Env.Self(),

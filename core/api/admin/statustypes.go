@@ -172,6 +172,8 @@ type Disk struct {
 	// Share is the disk's placement weight, in bytes. 0 means that the disk is being drained.
 	Share int64  `json:"share_bytes"`
 	Error string `json:"error,omitempty"` // why the disk is offline
+	// ReadOnly is set if the disk only serves reads.
+	ReadOnly bool `json:"read_only,omitempty"`
 }
 
 // ClusterStatus describes the cluster's identity, live layout and feature level.

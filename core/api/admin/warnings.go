@@ -28,7 +28,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f ProcessInfo, c membersh
 
 // localWarnings returns the warnings that only this node can observe. It sends no messages.
 func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warnings, error) {
-	list := append(processWarnings(f), h.corruptionWarnings(f, c)...)
+	list := append(processWarnings(f, c), h.corruptionWarnings(f, c)...)
 	list.AddIf(hasCurrentLayout(f, c) && max(c.ClockOffset, -c.ClockOffset) > membership.ClockWarn, "clock-offset", "",
 		"the clock of this node is off by %v from its peers: synchronize it, for example with NTP",
 		c.ClockOffset.Round(time.Millisecond))
@@ -47,7 +47,7 @@ func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warn
 }
 
 // processWarnings returns warnings about the settings and disks of this node's process.
-func processWarnings(f ProcessInfo) (list health.Warnings) {
+func processWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 	list.AddIf(!f.MetadataFsync, "fsync-off", "metadata", "metadata.fsync is off: acknowledged writes, or all "+
 		"metadata of this node, may be lost when power fails; turn it on and restart the node")
 	list.AddIf(!f.BlocksFsync, "fsync-off", "data",
@@ -56,27 +56,7 @@ func processWarnings(f ProcessInfo) (list health.Warnings) {
 		"transit; set s3.tls_cert and s3.tls_key, or replace s3.allow_http with s3.trusted_proxies"
 	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", f.K2VListen)
 	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", f.S3Listen)
-	for _, d := range f.LostDisks {
-		list.Add("disk-failed", d.Path, "the disk at %s has failed, and the node cannot work without it: %s; "+
-			"repair or replace the disk, and restart the node", d.Path, d.Error)
-	}
-	intact := len(f.LostDisks) == 0 // otherwise the free space is unknown for that reason
-	list.AddIf(intact && f.DiskError != "", "free-space-unknown", "", "the free space is unknown: %s", f.DiskError)
-	list.AddIf(intact && f.MetadataFull != "", "disk-full", "metadata",
-		"the metadata disk is full, so small objects and K2V items are rejected: %s", f.MetadataFull)
-	list.AddIf(f.SnapshotsStarved, "disk-nearly-full", "snapshots", "the disk has no room for a metadata snapshot, "+
-		"so this node has no recent one to restore: free up space")
-	list.AddIf(f.dataDiskFull(), "disk-full", "data",
-		"the disk is full: uploads are rejected; reads and deletions still work; free up space or enlarge the disk")
-	list.AddIf(!f.dataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
-		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left; "+
-			"free up space or enlarge the disk")
-	for _, d := range f.Disks {
-		lost := slices.ContainsFunc(f.LostDisks, func(l Disk) bool { return l.Path == d.Path })
-		list.AddIf(d.Error != "" && !lost, "disk-failed", d.Path, "the disk at %s is offline until the node "+
-			"restarts: %s; its blocks are being fetched from other nodes: see granary job list", d.Path, d.Error)
-	}
-	return append(list, f.Warnings...)
+	return slices.Concat(list, diskWarnings(f, c), f.Warnings)
 }
 
 // panicWarnings returns a warning if a node has recovered from any panic.
@@ -143,7 +123,7 @@ func (h *Handler) peerWarnings(c membership.Status) (list health.Warnings) {
 			"rejects new data: free up space or enlarge the disk; to place less data on it, run granary layout "+
 			"assign %s --capacity SIZE and granary layout apply", displayName(n), n.ID.Short())
 		reported.AddIf(n.Disks&membership.DisksFailed != 0, "disk-failed", "",
-			"a disk of node %s failed: run granary status on that node for details", displayName(n))
+			"a disk of node %s failed or is read-only: run granary status on that node for details", displayName(n))
 		list = append(list, reported.ObservedBy(n.ID.String())...)
 	}
 	return list

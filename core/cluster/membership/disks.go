@@ -8,12 +8,13 @@ type DiskState uint8
 const (
 	// DisksFull means that the node is out of free space and rejects requests that need more.
 	DisksFull DiskState = 1 << iota
-	// DisksFailed means that a disk is offline or does not report its free space.
+	// DisksFailed means that a disk is offline, is read-only, or does not report its free space.
 	DisksFailed
 	// AtCapacity means that the node has filled the capacity of its role and rejects requests that need more
 	// space.
 	AtCapacity
-	// NoUsableDisk means that the node has lost its data directory or its last block disk. It implies DisksFailed.
+	// NoUsableDisk means that the node cannot write to its data directory or to any block disk. It implies
+	// DisksFailed.
 	NoUsableDisk
 )
 

@@ -115,7 +115,9 @@ const urgentKinds = [
   "objects-unreadable",
   "metadata-damaged",
   "disk-failed",
+  "disk-read-only",
   "disk-full",
+  "disk-out-of-inodes",
   "node-offline",
 ];
 

@@ -1,0 +1,40 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+
+	"granary/core/cluster/membership"
+	"granary/core/layout"
+)
+
+// Each disk fault has one warning, which mentions other nodes only if they have replicas.
+func TestDiskWarnings(t *testing.T) {
+	const failed, unusable = membership.DisksFailed, membership.DisksFailed | membership.NoUsableDisk
+	for _, test := range []struct {
+		fault      DiskFaultKind
+		last       bool // no other disk is writable
+		replicas   int
+		kind, text string
+		state      membership.DiskState
+	}{
+		{fault: DiskAbsent, replicas: 3, kind: "disk-failed", text: "fetched from other nodes", state: failed},
+		{fault: DiskAbsent, last: true, replicas: 3, kind: "disk-failed", text: "other nodes serve", state: unusable},
+		{fault: DiskAbsent, replicas: 1, kind: "disk-failed", text: "disk adopt /mnt/a --yes", state: failed},
+		{fault: DiskBroken, replicas: 1, kind: "disk-failed", text: "no other replica", state: failed},
+		{fault: DiskReadOnly, replicas: 1, kind: "disk-read-only", text: "go to other disks", state: failed},
+		{fault: DiskReadOnly, last: true, replicas: 1, kind: "disk-read-only", text: "cannot store", state: unusable},
+		{fault: DiskOutOfInodes, replicas: 1, kind: "disk-out-of-inodes", text: "df -i"},
+		{fault: DataDirLost, replicas: 1, kind: "disk-failed", text: "cannot work without", state: unusable},
+		{fault: DataDirReadOnly, replicas: 1, kind: "disk-read-only", text: "read-write", state: unusable},
+	} {
+		f := ProcessInfo{DiskFaults: []DiskFault{{Path: "/mnt/a", Kind: test.fault}}, NoWritableDisk: test.last}
+		version := &layout.Version{Params: layout.Params{Replicas: test.replicas}}
+		list := diskWarnings(f, membership.Status{Layout: version})
+		if len(list) != 1 || list[0].Kind != test.kind || !strings.Contains(list[0].Text, test.text) ||
+			strings.Contains(list[0].Text, "%!") || f.DiskState() != test.state ||
+			test.replicas == 1 && strings.Contains(list[0].Text, "other nodes") {
+			t.Errorf("%+v: state %b, warnings %+v", test, f.DiskState(), list)
+		}
+	}
+}
