@@ -72,7 +72,7 @@ func (r *Tables) onObjectMerge(tx *replica.Tx, at replica.Address, old *objectRo
 			return err
 		}
 	}
-	if err := r.retireVersion(tx, at.Sort, in.Winner, joined.Winner); err != nil {
+	if err := r.retireIncomingVersion(tx, at.Sort, in.Winner, joined.Winner); err != nil {
 		return err
 	}
 	if tx.Origin() != replica.Coordinator { // a new write cannot make the object row disagree with the version rows

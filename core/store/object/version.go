@@ -268,6 +268,23 @@ func (r *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner version
 	return r.discardContent(tx, key, loser, winner.head().Stamp, !ok)
 }
 
+// retireIncomingVersion is like retireVersion for a loser that has just arrived. All replicas had an object that is
+// older than the GC watermark, so this one has already made it the null version, if it was ever to become that.
+// Doing so again for a rolled-back replica would undo the deletion of the object or of its null version.
+func (r *Tables) retireIncomingVersion(tx *replica.Tx, key []byte, loser, winner version) error {
+	if loser.State == 0 || loser.Versioning != bucket.Unversioned || winner.Versioning == bucket.Unversioned {
+		return r.retireVersion(tx, key, loser, winner)
+	}
+	gc, err := tx.GCState()
+	if err != nil {
+		return err
+	}
+	if loser.head().Stamp <= gc.Watermark {
+		loser = loser.asNullVersion() // its content is kept only if the row of the null version has it
+	}
+	return r.retireVersion(tx, key, loser, winner)
+}
+
 // onVersionMerge is the merge hook of the version table. It discards the content of a deleted version or an
 // overwritten null version, maintains the repair flags, and records the change in the feed.
 func (r *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *objectRow, in, joined objectRow) error {
