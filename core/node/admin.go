@@ -4,6 +4,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/s3"
 	"granary/core/service/health"
+	"granary/core/service/merge"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
 )
@@ -39,6 +40,9 @@ func (n *Node) freeSpaceCheck(capacity func(*health.Monitor) error, disk func() 
 // node's components. The handler that was created last also answers the admin APIs of other nodes.
 func (n *Node) Admin(c admin.Config) *admin.Handler {
 	c.Peers = n.adminPeers
+	if c.TakeSnapshot != nil {
+		n.merger.EnableSnapshots(c.TakeSnapshot)
+	}
 	return n.newAdminHandler(c)
 }
 
@@ -51,7 +55,7 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
 	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.buckets, n.oidc
-	c.Lifecycle, c.CodeEnabled = n.expirer, n.blocks.CodeEnabled
+	c.Lifecycle, c.CodeEnabled, c.Merger = n.expirer, n.blocks.CodeEnabled, n.merger
 	return admin.New(c)
 }
 
@@ -63,3 +67,6 @@ func (n *Node) Health() *health.Monitor { return n.health }
 
 // Verifier returns the component that reads and compares the replicas of objects.
 func (n *Node) Verifier() *verify.Verifier { return n.verifier }
+
+// Merger returns the component with which an operator merges the replicas of a rolled-back cluster.
+func (n *Node) Merger() *merge.Merger { return n.merger }

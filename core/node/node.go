@@ -45,6 +45,7 @@ import (
 	"granary/core/service/assignment"
 	"granary/core/service/expiration"
 	"granary/core/service/health"
+	"granary/core/service/merge"
 	"granary/core/service/notification"
 	"granary/core/service/quota"
 	"granary/core/service/rebalance"
@@ -170,6 +171,7 @@ type Node struct {
 	tables     *table.Tables
 	registers  *paxos.Registers
 	rebalancer *rebalance.Migrator
+	merger     *merge.Merger
 	blocks     *block.Store
 	repair     *repair.Service
 	buckets    *bucket.Store
@@ -269,7 +271,8 @@ func (n *Node) createComponents(c Config) error {
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
 		PastInitialLevel: func() bool { return n.cluster.RequireFeatureLevel(membership.LevelHousehold) == nil },
-		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime})
+		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
+		IsConfirmedBy: n.cluster.IsConfirmedBy})
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
 		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
@@ -287,9 +290,6 @@ func (n *Node) createComponents(c Config) error {
 		}})
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
 		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.objects.FindUnusedOwners})
-	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables,
-		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		EndSessions: func(ctx context.Context) error { return n.buckets.EndSessionsAfterRollback(ctx) }})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
@@ -302,9 +302,15 @@ func (n *Node) createComponents(c Config) error {
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
 		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
 			n.items.CheckNoItems, n.objects.AbortUploads}})
+	n.merger = merge.New(merge.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Buckets: n.buckets,
+		Endpoint: n.endpoint, Group: n.group})
+	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Merger: n.merger,
+		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
+		EndSessions: n.buckets.EndSessionsAfterRollback})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
-		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay})
+		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
+		CheckResumed: n.merger.CheckConfirmed})
 	n.createFeedConsumers(c, rows)
 	n.oidc = oidc.NewClient(env, c.Outbound)
 	n.createAdminComponents(c)
@@ -342,7 +348,7 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
 		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
-		Watcher: signals})
+		Watcher: signals, CheckResumed: n.merger.CheckConfirmed})
 }
 
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.

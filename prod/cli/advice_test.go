@@ -152,7 +152,9 @@ func TestStatusAdvice(t *testing.T) {
 	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
 		"granary verify", "granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
-	all := adviceInSource(t)
+	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
+		return strings.Contains(command, "merge") // see TestMergeAfterAllNodesWereRestored
+	})
 	for _, command := range all {
 		if !strings.Contains(command, "_") && !slices.Contains(f.followed, command) && command != "granary check" {
 			f.follow(command)

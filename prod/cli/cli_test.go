@@ -442,6 +442,8 @@ func TestGolden(t *testing.T) {
 			`{"address":"192.0.2.7:3901"}`},
 		"node-accept-loss": {"node accept-loss old --yes",
 			map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, `{"yes":true}`},
+		"node-merge-replicas": {"node merge-replicas --yes --skip-snapshot",
+			map[string]string{"POST /v1/merge": `{"started":true}`}, `{"yes":true,"skip_snapshot":true}`},
 		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,
 			"GET /v1/blocks/lost?cursor=00aa": `{"blocks":[{"block":"00bb","marked_lost":true,"objects":[
 {"bucket":"photos","key":"b\n","part":7}]}]}`}, ""},

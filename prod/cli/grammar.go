@@ -140,6 +140,9 @@ type nodeCmd struct {
 	Restart    nodeRestartCmd    `cmd:"" help:"Safely restart this node, or all nodes in turn."`
 	Connect    nodeConnectCmd    `cmd:"" help:"Give this node the new address of another node."`
 	AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare a node's data permanently lost."`
+
+	MergeReplicas nodeMergeReplicasCmd `cmd:"" help:"Merge the replicas after most nodes were rolled back."`
+	ConfirmMerge  nodeConfirmMergeCmd  `cmd:"" help:"Resume lifecycle rules and replication after a merge."`
 }
 
 type layoutCmd struct {

@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"net/http"
+	"net/http/httptest"
 	"time"
 
 	"granary/core/api/admin"
@@ -22,3 +23,23 @@ func (w *World) serveAdminInTask(ctx context.Context, m *Machine, resp http.Resp
 		return nil
 	})
 }
+
+// AdminClient returns a client of the local admin socket of m's node. It must be used from tasks outside the cluster.
+func (w *World) AdminClient(m *Machine) admin.Client { return adminClient{w, m} }
+
+type adminClient struct {
+	w *World
+	m *Machine
+}
+
+// Send implements admin.Client.
+func (c adminClient) Send(r *http.Request) (*http.Response, error) {
+	resp := httptest.NewRecorder()
+	if err := c.w.serveAdminInTask(r.Context(), c.m, resp, r); err != nil {
+		return nil, err
+	}
+	return resp.Result(), nil
+}
+
+// String implements admin.Client.
+func (c adminClient) String() string { return c.m.Name }

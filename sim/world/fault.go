@@ -103,7 +103,7 @@ func (w *World) Inviters(m *Machine) []*Machine {
 
 func (w *World) runningInviter(m *Machine) *Machine {
 	for _, o := range w.Inviters(m) {
-		if !o.Down() {
+		if !o.Down() && o.Node.Cluster().IsInCluster() {
 			return o
 		}
 	}
@@ -143,4 +143,10 @@ func (w *World) SkipTime(d time.Duration) error {
 		m.SetPaused(false)
 	}
 	return err
+}
+
+// takeSnapshot stands for the daemon's metadata snapshots, which the simulator does not store.
+func (m *Machine) takeSnapshot(context.Context) (name string, err error) {
+	m.Snapshots++
+	return "snapshot", nil
 }

@@ -102,8 +102,13 @@ type Machine struct {
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
 	SyncDelay time.Duration
 
+	// Snapshots counts the metadata snapshots that the machine's nodes were asked to take.
+	Snapshots int
+
 	extraDisks []*disk.Image
 	destroyed  bool
+	// needsNewIdentity is set from RollBackToSnapshot until the next start.
+	needsNewIdentity bool
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -163,6 +168,7 @@ func (w *World) startNode(m *Machine, env *sched.Env) error {
 	if w.opts.PauseAntiEntropy {
 		n.Jobs().Find(repair.AntiEntropyJob).Pause()
 	}
+	n.Merger().EnableSnapshots(m.takeSnapshot)
 	n.Start()
 	m.Node = n
 	return nil
@@ -194,6 +200,12 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	})
 	if w.opts.wrapStore != nil {
 		store = w.opts.wrapStore(env, store)
+	}
+	if m.needsNewIdentity {
+		if _, err := node.RenewStoreIdentity(env.Background(), env, store, d); err != nil {
+			return nil, err
+		}
+		m.needsNewIdentity = false
 	}
 	cfg := rpc.DefaultConfig()
 	cfg.EncodeSelf = w.opts.EncodeSelf

@@ -20,6 +20,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/service/alert"
+	"granary/core/service/merge"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
 	"granary/core/store/bucket"
@@ -84,6 +85,13 @@ var errorKinds = []struct {
 			"directory"},
 	{restart.ErrWouldNotStart, http.StatusConflict, "would_not_start",
 		"the node is still running: correct its configuration or installation, and try again"},
+	{merge.ErrNotNeeded, http.StatusConflict, "merge_not_needed", "see granary status"},
+	{merge.ErrBlocked, http.StatusConflict, "merge_blocked", ""},
+	{merge.ErrUnfinished, http.StatusConflict, "merge_unfinished", ""},
+	{merge.ErrLayoutConflict, http.StatusConflict, "layout_conflict", "the nodes have continued separately since " +
+		"the rollback: stop those of one side, and declare them lost with granary node accept-loss"},
+	{merge.ErrSnapshot, http.StatusConflict, "snapshot_failed",
+		"correct the cause, or copy the data directories and repeat with --skip-snapshot"},
 	{membership.ErrMixedVersions, http.StatusConflict, "mixed_versions", "see granary status"},
 	{membership.ErrOldVersion, http.StatusConflict, "old_version", ""},
 	{membership.ErrUpgradeUnfinished, http.StatusConflict, "upgrade_unfinished",

@@ -22,6 +22,7 @@ import (
 	"granary/core/service/alert"
 	"granary/core/service/assignment"
 	"granary/core/service/health"
+	"granary/core/service/merge"
 	"granary/core/service/notification"
 	"granary/core/service/quota"
 	"granary/core/service/replication"
@@ -317,6 +318,8 @@ type Config struct {
 	Alerts *alert.Worker
 	// Permits coordinates rolling restarts. If nil, no stop permits are issued and no node can be restarted.
 	Permits *restart.Coordinator
+	// Merger merges the replicas of a rolled-back cluster. It may be nil.
+	Merger *merge.Merger
 	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space. If nil, the
 	// size is 0.
 	GarbageBytes func() int64

@@ -38,6 +38,11 @@ var (
 	AcceptNodeLoss = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/accept-loss", (*Handler).acceptNodeLoss)
 	// ConnectNode gives the responding node the new address of a member, for when all addresses have changed.
 	ConnectNode = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/connect", (*Handler).connectNode)
+	// MergeReplicas merges the replicas of a cluster in which too many nodes were rolled back or emptied for any of
+	// them to catch up.
+	MergeReplicas = newOperation(ScopeAdmin, "POST /v1/merge", (*Handler).mergeReplicas)
+	// ConfirmMerge resumes lifecycle rules and bucket replication after a merge.
+	ConfirmMerge = newOperation(ScopeAdmin, "POST /v1/merge/confirm", (*Handler).confirmMerge)
 	// RestartNode restarts a node if it can stop without failing requests.
 	RestartNode = newResourceOperation(ScopeAdmin, "POST /v1/nodes/{node}/restart", (*Handler).restartNode)
 	// CheckRestart has a node check that it would start again. It validates the node's configuration with the

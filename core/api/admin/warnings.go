@@ -15,8 +15,9 @@ import (
 func (h *Handler) collectWarnings(ctx context.Context, f ProcessInfo, c membership.Status,
 	s *Status) (health.Warnings, error) {
 	local, err := h.localWarnings(f, c)
-	list := slices.Concat(local, layoutWarnings(f, c), h.peerWarnings(c), DuplicateNameWarnings(s.Nodes),
-		h.delayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(), peerCorruptionWarnings(s.Nodes))
+	list := slices.Concat(local, mergeWarnings(h.Merger, c), layoutWarnings(f, c), h.peerWarnings(c),
+		DuplicateNameWarnings(s.Nodes), h.delayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
+		peerCorruptionWarnings(s.Nodes))
 	if h.Alerts != nil {
 		list = append(list, h.Alerts.Warnings()...)
 	}
@@ -174,6 +175,9 @@ func underReplicationRemedy(c membership.Status) string {
 			"run granary layout remove NODE and granary layout apply"
 	case c.Change == nil && slices.ContainsFunc(c.Nodes, markedLost):
 		return "add replacements for the nodes that are marked lost, then run granary layout apply"
+	}
+	if c.Deadlocked {
+		return "they stay unavailable until the replicas have been merged"
 	}
 	return "the syncing nodes are creating more replicas: see granary job list on those nodes"
 }

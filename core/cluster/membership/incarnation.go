@@ -266,6 +266,12 @@ func (c *Cluster) StoreVerified() bool {
 	return !c.incarnations.unverified
 }
 
+// IsConfirmedBy reports whether a peer has no evidence that this node's store was rolled back, as far as that peer
+// is a witness. It is false from the node's start until their first gossip exchange.
+func (c *Cluster) IsConfirmedBy(peer rt.NodeID) bool {
+	return !slices.Contains(c.pendingWitnesses(), peer)
+}
+
 // guardOf returns the record against which this node's store checks the layout version of each request. It
 // combines a document's derived state with whether the store has passed its rollback check.
 func (c *Cluster) guardOf(cache *derivedState) migration.Guard {

@@ -67,6 +67,8 @@ type Status struct {
 	// Copies is a histogram of replica availability: entry i is the number of partitions with i replicas that
 	// are reachable from this node and hold all acknowledged data.
 	Copies []int
+	// Deadlocked is true if the replicas of some partition cannot catch up; see migration.RoutingState.IsDeadlocked.
+	Deadlocked bool
 	// Needs describes the quorums that requests depend on, and the nodes currently eligible for them.
 	Needs   outage.ClusterQuorums
 	Missing string // why the node cannot serve requests; empty if it can
@@ -141,6 +143,7 @@ func (c *Cluster) Status() Status {
 	}
 	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.ReplicaHistogram(c.isReachable),
 		c.describeMissingVoters(cache)
+	s.Deadlocked = cache.HasDeadlock()
 	s.Needs = cache.QuorumRequirements(c.isReachable,
 		func(id rt.NodeID) bool { return c.DiskStateOf(id).AcceptsWrites() })
 	capacity, held := map[rt.NodeID]uint64{}, map[rt.NodeID]int{}

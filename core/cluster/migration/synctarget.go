@@ -11,6 +11,7 @@ import (
 // it from.
 type SyncTarget struct {
 	Set              layout.QuorumSet // source replicas
+	Merges           bool             // whether MergeTarget returned it
 	self             rt.NodeID
 	selfCounts       bool // whether the node's own data counts as a source
 	needsOtherSource bool // whether at least one other source is required too

@@ -66,7 +66,7 @@ type Buckets interface {
 	AwaitLease(context.Context) error
 }
 
-// Config holds the dependencies of a Worker. All fields except Day are required.
+// Config holds the dependencies of a Worker. All fields except Day and CheckResumed are required.
 type Config struct {
 	Env      rt.Env // its wall clock determines the current day, and must never be ahead
 	KV       kv.Store
@@ -75,6 +75,8 @@ type Config struct {
 	Topology assignment.Topology
 	Jobs     *job.Registry
 	Day      lifecycle.DayLength // length of a lifecycle day; zero means a calendar day
+	// CheckResumed returns the reason why nothing may expire at present, or nil.
+	CheckResumed func() error
 }
 
 // Worker runs the lifecycle expiration job on one node.
@@ -130,6 +132,11 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	}
 	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
 		return 0, err
+	}
+	if w.CheckResumed != nil {
+		if err := w.CheckResumed(); err != nil {
+			return min(w.pollInterval(), time.Minute), err
+		}
 	}
 	if worked, err := w.scanRequestedPage(ctx); worked {
 		return pagePause, err

@@ -17,6 +17,8 @@
 //     within a step in the order of the layout's transfer rounds; no node waits for another.
 //  5. A node drops a partition as soon as the old version is retired for that partition, even while others
 //     are still moving, and never earlier.
+//  6. The exception to 1 to 3 is a deadlocked partition whose merge an operator has approved (package merge). A node
+//     then copies it from every member.
 //
 // This package is not public API, and may change at any time.
 package rebalance

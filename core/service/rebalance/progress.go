@@ -50,9 +50,9 @@ func (m *Migrator) copyWithProgress(ctx context.Context, copyRows func(context.C
 
 // reportCompletedSteps reports to the cluster the migration steps for which this node holds all data. A node
 // whose store replaces a lost one instead reports all steps at once, after it has also copied the Paxos
-// registers.
+// registers, and so does a node that merges replicas.
 func (m *Migrator) reportCompletedSteps(ctx context.Context) error {
-	if m.pending.Version != m.pending.Newest || m.pending.Lost {
+	if m.pending.Version != m.pending.Newest || m.pending.Lost || m.merged {
 		return nil
 	}
 	now := m.Env.Now()

@@ -18,8 +18,9 @@ const transferPartitionsMax = 16
 // layout version.
 type partitionSource struct {
 	partition
-	set  uint64
-	peer rt.NodeID
+	set    uint64
+	peer   rt.NodeID
+	merged bool // the peer may not have been in sync, so the copy counts only towards a merge
 }
 
 // partition is a range of hash prefixes, or the global tables if global is set.
@@ -48,8 +49,13 @@ func (s partitionToCopy) sourceRequirement() migration.SourceRequirement {
 	return migration.SourceRequirement{Synced: s.Set.Version, Step: s.step, Salvage: s.Set.Salvage}
 }
 
+// canShareTransfer reports whether two partitions are copied in the same way.
+func (s partitionToCopy) canShareTransfer(o partitionToCopy) bool {
+	return s.sourceRequirement() == o.sourceRequirement() && s.Merges == o.Merges
+}
+
 func (s partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {
-	return partitionSource{s.partition, s.Set.Version, peer}
+	return partitionSource{s.partition, s.Set.Version, peer, s.Merges}
 }
 
 // transferQueue schedules the partitions that a node still has to copy. It is guarded by Migrator.lock.
@@ -103,7 +109,7 @@ func (q *transferQueue) removeCopied() int {
 // either, so waiting for one to end is pointless.
 func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch []partitionToCopy, idle bool) {
 	for _, s := range q.remaining {
-		if q.inFlight[s.partition] || len(batch) > 0 && s.sourceRequirement() != batch[0].sourceRequirement() {
+		if q.inFlight[s.partition] || len(batch) > 0 && !s.canShareTransfer(batch[0]) {
 			continue
 		}
 		from := q.pickSource(s, now)

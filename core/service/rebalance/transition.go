@@ -52,6 +52,14 @@ type Blocks interface {
 	ReviewHoldings(context.Context) error
 }
 
+// Merger is the part of a *merge.Merger that a Migrator needs.
+type Merger interface {
+	// IsApproved reports whether an operator has approved a merge of the deadlocked partitions.
+	IsApproved() bool
+	// BeforeServing must succeed between the merge and the report that this node is in sync.
+	BeforeServing(context.Context) error
+}
+
 // Config holds the dependencies of a Migrator. All fields are required.
 type Config struct {
 	Env       rt.Env
@@ -59,6 +67,7 @@ type Config struct {
 	Tables    *table.Tables
 	Registers *paxos.Registers
 	Blocks    Blocks
+	Merger    Merger
 	Endpoint  *rpc.Endpoint
 	Group     *rt.Group // the node's task group, which runs background work
 	Jobs      *job.Registry
@@ -81,6 +90,8 @@ type Migrator struct {
 	dropped      unassignedPartitions                 // the partitions whose rows were deleted last
 	dropAt       time.Duration                        // when to check those partitions for late rows
 	signedOut    bool                                 // whether EndSessions has succeeded
+	mayMerge     bool                                 // whether the current attempt may merge deadlocked partitions
+	merged       bool                                 // whether an attempt has done so since the node was last in sync
 	lock         rt.Locker                            // guards the fields below
 	// copied records the finished copies. Their sources already reject writes from coordinators that do not
 	// know the newest layout version.
@@ -147,8 +158,12 @@ func (m *Migrator) advanceMigration(ctx context.Context, pending migration.Pendi
 // syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
 // have arrived, and reports the result to the cluster.
 func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
-	if err := m.endSessionsIfUncorrectable(ctx); err != nil { // early, because people cannot sign in until then
-		return err
+	// People cannot sign in until the sessions are ended. But that rewrites their rows, so before a merge it could
+	// override a revocation that only another replica has.
+	if !m.Cluster.Routing().HasDeadlock() {
+		if err := m.endSessionsIfUncorrectable(ctx); err != nil {
+			return err
+		}
 	}
 
 	// this node is the only replica, so no data needs copying
@@ -173,17 +188,28 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		}
 		m.reviewed = pending.Newest
 	}
+	m.mayMerge = m.Cluster.Routing().HasDeadlock() && m.Merger.IsApproved()
 	if err := m.copyRows(ctx); err != nil {
 		return err
+	}
+	if m.merged {
+		if err := m.Merger.BeforeServing(ctx); err != nil {
+			return err
+		}
 	}
 	if err := errors.Join(m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx)); err != nil {
 		return err
 	}
 
-	// Rows are not enough: this node's report allows the old replicas to delete their blocks.
-	if err := m.checkBlocksArrived(); err != nil {
-		return err
+	// Rows are not enough: this node's report allows the old replicas to delete their blocks. But the cluster is down
+	// until a merge is reported, so outside a migration its blocks are left to repair, like those of a failed disk.
+	if !m.merged || m.Cluster.Layouts().Migrating() {
+		if err := m.checkBlocksArrived(); err != nil {
+			return err
+		}
 	}
+	m.Env.Sometimes("deadlocked replicas were merged", m.merged)
+	m.merged = false
 	m.Env.Info("this node holds all data that the layout assigns to it", "version", pending.Version)
 	m.Env.Sometimes("a lost store synced while a layout changed",
 		pending.Lost && m.Cluster.Status().Before != nil)
@@ -261,6 +287,7 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 // requires.
 func (m *Migrator) copyRows(ctx context.Context) error {
 	assigned := m.partitionsToCopy()
+	m.merged = m.merged || slices.ContainsFunc(assigned, func(s partitionToCopy) bool { return s.Merges })
 	m.job.BeginPass(int64(len(assigned)))
 	queue := newTransferQueue(m.Env.Self(), assigned, m.Cluster.Nearest(sourceNodesOf(assigned, m.Env.Self())),
 		m.copied)
@@ -329,7 +356,11 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 			ranges = append(ranges, rowkey.RangeOfPrefixes(s.first, s.last))
 		}
 	}
-	done, err := m.Tables.TakeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
+	takeOver := m.Tables.TakeOver
+	if batch[0].Merges { // there is no quorum that could resolve the source's pending conditional writes
+		takeOver = m.Tables.Repairer.TakeOver
+	}
+	done, err := takeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
 		if err := m.job.Throttle(ctx, int64(bytes)); err != nil {
 			return err
 		}
@@ -352,11 +383,16 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 // the global tables even if its layout version does not assign them, since that version may already be
 // retired for them.
 func (m *Migrator) partitionsToCopy() (all []partitionToCopy) {
+	routing, members := m.Cluster.Routing(), m.Cluster.DataHolders()
 	add := func(p partition, v migration.View, transfer layout.Transfer) {
 		s, ok := m.pending.SyncTargetFor(m.Env.Self(), v)
-		if ok || p.global && m.pending.Lost {
-			all = append(all, partitionToCopy{p, s, v.Step, transfer})
+		if !ok && !(p.global && m.pending.Lost) {
+			return
 		}
+		if m.mayMerge && routing.IsDeadlocked(v) {
+			s = m.pending.MergeTarget(m.Env.Self(), members)
+		}
+		all = append(all, partitionToCopy{p, s, v.Step, transfer})
 	}
 	if v, err := m.Cluster.GlobalView(); err == nil {
 		add(partition{global: true}, v, layout.Transfer{Round: -1})

@@ -34,7 +34,8 @@ func TestCapabilitiesFollowSourceSettings(t *testing.T) {
 	t.Cleanup(s.Stop)
 	env, remote := s.NewEnv(rt.NodeID{1}, "a"), &lockedDestination{}
 	none := func() (lost, removed []rt.NodeID) { return nil, nil }
-	c := &bucketReplicator{w: &Worker{Config: Config{Env: env, HTTP: remote, DepartedNodes: none}}, lock: env.NewLock()}
+	config := Config{Env: env, HTTP: remote, DepartedNodes: none, CheckResumed: func() error { return nil }}
+	c := &bucketReplicator{w: &Worker{Config: config}, lock: env.NewLock()}
 	b := bucket.Bucket{Replication: &bucket.ReplicationTarget{Endpoint: "https://s3.example.org", Bucket: "backup"}}
 	check := func(step string, probed, versions, locks bool) {
 		remote.requests = 0

@@ -24,7 +24,8 @@ func (w *Worker) withDepartedNodes(to bucket.ReplicationTarget) *bucket.Replicat
 	return &to
 }
 
-// checkNotSuspended returns an error if a node was declared lost after the target was set.
+// checkNotSuspended returns an error if a node was declared lost after the target was set, or if all
+// replication is paused.
 func (w *Worker) checkNotSuspended(to bucket.ReplicationTarget) error {
 	lost, _ := w.DepartedNodes()
 	for _, id := range lost {
@@ -33,7 +34,7 @@ func (w *Worker) checkNotSuspended(to bucket.ReplicationTarget) error {
 				"this cluster lacks: copy that data back, and then set the destination again", id.Short())
 		}
 	}
-	return nil
+	return w.CheckResumed()
 }
 
 // suspendableClient sends requests to a target unless it is suspended. It checks every request, because a task that

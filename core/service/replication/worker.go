@@ -71,6 +71,8 @@ type Config struct {
 	DialItems func(bucket.ReplicationTarget, outbound.Client) RemoteItems
 	// DepartedNodes returns the nodes that were declared lost, and the other removed nodes.
 	DepartedNodes func() (lost, removed []rt.NodeID)
+	// CheckResumed returns the reason why no bucket may be replicated at present, or nil.
+	CheckResumed func() error
 }
 
 // Worker replicates the buckets assigned to one node.

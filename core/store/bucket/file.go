@@ -92,11 +92,33 @@ func (s *Store) WriteFile(ctx context.Context, name string, data []byte) error {
 	if err != nil {
 		return err
 	}
+	return global.Write(ctx, s.global, s.rows.files, name, newFileRow(stamp, data))
+}
+
+// WriteLocalFile is like WriteFile, but changes only this node's copy, and so works without a quorum. Anti-entropy
+// delivers the file to the other nodes. The caller must observe the size limits.
+func (s *Store) WriteLocalFile(ctx context.Context, name string, data []byte) error {
+	old, err := global.ReadLocal(s.global, s.rows.files, name)
+	if err != nil {
+		return err
+	}
+	stamp, err := s.clock.NowAfter(ctx, old.MaxStamp())
+	if err != nil {
+		return err
+	}
+	row, err := s.rows.files.EncodeRow([]byte(name), newFileRow(stamp, data))
+	if err != nil {
+		return err
+	}
+	return s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row})
+}
+
+func newFileRow(stamp hlc.Stamp, data []byte) fileRow {
 	row := fileRow{State: crdt.LWW[fileState]{Stamp: stamp}}
 	if data != nil {
 		row.State.Value = fileState{Live: true, Data: data, Modified: stamp.Time().UnixMilli()}
 	}
-	return global.Write(ctx, s.global, s.rows.files, name, row)
+	return row
 }
 
 // ListFiles returns the sorted names of the files in this node's copy that start with prefix.

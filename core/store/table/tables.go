@@ -54,6 +54,8 @@ type Config struct {
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
+	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
+	IsConfirmedBy func(rt.NodeID) bool
 	// PastInitialLevel reports whether the cluster's feature level excludes version 0.1; nil means false. Two
 	// rules of Paxos recovery depend on that. Counting replicas that are not in sync could decide a write that 0.1 has
 	// reported as failed, and 0.1 would miscount the K2V row that replica.Schema.AbsentRow returns.
@@ -124,7 +126,8 @@ func New(c Config) *Tables {
 		Registry: c.Registry, CheckSpace: c.CheckSpace, MinAge: c.GC.WriteMax, PurgeDelay: c.GC.purgeDelay(),
 		ComplianceClock: c.ComplianceClock, OnUnreadable: unreadable.Add, CheckRepairSpace: c.CheckRepairSpace})
 	repairer := repair.New(repair.Config{Env: c.Env, Rows: rows, Unreadable: unreadable,
-		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group})
+		Topology: c.Topology, Quorum: c.Quorum, Endpoint: c.Endpoint, Jobs: c.Jobs, Group: c.Group,
+		IsConfirmedBy: c.IsConfirmedBy})
 	t := &Tables{Store: rows, Repairer: repairer, env: c.Env, store: rows.KV(), clock: c.Clock,
 		topology: c.Topology, quorum: c.Quorum, endpoint: c.Endpoint, group: c.Group, jobs: c.Jobs,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay),

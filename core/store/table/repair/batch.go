@@ -49,8 +49,17 @@ type pullResponse struct {
 var methodPull = rpc.NewMethod[pullRequest, pullResponse]("table.pull", rpc.Bulk)
 
 // handlePull returns the requested rows with their parts.
-func (r *Repairer) handlePull(_ context.Context, _ rt.NodeID, req *pullRequest) (*pullResponse, error) {
-	return r.readRowsForPull(req.Keys, req.Skip, req.Source)
+func (r *Repairer) handlePull(_ context.Context, from rt.NodeID, req *pullRequest) (*pullResponse, error) {
+	// Two old images can confirm each other, and are then in sync until they meet a node with a newer one. That node
+	// must not take the rows whose tombstones it has purged before it has exposed the rollback.
+	unconfirmed := r.isConfirmedBy != nil && !r.isConfirmedBy(from)
+	resp, err := r.readRowsForPull(req.Keys, req.Skip, req.Source)
+	if err == nil && unconfirmed && req.Source == (migration.SourceRequirement{}) {
+		for i := range resp.Batches {
+			resp.Batches[i].Syncing = true
+		}
+	}
+	return resp, err
 }
 
 // readRowsForPull reads as many of the requested rows and their parts as fit into one message, omitting the first
@@ -151,8 +160,8 @@ var errClosedDuringPull = errors.New("a timestamp was closed during the pull")
 //
 // Errors: replica.ErrFull or hlc.ErrAhead if a batch was skipped. After any other error, including
 // errClosedDuringPull, no rows were merged.
-func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse, origin replica.Origin, closeCount uint64) (
-	purged []purgeMark, err error) {
+func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
+	originOf func(*replica.Tx) (replica.Origin, error), closeCount uint64) (purged []purgeMark, err error) {
 	var skipped error
 	err = r.rows.UpdateLocal(ctx, func(rows func(pk []byte) *replica.Tx) error {
 		skipped, purged = nil, nil
@@ -163,13 +172,17 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse, origin
 		}
 
 		for i, b := range in.Batches {
-			from := origin
+			tx := rows(b.PK)
+			from, err := originOf(tx)
+			if err != nil {
+				return err
+			}
 			if b.Syncing {
 				// The peer may be a rolled-back store with rows that were deleted long ago, so only new rows
 				// count.
 				from = replica.Unsynced
 			}
-			purge, err := rows(b.PK).MergeFrom(from, b.Rows)
+			purge, err := tx.MergeFrom(from, b.Rows)
 			switch {
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):
 				skipped = err

@@ -39,6 +39,8 @@ type Config struct {
 	Endpoint   *rpc.Endpoint
 	Jobs       *job.Registry
 	Group      *rt.Group // the node's task group
+	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
+	IsConfirmedBy func(rt.NodeID) bool
 }
 
 // Repairer runs anti-entropy, row repair and the row scrub for one node.
@@ -50,6 +52,7 @@ type Repairer struct {
 	quorum           *quorum.RoundRunner
 	endpoint         *rpc.Endpoint
 	group            *rt.Group
+	isConfirmedBy    func(rt.NodeID) bool
 	antiEntropy      *antiEntropy
 	hints            *rt.Semaphore // limits the hint RPCs in flight
 	unreadable       *UnreadableQueue
@@ -61,7 +64,7 @@ type Repairer struct {
 func New(c Config) *Repairer {
 	r := &Repairer{env: c.Env, rows: c.Rows, store: c.Rows.KV(), topology: c.Topology, quorum: c.Quorum,
 		endpoint: c.Endpoint, group: c.Group, hints: rt.NewSemaphore(c.Env, hintsMax),
-		unreadable: c.Unreadable}
+		unreadable: c.Unreadable, isConfirmedBy: c.IsConfirmedBy}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
 	rpc.Handle(c.Endpoint, methodCompare, r.handleCompare)
 	rpc.Handle(c.Endpoint, methodPull, r.handlePull)

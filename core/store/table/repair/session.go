@@ -151,6 +151,9 @@ func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 	if len(a.Sums) != len(a.Keys) {
 		return fmt.Errorf("%d keys with %d sums: %w", len(a.Keys), len(a.Sums), replica.ErrMalformedRow)
 	}
+	if x.isSalvage() && len(a.Keys) == 0 && len(x.watermarks) == 0 {
+		return nil // an empty store proves no deletion, so there is no need to list the local rows
+	}
 	rest := ask.Range
 	if len(a.Next) > 0 {
 		rest.Hi = a.Next

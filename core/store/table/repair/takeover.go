@@ -95,6 +95,9 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 // closed timestamps and GC watermarks. Local rows below a watermark that the peer lacks were deleted, and are
 // removed.
 //
+// If source.Salvage is set, the peer's watermarks may be lower than this node's. Its rows below this node's watermarks
+// that are missing here were deleted too, and are not copied.
+//
 // Errors: the same as Sync.
 func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
 	source migration.SourceRequirement, pace ThrottleFunc) (done SyncStats, err error) {
@@ -105,6 +108,11 @@ func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		}
 		x := &syncSession{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states)}
 		some, failed := x.run(ctx, ranges)
+		if failed == nil && x.isSalvage() && some.Received > 0 {
+			// A merge hook may have turned an old local row into another one, such as the null version of an
+			// object, after that part of the range was compared. It may be deleted too.
+			some, failed = x.run(ctx, ranges)
+		}
 		if done = done.add(some); failed != nil {
 			return done, failed
 		}

@@ -79,7 +79,8 @@ func (x *syncSession) transferRows(ctx context.Context) error {
 		}
 	}
 
-	if err == nil {
+	// The source of a salvage need not be a replica. If it is one, it copies from this node in turn.
+	if err == nil && !x.isSalvage() {
 		err = x.offerRows(ctx, x.toOffer)
 	}
 	x.toPull, x.toOffer, x.keyBytes = nil, nil, 0
@@ -121,11 +122,7 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			return p, fmt.Errorf("%d batches for %d keys: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
 
-		origin := replica.AntiEntropy
-		if x.watermarks != nil {
-			origin = replica.Bootstrap
-		}
-		p.Purged, err = x.r.mergePulledRows(ctx, got, origin, closings)
+		p.Purged, err = x.r.mergePulledRows(ctx, got, x.originOf, closings)
 		if errors.Is(err, errClosedDuringPull) {
 			x.r.env.Sometimes("a pull began before a timestamp was closed", true)
 			continue
@@ -148,6 +145,25 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		p.Whole, p.Next, err = got.countProgress(skip)
 		return p, err
 	}
+}
+
+// isSalvage reports whether the session copies a peer that may not be in sync.
+func (x *syncSession) isSalvage() bool { return x.watermarks != nil && x.source.Salvage }
+
+// originOf returns the origin of the peer's rows under the partition key of tx.
+func (x *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
+	switch {
+	case x.watermarks == nil:
+		return replica.AntiEntropy, nil
+	case !x.isSalvage():
+		return replica.Bootstrap, nil
+	}
+	own, err := tx.GCState()
+	if x.watermarks[own.Prefix] < own.Watermark {
+		x.r.env.Sometimes("rows were salvaged from before a GC round", true)
+		return replica.Outdated, err
+	}
+	return replica.Salvaged, err
 }
 
 // offerRows asks the peer to pull rows. Rows are never pushed, because a replica may accept old rows only

@@ -19,6 +19,12 @@ const (
 	// Bootstrap marks a row from the in-sync replica that this node is copying. The source is authoritative
 	// about deletions.
 	Bootstrap
+	// Salvaged marks a row from a replica that this node is copying although it may not be in sync, because too few
+	// replicas are.
+	Salvaged
+	// Outdated is like Salvaged, but the source's GC watermark is below this replica's. The source may therefore
+	// still have rows whose tombstones were purged here.
+	Outdated
 	// Learned marks a row of a decided conditional write.
 	Learned
 	// Local marks a row written by a hook or a background job of this node.
@@ -30,17 +36,19 @@ const (
 //   - valid: the timestamp is not ahead of the clocks, and the Validate hook accepts the row.
 //   - closed: the row is newer than the closed timestamp.
 //   - purged: the row is not a tombstone that this replica has already purged.
+//   - collected: a row that is missing locally is newer than the GC watermark.
 //   - whole: all parts of the row are stored locally or arrive with it.
 //
 // In addition, the timestamps of any row from another node must not exceed hlc.Clock.Horizon.
-var checksByOrigin = [...]struct{ valid, closed, purged, whole bool }{
-	//             valid, closed, purged, whole
-	Coordinator: {true, true, false, false},
-	WriteBack:   {true, true, false, false},
-	ReadRepair:  {false, true, false, true},
-	AntiEntropy: {false, false, true, false},
-	Unsynced:    {false, true, false, false},
-	Bootstrap:   {false, false, false, false},
-	Learned:     {false, false, true, false},
-	Local:       {false, false, false, false},
+var checksByOrigin = [...]struct{ valid, closed, purged, collected, whole bool }{
+	Coordinator: {valid: true, closed: true},
+	WriteBack:   {valid: true, closed: true},
+	ReadRepair:  {closed: true, whole: true},
+	AntiEntropy: {purged: true},
+	Unsynced:    {closed: true},
+	Bootstrap:   {},
+	Salvaged:    {},
+	Outdated:    {collected: true},
+	Learned:     {purged: true},
+	Local:       {},
 }

@@ -128,7 +128,7 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 		// The merge has already dropped the values that were superseded at the source. The remaining old
 		// values may be live there, and the Above hook would mark them as deleted for all replicas.
 		return true, nil
-	case !t.splitsByAge && t.SupportsConditional() && t.stateOf(v).Head.Stamp > mark:
+	case t.changedAfter(v, mark):
 		return true, nil // a recent change of an old row, which the source has not received yet
 	}
 	above, left := t.def.Above(v, mark)
@@ -139,6 +139,12 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 		return true, t.Merge(tx, t.addressOf(key).Sort, above)
 	}
 	return true, nil
+}
+
+// changedAfter reports whether a row was written or amended after a GC watermark, and so survives as a whole even
+// if some of its timestamps are older.
+func (t *typedTable[T]) changedAfter(v T, mark hlc.Stamp) bool {
+	return !t.splitsByAge && t.SupportsConditional() && t.stateOf(v).Head.Stamp > mark
 }
 
 // MirrorDeletions removes local rows that were deleted and purged on the replica that this node is copying,

@@ -37,7 +37,7 @@ func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byte, error) {
 	// Almost all rows are newer than every closed timestamp of this node, and need no lookup of the GC state.
 	check := checksByOrigin[tx.origin]
-	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged ||
+	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged && !check.collected ||
 		t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
 		return incoming, in, nil
 	}
@@ -72,8 +72,9 @@ func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, 
 	}
 
 	// All replicas had the same values up to the watermark, so those of a missing row were deleted. Keep the
-	// rest.
-	if !t.splitsByAge || t.def.Oldest(incoming) > g.Watermark {
+	// rest. From an in-sync replica, only a K2V item can contain such values.
+	mayBeDeleted := t.splitsByAge || check.collected && !t.changedAfter(incoming, g.Watermark)
+	if !mayBeDeleted || t.def.Oldest(incoming) > g.Watermark {
 		return incoming, in, nil
 	}
 	above, left := t.def.Above(incoming, g.Watermark)

@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"granary/core/api/admin"
+)
+
+type nodeMergeReplicasCmd struct {
+	Yes          bool `help:"Confirm the loss of recent writes, deletions, revocations and object locks."`
+	SkipSnapshot bool `help:"Merge without first taking a metadata snapshot on every node."`
+}
+
+// Run approves a merge of the replicas, once every node has taken a snapshot.
+func (c nodeMergeReplicasCmd) Run(a *app) error {
+	request := admin.MergeRequest{Yes: c.Yes, SkipSnapshot: c.SkipSnapshot}
+	for { // the node paces this loop: it responds early only if the merge has started
+		var result admin.MergeResult
+		if err := callAdmin(a, admin.MergeReplicas, request, &result); err != nil {
+			return err
+		}
+		if result.Started {
+			return a.printResult(result, func() { a.printf(mergeStartedNotice) })
+		}
+		fmt.Fprintf(a.Err, "waiting for the snapshots of %s\n", strings.Join(result.WaitingFor, ", "))
+	}
+}
+
+const mergeStartedNotice = `The replicas are being merged. Keep all nodes running; granary status shows when they serve again.
+Recent writes, deletions, legal holds and extensions of retention may have been lost: repeat them.
+Sessions and open invitations end. Revoked access keys, share links and admin tokens, and old passwords, may work again:
+revoke them with granary key delete, granary share delete, granary token delete and granary user invite.
+Lifecycle rules and bucket replication are paused until you run granary node confirm-merge.
+Find objects whose blocks did not survive with granary verify --full --wait.
+`
+
+type nodeConfirmMergeCmd struct{}
+
+// Run resumes the jobs that a merge has paused.
+func (nodeConfirmMergeCmd) Run(a *app) error {
+	return callAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n")
+}

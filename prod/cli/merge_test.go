@@ -1,0 +1,66 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"granary/core/api/admin"
+)
+
+// TestMergeAfterAllNodesWereRestored restores three nodes from snapshots of different times, and follows the status
+// until the cluster serves the newest state that any of them had.
+func TestMergeAfterAllNodesWereRestored(t *testing.T) {
+	t.Parallel()
+	f := &adviceFollower{sandbox: newSandbox(t)}
+	f.startCluster()
+	addresses, snapshots := map[string]string{}, map[string]string{}
+	for _, n := range f.awaitStatus(func(admin.Status) bool { return true }).Nodes {
+		addresses[n.Name] = n.Address
+	}
+	takeSnapshot := func(name string) {
+		snapshots[name] = f.find(`\d{4}-\d\d-\d\dT[-\d.]+Z`, "GRANARY_DATA_DIR="+name+" granary snapshot create")
+	}
+	start := func(name string) {
+		f.nodes[name] = f.start("exec granary server", "GRANARY_DATA_DIR="+name, "GRANARY_NODE_NAME="+name,
+			"GRANARY_PEERS_ADVERTISE="+addresses[name], "GRANARY_S3_LISTEN=127.0.0.1:0",
+			"GRANARY_K2V_LISTEN=127.0.0.1:0", "GRANARY_WEB_LISTEN=127.0.0.1:0")
+	}
+
+	f.run(withBuckets("photos") + withObjects + "granary key create revoked")
+	f.find("no merge is needed", "! granary node merge-replicas --yes")
+	takeSnapshot("beta")
+	f.run("head -c 100000 /dev/urandom > files/late; granary key delete revoked; " + withObjects)
+	takeSnapshot("alpha") // a write quorum includes alpha or gamma
+	takeSnapshot("gamma")
+	f.run("granary bucket create lost --owner me")
+	for name, snapshot := range snapshots {
+		f.nodes[name].signal(syscall.SIGKILL)
+		f.nodes[name].awaitExit()
+		f.run("GRANARY_DATA_DIR=" + name + " granary snapshot restore " + snapshot)
+	}
+
+	start("alpha")
+	start("beta")
+	advice := f.awaitAdvice("replicas-deadlocked")
+	f.find("legal holds.*confirmation is required", "! granary node merge-replicas")
+	f.find("gamma .* is offline", "! "+advice[0])
+	start("gamma")
+	f.awaitStatus(func(s admin.Status) bool {
+		return !slices.ContainsFunc(s.Nodes, func(n admin.Node) bool { return !n.Connected || !n.Syncing })
+	})
+	f.follow(advice...)
+	f.awaitSettled()
+
+	f.follow(f.awaitAdvice("merge-unconfirmed")...)
+	f.awaitStatus(func(s admin.Status) bool { return !strings.Contains(s.Warnings.String(), "merge") })
+	if text := f.run("granary key list; granary bucket list"); strings.Contains(text, "revoked") ||
+		strings.Contains(text, "lost") {
+		t.Errorf("want neither the revoked key nor the bucket that no snapshot has:\n%s", text)
+	}
+	f.run("granary verify --full --wait")
+	f.stopNode("beta")
+	f.run("granary salvage beta --to rescued; diff -r files rescued/objects/photos")
+	f.find(`(?s)\dZ.*\dZ`, "GRANARY_DATA_DIR=beta granary snapshot list") // the merge has taken another
+}
