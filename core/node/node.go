@@ -139,6 +139,8 @@ type Config struct {
 	// RemoveDelay is how long a block is kept after its last reference is removed. 0 selects the default of
 	// block.Config.
 	RemoveDelay time.Duration
+	// KeepUnreferenced, if not nil, suspends the removal of blocks; see local.Config.
+	KeepUnreferenced func() bool
 	// BlockSize is the size in bytes of the blocks of new objects; see object.Config. Only simulations set it.
 	BlockSize int
 	// Scan sizes the work of listings. Only tests set it.
@@ -276,7 +278,7 @@ func (n *Node) createComponents(c Config) error {
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
 		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
-		CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay})
+		CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay, KeepUnreferenced: c.KeepUnreferenced})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,

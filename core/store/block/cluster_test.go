@@ -63,6 +63,8 @@ type testNode struct {
 	onFetch func(context.Context) error
 	// full makes the node refuse new blocks, as if it had reached its capacity.
 	full bool
+	// keepUnreferenced suspends the removal of blocks.
+	keepUnreferenced bool
 
 	// failCommit, if not nil, reports whether the current commit of the metadata store fails.
 	failCommit func() bool
@@ -135,6 +137,7 @@ func (h *testNode) compose() {
 	files := local.New(local.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(h.Jobs),
 		Compress: h.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
+		KeepUnreferenced: func() bool { return h.keepUnreferenced },
 		CheckSpace: func() error {
 			if h.full {
 				return block.ErrDiskFull

@@ -2,6 +2,7 @@ package block_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -165,6 +166,28 @@ func TestScrubUnknownFiles(t *testing.T) {
 			t.Errorf("mutant %q: file gone: %v", mutant, gone)
 		}
 		c.wantAll(blocks...)
+	}
+}
+
+// Neither released blocks nor unknown files are removed while a node keeps unreferenced blocks.
+func TestKeepUnreferenced(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 4})
+	a, data, unknown := c.nodes[0], some(1, 4000)[0], block.Hash{1, 2, 3}
+	a.keepUnreferenced = true
+	a.must(func(ctx context.Context, s *testStore) error { return s.disk.Write(ctx, unknown, []byte("junk")) })
+	if err := errors.Join(a.put(data, 1), a.release(1, block.HashOf(data))); err != nil {
+		t.Fatal(err)
+	}
+	a.scrubbed(false)
+	a.Env.SetWallOffset(scrubGrace + time.Hour)
+	for _, a.keepUnreferenced = range []bool{true, false} {
+		a.scrubbed(false)
+		c.Run(30 * time.Minute)
+		for _, h := range []block.Hash{block.HashOf(data), unknown} {
+			if kept := a.disk.Peek(h) != nil; kept != a.keepUnreferenced {
+				t.Errorf("suspended: %v; block %s is kept: %v", a.keepUnreferenced, h, kept)
+			}
+		}
 	}
 }
 

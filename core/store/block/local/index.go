@@ -33,7 +33,7 @@ func newIndex(c Config) *Index {
 		Repairs: &RepairQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Resync), env: c.Env, kv: c.KV,
 			placement: placement, checkSpace: c.CheckSpace},
 		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Removal), env: c.Env, kv: c.KV,
-			tables: c.Tables, removeDelay: c.RemoveDelay},
+			tables: c.Tables, removeDelay: c.RemoveDelay, isSuspended: c.KeepUnreferenced},
 		Trims: &TrimQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Trim), env: c.Env, kv: c.KV, tables: c.Tables,
 			rows: c.Rows, placement: placement, trimDelay: c.TrimDelay, codedSizeMin: c.CodedSizeMin},
 	}

@@ -24,6 +24,7 @@ type DeleteQueue struct {
 	kv          kv.Store
 	tables      *replica.Store
 	removeDelay time.Duration
+	isSuspended func() bool // Config.KeepUnreferenced
 }
 
 // Dequeue deletes entries whose blocks have been removed.
@@ -57,6 +58,9 @@ type DeleteQueueEntry struct {
 // ListDue returns up to limit entries of the delete queue that are due, and the time until the next
 // entry is due.
 func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Duration, err error) {
+	if q.isSuspended() {
+		return nil, q.currentRemoveDelay(), nil
+	}
 	now := wallMillis(q.env, 0)
 	next = q.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
 	add := func(k, _ []byte) bool {

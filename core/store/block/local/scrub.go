@@ -226,7 +226,7 @@ func (c *FileScrubber) queueUnreferenced(ctx context.Context, h Hash) error {
 func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
 	intact bool) error {
 	s, now := c.s, wallMillis(c.s.env, 0)
-	old, adopted, awaitsRepair := false, false, false
+	keep, old, adopted, awaitsRepair := s.Index.Deletions.isSuspended(), false, false, false
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
 		w := tx.Records()
@@ -246,7 +246,7 @@ func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Dis
 		// back.
 		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
-		} else if old = !live && now-decodeStoredSize(seen) > scrubGrace.Milliseconds(); old {
+		} else if old = !live && !keep && now-decodeStoredSize(seen) > scrubGrace.Milliseconds(); old {
 			w.Delete(unrecordedFileKey(h))
 		}
 		return nil

@@ -12,8 +12,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Config holds the dependencies and settings of a Store. RemoveDelay, TrimDelay, CodedSizeMin, Compress and
-// CheckSpace are optional.
+// Config holds the dependencies and settings of a Store. The fields from RemoveDelay on are optional.
 type Config struct {
 	Env    rt.Env
 	KV     kv.Store
@@ -36,6 +35,9 @@ type Config struct {
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
+	// KeepUnreferenced suspends the removal of unreferenced blocks while it returns true. After a loss of metadata,
+	// such blocks may be all that is left of some objects. It must not block.
+	KeepUnreferenced func() bool
 }
 
 // Jobs holds the background jobs that drain the queues of a Store. The store wakes them and reports their
@@ -74,6 +76,9 @@ type Store struct {
 func New(c Config) *Store {
 	if c.CheckSpace == nil {
 		c.CheckSpace = func() error { return nil }
+	}
+	if c.KeepUnreferenced == nil {
+		c.KeepUnreferenced = func() bool { return false }
 	}
 	c.RemoveDelay = cmp.Or(c.RemoveDelay, defaultRemoveDelay)
 	c.TrimDelay = cmp.Or(c.TrimDelay, c.RemoveDelay)
