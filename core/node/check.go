@@ -120,6 +120,27 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	return report, err
 }
 
+// CheckQuickly is the part of Check that needs no random reads: it validates the records other than rows, the checksum
+// of each row that KV.Ascend yields, and the number of rows. KV.Ascend may omit rows that are expensive to read.
+//
+// Errors: context errors.
+func (s OfflineChecker) CheckQuickly(ctx context.Context) (*CheckReport, error) {
+	report := &CheckReport{}
+	s.checkRecords(report)
+	report.LocalStateDamaged = report.Faulty > 0
+	replica.CheckChecksums(s.KV, &registerTables().registry, report.AddFault)
+	if err := merkle.CheckCounts(ctx, s.KV); errors.Is(err, merkle.ErrRowsMissing) {
+		report.AddFault("%w", err)
+	}
+	return report, ctx.Err()
+}
+
+// RebuildDigests accepts the rows of a stopped node's store as complete. The store must also get a new identity,
+// because it may lack rows that it has acknowledged.
+func RebuildDigests(ctx context.Context, store kv.Store) error {
+	return replica.RebuildDigests(ctx, store, &registerTables().registry)
+}
+
 // checkRecords validates all records other than table rows, using each package's record checker.
 func (s OfflineChecker) checkRecords(report *CheckReport) {
 	s.KV.AscendKeys(nil, nil, func([]byte) bool { report.Records++; return true })

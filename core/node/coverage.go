@@ -18,3 +18,19 @@ func ReadStoreCoverage(r kv.Reader, level membership.FeatureLevel) (membership.S
 	id, _ := codec.Load[storeIdentity](r.Get(keyStoreIdentity), kindStoreIdentity) // without one, it covers nothing
 	return membership.ReadStoreCoverage(r, id.ID)
 }
+
+// StoreSummary describes whose a store is, and how far it has come. An empty store has the zero value.
+type StoreSummary struct {
+	membership.StoreMembership
+	membership.StoreIncarnation
+}
+
+// ReadStoreSummary reads the summary of a store.
+//
+// Errors: codec errors if one of the node's own records is damaged.
+func ReadStoreSummary(r kv.Reader) (s StoreSummary, err error) {
+	if s.StoreIncarnation, err = ReadIncarnation(r); err == nil {
+		s.StoreMembership, err = membership.ReadStoreMembership(r, s.Store)
+	}
+	return s, err
+}

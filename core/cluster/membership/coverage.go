@@ -2,6 +2,7 @@ package membership
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 
 	"granary/core/cluster/migration"
@@ -28,22 +29,26 @@ func ReadStoreCoverage(r kv.Reader, storeID []byte) (StoreCoverage, error) {
 	if err != nil {
 		return StoreCoverage{}, err
 	}
-	c := StoreCoverage{Cluster: doc.ID}
+	return doc.coverageOf(r, storeID), nil
+}
+
+func (d document) coverageOf(r kv.Reader, storeID []byte) StoreCoverage {
+	c := StoreCoverage{Cluster: d.ID}
 	g, _ := migration.ReadGuard(r)
-	for id, m := range doc.Members.All() {
+	for id, m := range d.Members.All() {
 		if len(storeID) == 0 || !bytes.Equal(m.Progress.Store, storeID) {
 			continue
 		}
 		c.node, c.Name = id, m.Info.Value.Name
-		for _, v := range []*layout.Version{doc.Layout, doc.Before} {
+		for _, v := range []*layout.Version{d.Layout, d.Before} {
 			// Behind a read fence, writes no longer have to reach the replicas of the older version.
 			if v != nil && max(g.Since, g.ReadFence) <= v.Number && v.Number <= g.Synced &&
-				(v == doc.Layout || g.ReadFenceStep == 0) {
+				(v == d.Layout || g.ReadFenceStep == 0) {
 				c.layouts = append(c.layouts, v)
 			}
 		}
 	}
-	return c, nil
+	return c
 }
 
 // InSync reports whether the store had finished copying the rows that some live layout assigns to it.
@@ -54,4 +59,48 @@ func (c StoreCoverage) Covers(p layout.Prefix) bool {
 	return slices.ContainsFunc(c.layouts, func(v *layout.Version) bool {
 		return slices.Contains(v.Replicas(v.PartitionOf(p)), c.node)
 	})
+}
+
+// StoreMembership describes the place of a store in its cluster. A store without a cluster has the zero value.
+type StoreMembership struct {
+	Cluster []byte // the cluster's ID
+	// HasPeers is set if the cluster has several members, and HasReplicas if it keeps its data on several of them.
+	// Members that were removed or declared lost do not count.
+	HasPeers, HasReplicas bool
+	InSync                bool // see StoreCoverage.InSync
+
+	owners []rt.NodeID // the member that has announced the store, or else all members
+}
+
+// ReadStoreMembership reads the membership of the store with the given ID.
+//
+// Errors: codec errors if the cluster document is damaged.
+func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
+	if r.Get(keyDocument) == nil {
+		return StoreMembership{}, nil
+	}
+	doc, err := codec.Load[document](r.Get(keyDocument), kindDocument)
+	if err != nil {
+		return StoreMembership{}, fmt.Errorf("cluster document: %w", err)
+	}
+	coverage := doc.coverageOf(r, storeID)
+	m := StoreMembership{Cluster: doc.ID, InSync: coverage.InSync()}
+	members := 0
+	for id := range doc.Members.All() {
+		if coverage.node == (rt.NodeID{}) || coverage.node == id {
+			m.owners = append(m.owners, id)
+		}
+		if !doc.progressOf(id).Lost {
+			members++
+		}
+	}
+	storing := len(doc.rollbackWitnesses(rt.NodeID{})) // no node has the zero ID, so none is left out
+	m.HasPeers = members > 1
+	m.HasReplicas = m.HasPeers && (doc.Layout == nil || doc.Layout.Params.Replicas > 1 && storing > 1)
+	return m, nil
+}
+
+// MayBelongTo reports whether the store can be that of a node. A store without a cluster can be anyone's.
+func (m StoreMembership) MayBelongTo(id rt.NodeID) bool {
+	return len(m.Cluster) == 0 || slices.Contains(m.owners, id)
 }

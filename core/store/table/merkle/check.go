@@ -132,7 +132,33 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 	return err
 }
 
-// ErrRowsMissing is wrapped by the error from Check if the digests count rows that are not in the store.
+// CheckCounts compares the number of rows in each group with its digest. Unlike Check, it reads no value of a row.
+//
+// Errors: ErrRowsMissing, or the error of ctx.
+// Cost: a scan of the keys of all rows.
+func CheckCounts(ctx context.Context, r kv.Reader) error {
+	if r.Get(keyBuilt) == nil {
+		return nil
+	}
+	var missing, scanned int64
+	r.Ascend([]byte{recordPrefix, levelGroup}, []byte{recordPrefix + 1}, func(record, raw []byte) bool {
+		group, unseen := rowKeyOf(record), decode(raw).Rows
+		r.AscendKeys(group, kv.PrefixEnd(group), func([]byte) bool {
+			unseen--
+			scanned++
+			return scanned%buildRows != 0 || ctx.Err() == nil
+		})
+		missing += max(unseen, 0)
+		return ctx.Err() == nil
+	})
+	if ctx.Err() != nil || missing == 0 {
+		return ctx.Err()
+	}
+	return fmt.Errorf("%w: the digests count %d more than the store has", ErrRowsMissing, missing)
+}
+
+// ErrRowsMissing is wrapped by the errors of Check and CheckCounts if the digests count rows that are not in the
+// store.
 var ErrRowsMissing = errors.New("rows are missing")
 
 // CheckRecord validates the encoding of a Merkle tree record. known is false for any other record.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 
@@ -42,6 +43,29 @@ func Check(r kv.Reader, registry *Registry, fault func(format string, args ...an
 		fault("%w", err)
 	}
 	return rows
+}
+
+// CheckChecksums is the part of Check that verifies each row by itself, against its checksum.
+func CheckChecksums(r kv.Reader, registry *Registry, fault func(format string, args ...any)) {
+	r.Ascend([]byte{rowkey.First}, nil, func(key, stored []byte) bool {
+		s, _, err := registry.ParseKey(key)
+		if err == nil {
+			_, err = s.Unseal(stored)
+		}
+		if err != nil {
+			fault("row %.160x: %w", key, err)
+		}
+		return true
+	})
+}
+
+// RebuildDigests recomputes the Merkle tree of a store that is not in use, so that it describes the rows that are left
+// after a loss.
+func RebuildDigests(ctx context.Context, store kv.Store, registry *Registry) error {
+	if err := merkle.Drop(ctx, store); err != nil {
+		return err
+	}
+	return merkle.Build(ctx, store, registry.rowDigest)
 }
 
 // checkRow returns an error if the key or the content of a stored row is invalid.
