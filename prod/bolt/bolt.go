@@ -60,6 +60,8 @@ type Options struct {
 	// Failed, if not nil, is called once when the store fails, on one of the store's goroutines. The process
 	// must then exit.
 	Failed func(error)
+	// LogAdvanced, if not nil, is called after a commit that may have changed Store.LogState. It must not block.
+	LogAdvanced func()
 
 	// ValueDirs, if not nil, lists the directories in which CheckFile looks for each value file, in this order.
 	ValueDirs []string
@@ -136,6 +138,7 @@ type Store struct {
 	commitMu       sync.Mutex // held during a commit and to start a checkpoint; guards the fields below
 	log            *wal.Log
 	position       logPosition
+	loggedSegment  uint64    // see LogState.Segment
 	checkpointTask *rt.Group // the most recent checkpoint
 	closed         bool
 	oldestWrite    time.Duration // lower bound on the time of the writes since the last checkpoint

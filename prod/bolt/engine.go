@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/kv/overlay"
 	"granary/prod/internal/durable"
 	"granary/prod/point"
+	"granary/prod/wal"
 )
 
 // commitEngine is a Store with the methods of group.Engine, which the group committer calls. It appends each
@@ -86,8 +87,12 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	if err := point.Pass("bolt/published"); err != nil {
 		return err
 	}
-	_, used := e.log.CurrentSegment()
-	e.logged.Store(used)
+	segment, used := e.log.CurrentSegment()
+	grown := e.logged.Swap(used)/wal.GrowthStep != used/wal.GrowthStep
+	if (grown || segment != e.loggedSegment) && e.opts.LogAdvanced != nil {
+		e.opts.LogAdvanced()
+	}
+	e.loggedSegment = segment
 	e.env.Observe("metadata_commit_seconds", (e.env.Now() - began).Seconds())
 	return nil
 }

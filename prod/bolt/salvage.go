@@ -31,7 +31,8 @@ type SalvageReader struct {
 	unlinked treeNode // references to the entries of value files whose keys are in no leaf
 }
 
-// OpenForSalvage opens the store at path. If it is encrypted, its data key must be among dataKeys.
+// OpenForSalvage opens the store at path. If it is encrypted, its data key must be among dataKeys. A missing
+// bbolt file counts as an empty one, so that the log and the value files are still read.
 //
 // Errors: file system errors from opening the bbolt file.
 // Cost: reads the bbolt file once, and the value files too if it is damaged. Memory is 9 bytes for each intact page,
@@ -42,6 +43,9 @@ func OpenForSalvage(path string, dataKeys []*encryption.Key) (*SalvageReader, er
 		return nil, err
 	}
 	file, err := os.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		file, err = os.Open(os.DevNull)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +59,16 @@ func OpenForSalvage(path string, dataKeys []*encryption.Key) (*SalvageReader, er
 		r.findUnlinkedValues()
 	}
 	return r, nil
+}
+
+// AssumeOutdated is for a store that is known to lack writes, although it looks intact. No record is certain
+// afterwards, and the log is read even if the bbolt file is too old to refer to it. path is that of OpenForSalvage.
+func (r *SalvageReader) AssumeOutdated(path string) {
+	if r.LogErr == nil {
+		r.tree.position = nil
+		r.readLog(path)
+		r.LogErr = ErrOutdated
+	}
 }
 
 // Close releases the reader's files.

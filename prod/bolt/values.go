@@ -50,6 +50,8 @@ type decodingReader struct {
 	files   *valueFileCache
 	onError func(error) // receives the errors of valueFileCache.readValue
 
+	skipReferences bool // see ViewOptions.SkipValueFiles
+
 	// Only the first chunk is pooled. The others are left to the garbage collector, so that a long scan does not
 	// hold all of its values in memory.
 	pooled *[chunkSize]byte
@@ -106,7 +108,14 @@ func (r *decodingReader) Get(key []byte) []byte { return r.decodeValue(key, r.ba
 
 // Ascend implements kv.Reader.
 func (r *decodingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	r.base.Ascend(start, end, func(k, stored []byte) bool { return f(k, r.decodeValue(k, stored)) })
+	r.base.Ascend(start, end, func(k, stored []byte) bool {
+		if r.skipReferences {
+			if _, isReference := decodeValueRef(stored); isReference {
+				return true
+			}
+		}
+		return f(k, r.decodeValue(k, stored))
+	})
 }
 
 // AscendKeys implements kv.Reader.

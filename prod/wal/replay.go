@@ -89,3 +89,16 @@ func (s segmentID) readCorrectedRecord(b []byte, offset int64, correction uint32
 	}
 	return payload, (offset + headerSize + int64(length) + align - 1) &^ (align - 1)
 }
+
+// HasSegment reports whether the files at path hold the beginning of a segment of log id.
+func HasSegment(path string, id, number uint64) bool {
+	f, err := os.Open(segmentPath(path, number))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	b := make([]byte, headerSize+8)
+	n, _ := f.ReadAt(b, 0)
+	first, _ := segmentID{id, number}.readRecord(b[:n], 0)
+	return first != nil
+}

@@ -15,8 +15,8 @@ const (
 	headerSize = 12
 	// align is the alignment of records, in bytes.
 	align = 4
-	// growthStep is the increment by which files are preallocated, in bytes.
-	growthStep = 1 << 20
+	// GrowthStep is the increment by which files are preallocated, in bytes.
+	GrowthStep = 1 << 20
 	// zerosSize is the size of each preallocation write. It is small because Linux caches a file in units of
 	// the size of its first writes, and every later write and sync traverses a whole unit.
 	zerosSize = 16 << 10
@@ -139,7 +139,7 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 
 // preallocate extends the current file with zeros to at least size bytes.
 func (l *Log) preallocate(f *os.File, size int64) error {
-	for at := &l.sizes[l.number%2]; *at < size || *at%growthStep != 0; *at += zerosSize {
+	for at := &l.sizes[l.number%2]; *at < size || *at%GrowthStep != 0; *at += zerosSize {
 		if _, err := f.WriteAt(zeros[:], *at); err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func (m *mergedSource) open() error {
 	for _, n := range m.Nodes {
 		var stores []*store
 		if n.Store != "" {
-			stores = append(stores, &store{path: n.Store})
+			stores = append(stores, &store{path: n.Store, isOutdated: n.Outdated})
 		}
 		for _, path := range n.Snapshots {
 			stores = append(stores, &store{path: path, isSnapshot: true})

@@ -38,6 +38,7 @@ import (
 // Node lists the metadata stores of one node. It has at least one.
 type Node struct {
 	Store     string   // the path of the store that the node last used, or empty if it is lost
+	Outdated  bool     // the store is known to lack writes that it had committed
 	Snapshots []string // newest first
 }
 

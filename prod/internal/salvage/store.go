@@ -22,6 +22,7 @@ type store struct {
 
 	path       string
 	isSnapshot bool
+	isOutdated bool
 	attempted  bool
 	coverage   membership.StoreCoverage
 }
@@ -42,6 +43,8 @@ func (s *store) staleReason(key []byte, intact bool) string {
 	switch {
 	case s.isSnapshot:
 		return "it comes from a snapshot"
+	case errors.Is(s.LogErr, bolt.ErrOutdated):
+		return "the metadata lacks recent writes"
 	case s.LogErr != nil:
 		return "the write-ahead log is damaged"
 	case !intact:
@@ -59,6 +62,9 @@ func (m *mergedSource) openStore(s *store) error {
 	r, err := bolt.OpenForSalvage(s.path, m.DataKeys)
 	if err != nil {
 		return err
+	}
+	if s.isOutdated {
+		r.AssumeOutdated(s.path)
 	}
 	s.coverage, err = m.ReadCoverage(localRecords{store: r})
 	switch {
