@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/prod/config"
+	"granary/prod/internal/refusal"
 )
 
 // Exit codes.
@@ -104,7 +106,7 @@ func (a *app) printError(err error) {
 	}
 	var apiErr *admin.Error
 	if !errors.As(err, &apiErr) {
-		apiErr = &admin.Error{Code: "failed", Message: err.Error()}
+		apiErr = &admin.Error{Code: cmp.Or(string(refusal.CodeOf(err)), "failed"), Message: err.Error()}
 	}
 	json.NewEncoder(a.Err).Encode(apiErr)
 }

@@ -47,6 +47,9 @@ func (c checkDataDirCmd) Run(a *app) error {
 		r.Rows[t.Table] = t.Rows
 	}
 	err = a.printResult(r, func() { a.printCheckReport(found, c.Blocks) })
+	if err == nil && found.Refusal != nil {
+		return found.Refusal
+	}
 	if err == nil && r.Faulty > 0 {
 		err = fmt.Errorf("%s in %s: see docs/how-to/verify.md", formatCount(int(r.Faulty), "error"),
 			loaded.Config.Data.Dir)

@@ -82,7 +82,7 @@ func TestRestoreListsSnapshots(t *testing.T) {
 	}
 	name := strings.TrimSuffix(filepath.Base(newest[0]), ".db")
 	if code, text := startGranary(t, dir, "snapshot", "restore", name).awaitExit(); code != 0 ||
-		!strings.Contains(text, "Restored") {
+		!strings.Contains(text, "Restored") || !strings.Contains(text, "granary key delete") {
 		t.Errorf("restore: exit %d: %s", code, text)
 	}
 	if code, text := startGranary(t, dir, "check", "--blocks").awaitExit(); code != 0 {

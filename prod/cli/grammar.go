@@ -139,6 +139,7 @@ type nodeCmd struct {
 	OKToStop   nodeOKToStopCmd   `cmd:"" help:"Check whether a node or zone can be stopped safely."`
 	Restart    nodeRestartCmd    `cmd:"" help:"Safely restart this node, or all nodes in turn."`
 	Connect    nodeConnectCmd    `cmd:"" help:"Give this node the new address of another node."`
+	Reset      nodeResetCmd      `cmd:"" help:"Give a stopped node empty metadata, and keep its blocks."`
 	AcceptLoss nodeAcceptLossCmd `cmd:"" help:"Declare a node's data permanently lost."`
 
 	MergeReplicas nodeMergeReplicasCmd `cmd:"" help:"Merge the replicas after most nodes were rolled back."`
@@ -191,6 +192,7 @@ type snapshotCmd struct {
 	Create  snapshotCreateCmd  `cmd:"" help:"Take a snapshot of this node's metadata now."`
 	List    snapshotListCmd    `cmd:"" help:"List this node's metadata snapshots."`
 	Restore snapshotRestoreCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+	Release snapshotReleaseCmd `cmd:"" help:"Stop keeping old snapshots and unreferenced blocks for recovery."`
 }
 
 type diskCmd struct {

@@ -20,7 +20,7 @@ func (snapshotCreateCmd) Run(a *app) error {
 }
 
 type snapshotRestoreCmd struct {
-	Snapshot string `arg:"" help:"Snapshot to restore, as shown by granary snapshot list."`
+	Snapshot string `arg:"" help:"Name from granary snapshot list; metadata.db accepts the present store."`
 }
 
 // snapshotJSON is the --json representation of a metadata snapshot.
@@ -43,22 +43,39 @@ func (c snapshotRestoreCmd) Run(a *app) error {
 	out := map[string]any{"snapshot": done.Snapshot.Name, "replaced": done.Replaced,
 		"blocks_missing": done.MissingBlocks, "damaged_values": done.DamagedValues}
 	return a.printResult(out, func() {
-		a.printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
-			done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
-		if done.Replaced != "" {
-			a.printf("The previous metadata is saved in %s*; delete these files when you no longer need them.\n",
-				done.Replaced)
+		if done.IsCurrentStore {
+			a.printf("Accepted the metadata in %s as it is.\n", folder)
+		} else {
+			a.printf("Restored the metadata in %s from the snapshot of %s.\n", folder,
+				done.Snapshot.Time.Format("2006-01-02 15:04:05 MST"))
+		}
+		a.printReplacedStore(done.Replaced)
+		outcome := "The node fetches them from other replicas."
+		if done.OnlyReplica {
+			outcome = "No other node has them."
+			a.printf("The node keeps its present snapshots and frees no blocks until you run granary snapshot " +
+				"release.\n")
 		}
 		if done.DamagedValues > 0 {
-			a.printf("The value files of the snapshot are damaged or missing for %s. The node repairs such rows "+
-				"from other replicas; without another replica, they are lost.\n",
-				formatCount(int(done.DamagedValues), "row"))
+			a.printf("The value files of the snapshot are damaged or missing for %s. %s\n",
+				formatCount(int(done.DamagedValues), "row"), outcome)
 		}
 		if done.MissingBlocks > 0 {
-			a.printf("The disk no longer holds %s referenced by the snapshot; other nodes have them.\n",
-				formatCount(done.MissingBlocks, "block"))
+			a.printf("The disk no longer holds %s referenced by the snapshot. %s\n",
+				formatCount(done.MissingBlocks, "block"), outcome)
+		}
+		if done.OnlyReplica {
+			a.printf("%s", rollbackNotice)
 		}
 	})
+}
+
+// printReplacedStore says where a restore or a reset has put the previous store, if there was one.
+func (a *app) printReplacedStore(path string) {
+	if path != "" {
+		a.printf("The previous metadata is saved in %s*. granary salvage reads it if you name that file as a further "+
+			"source; delete these files when you no longer need them.\n", path)
+	}
 }
 
 type snapshotListCmd struct{}

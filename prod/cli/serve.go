@@ -21,6 +21,7 @@ import (
 	"granary/prod/config"
 	"granary/prod/daemon"
 	"granary/prod/internal/durable"
+	"granary/prod/internal/refusal"
 )
 
 type serverCmd struct {
@@ -32,6 +33,10 @@ type serverCmd struct {
 func (c serverCmd) Run(a *app) error {
 	a.dev = c.Dev
 	loaded, err := a.loadConfig(c.configFlags)
+	if err != nil && a.configFile() != "" {
+		return refusal.New("config-invalid", err, "Correct the configuration. If "+a.configFile()+" is damaged or "+
+			"unreadable, repair it or copy it back from a backup.")
+	}
 	if err != nil {
 		return err
 	}

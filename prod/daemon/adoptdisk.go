@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -18,7 +19,7 @@ import (
 //
 // Errors: path is not configured, ErrInUse, ErrNotDataDir, or those of diskfs.Adopt.
 func AdoptDisk(c config.Config, path string) error {
-	f, err := lockExistingDataDir(c)
+	f, err := lockExistingDataDir(context.Background(), c)
 	if err != nil {
 		return err
 	}

@@ -3,16 +3,18 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keysum"
 	"granary/core/node"
 	"granary/core/store/block/local"
+	"granary/core/store/table/merkle"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/sched"
-	"granary/prod/tcp"
 )
 
 // CheckResult is the result of checking a data directory.
@@ -23,6 +25,8 @@ type CheckResult struct {
 	// several. Each is also reported as a fault.
 	NoDisk       bool
 	MissingDisks int
+	// Refusal, if not nil, explains why a node must not start with this directory, and names the remedy.
+	Refusal error
 }
 
 // CheckOptions selects the checks that Check performs in addition to the metadata. See the fields of the same
@@ -35,26 +39,34 @@ type CheckOptions struct{ Content, Leaks bool }
 //
 // Errors: ErrInUse, ErrFormat, ErrNotDataDir, or a context or file system error if the check could not run.
 func CheckDataDir(ctx context.Context, c config.Config, opts CheckOptions) (*CheckResult, error) {
-	f, err := lockExistingDataDir(c)
+	in, err := lockExistingDataDir(ctx, c)
 	if err != nil {
-		return nil, err
+		return nil, explainError(ctx, c, err)
 	}
-	defer f.close()
-	return f.checkIntegrity(ctx, c.Data, opts)
+	defer in.close()
+	result := &CheckResult{Refusal: in.checkStart(true)}
+	for _, r := range in.listRepairs() {
+		result.AddFault("%s: %w; the next start rebuilds it from %s", in.filePath(r.name), r.cause, r.source)
+	}
+	if err := in.checkIntegrity(ctx, c.Data, opts, result); err != nil {
+		return nil, explainError(ctx, c, err)
+	}
+	if result.Refusal != nil && result.Faulty == 0 {
+		result.AddFault("%w", result.Refusal)
+	}
+	result.Refusal = explainError(ctx, c, result.Refusal)
+	return result, nil
 }
 
-func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions) (*CheckResult, error) {
-	result := &CheckResult{}
-	if _, err := tcp.LoadNodeKey(f.filePath(keyName), f.key); err != nil {
-		result.AddFault("%w", err)
-	}
+// checkIntegrity adds the faults of the metadata store and of the block disks to result.
+func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions, result *CheckResult) error {
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
 	disk, err := f.openDisksReadOnly(env, c)
 	switch {
 	case errors.Is(err, diskfs.ErrInUse):
-		return nil, err
+		return err
 	case err != nil:
 		result.NoDisk = true
 		result.AddFault("%w", err)
@@ -80,14 +92,24 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	})
 	switch {
 	case checkErr != nil:
-		return nil, checkErr
+		return checkErr
 	case errors.Is(err, fs.ErrNotExist):
-		result.AddFault("the metadata store %s is missing: restore a snapshot with granary snapshot restore",
-			f.filePath(metadataName))
+		result.AddFault("the metadata store %s is missing or empty", f.filePath(metadataName))
 	case err != nil:
 		result.AddFault("%w", err)
 	}
-	return result, nil
+
+	// A start does not read all of a large store, so it may not have found this damage yet.
+	switch {
+	case result.Refusal != nil:
+	case isMetadataDamage(err) && !errors.Is(err, keysum.ErrDamaged):
+		result.Refusal = err
+	case result.LocalStateDamaged && result.Unsupported == 0:
+		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), bolt.ErrDamaged)
+	case result.RowsMissing:
+		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), merkle.ErrRowsMissing)
+	}
+	return nil
 }
 
 // openDisksReadOnly opens the block disks without modifying them.

@@ -71,7 +71,7 @@ func TestCheck(t *testing.T) {
 			func([]byte) []byte { return []byte(strings.Repeat("ab", 16) + "\n") }},
 		{filepath.Join(folder, "blocks", "DISK"), "not the expected disk",
 			func([]byte) []byte { return nil }},
-		{filepath.Join(folder, metadataName), "is missing: restore", func([]byte) []byte { return nil }},
+		{filepath.Join(folder, metadataName), "is missing", func([]byte) []byte { return nil }},
 		{filepath.Join(folder, metadataName), "damaged",
 			func(raw []byte) []byte { clear(raw[2*4096 : len(raw)/2]); return raw }},
 	} {

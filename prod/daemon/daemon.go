@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,7 @@ import (
 	"granary/prod/internal/notify"
 	"granary/prod/internal/openapi"
 	"granary/prod/internal/outbound"
+	"granary/prod/internal/refusal"
 	"granary/prod/internal/telemetry"
 	"granary/prod/sched"
 	"granary/prod/tcp"
@@ -105,6 +107,14 @@ type Daemon struct {
 
 	snapshotFailure lastError
 
+	hold              *recoveryHold
+	holdNeedsOperator atomic.Bool
+	rowsMissing       atomic.Bool   // see countRows
+	storeChanged      chan struct{} // wakes watchStoreLoop
+	watchMu           sync.Mutex    // guards the next two fields
+	recorder          *runRecorder  // nil until the store is open
+	isDamaged         bool          // the last result of hasKnownDamage
+
 	audit          *telemetry.AuditLog // nil if disabled
 	recent         *audit.RecentRequests
 	keyWarnings    health.Warnings // about an unfinished key rotation; constant after Start
@@ -116,7 +126,7 @@ type Daemon struct {
 
 // Start opens the data directory and starts serving. On error, it releases everything that it opened.
 //
-// Errors: data directory errors such as ErrInUse, an address in use, or a corrupt store.
+// Errors: a refusal (see package refusal) for anything that is wrong with the data directory; an address in use.
 func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	if opts.Exit == nil {
 		opts.Exit = os.Exit
@@ -124,7 +134,8 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	if opts.Log == nil {
 		opts.Log = os.Stderr
 	}
-	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4)}
+	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4),
+		storeChanged: make(chan struct{}, 1)}
 	d.log, err = telemetry.NewLog(telemetry.LogOptions{Out: opts.Log, Level: opts.Config.Log.Level,
 		JSON: opts.Config.Log.Format == "json"})
 	if err != nil {
@@ -138,7 +149,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 			d.node.Stop(ended)
 		}
 		d.close()
-		return nil, explainStartError(opts.Config, err)
+		return nil, explainError(ctx, opts.Config, err)
 	}
 	d.startServers()
 	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Dir,
@@ -154,11 +165,13 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
 	}
-	if err := checkBlockDirAdoption(c.Data); err != nil {
+	found, err := openDataDir(ctx, c, kind)
+	if err != nil {
 		return err
 	}
-	if d.dir, err = openDataDir(c.Data.Dir, kind); err != nil {
-		return err
+	d.dir, d.hold = found.dataDir, loadHold(c.Data)
+	for _, r := range found.listRepairs() {
+		d.log.Warn("rebuilt a lost or damaged file; check the disk", "file", r.name, "from", r.source, "cause", r.cause)
 	}
 	d.ballast = newBallast(d.dir.path, d.log)
 	d.ballast.releaseIfDiskFull()
@@ -175,6 +188,9 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	identity, err := tcp.LoadOrCreateNodeKey(d.dir.filePath(keyName), d.dir.key)
 	if err != nil {
 		return err
+	}
+	if err := d.dir.saveSpareKey(); err != nil {
+		d.log.Warn("cannot keep a spare copy of the node key", "err", err)
 	}
 	d.env = sched.New(tcp.NodeIDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
 	d.recent = audit.NewRecentRequests(d.env)
@@ -212,7 +228,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.MaxValueSize),
 		CheckFreeSpace: d.space.check, CheckRepairSpace: d.space.checkRepair,
-		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval),
+		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval), KeepUnreferenced: d.hold.isActive,
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
@@ -233,7 +249,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.openMail(); err != nil {
 		return err
 	}
-	if err := d.checkMetadataAtStart(ctx); err != nil {
+	if err := d.checkMetadataAtStart(ctx, found.isChecked); err != nil {
 		return err
 	}
 	return d.startComponents(ctx)
@@ -241,6 +257,8 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 
 // startComponents starts the node and the daemon's background tasks, and bootstraps a --dev store.
 func (d *Daemon) startComponents(ctx context.Context) (err error) {
+	_ = d.watchStore() // a hold must precede the removal of blocks; the loop reports errors
+	rt.NewGroup(d.env, d.env.Background()).Keep("store state", d.watchStoreLoop)
 	d.node.Start()
 	d.startDiskSnapshots()
 	d.startSnapshots()
@@ -259,6 +277,7 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	if d.dev, err = loadOrCreateDevCredentials(d.dir); err != nil {
 		return err
 	}
+	defer d.wakeStoreWatcher()
 	return bootstrapDevStore(ctx, d.node, d.dev, d.collectProcessInfo(ctx).Capacity)
 }
 
@@ -278,9 +297,8 @@ func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 // openStores opens the metadata store and the disks concurrently, because either may take long.
 func (d *Daemon) openStores() error {
 	c := d.opts.Config
-	d.snapshots = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) {
-		_, free, err := diskfs.UsableSpace(d.dir.path, int64(c.Data.Reserve))
-		return free, err
+	d.snapshots = &snapshotSpace{env: d.env, dataDir: d.dir.path, hold: d.hold, free: func() (int64, error) {
+		return measureSpareSpace(findSnapshotDevice(d.dir.path), int64(c.Data.Reserve))
 	}}
 	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
 		d.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
@@ -292,10 +310,12 @@ func (d *Daemon) openStores() error {
 	opts := bolt.DefaultOptions()
 	opts.Encryption = d.dir.key
 	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
+	opts.LogAdvanced = d.wakeStoreWatcher
 	opts.FreeSpace, opts.IsBookkeeping = d.space.measureFreeSpace, node.IsBookkeepingKey
 	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
 	if err == nil {
 		d.kv, d.space.freePageBytes, d.snapshots.removedValueFiles = kv, kv.FreePageBytes, kv.RemovedValueFiles
+		d.recorder = &runRecorder{path: d.dir.filePath(lastRunName), store: kv}
 	}
 	wg.Wait()
 	return errors.Join(err, disk)
@@ -324,7 +344,7 @@ func (f *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
 		opts.ID, err = diskfs.ParseID(strings.TrimSpace(string(raw)))
 	}
 	if err != nil {
-		return opts, fmt.Errorf("file %s: %w", f.filePath(diskName), err)
+		return opts, fmt.Errorf("%w: file %s: %w", errDiskRecord, f.filePath(diskName), err)
 	}
 	return opts, nil
 }
@@ -491,7 +511,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	if d.listeners.k2v != nil {
 		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
 	}
-	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.MailSettings(), d.metadataFaults.Load()
+	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.MailSettings(), d.countMetadataFaults()
 	f.Certificates = d.listeners.describeCertificates()
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListenAddr()
@@ -500,7 +520,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotsStarved = d.snapshots.starved.Load()
-	f.Warnings = append(d.snapshotWarnings(), d.keyWarnings...)
+	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.keyWarnings)
 	if d.describeDisks(ctx, &f); f.Capacity == 0 {
 		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
 		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
@@ -543,9 +563,17 @@ func (d *Daemon) onStoreFailure(err error) {
 	}
 	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
 		"restarting the node."
+	if denied := explainPermissionError(d.opts.Config, err); denied != nil {
+		d.exitFatal("granary stopped immediately: " + denied.Error())
+		return
+	}
 	if isMetadataDamage(err) {
-		advice = restoreAdvice(d.opts.Config)
-	} else if errors.Is(err, syscall.ENOSPC) {
+		err = refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk. This "+
+			"names the way back, "+sameFlags+":", "granary check")
+		d.exitFatal("granary stopped immediately: " + err.Error())
+		return
+	}
+	if errors.Is(err, syscall.ENOSPC) {
 		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
 			"docs/how-to/disk-space.md."
 	}

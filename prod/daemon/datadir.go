@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -45,6 +46,11 @@ const (
 	devName      = "dev.json"
 	socketName   = "admin.sock"
 	configName   = "granary.toml"
+	spareKeyName = keyName + ".spare"
+	lastRunName  = "LASTRUN" // see lastRun
+	holdName     = "HOLD"    // see recoveryHold
+	// damagedSuffix is appended to the name of a key file that has been replaced.
+	damagedSuffix = ".damaged"
 	// restoredName is the store that a restore is preparing.
 	restoredName = metadataName + ".restored.tmp"
 	// snapshotsName is a subdirectory.
@@ -60,74 +66,93 @@ type dataDir struct {
 	wrappedKey []byte // key, encrypted with a master key
 }
 
-// openDataDir locks a data directory of the given kind. It initializes the directory if it is missing or
-// empty.
+// openDataDir locks the data directory for a node of the given kind, if the inspection allows a start. Only then does
+// it initialize a new directory, or rebuild the small files of an existing one.
 //
-// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrWrongDataDirKind, ErrWrongOwner, or a file system error.
-func openDataDir(path, kind string) (*dataDir, error) {
-	f, err := acquireDataDir(path, kind)
-	if err != nil {
-		return nil, fmt.Errorf("open data directory %s: %w", path, err)
+// Errors: ErrInUse, ErrWrongDataDirKind, ErrWrongOwner, those of inspectFiles, and inspection.problem.
+func openDataDir(ctx context.Context, c config.Config, kind string) (*inspection, error) {
+	in, err := inspectFiles(c)
+	if err == nil && in.kind == "" { // a refusal must not even create the directory, which may be a mount point
+		err = in.checkStart(true)
 	}
-	return f, nil
-}
-
-func acquireDataDir(path, kind string) (*dataDir, error) {
-	have, err := readDataDirKind(path)
+	if err == nil {
+		in, err = lockAndInspect(ctx, c, createDataDir)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if have == "" {
-		if err := checkNoUnrelatedFiles(path); err != nil {
-			return nil, err
+	if in.kind != "" {
+		if err := checkDataDirKind(in.kind, kind); err != nil {
+			return nil, errors.Join(fmt.Errorf("open data directory %s: %w", in.path, err), in.close())
 		}
 	}
-	if err := createDataDir(path); err != nil {
-		return nil, err
+	if err := in.checkStart(true); err != nil {
+		return nil, errors.Join(err, in.close())
 	}
-	f := &dataDir{path: path}
-	if err := f.takeLock(); err != nil {
-		return nil, err
+	if err := errors.Join(in.initialize(kind), in.rebuildFiles()); err != nil {
+		return nil, errors.Join(err, in.close())
 	}
-	if have, err = readDataDirKind(path); err == nil && have == "" { // check again while holding the lock
-		have, err = kind, formatFile{StoreFormat: node.InitialFormat(), kind: kind}.write(path)
-	}
-	if err == nil {
-		err = checkDataDirKind(have, kind)
-	}
-	if err != nil {
-		f.lock.Close()
-		return nil, err
-	}
-	return f, nil
+	return in, nil
 }
 
-// lockExistingDataDir locks an existing data directory of any kind. It modifies only the lock file.
-//
-// Errors: ErrNotDataDir, ErrInUse, ErrFormat, ErrWrongEncryptionKey, ErrWrongOwner, or a file system error.
-func lockExistingDataDir(c config.Config) (*dataDir, error) {
-	path := c.Data.Dir
-	kind, err := readDataDirKind(path)
-	if err == nil && kind == "" {
-		err = fmt.Errorf("%w: it has no %s file", ErrNotDataDir, formatName)
+// checkStart returns the reason why a node cannot start in the directory, if there is one. mayBeLate is as for
+// checkAnyDiskUsable.
+func (in *inspection) checkStart(mayBeLate bool) error {
+	if in.problem != nil {
+		return in.problem
 	}
-	f := &dataDir{path: path}
-	if err == nil {
-		err = checkOwner(path)
+	dir := *in.dataDir
+	if dir.key == nil && in.config.Encryption.KeyFile != "" {
+		dir.key = newDataKey() // like the one that the first start will create, it fits no existing disk
 	}
+	return dir.checkDisksUsable(in.config.Data, mayBeLate)
+}
+
+// initialize writes the FORMAT file of a new directory.
+func (in *inspection) initialize(kind string) error {
+	if in.kind != "" {
+		return nil
+	}
+	in.kind = kind
+	return formatFile{StoreFormat: node.InitialFormat(), kind: kind}.write(in.path)
+}
+
+// lockAndInspect calls prepare with the directory's path, locks the directory, and inspects it completely. The caller
+// has made sure with inspectFiles that the directory is not somebody else's.
+func lockAndInspect(ctx context.Context, c config.Config, prepare func(path string) error) (*inspection, error) {
+	locked := &dataDir{path: c.Data.Dir}
+	err := prepare(locked.path)
 	if err == nil {
-		err = f.takeLock()
+		err = locked.takeLock()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open data directory %s: %w", path, err)
+		return nil, fmt.Errorf("open data directory %s: %w", locked.path, err)
 	}
-	if _, err := readFormatFile(path); err != nil { // the last holder of the lock may have raised the level
-		return nil, errors.Join(err, f.close())
+	in, err := inspectFiles(c) // again, because the last holder of the lock may have changed the files
+	if err != nil {
+		return nil, errors.Join(err, locked.close())
 	}
-	if err := f.loadDataKeyReadOnly(c.Encryption); err != nil {
-		return nil, errors.Join(err, f.close())
+	in.lock = locked.lock
+	in.inspectStore(ctx)
+	return in, nil
+}
+
+// lockExistingDataDir locks and inspects an existing data directory of any kind, even a damaged one. It modifies no
+// file but the lock.
+//
+// Errors: ErrInUse, ErrWrongOwner, and those of inspectFiles.
+func lockExistingDataDir(ctx context.Context, c config.Config) (*inspection, error) {
+	in, err := inspectFiles(c)
+	if err != nil {
+		return nil, err
 	}
-	return f, nil
+	if in.kind != "" {
+		return lockAndInspect(ctx, c, checkOwner)
+	}
+	if in.problem != nil {
+		return nil, in.problem
+	}
+	return nil, fmt.Errorf("open data directory %s: %w: it has no %s file", in.path, ErrNotDataDir, formatName)
 }
 
 func checkDataDirKind(have, want string) error {
@@ -154,8 +179,8 @@ func checkNoUnrelatedFiles(path string) error {
 	}
 	for _, e := range entries {
 		switch e.Name() {
-		case lockName, configName, formatName + ".tmp", "lost+found":
-		case keyName, dataKeyName: // a node that lost its disk may keep its identity
+		case lockName, configName, formatName + ".tmp", configName + ".tmp", "lost+found":
+		case keyName, spareKeyName, dataKeyName: // a node that lost its disk may keep its identity
 		default:
 			return fmt.Errorf("%w: it contains %q but no %s file: choose an empty directory", ErrNotDataDir, e.Name(),
 				formatName)

@@ -15,11 +15,11 @@ func TestDataDirValidation(t *testing.T) {
 		kind  string
 		want  error // nil: taken
 	}{
-		"absent":            {nil, kindNode, nil},
-		"empty":             {map[string]string{}, kindNode, nil},
-		"cut short":         {map[string]string{lockName: "", formatName + ".tmp": "gran"}, kindNode, nil},
-		"configured":        {map[string]string{configName: ""}, kindNode, nil},
-		"a lost disk's key": {map[string]string{keyName: ""}, kindNode, nil},
+		"absent":        {nil, kindNode, nil},
+		"empty":         {map[string]string{}, kindNode, nil},
+		"cut short":     {map[string]string{lockName: "", formatName + ".tmp": "gran"}, kindNode, nil},
+		"configured":    {map[string]string{configName: ""}, kindNode, nil},
+		"a damaged key": {map[string]string{keyName: ""}, kindNode, errNodeKeyLost},
 		"node": {map[string]string{formatName: head + "kind node\n", "other": ""}, kindNode,
 			nil},
 		"dev":                {map[string]string{formatName: head + "kind dev\n"}, kindDev, nil},
@@ -51,7 +51,7 @@ func TestDataDirValidation(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			f, err := openDataDir(path, c.kind)
+			f, err := openDataDir(t.Context(), options(path).Config, c.kind)
 			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
 				t.Fatalf("openFolder: %v, want %v", err, c.want)
 			}
@@ -79,15 +79,15 @@ func TestDataDirValidation(t *testing.T) {
 // process ID.
 func TestDataDirIsLocked(t *testing.T) {
 	path := t.TempDir()
-	first, err := openDataDir(path, kindNode)
+	first, err := openDataDir(t.Context(), options(path).Config, kindNode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(path, kindNode); !errors.Is(err, ErrInUse) {
+	if _, err := openDataDir(t.Context(), options(path).Config, kindNode); !errors.Is(err, ErrInUse) {
 		t.Errorf("a second user: %v, want %v", err, ErrInUse)
 	}
 	first.close()
-	second, err := openDataDir(path, kindNode)
+	second, err := openDataDir(t.Context(), options(path).Config, kindNode)
 	if err != nil {
 		t.Fatalf("after the first let go: %v", err)
 	}
@@ -103,7 +103,7 @@ func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 	if err := os.Chown(path, 65534, 65534); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(path, kindNode); !errors.Is(err, ErrWrongOwner) {
+	if _, err := openDataDir(t.Context(), options(path).Config, kindNode); !errors.Is(err, ErrWrongOwner) {
 		t.Errorf("openFolder: %v, want %v", err, ErrWrongOwner)
 	}
 	if entries, err := os.ReadDir(path); err != nil || len(entries) > 0 {

@@ -24,6 +24,8 @@ const DevBucket = "demo"
 // DevMailAddress is the address of the mail user of a --dev store.
 const DevMailAddress = "demo@localhost"
 
+var errDevCredentials = errors.New("the credentials are corrupt: delete the file to generate new ones")
+
 // DevCredentials are the access key of a --dev store.
 type DevCredentials struct {
 	KeyID  string `json:"key_id"`
@@ -58,8 +60,7 @@ func LoadDevCredentials(data string) (DevCredentials, error) {
 		return c, err
 	}
 	if err := json.Unmarshal(raw, &c); err != nil || c.KeyID == "" || c.Secret == "" {
-		return c, fmt.Errorf("the credentials in %s are corrupt: delete the file to generate new ones",
-			filepath.Join(data, devName))
+		return c, fmt.Errorf("%s: %w", filepath.Join(data, devName), errDevCredentials)
 	}
 	return c, nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -68,7 +67,7 @@ func (b *blockDisks) Write(ctx context.Context, h block.Hash, data []byte) error
 
 func (b *blockDisks) diskSnapshotBytes() int64 {
 	if s := b.snapshotter.Load(); s != nil {
-		return s.bytes.Load()
+		return s.evictableBytes()
 	}
 	return 0
 }
@@ -204,22 +203,6 @@ func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 	return fmt.Errorf("no block disk is usable: %w", errors.Join(errs...))
 }
 
-// checkBlockDirAdoption keeps a new node from adopting a data.block_dir that contains blocks, which its scrub would
-// delete. An operator who wants a node to rejoin with its blocks provides the node's old key. The check must therefore
-// precede the creation of a key, or the next attempt to start would pass it.
-func checkBlockDirAdoption(c config.Data) error {
-	_, err := os.Lstat(filepath.Join(c.Dir, keyName))
-	if c.BlockDir == "" || !errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if used, err := diskfs.HasBlocks(c.BlockDir); !used {
-		return err
-	}
-	return fmt.Errorf("data.block_dir: %w: %s contains blocks, but the data directory %s has no %s: check that it is "+
-		"mounted, or see \"Lost data directory\" in docs/how-to/recover.md", diskfs.ErrWrongDisk, c.BlockDir, c.Dir,
-		keyName)
-}
-
 func (f *dataDir) errDisksUnlisted(known []knownDisk) error {
 	return fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in data.disks, using "+
 		"PATH=0 to drain a disk (see %s)", len(known), f.filePath(disksName))
@@ -229,8 +212,7 @@ func errForeignDisk(path string, id diskfs.ID) error {
 	if place := diskSnapshot(path); place.exists() {
 		return place.foreignError()
 	}
-	return fmt.Errorf("data.disks: %s: %w: disk %s does not belong to this node: if its data is not needed, empty "+
-		"the directory", path, diskfs.ErrWrongDisk, id)
+	return fmt.Errorf("data.disks: %s: %w: disk %s does not belong to this node", path, diskfs.ErrWrongDisk, id)
 }
 
 // knownDisk is a block disk recorded at an earlier start.
@@ -254,7 +236,8 @@ func (f *dataDir) readKnownDisks() (known []knownDisk, err error) {
 		if id, idErr := diskfs.ParseID(text); idErr == nil && ok {
 			known = append(known, knownDisk{id, path})
 		} else {
-			err = fmt.Errorf("file %s: line %.80q: expected a disk ID and a directory", f.filePath(disksName), line)
+			err = fmt.Errorf("%w: file %s: line %.80q: expected a disk ID and a directory", errDiskRecord,
+				f.filePath(disksName), line)
 		}
 	}
 	return known, err

@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/bolt"
 	"granary/prod/diskfs"
 )
 
@@ -31,6 +32,7 @@ type diskSnapshotter struct {
 	job     *job.Job
 	failure lastError
 	bytes   atomic.Int64                            // the space that evict would free
+	place   atomic.Pointer[diskSnapshot]            // where that space is; nil if there was never any
 	abort   atomic.Pointer[context.CancelCauseFunc] // ends the latest update
 
 	mu    sync.Mutex                     // held during an update or an eviction; guards the fields below
@@ -103,9 +105,22 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 func (s *diskSnapshotter) measure() {
 	var bytes int64
 	for place := range s.due {
-		bytes += place.size()
+		if size := place.size(); size > 0 {
+			bytes += size
+			s.place.Store(&place)
+		}
 	}
 	s.bytes.Store(bytes)
+}
+
+// evictableBytes returns the space that evict would add to that outside the reserve.
+func (s *diskSnapshotter) evictableBytes() int64 {
+	bytes, place := s.bytes.Load(), s.place.Load()
+	if bytes == 0 || place == nil || s.hold.isActive() {
+		return 0
+	}
+	free, _ := measureSpareSpace(string(*place), int64(s.opts.Config.Data.Reserve)) // 0 if it is unknown
+	return max(0, bytes+min(0, free))
 }
 
 // update replaces the snapshot if it is due or if the operator has requested it. Between attempts, it keeps returning
@@ -122,6 +137,8 @@ func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
 	switch {
 	case len(places) == 0:
 		s.attemptErr = nil
+	case s.hold.protects(diskSnapshotEntry) && slices.ContainsFunc(places, diskSnapshot.exists):
+		s.attemptErr = nil // the hold has its own warning
 	case requested || !early:
 		if s.attemptErr = s.replaceSnapshot(ctx, places); s.attemptErr != nil {
 			s.attemptErr = cmp.Or(context.Cause(ctx), s.attemptErr)
@@ -141,6 +158,7 @@ func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnap
 		return err
 	}
 	defer s.measure()
+	s.place.Store(&target)
 	s.due[target] = s.env.Now() + diskSnapshotInterval
 	w := diskSnapshotWriter{diskSnapshotter: s, ctx: ctx, target: target, sizes: map[string]int64{}}
 	if err := w.writeSnapshot(); err != nil {
@@ -160,7 +178,7 @@ func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnap
 //
 // Errors: block.ErrDiskFull.
 func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot, err error) {
-	files, err := listDirPaths(s.liveValueDir())
+	files, err := bolt.ValueFilePaths(s.dir.filePath(metadataName))
 	if err != nil {
 		return "", err
 	}

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"granary/core/store/block"
 	"granary/prod/bolt"
-	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 )
 
@@ -174,24 +172,9 @@ func TestDiskSnapshotSurvivesEmptyDataDir(t *testing.T) {
 			t.Errorf("a start in the snapshot's directory: %v", err)
 		}
 
-		d = start(t, opts)
-		expectStatusText(t, d, "from an earlier data directory", true)
-		if readInline(t, d, "a") == nil || updateDiskSnapshot(t, d, true) == nil {
-			t.Error("the snapshot was used or replaced")
-		}
-		mustSucceed(t, d.StopWithShortTimeout(), os.RemoveAll(d.dir.path))
-		if _, err := Start(t.Context(), opts); err == nil || !strings.Contains(err.Error(), "an earlier data dir") {
-			t.Fatalf("a start with an empty data directory: %v", err)
-		}
-		name := listDiskSnapshots(opts.Config.Data)[0].Name
-		_, err := RestoreSnapshot(t.Context(), opts.Config, name)
-		if err == nil || !strings.Contains(err.Error(), "node.key differs") {
-			t.Errorf("a restore into the directory of another node: %v", err)
-		}
-
+		expectRefusal(t, opts, codeMetadataLost)
 		mustSucceed(t, os.RemoveAll(d.dir.path))
-		_, err = RestoreSnapshot(t.Context(), opts.Config, name)
-		mustSucceed(t, err)
+		followAdvice(t, opts, expectRefusal(t, opts, codeDataDirMissing))
 		d = start(t, opts)
 		if mustSucceed(t, readInline(t, d, "a"), updateDiskSnapshot(t, d, true)); d.env.Self() != self {
 			t.Error("the node has a new identity")
@@ -213,7 +196,7 @@ func TestDiskSnapshotSurvivesFailingDataDir(t *testing.T) {
 	})
 }
 
-// Even without a snapshot, an empty data directory takes over existing blocks only if it is given a node's key.
+// Even without a snapshot, an empty data directory takes over existing blocks only through a reset.
 func TestNewNodeRefusesUsedBlockDir(t *testing.T) {
 	opts := options(filepath.Join(t.TempDir(), "data"))
 	opts.Config.Data.BlockDir, opts.Config.Metadata.DiskSnapshot = t.TempDir(), false
@@ -222,11 +205,14 @@ func TestNewNodeRefusesUsedBlockDir(t *testing.T) {
 
 	opts.Config.Data.Dir = t.TempDir()
 	for attempt := range 2 {
-		if _, err := Start(t.Context(), opts); !errors.Is(err, diskfs.ErrWrongDisk) {
-			t.Fatalf("attempt %d: %v", attempt, err)
+		expectRefusal(t, opts, codeDataDirMissing)
+		if attempt == 0 {
+			mustSucceed(t, os.Rename(d.dir.filePath(keyName), filepath.Join(opts.Config.Data.Dir, keyName)))
 		}
 	}
-	mustSucceed(t, os.Rename(d.dir.filePath(keyName), filepath.Join(opts.Config.Data.Dir, keyName)))
-	_, err := start(t, opts).disk.Read(t.Context(), block.Hash{255}, nil)
+	_, err := ResetNode(t.Context(), opts.Config, true)
+	mustSucceed(t, err)
+	opts.Dev, opts.Config.Peers.Listen = false, "127.0.0.1:0"
+	_, err = start(t, opts).disk.Read(t.Context(), block.Hash{255}, nil)
 	mustSucceed(t, err)
 }

@@ -174,13 +174,8 @@ func (p diskSnapshot) rebuildDataDir(path string) error {
 // listDiskSnapshots lists the snapshots on the configured block disks. There are several only if a node was
 // interrupted while it moved its snapshot, or if a disk has returned.
 func listDiskSnapshots(c config.Data) (list []MetadataSnapshot) {
-	disks, _ := c.BlockDisks() // the configuration is valid
-	if len(disks) == 0 {
-		single, _ := (&dataDir{path: c.Dir}).singleDiskOptions(c) // only the ID can be missing
-		disks = []config.BlockDisk{{Path: single.Root}}
-	}
-	for _, disk := range disks {
-		place := diskSnapshot(disk.Path)
+	for _, root := range listBlockDirs(c) {
+		place := diskSnapshot(root)
 		if info, err := os.Stat(place.storePath()); err == nil {
 			snap := MetadataSnapshot{Time: info.ModTime().UTC(), Bytes: place.size(), prefix: "disk-", disk: place}
 			snap.Name = snap.formatName()

@@ -57,7 +57,7 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 	if err := errors.Join(point.Pass("daemon/disk-snapshot-renamed"), durable.SyncDir(w.target.dir())); err != nil {
 		return err
 	}
-	paths, err := listDirPaths(w.target.valueDir())
+	paths, err := bolt.ValueFilePaths(w.target.storePath())
 	for _, path := range paths {
 		if !needed[path] {
 			err = errors.Join(err, os.Remove(path))
@@ -68,7 +68,7 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 
 // copyStore durably writes the temporary bbolt file and its value files, and returns the paths of the latter.
 func (w *diskSnapshotWriter) copyStore() (needed map[string]bool, err error) {
-	files, err := listDirPaths(w.liveValueDir())
+	files, err := bolt.ValueFilePaths(w.dir.filePath(metadataName))
 	for _, dir := range []string{w.target.dir(), w.target.valueDir(), w.target.nodeDir()} {
 		err = errors.Join(err, createPrivateDir(dir))
 	}

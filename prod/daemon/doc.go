@@ -5,10 +5,12 @@
 //
 //	FORMAT         the directory's kind (dev or node), format number and feature level
 //	LOCK           locked by the running process; contains its process ID
-//	node.key       the node's Ed25519 key
+//	node.key       the node's Ed25519 key; node.key.spare is a copy
 //	metadata.db    the metadata store; its write-ahead log is metadata.db-log0 and metadata.db-log1
 //	               and its large values are in metadata.db-values/
 //	snapshots/     metadata snapshots, and stores replaced by a restore
+//	LASTRUN        a state that the store has reached, which reveals an older copy or a lost log
+//	HOLD           exists while snapshots and unreferenced blocks are kept for a recovery
 //	DISK           the ID of the block disk, so that an empty mount point is not mistaken for it
 //	DISKS          replaces DISK if data.disks is set: the ID and directory of each disk
 //	blocks/        the block disk, unless data.block_dir is set
@@ -36,6 +38,9 @@
 //     when the data directory and all configured disks have the new wrapping.
 //  9. The snapshot on a block disk is replaced only by a verified snapshot of the same node and cluster. It gives
 //     way to blocks, and is used only on the operator's command.
+//  10. What a directory is (new, intact, damaged or another node's) is decided before anything but LOCK is written, in
+//     inspect.go. Only ResetNode creates a store beside the remains of another. Every refusal has a remedy and a code.
+//  11. A snapshot displaces another only after it has been verified. Nothing deletes what a recovery hold protects.
 //
 // This package is not public API, and may change at any time.
 package daemon

@@ -79,17 +79,6 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 	return nil
 }
 
-// loadDataKeyReadOnly loads the directory's data key without modifying any file.
-//
-// Errors: the same as loadOrCreateDataKey.
-func (f *dataDir) loadDataKeyReadOnly(c config.Encryption) error {
-	masters, err := f.readMasterKeys(c)
-	if err == nil {
-		_, err = f.readDataKey(masters)
-	}
-	return err
-}
-
 // readMasterKeys returns the configured master keys, newest first, or nil if no key file is configured. It
 // rejects a key file inside the data directory, because anyone who obtained the directory would also have the
 // key.
@@ -97,19 +86,14 @@ func (f *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error)
 	if c.KeyFile == "" {
 		return nil, nil
 	}
-	folder, err := realPath(f.path)
-	if err != nil {
-		return nil, err
-	}
-	file, err := realPath(c.KeyFile)
-	if err != nil {
-		return nil, fmt.Errorf("encryption.key_file: %w", err)
-	}
-	if strings.HasPrefix(file, folder+string(filepath.Separator)) {
+	if folder, err := realPath(f.path); err == nil && isInside(c.KeyFile, folder) {
 		return nil, fmt.Errorf("%w: encryption.key_file %s is inside the data directory that it encrypts: move "+
 			"it elsewhere", ErrWrongEncryptionKey, c.KeyFile)
 	}
 	masters, err := encryption.ReadKeyFile(c.KeyFile)
+	if err != nil && !errors.Is(err, encryption.ErrKeyFile) {
+		err = fmt.Errorf("%w: %w", encryption.ErrKeyFile, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("encryption.key_file: %w", err)
 	}
@@ -156,10 +140,14 @@ func (f *dataDir) createDataKey(master *encryption.Key) error {
 	if err := f.checkEncryptionCanBegin(); err != nil {
 		return err
 	}
+	f.key = newDataKey()
+	return f.writeDataKey(encryption.WrapDataKey(master, f.key))
+}
+
+func newDataKey() *encryption.Key {
 	secret := make([]byte, encryption.SecretSize)
 	rand.Read(secret)
-	f.key = encryption.NewKey(secret)
-	return f.writeDataKey(encryption.WrapDataKey(master, f.key))
+	return encryption.NewKey(secret)
 }
 
 // checkEncryptionCanBegin rejects a directory without a data key that already holds data.
@@ -175,5 +163,7 @@ func (f *dataDir) checkEncryptionCanBegin() error {
 // writeDataKey atomically replaces the file that stores the wrapped data key.
 func (f *dataDir) writeDataKey(wrapped []byte) error {
 	f.wrappedKey = wrapped
-	return writeDurable(f.filePath(dataKeyName), dataKeyHeader+hex.EncodeToString(wrapped)+"\n")
+	return writeDurable(f.filePath(dataKeyName), encodeDataKey(wrapped))
 }
+
+func encodeDataKey(wrapped []byte) string { return dataKeyHeader + hex.EncodeToString(wrapped) + "\n" }

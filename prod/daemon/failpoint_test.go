@@ -110,7 +110,8 @@ func TestInterruptedKeyRotation(t *testing.T) {
 		off()
 		for i, key := range keys {
 			opts.Config.Encryption.KeyFile = keyFile(t, key)
-			if _, err := CheckDataDir(t.Context(), opts.Config, CheckOptions{}); (err == nil) != (i == opens) {
+			found, err := CheckDataDir(t.Context(), opts.Config, CheckOptions{})
+			if (err == nil && found.Faulty == 0) != (i == opens) { // the disk's copy may still fit the other key
 				t.Errorf("%s: with key %d alone: %v", point, i, err)
 			}
 		}

@@ -13,10 +13,11 @@ import (
 	"syscall"
 
 	"granary/core/store/block/local"
+	"granary/core/store/table/merkle"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/internal/acme"
-	"granary/prod/internal/encryption"
+	"granary/prod/internal/refusal"
 	"granary/prod/internal/telemetry"
 )
 
@@ -105,31 +106,15 @@ func checkCreatableDir(parent string) error {
 	return fmt.Errorf("cannot write to %s: %w", parent, errors.Unwrap(err))
 }
 
-// checkDataDirUsable checks the data directory's format, the encryption key and the block disks against each other.
+// checkDataDirUsable makes the decision of Start about the data directory, without looking into the metadata store,
+// which a running node has locked.
 func checkDataDirUsable(c config.Config) error {
-	f := &dataDir{path: c.Data.Dir}
-	kind, err := readDataDirKind(f.path)
-	if err != nil {
-		return fmt.Errorf("data directory %s: %w", f.path, err)
+	in, err := inspectFiles(c)
+	if err == nil && (in.kind != "" || in.problem != nil) { // the disks of a new node may not be prepared yet
+		// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
+		err = in.checkStart(false)
 	}
-	if kind == "" { // the node has never started
-		if c.Encryption.KeyFile == "" {
-			return nil
-		}
-		if _, err := encryption.ReadKeyFile(c.Encryption.KeyFile); err != nil {
-			return fmt.Errorf("encryption.key_file: %w", err)
-		}
-		return nil
-	}
-	err = f.loadDataKeyReadOnly(c.Encryption)
-	if err == nil && f.key == nil && c.Encryption.KeyFile != "" {
-		err = f.checkEncryptionCanBegin()
-	}
-	if err != nil {
-		return err
-	}
-	// A start would wait for the disks, but a configuration that names none of them is probably a mistake.
-	return f.checkDisksUsable(c.Data, false)
+	return explainError(context.Background(), c, err)
 }
 
 // checkDisksUsable returns the errors with which openDisks would fail, without opening a disk. mayBeLate is as for
@@ -152,6 +137,10 @@ func (f *dataDir) checkDisksUsable(c config.Data, mayBeLate bool) error {
 
 // checkRestart returns an error if the next process would fail to start, or would not be this node.
 func (d *Daemon) checkRestart(ctx context.Context) error {
+	if d.rowsMissing.Load() {
+		return refusal.New(codeRowsMissing, merkle.ErrRowsMissing, "The node would not start again. Stop it, and "+
+			"let this name the way back:", "granary check")
+	}
 	if d.opts.CheckRestart == nil {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"granary/prod/internal/durable"
 	"granary/prod/point"
 	"granary/prod/sched"
+	"granary/prod/wal"
 )
 
 // ErrNoSnapshot means that the data directory has no snapshot with the requested name.
@@ -37,42 +37,56 @@ type RestoreResult struct {
 	Replaced      string // path of the preserved previous store; empty if there was none
 	MissingBlocks int    // blocks recorded in the snapshot but no longer on disk
 	DamagedValues int64  // rows whose values are lost, and must be repaired from other nodes
+
+	IsCurrentStore bool // the present store was accepted in place of a snapshot
+	OnlyReplica    bool // no other node has the writes that the restored store lacks
 }
 
 // RestoreSnapshot replaces the metadata store of a stopped node with a snapshot, and preserves the previous store in
 // the snapshots directory. The restored store gets a new identity, because it lacks the writes that the node
 // acknowledged after the snapshot. A crash at any point leaves one of the two stores in place. A snapshot on a
-// block disk can also be restored into an empty data directory.
+// block disk can also be restored into an empty data directory. The restore begins a recovery hold.
+//
+// The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
 // Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrSnapshotDamaged if granary check
 // would reject the snapshot for more than its value files; context and file system errors.
-func RestoreSnapshot(ctx context.Context, c config.Config, name string) (RestoreResult, error) {
+func RestoreSnapshot(ctx context.Context, c config.Config, name string) (result RestoreResult, err error) {
+	defer func() {
+		if !errors.Is(err, ErrSnapshotDamaged) { // which says nothing about the present store
+			err = explainError(ctx, c, err)
+		}
+	}()
 	for _, snap := range listDiskSnapshots(c.Data) {
 		if snap.Name != name {
 			continue
 		}
 		if err := snap.disk.rebuildDataDir(c.Data.Dir); err != nil {
-			return RestoreResult{}, fmt.Errorf("rebuild the data directory from %s: %w", snap.disk.dir(), err)
+			return result, fmt.Errorf("rebuild the data directory from %s: %w", snap.disk.dir(), err)
 		}
 	}
-	f, err := lockExistingDataDir(c)
+	in, err := lockExistingDataDir(ctx, c)
 	if err != nil {
-		return RestoreResult{}, err
+		return result, err
 	}
-	defer f.close()
-	return f.restoreSnapshot(ctx, c.Data, name)
+	defer in.close()
+	if err := in.rebuildFiles(); err != nil {
+		return result, err
+	}
+	return in.restoreSnapshot(ctx, c.Data, name)
 }
 
 func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name string) (result RestoreResult, err error) {
-	if result.Snapshot, err = findSnapshot(c, name); err != nil {
-		return result, err
+	result.IsCurrentStore, result.Snapshot.Name = name == metadataName, name
+	from := f.filePath(metadataName)
+	if !result.IsCurrentStore {
+		if result.Snapshot, err = findSnapshot(c, name); err != nil {
+			return result, err
+		}
+		from = result.Snapshot.path(f.path)
 	}
 	fresh := f.filePath(restoredName)
 	defer removeRestoreLeftovers(f.path)
-	from := snapshotPath(f.path, result.Snapshot.Name)
-	if result.Snapshot.disk != "" {
-		from = result.Snapshot.disk.storePath()
-	}
 	if err := copyMetadataStore(fresh, from); err != nil {
 		return result, err
 	}
@@ -87,22 +101,44 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
 			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
 	}
-	if result.DamagedValues, err = f.verifySnapshot(ctx, env, fresh); err != nil {
+	needsDigests := false
+	if result.IsCurrentStore {
+		result.DamagedValues, needsDigests, err = f.verifyCurrentStore(ctx, env, fresh)
+	} else {
+		result.DamagedValues, err = f.verifySnapshot(ctx, env, fresh)
+	}
+	if err != nil {
 		return result, err
 	}
+	summary := peekAtStore(fresh, f.key)
+	if summary == nil {
+		return result, fmt.Errorf("%w: it belongs to no cluster, so it holds no data", ErrSnapshotDamaged)
+	}
+	result.OnlyReplica = !summary.HasReplicas
+
 	opts := bolt.DefaultOptions()
 	opts.Encryption = f.key
 	store, err := bolt.Open(env, fresh, opts)
 	if err != nil {
 		return result, err
 	}
-	if err = f.admitStore(store); err == nil {
+	if err = f.admitStore(store); err == nil && needsDigests {
+		err = node.RebuildDigests(ctx, store)
+	}
+	if err == nil {
 		result.MissingBlocks, err = node.RenewStoreIdentity(ctx, env, store, disk)
 	}
 	if err = errors.Join(err, store.Close()); err != nil {
 		return result, err
 	}
-	return result, f.replaceMetadataStore(fresh, &result)
+
+	// A held disk snapshot is not brought up to date, so it is held only if it has more than the restored store.
+	isNewer := func(s MetadataSnapshot) bool { return s.Time.After(result.Snapshot.Time) }
+	if err := loadHold(c).begin(summary.Cluster, slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
+		return result, err
+	}
+	result.Replaced, err = f.replaceMetadataStore(fresh)
+	return result, err
 }
 
 // findSnapshot looks up a snapshot by name.
@@ -128,7 +164,36 @@ func findSnapshot(c config.Data, name string) (MetadataSnapshot, error) {
 // Snapshots share their value files, so rejecting damage in those would let one bad sector spoil every snapshot.
 // Such a snapshot is accepted if its faults are confined to rows, which the node can repair.
 func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) (damagedValues int64, _ error) {
-	var report *node.CheckReport
+	report, damagedValues, err := f.checkStoreCopy(ctx, env, path)
+	if err == nil && report.Faulty > 0 && (damagedValues == 0 || report.RowsMissing) {
+		err = errSnapshotFaults(report)
+	}
+	return damagedValues, err
+}
+
+// verifyCurrentStore is like verifySnapshot, but accepts any fault in the rows, and drops a damaged log from the copy.
+// needsDigests is set if the digests may count rows that are gone for good.
+func (f *dataDir) verifyCurrentStore(ctx context.Context, env *sched.Env, path string) (damagedValues int64,
+	needsDigests bool, _ error) {
+	report, damagedValues, err := f.checkStoreCopy(ctx, env, path)
+	if errors.Is(err, wal.ErrDamaged) {
+		if err = wal.RemoveFiles(path); err == nil {
+			report, damagedValues, err = f.checkStoreCopy(ctx, env, path)
+		}
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	return damagedValues, report.RowsMissing || report.Faulty > 0 && damagedValues == 0, nil
+}
+
+func errSnapshotFaults(report *node.CheckReport) error {
+	return fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
+}
+
+// checkStoreCopy checks a copy of the metadata store, and fails if it has faults outside its rows.
+func (f *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path string) (report *node.CheckReport,
+	damagedValues int64, _ error) {
 	var failed error
 	files, err := bolt.CheckFile(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
 		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
@@ -136,25 +201,28 @@ func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path strin
 	})
 	switch {
 	case failed != nil:
-		return 0, failed
+		return nil, 0, failed
 	case err != nil:
-		return 0, fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
+		return nil, 0, fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
 	case report.Unsupported > 0:
-		return 0, fmt.Errorf("%d records of the snapshot have an %w: restore it with the version of granary that "+
-			"wrote it", report.Unsupported, codec.ErrUnsupported)
-	case report.Faulty > 0 && (files.DamagedValues == 0 || report.RowsMissing || report.LocalStateDamaged):
-		return 0, fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
+		return nil, 0, fmt.Errorf("%d records of the snapshot have an %w: restore it with the version of granary "+
+			"that wrote it", report.Unsupported, codec.ErrUnsupported)
+	case report.LocalStateDamaged:
+		return nil, 0, errSnapshotFaults(report)
 	}
-	return files.DamagedValues, nil
+	return report, files.DamagedValues, nil
 }
 
-// replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store.
-func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) error {
+// replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store at the path
+// kept, which is empty if nothing was left of it.
+func (f *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 	if err := point.Pass("daemon/restore-ready"); err != nil {
-		return err
+		return "", err
 	}
-	kept := filepath.Join(snapshotsName, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat)+snapshotSuffix)
-	err := f.preserveCurrentStore(f.filePath(kept), result)
+	if hasStoreFiles(f.filePath(metadataName)) {
+		kept = snapshotPath(f.path, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat))
+		err = f.preserveCurrentStore(kept)
+	}
 	if err == nil {
 		err = point.Pass("daemon/restore-kept")
 	}
@@ -178,20 +246,20 @@ func (f *dataDir) replaceMetadataStore(fresh string, result *RestoreResult) erro
 		err = point.Pass("daemon/restore-renamed")
 	}
 	if err != nil {
-		return err
+		return kept, err
 	}
 	if err := durable.SyncDir(f.path); err != nil {
-		return err
+		return kept, err
 	}
 
 	// The other files have been preserved with the previous store.
-	files, err := listDirPaths(f.filePath(metadataName) + bolt.ValueDirSuffix)
+	files, err := bolt.ValueFilePaths(f.filePath(metadataName))
 	for _, file := range files {
 		if !restored[file] {
 			err = errors.Join(err, os.Remove(file))
 		}
 	}
-	return err
+	return kept, err
 }
 
 // copyMetadataStore copies the files of a metadata store. Unlike a snapshot, a replaced store may have log files.
@@ -208,20 +276,26 @@ func copyMetadataStore(to, from string) error {
 	return transferValueFiles(to, from, linkOrCopyFile)
 }
 
-// preserveCurrentStore links or copies the files of the current metadata store, if any, to the path kept. The
-// bbolt file comes last, so that a store is never listed without its other files.
-func (f *dataDir) preserveCurrentStore(kept string, result *RestoreResult) error {
+// preserveCurrentStore links or copies the files of the current metadata store to the path kept. The bbolt file
+// comes last, so that a store is never listed without its other files. If it is lost, an empty file takes its place, by
+// which salvage finds the others.
+func (f *dataDir) preserveCurrentStore(kept string) error {
+	if err := createPrivateDir(f.filePath(snapshotsName)); err != nil {
+		return err
+	}
 	if err := transferValueFiles(kept, f.filePath(metadataName), linkOrCopyFile); err != nil {
 		return err
 	}
 	to := bolt.FilePaths(kept)
 	for i, from := range slices.Backward(bolt.FilePaths(f.filePath(metadataName))) {
-		switch err := linkOrCopyFile(to[i], from); {
-		case errors.Is(err, os.ErrNotExist): // the store was lost, or has no log
-		case err != nil:
+		err := linkOrCopyFile(to[i], from)
+		if errors.Is(err, os.ErrNotExist) {
+			if err = nil; i == 0 {
+				err = os.WriteFile(kept, nil, 0o600)
+			}
+		}
+		if err != nil {
 			return err
-		case i == 0:
-			result.Replaced = kept
 		}
 	}
 	return durable.SyncDir(f.filePath(snapshotsName))

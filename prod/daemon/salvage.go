@@ -14,8 +14,10 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
 	"granary/core/node"
+	"granary/prod/bolt"
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
+	"granary/prod/internal/refusal"
 	"granary/prod/internal/salvage"
 )
 
@@ -31,6 +33,9 @@ func Salvage(ctx context.Context, paths, keyFiles []string, opts salvage.Options
 	f := &sourceFinder{logf: opts.Logf}
 	defer f.unlockAll()
 	from, err := f.findSources(paths, keyFiles, opts.To)
+	if code := classifyProblem(err); code != "" {
+		err = refusal.New(code, err) // these errors name the remedy, which differs from that for a start
+	}
 	if err != nil {
 		return salvage.Summary{}, err
 	}
@@ -76,8 +81,30 @@ func (f *sourceFinder) findSources(paths, keyFiles []string, destination string)
 		}
 		return c, err
 	}
-	err = f.addKeysAndDisks(&from, keyFiles)
-	return from, err
+	if err := f.addKeysAndDisks(&from, keyFiles); err != nil {
+		return from, err
+	}
+	for i, n := range from.Nodes {
+		from.Nodes[i].Outdated = n.Store != "" && slices.ContainsFunc(append(from.DataKeys, nil),
+			func(key *encryption.Key) bool { return isStoreOutdated(n, key) })
+	}
+	return from, nil
+}
+
+// isStoreOutdated reports whether a start would refuse a node's store as outdated, given the right data key.
+func isStoreOutdated(n salvage.Node, key *encryption.Key) bool {
+	dir := filepath.Dir(n.Store)
+	in := &inspection{dataDir: &dataDir{path: dir, key: key}, lastRun: readLastRun(dir)}
+	opts := viewOptions(key)
+	opts.Log = in.lastRun.log
+	err := bolt.ViewFile(n.Store, opts, func(r kv.Reader) (err error) {
+		in.store, err = readClusterStore(r)
+		return err
+	})
+	if err == nil && in.store != nil {
+		err = in.checkStoreIsCurrent(n.Snapshots)
+	}
+	return errors.Is(err, bolt.ErrOutdated) || err == nil && in.store == nil && in.lastRun.isInCluster()
 }
 
 func (f *sourceFinder) addPath(path string) error {
@@ -99,13 +126,6 @@ func (f *sourceFinder) addPath(path string) error {
 	return nil
 }
 
-func hasAnyEntry(dir string, names ...string) bool {
-	return slices.ContainsFunc(names, func(name string) bool {
-		_, err := os.Lstat(filepath.Join(dir, name))
-		return err == nil
-	})
-}
-
 // searchDir adds the data directories and block disks in a directory, and reports whether there are any. No single
 // file identifies them, because it may be the one that is lost.
 func (f *sourceFinder) searchDir(dir string, depth int) (found bool) {
@@ -118,7 +138,7 @@ func (f *sourceFinder) searchDir(dir string, depth int) (found bool) {
 	case hasAnyEntry(dir, "blocks/00", "blocks/ff") && hasAnyEntry(dir, diskName, lockName, "tmp"):
 		f.disks = append(f.disks, dir)
 		return true
-	case hasAnyEntry(dir, metadataName, snapshotsName, dataKeyName) && hasAnyEntry(dir, formatName, keyName):
+	case looksLikeDataDir(dir):
 		f.dataDirs, found, depth = append(f.dataDirs, dir), true, 1
 	case depth == 0:
 		return false
@@ -221,9 +241,10 @@ func (f *sourceFinder) groupStores() (nodes []salvage.Node) {
 		unassigned = slices.DeleteFunc(unassigned, func(root string) bool { return slices.Contains(disks, root) })
 
 		n := salvage.Node{Snapshots: sortSnapshotFiles(snapshots...)}
-		if hasAnyEntry(dir, metadataName) {
-			n.Store = filepath.Join(dir, metadataName)
-		} else {
+		if store := filepath.Join(dir, metadataName); hasStoreFiles(store) {
+			n.Store = store
+		}
+		if !hasAnyEntry(dir, metadataName) {
 			f.logf("warning: %s has no %s", dir, metadataName)
 		}
 		nodes = append(nodes, n)

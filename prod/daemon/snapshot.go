@@ -123,6 +123,11 @@ type snapshotter struct {
 	space    *snapshotSpace
 	noSync   bool
 	failure  *lastError
+	// verify checks a new snapshot; see checkSnapshotQuickly.
+	verify func(ctx context.Context, path, valueDir string) error
+	// isInCluster prevents snapshots of an empty store, which would displace those with data.
+	isInCluster func() bool
+	onDamage    func(context.Context) // called after a new snapshot was found damaged; may be nil
 
 	largeBytes int64       // see largeSnapshotBytes
 	requested  atomic.Bool // a snapshot on request is waiting or in progress
@@ -132,7 +137,7 @@ type snapshotter struct {
 	lastName     string     // the last snapshot that this process took
 	lastRevision uint64     // a revision of the store that it includes
 	skips        int        // periodic snapshots skipped since then
-	lastSkip     time.Time
+	lastSkip     time.Time  // when a snapshot was last skipped or discarded
 }
 
 const (
@@ -148,7 +153,11 @@ func (d *Daemon) newSnapshotter(jobs *job.Registry) *snapshotter {
 	return &snapshotter{env: d.env, job: jobs.NewJob("metadata-snapshot", "bytes"), kv: d.kv,
 		dataDir: d.dir.path, interval: c.Metadata.SnapshotEvery, keep: c.Metadata.Snapshots,
 		pause: snapshotPause, space: d.snapshots, noSync: !c.Metadata.Fsync, largeBytes: largeSnapshotBytes,
-		canLink: canLinkSnapshots(d.dir.path), failure: &d.snapshotFailure}
+		canLink: canLinkSnapshots(d.dir.path), failure: &d.snapshotFailure,
+		verify: func(ctx context.Context, path, valueDir string) error {
+			return checkSnapshotQuickly(ctx, path, d.dir.key, valueDir)
+		},
+		isInCluster: func() bool { return d.node.Cluster().IsInCluster() }}
 }
 
 // copiedValueBytes returns the size of the value files that a snapshot would have to copy.
@@ -179,13 +188,17 @@ func (s *snapshotter) listSnapshots() ([]MetadataSnapshot, error) {
 	return slices.DeleteFunc(list, func(snap MetadataSnapshot) bool { return snap.prefix != s.prefix }), err
 }
 
-// takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep. If the snapshotter is
-// shared, the caller holds s.mu.
+// takeSnapshot writes a new snapshot and deletes the oldest ones in excess of keep. A damaged snapshot is
+// discarded, and displaces none. If the snapshotter is shared, the caller holds s.mu.
 func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	defer func() {
 		s.failure.set(err)
 		if err != nil && ctx.Err() == nil {
 			s.env.Warn("metadata snapshot failed", "err", err)
+		}
+		if errors.Is(err, ErrSnapshotDamaged) && s.onDamage != nil {
+			s.lastSkip = time.Now() // an immediate retry would only copy the damage again
+			s.onDamage(ctx)
 		}
 	}()
 	dir := filepath.Join(s.dataDir, snapshotsName)
@@ -205,8 +218,10 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	return s.removeOldSnapshots(s.keep)
 }
 
+// removeOldSnapshots keeps the given number of snapshots, in addition to those that are held.
 func (s *snapshotter) removeOldSnapshots(keep int) error {
 	list, err := s.listSnapshots()
+	list = slices.DeleteFunc(list, func(snap MetadataSnapshot) bool { return s.space.hold.protects(snap.Name) })
 	for ; err == nil && len(list) > keep; list = list[1:] {
 		err = removeSnapshot(s.dataDir, list[0].Name)
 	}
@@ -256,7 +271,14 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	if err == nil && !s.noSync {
 		err = durable.SyncFile(f)
 	}
-	err = errors.Join(s.space.closeSnapshot(f), err)
+	if err == nil {
+		copiedValues := ""
+		if !s.canLink {
+			copiedValues = path + bolt.ValueDirSuffix
+		}
+		err = s.verify(ctx, temp, copiedValues)
+	}
+	err = cmp.Or(s.space.closeSnapshot(f), err) // an abandoned snapshot is truncated, which is no sign of damage
 	if err == nil {
 		err = point.Pass("daemon/snapshot-synced")
 	}

@@ -101,7 +101,7 @@ func TestSnapshots(t *testing.T) {
 		}
 		stopped <- err
 	}()
-	left := filepath.Join(d.dir.path, snapshotsName, "left.tmp")
+	left := filepath.Join(d.dir.path, snapshotsName, "2020-01-01T00-00-00.000Z.db.tmp")
 	for i := range 5 {
 		if err := s.takeSnapshot(ctx); err != nil {
 			t.Fatal(err)
@@ -139,7 +139,7 @@ func TestSnapshots(t *testing.T) {
 		t.Errorf("status counts %d bytes", f.SnapshotBytes)
 	}
 	s.space = &snapshotSpace{env: d.env, dataDir: d.dir.path, free: func() (int64, error) { return 0, nil },
-		removedValueFiles: d.kv.RemovedValueFiles}
+		hold: d.hold, removedValueFiles: d.kv.RemovedValueFiles}
 	if err := s.takeSnapshot(ctx); !errors.Is(err, block.ErrDiskFull) {
 		t.Errorf("without room: %v", err)
 	}

@@ -22,6 +22,14 @@ func snapshotPath(data, name string) string {
 	return filepath.Join(data, snapshotsName, name+snapshotSuffix)
 }
 
+// path returns the path of the snapshot's bbolt file.
+func (s MetadataSnapshot) path(data string) string {
+	if s.disk != "" {
+		return s.disk.storePath()
+	}
+	return snapshotPath(data, s.Name)
+}
+
 // removeSnapshot deletes a snapshot, unless it is already gone.
 func removeSnapshot(data, name string) error {
 	path := snapshotPath(data, name)
@@ -41,8 +49,10 @@ func removeSnapshotLeftovers(data string) error {
 	paths, err := listDirPaths(filepath.Join(data, snapshotsName))
 	for _, path := range paths {
 		owner, isValueDir := strings.CutSuffix(path, bolt.ValueDirSuffix)
-		if strings.HasPrefix(filepath.Base(path), replacedPrefix) {
-			continue // if the bbolt file was lost, the values are all that is left of the replaced store
+		name, _, _ := strings.Cut(filepath.Base(path), snapshotSuffix)
+		snap, isOurs := parseSnapshotName(name)
+		if !isOurs && name != linkProbeName || snap.prefix == replacedPrefix {
+			continue // the values may be all that is left of a replaced store
 		}
 		if strings.HasSuffix(path, ".tmp") || isValueDir && !slices.Contains(paths, owner) {
 			err = errors.Join(err, os.RemoveAll(path))
@@ -75,9 +85,12 @@ func listDirPaths(dir string) (paths []string, err error) {
 	return paths, err
 }
 
+// linkProbeName is the temporary link of canLinkSnapshots.
+const linkProbeName = "link.tmp"
+
 // canLinkSnapshots reports whether files of the data directory can be hard-linked into its snapshot directory.
 func canLinkSnapshots(data string) bool {
-	probe := filepath.Join(data, snapshotsName, "link.tmp")
+	probe := filepath.Join(data, snapshotsName, linkProbeName)
 	defer os.Remove(probe)
 	return os.Link(filepath.Join(data, formatName), probe) == nil
 }
@@ -128,7 +141,7 @@ func placeValueFiles(store string, files []string, place func(to, from string) e
 
 // transferValueFiles is placeValueFiles for all value files of the closed store from.
 func transferValueFiles(to, from string, place func(to, from string) error) error {
-	files, err := listDirPaths(from + bolt.ValueDirSuffix)
+	files, err := bolt.ValueFilePaths(from)
 	if err != nil {
 		return err
 	}

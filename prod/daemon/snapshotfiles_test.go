@@ -152,6 +152,7 @@ func TestSnapshotSchedule(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.kv.Close()
+	s.verify = func(context.Context, string, string) error { return nil } // this is no store of a node
 	expect := func(when, key string, taken bool, kept int) {
 		t.Helper()
 		before := listSnapshotNames(t, s.dataDir)

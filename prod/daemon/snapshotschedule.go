@@ -27,6 +27,7 @@ func (d *Daemon) startSnapshots() {
 		return
 	}
 	s := d.newSnapshotter(d.node.Jobs())
+	s.onDamage = d.onDamagedSnapshot
 	tasks := rt.NewGroup(d.env, d.env.Background())
 	d.takeSnapshot = func(ctx context.Context) (string, error) {
 		return s.takeRequestedSnapshot(ctx, tasks, d.disk.snapshotter.Load())
@@ -40,6 +41,9 @@ func (d *Daemon) startSnapshots() {
 // if ctx ends first.
 func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group,
 	disk *diskSnapshotter) (name string, err error) {
+	if !s.isInCluster() {
+		return "", errors.New("this node belongs to no cluster, so it has no metadata to take a snapshot of")
+	}
 	if s.requested.Swap(true) {
 		return "", errors.New("the snapshot of an earlier request is still being written: see granary job list")
 	}
@@ -62,18 +66,17 @@ func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group
 // untilDue returns the time until the next periodic snapshot. The caller holds s.mu.
 func (s *snapshotter) untilDue() time.Duration {
 	list, err := s.listSnapshots()
-	if err != nil || len(list) == 0 {
-		return 0
-	}
-	age := time.Since(list[len(list)-1].Time)
-	if age < 0 { // the clock was set back, so the true age is unknown
-		return 0
+	age := time.Since(s.lastSkip)
+	if err == nil && len(list) > 0 {
+		if newest := time.Since(list[len(list)-1].Time); newest >= 0 { // otherwise the clock was set back
+			age = min(age, newest)
+		}
 	}
 	interval := s.interval
 	if tree, _ := s.kv.FileBytes(); tree+s.copiedValueBytes() > s.largeBytes {
 		interval = max(interval, largeSnapshotInterval)
 	}
-	return interval - min(age, time.Since(s.lastSkip))
+	return interval - age
 }
 
 // nextDelay returns the time until the schedule is looked at again. That is at most the configured interval,
@@ -91,7 +94,7 @@ func (s *snapshotter) nextDelay() time.Duration {
 func (s *snapshotter) takeSnapshotIfDue(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.untilDue() > 0 {
+	if s.untilDue() > 0 || !s.isInCluster() {
 		return nil
 	}
 	list, err := s.listSnapshots()

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/prod/diskfs"
 	"granary/prod/internal/durable"
 )
 
@@ -24,7 +26,8 @@ const snapshotHeadroom = 16 << 20
 type snapshotSpace struct {
 	env     rt.Env
 	dataDir string
-	// free returns the free space of the data directory outside the reserve, in bytes.
+	hold    *recoveryHold
+	// free returns the result of measureSpareSpace for the file system of the snapshots.
 	free func() (int64, error)
 	// removedValueFiles counts the files that the store has removed, each of which may now belong to snapshots alone.
 	removedValueFiles func() uint64
@@ -78,6 +81,8 @@ func (s *snapshotSpace) listExpendable() (spare, newest, protected []MetadataSna
 	var upgrades []MetadataSnapshot
 	for _, snap := range all {
 		switch {
+		case s.hold.protects(snap.Name):
+			protected = append(protected, snap)
 		case snap.prefix == "":
 			spare, newest = append(spare, newest...), []MetadataSnapshot{snap}
 		case snap.prefix == upgradePrefix && s.upgradeFinished.Load():
@@ -89,8 +94,32 @@ func (s *snapshotSpace) listExpendable() (spare, newest, protected []MetadataSna
 	return append(spare, upgrades...), newest, protected
 }
 
-// expendableBytes returns the space that makeRoom can free.
+// measureSpareSpace returns the free space outside the reserve, in bytes. It is negative if the reserve is partly used.
+func measureSpareSpace(path string, reserve int64) (int64, error) {
+	total, free, err := diskfs.UsableSpace(path, -1)
+	return free - max(0, cmp.Or(reserve, diskfs.DefaultReserve(total))), err
+}
+
+// findSnapshotDevice returns a directory on the file system that holds the snapshots.
+func findSnapshotDevice(data string) string {
+	dir := filepath.Join(data, snapshotsName)
+	if _, err := os.Stat(dir); err != nil {
+		return data
+	}
+	return dir
+}
+
+// expendableBytes returns the space that makeRoom can add to that outside the reserve.
 func (s *snapshotSpace) expendableBytes() int64 {
+	free, _ := s.free() // 0 if it is unknown
+	return max(0, s.deletableBytes()+min(0, free))
+}
+
+// deletableBytes returns the space on the data directory's file system that is taken by expendable snapshots.
+func (s *snapshotSpace) deletableBytes() int64 {
+	if same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir)); !same {
+		return 0
+	}
 	_, spare, newest := s.measureSnapshots()
 	bytes := spare + newest
 	s.mu.Lock()
@@ -116,8 +145,13 @@ func (s *snapshotSpace) lacks(bytes int64) bool {
 	return err == nil && free < bytes
 }
 
-// makeRoom deletes snapshots until the given number of bytes is free, and reports whether it succeeded.
+// makeRoom deletes snapshots until the given number of bytes is free, and reports whether it succeeded. It deletes
+// none if that cannot succeed.
 func (s *snapshotSpace) makeRoom(bytes int64) bool {
+	if deletable := s.deletableBytes(); deletable == 0 || s.lacks(bytes-deletable) {
+		same, _ := isOnSameDevice(s.dataDir, findSnapshotDevice(s.dataDir))
+		return same && !s.lacks(bytes) // a concurrent call may have made room
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	spare, newest, _ := s.listExpendable()
@@ -184,7 +218,7 @@ func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) er
 	}
 	if s.starved.Store(free < bytes); free < bytes {
 		return fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
-			bytes, free)
+			bytes, max(0, free))
 	}
 	s.partial = f
 	return nil

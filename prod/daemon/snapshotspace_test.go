@@ -30,7 +30,7 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 		create(prefix + time.Date(2020, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(snapshotTimeFormat) + ".db").Close()
 	}
 	total := int64(5 * size)
-	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data,
+	s := &snapshotSpace{env: sched.New(rt.NodeID{1}, sched.Options{}), dataDir: data, hold: &recoveryHold{},
 		removedValueFiles: func() uint64 { return 0 },
 		free:              func() (int64, error) { return total - snapshotBytes(data), nil }}
 	expect := func(step string, ok bool, days string, starved bool) {
@@ -56,9 +56,14 @@ func TestSnapshotEvictionOrder(t *testing.T) {
 		return total - snapshotBytes(data) - info.Size(), err
 	}
 	expect("the partial snapshot", s.makeRoom(2*size) && errors.Is(s.closeSnapshot(f), block.ErrDiskFull), "512", true)
-	expect("an unfinished upgrade", !s.makeRoom(total), "12", true)
+	expect("a write that cannot fit", !s.makeRoom(3*size+1), "512", true)
+	s.hold.snapshots = listSnapshotNames(t, data)
+	expect("a hold", !s.makeRoom(3*size) && s.expendableBytes() == 0, "512", true)
+	s.hold.snapshots = nil
+	expect("the newest snapshot", s.makeRoom(3*size), "12", true)
+	expect("an unfinished upgrade", !s.makeRoom(4*size), "12", true)
 	s.upgradeFinished.Store(true)
-	expect("a finished upgrade", !s.makeRoom(total), "1", true)
+	expect("a finished upgrade", s.makeRoom(4*size), "1", true)
 
 	create("2020-01-06T00-00-00.000Z.db").Close()
 	total = 2*size + snapshotHeadroom

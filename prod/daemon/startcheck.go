@@ -4,44 +4,46 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/rt"
+	"granary/core/store/table/merkle"
 	"granary/prod/bolt"
+	"granary/prod/internal/encryption"
+	"granary/prod/internal/refusal"
 )
 
 // recheckInterval is how often a node repeats the metadata check until it finds no faults.
 const recheckInterval = time.Minute
 
-// errRowsMissing prevents a node from starting if it has lost rows that other nodes replicate.
-var errRowsMissing = errors.New("rows are missing from the metadata store, so this node would serve stale data")
-
 // checkMetadataAtStart runs the record-level checks of granary check on the metadata store. Most faults only
 // cause a warning in the status, because the node must run to repair rows from other replicas. Missing rows
-// prevent the start: reading a missing row does not fail, so the node would tell quorum reads that the row
-// does not exist.
+// prevent the start: reading a missing row does not fail, so the node would report that the row does not exist.
 //
-// The check holds one snapshot for its whole duration, so it runs only on stores small enough for bolt.Open
-// to verify. A larger store gets a pass of the row scrub instead, which is paced and verifies keys and
-// checksums.
-func (d *Daemon) checkMetadataAtStart(ctx context.Context) error {
+// The check reads every value, so it runs only on a small store. A larger one gets a pass of the row scrub instead,
+// which is paced, and its rows are counted in the background unless the inspection has counted them.
+func (d *Daemon) checkMetadataAtStart(ctx context.Context, rowsCounted bool) error {
+	tasks := rt.NewGroup(d.env, d.env.Background())
 	if d.kv.Stats().SizeBytes > bolt.DefaultOptions().VerifyBytes {
+		if !rowsCounted {
+			tasks.Go("row count", d.countRows)
+		}
 		return d.node.Tables().EnsureScrub()
 	}
 	report, err := d.checkMetadata(ctx)
 	if err != nil || report.Faulty == 0 {
 		return err
 	}
-	view, err := d.node.Cluster().View(0) // fails if there is no layout yet
-	if report.RowsMissing && err == nil && len(view.ReadSet().Nodes) > 1 {
-		return errRowsMissing
+	if report.RowsMissing {
+		return fmt.Errorf("%s: %w", d.dir.filePath(metadataName), merkle.ErrRowsMissing)
 	}
 	d.log.Error("the metadata store has faults: see granary status", "damaged", d.metadataFaults.Load(),
 		"unsupported", report.Unsupported)
 	d.node.Tables().StartScrub()
-	rt.NewGroup(d.env, d.env.Background()).Go("metadata check", func(ctx context.Context) error {
+	tasks.Go("metadata check", func(ctx context.Context) error {
 		for d.metadataFaults.Load() > 0 && d.env.Sleep(ctx, recheckInterval) == nil {
 			if _, err := d.checkMetadata(ctx); err != nil {
 				return err
@@ -62,4 +64,71 @@ func (d *Daemon) checkMetadata(ctx context.Context) (report *node.CheckReport, e
 		return nil
 	})
 	return report, err
+}
+
+// countMetadataFaults returns the number of known faults. A damaged snapshot counts as one, because it is a copy of the
+// store.
+func (d *Daemon) countMetadataFaults() int64 {
+	if d.rowsMissing.Load() || errors.Is(d.snapshotFailure.get(), ErrSnapshotDamaged) {
+		return max(1, d.metadataFaults.Load())
+	}
+	return d.metadataFaults.Load()
+}
+
+// countRows looks for missing rows in the store of a running node. A replica that lacks rows stops, because it would
+// vote that they do not exist. The only replica goes on serving the rest. The hold makes the next start refuse either.
+func (d *Daemon) countRows(ctx context.Context) error {
+	var summary node.StoreSummary
+	err := d.kv.View(func(r kv.Reader) (err error) {
+		if summary, err = node.ReadStoreSummary(r); err != nil {
+			return err
+		}
+		return merkle.CheckCounts(ctx, r)
+	})
+	if ctx.Err() != nil {
+		return nil
+	}
+	if !errors.Is(err, merkle.ErrRowsMissing) || d.rowsMissing.Swap(true) {
+		return err
+	}
+	d.log.Error("the metadata store is damaged: stop the node and run granary check", "err", err)
+	if err = errors.Join(err, d.watchStore()); summary.HasReplicas {
+		select {
+		case d.failed <- refusal.New(codeRowsMissing, err, "This names the way back, "+sameFlags+":", "granary check"):
+		default: // the node is already stopping
+		}
+	}
+	return nil
+}
+
+// onDamagedSnapshot looks for the cause of a damaged snapshot in the store.
+func (d *Daemon) onDamagedSnapshot(ctx context.Context) {
+	if err := errors.Join(d.node.Tables().EnsureScrub(), d.countRows(ctx), d.watchStore()); err != nil {
+		d.log.Warn("the check of the metadata store failed", "err", err)
+	}
+}
+
+// checkSnapshotQuickly verifies the bbolt file of a snapshot: its pages, keys, records, and the number of its rows. It
+// reads the value files only if valueDir names their directory. Snapshots usually share those with the store, so that
+// an older snapshot has no better copy.
+//
+// Errors: ErrSnapshotDamaged, context and file system errors.
+// Cost: a few scans of the file.
+func checkSnapshotQuickly(ctx context.Context, path string, key *encryption.Key, valueDir string) error {
+	opts := viewOptions(key)
+	opts.VerifyBytes, opts.Interrupt = math.MaxInt64, ctx.Err
+	if valueDir != "" {
+		opts.SkipValueFiles, opts.ValueDirs = false, []string{valueDir}
+	}
+	err := bolt.ViewFile(path, opts, func(r kv.Reader) error {
+		report, err := node.OfflineChecker{KV: r}.CheckQuickly(ctx)
+		if err == nil && report.Faulty > report.Unsupported {
+			err = fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
+		}
+		return err
+	})
+	if isMetadataDamage(err) {
+		return fmt.Errorf("%w: %v", ErrSnapshotDamaged, err)
+	}
+	return err
 }

@@ -7,36 +7,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
 
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keysum"
+	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/prod/bolt"
 )
-
-// A node warns if it starts on metadata that granary check rejects.
-func TestStartWarnsOfDamagedMetadata(t *testing.T) {
-	opts := newPopulatedStore(t)
-	for _, damaged := range []bool{false, true} {
-		if damaged {
-			deleteObjectRows(t, opts, "small") // the digests still count its rows
-		}
-		d := start(t, opts)
-		_, status := get(t, overSocket(d), "http://admin/v1/status")
-		if err := d.StopWithShortTimeout(); err != nil {
-			t.Fatal(err)
-		}
-		warned := strings.Contains(status, "the metadata store of this node is damaged")
-		if rejected := len(faultsOf(t, opts.Config)) > 0; warned != damaged || rejected != damaged {
-			t.Errorf("damaged: %v; check rejects it: %v; status: %s", damaged, rejected, status)
-		}
-	}
-}
 
 // A replica that has lost a row must not vote that the row does not exist, so it does not start.
 func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
@@ -52,8 +33,8 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 	if err == nil {
 		defer again.StopWithShortTimeout()
 	}
-	if !errors.Is(err, errRowsMissing) {
-		t.Errorf("start: %v, want %v", err, errRowsMissing)
+	if !errors.Is(err, merkle.ErrRowsMissing) {
+		t.Errorf("start: %v, want %v", err, merkle.ErrRowsMissing)
 	}
 }
 

@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/job"
-	"granary/core/lib/kv"
+	"granary/prod/bolt"
+	"granary/prod/internal/refusal"
 )
 
 // upgradesKept is the number of pre-upgrade snapshots to keep. It is two so that a downgrade does not delete
@@ -29,21 +31,22 @@ func (d *Daemon) snapshotBeforeUpgrade(ctx context.Context) error {
 	if string(last) == now || err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	used := false
-	err = d.kv.View(func(r kv.Reader) error {
-		r.Ascend(nil, nil, func(_, _ []byte) bool { used = true; return false })
-		return nil
-	})
+	state, _, err := d.recorder.readState()
 	if err != nil {
 		return err
 	}
-	if used && d.opts.Config.Metadata.Snapshots > 0 {
+	if state.isInCluster() && d.opts.Config.Metadata.Snapshots > 0 {
 		d.log.Info("version changed since the last start; taking a metadata snapshot")
 		s := d.newSnapshotter(job.NewRegistry(d.env))
 		s.prefix, s.keep, s.pause = upgradePrefix, upgradesKept, 0
-		if err := s.takeSnapshot(ctx); err != nil {
-			return fmt.Errorf("take a snapshot before the upgrade: %w; to start without one, set "+
-				"metadata.snapshots to 0", err)
+		switch err := s.takeSnapshot(ctx); {
+		case errors.Is(err, ErrSnapshotDamaged), errors.Is(err, bolt.ErrValueFileMissing):
+			// The node must run to be repaired. The failure begins a hold, which keeps the earlier snapshots.
+		case errors.Is(err, fs.ErrPermission):
+			return err
+		case err != nil:
+			return refusal.New(codeUpgradeSnapshot, fmt.Errorf("take a snapshot before the upgrade: %w", err),
+				"Remove the cause, or start once without a snapshot:", "granary server --set metadata.snapshots=0")
 		}
 	}
 	return writeDurable(d.dir.filePath(versionName), now)

@@ -1,0 +1,51 @@
+package cli
+
+import "granary/prod/daemon"
+
+type nodeResetCmd struct {
+	Yes bool `help:"Confirm that this node forgets its cluster and its objects."`
+}
+
+// Run gives a stopped node an empty metadata store.
+func (c nodeResetCmd) Run(a *app) error {
+	loaded, err := a.loadConfig(configFlags{})
+	if err != nil {
+		return err
+	}
+	done, err := daemon.ResetNode(a.ctx, loaded.Config, c.Yes)
+	if err != nil {
+		return err
+	}
+	return a.printResult(map[string]any{"replaced": done.Replaced, "new_identity": done.NewIdentity}, func() {
+		a.printf("The node in %s has an empty metadata store. Its blocks and snapshots are kept.\n",
+			loaded.Config.Data.Dir)
+		a.printReplacedStore(done.Replaced)
+		if done.NewIdentity {
+			a.printf("Its key is lost, so it will be a new node.\n")
+		}
+		a.printf("Now rejoin the cluster with granary join, or create a new one with granary init.\n")
+	})
+}
+
+type snapshotReleaseCmd struct {
+	Yes bool `help:"Confirm that objects which the metadata has lost can no longer be salvaged."`
+}
+
+// Run ends the recovery hold. The node may be running or stopped.
+func (c snapshotReleaseCmd) Run(a *app) error {
+	loaded, err := a.loadConfig(configFlags{})
+	if err != nil {
+		return err
+	}
+	released, err := daemon.ReleaseHold(a.ctx, loaded.Config, c.Yes)
+	if err != nil {
+		return err
+	}
+	return a.printResult(map[string]any{"released": released}, func() {
+		if released {
+			a.printf("Released. Old snapshots expire again, and unreferenced blocks are deleted.\n")
+		} else {
+			a.printf("This node holds no snapshots or blocks for recovery.\n")
+		}
+	})
+}

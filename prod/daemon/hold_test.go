@@ -1,0 +1,64 @@
+package daemon
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+// A store that loses rows while the node runs keeps its good snapshot. The node then refuses to start until the loss is
+// accepted, and the hold lasts until it is released.
+func TestLostRowsKeepGoodSnapshot(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.Metadata.Snapshots = 1
+	d := start(t, opts)
+	putKeys(t, d, "vanishing")
+	good, err := d.takeSnapshot(t.Context())
+	mustSucceed(t, err)
+	putKeys(t, d, "later")
+	deleteRowsOf(t, d, "vanishing")
+	if _, err := d.takeSnapshot(t.Context()); !errors.Is(err, ErrSnapshotDamaged) {
+		t.Errorf("a snapshot of the damaged store: %v", err)
+	}
+	if names := listSnapshotNames(t, d.dir.path); !slices.Equal(names, []string{good}) {
+		t.Errorf("snapshots %v, want %s", names, good)
+	}
+	expectStatusText(t, d, "metadata store of this node is damaged", true)
+	if d.snapshots.expendableBytes() > 0 || d.checkRestart(t.Context()) == nil {
+		t.Error("a full disk would delete the good snapshot, or a restart is allowed")
+	}
+	mustSucceed(t, d.StopWithShortTimeout())
+
+	followAdvice(t, opts, expectRefusal(t, opts, codeRowsMissing))
+	d = start(t, opts)
+	if found := findStoredKeys(t, d, "vanishing", "later"); found != "later" {
+		t.Errorf("the accepted store has %q", found)
+	}
+	for _, confirmed := range []bool{false, true} {
+		if _, err := ReleaseHold(t.Context(), opts.Config, confirmed); errors.Is(err, ErrNotConfirmed) == confirmed {
+			t.Errorf("release, confirmed %v: %v", confirmed, err)
+		}
+		mustSucceed(t, d.watchStore())
+		_, err := d.takeSnapshot(t.Context())
+		if kept := slices.Contains(listSnapshotNames(t, d.dir.path), good); err != nil || kept == confirmed {
+			t.Errorf("released: %v, kept: %v, %v", confirmed, kept, err)
+		}
+		expectStatusText(t, d, "granary snapshot release", !confirmed)
+	}
+}
+
+// A damaged HOLD file holds every snapshot.
+func TestDamagedHold(t *testing.T) {
+	const name = "2020-01-01T00-00-00.000Z"
+	c := options(t.TempDir()).Config.Data
+	mustSucceed(t, os.Mkdir(filepath.Join(c.Dir, snapshotsName), 0o700), loadHold(c).begin(nil, true),
+		os.WriteFile(snapshotPath(c.Dir, name), nil, 0o600))
+	if loadHold(c).protects(name) {
+		t.Error("a later snapshot is held")
+	}
+	if mustSucceed(t, os.Truncate(filepath.Join(c.Dir, holdName), 20)); !loadHold(c).protects(name) {
+		t.Error("the snapshot is not held")
+	}
+}
