@@ -56,7 +56,7 @@ func (c compaction) run() error {
 
 	if c.values.closeVanishedFiles() {
 		c.damageFound.Store(true)
-		c.env.Error("value files of the metadata store were deleted; their rows must be repaired from other nodes",
+		c.env.Error("value files of the metadata store were deleted: see granary status",
 			"directory", c.values.dir)
 	}
 
@@ -146,12 +146,22 @@ func (c compaction) compactValues() error {
 		// The second limit bounds the reads of a step whose files are nearly empty.
 		var sources []fileID
 		var live, size int64
-		for ; len(files) > 0 && live < mergeBytes && size < 16*mergeBytes; files = files[1:] {
-			sources, live, size = append(sources, files[0].id), live+files[0].live, size+files[0].size
+		for _, f := range files {
+			if live >= mergeBytes || size >= 16*mergeBytes {
+				break
+			}
+			sources, live, size = append(sources, f.id), live+f.live, size+f.size
 		}
-		if err := c.mergeValueFiles(sources); err != nil {
+		err := c.mergeValueFiles(sources)
+		if errors.Is(err, ErrNoRoom) && len(sources) > 1 {
+			// The file with the least live data may still fit, and its garbage then makes room for the next.
+			sources, live = sources[:1], files[0].live
+			err = c.mergeValueFiles(sources)
+		}
+		if err != nil {
 			return err
 		}
+		files = files[len(sources):]
 		if err := c.finishStep("values", live); err != nil {
 			return err
 		}

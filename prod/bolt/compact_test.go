@@ -76,6 +76,23 @@ func TestValueCompactionPolicy(t *testing.T) {
 	}
 }
 
+// A disk that has room for the live data of only one value file is compacted file by file.
+func TestCompactionWithLittleRoom(t *testing.T) {
+	const files, values, size = 4, 20, 1000
+	spare, opts := int64(1<<30), separating()
+	opts.FreeSpace = func() (int64, int64) { return spare, 0 }
+	m := newModel(t, 1, opts)
+	for i := range files {
+		m.setRange(i*values, (i+1)*values, size)
+		m.checkpoint()
+	}
+	for i := range files {
+		m.setRange(i*values, i*values+values/2, 0)
+	}
+	spare = int64(values * (size + os.Getpagesize()))
+	m.expectCompaction("room for one file", true, nil)
+}
+
 // After a mass deletion from the tree, checkpoints omit the freelist, a crash loses no free page, and compaction
 // returns the space.
 func TestMassDeletionFromTree(t *testing.T) {

@@ -2,9 +2,13 @@ package daemon
 
 import (
 	"context"
+	"errors"
+	"syscall"
 	"time"
 
 	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/prod/bolt"
 )
 
 const (
@@ -27,7 +31,7 @@ func (d *Daemon) startCompaction() {
 			d.node.Tables().StartScrub() // anti-entropy compares stored digests, which still match
 		}
 		began := false
-		return d.kv.Compact(ctx, func(ctx context.Context, bytes int64) error {
+		err := d.kv.Compact(ctx, func(ctx context.Context, bytes int64) error {
 			if !began {
 				j.BeginPass(0)
 			}
@@ -35,6 +39,18 @@ func (d *Daemon) startCompaction() {
 			j.AddDone(bytes)
 			return j.Throttle(ctx, bytes)
 		})
+		d.compactionError.set(err)
+		return err
 	}
 	j.StartEvery(rt.NewGroup(d.env, d.env.Background()), func() time.Duration { return interval }, compact)
+}
+
+// compactionWarnings reports that compaction has no room, because deletions of small objects then free nothing.
+func (d *Daemon) compactionWarnings() (list health.Warnings) {
+	err := d.compactionError.get()
+	list.AddIf(errors.Is(err, bolt.ErrNoRoom) || errors.Is(err, syscall.ENOSPC), "compaction-stalled", "",
+		"the space of deleted metadata and small objects cannot be freed, because compaction has no room for a "+
+			"temporary copy: move other files off the disk, enlarge it, or delete large objects; see "+
+			"docs/how-to/disk-space.md")
+	return list
 }

@@ -106,6 +106,7 @@ type Daemon struct {
 	takeSnapshot func(context.Context) (name string, err error) // nil if snapshots are disabled
 
 	snapshotFailure lastError
+	compactionError lastError
 
 	hold              *recoveryHold
 	holdNeedsOperator atomic.Bool
@@ -520,7 +521,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotsStarved = d.snapshots.starved.Load()
-	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.keyWarnings)
+	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), d.keyWarnings)
 	if d.describeDisks(ctx, &f); f.Capacity == 0 {
 		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
 		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
