@@ -155,7 +155,7 @@ func (r *RefTable) onReferenceRemoved(tx *replica.Tx, at replica.Address) error 
 	}
 	r.index.Trims.unqueueTrim(tx, h)
 	if w.Get(presenceKey(h)) != nil {
-		w.Put(deleteQueueKey(wallMillis(r.index.env, r.index.Deletions.currentRemoveDelay()), h), []byte{})
+		w.Put(deleteQueueKey(wallMillis(r.index.env, r.index.Deletions.removeDelay), h), []byte{})
 		tx.AfterCommit(r.index.Deletions.countEnqueued)
 	}
 	return nil

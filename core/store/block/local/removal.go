@@ -59,9 +59,9 @@ type DeleteQueueEntry struct {
 // entry is due.
 func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Duration, err error) {
 	if q.isSuspended() {
-		return nil, q.currentRemoveDelay(), nil
+		return nil, q.removeDelay - q.timeSaved(), nil
 	}
-	now := wallMillis(q.env, 0)
+	now := wallMillis(q.env, q.timeSaved())
 	next = q.removeDelay // cap the wait, so that a wall clock set backward cannot delay removals indefinitely
 	add := func(k, _ []byte) bool {
 		page = append(page, DeleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
@@ -85,13 +85,17 @@ func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Dur
 	return page, next, err
 }
 
-// currentRemoveDelay returns how long a block is kept after its last live reference is deleted. The delay is
-// shortened while garbage collection is expedited.
-func (q *DeleteQueue) currentRemoveDelay() time.Duration {
+// WakeOnExpedite makes the removal job look at the queue whenever garbage collection is expedited. Call it before the
+// node starts.
+func (q *DeleteQueue) WakeOnExpedite() { q.tables.OnExpediteGC(q.job.Wake) }
+
+// timeSaved returns how much earlier than scheduled blocks are removed, because garbage collection is expedited. It
+// applies to the blocks that were already waiting too, such as those of an upload that has just failed.
+func (q *DeleteQueue) timeSaved() time.Duration {
 	if q.tables.GCExpedited() {
-		return min(q.removeDelay, replica.ExpeditedRequestMax)
+		return max(0, q.removeDelay-replica.ExpeditedRequestMax)
 	}
-	return q.removeDelay
+	return 0
 }
 
 // Remove removes a block unless it has a live reference, and returns the bytes freed. It takes the hash
@@ -140,7 +144,7 @@ func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
 // queueDelete queues the removal of an unreferenced block.
 func (q *DeleteQueue) queueDelete(ctx context.Context, h Hash) error {
 	err := q.kv.Update(ctx, func(w kv.Writer) error {
-		w.Put(deleteQueueKey(wallMillis(q.env, q.currentRemoveDelay()), h), []byte{})
+		w.Put(deleteQueueKey(wallMillis(q.env, q.removeDelay), h), []byte{})
 		return nil
 	})
 	if err == nil {
