@@ -4,6 +4,7 @@ import (
 	"granary/core/api/admin"
 	"granary/core/api/s3"
 	"granary/core/service/health"
+	"granary/core/service/loss"
 	"granary/core/service/merge"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
@@ -53,6 +54,8 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.repair, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
+	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Objects: n.objects, Items: n.items,
+		Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
 	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
 	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.buckets, n.oidc
 	c.Lifecycle, c.CodeEnabled, c.Merger = n.expirer, n.blocks.CodeEnabled, n.merger

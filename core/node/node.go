@@ -287,6 +287,7 @@ func (n *Node) createComponents(c Config) error {
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize),
 		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
+		IsBlockLost:  func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
 		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
 			return n.health.CheckUploadFits(ctx, size, coded)
 		}})

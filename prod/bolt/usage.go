@@ -161,7 +161,7 @@ func (s *Store) removeUnreferencedFiles() error {
 	})
 	if missing > 0 {
 		s.damageFound.Store(true)
-		s.env.Error("value files of the metadata store are missing; their rows must be repaired from other nodes",
+		s.env.Error("value files of the metadata store are missing: see granary status",
 			"files", missing, "directory", s.values.dir)
 	}
 

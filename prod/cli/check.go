@@ -80,7 +80,7 @@ func (a *app) printCheckReport(found *daemon.CheckResult, blocksRead bool) {
 		n    int64
 		text string
 	}{
-		{b.Missing, "%s missing on this node but held by other nodes\n"},
+		{b.Missing, "%s missing on this node\n"},
 		{b.Away, "%s not on any active disk, possibly on a disk that is out of use\n"},
 		{b.Unreferenced, "%s without references\n"},
 		{b.Leftover, "%s in files left over from an interrupted write\n"},

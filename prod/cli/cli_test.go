@@ -145,6 +145,14 @@ var applyResponses = map[string]string{
 const exampleRolesFile = "../internal/roles/testdata/talk.toml"
 
 // TestConfigKey checks that the output of granary config keygen is a valid key file.
+// lostPages is a list of lost data with an empty page in the middle.
+var lostPages = map[string]string{
+	"GET /v1/lost": `{"next":"a","entries":[{"kind":"object","state":"lost","bucket":"photos","key":"a.jpg",
+"version":"v1"},{"kind":"item","state":"uncertain","bucket":"notes","partition_key":"p","key":"s"}]}`,
+	"GET /v1/lost?cursor=a": `{"next":"b","entries":[]}`,
+	"GET /v1/lost?cursor=b": `{"entries":[{"kind":"record","state":"unavailable","key":"docs","detail":"bucket"}]}`,
+}
+
 func TestConfigKey(t *testing.T) {
 	var out bytes.Buffer
 	if code := Main(t.Context(), Invocation{Args: []string{"config", "keygen"}, Out: &out, Err: &out}); code != 0 {
@@ -430,6 +438,10 @@ func TestGolden(t *testing.T) {
 		"node-list":           {"node list", map[string]string{"GET /v1/nodes": "[]"}, ""},
 		"gc-now": {"gc --now --yes", map[string]string{"POST /v1/gc": "{}"},
 			`{"yes":true}`},
+		"lost-list":      {"lost list", lostPages, ""},
+		"lost-list-json": {"lost list --json", lostPages, ""},
+		"lost-discard-kept": {"lost discard --yes",
+			map[string]string{"POST /v1/lost/discard": `{"discarded":2,"kept":1}`}, ""},
 		"node-ok-to-stop": {"node ok-to-stop", map[string]string{
 			"POST /v1/stop-permits": `{"ok_to_stop":true,"nodes":["alpha"]}`}, ""},
 		"node-ok-to-stop-no": {"node ok-to-stop alpha", map[string]string{

@@ -55,6 +55,7 @@ type commandGrammar struct {
 	Check    checkDataDirCmd `cmd:"" help:"Check a stopped node's data directory for corruption."`
 	Block    blockCmd        `cmd:"" help:"List lost blocks and mark them as lost."`
 	Disk     diskCmd         `cmd:"" help:"Replace a block disk, or repair its identity."`
+	Lost     lostCmd         `cmd:"" help:"List data that is lost for good, and clean up after it."`
 	GC       gcCmd           `cmd:"" help:"Free the space of overwritten and deleted data early."`
 	Backup   backupCmd       `cmd:"" help:"Back up keys, bucket settings and the layout to a file."`
 	Snapshot snapshotCmd     `cmd:"" help:"Take, list and restore snapshots of a node's metadata."`
@@ -197,6 +198,11 @@ type snapshotCmd struct {
 
 type diskCmd struct {
 	Adopt diskAdoptCmd `cmd:"" help:"Make a configured directory a block disk of this stopped node."`
+}
+
+type lostCmd struct {
+	List    lostListCmd    `cmd:"" help:"List all objects, K2V items and records that cannot be read."`
+	Discard lostDiscardCmd `cmd:"" help:"Give up the rows of this node that no replica can read."`
 }
 
 type blockCmd struct {

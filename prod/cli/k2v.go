@@ -163,6 +163,9 @@ func (c k2vDeleteCmd) Run(a *app) error {
 			return err
 		}
 		item, err := k.Read(a.ctx, c.PK, c.SK)
+		if e, ok := errors.AsType[*k2v.Error](err); ok && e.Code == "DataLost" {
+			err = nil // a lost item has no token, and any write replaces it
+		}
 		if err != nil {
 			return err
 		}

@@ -75,9 +75,9 @@ func (c verifyCmd) awaitResult(a *app, started *verify.Report) error {
 var verdictAdvice = map[verify.Verdict]string{
 	verify.Degraded: "some replicas are missing. Online nodes repair theirs automatically: see granary status, and " +
 		"verify again later",
-	verify.Unknown: "some buckets could not be read: see granary status for offline nodes",
-	verify.Unreadable: "some objects are unreadable. Bring offline nodes and disks back online; if there are none, " +
-		"upload the objects again or delete them",
+	verify.Unknown: "some buckets could not be read: see granary status for the cause",
+	verify.Unreadable: "some objects are unreadable. Bring any offline node or disk back online; otherwise " +
+		"upload or delete the objects that granary lost list shows",
 }
 
 func (a *app) printLastVerifications() error {
@@ -200,5 +200,8 @@ func (a *app) printMissingReplicas(r *verify.Report) {
 	}
 	if more := r.ObjectsWithFewerCopies(r.Replicas) - int64(len(r.Worst)); more > 0 {
 		a.printf("and %d more\n", more)
+	}
+	if r.ObjectsWithFewerCopies(1) > int64(len(r.Worst)) {
+		a.printf("granary lost list shows all that are unreadable\n")
 	}
 }

@@ -154,8 +154,8 @@ func newDataKey() *encryption.Key {
 func (f *dataDir) checkEncryptionCanBegin() error {
 	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: the data directory %s has data but no %s file, so it is not encrypted: unset "+
-			"encryption.key_file, or start with an empty directory and let the node resync from the "+
-			"others: see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
+			"encryption.key_file; to encrypt existing data, "+
+			"see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
 	}
 	return nil
 }

@@ -19,12 +19,17 @@ func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list h
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
 			if s := j.State(); s.Total > s.Done {
-				list.Add("rows-unreadable", "", "%d rows of this node fail their checksum and await repair "+
-					"from other nodes: check the disk", s.Total-s.Done)
+				list.Add("rows-unreadable", "", "%d rows of this node fail their checksum, and will be repaired if "+
+					"an intact replica exists: check the disk", s.Total-s.Done)
 			}
 		}
 	}
 	if h.Rows != nil {
+		lost := h.Rows.CountLostRows()
+		list.AddIf(lost > 0, "rows-lost", "", "no replica can repair at least %s of this node: see granary lost "+
+			"list; copy damaged files in metadata.db-values back from a snapshot if you can, and "+
+			"otherwise overwrite or delete the lost data, or give it up for good with granary lost discard --yes",
+			formatCount(int64(lost), "row"))
 		if err := h.Rows.UnsupportedRowError(); err != nil {
 			list.Add("rows-unsupported", "", "since it started, this node has found rows that its version of granary "+
 				"cannot read, and has left them unchanged: install the newest version that the cluster has run (%v)",
@@ -63,7 +68,7 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 	if h.Rows != nil {
 		rows, err := h.Rows.CorruptRows()
 		list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)
-		list.AddIf(rows > 0, "metadata-corruption", "", "a scrub found %s on the metadata disk of this node: %s",
+		list.AddIf(rows > 0, "metadata-corruption", "", "the metadata disk of this node has returned %s: %s",
 			formatCount(rows, "corrupt row"), remedy)
 	}
 	return list

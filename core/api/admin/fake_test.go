@@ -491,4 +491,5 @@ func (f *fakeBuckets) CallerFor(ctx context.Context, id identity.KeyID, _ string
 func (*fakeBlocks) CorruptDisks() []repair.CorruptDisk { return nil }
 func (*fakeBlocks) TrimBacklog() local.TrimBacklog     { return local.TrimBacklog{} }
 func (*fakeRows) UnsupportedRowError() error           { return nil }
+func (*fakeRows) CountLostRows() int                   { return 0 }
 func (*fakeRows) CorruptRows() (int64, error)          { return 0, nil }

@@ -52,6 +52,7 @@ func summarizeHealth(s Status) Health {
 	}
 	add(warns("blocks-unavailable"), "some objects have blocks that are on no reachable node")
 	add(warns("objects-unreadable"), "a verification found unreadable objects")
+	add(warns("rows-lost"), "some metadata is lost")
 	add(warns("metadata-damaged"), "the metadata of this node is damaged")
 	add(warns("rows-unsupported") || warns("document-unsupported"), "some metadata has an unsupported format")
 	addNodes := func(one, many string, match func(Node) bool) {

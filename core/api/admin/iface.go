@@ -22,6 +22,7 @@ import (
 	"granary/core/service/alert"
 	"granary/core/service/assignment"
 	"granary/core/service/health"
+	"granary/core/service/loss"
 	"granary/core/service/merge"
 	"granary/core/service/notification"
 	"granary/core/service/quota"
@@ -238,8 +239,10 @@ type BlockMaintainer interface {
 type TableMaintainer interface {
 	// StartScrub starts reading all rows to detect corrupt ones.
 	StartScrub()
-	// CorruptRows returns the number of corrupt rows that the latest scrub found.
+	// CorruptRows returns the number of corrupt rows that the latest scrub or a later request found.
 	CorruptRows() (int64, error)
+	// CountLostRows returns a lower bound of the number of rows that no replica can repair.
+	CountLostRows() int
 	// UnsupportedRowError describes the first row with an unknown format since the node started, or is nil.
 	UnsupportedRowError() error
 	// ExpediteClusterGC makes all nodes reclaim the space of overwritten and deleted data within minutes.
@@ -314,6 +317,8 @@ type Config struct {
 	// neither must be nil.
 	Health   *health.Monitor
 	Verifier *verify.Verifier
+	// Losses lists and discards lost data. It may be nil.
+	Losses *loss.Inventory
 	// Alerts stores the alert destinations and reports on deliveries to them. It may be nil.
 	Alerts *alert.Worker
 	// Permits coordinates rolling restarts. If nil, no stop permits are issued and no node can be restarted.

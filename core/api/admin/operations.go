@@ -303,6 +303,10 @@ var (
 	ListLostBlocks = newOperation(ScopeRead, "GET /v1/blocks/lost", (*Handler).lostBlocks)
 	// MarkBlocksLost marks blocks that no node holds as lost.
 	MarkBlocksLost = newOperation(ScopeAdmin, "POST /v1/blocks/mark-lost", (*Handler).markBlocksLost)
+	// ListLostData returns one page of the objects, K2V items and records that cannot be read.
+	ListLostData = newOperation(ScopeRead, "GET /v1/lost", (*Handler).listLostData)
+	// DiscardLostRows discards some of the responding node's lost rows. It is served only on the node's socket.
+	DiscardLostRows = newOperation(ScopeAdmin, "POST /v1/lost/discard", (*Handler).discardLostRows)
 	// ExpediteGC reclaims the space of overwritten and deleted data within minutes.
 	ExpediteGC = newOperation(ScopeAdmin, "POST /v1/gc", (*Handler).expediteGC)
 	// CreateSnapshot takes a snapshot of the responding node's metadata.

@@ -88,7 +88,8 @@ func (i *Integrity) unreadableWarnings() (list health.Warnings) {
 			where = " of bucket " + r.Bucket
 		}
 		list.AddIf(!warned[r.Bucket], "objects-unreadable", r.Bucket, "on %s, %d of the objects%s had no intact, "+
-			"reachable replica: see granary verify --last", r.Ended.Format(time.DateOnly),
+			"reachable replica: granary lost list names them; once they are restored or deleted, run granary verify "+
+			"--full", r.Ended.Format(time.DateOnly),
 			r.ObjectsWithFewerCopies(1), where)
 		warned[r.Bucket] = true
 	}

@@ -40,7 +40,8 @@ func (h *Handler) localWarnings(f ProcessInfo, c membership.Status) (health.Warn
 		var lost int64
 		lost, err = h.Blocks.CountUnavailable()
 		list.AddIf(lost > 0, "blocks-unavailable", "", "%d blocks that objects need are on no reachable node: "+
-			"bring offline nodes and disks back online; see granary block lost", lost)
+			"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
+			"lost lists", lost)
 	}
 	list = slices.Concat(list, h.scrubWarnings(), h.garbageWarnings(f, c),
 		certificateWarnings(f.Certificates, h.Env.Wall()))

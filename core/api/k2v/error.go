@@ -19,13 +19,14 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/k2v"
+	"granary/core/store/table/replica"
 )
 
 // statusByCode maps each K2V error code to its HTTP status.
 var statusByCode = map[string]int{
 	"AccessDenied": 403, "InvalidAccessKeyId": 403, "SignatureDoesNotMatch": 403, "RequestTimeTooSkewed": 403,
 	"PreconditionFailed": 412, "ConditionalRequestConflict": 409,
-	"InternalError": 500, "InvalidBucketName": 400, "InvalidRequest": 400, "ItemFull": 409,
+	"InternalError": 500, "DataLost": 500, "InvalidBucketName": 400, "InvalidRequest": 400, "ItemFull": 409,
 	"MarkerExpired": 410, "QuotaExceeded": 403,
 	"MethodNotAllowed": 405, "NoSuchBucket": 404, "NoSuchKey": 404, "NotAcceptable": 406, "NotModified": 304,
 	"OutcomeUnknown": 503, "ServiceUnavailable": 503, "SlowDown": 503, "InsufficientStorage": 507,
@@ -36,7 +37,8 @@ var errorKinds = []struct {
 	kind error
 	code string
 }{
-	// must come first: one replica's error does not reveal the outcome on the others
+	{replica.ErrLost, "DataLost"},
+	// must precede the others: one replica's error does not reveal the outcome on the others
 	{quorum.ErrUnknown, "OutcomeUnknown"},
 	{k2v.ErrInvalid, "InvalidRequest"},
 	{k2v.ErrFull, "ItemFull"},

@@ -21,6 +21,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
+	"granary/core/store/table/replica"
 )
 
 // s3ErrorCode is an S3 error code with its HTTP status and default message.
@@ -42,13 +43,15 @@ var errorCodes = []s3ErrorCode{
 	{"AuthorizationQueryParametersError", 400, "The parameters of the presigned URL are malformed."},
 	{"BadDigest", 400, "The body does not match the digest or checksum that was sent."},
 	{"BadRequest", 400, "The request is not valid."},
-	{"BlockLost", 500, "An operator marked part of this object's data as lost. The remaining data can be read " +
-		"with range requests; upload the object again, or delete it."},
+	{"BlockLost", 500, "Part of this object's data is lost. The remaining data can be read with range requests; " +
+		"upload the object again, or delete it."},
 	{"BucketAlreadyExists", 409, "The bucket name is already in use by another owner."},
 	{"BucketAlreadyOwnedByYou", 409, "The bucket already exists and is owned by you."},
 	{"BucketNotEmpty", 409, "The bucket you tried to delete is not empty"},
 	{"ConditionalRequestConflict", 409, "A conflicting conditional write is in progress for this object: retry " +
 		"the request."},
+	{"DataLost", 500, "Data that the request needs is lost, so a retry will not help. Upload the object again, or " +
+		"delete it; granary lost list shows all lost data."},
 	{"EntityTooLarge", 400, "The request body or object exceeds the maximum allowed size."},
 	{"EntityTooSmall", 400, "A part other than the last is smaller than 5 MiB."},
 	{"ExpiredToken", 400, "The session token has expired."},
@@ -143,6 +146,7 @@ var errorKinds = []struct {
 	code    string
 	exposed bool
 }{
+	{replica.ErrLost, "DataLost", true},
 	{quorum.ErrUnknown, "OutcomeUnknown", true},
 	{bucket.ErrWriteLocked, "OutcomeUnknown", true},
 	{block.ErrDiskFull, "InsufficientStorage", true},

@@ -26,6 +26,8 @@ type pendingObject struct {
 	redundancy Redundancy // minimum over the rows and blocks verified so far
 	changed    bool       // overwritten or deleted since it was listed
 	done       bool
+	// firstLoss describes the first row or block of which no copy was found, if there is one.
+	firstLoss *UnreadableObject
 }
 
 // verifyNextBatch verifies the rows of the next objects, and up to roundBlocksMax of their blocks.
@@ -75,6 +77,7 @@ func (w *verification) tallyRows(ctx context.Context, o *pendingObject, copies [
 		return nil
 	}
 	w.tallyCopies(o, copies)
+	w.noteLoss(o, nil, copies)
 	hashes := content.Hashes[:min(len(content.Hashes), o.Max)]
 	o.From, o.blocks = o.From+len(hashes), content.Blocks
 	o.done = o.From >= o.blocks || len(hashes) < o.Max
@@ -135,6 +138,7 @@ func (w *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, ow
 	for i, o := range owners {
 		copies := results.popNextPerNode(replicas[i])
 		w.tallyCopies(o, copies)
+		w.noteLoss(o, &hashes[i], copies)
 		w.sampleDecoding(ctx, o, hashes[i], copies)
 	}
 	return ctx.Err()

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/table/replica"
 )
 
 const (
@@ -61,6 +63,8 @@ type verification struct {
 	tries    int
 	unlisted bool // the current bucket has been reported as unlisted
 	items    itemScan
+	// result, if not nil, collects the page of ScanUnreadable.
+	result *UnreadablePage
 
 	// A spot check scans a bucket from just after the key start to its end, and then wraps around.
 	spot                     bool
@@ -180,7 +184,7 @@ func (w *verification) listNextPage(ctx context.Context) error {
 // handleListError waits before the next listing attempt or, after the last attempt, reports the bucket as
 // unlisted.
 func (w *verification) handleListError(ctx context.Context, cause error) error {
-	if w.tries++; !w.isLastTry(w.tries) || ctx.Err() != nil {
+	if w.tries++; !w.isLastTry(w.tries) && !errors.Is(cause, replica.ErrLost) || ctx.Err() != nil {
 		return w.Env.Sleep(ctx, listRetryDelay)
 	}
 	w.reportUnlisted(cause)
@@ -190,7 +194,8 @@ func (w *verification) handleListError(ctx context.Context, cause error) error {
 
 // isLastTry reports whether a listing that has failed the given number of times must be given up.
 func (w *verification) isLastTry(tries int) bool {
-	return tries >= fullTries || w.spot && (tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
+	return tries >= fullTries || w.result != nil ||
+		w.spot && (tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
 }
 
 // reportUnlisted records that the current bucket could not be listed completely, unless that is known already.
@@ -198,7 +203,9 @@ func (w *verification) reportUnlisted(cause error) {
 	if w.unlisted {
 		return
 	}
-	w.unlisted = true
+	if w.unlisted = true; w.result != nil {
+		w.result.Unlisted = append(w.result.Unlisted, UnlistedBucket{w.At.Name, cause})
+	}
 	if w.Report.Unlisted++; w.Report.Unlisted <= reportExamplesMax {
 		text := fmt.Sprintf("bucket %s: %.500v", w.At.Name, cause)
 		w.Report.Errors = append(w.Report.Errors, strings.ToValidUTF8(text, "?"))
@@ -214,6 +221,9 @@ func (w *verification) addFinishedToReport() {
 
 func (w *verification) addObjectToReport(o *pendingObject) {
 	w.Counted += o.bytes
+	if w.result != nil && o.firstLoss != nil && !o.changed {
+		w.result.Objects = append(w.result.Objects, *o.firstLoss)
+	}
 	if w.After = (listMarker{string(o.Key), o.Version}); o.changed {
 		w.Report.Changed++
 		return

@@ -23,7 +23,7 @@ var (
 	ErrTooFewFragments = rpc.RegisterError("block.too_few_fragments", transfer.ErrTooFewFragments)
 	// ErrNeedBody means that a replica received only a reference, and does not have the block.
 	ErrNeedBody = rpc.RegisterError("block.need_body", local.ErrNeedBody)
-	// ErrLost means that an operator marked the block as lost.
+	// ErrLost means that no cluster member has the block.
 	ErrLost = rpc.RegisterError("block.lost", local.ErrLost)
 	_       = rpc.RegisterError("block.present", local.ErrBlockPresent)
 	// ErrReferenceDeleted means that a block's reference had already been deleted because its upload was aborted.

@@ -117,6 +117,14 @@ func (b *bucketRow) indexedSets(name string) []Set {
 	return sets
 }
 
+// MayHaveObjectLock reports whether a bucket has object lock, or is unknown on this replica. It reads only the index,
+// so it works even if the bucket's row is unreadable.
+func (r *Tables) MayHaveObjectLock(reader *replica.Reader, b BucketID) bool {
+	prefix := WithID(b).entryKey("")
+	entries := kv.Keys(reader.Records(), prefix, kv.PrefixEnd(prefix))
+	return len(entries) != 1 || reader.Records().Get(WithObjectLock().entryKey(string(entries[0][len(prefix):]))) != nil
+}
+
 // indexHooks returns the hooks that maintain the index for the bucket table.
 func indexHooks() replica.TxHooks[bucketRow] {
 	return replica.TxHooks[bucketRow]{

@@ -32,7 +32,7 @@ func (s *Store) handleWriteItems(ctx context.Context, _ rt.NodeID, req *writeIte
 	// The write is planned on this node, so this node's own fence may refuse it and force a new plan.
 	view := func() (migration.View, error) { return s.viewOf(itemPK(req.Writes[0].Bucket, req.Writes[0].PK)) }
 	err := quorum.RetryOnOldLayout(ctx, s.env, s.topology, view, func(migration.View) ([]quorum.ReplicaFailure, error) {
-		err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+		err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 			l := &localWriter{Store: s, rows: rows}
 			parts, err = l.applyWrites(req.Writes, resp.Written)
 			return err

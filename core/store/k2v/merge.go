@@ -157,7 +157,7 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 // handleMerge merges items that another replica has written.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
 	resp := &mergeResponse{}
-	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+	err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, p := range req.Parts {
 			if len(p.PK) != itemPKLen {
 				return fmt.Errorf("partition key of %d bytes: %w", len(p.PK), rpc.ErrMalformed)

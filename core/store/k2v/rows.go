@@ -115,7 +115,9 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			OnRepair: func(tx *replica.Tx, at replica.Address, is *itemRow) error {
 				return rows.store.onItemRepair(tx, at, is)
 			},
-			OnMove: rows.onItemMove, Verify: verifyItem,
+			OnLoss:      func(tx *replica.Tx, at replica.Address) error { return rows.store.onItemLoss(tx, at) },
+			Replaceable: func(*replica.Reader, replica.Address) bool { return true },
+			OnMove:      rows.onItemMove, Verify: verifyItem,
 		},
 		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive, HasDataOf: itemRow.hasValuesOf},
 	})

@@ -104,7 +104,10 @@ func (s *Store) appendFirstContentRow(r *replica.Reader, row replica.Row, v vers
 	args fetchObjectArgs) ([]replica.Row, error) {
 	rows := []replica.Row{row}
 	if sort, ok := v.firstContentSortKey(args.Key, GetOptions{Offset: args.Offset, Part: args.Part}); ok {
-		return appendRow(rows, s.rows.contents, r, sort)
+		withContent, err := appendRow(rows, s.rows.contents, r, sort)
+		if !s.tables.IsBeyondRepair(err) { // a version must remain deletable without its content
+			return withContent, err
+		}
 	}
 	return rows, nil
 }
@@ -401,6 +404,9 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 			return err
 		}
 		if !f.AwaitReply(ctx) {
+			if f.AllReplied() && o.isWinnerOf(f, opts) {
+				return fmt.Errorf("content of object %s: %w", quoteKey(o.key), replica.ErrLost)
+			}
 			return &quorum.Error{Op: "read", Subject: "content of object " + quoteKey(o.key), Need: 1, Got: 0,
 				Of:     f.ReplicaCount(),
 				Causes: []quorum.ReplicaCause{{Node: "every replica that responded", Err: errContentMissing}}}

@@ -44,7 +44,7 @@ func (s *Store) startBlockFetch(ctx context.Context, size int64, opts transfer.R
 			p.future.Set(nil, err)
 			return nil
 		}
-		p.future.Set(s.blocks.Fetcher.Read(ctx, h, size, opts))
+		p.future.Set(s.readBlock(ctx, h, size, opts))
 		return nil
 	})
 	return p

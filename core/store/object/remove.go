@@ -82,6 +82,7 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 		s.writeDeletions(ctx, b, removals, objects, results)
 	}
 	s.removeVersions(ctx, b.ID, removals, versions, results)
+	s.removeLostVersions(ctx, b, removals, versions, results)
 	return results
 }
 

@@ -447,6 +447,8 @@ func (r *Tables) registerObjects(to *replica.Registry) {
 			OnRepair: func(tx *replica.Tx, at replica.Address, _ *objectRow) error {
 				return r.markKeyContentAsGarbage(tx, at.Sort)
 			},
+			OnLoss:      func(tx *replica.Tx, at replica.Address) error { return r.onRowLoss(tx, Key(at.Sort)) },
+			Replaceable: func(*replica.Reader, replica.Address) bool { return true },
 			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
 				return r.verifyObject(reader, at.Sort, o)
 			},

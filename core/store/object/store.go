@@ -57,6 +57,8 @@ type Config struct {
 	// CheckRowFits, if not nil, returns such an error if the replicas of a partition key are full. Replicas refuse only
 	// content, so this keeps empty objects, copies, uploads and needless delete markers from using up their reserve.
 	CheckRowFits func(pk []byte) error
+	// IsBlockLost, if not nil, reports whether every member has searched all its disks for a block in vain.
+	IsBlockLost func(context.Context, block.Hash) bool
 }
 
 // Store gives a node access to all objects in the cluster. It coordinates requests with the replicas of each
@@ -87,6 +89,7 @@ type sharedState struct {
 
 	checkUploadFits func(ctx context.Context, size int64, coded bool) error
 	checkRowFits    func(pk []byte) error
+	isBlockLost     func(context.Context, block.Hash) bool
 	failedUploads   *rt.Semaphore // failed uploads whose references are being released
 
 	blockSize      int64
@@ -117,6 +120,7 @@ func New(c Config) *Store {
 	if s.checkRowFits = c.CheckRowFits; s.checkRowFits == nil {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
+	s.isBlockLost = c.IsBlockLost
 	c.Tables.OnExpediteGC(s.orphans.job.Wake)
 	s.rows.onFreed = s.releases.add
 	s.rows.readClocks = s.readClocks

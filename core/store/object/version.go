@@ -196,6 +196,14 @@ func (r *Tables) registerVersions(to *replica.Registry) {
 				r.versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
 				return r.markKeyContentAsGarbage(tx, []byte(objectKeyOf(at.Sort)))
 			},
+			OnLoss: func(tx *replica.Tx, at replica.Address) error {
+				r.versions.SetFlag(tx, at.Sort, false)
+				return r.onRowLoss(tx, objectKeyOf(at.Sort))
+			},
+			// The row holds the version's lock, and a lock that cannot be read counts as a lock.
+			Replaceable: func(reader *replica.Reader, at replica.Address) bool {
+				return !r.writeLocks.MayHaveObjectLock(reader, bucketOf(at.PK))
+			},
 			Verify: func(reader *replica.Reader, at replica.Address, o objectRow) error {
 				return r.verifyObject(reader, []byte(objectKeyOf(at.Sort)), o)
 			},
@@ -261,6 +269,9 @@ func (r *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner version
 		return r.versions.Merge(tx, null.sortKey(Key(key)), objectRow{Winner: null})
 	}
 	row, ok, err := r.versions.Get(&tx.Reader, loser.sortKey(Key(key)))
+	if tx.IsBeyondRepair(err) { // the content stays until that row is discarded
+		return nil
+	}
 	if err != nil || ok && row.Winner.ID == loser.ID && row.Winner.State != stateRemoved {
 		return err
 	}

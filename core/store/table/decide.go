@@ -26,7 +26,9 @@ func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.P
 		}
 		return err
 	}
-	p, err := t.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
+	p, err := answerDespiteLoss(ctx, t, func() (replica.PaxosReply, error) {
+		return t.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
+	})
 	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {
 		return &fetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil

@@ -2,6 +2,7 @@ package table
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"granary/core/rt"
@@ -73,6 +74,9 @@ func (t *Tables) isRowAbsent(ctx, lastReplies context.Context, d Deletion) (bool
 	}
 
 	f, err := t.FetchRow(ctx, d.Row, subject, ReadOptions{Consistency: ReadAfterWrite})
+	if errors.Is(err, replica.ErrLost) {
+		return false, nil // the tombstone replaces the row
+	}
 	if err != nil {
 		return false, err
 	}

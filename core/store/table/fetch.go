@@ -87,7 +87,7 @@ func (t *Tables) noteRequest(ctx context.Context) {
 
 func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
 	t.noteRequest(ctx)
-	return t.fetchLocal(req, false)
+	return answerDespiteLoss(ctx, t, func() (*fetchResponse, error) { return t.fetchLocal(req, false) })
 }
 
 // fetchLocal answers a query from this node's copy. offline is ReadOptions.Offline.
@@ -361,6 +361,9 @@ func (t *Tables) readQuorumError(op, subject string, tally *quorum.Tally, localE
 
 // ReplicaCount returns the number of replicas in the read set.
 func (f *FetchResult) ReplicaCount() int { return len(f.view.ReadSet().Nodes) }
+
+// AllReplied reports whether the result includes the reply of every node that may store the rows.
+func (f *FetchResult) AllReplied() bool { return len(f.replies) == len(f.view.Targets()) }
 
 // AwaitReply waits for one more successful reply and joins it into the result. It returns false if no further
 // reply will arrive.

@@ -89,7 +89,7 @@ type pageLimits struct {
 }
 
 func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageRequest) (*pageResponse, error) {
-	return t.listLocalPage(ctx, req, false)
+	return answerDespiteLoss(ctx, t, func() (*pageResponse, error) { return t.listLocalPage(ctx, req, false) })
 }
 
 // listLocalPage answers a listing's queries from this node's copy. offline is ReadOptions.Offline.

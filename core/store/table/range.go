@@ -112,7 +112,11 @@ const (
 )
 
 // handleRanges returns as many local rows of the requested ranges as fit into one response.
-func (t *Tables) handleRanges(_ context.Context, _ rt.NodeID, req *rangesRequest) (*rangesResponse, error) {
+func (t *Tables) handleRanges(ctx context.Context, _ rt.NodeID, req *rangesRequest) (*rangesResponse, error) {
+	return answerDespiteLoss(ctx, t, func() (*rangesResponse, error) { return t.readLocalRanges(req) })
+}
+
+func (t *Tables) readLocalRanges(req *rangesRequest) (*rangesResponse, error) {
 	if n := len(req.Ranges); n < 1 || n > rangesMax {
 		return nil, fmt.Errorf("%d ranges: %w", n, rpc.ErrMalformed)
 	}

@@ -147,6 +147,7 @@ func New(c Config) *Tables {
 	rpc.Handle(c.Endpoint, methodResolvePending, t.handleResolvePending)
 	rpc.Handle(c.Endpoint, methodListPage, t.handleListPage)
 	rpc.Handle(c.Endpoint, methodRanges, t.handleRanges)
+	rpc.Handle(c.Endpoint, methodDiscardRow, t.handleDiscardRow)
 	rpc.Handle(c.Endpoint, methodUsage, t.handleUsage)
 	t.lease, t.recovery = newGlobalLease(t), newRecoveryJob(t, c.Jobs)
 	t.collector = gc.New(gc.Config{Env: c.Env, Clock: c.Clock, Rows: rows, Repair: repairer,

@@ -130,7 +130,7 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	}
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
 		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
-	answers, err := t.Merge(ctx, b)
+	answers, err := t.mergeDespiteLoss(ctx, b)
 	if err != nil {
 		return nil, t.ReportFutureStamp(from, err)
 	}

@@ -113,6 +113,7 @@ function healthCard({ health: { state, reasons }, warnings, ready, not_ready_rea
 const urgentKinds = [
   "blocks-unavailable",
   "objects-unreadable",
+  "rows-lost",
   "metadata-damaged",
   "disk-failed",
   "disk-read-only",

@@ -217,7 +217,7 @@ func (ix *Index) unqueueIfUnneeded(ctx context.Context, h Hash) error {
 // recordMissing deletes the presence record of a corrupt or missing block, and queues its repair if it has a
 // live reference. The caller must hold the hash lock.
 func (ix *Index) recordMissing(ctx context.Context, h Hash) error {
-	ix.env.Warn("a block is corrupt or missing and will be fetched again", "block", h)
+	ix.env.Warn("a block is corrupt or missing, and will be repaired if another copy exists", "block", h)
 	ix.env.Count("block_corrupt_total", 1)
 	return ix.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])

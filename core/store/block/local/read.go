@@ -9,8 +9,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// ErrLost means that an operator marked the block as lost because no cluster member had a copy.
-var ErrLost = errors.New("the block is marked lost: no node has it")
+// ErrLost means that every cluster member has searched its disks for the block, and none had a copy.
+var ErrLost = errors.New("the block is lost: no node has it")
 
 // VerifyLocalCopy reads this node's copy or fragment of a block from disk and verifies it. It returns nil if the
 // file is intact and has a live reference. A corrupt or missing file is queued for repair.

@@ -21,6 +21,8 @@ const (
 	LostMax = transfer.PresenceQueryMax
 	// searchTimeout is the time a cluster member has to search its disks for blocks.
 	searchTimeout = time.Minute
+	// lossCheckTimeout is that time for a single block, for which a client is waiting.
+	lossCheckTimeout = 3 * time.Second
 )
 
 // ErrNoReference means that a node cannot mark a block as lost because it has no live reference to it.
@@ -126,6 +128,19 @@ func (s *Service) MarkLost(ctx context.Context, hashes []local.Hash) ([]error, e
 		rowHashes, rows = rowHashes[n:], rows[n:]
 	}
 	return rejections, nil
+}
+
+// IsLost reports whether MarkLost would find a block lost now. It returns false if a member or a disk is absent, or a
+// member does not answer within lossCheckTimeout.
+func (s *Service) IsLost(ctx context.Context, h local.Hash) bool {
+	isAbsent := func(n rt.NodeID) bool { return n != s.env.Self() && !s.endpoint.Connected(n) }
+	if slices.ContainsFunc(s.topology.DataHolders(), isAbsent) {
+		return false
+	}
+	ctx, cancel := s.env.WithTimeout(ctx, lossCheckTimeout)
+	defer cancel()
+	rejections, err := s.searchAllMembers(ctx, []local.Hash{h})
+	return err == nil && rejections[0] == nil
 }
 
 // searchAllMembers asks every cluster member to search its disks for the blocks. For each block it returns an

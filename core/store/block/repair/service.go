@@ -68,6 +68,7 @@ func New(c Config) *Service {
 	r.resync = &resyncJob{s: r, job: store.Jobs.Resync, queue: store.Index.Repairs,
 		window: newFetchWindow(c.Env), urgent: rt.NewSemaphore(c.Env, urgentMax)}
 	r.removal = &removalJob{env: c.Env, local: store, job: store.Jobs.Removal, queue: store.Index.Deletions}
+	store.Index.Deletions.WakeOnExpedite()
 	r.trim = &trimJob{s: r, job: store.Jobs.Trim, queue: store.Index.Trims}
 	r.scrub = &scrubJob{env: c.Env, kv: c.KV, local: store, job: store.Jobs.Scrub, lock: c.Env.NewLock()}
 	r.scrub.files = store.NewFileScrubber(r.scrub)

@@ -3,6 +3,7 @@ package repair
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -20,6 +21,8 @@ import (
 type peerRows struct {
 	copies []*rowResponse
 	joined []byte // join of the copies; nil if there are none
+	// complete is set if every other replica has returned the row, lacks it, or cannot read it.
+	complete bool
 }
 
 // findLostRow returns the copy that equals an unreadable local row before its damage, or nil if no copy is known
@@ -42,7 +45,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	set := view.ReadSet()
 	others := slices.DeleteFunc(slices.Clone(set.Nodes), func(n rt.NodeID) bool { return n == r.env.Self() })
 	if len(others) == 0 {
-		return rows, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
+		return peerRows{complete: true}, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
 	}
 	if (set.Reduced || set.Salvage) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
 		set = layout.QuorumSet{Nodes: others, Read: len(others)} // the other replicas will never return
@@ -57,10 +60,14 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		})
 	defer round.Close()
 	tally := quorum.NewReadTally(set.ForReads())
+	answered := 0
 	addReply := func(reply quorum.Reply[*rowResponse]) {
 		if reply.Err == nil && reply.Value.Value != nil {
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
+		}
+		if reply.Err == nil || errors.Is(reply.Err, replica.ErrUnreadable) {
+			answered++
 		}
 		if tally.Add(reply.Node, reply.ToAnswer(quorum.Stored)); reply.Err == nil && reply.Value.Value != nil {
 			rows.copies = append(rows.copies, reply.Value)
@@ -75,6 +82,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		addReply(reply)
 	}
 
+	rows.complete = answered == len(others)
 	for _, c := range rows.copies {
 		if rows.joined == nil {
 			rows.joined = c.Value

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"granary/core/lib/job"
@@ -25,6 +26,8 @@ const (
 	// queueMax limits the number of rows waiting for repair. Further rows are queued the next time they are
 	// read.
 	queueMax = 4096
+	// loggedRowsMax is the length of the queue from which further rows are not logged.
+	loggedRowsMax = 32
 )
 
 // UnreadableQueue holds a node's unreadable rows until they are repaired. It is safe for concurrent use.
@@ -33,6 +36,10 @@ type UnreadableQueue struct {
 	job  *job.Job
 	lock rt.Locker
 	rows []queuedRow // sorted by due time
+	lost lostRows
+	// uncounted is the number of rows that transactions have found, and that the scrub's state does not include yet.
+	uncounted atomic.Int64
+	onFound   func() // called after uncounted has grown
 }
 
 // queuedRow is an unreadable row that is waiting for repair.
@@ -44,32 +51,51 @@ type queuedRow struct {
 
 // NewUnreadableQueue returns an empty queue.
 func NewUnreadableQueue(env rt.Env, jobs *job.Registry) *UnreadableQueue {
-	return &UnreadableQueue{env: env, job: jobs.NewJob(RowRepairJob, "unreadable rows"), lock: env.NewLock()}
+	return &UnreadableQueue{env: env, job: jobs.NewJob(RowRepairJob, "unreadable rows"), lock: env.NewLock(),
+		lost: lostRows{states: map[string]replica.Loss{}}, onFound: func() {}}
 }
 
-// Add queues the unreadable row at a local key for repair, unless it is already queued or the queue is full.
-func (q *UnreadableQueue) Add(key []byte) {
+// Add queues the unreadable row at a local key for repair, unless it is already queued or the queue is full. It
+// returns the latest answer of the row's other replicas.
+func (q *UnreadableQueue) Add(key []byte) replica.Loss {
+	loss, added := q.add(key)
+	if added {
+		q.uncounted.Add(1)
+		q.onFound()
+	}
+	return loss
+}
+
+// add is Add for the scrub, which counts its own findings.
+func (q *UnreadableQueue) add(key []byte) (loss replica.Loss, added bool) {
 	q.lock.Lock()
-	skip := len(q.rows) == queueMax ||
-		slices.ContainsFunc(q.rows, func(row queuedRow) bool { return bytes.Equal(row.key, key) })
-	first := len(q.rows) == 0
-	if !skip {
+	loss, waiting := q.lost.states[string(key)], len(q.rows)
+	added = loss == replica.NoLoss && waiting < queueMax && q.indexOf(key) < 0
+	if added {
 		q.schedule(queuedRow{key: key}, repairDelay)
 	}
 	q.lock.Unlock()
-	if skip {
-		return
+	if !added {
+		return loss, false
 	}
-	q.env.Error("a row is unreadable and will be repaired from other replicas; check the disk",
-		"key", fmt.Sprintf("%.80x", key))
+
+	if waiting < loggedRowsMax && q.lostCount() < loggedRowsMax {
+		q.env.Error("a row is unreadable: check the disk, and see granary status", "key", fmt.Sprintf("%.80x", key))
+	}
 	q.env.Count("table_unreadable_rows_total", 1)
 	q.env.Sometimes("unreadable row found", true)
-	if first {
+	if waiting == 0 {
 		q.job.BeginPass(1)
 	} else {
 		q.job.AddToTotal(1)
 	}
 	q.job.Wake()
+	return loss, true
+}
+
+// indexOf returns the position of a row among those that wait for repair, or -1. The caller must hold q.lock.
+func (q *UnreadableQueue) indexOf(key []byte) int {
+	return slices.IndexFunc(q.rows, func(row queuedRow) bool { return bytes.Equal(row.key, key) })
 }
 
 // isFull reports whether the repair queue is at capacity.
@@ -79,20 +105,31 @@ func (q *UnreadableQueue) isFull() bool {
 	return len(q.rows) >= queueMax
 }
 
-// isEmpty reports whether no rows are waiting for repair.
+// isEmpty reports whether the node knows of no unreadable row.
 func (q *UnreadableQueue) isEmpty() bool {
-	_, waits := q.peek()
-	return !waits
+	waiting, lost := q.peek()
+	return waiting.key == nil && lost.key == nil
 }
 
-// peek returns the row that is due for repair first, without removing it.
-func (q *UnreadableQueue) peek() (row queuedRow, ok bool) {
+// peek returns the row that is due for repair first, and the row beyond repair that is due for another attempt first.
+// Either has a nil key if there is none.
+func (q *UnreadableQueue) peek() (waiting, lost queuedRow) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
-	if len(q.rows) == 0 {
-		return row, false
+	if len(q.rows) > 0 {
+		waiting = q.rows[0]
 	}
-	return q.rows[0], true
+	if len(q.lost.rows) > 0 {
+		lost = q.lost.rows[0]
+	}
+	return waiting, lost
+}
+
+// lostCount returns the number of rows that are known to be beyond repair, at most queueMax.
+func (q *UnreadableQueue) lostCount() int {
+	q.lock.Lock()
+	defer q.lock.Unlock()
+	return len(q.lost.rows)
 }
 
 // schedule queues a row for repair after a delay. The caller must hold q.lock.
@@ -102,14 +139,57 @@ func (q *UnreadableQueue) schedule(row queuedRow, delay time.Duration) {
 	slices.SortStableFunc(q.rows, func(a, b queuedRow) int { return cmp.Compare(a.due, b.due) })
 }
 
-// finishAttempt removes the first row from the queue, and reschedules it if its repair failed.
-func (q *UnreadableQueue) finishAttempt(row queuedRow) {
-	if row.err == nil {
-		q.job.AddDone(1)
-	}
+// finishAttempt records the outcome of an attempt to repair or discard a row. Without a loss or an error, the row
+// is no longer unreadable. The result reports whether a scrub must look for the rows that were forgotten.
+func (q *UnreadableQueue) finishAttempt(key []byte, loss replica.Loss, err error) (rescan bool) {
 	q.lock.Lock()
-	defer q.lock.Unlock()
-	if q.rows = q.rows[1:]; row.err != nil {
-		q.schedule(row, repairRetry)
+	i := q.indexOf(key)
+	if i >= 0 {
+		q.rows = slices.Delete(q.rows, i, i+1)
+	}
+	q.lost.remove(key)
+	waits := loss == replica.NoLoss && err != nil && len(q.rows) < queueMax
+	switch {
+	case loss != replica.NoLoss:
+		q.lost.add(queuedRow{key: key, due: q.env.Now() + repairRetry}, loss)
+	case waits:
+		q.schedule(queuedRow{key: key, err: err}, repairRetry)
+	case err != nil:
+		q.lost.forgotten = true
+	case len(q.rows)+len(q.lost.rows) == 0:
+		rescan, q.lost.forgotten = q.lost.forgotten, false
+	}
+	q.lock.Unlock()
+
+	// The job's progress counts only the rows that wait for repair.
+	if i >= 0 && !waits {
+		q.job.AddDone(1)
+	} else if i < 0 && waits {
+		q.job.AddToTotal(1)
+	}
+	return rescan
+}
+
+// lostRows remembers the queueMax rows that were most recently found to be beyond repair. They are kept apart from
+// the rows that wait for repair, which any number of lost rows must not hold up.
+type lostRows struct {
+	rows      []queuedRow // sorted by due time
+	states    map[string]replica.Loss
+	forgotten bool // a row has been dropped for lack of space
+}
+
+func (l *lostRows) add(row queuedRow, loss replica.Loss) {
+	if len(l.rows) == queueMax {
+		l.remove(l.rows[0].key)
+		l.forgotten = true
+	}
+	l.rows, l.states[string(row.key)] = append(l.rows, row), loss
+}
+
+func (l *lostRows) remove(key []byte) {
+	if l.states[string(key)] != replica.NoLoss {
+		delete(l.states, string(key))
+		i := slices.IndexFunc(l.rows, func(row queuedRow) bool { return bytes.Equal(row.key, key) })
+		l.rows = slices.Delete(l.rows, i, i+1)
 	}
 }

@@ -66,6 +66,7 @@ func New(c Config) *Repairer {
 		endpoint: c.Endpoint, group: c.Group, hints: rt.NewSemaphore(c.Env, hintsMax),
 		unreadable: c.Unreadable, isConfirmedBy: c.IsConfirmedBy}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
+	c.Unreadable.onFound = r.scrub.job.Wake
 	rpc.Handle(c.Endpoint, methodCompare, r.handleCompare)
 	rpc.Handle(c.Endpoint, methodPull, r.handlePull)
 	rpc.Handle(c.Endpoint, methodOffer, r.handleOffer)

@@ -49,8 +49,8 @@ type scrubState struct {
 	// Resume is the start of the first page with an unreadable row that may still be waiting for repair, or
 	// empty. The repair queue does not survive a restart, so a restarted pass continues from this key.
 	Resume []byte `cbor:"3,keyasint,omitempty"`
-	// Corrupt counts the unreadable rows that this pass has found. CorruptBefore is the result of earlier passes,
-	// which stands until this one is complete.
+	// Corrupt counts the unreadable rows that this pass or a request has found since the pass began. CorruptBefore is
+	// the result of earlier passes, which stands until this one is complete.
 	Corrupt       int64 `cbor:"4,keyasint,omitempty"`
 	CorruptBefore int64 `cbor:"5,keyasint,omitempty"`
 }
@@ -80,10 +80,11 @@ func (r *Repairer) StartScrub() {
 	r.scrub.job.Wake()
 }
 
-// CorruptRows returns the number of unreadable rows that the latest scrub found, even if they have been repaired.
+// CorruptRows returns the number of unreadable rows that the latest scrub or a later request has found, even if they
+// have been repaired. A row that both have found may be counted twice.
 func (r *Repairer) CorruptRows() (int64, error) {
 	state, err := r.scrub.loadState()
-	return max(state.Corrupt, state.CorruptBefore), err
+	return max(state.Corrupt+r.unreadable.uncounted.Load(), state.CorruptBefore), err
 }
 
 // EnsureScrub starts a scrub pass unless a pass is already in progress, so that frequent restarts do not keep
@@ -106,6 +107,9 @@ func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err erro
 		state.Next = state.Resume
 	}
 	c.started = true
+	if err := c.recordFindings(ctx, &state); err != nil {
+		return 0, err
+	}
 	now := c.r.env.Wall().UnixMilli()
 	due := job.UntilDue(state.Began, now, scrubInterval)
 	switch asked := c.takeRequest(); {
@@ -129,6 +133,28 @@ func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err erro
 	return c.scrubNextPage(ctx, state)
 }
 
+// recordFindings adds the unreadable rows that requests have found to the state, so that the warning outlasts their
+// repair, and so that a restarted node finds those again that were not repaired. A failing disk must not cost one more
+// commit per row, so further rows wait for the next pass.
+func (c *rowScrubber) recordFindings(ctx context.Context, state *scrubState) error {
+	found := c.r.unreadable.uncounted.Load()
+	if found == 0 || state.Corrupt > 0 && len(state.Resume) > 0 && len(state.Next) == 0 && !c.isRequested() {
+		return nil
+	}
+	state.Corrupt, state.Resume = state.Corrupt+found, []byte{rowkey.First}
+	err := c.saveState(ctx, *state)
+	if err == nil {
+		c.r.unreadable.uncounted.Add(-found)
+	}
+	return err
+}
+
+func (c *rowScrubber) isRequested() bool {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	return c.requested
+}
+
 // takeRequest reports whether a scrub pass was requested, and clears the request.
 func (c *rowScrubber) takeRequest() bool {
 	c.lock.Lock()
@@ -149,7 +175,7 @@ func (c *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest
 	}
 	for _, key := range bad {
 		c.r.env.Sometimes("scrub found an unreadable row", true)
-		c.r.unreadable.Add(key)
+		c.r.unreadable.add(key)
 		state.Corrupt++
 	}
 	switch {

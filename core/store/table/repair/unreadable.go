@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,19 +15,54 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// repairNextRow repairs the first row in the repair queue, if it is due.
+// repairNextRow repairs the first row in the repair queue, if it is due. Otherwise it tries a row that was beyond
+// repair again, since the row may have been deleted, or an operator may have restored a file.
 func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err error) {
-	next, ok := r.unreadable.peek()
-	if !ok {
+	next, lost := r.unreadable.peek()
+	if next.key != nil && next.err == nil && r.isOnlyReplica(next.key) {
+		next.due = 0 // there is nothing to wait for
+	}
+	if next.key == nil || lost.key != nil && lost.due < next.due && r.env.Now() < next.due {
+		next, err = lost, next.err
+	}
+	if next.key == nil {
 		return job.Idle, nil
 	}
 	if wait := next.due - r.env.Now(); wait > 0 {
-		return wait, next.err
+		return wait, cmp.Or(next.err, err)
 	}
-	if next.err = r.repairRow(ctx, next.key); ctx.Err() == nil {
-		r.unreadable.finishAttempt(next)
+
+	err = r.repairRow(ctx, next.key)
+	loss := replica.NoLoss
+	if err != nil {
+		loss, _ = r.assessLoss(ctx, next.key)
+	}
+	if loss == replica.Lost && r.isUnneeded(next.key) {
+		loss, err = replica.NoLoss, r.replaceLostRow(ctx, next.key, nil)
+	}
+	if ctx.Err() == nil {
+		r.finishAttempt(next.key, loss, err)
 	}
 	return 0, nil
+}
+
+// finishAttempt records the outcome of an attempt in the queue; see UnreadableQueue.finishAttempt.
+func (r *Repairer) finishAttempt(key []byte, loss replica.Loss, err error) {
+	if r.unreadable.finishAttempt(key, loss, err) {
+		r.StartScrub()
+	}
+}
+
+// locateRow returns the table, the address and the replica sets of the row at a local key.
+func (r *Repairer) locateRow(key []byte) (s replica.Schema, at replica.Address, view migration.View, err error) {
+	switch s, at, err = r.rows.Registry().ParseKey(key); {
+	case err != nil:
+	case s.Global():
+		view, err = r.topology.GlobalView()
+	default:
+		view, err = r.topology.View(layout.PrefixOf(at.PK))
+	}
+	return s, at, view, err
 }
 
 // repairRow reads the row at a local key from a read quorum of the other replicas, and replaces the
@@ -36,14 +72,10 @@ func (r *Repairer) repairNextRow(ctx context.Context) (rest time.Duration, err e
 // or have been superseded there. They are replaced in the same way, because they would otherwise be served
 // without their part.
 func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
-	s, at, err := r.rows.Registry().ParseKey(key)
-	if err != nil {
+	if unreadable, err := r.isStillUnreadable(key); !unreadable {
 		return err
 	}
-	view, err := r.topology.View(layout.PrefixOf(at.PK))
-	if s.Global() {
-		view, err = r.topology.GlobalView()
-	}
+	s, at, view, err := r.locateRow(key)
 	if err != nil {
 		return err
 	}

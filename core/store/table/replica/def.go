@@ -130,6 +130,12 @@ type TxHooks[T any] struct {
 	// the effects of OnMerge for it are unknown. If another row is unreadable too, OnRepair may return its
 	// ErrUnreadable, and the repair of that row completes the work.
 	OnRepair func(tx *Tx, at Address, is *T) error
+	// OnLoss, if not nil, runs instead of OnRepair after the removal of a row that no replica can read. It may
+	// rebuild the row from other rows, and may return ErrUnreadable as OnRepair does.
+	OnLoss func(tx *Tx, at Address) error
+	// Replaceable reports whether a client may overwrite or delete a row that cannot be repaired. If it is nil, only
+	// an operator can discard such a row.
+	Replaceable func(r *Reader, at Address) bool
 	// OnMove runs after the removal of a row that a layout migration has moved to other nodes. was is zero if
 	// the row was unreadable.
 	OnMove func(tx *Tx, at Address, was T) error

@@ -292,7 +292,7 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 	// without its parts, which marks it as incomplete.
 	if t.def.Parts != nil {
 		whole, err := t.def.Parts(&tx.Reader, at, joined, func(Row) {})
-		if err != nil {
+		if err != nil && !tx.IsBeyondRepair(err) {
 			return quorum.WriteAnswer{}, err
 		}
 		if rec.Incomplete = !whole; rec.Incomplete && checksByOrigin[tx.origin].whole {

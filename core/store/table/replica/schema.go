@@ -97,6 +97,9 @@ type Schema interface {
 	// ReplaceUnreadable stores value in place of an unreadable row, or removes the row if value is nil.
 	// lost is the complete row that the Merkle tree still counts under the key, or nil if that is unknown.
 	ReplaceUnreadable(tx *Tx, key, stored, value, lost []byte) error
+	// RemoveLost removes an unreadable row of which no replica has a readable copy.
+	RemoveLost(tx *Tx, key, stored []byte) error
+	IsReplaceable(r *Reader, at Address) bool
 
 	addressOf(key []byte) Address
 	applyRow(tx *Tx, addressOf Address, in []byte) (quorum.WriteAnswer, error)

@@ -32,8 +32,9 @@ type StoreConfig struct {
 	// by ComplianceClock. A nil ComplianceClock defaults to the time since the process started.
 	PurgeDelay      time.Duration
 	ComplianceClock func() time.Duration
-	// OnUnreadable is called with the local key of each unreadable row that a transaction encounters.
-	OnUnreadable func(key []byte)
+	// OnUnreadable is called with the local key of each unreadable row that a transaction encounters. It returns
+	// what is known about the row's other replicas, and must not block.
+	OnUnreadable func(key []byte) Loss
 }
 
 // checkSpace returns an error if the node has no free space for data of the given origin.
@@ -60,9 +61,9 @@ type Store struct {
 	complianceClock func() time.Duration
 	purgeDelay      time.Duration
 	expeditedUntil  atomic.Int64 // Env.Now reading at which expedited garbage collection ends
-	onExpedite      func()
+	onExpedite      []func()
 
-	onUnreadable     func(key []byte)
+	onUnreadable     func(key []byte) Loss
 	firstUnsupported atomic.Pointer[error]
 }
 
@@ -72,13 +73,13 @@ const ExpeditedRequestMax = time.Minute
 // ExpediteGC caps the purge delay at ExpeditedRequestMax for the duration d.
 func (s *Store) ExpediteGC(d time.Duration) {
 	s.expeditedUntil.Store(int64(s.env.Now() + d))
-	if s.onExpedite != nil {
-		s.onExpedite()
+	for _, f := range s.onExpedite {
+		f()
 	}
 }
 
-// OnExpediteGC sets a function that ExpediteGC calls, and that must not block. Call it before the node starts.
-func (s *Store) OnExpediteGC(f func()) { s.onExpedite = f }
+// OnExpediteGC adds a function that ExpediteGC calls, and that must not block. Call it before the node starts.
+func (s *Store) OnExpediteGC(f func()) { s.onExpedite = append(s.onExpedite, f) }
 
 // GCExpedited reports whether garbage collection is currently expedited.
 func (s *Store) GCExpedited() bool { return int64(s.env.Now()) < s.expeditedUntil.Load() }
@@ -125,7 +126,7 @@ func (s *Store) UpdateLocal(ctx context.Context, f func(rows func(pk []byte) *Tx
 // newTx returns a Tx for a partition key in a local write transaction.
 func (s *Store) newTx(w kv.Writer, pk []byte, after *[]func()) *Tx {
 	return &Tx{Reader: *NewReader(w, pk), w: w, registry: s.registry, origin: Local, checkSpace: s.checkSpace,
-		afterCommit: after, closed: s.closed}
+		afterCommit: after, closed: s.closed, store: s}
 }
 
 // runAfterCommit runs the callbacks registered with Tx.AfterCommit if err is nil, and returns err.

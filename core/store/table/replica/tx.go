@@ -66,7 +66,12 @@ type Tx struct {
 	// afterCommit collects the callbacks to run once the transaction is durable. It is nil if the caller owns
 	// the kv transaction.
 	afterCommit *[]func()
+	// store is nil in a transaction that no Store has created.
+	store *Store
 }
+
+// IsBeyondRepair is Store.IsBeyondRepair, for hooks.
+func (tx *Tx) IsBeyondRepair(err error) bool { return tx.store != nil && tx.store.IsBeyondRepair(err) }
 
 // Unsynced reports whether this is a coordinator's write at a replica that is not in sync. Such a replica may
 // lack any row, including those of global tables, and its vote does not count.

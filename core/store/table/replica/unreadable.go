@@ -12,21 +12,57 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// ErrUnreadable means that a stored row fails its checksum. The row exists, but its content is unknown. The
-// replica neither returns the row nor votes on it until it has been repaired from other replicas.
-var ErrUnreadable = errcode.Register("table.unreadable", errors.New("unreadable row"))
+var errUnreadable = errors.New("unreadable row")
+
+// An error travels under the first registered code that it matches, so the more specific one comes first.
+var (
+	// ErrLost means that every replica has been asked for a row, and none can read it. It also matches ErrUnreadable.
+	ErrLost = errcode.Register("table.lost", fmt.Errorf("%w without an intact replica", errUnreadable))
+	// ErrUnreadable means that a stored row fails its checksum. The row exists, but its content is unknown. The
+	// replica neither returns the row nor votes on it until it has been repaired from other replicas.
+	ErrUnreadable = errcode.Register("table.unreadable", errUnreadable)
+)
+
+// Loss is what the other replicas have answered about an unreadable row.
+type Loss uint8
+
+const (
+	// NoLoss means that the row can be repaired, or that a replica has not answered yet.
+	NoLoss Loss = iota
+	// Uncertain means that a readable copy remains, but that nothing proves it to be current.
+	Uncertain
+	// Lost means that no replica has a readable copy.
+	Lost
+)
 
 // unreadableError is an ErrUnreadable that carries the row's local key.
 type unreadableError struct {
-	key []byte
-	err error
+	key  []byte
+	err  error
+	loss Loss // set by Store.ReportRowError
+}
+
+func (u *unreadableError) kind() error {
+	if u.loss == Lost {
+		return ErrLost
+	}
+	return ErrUnreadable
 }
 
 // Error implements error.
-func (u *unreadableError) Error() string { return fmt.Sprintf("%v: %v", ErrUnreadable, u.err) }
+func (u *unreadableError) Error() string { return fmt.Sprintf("%v: %v", u.kind(), u.err) }
 
-// Unwrap returns ErrUnreadable and the underlying error.
-func (u *unreadableError) Unwrap() []error { return []error{ErrUnreadable, u.err} }
+// Unwrap returns ErrUnreadable or ErrLost, and the underlying error.
+func (u *unreadableError) Unwrap() []error { return []error{u.kind(), u.err} }
+
+// UnreadableRow returns the local key of the row that caused an ErrUnreadable on this node, or nil for any other
+// error. loss is NoLoss until the error has been passed to Store.ReportRowError.
+func UnreadableRow(err error) (key []byte, loss Loss) {
+	if u, ok := errors.AsType[*unreadableError](err); ok {
+		return u.key, u.loss
+	}
+	return nil, NoLoss
+}
 
 // WrapUnreadable converts codec.ErrCorrupt into an ErrUnreadable that carries the row's local key, so that
 // the row is queued for repair. It adds the key to an ErrUnsupportedRow, and returns other errors unchanged.
@@ -37,7 +73,7 @@ func WrapUnreadable(key []byte, err error) error {
 	if !errors.Is(err, codec.ErrCorrupt) {
 		return err
 	}
-	return &unreadableError{bytes.Clone(key), err}
+	return &unreadableError{key: bytes.Clone(key), err: err}
 }
 
 // reportingStore is a kv.Store that passes the errors of its transactions to Store.ReportRowError.
@@ -63,6 +99,25 @@ func (s reportingStore) Update(ctx context.Context, f func(kv.Writer) error) err
 // ReplaceUnreadable implements Schema. It stores value in place of an unreadable row, or removes the row if value is
 // nil. OnMerge is not called, because it already ran when the row was first merged.
 func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value, lost []byte) error {
+	return t.replaceUnreadable(tx, key, stored, value, lost, t.def.OnRepair)
+}
+
+// RemoveLost implements Schema.
+func (t *typedTable[T]) RemoveLost(tx *Tx, key, stored []byte) error {
+	hook := t.def.OnRepair
+	if t.def.OnLoss != nil {
+		hook = func(tx *Tx, at Address, _ *T) error { return t.def.OnLoss(tx, at) }
+	}
+	return t.replaceUnreadable(tx, key, stored, nil, nil, hook)
+}
+
+// IsReplaceable implements Schema.
+func (t *typedTable[T]) IsReplaceable(r *Reader, at Address) bool {
+	return t.def.Replaceable != nil && t.def.Replaceable(r, at)
+}
+
+func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byte,
+	hook func(*Tx, Address, *T) error) error {
 	at := t.addressOf(key)
 	if old, err := t.decodeStored(stored); err == nil { // the row is intact, but one of its parts is lost
 		updateIndexes(tx.w, t.indexKeys(key, old), nil)
@@ -100,10 +155,10 @@ func (t *typedTable[T]) ReplaceUnreadable(tx *Tx, key, stored, value, lost []byt
 		row = &v
 	}
 	t.merkleTree(tx).UpdateRow(key, was, digest)
-	if t.def.OnRepair == nil {
+	if hook == nil {
 		return nil
 	}
-	if err := t.def.OnRepair(tx, at, row); !errors.Is(err, ErrUnreadable) {
+	if err := hook(tx, at, row); !errors.Is(err, ErrUnreadable) {
 		return err
 	}
 	return nil

@@ -80,7 +80,7 @@ func (s *Store) ReportRowError(err error) bool {
 		return false
 	}
 	if u, ok := errors.AsType[*unreadableError](err); ok {
-		s.onUnreadable(u.key)
+		u.loss = s.onUnreadable(u.key)
 		return true
 	}
 	if !errors.Is(err, ErrUnsupportedRow) {
@@ -91,6 +91,13 @@ func (s *Store) ReportRowError(err error) bool {
 		s.env.Error("this version of granary cannot read a row, and leaves it unchanged", "err", err)
 	}
 	return true
+}
+
+// IsBeyondRepair reports whether err is a local ErrUnreadable of a row that the other replicas are known to be unable
+// to repair. It queues any other unreadable row for repair, and may be called in a transaction.
+func (s *Store) IsBeyondRepair(err error) bool {
+	u, ok := errors.AsType[*unreadableError](err)
+	return ok && s.onUnreadable(u.key) != NoLoss
 }
 
 // UnsupportedRowError returns the first ErrUnsupportedRow that was reported since the node started, or nil.

@@ -1,0 +1,252 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+)
+
+// This file handles the unreadable rows that no replica can repair. DESIGN.md, "Rows beyond repair", has the rules.
+
+const (
+	// scanRowsMax and scanTimeMax end a page of ScanUnreadable.
+	scanRowsMax = 256
+	scanTimeMax = 2 * time.Second
+	// scanTasks is the number of rows that ScanUnreadable examines concurrently.
+	scanTasks = 64
+)
+
+// CountLostRows returns the number of this node's rows that are known to be beyond repair. The node remembers only a
+// few thousand of them.
+func (r *Repairer) CountLostRows() int { return r.unreadable.lostCount() }
+
+// isStillUnreadable reports whether a local row exists and fails its checksum. It does not queue the row.
+func (r *Repairer) isStillUnreadable(key []byte) (unreadable bool, err error) {
+	err = r.store.View(func(snap kv.Reader) error {
+		stored := snap.Get(key)
+		unreadable = stored != nil && r.scrub.isUnreadable(key, stored)
+		return nil
+	})
+	return unreadable, err
+}
+
+// isOnlyReplica reports whether no other node stores the row at a local key.
+func (r *Repairer) isOnlyReplica(key []byte) bool {
+	_, _, view, err := r.locateRow(key)
+	return err == nil && slices.Equal(view.Targets(), []rt.NodeID{r.env.Self()})
+}
+
+// assessLoss asks all other replicas for an unreadable row. It returns NoLoss if repairRow would succeed with their
+// answers, or if any of them is absent. After Uncertain, remains is the join of their copies.
+func (r *Repairer) assessLoss(ctx context.Context, key []byte) (loss replica.Loss, remains []byte) {
+	s, _, view, err := r.locateRow(key)
+	isAbsent := func(n rt.NodeID) bool { return n != r.env.Self() && !r.endpoint.Connected(n) }
+	if err != nil || slices.ContainsFunc(view.Targets(), isAbsent) {
+		return replica.NoLoss, nil
+	}
+	theirs, noQuorum := r.readRowFromPeers(ctx, s, view, key)
+	switch {
+	case noQuorum == nil, !theirs.complete:
+		return replica.NoLoss, nil
+	case theirs.joined == nil:
+		return replica.Lost, nil
+	}
+
+	provable := s.IsImmutable(theirs.joined)
+	err = r.store.View(func(snap kv.Reader) error {
+		provable = provable || theirs.findLostRow(r.rows.MerkleView(snap).RecordedRange(key)) != nil
+		return nil
+	})
+	if provable || err != nil {
+		return replica.NoLoss, nil
+	}
+	return replica.Uncertain, theirs.joined
+}
+
+// isUnneeded reports whether the row at a local key is a derived row that no other row needs, such as the block list
+// of a deleted object. Such a row would otherwise keep its damaged file in use until it is garbage collected.
+func (r *Repairer) isUnneeded(key []byte) (unneeded bool) {
+	s, at, err := r.rows.Registry().ParseKey(key)
+	return err == nil && s.Derived() && r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
+		owners, err := s.PartOf(rows, at)
+		unneeded = len(owners) == 0 && err == nil
+		return nil // an unreadable owner has its own place in the queue
+	}) == nil && unneeded
+}
+
+// replaceLostRow replaces a row that is beyond repair with the remains on other replicas, or removes it if they are
+// nil. It does nothing if the row has become readable.
+//
+// Errors: replica.ErrUnreadable if the row is a part whose owner is unreadable too; errors of the store.
+func (r *Repairer) replaceLostRow(ctx context.Context, key, remains []byte) error {
+	s, at, err := r.rows.Registry().ParseKey(key)
+	if err != nil {
+		return err
+	}
+	return r.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		tx := rows(at.PK)
+		stored := tx.Records().Get(key)
+		if _, err := s.Unseal(stored); stored == nil || !errors.Is(err, codec.ErrCorrupt) {
+			return nil
+		}
+		r.env.Count("table_discarded_rows_total", 1)
+		if remains != nil {
+			return s.ReplaceUnreadable(tx, key, stored, remains, nil)
+		}
+
+		keys, err := s.PartOf(&tx.Reader, at)
+		if err != nil {
+			return err
+		}
+		if err := s.RemoveLost(tx, key, stored); err != nil {
+			return err
+		}
+		return r.markIncomplete(tx, keys)
+	})
+}
+
+// markIncomplete stores readable rows again, which records that one of their parts is missing.
+func (r *Repairer) markIncomplete(tx *replica.Tx, keys [][]byte) error {
+	for _, key := range keys {
+		s, _, err := r.rows.Registry().ParseKey(key)
+		if err != nil {
+			return err
+		}
+		stored := bytes.Clone(tx.Records().Get(key))
+		row, err := s.Unseal(stored)
+		if err != nil {
+			return replica.WrapUnreadable(key, err)
+		}
+		if err := s.ReplaceUnreadable(tx, key, stored, row, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// examineRow asks the other replicas for an unreadable row, and records a loss in the queue. If discard is set, it
+// replaces or removes a row that is beyond repair.
+func (r *Repairer) examineRow(ctx context.Context, key []byte, discard bool) (replica.Loss, error) {
+	loss, remains := r.assessLoss(ctx, key)
+	if loss == replica.NoLoss {
+		return loss, nil
+	}
+	if !discard {
+		r.finishAttempt(key, loss, nil)
+		return loss, nil
+	}
+	if err := r.replaceLostRow(ctx, key, remains); err != nil {
+		return loss, err
+	}
+	r.finishAttempt(key, replica.NoLoss, nil)
+	return loss, nil
+}
+
+// isReplaceable reports whether a client may overwrite the row at a local key if it is beyond repair.
+func (r *Repairer) isReplaceable(key []byte) (replaceable bool) {
+	s, at, err := r.rows.Registry().ParseKey(key)
+	return err == nil && r.rows.ViewLocal(at.PK, func(rows *replica.Reader) error {
+		replaceable = s.IsReplaceable(rows, at)
+		return nil
+	}) == nil && replaceable
+}
+
+// DiscardIfReplaceable discards the local row at a key if it is beyond repair and its table lets clients replace it.
+func (r *Repairer) DiscardIfReplaceable(ctx context.Context, key []byte) error {
+	unreadable, err := r.isStillUnreadable(key)
+	if unreadable && r.isReplaceable(key) {
+		_, err = r.examineRow(ctx, key, true)
+	}
+	return err
+}
+
+// RunDespiteLoss runs the transaction of a request. If that fails on an unreadable row, it asks the other replicas at
+// once whether the row is beyond repair, and if so runs the transaction again. The second run does without a lost
+// part, or fails with replica.ErrLost.
+//
+// overwrites, which may be nil, reports whether the request replaces a row whatever its content. Such a row is
+// discarded first, if its table allows that.
+//
+// Cost: one round trip for each unreadable row.
+func (r *Repairer) RunDespiteLoss(ctx context.Context, overwrites func(replica.TableID, replica.Address) bool,
+	run func() error) error {
+	var examined map[string]bool
+	for {
+		err := run()
+		key, known := replica.UnreadableRow(err)
+		if key == nil || examined[string(key)] {
+			return err
+		}
+		s, at, parseErr := r.rows.Registry().ParseKey(key)
+		if parseErr != nil {
+			return err
+		}
+
+		table, _, _ := s.Describe()
+		discard := overwrites != nil && overwrites(table, at) && r.isReplaceable(key)
+		if known != replica.NoLoss && !discard {
+			return err
+		}
+		if loss, failed := r.examineRow(ctx, key, discard); loss == replica.NoLoss || failed != nil {
+			return errors.Join(err, failed)
+		}
+		if examined == nil {
+			examined = map[string]bool{}
+		}
+		examined[string(key)] = true
+	}
+}
+
+// UnreadableRow is a local row that fails its checksum.
+type UnreadableRow struct {
+	Key  []byte // local key
+	Loss replica.Loss
+}
+
+// ScanUnreadable returns a page of this node's unreadable rows, from a local key on, or from the first row if from is
+// nil. next is nil after the last page. Any other page may be empty. If discard is set, the rows that are beyond repair
+// are replaced with the copy that remains, or removed, whatever they held.
+//
+// Errors: errors of the store and of ctx. Some rows may have been discarded, and the call can be repeated.
+func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, discard bool) (rows []UnreadableRow, next []byte,
+	err error) {
+	if next = from; bytes.Compare(next, []byte{rowkey.First}) < 0 {
+		next = []byte{rowkey.First}
+	}
+	for end := r.env.Now() + scanTimeMax; next != nil && len(rows) == 0 && r.env.Now() < end; {
+		var keys [][]byte
+		if next, _, keys, err = r.scrub.findCorruptRows(next); err != nil {
+			return nil, nil, err
+		}
+		if len(keys) > scanRowsMax {
+			keys, next = keys[:scanRowsMax], keys[scanRowsMax]
+		}
+		for _, key := range keys {
+			rows = append(rows, UnreadableRow{Key: key})
+		}
+	}
+
+	err = rt.Each(ctx, r.env, "examine row", scanTasks, len(rows), func(ctx context.Context, i int) (err error) {
+		row := &rows[i]
+		r.unreadable.Add(row.Key)
+		row.Loss, err = r.examineRow(ctx, row.Key, discard)
+
+		// A part can be removed only once the rows that may own it are readable or gone.
+		for owner, _ := replica.UnreadableRow(err); owner != nil; owner, _ = replica.UnreadableRow(err) {
+			if row.Loss, err = r.examineRow(ctx, owner, discard); row.Loss == replica.NoLoss || err != nil {
+				break
+			}
+			row.Loss, err = r.examineRow(ctx, row.Key, discard)
+		}
+		return err
+	})
+	return rows, next, errors.Join(err, ctx.Err())
+}
