@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"granary/core/lib/job"
@@ -82,6 +83,41 @@ func TestPowerCutsInFirstStart(t *testing.T) {
 		})
 	})
 	mustSucceed(t, first.StopWithShortTimeout())
+	r.Verify()
+}
+
+// A node does not take anything that a power cut leaves for damage, although it compares its store with its other
+// files and with its snapshots.
+func TestPowerCutsInRunningNode(t *testing.T) {
+	root := powercut.TempDir(t)
+	opts := syncedOptions(filepath.Join(root, "data"))
+	mustSucceed(t, start(t, opts).StopWithShortTimeout())
+	r := powercut.Record(t, root, uninterestingFiles("data")...)
+	promise := func(keys ...string) {
+		r.Promise(fmt.Sprint("the node is undamaged, and has the objects ", keys), func() error {
+			return checkAfterStart(t, opts, func(d *Daemon) (err error) {
+				if log := fmt.Sprint(d.opts.Log); strings.Contains(log, "damaged") || d.hold.isActive() {
+					return fmt.Errorf("it suspects damage:\n%s", log)
+				}
+				for _, key := range keys {
+					err = errors.Join(err, readInline(t, d, key))
+				}
+				return err
+			})
+		})
+	}
+	promise()
+
+	d := start(t, opts)
+	putInline(t, d, "a")
+	promise("a")
+	s := newTestSnapshotter(d)
+	s.noSync = false
+	mustSucceed(t, s.takeSnapshot(t.Context()))
+	putInline(t, d, "b")
+	mustSucceed(t, d.watchStore())
+	promise("a", "b")
+	mustSucceed(t, d.StopWithShortTimeout())
 	r.Verify()
 }
 
@@ -185,5 +221,35 @@ func TestPowerCutsInDiskSnapshot(t *testing.T) {
 
 	promise("the snapshot is complete or absent", func() error { return nil })
 	mustSucceed(t, place.remove(), d.StopWithShortTimeout())
+	r.Verify()
+}
+
+// The restore of a lost data directory from a block disk can be repeated after a power cut.
+func TestPowerCutsInRebuild(t *testing.T) {
+	root := powercut.TempDir(t)
+	opts := options(filepath.Join(root, "data"))
+	opts.Config.Data.BlockDir = filepath.Join(root, "disk")
+	opts.Config.Encryption.KeyFile = keyFile(t, encryption.GenerateMasterKey())
+	d := start(t, opts)
+	putInline(t, d, "a")
+	w := diskSnapshotWriter{diskSnapshotter: d.disk.snapshotter.Load(), ctx: t.Context(), sizes: map[string]int64{},
+		target: diskSnapshot(opts.Config.Data.BlockDir)}
+	mustSucceed(t, w.writeSnapshot(), d.StopWithShortTimeout(), os.RemoveAll(d.dir.path))
+
+	restore := func() error { // the name includes a modification time, which the model does not keep
+		_, err := RestoreSnapshot(t.Context(), opts.Config, listDiskSnapshots(opts.Config.Data)[0].Name)
+		return err
+	}
+	check := func() error {
+		found, err := CheckDataDir(t.Context(), opts.Config, CheckOptions{})
+		if err == nil && found.Faulty > 0 {
+			err = fmt.Errorf("faults: %q", found.Faults)
+		}
+		return err
+	}
+	r := powercut.Record(t, root, uninterestingFiles("data")...)
+	r.Promise("the restore can be repeated", func() error { return errors.Join(restore(), check()) })
+	mustSucceed(t, restore())
+	r.Promise("the data directory is complete", check)
 	r.Verify()
 }

@@ -90,7 +90,8 @@ func TempDir(t testing.TB) string {
 // Record starts to observe the directory root, whose current content counts as durable. The test must call Verify.
 //
 // Files whose relative paths match one of the ignored patterns (see filepath.Match) are absent after a cut, as are
-// sockets and symbolic links. Hard links become copies.
+// sockets and symbolic links. Hard links become copies, and must not lead outside root or to an ignored file, because
+// the syncs of those are not observed.
 func Record(t testing.TB, root string, ignored ...string) *Recording {
 	r := &Recording{t: t, root: root, ignored: ignored, nodes: map[inode]*node{}}
 	r.addStep(step{op: durable.Op{Kind: durable.FileSystemSync}})
