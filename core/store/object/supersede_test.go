@@ -131,20 +131,22 @@ func TestReadRepair(t *testing.T) {
 	late.expectContent("new", []byte("n"))
 }
 
-// TestWinnerWithoutContent: a winner whose content no replica has is unavailable, not absent.
+// TestWinnerWithoutContent: a winner whose content no replica has is lost, not absent. While a replica is down,
+// it is only unavailable.
 func TestWinnerWithoutContent(t *testing.T) {
 	c := newTestCluster(t, 13, 0)
 	n := c.nodes[0]
 	n.merge("k", version{ID: VersionID{1}, Stamp: 5, State: stateComplete, Size: 3, Inline: true}, nil)
 	err := n.do(func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "k"); return err })
-	if !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, ErrNoSuchKey) {
+	if !errors.Is(err, replica.ErrLost) || errors.Is(err, ErrNoSuchKey) {
 		t.Errorf("content that is nowhere: %v", err)
 	}
 	v := version{ID: VersionID{2}, Stamp: 6, State: stateComplete, Size: 9, BlockSize: 9}
 	n.merge("lost", v, nil)
+	c.nodes[2].crash()
 	err = n.do(func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "lost"); return err })
-	if !errors.Is(err, quorum.ErrUnavailable) {
-		t.Errorf("a block that is nowhere: %v", err)
+	if !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, replica.ErrLost) {
+		t.Errorf("a block list that no running replica has: %v", err)
 	}
 	c.checkBuffersReleased()
 }
