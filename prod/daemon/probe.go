@@ -89,5 +89,10 @@ func (d *Daemon) describeDisks(ctx context.Context, f *admin.ProcessInfo) {
 				addFault(m.Name, admin.DiskOutOfInodes, diskfs.ErrNoInodes)
 			}
 		}
+		if disk, open := m.Disk.(*diskfs.Disk); open {
+			if err := disk.CheckReadPermission(); err != nil {
+				addFault(m.Name, admin.DiskFileUnreadable, err)
+			}
+		}
 	}
 }

@@ -81,6 +81,8 @@ type Disk struct {
 	readOnly atomic.Pointer[error] // why the disk rejects changes; see readonly.go
 	resuming sync.Mutex            // held during an attempt to clear readOnly
 
+	denied atomic.Pointer[block.Hash] // the last block whose file could not be read for lack of permission
+
 	wrappedKeyErr error
 }
 
@@ -292,11 +294,30 @@ func (d *Disk) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, erro
 	}
 	defer func() { <-d.reads }()
 	got, err := d.readBlockFile(h, dst)
+	if errors.Is(err, os.ErrPermission) {
+		d.denied.Store(new(h))
+	}
 	if err != nil {
 		return dst, fmt.Errorf("read block %s: %w", h, d.classifyReadError(err))
 	}
 	d.env.Count("disk_bytes_total", float64(len(got)-len(dst)), "operation", "read")
 	return got, nil
+}
+
+// CheckReadPermission returns an error while the last block file that Read was not allowed to open is still in that
+// state, as it is after root has copied it back. To the block store, such a file merely looks corrupt.
+func (d *Disk) CheckReadPermission() error {
+	h := d.denied.Load()
+	if h == nil {
+		return nil
+	}
+	f, err := os.Open(d.blockPath(*h))
+	if errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	_ = closeFile(f) // nothing was written
+	d.denied.CompareAndSwap(h, nil)
+	return nil
 }
 
 // classifyReadError classifies an error from reading a block. A missing file means block.ErrNotFound only if the disk

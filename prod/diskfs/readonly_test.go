@@ -128,3 +128,31 @@ func TestDeletedBlockDir(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckReadPermission(t *testing.T) {
+	if os.Geteuid() == 0 {
+		// Root ignores permissions, but loses that privilege in a user namespace in which it is not mapped.
+		if exec.Command("unshare", "-U", "true").Run() != nil {
+			t.Skip("cannot drop the privileges of root")
+		}
+		again := exec.Command("unshare", "-U", os.Args[0], "-test.run=^"+t.Name()+"$")
+		if out, err := again.CombinedOutput(); err != nil {
+			t.Errorf("%v:\n%s", err, out)
+		}
+		return
+	}
+	m := newMachine(t)
+	m.opts.NoSync = true
+	env, d, stop := m.open()
+	defer stop()
+	ctx, h := env.Background(), block.Hash{1}
+	if err := errors.Join(d.Write(ctx, h, nil), os.Chmod(d.blockPath(h), 0)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := d.Read(ctx, h, nil); !errors.Is(err, block.ErrDisk) || d.CheckReadPermission() == nil {
+		t.Errorf("an unreadable file is not reported; read: %v", err)
+	}
+	if err := errors.Join(os.Chmod(d.blockPath(h), 0o600), d.CheckReadPermission()); err != nil {
+		t.Error(err)
+	}
+}

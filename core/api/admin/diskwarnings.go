@@ -27,6 +27,8 @@ const (
 	DiskReadOnly
 	// DiskOutOfInodes means that a data disk cannot hold more files.
 	DiskOutOfInodes
+	// DiskFileUnreadable means that the node lacks the permission to read a file on a data disk.
+	DiskFileUnreadable
 	// DataDirLost means that the data directory has disappeared or failed.
 	DataDirLost
 	// DataDirReadOnly means that the data directory cannot be changed.
@@ -38,7 +40,7 @@ func (f ProcessInfo) DiskState() (s membership.DiskState) {
 	if f.MetadataFull != "" || f.dataDiskFull() {
 		s |= membership.DisksFull
 	}
-	if f.DiskError != "" || f.hasDiskFault(DiskAbsent, DiskBroken, DiskReadOnly) {
+	if f.DiskError != "" || f.hasDiskFault(DiskAbsent, DiskBroken, DiskReadOnly, DiskFileUnreadable) {
 		s |= membership.DisksFailed
 	}
 	if f.NoWritableDisk || f.hasDiskFault(DataDirLost, DataDirReadOnly) {
@@ -83,6 +85,9 @@ func diskWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 			list.Add("disk-out-of-inodes", d.Path, "the disk at %s is out of inodes, so it accepts no blocks despite "+
 				"its free space (see df -i): delete files of other programs, enlarge the file system, or delete "+
 				"objects and run granary gc --now --yes", d.Path)
+		case DiskFileUnreadable:
+			list.Add("disk-permissions", d.Path, "the node may not read some blocks on the disk at %[1]s: %[2]s; give "+
+				"the files to the node's user with chown -R and chmod -R u+rwX on %[1]s", d.Path, d.Cause)
 		case DataDirLost:
 			list.Add("disk-failed", d.Path, "the disk at %s has failed, and the node cannot work without it: %s; "+
 				"repair or replace the disk, and restart the node", d.Path, d.Cause)

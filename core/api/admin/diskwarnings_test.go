@@ -25,6 +25,7 @@ func TestDiskWarnings(t *testing.T) {
 		{fault: DiskReadOnly, replicas: 1, kind: "disk-read-only", text: "go to other disks", state: failed},
 		{fault: DiskReadOnly, last: true, replicas: 1, kind: "disk-read-only", text: "cannot store", state: unusable},
 		{fault: DiskOutOfInodes, replicas: 1, kind: "disk-out-of-inodes", text: "df -i"},
+		{fault: DiskFileUnreadable, replicas: 1, kind: "disk-permissions", text: "chown", state: failed},
 		{fault: DataDirLost, replicas: 1, kind: "disk-failed", text: "cannot work without", state: unusable},
 		{fault: DataDirReadOnly, replicas: 1, kind: "disk-read-only", text: "read-write", state: unusable},
 	} {
