@@ -122,8 +122,9 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 	if err != nil {
 		return nil, err
 	}
-	if place := diskSnapshot(slots[0].opts.Root); len(c.Disks) == 0 && len(known) == 0 && !readOnly && place.exists() {
-		// A new data directory references none of the disk's blocks, so its scrub would delete them.
+	place := diskSnapshot(slots[0].opts.Root)
+	if len(c.Disks) == 0 && len(known) == 0 && !readOnly && place.exists() && !place.wasWrittenBy(env.Self()) {
+		// This node references none of the disk's blocks, so its scrub would delete them.
 		return nil, place.foreignError()
 	}
 

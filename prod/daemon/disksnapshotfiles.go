@@ -6,9 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
+	"granary/core/rt"
 	"granary/prod/bolt"
 	"granary/prod/config"
 	"granary/prod/diskfs"
@@ -56,6 +60,12 @@ func (p diskSnapshot) isForeign(owner string) bool {
 	return p.exists() && !strings.HasPrefix(string(raw), owner)
 }
 
+// wasWrittenBy reports whether the OWNER file names the given node.
+func (p diskSnapshot) wasWrittenBy(node rt.NodeID) bool {
+	raw, _ := os.ReadFile(p.ownerPath())
+	return strings.Contains(string(raw), "\nnode "+node.String()+"\n")
+}
+
 func (p diskSnapshot) foreignError() error {
 	return fmt.Errorf("%w: %s is from an earlier data directory, and may be the only copy of its metadata: restore "+
 		"it (see \"Lost data directory\" in docs/how-to/recover.md), or delete it", diskfs.ErrWrongDisk, p.dir())
@@ -77,7 +87,7 @@ func (p diskSnapshot) untilDue() time.Duration {
 
 // size returns the size of the snapshot and of the remains of an interrupted attempt, in bytes.
 func (p diskSnapshot) size() (bytes int64) {
-	paths, _ := listDirPaths(p.valueDir())
+	paths, _ := p.listValueFiles()
 	for _, path := range append(paths, p.storePath(), p.tempPath()) {
 		if info, err := os.Stat(path); err == nil {
 			bytes += info.Size()
@@ -86,7 +96,8 @@ func (p diskSnapshot) size() (bytes int64) {
 	return bytes
 }
 
-// removeContent deletes everything but the OWNER file, which keeps the schedule.
+// removeContent deletes the snapshot, but neither the OWNER file, which keeps the schedule, nor the files of other
+// programs.
 func (p diskSnapshot) removeContent() error {
 	if _, err := os.Lstat(p.dir()); errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -94,15 +105,37 @@ func (p diskSnapshot) removeContent() error {
 	if err := errors.Join(os.RemoveAll(p.storePath()), durable.SyncDir(p.dir())); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(p.tempPath()), os.RemoveAll(p.valueDir()), os.RemoveAll(p.nodeDir()),
+	paths, err := p.listValueFiles()
+	for _, name := range nodeFileNames {
+		paths = append(paths, filepath.Join(p.nodeDir(), name), filepath.Join(p.nodeDir(), name+".tmp"))
+	}
+	return errors.Join(err, removeOwnEntries(append(paths, p.tempPath(), p.valueDir(), p.nodeDir())...),
 		durable.SyncDir(p.dir()))
+}
+
+// valueFileName matches the copy of a value file, and the remains of an interrupted one.
+var valueFileName = regexp.MustCompile(`^[0-9a-f]{16}(\.tmp)?$`)
+
+func (p diskSnapshot) listValueFiles() ([]string, error) {
+	paths, err := listDirPaths(p.valueDir())
+	return slices.DeleteFunc(paths, func(s string) bool { return !valueFileName.MatchString(filepath.Base(s)) }), err
+}
+
+// removeOwnEntries removes those of the paths that exist, in order. It keeps a directory that is not empty by then.
+func removeOwnEntries(paths ...string) (err error) {
+	for _, path := range paths {
+		if e := os.Remove(path); !errors.Is(e, os.ErrNotExist) && !errors.Is(e, syscall.ENOTEMPTY) {
+			err = errors.Join(err, e)
+		}
+	}
+	return err
 }
 
 func (p diskSnapshot) remove() error {
 	if err := p.removeContent(); err != nil {
 		return err
 	}
-	return os.RemoveAll(p.dir())
+	return removeOwnEntries(p.ownerPath(), p.ownerPath()+".tmp", p.dir())
 }
 
 // saveNodeFiles copies those of nodeFileNames that have changed. They may be newer than the snapshot, and should be:

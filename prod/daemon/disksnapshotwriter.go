@@ -57,7 +57,7 @@ func (w *diskSnapshotWriter) writeSnapshot() error {
 	if err := errors.Join(point.Pass("daemon/disk-snapshot-renamed"), durable.SyncDir(w.target.dir())); err != nil {
 		return err
 	}
-	paths, err := bolt.ValueFilePaths(w.target.storePath())
+	paths, err := w.target.listValueFiles()
 	for _, path := range paths {
 		if !needed[path] {
 			err = errors.Join(err, os.Remove(path))
