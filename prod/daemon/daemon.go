@@ -150,7 +150,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 			d.node.Stop(ended)
 		}
 		d.close()
-		return nil, explainError(ctx, opts.Config, err)
+		return nil, explainError(ctx, opts.Config, explainFileSystemError(opts.Config, err))
 	}
 	d.startServers()
 	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Dir,
@@ -288,7 +288,7 @@ const diskReportInterval = 5 * time.Second
 // publishDiskHealthLoop periodically probes this node's disks, and publishes their health to the cluster.
 func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
 	for {
-		d.node.Cluster().SetDiskState(d.env.Self(), d.collectProcessInfo(ctx).DiskState())
+		d.collectProcessInfo(ctx)
 		if d.env.Sleep(ctx, diskReportInterval) != nil {
 			return nil
 		}
@@ -496,7 +496,8 @@ func (d *Daemon) scanBucketUsage(yield func(string, []float64) bool) error {
 	}
 }
 
-// collectProcessInfo returns the process-level details shown in the node's status.
+// collectProcessInfo returns the process-level details shown in the node's status. It also publishes the health of
+// the disks, so that the other parts of that status agree with them.
 func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	c := d.opts.Config
 	f := admin.ProcessInfo{
@@ -525,6 +526,9 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
 	if d.describeDisks(ctx, &f); f.Capacity == 0 {
 		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
 		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
+	}
+	if !d.opts.Dev {
+		d.node.Cluster().SetDiskState(d.env.Self(), f.DiskState())
 	}
 	return f
 }
@@ -574,7 +578,9 @@ func (d *Daemon) onStoreFailure(err error) {
 		d.exitFatal("granary stopped immediately: " + err.Error())
 		return
 	}
-	if errors.Is(err, syscall.ENOSPC) {
+	if errors.Is(err, syscall.EROFS) {
+		advice = readOnlyAdvice
+	} else if errors.Is(err, syscall.ENOSPC) {
 		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
 			"docs/how-to/disk-space.md."
 	}

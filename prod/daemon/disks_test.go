@@ -272,7 +272,6 @@ func TestStopCheckCountsALostDisk(t *testing.T) {
 		t.Fatalf("the node accepts writes without its only disk: state %04b", state)
 	}
 	cluster := lost.node.Cluster()
-	cluster.SetDiskState(lost.env.Self(), state) // as the daemon does periodically
 	if cluster.Status().Needs.FailuresWithout(func(id rt.NodeID) bool { return id == ds[0].env.Self() }).IsZero() {
 		t.Error("another node may stop")
 	}

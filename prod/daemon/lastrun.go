@@ -130,6 +130,9 @@ func (d *Daemon) watchStoreLoop(ctx context.Context) error {
 func (d *Daemon) watchStore() error {
 	d.watchMu.Lock()
 	defer d.watchMu.Unlock()
+	if d.dir.isReplaced() { // the files at the path belong to another store
+		return nil
+	}
 	now, summary, err := d.recorder.readState()
 	if err != nil {
 		return err
