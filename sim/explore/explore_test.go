@@ -2,6 +2,7 @@ package explore
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -79,6 +80,20 @@ func TestShrinkKeepsTheKindOfViolation(t *testing.T) {
 	}
 	if _, err := Shrink(&[]int{41}, o); !errors.Is(err, ErrPlanPasses) {
 		t.Errorf("a plan that passes: %v", err)
+	}
+}
+
+func TestShrinkKeepsTheError(t *testing.T) {
+	o := listOptions(new(int), nil, nil)
+	o.Run = func(p *[]int) ([]check.Violation, error) {
+		cause := errors.New("a request failed")
+		if slices.Contains(*p, 3) {
+			cause = errors.New("waited in vain")
+		}
+		return nil, fmt.Errorf("after %d faults:\n%v\n%w", len(*p), *p, cause)
+	}
+	if got, err := Shrink(&[]int{1, 2, 3, 4}, o); err != nil || !slices.Equal(*got, []int{3}) {
+		t.Errorf("shrunk to %v, %v", got, err)
 	}
 }
 

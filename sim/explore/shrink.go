@@ -3,6 +3,7 @@ package explore
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"granary/sim/check"
 )
@@ -29,14 +30,15 @@ type Shrinker[P any] struct {
 	opts      ShrinkOptions[P]
 	best      P
 	kind      check.ViolationKind // kind of the original violation; empty if the run failed with an error
+	errText   string              // describeError of that error
 	runsLeft  int
 	chunksMax int  // maximum number of chunks into which a list is split; grows with every pass
 	again     bool // this pass has reduced the plan, or chunksMax has limited it
 }
 
-// Shrink returns a smaller plan that fails like p: with a violation of the same kind as p's first, or with an
-// error. It repeats Reduce until that has no effect or the runs are used up. Early passes split lists coarsely,
-// so that every part of the plan gets a share of the runs.
+// Shrink returns a smaller plan that fails like p: with a violation of the same kind as p's first, or with the
+// same error apart from numbers and the names of nodes. It repeats Reduce until that has no effect or the
+// runs are used up. Early passes split lists coarsely, so that every part of the plan gets a share of the runs.
 //
 // Errors: ErrPlanPasses.
 //
@@ -50,6 +52,8 @@ func Shrink[P any](p P, o ShrinkOptions[P]) (P, error) {
 	s := &Shrinker[P]{opts: o, best: o.Clone(p), runsLeft: o.Runs - 1, chunksMax: 4, again: true}
 	if len(violations) > 0 {
 		s.kind = violations[0].Kind
+	} else {
+		s.errText = describeError(err)
 	}
 	for ; s.again && s.runsLeft > 0; s.chunksMax = min(8*s.chunksMax, 1<<20) {
 		s.again = false
@@ -69,9 +73,7 @@ func (s *Shrinker[P]) Try(part string, reduce func(P) bool) bool {
 		return false
 	}
 	s.runsLeft--
-	violations, err := s.opts.Run(p)
-	sameKind := func(v check.Violation) bool { return v.Kind == s.kind }
-	if s.kind == "" && err == nil || s.kind != "" && !slices.ContainsFunc(violations, sameKind) {
+	if !s.isSameFailure(s.opts.Run(p)) {
 		return false
 	}
 	s.best, s.again = p, true
@@ -79,6 +81,33 @@ func (s *Shrinker[P]) Try(part string, reduce func(P) bool) bool {
 		s.opts.Progress(part, p, s.runsLeft)
 	}
 	return true
+}
+
+func (s *Shrinker[P]) isSameFailure(violations []check.Violation, err error) bool {
+	if s.kind == "" {
+		return err != nil && describeError(err) == s.errText
+	}
+	return slices.ContainsFunc(violations, func(v check.Violation) bool { return v.Kind == s.kind })
+}
+
+// describeError returns the parts of an error that a smaller plan must preserve: its first line, and that of every
+// error that it wraps. Further lines are diagnostics. Words with a digit are omitted, because they are times, counts
+// and the names of nodes or tasks.
+func describeError(err error) string {
+	line, _, _ := strings.Cut(err.Error(), "\n")
+	hasDigit := func(word string) bool { return strings.ContainsAny(word, "0123456789") }
+	words := slices.DeleteFunc(strings.Fields(line), hasDigit)
+	switch e := err.(type) {
+	case interface{ Unwrap() error }:
+		if cause := e.Unwrap(); cause != nil {
+			words = append(words, describeError(cause))
+		}
+	case interface{ Unwrap() []error }:
+		for _, cause := range e.Unwrap() {
+			words = append(words, describeError(cause))
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 // MinimizeList removes elements from one list of the plan for as long as the plan still fails. It tries dropping
