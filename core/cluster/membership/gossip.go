@@ -220,7 +220,14 @@ func (c *Cluster) nextGossipPeer() (rt.NodeID, bool) {
 	if c.doc.isMember(ahead) {
 		return ahead, true
 	}
-	peers := c.otherMembers()
+
+	// An exchange with a node that is gone takes a whole timeout. After the loss of most members, the survivors
+	// would otherwise rarely talk to each other, and so be late to accept that loss.
+	peers := slices.DeleteFunc(c.otherMembers(), func(id rt.NodeID) bool {
+		m, _ := c.doc.Members.Get(id)
+		_, absent := c.unreachableSince[id]
+		return m.Progress.Lost && absent
+	})
 	if len(peers) == 0 {
 		return rt.NodeID{}, false
 	}

@@ -29,3 +29,25 @@ func TestAcceptLossOfRunningNode(t *testing.T) {
 		t.Error("the node is not marked lost")
 	}
 }
+
+// After the loss of most members, the survivors must not spend their gossip on timeouts. The others accept a
+// declaration only in an exchange that follows their own lossTimeout.
+func TestGossipSkipsLostNodes(t *testing.T) {
+	w := newTestCluster(t, 1, 4)
+	w.form(4)
+	first, survivor := w.machines[0], simnet.NodeIDOf(w.machines[1].id)
+	for _, m := range w.machines[2:] {
+		id := simnet.NodeIDOf(m.id)
+		m.env.Kill()
+		w.within(time.Minute, func() bool { _, absent := first.c.unreachableSince[id]; return absent })
+		w.must(first, func(ctx context.Context, c *Cluster) error { return c.MarkNodeLost(ctx, id) })
+	}
+	w.must(first, func(_ context.Context, c *Cluster) error {
+		for range 20 {
+			if peer, _ := c.nextGossipPeer(); peer != survivor {
+				return errors.New("a lost node was chosen for gossip")
+			}
+		}
+		return nil
+	})
+}
