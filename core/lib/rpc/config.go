@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -127,6 +128,10 @@ type Config struct {
 
 	// EncodeSelf makes calls to the local node encode and decode their messages like remote calls.
 	EncodeSelf bool
+	// Intercept, if not nil, is called in place of every handler, also for calls from the local node. It runs the
+	// handler by calling handle, and its result replaces the handler's error. The simulator uses it to place faults at
+	// single messages.
+	Intercept func(ctx context.Context, from rt.NodeID, method string, handle func(context.Context) error) error
 }
 
 // DefaultConfig returns limits that suit most clusters. The caller must set Clock.

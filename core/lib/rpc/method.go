@@ -57,6 +57,15 @@ func HandleBody[Req, Resp any](
 	ep *Endpoint, m Method[Req, Resp],
 	f func(ctx context.Context, from rt.NodeID, req *Req, body io.Reader) (*Resp, Body, error),
 ) {
+	if intercept, handle := ep.cfg.Intercept, f; intercept != nil {
+		f = func(ctx context.Context, from rt.NodeID, req *Req, body io.Reader) (resp *Resp, out Body, err error) {
+			err = intercept(ctx, from, m.info.name, func(ctx context.Context) (err error) {
+				resp, out, err = handle(ctx, from, req, body)
+				return err
+			})
+			return resp, out, err
+		}
+	}
 	run := func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (encodedResponse, error) {
 		req := new(Req)
 		if err := codec.Unmarshal(msg, req); err != nil {
