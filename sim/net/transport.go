@@ -43,6 +43,21 @@ func (n *Net) NewTransport(env *sched.Env, node string, id rpc.Identity) (*Trans
 	return t, nil
 }
 
+// ResetConns resets both ends of all connections between two nodes, like a firewall that has lost its state. The
+// nodes can connect again at once.
+func (n *Net) ResetConns(a, b string) {
+	t := n.transports[a]
+	if t == nil {
+		return
+	}
+	for _, c := range t.conns {
+		if c.remote.t.node == b {
+			c.handleReset()
+			c.remote.handleReset()
+		}
+	}
+}
+
 // MarkProcessKilled records that a dead node's host is still running, so that its connections are reset
 // immediately and new connections are refused. Without this call, the host of a dead node drops all packets.
 func (n *Net) MarkProcessKilled(node string) {
