@@ -156,8 +156,8 @@ func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.R
 	req := &resolvePendingRequest{Ranges: ranges, Source: source}
 	if _, err := methodResolvePending.Call(ctx, t.endpoint, peer, req); err != nil {
 		// With an even number of replicas, the peer may need this node's vote, and this node cannot confirm the
-		// peer's state while it holds a different row, for example one from a restored image. A copy reconciles
-		// the rows for the next attempt. It does not count as complete, so its own error does not matter.
+		// peer's state while it lacks a row that Learn omits, such as a tombstone below the purge mark. A copy brings
+		// the row for the next attempt. It does not count as complete, so its own error does not matter.
 		var done repair.SyncStats
 		if errors.Is(err, rpc.ErrRemote) && slices.ContainsFunc(ranges, t.hasSmallerReadQuorum) {
 			done, _ = t.Repairer.TakeOver(ctx, peer, ranges, source, pace)

@@ -525,5 +525,12 @@ func (d *paxosStep) applyDecision() (ok bool, err error) {
 	if err := d.loadRow(); err != nil {
 		return false, err
 	}
+
+	// A replica that is not in sync only confirms that it has stored the decision, as for a plain write. It may hold
+	// a newer row that no other replica accepts from it, and that must not block the recovery for which it waits.
+	// Source: ../DESIGN.md, "Replicas that are not in sync".
+	if d.tx.unsynced && d.state.Head.Compare(head) > 0 {
+		return true, nil
+	}
 	return d.state.Head == head || d.state.ConfirmsLasting(d.Proposal), nil
 }
