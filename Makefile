@@ -104,6 +104,11 @@ sim-cover: ## Choose new seeds for sim-fixed
 	set -e; for topic in $(TOPICS); do \
 		$(TOPIC_SIM) -rare -first $(FIRST) -seeds $(TOPIC_SEEDS) -cover sim/seeds/$$topic.txt; done
 
+.PHONY: explore
+explore: export GOGC ?= 400
+explore: ## Run all small scenarios of one key; SHARD=i/n and FLAGS select some
+	$(GO) run ./sim/cmd/explore -shard $(SHARD) $(FLAGS)
+
 NEXT_LEVEL := -overlay $(BIN)/_nextlevel/overlay.json
 
 next-level: ## Build bin/granary-next, which has a feature level that exists only for upgrade tests

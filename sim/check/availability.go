@@ -5,6 +5,10 @@ import "slices"
 // FailedAfterHealing means that an operation failed after all faults had been healed.
 const FailedAfterHealing ViolationKind = "operation failed although all was healed"
 
+// NeedlessUnknown means that a conditional write ended with an unknown outcome, although it met no fault and no plain
+// write.
+const NeedlessUnknown ViolationKind = "unknown outcome without a fault"
+
 // OpsSucceed checks that every operation called after event number since succeeded: reads got a response,
 // possibly "not found", and writes were acknowledged.
 //

@@ -20,6 +20,8 @@ const (
 	MirrorDiffers ViolationKind = "mirror differs from the bucket"
 	// PhantomVersion means that an event refers to a version ID that never existed; see [PhantomVersions].
 	PhantomVersion ViolationKind = "event names a version that never existed"
+	// DuplicateVersion means that one request has created two versions.
+	DuplicateVersion ViolationKind = "one write made two versions"
 )
 
 // nullVersion is the version ID of an object that was written while versioning was not enabled.
@@ -155,6 +157,21 @@ func PhantomVersions(c *BucketContents, events []NotificationEvent, h *VersionHi
 		if !slices.ContainsFunc(events, retracts) || !slices.ContainsFunc(events, retries) {
 			all = append(all, c.NewViolation(PhantomVersion, e.Key, "%+v", e))
 		}
+	}
+	return all
+}
+
+// DuplicateVersions reports the versions of a key that have the same ETag. It assumes that each request wrote different
+// content, and that no client has repeated a request.
+func DuplicateVersions(c *BucketContents) (all []Violation) {
+	first := map[string]string{} // version ID by key and ETag
+	for _, v := range c.Versions {
+		name := versionMapKey(v.Key, v.ETag)
+		if id, ok := first[name]; ok && !v.Marker {
+			all = append(all, c.NewViolation(DuplicateVersion, v.Key, "%q and %q have the ETag %s",
+				id, v.Version, v.ETag))
+		}
+		first[name] = v.Version
 	}
 	return all
 }

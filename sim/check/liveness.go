@@ -15,6 +15,10 @@ const (
 	NotExpired ViolationKind = "expired object stays"
 	// WrongUsage means that a bucket's reported usage differs from a recount of its listings.
 	WrongUsage ViolationKind = "usage differs from a recount"
+	// NotInSync means that a node has not caught up with the layout, or has no lease.
+	NotInSync ViolationKind = "node does not catch up"
+	// StillPending means that a replica still has the acceptor of a conditional write.
+	StillPending ViolationKind = "conditional write stays pending"
 )
 
 // BucketContents is the state of a bucket according to its listings.

@@ -84,6 +84,15 @@ func TestPhantoms(t *testing.T) {
 		PhantomVersion)
 }
 
+func TestDuplicateVersions(t *testing.T) {
+	c := &BucketContents{Versions: []ListedVersion{{Key: "k", Version: "v1", ETag: "a"},
+		{Key: "k", Version: "v2", Marker: true}, {Key: "k", Version: "v3", Marker: true},
+		{Key: "other", Version: "v4", ETag: "a"}}}
+	expectFaults(t, "distinct writes", DuplicateVersions(c))
+	c.Versions = append(c.Versions, ListedVersion{Key: "k", Version: "v0", ETag: "a"})
+	expectFaults(t, "one write twice", DuplicateVersions(c), DuplicateVersion)
+}
+
 func TestDelivered(t *testing.T) {
 	events := []NotificationEvent{{bucket.EventPut, "k", "v1", "a", "1"}, {bucket.EventMarker, "k", "v2", "", "2"},
 		{bucket.EventDeleted, "k", "v1", "", "3"}}

@@ -140,10 +140,7 @@ func (r *versionRunner) executeOp(op *Op) {
 			if op.Kind == RemoveNewest {
 				v = r.created[len(r.created)-1]
 			}
-			r.removed = v
-			r.mutateVersion(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
-				request{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
-					header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}}})
+			r.removeVersion(op, v)
 		}
 		return
 	}
@@ -176,6 +173,14 @@ func (r *versionRunner) executeOp(op *Op) {
 		r.mutateVersion(op, check.VersionOp{Kind: check.Put, Key: op.Key, Value: check.ValueID(v.id), Until: until,
 			Locks: locksOf(a.header)}, a)
 	}
+}
+
+// removeVersion deletes a version by its ID.
+func (r *versionRunner) removeVersion(op *Op, v versionRef) {
+	r.removed = v
+	r.mutateVersion(op, check.VersionOp{Kind: check.Delete, Key: v.key, Version: v.version, ByID: true},
+		request{method: http.MethodDelete, key: v.key, query: "versionId=" + auth.EscapeQuery(v.version),
+			header: http.Header{"X-Amz-Bypass-Governance-Retention": {"true"}}})
 }
 
 // locksOf returns the retention date and legal hold found in request or response headers.

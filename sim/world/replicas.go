@@ -7,6 +7,8 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 	"granary/sim/check"
 	"granary/sim/inventory"
 )
@@ -28,6 +30,15 @@ func (w *World) ReplicaSnapshots() ([]check.ReplicaSnapshot, error) {
 		all = append(all, mine...)
 	}
 	return all, nil
+}
+
+// PendingWrites returns the number of rows for which the machine's running node has a Paxos acceptor.
+//
+// Errors: read errors of the metadata store.
+func (m *Machine) PendingWrites() (n int, err error) {
+	err = m.Node.Tables().Registry().EachPending(m.KV.Reader(), rowkey.RangeOfPrefixes(0, 0xffff),
+		func(replica.RowQuery, replica.Acceptor) bool { n++; return true })
+	return n, err
 }
 
 func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {

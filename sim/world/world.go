@@ -6,6 +6,7 @@
 package world
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,6 +79,13 @@ type Options struct {
 	// BlockSize, CodedSizeMin and TrimDelay are passed to node.Config.
 	BlockSize, CodedSizeMin int
 	TrimDelay               time.Duration
+	// Partitions is the number of partitions; 0 means that of layout.DefaultParams.
+	Partitions int
+	// Capacities overrides Capacity for single machines, by name.
+	Capacities map[string]uint64
+	// Intercept, if not nil, is the rpc.Config.Intercept of all nodes. It runs in a task of the machine to.
+	Intercept func(ctx context.Context, from rt.NodeID, to *Machine, method string,
+		handle func(context.Context) error) error
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
@@ -211,6 +219,11 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	cfg.EncodeSelf = w.opts.EncodeSelf
 	if w.opts.PingInterval > 0 {
 		cfg.PingEvery = w.opts.PingInterval
+	}
+	if intercept := w.opts.Intercept; intercept != nil {
+		cfg.Intercept = func(ctx context.Context, from rt.NodeID, method string, f func(context.Context) error) error {
+			return intercept(ctx, from, m, method, f)
+		}
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
 		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax,
@@ -394,6 +407,7 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 		return w.joinVia(ctx, m, w.Machines[0], role)
 	}
 	params := layout.DefaultParams()
+	params.Partitions = cmp.Or(w.opts.Partitions, params.Partitions)
 	if params.Replicas = w.opts.Replicas; len(w.Machines) < layout.ReplicasMax {
 		params.Replicas = len(w.Machines) + 1
 	}
@@ -405,6 +419,9 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 // initialRole returns a machine's role in the first layout.
 func (w *World) initialRole(m *Machine) layout.Role {
 	role := layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone), Capacity: w.opts.Capacity}
+	if capacity, ok := w.opts.Capacities[m.Name]; ok {
+		role.Capacity = capacity
+	}
 	if slices.Contains(w.opts.Gateways, m.Name) {
 		role.Capacity = 0
 	}

@@ -150,8 +150,10 @@ type Workload struct {
 }
 
 // Start draws the key space of a workload, and starts one background range poller for each partition key.
-func Start(c Config) *Workload {
-	r := newRunner(c)
+func Start(c Config) *Workload { return newRunner(c).startPollers() }
+
+func (r *runner) startPollers() *Workload {
+	c := r.Config
 	run := &Workload{r, rt.NewGroup(c.Env, c.Env.Background())}
 	c.History.Polled = map[string]crdt.Context{}
 	for pk := range r.partitionKeys {

@@ -64,17 +64,21 @@ func (w *simulatedClient) nextUniqueValue() string {
 	return fmt.Sprintf("v%d.%d.%d", w.current.Client, w.current.Number, w.values)
 }
 
-// writeItem writes a value, or deletes the item if the value is empty. It returns the client's new causal
-// context.
+// writeItem calls sendWrite, with a condition in every third step.
 func (w *simulatedClient) writeItem(node, pk, sk int, from check.CausalContext, v string) check.CausalContext {
-	conditional := w.current.Number%3 == 0
-	i := w.History.Begin(w.Sched.Now(), check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: v, From: from,
+	return w.sendWrite(node, pk, sk, from, v, w.current.Number%3 == 0)
+}
+
+// sendWrite writes a value, or deletes the item if the value is empty. It returns the client's new causal
+// context.
+func (r *runner) sendWrite(node, pk, sk int, from check.CausalContext, v string, conditional bool) check.CausalContext {
+	i := r.History.Begin(r.Sched.Now(), check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: v, From: from,
 		Conditional: conditional})
 	var value client.Value
 	if v != "" {
 		value = client.Value(v)
 	}
-	to, ctx, seen := w.clientFor(node), w.Env.Background(), client.CausalityToken(from.Token)
+	to, ctx, seen := r.clientFor(node), r.Env.Background(), client.CausalityToken(from.Token)
 	partition, sort := fmt.Sprint("pk", pk), fmt.Sprint("sk", sk)
 	var token client.CausalityToken
 	var err error
@@ -85,15 +89,15 @@ func (w *simulatedClient) writeItem(node, pk, sk int, from check.CausalContext, 
 		token, err = to.Insert(ctx, partition, sort, seen, value)
 	}
 	outcome := classifyWriteError(err)
-	w.History.End(w.Sched.Now(), i, outcome)
+	r.History.End(r.Sched.Now(), i, outcome)
 	if conditional && from.Token == "" { // the write supersedes any deletions it finds
-		w.History.Ops[i].From = check.CausalContext{Deleted: true, At: w.History.Ops[i].Return}
+		r.History.Ops[i].From = check.CausalContext{Deleted: true, At: r.History.Ops[i].Return}
 	}
-	w.Sched.AddToTrace("item write", uint64(i), uint64(outcome), 0)
+	r.Sched.AddToTrace("item write", uint64(i), uint64(outcome), 0)
 	if outcome != check.OK || token == "" {
 		return check.CausalContext{}
 	}
-	op := &w.History.Ops[i]
+	op := &r.History.Ops[i]
 	op.Got = check.CausalContext{Token: string(token), Deleted: v == "", At: op.Return}
 	if v != "" {
 		op.Got.Values = []string{v}

@@ -1,0 +1,258 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/rt"
+	"granary/sim/enumerate"
+	"granary/sim/world"
+)
+
+const (
+	// requestPause is how long the next step waits for a request. It allows several rounds of Paxos, but no timeout.
+	requestPause = 500 * time.Millisecond
+	// deliveryPause lets the messages that are in flight arrive, and be answered.
+	deliveryPause = 6 * linkDelay
+	// operatorPause is how long the next step waits for an operator's command to take effect.
+	operatorPause = 5 * time.Second
+	// detectionTime is enough for all nodes to persist a peer's heartbeat, by which they can detect its rollback.
+	detectionTime = 15 * time.Second
+)
+
+// The actions without nodes.
+const (
+	heal      = "heal"
+	rollBack  = "roll back"
+	waitPurge = "wait purge"
+)
+
+// parseAction returns the function that performs an action. It may be called before the world exists.
+func (r *run) parseAction(action string) (func(context.Context), error) {
+	switch action {
+	case heal:
+		return func(ctx context.Context) { r.healFaults(); r.sleep(ctx, 2*time.Second) }, nil
+	case rollBack:
+		return r.rollBackCluster, nil
+	case waitPurge:
+		return func(ctx context.Context) { r.awaitPurge(ctx) }, nil
+	}
+
+	verb, names, _ := strings.Cut(action, " ")
+	if verb == "wait" {
+		d, err := time.ParseDuration(names)
+		if err != nil || d <= 0 || d > livenessLimit {
+			return nil, fmt.Errorf(`want "purge", or a duration of up to %v`, livenessLimit)
+		}
+		return func(ctx context.Context) { r.sleep(ctx, d) }, nil
+	}
+	if slices.Contains(r.requests(), verb) {
+		node := strings.Index(r.replicaNames()+r.spareName(), names)
+		if len(names) != 1 || node < 0 {
+			return nil, fmt.Errorf("want one of the nodes a to %s", r.spareName())
+		}
+		return func(ctx context.Context) { r.sendRequest(ctx, verb, node) }, nil
+	}
+
+	inject := map[string]func(context.Context, []*world.Machine){"restart": r.restart, "crash": r.crash,
+		"isolate": r.isolate, "wipe": r.wipe, "image": r.takeImages, "restore": r.restore, "drain": r.drain}[verb]
+	switch {
+	case inject == nil:
+		return nil, fmt.Errorf("unknown action for the subject %s", r.Subject)
+	case names == "" || strings.Trim(names, r.replicaNames()) != "" || verb == "drain" && len(names) > 1:
+		return nil, fmt.Errorf("want replicas from a to %s, and only one to drain", r.lastReplica())
+	}
+	return func(ctx context.Context) {
+		inject(ctx, slices.DeleteFunc(slices.Clone(r.w.Machines), func(m *world.Machine) bool {
+			return !strings.Contains(names, m.Name)
+		}))
+		r.lastFaultAt = r.w.Sched.Now()
+	}, nil
+}
+
+func (r *run) validateSteps() (all error) {
+	for _, step := range r.Scenario.Steps {
+		var err error
+		if !slices.Contains([]string{enumerate.Hold, enumerate.Drop, enumerate.Release}, step.Action) {
+			_, err = r.parseAction(step.Action)
+		}
+		if step.IsPlaced() && !slices.Contains(faultMethods, step.At.Method) {
+			err = fmt.Errorf("want one of the methods %v", faultMethods)
+		}
+		if err != nil {
+			all = errors.Join(all, fmt.Errorf("step %q: %w", step, err))
+		}
+	}
+	return all
+}
+
+// hasFaults reports whether the scenario has any steps besides requests.
+func (r *run) hasFaults() bool {
+	return slices.ContainsFunc(r.Scenario.Steps, func(s enumerate.Step) bool {
+		verb, _, _ := strings.Cut(s.Action, " ")
+		return !slices.Contains(r.requests(), verb)
+	})
+}
+
+func (r *run) perform(ctx context.Context, action string) {
+	r.w.Env.Info("step: " + action)
+	f, _ := r.parseAction(action) // validateSteps has accepted it
+	f(ctx)
+}
+
+// runInBackground starts a task outside the cluster, and waits until it has ended or for at most pause.
+func (r *run) runInBackground(ctx context.Context, pause time.Duration, task func(context.Context)) {
+	done := rt.NewFuture[struct{}](r.w.Env)
+	r.backgroundTasks++
+	r.w.Env.Go("step", func() {
+		task(r.w.Env.Background())
+		r.backgroundTasks--
+		done.Set(struct{}{}, nil)
+	})
+	ctx, cancel := r.w.Env.WithTimeout(ctx, pause)
+	defer cancel()
+	_, _ = done.Get(ctx) // the task may outlast the step
+}
+
+func (r *run) sendRequest(ctx context.Context, request string, node int) {
+	r.runInBackground(ctx, requestPause, func(ctx context.Context) {
+		r.client.send(request, node, mainKey)
+		r.sleep(ctx, deliveryPause) // for the messages that follow the response
+	})
+}
+
+func (r *run) restart(ctx context.Context, machines []*world.Machine) {
+	for _, m := range machines {
+		r.w.Kill(m)
+	}
+	r.sleep(ctx, deliveryPause)
+	for _, m := range machines {
+		r.w.BootIfDown(m)
+	}
+	r.awaitLeases(ctx, machines)
+}
+
+// awaitLeases waits until the machines accept requests, unless other faults prevent that.
+func (r *run) awaitLeases(ctx context.Context, machines []*world.Machine) {
+	r.await(ctx, operatorPause, 100*time.Millisecond, func() bool {
+		return !slices.ContainsFunc(machines, func(m *world.Machine) bool { return !m.HoldsLease() })
+	})
+}
+
+func (r *run) crash(ctx context.Context, machines []*world.Machine) {
+	for _, m := range machines {
+		r.w.Crash(m)
+	}
+	r.lasting = true
+	r.sleep(ctx, deliveryPause)
+}
+
+func (r *run) isolate(ctx context.Context, machines []*world.Machine) {
+	for _, m := range machines {
+		for _, other := range r.w.Machines {
+			if !slices.Contains(machines, other) {
+				r.w.Sched.Fail(r.w.Net.Model().Cut(m.Name, other.Name))
+			}
+		}
+	}
+	r.lasting = true
+	r.sleep(ctx, deliveryPause)
+}
+
+// toleratesLoss reports whether every acknowledged write survives if the machines lose their stores now.
+func (r *run) toleratesLoss(machines []*world.Machine) bool {
+	lost := len(machines)
+	for _, m := range r.w.Machines {
+		if slices.Contains(r.damaged, m) && !slices.Contains(machines, m) && !(m.RollbackChecked() && m.InSync()) {
+			lost++
+		}
+	}
+	return lost <= r.lossesMax()
+}
+
+// replaceStores cuts the power of the machines, changes their stores, and starts them again.
+func (r *run) replaceStores(ctx context.Context, machines []*world.Machine, change func(*world.Machine)) {
+	r.damaged = append(r.damaged, machines...)
+	for _, m := range machines {
+		r.w.Crash(m)
+		change(m)
+	}
+	r.sleep(ctx, deliveryPause)
+	for _, m := range machines {
+		r.w.BootIfDown(m)
+	}
+}
+
+func (r *run) wipe(ctx context.Context, machines []*world.Machine) {
+	r.writesLost = r.writesLost || !r.toleratesLoss(machines)
+	r.replaceStores(ctx, machines, func(m *world.Machine) { r.w.LoseStore(m) })
+	for _, m := range machines {
+		r.runInBackground(ctx, 0, func(ctx context.Context) {
+			r.w.Sched.Fail(r.w.Rejoin(ctx, m))
+		})
+	}
+	r.awaitLeases(ctx, machines)
+}
+
+func (r *run) takeImages(_ context.Context, machines []*world.Machine) {
+	for _, m := range machines {
+		r.images[m] = m.Backup()
+	}
+}
+
+func (r *run) restore(ctx context.Context, machines []*world.Machine) {
+	undetectable := func(m *world.Machine) bool {
+		detectable, err := r.w.RollbackDetectable(m, r.images[m])
+		r.w.Sched.Fail(err)
+		return !detectable
+	}
+	if !r.await(ctx, detectionTime, time.Second, func() bool { return !slices.ContainsFunc(machines, undetectable) }) {
+		r.w.Env.Info("step skipped: the rollback could not be detected")
+		return
+	}
+	if !r.toleratesLoss(machines) {
+		r.w.Env.Info("step skipped: too many stores are damaged to be sure that the rollback is detected")
+		return
+	}
+	r.replaceStores(ctx, machines, func(m *world.Machine) { r.w.RollBack(m, r.images[m]) })
+	r.awaitLeases(ctx, machines)
+}
+
+func (r *run) rollBackCluster(ctx context.Context) {
+	r.writesLost = true
+	r.replaceStores(ctx, r.w.Machines[:r.Replicas], func(m *world.Machine) { r.w.RollBackToSnapshot(m, r.images[m]) })
+	r.lastFaultAt = r.w.Sched.Now()
+}
+
+func (r *run) drain(ctx context.Context, machines []*world.Machine) {
+	if r.drained != nil {
+		r.w.Env.Info("step skipped: the spare is in use")
+		return
+	}
+	r.drained = machines[0]
+	r.runInBackground(ctx, operatorPause, func(ctx context.Context) {
+		ctx, cancel := r.w.Env.WithTimeout(ctx, operatorPause)
+		defer cancel()
+		if err := r.w.Resize(ctx, r.drained, 0); err != nil {
+			r.w.Env.Info("step failed", "error", err) // other faults can prevent a layout change
+		}
+		r.sleep(ctx, deliveryPause)
+	})
+}
+
+// healFaults starts all nodes, reconnects them and releases the held messages.
+func (r *run) healFaults() {
+	r.player.Release()
+	if !r.lasting {
+		return
+	}
+	r.lasting, r.lastFaultAt = false, r.w.Sched.Now()
+	r.w.Net.Model().HealAllCuts()
+	for _, m := range r.w.Machines {
+		r.w.BootIfDown(m)
+	}
+}

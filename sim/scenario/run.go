@@ -1,0 +1,241 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/netsim"
+	"granary/sim/check"
+	"granary/sim/enumerate"
+	"granary/sim/inventory"
+	"granary/sim/machine"
+	"granary/sim/sched"
+	"granary/sim/world"
+)
+
+const (
+	bucketName = "bucket"
+	// linkDelay is the one-way delay between any two nodes. A round trip and a commit take less than the minimum hedge
+	// delay, so a request hedges only because of a fault.
+	linkDelay = 5 * time.Millisecond
+	// spareCapacity is less than the size of one partition, so that the spare holds none until a node is drained.
+	spareCapacity = 1 << 30
+	// phaseTimeout bounds the virtual time of the setup, the steps and the verification.
+	phaseTimeout = 30 * time.Minute
+
+	// purgeTime is enough for garbage collection with gcConfig to purge a tombstone.
+	purgeTime = 70 * time.Second
+)
+
+var gcConfig = table.GCConfig{WriteMax: 6 * time.Second, ReadMax: 20 * time.Second, Interval: 2 * time.Second}
+
+// faultMethods lists the RPC methods at which faults can be placed: those that read, write, copy or collect rows.
+var faultMethods = []string{"table.fetch", "table.write", "table.paxos", "table.resolve_pending", "table.gc_state",
+	"table.offer", "table.pull", "table.gc_close", "table.gc_watermark", "k2v.write", "k2v.merge"}
+
+// Options configure a run. They do not occur in the text of a scenario.
+type Options struct {
+	Mutants []string // see sched.Options.Mutants
+	// Log, if not nil, receives the log lines of the nodes, and lines for the steps, the messages and the history.
+	Log func(sched.LogLine)
+}
+
+// Run sets up a cluster, plays the steps of a scenario, heals the faults and checks the outcome. It implements
+// enumerate.RunFunc, and is safe for concurrent use.
+func (o Options) Run(s enumerate.Scenario) enumerate.Result {
+	setup, err := parseSetup(s.Setup)
+	if err != nil {
+		return enumerate.Result{Scenario: s, Err: fmt.Errorf("setup %q: %w", s.Setup, err)}
+	}
+	r := &run{Setup: setup, Result: enumerate.Result{Scenario: s}, events: check.EventLog{},
+		images: map[*world.Machine]machine.Backup{}}
+	if r.Err = r.validateSteps(); r.Err != nil {
+		return r.Result
+	}
+	if r.w, r.Err = world.New(r.worldOptions(o)); r.Err != nil {
+		return r.Result
+	}
+	defer r.w.Close()
+	r.player = enumerate.NewPlayer(r.w.Cluster, s.Steps, r.perform)
+	r.Err = r.runPhases()
+	r.Messages = r.player.Messages()
+	if o.Log != nil && r.client != nil {
+		r.logOutcome()
+	}
+	return r.Result
+}
+
+// run is the state of one execution of a scenario.
+type run struct {
+	Setup
+	enumerate.Result
+	w      *world.World
+	player *enumerate.Player
+	client client
+	events check.EventLog
+
+	images  map[*world.Machine]machine.Backup
+	damaged []*world.Machine // machines that have ever lost or rolled back their store
+	drained *world.Machine
+	// writesLost is set once so many stores were lost that acknowledged writes may be gone.
+	writesLost bool
+	// lasting is set while a node is crashed or isolated.
+	lasting bool
+	// lastFaultAt is the virtual time of the latest fault or repair.
+	lastFaultAt time.Duration
+	// backgroundTasks counts the requests and operator's commands in progress.
+	backgroundTasks int
+}
+
+func (r *run) worldOptions(o Options) world.Options {
+	topology := netsim.UniformTopology("scenario", r.Replicas+1, 1, netsim.Path{Delay: linkDelay}, netsim.Path{})
+	for i := range topology.Nodes {
+		topology.Nodes[i].Name, topology.Zones[i].Name = nodeNames[i:i+1], "zone-"+nodeNames[i:i+1]
+		topology.Nodes[i].Zone = topology.Zones[i].Name
+	}
+	options := world.DefaultOptions(1, topology)
+	options.Sched.Mutants, options.Sched.Log = o.Mutants, o.Log
+	options.Replicas, options.Capacities = r.Replicas, map[string]uint64{r.spareName(): spareCapacity}
+	options.Partitions = 4 // the cost of a layout change grows with their number
+	options.CommitLatency, options.GC = time.Millisecond, gcConfig
+	options.PingInterval = 1500 * time.Millisecond // the longest allowed, because pings dominate the cost of waiting
+	options.Intercept = r.interceptCall
+	return options
+}
+
+func (r *run) interceptCall(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
+	handle func(context.Context) error) error {
+	if !slices.Contains(faultMethods, method) {
+		return handle(ctx)
+	}
+	caller := r.w.Machines[slices.IndexFunc(r.w.Machines, func(m *world.Machine) bool { return m.ID == from })]
+	return r.player.Intercept(ctx, caller.Machine, to.Machine, method, handle)
+}
+
+func (r *run) runPhases() error {
+	if err := r.createBucket(); err != nil {
+		return fmt.Errorf("set up the cluster: %w", err)
+	}
+	if err := r.w.Do(phaseTimeout, r.writeInitialState); err != nil {
+		return fmt.Errorf("write the initial state: %w", err)
+	}
+	if err := r.w.Do(phaseTimeout, r.playAndRecover); err != nil || r.Failed() {
+		return err
+	}
+	return r.w.Do(phaseTimeout, r.verify)
+}
+
+// createBucket forms the cluster, and creates the bucket and its client.
+func (r *run) createBucket() error {
+	if r.Upgrading {
+		for _, m := range r.w.Machines {
+			m.Program.Level = membership.LevelInitial
+		}
+	}
+	if err := r.w.FormCluster(); err != nil {
+		return err
+	}
+	key, err := r.w.MakeBucket(bucketName)
+	if err != nil {
+		return err
+	}
+	if r.Monotonic {
+		err = r.w.SetConsistency(bucketName, table.Monotonic)
+	}
+	if r.Subject == Versioned || r.Subject == Version {
+		err = errors.Join(err, r.w.SetVersioning(bucketName, bucket.Versioned))
+	}
+	if r.Subject != Item {
+		err = errors.Join(err, r.addWebhook())
+	}
+	if spare := r.w.Machines[r.Replicas]; holdsPartition(spare) {
+		return fmt.Errorf("the spare %s holds a partition", spare.Name)
+	}
+	r.client = r.newClient(key)
+	return errors.Join(err, r.w.Sched.Run(2*time.Second)) // until all nodes have the settings and a lease
+}
+
+func holdsPartition(m *world.Machine) (holds bool) {
+	m.Node.Cluster().EachView(func(_, _ layout.Prefix, v migration.View) {
+		holds = holds || slices.Contains(v.Targets(), m.ID)
+	})
+	return holds
+}
+
+// writeInitialState brings the key into the state of the setup, and takes the first images.
+func (r *run) writeInitialState(ctx context.Context) error {
+	send := func(request string, key int) {
+		r.client.send(request, 0, key)
+		r.sleep(ctx, deliveryPause) // until all replicas have the write
+	}
+	if r.State != Missing {
+		send(create, mainKey)
+	}
+	r.takeImages(ctx, r.w.Machines[:r.Replicas])
+	if r.State == Purging || r.State == Purged {
+		send(remove, mainKey)
+		replicas := r.w.Machines[:r.Replicas]
+		somePurged := func() bool { return slices.ContainsFunc(replicas, r.hasNoTombstones) }
+		if !r.await(ctx, purgeTime, 200*time.Millisecond, somePurged) || r.State == Purged && !r.awaitPurge(ctx) {
+			return fmt.Errorf("tombstones remain after %v", purgeTime)
+		}
+	}
+
+	// Garbage collection is idle without a tombstone, which a bucket in use always has.
+	send(create, otherKey)
+	send(remove, otherKey)
+	if failed := r.client.failedSince(0); failed != "" {
+		return errors.New(failed)
+	}
+	return nil
+}
+
+// awaitPurge waits until no store has a tombstone, unless faults prevent that, and reports whether none has.
+func (r *run) awaitPurge(ctx context.Context) bool {
+	return r.await(ctx, purgeTime, gcConfig.Interval, func() bool {
+		return !slices.ContainsFunc(r.w.Machines, func(m *world.Machine) bool { return !r.hasNoTombstones(m) })
+	})
+}
+
+// hasNoTombstones reports whether a machine is up and has no tombstones.
+func (r *run) hasNoTombstones(m *world.Machine) bool {
+	if m.Down() {
+		return false
+	}
+	none := true
+	r.w.Sched.Fail(inventory.ForEachRow(m.Node.Tables().Store, func(row inventory.RowSummary) {
+		none = none && !row.Tombstone
+	}))
+	return none
+}
+
+// sleep lets virtual time pass in a task outside the cluster, whose context never ends.
+func (r *run) sleep(ctx context.Context, d time.Duration) { _ = r.w.Env.Sleep(ctx, d) }
+
+// await waits until a condition holds, for at most limit, and reports whether it does.
+func (r *run) await(ctx context.Context, limit, interval time.Duration, holds func() bool) bool {
+	for deadline := r.w.Sched.Now() + limit; !holds(); r.sleep(ctx, interval) {
+		if r.w.Sched.Now() >= deadline {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *run) logOutcome() {
+	for _, line := range r.client.describeHistory() {
+		r.w.Env.Info("history: " + line)
+	}
+	for _, e := range r.events[bucketName] {
+		r.w.Env.Info(fmt.Sprintf("event: %+v", e))
+	}
+}

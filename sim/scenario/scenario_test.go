@@ -1,0 +1,162 @@
+package scenario
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"granary/sim/check"
+	"granary/sim/enumerate"
+	"granary/sim/sched"
+	"granary/sim/testtier"
+)
+
+// play runs a scenario, and requires that all its steps happen.
+func play(t *testing.T, o Options, text string) enumerate.Result {
+	t.Helper()
+	testtier.SkipIfShort(t)
+	s, err := enumerate.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	result := o.Run(s)
+	if unreached := result.Unreached(); len(unreached) > 0 && !result.Failed() {
+		t.Errorf("the messages of these steps never arrived: %v", unreached)
+	}
+	return result
+}
+
+// Each of these scenarios fails if a past defect returns, which its mutant shows.
+func TestPastDefects(t *testing.T) {
+	const missing = " subject=object state=missing; "
+	for _, c := range []struct {
+		mutant, scenario string
+		want             check.ViolationKind // empty for a panic
+	}{
+		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Lost,
+			scenario: "replicas=3" + missing + "create a; get d; drain a at request 2 of table.paxos a>a"},
+		{mutant: "conditional: recovery waits for replacements", want: check.NotInSync,
+			scenario: "replicas=2" + missing + "create a; get c; wipe a at reply 1 of table.paxos a>b"},
+		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
+			scenario: "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b"},
+		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
+			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d"},
+		{mutant: "revert: a ballot needs votes", want: check.FailedAfterHealing,
+			scenario: "replicas=2" + missing + "create a; get c; restart a at reply 1 of table.paxos a>a"},
+		{mutant: "revert: a ballot has an event", want: check.Undelivered,
+			scenario: "replicas=3" + missing + "create a; get d; restart a at reply 1 of table.paxos a>a"},
+		{mutant: "revert: a ballot forgets the purge mark", want: check.ItemSuperseded,
+			scenario: "replicas=2 subject=item state=purged; restore a; create b; " +
+				"restart b at reply 1 of table.paxos b>b"},
+		{mutant: "revert: a restored store keeps its acceptors", want: check.Resurrected,
+			scenario: "replicas=3" + missing + "crash c; create a; image a at reply 2 of table.paxos a>a; " +
+				"heal; get b; remove b; wait purge; restore a; isolate a"},
+		{mutant: "revert: an empty decision is indexed",
+			scenario: "replicas=3" + missing + "wipe a; drain b; create a"},
+		{mutant: "revert: a repaired conditional write has no event", want: check.MirrorDiffers,
+			scenario: "replicas=3" + missing + "create a; get a; drop at request 1 of table.paxos a>c; " +
+				"restart a at request 3 of table.paxos a>a"},
+		{mutant: "revert: a purge mark hides the outcome", want: check.NeedlessUnknown,
+			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>a"},
+	} {
+		mutants := sched.MutantsToTest(c.mutant)
+		result := play(t, Options{Mutants: mutants}, c.scenario)
+		found := hasViolation(result, c.want) || c.want == "" && result.Err != nil
+		if mutants[0] == "" && result.Failed() || mutants[0] != "" && !found {
+			t.Errorf("mutant %q, scenario %q: violations %v, error %v", mutants[0], c.scenario, result.Violations,
+				result.Err)
+		}
+	}
+}
+
+func hasViolation(r enumerate.Result, kind check.ViolationKind) bool {
+	return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Kind == kind })
+}
+
+// A PUT that granary retries with a higher timestamp leaves one version. If its first version ID has been announced, a
+// deletion event retracts it.
+func TestRetriedWriteLeavesOneVersion(t *testing.T) {
+	var events []string
+	log := func(line sched.LogLine) {
+		if strings.HasPrefix(line.Msg, "event: ") && strings.Contains(line.Msg, objectKeys[mainKey]) {
+			events = append(events, line.Msg)
+		}
+	}
+	result := play(t, Options{Log: log}, "replicas=3 subject=version state=missing; put c; "+
+		"put a at reply 1 of table.write c>c; wait 4s at reply 1 of table.write c>a")
+	if result.Failed() {
+		t.Errorf("violations %v, error %v", result.Violations, result.Err)
+	}
+	if all := strings.Join(events, "\n"); strings.Count(all, "ObjectCreated") != 3 ||
+		strings.Count(all, "ObjectRemoved") != 1 {
+		t.Errorf("want three creations and a retraction, but the events are:\n%s", all)
+	}
+}
+
+// This is a known limit; see core/store/k2v/DESIGN.md. The first put leaves a copy of its value on each replica, and
+// the second supersedes only the copy that its token covers. The other copy must vanish once the replicas meet.
+func TestRetriedItemValueIsSupersededLate(t *testing.T) {
+	const steps = "replicas=2 subject=item state=missing; put c; drop at request 1 of k2v.merge a>b; " +
+		"drop at request 1 of k2v.merge b>a; get a; hold at request 1 of table.fetch a>b; put b"
+	if result := play(t, Options{}, steps); result.Failed() {
+		t.Errorf("after healing: violations %v, error %v", result.Violations, result.Err)
+	}
+	if result := play(t, Options{}, steps+"; get b"); !hasViolation(result, check.ItemSuperseded) {
+		t.Errorf("the documented limit no longer shows: violations %v, error %v", result.Violations, result.Err)
+	}
+}
+
+func TestOperatorMergesWhenStatusAdvises(t *testing.T) {
+	merges := 0
+	log := func(line sched.LogLine) {
+		if line.Msg == "the operator merges the replicas" {
+			merges++
+		}
+	}
+	result := play(t, Options{Log: log},
+		"replicas=3 subject=object state=live; replace a; image abc at reply 1 of table.paxos a>b; roll back")
+	if result.Failed() || merges == 0 {
+		t.Errorf("%d merges, violations %v, error %v", merges, result.Violations, result.Err)
+	}
+}
+
+// The search of messages is left out, because discovering its messages takes several seconds.
+func TestSampleOfSearches(t *testing.T) {
+	testtier.SkipIfShort(t)
+	for replicas := ReplicasMin; replicas <= ReplicasMax; replicas++ {
+		for _, name := range []string{Orders, Random} {
+			search, err := NewSearch(name, replicas, Options{}.Run)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for n := range testtier.Repetitions(2, 50) {
+				if r := search.Case(n, Options{}.Run); r.Failed() || len(r.Unreached()) > 0 {
+					t.Errorf("%v\nviolations %v, error %v, unreached steps %v", r.Scenario, r.Violations, r.Err,
+						r.Unreached())
+				}
+			}
+		}
+	}
+}
+
+func TestInvalidScenariosAreRefused(t *testing.T) {
+	const setup = "replicas=2 subject=version state=live; "
+	for _, c := range []struct{ text, want string }{
+		{text: "replicas=5 subject=item state=live", want: "replicas must be 2 to 4"},
+		{text: "replicas=2 subject=item state=live fast", want: `unknown setting "fast"`},
+		{text: "replicas=2 state=live", want: "subject must be"},
+		{text: setup + "replace a", want: "unknown action"},
+		{text: setup + "put d", want: "nodes a to c"},
+		{text: setup + "wipe c", want: "replicas from a to b"},
+		{text: setup + "wait long", want: "a duration"},
+		{text: setup + "hold at request 1 of table.list a>b", want: "one of the methods"},
+	} {
+		s, err := enumerate.Parse(c.text)
+		if err == nil {
+			err = Options{}.Run(s).Err
+		}
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q: got error %v, want %q", c.text, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,174 @@
+// Package scenario runs the small scenarios of package enumerate on a simulated granary cluster, and defines the
+// searches of "make explore". A scenario concerns one key, and reads like this:
+//
+//	replicas=2 subject=object state=missing
+//	wipe a
+//	put a
+//	create b
+//	crash b at reply 1 of table.paxos b>a
+//
+// The first line is the [Setup]. The replicas of the key are called a, b, c and d. The next letter names the spare, a
+// storage node that holds no partition. An action on several nodes lists them without spaces, as in "wipe ab".
+//
+// These actions send a request through a node. The next step begins when it has ended, or after half a second:
+//
+//	put, delete      plain writes; of an item, with the last token
+//	create           a conditional write that requires the key to be absent
+//	replace, remove  a conditional write or deletion that requires the last ETag or token;
+//	                 of a version, remove deletes the newest by its ID, and there is no replace
+//	get              a read; of a version, a listing
+//
+// These are the faults and repairs, besides enumerate.Hold, Drop and Release:
+//
+//	restart NODES    kill the processes, and start them again at once
+//	crash NODES      cut the power until the faults are healed
+//	isolate NODES    cut the nodes off from the others until the faults are healed
+//	wipe NODES       lose the stores, and rejoin with empty ones
+//	image NODES      take images of the stores; the setup takes the first, before it deletes the key
+//	restore NODES    restart from the latest images
+//	roll back        restore all replicas from their latest images, as from snapshots
+//	drain NODE       apply a layout in which the spare takes the node's place
+//	wait DURATION    let time pass; timestamps are closed after about 10s
+//	wait purge       wait until garbage collection has purged all tombstones
+//	heal             start all nodes, reconnect them, and release the held messages
+//
+// A restore is skipped if the cluster might not detect it, because granary then promises nothing. The checks
+// that follow the last step are listed in sim/DESIGN.md.
+//
+// This package is not public API, and may change at any time.
+package scenario
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Subject is the kind of key on which a scenario operates.
+type Subject string
+
+// The subjects.
+const (
+	Object Subject = "object"
+	// Versioned is the current state of a key in a versioned bucket, and Version the versions of such a key.
+	Versioned Subject = "versioned"
+	Version   Subject = "version"
+	Item      Subject = "item" // a K2V item
+)
+
+// State is the state of the key before the first step.
+type State string
+
+// The initial states.
+const (
+	Missing State = "missing" // never written
+	Live    State = "live"    // created by a conditional write
+	// Purged is a key that was created and deleted by conditional writes, so long ago that no replica has a tombstone.
+	// Purging is the moment at which the first replica has none. A versioned key keeps its delete marker in both.
+	Purged  State = "purged"
+	Purging State = "purging"
+)
+
+var (
+	subjects = []Subject{Object, Versioned, Version, Item}
+	states   = []State{Missing, Live, Purging, Purged}
+)
+
+// The range of Setup.Replicas.
+const (
+	ReplicasMin = 2
+	ReplicasMax = 4
+)
+
+// Setup describes the cluster of a scenario and its initial state.
+type Setup struct {
+	Replicas int
+	Subject  Subject
+	State    State
+	// Monotonic sets the bucket's consistency level to monotonic.
+	Monotonic bool
+	// Upgrading keeps the cluster at the feature level of version 0.1.
+	Upgrading bool
+}
+
+// String returns the first line of a scenario.
+func (s Setup) String() string {
+	text := fmt.Sprintf("replicas=%d subject=%s state=%s", s.Replicas, s.Subject, s.State)
+	if s.Monotonic {
+		text += " monotonic"
+	}
+	if s.Upgrading {
+		text += " upgrading"
+	}
+	return text
+}
+
+func parseSetup(text string) (s Setup, err error) {
+	for word := range strings.FieldsSeq(text) {
+		switch name, value, _ := strings.Cut(word, "="); {
+		case name == "replicas":
+			s.Replicas, _ = strconv.Atoi(value) // a malformed number is out of range
+		case name == "subject":
+			s.Subject = Subject(value)
+		case name == "state":
+			s.State = State(value)
+		case word == "monotonic":
+			s.Monotonic = true
+		case word == "upgrading":
+			s.Upgrading = true
+		default:
+			err = errors.Join(err, fmt.Errorf("unknown setting %q", word))
+		}
+	}
+	if s.Replicas < ReplicasMin || s.Replicas > ReplicasMax {
+		err = errors.Join(err, fmt.Errorf("replicas must be %d to %d", ReplicasMin, ReplicasMax))
+	}
+	if !slices.Contains(subjects, s.Subject) {
+		err = errors.Join(err, fmt.Errorf("subject must be one of %v", subjects))
+	}
+	if !slices.Contains(states, s.State) {
+		err = errors.Join(err, fmt.Errorf("state must be one of %v", states))
+	}
+	return s, err
+}
+
+// nodeNames has the names of the replicas and the spare of the largest cluster, one letter each.
+const nodeNames = "abcde"
+
+func (s Setup) replicaNames() string { return nodeNames[:s.Replicas] }
+func (s Setup) lastReplica() string  { return nodeNames[s.Replicas-1 : s.Replicas] }
+func (s Setup) spareName() string    { return nodeNames[s.Replicas : s.Replicas+1] }
+
+// lossesMax returns the number of stores that can be lost without losing an acknowledged write.
+func (s Setup) lossesMax() int { return s.Replicas / 2 }
+
+// The requests.
+const (
+	put     = "put"
+	del     = "delete"
+	create  = "create"
+	replace = "replace"
+	remove  = "remove"
+	get     = "get"
+)
+
+// requests returns the requests that the subject supports.
+func (s Setup) requests() []string {
+	if s.Subject == Version {
+		return []string{put, del, create, remove, get}
+	}
+	return []string{put, del, create, replace, remove, get}
+}
+
+// conditionalWrite returns a conditional write whose condition holds in the initial state.
+func (s Setup) conditionalWrite() string {
+	switch {
+	case s.State != Live:
+		return create
+	case s.Subject == Version:
+		return remove
+	}
+	return replace
+}

@@ -1,0 +1,152 @@
+package scenario
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/service/health"
+	"granary/core/store/bucket"
+	"granary/sim/check"
+	"granary/sim/enumerate"
+	"granary/sim/world"
+)
+
+const (
+	// outageTime is how long the faults that last until healing remain after the last step. Requests time out in that
+	// time, and recovery and garbage collection run under the faults.
+	outageTime = 20 * time.Second
+	// reconnectTime is how long after the last fault all requests must succeed.
+	reconnectTime = 7 * time.Second
+	// livenessLimit is the virtual time allowed for each kind of background work after healing.
+	livenessLimit = 5 * time.Minute
+
+	webhookHost = "webhook"
+)
+
+// afterLoss lists the violations that remain violations if acknowledged writes may have been lost.
+var afterLoss = []check.ViolationKind{check.FailedAfterHealing, check.Unreadable, check.WrongBytes, check.NeverWritten,
+	check.ItemNeverWritten, check.ItemsDiffer, check.IndexWrong}
+
+// playAndRecover plays the steps, heals the faults, and checks that the cluster recovers without further requests.
+func (r *run) playAndRecover(ctx context.Context) error {
+	r.player.Play(ctx)
+	r.StepMessages = len(r.player.Messages())
+	holds := func(s enumerate.Step) bool { return s.Action == enumerate.Hold }
+	if r.lasting || slices.ContainsFunc(r.Scenario.Steps, holds) {
+		r.sleep(ctx, outageTime)
+	}
+
+	// Steps can be placed at the messages of the recovery, so healing is repeated.
+	r.w.Env.Info("healing")
+	defer r.player.Stop()
+	return r.pollUntilClean(ctx, time.Second, func() ([]check.Violation, error) {
+		r.player.AwaitPlacedSteps()
+		r.healFaults()
+		if r.writesLost && !r.w.LayoutSettled() {
+			r.mergeIfAdvised(ctx)
+		}
+		return r.checkRecovered()
+	})
+}
+
+// mergeIfAdvised plays an operator who asks each node for its status, and merges the replicas if it names that command.
+// Errors are only logged, because the operator tries again until the cluster has recovered.
+func (r *run) mergeIfAdvised(ctx context.Context) {
+	namesMerge := func(w health.Warning) bool { return strings.Contains(w.Text, "granary node merge-replicas --yes") }
+	for _, m := range r.w.Machines {
+		var status admin.Status
+		err := admin.GetStatus.Call(ctx, r.w.AdminClient(m), admin.StatusQuery{}, &status)
+		if err == nil && slices.ContainsFunc(status.Warnings, namesMerge) {
+			err = admin.MergeReplicas.Call(ctx, r.w.AdminClient(m), admin.MergeRequest{Yes: true}, &admin.MergeResult{})
+			r.w.Env.Info("the operator merges the replicas", "at", m.Name, "error", err)
+		}
+		if err != nil {
+			r.w.Env.Debug("the operator failed", "at", m.Name, "error", err)
+		}
+	}
+}
+
+// checkRecovered checks that the cluster is idle, that all nodes are in sync, and that no conditional write is pending.
+func (r *run) checkRecovered() (all []check.Violation, _ error) {
+	report := func(kind check.ViolationKind, format string, args ...any) {
+		all = append(all, check.Violation{Kind: kind, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
+	}
+	quiet := r.lastFaultAt == 0 || r.w.Sched.Now() >= r.lastFaultAt+reconnectTime
+	withoutLease := func(m *world.Machine) bool { return !m.HoldsLease() }
+	if !quiet || r.backgroundTasks > 0 || !r.w.LayoutSettled() || slices.ContainsFunc(r.w.Machines, withoutLease) {
+		report(check.NotInSync, "the nodes report:%s", r.w.DescribeMigration())
+		return all, nil
+	}
+	for _, m := range r.w.Machines {
+		n, err := m.PendingWrites()
+		if err != nil {
+			return nil, err
+		}
+		if n > 0 {
+			report(check.StillPending, "%s has %d acceptors", m.Name, n)
+		}
+	}
+	return all, nil
+}
+
+// pollUntilClean repeats a check until it finds no violation. After livenessLimit it records the remaining ones.
+func (r *run) pollUntilClean(ctx context.Context, interval time.Duration,
+	find func() ([]check.Violation, error)) (err error) {
+	var left []check.Violation
+	r.await(ctx, livenessLimit, interval, func() bool {
+		left, err = find()
+		return len(left) == 0 || err != nil
+	})
+	r.Violations = append(r.Violations, left...)
+	return err
+}
+
+// verify checks the replicas, the events and the history of a cluster that has recovered.
+func (r *run) verify(ctx context.Context) error {
+	r.sleep(ctx, deliveryPause) // a message may have been held until now
+
+	// The replicas come first, because reads would repair them.
+	err := r.pollUntilClean(ctx, 5*time.Second, func() ([]check.Violation, error) {
+		replicas, err := r.w.ReplicaSnapshots()
+		return check.ReplicasConverged(replicas), err
+	})
+	if err != nil {
+		return fmt.Errorf("compare the replicas: %w", err)
+	}
+	if !r.writesLost {
+		if err := r.pollUntilClean(ctx, 2*time.Second, r.client.checkEvents); err != nil {
+			return fmt.Errorf("check the events: %w", err)
+		}
+	}
+	found, err := r.client.verify()
+	if r.writesLost {
+		found = slices.DeleteFunc(found, func(v check.Violation) bool { return !slices.Contains(afterLoss, v.Kind) })
+	}
+	if r.Violations = append(r.Violations, found...); err != nil {
+		return fmt.Errorf("check the history: %w", err)
+	}
+	return nil
+}
+
+// addWebhook sends the events of the bucket to r.events.
+func (r *run) addWebhook() error {
+	r.w.Outside[webhookHost] = http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
+		r.w.Sched.Fail(r.events.Record(req.Body))
+	})
+	return r.w.WithBucket(bucketName, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+		_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "http://" + webhookHost + "/"}, false)
+		return err
+	})
+}
+
+// exemptLostWrites removes the violations of keys whose write had an unknown outcome, if a store was lost or
+// drained. That store may have had the only copy of the write, or of its event.
+func (r *run) exemptLostWrites(uncertain map[string]bool, wrong []check.Violation) []check.Violation {
+	storeIsGone := len(r.damaged) > 0 || r.drained != nil
+	return slices.DeleteFunc(wrong, func(v check.Violation) bool { return storeIsGone && uncertain[v.Key] })
+}
