@@ -26,6 +26,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 )
 
 // errorKinds maps errors from lower layers to an HTTP status, an error code and a hint. The first match wins.
@@ -152,6 +153,7 @@ var errorKinds = []struct {
 		"the token was not used; the inviting node must be running and have an open port at that address (see " +
 			"peers.advertise); if it is behind NAT, forward the port, or run granary init on a machine with an " +
 			"open port and join from the others"},
+	{replica.ErrLost, http.StatusInternalServerError, "data_lost", "see granary lost list"},
 	// A quorum error also matches the errors of its replicas, which must not hide an unknown outcome.
 	{quorum.ErrUnknown, http.StatusServiceUnavailable, "outcome_unknown",
 		"check whether the change took effect; it is safe to retry"},
