@@ -84,6 +84,9 @@ func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error 
 			return logErr
 		}
 		return db.View(func(tx *bbolt.Tx) error {
+			if size < tx.Size() {
+				return newDamageError(fmt.Sprintf("it has only %d of its %d bytes", size, tx.Size()))
+			}
 			if first, _ := tx.Cursor().First(); first == nil {
 				return nil
 			}

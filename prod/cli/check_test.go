@@ -80,7 +80,20 @@ func TestRestoreListsSnapshots(t *testing.T) {
 	if err != nil || len(newest) == 0 {
 		t.Fatal(newest, err)
 	}
-	name := strings.TrimSuffix(filepath.Base(newest[0]), ".db")
+
+	// With an empty store, the node does not start, and names the newest snapshot.
+	name := strings.TrimSuffix(filepath.Base(newest[len(newest)-1]), ".db")
+	if err := os.Truncate(filepath.Join(data, "metadata.db"), 0); err != nil {
+		t.Fatal(err)
+	}
+	if code, text := startGranary(t, dir, "server", "--dev").awaitExit(); code != ExitFailed ||
+		!strings.Contains(text, "\n  granary snapshot restore "+name+"\n") ||
+		!strings.HasSuffix(text, "\nCode: metadata-lost\n") {
+		t.Errorf("start with an empty store: exit %d: %s", code, text)
+	}
+	if _, text := startGranary(t, dir, "check", "--json").awaitExit(); !strings.Contains(text, `"metadata-lost"`) {
+		t.Errorf("check of an empty store: %s", text)
+	}
 	if code, text := startGranary(t, dir, "snapshot", "restore", name).awaitExit(); code != 0 ||
 		!strings.Contains(text, "Restored") || !strings.Contains(text, "granary key delete") {
 		t.Errorf("restore: exit %d: %s", code, text)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"granary/core/lib/job"
+	"granary/core/lib/kv"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/prod/bolt"
@@ -209,6 +210,13 @@ func (s *snapshotter) takeSnapshot(ctx context.Context) (err error) {
 	name, err := s.nextName()
 	if err != nil {
 		return err
+	}
+
+	// The new snapshot can be verified only once it is written, which is too late if it takes the last one's space.
+	if tree, _ := s.kv.FileBytes(); s.space.wouldDisplaceNewest(tree+s.copiedValueBytes(), s.prefix == upgradePrefix) {
+		if err := s.kv.View(func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) }); err != nil {
+			return err
+		}
 	}
 	revision := s.kv.Revision() // read first, so that a concurrent commit causes another snapshot
 	if err := s.writeSnapshot(ctx, snapshotPath(s.dataDir, name)); err != nil {

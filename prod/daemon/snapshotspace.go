@@ -188,6 +188,12 @@ func (s *snapshotSpace) deleteUntilFree(list []MetadataSnapshot, bytes int64) {
 	}
 }
 
+// wouldDisplaceNewest reports whether admitSnapshot might have to delete the newest periodic snapshot.
+func (s *snapshotSpace) wouldDisplaceNewest(bytes int64, required bool) bool {
+	_, spareBytes, newestBytes := s.measureSnapshots()
+	return newestBytes > 0 && (required || newestBytes > bytes) && s.lacks(bytes+snapshotHeadroom-spareBytes)
+}
+
 // admitSnapshot makes room for writing a snapshot of the given size to f, which must then be closed with
 // closeSnapshot. It deletes nothing unless the snapshot then fits.
 //

@@ -120,15 +120,18 @@ func checkSnapshotQuickly(ctx context.Context, path string, key *encryption.Key,
 	if valueDir != "" {
 		opts.SkipValueFiles, opts.ValueDirs = false, []string{valueDir}
 	}
-	err := bolt.ViewFile(path, opts, func(r kv.Reader) error {
-		report, err := node.OfflineChecker{KV: r}.CheckQuickly(ctx)
-		if err == nil && report.Faulty > report.Unsupported {
-			err = fmt.Errorf("%w: %d faults, the first: %s", ErrSnapshotDamaged, report.Faulty, report.Faults[0])
-		}
-		return err
-	})
+	err := bolt.ViewFile(path, opts, func(r kv.Reader) error { return checkRecordsQuickly(ctx, r) })
 	if isMetadataDamage(err) {
 		return fmt.Errorf("%w: %v", ErrSnapshotDamaged, err)
+	}
+	return err
+}
+
+// checkRecordsQuickly returns ErrSnapshotDamaged if a snapshot with this content would be damaged.
+func checkRecordsQuickly(ctx context.Context, r kv.Reader) error {
+	report, err := node.OfflineChecker{KV: r}.CheckQuickly(ctx)
+	if err == nil && report.Faulty > report.Unsupported {
+		return errSnapshotFaults(report)
 	}
 	return err
 }
