@@ -128,3 +128,26 @@ func TestReadOnlyFragmentDoesNotReplaceCopy(t *testing.T) {
 		c.check(bytes.Equal(h.more[0].Peek(c.hash), c.fullCopy()), "the copy was replaced")
 	})
 }
+
+// A corrupt file that cannot be repaired counts against its disk until the operator gives the block up.
+func TestCorruptionWarningEndsWithLostBlock(t *testing.T) {
+	c := newTestCluster(t, 1, sched.Options{Seed: 8})
+	a, data := c.nodes[0], some(1, 5000)[0]
+	if err := a.put(data, 1); err != nil {
+		t.Fatal(err)
+	}
+	a.disk.FlipBit(block.HashOf(data), 999)
+	for range 2 {
+		c.Run(time.Minute)
+		if a.scrubbed(false); len(a.store.CorruptDisks()) != 1 {
+			t.Errorf("corrupt disks: %v", a.store.CorruptDisks())
+		}
+	}
+	if err := a.markLost(block.HashOf(data)); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(time.Second)
+	if a.scrubbed(false); len(a.store.CorruptDisks()) != 0 {
+		t.Errorf("corrupt disks after the block was marked lost: %v", a.store.CorruptDisks())
+	}
+}

@@ -234,7 +234,11 @@ func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Dis
 		if err != nil {
 			return err
 		}
-		awaitsRepair = live && !intact // a read has found the damage, and has deleted the record
+
+		// A corrupt file has lost its record when the damage was first found. Once nobody waits for its repair, it must
+		// not keep the disk from passing a scrub.
+		why, _ := repairReason(w, h)
+		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
 		if adopted = live && intact; adopted {
 			w.Delete(unrecordedFileKey(h))
 			_, err := s.Index.recordPresent(tx, h, presenceOf(stored))
