@@ -21,16 +21,15 @@ func (c nodeMergeReplicasCmd) Run(a *app) error {
 			return err
 		}
 		if result.Started {
-			return a.printResult(result, func() { a.printf(mergeStartedNotice) })
+			return a.printResult(result, func() { a.printf("%s%s", mergeStartedNotice, rollbackNotice) })
 		}
 		fmt.Fprintf(a.Err, "waiting for the snapshots of %s\n", strings.Join(result.WaitingFor, ", "))
 	}
 }
 
-const mergeStartedNotice = `The replicas are being merged. Keep all nodes running; granary status shows when they serve again.
+const mergeStartedNotice = `The replicas are being merged. Keep all nodes running.
+granary status shows when they serve again.
 Recent writes, deletions, legal holds and extensions of retention may have been lost: repeat them.
-Sessions and open invitations end. Revoked access keys, share links and admin tokens, and old passwords, may work again:
-revoke them with granary key delete, granary share delete, granary token delete and granary user invite.
 Lifecycle rules and bucket replication are paused until you run granary node confirm-merge.
 Find objects whose blocks did not survive with granary verify --full --wait.
 `

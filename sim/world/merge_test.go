@@ -20,6 +20,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/machine"
 	"granary/sim/sched"
@@ -245,7 +246,8 @@ func TestMergeEndsSessionsAndKeepsRevocations(t *testing.T) {
 	w.mustRun(t, time.Second)
 	snapshots := w.backupAll()
 	c.withStore(func(ctx context.Context, s *bucket.Store) (err error) {
-		before, err = s.UpdateIdentity(ctx, before.ID, func(k *identity.Key) error { k.CreateBuckets = false; return nil })
+		before, err = s.UpdateIdentity(ctx, before.ID,
+			func(k *identity.Key) error { k.CreateBuckets = false; return nil })
 		return err
 	})
 	w.mustRun(t, time.Second)
@@ -259,6 +261,28 @@ func TestMergeEndsSessionsAndKeepsRevocations(t *testing.T) {
 	if after.CreateBuckets || after.Secret == before.Secret {
 		t.Errorf("may create buckets: %t; sessions are valid: %t", after.CreateBuckets, after.Secret == before.Secret)
 	}
+}
+
+// A damaged row cannot be repaired before the merge, so it must not prevent the merge. Nor must it keep the other rows
+// of its bucket from being compared with the GC watermark.
+func TestMergeLeavesOutDamagedRows(t *testing.T) {
+	w, c := withBucket(t, purgingOptions())
+	c.expect(200, "PUT", "/photos/deleted", []byte("x"))
+	w.mustRun(t, time.Second)
+	snapshots := w.backupAll()
+	c.expect(204, "DELETE", "/photos/deleted", nil)
+	c.expect(200, "PUT", "/photos/damaged", []byte("x"))
+	c.expect(200, "PUT", "/photos/intact", []byte("x"))
+	w.mustRun(t, 2*time.Minute)
+
+	newest := w.Machines[2]
+	snapshots[2] = newest.Backup()
+	snapshots[2].KV.FlipValueBitFrom(newest.rowsOf(replica.Object)[0], chooseBit(100))
+	c.restoreSnapshots(snapshots...)
+	c.mergeReplicas()
+	c.expect(200, "GET", "/photos/intact", nil)
+	c.expect(404, "GET", "/photos/deleted", nil)
+	c.expect(404, "GET", "/photos/damaged", nil)
 }
 
 func TestMergeIsRefusedUnlessItIsSafe(t *testing.T) {

@@ -93,7 +93,6 @@ func (m *Merger) checkMembers(ctx context.Context) error {
 		return cmp.Compare(a.NewestNumber(), b.NewestNumber())
 	})
 	if newest.NewestNumber() > cluster.LayoutNumber() {
-		m.config.Env.Sometimes("a merge adopted a layout", true)
 		if err := cluster.AdoptLayouts(ctx, newest.Layouts); err != nil {
 			return fmt.Errorf("adopt the layout of %s: %w", cluster.Describe(newest.id), err)
 		}

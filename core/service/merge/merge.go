@@ -14,6 +14,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/repair"
 )
 
 // Sentinel errors for use with errors.Is.
@@ -136,6 +137,9 @@ func (m *Merger) syncGlobalTables(ctx context.Context) error {
 		if id != m.config.Env.Self() {
 			_, err = t.Sync(ctx, id, t.GlobalRanges(), migration.SourceRequirement{},
 				func(context.Context, int) error { return nil })
+		}
+		if _, damaged := errors.AsType[*repair.SkippedRowsError](err); damaged {
+			return nil // rows are repaired only after the merge
 		}
 		return err
 	})

@@ -358,7 +358,7 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 	}
 	takeOver := m.Tables.TakeOver
 	if batch[0].Merges { // there is no quorum that could resolve the source's pending conditional writes
-		takeOver = m.Tables.Repairer.TakeOver
+		takeOver = m.Tables.TakeOverReadable
 	}
 	done, err := takeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
 		if err := m.job.Throttle(ctx, int64(bytes)); err != nil {

@@ -53,6 +53,8 @@ type syncSession struct {
 	stats      SyncStats
 	skipped    error            // ErrFull or ErrAhead if either side skipped rows
 	undecoded  SkippedRowsError // rows that either side could not read
+	// readableOnly is set if such rows do not fail the session; see TakeOverReadable.
+	readableOnly bool
 }
 
 // SyncStats counts the work done by sync sessions.
@@ -91,6 +93,11 @@ func (x *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats
 	}
 	if err == nil {
 		err = x.transferRows(ctx)
+	}
+	if x.readableOnly && x.undecoded.OrNil() != nil {
+		x.r.env.Warn("damaged rows were left out of a merge", "peer", x.r.topology.Describe(x.peer),
+			"hash_prefixes", len(x.undecoded.Prefixes))
+		return x.stats, cmp.Or(err, x.skipped)
 	}
 	return x.stats, cmp.Or(err, x.skipped, x.undecoded.OrNil())
 }

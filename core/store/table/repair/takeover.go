@@ -100,13 +100,26 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 //
 // Errors: the same as Sync.
 func (r *Repairer) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
-	source migration.SourceRequirement, pace ThrottleFunc) (done SyncStats, err error) {
+	source migration.SourceRequirement, pace ThrottleFunc) (SyncStats, error) {
+	return r.takeOver(ctx, peer, ranges, source, pace, false)
+}
+
+// TakeOverReadable is like TakeOver, but succeeds without the rows that either node cannot read, and logs a
+// warning instead. A merge needs that, because no row can be repaired before it has finished.
+func (r *Repairer) TakeOverReadable(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
+	source migration.SourceRequirement, pace ThrottleFunc) (SyncStats, error) {
+	return r.takeOver(ctx, peer, ranges, source, pace, true)
+}
+
+func (r *Repairer) takeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
+	source migration.SourceRequirement, pace ThrottleFunc, readableOnly bool) (done SyncStats, err error) {
 	states, err := r.fetchGCStates(ctx, peer, ranges, source)
 	for err == nil {
 		if err = r.adoptGCStates(ctx, states, false); err != nil {
 			break
 		}
-		x := &syncSession{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states)}
+		x := &syncSession{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states),
+			readableOnly: readableOnly}
 		some, failed := x.run(ctx, ranges)
 		if failed == nil && x.isSalvage() && some.Received > 0 {
 			// A merge hook may have turned an old local row into another one, such as the null version of an
@@ -146,7 +159,8 @@ func (x *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowke
 		return nil
 	}
 	for range rangeTombstoneSyncsMax {
-		again := &syncSession{r: x.r, peer: x.peer, source: x.source, pace: x.pace, watermarks: x.watermarks}
+		again := &syncSession{r: x.r, peer: x.peer, source: x.source, pace: x.pace, watermarks: x.watermarks,
+			readableOnly: x.readableOnly}
 		if done, err := again.run(ctx, []rowkey.Range{keys}); err != nil || done.Rounds == 1 {
 			return err
 		}

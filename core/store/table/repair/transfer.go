@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -73,6 +74,9 @@ func (x *syncSession) transferRows(ctx context.Context) error {
 	// While this store copies a source, an old row that the source lacks was deleted there, and its tombstone
 	// purged. Such rows are removed here instead of being offered.
 	if err == nil && x.watermarks != nil {
+		// A row that did not arrive still differs, and must not be mistaken for a deletion.
+		x.toOffer = append(x.toOffer[:onlyHere], slices.DeleteFunc(x.toOffer[onlyHere:],
+			func(key []byte) bool { return x.undecoded.Contains(rowkey.Prefix(key)) })...)
 		missing, differ := x.toOffer[:onlyHere], x.toOffer[onlyHere:]
 		if x.toOffer, err = x.r.rows.MirrorDeletions(ctx, missing, differ, x.watermarks); err == nil {
 			err = x.pullRows(ctx, differ) // fetch values that the removed rows had masked
@@ -98,9 +102,6 @@ func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 			return err
 		}
 		x.undecoded.Add(got.Skipped)
-		for _, p := range got.Skipped {
-			delete(x.watermarks, p) // a row that did not arrive must not be mirrored as a deletion
-		}
 		x.stats.Received += got.Whole
 		keys, skip = keys[got.Whole:], got.Next
 	}
