@@ -70,6 +70,10 @@ var mutants = []mutant{
 	householdMutant("move: the source is deleted by its ETag", check.Lost),
 	householdMutant("move: the target is written unconditionally", check.Lost),
 	householdMutant("object: fallback without references", check.Lost),
+	rollbackMutant("merge: one source is enough", check.Undone),
+	rollbackMutant("merge: no approval is needed", check.MergedUnsafely),
+	rollbackMutant("merge: no snapshots", check.MergedUnsafely),
+	rollbackMutant("gc: a rolled-back store joins", check.Undone),
 	{"mail: no look after the claim", 20, Options{Mail: true}, []check.ViolationKind{check.MailUIDReused}, ""},
 	{"mail: entry before raw", 20, Options{Mail: true}, []check.ViolationKind{check.MailUnreadable}, ""},
 	{"mail: the pointer is not read again", 20, Options{Mail: true}, []check.ViolationKind{check.MailLost}, ""},
@@ -82,6 +86,10 @@ var mutants = []mutant{
 
 func householdMutant(name string, by check.ViolationKind) mutant {
 	return mutant{name: name, seeds: 80, o: Options{Focus: "household"}, by: []check.ViolationKind{by}}
+}
+
+func rollbackMutant(name string, by check.ViolationKind) mutant {
+	return mutant{name: name, seeds: 80, o: Options{Focus: "rollback"}, by: []check.ViolationKind{by}}
 }
 
 // campaignOptions returns the options of a mutant's campaign.

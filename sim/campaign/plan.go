@@ -73,6 +73,8 @@ type Config struct {
 	Credentials []Credential `json:"credentials,omitempty"`
 	// Household is the zero value except in plans of the household topic, which have no other clients.
 	Household Household `json:"household,omitzero"`
+	// Rollback is the zero value except in plans of the rollback topic, which have no other clients.
+	Rollback Rollback `json:"rollback,omitzero"`
 	// Span is the time after which temporary faults heal even if clients are still waiting; 0 means that they
 	// heal when all clients have finished.
 	Span time.Duration `json:"span,omitempty"`

@@ -73,7 +73,7 @@ type Options struct {
 	// shape plans are ignored.
 	Focus string
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
-	// mail, identities and households have none.
+	// mail, identities, households and rollbacks have none.
 	Disaster bool
 
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
@@ -206,6 +206,9 @@ func (r *simulation) runPhases() error {
 	}
 	if r.plan.Config.Household.isEnabled() {
 		return r.runHousehold()
+	}
+	if r.plan.Config.Rollback.isEnabled() {
+		return r.runRollback()
 	}
 	var err error
 	if r.key, err = r.w.MakeBucket(bucketName); err != nil {

@@ -38,12 +38,12 @@ type survivingItem struct {
 	sizes  []int
 }
 
-func (d *disasterRun) report(kind check.ViolationKind, format string, args ...any) {
-	d.Violations = append(d.Violations, check.Violation{Kind: kind, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
+func (r *simulation) report(kind check.ViolationKind, format string, args ...any) {
+	r.Violations = append(r.Violations, check.Violation{Kind: kind, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
 }
 
-func (d *disasterRun) runningNodes() (indexes []int) {
-	for i, m := range d.w.Machines {
+func (r *simulation) runningNodes() (indexes []int) {
+	for i, m := range r.w.Machines {
 		if !m.Down() {
 			indexes = append(indexes, i)
 		}

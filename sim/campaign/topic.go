@@ -20,6 +20,7 @@ var topics = []topic{
 	{"identity", (*Plan).drawIdentity, identityRareStates},
 	{"erasure", (*Plan).drawErasure, erasureRareStates},
 	{"household", (*Plan).drawHousehold, householdRareStates},
+	{"rollback", (*Plan).drawRollback, rollbackRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.
