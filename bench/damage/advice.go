@@ -107,10 +107,11 @@ func (t *trial) followAdvice(ctx context.Context) error {
 	for acted := true; acted; {
 		acted = false
 		_ = t.await(ctx, patience, func() error {
-			if m := t.damaged[0]; m.isReady() && (t.isNewCluster || len(t.salvaged) > 0) {
-				if fault = t.uploadSalvaged(ctx, m); fault == nil {
-					_ = t.checkServed(ctx, m)
+			if m := t.damaged[0]; m.isReady() && (t.isNewCluster || !t.hasAllObjects()) {
+				if err := t.uploadSalvaged(ctx, m); err != nil {
+					lastFailure = err
 				}
+				_ = t.checkServed(ctx, m) // some advice is followed only once everything is back
 			}
 			if fault = t.checkRecovered(ctx); fault == nil {
 				return nil

@@ -192,8 +192,15 @@ type result struct {
 func (r *runner) runCells(ctx context.Context, cells []*cell, targets []string) ([]result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	results, slots := make([]result, len(cells)), make(chan struct{}, max(1, r.workers))
+	// Clusters take long to prepare, so that starts now, and the single nodes are tested meanwhile.
 	var running sync.WaitGroup
+	slices.SortStableFunc(cells, func(a, b *cell) int { return a.Scope.nodeCount() - b.Scope.nodeCount() })
+	for _, c := range cells {
+		t := newTemplate(r.dir, c.Scope.nodeCount(), c.Settings)
+		running.Go(func() { _ = r.buildOnce(ctx, t, targets) }) // runCell gets the same error
+	}
+
+	results, slots := make([]result, len(cells)), make(chan struct{}, max(1, r.workers))
 	for i, c := range cells {
 		if slots <- struct{}{}; ctx.Err() != nil {
 			break

@@ -200,6 +200,9 @@ func flipBit(v *victim) error {
 	if leaves := findLeafPages(data); len(leaves) > 0 {
 		offset = chooseLeaf(leaves).middleValue
 	}
+	if filepath.Ext(v.path) == ".toml" { // another valid value could not be told from an operator's change
+		offset = bytes.LastIndexByte(data, '=')
+	}
 	return writeByte(v.path, offset, data[offset]^1)
 }
 

@@ -40,10 +40,10 @@ type cell struct {
 
 func (c *cell) name() string { return string(c.Scope) + ":" + c.Target + ":" + c.Damage }
 
-// The targets that are more than one entry of a directory.
+// The targets that the rules treat specially.
 const (
 	targetMachine = "machine/"
-	targetData    = "data/"
+	targetConfig  = "data/granary.toml"
 	targetDisk    = "disk/"
 )
 

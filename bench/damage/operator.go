@@ -28,7 +28,13 @@ var commandLine = regexp.MustCompile(`(?m)^  granary (.*)$`)
 
 // obstacleCodes are the refusals and warnings whose remedy is to free space, or to fix a mount or permissions.
 var obstacleCodes = []string{"permission-denied", "data-dir-read-only", "data-dir-full", "upgrade-snapshot-failed",
-	"disk-full", "disk-nearly-full", "disk-out-of-inodes", "disk-read-only", "disk-failed"}
+	"disk-full", "disk-nearly-full", "disk-out-of-inodes", "disk-read-only", "disk-failed", "disk-corruption"}
+
+// obstacleErrors are the system's errors that reveal the same causes in any message.
+var obstacleErrors = regexp.MustCompile(`permission denied|no space left on device|read-only file system`)
+
+// configCodes are the refusals and warnings that show the operator a setting or a path that they did not choose.
+var configCodes = []string{"config-invalid", "encryption-key", "disk-failed", "disk-unrecognized"}
 
 // warningCommands maps the kinds of warnings to the commands that their texts must name.
 var warningCommands = map[string][]string{
@@ -45,12 +51,14 @@ var warningCommands = map[string][]string{
 // now.
 func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 	v := t.victimOn(a.machine)
-	isObstacle := slices.Contains(obstacleCodes, a.code) || strings.Contains(a.text, "permission denied")
+	isObstacle := slices.Contains(obstacleCodes, a.code) || obstacleErrors.MatchString(a.text)
 	switch {
 	case a.code == "":
 		return nil
 	case v != nil && v.undo != nil && isObstacle:
 		return t.removeObstacle
+	case v != nil && t.cell.Target == targetConfig && slices.Contains(configCodes, a.code):
+		return t.copyFileBack
 	case a.isRefusal && commandLine.MatchString(a.text):
 		return t.runCommandLines
 	case a.isRefusal && v != nil && !holdsObjects.MatchString(t.cell.Target) &&
@@ -62,14 +70,30 @@ func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 		return func(ctx context.Context, a advice) error { return t.initOrJoin(ctx, a.machine) }
 	case a.code == "objects-unreadable", a.code == "blocks-unavailable", a.code == "rows-lost":
 		return t.cleanUpLoss
+	case a.code == "snapshot-failed" && strings.Contains(a.text, "or delete it") && t.hasAllObjects():
+		return t.deleteDiskSnapshot
 	case a.code == "node-offline" && !t.isReplaced(a.subject):
 		return nil
-	case a.code == "recovery-hold" && (len(t.salvaged) > 0 || len(t.required.notIn(t.served)) > 0):
+	case a.code == "recovery-hold" && !t.hasAllObjects():
 		return nil // it gives data up, so it comes last
 	case warningCommands[a.code] != nil:
 		return t.runNamedCommands
 	}
 	return nil
+}
+
+func (t *trial) hasAllObjects() bool {
+	return len(t.salvaged) == 0 && len(t.required.notIn(t.served)) == 0
+}
+
+// deleteDiskSnapshot deletes the snapshot that a warning names.
+func (t *trial) deleteDiskSnapshot(_ context.Context, a advice) error {
+	for _, disk := range blockDisks(a.machine.dir, t.settings) {
+		if path := filepath.Join(disk, "snapshot"); strings.Contains(a.text, path) {
+			return os.RemoveAll(path)
+		}
+	}
+	return errors.New("it names no snapshot")
 }
 
 func (t *trial) victimOn(m *machine) *victim {
@@ -103,9 +127,9 @@ func (t *trial) removeObstacle(ctx context.Context, a advice) error {
 }
 
 // copyFileBack restores a small file, such as the configuration, from the operator's backup.
-func (t *trial) copyFileBack(_ context.Context, a advice) error {
+func (t *trial) copyFileBack(ctx context.Context, a advice) error {
 	v := t.victimOn(a.machine)
-	return errors.Join((&treeCopier{}).copyTree(v.path, v.older), a.machine.start())
+	return errors.Join(a.machine.Stop(ctx), (&treeCopier{}).copyTree(v.path, v.older), a.machine.start())
 }
 
 // runCommand runs a command of granary on a machine, and adds it to the transcript.
@@ -251,9 +275,42 @@ func (t *trial) runNamedCommands(ctx context.Context, a advice) (err error) {
 	return nil
 }
 
+// findValueFileCopies returns the damaged or missing value files of a machine's victim that a snapshot has in their
+// original state, as a map from the path in the store to that of the copy.
+func (t *trial) findValueFileCopies(m *machine) map[string]string {
+	copies := map[string]string{}
+	inDataDir, _ := filepath.Glob(m.DataDir + "/snapshots/*.db-values/*")
+	onDisks, _ := filepath.Glob(m.dir + "/disk?/snapshot/metadata.db-values/*")
+	for _, path := range append(inDataDir, onDisks...) {
+		name := filepath.Join("data", "metadata.db-values", filepath.Base(path))
+		live := filepath.Join(m.dir, name)
+		original := filepath.Join(t.template.machineDir(t.settings.value(dimStop), slices.Index(t.machines, m)), name)
+		if v := t.victimOn(m); v != nil && strings.HasPrefix(live, v.path) && exists(original) &&
+			haveSameContent(path, original) && !haveSameContent(live, original) {
+			copies[live] = path
+		}
+	}
+	return copies
+}
+
+func (t *trial) copyValueFilesBack(ctx context.Context, m *machine, copies map[string]string) error {
+	err := m.Stop(ctx)
+	for live, path := range copies {
+		t.logf("copying %s back", path)
+		err = errors.Join(err, os.MkdirAll(filepath.Dir(live), 0o700), (&treeCopier{}).copyTree(live, path))
+	}
+	return errors.Join(err, m.start())
+}
+
 // cleanUpLoss deletes the objects that the node lists as lost for good, and verifies the rest.
 func (t *trial) cleanUpLoss(ctx context.Context, a advice) error {
 	m := a.machine
+	if copies := t.findValueFileCopies(m); len(copies) > 0 {
+		if !strings.Contains(a.text, "back from a snapshot") {
+			return nil // the warning about the rows says what to do first
+		}
+		return t.copyValueFilesBack(ctx, m, copies)
+	}
 	out, _ := t.runCommand(ctx, m, "lost", "list", "--json") // it may fail because the list is not empty
 	var list []struct{ Kind, Bucket, Key, Version, State string }
 	if err := json.Unmarshal([]byte(out), &list); err != nil {

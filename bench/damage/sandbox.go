@@ -76,7 +76,11 @@ func runJob(ctx context.Context, text string) error {
 	if err := json.Unmarshal([]byte(text), &j); err != nil {
 		return err
 	}
-	err := errors.Join(unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""),
+	attributes := unix.MountAttr{Propagation: unix.MS_PRIVATE}
+	if j.Cell != nil { // a damaged path must not lead a node to write outside the sandbox
+		attributes.Attr_set = unix.MOUNT_ATTR_RDONLY
+	}
+	err := errors.Join(unix.MountSetattr(unix.AT_FDCWD, "/", unix.AT_RECURSIVE, &attributes),
 		unix.Mount("tmpfs", j.Root, "tmpfs", 0, "mode=700"), enableLoopback())
 	if errors.Is(err, os.ErrPermission) {
 		os.Exit(exitNoSandbox)

@@ -125,6 +125,9 @@ func (s *site) logf(format string, args ...any) {
 
 // shutDown kills the nodes and adds their logs to the transcript. It returns an error if one has panicked.
 func (s *site) shutDown() error {
+	if u, err := s.Usage(); err == nil {
+		s.logf("the running nodes have used %v of CPU time", u.CPU)
+	}
 	err := s.Close()
 	for _, m := range s.machines {
 		log := m.readLog()

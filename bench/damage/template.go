@@ -180,8 +180,11 @@ func (b templateBuilder) takeImage(index int) func(context.Context) error {
 			return nil
 		}
 		err := whileFrozen(ctx, b.machines[index:index+1], func() error { return b.save(olderState, index) })
-		// Nodes promise to detect only a rollback of more than a second.
-		return errors.Join(err, harness.Sleep(ctx, time.Second))
+		if err != nil || index == len(b.machines)-1 {
+			return err
+		}
+		// The next image must remember a later state of this node, and nodes save what they have heard every 10 s.
+		return harness.Sleep(ctx, 11*time.Second)
 	}
 }
 

@@ -42,10 +42,11 @@ type outcome struct {
 type trial struct {
 	*site
 	outcome
-	cell    *cell
-	kind    damageKind
-	damaged []*machine
-	victims []*victim // by index in damaged
+	cell     *cell
+	template template
+	kind     damageKind
+	damaged  []*machine
+	victims  []*victim // by index in damaged
 
 	// baseline holds the acknowledged objects that salvage found before the start, and required those that
 	// the cluster must serve in the end.
@@ -57,18 +58,18 @@ type trial struct {
 }
 
 func testCell(ctx context.Context, j job) outcome {
-	s, err := newSite(j, j.Cell.Settings, j.Cell.Target == "data/granary.toml")
+	s, err := newSite(j, j.Cell.Settings, j.Cell.Target == targetConfig)
 	if err != nil {
 		return outcome{Violations: []string{"test error: " + err.Error()}}
 	}
-	t := &trial{site: s, cell: j.Cell, kind: findDamageKind(j.Cell.Damage), damaged: s.machines}
+	t := &trial{site: s, cell: j.Cell, template: j.Template, kind: findDamageKind(j.Cell.Damage), damaged: s.machines}
 	if j.Cell.Scope == oneOfThree {
 		t.damaged = s.machines[1:2]
 	}
 	s.logf("%s with %s", j.Cell.name(), j.Cell.Settings)
 	ctx, cancel := context.WithTimeout(ctx, 10*patience)
 	defer cancel()
-	if err := errors.Join(t.run(ctx, j.Template), s.shutDown()); err != nil {
+	if err := errors.Join(t.run(ctx), s.shutDown()); err != nil {
 		t.Violations = append(t.Violations, "error: "+err.Error())
 	}
 	return t.outcome
@@ -82,8 +83,8 @@ func (t *trial) violate(rule int, format string, args ...any) {
 	}
 }
 
-func (t *trial) run(ctx context.Context, from template) error {
-	if err := t.copyTemplate(from); err != nil {
+func (t *trial) run(ctx context.Context) error {
+	if err := t.copyTemplate(t.template); err != nil {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
@@ -139,17 +140,14 @@ func (t *trial) copyTemplate(from template) error {
 // holdsObjects matches the targets whose destruction may lose objects. All other files are redundant.
 var holdsObjects = regexp.MustCompile(`^(machine|data|disk)/$|^data/metadata\.db|^disk/blocks/`)
 
-// applyDamage damages the victims, and determines what remains. A lossless damage is only an obstacle that an
-// operator would remove before a salvage, so its baseline is taken first.
+// applyDamage damages the victims, and determines what remains. An obstacle that can be undone leaves everything,
+// whatever salvage could read despite it.
 func (t *trial) applyDamage(ctx context.Context) (err error) {
-	if t.kind.lossless {
-		t.baseline, err = t.salvageCopy(ctx)
-	}
 	for _, v := range t.victims {
 		t.logf("%s: %s", t.kind.name, v.path)
 		err = errors.Join(err, t.kind.apply(v))
 	}
-	if err == nil && !t.kind.lossless {
+	if t.baseline = acknowledged; err == nil && t.victims[0].undo == nil {
 		t.baseline, err = t.salvageCopy(ctx)
 	}
 	t.baseline = t.baseline.current()
