@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"runtime/debug"
+	"slices"
+	"syscall"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -214,13 +216,16 @@ func scanRecords(stored kv.Reader, report *CheckReport) {
 // FilePaths returns the paths of a store's mutable files: the bbolt file, followed by the log files.
 func FilePaths(path string) []string { return append([]string{path}, wal.FilePaths(path)...) }
 
-// RemoveFiles deletes the files of a store that is not open. It ignores missing files.
+// RemoveFiles deletes the files of a store that is not open. It ignores missing files, and keeps the directory of the
+// value files if another program has left something in it.
 func RemoveFiles(path string) error {
-	err := os.Remove(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+	values, err := ValueFilePaths(path)
+	for _, name := range slices.Concat([]string{path}, values, []string{path + ValueDirSuffix}) {
+		if e := os.Remove(name); !errors.Is(e, fs.ErrNotExist) && !errors.Is(e, syscall.ENOTEMPTY) {
+			err = errors.Join(err, e)
+		}
 	}
-	return errors.Join(err, wal.RemoveFiles(path), os.RemoveAll(path+ValueDirSuffix))
+	return errors.Join(err, wal.RemoveFiles(path))
 }
 
 // fileSize returns the size of a file, or 0 if it does not exist.

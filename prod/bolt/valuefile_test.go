@@ -179,3 +179,15 @@ func FuzzValueFile(f *testing.F) {
 		})
 	})
 }
+
+func TestRemoveFilesKeepsForeignFiles(t *testing.T) {
+	m, file := withOneValueFile(t)
+	m.must(errors.Join(m.store.Close(), os.WriteFile(file+".bak", nil, 0o600), RemoveFiles(m.store.path)))
+	if left, _ := filepath.Glob(m.store.values.dir + "/*"); !slices.Equal(left, []string{file + ".bak"}) {
+		t.Errorf("left %v", left)
+	}
+	m.must(errors.Join(os.Remove(file+".bak"), RemoveFiles(m.store.path)))
+	if left, _ := filepath.Glob(m.store.path + "*"); len(left) > 0 {
+		t.Errorf("left %v", left)
+	}
+}

@@ -54,8 +54,10 @@ func removeSnapshotLeftovers(data string) error {
 		if !isOurs && name != linkProbeName || snap.prefix == replacedPrefix {
 			continue // the values may be all that is left of a replaced store
 		}
-		if strings.HasSuffix(path, ".tmp") || isValueDir && !slices.Contains(paths, owner) {
+		if strings.HasSuffix(path, ".tmp") {
 			err = errors.Join(err, os.RemoveAll(path))
+		} else if isValueDir && !slices.Contains(paths, owner) {
+			err = errors.Join(err, bolt.RemoveFiles(owner))
 		}
 	}
 	return errors.Join(err, removeRestoreLeftovers(data))
