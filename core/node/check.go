@@ -59,6 +59,9 @@ type CheckReport struct {
 	RowsMissing bool `json:"-"`
 	// LocalStateDamaged is set if a record other than a row is faulty. Other nodes cannot repair it.
 	LocalStateDamaged bool `json:"-"`
+	// Inconsistent is set if the store has faults although every row passes its checksum, as when a digest or an index
+	// is damaged. No repair of rows removes such faults.
+	Inconsistent bool `json:"-"`
 }
 
 // TableRowCount is the number of rows in a table.
@@ -107,6 +110,10 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	}
 	rows.buckets.CheckIndex(s.KV, report.AddFault)
 	rows.items.Check(s.KV, report.AddFault)
+	if report.Faulty > 0 && report.Unsupported == 0 {
+		report.Inconsistent = true
+		replica.CheckChecksums(s.KV, &rows.registry, func(string, ...any) { report.Inconsistent = false })
+	}
 	if s.Disk == nil {
 		return report, ctx.Err()
 	}

@@ -108,6 +108,8 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), bolt.ErrDamaged)
 	case result.RowsMissing:
 		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), merkle.ErrRowsMissing)
+	case result.Inconsistent:
+		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), bolt.ErrDamaged)
 	}
 	return nil
 }

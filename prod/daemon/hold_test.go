@@ -31,7 +31,9 @@ func TestLostRowsKeepGoodSnapshot(t *testing.T) {
 	}
 	mustSucceed(t, d.StopWithShortTimeout())
 
-	followAdvice(t, opts, expectRefusal(t, opts, codeRowsMissing))
+	if salvaged := followAdvice(t, opts, expectRefusal(t, opts, codeRowsMissing)); salvaged != "latervanishing" {
+		t.Errorf("the advised salvage has written %q", salvaged)
+	}
 	d = start(t, opts)
 	if found := findStoredKeys(t, d, "vanishing", "later"); found != "later" {
 		t.Errorf("the accepted store has %q", found)

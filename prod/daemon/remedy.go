@@ -165,7 +165,8 @@ func quoteForShell(word string) string {
 // advisor chooses the way back for a node whose store or identity is unusable.
 type advisor struct {
 	*inspection
-	snapshot        string             // the newest one that can be restored, if any
+	snapshot        string // the newest one that can be restored, if any
+	snapshotPath    string
 	snapshotSummary *node.StoreSummary // nil without a snapshot
 
 	isSizeKnown, hasPeers, hasReplicas bool
@@ -186,7 +187,7 @@ func newAdvisor(ctx context.Context, c config.Config) *advisor {
 	for _, s := range listCandidateSnapshots(c.Data) {
 		path := s.path(in.path)
 		if summary := peekAtStore(path, in.key); isOwn(summary) && checkSnapshotQuickly(ctx, path, in.key, "") == nil {
-			a.snapshot, a.snapshotSummary = s.Name, summary
+			a.snapshot, a.snapshotPath, a.snapshotSummary = s.Name, path, summary
 			break
 		}
 	}
@@ -221,7 +222,7 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 			restore = metadataName
 		}
 	}
-	steps = append(steps, a.adviseSalvage()...)
+	steps = append(steps, a.adviseSalvage(code)...)
 	if restore == "" {
 		return append(steps, a.adviseReset()...)
 	}
@@ -235,7 +236,7 @@ func (a *advisor) isSnapshotNewer() bool {
 }
 
 // adviseSalvage returns no steps if no metadata is left, without which salvage finds nothing.
-func (a *advisor) adviseSalvage() []string {
+func (a *advisor) adviseSalvage(code refusal.Code) []string {
 	if !hasStoreFiles(a.filePath(metadataName)) && len(listCandidateSnapshots(a.config.Data)) == 0 {
 		return nil
 	}
@@ -248,6 +249,10 @@ func (a *advisor) adviseSalvage() []string {
 		if hasAnyEntry(root, blocksName) && root != a.filePath(blocksName) && (dir == "" || filepath.Dir(root) != dir) {
 			command += " " + quoteForShell(root)
 		}
+	}
+	// Once a node has rewritten the damaged page, salvage finds no gap and would not turn to a snapshot by itself.
+	if code == codeRowsMissing && a.snapshot != "" {
+		command += " " + quoteForShell(a.snapshotPath)
 	}
 	if a.key != nil {
 		command += " --key-file " + quoteForShell(a.config.Encryption.KeyFile)

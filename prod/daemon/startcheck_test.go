@@ -12,11 +12,13 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/lib/kv/keysum"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/prod/bolt"
+	"granary/prod/internal/refusal"
 )
 
 // A replica that has lost a row must not vote that the row does not exist, so it does not start.
@@ -78,5 +80,30 @@ func TestDamagedKeyEndsWithRestart(t *testing.T) {
 	start(t, opts).onStoreFailure(fmt.Errorf("a row: %w", keysum.ErrDamaged))
 	if code != 1 {
 		t.Errorf("exit code %d", code)
+	}
+}
+
+// No scrub repairs a digest, so the warning sends the operator to granary check, which must name a way back.
+func TestCheckAdvisesOnDamagedDigest(t *testing.T) {
+	opts := options(t.TempDir())
+	d := start(t, opts)
+	putKeys(t, d, "a")
+	_, err := d.takeSnapshot(t.Context())
+	mustSucceed(t, err, d.kv.Update(t.Context(), func(w kv.Writer) error {
+		keys := kv.Keys(w, []byte{keyspace.MerkleNode}, []byte{keyspace.MerkleNode + 1})
+		digest := bytes.Clone(w.Get(keys[len(keys)-1]))
+		digest[len(digest)/2] ^= 1
+		w.Put(keys[len(keys)-1], digest)
+		return nil
+	}), d.StopWithShortTimeout())
+
+	found, err := CheckDataDir(t.Context(), opts.Config, CheckOptions{})
+	mustSucceed(t, err)
+	if refusal.CodeOf(found.Refusal) != codeMetadataDamaged {
+		t.Fatalf("faults %q, advice: %v", found.Faults, found.Refusal)
+	}
+	followAdvice(t, opts, found.Refusal.Error())
+	if faults := faultsOf(t, opts.Config); len(faults) > 0 {
+		t.Errorf("afterwards: %q", faults)
 	}
 }

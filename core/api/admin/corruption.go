@@ -27,7 +27,8 @@ func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list h
 	if h.Rows != nil {
 		lost := h.Rows.CountLostRows()
 		list.AddIf(lost > 0, "rows-lost", "", "no replica can repair at least %s of this node: see granary lost "+
-			"list; copy damaged files in metadata.db-values back from a snapshot if you can, and "+
+			"list; copy damaged files in metadata.db-values back from a snapshot if you can, or stop the node and "+
+			"recover the objects from its snapshots with granary salvage; "+
 			"otherwise overwrite or delete the lost data, or give it up for good with granary lost discard --yes",
 			formatCount(int64(lost), "row"))
 		if err := h.Rows.UnsupportedRowError(); err != nil {
