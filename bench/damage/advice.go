@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/service/verify"
@@ -19,6 +20,8 @@ type advice struct {
 	code, subject, text string // code is empty for a refusal that lacks one
 	isRefusal           bool
 }
+
+func (a advice) namesSalvage() bool { return strings.Contains(a.text, "granary salvage") }
 
 var codeLine = regexp.MustCompile(`(?m)^Code: ([a-z-]+)$`)
 
@@ -95,7 +98,7 @@ func (t *trial) checkRecovered(ctx context.Context) error {
 
 const (
 	// A remedy is tried several times, because it may have to wait for another node.
-	attemptsMax     = 4
+	attemptsMax     = 6
 	attemptInterval = 5 * time.Second
 )
 
@@ -105,7 +108,7 @@ func (t *trial) followAdvice(ctx context.Context) error {
 	attempts := map[string][]time.Time{}
 	var fault, lastFailure error
 	for acted := true; acted; {
-		acted = false
+		acted, t.lastAction = false, time.Now()
 		_ = t.await(ctx, patience, func() error {
 			if m := t.damaged[0]; m.isReady() && (t.isNewCluster || !t.hasAllObjects()) {
 				if err := t.uploadSalvaged(ctx, m); err != nil {
@@ -141,6 +144,8 @@ func (t *trial) followAdvice(ctx context.Context) error {
 			}
 			return fault
 		})
+		// A migration waits two minutes for a node that has been replaced.
+		acted = acted || fault != nil && t.isMovingData() && time.Since(t.began) < 6*patience
 	}
 	t.logState()
 	if fault != nil {

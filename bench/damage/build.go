@@ -12,10 +12,11 @@ import (
 	"regexp"
 )
 
-// Setting one of these environment variables lowers a size threshold of the test binary to one page.
+// Setting one of these environment variables lowers a threshold of the test binary.
 const (
 	verifyThresholdVar   = "DAMAGE_ABOVE_VERIFY_SIZE"
 	snapshotThresholdVar = "DAMAGE_ABOVE_SNAPSHOT_SIZE"
+	diskSnapshotVar      = "DAMAGE_FREQUENT_DISK_SNAPSHOTS"
 )
 
 // constantEdits change only numbers, so the test binary makes the same decisions as a release, but sooner. Each
@@ -28,25 +29,26 @@ var constantEdits = []struct{ dir, pattern, value string }{
 	{dir: "prod/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
 	{dir: "prod/daemon", pattern: `(\bsnapshotRetry += ).*`, value: "time.Second"},
 	{dir: "prod/daemon", pattern: `(\blargeSnapshotInterval += ).*`, value: "1500 * time.Millisecond"},
-	{dir: "prod/daemon", pattern: `(\bdiskSnapshotInterval += ).*`, value: "3 * time.Second"},
+	{dir: "prod/daemon", pattern: `()const diskSnapshotInterval = .*`,
+		value: `var diskSnapshotInterval = lowerIfSet("` + diskSnapshotVar + `", 24*time.Hour, 3*time.Second)`},
 	{dir: "prod/daemon", pattern: `(\brecheckInterval += ).*`, value: "2 * time.Second"},
 	{dir: "prod/daemon", pattern: `(\bdiskReportInterval += ).*`, value: "time.Second"},
 	{dir: "prod/daemon", pattern: `(\blargeBytes: )largeSnapshotBytes`,
-		value: `damageThreshold("` + snapshotThresholdVar + `", largeSnapshotBytes)`},
+		value: `lowerIfSet[int64]("` + snapshotThresholdVar + `", largeSnapshotBytes, 4096)`},
 	{dir: "prod/bolt", pattern: `(\bVerifyBytes: )64 << 20`,
-		value: `damageThreshold("` + verifyThresholdVar + `", 64<<20)`},
+		value: `lowerIfSet[int64]("` + verifyThresholdVar + `", 64<<20, 4096)`},
 }
 
-// thresholdSource is added to the packages that have a size threshold.
+// thresholdSource is added to the packages that have such a threshold.
 const thresholdSource = `package %s
 
 import "os"
 
-func damageThreshold(variable string, bytes int64) int64 {
+func lowerIfSet[T any](variable string, normal, low T) T {
 	if os.Getenv(variable) != "" {
-		return 4096
+		return low
 	}
-	return bytes
+	return normal
 }
 `
 

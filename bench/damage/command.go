@@ -110,13 +110,13 @@ func (r *runner) runMatrix(ctx context.Context, h *harness.Harness) (err error) 
 	}
 	s.took = time.Since(began)
 	fmt.Printf("\n%s\n", s.headline())
+	if isComplete {
+		err = h.WriteReport("damage.md", s.markdown(h.MachineInfo))
+	}
 	if n := s.countFailed(); n > 0 {
 		return fmt.Errorf("%d cells failed: their transcripts are in %s, and -failed repeats them", n, r.failures)
 	}
-	if isComplete {
-		return h.WriteReport("damage.md", s.markdown(h.MachineInfo))
-	}
-	return nil
+	return err
 }
 
 func (r *runner) sandboxRoot() string { return filepath.Join(r.dir, "m") }
@@ -194,7 +194,13 @@ func (r *runner) runCells(ctx context.Context, cells []*cell, targets []string) 
 	defer cancel(nil)
 	// Clusters take long to prepare, so that starts now, and the single nodes are tested meanwhile.
 	var running sync.WaitGroup
-	slices.SortStableFunc(cells, func(a, b *cell) int { return a.Scope.nodeCount() - b.Scope.nodeCount() })
+	rank := func(c *cell) int {
+		if c.isInSample() { // these show most failures early
+			return c.Scope.nodeCount()
+		}
+		return 4
+	}
+	slices.SortStableFunc(cells, func(a, b *cell) int { return rank(a) - rank(b) })
 	for _, c := range cells {
 		t := newTemplate(r.dir, c.Scope.nodeCount(), c.Settings)
 		running.Go(func() { _ = r.buildOnce(ctx, t, targets) }) // runCell gets the same error

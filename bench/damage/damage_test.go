@@ -64,7 +64,7 @@ func TestFindCommand(t *testing.T) {
 		{text: "run granary layout remove abcd1234 and wait", name: "layout remove", want: "layout remove abcd1234"},
 		{text: "check the disk", name: "scrub start", want: ""},
 	} {
-		if got := strings.Join(findCommand(c.text, c.name, "abcd1234efgh"), " "); got != c.want {
+		if got := strings.Join(findCommand(c.text, c.name), " "); got != c.want {
 			t.Errorf("found %q in %q, want %q", got, c.text, c.want)
 		}
 	}

@@ -54,6 +54,7 @@ var damageKinds = []damageKind{
 	{name: "empty", obstacle: needsContent, apply: makeEmpty},
 	{name: "truncated", obstacle: needsBytes, apply: truncate},
 	{name: "flipped-bit", obstacle: needsBytes, apply: flipBit},
+	{name: "flipped-digest", obstacle: needsPages, apply: flipDigestBit},
 	{name: "hidden-rows", obstacle: needsPages, apply: hideRows},
 	{name: damageOlder, obstacle: needsOlderCopy, apply: restoreOlderCopy},
 	{name: "unreadable", lossless: true, apply: func(v *victim) error { return v.changeMode(0) }},
@@ -104,7 +105,7 @@ func needsBytes(v *victim) string {
 
 func needsPages(v *victim) string {
 	if data, _ := os.ReadFile(v.path); len(findLeafPages(data)) == 0 {
-		return "only a metadata store has page headers"
+		return "only a metadata store has digests and page headers"
 	}
 	return ""
 }
@@ -189,8 +190,7 @@ func truncate(v *victim) error {
 	return errors.Join(err, os.Truncate(v.path, int64(usedLength(data)/2)))
 }
 
-// flipBit changes one bit in the middle of a file's data. In a metadata store, it chooses a record that is in
-// use.
+// flipBit changes one bit in the middle of a file's data. In a metadata store, it chooses an object's row.
 func flipBit(v *victim) error {
 	data, err := os.ReadFile(v.path)
 	if err != nil {
@@ -198,12 +198,24 @@ func flipBit(v *victim) error {
 	}
 	offset := usedLength(data) / 2
 	if leaves := findLeafPages(data); len(leaves) > 0 {
-		offset = chooseLeaf(leaves).middleValue
+		rows := chooseLeaf(leaves).objectRows
+		offset = rows[len(rows)-1]
 	}
 	if filepath.Ext(v.path) == ".toml" { // another valid value could not be told from an operator's change
 		offset = bytes.LastIndexByte(data, '=')
 	}
 	return writeByte(v.path, offset, data[offset]^1)
+}
+
+// flipDigestBit changes one bit in a digest of rows, which has no checksum of its own.
+func flipDigestBit(v *victim) error {
+	data, err := os.ReadFile(v.path)
+	for _, leaf := range slices.Backward(findLeafPages(data)) {
+		if len(leaf.digests) > 0 {
+			return writeByte(v.path, leaf.digests[0], data[leaf.digests[0]]^1)
+		}
+	}
+	return errors.Join(err, errors.New("the store has no digest"))
 }
 
 // hideRows clears the highest bit in the element count of a leaf page. The page stays valid, and lacks its

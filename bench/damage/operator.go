@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
@@ -22,13 +23,16 @@ import (
 type operator struct {
 	salvaged     objects // written by an advised granary salvage, and not yet uploaded again
 	isNewCluster bool    // granary init has been run, so the access key and the buckets are gone
+	hasSalvaged  bool
+	lastAction   time.Time
 }
 
 var commandLine = regexp.MustCompile(`(?m)^  granary (.*)$`)
 
 // obstacleCodes are the refusals and warnings whose remedy is to free space, or to fix a mount or permissions.
 var obstacleCodes = []string{"permission-denied", "data-dir-read-only", "data-dir-full", "upgrade-snapshot-failed",
-	"disk-full", "disk-nearly-full", "disk-out-of-inodes", "disk-read-only", "disk-failed", "disk-corruption"}
+	"disk-full", "disk-nearly-full", "disk-out-of-inodes", "disk-read-only", "disk-failed", "disk-corruption",
+	"node-nearly-full"}
 
 // obstacleErrors are the system's errors that reveal the same causes in any message.
 var obstacleErrors = regexp.MustCompile(`permission denied|no space left on device|read-only file system`)
@@ -45,6 +49,7 @@ var warningCommands = map[string][]string{
 	"merge-unconfirmed":   {"node confirm-merge"},
 	"recovery-hold":       {"snapshot release"},
 	"node-offline":        {"layout remove", "layout apply"},
+	"duplicate-name":      {"node remove"},
 }
 
 // chooseRemedy returns what the operator does about a piece of advice, or nil if it gives them nothing to do
@@ -72,9 +77,13 @@ func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 		return t.cleanUpLoss
 	case a.code == "snapshot-failed" && strings.Contains(a.text, "or delete it") && t.hasAllObjects():
 		return t.deleteDiskSnapshot
-	case a.code == "node-offline" && !t.isReplaced(a.subject):
+	case a.code == "node-offline" && !t.isReplaced(a.subject), a.code == "duplicate-name" && t.isMovingData():
 		return nil
-	case a.code == "recovery-hold" && !t.hasAllObjects():
+	case a.code == "metadata-damaged" && strings.Contains(a.text, "granary check") &&
+		time.Since(t.lastAction) > 2*attemptInterval: // the advice applies only if the warning persists
+		return func(ctx context.Context, a advice) error { _, err := t.runCheck(ctx, a.machine); return err }
+	case a.code == "recovery-hold" && (!t.hasAllObjects() ||
+		slices.ContainsFunc(t.collectAdvice(), func(other advice) bool { return other.code != a.code })):
 		return nil // it gives data up, so it comes last
 	case warningCommands[a.code] != nil:
 		return t.runNamedCommands
@@ -107,6 +116,15 @@ func (t *trial) victimOn(m *machine) *victim {
 func (t *trial) isReplaced(id string) bool {
 	return !slices.ContainsFunc(t.machines, func(m *machine) bool {
 		return m.status == nil || m.status.Cluster == nil || m.status.Node.ID == id
+	})
+}
+
+// isMovingData reports whether a change of the layout or a merge of replicas is pending or in progress.
+func (t *trial) isMovingData() bool {
+	return slices.ContainsFunc(t.machines, func(m *machine) bool {
+		return m.status != nil && m.status.Cluster != nil && m.status.Cluster.Migration != nil
+	}) || slices.ContainsFunc(t.collectAdvice(), func(a advice) bool {
+		return a.code == "layout-staged" || a.code == "replicas-merging"
 	})
 }
 
@@ -150,7 +168,9 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 		case "server":
 			return m.start(args...)
 		case "salvage":
-			err = t.runSalvage(ctx, m, args)
+			if t.cell.Scope != oneOfThree || !strings.Contains(a.text, "Skip this step") {
+				err = t.runSalvage(ctx, m, args)
+			}
 		default:
 			_, err = t.runCommand(ctx, m, args...)
 		}
@@ -167,7 +187,7 @@ func (t *trial) runSalvage(ctx context.Context, m *machine, args []string) error
 	if err != nil || i < 0 {
 		return errors.Join(err, fmt.Errorf("%v has no FOLDER", args))
 	}
-	args[i] = folder
+	args[i], t.hasSalvaged = folder, true
 	_, _ = t.runCommand(ctx, m, args...) // it fails if anything is lost
 	found, err := readSalvaged(folder)
 	for name, c := range found {
@@ -235,16 +255,16 @@ func (t *trial) initOrJoin(ctx context.Context, m *machine) (err error) {
 
 // findCommand returns the arguments of a command in running text: its name, and the flags, paths and node IDs
 // that follow it. It returns nil if the text does not name the command.
-func findCommand(text, name, nodeID string) []string {
+func findCommand(text, name string) []string {
 	_, rest, ok := strings.Cut(text, "granary "+name)
 	if !ok {
 		return nil
 	}
 	args := strings.Fields(name)
-	for _, word := range strings.Fields(rest) {
+	for i, word := range strings.Fields(rest) {
 		arg := strings.TrimRight(word, ".,;:)")
-		if !strings.HasPrefix(arg, "--") && !strings.HasPrefix(arg, "/") &&
-			(len(arg) < 8 || !strings.HasPrefix(nodeID, arg)) {
+		isNodeID := i == 0 && strings.HasSuffix(name, " remove")
+		if !isNodeID && !strings.HasPrefix(arg, "--") && !strings.HasPrefix(arg, "/") {
 			break
 		}
 		if args = append(args, arg); arg != word {
@@ -264,7 +284,7 @@ func (t *trial) runNamedCommands(ctx context.Context, a advice) (err error) {
 		defer func() { err = errors.Join(err, m.start()) }()
 	}
 	for _, name := range warningCommands[a.code] {
-		args := findCommand(a.text, name, a.subject)
+		args := findCommand(a.text, name)
 		if args == nil {
 			return fmt.Errorf("it does not name granary %s", name)
 		}
@@ -311,6 +331,13 @@ func (t *trial) cleanUpLoss(ctx context.Context, a advice) error {
 		}
 		return t.copyValueFilesBack(ctx, m, copies)
 	}
+	if slices.ContainsFunc(t.collectAdvice(), advice.namesSalvage) && !t.hasSalvaged {
+		return errors.Join(m.Stop(ctx),
+			t.runSalvage(ctx, m, []string{"salvage", m.dir, "--key-file", t.keyFile(), "--to", "FOLDER"}), m.start())
+	}
+	if len(t.salvaged) > 0 {
+		return nil // they are uploaded first
+	}
 	out, _ := t.runCommand(ctx, m, "lost", "list", "--json") // it may fail because the list is not empty
 	var list []struct{ Kind, Bucket, Key, Version, State string }
 	if err := json.Unmarshal([]byte(out), &list); err != nil {
@@ -326,7 +353,7 @@ func (t *trial) cleanUpLoss(ctx context.Context, a advice) error {
 		}
 	}
 	for _, name := range []string{"lost discard", "block mark-lost"} {
-		if args := findCommand(a.text, name, ""); args != nil {
+		if args := findCommand(a.text, name); args != nil {
 			if _, err := t.runCommand(ctx, m, args...); err != nil {
 				return err
 			}

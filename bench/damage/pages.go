@@ -15,13 +15,15 @@ const (
 	pageHeaderSize  = 16
 	elementSize     = 16
 	branchPage      = 1
+
+	digestPrefix, rowPrefix, objectTable = 0x7f, 0x80, 1
 )
 
 // leafPage is a leaf of the tree of records. Its offsets are from the start of the file.
 type leafPage struct {
-	offset      int
-	objectRows  int
-	middleValue int // a byte in the value of its middle record
+	offset int
+	// The middle of the value of each object row, and of each digest of rows.
+	objectRows, digests []int
 }
 
 // findLeafPages returns the leaves that are in use in an intact metadata store, or nil for any other file.
@@ -51,14 +53,14 @@ func findLeafPages(data []byte) (leaves []leafPage) {
 			if !inRecords && bytes.Equal(key, []byte("records")) && u64(value) != 0 {
 				visit(u64(value), true)
 			}
-			if len(key) > 3 && key[0] == 0x80 && key[3] == 1 {
-				leaf.objectRows++
-			}
-			if i == count/2 {
-				leaf.middleValue = value + u32(element+12)/2
+			switch middle := value + u32(element+12)/2; {
+			case key[0] == rowPrefix && key[3] == objectTable:
+				leaf.objectRows = append(leaf.objectRows, middle)
+			case key[0] == digestPrefix && len(key) > 2:
+				leaf.digests = append(leaf.digests, middle)
 			}
 		}
-		if inRecords && leaf.middleValue != 0 {
+		if inRecords && data[leaf.offset+8] != branchPage {
 			leaves = append(leaves, leaf)
 		}
 	}
@@ -68,5 +70,5 @@ func findLeafPages(data []byte) (leaves []leafPage) {
 
 // chooseLeaf returns the leaf whose damage affects the most objects.
 func chooseLeaf(leaves []leafPage) leafPage {
-	return slices.MaxFunc(leaves, func(a, b leafPage) int { return a.objectRows - b.objectRows })
+	return slices.MaxFunc(leaves, func(a, b leafPage) int { return len(a.objectRows) - len(b.objectRows) })
 }

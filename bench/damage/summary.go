@@ -44,7 +44,7 @@ func (s summary) headline() string {
 		len(s.targets), len(s.cells), s.seed, s.pairs, s.possiblePairs)
 }
 
-// markdown returns the report of a complete run that passed.
+// markdown returns the report of a complete run.
 func (s summary) markdown(machineInfo string) string {
 	marks := map[[2]string]string{}
 	var reasons []string
@@ -55,13 +55,17 @@ func (s summary) markdown(machineInfo string) string {
 		marks[[2]string{o.target, o.damage}] = fmt.Sprintf("(%d)", slices.Index(reasons, o.reason)+1)
 	}
 	remedies := map[string]int{}
-	for _, r := range s.results {
+	for _, c := range s.cells {
+		r := s.results[slices.IndexFunc(s.results, func(r result) bool { return r.cell == c })]
 		mark := "u"
 		if len(r.Remedies) > 0 {
 			mark = "r"
 		}
 		if r.Served < len(acknowledged.current()) {
 			mark = "L"
+		}
+		if len(r.Violations) > 0 {
+			mark = "F"
 		}
 		marks[[2]string{r.Target, r.Damage}] += mark
 		for _, code := range r.Remedies {
@@ -88,7 +92,8 @@ func (s summary) markdown(machineInfo string) string {
 	text := "# Damage matrix\n\nWritten by `make damage`; see [the rules](../damage/doc.go). " + machineInfo + ".\n\n" +
 		s.headline() + "\n\nEach entry has three letters: for a single node, one node of three, and all three. With " +
 		"`u`, every object was served unaided,\nand with `r` after a remedy. `L` means that the damage destroyed " +
-		"objects, and that all those which salvage found were recovered.\n\n" + report.MarkdownTable(head, rows) +
+		"objects, and that all those which salvage found were recovered.\n`F` is a failure.\n\n" +
+		report.MarkdownTable(head, rows) +
 		"\nA number marks a damage that is impossible:\n\n"
 	for i, reason := range reasons {
 		text += fmt.Sprintf("%d. %s%s.\n", i+1, strings.ToUpper(reason[:1]), reason[1:])

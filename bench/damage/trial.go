@@ -114,6 +114,7 @@ func (t *trial) copyTemplate(from template) error {
 		}
 
 		m.Setenv("GRANARY_METADATA_SNAPSHOT_EVERY=1s")
+		m.Setenv(diskSnapshotVar + "=1")
 		m.Setenv("GRANARY_GC_MAX_REQUEST_DURATION=15s")
 		if t.settings.value(dimVerifySize) == "above" {
 			m.Setenv(verifyThresholdVar + "=1")
