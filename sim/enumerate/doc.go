@@ -4,7 +4,8 @@
 // [Message]. A [Player] executes the steps and records the messages, so a run shows where the next fault can be placed.
 // [EveryMessage], [EveryOrder] and [RandomPlan] generate scenarios, and [Minimize] shortens one that fails.
 //
-// The package does not know what is simulated, or what the steps mean. Package scenario applies it to granary.
+// The package does not know what is simulated, or what the steps mean. Package scenario applies it to granary,
+// and package testbed to other stores.
 //
 // This package is not public API, and may change at any time.
 //

@@ -62,7 +62,7 @@ func (c Campaign) withDefaults() Campaign {
 	w := &c.Workload
 	w.Ops, w.Keys = cmp.Or(w.Ops, 100), cmp.Or(w.Keys, 2)
 	w.Span, w.Timeout = cmp.Or(w.Span, 20*time.Second), cmp.Or(w.Timeout, DefaultTimeout)
-	w.Recovery = cmp.Or(w.Recovery, 15*time.Second)
+	w.Recovery = cmp.Or(w.Recovery, defaultRecovery)
 	c.Topology = topologyOrDefault(c.Topology)
 	if c.Check == nil {
 		c.Check = Linearizable

@@ -24,6 +24,9 @@ import (
 // DefaultTimeout is how long a client waits for a response, unless it is configured otherwise.
 const DefaultTimeout = 10 * time.Second
 
+// defaultRecovery is how long a store may take to serve requests again after the faults are healed.
+const defaultRecovery = 15 * time.Second
+
 // Settings vary the behavior of the simulated machines. With the zero value, tasks run in the order in which they
 // become ready, and commits take no time.
 type Settings struct {
@@ -44,7 +47,13 @@ type Config struct {
 	Mutants []string
 	// Recorder, if not nil, receives the log and the messages.
 	Recorder *explore.Recorder
+
+	intercept interceptFunc // may be nil
 }
+
+// interceptFunc is called in place of the handler of each call; see rpc.Config.Intercept.
+type interceptFunc func(ctx context.Context, from, to *machine.Machine, method string,
+	handle func(context.Context) error) error
 
 // DefaultTopology returns the zones a, b and c with the nodes a1, b1 and c1. A packet between two zones takes 40
 // to 60 ms.
@@ -86,6 +95,7 @@ type Cluster struct {
 
 	commitLatency time.Duration
 	open          OpenFunc
+	intercept     interceptFunc
 	members       []rt.NodeID
 	routes        map[rt.NodeID]rpc.Route
 	running       map[string]process // by machine
@@ -113,7 +123,7 @@ func NewCluster(cfg Config, open OpenFunc) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{Cluster: machines, Timeout: DefaultTimeout, commitLatency: s.CommitLatency, open: open,
-		routes: map[rt.NodeID]rpc.Route{}, running: map[string]process{}}
+		intercept: cfg.intercept, routes: map[rt.NodeID]rpc.Route{}, running: map[string]process{}}
 	for i, m := range c.Machines {
 		c.members, c.routes[m.ID] = append(c.members, m.ID), rpc.Route{Addr: o.Topology.Nodes[i].Addr()}
 		m.Process = machine.Process{
@@ -142,6 +152,12 @@ func (c *Cluster) startStore(m *machine.Machine, env *sched.Env) error {
 	transport.Admit(func(peer rt.NodeID) bool { _, ok := route(peer); return ok })
 	cfg := rpc.DefaultConfig()
 	cfg.Clock = hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
+	if c.intercept != nil {
+		cfg.Intercept = func(ctx context.Context, from rt.NodeID, method string,
+			handle func(context.Context) error) error {
+			return c.intercept(ctx, c.Machines[slices.Index(c.members, from)], m, method, handle)
+		}
+	}
 	n := &Node{Name: m.Name, Zone: m.Zone, Env: env, Endpoint: rpc.New(env, transport, cfg),
 		Members: slices.Clone(c.members), cluster: c, machine: m, tasks: rt.NewGroup(env, env.Background())}
 	n.Endpoint.SetHooks(rpc.Hooks{Route: route})

@@ -4,15 +4,16 @@
 //
 // A store implements [Store], and is created on each simulated machine by an [OpenFunc]. Its [Node] provides a
 // clock, tasks and randomness (core/rt), calls to the other nodes (core/lib/rpc) and durable storage
-// (core/lib/kv). There are two ways to run it:
+// (core/lib/kv). There are three ways to run it:
 //
 //   - A [Campaign] draws a [Plan] of requests and faults from each seed, runs it and checks the result.
+//   - An [Enumeration] runs every order of a few requests and faults, or one fault at every message.
 //   - A [Cluster] lets a test or a measurement script the requests and the faults itself.
 //
 // # Determinism
 //
 // A seed reproduces its run only if the store uses nothing but its Node: no goroutines, channels, sync locks,
-// time.Now, global randomness or map iteration order. A campaign runs several seeds in parallel, so a store must
+// time.Now, global randomness or map iteration order. Searches make several runs in parallel, so a store must
 // have no mutable global variables either. Tasks run one at a time, but another task may run whenever a task
 // blocks or calls Env.Now, Env.Wall, Env.Rand or Unlock.
 //

@@ -88,11 +88,17 @@ func (c Campaign) simulate(r *Result, recorder *explore.Recorder) error {
 	if err != nil {
 		return err
 	}
-	if r.Violations = wrongValues(r.History); len(r.Violations) == 0 {
-		r.Violations, r.Undecided, err = c.Check(r.History)
-	}
-	r.Violations = slices.Concat(r.Violations, check.OpsSucceed(r.History, healedAt))
+	r.Violations, r.Undecided, err = checkHistory(r.History, c.Check, healedAt)
 	return err
+}
+
+// checkHistory applies a checker, and also requires that reads return written bytes and that all requests after the
+// event number healedAt succeed.
+func checkHistory(h *check.History, checker Checker, healedAt int64) (all []check.Violation, undecided int, err error) {
+	if all = wrongValues(h); len(all) == 0 {
+		all, undecided, err = checker(h)
+	}
+	return slices.Concat(all, check.OpsSucceed(h, healedAt)), undecided, err
 }
 
 // runPhases runs the phases described at Run, and returns the event number at which the faults were healed.

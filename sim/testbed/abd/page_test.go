@@ -23,6 +23,7 @@ var generatedBlock = regexp.MustCompile("(?s)(<!-- (file|output): (\\S+) -->\n``
 func TestPage(t *testing.T) {
 	testtier.SkipIfShort(t)
 	steps := map[string]func(*testing.T){"TestLinearizable": TestLinearizable, "TestLatency": TestLatency,
+		"TestEnumerateBug": TestEnumerateBug, "TestEnumerateFixed": TestEnumerateFixed,
 		"TestWithoutWriteBack": func(t *testing.T) {
 			TestWithoutWriteBack(t)
 			golden.Check(t, diagramPath, readFile(t, filepath.Join(t.ArtifactDir(), "space-time.svg")))
