@@ -41,6 +41,9 @@ func TestPastDefects(t *testing.T) {
 			scenario: "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b"},
 		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
 			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d"},
+		{mutant: "gc: a new replica takes old rows from an unsynced store", want: check.Resurrected,
+			scenario: "replicas=2 subject=object state=purged; restore a; drain a; " +
+				"hold at request 1 of table.resolve_pending c>b; wait 8s; create b"},
 		{mutant: "revert: a ballot needs votes", want: check.FailedAfterHealing,
 			scenario: "replicas=2" + missing + "create a; get c; restart a at reply 1 of table.paxos a>a"},
 		{mutant: "revert: a ballot has an event", want: check.Undelivered,

@@ -181,6 +181,9 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 				// The peer may be a rolled-back store with rows that were deleted long ago, so only new rows
 				// count.
 				from = replica.Unsynced
+				if !r.inSync(tx.Records(), layout.PrefixOf(b.PK)) {
+					r.rows.AssumeClosed(tx)
+				}
 			}
 			purge, err := tx.MergeFrom(from, b.Rows)
 			switch {

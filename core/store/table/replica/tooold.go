@@ -169,3 +169,12 @@ func (s *Store) unsyncedFloor(r kv.Reader) hlc.Stamp {
 	}
 	return s.closed.now().Add(-keep)
 }
+
+// AssumeClosed makes tx refuse every row that garbage collection may have closed on any replica, even if it was
+// expedited. It is for a node that does not know the closed timestamp of tx's hash prefix, because it has yet to
+// copy the prefix.
+func (s *Store) AssumeClosed(tx *Tx) {
+	if s.minAge > 0 {
+		tx.unsyncedFloor = s.closed.now().Add(-min(s.minAge, ExpeditedRequestMax))
+	}
+}
