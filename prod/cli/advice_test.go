@@ -155,8 +155,9 @@ func TestStatusAdvice(t *testing.T) {
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
 		return strings.Contains(command, "merge") // see TestMergeAfterAllNodesWereRestored
 	})
+	needsStoppedNode := []string{"granary check", "granary salvage"}
 	for _, command := range all {
-		if !strings.Contains(command, "_") && !slices.Contains(f.followed, command) && command != "granary check" {
+		if !strings.Contains(command, "_") && !slices.Contains(slices.Concat(f.followed, needsStoppedNode), command) {
 			f.follow(command)
 		}
 	}
@@ -170,7 +171,10 @@ func TestStatusAdvice(t *testing.T) {
 	f.followed = append(f.followed, advice[0])
 	f.follow(advice[1:]...)
 	f.stopNode("alpha")
-	f.follow("granary check")
+	f.run("rm alpha/blocks/DISK; ! granary check")
+	f.follow("granary disk adopt alpha/blocks --yes", "granary check")
+	f.define("granary salvage", "granary salvage alpha --to rescued")
+	f.follow("granary salvage")
 
 	for _, command := range all {
 		pattern := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(command), "_", `\S+`) + "$")
