@@ -158,8 +158,8 @@ func (m *Migrator) advanceMigration(ctx context.Context, pending migration.Pendi
 // syncWithLayout brings this node in sync with a layout version: it copies the rows, checks that their blocks
 // have arrived, and reports the result to the cluster.
 func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.PendingWork) error {
-	// People cannot sign in until the sessions are ended. But that rewrites their rows, so before a merge it could
-	// override a revocation that only another replica has.
+	// People cannot sign in until the sessions are ended. In a deadlock they could not anyway, and the rows should stay
+	// as they are until an operator has decided on a merge.
 	if !m.Cluster.Routing().HasDeadlock() {
 		if err := m.endSessionsIfUncorrectable(ctx); err != nil {
 			return err
