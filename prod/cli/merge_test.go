@@ -59,6 +59,7 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 		strings.Contains(text, "lost") {
 		t.Errorf("want neither the revoked key nor the bucket that no snapshot has:\n%s", text)
 	}
+	f.awaitAdvice("recovery-hold") // no replica has the blocks of the lost bucket's objects
 	f.run("granary verify --full --wait")
 	f.stopNode("beta")
 	f.run("granary salvage beta --to rescued; diff -r files rescued/objects/photos")

@@ -15,7 +15,7 @@ import (
 
 // AdoptDisk makes a configured block directory a disk of the stopped node, whatever the disk's DISK file and the data
 // directory's records of disks say. It suits an empty replacement too. No block is changed, and AdoptDisk can be
-// repeated after a crash.
+// repeated after a crash. If the disk has blocks that may be another node's, it begins a recovery hold.
 //
 // Errors: path is not configured, ErrInUse, ErrNotDataDir, or those of diskfs.Adopt.
 func AdoptDisk(c config.Config, path string) error {
@@ -38,6 +38,14 @@ func AdoptDisk(c config.Config, path string) error {
 	opts.ID, opts.Encryption, opts.WrappedKey = diskfs.ID{}, f.key, f.wrappedKey
 	if i := slices.IndexFunc(known, atPath); i >= 0 {
 		opts.ID = known[i].id
+	}
+
+	// The blocks of a disk that the node cannot recognize may be another node's, and would look like garbage.
+	found, _ := diskfs.ReadDiskID(opts.Root)
+	if hasBlocks, _ := diskfs.HasBlocks(opts.Root); hasBlocks && (found != opts.ID || found == diskfs.ID{}) {
+		if err := loadHold(c.Data).begin(nil, true); err != nil {
+			return err
+		}
 	}
 
 	env := sched.New([32]byte{}, sched.Options{})

@@ -64,6 +64,18 @@ func TestAdoptDisk(t *testing.T) {
 		})
 	}
 
+	if !loadHold(s.opts.Config.Data).isActive() {
+		t.Error("blocks of unknown origin were adopted without a hold")
+	}
+	s.run(func(context.Context, *Daemon, *minio.Client) {
+		other := options(t.TempDir())
+		mustSucceed(t, start(t, other).StopWithShortTimeout())
+		other.Config.Data.BlockDir = a
+		if err := AdoptDisk(other.Config, a); !errors.Is(err, diskfs.ErrInUse) {
+			t.Errorf("the disk of a running node: %v", err)
+		}
+	})
+
 	// An empty replacement is a new disk, and a disk with another key is refused.
 	old, err := diskfs.ReadDiskID(b)
 	mustSucceed(t, err, os.RemoveAll(b), AdoptDisk(s.opts.Config, b))

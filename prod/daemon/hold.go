@@ -25,14 +25,14 @@ const diskSnapshotEntry = "disk"
 // and all unreferenced blocks. They are kept even on a full disk.
 //
 // The hold lasts as long as the file HOLD exists. ReleaseHold removes it, and so does a node that is intact and in sync
-// with other replicas of the same cluster. It is safe for concurrent use.
+// with other replicas that have had the data all along. It is safe for concurrent use.
 type recoveryHold struct {
 	data config.Data
 
 	mu        sync.Mutex
 	active    bool
 	unsaved   bool   // the file could not be written yet
-	cluster   string // in hexadecimal; empty if it is unknown
+	cluster   string // whose replicas have the data, in hexadecimal; empty if only an operator may end the hold
 	snapshots []string
 }
 
@@ -98,6 +98,17 @@ func (h *recoveryHold) save() error {
 		}
 	}
 	return err
+}
+
+// requireOperator records that no replica is known to have the data, so that the hold will not end by itself.
+func (h *recoveryHold) requireOperator() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.active || h.cluster == "" {
+		return nil
+	}
+	h.cluster = ""
+	return h.save()
 }
 
 // refresh notices that an operator has released the hold, and retries a failed write.
@@ -175,17 +186,32 @@ func (d *Daemon) hasKnownDamage(s node.StoreSummary) bool {
 	return corrupt > 0 && !s.HasReplicas
 }
 
+// mayHaveOnlyCopy reports whether the other replicas may lack data that this node has lost. The node can still get in
+// sync with them later, through a merge or because the cluster grows, but that brings none of this data back.
+func (d *Daemon) mayHaveOnlyCopy(s node.StoreSummary) bool {
+	if len(s.Cluster) == 0 {
+		return false // a node that has been reset may yet rejoin
+	}
+	routing := d.node.Cluster().Routing()
+	lost, _ := d.node.Cluster().DepartedNodes()
+	hasLostReplica := routing.Layout != nil && slices.ContainsFunc(lost, routing.Layout.IsStorageNode)
+	return !s.HasReplicas || hasLostReplica || routing.HasDeadlock() || d.node.Merger().CheckConfirmed() != nil
+}
+
 // updateHold begins the hold when damage appears, and ends it when other replicas have made up for the damage. After
 // an operator's release, the same damage begins no other hold until the next start. The caller holds d.watchMu.
 func (d *Daemon) updateHold(s node.StoreSummary) error {
 	err, wasDamaged := d.hold.refresh(), d.isDamaged
-	d.isDamaged = d.hasKnownDamage(s)
-	endsByItself := d.hold.isCoveredByReplicas(s) && !d.isDamaged
-	switch active := d.hold.isActive(); {
-	case !active && d.isDamaged && !wasDamaged:
+	if d.isDamaged = d.hasKnownDamage(s); d.isDamaged && !wasDamaged && !d.hold.isActive() {
 		d.log.Warn("the metadata is damaged; keeping the present snapshots and all unreferenced blocks")
 		err = d.hold.begin(s.Cluster, false) // only a snapshot without faults replaces that on a block disk
-	case active && endsByItself && s.InSync:
+	}
+	if d.hold.isActive() && d.mayHaveOnlyCopy(s) {
+		err = errors.Join(err, d.hold.requireOperator())
+	}
+
+	endsByItself := d.hold.isCoveredByReplicas(s) && !d.isDamaged
+	if d.hold.isActive() && endsByItself && s.InSync {
 		d.log.Info("the node is in sync with the other replicas; old snapshots and unreferenced blocks may be deleted")
 		err = d.hold.release()
 	}
@@ -195,8 +221,8 @@ func (d *Daemon) updateHold(s node.StoreSummary) error {
 
 // holdWarnings reports a hold that will not end by itself.
 func (d *Daemon) holdWarnings() (list health.Warnings) {
-	list.AddIf(d.holdNeedsOperator.Load() && hasAnyEntry(d.dir.path, holdName), "recovery-hold", "", "since its "+
-		"metadata was damaged, restored or reset, this node keeps its snapshots of that time and frees no blocks; "+
+	list.AddIf(d.holdNeedsOperator.Load() && hasAnyEntry(d.dir.path, holdName), "recovery-hold", "", "after "+
+		"damage, a restore, a reset or the adoption of a disk, this node keeps its snapshots and frees no blocks; "+
 		"once you have recovered what you need (see docs/how-to/recover.md), run granary snapshot release --yes on it")
 	return list
 }

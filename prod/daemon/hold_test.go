@@ -51,6 +51,39 @@ func TestLostRowsKeepGoodSnapshot(t *testing.T) {
 	}
 }
 
+// Replicas that a single node gains after a restore do not have what the restore has dropped.
+func TestHoldOfOnlyReplicaOutlastsGrowth(t *testing.T) {
+	opts := options(t.TempDir())
+	d := start(t, opts)
+	name, err := d.takeSnapshot(t.Context())
+	mustSucceed(t, err, d.StopWithShortTimeout())
+	_, err = RestoreSnapshot(t.Context(), opts.Config, name)
+	mustSucceed(t, err)
+	d = start(t, opts)
+	mustSucceed(t, d.watchStore())
+
+	d.watchMu.Lock()
+	defer d.watchMu.Unlock()
+	_, grown, err := d.recorder.readState()
+	grown.HasReplicas, grown.InSync = true, true
+	if mustSucceed(t, err, d.updateHold(grown)); !loadHold(opts.Config.Data).isActive() {
+		t.Error("the hold has ended")
+	}
+}
+
+func TestRestoreRefusesSnapshotOfAnotherNode(t *testing.T) {
+	own, other := options(t.TempDir()), options(t.TempDir())
+	mustSucceed(t, start(t, own).StopWithShortTimeout())
+	d := start(t, other)
+	name, err := d.takeSnapshot(t.Context())
+	mustSucceed(t, err, d.StopWithShortTimeout(), os.CopyFS(filepath.Join(own.Config.Data.Dir, snapshotsName),
+		os.DirFS(d.dir.filePath(snapshotsName))))
+	if _, err := RestoreSnapshot(t.Context(), own.Config, name); !errors.Is(err, ErrForeignSnapshot) {
+		t.Errorf("got %v", err)
+	}
+	start(t, own)
+}
+
 // A damaged HOLD file holds every snapshot.
 func TestDamagedHold(t *testing.T) {
 	const name = "2020-01-01T00-00-00.000Z"

@@ -352,6 +352,12 @@ func (in *inspection) checkStoreIsCurrent(snapshots []string) error {
 	return nil
 }
 
+// isOwnStore reports whether a store, which may be nil, matches a copy of the node key. Without a key, any store does.
+func (in *inspection) isOwnStore(s *node.StoreSummary) bool {
+	return s != nil && (len(in.nodeKeys) == 0 ||
+		slices.ContainsFunc(in.nodeKeys, func(k nodeKeyCopy) bool { return s.MayBelongTo(k.id) }))
+}
+
 // isLaterState reports whether a, which may be nil, is a copy of the store b with more commits.
 func isLaterState(a, b *node.StoreSummary) bool {
 	return a != nil && bytes.Equal(a.Store, b.Store) && a.Seq > b.Seq

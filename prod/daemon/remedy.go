@@ -178,15 +178,12 @@ func newAdvisor(ctx context.Context, c config.Config) *advisor {
 	if err != nil { // the directory has changed since the failure
 		in = &inspection{dataDir: &dataDir{path: c.Data.Dir}, config: c}
 	}
-	isOwn := func(s *node.StoreSummary) bool {
-		return s != nil && (len(in.nodeKeys) == 0 ||
-			slices.ContainsFunc(in.nodeKeys, func(k nodeKeyCopy) bool { return s.MayBelongTo(k.id) }))
-	}
 	a := &advisor{inspection: in}
 	a.store = peekAtStore(in.filePath(metadataName), in.key)
 	for _, s := range listCandidateSnapshots(c.Data) {
 		path := s.path(in.path)
-		if summary := peekAtStore(path, in.key); isOwn(summary) && checkSnapshotQuickly(ctx, path, in.key, "") == nil {
+		summary := peekAtStore(path, in.key)
+		if in.isOwnStore(summary) && checkSnapshotQuickly(ctx, path, in.key, "") == nil {
 			a.snapshot, a.snapshotPath, a.snapshotSummary = s.Name, path, summary
 			break
 		}

@@ -31,6 +31,9 @@ var ErrDisksMissing = errors.New("disks are missing")
 // ErrSnapshotDamaged means that a snapshot failed its integrity check.
 var ErrSnapshotDamaged = errors.New("damaged snapshot")
 
+// ErrForeignSnapshot means that a snapshot was taken by a node with another key.
+var ErrForeignSnapshot = errors.New("the snapshot belongs to another node")
+
 // RestoreResult describes a completed restore.
 type RestoreResult struct {
 	Snapshot      MetadataSnapshot
@@ -49,8 +52,9 @@ type RestoreResult struct {
 //
 // The name metadata.db stands for the present store, which is accepted although it has lost rows or its log.
 //
-// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrDisksMissing; ErrSnapshotDamaged if granary check
-// would reject the snapshot for more than its value files; context and file system errors.
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, ErrNoSnapshot, ErrForeignSnapshot, ErrDisksMissing;
+// ErrSnapshotDamaged if granary check would reject the snapshot for more than its value files; context and file system
+// errors.
 func RestoreSnapshot(ctx context.Context, c config.Config, name string) (result RestoreResult, err error) {
 	defer func() {
 		if !errors.Is(err, ErrSnapshotDamaged) { // which says nothing about the present store
@@ -76,23 +80,24 @@ func RestoreSnapshot(ctx context.Context, c config.Config, name string) (result 
 	return in.restoreSnapshot(ctx, c.Data, name)
 }
 
-func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name string) (result RestoreResult, err error) {
+func (in *inspection) restoreSnapshot(ctx context.Context, c config.Data, name string) (result RestoreResult,
+	err error) {
 	result.IsCurrentStore, result.Snapshot.Name = name == metadataName, name
-	from := f.filePath(metadataName)
+	from := in.filePath(metadataName)
 	if !result.IsCurrentStore {
 		if result.Snapshot, err = findSnapshot(c, name); err != nil {
 			return result, err
 		}
-		from = result.Snapshot.path(f.path)
+		from = result.Snapshot.path(in.path)
 	}
-	fresh := f.filePath(restoredName)
-	defer removeRestoreLeftovers(f.path)
+	fresh := in.filePath(restoredName)
+	defer removeRestoreLeftovers(in.path)
 	if err := copyMetadataStore(fresh, from); err != nil {
 		return result, err
 	}
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
-	disk, err := f.openDisksReadOnly(env, c)
+	disk, err := in.openDisksReadOnly(env, c)
 	if err != nil {
 		return result, err
 	}
@@ -103,26 +108,30 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 	}
 	needsDigests := false
 	if result.IsCurrentStore {
-		result.DamagedValues, needsDigests, err = f.verifyCurrentStore(ctx, env, fresh)
+		result.DamagedValues, needsDigests, err = in.verifyCurrentStore(ctx, env, fresh)
 	} else {
-		result.DamagedValues, err = f.verifySnapshot(ctx, env, fresh)
+		result.DamagedValues, err = in.verifySnapshot(ctx, env, fresh)
 	}
 	if err != nil {
 		return result, err
 	}
-	summary := peekAtStore(fresh, f.key)
+	summary := peekAtStore(fresh, in.key)
 	if summary == nil {
 		return result, fmt.Errorf("%w: it belongs to no cluster, so it holds no data", ErrSnapshotDamaged)
+	}
+	if !in.isOwnStore(summary) {
+		return result, fmt.Errorf("%w: nothing was changed; if this machine is meant to become that node, copy its %s "+
+			"here first", ErrForeignSnapshot, keyName)
 	}
 	result.OnlyReplica = !summary.HasReplicas
 
 	opts := bolt.DefaultOptions()
-	opts.Encryption = f.key
+	opts.Encryption = in.key
 	store, err := bolt.Open(env, fresh, opts)
 	if err != nil {
 		return result, err
 	}
-	if err = f.admitStore(store); err == nil && needsDigests {
+	if err = in.admitStore(store); err == nil && needsDigests {
 		err = node.RebuildDigests(ctx, store)
 	}
 	if err == nil {
@@ -137,7 +146,7 @@ func (f *dataDir) restoreSnapshot(ctx context.Context, c config.Data, name strin
 	if err := loadHold(c).begin(summary.Cluster, slices.ContainsFunc(listDiskSnapshots(c), isNewer)); err != nil {
 		return result, err
 	}
-	result.Replaced, err = f.replaceMetadataStore(fresh)
+	result.Replaced, err = in.replaceMetadataStore(fresh)
 	return result, err
 }
 

@@ -28,6 +28,9 @@ func Adopt(env rt.Env, opts Options) (ID, error) {
 }
 
 func (d *Disk) adopt(expected ID) error {
+	if err := d.takeLock(); err != nil {
+		return err
+	}
 	m, err := readMarker(d.opts.Root)
 	if err != nil && !errors.Is(err, ErrWrongDisk) {
 		return err
@@ -40,9 +43,6 @@ func (d *Disk) adopt(expected ID) error {
 		}
 	}
 
-	if err := d.takeLock(); err != nil {
-		return err
-	}
 	used, err := HasBlocks(d.opts.Root)
 	if err == nil {
 		err = errors.Join(d.prepareDirs(), d.saveOldMarker())
