@@ -13,7 +13,7 @@ type diskAdoptCmd struct {
 
 // Run makes a configured directory a block disk of the stopped node.
 func (c diskAdoptCmd) Run(a *app) error {
-	loaded, err := a.loadConfig(configFlags{})
+	loaded, err := a.loadLocalConfig()
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,11 @@
 package cli
 
-import "granary/prod/daemon"
+import (
+	"errors"
+
+	"granary/prod/config"
+	"granary/prod/daemon"
+)
 
 type nodeResetCmd struct {
 	Yes bool `help:"Confirm that this node forgets its cluster and its objects."`
@@ -8,7 +13,7 @@ type nodeResetCmd struct {
 
 // Run gives a stopped node an empty metadata store.
 func (c nodeResetCmd) Run(a *app) error {
-	loaded, err := a.loadConfig(configFlags{})
+	loaded, err := a.loadLocalConfig()
 	if err != nil {
 		return err
 	}
@@ -33,7 +38,7 @@ type snapshotReleaseCmd struct {
 
 // Run ends the recovery hold. The node may be running or stopped.
 func (c snapshotReleaseCmd) Run(a *app) error {
-	loaded, err := a.loadConfig(configFlags{})
+	loaded, err := a.loadLocalConfig()
 	if err != nil {
 		return err
 	}
@@ -48,4 +53,14 @@ func (c snapshotReleaseCmd) Run(a *app) error {
 			a.printf("This node holds no snapshots or blocks for recovery.\n")
 		}
 	})
+}
+
+// loadLocalConfig loads the configuration for a command that changes the files of a node on this machine. Such a
+// command must not act on that node if the operator has named another one.
+func (a *app) loadLocalConfig() (*config.Loaded, error) {
+	if a.Admin != "" {
+		return nil, usageError{errors.New("this command changes local files, so it does not accept --admin: run it " +
+			"on the node's machine")}
+	}
+	return a.loadConfig(configFlags{})
 }

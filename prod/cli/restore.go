@@ -31,7 +31,7 @@ type snapshotJSON struct {
 
 // Run restores a metadata snapshot.
 func (c snapshotRestoreCmd) Run(a *app) error {
-	loaded, err := a.loadConfig(configFlags{})
+	loaded, err := a.loadLocalConfig()
 	if err != nil {
 		return err
 	}

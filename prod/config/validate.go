@@ -315,6 +315,9 @@ func checkListenAddr(addr string, mayBeEmpty bool) error {
 
 // ParsePeerAddr validates the address of another node, given as HOST or HOST:PORT, and returns it as HOST:PORT.
 func ParsePeerAddr(addr string) (string, error) {
+	if strings.ContainsAny(addr, "/ ") {
+		return "", fmt.Errorf("%.60q: expected host or host:port", addr)
+	}
 	addr = withPeersPort(addr)
 	return addr, checkAdvertise(addr)
 }

@@ -153,8 +153,8 @@ func newDataKey() *encryption.Key {
 // checkEncryptionCanBegin rejects a directory without a data key that already holds data.
 func (f *dataDir) checkEncryptionCanBegin() error {
 	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w: the data directory %s has data but no %s file, so it is not encrypted: unset "+
-			"encryption.key_file; to encrypt existing data, "+
+		return fmt.Errorf("%w: the data directory %s has data but no %s file: if it is encrypted, that file "+
+			"is lost; if it is not encrypted, unset encryption.key_file; to encrypt existing data, "+
 			"see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
 	}
 	return nil
