@@ -75,6 +75,11 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
+// CoordinatorError returns the error for an operation that failed on the coordinator itself.
+func CoordinatorError(op, subject string, cause error, unknown bool) *Error {
+	return &Error{Op: op, Subject: subject, Unknown: unknown, Causes: []ReplicaCause{{Node: "this node", Err: cause}}}
+}
+
 // WrapPartialFailure wraps the error of a multi-step operation in which one step failed after an earlier step may
 // have taken effect. The result always matches ErrUnknown. Incomplete returns nil if err is nil.
 func WrapPartialFailure(subject string, err error) error {

@@ -16,7 +16,6 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/store/table/replica"
-	"granary/core/store/table/rowkey"
 	"granary/netsim"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -24,9 +23,10 @@ import (
 
 // lock is a row that is written under conditions. Holder 0 is a tombstone.
 type lock struct {
-	Head    replica.Head   `cbor:"1,keyasint"`
-	Holder  byte           `cbor:"2,keyasint,omitempty"`
-	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
+	Head    replica.Head          `cbor:"1,keyasint"`
+	Holder  byte                  `cbor:"2,keyasint,omitempty"`
+	Decided replica.Ballot        `cbor:"3,keyasint,omitzero"`
+	Lasted  replica.ChainPosition `cbor:"4,keyasint,omitzero"`
 }
 
 func (l lock) Join(o lock) lock {
@@ -36,6 +36,7 @@ func (l lock) Join(o lock) lock {
 	if l.Decided.Compare(o.Decided) < 0 {
 		l.Decided = o.Decided
 	}
+	l.Lasted = l.Lasted.Max(o.Lasted)
 	return l
 }
 
@@ -49,6 +50,7 @@ func lockDef() replica.TableDef[lock] {
 			Head:    func(l lock) replica.Head { return l.Head },
 			Decided: func(l lock) replica.Ballot { return l.Decided },
 			Decide:  func(l lock, b replica.Ballot) lock { l.Decided = b; return l },
+			Lasted:  func(l lock) replica.ChainPosition { return l.Lasted },
 		},
 		GCHooks: replica.GCHooks[lock]{Newest: lock.newest, Tombstone: func(l lock) bool { return l.Holder == 0 }},
 	}
@@ -61,7 +63,11 @@ var errHeld = errors.New("the condition is false")
 
 // takeLock gives the lock to a holder, 0 for none, if it has the expected one.
 func (n *testNode) takeLock(ctx context.Context, holder, expect byte, id uint16) (replica.Head, error) {
-	return n.tables.WriteIf(ctx, ConditionalWrite{Subject: "lock", Row: lockRow,
+	return n.tables.WriteIf(ctx, n.lockWrite(holder, expect, id))
+}
+
+func (n *testNode) lockWrite(holder, expect byte, id uint16) ConditionalWrite {
+	return ConditionalWrite{Subject: "lock", Row: lockRow,
 		ID: [16]byte{byte(id >> 8), byte(id)},
 		Check: func(f *FetchResult) error {
 			if l, _, err := DecodeRow(f, n.locks, lockRow.Sort); err != nil || l.Holder != expect {
@@ -72,7 +78,7 @@ func (n *testNode) takeLock(ctx context.Context, holder, expect byte, id uint16)
 		Build: func(h replica.Head) ([]replica.Row, error) {
 			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: h, Holder: holder})
 			return []replica.Row{row}, err
-		}})
+		}}
 }
 
 // forceLock gives the lock to a holder by a plain write.
@@ -567,7 +573,7 @@ func TestAbandonedConditionalIsRecovered(t *testing.T) {
 		open := 0
 		for _, n := range c.nodes {
 			c.do(n, func(context.Context) {
-				err := n.tables.eachPending(rowkey.RangeOfPrefixes(0, 0xffff),
+				err := n.tables.eachPending(
 					func(replica.RowQuery, replica.Acceptor) bool {
 						open++
 						return true

@@ -199,7 +199,7 @@ func (f *FetchResult) requestPull(ctx context.Context, to rt.NodeID) error {
 }
 
 // offerRepliedRows asks the target replica to pull the rows of each reply from the replica that sent the reply.
-func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quorum.Reply[*fetchResponse],
+func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quorum.Reply[*replica.FetchResponse],
 	to rt.NodeID) error {
 	t.env.Sometimes("a reader offered old rows", true)
 	for _, reply := range replies {

@@ -42,21 +42,8 @@ type fetchRequest struct {
 	Sort  []byte          `cbor:"6,keyasint,omitempty"`
 }
 
-// fetchResponse holds a replica's rows and its Paxos state for them.
-type fetchResponse struct {
-	Rows []replica.Row `cbor:"1,keyasint,omitempty"`
-	// Purged is the replica's purge mark, up to which tombstones may have been removed. A read sets it only
-	// if Rows is empty.
-	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// PaxosReply answers a replica.PaxosRequest. A plain read sets only its Accepted field.
-	replica.PaxosReply `cbor:"3,keyasint,omitzero"`
-
-	Code string `cbor:"4,keyasint,omitempty"` // Refusal.Code if the request was refused
-	Msg  string `cbor:"5,keyasint,omitempty"`
-}
-
 // methodFetch asks a replica for the rows of one partition key that a named query selects.
-var methodFetch = rpc.NewMethod[fetchRequest, fetchResponse]("table.fetch", rpc.Meta)
+var methodFetch = rpc.NewMethod[fetchRequest, replica.FetchResponse]("table.fetch", rpc.Meta)
 
 // RegisterFetch registers a Fetcher under a name for use with Fetch. It must be called before the node
 // starts.
@@ -85,14 +72,14 @@ func (t *Tables) noteRequest(ctx context.Context) {
 	}
 }
 
-func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*fetchResponse, error) {
+func (t *Tables) handleFetch(ctx context.Context, _ rt.NodeID, req *fetchRequest) (*replica.FetchResponse, error) {
 	t.noteRequest(ctx)
-	return answerDespiteLoss(ctx, t, func() (*fetchResponse, error) { return t.fetchLocal(req, false) })
+	return answerDespiteLoss(ctx, t, func() (*replica.FetchResponse, error) { return t.fetchLocal(req, false) })
 }
 
 // fetchLocal answers a query from this node's copy. offline is ReadOptions.Offline.
-func (t *Tables) fetchLocal(req *fetchRequest, offline bool) (*fetchResponse, error) {
-	resp := &fetchResponse{}
+func (t *Tables) fetchLocal(req *fetchRequest, offline bool) (*replica.FetchResponse, error) {
+	resp := &replica.FetchResponse{}
 	err := t.store.View(func(r kv.Reader) (err error) {
 		if err := t.admitRead(r, req.Plan, offline); err != nil {
 			return err
@@ -138,12 +125,12 @@ func cloneRows(rows []replica.Row) []replica.Row {
 // repair.
 type FetchResult struct {
 	tables  *Tables
-	round   *quorum.Round[*fetchResponse]
+	round   *quorum.Round[*replica.FetchResponse]
 	view    migration.View
 	pk      []byte
 	subject string
 	prune   func(*FetchResult)
-	replies []quorum.Reply[*fetchResponse]
+	replies []quorum.Reply[*replica.FetchResponse]
 	rows    map[rowKey]replica.Row
 	purged  hlc.Stamp // highest purge mark in any reply
 	closed  bool
@@ -179,25 +166,16 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 		return nil, err
 	}
 
+	// A conditional write is acknowledged before replicas merge it, so ask for their pending proposals too. An eventual
+	// read may miss it, like any other write.
 	level := opts.Consistency
+	if level == Eventual {
+		row.Table, row.Sort = 0, nil
+	}
+	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
-	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args}
-	if level != Eventual {
-		// A conditional write is acknowledged before replicas merge it, so ask for their pending proposals
-		// too.
-		req.Table, req.Sort = row.Table, row.Sort
-	}
-
-	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
-	d := &paxosClient{Tables: t, row: row, subject: subject}
-	attempt := func(ctx context.Context) (*FetchResult, error) {
-		f, err := t.fetch(ctx, view, opts, req, subject)
-		if err == nil && req.Table != 0 {
-			return t.resolvePendingForRead(ctx, f, d)
-		}
-		return f, err
-	}
-	read := func() (*FetchResult, error) { return d.retryPreempted(ctx, attempt) }
+	read := t.withDecidedWrites(ctx, row, subject,
+		func() (*FetchResult, error) { return t.fetch(ctx, view, opts, req, subject) })
 
 	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the
 	// monotonic level pays for ruling that out.
@@ -255,7 +233,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 	defer cancel()
 	priority := rpc.PriorityOf(ctx)
 	f.round = quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
-		func(ctx context.Context, to rt.NodeID) (*fetchResponse, error) {
+		func(ctx context.Context, to rt.NodeID) (*replica.FetchResponse, error) {
 			if offline {
 				// The waiver of the rollback check is not part of the request, so that no peer can ask for
 				// it.
@@ -275,7 +253,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 
 // checkReplyStamps rejects a reply if its ballots or purge mark are so far in the future that this node could
 // never write the row again. Rows are checked separately, when they are joined.
-func (t *Tables) checkReplyStamps(resp *fetchResponse, err error) (*fetchResponse, error) {
+func (t *Tables) checkReplyStamps(resp *replica.FetchResponse, err error) (*replica.FetchResponse, error) {
 	if err == nil {
 		err = t.CheckBallot(resp.Promised.Max(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
 	}
@@ -297,7 +275,7 @@ func (f *FetchResult) gatherReplies(ctx context.Context, tally *quorum.Tally) bo
 }
 
 // addReply joins the rows of a reply into the result.
-func (f *FetchResult) addReply(reply quorum.Reply[*fetchResponse]) error {
+func (f *FetchResult) addReply(reply quorum.Reply[*replica.FetchResponse]) error {
 	if reply.Err != nil {
 		return reply.Err
 	}

@@ -224,7 +224,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 				rows = append(rows, open[key])
 			}
 			// the decided rows are now on a write quorum
-			if err = t.resolvePendingRows(ctx, rows, func() {}); err == nil {
+			if err = t.coordinator.Resolve(ctx, rows, func() {}); err == nil {
 				answers, _, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/conditional"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -64,7 +65,7 @@ type pageResponse struct {
 	Answers []pageAnswer `cbor:"1,keyasint"`
 	// Purged is the replica's purge mark, up to which tombstones may have been removed.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// Pending lists up to pendingMax rows in the requested ranges that have a pending conditional write.
+	// Pending lists up to conditional.PendingMax rows in the requested ranges that have a pending conditional write.
 	Pending []replica.RowQuery `cbor:"3,keyasint,omitempty"`
 }
 
@@ -136,7 +137,7 @@ func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.
 				if a.Accepted != nil {
 					all = append(all, row)
 				}
-				return len(all) < pendingMax
+				return len(all) < conditional.PendingMax
 			})
 			if err != nil {
 				return err

@@ -332,7 +332,7 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 	}
 	runs := make([][]deadRun, len(replies))
 	for n, at := range a.index {
-		parts := make([]quorum.Reply[*fetchResponse], 0, len(replies))
+		parts := make([]quorum.Reply[*replica.FetchResponse], 0, len(replies))
 		cut := &rangeCutoff{reverse: a.req.Ranges[n].Reverse}
 		for i, reply := range replies {
 			if n >= len(reply.Value.Parts) {
@@ -341,8 +341,8 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 			part := reply.Value.Parts[n]
 			cut.lowerToPartEnd(part)
 			runs[i] = part.Runs
-			parts = append(parts, quorum.Reply[*fetchResponse]{Node: reply.Node,
-				Value: &fetchResponse{Rows: part.Rows, Purged: part.Purged}})
+			parts = append(parts, quorum.Reply[*replica.FetchResponse]{Node: reply.Node,
+				Value: &replica.FetchResponse{Rows: part.Rows, Purged: part.Purged}})
 		}
 		rest := out[at].Rest
 		rest.disputed = false
@@ -450,7 +450,7 @@ func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q Ra
 }
 
 // emptyRound returns a quorum round without any calls, for a FetchResult that already has all its replies.
-func emptyRound(t *Tables) *quorum.Round[*fetchResponse] {
+func emptyRound(t *Tables) *quorum.Round[*replica.FetchResponse] {
 	return quorum.StartRound(t.quorum, nil, 0, 0,
-		func(context.Context, rt.NodeID) (*fetchResponse, error) { return nil, nil })
+		func(context.Context, rt.NodeID) (*replica.FetchResponse, error) { return nil, nil })
 }

@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
+	"granary/core/store/table/conditional"
 	"granary/core/store/table/gc"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
@@ -84,7 +85,8 @@ type Tables struct {
 	pruners         map[string]func(*FetchResult)
 	backgroundReads *rt.Semaphore
 	lease           *globalLease
-	recovery        *recoveryJob
+	coordinator     *conditional.Coordinator
+	recovery        *conditional.RecoveryJob
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
 
@@ -149,7 +151,8 @@ func New(c Config) *Tables {
 	rpc.Handle(c.Endpoint, methodRanges, t.handleRanges)
 	rpc.Handle(c.Endpoint, methodDiscardRow, t.handleDiscardRow)
 	rpc.Handle(c.Endpoint, methodUsage, t.handleUsage)
-	t.lease, t.recovery = newGlobalLease(t), newRecoveryJob(t, c.Jobs)
+	t.lease, t.coordinator = newGlobalLease(t), t.newCoordinator(rowReplicas{t})
+	t.recovery = conditional.NewRecoveryJob(t.coordinator, t.store, c.Jobs)
 	t.collector = gc.New(gc.Config{Env: c.Env, Clock: c.Clock, Rows: rows, Repair: repairer,
 		Topology: c.Topology, Endpoint: c.Endpoint, Jobs: c.Jobs, MinAge: c.GC.WriteMax, Interval: c.GC.Interval})
 	return t
@@ -162,7 +165,7 @@ func (t *Tables) Start() {
 	t.group.Keep("global lease", t.lease.run)
 	t.group.Keep("persist lease age", t.lease.persistAgeLoop)
 	t.StartRowRepair()
-	t.recovery.job.StartEvery(t.group, t.recovery.nextInterval, t.recovery.recoverAbandonedWrites)
+	t.recovery.Start(t.group)
 	t.collector.Start(t.group)
 }
 

@@ -209,18 +209,12 @@ func runDetached[R any](ctx context.Context, t *Tables, write func(context.Conte
 	return r, true, err
 }
 
-// coordinatorError returns the quorum error for an operation that failed on the coordinator itself.
-func coordinatorError(op, subject string, cause error, unknown bool) *quorum.Error {
-	return &quorum.Error{Op: op, Subject: subject, Unknown: unknown,
-		Causes: []quorum.ReplicaCause{{Node: "this node", Err: cause}}}
-}
-
 // failAllItems returns the results of a write that failed on the coordinator itself, with the same error for
 // every item.
 func (t *Tables) failAllItems(w Write, cause error, unknown bool) []WriteResult {
 	results := make([]WriteResult, len(w.Items))
 	for i := range results {
-		results[i].Err = coordinatorError("write", w.Subject, cause, unknown)
+		results[i].Err = quorum.CoordinatorError("write", w.Subject, cause, unknown)
 	}
 	return results
 }

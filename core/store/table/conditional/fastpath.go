@@ -1,0 +1,175 @@
+package conditional
+
+import (
+	"context"
+	"errors"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// tryFastPath proposes without a Prepare phase, which decides the write if all replicas accept. It tries
+// twice: on top of the given state, and then on top of the newer state found in the replies.
+//
+// Errors: errUndecided if the write must continue on the slow path. Any other is final.
+func (p *proposer) tryFastPath(ctx context.Context, current Read) (replica.Head, error) {
+	// Plain writes of an unvoted row leave its head as it is, so a replica cannot tell that the coordinator missed one.
+	if s, err := p.Registry.Schema(p.row.Table); err != nil || !s.Voted() {
+		return replica.Head{}, errUndecided
+	}
+
+	for range 2 {
+		// The fast quorum is all replicas of one set, so there is none during a migration.
+		view, err := p.currentView()
+		if err != nil || len(view.Live) != 1 {
+			return replica.Head{}, errUndecided
+		}
+
+		b, err := p.nextBallot(ctx)
+		if err == nil {
+			err = p.buildProposal(b, current)
+		}
+		if err != nil {
+			return replica.Head{}, err
+		}
+
+		seen, err := p.sendFastProposal(ctx, view, b)
+		if err == nil {
+			p.unanimous = !p.usedSlowPath
+			return p.proposal.Head, nil
+		}
+		if seen == nil {
+			// The proposal may still be decided. Keep it, so that the slow path finds out.
+			return replica.Head{}, errUndecided
+		}
+
+		// So many replicas rejected the proposal that it can never be decided, which makes a refusal
+		// definite.
+		abandoned := p.proposal.Head
+		p.proposal = nil
+		if p.refusal != nil {
+			return replica.Head{}, p.refusal
+		}
+
+		// The replies need not be from a quorum, so only the slow path may report a false condition.
+		if !p.isConclusive(seen, abandoned) || p.write.Check(seen) != nil {
+			return replica.Head{}, errUndecided
+		}
+		current = seen
+	}
+	return replica.Head{}, errUndecided
+}
+
+// sendFastProposal sends p.proposal to all replicas as a fast proposal, and succeeds if it is decided. If a write
+// quorum accepts it but another replica rejects it or is unresponsive, a regular Accept round decides it.
+//
+// After an error, seen is nil if the proposal may still be decided. Otherwise it is the join of the replicas' rows.
+func (p *proposer) sendFastProposal(ctx context.Context, view migration.View, b replica.Ballot) (seen Read, err error) {
+	round := p.sendToAll(view, replica.PaxosRequest{Phase: replica.FastAccept, Ballot: b, Proposal: p.proposal,
+		Began: p.write.Began})
+	defer round.FinishInBackground(p.proposal.Size())
+	seen = p.Replicas.NewRead(view, p.row, p.subject, nil)
+	votes := p.gatherFastVotes(ctx, view.Live[0], b, round, seen)
+
+	accepted := votes.accepted
+	switch {
+	case !votes.mayBeDecided():
+		return seen, errPreempted
+	case !votes.hasWriteQuorum():
+		return nil, errPreempted // the silent replicas may have accepted
+	case len(accepted) < len(votes.set.Nodes):
+		// A write quorum does not decide a fast proposal. But it has promised b, which takes the place of
+		// Prepare.
+		if accepted, err = p.sendProposal(ctx, view, b); err != nil {
+			return nil, err
+		}
+	}
+
+	// The write is decided. Readers find it in the acceptors, so the client need not wait for Learn.
+	if !quorum.BeforeDeadline(p.Env, ctx) {
+		return nil, context.DeadlineExceeded
+	}
+	p.Env.Sometimes("a conditional write took one round", len(accepted) == len(votes.set.Nodes))
+	p.sendLearn(view, b, p.proposal, accepted).FinishInBackground(0)
+	return nil, nil
+}
+
+// fastVotes holds the answers to a fast proposal. A replica whose call failed is in neither map, because it may have
+// accepted.
+type fastVotes struct {
+	set                layout.QuorumSet
+	accepted, rejected map[rt.NodeID]bool
+}
+
+func (v fastVotes) hasAnswered(n rt.NodeID) bool { return v.accepted[n] || v.rejected[n] }
+
+func (v fastVotes) hasWriteQuorum() bool {
+	return v.set.HasWriteQuorum(func(n rt.NodeID) bool { return v.accepted[n] })
+}
+
+// mayBeDecided reports whether a read quorum may have accepted. A recovery that finds no other replica in sync cannot
+// rule the proposal out, and decides it.
+func (v fastVotes) mayBeDecided() bool {
+	return v.set.HasReadQuorum(func(n rt.NodeID) bool { return !v.rejected[n] })
+}
+
+// isSettled reports whether further answers cannot change the next step: a decision is impossible, or it needs an
+// Accept round for which enough replicas have promised.
+func (v fastVotes) isSettled() bool {
+	return !v.mayBeDecided() || v.hasWriteQuorum() && len(v.rejected) > 0
+}
+
+// gatherFastVotes collects the answers to a fast proposal with ballot b until they are settled or the rest are overdue.
+// It joins the replicas' rows into seen.
+func (p *proposer) gatherFastVotes(ctx context.Context, set layout.QuorumSet, b replica.Ballot, round *Round,
+	seen Read) fastVotes {
+	p.promised = map[rt.NodeID]replica.Ballot{}
+	for _, n := range set.Nodes {
+		p.promised[n] = b // a silent replica may have accepted, which is a promise too
+	}
+
+	votes := fastVotes{set: set, accepted: map[rt.NodeID]bool{}, rejected: map[rt.NodeID]bool{}}
+	for began := p.Env.Now(); round.Outstanding() > 0 && !votes.isSettled(); {
+		wait := began + p.ExpectedDelay(set.Nodes, votes.hasAnswered) - p.Env.Now()
+		if wait <= 0 {
+			break
+		}
+		reply, err := round.Next(ctx, wait)
+		if err != nil {
+			break
+		}
+
+		p.observeStamps(reply)
+		switch answer := voteOf(reply); answer.Vote {
+		case quorum.Newest:
+			votes.accepted[reply.Node] = true
+		case quorum.Refused, quorum.TooOld:
+			votes.rejected[reply.Node] = true
+			if refusal, ok := errors.AsType[*replica.Refusal](answer.Err); ok {
+				p.refusal = refusal
+			}
+		}
+
+		if reply.Err == nil {
+			p.promised[reply.Node] = b.Max(reply.Value.Promised)
+			if reply.Value.InSync {
+				seen.AddReply(reply)
+			}
+		}
+	}
+	return votes
+}
+
+// isConclusive reports whether the replies give the same guarantee as a monotonic read: no proposal but the abandoned
+// one is pending, and a write quorum holds the state.
+func (p *proposer) isConclusive(read Read, abandoned replica.Head) bool {
+	decided, sure, err := p.findDecidedProposal(read, abandoned)
+	if decided != nil || !sure || err != nil {
+		return false
+	}
+	quorate, _, err := read.Holders()
+	return err == nil && quorate
+}

@@ -1,0 +1,147 @@
+package conditional
+
+import (
+	"context"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// runPrepare runs the Prepare phase for ballot b and returns the row's current state, once a write quorum has
+// promised b and holds that state. It first recovers any proposal that may have been decided. used reports
+// whether the recovery consumed b.
+func (c *client) runPrepare(ctx context.Context, view migration.View, b replica.Ballot) (read Read, used bool,
+	err error) {
+	round := c.sendToAll(view, replica.PaxosRequest{Phase: replica.Prepare, Ballot: b})
+	read = c.Replicas.NewRead(view, c.row, c.subject, round)
+
+	// The proposals of all replicas are considered, but only the rows of those that are in sync. Any other store may
+	// be an old image, with rows that have been deleted and purged since.
+	var promises []Reply
+	c.sawHigherPromise = false
+	err = c.awaitQuorum(ctx, view, round, func(reply Reply) {
+		c.sawHigherPromise = c.sawHigherPromise || reply.Value.Promised.Compare(c.promised[reply.Node]) > 0
+		promises = append(promises, reply)
+		if reply.Value.InSync {
+			read.AddReply(reply)
+		}
+	})
+
+	// The order matters. A recovery changes the state that the other two steps rely on, and the last step closes the
+	// earlier ballots, after which replicas discard the rows of a lasting proposal.
+	if err == nil {
+		used, err = c.recoverProposal(ctx, view, b, read, promises)
+	}
+	if err == nil {
+		err = c.storeLastingRows(ctx, view, read, promises)
+	}
+	if err == nil {
+		err = c.replicateState(ctx, view, b, read)
+	}
+	if err != nil {
+		read.Abandon()
+		return nil, false, err
+	}
+	return read, used, nil
+}
+
+// recoverProposal proposes again, under ballot b, the highest pending proposal that may have been decided
+// under a lower ballot, and joins it into read. used reports whether there was such a proposal.
+func (c *client) recoverProposal(ctx context.Context, view migration.View, b replica.Ballot, read Read,
+	promises []Reply) (used bool, err error) {
+	state, err := c.stateOf(read)
+	if err != nil {
+		return false, err
+	}
+
+	var found *replica.Proposal
+	for _, reply := range promises {
+		p := reply.Value.Accepted
+		if p == nil || state.HasResolved(p) || p.Fast && c.rulesOutFastProposal(view, promises, p) {
+			continue
+		}
+
+		// A store that has not noticed its rollback yet may hold the proposal of a row that has been purged since.
+		// Any proposal that must be completed is also on a replica that is in sync.
+		if !reply.Value.InSync && p.Ballot.Stamp <= purgeMark(read) {
+			continue
+		}
+		if found == nil || found.Ballot.Compare(p.Ballot) < 0 {
+			found = p
+		}
+	}
+	if found == nil {
+		return false, nil
+	}
+
+	c.Env.Sometimes("a conditional write was finished by another node", true)
+	if _, err := c.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: found, Recovery: true}); err != nil {
+		return false, err
+	}
+	return true, c.joinDecided(read, found, b)
+}
+
+// rulesOutFastProposal reports whether the replies to a Prepare prove that a fast proposal was not decided.
+func (c *client) rulesOutFastProposal(view migration.View, promises []Reply, p *replica.Proposal) bool {
+	// A fast proposal needs all replicas, so one that lacks it rules it out. That holds only for the read set: a
+	// node that is gaining the partition in a migration was never asked, although its store is in sync.
+	witnesses := view.ReadSet().Nodes
+	return slices.ContainsFunc(promises, func(r Reply) bool {
+		lacks := r.Value.Accepted == nil || r.Value.Accepted.Head != p.Head
+		return lacks && r.Value.InSync && slices.Contains(witnesses, r.Node)
+	})
+}
+
+// storeLastingRows writes the rows of a decided lasting proposal to a write quorum if a reply to Prepare shows the
+// proposal as still pending, because the next ballot makes replicas discard it.
+func (c *client) storeLastingRows(ctx context.Context, view migration.View, read Read, promises []Reply) error {
+	state, err := c.stateOf(read)
+	if err != nil {
+		return err
+	}
+
+	var decided *replica.Proposal
+	for _, reply := range promises {
+		if p := reply.Value.Accepted; p != nil && state.ConfirmsLasting(p) {
+			decided = p
+		}
+	}
+	if decided == nil {
+		return nil
+	}
+
+	round := c.sendLearn(view, decided.Ballot, decided, nil)
+	defer round.FinishInBackground(decided.Size())
+	return c.awaitQuorum(ctx, view, round, nil)
+}
+
+// replicateState ensures that a write quorum holds the state in read before a successor is proposed or a condition is
+// refused. Every proposal decided below ballot b is part of that state or superseded by it.
+func (c *client) replicateState(ctx context.Context, view migration.View, b replica.Ballot, read Read) error {
+	quorate, others, err := read.Holders()
+	if err != nil || quorate {
+		return err
+	}
+	state, err := c.stateOf(read)
+	if err != nil {
+		return err
+	}
+
+	c.Env.Sometimes("a conditional write spread what it found", true)
+	has := map[rt.NodeID]bool{}
+	for _, node := range view.Targets() {
+		has[node] = !slices.Contains(others, node)
+	}
+	p := &replica.Proposal{Head: state.Head, Rows: read.Batch()}
+	if rows := c.absentRows(read); rows != nil {
+		p.Rows, has = rows, nil // no replica has this row yet
+	}
+
+	// Learn closes its ballot, and b must stay open for the proposal that follows.
+	below := replica.Ballot{Stamp: b.Stamp - 1, ID: b.ID}
+	round := c.sendLearn(view, below, p, has)
+	defer round.FinishInBackground(p.Size())
+	return c.awaitQuorum(ctx, view, round, nil)
+}

@@ -1,0 +1,134 @@
+package conditional
+
+import (
+	"context"
+	"slices"
+
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// Reader makes the reads of one request reflect the decided writes of a row. A write is acknowledged before the
+// replicas merge it, so its rows may exist only in their acceptors. A Reader is used by one task.
+type Reader struct{ client *client }
+
+// NewReader returns a Reader for a row. subject describes the row in error messages. If row.Table is 0, there are no
+// proposals to look for, and reads are returned as they are.
+func (c *Coordinator) NewReader(row replica.RowQuery, subject string) Reader {
+	return Reader{client: c.newClient(row, subject)}
+}
+
+// Read returns the result of fetch, completed so that it includes every decided write and no undecided one. fetch must
+// read a quorum, and ask for the replicas' pending proposals. It may be called several times. decided reports whether
+// the state was established by consensus, so that no later read can miss it.
+//
+// Errors: from fetch; *quorum.Error; context errors.
+// Cost: nothing beyond fetch, unless its replies leave a proposal in doubt.
+// Source: DESIGN.md, "Reads and recovery".
+func (r Reader) Read(ctx context.Context, fetch func() (Read, error)) (read Read, decided bool, err error) {
+	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
+	err = r.client.retryPreempted(ctx, func() (err error) {
+		if read, err = fetch(); err == nil && r.client.row.Table != 0 {
+			read, decided, err = r.client.completeRead(ctx, read)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	return read, decided, nil
+}
+
+// completeRead ensures that a read reflects every decided write. If the replies are inconclusive, it waits for more
+// replies, and as a last resort runs Paxos on the row and returns a different Read.
+func (c *client) completeRead(ctx context.Context, read Read) (_ Read, decided bool, _ error) {
+	for more := true; more; more = c.awaitExpectedReply(ctx, read) {
+		p, sure, err := c.findDecidedProposal(read, replica.Head{})
+		switch {
+		case err != nil:
+			read.Abandon()
+			return nil, false, err
+		case p != nil:
+			c.Env.Sometimes("a read found what was decided", true)
+			return read, true, c.joinDecided(read, p, p.Ballot)
+		case sure:
+			// A replica merges a conditional write only once it is decided.
+			state, err := c.stateOf(read)
+			return read, state.Head.IsConditional(), err
+		}
+	}
+
+	read.Abandon()
+	c.Env.Sometimes("a read had a conditional write finished", true)
+	read, err := c.resolvePending(ctx)
+	return read, true, err
+}
+
+// awaitExpectedReply joins one more reply into a read. It returns false if the remaining replicas are overdue.
+func (c *client) awaitExpectedReply(ctx context.Context, read Read) bool {
+	hasReplied := func(node rt.NodeID) bool {
+		return slices.ContainsFunc(read.Replies(), func(r Reply) bool { return r.Node == node })
+	}
+	ctx, cancel := c.Env.WithTimeout(ctx, c.ExpectedDelay(read.View().ReadSet().Nodes, hasReplied))
+	defer cancel()
+	return read.AwaitReply(ctx)
+}
+
+// findDecidedProposal examines the pending proposals in the replies, ignoring the proposal with head abandoned.
+// It returns a proposal if the replies prove that it was decided. sure is false if a proposal may have been
+// decided but the replies do not prove it.
+func (c *client) findDecidedProposal(read Read, abandoned replica.Head) (decided *replica.Proposal, sure bool,
+	err error) {
+	state, err := c.stateOf(read)
+	if err != nil {
+		return nil, false, err
+	}
+
+	view := read.View()
+	sure = true
+	for _, reply := range read.Replies() {
+		p := reply.Value.Accepted
+		if p == nil || p.Head == abandoned {
+			continue
+		}
+
+		// The row has moved on, but the other rows of this lasting proposal may not be in any table yet.
+		if state.PlainWriteOvertook(p) {
+			return nil, false, nil
+		}
+		if state.HasResolved(p) {
+			continue
+		}
+
+		// During a migration, a decision also needs the other live sets, which a read does not ask. A proposal that
+		// does not follow the state shows that the replies may lack its base.
+		proven, possible := weighProposal(view.ReadSet(), read.Replies(), p)
+		if proven && len(view.Live) == 1 {
+			return p, true, nil
+		}
+		if possible || !state.IsDirectSuccessor(p.Head) {
+			sure = false
+		}
+	}
+	return nil, sure, nil
+}
+
+// weighProposal reports whether the replies prove that enough replicas of set have accepted p to decide it, and whether
+// that is at least possible.
+func weighProposal(set layout.QuorumSet, replies []Reply, p *replica.Proposal) (proven, possible bool) {
+	// A replica that has not replied is in neither map: it proves nothing, but may have accepted the proposal.
+	// Acceptances under different ballots do not add up to a decision.
+	same, lacks := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}
+	for _, reply := range replies {
+		q := reply.Value.Accepted
+		lacks[reply.Node] = q == nil || q.Head != p.Head
+		same[reply.Node] = !lacks[reply.Node] && q.Ballot == p.Ballot && q.Fast == p.Fast
+	}
+
+	decides := set.HasWriteQuorum
+	if p.Fast {
+		decides = func(in func(rt.NodeID) bool) bool { return layout.CountNodes(set.Nodes, in) == len(set.Nodes) }
+	}
+	return decides(func(n rt.NodeID) bool { return same[n] }), decides(func(n rt.NodeID) bool { return !lacks[n] })
+}

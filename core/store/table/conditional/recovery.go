@@ -1,0 +1,147 @@
+package conditional
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"granary/core/cluster/quorum"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+)
+
+// JobName is the name of the RecoveryJob.
+const JobName = "conditional-writes"
+
+// PendingMax limits the number of pending writes that one scan or request handles.
+const PendingMax = 1024
+
+const (
+	// recoveryInterval is the mean time between scans for pending writes.
+	recoveryInterval = 5 * time.Second
+	// recoveryConcurrency limits how many rows are resolved in parallel.
+	recoveryConcurrency = 16
+)
+
+// recoveryBackoff is the mean delay before a preempted read or recovery tries again. It grows well beyond
+// conflictBackoff: any number of readers can find the same pending write, and their ballots preempt each other
+// until one of them is left alone for two round trips.
+var recoveryBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Second}
+
+// Resolve completes or rules out the pending writes of the given rows, and calls done after each row. The outcomes are
+// then in the rows of a write quorum, which has promised a ballot above those of the writes.
+//
+// Errors: *quorum.Error; context errors.
+// Source: DESIGN.md, "Reads and recovery".
+func (c *Coordinator) Resolve(ctx context.Context, rows []replica.RowQuery, done func()) error {
+	env := c.config.Env
+	return rt.Each(ctx, env, "finish conditional write", recoveryConcurrency, len(rows),
+		func(ctx context.Context, i int) error {
+			ctx, cancel := env.WithTimeout(ctx, replica.WriteTimeout)
+			defer cancel()
+
+			// Counting replicas that are not in sync could decide a write that version 0.1 has reported as failed.
+			client := c.newClient(rows[i], "row with a pending conditional write")
+			client.countsUnsynced = c.config.PastInitialLevel()
+			return client.retryPreempted(ctx, func() error {
+				read, err := client.resolvePending(ctx)
+				if err == nil {
+					read.Close()
+					done()
+				}
+				return err
+			})
+		})
+}
+
+// resolvePending runs one Paxos round that completes or rules out any pending write of the row, and returns the
+// resulting state.
+//
+// Errors: errPreempted if the caller should try again; *quorum.Error; context errors.
+func (c *client) resolvePending(ctx context.Context) (Read, error) {
+	view, err := c.currentView()
+	if err != nil {
+		return nil, err
+	}
+	b, err := c.nextBallot(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	read, _, err := c.runPrepare(ctx, view, b)
+	if err != nil {
+		if c.layoutChanged(view) {
+			err = errPreempted
+		}
+		return nil, err
+	}
+
+	// This round's own promises would otherwise stay pending, and block fast proposals.
+	c.closeBallot(view, b, read).FinishInBackground(0)
+	return read, nil
+}
+
+// retryPreempted repeats attempt, with exponential backoff, for as long as a competing ballot preempts it.
+func (c *client) retryPreempted(ctx context.Context, attempt func() error) error {
+	for delay := recoveryBackoff.Min; ; delay = recoveryBackoff.Next(delay) {
+		began := c.Env.Now()
+		if err := attempt(); !errors.Is(err, errPreempted) {
+			return err
+		}
+
+		delay = min(max(delay, c.Env.Now()-began), recoveryBackoff.Max) // the competitor needs about as long
+		if err := c.Env.Sleep(ctx, rt.Jitter(c.Env.Rand("table/conditional"), delay)); err != nil {
+			return quorum.CoordinatorError("read", c.subject, err, false)
+		}
+	}
+}
+
+// RecoveryJob resolves the writes that are pending on this node's replica and whose coordinators have given up. It
+// takes a write as abandoned if two consecutive scans find the same promised ballot.
+type RecoveryJob struct {
+	coordinator *Coordinator
+	store       kv.Store
+	job         *job.Job
+	seen        map[string]replica.Ballot // promised ballot of each pending row in the previous scan
+}
+
+// NewRecoveryJob registers a RecoveryJob for the acceptors in store.
+func NewRecoveryJob(c *Coordinator, store kv.Store, jobs *job.Registry) *RecoveryJob {
+	return &RecoveryJob{coordinator: c, store: store, job: jobs.NewJob(JobName, "conditional writes recovered")}
+}
+
+// Start runs the job in group.
+func (j *RecoveryJob) Start(group *rt.Group) {
+	env := j.coordinator.config.Env
+	interval := func() time.Duration { return rt.Jitter(env.Rand("table/conditional"), recoveryInterval) }
+	j.job.StartEvery(group, interval, j.resolveAbandonedWrites)
+}
+
+func (j *RecoveryJob) resolveAbandonedWrites(ctx context.Context) error {
+	config := &j.coordinator.config
+	pending := map[string]replica.Ballot{}
+	var abandoned []replica.RowQuery
+	visit := func(row replica.RowQuery, a replica.Acceptor) bool {
+		key := fmt.Sprintf("%d/%x/%x", row.Table, row.PK, row.Sort)
+		if j.seen[key] == a.Promised {
+			abandoned = append(abandoned, row)
+		}
+		pending[key] = a.Promised
+		return len(pending) < PendingMax
+	}
+	err := j.store.View(func(r kv.Reader) error {
+		return config.Registry.EachPending(r, rowkey.RangeOfPrefixes(0, 0xffff), visit)
+	})
+	j.seen = pending
+	if err != nil || len(abandoned) == 0 {
+		return err
+	}
+
+	config.Env.Sometimes("a conditional write was left open", true)
+	j.job.BeginPass(int64(len(abandoned)))
+	return j.coordinator.Resolve(ctx, abandoned, func() { j.job.AddDone(1) })
+}

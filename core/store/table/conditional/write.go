@@ -1,0 +1,293 @@
+package conditional
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
+	"granary/core/rt"
+	"granary/core/store/table/replica"
+)
+
+// Write describes a compare-and-swap of one row.
+type Write struct {
+	Subject string // describes the write in error messages
+	Row     replica.RowQuery
+	ID      [16]byte  // uniquely identifies the new state
+	Began   hlc.Stamp // see replica.Batch
+	// Lasting is set if the rows that precede the row itself must survive a later plain write of it.
+	Lasting bool
+	// Check evaluates the condition on a Read that Replicas has returned, and returns an error if it is false. It may
+	// be called several times, and on stale states.
+	Check func(Read) error
+	// Build returns the rows to write, given the head of the new state. The row itself must come last. It may be
+	// called several times, but only the rows of the last call can be decided.
+	Build func(replica.Head) ([]replica.Row, error)
+}
+
+// ErrConflict means that a write lost against concurrent conditional writes of the same row until its deadline
+// expired. The write definitely had no effect.
+var ErrConflict = errors.New("conditional write conflict: retry the request")
+
+// ErrOverwritten is the cause of an unknown outcome when later writes have erased the evidence of whether a
+// write took effect. The row is definitely no longer in the state that Write.Check accepted.
+var ErrOverwritten = errors.New("the row was overwritten by later writes")
+
+// errUndecided means that a write has no outcome yet, and needs another attempt without a delay.
+var errUndecided = errors.New("not decided yet")
+
+// conflictBackoff is the mean delay before a write that lost to a concurrent one is retried.
+var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
+
+// Write writes a row if w.Check accepts its current state, and returns the head of the new state. unanimous reports
+// whether all replicas accepted the write in one round. It keeps trying until the deadline of ctx, which must be at
+// most replica.WriteTimeout away.
+//
+// Errors: the error from Check or Build; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
+// if the write may have taken effect or still may.
+// Source: DESIGN.md, "A write".
+func (c *Coordinator) Write(ctx context.Context, w Write) (head replica.Head, unanimous bool, err error) {
+	p := &proposer{client: c.newClient(w.Row, w.Subject), write: w}
+	head, err = p.run(ctx)
+	return head, p.unanimous, err
+}
+
+// proposer is the Paxos proposer of one write in progress.
+type proposer struct {
+	*client
+	write Write
+	// proposal is this write's outstanding proposal, which may have been decided. It is nil if the write
+	// cannot have taken effect.
+	proposal *replica.Proposal
+	// usedSlowPath is set once the proposal has been sent in a regular Accept phase.
+	usedSlowPath bool
+	// refusal is the error with which a replica refused the proposal, or nil.
+	refusal error
+	// unanimous is set if all replicas accepted the proposal in one round.
+	unanimous bool
+}
+
+func (p *proposer) run(ctx context.Context) (replica.Head, error) {
+	// A failed read does not fail the write. It only rules out the fast path, and Prepare reads the row
+	// again.
+	current, err := p.readAndCheck(ctx)
+	if err != nil {
+		return replica.Head{}, err
+	}
+	if current != nil {
+		head, err := p.tryFastPath(ctx, current)
+		current.Close()
+		if err != errUndecided {
+			return head, err
+		}
+	}
+
+	// Run full Paxos attempts until the outcome is known. p.proposal carries over from one to the next,
+	// because another node may recover and decide a proposal that seemed to have lost.
+	for backoff := conflictBackoff.Min; quorum.BeforeDeadline(p.Env, ctx); {
+		began := p.Env.Now()
+		head, err := p.trySlowPath(ctx)
+		if err == errUndecided {
+			continue // the ballot was spent on a recovery, and no competitor preempted it
+		}
+		if err != errPreempted {
+			return head, err
+		}
+
+		backoff = max(backoff, p.Env.Now()-began) // a competing attempt needs about as long to finish
+		if err := p.Env.Sleep(ctx, rt.Jitter(p.Env.Rand("table/conditional"), backoff)); err != nil {
+			break
+		}
+		backoff = conflictBackoff.Next(backoff)
+	}
+	return replica.Head{}, p.timeoutError()
+}
+
+// timeoutError returns the error of a write whose deadline has expired. The outcome is unknown if a proposal is
+// outstanding.
+func (p *proposer) timeoutError() error {
+	if p.proposal == nil && len(p.causes) == 0 {
+		return fmt.Errorf("write %s: %w", p.subject, ErrConflict)
+	}
+
+	e := &quorum.Error{Op: "write", Subject: p.subject, Unknown: p.proposal != nil}
+	for _, f := range p.causes {
+		// Callers treat a Refusal anywhere in the error chain as final. But an outstanding proposal that one
+		// replica refused can still be recovered from another, so only the refusal's text is kept.
+		if e.Unknown && isRefusal(f) {
+			f.Err = errors.New(f.Err.Error())
+		}
+		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: p.Topology.Describe(f.Node), Err: f.Err})
+	}
+	return e
+}
+
+// isRefusal reports whether a replica failed because its table's validation rejected the rows.
+func isRefusal(f quorum.ReplicaFailure) bool { return errors.As(f.Err, new(*replica.Refusal)) }
+
+// readAndCheck reads the row from the nearest replica, usually this node, and evaluates the condition. A
+// false condition is confirmed with a monotonic read before its error is returned. If a read fails, both
+// results are nil.
+func (p *proposer) readAndCheck(ctx context.Context) (Read, error) {
+	read, err := p.Replicas.ReadNearest(ctx, p.row, p.subject)
+	if err != nil {
+		return nil, nil
+	}
+
+	// A stale row is a safe basis for a fast proposal, which replicas accept only on top of their own state.
+	if p.write.Check(read) == nil {
+		return read, nil
+	}
+	read.Close()
+
+	// A refusal is final, so it must rest on a state that is current, and that no later read can miss.
+	if read, err = p.Replicas.ReadMonotonic(ctx, p.row, p.subject); err != nil {
+		return nil, nil
+	}
+	if err := p.write.Check(read); err != nil {
+		read.Close()
+		return nil, err
+	}
+	return read, nil
+}
+
+// buildProposal sets p.proposal to a successor of the state in read.
+func (p *proposer) buildProposal(b replica.Ballot, read Read) error {
+	state, err := p.stateOf(read)
+	if err != nil {
+		return err
+	}
+
+	head := state.NextHead(purgeMark(read), b.Stamp, p.write.ID)
+	rows, err := p.write.Build(head)
+	p.proposal = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: p.write.Lasting}
+	p.usedSlowPath = false
+	return err
+}
+
+// sendProposal runs the Accept phase for p.proposal, and returns the replicas that accepted.
+func (p *proposer) sendProposal(ctx context.Context, view migration.View, b replica.Ballot) (map[rt.NodeID]bool,
+	error) {
+	p.usedSlowPath = true
+	return p.runAccept(ctx, view, replica.PaxosRequest{Ballot: b, Proposal: p.proposal, Began: p.write.Began})
+}
+
+// trySlowPath runs one full Paxos attempt: it prepares a new ballot, evaluates the condition against the
+// current state, and proposes the write.
+//
+// Errors: errPreempted if a competing attempt won or a quorum is unavailable; errUndecided. Any other is final.
+func (p *proposer) trySlowPath(ctx context.Context) (replica.Head, error) {
+	view, err := p.currentView()
+	if err != nil {
+		return replica.Head{}, err
+	}
+	b, err := p.nextBallot(ctx)
+	if err != nil { // an earlier proposal may still be decided
+		return replica.Head{}, quorum.CoordinatorError("write", p.subject, err, p.proposal != nil)
+	}
+
+	read, used, err := p.runPrepare(ctx, view, b)
+	if err != nil {
+		return replica.Head{}, errPreempted // p.causes keeps the reason for timeoutError
+	}
+	defer read.Close()
+	state, err := p.stateOf(read)
+	if err != nil {
+		return replica.Head{}, err
+	}
+
+	// Look for this write's own earlier proposal first. If it was decided, it has probably made the condition
+	// false, and evaluating that would report a successful write as refused.
+	if done, err := p.checkProposalOutcome(state); done || err != nil {
+		p.closeBallot(view, b, read).FinishInBackground(0)
+		return p.proposal.Head, err
+	}
+
+	// A refusal promises that the write never takes effect, so an outstanding proposal must be withdrawn
+	// first.
+	if err := p.write.Check(read); err != nil {
+		if p.proposal != nil { // the row changed without a new head, or the condition depends on the time
+			return replica.Head{}, p.withdrawProposal(ctx, view, b, read, err)
+		}
+		p.closeBallot(view, b, read).FinishInBackground(0)
+		return replica.Head{}, err
+	}
+	if p.refusal != nil {
+		return replica.Head{}, p.withdrawProposal(ctx, view, b, read, p.refusal)
+	}
+
+	// A ballot carries a single value, and Prepare has spent this one on a recovered proposal.
+	if used {
+		return replica.Head{}, errUndecided
+	}
+	if p.proposal == nil {
+		if err := p.buildProposal(b, read); err != nil {
+			return replica.Head{}, err
+		}
+	}
+
+	accepted, err := p.sendProposal(ctx, view, b)
+	if err != nil {
+		// Other replicas may have accepted what one refused. Remember the refusal, and let the next attempt
+		// either find the proposal decided or withdraw it.
+		if i := slices.IndexFunc(p.causes, isRefusal); i >= 0 {
+			p.refusal = p.causes[i].Err
+		}
+		return replica.Head{}, errPreempted
+	}
+	p.sendLearn(view, b, p.proposal, accepted).FinishInBackground(0)
+	return p.proposal.Head, nil
+}
+
+// withdrawProposal ensures that the outstanding proposal can never be decided, and then returns refusal. This
+// requires a write quorum to close ballot b before any of its members has promised a higher ballot, under
+// which another node could recover the proposal.
+//
+// Errors: refusal; errPreempted if the withdrawal is not certain.
+func (p *proposer) withdrawProposal(ctx context.Context, view migration.View, b replica.Ballot, read Read,
+	refusal error) error {
+	round := p.closeBallot(view, b, read)
+	defer round.FinishInBackground(0)
+
+	highest := b
+	err := p.awaitQuorum(ctx, view, round, func(reply Reply) { highest = highest.Max(reply.Value.Promised) })
+	if err != nil || highest != b {
+		return errPreempted
+	}
+	return refusal
+}
+
+// checkProposalOutcome determines from the state that Prepare found whether the outstanding proposal was decided. It
+// clears p.proposal if the proposal was not decided and never can be.
+//
+// Errors: *quorum.Error with ErrOverwritten if the proposal may have been decided and then replaced by a
+// plain write.
+func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, err error) {
+	if p.proposal == nil {
+		return false, nil
+	}
+
+	proposed := p.proposal.Head
+	happened, known := state.Head.ProposalOutcome(proposed)
+	switch {
+	case state.IsDirectSuccessor(proposed): // still undecided, and only this write can decide the proposal
+		return false, nil
+	case happened, state.ConfirmsLasting(p.proposal):
+		return true, nil
+	case known:
+		p.proposal = nil // a competing proposal was decided instead
+		return false, nil
+	case !p.usedSlowPath && !p.sawHigherPromise && !p.write.Lasting:
+		// Not all replicas accepted the fast proposal, so it can only have been decided by another node's
+		// recovery, and a replica of this quorum would then have promised that node's ballot. This does not
+		// hold for a lasting proposal, which can still be recovered after a plain write.
+		p.proposal = nil
+		return false, nil
+	}
+	return false, quorum.CoordinatorError("write", p.subject, ErrOverwritten, true)
+}
