@@ -1,6 +1,7 @@
 package world
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"strings"
@@ -8,8 +9,10 @@ import (
 	"time"
 
 	k2v "granary/core/api/k2v/client"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table"
 	"granary/sim/machine"
+	"granary/sim/sched"
 )
 
 // purgeTime is enough for a cluster of newPurgingCluster to purge a tombstone.
@@ -52,6 +55,48 @@ func TestRestoredProposalRevivesNoObject(t *testing.T) {
 			t.Errorf("image after %d round trips: status %d, in sync: %t", step, status, m.InSync())
 		}
 	}
+}
+
+// A store gets a new identity in two ways, and must discard the acceptors of its image in both. Once it is in sync
+// again, nothing else distinguishes their proposals from current ones.
+func TestRestoredStoreDiscardsAcceptors(t *testing.T) {
+	for _, tc := range []struct {
+		mutant  string
+		restore func(*World, *Machine, machine.Backup)
+	}{
+		{mutant: "revert: a restored store keeps its acceptors",
+			restore: func(w *World, m *Machine, image machine.Backup) { w.restoreImage(t, m, image) }},
+		{mutant: "conditional: a snapshot keeps its acceptors",
+			restore: func(w *World, m *Machine, image machine.Backup) {
+				if err := w.RestoreSnapshot(m, image); err != nil {
+					t.Fatal(err)
+				}
+			}},
+	} {
+		for _, mutant := range sched.MutantsToTest(tc.mutant) {
+			w, c := withBucket(t, replicaOptions(3), mutant)
+			m := w.Machines[0]
+			c.from(1).startCreation("/photos/a", "x")
+			c.ok(w.Sched.RunUntil(time.Minute, m.hasAcceptor))
+			w.mustRun(t, replicaRoundTrip/3)
+			image := m.Backup()
+			w.mustRun(t, 20*time.Second)
+
+			tc.restore(w, m, image)
+			if kept := m.hasAcceptor(); kept != (mutant != "") {
+				t.Errorf("mutant %q: the restored store has an acceptor: %t", mutant, kept)
+			}
+		}
+	}
+}
+
+func (m *Machine) hasAcceptor() (found bool) {
+	prefix := []byte(keyspace.RowAcceptor)
+	m.KV.Reader().Ascend(prefix, nil, func(key, _ []byte) bool {
+		found = bytes.HasPrefix(key, prefix)
+		return false
+	})
+	return found
 }
 
 // itemsViaSecondNode returns a K2V client for the client's bucket.

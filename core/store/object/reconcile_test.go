@@ -238,6 +238,34 @@ func TestConditionalVersionSurvives(t *testing.T) {
 	}
 }
 
+// If a replica has missed a conditional write, the proposal does not protect the row of its version. A write quorum
+// must store that row before the write is acknowledged.
+func TestConditionalVersionIsStoredWhenAcknowledged(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("conditional: a version is acknowledged before it is stored") {
+		c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
+		c.setVersioning(bucket.Versioned)
+		a, b := c.nodes[0], c.nodes[1]
+		c.isolate(c.nodes[2])
+		a.must(func(ctx context.Context, s *Store) error {
+			absent := WriteOptions{Condition: Condition{Absent: true}}
+			_, err := putWith(ctx, s, versionedBucket, "k", []byte("first"), absent)
+			c.isolate(a)
+			return err
+		})
+
+		versions := 0
+		b.must(func(_ context.Context, s *Store) error {
+			return b.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
+				return s.rows.versions.Scan(r, nil, nil, func([]byte, objectRow) bool { versions++; return true })
+			})
+		})
+		if (versions == 0) != (mutant != "") {
+			t.Errorf("mutant %q: the second replica stores %d versions", mutant, versions)
+		}
+		c.Sched.Stop()
+	}
+}
+
 // TestCopyNamesItsVersion: the id that a copy returns is that of the new version, also if the source was
 // written under a condition.
 func TestCopyNamesItsVersion(t *testing.T) {

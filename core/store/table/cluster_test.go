@@ -30,6 +30,8 @@ type testCluster struct {
 	// views, if not nil, returns the views instead of view. learn, if not nil, is called to fetch newer ones.
 	views func(layout.Prefix) (migration.View, error)
 	learn func()
+	// upgraded is whether the feature level excludes version 0.1.
+	upgraded bool
 }
 
 type testNode struct {
@@ -39,12 +41,15 @@ type testNode struct {
 	lists  replica.Table[mark]
 	cells  replica.Table[cell]
 	locks  replica.Table[lock]
+	items  replica.Table[item]
 	store  *memkv.Store
 	image  *memkv.DiskImage
 	full   error // why there is no room
 	// waited is how far the compliance clock is ahead of the time since the start.
 	waited time.Duration
 	commit time.Duration // how long a commit of the store takes
+	// refusesLocks makes the validation of every lock fail on this replica.
+	refusesLocks bool
 }
 
 // topologyOf lets a test replace the views and observe calls of Learn.
@@ -101,7 +106,15 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 		}
 		n.marks = replica.Register(reg, voted)
 		n.cells = replica.Register(reg, cellDef())
-		n.locks = replica.Register(reg, lockDef())
+		locks := lockDef()
+		locks.Validate = func(*replica.Tx, replica.Address, *lock, lock) error {
+			if n.refusesLocks {
+				return &replica.Refusal{Code: "no", Msg: "refused"}
+			}
+			return nil
+		}
+		n.locks = replica.Register(reg, locks)
+		n.items = replica.Register(reg, itemDef())
 		collect := GCConfig{WriteMax: testKeep, ReadMax: testWait, Interval: time.Hour}
 		if full { // it runs its jobs
 			collect = GCConfig{}
@@ -110,29 +123,12 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 			Topology: topologyOf{testcluster.Topology{Host: h}, c},
 			Quorum:   n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group,
 			Jobs: n.Jobs, CheckSpace: func() error { return n.full },
-			GC:              collect,
+			GC: collect, PastInitialLevel: func() bool { return c.upgraded },
 			ComplianceClock: func() time.Duration { return n.Env.Now() + n.waited }})
-		n.tables.RegisterFetch("row", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
-			row, ok, err := n.marks.GetRow(r, args)
-			if !ok {
-				return nil, err
-			}
-			return []replica.Row{row}, err
-		})
-		n.tables.RegisterFetch("cell", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
-			row, ok, err := n.cells.GetRow(r, args)
-			if !ok {
-				return nil, err
-			}
-			return []replica.Row{row}, err
-		})
-		n.tables.RegisterFetch("lock", func(r *replica.Reader, args []byte) ([]replica.Row, error) {
-			row, ok, err := n.locks.GetRow(r, args)
-			if !ok {
-				return nil, err
-			}
-			return []replica.Row{row}, err
-		})
+		n.tables.RegisterFetch("row", fetchOneRow(n.marks))
+		n.tables.RegisterFetch("cell", fetchOneRow(n.cells))
+		n.tables.RegisterFetch("lock", fetchOneRow(n.locks))
+		n.tables.RegisterFetch("item", fetchOneRow(n.items))
 		if full {
 			n.tables.Start()
 		}
@@ -140,6 +136,17 @@ func (c *testCluster) boot(h *testcluster.Host, full bool) *testNode {
 	})
 	c.Run(time.Microsecond)
 	return n
+}
+
+// fetchOneRow returns a Fetcher whose argument is a sort key.
+func fetchOneRow[T any](tab replica.Table[T]) Fetcher {
+	return func(r *replica.Reader, sort []byte) ([]replica.Row, error) {
+		row, ok, err := tab.GetRow(r, sort)
+		if !ok {
+			return nil, err
+		}
+		return []replica.Row{row}, err
+	}
 }
 
 // do runs f as a task of a node, and returns how many round trips it took.

@@ -1,0 +1,356 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/store/table/replica"
+	"granary/sim/sched"
+)
+
+// TestConditionalRules runs scenarios that each depend on a rule of conditional/DESIGN.md. A scenario returns the
+// promise that was broken. That must be none, except under the mutants that remove its rule.
+func TestConditionalRules(t *testing.T) {
+	for _, tc := range []struct {
+		play    func(*paxosCluster) error
+		mutants []string
+	}{
+		{play: playStaleCoordinator, mutants: []string{"conditional: the nearest replica refuses"}},
+		{play: playRefusalOnOneCopy, mutants: []string{"conditional: the state stays on one replica"}},
+		{play: playOvertakenWrite, mutants: []string{"conditional: a state forgets its ancestors",
+			"conditional: its own proposal is forgotten"}},
+		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one"}},
+		{play: playSilentReplica, mutants: []string{"conditional: a rejected ballot waits for all"}},
+		{play: playRecoveryDuringWithdrawal, mutants: []string{"conditional: a refusal precedes the withdrawal",
+			"conditional: a withdrawal ignores higher promises"}},
+		{play: playRecoveryAfterWithdrawal, mutants: []string{"conditional: a closed ballot is recovered"}},
+		{play: playLateAccept, mutants: []string{"conditional: a closed ballot is accepted"}},
+		{play: playRefusalByOneReplica, mutants: []string{"revert: a refusal hides an unknown outcome"}},
+		{play: playPreemptedReader, mutants: []string{"conditional: readers do not back off"}},
+		{play: playRejectionByReplacement, mutants: []string{"conditional: a fast proposal is abandoned early"}},
+		{play: playRecoveryBeforeUpgrade, mutants: []string{"conditional: replacements count before the upgrade"}},
+		{play: playProposalInOldImage, mutants: []string{"conditional: a purged proposal is recovered"}},
+		{play: playPurgedValueMeetsBallot, mutants: []string{"revert: a ballot forgets the purge mark"}},
+		{play: playBallotBeforeUpgrade, mutants: []string{"conditional: a ballot has a purge mark before the upgrade"}},
+		{play: playItemWithMissedValue, mutants: []string{"conditional: fast proposals of unvoted rows"}},
+		{play: playWriteDuringMigration, mutants: []string{"conditional: one layout decides",
+			"conditional: fast proposals during a migration"}},
+		{play: playReadDuringMigration, mutants: []string{"conditional: one layout proves a decision"}},
+		{play: playReadOfOvertakenLasting, mutants: []string{"conditional: a read leaves a lasting proposal pending"}},
+		{play: playRepairOfLasting, mutants: []string{"conditional: repair drops the lasting rows"}},
+		{play: playSuccessorOfLasting, mutants: []string{"conditional: a successor drops the lasting rows"}},
+		{play: playLastingOnQuorum, mutants: []string{"conditional: a quorum makes lasting rows durable"}},
+	} {
+		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
+			t.Run(strings.TrimPrefix(tc.mutants[0], "conditional: "), func(t *testing.T) {
+				c := newPaxosCluster(t, mutant)
+				if broken := tc.play(c); (broken != nil) != (mutant != "") {
+					t.Errorf("mutant %q: the broken promise is: %v", mutant, broken)
+				} else if broken != nil {
+					t.Logf("mutant %q: %v", mutant, broken)
+				}
+			})
+		}
+	}
+}
+
+// brokenIf returns an error if a promise is broken.
+func brokenIf(broken bool, format string, args ...any) error {
+	if !broken {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
+}
+
+// The condition is true, but the coordinator's own replica has missed the write that made it so.
+func playStaleCoordinator(c *paxosCluster) error {
+	c.set(lost, c.a, "b", allPhases...)
+	c.require(c.take(c.a, 1, 0).err)
+	return c.take(c.b, 2, 1).err
+}
+
+// A write is refused because of a plain write that has reached only one replica, which then fails.
+func playRefusalOnOneCopy(c *paxosCluster) error {
+	c.mergeLock(c.a, 1)
+	c.promise(c.b) // so that b takes the slow path
+	c.set(lost, c.b, "c", allPhases...)
+	if first := c.take(c.b, 2, 0); !errors.Is(first.err, errHeld) {
+		c.T.Errorf("the first write returned %v, want a refusal", first.err)
+	}
+
+	c.set(lost, c.c, "a", allPhases...)
+	return brokenIf(c.take(c.c, 3, 0).err == nil, "the lock is free again, although nobody released it")
+}
+
+// decideUnnoticed has all replicas accept that holder 1 takes the lock. The coordinator gets no reply, and cannot find
+// out before the faults are healed.
+func (c *paxosCluster) decideUnnoticed() *writeOutcome {
+	c.set(replyLost, c.a, "abc", replica.FastAccept)
+	c.set(held, c.a, "abc", replica.Prepare)
+	return c.take(c.a, 1, 0)
+}
+
+// Twelve further writes follow a decided write before its coordinator looks for the outcome.
+func playOvertakenWrite(c *paxosCluster) error {
+	first := c.decideUnnoticed()
+	c.do(c.b, func(ctx context.Context) {
+		for holder := byte(2); holder <= 13; holder++ {
+			_, err := c.b.takeLock(ctx, holder, holder-1, uint16(holder))
+			c.require(err)
+		}
+	})
+	c.heal()
+	return first.err
+}
+
+// A decided write is deleted, and the row is created again from a higher purge mark, before the first coordinator looks
+// for the outcome.
+func playNewChain(c *paxosCluster) error {
+	first := c.decideUnnoticed()
+	c.require(c.take(c.b, 0, 1).err)
+
+	mark := c.stamp().Add(-time.Hour)
+	c.raisePurgeMark(mark, c.nodes...)
+	for _, n := range c.nodes {
+		c.promise(n) // a fast proposal would not see the mark
+	}
+	c.require(c.take(c.b, 2, 0).err)
+	if root := c.read(c.b, Monotonic).Head.RootStamp(); root != mark {
+		c.T.Errorf("the chain starts at %v, want the purge mark %v", root, mark)
+	}
+
+	c.heal()
+	return first.err
+}
+
+// One replica rejects a ballot and another is silent. A higher ballot does not need the silent one.
+func playSilentReplica(c *paxosCluster) error {
+	c.promise(c.b)
+	c.set(lost, c.a, "ab", replica.FastAccept) // the reply would reveal the promise
+	c.set(held, c.a, "c", allPhases...)
+	return c.take(c.a, 1, 0).err
+}
+
+// refuseAfterProposal starts a write at b whose condition becomes false after only c has accepted its proposal. b never
+// hears from c again, so it does not recover the proposal itself.
+func (c *paxosCluster) refuseAfterProposal() *writeOutcome {
+	c.set(lost, c.b, "abc", replica.FastAccept)
+	c.set(lost, c.b, "ab", replica.Accept)
+	c.set(lost, c.b, "c", replica.Prepare, replica.Learn)
+
+	w, checks := c.b.lockWrite(1, 0, 1), 0
+	w.Check = func(*FetchResult) error {
+		if checks++; checks > 2 { // the first read, and the first Prepare
+			return errHeld
+		}
+		return nil
+	}
+	return c.start(c.b, w, false)
+}
+
+// Another node decides a proposal while the messages that would withdraw it are in flight.
+func playRecoveryDuringWithdrawal(c *paxosCluster) error {
+	c.set(held, c.b, "ab", replica.Learn)
+	write := c.refuseAfterProposal()
+
+	// c does not announce its decision, so the withdrawal meets nothing but c's promise.
+	c.set(lost, c.c, "b", allPhases...)
+	c.set(held, c.c, "ac", replica.Learn)
+	c.c.Env.Go("recover", func() {
+		_ = c.c.tables.coordinator.Resolve(c.c.Env.Background(), []replica.RowQuery{lockRow}, func() {})
+	})
+	c.Run(time.Second)
+
+	c.set(delivered, c.b, "ab", replica.Learn)
+	c.Run(time.Second)
+	c.heal()
+	if holder := c.read(c.a, Monotonic).Holder; holder != 1 {
+		c.T.Errorf("the holder is %d, so the recovery did not decide the proposal", holder)
+	}
+	return brokenIf(write.failed(), "the write returned %v, but took effect", write.err)
+}
+
+// A proposal has been withdrawn, but remains on a replica that missed the withdrawal.
+func playRecoveryAfterWithdrawal(c *paxosCluster) error {
+	if write := c.refuseAfterProposal(); !errors.Is(write.err, errHeld) {
+		c.T.Errorf("the write returned %v, want a refusal", write.err)
+	}
+	c.require(c.resolve(c.c))
+	return brokenIf(c.read(c.a, Monotonic).Holder != 0, "a refused write took effect")
+}
+
+// An Accept arrives after a recovery has closed a higher ballot and the replicas have deleted their acceptors.
+func playLateAccept(c *paxosCluster) error {
+	c.set(lost, c.a, "abc", replica.FastAccept, replica.Learn)
+	c.set(held, c.a, "abc", replica.Accept)
+	write := c.take(c.a, 1, 0)
+	c.require(c.resolve(c.b))
+
+	c.set(delivered, c.a, "abc", replica.Accept)
+	c.Run(replica.WriteTimeout)
+	c.require(write.err)
+	return brokenIf(c.read(c.b, ReadAfterWrite).Holder != 1, "a read misses the acknowledged write")
+}
+
+// One replica accepts a proposal, one refuses it, and the third stays silent until the deadline.
+func playRefusalByOneReplica(c *paxosCluster) error {
+	c.b.refusesLocks = true
+	c.set(lost, c.a, "abc", replica.FastAccept)
+	c.set(held, c.a, "c", replica.Accept)
+	write := c.take(c.a, 1, 0)
+	c.Run(replica.WriteTimeout)
+
+	c.require(c.resolve(c.a))
+	if !errors.Is(write.err, quorum.ErrUnknown) || c.read(c.a, Monotonic).Holder != 1 {
+		c.T.Errorf("the write returned %v, want an unknown outcome and an effect", write.err)
+	}
+	return brokenIf(errors.As(write.err, new(*replica.Refusal)), "the write was refused, but took effect")
+}
+
+// A reader needs a ballot to determine the outcome of a proposal, and competitors keep preempting it. Each of its
+// attempts would preempt them in turn, so it must leave them time.
+func playPreemptedReader(c *paxosCluster) error {
+	c.accept(1, c.a)
+	c.cut(c.c.Name)
+	c.set(preempted, c.a, "abc", replica.Prepare)
+	c.a.Env.Go("read", func() { _, _ = c.a.holder(c.a.Env.Background(), ReadAfterWrite) })
+
+	const seconds = 30
+	c.Run(seconds * time.Second)
+	ballots := c.preemptions / len(c.nodes)
+	c.require(brokenIf(ballots < 5, "the reader gave up after %d ballots", ballots))
+	return brokenIf(ballots > seconds, "the reader tried %d ballots in %d seconds", ballots, seconds)
+}
+
+// useTwoReplicas makes a and b the only replicas, of which b has lost its store.
+func (c *paxosCluster) useTwoReplicas() {
+	c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:2])}
+	c.replaceStore(c.b)
+}
+
+// One of two replicas accepts a fast proposal. The other is a replacement, which rejects it but helps to recover it.
+func playRejectionByReplacement(c *paxosCluster) error {
+	c.useTwoReplicas()
+	write := c.take(c.a, 1, 0)
+	c.Run(replica.WriteTimeout)
+
+	c.require(c.resolve(c.a))
+	if holder := c.read(c.a, Eventual).Holder; holder != 1 {
+		c.T.Errorf("the holder is %d, so the recovery did not decide the proposal", holder)
+	}
+	return brokenIf(write.failed(), "the write returned %v, but took effect", write.err)
+}
+
+// As above, but the coordinator has version 0.1, which reports the write as failed.
+func playRecoveryBeforeUpgrade(c *paxosCluster) error {
+	c.upgraded = false
+	c.useTwoReplicas()
+	c.acceptInPhase(replica.FastAccept, 1, c.a)
+
+	_ = c.resolve(c.a) // it has no quorum
+	return brokenIf(c.read(c.a, Eventual).Holder != 0, "a failed write took effect")
+}
+
+// A store that is not in sync holds a proposal whose row has been deleted and purged since.
+func playProposalInOldImage(c *paxosCluster) error {
+	c.accept(1, c.c)
+	c.setGuard(c.c, migration.Guard{Newest: 1, ReadFence: 1, Replacement: true})
+	c.Run(time.Minute)
+	c.raisePurgeMark(c.stamp().Add(-time.Second), c.a, c.b)
+
+	c.require(c.resolve(c.c))
+	return brokenIf(c.read(c.a, Monotonic).Holder != 0, "the deleted row has returned")
+}
+
+// A write reaches only the old replica of a migration, after the new replicas have copied its rows.
+func playWriteDuringMigration(c *paxosCluster) error {
+	c.changeLayout("bc")
+	c.set(lost, c.a, "bc", allPhases...)
+	first := c.take(c.a, 1, 0)
+
+	c.retireLayout()
+	c.require(c.take(c.b, 2, 0).err)
+	return brokenIf(first.err == nil, "two writes took the free lock")
+}
+
+// A read finds a proposal that only the old replica of a migration has accepted.
+func playReadDuringMigration(c *paxosCluster) error {
+	c.changeLayout("bc")
+	c.accept(1, c.a)
+	seen := c.read(c.a, ReadAfterWrite).Holder
+
+	c.retireLayout()
+	return brokenIf(seen == 1 && c.take(c.b, 2, 0).err == nil, "a read returned a write that never took effect")
+}
+
+// decideLasting has all replicas accept a lasting write, and only the named ones learn it.
+func (c *paxosCluster) decideLasting(learners string) {
+	c.set(lost, c.a, "abc", replica.Learn)
+	c.set(delivered, c.a, learners, replica.Learn)
+	write := c.takeLasting(c.a)
+	c.require(write.err)
+	c.require(brokenIf(!write.durable, "the write is not durable"))
+	c.heal()
+}
+
+// A monotonic read finds a decided lasting proposal, and a newer plain write on one replica, which then fails.
+func playReadOfOvertakenLasting(c *paxosCluster) error {
+	c.decideLasting("")
+	c.mergeLock(c.a, 2)
+	first := c.read(c.a, Monotonic).Holder
+
+	c.cut(c.a.Name)
+	second := c.read(c.b, Monotonic).Holder
+	return brokenIf(second != first, "monotonic reads returned holder %d, and then %d", first, second)
+}
+
+// Repair delivers the voted row of a lasting proposal without its additional row.
+func playRepairOfLasting(c *paxosCluster) error {
+	c.decideLasting("a")
+	row := c.read(c.a, Eventual)
+	for _, n := range []*testNode{c.b, c.c} {
+		c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.locks, "k", row) })
+	}
+	return c.checkAdditionalRow()
+}
+
+// The replicas agree on a plain write, but two of them have not learned the lasting proposal before it. The next
+// proposal takes its place in their acceptors.
+func playSuccessorOfLasting(c *paxosCluster) error {
+	c.decideLasting("a")
+	c.do(c.b, func(ctx context.Context) { c.require(c.b.forceLock(ctx, ReadAfterWrite, 2, 2)) })
+
+	c.set(lost, c.b, "c", replica.Prepare)
+	c.require(c.take(c.b, 3, 2).err)
+	return c.checkAdditionalRow()
+}
+
+// Only a write quorum accepts a lasting proposal, and one replica learns it. The next Prepare misses the replica on
+// which it is still pending, but the next Accept reaches it.
+func playLastingOnQuorum(c *paxosCluster) error {
+	c.set(lost, c.a, "c", allPhases...)
+	c.set(lost, c.a, "b", replica.Learn)
+	write := c.takeLasting(c.a)
+	c.require(write.err)
+
+	c.set(lost, c.c, "b", replica.Prepare, replica.Learn)
+	c.require(c.take(c.c, 2, 1).err)
+	c.heal()
+	c.require(c.resolve(c.b))
+	if !write.durable { // the caller writes the row itself
+		return nil
+	}
+	return c.checkAdditionalRow()
+}
+
+func (c *paxosCluster) checkAdditionalRow() error {
+	copies := c.additionalRowCopies()
+	return brokenIf(copies < 2, "the additional row of an acknowledged write has %d copies", copies)
+}
