@@ -179,12 +179,13 @@ func (b templateBuilder) takeImage(index int) func(context.Context) error {
 		if index >= len(b.machines) {
 			return nil
 		}
-		err := whileFrozen(ctx, b.machines[index:index+1], func() error { return b.save(olderState, index) })
-		if err != nil || index == len(b.machines)-1 {
-			return err
+		// An image must remember the later state of the previous machine, and nodes save that only every 10 s.
+		if index > 0 {
+			if err := harness.Sleep(ctx, 12*time.Second); err != nil {
+				return err
+			}
 		}
-		// The next image must remember a later state of this node, and nodes save what they have heard every 10 s.
-		return harness.Sleep(ctx, 11*time.Second)
+		return whileFrozen(ctx, b.machines[index:index+1], func() error { return b.save(olderState, index) })
 	}
 }
 
