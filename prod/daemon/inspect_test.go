@@ -190,6 +190,12 @@ func TestDamagedDataDir(t *testing.T) {
 		{name: "flipped data key", damage: []damage{flip(dataKeyName, 40)}, served: all},
 		{name: "flipped LASTRUN", damage: []damage{flip(lastRunName, 40)}, served: all},
 		{name: "cut DISK", damage: []damage{truncate(diskName, 9)}, code: codeDiskUnrecognized, served: all},
+		{name: "changed key check", damage: []damage{edit(filepath.Join(blocksName, diskName), func(b []byte) []byte {
+			return regexp.MustCompile(`key-check \w{8}`).ReplaceAll(b, []byte("key-check 00000000"))
+		}), func(t *testing.T, dir string) { // without a block, the disk would count as absent
+			block := filepath.Join(dir, blocksName, blocksName, "00", strings.Repeat("0", 64))
+			mustSucceed(t, os.WriteFile(block, []byte{0}, 0o600))
+		}}, code: codeDiskUnrecognized, served: all},
 		{name: "no copy of the node key", damage: []damage{remove(keyName, spareKeyName)},
 			code: codeNodeKeyLost, salvaged: all},
 		{name: "only another node's key", damage: []damage{remove(spareKeyName),

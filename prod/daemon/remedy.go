@@ -109,12 +109,18 @@ func adviseAdoption(c config.Data) (steps []string) {
 	known, knownErr := dir.readKnownDisks()
 	single, singleErr := dir.singleDiskOptions(c)
 	known = append(known, knownDisk{id: single.ID})
+	var recorded []string
 	for _, root := range listBlockDirs(c) {
 		id, _ := diskfs.ReadDiskID(root)
 		isKnown := id != diskfs.ID{} && slices.ContainsFunc(known, func(k knownDisk) bool { return k.id == id })
 		if hasAnyEntry(root, blocksName) && (!isKnown || knownErr != nil || singleErr != nil) {
 			steps = append(steps, "granary disk adopt "+quoteForShell(root)+" --yes")
+		} else if isKnown {
+			recorded = append(recorded, "granary disk adopt "+quoteForShell(root)+" --yes")
 		}
+	}
+	if len(steps) == 0 { // the IDs are right, so the damage is in the rest of a marker
+		steps = recorded
 	}
 	if len(steps) == 0 {
 		return nil

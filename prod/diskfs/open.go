@@ -141,8 +141,8 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 			"directory", ErrWrongDisk)
 	}
 	if id, err := d.key.Decrypt(nil, m.keyCheck, nil); err != nil || string(id) != string(m.id[:]) {
-		return fmt.Errorf("%w: the disk is encrypted with the key of another data directory: restore that "+
-			"directory, or empty the disk", ErrWrongDisk)
+		return fmt.Errorf("%w: the disk is encrypted with the key of another data directory, or its %s file "+
+			"is damaged", ErrWrongDisk, markerName)
 	}
 	return nil
 }
