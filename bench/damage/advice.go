@@ -97,8 +97,9 @@ func (t *trial) checkRecovered(ctx context.Context) error {
 }
 
 const (
-	// A remedy is tried several times, because it may have to wait for another node.
-	attemptsMax     = 6
+	// A remedy is tried several times, at growing intervals, because it may have to wait for another node or for
+	// the garbage collection of a corrupt block.
+	attemptsMax     = 10
 	attemptInterval = 5 * time.Second
 )
 
@@ -127,7 +128,8 @@ func (t *trial) followAdvice(ctx context.Context) error {
 				if a.isRefusal && isExhausted {
 					return nil // waiting cannot help
 				}
-				if isExhausted || len(earlier) > 0 && time.Since(earlier[len(earlier)-1]) < attemptInterval {
+				pause := time.Duration(len(earlier)) * attemptInterval
+				if isExhausted || len(earlier) > 0 && time.Since(earlier[len(earlier)-1]) < pause {
 					continue
 				}
 

@@ -288,7 +288,11 @@ func (t *trial) runNamedCommands(ctx context.Context, a advice) (err error) {
 		if args == nil {
 			return fmt.Errorf("it does not name granary %s", name)
 		}
-		if _, err := t.runCommand(ctx, m, args...); err != nil {
+		_, err := t.runCommand(ctx, m, args...)
+		if err != nil && strings.Contains(err.Error(), "repeat with --skip-snapshot") {
+			_, err = t.runCommand(ctx, m, append(args, "--skip-snapshot")...)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -252,7 +252,8 @@ func (t *trial) checkUnaidedRecovery(ctx context.Context) error {
 		}
 	case damage == damageReadOnly && target == targetDisk, damage == damageFull:
 		err := t.awaitUnlessRefused(ctx, func() error { return t.checkServed(ctx, t.damaged[0]) })
-		if err != nil {
+		// A new version must not start without its snapshot unless the operator says so.
+		if err != nil && !strings.Contains(err.Error(), "Code: upgrade-snapshot-failed") {
 			t.violate(4, "a %s disk must serve reads, but %v", damage, err)
 		}
 	}
