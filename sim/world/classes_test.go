@@ -144,7 +144,7 @@ func TestTooFewFragments(t *testing.T) {
 	for _, m := range w.Machines[1:3] {
 		m.Disk.FlipBit(blake3.Sum256(data), 9)
 	}
-	if a := c.do("GET", "/photos/a", nil); a.Code < 500 || !strings.Contains(a.Body.String(), "fragment") {
+	if a := c.do("GET", "/photos/a", nil); a.Code != 500 || !strings.Contains(a.Body.String(), "BlockLost") {
 		t.Errorf("status %d: %.500s", a.Code, a.Body)
 	}
 	if r := c.verify(`{"full":true}`); r.Verdict != "unreadable" {
