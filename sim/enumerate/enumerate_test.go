@@ -43,6 +43,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
+//fuzz:others
 func FuzzParse(f *testing.F) {
 	f.Add("n=2; put a; crash b at reply 2 of x.y a>b")
 	f.Fuzz(func(t *testing.T, text string) {
