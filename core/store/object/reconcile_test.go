@@ -243,18 +243,24 @@ func TestConditionalVersionSurvives(t *testing.T) {
 func TestConditionalVersionIsStoredWhenAcknowledged(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("conditional: a version is acknowledged before it is stored") {
 		c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
-		c.setVersioning(bucket.Versioned)
 		a, b := c.nodes[0], c.nodes[1]
-		c.isolate(c.nodes[2])
+
+		// Without a measured round trip, the coordinator would wait so long that a replica recovers the proposal.
 		a.must(func(ctx context.Context, s *Store) error {
-			absent := WriteOptions{Condition: Condition{Absent: true}}
-			_, err := putWith(ctx, s, versionedBucket, "k", []byte("first"), absent)
-			c.isolate(a)
+			_, err := put(ctx, s, "other", []byte("unversioned"))
 			return err
 		})
-
+		c.Run(5 * time.Second)
+		c.setVersioning(bucket.Versioned)
+		c.isolate(c.nodes[2])
 		versions := 0
-		b.must(func(_ context.Context, s *Store) error {
+		a.must(func(ctx context.Context, s *Store) error {
+			absent := WriteOptions{Condition: Condition{Absent: true}}
+			if _, err := putWith(ctx, s, versionedBucket, "k", []byte("first"), absent); err != nil {
+				return err
+			}
+
+			// Look at once, because Learn is on its way and carries the row too.
 			return b.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
 				return s.rows.versions.Scan(r, nil, nil, func([]byte, objectRow) bool { versions++; return true })
 			})

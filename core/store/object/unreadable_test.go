@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
@@ -219,7 +218,7 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 		if mutant == "" && err != nil {
 			t.Error(err)
 		}
-		if mutant != "" && !errors.Is(err, quorum.ErrUnavailable) {
+		if mutant != "" && !errors.Is(err, replica.ErrLost) {
 			t.Errorf("mutant %q: %v, want no content anywhere", mutant, err)
 		}
 	}
