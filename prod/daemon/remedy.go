@@ -22,6 +22,7 @@ import (
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/refusal"
+	"granary/prod/sched"
 )
 
 // The codes of refusals. docs/how-to/recover.md lists them.
@@ -189,7 +190,7 @@ func newAdvisor(ctx context.Context, c config.Config) *advisor {
 	for _, s := range listCandidateSnapshots(c.Data) {
 		path := s.path(in.path)
 		summary := peekAtStore(path, in.key)
-		if in.isOwnStore(summary) && checkSnapshotQuickly(ctx, path, in.key, "") == nil {
+		if in.isOwnStore(summary) && in.isRestorable(ctx, path) {
 			a.snapshot, a.snapshotPath, a.snapshotSummary = s.Name, path, summary
 			break
 		}
@@ -202,6 +203,15 @@ func newAdvisor(ctx context.Context, c config.Config) *advisor {
 		}
 	}
 	return a
+}
+
+// isRestorable applies the checks of RestoreSnapshot, so that the advice names no snapshot that it would refuse. Those
+// of a new snapshot are quicker, and miss a digest with a wrong sum.
+func (in *inspection) isRestorable(ctx context.Context, path string) bool {
+	env := sched.New([32]byte{}, sched.Options{})
+	defer env.Stop(taskTimeout)
+	_, err := in.verifySnapshot(ctx, env, path)
+	return err == nil
 }
 
 const sameFlags = "with the same --data or --config as the server"
