@@ -151,6 +151,9 @@ func (t *trial) followAdvice(ctx context.Context) error {
 	}
 	t.logState()
 	if fault != nil {
+		if names := t.required.notIn(t.served); len(names) > 0 {
+			fault = errors.Join(fault, fmt.Errorf("the node was not seen to serve %s", describeNames(names)))
+		}
 		t.violate(3, "no advice leads to a recovery: %v", errors.Join(lastFailure, fault))
 		return nil
 	}

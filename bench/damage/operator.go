@@ -73,6 +73,9 @@ func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 		return nil
 	case a.code == codeNoCluster:
 		return func(ctx context.Context, a advice) error { return t.initOrJoin(ctx, a.machine) }
+	case a.code == "objects-unreadable" && !slices.Contains(t.Remedies, "metadata-damaged") &&
+		slices.ContainsFunc(t.collectAdvice(), advice.forbidsDeletion):
+		return nil
 	case a.code == "objects-unreadable", a.code == "blocks-unavailable", a.code == "rows-lost":
 		return t.cleanUpLoss
 	case a.code == "snapshot-failed" && strings.Contains(a.text, "or delete it") && t.hasAllObjects():
@@ -90,6 +93,9 @@ func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 	}
 	return nil
 }
+
+// forbidsDeletion reports whether the advice is to be followed before unreadable objects are deleted.
+func (a advice) forbidsDeletion() bool { return strings.Contains(a.text, "do so before you delete") }
 
 func (t *trial) hasAllObjects() bool {
 	return len(t.salvaged) == 0 && len(t.required.notIn(t.served)) == 0

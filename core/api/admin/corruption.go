@@ -14,7 +14,8 @@ import (
 func (h *Handler) corruptionWarnings(f ProcessInfo, c membership.Status) (list health.Warnings) {
 	if f.MetadataFaults > 0 {
 		list.Add("metadata-damaged", "", "the metadata store of this node is damaged (faults: %d): check the "+
-			"disk; if this warning persists, stop the node and run granary check", f.MetadataFaults)
+			"disk; if this warning persists, stop the node and run granary check; do so before you delete "+
+			"objects that appear to be lost, because they may still be recoverable", f.MetadataFaults)
 	}
 	if h.Jobs != nil {
 		if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
