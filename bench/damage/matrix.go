@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// scope says how large the cluster is, and which of its nodes are damaged.
+// scope is the size of the cluster and the set of its damaged nodes.
 type scope string
 
 const (

@@ -30,7 +30,7 @@ import (
 //   - It is new if it holds no data and neither do the block disks. That includes a first start that was interrupted.
 //   - It is intact if its store is readable, current, and belongs to its node key. The leftovers of a crash, and small
 //     files that can be rebuilt from the others, make no difference.
-//   - Otherwise it is damaged or another node's, and inspection.problem says how. See remedy.go for the advice.
+//   - Otherwise it is damaged or another node's, and inspection.problem is the cause. See remedy.go for the advice.
 
 // Problems that an inspection finds, in addition to the errors of the store.
 var (

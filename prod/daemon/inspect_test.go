@@ -89,8 +89,8 @@ func followAdvice(t *testing.T, opts Options, advice string) (salvaged string) {
 	return salvaged
 }
 
-// copyDataDir copies a data directory, except for its ballast and socket. The copy of a running node's is what a kill
-// would leave.
+// copyDataDir copies a data directory, except for its ballast and socket. For a running node, the copy has the state
+// after a kill.
 func copyDataDir(t *testing.T, from string) (to string) {
 	t.Helper()
 	to = filepath.Join(t.TempDir(), "data")

@@ -10,7 +10,7 @@ import (
 	"granary/prod/bolt"
 )
 
-// A single node that has lost a value file says what is lost, and takes snapshots again after the cleanup.
+// A single node that has lost a value file lists the lost data, and takes snapshots again after the cleanup.
 func TestCleanUpAfterLostValueFile(t *testing.T) {
 	opts := options(t.TempDir())
 	d := start(t, opts)

@@ -23,7 +23,7 @@ var (
 	ErrUnreadable = errcode.Register("table.unreadable", errUnreadable)
 )
 
-// Loss is what the other replicas have answered about an unreadable row.
+// Loss classifies an unreadable row by the answers of the other replicas.
 type Loss uint8
 
 const (
