@@ -41,6 +41,17 @@ func (s *fakeStore) Put(_ context.Context, in *bucket.Bucket, k object.Key, h []
 	return o.info, nil
 }
 
+func (s *fakeStore) PutAtFreeKey(ctx context.Context, in *bucket.Bucket, keys []object.Key, h []object.Header,
+	size int64, body object.Body, opts object.WriteOptions) (object.Info, error) {
+	opts.Condition = object.Condition{Absent: true}
+	for _, k := range keys {
+		if s.CheckCondition(ctx, in.ID, k, opts.Condition) == nil {
+			return s.Put(ctx, in, k, h, size, body, opts)
+		}
+	}
+	return object.Info{}, object.ErrPrecondition
+}
+
 // fits checks the customer's key of a request against that of the content.
 func fits(have, sent *ssec.Key) error {
 	switch {

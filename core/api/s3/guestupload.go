@@ -55,12 +55,11 @@ func (c *request) storeGuestUpload(headers []object.Header, maxSize int64) error
 		return withoutMessage(err)
 	}
 
-	key := c.key
-	c.write.Condition, c.write.FallbackKey = object.Condition{Absent: true}, c.guest.fallbackKey
+	keys := []object.Key{c.key, c.guest.fallbackKey}
 	if c.mayHoldHiddenObject() {
-		key, c.write.FallbackKey = c.guest.fallbackKey, ""
+		keys = keys[1:]
 	}
-	info, err := c.objects.Put(c.ctx, &c.bucket, key, headers, -1, c.body, c.write)
+	info, err := c.objects.PutAtFreeKey(c.ctx, &c.bucket, keys, headers, -1, c.body, c.write)
 	if err != nil {
 		return withoutMessage(c.body.preferReadError(err))
 	}

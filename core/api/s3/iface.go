@@ -29,6 +29,9 @@ type Objects interface {
 	// Put stores an object once body has returned io.EOF and its Sums have succeeded. size is -1 if unknown.
 	Put(ctx context.Context, b *bucket.Bucket, k object.Key, headers []object.Header, size int64,
 		body object.Body, opts object.WriteOptions) (object.Info, error)
+	// PutAtFreeKey is like Put, but stores the object under the first of the keys at which none exists.
+	PutAtFreeKey(ctx context.Context, b *bucket.Bucket, keys []object.Key, headers []object.Header, size int64,
+		body object.Body, opts object.WriteOptions) (object.Info, error)
 	// CheckCondition rejects a write early, before its content is read, if its condition does not hold.
 	CheckCondition(ctx context.Context, b bucket.BucketID, k object.Key, c object.Condition) error
 	// Get opens an object for reading. The caller must close it.

@@ -3,17 +3,46 @@ package object
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"granary/core/store/block"
+	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
-// fallbackAfter returns the write to WriteOptions.FallbackKey, if there is one and err means that w lost its key
-// to another object. After any other error w may still take effect, and the content would be stored twice.
-func (w objectWrite) fallbackAfter(err error) (_ objectWrite, ok bool) {
-	w.key, w.FallbackKey = w.FallbackKey, ""
-	return w, w.key != "" && (errors.Is(err, ErrPrecondition) || errors.Is(err, ErrConflict))
+// PutAtFreeKey is like Put, but stores the object under the first of the keys at which none exists, and reports
+// that key in Info.Key. It replaces no object, and reads and sends the body only once.
+//
+// It cannot be combined with a condition, or with SSE-C, which binds the content to its key.
+//
+// Errors: those of Put. ErrPrecondition or ErrConflict means that all keys are taken.
+func (s *Store) PutAtFreeKey(ctx context.Context, b *bucket.Bucket, keys []Key, headers []Header, size int64,
+	body Body, opts WriteOptions) (Info, error) {
+	if len(keys) == 0 || body.SSEC() != nil || opts.Condition.IsSet() {
+		return Info{}, fmt.Errorf("write to a free key: %w: it needs keys, and accepts neither SSE-C nor a condition",
+			ErrBadKey)
+	}
+	for _, k := range keys[1:] {
+		if err := CheckKey(k); err != nil {
+			return Info{}, err
+		}
+	}
+
+	opts.Condition = Condition{Absent: true}
+	w := s.newObjectWrite(b, keys[0], opts)
+	w.nextKeys = keys[1:]
+	return s.putBody(ctx, w, headers, size, body)
+}
+
+// advanceKeyAfter redirects w to its next key, if there is one and err means that w lost its key to another
+// object. After any other error w may still take effect, and the content would be stored twice.
+func (w *objectWrite) advanceKeyAfter(err error) bool {
+	if len(w.nextKeys) == 0 || !errors.Is(err, ErrPrecondition) && !errors.Is(err, ErrConflict) {
+		return false
+	}
+	w.key, w.nextKeys = w.nextKeys[0], w.nextKeys[1:]
+	return true
 }
 
 // commitFallback commits the durable blocks of version v, whose commit to another key has failed.

@@ -34,10 +34,6 @@ func (s *Store) writeOne(ctx context.Context, w table.Write) (hlc.Stamp, error) 
 type WriteOptions struct {
 	// Condition must hold for the current object, or the write fails.
 	Condition Condition
-	// FallbackKey, if not empty, is the key under which Put stores the content if Condition fails, or the write
-	// loses to concurrent ones. Condition applies to it too. Info.Key reports the key that was written. It cannot
-	// be combined with SSE-C, which binds the content to its key.
-	FallbackKey Key
 	// Lock is the retention and legal hold of the new version; its ComplianceEnd is ignored. If it has no
 	// retention mode, the bucket's default retention applies.
 	Lock LockState
@@ -73,6 +69,7 @@ type objectWrite struct {
 	bucket     bucket.BucketID
 	key        Key
 	versioning bucket.Versioning
+	nextKeys   []Key // tried in order if key is taken; see PutAtFreeKey
 }
 
 // newObjectWrite combines a request's options with the bucket's settings. A default retention starts now.

@@ -22,12 +22,13 @@ import (
 // unless the error is quorum.ErrUnknown.
 func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Header, size int64, body Body,
 	opts WriteOptions) (Info, error) {
-	w := s.newObjectWrite(b, k, opts)
-	if err := CheckKey(k); err != nil {
+	return s.putBody(ctx, s.newObjectWrite(b, k, opts), headers, size, body)
+}
+
+// putBody stores a body inline or in blocks, depending on its size.
+func (s *Store) putBody(ctx context.Context, w objectWrite, headers []Header, size int64, body Body) (Info, error) {
+	if err := CheckKey(w.key); err != nil {
 		return Info{}, err
-	}
-	if w.FallbackKey != "" && (body.SSEC() != nil || CheckKey(w.FallbackKey) != nil) {
-		return Info{}, fmt.Errorf("fallback key %s: %w, or used with SSE-C", quoteKey(w.FallbackKey), ErrBadKey)
 	}
 	if size > PutMax {
 		return Info{}, fmt.Errorf("object of %d bytes: %w: at most %d in one request, use a multipart upload",
@@ -115,9 +116,9 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []
 		return Info{}, err
 	}
 	info, err := s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
-	if fallback, ok := w.fallbackAfter(err); ok {
+	if w.advanceKeyAfter(err) {
 		v.ID = s.newID()
-		return s.putInline(ctx, fallback, v, data, body)
+		return s.putInline(ctx, w, v, data, body)
 	}
 	return info, err
 }
@@ -162,8 +163,8 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 		info, err = s.commitVersion(ctx, w, v, with, ahead)
 		return err
 	})
-	if fallback, ok := w.fallbackAfter(err); ok {
-		return s.commitFallback(ctx, fallback, v, g.blockList)
+	for w.advanceKeyAfter(err) {
+		info, err = s.commitFallback(ctx, w, v, g.blockList)
 	}
 	return info, err
 }

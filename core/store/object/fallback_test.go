@@ -1,0 +1,43 @@
+package object
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"testing"
+)
+
+// Each write takes the first free key, whether its content is inline or in blocks, and replaces no object.
+func TestPutAtFreeKey(t *testing.T) {
+	c := newTestCluster(t, 4, 4*kib)
+	for _, tt := range []struct {
+		size int
+		keys []Key
+	}{
+		{size: 100, keys: []Key{"inline-c", "inline-a", "inline-b"}},
+		{size: 50 * kib, keys: []Key{"blocks-c", "blocks-a", "blocks-b"}},
+	} {
+		contents := [][]byte{content(1, tt.size), content(2, tt.size), content(3, tt.size)}
+		write := func(data []byte) (info Info, err error) {
+			err = c.nodes[0].do(func(ctx context.Context, s *Store) (err error) {
+				body := etagBody{bytes.NewReader(data), tagOf(data)}
+				info, err = s.PutAtFreeKey(ctx, plainBucket, tt.keys, nil, -1, body, WriteOptions{})
+				return err
+			})
+			return info, err
+		}
+
+		for i, want := range tt.keys {
+			if info, err := write(contents[i]); err != nil || info.Key != want {
+				t.Errorf("write %d: key %q, error %v; want key %q", i, info.Key, err, want)
+			}
+		}
+		if _, err := write(content(4, tt.size)); !errors.Is(err, ErrPrecondition) {
+			t.Errorf("with all keys taken: %v, want %v", err, ErrPrecondition)
+		}
+		for i, k := range tt.keys {
+			c.nodes[1].expectContent(k, contents[i])
+		}
+	}
+	c.checkBuffersReleased()
+}
