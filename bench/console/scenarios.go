@@ -155,7 +155,7 @@ func bucketRows(n int) (rows []replica.Row) {
 		store, key := c.Machines[0].Node.Buckets(), identity.Key{}
 		for i := range n {
 			if i%100 == 0 {
-				key = must(store.CreateKey(ctx, fmt.Sprintf("team-%02d", i/100), false))
+				key = must(store.Identities().CreateKey(ctx, fmt.Sprintf("team-%02d", i/100), false))
 			}
 			must(store.Create(ctx, fmt.Sprintf("project-%04d", i), key.ID))
 		}

@@ -18,6 +18,9 @@ import (
 	"granary/core/rt"
 )
 
+// AccessKeyID is the ID of the access key that owns the mail server's buckets.
+const AccessKeyID = "granary-mail"
+
 // DirectoryBucket is the bucket that maps every email address to its user's bucket. A user's bucket is named
 // DirectoryBucket + "-" + a random ID.
 const DirectoryBucket = "mail"

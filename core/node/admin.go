@@ -50,14 +50,14 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 // newAdminHandler is like Admin, but the handler has no part in the reports of the whole cluster.
 func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
-	c.Directory = n.buckets
+	c.Keys, c.Directory, c.Places = n.identities, n.identities, n.buckets
 	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.repair, n.tables, n.objects, n.objects.GarbageBytes
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Objects: n.objects, Items: n.items,
 		Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
-	c.CheckPort, c.Alerts = n.transport.CheckPort, n.alerts
-	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.buckets, n.oidc
+	c.CheckPort, c.Alerts, c.MailKey = n.transport.CheckPort, n.alerts, mailReservation.Owner
+	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.identities, n.oidc
 	c.Lifecycle, c.CodeEnabled, c.Merger = n.expirer, n.blocks.CodeEnabled, n.merger
 	return admin.New(c)
 }

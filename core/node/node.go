@@ -37,6 +37,7 @@ import (
 	"granary/core/lib/password"
 	"granary/core/lib/rpc"
 	"granary/core/lib/timing"
+	"granary/core/mail"
 	"granary/core/rt"
 	"granary/core/rt/outbound"
 	"granary/core/s3/auth"
@@ -57,6 +58,7 @@ import (
 	"granary/core/store/block/repair"
 	"granary/core/store/block/transfer"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/core/store/table"
@@ -176,6 +178,7 @@ type Node struct {
 	merger     *merge.Merger
 	blocks     *block.Store
 	repair     *repair.Service
+	identities *identity.Store
 	buckets    *bucket.Store
 	objects    *object.Store
 	items      *k2v.Store
@@ -272,7 +275,7 @@ func (n *Node) createComponents(c Config) error {
 		Endpoint: n.endpoint, Registry: &rows.registry, Group: n.group, Jobs: n.jobs,
 		CheckSpace:       n.freeSpaceCheck((*health.Monitor).CheckCapacity, c.CheckFreeSpace),
 		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
-		PastInitialLevel: func() bool { return n.cluster.RequireFeatureLevel(membership.LevelHousehold) == nil },
+		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
 		IsConfirmedBy: n.cluster.IsConfirmedBy})
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
@@ -298,18 +301,12 @@ func (n *Node) createComponents(c Config) error {
 		ValueMax: c.ValueMax})
 	env := n.Env()
 	n.passwords = password.NewHasher(env, c.PasswordKDF)
-	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets,
-		Registers: n.registers, Clock: n.clock, Group: n.group,
-		Passwords: n.passwords, RequireLevel: n.cluster.RequireFeatureLevel, IsUncorrectable: n.isUncorrectable,
-		Challenges: passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
-		// Uploads are aborted last, so that a bucket that is not empty keeps them.
-		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
-			n.items.CheckNoItems, n.objects.AbortUploads}})
+	n.createIdentitiesAndBuckets(rows)
 	n.merger = merge.New(merge.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Buckets: n.buckets,
-		Endpoint: n.endpoint, Group: n.group})
+		EndSessions: n.identities.EndSessionsAfterRollback, Endpoint: n.endpoint, Group: n.group})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Merger: n.merger,
 		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		EndSessions: n.buckets.EndSessionsAfterRollback})
+		EndSessions: n.identities.EndSessionsAfterRollback})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
@@ -321,22 +318,50 @@ func (n *Node) createComponents(c Config) error {
 		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})
 	documents := intake.NewMemoryBudget(c.Env)
 	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Region: c.Region,
-		SigV2: c.SigV2, Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
+		Keys: n.identities, SigV2: c.SigV2,
+		Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
 		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
 		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets, Tracer: n.tracer}
-	n.s3Config.WebIdentity = &sts.WebIdentity{Roles: n.buckets, OIDC: n.oidc}
+	n.s3Config.WebIdentity = &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}
 	n.s3Config.OnClientTime = n.clock.ObserveClient
 	s3Handler := s3.New(n.s3Config)
 	n.s3 = share.New(share.Config{Env: env, Buckets: n.buckets, S3: s3Handler, Region: c.Region, Domains: c.Domains,
-		Ready: n.Ready, Rates: c.Rates, Audit: c.Audit, Passwords: n.passwords})
+		Keys: n.identities, Ready: n.Ready, Rates: c.Rates, Audit: c.Audit, Passwords: n.passwords})
 	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler,
 		Objects: func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
 		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
-	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Region: c.Region,
+	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
 		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,
 		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient}
 	n.k2v = k2vapi.New(n.k2vConfig)
 	return nil
+}
+
+// mailReservation protects the mail server's buckets. Another owner of its address directory could block the setup of
+// mail, or route mail to their own buckets.
+var mailReservation = bucket.Reservation{Application: "the mail server", Owner: mail.AccessKeyID,
+	Names: []string{mail.DirectoryBucket}}
+
+// createIdentitiesAndBuckets creates the two stores that authorize requests. The identity store is the lower one, and
+// reaches buckets only through callbacks.
+func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
+	env := n.Env()
+	n.identities = identity.New(identity.Config{Env: env, Tables: n.tables, Rows: rows.buckets.Identities,
+		Registers: n.registers, Clock: n.clock, Passwords: n.passwords, RequireFeature: n.cluster.RequireFeature,
+		Challenges:      passkey.NewChallenges(env, n.endpoint, n.cluster.MemberIDs),
+		IsUncorrectable: n.isUncorrectable, CheckBucketName: bucket.CheckName,
+		DefaultQuota: func() (int64, error) { return n.buckets.DefaultQuota() },
+		LinkLifetime: func() (time.Duration, error) { return n.buckets.MaxLinkLifetime() },
+		RemoveFromBuckets: func(ctx context.Context, id identity.KeyID, principals []string) error {
+			return n.buckets.RemovePrincipal(ctx, id, principals)
+		}})
+
+	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
+		Clock: n.clock, Group: n.group, Identities: n.identities, RequireFeature: n.cluster.RequireFeature,
+		Reservations: []bucket.Reservation{mailReservation},
+		// Uploads are aborted last, so that a bucket that is not empty keeps them.
+		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
+			n.items.CheckNoItems, n.objects.AbortUploads}})
 }
 
 // createFeedConsumers creates the workers for event notifications and bucket replication.
@@ -574,5 +599,8 @@ func (n *Node) Replicator() *replication.Worker { return n.replicator }
 // Jobs returns the registry of the node's background jobs.
 func (n *Node) Jobs() *job.Registry { return n.jobs }
 
-// Buckets returns the node's store of buckets and access keys.
+// Identities returns the node's store of access keys, users and tokens.
+func (n *Node) Identities() *identity.Store { return n.identities }
+
+// Buckets returns the node's store of buckets and grants.
 func (n *Node) Buckets() *bucket.Store { return n.buckets }

@@ -94,13 +94,13 @@ func (c mailAttachCmd) Run(a *app) error {
 		if _, err := s.Users(a.ctx); err != nil { // the first request creates the mail server's access key
 			return err
 		}
-		grant := admin.Grant{Key: admin.MailKeyID, Read: true, Write: true}
+		grant := admin.Grant{Key: mail.AccessKeyID, Read: true, Write: true}
 		if err := callAdmin(a, admin.GrantPermissions.For(c.Bucket), grant, new(admin.Bucket)); err != nil {
 			return err
 		}
 		if err := s.AttachUser(a.ctx, c.Address, c.Bucket); err != nil {
 			return fmt.Errorf("%w (the key %s keeps its access to the bucket: see granary bucket deny)", err,
-				admin.MailKeyID)
+				mail.AccessKeyID)
 		}
 		return nil
 	})

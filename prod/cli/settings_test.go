@@ -142,6 +142,7 @@ var blockPublicCase = settingCase{name: "public-access-block", fields: []string{
 // notSettings gives the reason why each remaining field of bucket.Bucket has no settingCase.
 var notSettings = map[string]string{"ID": "fixed", "Name": "fixed", "Owner": "fixed", "Created": "fixed",
 	"Place":             "fixed",
+	"ReservedFor":       "derived from the owner",
 	"Grants":            "permissions, which have their own commands and tests",
 	"MFADeleteDisabled": "it has no effect, and only records how an S3 client wrote the versioning configuration"}
 

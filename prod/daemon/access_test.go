@@ -130,7 +130,7 @@ func TestDenyStopsNewCredentials(t *testing.T) {
 	h := startHousehold(t)
 	anna := h.signIn(t, 200, "1", "anna", "family")
 	key := callExpecting(t, 200, anna, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "laptop"})
-	if _, err := h.node.Buckets().CreateIdentity(t.Context(), identity.Key{ID: "role/ci",
+	if _, err := h.node.Identities().CreateIdentity(t.Context(), identity.Key{ID: "role/ci",
 		Groups: []identity.KeyID{"group/family"},
 		Trust: []identity.TrustRule{{Issuer: h.provider.Issuer,
 			Claims: map[string]string{"sub": "job"}}}}); err != nil {

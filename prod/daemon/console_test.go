@@ -66,7 +66,7 @@ func TestConsoleFiles(t *testing.T) {
 // URLs, which have the permissions of their access key. The console's listener serves no objects.
 func TestConsoleObjects(t *testing.T) {
 	d, get := startConsole(t)
-	stranger, err := d.node.Buckets().CreateKey(t.Context(), "stranger", false)
+	stranger, err := d.node.Identities().CreateKey(t.Context(), "stranger", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestConsoleObjects(t *testing.T) {
 // TestBucketSearch checks the pagination of the bucket list and its filters by text and by access key.
 func TestBucketSearch(t *testing.T) {
 	d, get := startConsole(t)
-	key, err := d.node.Buckets().CreateKey(t.Context(), "owner", false)
+	key, err := d.node.Identities().CreateKey(t.Context(), "owner", false)
 	for i := 0; i < 27 && err == nil; i++ {
 		_, err = d.node.Buckets().Create(t.Context(), fmt.Sprintf("b%02d", i), key.ID)
 	}

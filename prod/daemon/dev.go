@@ -98,9 +98,9 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 	}
 	n.Clock().Confirm(n.Clock().Corrected()) // a --dev store is off most of the time, and has no operator to ask
 	id := identity.KeyID(c.KeyID)
-	have, err := n.Buckets().Key(ctx, id)
+	have, err := n.Identities().Key(ctx, id)
 	if errors.Is(err, identity.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {
-		_, err = n.Buckets().PutKey(ctx, identity.Key{ID: id, Secret: c.Secret, Name: "dev",
+		_, err = n.Identities().PutKey(ctx, identity.Key{ID: id, Secret: c.Secret, Name: "dev",
 			CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 		if err == nil {
 			_, err = n.Buckets().Create(ctx, DevBucket, id)

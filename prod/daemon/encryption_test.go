@@ -68,7 +68,7 @@ func storeSecrets(t *testing.T, d *Daemon, all map[string][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = d.node.Buckets().PutKey(ctx,
+	_, err = d.node.Identities().PutKey(ctx,
 		identity.Key{ID: "GKother", Secret: string(all["secret of an access key"])})
 	if err == nil { // certificates are such files
 		err = d.node.Buckets().WriteFile(ctx, "acme/key", all["file"])
@@ -251,7 +251,7 @@ func TestEncryptionOfCluster(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), waitMax)
 	defer cancel()
-	owner, err := ds[0].node.Buckets().CreateKey(ctx, "owner", false)
+	owner, err := ds[0].node.Identities().CreateKey(ctx, "owner", false)
 	if err == nil {
 		_, err = ds[0].node.Buckets().Create(ctx, "bucket", owner.ID)
 	}

@@ -16,9 +16,9 @@ func TestScopeKeysCannotRaiseItself(t *testing.T) {
 	opts.Config.Admin.Listen = "127.0.0.1:0"
 	d := start(t, opts)
 	s := d.node.Buckets()
-	_, secret, err := s.CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
+	_, secret, err := s.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
 	if err == nil {
-		_, err = s.CreateIdentity(t.Context(), identity.Key{ID: "group/admins", Scope: "admin"})
+		_, err = s.Identities().CreateIdentity(t.Context(), identity.Key{ID: "group/admins", Scope: "admin"})
 	}
 	if err != nil {
 		t.Fatal(err)

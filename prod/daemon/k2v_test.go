@@ -67,7 +67,7 @@ func TestK2VStory(t *testing.T) {
 	ds := startThreeDaemons(t)
 	d, ctx := ds[0], context.Background()
 	buckets := d.node.Buckets()
-	owner, err := buckets.CreateKey(ctx, "owner", false)
+	owner, err := buckets.Identities().CreateKey(ctx, "owner", false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ func TestReplicatedBlockIsNotMarkedLost(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	buckets := ds[0].node.Buckets()
-	owner, err := buckets.CreateKey(ctx, "owner", false)
+	owner, err := buckets.Identities().CreateKey(ctx, "owner", false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/emersion/go-imap/v2/imapclient"
 	"github.com/emersion/go-smtp"
 
-	"granary/core/api/admin"
+	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/config"
 	"granary/prod/internal/mail"
@@ -76,7 +76,7 @@ func TestDevMail(t *testing.T) {
 	for range 3 {
 		err := deliver("unix", socket, "", DevMailAddress, message)
 		if err == nil {
-			_, err = d.node.Buckets().RotateKey(t.Context(), admin.MailKeyID, 0)
+			_, err = d.node.Identities().RotateKey(t.Context(), coremail.AccessKeyID, 0)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +140,7 @@ func TestMailKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, _ := http.NewRequest("DELETE", "http://granary/v1/keys/"+admin.MailKeyID, nil)
+	r, _ := http.NewRequest("DELETE", "http://granary/v1/keys/"+coremail.AccessKeyID, nil)
 	answer, err := overSocket(ds[0]).Do(r)
 	if err != nil {
 		t.Fatal(err)

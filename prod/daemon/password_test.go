@@ -18,11 +18,11 @@ func TestPasswordSignIn(t *testing.T) {
 	opts.Config.Audit.File = filepath.Join(t.TempDir(), "audit")
 	d := start(t, opts)
 	s, api := d.node.Buckets(), "http://"+d.AdminAddr()+"/v1/"
-	_, secret, err := s.CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
+	_, secret, err := s.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "helper", Scope: "keys"})
 	for _, k := range []identity.Key{{ID: "user/anna"}, {ID: "group/admins", Scope: "admin"},
 		{ID: "user/root", Groups: []identity.KeyID{"group/admins"}}} {
 		if err == nil {
-			_, err = s.CreateIdentity(t.Context(), k)
+			_, err = s.Identities().CreateIdentity(t.Context(), k)
 		}
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func TestPasswordSignIn(t *testing.T) {
 	listing := sendExpecting(t, 200, "GET", api+"identities", operator, "")
 
 	// The inviter may hold this password, so a promotion gives it no more than the inviter's scope.
-	_, secret, err = s.CreateToken(t.Context(), identity.AdminToken{Name: "owner", Scope: "admin"})
+	_, secret, err = s.Identities().CreateToken(t.Context(), identity.AdminToken{Name: "owner", Scope: "admin"})
 	if err != nil {
 		t.Fatal(err)
 	}

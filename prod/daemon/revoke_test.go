@@ -55,7 +55,7 @@ func TestRevocationEndsTransfers(t *testing.T) {
 	upload, answer := beginPut(t, d, "half", 100)
 	fmt.Fprint(upload, "half")
 
-	if err := d.node.Buckets().DeleteKey(t.Context(), identity.KeyID(d.DevCredentials().KeyID)); err != nil {
+	if err := d.node.Identities().DeleteKey(t.Context(), identity.KeyID(d.DevCredentials().KeyID)); err != nil {
 		t.Fatal(err)
 	}
 	resp, err := http.ReadResponse(answer, nil)

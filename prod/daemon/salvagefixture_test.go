@@ -38,7 +38,7 @@ type salvageFixture struct {
 
 func newSalvageFixture(t *testing.T, d *Daemon) *salvageFixture {
 	f := &salvageFixture{T: t, random: rand.NewChaCha8([32]byte{}), history: map[string][][]byte{}}
-	key, err := d.node.Buckets().CreateKey(t.Context(), "owner", false)
+	key, err := d.node.Identities().CreateKey(t.Context(), "owner", false)
 	f.must(err)
 	_, err = d.node.Buckets().Create(t.Context(), salvageBucket, key.ID)
 	f.must(err)

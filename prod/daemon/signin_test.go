@@ -92,7 +92,7 @@ func startHousehold(t *testing.T) signInFixture {
 		ProviderSettings: admin.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"}})
 	for _, g := range []identity.Key{{ID: "group/family", Policy: homePolicy}, {ID: "group/staff", Scope: "read"}} {
 		g.Trust = []identity.TrustRule{{Issuer: p.Issuer, Claims: map[string]string{"groups": g.ID.Name()}}}
-		if _, err := d.node.Buckets().CreateIdentity(t.Context(), g); err != nil {
+		if _, err := d.node.Identities().CreateIdentity(t.Context(), g); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -264,7 +264,7 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 
 	callExpecting(t, 200, anna, admin.DeleteMyShareLink.For(inbox.ID), nil)
 	form.upload(t, 403, "", "four")
-	if _, err := h.node.Buckets().UpdateIdentity(t.Context(), "user/anna", func(k *identity.Key) error {
+	if _, err := h.node.Identities().UpdateIdentity(t.Context(), "user/anna", func(k *identity.Key) error {
 		k.Disabled = true
 		return nil
 	}); err != nil {
@@ -278,7 +278,7 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 
 func TestAssumeRoleWithWebIdentity(t *testing.T) {
 	h := startHousehold(t)
-	if _, err := h.node.Buckets().CreateIdentity(t.Context(),
+	if _, err := h.node.Identities().CreateIdentity(t.Context(),
 		identity.Key{ID: "role/deploy", Trust: []identity.TrustRule{
 			{Issuer: h.provider.Issuer, Claims: map[string]string{"sub": "repo:acme/site:*"}}}}); err != nil {
 		t.Fatal(err)

@@ -29,11 +29,12 @@ const (
 // first ten.
 func createUsers(t testing.TB, d *Daemon, count int) (keys []identity.Key) {
 	s, ctx := d.node.Buckets(), context.Background()
-	group, err := s.CreateIdentity(ctx, identity.Key{ID: identity.GroupID("family"), Policy: homeFolderPolicy})
+	group, err := s.Identities().CreateIdentity(ctx,
+		identity.Key{ID: identity.GroupID("family"), Policy: homeFolderPolicy})
 	for i := 0; i < count && err == nil; i++ {
 		k := identity.Key{ID: identity.UserID(fmt.Sprint("u", i)), Groups: []identity.KeyID{group.ID}}
-		if _, err = s.CreateIdentity(ctx, k); err == nil && i < 10 {
-			k, err = s.PutKey(ctx, identity.Key{Parent: k.ID})
+		if _, err = s.Identities().CreateIdentity(ctx, k); err == nil && i < 10 {
+			k, err = s.Identities().PutKey(ctx, identity.Key{Parent: k.ID})
 			keys = append(keys, k)
 		}
 	}
@@ -76,7 +77,7 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 	expect(reader, "GET", "u0/a", "user/u0 was signed out")
 	reader = assume(readOnlyPolicy)
 	expect(reader, "GET", "u0/a", "")
-	if _, err := d.node.Buckets().UpdateIdentity(t.Context(), key.Parent,
+	if _, err := d.node.Identities().UpdateIdentity(t.Context(), key.Parent,
 		func(k *identity.Key) error { k.Disabled = true; return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func TestAssumeRoleWithMinioGo(t *testing.T) {
 func TestAssumeRoleGivesNoOtherRights(t *testing.T) {
 	d := start(t, options(filepath.Join(t.TempDir(), "data")))
 	key := createUsers(t, d, 2)[0]
-	if _, err := d.node.Buckets().CreateIdentity(t.Context(), identity.Key{ID: "role/deploy"}); err != nil {
+	if _, err := d.node.Identities().CreateIdentity(t.Context(), identity.Key{ID: "role/deploy"}); err != nil {
 		t.Fatal(err)
 	}
 	assume := func(c credentials.Value, role string) (credentials.Value, error) {
@@ -138,7 +139,7 @@ func BenchmarkIdentity(b *testing.B) {
 		}
 		if users == 10 {
 			key := identity.Key{ID: identity.KeyID(d.DevCredentials().KeyID), Secret: d.DevCredentials().Secret}
-			session, err := d.node.Buckets().IssueSession(key,
+			session, err := d.node.Identities().IssueSession(key,
 				identity.Session{Use: identity.UseS3, Expires: time.Now().Add(time.Hour), Policy: readOnlyPolicy})
 			if err != nil {
 				b.Fatal(err)

@@ -37,7 +37,7 @@ func TestPersonDownloadsZip(t *testing.T) {
 			t.Fatal(err)
 		}
 		id, _, _ := strings.Cut(u.Query().Get("X-Amz-Credential"), "/")
-		s, err := h.node.Buckets().FindSigner(t.Context(), identity.KeyID(id), u.Query().Get("X-Amz-Security-Token"))
+		s, err := h.node.Identities().FindSigner(t.Context(), identity.KeyID(id), u.Query().Get("X-Amz-Security-Token"))
 		if err != nil || s.Session.Expires.Sub(r.Expires) < 30*time.Minute {
 			t.Errorf("%s: the URL expires at %v, and has the session %+v: %v", op, r.Expires, s.Session, err)
 		}

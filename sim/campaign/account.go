@@ -110,7 +110,7 @@ func (a *account) addPassword(from *invitation) (password *secret) {
 	password = a.addSecret(from, "password", func(ctx context.Context, s *bucket.Store) error {
 		// From a single address, the limit on guesses would soon refuse passwords without checking them.
 		ctx = limit.WithClient(ctx, limit.Client{Address: fmt.Sprint("address ", a.rand.Uint64())})
-		_, err := s.SignInWithPassword(ctx, a.name, password.Name, "")
+		_, err := s.Identities().SignInWithPassword(ctx, a.name, password.Name, "")
 		return err
 	})
 	return password
@@ -118,13 +118,13 @@ func (a *account) addPassword(from *invitation) (password *secret) {
 
 // addSession issues a console session, and returns its bearer token.
 func (a *account) addSession(from *invitation, s *bucket.Store, login identity.Login) (string, error) {
-	session, err := s.IssueSession(login.User,
+	session, err := s.Identities().IssueSession(login.User,
 		identity.Session{Use: identity.UseConsole, Rule: login.Rule, Expires: a.w.Env.Wall().Add(6 * time.Hour)})
 	if err != nil {
 		return "", err
 	}
 	a.addSecret(from, "session", func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.ConsoleCaller(ctx, session.Bearer())
+		_, err := s.Identities().ConsoleCaller(ctx, session.Bearer())
 		a.w.Env.Sometimes("a session still worked after a reset", err == nil && from.resetAt != 0)
 		return err
 	}).delay = table.LeaseDuration
@@ -167,7 +167,7 @@ func (a *account) tryEverywhere(ctx context.Context, s *secret) {
 func (a *account) reset(ctx context.Context) error {
 	next, expires := &invitation{}, a.w.Env.Wall().Add(24*time.Hour).Truncate(time.Millisecond)
 	err := a.call(ctx, a.anyNode(), func(ctx context.Context, s *bucket.Store) (err error) {
-		next.token, err = s.Invite(ctx, identity.UserID(a.name), identity.InviteOptions{Expires: expires})
+		next.token, err = s.Identities().Invite(ctx, identity.UserID(a.name), identity.InviteOptions{Expires: expires})
 		return err
 	})
 	if err != nil {
@@ -180,7 +180,7 @@ func (a *account) reset(ctx context.Context) error {
 	}
 	a.latest = next
 	a.addSecret(next, "invitation", func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.CheckInvitation(ctx, next.token)
+		_, err := s.Identities().CheckInvitation(ctx, next.token)
 		return err
 	})
 	return nil
@@ -194,7 +194,7 @@ func (a *account) accept(ctx context.Context, node int, timeout time.Duration) e
 		ctx, cancel := a.w.Machines[node].Env.WithTimeout(ctx, timeout)
 		defer cancel()
 		wasOpen := from.bearer == ""
-		login, err := s.AcceptInvitation(ctx, from.token, password.Name)
+		login, err := s.Identities().AcceptInvitation(ctx, from.token, password.Name)
 		a.w.Env.Sometimes("an acceptance lost the race for an invitation", wasOpen && from.bearer != "")
 		if err == nil {
 			password.worked = true
@@ -208,7 +208,7 @@ func (a *account) accept(ctx context.Context, node int, timeout time.Duration) e
 func (a *account) callSignedIn(ctx context.Context, from *invitation,
 	f func(context.Context, *bucket.Store, *identity.Caller) error) error {
 	return a.call(ctx, a.anyNode(), func(ctx context.Context, s *bucket.Store) error {
-		c, err := s.ConsoleCaller(ctx, from.bearer)
+		c, err := s.Identities().ConsoleCaller(ctx, from.bearer)
 		if err != nil {
 			return err
 		}
@@ -220,7 +220,7 @@ func (a *account) callSignedIn(ctx context.Context, from *invitation,
 func (a *account) changePassword(ctx context.Context, from *invitation) {
 	a.pause(ctx, 2*a.roundTrip())
 	err := a.callSignedIn(ctx, from, func(ctx context.Context, s *bucket.Store, c *identity.Caller) error {
-		login, err := s.ChangePassword(ctx, c, a.addPassword(from).Name)
+		login, err := s.Identities().ChangePassword(ctx, c, a.addPassword(from).Name)
 		if err == nil {
 			_, err = a.addSession(from, s, login)
 		}
@@ -234,22 +234,23 @@ func (a *account) changePassword(ctx context.Context, from *invitation) {
 func (a *account) usePasskey(ctx context.Context) {
 	device := securitykey.New(householdParty, a.name, a.latest.token)
 	key := a.addSecret(a.latest, "passkey", func(ctx context.Context, s *bucket.Store) error {
-		challenge, err := s.StartPasskeySignIn()
+		challenge, err := s.Identities().StartPasskeySignIn()
 		if err == nil {
-			_, err = s.SignInWithPasskey(ctx, householdParty, device.Assert(challenge))
+			_, err = s.Identities().SignInWithPasskey(ctx, householdParty, device.Assert(challenge))
 		}
 		return err
 	})
 	var added identity.Passkey
 	var challenge []byte
 	if a.callSignedIn(ctx, a.latest, func(ctx context.Context, s *bucket.Store, c *identity.Caller) (err error) {
-		if challenge, err = s.StartPasskeyRegistration(c, "phone"); err != nil {
+		if challenge, err = s.Identities().StartPasskeyRegistration(c, "phone"); err != nil {
 			return err
 		}
-		if added, err = s.AddPasskey(ctx, c, householdParty, "phone", device.Register(challenge)); err != nil {
+		if added, err = s.Identities().AddPasskey(ctx, c, householdParty, "phone",
+			device.Register(challenge)); err != nil {
 			return err
 		}
-		challenge, err = s.StartPasskeySignIn()
+		challenge, err = s.Identities().StartPasskeySignIn()
 		return err
 	}) != nil {
 		return
@@ -257,7 +258,7 @@ func (a *account) usePasskey(ctx context.Context) {
 
 	signIns := a.race(ctx, 2, func(_, node int) error {
 		return a.call(ctx, node, func(ctx context.Context, s *bucket.Store) error {
-			_, err := s.SignInWithPasskey(ctx, householdParty, device.Assert(challenge))
+			_, err := s.Identities().SignInWithPasskey(ctx, householdParty, device.Assert(challenge))
 			return err
 		})
 	})
@@ -266,7 +267,7 @@ func (a *account) usePasskey(ctx context.Context) {
 	}
 
 	remove := func(ctx context.Context, s *bucket.Store, c *identity.Caller) error {
-		return s.RemovePasskey(ctx, c, added.ID)
+		return s.Identities().RemovePasskey(ctx, c, added.ID)
 	}
 	if a.rand.IntN(3) > 0 && a.callSignedIn(ctx, a.latest, remove) == nil {
 		key.RevocationAcked = a.w.Sched.Now()
@@ -281,7 +282,7 @@ func (a *account) verify(ctx context.Context) error {
 	defer a.checkSecrets()
 	var user identity.Key
 	if err := a.call(ctx, a.anyNode(), func(ctx context.Context, s *bucket.Store) (err error) {
-		user, err = s.Key(ctx, identity.UserID(a.name))
+		user, err = s.Identities().Key(ctx, identity.UserID(a.name))
 		return err
 	}); err != nil {
 		return fmt.Errorf("read %s: %w", a.name, err)

@@ -105,9 +105,10 @@ func (r *simulation) issueAll(ctx context.Context, holders []*credentialHolder) 
 	}
 	err := r.retrySetup(ctx, func() error {
 		return r.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
-			return errors.Join(s.PutProvider(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
+			return errors.Join(s.Identities().PutProvider(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
 				Audience: "sim"}),
-				s.PutProvider(ctx, identity.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
+				s.Identities().PutProvider(ctx,
+					identity.Provider{Issuer: issuers[1], Name: "removed", Audience: "sim"}),
 				ensureIdentity(ctx, s, identity.Key{ID: identity.GroupID("extra"),
 					Trust: []identity.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
 		})
@@ -137,9 +138,9 @@ func (r *simulation) retrySetup(ctx context.Context, step func() error) (err err
 
 // ensureIdentity creates a user, group or role, or completes an earlier attempt to do so.
 func ensureIdentity(ctx context.Context, s *bucket.Store, k identity.Key) error {
-	_, err := s.CreateIdentity(ctx, k)
+	_, err := s.Identities().CreateIdentity(ctx, k)
 	if errors.Is(err, identity.ErrIdentityExists) {
-		_, err = s.UpdateIdentity(ctx, k.ID, func(*identity.Key) error { return nil })
+		_, err = s.Identities().UpdateIdentity(ctx, k.ID, func(*identity.Key) error { return nil })
 	}
 	return err
 }
@@ -157,7 +158,7 @@ func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store)
 		return identity.Key{}, "", err
 	}
 	if h.SignsIn {
-		return s.SignIn(ctx, h.issuer(), h.claims(false), h.name)
+		return s.Identities().SignIn(ctx, h.issuer(), h.claims(false), h.name)
 	}
 	k := identity.Key{ID: identity.UserID(h.name), Groups: []identity.KeyID{group.ID}}
 	if h.Kind == "role session" {
@@ -169,7 +170,7 @@ func (h *credentialHolder) createPrincipal(ctx context.Context, s *bucket.Store)
 	if err := ensureIdentity(ctx, s, k); err != nil || h.Kind != "role session" {
 		return k, "", err
 	}
-	return s.MatchRole(ctx, k.ID, h.issuer(), h.claims(false))
+	return s.Identities().MatchRole(ctx, k.ID, h.issuer(), h.claims(false))
 }
 
 func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
@@ -181,19 +182,20 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 	limit, end := readPolicy("Allow", "shared/*"), h.w.Env.Wall().Add(12*time.Hour)
 	switch h.Kind {
 	case "key", "key session":
-		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID})
+		k, err = s.Identities().PutKey(ctx, identity.Key{Parent: k.ID})
 		rule = ""
 	case "assumed role":
 		return h.assumeRole(ctx, s, identity.Session{Use: identity.UseS3, Expires: end, Policy: limit})
 	case "limited key":
-		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID, Limit: limit})
+		k, err = s.Identities().PutKey(ctx, identity.Key{Parent: k.ID, Limit: limit})
 	case "link":
-		k, err = s.PutKey(ctx, identity.Key{Parent: k.ID, Expires: end,
+		k, err = s.Identities().PutKey(ctx, identity.Key{Parent: k.ID, Expires: end,
 			Share: &identity.Share{Bucket: bucketName, Prefix: "shared/"}})
 	}
 	c := identity.Credentials{ID: k.ID, Secret: k.Secret}
 	if h.row = k.ID; err == nil && strings.HasSuffix(h.Kind, "session") {
-		c, err = s.IssueSession(k, identity.Session{Use: identity.UseS3, Expires: end, Rule: rule, Policy: limit})
+		c, err = s.Identities().IssueSession(k,
+			identity.Session{Use: identity.UseS3, Expires: end, Rule: rule, Policy: limit})
 	}
 	signer := &h.client.Signer
 	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
@@ -204,16 +206,16 @@ func (h *credentialHolder) issue(ctx context.Context, s *bucket.Store) error {
 func (h *credentialHolder) assumeRole(ctx context.Context, s *bucket.Store, session identity.Session) error {
 	role := identity.Key{ID: identity.RoleID(h.name), Groups: []identity.KeyID{identity.GroupID(h.name)},
 		Trust: []identity.TrustRule{{Key: h.principal}}}
-	k, err := s.PutKey(ctx, identity.Key{Parent: h.principal})
+	k, err := s.Identities().PutKey(ctx, identity.Key{Parent: h.principal})
 	if err := errors.Join(err, ensureIdentity(ctx, s, role)); err != nil {
 		return err
 	}
-	found, err := s.FindSigner(ctx, k.ID, "")
-	who, errCaller := s.ResolveCaller(ctx, found, k.Secret)
+	found, err := s.Identities().FindSigner(ctx, k.ID, "")
+	who, errCaller := s.Identities().ResolveCaller(ctx, found, k.Secret)
 	if err := errors.Join(err, errCaller); err != nil {
 		return err
 	}
-	c, err := s.AssumeRole(ctx, who, role.ID, policy.Request{}, session)
+	c, err := s.Identities().AssumeRole(ctx, who, role.ID, policy.Request{}, session)
 	h.principal, h.row = role.ID, k.ID
 	signer := &h.client.Signer
 	signer.Key, signer.Secret, signer.Token = auth.KeyID(c.ID), auth.Secret(c.Secret), c.Token
@@ -230,7 +232,7 @@ func (h *credentialHolder) alsoRevokes(other *credentialHolder) bool {
 
 func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err error) {
 	update := func(id identity.KeyID, change func(*identity.Key)) error {
-		_, err := s.UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
+		_, err := s.Identities().UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
 		return err
 	}
 	switch group, user := identity.GroupID(h.name), identity.UserID(h.name); h.Revocation {
@@ -246,23 +248,23 @@ func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err err
 		}
 		return update(h.principal, func(k *identity.Key) { k.Groups = nil })
 	case "delete principal":
-		return s.DeleteKey(ctx, h.principal)
+		return s.Identities().DeleteKey(ctx, h.principal)
 	case "delete row":
-		return s.DeleteKey(ctx, h.row)
+		return s.Identities().DeleteKey(ctx, h.row)
 	case "delete group":
-		return s.DeleteKey(ctx, group)
+		return s.Identities().DeleteKey(ctx, group)
 	case "remove provider":
-		return s.DeleteProvider(ctx, h.issuer())
+		return s.Identities().DeleteProvider(ctx, h.issuer())
 	case "sign out":
-		return s.EndSessions(ctx, h.principal)
+		return s.Identities().EndSessions(ctx, h.principal)
 	case "disable user":
 		return update(user, func(k *identity.Key) { k.Disabled = true })
 	case "remove allow":
 		return update(user, func(k *identity.Key) { k.Policy = "" })
 	case "delete user":
-		return s.DeleteKey(ctx, user)
+		return s.Identities().DeleteKey(ctx, user)
 	case "sign out user":
-		return s.EndSessions(ctx, user)
+		return s.Identities().EndSessions(ctx, user)
 	case "limit lifetime":
 		return s.SetMaxLinkSeconds(ctx, 1)
 	case "block public access":
@@ -272,7 +274,7 @@ func (h *credentialHolder) revoke(ctx context.Context, s *bucket.Store) (err err
 		}
 		return s.SetPublicAccessBlock(ctx, b, &policy.PublicAccessBlock{RestrictPublicBuckets: true})
 	case "rotate":
-		_, err = s.RotateKey(ctx, h.row, 0)
+		_, err = s.Identities().RotateKey(ctx, h.row, 0)
 		return err
 	}
 	return fmt.Errorf("unknown revocation %q", h.Revocation)

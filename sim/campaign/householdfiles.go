@@ -177,8 +177,9 @@ func (g *guestUploads) prepare(ctx context.Context) error {
 	return g.retrySetup(ctx, func() error {
 		return g.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) (err error) {
 			if err = ensureIdentity(ctx, s, host); err == nil {
-				g.link, err = s.PutKey(ctx, identity.Key{Parent: host.ID, Expires: g.w.Env.Wall().Add(12 * time.Hour),
-					Share: &identity.Share{Bucket: bucketName, Prefix: g.name + "/", Upload: true}})
+				g.link, err = s.Identities().PutKey(ctx,
+					identity.Key{Parent: host.ID, Expires: g.w.Env.Wall().Add(12 * time.Hour),
+						Share: &identity.Share{Bucket: bucketName, Prefix: g.name + "/", Upload: true}})
 			}
 			return err
 		})

@@ -139,7 +139,7 @@ func (r *simulation) raceForNames(ctx context.Context, racer int, signIns *[]che
 		subject := fmt.Sprintf("racer-%d-%d", racer, round)
 		// A sign-in whose response is lost proves nothing, so its error is ignored.
 		_ = r.onStore(ctx, (racer+round)%len(r.w.Machines), func(ctx context.Context, s *bucket.Store) error {
-			user, _, err := s.SignIn(ctx, issuers[0], map[string]any{"sub": subject, "extra": true},
+			user, _, err := s.Identities().SignIn(ctx, issuers[0], map[string]any{"sub": subject, "extra": true},
 				fmt.Sprint("name", round))
 			if err == nil {
 				*signIns = append(*signIns, check.SignIn{Subject: subject, User: string(user.ID)})
@@ -202,10 +202,13 @@ func (h *credentialHolder) changeConcurrently(ctx context.Context) error {
 		// These changes may fail, by a fault or by the revocation.
 		_ = h.onStore(ctx, h.anyNode(), func(ctx context.Context, s *bucket.Store) (err error) {
 			if h.SignsIn && h.rand.IntN(3) > 0 {
-				_, _, err = s.SignIn(ctx, h.issuer(), h.claims(i%2 == 0), h.name)
+				_, _, err = s.Identities().SignIn(ctx, h.issuer(), h.claims(i%2 == 0), h.name)
 				return err
 			}
-			_, err = s.UpdateIdentity(ctx, h.principal, func(k *identity.Key) error { k.QuotaBytes++; return nil })
+			_, err = s.Identities().UpdateIdentity(ctx, h.principal, func(k *identity.Key) error {
+				k.QuotaBytes++
+				return nil
+			})
 			return err
 		})
 	}
@@ -224,8 +227,8 @@ func (h *credentialHolder) runLongRequest(ctx context.Context) error {
 		return b.Decide(who, policy.Request{Action: "s3:GetObject", Object: objectInside}).Allowed
 	}
 	err := h.onStore(ctx, at, func(ctx context.Context, s *bucket.Store) error {
-		found, err := s.FindSigner(ctx, identity.KeyID(signer.Key), signer.Token)
-		who, errCaller := s.ResolveCaller(ctx, found, string(signer.Secret))
+		found, err := s.Identities().FindSigner(ctx, identity.KeyID(signer.Key), signer.Token)
+		who, errCaller := s.Identities().ResolveCaller(ctx, found, string(signer.Secret))
 		b, errBucket := s.ByName(ctx, bucketName)
 		if err = errors.Join(err, errCaller, errBucket); err != nil {
 			return err

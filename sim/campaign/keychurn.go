@@ -19,7 +19,7 @@ type churnedKeys struct{ live, deleted []identity.KeyID }
 // createGrantedKey creates an access key with a grant through a node. Faults may make either step fail.
 func (r *simulation) createGrantedKey(ctx context.Context, node int, keys *churnedKeys) {
 	_ = r.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error {
-		k, err := s.CreateKey(ctx, "churn", false)
+		k, err := s.Identities().CreateKey(ctx, "churn", false)
 		if err == nil {
 			_, err = s.ChangeGrant(ctx, bucketName, k.ID, func(g *bucket.Grant) { g.Read = true })
 			keys.live = append(keys.live, k.ID)
@@ -40,7 +40,9 @@ func (r *simulation) churnKeys(ctx context.Context, keys *churnedKeys) error {
 		i := random.IntN(len(keys.live))
 		id := keys.live[i]
 		keys.live = slices.Delete(keys.live, i, i+1)
-		err := r.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, id) })
+		err := r.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error {
+			return s.Identities().DeleteKey(ctx, id)
+		})
 		if errors.Is(err, identity.ErrNoSuchKey) {
 			return fmt.Errorf("a key vanished before its deletion: %w", err)
 		} else if err == nil {

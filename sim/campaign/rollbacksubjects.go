@@ -325,7 +325,7 @@ func (b *rollbackRun) keySubject(name string) *subject {
 	s := &subject{Timeline: check.Timeline{Name: name}}
 	s.read = func(ctx context.Context) (string, error) {
 		err := b.onStore(ctx, b.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
-			_, err := s.Key(ctx, id)
+			_, err := s.Identities().Key(ctx, id)
 			return err
 		})
 		if errors.Is(err, identity.ErrNoSuchKey) {
@@ -337,14 +337,14 @@ func (b *rollbackRun) keySubject(name string) *subject {
 		to = absent
 		err = b.onStore(ctx, b.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
 			if id == "" {
-				key, err := s.CreateKey(ctx, name, false)
+				key, err := s.Identities().CreateKey(ctx, name, false)
 				id, to = key.ID, "valid"
 				return err
 			}
 			if from == absent {
 				return nil
 			}
-			return s.DeleteKey(ctx, id)
+			return s.Identities().DeleteKey(ctx, id)
 		})
 		return to, err
 	}

@@ -82,7 +82,7 @@ func benchWorld(b *testing.B, preset string) *benchClient {
 	c := &benchClient{w: w}
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		err := w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			c.key, err = n.Buckets().CreateKey(ctx, "bench", true)
+			c.key, err = n.Identities().CreateKey(ctx, "bench", true)
 			return err
 		})
 		if err != nil {

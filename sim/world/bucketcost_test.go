@@ -44,7 +44,7 @@ func TestCostDoesNotGrowWithBuckets(t *testing.T) {
 	w, c := withBucket(t, o)
 	newClient := func(k identity.Key) *client {
 		c.ok(w.manage(w.Machines[0], func(ctx context.Context, s *bucket.Store) (err error) {
-			k, err = s.PutKey(ctx, k)
+			k, err = s.Identities().PutKey(ctx, k)
 			return err
 		}))
 		return &client{t: t, w: w, key: k}
@@ -58,7 +58,7 @@ func TestCostDoesNotGrowWithBuckets(t *testing.T) {
 	tenant.expect(200, "PUT", "/tenant", nil)
 	c.ok(w.manage(w.Machines[0], func(ctx context.Context, s *bucket.Store) error {
 		_, errQuota := s.SetKeyQuota(ctx, tenant.key.ID, 1<<20)
-		_, err := s.CreateIdentity(ctx, identity.Key{ID: identity.UserID("anna"), Policy: `{"Statement":
+		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: identity.UserID("anna"), Policy: `{"Statement":
 			{"Effect":"Allow","Action":"*",
 			"Resource":["arn:aws:kms:*:0:key/*","arn:aws:s3:::live/*","arn:aws:s3:::ten*"]}}`})
 		return errors.Join(errQuota, err)

@@ -134,7 +134,7 @@ func TestIdleNodeLearnsOfRevocation(t *testing.T) {
 	w, c := idleCluster(t, o)
 	refuse[w.Machines[0].Env] = true
 	c.ok(w.manage(w.Machines[1], func(ctx context.Context, s *bucket.Store) error {
-		return s.DeleteKey(ctx, c.key.ID)
+		return s.Identities().DeleteKey(ctx, c.key.ID)
 	}))
 	w.mustRun(t, time.Second)
 	c.expect(200, "GET", "/", nil)

@@ -19,7 +19,7 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 	a, b := w.Machines[0], w.Machines[1]
 	thief := &client{t: t, w: w}
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) (err error) {
-		if thief.key, err = s.CreateKey(ctx, "thief", false); err == nil {
+		if thief.key, err = s.Identities().CreateKey(ctx, "thief", false); err == nil {
 			_, err = s.ChangeGrant(ctx, "photos", thief.key.ID, func(g *bucket.Grant) { g.Read = true })
 		}
 		return err
@@ -27,7 +27,7 @@ func revokedWhileCutOff(t *testing.T, mutants ...string) (soon, later, back int)
 	w.mustRun(t, 5*time.Second)
 	c.ok(w.Net.Model().Isolate(a.Name))
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) error {
-		return s.DeleteKey(ctx, thief.key.ID)
+		return s.Identities().DeleteKey(ctx, thief.key.ID)
 	}))
 	deleted := w.Sched.Now()
 	if got := thief.from(1).do("GET", "/", nil).Code; got != 403 {

@@ -334,7 +334,7 @@ func TestLocksOutlastLoss(t *testing.T) {
 		m := w.Machines[0]
 		c.ok(w.Do(time.Minute, func(ctx context.Context) error {
 			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-				_, secret, err := n.Buckets().CreateToken(ctx, identity.AdminToken{Name: "admin", Scope: "admin"})
+				_, secret, err := n.Identities().CreateToken(ctx, identity.AdminToken{Name: "admin", Scope: "admin"})
 				req := httptest.NewRequestWithContext(ctx, "POST", "/v1/lost/discard",
 					strings.NewReader(`{"yes":true}`))
 				req.Header.Set("Authorization", "Bearer "+secret)

@@ -12,7 +12,6 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	s3client "granary/core/s3/client"
-	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/netsim"
 	"granary/sim/outside"
@@ -73,7 +72,7 @@ func ThreeZoneOptions(seed uint64, roundTrip time.Duration) Options {
 func (w *World) MakeMailKey() (key identity.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			key, err = n.Buckets().PutKey(ctx, identity.Key{ID: bucket.MailKey, Name: "of the world",
+			key, err = n.Identities().PutKey(ctx, identity.Key{ID: mail.AccessKeyID, Name: "of the world",
 				Secret: "secret of the mail key", CreateBuckets: true})
 			return err
 		})

@@ -240,13 +240,14 @@ func TestMergeEndsSessionsAndKeepsRevocations(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	var before, after identity.Key
 	c.withStore(func(ctx context.Context, s *bucket.Store) (err error) {
-		before, err = s.CreateIdentity(ctx, identity.Key{ID: identity.KindUser.ID("eve"), CreateBuckets: true})
+		before, err = s.Identities().CreateIdentity(ctx,
+			identity.Key{ID: identity.KindUser.ID("eve"), CreateBuckets: true})
 		return err
 	})
 	w.mustRun(t, time.Second)
 	snapshots := w.backupAll()
 	c.withStore(func(ctx context.Context, s *bucket.Store) (err error) {
-		before, err = s.UpdateIdentity(ctx, before.ID,
+		before, err = s.Identities().UpdateIdentity(ctx, before.ID,
 			func(k *identity.Key) error { k.CreateBuckets = false; return nil })
 		return err
 	})
@@ -255,7 +256,7 @@ func TestMergeEndsSessionsAndKeepsRevocations(t *testing.T) {
 	c.restoreSnapshots(snapshots[0], snapshots[1], w.Machines[2].Backup())
 	c.mergeReplicas()
 	c.withStore(func(ctx context.Context, s *bucket.Store) (err error) {
-		after, err = s.Key(ctx, before.ID)
+		after, err = s.Identities().Key(ctx, before.ID)
 		return err
 	})
 	if after.CreateBuckets || after.Secret == before.Secret {

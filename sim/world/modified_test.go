@@ -22,7 +22,7 @@ const (
 func (c *client) allowDates() {
 	c.key.SetDates = true
 	c.ok(c.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) error {
-		_, err := s.PutKey(ctx, c.key)
+		_, err := s.Identities().PutKey(ctx, c.key)
 		return err
 	}))
 	c.w.mustRun(c.t, time.Minute)

@@ -131,7 +131,7 @@ func flatWorld(t *testing.T, seed uint64) (*World, *client) {
 	c := &client{t: t, w: w}
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			c.key, err = n.Buckets().PutKey(ctx, keyWithAllRights("test"))
+			c.key, err = n.Identities().PutKey(ctx, keyWithAllRights("test"))
 			return err
 		})
 	})

@@ -174,7 +174,7 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 }
 
 func TestLinkCreationAtLevelOne(t *testing.T) {
-	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Version: "old", Level: membership.LevelHousehold - 1})
+	w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Version: "old", Level: membership.Level2 - 1})
 	c := &client{t: t, w: w}
 	c.ok(w.FormCluster())
 	_, err := w.MakeBucket("photos")

@@ -82,7 +82,7 @@ func TestStolenNodeIsExcluded(t *testing.T) {
 		s.expect(200, "PUT", "/photos/new", []byte("secret"))
 		var key identity.Key
 		s.ok(s.manage(s.honest[0], func(ctx context.Context, b *bucket.Store) (err error) {
-			if key, err = b.CreateKey(ctx, "new", false); err == nil {
+			if key, err = b.Identities().CreateKey(ctx, "new", false); err == nil {
 				_, err = b.ChangeGrant(ctx, "photos", key.ID, func(g *bucket.Grant) { g.Read = true })
 			}
 			return err

@@ -59,7 +59,7 @@ func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 	var revoked identity.Key
 	b, d := w.Machines[2], w.Machines[4]
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) (err error) {
-		revoked, err = s.CreateKey(ctx, "thief", false)
+		revoked, err = s.Identities().CreateKey(ctx, "thief", false)
 		if err == nil {
 			_, err = s.ChangeGrant(ctx, "photos", revoked.ID, func(g *bucket.Grant) { g.Read = true })
 		}
@@ -74,7 +74,7 @@ func TestZoneWithHalfOfTheNodesIsLost(t *testing.T) {
 
 	c.expect(200, "PUT", "/films", nil)
 	c.ok(w.manage(b, func(ctx context.Context, s *bucket.Store) error {
-		return s.DeleteKey(ctx, revoked.ID)
+		return s.Identities().DeleteKey(ctx, revoked.ID)
 	}))
 	w.mustRun(t, time.Second)
 	for at := 2; at < len(w.Machines); at++ {

@@ -312,7 +312,7 @@ func keyWithAllRights(name string) identity.Key {
 func (w *World) MakeBucket(name string) (key identity.Key, err error) {
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) (err error) {
-			if key, err = n.Buckets().PutKey(ctx, keyWithAllRights("of the world")); err != nil {
+			if key, err = n.Identities().PutKey(ctx, keyWithAllRights("of the world")); err != nil {
 				return err
 			}
 			_, err = n.Buckets().Create(ctx, name, key.ID)

@@ -211,28 +211,28 @@ func (s *simulation) rotateCredentials(_ context.Context, _ int) error {
 	const name = "rotated"
 	ctx := s.w.Env.Background() // an attempt must end before the next begins
 	return s.w.WithBucketStore(ctx, s.w.Machines[0], func(ctx context.Context, store *bucket.Store) error {
-		old, err := store.Keys()
+		old, err := store.Identities().Keys()
 		for i := 0; i < len(old) && err == nil; i++ {
 			if old[i].Name == name {
-				err = store.DeleteKey(ctx, old[i].ID)
+				err = store.Identities().DeleteKey(ctx, old[i].ID)
 			}
 		}
 		if err == nil {
-			err = store.DeleteToken(ctx, name)
+			err = store.Identities().DeleteToken(ctx, name)
 		}
 		if err != nil && !errors.Is(err, identity.ErrNoSuchToken) {
 			return err
 		}
 
-		k, err := store.CreateKey(ctx, name, false)
+		k, err := store.Identities().CreateKey(ctx, name, false)
 		if err == nil {
 			_, err = store.ChangeGrant(ctx, "plain", k.ID, func(g *bucket.Grant) { g.Read = true })
 		}
 		if err == nil {
-			_, _, err = store.CreateToken(ctx, identity.AdminToken{Name: name, Scope: identity.AdminScope})
+			_, _, err = store.Identities().CreateToken(ctx, identity.AdminToken{Name: name, Scope: identity.AdminScope})
 		}
 		if err == nil {
-			_, err = store.PutKey(ctx, identity.Key{Parent: s.owner.ID, Expires: s.w.Env.Wall().Add(day),
+			_, err = store.Identities().PutKey(ctx, identity.Key{Parent: s.owner.ID, Expires: s.w.Env.Wall().Add(day),
 				Share: &identity.Share{Bucket: "plain"}})
 		}
 		if err == nil {

@@ -61,7 +61,7 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	id, err := h.resolveKeyID(in.Key)
 	var who *identity.Caller
 	if err == nil && id != "" {
-		who, err = h.Buckets.CallerFor(r.ctx, id, in.SessionPolicy)
+		who, err = h.Keys.CallerFor(r.ctx, id, in.SessionPolicy)
 	}
 	if errors.Is(err, identity.ErrDenied) {
 		return AccessDecision{Rule: err.Error()}, nil
@@ -97,7 +97,7 @@ func (h *Handler) explainAccess(r request, in AccessQuery) (AccessDecision, erro
 	if err == nil && !d.Allowed {
 		out.Warning = versionAccessWarning(who, &b, req)
 	}
-	if name := h.Buckets.KeyName(id); name != "" {
+	if name := h.Keys.KeyName(id); name != "" {
 		byName := strings.NewReplacer("key "+string(id), "key "+name)
 		out.Rule, out.Warning = byName.Replace(out.Rule), byName.Replace(out.Warning)
 	}

@@ -27,7 +27,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 	h.describeStorageClass(&b, &out)
 	out.ACLs, out.PublicList = b.Ownership.EnablesACLs(), b.PublicRead && b.HonorsPublicACLs()
 	out.ObjectLock, out.MaxRetentionDays = b.ObjectLock != nil, b.MaxRetentionDays
-	out.OwnerName, out.Versioning = h.Buckets.KeyName(b.Owner), versioningNames[b.Versioning]
+	out.OwnerName, out.Versioning = h.Keys.KeyName(b.Owner), versioningNames[b.Versioning]
 	out.DefaultRetention, out.Tags = retentionOf(b.ObjectLock), tagsOf(b.Tags)
 	out.BlockSSEC, out.Notifications = b.Encryption.Blocked == bucket.BlockedSSEC, summarizeNotifications(&b)
 	h.describePrefixGrants(&b, &out)
@@ -36,7 +36,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 		out.Replication = &to
 	}
 	for _, g := range b.Grants {
-		out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Buckets.KeyName(g.Key), Read: g.Read,
+		out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Keys.KeyName(g.Key), Read: g.Read,
 			Write: g.Write, Owner: g.Owner})
 	}
 	return out
@@ -74,7 +74,7 @@ func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (iden
 		return "", err
 	}
 	if owner == "" {
-		keys, err := h.Buckets.Keys()
+		keys, err := h.Keys.Keys()
 		if err != nil {
 			return "", err
 		}
@@ -86,7 +86,7 @@ func (h *Handler) chooseOwner(ctx context.Context, bucketName, key string) (iden
 		}
 		owner = keys[0].ID
 	}
-	k, err := h.Buckets.Key(ctx, owner)
+	k, err := h.Keys.Key(ctx, owner)
 	if k.Kind() == identity.KindGroup || k.Kind() == identity.KindShareLink {
 		return "", badRequest("a %s cannot own a bucket", k.Kind())
 	}
@@ -140,7 +140,7 @@ func (h *Handler) setConsistency(r request, in SetConsistencyRequest) (Bucket, e
 func (h *Handler) grantPermissions(r request, in Grant) (Bucket, error) {
 	id, err := h.resolveKeyID(in.Key)
 	if err == nil {
-		_, err = h.Buckets.Key(r.ctx, id)
+		_, err = h.Keys.Key(r.ctx, id)
 	}
 	if err != nil {
 		return Bucket{}, err
@@ -173,7 +173,7 @@ func (h *Handler) revokePermissions(r request, in Grant) (Bucket, error) {
 		g.Read, g.Write, g.Owner = g.Read && !in.Read, g.Write && !in.Write, g.Owner && !in.Owner
 	})
 	if err == nil && !hadGrant { // the grant of a deleted key can be revoked, but a mistyped name must not pass
-		_, err = h.Buckets.Key(r.ctx, id)
+		_, err = h.Keys.Key(r.ctx, id)
 	}
 	return b, err
 }
@@ -246,7 +246,7 @@ func (h *Handler) keyWithSecret(k identity.Key) Key {
 }
 
 func (h *Handler) listKeys(request, NoBody) ([]Key, error) {
-	all, err := h.Buckets.Keys()
+	all, err := h.Keys.Keys()
 	if err != nil {
 		return nil, err
 	}
@@ -271,7 +271,7 @@ func (h *Handler) createKey(r request, in CreateKeyRequest) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	k, err := h.Buckets.PutKey(r.ctx, identity.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
+	k, err := h.Keys.PutKey(r.ctx, identity.Key{Name: in.Name, CreateBuckets: in.CreateBuckets,
 		Expires: expires, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates, Parent: in.parent(),
 		Limit: in.Limit, Disabled: in.Disabled})
 	if err != nil {
@@ -291,7 +291,7 @@ func (in CreateKeyRequest) parent() identity.KeyID {
 // checkKeyNameUnused rejects a name that would make commands ambiguous. It consults only this node's copy of the
 // keys, so simultaneous requests to different nodes can still choose the same name.
 func (h *Handler) checkKeyNameUnused(name string) error {
-	all, err := h.Buckets.Keys()
+	all, err := h.Keys.Keys()
 	if name != "" && slices.ContainsFunc(all, func(k identity.Key) bool { return k.Name == name && k.Parent == "" }) {
 		return &Error{Status: http.StatusConflict, Code: "key_exists",
 			Message: "an access key named " + name + " already exists",
@@ -332,7 +332,7 @@ func (h *Handler) importKey(r request, in CreateKeyRequest) (Key, error) {
 			Hint:    "set a new expiry with --expires"}
 	}
 	if !reflect.DeepEqual(k, old) { // a redundant write could undo a concurrent rotation
-		k, err = h.Buckets.PutKey(r.ctx, k)
+		k, err = h.Keys.PutKey(r.ctx, k)
 	}
 	return h.keyOf(k), err
 }
@@ -343,7 +343,7 @@ func (h *Handler) resolveKeyID(text string) (identity.KeyID, error) {
 	if text == "" || identity.KeyID(text).Kind() != identity.KindAccessKey {
 		return identity.KeyID(text), nil
 	}
-	all, err := h.Buckets.Keys()
+	all, err := h.Keys.Keys()
 	var named []identity.KeyID
 	for _, k := range all {
 		if string(k.ID) == text {
@@ -365,7 +365,7 @@ func (h *Handler) resolveKeyID(text string) (identity.KeyID, error) {
 
 // findKey looks up an access key by ID, even if the key has expired.
 func (h *Handler) findKey(ctx context.Context, id string) (identity.Key, error) {
-	k, err := h.Buckets.Key(ctx, identity.KeyID(id))
+	k, err := h.Keys.Key(ctx, identity.KeyID(id))
 	if errors.Is(err, identity.ErrKeyExpired) {
 		err = nil
 	}
@@ -423,7 +423,7 @@ func (h *Handler) rotateKey(r request, in RotateKeyRequest) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	k, err := h.Buckets.RotateKey(r.ctx, id, time.Duration(in.OverlapSeconds)*time.Second)
+	k, err := h.Keys.RotateKey(r.ctx, id, time.Duration(in.OverlapSeconds)*time.Second)
 	if err != nil {
 		return Key{}, err
 	}
@@ -438,5 +438,5 @@ func (h *Handler) deleteKey(r request, _ NoBody) (EmptyResponse, error) {
 	if err := h.checkMailKeyUnused(id); err != nil {
 		return EmptyResponse{}, err
 	}
-	return EmptyResponse{}, h.Buckets.DeleteKey(r.ctx, id)
+	return EmptyResponse{}, h.Keys.DeleteKey(r.ctx, id)
 }

@@ -40,7 +40,7 @@ func certificateWarnings(certificates []Certificate, now time.Time) (list health
 // tokenWarnings returns a warning for each admin token that is about to expire. The warning stays until the token
 // is deleted, because it must not be reported as resolved at the moment when the token stops working.
 func (h *Handler) tokenWarnings() (list health.Warnings) {
-	tokens, err := h.Buckets.Tokens()
+	tokens, err := h.Keys.Tokens()
 	list.AddIf(err != nil, "token-expiry", "", "cannot read the admin tokens: %v", err)
 	now := h.Env.Wall()
 	for _, t := range tokens {

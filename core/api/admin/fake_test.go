@@ -82,6 +82,7 @@ func (f *fakeCluster) LayoutHistory() []migration.PastVersion { return f.past }
 // fakeBuckets keeps buckets and keys in memory.
 type fakeBuckets struct {
 	Buckets // nil: the other methods are tested with real nodes
+	KeyStore
 	buckets []bucket.Bucket
 	keys    []identity.Key
 	tokens  []identity.AdminToken
@@ -244,7 +245,7 @@ func (f *fakeBuckets) AwaitLease(context.Context) error { return f.stale }
 
 func (f *fakeBuckets) Tokens() ([]identity.AdminToken, error) { return f.tokens, f.err }
 
-// Token implements Buckets. The secret of a token is its name.
+// Token implements KeyStore. The secret of a token is its name.
 func (f *fakeBuckets) Token(secret string) (identity.AdminToken, error) {
 	for _, t := range f.tokens {
 		if t.Name == secret {
@@ -441,7 +442,7 @@ func newWorld() *world {
 			}}}}
 	w.buckets.Create(context.Background(), "photos", "GKA")
 	w.jobs, w.blocks, w.rows = job.NewRegistry(w.env), &fakeBlocks{}, &fakeRows{}
-	w.api = New(Config{Env: w.env, Cluster: w.cluster, Buckets: w.buckets,
+	w.api = New(Config{Env: w.env, Cluster: w.cluster, Buckets: w.buckets, Keys: w.buckets,
 		ProcessInfo: func(context.Context) ProcessInfo { return w.facts }, Ready: func() error { return w.ready },
 		Jobs: w.jobs, Blocks: w.blocks, Rows: w.rows,
 		Metrics: func(bool) http.Handler {

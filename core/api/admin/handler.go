@@ -32,8 +32,8 @@ type Handler struct {
 
 // New returns a Handler. It panics if a required field of the Config is not set.
 func New(c Config) *Handler {
-	if c.Env == nil || c.Cluster == nil || c.Buckets == nil || c.ProcessInfo == nil {
-		rt.Break("admin: Env, Cluster, Buckets and ProcessInfo must be set")
+	if c.Env == nil || c.Cluster == nil || c.Buckets == nil || c.Keys == nil || c.ProcessInfo == nil {
+		rt.Break("admin: Env, Cluster, Buckets, Keys and ProcessInfo must be set")
 	}
 	h := &Handler{Config: c, mux: http.NewServeMux(), scopes: map[string]Scope{}}
 	if h.Ready == nil {

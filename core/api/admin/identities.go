@@ -12,7 +12,7 @@ import (
 	"granary/core/store/identity"
 )
 
-// Directory provides the operations on users, groups and roles. *bucket.Store implements it.
+// Directory provides the operations on users, groups and roles. *identity.Store implements it.
 type Directory interface {
 	// Identities lists the rows of one kind, ordered by ID.
 	Identities(identity.Kind) ([]identity.Key, error)
@@ -24,6 +24,12 @@ type Directory interface {
 	UpdateIdentity(ctx context.Context, id identity.KeyID, change func(*identity.Key) error) (identity.Key, error)
 	// EndSessions ends the sessions of a role, or of a user and its access keys. A share link gets a new URL.
 	EndSessions(context.Context, identity.KeyID) error
+	// Providers lists the identity providers.
+	Providers() ([]identity.Provider, error)
+}
+
+// PlaceStore provides the places and quotas of users and groups. *bucket.Store implements it.
+type PlaceStore interface {
 	// CreatePlace creates the place of a user or group, or changes its quota.
 	CreatePlace(ctx context.Context, name string, owner identity.KeyID, quotaBytes int64) (bucket.Bucket, error)
 	// Places lists the places of a user or group.
@@ -33,8 +39,6 @@ type Directory interface {
 	// DefaultQuota returns the quota of new users and places in bytes, and SetDefaultQuota replaces it.
 	DefaultQuota() (int64, error)
 	SetDefaultQuota(ctx context.Context, bytes int64) error
-	// Providers lists the identity providers.
-	Providers() ([]identity.Provider, error)
 }
 
 // Identity is a user, group or role. Some operations also describe access keys and share links in this form.
@@ -180,7 +184,7 @@ func (h *Handler) findIdentity(r request) (k identity.Key, providers []identity.
 	if err != nil {
 		return k, nil, err
 	}
-	if k, err = h.Buckets.Key(r.ctx, id); k.ID != "" { // an expired key is returned with an error
+	if k, err = h.Keys.Key(r.ctx, id); k.ID != "" { // an expired key is returned with an error
 		err = nil
 	}
 	return k, providers, err
@@ -192,7 +196,7 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 		return Identity{}, err
 	}
 	out := identityOf(k, providers)
-	places, err := h.Directory.Places(k.ID)
+	places, err := h.Places.Places(k.ID)
 	if err != nil {
 		return out, err
 	}
@@ -202,7 +206,7 @@ func (h *Handler) getIdentity(r request, _ NoBody) (Identity, error) {
 	out.Names = map[string]string{}
 	for _, rule := range k.Trust {
 		if rule.Key != "" {
-			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Buckets.KeyName(rule.Key)})
+			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Keys.KeyName(rule.Key)})
 		}
 	}
 	if k.Kind() != identity.KindGroup {
@@ -232,7 +236,7 @@ func (h *Handler) createIdentity(r request, in CreateIdentityRequest) (Identity,
 	providers, err := h.knownProviders()
 	k := identity.Key{ID: identity.KeyID(in.ID)}
 	if err == nil && k.Kind() == identity.KindUser {
-		k.QuotaBytes, err = h.Directory.DefaultQuota()
+		k.QuotaBytes, err = h.Places.DefaultQuota()
 	}
 	assignIfSet(&k.QuotaBytes, in.QuotaBytes)
 	if err == nil {
@@ -261,7 +265,7 @@ func (h *Handler) deleteIdentity(r request, _ NoBody) (EmptyResponse, error) {
 	if err := h.checkScopeHolder(r, id); err != nil {
 		return EmptyResponse{}, err
 	}
-	return EmptyResponse{}, h.Buckets.DeleteKey(r.ctx, id)
+	return EmptyResponse{}, h.Keys.DeleteKey(r.ctx, id)
 }
 
 func (h *Handler) signOutIdentity(r request, _ NoBody) (EmptyResponse, error) {
@@ -294,7 +298,7 @@ func (h *Handler) checkScopeHolder(r request, id identity.KeyID) error {
 	if hasScope(r.http, ScopeAdmin) {
 		return nil
 	}
-	k, err := h.Buckets.Key(r.ctx, id)
+	k, err := h.Keys.Key(r.ctx, id)
 	if err != nil {
 		return err
 	}
@@ -304,7 +308,7 @@ func (h *Handler) checkScopeHolder(r request, id identity.KeyID) error {
 // checkScopedGroups requires the scope admin if any of the IDs names a group that has a scope.
 func (h *Handler) checkScopedGroups(r request, ids []identity.KeyID) error {
 	for i := 0; i < len(ids) && !hasScope(r.http, ScopeAdmin); i++ {
-		k, err := h.Buckets.Key(r.ctx, ids[i])
+		k, err := h.Keys.Key(r.ctx, ids[i])
 		if err != nil {
 			return err
 		}

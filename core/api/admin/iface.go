@@ -93,7 +93,7 @@ type Cluster interface {
 	RetentionEnd(time.Time) (time.Duration, error)
 }
 
-// Buckets provides the operations on buckets, access keys and admin tokens. *bucket.Store implements it.
+// Buckets provides the operations on buckets. *bucket.Store implements it.
 type Buckets interface {
 	// LocalBuckets lists the buckets, ordered by name.
 	LocalBuckets() ([]bucket.Bucket, error)
@@ -105,8 +105,6 @@ type Buckets interface {
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// ByNameFromQuorum looks up a bucket, including every change that completed before the call.
 	ByNameFromQuorum(context.Context, string) (bucket.Bucket, error)
-	// KeyName returns the name of an access key, or "" if it is unknown.
-	KeyName(identity.KeyID) string
 	// SetVersioning enables or suspends versioning.
 	SetVersioning(context.Context, bucket.Bucket, bucket.Versioning) error
 	// SetObjectLock enables object lock on a versioned bucket, and replaces its default retention.
@@ -178,6 +176,24 @@ type Buckets interface {
 	SetKeyQuota(context.Context, identity.KeyID, int64) (identity.Key, error)
 	// ChangeGrant modifies an access key's grant on a bucket.
 	ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*bucket.Grant)) (bucket.Bucket, error)
+	// BackupConfig returns all access keys and buckets, for a backup.
+	BackupConfig(context.Context) ([]bucket.BackupEntry, error)
+	// RestoreEntry restores an access key or bucket from a backup, and returns the bucket's former replication
+	// target.
+	RestoreEntry(context.Context, bucket.BackupEntry) (*bucket.ReplicationTarget, error)
+	// MaxLinkSeconds returns the maximum lifetime of share links, and SetMaxLinkSeconds replaces it.
+	MaxLinkSeconds() (int64, error)
+	SetMaxLinkSeconds(ctx context.Context, seconds int64) error
+	// BucketsVisibleTo returns a page of the buckets that a caller can see, ordered by name.
+	BucketsVisibleTo(context.Context, *identity.Caller, bucket.Page) ([]bucket.Bucket, error)
+	// AwaitLease blocks until this node has seen all bucket and key changes older than a few seconds.
+	AwaitLease(context.Context) error
+}
+
+// KeyStore provides the operations on access keys and admin tokens. *identity.Store implements it.
+type KeyStore interface {
+	// KeyName returns the name of an access key, or "" if it is unknown.
+	KeyName(identity.KeyID) string
 	// Keys lists the access keys, ordered by ID.
 	Keys() ([]identity.Key, error)
 	// Key looks up an access key by ID.
@@ -190,13 +206,6 @@ type Buckets interface {
 	RotateKey(ctx context.Context, id identity.KeyID, overlap time.Duration) (identity.Key, error)
 	// DeleteKey revokes an access key, and removes its grants.
 	DeleteKey(context.Context, identity.KeyID) error
-	// BackupConfig returns all access keys and buckets, for a backup.
-	BackupConfig(context.Context) ([]bucket.BackupEntry, error)
-	// RestoreEntry restores an access key or bucket from a backup, and returns the bucket's former replication
-	// target.
-	RestoreEntry(context.Context, bucket.BackupEntry) (*bucket.ReplicationTarget, error)
-	// AwaitLease blocks until this node has seen all bucket and key changes older than a few seconds.
-	AwaitLease(context.Context) error
 	// Tokens lists the admin tokens.
 	Tokens() ([]identity.AdminToken, error)
 	// Token looks up an admin token by its secret in this node's local state.
@@ -278,13 +287,16 @@ type Replicator interface {
 	Lags(context.Context, []rt.NodeID) []assignment.Lag
 }
 
-// Config holds the dependencies of a Handler. Env, Cluster, Buckets and ProcessInfo are required.
+// Config holds the dependencies of a Handler. Env, Cluster, Buckets, Keys and ProcessInfo are required.
 type Config struct {
 	Env     rt.Env // its wall clock determines when keys and tokens expire
 	Cluster Cluster
 	Buckets Buckets
+	Keys    KeyStore
 	// Directory holds users, groups and roles. If nil, their operations fail.
 	Directory Directory
+	// Places holds their places and quotas. It must be set if Directory is.
+	Places PlaceStore
 	// ProcessInfo returns the configuration and disk state of the process that hosts the node.
 	ProcessInfo func(context.Context) ProcessInfo
 	// Ready returns nil if S3 requests are being served, and otherwise the reason. If nil, the node is always
@@ -292,7 +304,7 @@ type Config struct {
 	Ready func() error
 	// Accounts stores the users, providers and share links, and OIDC talks to the providers. Either both or neither
 	// must be nil.
-	Accounts *bucket.Store
+	Accounts *identity.Store
 	OIDC     *oidc.Client
 	// Blocks is the node's block store. If nil, there are no blocks to scrub.
 	Blocks BlockMaintainer
@@ -351,6 +363,8 @@ type Config struct {
 	AllowHTTPPasswords bool
 	// Mail gives access to the mail server's buckets. If nil, such requests fail.
 	Mail MailGateway
+	// MailKey is the access key of the mail server, which cannot be deleted while it owns buckets.
+	MailKey identity.KeyID
 	// ObjectLockDelay is how long a token must wait for a protected operation while any bucket has object
 	// lock. Zero means DefaultObjectLockDelay.
 	ObjectLockDelay time.Duration

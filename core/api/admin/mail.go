@@ -12,9 +12,6 @@ import (
 	"granary/core/store/identity"
 )
 
-// MailKeyID is the ID of the access key that owns the mail server's buckets.
-const MailKeyID = bucket.MailKey
-
 // MailProxyPath is the path prefix for proxied requests to the mail buckets. It is followed by s3 or k2v, and then
 // by the path at that endpoint.
 const MailProxyPath = "/v1/mail/"
@@ -89,7 +86,7 @@ func (h *Handler) roundTripMail(r *http.Request, host string) (*http.Response, e
 // checkMailKeyUnused returns an error if id is the mail access key and still owns buckets. Deleting the key
 // would lock users out of their mail.
 func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
-	if id != MailKeyID {
+	if id != h.MailKey {
 		return nil
 	}
 	owned, err := h.Buckets.CountBuckets(bucket.OwnedBy(id))
@@ -98,5 +95,5 @@ func (h *Handler) checkMailKeyUnused(id identity.KeyID) error {
 	}
 	return &Error{Status: http.StatusConflict, Code: "mail_key",
 		Message: "the mail server needs this key for its buckets",
-		Hint:    "if its secret has leaked, run granary key rotate " + MailKeyID}
+		Hint:    "if its secret has leaked, run granary key rotate " + string(id)}
 }

@@ -106,6 +106,6 @@ func (h *Handler) isTokenValid(secret string) bool {
 	if _, isSession := h.sessions.find(secret, false); isSession {
 		return true
 	}
-	_, err := h.Buckets.Token(secret)
+	_, err := h.Keys.Token(secret)
 	return err == nil
 }

@@ -75,7 +75,7 @@ func (h *Handler) relyingParty() (passkey.RelyingParty, error) {
 
 // passkeyURL returns the origin at which this node accepts passkeys, or "" if there is none.
 func (h *Handler) passkeyURL() string {
-	if p, err := h.relyingParty(); err == nil && h.Accounts.RequireHousehold() == nil {
+	if p, err := h.relyingParty(); err == nil && h.Accounts.CheckPasskeysEnabled() == nil {
 		return p.Origin
 	}
 	return ""

@@ -143,7 +143,7 @@ func (h *Handler) endMySessions(r request, c *identity.Caller, _ NoBody) (EmptyR
 }
 
 func (h *Handler) listMyBuckets(r request, c *identity.Caller, _ NoBody) (out []MyBucket, err error) {
-	all, err := h.Accounts.BucketsVisibleTo(r.ctx, c, bucket.Page{})
+	all, err := h.Buckets.BucketsVisibleTo(r.ctx, c, bucket.Page{})
 	for _, b := range all {
 		folders := b.Folders(c)
 		if len(folders) == 0 { // access comes from a grant

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 
 	"granary/core/rt"
@@ -46,7 +45,7 @@ func (h *Handler) createPlace(r request, in Place) (Place, error) {
 		return Place{}, errMissingComponent("has no users")
 	}
 	owner := identity.KeyID(in.Owner)
-	b, err := h.Directory.CreatePlace(r.ctx, cmp.Or(in.Bucket, bucket.PlaceName(owner)), owner, in.QuotaBytes)
+	b, err := h.Places.CreatePlace(r.ctx, in.Bucket, owner, in.QuotaBytes)
 	return placeOf(b), err
 }
 
@@ -54,7 +53,7 @@ func (h *Handler) getDefaultQuota(request, NoBody) (DefaultQuota, error) {
 	if h.Directory == nil {
 		return DefaultQuota{}, errMissingComponent("has no users")
 	}
-	bytes, err := h.Directory.DefaultQuota()
+	bytes, err := h.Places.DefaultQuota()
 	return DefaultQuota{bytes}, err
 }
 
@@ -62,7 +61,7 @@ func (h *Handler) setDefaultQuota(r request, in DefaultQuota) (DefaultQuota, err
 	if h.Directory == nil {
 		return DefaultQuota{}, errMissingComponent("has no users")
 	}
-	return in, h.Directory.SetDefaultQuota(r.ctx, in.QuotaBytes)
+	return in, h.Places.SetDefaultQuota(r.ctx, in.QuotaBytes)
 }
 
 func (h *Handler) listMyUsage(r request, c *identity.Caller, _ NoBody) (out []MyUsage, err error) {
@@ -75,7 +74,7 @@ func (h *Handler) listMyUsage(r request, c *identity.Caller, _ NoBody) (out []My
 	}
 	var counted [][]bucket.BucketID // the buckets of each entry of out
 	for _, owner := range owners {
-		places, err := h.Directory.Places(owner)
+		places, err := h.Places.Places(owner)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +83,7 @@ func (h *Handler) listMyUsage(r request, c *identity.Caller, _ NoBody) (out []My
 			counted = append(counted, []bucket.BucketID{b.ID})
 		}
 	}
-	limit, owned, err := h.Directory.KeyQuota(c.Principal.ID)
+	limit, owned, err := h.Places.KeyQuota(c.Principal.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -61,7 +61,7 @@ type PresignedRequest struct {
 // audit log.
 func (h *Handler) presignURL(r request, q PresignQuery) (out PresignedRequest, err error) {
 	return h.presignWith(r, q, func(time.Time) (auth.Signer, error) {
-		key, err := h.Buckets.Key(r.ctx, identity.KeyID(q.Key))
+		key, err := h.Keys.Key(r.ctx, identity.KeyID(q.Key))
 		return auth.Signer{Key: auth.KeyID(key.ID), Secret: auth.Secret(key.Secret)}, err
 	})
 }

@@ -55,7 +55,7 @@ func (h *Handler) currentProviders(ctx context.Context) ([]identity.Provider, er
 	if h.Accounts == nil {
 		return nil, errNoAccounts()
 	}
-	if err := h.Accounts.AwaitLease(ctx); err != nil {
+	if err := h.Buckets.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
 	return h.Accounts.Providers()

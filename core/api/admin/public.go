@@ -86,7 +86,7 @@ func (h *Handler) describePrefixGrants(b *bucket.Bucket, out *Bucket) {
 	for i, g := range grants {
 		switch {
 		case g.Key != "":
-			g.KeyName = h.Buckets.KeyName(identity.KeyID(g.Key))
+			g.KeyName = h.Keys.KeyName(identity.KeyID(g.Key))
 			out.PrefixGrants = append(out.PrefixGrants, g)
 		case g.Read:
 			out.PublicPrefixes = append(out.PublicPrefixes, PublicPrefix{g.Prefix, lists[i]})
@@ -195,7 +195,7 @@ func (h *Handler) changeVersionDeletion(r request, id identity.KeyID, in Grant, 
 		return Bucket{}, badRequest("the permission to delete versions cannot be combined with a prefix or with " +
 			"other permissions")
 	}
-	if _, err := h.Buckets.Key(r.ctx, id); err != nil { // a mistyped name would protect nothing
+	if _, err := h.Keys.Key(r.ctx, id); err != nil { // a mistyped name would protect nothing
 		return Bucket{}, err
 	}
 	return h.changeBucket(r, func(b *bucket.Bucket) error {

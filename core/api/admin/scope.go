@@ -151,11 +151,11 @@ func (h *Handler) authorize(r *http.Request, needed Scope) (t identity.AdminToke
 	}
 	t, isSession := h.sessions.find(secret, false)
 	if !isSession {
-		t, err = h.Buckets.Token(secret)
+		t, err = h.Keys.Token(secret)
 	}
 	if !isSession && err == nil && needed > ScopeRead { // the token may have been revoked on another node
 		if err = h.Buckets.AwaitLease(r.Context()); err == nil {
-			t, err = h.Buckets.Token(secret)
+			t, err = h.Keys.Token(secret)
 		}
 	}
 	if errors.Is(err, identity.ErrNoSuchToken) {

@@ -21,7 +21,7 @@ func (h *Handler) getShareLimits(request, NoBody) (ShareLimits, error) {
 	if h.Accounts == nil {
 		return ShareLimits{}, errNoAccounts()
 	}
-	seconds, err := h.Accounts.MaxLinkSeconds()
+	seconds, err := h.Buckets.MaxLinkSeconds()
 	return ShareLimits{seconds}, err
 }
 
@@ -32,7 +32,7 @@ func (h *Handler) setShareLimits(r request, in ShareLimits) (ShareLimits, error)
 	if _, err := h.expiryAfter(in.MaxLifetimeSeconds); err != nil {
 		return in, err
 	}
-	return in, h.Accounts.SetMaxLinkSeconds(r.ctx, in.MaxLifetimeSeconds)
+	return in, h.Buckets.SetMaxLinkSeconds(r.ctx, in.MaxLifetimeSeconds)
 }
 
 func (h *Handler) getMyShareLimits(r request, _ *identity.Caller, in NoBody) (ShareLimits, error) {
@@ -83,7 +83,7 @@ func (h *Handler) checkPublishing(r request, owner *identity.Caller, b *bucket.B
 // applyLinkLimits updates the descriptions of links with the effects of the maximum lifetime and of public access
 // blocks.
 func (h *Handler) applyLinkLimits(links []ShareLink) error {
-	buckets, err := h.Accounts.LocalBuckets()
+	buckets, err := h.Buckets.LocalBuckets()
 	blocked := map[string]bool{}
 	for i := range buckets {
 		blocked[buckets[i].Name] = buckets[i].BlocksShareLinks()

@@ -140,7 +140,7 @@ func (h *Handler) putShareLink(r request, owner *identity.Caller, in CreateMySha
 	if err := cmp.Or(in.validate(), err); err != nil {
 		return ShareLink{}, err
 	}
-	b, err := h.Accounts.ByName(r.ctx, in.Bucket)
+	b, err := h.Buckets.ByName(r.ctx, in.Bucket)
 	if err == nil {
 		err = h.checkShareable(r, owner, &b, in.ShareSettings)
 	}
@@ -171,7 +171,7 @@ func (h *Handler) createShareLink(r request, in CreateShareLinkRequest) (ShareLi
 	id, err := h.resolveKeyID(in.Owner)
 	if err == nil && id == "" {
 		var b bucket.Bucket
-		b, err = h.Accounts.ByName(r.ctx, in.Bucket)
+		b, err = h.Buckets.ByName(r.ctx, in.Bucket)
 		id = b.Owner
 	}
 	if err != nil {
@@ -195,7 +195,7 @@ func (h *Handler) listShareLinks(request, NoBody) (out []ShareLink, err error) {
 	all, err := h.Accounts.Identities(identity.KindShareLink)
 	for _, k := range all {
 		link := shareLinkOf(k)
-		link.OwnerName = h.Buckets.KeyName(k.Parent)
+		link.OwnerName = h.Keys.KeyName(k.Parent)
 		out = append(out, link)
 	}
 	return out, cmp.Or(err, h.applyLinkLimits(out))

@@ -126,7 +126,7 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 	if err != nil {
 		return out, err
 	}
-	keys, err := h.Buckets.Keys()
+	keys, err := h.Keys.Keys()
 	if err != nil {
 		return out, err
 	}
@@ -140,7 +140,7 @@ func (h *Handler) usageReport(r request, _ NoBody) (out UsageReport, err error) 
 			continue
 		}
 		if _, seen := owners[b.Owner]; !seen && b.Owner.Kind() != identity.KindAccessKey {
-			if k, err := h.Buckets.Key(r.ctx, b.Owner); err == nil {
+			if k, err := h.Keys.Key(r.ctx, b.Owner); err == nil {
 				keys = append(keys, k)
 			}
 		}

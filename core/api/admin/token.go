@@ -27,7 +27,7 @@ func tokenOf(t identity.AdminToken) Token {
 }
 
 func (h *Handler) listTokens(request, NoBody) ([]Token, error) {
-	all, err := h.Buckets.Tokens()
+	all, err := h.Keys.Tokens()
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (h *Handler) createToken(r request, in CreateTokenRequest) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
-	t, secret, err := h.Buckets.CreateToken(r.ctx, identity.AdminToken{Name: in.Name, Scope: in.Scope,
+	t, secret, err := h.Keys.CreateToken(r.ctx, identity.AdminToken{Name: in.Name, Scope: in.Scope,
 		Expires: expires, Owner: requestToken(r.http).Owner})
 	if err != nil {
 		return Token{}, err
@@ -57,5 +57,5 @@ func (h *Handler) createToken(r request, in CreateTokenRequest) (Token, error) {
 }
 
 func (h *Handler) deleteToken(r request, _ NoBody) (EmptyResponse, error) {
-	return EmptyResponse{}, h.Buckets.DeleteToken(r.ctx, r.http.PathValue("name"))
+	return EmptyResponse{}, h.Keys.DeleteToken(r.ctx, r.http.PathValue("name"))
 }

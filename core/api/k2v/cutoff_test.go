@@ -42,7 +42,7 @@ func TestCancelledRequestGets503(t *testing.T) {
 	}
 	w.env.Go("request", func() {
 		New(Config{Env: wallEnv{w.env}, Items: nothing{t}, Buckets: cutOffBuckets{nothing{t}, cancel},
-			Region: "r"}).ServeHTTP(rec, r)
+			Keys: nothing{t}, Region: "r"}).ServeHTTP(rec, r)
 	})
 	if err := w.s.Run(time.Minute); err != nil {
 		t.Fatal(err)

@@ -186,7 +186,7 @@ func (w *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 	rec := httptest.NewRecorder()
 	w.env.Go("request", func() {
 		n := nothing{t}
-		h := New(Config{Env: wallEnv{w.env}, Items: n, Buckets: n, Region: "r", Documents: w.documents})
+		h := New(Config{Env: wallEnv{w.env}, Items: n, Buckets: n, Keys: n, Region: "r", Documents: w.documents})
 		h.ServeHTTP(rec, req)
 	})
 	if err := w.s.Run(time.Minute); err != nil {

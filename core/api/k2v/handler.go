@@ -63,8 +63,7 @@ type ItemStore interface {
 	ValueMax() int
 }
 
-// Buckets provides the bucket and access key operations behind the K2V API. Errors are those of package
-// bucket.
+// Buckets provides the bucket operations behind the K2V API. Errors are those of package bucket.
 type Buckets interface {
 	// ByName looks up a bucket by name.
 	ByName(ctx context.Context, name string) (bucket.Bucket, error)
@@ -75,14 +74,17 @@ type Buckets interface {
 	ConfirmExists(ctx context.Context, b bucket.Bucket) error
 	// RunRevocable calls f with a context that is cancelled if the request's access is revoked.
 	RunRevocable(ctx context.Context, u bucket.RequestAuthorization, f func(context.Context) error) error
-	signer.KeyStore
 }
 
-// Config holds the dependencies and settings of a Handler. Env, Items, Buckets and Region are required.
+// Keys looks up the senders of requests. *identity.Store implements it.
+type Keys interface{ signer.KeyStore }
+
+// Config holds the dependencies and settings of a Handler. Env, Items, Buckets, Keys and Region are required.
 type Config struct {
 	Env     rt.Env
 	Items   ItemStore
 	Buckets Buckets
+	Keys    Keys
 	Region  string // the only region accepted in signatures
 	// Ready returns an error while requests cannot be served. If nil, the handler is always ready.
 	Ready func() error
@@ -112,8 +114,8 @@ type Handler struct {
 
 // New returns a Handler. It panics if a required field of the Config is not set.
 func New(c Config) *Handler {
-	if c.Env == nil || c.Items == nil || c.Buckets == nil || c.Region == "" {
-		rt.Break("k2v: Env, Items, Buckets and Region must be set; region is %q", c.Region)
+	if c.Env == nil || c.Items == nil || c.Buckets == nil || c.Keys == nil || c.Region == "" {
+		rt.Break("k2v: Env, Items, Buckets, Keys and Region must be set; region is %q", c.Region)
 	}
 	if c.Ready == nil {
 		c.Ready = func() error { return nil }
@@ -225,7 +227,7 @@ func (c *request) serve() error {
 // authenticateAndAuthorize verifies the signature, looks up the bucket and checks the access key's permission on it.
 func (c *request) authenticateAndAuthorize() error {
 	r := c.authRequest()
-	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Buckets, &c.signer))
+	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Keys, &c.signer))
 	switch {
 	case err != nil:
 		return err
@@ -237,7 +239,7 @@ func (c *request) authenticateAndAuthorize() error {
 		c.OnClientTime(v.At)
 	}
 	c.verified = v
-	if c.caller, err = c.Buckets.ResolveCaller(c.ctx, c.signer, string(v.Secret)); err != nil {
+	if c.caller, err = c.Keys.ResolveCaller(c.ctx, c.signer, string(v.Secret)); err != nil {
 		return err
 	}
 	if c.ctx, err = c.Rates.AdmitByCredential(c.ctx, signer.RateCredential(&v, c.caller)); err != nil {

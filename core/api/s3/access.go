@@ -36,7 +36,7 @@ func (c *request) authenticate() error {
 		c.h.onSigned(v.At)
 	}
 	if c.verified = v; !c.isAnonymous() {
-		c.caller, err = c.authorizer.ResolveCaller(c.ctx, c.signer, string(v.Secret))
+		c.caller, err = c.keys.ResolveCaller(c.ctx, c.signer, string(v.Secret))
 	}
 	return err
 }
@@ -70,7 +70,7 @@ func (c *request) verifySignature() (auth.Verified, error) {
 		return c.verifyForm()
 	}
 	r := c.authRequest()
-	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.authorizer, &c.signer))
+	return c.h.verifier.Verify(&r, c.h.env.Wall(), signer.SecretLookup(c.ctx, c.keys, &c.signer))
 }
 
 // isAnonymous reports whether the request is unsigned.
@@ -237,7 +237,7 @@ func (c *request) stillAllowed(who *identity.Caller, b *bucket.Bucket) bool {
 // authorized against these fresh values, because the client can delay the end of the body arbitrarily.
 func (c *request) refreshPermissions() error {
 	if c.caller != nil {
-		who, err := c.h.buckets.RefreshCaller(c.ctx, c.caller)
+		who, err := c.h.keys.RefreshCaller(c.ctx, c.caller)
 		if err != nil {
 			return err
 		}

@@ -151,7 +151,7 @@ func (c *request) verifyForm() (auth.Verified, error) {
 		return auth.Verified{}, err
 	}
 	v, err := c.h.verifier.VerifyPost(f.fields, c.bucketName, key, c.h.env.Wall(),
-		signer.SecretLookup(c.ctx, c.authorizer, &c.signer))
+		signer.SecretLookup(c.ctx, c.keys, &c.signer))
 	f.policy = v.Policy
 	return v.Verified, err
 }

@@ -29,11 +29,12 @@ import (
 	"granary/core/store/object"
 )
 
-// Config holds the dependencies and settings of a Handler. Env, Objects, Buckets and Region are required.
+// Config holds the dependencies and settings of a Handler. Env, Objects, Buckets, Keys and Region are required.
 type Config struct {
 	Env     rt.Env
 	Objects Objects
 	Buckets Buckets
+	Keys    Keys
 	// Region is the only region accepted in signatures.
 	Region string
 	// SigV2 selects the requests that may use Signature Version 2 instead of Version 4.
@@ -84,6 +85,7 @@ type Handler struct {
 	env        rt.Env
 	objects    Objects
 	buckets    Buckets
+	keys       Keys
 	region     string
 	domain     []string
 	websiteURL string
@@ -117,19 +119,19 @@ type Handler struct {
 
 // New returns a Handler. It panics if a required field of the Config is not set.
 func New(c Config) *Handler {
-	if c.Env == nil || c.Objects == nil || c.Buckets == nil || c.Region == "" {
-		rt.Break("s3: Env, Objects, Buckets and Region must be set; region is %q", c.Region)
+	if c.Env == nil || c.Objects == nil || c.Buckets == nil || c.Keys == nil || c.Region == "" {
+		rt.Break("s3: Env, Objects, Buckets, Keys and Region must be set; region is %q", c.Region)
 	}
 	if c.Documents == nil {
 		c.Documents = intake.NewMemoryBudget(c.Env)
 	}
 	h := &Handler{
-		env: c.Env, objects: c.Objects, buckets: c.Buckets, region: c.Region, domain: c.Domain,
+		env: c.Env, objects: c.Objects, buckets: c.Buckets, keys: c.Keys, region: c.Region, domain: c.Domain,
 		websiteURL: c.WebsiteURL,
 		ready:      c.Ready, encrypted: c.Encrypted, onSigned: c.OnClientTime,
 		host: c.Env.Self().Short(), ids: c.Env.Rand("s3 request id"),
 		verifier:   auth.Verifier{Region: c.Region, Service: "s3", V2: c.SigV2, Lock: c.Env.NewLock()},
-		sts:        &sts.Service{Env: c.Env, Store: c.Buckets, WebIdentity: c.WebIdentity},
+		sts:        &sts.Service{Env: c.Env, Store: c.Keys, WebIdentity: c.WebIdentity},
 		bufferPool: bufferPool{lock: c.Env.NewLock()},
 		unsigned:   limit.NewSemaphore(c.Env, cmp.Or(c.UnsignedMax, 1024)),
 		downloads:  limit.NewSemaphore(c.Env, importDownloadsMax).WithReserve(importDownloadsMax / 4),
@@ -160,6 +162,7 @@ type request struct {
 
 	objects    Objects             // has the request's consistency level once the request is authorized
 	authorizer Authorizer          // the node's buckets, or offline
+	keys       signer.KeyStore     // the node's access keys, or offline
 	offline    *bucket.OfflineRead // nil unless the node is cut off, and serves the request from its own copy
 
 	timing      *timing.Record        // nil without a tracer
@@ -226,7 +229,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.ServeSub
 // not nil, that client's request was admitted as an offline read, and so is r.
 func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offline *bucket.OfflineRead) {
 	c := &request{h: h, ctx: limit.ContextForRequest(r), id: h.NewRequestID(), start: h.env.Now(), opName: "Unknown",
-		objects: h.objects, authorizer: h.buckets}
+		objects: h.objects, authorizer: h.buckets, keys: h.keys}
 	c.timing = h.tracer.StartRequest()
 	c.ctx, c.timedWriter = timing.With(c.ctx, c.timing), timing.ResponseWriter{ResponseWriter: w, Record: c.timing}
 	c.w, c.http = h.rates.Throttle(&c.timedWriter, r, &c.ctx)

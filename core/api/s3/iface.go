@@ -5,7 +5,6 @@ import (
 	"io"
 	"time"
 
-	"granary/core/api/internal/signer"
 	"granary/core/api/sts"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -111,7 +110,6 @@ type Quotas interface {
 
 // Authorizer provides the lookups that authorize a request. *bucket.Store and *bucket.OfflineRead implement it.
 type Authorizer interface {
-	signer.KeyStore
 	// ByName looks up a bucket by name.
 	ByName(ctx context.Context, name string) (bucket.Bucket, error)
 	// ByNameLocal looks up a bucket in this node's local state only. It is used for anonymous requests.
@@ -169,6 +167,10 @@ type Buckets interface {
 	BucketsVisibleTo(ctx context.Context, who *identity.Caller, p bucket.Page) ([]bucket.Bucket, error)
 	// CountBuckets returns the number of buckets in a set.
 	CountBuckets(bucket.Set) (int, error)
+}
+
+// Keys looks up the senders of requests, and issues their sessions. *identity.Store implements it.
+type Keys interface {
 	// RefreshCaller resolves the caller of a running request again.
 	RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error)
 	sts.Store

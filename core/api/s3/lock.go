@@ -167,7 +167,7 @@ func (c *request) putObjectLock() error {
 func (c *request) checkCanEnableObjectLock() error {
 	who, err := c.caller, error(nil)
 	if who != nil {
-		who, err = c.h.buckets.RefreshCaller(c.ctx, who)
+		who, err = c.h.keys.RefreshCaller(c.ctx, who)
 	}
 	if err == nil && (who == nil || !who.Principal.EnableObjectLock) {
 		return newError("AccessDenied",

@@ -38,7 +38,7 @@ func (c *request) beginOfflineRead(admitted *bucket.OfflineRead) {
 		admitted = c.h.offline.AdmitOfflineRead(c.ctx, c.bucketName)
 	}
 	if admitted != nil {
-		c.offline, c.authorizer = admitted, admitted
+		c.offline, c.authorizer, c.keys = admitted, admitted, admitted
 		c.objects = c.objects.WithOptions(table.ReadOptions{Consistency: table.Eventual, Offline: true})
 		c.setHeader(headerOffline, itoa(int64(admitted.Age()/time.Second)))
 	}

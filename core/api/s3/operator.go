@@ -27,7 +27,7 @@ type OperatorHandler struct{ handler *Handler }
 
 // NewOperatorHandler returns an OperatorHandler. It accepts only path-style requests.
 func NewOperatorHandler(c Config) *OperatorHandler {
-	c.Buckets = operatorBuckets{c.Buckets}
+	c.Buckets, c.Keys = operatorBuckets{c.Buckets}, operatorKeys{}
 	c.Domain, c.Offline, c.Rates, c.BucketsMax = nil, nil, nil, 0
 	c.OnClientTime = nil // the handler signs with the node's own clock
 	return &OperatorHandler{New(c)}
@@ -56,7 +56,10 @@ func operatorOf(ctx context.Context) signer.Operator {
 	return as
 }
 
-// operatorBuckets presents the operator in a request's context as an access key with all permissions.
+// operatorKeys presents the operator in a request's context as the only access key.
+type operatorKeys struct{}
+
+// operatorBuckets gives that access key all permissions.
 type operatorBuckets struct{ Buckets }
 
 // withOperatorGrant returns a copy of b on which the operator has all permissions.
@@ -66,7 +69,7 @@ func withOperatorGrant(b bucket.Bucket, as signer.Operator) bucket.Bucket {
 }
 
 // FindSigner returns the operator's key. It does not find stored keys.
-func (operatorBuckets) FindSigner(ctx context.Context, id identity.KeyID, _ string) (identity.Signer, error) {
+func (operatorKeys) FindSigner(ctx context.Context, id identity.KeyID, _ string) (identity.Signer, error) {
 	if as := operatorOf(ctx); id == "" || id != as.ID || as.Revoked() {
 		return identity.Signer{}, fmt.Errorf("access key %.40q: %w", id, identity.ErrNoSuchKey)
 	}
@@ -75,12 +78,12 @@ func (operatorBuckets) FindSigner(ctx context.Context, id identity.KeyID, _ stri
 }
 
 // ResolveCaller returns the operator as a caller.
-func (operatorBuckets) ResolveCaller(_ context.Context, s identity.Signer, _ string) (*identity.Caller, error) {
+func (operatorKeys) ResolveCaller(_ context.Context, s identity.Signer, _ string) (*identity.Caller, error) {
 	return identity.NewCaller(s.Key), nil
 }
 
 // RefreshCaller fails if the operator's token was revoked.
-func (operatorBuckets) RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error) {
+func (operatorKeys) RefreshCaller(ctx context.Context, who *identity.Caller) (*identity.Caller, error) {
 	if operatorOf(ctx).Revoked() {
 		return nil, bucket.ErrRevoked
 	}
@@ -88,7 +91,7 @@ func (operatorBuckets) RefreshCaller(ctx context.Context, who *identity.Caller) 
 }
 
 // IssueSession refuses, because an operator has no row from which a session could be derived.
-func (operatorBuckets) IssueSession(identity.Key, identity.Session) (identity.Credentials, error) {
+func (operatorKeys) IssueSession(identity.Key, identity.Session) (identity.Credentials, error) {
 	return identity.Credentials{}, newError("AccessDenied",
 		"Operators have no temporary credentials: use an access key.")
 }

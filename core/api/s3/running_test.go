@@ -48,7 +48,8 @@ func TestEveryOperationIsRechecked(t *testing.T) {
 		must(w.Sched.Run(5 * time.Second))
 	}
 	runOnNode(func(ctx context.Context) error {
-		_, err := node.Buckets().PutKey(ctx, identity.Key{ID: s3.TestKeyID, Secret: s3.TestSecret, CreateBuckets: true})
+		_, err := node.Identities().PutKey(ctx,
+			identity.Key{ID: s3.TestKeyID, Secret: s3.TestSecret, CreateBuckets: true})
 		if err == nil {
 			_, err = node.Buckets().Create(ctx, "bucket", s3.TestKeyID)
 		}
@@ -57,8 +58,8 @@ func TestEveryOperationIsRechecked(t *testing.T) {
 
 	ended := map[string]int{} // status, by operation
 	h := s3.New(s3.Config{Env: env, Objects: s3.AdaptObjectStore(node.Objects()),
-		Buckets: stallingBuckets{node.Buckets(), env},
-		Region:  s3.TestRegion, Audit: func(e audit.Entry) { ended[e.Operation] = e.Status }})
+		Buckets: stallingBuckets{node.Buckets(), env}, Keys: node.Identities(),
+		Region: s3.TestRegion, Audit: func(e audit.Entry) { ended[e.Operation] = e.Status }})
 	requests := s3.RequestsOfAllOperations(t, env.Wall())
 	names := slices.Sorted(maps.Keys(requests))
 	for _, name := range names {
@@ -69,7 +70,7 @@ func TestEveryOperationIsRechecked(t *testing.T) {
 		t.Errorf("allowed requests have ended: %v", ended)
 	}
 
-	runOnNode(func(ctx context.Context) error { return node.Buckets().DeleteKey(ctx, s3.TestKeyID) })
+	runOnNode(func(ctx context.Context) error { return node.Identities().DeleteKey(ctx, s3.TestKeyID) })
 	for _, name := range names {
 		// An aborted write may have taken effect, so it is not reported as denied.
 		if status := ended[name]; status != http.StatusForbidden && status != http.StatusServiceUnavailable {

@@ -46,7 +46,8 @@ func TestSimulated(t *testing.T) {
 	done := 0
 	env.Go("clients", func() {
 		w.env.wall = env.Wall()
-		h := New(Config{Env: env, Objects: w.store, Buckets: fakeBuckets{w.store}, Region: region})
+		h := New(Config{Env: env, Objects: w.store, Buckets: fakeBuckets{w.store}, Keys: fakeBuckets{w.store},
+			Region: region})
 		g := rt.NewGroup(env, env.Background())
 		for i := range 20 {
 			g.Go("client", func(context.Context) error {
@@ -118,7 +119,7 @@ func TestKeepAlive(t *testing.T) {
 		env.Go("client", func() {
 			w.env.wall = env.Wall()
 			h := New(Config{Env: env, Objects: slowStore{w.store, env, c.takes},
-				Buckets: fakeBuckets{w.store}, Region: region})
+				Buckets: fakeBuckets{w.store}, Keys: fakeBuckets{w.store}, Region: region})
 			h.ServeHTTP(rec, w.request(ask{method: http.MethodPut, target: "/bucket/copy",
 				headers: []string{"X-Amz-Copy-Source: bucket/" + c.source}}))
 		})

@@ -129,8 +129,9 @@ func newWorld(t testing.TB) *world {
 	w.store.keys[adminKey] = identity.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true,
 		EnableObjectLock: true}
 	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret"}
-	w.h = New(Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Region: region,
-		SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"}, Ready: func() error { return w.ready }})
+	w.h = New(Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Keys: fakeBuckets{w.store},
+		Region: region,
+		SigV2:  auth.SigV2Links, Domain: []string{"s3.example.org"}, Ready: func() error { return w.ready }})
 	if _, err := w.store.Create(context.Background(), "bucket", adminKey); err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func (z *zipDownload) newSubrequest(ctx context.Context, id opID, key object.Key
 	o, op := z.outer, &operations[id]
 	return &request{h: o.h, http: o.http, ctx: ctx, id: o.id, start: o.start,
 		w:       &subresponse{header: http.Header{}, body: io.Discard},
-		objects: o.h.objects, authorizer: o.authorizer, headers: z.headers,
+		objects: o.h.objects, authorizer: o.authorizer, keys: o.keys, headers: z.headers,
 		bucketName: o.bucketName, key: key, at: op.at, op: op, opID: id, opName: op.name,
 		verified: o.verified, signer: o.signer, caller: o.caller}
 }
@@ -100,7 +100,7 @@ func (c *request) refreshZipCaller() (err error) {
 	if c.hasSessionExpired() {
 		return newError("ExpiredToken", "")
 	}
-	c.caller, err = c.h.buckets.RefreshCaller(c.ctx, c.caller)
+	c.caller, err = c.h.keys.RefreshCaller(c.ctx, c.caller)
 	return err
 }
 

@@ -99,7 +99,7 @@ func (c *zipCluster) startDownload(signer auth.Signer, stalled bool) *zipClient 
 	c.must(err)
 	d := &zipClient{ResponseRecorder: httptest.NewRecorder(), env: m.Env, stalled: stalled}
 	h := s3.New(s3.Config{Env: m.Env, Objects: s3.AdaptObjectStore(m.Node.Objects()), Buckets: m.Node.Buckets(),
-		Region: world.Region, Rates: c.rates})
+		Keys: m.Node.Identities(), Region: world.Region, Rates: c.rates})
 	m.Env.Go("download", func() {
 		defer func() {
 			v := recover()
@@ -170,14 +170,15 @@ func TestZipIsRevoked(t *testing.T) {
 		c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) (err error) {
 			switch soon := c.Env.Wall().Add(lifetime); cause {
 			case "session expired":
-				session, err := s.IssueSession(c.owner, identity.Session{Use: identity.UseS3, Expires: soon})
+				session, err := s.Identities().IssueSession(c.owner,
+					identity.Session{Use: identity.UseS3, Expires: soon})
 				signer = signerOf(identity.Key{ID: session.ID, Secret: session.Secret})
 				signer.Token = session.Token
 				return err
 			case "link expired":
 				link.Expires = soon
 			}
-			link, err = s.PutKey(ctx, link)
+			link, err = s.Identities().PutKey(ctx, link)
 			signer = signerOf(link)
 			return err
 		}))
@@ -189,7 +190,7 @@ func TestZipIsRevoked(t *testing.T) {
 
 		if cause == "link deleted" {
 			c.must(c.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) error {
-				return s.DeleteKey(ctx, link.ID)
+				return s.Identities().DeleteKey(ctx, link.ID)
 			}))
 		}
 		c.awaitAbort(d, lifetime)

@@ -63,6 +63,7 @@ func deriveCode(link identity.Key, purpose string) string {
 type Config struct {
 	Env       rt.Env
 	Buckets   *bucket.Store
+	Keys      *identity.Store
 	Passwords *password.Hasher
 	// S3 serves all other requests. Region and Domains are its region and the base domains of its virtual hosts.
 	S3      http.Handler
@@ -183,7 +184,7 @@ func (h *Handler) authenticate(ctx context.Context, authorization string) (link 
 	}
 	ctx, cancel := h.Env.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	c, err := h.Buckets.CallerFor(ctx, identity.KeyID(id), "")
+	c, err := h.Keys.CallerFor(ctx, identity.KeyID(id), "")
 	switch {
 	case errors.Is(err, identity.ErrNoSuchKey), errors.Is(err, identity.ErrKeyExpired),
 		errors.Is(err, identity.ErrDenied):

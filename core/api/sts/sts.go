@@ -33,7 +33,7 @@ const (
 	FormMax = 64 << 10
 )
 
-// Store looks up callers and issues their sessions. *bucket.Store implements it.
+// Store looks up callers and issues their sessions. *identity.Store implements it.
 type Store interface {
 	signer.KeyStore
 	// IssueSession returns temporary credentials for an access key, a user or a role.

@@ -8,13 +8,12 @@ import (
 	"granary/core/lib/oidc"
 	"granary/core/s3/auth"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
 
 // WebIdentity holds the dependencies for assuming roles.
 type WebIdentity struct {
-	Roles *bucket.Store // also stores the providers
+	Roles *identity.Store // also stores the providers
 	OIDC  *oidc.Client
 }
 

@@ -22,17 +22,51 @@ import (
 type FeatureLevel uint16
 
 // Every change that an older program would refuse or misread gets a new level, and the code that writes or sends it
-// calls RequireFeatureLevel. See "Add a feature level" in CONTRIBUTING.md.
+// checks a Feature. See "Add a feature level" in CONTRIBUTING.md.
 const (
 	// LevelInitial has the formats of version 0.1.
 	LevelInitial FeatureLevel = 1
-	// LevelHousehold adds built-in sign-in, passwords and limits for share links, and roles that trust access keys.
-	// It also changes the recovery of conditional writes; see table.Config.PastInitialLevel.
-	LevelHousehold FeatureLevel = 2
+	// Level2 adds the formats and rules of every Feature whose value is 2.
+	Level2 FeatureLevel = 2
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = LevelHousehold
+const LevelMax = Level2
+
+// Feature names one behavior that must wait until no member runs an older program. Its value is the feature level
+// that enables it.
+type Feature FeatureLevel
+
+// Features of replicated tables.
+const (
+	// FeatureUnsyncedRecovery lets the recovery of a conditional write count replicas that are not in sync. That could
+	// decide a write that version 0.1 has reported as failed.
+	FeatureUnsyncedRecovery Feature = 2
+	// FeaturePurgeMarks lets a ballot carry the row that stands for a purged one, which version 0.1 would miscount.
+	FeaturePurgeMarks Feature = 2
+	// FeatureDiscardLostRows lets a node ask other replicas to discard a row that is beyond repair.
+	FeatureDiscardLostRows Feature = 2
+)
+
+// Features of identities and buckets.
+const (
+	// FeatureBuiltInSignIn stores the invitations and passwords of users.
+	FeatureBuiltInSignIn Feature = 2
+	// FeaturePasskeys stores passkeys, and redeems their challenges at other nodes.
+	FeaturePasskeys Feature = 2
+	// FeatureKeyTrust lets roles trust access keys and users.
+	FeatureKeyTrust Feature = 2
+	// FeatureLinkPasswords protects share links with passwords.
+	FeatureLinkPasswords Feature = 2
+	// FeatureLinkPolicies lets identity policies name the action that creates share links.
+	FeatureLinkPolicies Feature = 2
+	// FeatureLinkBlocking lets the public access block of a bucket disable share links.
+	FeatureLinkBlocking Feature = 2
+	// FeaturePlaces creates a bucket and its quota in one step.
+	FeaturePlaces Feature = 2
+	// FeatureClusterSettings applies the default quota and the maximum lifetime of share links.
+	FeatureClusterSettings Feature = 2
+)
 
 // BuildInfo is the build of granary that a node runs.
 type BuildInfo struct {
@@ -71,6 +105,9 @@ func (c *Cluster) RequireFeatureLevel(level FeatureLevel) error {
 	}
 	return nil
 }
+
+// RequireFeature is RequireFeatureLevel for the level of f.
+func (c *Cluster) RequireFeature(f Feature) error { return c.RequireFeatureLevel(FeatureLevel(f)) }
 
 // adoptPeerLevel durably raises this node's feature level to the one in a peer's message. The message may contain
 // data of that level, so it is processed only if adoptPeerLevel succeeds (invariant 10).

@@ -62,6 +62,8 @@ type Config struct {
 	Buckets  *bucket.Store
 	Endpoint *rpc.Endpoint
 	Group    *rt.Group // the node's task group, which runs the snapshot
+	// EndSessions is identity.Store.EndSessionsAfterRollback.
+	EndSessions func(context.Context) error
 }
 
 // Merger is one node's part in the approval of a merge. It is safe for concurrent use.
@@ -111,7 +113,7 @@ func (m *Merger) CheckConfirmed() error {
 //
 // Errors: ErrBlocked; store errors.
 func (m *Merger) BeforeServing(ctx context.Context) error {
-	if err := m.config.Buckets.EndSessionsAfterRollback(ctx); err != nil {
+	if err := m.config.EndSessions(ctx); err != nil {
 		return err
 	}
 	return m.syncGlobalTables(ctx)

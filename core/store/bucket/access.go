@@ -23,7 +23,7 @@ type AccessDecision struct {
 //  2. A Deny of an identity policy refuses. So does the public access block, for a share link.
 //  3. The owner permission allows reading, replacing and deleting the bucket policy.
 //  4. A Deny of the bucket policy refuses.
-//  5. A grant allows. So does an identity policy, except in the buckets of the mail server.
+//  5. A grant allows. So does an identity policy, except in the buckets of a Reservation.
 //  6. The bucket policy or a public-read ACL allows; see decidePublicAccess.
 //
 // K2V skips rules 3, 4 and 6, so that no bucket policy opens it.
@@ -40,10 +40,12 @@ func (b *Bucket) Decide(c *identity.Caller, r policy.Request) AccessDecision {
 	case r.Action.GrantedBy() == 0:
 		return AccessDecision{Rule: string(r.Action) + " is not a bucket or object action"}
 	}
+
 	has, grantee := b.findGrant(c, r.Action.GrantedBy())
 	if has != 0 && isPolicyAction(r.Action) {
 		return AccessDecision{Allowed: true, Rule: "the owner permission, which always allows managing the policy"}
 	}
+
 	effect, by := policy.None, ""
 	if !r.Action.IsK2V() {
 		effect, by = b.Policy.Evaluate(&r)
@@ -53,15 +55,17 @@ func (b *Bucket) Decide(c *identity.Caller, r policy.Request) AccessDecision {
 		return AccessDecision{ExplicitDeny: true, Rule: by + " of the policy denies it"}
 	case has != 0:
 		return AccessDecision{Allowed: true, Rule: "the " + has.String() + " permission of " + grantee.Describe()}
-	case allowedBy != "" && b.Owner != MailKey:
+	case allowedBy != "" && b.ReservedFor == "":
 		return AccessDecision{Allowed: true, Rule: allowedBy}
 	case effect == policy.Allow:
 		return b.decidePublicAccess(&r, by)
 	}
+
+	// Only an ACL can still allow the request. The rule explains the refusal if it does not.
 	rule := "no grant and no statement of the policy allows it"
 	switch {
 	case allowedBy != "":
-		rule = "identity policies do not apply to the buckets of the mail server"
+		rule = "identity policies do not apply to the buckets of " + b.ReservedFor
 	case r.Action.IsK2V():
 		rule = "it lacks the " + r.Action.GrantedBy().String() + " permission, and no identity policy allows it"
 	case c.HasPolicies():
@@ -150,7 +154,7 @@ func (b *Bucket) IsVisibleTo(c *identity.Caller) bool {
 		return true
 	}
 	_, named := c.Folders(&r)
-	return named && b.Owner != MailKey
+	return named && b.ReservedFor == ""
 }
 
 // Folders returns the sorted key prefixes in a bucket that the caller's identity policies and the bucket policy
@@ -162,7 +166,7 @@ func (b *Bucket) Folders(c *identity.Caller) (prefixes []string) {
 		return []string{""}
 	}
 	prefixes, _ = b.Policy.Folders(&r)
-	if b.Owner != MailKey {
+	if b.ReservedFor == "" {
 		more, _ := c.Folders(&r)
 		prefixes = append(prefixes, more...)
 	}

@@ -21,8 +21,9 @@ func policyOf(statements string) string { return `{"Statement":[{` + statements 
 // createReader creates a role that trusts a key or user, and allows anna to assume it.
 func (o *identityFixture) createReader(trusted identity.KeyID) {
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.CreateIdentity(ctx, identity.Key{ID: reader, Policy: statement("Allow", "s3:GetObject", "*"),
-			Trust: []identity.TrustRule{{Key: trusted}, {Issuer: issuer, Claims: map[string]string{"sub": "1"}}}})
+		_, err := s.Identities().CreateIdentity(ctx,
+			identity.Key{ID: reader, Policy: statement("Allow", "s3:GetObject", "*"),
+				Trust: []identity.TrustRule{{Key: trusted}, {Issuer: issuer, Claims: map[string]string{"sub": "1"}}}})
 		return err
 	})
 	o.change(anna, func(k *identity.Key) { k.Policy = policyOf(allowReader) })
@@ -34,7 +35,7 @@ func (w *testCluster) assumeReader(with identity.Credentials, want error) (c ide
 	w.must(1, func(ctx context.Context, s *bucket.Store) error {
 		who, err := authenticate(ctx, s, with)
 		if err == nil {
-			c, got = s.AssumeRole(ctx, who, reader, policy.Request{},
+			c, got = s.Identities().AssumeRole(ctx, who, reader, policy.Request{},
 				identity.Session{Use: identity.UseS3, Expires: w.Env.Wall().Add(time.Hour)})
 		}
 		return err
@@ -47,7 +48,7 @@ func (w *testCluster) assumeReader(with identity.Credentials, want error) (c ide
 
 func (w *testCluster) addKey(k identity.Key) identity.Credentials {
 	w.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		k, err = s.PutKey(ctx, k)
+		k, err = s.Identities().PutKey(ctx, k)
 		return err
 	})
 	w.run(time.Second)
@@ -87,8 +88,8 @@ func TestWhoMayAssumeARole(t *testing.T) {
 
 	// A new user of the same name is trusted only after a new rule, which does not revive old sessions.
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		errDelete := s.DeleteKey(ctx, anna)
-		_, err := s.CreateIdentity(ctx, identity.Key{ID: anna, Policy: policyOf(allowReader)})
+		errDelete := s.Identities().DeleteKey(ctx, anna)
+		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna, Policy: policyOf(allowReader)})
 		return errors.Join(errDelete, err)
 	})
 	key := o.addKey(identity.Key{Parent: anna, ID: o.key.ID, Secret: o.key.Secret})
@@ -105,9 +106,12 @@ func assumedRoleEndsWithItsKey(o *identityFixture) bool {
 	o.createReader(anna)
 	var key identity.Credentials
 	for _, revoke := range []func(context.Context, *bucket.Store) error{
-		func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, key.ID) },
-		func(ctx context.Context, s *bucket.Store) error { _, err := s.RotateKey(ctx, key.ID, 0); return err },
-		func(ctx context.Context, s *bucket.Store) error { return s.EndSessions(ctx, anna) },
+		func(ctx context.Context, s *bucket.Store) error { return s.Identities().DeleteKey(ctx, key.ID) },
+		func(ctx context.Context, s *bucket.Store) error {
+			_, err := s.Identities().RotateKey(ctx, key.ID, 0)
+			return err
+		},
+		func(ctx context.Context, s *bucket.Store) error { return s.Identities().EndSessions(ctx, anna) },
 		func(ctx context.Context, s *bucket.Store) error {
 			return errors.Join(update(ctx, s, reader, func(k *identity.Key) { k.Trust = nil }),
 				update(ctx, s, reader, func(k *identity.Key) { k.Trust = []identity.TrustRule{{Key: anna}} }))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
 	"granary/core/store/identity"
@@ -33,7 +34,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	if all, err = s.backupClusterSettings(); err != nil {
 		return nil, err
 	}
-	identities, err := s.BackupIdentities()
+	identities, err := s.identities.BackupIdentities()
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +73,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, s.restoreClusterSetting(ctx, entry)
 	}
 	if entry.Provider != "" {
-		return nil, s.RestoreProvider(ctx, entry.Row)
+		return nil, s.identities.RestoreProvider(ctx, entry.Row)
 	}
 	if entry.Webhook != "" {
 		row, err := codec.Load[webhookRow](entry.Row, kindWebhook)
@@ -82,16 +83,19 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, err
 	}
 	if entry.Bucket == "" {
-		return nil, s.RestoreKey(ctx, entry.Key, entry.Row)
+		return nil, s.identities.RestoreKey(ctx, entry.Key, entry.Row)
 	}
 	row, err := codec.Load[bucketRow](entry.Row, kindBucket)
-	block := row.PublicAccessBlock.Value
-	if err == nil && (row.Incarnation.Value.PlaceBytes != 0 || block != nil && block.BlockShareLinks) {
-		err = s.RequireHousehold()
+	if err == nil && row.Incarnation.Value.PlaceBytes != 0 {
+		err = s.requireFeature(membership.FeaturePlaces)
+	}
+	if block := row.PublicAccessBlock.Value; err == nil && block != nil && block.BlockShareLinks {
+		err = s.requireFeature(membership.FeatureLinkBlocking)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	b, err := s.createBucket(ctx, entry.Bucket, row.Incarnation.Value.Owner, row.Incarnation.Value.PlaceBytes)
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err

@@ -26,7 +26,7 @@ func TestBackup(t *testing.T) {
 	var want bucket.Bucket
 	var key identity.Key
 	err := before.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		if key, err = s.CreateKey(ctx, "anna", true); err != nil {
+		if key, err = s.Identities().CreateKey(ctx, "anna", true); err != nil {
 			return err
 		}
 		b, err := s.Create(ctx, "photos", key.ID)
@@ -95,11 +95,11 @@ func TestBackup(t *testing.T) {
 		if enabled, err := s.ConsumersOf(got.ID); enabled != want.NotificationFeeds() {
 			t.Errorf("enabled feeds %b, want %b: %v", enabled, want.NotificationFeeds(), err)
 		}
-		k, failed := s.Key(ctx, key.ID)
+		k, failed := s.Identities().Key(ctx, key.ID)
 		if !reflect.DeepEqual(k, key) {
 			t.Errorf("key %s, %v", k.ID, failed)
 		}
-		if _, err := s.RotateKey(ctx, key.ID, 0); err != nil {
+		if _, err := s.Identities().RotateKey(ctx, key.ID, 0); err != nil {
 			return err
 		}
 		if _, err := s.RestoreEntry(ctx, saved[0]); !errors.Is(err, identity.ErrKeyExists) {

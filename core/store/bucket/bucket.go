@@ -60,6 +60,8 @@ type Bucket struct {
 	Owner   identity.KeyID
 	Created time.Time // UTC, with millisecond precision
 	Grants  []Grant   // sorted by Key
+	// ReservedFor is the application of the Reservation that protects the owner's buckets, or empty.
+	ReservedFor string
 	// Place is set if CreatePlace created the bucket. A place does not count toward the quota of its owner.
 	Place bool
 	// Consistency is the default consistency level of requests for the bucket's objects.

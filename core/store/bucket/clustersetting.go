@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 )
 
@@ -23,7 +24,7 @@ func (s *Store) readClusterSetting(name string, fallback int64) (value int64, er
 
 // writeClusterSetting replaces a setting. It requires feature level 2, because older nodes would ignore it.
 func (s *Store) writeClusterSetting(ctx context.Context, name string, value int64) error {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureClusterSettings); err != nil {
 		return err
 	}
 	raw, err := codec.Marshal(value)

@@ -17,8 +17,8 @@ import (
 // parallel.
 const keyCleanupConcurrency = 8
 
-// removeFromBuckets implements identity.Config.RemoveFromBuckets.
-func (s *Store) removeFromBuckets(ctx context.Context, id identity.KeyID, names []string) error {
+// RemovePrincipal implements identity.Config.RemoveFromBuckets.
+func (s *Store) RemovePrincipal(ctx context.Context, id identity.KeyID, names []string) error {
 	ranges := []nameRange{{set: withPrincipal(string(id))}}
 	for _, name := range names {
 		ranges = append(ranges, nameRange{set: withPrincipal(name)})
@@ -44,7 +44,7 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.Ke
 	if err != nil {
 		return err
 	}
-	b, _ := row.toBucket(name, s.policies)
+	b, _ := s.toBucket(row, name)
 	p := b.Policy
 	for _, principal := range names {
 		if p, err = p.WithoutAccessKey(name, principal); err != nil {
@@ -86,5 +86,5 @@ func (s *Store) birthForGrant(ctx context.Context, row bucketRow, key identity.K
 	if old, exists := row.Grants.Get(key); exists && old.KeyBorn == 0 {
 		return 0, nil
 	}
-	return s.BirthOf(ctx, key)
+	return s.identities.BirthOf(ctx, key)
 }

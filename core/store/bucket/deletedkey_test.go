@@ -21,7 +21,7 @@ func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
 		if valid > 0 {
 			k.Expires = w.Machines[i].Env.Wall().Add(valid)
 		}
-		k, err = s.PutKey(ctx, k)
+		k, err = s.Identities().PutKey(ctx, k)
 		return err
 	})
 	return k
@@ -60,7 +60,7 @@ func TestDeletedKeyLeavesNoGrant(t *testing.T) {
 		_, err = s.ChangeGrant(ctx, "photos", k.ID, func(g *bucket.Grant) { g.Read = true })
 		return err
 	})
-	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, k.ID) })
+	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.Identities().DeleteKey(ctx, k.ID) })
 	w.run(time.Second)
 	b, err := w.find(2, "photos")
 	if err != nil {
@@ -107,7 +107,7 @@ func TestDeletedKeyAndNewPolicy(t *testing.T) {
 	if err := w.Net.Model().EndIsolation(w.Machines[1].Name); err != nil {
 		t.Fatal(err)
 	}
-	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, k.ID) })
+	w.must(1, func(ctx context.Context, s *bucket.Store) error { return s.Identities().DeleteKey(ctx, k.ID) })
 	w.run(time.Second)
 	if b, err := w.find(2, "photos"); err != nil || b.Policy != nil {
 		t.Errorf("the policy is %s, %v; want none", b.Policy.Document(), err)
@@ -117,7 +117,7 @@ func TestDeletedKeyAndNewPolicy(t *testing.T) {
 // Revoking a permission aborts the requests that it allowed on all nodes, including a partitioned node.
 func TestRevocationAbortsRunningRequests(t *testing.T) {
 	deleteKey := func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		return s.DeleteKey(ctx, k.ID)
+		return s.Identities().DeleteKey(ctx, k.ID)
 	}
 	for name, c := range map[string]struct {
 		cutOff bool
@@ -130,12 +130,12 @@ func TestRevocationAbortsRunningRequests(t *testing.T) {
 			return err
 		}},
 		"rotated, with overlap": {change: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-			_, err := s.RotateKey(ctx, k.ID, time.Hour)
+			_, err := s.Identities().RotateKey(ctx, k.ID, time.Hour)
 			return err
 		}},
 		"rotated at once": {want: bucket.ErrRevoked,
 			change: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-				_, err := s.RotateKey(ctx, k.ID, 0)
+				_, err := s.Identities().RotateKey(ctx, k.ID, 0)
 				return err
 			}},
 		"key deleted": {want: bucket.ErrRevoked,
@@ -166,8 +166,8 @@ func TestRevocationAbortsRunningRequests(t *testing.T) {
 			m, over := w.Machines[2], false
 			m.Env.Go("request", func() {
 				s, ctx := m.Node.Buckets(), m.Env.Background()
-				signer, _ := s.FindSigner(ctx, k.ID, "")
-				who, _ := s.ResolveCaller(ctx, signer, k.Secret)
+				signer, _ := s.Identities().FindSigner(ctx, k.ID, "")
+				who, _ := s.Identities().ResolveCaller(ctx, signer, k.Secret)
 				mayRead := func(_ *identity.Caller, b *bucket.Bucket) bool { g, _ := b.Grant(k.ID); return g.Read }
 				err = s.RunRevocable(ctx, bucket.RequestAuthorization{Caller: who, Bucket: b, Allowed: mayRead},
 					func(ctx context.Context) error { return m.Env.Sleep(ctx, time.Hour) })

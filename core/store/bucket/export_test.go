@@ -9,9 +9,11 @@ import (
 	"granary/core/store/table/replica"
 )
 
+var DefaultPlaceName = defaultPlaceName
+
 // CopyKeyFrom applies another node's copy of one row, as if only that write had arrived.
 func (s *Store) CopyKeyFrom(ctx context.Context, other *Store, id identity.KeyID) error {
-	entries, err := other.BackupIdentities()
+	entries, err := other.Identities().BackupIdentities()
 	if err != nil {
 		return err
 	}

@@ -39,12 +39,13 @@ type identityFixture struct {
 func newIdentityFixture(t *testing.T, mutant string) *identityFixture {
 	o := &identityFixture{testCluster: newTestCluster(t, 0, mutant)}
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		errProvider := s.PutProvider(ctx, identity.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
-		_, errGroup := s.CreateIdentity(ctx, identity.Key{ID: staff,
+		errProvider := s.Identities().PutProvider(ctx,
+			identity.Provider{Issuer: issuer, Name: "id", Audience: "granary"})
+		_, errGroup := s.Identities().CreateIdentity(ctx, identity.Key{ID: staff,
 			Policy: statement("Allow", "*", "home/${aws:username}/*"),
 			Trust:  []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"groups": "staff"}}}})
-		if o.user, o.rule, err = s.SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
-			o.key, err = s.PutKey(ctx, identity.Key{Parent: anna})
+		if o.user, o.rule, err = s.Identities().SignIn(ctx, issuer, annaClaims, "anna"); err == nil {
+			o.key, err = s.Identities().PutKey(ctx, identity.Key{Parent: anna})
 		}
 		if err == nil {
 			o.home, err = s.Create(ctx, "home", "GKowner")
@@ -58,7 +59,7 @@ func newIdentityFixture(t *testing.T, mutant string) *identityFixture {
 func (o *identityFixture) session(k identity.Key, session identity.Session) identity.Credentials {
 	o.t.Helper()
 	session.Expires = o.Env.Wall().Add(time.Hour)
-	c, err := o.Machines[0].Node.Buckets().IssueSession(k, session)
+	c, err := o.Machines[0].Node.Identities().IssueSession(k, session)
 	if err != nil {
 		o.t.Fatal(err)
 	}
@@ -80,11 +81,11 @@ func permanent(k identity.Key) identity.Credentials {
 }
 
 func authenticate(ctx context.Context, s *bucket.Store, c identity.Credentials) (*identity.Caller, error) {
-	signer, err := s.FindSigner(ctx, c.ID, c.Token)
+	signer, err := s.Identities().FindSigner(ctx, c.ID, c.Token)
 	if err != nil {
 		return nil, err
 	}
-	return s.ResolveCaller(ctx, signer, c.Secret)
+	return s.Identities().ResolveCaller(ctx, signer, c.Secret)
 }
 
 // decide returns the decision of node 2 about a request. An error counts as a refusal.
@@ -102,7 +103,7 @@ func (o *identityFixture) decide(c identity.Credentials, b bucket.Bucket, r poli
 }
 
 func update(ctx context.Context, s *bucket.Store, id identity.KeyID, change func(*identity.Key)) error {
-	_, err := s.UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
+	_, err := s.Identities().UpdateIdentity(ctx, id, func(k *identity.Key) error { change(k); return nil })
 	return err
 }
 
@@ -144,7 +145,7 @@ var identityScenarios = []struct {
 		for range 2 { // the second session begins after a sign-out
 			c := o.assumeRole()
 			before := o.decide(c, o.home, readHome).Allowed
-			o.must(0, func(ctx context.Context, s *bucket.Store) error { return s.EndSessions(ctx, anna) })
+			o.must(0, func(ctx context.Context, s *bucket.Store) error { return s.Identities().EndSessions(ctx, anna) })
 			o.run(time.Second)
 			if !before || o.decide(c, o.home, readHome).Rule != "user/anna was signed out after this session began" {
 				return false
@@ -158,7 +159,7 @@ var identityScenarios = []struct {
 				return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
 			}
 			_ = o.Machines[1].Env.Sleep(ctx, 5*time.Millisecond) // its read precedes the other write
-			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
+			_, _, err := s.Identities().SignIn(ctx, issuer, map[string]any{"sub": "1"}, "anna")
 			return err
 		})
 		o.run(time.Second)
@@ -168,7 +169,8 @@ var identityScenarios = []struct {
 		// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
 		o.isolate(2)
 		o.must(0, func(ctx context.Context, s *bucket.Store) error {
-			banned, err := s.CreateIdentity(ctx, identity.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
+			banned, err := s.Identities().CreateIdentity(ctx,
+				identity.Key{ID: "group/banned", Policy: statement("Deny", "*", "*")})
 			return errors.Join(err, update(ctx, s, anna,
 				func(k *identity.Key) { k.Groups = []identity.KeyID{banned.ID} }))
 		})
@@ -181,14 +183,15 @@ var identityScenarios = []struct {
 		subjects := 1
 		errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			subjects++
-			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
+			_, _, err := s.Identities().SignIn(ctx, issuer,
+				map[string]any{"sub": fmt.Sprint(subjects), "groups": "staff"}, "ben")
 			return err
 		})
 		// Another subject has won the name carl, but has not written its row yet.
 		o.must(0, func(ctx context.Context, s *bucket.Store) error { return s.ClaimUserName(ctx, "carl", "other") })
 		var late error
 		o.must(1, func(ctx context.Context, s *bucket.Store) error {
-			_, _, late = s.SignIn(ctx, issuer, map[string]any{"sub": "late", "groups": "staff"}, "carl")
+			_, _, late = s.Identities().SignIn(ctx, issuer, map[string]any{"sub": "late", "groups": "staff"}, "carl")
 			return nil
 		})
 		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
@@ -224,7 +227,7 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 	o := newIdentityFixture(t, "")
 	var link identity.Key
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		link, err = s.PutKey(ctx, identity.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
+		link, err = s.Identities().PutKey(ctx, identity.Key{Parent: anna, Expires: o.Env.Wall().Add(time.Hour),
 			Share: &identity.Share{Bucket: "home", Prefix: "anna/*/"}})
 		return err
 	})
@@ -238,7 +241,7 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 		return b
 	}
 	mail, granted := o.home, o.home
-	mail.Owner, granted.Grants = bucket.MailKey, []bucket.Grant{{Key: staff, Read: true}}
+	mail.ReservedFor, granted.Grants = "the mail server", []bucket.Grant{{Key: staff, Read: true}}
 	get := func(key string) policy.Request { return policy.Request{Action: "s3:GetObject", Object: key} }
 	start := o.Sched.Now()
 	for i, c := range []struct {
@@ -294,24 +297,25 @@ func TestIdentityThreats(t *testing.T) {
 			}
 		}
 		signIn := func(sub, name string) (any, error) {
-			k, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": sub, "groups": "staff"}, name)
+			k, _, err := s.Identities().SignIn(ctx, issuer, map[string]any{"sub": sub, "groups": "staff"}, name)
 			return k, err
 		}
 		role := func(sub string) (any, error) {
-			return s.CreateIdentity(ctx, identity.Key{ID: "role/ci",
+			return s.Identities().CreateIdentity(ctx, identity.Key{ID: "role/ci",
 				Trust: []identity.TrustRule{{Issuer: issuer, Claims: map[string]string{"sub": sub}}}})
 		}
 		offline := func(c identity.Credentials) (any, error) {
-			signer, err := s.FindSignerOffline(ctx, c.ID, c.Token)
+			signer, err := s.Identities().FindSignerOffline(ctx, c.ID, c.Token)
 			if err != nil {
 				return nil, err
 			}
-			return s.ResolveCaller(ctx, signer, c.Secret)
+			return s.Identities().ResolveCaller(ctx, signer, c.Secret)
 		}
-		expect("console token at the console", nil)(s.ConsoleCaller(ctx, console.Bearer()))
+		expect("console token at the console", nil)(s.Identities().ConsoleCaller(ctx, console.Bearer()))
 		expect("console token at S3", identity.ErrInvalidSession)(authenticate(ctx, s, console))
-		expect("S3 token at the console", identity.ErrInvalidSession)(s.ConsoleCaller(ctx, s3.Bearer()))
-		expect("console token made with a key", identity.ErrInvalidSession)(s.ConsoleCaller(ctx, forged.Bearer()))
+		expect("S3 token at the console", identity.ErrInvalidSession)(s.Identities().ConsoleCaller(ctx, s3.Bearer()))
+		expect("console token made with a key", identity.ErrInvalidSession)(
+			s.Identities().ConsoleCaller(ctx, forged.Bearer()))
 		expect("token without its policy", identity.ErrDenied)(authenticate(ctx, s, widened))
 		expect("user without a token", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.user)))
 		expect("offline key", nil)(offline(permanent(o.key)))
@@ -319,10 +323,10 @@ func TestIdentityThreats(t *testing.T) {
 		expect("offline session", table.ErrOffline)(offline(s3))
 		expect("rule for every repository", identity.ErrInvalidKey)(role("repo:*"))
 		expect("rule for one owner", nil)(role("repo:acme/*"))
-		_, _, err := s.MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})
+		_, _, err := s.Identities().MatchRole(ctx, "role/ci", issuer, map[string]any{"sub": "repo:other/site"})
 		expect("another repository", identity.ErrDenied)(nil, err)
 		provider := func(url, audience string) (any, error) {
-			return nil, s.PutProvider(ctx, identity.Provider{Issuer: url, Name: "b", ClientID: "app",
+			return nil, s.Identities().PutProvider(ctx, identity.Provider{Issuer: url, Name: "b", ClientID: "app",
 				Audience: audience})
 		}
 		expect("audience equal to the client ID", identity.ErrInvalidProvider)(provider("https://b.example", "app"))
@@ -330,15 +334,15 @@ func TestIdentityThreats(t *testing.T) {
 		expect("valid provider", nil)(provider("https://b.example", "roles"))
 		expect("second subject", identity.ErrDenied)(signIn("2", "anna"))
 		expect("wildcard in a name", identity.ErrDenied)(signIn("2", "a*"))
-		expect("import", nil)(s.PutKey(ctx, identity.Key{ID: "backup", Secret: "secret"}))
+		expect("import", nil)(s.Identities().PutKey(ctx, identity.Key{ID: "backup", Secret: "secret"}))
 		expect("name of an access key", identity.ErrDenied)(signIn("2", "backup"))
-		expect("delete", nil)(nil, s.DeleteKey(ctx, anna))
+		expect("delete", nil)(nil, s.Identities().DeleteKey(ctx, anna))
 		expect("name of a deleted user", identity.ErrDenied)(signIn("1", "anna"))
-		expect("operator takes the name", nil)(s.CreateIdentity(ctx, identity.Key{ID: anna}))
+		expect("operator takes the name", nil)(s.Identities().CreateIdentity(ctx, identity.Key{ID: anna}))
 		expect("key of the former user", identity.ErrNoSuchKey)(authenticate(ctx, s, permanent(o.key)))
-		_, err = s.IssueSession(o.key, identity.Session{Use: identity.UseConsole})
+		_, err = s.Identities().IssueSession(o.key, identity.Session{Use: identity.UseConsole})
 		expect("console session of a key", identity.ErrInvalidSession)(nil, err)
-		expired, _ := s.IssueSession(o.key, identity.Session{Use: identity.UseS3,
+		expired, _ := s.Identities().IssueSession(o.key, identity.Session{Use: identity.UseS3,
 			Expires: o.Env.Wall().Add(-time.Minute)})
 		expect("expired session", identity.ErrSessionExpired)(authenticate(ctx, s, expired))
 		return nil
@@ -351,11 +355,11 @@ func TestKeysAreListedAroundOtherKinds(t *testing.T) {
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		want := []identity.KeyID{o.key.ID, "group", "group0", "role", "role0", "user", "user0"}
 		for _, id := range want[1:] {
-			if _, err := s.PutKey(ctx, identity.Key{ID: id, Secret: "secret"}); err != nil {
+			if _, err := s.Identities().PutKey(ctx, identity.Key{ID: id, Secret: "secret"}); err != nil {
 				return err
 			}
 		}
-		got, err := s.Keys()
+		got, err := s.Identities().Keys()
 		if !slices.EqualFunc(got, want, func(k identity.Key, id identity.KeyID) bool { return k.ID == id }) {
 			t.Errorf("got %v, want %v", got, want)
 		}
@@ -368,9 +372,9 @@ func TestBackupOfIdentities(t *testing.T) {
 	o := newIdentityFixture(t, "")
 	ended := o.assumeRole()
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		err := s.EndSessions(ctx, anna)
+		err := s.Identities().EndSessions(ctx, anna)
 		if err == nil {
-			o.user, err = s.Key(ctx, anna)
+			o.user, err = s.Identities().Key(ctx, anna)
 		}
 		return err
 	})
@@ -405,7 +409,7 @@ func TestSessionEndsWithPreviousSecret(t *testing.T) {
 	o := newIdentityFixture(t, "")
 	var who *identity.Caller
 	o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		if _, err = s.RotateKey(ctx, o.key.ID, 10*time.Second); err == nil {
+		if _, err = s.Identities().RotateKey(ctx, o.key.ID, 10*time.Second); err == nil {
 			who, err = authenticate(ctx, s, permanent(o.key))
 		}
 		return err

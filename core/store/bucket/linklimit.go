@@ -19,7 +19,8 @@ func (s *Store) SetMaxLinkSeconds(ctx context.Context, seconds int64) error {
 	return s.writeClusterSetting(ctx, linkLifetimeFile, seconds)
 }
 
-func (s *Store) maxLinkLifetime() (time.Duration, error) {
+// MaxLinkLifetime is MaxLinkSeconds as a duration.
+func (s *Store) MaxLinkLifetime() (time.Duration, error) {
 	seconds, err := s.MaxLinkSeconds()
 	return time.Duration(seconds) * time.Second, err
 }

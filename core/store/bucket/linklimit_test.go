@@ -41,7 +41,7 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	}
 	o := &identityFixture{testCluster: &testCluster{t, w}}
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, errUser := s.CreateIdentity(ctx, identity.Key{ID: anna,
+		_, errUser := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna,
 			Policy: policyOf(`"Effect":"Deny","NotAction":["s3:Get*","s3:List*"],"Resource":"*"`)})
 		_, err := s.Create(ctx, "home", anna)
 		return errors.Join(errUser, err, blockHome(ctx, s))
@@ -79,7 +79,7 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	for _, m := range w.Machines {
 		w.Kill(m)
 		o.run(time.Second)
-		m.Program.Level = membership.LevelHousehold
+		m.Program.Level = membership.Level2
 		w.BootIfDown(m)
 		o.run(10 * time.Second)
 	}

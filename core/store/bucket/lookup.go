@@ -14,6 +14,6 @@ func (s *Store) ByNameFromQuorum(ctx context.Context, name string) (Bucket, erro
 	if err != nil {
 		return Bucket{}, err
 	}
-	b, _ := row.toBucket(name, s.policies)
+	b, _ := s.toBucket(row, name)
 	return b, nil
 }

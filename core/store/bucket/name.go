@@ -3,7 +3,10 @@ package bucket
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
+
+	"granary/core/store/identity"
 )
 
 // CheckName validates a bucket name. The name must consist of 3 to 63 lower-case letters, digits, hyphens and
@@ -37,9 +40,23 @@ func CheckName(name string) error {
 	return nil
 }
 
-// MailKey is the ID of the access key that owns the mail server's buckets.
-const MailKey = "granary-mail"
+// Reservation protects the buckets of an application that keeps the data of many people under one access key.
+// Identity policies do not apply to the buckets of that key, so that a policy for all buckets does not open them.
+type Reservation struct {
+	// Application names the application in messages, such as "the backup service". It must not be empty.
+	Application string
+	// Owner is the application's access key.
+	Owner identity.KeyID
+	// Names lists the bucket names that only Owner may create.
+	Names []string
+}
 
-// MailDirectory is the name of the bucket that holds the mail addresses. Only MailKey may create it, because
-// another owner could block the setup of mail or route mail to their own buckets.
-const MailDirectory = "mail"
+// findReservedName returns the reservation that lists a bucket name.
+func findReservedName(all []Reservation, name string) (Reservation, bool) {
+	for _, r := range all {
+		if slices.Contains(r.Names, name) {
+			return r, true
+		}
+	}
+	return Reservation{}, false
+}

@@ -79,7 +79,7 @@ func (n nameRecord) orNewer(published nameRecord) nameRecord {
 func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
 	row, err := global.ReadLocal(s.global, s.rows.buckets, name)
 	n := nameRecord{Stamp: row.Incarnation.Stamp, Incarnation: row.Incarnation.Value}
-	b, live := row.toBucket(name, s.policies)
+	b, live := s.toBucket(row, name)
 	if err != nil || !live {
 		return n, err
 	}

@@ -87,7 +87,7 @@ func (o *OfflineRead) readAdmittedBucket(name string) (Bucket, bool) {
 	if err != nil || name != o.bucket {
 		return Bucket{}, false
 	}
-	return row.toBucket(name, o.s.policies)
+	return o.s.toBucket(row, name)
 }
 
 // CORS returns the CORS rules of the admitted bucket.
@@ -98,12 +98,12 @@ func (o *OfflineRead) CORS(ctx context.Context, name string) (cors.Rules, error)
 
 // FindSigner is identity.Store.FindSignerOffline.
 func (o *OfflineRead) FindSigner(ctx context.Context, id identity.KeyID, token string) (identity.Signer, error) {
-	return o.s.FindSignerOffline(ctx, id, token)
+	return o.s.identities.FindSignerOffline(ctx, id, token)
 }
 
 // ResolveCaller returns the caller behind a result of FindSigner.
 func (o *OfflineRead) ResolveCaller(ctx context.Context, s identity.Signer, secret string) (*identity.Caller, error) {
-	return o.s.ResolveCaller(ctx, s, secret)
+	return o.s.identities.ResolveCaller(ctx, s, secret)
 }
 
 // RunRevocable is like Store.RunRevocable, but tolerates the partition until the bucket's maximum age.
@@ -120,7 +120,7 @@ func (s *Store) checkOfflineRead(name string, margin time.Duration) error {
 	if err != nil {
 		return err
 	}
-	b, ok := row.toBucket(name, s.policies)
+	b, ok := s.toBucket(row, name)
 	if !ok || s.tables.LeaseAge() >= b.OfflineReads.MaxAge-margin {
 		return table.ErrOffline
 	}

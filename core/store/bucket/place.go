@@ -8,17 +8,18 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/cluster/membership"
 	"granary/core/store/identity"
 )
 
 // ErrInvalidPlace means that a place was requested without a quota, or for somebody who is not a user or group.
 var ErrInvalidPlace = errors.New("invalid place")
 
-// PlaceName returns the default bucket name for the place of a user or group. That is the owner's name, unless
-// a bucket cannot have it.
-func PlaceName(owner identity.KeyID) string {
+// defaultPlaceName returns the default bucket name for the place of a user or group. That is the owner's name,
+// unless a bucket cannot have it.
+func defaultPlaceName(owner identity.KeyID, reservations []Reservation) string {
 	name := owner.Name()
-	if CheckName(name) == nil && name != MailDirectory {
+	if _, reserved := findReservedName(reservations, name); CheckName(name) == nil && !reserved {
 		return name
 	}
 	return fmt.Sprintf("%.57s-files", strings.NewReplacer("_", "-", "@", "-", ".", "-").Replace(name))
@@ -32,7 +33,7 @@ func PlaceName(owner identity.KeyID) string {
 //
 // If quotaBytes is 0, a new place gets the quota of its user, or else the default quota. If the owner already has
 // this place, CreatePlace changes only its quota, and only if one is given. It never grants access to an existing
-// bucket. Cost: two round trips for a new place.
+// bucket. If name is empty, it is derived from the owner's name. Cost: two round trips for a new place.
 //
 // Errors: ErrInvalidPlace, ErrInvalidName, ErrBucketExists, identity.ErrNoSuchKey,
 // membership.ErrUpgradeUnfinished; *quorum.Error, after which the call can be repeated.
@@ -40,10 +41,10 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	if owner.Kind() != identity.KindUser && owner.Kind() != identity.KindGroup {
 		return Bucket{}, fmt.Errorf("%w: the owner is %.80q; want user/NAME or group/NAME", ErrInvalidPlace, owner)
 	}
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeaturePlaces); err != nil {
 		return Bucket{}, err
 	}
-	k, err := s.Key(ctx, owner)
+	k, err := s.identities.Key(ctx, owner)
 	if err != nil {
 		return Bucket{}, err
 	}
@@ -55,6 +56,8 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	if size <= 0 {
 		return Bucket{}, fmt.Errorf("%w: it needs a quota greater than zero", ErrInvalidPlace)
 	}
+
+	name = cmp.Or(name, defaultPlaceName(owner, s.reservations))
 	b, err := s.createBucket(ctx, name, owner, size)
 	if !errors.Is(err, ErrBucketOwned) {
 		return b, err
@@ -66,7 +69,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	if err != nil {
 		return Bucket{}, err
 	}
-	switch b, _ = row.toBucket(name, s.policies); {
+	switch b, _ = s.toBucket(row, name); {
 	case !b.Place:
 		return Bucket{}, fmt.Errorf("bucket %q: %w, and is not a place", name, ErrBucketExists)
 	case !b.isActivePlace():

@@ -29,14 +29,15 @@ func (w *testCluster) expectPlace(i int, name string, owner identity.KeyID, size
 }
 
 func createAnna(ctx context.Context, s *bucket.Store) error {
-	_, err := s.CreateIdentity(ctx, identity.Key{ID: anna})
+	_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna})
 	return err
 }
 
 func TestPlaceName(t *testing.T) {
 	for user, want := range map[string]string{"anna": "anna", "jo": "jo-files", "mail": "mail-files",
 		"a_b@example.org": "a-b-example-org-files"} {
-		if got := bucket.PlaceName(identity.UserID(user)); got != want {
+		got := bucket.DefaultPlaceName(identity.UserID(user), []bucket.Reservation{{Names: []string{"mail"}}})
+		if got != want {
 			t.Errorf("%s: got %s, want %s", user, got, want)
 		}
 	}
@@ -88,7 +89,7 @@ func TestPlaceIsNotInherited(t *testing.T) {
 		w.must(0, createAnna)
 		w.expectPlace(0, "anna", anna, 0, nil)
 		w.must(0, func(ctx context.Context, s *bucket.Store) error {
-			errDelete := s.DeleteKey(ctx, anna)
+			errDelete := s.Identities().DeleteKey(ctx, anna)
 			_, err := s.ChangeGrant(ctx, "anna", anna, func(g *bucket.Grant) { g.Read = true })
 			return errors.Join(errDelete, err)
 		})
@@ -157,7 +158,7 @@ func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 		}
 		places, _ := s.Places(anna)
 		size, _ := s.DefaultQuota()
-		user, _ := s.Key(ctx, anna)
+		user, _ := s.Identities().Key(ctx, anna)
 		if len(places) != 1 || places[0].Quota.Bytes != 9 || size != 9 || user.QuotaBytes != 0 {
 			t.Errorf("restored the places %+v, the default %d and the user's quota %d", places, size, user.QuotaBytes)
 		}

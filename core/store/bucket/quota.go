@@ -39,13 +39,13 @@ func (s *Store) SetKeyQuota(ctx context.Context, id identity.KeyID, bytes int64)
 	if err := (Quota{Bytes: bytes}).validate(); err != nil {
 		return identity.Key{}, err
 	}
-	return s.SetQuotaBytes(ctx, id, bytes)
+	return s.identities.SetQuotaBytes(ctx, id, bytes)
 }
 
 // KeyQuota returns the quota of an access key and, if it has a quota, the buckets that it owns, according to
 // this node's copy. Places are left out, because each has its own quota.
 func (s *Store) KeyQuota(id identity.KeyID) (q Quota, owned []BucketID, err error) {
-	k, err := s.LocalKey(id)
+	k, err := s.identities.LocalKey(id)
 	if err != nil || k.QuotaBytes == 0 {
 		return q, nil, err
 	}

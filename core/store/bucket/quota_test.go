@@ -17,7 +17,7 @@ func TestQuota(t *testing.T) {
 	w := newTestCluster(t, 13)
 	var key identity.Key
 	if err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		key, err = s.CreateKey(ctx, "anna", true)
+		key, err = s.Identities().CreateKey(ctx, "anna", true)
 		return err
 	}); err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func TestQuota(t *testing.T) {
 			t.Errorf("no such key: %v", err)
 		}
 		if _, err = s.SetKeyQuota(ctx, key.ID, 7); err == nil {
-			_, err = s.RotateKey(ctx, key.ID, 0)
+			_, err = s.Identities().RotateKey(ctx, key.ID, 0)
 		}
 		return err
 	})

@@ -41,14 +41,14 @@ var keyChanges = []keyChange{
 	}, func(_, k identity.Key) bool { return k.QuotaBytes == 1 }},
 	{"import with an expiry", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		k.Expires = k.Created.Add(time.Hour)
-		_, err := s.PutKey(ctx, k)
+		_, err := s.Identities().PutKey(ctx, k)
 		return err
 	}, func(_, k identity.Key) bool { return !k.Expires.IsZero() }},
 	{"end sessions", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		return s.EndSessions(ctx, k.ID)
+		return s.Identities().EndSessions(ctx, k.ID)
 	}, func(old, k identity.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret }},
 	{"rotate with an overlap", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
-		_, err := s.RotateKey(ctx, k.ID, time.Hour)
+		_, err := s.Identities().RotateKey(ctx, k.ID, time.Hour)
 		return err
 	}, func(old, k identity.Key) bool { return k.Secret != old.Secret }},
 }
@@ -61,7 +61,8 @@ func concurrentChangesAllHold(o *identityFixture) bool {
 		for _, second := range slices.Delete(slices.Clone(keyChanges), i, i+1) {
 			var before, after identity.Key
 			o.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
-				before, err = s.PutKey(ctx, identity.Key{CreateBuckets: true, EnableObjectLock: true, SetDates: true})
+				before, err = s.Identities().PutKey(ctx,
+					identity.Key{CreateBuckets: true, EnableObjectLock: true, SetDates: true})
 				return err
 			})
 			errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
@@ -73,7 +74,7 @@ func concurrentChangesAllHold(o *identityFixture) bool {
 			o.run(100 * time.Millisecond)
 
 			o.must(2, func(ctx context.Context, s *bucket.Store) (err error) {
-				after, err = s.Key(ctx, before.ID)
+				after, err = s.Identities().Key(ctx, before.ID)
 				return errors.Join(append(errs, err)...)
 			})
 			if !first.holds(before, after) || !second.holds(before, after) {
@@ -89,8 +90,8 @@ func concurrentChangesAllHold(o *identityFixture) bool {
 func TestStaleImportKeepsRotation(t *testing.T) {
 	o := newIdentityFixture(t, "")
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.RotateKey(ctx, o.key.ID, 0)
-		if _, err := s.PutKey(ctx, o.key); !errors.Is(err, identity.ErrKeyExists) {
+		_, err := s.Identities().RotateKey(ctx, o.key.ID, 0)
+		if _, err := s.Identities().PutKey(ctx, o.key); !errors.Is(err, identity.ErrKeyExists) {
 			t.Errorf("got %v, want ErrKeyExists", err)
 		}
 		return err
@@ -105,7 +106,7 @@ func withheldClaimsGainNothing(o *identityFixture) bool {
 	byTeam, byAddress := map[string]string{"team": "x"}, map[string]string{"email": address}
 	const group identity.KeyID = "group/contractors"
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.CreateIdentity(ctx, identity.Key{ID: group, Policy: `{"Statement":[
+		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: group, Policy: `{"Statement":[
 			{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/by-group"},
 			{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::home/*/by-group"}]}`})
 		return err
@@ -139,7 +140,7 @@ func withheldClaimsGainNothing(o *identityFixture) bool {
 		name := fmt.Sprint("person", i)
 		c.claims["sub"], c.claims["groups"] = name, "staff"
 		o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
-			o.user, o.rule, err = s.SignIn(ctx, issuer, c.claims, name)
+			o.user, o.rule, err = s.Identities().SignIn(ctx, issuer, c.claims, name)
 			return err
 		})
 
@@ -179,8 +180,9 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 	o := newIdentityFixture(t, "")
 	var entries []bucket.BackupEntry
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.PutKey(ctx, identity.Key{ID: "scanner", Secret: "secret"})
-		if err = errors.Join(err, s.DeleteKey(ctx, "scanner"), s.DeleteKey(ctx, anna)); err == nil {
+		_, err := s.Identities().PutKey(ctx, identity.Key{ID: "scanner", Secret: "secret"})
+		if err = errors.Join(err, s.Identities().DeleteKey(ctx, "scanner"),
+			s.Identities().DeleteKey(ctx, anna)); err == nil {
 			entries, err = s.BackupConfig(ctx)
 		}
 		return err
@@ -196,16 +198,16 @@ func TestBackupKeepsDeletedNames(t *testing.T) {
 	o.must(0, restore)
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		for _, name := range []string{"anna", "scanner", "unused"} {
-			_, _, err := s.SignIn(ctx, issuer, map[string]any{"sub": name, "groups": "staff"}, name)
+			_, _, err := s.Identities().SignIn(ctx, issuer, map[string]any{"sub": name, "groups": "staff"}, name)
 			if (err == nil) != (name == "unused") {
 				t.Errorf("first sign-in as %s: %v", name, err)
 			}
 		}
 
 		// An operator may reuse the name, and a repeated restore leaves that user alone.
-		_, err := s.CreateIdentity(ctx, identity.Key{ID: anna})
+		_, err := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna})
 		if err = errors.Join(err, restore(ctx, s)); err == nil {
-			_, err = s.Key(ctx, anna)
+			_, err = s.Identities().Key(ctx, anna)
 		}
 		return err
 	})

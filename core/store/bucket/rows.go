@@ -157,6 +157,18 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	return out, true
 }
 
+// toBucket is bucketRow.toBucket with this node's cache of policies and its reservations. Every Bucket on which an
+// access decision is made must come from here.
+func (s *Store) toBucket(row bucketRow, name string) (Bucket, bool) {
+	b, ok := row.toBucket(name, s.policies)
+	for _, r := range s.reservations {
+		if b.Owner == r.Owner {
+			b.ReservedFor = r.Application
+		}
+	}
+	return b, ok
+}
+
 func (g Grant) permissionBits() (b uint8) {
 	if g.Read {
 		b |= grantRead
@@ -170,10 +182,11 @@ func (g Grant) permissionBits() (b uint8) {
 	return b
 }
 
-// Tables holds the replicated tables of buckets, write locks, files and shared webhooks, and those of package
-// identity.
+// Tables holds the replicated tables of buckets, write locks, files and shared webhooks.
 type Tables struct {
-	identities *identity.Tables
+	// Identities holds the tables of package identity, whose rows the grants refer to.
+	Identities *identity.Tables
+
 	buckets    replica.Table[bucketRow]
 	writeLocks replica.Table[writeLockRow]
 	files      replica.Table[fileRow]
@@ -184,7 +197,7 @@ type Tables struct {
 func RegisterTables(r *replica.Registry) *Tables {
 	t := &Tables{}
 	*t = Tables{
-		identities: identity.RegisterTables(r),
+		Identities: identity.RegisterTables(r),
 		buckets: replica.Register(r, replica.TableDef[bucketRow]{ID: replica.Bucket, Name: "bucket", Kind: kindBucket,
 			Version: 1,
 			PKLen:   1, Global: true, Join: bucketRow.Join, Stamp: bucketRow.MaxStamp, TxHooks: indexHooks(),

@@ -149,14 +149,14 @@ func (c *revocationCheck) checkRequest(r *runningRequest) error {
 
 // isRevoked reports whether a request's caller or its permission on the bucket has been revoked.
 func (c *revocationCheck) isRevoked(r *runningRequest) bool {
-	caller, ok := c.s.RecheckCaller(r.Caller)
+	caller, ok := c.s.identities.RecheckCaller(r.Caller)
 	if !ok {
 		return true
 	}
 	b, seen := c.buckets[r.Bucket.Name]
 	if !seen {
 		row, err := global.ReadLocal(c.s.global, c.s.rows.buckets, r.Bucket.Name)
-		if known, ok := row.toBucket(r.Bucket.Name, c.s.policies); ok && err == nil {
+		if known, ok := c.s.toBucket(row, r.Bucket.Name); ok && err == nil {
 			b = &known
 		}
 		c.buckets[r.Bucket.Name] = b

@@ -126,7 +126,7 @@ func (s *Store) readRanges(ranges []nameRange, q SearchQuery, keep func(*Bucket)
 			if err != nil {
 				return err
 			}
-			if b, live := row.toBucket(name, s.policies); live && keep(&b) {
+			if b, live := s.toBucket(row, name); live && keep(&b) {
 				found = append(found, b)
 			}
 		}

@@ -33,7 +33,7 @@ func TestIndexMatchesRows(t *testing.T) {
 				"Principal":{"AWS":"arn:aws:iam::0:user/anna"},"Resource":"arn:aws:s3:::%s"}}`,
 				[]string{"Allow", "Deny"}[r.IntN(2)], name)))
 		case kind == 2:
-			_, err = s.UpdateIdentity(ctx, staff, func(k *identity.Key) error {
+			_, err = s.Identities().UpdateIdentity(ctx, staff, func(k *identity.Key) error {
 				k.Policy = statement("Allow", "*", resources[r.IntN(len(resources))])
 				k.Policy = strings.Replace(k.Policy, `"arn:aws:s3:::*"`, `"*"`, 1)
 				return nil

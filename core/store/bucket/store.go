@@ -11,8 +11,6 @@ import (
 	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
-	"granary/core/lib/passkey"
-	"granary/core/lib/password"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
@@ -25,70 +23,71 @@ import (
 	"granary/core/store/table/merkle"
 )
 
-// Config holds the dependencies of a Store. All fields are required.
+// Config holds the dependencies of a Store. All fields except Reservations are required.
 type Config struct {
-	Env       rt.Env // its wall clock determines the expiry of keys and tokens
+	Env       rt.Env
 	Tables    *table.Tables
 	Rows      *Tables
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Group     *rt.Group // the node's task group
-	Passwords *password.Hasher
-	// RequireLevel is membership.Cluster.RequireFeatureLevel.
-	RequireLevel func(membership.FeatureLevel) error
-	Challenges   *passkey.Challenges
-	// IsUncorrectable is identity.Config.IsUncorrectable.
-	IsUncorrectable func() bool
+	// Identities holds the access keys, users and groups that grants and policies refer to.
+	Identities *identity.Store
+	// RequireFeature is membership.Cluster.RequireFeature.
+	RequireFeature func(membership.Feature) error
+	// Reservations protect the buckets of applications. All nodes must have the same reservations.
+	Reservations []Reservation
 	// DeletionSteps run in order before a bucket is deleted. All nodes must have the same steps.
 	DeletionSteps []DeletionStep
 }
 
-// Store is a node's interface to buckets and grants. It includes the identity store, because every endpoint needs
-// both to authorize a request. It is safe for concurrent use.
+// Store is a node's interface to buckets and grants. It is safe for concurrent use.
 type Store struct {
-	*identity.Store
+	env            rt.Env
+	global         *global.Client
+	tables         *table.Tables
+	rows           *Tables
+	registers      *paxos.Registers
+	clock          *hlc.Clock
+	group          *rt.Group
+	identities     *identity.Store
+	requireFeature func(membership.Feature) error
+	reservations   []Reservation
+	deletion       []DeletionStep
 
-	global     *global.Client
-	env        rt.Env
-	tables     *table.Tables
-	rows       *Tables
-	registers  *paxos.Registers
-	clock      *hlc.Clock
-	group      *rt.Group
+	buckets    *global.RowCache[bucketRow]
 	policies   *global.PolicyCache
-	deletion   []DeletionStep
 	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
 	// writeLocksDigest is the SettingsDigest at which writeLocks was collected.
 	writeLocksDigest merkle.Digest
 	running          runningRequests
 	accepted         acceptedNames
-	buckets          *global.RowCache[bucketRow]
 }
 
 // New returns the node's bucket store.
 func New(c Config) *Store {
-	tables, rows := c.Tables, c.Rows
-	s := &Store{env: c.Env, tables: tables, rows: rows, registers: c.Registers, clock: c.Clock,
-		buckets: global.NewRowCache[bucketRow](c.Env), global: global.NewClient(c.Env, tables, c.Clock),
-		running: runningRequests{lock: c.Env.NewLock()}, group: c.Group, deletion: c.DeletionSteps,
-		policies: global.NewPolicyCache(c.Env)}
-	s.accepted = acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}
+	s := &Store{env: c.Env, tables: c.Tables, rows: c.Rows, registers: c.Registers, clock: c.Clock, group: c.Group,
+		identities: c.Identities, requireFeature: c.RequireFeature, reservations: c.Reservations,
+		deletion: c.DeletionSteps, global: global.NewClient(c.Env, c.Tables, c.Clock),
+		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
+		running:  runningRequests{lock: c.Env.NewLock()},
+		accepted: acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}}
+
 	c.Registers.OnAccept(s.accepted.addRegister)
-	s.Store = identity.New(identity.Config{Env: c.Env, Tables: tables, Rows: rows.identities, Registers: c.Registers,
-		Clock: c.Clock, CheckBucketName: CheckName, RemoveFromBuckets: s.removeFromBuckets,
-		Passwords: c.Passwords, Challenges: c.Challenges, RequireLevel: c.RequireLevel,
-		DefaultQuota: s.DefaultQuota, LinkLifetime: s.maxLinkLifetime, IsUncorrectable: c.IsUncorrectable})
-	global.RegisterFetch(s.global, rows.buckets, "bucket")
-	global.RegisterFetch(s.global, rows.webhooks, "webhook")
-	global.RegisterFetch(s.global, rows.files, "file")
+	global.RegisterFetch(s.global, c.Rows.buckets, "bucket")
+	global.RegisterFetch(s.global, c.Rows.webhooks, "webhook")
+	global.RegisterFetch(s.global, c.Rows.files, "file")
 	return s
 }
+
+// Identities returns the store of the access keys, users and groups that grants refer to.
+func (s *Store) Identities() *identity.Store { return s.identities }
 
 // readBucketForChange is like readForChange, but for a bucket that must exist. It falls back to the name's
 // register, because the row of a new bucket may not have reached a quorum yet.
 func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow, hlc.Stamp, error) {
 	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.buckets, "bucket", name)
-	if _, ok := row.toBucket(name, s.policies); ok || err != nil {
+	if _, ok := s.toBucket(row, name); ok || err != nil {
 		return row, stamp, err
 	}
 	decided, err := s.readNameRecord(ctx, name)
@@ -96,7 +95,7 @@ func (s *Store) readBucketForChange(ctx context.Context, name string) (bucketRow
 		return row, stamp, err
 	}
 	row = row.Join(decided.toBucketRow())
-	if _, ok := row.toBucket(name, s.policies); !ok {
+	if _, ok := s.toBucket(row, name); !ok {
 		return row, stamp, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 	}
 	stamp, err = s.clock.NowAfter(ctx, row.MaxStamp())
@@ -137,7 +136,7 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 	if err != nil {
 		return Bucket{}, err
 	}
-	b, ok := row.toBucket(name, s.policies)
+	b, ok := s.toBucket(row, name)
 	if !ok {
 		if err := beforeConfirm(); err != nil {
 			return Bucket{}, err
@@ -146,7 +145,7 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 		if err != nil {
 			return Bucket{}, err
 		}
-		b, ok = row.Join(decided.toBucketRow()).toBucket(name, s.policies)
+		b, ok = s.toBucket(row.Join(decided.toBucketRow()), name)
 	}
 	if !ok {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
@@ -169,8 +168,8 @@ func (s *Store) createBucket(ctx context.Context, name string, owner identity.Ke
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
-	if name == MailDirectory && owner != MailKey {
-		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for the mail server", name, ErrInvalidName)
+	if r, reserved := findReservedName(s.reservations, name); reserved && owner != r.Owner {
+		return Bucket{}, fmt.Errorf("bucket name %q: %w: it is reserved for %s", name, ErrInvalidName, r.Application)
 	}
 
 	// The ID is drawn once, outside the callback. Paxos may call that again after another node has completed
@@ -188,7 +187,7 @@ func (s *Store) createBucket(ctx context.Context, name string, owner identity.Ke
 		}
 		return bucketIncarnation{Live: true, ID: id, Owner: owner, PlaceBytes: placeBytes}, nil
 	})
-	b, _ := n.toBucketRow().toBucket(name, s.policies)
+	b, _ := s.toBucket(n.toBucketRow(), name)
 	return b, err
 }
 
@@ -269,7 +268,7 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID
 	if err != nil {
 		return Bucket{}, err
 	}
-	b, _ := row.toBucket(name, s.policies)
+	b, _ := s.toBucket(row, name)
 	g, _ := b.Grant(key)
 	change(&g)
 	entry := grantEntry{Stamp: stamp, Value: g.permissionBits()}
@@ -281,7 +280,7 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID
 	if err := global.Write(ctx, s.global, s.rows.buckets, name, delta); err != nil {
 		return Bucket{}, err
 	}
-	b, _ = row.Join(delta).toBucket(name, s.policies)
+	b, _ = s.toBucket(row.Join(delta), name)
 	return b, nil
 }
 
@@ -357,9 +356,9 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 		if slices.Contains(known, id) {
 			continue
 		}
-		_, err := s.Key(ctx, identity.KeyID(id))
+		_, err := s.identities.Key(ctx, identity.KeyID(id))
 		if errors.Is(err, identity.ErrNoSuchKey) && identity.CheckIdentityName(id) == nil {
-			if _, asUser := s.Key(ctx, identity.UserID(id)); !errors.Is(asUser, identity.ErrNoSuchKey) {
+			if _, asUser := s.identities.Key(ctx, identity.UserID(id)); !errors.Is(asUser, identity.ErrNoSuchKey) {
 				err = asUser
 			}
 		}
@@ -378,7 +377,7 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
 	if block != nil {
-		block.BlockShareLinks = block.RestrictPublicBuckets && s.RequireHousehold() == nil
+		block.BlockShareLinks = block.RestrictPublicBuckets && s.requireFeature(membership.FeatureLinkBlocking) == nil
 	}
 	return blockSetting.set(ctx, s, b, block)
 }

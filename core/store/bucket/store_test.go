@@ -238,7 +238,7 @@ func TestCatchUp(t *testing.T) {
 	w.run(5 * time.Second)
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) error {
 		for i := range n {
-			if _, err := s.CreateKey(ctx, fmt.Sprint("key ", i), i%2 == 0); err != nil {
+			if _, err := s.Identities().CreateKey(ctx, fmt.Sprint("key ", i), i%2 == 0); err != nil {
 				return err
 			}
 		}
@@ -250,7 +250,7 @@ func TestCatchUp(t *testing.T) {
 	w.Boot(w.Machines[2])
 	w.run(time.Second)
 	known := func(i int) (keys []identity.Key) {
-		keys, err := w.Machines[i].Node.Buckets().Keys()
+		keys, err := w.Machines[i].Node.Identities().Keys()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -284,14 +284,14 @@ func TestKeys(t *testing.T) {
 	w := newTestCluster(t, 7)
 	var key identity.Key
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		key, err = s.CreateKey(ctx, "mine", true)
+		key, err = s.Identities().CreateKey(ctx, "mine", true)
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	get := func(ctx context.Context, s *bucket.Store) error {
-		got, err := s.Key(ctx, key.ID)
+		got, err := s.Identities().Key(ctx, key.ID)
 		if err == nil && !reflect.DeepEqual(got, key) {
 			t.Errorf("got %#v", got)
 		}
@@ -302,7 +302,7 @@ func TestKeys(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	revoke := func(ctx context.Context, s *bucket.Store) error { return s.DeleteKey(ctx, key.ID) }
+	revoke := func(ctx context.Context, s *bucket.Store) error { return s.Identities().DeleteKey(ctx, key.ID) }
 	if err := w.on(1, revoke); err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +316,7 @@ func TestKeys(t *testing.T) {
 		t.Errorf("revoked twice: %v", err)
 	}
 	bad := func(ctx context.Context, s *bucket.Store) error {
-		_, err := s.PutKey(ctx, identity.Key{ID: "x"})
+		_, err := s.Identities().PutKey(ctx, identity.Key{ID: "x"})
 		return err
 	}
 	if err := w.on(2, bad); !errors.Is(err, identity.ErrInvalidKey) {
@@ -329,7 +329,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	w := newTestCluster(t, 8)
 	var key identity.Key
 	err := w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		key, err = s.CreateKey(ctx, "mine", true)
+		key, err = s.Identities().CreateKey(ctx, "mine", true)
 		return err
 	})
 	if err != nil {
@@ -340,7 +340,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	denied, refused := 0, 0
 	for _, err := range w.runOnNodes(nodes, func(ctx context.Context, s *bucket.Store) error {
 		asked++
-		_, err := s.Key(ctx, identity.KeyID(fmt.Sprint("guess", asked)))
+		_, err := s.Identities().Key(ctx, identity.KeyID(fmt.Sprint("guess", asked)))
 		return err
 	}) {
 		switch {
@@ -357,7 +357,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	}
 	err = w.on(0, func(ctx context.Context, s *bucket.Store) error {
 		_,
-			err := s.Key(ctx, key.ID)
+			err := s.Identities().Key(ctx, key.ID)
 		return err
 	})
 	if err != nil {
@@ -366,7 +366,7 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	w.run(5 * time.Second)
 	err = w.on(0, func(ctx context.Context, s *bucket.Store) error {
 		_,
-			err := s.Key(ctx, "again")
+			err := s.Identities().Key(ctx, "again")
 		return err
 	})
 	if !errors.Is(err, identity.ErrNoSuchKey) {
@@ -374,13 +374,23 @@ func TestUnknownKeysAreLimited(t *testing.T) {
 	}
 }
 
-// Only the mail server's key can create the bucket of mail addresses.
+// Only the mail server's key can create the bucket of mail addresses, and only its buckets are protected.
 func TestMailBucketIsReserved(t *testing.T) {
 	w := newTestCluster(t, 1)
 	if _, err := w.create(0, "mail", "tenant"); !errors.Is(err, bucket.ErrInvalidName) {
 		t.Errorf("a tenant: %v", err)
 	}
-	if _, err := w.create(0, "mail", bucket.MailKey); err != nil {
+	if _, err := w.create(0, "mail", "granary-mail"); err != nil {
 		t.Errorf("the mail server: %v", err)
+	}
+
+	if _, err := w.create(0, "photos", "tenant"); err != nil {
+		t.Fatal(err)
+	}
+	if b, err := w.find(1, "mail"); err != nil || b.ReservedFor != "the mail server" {
+		t.Errorf("the mail server's bucket is reserved for %q: %v", b.ReservedFor, err)
+	}
+	if b, err := w.find(1, "photos"); err != nil || b.ReservedFor != "" {
+		t.Errorf("a tenant's bucket is reserved for %q: %v", b.ReservedFor, err)
 	}
 }

@@ -97,7 +97,7 @@ func (s *Store) isPublished(name string) (bool, error) {
 func (s *Store) deleteExpiredLinksDaily(ctx context.Context) error {
 	for wait := time.Hour; s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/links"), wait)) == nil; {
 		wait = fullSweepInterval
-		if err := s.DeleteExpiredLinks(ctx); err != nil && ctx.Err() == nil {
+		if err := s.identities.DeleteExpiredLinks(ctx); err != nil && ctx.Err() == nil {
 			s.env.Warn("failed to delete expired share links", "err", err)
 		}
 	}

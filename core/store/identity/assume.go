@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
 	"granary/core/s3/policy"
 )
 
 // sessionSource names the access key that assumed a role. The session's secret derives from that of the role, so
-// the holder of the key can neither forge nor change these fields. It needs membership.LevelHousehold.
+// the holder of the key can neither forge nor change these fields. It needs membership.FeatureKeyTrust.
 type sessionSource struct {
 	Key       KeyID     `cbor:"1,keyasint"`
 	Reference reference `cbor:"2,keyasint,omitzero"`
@@ -51,7 +52,7 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 	if !c.IsPermanentKey() {
 		return Credentials{}, refusal("only a permanent access key can assume a role")
 	}
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureKeyTrust); err != nil {
 		return Credentials{}, refusal("access keys cannot assume roles yet: %v", err)
 	}
 	if err := c.checkAssuming(r, id, false); err != nil {
@@ -135,7 +136,7 @@ func (r *resolver) checkSource(c *Caller) error {
 
 // bindKeyRule returns a new trust rule for the current incarnation of an access key or user.
 func (s *Store) bindKeyRule(ctx context.Context, id KeyID) (*TrustRule, error) {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureKeyTrust); err != nil {
 		return nil, fmt.Errorf("trust rule for a key or user: %w", err)
 	}
 	row, err := s.readQuorumKey(ctx, id)

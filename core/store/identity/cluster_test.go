@@ -53,7 +53,7 @@ func (w *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *ide
 	errs, left := make([]error, len(nodes)), len(nodes)
 	for i, n := range nodes {
 		m := w.Machines[n]
-		m.Env.Go("test", func() { errs[i] = f(m.Env.Background(), m.Node.Buckets().Store); left-- })
+		m.Env.Go("test", func() { errs[i] = f(m.Env.Background(), m.Node.Identities()); left-- })
 	}
 	if err := w.Sched.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
 		w.t.Fatal(err)

@@ -98,7 +98,7 @@ func TestCollectedKeyStaysDeleted(t *testing.T) {
 	withCollection(t, func(w *testCluster) (failed error) {
 		k := w.createKey(0, 0)
 		w.run(time.Second)
-		rotate := w.Machines[0].Node.Buckets().DelayRotation(k.ID)
+		rotate := w.Machines[0].Node.Identities().DelayRotation(k.ID)
 		restored := []int{1, gateway}
 		var restores []func()
 		for _, i := range restored {
@@ -118,7 +118,7 @@ func TestCollectedKeyStaysDeleted(t *testing.T) {
 			for _, m := range slices.DeleteFunc(slices.Clone(w.Machines), (*world.Machine).Down) {
 				s, env := m.Node.Buckets(), m.Env
 				env.Go("look up", func() { // it ends without a result if the node restarts
-					if _, err := s.Key(env.Background(), k.ID); err == nil {
+					if _, err := s.Identities().Key(env.Background(), k.ID); err == nil {
 						failed = fmt.Errorf("%s has accepted the key", m.Name)
 					}
 				})

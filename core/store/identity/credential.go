@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/password"
@@ -193,7 +194,7 @@ func (s *Store) hashNewPassword(ctx context.Context, id KeyID, secret string) (p
 // changeCredential applies change to the caller's credential, and returns the row that it has written.
 func (s *Store) changeCredential(ctx context.Context, c *Caller,
 	change func(*credential, hlc.Stamp) error) (keyRow, error) {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
 		return keyRow{}, err
 	}
 	row, stamp, err := s.readKeyForChange(ctx, c.ID())
@@ -218,7 +219,7 @@ func (s *Store) restoreCredential(ctx context.Context, id KeyID, saved credentia
 	if !saved.hasPassword() {
 		return nil
 	}
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
 		return fmt.Errorf("the password of %s: %w", id, err)
 	}
 	row, stamp, err := s.readKeyForChange(ctx, id)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
@@ -60,7 +61,7 @@ type InviteOptions struct {
 //
 // Errors: ErrNoSuchKey, ErrInvalidKey, ErrDenied, ErrHasProvider, membership.ErrUpgradeUnfinished; *quorum.Error.
 func (s *Store) Invite(ctx context.Context, id KeyID, o InviteOptions) (token string, err error) {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
 		return "", fmt.Errorf("invite %.80s: %w", id, err)
 	}
 	if id.Kind() != KindUser {
@@ -135,7 +136,7 @@ func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin 
 //
 // Errors: membership.ErrUpgradeUnfinished; *quorum.Error and context errors, after which the call should be repeated.
 func (s *Store) RevokeIssued(ctx context.Context, id KeyID) error {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureBuiltInSignIn); err != nil {
 		return err
 	}
 	row, err := s.readQuorumKey(ctx, id)

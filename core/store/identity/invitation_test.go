@@ -88,7 +88,7 @@ func (w *testCluster) raceForInvitation(rivals int, crashAfter time.Duration) er
 	accept := func(node, n int) {
 		m := w.Machines[node]
 		m.Env.Go("accept", func() {
-			_, err := m.Node.Buckets().AcceptInvitation(m.Env.Background(), token, fmt.Sprint(goodPassword, n))
+			_, err := m.Node.Identities().AcceptInvitation(m.Env.Background(), token, fmt.Sprint(goodPassword, n))
 			if err == nil {
 				acknowledged = append(acknowledged, n)
 			}
@@ -237,7 +237,7 @@ func TestRevokeIssued(t *testing.T) {
 	lagging.Env.Go("create key", func() {
 		ctx := lagging.Env.Background()
 		lagging.Env.Sleep(ctx, table.LeaseDuration-time.Second)
-		if _, err := lagging.Node.Buckets().PutKey(ctx, identity.Key{Parent: invitee}); err != nil {
+		if _, err := lagging.Node.Identities().PutKey(ctx, identity.Key{Parent: invitee}); err != nil {
 			t.Error(err)
 		}
 	})

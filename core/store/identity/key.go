@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -300,7 +301,7 @@ func NewSecret(env rt.Env) string { return base64.RawURLEncoding.EncodeToString(
 // key from before a rotation; those of CreateIdentity.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if k.Share != nil && k.Share.Password != "" {
-		if err := s.RequireHousehold(); err != nil {
+		if err := s.requireFeature(membership.FeatureLinkPasswords); err != nil {
 			return k, fmt.Errorf("share link with a password: %w", err)
 		}
 	}

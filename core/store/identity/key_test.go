@@ -83,7 +83,7 @@ func TestQuotaChangeDoesNotRestoreSecret(t *testing.T) {
 	w.run(time.Second)
 	m := w.Machines[0]
 	m.Env.Go("rotate", func() {
-		if _, err := m.Node.Buckets().RotateKey(m.Env.Background(), old.ID, 0); err != nil {
+		if _, err := m.Node.Identities().RotateKey(m.Env.Background(), old.ID, 0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -104,7 +104,7 @@ func TestQuotaChangeDoesNotRestoreSecretAheadOfClock(t *testing.T) {
 	k := w.createKey(0, 0)
 	w.must(0, func(ctx context.Context, s *identity.Store) error { return s.StampKey(ctx, k, time.Hour) })
 	w.run(time.Second)
-	first := w.Machines[0].Node.Buckets().Store
+	first := w.Machines[0].Node.Identities()
 	errs := w.runOnNodes([]int{0, 1}, func(ctx context.Context, s *identity.Store) error {
 		if s == first {
 			return s.DeleteKey(ctx, k.ID)
@@ -230,7 +230,7 @@ func TestRotationDoesNotRestoreDeletedKey(t *testing.T) {
 	w.run(time.Second)
 	m := w.Machines[0]
 	m.Env.Go("delete", func() {
-		if err := m.Node.Buckets().DeleteKey(m.Env.Background(), k.ID); err != nil {
+		if err := m.Node.Identities().DeleteKey(m.Env.Background(), k.ID); err != nil {
 			t.Error(err)
 		}
 	})

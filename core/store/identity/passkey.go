@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"granary/core/cluster/membership"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/lib/passkey"
@@ -105,13 +106,16 @@ func (s *Store) Passkeys(ctx context.Context, c *Caller) ([]Passkey, error) {
 	return row.Credential.listPasskeys(), err
 }
 
+// CheckPasskeysEnabled returns membership.ErrUpgradeUnfinished while the cluster's feature level excludes passkeys.
+func (s *Store) CheckPasskeysEnabled() error { return s.requireFeature(membership.FeaturePasskeys) }
+
 // StartPasskeyRegistration returns the challenge with which a person who has just passed ConfirmPassword can add
 // one passkey, in the same session. Its user handle must be the user's name. The limits are checked here as well
 // as in AddPasskey, so that the device does not keep a passkey that the cluster then refuses.
 //
 // Errors: ErrInvalidKey for the name, ErrTooMany, membership.ErrUpgradeUnfinished.
 func (s *Store) StartPasskeyRegistration(c *Caller, name string) ([]byte, error) {
-	if err := cmp.Or(s.RequireHousehold(), c.rows[0].Credential.checkNewPasskey(name)); err != nil {
+	if err := cmp.Or(s.CheckPasskeysEnabled(), c.rows[0].Credential.checkNewPasskey(name)); err != nil {
 		return nil, err
 	}
 	return s.challenges.Issue(registrationPurpose(c)), nil
@@ -123,7 +127,7 @@ func (s *Store) StartPasskeyRegistration(c *Caller, name string) ([]byte, error)
 // *quorum.Error.
 func (s *Store) AddPasskey(ctx context.Context, c *Caller, p passkey.RelyingParty, name string,
 	r passkey.Registration) (added Passkey, err error) {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.CheckPasskeysEnabled(); err != nil {
 		return added, err
 	}
 	created, err := p.VerifyRegistration(r)
@@ -168,7 +172,7 @@ func (s *Store) RemovePasskey(ctx context.Context, c *Caller, id string) error {
 //
 // Errors: membership.ErrUpgradeUnfinished.
 func (s *Store) StartPasskeySignIn() ([]byte, error) {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.CheckPasskeysEnabled(); err != nil {
 		return nil, err
 	}
 	return s.challenges.Issue(signInPurpose), nil
@@ -180,7 +184,7 @@ func (s *Store) StartPasskeySignIn() ([]byte, error) {
 // Errors: ErrNoSuchPasskey, passkey.ErrInvalid, ErrDenied, membership.ErrUpgradeUnfinished; those of
 // passkey.Challenges.Redeem; *quorum.Error.
 func (s *Store) SignInWithPasskey(ctx context.Context, p passkey.RelyingParty, a passkey.Assertion) (Login, error) {
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.CheckPasskeysEnabled(); err != nil {
 		return Login{}, err
 	}
 	row, err := s.verifyAssertion(ctx, p, a)

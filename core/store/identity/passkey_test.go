@@ -187,7 +187,7 @@ func TestResetRemovesConcurrentPasskey(t *testing.T) {
 		device, caller := newDevice(lead.String()), f.caller
 		r := device.Register(f.startRegistration())
 		errs := f.runOnNodes([]int{1, 2}, func(ctx context.Context, s *identity.Store) error {
-			if m := f.Machines[2]; s == m.Node.Buckets().Store {
+			if m := f.Machines[2]; s == m.Node.Identities() {
 				return errors.Join(m.Env.Sleep(ctx, time.Second+lead), f.resetAccount(ctx, s))
 			}
 			slept := f.Machines[1].Env.Sleep(ctx, time.Second)
@@ -222,7 +222,7 @@ func TestRemovedPasskeyIsRefusedAtOnce(t *testing.T) {
 func TestPasskeyLimits(t *testing.T) {
 	f := newPasskeyFixture(t)
 	for _, name := range []string{" ", "a\nb", strings.Repeat("a", 65)} {
-		_, err := f.Machines[0].Node.Buckets().StartPasskeyRegistration(f.caller, name)
+		_, err := f.Machines[0].Node.Identities().StartPasskeyRegistration(f.caller, name)
 		f.expectError(name, err, identity.ErrInvalidKey)
 	}
 
@@ -280,11 +280,11 @@ func TestPasskeysNeedTheFeatureLevel(t *testing.T) {
 	}
 	t.Cleanup(w.Close)
 	for _, m := range w.Machines {
-		m.Program.Level = membership.LevelHousehold - 1
+		m.Program.Level = membership.Level2 - 1
 	}
 	f := passkeyFixture{testCluster: &testCluster{t, w}}
 	f.expectError("the cluster", w.FormCluster(), nil)
-	_, err = w.Machines[0].Node.Buckets().StartPasskeySignIn()
+	_, err = w.Machines[0].Node.Identities().StartPasskeySignIn()
 	for _, err := range []error{err, f.addPasskey(passkey.Registration{}), f.sendAssertion(passkey.Assertion{}, 0)[0]} {
 		f.expectError("before the upgrade", err, membership.ErrUpgradeUnfinished)
 	}

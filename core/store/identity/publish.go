@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/s3/policy"
 )
 
@@ -18,12 +19,12 @@ func (s *Store) LinkExpiry(link Key) (time.Time, error) {
 }
 
 // checkNewPolicy checks an identity policy that is about to be stored. Version 0.1 would ignore a Deny of
-// policy.CreateShareLink, so that action needs membership.LevelHousehold.
+// policy.CreateShareLink, so that action needs membership.FeatureLinkPolicies.
 func (s *Store) checkNewPolicy(document string) error {
 	if !policy.ParseIdentityOrDenyAll(document).NamesOwnAction() {
 		return nil
 	}
-	if err := s.RequireHousehold(); err != nil {
+	if err := s.requireFeature(membership.FeatureLinkPolicies); err != nil {
 		return fmt.Errorf("policy with the action %s: %w", policy.CreateShareLink, err)
 	}
 	return nil

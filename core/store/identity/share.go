@@ -24,7 +24,8 @@ type Share struct {
 	Upload bool `cbor:"3,keyasint,omitempty"`
 	// FileBytesMax limits the size of each uploaded file. Zero means no limit.
 	FileBytesMax int64 `cbor:"4,keyasint,omitempty"`
-	// Password is the hash of the password that guests must enter, or empty. It needs membership.LevelHousehold.
+	// Password is the hash of the password that guests must enter, or empty. It needs
+	// membership.FeatureLinkPasswords.
 	Password password.Hash `cbor:"5,keyasint,omitempty"`
 }
 

@@ -60,9 +60,9 @@ type Config struct {
 	Registers *paxos.Registers
 	Clock     *hlc.Clock
 	Passwords *password.Hasher
-	// RequireLevel is membership.Cluster.RequireFeatureLevel.
-	RequireLevel func(membership.FeatureLevel) error
-	Challenges   *passkey.Challenges
+	// RequireFeature is membership.Cluster.RequireFeature.
+	RequireFeature func(membership.Feature) error
+	Challenges     *passkey.Challenges
 	// DefaultQuota returns the quota in bytes of a user whom a sign-in creates, or 0 for none.
 	DefaultQuota func() (int64, error)
 	// LinkLifetime returns the time after its creation at which every share link ends, or 0 for none.
@@ -91,7 +91,7 @@ type Store struct {
 	policies  *global.PolicyCache
 	limits    *global.PolicyCache // separate, because any client can fill it with session policies
 
-	requireLevel      func(membership.FeatureLevel) error
+	requireFeature    func(membership.Feature) error
 	challenges        *passkey.Challenges
 	defaultQuota      func() (int64, error)
 	linkLifetime      func() (time.Duration, error)
@@ -105,7 +105,7 @@ type Store struct {
 // New returns the node's identity store.
 func New(c Config) *Store {
 	s := &Store{env: c.Env, tables: c.Tables, global: global.NewClient(c.Env, c.Tables, c.Clock), rows: c.Rows,
-		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireLevel: c.RequireLevel,
+		registers: c.Registers, clock: c.Clock, passwords: c.Passwords, requireFeature: c.RequireFeature,
 		keys: global.NewRowCache[keyRow](c.Env), providers: global.NewRowCache[providerRow](c.Env),
 		policies: global.NewPolicyCache(c.Env), limits: global.NewPolicyCache(c.Env), defaultQuota: c.DefaultQuota,
 		checkBucketName: c.CheckBucketName, removeFromBuckets: c.RemoveFromBuckets, challenges: c.Challenges,
@@ -114,8 +114,3 @@ func New(c Config) *Store {
 	global.RegisterFetch(s.global, c.Rows.providers, "provider")
 	return s
 }
-
-// RequireHousehold must succeed before anything of membership.LevelHousehold is stored or sent.
-//
-// Errors: membership.ErrUpgradeUnfinished.
-func (s *Store) RequireHousehold() error { return s.requireLevel(membership.LevelHousehold) }

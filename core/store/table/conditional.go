@@ -142,7 +142,7 @@ func EachProposedRow[T any](t *Tables, of replica.Table[T], f func(at replica.Ad
 // newCoordinator returns a coordinator of conditional writes that reaches the replicas through r.
 func (t *Tables) newCoordinator(r conditional.Replicas) *conditional.Coordinator {
 	return conditional.New(conditional.Config{Env: t.env, Clock: t.clock, Registry: t.Registry(), Replicas: r,
-		Topology: t.topology, Quorum: t.quorum, ExpectedDelay: t.expectedDelay, PastInitialLevel: t.pastInitialLevel})
+		Topology: t.topology, Quorum: t.quorum, ExpectedDelay: t.expectedDelay, HasFeature: t.hasFeature})
 }
 
 // rowReplicas implements conditional.Replicas.

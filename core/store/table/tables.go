@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -57,10 +58,8 @@ type Config struct {
 	ComplianceClock func() time.Duration
 	// IsConfirmedBy reports whether a peer has ruled out a rollback of this node's store. If nil, all have.
 	IsConfirmedBy func(rt.NodeID) bool
-	// PastInitialLevel reports whether the cluster's feature level excludes version 0.1; nil means false. Two
-	// rules of Paxos recovery depend on that. Counting replicas that are not in sync could decide a write that 0.1 has
-	// reported as failed, and 0.1 would miscount the K2V row that replica.Schema.AbsentRow returns.
-	PastInitialLevel func() bool
+	// HasFeature reports whether the cluster's feature level enables a behavior. If nil, it enables none.
+	HasFeature func(membership.Feature) bool
 	// Scan sizes the work of listings. Only tests set it.
 	Scan ScanLimits
 }
@@ -90,7 +89,7 @@ type Tables struct {
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
 
-	pastInitialLevel func() bool
+	hasFeature func(membership.Feature) bool
 
 	collector *gc.Collector
 	gc        GCConfig
@@ -136,9 +135,9 @@ func New(c Config) *Tables {
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
-	t.putClocks, t.pastInitialLevel = c.PutClocks, c.PastInitialLevel
-	if t.pastInitialLevel == nil {
-		t.pastInitialLevel = func() bool { return false }
+	t.putClocks, t.hasFeature = c.PutClocks, c.HasFeature
+	if t.hasFeature == nil {
+		t.hasFeature = func(membership.Feature) bool { return false }
 	}
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store

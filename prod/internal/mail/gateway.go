@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strconv"
 
-	"granary/core/api/admin"
 	"granary/core/api/k2v"
 	"granary/core/api/k2v/client"
 	"granary/core/mail"
@@ -22,12 +21,13 @@ import (
 )
 
 // Gateway is an in-process HTTP client that routes a mail store's requests to the node's S3 and K2V handlers.
-// It signs each request with the current secret of the access key admin.MailKeyID, so the key can be rotated at
+// It signs each request with the current secret of the access key mail.AccessKeyID, so the key can be rotated at
 // any time. All fields must be set. It is safe for concurrent use.
 type Gateway struct {
 	Env     rt.Env
-	Keys    *bucket.Store
-	Ready   func() error // returns an error while the node cannot serve requests
+	Keys    *identity.Store
+	Locks   *bucket.Store // its cluster locks let one node at a time create the access key
+	Ready   func() error  // returns an error while the node cannot serve requests
 	Region  string
 	S3, K2V http.Handler
 }
@@ -46,13 +46,13 @@ func (g *Gateway) EnsureAccessKey(ctx context.Context) error {
 	if _, err := g.accessKey(ctx); !errors.Is(err, identity.ErrNoSuchKey) {
 		return err
 	}
-	release, err := g.Keys.AcquireClusterLock(ctx, "mail key")
+	release, err := g.Locks.AcquireClusterLock(ctx, "mail key")
 	if err != nil {
 		return err
 	}
 	defer release()
 	if _, err = g.accessKey(ctx); errors.Is(err, identity.ErrNoSuchKey) {
-		_, err = g.Keys.PutKey(ctx, identity.Key{ID: admin.MailKeyID, Secret: rand.Text() + rand.Text(),
+		_, err = g.Keys.PutKey(ctx, identity.Key{ID: mail.AccessKeyID, Secret: rand.Text() + rand.Text(),
 			Name: "mail server", CreateBuckets: true})
 	}
 	return err
@@ -63,7 +63,7 @@ func (g *Gateway) accessKey(ctx context.Context) (identity.Key, error) {
 	if err := g.Ready(); err != nil {
 		return identity.Key{}, err
 	}
-	k, err := g.Keys.Key(ctx, admin.MailKeyID)
+	k, err := g.Keys.Key(ctx, mail.AccessKeyID)
 	if errors.Is(err, identity.ErrNoSuchKey) {
 		err = fmt.Errorf("mail has no users yet (create one with granary mail user add): %w", err)
 	}

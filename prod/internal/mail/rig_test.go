@@ -19,7 +19,6 @@ import (
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapclient"
 
-	"granary/core/api/admin"
 	"granary/core/api/k2v/client"
 	"granary/core/lib/limit"
 	coremail "granary/core/mail"
@@ -76,7 +75,7 @@ func (r *rig) noteClient(ctx context.Context) { r.stretchedFor.Store(limit.Clien
 
 // importMailKey creates the access key of mail, with a known secret.
 func importMailKey(t *testing.T, d *daemon.Daemon) daemon.DevCredentials {
-	key := daemon.DevCredentials{KeyID: admin.MailKeyID, Secret: "secret-of-the-mail-key"}
+	key := daemon.DevCredentials{KeyID: coremail.AccessKeyID, Secret: "secret-of-the-mail-key"}
 	socket := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return net.Dial("unix", filepath.Join(d.DataDir(), "admin.sock"))

@@ -14,7 +14,7 @@ import (
 	"granary/core/store/identity"
 )
 
-// KeyStore looks up the senders of requests. *bucket.Store implements it.
+// KeyStore looks up the senders of requests. *identity.Store implements it.
 type KeyStore interface {
 	// FindSigner returns the row behind an access key ID and an optional session token, and the valid secrets.
 	FindSigner(ctx context.Context, id identity.KeyID, token string) (identity.Signer, error)

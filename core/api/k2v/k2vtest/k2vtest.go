@@ -54,7 +54,7 @@ func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer identity.K
 		key  *identity.Key
 		may  bucket.Grant
 	}{{"reader", &reader, bucket.Grant{Read: true}}, {"writer", &writer, bucket.Grant{Write: true}}} {
-		if *k.key, err = b.CreateKey(ctx, k.name, false); err != nil {
+		if *k.key, err = b.Identities().CreateKey(ctx, k.name, false); err != nil {
 			return reader, writer, err
 		}
 		_, err = b.ChangeGrant(ctx, "bucket", k.key.ID, func(g *bucket.Grant) {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -166,7 +167,7 @@ func (c *client) closeBallot(view migration.View, b replica.Ballot, read Read) *
 // Only a quorum can tell that a row was purged, and not lost by one replica. Version 0.1 would miscount the new row.
 func (c *client) absentRows(read Read) []replica.Row {
 	schema, err := c.Registry.Schema(c.row.Table)
-	if err != nil || read.Row() != nil || !c.PastInitialLevel() {
+	if err != nil || read.Row() != nil || !c.HasFeature(membership.FeaturePurgeMarks) {
 		return nil
 	}
 

@@ -3,6 +3,7 @@ package conditional
 import (
 	"context"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -78,8 +79,8 @@ type Config struct {
 	Topology      Topology
 	Quorum        *quorum.RoundRunner
 	ExpectedDelay quorum.ExpectedDelay
-	// PastInitialLevel reports whether the cluster's feature level excludes version 0.1; see DESIGN.md, "Version 0.1".
-	PastInitialLevel func() bool
+	// HasFeature reports whether the cluster's feature level enables a rule; see DESIGN.md, "Version 0.1".
+	HasFeature func(membership.Feature) bool
 }
 
 // Coordinator runs the conditional writes of one node. It keeps no state between calls, and is safe for concurrent use.

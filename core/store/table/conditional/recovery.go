@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/job"
 	"granary/core/lib/kv"
@@ -46,7 +47,7 @@ func (c *Coordinator) Resolve(ctx context.Context, rows []replica.RowQuery, done
 
 			// Counting replicas that are not in sync could decide a write that version 0.1 has reported as failed.
 			client := c.newClient(rows[i], "row with a pending conditional write")
-			client.countsUnsynced = c.config.PastInitialLevel()
+			client.countsUnsynced = c.config.HasFeature(membership.FeatureUnsyncedRecovery)
 			return client.retryPreempted(ctx, func() error {
 				read, err := client.resolvePending(ctx)
 				if err == nil {
