@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"granary/bench/cluster"
-	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
 	"granary/netsim/loopback"
 )
 
@@ -50,7 +50,7 @@ func (t adminAPITrial) run(ctx context.Context, s *testEnv) (cells []string, err
 	if err != nil {
 		return nil, err
 	}
-	var token admin.Token
+	var token accessapi.Token
 	if err := json.Unmarshal([]byte(printed), &token); err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/tags"
 
 	"granary/bench/cluster"
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 )
 
 // replicationTimeout is how long the changes of one step may take to reach the destination.
@@ -155,16 +155,16 @@ func (r *replicatedBucket) setRetention(ctx context.Context, mode minio.Retentio
 }
 
 // awaitBacklog waits until only keys that the destination would merge are pending, and returns the status.
-func (r *replicatedBucket) awaitBacklog(ctx context.Context) (s *admin.ReplicationStatus, err error) {
+func (r *replicatedBucket) awaitBacklog(ctx context.Context) (s *bucketapi.ReplicationStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replicationTimeout)
 	defer cancel()
 	err = cluster.Poll(ctx, time.Second, func() error {
-		var to admin.ReplicationTarget
+		var to bucketapi.ReplicationTarget
 		out, err := r.node.RunCommand(context.WithoutCancel(ctx), "bucket", "replicate", r.name, "--json")
 		if err = cmp.Or(err, json.Unmarshal([]byte(out), &to)); err != nil {
 			return err
 		}
-		unexplained := func(k admin.PendingKey) bool { return !strings.Contains(k.Error, "slashes") }
+		unexplained := func(k bucketapi.PendingKey) bool { return !strings.Contains(k.Error, "slashes") }
 		if s = to.State; s == nil || s.Listing || slices.ContainsFunc(s.PendingKeys, unexplained) ||
 			s.Pending > 0 && len(s.PendingKeys) == 0 {
 			return fmt.Errorf("replication has not caught up: %s", out)

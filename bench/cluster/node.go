@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/netsim/loopback"
 )
 
@@ -209,8 +211,8 @@ func (n *Node) CheckReady(ctx context.Context) error {
 
 // checkConnected returns nil if the node is connected to all other nodes.
 func (n *Node) checkConnected(ctx context.Context) error {
-	var status admin.Status
-	if err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), admin.StatusQuery{}, &status); err != nil {
+	var status statusapi.Status
+	if err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), statusapi.StatusQuery{}, &status); err != nil {
 		return err
 	}
 	for _, other := range status.Nodes {
@@ -223,8 +225,8 @@ func (n *Node) checkConnected(ctx context.Context) error {
 
 // checkLayoutStable returns nil if the node reports no layout migration in progress.
 func (n *Node) checkLayoutStable(ctx context.Context) error {
-	var status admin.Status
-	err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), admin.StatusQuery{}, &status)
+	var status statusapi.Status
+	err := admin.GetStatus.Call(ctx, n.AdminClient(pollTimeout), statusapi.StatusQuery{}, &status)
 	if err == nil && status.Cluster != nil && status.Cluster.Migration != nil {
 		err = fmt.Errorf("the layout is not stable at %s: %+v", n.Name, *status.Cluster.Migration)
 	}
@@ -250,7 +252,7 @@ type adminSocket struct {
 const pollTimeout = 2 * time.Second
 
 // AdminClient returns a client of the node's admin API that has all rights. timeout limits each request.
-func (n *Node) AdminClient(timeout time.Duration) admin.Client { return adminSocket{n, timeout} }
+func (n *Node) AdminClient(timeout time.Duration) route.Client { return adminSocket{n, timeout} }
 
 // String implements admin.Client.
 func (s adminSocket) String() string { return s.node.Name }

@@ -24,6 +24,7 @@ import (
 
 	"granary/bench/harness"
 	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/audit"
 	"granary/core/api/console"
 	"granary/sim/world"
@@ -41,7 +42,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 	}
 	c := scenarios[*scene]()
 	pages, s3 := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
-	at := admin.ConsoleOrigins{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
+	at := nodeinfo.ConsoleOrigins{URL: "http://" + pages.Addr().String(), S3: "http://" + s3.Addr().String()}
 	api, link := c.startAdminAPIs(at), httptest.NewRecorder()
 	c.bridgeHandler(api.WithoutAuth()).ServeHTTP(link,
 		httptest.NewRequest("POST", "/v1/sign-in-links", strings.NewReader(`{"scope":"admin"}`)))
@@ -79,14 +80,14 @@ func (c *simCluster) runOnMachine(m *world.Machine, f func(context.Context)) {
 }
 
 // startAdminAPIs creates the admin API of every running node, and returns that of the first.
-func (c *simCluster) startAdminAPIs(at admin.ConsoleOrigins) (api *admin.Handler) {
+func (c *simCluster) startAdminAPIs(at nodeinfo.ConsoleOrigins) (api *admin.Handler) {
 	for i, m := range slices.Backward(c.Machines) {
 		if m.Down() {
 			continue
 		}
-		facts := func(ctx context.Context) admin.ProcessInfo {
+		facts := func(ctx context.Context) nodeinfo.Process {
 			space := m.Node.Health().LocalSpace(ctx)
-			return admin.ProcessInfo{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
+			return nodeinfo.Process{Version: "simulated", Name: m.Name, Uptime: m.Env.Now(), S3Region: world.Region,
 				MetadataFsync: true, BlocksFsync: true, DiskTotal: space.Capacity, DiskFree: space.Free}
 		}
 		c.runOnMachine(m, func(context.Context) {

@@ -14,7 +14,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/harness"
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/netsim"
 	"granary/netsim/wan"
 )
@@ -131,7 +131,7 @@ func (r *natTest) checkAnswers(ctx context.Context) error {
 		want = "nothing; without node " + r.cluster.Nodes[0].Name + ", everything stops"
 	}
 	for _, asked := range r.cluster.Nodes {
-		s, err := askJSON[admin.Status](ctx, asked, "status")
+		s, err := askJSON[statusapi.Status](ctx, asked, "status")
 		if err != nil {
 			return err
 		}
@@ -140,11 +140,14 @@ func (r *natTest) checkAnswers(ctx context.Context) error {
 			return fmt.Errorf("status at %s: %+v and %q, want %q", asked.Name, s.FaultTolerance, s.Warnings, want)
 		}
 		for i, n := range r.cluster.Nodes {
-			check, err := askJSON[admin.StopCheck](ctx, asked, "node", "ok-to-stop", n.Name, "--dry-run")
+			check, err := askJSON[statusapi.StopCheck](ctx, asked, "node", "ok-to-stop", n.Name, "--dry-run")
 			if err != nil {
 				return err
 			}
-			closed := slices.ContainsFunc(s.Nodes, func(o admin.Node) bool { return o.Name == n.Name && o.NoOpenPort })
+			closed := slices.ContainsFunc(s.Nodes, func(o statusapi.Node) bool {
+				return o.Name == n.Name &&
+					o.NoOpenPort
+			})
 			if check.OKToStop != (i > 0 || r.open > 1) || closed != (i >= r.open) {
 				return fmt.Errorf("%s about %s: ok-to-stop %+v, no open port: %t", asked.Name, n.Name, check, closed)
 			}
@@ -229,7 +232,7 @@ func (r *natTest) killRelay(ctx context.Context) error {
 			return err
 		}
 		for i := 1; i < 3; i++ {
-			s, err := askJSON[admin.Status](ctx, r.cluster.Nodes[i], "status")
+			s, err := askJSON[statusapi.Status](ctx, r.cluster.Nodes[i], "status")
 			if err != nil {
 				return err
 			}

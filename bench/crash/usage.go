@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/bench/cluster"
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 )
 
 // usageTimeout is the time allowed for the replicas to converge after the last kill. Nodes cache a bucket's
@@ -44,12 +44,12 @@ func (l *Load) checkBucketUsage(ctx context.Context) error {
 	return nil
 }
 
-func bucketUsageAt(ctx context.Context, n *cluster.Node) (u admin.Usage, err error) {
+func bucketUsageAt(ctx context.Context, n *cluster.Node) (u bucketapi.Usage, err error) {
 	out, err := n.RunCommand(ctx, "bucket", "info", loadBucket, "--json")
 	if err != nil {
 		return u, err
 	}
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	if err := json.Unmarshal([]byte(out), &b); err != nil {
 		return u, err
 	}

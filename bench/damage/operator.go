@@ -16,7 +16,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 // operator is the state of the person who follows the advice.
@@ -388,4 +388,4 @@ func (t *trial) runCheck(ctx context.Context, m *machine) (reported bool, err er
 }
 
 // isOwnWarning reports whether a warning is not merely relayed from another node, on which it has more details.
-func isOwnWarning(s *admin.Status, node string) bool { return node == "" || node == s.Node.ID }
+func isOwnWarning(s *statusapi.Status, node string) bool { return node == "" || node == s.Node.ID }

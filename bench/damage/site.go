@@ -18,6 +18,8 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/content"
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/verify"
 	"granary/sim/paniclog"
 )
@@ -37,10 +39,10 @@ type machine struct {
 	dir    string
 	client *minio.Core
 
-	logStart int           // the length of the log when the node was last started
-	exits    int           // since the operator last started it
-	refusal  string        // the last output of a node that does not stay up
-	status   *admin.Status // nil if the node did not answer the last poll
+	logStart int               // the length of the log when the node was last started
+	exits    int               // since the operator last started it
+	refusal  string            // the last output of a node that does not stay up
+	status   *statusapi.Status // nil if the node did not answer the last poll
 }
 
 func machineName(index int) string { return fmt.Sprint("node", index+1) }
@@ -165,8 +167,8 @@ func (m *machine) isRestartable() bool {
 func (m *machine) poll(ctx context.Context) error {
 	m.status = nil
 	if m.Running() {
-		var status admin.Status
-		if admin.GetStatus.Call(ctx, m.AdminClient(requestTimeout), admin.StatusQuery{}, &status) == nil {
+		var status statusapi.Status
+		if admin.GetStatus.Call(ctx, m.AdminClient(requestTimeout), statusapi.StatusQuery{}, &status) == nil {
 			m.status = &status
 		}
 		return nil
@@ -187,7 +189,9 @@ func (m *machine) poll(ctx context.Context) error {
 
 func (m *machine) isReady() bool { return m.status != nil && m.status.Ready }
 
-func (m *machine) isHealthy() bool { return m.status != nil && m.status.Health.State == admin.Healthy }
+func (m *machine) isHealthy() bool {
+	return m.status != nil && m.status.Health.State == statusapi.Healthy
+}
 
 // putProbe stores a new object that needs a block.
 func (m *machine) putProbe(ctx context.Context) error {
@@ -201,12 +205,12 @@ func (m *machine) verifyAll(ctx context.Context) (report *verify.Report, err err
 	ctx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
 	defer cancel()
 	client := m.AdminClient(requestTimeout)
-	if err := admin.StartVerification.Call(ctx, client, admin.VerifyRequest{Full: true}, &report); err != nil {
+	if err := admin.StartVerification.Call(ctx, client, repairapi.VerifyRequest{Full: true}, &report); err != nil {
 		return nil, err
 	}
 	var callErr error
 	err = cluster.Poll(ctx, pollInterval, func() error {
-		var now admin.Integrity
+		var now statusapi.Integrity
 		if callErr = admin.GetIntegrity.Call(ctx, client, nil, &now); callErr == nil && now.Full.Running() {
 			return errors.New("the verification is still running")
 		}
@@ -220,7 +224,7 @@ func (m *machine) verifyAll(ctx context.Context) (report *verify.Report, err err
 
 // scrub is "granary scrub start".
 func (m *machine) scrub(ctx context.Context) error {
-	return admin.StartScrub.Call(ctx, m.AdminClient(requestTimeout), nil, &admin.ScrubStatus{})
+	return admin.StartScrub.Call(ctx, m.AdminClient(requestTimeout), nil, &repairapi.ScrubStatus{})
 }
 
 // whileFrozen calls f while the running nodes among some machines are suspended, so that their files do not

@@ -16,6 +16,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/harness"
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
 	"granary/core/service/verify"
 )
 
@@ -164,7 +165,7 @@ func (b templateBuilder) startAll(ctx context.Context) error {
 
 func (b templateBuilder) takeSnapshots(ctx context.Context) (err error) {
 	for _, m := range b.machines {
-		var result admin.SnapshotResult
+		var result repairapi.SnapshotResult
 		err = errors.Join(err, admin.CreateSnapshot.Call(ctx, m.AdminClient(requestTimeout), nil, &result))
 		if err == nil && !result.Complete {
 			err = fmt.Errorf("the snapshot of %s is not complete", m.Name)

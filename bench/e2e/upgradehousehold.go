@@ -15,6 +15,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 )
 
 const householdPassword = "a password for the test"
@@ -72,16 +73,16 @@ func (h *householdUpgrade) useFeatures(ctx context.Context) error {
 	if err := errors.Join(h.checkOldLink(ctx), h.runCommands(ctx, h.gatedCommands()...)); err != nil {
 		return err
 	}
-	var invitation admin.UserInvitation
+	var invitation peopleapi.UserInvitation
 	if err := runJSONCommand(ctx, h.c.Nodes[0], &invitation, "user", "invite", "ben"); err != nil {
 		return err
 	}
 	_, token, _ := strings.Cut(invitation.URL, "token=")
 	err := admin.AcceptInvitation.Call(ctx, h.c.Nodes[0].AdminClient(time.Minute),
-		admin.AcceptInvitationRequest{Token: token, Password: householdPassword}, nil)
+		peopleapi.AcceptInvitationRequest{Token: token, Password: householdPassword}, nil)
 	for _, n := range h.c.Nodes {
 		err = errors.Join(err, admin.LoginWithPassword.Call(ctx, n.AdminClient(time.Minute),
-			admin.PasswordLoginRequest{Name: "ben", Password: householdPassword}, nil))
+			peopleapi.PasswordLoginRequest{Name: "ben", Password: householdPassword}, nil))
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"granary/bench/parallel"
 	"granary/bench/report"
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 )
 
 const (
@@ -39,15 +40,15 @@ type store struct {
 
 // populate creates the users, and an access key and an object of the first.
 func (s *store) populate(ctx context.Context) error {
-	create := func(id string, c admin.IdentityChange) error {
+	create := func(id string, c peopleapi.IdentityChange) error {
 		return admin.CreateIdentity.Call(ctx, s.Nodes[0].AdminClient(time.Minute),
-			admin.CreateIdentityRequest{ID: id, IdentityChange: c}, nil)
+			peopleapi.CreateIdentityRequest{ID: id, IdentityChange: c}, nil)
 	}
 	fmt.Printf("creating %d users\n", s.users)
-	err := create("group/family", admin.IdentityChange{Policy: new(homePolicy)})
+	err := create("group/family", peopleapi.IdentityChange{Policy: new(homePolicy)})
 	if err == nil {
 		err = parallel.Workers(16, s.users, func(i int) error {
-			return create(fmt.Sprint("user/u", i), admin.IdentityChange{AddGroups: []string{"family"}})
+			return create(fmt.Sprint("user/u", i), peopleapi.IdentityChange{AddGroups: []string{"family"}})
 		})
 	}
 	if err != nil {

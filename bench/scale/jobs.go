@@ -13,6 +13,7 @@ import (
 	"granary/bench/cluster"
 	"granary/bench/harness"
 	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
 	s3client "granary/core/s3/client"
 )
 
@@ -39,7 +40,7 @@ func (t *trial) removeSpeedLimits(ctx context.Context, jobs ...string) (err erro
 	for _, n := range t.cluster.Nodes {
 		client := n.AdminClient(requestTimeout)
 		for _, job := range jobs {
-			err = errors.Join(err, admin.ThrottleJob.For(job).Call(ctx, client, admin.ThrottleJobRequest{}, nil))
+			err = errors.Join(err, admin.ThrottleJob.For(job).Call(ctx, client, monitorapi.ThrottleJobRequest{}, nil))
 		}
 	}
 	return err

@@ -19,6 +19,7 @@ import (
 	"granary/bench/harness"
 	"granary/bench/report"
 	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
 )
 
 // trial is the run of one scenario on one system.
@@ -189,7 +190,8 @@ func (t *trial) setJobsPaused(ctx context.Context, paused bool, jobs ...string) 
 	}
 	for _, n := range t.cluster.Nodes {
 		for _, job := range jobs {
-			err = errors.Join(err, operation.For(job).Call(ctx, n.AdminClient(requestTimeout), admin.JobQuery{}, nil))
+			err = errors.Join(err, operation.For(job).Call(ctx, n.AdminClient(requestTimeout), monitorapi.JobQuery{},
+				nil))
 		}
 	}
 	return err

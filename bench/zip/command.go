@@ -27,6 +27,7 @@ import (
 	"granary/bench/harness"
 	"granary/bench/report"
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 )
 
 // The targets.
@@ -108,7 +109,7 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 }
 
 // shareFolder uploads the files, and returns a link to them.
-func shareFolder(ctx context.Context, c *cluster.Cluster) (link admin.ShareLink, err error) {
+func shareFolder(ctx context.Context, c *cluster.Cluster) (link peopleapi.ShareLink, err error) {
 	if err := c.CreateDefaultKey(ctx); err != nil {
 		return link, err
 	}
@@ -125,14 +126,14 @@ func shareFolder(ctx context.Context, c *cluster.Cluster) (link admin.ShareLink,
 			return link, err
 		}
 	}
-	var in admin.CreateShareLinkRequest
+	var in peopleapi.CreateShareLinkRequest
 	in.Bucket, in.Prefix, in.ValidSeconds = bucket, folder, 24*3600
 	err = admin.CreateShareLink.Call(ctx, c.Nodes[0].AdminClient(time.Minute), in, &link)
 	return link, err
 }
 
 // startDownload makes the requests of "Download all", and returns the archive as a stream.
-func startDownload(ctx context.Context, link admin.ShareLink) (io.ReadCloser, error) {
+func startDownload(ctx context.Context, link peopleapi.ShareLink) (io.ReadCloser, error) {
 	endpoint, token, _ := strings.Cut(link.URL, "/.share#")
 	body, err := sendRequest(ctx, http.MethodPost, endpoint+"/.share", token, `{"op":"zip"}`)
 	if err != nil {
@@ -165,7 +166,7 @@ func sendRequest(ctx context.Context, method, url, token, body string) (io.ReadC
 	return resp.Body, nil
 }
 
-func saveArchive(ctx context.Context, link admin.ShareLink, file string) error {
+func saveArchive(ctx context.Context, link peopleapi.ShareLink, file string) error {
 	body, err := startDownload(ctx, link)
 	if err != nil {
 		return err
@@ -180,7 +181,7 @@ func saveArchive(ctx context.Context, link admin.ShareLink, file string) error {
 }
 
 // measureRevocation deletes the link during a download, and returns the time until the download fails.
-func measureRevocation(ctx context.Context, node *cluster.Node, link admin.ShareLink) (time.Duration, error) {
+func measureRevocation(ctx context.Context, node *cluster.Node, link peopleapi.ShareLink) (time.Duration, error) {
 	body, err := startDownload(ctx, link)
 	if err != nil {
 		return 0, err

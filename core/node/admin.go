@@ -2,6 +2,7 @@ package node
 
 import (
 	"granary/core/api/admin"
+	"granary/core/api/admin/peer"
 	"granary/core/api/s3"
 	"granary/core/service/health"
 	"granary/core/service/loss"
@@ -20,7 +21,7 @@ func (n *Node) createAdminComponents(c Config) {
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
 		Jobs: n.jobs})
-	n.adminPeers = admin.NewPeers(n.endpoint)
+	n.adminPeers = peer.NewEndpoint(n.endpoint)
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
 		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,
 		Check: c.CheckRestart})

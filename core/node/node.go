@@ -12,7 +12,8 @@ import (
 	"net/http"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/peer"
 	"granary/core/api/audit"
 	"granary/core/api/intake"
 	k2vapi "granary/core/api/k2v"
@@ -129,7 +130,7 @@ type Config struct {
 	Outbound outbound.Client
 	// AlertSender delivers alerts, and ProcessInfo supplies the part of their warnings that concerns the process.
 	AlertSender alert.Sender
-	ProcessInfo func(context.Context) admin.ProcessInfo
+	ProcessInfo func(context.Context) nodeinfo.Process
 	// PasswordKDF is argon2.IDKey, except in simulations.
 	PasswordKDF password.KDF
 	// BucketsMax is the maximum number of buckets per access key; see s3.Config.
@@ -193,7 +194,7 @@ type Node struct {
 	passwords  *password.Hasher
 	verifier   *verify.Verifier
 	permits    *restart.Coordinator
-	adminPeers *admin.Peers
+	adminPeers *peer.Endpoint
 	tracer     *tracing.Tracer
 	s3         http.Handler
 	k2v        http.Handler

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/policy"
 )
 
@@ -20,7 +22,7 @@ type bucketPublicCmd struct {
 
 // Run allows anonymous reads of a bucket or prefix.
 func (c bucketPublicCmd) Run(a *app) error {
-	return changeSettings(a, admin.MakePublic.For(c.Name), admin.PublicPrefix{Prefix: c.Prefix, List: c.List},
+	return changeSettings(a, admin.MakePublic.For(c.Name), bucketapi.PublicPrefix{Prefix: c.Prefix, List: c.List},
 		publicView)
 }
 
@@ -31,7 +33,7 @@ type bucketPrivateCmd struct {
 
 // Run removes public access from a bucket's policy. Without a prefix, it also disables ACLs.
 func (c bucketPrivateCmd) Run(a *app) error {
-	return changeSettings(a, admin.MakePrivate.For(c.Name), admin.MakePrivateRequest{Prefix: c.Prefix,
+	return changeSettings(a, admin.MakePrivate.For(c.Name), bucketapi.MakePrivateRequest{Prefix: c.Prefix,
 		All: c.Prefix == ""}, publicView, aclsView)
 }
 
@@ -45,7 +47,7 @@ type bucketACLsCmd struct {
 
 // Run enables or disables the ACLs of a bucket and its objects.
 func (c bucketACLsCmd) Run(a *app) error {
-	in := admin.SetACLsRequest{Enabled: c.Enable, PublicList: c.PublicList}
+	in := bucketapi.SetACLsRequest{Enabled: c.Enable, PublicList: c.PublicList}
 	return changeSettings(a, admin.SetACLs.For(c.Name), in, aclsView)
 }
 
@@ -57,10 +59,10 @@ type bucketPolicyCmd struct {
 
 // Run shows, sets or deletes a bucket policy.
 func (c bucketPolicyCmd) Run(a *app) error {
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	var err error
 	if c.Set != "" || c.Delete {
-		var in admin.SetPolicyRequest
+		var in bucketapi.SetPolicyRequest
 		if in.Policy, err = readPolicy(c.Name, c.Set); err != nil {
 			return err
 		}
@@ -115,7 +117,7 @@ type accessExplainCmd struct {
 // which grant, policy statement or ACL decides it.
 func (c accessExplainCmd) Run(a *app) error {
 	name, object, _ := strings.Cut(c.Where, "/")
-	in := admin.AccessQuery{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}
+	in := accessapi.AccessQuery{Action: c.Action, Object: object, From: c.From, TLS: c.TLS, Prefix: c.Prefix}
 	if c.Key != "-" {
 		in.Key = c.Key
 	}
@@ -123,7 +125,7 @@ func (c accessExplainCmd) Run(a *app) error {
 	if in.SessionPolicy, err = readIdentityPolicy(c.SessionPolicy); err != nil {
 		return err
 	}
-	return callAndPrint(a, admin.ExplainAccess.For(name), in, func(d admin.AccessDecision) {
+	return callAndPrint(a, admin.ExplainAccess.For(name), in, func(d accessapi.AccessDecision) {
 		if d.Allowed {
 			a.printf("allowed by %s\n", escapeTerminalLine(d.Rule))
 			return

@@ -17,7 +17,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 )
 
@@ -75,7 +75,8 @@ func textOf(n ast.Node) string {
 func adviceInSource(t *testing.T) (commands []string) {
 	givesAdvice := regexp.MustCompile(`Warning|Remedy|Integrity|Verification`)
 	paths, _ := filepath.Glob("../../core/*/*/*.go")
-	for _, path := range paths {
+	subjects, _ := filepath.Glob("../../core/api/admin/*/*.go")
+	for _, path := range append(paths, subjects...) {
 		source, err := os.ReadFile(path)
 		if err == nil && (strings.HasSuffix(path, "_test.go") || !strings.Contains(string(source), "granary ")) {
 			continue
@@ -111,7 +112,7 @@ type adviceFollower struct {
 func (f *adviceFollower) awaitAdvice(kind string) []string {
 	f.t.Helper()
 	var i int
-	status := f.awaitStatus(func(s admin.Status) bool {
+	status := f.awaitStatus(func(s statusapi.Status) bool {
 		i = slices.IndexFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
 		return i >= 0
 	})
@@ -146,7 +147,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow(advice...)
 	f.awaitSettled()
 	f.follow(f.awaitAdvice("duplicate-name")...)
-	f.awaitStatus(func(s admin.Status) bool { return !strings.Contains(s.Warnings.String(), "gamma") })
+	f.awaitStatus(func(s statusapi.Status) bool { return !strings.Contains(s.Warnings.String(), "gamma") })
 
 	f.follow("granary layout assign beta --capacity 2G")
 	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")

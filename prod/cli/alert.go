@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/route"
 )
 
 type alertCmd struct {
@@ -41,14 +43,14 @@ func (c alertAddCmd) Run(a *app) error {
 		return errors.New("the name comes first, and then the URL: granary alert add NAME URL")
 	}
 	if c.URL == "-" {
-		raw, err := io.ReadAll(io.LimitReader(a.In, admin.BodyMax/2))
+		raw, err := io.ReadAll(io.LimitReader(a.In, route.BodyMax/2))
 		if err != nil {
 			return fmt.Errorf("read the URL: %w", err)
 		}
 		c.URL = strings.TrimSpace(string(raw))
 	}
-	in := admin.SetAlertDestinationRequest{URL: c.URL}
-	return callAndPrint(a, admin.SetAlertDestination.For(c.Name), in, func(d admin.AlertDestination) {
+	in := monitorapi.SetAlertDestinationRequest{URL: c.URL}
+	return callAndPrint(a, admin.SetAlertDestination.For(c.Name), in, func(d monitorapi.AlertDestination) {
 		a.printf("Alerts go to %s (%s), starting with the current warnings.\nNext: granary alert test %[1]s\n",
 			d.Name, d.Service)
 	})
@@ -58,7 +60,7 @@ type alertListCmd struct{}
 
 // Run lists the alert destinations.
 func (alertListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListAlertDestinations, nil, func(all []admin.AlertDestination) {
+	return callAndPrint(a, admin.ListAlertDestinations, nil, func(all []monitorapi.AlertDestination) {
 		t := a.newTable("NAME", "SERVICE", "PENDING", "LAST ERROR")
 		for _, d := range all {
 			pending := "0"
@@ -82,7 +84,7 @@ type alertTestResult struct {
 
 // Run sends a test message to one destination or to all, and fails if any does not accept it.
 func (c alertTestCmd) Run(a *app) error {
-	all := []admin.AlertDestination{{Name: c.Name}}
+	all := []monitorapi.AlertDestination{{Name: c.Name}}
 	if c.Name == "" {
 		if err := callAdmin(a, admin.ListAlertDestinations, nil, &all); err != nil {
 			return err

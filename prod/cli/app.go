@@ -15,7 +15,7 @@ import (
 	"github.com/alecthomas/kong"
 	"golang.org/x/term"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/route"
 	"granary/prod/config"
 	"granary/prod/internal/refusal"
 )
@@ -93,7 +93,7 @@ func Main(ctx context.Context, w Invocation) (code int) {
 func (g *commandGrammar) newParser(w Invocation) *kong.Kong {
 	return kong.Must(g, kong.Name("granary"),
 		kong.Description("granary is a geo-distributed, S3-compatible object store."),
-		kong.Vars{"scopes": strings.Join(admin.Scopes, ",")}, durationMapper,
+		kong.Vars{"scopes": strings.Join(route.Scopes, ",")}, durationMapper,
 		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exitPanic(code)) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp))
 }
@@ -104,9 +104,9 @@ func (a *app) printError(err error) {
 		fmt.Fprintf(a.Err, "granary: %s\n", escapeTerminalText(err.Error()))
 		return
 	}
-	var apiErr *admin.Error
+	var apiErr *route.Error
 	if !errors.As(err, &apiErr) {
-		apiErr = &admin.Error{Code: cmp.Or(string(refusal.CodeOf(err)), "failed"), Message: err.Error()}
+		apiErr = &route.Error{Code: cmp.Or(string(refusal.CodeOf(err)), "failed"), Message: err.Error()}
 	}
 	json.NewEncoder(a.Err).Encode(apiErr)
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 )
@@ -45,8 +47,8 @@ func (c applyManifestCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{fmt.Errorf("file %s: %w", c.File, err)}
 	}
-	var keys []admin.Key
-	var buckets []admin.Bucket
+	var keys []accessapi.Key
+	var buckets []bucketapi.Bucket
 	err = errors.Join(callAdmin(a, admin.ListKeys, nil, &keys), callAdmin(a, admin.ListBuckets, nil, &buckets))
 	if err != nil {
 		return err
@@ -111,7 +113,7 @@ func (p *applyPlan) addProblem(format string, args ...any) {
 // ambiguousID is the value in applyPlan.ids for a name that several access keys share.
 const ambiguousID = ""
 
-func (p *applyPlan) indexKey(k admin.Key) {
+func (p *applyPlan) indexKey(k accessapi.Key) {
 	if k.User != "" { // people name their own keys, so only the ID counts
 		k.Name = ""
 	}
@@ -124,15 +126,15 @@ func (p *applyPlan) indexKey(k admin.Key) {
 }
 
 // planKeys plans the creation of declared access keys that do not exist yet.
-func (p *applyPlan) planKeys(d applyManifest, existing []admin.Key) {
+func (p *applyPlan) planKeys(d applyManifest, existing []accessapi.Key) {
 	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
 		want := d.Keys[name]
 		id, exists := p.ids[name]
 		if !exists {
 			p.ids[name] = name
 			p.addStep(func() error {
-				var k admin.Key
-				in := admin.CreateKeyRequest{Name: name, CreateBuckets: want.CreateBuckets,
+				var k accessapi.Key
+				in := accessapi.CreateKeyRequest{Name: name, CreateBuckets: want.CreateBuckets,
 					EnableObjectLock: want.EnableObjectLock}
 				err := callAdmin(p.a, admin.CreateKey, in, &k)
 				p.ids[name] = k.ID
@@ -153,14 +155,14 @@ func (p *applyPlan) planKeys(d applyManifest, existing []admin.Key) {
 
 // planBuckets plans the creation of missing buckets, and the grants and settings of every declared
 // bucket.
-func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
+func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
 		b := d.Buckets[name]
 		if err := bucket.CheckName(name); err != nil {
 			p.addProblem("buckets.%s: %v", name, err)
 		}
-		want := map[string]admin.Grant{}
-		grant := func(key string, more admin.Grant) {
+		want := map[string]bucketapi.Grant{}
+		grant := func(key string, more bucketapi.Grant) {
 			id, ok := p.ids[key]
 			switch {
 			case !ok:
@@ -169,19 +171,20 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 				p.addProblem("buckets.%s: several keys are named %q: use the key ID", name, key)
 			}
 			g := want[id]
-			want[id] = admin.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
+			want[id] = bucketapi.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
 				Owner: g.Owner || more.Owner}
 		}
-		grant(b.Owner, admin.Grant{Read: true, Write: true, Owner: true})
+		grant(b.Owner, bucketapi.Grant{Read: true, Write: true, Owner: true})
 		for _, key := range b.Read {
-			grant(key, admin.Grant{Read: true})
+			grant(key, bucketapi.Grant{Read: true})
 		}
 		for _, key := range b.Write {
-			grant(key, admin.Grant{Write: true})
+			grant(key, bucketapi.Grant{Write: true})
 		}
-		current := map[string]admin.Grant{}
-		found := admin.Bucket{Name: name, Versioning: admin.VersioningOff, Consistency: table.ReadAfterWrite.String()}
-		if i := slices.IndexFunc(existing, func(b admin.Bucket) bool { return b.Name == name }); i >= 0 {
+		current := map[string]bucketapi.Grant{}
+		found := bucketapi.Bucket{Name: name, Versioning: bucketapi.VersioningOff,
+			Consistency: table.ReadAfterWrite.String()}
+		if i := slices.IndexFunc(existing, func(b bucketapi.Bucket) bool { return b.Name == name }); i >= 0 {
 			found = existing[i]
 			for _, g := range found.Grants {
 				current[g.Key] = g
@@ -189,7 +192,7 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 		} else {
 			current[p.ids[b.Owner]] = want[p.ids[b.Owner]]
 			p.addStep(func() error {
-				return callAdmin(p.a, admin.CreateBucket, admin.CreateBucketRequest{Name: name,
+				return callAdmin(p.a, admin.CreateBucket, bucketapi.CreateBucketRequest{Name: name,
 					Owner: p.ids[b.Owner]}, nil)
 			}, "create bucket %s, owned by %s", name, b.Owner)
 		}
@@ -200,7 +203,7 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []admin.Bucket) {
 
 // planGrants plans the changes from a bucket's current grants to the wanted ones. Both maps are keyed by
 // access key ID.
-func (p *applyPlan) planGrants(bucket string, current, want map[string]admin.Grant) {
+func (p *applyPlan) planGrants(bucket string, current, want map[string]bucketapi.Grant) {
 	for _, id := range slices.Sorted(maps.Keys(want)) {
 		p.planGrantChange(admin.GrantPermissions, bucket, "grant key %s on %s: %s", id,
 			subtractGrant(want[id], current[id]))
@@ -212,7 +215,7 @@ func (p *applyPlan) planGrants(bucket string, current, want map[string]admin.Gra
 }
 
 // planGrantChange plans one allow or deny request for an access key, unless g has no permissions.
-func (p *applyPlan) planGrantChange(op grantOperation, bucket, format, key string, g admin.Grant) {
+func (p *applyPlan) planGrantChange(op grantOperation, bucket, format, key string, g bucketapi.Grant) {
 	if !g.Read && !g.Write && !g.Owner {
 		return
 	}
@@ -223,8 +226,8 @@ func (p *applyPlan) planGrantChange(op grantOperation, bucket, format, key strin
 }
 
 // subtractGrant returns the permissions in g that are not in other.
-func subtractGrant(g, other admin.Grant) admin.Grant {
-	return admin.Grant{Read: g.Read && !other.Read, Write: g.Write && !other.Write,
+func subtractGrant(g, other bucketapi.Grant) bucketapi.Grant {
+	return bucketapi.Grant{Read: g.Read && !other.Read, Write: g.Write && !other.Write,
 		Owner: g.Owner && !other.Owner}
 }
 

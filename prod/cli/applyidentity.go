@@ -7,17 +7,18 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/core/store/identity"
 )
 
 // identityManifest declares a user, group or role. Its fields replace the current ones, so an absent field
 // removes the setting.
 type identityManifest struct {
-	Policy        string            `toml:"policy"` // file name, relative to the manifest
-	Groups        []string          `toml:"groups"`
-	Trust         []admin.TrustRule `toml:"trust"`
-	Scope         string            `toml:"scope"`
-	CreateBuckets bool              `toml:"create_buckets"`
+	Policy        string                `toml:"policy"` // file name, relative to the manifest
+	Groups        []string              `toml:"groups"`
+	Trust         []peopleapi.TrustRule `toml:"trust"`
+	Scope         string                `toml:"scope"`
+	CreateBuckets bool                  `toml:"create_buckets"`
 }
 
 // mentionsIdentities reports whether the manifest declares or refers to a user, group or role. Only then are they
@@ -37,11 +38,11 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 	if !d.mentionsIdentities() {
 		return nil
 	}
-	var existing []admin.Identity
-	if err := callAdmin(p.a, admin.ListIdentities, admin.IdentityQuery{}, &existing); err != nil {
+	var existing []peopleapi.Identity
+	if err := callAdmin(p.a, admin.ListIdentities, peopleapi.IdentityQuery{}, &existing); err != nil {
 		return err
 	}
-	current := map[string]admin.Identity{}
+	current := map[string]peopleapi.Identity{}
 	for _, i := range existing {
 		current[i.ID], p.ids[i.ID] = i, i.ID
 	}
@@ -56,8 +57,8 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 			in, changed := p.diffIdentity(kind.String()+"s."+name, have, declared[name])
 			if p.ids[id] = id; !exists {
 				p.addStep(func() error {
-					return callAdmin(p.a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: id, IdentityChange: in},
-						nil)
+					return callAdmin(p.a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: id,
+						IdentityChange: in}, nil)
 				}, "create %s", id)
 			} else if len(changed) > 0 {
 				p.addStep(func() error { return callAdmin(p.a, admin.UpdateIdentity.For(id), in, nil) },
@@ -76,8 +77,8 @@ func subtractList[T any](list, other []T, text func(T) string) []T {
 }
 
 // diffIdentity returns the change from have to want, and the names of the settings that it affects.
-func (p *applyPlan) diffIdentity(section string, have admin.Identity, want identityManifest) (in admin.IdentityChange,
-	changed []string) {
+func (p *applyPlan) diffIdentity(section string, have peopleapi.Identity, want identityManifest) (
+	in peopleapi.IdentityChange, changed []string) {
 	if want.Policy != "" && !filepath.IsAbs(want.Policy) {
 		want.Policy = filepath.Join(p.dir, want.Policy)
 	}

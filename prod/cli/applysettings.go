@@ -14,6 +14,9 @@ import (
 	"sync"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/lockapi"
+	"granary/core/api/admin/route"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
@@ -38,13 +41,13 @@ type bucketManifest struct {
 	MaxRetention *daysFlag            `toml:"max_retention"`
 	Lifecycle    *[]lifecycleRuleSpec `toml:"lifecycle"`
 
-	Public        *[]admin.PublicPrefix `toml:"public"`
-	PolicyFile    *string               `toml:"policy_file"`
-	BlockPublic   *bool                 `toml:"block_public"`
-	ACLs          *bool                 `toml:"acls"`
-	ACLPublicList *bool                 `toml:"acl_public_list"`
-	Website       *websiteSpec          `toml:"website"`
-	CORS          *[]corsRuleSpec       `toml:"cors"`
+	Public        *[]bucketapi.PublicPrefix `toml:"public"`
+	PolicyFile    *string                   `toml:"policy_file"`
+	BlockPublic   *bool                     `toml:"block_public"`
+	ACLs          *bool                     `toml:"acls"`
+	ACLPublicList *bool                     `toml:"acl_public_list"`
+	Website       *websiteSpec              `toml:"website"`
+	CORS          *[]corsRuleSpec           `toml:"cors"`
 
 	Notify    *[]webhookSpec   `toml:"notify"`
 	Replicate *replicationSpec `toml:"replicate"`
@@ -93,12 +96,12 @@ type replicationSpec struct {
 // settingsPlan plans the changes to the settings of one bucket.
 type settingsPlan struct {
 	*applyPlan
-	now  admin.Bucket // has the default settings if the bucket has yet to be created
+	now  bucketapi.Bucket // has the default settings if the bucket has yet to be created
 	want bucketManifest
 }
 
 // addChange plans an operation on the bucket.
-func addChange[In, Out any](p *settingsPlan, op admin.ResourceOperation[In, Out], in In, format string, args ...any) {
+func addChange[In, Out any](p *settingsPlan, op route.ResourceOperation[In, Out], in In, format string, args ...any) {
 	p.addStep(func() error { return callAdmin(p.a, op.For(p.now.Name), in, nil) }, "%s: %s", p.now.Name,
 		fmt.Sprintf(format, args...))
 }
@@ -129,7 +132,7 @@ func (p *settingsPlan) planAll() {
 	p.planLimits()
 	p.planTags()
 	if want := p.want.BlockSSEC; want != nil && *want != p.now.BlockSSEC {
-		addChange(p, admin.SetEncryption, admin.SetEncryptionRequest{BlockSSEC: *want}, "%s SSE-C uploads",
+		addChange(p, admin.SetEncryption, bucketapi.SetEncryptionRequest{BlockSSEC: *want}, "%s SSE-C uploads",
 			choose(*want, "block", "allow"))
 	}
 	p.planLifecycle() // last, so that nothing expires before it is protected
@@ -146,15 +149,15 @@ func (p *settingsPlan) planVersioningAndLock() {
 	lock := p.want.ObjectLock
 	if want := p.want.Versioning; want != nil && !*want && (lock != nil || p.now.ObjectLock) {
 		p.isValid("versioning", bucket.ErrVersioningRequired)
-	} else if want != nil && *want != (p.now.Versioning == admin.VersioningEnabled) {
-		addChange(p, admin.SetVersioning, admin.SetVersioningRequest{Enabled: want}, "%s versioning",
+	} else if want != nil && *want != (p.now.Versioning == bucketapi.VersioningEnabled) {
+		addChange(p, admin.SetVersioning, bucketapi.SetVersioningRequest{Enabled: want}, "%s versioning",
 			choose(*want, "enable", "suspend"))
 	}
 	oldLimit := p.now.MaxRetentionDays
 	limit := int(*cmp.Or(p.want.MaxRetention, new(daysFlag(oldLimit))))
 	planLimit := func() {
-		addChange(p, admin.SetMaxRetention, admin.SetMaxRetentionRequest{Days: &limit},
-			"set the maximum retention to %s", describeMaxRetention(admin.Bucket{MaxRetentionDays: limit})[0])
+		addChange(p, admin.SetMaxRetention, lockapi.SetMaxRetentionRequest{Days: &limit},
+			"set the maximum retention to %s", describeMaxRetention(bucketapi.Bucket{MaxRetentionDays: limit})[0])
 	}
 	// The maximum must never be below the default retention, so raise it first and lower it last.
 	raises := oldLimit > 0 && (limit == 0 || limit > oldLimit)
@@ -163,7 +166,7 @@ func (p *settingsPlan) planVersioningAndLock() {
 	}
 	retention := p.now.DefaultRetention
 	if lock != nil {
-		retention = admin.Retention{Mode: lock.Mode, Days: int(lock.Retention)}
+		retention = bucketapi.Retention{Mode: lock.Mode, Days: int(lock.Retention)}
 		p.planObjectLock(retention)
 	}
 	if limit > 0 && retention.TotalDays() > limit {
@@ -174,17 +177,17 @@ func (p *settingsPlan) planVersioningAndLock() {
 	}
 }
 
-func (p *settingsPlan) planObjectLock(want admin.Retention) {
+func (p *settingsPlan) planObjectLock(want bucketapi.Retention) {
 	now := p.now.DefaultRetention
 	if !p.isValid("object_lock", want.Validate()) ||
 		p.now.ObjectLock && now.Mode == want.Mode && now.TotalDays() == want.TotalDays() {
 		return
 	}
 	text := "set object lock, " + formatDefaultRetention(want)
-	if effects := admin.IrreversibleEffects(p.now, want); effects != "" {
+	if effects := bucketapi.IrreversibleEffects(p.now, want); effects != "" {
 		text += " (IRREVERSIBLE: " + effects + ")"
 	}
-	addChange(p, admin.SetObjectLock, admin.SetObjectLockRequest{Retention: want, Confirm: true}, "%s", text)
+	addChange(p, admin.SetObjectLock, bucketapi.SetObjectLockRequest{Retention: want, Confirm: true}, "%s", text)
 }
 
 func (p *settingsPlan) planLifecycle() {
@@ -203,7 +206,7 @@ func (p *settingsPlan) planLifecycle() {
 	}
 	for _, r := range p.now.Lifecycle {
 		if !slices.ContainsFunc(want, func(w lifecycle.Rule) bool { return w.ID == r.ID }) {
-			addChange(p, admin.RemoveLifecycleRule, admin.RemoveLifecycleRuleRequest{ID: r.ID},
+			addChange(p, admin.RemoveLifecycleRule, bucketapi.RemoveLifecycleRuleRequest{ID: r.ID},
 				"remove the lifecycle rule %s", formatLifecycleRule(r))
 		}
 	}
@@ -220,7 +223,7 @@ func (p *settingsPlan) describeDeletions(rule lifecycle.Rule) string {
 	if p.now.ID == "" { // the bucket has yet to be created
 		return ""
 	}
-	var effect admin.LifecycleRuleEffect
+	var effect bucketapi.LifecycleRuleEffect
 	if err := callAdmin(p.a, admin.PreviewLifecycleRule.For(p.now.Name), rule, &effect); err != nil {
 		// A token that may only read can still list the changes.
 		effect.Warning = "cannot count the existing objects that this rule would delete: " + err.Error()
@@ -259,7 +262,7 @@ func (p *settingsPlan) planPublicAccess() {
 	case p.want.Public != nil:
 		p.planPublicPrefixes(*p.want.Public, block, unblock)
 	case site != nil && *cmp.Or(site.Enabled, new(true)) && !p.now.Public:
-		p.planPublicPrefixes([]admin.PublicPrefix{{}}, block, unblock)
+		p.planPublicPrefixes([]bucketapi.PublicPrefix{{}}, block, unblock)
 	}
 	unblock()
 	if publicList {
@@ -276,20 +279,21 @@ func (p *settingsPlan) planACLs(hidden bool) {
 	if list != nil && *list && !acls {
 		p.isValid("acl_public_list", errors.New("it requires acls = true"))
 	} else if acls != p.now.ACLs || list != nil && (*list != p.now.PublicList || acls && hidden) {
-		addChange(p, admin.SetACLs, admin.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
+		addChange(p, admin.SetACLs, bucketapi.SetACLsRequest{Enabled: acls, PublicList: list}, "%s ACLs, %s anonymous "+
 			"listings", choose(acls, "enable", "disable"),
 			choose(acls && *cmp.Or(list, &p.now.PublicList), "with", "without"))
 	}
 }
 
 // planPublicPrefixes plans the revocations, then calls unblock, and then plans the grants.
-func (p *settingsPlan) planPublicPrefixes(want []admin.PublicPrefix, block policy.PublicAccessBlock, unblock func()) {
+func (p *settingsPlan) planPublicPrefixes(want []bucketapi.PublicPrefix, block policy.PublicAccessBlock,
+	unblock func()) {
 	indexOf := func(prefix string) int {
-		return slices.IndexFunc(want, func(w admin.PublicPrefix) bool { return w.Prefix == prefix })
+		return slices.IndexFunc(want, func(w bucketapi.PublicPrefix) bool { return w.Prefix == prefix })
 	}
 	for _, now := range p.now.PublicPrefixes {
 		if indexOf(now.Prefix) < 0 {
-			addChange(p, admin.MakePrivate, admin.MakePrivateRequest{Prefix: now.Prefix}, "revoke %s",
+			addChange(p, admin.MakePrivate, bucketapi.MakePrivateRequest{Prefix: now.Prefix}, "revoke %s",
 				formatPublicPrefix(now))
 		}
 	}
@@ -298,7 +302,7 @@ func (p *settingsPlan) planPublicPrefixes(want []admin.PublicPrefix, block polic
 		switch {
 		case indexOf(w.Prefix) < i:
 			p.isValid("public", fmt.Errorf("the prefix %q is listed twice", w.Prefix))
-		case !p.isValid("public", admin.CheckPolicyPrefix(w.Prefix)), slices.Contains(p.now.PublicPrefixes, w):
+		case !p.isValid("public", bucketapi.CheckPolicyPrefix(w.Prefix)), slices.Contains(p.now.PublicPrefixes, w):
 		case block.BlockPublicPolicy || block.RestrictPublicBuckets:
 			p.isValid("public", errors.New("the public access block forbids it: set block_public = false"))
 		default:
@@ -319,7 +323,7 @@ func (p *settingsPlan) planPolicyFile(file string) {
 	json.Unmarshal(p.now.Policy, &now)
 	json.Unmarshal(document, &want)
 	if !reflect.DeepEqual(now, want) {
-		addChange(p, admin.SetPolicy, admin.SetPolicyRequest{Policy: document}, "%s",
+		addChange(p, admin.SetPolicy, bucketapi.SetPolicyRequest{Policy: document}, "%s",
 			choose(file == "", "remove the policy", "replace the whole policy with "+file))
 	}
 }
@@ -329,7 +333,7 @@ func (p *settingsPlan) planWebsite() {
 	if spec == nil {
 		return
 	}
-	want := admin.Website{Index: cmp.Or(spec.Index, defaultIndexDocument), Error: spec.Error}
+	want := bucketapi.Website{Index: cmp.Or(spec.Index, defaultIndexDocument), Error: spec.Error}
 	enabled := *cmp.Or(spec.Enabled, new(true))
 	if now != nil && (!enabled || now.RedirectAll != "") {
 		addChange(p, admin.DisableWebsite, nil, "disable the website (%s)", describeWebsite(p.now)[0])
@@ -345,7 +349,7 @@ func (p *settingsPlan) planCORS() {
 	if p.want.CORS == nil {
 		return
 	}
-	var want admin.CORS
+	var want bucketapi.CORS
 	for _, s := range *p.want.CORS {
 		want.Rules = append(want.Rules, s.toRule())
 	}
@@ -360,7 +364,7 @@ func (p *settingsPlan) planNotifications() {
 	if p.want.Notify == nil {
 		return
 	}
-	var now admin.Notifications // with the URLs, which the bucket omits
+	var now bucketapi.Notifications // with the URLs, which the bucket omits
 	if len(p.now.Notifications) > 0 &&
 		!p.isValid("notify", callAdmin(p.a, admin.GetNotifications.For(p.now.Name), nil, &now)) {
 		return
@@ -382,21 +386,21 @@ func (p *settingsPlan) planNotifications() {
 	for _, to := range now.Destinations {
 		name := to.URL + to.Webhook
 		w, declared := want[name]
-		if rule := (admin.NotificationRule{ID: w.Webhook, Events: w.Events, Prefix: w.Prefix,
-			Suffix: w.Suffix}); declared && sameJSON(to.Rules, []admin.NotificationRule{rule}) {
+		if rule := (bucketapi.NotificationRule{ID: w.Webhook, Events: w.Events, Prefix: w.Prefix,
+			Suffix: w.Suffix}); declared && sameJSON(to.Rules, []bucketapi.NotificationRule{rule}) {
 			delete(want, name)
 		} else if !declared || len(to.Rules) > 1 || to.Rules[0].ID != w.Webhook { // S3 clients set these rules
-			addChange(p, admin.RemoveNotification, admin.RemoveNotificationRequest{Destination: name},
+			addChange(p, admin.RemoveNotification, bucketapi.RemoveNotificationRequest{Destination: name},
 				"remove the rules and the backlog of the webhook %s", name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		const text = "send the events %s of %s*%s to %s"
 		if w := want[name]; w.URL != "" {
-			addChange(p, admin.SetNotification, admin.SetNotificationRequest{URL: w.URL, Events: w.Events,
+			addChange(p, admin.SetNotification, bucketapi.SetNotificationRequest{URL: w.URL, Events: w.Events,
 				Prefix: w.Prefix, Suffix: w.Suffix}, text, joinOrDash(w.Events), w.Prefix, w.Suffix, name)
 		} else {
-			addChange(p, admin.SubscribeWebhook, admin.SubscribeWebhookRequest{Webhook: name, Events: w.Events,
+			addChange(p, admin.SubscribeWebhook, bucketapi.SubscribeWebhookRequest{Webhook: name, Events: w.Events,
 				Prefix: w.Prefix, Suffix: w.Suffix}, text, joinOrDash(w.Events), w.Prefix, w.Suffix, name)
 		}
 	}
@@ -413,8 +417,9 @@ func (p *settingsPlan) planReplication() {
 		}
 		return
 	}
-	want := admin.ReplicationTarget{Endpoint: spec.URL, Bucket: cmp.Or(spec.Bucket, p.now.Name), Region: spec.Region,
-		Key: spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments,
+	want := bucketapi.ReplicationTarget{Endpoint: spec.URL, Bucket: cmp.Or(spec.Bucket, p.now.Name),
+		Region: spec.Region,
+		Key:    spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments,
 		K2VEndpoint: spec.K2VEndpoint}
 	if now != nil && *now == want {
 		return
@@ -430,28 +435,28 @@ func (p *settingsPlan) planReplication() {
 func (p *settingsPlan) planLimits() {
 	if spec := p.want.Quota; spec != nil {
 		size, err := config.ParseSize(cmp.Or(spec.Size, "0"))
-		want := admin.Quota{Bytes: int64(size), Objects: spec.Objects}
+		want := bucketapi.Quota{Bytes: int64(size), Objects: spec.Objects}
 		if p.isValid("quota", err) && want != p.now.Quota {
-			addChange(p, admin.SetQuota, admin.SetQuotaRequest{Bytes: &want.Bytes, Objects: &want.Objects},
+			addChange(p, admin.SetQuota, bucketapi.SetQuotaRequest{Bytes: &want.Bytes, Objects: &want.Objects},
 				"set the quota to %s", cmp.Or(formatQuota(want), "none"))
 		}
 	}
 	if want := p.want.Consistency; want != nil {
 		level, err := table.ParseConsistency(*want)
 		if p.isValid("consistency", err) && level.String() != p.now.Consistency {
-			addChange(p, admin.SetConsistency, admin.SetConsistencyRequest{Level: *want}, "set the consistency to %s",
-				*want)
+			addChange(p, admin.SetConsistency, bucketapi.SetConsistencyRequest{Level: *want},
+				"set the consistency to %s", *want)
 		}
 	}
 	if want := p.want.StorageClass; want != nil {
 		class := cmp.Or(strings.ToUpper(*want), lifecycle.ClassStandard)
 		if p.isValid("storage_class", bucket.CheckStorageClass(class)) && class != p.now.StorageClass {
-			addChange(p, admin.SetStorageClass, admin.SetStorageClassRequest{Class: class},
+			addChange(p, admin.SetStorageClass, bucketapi.SetStorageClassRequest{Class: class},
 				"set the storage class of new objects to %s", class)
 		}
 	}
 	if spec := p.want.OfflineReads; spec != nil {
-		want := admin.OfflineReads{MaxAgeSeconds: spec.MaxAge.seconds(), Listings: spec.Listings}
+		want := bucketapi.OfflineReads{MaxAgeSeconds: spec.MaxAge.seconds(), Listings: spec.Listings}
 		if want.Listings && want.MaxAgeSeconds == 0 {
 			p.isValid("offline_reads", errors.New("listings requires max_age"))
 		} else if want != p.now.OfflineReads {
@@ -468,13 +473,13 @@ func (p *settingsPlan) planTags() {
 	want := *p.want.Tags
 	for _, key := range slices.Sorted(maps.Keys(p.now.Tags)) {
 		if _, ok := want[key]; !ok {
-			addChange(p, admin.ChangeTags, admin.ChangeTagsRequest{Remove: []string{key}}, "remove the tag %s", key)
+			addChange(p, admin.ChangeTags, bucketapi.ChangeTagsRequest{Remove: []string{key}}, "remove the tag %s", key)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		now, ok := p.now.Tags[key]
 		if p.isValid("tags", tagging.Set{{Key: key, Value: want[key]}}.Check()) && (!ok || now != want[key]) {
-			addChange(p, admin.ChangeTags, admin.ChangeTagsRequest{Set: map[string]string{key: want[key]}},
+			addChange(p, admin.ChangeTags, bucketapi.ChangeTagsRequest{Set: map[string]string{key: want[key]}},
 				"set the tag %s=%s", key, want[key])
 		}
 	}

@@ -3,11 +3,11 @@ package cli
 import (
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 // printCopyBacklog prints the line of granary status about copies that are still being forwarded.
-func (a *app) printCopyBacklog(b *admin.CopyBacklog) {
+func (a *app) printCopyBacklog(b *statusapi.CopyBacklog) {
 	if b == nil {
 		return
 	}

@@ -10,6 +10,10 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 )
@@ -20,7 +24,7 @@ type backupCmd struct {
 
 // Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
 func (c backupCmd) Run(a *app) error {
-	var b admin.Backup
+	var b backupapi.Backup
 	if err := callAdmin(a, admin.CreateBackup, nil, &b); err != nil {
 		return err
 	}
@@ -56,7 +60,7 @@ type backupCounts struct {
 	Identities int `json:"identities,omitempty"`
 }
 
-func countBackupEntries(all []admin.BackupEntry) (n backupCounts) {
+func countBackupEntries(all []backupapi.BackupEntry) (n backupCounts) {
 	for _, entry := range all {
 		switch {
 		case entry.Deleted, entry.Setting != "":
@@ -118,7 +122,7 @@ func (a *app) readNewSecret(prompt string) (string, error) {
 }
 
 // readBackupFile reads and decrypts a backup file.
-func (a *app) readBackupFile(path string) (*admin.Backup, error) {
+func (a *app) readBackupFile(path string) (*backupapi.Backup, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -130,18 +134,18 @@ func (a *app) readBackupFile(path string) (*admin.Backup, error) {
 	if raw, err = encryption.DecryptWithPassphrase(raw, passphrase); err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
-	b := new(admin.Backup)
+	b := new(backupapi.Backup)
 	return b, json.Unmarshal(raw, b)
 }
 
 // withBackupRestore wraps createCluster, an action for initOrJoinCluster, so that it also waits until the cluster
 // is ready and then restores the backup's entries. If the cluster already exists, the restore resumes there.
-func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient, admin.InitialRole) (admin.Status,
-	error)) func(*adminClient, admin.InitialRole) (admin.Status, error) {
-	return func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
-		var apiErr *admin.Error
+func (a *app) withBackupRestore(b *backupapi.Backup, createCluster func(*adminClient, clusterapi.InitialRole) (
+	statusapi.Status, error)) func(*adminClient, clusterapi.InitialRole) (statusapi.Status, error) {
+	return func(server *adminClient, o clusterapi.InitialRole) (s statusapi.Status, err error) {
+		var apiErr *route.Error
 		if s, err = createCluster(server, o); errors.As(err, &apiErr) && apiErr.Code == "already_in_cluster" {
-			if err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err == nil {
+			if err = admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &s); err == nil {
 				s = a.awaitLayoutAndPrintMembership(server, s, "This node already belongs to a cluster.\n")
 			}
 		}
@@ -155,7 +159,7 @@ func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient
 		a.printfUnlessJSON("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
 			countBackupEntries(b.Entries))
 		for !s.Ready {
-			if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err != nil {
+			if err := admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 				return s, err
 			}
 			a.sleepPollInterval()
@@ -167,12 +171,12 @@ func (a *app) withBackupRestore(b *admin.Backup, createCluster func(*adminClient
 
 // restoreBackupEntries restores the access keys and buckets of a backup. Entries that fail are reported on
 // standard error and skipped.
-func (a *app) restoreBackupEntries(server *adminClient, all []admin.BackupEntry) {
-	var restored []admin.BackupEntry
+func (a *app) restoreBackupEntries(server *adminClient, all []backupapi.BackupEntry) {
+	var restored []backupapi.BackupEntry
 	for _, entry := range all {
-		var done admin.RestoreResult
+		var done backupapi.RestoreResult
 		err := admin.RestoreBackupEntry.Call(a.ctx, server, entry, &done)
-		for apiErr := new(admin.Error); errors.As(err, &apiErr) && a.ctx.Err() == nil &&
+		for apiErr := new(route.Error); errors.As(err, &apiErr) && a.ctx.Err() == nil &&
 			apiErr.Status == http.StatusServiceUnavailable; { // retry while the cluster is unavailable
 			a.sleepPollInterval()
 			err = admin.RestoreBackupEntry.Call(a.ctx, server, entry, &done)

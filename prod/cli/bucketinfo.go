@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
@@ -17,12 +19,12 @@ import (
 type settingView struct {
 	label string
 	// describe returns one line for each rule of the setting, or none if the setting is off.
-	describe func(admin.Bucket) []string
+	describe func(bucketapi.Bucket) []string
 }
 
 // The views of a bucket's settings.
 var (
-	versioningView   = settingView{"versioning", func(b admin.Bucket) []string { return lineIfSet(b.Versioning) }}
+	versioningView   = settingView{"versioning", func(b bucketapi.Bucket) []string { return lineIfSet(b.Versioning) }}
 	objectLockView   = settingView{"object lock", describeObjectLock}
 	lifecycleView    = settingView{"lifecycle", describeLifecycle}
 	publicView       = settingView{"public", describePublicAccess}
@@ -30,7 +32,7 @@ var (
 	aclsView         = settingView{"ACLs", describeACLs}
 	websiteView      = settingView{"website", describeWebsite}
 	tagsView         = settingView{"tags", describeTags}
-	consistencyView  = settingView{"consistency", func(b admin.Bucket) []string { return lineIfSet(b.Consistency) }}
+	consistencyView  = settingView{"consistency", func(b bucketapi.Bucket) []string { return lineIfSet(b.Consistency) }}
 	encryptionView   = settingView{"SSE-C", describeSSEC}
 	notificationView = settingView{"notifications", describeNotifications}
 
@@ -39,13 +41,13 @@ var (
 		lifecycleView, {"policy", describePolicy}, publicView, blockPublicView, aclsView, websiteView,
 		{"CORS", describeCORS}, notificationView, {"replication", describeReplication},
 		{"read-through", describeReadThrough},
-		{"quota", func(b admin.Bucket) []string { return lineIfSet(formatQuota(b.Quota)) }},
+		{"quota", func(b bucketapi.Bucket) []string { return lineIfSet(formatQuota(b.Quota)) }},
 		consistencyView, {"storage class", describeStorageClass}, {"offline reads", describeOfflineReads},
 		encryptionView, tagsView}
 )
 
 // printSettings prints the given settings of a bucket.
-func (a *app) printSettings(b admin.Bucket, views ...settingView) {
+func (a *app) printSettings(b bucketapi.Bucket, views ...settingView) {
 	for _, v := range views {
 		label, lines := v.label, v.describe(b)
 		if len(lines) == 0 {
@@ -59,7 +61,7 @@ func (a *app) printSettings(b admin.Bucket, views ...settingView) {
 }
 
 // printBucket prints a bucket's usage, settings and permissions.
-func (a *app) printBucket(b admin.Bucket) {
+func (a *app) printBucket(b bucketapi.Bucket) {
 	a.printf("bucket   %s\nid       %s\nowner    %s\ncreated  %s\n", b.Name, b.ID, formatKey(b.OwnerName, b.Owner),
 		formatTime(b.Created))
 	a.printBucketUsage(b)
@@ -70,7 +72,7 @@ func (a *app) printBucket(b admin.Bucket) {
 }
 
 // printGrants prints the permissions of access keys on a bucket and its prefixes.
-func (a *app) printGrants(b admin.Bucket) {
+func (a *app) printGrants(b bucketapi.Bucket) {
 	t := a.newTable("KEY", "ID", "PERMISSIONS")
 	for _, g := range slices.Concat(b.Grants, b.PrefixGrants) {
 		permissions := formatPermissions(g)
@@ -87,7 +89,7 @@ func formatKey(name, id string) string { return escapeTerminalLine(cmp.Or(name, 
 
 // fetchKeyNames returns the names of the access keys by ID, for display. It returns none if the request fails.
 func (a *app) fetchKeyNames() map[string]string {
-	var keys []admin.Key
+	var keys []accessapi.Key
 	_ = callAdmin(a, admin.ListKeys, nil, &keys)
 	names := map[string]string{}
 	for _, k := range keys {
@@ -113,25 +115,27 @@ func formatEach[E any](list []E, format func(E) string) (lines []string) {
 	return lines
 }
 
-func describeObjectLock(b admin.Bucket) []string {
+func describeObjectLock(b bucketapi.Bucket) []string {
 	return lineIf(b.ObjectLock, "enabled, %s", formatDefaultRetention(b.DefaultRetention))
 }
 
-func formatDefaultRetention(r admin.Retention) string {
+func formatDefaultRetention(r bucketapi.Retention) string {
 	if r.Mode == "" {
 		return "without a default retention"
 	}
 	return "new versions are retained in " + r.String()
 }
 
-func describeMaxRetention(b admin.Bucket) []string {
+func describeMaxRetention(b bucketapi.Bucket) []string {
 	if b.MaxRetentionDays == 0 {
 		return []string{"the cluster's"}
 	}
 	return []string{formatCount(b.MaxRetentionDays, "day") + ", or the cluster's if lower"}
 }
 
-func describeLifecycle(b admin.Bucket) []string { return formatEach(b.Lifecycle, formatLifecycleRule) }
+func describeLifecycle(b bucketapi.Bucket) []string {
+	return formatEach(b.Lifecycle, formatLifecycleRule)
+}
 
 func formatLifecycleRule(r lifecycle.Rule) string {
 	return fmt.Sprintf("%q for %s: %s", r.ID, r.Filter.String(), formatLifecycleActions(r))
@@ -144,11 +148,11 @@ func formatLifecycleActions(r lifecycle.Rule) string {
 	return r.String()
 }
 
-func describePolicy(b admin.Bucket) []string {
+func describePolicy(b bucketapi.Bucket) []string {
 	return lineIf(len(b.Policy) > 0, "set; see granary bucket policy %s", b.Name)
 }
 
-func formatPublicPrefix(p admin.PublicPrefix) string {
+func formatPublicPrefix(p bucketapi.PublicPrefix) string {
 	access := "anonymous reads"
 	if p.List {
 		access += " and listings"
@@ -162,7 +166,7 @@ func formatPublicPrefix(p admin.PublicPrefix) string {
 	return access + " under " + p.Prefix
 }
 
-func describePublicAccess(b admin.Bucket) []string {
+func describePublicAccess(b bucketapi.Bucket) []string {
 	lines := formatEach(b.PublicPrefixes, formatPublicPrefix)
 	if hasOtherPublicStatements(b) {
 		lines = append(lines, "anonymous access by other statements; see granary bucket policy "+b.Name)
@@ -174,7 +178,7 @@ func describePublicAccess(b admin.Bucket) []string {
 }
 
 // hasOtherPublicStatements reports whether the bucket's policy would be public without its public prefixes.
-func hasOtherPublicStatements(b admin.Bucket) bool {
+func hasOtherPublicStatements(b bucketapi.Bucket) bool {
 	var sids []string
 	for _, p := range b.PublicPrefixes {
 		sids = append(sids, policy.FolderSid(p.Prefix, "", policy.AccessRead),
@@ -184,7 +188,7 @@ func hasOtherPublicStatements(b admin.Bucket) bool {
 	return b.Public && (err != nil || rest.IsPublic())
 }
 
-func describePublicAccessBlock(b admin.Bucket) []string {
+func describePublicAccessBlock(b bucketapi.Bucket) []string {
 	block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
 	links := lineIf(block.RestrictPublicBuckets && !b.BlocksShareLinks,
 		"share links still work: to block them, set the block again after granary upgrade finish")
@@ -196,12 +200,12 @@ func describePublicAccessBlock(b admin.Bucket) []string {
 		lineIf(block.RestrictPublicBuckets, "RestrictPublicBuckets")), ", ")), links...)
 }
 
-func describeACLs(b admin.Bucket) []string {
+func describeACLs(b bucketapi.Bucket) []string {
 	return slices.Concat(lineIf(b.ACLs, "enabled, so objects can be public; see granary access explain"),
 		lineIf(b.PublicList, "the bucket's ACL allows anonymous listings"))
 }
 
-func describeWebsite(b admin.Bucket) []string {
+func describeWebsite(b bucketapi.Bucket) []string {
 	switch w := b.Website; {
 	case w == nil:
 		return nil
@@ -214,13 +218,13 @@ func describeWebsite(b admin.Bucket) []string {
 	}
 }
 
-func describeCORS(b admin.Bucket) []string { return formatEach(b.Rules, formatCORSRule) }
+func describeCORS(b bucketapi.Bucket) []string { return formatEach(b.Rules, formatCORSRule) }
 
 func formatCORSRule(r cors.Rule) string {
 	return strings.Join(r.Methods, ", ") + " from " + strings.Join(r.Origins, ", ")
 }
 
-func describeNotifications(b admin.Bucket) (lines []string) {
+func describeNotifications(b bucketapi.Bucket) (lines []string) {
 	for _, to := range b.Notifications {
 		for _, n := range to.Rules {
 			lines = append(lines, fmt.Sprintf("%s for %s*%s: %s", cmp.Or(to.Webhook, "a private webhook"), n.Prefix,
@@ -230,14 +234,14 @@ func describeNotifications(b admin.Bucket) (lines []string) {
 	return lines
 }
 
-func describeReplication(b admin.Bucket) []string {
+func describeReplication(b bucketapi.Bucket) []string {
 	if b.Replication == nil {
 		return nil
 	}
 	return []string{formatReplicationTarget(*b.Replication)}
 }
 
-func formatReplicationTarget(to admin.ReplicationTarget) string {
+func formatReplicationTarget(to bucketapi.ReplicationTarget) string {
 	deletions := "without"
 	if to.Deletions {
 		deletions = "with"
@@ -250,25 +254,25 @@ func formatReplicationTarget(to admin.ReplicationTarget) string {
 	return text
 }
 
-func describeReadThrough(b admin.Bucket) []string {
+func describeReadThrough(b bucketapi.Bucket) []string {
 	if b.ReadThrough == nil {
 		return nil
 	}
 	return []string{"missing objects are read from " + b.ReadThrough.Endpoint + "/" + b.ReadThrough.Bucket}
 }
 
-func describeOfflineReads(b admin.Bucket) []string {
+func describeOfflineReads(b bucketapi.Bucket) []string {
 	return lineIf(b.OfflineReads.MaxAgeSeconds > 0, "a cut-off node serves %s", formatOfflineReads(b.OfflineReads))
 }
 
-func describeSSEC(b admin.Bucket) []string {
+func describeSSEC(b bucketapi.Bucket) []string {
 	if b.BlockSSEC {
 		return []string{"blocked"}
 	}
 	return []string{"allowed"}
 }
 
-func describeTags(b admin.Bucket) []string {
+func describeTags(b bucketapi.Bucket) []string {
 	if len(b.Tags) == 0 {
 		return []string{"none"}
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
 	"granary/core/s3/policy"
 )
 
@@ -17,8 +19,8 @@ func (a *app) showSettings(name string, views ...settingView) error {
 }
 
 // changeSettings runs an operation that returns a bucket, and prints some of the bucket's settings.
-func changeSettings[In any](a *app, op admin.Operation[In, admin.Bucket], in In, views ...settingView) error {
-	return callAndPrint(a, op, in, func(b admin.Bucket) { a.printSettings(b, views...) })
+func changeSettings[In any](a *app, op route.Operation[In, bucketapi.Bucket], in In, views ...settingView) error {
+	return callAndPrint(a, op, in, func(b bucketapi.Bucket) { a.printSettings(b, views...) })
 }
 
 type bucketVersioningCmd struct {
@@ -32,7 +34,7 @@ func (c bucketVersioningCmd) Run(a *app) error {
 	if !c.Enable && !c.Suspend {
 		return a.showSettings(c.Name, versioningView)
 	}
-	return changeSettings(a, admin.SetVersioning.For(c.Name), admin.SetVersioningRequest{Enabled: &c.Enable},
+	return changeSettings(a, admin.SetVersioning.For(c.Name), bucketapi.SetVersioningRequest{Enabled: &c.Enable},
 		versioningView)
 }
 
@@ -47,12 +49,12 @@ type bucketLockCmd struct {
 
 // Run shows a bucket's object lock, or enables it and sets the default retention.
 func (c bucketLockCmd) Run(a *app) error {
-	in := admin.SetObjectLockRequest{Confirm: c.Yes}
+	in := bucketapi.SetObjectLockRequest{Confirm: c.Yes}
 	switch {
 	case c.Compliance != nil:
-		in.Retention = admin.Retention{Mode: "compliance", Days: int(*c.Compliance)}
+		in.Retention = bucketapi.Retention{Mode: "compliance", Days: int(*c.Compliance)}
 	case c.Governance != nil:
-		in.Retention = admin.Retention{Mode: "governance", Days: int(*c.Governance)}
+		in.Retention = bucketapi.Retention{Mode: "governance", Days: int(*c.Governance)}
 	case c.NoDefaultRetention:
 	case c.Yes:
 		return usageError{errors.New("specify --compliance, --governance or --no-default-retention")}
@@ -60,7 +62,7 @@ func (c bucketLockCmd) Run(a *app) error {
 		return a.showSettings(c.Name, versioningView, objectLockView)
 	}
 	err := changeSettings(a, admin.SetObjectLock.For(c.Name), in, versioningView, objectLockView)
-	if e, ok := errors.AsType[*admin.Error](err); ok && e.Code == admin.CodeConfirmationRequired {
+	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == route.CodeConfirmationRequired {
 		if in.Confirm = a.askToContinue(e.Message); !in.Confirm {
 			e.Hint = "nothing was changed: confirm with --yes"
 			return e
@@ -122,12 +124,13 @@ func (c bucketWebsiteCmd) Run(a *app) error {
 	case !enable:
 		return a.showSettings(c.Name, websiteView, publicView)
 	}
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
 		return err
 	}
-	now := cmp.Or(b.Website, &admin.Website{})
-	in := admin.Website{Index: cmp.Or(c.Index, now.Index, defaultIndexDocument), Error: *cmp.Or(c.Error, &now.Error)}
+	now := cmp.Or(b.Website, &bucketapi.Website{})
+	in := bucketapi.Website{Index: cmp.Or(c.Index, now.Index, defaultIndexDocument),
+		Error: *cmp.Or(c.Error, &now.Error)}
 	return changeSettings(a, admin.SetWebsite.For(c.Name), in, websiteView, publicView)
 }
 
@@ -142,7 +145,7 @@ func (c bucketTagsCmd) Run(a *app) error {
 	if len(c.Tags)+len(c.Remove) == 0 {
 		return a.showSettings(c.Name, tagsView)
 	}
-	in := admin.ChangeTagsRequest{Set: map[string]string{}, Remove: c.Remove}
+	in := bucketapi.ChangeTagsRequest{Set: map[string]string{}, Remove: c.Remove}
 	for _, tag := range c.Tags {
 		key, value, ok := strings.Cut(tag, "=")
 		if !ok {
@@ -164,6 +167,6 @@ func (c bucketEncryptionCmd) Run(a *app) error {
 	if !c.Block && !c.Allow {
 		return a.showSettings(c.Name, encryptionView)
 	}
-	return changeSettings(a, admin.SetEncryption.For(c.Name), admin.SetEncryptionRequest{BlockSSEC: c.Block},
+	return changeSettings(a, admin.SetEncryption.For(c.Name), bucketapi.SetEncryptionRequest{BlockSSEC: c.Block},
 		encryptionView)
 }

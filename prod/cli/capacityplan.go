@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
 	"granary/core/layout/plan"
 	"granary/prod/config"
 	"granary/prod/internal/roles"
@@ -48,8 +49,8 @@ func (c layoutCapacityCmd) Run(a *app) error {
 var errStagedWithRoles = errors.New("--staged requires a running cluster and cannot be combined with --roles")
 
 // buildRequest validates the flags and converts them to an admin API request.
-func (c layoutCapacityCmd) buildRequest() (admin.CapacityPlanRequest, error) {
-	in := admin.CapacityPlanRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
+func (c layoutCapacityCmd) buildRequest() (layoutapi.CapacityPlanRequest, error) {
+	in := layoutapi.CapacityPlanRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
 	for _, f := range []struct {
 		flag, text string
 		to         *uint64
@@ -73,7 +74,7 @@ func (c layoutCapacityCmd) buildRequest() (admin.CapacityPlanRequest, error) {
 }
 
 // planCapacityOffline computes the purchase for the cluster described in a roles file, without a server.
-func planCapacityOffline(path string, in admin.CapacityPlanRequest) (order plan.ExpansionPlan, err error) {
+func planCapacityOffline(path string, in layoutapi.CapacityPlanRequest) (order plan.ExpansionPlan, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return order, usageError{err}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/lifecycle"
 	"granary/core/service/health"
 )
@@ -21,18 +22,18 @@ func (c bucketClassCmd) Run(a *app) error {
 	if c.Class == "" {
 		return callAndPrint(a, admin.GetBucket.For(c.Name), nil, a.printStorageClass)
 	}
-	in := admin.SetStorageClassRequest{Class: strings.ToUpper(c.Class)}
+	in := bucketapi.SetStorageClassRequest{Class: strings.ToUpper(c.Class)}
 	return callAndPrint(a, admin.SetStorageClass.For(c.Name), in, a.printStorageClass)
 }
 
-func (a *app) printStorageClass(b admin.Bucket) {
+func (a *app) printStorageClass(b bucketapi.Bucket) {
 	a.printf("New objects in %s have the storage class %s.\n", b.Name, describeStorageClass(b)[0])
 	if b.ErasureCoding && b.StorageClass != lifecycle.ClassStandard {
 		a.printf("To convert existing objects, run: granary bucket lifecycle %s --transition now --run\n", b.Name)
 	}
 }
 
-func describeStorageClass(b admin.Bucket) []string {
+func describeStorageClass(b bucketapi.Bucket) []string {
 	switch class := cmp.Or(b.StorageClass, lifecycle.ClassStandard); {
 	case class == lifecycle.ClassStandard:
 		return []string{class}

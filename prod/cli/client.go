@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )
@@ -107,7 +109,7 @@ func (c *adminClient) Send(r *http.Request) (*http.Response, error) {
 
 // callAdmin runs an operation on the node selected by the global flags, and stores the result in out unless that
 // is nil. An error response is returned as an *admin.Error.
-func callAdmin[In, Out any](a *app, op admin.Operation[In, Out], in In, out *Out) error {
+func callAdmin[In, Out any](a *app, op route.Operation[In, Out], in In, out *Out) error {
 	c, err := a.newAdminClient()
 	if err != nil {
 		return err
@@ -116,7 +118,7 @@ func callAdmin[In, Out any](a *app, op admin.Operation[In, Out], in In, out *Out
 }
 
 // callAndPrint runs an operation and prints the result: as JSON if --json is set, and with printText otherwise.
-func callAndPrint[In, Out any](a *app, op admin.Operation[In, Out], in In, printText func(Out)) error {
+func callAndPrint[In, Out any](a *app, op route.Operation[In, Out], in In, printText func(Out)) error {
 	var out Out
 	if err := callAdmin(a, op, in, &out); err != nil {
 		return err
@@ -126,18 +128,18 @@ func callAndPrint[In, Out any](a *app, op admin.Operation[In, Out], in In, print
 
 // callAndPrintSuccess runs an operation that returns no data, and prints a confirmation: an empty object if --json
 // is set, and the formatted message otherwise.
-func callAndPrintSuccess[In any](a *app, op admin.Operation[In, admin.EmptyResponse], in In, format string,
+func callAndPrintSuccess[In any](a *app, op route.Operation[In, route.EmptyResponse], in In, format string,
 	args ...any) error {
 	if err := callAdmin(a, op, in, nil); err != nil {
 		return err
 	}
-	return a.printResult(admin.EmptyResponse{}, func() { a.printf(format, args...) })
+	return a.printResult(route.EmptyResponse{}, func() { a.printf(format, args...) })
 }
 
 // loadDevStore returns the credentials and status of the --dev store in the data directory. Commands fall
 // back to it when the environment does not configure a client. endpointEnv names the endpoint variable for
 // the error message.
-func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s admin.Status, err error) {
+func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s statusapi.Status, err error) {
 	loaded, err := a.loadConfig(configFlags{})
 	if err != nil {
 		return dev, s, err
@@ -149,7 +151,7 @@ func (a *app) loadDevStore(endpointEnv string) (dev daemon.DevCredentials, s adm
 			endpointEnv)}
 	}
 	if err == nil {
-		err = admin.GetStatus.Call(a.ctx, newSocketClient(loaded.Config.Data.Dir), admin.StatusQuery{}, &s)
+		err = admin.GetStatus.Call(a.ctx, newSocketClient(loaded.Config.Data.Dir), statusapi.StatusQuery{}, &s)
 	}
 	return dev, s, err
 }

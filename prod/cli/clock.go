@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
 )
 
 type clockConfirmCmd struct {
@@ -12,7 +13,8 @@ type clockConfirmCmd struct {
 
 // Run confirms that the cluster's clocks show the right date.
 func (c clockConfirmCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ConfirmDate, admin.DateConfirmation{Date: c.Date}, func(d admin.ConfirmedDate) {
-		a.printf("Confirmed that it is %s UTC.\n", d.Time.UTC().Format(time.DateTime))
-	})
+	return callAndPrint(a, admin.ConfirmDate, clusterapi.DateConfirmation{Date: c.Date},
+		func(d clusterapi.ConfirmedDate) {
+			a.printf("Confirmed that it is %s UTC.\n", d.Time.UTC().Format(time.DateTime))
+		})
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
 	"granary/prod/config"
 )
 
@@ -16,8 +17,8 @@ func (c nodeConnectCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	request := admin.ConnectRequest{Address: addr}
-	return callAndPrint(a, admin.ConnectNode.For(c.Node), request, func(r admin.ConnectResult) {
+	request := clusterapi.ConnectRequest{Address: addr}
+	return callAndPrint(a, admin.ConnectNode.For(c.Node), request, func(r clusterapi.ConnectResult) {
 		a.printf("Connected to node %s, which advertises %s.\n", c.Node, r.Advertised)
 		if r.Advertised != addr {
 			a.printf("The other nodes dial it there, not at %s. If that address is out of date, change "+

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/audit"
 )
 
@@ -44,13 +46,13 @@ func (a *app) printConsoleOfOwnNode(server *adminClient, url string) error {
 }
 
 func (a *app) printSignInLink(server *adminClient, scope string) error {
-	var link admin.ExpiringURL
-	if err := admin.CreateSignInLink.Call(a.ctx, server, admin.SignInLinkRequest{Scope: scope}, &link); err != nil {
+	var link accessapi.ExpiringURL
+	if err := admin.CreateSignInLink.Call(a.ctx, server, accessapi.SignInLinkRequest{Scope: scope}, &link); err != nil {
 		return err
 	}
 	return a.printResult(link, func() {
 		a.printf("Open the console in a browser:\n\n  %s\n\nThe link can be used once, within %.0f minutes, and has "+
-			"scope %s. For a new link, run: granary console\n", link.URL, admin.SignInLinkLifetime.Minutes(), scope)
+			"scope %s. For a new link, run: granary console\n", link.URL, route.SignInLinkLifetime.Minutes(), scope)
 	})
 }
 

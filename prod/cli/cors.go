@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/s3/cors"
 )
 
@@ -47,7 +48,7 @@ type bucketCORSCmd struct {
 
 // Run shows or changes a bucket's CORS rules.
 func (c bucketCORSCmd) Run(a *app) error {
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	var err error
 	switch {
 	case len(c.Allow) > 0:
@@ -56,15 +57,15 @@ func (c bucketCORSCmd) Run(a *app) error {
 	case len(c.Methods) > 0:
 		err = usageError{errors.New("--methods requires --allow")}
 	case c.Remove != "":
-		err = callAdmin(a, admin.RemoveCORSOrigin.For(c.Name), admin.RemoveCORSOriginRequest{Origin: c.Remove}, &b)
+		err = callAdmin(a, admin.RemoveCORSOrigin.For(c.Name), bucketapi.RemoveCORSOriginRequest{Origin: c.Remove}, &b)
 	case c.Set != "":
-		var rules admin.CORS
+		var rules bucketapi.CORS
 		if rules, err = readCORSFile(c.Set); err != nil {
 			return usageError{err}
 		}
 		err = callAdmin(a, admin.SetCORS.For(c.Name), rules, &b)
 	case c.Delete:
-		err = callAdmin(a, admin.SetCORS.For(c.Name), admin.CORS{}, &b)
+		err = callAdmin(a, admin.SetCORS.For(c.Name), bucketapi.CORS{}, &b)
 	default:
 		err = callAdmin(a, admin.GetBucket.For(c.Name), nil, &b)
 	}
@@ -77,7 +78,7 @@ func (c bucketCORSCmd) Run(a *app) error {
 // maxCORSFileSize is the maximum size of a CORS configuration file in bytes.
 const maxCORSFileSize = 1 << 20
 
-func readCORSFile(path string) (rules admin.CORS, err error) {
+func readCORSFile(path string) (rules bucketapi.CORS, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return rules, err
@@ -95,7 +96,7 @@ func readCORSFile(path string) (rules admin.CORS, err error) {
 }
 
 // printCORSRules prints a bucket's CORS rules as a table.
-func (a *app) printCORSRules(b admin.Bucket) {
+func (a *app) printCORSRules(b bucketapi.Bucket) {
 	t := a.newTable("ORIGINS", "METHODS", "HEADERS", "EXPOSED", "MAX AGE (S)")
 	for _, r := range b.Rules {
 		age := "-"

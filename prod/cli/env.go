@@ -7,6 +7,8 @@ import (
 	"net/url"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/statusapi"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )
@@ -26,8 +28,8 @@ func (c envCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var s admin.Status
-	if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{Brief: true}, &s); err != nil {
+	var s statusapi.Status
+	if err := admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
 		if c.Key == "" && errors.Is(err, errNoServer) {
 			err = fmt.Errorf("%w in %s: start it with granary server --dev", errNoServer, server.dataDir)
 		}
@@ -59,7 +61,7 @@ func (c envCmd) Run(a *app) error {
 }
 
 // findKey returns the selected access key with its secret.
-func (c envCmd) findKey(a *app, server *adminClient) (k admin.Key, err error) {
+func (c envCmd) findKey(a *app, server *adminClient) (k accessapi.Key, err error) {
 	if c.Key != "" {
 		err = admin.GetKeySecret.For(c.Key).Call(a.ctx, server, nil, &k)
 		return k, err
@@ -72,5 +74,5 @@ func (c envCmd) findKey(a *app, server *adminClient) (k admin.Key, err error) {
 		err = fmt.Errorf("no --dev store in %s: choose an access key of a cluster with --key, start a store with "+
 			"granary server --dev, or select its directory with --data", server.dataDir)
 	}
-	return admin.Key{ID: dev.KeyID, Secret: dev.Secret}, err
+	return accessapi.Key{ID: dev.KeyID, Secret: dev.Secret}, err
 }

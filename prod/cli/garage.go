@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/prod/internal/importer"
 	"granary/prod/internal/outbound"
 )
@@ -50,7 +52,8 @@ func (a *app) importGarageKey(k importer.GarageKey, bucketNames map[string][]str
 	report := func(format string, args ...any) {
 		fmt.Fprintf(a.Err, "key %s %q: %s\n", k.ID, k.Name, fmt.Sprintf(format, args...))
 	}
-	in := admin.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name, CreateBuckets: k.Permissions.CreateBucket}
+	in := accessapi.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name,
+		CreateBuckets: k.Permissions.CreateBucket}
 	if !k.Expiration.IsZero() {
 		if in.ValidSeconds = int64(time.Until(k.Expiration).Seconds()); in.ValidSeconds <= 0 {
 			report("skipped: expired")
@@ -69,7 +72,7 @@ func (a *app) importGarageKey(k importer.GarageKey, bucketNames map[string][]str
 	}
 	for _, b := range grants {
 		p := b.Permissions
-		grant := admin.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
+		grant := bucketapi.Grant{Key: k.ID, Read: p.Read, Write: p.Write, Owner: p.Owner}
 		for _, name := range bucketNames[b.ID] {
 			if err := callAdmin(a, admin.GrantPermissions.For(name), grant, nil); err != nil {
 				return err

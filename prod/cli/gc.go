@@ -1,6 +1,9 @@
 package cli
 
-import "granary/core/api/admin"
+import (
+	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
+)
 
 type gcCmd struct {
 	Now bool `required:"" help:"Free the space within minutes instead of hours."`
@@ -9,6 +12,6 @@ type gcCmd struct {
 
 // Run asks the cluster to free the space of overwritten and deleted data early.
 func (c gcCmd) Run(a *app) error {
-	return callAndPrintSuccess(a, admin.ExpediteGC, admin.ExpediteGCRequest{Yes: c.Yes},
+	return callAndPrintSuccess(a, admin.ExpediteGC, repairapi.ExpediteGCRequest{Yes: c.Yes},
 		"the space will be freed in about five minutes: see granary status\n")
 }

@@ -4,6 +4,9 @@ import (
 	"errors"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/statusapi"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )
@@ -16,21 +19,21 @@ func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 			"directory with --data")}
 	}
 	a.fromDev = true
-	return a.initOrJoinCluster(c.configFlags, nil, func(server *adminClient, o admin.InitialRole) (s admin.Status,
-		err error) {
-		if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err != nil {
+	return a.initOrJoinCluster(c.configFlags, nil, func(server *adminClient, o clusterapi.InitialRole) (
+		s statusapi.Status, err error) {
+		if err := admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 			return s, err
 		}
-		role := admin.AssignRoleRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
+		role := layoutapi.AssignRoleRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
 		if err := admin.StageRole.Call(a.ctx, server, role, nil); err != nil {
 			return s, err
 		}
-		apply := admin.ApplyRequest{Confirmation: admin.Confirmation{Confirm: c.Confirm}}
+		apply := layoutapi.ApplyRequest{Confirmation: layoutapi.Confirmation{Confirm: c.Confirm}}
 		if err := admin.ApplyLayout.Call(a.ctx, server, apply, nil); err != nil {
-			return s, errors.Join(err, admin.StageRevert.Call(a.ctx, server, admin.RevertRequest{}, nil))
+			return s, errors.Join(err, admin.StageRevert.Call(a.ctx, server, layoutapi.RevertRequest{}, nil))
 		}
 		err = errors.Join(a.saveConfig(loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Dir),
-			admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s))
+			admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &s))
 		if err != nil {
 			return s, err
 		}
@@ -42,13 +45,13 @@ func (c initCmd) convertDevStore(a *app, loaded *config.Loaded) error {
 
 // isGrowingFromSingleNode reports whether a cluster that began as a single-node store, and needs three nodes
 // to keep three replicas, has been joined by at least one more node.
-func isGrowingFromSingleNode(s admin.Status) bool {
+func isGrowingFromSingleNode(s statusapi.Status) bool {
 	return s.Cluster != nil && s.Cluster.NodesMissing != nil && *s.Cluster.NodesMissing < 2
 }
 
 // growthAdvice describes the state of a single-node store that is growing to three replicas, and the
 // operator's next step.
-func growthAdvice(c *admin.ClusterStatus) string {
+func growthAdvice(c *statusapi.ClusterStatus) string {
 	if c.KeyMissing {
 		return "The data stays at one replica because it is encrypted and a new node lacks the key. Next: " +
 			"granary status"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"syscall"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 type hooks = map[string]func(*sandbox)
@@ -67,7 +67,7 @@ func startReceiver(s *sandbox) string {
 }
 
 func adminURL(s *sandbox) string {
-	return s.awaitStatus(func(admin.Status) bool { return true }).Console.URL
+	return s.awaitStatus(func(statusapi.Status) bool { return true }).Console.URL
 }
 
 // requestDelayedOperation makes the new token "stolen" ask for an operation that object lock delays, and returns the
@@ -81,8 +81,8 @@ func requestDelayedOperation(s *sandbox) string {
 // loseNode stops a node, and waits until the current node has noticed.
 func loseNode(s *sandbox, name string) {
 	s.stopNode(name)
-	s.awaitStatus(func(status admin.Status) bool {
-		return slices.ContainsFunc(status.Nodes, func(n admin.Node) bool { return n.Name == name && !n.Connected })
+	s.awaitStatus(func(status statusapi.Status) bool {
+		return slices.ContainsFunc(status.Nodes, func(n statusapi.Node) bool { return n.Name == name && !n.Connected })
 	})
 }
 
@@ -163,7 +163,7 @@ var guides = map[string]guide{
 		s.run("granary bucket allow vault --key backup --delete-versions")
 		s.expectAccess("allowed", "backup s3:DeleteObjectVersion vault/a")
 		s.at = "remote"
-		s.awaitStatus(func(status admin.Status) bool { return status.Stored.Versions > 0 })
+		s.awaitStatus(func(status statusapi.Status) bool { return status.Stored.Versions > 0 })
 	}},
 	"change-layout": {start: (*sandbox).startCluster, before: hooks{
 		"layout remove": func(s *sandbox) { s.define("NODE", "beta"); s.awaitSettled() },
@@ -183,7 +183,7 @@ var guides = map[string]guide{
 			s.at = ""
 		},
 		"--replicas 2": func(s *sandbox) {
-			s.awaitStatus(func(status admin.Status) bool { return status.Cluster.Replicas == 3 })
+			s.awaitStatus(func(status statusapi.Status) bool { return status.Cluster.Replicas == 3 })
 			s.at = "oak"
 			s.startNode("elm", "granary join TOKEN --zone lyon")
 		},
@@ -256,7 +256,7 @@ var guides = map[string]guide{
 		s.run("granary node accept-loss beta --yes")
 		s.define("NODE", "gamma")
 	}, "layout plan": func(s *sandbox) {
-		s.awaitStatus(func(status admin.Status) bool { return status.Ready })
+		s.awaitStatus(func(status statusapi.Status) bool { return status.Ready })
 		s.startNode("delta", "granary join TOKEN --zone lyon")
 		s.startNode("epsilon", "granary join TOKEN --zone lille")
 	}}, skip: map[string]string{"merge": "TestMergeAfterAllNodesWereRestored runs it"}},

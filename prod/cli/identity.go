@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 )
@@ -104,7 +105,7 @@ type identityListCmd struct{ kind identity.Kind }
 // Run lists the users, groups or roles.
 func (c identityListCmd) Run(a *app) error {
 	kind := c.kind.String()
-	return callAndPrint(a, admin.ListIdentities, admin.IdentityQuery{Kind: kind}, func(list []admin.Identity) {
+	return callAndPrint(a, admin.ListIdentities, peopleapi.IdentityQuery{Kind: kind}, func(list []peopleapi.Identity) {
 		t := a.newTable(strings.ToUpper(kind), "CREATED", "POLICY", "GROUPS", "TRUST RULES", "NOTE")
 		for _, i := range list {
 			note := "-"
@@ -132,7 +133,7 @@ type userCreateCmd struct {
 
 // Run creates a user or a role.
 func (c userCreateCmd) Run(a *app) error {
-	return a.createIdentity(c.id(), c.Policy, admin.IdentityChange{AddGroups: c.Group,
+	return a.createIdentity(c.id(), c.Policy, peopleapi.IdentityChange{AddGroups: c.Group,
 		CreateBuckets: &c.CreateBuckets, EnableObjectLock: &c.EnableObjectLock})
 }
 
@@ -144,34 +145,34 @@ type groupCreateCmd struct {
 
 // Run creates a group.
 func (c groupCreateCmd) Run(a *app) error {
-	var in admin.IdentityChange
+	var in peopleapi.IdentityChange
 	if c.Scope != "" {
 		in.Scope = &c.Scope
 	}
 	return a.createIdentity(c.id(), c.Policy, in)
 }
 
-func (a *app) createIdentity(id, policyFile string, in admin.IdentityChange) error {
+func (a *app) createIdentity(id, policyFile string, in peopleapi.IdentityChange) error {
 	document, err := readIdentityPolicy(policyFile)
 	if err != nil {
 		return err
 	}
 	in.Policy = &document
-	return callAndPrint(a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: id, IdentityChange: in},
-		func(i admin.Identity) { a.printf("created %s\n", i.ID) })
+	return callAndPrint(a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: id, IdentityChange: in},
+		func(i peopleapi.Identity) { a.printf("created %s\n", i.ID) })
 }
 
 // updateIdentity applies a change, and prints the identity's ID followed by outcome.
-func (a *app) updateIdentity(id string, in admin.IdentityChange, outcome string) error {
+func (a *app) updateIdentity(id string, in peopleapi.IdentityChange, outcome string) error {
 	return callAndPrint(a, admin.UpdateIdentity.For(id), in,
-		func(i admin.Identity) { a.printf("%s %s\n", i.ID, outcome) })
+		func(i peopleapi.Identity) { a.printf("%s %s\n", i.ID, outcome) })
 }
 
 type identityInfoCmd struct{ identityArg }
 
 // Run shows a user, group or role.
 func (c identityInfoCmd) Run(a *app) error {
-	return callAndPrint(a, admin.GetIdentity.For(c.id()), nil, func(i admin.Identity) {
+	return callAndPrint(a, admin.GetIdentity.For(c.id()), nil, func(i peopleapi.Identity) {
 		show := func(applies bool, label, value string) {
 			if applies {
 				a.printf("%-15s %s\n", label, escapeTerminalLine(value))
@@ -202,7 +203,7 @@ func (c identityInfoCmd) Run(a *app) error {
 }
 
 // formatTrustRule returns the flags of granary trust that describe a rule.
-func formatTrustRule(rule admin.TrustRule) string {
+func formatTrustRule(rule peopleapi.TrustRule) string {
 	if rule.Key != "" {
 		return "--key " + shellQuoteIfNeeded(rule.Key)
 	}
@@ -217,7 +218,7 @@ type userDisableCmd struct{ identityArg }
 
 // Run disables a user.
 func (c userDisableCmd) Run(a *app) error {
-	return a.updateIdentity(c.id(), admin.IdentityChange{Disabled: new(true)},
+	return a.updateIdentity(c.id(), peopleapi.IdentityChange{Disabled: new(true)},
 		"is disabled; all nodes refuse its keys, sessions and share links within 10 seconds")
 }
 
@@ -225,7 +226,7 @@ type userEnableCmd struct{ identityArg }
 
 // Run enables a user.
 func (c userEnableCmd) Run(a *app) error {
-	return a.updateIdentity(c.id(), admin.IdentityChange{Disabled: new(false)}, "is enabled")
+	return a.updateIdentity(c.id(), peopleapi.IdentityChange{Disabled: new(false)}, "is enabled")
 }
 
 type signOutCmd struct{ identityArg }
@@ -240,7 +241,7 @@ type identityDeleteCmd struct{ identityArg }
 // Run deletes a user, group or role.
 func (c identityDeleteCmd) Run(a *app) error {
 	// A failed lookup must not prevent the deletion, which also completes one that was interrupted.
-	var before admin.Identity
+	var before peopleapi.Identity
 	_ = callAdmin(a, admin.GetIdentity.For(c.id()), nil, &before)
 	kept := ""
 	for _, p := range before.Places {
@@ -256,14 +257,14 @@ type groupAddCmd struct {
 
 // Run adds a member to a group.
 func (c groupAddCmd) Run(a *app) error {
-	return a.updateIdentity(c.Member, admin.IdentityChange{AddGroups: []string{c.Group}}, "is in group "+c.Group)
+	return a.updateIdentity(c.Member, peopleapi.IdentityChange{AddGroups: []string{c.Group}}, "is in group "+c.Group)
 }
 
 type groupRemoveCmd groupAddCmd
 
 // Run removes a member from a group.
 func (c groupRemoveCmd) Run(a *app) error {
-	return a.updateIdentity(c.Member, admin.IdentityChange{RemoveGroups: []string{c.Group}}, "left group "+c.Group)
+	return a.updateIdentity(c.Member, peopleapi.IdentityChange{RemoveGroups: []string{c.Group}}, "left group "+c.Group)
 }
 
 type identityPolicyCmd struct {
@@ -278,7 +279,7 @@ type identityPolicyShowCmd struct {
 
 // Run prints an identity policy.
 func (c identityPolicyShowCmd) Run(a *app) error {
-	return callAndPrint(a, admin.GetIdentity.For(c.Who), nil, func(i admin.Identity) {
+	return callAndPrint(a, admin.GetIdentity.For(c.Who), nil, func(i peopleapi.Identity) {
 		for line := range strings.Lines(cmp.Or(i.Policy, i.ID+" has no identity policy")) {
 			a.printf("%s\n", escapeTerminalLine(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "  ")))
 		}
@@ -296,14 +297,14 @@ func (c identityPolicySetCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.updateIdentity(c.Who, admin.IdentityChange{Policy: &document}, "has the new policy")
+	return a.updateIdentity(c.Who, peopleapi.IdentityChange{Policy: &document}, "has the new policy")
 }
 
 type identityPolicyDeleteCmd identityPolicyShowCmd
 
 // Run deletes an identity policy.
 func (c identityPolicyDeleteCmd) Run(a *app) error {
-	return a.updateIdentity(c.Who, admin.IdentityChange{Policy: new("")}, "has no identity policy")
+	return a.updateIdentity(c.Who, peopleapi.IdentityChange{Policy: new("")}, "has no identity policy")
 }
 
 type trustCmd struct {
@@ -318,11 +319,11 @@ type trustAddCmd struct {
 	Key      string   `placeholder:"KEY" help:"Access key or user/NAME that may assume the role."`
 }
 
-func (c trustAddCmd) parseRule() ([]admin.TrustRule, error) {
+func (c trustAddCmd) parseRule() ([]peopleapi.TrustRule, error) {
 	if forKey := c.Key != ""; forKey == (c.Provider != "") || forKey == (len(c.Claim) > 0) {
 		return nil, usageError{errors.New("give either --key, or --provider and --claim")}
 	}
-	rule := admin.TrustRule{Provider: c.Provider, Key: c.Key, Claims: map[string]string{}}
+	rule := peopleapi.TrustRule{Provider: c.Provider, Key: c.Key, Claims: map[string]string{}}
 	for _, claim := range c.Claim {
 		name, value, ok := strings.Cut(claim, "=")
 		if _, repeated := rule.Claims[name]; !ok || repeated {
@@ -330,7 +331,7 @@ func (c trustAddCmd) parseRule() ([]admin.TrustRule, error) {
 		}
 		rule.Claims[name] = value
 	}
-	return []admin.TrustRule{rule}, nil
+	return []peopleapi.TrustRule{rule}, nil
 }
 
 // Run adds a trust rule.
@@ -339,7 +340,7 @@ func (c trustAddCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.updateIdentity(c.Who, admin.IdentityChange{AddTrust: rules}, "has the trust rule")
+	return a.updateIdentity(c.Who, peopleapi.IdentityChange{AddTrust: rules}, "has the trust rule")
 }
 
 type trustRemoveCmd trustAddCmd
@@ -350,7 +351,7 @@ func (c trustRemoveCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	return a.updateIdentity(c.Who, admin.IdentityChange{RemoveTrust: rules}, "no longer has the trust rule")
+	return a.updateIdentity(c.Who, peopleapi.IdentityChange{RemoveTrust: rules}, "no longer has the trust rule")
 }
 
 type endSessionsCmd struct {
@@ -359,10 +360,10 @@ type endSessionsCmd struct {
 
 // Run gives every user, role and share link a new secret.
 func (c endSessionsCmd) Run(a *app) error {
-	var all []admin.Identity
+	var all []peopleapi.Identity
 	for _, kind := range [...]string{"user", "role", "link"} {
-		var list []admin.Identity
-		if err := callAdmin(a, admin.ListIdentities, admin.IdentityQuery{Kind: kind}, &list); err != nil {
+		var list []peopleapi.Identity
+		if err := callAdmin(a, admin.ListIdentities, peopleapi.IdentityQuery{Kind: kind}, &list); err != nil {
 			return err
 		}
 		all = append(all, list...)

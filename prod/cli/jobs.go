@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
 	"granary/prod/config"
 )
 
@@ -15,7 +16,7 @@ func (jobListCmd) Run(a *app) error {
 	return callAndPrint(a, admin.ListJobs, nil, a.printJobs)
 }
 
-func (a *app) printJobs(list []admin.Job) {
+func (a *app) printJobs(list []monitorapi.Job) {
 	t := a.newTable("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
 	for _, j := range list {
 		state := "running"
@@ -54,14 +55,14 @@ type jobPauseCmd struct {
 
 // Run pauses a background job.
 func (c jobPauseCmd) Run(a *app) error {
-	return callAndPrint(a, admin.PauseJob.For(c.Job), admin.JobQuery{Node: c.Node}, a.printJob)
+	return callAndPrint(a, admin.PauseJob.For(c.Job), monitorapi.JobQuery{Node: c.Node}, a.printJob)
 }
 
 type jobResumeCmd jobPauseCmd
 
 // Run resumes a paused background job.
 func (c jobResumeCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ResumeJob.For(c.Job), admin.JobQuery{Node: c.Node}, a.printJob)
+	return callAndPrint(a, admin.ResumeJob.For(c.Job), monitorapi.JobQuery{Node: c.Node}, a.printJob)
 }
 
 type jobThrottleCmd struct {
@@ -75,8 +76,8 @@ func (c jobThrottleCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	in := admin.ThrottleJobRequest{BytesPerSecond: int64(size)}
+	in := monitorapi.ThrottleJobRequest{BytesPerSecond: int64(size)}
 	return callAndPrint(a, admin.ThrottleJob.For(c.Job), in, a.printJob)
 }
 
-func (a *app) printJob(j admin.Job) { a.printJobs([]admin.Job{j}) }
+func (a *app) printJob(j monitorapi.Job) { a.printJobs([]monitorapi.Job{j}) }

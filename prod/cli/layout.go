@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
 	"granary/prod/config"
 	"granary/prod/internal/roles"
 )
@@ -17,7 +19,7 @@ func (layoutShowCmd) Run(a *app) error {
 	return callAndPrint(a, admin.GetLayout, nil, a.printLayout)
 }
 
-func (a *app) printLayout(l admin.Layout) {
+func (a *app) printLayout(l layoutapi.Layout) {
 	if l.Version == 0 {
 		a.printf("no layout yet: %s\nparameters: %s\n", l.Missing, formatLayoutParams(l.Params))
 	} else {
@@ -44,7 +46,7 @@ func (a *app) printLayout(l admin.Layout) {
 	}
 }
 
-func (a *app) printRoleChanges(list []admin.RoleChange) {
+func (a *app) printRoleChanges(list []layoutapi.RoleChange) {
 	t := a.newTable("NODE", "NAME", "FROM", "TO")
 	for _, c := range list {
 		t.addRow(shortID(c.Node), c.Name, formatRole(c.From), formatRole(c.To))
@@ -53,7 +55,7 @@ func (a *app) printRoleChanges(list []admin.RoleChange) {
 }
 
 // formatLayoutParams formats layout parameters as text.
-func formatLayoutParams(p admin.Params) string {
+func formatLayoutParams(p layoutapi.Params) string {
 	zones := "as many zones as possible"
 	if p.MinZones > 0 {
 		zones = "at least " + formatCount(p.MinZones, "zone")
@@ -72,14 +74,14 @@ func formatLayoutParams(p admin.Params) string {
 	return text
 }
 
-func formatCapacity(r admin.Role) string {
+func formatCapacity(r layoutapi.Role) string {
 	if r.Capacity == 0 {
 		return "gateway"
 	}
 	return formatSize(r.Capacity)
 }
 
-func formatRole(r *admin.Role) string {
+func formatRole(r *layoutapi.Role) string {
 	if r == nil {
 		return "no role"
 	}
@@ -97,7 +99,7 @@ type layoutAssignCmd struct {
 // Run stages a node's zone, capacity and tags for the next layout version. The change takes effect with
 // granary layout apply.
 func (c layoutAssignCmd) Run(a *app) error {
-	in := admin.AssignRoleRequest{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
+	in := layoutapi.AssignRoleRequest{Node: c.Node, Zone: c.Zone, Gateway: c.Gateway, Tags: c.Tag}
 	if c.Capacity != "" {
 		size, err := config.ParseSize(c.Capacity)
 		if err != nil {
@@ -109,8 +111,8 @@ func (c layoutAssignCmd) Run(a *app) error {
 }
 
 // stageLayoutChange posts a layout change, then prints the layout with all staged changes.
-func stageLayoutChange[In any](a *app, op admin.Operation[In, admin.Layout], in In) error {
-	return callAndPrint(a, op, in, func(l admin.Layout) {
+func stageLayoutChange[In any](a *app, op route.Operation[In, layoutapi.Layout], in In) error {
+	return callAndPrint(a, op, in, func(l layoutapi.Layout) {
 		a.printLayout(l)
 		if len(l.Staged) == 0 && l.StagedParams == nil {
 			a.printf("\nNo changes are staged.\n")
@@ -127,7 +129,7 @@ type layoutRemoveCmd struct {
 // Run stages the removal of a node from the layout, so that its data moves to other nodes after granary
 // layout apply.
 func (c layoutRemoveCmd) Run(a *app) error {
-	return stageLayoutChange(a, admin.StageRoleRemoval, admin.RetireRequest{Node: c.Node})
+	return stageLayoutChange(a, admin.StageRoleRemoval, layoutapi.RetireRequest{Node: c.Node})
 }
 
 // layoutParamFlags holds the flags that set layout parameters. A nil field leaves its parameter unchanged.
@@ -140,8 +142,8 @@ type layoutParamFlags struct {
 	Code       *string `placeholder:"K+M" help:"Erasure code, such as 2+1, or none; sets the replicas to K+M."`
 }
 
-func (f layoutParamFlags) toParamsRequest() (admin.StageParamsRequest, error) {
-	in := admin.StageParamsRequest{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
+func (f layoutParamFlags) toParamsRequest() (layoutapi.StageParamsRequest, error) {
+	in := layoutapi.StageParamsRequest{Replicas: f.Replicas, MinZones: f.MinZones, MinRegions: f.MinRegions,
 		Partitions: f.Partitions, Code: f.Code}
 	if f.Tolerance != nil {
 		t, err := roles.ParseTolerance(*f.Tolerance)
@@ -161,7 +163,7 @@ func (c layoutParamsCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	if in == (admin.StageParamsRequest{}) {
+	if in == (layoutapi.StageParamsRequest{}) {
 		return usageError{errors.New("no parameter specified: use --replicas, --min-zones, --min-regions, " +
 			"--partitions, --tolerance or --code; granary layout show prints the current values")}
 	}
@@ -175,14 +177,14 @@ type layoutRevertCmd struct {
 // Run discards the staged layout changes or, with --to, stages the roles and parameters of an earlier layout
 // version.
 func (c layoutRevertCmd) Run(a *app) error {
-	return stageLayoutChange(a, admin.StageRevert, admin.RevertRequest{To: c.To})
+	return stageLayoutChange(a, admin.StageRevert, layoutapi.RevertRequest{To: c.To})
 }
 
 type layoutHistoryCmd struct{}
 
 // Run lists the layout versions and their changes.
 func (layoutHistoryCmd) Run(a *app) error {
-	return callAndPrint(a, admin.GetLayoutHistory, nil, func(list []admin.LayoutHistoryEntry) {
+	return callAndPrint(a, admin.GetLayoutHistory, nil, func(list []layoutapi.LayoutHistoryEntry) {
 		for i, v := range list {
 			live := ""
 			if v.Live {
@@ -204,7 +206,7 @@ func (layoutHistoryCmd) Run(a *app) error {
 }
 
 // changedNodeName returns the name of the node affected by a role change, or its abbreviated ID if it has no name.
-func changedNodeName(c admin.RoleChange) string {
+func changedNodeName(c layoutapi.RoleChange) string {
 	if c.Name != "" {
 		return c.Name
 	}
@@ -218,15 +220,16 @@ type layoutApplyFlags struct {
 	Yes     bool     `help:"Confirm all of the plan's warnings."`
 }
 
-func (f layoutApplyFlags) applyRequest() admin.ApplyRequest {
-	return admin.ApplyRequest{Version: f.Version, Confirmation: admin.Confirmation{Confirm: f.Confirm, Yes: f.Yes}}
+func (f layoutApplyFlags) applyRequest() layoutapi.ApplyRequest {
+	return layoutapi.ApplyRequest{Version: f.Version, Confirmation: layoutapi.Confirmation{Confirm: f.Confirm,
+		Yes: f.Yes}}
 }
 
 type layoutApplyCmd struct{ layoutApplyFlags }
 
 // Run applies the staged layout changes.
 func (c layoutApplyCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ApplyLayout, c.applyRequest(), func(done admin.ApplyResult) {
+	return callAndPrint(a, admin.ApplyLayout, c.applyRequest(), func(done layoutapi.ApplyResult) {
 		if done.Unchanged {
 			a.printf("no changes are staged: the layout remains at version %d\n", done.Version)
 			return

@@ -8,6 +8,9 @@ import (
 	"strconv"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/peer"
+	"granary/core/api/admin/route"
 	"granary/core/s3/lifecycle"
 )
 
@@ -35,7 +38,7 @@ type lifecycleRuleSpec struct {
 func (s lifecycleRuleSpec) prefix() string { return *cmp.Or(s.Prefix, new("")) }
 
 func (s lifecycleRuleSpec) ruleID() string {
-	return cmp.Or(s.ID, admin.DefaultLifecycleRuleID(s.prefix()))
+	return cmp.Or(s.ID, bucketapi.DefaultLifecycleRuleID(s.prefix()))
 }
 
 // applyTo returns r with the specified fields replaced.
@@ -65,7 +68,7 @@ type bucketLifecycleCmd struct {
 
 // Run shows a bucket's lifecycle rules, changes one of them, or shows how much they would expire today.
 func (c bucketLifecycleCmd) Run(a *app) error {
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	var err error
 	switch changes := c.lifecycleRuleSpec != (lifecycleRuleSpec{}); {
 	case changes && c.Remove != "", c.DryRun && (changes || c.Remove != "" || c.RunNow):
@@ -73,7 +76,8 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 	case c.DryRun:
 		return c.previewExpiration(a)
 	case c.Remove != "":
-		err = callAdmin(a, admin.RemoveLifecycleRule.For(c.Name), admin.RemoveLifecycleRuleRequest{ID: c.Remove}, &b)
+		err = callAdmin(a, admin.RemoveLifecycleRule.For(c.Name), bucketapi.RemoveLifecycleRuleRequest{ID: c.Remove},
+			&b)
 	case changes:
 		b, err = c.changeRule(a)
 	default:
@@ -82,7 +86,7 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var node admin.NodeRef
+	var node peer.NodeRef
 	if c.RunNow {
 		if err := callAdmin(a, admin.RunLifecycle.For(c.Name), nil, &node); err != nil {
 			return fmt.Errorf("the rules are saved, but could not be applied now: %w", err)
@@ -98,14 +102,14 @@ func (c bucketLifecycleCmd) Run(a *app) error {
 }
 
 // changeRule changes the specified actions of a rule, and removes the rule if it has none left.
-func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error) {
+func (c bucketLifecycleCmd) changeRule(a *app) (changed bucketapi.Bucket, err error) {
 	if c.lifecycleRuleSpec == (lifecycleRuleSpec{ID: c.ID, Prefix: c.Prefix}) {
 		return changed, usageError{errors.New("specify an action, such as --expire 90d or --expire-noncurrent 30d")}
 	}
 	if err := c.checkTransitionClass(); err != nil {
 		return changed, usageError{err}
 	}
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
 		return changed, err
 	}
@@ -122,7 +126,7 @@ func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error)
 	}
 	rule := c.applyTo(old)
 	if old.ID != "" && rule.String() == "" {
-		in := admin.RemoveLifecycleRuleRequest{ID: old.ID}
+		in := bucketapi.RemoveLifecycleRuleRequest{ID: old.ID}
 		err = callAdmin(a, admin.RemoveLifecycleRule.For(c.Name), in, &changed)
 	} else if err = c.confirmDeletions(a, rule); err == nil {
 		err = callAdmin(a, admin.PutLifecycleRule.For(c.Name), rule, &changed)
@@ -133,20 +137,20 @@ func (c bucketLifecycleCmd) changeRule(a *app) (changed admin.Bucket, err error)
 // confirmDeletions shows how many existing objects a rule would delete. If there are any, it returns an error unless
 // the user agrees.
 func (c bucketLifecycleCmd) confirmDeletions(a *app, rule lifecycle.Rule) error {
-	var effect admin.LifecycleRuleEffect
+	var effect bucketapi.LifecycleRuleEffect
 	switch err := callAdmin(a, admin.PreviewLifecycleRule.For(c.Name), rule, &effect); {
 	case err != nil || effect.Warning == "":
 		return err
 	case c.Yes:
 		fmt.Fprintf(a.Err, "Warning: %s.\n", escapeTerminalText(effect.Warning))
 	case !a.askToContinue(effect.Warning):
-		return &admin.Error{Code: admin.CodeConfirmationRequired, Message: effect.Warning,
+		return &route.Error{Code: route.CodeConfirmationRequired, Message: effect.Warning,
 			Hint: "nothing was changed: confirm with --yes"}
 	}
 	return nil
 }
 
-func (a *app) printLifecycleRules(b admin.Bucket) {
+func (a *app) printLifecycleRules(b bucketapi.Bucket) {
 	t := a.newTable("RULE", "OBJECTS", "ACTION")
 	for _, r := range b.Lifecycle {
 		t.addRow(r.ID, r.Filter.String(), formatLifecycleActions(r))
@@ -157,11 +161,11 @@ func (a *app) printLifecycleRules(b admin.Bucket) {
 	if b.Lifecycle.HasTransitions() && !b.ErasureCoding {
 		a.printf("Transitions save no space until the layout has an erasure code.\n")
 	}
-	if b.Versioning == admin.VersioningOff &&
+	if b.Versioning == bucketapi.VersioningOff &&
 		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
 		a.printf("There are no noncurrent versions until you run: granary bucket versioning %s --enable\n", b.Name)
 	}
-	if b.Versioning != admin.VersioningOff &&
+	if b.Versioning != bucketapi.VersioningOff &&
 		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.Days > 0 }) &&
 		!slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
 		a.printf("Expired objects stay as versions, and free no space until you add --expire-noncurrent.\n")
@@ -171,10 +175,10 @@ func (a *app) printLifecycleRules(b admin.Bucket) {
 // previewExpiration pages through the bucket's lifecycle preview and prints the totals that would expire
 // today.
 func (c bucketLifecycleCmd) previewExpiration(a *app) error {
-	var all admin.LifecyclePreview
+	var all bucketapi.LifecyclePreview
 	for from := ""; ; {
-		var part admin.LifecyclePreview
-		err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), admin.LifecyclePreviewQuery{Cursor: from}, &part)
+		var part bucketapi.LifecyclePreview
+		err := callAdmin(a, admin.PreviewLifecycle.For(c.Name), bucketapi.LifecyclePreviewQuery{Cursor: from}, &part)
 		if err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
 )
 
 type listLostBlocksCmd struct{}
@@ -36,10 +37,10 @@ func (listLostBlocksCmd) Run(a *app) error {
 }
 
 // listLostBlocks fetches all pages of the list of lost blocks, and warns about the nodes that did not report.
-func (a *app) listLostBlocks() ([]admin.LostBlock, error) {
-	list, warned := []admin.LostBlock{}, map[string]bool{}
-	for query := (admin.LostBlocksQuery{}); ; {
-		var page admin.LostBlocks
+func (a *app) listLostBlocks() ([]repairapi.LostBlock, error) {
+	list, warned := []repairapi.LostBlock{}, map[string]bool{}
+	for query := (repairapi.LostBlocksQuery{}); ; {
+		var page repairapi.LostBlocks
 		if err := callAdmin(a, admin.ListLostBlocks, query, &page); err != nil {
 			return nil, err
 		}
@@ -82,11 +83,11 @@ func (c blockMarkLostCmd) Run(a *app) error {
 			}
 		}
 	}
-	all := admin.MarkLostResult{Marked: []string{}, Refused: []admin.RefusedBlock{}}
+	all := repairapi.MarkLostResult{Marked: []string{}, Refused: []repairapi.RefusedBlock{}}
 	for len(c.Blocks) > 0 {
 		n := min(len(c.Blocks), markLostBatchSize)
-		var done admin.MarkLostResult
-		err := callAdmin(a, admin.MarkBlocksLost, admin.MarkLostRequest{Blocks: c.Blocks[:n], Yes: c.Yes},
+		var done repairapi.MarkLostResult
+		err := callAdmin(a, admin.MarkBlocksLost, repairapi.MarkLostRequest{Blocks: c.Blocks[:n], Yes: c.Yes},
 			&done)
 		if err != nil {
 			return err

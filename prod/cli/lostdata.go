@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
 	"granary/core/service/loss"
 )
 
@@ -13,7 +14,7 @@ type lostListCmd struct{}
 // Run prints each page of the lost data as it arrives, since the whole list may have millions of entries.
 func (lostListCmd) Run(a *app) error {
 	printed := 0
-	for query := (admin.LostDataQuery{}); ; {
+	for query := (repairapi.LostDataQuery{}); ; {
 		var page loss.Page
 		if err := callAdmin(a, admin.ListLostData, query, &page); err != nil {
 			return err
@@ -80,7 +81,7 @@ type lostDiscardCmd struct {
 // Run discards the rows of the node that no replica can read.
 func (c lostDiscardCmd) Run(a *app) error {
 	var total loss.DiscardResult
-	for in := (admin.DiscardLostRequest{Yes: c.Yes}); ; {
+	for in := (repairapi.DiscardLostRequest{Yes: c.Yes}); ; {
 		var step loss.DiscardResult
 		if err := callAdmin(a, admin.DiscardLostRows, in, &step); err != nil {
 			return err

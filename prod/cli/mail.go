@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/mailapi"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/route"
 	"granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/daemon"
@@ -59,7 +62,7 @@ func (a *app) openMailStore() (*mail.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	var m admin.MailConfig
+	var m nodeinfo.MailConfig
 	if err := admin.GetMailConfig.Call(a.ctx, server, nil, &m); err != nil {
 		return nil, err
 	}
@@ -77,7 +80,7 @@ type mailGatewayClient struct{ *adminClient }
 // admin token. An error response from the admin API itself, as opposed to the S3 or K2V endpoint, is returned
 // as an *admin.Error.
 func (w mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
-	target, err := url.Parse(w.base + admin.MailProxyPath + r.Host + r.URL.RequestURI())
+	target, err := url.Parse(w.base + mailapi.MailProxyPath + r.Host + r.URL.RequestURI())
 	if err != nil {
 		return nil, errors.Join(err, r.Body.Close())
 	}
@@ -85,10 +88,10 @@ func (w mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
 	r.URL, r.Host = target, target.Host
 	r.Header.Set("Authorization", "Bearer "+w.token)
 	resp, err := w.http.Do(r)
-	if err != nil || resp.Header.Get(admin.MailProxyHeader) != "" {
+	if err != nil || resp.Header.Get(mailapi.MailProxyHeader) != "" {
 		return resp, err
 	}
-	return nil, admin.ReadError(w, resp)
+	return nil, route.ReadError(w, resp)
 }
 
 // readPassword reads a password from the first line of file, or from standard input if file is empty. On a

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/mail"
 	"granary/core/rt"
@@ -94,8 +95,8 @@ func (c mailAttachCmd) Run(a *app) error {
 		if _, err := s.Users(a.ctx); err != nil { // the first request creates the mail server's access key
 			return err
 		}
-		grant := admin.Grant{Key: mail.AccessKeyID, Read: true, Write: true}
-		if err := callAdmin(a, admin.GrantPermissions.For(c.Bucket), grant, new(admin.Bucket)); err != nil {
+		grant := bucketapi.Grant{Key: mail.AccessKeyID, Read: true, Write: true}
+		if err := callAdmin(a, admin.GrantPermissions.For(c.Bucket), grant, new(bucketapi.Bucket)); err != nil {
 			return err
 		}
 		if err := s.AttachUser(a.ctx, c.Address, c.Bucket); err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/prod/daemon"
 	mailserver "granary/prod/internal/mail"
 )
@@ -26,7 +27,7 @@ type mailSettings struct {
 
 // Run prints the account settings for a mail client.
 func (c mailSettingsCmd) Run(a *app) error {
-	var m admin.MailConfig
+	var m nodeinfo.MailConfig
 	if err := callAdmin(a, admin.GetMailConfig, nil, &m); err != nil {
 		return err
 	}

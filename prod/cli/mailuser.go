@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/mail"
 	"granary/prod/config"
 )
@@ -91,7 +91,7 @@ func (mailUserListCmd) Run(a *app) error {
 	return a.printResult(shown, func() {
 		t := a.newTable("ADDRESS", "ALIASES", "QUOTA", "PASSWORDS", "BUCKET", "CREATED")
 		for _, u := range users {
-			t.addRow(u.Address, joinOrDash(u.Aliases), formatQuota(admin.Quota{Bytes: u.Quota}),
+			t.addRow(u.Address, joinOrDash(u.Aliases), formatQuota(bucketapi.Quota{Bytes: u.Quota}),
 				joinOrDash(u.Passwords), u.Bucket, formatTime(u.Created))
 		}
 		t.flush("no users: add one with granary mail user add ADDRESS")
@@ -142,7 +142,7 @@ func (c mailQuotaCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	limit := cmp.Or(formatQuota(admin.Quota{Bytes: int64(size)}), "any amount")
+	limit := cmp.Or(formatQuota(bucketapi.Quota{Bytes: int64(size)}), "any amount")
 	return a.updateMailStore(c.Address+" can store "+limit+" of mail.", func(s *mail.Store) error {
 		return s.SetQuota(a.ctx, c.Address, int64(size))
 	})

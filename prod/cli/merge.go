@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
 )
 
 type nodeMergeReplicasCmd struct {
@@ -14,9 +15,9 @@ type nodeMergeReplicasCmd struct {
 
 // Run approves a merge of the replicas, once every node has taken a snapshot.
 func (c nodeMergeReplicasCmd) Run(a *app) error {
-	request := admin.MergeRequest{Yes: c.Yes, SkipSnapshot: c.SkipSnapshot}
+	request := clusterapi.MergeRequest{Yes: c.Yes, SkipSnapshot: c.SkipSnapshot}
 	for { // the node paces this loop: it responds early only if the merge has started
-		var result admin.MergeResult
+		var result clusterapi.MergeResult
 		if err := callAdmin(a, admin.MergeReplicas, request, &result); err != nil {
 			return err
 		}

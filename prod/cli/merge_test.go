@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 // TestMergeAfterAllNodesWereRestored restores three nodes from snapshots of different times, and follows the status
@@ -16,7 +16,7 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	f := &adviceFollower{sandbox: newSandbox(t)}
 	f.startCluster()
 	addresses, snapshots := map[string]string{}, map[string]string{}
-	for _, n := range f.awaitStatus(func(admin.Status) bool { return true }).Nodes {
+	for _, n := range f.awaitStatus(func(statusapi.Status) bool { return true }).Nodes {
 		addresses[n.Name] = n.Address
 	}
 	takeSnapshot := func(name string) {
@@ -47,14 +47,14 @@ func TestMergeAfterAllNodesWereRestored(t *testing.T) {
 	f.find("legal holds.*confirmation is required", "! granary node merge-replicas")
 	f.find("gamma .* is offline", "! "+advice[0])
 	start("gamma")
-	f.awaitStatus(func(s admin.Status) bool {
-		return !slices.ContainsFunc(s.Nodes, func(n admin.Node) bool { return !n.Connected || !n.Syncing })
+	f.awaitStatus(func(s statusapi.Status) bool {
+		return !slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return !n.Connected || !n.Syncing })
 	})
 	f.follow(advice...)
 	f.awaitSettled()
 
 	f.follow(f.awaitAdvice("merge-unconfirmed")...)
-	f.awaitStatus(func(s admin.Status) bool { return !strings.Contains(s.Warnings.String(), "merge") })
+	f.awaitStatus(func(s statusapi.Status) bool { return !strings.Contains(s.Warnings.String(), "merge") })
 	if text := f.run("granary key list; granary bucket list"); strings.Contains(text, "revoked") ||
 		strings.Contains(text, "lost") {
 		t.Errorf("want neither the revoked key nor the bucket that no snapshot has:\n%s", text)

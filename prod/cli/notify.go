@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 )
 
 type bucketNotifyCmd struct {
@@ -28,17 +29,18 @@ func (c bucketNotifyCmd) Run(a *app) error {
 			"disabled event notifications for bucket %s\n", c.Name)
 	case c.Disable:
 		return callAndPrintSuccess(a, admin.RemoveNotification.For(c.Name),
-			admin.RemoveNotificationRequest{Destination: c.URL}, "removed webhook %s from bucket %s\n", c.URL, c.Name)
+			bucketapi.RemoveNotificationRequest{Destination: c.URL}, "removed webhook %s from bucket %s\n", c.URL,
+			c.Name)
 	case c.URL == "":
 		return callAndPrint(a, admin.GetNotifications.For(c.Name), nil,
-			func(n admin.Notifications) { a.printNotifications(c.Name, n) })
+			func(n bucketapi.Notifications) { a.printNotifications(c.Name, n) })
 	case !strings.Contains(c.URL, "/") && !c.NewSecret:
-		return changeSettings(a, admin.SubscribeWebhook.For(c.Name), admin.SubscribeWebhookRequest{Webhook: c.URL,
+		return changeSettings(a, admin.SubscribeWebhook.For(c.Name), bucketapi.SubscribeWebhookRequest{Webhook: c.URL,
 			Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix}, notificationView)
 	}
-	in := admin.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
+	in := bucketapi.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
-	return callAndPrint(a, admin.SetNotification.For(c.Name), in, func(to admin.NotificationDestination) {
+	return callAndPrint(a, admin.SetNotification.For(c.Name), in, func(to bucketapi.NotificationDestination) {
 		a.printNotificationDestination(to)
 		a.printWebhookSecret(to.Secret)
 		a.printf("Other webhooks of the bucket are unchanged. To list them: granary bucket notify %s\n", c.Name)
@@ -49,7 +51,7 @@ func (a *app) printWebhookSecret(secret string) {
 	a.printf("secret   %s\n\nUse this secret in the webhook to verify the signature of each notification.\n", secret)
 }
 
-func (a *app) printNotifications(bucket string, n admin.Notifications) {
+func (a *app) printNotifications(bucket string, n bucketapi.Notifications) {
 	if len(n.Destinations) == 0 {
 		a.printf("event notifications are disabled; to enable them: granary bucket notify %s URL\n", bucket)
 	}
@@ -62,7 +64,7 @@ func (a *app) printNotifications(bucket string, n admin.Notifications) {
 }
 
 // printNotificationDestination prints the rules and the delivery status of one webhook of a bucket.
-func (a *app) printNotificationDestination(to admin.NotificationDestination) {
+func (a *app) printNotificationDestination(to bucketapi.NotificationDestination) {
 	a.printf("webhook  %s\n", cmp.Or(to.URL, to.Webhook+" (shared)"))
 	for _, n := range to.Rules {
 		if n.ID != "" {
@@ -91,13 +93,15 @@ func (a *app) printNotificationDestination(to admin.NotificationDestination) {
 }
 
 // formatAllowedBuckets describes the buckets that may use a shared webhook.
-func formatAllowedBuckets(w admin.Webhook) string { return cmp.Or(strings.Join(w.Buckets, ","), "*") }
+func formatAllowedBuckets(w bucketapi.Webhook) string {
+	return cmp.Or(strings.Join(w.Buckets, ","), "*")
+}
 
 type webhookListCmd struct{}
 
 // Run lists the shared webhooks.
 func (webhookListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListWebhooks, nil, func(all []admin.Webhook) {
+	return callAndPrint(a, admin.ListWebhooks, nil, func(all []bucketapi.Webhook) {
 		t := a.newTable("NAME", "ARN", "URL", "BUCKETS", "USED BY")
 		for _, w := range all {
 			t.addRow(w.Name, w.ARN, w.URL, formatAllowedBuckets(w), cmp.Or(strings.Join(w.UsedBy, ","), "-"))
@@ -115,8 +119,8 @@ type webhookSetCmd struct {
 
 // Run creates or changes a shared webhook.
 func (c webhookSetCmd) Run(a *app) error {
-	in := admin.SetWebhookRequest{URL: c.URL, Buckets: c.Buckets, NewSecret: c.NewSecret}
-	return callAndPrint(a, admin.SetWebhook.For(c.Name), in, func(w admin.Webhook) {
+	in := bucketapi.SetWebhookRequest{URL: c.URL, Buckets: c.Buckets, NewSecret: c.NewSecret}
+	return callAndPrint(a, admin.SetWebhook.For(c.Name), in, func(w bucketapi.Webhook) {
 		a.printf("ARN      %s\nURL      %s\nbuckets  %s\n", w.ARN, w.URL, formatAllowedBuckets(w))
 		a.printWebhookSecret(w.Secret)
 		a.printf("S3 clients select the webhook by its ARN in a bucket's notification configuration.\n")
@@ -129,7 +133,7 @@ type webhookDeleteCmd struct {
 
 // Run deletes a shared webhook, and lists the buckets whose events now have no receiver.
 func (c webhookDeleteCmd) Run(a *app) error {
-	return callAndPrint(a, admin.DeleteWebhook.For(c.Name), nil, func(w admin.Webhook) {
+	return callAndPrint(a, admin.DeleteWebhook.For(c.Name), nil, func(w bucketapi.Webhook) {
 		a.printf("deleted webhook %s\n", c.Name)
 		for _, name := range w.UsedBy {
 			a.printf("bucket %s still queues events for it; to stop that: granary bucket notify %[1]s %s --disable\n",

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/lockapi"
 )
 
 type objectLockCmd struct {
@@ -17,7 +19,7 @@ type objectLockStatusCmd struct{}
 // Run shows the cluster's maximum object lock retention, and the admin requests that are delayed because a
 // bucket has object lock.
 func (objectLockStatusCmd) Run(a *app) error {
-	return callAndPrint(a, admin.GetObjectLockStatus, nil, func(s admin.ObjectLockStatus) {
+	return callAndPrint(a, admin.GetObjectLockStatus, nil, func(s lockapi.ObjectLockStatus) {
 		a.printf("maximum retention  %s\nwaiting period     %v\n\n", formatCount(s.MaxRetentionDays, "day"),
 			time.Duration(s.DelaySeconds)*time.Second)
 		t := a.newTable("REQUEST", "TOKEN", "NOT BEFORE", "EXPIRES", "READY", "OPERATION")
@@ -35,18 +37,18 @@ type objectLockLimitCmd struct {
 
 // Run sets the maximum retention of the cluster or of a bucket.
 func (c objectLockLimitCmd) Run(a *app) error {
-	in := admin.SetMaxRetentionRequest{Days: new(int(c.Days))}
+	in := lockapi.SetMaxRetentionRequest{Days: new(int(c.Days))}
 	if c.Bucket != "" {
-		return callAndPrint(a, admin.SetMaxRetention.For(c.Bucket), in, func(b admin.Bucket) {
+		return callAndPrint(a, admin.SetMaxRetention.For(c.Bucket), in, func(b bucketapi.Bucket) {
 			a.printf("bucket %s: %s\n", b.Name, formatMaxRetention(b))
 		})
 	}
-	return callAndPrint(a, admin.SetClusterMaxRetention, in, func(s admin.ObjectLockStatus) {
+	return callAndPrint(a, admin.SetClusterMaxRetention, in, func(s lockapi.ObjectLockStatus) {
 		a.printf("the maximum retention of the cluster is %s\n", formatCount(s.MaxRetentionDays, "day"))
 	})
 }
 
-func formatMaxRetention(b admin.Bucket) string {
+func formatMaxRetention(b bucketapi.Bucket) string {
 	if b.MaxRetentionDays == 0 {
 		return "the maximum retention of the cluster applies"
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 )
 
 type bucketOfflineReadsCmd struct {
@@ -17,12 +18,12 @@ type bucketOfflineReadsCmd struct {
 
 // Run shows or changes a bucket's setting for offline reads.
 func (c bucketOfflineReadsCmd) Run(a *app) error {
-	var in admin.OfflineReads
+	var in bucketapi.OfflineReads
 	switch {
 	case c.Disable && (c.MaxAge != nil || c.Listings):
 		return usageError{errors.New("--disable cannot be combined with --max-age or --listings")}
 	case c.MaxAge != nil:
-		in = admin.OfflineReads{MaxAgeSeconds: c.MaxAge.seconds(), Listings: c.Listings}
+		in = bucketapi.OfflineReads{MaxAgeSeconds: c.MaxAge.seconds(), Listings: c.Listings}
 	case c.Listings:
 		return usageError{errors.New("--listings requires --max-age")}
 	case !c.Disable:
@@ -31,7 +32,7 @@ func (c bucketOfflineReadsCmd) Run(a *app) error {
 	return callAndPrint(a, admin.SetOfflineReads.For(c.Name), in, a.printOfflineReads)
 }
 
-func (a *app) printOfflineReads(b admin.Bucket) {
+func (a *app) printOfflineReads(b bucketapi.Bucket) {
 	if b.OfflineReads.MaxAgeSeconds == 0 {
 		a.printf("Offline reads of %s are disabled.\n", b.Name)
 		return
@@ -40,7 +41,7 @@ func (a *app) printOfflineReads(b admin.Bucket) {
 	a.printf("A revoked access key can read %s at such a node for the same time.\n", b.Name)
 }
 
-func formatOfflineReads(o admin.OfflineReads) string {
+func formatOfflineReads(o bucketapi.OfflineReads) string {
 	const day = 24 * 60 * 60
 	age := (time.Duration(o.MaxAgeSeconds) * time.Second).String()
 	if o.MaxAgeSeconds%day == 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/prod/config"
 )
 
@@ -19,7 +20,7 @@ type placeCreateCmd struct {
 
 // Run creates a place, or changes the quota of one that exists.
 func (c placeCreateCmd) Run(a *app) error {
-	in := admin.Place{Owner: c.Owner, Bucket: c.Name}
+	in := peopleapi.Place{Owner: c.Owner, Bucket: c.Name}
 	if c.Quota != "" {
 		size, err := config.ParseSize(c.Quota)
 		if err != nil {
@@ -31,10 +32,10 @@ func (c placeCreateCmd) Run(a *app) error {
 		in.QuotaBytes = int64(size)
 	}
 	return callAndPrint(a, admin.CreatePlace, in,
-		func(p admin.Place) { a.printf("%s can read and write in %s\n", p.Owner, formatPlace(p)) })
+		func(p peopleapi.Place) { a.printf("%s can read and write in %s\n", p.Owner, formatPlace(p)) })
 }
 
-func formatPlace(p admin.Place) string {
+func formatPlace(p peopleapi.Place) string {
 	return "bucket " + p.Bucket + ", with " + describeQuota(p.QuotaBytes)
 }
 
@@ -51,7 +52,7 @@ type defaultQuotaCmd struct {
 
 // Run shows or sets the default quota.
 func (c defaultQuotaCmd) Run(a *app) error {
-	show := func(q admin.DefaultQuota) { a.printf("new users get %s\n", describeQuota(q.QuotaBytes)) }
+	show := func(q peopleapi.DefaultQuota) { a.printf("new users get %s\n", describeQuota(q.QuotaBytes)) }
 	if c.Size == "" {
 		return callAndPrint(a, admin.GetDefaultQuota, nil, show)
 	}
@@ -59,5 +60,5 @@ func (c defaultQuotaCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return callAndPrint(a, admin.SetDefaultQuota, admin.DefaultQuota{QuotaBytes: int64(size)}, show)
+	return callAndPrint(a, admin.SetDefaultQuota, peopleapi.DefaultQuota{QuotaBytes: int64(size)}, show)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
 	"granary/core/layout/plan"
 	"granary/core/rt"
 	"granary/prod/config"
@@ -42,8 +43,8 @@ func (c layoutPlanCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var p admin.Plan
-	if err := callAdmin(a, admin.PlanLayout, admin.PlanQuery{Bandwidth: bandwidth}, &p); err != nil {
+	var p layoutapi.Plan
+	if err := callAdmin(a, admin.PlanLayout, layoutapi.PlanQuery{Bandwidth: bandwidth}, &p); err != nil {
 		return err
 	}
 	err = a.printResult(p, func() {
@@ -95,7 +96,7 @@ func (c layoutExplainCmd) Run(a *app) error {
 	if c.Node != "" {
 		op = admin.ExplainNodeShare.For(c.Node)
 	}
-	return callAndPrint(a, op, nil, func(e admin.LayoutExplanation) { a.printf("%s", e.Text) })
+	return callAndPrint(a, op, nil, func(e layoutapi.LayoutExplanation) { a.printf("%s", e.Text) })
 }
 
 type layoutRebalanceCmd struct {
@@ -110,8 +111,8 @@ func (c layoutRebalanceCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{fmt.Errorf("--budget: %w", err)}
 	}
-	in := admin.RebalanceRequest{Budget: uint64(budget), DryRun: c.DryRun, ApplyRequest: c.applyRequest()}
-	return callAndPrint(a, admin.RebalanceLayout, in, func(done admin.RebalanceResult) {
+	in := layoutapi.RebalanceRequest{Budget: uint64(budget), DryRun: c.DryRun, ApplyRequest: c.applyRequest()}
+	return callAndPrint(a, admin.RebalanceLayout, in, func(done layoutapi.RebalanceResult) {
 		switch {
 		case done.Unchanged:
 			a.printf("no improvement found: the layout remains at version %d\n", done.Version)
@@ -141,7 +142,7 @@ func (c layoutSimulateCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var s admin.LayoutSimulation
+	var s layoutapi.LayoutSimulation
 	switch {
 	case c.Roles != "" && c.Staged:
 		return usageError{errStagedWithRoles}
@@ -159,7 +160,7 @@ func (c layoutSimulateCmd) Run(a *app) error {
 }
 
 // buildRequest validates the flags and converts them to an admin API request.
-func (c layoutSimulateCmd) buildRequest() (in admin.SimulateRequest, err error) {
+func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err error) {
 	in.Staged, in.Remove = c.Staged, c.Remove
 	if in.Bandwidth, err = c.parseBandwidth(); err != nil {
 		return in, err
@@ -177,7 +178,7 @@ func (c layoutSimulateCmd) buildRequest() (in admin.SimulateRequest, err error) 
 		if err != nil {
 			return in, usageError{fmt.Errorf("--add %s: %w", text, err)}
 		}
-		in.Add = append(in.Add, admin.HypotheticalNode{Name: name, Zone: zone, Capacity: uint64(capacity)})
+		in.Add = append(in.Add, layoutapi.HypotheticalNode{Name: name, Zone: zone, Capacity: uint64(capacity)})
 	}
 	for _, text := range c.Resize {
 		name, size, ok := cutLast(text, ":")
@@ -188,7 +189,7 @@ func (c layoutSimulateCmd) buildRequest() (in admin.SimulateRequest, err error) 
 		if err != nil {
 			return in, usageError{fmt.Errorf("--resize %s: %w", text, err)}
 		}
-		in.Resize = append(in.Resize, admin.ResizedNode{Node: name, Capacity: uint64(capacity)})
+		in.Resize = append(in.Resize, layoutapi.ResizedNode{Node: name, Capacity: uint64(capacity)})
 	}
 	return in, nil
 }
@@ -203,7 +204,7 @@ func cutLast(s, sep string) (before, after string, found bool) {
 
 // simulateOffline computes the layout for the cluster in a roles file after the requested changes, without a
 // server. If previous is not empty, it starts from the layout saved in that file.
-func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.LayoutSimulation, err error) {
+func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s layoutapi.LayoutSimulation, err error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return s, usageError{err}
@@ -233,14 +234,14 @@ func simulateOffline(path, previous string, in admin.SimulateRequest) (s admin.L
 	if err != nil {
 		return s, err
 	}
-	if err := admin.CheckFeasible(report); err != nil {
+	if err := layoutapi.CheckFeasible(report); err != nil {
 		return s, err
 	}
-	return admin.SimulationOf(report), nil
+	return layoutapi.SimulationOf(report), nil
 }
 
 // editRolesFile applies the --remove, --resize and --add flags to the nodes of a roles file.
-func editRolesFile(path string, f *roles.ClusterDescription, in admin.SimulateRequest) error {
+func editRolesFile(path string, f *roles.ClusterDescription, in layoutapi.SimulateRequest) error {
 	find := func(name string) int {
 		return slices.IndexFunc(f.Nodes, func(n roles.Node) bool { return n.Name == name })
 	}

@@ -1,9 +1,9 @@
 package cli
 
-import "granary/core/api/admin"
+import "granary/core/api/admin/statusapi"
 
 // printPortCheck prints whether the inviting node could connect to this node after it joined.
-func (a *app) printPortCheck(c *admin.PortCheck) {
+func (a *app) printPortCheck(c *statusapi.PortCheck) {
 	switch {
 	case c == nil:
 	case c.Result == "open":

@@ -21,6 +21,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/netsim/loopback"
 	"granary/sim/paniclog"
@@ -560,7 +561,7 @@ func TestSystemdNotify(t *testing.T) {
 		t.Fatalf("told %q: %v", told[:n], err)
 	}
 	if err := admin.GetStatus.Call(t.Context(), newSocketClient(filepath.Join(dir, "granary-data")),
-		admin.StatusQuery{}, nil); err != nil {
+		statusapi.StatusQuery{}, nil); err != nil {
 		t.Error(err)
 	}
 }

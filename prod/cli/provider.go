@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 )
 
 type providerCmd struct {
@@ -31,8 +32,9 @@ func (c providerAddCmd) Run(a *app) (err error) {
 	if c.Audience == "" && c.ClientID == "" {
 		return errors.New("specify --client-id for sign-in to the console, --audience for roles, or both")
 	}
-	in := admin.SetProviderRequest{SkipCheck: c.SkipCheck, ProviderSettings: admin.ProviderSettings{Issuer: c.Issuer,
-		Audience: c.Audience, ClientID: c.ClientID, Scopes: c.Scopes, UsernameClaim: c.UsernameClaim}}
+	in := peopleapi.SetProviderRequest{SkipCheck: c.SkipCheck,
+		ProviderSettings: peopleapi.ProviderSettings{Issuer: c.Issuer,
+			Audience: c.Audience, ClientID: c.ClientID, Scopes: c.Scopes, UsernameClaim: c.UsernameClaim}}
 	if c.JWKS != "" {
 		raw, err := os.ReadFile(c.JWKS)
 		if err != nil {
@@ -47,7 +49,7 @@ func (c providerAddCmd) Run(a *app) (err error) {
 			return err
 		}
 	}
-	return callAndPrint(a, admin.SetProvider.For(c.Name), in, func(p admin.Provider) {
+	return callAndPrint(a, admin.SetProvider.For(c.Name), in, func(p peopleapi.Provider) {
 		a.printf("added provider %s\n", p.Name)
 		if p.RedirectURL != "" {
 			a.printf("Register this redirect URI at the provider: %s\n", p.RedirectURL)
@@ -62,7 +64,7 @@ type providerListCmd struct{}
 
 // Run lists the OpenID providers.
 func (providerListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListProviders, nil, func(all []admin.Provider) {
+	return callAndPrint(a, admin.ListProviders, nil, func(all []peopleapi.Provider) {
 		t := a.newTable("NAME", "ISSUER", "CLIENT ID", "AUDIENCE", "KEYS")
 		for _, p := range all {
 			keys := "fetched"

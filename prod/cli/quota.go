@@ -4,12 +4,14 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/prod/config"
 )
 
 // printSpaceUsage prints the space usage of one bucket or of all buckets. If the usage is unknown, u is nil and
 // usageErr gives the reason.
-func (a *app) printSpaceUsage(u *admin.Usage, usageErr string) {
+func (a *app) printSpaceUsage(u *bucketapi.Usage, usageErr string) {
 	if usageErr != "" {
 		a.printf("stored   unknown: %s\n", usageErr)
 	}
@@ -29,7 +31,7 @@ func (a *app) printSpaceUsage(u *admin.Usage, usageErr string) {
 }
 
 // printBucketUsage prints a bucket's space usage, including the size charged against quotas.
-func (a *app) printBucketUsage(b admin.Bucket) {
+func (a *app) printBucketUsage(b bucketapi.Bucket) {
 	a.printSpaceUsage(b.Usage, b.UsageError)
 	if u := b.Usage; u != nil && u.MetadataBytes > 0 {
 		a.printf("charged  %s against quotas, including %s of metadata\n", formatSize(u.ChargedBytes),
@@ -37,13 +39,13 @@ func (a *app) printBucketUsage(b admin.Bucket) {
 	}
 }
 
-func (a *app) printQuota(q admin.Quota) {
+func (a *app) printQuota(q bucketapi.Quota) {
 	if text := formatQuota(q); text != "" {
 		a.printf("quota    %s\n", text)
 	}
 }
 
-func formatQuota(q admin.Quota) string {
+func formatQuota(q bucketapi.Quota) string {
 	var list []string
 	if q.Objects > 0 {
 		list = append(list, formatCount(int(q.Objects), "object"))
@@ -62,7 +64,7 @@ type bucketQuotaCmd struct {
 
 // Run shows or sets a bucket's quota.
 func (c bucketQuotaCmd) Run(a *app) error {
-	in := admin.SetQuotaRequest{Objects: c.Objects}
+	in := bucketapi.SetQuotaRequest{Objects: c.Objects}
 	if c.Size != nil {
 		size, err := config.ParseSize(*c.Size)
 		if err != nil {
@@ -70,10 +72,10 @@ func (c bucketQuotaCmd) Run(a *app) error {
 		}
 		in.Bytes = (*int64)(&size)
 	}
-	printUsage := func(b admin.Bucket) {
+	printUsage := func(b bucketapi.Bucket) {
 		a.printBucketUsage(b)
 		a.printQuota(b.Quota)
-		if b.Quota == (admin.Quota{}) {
+		if b.Quota == (bucketapi.Quota{}) {
 			a.printf("quota    none\n")
 		}
 	}
@@ -94,8 +96,8 @@ func (c keyQuotaCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return callAndPrint(a, admin.SetKeyQuota.For(c.ID), admin.SetKeyQuotaRequest{Bytes: int64(size)},
-		func(k admin.Key) {
+	return callAndPrint(a, admin.SetKeyQuota.For(c.ID), accessapi.SetKeyQuotaRequest{Bytes: int64(size)},
+		func(k accessapi.Key) {
 			if k.QuotaBytes == 0 {
 				a.printf("key %s has no quota\n", formatKey(k.Name, k.ID))
 				return

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	"granary/prod/internal/importer"
 )
 
@@ -16,12 +17,12 @@ func (c importCmd) enableReadThrough(a *app, moves []importer.BucketTask) error 
 	}
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
-		if err := callAdmin(a, admin.SetReadThrough.For(m.To.Name), admin.ImportSource{Endpoint: from.Endpoint,
+		if err := callAdmin(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
 			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
-		var b admin.Bucket
+		var b bucketapi.Bucket
 		if err := callAdmin(a, admin.GetBucket.For(m.To.Name), nil, &b); err != nil {
 			return err
 		} else if b.ReadThrough == nil {
@@ -69,7 +70,7 @@ func (c bucketReadThroughCmd) Run(a *app) error {
 			return err
 		}
 	}
-	var b admin.Bucket
+	var b bucketapi.Bucket
 	if err := callAdmin(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 )
 
 type bucketReplicateCmd struct {
@@ -35,7 +36,7 @@ func (c bucketReplicateCmd) Run(a *app) error {
 			"disabled replication of bucket %s\n", c.Name)
 	case c.URL == "":
 		return callAndPrint(a, admin.GetReplication.For(c.Name), nil,
-			func(to admin.ReplicationTarget) { a.printReplication(c.Name, to) })
+			func(to bucketapi.ReplicationTarget) { a.printReplication(c.Name, to) })
 	}
 	if c.Key == "" {
 		return usageError{errors.New("missing --key: specify an access key for the destination")}
@@ -44,17 +45,17 @@ func (c bucketReplicateCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	in := admin.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
+	in := bucketapi.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
 		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments,
 		K2VEndpoint: c.K2VEndpoint}
-	return callAndPrint(a, admin.SetReplication.For(c.Name), in, func(to admin.ReplicationTarget) {
+	return callAndPrint(a, admin.SetReplication.For(c.Name), in, func(to bucketapi.ReplicationTarget) {
 		a.printReplication(c.Name, to)
 		a.printf("\nReplication starts within seconds. To show the backlog: granary bucket replicate %s\n", c.Name)
 	})
 }
 
 // printReplication prints a bucket's replication destination and backlog.
-func (a *app) printReplication(name string, to admin.ReplicationTarget) {
+func (a *app) printReplication(name string, to bucketapi.ReplicationTarget) {
 	if to.Endpoint == "" {
 		a.printf("bucket %s is not replicated; to enable replication: granary bucket replicate %[1]s URL --key KEY\n",
 			name)

@@ -11,6 +11,10 @@ import (
 	"golang.org/x/term"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
 	"granary/prod/config"
 	"granary/prod/daemon"
 	"granary/prod/internal/encryption"
@@ -56,7 +60,7 @@ type bucketListCmd struct{}
 
 // Run lists buckets.
 func (bucketListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListBuckets, nil, func(list []admin.Bucket) {
+	return callAndPrint(a, admin.ListBuckets, nil, func(list []bucketapi.Bucket) {
 		t := a.newTable("BUCKET", "OWNER", "CREATED", "KEYS")
 		for _, b := range list {
 			t.addRow(b.Name, formatKey(b.OwnerName, b.Owner), formatTime(b.Created), len(b.Grants))
@@ -72,8 +76,8 @@ type bucketCreateCmd struct {
 
 // Run creates a bucket.
 func (c bucketCreateCmd) Run(a *app) error {
-	in := admin.CreateBucketRequest{Name: c.Name, Owner: c.Owner}
-	return callAndPrint(a, admin.CreateBucket, in, func(b admin.Bucket) {
+	in := bucketapi.CreateBucketRequest{Name: c.Name, Owner: c.Owner}
+	return callAndPrint(a, admin.CreateBucket, in, func(b bucketapi.Bucket) {
 		a.printf("created bucket %s, owned by key %s\n", b.Name, formatKey(b.OwnerName, b.Owner))
 	})
 }
@@ -96,7 +100,7 @@ func (c bucketInfoCmd) Run(a *app) error {
 	return callAndPrint(a, admin.GetBucket.For(c.Name), nil, a.printBucket)
 }
 
-func formatPermissions(g admin.Grant) string {
+func formatPermissions(g bucketapi.Grant) string {
 	var list []string
 	for _, p := range []struct {
 		name string
@@ -119,7 +123,7 @@ type bucketConsistencyCmd struct {
 
 // Run sets a bucket's read consistency level.
 func (c bucketConsistencyCmd) Run(a *app) error {
-	return changeSettings(a, admin.SetConsistency.For(c.Name), admin.SetConsistencyRequest{Level: c.Level},
+	return changeSettings(a, admin.SetConsistency.For(c.Name), bucketapi.SetConsistencyRequest{Level: c.Level},
 		consistencyView)
 }
 
@@ -136,13 +140,13 @@ type grantFlags struct {
 }
 
 // grantOperation grants or revokes permissions on a bucket.
-type grantOperation = admin.ResourceOperation[admin.Grant, admin.Bucket]
+type grantOperation = route.ResourceOperation[bucketapi.Grant, bucketapi.Bucket]
 
 func (g grantFlags) changeGrant(a *app, op grantOperation) error {
-	in := admin.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner, Prefix: g.Prefix,
+	in := bucketapi.Grant{Key: g.Key, Read: g.Read, Write: g.Write, Owner: g.Owner, Prefix: g.Prefix,
 		DeleteVersions: g.DeleteVersions}
 	if g.DeleteVersions {
-		return callAndPrint(a, op.For(g.Name), in, func(b admin.Bucket) {
+		return callAndPrint(a, op.For(g.Name), in, func(b bucketapi.Bucket) {
 			a.printf("the policy of bucket %s %s key %s from deleting versions\n", b.Name,
 				choose(op == admin.GrantPermissions, "no longer keeps", "keeps"), g.Key)
 		})
@@ -166,7 +170,7 @@ type keyListCmd struct{}
 
 // Run lists access keys.
 func (keyListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListKeys, nil, func(list []admin.Key) {
+	return callAndPrint(a, admin.ListKeys, nil, func(list []accessapi.Key) {
 		t := a.newTable("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
 		for _, k := range list {
 			t.addRow(k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires), yesNo(k.CreateBuckets))
@@ -193,8 +197,8 @@ func (c keyCreateCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	var k admin.Key
-	in := admin.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
+	var k accessapi.Key
+	in := accessapi.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.seconds(),
 		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates, User: c.User, Limit: limit}
 	if err := callAdmin(a, admin.CreateKey, in, &k); err != nil {
 		return err
@@ -232,9 +236,9 @@ func (c keyImportCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	in := admin.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
+	in := accessapi.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
 		ValidSeconds: c.Expires.seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
-	return callAndPrint(a, admin.ImportKey, in, func(k admin.Key) {
+	return callAndPrint(a, admin.ImportKey, in, func(k accessapi.Key) {
 		a.printf("imported key %s\n", formatKey(k.Name, k.ID))
 	})
 }
@@ -247,8 +251,8 @@ type keyRotateCmd struct {
 
 // Run rotates an access key's secret.
 func (c keyRotateCmd) Run(a *app) error {
-	var k admin.Key
-	in := admin.RotateKeyRequest{OverlapSeconds: c.Overlap.seconds()}
+	var k accessapi.Key
+	in := accessapi.RotateKeyRequest{OverlapSeconds: c.Overlap.seconds()}
 	if err := callAdmin(a, admin.RotateKey.For(c.ID), in, &k); err != nil {
 		return err
 	}
@@ -287,7 +291,7 @@ func (c keyInfoCmd) Run(a *app) error {
 	if c.ShowSecret {
 		op = admin.GetKeySecret
 	}
-	return callAndPrint(a, op.For(c.ID), nil, func(k admin.Key) {
+	return callAndPrint(a, op.For(c.ID), nil, func(k accessapi.Key) {
 		a.printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, formatTime(k.Created), formatExpiry(k.Expires),
 			yesNo(k.CreateBuckets))
@@ -324,7 +328,7 @@ type nodeInviteCmd struct{}
 
 // Run issues a single-use token with which a new node can join the cluster, and prints the join command.
 func (nodeInviteCmd) Run(a *app) error {
-	return callAndPrint(a, admin.InviteNode, nil, func(t admin.JoinToken) {
+	return callAndPrint(a, admin.InviteNode, nil, func(t clusterapi.JoinToken) {
 		a.warnIfLoopback(t.Address)
 		a.printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
 			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)

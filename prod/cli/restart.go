@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 )
 
 type nodeRestartCmd struct {
@@ -18,7 +20,7 @@ type nodeRestartCmd struct {
 // Run restarts this node or, with --rolling, all nodes in turn, each once it is safe to stop. No node is
 // stopped unless all have checked their configuration. It aborts at the first node that fails to come back.
 func (c nodeRestartCmd) Run(a *app) error {
-	var all, todo []admin.Node
+	var all, todo []statusapi.Node
 	if err := callAdmin(a, admin.ListNodes, nil, &all); err != nil {
 		return err
 	}
@@ -44,18 +46,18 @@ func (c nodeRestartCmd) Run(a *app) error {
 			a.printf("restarted %s (%d of %d)\n", name, i+1, len(todo))
 		}
 	}
-	return a.printResult(admin.EmptyResponse{}, func() {})
+	return a.printResult(route.EmptyResponse{}, func() {})
 }
 
 // checkRestarts has each node check that it would start again, and returns the errors of all that would not.
-func (a *app) checkRestarts(nodes []admin.Node, deadline time.Time) error {
+func (a *app) checkRestarts(nodes []statusapi.Node, deadline time.Time) error {
 	var errs []error
 	for _, n := range nodes {
 		_, err := a.awaitNodeStart(n.ID, 0, deadline)
 		if err == nil {
 			err = callAdmin(a, admin.CheckRestart.For(n.ID), nil, nil)
 		}
-		if e, ok := errors.AsType[*admin.Error](err); ok && e.Code == "no_such_path" {
+		if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_path" {
 			fmt.Fprintln(a.Err, "warning: the running version cannot check configurations before a restart")
 			break
 		}
@@ -87,8 +89,8 @@ func (a *app) restartNode(id string, deadline time.Time) error {
 // tolerates failed status requests, because the queried server may itself be restarting.
 func (a *app) awaitNodeStart(id string, after uint64, deadline time.Time) (uint64, error) {
 	for ; ; a.sleepPollInterval() {
-		var s admin.Status
-		err := callAdmin(a, admin.GetStatus, admin.StatusQuery{}, &s)
+		var s statusapi.Status
+		err := callAdmin(a, admin.GetStatus, statusapi.StatusQuery{}, &s)
 		for _, n := range s.Nodes {
 			if n.ID == id && n.Connected && n.Starts > after && s.Ready {
 				return n.Starts, nil

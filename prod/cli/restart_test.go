@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/sim/testtier"
 )
 
@@ -57,12 +58,12 @@ func TestRollingRestart(t *testing.T) {
 	if code != ExitFailed || !regexp.MustCompile(`no node was restarted:\nb: .*audit.file`).MatchString(text) {
 		t.Fatalf("with an invalid configuration: exit %d: %s", code, text)
 	}
-	var nodes []admin.Node
+	var nodes []statusapi.Node
 	server := newSocketClient(filepath.Join(dir, "b"))
 	if err := admin.ListNodes.Call(t.Context(), server, nil, &nodes); err != nil {
 		t.Fatal(err)
 	}
-	self := nodes[slices.IndexFunc(nodes, func(n admin.Node) bool { return n.Self })]
+	self := nodes[slices.IndexFunc(nodes, func(n statusapi.Node) bool { return n.Self })]
 	if err := admin.RestartNode.For(self.ID).Call(t.Context(), server, nil, nil); err == nil ||
 		!strings.Contains(err.Error(), "audit.file") {
 		t.Fatalf("a node must repeat the check before it stops: %v", err)
@@ -150,15 +151,15 @@ func TestInitPromptsForZones(t *testing.T) {
 }
 
 func TestNextStepAfterJoin(t *testing.T) {
-	for want, n := range map[string]admin.Node{
+	for want, n := range map[string]statusapi.Node{
 		"Next: granary key create":  {Self: true, Capacity: 1, Partitions: 1},
 		"Next: granary layout plan": {Self: true, Capacity: 1},
 		"Next: granary status":      {Self: true, Capacity: 1, Partitions: 1, Syncing: true},
 	} {
 		var said strings.Builder
-		s := admin.Status{Ready: true, Nodes: []admin.Node{n}}
+		s := statusapi.Status{Ready: true, Nodes: []statusapi.Node{n}}
 		if n.Syncing {
-			s.Stored = &admin.TotalUsage{Buckets: 1}
+			s.Stored = &statusapi.TotalUsage{Buckets: 1}
 		}
 		a := &app{Invocation: Invocation{Out: &said}}
 		if err := a.printNextStep(s); err != nil || !strings.Contains(said.String(), want) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
 	"granary/prod/config"
 	"granary/prod/daemon"
 )
@@ -10,7 +11,7 @@ type snapshotCreateCmd struct{}
 
 // Run takes a metadata snapshot on a running node.
 func (snapshotCreateCmd) Run(a *app) error {
-	return callAndPrint(a, admin.CreateSnapshot, nil, func(s admin.SnapshotResult) {
+	return callAndPrint(a, admin.CreateSnapshot, nil, func(s repairapi.SnapshotResult) {
 		if s.Complete {
 			a.printf("Took the metadata snapshot %s.\n", s.Name)
 		} else {

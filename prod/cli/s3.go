@@ -11,6 +11,9 @@ import (
 	"net/url"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
 	"granary/prod/daemon"
@@ -38,8 +41,8 @@ func (a *app) newS3Client(bucket, owner string) (*s3client.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	var s admin.Status // the request also fails early if no server is running
-	if err := admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{Brief: true}, &s); err != nil {
+	var s statusapi.Status // the request also fails early if no server is running
+	if err := admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
 		return nil, err
 	}
 	if owner == "" && s.Dev && server.dataDir != "" {
@@ -72,14 +75,14 @@ func (t operatorTransport) Do(r *http.Request) (*http.Response, error) {
 		query.Set("owner", t.owner)
 	}
 	r = r.Clone(r.Context())
-	r.URL = &url.URL{Path: admin.OperatorS3Path, RawQuery: query.Encode()}
+	r.URL = &url.URL{Path: accessapi.OperatorS3Path, RawQuery: query.Encode()}
 	resp, err := t.server.Send(r)
-	if err != nil || resp.StatusCode < 400 || resp.Header.Get("Content-Type") != admin.MediaJSON {
+	if err != nil || resp.StatusCode < 400 || resp.Header.Get("Content-Type") != route.MediaJSON {
 		return resp, err
 	}
 	defer resp.Body.Close()
-	var e admin.Error // stays empty for a HEAD request
-	json.NewDecoder(io.LimitReader(resp.Body, admin.BodyMax)).Decode(&e)
+	var e route.Error // stays empty for a HEAD request
+	json.NewDecoder(io.LimitReader(resp.Body, route.BodyMax)).Decode(&e)
 	document, err := xml.Marshal(s3client.Error{Code: e.Code, Message: e.Message})
 	resp.Body = io.NopCloser(bytes.NewReader(document))
 	return resp, err

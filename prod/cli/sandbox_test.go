@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/sim/testtier"
 )
 
@@ -118,9 +119,9 @@ func (s *sandbox) startNode(name, command string) string {
 		"GRANARY_K2V_LISTEN=127.0.0.1:0", "GRANARY_WEB_LISTEN=127.0.0.1:0")
 	s.nodes[name].awaitOutput("This process is the node|Press Ctrl-C|is running in")
 	if s.at = cmp.Or(s.at, name); joins {
-		s.awaitStatus(func(status admin.Status) bool {
+		s.awaitStatus(func(status statusapi.Status) bool {
 			return slices.ContainsFunc(status.Nodes,
-				func(n admin.Node) bool { return n.Address == address && n.Connected })
+				func(n statusapi.Node) bool { return n.Address == address && n.Connected })
 		})
 	}
 	return address
@@ -147,12 +148,12 @@ func (s *sandbox) startCluster() {
 }
 
 // awaitStatus polls the status of the current node until it meets a condition.
-func (s *sandbox) awaitStatus(done func(admin.Status) bool) admin.Status {
+func (s *sandbox) awaitStatus(done func(statusapi.Status) bool) statusapi.Status {
 	s.t.Helper()
 	server := newSocketClient(filepath.Join(s.dir, s.at))
 	for late, tick := time.After(testTimeout), time.Tick(100*time.Millisecond); ; {
-		var status admin.Status
-		err := admin.GetStatus.Call(s.t.Context(), server, admin.StatusQuery{}, &status)
+		var status statusapi.Status
+		err := admin.GetStatus.Call(s.t.Context(), server, statusapi.StatusQuery{}, &status)
 		if err == nil && done(status) {
 			return status
 		}
@@ -167,8 +168,8 @@ func (s *sandbox) awaitStatus(done func(admin.Status) bool) admin.Status {
 // awaitSettled waits until the cluster is healthy and has finished any migration.
 func (s *sandbox) awaitSettled() {
 	s.t.Helper()
-	s.awaitStatus(func(status admin.Status) bool {
-		return status.Health.State == admin.Healthy && status.Cluster.Migration == nil
+	s.awaitStatus(func(status statusapi.Status) bool {
+		return status.Health.State == statusapi.Healthy && status.Cluster.Migration == nil
 	})
 }
 

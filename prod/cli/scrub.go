@@ -2,13 +2,14 @@ package cli
 
 import (
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
 )
 
 type scrubStartCmd struct{}
 
 // Run starts a scrub, which checks every block and row on this node and repairs corruption.
 func (scrubStartCmd) Run(a *app) error {
-	return callAndPrint(a, admin.StartScrub, nil, func(s admin.ScrubStatus) {
+	return callAndPrint(a, admin.StartScrub, nil, func(s repairapi.ScrubStatus) {
 		a.printf("scrub started; see granary scrub status and granary job list\n")
 	})
 }
@@ -20,7 +21,7 @@ func (scrubStatusCmd) Run(a *app) error {
 	return callAndPrint(a, admin.GetScrubStatus, nil, a.printScrubStatus)
 }
 
-func (a *app) printScrubStatus(s admin.ScrubStatus) {
+func (a *app) printScrubStatus(s repairapi.ScrubStatus) {
 	switch {
 	case s.Current == nil && s.Last == nil:
 		a.printf("this node has not been scrubbed yet: a scrub runs every 14 days, or with granary scrub start\n")
@@ -37,7 +38,7 @@ func (a *app) printScrubStatus(s admin.ScrubStatus) {
 	}
 }
 
-func (a *app) printScrubPass(title string, p *admin.ScrubPass) {
+func (a *app) printScrubPass(title string, p *repairapi.ScrubPass) {
 	state := "in progress: see granary job list"
 	if p.Ended != nil {
 		state = "finished " + formatTime(*p.Ended)

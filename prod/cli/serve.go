@@ -15,6 +15,10 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
@@ -54,8 +58,8 @@ func (c serverCmd) Run(a *app) error {
 		a.printDevBanner(d, loaded.Config)
 		return d.Run(a.ctx)
 	}
-	var s admin.Status
-	if err := admin.GetStatus.Call(a.ctx, newSocketClient(d.DataDir()), admin.StatusQuery{}, &s); err != nil {
+	var s statusapi.Status
+	if err := admin.GetStatus.Call(a.ctx, newSocketClient(d.DataDir()), statusapi.StatusQuery{}, &s); err != nil {
 		return errors.Join(err, d.StopWithShortTimeout())
 	}
 	a.printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), s.S3.Endpoint)
@@ -232,8 +236,8 @@ func (c initCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	params := admin.Params{Replicas: c.Replicas, MinZones: zones, Code: coded.CodeName()}
-	var backup *admin.Backup
+	params := layoutapi.Params{Replicas: c.Replicas, MinZones: zones, Code: coded.CodeName()}
+	var backup *backupapi.Backup
 	if c.From != "" {
 		if backup, err = a.readBackupFile(c.From); err != nil {
 			return err
@@ -249,9 +253,9 @@ func (c initCmd) Run(a *app) error {
 			c.Confirm = append(c.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
 		}
 	}
-	createCluster := func(server *adminClient, o admin.InitialRole) (s admin.Status, err error) {
+	createCluster := func(server *adminClient, o clusterapi.InitialRole) (s statusapi.Status, err error) {
 		o.Gateway, o.Confirm = c.Gateway, c.Confirm
-		in := admin.InitRequest{Params: params, InitialRole: o}
+		in := clusterapi.InitRequest{Params: params, InitialRole: o}
 		if err = admin.InitCluster.Call(a.ctx, server, in, &s); err != nil {
 			return s, err
 		}
@@ -271,7 +275,7 @@ func (c initCmd) Run(a *app) error {
 }
 
 // printJoinCommands issues a join token and prints a join command for each node that the cluster still needs.
-func (a *app) printJoinCommands(server *adminClient, s admin.Status, missing int) error {
+func (a *app) printJoinCommands(server *adminClient, s statusapi.Status, missing int) error {
 	if missing < 1 || a.JSON {
 		return nil
 	}
@@ -279,7 +283,7 @@ func (a *app) printJoinCommands(server *adminClient, s admin.Status, missing int
 	a.printf("\n%s needed. On each, run one of these commands, replacing ZONE with its zone (a site, home or rack).\n"+
 		"Each token can be used once, within an hour:\n\n", formatCount(missing, "more machine"))
 	for range missing {
-		var t admin.JoinToken
+		var t clusterapi.JoinToken
 		if err := admin.InviteNode.Call(a.ctx, server, nil, &t); err != nil {
 			return err
 		}
@@ -325,9 +329,9 @@ func (c joinCmd) Run(a *app) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return a.initOrJoinCluster(c.configFlags, &token, func(server *adminClient, o admin.InitialRole) (s admin.Status,
-		err error) {
-		if err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &s); err != nil {
+	return a.initOrJoinCluster(c.configFlags, &token, func(server *adminClient, o clusterapi.InitialRole) (
+		s statusapi.Status, err error) {
+		if err = admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 			return s, err
 		}
 		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
@@ -336,7 +340,7 @@ func (c joinCmd) Run(a *app) error {
 				"Then join again; the token was not used", own, advertiseHint)
 		}
 		o.Gateway, o.Confirm = c.Gateway, c.Confirm
-		err = admin.JoinCluster.Call(a.ctx, server, admin.JoinRequest{Token: word, InitialRole: o}, &s)
+		err = admin.JoinCluster.Call(a.ctx, server, clusterapi.JoinRequest{Token: word, InitialRole: o}, &s)
 		if err != nil && local && s.Cluster == nil {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
 				"on that machine\n%s", err, token.Addr, advertiseHint)
@@ -357,7 +361,7 @@ func (c joinCmd) Run(a *app) error {
 // server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
 // creating a cluster.
 func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
-	action func(*adminClient, admin.InitialRole) (admin.Status, error)) error {
+	action func(*adminClient, clusterapi.InitialRole) (statusapi.Status, error)) error {
 	loaded, err := a.loadConfig(s)
 	if err != nil {
 		return err
@@ -366,8 +370,8 @@ func (a *app) initOrJoinCluster(s configFlags, token *membership.JoinToken,
 		return usageError{errors.New("--zone ZONE: replace ZONE with the name of this machine's zone")}
 	}
 	server := newSocketClient(loaded.Config.Data.Dir)
-	var status admin.Status
-	err = admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &status)
+	var status statusapi.Status
+	err = admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &status)
 	if err == nil {
 		if err := s.checkNoServerFlags(); err != nil {
 			return err
@@ -456,8 +460,8 @@ func (a *app) detectAdvertiseAddr(peer string) *string {
 }
 
 // roleOfferFromConfig returns the zone and capacity with which this node joins a cluster.
-func roleOfferFromConfig(c config.Config) admin.InitialRole {
-	return admin.InitialRole{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
+func roleOfferFromConfig(c config.Config) clusterapi.InitialRole {
+	return clusterapi.InitialRole{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
 }
 
 // checkNoServerFlags rejects configuration flags that cannot take effect on an already running server, which
@@ -505,8 +509,8 @@ func (a *app) saveConfig(loaded *config.Loaded) error {
 // awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then
 // prints which failures the cluster survives, followed by the formatted message. It returns the latest
 // status.
-func (a *app) awaitLayoutAndPrintMembership(server *adminClient, s admin.Status, format string,
-	args ...any) admin.Status {
+func (a *app) awaitLayoutAndPrintMembership(server *adminClient, s statusapi.Status, format string,
+	args ...any) statusapi.Status {
 	if s = a.awaitLayout(server, s); !a.JSON {
 		a.printFaultTolerance(s.FaultTolerance)
 		a.printf(format, args...)
@@ -516,7 +520,7 @@ func (a *app) awaitLayoutAndPrintMembership(server *adminClient, s admin.Status,
 
 // awaitLayout polls briefly until the node is ready and has computed the cluster's fault tolerance. It
 // returns at once if there are too few storage nodes for a layout. The result is the latest status.
-func (a *app) awaitLayout(server *adminClient, s admin.Status) admin.Status {
+func (a *app) awaitLayout(server *adminClient, s statusapi.Status) statusapi.Status {
 	for range maxLayoutPolls {
 		storageNodes := 0
 		for _, n := range s.Nodes {
@@ -533,8 +537,8 @@ func (a *app) awaitLayout(server *adminClient, s admin.Status) admin.Status {
 			return s
 		case <-time.After(layoutPollInterval):
 		}
-		var now admin.Status
-		if admin.GetStatus.Call(a.ctx, server, admin.StatusQuery{}, &now) != nil {
+		var now statusapi.Status
+		if admin.GetStatus.Call(a.ctx, server, statusapi.StatusQuery{}, &now) != nil {
 			break
 		}
 		s = now
@@ -549,13 +553,13 @@ const (
 )
 
 // printNextStep prints the state of the cluster after init or join, and the operator's next step.
-func (a *app) printNextStep(s admin.Status) error {
+func (a *app) printNextStep(s statusapi.Status) error {
 	return a.printResult(s, func() {
-		unassigned := slices.ContainsFunc(s.Nodes, func(n admin.Node) bool {
+		unassigned := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool {
 			return n.Self && *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && n.Partitions == 0
 		})
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
-		a.printWarnings(admin.DuplicateNameWarnings(s.Nodes))
+		a.printWarnings(statusapi.DuplicateNameWarnings(s.Nodes))
 		a.printf("\n")
 		switch {
 		case s.Ready && a.fromDev:
@@ -569,7 +573,7 @@ func (a *app) printNextStep(s admin.Status) error {
 			a.printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
 				"its share, and granary layout apply assigns it\n", s.S3.Endpoint)
 			return
-		case slices.ContainsFunc(s.Nodes, func(n admin.Node) bool { return n.Self && n.Syncing }) && inUse:
+		case slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Syncing }) && inUse:
 			a.printf("This node is syncing its data from the other nodes. Next: granary status shows the progress\n")
 			return
 		case s.Ready && inUse:

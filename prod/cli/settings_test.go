@@ -13,6 +13,9 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
 	"granary/sim/testtier"
@@ -168,7 +171,7 @@ func TestEverySettingIsEverywhere(t *testing.T) {
 	covered := slices.Collect(maps.Keys(notSettings))
 	for _, c := range append(settingCases, blockPublicCase) {
 		covered = append(covered, c.fields...)
-		if !slices.ContainsFunc(admin.Operations(), func(d *admin.Description) bool {
+		if !slices.ContainsFunc(admin.Operations(), func(d *route.Description) bool {
 			return d.Method != http.MethodGet && d.Path == "/v1/buckets/{name}/"+c.path
 		}) {
 			t.Errorf("%s: the admin API cannot set it", c.name)
@@ -257,10 +260,10 @@ func TestEverySettingCanBeSet(t *testing.T) {
 // does not expose a prefix or a listing that the manifest revokes.
 func TestApplyRevokesBeforeUnblocking(t *testing.T) {
 	p := settingsPlan{applyPlan: &applyPlan{},
-		now: admin.Bucket{Name: "b", ACLs: true, PublicAccessBlock: new(fullPublicAccessBlock(true)),
-			PublicPrefixes: []admin.PublicPrefix{{Prefix: "old/"}}},
+		now: bucketapi.Bucket{Name: "b", ACLs: true, PublicAccessBlock: new(fullPublicAccessBlock(true)),
+			PublicPrefixes: []bucketapi.PublicPrefix{{Prefix: "old/"}}},
 		want: bucketManifest{BlockPublic: new(false), ACLPublicList: new(false),
-			Public: &[]admin.PublicPrefix{{Prefix: "new/"}}}}
+			Public: &[]bucketapi.PublicPrefix{{Prefix: "new/"}}}}
 	p.planPublicAccess()
 	var steps string
 	for _, s := range p.steps {
@@ -381,7 +384,7 @@ func TestOperatorS3(t *testing.T) {
 		t.Errorf("the bucket has %v, %v; want the three objects under a/", page, err)
 	}
 
-	var status admin.Status
+	var status statusapi.Status
 	if err := json.Unmarshal([]byte(s.run(0, "", "status --json")), &status); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/prod/config"
 )
 
@@ -30,7 +31,7 @@ type shareCreateCmd struct {
 
 // Run creates a share link.
 func (c shareCreateCmd) Run(a *app) (err error) {
-	in := admin.CreateShareLinkRequest{Owner: c.Owner}
+	in := peopleapi.CreateShareLinkRequest{Owner: c.Owner}
 	in.Bucket, in.Prefix, _ = strings.Cut(strings.TrimPrefix(c.Folder, "s3://"), "/")
 	if in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
@@ -51,7 +52,7 @@ func (c shareCreateCmd) Run(a *app) (err error) {
 		needs += " and its password"
 	}
 
-	var l admin.ShareLink
+	var l peopleapi.ShareLink
 	err = callAdmin(a, admin.CreateShareLink, in, &l)
 	if err != nil && strings.Contains(err.Error(), `unknown field "check_folder"`) {
 		// A node runs version 0.1 until its restart, even if this program has already been upgraded.
@@ -72,7 +73,7 @@ type shareListCmd struct{}
 
 // Run lists the share links.
 func (shareListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListShareLinks, nil, func(all []admin.ShareLink) {
+	return callAndPrint(a, admin.ListShareLinks, nil, func(all []peopleapi.ShareLink) {
 		t := a.newTable("ID", "FOLDER", "ACCESS", "OWNER", "EXPIRES", "PASSWORD")
 		for _, l := range all {
 			access := map[bool]string{false: "read", true: "upload"}[l.Upload]
@@ -101,7 +102,7 @@ type shareMaxLifetimeCmd struct {
 
 // Run shows or sets the maximum lifetime of share links.
 func (c shareMaxLifetimeCmd) Run(a *app) error {
-	show := func(l admin.ShareLimits) { a.printf("maximum lifetime of share links: %s\n", l.DescribeLifetime()) }
+	show := func(l peopleapi.ShareLimits) { a.printf("maximum lifetime of share links: %s\n", l.DescribeLifetime()) }
 	if c.Time == "" {
 		return callAndPrint(a, admin.GetShareLimits, nil, show)
 	}
@@ -109,5 +110,5 @@ func (c shareMaxLifetimeCmd) Run(a *app) error {
 	if err := limit.UnmarshalText([]byte(c.Time)); err != nil {
 		return usageError{err}
 	}
-	return callAndPrint(a, admin.SetShareLimits, admin.ShareLimits{MaxLifetimeSeconds: limit.seconds()}, show)
+	return callAndPrint(a, admin.SetShareLimits, peopleapi.ShareLimits{MaxLifetimeSeconds: limit.seconds()}, show)
 }

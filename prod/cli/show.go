@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 	"granary/prod/config"
 )
@@ -75,8 +78,8 @@ type statusCmd struct {
 
 // Run shows the status of the node and its cluster.
 func (c statusCmd) Run(a *app) error {
-	var s admin.Status
-	if err := callAdmin(a, admin.GetStatus, admin.StatusQuery{}, &s); err != nil {
+	var s statusapi.Status
+	if err := callAdmin(a, admin.GetStatus, statusapi.StatusQuery{}, &s); err != nil {
 		return err
 	}
 	if c.Ready && !s.Ready {
@@ -86,7 +89,7 @@ func (c statusCmd) Run(a *app) error {
 }
 
 // printFaultTolerance prints which zone or node failures the cluster can currently survive.
-func (a *app) printFaultTolerance(s *admin.FaultTolerance) {
+func (a *app) printFaultTolerance(s *statusapi.FaultTolerance) {
 	if s == nil {
 		return
 	}
@@ -104,7 +107,7 @@ func (a *app) printFaultTolerance(s *admin.FaultTolerance) {
 const maxBucketsShown = 10
 
 // printHealth prints the cluster's health in one word, with the reasons.
-func (a *app) printHealth(h admin.Health) {
+func (a *app) printHealth(h statusapi.Health) {
 	if len(h.Reasons) > 0 {
 		a.printf("health   %s: %s\n", h.State, strings.Join(h.Reasons, "; "))
 	} else if h.State != "" {
@@ -112,7 +115,7 @@ func (a *app) printHealth(h admin.Health) {
 	}
 }
 
-func (a *app) printStatus(s admin.Status) {
+func (a *app) printStatus(s statusapi.Status) {
 	a.printHealth(s.Health)
 	a.printFaultTolerance(s.FaultTolerance)
 	a.printIntegritySummary(s.Integrity)
@@ -178,7 +181,7 @@ func (a *app) printWarnings(list health.Warnings) {
 	}
 }
 
-func (a *app) printDisk(d admin.Disk) {
+func (a *app) printDisk(d nodeinfo.Disk) {
 	switch {
 	case d.Error != "":
 		a.printf("  disk   %s: NOT IN USE: %s\n", d.Path, d.Error)
@@ -192,7 +195,7 @@ func (a *app) printDisk(d admin.Disk) {
 }
 
 // printMigration prints the progress of a layout migration, if one is running.
-func (a *app) printMigration(c *admin.MigrationProgress) {
+func (a *app) printMigration(c *statusapi.MigrationProgress) {
 	if c == nil {
 		return
 	}
@@ -209,7 +212,7 @@ func (a *app) printMigration(c *admin.MigrationProgress) {
 	}
 }
 
-func (a *app) printNodes(list []admin.Node) {
+func (a *app) printNodes(list []statusapi.Node) {
 	t := a.newTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
 	for _, n := range list {
 		capacity, state, rtt := formatNodeCapacity(n), "offline", ""
@@ -244,7 +247,7 @@ func (a *app) printNodes(list []admin.Node) {
 }
 
 // formatNodeCapacity returns a node's capacity in the live layout, followed by any staged change.
-func formatNodeCapacity(n admin.Node) string {
+func formatNodeCapacity(n statusapi.Node) string {
 	text := choose(n.Capacity > 0, formatSize(n.Capacity), choose(n.Draining, "draining", "gateway"))
 	if staged := n.StagedCapacity; staged != nil {
 		text += " (staged: " + choose(*staged > 0, formatSize(*staged), "none") + ")"
@@ -275,7 +278,7 @@ func (c nodeRemoveCmd) Run(a *app) error {
 
 // evictNode removes a stolen node immediately, without waiting for its data to migrate.
 func (c nodeRemoveCmd) evictNode(a *app) error {
-	return callAndPrint(a, admin.RemoveNodeNow.For(c.Node), nil, func(r admin.RemovalResult) {
+	return callAndPrint(a, admin.RemoveNodeNow.For(c.Node), nil, func(r clusterapi.RemovalResult) {
 		a.printf("evicted node %s: the other nodes reject its key, and its replicas are considered lost\n", c.Node)
 		if len(r.NotNotified) > 0 {
 			a.printf("NOT NOTIFIED: %s; these nodes trust it until they reconnect to the cluster\n",
@@ -298,7 +301,7 @@ type nodeAcceptLossCmd struct {
 
 // Run declares a node's data permanently lost.
 func (c nodeAcceptLossCmd) Run(a *app) error {
-	return callAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), admin.AcceptLossRequest{Yes: c.Yes},
+	return callAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), clusterapi.AcceptLossRequest{Yes: c.Yes},
 		"node %s is marked as lost and is excluded from quorums\n"+
 			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
 			"The other nodes accept this within two minutes. Never start the lost node again\n"+

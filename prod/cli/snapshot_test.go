@@ -13,7 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
 	"granary/prod/daemon"
 )
 
@@ -62,7 +62,7 @@ func TestSnapshotOfDeletedObjects(t *testing.T) {
 			minio.PutObjectOptions{})
 		must(err)
 	}
-	var snapshot admin.SnapshotResult
+	var snapshot repairapi.SnapshotResult
 	must(json.Unmarshal([]byte(run("snapshot", "create", "--json")), &snapshot))
 	expectValueFiles(1)
 	for i := range objects {

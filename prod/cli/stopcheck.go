@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/restart"
 )
 
@@ -23,7 +26,7 @@ func (c nodeOKToStopCmd) Run(a *app) error {
 	if c.DryRun {
 		op = admin.CheckStop
 	}
-	s, err := awaitSafeToStop(a, op, admin.StopCheckQuery{Node: c.Node, Zone: c.Zone}, time.Now().Add(c.Wait))
+	s, err := awaitSafeToStop(a, op, clusterapi.StopCheckQuery{Node: c.Node, Zone: c.Zone}, time.Now().Add(c.Wait))
 	if err != nil {
 		return err
 	}
@@ -41,10 +44,10 @@ func (c nodeOKToStopCmd) Run(a *app) error {
 
 // awaitSafeToStop repeats a stop check until stopping is safe, can never become safe, or the deadline passes.
 // It reports each new reason for waiting on standard error.
-func awaitSafeToStop[In any](a *app, op admin.Operation[In, admin.StopCheck], in In,
-	deadline time.Time) (admin.StopCheck, error) {
+func awaitSafeToStop[In any](a *app, op route.Operation[In, statusapi.StopCheck], in In,
+	deadline time.Time) (statusapi.StopCheck, error) {
 	for lastReason := ""; ; a.sleepPollInterval() {
-		var s admin.StopCheck
+		var s statusapi.StopCheck
 		err := callAdmin(a, op, in, &s)
 		if err != nil || s.OKToStop || s.Until == "" || !time.Now().Before(deadline) {
 			return s, err
@@ -57,7 +60,7 @@ func awaitSafeToStop[In any](a *app, op admin.Operation[In, admin.StopCheck], in
 }
 
 // unsafeStopReason explains why stopping the nodes is unsafe, and under which condition it becomes safe.
-func unsafeStopReason(s admin.StopCheck) string {
+func unsafeStopReason(s statusapi.StopCheck) string {
 	reason := fmt.Sprintf("not safe: %s would stop without %s", s.Impact, strings.Join(s.Nodes, ", "))
 	if s.Remedy != "" {
 		return reason + ", because " + s.Remedy

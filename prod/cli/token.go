@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
 )
 
 // formatExpiry formats an expiry time. The zero time means "never".
@@ -23,8 +24,8 @@ type tokenCreateCmd struct {
 
 // Run creates an admin API token.
 func (c tokenCreateCmd) Run(a *app) error {
-	in := admin.CreateTokenRequest{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
-	return callAndPrint(a, admin.CreateToken, in, func(t admin.Token) {
+	in := accessapi.CreateTokenRequest{Name: c.Name, Scope: c.Scope, ValidSeconds: c.Expires.seconds()}
+	return callAndPrint(a, admin.CreateToken, in, func(t accessapi.Token) {
 		a.printf("%s\n\nThe token is shown only once. Send it as a bearer token, or set GRANARY_ADMIN_TOKEN for "+
 			"granary --admin URL.\n", t.Secret)
 	})
@@ -34,7 +35,7 @@ type tokenListCmd struct{}
 
 // Run lists the admin API tokens.
 func (tokenListCmd) Run(a *app) error {
-	return callAndPrint(a, admin.ListTokens, nil, func(list []admin.Token) {
+	return callAndPrint(a, admin.ListTokens, nil, func(list []accessapi.Token) {
 		t := a.newTable("TOKEN", "SCOPE", "CREATED", "EXPIRES", "OWNER")
 		for _, token := range list {
 			t.addRow(token.Name, token.Scope, formatTime(token.Created), formatExpiry(token.Expires),

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
 	"granary/core/api/tracing"
 )
 
@@ -34,7 +35,7 @@ func (c traceCmd) Run(a *app) error {
 	if err != nil {
 		return err
 	}
-	query := admin.TraceQuery{Node: c.Node, Bucket: c.Bucket, Prefix: c.Prefix, Key: c.Key, Operation: c.Operation,
+	query := monitorapi.TraceQuery{Node: c.Node, Bucket: c.Bucket, Prefix: c.Prefix, Key: c.Key, Operation: c.Operation,
 		Status: c.Status, MinDuration: c.MinDuration.String()}
 	if c.Errors {
 		query.Status = "errors"

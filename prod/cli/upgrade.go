@@ -1,13 +1,16 @@
 package cli
 
-import "granary/core/api/admin"
+import (
+	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+)
 
 type upgradeFinishCmd struct{}
 
 // Run finishes a rolling upgrade by raising the cluster's feature level, which enables the new version's
 // features. Older versions can no longer start or join afterwards.
 func (upgradeFinishCmd) Run(a *app) error {
-	return callAndPrint(a, admin.FinishUpgrade, nil, func(u admin.UpgradeResult) {
+	return callAndPrint(a, admin.FinishUpgrade, nil, func(u clusterapi.UpgradeResult) {
 		if u.From == u.To {
 			a.printf("No upgrade to finish: the cluster is already at feature level %d, the level of this "+
 				"node's version.\n", u.To)

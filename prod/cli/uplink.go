@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"strings"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 // printLinks prints the measured rates and delays, and the bandwidth limits. It prints nothing if there are
 // none.
-func (a *app) printLinks(s admin.Status) {
+func (a *app) printLinks(s statusapi.Status) {
 	u := s.Uplink
 	if u.Capacity > 0 {
 		a.printf("uplink   %s measured, queueing delay %.0f ms\n", formatBitRate(u.Capacity), u.QueueDelayMillis)

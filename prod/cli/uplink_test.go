@@ -4,17 +4,17 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 )
 
 func TestPrintLinks(t *testing.T) {
 	var out strings.Builder
 	a := &app{Invocation: Invocation{Out: &out}}
-	a.printLinks(admin.Status{
-		Uplink: admin.Uplink{Capacity: 2_400_000, QueueDelayMillis: 19.6, UploadLimit: 5_000_000,
+	a.printLinks(statusapi.Status{
+		Uplink: statusapi.Uplink{Capacity: 2_400_000, QueueDelayMillis: 19.6, UploadLimit: 5_000_000,
 			DownloadTimetable: "08:00,5Mbit/s 23:00,off"},
-		Nodes: []admin.Node{{Name: "idle"}, {Name: "b1", Link: admin.Link{SaturatedRate: 1_250_000}},
-			{Name: "c1", Link: admin.Link{Rate: 2_300_000, QueueDelayMillis: 21, SaturatedRate: 2_350_000}}}})
+		Nodes: []statusapi.Node{{Name: "idle"}, {Name: "b1", Link: statusapi.Link{SaturatedRate: 1_250_000}},
+			{Name: "c1", Link: statusapi.Link{Rate: 2_300_000, QueueDelayMillis: 21, SaturatedRate: 2_350_000}}}})
 	const want = `uplink   19.2 Mbit/s measured, queueing delay 20 ms
 limit    upload 40.0 Mbit/s
 limit    download off now, by the timetable 08:00,5Mbit/s 23:00,off

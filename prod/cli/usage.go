@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 )
 
@@ -14,7 +15,7 @@ type spaceUsageCmd struct {
 
 // Run shows space usage by zone, node, bucket and access key.
 func (c spaceUsageCmd) Run(a *app) error {
-	return callAndPrint(a, admin.GetUsage, nil, func(f admin.UsageReport) {
+	return callAndPrint(a, admin.GetUsage, nil, func(f statusapi.UsageReport) {
 		a.printFreeSpace(f.ClusterSpace)
 		t := a.newTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
 		for _, zone := range f.Zones {
@@ -68,7 +69,7 @@ func (t *textTable) addUsageRow(zone, node string, f health.SpaceUsage) {
 }
 
 // printUsageTable prints the space usage of buckets or access keys. Without --all it prints only the largest.
-func (c spaceUsageCmd) printUsageTable(a *app, head string, list []admin.UsageEntry) {
+func (c spaceUsageCmd) printUsageTable(a *app, head string, list []statusapi.UsageEntry) {
 	t, shown := a.newTable("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
 	if !c.All {
 		shown = min(shown, maxBucketsShown)

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/peopleapi"
+	"granary/core/api/admin/route"
 	"granary/core/store/identity"
 	"granary/prod/internal/minioiam"
 )
@@ -81,16 +84,16 @@ func (c userImportCmd) importEntry(a *app, k identity.Key) (refusal, err error) 
 	}
 	var same bool
 	if k.Parent == "" {
-		var old admin.Identity
+		var old peopleapi.Identity
 		err = callAdmin(a, admin.GetIdentity.For(string(k.ID)), nil, &old)
 		same = old.Policy == k.Policy && slices.Equal(old.Groups, groups) && len(old.Trust) == 0 &&
 			old.Scope == "" && !old.CreateBuckets && !old.EnableObjectLock
 	} else {
-		var old admin.Key
+		var old accessapi.Key
 		err = callAdmin(a, admin.GetKeySecret.For(string(k.ID)), nil, &old)
 		same = old.Secret == k.Secret && old.User == k.Parent.Name() && old.Limit == k.Limit
 	}
-	switch e, _ := errors.AsType[*admin.Error](err); {
+	switch e, _ := errors.AsType[*route.Error](err); {
 	case err == nil && !same:
 		return errExistsDifferently, nil
 	case e == nil || e.Status != http.StatusNotFound:
@@ -98,18 +101,18 @@ func (c userImportCmd) importEntry(a *app, k identity.Key) (refusal, err error) 
 	case !c.Yes:
 		return nil, nil
 	case k.Parent == "":
-		err = callAdmin(a, admin.CreateIdentity, admin.CreateIdentityRequest{ID: string(k.ID),
+		err = callAdmin(a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: string(k.ID),
 			QuotaBytes:     new(int64), // imported users are not new, and may already have more than the default quota
-			IdentityChange: admin.IdentityChange{Policy: &k.Policy, AddGroups: groups, Disabled: &k.Disabled}}, nil)
+			IdentityChange: peopleapi.IdentityChange{Policy: &k.Policy, AddGroups: groups, Disabled: &k.Disabled}}, nil)
 	default:
-		in := admin.CreateKeyRequest{ID: string(k.ID), Secret: k.Secret, Name: k.Name, User: k.Parent.Name(),
+		in := accessapi.CreateKeyRequest{ID: string(k.ID), Secret: k.Secret, Name: k.Name, User: k.Parent.Name(),
 			Limit: k.Limit, Disabled: k.Disabled}
 		if !k.Expires.IsZero() {
 			in.ValidSeconds = max(1, int64(time.Until(k.Expires).Seconds()))
 		}
 		err = callAdmin(a, admin.ImportKey, in, nil)
 	}
-	if e, _ := errors.AsType[*admin.Error](err); e != nil &&
+	if e, _ := errors.AsType[*route.Error](err); e != nil &&
 		(e.Status == http.StatusBadRequest || e.Code == "limit_reached" || e.Code == "key_exists") {
 		return errors.New(e.Message), nil
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/core/store/identity"
 	"granary/prod/config"
 )
@@ -21,8 +22,9 @@ type userInviteCmd struct {
 // Run resets a user's account, and prints the link with which the person sets a password.
 func (c userInviteCmd) Run(a *app) error {
 	name := strings.TrimPrefix(c.Name, "user/")
-	in := admin.InviteUserRequest{ValidSeconds: c.Expires.seconds(), Revoke: c.Revoke, ReplaceOpenID: c.ReplaceOpenID}
-	return callAndPrint(a, admin.InviteUser.For(string(identity.UserID(name))), in, func(i admin.UserInvitation) {
+	in := peopleapi.InviteUserRequest{ValidSeconds: c.Expires.seconds(), Revoke: c.Revoke,
+		ReplaceOpenID: c.ReplaceOpenID}
+	return callAndPrint(a, admin.InviteUser.For(string(identity.UserID(name))), in, func(i peopleapi.UserInvitation) {
 		a.printf("%s\n\nSend this link to %s only: whoever opens it first chooses the password.\n"+
 			"It works once, until %s, and replaces any earlier invitation.\n", i.URL, name, formatTime(i.Expires))
 		if i.Reset {

@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/verify"
 )
 
@@ -31,7 +33,7 @@ func (c verifyCmd) Run(a *app) error {
 		return callAndPrintSuccess(a, admin.CancelVerification, nil, "cancelled all verifications on this node\n")
 	}
 	var r *verify.Report
-	in := admin.VerifyRequest{Bucket: c.Bucket, Full: c.Full}
+	in := repairapi.VerifyRequest{Bucket: c.Bucket, Full: c.Full}
 	if err := callAdmin(a, admin.StartVerification, in, &r); err != nil {
 		return err
 	}
@@ -50,7 +52,7 @@ func (c verifyCmd) awaitResult(a *app, started *verify.Report) error {
 		fmt.Fprintln(a.Err, "reading and comparing replicas…")
 	}
 	for ; ; a.sleepPollInterval() {
-		var now admin.Integrity
+		var now statusapi.Integrity
 		if err := callAdmin(a, admin.GetIntegrity, nil, &now); err != nil {
 			return err
 		}
@@ -81,7 +83,7 @@ var verdictAdvice = map[verify.Verdict]string{
 }
 
 func (a *app) printLastVerifications() error {
-	return callAndPrint(a, admin.GetIntegrity, nil, func(now admin.Integrity) {
+	return callAndPrint(a, admin.GetIntegrity, nil, func(now statusapi.Integrity) {
 		a.printIntegritySummary(&now)
 		shown := map[string]bool{}
 		for _, r := range append([]*verify.Report{now.Last, now.Complete, now.Full}, now.Unresolved...) {
@@ -111,7 +113,7 @@ func (a *app) checkVerifyReportSignature(path string) error {
 }
 
 // printIntegritySummary prints the replica and verification lines of granary status.
-func (a *app) printIntegritySummary(i *admin.Integrity) {
+func (a *app) printIntegritySummary(i *statusapi.Integrity) {
 	if i != nil {
 		a.printf("replicas %s\nverified %s\n", i.Text, i.Verified)
 	}
@@ -126,9 +128,9 @@ func verdictLine(r *verify.Report) string {
 	}
 	switch r.Verdict {
 	case verify.Intact:
-		return "intact: every verified " + one + " has " + admin.FormatReplicas(r.Replicas)
+		return "intact: every verified " + one + " has " + statusapi.FormatReplicas(r.Replicas)
 	case verify.Degraded:
-		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", admin.FormatReplicas(r.Replicas),
+		return fmt.Sprintf("DEGRADED: fewer than %s of %s; no data is lost", statusapi.FormatReplicas(r.Replicas),
 			count(r.ObjectsWithFewerCopies(r.Replicas)))
 	case verify.Unreadable:
 		return "UNREADABLE: no complete replica is reachable for " + count(r.ObjectsWithFewerCopies(1))
@@ -154,7 +156,8 @@ func (a *app) printVerifyReport(r *verify.Report) {
 	}
 	a.printf("%s\nread     %s, %s, of %s\n", verdictLine(r), read, formatSize(r.Bytes), scope)
 	for _, c := range r.Classes {
-		a.printf("         %d with %s in %s", c.Objects, admin.FormatReplicas(c.Copies), formatCount(c.Zones, "zone"))
+		a.printf("         %d with %s in %s", c.Objects, statusapi.FormatReplicas(c.Copies),
+			formatCount(c.Zones, "zone"))
 		if c.Needed > 0 {
 			a.printf(", erasure-coded: %d needed, %d to spare", c.Needed, c.Copies-c.Needed)
 		}

@@ -24,7 +24,7 @@ import (
 	"github.com/emersion/go-imap/v2/imapclient"
 	"github.com/emersion/go-smtp"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/s3/auth"
 	"granary/netsim/loopback"
 	"granary/prod/cli"
@@ -149,7 +149,7 @@ func (c *cluster) awaitReady() {
 			if r.StatusCode != http.StatusOK {
 				return fmt.Errorf("node %d is not ready: %s", node, r.Status)
 			}
-			var s admin.Status
+			var s statusapi.Status
 			out, _ := c.tryCommand(node, "status --json", "") // the exit code reflects warnings too
 			if json.Unmarshal(out, &s) != nil || s.Cluster == nil || s.Cluster.Migration != nil {
 				return fmt.Errorf("node %d has no stable layout: %s", node, out)

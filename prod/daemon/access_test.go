@@ -10,24 +10,29 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/peopleapi"
+	"granary/core/api/admin/route"
 	"granary/core/store/identity"
 )
 
 // createToken creates an admin token through a client, and returns a client that uses the token.
-func (h signInFixture) createToken(t *testing.T, c admin.Client, name, scope string) bearerClient {
+func (h signInFixture) createToken(t *testing.T, c route.Client, name, scope string) bearerClient {
 	t.Helper()
-	token := callExpecting(t, 200, c, admin.CreateToken, admin.CreateTokenRequest{Name: name, Scope: scope})
+	token := callExpecting(t, 200, c, admin.CreateToken, accessapi.CreateTokenRequest{Name: name, Scope: scope})
 	return bearerClient{http.DefaultClient, h.consoleURLs().URL, token.Secret}
 }
 
-func (h signInFixture) changeIdentity(t *testing.T, id string, change admin.IdentityChange) {
+func (h signInFixture) changeIdentity(t *testing.T, id string, change peopleapi.IdentityChange) {
 	t.Helper()
 	callExpecting(t, 200, h.operator, admin.UpdateIdentity.For(id), change)
 }
 
 func TestTokensEndWithTheirPerson(t *testing.T) {
 	h := startHousehold(t)
-	h.changeIdentity(t, "group/staff", admin.IdentityChange{Scope: new("admin")})
+	h.changeIdentity(t, "group/staff", peopleapi.IdentityChange{Scope: new("admin")})
 	direct := h.createToken(t, h.signIn(t, 200, "1", "anna", "staff"), "direct", "admin")
 	indirect, independent := h.createToken(t, direct, "indirect", "read"), h.createToken(t, h.operator, "other", "read")
 	expect := func(status int) {
@@ -36,16 +41,16 @@ func TestTokensEndWithTheirPerson(t *testing.T) {
 		callExpecting(t, status, indirect, admin.ListTokens, nil)
 	}
 
-	h.changeIdentity(t, "user/anna", admin.IdentityChange{Disabled: new(true)})
+	h.changeIdentity(t, "user/anna", peopleapi.IdentityChange{Disabled: new(true)})
 	expect(401)
-	h.changeIdentity(t, "user/anna", admin.IdentityChange{Disabled: new(false)})
+	h.changeIdentity(t, "user/anna", peopleapi.IdentityChange{Disabled: new(false)})
 	expect(200)
 	h.signIn(t, 200, "1", "anna", "family")
 	expect(401)
 
 	callExpecting(t, 200, h.operator, admin.DeleteIdentity.For("user/anna"), nil)
-	callExpecting(t, 200, h.operator, admin.CreateIdentity, admin.CreateIdentityRequest{ID: "user/anna",
-		IdentityChange: admin.IdentityChange{AddGroups: []string{"staff"}}})
+	callExpecting(t, 200, h.operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "user/anna",
+		IdentityChange: peopleapi.IdentityChange{AddGroups: []string{"staff"}}})
 	expect(401)
 	if left := callExpecting(t, 200, independent, admin.ListTokens, nil); len(left) != 1 {
 		t.Errorf("tokens after the deletion of their owner: %+v", left)
@@ -55,10 +60,10 @@ func TestTokensEndWithTheirPerson(t *testing.T) {
 // No operation of the scope keys that takes an ID ends the access of an administrator.
 func TestScopeKeysCannotLockOutAdministrators(t *testing.T) {
 	h := startHousehold(t)
-	h.changeIdentity(t, "group/staff", admin.IdentityChange{Scope: new("admin")})
+	h.changeIdentity(t, "group/staff", peopleapi.IdentityChange{Scope: new("admin")})
 	anna, keys := h.signIn(t, 200, "1", "anna", "staff"), h.createToken(t, h.operator, "helpdesk", "keys")
 	for _, d := range admin.Operations() {
-		if d.Scope != admin.ScopeKeys || !strings.Contains(d.Path, "{id}") {
+		if d.Scope != route.ScopeKeys || !strings.Contains(d.Path, "{id}") {
 			continue
 		}
 		for _, id := range []string{"user%2Fanna", "group%2Fstaff"} {
@@ -67,7 +72,7 @@ func TestScopeKeysCannotLockOutAdministrators(t *testing.T) {
 				resp, err := keys.Send(r)
 				if err == nil {
 					resp.Body.Close()
-					err = admin.ListTokens.Call(t.Context(), anna, nil, new([]admin.Token))
+					err = admin.ListTokens.Call(t.Context(), anna, nil, new([]accessapi.Token))
 				}
 				if err != nil {
 					t.Fatalf("after %s %s %s: %v", r.Method, r.URL, body, err)
@@ -83,8 +88,8 @@ func TestScopeKeysCannotLockOutAdministrators(t *testing.T) {
 func TestTokenCannotSilenceAlertsUnderObjectLock(t *testing.T) {
 	h := startHousehold(t)
 	token := h.createToken(t, h.operator, "stolen", "admin")
-	phone := admin.SetAlertDestinationRequest{URL: "http://127.0.0.1:1/phone"}
-	void := admin.SetAlertDestinationRequest{URL: "http://127.0.0.1:1/void"}
+	phone := monitorapi.SetAlertDestinationRequest{URL: "http://127.0.0.1:1/phone"}
+	void := monitorapi.SetAlertDestinationRequest{URL: "http://127.0.0.1:1/void"}
 	callExpecting(t, 200, token, admin.SetAlertDestination.For("phone"), void)
 	callExpecting(t, 200, token, admin.SetAlertDestination.For("phone"), phone)
 	err := s3Client(t, h.Daemon).MakeBucket(t.Context(), "vault", minio.MakeBucketOptions{ObjectLocking: true})
@@ -94,7 +99,7 @@ func TestTokenCannotSilenceAlertsUnderObjectLock(t *testing.T) {
 
 	callExpecting(t, 409, token, admin.RemoveAlertDestination.For("phone"), nil)
 	callExpecting(t, 409, token, admin.SetAlertDestination.For("phone"), void)
-	callExpecting(t, 409, token, admin.RestoreBackupEntry, admin.BackupEntry{Alert: "phone", Row: []byte(void.URL)})
+	callExpecting(t, 409, token, admin.RestoreBackupEntry, backupapi.BackupEntry{Alert: "phone", Row: []byte(void.URL)})
 
 	callExpecting(t, 200, token, admin.SetAlertDestination.For("phone"), phone)
 	callExpecting(t, 200, token, admin.SetAlertDestination.For("second"), void)
@@ -117,9 +122,10 @@ func TestMetricsNameBucketsOnlyWithToken(t *testing.T) {
 
 func TestUnverifiedAddressNamesNoUser(t *testing.T) {
 	h := startHousehold(t)
-	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"), admin.SetProviderRequest{ClientSecret: "secret",
-		ProviderSettings: admin.ProviderSettings{Issuer: h.provider.Issuer, ClientID: "console",
-			UsernameClaim: "email"}})
+	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"),
+		peopleapi.SetProviderRequest{ClientSecret: "secret",
+			ProviderSettings: peopleapi.ProviderSettings{Issuer: h.provider.Issuer, ClientID: "console",
+				UsernameClaim: "email"}})
 	for _, status := range []int{403, 200} {
 		h.signInWithClaims(t, status, map[string]any{"sub": "1", "groups": "family", "email": "anna@example.org",
 			"email_verified": status == 200})
@@ -129,7 +135,7 @@ func TestUnverifiedAddressNamesNoUser(t *testing.T) {
 func TestDenyStopsNewCredentials(t *testing.T) {
 	h := startHousehold(t)
 	anna := h.signIn(t, 200, "1", "anna", "family")
-	key := callExpecting(t, 200, anna, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "laptop"})
+	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "laptop"})
 	if _, err := h.node.Identities().CreateIdentity(t.Context(), identity.Key{ID: "role/ci",
 		Groups: []identity.KeyID{"group/family"},
 		Trust: []identity.TrustRule{{Issuer: h.provider.Issuer,
@@ -157,11 +163,11 @@ func TestDenyStopsNewCredentials(t *testing.T) {
 	} {
 		t.Log(c.deny)
 		h.changeIdentity(t, "group/family",
-			admin.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny",` + c.deny + `}}`)})
+			peopleapi.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny",` + c.deny + `}}`)})
 		if _, err := assumeRole.RetrieveWithCredContext(nil); (err == nil) != (c.assumeRole == 200) {
 			t.Errorf("AssumeRole: %v", err)
 		}
 		sendExpecting(t, c.webIdentity, "POST", h.S3URL(), "", form.Encode())
-		callExpecting(t, c.createKey, anna, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "phone"})
+		callExpecting(t, c.createKey, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "phone"})
 	}
 }

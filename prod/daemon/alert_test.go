@@ -13,7 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/statusapi"
 )
 
 // A node notices that a directory has gone without any request that uses it. The warning clears when it
@@ -34,7 +35,7 @@ func TestProbeFindsLostDisks(t *testing.T) {
 		for len(wantFailed) == 0 && len(d.collectProcessInfo(ctx).DiskFaults) > 0 && ctx.Err() == nil {
 			_ = d.env.Sleep(ctx, 20*time.Millisecond) // until the disk has been opened again
 		}
-		var s admin.Status
+		var s statusapi.Status
 		if _, text := get(t, overSocket(d), "http://x/v1/status?brief"); json.Unmarshal([]byte(text), &s) != nil {
 			t.Fatal(text)
 		}
@@ -84,7 +85,7 @@ func TestAlertDestinationIsSecretAndBackedUp(t *testing.T) {
 	call(400, "PUT", "alerts/phone", `{"url":"pigeon://loft/hunter2"}`)
 	call(200, "PUT", "alerts/phone", `{"url":"`+hook.URL+`/hunter2"}`)
 	call(200, "GET", "alerts", "")
-	var backup admin.Backup
+	var backup backupapi.Backup
 	if err := json.Unmarshal(call(200, "GET", "backup", ""), &backup); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/prod/internal/telemetry"
 )
 
@@ -72,26 +72,27 @@ func (c *certificateLoader) reloadIfChanged() error {
 }
 
 // describe returns the validity of the certificate that the next client would get.
-func (c *certificateLoader) describe() admin.Certificate {
+func (c *certificateLoader) describe() nodeinfo.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.modTimes
 	if c.reloadIfChanged() == nil && c.modTimes != before { // a failure is logged by the next handshake
 		c.log.Info("certificate reloaded", "file", c.chain)
 	}
-	return admin.Certificate{Name: c.chain, NotBefore: c.pair.Leaf.NotBefore, NotAfter: c.pair.Leaf.NotAfter}
+	return nodeinfo.Certificate{Name: c.chain, NotBefore: c.pair.Leaf.NotBefore, NotAfter: c.pair.Leaf.NotAfter}
 }
 
 // describeCertificates returns the certificates that may expire without the operator's help, ordered by name.
-func (l *listeners) describeCertificates() (list []admin.Certificate) {
+func (l *listeners) describeCertificates() (list []nodeinfo.Certificate) {
 	for _, loader := range l.certificates.Range {
 		list = append(list, loader.(*certificateLoader).describe())
 	}
 	if manager := l.acmeManager.Load(); manager != nil {
 		for name, c := range manager.PendingRenewals() {
-			list = append(list, admin.Certificate{Name: name, ACME: true, NotBefore: c.NotBefore, NotAfter: c.NotAfter})
+			list = append(list, nodeinfo.Certificate{Name: name, ACME: true, NotBefore: c.NotBefore,
+				NotAfter: c.NotAfter})
 		}
 	}
-	slices.SortFunc(list, func(a, b admin.Certificate) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b nodeinfo.Certificate) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/audit"
 	"granary/core/api/console"
 	"granary/prod/config"
@@ -45,9 +45,9 @@ func adminAddresses(c config.Config) []string {
 
 // consoleURLs returns the origins at which browsers reach the console and S3. The console URL is empty if
 // there is no TCP admin listener.
-func (d *Daemon) consoleURLs() admin.ConsoleOrigins {
+func (d *Daemon) consoleURLs() nodeinfo.ConsoleOrigins {
 	c := d.opts.Config.Admin
-	at := admin.ConsoleOrigins{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL()))}
+	at := nodeinfo.ConsoleOrigins{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL()))}
 	if d.listeners.admin != nil {
 		scheme := "http://"
 		if c.TLS() {

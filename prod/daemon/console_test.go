@@ -13,7 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/api/audit"
 	"granary/core/store/bucket"
 	"granary/prod/config"
@@ -70,7 +71,7 @@ func TestConsoleObjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var own, other admin.ExpiringURL
+	var own, other accessapi.ExpiringURL
 	get("buckets/demo/presign?op=put&object=a%2B%20%3Fb&key="+d.DevCredentials().KeyID, &own)
 	get("buckets/demo/presign?op=put&object=a&key="+string(stranger.ID), &other)
 	at := d.consoleURLs()
@@ -111,7 +112,7 @@ func TestBucketSearch(t *testing.T) {
 	}
 	for query, want := range map[string]string{"": "25 b00 b25", "cursor=b25": "3 b25 ", "text=6": "3 b06 ",
 		"key=" + d.DevCredentials().KeyID: "1 demo ", "cursor=b02&key=" + string(key.ID): "25 b02 "} {
-		var p admin.BucketPage
+		var p bucketapi.BucketPage
 		get("bucket-search?"+query, &p)
 		if got := fmt.Sprint(len(p.Buckets), " ", p.Buckets[0].Name, " ", p.Next); got != want {
 			t.Errorf("%s: count, first and next are %q, want %q", query, got, want)
@@ -158,7 +159,7 @@ func TestConsoleVersions(t *testing.T) {
 	}
 	send := func(status int, query, body string) (http.Header, string) {
 		t.Helper()
-		var signed admin.PresignedRequest
+		var signed accessapi.PresignedRequest
 		get("buckets/demo/presign?key="+d.DevCredentials().KeyID+"&"+query, &signed)
 		r, _ := http.NewRequest(signed.Method, signed.URL, strings.NewReader(body))
 		for name, value := range signed.Headers {

@@ -22,6 +22,8 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/statusapi"
 	"granary/core/api/audit"
 	"granary/core/api/console"
 	"granary/core/cluster/quorum"
@@ -376,7 +378,7 @@ func (d *Daemon) startServers() {
 	limits.MaxHeaderSize = 64 << 10
 	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(asSecure(h.WithoutAuth())), limits))
 	if d.listeners.admin != nil {
-		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(h.Console.S3,
+		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(d.consoleURLs().S3,
 			h.WithTokenAuth()), limits))
 	}
 }
@@ -417,7 +419,7 @@ func (d *Daemon) checkReady() error {
 	// ErrUnavailable is replaced below: it contains node names, and /readyz is unauthenticated
 	case !errors.Is(err, quorum.ErrUnavailable):
 		return err
-	case time.Since(d.startTime) < admin.ConnectGracePeriod:
+	case time.Since(d.startTime) < statusapi.ConnectGracePeriod:
 		return errors.New("still connecting to the other nodes")
 	}
 	return errors.New("too few storage nodes are reachable: see granary status")
@@ -498,9 +500,9 @@ func (d *Daemon) scanBucketUsage(yield func(string, []float64) bool) error {
 
 // collectProcessInfo returns the process-level details shown in the node's status. It also publishes the health of
 // the disks, so that the other parts of that status agree with them.
-func (d *Daemon) collectProcessInfo(ctx context.Context) admin.ProcessInfo {
+func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 	c := d.opts.Config
-	f := admin.ProcessInfo{
+	f := nodeinfo.Process{
 		Version: d.opts.Version, Dev: d.opts.Dev, Name: d.nodeName(), Uptime: time.Since(d.startTime),
 		S3Listen: dialAddress(d.listeners.s3.Addr()), S3TLS: c.S3.TLS(),
 		S3Plain:  d.allowsPlainHTTP(d.listeners.s3),

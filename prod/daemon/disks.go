@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/store/block"
 	"granary/core/store/block/array"
 	"granary/core/store/block/local"
@@ -276,13 +276,13 @@ func (f *dataDir) recordDisks(disks []knownDisk) error {
 }
 
 // diskStatuses returns the status of each block disk, or nil if there is only one.
-func (b *blockDisks) diskStatuses(ctx context.Context) (list []admin.Disk) {
+func (b *blockDisks) diskStatuses(ctx context.Context) (list []nodeinfo.Disk) {
 	parts := b.MemberDisks()
 	if len(parts) == 1 {
 		return nil // the node's totals already describe a single disk
 	}
 	for _, p := range parts {
-		d := admin.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.ReadOnly != nil}
+		d := nodeinfo.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.ReadOnly != nil}
 		err := p.Failed
 		if err == nil {
 			var u local.DiskUsage

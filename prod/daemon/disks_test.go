@@ -14,7 +14,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/prod/config"
@@ -66,10 +67,10 @@ func (s *multiDiskStore) want(ctx context.Context, d *Daemon, c *minio.Client) {
 }
 
 // settle waits until the node has compared the names on its disks after a change.
-func (s *multiDiskStore) settle(ctx context.Context, d *Daemon) admin.ScrubStatus {
+func (s *multiDiskStore) settle(ctx context.Context, d *Daemon) repairapi.ScrubStatus {
 	s.t.Helper()
 	for {
-		var scrubs admin.ScrubStatus
+		var scrubs repairapi.ScrubStatus
 		if code, text := get(s.t, overSocket(d), "http://x/v1/scrub"); code != 200 {
 			s.t.Fatal(code, text)
 		} else if err := json.Unmarshal([]byte(text), &scrubs); err != nil {
@@ -127,7 +128,7 @@ func TestSeveralDisks(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.run(func(ctx context.Context, d *Daemon, cl *minio.Client) {
-		var st admin.Status
+		var st statusapi.Status
 		_, text := get(t, overSocket(d), "http://x/v1/status")
 		if err := json.Unmarshal([]byte(text), &st); err != nil {
 			t.Fatal(err)

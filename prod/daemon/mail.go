@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	coremail "granary/core/mail"
 	"granary/core/rt"
 	"granary/prod/config"
@@ -193,9 +193,9 @@ func (m *mailService) stop(ctx context.Context) error {
 }
 
 // MailSettings returns the addresses and settings of the mail server.
-func (d *Daemon) MailSettings() admin.MailConfig {
+func (d *Daemon) MailSettings() nodeinfo.MailConfig {
 	c := d.opts.Config.Mail
-	m := admin.MailConfig{Host: d.mailHost(), Listen: map[string]string{},
+	m := nodeinfo.MailConfig{Host: d.mailHost(), Listen: map[string]string{},
 		MessageMax: int64(c.MaxMessageSize), KeepDeletedSeconds: int64(c.KeepDeleted.Seconds())}
 	for protocol, l := range d.listeners.mail {
 		m.Listen[protocol] = l.Addr().String()

@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/notification"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 )
 
 // TestWebhook checks that a real webhook receives an event notification that another program can parse,
@@ -47,7 +47,7 @@ func TestWebhook(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer answer.Body.Close()
-	var n admin.NotificationDestination
+	var n bucketapi.NotificationDestination
 	if err := json.NewDecoder(answer.Body).Decode(&n); err != nil || n.Secret == "" {
 		t.Fatal(answer.Status, n, err)
 	}

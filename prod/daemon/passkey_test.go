@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/core/lib/passkey"
 	"granary/sim/securitykey"
 	"granary/sim/testtier"
@@ -23,23 +24,24 @@ func TestPasskeySignIn(t *testing.T) {
 		t.Errorf("passkeys work at %q, want %q", got, origin)
 	}
 
-	callExpecting(t, 200, operator, admin.CreateIdentity, admin.CreateIdentityRequest{ID: "user/anna"})
-	invitation := callExpecting(t, 200, operator, admin.InviteUser.For("user/anna"), admin.InviteUserRequest{})
+	callExpecting(t, 200, operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "user/anna"})
+	invitation := callExpecting(t, 200, operator, admin.InviteUser.For("user/anna"), peopleapi.InviteUserRequest{})
 	_, token, _ := strings.Cut(invitation.URL, "token=")
 	anna := guest
 	anna.bearer = callExpecting(t, 200, guest, admin.AcceptInvitation,
-		admin.AcceptInvitationRequest{Token: token, Password: password}).Secret
+		peopleapi.AcceptInvitationRequest{Token: token, Password: password}).Secret
 
-	callExpecting(t, 403, anna, admin.StartMyPasskey, admin.StartPasskeyRequest{Name: "phone", Password: "a guess"})
-	o := callExpecting(t, 200, anna, admin.StartMyPasskey, admin.StartPasskeyRequest{Name: "phone", Password: password})
+	callExpecting(t, 403, anna, admin.StartMyPasskey, peopleapi.StartPasskeyRequest{Name: "phone", Password: "a guess"})
+	o := callExpecting(t, 200, anna, admin.StartMyPasskey, peopleapi.StartPasskeyRequest{Name: "phone",
+		Password: password})
 	phone := securitykey.New(passkey.RelyingParty{ID: o.Host, Origin: origin}, string(o.UserHandle), "phone")
 	r := phone.Register(o.Challenge)
-	added := callExpecting(t, 200, anna, admin.AddMyPasskey, admin.AddPasskeyRequest{Name: "phone",
+	added := callExpecting(t, 200, anna, admin.AddMyPasskey, peopleapi.AddPasskeyRequest{Name: "phone",
 		Challenge: r.Challenge, ClientData: r.ClientData, AttestationObject: r.AttestationObject})
 
-	newAssertion := func() admin.PasskeyLoginRequest {
+	newAssertion := func() peopleapi.PasskeyLoginRequest {
 		challenge := callExpecting(t, 200, guest, admin.StartPasskeyLogin, nil).Challenge
-		return admin.PasskeyLoginRequest(phone.Assert(challenge))
+		return peopleapi.PasskeyLoginRequest(phone.Assert(challenge))
 	}
 	assertion := newAssertion()
 	anna.bearer = callExpecting(t, 200, guest, admin.FinishPasskeyLogin, assertion).Secret

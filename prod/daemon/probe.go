@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/store/block"
 	"granary/prod/diskfs"
 )
@@ -56,16 +56,16 @@ func (d *Daemon) reopenAbsentDisks() {
 
 // describeDisks fills in the state of the data directory and the block disks, which it probes so that an idle node
 // notices faults too.
-func (d *Daemon) describeDisks(ctx context.Context, f *admin.ProcessInfo) {
-	addFault := func(path string, kind admin.DiskFaultKind, cause error) {
+func (d *Daemon) describeDisks(ctx context.Context, f *nodeinfo.Process) {
+	addFault := func(path string, kind nodeinfo.DiskFaultKind, cause error) {
 		text := strings.TrimPrefix(cause.Error(), block.ErrDiskReadOnly.Error()+": ")
-		f.DiskFaults = append(f.DiskFaults, admin.DiskFault{Path: path, Kind: kind, Cause: text})
+		f.DiskFaults = append(f.DiskFaults, nodeinfo.DiskFault{Path: path, Kind: kind, Cause: text})
 	}
 	if err := d.dirProbe.Check(); err != nil {
-		addFault(d.dir.path, admin.DataDirLost, err)
+		addFault(d.dir.path, nodeinfo.DataDirLost, err)
 	} else if err := diskfs.CheckWritable(d.dir.path, d.dir.filePath(lockName)); errors.Is(err, syscall.EROFS) ||
 		errors.Is(err, os.ErrPermission) {
-		addFault(d.dir.path, admin.DataDirReadOnly, err)
+		addFault(d.dir.path, nodeinfo.DataDirReadOnly, err)
 	}
 
 	usage, err := d.disk.Usage(ctx) // also notices read-only disks
@@ -76,22 +76,22 @@ func (d *Daemon) describeDisks(ctx context.Context, f *admin.ProcessInfo) {
 	for i, m := range d.disk.MemberDisks() {
 		switch absence := d.disk.slots[i].checkPresence(); {
 		case absence != nil:
-			addFault(m.Name, admin.DiskAbsent, absence)
+			addFault(m.Name, nodeinfo.DiskAbsent, absence)
 			if f.Disks != nil {
-				f.Disks[i] = admin.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
+				f.Disks[i] = nodeinfo.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
 			}
 		case m.Failed != nil:
-			addFault(m.Name, admin.DiskBroken, m.Failed)
+			addFault(m.Name, nodeinfo.DiskBroken, m.Failed)
 		case m.ReadOnly != nil:
-			addFault(m.Name, admin.DiskReadOnly, m.ReadOnly)
+			addFault(m.Name, nodeinfo.DiskReadOnly, m.ReadOnly)
 		default:
 			if f.NoWritableDisk = false; lacksInodes(m) {
-				addFault(m.Name, admin.DiskOutOfInodes, diskfs.ErrNoInodes)
+				addFault(m.Name, nodeinfo.DiskOutOfInodes, diskfs.ErrNoInodes)
 			}
 		}
 		if disk, open := m.Disk.(*diskfs.Disk); open {
 			if err := disk.CheckReadPermission(); err != nil {
-				addFault(m.Name, admin.DiskFileUnreadable, err)
+				addFault(m.Name, nodeinfo.DiskFileUnreadable, err)
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 	"granary/sim/testtier"
 )
@@ -34,12 +34,12 @@ func runCommand(t *testing.T, args ...string) {
 func awaitDiskWarning(ctx context.Context, t *testing.T, d *Daemon, path, kind string) {
 	t.Helper()
 	for {
-		var s admin.Status
+		var s statusapi.Status
 		_, text := get(t, overSocket(d), "http://x/v1/status")
 		mustSucceed(t, json.Unmarshal([]byte(text), &s))
 		list := slices.DeleteFunc(s.Warnings, func(w health.Warning) bool { return w.Subject != path })
 		if kind == "" && len(list) == 0 || len(list) == 1 && list[0].Kind == kind {
-			if (s.Health.State == admin.Healthy) != (kind == "") || strings.Contains(list.String(), "other nodes") {
+			if (s.Health.State == statusapi.Healthy) != (kind == "") || strings.Contains(list.String(), "other nodes") {
 				t.Errorf("the health is %+v with the warning %q", s.Health, list)
 			}
 			return

@@ -7,6 +7,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
 	"granary/core/s3/policy"
 )
 
@@ -14,18 +15,18 @@ func TestWhoMayPublish(t *testing.T) {
 	h := startHousehold(t)
 	anna := h.signIn(t, 200, "1", "anna", "family")
 	h.changeIdentity(t, "user/anna",
-		admin.IdentityChange{Policy: new(strings.Replace(readOnlyPolicy, "GetObject", "*", 1))})
+		peopleapi.IdentityChange{Policy: new(strings.Replace(readOnlyPolicy, "GetObject", "*", 1))})
 	share := func(who bearerClient, days int64, status int) {
 		t.Helper()
-		callExpecting(t, status, who, admin.CreateMyShareLink, admin.CreateMyShareLinkRequest{
-			ShareSettings: admin.ShareSettings{Bucket: DevBucket}, ValidSeconds: days * 86400})
+		callExpecting(t, status, who, admin.CreateMyShareLink, peopleapi.CreateMyShareLinkRequest{
+			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket}, ValidSeconds: days * 86400})
 	}
-	callExpecting(t, 200, h.operator, admin.SetShareLimits, admin.ShareLimits{MaxLifetimeSeconds: 365 * 86400})
+	callExpecting(t, 200, h.operator, admin.SetShareLimits, peopleapi.ShareLimits{MaxLifetimeSeconds: 365 * 86400})
 	share(anna, 365, 200)
 	share(anna, 366, 400)
 
 	// Temporary credentials have the form of a console session, but are not accepted as one.
-	key := callExpecting(t, 200, anna, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "laptop"})
+	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "laptop"})
 	sts := credentials.STSAssumeRole{STSEndpoint: h.S3URL(),
 		Options: credentials.STSAssumeRoleOptions{AccessKey: key.ID, SecretKey: key.Secret}}
 	c, err := sts.RetrieveWithCredContext(nil)
@@ -35,15 +36,15 @@ func TestWhoMayPublish(t *testing.T) {
 	session := anna
 	session.bearer = c.SessionToken + "." + c.SecretAccessKey
 	share(session, 1, 401)
-	callExpecting(t, 401, session, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "more"})
+	callExpecting(t, 401, session, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "more"})
 
 	h.changeIdentity(t, "group/family",
-		admin.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"granary:CreateShareLink"}}`)})
+		peopleapi.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"granary:CreateShareLink"}}`)})
 	share(anna, 1, 403)
 	callExpecting(t, 400, h.operator, admin.UpdateIdentity.For("group/family"),
-		admin.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"iam:CreateShareLink"}}`)})
+		peopleapi.IdentityChange{Policy: new(`{"Statement":{"Effect":"Deny","Action":"iam:CreateShareLink"}}`)})
 
-	callExpecting(t, 200, h.operator, admin.SetShareLimits, admin.ShareLimits{MaxLifetimeSeconds: 3600})
+	callExpecting(t, 200, h.operator, admin.SetShareLimits, peopleapi.ShareLimits{MaxLifetimeSeconds: 3600})
 	callExpecting(t, 200, h.operator, admin.SetPublicAccessBlock.For(DevBucket),
 		policy.PublicAccessBlock{RestrictPublicBuckets: true})
 	links := callExpecting(t, 200, anna, admin.ListMyShareLinks, nil)

@@ -14,6 +14,10 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/peopleapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/store/identity"
 	"granary/sim/outside"
 	"granary/sim/testtier"
@@ -41,11 +45,11 @@ func (c bearerClient) Send(r *http.Request) (resp *http.Response, err error) {
 }
 
 // callExpecting runs an operation, and fails unless it has the given status.
-func callExpecting[In, Out any](t *testing.T, status int, c admin.Client, op admin.Operation[In, Out], in In) (
+func callExpecting[In, Out any](t *testing.T, status int, c route.Client, op route.Operation[In, Out], in In) (
 	out Out) {
 	t.Helper()
 	err := op.Call(t.Context(), c, in, &out)
-	if e, _ := errors.AsType[*admin.Error](err); e == nil && (err != nil || status != 200) ||
+	if e, _ := errors.AsType[*route.Error](err); e == nil && (err != nil || status != 200) ||
 		e != nil && e.Status != status {
 		t.Fatalf("got %v, want status %d", err, status)
 	}
@@ -76,7 +80,7 @@ func sendExpecting(t *testing.T, status int, method, target, header, body string
 type signInFixture struct {
 	*Daemon
 	provider *outside.Provider
-	operator admin.Client
+	operator route.Client
 }
 
 func startHousehold(t *testing.T) signInFixture {
@@ -88,8 +92,9 @@ func startHousehold(t *testing.T) signInFixture {
 	server.Start()
 	t.Cleanup(server.Close)
 	h := signInFixture{d, p, bearerClient{overSocket(d), "http://admin", ""}}
-	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"), admin.SetProviderRequest{ClientSecret: "secret",
-		ProviderSettings: admin.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"}})
+	callExpecting(t, 200, h.operator, admin.SetProvider.For("home"),
+		peopleapi.SetProviderRequest{ClientSecret: "secret",
+			ProviderSettings: peopleapi.ProviderSettings{Issuer: p.Issuer, ClientID: "console", Audience: "granary"}})
 	for _, g := range []identity.Key{{ID: "group/family", Policy: homePolicy}, {ID: "group/staff", Scope: "read"}} {
 		g.Trust = []identity.TrustRule{{Issuer: p.Issuer, Claims: map[string]string{"groups": g.ID.Name()}}}
 		if _, err := d.node.Identities().CreateIdentity(t.Context(), g); err != nil {
@@ -108,17 +113,17 @@ func (h signInFixture) signIn(t *testing.T, status int, subject, name string, gr
 func (h signInFixture) signInWithClaims(t *testing.T, status int, claims map[string]any) bearerClient {
 	t.Helper()
 	c, verifier := bearerClient{http.DefaultClient, h.consoleURLs().URL, ""}, strings.Repeat("v", 43)
-	start := callExpecting(t, 200, c, admin.StartLogin, admin.StartLoginRequest{Verifier: verifier})
+	start := callExpecting(t, 200, c, admin.StartLogin, peopleapi.StartLoginRequest{Verifier: verifier})
 	code := h.provider.Authorize(start.URL, claims)
-	c.bearer = callExpecting(t, status, c, admin.FinishLogin, admin.FinishLoginRequest{Code: code,
+	c.bearer = callExpecting(t, status, c, admin.FinishLogin, peopleapi.FinishLoginRequest{Code: code,
 		Verifier: verifier}).Secret
 	return c
 }
 
 // useFile presigns a request as a person and sends it.
-func useFile(t *testing.T, status int, c admin.Client, op, object string) string {
+func useFile(t *testing.T, status int, c route.Client, op, object string) string {
 	t.Helper()
-	r := callExpecting(t, 200, c, admin.PresignMyURL.For("demo"), admin.PresignQuery{Op: op, Object: object})
+	r := callExpecting(t, 200, c, admin.PresignMyURL.For("demo"), accessapi.PresignQuery{Op: op, Object: object})
 	return sendExpecting(t, status, r.Method, r.URL, "", map[string]string{"put": "content of " + object}[op])
 }
 
@@ -131,10 +136,10 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 	useFile(t, 200, anna, "put", "anna/a")
 	useFile(t, 403, ben, "get", "anna/a")
 	useFile(t, 403, ben, "list", "anna/")
-	callExpecting(t, 400, ben, admin.PresignMyURL.For("demo"), admin.PresignQuery{Op: "get", Object: "anna/a",
+	callExpecting(t, 400, ben, admin.PresignMyURL.For("demo"), accessapi.PresignQuery{Op: "get", Object: "anna/a",
 		Key: h.DevCredentials().KeyID})
 
-	key := callExpecting(t, 200, anna, admin.CreateMyKey, admin.CreateMyKeyRequest{Name: "phone"})
+	key := callExpecting(t, 200, anna, admin.CreateMyKey, peopleapi.CreateMyKeyRequest{Name: "phone"})
 	if own := callExpecting(t, 200, anna, admin.ListMyKeys, nil); len(own) != 1 || own[0].Secret != "" {
 		t.Errorf("anna's keys: %+v", own)
 	}
@@ -148,19 +153,19 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 	for _, d := range admin.Operations() {
 		for _, p := range []struct {
 			bearerClient
-			has admin.Scope
-		}{{anna, admin.ScopeNone}, {ben, admin.ScopeRead}} {
-			if d.Scope > max(p.has, admin.ScopeMetrics) && d.Scope != admin.ScopeUser {
+			has route.Scope
+		}{{anna, route.ScopeNone}, {ben, route.ScopeRead}} {
+			if d.Scope > max(p.has, route.ScopeMetrics) && d.Scope != route.ScopeUser {
 				sendExpecting(t, 403, d.Method, p.base+d.Path, "Authorization: Bearer "+p.bearer, "")
 			}
 		}
 	}
-	callExpecting(t, 200, ben, admin.GetStatus, admin.StatusQuery{})
+	callExpecting(t, 200, ben, admin.GetStatus, statusapi.StatusQuery{})
 	callExpecting(t, 403, h.operator, admin.ListMyKeys, nil)
 
-	var refusal *admin.Error // invalid requests count too, and write nothing
+	var refusal *route.Error // invalid requests count too, and write nothing
 	for i := 0; i < 100 && (refusal == nil || refusal.Status == 400); i++ {
-		errors.As(admin.CreateMyShareLink.Call(t.Context(), ben, admin.CreateMyShareLinkRequest{}, nil), &refusal)
+		errors.As(admin.CreateMyShareLink.Call(t.Context(), ben, peopleapi.CreateMyShareLinkRequest{}, nil), &refusal)
 	}
 	if refusal == nil || refusal.Status != http.StatusTooManyRequests {
 		t.Errorf("100 requests for a link at once: %v", refusal)
@@ -170,7 +175,7 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 	callExpecting(t, 401, ben, admin.GetMyAccount, nil)
 	ben = h.signIn(t, 200, "2", "ben", "family", "staff")
 	h.signIn(t, 200, "2", "renamed", "family") // the provider has removed ben from staff
-	callExpecting(t, 403, ben, admin.GetStatus, admin.StatusQuery{})
+	callExpecting(t, 403, ben, admin.GetStatus, statusapi.StatusQuery{})
 	callExpecting(t, 200, anna, admin.EndMySessions, nil)
 	callExpecting(t, 401, anna, admin.GetMyAccount, nil)
 	callExpecting(t, 200, h.operator, admin.RemoveProvider.For("home"), nil)
@@ -227,15 +232,15 @@ func TestShareLinksStayInTheirFolder(t *testing.T) {
 	anna := h.signIn(t, 200, "1", "anna", "family")
 	useFile(t, 200, anna, "put", "anna/trip/a")
 	useFile(t, 200, anna, "put", "anna/private")
-	create := func(status int, s admin.ShareSettings) admin.ShareLink {
+	create := func(status int, s peopleapi.ShareSettings) peopleapi.ShareLink {
 		s.Bucket = "demo"
 		return callExpecting(t, status, anna, admin.CreateMyShareLink,
-			admin.CreateMyShareLinkRequest{ShareSettings: s, ValidSeconds: 60})
+			peopleapi.CreateMyShareLinkRequest{ShareSettings: s, ValidSeconds: 60})
 	}
-	create(403, admin.ShareSettings{Prefix: "ben/"})
-	create(400, admin.ShareSettings{Prefix: "anna/trip"})
-	read := create(200, admin.ShareSettings{Prefix: "anna/trip/"})
-	inbox := create(200, admin.ShareSettings{Prefix: "anna/trip/", Upload: true, FileBytesMax: 4})
+	create(403, peopleapi.ShareSettings{Prefix: "ben/"})
+	create(400, peopleapi.ShareSettings{Prefix: "anna/trip"})
+	read := create(200, peopleapi.ShareSettings{Prefix: "anna/trip/"})
+	inbox := create(200, peopleapi.ShareSettings{Prefix: "anna/trip/", Upload: true, FileBytesMax: 4})
 
 	download := useLink(t, 200, read.URL, "download", "a").URL
 	if got := sendExpecting(t, 200, "GET", download, "", ""); got != "content of anna/trip/a" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
 	"granary/core/store/identity"
 )
 
@@ -18,10 +19,11 @@ func TestPersonDownloadsZip(t *testing.T) {
 	useFile(t, 200, anna, "put", "anna/a")
 	useFile(t, 403, ben, "zip", "anna/")
 	useFile(t, 403, ben, "zip", "")
-	callExpecting(t, 400, anna, admin.PresignMyURL.For("demo"), admin.PresignQuery{Op: "zip", Seconds: 901})
+	callExpecting(t, 400, anna, admin.PresignMyURL.For("demo"), accessapi.PresignQuery{Op: "zip", Seconds: 901})
 
 	for op, form := range map[string]string{"zip": "", "zip-selection": "names=a"} {
-		r := callExpecting(t, 200, anna, admin.PresignMyURL.For("demo"), admin.PresignQuery{Op: op, Object: "anna/"})
+		r := callExpecting(t, 200, anna, admin.PresignMyURL.For("demo"),
+			accessapi.PresignQuery{Op: op, Object: "anna/"})
 		body := sendExpecting(t, 200, r.Method, r.URL, "", form)
 		archive, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
 		if err != nil {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 	"granary/sim/check"
 	"granary/sim/machine"
@@ -249,8 +251,8 @@ func (b *rollbackRun) crashDuringMerge(ctx context.Context, m *world.Machine) {
 
 // warningOn returns the text of a kind of warning in a machine's status, or "" if it has none or is down.
 func (b *rollbackRun) warningOn(ctx context.Context, m *world.Machine, kind string) string {
-	var status admin.Status
-	_ = admin.GetStatus.Call(ctx, b.w.AdminClient(m), admin.StatusQuery{Brief: true}, &status)
+	var status statusapi.Status
+	_ = admin.GetStatus.Call(ctx, b.w.AdminClient(m), statusapi.StatusQuery{Brief: true}, &status)
 	if i := slices.IndexFunc(status.Warnings, func(w health.Warning) bool { return w.Kind == kind }); i >= 0 {
 		return status.Warnings[i].Text
 	}
@@ -276,8 +278,8 @@ func (b *rollbackRun) followAdvice(ctx context.Context) (approved bool, err erro
 			}
 		}
 
-		var result admin.MergeResult
-		refusal = admin.MergeReplicas.Call(ctx, b.w.AdminClient(m), admin.MergeRequest{Yes: true}, &result)
+		var result clusterapi.MergeResult
+		refusal = admin.MergeReplicas.Call(ctx, b.w.AdminClient(m), clusterapi.MergeRequest{Yes: true}, &result)
 		if result.Started {
 			b.w.Env.Sometimes("a merge began during a migration", !m.Down() && m.Node.Cluster().Layouts().Migrating())
 			if i := slices.IndexFunc(b.w.Machines, func(m *world.Machine) bool { return m.Snapshots == 0 }); i >= 0 {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/health"
 	"granary/core/store/bucket"
 	"granary/sim/check"
@@ -59,10 +61,11 @@ func (r *run) playAndRecover(ctx context.Context) error {
 func (r *run) mergeIfAdvised(ctx context.Context) {
 	namesMerge := func(w health.Warning) bool { return strings.Contains(w.Text, "granary node merge-replicas --yes") }
 	for _, m := range r.w.Machines {
-		var status admin.Status
-		err := admin.GetStatus.Call(ctx, r.w.AdminClient(m), admin.StatusQuery{}, &status)
+		var status statusapi.Status
+		err := admin.GetStatus.Call(ctx, r.w.AdminClient(m), statusapi.StatusQuery{}, &status)
 		if err == nil && slices.ContainsFunc(status.Warnings, namesMerge) {
-			err = admin.MergeReplicas.Call(ctx, r.w.AdminClient(m), admin.MergeRequest{Yes: true}, &admin.MergeResult{})
+			err = admin.MergeReplicas.Call(ctx, r.w.AdminClient(m), clusterapi.MergeRequest{Yes: true},
+				&clusterapi.MergeResult{})
 			r.w.Env.Info("the operator merges the replicas", "at", m.Name, "error", err)
 		}
 		if err != nil {

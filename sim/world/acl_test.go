@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/store/identity"
 )
 
@@ -35,11 +36,11 @@ func TestPublicReadACL(t *testing.T) {
 		return a.Header().Get("X-Amz-Version-Id")
 	}
 	setACLs := func(enabled bool) {
-		answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/acls", fmt.Sprintf(`{"enabled":%v}`, enabled))
+		answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/acls", fmt.Sprintf(`{"enabled":%v}`, enabled))
 		w.mustRun(t, time.Second)
 	}
-	explain := func(key string) admin.AccessDecision {
-		return answerOf[admin.AccessDecision](c, "POST", "/v1/buckets/photos/explain",
+	explain := func(key string) accessapi.AccessDecision {
+		return answerOf[accessapi.AccessDecision](c, "POST", "/v1/buckets/photos/explain",
 			`{"action":"s3:GetObject","object":"`+key+`"}`)
 	}
 	write("/photos?versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/route"
 	"granary/core/node"
 )
 
@@ -25,7 +26,7 @@ func (w *World) serveAdminInTask(ctx context.Context, m *Machine, resp http.Resp
 }
 
 // AdminClient returns a client of the local admin socket of m's node. It must be used from tasks outside the cluster.
-func (w *World) AdminClient(m *Machine) admin.Client { return adminClient{w, m} }
+func (w *World) AdminClient(m *Machine) route.Client { return adminClient{w, m} }
 
 type adminClient struct {
 	w *World

@@ -8,7 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/rt"
 	"granary/core/service/restart"
 	"granary/sim/sched"
@@ -23,7 +26,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		var may []int
 		w.runAsClient(t, func(ctx context.Context) error {
 			return rt.Each(ctx, w.Env, "ask", 3, 3, func(ctx context.Context, i int) error {
-				rec, s := httptest.NewRecorder(), admin.StopCheck{}
+				rec, s := httptest.NewRecorder(), statusapi.StopCheck{}
 				err := w.serveAdminInTask(ctx, w.Machines[i], rec, httptest.NewRequest("POST", "/v1/stop-permits", nil))
 				if json.Unmarshal(rec.Body.Bytes(), &s); s.OKToStop {
 					may = append(may, i)
@@ -37,7 +40,7 @@ func TestOnlyOneNodeStopsAtATime(t *testing.T) {
 		first, second := w.Machines[may[0]], w.Machines[(may[0]+1)%3]
 		asks := func(method, path string, waitsFor *Machine) {
 			t.Helper()
-			s := answerOf[admin.StopCheck](c, method, path, "")
+			s := answerOf[statusapi.StopCheck](c, method, path, "")
 			if s.OKToStop != (waitsFor == nil) ||
 				!s.OKToStop && !strings.Contains(s.Until, "permit of "+waitsFor.Name) {
 				t.Fatalf("seed %d: %s %s: %+v", seed, method, path, s)
@@ -71,11 +74,11 @@ func TestNotFoundIsNotLogged(t *testing.T) {
 // A revoked key disappears from the permissions of its buckets on all nodes.
 func TestRevokedKeyLeavesBuckets(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
-	answerOf[admin.Key](c, "POST", "/v1/keys", `{"name":"ben"}`)
-	before := answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"ben","read":true}`)
-	answerOf[admin.EmptyResponse](c, "DELETE", "/v1/keys/ben", "")
+	answerOf[accessapi.Key](c, "POST", "/v1/keys", `{"name":"ben"}`)
+	before := answerOf[bucketapi.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"ben","read":true}`)
+	answerOf[route.EmptyResponse](c, "DELETE", "/v1/keys/ben", "")
 	w.mustRun(t, time.Second)
-	after := answerOf[admin.Bucket](c.from(2), "GET", "/v1/buckets/photos", "")
+	after := answerOf[bucketapi.Bucket](c.from(2), "GET", "/v1/buckets/photos", "")
 	if len(before.Grants) != 2 || len(after.Grants) != 1 {
 		t.Errorf("before %v, after %v", before.Grants, after.Grants)
 	}

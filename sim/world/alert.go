@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/service/alert"
 )
 
 // processInfoOf returns the function that describes the process of m to its admin API and its alerts.
-func (w *World) processInfoOf(m *Machine) func(context.Context) admin.ProcessInfo {
-	return func(context.Context) admin.ProcessInfo {
-		return admin.ProcessInfo{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
+func (w *World) processInfoOf(m *Machine) func(context.Context) nodeinfo.Process {
+	return func(context.Context) nodeinfo.Process {
+		return nodeinfo.Process{Version: "sim", Name: m.Name, Uptime: m.Env.Now(), S3Listen: m.Name,
 			S3Region: Region, MetadataFsync: true, BlocksFsync: true, DiskFaults: w.LostDisks[m.Name]}
 	}
 }

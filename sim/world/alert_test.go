@@ -12,7 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/statusapi"
 	"granary/core/service/alert"
 	"granary/sim/sched"
 	"granary/sim/testtier"
@@ -46,7 +47,7 @@ func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, [
 	o.PingInterval = 1500 * time.Millisecond
 	w, s3 := withBucket(t, o, mutant)
 	c := &alertChecker{t: t, w: w, s3: s3, active: map[string]bool{}, shown: map[string][]time.Time{}}
-	w.ReceiveAlert, w.LostDisks = c.receive, map[string][]admin.DiskFault{}
+	w.ReceiveAlert, w.LostDisks = c.receive, map[string][]nodeinfo.DiskFault{}
 	c.call(0, "PUT", "/v1/alerts/phone", `{"url":"`+alertURL+`"}`)
 	return c, slices.SortedFunc(slices.Values(w.Machines), func(a, b *Machine) int { return a.ID.Compare(b.ID) })
 }
@@ -94,7 +95,7 @@ func (c *alertChecker) poll() map[string]bool {
 		if m.Down() {
 			continue
 		}
-		var s admin.Status
+		var s statusapi.Status
 		sendAdminRequest(c.t, c.w, i, "GET", "/v1/status?brief", "", &s)
 		for _, w := range s.Warnings {
 			if w.Node == "" || w.Node == m.ID.String() {
@@ -142,7 +143,7 @@ func (c *alertChecker) expectAgreement(d time.Duration) {
 
 func (c *alertChecker) setDiskLost(m *Machine, lost bool) {
 	if c.w.LostDisks[m.Name] = nil; lost {
-		c.w.LostDisks[m.Name] = []admin.DiskFault{{Path: "/mnt/a", Kind: admin.DataDirLost,
+		c.w.LostDisks[m.Name] = []nodeinfo.DiskFault{{Path: "/mnt/a", Kind: nodeinfo.DataDirLost,
 			Cause: "input/output error"}}
 	}
 }

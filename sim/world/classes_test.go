@@ -20,7 +20,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/zeebo/blake3"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/peer"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/lib/erasure"
 	"granary/core/store/block"
 	"granary/core/store/block/repair"
@@ -97,11 +101,11 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 	put("warmed-by-part", ia)
 	c.uploadOnePart("warm-part", "STANDARD", nil, source, "/photos/warmed-by-part")
 	c.uploadOnePart("parts", "GLACIER", uniqueContent("parts", classObjectSize))
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/storage-class", `{"class":"ONEZONE_IA"}`)
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/storage-class", `{"class":"ONEZONE_IA"}`)
 	put("default", "STANDARD")
 	c.putWith("/photos/cold-copy", nil, source, "/photos/standard", class, ia)
 	w.mustRun(t, time.Minute)
-	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); s.Coding == nil || s.Coding.TrimBlocks == 0 {
+	if s := answerOf[statusapi.Status](c, "GET", "/v1/status", ""); s.Coding == nil || s.Coding.TrimBlocks == 0 {
 		t.Errorf("before the trims, status has %+v", s.Coding)
 	}
 	w.mustRun(t, trimTime)
@@ -117,7 +121,7 @@ func TestStorageClassSelectsCoding(t *testing.T) {
 		t.Errorf("a range across two fragments: status %d", a.Code)
 	}
 
-	s := answerOf[admin.Status](c, "GET", "/v1/status", "")
+	s := answerOf[statusapi.Status](c, "GET", "/v1/status", "")
 	if s.Coding == nil || s.Coding.TrimBlocks != 0 || !strings.Contains(s.Coding.Durability, "one more fault") ||
 		s.Space.CodedUsable != 2*s.Space.Usable {
 		t.Errorf("status has %+v and %+v", s.Coding, s.Space)
@@ -154,20 +158,21 @@ func TestTooFewFragments(t *testing.T) {
 	h := block.HashOf(data).String()
 	expectListed := func(marked bool) {
 		t.Helper()
-		want := admin.LostBlocks{Blocks: []admin.LostBlock{{Block: h, MarkedLost: marked,
-			Objects: []admin.LostObject{{Bucket: "photos", Key: "a"}}}}}
+		want := repairapi.LostBlocks{Blocks: []repairapi.LostBlock{{Block: h, MarkedLost: marked,
+			Objects: []repairapi.LostObject{{Bucket: "photos", Key: "a"}}}}}
 		for i, m := range w.Machines {
-			if diff := cmp.Diff(want, answerOf[admin.LostBlocks](c.from(i), "GET", "/v1/blocks/lost", "")); diff != "" {
+			if diff := cmp.Diff(want, answerOf[repairapi.LostBlocks](c.from(i), "GET", "/v1/blocks/lost",
+				"")); diff != "" {
 				t.Errorf("lost blocks on %s (-want +got):\n%s", m.Name, diff)
 			}
 		}
 	}
 	expectListed(false)
 	unknown := block.HashOf(nil).String()
-	done := answerOf[admin.MarkLostResult](c.from(3), "POST", "/v1/blocks/mark-lost",
+	done := answerOf[repairapi.MarkLostResult](c.from(3), "POST", "/v1/blocks/mark-lost",
 		`{"blocks":["`+h+`","`+unknown+`"],"yes":true}`)
-	if diff := cmp.Diff(admin.MarkLostResult{Marked: []string{h},
-		Refused: []admin.RefusedBlock{{Block: unknown, Reason: repair.ErrNoReference.Error()}}}, done); diff != "" {
+	if diff := cmp.Diff(repairapi.MarkLostResult{Marked: []string{h},
+		Refused: []repairapi.RefusedBlock{{Block: unknown, Reason: repair.ErrNoReference.Error()}}}, done); diff != "" {
 		t.Errorf("marking through the gateway (-want +got):\n%s", diff)
 	}
 	w.mustRun(t, time.Second)
@@ -180,12 +185,12 @@ func TestTooFewFragments(t *testing.T) {
 // lostKeys returns the keys that granary block lost lists, and checks that status agrees.
 func (c *client) lostKeys() (keys []string) {
 	c.t.Helper()
-	for _, b := range answerOf[admin.LostBlocks](c, "GET", "/v1/blocks/lost", "").Blocks {
+	for _, b := range answerOf[repairapi.LostBlocks](c, "GET", "/v1/blocks/lost", "").Blocks {
 		keys = append(keys, b.Objects[0].Key)
 	}
 	for i, m := range c.w.Machines {
-		s := answerOf[admin.Status](c.from(i), "GET", "/v1/status", "")
-		if (s.Health.State == admin.Healthy) != (keys == nil) {
+		s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status", "")
+		if (s.Health.State == statusapi.Healthy) != (keys == nil) {
 			c.t.Errorf("%s is %+v, and the lost objects are %q", m.Name, s.Health, keys)
 		}
 	}
@@ -291,7 +296,7 @@ func TestTransferOutlastsRollingRestart(t *testing.T) {
 func (c *client) startAdminAPIs() {
 	c.t.Helper()
 	for i := range c.w.Machines {
-		answerOf[[]admin.Job](c.from(i), "GET", "/v1/jobs", "")
+		answerOf[[]monitorapi.Job](c.from(i), "GET", "/v1/jobs", "")
 	}
 }
 
@@ -299,7 +304,7 @@ func (c *client) startAdminAPIs() {
 func (c *client) runLifecycle() *Machine {
 	c.t.Helper()
 	c.startAdminAPIs()
-	node := answerOf[admin.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
+	node := answerOf[peer.NodeRef](c, "POST", "/v1/buckets/photos/lifecycle/run", "")
 	return c.w.Machines[slices.IndexFunc(c.w.Machines, func(m *Machine) bool { return m.ID.String() == node.ID })]
 }
 
@@ -312,7 +317,8 @@ func TestTransition(t *testing.T) {
 	c.ok(w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 		return s.SetVersioning(ctx, b, bucket.Versioned)
 	}))
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/object-lock", `{"mode":"compliance","days":9,"confirm":true}`)
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/object-lock",
+		`{"mode":"compliance","days":9,"confirm":true}`)
 	write := func(name string) string {
 		data := uniqueContent(name, classObjectSize)
 		sum := md5.Sum(data)
@@ -335,11 +341,11 @@ func TestTransition(t *testing.T) {
 		_, err := s.SetPrivateWebhook(ctx, b, rule, false)
 		return err
 	}))
-	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules",
+	answerOf[bucketapi.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules",
 		`{"transitions":[{"class":"STANDARD_IA"}],"noncurrent_transitions":[{"class":"GLACIER"}]}`)
 	w.mustRun(t, time.Second)
 	due := func() int64 {
-		return answerOf[admin.LifecyclePreview](c, "GET", "/v1/buckets/photos/lifecycle/preview", "").Transitions
+		return answerOf[bucketapi.LifecyclePreview](c, "GET", "/v1/buckets/photos/lifecycle/preview", "").Transitions
 	}
 	if n := due(); n != 3 {
 		t.Errorf("%d versions are due, want 3", n)
@@ -369,7 +375,7 @@ func TestTransition(t *testing.T) {
 // scan finishes the work.
 func TestInterruptedTransition(t *testing.T) {
 	w, c := newCodedWorld(t, 4)
-	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", `{"transitions":[{"class":"GLACIER"}]}`)
+	answerOf[bucketapi.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", `{"transitions":[{"class":"GLACIER"}]}`)
 	const steps = 8
 	for i := range steps {
 		c.store(fmt.Sprint(i), classObjectSize)
@@ -401,8 +407,8 @@ func mayStopWhileFragmentIsDamaged(t *testing.T, mutants ...string) (first, last
 	c.expectReport(c.verify(`{"full":true}`), "degraded, 1 with 2 in 2",
 		"c1: 1 damaged, 0 missing, 0 unanswered", "a: 2")
 	w.mustRun(t, 2*time.Second)
-	return answerOf[admin.StopCheck](c, "GET", "/v1/ok-to-stop", "").OKToStop,
-		answerOf[admin.StopCheck](c.from(2), "GET", "/v1/ok-to-stop", "").OKToStop
+	return answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop", "").OKToStop,
+		answerOf[statusapi.StopCheck](c.from(2), "GET", "/v1/ok-to-stop", "").OKToStop
 }
 
 // TestStopCheckNeedsKReplicas checks that a node may not stop while it holds one of the last k fragments of a block.

@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/statusapi"
 )
 
 // TestClusterReports checks that a report of the whole cluster holds each node's own state, and names every node
@@ -14,10 +15,10 @@ import (
 func TestClusterReports(t *testing.T) {
 	w, _ := newBucket(t, 1)
 	other := w.Machines[1]
-	var jobs admin.ClusterJobs
+	var jobs monitorapi.ClusterJobs
 	check := func(paused, unreachable string) {
 		t.Helper()
-		jobs = admin.ClusterJobs{}
+		jobs = monitorapi.ClusterJobs{}
 		sendAdminRequest(t, w, 0, "GET", "/v1/cluster/jobs", "", &jobs)
 		var gotPaused, gotUnreachable string
 		for _, n := range jobs.Nodes {
@@ -60,9 +61,9 @@ func TestClusterReports(t *testing.T) {
 	check("", other.Name+": offline")
 	pause(job, 503)
 
-	var s admin.Status
+	var s statusapi.Status
 	sendAdminRequest(t, w, 0, "GET", "/v1/status", "", &s)
-	if s.Health.State != admin.Degraded {
+	if s.Health.State != statusapi.Degraded {
 		t.Errorf("health: %+v", s.Health)
 	}
 	for _, n := range s.Nodes {

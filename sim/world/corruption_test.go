@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/node"
 	"granary/core/store/table/replica"
 	"granary/sim/machine"
@@ -70,7 +70,7 @@ func TestStatusWarnsUntilAllWitnessesConfirm(t *testing.T) {
 		w, c := newBucket(t, 1)
 		a, b, late := w.Machines[0], w.Machines[1], w.Machines[2]
 		backup := overwriteWithoutThird(t, w, c)
-		w.mustRun(t, admin.ConnectGracePeriod+10*time.Second) // b stores its record of a
+		w.mustRun(t, statusapi.ConnectGracePeriod+10*time.Second) // b stores its record of a
 		if hasWarning(t, w, 0, warning) {
 			t.Error("a node that has not restarted warns")
 		}

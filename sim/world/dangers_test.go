@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/store/bucket"
 	"granary/sim/sched"
 )
@@ -88,11 +88,11 @@ func TestLifecycleRulePreview(t *testing.T) {
 		}
 	}
 	const rule = `{"prefix":"log/","date":86400,"noncurrent_days":30}`
-	e := answerOf[admin.LifecycleRuleEffect](c, "POST", "/v1/buckets/photos/lifecycle/preview", rule)
+	e := answerOf[bucketapi.LifecycleRuleEffect](c, "POST", "/v1/buckets/photos/lifecycle/preview", rule)
 	if e.Objects != 2 || e.Versions != 1 || e.Due != 2 || e.Truncated {
 		t.Errorf("the effect is %+v", e)
 	}
 	expectObjects(4)
-	answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", rule)
+	answerOf[bucketapi.Bucket](c, "POST", "/v1/buckets/photos/lifecycle/rules", rule)
 	expectObjects(2)
 }

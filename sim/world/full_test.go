@@ -11,7 +11,8 @@ import (
 	"testing/iotest"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
@@ -55,7 +56,7 @@ func (c *client) awaitFreeSpace(live int64) error {
 }
 
 func (c *client) expediteGC() {
-	answerOf[admin.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
+	answerOf[route.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
 }
 
 // uploadTargets returns the targets of a PutObject and of an UploadPart request.
@@ -173,7 +174,7 @@ func TestDeletionsAreNeverRefused(t *testing.T) {
 	version := c.do("PUT", "/photos/version", []byte("newer")).Header().Get("X-Amz-Version-Id")
 	upload := elementText(c.do("POST", "/photos/k?uploads", nil), "UploadId")
 	c.store("large", smallCapacity)
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota", `{"quota_bytes":1}`)
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota", `{"quota_bytes":1}`)
 	w.mustRun(t, 15*time.Second)
 
 	for i, a := range []*answer{

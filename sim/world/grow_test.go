@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/netsim"
@@ -58,7 +58,7 @@ func (m *bucketProbe) getAll() {
 // hasWarning reports whether the status of a machine has a warning with a text.
 func hasWarning(t *testing.T, w *World, at int, text string) bool {
 	t.Helper()
-	var s admin.Status
+	var s statusapi.Status
 	sendAdminRequest(t, w, at, "GET", "/v1/status", "", &s)
 	return strings.Contains(s.Warnings.String(), text)
 }
@@ -140,7 +140,7 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 	if w.mustRun(t, time.Minute); !first.Node.Cluster().Encrypted() || !hasWarning(t, w, 0, "has no key") {
 		t.Errorf("the data has moved, or the status does not say what to do: %s", w.DescribeMigration())
 	}
-	var s admin.Status
+	var s statusapi.Status
 	if sendAdminRequest(t, w, 2, "GET", "/v1/status", "", &s); !s.Cluster.KeyMissing {
 		t.Error("the node that has joined does not know that it lacks a key")
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
 	"granary/netsim"
 	"granary/sim/testtier"
 )
@@ -53,7 +53,7 @@ func TestLayoutByAdmin(t *testing.T) {
 				t.Fatalf("seed %d: %s %s: %d %s", seed, method, path, status, text)
 			}
 		}
-		var before, after admin.Plan
+		var before, after layoutapi.Plan
 		must(1, "GET", "/v1/layout/plan", "", &before)
 		stage := func(capacity uint64) {
 			must(2, "POST", "/v1/layout/assign", fmt.Sprintf(`{"node":"%s","capacity_bytes":%d}`,
@@ -67,7 +67,7 @@ func TestLayoutByAdmin(t *testing.T) {
 		if !before.Unchanged || after.Unchanged || after.Number != before.Number {
 			t.Errorf("seed %d: planned version %d, then %d", seed, before.Number, after.Number)
 		}
-		var applied admin.ApplyResult
+		var applied layoutapi.ApplyResult
 		body := fmt.Sprintf(`{"version":%d,"yes":true}`, after.Number)
 		must(1, "POST", "/v1/layout/apply", body, &applied)
 		if applied.Version != after.Number || applied.Unchanged {
@@ -77,7 +77,7 @@ func TestLayoutByAdmin(t *testing.T) {
 			t.Fatal(err)
 		}
 		for at := range w.Machines {
-			var past []admin.LayoutHistoryEntry
+			var past []layoutapi.LayoutHistoryEntry
 			must(at, "GET", "/v1/layout/history", "", &past)
 			last := past[len(past)-1]
 			if last.Version != applied.Version || !last.Live || len(last.Changes) != 1 ||

@@ -10,6 +10,13 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/lockapi"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/store/bucket"
@@ -26,7 +33,7 @@ type tokenHolder struct {
 }
 
 func (c *client) newTokenHolder(name string) tokenHolder {
-	t := answerOf[admin.Token](c, "POST", "/v1/tokens", `{"name":"`+name+`","scope":"admin"}`)
+	t := answerOf[accessapi.Token](c, "POST", "/v1/tokens", `{"name":"`+name+`","scope":"admin"}`)
 	c.w.mustRun(c.t, time.Second)
 	return tokenHolder{c, t.Secret}
 }
@@ -37,8 +44,8 @@ func (h tokenHolder) request(status int, text, method, path, body string) {
 	rec, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("Authorization", "Bearer "+h.secret)
 	config := admin.Config{ProcessInfo: func(
-		context.Context) admin.ProcessInfo {
-		return admin.ProcessInfo{Uptime: time.Hour}
+		context.Context) nodeinfo.Process {
+		return nodeinfo.Process{Uptime: time.Hour}
 	}}
 	config.ObjectLockDelay = lockDelay
 	h.ok(h.w.Do(time.Minute, func(ctx context.Context) error {
@@ -62,7 +69,7 @@ var cancelCommand = regexp.MustCompile(`granary object-lock cancel (\w+)`)
 // warnedRequests returns the ids of the delayed requests that the status of the last node warns about.
 func (c *client) warnedRequests() (ids []string) {
 	c.w.mustRun(c.t, time.Second)
-	for _, w := range answerOf[admin.Status](c.from(2), "GET", "/v1/status", "").Warnings {
+	for _, w := range answerOf[statusapi.Status](c.from(2), "GET", "/v1/status", "").Warnings {
 		if m := cancelCommand.FindStringSubmatch(w.Text); m != nil {
 			ids = append(ids, m[1])
 		}
@@ -88,14 +95,14 @@ func TestInvitationWaitsWithObjectLock(t *testing.T) {
 	c.ok(w.EnableObjectLock("photos"))
 	w.mustRun(t, 10*time.Second)
 
-	answerOf[admin.JoinToken](c, "POST", "/v1/nodes", "") // the local socket does not wait
+	answerOf[clusterapi.JoinToken](c, "POST", "/v1/nodes", "") // the local socket does not wait
 	thief.mustWait("POST", "/v1/nodes", "")
 	ids := c.warnedRequests()
 	if len(ids) != 1 {
 		t.Fatalf("status warns about the requests %v, want one", ids)
 	}
 	w.mustRun(t, lockDelay)
-	answerOf[admin.EmptyResponse](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
+	answerOf[route.EmptyResponse](c.from(1), "DELETE", "/v1/object-lock/requests/"+ids[0], "")
 	if ids := c.warnedRequests(); len(ids) != 0 {
 		t.Errorf("after the cancellation, status warns about %v", ids)
 	}
@@ -133,8 +140,8 @@ func TestWaitingPeriodIsUsedOnce(t *testing.T) {
 				rec, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/v1/nodes", nil)
 				r.Header.Set("Authorization", "Bearer "+thief.secret)
 				n.Admin(admin.Config{ProcessInfo: func(
-					context.Context) admin.ProcessInfo {
-					return admin.ProcessInfo{}
+					context.Context) nodeinfo.Process {
+					return nodeinfo.Process{}
 				},
 					ObjectLockDelay: lockDelay}).WithTokenAuth().ServeHTTP(rec, r)
 				codes[rec.Code]++
@@ -212,8 +219,8 @@ func (c *client) expectCode(what, code string, a *answer) {
 func TestEnablingObjectLockNeedsPermission(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	withKey := func(request string) *client {
-		k := answerOf[admin.Key](c, "POST", "/v1/keys", request)
-		answerOf[admin.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"`+k.ID+`","owner":true}`)
+		k := answerOf[accessapi.Key](c, "POST", "/v1/keys", request)
+		answerOf[bucketapi.Bucket](c, "POST", "/v1/buckets/photos/allow", `{"key":"`+k.ID+`","owner":true}`)
 		return &client{t: t, w: w, key: identity.Key{ID: identity.KeyID(k.ID), Secret: k.Secret}}
 	}
 	c.ok(w.SetVersioning("photos", bucket.Versioned))
@@ -278,7 +285,7 @@ func TestMaximumRetention(t *testing.T) {
 
 func TestRemainingRetentionDaysCondition(t *testing.T) {
 	_, c := withLockedBucket(t)
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Version":"2012-10-17",
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Version":"2012-10-17",
 		"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:PutObjectRetention",
 		"Resource":"arn:aws:s3:::photos/*",
 		"Condition":{"NumericGreaterThan":{"s3:object-lock-remaining-retention-days":"10"}}}]}}`)
@@ -286,7 +293,7 @@ func TestRemainingRetentionDaysCondition(t *testing.T) {
 	c.expectRetention(11, "AccessDenied")
 
 	// With a policy, only the body decides. That must not let in a key without any permission.
-	k := answerOf[admin.Key](c, "POST", "/v1/keys", `{}`)
+	k := answerOf[accessapi.Key](c, "POST", "/v1/keys", `{}`)
 	stranger := &client{t: t, w: c.w, key: identity.Key{ID: identity.KeyID(k.ID), Secret: k.Secret}}
 	c.expectCode("stranger", "AccessDenied",
 		stranger.sendWithMD5("PUT", "/photos/k?retention", "<Retention/>"))
@@ -301,7 +308,7 @@ func TestMaximumRetentionOfOpenUpload(t *testing.T) {
 	upload := "/photos/k?uploadId=" + regexp.MustCompile(`<UploadId>([^<]+)`).FindStringSubmatch(
 		begun.Body.String())[1]
 	etag := c.expect(200, "PUT", upload+"&partNumber=1", []byte("x")).Header().Get("ETag")
-	answerOf[admin.ObjectLockStatus](c, "PUT", "/v1/object-lock", `{"max_retention_days":90}`)
+	answerOf[lockapi.ObjectLockStatus](c, "PUT", "/v1/object-lock", `{"max_retention_days":90}`)
 	w.mustRun(t, time.Second)
 	c.expectCode("CompleteMultipartUpload", "InvalidRetentionPeriod", c.do("POST", upload,
 		[]byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"+etag+

@@ -18,6 +18,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/service/loss"
@@ -126,7 +128,7 @@ func (c *client) discardLost() (sum loss.DiscardResult) {
 
 func (c *client) warningKinds() (kinds []string) {
 	c.t.Helper()
-	for _, w := range answerOf[admin.Status](c, "GET", "/v1/status", "").Warnings {
+	for _, w := range answerOf[statusapi.Status](c, "GET", "/v1/status", "").Warnings {
 		kinds = append(kinds, w.Kind)
 	}
 	return kinds
@@ -142,7 +144,7 @@ func (c *client) expectRecovery() {
 	c.w.mustRun(c.t, 5*time.Second)
 	for i, m := range c.w.Machines {
 		c.from(i).expectLost()
-		if s := answerOf[admin.Status](c.from(i), "GET", "/v1/status", ""); s.Health.State != admin.Healthy {
+		if s := answerOf[statusapi.Status](c.from(i), "GET", "/v1/status", ""); s.Health.State != statusapi.Healthy {
 			c.t.Errorf("%s: %+v: %v", m.Name, s.Health, s.Warnings)
 		}
 		c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {
@@ -433,7 +435,7 @@ func TestRepairedRowLeavesWarning(t *testing.T) {
 	if kinds := c.warningKinds(); !slices.Equal(kinds, []string{"metadata-corruption"}) {
 		t.Errorf("warnings after the repair: %q", kinds)
 	}
-	answerOf[admin.ScrubStatus](c, "POST", "/v1/scrub", "")
+	answerOf[repairapi.ScrubStatus](c, "POST", "/v1/scrub", "")
 	if w.mustRun(t, 10*time.Second); len(c.warningKinds()) > 0 {
 		t.Errorf("warnings after a scrub: %q", c.warningKinds())
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/node"
@@ -226,7 +226,7 @@ func TestMergePausesExpirationAndReplication(t *testing.T) {
 			continue
 		}
 
-		answerOf[admin.EmptyResponse](c, "POST", "/v1/merge/confirm", "")
+		answerOf[route.EmptyResponse](c, "POST", "/v1/merge/confirm", "")
 		w.mustRun(t, 3*time.Minute)
 		c.expect(404, "HEAD", "/photos/old", nil)
 		if level := w.Machines[0].Node.Cluster().FeatureLevel(); requests == 0 || level != membership.LevelInitial {

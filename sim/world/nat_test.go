@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/store/table"
 	"granary/netsim"
@@ -50,7 +51,7 @@ func TestStopCheckIsTrueBehindNAT(t *testing.T) {
 		w, c := withBucket(t, natOptions(zones))
 		for i, m := range w.Machines {
 			w.mustRun(t, 20*time.Second)
-			report := agreedAnswer(c, "/v1/status", func(s admin.Status) string {
+			report := agreedAnswer(c, "/v1/status", func(s statusapi.Status) string {
 				closed := ""
 				for _, n := range s.Nodes {
 					closed += map[bool]string{true: " " + n.Name}[n.NoOpenPort]
@@ -65,7 +66,7 @@ func TestStopCheckIsTrueBehindNAT(t *testing.T) {
 				t.Errorf("%s: the status is %q, want %q", zones, report, want)
 			}
 			check := agreedAnswer(c, "/v1/ok-to-stop?node="+m.Name,
-				func(s admin.StopCheck) admin.StopCheck { return s })
+				func(s statusapi.StopCheck) statusapi.StopCheck { return s })
 			if check.OKToStop == slices.Contains(needed, i) || check.OKToStop != (check.Remedy == "") {
 				t.Errorf("%s: stopping %s: %+v", zones, m.Name, check)
 			}
@@ -90,13 +91,13 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.mustRun(t, 20*time.Second)
-	if s := answerOf[admin.StopCheck](c, "GET", "/v1/ok-to-stop", ""); s.OKToStop || s.Until == "" {
+	if s := answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop", ""); s.OKToStop || s.Until == "" {
 		t.Errorf("stopping the node in the middle: %+v", s)
 	}
-	if s := answerOf[admin.StopCheck](c, "GET", "/v1/ok-to-stop?node="+w.Machines[1].Name, ""); !s.OKToStop {
+	if s := answerOf[statusapi.StopCheck](c, "GET", "/v1/ok-to-stop?node="+w.Machines[1].Name, ""); !s.OKToStop {
 		t.Errorf("stopping a node at the cut: %+v", s)
 	}
-	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); len(s.Warnings) != 1 ||
+	if s := answerOf[statusapi.Status](c, "GET", "/v1/status", ""); len(s.Warnings) != 1 ||
 		!strings.Contains(s.Warnings[0].Text, "not connected to each other") {
 		t.Errorf("warnings: %q", s.Warnings)
 	}
@@ -114,9 +115,9 @@ func TestJoinBehindNAT(t *testing.T) {
 	w.mustRun(t, time.Second)
 	c := &client{t: t, w: w}
 	role := func(i int) string { return fmt.Sprintf(`"zone":%q,"capacity_bytes":1000000000`, w.Machines[i].Zone) }
-	invite := func(i int) string { return answerOf[admin.JoinToken](c.from(i), "POST", "/v1/nodes", "").Token }
+	invite := func(i int) string { return answerOf[clusterapi.JoinToken](c.from(i), "POST", "/v1/nodes", "").Token }
 
-	answerOf[admin.Status](c.from(4), "POST", "/v1/init", "{"+role(4)+"}")
+	answerOf[statusapi.Status](c.from(4), "POST", "/v1/init", "{"+role(4)+"}")
 	token, _ := membership.ParseToken(invite(4))
 	err = w.Do(time.Minute, func(ctx context.Context) error {
 		return w.WithCluster(ctx, w.Machines[3], func(ctx context.Context, cl *membership.Cluster) error {
@@ -127,10 +128,10 @@ func TestJoinBehindNAT(t *testing.T) {
 		t.Errorf("joining a founder behind NAT: %v", err)
 	}
 
-	answerOf[admin.Status](c, "POST", "/v1/init", "{"+role(0)+"}")
+	answerOf[statusapi.Status](c, "POST", "/v1/init", "{"+role(0)+"}")
 	for i, want := range []string{"closed", "closed", "open"} {
 		body := fmt.Sprintf(`{"token":%q,%s}`, invite(i), role(i+1))
-		got := answerOf[admin.Status](c.from(i+1), "POST", "/v1/join", body).PortCheck
+		got := answerOf[statusapi.Status](c.from(i+1), "POST", "/v1/join", body).PortCheck
 		if got == nil || got.Result != want || got.By != w.Machines[0].Name {
 			t.Fatalf("machine %d: %+v, want %s", i+1, got, want)
 		}

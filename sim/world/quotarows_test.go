@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
 	k2v "granary/core/api/k2v/client"
 	"granary/core/store/bucket"
 )
@@ -24,7 +24,7 @@ func withSmallQuota(t *testing.T, versioning bucket.Versioning) (*World, *client
 	if versioning != bucket.Unversioned {
 		c.ok(w.SetVersioning("photos", versioning))
 	}
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota",
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota",
 		fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
 	return w, c
 }
@@ -173,7 +173,7 @@ func TestQuotaChargesItems(t *testing.T) {
 	}
 	c.from(1).expect(403, "PUT", "/photos/k", content(1000))
 
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota", `{"quota_bytes":1}`)
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota", `{"quota_bytes":1}`)
 	c.ok(run(func(ctx context.Context) error {
 		var deletion k2v.Value
 		_, one := items.Insert(ctx, "pk", sortKey(0), token, deletion)
@@ -181,7 +181,7 @@ func TestQuotaChargesItems(t *testing.T) {
 		_, all := items.DeleteBatch(ctx, []k2v.DeleteRange{{PK: "pk"}})
 		return errors.Join(one, batch, all)
 	}))
-	if u := answerOf[admin.Bucket](c, "GET", "/v1/buckets/photos", "").Usage; *u != (admin.Usage{}) {
+	if u := answerOf[bucketapi.Bucket](c, "GET", "/v1/buckets/photos", "").Usage; *u != (bucketapi.Usage{}) {
 		t.Errorf("usage after deleting all items: %+v", u)
 	}
 }

@@ -15,7 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/peopleapi"
+	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/core/rt"
@@ -27,7 +30,7 @@ import (
 // linkGuest uses a share link at the node of its client.
 type linkGuest struct {
 	*client
-	link                     admin.ShareLink
+	link                     peopleapi.ShareLink
 	address, password, proof string
 }
 
@@ -44,7 +47,7 @@ func tripLinkRequest(fields string) string {
 
 func newLinkGuest(c *client, fields string) linkGuest {
 	c.t.Helper()
-	link := answerOf[admin.ShareLink](c, "POST", "/v1/share-links", tripLinkRequest(fields))
+	link := answerOf[peopleapi.ShareLink](c, "POST", "/v1/share-links", tripLinkRequest(fields))
 	return linkGuest{client: c, link: link, address: "192.0.2.1"}
 }
 
@@ -147,7 +150,7 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 
 	// The password survives a backup.
 	_, restored := withBucket(t, threeSites(2))
-	for _, entry := range answerOf[admin.Backup](c, "GET", "/v1/backup", "").Entries {
+	for _, entry := range answerOf[backupapi.Backup](c, "GET", "/v1/backup", "").Entries {
 		if body, _ := json.Marshal(entry); entry.Key != "" {
 			sendAdminRequest(t, restored.w, 0, "POST", "/v1/backup/restore", string(body), nil)
 		}
@@ -167,7 +170,7 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 	if got.Body.String() != "to" || got.Header().Get("Cache-Control") != "private" {
 		t.Errorf("the range has %q, with the headers %v", got.Body, got.Header())
 	}
-	answerOf[admin.EmptyResponse](c.from(2), "DELETE", "/v1/share-links/"+guest.link.ID, "")
+	answerOf[route.EmptyResponse](c.from(2), "DELETE", "/v1/share-links/"+guest.link.ID, "")
 	w.mustRun(t, table.LeaseDuration)
 	guest.expectStatus(403, seek)
 	guest.sign(403, "list", "")
@@ -225,7 +228,7 @@ func TestGuestUploadHidesCollisions(t *testing.T) {
 	}
 
 	// The quota would admit a replacement of this object.
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
 	w.mustRun(t, 2*time.Second)
 	c.expect(200, "PUT", "/photos/trip/big", content(smallQuota-500))
 	w.mustRun(t, 2*time.Second)
@@ -276,7 +279,7 @@ func TestRacingGuestsKeepTheirFiles(t *testing.T) {
 				size, crashAfter := []int{100, 150_000}[i%2], time.Duration(i/2)*4*time.Millisecond
 				stored = append(stored, raceGuestUploads(inbox, fmt.Sprint(i, ".jpg"), size, crashAfter)...)
 			}
-			answerOf[admin.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
+			answerOf[route.EmptyResponse](c, "POST", "/v1/gc", `{"yes":true}`)
 			w.mustRun(t, 10*time.Minute)
 
 			files, copies, wrong := c.readTripFolder(), map[string]int{}, 0
@@ -337,7 +340,7 @@ func TestGuestUploadKeepsNullVersion(t *testing.T) {
 
 func TestGuestUploadReservesOnlyItsSizeLimit(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
-	answerOf[admin.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, smallQuota))
 	w.mustRun(t, 2*time.Second)
 	inbox := newLinkGuest(c, `,"upload":true,"max_file_bytes":10`)
 	r := inbox.sign(200, "upload", "a").uploadRequest(content(10))

@@ -6,15 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/statusapi"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
-func (c *client) usageReport() admin.UsageReport {
+func (c *client) usageReport() statusapi.UsageReport {
 	c.t.Helper()
 	c.w.mustRun(c.t, 5*time.Second)
-	return answerOf[admin.UsageReport](c, "GET", "/v1/usage", "")
+	return answerOf[statusapi.UsageReport](c, "GET", "/v1/usage", "")
 }
 
 // A node uses its full advertised capacity and no more. It warns before it is full, and raising the capacity
@@ -41,7 +42,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	c.expect(507, "PUT", "/photos/small", []byte("small"))
 	c.expect(200, "GET", "/photos/0", nil)
 	c.expect(204, "DELETE", "/photos/0", nil)
-	if s := answerOf[admin.Status](c, "GET", "/v1/status", ""); s.Space.Free != 0 ||
+	if s := answerOf[statusapi.Status](c, "GET", "/v1/status", ""); s.Space.Free != 0 ||
 		!strings.Contains(s.FaultTolerance.Text, "stopped now: writes") {
 		t.Errorf("room for %d; survives %s", s.Space.Free, s.FaultTolerance.Text)
 	}
@@ -55,7 +56,7 @@ func TestCapacityIsALimit(t *testing.T) {
 	for _, m := range w.Machines {
 		c.ok(w.stage(w.Machines[0], m, 40*size))
 	}
-	answerOf[admin.ApplyResult](c, "POST", "/v1/layout/apply", "")
+	answerOf[layoutapi.ApplyResult](c, "POST", "/v1/layout/apply", "")
 	w.mustSettle(t, number)
 	if f := c.usageReport(); f.Nodes[0].Percent != 50 {
 		t.Errorf("with twice the capacity: %+v", f.Nodes)
@@ -113,7 +114,7 @@ func TestRepairRespectsCapacity(t *testing.T) {
 		c.store(fmt.Sprint(i), 500_000)
 	}
 	w.mustRun(t, 3*time.Minute)
-	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
+	if i := answerOf[statusapi.Integrity](c, "GET", "/v1/verify", ""); i.Degraded != 3 ||
 		len(small.Disk.Files()) != 2 || c.usageReport().LimitedBy != small.Name {
 		t.Errorf("%d blocks on the small node; %s", len(small.Disk.Files()), i.Text)
 	}

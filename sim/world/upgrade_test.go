@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/node"
 	"granary/core/store/bucket"
@@ -99,7 +99,7 @@ func knowsVersions(t *testing.T, w *World) {
 		want[m.Name] = m.Program.Version
 	}
 	for at := range w.Machines {
-		var nodes []admin.Node
+		var nodes []statusapi.Node
 		sendAdminRequest(t, w, at, "GET", "/v1/nodes", "", &nodes)
 		for _, n := range nodes {
 			if n.Version != want[n.Name] {

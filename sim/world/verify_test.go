@@ -15,7 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/zeebo/blake3"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/node"
 	"granary/core/service/rebalance"
 	"granary/core/service/verify"
@@ -71,7 +72,7 @@ func (c *client) awaitVerification() *verify.Report {
 		spot, full := c.w.Machines[c.at].Node.Verifier().LocalReports()
 		return !spot.Running() && !full.Running()
 	}))
-	return answerOf[admin.Integrity](c, "GET", "/v1/verify", "").Last
+	return answerOf[statusapi.Integrity](c, "GET", "/v1/verify", "").Last
 }
 
 // expectReport compares a report with its verdict and counts, then its nodes, then its worst objects.
@@ -121,7 +122,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 		"unreadable, 1 with 3 in 3, 2 with 2 in 2, 1 with 1 in 1, 1 with 0 in 0",
 		"a1: 2 damaged, 0 missing, 0 unanswered", "b1: 3 damaged, 0 missing, 0 unanswered",
 		"c1: 2 damaged, 0 missing, 0 unanswered", "thrice: 0", "twice: 1", "a-small: 2", "once: 2")
-	s := answerOf[admin.Status](c.from(2), "GET", "/v1/status", "")
+	s := answerOf[statusapi.Status](c.from(2), "GET", "/v1/status", "")
 	if s.Integrity.Degraded != 3 || !strings.Contains(fmt.Sprint(s.Warnings), "1 of the objects had") {
 		t.Errorf("another node says %+v, and warns %q", s.Integrity, s.Warnings)
 	}
@@ -148,7 +149,7 @@ func TestUnreadableWarningOutlastsOtherVerifications(t *testing.T) {
 		t.Helper()
 		r := c.verify(request)
 		w.mustRun(t, time.Second)
-		s := answerOf[admin.Status](c.from(2), "GET", "/v1/status", "")
+		s := answerOf[statusapi.Status](c.from(2), "GET", "/v1/status", "")
 		if r.Verdict != verdict || strings.Contains(s.Warnings.String(), "of bucket photos had no") != warned {
 			t.Errorf("%s: verdict %s, want %s; warnings %q", request, r.Verdict, verdict, s.Warnings)
 		}
@@ -233,7 +234,7 @@ func TestSpotCheck(t *testing.T) {
 	if !r.Sample || r.Objects == 0 || r.Objects >= 600 || r.Ended.Sub(r.Started) > time.Minute {
 		t.Errorf("slowly: %+v", r)
 	}
-	if i := answerOf[admin.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
+	if i := answerOf[statusapi.Integrity](c, "GET", "/v1/verify", ""); i.Complete != nil {
 		t.Errorf("a sample counts as complete: %s", i.Verified)
 	}
 	c.expectReport(c.from(1).verify(""), "intact, 600 with 3 in 3")
@@ -276,7 +277,7 @@ func TestFullVerification(t *testing.T) {
 	}
 
 	begin()
-	answerOf[admin.EmptyResponse](c, "DELETE", "/v1/verify", "")
+	answerOf[route.EmptyResponse](c, "DELETE", "/v1/verify", "")
 	begin()
 	w.mustRun(t, 30*time.Second)
 	w.Crash(w.Machines[0])
@@ -376,7 +377,7 @@ func TestStopPermitsKeepLastCopy(t *testing.T) {
 	c.verify("")
 	w.mustRun(t, 5*time.Second)
 	for i, want := range []bool{true, false, true} {
-		if s := answerOf[admin.StopCheck](c.from(i), "POST", "/v1/stop-permits", ""); s.OKToStop != want {
+		if s := answerOf[statusapi.StopCheck](c.from(i), "POST", "/v1/stop-permits", ""); s.OKToStop != want {
 			t.Errorf("node %d: %+v", i, s)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -131,7 +131,7 @@ type World struct {
 	// ReceiveAlert receives the alerts of all nodes, in a task of the sending node. If nil, deliveries fail.
 	ReceiveAlert func(ctx context.Context, from *Machine, url string, m alert.Message) error
 	// LostDisks holds the disks that each machine reports as lost, by machine name. They keep working.
-	LostDisks map[string][]admin.DiskFault
+	LostDisks map[string][]nodeinfo.DiskFault
 	opts      Options
 	watcher   *BlockWatcher // nil until WatchBlocks is called
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/statusapi"
 	"granary/core/lib/hlc"
 	"granary/core/node"
 	"granary/core/s3/lifecycle"
@@ -61,7 +61,7 @@ func (c *client) setClocks(machines []*Machine, offset, downtime time.Duration) 
 
 // hasWarningKind reports whether the status of the client's node has a warning of the given kind.
 func (c *client) hasWarningKind(kind string) bool {
-	for _, w := range answerOf[admin.Status](c, "GET", "/v1/status", "").Warnings {
+	for _, w := range answerOf[statusapi.Status](c, "GET", "/v1/status", "").Warnings {
 		if w.Kind == kind {
 			return true
 		}

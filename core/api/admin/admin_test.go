@@ -15,6 +15,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
@@ -33,25 +38,25 @@ func TestGuardedRequiresToken(t *testing.T) {
 		path, from, header string
 		want               int
 	}{
-		{"/v1/status", near, "", 401},
-		{"/v1/status", far, "", 401},
-		{"/v1/status", far, "Bearer wrong", 401},
-		{"/v1/status", far, "Bearer ", 401},
-		{"/v1/status", far, "for admin", 401},
-		{"/v1/status", far, "Basic for admin", 401},
-		{"/v1/status", far, "Bearer for admin", 200},
-		{"/v1/status", far, "bearer for admin", 200},
-		{"/v1/keys", near, "", 401},
-		{"/nowhere", far, "", 401},
-		{"/metrics", far, "", 401},
-		{"/metrics", far, "Bearer for admin", 200},
-		{"/metrics", near, "", 200},
-		{"/metrics", "[::1]:9", "", 200},
-		{"/metrics", "nonsense", "", 401},
-		{"/metrics/../v1/status", near, "", 401},
-		{"//v1/status", near, "", 401},
-		{"/livez", far, "", 200},
-		{"/readyz", far, "", 200},
+		{path: "/v1/status", from: near, want: 401},
+		{path: "/v1/status", from: far, want: 401},
+		{path: "/v1/status", from: far, header: "Bearer wrong", want: 401},
+		{path: "/v1/status", from: far, header: "Bearer ", want: 401},
+		{path: "/v1/status", from: far, header: "for admin", want: 401},
+		{path: "/v1/status", from: far, header: "Basic for admin", want: 401},
+		{path: "/v1/status", from: far, header: "Bearer for admin", want: 200},
+		{path: "/v1/status", from: far, header: "bearer for admin", want: 200},
+		{path: "/v1/keys", from: near, want: 401},
+		{path: "/nowhere", from: far, want: 401},
+		{path: "/metrics", from: far, want: 401},
+		{path: "/metrics", from: far, header: "Bearer for admin", want: 200},
+		{path: "/metrics", from: near, want: 200},
+		{path: "/metrics", from: "[::1]:9", want: 200},
+		{path: "/metrics", from: "nonsense", want: 401},
+		{path: "/metrics/../v1/status", from: near, want: 401},
+		{path: "//v1/status", from: near, want: 401},
+		{path: "/livez", from: far, want: 200},
+		{path: "/readyz", from: far, want: 200},
 	} {
 		r := httptest.NewRequest("GET", "http://127.0.0.1:3903"+c.path, nil)
 		r.RemoteAddr = c.from
@@ -86,7 +91,7 @@ func TestReady(t *testing.T) {
 	if code, _ := w.do(t, "GET", "/livez", "", nil); code != 200 {
 		t.Errorf("livez of a node that is not ready: %d", code)
 	}
-	var s Status
+	var s statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &s)
 	if s.Ready || s.NotReadyReason != "2 more nodes needed" {
 		t.Errorf("status: ready %v, missing %q", s.Ready, s.NotReadyReason)
@@ -173,7 +178,7 @@ func TestWarnings(t *testing.T) {
 	} {
 		w := newWorld()
 		change(w)
-		var s Status
+		var s statusapi.Status
 		w.must(t, "GET", "/v1/status", "", &s)
 		if !strings.Contains(s.Warnings.String(), want) {
 			t.Errorf("status does not warn of %q: %q", want, s.Warnings)
@@ -187,7 +192,7 @@ func silent(t *testing.T) {
 	t.Helper()
 	w := newWorld()
 	w.facts.S3TLS = true
-	var s Status
+	var s statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &s)
 	if len(s.Warnings) > 0 {
 		t.Errorf("warnings about nothing: %q", s.Warnings)
@@ -205,7 +210,7 @@ func TestRemovedNodeDoesNotWarnAboutPeers(t *testing.T) {
 		s := &w.cluster.status
 		s.Layout = &layout.Version{Number: 1, Params: s.Params}
 		s.Copies, s.Removed = []int{8}, removed
-		var got Status
+		var got statusapi.Status
 		if w.must(t, "GET", "/v1/status", "", &got); (len(got.Warnings) == 0) != removed {
 			t.Errorf("removed %v: %q", removed, got.Warnings)
 		}
@@ -221,7 +226,7 @@ func TestStatusIgnoresLostNodes(t *testing.T) {
 		Roles: []layout.Role{{Node: self}, {Node: other}}, Table: layout.Table{0, 1}}
 	s.Params.Replicas = 1
 	s.Nodes[1].Partitions, s.Nodes[1].Connected, s.Nodes[1].Lost = 1, false, true
-	var got Status
+	var got statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &got)
 	text := got.Warnings.String()
 	for _, wrong := range []string{"503", "is offline", "only one replica"} {
@@ -240,25 +245,26 @@ func TestPolicy(t *testing.T) {
 	const document = `{"Statement":[{"Sid":"lan","Effect":"Allow","Principal":"*","Action":"s3:ListBucket",` +
 		`"Resource":"arn:aws:s3:::photos","Condition":{"IpAddress":{"aws:SourceIp":"192.0.2.0/24"},` +
 		`"StringLike":{"s3:prefix":"web/*"}}}]}`
-	var b Bucket
+	var b bucketapi.Bucket
 	w.must(t, "PUT", "/v1/buckets/photos/policy", `{"policy":`+document+`}`, nil)
 	w.must(t, "GET", "/v1/buckets/photos", "", &b)
 	if string(b.Policy) != document || b.Public {
 		t.Errorf("public %v, policy %s", b.Public, b.Policy)
 	}
-	for request, want := range map[string]AccessDecision{
-		`{"action":"s3:ListBucket","source_ip":"192.0.2.7","prefix":"web/"}`: {true,
-			"statement 1 (lan) of the policy", ""},
-		`{"action":"s3:ListBucket","source_ip":"192.0.2.7"}`: {false,
-			"no grant and no statement of the policy allows it", ""},
-		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {true, "the read permission of key a", ""},
+	for request, want := range map[string]accessapi.AccessDecision{
+		`{"action":"s3:ListBucket","source_ip":"192.0.2.7","prefix":"web/"}`: {Allowed: true,
+			Rule: "statement 1 (lan) of the policy", Warning: ""},
+		`{"action":"s3:ListBucket","source_ip":"192.0.2.7"}`: {Allowed: false,
+			Rule: "no grant and no statement of the policy allows it", Warning: ""},
+		`{"key":"GKA","action":"s3:GetObject","object":"a"}`: {Allowed: true, Rule: "the read permission of key a",
+			Warning: ""},
 	} {
-		var got AccessDecision
+		var got accessapi.AccessDecision
 		if w.must(t, "POST", "/v1/buckets/photos/explain", request, &got); got != want {
 			t.Errorf("%s: %+v, want %+v", request, got, want)
 		}
 	}
-	b = Bucket{}
+	b = bucketapi.Bucket{}
 	w.must(t, "PUT", "/v1/buckets/photos/policy", `{}`, &b)
 	if len(b.Policy) > 0 {
 		t.Errorf("a policy that was taken away: %s", b.Policy)
@@ -271,7 +277,7 @@ func TestExplainWarnsOfVersions(t *testing.T) {
 	for action, warns := range map[string]bool{"s3:GetObject": true, "s3:GetObject*": false} {
 		w.must(t, "PUT", "/v1/buckets/photos/policy", `{"policy":{"Statement":{"Effect":"Deny",`+
 			`"Principal":"*","Action":"`+action+`","Resource":"arn:aws:s3:::photos/*"}}}`, nil)
-		var got AccessDecision
+		var got accessapi.AccessDecision
 		w.must(t, "POST", "/v1/buckets/photos/explain", `{"key":"GKA","action":"s3:GetObject","object":"a"}`, &got)
 		if got.Allowed || strings.Contains(got.Warning, "deny s3:GetObjectVersion") != warns {
 			t.Errorf("Deny of %s: %+v", action, got)
@@ -281,7 +287,7 @@ func TestExplainWarnsOfVersions(t *testing.T) {
 
 func TestBuckets(t *testing.T) {
 	w := newWorld()
-	var b Bucket
+	var b bucketapi.Bucket
 	w.must(t, "POST", "/v1/buckets", `{"name":"docs"}`, &b)
 	if b.Owner != "GKA" {
 		t.Errorf("the owner is %q, want the only key", b.Owner)
@@ -291,7 +297,7 @@ func TestBuckets(t *testing.T) {
 	w.must(t, "POST", "/v1/buckets/docs/allow", `{"key":"GKNEW","write":true}`, &b)
 	w.must(t, "POST", "/v1/buckets/docs/deny", `{"key":"a","owner":true,"write":true}`, nil)
 	w.must(t, "GET", "/v1/buckets/docs", "", &b)
-	want := []Grant{
+	want := []bucketapi.Grant{
 		{Key: "GKNEW", KeyName: "b", Read: true, Write: true, Owner: false},
 		{Key: "GKA", KeyName: "a", Read: true, Write: false, Owner: false}}
 	if d := cmp.Diff(want, b.Grants); d != "" {
@@ -308,13 +314,13 @@ func TestBuckets(t *testing.T) {
 	if b.Consistency != "monotonic" {
 		t.Errorf("consistency %q", b.Consistency)
 	}
-	var none Bucket
+	var none bucketapi.Bucket
 	w.must(t, "PUT", "/v1/buckets/docs/cors", `{}`, nil)
 	if w.must(t, "GET", "/v1/buckets/docs", "", &none); len(none.Rules) > 0 {
 		t.Errorf("rules that were taken away: %+v", none.Rules)
 	}
 	w.must(t, "DELETE", "/v1/buckets/docs", "", nil)
-	var list []Bucket
+	var list []bucketapi.Bucket
 	w.must(t, "GET", "/v1/buckets", "", &list)
 	if len(list) != 1 || list[0].Name != "photos" {
 		t.Errorf("buckets left: %v", list)
@@ -372,13 +378,13 @@ func TestMembership(t *testing.T) {
 	if w.cluster.removed != other {
 		t.Errorf("removed %v", w.cluster.removed)
 	}
-	var token JoinToken
+	var token clusterapi.JoinToken
 	w.must(t, "POST", "/v1/nodes", "", &token)
 	if got, err := membership.ParseToken(token.Token); err != nil || got.Addr != token.Address {
 		t.Errorf("token %+v: %v", token, err)
 	}
 	kept := 0
-	w.api.OnJoin = func() error { kept++; return nil }
+	w.reconfigure(func(c *Config) { c.OnJoin = func() error { kept++; return nil } })
 	w.must(t, "POST", "/v1/init", `{"replicas":3,"min_zones":2}`, nil)
 	if p := w.cluster.params; p.Replicas != 3 || p.MinZones != 2 ||
 		p.Partitions != layout.DefaultParams().Partitions {
@@ -412,146 +418,190 @@ func TestErrorCodes(t *testing.T) {
 		status             int
 		code               string
 	}{
-		{"GET", "/v1/nothing", "", nil, 404, "no_such_path"},
-		{"PUT", "/v1/status", "", nil, 404, "no_such_path"},
-		{"POST", "/v1/buckets", "", nil, 400, "bad_request"},
-		{"POST", "/v1/buckets", `{"name":"docs"`, nil, 400, "bad_request"},
-		{"POST", "/v1/buckets", `{"name":"docs"} x`, nil, 400, "bad_request"},
-		{"POST", "/v1/buckets", `{"name":"docs","colour":1}`, nil, 400, "bad_request"},
-		{"GET", "/v1/status", `{"x":1}`, nil, 400, "bad_request"},
-		{"POST", "/v1/buckets", `"` + strings.Repeat("x", BodyMax) + `"`, nil, 413, "body_too_large"},
-		{"POST", "/v1/buckets", `{"name":"Docs"}`, nil, 400, "invalid_bucket_name"},
-		{"POST", "/v1/buckets", `{"name":"photos"}`, nil, 409, "bucket_exists"},
-		{"POST", "/v1/buckets", `{"name":"docs","owner":"GKX"}`, nil, 404, "no_such_key"},
-		{"POST", "/v1/buckets", `{"name":"docs"}`, func(w *world) { w.buckets.keys = nil }, 400,
-			"bad_request"},
-		{"GET", "/v1/buckets/docs", "", nil, 404, "no_such_bucket"},
-		{"DELETE", "/v1/buckets/full", "", func(w *world) {
+		{method: "GET", path: "/v1/nothing", status: 404, code: "no_such_path"},
+		{method: "PUT", path: "/v1/status", status: 404, code: "no_such_path"},
+		{method: "POST", path: "/v1/buckets", status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"docs"`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"docs"} x`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"docs","colour":1}`, status: 400, code: "bad_request"},
+		{method: "GET", path: "/v1/status", body: `{"x":1}`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/buckets", body: `"` + strings.Repeat("x", route.BodyMax) + `"`, status: 413,
+			code: "body_too_large"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"Docs"}`, status: 400, code: "invalid_bucket_name"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"photos"}`, status: 409, code: "bucket_exists"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"docs","owner":"GKX"}`, status: 404, code: "no_such_key"},
+		{method: "POST", path: "/v1/buckets", body: `{"name":"docs"}`, change: func(w *world) { w.buckets.keys = nil },
+			status: 400, code: "bad_request"},
+		{method: "GET", path: "/v1/buckets/docs", status: 404, code: "no_such_bucket"},
+		{method: "DELETE", path: "/v1/buckets/full", change: func(w *world) {
 			w.buckets.Create(context.Background(), "full", "GKA")
-		}, 409,
-			"bucket_not_empty"},
-		{"POST", "/v1/buckets/photos/allow", `{"key":"GKX","read":true}`, nil, 404, "no_such_key"},
-		{"POST", "/v1/buckets/photos/allow", `{"key":"GKA"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/buckets/photos/deny", `{"read":true}`, nil, 400, "bad_request"},
-		{"PUT", "/v1/buckets/docs/cors", `{}`, nil, 404, "no_such_bucket"},
-		{"PUT", "/v1/buckets/docs/consistency", `{"level":"monotonic"}`, nil, 404, "no_such_bucket"},
-		{"PUT", "/v1/buckets/docs/quota", `{"quota_bytes":1}`, nil, 404, "no_such_bucket"},
-		{"PUT", "/v1/buckets/photos/quota", `{}`, nil, 400, "bad_request"},
-		{"PUT", "/v1/buckets/docs/notifications", `{"url":"http://a"}`, nil, 404, "no_such_bucket"},
-		{"DELETE", "/v1/buckets/docs/notifications", "", nil, 404, "no_such_bucket"},
-		{"PUT", "/v1/keys/GKX/quota", `{"quota_bytes":1}`, nil, 404, "no_such_key"},
-		{"PUT", "/v1/buckets/photos/consistency", `{"level":"strong"}`, nil, 400, "invalid_consistency"},
-		{"PUT", "/v1/buckets/photos/cors", `{"CORSRules":[{"AllowedOrigins":["*"]}]}`, nil, 400,
-			"invalid_cors_rules"},
-		{"PUT", "/v1/buckets/photos/policy", `{"policy":{"Statement":[]}}`, nil, 400, "malformed_policy"},
-		{"PUT", "/v1/buckets/docs/policy", `{}`, nil, 404, "no_such_bucket"},
-		{"POST", "/v1/buckets/docs/explain", `{"action":"s3:GetObject"}`, nil, 404, "no_such_bucket"},
-		{"POST", "/v1/buckets/photos/explain", `{"key":"GKX","action":"s3:ListBucket"}`, nil, 404,
-			"no_such_key"},
-		{"POST", "/v1/buckets/photos/explain", `{"action":"GetObject","object":"a"}`, nil, 400,
-			"bad_request"},
-		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:GetObject"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:ListBucket","object":"a"}`, nil, 400,
-			"bad_request"},
-		{"POST", "/v1/buckets/photos/explain", `{"action":"s3:ListBucket","source_ip":"home"}`, nil, 400,
-			"bad_request"},
-		{"GET", "/v1/keys/GKX", "", nil, 404, "no_such_key"},
-		{"DELETE", "/v1/keys/GKX", "", nil, 404, "no_such_key"},
-		{"POST", "/v1/keys", `{"secret":"sixteencharacters"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/keys", `{"name":"` + strings.Repeat("x", keyNameMax+1) + `"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/keys/import", `{"id":"GKB"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/keys/import", `{"id":"GKB","secret":"short"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/keys/import", `{"id":"G/B","secret":"sixteencharacters"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/keys/import", `{"id":"GKA","secret":"sixteencharacters"}`, nil, 409, "key_exists"},
-		{"GET", "/v1/keys", "", func(w *world) { w.buckets.err = errors.New("disk on fire") }, 500,
-			"internal"},
-		{"GET", "/v1/buckets/photos", "", func(w *world) { w.buckets.err = &quorum.Error{Op: "read"} }, 503,
-			"unavailable"},
-		{"DELETE", "/v1/buckets/photos", "",
-			func(w *world) { w.buckets.err = &quorum.Error{Op: "write", Unknown: true} }, 503,
-			"outcome_unknown"},
-		{"GET", "/v1/layout", "", alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/assign", `{"node":"here"}`, alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/assign", `{"node":"nowhere"}`, nil, 404, "no_such_node"},
-		{"POST", "/v1/layout/assign", `{"node":"aea"}`, nil, 404, "no_such_node"},
-		{"POST", "/v1/layout/assign", `{"node":"same"}`, func(w *world) {
+		}, status: 409,
+			code: "bucket_not_empty"},
+		{method: "POST", path: "/v1/buckets/photos/allow", body: `{"key":"GKX","read":true}`, status: 404,
+			code: "no_such_key"},
+		{method: "POST", path: "/v1/buckets/photos/allow", body: `{"key":"GKA"}`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/buckets/photos/deny", body: `{"read":true}`, status: 400, code: "bad_request"},
+		{method: "PUT", path: "/v1/buckets/docs/cors", body: `{}`, status: 404, code: "no_such_bucket"},
+		{method: "PUT", path: "/v1/buckets/docs/consistency", body: `{"level":"monotonic"}`, status: 404,
+			code: "no_such_bucket"},
+		{method: "PUT", path: "/v1/buckets/docs/quota", body: `{"quota_bytes":1}`, status: 404, code: "no_such_bucket"},
+		{method: "PUT", path: "/v1/buckets/photos/quota", body: `{}`, status: 400, code: "bad_request"},
+		{method: "PUT", path: "/v1/buckets/docs/notifications", body: `{"url":"http://a"}`, status: 404,
+			code: "no_such_bucket"},
+		{method: "DELETE", path: "/v1/buckets/docs/notifications", status: 404, code: "no_such_bucket"},
+		{method: "PUT", path: "/v1/keys/GKX/quota", body: `{"quota_bytes":1}`, status: 404, code: "no_such_key"},
+		{method: "PUT", path: "/v1/buckets/photos/consistency", body: `{"level":"strong"}`, status: 400,
+			code: "invalid_consistency"},
+		{method: "PUT", path: "/v1/buckets/photos/cors", body: `{"CORSRules":[{"AllowedOrigins":["*"]}]}`, status: 400,
+			code: "invalid_cors_rules"},
+		{method: "PUT", path: "/v1/buckets/photos/policy", body: `{"policy":{"Statement":[]}}`, status: 400,
+			code: "malformed_policy"},
+		{method: "PUT", path: "/v1/buckets/docs/policy", body: `{}`, status: 404, code: "no_such_bucket"},
+		{method: "POST", path: "/v1/buckets/docs/explain", body: `{"action":"s3:GetObject"}`, status: 404,
+			code: "no_such_bucket"},
+		{method: "POST", path: "/v1/buckets/photos/explain", body: `{"key":"GKX","action":"s3:ListBucket"}`,
+			status: 404, code: "no_such_key"},
+		{method: "POST", path: "/v1/buckets/photos/explain", body: `{"action":"GetObject","object":"a"}`, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/buckets/photos/explain", body: `{"action":"s3:GetObject"}`, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/buckets/photos/explain", body: `{"action":"s3:ListBucket","object":"a"}`,
+			status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/buckets/photos/explain", body: `{"action":"s3:ListBucket","source_ip":"home"}`,
+			status: 400, code: "bad_request"},
+		{method: "GET", path: "/v1/keys/GKX", status: 404, code: "no_such_key"},
+		{method: "DELETE", path: "/v1/keys/GKX", status: 404, code: "no_such_key"},
+		{method: "POST", path: "/v1/keys", body: `{"secret":"sixteencharacters"}`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/keys", body: `{"name":"` + strings.Repeat("x", 129) + `"}`, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/keys/import", body: `{"id":"GKB"}`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/keys/import", body: `{"id":"GKB","secret":"short"}`, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/keys/import", body: `{"id":"G/B","secret":"sixteencharacters"}`, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/keys/import", body: `{"id":"GKA","secret":"sixteencharacters"}`, status: 409,
+			code: "key_exists"},
+		{method: "GET", path: "/v1/keys", change: func(w *world) { w.buckets.err = errors.New("disk on fire") },
+			status: 500, code: "internal"},
+		{method: "GET", path: "/v1/buckets/photos",
+			change: func(w *world) { w.buckets.err = &quorum.Error{Op: "read"} }, status: 503, code: "unavailable"},
+		{method: "DELETE", path: "/v1/buckets/photos",
+			change: func(w *world) { w.buckets.err = &quorum.Error{Op: "write", Unknown: true} }, status: 503,
+			code: "outcome_unknown"},
+		{method: "GET", path: "/v1/layout", change: alone, status: 409, code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/assign", body: `{"node":"here"}`, change: alone, status: 409,
+			code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/assign", body: `{"node":"nowhere"}`, status: 404, code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/assign", body: `{"node":"aea"}`, status: 404, code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/assign", body: `{"node":"same"}`, change: func(w *world) {
 			w.cluster.status.Nodes[0].Member.Name, w.cluster.status.Nodes[1].Member.Name = "same", "same"
-		}, 409, "ambiguous_node"},
-		{"GET", "/v1/keys/twins", "", func(w *world) {
+		}, status: 409, code: "ambiguous_node"},
+		{method: "GET", path: "/v1/keys/twins", change: func(w *world) {
 			w.buckets.keys = []identity.Key{{ID: "GKA", Name: "twins"}, {ID: "GKB", Name: "twins"}}
-		}, 409, "ambiguous_key"},
-		{"POST", "/v1/layout/assign", `{"node":"here","gateway":true,"capacity_bytes":1}`, nil, 400,
-			"bad_request"},
-		{"POST", "/v1/layout/assign", `{"node":"here"}`, dev, 409, "dev_store"},
-		{"POST", "/v1/layout/apply", "", alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/apply", "", nil, 503, "not_ready"},
-		{"POST", "/v1/layout/apply", `{"version":9}`, staged, 409, "layout_changed"},
-		{"POST", "/v1/layout/apply", "", staged, 409, "confirmation_required"},
-		{"POST", "/v1/layout/apply", `{"confirm":"x"}`, staged, 400, "bad_request"},
-		{"GET", "/v1/layout/plan", "", alone, 409, "no_cluster"},
-		{"GET", "/v1/layout/plan?bandwidth=fast", "", staged, 400, "bad_request"},
-		{"GET", "/v1/layout/explain", "", alone, 409, "no_cluster"},
-		{"GET", "/v1/layout/explain", "", nil, 400, "unsuitable_layout"},
-		{"GET", "/v1/layout/explain/nowhere", "", staged, 404, "no_such_node"},
-		{"POST", "/v1/layout/simulate", `{}`, alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/simulate", "", staged, 400, "bad_request"},
-		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"prices":{"lyon":1}}`, alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/capacity-plan", "", staged, 400, "bad_request"},
-		{"POST", "/v1/layout/capacity-plan", `{"prices":{"lyon":1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"prices":{"nowhere":1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"prices":{"lyon":-1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":9,"new_nodes":{"lyon":-1}}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/capacity-plan", `{"target_bytes":200000000000,"prices":{"lyon":1}}`, staged, 409,
-			"unreachable_target"},
-		{"POST", "/v1/layout/simulate", `{"remove":["nowhere"]}`, staged, 404, "no_such_node"},
-		{"POST", "/v1/layout/simulate", `{"remove":["there","there"]}`, staged, 404, "no_such_node"},
-		{"POST", "/v1/layout/simulate", `{"remove":["there"]}`, staged, 400, "unsuitable_layout"},
-		{"POST", "/v1/layout/simulate", `{"replicas":99}`, staged, 400, "unsuitable_layout"},
-		{"POST", "/v1/layout/simulate", `{"add":[{"name":"there","zone":"x"}]}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/simulate", `{"add":[{"zone":"x"}]}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/simulate", `{"add":[{"name":"new","zone":" x"}]}`, staged, 400, "bad_request"},
-		{"POST", "/v1/layout/apply", "", fails(membership.ErrHasData), 409, "node_has_data"},
-		{"POST", "/v1/layout/apply", "", fails(membership.ErrChanged), 409, "layout_changed"},
-		{"POST", "/v1/layout/apply", "", func(w *world) {
+		}, status: 409, code: "ambiguous_key"},
+		{method: "POST", path: "/v1/layout/assign", body: `{"node":"here","gateway":true,"capacity_bytes":1}`,
+			status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/assign", body: `{"node":"here"}`, change: dev, status: 409,
+			code: "dev_store"},
+		{method: "POST", path: "/v1/layout/apply", change: alone, status: 409, code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/apply", status: 503, code: "not_ready"},
+		{method: "POST", path: "/v1/layout/apply", body: `{"version":9}`, change: staged, status: 409,
+			code: "layout_changed"},
+		{method: "POST", path: "/v1/layout/apply", change: staged, status: 409, code: "confirmation_required"},
+		{method: "POST", path: "/v1/layout/apply", body: `{"confirm":"x"}`, change: staged, status: 400,
+			code: "bad_request"},
+		{method: "GET", path: "/v1/layout/plan", change: alone, status: 409, code: "no_cluster"},
+		{method: "GET", path: "/v1/layout/plan?bandwidth=fast", change: staged, status: 400, code: "bad_request"},
+		{method: "GET", path: "/v1/layout/explain", change: alone, status: 409, code: "no_cluster"},
+		{method: "GET", path: "/v1/layout/explain", status: 400, code: "unsuitable_layout"},
+		{method: "GET", path: "/v1/layout/explain/nowhere", change: staged, status: 404, code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{}`, change: alone, status: 409, code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/simulate", change: staged, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/capacity-plan", body: `{"target_bytes":9,"prices":{"lyon":1}}`,
+			change: alone, status: 409, code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/capacity-plan", change: staged, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/capacity-plan", body: `{"prices":{"lyon":1}}`, change: staged, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/layout/capacity-plan", body: `{"target_bytes":9,"prices":{"nowhere":1}}`,
+			change: staged, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/capacity-plan", body: `{"target_bytes":9,"prices":{"lyon":-1}}`,
+			change: staged, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/capacity-plan", body: `{"target_bytes":9,"new_nodes":{"lyon":-1}}`,
+			change: staged, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/capacity-plan", body: `{"target_bytes":200000000000,"prices":{"lyon":1}}`,
+			change: staged, status: 409, code: "unreachable_target"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"remove":["nowhere"]}`, change: staged, status: 404,
+			code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"remove":["there","there"]}`, change: staged, status: 404,
+			code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"remove":["there"]}`, change: staged, status: 400,
+			code: "unsuitable_layout"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"replicas":99}`, change: staged, status: 400,
+			code: "unsuitable_layout"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"add":[{"name":"there","zone":"x"}]}`, change: staged,
+			status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"add":[{"zone":"x"}]}`, change: staged, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/layout/simulate", body: `{"add":[{"name":"new","zone":" x"}]}`, change: staged,
+			status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/apply", change: fails(membership.ErrHasData), status: 409,
+			code: "node_has_data"},
+		{method: "POST", path: "/v1/layout/apply", change: fails(membership.ErrChanged), status: 409,
+			code: "layout_changed"},
+		{method: "POST", path: "/v1/layout/apply", change: func(w *world) {
 			w.cluster.live()
 			w.cluster.want(func(r *layout.Role) { r.Capacity = 0 })
-		}, 400, "unsuitable_layout"},
-		{"POST", "/v1/layout/remove", `{"node":"nowhere"}`, nil, 404, "no_such_node"},
-		{"POST", "/v1/layout/remove", `{"node":"there"}`, fails(membership.ErrNotMember), 404,
-			"no_such_node"},
-		{"POST", "/v1/layout/remove", `{"node":"there"}`, dev, 409, "dev_store"},
-		{"POST", "/v1/layout/remove", "", nil, 400, "bad_request"},
-		{"POST", "/v1/layout/params", `{}`, nil, 400, "bad_request"},
-		{"POST", "/v1/layout/params", `{"replicas":"three"}`, nil, 400, "bad_request"},
-		{"POST", "/v1/layout/params", `{"replicas":99}`, fails(membership.ErrUnsuitable), 400,
-			"unsuitable_layout"},
-		{"POST", "/v1/layout/params", `{"replicas":3}`, alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/revert", `{"to":3}`, fails(migration.ErrNoVersion), 404, "no_such_version"},
-		{"POST", "/v1/layout/revert", "", fails(membership.ErrNoLayout), 503, "not_ready"},
-		{"POST", "/v1/layout/revert", "", dev, 409, "dev_store"},
-		{"GET", "/v1/layout/history", "", alone, 409, "no_cluster"},
-		{"POST", "/v1/layout/apply", "", fails(membership.ErrNotReady), 503, "not_ready"},
-		{"POST", "/v1/layout/apply", "", fails(context.DeadlineExceeded), 504, "timeout"},
-		{"DELETE", "/v1/nodes/nowhere", "", nil, 404, "no_such_node"},
-		{"DELETE", "/v1/nodes/there", "", fails(membership.ErrHasData), 409, "node_has_data"},
-		{"POST", "/v1/nodes", "", dev, 409, "dev_store"},
-		{"POST", "/v1/nodes", "", fails(membership.ErrNoCluster), 409, "no_cluster"},
-		{"POST", "/v1/init", `{"replicas":3}`, dev, 409, "dev_store"},
-		{"POST", "/v1/init", `{"replicas":3}`, fails(membership.ErrInCluster), 409, "already_in_cluster"},
-		{"POST", "/v1/init", `{"replicas":99}`, fails(membership.ErrUnsuitable), 400, "unsuitable_layout"},
-		{"POST", "/v1/init", `{}`, func(w *world) { w.facts.Zone = "" }, 400, "bad_request"},
-		{"POST", "/v1/init", `{}`, func(w *world) { w.facts.Capacity = 0 }, 400, "bad_request"},
-		{"POST", "/v1/join", join, dev, 409, "dev_store"},
-		{"POST", "/v1/join", `{"token":"granary-join-x"}`, nil, 400, "invalid_join_token"},
-		{"POST", "/v1/join", join, fails(membership.ErrTokenRefused), 403, "join_token_refused"},
-		{"POST", "/v1/join", join, fails(rpc.ErrIdentity), 403, "refused_by_peer"},
-		{"POST", "/v1/join", join, fails(rpc.ErrUnreachable), 502, "peer_unreachable"},
+		}, status: 400, code: "unsuitable_layout"},
+		{method: "POST", path: "/v1/layout/remove", body: `{"node":"nowhere"}`, status: 404, code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/remove", body: `{"node":"there"}`, change: fails(membership.ErrNotMember),
+			status: 404, code: "no_such_node"},
+		{method: "POST", path: "/v1/layout/remove", body: `{"node":"there"}`, change: dev, status: 409,
+			code: "dev_store"},
+		{method: "POST", path: "/v1/layout/remove", status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/params", body: `{}`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/params", body: `{"replicas":"three"}`, status: 400, code: "bad_request"},
+		{method: "POST", path: "/v1/layout/params", body: `{"replicas":99}`, change: fails(membership.ErrUnsuitable),
+			status: 400, code: "unsuitable_layout"},
+		{method: "POST", path: "/v1/layout/params", body: `{"replicas":3}`, change: alone, status: 409,
+			code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/revert", body: `{"to":3}`, change: fails(migration.ErrNoVersion),
+			status: 404, code: "no_such_version"},
+		{method: "POST", path: "/v1/layout/revert", change: fails(membership.ErrNoLayout), status: 503,
+			code: "not_ready"},
+		{method: "POST", path: "/v1/layout/revert", change: dev, status: 409, code: "dev_store"},
+		{method: "GET", path: "/v1/layout/history", change: alone, status: 409, code: "no_cluster"},
+		{method: "POST", path: "/v1/layout/apply", change: fails(membership.ErrNotReady), status: 503,
+			code: "not_ready"},
+		{method: "POST", path: "/v1/layout/apply", change: fails(context.DeadlineExceeded), status: 504,
+			code: "timeout"},
+		{method: "DELETE", path: "/v1/nodes/nowhere", status: 404, code: "no_such_node"},
+		{method: "DELETE", path: "/v1/nodes/there", change: fails(membership.ErrHasData), status: 409,
+			code: "node_has_data"},
+		{method: "POST", path: "/v1/nodes", change: dev, status: 409, code: "dev_store"},
+		{method: "POST", path: "/v1/nodes", change: fails(membership.ErrNoCluster), status: 409, code: "no_cluster"},
+		{method: "POST", path: "/v1/init", body: `{"replicas":3}`, change: dev, status: 409, code: "dev_store"},
+		{method: "POST", path: "/v1/init", body: `{"replicas":3}`, change: fails(membership.ErrInCluster), status: 409,
+			code: "already_in_cluster"},
+		{method: "POST", path: "/v1/init", body: `{"replicas":99}`, change: fails(membership.ErrUnsuitable),
+			status: 400, code: "unsuitable_layout"},
+		{method: "POST", path: "/v1/init", body: `{}`, change: func(w *world) { w.facts.Zone = "" }, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/init", body: `{}`, change: func(w *world) { w.facts.Capacity = 0 }, status: 400,
+			code: "bad_request"},
+		{method: "POST", path: "/v1/join", body: join, change: dev, status: 409, code: "dev_store"},
+		{method: "POST", path: "/v1/join", body: `{"token":"granary-join-x"}`, status: 400, code: "invalid_join_token"},
+		{method: "POST", path: "/v1/join", body: join, change: fails(membership.ErrTokenRefused), status: 403,
+			code: "join_token_refused"},
+		{method: "POST", path: "/v1/join", body: join, change: fails(rpc.ErrIdentity), status: 403,
+			code: "refused_by_peer"},
+		{method: "POST", path: "/v1/join", body: join, change: fails(rpc.ErrUnreachable), status: 502,
+			code: "peer_unreachable"},
 	} {
 		w := newWorld()
 		if c.change != nil {
 			c.change(w)
 		}
-		var e Error
+		var e route.Error
 		status, text := w.do(t, c.method, c.path, c.body, &e)
 		if status != c.status || e.Code != c.code || e.Message == "" {
 			t.Errorf("%s %s %.60s: %d %s, want %d %s", c.method, c.path, c.body, status, text, c.status, c.code)
@@ -562,11 +612,11 @@ func TestErrorCodes(t *testing.T) {
 // TestPanicFailsOnlyItsRequest checks that a panic fails one request, while a broken invariant propagates.
 func TestPanicFailsOnlyItsRequest(t *testing.T) {
 	w := newWorld()
-	w.api.Buckets = panicking{fakeBuckets: w.buckets, value: "boom"}
+	w.reconfigure(func(c *Config) { c.Buckets = panicking{fakeBuckets: w.buckets, value: "boom"} })
 	if code, text := w.do(t, "GET", "/v1/buckets", "", nil); code != http.StatusInternalServerError {
 		t.Errorf("after a panic: %d %s", code, text)
 	}
-	w.api.Buckets = panicking{fakeBuckets: w.buckets, value: rt.Broken{What: "x"}}
+	w.reconfigure(func(c *Config) { c.Buckets = panicking{fakeBuckets: w.buckets, value: rt.Broken{What: "x"}} })
 	defer func() {
 		if _, ok := recover().(rt.Broken); !ok {
 			t.Error("a broken invariant was swallowed")
@@ -586,7 +636,7 @@ func (p panicking) LocalBuckets() ([]bucket.Bucket, error) { panic(p.value) }
 //
 //fuzz:others
 func FuzzBodies(f *testing.F) {
-	routes := slices.DeleteFunc(slices.Sorted(maps.Keys(newWorld().api.scopes)),
+	routes := slices.DeleteFunc(slices.Sorted(maps.Keys(newWorld().routeScopes())),
 		func(route string) bool { return !strings.HasPrefix(route, "P") })
 	seeds := map[string]string{"POST /v1/buckets": `{"name":"docs"}`,
 		"POST /v1/keys/import":        `{"id":"GKB","secret":"sixteencharacters"}`,
@@ -623,9 +673,9 @@ func TestAcceptLoss(t *testing.T) {
 	w.cluster.status.Layout = &layout.Version{Number: 2, Params: w.cluster.status.Params}
 	w.cluster.status.Change = &migration.Progress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1,
 		Syncing: []rt.NodeID{id}}
-	var s Status
+	var s statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &s)
-	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"there"},
+	want := &statusapi.MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"there"},
 		Transferring: []string{}, Fencing: []string{}}
 	if diff := cmp.Diff(want, s.Cluster.Migration); diff != "" {
 		t.Errorf("change (-want +got):\n%s", diff)

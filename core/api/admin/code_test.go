@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/layoutapi"
 	"granary/core/layout"
 )
 
@@ -18,7 +19,7 @@ func TestErasureCodeNeedsConfirmation(t *testing.T) {
 			t.Errorf("%s: %d %s", body, status, text)
 		}
 	}
-	var l Layout
+	var l layoutapi.Layout
 	w.must(t, "POST", "/v1/layout/params", `{"code":"2+1"}`, &l)
 	if p := l.StagedParams; p == nil || p.Code != "2+1" || p.Replicas != 3 {
 		t.Fatalf("staged %+v", p)
@@ -36,22 +37,14 @@ func TestFirstLayoutGetsNoUnconfirmedCode(t *testing.T) {
 		path, body string
 		status     int
 	}{
-		{"/v1/layout/params", `{"code":"2+1"}`, http.StatusBadRequest},
-		{"/v1/init", `{"code":"2+1","min_zones":3}`, http.StatusConflict},
-		{"/v1/init", `{"code":"2+1","confirm":["no_spare_fragment"]}`, http.StatusConflict},
-		{"/v1/init", `{"code":"2+1","min_zones":3,"confirm":["no_spare_fragment"]}`, http.StatusOK},
-		{"/v1/init", `{"code":"2+2","min_zones":4}`, http.StatusOK},
+		{path: "/v1/layout/params", body: `{"code":"2+1"}`, status: http.StatusBadRequest},
+		{path: "/v1/init", body: `{"code":"2+1","min_zones":3}`, status: http.StatusConflict},
+		{path: "/v1/init", body: `{"code":"2+1","confirm":["no_spare_fragment"]}`, status: http.StatusConflict},
+		{path: "/v1/init", body: `{"code":"2+1","min_zones":3,"confirm":["no_spare_fragment"]}`, status: http.StatusOK},
+		{path: "/v1/init", body: `{"code":"2+2","min_zones":4}`, status: http.StatusOK},
 	} {
 		if status, text := newWorld().do(t, "POST", tt.path, tt.body, nil); status != tt.status {
 			t.Errorf("%s %s: %d %s, want %d", tt.path, tt.body, status, text, tt.status)
 		}
-	}
-}
-
-func TestNewErasureCodeReducesRedundancy(t *testing.T) {
-	plain, coded := &layout.Version{Params: layout.DefaultParams()}, &layout.Version{Params: layout.DefaultParams()}
-	coded.Params.Data = 2
-	if preservesRedundancy(plain, coded) || !preservesRedundancy(coded, plain) || !preservesRedundancy(coded, coded) {
-		t.Error("only a new code must wait for the object lock delay")
 	}
 }

@@ -2,22 +2,39 @@
 // cluster-wide configuration.
 //
 // Every operation is declared once, in operations.go. [Handler] routes requests by these declarations, Go programs
-// such as the command line call them with [Operation.Call], and the OpenAPI document is generated from them:
+// such as the command line call them with [route.Operation.Call], and the OpenAPI document is generated from them:
 //
-//	var b admin.Bucket
+//	var b bucketapi.Bucket
 //	err := admin.GetBucket.For("photos").Call(ctx, client, nil, &b)
+//
+// This package only holds that table and connects the subjects, each of which has a package with its handlers, its
+// request and response types, and interfaces for the components that it needs:
+//
+//	clusterapi   creating, joining and changing the members of a cluster
+//	layoutapi    staging, planning and applying layouts
+//	statusapi    the status, space usage and warnings
+//	monitorapi   probes, metrics, traffic, jobs and alerts
+//	repairapi    verification, scrubs and lost data
+//	backupapi    backups of the configuration
+//	bucketapi    buckets and their settings
+//	lockapi      the limits and waiting periods of object lock
+//	accessapi    access keys, admin tokens and sign-in links
+//	peopleapi    users, their sign-in and share links
+//	mailapi      the mail server
+//
+// All of them build on package route, which dispatches and authenticates requests and defines the errors.
 //
 // The contract with the caller:
 //
 //  1. [Handler.WithoutAuth] serves every request without a token. It is meant for the socket in the data
 //     directory, which only its owner can open. [Handler.WithTokenAuth] is for all other listeners. It requires a
-//     bearer token with the [Scope] of the route, except for /livez and /readyz, and for /metrics from local
+//     bearer token with the [route.Scope] of the route, except for /livez and /readyz, and for /metrics from local
 //     programs. Requests that need more than the read scope check the token like an access key, so a node
 //     without a quorum rejects them. A console session is a token stored only on this node, and works without
 //     a quorum. Tokens are revalidated while a body is read or proxied.
-//  2. A failed request returns an [Error] with a stable code, a message and, where possible, a remedy. The
+//  2. A failed request returns a [route.Error] with a stable code, a message and, where possible, a remedy. The
 //     request had no effect unless the code is outcome_unknown.
-//  3. A request body is at most BodyMax bytes of JSON without unknown fields. Unknown query parameters are
+//  3. A request body is at most [route.BodyMax] bytes of JSON without unknown fields. Unknown query parameters are
 //     rejected too, except by the probes, the metrics and the proxies.
 //  4. If the plan for a layout has warnings that require confirmation, the layout is rejected until each
 //     warning is confirmed by its code. This applies to programs as well as to people.

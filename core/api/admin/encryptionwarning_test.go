@@ -13,9 +13,9 @@ func TestEncryptionWarningIgnoresFormerNodes(t *testing.T) {
 		node membership.NodeStatus
 		want bool
 	}{
-		"joined":  {membership.NodeStatus{Capacity: 1}, true},
-		"retired": {membership.NodeStatus{}, false},
-		"removed": {membership.NodeStatus{Partitions: 1, Removed: true, Lost: true}, false},
+		"joined":  {node: membership.NodeStatus{Capacity: 1}, want: true},
+		"retired": {node: membership.NodeStatus{}, want: false},
+		"removed": {node: membership.NodeStatus{Partitions: 1, Removed: true, Lost: true}, want: false},
 	} {
 		w := halved()
 		w.cluster.status.Nodes[0].Partitions = 1

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -56,9 +58,11 @@ func (e *testEnv) NewLock() rt.Locker         { return noLock{} }
 func (e *testEnv) NewWaiter() rt.Waiter       { return noWaiter{} }
 func (e *testEnv) Now() time.Duration         { return time.Second }
 func (e *testEnv) Wall() time.Time            { return epoch }
+
 func (e *testEnv) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, d)
 }
+
 func (e *testEnv) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithCancel(ctx)
 }
@@ -70,6 +74,7 @@ func (e *testEnv) Info(msg string, kv ...any)       { e.lines = append(e.lines, 
 func (e *testEnv) Warn(msg string, kv ...any)       { e.lines = append(e.lines, fmt.Sprint(msg, kv)) }
 func (e *testEnv) Error(msg string, kv ...any)      { e.lines = append(e.lines, fmt.Sprint(msg, kv)) }
 func (e *testEnv) Count(string, float64, ...string) {}
+
 func (e *testEnv) logged(text string) bool {
 	return strings.Contains(strings.Join(e.lines, "\n"), text)
 }
@@ -415,11 +420,12 @@ type world struct {
 	env     *testEnv
 	cluster *fakeCluster
 	buckets *fakeBuckets
-	facts   ProcessInfo
+	facts   nodeinfo.Process
 	ready   error
 	jobs    *job.Registry
 	blocks  *fakeBlocks
 	rows    *fakeRows
+	config  Config
 	api     *Handler
 }
 
@@ -427,7 +433,7 @@ const aSecret = "the secret of GKA"
 
 func newWorld() *world {
 	w := &world{env: &testEnv{},
-		facts: ProcessInfo{Version: "v1", Name: "here", Uptime: time.Hour,
+		facts: nodeinfo.Process{Version: "v1", Name: "here", Uptime: time.Hour,
 			S3Listen: "127.0.0.1:3900", S3Region: "us-east-1",
 			MetadataFsync: true, BlocksFsync: true, DiskTotal: 100e9, DiskFree: 50e9,
 			Zone: "paris", Capacity: 99e9},
@@ -442,16 +448,34 @@ func newWorld() *world {
 			}}}}
 	w.buckets.Create(context.Background(), "photos", "GKA")
 	w.jobs, w.blocks, w.rows = job.NewRegistry(w.env), &fakeBlocks{}, &fakeRows{}
-	w.api = New(Config{Env: w.env, Cluster: w.cluster, Buckets: w.buckets, Keys: w.buckets,
-		ProcessInfo: func(context.Context) ProcessInfo { return w.facts }, Ready: func() error { return w.ready },
+	w.config = Config{Env: w.env, Cluster: w.cluster, Buckets: w.buckets, Keys: w.buckets,
+		ProcessInfo: func(context.Context) nodeinfo.Process { return w.facts }, Ready: func() error { return w.ready },
 		Jobs: w.jobs, Blocks: w.blocks, Rows: w.rows,
 		Metrics: func(bool) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "metrics!") })
-		}})
-	for _, scope := range Scopes {
+		}}
+	w.api = New(w.config)
+	for _, scope := range route.Scopes {
 		w.buckets.CreateToken(context.Background(), identity.AdminToken{Name: "for " + scope, Scope: scope})
 	}
 	return w
+}
+
+// reconfigure replaces the API with one that has a changed configuration.
+func (w *world) reconfigure(change func(*Config)) {
+	change(&w.config)
+	w.api = New(w.config)
+}
+
+// routeScopes returns the scope that the router requires for each of its patterns.
+func (w *world) routeScopes() map[string]route.Scope {
+	scopes := map[string]route.Scope{}
+	for _, d := range append(Operations(), &route.Description{Path: "/"}) {
+		path := strings.NewReplacer("{", "", "}", "").Replace(d.Path)
+		pattern, needed := w.api.router.Match(httptest.NewRequest(d.Method, path, nil))
+		scopes[pattern] = needed
+	}
+	return scopes
 }
 
 // do asks, on the trusted side, and decodes the answer into out; it returns the status and the answer's text.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -76,19 +77,23 @@ func TestFaultTolerance(t *testing.T) {
 		change   func(*membership.NodeStatus) // of the second node
 		want     string
 	}{
-		{"three zones", 3, three, same, "any zone"},
-		{"one zone", 3, []string{"paris", "paris", "paris"}, same,
-			"any node; without zone paris, everything stops"},
-		{"a node down", 3, three, down, "nothing; without node lille-3 or paris-1, everything stops"},
-		{"a store copies", 3, three, syncing, "nothing; without node lille-3 or paris-1, everything stops"},
-		{"a disk full", 3, three, full, "nothing; without node lille-3 or paris-1, writes stop"},
-		{"a store copies, and is the last but one", 2, three[:2], syncing,
-			"nothing; stopped now: writes and changes of buckets and keys"},
-		{"only one replica", 1, three[:1], same, "nothing; without node paris-1, everything stops"},
+		{name: "three zones", replicas: 3, zones: three, change: same, want: "any zone"},
+		{name: "one zone", replicas: 3, zones: []string{"paris", "paris", "paris"}, change: same,
+			want: "any node; without zone paris, everything stops"},
+		{name: "a node down", replicas: 3, zones: three, change: down,
+			want: "nothing; without node lille-3 or paris-1, everything stops"},
+		{name: "a store copies", replicas: 3, zones: three, change: syncing,
+			want: "nothing; without node lille-3 or paris-1, everything stops"},
+		{name: "a disk full", replicas: 3, zones: three, change: full,
+			want: "nothing; without node lille-3 or paris-1, writes stop"},
+		{name: "a store copies, and is the last but one", replicas: 2, zones: three[:2], change: syncing,
+			want: "nothing; stopped now: writes and changes of buckets and keys"},
+		{name: "only one replica", replicas: 1, zones: three[:1], change: same,
+			want: "nothing; without node paris-1, everything stops"},
 	} {
 		w := clusterOf(t, tt.replicas, tt.zones...)
 		w.change(min(1, len(tt.zones)-1), tt.change)
-		var s Status
+		var s statusapi.Status
 		w.must(t, "GET", "/v1/status", "", &s)
 		if s.FaultTolerance == nil || s.FaultTolerance.Text != tt.want || !strings.HasPrefix(tt.want,
 			s.FaultTolerance.Survives) {
@@ -105,7 +110,7 @@ func TestStoppedBuckets(t *testing.T) {
 	}
 	w.change(0, down)
 	w.change(2, down)
-	var s Status
+	var s statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &s)
 	if n := len(s.FaultTolerance.Buckets); n == 0 || n == len(w.buckets.buckets) ||
 		!strings.Contains(s.FaultTolerance.Text, "stopped now: some reads, some writes and changes") {
@@ -122,7 +127,7 @@ func TestConnectGracePeriod(t *testing.T) {
 	w.cluster.status.Undecided, w.cluster.status.Copies = "2 of 3 zones must answer", []int{0, 8}
 	for uptime, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
 		w.facts.Uptime = uptime
-		var s Status
+		var s statusapi.Status
 		text := w.must(t, "GET", "/v1/status", "", &s)
 		if strings.Contains(text, "accept-loss") != want ||
 			strings.Contains(text, "is offline") != want ||
@@ -138,19 +143,20 @@ func TestProjectedFaultTolerance(t *testing.T) {
 		zones []string
 		want  string
 	}{
-		{[]string{"paris"}, "nothing yet; with 2 more nodes, each in a separate zone: any zone"},
-		{[]string{"paris", "lyon"}, "nothing yet; with one more node in a separate zone: any zone"},
-		{[]string{"paris", "paris"}, "nothing yet; with one more node in a separate zone: any node; without " +
-			"zone paris, everything stops"},
-		{[]string{"paris", "paris", "paris"},
-			"nothing yet; soon: any node; without zone paris, everything stops"},
+		{zones: []string{"paris"}, want: "nothing yet; with 2 more nodes, each in a separate zone: any zone"},
+		{zones: []string{"paris", "lyon"}, want: "nothing yet; with one more node in a separate zone: any zone"},
+		{zones: []string{"paris", "paris"},
+			want: "nothing yet; with one more node in a separate zone: any node; without " +
+				"zone paris, everything stops"},
+		{zones: []string{"paris", "paris", "paris"},
+			want: "nothing yet; soon: any node; without zone paris, everything stops"},
 	} {
 		w := clusterOf(t, 1, tt.zones...)
 		w.cluster.status.Layout, w.cluster.status.Params.Replicas = nil, 3
 		for i := range tt.zones {
 			w.cluster.status.Nodes[i].Partitions = 0
 		}
-		var s Status
+		var s statusapi.Status
 		w.must(t, "GET", "/v1/status", "", &s)
 		if s.FaultTolerance.Text != tt.want {
 			t.Errorf("%v: %s, want %s", tt.zones, s.FaultTolerance.Text, tt.want)
@@ -168,24 +174,29 @@ func TestStopCheck(t *testing.T) {
 		zones    []string
 		at       int
 		change   func(*membership.NodeStatus)
-		want     StopCheck
+		want     statusapi.StopCheck
 	}{
-		{"", 3, three, 0, same, StopCheck{OKToStop: true, Nodes: []string{"paris-1"}}},
-		{"?node=lyon-2", 3, three, 0, same, StopCheck{OKToStop: true, Nodes: []string{"lyon-2"}}},
-		{"?zone=Lyon", 3, three, 0, same, StopCheck{OKToStop: true, Nodes: []string{"lyon-2"}}},
-		{"?node=lyon-2", 3, three, 2, down, StopCheck{Nodes: []string{"lyon-2"}, Impact: "everything",
-			Until: "lille-3 is online"}},
-		{"", 3, three, 2, syncing, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything",
-			Until: "lille-3 has finished syncing"}},
-		{"", 3, three, 2, full, StopCheck{Nodes: []string{"paris-1"}, Impact: "writes",
-			Until: "lille-3 has free disk space"}},
-		{"?zone=paris", 3, []string{"paris", "paris", "lyon"}, 0, same, StopCheck{
-			Nodes: []string{"paris-1", "paris-2"}, Impact: "everything"}},
-		{"", 1, three[:1], 0, same, StopCheck{Nodes: []string{"paris-1"}, Impact: "everything"}},
+		{replicas: 3, zones: three, at: 0, change: same, want: statusapi.StopCheck{OKToStop: true,
+			Nodes: []string{"paris-1"}}},
+		{query: "?node=lyon-2", replicas: 3, zones: three, at: 0, change: same,
+			want: statusapi.StopCheck{OKToStop: true, Nodes: []string{"lyon-2"}}},
+		{query: "?zone=Lyon", replicas: 3, zones: three, at: 0, change: same, want: statusapi.StopCheck{OKToStop: true,
+			Nodes: []string{"lyon-2"}}},
+		{query: "?node=lyon-2", replicas: 3, zones: three, at: 2, change: down,
+			want: statusapi.StopCheck{Nodes: []string{"lyon-2"}, Impact: "everything", Until: "lille-3 is online"}},
+		{replicas: 3, zones: three, at: 2, change: syncing, want: statusapi.StopCheck{Nodes: []string{"paris-1"},
+			Impact: "everything", Until: "lille-3 has finished syncing"}},
+		{replicas: 3, zones: three, at: 2, change: full, want: statusapi.StopCheck{Nodes: []string{"paris-1"},
+			Impact: "writes", Until: "lille-3 has free disk space"}},
+		{query: "?zone=paris", replicas: 3, zones: []string{"paris", "paris", "lyon"}, at: 0, change: same,
+			want: statusapi.StopCheck{
+				Nodes: []string{"paris-1", "paris-2"}, Impact: "everything"}},
+		{replicas: 1, zones: three[:1], at: 0, change: same, want: statusapi.StopCheck{Nodes: []string{"paris-1"},
+			Impact: "everything"}},
 	} {
 		w := clusterOf(t, tt.replicas, tt.zones...)
 		w.change(tt.at, tt.change)
-		var got StopCheck
+		var got statusapi.StopCheck
 		w.must(t, "GET", "/v1/ok-to-stop"+tt.query, "", &got)
 		if fmt.Sprint(got) != fmt.Sprint(tt.want) {
 			t.Errorf("%s in %v: %+v, want %+v", tt.query, tt.zones, got, tt.want)
@@ -206,7 +217,7 @@ func TestDuplicateNodeNames(t *testing.T) {
 	w := clusterOf(t, 3, "paris", "lyon", "lille")
 	for _, removed := range []bool{false, true} {
 		w.change(1, func(n *membership.NodeStatus) { n.Member.Name, n.Removed = "paris-1", removed })
-		var s Status
+		var s statusapi.Status
 		w.must(t, "GET", "/v1/status", "", &s)
 		text := s.Warnings.String()
 		if strings.Contains(text, "nodes aeaaaaaa and aiaaaaaa share the name paris-1") == removed {

@@ -43,7 +43,7 @@ func FuzzGuard(f *testing.F) {
 		if near && via == "" && namesThisMachine(host) {
 			open = append(open, "GET /metrics", "/") // the last one says that there is no such path
 		}
-		if _, route := w.api.mux.Handler(r); rec.Code >= 500 || !slices.Contains(open, route) {
+		if pattern, _ := w.api.router.Match(r); rec.Code >= 500 || !slices.Contains(open, pattern) {
 			t.Fatalf("%s %q at %q: %d %s", method, target, host, rec.Code, rec.Body)
 		}
 	})
@@ -57,3 +57,6 @@ func namesThisMachine(host string) bool {
 	}
 	return is(host) || is(host[:max(0, strings.LastIndex(host, ":"))])
 }
+
+// forwardingHeaders lists the headers that show that a request was sent on behalf of another party.
+var forwardingHeaders = []string{"Origin", "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}

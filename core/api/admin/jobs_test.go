@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/monitorapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/store/table/gc"
 )
 
@@ -14,24 +17,24 @@ func TestJobs(t *testing.T) {
 	scrub := w.jobs.NewJob("scrub", "blocks")
 	scrub.BeginPass(10)
 	scrub.AddDone(3)
-	var list []Job
+	var list []monitorapi.Job
 	w.must(t, "GET", "/v1/jobs", "", &list)
 	if len(list) != 1 || list[0].Name != "scrub" || list[0].Unit != "blocks" || list[0].Done != 3 ||
 		list[0].Total != 10 || list[0].Paused {
 		t.Errorf("%+v", list)
 	}
-	var paused, resumed Job
+	var paused, resumed monitorapi.Job
 	w.must(t, "POST", "/v1/jobs/scrub/pause", "", &paused)
 	w.must(t, "POST", "/v1/jobs/scrub/resume", "", &resumed)
 	if !paused.Paused || resumed.Paused {
 		t.Errorf("%+v, then %+v", paused, resumed)
 	}
-	var quick Job
+	var quick monitorapi.Job
 	w.must(t, "POST", "/v1/jobs/scrub/throttle", `{"bytes_per_second": 5000}`, &quick)
 	if quick.Speed != 5000 || scrub.State().Speed != 5000 {
 		t.Errorf("%+v", quick)
 	}
-	var refused Error
+	var refused route.Error
 	if code, _ := w.do(t, "POST", "/v1/jobs/scrub/throttle", `{"bytes_per_second": -1}`, &refused); code !=
 		http.StatusBadRequest || refused.Code != "invalid_speed_limit" {
 		t.Errorf("%d %+v", code, refused)
@@ -45,7 +48,7 @@ func TestJobs(t *testing.T) {
 // TestReclaimNow checks that expedited garbage collection requires confirmation.
 func TestReclaimNow(t *testing.T) {
 	w := newWorld()
-	var refused Error
+	var refused route.Error
 	if code, _ := w.do(t, "POST", "/v1/gc", "{}", &refused); code != http.StatusBadRequest ||
 		w.rows.collected != 0 {
 		t.Errorf("without a yes: %d, %+v", code, refused)
@@ -59,7 +62,7 @@ func TestReclaimNow(t *testing.T) {
 // TestStatusNamesNodeBlockingGC checks that the status names the node that blocks garbage collection.
 func TestStatusNamesNodeBlockingGC(t *testing.T) {
 	w := newWorld()
-	var s Status
+	var s statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &s)
 	before := len(s.Warnings)
 	w.jobs.NewJob(gc.JobName, "prefixes").SetError(errors.New("node-c does not answer"))

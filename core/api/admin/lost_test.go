@@ -6,8 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/store/block"
 	"granary/core/store/block/repair"
 )
@@ -19,10 +20,10 @@ func TestLostBlocks(t *testing.T) {
 		{Hash: h, Refs: []block.Ref{{Bucket: bucketID("photos"), Key: "a.jpg"},
 			{Bucket: [16]byte{9}, Key: "of a bucket that is gone", Part: 3}}},
 		{Hash: other, MarkedLost: true}}
-	var got LostBlocks
+	var got repairapi.LostBlocks
 	w.must(t, "GET", "/v1/blocks/lost", "", &got)
 	if len(got.Blocks) != 2 || got.Blocks[0].Block != h.String() || got.Blocks[0].MarkedLost ||
-		got.Blocks[0].Objects[0] != (LostObject{Bucket: "photos", Key: "a.jpg"}) ||
+		got.Blocks[0].Objects[0] != (repairapi.LostObject{Bucket: "photos", Key: "a.jpg"}) ||
 		got.Blocks[0].Objects[1].Part != 3 || !got.Blocks[1].MarkedLost || got.Next != "" {
 		t.Errorf("%+v", got)
 	}
@@ -30,7 +31,7 @@ func TestLostBlocks(t *testing.T) {
 	if w.blocks.after != h {
 		t.Errorf("asked behind %v", w.blocks.after)
 	}
-	var status Status
+	var status statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &status)
 	if !strings.Contains(status.Warnings.String(), "1 blocks that objects need") {
 		t.Errorf("warnings %q", status.Warnings)
@@ -44,31 +45,18 @@ func TestLostBlocks(t *testing.T) {
 	}
 	both := `{"blocks":["` + h.String() + `","` + other.String() + `"],"yes":true}`
 	w.blocks.why = []error{nil, errors.New("beta has it")}
-	var done MarkLostResult
+	var done repairapi.MarkLostResult
 	w.must(t, "POST", "/v1/blocks/mark-lost", both, &done)
 	if len(done.Marked) != 1 || done.Marked[0] != h.String() || len(done.Refused) != 1 ||
-		done.Refused[0] != (RefusedBlock{other.String(), "beta has it"}) || !w.env.logged(h.String()) {
+		done.Refused[0] != (repairapi.RefusedBlock{Block: other.String(), Reason: "beta has it"}) ||
+		!w.env.logged(h.String()) {
 		t.Errorf("%+v, log %q", done, w.env.lines)
 	}
 	w.blocks.err = errors.New("beta did not report which blocks it holds")
-	var refused Error
+	var refused route.Error
 	code, _ := w.do(t, "POST", "/v1/blocks/mark-lost", both, &refused)
 	if code != http.StatusServiceUnavailable || refused.Code != "not_marked_lost" ||
 		!strings.Contains(refused.Message, "beta") {
 		t.Errorf("%d %+v", code, refused)
-	}
-}
-
-// A merged page must end where the shortest page ends, or the next one would skip blocks of that node.
-func TestMergeLostBlocks(t *testing.T) {
-	x, y := LostObject{Key: "x"}, LostObject{Key: "y"}
-	got := mergeLostBlocks([]LostBlocks{
-		{Blocks: []LostBlock{{"02", true, []LostObject{x}}, {"09", false, nil}}, Next: "09"},
-		{Blocks: []LostBlock{{"01", true, nil}, {"02", false, []LostObject{x, y}}, {"03", false, nil}}, Next: "03"},
-		{Blocks: []LostBlock{{"04", false, nil}}}})
-	want := LostBlocks{Blocks: []LostBlock{{"01", true, nil}, {"02", false, []LostObject{x, y}}, {"03", false, nil}},
-		Next: "03"}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

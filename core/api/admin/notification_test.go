@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/bucketapi"
 	"granary/core/rt"
 	"granary/core/service/assignment"
 	"granary/core/service/notification"
@@ -33,12 +34,12 @@ func (f *fakeBuckets) Webhooks() ([]bucket.Webhook, error) {
 // responses for the read scope have no URL, which may contain a token.
 func TestNotificationStatus(t *testing.T) {
 	w, hooks := newWorld(), &fakeWebhooks{}
-	w.api.Webhooks = hooks
+	w.reconfigure(func(c *Config) { c.Webhooks = hooks })
 	b := &w.buckets.buckets[0]
 	b.PrivateWebhooks = []bucket.NotificationRule{{URL: "https://a/", Secret: "hush", Feed: 1}}
 	b.NotificationRules = []bucket.NotificationRule{{ID: "1", Webhook: "x", Feed: 4}, {ID: "2", Webhook: "x", Feed: 4}}
 	const path = "/v1/buckets/photos/notifications"
-	var n Notifications
+	var n bucketapi.Notifications
 	text := w.must(t, "GET", path, "", &n)
 	if d := n.Destinations; len(d) != 2 || d[0].URL != "https://a/" || d[0].State.Pending != 1 ||
 		d[1].Webhook != "x" || len(d[1].Rules) != 2 || d[1].State.Pending != 4 {

@@ -9,11 +9,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/route"
 )
 
 // Send implements Client.
@@ -27,13 +27,13 @@ func (w *world) String() string { return "the test node" }
 
 // TestEveryHandlerHasOperation checks that no handler is left out of the table. The converse is a compile error.
 func TestEveryHandlerHasOperation(t *testing.T) {
-	files, err := filepath.Glob("*.go")
+	files, err := filepath.Glob("*api/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var handlers []string
 	used := map[string]bool{}
-	for _, name := range files {
+	for _, name := range append(files, "operations.go") {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}
@@ -47,7 +47,8 @@ func TestEveryHandlerHasOperation(t *testing.T) {
 				used[n.Sel.Name] = true
 			case *ast.FuncDecl:
 				if params := n.Type.Params.List; n.Recv != nil && len(params) > 0 {
-					if first := types.ExprString(params[0].Type); first == "request" || first == "http.ResponseWriter" {
+					if first := types.ExprString(params[0].Type); first == "route.Request" ||
+						first == "http.ResponseWriter" {
 						handlers = append(handlers, n.Name.Name)
 					}
 				}
@@ -79,51 +80,17 @@ func TestUnknownQueryParameters(t *testing.T) {
 	}
 }
 
-// TestQueryEncoding checks how each type of query parameter is parsed, and that the client's encoding parses to the
-// same value.
-func TestQueryEncoding(t *testing.T) {
-	type input struct {
-		Text  string   `query:"text" json:"-"`
-		Flag  bool     `query:"flag" json:"-"`
-		Int   int8     `query:"int" json:"-"`
-		Uint  uint8    `query:"uint" json:"-"`
-		Texts []string `query:"texts" json:"-"`
-	}
-	var d Description
-	d.Query, _ = queryParamsOf(reflect.TypeFor[input]())
-	for query, want := range map[string]input{
-		"":                        {},
-		"text=&int=&uint=":        {},
-		"flag=false":              {},
-		"flag":                    {Flag: true},
-		"flag=true&text=a+%26%3B": {Flag: true, Text: "a &;"},
-		"int=-128&uint=255":       {Int: -128, Uint: 255},
-		"texts=b&texts=&texts=a":  {Texts: []string{"b", "a"}},
-	} {
-		var got, again input
-		err := errors.Join(d.decodeQuery(query, &got), d.decodeQuery(d.encodeQuery(want), &again))
-		if err != nil || !cmp.Equal(got, want) || !cmp.Equal(again, want) {
-			t.Errorf("%q: %+v, and %+v after encoding, want %+v: %v", query, got, again, want, err)
-		}
-	}
-	for _, query := range []string{"Text=a", "text=a&text=b", "flag=no", "int=128", "uint=-1", "uint=1.5", "text=%",
-		"text=a;flag"} {
-		if err := d.decodeQuery(query, &input{}); err == nil || toError(err).Status != http.StatusBadRequest {
-			t.Errorf("%q: %v, want a bad request", query, err)
-		}
-	}
-}
-
 // TestCall checks that a result replaces the whole output, and that no resource name selects another operation.
 func TestCall(t *testing.T) {
 	w := newWorld()
-	key := Key{Secret: "from an earlier call"}
+	key := accessapi.Key{Secret: "from an earlier call"}
 	if err := GetKey.For("GKA").Call(t.Context(), w, nil, &key); err != nil || key.ID != "GKA" || key.Secret != "" {
 		t.Errorf("got %+v, %v", key, err)
 	}
 	for _, name := range []string{"GKA/secret", "GKA?x", "GKA#", ".", "..", "%"} {
 		err := GetKey.For(name).Call(t.Context(), w, nil, nil)
-		if e, ok := errors.AsType[*Error](err); !ok || e.Status != http.StatusNotFound || e.Code != "no_such_key" {
+		if e, ok := errors.AsType[*route.Error](err); !ok || e.Status != http.StatusNotFound ||
+			e.Code != "no_such_key" {
 			t.Errorf("key %q: %v, want no_such_key", name, err)
 		}
 	}

@@ -24,7 +24,7 @@ func (cacheablePage) ServeOperator(w http.ResponseWriter, _ *http.Request, _ sig
 // by a cache to a client without the token.
 func TestOperatorResponsesStayPrivate(t *testing.T) {
 	w, rec := newWorld(), httptest.NewRecorder()
-	w.api.S3 = cacheablePage{}
+	w.reconfigure(func(c *Config) { c.S3 = cacheablePage{} })
 	w.api.WithoutAuth().ServeHTTP(rec, httptest.NewRequest("GET", "/v1/s3?request=/photos/a", nil))
 	got := rec.Result().Header
 	if got.Get("Content-Security-Policy") != "sandbox" || !slices.Contains(got["Vary"], "Authorization") {

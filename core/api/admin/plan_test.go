@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/layout/plan"
@@ -23,7 +25,7 @@ func halved() *world {
 // TestPlan checks that the plan for staged changes uses node names and applies no layout.
 func TestPlan(t *testing.T) {
 	w := halved()
-	var p Plan
+	var p layoutapi.Plan
 	w.must(t, "GET", "/v1/layout/plan?bandwidth=1000000", "", &p)
 	if p.Number != 2 || p.Unchanged || p.Usable.Before != 99e9 || p.Usable.After != 49.5e9 || !p.Confirm {
 		t.Errorf("got %+v", p)
@@ -35,39 +37,10 @@ func TestPlan(t *testing.T) {
 		t.Error("a plan made a version")
 	}
 	w.cluster.want(nil)
-	p = Plan{}
+	p = layoutapi.Plan{}
 	w.must(t, "GET", "/v1/layout/plan", "", &p)
 	if !p.Unchanged {
 		t.Errorf("nothing is staged, and the plan is %+v", p)
-	}
-}
-
-// TestMeasuredBandwidth checks that the observed send rates are used as the peers' bandwidths, and the
-// highest rate as the local node's.
-func TestMeasuredBandwidth(t *testing.T) {
-	w := newWorld()
-	for i, n := range w.cluster.status.Nodes {
-		if n.ID != self {
-			w.cluster.status.Nodes[i].Bandwidth = 7e6
-		}
-	}
-	in := plannerInput(self, w.cluster.status)
-	if in.Bandwidth[other] != 7e6 || in.Bandwidth[self] != 7e6 {
-		t.Errorf("speeds %v", in.Bandwidth)
-	}
-}
-
-// TestUniqueNodeNames checks that unnamed nodes and nodes with the same name can be distinguished.
-func TestUniqueNodeNames(t *testing.T) {
-	w := newWorld()
-	w.cluster.status.Nodes[1].Member.Name = "here"
-	names := uniqueNodeNames(w.cluster.status)
-	if names[self] != "here-"+self.Short() || names[other] != "here-"+other.Short() {
-		t.Errorf("names %q", names)
-	}
-	w.cluster.status.Nodes[1].Member.Name = ""
-	if names := uniqueNodeNames(w.cluster.status); names[self] != "here" || names[other] != "" {
-		t.Errorf("names %q", names)
 	}
 }
 
@@ -75,7 +48,7 @@ func TestUniqueNodeNames(t *testing.T) {
 // error gives the reason, the remedy and the confirmation codes.
 func TestApplyRequiresConfirmation(t *testing.T) {
 	w := halved()
-	var e Error
+	var e route.Error
 	status, text := w.do(t, "POST", "/v1/layout/apply", "", &e)
 	if status != http.StatusConflict || e.Code != "confirmation_required" || w.cluster.adopted != nil {
 		t.Fatalf("%d %s", status, text)
@@ -109,7 +82,7 @@ func TestReducedFaultToleranceRequiresConfirmation(t *testing.T) {
 		})
 	}
 	move("lille", "paris")
-	var e Error
+	var e route.Error
 	w.do(t, "POST", "/v1/layout/apply", "", &e)
 	const why = "the loss of any node; without zone paris, everything stops. Now it survives the loss of any zone"
 	if !strings.Contains(e.Message, why) || !strings.Contains(e.Hint, "--confirm fault_tolerance_reduced") ||
@@ -125,7 +98,7 @@ func TestReducedFaultToleranceRequiresConfirmation(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	w := halved()
-	var e LayoutExplanation
+	var e layoutapi.LayoutExplanation
 	w.must(t, "GET", "/v1/layout/explain", "", &e)
 	if e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
 		t.Errorf("the live layout is explained as %d: %s", e.Number, e.Text)
@@ -136,7 +109,7 @@ func TestExplain(t *testing.T) {
 	}
 	w = newWorld()
 	w.cluster.want(nil)
-	e = LayoutExplanation{}
+	e = layoutapi.LayoutExplanation{}
 	w.must(t, "GET", "/v1/layout/explain", "", &e)
 	if e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
 		t.Errorf("before the first layout: %s", e.Text)
@@ -149,7 +122,7 @@ func TestSimulate(t *testing.T) {
 	w := halved()
 	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
 		membership.NodeStatus{ID: [32]byte{3}, Member: membership.MemberInfo{Name: "idle"}, Zone: "nice"})
-	for body, want := range map[string]LayoutSimulation{
+	for body, want := range map[string]layoutapi.LayoutSimulation{
 		`{}`:              {Usable: 99e9},
 		`{"staged":true}`: {Usable: 49.5e9},
 		`{"resize":[{"node":"there","capacity_bytes":8000}]}`:                  {Usable: 8000},
@@ -158,7 +131,7 @@ func TestSimulate(t *testing.T) {
 		`{"add":[{"name":"new","zone":"nice","capacity_bytes":99000000000}],"min_zones":2,"partitions":16}`: {
 			Usable: 144e9, Moves: 10},
 	} {
-		var s LayoutSimulation
+		var s layoutapi.LayoutSimulation
 		w.must(t, "POST", "/v1/layout/simulate", body, &s)
 		if s.Usable != want.Usable || want.Moves != 0 && s.Moves != want.Moves {
 			t.Errorf("%s: usable %d, %d moves, want %d, %d", body, s.Usable, s.Moves, want.Usable, want.Moves)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
 )
@@ -43,7 +45,7 @@ func TestRebalance(t *testing.T) {
 	w := uneven(t)
 	w.cluster.want(func(r *layout.Role) { r.Capacity *= 2 })
 	budget := 4 * w.cluster.status.Layout.Size
-	var done RebalanceResult
+	var done layoutapi.RebalanceResult
 	dry := fmt.Sprintf(`{"budget_bytes":%d,"dry_run":true}`, budget)
 	w.must(t, "POST", "/v1/layout/rebalance", dry, &done)
 	moves := done.Report.Migration.Replicas
@@ -64,27 +66,27 @@ func TestRebalanceRefuses(t *testing.T) {
 		w    *world
 		code string
 	}{
-		{`{"budget_bytes":1}`, uneven(t), "bad_request"},
-		{`{}`, uneven(t), "bad_request"},
-		{`{"budget_bytes":"500G"}`, uneven(t), "bad_request"},
-		{`{"budget_bytes":1000000000000,"version":7}`, uneven(t), "layout_changed"},
-		{`{"budget_bytes":1}`, newWorld(), "not_ready"},
+		{body: `{"budget_bytes":1}`, w: uneven(t), code: "bad_request"},
+		{body: `{}`, w: uneven(t), code: "bad_request"},
+		{body: `{"budget_bytes":"500G"}`, w: uneven(t), code: "bad_request"},
+		{body: `{"budget_bytes":1000000000000,"version":7}`, w: uneven(t), code: "layout_changed"},
+		{body: `{"budget_bytes":1}`, w: newWorld(), code: "not_ready"},
 	} {
-		var e Error
+		var e route.Error
 		status, text := c.w.do(t, "POST", "/v1/layout/rebalance", c.body, &e)
 		if status == http.StatusOK || e.Code != c.code || c.w.cluster.adopted != nil {
 			t.Errorf("%s: %d %s", c.body, status, text)
 		}
 	}
 	w := uneven(t)
-	var e Error
+	var e route.Error
 	w.do(t, "POST", "/v1/layout/rebalance", `{"budget_bytes":1}`, &e)
 	if want := "partition, which can hold 90909090909"; !strings.Contains(e.Message, want) || e.Hint == "" {
 		t.Errorf("%+v", e)
 	}
 	even := newWorld()
 	even.cluster.live()
-	var done RebalanceResult
+	var done layoutapi.RebalanceResult
 	even.must(t, "POST", "/v1/layout/rebalance", `{"budget_bytes":100000000000}`, &done)
 	if !done.Unchanged || done.Version != 1 || even.cluster.adopted != nil {
 		t.Errorf("nothing to gain: %+v", done.ApplyResult)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
 	"granary/core/rt"
 	"granary/core/service/assignment"
 	"granary/core/service/replication"
@@ -35,14 +37,15 @@ func (fakeCopies) Lags(context.Context, []rt.NodeID) []assignment.Lag { return n
 // TestReplicationHidesSecret checks that no response contains the secret of the replication target.
 func TestReplicationHidesSecret(t *testing.T) {
 	w := newWorld()
-	w.api.Replicator = fakeCopies{w}
+	w.reconfigure(func(c *Config) { c.Replicator = fakeCopies{w} })
 	const path = "/v1/buckets/photos/replication"
-	var to ReplicationTarget
+	var to bucketapi.ReplicationTarget
 	text := w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, &to)
 	text += w.must(t, "GET", path, "", &to) + w.must(t, "GET", "/v1/buckets/photos", "", nil)
-	want := ReplicationTarget{Endpoint: "https://a", Bucket: "b", Key: "GKX", State: &ReplicationStatus{Pending: 2,
-		Lag:    9,
-		Failed: 1, PendingKeys: []PendingKey{{"k", epoch, "refused"}}, Unsupported: []string{"tags"}}}
+	want := bucketapi.ReplicationTarget{Endpoint: "https://a", Bucket: "b", Key: "GKX",
+		State: &bucketapi.ReplicationStatus{Pending: 2, Lag: 9,
+			Failed: 1, PendingKeys: []bucketapi.PendingKey{{Key: "k", Since: epoch, Error: "refused"}},
+			Unsupported: []string{"tags"}}}
 	if !reflect.DeepEqual(to, want) {
 		t.Errorf("%+v, want %+v", to, want)
 	}
@@ -67,11 +70,11 @@ func (stalledCopies) Status(context.Context, bucket.BucketID) (replication.Statu
 // TestReplicationStatusHidesKeys checks that the read scope sees the replication backlog but no object keys.
 func TestReplicationStatusHidesKeys(t *testing.T) {
 	w := newWorld()
-	w.api.Replicator = stalledCopies{fakeCopies{w}}
+	w.reconfigure(func(c *Config) { c.Replicator = stalledCopies{fakeCopies{w}} })
 	const path = "/v1/buckets/photos/replication"
 	w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, nil)
 	for scope, sees := range map[string]bool{"read": false, "keys": true} {
-		var token Token
+		var token accessapi.Token
 		w.must(t, "POST", "/v1/tokens", `{"name":"`+scope+`","scope":"`+scope+`"}`, &token)
 		r, rec := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer "+token.Secret)

@@ -6,15 +6,15 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/mailapi"
+	"granary/core/api/admin/route"
 	"granary/core/api/audit"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/golden"
@@ -35,7 +35,7 @@ func (w *world) ask(method, path, token string) int {
 // the scope of every route, so that changes show up in review.
 func TestScopes(t *testing.T) {
 	var list []string
-	for pattern, needed := range newWorld().api.scopes {
+	for pattern, needed := range newWorld().routeScopes() {
 		list = append(list, fmt.Sprintf("%-8s%s\n", needed, pattern))
 		method, path, ok := strings.Cut(pattern, " ")
 		if !ok {
@@ -44,8 +44,8 @@ func TestScopes(t *testing.T) {
 		if strings.HasSuffix(path, "/") {
 			path += "nowhere"
 		}
-		for i, scope := range Scopes {
-			has := ScopeMetrics + Scope(i)
+		for i, scope := range route.Scopes {
+			has := route.ScopeMetrics + route.Scope(i)
 			code := newWorld().ask(method, strings.NewReplacer("{", "", "}", "").Replace(path), "for "+scope)
 			if refused := code == http.StatusForbidden; refused != (has < needed) {
 				t.Errorf("%s with the scope %s: %d", pattern, scope, code)
@@ -54,37 +54,6 @@ func TestScopes(t *testing.T) {
 	}
 	slices.Sort(list)
 	golden.Check(t, "testdata/scopes.txt", strings.Join(list, ""))
-}
-
-// adding matches the code that adds a route.
-var adding = regexp.MustCompile(`mux\.Handle(Func)?\(`)
-
-// TestEveryRouteHasScope checks that all routes are registered through addHandler, which records their scope.
-// Any other route would require the admin scope.
-func TestEveryRouteHasScope(t *testing.T) {
-	files, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	added := 0
-	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !strings.HasSuffix(name, "_test.go") {
-			added += len(adding.FindAll(text, -1))
-		}
-	}
-	if added != 1 {
-		t.Errorf("routes are added in %d places, want 1: handle", added)
-	}
-	w := newWorld()
-	w.api.mux.HandleFunc("GET /v1/forgotten", func(http.ResponseWriter, *http.Request) {})
-	if read, admin := w.ask("GET", "/v1/forgotten", "for read"), w.ask("GET", "/v1/forgotten",
-		"for admin"); read != 403 || admin != 200 {
-		t.Errorf("a route without a scope: %d with the scope read, want 403; %d with admin, want 200", read, admin)
-	}
 }
 
 // TestTokensWithoutQuorum checks that a partitioned node, which cannot learn of revocations, rejects tokens
@@ -136,8 +105,8 @@ func TestRevocationAbortsRequestsInFlight(t *testing.T) {
 		t.Errorf("a late body: %d %s", rec.Code, rec.Body)
 	}
 	w = newWorld()
-	w.api.Mail = lateMail{w}
-	rec, aborted := serve(w, httptest.NewRequest("GET", MailProxyPath+"s3/bucket/key", nil))
+	w.reconfigure(func(c *Config) { c.Mail = lateMail{w} })
+	rec, aborted := serve(w, httptest.NewRequest("GET", mailapi.MailProxyPath+"s3/bucket/key", nil))
 	if aborted != http.ErrAbortHandler || rec.Body.Len() > 0 {
 		t.Errorf("a late answer: %q, %v", rec.Body, aborted)
 	}
@@ -148,8 +117,8 @@ func TestRevocationAbortsRequestsInFlight(t *testing.T) {
 func TestTokens(t *testing.T) {
 	w := newWorld()
 	var noted []audit.Entry
-	w.api.Audit = func(e audit.Entry) { noted = append(noted, e) }
-	var made Token
+	w.reconfigure(func(c *Config) { c.Audit = func(e audit.Entry) { noted = append(noted, e) } })
+	var made accessapi.Token
 	w.must(t, "POST", "/v1/tokens", `{"name":"monitor","scope":"metrics","valid_seconds":3600}`, &made)
 	if made.Secret == "" || made.Scope != "metrics" || !made.Expires.Equal(epoch.Add(time.Hour)) {
 		t.Errorf("created %+v", made)
@@ -199,19 +168,19 @@ func TestKeyImportIsIdempotent(t *testing.T) {
 // that expired keys are still listed.
 func TestKeyExpiryAndRotation(t *testing.T) {
 	w := newWorld()
-	var k Key
+	var k accessapi.Key
 	w.must(t, "POST", "/v1/keys", `{"name":"b","valid_seconds":60}`, &k)
 	if !k.Expires.Equal(epoch.Add(time.Minute)) {
 		t.Errorf("created %+v", k)
 	}
-	k = Key{}
+	k = accessapi.Key{}
 	w.must(t, "POST", "/v1/keys/a/rotate", `{"overlap_seconds":60}`, &k)
 	if k.Secret != "rotated secret" || !k.OldSecretExpires.Equal(epoch.Add(time.Minute)) {
 		t.Errorf("rotated %+v", k)
 	}
-	var imported Key
+	var imported accessapi.Key
 	for _, end := range []string{`,"valid_seconds":60`, ""} {
-		imported = Key{}
+		imported = accessapi.Key{}
 		w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"`+end+"}", &imported)
 	}
 	if !imported.Expires.Equal(epoch.Add(time.Minute)) {
@@ -225,9 +194,6 @@ func TestKeyExpiryAndRotation(t *testing.T) {
 		t.Errorf("import a key that has expired: %d %s", code, text)
 	}
 	w.buckets.err = identity.ErrKeyExpired
-	if k, err := w.api.findKey(t.Context(), "GKA"); err != nil || k.ID != "GKA" {
-		t.Errorf("a key that has expired: %v, %v", k, err)
-	}
 	if code, text := w.do(t, "POST", "/v1/keys/GKA/rotate", "{}", nil); code != 409 ||
 		!strings.Contains(text, "key_expired") {
 		t.Errorf("rotate a key that has expired: %d %s", code, text)

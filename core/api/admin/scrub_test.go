@@ -5,13 +5,17 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/repairapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 )
 
 func TestScrub(t *testing.T) {
 	w := newWorld()
-	var s ScrubStatus
+	var s repairapi.ScrubStatus
 	w.must(t, "GET", "/v1/scrub", "", &s)
 	if s.Current != nil || s.Last != nil {
 		t.Errorf("before any: %+v", s)
@@ -31,16 +35,16 @@ func TestScrub(t *testing.T) {
 	if s.Current.Ended == nil || s.Last == nil {
 		t.Errorf("%+v", s)
 	}
-	w.facts.Disks = []Disk{{Path: "/mnt/a"}, {Path: "/mnt/b", Error: "is it mounted?"}}
-	w.facts.DiskFaults = []DiskFault{{Path: "/mnt/b", Kind: DiskAbsent, Cause: "is it mounted?"}}
-	var status Status
+	w.facts.Disks = []nodeinfo.Disk{{Path: "/mnt/a"}, {Path: "/mnt/b", Error: "is it mounted?"}}
+	w.facts.DiskFaults = []nodeinfo.DiskFault{{Path: "/mnt/b", Kind: nodeinfo.DiskAbsent, Cause: "is it mounted?"}}
+	var status statusapi.Status
 	w.must(t, "GET", "/v1/status", "", &status)
 	if len(status.Storage.Disks) != 2 ||
 		!strings.Contains(status.Warnings.String(), "/mnt/b is offline") {
 		t.Errorf("%+v", status)
 	}
-	w.api.Blocks = nil
-	var refused Error
+	w.reconfigure(func(c *Config) { c.Blocks = nil })
+	var refused route.Error
 	if code, _ := w.do(t, "GET", "/v1/scrub", "", &refused); code != http.StatusNotFound {
 		t.Errorf("%d %+v", code, refused)
 	}

@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/route"
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 )
@@ -52,15 +55,15 @@ func (e *sessionEnv) Secret(n int) []byte {
 // scope, works without a quorum, and expires.
 func TestSessions(t *testing.T) {
 	w, env := newWorld(), &sessionEnv{}
-	w.api.sessions.env, w.buckets.stale = env, quorum.ErrUnavailable
-	w.api.Console = ConsoleOrigins{URL: "http://here", S3: "http://s3"}
+	w.config.Env, w.buckets.stale = env, quorum.ErrUnavailable
+	w.reconfigure(func(c *Config) { c.Console = nodeinfo.ConsoleOrigins{URL: "http://here", S3: "http://s3"} })
 	link := func(scope string) string {
-		var l ExpiringURL
+		var l accessapi.ExpiringURL
 		w.must(t, "POST", "/v1/sign-in-links", `{"scope":"`+scope+`"}`, &l)
 		return strings.TrimPrefix(l.URL, "http://here/#sign-in?code=")
 	}
 	signIn := func(code string) string {
-		r, rec, made := httptest.NewRequest("POST", "/v1/session", nil), httptest.NewRecorder(), Token{}
+		r, rec, made := httptest.NewRequest("POST", "/v1/session", nil), httptest.NewRecorder(), accessapi.Token{}
 		r.Header.Set("Authorization", "Bearer "+code)
 		w.api.WithTokenAuth().ServeHTTP(rec, r)
 		if err := json.Unmarshal(rec.Body.Bytes(), &made); err != nil || made.Secret == "" {
@@ -84,10 +87,10 @@ func TestSessions(t *testing.T) {
 	want(409, "POST", "/v1/sign-in-links", root, "a session makes a link")
 	want(200, "DELETE", "/v1/session", root, "signing out")
 	want(401, "GET", "/v1/status", root, "signed out")
-	env.now += SignInLinkLifetime
+	env.now += route.SignInLinkLifetime
 	want(401, "POST", "/v1/session", late, "an old link")
 	want(200, "GET", "/v1/status", reader, "a session")
-	env.now += SessionLifetime
+	env.now += route.SessionLifetime
 	want(401, "GET", "/v1/status", reader, "an old session")
 	reader = signIn(link("read"))
 	w.must(t, "DELETE", "/v1/sessions", "", nil)

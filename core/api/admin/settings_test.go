@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"testing"
 
+	"granary/core/api/admin/bucketapi"
 	"granary/core/api/internal/signer"
 	"granary/core/store/bucket"
 )
@@ -21,8 +22,8 @@ func (l laggingBuckets) ByName(ctx context.Context, name string) (bucket.Bucket,
 // TestEditsStartFromQuorum checks that adding a rule keeps those that have not reached this node yet.
 func TestEditsStartFromQuorum(t *testing.T) {
 	w := newWorld()
-	w.api.Buckets = laggingBuckets{w.buckets}
-	var b Bucket
+	w.reconfigure(func(c *Config) { c.Buckets = laggingBuckets{w.buckets} })
+	var b bucketapi.Bucket
 	for _, name := range []string{"a", "b"} {
 		w.must(t, "POST", "/v1/buckets/photos/cors/rules",
 			`{"AllowedOrigins":["https://`+name+`"],"AllowedMethods":["GET"]}`, nil)
@@ -36,9 +37,9 @@ func TestEditsStartFromQuorum(t *testing.T) {
 // TestPrefixesMatchLiterally checks that a prefix cannot widen a grant with wildcards or the owner permission.
 func TestPrefixesMatchLiterally(t *testing.T) {
 	for _, c := range []struct{ operation, body string }{
-		{"public", `{"prefix":"web/*"}`},
-		{"allow", `{"key":"GKA","read":true,"prefix":"${aws:userid}"}`},
-		{"allow", `{"key":"GKA","read":true,"owner":true,"prefix":"home/"}`},
+		{operation: "public", body: `{"prefix":"web/*"}`},
+		{operation: "allow", body: `{"key":"GKA","read":true,"prefix":"${aws:userid}"}`},
+		{operation: "allow", body: `{"key":"GKA","read":true,"owner":true,"prefix":"home/"}`},
 	} {
 		if code, _ := newWorld().do(t, "POST", "/v1/buckets/photos/"+c.operation, c.body, nil); code != 400 {
 			t.Errorf("%s %s: status %d, want 400", c.operation, c.body, code)
@@ -56,7 +57,7 @@ func (l *lastOperator) ServeOperator(_ http.ResponseWriter, _ *http.Request, as 
 // TestDeletedTokenRevokesOperator checks that a running S3 request learns that its token was deleted.
 func TestDeletedTokenRevokesOperator(t *testing.T) {
 	w, last := newWorld(), &lastOperator{}
-	w.api.S3 = last
+	w.reconfigure(func(c *Config) { c.S3 = last })
 	if code := w.ask("GET", "/v1/s3?request=/photos/a", "for keys"); code != 200 || last.Revoked() {
 		t.Fatalf("status %d, or the operator is revoked too early", code)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/route"
 	"granary/prod/config"
 	"granary/prod/daemon"
 	"granary/prod/internal/openapi"
@@ -83,7 +84,7 @@ func newValidator(t *testing.T) *validator {
 // nothing returns a schema that no value matches.
 func nothing() *jsonschema.Schema { return &jsonschema.Schema{Not: &jsonschema.Schema{}} }
 
-func (v *validator) operation(d *admin.Description) operationObject {
+func (v *validator) operation(d *route.Description) operationObject {
 	return v.paths[d.Path][strings.ToLower(d.Method)]
 }
 
@@ -138,7 +139,7 @@ func fill(v reflect.Value, depth int) {
 func TestSchemasMatchEncoding(t *testing.T) {
 	const maxDepth = 7
 	v := newValidator(t)
-	check := func(d *admin.Description, schema json.RawMessage, of reflect.Type, depth int) {
+	check := func(d *route.Description, schema json.RawMessage, of reflect.Type, depth int) {
 		sample := reflect.New(of)
 		fill(sample.Elem(), depth)
 		body, err := json.Marshal(sample.Interface())
@@ -154,7 +155,7 @@ func TestSchemasMatchEncoding(t *testing.T) {
 			continue
 		}
 		if d.Body != nil {
-			check(d, v.operation(d).RequestBody.Content[admin.MediaJSON].Schema, d.Body, maxDepth)
+			check(d, v.operation(d).RequestBody.Content[route.MediaJSON].Schema, d.Body, maxDepth)
 		}
 		for depth := 1; depth <= maxDepth && strings.HasSuffix(d.MediaType, "json"); depth++ {
 			check(d, v.operation(d).Responses["200"].Content[d.MediaType].Schema, d.Output, depth)
@@ -168,7 +169,7 @@ type checkedNode struct {
 	daemon *daemon.Daemon
 	client *http.Client
 	router *http.ServeMux
-	routes map[string]*admin.Description // by pattern
+	routes map[string]*route.Description // by pattern
 }
 
 func startCheckedNode(t *testing.T) *checkedNode {
@@ -183,7 +184,7 @@ func startCheckedNode(t *testing.T) *checkedNode {
 	t.Cleanup(func() { d.StopWithShortTimeout() })
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return daemon.DialAdmin(ctx, c.Data.Dir) }
 	n := &checkedNode{newValidator(t), d, &http.Client{Transport: &http.Transport{DialContext: dial}},
-		http.NewServeMux(), map[string]*admin.Description{}}
+		http.NewServeMux(), map[string]*route.Description{}}
 	for _, d := range admin.Operations() {
 		n.router.Handle(d.Pattern(), http.NotFoundHandler())
 		n.routes[d.Pattern()] = d
@@ -202,7 +203,7 @@ func (n *checkedNode) send(line string) (status int, body string) {
 	_, pattern := n.router.Handler(r)
 	op := n.operation(n.routes[pattern])
 	if r.ContentLength > 0 {
-		if err := n.validate(op.RequestBody.Content[admin.MediaJSON].Schema, []byte(words[2])); err != nil {
+		if err := n.validate(op.RequestBody.Content[route.MediaJSON].Schema, []byte(words[2])); err != nil {
 			n.t.Errorf("%s: the document forbids this request: %v", line, err)
 		}
 	}
@@ -223,7 +224,7 @@ func (n *checkedNode) send(line string) (status int, body string) {
 	}
 	if schema == nil {
 		n.t.Errorf("%s: undocumented media type %s", line, mediaType)
-	} else if !ok || mediaType == admin.MediaJSON {
+	} else if !ok || mediaType == route.MediaJSON {
 		if err := n.validate(schema, raw); err != nil {
 			n.t.Errorf("%s: %v in %s", line, err, raw)
 		}
@@ -259,10 +260,10 @@ func (n *checkedNode) readEverything(mustSucceed bool) {
 	names := strings.NewReplacer("buckets/{name}", "buckets/photos", "{id}", "GKTEST", "{node}", "alpha",
 		"/presign", "/presign?op=list&key=GKTEST")
 	for _, d := range admin.Operations() {
-		if d.Method != http.MethodGet || d.MediaType != admin.MediaJSON && d.MediaType != admin.MediaText {
+		if d.Method != http.MethodGet || d.MediaType != route.MediaJSON && d.MediaType != route.MediaText {
 			continue
 		}
-		if line := "GET " + names.Replace(d.Path); mustSucceed && d.Scope != admin.ScopeUser {
+		if line := "GET " + names.Replace(d.Path); mustSucceed && d.Scope != route.ScopeUser {
 			n.mustSend(line)
 		} else {
 			n.send(line)

@@ -13,6 +13,7 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"granary/core/api/admin"
+	"granary/core/api/admin/route"
 	"granary/core/lib/golden"
 )
 
@@ -48,7 +49,7 @@ var pathParam = regexp.MustCompile(`[\w-]+/\{(\w+)\}`)
 
 // isDescribable reports whether OpenAPI can describe an operation. It cannot describe one that accepts every method
 // or a whole subtree of paths.
-func isDescribable(d *admin.Description) bool {
+func isDescribable(d *route.Description) bool {
 	return d.Method != "" && !strings.HasSuffix(d.Path, "/")
 }
 
@@ -56,7 +57,7 @@ func isDescribable(d *admin.Description) bool {
 func generate(t *testing.T) (document, tables string) {
 	set := &schemaSet{t, &sourceComments{t, map[string]map[string]*ast.TypeSpec{}}, map[string]*jsonschema.Schema{},
 		map[string]reflect.Type{}}
-	pending := map[string]*admin.Description{}
+	pending := map[string]*route.Description{}
 	for _, d := range admin.Operations() {
 		pending[d.Pattern()] = d
 	}
@@ -82,7 +83,7 @@ func generate(t *testing.T) (document, tables string) {
 		t.Errorf("%s is not declared in operations.go", pattern)
 	}
 	failure := object{"description": "The request failed. After outcome_unknown or timeout, it may have taken effect.",
-		"content": content(admin.MediaJSON, set.schemaOf(reflect.TypeFor[admin.Error](), response))}
+		"content": content(route.MediaJSON, set.schemaOf(reflect.TypeFor[route.Error](), response))}
 	token := object{"type": "http", "scheme": "bearer", "description": "A token from granary token create."}
 	raw, err := json.MarshalIndent(struct {
 		OpenAPI    string            `json:"openapi"`
@@ -101,7 +102,7 @@ func generate(t *testing.T) (document, tables string) {
 	return string(raw) + "\n", tables
 }
 
-func tableRow(d *admin.Description, op operationComment) string {
+func tableRow(d *route.Description, op operationComment) string {
 	target, separator := d.Pattern(), "?"
 	for _, p := range d.Query {
 		target, separator = target+separator+p.Name, "&"
@@ -117,14 +118,14 @@ func content(mediaType string, s *jsonschema.Schema) object {
 }
 
 // describeOperation returns the OpenAPI Operation Object.
-func (set *schemaSet) describeOperation(d *admin.Description, op operationComment, tag string) object {
+func (set *schemaSet) describeOperation(d *route.Description, op operationComment, tag string) object {
 	out := object{"operationId": op.name, "summary": op.summary, "tags": []string{tag},
 		"responses": set.describeResponses(d)}
 	details := op.details
 	switch {
 	case op.name == "SignIn":
 		out["security"] = []object{{"token": []string{}}}
-	case d.Scope == admin.ScopeNone:
+	case d.Scope == route.ScopeNone:
 		out["security"], details = []object{}, details+" Needs no token."
 	default:
 		out["security"] = []object{{"token": []string{d.Scope.String()}}}
@@ -152,21 +153,21 @@ func (set *schemaSet) describeOperation(d *admin.Description, op operationCommen
 	}
 	if d.Body != nil {
 		out["requestBody"] = object{"required": !d.BodyOptional,
-			"content": content(admin.MediaJSON, set.schemaOf(d.Body, request))}
+			"content": content(route.MediaJSON, set.schemaOf(d.Body, request))}
 	}
 	return out
 }
 
-func (set *schemaSet) describeResponses(d *admin.Description) object {
+func (set *schemaSet) describeResponses(d *route.Description) object {
 	text := &jsonschema.Schema{Type: "string"}
 	success := object{"description": "Success."}
 	switch d.MediaType {
-	case admin.MediaJSON:
+	case route.MediaJSON:
 		success["content"] = content(d.MediaType, set.schemaOf(d.Output, response))
-	case admin.MediaJSONLines: // OpenAPI 3.1 has no keyword for the items of a stream
+	case route.MediaJSONLines: // OpenAPI 3.1 has no keyword for the items of a stream
 		success["description"] = "A stream with one JSON value per line. The schema describes one line."
 		success["content"] = content(d.MediaType, set.schemaOf(d.Output, response))
-	case admin.MediaText:
+	case route.MediaText:
 		success["content"] = content(d.MediaType, text)
 	default:
 		success["content"] = content(d.MediaType, &jsonschema.Schema{Type: "string", Format: "binary"})
@@ -174,7 +175,7 @@ func (set *schemaSet) describeResponses(d *admin.Description) object {
 	responses := object{"200": success, "default": object{"$ref": "#/components/responses/Failure"}}
 	if d.Path == "/readyz" {
 		responses["503"] = object{"description": "The reason why the node is not ready.",
-			"content": content(admin.MediaText, text)}
+			"content": content(route.MediaText, text)}
 	}
 	return responses
 }

@@ -32,7 +32,7 @@ var customEncodings = map[reflect.Type]*jsonschema.Schema{
 }
 
 // optionalInRequests lists the strings and lists that a response always has, but that a request may omit.
-var optionalInRequests = []string{"lifecycle.Rule.ID", "admin.PublicPrefix.Prefix"}
+var optionalInRequests = []string{"lifecycle.Rule.ID", "bucketapi.PublicPrefix.Prefix"}
 
 // schemaSet turns Go types into schemas, and collects those of structs as named components.
 type schemaSet struct {
@@ -91,10 +91,11 @@ func (set *schemaSet) refine(t reflect.Type, s *jsonschema.Schema, d direction, 
 	return s
 }
 
-// componentName returns the name of a struct's schema. Types from other packages start with the package's name.
+// componentName returns the name of a struct's schema. Types from outside the admin API start with their
+// package's name.
 func componentName(t reflect.Type, d direction) string {
 	name, pkg := t.Name(), path.Base(t.PkgPath())
-	if pkg != "admin" && !strings.HasPrefix(strings.ToLower(name), pkg) {
+	if !strings.HasPrefix(t.PkgPath(), module+"/core/api/admin/") && !strings.HasPrefix(strings.ToLower(name), pkg) {
 		name = strings.ToUpper(pkg[:1]) + pkg[1:] + name
 	}
 	if d == request && !strings.HasSuffix(name, "Request") && !strings.HasSuffix(name, "Query") {

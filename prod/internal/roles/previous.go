@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
 	"granary/core/layout"
 	"granary/core/rt"
 )
@@ -16,10 +16,10 @@ import (
 type previousLayout struct {
 	Version uint64 `json:"version"` // 0 counts as 1
 	Split   uint8  `json:"split"`
-	admin.Params
+	layoutapi.Params
 	// Nodes gives the zones and capacities of the nodes. An unlisted node takes its values from the new
 	// description or, failing that, gets its own zone and the maximum capacity.
-	Nodes []admin.SimulatedNode `json:"nodes"`
+	Nodes []layoutapi.SimulatedNode `json:"nodes"`
 	// Table lists the node names for each partition.
 	Table [][]string `json:"table"`
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
 	"granary/core/layout"
 	"granary/core/layout/plan"
 )
@@ -138,7 +138,7 @@ func TestPrevious(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	simulated := admin.SimulationOf(report)
+	simulated := layoutapi.SimulationOf(report)
 	printed, err := json.Marshal(simulated)
 	if err != nil {
 		t.Fatal(err)
@@ -189,7 +189,7 @@ func TestPreviousDoubled(t *testing.T) {
 		}
 		return r
 	}
-	read := func(s admin.LayoutSimulation) *layout.Version {
+	read := func(s layoutapi.LayoutSimulation) *layout.Version {
 		t.Helper()
 		printed, err := json.Marshal(s)
 		if err != nil {
@@ -202,7 +202,7 @@ func TestPreviousDoubled(t *testing.T) {
 		return v
 	}
 	first := simulate(256, nil)
-	doubled := admin.SimulationOf(simulate(512, read(admin.SimulationOf(first))))
+	doubled := layoutapi.SimulationOf(simulate(512, read(layoutapi.SimulationOf(first))))
 	again := simulate(512, read(doubled))
 	if doubled.Moves != 0 || doubled.Split != 1 || again.Migration.Replicas != 0 || again.Next.Split != 1 {
 		t.Errorf("doubled: %d moves, split %d; again: %d, %d", doubled.Moves, doubled.Split,
@@ -212,7 +212,7 @@ func TestPreviousDoubled(t *testing.T) {
 	if r := simulate(512, read(doubled)); r.Next.Split != 0 {
 		t.Errorf("without saying that it was split, it is %d", r.Next.Split)
 	}
-	bent := admin.SimulationOf(first)
+	bent := layoutapi.SimulationOf(first)
 	for i := range bent.Table {
 		bent.Table[i] = []string{"celeri", "concombre", "io"}
 	}

@@ -1,0 +1,46 @@
+package bucketapi
+
+import (
+	"cmp"
+	"strings"
+
+	"granary/core/api/admin/lockapi"
+	"granary/core/api/admin/route"
+	"granary/core/api/audit"
+)
+
+// AnnotateAudit adds the permissions that an operation grants or revokes to its audit log entry.
+func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
+	b, _ := o.Out.(Bucket)
+	switch in := o.In.(type) {
+	case CreateBucketRequest:
+		e.Bucket, e.Grantee, e.Permissions = in.Name, cmp.Or(b.Owner, in.Owner), "read,write,owner"
+	case Grant:
+		id, _ := h.Access.ResolveKeyID(in.Key) // an ambiguous name was rejected, and is logged as given
+		e.Grantee, e.Permissions, e.Object = cmp.Or(string(id), in.Key), formatPermissions(in), in.Prefix
+		if in.Prefix != "" {
+			e.Policy = string(b.Policy)
+		}
+	case PublicPrefix, MakePrivateRequest:
+		e.Policy = string(b.Policy)
+	case SetPolicyRequest:
+		if o.Err == nil {
+			e.Policy = string(in.Policy)
+		}
+	case lockapi.SetMaxRetentionRequest:
+		if in.Days != nil {
+			e.MaxRetentionDays = *in.Days
+		}
+	}
+}
+
+// formatPermissions returns the permissions of a grant as a comma-separated list.
+func formatPermissions(g Grant) string {
+	var names []string
+	for i, has := range [...]bool{g.Read, g.Write, g.Owner} {
+		if has {
+			names = append(names, [...]string{"read", "write", "owner"}[i])
+		}
+	}
+	return strings.Join(names, ",")
+}

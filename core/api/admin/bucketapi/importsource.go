@@ -1,0 +1,54 @@
+package bucketapi
+
+import (
+	"granary/core/api/admin/route"
+	"granary/core/store/bucket"
+)
+
+// ImportSource is a bucket in another S3 store that is being imported.
+type ImportSource struct {
+	Endpoint string `json:"endpoint"`
+	Bucket   string `json:"bucket"` // bucket name in the remote store
+	Region   string `json:"region,omitempty"`
+	Key      string `json:"key"`              // access key ID in the remote store
+	Secret   string `json:"secret,omitempty"` // set only in requests
+	Since    int64  `json:"since,omitempty"`  // start of the import in Unix seconds; set only in responses
+	// AllowDotSegments also forwards object keys that contain a "." or ".." path segment.
+	AllowDotSegments bool `json:"allow_dot_segments,omitempty"`
+}
+
+func importSourceOf(s *bucket.ImportSource) *ImportSource {
+	if s == nil {
+		return nil
+	}
+	return &ImportSource{Endpoint: s.Endpoint, Bucket: s.Bucket, Region: s.Region, Key: s.Key, Since: s.Since,
+		AllowDotSegments: s.AllowDotSegments}
+}
+
+// SetReadThrough serves PUT /v1/buckets/{name}/read-through.
+func (h *Handler) SetReadThrough(r route.Request, in ImportSource) (route.EmptyResponse, error) {
+	return route.EmptyResponse{}, h.updateImportSource(r, (*bucket.ImportSource)(&in))
+}
+
+// DisableReadThrough serves DELETE /v1/buckets/{name}/read-through.
+func (h *Handler) DisableReadThrough(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
+	return route.EmptyResponse{}, h.updateImportSource(r, nil)
+}
+
+func (h *Handler) updateImportSource(r route.Request, s *bucket.ImportSource) error {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return err
+	}
+	return h.Buckets.SetImportSource(r.Ctx, b, s)
+}
+
+// ListUnlistedKeys returns the keys that read-through has found in the source although its listings omit them.
+func (h *Handler) ListUnlistedKeys(r route.Request, _ route.NoBody) ([]string, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return nil, err
+	}
+	keys, err := h.Buckets.UnlistedKeys(r.Ctx, b.ID)
+	return append([]string{}, keys...), err
+}

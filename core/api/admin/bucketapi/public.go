@@ -1,0 +1,275 @@
+package bucketapi
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"granary/core/api/admin/route"
+	"granary/core/cluster/quorum"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+)
+
+// PublicPrefix is a key prefix under which everybody may read objects.
+type PublicPrefix struct {
+	Prefix string `json:"prefix"` // empty for the whole bucket
+	// List also lets everybody list the keys under the prefix.
+	List bool `json:"list,omitempty"`
+}
+
+// MakePrivateRequest is a request to revoke public access.
+type MakePrivateRequest struct {
+	// Prefix selects the PublicPrefix to remove. It is ignored if All is set.
+	Prefix string `json:"prefix,omitempty"`
+	// All removes every statement that makes the policy public, and disables ACLs.
+	All bool `json:"all,omitempty"`
+}
+
+// CheckPolicyPrefix rejects a key prefix that a policy cannot match literally.
+func CheckPolicyPrefix(prefix string) error {
+	if strings.ContainsAny(prefix, "*?$") || prefix != strings.TrimSpace(prefix) {
+		return route.BadRequest(
+			"the prefix %.200q must not begin or end with a space, or contain *, ? or $, which are "+
+				"wildcards and variables in policies", prefix)
+	}
+	return nil
+}
+
+// prefixGrantsOf returns the permissions that the policy's generated statements grant (see
+// policy.FolderStatement), in their order. The Key of a public grant is empty. Statements that were written by
+// hand are not reported. lists tells, for each grant, whether it includes listing.
+func prefixGrantsOf(b *bucket.Bucket) (grants []Grant, lists []bool) {
+	var document struct{ Statement []json.RawMessage }
+	if b.Policy == nil || json.Unmarshal([]byte(b.Policy.Document()), &document) != nil {
+		return nil, nil
+	}
+	for _, raw := range document.Statement {
+		key, access, prefix, ok := parseFolderStatement(b.Name, raw)
+		if !ok {
+			continue
+		}
+		i := slices.IndexFunc(grants, func(g Grant) bool { return g.Key == key && g.Prefix == prefix })
+		if i < 0 {
+			i, grants, lists = len(grants), append(grants, Grant{Key: key, Prefix: prefix}), append(lists, false)
+		}
+		grants[i].Read = grants[i].Read || access == policy.AccessRead
+		grants[i].Write = grants[i].Write || access == policy.AccessWrite
+		lists[i] = lists[i] || access == policy.AccessList
+	}
+	return grants, lists
+}
+
+// parseFolderStatement is the inverse of policy.FolderStatement. ok is false for any other statement.
+func parseFolderStatement(name string, raw json.RawMessage) (key string, access policy.Access, prefix string,
+	ok bool) {
+	var s policy.Statement
+	d := json.NewDecoder(bytes.NewReader(raw))
+	if d.DisallowUnknownFields(); d.Decode(&s) != nil {
+		return "", "", "", false
+	}
+	key, rest, _ := strings.Cut(s.Sid, " ")
+	verb, prefix, _ := strings.Cut(rest, " ")
+	if s.Principal == "*" {
+		key = ""
+	}
+	got, _ := json.Marshal(s) // neither can fail: they hold only JSON values
+	want, _ := json.Marshal(policy.FolderStatement(name, prefix, key, policy.Access(verb)))
+	return key, policy.Access(verb), prefix, bytes.Equal(got, want)
+}
+
+// describePrefixGrants sets the public prefixes and the prefix grants of out.
+func (h *Handler) describePrefixGrants(b *bucket.Bucket, out *Bucket) {
+	grants, lists := prefixGrantsOf(b)
+	for i, g := range grants {
+		switch {
+		case g.Key != "":
+			g.KeyName = h.Keys.KeyName(identity.KeyID(g.Key))
+			out.PrefixGrants = append(out.PrefixGrants, g)
+		case g.Read:
+			out.PublicPrefixes = append(out.PublicPrefixes, PublicPrefix{g.Prefix, lists[i]})
+		}
+	}
+}
+
+// replaceFolderStatements removes a principal's generated statements for a prefix that are in remove, and adds
+// those in add. It keeps all other statements.
+func (h *Handler) replaceFolderStatements(r route.Request, b *bucket.Bucket, prefix, key string,
+	remove, add []policy.Access) error {
+	if err := CheckPolicyPrefix(prefix); err != nil {
+		return err
+	}
+	var sids []string
+	for _, access := range remove {
+		sids = append(sids, policy.FolderSid(prefix, key, access))
+	}
+	var statements []policy.Statement
+	for _, access := range add {
+		statements = append(statements, policy.FolderStatement(b.Name, prefix, key, access))
+	}
+	p, err := b.Policy.WithoutStatements(b.Name, sids...)
+	if err == nil {
+		p, err = p.WithStatements(b.Name, statements...)
+	}
+	if err == nil {
+		err = h.Buckets.SetPolicy(r.Ctx, *b, p)
+	}
+	b.Policy = p
+	return err
+}
+
+// MakePublic lets everybody read the objects under a prefix. It replaces the earlier setting of that prefix.
+func (h *Handler) MakePublic(r route.Request, in PublicPrefix) (Bucket, error) {
+	add := []policy.Access{policy.AccessRead}
+	if in.List {
+		add = append(add, policy.AccessList)
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets {
+			return errPublicBlocked(b, "RestrictPublicBuckets")
+		}
+		return h.replaceFolderStatements(r, b, in.Prefix, "", []policy.Access{policy.AccessList}, add)
+	})
+}
+
+// errPublicBlocked returns the error for public access that an option of the public access block forbids.
+func errPublicBlocked(b *bucket.Bucket, option string) *route.Error {
+	e := route.ToError(bucket.ErrPublicBlocked)
+	e.Message = fmt.Sprintf("bucket %q: the public access block (%s) forbids this public access", b.Name, option)
+	return e
+}
+
+// MakePrivate serves POST /v1/buckets/{name}/private.
+func (h *Handler) MakePrivate(r route.Request, in MakePrivateRequest) (Bucket, error) {
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if !in.All {
+			grants, _ := prefixGrantsOf(b)
+			if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Key == "" && g.Prefix == in.Prefix }) {
+				return errNoSuchRule(b, "public prefix %.200q", in.Prefix)
+			}
+			both := []policy.Access{policy.AccessRead, policy.AccessList}
+			return h.replaceFolderStatements(r, b, in.Prefix, "", both, nil)
+		}
+		p, err := b.Policy.WithoutPublicAccess(b.Name)
+		if err == nil && b.Policy.IsPublic() {
+			err = h.Buckets.SetPolicy(r.Ctx, *b, p)
+			b.Policy = p
+		}
+		if err != nil || !b.Ownership.EnablesACLs() {
+			return err
+		}
+		b.Ownership, b.PublicRead = bucket.OwnerEnforced, false
+		return quorum.WrapPartialFailure("ACLs of bucket "+b.Name, h.Buckets.SetOwnership(r.Ctx, *b, b.Ownership))
+	})
+}
+
+// changePrefixGrant grants or revokes an access key's permissions on a prefix, by editing the bucket policy.
+func (h *Handler) changePrefixGrant(r route.Request, id identity.KeyID, in Grant, allow bool) (Bucket, error) {
+	var kinds []policy.Access
+	if in.Read {
+		kinds = append(kinds, policy.AccessRead, policy.AccessList)
+	}
+	if in.Write {
+		kinds = append(kinds, policy.AccessWrite)
+	}
+	if id == "" || in.Owner || len(kinds) == 0 {
+		return Bucket{}, route.BadRequest(
+			"a prefix requires an access key and the read or write permission, and cannot " +
+				"be combined with the owner permission")
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if allow {
+			return h.replaceFolderStatements(r, b, in.Prefix, string(id), nil, kinds)
+		}
+		grants, _ := prefixGrantsOf(b)
+		if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Key == string(id) && g.Prefix == in.Prefix }) {
+			return errNoSuchRule(b, "permission of the access key %.140q on the prefix %.200q", in.Key, in.Prefix)
+		}
+		return h.replaceFolderStatements(r, b, in.Prefix, string(id), kinds, nil)
+	})
+}
+
+// changeVersionDeletion forbids an access key to delete versions, or lifts that ban, by editing the bucket policy.
+func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in Grant, allow bool) (Bucket, error) {
+	if in != (Grant{Key: in.Key, DeleteVersions: true}) {
+		return Bucket{}, route.BadRequest(
+			"the permission to delete versions cannot be combined with a prefix or with " +
+				"other permissions")
+	}
+	if _, err := h.Keys.Key(r.Ctx, id); err != nil { // a mistyped name would protect nothing
+		return Bucket{}, err
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if !allow && slices.ContainsFunc(b.Grants, func(g bucket.Grant) bool { return g.Key == id && g.Owner }) {
+			return route.BadRequest("the key %.140q has the owner permission, so it could lift this restriction: use "+
+				"another key", in.Key)
+		}
+		ban := policy.DenyVersionDeletion(b.Name, string(id))
+		p, err := b.Policy.WithoutStatements(b.Name, ban.Sid)
+		if err == nil && !allow {
+			p, err = p.WithStatements(b.Name, ban)
+		}
+		if err == nil {
+			err = h.Buckets.SetPolicy(r.Ctx, *b, p)
+		}
+		b.Policy = p
+		return err
+	})
+}
+
+// SetPublicAccessBlock replaces a bucket's public access block, or removes it if no option is set.
+func (h *Handler) SetPublicAccessBlock(r route.Request, in policy.PublicAccessBlock) (Bucket, error) {
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		if b.PublicAccessBlock = &in; in == (policy.PublicAccessBlock{}) {
+			b.PublicAccessBlock = nil
+		}
+		return h.Buckets.SetPublicAccessBlock(r.Ctx, *b, b.PublicAccessBlock)
+	})
+}
+
+// SetACLs enables or disables ACLs by changing a bucket's ownership controls, and sets the bucket's own ACL.
+func (h *Handler) SetACLs(r route.Request, in SetACLsRequest) (Bucket, error) {
+	publicList := in.PublicList != nil && *in.PublicList
+	if publicList && !in.Enabled {
+		return Bucket{}, route.BadRequest("public listing is an ACL, and requires that ACLs are enabled")
+	}
+	return h.changeBucket(r, func(b *bucket.Bucket) error {
+		block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
+		if publicList && (block.BlockPublicAcls || block.IgnorePublicAcls) {
+			return errPublicBlocked(b, "BlockPublicAcls or IgnorePublicAcls")
+		}
+		if !in.Enabled {
+			b.Ownership, b.PublicRead = bucket.OwnerEnforced, false
+		} else if !b.Ownership.EnablesACLs() {
+			b.Ownership = bucket.OwnerPreferred
+		}
+		if err := h.Buckets.SetOwnership(r.Ctx, *b, b.Ownership); err != nil || in.PublicList == nil {
+			return err
+		}
+		b.PublicRead = publicList
+		return quorum.WrapPartialFailure("ACL of bucket "+b.Name, h.Buckets.SetPublicRead(r.Ctx, *b, publicList))
+	})
+}
+
+// SetPolicy serves PUT /v1/buckets/{name}/policy.
+func (h *Handler) SetPolicy(r route.Request, in SetPolicyRequest) (Bucket, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return Bucket{}, err
+	}
+	var p *policy.Policy
+	if len(in.Policy) > 0 {
+		if p, err = policy.Parse(b.Name, string(in.Policy)); err != nil {
+			return Bucket{}, err
+		}
+	}
+	if err := h.Buckets.SetPolicy(r.Ctx, b, p); err != nil {
+		return Bucket{}, err
+	}
+	b.Policy = p
+	return h.bucketOf(b), nil
+}

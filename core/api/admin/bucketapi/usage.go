@@ -1,0 +1,88 @@
+package bucketapi
+
+import (
+	"context"
+	"time"
+
+	"granary/core/api/admin/route"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+)
+
+// UsageTimeout limits the wait for usage counts from replicas, so that a degraded cluster still reports its
+// status.
+const UsageTimeout = 2 * time.Second
+
+// UsageOf converts the usage of one or more buckets to its form in the API.
+func UsageOf(u quota.Usage) *Usage {
+	return &Usage{Objects: u.Objects, Versions: u.Versions, Bytes: u.Bytes, Uploads: u.Uploads,
+		UploadBytes: u.UploadBytes, Items: u.Items.Count, ItemBytes: u.Items.Bytes,
+		MetadataBytes: u.Metadata + u.Items.Metadata, ChargedBytes: u.ChargedBytes()}
+}
+
+// DescribeBucketWithUsage returns the description of a bucket, including its usage.
+func (h *Handler) DescribeBucketWithUsage(ctx context.Context, b bucket.Bucket) Bucket {
+	out := h.bucketOf(b)
+	if h.Usage == nil {
+		return out
+	}
+	ctx, cancel := h.Env.WithTimeout(ctx, UsageTimeout)
+	defer cancel()
+	u, err := h.Usage.Usage(ctx, b.ID)
+	if err != nil {
+		out.UsageError = err.Error()
+		return out
+	}
+	out.Usage = UsageOf(u)
+	return out
+}
+
+// SetQuota changes the quota limits that are set in the request, and keeps the others.
+func (h *Handler) SetQuota(r route.Request, in SetQuotaRequest) (Bucket, error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if err != nil {
+		return Bucket{}, err
+	}
+	if in.Bytes == nil && in.Objects == nil {
+		return Bucket{}, route.BadRequest("no quota specified")
+	}
+	b.Quota, err = h.Buckets.SetQuota(r.Ctx, b, func(q *bucket.Quota) {
+		if in.Bytes != nil {
+			q.Bytes = *in.Bytes
+		}
+		if in.Objects != nil {
+			q.Objects = *in.Objects
+		}
+	})
+	if err != nil {
+		return Bucket{}, err
+	}
+	return h.DescribeBucketWithUsage(r.Ctx, b), nil
+}
+
+// Usage is the logical usage of a bucket: objects and bytes as clients see them.
+type Usage struct {
+	Objects     int64 `json:"objects"`
+	Versions    int64 `json:"versions"`     // includes delete markers; 0 in unversioned buckets
+	Bytes       int64 `json:"bytes"`        // includes all versions
+	Uploads     int64 `json:"uploads"`      // multipart uploads in progress
+	UploadBytes int64 `json:"upload_bytes"` // size of the uploaded parts
+	Items       int64 `json:"items"`        // number of K2V items
+	ItemBytes   int64 `json:"item_bytes"`   // size of the K2V values
+	// MetadataBytes is the amount that quotas charge for the metadata rows of objects, uploads and items.
+	MetadataBytes int64 `json:"metadata_bytes"`
+	// ChargedBytes is the sum of the byte counts above. Quotas apply to this value.
+	ChargedBytes int64 `json:"charged_bytes"`
+}
+
+// Quota limits the bytes and objects in a bucket. 0 means no limit.
+type Quota struct {
+	Bytes   int64 `json:"quota_bytes,omitempty"`
+	Objects int64 `json:"quota_objects,omitempty"`
+}
+
+// SetQuotaRequest is a request to change a bucket's quota. Absent limits stay unchanged, and 0 removes a limit.
+type SetQuotaRequest struct {
+	Bytes   *int64 `json:"quota_bytes,omitempty"`
+	Objects *int64 `json:"quota_objects,omitempty"`
+}

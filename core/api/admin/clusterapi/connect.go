@@ -1,0 +1,45 @@
+package clusterapi
+
+import (
+	"errors"
+	"net/http"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/route"
+	"granary/core/cluster/membership"
+	"granary/core/lib/rpc"
+)
+
+// ConnectRequest gives the responding node the new address of another member.
+type ConnectRequest struct {
+	// Address is the host and port at which the member accepts connections from other nodes.
+	Address string `json:"address"`
+}
+
+// ConnectResult describes the member to which the responding node has connected.
+type ConnectResult struct {
+	// Advertised is the address that the member advertises, at which all nodes dial it from now on.
+	Advertised string `json:"advertised"`
+}
+
+// ConnectNode serves POST /v1/nodes/{node}/connect.
+func (h *Handler) ConnectNode(r route.Request, in ConnectRequest) (ConnectResult, error) {
+	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	if err != nil {
+		return ConnectResult{}, err
+	}
+	advertised, err := h.Cluster.ConnectAt(r.Ctx, n.ID, in.Address)
+
+	switch {
+	case err == nil || errors.Is(err, membership.ErrNotMember) || errors.Is(err, membership.ErrBadMember):
+		return ConnectResult{advertised}, err
+	case errors.Is(err, rpc.ErrIdentity):
+		return ConnectResult{}, &route.Error{Status: http.StatusBadGateway, Code: "wrong_node",
+			Message: "the node at " + in.Address + " is not " + members.DisplayName(n) + ": " + err.Error(),
+			Hint:    "granary status on that machine shows its name and address"}
+	}
+	return ConnectResult{}, &route.Error{Status: http.StatusBadGateway, Code: "node_unreachable",
+		Message: "cannot connect to node " + members.DisplayName(n) + ": " + err.Error(),
+		Hint: "check that it is running and that its peer port is open; if it has no open port, run this command " +
+			"on it instead, with the address of a node that has one"}
+}

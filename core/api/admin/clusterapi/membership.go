@@ -1,0 +1,97 @@
+package clusterapi
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/lockapi"
+	"granary/core/api/admin/route"
+	"granary/core/cluster/membership"
+)
+
+// RemoveNode serves DELETE /v1/nodes/{node}.
+func (h *Handler) RemoveNode(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
+	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	if err != nil {
+		return route.EmptyResponse{}, err
+	}
+	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("remove node %s", n),
+		func() error { return h.Cluster.RemoveEmptyMember(r.Ctx, n.ID) })
+}
+
+// RemoveNodeNow serves POST /v1/nodes/{node}/remove-now.
+func (h *Handler) RemoveNodeNow(r route.Request, _ route.NoBody) (RemovalResult, error) {
+	status := h.Cluster.Status()
+	n, err := members.Find(status, r.HTTP.PathValue("node"))
+	if err != nil {
+		return RemovalResult{}, err
+	}
+
+	var removal membership.RemovalResult
+	err = h.Delays.RunProtected(r, protectedNodeOperation("remove node %s with its copies", n), func() (err error) {
+		removal, err = h.Cluster.RemoveNow(r.Ctx, n.ID)
+		return err
+	})
+	if err != nil {
+		return RemovalResult{}, err
+	}
+
+	out := RemovalResult{NotNotified: []string{}, Layout: removal.Layout}
+	for _, other := range status.Nodes {
+		if slices.Contains(removal.Unnotified, other.ID) {
+			out.NotNotified = append(out.NotNotified, members.DisplayName(other))
+		}
+	}
+	switch {
+	case errors.Is(removal.Delay, membership.ErrMigrating):
+		out.DelayReason = "a layout migration is in progress; the cluster applies the next layout automatically " +
+			"when it finishes"
+	case errors.Is(removal.Delay, membership.ErrUnsuitable):
+		out.DelayReason = "the remaining nodes cannot hold the data: add a node (granary node invite) if none " +
+			"has joined yet, then run granary layout apply"
+	case removal.Delay != nil:
+		out.DelayReason = "the cluster will retry: " + removal.Delay.Error()
+	}
+	return out, nil
+}
+
+// AcceptNodeLoss serves POST /v1/nodes/{node}/accept-loss.
+func (h *Handler) AcceptNodeLoss(r route.Request, in AcceptLossRequest) (route.EmptyResponse, error) {
+	n, err := members.Find(h.Cluster.Status(), r.HTTP.PathValue("node"))
+	if err != nil {
+		return route.EmptyResponse{}, err
+	}
+	if !in.Yes {
+		e := route.BadRequest("data held only by node %s would be lost permanently, and recent writes, deletions and "+
+			"revocations may be undone: confirmation is required", members.DisplayName(n))
+		e.Hint = "losing one node of three does not require this: run granary layout remove, then granary " +
+			"layout apply"
+		return route.EmptyResponse{}, e
+	}
+	return route.EmptyResponse{}, h.Delays.RunProtected(r, protectedNodeOperation("accept the loss of node %s", n),
+		func() error { return h.Cluster.MarkNodeLost(r.Ctx, n.ID) })
+}
+
+// protectedNodeOperation describes an operation on a node for RunProtected. text must contain a %s for the
+// node's name.
+func protectedNodeOperation(text string, n membership.NodeStatus) lockapi.Operation {
+	return lockapi.Operation{Text: fmt.Sprintf(text, members.DisplayName(n)), Arguments: n.ID.String()}
+}
+
+// RemovalResult is the outcome of the immediate removal of a node that stored data.
+type RemovalResult struct {
+	// NotNotified names the nodes that could not be informed. They keep trusting the removed node until they
+	// are back online.
+	NotNotified []string `json:"not_notified"`
+	Layout      uint64   `json:"layout_version"`
+	// DelayReason explains why the layout has not yet reassigned the node's data. It is empty if it has.
+	DelayReason string `json:"delay_reason,omitempty"`
+}
+
+// AcceptLossRequest is a request to mark a node as permanently lost.
+type AcceptLossRequest struct {
+	// Yes confirms that data held only by this node may be lost.
+	Yes bool `json:"yes"`
+}

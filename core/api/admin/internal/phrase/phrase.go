@@ -1,0 +1,31 @@
+package phrase
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+
+	"granary/core/layout/outage"
+)
+
+// Count formats a number with a noun that has a regular plural.
+func Count(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// QuoteForShell returns a name as one argument of a command that an operator may paste into a shell.
+func QuoteForShell(name string) string {
+	isSpecial := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_.", r)
+	}
+	if !strings.ContainsFunc(name, isSpecial) {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}
+
+// JoinNames formats names as a list, such as "a, b and c".
+func JoinNames(names []string) string { return outage.JoinList(names, " and ") }

@@ -1,0 +1,264 @@
+package layoutapi
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/lockapi"
+	"granary/core/api/admin/route"
+	"granary/core/cluster/membership"
+	"granary/core/layout"
+	"granary/core/layout/plan"
+	"granary/core/rt"
+)
+
+// PlanQuery holds the assumptions of a layout plan.
+type PlanQuery struct {
+	// Bandwidth is the bandwidth of each node in bytes per second, from which the duration of the migration is
+	// estimated. 0 means unknown.
+	Bandwidth uint64 `query:"bandwidth" json:"-"`
+}
+
+// PlanLayout returns the plan for the next layout version without applying it.
+func (h *Handler) PlanLayout(r route.Request, q PlanQuery) (Plan, error) {
+	c, err := h.statusForPlanning(r)
+	if err != nil {
+		return Plan{}, err
+	}
+	in := h.plannerInputWithDataSize(r, c)
+	in.AnyBandwidth = q.Bandwidth
+	report, err := makePlan(r, in)
+	if err != nil {
+		return Plan{}, err
+	}
+	return Plan{Report: *report, Unchanged: noStagedChanges(c)}, nil
+}
+
+// makePlan runs the layout planner, and interrupts it when the request times out or the client disconnects.
+func makePlan(r route.Request, in plan.ReportInput) (*plan.Report, error) {
+	in.Interrupt = r.Ctx.Err
+	return plan.BuildReport(in)
+}
+
+// statusForPlanning returns the cluster status, or an error if the node is not in a cluster.
+func (h *Handler) statusForPlanning(route.Request) (membership.Status, error) {
+	c := h.Cluster.Status()
+	if len(c.ID) == 0 {
+		return c, membership.ErrNoCluster
+	}
+	return c, nil
+}
+
+// noStagedChanges reports whether a layout exists and no role or parameter changes are staged.
+func noStagedChanges(c membership.Status) bool {
+	return c.Layout != nil && len(c.Pending) == 0 && !c.PendingParams
+}
+
+// plannerInput returns the planner's input for the staged layout. The bandwidth of each node is the observed
+// rate at which the local node, self, sends to it.
+func plannerInput(self rt.NodeID, c membership.Status) plan.ReportInput {
+	in := plan.ReportInput{Previous: c.Layout, Roles: c.Roles, Params: c.Params, Names: uniqueNodeNames(c),
+		Bandwidth: map[rt.NodeID]uint64{}}
+	fastest := uint64(0)
+	for _, n := range c.Nodes {
+		if !n.Connected && !n.Removed {
+			in.Down = append(in.Down, n.ID)
+		}
+		if n.Member.Encrypted {
+			in.Encrypted = append(in.Encrypted, n.ID)
+		}
+		in.Bandwidth[n.ID] = n.Bandwidth
+		fastest = max(fastest, n.Bandwidth)
+	}
+	in.Bandwidth[self] = fastest // the rate to its fastest receiver
+	return in
+}
+
+// plannerInputWithDataSize is plannerInput plus the measured size of the stored data, if any, so that the planner
+// rejects a layout that is too small to hold the data, and the sizes of the nodes' disks.
+func (h *Handler) plannerInputWithDataSize(r route.Request, c membership.Status) plan.ReportInput {
+	in := h.plannerInputWithDiskSizes(r, c)
+	if h.Health == nil {
+		return in
+	}
+	if s, err := h.Health.Survey(r.Ctx); err == nil && c.Layout != nil && s.EstimatePartitionBytes() > 0 {
+		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.EstimatePartitionBytes())}, c.Layout.Params.Partitions)
+	}
+	return in
+}
+
+// uniqueNodeNames returns a unique display name for each named node. Duplicate names and the names of removed
+// nodes get the short node ID appended.
+func uniqueNodeNames(c membership.Status) map[rt.NodeID]string {
+	count := map[string]int{}
+	for _, n := range c.Nodes {
+		if !n.Removed {
+			count[n.Member.Name]++
+		}
+	}
+	names := map[rt.NodeID]string{}
+	for _, n := range c.Nodes {
+		switch name := n.Member.Name; {
+		case name == "":
+		case count[name] > 1 || n.Removed:
+			names[n.ID] = name + "-" + n.ID.Short()
+		default:
+			names[n.ID] = name
+		}
+	}
+	return names
+}
+
+// ApplyLayout serves POST /v1/layout/apply.
+func (h *Handler) ApplyLayout(r route.Request, in ApplyRequest) (ApplyResult, error) {
+	if err := h.Cluster.SyncWithVoters(r.Ctx); err != nil {
+		return ApplyResult{}, err
+	}
+	c, err := h.statusForPlanning(r)
+	if err != nil {
+		return ApplyResult{}, err
+	}
+	report, err := makePlan(r, h.plannerInputWithDataSize(r, c))
+	if err != nil {
+		return ApplyResult{}, err
+	}
+
+	if in.Version != 0 && in.Version != report.Number {
+		return ApplyResult{}, errVersionMismatch(report, in.Version)
+	}
+	if noStagedChanges(c) {
+		return ApplyResult{Version: c.Layout.Number, Unchanged: true}, nil
+	}
+	if c.Layout == nil && planRefusedFor(report, plan.TooFewNodes, plan.TooFewZones) {
+		return ApplyResult{}, fmt.Errorf("%w: %s", membership.ErrNotReady, c.Missing)
+	}
+	if err := in.checkPlan(report); err != nil {
+		return ApplyResult{}, err
+	}
+	return ApplyResult{Version: report.Number}, h.applyProtectedLayout(r, c, report.Next)
+}
+
+func planRefusedFor(r *plan.Report, codes ...plan.NoticeCode) bool {
+	return slices.ContainsFunc(r.Refusals, func(n plan.Notice) bool { return slices.Contains(codes, n.Code) })
+}
+
+// checkPlan returns an error if the planned layout is infeasible or has warnings that c does not confirm.
+func (c Confirmation) checkPlan(r *plan.Report) error {
+	if err := CheckFeasible(r); err != nil {
+		return err
+	}
+	var unconfirmed []plan.Notice
+	var codes []string
+	for _, n := range r.Warnings {
+		if n.Confirm && !c.Yes && !slices.Contains(c.Confirm, string(n.Code)) {
+			unconfirmed = append(unconfirmed, n)
+			if !slices.Contains(codes, string(n.Code)) {
+				codes = append(codes, string(n.Code))
+			}
+		}
+	}
+	if len(unconfirmed) == 0 {
+		return nil
+	}
+	return &route.Error{Status: http.StatusConflict, Code: route.CodeConfirmationRequired,
+		Message: fmt.Sprintf("layout version %d was not applied:\n%s", r.Number, formatNotices(unconfirmed)),
+		Hint:    "if this is intended, confirm it with --confirm " + strings.Join(codes, ","), Notices: unconfirmed}
+}
+
+// CheckFeasible returns an error that explains why the layout in a report is infeasible, or nil if it is
+// feasible.
+func CheckFeasible(r *plan.Report) error {
+	if len(r.Refusals) == 0 {
+		return nil
+	}
+	return &route.Error{Status: http.StatusBadRequest, Code: "unsuitable_layout",
+		Message: "the layout is not possible:\n" + formatNotices(r.Refusals), Notices: r.Refusals}
+}
+
+// formatNotices formats planner notices with their remedies, one per line.
+func formatNotices(list []plan.Notice) string {
+	var lines []string
+	for _, n := range list {
+		line := fmt.Sprintf("%s: %s", n.Code, n.Text)
+		if n.Remedy != "" {
+			line += "; " + n.Remedy
+		}
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// ExplainLayout serves GET /v1/layout/explain and GET /v1/layout/explain/{node}.
+func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanation, error) {
+	c, err := h.statusForPlanning(r)
+	if err != nil {
+		return LayoutExplanation{}, err
+	}
+	in := plannerInput(h.Env.Self(), c)
+	in.Next = c.Layout
+	report, err := makePlan(r, in)
+	if err != nil {
+		return LayoutExplanation{}, err
+	}
+	if err := CheckFeasible(report); err != nil {
+		return LayoutExplanation{}, err
+	}
+	e := LayoutExplanation{Report: *report}
+	nameOrID := r.HTTP.PathValue("node")
+	if nameOrID == "" {
+		e.Text = report.Explain()
+		return e, nil
+	}
+	n, err := members.Find(c, nameOrID)
+	if err != nil {
+		return LayoutExplanation{}, err
+	}
+	text, ok := report.ExplainNode(n.ID)
+	if !ok {
+		return LayoutExplanation{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_node",
+			Message: nameOrID + " has no role in the layout", Hint: "see granary layout show"}
+	}
+	e.Text = text
+	return e, nil
+}
+
+// applyProtectedLayout applies a layout. Unless it keeps the same storage nodes and redundancy (see
+// preservesRedundancy), it must first pass the object lock waiting period.
+func (h *Handler) applyProtectedLayout(r route.Request, c membership.Status, next *layout.Version) error {
+	adopt := func() error { return h.Cluster.ApplyVersion(r.Ctx, next) }
+	if c.Layout == nil || preservesRedundancy(c.Layout, next) {
+		return adopt()
+	}
+	var names, roles []string
+	for _, role := range next.Roles {
+		roles = append(roles, fmt.Sprintf("%s %q %d", role.Node.String(), role.Zone, role.Capacity))
+		if role.IsStorageNode() {
+			names = append(names, cmp.Or(members.Name(c, role.Node), role.Node.Short()))
+		}
+	}
+	text := fmt.Sprintf("apply layout version %d with replicas=%d on %d storage nodes (%.200s)", next.Number,
+		next.Params.Replicas, len(names), strings.Join(names, ", "))
+	if next.Params.HasCode() {
+		text += " and the erasure code " + next.Params.CodeName()
+	}
+	return h.Delays.RunProtected(r, lockapi.Operation{Text: text, Arguments: []any{roles, paramsOf(next.Params)}},
+		adopt)
+}
+
+// preservesRedundancy reports whether the next layout has the same storage nodes in the same zones, the same
+// zone and region constraints, at least as many replicas, and no new erasure code. Zones are only labels, so
+// relabelling a node can put all replicas of a partition in one physical location.
+func preservesRedundancy(live, next *layout.Version) bool {
+	storage := func(v *layout.Version) []layout.Role {
+		return slices.DeleteFunc(slices.Clone(v.Roles), func(r layout.Role) bool { return !r.IsStorageNode() })
+	}
+	sameNodeAndZone := func(a, b layout.Role) bool { return a.Node == b.Node && a.Zone == b.Zone }
+	return next.Params.Replicas >= live.Params.Replicas && next.Params.MinZones == live.Params.MinZones &&
+		next.Params.MinRegions == live.Params.MinRegions &&
+		(next.Params.Data == live.Params.Data || !next.Params.HasCode()) &&
+		slices.EqualFunc(storage(live), storage(next), sameNodeAndZone)
+}

@@ -1,0 +1,84 @@
+package nodeinfo
+
+import (
+	"time"
+
+	"granary/core/service/health"
+)
+
+// ConsoleOrigins holds the origins at which browsers reach a node's web console and S3 endpoint.
+type ConsoleOrigins struct {
+	URL string `json:"url"`
+	S3  string `json:"s3_url"`
+}
+
+// Certificate describes a TLS certificate that a node presents to clients.
+type Certificate struct {
+	Name                string // the path of its file or, with ACME, its host name
+	ACME                bool
+	NotBefore, NotAfter time.Time
+}
+
+// Process describes the process that hosts a node: its version, listeners, settings and disks.
+type Process struct {
+	Version string
+	// Dev is set for a store created with --dev: a single node for evaluation that is never part of a
+	// cluster.
+	Dev    bool
+	Name   string
+	Uptime time.Duration
+
+	S3Listen string // bound address, host:port
+	S3TLS    bool
+	// S3Plain is set if clients on other machines may connect without TLS.
+	S3Plain   bool
+	K2VListen string // bound address, with the same TLS settings as S3; empty if disabled
+	K2VPlain  bool
+	Web       string // website URL, with BUCKET in place of the bucket name; empty if disabled
+	Mail      MailConfig
+	S3Region  string
+	S3Domains []string
+
+	// Certificates lists the TLS certificates from files, and those from ACME whose renewal has not succeeded.
+	Certificates []Certificate
+
+	PeersListen    string
+	PeersAdvertise string
+
+	MetadataFsync bool
+	BlocksFsync   bool
+	Encrypted     bool  // whether the node encrypts data at rest
+	MetadataBytes int64 // size of the metadata store
+	SnapshotBytes int64 // size of the metadata snapshots
+	DiskTotal     int64
+	DiskFree      int64
+	DiskError     string // why the free space is unknown
+	MetadataFull  string // why the metadata store rejects small objects and K2V items; empty if it accepts them
+	// SnapshotsStarved is set if the newest metadata snapshot was deleted or skipped for lack of space.
+	SnapshotsStarved bool
+	// Warnings describes other problems with the node's files.
+	Warnings health.Warnings
+
+	// MetadataFaults is the number of faults that the node's last check of its metadata store found.
+	MetadataFaults int64
+
+	// Disks lists the data disks if there are several, and is empty for a single disk.
+	Disks []Disk
+	// DiskFaults lists the faults of the data directory and of the data disks.
+	DiskFaults []DiskFault
+	// NoWritableDisk is set if every data disk is offline or read-only.
+	NoWritableDisk bool
+
+	// Zone and Capacity are the defaults used when the node creates or joins a cluster.
+	Zone     string
+	Capacity uint64
+}
+
+// MailConfig describes the configuration of a node's mail server.
+type MailConfig struct {
+	Host string `json:"host"`
+	// Listen maps each protocol (imap, imaps, lmtp, submission, submissions) to its listen address.
+	Listen             map[string]string `json:"listen,omitempty"`
+	MessageMax         int64             `json:"max_message_bytes"`
+	KeepDeletedSeconds int64             `json:"keep_deleted_seconds"`
+}

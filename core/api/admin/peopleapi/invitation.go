@@ -1,0 +1,140 @@
+package peopleapi
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"granary/core/api/admin/route"
+	"granary/core/store/identity"
+)
+
+// The default and the maximum lifetime of an invitation.
+const (
+	invitationSeconds    = 7 * 24 * 3600
+	invitationSecondsMax = 30 * 24 * 3600
+)
+
+// InviteUserRequest is a request for a link with which a person sets the password of a user.
+type InviteUserRequest struct {
+	ValidSeconds int64 `json:"valid_seconds,omitempty"` // at most 30 days; 0 means 7 days
+	// Revoke also deletes the user's access keys, share links and admin tokens. That takes at least 10 seconds.
+	Revoke bool `json:"revoke,omitempty"`
+	// ReplaceOpenID must be set for a user who signs in through an OpenID provider. It removes the user's trust
+	// rules and the groups from the provider, and requires the scope admin.
+	ReplaceOpenID bool `json:"replace_openid,omitempty"`
+}
+
+// UserInvitation is a link that works once, at any node. It cannot be retrieved later.
+type UserInvitation struct {
+	URL     string    `json:"url"`
+	Expires time.Time `json:"expires"`
+	Reset   bool      `json:"reset,omitempty"` // the user had a password
+	// Kept is the number of the user's access keys, share links and admin tokens that were not revoked.
+	Kept int `json:"kept,omitempty"`
+}
+
+// CheckInvitationRequest names an invitation.
+type CheckInvitationRequest struct {
+	Token string `json:"token"` // the parameter token in the fragment of the invitation's URL
+}
+
+// InvitedUser describes an invitation that can be accepted.
+type InvitedUser struct {
+	User    string    `json:"user"` // the user's ID, such as user/anna
+	Expires time.Time `json:"expires"`
+}
+
+// AcceptInvitationRequest is a request to set the password of an invited user.
+type AcceptInvitationRequest struct {
+	Token    string `json:"token"`    // the parameter token in the fragment of the invitation's URL
+	Password string `json:"password"` // at least 10 characters
+}
+
+func (h *Handler) checkInviteRequest(r route.Request, in InviteUserRequest) error {
+	switch {
+	case h.Accounts == nil:
+		return route.ErrMissingComponent("has no users")
+	case in.ValidSeconds < 0 || in.ValidSeconds > invitationSecondsMax:
+		return route.BadRequest("an invitation cannot be valid for %d seconds: want at most 30 days", in.ValidSeconds)
+	case h.Console.URL == "":
+		return route.ErrNoConsole()
+	case in.ReplaceOpenID:
+		return requireAdminScope(r, "replacing a sign-in through an OpenID provider")
+	}
+	return nil
+}
+
+// InviteUser serves POST /v1/identities/{id}/invitation.
+func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInvitation, err error) {
+	if err := h.checkInviteRequest(r, in); err != nil {
+		return out, err
+	}
+	user, _, err := h.findIdentity(r)
+	if err != nil {
+		return out, err
+	}
+
+	valid := time.Duration(cmp.Or(in.ValidSeconds, invitationSeconds)) * time.Second
+	out = UserInvitation{Expires: h.Env.Wall().Add(valid), Reset: user.HasPassword}
+	token, err := h.Accounts.Invite(r.Ctx, user.ID, identity.InviteOptions{Expires: out.Expires,
+		ByAdmin: route.HasScope(r.HTTP, route.ScopeAdmin), ReplaceProvider: in.ReplaceOpenID})
+	if err != nil {
+		return out, err
+	}
+	out.URL = h.Console.URL + "/#invitation?token=" + token // browsers do not send the fragment to the server
+
+	if !in.Revoke {
+		out.Kept, err = h.countIssued(user.ID)
+	} else if err = h.Accounts.RevokeIssued(r.Ctx, user.ID); err != nil {
+		err = fmt.Errorf("%s was reset, but may still have keys or links, so repeat the invitation: %w", user.ID, err)
+	}
+	return out, err
+}
+
+// countIssued returns the number of a user's access keys, share links and admin tokens.
+func (h *Handler) countIssued(user identity.KeyID) (int, error) {
+	children, err := h.Accounts.Children(user)
+	if err != nil {
+		return 0, err
+	}
+	count := len(children)
+	tokens, err := h.Accounts.Tokens()
+	for _, t := range tokens {
+		if t.Owner.User == user {
+			count++
+		}
+	}
+	return count, err
+}
+
+// admitInvitation is admitPassword with a limit per address, because even a used token causes quorum reads.
+func (h *Handler) admitInvitation(r route.Request) (_ route.Request, err error) {
+	if r.Ctx, err = h.admitPassword(r); err != nil {
+		return r, err
+	}
+	return r, h.admitLogin(r)
+}
+
+// CheckInvitation serves POST /v1/invitation/check.
+func (h *Handler) CheckInvitation(r route.Request, in CheckInvitationRequest) (InvitedUser, error) {
+	r, err := h.admitInvitation(r)
+	if err != nil {
+		return InvitedUser{}, err
+	}
+	user, err := h.Accounts.CheckInvitation(r.Ctx, in.Token)
+	return InvitedUser{string(user.ID), user.InvitedUntil}, err
+}
+
+// AcceptInvitation serves POST /v1/invitation/accept.
+func (h *Handler) AcceptInvitation(r route.Request, in AcceptInvitationRequest) (LoginSession, error) {
+	r, err := h.admitInvitation(r)
+	if err != nil {
+		return LoginSession{}, err
+	}
+	login, err := h.Accounts.AcceptInvitation(r.Ctx, in.Token, in.Password)
+	if err != nil {
+		return LoginSession{}, err
+	}
+	return h.openSession(r, login)
+}

@@ -1,0 +1,108 @@
+package peopleapi
+
+import (
+	"context"
+
+	"granary/core/api/admin/route"
+	"granary/core/rt"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+)
+
+// myUsageConcurrency is the number of a person's quotas whose usage is fetched in parallel.
+const myUsageConcurrency = 8
+
+// Place is a bucket with a quota, in which a user or group can read and write, but cannot change settings.
+type Place struct {
+	Owner string `json:"owner"` // user/NAME or group/NAME
+	// Bucket is the name of the bucket. In a request, it defaults to a name that is derived from the owner's.
+	Bucket string `json:"bucket,omitempty"`
+	// QuotaBytes is the size limit. If a request omits it, an existing place keeps its quota, and a new one gets the
+	// quota of its user, or else the default quota.
+	QuotaBytes int64 `json:"quota_bytes,omitempty"`
+}
+
+// DefaultQuota is the quota that new users and places get.
+type DefaultQuota struct {
+	QuotaBytes int64 `json:"quota_bytes"` // 0 means none
+}
+
+// MyUsage is the usage of one quota of the person who has signed in.
+type MyUsage struct {
+	Owner string `json:"owner"` // the person, or the group of a shared place
+	// Bucket is the name of a place. It is absent in the entry for all other buckets that the person owns.
+	Bucket     string `json:"bucket,omitempty"`
+	Bytes      int64  `json:"bytes"`                 // the size that counts toward the quota
+	QuotaBytes int64  `json:"quota_bytes,omitempty"` // absent if an operator has removed the limit
+}
+
+func placeOf(b bucket.Bucket) Place {
+	return Place{Owner: string(b.Owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes}
+}
+
+// CreatePlace serves POST /v1/places.
+func (h *Handler) CreatePlace(r route.Request, in Place) (Place, error) {
+	if h.Directory == nil {
+		return Place{}, route.ErrMissingComponent("has no users")
+	}
+	owner := identity.KeyID(in.Owner)
+	b, err := h.Places.CreatePlace(r.Ctx, in.Bucket, owner, in.QuotaBytes)
+	return placeOf(b), err
+}
+
+// GetDefaultQuota serves GET /v1/default-quota.
+func (h *Handler) GetDefaultQuota(route.Request, route.NoBody) (DefaultQuota, error) {
+	if h.Directory == nil {
+		return DefaultQuota{}, route.ErrMissingComponent("has no users")
+	}
+	bytes, err := h.Places.DefaultQuota()
+	return DefaultQuota{bytes}, err
+}
+
+// SetDefaultQuota serves PUT /v1/default-quota.
+func (h *Handler) SetDefaultQuota(r route.Request, in DefaultQuota) (DefaultQuota, error) {
+	if h.Directory == nil {
+		return DefaultQuota{}, route.ErrMissingComponent("has no users")
+	}
+	return in, h.Places.SetDefaultQuota(r.Ctx, in.QuotaBytes)
+}
+
+// ListMyUsage serves GET /v1/my/usage.
+func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBody) (out []MyUsage, err error) {
+	if h.Directory == nil || h.Usage == nil {
+		return nil, route.ErrMissingComponent("does not report usage")
+	}
+	owners := []identity.KeyID{c.Principal.ID}
+	for _, g := range c.Groups {
+		owners = append(owners, g.ID)
+	}
+
+	var counted [][]bucket.BucketID // the buckets of each entry of out
+	for _, owner := range owners {
+		places, err := h.Places.Places(owner)
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range places {
+			out = append(out, MyUsage{Owner: string(owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes})
+			counted = append(counted, []bucket.BucketID{b.ID})
+		}
+	}
+
+	limit, owned, err := h.Places.KeyQuota(c.Principal.ID)
+	if err != nil {
+		return nil, err
+	}
+	if len(owned) > 0 {
+		out = append(out, MyUsage{Owner: string(c.Principal.ID), QuotaBytes: limit.Bytes})
+		counted = append(counted, owned)
+	}
+
+	return out, rt.Each(r.Ctx, h.Env, "usage of a person", myUsageConcurrency, len(out),
+		func(ctx context.Context, i int) error {
+			usage, err := quota.SumUsage(ctx, h.Env, counted[i], h.Usage.Usage)
+			out[i].Bytes = usage.ChargedBytes()
+			return err
+		})
+}

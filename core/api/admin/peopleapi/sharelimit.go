@@ -1,0 +1,102 @@
+package peopleapi
+
+import (
+	"fmt"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"granary/core/api/admin/route"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+)
+
+// ShareLimits holds the cluster's limits on share links.
+type ShareLimits struct {
+	// MaxLifetimeSeconds is the longest time from the creation of a link to its end. 0 means no limit.
+	MaxLifetimeSeconds int64 `json:"max_lifetime_seconds"`
+}
+
+// GetShareLimits serves GET /v1/share-limits.
+func (h *Handler) GetShareLimits(route.Request, route.NoBody) (ShareLimits, error) {
+	if h.Accounts == nil {
+		return ShareLimits{}, errNoAccounts()
+	}
+	seconds, err := h.Buckets.MaxLinkSeconds()
+	return ShareLimits{seconds}, err
+}
+
+// SetShareLimits serves PUT /v1/share-limits.
+func (h *Handler) SetShareLimits(r route.Request, in ShareLimits) (ShareLimits, error) {
+	if h.Accounts == nil {
+		return in, errNoAccounts()
+	}
+	if _, err := h.Access.ExpiryAfter(in.MaxLifetimeSeconds); err != nil {
+		return in, err
+	}
+	return in, h.Buckets.SetMaxLinkSeconds(r.Ctx, in.MaxLifetimeSeconds)
+}
+
+// GetMyShareLimits serves GET /v1/my/share-limits.
+func (h *Handler) GetMyShareLimits(r route.Request, _ *identity.Caller, in route.NoBody) (ShareLimits, error) {
+	return h.GetShareLimits(r, in)
+}
+
+// DescribeLifetime formats the maximum lifetime, such as "30 days".
+func (l ShareLimits) DescribeLifetime() string {
+	const day = 24 * 3600
+	switch seconds := l.MaxLifetimeSeconds; {
+	case seconds == 0:
+		return "unlimited"
+	case seconds == day:
+		return "1 day"
+	case seconds%day == 0:
+		return fmt.Sprint(seconds/day, " days")
+	}
+	return (time.Duration(l.MaxLifetimeSeconds) * time.Second).String()
+}
+
+// describeConnection returns the properties of a request that the conditions of a policy can test.
+func (h *Handler) describeConnection(r route.Request) policy.Request {
+	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
+	return policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.HTTP.TLS != nil, Time: h.Env.Wall(),
+		Header: r.HTTP.Header}
+}
+
+// checkPublishing checks that the owner's policies, the bucket and the cluster permit a new share link.
+func (h *Handler) checkPublishing(r route.Request, owner *identity.Caller, b *bucket.Bucket, validSeconds int64) error {
+	// The ARN of an access key without a user also has the form user/NAME.
+	subject := identity.UserID(owner.ID().Name())
+	if err := owner.CheckIssuing(h.describeConnection(r), subject, policy.CreateShareLink); err != nil {
+		return &route.Error{Status: http.StatusForbidden, Code: "forbidden",
+			Message: fmt.Sprintf("%s may not create share links: %v", owner.ID().Name(), err)}
+	}
+	if b.BlocksShareLinks() {
+		return &route.Error{Status: http.StatusForbidden, Code: "forbidden",
+			Message: b.Name + " blocks public access, so its files cannot be shared by link"}
+	}
+	limits, err := h.GetShareLimits(r, nil)
+	if err == nil && limits.MaxLifetimeSeconds > 0 && validSeconds > limits.MaxLifetimeSeconds {
+		return route.BadRequest(
+			"a share link can be valid for at most %s: choose a shorter time, or raise the limit with "+
+				"granary share max-lifetime", limits.DescribeLifetime())
+	}
+	return err
+}
+
+// applyLinkLimits updates the descriptions of links with the effects of the maximum lifetime and of public access
+// blocks.
+func (h *Handler) applyLinkLimits(links []ShareLink) error {
+	buckets, err := h.Buckets.LocalBuckets()
+	blocked := map[string]bool{}
+	for i := range buckets {
+		blocked[buckets[i].Name] = buckets[i].BlocksShareLinks()
+	}
+	for i := 0; i < len(links) && err == nil; i++ {
+		l := &links[i]
+		l.Blocked = blocked[l.Bucket]
+		l.Expires, err = h.Accounts.LinkExpiry(identity.Key{Created: l.Created, Expires: l.Expires})
+	}
+	return err
+}

@@ -1,0 +1,250 @@
+package peopleapi
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+	"unicode"
+
+	"granary/core/api/admin/route"
+	"granary/core/api/share"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+	"granary/core/store/object"
+)
+
+// ShareSettings describes what a share link gives access to.
+type ShareSettings struct {
+	Bucket string `json:"bucket"`
+	Prefix string `json:"prefix,omitempty"` // a folder, which ends with a slash; absent for the whole bucket
+	// Upload makes a link that only uploads new files. Other links only list and download.
+	Upload bool `json:"upload,omitempty"`
+	// FileBytesMax limits the size of each uploaded file. 0 means 5 GiB.
+	FileBytesMax int64 `json:"max_file_bytes,omitempty"`
+}
+
+// ShareLink is a URL that gives everybody who has it access to a folder.
+type ShareLink struct {
+	ID string `json:"id"`
+	ShareSettings
+	// OwnerName is the name of the owner, if it has one. Only the operators' list reports it.
+	OwnerName string `json:"owner_name,omitempty"`
+	// Owner is the user or access key whose permissions the link uses. The link ends when its owner does.
+	Owner   string    `json:"owner"`
+	Created time.Time `json:"created"`
+	Expires time.Time `json:"expires"`
+	URL     string    `json:"url,omitempty"` // the secret link; absent from the operators' list
+	// HasPassword is set if guests must also enter a password.
+	HasPassword bool `json:"has_password,omitempty"`
+	// Blocked is set if the link does not work because its bucket blocks public access.
+	Blocked bool `json:"blocked,omitempty"`
+}
+
+// CreateMyShareLinkRequest is a request for a share link of the person who has signed in.
+type CreateMyShareLinkRequest struct {
+	ShareSettings
+	ValidSeconds int64 `json:"valid_seconds"` // must be positive
+	// Password, if set, must be entered by guests. It has at least 8 characters, and cannot be changed.
+	Password string `json:"password,omitempty"`
+	// CheckFolder refuses a folder without any objects, whose name is probably misspelt.
+	CheckFolder bool `json:"check_folder,omitempty"`
+}
+
+// CreateShareLinkRequest is an operator's request for a share link.
+type CreateShareLinkRequest struct {
+	CreateMyShareLinkRequest
+	// Owner is a user, or an access key that belongs to no user. The default is the bucket's owner.
+	Owner string `json:"owner,omitempty"`
+}
+
+func shareLinkOf(k identity.Key) ShareLink {
+	return ShareLink{ID: string(k.ID), Owner: string(k.Parent), Created: k.Created, Expires: k.Expires,
+		HasPassword:   k.Share.Password != "",
+		ShareSettings: ShareSettings{k.Share.Bucket, k.Share.Prefix, k.Share.Upload, k.Share.FileBytesMax}}
+}
+
+func (h *Handler) shareLinkWithURL(k identity.Key) ShareLink {
+	out := shareLinkOf(k)
+	out.URL = share.URL(h.Console.S3, k)
+	return out
+}
+
+func (in CreateMyShareLinkRequest) validate() error {
+	switch {
+	case in.ValidSeconds <= 0:
+		return route.BadRequest("a share link must expire: set valid_seconds")
+	case in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") || strings.ContainsFunc(in.Prefix, unicode.IsControl):
+		return route.BadRequest("prefix %.80q: want a folder that ends with a slash, without control characters",
+			in.Prefix)
+	case in.FileBytesMax != 0 && !in.Upload:
+		return route.BadRequest("only a link for uploads can limit the size of files")
+	case in.FileBytesMax < 0 || in.FileBytesMax > share.FileBytesMax:
+		return route.BadRequest("max_file_bytes=%d: want at most %d", in.FileBytesMax, int64(share.FileBytesMax))
+	}
+	return nil
+}
+
+// checkShareable refuses a link that would not work, because its owner lacks the permissions. This is only a
+// courtesy: every use of the link is authorized again.
+func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *bucket.Bucket, s ShareSettings) error {
+	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
+	actions := []policy.Action{"s3:ListBucket", "s3:GetObject"}
+	if s.Upload {
+		actions = []policy.Action{"s3:PutObject"}
+	}
+	for _, action := range actions {
+		probe := policy.Request{Action: action, Object: s.Prefix + "file", Peer: from.Addr(), Time: h.Env.Wall(),
+			TLS: strings.HasPrefix(h.Console.S3, "https:")}
+		if action == "s3:ListBucket" {
+			probe.Object, probe.Param = "", func(name string) (string, bool) {
+				value, sent := map[string]string{"prefix": s.Prefix, "delimiter": "/"}[name]
+				return value, sent
+			}
+		}
+		if d := b.Decide(owner, probe); !d.Allowed {
+			return &route.Error{Status: http.StatusForbidden, Code: "forbidden", Message: fmt.Sprintf(
+				"%s cannot share %s/%s, because %s is refused: %s", owner.ID(), b.Name, s.Prefix, action, d.Rule)}
+		}
+	}
+	return nil
+}
+
+// checkFolderExists refuses a link to a folder without objects.
+func (h *Handler) checkFolderExists(r route.Request, owner *identity.Caller, b *bucket.Bucket, prefix string) error {
+	if prefix == "" || h.Objects == nil || b.Source != nil { // an import may not have reached the folder yet
+		return nil
+	}
+	if h.checkShareable(r, owner, b, ShareSettings{Bucket: b.Name, Prefix: prefix}) != nil {
+		return nil // an owner who may only upload must not learn which folders exist
+	}
+
+	for query := (object.ListQuery{Prefix: prefix, Max: object.PageMax}); ; {
+		page, err := h.Objects.List(r.Ctx, b.ID, query)
+		if err != nil || len(page.Entries) > 0 {
+			return err
+		}
+		if query.Token = page.NextToken; !page.Truncated { // a page of deleted keys is empty
+			return &route.Error{Status: http.StatusNotFound, Code: "no_such_folder",
+				Message: fmt.Sprintf("the folder %.200q of bucket %s has no files", prefix, b.Name),
+				Hint:    "check the spelling, or add a file first"}
+		}
+	}
+}
+
+// putShareLink creates a link that uses the permissions of owner.
+func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in CreateMyShareLinkRequest) (
+	ShareLink, error) {
+	expires, err := h.Access.ExpiryAfter(in.ValidSeconds)
+	if err := cmp.Or(in.validate(), err); err != nil {
+		return ShareLink{}, err
+	}
+
+	b, err := h.Buckets.ByName(r.Ctx, in.Bucket)
+	if err == nil {
+		err = h.checkShareable(r, owner, &b, in.ShareSettings)
+	}
+	if err == nil {
+		err = h.checkPublishing(r, owner, &b, in.ValidSeconds)
+	}
+	if err == nil && in.CheckFolder {
+		err = h.checkFolderExists(r, owner, &b, in.Prefix)
+	}
+
+	s := &identity.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}
+	if err == nil && in.Password != "" {
+		s.Password, err = h.Accounts.HashSharePassword(r.Ctx, in.Password)
+	}
+	if err != nil {
+		return ShareLink{}, err
+	}
+
+	k, err := h.Accounts.PutKey(r.Ctx, identity.Key{Parent: owner.Key.ID, Expires: expires, Share: s})
+	if err != nil {
+		return ShareLink{}, err
+	}
+	return h.shareLinkWithURL(k), nil
+}
+
+// CreateShareLink serves POST /v1/share-links.
+func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (ShareLink, error) {
+	if h.Accounts == nil {
+		return ShareLink{}, errNoAccounts()
+	}
+	id, err := h.Access.ResolveKeyID(in.Owner)
+	if err == nil && id == "" {
+		var b bucket.Bucket
+		b, err = h.Buckets.ByName(r.Ctx, in.Bucket)
+		id = b.Owner
+	}
+	if err != nil {
+		return ShareLink{}, err
+	}
+	owner, err := h.Accounts.CallerFor(r.Ctx, id, "")
+	if err != nil {
+		return ShareLink{}, err
+	}
+	link, err := h.putShareLink(r, owner, in.CreateMyShareLinkRequest)
+	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_folder" {
+		e.Hint = "check the spelling, or add --new-folder if its files will come later"
+	}
+	return link, err
+}
+
+// ListShareLinks serves GET /v1/share-links.
+func (h *Handler) ListShareLinks(route.Request, route.NoBody) (out []ShareLink, err error) {
+	if h.Accounts == nil {
+		return nil, errNoAccounts()
+	}
+	all, err := h.Accounts.Identities(identity.KindShareLink)
+	for _, k := range all {
+		link := shareLinkOf(k)
+		link.OwnerName = h.Keys.KeyName(k.Parent)
+		out = append(out, link)
+	}
+	return out, cmp.Or(err, h.applyLinkLimits(out))
+}
+
+// DeleteShareLink serves DELETE /v1/share-links/{id}.
+func (h *Handler) DeleteShareLink(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
+	if h.Accounts == nil {
+		return route.EmptyResponse{}, errNoAccounts()
+	}
+	id := identity.KeyID(r.HTTP.PathValue("id"))
+	k, err := h.Accounts.Key(r.Ctx, id)
+	switch {
+	case k.Share != nil: // it may have expired
+		err = h.Accounts.DeleteKey(r.Ctx, id)
+	case err == nil || errors.Is(err, identity.ErrNoSuchKey) || errors.Is(err, identity.ErrKeyExpired):
+		err = &route.Error{Status: http.StatusNotFound, Code: "no_such_share_link", Hint: "see granary share list",
+			Message: fmt.Sprintf("no such share link: %.40q", id)}
+	}
+	return route.EmptyResponse{}, err
+}
+
+// CreateMyShareLink serves POST /v1/my/share-links.
+func (h *Handler) CreateMyShareLink(r route.Request, c *identity.Caller, in CreateMyShareLinkRequest) (
+	ShareLink, error) {
+	if err := h.admitCreation(c); err != nil {
+		return ShareLink{}, err
+	}
+	return h.putShareLink(r, c, in)
+}
+
+// ListMyShareLinks serves GET /v1/my/share-links.
+func (h *Handler) ListMyShareLinks(_ route.Request, c *identity.Caller, _ route.NoBody) (out []ShareLink, err error) {
+	all, err := h.childrenOf(c, identity.KindShareLink)
+	for _, k := range all {
+		out = append(out, h.shareLinkWithURL(k))
+	}
+	return out, cmp.Or(err, h.applyLinkLimits(out))
+}
+
+// DeleteMyShareLink serves DELETE /v1/my/share-links/{id}.
+func (h *Handler) DeleteMyShareLink(r route.Request, c *identity.Caller, _ route.NoBody) (route.EmptyResponse, error) {
+	return h.deleteChild(r, c, identity.KindShareLink)
+}

@@ -1,0 +1,193 @@
+package route
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"granary/core/store/identity"
+)
+
+// Authenticator verifies the bearer tokens of requests: admin tokens, console sessions from sign-in links, and the
+// sessions of people. It is safe for concurrent use.
+type Authenticator struct {
+	Tokens   TokenStore
+	Sessions *Sessions
+	// People verifies the sessions of people. If nil, nobody can sign in with an account.
+	People PersonStore
+	// AwaitLease blocks until this node has seen all revocations that are older than a few seconds.
+	AwaitLease func(context.Context) error
+}
+
+// TokenStore holds the admin tokens. *identity.Store implements it.
+type TokenStore interface {
+	// Token looks up an admin token by its secret in this node's local state.
+	Token(secret string) (identity.AdminToken, error)
+}
+
+// PersonStore verifies the sessions of people. *identity.Store implements it.
+type PersonStore interface {
+	// ConsoleCaller returns the person whose session is the given bearer token, with their current groups.
+	ConsoleCaller(ctx context.Context, bearer string) (*identity.Caller, error)
+}
+
+// ReauthorizeOnRead wraps a body so that reads fail with an *Error once the request's token is no longer valid.
+// Otherwise a client could start a request and complete it long after its token was revoked.
+func (a *Authenticator) ReauthorizeOnRead(r *http.Request, needed Scope, body io.ReadCloser) io.ReadCloser {
+	if TokenOf(r).Name == "" {
+		return body
+	}
+	return reauthorizingBody{ReadCloser: body, auth: a, request: r, needed: needed}
+}
+
+type reauthorizingBody struct {
+	io.ReadCloser
+	auth    *Authenticator
+	request *http.Request
+	needed  Scope
+}
+
+// Read reads from the body and then checks the request's token again. If the token is no longer valid, it
+// discards the data and returns an *Error.
+func (b reauthorizingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if _, refused := b.auth.authorize(b.request, b.needed); refused != nil {
+		return 0, ToError(refused)
+	}
+	return n, err
+}
+
+// BearerSecret returns the unverified bearer token in a request's Authorization header, or "" if there is
+// none.
+func BearerSecret(r *http.Request) string {
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return secret
+}
+
+// authorize looks up the token of a request and checks that it has the required scope.
+func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.AdminToken, err error) {
+	secret := BearerSecret(r)
+	if needed == ScopeNone || needed == ScopeMetrics && secret == "" && IsLocalRequest(r) {
+		return t, nil
+	}
+	if secret == "" {
+		return t, errUnauthorized()
+	}
+	if a.People != nil && identity.IsConsoleBearer(secret) {
+		return a.authorizePerson(r, needed)
+	}
+
+	t, isSession := a.Sessions.Find(secret, false)
+	if !isSession {
+		t, err = a.Tokens.Token(secret)
+	}
+	if !isSession && err == nil && needed > ScopeRead { // the token may have been revoked on another node
+		if err = a.AwaitLease(r.Context()); err == nil {
+			t, err = a.Tokens.Token(secret)
+		}
+	}
+	if errors.Is(err, identity.ErrNoSuchToken) {
+		return identity.AdminToken{}, errUnauthorized()
+	}
+	if err != nil {
+		return t, err
+	}
+
+	if needed == ScopeUser {
+		return t, errNotPerson()
+	}
+	if has, err := ParseScope(t.Scope); err != nil || has < needed {
+		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
+			Message: fmt.Sprintf("token %s has scope %s, but this request requires %s", t.Name, t.Scope, needed),
+			Hint:    "create a token with that scope: granary token create NAME --scope " + needed.String()}
+	}
+	return t, nil
+}
+
+func errUnauthorized() *Error {
+	return &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
+		Message: "a valid bearer token is required",
+		Hint:    "run granary token create on a cluster node, and set GRANARY_ADMIN_TOKEN to the printed token"}
+}
+
+// forwardingHeaders lists the headers that mark a request as sent by a web page or proxy on behalf of another
+// party.
+var forwardingHeaders = []string{"Origin", "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}
+
+// IsLocalRequest reports whether a request comes directly from a program on this machine and is addressed to
+// a loopback host. The host check prevents DNS rebinding, where a web page in a local browser reaches the
+// port through its own domain name.
+func IsLocalRequest(r *http.Request) bool {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil || !from.Addr().Unmap().IsLoopback() ||
+		slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
+		return false
+	}
+	return IsLoopbackHost(r.Host)
+}
+
+// IsLoopbackHost reports whether a host, with an optional port, is localhost or a loopback address.
+func IsLoopbackHost(hostPort string) bool {
+	host := (&url.URL{Host: hostPort}).Hostname()
+	at, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && at.IsLoopback()
+}
+
+// IsTokenValid reports whether a secret belongs to a session, or to a token in this node's copy.
+func (a *Authenticator) IsTokenValid(secret string) bool {
+	if _, isSession := a.Sessions.Find(secret, false); isSession {
+		return true
+	}
+	_, err := a.Tokens.Token(secret)
+	return err == nil
+}
+
+// FindPerson returns the person whose session is the request's bearer token, with their current groups.
+func (a *Authenticator) FindPerson(ctx context.Context, r *http.Request) (*identity.Caller, error) {
+	secret := BearerSecret(r)
+	if a.People == nil || !identity.IsConsoleBearer(secret) {
+		return nil, errNotPerson()
+	}
+	caller, err := a.People.ConsoleCaller(ctx, secret)
+	if errors.Is(err, identity.ErrInvalidSession) || errors.Is(err, identity.ErrSessionExpired) ||
+		errors.Is(err, identity.ErrDenied) || errors.Is(err, identity.ErrNoSuchKey) {
+		return nil, &Error{Status: http.StatusUnauthorized, Code: "unauthorized", Message: err.Error(),
+			Hint: "sign in again"}
+	}
+	return caller, err
+}
+
+func errNotPerson() *Error {
+	return &Error{Status: http.StatusForbidden, Code: "forbidden",
+		Message: "this request requires the session of a person who has signed in"}
+}
+
+// authorizePerson is authorize for the session of a person. It describes the session as a token with the name of
+// the user and the scope of their groups.
+func (a *Authenticator) authorizePerson(r *http.Request, needed Scope) (t identity.AdminToken, err error) {
+	c, err := a.FindPerson(r.Context(), r)
+	if err != nil {
+		return t, err
+	}
+	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: SessionScope(c), Owner: c.TokenOwner(),
+		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
+	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
+		if t.Scope != groupScope(c) {
+			return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
+				Message: "this request requires the scope admin, but " + t.Name + " was invited with the scope keys",
+				Hint:    "ask an operator with the scope admin for a new invitation"}
+		}
+		return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
+			Message: fmt.Sprintf("this request requires the scope %s, which no group of %s has", needed, t.Name)}
+	}
+	return t, nil
+}

@@ -1,0 +1,108 @@
+package route
+
+import (
+	"cmp"
+	"net/http"
+	"reflect"
+	"slices"
+
+	"granary/core/api/audit"
+	"granary/core/rt"
+)
+
+// openBodyMax is the maximum size of the body of a request that needs no token, in bytes.
+const openBodyMax = 8 << 10
+
+// Router dispatches the requests of the admin API to the handlers of its subjects. It is safe for concurrent use.
+type Router struct {
+	env    rt.Env
+	auth   *Authenticator
+	audit  audit.Sink // nil if there is no audit log
+	mux    *http.ServeMux
+	scopes map[string]Scope // required scope by route pattern
+}
+
+// NewRouter returns a Router for the operations. Each operation is served by the handler whose type is the
+// receiver of its method, and NewRouter panics if there is none. The audit log may be nil.
+func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*Description, handlers ...any) *Router {
+	router := &Router{env: env, auth: auth, audit: log, mux: http.NewServeMux(), scopes: map[string]Scope{}}
+	for _, d := range operations {
+		i := slices.IndexFunc(handlers, func(h any) bool { return reflect.TypeOf(h) == d.handlerType })
+		if i < 0 {
+			rt.Break("admin: %s needs a handler of type %s", d.Pattern(), d.handlerType)
+		}
+		router.addRoute(d.Scope, d.Pattern(), func(w http.ResponseWriter, r *http.Request) {
+			d.serve(router, handlers[i], w, r)
+		})
+	}
+
+	router.addRoute(ScopeMetrics, "/", func(w http.ResponseWriter, r *http.Request) {
+		WriteJSON(w, nil, &Error{Status: http.StatusNotFound, Code: "no_such_path",
+			Message: "no such endpoint: " + r.Method + " " + r.URL.Path})
+	})
+	return router
+}
+
+// addRoute registers an HTTP handler together with the scope that it requires.
+func (router *Router) addRoute(needed Scope, pattern string, f http.HandlerFunc) {
+	router.scopes[pattern] = needed
+	router.mux.HandleFunc(pattern, f)
+}
+
+// Match returns the pattern of the route that serves a request, and the scope that it requires. A route without a
+// recorded scope requires the highest.
+func (router *Router) Match(r *http.Request) (pattern string, needed Scope) {
+	_, pattern = router.mux.Handler(r)
+	return pattern, cmp.Or(router.scopes[pattern], ScopeAdmin)
+}
+
+// WithoutAuth returns a handler that serves all requests without a token, for listeners that only the node's
+// owner can reach.
+func (router *Router) WithoutAuth() http.Handler { return router.mux }
+
+// WithTokenAuth returns a handler that requires a bearer token with the scope of the route. Programs on the same
+// machine can read the metrics that name no bucket without a token.
+func (router *Router) WithTokenAuth() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, needed := router.Match(r)
+		token, err := router.auth.authorize(r, needed)
+		if r = WithToken(r, token); err != nil {
+			router.denyRequest(w, r, ToError(err))
+			return
+		}
+
+		if needed == ScopeNone {
+			r.Body = http.MaxBytesReader(w, r.Body, openBodyMax)
+		} else if r.ContentLength != 0 {
+			r.Body = router.auth.ReauthorizeOnRead(r, needed, r.Body)
+		}
+		router.mux.ServeHTTP(w, r)
+	})
+}
+
+// denyRequest records a rejected request in the audit log and writes the error response.
+func (router *Router) denyRequest(w http.ResponseWriter, r *http.Request, e *Error) {
+	AuditRequest(router.audit, r, TokenOf(r).Name != "", e)
+	if e.Status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	WriteJSON(w, nil, e)
+}
+
+// finishOperation records a JSON operation in the audit log and writes its response.
+func (router *Router) finishOperation(w http.ResponseWriter, handler any, o Outcome) {
+	if o.Err == nil {
+		router.auditOperation(handler, o, nil)
+		WriteJSON(w, o.Out, nil)
+		return
+	}
+
+	o.Out = nil // a handler may return a partial result with its error
+	e := ToError(o.Err)
+	router.auditOperation(handler, o, e)
+	if e.Status >= http.StatusInternalServerError {
+		router.env.Warn("admin request failed", "method", o.HTTP.Method, "path", o.HTTP.URL.Path, "code", e.Code,
+			"err", o.Err)
+	}
+	WriteJSON(w, nil, e)
+}

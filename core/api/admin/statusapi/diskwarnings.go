@@ -1,0 +1,65 @@
+package statusapi
+
+import (
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+)
+
+// diskWarnings returns warnings about the faults and the free space of this node's disks.
+func diskWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
+	blocks, writes := "its blocks are fetched from other nodes (see granary job list)", "new blocks go to other disks"
+	if f.NoWritableDisk {
+		blocks, writes = "other nodes serve its blocks", "this node cannot store new blocks"
+	}
+	if c.Layout == nil || c.Layout.Params.Replicas == 1 {
+		blocks = "objects with blocks on it cannot be read, because there is no other replica"
+	}
+
+	const adopt = "stop the node, run granary disk adopt %[1]s --yes, and start it again"
+	const makeWritable = "check the file system and mount it read-write, or correct the owner and permissions"
+	for _, d := range f.DiskFaults {
+		switch d.Kind {
+		case nodeinfo.DiskAbsent:
+			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline: %[2]s; %[3]s; check its path and its "+
+				"permissions, and mount it: the node then uses it without a restart; if its DISK file is damaged, or "+
+				"to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks)
+		case nodeinfo.DiskBroken:
+			list.Add("disk-failed", d.Path, "the disk at %[1]s is offline after errors: %[2]s; %[3]s; check the disk "+
+				"and restart the node; to replace it with an empty disk, "+adopt, d.Path, d.Cause, blocks)
+		case nodeinfo.DiskReadOnly:
+			list.Add("disk-read-only", d.Path, "the disk at %s is read-only: %s; its blocks are still served, but %s; "+
+				makeWritable+"; no restart is needed", d.Path, d.Cause, writes)
+		case nodeinfo.DiskOutOfInodes:
+			list.Add("disk-out-of-inodes", d.Path, "the disk at %s is out of inodes, so it accepts no blocks despite "+
+				"its free space (see df -i): delete files of other programs, enlarge the file system, or delete "+
+				"objects and run granary gc --now --yes", d.Path)
+		case nodeinfo.DiskFileUnreadable:
+			list.Add("disk-permissions", d.Path, "the node may not read some blocks on the disk at %[1]s: %[2]s; give "+
+				"the files to the node's user with chown -R and chmod -R u+rwX on %[1]s", d.Path, d.Cause)
+		case nodeinfo.DataDirLost:
+			list.Add("disk-failed", d.Path, "the disk at %s has failed, and the node cannot work without it: %s; "+
+				"repair or replace the disk, and restart the node", d.Path, d.Cause)
+		case nodeinfo.DataDirReadOnly:
+			list.Add("disk-read-only", d.Path, "the data directory %s is read-only, so the node stops when a write "+
+				"fails: %s; "+makeWritable, d.Path, d.Cause)
+		}
+	}
+	return append(list, freeSpaceWarnings(f)...)
+}
+
+// freeSpaceWarnings returns warnings about this node's free space, unless a disk fault already explains them.
+func freeSpaceWarnings(f nodeinfo.Process) (list health.Warnings) {
+	list.AddIf(f.DiskError != "" && !f.NoWritableDisk, "free-space-unknown", "", "the free space is unknown: %s",
+		f.DiskError)
+	list.AddIf(f.MetadataFull != "" && !f.HasDiskFault(nodeinfo.DataDirLost), "disk-full", "metadata",
+		"the metadata disk is full, so small objects and K2V items are rejected: %s", f.MetadataFull)
+	list.AddIf(f.SnapshotsStarved, "disk-nearly-full", "snapshots", "the disk has no room for a metadata snapshot, "+
+		"so this node has no recent one to restore: free up space")
+	list.AddIf(f.DataDiskFull() && !f.HasDiskFault(nodeinfo.DiskOutOfInodes), "disk-full", "data",
+		"the disk is full: uploads are rejected; reads and deletions still work; free up space or enlarge the disk")
+	list.AddIf(!f.DataDiskFull() && f.DiskError == "" && f.DiskTotal > 0 && f.DiskFree < f.DiskTotal/20,
+		"disk-nearly-full", "", "the disk is nearly full: uploads will be rejected once only the reserve is left; "+
+			"free up space or enlarge the disk")
+	return list
+}

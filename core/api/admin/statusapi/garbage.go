@@ -1,0 +1,65 @@
+package statusapi
+
+import (
+	"time"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/internal/phrase"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/service/health"
+	"granary/core/store/table/gc"
+)
+
+// garbageSample is a result of Handler.GarbageBytes, which scans all garbage rows. That is too expensive for alerts,
+// which collect their warnings every few seconds throughout an outage.
+type garbageSample struct {
+	bytes   int64
+	expires time.Duration // on the Env.Now clock
+}
+
+// measureGarbage returns the current size of the garbage, and keeps it for recentGarbage.
+func (h *Handler) measureGarbage() int64 {
+	bytes, lifetime := h.GarbageBytes(), time.Minute
+	if bytes > 0 { // the warning has been raised, and only its number can change
+		lifetime = 15 * time.Minute
+	}
+	h.garbage.Store(&garbageSample{bytes, h.Env.Now() + lifetime})
+	return bytes
+}
+
+func (h *Handler) recentGarbage() int64 {
+	if s := h.garbage.Load(); s != nil && h.Env.Now() < s.expires {
+		return s.bytes
+	}
+	return h.measureGarbage()
+}
+
+// garbageWarnings returns a warning if this node cannot free space. An offline replica is reported without waiting
+// for a collection to fail, because the first one is attempted only many hours after a deletion.
+func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
+	offline := members.NamesWhere(c, func(n membership.NodeStatus) bool {
+		return n.Partitions > 0 && !n.Connected && !n.Lost
+	})
+	if len(offline) > 0 && hasCurrentLayout(f, c) && len(connectingNodes(f, c)) == 0 {
+		waiting := h.recentGarbage()
+		if h.Blocks != nil {
+			waiting += h.Blocks.TrimBacklog().Bytes
+		}
+		if waiting > 0 {
+			list.Add("gc-stalled", "", "%d MB of deleted, overwritten or converted objects are waiting, but no space "+
+				"is freed in partitions with an offline replica: bring %s back online, or replace the lost nodes",
+				(waiting+999_999)/1_000_000, phrase.JoinNames(offline))
+			return list
+		}
+	}
+
+	if h.Jobs != nil {
+		if j := h.Jobs.Find(gc.JobName); j != nil {
+			cause := j.State().Error
+			list.AddIf(cause != "", "gc-stalled", "",
+				"the space of overwritten and deleted data is not being reclaimed: %s", cause)
+		}
+	}
+	return list
+}

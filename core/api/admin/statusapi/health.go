@@ -1,0 +1,87 @@
+package statusapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin/internal/phrase"
+	"granary/core/service/health"
+)
+
+// The values of Health.State.
+const (
+	// Healthy means that all requests are served, and that all data has its full number of replicas.
+	Healthy = "healthy"
+	// Degraded means that all requests are served, but that a node or a disk is out of service, or that data
+	// lacks replicas.
+	Degraded = "degraded"
+	// Offline means that some or all requests fail.
+	Offline = "offline"
+	// Starting means that the responding node is still connecting to its peers, and cannot tell yet.
+	Starting = "starting"
+)
+
+// Health summarizes the state of the cluster in one word, as the responding node sees it. It describes faults, not
+// risks of the configuration: a single node without faults is healthy.
+type Health struct {
+	State string `json:"state"` // healthy, degraded, offline or starting
+	// Reasons lists the faults, the most serious first. It is absent in a healthy cluster.
+	Reasons []string `json:"reasons,omitempty"`
+}
+
+// summarizeHealth derives the health from the other fields of a status.
+func summarizeHealth(s Status) Health {
+	tolerance := cmp.Or(s.FaultTolerance, &FaultTolerance{Survives: "unknown"})
+	if tolerance.Survives == "" {
+		return Health{Starting, []string{"this node is still connecting to its peers"}}
+	}
+
+	var reasons []string
+	add := func(cond bool, format string, args ...any) {
+		if cond {
+			reasons = append(reasons, fmt.Sprintf(format, args...))
+		}
+	}
+	add(!s.Ready, "this node does not serve S3")
+	add(tolerance.Stopped, "requests are failing")
+	state := Degraded
+	if len(reasons) > 0 {
+		state = Offline
+	}
+
+	// The remaining faults degrade the cluster, but do not make it offline.
+	warns := func(kind string) bool {
+		return slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
+	}
+	add(warns("blocks-unavailable"), "some objects have blocks that are on no reachable node")
+	add(warns("objects-unreadable"), "a verification found unreadable objects")
+	add(warns("rows-lost"), "some metadata is lost")
+	add(warns("metadata-damaged"), "the metadata of this node is damaged")
+	add(warns("rows-unsupported") || warns("document-unsupported"), "some metadata has an unsupported format")
+
+	addNodes := func(one, many string, match func(Node) bool) {
+		var names []string
+		for _, n := range s.Nodes {
+			if !n.Removed && match(n) {
+				names = append(names, cmp.Or(n.Name, n.ID[:min(len(n.ID), 8)]))
+			}
+		}
+		add(len(names) == 1, "node %s %s", phrase.JoinNames(names), one)
+		add(len(names) > 1, "nodes %s %s", phrase.JoinNames(names), many)
+	}
+	// A node without partitions holds no data, so its absence costs the cluster nothing.
+	addNodes("is offline", "are offline",
+		func(n Node) bool { return n.Partitions > 0 && !n.Connected && !n.Lost })
+	addNodes("is marked lost", "are marked lost", func(n Node) bool { return n.Partitions > 0 && n.Lost })
+	addNodes("has a full or failed disk", "have full or failed disks",
+		func(n Node) bool { return n.Connected && n.Disks != "" })
+	if i := s.Integrity; i != nil {
+		add(i.Degraded > 0, "%d of %d partitions lack a replica", i.Degraded, i.Partitions)
+	}
+
+	if len(reasons) == 0 {
+		state = Healthy
+	}
+	return Health{state, reasons}
+}

@@ -1,0 +1,45 @@
+package statusapi
+
+import (
+	"strings"
+	"testing"
+
+	"granary/core/service/health"
+)
+
+// TestSummarizeHealth checks that each fault changes the state on its own, and that risks without a fault do not.
+func TestSummarizeHealth(t *testing.T) {
+	warn := func(kind string) func(*Status) {
+		return func(s *Status) { s.Warnings = health.Warnings{{Kind: kind}} }
+	}
+	for _, c := range []struct {
+		change func(*Status)
+		want   string
+	}{
+		{change: func(*Status) {}, want: "healthy: "},
+		{change: warn("single-replica"), want: "healthy: "},
+		{change: func(s *Status) { s.Nodes[2].Connected = false }, want: "healthy: "},
+		{change: func(s *Status) { s.Nodes[0].Connected = false }, want: "degraded: node a is offline"},
+		{change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[1].Connected = false, false },
+			want: "degraded: nodes a and b are offline"},
+		{change: func(s *Status) { s.Nodes[0].Connected, s.Nodes[0].Lost = false, true },
+			want: "degraded: node a is marked lost"},
+		{change: func(s *Status) { s.Nodes[1].Disks = "failed" }, want: "degraded: node b has a full or failed disk"},
+		{change: func(s *Status) { s.Integrity.Degraded = 3 }, want: "degraded: 3 of 256 partitions lack a replica"},
+		{change: warn("blocks-unavailable"), want: "degraded: some objects have blocks that are on no reachable node"},
+		{change: warn("objects-unreadable"), want: "degraded: a verification found unreadable objects"},
+		{change: warn("metadata-damaged"), want: "degraded: the metadata of this node is damaged"},
+		{change: func(s *Status) { s.FaultTolerance.Stopped = true }, want: "offline: requests are failing"},
+		{change: func(s *Status) { *s = Status{} }, want: "offline: this node does not serve S3"},
+		{change: func(s *Status) { s.FaultTolerance.Survives, s.Ready = "", false },
+			want: "starting: this node is still connecting to its peers"},
+	} {
+		s := Status{Ready: true, FaultTolerance: &FaultTolerance{Survives: "nothing"},
+			Integrity: &Integrity{Partitions: 256}, Nodes: []Node{{Name: "a", Partitions: 1, Connected: true},
+				{Name: "b", Partitions: 1, Connected: true}, {Name: "gateway", Connected: true}}}
+		c.change(&s)
+		if h := summarizeHealth(s); h.State+": "+strings.Join(h.Reasons, "; ") != c.want {
+			t.Errorf("%+v, want %s", h, c.want)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package statusapi
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/service/assignment"
+	"granary/core/service/health"
+	"granary/core/store/bucket"
+)
+
+// lagWarningsMax limits the status warnings about webhooks, and those about bucket replication.
+const lagWarningsMax = 5
+
+// lagWarnings returns a status warning for each webhook and each replication destination that is behind.
+func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
+	some, err := h.Buckets.Search(bucket.SearchQuery{In: bucket.WithDestinations(), Limit: 1})
+	if err != nil || len(some) == 0 {
+		return nil // the status must work on a damaged node, whose corruption has its own warning
+	}
+	var nodes []rt.NodeID
+	for _, n := range h.Cluster.Status().Nodes {
+		if n.Connected && !n.Removed {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	if h.Webhooks != nil {
+		warnings = describeLags(h.Webhooks.Lags(ctx, nodes), "notify")
+	}
+	if h.Replicator != nil {
+		warnings = append(warnings, describeLags(h.Replicator.Lags(ctx, nodes), "replicate")...)
+	}
+	return warnings
+}
+
+// describeLags turns lags into warnings that refer to a subcommand of granary bucket.
+func describeLags(lags []assignment.Lag, command string) (warnings health.Warnings) {
+	for i, l := range lags {
+		if i == lagWarningsMax {
+			warnings.Add("bucket-lagging", command, "%d more are behind: see granary bucket %s BUCKET",
+				len(lags)-i, command)
+			break
+		}
+		state := fmt.Sprintf("is %v behind", l.Age.Truncate(time.Second))
+		if l.Stopped {
+			state = "has stopped"
+		}
+		warnings.Add("bucket-lagging", l.Bucket+": "+l.Consumer, "%s of bucket %s %s: see granary bucket %s %[2]s",
+			l.Consumer, l.Bucket, state, command)
+	}
+	return warnings
+}

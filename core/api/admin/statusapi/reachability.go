@@ -1,0 +1,90 @@
+package statusapi
+
+import (
+	"fmt"
+	"slices"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/layout/outage"
+	"granary/core/rt"
+	"granary/core/service/health"
+)
+
+// PortCheck is the result of the inviting node's attempt to connect to a node that has just joined.
+type PortCheck struct {
+	By      string `json:"by"`                // name of the inviting node
+	Address string `json:"address,omitempty"` // the advertised address that it dialled
+	// Result is open, closed, or unknown if the inviting node could not be asked.
+	Result string `json:"result"`
+	Reason string `json:"reason,omitempty"` // why the result is closed or unknown
+}
+
+// relayName returns the name of the member that relays this node's calls to n, or "" if there is none.
+func relayName(c membership.Status, n membership.NodeStatus) string {
+	if n.Path.Relay.IsZero() {
+		return ""
+	}
+	return members.Namer(c)(n.Path.Relay)
+}
+
+// connectionWarnings returns warnings about relays that are single points of failure, and about pairs of
+// running nodes that are not connected.
+func connectionWarnings(f nodeinfo.Process, c membership.Status) (list health.Warnings) {
+	if len(c.Needs.Links) == 0 {
+		return nil
+	}
+
+	name, survey := members.Namer(c), c.Needs.FaultTolerance()
+	for _, l := range survey.Losses {
+		subject := "node " + name(l.Node)
+		if l.Node.IsZero() {
+			subject = "zone " + string(l.Zone)
+		}
+		reportedAsNode := l.Node.IsZero() && slices.ContainsFunc(survey.Losses, func(o outage.LossImpact) bool {
+			return o.Zone == l.Zone && !o.Node.IsZero() && o.Disconnects
+		})
+		relays := slices.ContainsFunc(c.Needs.Links, func(link outage.IndirectLink) bool {
+			return slices.ContainsFunc(link.Relays, c.Needs.LostBy(l))
+		})
+		if l.Disconnects && relays && !reportedAsNode {
+			list.Add("single-relay", subject, "%s is a single point of failure, because nodes without an open port "+
+				"reach each other only through it: open the peer port of a node in another zone", subject)
+		}
+	}
+
+	var pairs []string
+	for _, l := range c.Needs.Links {
+		if len(l.Relays) == 0 {
+			pairs = append(pairs, name(l.A)+" and "+name(l.B))
+		}
+	}
+	if len(pairs) > 0 && f.Uptime >= ConnectGracePeriod {
+		more := ""
+		if len(pairs) > 1 {
+			more = fmt.Sprintf(", nor are %d more pairs", len(pairs)-1)
+		}
+		list.Add("nodes-disconnected", "", "nodes %s are running but not connected to each other%s: check their "+
+			"addresses, firewalls and networks", pairs[0], more)
+	}
+	return list
+}
+
+// relayPrecondition explains a stop that would leave enough nodes running, but not connected to each other. It
+// returns either the condition to wait for, or the remedy if waiting cannot help.
+func relayPrecondition(c membership.Status, stopping func(rt.NodeID) bool) (until, remedy string) {
+	if slices.ContainsFunc(c.Needs.Links, func(l outage.IndirectLink) bool { return len(l.Relays) == 0 }) {
+		return allConnected, ""
+	}
+	candidates := members.NamesWhere(c, func(n membership.NodeStatus) bool {
+		return !n.NoOpenPort && !n.Removed && !n.Lost && !stopping(n.ID)
+	})
+	if len(candidates) > 0 {
+		return "the nodes without an open port can use " + outage.JoinList(candidates, " or ") + " as a relay", ""
+	}
+	return "", "the other nodes have no open port, and could not reach each other: open the peer port of one of them"
+}
+
+// allConnected is the precondition of a stop that missing connections make unsafe.
+const allConnected = "all nodes are connected to each other"

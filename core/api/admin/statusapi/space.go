@@ -1,0 +1,240 @@
+package statusapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"granary/core/api/admin/bucketapi"
+	"granary/core/api/admin/route"
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+	"granary/core/service/health"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+)
+
+// UsageReport is the response of GET /v1/usage: the space used by nodes, zones, buckets and access keys.
+type UsageReport struct {
+	*health.ClusterSpace
+	Buckets []UsageEntry `json:"buckets"` // largest first
+	// Keys lists the access keys, each with the total usage of the buckets that it owns, largest first.
+	Keys     []UsageEntry    `json:"keys"`
+	Warnings health.Warnings `json:"warnings"`
+}
+
+// UsageEntry is the logical usage of a bucket or an access key, before replication and compression.
+type UsageEntry struct {
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Objects int64  `json:"objects"`
+	Bytes   int64  `json:"bytes"` // as charged to quotas; see Usage.ChargedBytes
+	bucketapi.Quota
+	// FreeBytes is how much more can be stored: the minimum of the remaining quota, the owner's remaining
+	// quota and the cluster's free space.
+	FreeBytes int64  `json:"free_bytes"`
+	Error     string `json:"error,omitempty"` // why the usage is unknown
+}
+
+const (
+	// diskFullWarningDays is the forecast time until a node is full, in days, at which the status starts to warn.
+	diskFullWarningDays = 14
+	// A usage report queries usageConcurrency buckets at a time, and takes at most usageReportTimeout.
+	usageConcurrency   = 64
+	usageReportTimeout = 20 * time.Second
+)
+
+func (h *Handler) surveyHealth(ctx context.Context) (health.ClusterSurvey, error) {
+	if h.Health == nil {
+		return health.ClusterSurvey{}, route.ErrMissingComponent("does not measure usage or health")
+	}
+	return h.Health.Survey(ctx)
+}
+
+// StatusWithMissingBlocks returns the cluster status, including the blocks missing on each node if a health monitor is
+// configured.
+func (h *Handler) StatusWithMissingBlocks(ctx context.Context) membership.Status {
+	if h.Health != nil {
+		return h.Health.Status(ctx)
+	}
+	return h.Cluster.Status()
+}
+
+// addHealthToStatus adds space usage and data integrity to a status.
+func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
+	s, err := h.surveyHealth(ctx)
+	if h.Health == nil || errors.Is(err, membership.ErrNoLayout) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	to.Space, to.Integrity, to.Coding = s.Space(), h.describeIntegrity(s), s.Coding()
+	corrupt := s.CorruptBlocks()
+	for i, n := range to.Nodes {
+		to.Nodes[i].CorruptBlocks = corrupt[n.ID]
+	}
+	if b := s.ForwardBacklog(); b.Blocks > 0 {
+		to.Backlog = &CopyBacklog{Blocks: b.Blocks, Bytes: b.Bytes,
+			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second)}
+	}
+	if to.FaultTolerance != nil && to.FaultTolerance.Survives == "" { // the node is still connecting to its peers
+		to.Integrity.Text = "not known yet"
+	}
+	return nil
+}
+
+// spaceWarnings returns a warning for each node that is nearly full or forecast to fill up soon.
+func spaceWarnings(nodes []health.NodeSpace) health.Warnings {
+	list := health.Warnings{}
+	for _, n := range nodes {
+		if n.Percent < health.WarnPercent && (n.DaysLeft == 0 || n.DaysLeft > diskFullWarningDays) {
+			continue
+		}
+		text := fmt.Sprintf("node %s is %d %% full", n.Name, n.Percent)
+		switch {
+		case n.Free == 0:
+			text += " and accepts no more data"
+		case n.DaysLeft == 1:
+			text += ", and will be full within a day"
+		case n.DaysLeft > 1:
+			text += fmt.Sprintf(", and will be full within %d days", n.DaysLeft)
+		}
+		remedy := "enlarge its disks"
+		switch {
+		case n.Used+n.Free >= n.Capacity:
+			remedy = fmt.Sprintf("raise its capacity with granary layout assign %.8s --capacity SIZE and granary "+
+				"layout apply", n.ID)
+		case n.Other > n.Used:
+			remedy = "remove other files from its disks, which use more space than granary does"
+		}
+		list = append(list, health.Warning{Kind: "node-nearly-full", Node: n.ID,
+			Text: text + ": delete objects, add a node, or " + remedy})
+	}
+	return list
+}
+
+// GetUsage serves GET /v1/usage.
+func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, err error) {
+	s, err := h.surveyHealth(r.Ctx)
+	if err != nil {
+		return out, err
+	}
+	out.ClusterSpace = s.Space()
+	out.Warnings = spaceWarnings(out.Nodes)
+	buckets, err := h.Buckets.LocalBuckets()
+	if err != nil {
+		return out, err
+	}
+	keys, err := h.Keys.Keys()
+	if err != nil {
+		return out, err
+	}
+	if out.Buckets, err = h.bucketUsages(r.Ctx, buckets); err != nil {
+		return out, err
+	}
+
+	keys = slices.DeleteFunc(keys, func(k identity.Key) bool { return k.Parent != "" }) // their users own the buckets
+	owners := map[identity.KeyID]UsageEntry{}
+	for i, b := range buckets {
+		if b.Place { // it does not count toward its owner's quota
+			continue
+		}
+		if _, seen := owners[b.Owner]; !seen && b.Owner.Kind() != identity.KindAccessKey {
+			if k, err := h.Keys.Key(r.Ctx, b.Owner); err == nil {
+				keys = append(keys, k)
+			}
+		}
+		owners[b.Owner] = owners[b.Owner].addUsage(out.Buckets[i])
+	}
+
+	out.Keys = make([]UsageEntry, len(keys))
+	for i, k := range keys {
+		owners[k.ID] = UsageEntry{ID: string(k.ID), Name: k.Name, Quota: bucketapi.Quota{Bytes: k.QuotaBytes}}.
+			addUsage(owners[k.ID])
+		out.Keys[i] = owners[k.ID].withFreeBytes(out.Free)
+	}
+
+	// The free space of a bucket is also limited by the quota of its owner.
+	for i, b := range buckets {
+		free := out.Free
+		if b.StorageClass != "" {
+			free = max(free, out.CodedFree)
+		}
+		if !b.Place {
+			free = owners[b.Owner].withFreeBytes(free).FreeBytes
+		}
+		out.Buckets[i] = out.Buckets[i].withFreeBytes(free)
+	}
+
+	largest := func(a, b UsageEntry) int { return cmp.Compare(b.Bytes, a.Bytes) }
+	slices.SortStableFunc(out.Buckets, largest)
+	slices.SortStableFunc(out.Keys, largest)
+	return out, nil
+}
+
+// bucketUsages queries the usage of the given buckets concurrently.
+func (h *Handler) bucketUsages(ctx context.Context, buckets []bucket.Bucket) ([]UsageEntry, error) {
+	ctx, cancel := h.Env.WithTimeout(ctx, usageReportTimeout)
+	defer cancel()
+	list := make([]UsageEntry, len(buckets))
+	return list, rt.Each(ctx, h.Env, "usage", usageConcurrency, len(list), func(ctx context.Context, i int) error {
+		b := h.BucketInfo.DescribeBucketWithUsage(ctx, buckets[i])
+		list[i] = UsageEntry{ID: b.ID, Name: b.Name, Quota: b.Quota, Error: b.UsageError}
+		if u := b.Usage; u != nil {
+			list[i].Objects, list[i].Bytes = u.Objects, u.ChargedBytes
+		}
+		return nil
+	})
+}
+
+// addUsage returns e with the objects and bytes of o added.
+func (e UsageEntry) addUsage(o UsageEntry) UsageEntry {
+	e.Objects, e.Bytes, e.Error = e.Objects+o.Objects, e.Bytes+o.Bytes, cmp.Or(e.Error, o.Error)
+	return e
+}
+
+// withFreeBytes returns e with FreeBytes set to the available space, capped by the remaining quota of e.
+func (e UsageEntry) withFreeBytes(available int64) UsageEntry {
+	if e.FreeBytes = available; e.Quota.Bytes > 0 {
+		e.FreeBytes = max(0, min(available, e.Quota.Bytes-e.Bytes))
+	}
+	if e.Quota.Objects > 0 && e.Objects >= e.Quota.Objects {
+		e.FreeBytes = 0
+	}
+	return e
+}
+
+// totalUsageBucketsMax is the number of buckets up to which the status includes their total usage, which costs a
+// quorum read for each.
+const totalUsageBucketsMax = 1000
+
+// totalUsage sums the usage of all buckets. Errors are reported in the result so that they do not fail the
+// status request.
+func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
+	if h.Usage == nil {
+		return nil
+	}
+	if n, err := h.Buckets.CountBuckets(bucket.Set{}); err == nil && n > totalUsageBucketsMax {
+		return &TotalUsage{Buckets: n, Error: "there are too many buckets to add up here: see granary usage"}
+	}
+	all, err := h.Buckets.LocalBuckets()
+	if err != nil {
+		return &TotalUsage{Error: err.Error()}
+	}
+	ids := make([]bucket.BucketID, len(all))
+	for i, b := range all {
+		ids[i] = b.ID
+	}
+	ctx, cancel := h.Env.WithTimeout(ctx, bucketapi.UsageTimeout)
+	defer cancel()
+	sum, err := quota.SumUsage(ctx, h.Env, ids, h.Usage.Usage)
+	if err != nil {
+		return &TotalUsage{Buckets: len(all), Error: err.Error()}
+	}
+	return &TotalUsage{Buckets: len(all), Usage: bucketapi.UsageOf(sum)}
+}

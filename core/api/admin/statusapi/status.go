@@ -1,0 +1,151 @@
+package statusapi
+
+import (
+	"encoding/hex"
+	"slices"
+	"time"
+
+	"granary/core/api/admin/internal/members"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/route"
+	"granary/core/cluster/membership"
+	"granary/core/rt"
+)
+
+// GetStatus serves GET /v1/status.
+func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
+	f, c := h.ProcessInfo(r.Ctx), h.StatusWithMissingBlocks(r.Ctx)
+	scheme := "http"
+	if f.S3TLS {
+		scheme = "https"
+	}
+	s := Status{
+		Version: f.Version, Dev: f.Dev, Ready: true, Console: h.Console, Mail: f.Mail.Listen,
+		Node: LocalNode{ID: h.Env.Self().String(), Name: f.Name, UptimeSeconds: f.Uptime.Seconds(),
+			PeersListen: f.PeersListen, PeersAddress: f.PeersAdvertise},
+		Web: f.Web, S3: S3Endpoint{Endpoint: scheme + "://" + f.S3Listen, Region: f.S3Region, Domains: f.S3Domains},
+		Storage: DiskUsage{MetadataBytes: f.MetadataBytes, SnapshotBytes: f.SnapshotBytes,
+			GarbageBytes: h.measureGarbage(), DiskTotal: f.DiskTotal, DiskFree: f.DiskFree,
+			Error: f.DiskError, Disks: f.Disks, Encrypted: f.Encrypted},
+		Nodes: h.describeNodes(f, c),
+	}
+	s.Uplink = describeUplink(c.Uplink)
+
+	// The order matters: the warnings rest on the space and the integrity, and the health on the warnings.
+	var err error
+	if s.FaultTolerance, err = h.faultTolerance(f, c); err != nil {
+		return s, err
+	}
+	if err := h.addHealthToStatus(r.Ctx, &s); err != nil {
+		return s, err
+	}
+	if s.Warnings, err = h.collectWarnings(r.Ctx, f, c, &s); err != nil {
+		return s, err
+	}
+
+	if f.K2VListen != "" {
+		s.K2V = scheme + "://" + f.K2VListen
+	}
+	if q.Brief {
+		s.Stop = h.EvaluateStop(r, c, []rt.NodeID{h.Env.Self()})
+	}
+	if err := h.Ready(); err != nil {
+		s.Ready, s.NotReadyReason = false, err.Error()
+	} else if !q.Brief { // this queries the replicas of every bucket
+		s.Stored = h.totalUsage(r.Ctx)
+	}
+
+	if len(c.ID) > 0 {
+		s.Cluster = &ClusterStatus{ID: hex.EncodeToString(c.ID), Founder: c.Founder.String(),
+			Replicas: c.Params.Replicas, MinZones: c.Params.MinZones, Partitions: c.Params.Partitions}
+		s.Cluster.FeatureLevel = uint32(c.Level)
+		if c.Growth != nil {
+			s.Cluster.NodesMissing, s.Cluster.KeyMissing = &c.Growth.Missing, c.Growth.Plain
+		}
+		if c.Layout != nil { // report the live parameters, not the staged ones
+			live := c.Layout.Params
+			s.Cluster.Replicas, s.Cluster.MinZones = live.Replicas, live.MinZones
+			s.Cluster.Partitions = live.Partitions
+			s.Cluster.Layout, s.Cluster.Usable = c.Layout.Number, c.Layout.UsableCapacity()
+			s.Cluster.Migration = migrationProgress(c)
+		}
+	}
+
+	s.Health = summarizeHealth(s)
+	return s, nil
+}
+
+func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node {
+	var list []Node
+	for _, n := range c.Nodes {
+		if n.ID == h.Env.Self() { // the state that this node has published is a few seconds old
+			n.Disks = n.Disks&membership.AtCapacity | f.DiskState()
+		}
+		list = append(list, Node{
+			ID: n.ID.String(), Name: n.Member.Name, Address: n.Member.Addr, Zone: string(n.Zone),
+			Capacity: n.Capacity, Partitions: n.Partitions, Self: n.ID == h.Env.Self(),
+			Connected: n.Connected, Disks: diskStateName(n.Disks), Starts: n.Starts,
+			Connecting: !n.Connected && !n.Removed && f.Uptime < ConnectGracePeriod,
+			RTTMillis:  float64(n.RTT) / float64(time.Millisecond), Removed: n.Removed, Lost: n.Lost,
+			Syncing: n.Partitions > 0 && n.Synced < c.Layout.Number, Encrypted: n.Member.Encrypted,
+			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
+			Version: versionOf(n), Link: describeLink(n),
+		})
+		list[len(list)-1].setLiveCapacity(c, n)
+		if h.Health != nil && !n.Connected {
+			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)
+		}
+	}
+	return list
+}
+
+// setLiveCapacity separates the node's capacity in the live layout, if there is one, from its staged capacity.
+func (node *Node) setLiveCapacity(c membership.Status, n membership.NodeStatus) {
+	if c.Layout == nil {
+		return
+	}
+	live, _ := c.Layout.Role(n.ID)
+	if node.Capacity = live.Capacity; n.Capacity != live.Capacity {
+		node.StagedCapacity = &n.Capacity
+	}
+	if c.Before != nil && !live.IsStorageNode() {
+		before, _ := c.Before.Role(n.ID)
+		node.Draining = before.IsStorageNode()
+	}
+}
+
+// diskStateName returns the display name of a disk state, or "" for healthy disks.
+func diskStateName(s membership.DiskState) string {
+	if s.Full() {
+		s |= membership.DisksFull
+	}
+	return [...]string{"", "full", "failed", "full, failed"}[s&3]
+}
+
+// migrationProgress describes the layout migration in progress, or returns nil if there is none.
+func migrationProgress(c membership.Status) *MigrationProgress {
+	p := c.Change
+	if p == nil {
+		return nil
+	}
+	names := func(ids []rt.NodeID) []string {
+		list := []string{}
+		for _, n := range c.Nodes {
+			if slices.Contains(ids, n.ID) {
+				list = append(list, members.DisplayName(n))
+			}
+		}
+		return list
+	}
+	return &MigrationProgress{From: p.From, To: p.To, Parts: p.Parts, Readable: p.Readable, Retired: p.Retired,
+		Syncing: names(p.Syncing), Transferring: names(p.Transferring), Fencing: names(p.Fencing)}
+}
+
+// ListNodes serves GET /v1/nodes.
+func (h *Handler) ListNodes(r route.Request, _ route.NoBody) ([]Node, error) {
+	list := h.describeNodes(h.ProcessInfo(r.Ctx), h.StatusWithMissingBlocks(r.Ctx))
+	if list == nil {
+		list = []Node{}
+	}
+	return list, nil
+}
