@@ -282,7 +282,8 @@ func (n *Node) createComponents(c Config) error {
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
 		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
-		CodedSizeMin: c.CodedSizeMin, TrimDelay: c.TrimDelay, KeepUnreferenced: c.KeepUnreferenced})
+		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
+		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay, KeepUnreferenced: c.KeepUnreferenced})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,

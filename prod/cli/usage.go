@@ -33,7 +33,7 @@ func (c spaceUsageCmd) Run(a *app) error {
 	})
 }
 
-// printFreeSpace prints how much more object data the cluster can store.
+// printFreeSpace prints how much more object data the cluster can store, and the space that compression saves.
 func (a *app) printFreeSpace(s *health.ClusterSpace) {
 	if s == nil {
 		return
@@ -51,6 +51,10 @@ func (a *app) printFreeSpace(s *health.ClusterSpace) {
 	if s.CodedUsable > 0 {
 		a.printf("           or %s%s of erasure-coded objects, out of %s\n", about, formatSize(s.CodedFree),
 			formatSize(s.CodedUsable))
+	}
+	if s.CompressionSaved > 0 {
+		a.printf("compression saves %s on all replicas together, %d %% of the space for blocks\n",
+			formatSize(s.CompressionSaved), s.CompressionPercent)
 	}
 }
 

@@ -48,6 +48,9 @@ const (
 	FeatureDiscardLostRows Feature = 2
 )
 
+// FeatureCompressionSaving adds the saving to the presence record of a compressed block.
+const FeatureCompressionSaving Feature = 2
+
 // Features of identities and buckets.
 const (
 	// FeatureBuiltInSignIn stores the invitations and passwords of users.

@@ -162,8 +162,9 @@ func (m *Monitor) LocalSpace(ctx context.Context) SpaceUsage {
 // localReport returns this node's space usage, without the lists of partitions that are missing blocks.
 func (m *Monitor) localReport(ctx context.Context) nodeReport {
 	disk, err := m.Disk.Usage(ctx) // the node's status reports this error separately
-	return nodeReport{Blocks: m.Blocks.Local.Index.UsedBytes(), Metadata: m.metadata.Load(), DiskFree: disk.Free,
-		DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
+	index := m.Blocks.Local.Index
+	return nodeReport{Blocks: index.UsedBytes(), Saved: index.SavedBytes(), Metadata: m.metadata.Load(),
+		DiskFree: disk.Free, DiskTotal: disk.Total, Growth: m.growth.Load(), Counted: m.counted.Load() && err == nil}
 }
 
 func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_ *nodeReport, err error) {

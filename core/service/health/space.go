@@ -21,7 +21,7 @@ const forecastDaysMax = 3650
 // ClusterSpace describes the used and free space of the cluster, its zones and its nodes.
 type ClusterSpace struct {
 	// Free is how many more bytes clients can store before the first node is full. Usable is the same figure
-	// for an empty cluster with this layout.
+	// for an empty cluster with this layout. Both assume that new data does not compress.
 	Free   int64 `json:"free_bytes"`
 	Usable int64 `json:"usable_bytes"`
 	// CodedFree and CodedUsable are the same figures for erasure-coded objects. They are absent if the layout has
@@ -34,9 +34,14 @@ type ClusterSpace struct {
 	// or are still copying data.
 	Estimated bool `json:"estimated,omitempty"`
 	// DaysLeft is the forecast number of days until the first node is full, or 0 if no node has a forecast.
-	DaysLeft int         `json:"days_left,omitempty"`
-	Zones    []ZoneSpace `json:"zones"` // ordered by zone
-	Nodes    []NodeSpace `json:"nodes"` // storage nodes, ordered by zone and then name
+	DaysLeft int `json:"days_left,omitempty"`
+	// CompressionSaved is the disk space that compression saves on the storage nodes that responded, counting every
+	// replica. CompressionPercent is the same as a percentage of the space that their blocks would otherwise use.
+	CompressionSaved   int64 `json:"compression_saved_bytes,omitempty"`
+	CompressionPercent int   `json:"compression_saved_percent,omitempty"`
+
+	Zones []ZoneSpace `json:"zones"` // ordered by zone
+	Nodes []NodeSpace `json:"nodes"` // storage nodes, ordered by zone and then name
 }
 
 // SpaceUsage describes the used and free disk space of a node or a zone, in bytes.
@@ -99,6 +104,8 @@ type nodeReport struct {
 	Corrupt int64 `cbor:"21,keyasint,omitempty"`
 	// Panics is the number of panics from which the node has recovered since it started.
 	Panics int64 `cbor:"23,keyasint,omitempty"`
+	// Saved is the number of bytes by which compression reduces Blocks.
+	Saved int64 `cbor:"24,keyasint,omitempty"`
 
 	failed bool // the node is connected but sent no report, so any block may be missing
 }
@@ -145,7 +152,7 @@ type ClusterSurvey struct {
 func (s ClusterSurvey) Space() *ClusterSpace {
 	v := s.cluster.Layout
 	out := &ClusterSpace{Free: math.MaxInt64, Usable: int64(min(v.UsableCapacity(), math.MaxInt64))}
-	perPartition := s.EstimatePartitionBytes()
+	perPartition, uncompressed := s.EstimatePartitionBytes(), int64(0)
 	for _, n := range s.cluster.Nodes {
 		role, _ := v.Role(n.ID)
 		if !role.IsStorageNode() || n.Lost || n.Removed {
@@ -154,6 +161,10 @@ func (s ClusterSurvey) Space() *ClusterSpace {
 		node := NodeSpace{n.ID.String(), cmp.Or(n.Member.Name, n.ID.Short()), string(role.Zone),
 			s.reports[n.ID].spaceUsage(int64(role.Capacity))}
 		out.Nodes = append(out.Nodes, node)
+		if r := s.reports[n.ID]; r.Counted {
+			out.CompressionSaved += r.Saved
+			uncompressed += r.Blocks + r.Saved
+		}
 		if node.DaysLeft > 0 {
 			out.DaysLeft = min(cmp.Or(out.DaysLeft, node.DaysLeft), node.DaysLeft)
 		}
@@ -167,6 +178,7 @@ func (s ClusterSurvey) Space() *ClusterSpace {
 		}
 	}
 	out.Free = min(out.Free, out.Usable)
+	out.CompressionPercent = int(mulDiv(out.CompressionSaved, 100, max(1, uncompressed)))
 	if k := int64(v.Params.Data); v.Params.HasCode() {
 		out.CodedFree, out.CodedUsable = mulDiv(out.Free, k, 1), mulDiv(out.Usable, k, 1)
 	}

@@ -43,6 +43,8 @@ type testCluster struct {
 	gc table.GCConfig
 	// compress enables compression on the nodes that boot from now on.
 	compress bool
+	// pastInitialLevel is set once the cluster's feature level is above the initial one.
+	pastInitialLevel bool
 	// paced enables the pacing of uplinks on the nodes that boot from now on.
 	paced bool
 }
@@ -137,6 +139,7 @@ func (h *testNode) compose() {
 	files := local.New(local.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(h.Jobs),
 		Compress: h.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
+		MayRecordSaving:  func() bool { return h.c.pastInitialLevel },
 		KeepUnreferenced: func() bool { return h.keepUnreferenced },
 		CheckSpace: func() error {
 			if h.full {

@@ -21,7 +21,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	if len(h) != len(Hash{}) || len(value) != copyRecordLen && len(value) != fragmentRecordLen {
+	if len(h) != len(Hash{}) ||
+		!slices.Contains([]int{copyRecordLen, fragmentRecordLen, compressedRecordLen}, len(value)) {
 		return true, fmt.Errorf("malformed presence record: hash of %d bytes, value of %d bytes", len(h),
 			len(value))
 	}
@@ -160,7 +161,7 @@ func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte,
 	c.buf = stored
 	if held := HoldingOf(stored); err == nil && !held.Covers(record.Holding) {
 		err = fmt.Errorf("block %v: the file is %v, but %v is recorded: %w", h, held, record.Holding, ErrCorrupt)
-	} else if err == nil && held == record.Holding && int64(len(stored)) != size {
+	} else if err == nil && held == record.Holding && !isPossibleSize(size, stored) {
 		err = fmt.Errorf("block %v: a file of %d bytes, recorded as %d: %w", h, len(stored), size, ErrCorrupt)
 	}
 	if err == nil {
@@ -226,4 +227,18 @@ func checkQueueRecord(key, value []byte) (known bool, err error) {
 		return true, nil
 	}
 	return false, nil
+}
+
+// isPossibleSize reports whether an intact file may be recorded with the given size. One copy of a block may be
+// compressed and another not, and a crash can leave one with the record of the other until the next scrub.
+func isPossibleSize(recorded int64, stored []byte) bool {
+	if recorded == int64(len(stored)) {
+		return true
+	}
+	content := len(stored) - TrailerLen + int(compressionSaving(stored))
+	if !HoldingOf(stored).IsCopy() || content < compressMin || recorded <= TrailerLen || recorded > SizeMax+TrailerLen {
+		return false
+	}
+	body := int(recorded) - TrailerLen
+	return body == content || compressionGainPercent(content, body) >= gainMin
 }

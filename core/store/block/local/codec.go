@@ -103,6 +103,17 @@ func (f *Codec) tryCompress(ctx context.Context, buf *Buffer, limit int) (bool, 
 // compressionGainPercent returns the size reduction from a to b, as a percentage of a.
 func compressionGainPercent(a, b int) int { return (a - b) * 100 / a }
 
+// compressionSaving returns the number of bytes by which a stored block is smaller than its uncompressed form, or 0 if
+// it is not compressed. It reads only the header of the zstd frame, and verifies nothing.
+func compressionSaving(stored []byte) int64 {
+	var frame zstd.Header
+	end := len(stored) - TrailerLen
+	if end < 0 || stored[end] != formZstd || frame.Decode(stored[:end]) != nil {
+		return 0
+	}
+	return max(0, int64(min(frame.FrameContentSize, SizeMax))-int64(end))
+}
+
 // VerifyStored checks that stored is a valid copy or fragment of block h.
 //
 // Errors: ErrCorrupt, or the context's error.

@@ -9,11 +9,12 @@ import (
 func TestGoldenEncodings(t *testing.T) {
 	hash := HashOf([]byte("block"))
 	golden.CheckEncodings(t, map[string][]byte{
-		"HashOf":                   hash[:],
-		"presence.encode":          presence{size: 1000}.encode(),
-		"presence.encode fragment": presence{Holding{Data: 2, Position: 1}, 1000}.encode(),
-		"presenceKey":              presenceKey(hash),
-		"deleteQueueKey":           deleteQueueKey(1, hash),
-		"repairQueueKey":           repairQueueKey(hash),
+		"HashOf":                     hash[:],
+		"presence.encode":            presence{size: 1000}.encode(),
+		"presence.encode fragment":   presence{Holding: Holding{Data: 2, Position: 1}, size: 1000}.encode(),
+		"presence.encode compressed": presence{size: 1000, saved: 3000}.encode(),
+		"presenceKey":                presenceKey(hash),
+		"deleteQueueKey":             deleteQueueKey(1, hash),
+		"repairQueueKey":             repairQueueKey(hash),
 	})
 }

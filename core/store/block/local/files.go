@@ -38,7 +38,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		} else if err != nil {
 			return best, err
 		}
-		p, loser := presenceOf(stored), member.Disk
+		p, loser := s.Index.presenceOf(stored), member.Disk
 		if intact && (best.disk == nil || !best.IsCopy() && p.Covers(recorded)) {
 			best.presence, best.disk, loser = p, member.Disk, best.disk
 		}
@@ -78,13 +78,13 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 	if err := s.disk.Write(ctx, h, stored); err != nil {
 		return presence{}, fmt.Errorf("store block %v: %w", h, err)
 	}
-	return presenceOf(stored), nil
+	return s.Index.presenceOf(stored), nil
 }
 
 // reconcileFiles makes the record of a present block describe its best file, and removes its other files unless
 // they are on a read-only disk. If no file is intact, the block is queued for repair.
 func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
-	recorded, present, err := s.Index.Holding(h)
+	recorded, present, err := s.Index.lookUpPresence(h)
 	if err != nil || !present {
 		return err
 	}
@@ -102,7 +102,7 @@ func (s *Store) reconcileFiles(ctx context.Context, h Hash, buf *Buffer) error {
 	}
 
 	// Correct the record first, so that a crash cannot leave it describing a file that was removed.
-	if best.Holding != recorded {
+	if best.presence != recorded {
 		s.env.Sometimes("a block's file was not what its record said", true)
 		err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			_, err := s.Index.recordPresent(rows(h[:]), h, best.presence)

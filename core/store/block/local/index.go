@@ -24,12 +24,15 @@ type Index struct {
 	clock  *hlc.Clock
 	tables *replica.Store
 	rows   *RefTable
-	used   usedBytes
+
+	used, saved     byteTotal // the sums of presence.size and presence.saved
+	mayRecordSaving func() bool
 }
 
 func newIndex(c Config) *Index {
 	placement := &Placement{env: c.Env, topology: c.Layout}
 	return &Index{env: c.Env, kv: c.KV, clock: c.Clock, tables: c.Tables, rows: c.Rows, Placement: placement,
+		mayRecordSaving: c.MayRecordSaving,
 		Repairs: &RepairQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Resync), env: c.Env, kv: c.KV,
 			placement: placement, checkSpace: c.CheckSpace},
 		Deletions: &DeleteQueue{QueueBacklog: newBacklog(c.Env, c.Jobs.Removal), env: c.Env, kv: c.KV,
@@ -62,15 +65,19 @@ func (ix *Index) LoadBacklogs() error {
 //
 // Errors: any error from the metadata store.
 func (ix *Index) Holding(h Hash) (held Holding, present bool, err error) {
-	var p presence
-	err = ix.kv.View(func(r kv.Reader) error { p, present = readPresence(r, h); return nil })
+	p, present, err := ix.lookUpPresence(h)
 	return p.Holding, present, err
+}
+
+// lookUpPresence runs readPresence in a transaction of its own.
+func (ix *Index) lookUpPresence(h Hash) (p presence, present bool, err error) {
+	err = ix.kv.View(func(r kv.Reader) error { p, present = readPresence(r, h); return nil })
+	return p, present, err
 }
 
 // StoredSize returns the recorded size of a block's file, or 0 if the block is absent.
 func (ix *Index) StoredSize(h Hash) (int, error) {
-	var p presence
-	err := ix.kv.View(func(r kv.Reader) error { p, _ = readPresence(r, h); return nil })
+	p, _, err := ix.lookUpPresence(h)
 	return int(p.size), err
 }
 
@@ -121,7 +128,7 @@ func (ix *Index) recordPresent(tx *replica.Tx, h Hash, p presence) (why repairCa
 	w := tx.Records()
 	old, _ := readPresence(w, h)
 	w.Put(presenceKey(h), p.encode())
-	ix.used.add(h, p.size-old.size)
+	ix.countChange(h, old, p)
 
 	// The new file may not be enough: a standard reference or a new layout may have arrived while a fragment was on
 	// its way.
@@ -225,9 +232,8 @@ func (ix *Index) recordMissing(ctx context.Context, h Hash) error {
 		if err != nil {
 			return err
 		}
-		if size := tx.Records().Get(presenceKey(h)); size != nil {
-			ix.used.add(h, -decodeStoredSize(size))
-		}
+		old, _ := readPresence(tx.Records(), h)
+		ix.countChange(h, old, presence{})
 		tx.Records().Delete(presenceKey(h))
 		ix.Trims.unqueueTrim(tx, h)
 		if live && queueRepair(tx.Records(), h, reasonLost) {

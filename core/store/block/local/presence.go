@@ -11,32 +11,49 @@ import (
 // an encoded presence.
 var keyPresent = []byte(keyspace.BlockPresence)
 
-// presence is a decoded presence record. It is stored as the size in 8 bytes and, for a fragment, k and the
-// position in one byte each.
+// presence is a decoded presence record. It is stored as the size in 8 bytes, followed for a fragment by k and the
+// position in one byte each, and for a compressed copy by the saving in 4 bytes.
 type presence struct {
 	Holding
 	size int64 // stored size in bytes
+	// saved is the number of bytes by which compression reduced the size. It is 0 in a record that was written at the
+	// initial feature level, until the next scrub.
+	saved int64
 }
 
 const (
-	copyRecordLen     = 8
-	fragmentRecordLen = 10
+	copyRecordLen       = 8
+	fragmentRecordLen   = 10
+	compressedRecordLen = 12
 )
 
-func presenceOf(stored []byte) presence { return presence{HoldingOf(stored), int64(len(stored))} }
+// presenceOf returns the record for a verified file.
+func (ix *Index) presenceOf(stored []byte) presence {
+	p := presence{Holding: HoldingOf(stored), size: int64(len(stored))}
+	if ix.mayRecordSaving() {
+		p.saved = compressionSaving(stored)
+	}
+	return p
+}
 
 func (p presence) encode() []byte {
 	record := binary.BigEndian.AppendUint64(nil, uint64(p.size))
-	if p.IsCopy() {
-		return record
+	switch {
+	case !p.IsCopy():
+		return append(record, byte(p.Data), byte(p.Position))
+	case p.saved > 0:
+		return binary.BigEndian.AppendUint32(record, uint32(p.saved))
 	}
-	return append(record, byte(p.Data), byte(p.Position))
+	return record
 }
 
 func decodePresence(record []byte) presence {
 	p := presence{size: decodeStoredSize(record)}
-	if len(record) == fragmentRecordLen {
+	switch len(record) {
+	case fragmentRecordLen:
 		p.Data, p.Position = int(record[copyRecordLen]), int(record[copyRecordLen+1])
+	case compressedRecordLen:
+		p.saved = int64(binary.BigEndian.Uint32(record[copyRecordLen:]))
 	}
 	return p
 }

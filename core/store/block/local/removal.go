@@ -101,6 +101,7 @@ func (q *DeleteQueue) timeSaved() time.Duration {
 // Remove removes a block unless it has a live reference, and returns the bytes freed. It takes the hash
 // lock and deletes the presence record before the file.
 func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
+	var removed presence
 	locked := func() error {
 		// The queue entry is only a hint, since the block may have gained a reference after it was queued. Check that
 		// in the transaction that deletes the record (invariant 9).
@@ -113,8 +114,8 @@ func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
 			if live {
 				return nil
 			}
-			if size := tx.Records().Get(presenceKey(h)); size != nil {
-				freed = decodeStoredSize(size)
+			if p, present := readPresence(tx.Records(), h); present {
+				removed = p
 				tx.Records().Delete(presenceKey(h))
 			}
 			return nil
@@ -132,11 +133,11 @@ func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
 		return 0, err
 	}
 
-	if freed > 0 {
+	if freed = removed.size; freed > 0 {
 		s.env.Count("block_removed_total", 1)
 		s.env.Count("block_removed_bytes_total", float64(freed))
 		s.env.Sometimes("block removed", true)
-		s.Index.used.add(h, -freed)
+		s.Index.countChange(h, removed, presence{})
 	}
 	return freed, nil
 }

@@ -119,7 +119,7 @@ func (c *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
 // read.
 func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
 	err = c.s.withHashLock(ctx, h, func() error {
-		recorded, here, err := c.s.Index.Holding(h)
+		recorded, here, err := c.s.Index.lookUpPresence(h)
 		if err != nil {
 			return err
 		}
@@ -136,16 +136,17 @@ func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) 
 		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
 
-		// Before a fragment is moved, make sure that it does not overwrite a better file.
-		found := HoldingOf(stored)
+		// Correct a record that does not describe the file, even if both are copies: one may be compressed and the
+		// other not. Before a fragment is moved, make sure that it does not overwrite a better file.
+		found := c.s.Index.presenceOf(stored)
 		if here && intact && (found != recorded || !found.IsCopy() && c.s.homeDisk(h) != part) {
 			if err = c.s.reconcileFiles(ctx, h, buf); err == nil {
 				stored, intact, err = c.s.readVerified(ctx, d, h, buf)
 			}
 			if err == nil {
-				recorded, _, err = c.s.Index.Holding(h)
+				recorded, _, err = c.s.Index.lookUpPresence(h)
 			}
-			if err == nil && intact && HoldingOf(stored) != recorded {
+			if err == nil && intact && c.s.Index.presenceOf(stored) != recorded {
 				return nil // a worse file that could not be removed from a read-only disk
 			}
 		}
@@ -241,7 +242,7 @@ func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Dis
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
 		if adopted = live && intact; adopted {
 			w.Delete(unrecordedFileKey(h))
-			_, err := s.Index.recordPresent(tx, h, presenceOf(stored))
+			_, err := s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
 			return err
 		}
 

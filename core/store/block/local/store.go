@@ -32,6 +32,9 @@ type Config struct {
 	CodedSizeMin int
 	// Compress enables zstd compression. Blocks that do not compress well are stored uncompressed.
 	Compress bool
+	// MayRecordSaving reports whether the cluster's feature level lets the index record the saving of compressed
+	// blocks, which version 0.1 would reject. It must not block. Nil means false.
+	MayRecordSaving func() bool
 	// CheckSpace returns an error wrapping ErrDiskFull when the node must not accept more blocks. It must not
 	// block. If nil, only the disk's capacity applies.
 	CheckSpace func() error
@@ -79,6 +82,9 @@ func New(c Config) *Store {
 	}
 	if c.KeepUnreferenced == nil {
 		c.KeepUnreferenced = func() bool { return false }
+	}
+	if c.MayRecordSaving == nil {
+		c.MayRecordSaving = func() bool { return false }
 	}
 	c.RemoveDelay = cmp.Or(c.RemoveDelay, defaultRemoveDelay)
 	c.TrimDelay = cmp.Or(c.TrimDelay, c.RemoveDelay)

@@ -2,46 +2,58 @@ package local
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
-
-	"granary/core/lib/kv"
 )
 
-// usedBytes tracks the total stored size of the present blocks. It is kept only in memory so that it adds no
+// byteTotal tracks the sum of a size over the present blocks. It is kept only in memory so that it adds no
 // cost to writes. A change that is counted twice, or whose transaction fails, leaves it inaccurate until the
 // next RecountUsedBytes.
-type usedBytes struct {
+type byteTotal struct {
 	total atomic.Int64
 	// shards splits the total by the first byte of the hash, so that each shard can be recounted quickly,
 	// with few concurrent changes.
 	shards [256]atomic.Int64
 }
 
-func (u *usedBytes) add(h Hash, size int64) {
-	u.shards[h[0]].Add(size)
-	u.total.Add(size)
+func (t *byteTotal) add(h Hash, size int64) {
+	t.shards[h[0]].Add(size)
+	t.total.Add(size)
+}
+
+func (t *byteTotal) setShard(shard int, size int64) { t.total.Add(size - t.shards[shard].Swap(size)) }
+
+// countChange updates the totals when a block's presence record changes. The zero value stands for no record.
+func (ix *Index) countChange(h Hash, from, to presence) {
+	ix.used.add(h, to.size-from.size)
+	ix.saved.add(h, to.saved-from.saved)
 }
 
 // UsedBytes returns the total stored size of the blocks on this node. It is too low until the first
 // RecountUsedBytes.
 func (ix *Index) UsedBytes() int64 { return max(0, ix.used.total.Load()) }
 
-// RecountUsedBytes recomputes UsedBytes from the presence records.
+// SavedBytes returns how much larger UsedBytes would be without compression. Blocks that were stored at the initial
+// feature level count only once they have been scrubbed at a higher one.
+func (ix *Index) SavedBytes() int64 { return max(0, ix.saved.total.Load()) }
+
+// RecountUsedBytes recomputes UsedBytes and SavedBytes from the presence records.
 //
 // Errors: errors of the metadata store and the context.
 // Cost: a scan of all presence records, in short transactions.
 func (ix *Index) RecountUsedBytes(ctx context.Context) error {
 	for i := range ix.used.shards {
-		lo, size := append(slices.Clone(keyPresent), byte(i)), int64(0)
-		_, err := countKeys(ix.kv, lo, kv.PrefixEnd(lo), func(_, record []byte) bool {
-			size += decodeStoredSize(record)
+		var size, saved int64
+		lo, hi := presenceRange(byte(i))
+		_, err := countKeys(ix.kv, lo, hi, func(_, record []byte) bool {
+			p := decodePresence(record)
+			size, saved = size+p.size, saved+p.saved
 			return true
 		})
 		if err != nil {
 			return err
 		}
-		ix.used.total.Add(size - ix.used.shards[i].Swap(size))
+		ix.used.setShard(i, size)
+		ix.saved.setShard(i, saved)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

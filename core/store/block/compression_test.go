@@ -1,0 +1,98 @@
+package block_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"granary/core/store/block"
+	"granary/sim/sched"
+)
+
+// newMixedCluster returns three nodes, of which only the first compresses the blocks that it coordinates.
+func newMixedCluster(t *testing.T) *testCluster {
+	c := newTestCluster(t, 3, sched.Options{Seed: 1})
+	c.compress = true
+	c.nodes[0].crash()
+	c.nodes[0].boot()
+	c.Run(time.Minute)
+	return c
+}
+
+// wantTotals checks the used and the saved bytes of a node, both as they were tracked and after a recount.
+func (h *testNode) wantTotals(when string, used, saved int) {
+	h.c.T.Helper()
+	for _, how := range []string{"tracked", "recounted"} {
+		if ix := h.store.Local.Index; ix.UsedBytes() != int64(used) || ix.SavedBytes() != int64(saved) {
+			h.c.T.Errorf("%s, %s: %s uses %d bytes and saves %d, want %d and %d", when, how, h.Name, ix.UsedBytes(),
+				ix.SavedBytes(), used, saved)
+		}
+		h.must(func(ctx context.Context, s *testStore) error { return s.Local.Index.RecountUsedBytes(ctx) })
+	}
+}
+
+// The saving of a block is counted for as long as the block is present. Version 0.1 rejects a record that holds it, so
+// it is recorded only above the initial feature level, and a scrub adds it to older records.
+func TestCompressionSaving(t *testing.T) {
+	const size = 20_000
+	c, blocks := newMixedCluster(t), some(2, size)
+	early, late, replica := block.HashOf(blocks[0]), block.HashOf(blocks[1]), c.nodes[1]
+	put := func(data []byte) (stored, saved int) {
+		c.nodes[0].must(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, 1) })
+		c.Run(time.Second)
+		stored = len(replica.disk.Peek(block.HashOf(data)))
+		if stored > size/10 {
+			t.Fatalf("a compressible block of %d bytes is stored in %d", size, stored)
+		}
+		return stored, size + 1 - stored
+	}
+
+	earlyStored, earlySaved := put(blocks[0])
+	replica.scrubbed(false)
+	replica.wantTotals("at the initial level", earlyStored, 0)
+
+	c.pastInitialLevel = true
+	lateStored, lateSaved := put(blocks[1])
+	replica.wantTotals("after the upgrade", earlyStored+lateStored, lateSaved)
+	replica.scrubbed(false)
+	replica.wantTotals("after a scrub", earlyStored+lateStored, earlySaved+lateSaved)
+
+	c.Run(time.Second) // the next pass must have another start time
+	replica.disk.FlipBit(late, 0)
+	if pass := replica.scrubbed(false); pass.Disks[0].Bad != 1 {
+		t.Errorf("the scrub of a corrupt compressed block found %+v", pass)
+	}
+	c.Run(resyncBackoffMax)
+	replica.wantTotals("after a repair", earlyStored+lateStored, earlySaved+lateSaved)
+
+	if err := c.nodes[0].release(1, early); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(2 * removeDelay)
+	replica.wantTotals("after a removal", lateStored, lateSaved)
+}
+
+// A crash between the replacement of a file and the commit of its record leaves a copy with the record of a differently
+// compressed one. The scrub corrects the size, on which other nodes base their buffers for a repair.
+func TestScrubCorrectsRecordedSize(t *testing.T) {
+	c, data := newMixedCluster(t), some(1, 200_000)[0]
+	c.pastInitialLevel = true
+	h, plain := block.HashOf(data), append(slices.Clone(data), 0)
+	c.nodes[0].must(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, 1) })
+	c.Run(time.Second)
+
+	replica := c.nodes[1]
+	replica.must(func(ctx context.Context, s *testStore) error { return s.disk.Write(ctx, h, plain) })
+	if pass := replica.scrubbed(false); pass.Disks[0].Bad != 0 || pass.Disks[0].Checked != 1 {
+		t.Errorf("the scrub of an intact block found %+v", pass)
+	}
+	replica.wantTotals("after the scrub", len(plain), 0)
+
+	// The replicas now differ in size, and a repair succeeds even if only the larger copy is intact.
+	c.nodes[0].disk.FlipBit(h, 0)
+	c.nodes[2].must(func(ctx context.Context, s *testStore) error { return s.disk.Remove(ctx, h) })
+	c.nodes[2].scrubbed(false)
+	c.Run(2 * resyncBackoffMax)
+	c.wantAll(data)
+}
