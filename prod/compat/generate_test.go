@@ -103,6 +103,9 @@ func (g *generator) prepareDataDir(node int) {
 
 	// The default reserve grows with the disk, and a nearly full one would refuse the test's writes.
 	text := fmt.Sprintf("[node]\nname = %q\nzone = %[1]q\ncapacity = '1G'\n[data]\ndir = %[1]q\nreserve = '1M'\n", name)
+	if g.coded {
+		text += "compress = false\n" // otherwise the text, which keeps the fixture small, would not be worth coding
+	}
 	if g.encrypted {
 		text += "disks = ['disk1', 'disk2']\n"
 		check(g.t, os.Mkdir(filepath.Join(g.root, "disk1"), 0o700))
@@ -190,6 +193,7 @@ func (g *generator) checkCoverage() {
 	for _, n := range g.Nodes {
 		blocks := n.Dir + "/blocks/blocks/*/*"
 		require("a plain block", count(blocks, func(s string) bool { return s[len(s)-1] == 0 }) > 0)
+		require("a compressed block", g.coded || count(blocks, func(s string) bool { return s[len(s)-1] == 1 }) > 0)
 		require("fragments", !g.coded || count(blocks, func(s string) bool { return s[len(s)-1] == erasure.Form }) > 0)
 	}
 	require("a data fragment on the node that the test stops", !g.coded || count("c/blocks/blocks/*/*",

@@ -41,9 +41,10 @@ type Data struct {
 	Dir      string
 	BlockDir string // directory for the blocks; defaults to the subdirectory "blocks" of Dir
 	// Disks lists several block disks in the syntax of ParseBlockDisk. If it is empty, only BlockDir is used.
-	Disks   []string
-	Reserve Size // free space that blocks may not use; 0 selects diskfs.DefaultReserve
-	Fsync   bool
+	Disks    []string
+	Reserve  Size // free space that blocks may not use; 0 selects diskfs.DefaultReserve
+	Fsync    bool
+	Compress bool // compress the blocks that this node receives from clients
 }
 
 // Encryption configures encryption at rest.
@@ -229,7 +230,7 @@ const FileName = "granary.toml"
 // Default returns the default configuration.
 func Default() Config {
 	return Config{
-		Data:  Data{Dir: DefaultDir, Fsync: true},
+		Data:  Data{Dir: DefaultDir, Fsync: true, Compress: true},
 		Peers: Peers{},
 		S3: S3{
 			Listen: "127.0.0.1:3900", Region: "us-east-1", SignatureV2: "links", MaxHeaderSize: 32 << 10,

@@ -76,6 +76,9 @@ func (c *Config) keySpecs() []keySpec {
 		{"data.fsync", &c.Data.Fsync,
 			"Sync each block to disk before acknowledging it. If false, a power failure can\nlose acknowledged " +
 				"data."},
+		{"data.compress", &c.Data.Compress,
+			"Compress the blocks that clients upload through this node, with zstd. Existing blocks\nstay as they " +
+				"are. Set the same value on all nodes."},
 
 		{"encryption.key_file", &c.Encryption.KeyFile,
 			"File with the master key, outside the data directory. Generate a key with granary\nconfig keygen. To " +

@@ -230,7 +230,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.MaxValueSize),
-		CheckFreeSpace: d.space.check, CheckRepairSpace: d.space.checkRepair,
+		CheckFreeSpace: d.space.check, CheckRepairSpace: d.space.checkRepair, Compress: c.Data.Compress,
 		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval), KeepUnreferenced: d.hold.isActive,
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
