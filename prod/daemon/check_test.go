@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -35,6 +37,20 @@ func newPopulatedStore(t *testing.T) Options {
 		t.Fatal(err)
 	}
 	return opts
+}
+
+// copyRunningNode copies the data directory of an idle node, as killing it would leave it. The store watcher has to
+// pause, because the copy fails if a temporary file is renamed meanwhile.
+func copyRunningNode(d *Daemon, to string) error {
+	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		return err
+	}
+	d.watchMu.Lock()
+	defer d.watchMu.Unlock()
+	if out, err := exec.Command("cp", "-a", d.DataDir(), to).CombinedOutput(); err != nil {
+		return fmt.Errorf("cp: %w: %s", err, out)
+	}
+	return nil
 }
 
 // faultsOf checks a stopped node.

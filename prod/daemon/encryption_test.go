@@ -95,6 +95,9 @@ func findPlaintextSecrets(t *testing.T, folder string, all map[string][]byte) ma
 			return err
 		}
 		raw, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) { // a running node has renamed a temporary file
+			return nil
+		}
 		for name, secret := range all {
 			if bytes.Contains(raw, secret[len(secret)-16:]) {
 				found[name] = path

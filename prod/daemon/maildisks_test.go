@@ -6,6 +6,7 @@ import (
 	"crypto/cipher"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"io"
 	"io/fs"
 	"maps"
@@ -95,6 +96,9 @@ func onDisks(t *testing.T, ds [3]*Daemon, secrets map[string]string) []string {
 				return err
 			}
 			data, err := os.ReadFile(path)
+			if errors.Is(err, fs.ErrNotExist) { // the running node has renamed a temporary file
+				return nil
+			}
 			for bytes.HasSuffix(data, emptyPage) {
 				data = data[:len(data)-len(emptyPage)]
 			}

@@ -115,7 +115,7 @@ func TestLateDataDir(t *testing.T) {
 	d := start(t, opts)
 
 	// The late directory is that of a killed node, whose log has acknowledged writes.
-	runCommand(t, "cp", "-a", path, late)
+	mustSucceed(t, copyRunningNode(d, late))
 	logs, err := filepath.Glob(filepath.Join(late, metadataName+"-log*"))
 	mustSucceed(t, err, os.Rename(path, path+".hidden"), os.Rename(late, path))
 

@@ -220,7 +220,7 @@ func testSalvageCrashedNode(t *testing.T, blockDevice string) {
 	mount := t.TempDir()
 	dir := filepath.Join(mount, "var/lib/granary")
 	f.must(os.Remove(d.dir.filePath(socketName)))
-	f.must(os.CopyFS(dir, os.DirFS(d.DataDir())))
+	f.must(copyRunningNode(d, dir))
 	f.must(d.StopWithShortTimeout())
 	f.expect(salvage.Summary{Recovered: 5}, mount, disk)
 	f.must(os.RemoveAll(filepath.Join(dir, metadataName+"-values")))
