@@ -159,6 +159,13 @@ func TestSalvageReader(t *testing.T) {
 		})
 	}
 
+	t.Run("a wrong element count loses no record that it includes", func(t *testing.T) {
+		page := slices.Clone(tree.readPages(leaf))
+		page[pageCountAt]--
+		if n := parseNode(page); n.intact || len(n.records) != perLeaf-1 {
+			t.Errorf("%d of %d records, intact %v", len(n.records), perLeaf, n.intact)
+		}
+	})
 	t.Run("large values outlive the whole tree", func(t *testing.T) {
 		key := fmt.Sprintf("\x80%0200d", 20)
 		values, certain, err := c.openDamaged(t, "db", func(b []byte) { clear(b) }).Get([]byte(key))

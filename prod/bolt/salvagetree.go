@@ -173,9 +173,13 @@ func parseNode(page []byte) (n treeNode) {
 		if flags == branchPage {
 			start, keyLen, valueLen = at+field(0), field(1), 0
 		}
-		// The first key follows the last element, which confirms the count.
-		if keyLen == 0 || keyLen > kv.KeyMax || start+keyLen+valueLen > len(page) ||
-			at == pageHeaderSize && start != end {
+
+		// The first key follows the last element, which confirms the count. If it does not, the element itself may
+		// still be right, which the checksum of its key decides.
+		if at == pageHeaderSize && start != end {
+			n.intact = false
+		}
+		if keyLen == 0 || keyLen > kv.KeyMax || start+keyLen+valueLen > len(page) {
 			n.intact = false
 			continue
 		}
