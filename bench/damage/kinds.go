@@ -56,6 +56,7 @@ var damageKinds = []damageKind{
 	{name: "flipped-bit", obstacle: needsBytes, apply: flipBit},
 	{name: "flipped-digest", obstacle: needsPages, apply: flipDigestBit},
 	{name: "hidden-rows", obstacle: needsPages, apply: hideRows},
+	{name: "emptied-leaf", obstacle: needsPages, apply: emptyLeaf},
 	{name: damageOlder, obstacle: needsOlderCopy, apply: restoreOlderCopy},
 	{name: "unreadable", lossless: true, apply: func(v *victim) error { return v.changeMode(0) }},
 	{name: damageReadOnly, lossless: true, apply: makeReadOnly},
@@ -230,6 +231,15 @@ func hideRows(v *victim) error {
 		bit >>= 1
 	}
 	return writeByte(v.path, offset, data[offset]^bit)
+}
+
+// emptyLeaf sets the element count of a leaf page to zero, as hideRows does if that count is a power of two.
+func emptyLeaf(v *victim) error {
+	data, err := os.ReadFile(v.path)
+	if err != nil {
+		return err
+	}
+	return writeByte(v.path, chooseLeaf(findLeafPages(data)).offset+pageCountOffset, 0)
 }
 
 // writeByte changes a file in place, so that its other hard links change too, as they do on a failing disk.

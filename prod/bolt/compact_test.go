@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -159,6 +160,30 @@ func TestDamageWithoutFreelist(t *testing.T) {
 		if _, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path+name, lazy()); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: open returned %v", name, err)
 		}
+	}
+}
+
+// A leaf without elements looks valid to bbolt, but writing to it would corrupt its parent.
+func TestEmptiedLeafIsDamage(t *testing.T) {
+	path := createNamedKeys(t)
+	raw, err := os.ReadFile(path)
+	for page := range slices.Chunk(raw, os.Getpagesize()) {
+		if page[pageFlagsAt] == branchPage {
+			child := int(native.Uint64(page[pageHeaderSize+branchElementSize+branchChildAt:]))
+			if leaf := raw[child*len(page):]; leaf[pageFlagsAt] == leafPage {
+				native.PutUint16(leaf[pageCountAt:], 0)
+			}
+		}
+	}
+	if err = errors.Join(err, os.WriteFile(path, raw, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := CheckFile(path, Options{}, nil); !errors.Is(err, ErrDamaged) {
+		t.Errorf("check returned %v", err)
+	}
+	if _, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, DefaultOptions()); !errors.Is(err, ErrDamaged) {
+		t.Errorf("open returned %v", err)
 	}
 }
 

@@ -109,13 +109,19 @@ func (p *pageFile) findFreePages() (free []uint64, err error) {
 
 	used, page := make([]bool, native.Uint64(p.meta[metaPagesAt:])), make([]byte, p.pageSize)
 	used[0], used[1] = true, true
-	for len(level) > 0 {
+	for depth := 0; len(level) > 0; depth++ {
 		slices.Sort(level)
 		var next []uint64
 		for _, id := range level {
 			children, err := p.visitPage(id, page, used)
 			if err != nil {
 				return nil, err
+			}
+
+			// Only a root can be empty. bbolt reads past any other empty leaf, but a write to one would leave a link
+			// to the freed page in its parent.
+			if depth > 0 && native.Uint16(page[pageCountAt:]) == 0 {
+				return nil, newDamageError(fmt.Sprintf("page %d has lost its elements", id))
 			}
 			next = append(next, children...)
 		}
