@@ -73,9 +73,6 @@ func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 		return nil
 	case a.code == codeNoCluster:
 		return func(ctx context.Context, a advice) error { return t.initOrJoin(ctx, a.machine) }
-	case a.code == "objects-unreadable" && !slices.Contains(t.Remedies, "metadata-damaged") &&
-		slices.ContainsFunc(t.collectAdvice(), advice.forbidsDeletion):
-		return nil
 	case a.code == "objects-unreadable", a.code == "blocks-unavailable", a.code == "rows-lost":
 		return t.cleanUpLoss
 	case a.code == "snapshot-failed" && strings.Contains(a.text, "or delete it") && t.hasAllObjects():
@@ -93,9 +90,6 @@ func (t *trial) chooseRemedy(a advice) func(context.Context, advice) error {
 	}
 	return nil
 }
-
-// forbidsDeletion reports whether the advice is to be followed before unreadable objects are deleted.
-func (a advice) forbidsDeletion() bool { return strings.Contains(a.text, "do so before you delete") }
 
 func (t *trial) hasAllObjects() bool {
 	return len(t.salvaged) == 0 && len(t.required.notIn(t.served)) == 0
@@ -173,6 +167,9 @@ func (t *trial) runCommandLines(ctx context.Context, a advice) error {
 			return t.initOrJoin(ctx, m)
 		case "server":
 			return m.start(args...)
+		case "check": // it fails if it has further advice
+			_, err = t.runCheck(ctx, m)
+			return err
 		case "salvage":
 			if t.cell.Scope != oneOfThree || !strings.Contains(a.text, "Skip this step") {
 				err = t.runSalvage(ctx, m, args)
@@ -376,7 +373,8 @@ func (t *trial) cleanUpLoss(ctx context.Context, a advice) error {
 // runCheck stops a node and reports whether granary check finds a fault. If it also names a remedy, the node
 // stays stopped, as if it had refused to start.
 func (t *trial) runCheck(ctx context.Context, m *machine) (reported bool, err error) {
-	if err := m.Stop(ctx); err != nil {
+	// A damaged node may have exited with an error, or do so now. Only one that goes on running is a failure.
+	if err := m.Stop(ctx); m.Running() {
 		return false, err
 	}
 	_, fault := t.runCommand(ctx, m, "check", "--blocks")

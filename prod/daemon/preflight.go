@@ -13,11 +13,9 @@ import (
 	"syscall"
 
 	"granary/core/store/block/local"
-	"granary/core/store/table/merkle"
 	"granary/prod/config"
 	"granary/prod/diskfs"
 	"granary/prod/internal/acme"
-	"granary/prod/internal/refusal"
 	"granary/prod/internal/telemetry"
 )
 
@@ -137,10 +135,6 @@ func (f *dataDir) checkDisksUsable(c config.Data, mayBeLate bool) error {
 
 // checkRestart returns an error if the next process would fail to start, or would not be this node.
 func (d *Daemon) checkRestart(ctx context.Context) error {
-	if d.rowsMissing.Load() {
-		return refusal.New(codeRowsMissing, merkle.ErrRowsMissing, "The node would not start again. Stop it, and "+
-			"let this name the way back:", "granary check")
-	}
 	if d.opts.CheckRestart == nil {
 		return nil
 	}

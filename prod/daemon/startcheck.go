@@ -75,28 +75,22 @@ func (d *Daemon) countMetadataFaults() int64 {
 	return d.metadataFaults.Load()
 }
 
-// countRows looks for missing rows in the store of a running node. A replica that lacks rows stops, because it would
-// vote that they do not exist. The only replica goes on serving the rest. The hold makes the next start refuse either.
+// countRows looks for missing rows in the store of a running node, and stops the node if it finds any. It would
+// otherwise report that those rows do not exist, list the objects that need them as lost for good, and overwrite the
+// pages from which salvage can recover them. The hold makes the next start refuse too.
 func (d *Daemon) countRows(ctx context.Context) error {
-	var summary node.StoreSummary
-	err := d.kv.View(func(r kv.Reader) (err error) {
-		if summary, err = node.ReadStoreSummary(r); err != nil {
-			return err
-		}
-		return merkle.CheckCounts(ctx, r)
-	})
+	err := d.kv.View(func(r kv.Reader) error { return merkle.CheckCounts(ctx, r) })
 	if ctx.Err() != nil {
 		return nil
 	}
 	if !errors.Is(err, merkle.ErrRowsMissing) || d.rowsMissing.Swap(true) {
 		return err
 	}
-	d.log.Error("the metadata store is damaged: stop the node and run granary check", "err", err)
-	if err = errors.Join(err, d.watchStore()); summary.HasReplicas {
-		select {
-		case d.failed <- refusal.New(codeRowsMissing, err, "This names the way back, "+sameFlags+":", "granary check"):
-		default: // the node is already stopping
-		}
+	d.log.Error("the metadata store is damaged, so the node stops", "err", err)
+	err = errors.Join(err, d.watchStore())
+	select {
+	case d.failed <- refusal.New(codeRowsMissing, err, "This names the way back, "+sameFlags+":", "granary check"):
+	default: // the node is already stopping
 	}
 	return nil
 }

@@ -40,6 +40,32 @@ func TestReplicaWithMissingRowsDoesNotStart(t *testing.T) {
 	}
 }
 
+// A node that finds rows missing while it runs stops even if it is the only replica, because it would otherwise list
+// objects as lost for good that salvage can still recover.
+func TestSingleNodeStopsWhenRowsAreMissing(t *testing.T) {
+	d := start(t, newPopulatedStore(t))
+	mustSucceed(t, d.kv.Update(t.Context(), func(w kv.Writer) error {
+		for _, key := range kv.Keys(w, []byte{rowkey.First}, nil) {
+			if bytes.Contains(key, []byte("large")) {
+				w.Delete(key)
+			}
+		}
+		return nil
+	}), d.countRows(t.Context()))
+
+	select {
+	case err := <-d.failed:
+		if refusal.CodeOf(err) != codeRowsMissing {
+			t.Errorf("the node stops with %v", err)
+		}
+	default:
+		t.Error("the node goes on serving")
+	}
+	if !d.hold.isActive() {
+		t.Error("no recovery hold has begun")
+	}
+}
+
 // A bit flips in an object's name in the metadata file. The next start corrects it.
 func TestStartCorrectsFlippedName(t *testing.T) {
 	opts := newPopulatedStore(t)
