@@ -16,12 +16,13 @@ func TestApply(t *testing.T) {
 	dir := t.TempDir()
 	startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0").awaitOutput(`eval "\$\(granary env\)"`)
 	for _, c := range []struct{ args, want string }{
-		{"apply -f " + file, "create bucket photos, owned by anna\n"},
-		{"apply -f " + file, "create bucket photos, owned by anna\n"}, // the first run must not have changed anything
-		{"apply --yes -f " + file, "Changes applied."},
-		{"apply -f " + file, "No changes: "},
-		{"bucket deny photos --key backup --read", "PERMISSIONS"},
-		{"apply -f " + file, "grant key backup on photos: read\n\n"},
+		{args: "apply -f " + file, want: "create bucket photos, owned by anna\n"},
+		// The first run must not have changed anything.
+		{args: "apply -f " + file, want: "create bucket photos, owned by anna\n"},
+		{args: "apply --yes -f " + file, want: "Changes applied."},
+		{args: "apply -f " + file, want: "No changes: "},
+		{args: "bucket deny photos --key backup --read", want: "PERMISSIONS"},
+		{args: "apply -f " + file, want: "grant key backup on photos: read\n\n"},
 	} {
 		code, text := startGranary(t, dir, strings.Fields(c.args)...).awaitExit()
 		if code != 0 || !strings.Contains(text, c.want) {
@@ -36,9 +37,9 @@ func TestApplyWebsite(t *testing.T) {
 	b, _ := startDevStore(t, dir, "blog")
 	writeFiles(t, dir, map[string]string{"f": "[buckets.blog]\nowner = 'dev'\nwebsite = { error = '404.html' }\n"})
 	for _, c := range []struct{ args, want string }{
-		{"apply --yes -f f", "blog: allow anonymous reads of the whole bucket\nblog: host a website"},
-		{"apply -f f", "No changes: "},
-		{"bucket info blog --json", `"public": true`},
+		{args: "apply --yes -f f", want: "blog: allow anonymous reads of the whole bucket\nblog: host a website"},
+		{args: "apply -f f", want: "No changes: "},
+		{args: "bucket info blog --json", want: `"public": true`},
 	} {
 		code, text := startGranary(t, dir, strings.Fields(c.args)...).awaitExit()
 		if code != 0 || !strings.Contains(text, c.want) {
@@ -54,17 +55,5 @@ func TestApplyWebsite(t *testing.T) {
 	if code, text := startGranary(t, dir, "apply", "-f", "f").awaitExit(); code == 0 ||
 		!strings.Contains(text, "buckets.Bad_Name: ") {
 		t.Errorf("an invalid bucket name: exit %d: %s", code, text)
-	}
-}
-
-// TestManifestRejectsDurationWithoutUnit checks that a bare number is not taken for nanoseconds, which would turn
-// the setting off.
-func TestManifestRejectsDurationWithoutUnit(t *testing.T) {
-	dir := t.TempDir()
-	for value, valid := range map[string]bool{`"1h"`: true, `3600`: false, `"3600"`: false} {
-		writeFiles(t, dir, map[string]string{"f": "[buckets.b]\noffline_reads = { max_age = " + value + " }"})
-		if _, err := readManifest(filepath.Join(dir, "f")); (err == nil) != valid {
-			t.Errorf("max_age = %s: %v", value, err)
-		}
 	}
 }

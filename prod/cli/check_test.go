@@ -35,7 +35,11 @@ func TestCheck(t *testing.T) {
 		t.Errorf("check of a node without its key: exit %d: %s", code, text)
 	}
 	code, text = startGranary(t, dir, "check", "--json").awaitExit()
-	var report checkReport
+	var report struct {
+		Faulty int64
+		Faults []string
+		Rows   map[string]int64
+	}
 	if err := json.NewDecoder(strings.NewReader(text)).Decode(&report); err != nil || code != ExitFailed ||
 		report.Faulty != 1 || len(report.Faults) != 1 || report.Rows["bucket"] != 1 {
 		t.Errorf("as JSON: exit %d, %v: %s", code, err, text)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"granary/core/lib/golden"
+	"granary/prod/cli/internal/display"
 	"granary/prod/internal/encryption"
 	"granary/sim/testtier"
 )
@@ -176,321 +177,326 @@ func TestGolden(t *testing.T) {
 		answers map[string]string
 		in      string
 	}{
-		"status":           {"status", map[string]string{"GET /v1/status": statusJSON}, ""},
-		"status-dev":       {"status", map[string]string{"GET /v1/status": aloneJSON}, ""},
-		"status-not-ready": {"status --ready", map[string]string{"GET /v1/status": statusJSON}, ""},
-		"status-json":      {"status --json", map[string]string{"GET /v1/status": aloneJSON}, ""},
-		"bucket-list":      {"bucket list", map[string]string{"GET /v1/buckets": "[" + bucketJSON + "]"}, ""},
-		"bucket-empty":     {"bucket list", map[string]string{"GET /v1/buckets": "[]"}, ""},
-		"clock-confirm": {"clock confirm 2027-03-14",
-			map[string]string{"POST /v1/clock/confirm": `{"time":"2027-03-14T09:30:00Z"}`}, ""},
-		"bucket-create": {"bucket create photos --owner GKA",
-			map[string]string{"POST /v1/buckets": bucketJSON}, ""},
-		"bucket-delete": {"bucket delete photos", map[string]string{"DELETE /v1/buckets/photos": "{}"}, ""},
-		"bucket-info":   {"bucket info photos", map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
-		"bucket-info-full": {"bucket info photos",
-			map[string]string{"GET /v1/buckets/photos": fullJSON}, ""},
-		"bucket-info-unknown": {"bucket info photos",
-			map[string]string{"GET /v1/buckets/photos": unknownJSON}, ""},
-		"bucket-quota": {"bucket quota photos",
-			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
-		"bucket-quota-set": {"bucket quota photos --size 100G --objects 1000000",
-			map[string]string{"PUT /v1/buckets/photos/quota": fullJSON}, ""},
-		"bucket-quota-remove": {"bucket quota photos --size 0",
-			map[string]string{"PUT /v1/buckets/photos/quota": bucketJSON}, ""},
-		"bucket-replicate": {"bucket replicate photos",
-			map[string]string{"GET /v1/buckets/photos/replication": copyJSON}, ""},
-		"bucket-replicate-done": {"bucket replicate photos", map[string]string{"GET /v1/buckets/photos/replication": `{
+		"status":           {args: "status", answers: map[string]string{"GET /v1/status": statusJSON}},
+		"status-dev":       {args: "status", answers: map[string]string{"GET /v1/status": aloneJSON}},
+		"status-not-ready": {args: "status --ready", answers: map[string]string{"GET /v1/status": statusJSON}},
+		"status-json":      {args: "status --json", answers: map[string]string{"GET /v1/status": aloneJSON}},
+		"bucket-list": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[" + bucketJSON +
+			"]"}},
+		"bucket-empty": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[]"}},
+		"clock-confirm": {args: "clock confirm 2027-03-14",
+			answers: map[string]string{"POST /v1/clock/confirm": `{"time":"2027-03-14T09:30:00Z"}`}},
+		"bucket-create": {args: "bucket create photos --owner GKA",
+			answers: map[string]string{"POST /v1/buckets": bucketJSON}},
+		"bucket-delete": {args: "bucket delete photos", answers: map[string]string{"DELETE /v1/buckets/photos": "{}"}},
+		"bucket-info":   {args: "bucket info photos", answers: map[string]string{"GET /v1/buckets/photos": bucketJSON}},
+		"bucket-info-full": {args: "bucket info photos",
+			answers: map[string]string{"GET /v1/buckets/photos": fullJSON}},
+		"bucket-info-unknown": {args: "bucket info photos",
+			answers: map[string]string{"GET /v1/buckets/photos": unknownJSON}},
+		"bucket-quota": {args: "bucket quota photos",
+			answers: map[string]string{"GET /v1/buckets/photos": bucketJSON}},
+		"bucket-quota-set": {args: "bucket quota photos --size 100G --objects 1000000",
+			answers: map[string]string{"PUT /v1/buckets/photos/quota": fullJSON}},
+		"bucket-quota-remove": {args: "bucket quota photos --size 0",
+			answers: map[string]string{"PUT /v1/buckets/photos/quota": bucketJSON}},
+		"bucket-replicate": {args: "bucket replicate photos",
+			answers: map[string]string{"GET /v1/buckets/photos/replication": copyJSON}},
+		"bucket-replicate-done": {args: "bucket replicate photos",
+			answers: map[string]string{"GET /v1/buckets/photos/replication": `{
 "endpoint":"https://s3.example.org","bucket":"photos","key":"GKX","deletions":true,
-"state":{"pending":0,"lag_seconds":0,"pending_keys":[]}}`}, ""},
-		"bucket-replicate-none": {"bucket replicate photos",
-			map[string]string{"GET /v1/buckets/photos/replication": "{}"}, ""},
-		"bucket-replicate-set": {"bucket replicate photos https://s3.example.org --key GK --region eu --prefix p",
-			map[string]string{"PUT /v1/buckets/photos/replication": `{"endpoint":"https://s3.example.org",
-"bucket":"photos","region":"eu","key":"GK","prefix":"p"}`}, "secret\n"},
-		"bucket-replicate-url": {"bucket replicate photos --allow-dot-segments", nil, ""},
-		"bucket-replicate-key": {"bucket replicate photos https://s3.example.org", nil, ""},
-		"bucket-replicate-off": {"bucket replicate photos --disable",
-			map[string]string{"DELETE /v1/buckets/photos/replication": "{}"}, ""},
-		"bucket-quota-bad": {"bucket quota photos --size much", nil, ""},
-		"bucket-notify": {"bucket notify photos", map[string]string{
+"state":{"pending":0,"lag_seconds":0,"pending_keys":[]}}`}},
+		"bucket-replicate-none": {args: "bucket replicate photos",
+			answers: map[string]string{"GET /v1/buckets/photos/replication": "{}"}},
+		"bucket-replicate-set": {args: "bucket replicate photos https://s3.example.org --key GK --region eu --prefix p",
+			answers: map[string]string{"PUT /v1/buckets/photos/replication": `{"endpoint":"https://s3.example.org",
+"bucket":"photos","region":"eu","key":"GK","prefix":"p"}`}, in: "secret\n"},
+		"bucket-replicate-url": {args: "bucket replicate photos --allow-dot-segments"},
+		"bucket-replicate-key": {args: "bucket replicate photos https://s3.example.org"},
+		"bucket-replicate-off": {args: "bucket replicate photos --disable",
+			answers: map[string]string{"DELETE /v1/buckets/photos/replication": "{}"}},
+		"bucket-quota-bad": {args: "bucket quota photos --size much"},
+		"bucket-notify": {args: "bucket notify photos", answers: map[string]string{
 			"GET /v1/buckets/photos/notifications": `{"destinations":[{"url":"https://example.org/hook",` +
 				`"rules":[{"events":["Object*"],"suffix":".jpg"}],"state":{"pending":3,` +
 				`"oldest":"2026-03-04T05:06:07Z","dropped":2,"error":"it answers 503 Service Unavailable"}},` +
-				`{"webhook":"index","rules":[{"id":"new","events":["ObjectCreated:*"]}],"state":{}}]}`}, ""},
-		"bucket-notify-remove": {"bucket notify photos index --disable",
-			map[string]string{"POST /v1/buckets/photos/notifications/remove": `{}`}, ""},
-		"webhook-set": {"webhook set index https://example.org/hook --buckets app-*", map[string]string{
+				`{"webhook":"index","rules":[{"id":"new","events":["ObjectCreated:*"]}],"state":{}}]}`}},
+		"bucket-notify-remove": {args: "bucket notify photos index --disable",
+			answers: map[string]string{"POST /v1/buckets/photos/notifications/remove": `{}`}},
+		"webhook-set": {args: "webhook set index https://example.org/hook --buckets app-*", answers: map[string]string{
 			"PUT /v1/webhooks/index": `{"arn":"arn:aws:sqs:::index","url":"https://example.org/hook",` +
-				`"buckets":["app-*"],"secret":"s3cr3t"}`}, ""},
-		"webhook-list": {"webhook list", map[string]string{"GET /v1/webhooks": `[{"name":"index",` +
-			`"arn":"arn:aws:sqs:::index","url":"https://example.org/hook","used_by":["photos"]}]`}, ""},
-		"webhook-delete": {"webhook delete index",
-			map[string]string{"DELETE /v1/webhooks/index": `{"used_by":["photos"]}`}, ""},
-		"bucket-notify-none": {"bucket notify photos", map[string]string{
-			"GET /v1/buckets/photos/notifications": `{}`}, ""},
-		"bucket-notify-set": {"bucket notify photos https://example.org/hook --events " +
-			"ObjectCreated:*,ObjectTagging:*", map[string]string{
+				`"buckets":["app-*"],"secret":"s3cr3t"}`}},
+		"webhook-list": {args: "webhook list", answers: map[string]string{"GET /v1/webhooks": `[{"name":"index",` +
+			`"arn":"arn:aws:sqs:::index","url":"https://example.org/hook","used_by":["photos"]}]`}},
+		"webhook-delete": {args: "webhook delete index",
+			answers: map[string]string{"DELETE /v1/webhooks/index": `{"used_by":["photos"]}`}},
+		"bucket-notify-none": {args: "bucket notify photos", answers: map[string]string{
+			"GET /v1/buckets/photos/notifications": `{}`}},
+		"bucket-notify-set": {args: "bucket notify photos https://example.org/hook --events " +
+			"ObjectCreated:*,ObjectTagging:*", answers: map[string]string{
 			"PUT /v1/buckets/photos/notifications": `{"url":"https://example.org/hook",` +
-				`"rules":[{"events":["ObjectCreated:*","ObjectTagging:*"]}],"secret":"s3cr3t"}`}, ""},
-		"bucket-notify-off": {"bucket notify photos --disable",
-			map[string]string{"DELETE /v1/buckets/photos/notifications": `{}`}, ""},
-		"key-quota": {"key quota GKA 1.5T", map[string]string{"PUT /v1/keys/GKA/quota": `{"id":"GKA",
-"quota_bytes":1500000000000}`}, ""},
-		"bucket-allow": {"bucket allow photos --key GKB --read", map[string]string{
-			"POST /v1/buckets/photos/allow": bucketJSON}, ""},
-		"bucket-deny": {"bucket deny photos --key GKB --write --owner", map[string]string{
-			"POST /v1/buckets/photos/deny": bucketJSON}, ""},
-		"bucket-cors": {"bucket cors photos", map[string]string{"GET /v1/buckets/photos": corsJSON}, ""},
-		"bucket-lifecycle": {"bucket lifecycle photos",
-			map[string]string{"GET /v1/buckets/photos": lifecycleJSON}, ""},
-		"bucket-lifecycle-none": {"bucket lifecycle photos",
-			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
-		"bucket-lifecycle-dry-run": {"bucket lifecycle photos --dry-run", map[string]string{
+				`"rules":[{"events":["ObjectCreated:*","ObjectTagging:*"]}],"secret":"s3cr3t"}`}},
+		"bucket-notify-off": {args: "bucket notify photos --disable",
+			answers: map[string]string{"DELETE /v1/buckets/photos/notifications": `{}`}},
+		"key-quota": {args: "key quota GKA 1.5T", answers: map[string]string{"PUT /v1/keys/GKA/quota": `{"id":"GKA",
+"quota_bytes":1500000000000}`}},
+		"bucket-allow": {args: "bucket allow photos --key GKB --read", answers: map[string]string{
+			"POST /v1/buckets/photos/allow": bucketJSON}},
+		"bucket-deny": {args: "bucket deny photos --key GKB --write --owner", answers: map[string]string{
+			"POST /v1/buckets/photos/deny": bucketJSON}},
+		"bucket-cors": {args: "bucket cors photos", answers: map[string]string{"GET /v1/buckets/photos": corsJSON}},
+		"bucket-lifecycle": {args: "bucket lifecycle photos",
+			answers: map[string]string{"GET /v1/buckets/photos": lifecycleJSON}},
+		"bucket-lifecycle-none": {args: "bucket lifecycle photos",
+			answers: map[string]string{"GET /v1/buckets/photos": bucketJSON}},
+		"bucket-lifecycle-dry-run": {args: "bucket lifecycle photos --dry-run", answers: map[string]string{
 			"GET /v1/buckets/photos/lifecycle/preview": `{"objects":12,"versions":1,"uploads":0,` +
 				`"bytes":1073741824,"next":"00ab"}`,
 			"GET /v1/buckets/photos/lifecycle/preview?cursor=00ab": `{"objects":1,"versions":0,"uploads":2,` +
-				`"bytes":1073741824}`}, ""},
-		"bucket-cors-none": {"bucket cors photos",
-			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
-		"bucket-consistency": {"bucket consistency photos monotonic", map[string]string{
-			"PUT /v1/buckets/photos/consistency": bucketJSON}, ""},
-		"bucket-offline-reads": {"bucket offline-reads photos --max-age 3d", map[string]string{
+				`"bytes":1073741824}`}},
+		"bucket-cors-none": {args: "bucket cors photos",
+			answers: map[string]string{"GET /v1/buckets/photos": bucketJSON}},
+		"bucket-consistency": {args: "bucket consistency photos monotonic", answers: map[string]string{
+			"PUT /v1/buckets/photos/consistency": bucketJSON}},
+		"bucket-offline-reads": {args: "bucket offline-reads photos --max-age 3d", answers: map[string]string{
 			"PUT /v1/buckets/photos/offline-reads": `{"name":"photos",
-"offline_reads":{"max_age_seconds":259200}}`}, ""},
-		"bucket-offline-reads-off": {"bucket offline-reads photos --disable", map[string]string{
-			"PUT /v1/buckets/photos/offline-reads": bucketJSON}, ""},
-		"bucket-offline-reads-listings": {"bucket offline-reads photos --listings", nil, ""},
-		"bucket-consistency-bad":        {"bucket consistency photos strong", nil, ""},
-		"bucket-cors-set": {"bucket cors photos --set testdata/cors.json --json",
-			map[string]string{"PUT /v1/buckets/photos/cors": corsJSON}, ""},
-		"bucket-cors-bad": {"bucket cors photos --set testdata/cors-bad.json", nil, ""},
-		"bucket-cors-delete": {"bucket cors photos --delete",
-			map[string]string{"PUT /v1/buckets/photos/cors": bucketJSON}, ""},
-		"bucket-allow-prefix": {"bucket allow photos --key ben --read --write --prefix home/",
-			map[string]string{"POST /v1/buckets/photos/allow": `{"prefix_grants":[{"key":"GKB","key_name":"ben",
-"read":true,"write":true,"prefix":"home/"}]}`}, ""},
-		"bucket-public": {"bucket public photos --list", map[string]string{
-			"POST /v1/buckets/photos/public": `{"public_prefixes":[{"prefix":"","list":true}]}`}, ""},
-		"bucket-private": {"bucket private photos", map[string]string{
-			"POST /v1/buckets/photos/private": bucketJSON}, ""},
-		"bucket-acls": {"bucket acls photos --enable", map[string]string{
-			"PUT /v1/buckets/photos/acls": `{"name":"photos","acls":true,"public_list":true}`}, ""},
-		"bucket-policy": {"bucket policy photos",
-			map[string]string{"GET /v1/buckets/photos": policyJSON}, ""},
-		"bucket-policy-none": {"bucket policy photos",
-			map[string]string{"GET /v1/buckets/photos": bucketJSON}, ""},
-		"bucket-policy-set": {"bucket policy photos --set testdata/policy.json",
-			map[string]string{"PUT /v1/buckets/photos/policy": policyJSON}, ""},
-		"bucket-policy-bad": {"bucket policy other --set testdata/policy.json", nil, ""},
-		"bucket-policy-delete": {"bucket policy photos --delete",
-			map[string]string{"PUT /v1/buckets/photos/policy": bucketJSON}, ""},
-		"access-explain": {"access explain GKB s3:GetObject photos/a/b", map[string]string{
-			"POST /v1/buckets/photos/explain": `{"allowed":true,"rule":"the read permission of key GKB"}`},
-			""},
-		"access-explain-version": {"access explain GKB s3:GetObject photos/a", map[string]string{
+"offline_reads":{"max_age_seconds":259200}}`}},
+		"bucket-offline-reads-off": {args: "bucket offline-reads photos --disable", answers: map[string]string{
+			"PUT /v1/buckets/photos/offline-reads": bucketJSON}},
+		"bucket-offline-reads-listings": {args: "bucket offline-reads photos --listings"},
+		"bucket-consistency-bad":        {args: "bucket consistency photos strong"},
+		"bucket-cors-set": {args: "bucket cors photos --set testdata/cors.json --json",
+			answers: map[string]string{"PUT /v1/buckets/photos/cors": corsJSON}},
+		"bucket-cors-bad": {args: "bucket cors photos --set testdata/cors-bad.json"},
+		"bucket-cors-delete": {args: "bucket cors photos --delete",
+			answers: map[string]string{"PUT /v1/buckets/photos/cors": bucketJSON}},
+		"bucket-allow-prefix": {args: "bucket allow photos --key ben --read --write --prefix home/",
+			answers: map[string]string{"POST /v1/buckets/photos/allow": `{"prefix_grants":[{"key":"GKB",
+"key_name":"ben","read":true,"write":true,"prefix":"home/"}]}`}},
+		"bucket-public": {args: "bucket public photos --list", answers: map[string]string{
+			"POST /v1/buckets/photos/public": `{"public_prefixes":[{"prefix":"","list":true}]}`}},
+		"bucket-private": {args: "bucket private photos", answers: map[string]string{
+			"POST /v1/buckets/photos/private": bucketJSON}},
+		"bucket-acls": {args: "bucket acls photos --enable", answers: map[string]string{
+			"PUT /v1/buckets/photos/acls": `{"name":"photos","acls":true,"public_list":true}`}},
+		"bucket-policy": {args: "bucket policy photos",
+			answers: map[string]string{"GET /v1/buckets/photos": policyJSON}},
+		"bucket-policy-none": {args: "bucket policy photos",
+			answers: map[string]string{"GET /v1/buckets/photos": bucketJSON}},
+		"bucket-policy-set": {args: "bucket policy photos --set testdata/policy.json",
+			answers: map[string]string{"PUT /v1/buckets/photos/policy": policyJSON}},
+		"bucket-policy-bad": {args: "bucket policy other --set testdata/policy.json"},
+		"bucket-policy-delete": {args: "bucket policy photos --delete",
+			answers: map[string]string{"PUT /v1/buckets/photos/policy": bucketJSON}},
+		"access-explain": {args: "access explain GKB s3:GetObject photos/a/b", answers: map[string]string{
+			"POST /v1/buckets/photos/explain": `{"allowed":true,"rule":"the read permission of key GKB"}`}},
+		"access-explain-version": {args: "access explain GKB s3:GetObject photos/a", answers: map[string]string{
 			"POST /v1/buckets/photos/explain": `{"allowed":false,"rule":"statement 1 of the policy denies it",
-				"warning":"the same request with a version id is allowed"}`}, ""},
-		"access-explain-no": {"access explain - s3:ListBucket photos --prefix web/ --from 192.0.2.7",
-			map[string]string{"POST /v1/buckets/photos/explain": `{"allowed":false,
-"rule":"no grant and no statement of the policy allows it"}`}, ""},
-		"bucket-info-cors": {"bucket info photos", map[string]string{"GET /v1/buckets/photos": corsJSON}, ""},
-		"bucket-escaped":   {"bucket info a/../b?c", nil, ""},
-		"apply":            {"apply -f testdata/apply.toml", applyResponses, ""},
-		"apply-yes":        {"apply -f testdata/apply.toml --yes", applyResponses, ""},
-		"apply-json":       {"apply -f testdata/apply.toml --json", applyResponses, ""},
-		"apply-same": {"apply -f testdata/apply.toml", map[string]string{
+				"warning":"the same request with a version id is allowed"}`}},
+		"access-explain-no": {args: "access explain - s3:ListBucket photos --prefix web/ --from 192.0.2.7",
+			answers: map[string]string{"POST /v1/buckets/photos/explain": `{"allowed":false,
+"rule":"no grant and no statement of the policy allows it"}`}},
+		"bucket-info-cors": {args: "bucket info photos",
+			answers: map[string]string{"GET /v1/buckets/photos": corsJSON}},
+		"bucket-escaped": {args: "bucket info a/../b?c"},
+		"apply":          {args: "apply -f testdata/apply.toml", answers: applyResponses},
+		"apply-yes":      {args: "apply -f testdata/apply.toml --yes", answers: applyResponses},
+		"apply-json":     {args: "apply -f testdata/apply.toml --json", answers: applyResponses},
+		"apply-same": {args: "apply -f testdata/apply.toml", answers: map[string]string{
 			"GET /v1/keys": `[{"id":"GKA","name":"anna","create_buckets":true},{"id":"GKB","name":"backup"}]`,
 			"GET /v1/buckets": `[{"name":"docs","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
 {"key":"GKB","read":true}]},{"name":"photos","grants":[{"key":"GKA","read":true,"write":true,"owner":true},
-{"key":"GKB","read":true,"write":true}]}]`}, ""},
-		"apply-bad": {"apply -f testdata/apply.toml", map[string]string{
+{"key":"GKB","read":true,"write":true}]}]`}},
+		"apply-bad": {args: "apply -f testdata/apply.toml", answers: map[string]string{
 			"GET /v1/keys": `[{"id":"GKA","name":"anna"},{"id":"GKB","name":"backup"},
 {"id":"GKC","name":"backup"}]`,
-			"GET /v1/buckets": "[]"}, ""},
-		"apply-faulty":    {"apply -f testdata/apply-unknown.toml", nil, ""},
-		"key-list":        {"key list", map[string]string{"GET /v1/keys": "[" + keyJSON + "]"}, ""},
-		"key-create":      {"key create ci", map[string]string{"POST /v1/keys": secretJSON}, ""},
-		"key-create-json": {"key create ci --json", map[string]string{"POST /v1/keys": secretJSON}, ""},
-		"key-create-secret": {"key create ci --json --show-secret",
-			map[string]string{"POST /v1/keys": secretJSON}, ""},
-		"key-import": {"key import GKA --name ci --create-buckets",
-			map[string]string{"POST /v1/keys/import": keyJSON},
-			"the secret on stdin\n"},
-		"key-create-lock": {"key create ci --enable-object-lock",
-			map[string]string{"POST /v1/keys": secretJSON}, ""},
-		"object-lock-status": {"object-lock status", map[string]string{"GET /v1/object-lock": `{
+			"GET /v1/buckets": "[]"}},
+		"apply-faulty":    {args: "apply -f testdata/apply-unknown.toml"},
+		"key-list":        {args: "key list", answers: map[string]string{"GET /v1/keys": "[" + keyJSON + "]"}},
+		"key-create":      {args: "key create ci", answers: map[string]string{"POST /v1/keys": secretJSON}},
+		"key-create-json": {args: "key create ci --json", answers: map[string]string{"POST /v1/keys": secretJSON}},
+		"key-create-secret": {args: "key create ci --json --show-secret",
+			answers: map[string]string{"POST /v1/keys": secretJSON}},
+		"key-import": {args: "key import GKA --name ci --create-buckets",
+			answers: map[string]string{"POST /v1/keys/import": keyJSON},
+			in:      "the secret on stdin\n"},
+		"key-create-lock": {args: "key create ci --enable-object-lock",
+			answers: map[string]string{"POST /v1/keys": secretJSON}},
+		"object-lock-status": {args: "object-lock status", answers: map[string]string{"GET /v1/object-lock": `{
 "max_retention_days":400,"delay_seconds":86400,"requests":[{"id":"0123456789ab","token":"ci",
-"operation":"invite a machine","not_before":"2026-03-05T05:06:07Z","expires":"2026-03-12T05:06:07Z"}]}`}, ""},
-		"object-lock-cancel": {"object-lock cancel 0123456789ab",
-			map[string]string{"DELETE /v1/object-lock/requests/0123456789ab": "{}"}, ""},
-		"object-lock-max": {"object-lock limit 400",
-			map[string]string{"PUT /v1/object-lock": `{"max_retention_days":400}`}, ""},
-		"object-lock-max-bucket": {"object-lock limit 90 --bucket vault", map[string]string{
-			"PUT /v1/buckets/vault/max-retention": `{"name":"vault","max_retention_days":90}`}, ""},
+"operation":"invite a machine","not_before":"2026-03-05T05:06:07Z","expires":"2026-03-12T05:06:07Z"}]}`}},
+		"object-lock-cancel": {args: "object-lock cancel 0123456789ab",
+			answers: map[string]string{"DELETE /v1/object-lock/requests/0123456789ab": "{}"}},
+		"object-lock-max": {args: "object-lock limit 400",
+			answers: map[string]string{"PUT /v1/object-lock": `{"max_retention_days":400}`}},
+		"object-lock-max-bucket": {args: "object-lock limit 90 --bucket vault", answers: map[string]string{
+			"PUT /v1/buckets/vault/max-retention": `{"name":"vault","max_retention_days":90}`}},
 
-		"key-import-empty": {"key import GKA", nil, "\n"},
-		"key-delete":       {"key delete GKA", map[string]string{"DELETE /v1/keys/GKA": "{}"}, ""},
-		"key-info":         {"key info GKA", map[string]string{"GET /v1/keys/GKA": keyJSON}, ""},
-		"key-info-secret": {"key info GKA --show-secret",
-			map[string]string{"GET /v1/keys/GKA/secret": secretJSON}, ""},
-		"key-create-expires": {"key create ci --expires 90d",
-			map[string]string{"POST /v1/keys": secretJSON}, ""},
-		"key-create-expires-bad": {"key create ci --expires soon", nil, ""},
-		"key-rotate": {"key rotate GKA",
-			map[string]string{"POST /v1/keys/GKA/rotate": rotatedJSON}, ""},
-		"key-rotate-at-once": {"key rotate GKA --overlap 0s",
-			map[string]string{"POST /v1/keys/GKA/rotate": secretJSON}, ""},
-		"key-info-rotated": {"key info GKA", map[string]string{"GET /v1/keys/GKA": rotatedJSON}, ""},
-		"console": {"console",
-			map[string]string{"POST /v1/sign-in-links": `{"url":"http://127.0.0.1:3903/#sign-in?code=C"}`}, ""},
-		"console-sign-out": {"console --sign-out", map[string]string{"DELETE /v1/sessions": "{}"}, ""},
-		"traffic": {"traffic",
-			map[string]string{"GET /v1/traffic": `[{"requests":3,"denied":1,"sent_bytes":2000},{}]`}, ""},
-		"denied-requests": {"denied-requests",
-			map[string]string{"GET /v1/denied-requests": `[{"client_address":"192.0.2.1:9","key":"GKA",
-			"operation":"GetObject","bucket":"b","object":"a\nb","status":403,"error":"AccessDenied"}]`}, ""},
-		"token-create": {"token create monitor --scope metrics --expires 12h",
-			map[string]string{"POST /v1/tokens": apiTokenJSON}, ""},
-		"token-create-scope": {"token create monitor --scope root", nil, ""},
-		"token-list": {"token list",
-			map[string]string{"GET /v1/tokens": "[" + apiTokenJSON + "]"}, ""},
-		"token-list-none": {"token list", map[string]string{"GET /v1/tokens": "[]"}, ""},
-		"token-delete":    {"token delete a/b", map[string]string{"DELETE /v1/tokens/a%2Fb": "{}"}, ""},
-		"layout-show":     {"layout show", map[string]string{"GET /v1/layout": layoutJSON}, ""},
-		"layout-none":     {"layout show", map[string]string{"GET /v1/layout": noLayoutJSON}, ""},
-		"layout-assign": {"layout assign alpha --zone nice --capacity 1.5T --tag ssd", map[string]string{
-			"POST /v1/layout/assign": layoutJSON}, ""},
-		"layout-assign-bad": {"layout assign alpha --capacity lots", nil, ""},
-		"layout-apply": {"layout apply --version 3", map[string]string{
-			"POST /v1/layout/apply": `{"version":3}`}, ""},
-		"layout-apply-nothing": {"layout apply", map[string]string{
-			"POST /v1/layout/apply": `{"version":3,"unchanged":true}`}, ""},
-		"layout-apply-confirm": {"layout apply --confirm usable_capacity_reduced,idle_node", map[string]string{
-			"POST /v1/layout/apply": `{"version":3}`}, ""},
-		"layout-apply-refused": {"layout apply --yes --json", nil, ""},
-		"layout-plan": {"layout plan --bandwidth 100M", map[string]string{
-			"GET /v1/layout/plan?bandwidth=100000000": planJSON}, ""},
-		"layout-plan-details": {"layout plan --details", map[string]string{"GET /v1/layout/plan": planJSON}, ""},
-		"layout-plan-refused": {"layout plan", map[string]string{
-			"GET /v1/layout/plan": refusedPlanJSON}, ""},
-		"layout-plan-nothing": {"layout plan", map[string]string{
-			"GET /v1/layout/plan": `{"unchanged":true,"survives":"any zone"}`}, ""},
-		"layout-plan-bad": {"layout plan --bandwidth fast", nil, ""},
-		"layout-explain": {"layout explain", map[string]string{
-			"GET /v1/layout/explain": `{"text":"The layout holds 1 TB.\n"}`}, ""},
-		"layout-explain-node": {"layout explain a/b", map[string]string{
-			"GET /v1/layout/explain/a%2Fb": `{"text":"It limits.\n"}`}, ""},
-		"layout-simulate-server": {"layout simulate --remove alpha --add new:lyon:5T --resize b:c:1T " +
-			"--staged --tolerance 1% --bandwidth 1M", map[string]string{
-			"POST /v1/layout/simulate": `{"report":` + planJSON + `}`}, ""},
-		"layout-simulate": {"layout simulate --roles " + exampleRolesFile, nil, ""},
-		"layout-simulate-change": {"layout simulate --roles " + exampleRolesFile + " --resize courgette:10T " +
-			"--remove celeri --add persil:neptune:1.5T --min-zones 2", nil, ""},
-		"layout-simulate-refused":      {"layout simulate --remove io --roles " + exampleRolesFile, nil, ""},
-		"layout-simulate-refused-json": {"layout simulate --json --replicas 8 --roles " + exampleRolesFile, nil, ""},
-		"layout-simulate-absent":       {"layout simulate --remove x --roles " + exampleRolesFile, nil, ""},
-		"layout-simulate-twice":        {"layout simulate --add io:x:1T --roles " + exampleRolesFile, nil, ""},
-		"layout-simulate-add":          {"layout simulate --add persil:10T", nil, ""},
-		"layout-simulate-resize":       {"layout simulate --resize io:lots", nil, ""},
-		"layout-simulate-no-file":      {"layout simulate --roles nowhere.toml", nil, ""},
-		"layout-simulate-bad-file":     {"layout simulate --roles testdata/faulty.toml", nil, ""},
-		"layout-simulate-previous": {"layout simulate --roles " + exampleRolesFile + " --previous " +
-			exampleRolesFile, nil, ""},
-		"layout-simulate-both": {"layout simulate --staged --roles " + exampleRolesFile, nil, ""},
-		"layout-capacity-plan": {"layout capacity-plan --to 25T --price neptune=1,jupiter=2.5 --price atuin=1 " +
-			"--roles " + exampleRolesFile, nil, ""},
-		"layout-capacity-plan-new": {"layout capacity-plan --to 20T --price neptune=3,pluto=1 --new-node pluto=1 " +
-			"--max-node-capacity 25T --unit 1T --roles " + exampleRolesFile, nil, ""},
-		"layout-capacity-plan-nothing": {"layout capacity-plan --to 1T --price neptune=1 --roles " +
-			exampleRolesFile, nil, ""},
-		"layout-capacity-plan-price": {"layout capacity-plan --to 25T --price neptune=-1 --roles " +
-			exampleRolesFile, nil, ""},
-		"layout-capacity-plan-to":   {"layout capacity-plan --to much --price neptune=1", nil, ""},
-		"layout-capacity-plan-none": {"layout capacity-plan --to 25T", nil, ""},
-		"layout-capacity-plan-server": {"layout capacity-plan --to 25T --price neptune=1 --staged " +
-			"--max-node-capacity 8T --new-node x=2", map[string]string{
-			"POST /v1/layout/capacity-plan": `{"before_bytes":30000000000000,"items":[]}`}, ""},
-		"layout-rebalance": {"layout rebalance --budget 500G --confirm usable_capacity_reduced", map[string]string{
-			"POST /v1/layout/rebalance": `{"version":3,"report":` + planJSON + `}`}, ""},
-		"layout-rebalance-dry": {"layout rebalance --budget 1T --dry-run", map[string]string{
-			"POST /v1/layout/rebalance": `{"version":3,"report":` + planJSON + `}`}, ""},
-		"layout-rebalance-nothing": {"layout rebalance --budget 1T", map[string]string{
-			"POST /v1/layout/rebalance": `{"version":2,"unchanged":true}`}, ""},
-		"layout-rebalance-bad":  {"layout rebalance --budget much", nil, ""},
-		"layout-rebalance-none": {"layout rebalance", nil, ""},
-		"layout-params-regions": {"layout params --min-regions 2", map[string]string{
-			"POST /v1/layout/params": `{"version":2,"replicas":3,"min_regions":2,"partitions":8}`},
-			""},
-		"layout-remove": {"layout remove alpha", map[string]string{
-			"POST /v1/layout/remove": layoutJSON}, ""},
-		"layout-params": {"layout params --min-zones 0 --partitions 512 --tolerance 1.5%", map[string]string{
-			"POST /v1/layout/params": layoutJSON}, ""},
-		"layout-params-none": {"layout params", nil, ""},
-		"layout-params-bad":  {"layout params --tolerance 2", nil, ""},
-		"layout-revert": {"layout revert", map[string]string{
-			"POST /v1/layout/revert": revertedJSON}, ""},
-		"layout-revert-to": {"layout revert --to 1 --json", map[string]string{
-			"POST /v1/layout/revert": revertedJSON}, ""},
-		"layout-history": {"layout history", map[string]string{
-			"GET /v1/layout/history": historyJSON}, ""},
-		"layout-history-none": {"layout history", map[string]string{"GET /v1/layout/history": "[]"}, ""},
-		"node-list":           {"node list", map[string]string{"GET /v1/nodes": "[]"}, ""},
-		"gc-now": {"gc --now --yes", map[string]string{"POST /v1/gc": "{}"},
-			`{"yes":true}`},
-		"lost-list":      {"lost list", lostPages, ""},
-		"lost-list-json": {"lost list --json", lostPages, ""},
-		"lost-discard-kept": {"lost discard --yes",
-			map[string]string{"POST /v1/lost/discard": `{"discarded":2,"kept":1}`}, ""},
-		"node-ok-to-stop": {"node ok-to-stop", map[string]string{
-			"POST /v1/stop-permits": `{"ok_to_stop":true,"nodes":["alpha"]}`}, ""},
-		"node-ok-to-stop-no": {"node ok-to-stop alpha", map[string]string{
+		"key-import-empty": {args: "key import GKA", in: "\n"},
+		"key-delete":       {args: "key delete GKA", answers: map[string]string{"DELETE /v1/keys/GKA": "{}"}},
+		"key-info":         {args: "key info GKA", answers: map[string]string{"GET /v1/keys/GKA": keyJSON}},
+		"key-info-secret": {args: "key info GKA --show-secret",
+			answers: map[string]string{"GET /v1/keys/GKA/secret": secretJSON}},
+		"key-create-expires": {args: "key create ci --expires 90d",
+			answers: map[string]string{"POST /v1/keys": secretJSON}},
+		"key-create-expires-bad": {args: "key create ci --expires soon"},
+		"key-rotate": {args: "key rotate GKA",
+			answers: map[string]string{"POST /v1/keys/GKA/rotate": rotatedJSON}},
+		"key-rotate-at-once": {args: "key rotate GKA --overlap 0s",
+			answers: map[string]string{"POST /v1/keys/GKA/rotate": secretJSON}},
+		"key-info-rotated": {args: "key info GKA", answers: map[string]string{"GET /v1/keys/GKA": rotatedJSON}},
+		"console": {args: "console",
+			answers: map[string]string{"POST /v1/sign-in-links": `{"url":"http://127.0.0.1:3903/#sign-in?code=C"}`}},
+		"console-sign-out": {args: "console --sign-out", answers: map[string]string{"DELETE /v1/sessions": "{}"}},
+		"traffic": {args: "traffic",
+			answers: map[string]string{"GET /v1/traffic": `[{"requests":3,"denied":1,"sent_bytes":2000},{}]`}},
+		"denied-requests": {args: "denied-requests",
+			answers: map[string]string{"GET /v1/denied-requests": `[{"client_address":"192.0.2.1:9","key":"GKA",
+			"operation":"GetObject","bucket":"b","object":"a\nb","status":403,"error":"AccessDenied"}]`}},
+		"token-create": {args: "token create monitor --scope metrics --expires 12h",
+			answers: map[string]string{"POST /v1/tokens": apiTokenJSON}},
+		"token-create-scope": {args: "token create monitor --scope root"},
+		"token-list": {args: "token list",
+			answers: map[string]string{"GET /v1/tokens": "[" + apiTokenJSON + "]"}},
+		"token-list-none": {args: "token list", answers: map[string]string{"GET /v1/tokens": "[]"}},
+		"token-delete":    {args: "token delete a/b", answers: map[string]string{"DELETE /v1/tokens/a%2Fb": "{}"}},
+		"layout-show":     {args: "layout show", answers: map[string]string{"GET /v1/layout": layoutJSON}},
+		"layout-none":     {args: "layout show", answers: map[string]string{"GET /v1/layout": noLayoutJSON}},
+		"layout-assign": {args: "layout assign alpha --zone nice --capacity 1.5T --tag ssd", answers: map[string]string{
+			"POST /v1/layout/assign": layoutJSON}},
+		"layout-assign-bad": {args: "layout assign alpha --capacity lots"},
+		"layout-apply": {args: "layout apply --version 3", answers: map[string]string{
+			"POST /v1/layout/apply": `{"version":3}`}},
+		"layout-apply-nothing": {args: "layout apply", answers: map[string]string{
+			"POST /v1/layout/apply": `{"version":3,"unchanged":true}`}},
+		"layout-apply-confirm": {args: "layout apply --confirm usable_capacity_reduced,idle_node",
+			answers: map[string]string{
+				"POST /v1/layout/apply": `{"version":3}`}},
+		"layout-apply-refused": {args: "layout apply --yes --json"},
+		"layout-plan": {args: "layout plan --bandwidth 100M", answers: map[string]string{
+			"GET /v1/layout/plan?bandwidth=100000000": planJSON}},
+		"layout-plan-details": {args: "layout plan --details",
+			answers: map[string]string{"GET /v1/layout/plan": planJSON}},
+		"layout-plan-refused": {args: "layout plan", answers: map[string]string{
+			"GET /v1/layout/plan": refusedPlanJSON}},
+		"layout-plan-nothing": {args: "layout plan", answers: map[string]string{
+			"GET /v1/layout/plan": `{"unchanged":true,"survives":"any zone"}`}},
+		"layout-plan-bad": {args: "layout plan --bandwidth fast"},
+		"layout-explain": {args: "layout explain", answers: map[string]string{
+			"GET /v1/layout/explain": `{"text":"The layout holds 1 TB.\n"}`}},
+		"layout-explain-node": {args: "layout explain a/b", answers: map[string]string{
+			"GET /v1/layout/explain/a%2Fb": `{"text":"It limits.\n"}`}},
+		"layout-simulate-server": {args: "layout simulate --remove alpha --add new:lyon:5T --resize b:c:1T " +
+			"--staged --tolerance 1% --bandwidth 1M", answers: map[string]string{
+			"POST /v1/layout/simulate": `{"report":` + planJSON + `}`}},
+		"layout-simulate": {args: "layout simulate --roles " + exampleRolesFile},
+		"layout-simulate-change": {args: "layout simulate --roles " + exampleRolesFile + " --resize courgette:10T " +
+			"--remove celeri --add persil:neptune:1.5T --min-zones 2"},
+		"layout-simulate-refused":      {args: "layout simulate --remove io --roles " + exampleRolesFile},
+		"layout-simulate-refused-json": {args: "layout simulate --json --replicas 8 --roles " + exampleRolesFile},
+		"layout-simulate-absent":       {args: "layout simulate --remove x --roles " + exampleRolesFile},
+		"layout-simulate-twice":        {args: "layout simulate --add io:x:1T --roles " + exampleRolesFile},
+		"layout-simulate-add":          {args: "layout simulate --add persil:10T"},
+		"layout-simulate-resize":       {args: "layout simulate --resize io:lots"},
+		"layout-simulate-no-file":      {args: "layout simulate --roles nowhere.toml"},
+		"layout-simulate-bad-file":     {args: "layout simulate --roles testdata/faulty.toml"},
+		"layout-simulate-previous": {args: "layout simulate --roles " + exampleRolesFile + " --previous " +
+			exampleRolesFile},
+		"layout-simulate-both": {args: "layout simulate --staged --roles " + exampleRolesFile},
+		"layout-capacity-plan": {args: "layout capacity-plan --to 25T --price neptune=1,jupiter=2.5 --price atuin=1 " +
+			"--roles " + exampleRolesFile},
+		"layout-capacity-plan-new": {args: "layout capacity-plan --to 20T --price neptune=3,pluto=1 " +
+			"--new-node pluto=1 --max-node-capacity 25T --unit 1T --roles " + exampleRolesFile},
+		"layout-capacity-plan-nothing": {args: "layout capacity-plan --to 1T --price neptune=1 --roles " +
+			exampleRolesFile},
+		"layout-capacity-plan-price": {args: "layout capacity-plan --to 25T --price neptune=-1 --roles " +
+			exampleRolesFile},
+		"layout-capacity-plan-to":   {args: "layout capacity-plan --to much --price neptune=1"},
+		"layout-capacity-plan-none": {args: "layout capacity-plan --to 25T"},
+		"layout-capacity-plan-server": {args: "layout capacity-plan --to 25T --price neptune=1 --staged " +
+			"--max-node-capacity 8T --new-node x=2", answers: map[string]string{
+			"POST /v1/layout/capacity-plan": `{"before_bytes":30000000000000,"items":[]}`}},
+		"layout-rebalance": {args: "layout rebalance --budget 500G --confirm usable_capacity_reduced",
+			answers: map[string]string{
+				"POST /v1/layout/rebalance": `{"version":3,"report":` + planJSON + `}`}},
+		"layout-rebalance-dry": {args: "layout rebalance --budget 1T --dry-run", answers: map[string]string{
+			"POST /v1/layout/rebalance": `{"version":3,"report":` + planJSON + `}`}},
+		"layout-rebalance-nothing": {args: "layout rebalance --budget 1T", answers: map[string]string{
+			"POST /v1/layout/rebalance": `{"version":2,"unchanged":true}`}},
+		"layout-rebalance-bad":  {args: "layout rebalance --budget much"},
+		"layout-rebalance-none": {args: "layout rebalance"},
+		"layout-params-regions": {args: "layout params --min-regions 2", answers: map[string]string{
+			"POST /v1/layout/params": `{"version":2,"replicas":3,"min_regions":2,"partitions":8}`}},
+		"layout-remove": {args: "layout remove alpha", answers: map[string]string{
+			"POST /v1/layout/remove": layoutJSON}},
+		"layout-params": {args: "layout params --min-zones 0 --partitions 512 --tolerance 1.5%",
+			answers: map[string]string{
+				"POST /v1/layout/params": layoutJSON}},
+		"layout-params-none": {args: "layout params"},
+		"layout-params-bad":  {args: "layout params --tolerance 2"},
+		"layout-revert": {args: "layout revert", answers: map[string]string{
+			"POST /v1/layout/revert": revertedJSON}},
+		"layout-revert-to": {args: "layout revert --to 1 --json", answers: map[string]string{
+			"POST /v1/layout/revert": revertedJSON}},
+		"layout-history": {args: "layout history", answers: map[string]string{
+			"GET /v1/layout/history": historyJSON}},
+		"layout-history-none": {args: "layout history", answers: map[string]string{"GET /v1/layout/history": "[]"}},
+		"node-list":           {args: "node list", answers: map[string]string{"GET /v1/nodes": "[]"}},
+		"gc-now": {args: "gc --now --yes", answers: map[string]string{"POST /v1/gc": "{}"},
+			in: `{"yes":true}`},
+		"lost-list":      {args: "lost list", answers: lostPages},
+		"lost-list-json": {args: "lost list --json", answers: lostPages},
+		"lost-discard-kept": {args: "lost discard --yes",
+			answers: map[string]string{"POST /v1/lost/discard": `{"discarded":2,"kept":1}`}},
+		"node-ok-to-stop": {args: "node ok-to-stop", answers: map[string]string{
+			"POST /v1/stop-permits": `{"ok_to_stop":true,"nodes":["alpha"]}`}},
+		"node-ok-to-stop-no": {args: "node ok-to-stop alpha", answers: map[string]string{
 			"POST /v1/stop-permits?node=alpha": `{"nodes":["alpha"],"impact":"writes",
-"until":"beta is up"}`}, ""},
-		"node-ok-to-stop-never": {"node ok-to-stop --zone paris --json", map[string]string{
-			"POST /v1/stop-permits?zone=paris": `{"nodes":["alpha","beta"],"impact":"everything"}`}, ""},
-		"node-connect": {"node connect old 192.0.2.7",
-			map[string]string{"POST /v1/nodes/old/connect": `{"advertised":"192.0.2.1:3901"}`},
-			`{"address":"192.0.2.7:3901"}`},
-		"node-accept-loss": {"node accept-loss old --yes",
-			map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, `{"yes":true}`},
-		"node-merge-replicas": {"node merge-replicas --yes --skip-snapshot",
-			map[string]string{"POST /v1/merge": `{"started":true}`}, `{"yes":true,"skip_snapshot":true}`},
-		"block-lost": {"block lost", map[string]string{"GET /v1/blocks/lost": lostJSON,
+"until":"beta is up"}`}},
+		"node-ok-to-stop-never": {args: "node ok-to-stop --zone paris --json", answers: map[string]string{
+			"POST /v1/stop-permits?zone=paris": `{"nodes":["alpha","beta"],"impact":"everything"}`}},
+		"node-connect": {args: "node connect old 192.0.2.7",
+			answers: map[string]string{"POST /v1/nodes/old/connect": `{"advertised":"192.0.2.1:3901"}`},
+			in:      `{"address":"192.0.2.7:3901"}`},
+		"node-accept-loss": {args: "node accept-loss old --yes",
+			answers: map[string]string{"POST /v1/nodes/old/accept-loss": "{}"}, in: `{"yes":true}`},
+		"node-merge-replicas": {args: "node merge-replicas --yes --skip-snapshot",
+			answers: map[string]string{"POST /v1/merge": `{"started":true}`}, in: `{"yes":true,"skip_snapshot":true}`},
+		"block-lost": {args: "block lost", answers: map[string]string{"GET /v1/blocks/lost": lostJSON,
 			"GET /v1/blocks/lost?cursor=00aa": `{"blocks":[{"block":"00bb","marked_lost":true,"objects":[
-{"bucket":"photos","key":"b\n","part":7}]}]}`}, ""},
-		"block-lost-none": {"block lost", map[string]string{"GET /v1/blocks/lost": `{"blocks":[],
-"unreachable":[{"id":"bb","name":"beta","error":"offline"}]}`}, ""},
-		"block-mark-lost-which": {"block mark-lost --yes", nil, ""},
-		"block-mark-lost": {"block mark-lost --all --yes", map[string]string{
+{"bucket":"photos","key":"b\n","part":7}]}]}`}},
+		"block-lost-none": {args: "block lost", answers: map[string]string{"GET /v1/blocks/lost": `{"blocks":[],
+"unreachable":[{"id":"bb","name":"beta","error":"offline"}]}`}},
+		"block-mark-lost-which": {args: "block mark-lost --yes"},
+		"block-mark-lost": {args: "block mark-lost --all --yes", answers: map[string]string{
 			"GET /v1/blocks/lost": lostJSON, "GET /v1/blocks/lost?cursor=00aa": `{"blocks":[]}`,
 			"POST /v1/blocks/mark-lost": `{"marked_lost":["00aa"],"refused":[{"block":"00cc",
-"reason":"beta (zone lyon) has it"}]}`}, ""},
-		"node-remove-now": {"node remove --now old", map[string]string{
-			"POST /v1/nodes/old/remove-now": `{"not_notified":[],"layout_version":7}`}, ""},
-		"node-remove-now-waits": {"node remove old --now", map[string]string{
+"reason":"beta (zone lyon) has it"}]}`}},
+		"node-remove-now": {args: "node remove --now old", answers: map[string]string{
+			"POST /v1/nodes/old/remove-now": `{"not_notified":[],"layout_version":7}`}},
+		"node-remove-now-waits": {args: "node remove old --now", answers: map[string]string{
 			"POST /v1/nodes/old/remove-now": `{"not_notified":["a","b"],"layout_version":7,
-"delay_reason":"too few"}`}, ""},
-		"node-remove":     {"node remove old", map[string]string{"DELETE /v1/nodes/old": "{}"}, ""},
-		"node-invite":     {"node invite", map[string]string{"POST /v1/nodes": tokenJSON}, ""},
-		"refused":         {"bucket info photos", nil, ""},
-		"refused-json":    {"bucket info photos --json", nil, ""},
-		"another-program": {"status", map[string]string{"GET /v1/status": "<html>"}, ""},
-		"unknown-command": {"buckets list", nil, ""},
-		"unknown-flag":    {"status --jsn", nil, ""},
-		"config-faults": {"config check --set s3.lissen=x --set log.level=loud --set " +
-			"metadata.fsync=perhaps --set x", nil, ""},
-		"config-faults-2": {"config check --set s3.lissen=x --set log.level=loud --region US", nil, ""},
-		"config-show":     {"config show --set s3.region=eu-1 --zone paris --allow-http", nil, ""},
-		"config-check":    {"config check", nil, ""},
-		"config-example":  {"config example", nil, ""},
-		"help":            {"--help", nil, ""},
-		"help-bucket":     {"help bucket", nil, ""},
-		"help-replicate":  {"help bucket replicate", nil, ""},
-		"help-unknown":    {"help buckets", nil, ""},
-		"join-bad-token":  {"join granary-join-nonsense --zone x", nil, ""},
-		"join-no-token":   {"join --zone x", nil, ""},
-		"env-nothing":     {"env --data nowhere", nil, ""},
+"delay_reason":"too few"}`}},
+		"node-remove":     {args: "node remove old", answers: map[string]string{"DELETE /v1/nodes/old": "{}"}},
+		"node-invite":     {args: "node invite", answers: map[string]string{"POST /v1/nodes": tokenJSON}},
+		"refused":         {args: "bucket info photos"},
+		"refused-json":    {args: "bucket info photos --json"},
+		"another-program": {args: "status", answers: map[string]string{"GET /v1/status": "<html>"}},
+		"unknown-command": {args: "buckets list"},
+		"unknown-flag":    {args: "status --jsn"},
+		"config-faults": {args: "config check --set s3.lissen=x --set log.level=loud --set " +
+			"metadata.fsync=perhaps --set x"},
+		"config-faults-2": {args: "config check --set s3.lissen=x --set log.level=loud --region US"},
+		"config-show":     {args: "config show --set s3.region=eu-1 --zone paris --allow-http"},
+		"config-check":    {args: "config check"},
+		"config-example":  {args: "config example"},
+		"help":            {args: "--help"},
+		"help-bucket":     {args: "help bucket"},
+		"help-replicate":  {args: "help bucket replicate"},
+		"help-unknown":    {args: "help buckets"},
+		"join-bad-token":  {args: "join granary-join-nonsense --zone x"},
+		"join-no-token":   {args: "join --zone x"},
+		"env-nothing":     {args: "env --data nowhere"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			api := &fakeAPI{responses: c.answers}
@@ -546,7 +552,7 @@ func TestAdminTokenRequiresTLS(t *testing.T) {
 
 func TestShellQuote(t *testing.T) {
 	for in, want := range map[string]string{"a b": "'a b'", "it's $x": `'it'\''s $x'`, "": "''"} {
-		if got := shellQuote(in); got != want {
+		if got := display.ShellQuote(in); got != want {
 			t.Errorf("shellQuote(%q) = %s, want %s", in, got, want)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"granary/prod/cli/internal/app"
 )
 
 // shellCompleteCmd lists completions for a partial command line. The shell completion scripts in prod/package run
@@ -14,9 +16,9 @@ type shellCompleteCmd struct {
 }
 
 // Run prints one completion per line: the word, a tab, and its help text.
-func (c shellCompleteCmd) Run(a *app) error {
-	for _, v := range listCompletions(new(commandGrammar).newParser(a.Invocation).Model.Node, c.Words) {
-		a.printf("%s\t%s\n", v[0], v[1])
+func (c shellCompleteCmd) Run(a *app.App) error {
+	for _, v := range listCompletions(new(commandGrammar).newParser(Invocation(a.Invocation)).Model.Node, c.Words) {
+		a.Printf("%s\t%s\n", v[0], v[1])
 	}
 	return nil
 }
@@ -27,6 +29,7 @@ func listCompletions(node *kong.Node, words []string) (list [][2]string) {
 	if len(words) == 0 {
 		return nil
 	}
+
 	var value *kong.Value // the flag value that the next word supplies, if any
 	arguments := 0
 	typed, last := words[:len(words)-1], words[len(words)-1]
@@ -43,6 +46,7 @@ func listCompletions(node *kong.Node, words []string) (list [][2]string) {
 			arguments++
 		}
 	}
+
 	add := func(word, help string) {
 		if strings.HasPrefix(word, last) {
 			list = append(list, [2]string{word, help})

@@ -22,5 +22,8 @@
 // The exit code is 0 on success, 1 if the operation was denied or failed (the reason is on standard error), 2
 // for an invalid command line or configuration, and 3 if the server stopped itself to protect data.
 //
+// This package holds the top level of the grammar. The commands are in one internal package for each subject of the
+// admin API, such as bucketcmd and peoplecmd, and share the state of the invocation through package app.
+//
 // This package is not public API, and may change at any time.
 package cli

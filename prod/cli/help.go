@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"granary/prod/cli/internal/app"
 )
 
 // expandHelpAndVersionArgs rewrites an empty command line to the help command, and a leading --version to the version
@@ -25,9 +27,10 @@ type helpCmd struct {
 }
 
 // Run prints the same text as the command's --help flag.
-func (c helpCmd) Run(a *app) error {
-	if _, err := new(commandGrammar).newParser(a.Invocation).Parse(append(c.Command, "--help")); err != nil {
-		return usageError{err}
+func (c helpCmd) Run(a *app.App) error {
+	if _, err := new(commandGrammar).newParser(Invocation(a.Invocation)).Parse(append(c.Command,
+		"--help")); err != nil {
+		return app.UsageError(err)
 	}
 	return nil
 }

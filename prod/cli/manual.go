@@ -26,12 +26,14 @@ Commands locate the node by its data directory: ./granary-data if it exists, oth
 .SH GLOBAL FLAGS
 `)
 	writeManPageFlags(&b, root)
+
 	b.WriteString(".SH COMMANDS\n")
 	for _, n := range root.Leaves(true) {
 		fmt.Fprintf(&b, ".SS \"%s\"\n%s\n", escapeRoff("granary "+strings.TrimSuffix(n.Summary(), " [flags]")),
 			escapeRoff(n.Help))
 		writeManPageFlags(&b, n)
 	}
+
 	b.WriteString(`.SH FILES
 .TP
 /etc/granary/granary.toml

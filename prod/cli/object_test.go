@@ -9,27 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	s3client "granary/core/s3/client"
+	"granary/prod/cli/internal/app"
+	"granary/prod/cli/internal/datacmd"
 )
-
-// TestVersionsAt checks that the newest version at or before the given time is selected for each key.
-func TestVersionsAt(t *testing.T) {
-	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	v := func(key, version string, after time.Duration) objectVersion {
-		return objectVersion{Key: key, Version: version, Time: at.Add(after), Deleted: version[0] == 'd'}
-	}
-	then, unchanged := selectRestoreTargets([]objectVersion{
-		v("back", "d3", time.Hour), v("back", "2", 500*time.Millisecond), v("back", "1", -time.Hour),
-		v("gone", "d3", time.Hour), v("gone", "2", time.Minute), v("gone", "d1", -time.Minute),
-		v("new", "1", time.Second),
-		v("same", "1", -time.Second),
-	}, at)
-	if len(then) != 2 || then["back"].Version != "2" || !then["new"].Deleted || unchanged != 2 {
-		t.Errorf("%d unchanged, others were %+v", unchanged, then)
-	}
-}
 
 // TestRestoreObjects checks that a restore returns an object to an earlier state and keeps all its versions,
 // and that unversioned buckets are left unchanged.
@@ -59,8 +43,8 @@ func TestRestoreObjects(t *testing.T) {
 	granary(0, "(?s)Dry run.*1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h", "--dry-run")
 	granary(0, "1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h")
 	granary(0, `(?s)deleted .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
-	before := objectVersion{Key: "index.html", Version: "null"}
-	if err := restoreVersion(ctx, b, before); err != nil {
+	before := datacmd.ObjectVersion{Key: "index.html", Version: "null"}
+	if err := datacmd.RestoreVersion(ctx, b, before); err != nil {
 		t.Fatal(err)
 	}
 	if h, _, err := b.Head(ctx, "index.html", ""); err != nil || h.Get("Etag") != etagOfOne {
@@ -105,8 +89,9 @@ func TestRestoreFailures(t *testing.T) {
 		flag, want string
 		further    int32
 	}{
-		{"--prefix=false", `\n0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, 0},
-		{"--prefix", `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`, 1},
+		{flag: "--prefix=false", want: `\n0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, further: 0},
+		{flag: "--prefix", want: `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`,
+			further: 1},
 	} {
 		code, text := startGranary(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
 			c.flag).awaitExit()
@@ -127,7 +112,7 @@ func devStoreClient(t *testing.T, dir, bucket string) *s3client.Bucket {
 	for _, m := range regexp.MustCompile(`(?m)^export (\w+)='?([^'\n]*)`).FindAllStringSubmatch(text, -1) {
 		env = append(env, m[1]+"="+m[2])
 	}
-	b, err := (&app{Invocation: Invocation{Env: env}}).newS3Client(bucket, "")
+	b, err := (&app.App{Invocation: app.Invocation{Env: env}}).NewS3Client(bucket, "")
 	if err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}

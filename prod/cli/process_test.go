@@ -24,6 +24,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/netsim/loopback"
+	"granary/prod/cli/internal/app"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
@@ -357,9 +358,10 @@ func TestInitAndJoinThreeZones(t *testing.T) {
 		code        int
 		want        string
 	}{
-		{tokens[0], "lyon", ExitFailed, "(?s)the token was used.*a join token is valid for one use.*is this machine"},
-		{far.String(), "lyon", ExitFailed, "other nodes cannot reach this node"},
-		{tokens[1], "ZONE", ExitUsage, "replace ZONE"},
+		{token: tokens[0], zone: "lyon", code: ExitFailed,
+			want: "(?s)the token was used.*a join token is valid for one use.*is this machine"},
+		{token: far.String(), zone: "lyon", code: ExitFailed, want: "other nodes cannot reach this node"},
+		{token: tokens[1], zone: "ZONE", code: ExitUsage, want: "replace ZONE"},
 	} {
 		code, text := startGranary(t, dir, "join", mistake.token, "--zone", mistake.zone, "--data", "x",
 			"--s3-listen", "127.0.0.1:0", "--peers-listen", "127.0.0.1:0").awaitExit()
@@ -560,7 +562,7 @@ func TestSystemdNotify(t *testing.T) {
 	if err != nil || string(told[:n]) != "READY=1" {
 		t.Fatalf("told %q: %v", told[:n], err)
 	}
-	if err := admin.GetStatus.Call(t.Context(), newSocketClient(filepath.Join(dir, "granary-data")),
+	if err := admin.GetStatus.Call(t.Context(), app.NewSocketClient(filepath.Join(dir, "granary-data")),
 		statusapi.StatusQuery{}, nil); err != nil {
 		t.Error(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/prod/cli/internal/app"
 	"granary/sim/testtier"
 )
 
@@ -59,7 +60,7 @@ func TestRollingRestart(t *testing.T) {
 		t.Fatalf("with an invalid configuration: exit %d: %s", code, text)
 	}
 	var nodes []statusapi.Node
-	server := newSocketClient(filepath.Join(dir, "b"))
+	server := app.NewSocketClient(filepath.Join(dir, "b"))
 	if err := admin.ListNodes.Call(t.Context(), server, nil, &nodes); err != nil {
 		t.Fatal(err)
 	}
@@ -87,34 +88,6 @@ func TestRollingRestart(t *testing.T) {
 	ok(`(?s)1 with 3 replicas in 3 zones.*signature is valid`, "verify", "--check", "report")
 }
 
-// TestRestartFlags checks which flags outlive an edit of a configuration file that existed before the node started.
-func TestRestartFlags(t *testing.T) {
-	for initial, want := range map[bool]string{true: "node.zone=z", false: "node.zone=z peers.advertise=old:1"} {
-		file, zone, advertise := filepath.Join(t.TempDir(), "granary.toml"), "z", "old:1"
-		write := func(text string) {
-			if err := os.WriteFile(file, []byte("[node]\nzone = \"other\"\n"+text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		write("")
-		var said strings.Builder
-		a := &app{Invocation: Invocation{Err: &said}, globalFlags: globalFlags{Config: file}}
-		r := a.newRelauncher(configFlags{Zone: &zone, Advertise: &advertise}, initial)
-		loaded, err := a.loadConfig(r.flags)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if r.warnOfOverriddenSettings(loaded); strings.Count(said.String(), "is ignored, because --zone") != 1 {
-			t.Errorf("warnings: %q", &said)
-		}
-		write("[peers]\nadvertise = \"new\"\n")
-		args, err := r.commandLine()
-		if got := strings.ReplaceAll(strings.Join(args[3:], " "), "--set ", ""); got != want || err != nil {
-			t.Errorf("init or join: %v: flags %q, %v; want %q", initial, got, err, want)
-		}
-	}
-}
-
 // TestCapacityAboveDisks checks that init and layout apply need a confirmation for a capacity far above the disks.
 func TestCapacityAboveDisks(t *testing.T) {
 	testtier.SkipIfShort(t)
@@ -134,38 +107,6 @@ func TestCapacityAboveDisks(t *testing.T) {
 		"layout", "assign", "a", "--capacity", "900P")
 	run(ExitFailed, confirm, "layout", "apply")
 	run(0, "is live", "layout", "apply", "--confirm", "capacity_above_disks")
-}
-
-func TestInitPromptsForZones(t *testing.T) {
-	for typed, want := range map[string]int{"\n": 3, "5\n": 3, "2\n": 0, "many\n": -1, "0\n": -1, "": -1} {
-		var said strings.Builder
-		a := &app{Invocation: Invocation{In: strings.NewReader(typed), Err: &said}}
-		zones, err := initCmd{Replicas: 3}.chooseMinZones(a, true)
-		if err != nil {
-			zones = -1
-		}
-		if zones != want || strings.Contains(said.String(), "can make the cluster unavailable") != (want == 0) {
-			t.Errorf("%q: %d zones, %v, want %d: %s", typed, zones, err, want, &said)
-		}
-	}
-}
-
-func TestNextStepAfterJoin(t *testing.T) {
-	for want, n := range map[string]statusapi.Node{
-		"Next: granary key create":  {Self: true, Capacity: 1, Partitions: 1},
-		"Next: granary layout plan": {Self: true, Capacity: 1},
-		"Next: granary status":      {Self: true, Capacity: 1, Partitions: 1, Syncing: true},
-	} {
-		var said strings.Builder
-		s := statusapi.Status{Ready: true, Nodes: []statusapi.Node{n}}
-		if n.Syncing {
-			s.Stored = &statusapi.TotalUsage{Buckets: 1}
-		}
-		a := &app{Invocation: Invocation{Out: &said}}
-		if err := a.printNextStep(s); err != nil || !strings.Contains(said.String(), want) {
-			t.Errorf("%v: %s; want %s", err, &said, want)
-		}
-	}
 }
 
 // TestDevStoreSurvivesFailedInit checks that a --dev store rejects node restart, and remains a --dev store

@@ -15,6 +15,7 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/statusapi"
+	"granary/prod/cli/internal/app"
 	"granary/sim/testtier"
 )
 
@@ -150,7 +151,7 @@ func (s *sandbox) startCluster() {
 // awaitStatus polls the status of the current node until it meets a condition.
 func (s *sandbox) awaitStatus(done func(statusapi.Status) bool) statusapi.Status {
 	s.t.Helper()
-	server := newSocketClient(filepath.Join(s.dir, s.at))
+	server := app.NewSocketClient(filepath.Join(s.dir, s.at))
 	for late, tick := time.After(testTimeout), time.Tick(100*time.Millisecond); ; {
 		var status statusapi.Status
 		err := admin.GetStatus.Call(s.t.Context(), server, statusapi.StatusQuery{}, &status)

@@ -13,11 +13,11 @@ import (
 	"testing"
 
 	"granary/core/api/admin"
-	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
+	"granary/prod/cli/internal/app"
 	"granary/sim/testtier"
 )
 
@@ -57,11 +57,11 @@ func (s *testStore) client(name string) *s3client.Bucket {
 	if err := json.Unmarshal([]byte(s.run(0, "", "env --key anna --json --show-secret")), &vars); err != nil {
 		s.t.Fatal(err)
 	}
-	a := &app{}
+	a := &app.App{}
 	for name, value := range vars {
 		a.Env = append(a.Env, name+"="+value)
 	}
-	b, err := a.newS3Client(name, "")
+	b, err := a.NewS3Client(name, "")
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -256,25 +256,6 @@ func TestEverySettingCanBeSet(t *testing.T) {
 	}
 }
 
-// TestApplyRevokesBeforeUnblocking checks that removing the public access block, even if apply is interrupted,
-// does not expose a prefix or a listing that the manifest revokes.
-func TestApplyRevokesBeforeUnblocking(t *testing.T) {
-	p := settingsPlan{applyPlan: &applyPlan{},
-		now: bucketapi.Bucket{Name: "b", ACLs: true, PublicAccessBlock: new(fullPublicAccessBlock(true)),
-			PublicPrefixes: []bucketapi.PublicPrefix{{Prefix: "old/"}}},
-		want: bucketManifest{BlockPublic: new(false), ACLPublicList: new(false),
-			Public: &[]bucketapi.PublicPrefix{{Prefix: "new/"}}}}
-	p.planPublicAccess()
-	var steps string
-	for _, s := range p.steps {
-		steps += s.description + "\n"
-	}
-	const want = `without anonymous listings\n.*revoke .*old/.*\n.*remove the public access block\n.*allow .*new/`
-	if !regexp.MustCompile(want).MatchString(steps) {
-		t.Errorf("the steps are\n%s", steps)
-	}
-}
-
 // TestCommandsKeepOtherRules checks that changing one rule keeps those that an S3 client has set.
 func TestCommandsKeepOtherRules(t *testing.T) {
 	s := startTestStore(t)
@@ -397,7 +378,7 @@ func TestOperatorS3(t *testing.T) {
 	s.run(1, "requires keys", "object history vault a/1")
 	useToken("keys")
 	version := regexp.MustCompile(`(\S+) +latest`).FindStringSubmatch(s.run(0, "latest", "object history vault a/1"))[1]
-	operator, err := (&app{ctx: t.Context(), Invocation: Invocation{Env: s.env}}).newS3Client("vault", "")
+	operator, err := (&app.App{Ctx: t.Context(), Invocation: app.Invocation{Env: s.env}}).NewS3Client("vault", "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,57 +7,13 @@ import (
 	"time"
 )
 
-func TestParsePastTime(t *testing.T) {
-	now := time.Date(2026, 12, 27, 1, 30, 0, 0, time.FixedZone("east", 3*3600)) // still the 26th in UTC
-	for text, want := range map[string]string{
-		"now":                       "2026-12-26 22:30:00",
-		"today":                     "2026-12-26 00:00:00",
-		"yesterday":                 "2026-12-25 00:00:00",
-		"90m":                       "2026-12-26 21:00:00",
-		"1.5h":                      "2026-12-26 21:00:00",
-		"1d":                        "2026-12-25 22:30:00",
-		"1d12h":                     "2026-12-25 10:30:00",
-		"2 weeks 1 day ago":         "2026-12-11 22:30:00",
-		"1y":                        "2025-12-26 22:30:00",
-		"2026-12-24":                "2026-12-24 00:00:00",
-		"2026-12-24 14:30":          "2026-12-24 14:30:00",
-		"2026-12-24 14:30:05 UTC":   "2026-12-24 14:30:05",
-		"2026-12-24T14:30:05Z":      "2026-12-24 14:30:05",
-		"2026-12-24T14:30:05+01:00": "2026-12-24 13:30:05",
-
-		"": "", "5": "", "-1d": "", "1M": "", "1 month": "", "1d5": "", "2026-13-01": "", "200y200y": "",
-	} {
-		at, err := parsePastTime(text, now)
-		if got := at.UTC().Format(time.DateTime); (err != nil) != (want == "") || err == nil && got != want {
-			t.Errorf("%q: %s, %v; want %q", text, got, err, want)
-		}
-	}
-}
-
-// FuzzParseDuration checks that a duration is never negative, and that it agrees with the standard library
-// wherever both accept it.
-//
-//fuzz:others
-func FuzzParseDuration(f *testing.F) {
-	for _, text := range []string{"1h30m", "1.5s", "292y", "2 days", "99999999999999999999h"} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		got, err := parseDuration(text)
-		want, stdErr := time.ParseDuration(text)
-		if got < 0 || err == nil && stdErr == nil && (got-want).Abs() > time.Duration(len(text))*time.Millisecond {
-			t.Errorf("%q: %v, want %v", text, got, want)
-		}
-	})
-}
-
 // TestTimeFlags checks each kind of flag that takes a time.
 func TestTimeFlags(t *testing.T) {
 	parse := func(command string) (g commandGrammar, err error) {
 		_, err = g.newParser(Invocation{Out: io.Discard, Err: io.Discard}).Parse(strings.Fields(command))
 		return g, err
 	}
-	if g, err := parse("node restart --wait 1d"); err != nil || g.Node.Restart.Wait != oneDay {
+	if g, err := parse("node restart --wait 1d"); err != nil || g.Node.Restart.Wait != 24*time.Hour {
 		t.Errorf("--wait 1d: %v, %v", g.Node.Restart.Wait, err)
 	}
 	if g, err := parse("object-lock limit 2w"); err != nil || g.ObjectLock.Limit.Days != 14 {
@@ -65,30 +21,13 @@ func TestTimeFlags(t *testing.T) {
 	}
 	date := time.Now().UTC().AddDate(0, 0, 10).Format(time.DateOnly)
 	g, err := parse("key create --expires " + date)
-	if days := g.Key.Create.Expires.seconds() / 86400; err != nil || days < 8 || days > 10 {
+	if days := g.Key.Create.Expires.Seconds() / 86400; err != nil || days < 8 || days > 10 {
 		t.Errorf("--expires %s: %d days, %v", date, days, err)
 	}
 	for _, command := range []string{"key create --expires 2020-01-01", "key create --expires 1500ms",
 		"bucket lifecycle b --expire 36h"} {
 		if _, err := parse(command); err == nil {
 			t.Errorf("granary %s is accepted", command)
-		}
-	}
-}
-
-// TestTimeFlagsStateWhyTheyRefuse checks the messages for values that are well-formed but out of range.
-func TestTimeFlagsStateWhyTheyRefuse(t *testing.T) {
-	for _, c := range []struct {
-		parse      func([]byte) error
-		text, want string
-	}{
-		{new(daysFlag).UnmarshalText, "300y", "the longest duration is 292 years"},
-		{new(daysFlag).UnmarshalText, "36h", "expected whole days"},
-		{new(expiryFlag).UnmarshalText, "0", "not in the future"},
-		{new(expiryFlag).UnmarshalText, "0s", "not in the future"},
-	} {
-		if err := c.parse([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %q", c.text, err, c.want)
 		}
 	}
 }

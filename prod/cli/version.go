@@ -5,6 +5,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/rpc"
+	"granary/prod/cli/internal/app"
 	"granary/prod/daemon"
 )
 
@@ -52,18 +53,18 @@ func currentBuild() buildDescription {
 type versionCmd struct{}
 
 // Run prints the version, and the formats that it supports.
-func (versionCmd) Run(a *app) error {
+func (versionCmd) Run(a *app.App) error {
 	b := currentBuild()
-	return a.printResult(b, func() {
-		a.printf("granary %s\n", b.Version)
+	return a.PrintResult(b, func() {
+		a.Printf("granary %s\n", b.Version)
 		if b.Commit != "" {
-			a.printf("commit:         %s\n", b.Commit)
+			a.Printf("commit:         %s\n", b.Commit)
 		}
-		a.printf("data format:    %d\n", b.DataFormat)
-		a.printf("node protocol:  %d", b.ProtocolMin)
+		a.Printf("data format:    %d\n", b.DataFormat)
+		a.Printf("node protocol:  %d", b.ProtocolMin)
 		if b.ProtocolMax != b.ProtocolMin {
-			a.printf(" to %d", b.ProtocolMax)
+			a.Printf(" to %d", b.ProtocolMax)
 		}
-		a.printf("\nfeature level:  %d\n", b.FeatureLevel)
+		a.Printf("\nfeature level:  %d\n", b.FeatureLevel)
 	})
 }

@@ -49,10 +49,10 @@ func TestWebsitePublish(t *testing.T) {
 		status       int
 		body, kind   string
 	}{
-		{"/", "", 200, "<h1>home", "text/html"},
-		{"/a%20b", "", 200, "<h1>a b", "text/html"},
-		{"/app.js", "gzip", 200, "gz", "text/javascript"},
-		{"/.git/config", "", 404, "none", "text/html"},
+		{path: "/", status: 200, body: "<h1>home", kind: "text/html"},
+		{path: "/a%20b", status: 200, body: "<h1>a b", kind: "text/html"},
+		{path: "/app.js", accept: "gzip", status: 200, body: "gz", kind: "text/javascript"},
+		{path: "/.git/config", status: 404, body: "none", kind: "text/html"},
 	} {
 		req, err := http.NewRequest("GET", "http://127.0.0.1:"+port+c.path, nil)
 		if err != nil {
@@ -91,27 +91,5 @@ func TestWebsitePublish(t *testing.T) {
 	code, text = startGranary(t, dir, "website", "publish", "pages", "blog").awaitExit()
 	if code != 1 || !strings.Contains(text, "pages/link is a symbolic link to a directory") {
 		t.Errorf("a link to a folder: exit %d: %s", code, text)
-	}
-}
-
-// TestPublishRejectsEscapingSymlinks checks that symbolic links within the directory are followed, and that
-// links leading outside it are rejected even if they appear after the directory was listed.
-func TestPublishRejectsEscapingSymlinks(t *testing.T) {
-	for target, allowed := range map[string]bool{"index.html": true, "../private": false} {
-		dir := t.TempDir()
-		writeFiles(t, dir, map[string]string{"pages/index.html": "", "private": ""})
-		folder := filepath.Join(dir, "pages")
-		if err := os.Symlink(target, filepath.Join(folder, "link")); err != nil {
-			t.Fatal(err)
-		}
-		if keys, err := listWebsiteFiles(folder); (err == nil) != allowed {
-			t.Errorf("a link to %s: listed %q, %v", target, keys, err)
-		}
-		const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e" // so the file is read, but not sent
-		p := websitePublisher{websitePublishCmd: websitePublishCmd{Folder: folder},
-			etags: map[string]string{"link": emptyMD5}}
-		if err := p.uploadFile(t.Context(), "link"); (err == nil) != allowed {
-			t.Errorf("a link to %s: upload: %v", target, err)
-		}
 	}
 }

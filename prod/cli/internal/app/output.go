@@ -1,0 +1,99 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+)
+
+// PrintfUnlessJSON prints an informational message, unless --json is set.
+func (a *App) PrintfUnlessJSON(format string, args ...any) {
+	if !a.JSON {
+		a.Printf(format, args...)
+	}
+}
+
+// SleepPollInterval sleeps for a second between polls or retries, or until the command is cancelled.
+func (a *App) SleepPollInterval() {
+	select {
+	case <-a.Ctx.Done():
+	case <-time.After(time.Second):
+	}
+}
+
+const (
+	// terminalProgressInterval and logProgressInterval are the intervals between progress reports when
+	// standard error is a terminal and when it is not.
+	terminalProgressInterval = time.Second
+	logProgressInterval      = time.Minute
+)
+
+// ShowProgress periodically writes the result of progress to standard error until stop is called.
+func (a *App) ShowProgress(progress func() string) (stop func()) {
+	interval, before, after := logProgressInterval, "", "\n"
+	if IsTerminal(a.Err) {
+		interval, before, after = terminalProgressInterval, "\r\x1b[K", ""
+	}
+	ctx, cancel := context.WithCancel(a.Ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for tick := time.NewTicker(interval); ; {
+			select {
+			case <-ctx.Done():
+				tick.Stop()
+				io.WriteString(a.Err, before)
+				return
+			case <-tick.C:
+				fmt.Fprint(a.Err, before, progress(), after)
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// Table prints rows of text in aligned columns. The header is printed with the first row.
+type Table struct {
+	a      *App
+	W      *tabwriter.Writer
+	header []string
+	rows   int
+}
+
+// NewTable returns a table with the given column headings, which writes to standard output.
+func (a *App) NewTable(head ...string) *Table {
+	return &Table{a: a, W: tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0), header: head}
+}
+
+// AddRow adds a row. Control characters in its cells are escaped.
+func (t *Table) AddRow(cells ...any) {
+	if t.rows == 0 {
+		fmt.Fprintln(t.W, strings.Join(t.header, "\t"))
+	}
+	t.rows++
+	for i, c := range cells {
+		if i > 0 {
+			fmt.Fprint(t.W, "\t")
+		}
+		if s := EscapeTerminalLine(fmt.Sprint(c)); s != "" {
+			fmt.Fprint(t.W, s)
+		} else {
+			fmt.Fprint(t.W, "-")
+		}
+	}
+	fmt.Fprintln(t.W)
+}
+
+// Flush prints the table, or placeholder if it has no rows.
+func (t *Table) Flush(placeholder string) {
+	if t.rows == 0 {
+		t.a.Printf("%s\n", placeholder)
+	}
+	t.W.Flush()
+}

@@ -1,0 +1,33 @@
+package datacmd
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestPublishRejectsEscapingSymlinks checks that symbolic links within the directory are followed, and that
+// links leading outside it are rejected even if they appear after the directory was listed.
+func TestPublishRejectsEscapingSymlinks(t *testing.T) {
+	for target, allowed := range map[string]bool{"index.html": true, "../private": false} {
+		dir := t.TempDir()
+		folder := filepath.Join(dir, "pages")
+		if err := errors.Join(os.Mkdir(folder, 0o700), os.WriteFile(filepath.Join(folder, "index.html"), nil, 0o600),
+			os.WriteFile(filepath.Join(dir, "private"), nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Symlink(target, filepath.Join(folder, "link")); err != nil {
+			t.Fatal(err)
+		}
+		if keys, err := listWebsiteFiles(folder); (err == nil) != allowed {
+			t.Errorf("a link to %s: listed %q, %v", target, keys, err)
+		}
+		const emptyMD5 = "d41d8cd98f00b204e9800998ecf8427e" // so the file is read, but not sent
+		p := websitePublisher{websitePublishCmd: websitePublishCmd{Folder: folder},
+			etags: map[string]string{"link": emptyMD5}}
+		if err := p.uploadFile(t.Context(), "link"); (err == nil) != allowed {
+			t.Errorf("a link to %s: upload: %v", target, err)
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package repaircmd
+
+// Scrub holds the subcommands of granary scrub.
+type Scrub struct {
+	Start  scrubStartCmd  `cmd:"" help:"Check every block and row on this node and repair corruption."`
+	Status scrubStatusCmd `cmd:"" help:"Show scrub results for each disk."`
+}
+
+// Snapshot holds the subcommands of granary snapshot.
+type Snapshot struct {
+	Create  snapshotCreateCmd  `cmd:"" help:"Take a snapshot of this node's metadata now."`
+	List    snapshotListCmd    `cmd:"" help:"List this node's metadata snapshots."`
+	Restore snapshotRestoreCmd `cmd:"" help:"Restore a stopped node's metadata from a snapshot."`
+	Release snapshotReleaseCmd `cmd:"" help:"Stop keeping old snapshots and unreferenced blocks for recovery."`
+}
+
+// Disk holds the subcommands of granary disk.
+type Disk struct {
+	Adopt diskAdoptCmd `cmd:"" help:"Make a configured directory a block disk of this stopped node."`
+}
+
+// Lost holds the subcommands of granary lost.
+type Lost struct {
+	List    lostListCmd    `cmd:"" help:"List all objects, K2V items and records that cannot be read."`
+	Discard lostDiscardCmd `cmd:"" help:"Give up the rows of this node that no replica can read."`
+}
+
+// Block holds the subcommands of granary block.
+type Block struct {
+	Lost     listLostBlocksCmd `cmd:"" help:"List blocks with no reachable replica, and their objects."`
+	MarkLost blockMarkLostCmd  `cmd:"" help:"Mark blocks that no node holds as lost."`
+}
