@@ -158,7 +158,8 @@ func planMatrix(templateFor func(settings) template) (m matrix, err error) {
 }
 
 // sampleCore selects the cells that are in every sample, because nodes have once mishandled them.
-var sampleCore = regexp.MustCompile(`^(single|one-of-three):(data/metadata\.db:(missing|empty|hidden-rows|emptied-leaf)|` +
+var sampleCore = regexp.MustCompile(`^(single|one-of-three):` +
+	`(data/metadata\.db:(missing|empty|hidden-rows|emptied-leaf)|` +
 	`(data|disk)/:(late|read-only|no-inodes))$|^single:data/metadata\.db-values/ID:missing$|:machine/:`)
 
 // isInSample reports whether a cell is in the fixed sample. New kinds of files do not change the answer for
