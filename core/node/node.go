@@ -15,11 +15,8 @@ import (
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/peer"
 	"granary/core/api/audit"
-	"granary/core/api/intake"
 	k2vapi "granary/core/api/k2v"
 	"granary/core/api/s3"
-	"granary/core/api/share"
-	"granary/core/api/sts"
 	"granary/core/api/tracing"
 	"granary/core/api/web"
 	"granary/core/cluster/membership"
@@ -279,6 +276,7 @@ func (n *Node) createComponents(c Config) error {
 		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
 		IsConfirmedBy: n.cluster.IsConfirmedBy})
+
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
 		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
@@ -288,6 +286,7 @@ func (n *Node) createComponents(c Config) error {
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
+
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
 		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize),
@@ -301,9 +300,11 @@ func (n *Node) createComponents(c Config) error {
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
+
 	env := n.Env()
 	n.passwords = password.NewHasher(env, c.PasswordKDF)
 	n.createIdentitiesAndBuckets(rows)
+
 	n.merger = merge.New(merge.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Buckets: n.buckets,
 		EndSessions: n.identities.EndSessionsAfterRollback, Endpoint: n.endpoint, Group: n.group})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Merger: n.merger,
@@ -314,28 +315,10 @@ func (n *Node) createComponents(c Config) error {
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
 		CheckResumed: n.merger.CheckConfirmed})
 	n.createFeedConsumers(c, rows)
+
 	n.oidc = oidc.NewClient(env, c.Outbound)
 	n.createAdminComponents(c)
-	n.tracer = tracing.New(tracing.Config{Env: c.Env, Cluster: n.cluster, Endpoint: n.endpoint, Name: c.Name,
-		Instruments: c.Instruments, SlowThreshold: c.SlowRequest})
-	documents := intake.NewMemoryBudget(c.Env)
-	n.s3Config = s3.Config{Env: env, Objects: s3.AdaptObjectStore(n.objects), Buckets: n.buckets, Region: c.Region,
-		Keys: n.identities, SigV2: c.SigV2,
-		Domain: c.Domains, WebsiteURL: c.WebsiteURL, Ready: n.Ready, Documents: documents,
-		Encrypted: n.cluster.Encrypted, Rates: c.Rates, BucketsMax: c.BucketsMax, Quotas: n.quotas,
-		Audit: c.Audit, Outbound: c.Outbound, LifecycleDay: c.LifecycleDay, Offline: n.buckets, Tracer: n.tracer}
-	n.s3Config.WebIdentity = &sts.WebIdentity{Roles: n.identities, OIDC: n.oidc}
-	n.s3Config.OnClientTime = n.clock.ObserveClient
-	s3Handler := s3.New(n.s3Config)
-	n.s3 = share.New(share.Config{Env: env, Buckets: n.buckets, S3: s3Handler, Region: c.Region, Domains: c.Domains,
-		Keys: n.identities, Ready: n.Ready, Rates: c.Rates, Audit: c.Audit, Passwords: n.passwords})
-	n.web = web.New(web.Config{Env: c.Env, Buckets: n.buckets, S3: s3Handler,
-		Objects: func(o table.ReadOptions) web.Objects { return n.objects.WithOptions(o) },
-		Domains: c.WebsiteDomains, Reserved: c.ReservedHosts, Rates: c.Rates, Audit: c.Audit})
-	n.k2vConfig = k2vapi.Config{Env: env, Items: n.items, Buckets: n.buckets, Keys: n.identities, Region: c.Region,
-		Ready: n.Ready, Documents: documents, Rates: c.Rates, Audit: c.Audit, Quotas: n.quotas, Tracer: n.tracer,
-		NewRequestID: s3Handler.NewRequestID, OnClientTime: n.clock.ObserveClient}
-	n.k2v = k2vapi.New(n.k2vConfig)
+	n.createAPIHandlers(c)
 	return nil
 }
 

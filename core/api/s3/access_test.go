@@ -137,19 +137,22 @@ func TestPolicyConditions(t *testing.T) {
 		ask       ask
 		status    int
 	}{
-		{`"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask{tamper: from("192.0.2.9:1234")}, 200},
-		{`"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask{tamper: from("[::ffff:192.0.2.9]:1234")}, 200},
-		{`"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask{tamper: from("198.51.100.9:1234")}, 403},
-		{`"Bool":{"aws:SecureTransport":"true"}`, ask{}, 403},
-		{`"Bool":{"aws:SecureTransport":"false"}`, ask{}, 200},
-		{`"StringLike":{"aws:Referer":"https://shop.example/*"}`,
-			ask{headers: []string{"Referer: https://shop.example/x"}}, 200},
-		{`"StringLike":{"aws:Referer":"https://shop.example/*"}`, ask{}, 403},
-		{`"StringEquals":{"s3:prefix":"a/"}`, ask{target: "/bucket?prefix=a/"}, 200},
-		{`"StringEquals":{"s3:prefix":"a/"}`, ask{target: "/bucket?prefix=b/"}, 403},
-		{`"NumericLessThan":{"s3:max-keys":"11"}`, ask{target: "/bucket?max-keys=10"}, 200},
-		{`"DateLessThan":{"aws:CurrentTime":"2026-03-05"}`, ask{}, 200},
-		{`"DateLessThan":{"aws:CurrentTime":"2026-03-04"}`, ask{}, 403},
+		{condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask: ask{tamper: from("192.0.2.9:1234")},
+			status: 200},
+		{condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask: ask{tamper: from("[::ffff:192.0.2.9]:1234")},
+			status: 200},
+		{condition: `"IpAddress":{"aws:SourceIp":"192.0.2.0/24"}`, ask: ask{tamper: from("198.51.100.9:1234")},
+			status: 403},
+		{condition: `"Bool":{"aws:SecureTransport":"true"}`, ask: ask{}, status: 403},
+		{condition: `"Bool":{"aws:SecureTransport":"false"}`, ask: ask{}, status: 200},
+		{condition: `"StringLike":{"aws:Referer":"https://shop.example/*"}`,
+			ask: ask{headers: []string{"Referer: https://shop.example/x"}}, status: 200},
+		{condition: `"StringLike":{"aws:Referer":"https://shop.example/*"}`, ask: ask{}, status: 403},
+		{condition: `"StringEquals":{"s3:prefix":"a/"}`, ask: ask{target: "/bucket?prefix=a/"}, status: 200},
+		{condition: `"StringEquals":{"s3:prefix":"a/"}`, ask: ask{target: "/bucket?prefix=b/"}, status: 403},
+		{condition: `"NumericLessThan":{"s3:max-keys":"11"}`, ask: ask{target: "/bucket?max-keys=10"}, status: 200},
+		{condition: `"DateLessThan":{"aws:CurrentTime":"2026-03-05"}`, ask: ask{}, status: 200},
+		{condition: `"DateLessThan":{"aws:CurrentTime":"2026-03-04"}`, ask: ask{}, status: 403},
 	}
 	for _, tt := range tests {
 		w := newWorld(t)

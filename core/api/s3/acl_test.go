@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/request"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
@@ -22,7 +23,7 @@ func TestACLErrorTruncatesPermission(t *testing.T) {
 
 const (
 	publicRead   = "X-Amz-Acl: public-read"
-	publicACLXML = "<AccessControlPolicy><AccessControlList><Grant><Grantee><URI>" + allUsersGroup +
+	publicACLXML = "<AccessControlPolicy><AccessControlList><Grant><Grantee><URI>" + request.AllUsersGroup +
 		"</URI></Grantee><Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>"
 )
 
@@ -52,7 +53,7 @@ func (w *world) checkPublic(target string, public bool) {
 			if method == "HEAD" && strings.Contains(target, "?") {
 				continue
 			}
-			resp, _ := w.must(403-203*countTrue(public), ask{method: method, target: target, key: key})
+			resp, _ := w.must(403-203*oneIf(public), ask{method: method, target: target, key: key})
 			if resp.Header.Get(object.HeaderACL) != "" {
 				w.t.Errorf("%s %s returns the stored ACL as a header", method, target)
 			}
@@ -70,20 +71,20 @@ func TestObjectACLOfWrites(t *testing.T) {
 		put    ask
 		public bool
 	}{
-		{putWith("/bucket/a?x-amz-acl=public-read"), true},
-		{putWith("/bucket/a"), false},
-		{putWith("/bucket/a?acl", publicRead), true},
-		{putWith("/bucket/a", source), false},
-		{putWith("/bucket/a", "X-Amz-Copy-Source: bucket/private", publicRead), true},
-		{putWith("/bucket/a", source, "X-Amz-Metadata-Directive: REPLACE"), false},
-		{ask{method: "PUT", target: "/bucket/a?acl", body: publicACLXML}, true},
-		{ask{method: "PUT", target: "/bucket/a?tagging", body: "<Tagging><TagSet/></Tagging>"}, true},
-		{putWith("/bucket/a?acl", "X-Amz-Acl: private"), false},
+		{put: putWith("/bucket/a?x-amz-acl=public-read"), public: true},
+		{put: putWith("/bucket/a")},
+		{put: putWith("/bucket/a?acl", publicRead), public: true},
+		{put: putWith("/bucket/a", source)},
+		{put: putWith("/bucket/a", "X-Amz-Copy-Source: bucket/private", publicRead), public: true},
+		{put: putWith("/bucket/a", source, "X-Amz-Metadata-Directive: REPLACE")},
+		{put: ask{method: "PUT", target: "/bucket/a?acl", body: publicACLXML}, public: true},
+		{put: ask{method: "PUT", target: "/bucket/a?tagging", body: "<Tagging><TagSet/></Tagging>"}, public: true},
+		{put: putWith("/bucket/a?acl", "X-Amz-Acl: private")},
 	} {
 		w.must(200, c.put)
 		w.checkPublic("/bucket/a", c.public)
 		if _, acl := w.must(200, ask{method: "GET", target: "/bucket/a?acl"}); strings.Contains(acl,
-			allUsersGroup) != c.public {
+			request.AllUsersGroup) != c.public {
 			t.Errorf("after %s %v, the ACL is %s", c.put.target, c.put.headers, acl)
 		}
 	}
@@ -171,7 +172,7 @@ func TestRevokeACLs(t *testing.T) {
 			w := newACLWorld(t)
 			w.must(200, ask{method: "GET", target: "/bucket/public", key: "-"})
 			running, before := w.store.use, w.store.buckets["bucket"]
-			w.must(200+4*countTrue(name == "policy"), revoke)
+			w.must(200+4*oneIf(name == "policy"), revoke)
 			if after := w.store.buckets["bucket"]; !running.Allowed(running.Caller, &before) ||
 				running.Allowed(running.Caller, &after) {
 				t.Error("the running request must be allowed before the change, and denied after it")
@@ -192,7 +193,8 @@ func TestDisabledACLs(t *testing.T) {
 	w.setPolicy(allowed("Allow", "*", "s3:GetObject", "/*"))
 	w.must(200, putWith("/bucket/by-policy", publicRead))
 	w.must(204, ask{method: "DELETE", target: "/bucket?ownershipControls"})
-	if _, acl := w.must(200, ask{method: "GET", target: "/bucket/private?acl"}); strings.Contains(acl, allUsersGroup) {
+	if _, acl := w.must(200, ask{method: "GET", target: "/bucket/private?acl"}); strings.Contains(acl,
+		request.AllUsersGroup) {
 		t.Errorf("the policy appears in the ACL: %s", acl)
 	}
 	w.must(204, ask{method: "DELETE", target: "/bucket?policy"})

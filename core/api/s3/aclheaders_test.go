@@ -3,11 +3,13 @@ package s3
 import (
 	"strings"
 	"testing"
+
+	"granary/core/api/s3/internal/request"
 )
 
 func TestGrantHeaders(t *testing.T) {
-	const everyone = `X-Amz-Grant-Read: uri="` + allUsersGroup + `"`
-	const signedIn = "X-Amz-Grant-Read: uri=" + authenticatedUsersGroup
+	const everyone = `X-Amz-Grant-Read: uri="` + request.AllUsersGroup + `"`
+	const signedIn = "X-Amz-Grant-Read: uri=http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
 	const owner = "X-Amz-Grant-Full-Control: id=" + adminKey
 	block := &ask{method: "PUT", target: "/acls?publicAccessBlock", body: "<PublicAccessBlockConfiguration>" +
 		"<BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>"}
@@ -19,18 +21,19 @@ func TestGrantHeaders(t *testing.T) {
 		target, headers, code string
 		public                bool
 	}{
-		{nil, "/acls/a", everyone, "", true},
-		{nil, "/acls/a?acl", everyone + ", id=" + adminKey + "\n" + owner, "", true},
-		{nil, "/acls/a?acl", owner, "", false},
-		{nil, "/acls/a", everyone + ", id=" + guestKey, "AccessControlListNotSupported", false},
-		{nil, "/acls/a", "X-Amz-Grant-Write-Acp: uri=" + allUsersGroup, "AccessControlListNotSupported", false},
-		{nil, "/acls/a", signedIn, "AccessControlListNotSupported", false},
-		{nil, "/acls/a", everyone + "\nX-Amz-Acl: private", "InvalidRequest", false},
-		{nil, "/acls/a", "X-Amz-Grant-Read: everyone", "InvalidArgument", false},
-		{deny, "/acls/a", everyone, "AccessDenied", false},
-		{block, "/acls/a", everyone, "AccessDenied", false},
-		{block, "/acls/a", signedIn, "AccessDenied", false},
-		{block, "/acls?acl", "X-Amz-Acl: authenticated-read", "AccessDenied", false},
+		{target: "/acls/a", headers: everyone, public: true},
+		{target: "/acls/a?acl", headers: everyone + ", id=" + adminKey + "\n" + owner, public: true},
+		{target: "/acls/a?acl", headers: owner},
+		{target: "/acls/a", headers: everyone + ", id=" + guestKey, code: "AccessControlListNotSupported"},
+		{target: "/acls/a", headers: "X-Amz-Grant-Write-Acp: uri=" + request.AllUsersGroup,
+			code: "AccessControlListNotSupported"},
+		{target: "/acls/a", headers: signedIn, code: "AccessControlListNotSupported"},
+		{target: "/acls/a", headers: everyone + "\nX-Amz-Acl: private", code: "InvalidRequest"},
+		{target: "/acls/a", headers: "X-Amz-Grant-Read: everyone", code: "InvalidArgument"},
+		{setup: deny, target: "/acls/a", headers: everyone, code: "AccessDenied"},
+		{setup: block, target: "/acls/a", headers: everyone, code: "AccessDenied"},
+		{setup: block, target: "/acls/a", headers: signedIn, code: "AccessDenied"},
+		{setup: block, target: "/acls?acl", headers: "X-Amz-Acl: authenticated-read", code: "AccessDenied"},
 	} {
 		w := newWorld(t)
 		w.must(200, ask{method: "PUT", target: "/acls",

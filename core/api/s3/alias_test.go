@@ -30,22 +30,22 @@ func TestHeadersInPresignedPut(t *testing.T) {
 		header      string
 		status      int
 	}{
-		{"If-None-Match", "*", "", 412},
-		{"if-none-match", "*", "", 412},
-		{"If-None-Match", `"abc"`, "", 501},
-		{"If-Match", md5Of("other"), "", 412},
-		{"If-Match", md5Of("old"), "", 200},
-		{"If-Match", md5Of("other"), "If-Match: " + md5Of("old"), 400},
-		{"If-Unmodified-Since", "Thu, 01 Jan 2015 00:00:00 GMT", "", 501},
-		{"Content-MD5", checksum(auth.MD5, "other"), "", 400},
-		{"Content-MD5", checksum(auth.MD5, "new"), "", 200},
-		{"x-amz-checksum-sha256", checksum(auth.SHA256, "other"), "", 400},
-		{"x-amz-checksum-sha256", checksum(auth.SHA256, "new"), "", 200},
-		{"x-amz-checksum-crc32", checksum(auth.CRC32, ""), "", 200}, // as SDKs presign
-		{"x-amz-meta-a", "line\r\nbreak", "", 400},
-		{"x-amz-meta-a b", "c", "", 400},
-		{"x-granary-consistency", "invented", "", 400},
-		{"Content-Length", "1", "", 200},
+		{name: "If-None-Match", value: "*", status: 412},
+		{name: "if-none-match", value: "*", status: 412},
+		{name: "If-None-Match", value: `"abc"`, status: 501},
+		{name: "If-Match", value: md5Of("other"), status: 412},
+		{name: "If-Match", value: md5Of("old"), status: 200},
+		{name: "If-Match", value: md5Of("other"), header: "If-Match: " + md5Of("old"), status: 400},
+		{name: "If-Unmodified-Since", value: "Thu, 01 Jan 2015 00:00:00 GMT", status: 501},
+		{name: "Content-MD5", value: checksum(auth.MD5, "other"), status: 400},
+		{name: "Content-MD5", value: checksum(auth.MD5, "new"), status: 200},
+		{name: "x-amz-checksum-sha256", value: checksum(auth.SHA256, "other"), status: 400},
+		{name: "x-amz-checksum-sha256", value: checksum(auth.SHA256, "new"), status: 200},
+		{name: "x-amz-checksum-crc32", value: checksum(auth.CRC32, ""), status: 200}, // as SDKs presign
+		{name: "x-amz-meta-a", value: "line\r\nbreak", status: 400},
+		{name: "x-amz-meta-a b", value: "c", status: 400},
+		{name: "x-granary-consistency", value: "invented", status: 400},
+		{name: "Content-Length", value: "1", status: 200},
 	} {
 		w := newWorld(t)
 		w.put("k", "old")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/s3xml"
 	"granary/core/lib/golden"
 	"granary/core/s3/auth"
 	"granary/core/store/object"
@@ -21,19 +22,19 @@ type transcript struct {
 }
 
 // comment adds a line of prose.
-func (s *transcript) comment(text string) { fmt.Fprintf(&s.b, "# %s\n\n", text) }
+func (t *transcript) comment(text string) { fmt.Fprintf(&t.b, "# %s\n\n", text) }
 
 // ask sends a request and writes it down.
-func (s *transcript) ask(a ask) *http.Response {
-	fmt.Fprintf(&s.b, "> %s %s\n", a.method, a.target)
+func (t *transcript) ask(a ask) *http.Response {
+	fmt.Fprintf(&t.b, "> %s %s\n", a.method, a.target)
 	for _, h := range a.headers {
-		fmt.Fprintf(&s.b, "> %s\n", h)
+		fmt.Fprintf(&t.b, "> %s\n", h)
 	}
 	if len(a.body) > 0 && len(a.body) < 1000 {
-		fmt.Fprintf(&s.b, "> | %s\n", a.body)
+		fmt.Fprintf(&t.b, "> | %s\n", a.body)
 	}
-	resp := s.w.do(a)
-	fmt.Fprintf(&s.b, "%d\n", resp.StatusCode)
+	resp := t.w.do(a)
+	fmt.Fprintf(&t.b, "%d\n", resp.StatusCode)
 	var names []string
 	for name := range resp.Header {
 		if name != "Server" && name != "X-Amz-Id-2" && name != "X-Amz-Request-Id" {
@@ -42,17 +43,17 @@ func (s *transcript) ask(a ask) *http.Response {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		fmt.Fprintf(&s.b, "%s: %s\n", name, strings.Join(resp.Header[name], " / "))
+		fmt.Fprintf(&t.b, "%s: %s\n", name, strings.Join(resp.Header[name], " / "))
 	}
 	body := text(resp)
-	if strings.HasPrefix(body, xmlDeclaration) {
-		body = strings.TrimPrefix(strings.ReplaceAll(body, "><", ">\n<"), xmlDeclaration)
+	if strings.HasPrefix(body, s3xml.Declaration) {
+		body = strings.TrimPrefix(strings.ReplaceAll(body, "><", ">\n<"), s3xml.Declaration)
 		body = emptyElement.ReplaceAllString(body, "<$1></")
 	}
 	if body != "" {
-		fmt.Fprintf(&s.b, "\n%s\n", body)
+		fmt.Fprintf(&t.b, "\n%s\n", body)
 	}
-	s.b.WriteString("\n")
+	t.b.WriteString("\n")
 	return resp
 }
 
@@ -75,7 +76,7 @@ func answersBuckets(s *transcript) {
 	s.comment("Buckets.")
 	s.ask(ask{method: "PUT", target: "/other"})
 	s.ask(ask{method: "PUT", target: "/other"})
-	s.ask(ask{method: "PUT", target: "/else", body: `<CreateBucketConfiguration xmlns="` + xmlNamespace +
+	s.ask(ask{method: "PUT", target: "/else", body: `<CreateBucketConfiguration xmlns="` + s3xml.Namespace +
 		`"><LocationConstraint>mars-1</LocationConstraint></CreateBucketConfiguration>`})
 	s.ask(ask{method: "GET", target: "/"})
 	s.ask(ask{method: "GET", target: "/?max-buckets=1&prefix=b&continuation-token=a"})
@@ -183,7 +184,7 @@ func answersUploads(s *transcript) {
 	}
 	complete := func(parts string, headers ...string) {
 		s.ask(ask{method: "POST", target: u, headers: headers,
-			body: `<CompleteMultipartUpload xmlns="` + xmlNamespace +
+			body: `<CompleteMultipartUpload xmlns="` + s3xml.Namespace +
 				`">` + parts + "</CompleteMultipartUpload>"})
 	}
 	complete(part(1, first) + part(2, second) + part(3, "2345"))
@@ -199,7 +200,7 @@ func answersUploads(s *transcript) {
 
 func answersCORS(s *transcript) {
 	s.comment("Pages of other origins.")
-	s.ask(ask{method: "PUT", target: "/bucket?cors", body: `<CORSConfiguration xmlns="` + xmlNamespace +
+	s.ask(ask{method: "PUT", target: "/bucket?cors", body: `<CORSConfiguration xmlns="` + s3xml.Namespace +
 		`">` + corsXML("https://*.example", "GET</AllowedMethod>\n<AllowedMethod>PUT", "<ID>1</ID>"+
 		"<AllowedHeader>*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>"+
 		"<MaxAgeSeconds>60</MaxAgeSeconds>") +

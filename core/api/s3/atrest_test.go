@@ -10,7 +10,8 @@ import (
 func TestEncryptionAtRest(t *testing.T) {
 	w := newWorld(t)
 	encrypted := false
-	w.h.encrypted = func() bool { return encrypted }
+	w.config.Encrypted = func() bool { return encrypted }
+	w.restart()
 	const aes, shown = "x-amz-server-side-encryption: AES256", "X-Amz-Server-Side-Encryption"
 	const document = `<ServerSideEncryptionConfiguration xmlns="x"><Rule>` +
 		`<ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>` +

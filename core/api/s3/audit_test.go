@@ -16,9 +16,10 @@ func TestAuditRecordsAllObjects(t *testing.T) {
 	w.put("a", "hello")
 	w.setPolicy(allowed("Deny", adminKey, "s3:DeleteObject", "/b"))
 	var got []string
-	w.h.audit = func(e audit.Entry) {
+	w.config.Audit = func(e audit.Entry) {
 		got = append(got, fmt.Sprintln(e.Key, e.Verified, e.Operation, e.Object, e.Source, e.Batch, e.Status))
 	}
+	w.restart()
 	w.do(ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}})
 	w.do(ask{method: "POST", target: "/bucket?delete",
 		body: "<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>"})
@@ -43,9 +44,10 @@ func TestAuditRecordsAllObjects(t *testing.T) {
 func TestAuditRecordsChanges(t *testing.T) {
 	w := newWorld(t)
 	var got []string
-	w.h.audit = func(e audit.Entry) {
+	w.config.Audit = func(e audit.Entry) {
 		got = append(got, fmt.Sprintf("%s %q %v %s", e.Operation, e.Version, e.Bypass, e.Policy))
 	}
+	w.restart()
 	bypass := []string{"X-Amz-Bypass-Governance-Retention: true"}
 	document := `{"Statement":` + allowed("Allow", guestKey, "s3:GetObject", "/*") + `}`
 	w.do(ask{method: "DELETE", target: "/bucket/a?versionId=v1"})

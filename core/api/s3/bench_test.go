@@ -3,6 +3,7 @@ package s3
 import (
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -10,15 +11,17 @@ import (
 // sink is a ResponseWriter that keeps nothing.
 type sink struct{ header http.Header }
 
-func (s *sink) Header() http.Header         { return s.header }
-func (s *sink) WriteHeader(int)             {}
+func (s *sink) Header() http.Header { return s.header }
+
+func (s *sink) WriteHeader(int) {}
+
 func (s *sink) Write(p []byte) (int, error) { return len(p), nil }
 
 func benchmark(b *testing.B, key string, size int, a ask) {
 	w := newWorld(b)
 	w.put(key, strings.Repeat("x", size))
 	for i := 0; a.target == "/bucket?list-type=2" && i < 1000; i++ {
-		w.put("some/longer/key/"+itoa(int64(1000+i)), "x")
+		w.put("some/longer/key/"+strconv.Itoa(1000+i), "x")
 	}
 	r := w.request(a)
 	b.ReportAllocs()

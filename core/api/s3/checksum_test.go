@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/request"
 	"granary/core/s3/auth"
 	"granary/core/store/object"
 	"granary/sim/testtier"
@@ -35,7 +36,7 @@ func (w *world) whole(key, data string, a auth.Algorithm) {
 	resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/" + key,
 		headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
 	sum, typ := resp.Header.Get(a.HeaderName()), resp.Header.Get("X-Amz-Checksum-Type")
-	if sum != checksum(a, data) || typ != fullObject {
+	if sum != checksum(a, data) || typ != request.FullObject {
 		w.t.Errorf("%s: %v %q of type %q", key, a, sum, typ)
 	}
 }
@@ -45,17 +46,17 @@ func (w *world) whole(key, data string, a auth.Algorithm) {
 func TestDefaultChecksum(t *testing.T) {
 	w := newWorld(t)
 	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/plain", body: "x"})
-	if got := resp.Header.Get(defaultChecksum.HeaderName()); got != checksum(defaultChecksum, "x") {
+	if got := resp.Header.Get(request.DefaultChecksum.HeaderName()); got != checksum(request.DefaultChecksum, "x") {
 		t.Errorf("a PUT answered %q", got)
 	}
-	w.whole("plain", "x", defaultChecksum)
+	w.whole("plain", "x", request.DefaultChecksum)
 	w.must(200, ask{method: "PUT", target: "/bucket/plain", body: "x",
 		headers: []string{"X-Amz-Checksum-Algorithm: SHA1"}})
 	w.whole("plain", "x", auth.SHA1)
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}
 	for _, sent := range []auth.Algorithm{auth.NoAlgorithm, auth.CRC32, auth.CRC64NVME, auth.SHA256} {
 		w.upload("parts", sent, []int{1, 2}, parts)
-		w.whole("parts", parts[0]+parts[1], defaultChecksum)
+		w.whole("parts", parts[0]+parts[1], request.DefaultChecksum)
 	}
 }
 

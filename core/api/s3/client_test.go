@@ -157,7 +157,7 @@ func TestClientLists(t *testing.T) {
 			recursive bool
 			most      int
 			want      int
-		}{{true, 0, 1500}, {true, 7, 1500}, {false, 2, 3}} {
+		}{{recursive: true, most: 0, want: 1500}, {recursive: true, most: 7, want: 1500}, {most: 2, want: 3}} {
 			n := 0
 			for o := range c.ListObjects(c.ctx, "bucket",
 				minio.ListObjectsOptions{Recursive: tt.recursive, MaxKeys: tt.most,

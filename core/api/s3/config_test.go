@@ -4,38 +4,50 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/s3xml"
 )
 
 // configurations lists documents that must be returned exactly as they were written, by sub-resource. missing
 // is the error code after a Delete, if the sub-resource can be absent.
 var configurations = []struct{ param, missing, document string }{
-	{"lifecycle", "NoSuchLifecycleConfiguration", wholeLifecycle},
-	{"lifecycle", "NoSuchLifecycleConfiguration", filteredLifecycle("")},
-	{"lifecycle", "NoSuchLifecycleConfiguration", filteredLifecycle("<And><Prefix>a</Prefix></And>")},
-	{"lifecycle", "NoSuchLifecycleConfiguration", filteredLifecycle("<And><Prefix></Prefix><Tag><Key>a</Key>" +
-		"<Value></Value></Tag><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></And>")},
-	{"lifecycle", "NoSuchLifecycleConfiguration", strings.Replace(filteredLifecycle(""), "<Days>1</Days>",
-		"<ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>", 1)},
-	{"cors", "NoSuchCORSConfiguration", "<CORSConfiguration><CORSRule><ID>a</ID><AllowedOrigin>*</AllowedOrigin>" +
-		"<AllowedMethod>PUT</AllowedMethod><AllowedMethod>GET</AllowedMethod><AllowedHeader>x-AMZ-*</AllowedHeader>" +
-		"<MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>"},
-	{"website", "NoSuchWebsiteConfiguration", "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix>" +
-		"</IndexDocument><ErrorDocument><Key>e</Key></ErrorDocument><RoutingRules><RoutingRule><Condition>" +
-		"<KeyPrefixEquals></KeyPrefixEquals></Condition><Redirect><HostName>h</HostName><ReplaceKeyPrefixWith>" +
-		"</ReplaceKeyPrefixWith></Redirect></RoutingRule></RoutingRules></WebsiteConfiguration>"},
-	{"tagging", "NoSuchTagSet", "<Tagging><TagSet><Tag><Key>a</Key><Value></Value></Tag></TagSet></Tagging>"},
-	{"ownershipControls", "OwnershipControlsNotFoundError", ownershipXML("BucketOwnerEnforced")},
-	{"ownershipControls", "OwnershipControlsNotFoundError", ownershipXML("ObjectWriter")},
-	{"publicAccessBlock", "NoSuchPublicAccessBlockConfiguration", "<PublicAccessBlockConfiguration>" +
-		"<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>false</IgnorePublicAcls><BlockPublicPolicy>true" +
-		"</BlockPublicPolicy><RestrictPublicBuckets>false</RestrictPublicBuckets></PublicAccessBlockConfiguration>"},
-	{"versioning", "", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"},
-	{"versioning", "", "<VersioningConfiguration><Status>Suspended</Status><MfaDelete>Disabled</MfaDelete>" +
-		"</VersioningConfiguration>"},
-	{"object-lock", "", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
+	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration", document: wholeLifecycle},
+	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration", document: filteredLifecycle("")},
+	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration",
+		document: filteredLifecycle("<And><Prefix>a</Prefix></And>")},
+	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration",
+		document: filteredLifecycle("<And><Prefix></Prefix><Tag><Key>a</Key>" +
+			"<Value></Value></Tag><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></And>")},
+	{param: "lifecycle", missing: "NoSuchLifecycleConfiguration", document: strings.Replace(filteredLifecycle(""),
+		"<Days>1</Days>", "<ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>", 1)},
+	{param: "cors", missing: "NoSuchCORSConfiguration",
+		document: "<CORSConfiguration><CORSRule><ID>a</ID><AllowedOrigin>*</AllowedOrigin>" +
+			"<AllowedMethod>PUT</AllowedMethod><AllowedMethod>GET</AllowedMethod>" +
+			"<AllowedHeader>x-AMZ-*</AllowedHeader><MaxAgeSeconds>0</MaxAgeSeconds></CORSRule></CORSConfiguration>"},
+	{param: "website", missing: "NoSuchWebsiteConfiguration",
+		document: "<WebsiteConfiguration><IndexDocument><Suffix>i</Suffix>" +
+			"</IndexDocument><ErrorDocument><Key>e</Key></ErrorDocument><RoutingRules><RoutingRule><Condition>" +
+			"<KeyPrefixEquals></KeyPrefixEquals></Condition><Redirect><HostName>h</HostName><ReplaceKeyPrefixWith>" +
+			"</ReplaceKeyPrefixWith></Redirect></RoutingRule></RoutingRules></WebsiteConfiguration>"},
+	{param: "tagging", missing: "NoSuchTagSet",
+		document: "<Tagging><TagSet><Tag><Key>a</Key><Value></Value></Tag></TagSet></Tagging>"},
+	{param: "ownershipControls", missing: "OwnershipControlsNotFoundError",
+		document: ownershipXML("BucketOwnerEnforced")},
+	{param: "ownershipControls", missing: "OwnershipControlsNotFoundError", document: ownershipXML("ObjectWriter")},
+	{param: "publicAccessBlock", missing: "NoSuchPublicAccessBlockConfiguration",
+		document: "<PublicAccessBlockConfiguration>" +
+			"<BlockPublicAcls>true</BlockPublicAcls><IgnorePublicAcls>false</IgnorePublicAcls>" +
+			"<BlockPublicPolicy>true</BlockPublicPolicy>" +
+			"<RestrictPublicBuckets>false</RestrictPublicBuckets></PublicAccessBlockConfiguration>"},
+	{param: "versioning", document: "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"},
+	{param: "versioning",
+		document: "<VersioningConfiguration><Status>Suspended</Status><MfaDelete>Disabled</MfaDelete>" +
+			"</VersioningConfiguration>"},
+	{param: "object-lock", document: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
 		"<DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"},
-	{"encryption", "", encryptionXML("<BucketKeyEnabled>true</BucketKeyEnabled>")},
-	{"encryption", "", encryptionXML("<BucketKeyEnabled>false</BucketKeyEnabled>" + blockedSSECXML)},
+	{param: "encryption", document: encryptionXML("<BucketKeyEnabled>true</BucketKeyEnabled>")},
+	{param: "encryption", document: encryptionXML("<BucketKeyEnabled>false</BucketKeyEnabled>" + blockedSSECXML)},
 }
 
 const blockedSSECXML = "<BlockedEncryptionTypes><EncryptionType>SSE-C</EncryptionType></BlockedEncryptionTypes>"
@@ -58,8 +70,8 @@ func encryptionXML(options string) string {
 func (w *world) checkConfiguration(target, document string) {
 	w.t.Helper()
 	_, body := w.must(200, ask{method: "GET", target: target})
-	got, err := canonicalXML([]byte(body))
-	if want, _ := canonicalXML([]byte(document)); got != want || err != nil {
+	got, err := s3xml.Canonicalize([]byte(body))
+	if want, _ := s3xml.Canonicalize([]byte(document)); got != want || err != nil {
 		w.t.Errorf("GET %s: %v\n got %s\nwant %s", target, err, got, want)
 	}
 }
@@ -70,9 +82,10 @@ func TestConfigurations(t *testing.T) {
 	for _, c := range configurations {
 		t.Run(c.param, func(t *testing.T) {
 			w := newWorld(t)
-			w.h.encrypted = func() bool { return true }
+			w.config.Encrypted = func() bool { return true }
+			w.restart()
 			target := "/bucket?" + c.param
-			w.must(200+4*countTrue(c.param == "tagging"), ask{method: "PUT", target: target, body: c.document})
+			w.must(200+4*oneIf(c.param == "tagging"), ask{method: "PUT", target: target, body: c.document})
 			for _, at := range regexp.MustCompile("</").FindAllStringIndex(c.document, -1) {
 				body := c.document[:at[0]] + "<Unknown/>" + c.document[at[0]:]
 				answer := w.refused(400, "MalformedXML", ask{method: "PUT", target: target, body: body})
@@ -99,22 +112,24 @@ func TestInvalidConfigurations(t *testing.T) {
 			"</WebsiteConfiguration>"
 	}
 	w := newWorld(t)
-	w.h.encrypted = func() bool { return true }
+	w.config.Encrypted = func() bool { return true }
+	w.restart()
 	for _, c := range []struct{ param, code, document string }{
-		{"lifecycle", "MalformedXML", filteredLifecycle("<Prefix>a</Prefix><Prefix></Prefix>")},
-		{"ownershipControls", "MalformedXML", ownershipXML("Somebody")},
-		{"ownershipControls", "MalformedXML", "<OwnershipControls/>"},
-		{"ownershipControls", "MalformedXML",
-			strings.Replace(ownershipXML("ObjectWriter"), "<Rule>", "<Rule/><Rule>", 1)},
-		{"encryption", "MalformedXML", "<ServerSideEncryptionConfiguration/>"},
-		{"encryption", "MalformedXML", encryptionXML("</Rule><Rule>")},
-		{"encryption", "InvalidArgument", strings.Replace(encryptionXML(""), "<SSEA", "<KMSMasterKeyID>k"+
-			"</KMSMasterKeyID><SSEA", 1)},
-		{"versioning", "IllegalVersioningConfigurationException", "<VersioningConfiguration/>"},
-		{"cors", "MalformedXML", "<CORSConfiguration/>"},
-		{"website", "MalformedXML", site("<RoutingRules/>")},
-		{"website", "InvalidRequest", site("<RoutingRules><RoutingRule><Condition/><Redirect><HostName>h" +
-			"</HostName></Redirect></RoutingRule></RoutingRules>")},
+		{param: "lifecycle", code: "MalformedXML", document: filteredLifecycle("<Prefix>a</Prefix><Prefix></Prefix>")},
+		{param: "ownershipControls", code: "MalformedXML", document: ownershipXML("Somebody")},
+		{param: "ownershipControls", code: "MalformedXML", document: "<OwnershipControls/>"},
+		{param: "ownershipControls", code: "MalformedXML",
+			document: strings.Replace(ownershipXML("ObjectWriter"), "<Rule>", "<Rule/><Rule>", 1)},
+		{param: "encryption", code: "MalformedXML", document: "<ServerSideEncryptionConfiguration/>"},
+		{param: "encryption", code: "MalformedXML", document: encryptionXML("</Rule><Rule>")},
+		{param: "encryption", code: "InvalidArgument", document: strings.Replace(encryptionXML(""), "<SSEA",
+			"<KMSMasterKeyID>k"+"</KMSMasterKeyID><SSEA", 1)},
+		{param: "versioning", code: "IllegalVersioningConfigurationException", document: "<VersioningConfiguration/>"},
+		{param: "cors", code: "MalformedXML", document: "<CORSConfiguration/>"},
+		{param: "website", code: "MalformedXML", document: site("<RoutingRules/>")},
+		{param: "website", code: "InvalidRequest",
+			document: site("<RoutingRules><RoutingRule><Condition/><Redirect><HostName>h" +
+				"</HostName></Redirect></RoutingRule></RoutingRules>")},
 	} {
 		w.refused(400, c.code, ask{method: "PUT", target: "/bucket?" + c.param, body: c.document})
 	}
@@ -125,27 +140,28 @@ func TestTransitionMinimumHeader(t *testing.T) {
 	w := newWorld(t)
 	put := ask{method: "PUT", target: "/bucket?lifecycle", body: wholeLifecycle}
 	for _, c := range []struct{ sent, want string }{
-		{"varies_by_storage_class", "varies_by_storage_class"},
-		{"", "all_storage_classes_128K"},
-		{"all_storage_classes_128K", "all_storage_classes_128K"},
+		{sent: "varies_by_storage_class", want: "varies_by_storage_class"},
+		{want: "all_storage_classes_128K"},
+		{sent: "all_storage_classes_128K", want: "all_storage_classes_128K"},
 	} {
 		if put.headers = nil; c.sent != "" {
-			put.headers = []string{headerTransitionMinimum + ": " + c.sent}
+			put.headers = []string{operation.HeaderTransitionMinimum + ": " + c.sent}
 		}
 		for _, a := range []ask{put, {method: "GET", target: put.target}} {
-			if resp, _ := w.must(200, a); resp.Header.Get(headerTransitionMinimum) != c.want {
+			if resp, _ := w.must(200, a); resp.Header.Get(operation.HeaderTransitionMinimum) != c.want {
 				t.Errorf("%s after sending %q: %v, want %s", a.method, c.sent, resp.Header, c.want)
 			}
 		}
 	}
-	put.headers = []string{headerTransitionMinimum + ": small"}
+	put.headers = []string{operation.HeaderTransitionMinimum + ": small"}
 	w.refused(400, "InvalidRequest", put)
 }
 
 // TestBlockedSSEC checks that a bucket can block new SSE-C uploads, and that existing objects stay readable.
 func TestBlockedSSEC(t *testing.T) {
 	w := newWorld(t)
-	w.h.encrypted = func() bool { return true }
+	w.config.Encrypted = func() bool { return true }
+	w.restart()
 	with := func(method, target string) ask {
 		return ask{method: method, target: target, headers: customer(ssecPrefix, alice), tamper: byTLS}
 	}
@@ -173,7 +189,8 @@ func TestCreateBucketWithTags(t *testing.T) {
 	w.must(404, ask{method: "HEAD", target: "/tagged"})
 	w.must(200, create(tag))
 	w.checkConfiguration("/tagged?tagging", "<Tagging><TagSet>"+tag+"</TagSet></Tagging>")
-	w.h.region = legacyRegion // where repeating a plain CreateBucket succeeds
+	w.config.Region = "us-east-1" // where repeating a plain CreateBucket succeeds
+	w.restart()
 	w.must(200, ask{method: "PUT", target: "/tagged"})
 	w.refused(409, "BucketAlreadyOwnedByYou", create(tag))
 }

@@ -28,7 +28,8 @@ func (cutOffBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthoriza
 // not reused.
 func TestCancelledRequestGets503(t *testing.T) {
 	w := newWorld(t)
-	w.h.buckets = cutOffBuckets{fakeBuckets{w.store}}
+	w.config.Buckets = cutOffBuckets{fakeBuckets{w.store}}
+	w.restart()
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body) // the request waits for a quorum, not for its body
 		w.h.ServeHTTP(rw, r)

@@ -1,5 +1,14 @@
-// Package s3 implements the S3 endpoint: an http.Handler that translates S3 requests into calls to [Objects]
-// and [Buckets], and their results into S3 responses.
+// Package s3 implements the S3 endpoint: an http.Handler that translates S3 requests into calls to the object
+// and bucket stores, and their results into S3 responses.
+//
+// This package has the steps that all requests share. The rest is under internal:
+//
+//   - operation lists the operations, and the headers and parameters that each accepts.
+//   - request parses a request, response sends the response, and s3err and s3xml have their formats.
+//   - access authenticates and authorizes a request, and is the only caller of handlers.
+//   - buckets, objects, multipart and acl have the handlers. Each gets the response writer, the parsed request and
+//     its authorization as arguments. ingest and readthrough have the steps that they share.
+//   - guestupload and zipdownload are applications that use S3. Their routes stand beside those of S3.
 //
 // The contract with the caller:
 //
@@ -9,19 +18,19 @@
 //     CORS preflight request ends after routing, with a response from the bucket's rules.
 //  2. Headers, parameters and XML elements that affect stored data, access to it or its deletion are either
 //     implemented or explicitly rejected. All others are ignored, because clients add new telemetry, version
-//     and hint headers all the time. The tables in table.go list them, and the compatibility page is
+//     and hint headers all the time. The tables in package operation list them, and the compatibility page is
 //     generated from those tables. A configuration document must not contain any unknown element.
 //  3. A read returns 200 or 206 only after its first block has been read. If a later block cannot be read,
 //     the handler panics with http.ErrAbortHandler, which resets the connection so that the client notices
 //     the truncation.
-//  4. A write is acknowledged only after [Objects] has completed it. The response to a copy or
+//  4. A write is acknowledged only after the store has completed it. The response to a copy or
 //     CompleteMultipartUpload may begin earlier, with status 200 and whitespace; the document that follows is
 //     the result or an error.
-//  5. The signature, length and digests of a request body are verified as it is read. Objects receives an
+//  5. The signature, length and digests of a request body are verified as it is read. The store receives an
 //     error from Read or Sums before it can commit an invalid body.
-//  6. Memory per request is bounded: one copy buffer for a read, none for a write. limits.go limits
-//     documents, headers and parameters, and package intake limits the total memory for the documents of all
-//     requests. zip.go has the limits of ZIP downloads.
+//  6. Memory per request is bounded: one copy buffer for a read, none for a write. Package request
+//     limits headers and parameters, each handler the size of its document, and package intake the total memory
+//     for the documents of all requests. Package zipdownload has the limits of ZIP downloads.
 //
 // A [Handler] is safe for concurrent use. It makes no decisions about data: the storage layers determine the
 // contents of a key and the outcome of a write.

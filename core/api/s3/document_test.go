@@ -18,24 +18,15 @@ func TestDocumentMemory(t *testing.T) {
 	w := newWorld(t)
 	large := ask{method: "POST", target: "/bucket?delete",
 		body: "<Delete>" + strings.Repeat("<Object><Key>a</Key></Object>", 1000) + "</Delete>"}
-	others := w.h.documents.NewBodyReader(context.Background(), zeros{})
+	others := w.h.config.Documents.NewBodyReader(context.Background(), zeros{})
 	most, _ := io.Copy(io.Discard, others)
 	w.refused(503, "SlowDown", large)
 	others.Release()
 	if resp := w.do(large); resp.StatusCode != 200 {
 		t.Errorf("with free memory: %d %s", resp.StatusCode, text(resp))
 	}
-	if again, _ := io.Copy(io.Discard, w.h.documents.NewBodyReader(context.Background(), zeros{})); again != most {
+	if again, _ := io.Copy(io.Discard, w.h.config.Documents.NewBodyReader(context.Background(),
+		zeros{})); again != most {
 		t.Errorf("%d bytes are free after the requests, %d before", again, most)
-	}
-}
-
-func TestIncompletePartIsMalformed(t *testing.T) {
-	for _, part := range []string{"", "<ETag>a</ETag>", "<PartNumber>1</PartNumber>"} {
-		_, err := parseCompleteUpload([]byte("<CompleteMultipartUpload><Part>" + part +
-			"</Part></CompleteMultipartUpload>"))
-		if err == nil || toAPIError(err, false).name != "MalformedXML" {
-			t.Errorf("%q: %v", part, err)
-		}
 	}
 }

@@ -296,7 +296,7 @@ func (s *fakeStore) RunRevocable(ctx context.Context, u bucket.RequestAuthorizat
 // fakeBuckets gives the bucket half of the store its Delete.
 type fakeBuckets struct{ *fakeStore }
 
-func (s fakeBuckets) Delete(ctx context.Context, b bucket.Bucket) error { return s.Delete_(ctx, b) }
+func (f fakeBuckets) Delete(ctx context.Context, b bucket.Bucket) error { return f.Delete_(ctx, b) }
 
 // bucketID is the id that the fake gives a bucket.
 func bucketID(name string) (id bucket.BucketID) {

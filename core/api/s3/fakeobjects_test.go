@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 
+	"granary/core/api/s3/internal/backend"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/s3/ssec"
@@ -95,7 +96,8 @@ func (s *fakeStore) find(b bucket.BucketID, k object.Key, version string) (*fake
 	return o, nil
 }
 
-func (s *fakeStore) Get(_ context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (Object, error) {
+func (s *fakeStore) Get(_ context.Context, b bucket.BucketID, k object.Key, o object.GetOptions) (backend.Object,
+	error) {
 	defer s.lock()()
 	s.gets = append(s.gets, o)
 	f, err := s.find(b, k, o.Version)
@@ -110,25 +112,26 @@ type fakeReader struct {
 	s *fakeStore
 }
 
-func (o *fakeReader) Info() object.Info { return o.info }
-func (o *fakeReader) Close()            {}
+func (r *fakeReader) Info() object.Info { return r.info }
 
-func (o *fakeReader) Parts() []object.PartInfo {
-	if len(o.parts) == 0 {
-		return []object.PartInfo{{Number: 1, Size: o.info.Size, Checksums: o.info.Checksums}}
+func (r *fakeReader) Close() {}
+
+func (r *fakeReader) Parts() []object.PartInfo {
+	if len(r.parts) == 0 {
+		return []object.PartInfo{{Number: 1, Size: r.info.Size, Checksums: r.info.Checksums}}
 	}
-	return o.parts
+	return r.parts
 }
 
-func (o *fakeReader) Open(_ context.Context, off, n int64) (io.ReadCloser, error) {
-	if o.s.failAll {
+func (r *fakeReader) Open(_ context.Context, off, n int64) (io.ReadCloser, error) {
+	if r.s.failAll {
 		return nil, fmt.Errorf("block 0: %w", quorum.ErrUnavailable)
 	}
-	r := io.Reader(bytes.NewReader(o.data[off : off+n]))
-	if o.s.failAt > 0 && off+n > o.s.failAt {
-		r = io.MultiReader(bytes.NewReader(o.data[off:o.s.failAt]), failingReader{})
+	content := io.Reader(bytes.NewReader(r.data[off : off+n]))
+	if r.s.failAt > 0 && off+n > r.s.failAt {
+		content = io.MultiReader(bytes.NewReader(r.data[off:r.s.failAt]), failingReader{})
 	}
-	return io.NopCloser(struct{ io.Reader }{r}), nil
+	return io.NopCloser(struct{ io.Reader }{content}), nil
 }
 
 // content reads what is copied.
@@ -334,7 +337,7 @@ func (s *fakeStore) Copy(_ context.Context, in *bucket.Bucket, k object.Key, src
 	return o.info, nil
 }
 
-func (s *fakeStore) WithOptions(table.ReadOptions) Objects { return s }
+func (s *fakeStore) WithOptions(table.ReadOptions) backend.Objects { return s }
 
 // Move is tested with the real store, in sim/world.
 func (s *fakeStore) Move(context.Context, *bucket.Bucket, object.MoveRequest) (object.Info, error) {

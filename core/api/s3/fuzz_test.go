@@ -2,151 +2,19 @@ package s3
 
 import (
 	"crypto/tls"
-	"encoding/xml"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
-	"granary/core/api/intake"
+	"granary/core/api/s3/internal/ingest"
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/request"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
-
-//fuzz:strangers
-func FuzzCopySource(f *testing.F) {
-	for _, s := range []string{"bucket/key", "/bucket/a%20b//c", "bucket/a?versionId=1", "arn:aws:s3:::b",
-		"%", "bucket/%ff"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, value string) {
-		s, err := parseCopySource(value)
-		if err != nil {
-			return
-		}
-		if bucket.CheckName(s.bucket) != nil || s.key == "" || len(s.key) > object.KeyMax ||
-			!utf8.ValidString(string(s.key)) {
-			t.Fatalf("%q became %+v", value, s)
-		}
-		text := s.bucket + "/" + string(appendPercentEncoded(nil, string(s.key)))
-		if s.version != "" {
-			text += "?versionId=" + s.version
-		}
-		again, err := parseCopySource(text)
-		if err != nil || again != s {
-			t.Fatalf("%+v does not come back: %+v, %v", s, again, err)
-		}
-	})
-}
-
-//fuzz:strangers
-func FuzzRange(f *testing.F) {
-	for _, s := range []string{"bytes=0-1", "bytes=-5", "bytes=5-", "bytes=9223372036854775808-",
-		"bytes=0-1,2-3", "x"} {
-		f.Add(s, int64(10))
-	}
-	f.Fuzz(func(t *testing.T, value string, size int64) {
-		if size < 0 {
-			return
-		}
-		e, err := parseRange(value).resolveForSize(size)
-		if err == nil && (e.off < 0 || e.length < 0 || e.off+e.length > size || e.partial && e.length == 0) {
-			t.Fatalf("%q of %d bytes: %+v", value, size, e)
-		}
-	})
-}
-
-//fuzz:others
-func FuzzDeleteXML(f *testing.F) {
-	f.Add([]byte("<Delete><Quiet>true</Quiet><Object><Key>a</Key></Object></Delete>"))
-	f.Add([]byte(`<?xml version="1.0"?>
-		<Delete xmlns="x"><Object><Key>&#x61;</Key><VersionId/></Object></Delete>`))
-	f.Add([]byte("<Delete><Object>"))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		l, err := parseDeleteObjects(b)
-		if err != nil {
-			if f := toAPIError(err, true); f.status >= 500 && f.name != "NotImplemented" {
-				t.Fatalf("%q: %v", b, err)
-			}
-			return
-		}
-		if len(l.objects) == 0 || len(l.objects) > object.DeleteMax {
-			t.Fatalf("%d keys", len(l.objects))
-		}
-		var answer, d xmlWriter // d names the objects as a listing does
-		l.writeResult(&answer, make([]deleteResult, len(l.objects)))
-		if err := xml.Unmarshal(answer.b, new(struct{})); err != nil {
-			t.Fatalf("the answer %q: %v", answer.b, err)
-		}
-		d.openRoot("Delete")
-		for i, o := range l.objects {
-			if !utf8.ValidString(o.key) {
-				t.Fatalf("key %q", o.key)
-			}
-			d.open("Object")
-			d.writeKey("Key", o.key)
-			d.writeKeyIfNotEmpty("VersionId", o.version)
-			d.close("Object")
-			l.objects[i].etag = ""
-		}
-		d.close("Delete")
-		again, err := parseDeleteObjects(d.b)
-		if err != nil || !slices.Equal(again.objects, l.objects) {
-			t.Fatalf("%q came back as %q: %v", l.objects, again.objects, err)
-		}
-	})
-}
-
-//fuzz:strangers
-func FuzzCompleteXML(f *testing.F) {
-	for _, part := range []string{"<PartNumber>1</PartNumber><ETag>&quot;x&quot;</ETag>",
-		"<PartNumber>0</PartNumber>"} {
-		f.Add([]byte("<CompleteMultipartUpload><Part>" + part + "</Part></CompleteMultipartUpload>"))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		parts, err := parseCompleteUpload(b)
-		if err != nil {
-			return
-		}
-		for _, p := range parts {
-			if p.Number < 1 || p.Number > object.PartMax || p.ETag == "" {
-				t.Fatalf("%+v", p)
-			}
-		}
-	})
-}
-
-//fuzz:others
-func FuzzCORSXML(f *testing.F) {
-	f.Add([]byte("<CORSConfiguration><CORSRule><ID>a</ID><AllowedOrigin>https://*.example</AllowedOrigin>" +
-		"<AllowedMethod>GET</AllowedMethod><AllowedHeader>*</AllowedHeader>" +
-		"<ExposeHeader>ETag</ExposeHeader><MaxAgeSeconds>600</MaxAgeSeconds></CORSRule></CORSConfiguration>"))
-	f.Add([]byte("<CORSConfiguration><CORSRule><MaxAgeSeconds>x</MaxAgeSeconds></CORSRule>" +
-		"</CORSConfiguration>"))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		rules, err := parseCORS(b)
-		if err != nil {
-			f := toAPIError(err, true)
-			if f.status >= 500 && f.name != "NotImplemented" || len(f.clientMessage()) > 4096 {
-				t.Fatalf("%q: %v", b, err)
-			}
-			return
-		}
-		if err := rules.Check(); err != nil {
-			t.Fatalf("%q is let in: %v", b, err)
-		}
-		var d xmlWriter
-		d.writeCORS(rules)
-		again, err := parseCORS(d.b)
-		if err != nil || !reflect.DeepEqual(rules, again) {
-			t.Fatalf("%+v came back as %+v, %v", rules, again, err)
-		}
-	})
-}
 
 // smallDocuments are the XML documents that have no target of their own, each with a request that takes it.
 var smallDocuments = []struct {
@@ -154,24 +22,26 @@ var smallDocuments = []struct {
 	status       int  // of the seed
 	read         bool // GET answers with a document that PUT takes
 }{
-	{"/bucket?acl", "<AccessControlPolicy><AccessControlList><Grant><Grantee><ID>" + adminKey +
+	{target: "/bucket?acl", seed: "<AccessControlPolicy><AccessControlList><Grant><Grantee><ID>" + adminKey +
 		"</ID></Grantee><Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>",
-		200, true},
+		status: 200, read: true},
 	// The fake store refuses every change of a lock, after the document is parsed.
-	{"/bucket/a?retention", "<Retention><Mode>GOVERNANCE</Mode>" +
-		"<RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>", 403, false},
-	{"/bucket/a?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>", 403, false},
-	{"/bucket?object-lock", "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
-		"<DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule>" +
-		"</ObjectLockConfiguration>", 200, true},
-	{"/bucket?versioning", "<VersioningConfiguration><Status>Enabled</Status>" +
-		"<MfaDelete>Disabled</MfaDelete></VersioningConfiguration>", 200, true},
-	{"/bucket?publicAccessBlock", "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls>" +
-		"</PublicAccessBlockConfiguration>", 200, true},
-	{"/bucket?requestPayment", `<RequestPaymentConfiguration xmlns="x"> <Payer>BucketOwner</Payer>` +
-		"<!-- c --></RequestPaymentConfiguration>", 200, true},
-	{"/other", "<CreateBucketConfiguration><LocationConstraint>" + region + "</LocationConstraint>" +
-		"</CreateBucketConfiguration>", 200, false},
+	{target: "/bucket/a?retention", seed: "<Retention><Mode>GOVERNANCE</Mode>" +
+		"<RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>", status: 403},
+	{target: "/bucket/a?legal-hold", seed: "<LegalHold><Status>ON</Status></LegalHold>", status: 403},
+	{target: "/bucket?object-lock",
+		seed: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
+			"<DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule>" +
+			"</ObjectLockConfiguration>", status: 200, read: true},
+	{target: "/bucket?versioning", seed: "<VersioningConfiguration><Status>Enabled</Status>" +
+		"<MfaDelete>Disabled</MfaDelete></VersioningConfiguration>", status: 200, read: true},
+	{target: "/bucket?publicAccessBlock",
+		seed: "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls>" +
+			"</PublicAccessBlockConfiguration>", status: 200, read: true},
+	{target: "/bucket?requestPayment", seed: `<RequestPaymentConfiguration xmlns="x"> <Payer>BucketOwner</Payer>` +
+		"<!-- c --></RequestPaymentConfiguration>", status: 200, read: true},
+	{target: "/other", seed: "<CreateBucketConfiguration><LocationConstraint>" + region + "</LocationConstraint>" +
+		"</CreateBucketConfiguration>", status: 200},
 }
 
 // FuzzDocuments: a refusal is short, and blames the client. A setting that is read and put again stays the
@@ -228,18 +98,17 @@ func FuzzRoute(f *testing.F) {
 		if header != "" {
 			r.Header.Set(header, "1")
 		}
-		c := &request{h: w.h, http: r, w: httptest.NewRecorder()}
-		c.path, c.query = intake.RawPathAndQuery(r)
-		if err := c.parseTarget(); err == nil && method != "OPTIONS" && c.selectOperation() == nil {
-			if c.op == nil || c.op.method != method || c.op.at != c.at {
-				t.Fatalf("%s %s: %+v", method, target, c.op)
+		if routed, err := w.route(r); err == nil && method != "OPTIONS" {
+			op := routed.Op
+			if op == nil || op.Method != method && !(op.AlsoPost && method == "POST") || op.Level != routed.Level {
+				t.Fatalf("%s %s: %+v", method, target, op)
 			}
-			if c.at != atService && bucket.CheckName(c.bucketName) != nil || c.at == atObject &&
-				checkObjectKey(string(c.key)) != nil {
-				t.Fatalf("%s: bucket %q, key %q", target, c.bucketName, c.key)
+			if op.Level != operation.AtService && bucket.CheckName(routed.BucketName) != nil ||
+				op.Level == operation.AtObject && request.CheckObjectKey(string(routed.Key)) != nil {
+				t.Fatalf("%s: bucket %q, key %q", target, routed.BucketName, routed.Key)
 			}
-			rule := headerIndex.find(http.CanonicalHeaderKey(header), c.opID)
-			if err := c.checkHeadersAndParams(); err == nil && rule != nil && rule.rejectsValues([]string{"1"}) {
+			rule := op.HeaderRule(http.CanonicalHeaderKey(header))
+			if err := routed.CheckHeadersAndParams(); err == nil && rule != nil && rule.Rejects([]string{"1"}) {
 				t.Fatalf("%s %s: the refused header %q went through", method, target, header)
 			}
 		}
@@ -284,32 +153,40 @@ var publicSeeds = []struct {
 	status                        int
 	method, target, headers, body string
 }{
-	{206, "GET", "/bucket/a", "Range: bytes=1-2", ""},
-	{206, "GET", "/bucket/a?partNumber=1", "If-Modified-Since: Sun, 06 Nov 1994 08:49:37 GMT", ""},
-	{304, "GET", "/bucket/a", `If-None-Match: W/"x", ` + md5Of("hello") + "\nIf-Match: *", ""},
-	{200, "GET", "/bucket/a?attributes", "X-Amz-Object-Attributes: ETag,ObjectParts\nX-Amz-Max-Parts: 1", ""},
-	{200, "GET", "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1", "Referer: https://a.example/", ""},
-	{200, "GET", "/bucket?versions&key-marker=a&encoding-type=url", "User-Agent: a", ""},
-	{200, "GET", "/bucket/a?uploadId=ID&part-number-marker=0&max-parts=1", "", ""},
-	{200, "PUT", "/bucket/b", "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *", "hi"},
-	{200, "PUT", "/bucket/b", strings.Join(customer(ssecPrefix, strings.Repeat("k", 32)), "\n"), "hello"},
-	{200, "PUT", "/bucket/b", "X-Amz-Content-Sha256: STREAMING-UNSIGNED-PAYLOAD-TRAILER\n" +
-		"X-Amz-Decoded-Content-Length: 5\nX-Amz-Trailer: x-amz-checksum-crc32\n" +
-		"Content-Encoding: aws-chunked, gzip",
-		"5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
-	{200, "PUT", "/bucket/b", "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD",
-		"hello"},
-	{403, "PUT", "/bucket/b", headerLockMode + ": GOVERNANCE\n" + headerLockUntil +
-		": 2100-01-01T00:00:00Z\n" + headerLegalHold + ": ON", "hello"},
-	{200, "PUT", "/bucket/b", "X-Amz-Copy-Source: bucket/a\nX-Amz-Metadata-Directive: REPLACE\n" +
-		"X-Amz-Copy-Source-If-Match: *", ""},
-	{200, "PUT", "/bucket/a?uploadId=ID&partNumber=2", "X-Amz-Copy-Source: bucket/a\n" +
-		"X-Amz-Copy-Source-Range: bytes=0-1", ""},
-	{200, "POST", "/bucket/b?uploads", "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT",
-		""},
-	{200, "POST", "/bucket/a?uploadId=ID", "X-Amz-Mp-Object-Size: 5", "<CompleteMultipartUpload><Part>" +
-		"<PartNumber>1</PartNumber><ETag>" + md5Of("hello") + "</ETag></Part></CompleteMultipartUpload>"},
-	{204, "DELETE", "/bucket/a", "If-Match: " + md5Of("hello"), ""},
+	{status: 206, method: "GET", target: "/bucket/a", headers: "Range: bytes=1-2"},
+	{status: 206, method: "GET", target: "/bucket/a?partNumber=1",
+		headers: "If-Modified-Since: Sun, 06 Nov 1994 08:49:37 GMT"},
+	{status: 304, method: "GET", target: "/bucket/a", headers: `If-None-Match: W/"x", ` + md5Of("hello") +
+		"\nIf-Match: *"},
+	{status: 200, method: "GET", target: "/bucket/a?attributes",
+		headers: "X-Amz-Object-Attributes: ETag,ObjectParts\nX-Amz-Max-Parts: 1"},
+	{status: 200, method: "GET", target: "/bucket?list-type=2&prefix=a&delimiter=/&max-keys=1",
+		headers: "Referer: https://a.example/"},
+	{status: 200, method: "GET", target: "/bucket?versions&key-marker=a&encoding-type=url", headers: "User-Agent: a"},
+	{status: 200, method: "GET", target: "/bucket/a?uploadId=ID&part-number-marker=0&max-parts=1"},
+	{status: 200, method: "PUT", target: "/bucket/b",
+		headers: "X-Amz-Meta-A: =?UTF-8?B?w7w=?=\nX-Amz-Tagging: k=v\nIf-None-Match: *", body: "hi"},
+	{status: 200, method: "PUT", target: "/bucket/b", headers: strings.Join(customer(ssecPrefix, strings.Repeat("k",
+		32)), "\n"), body: "hello"},
+	{status: 200, method: "PUT", target: "/bucket/b",
+		headers: "X-Amz-Content-Sha256: STREAMING-UNSIGNED-PAYLOAD-TRAILER\n" +
+			"X-Amz-Decoded-Content-Length: 5\nX-Amz-Trailer: x-amz-checksum-crc32\n" +
+			"Content-Encoding: aws-chunked, gzip",
+		body: "5\r\nhello\r\n0\r\nx-amz-checksum-crc32:NhCmhg==\r\n\r\n"},
+	{status: 200, method: "PUT", target: "/bucket/b",
+		headers: "Content-Md5: XUFAKrxLKna5cZ2REBfFkg==\nX-Amz-Storage-Class: STANDARD", body: "hello"},
+	{status: 403, method: "PUT", target: "/bucket/b", headers: ingest.HeaderLockMode + ": GOVERNANCE\n" +
+		ingest.HeaderLockUntil + ": 2100-01-01T00:00:00Z\n" + ingest.HeaderLegalHold + ": ON", body: "hello"},
+	{status: 200, method: "PUT", target: "/bucket/b",
+		headers: "X-Amz-Copy-Source: bucket/a\nX-Amz-Metadata-Directive: REPLACE\n" + "X-Amz-Copy-Source-If-Match: *"},
+	{status: 200, method: "PUT", target: "/bucket/a?uploadId=ID&partNumber=2",
+		headers: "X-Amz-Copy-Source: bucket/a\n" + "X-Amz-Copy-Source-Range: bytes=0-1"},
+	{status: 200, method: "POST", target: "/bucket/b?uploads",
+		headers: "X-Amz-Checksum-Algorithm: CRC32\nX-Amz-Checksum-Type: FULL_OBJECT"},
+	{status: 200, method: "POST", target: "/bucket/a?uploadId=ID", headers: "X-Amz-Mp-Object-Size: 5",
+		body: "<CompleteMultipartUpload><Part>" + "<PartNumber>1</PartNumber><ETag>" + md5Of("hello") +
+			"</ETag></Part></CompleteMultipartUpload>"},
+	{status: 204, method: "DELETE", target: "/bucket/a", headers: "If-Match: " + md5Of("hello")},
 }
 
 // FuzzPublic sends requests without a signature to a bucket in which everybody may do everything. None of

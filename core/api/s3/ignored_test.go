@@ -23,19 +23,21 @@ func TestIgnoredHeadersAndParams(t *testing.T) {
 		ask    ask
 		holds  string // in the answer
 	}{
-		{200, ask{method: "PUT", target: "/bucket/b?later=1", body: "new"}, ""},
-		{200, ask{method: "POST", target: "/bucket/b?uploads&later=1"}, "<UploadId>"},
-		{200, ask{method: "PUT", target: "/bucket/u?later=1&partNumber=2&" + upload, body: "part"}, ""},
-		{204, ask{method: "DELETE", target: "/bucket/u?later=1&" + upload}, ""},
-		{204, ask{method: "DELETE", target: "/bucket/a?later=1", headers: bodiless}, ""},
-		{200, ask{method: "POST", target: "/bucket?delete&later=1", body: deletion}, "<Deleted><Key>a</Key>"},
-		{206, ask{method: "GET", target: "/bucket/a?later", headers: bodiless}, "precious"},
-		{206, ask{method: "HEAD", target: "/bucket/a?later", headers: bodiless}, ""},
-		{200, ask{method: "GET", target: "/bucket?list-type=2&later", headers: bodiless}, "<Key>a</Key>"},
-		{200, ask{method: "HEAD", target: "/bucket", headers: bodiless}, ""},
-		{200, ask{method: "GET", target: "/", headers: bodiless}, "<Name>bucket</Name>"},
-		{200, ask{method: "PUT", target: "/bucket2"}, ""},
-		{200, putRules(corsXML("*", "GET", "")), ""},
+		{status: 200, ask: ask{method: "PUT", target: "/bucket/b?later=1", body: "new"}},
+		{status: 200, ask: ask{method: "POST", target: "/bucket/b?uploads&later=1"}, holds: "<UploadId>"},
+		{status: 200, ask: ask{method: "PUT", target: "/bucket/u?later=1&partNumber=2&" + upload, body: "part"}},
+		{status: 204, ask: ask{method: "DELETE", target: "/bucket/u?later=1&" + upload}},
+		{status: 204, ask: ask{method: "DELETE", target: "/bucket/a?later=1", headers: bodiless}},
+		{status: 200, ask: ask{method: "POST", target: "/bucket?delete&later=1", body: deletion},
+			holds: "<Deleted><Key>a</Key>"},
+		{status: 206, ask: ask{method: "GET", target: "/bucket/a?later", headers: bodiless}, holds: "precious"},
+		{status: 206, ask: ask{method: "HEAD", target: "/bucket/a?later", headers: bodiless}},
+		{status: 200, ask: ask{method: "GET", target: "/bucket?list-type=2&later", headers: bodiless},
+			holds: "<Key>a</Key>"},
+		{status: 200, ask: ask{method: "HEAD", target: "/bucket", headers: bodiless}},
+		{status: 200, ask: ask{method: "GET", target: "/", headers: bodiless}, holds: "<Name>bucket</Name>"},
+		{status: 200, ask: ask{method: "PUT", target: "/bucket2"}},
+		{status: 200, ask: putRules(corsXML("*", "GET", ""))},
 	}
 	for _, tt := range tests {
 		t.Run(tt.ask.method+" "+tt.ask.target, func(t *testing.T) {

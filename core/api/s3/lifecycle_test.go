@@ -1,9 +1,10 @@
 package s3
 
 import (
-	"reflect"
 	"strings"
 	"testing"
+
+	"granary/core/api/s3/internal/s3xml"
 )
 
 // lifecycleXML is a document with one enabled rule for everything.
@@ -12,7 +13,7 @@ func lifecycleXML(actions string) string {
 		"</Rule></LifecycleConfiguration>"
 }
 
-const wholeLifecycle = `<LifecycleConfiguration xmlns="` + xmlNamespace + `">` +
+const wholeLifecycle = `<LifecycleConfiguration xmlns="` + s3xml.Namespace + `">` +
 	`<Rule><ID>logs &amp; more</ID><Filter><And><Prefix>log/</Prefix>` +
 	`<Tag><Key>a</Key><Value>1</Value></Tag>` +
 	`<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan><ObjectSizeLessThan>1000</ObjectSizeLessThan></And>` +
@@ -44,19 +45,6 @@ func answersLifecycle(s *transcript) {
 	s.ask(ask{method: "HEAD", target: "/bucket/log/a"})
 }
 
-// TestLifecycleRoundTrip checks that lifecycle rules are returned as they were set.
-func TestLifecycleRoundTrip(t *testing.T) {
-	rules, err := parseLifecycle([]byte(wholeLifecycle))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var d xmlWriter
-	d.writeLifecycle(rules)
-	if got := strings.TrimPrefix(string(d.b), xmlDeclaration); got != wholeLifecycle {
-		t.Errorf("%s", got)
-	}
-}
-
 func TestBadLifecycle(t *testing.T) {
 	w := newWorld(t)
 	w.must(200, ask{method: "PUT", target: "/bucket?lifecycle", body: wholeLifecycle})
@@ -67,48 +55,55 @@ func TestBadLifecycle(t *testing.T) {
 		code   string
 		body   string
 	}{
-		{"no rule", 400, "MalformedXML", "<LifecycleConfiguration/>"},
-		{"no action", 400, "InvalidRequest", lifecycleXML("")},
-		{"no days", 400, "InvalidArgument", lifecycleXML("<Expiration><Days>0</Days></Expiration>")},
-		{"half a day", 400, "InvalidArgument", lifecycleXML("<Expiration><Days>0.5</Days></Expiration>")},
-		{"a date without dashes", 400, "InvalidArgument",
-			lifecycleXML("<Expiration><Date>20270101</Date></Expiration>")},
-		{"a date at noon", 400, "InvalidArgument",
-			lifecycleXML("<Expiration><Date>2027-01-01T12:00:00Z</Date></Expiration>")},
-		{"a transition to STANDARD", 400, "InvalidArgument",
-			lifecycleXML("<Transition><Days>1</Days><StorageClass>STANDARD</StorageClass></Transition>")},
-		{"a transition without a time", 400, "MalformedXML",
-			lifecycleXML("<Transition><StorageClass>GLACIER</StorageClass></Transition>")},
-		{"two transitions to one class", 400, "InvalidArgument", lifecycleXML(
+		{name: "no rule", status: 400, code: "MalformedXML", body: "<LifecycleConfiguration/>"},
+		{name: "no action", status: 400, code: "InvalidRequest", body: lifecycleXML("")},
+		{name: "no days", status: 400, code: "InvalidArgument",
+			body: lifecycleXML("<Expiration><Days>0</Days></Expiration>")},
+		{name: "half a day", status: 400, code: "InvalidArgument",
+			body: lifecycleXML("<Expiration><Days>0.5</Days></Expiration>")},
+		{name: "a date without dashes", status: 400, code: "InvalidArgument",
+			body: lifecycleXML("<Expiration><Date>20270101</Date></Expiration>")},
+		{name: "a date at noon", status: 400, code: "InvalidArgument",
+			body: lifecycleXML("<Expiration><Date>2027-01-01T12:00:00Z</Date></Expiration>")},
+		{name: "a transition to STANDARD", status: 400, code: "InvalidArgument",
+			body: lifecycleXML("<Transition><Days>1</Days><StorageClass>STANDARD</StorageClass></Transition>")},
+		{name: "a transition without a time", status: 400, code: "MalformedXML",
+			body: lifecycleXML("<Transition><StorageClass>GLACIER</StorageClass></Transition>")},
+		{name: "two transitions to one class", status: 400, code: "InvalidArgument", body: lifecycleXML(
 			strings.Repeat("<Transition><Days>0</Days><StorageClass>GLACIER</StorageClass></Transition>", 2))},
-		{"an empty transition of versions", 400, "MalformedXML",
-			lifecycleXML(days + "<NoncurrentVersionTransition/>")},
-		{"no such status", 400, "MalformedXML",
-			strings.Replace(lifecycleXML(days), "Enabled", "enabled", 1)},
-		{"no filter", 400, "MalformedXML", strings.Replace(lifecycleXML(days), "<Filter/>", "", 1)},
-		{"filter and prefix", 400, "MalformedXML",
-			strings.Replace(lifecycleXML(days), "<Filter/>", "<Filter/><Prefix/>", 1)},
-		{"an unknown criterion", 400, "MalformedXML", strings.Replace(lifecycleXML(days), "<Filter/>",
-			"<Filter><prefix>log/</prefix></Filter>", 1)},
-		{"a criterion beside And", 400, "MalformedXML", strings.Replace(lifecycleXML(days), "<Filter/>",
-			"<Filter><Prefix>log/</Prefix><And><Prefix>web/</Prefix></And></Filter>", 1)},
-		{"a size below 0", 400, "InvalidArgument", strings.Replace(lifecycleXML(days), "<Filter/>",
-			"<Filter><ObjectSizeLessThan>-1</ObjectSizeLessThan></Filter>", 1)},
-		{"two criteria without And", 400, "MalformedXML", strings.Replace(lifecycleXML(days), "<Filter/>",
-			"<Filter><Prefix/><ObjectSizeLessThan>9</ObjectSizeLessThan></Filter>", 1)},
-		{"a prefix without its element", 400, "MalformedXML",
-			strings.Replace(lifecycleXML(days), "<Filter/>", "<Filter>log/</Filter>", 1)},
-		{"a repeated tag key", 400, "InvalidRequest", strings.Replace(lifecycleXML(days), "<Filter/>",
-			"<Filter><And>"+strings.Repeat("<Tag><Key>a</Key><Value/></Tag>", 2)+"</And></Filter>", 1)},
-		{"MinIO's deletion of all versions", 501, "NotImplemented", lifecycleXML(
+		{name: "an empty transition of versions", status: 400, code: "MalformedXML",
+			body: lifecycleXML(days + "<NoncurrentVersionTransition/>")},
+		{name: "no such status", status: 400, code: "MalformedXML",
+			body: strings.Replace(lifecycleXML(days), "Enabled", "enabled", 1)},
+		{name: "no filter", status: 400, code: "MalformedXML", body: strings.Replace(lifecycleXML(days), "<Filter/>",
+			"", 1)},
+		{name: "filter and prefix", status: 400, code: "MalformedXML",
+			body: strings.Replace(lifecycleXML(days), "<Filter/>", "<Filter/><Prefix/>", 1)},
+		{name: "an unknown criterion", status: 400, code: "MalformedXML", body: strings.Replace(lifecycleXML(days),
+			"<Filter/>", "<Filter><prefix>log/</prefix></Filter>", 1)},
+		{name: "a criterion beside And", status: 400, code: "MalformedXML", body: strings.Replace(lifecycleXML(days),
+			"<Filter/>", "<Filter><Prefix>log/</Prefix><And><Prefix>web/</Prefix></And></Filter>", 1)},
+		{name: "a size below 0", status: 400, code: "InvalidArgument", body: strings.Replace(lifecycleXML(days),
+			"<Filter/>", "<Filter><ObjectSizeLessThan>-1</ObjectSizeLessThan></Filter>", 1)},
+		{name: "two criteria without And", status: 400, code: "MalformedXML",
+			body: strings.Replace(lifecycleXML(days), "<Filter/>",
+				"<Filter><Prefix/><ObjectSizeLessThan>9</ObjectSizeLessThan></Filter>", 1)},
+		{name: "a prefix without its element", status: 400, code: "MalformedXML",
+			body: strings.Replace(lifecycleXML(days), "<Filter/>", "<Filter>log/</Filter>", 1)},
+		{name: "a repeated tag key", status: 400, code: "InvalidRequest", body: strings.Replace(lifecycleXML(days),
+			"<Filter/>", "<Filter><And>"+strings.Repeat("<Tag><Key>a</Key><Value/></Tag>", 2)+"</And></Filter>", 1)},
+		{name: "MinIO's deletion of all versions", status: 501, code: "NotImplemented", body: lifecycleXML(
 			"<Expiration><Days>1</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>")},
-		{"days and delete markers", 400, "MalformedXML", lifecycleXML(
+		{name: "days and delete markers", status: 400, code: "MalformedXML", body: lifecycleXML(
 			"<Expiration><Days>1</Days><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>")},
-		{"delete markers neither true nor false", 400, "MalformedXML", lifecycleXML(
+		{name: "delete markers neither true nor false", status: 400, code: "MalformedXML", body: lifecycleXML(
 			"<Expiration><Days>1</Days><ExpiredObjectDeleteMarker>yes</ExpiredObjectDeleteMarker></Expiration>")},
-		{"an empty action", 400, "MalformedXML", lifecycleXML(days + "<NoncurrentVersionExpiration/>")},
-		{"the date zero", 400, "InvalidArgument", lifecycleXML("<Expiration><Date>1970-01-01</Date></Expiration>")},
-		{"too large", 400, "MaxMessageLengthExceeded", strings.Repeat(" ", lifecycleBodyMax+1)},
+		{name: "an empty action", status: 400, code: "MalformedXML",
+			body: lifecycleXML(days + "<NoncurrentVersionExpiration/>")},
+		{name: "the date zero", status: 400, code: "InvalidArgument",
+			body: lifecycleXML("<Expiration><Date>1970-01-01</Date></Expiration>")},
+		{name: "too large", status: 400, code: "MaxMessageLengthExceeded", body: strings.Repeat(" ", lifecycleBodyMax+
+			1)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w.refused(tt.status, tt.code, ask{method: "PUT", target: "/bucket?lifecycle", body: tt.body})
@@ -118,25 +113,4 @@ func TestBadLifecycle(t *testing.T) {
 		"<ID>versions</ID>") {
 		t.Errorf("the rules are now %s", body)
 	}
-}
-
-//fuzz:others
-func FuzzLifecycleXML(f *testing.F) {
-	f.Add([]byte(wholeLifecycle))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		rules, err := parseLifecycle(b)
-		if err != nil {
-			f := toAPIError(err, true)
-			if f.status >= 500 && f.name != "NotImplemented" || len(f.clientMessage()) > 9000 {
-				t.Fatalf("%q: %v", b, err)
-			}
-			return
-		}
-		var d xmlWriter
-		d.writeLifecycle(rules)
-		again, err := parseLifecycle(d.b)
-		if err != nil || !reflect.DeepEqual(rules, again) {
-			t.Fatalf("%+v came back as %+v, %v", rules, again, err)
-		}
-	})
 }

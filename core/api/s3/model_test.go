@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"granary/core/api/audit"
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/s3err"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -85,13 +87,14 @@ var sameRequests = map[string]string{
 // servedName returns the name under which the endpoint serves the operation.
 func (o *modelOperation) servedName() string { return cmp.Or(sameRequests[o.name], o.name) }
 
-// id returns the operation's ID, or opNone if it is not implemented.
-func (o *modelOperation) id() opID {
-	name := o.servedName()
-	if i := slices.IndexFunc(settingRoutes, func(r subresourceRoute) bool { return r.name == name }); i >= 0 {
-		return settingRoutes[i].op
+// find returns the operation's row in the table, or nil if it is not implemented.
+func (o *modelOperation) find() *operation.Operation {
+	for _, op := range operation.Implemented() {
+		if op.Name == o.servedName() {
+			return op
+		}
 	}
-	return opID(max(0, slices.IndexFunc(operations[:], func(op operation) bool { return op.name == name })))
+	return nil
 }
 
 const modelContent = "precious"
@@ -131,7 +134,7 @@ func (o *modelOperation) request() ask {
 	case "PutObjectAcl":
 		a = withHeader(a, "x-amz-acl", "private")
 	case "ListMultipartUploads":
-		a = withParam(a, "key-marker", "a") // upload-id-marker applies only with it
+		a = withParam(a, "key-marker", "a") // upload-op-marker applies only with it
 	case "UploadPartCopy":
 		a = withHeader(a, "x-amz-copy-source", "bucket/source")
 	case "GetObjectAttributes":
@@ -160,11 +163,11 @@ func withHeader(a ask, name, value string) ask {
 // part.
 func newModelWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.must(200, ask{method: put, target: "/bucket/key", body: modelContent})
-	w.must(200, ask{method: put, target: "/bucket/source", body: "source",
+	w.must(200, ask{method: "PUT", target: "/bucket/key", body: modelContent})
+	w.must(200, ask{method: "PUT", target: "/bucket/source", body: "source",
 		headers: []string{"X-Amz-Storage-Class: GLACIER"}})
-	w.must(200, ask{method: post, target: "/bucket/key?uploads"})
-	w.must(200, ask{method: put, target: "/bucket/key?partNumber=1&uploadId=" + object.UploadID{15: 1}.String(),
+	w.must(200, ask{method: "POST", target: "/bucket/key?uploads"})
+	w.must(200, ask{method: "PUT", target: "/bucket/key?partNumber=1&uploadId=" + object.UploadID{15: 1}.String(),
 		body: modelContent})
 	b := w.store.buckets["bucket"]
 	b.Versioning, b.ObjectLock = bucket.Versioned, &bucket.ObjectLock{}
@@ -184,7 +187,8 @@ type outcome struct {
 // outcomeOf sends one request to a new model world.
 func outcomeOf(t *testing.T, build func(*world) *http.Request) (o outcome) {
 	w := newModelWorld(t)
-	w.h.audit = func(e audit.Entry) { o.operation = e.Operation }
+	w.config.Audit = func(e audit.Entry) { o.operation = e.Operation }
+	w.restart()
 	resp := w.serve(build(w))
 	o.status, o.header, o.body, o.stored = resp.StatusCode, resp.Header, text(resp), w.stored()
 	return o
@@ -199,7 +203,7 @@ func (a ask) build(w *world) *http.Request { return w.request(a) }
 func (o outcome) expectRefusal(t *testing.T, code, cause string) {
 	t.Helper()
 	isNamed := errorCode(o.body) == code && strings.Contains(strings.ToLower(o.body), strings.ToLower(cause))
-	if o.status != errorCodeByName[code].status || !isNamed && o.body != "" { // a response to HEAD has no body
+	if o.status != s3err.CodeByName[code].Status || !isNamed && o.body != "" { // a response to HEAD has no body
 		t.Errorf("%s with %s: status %d, want %s: %s", o.operation, cause, o.status, code, o.body)
 	}
 	if !reflect.DeepEqual(o.stored, newModelWorld(t).stored()) {
@@ -216,10 +220,10 @@ func TestModelOperations(t *testing.T) {
 			got.expectRefusal(t, "InvalidBucketName", o.name)
 			a := o.request()
 			a.host = "bucket.s3.example.org"
-			outcomeOf(t, a.build).expectRefusal(t, "MethodNotAllowed", post)
+			outcomeOf(t, a.build).expectRefusal(t, "MethodNotAllowed", "POST")
 		case got.operation != o.servedName():
-			t.Errorf("%s is served as %s: add it to subresourceRoutes", o.name, got.operation)
-		case o.id() == opNone:
+			t.Errorf("%s is served as %s: add it to the table of operations", o.name, got.operation)
+		case o.find() == nil:
 			got.expectRefusal(t, "NotImplemented", o.name)
 		}
 	}
@@ -228,7 +232,7 @@ func TestModelOperations(t *testing.T) {
 // A write with a sub-resource that S3 adds later must not act on the object or bucket itself.
 func TestModelWritesWithUnknownSubresource(t *testing.T) {
 	for _, o := range parseModel(t) {
-		if operations[o.id()].writes {
+		if operation.Writes.Has(o.find()) {
 			outcomeOf(t, withParam(o.request(), "invented", "").build).expectRefusal(t, "NotImplemented", "invented")
 		}
 	}
@@ -257,26 +261,26 @@ var effectsTestedElsewhere = map[string]string{
 }
 
 // checkRule sends requests with a header or parameter, and checks that the endpoint does what its rule says.
-func checkRule(t *testing.T, o *modelOperation, name string, rule *supportRule, with func(ask, string, string) ask) {
+func checkRule(t *testing.T, o *modelOperation, name string, rule *operation.Rule, with func(ask, string, string) ask) {
 	t.Helper()
 	if rule == nil {
-		t.Errorf("%s: %s has no rule in table.go, and would be ignored", o.name, name)
+		t.Errorf("%s: %s has no rule in package operation, and would be ignored", o.name, name)
 		return
 	}
 	value := cmp.Or(sampleValues[name], "invalid")
-	if rule.handling == fixed {
+	if rule.Handling == operation.Fixed {
 		value = "invalid"
 	}
 	got := outcomeOf(t, with(o.request(), name, value).build)
 	hasEffect := !reflect.DeepEqual(got, outcomeOf(t, o.request().build))
-	switch rule.handling {
-	case rejected, fixed:
-		got.expectRefusal(t, cmp.Or(rule.code, "NotImplemented"), name)
-	case ignored:
-		if hasEffect || rule.note == "" {
+	switch rule.Handling {
+	case operation.Rejected, operation.Fixed:
+		got.expectRefusal(t, cmp.Or(rule.Code, "NotImplemented"), name)
+	case operation.Ignored:
+		if hasEffect || rule.Note == "" {
 			t.Errorf("%s: %s is listed as ignored, but has an effect or lacks a reason", o.name, name)
 		}
-	case used:
+	case operation.Used:
 		if !hasEffect && effectsTestedElsewhere[name] == "" {
 			t.Errorf("%s: %s is listed as used, but has no effect: status %d %s", o.name, name, got.status,
 				errorCode(got.body))
@@ -287,15 +291,15 @@ func checkRule(t *testing.T, o *modelOperation, name string, rule *supportRule, 
 // Each header and parameter of an implemented operation has an effect, is refused, or is ignored for a reason.
 func TestModelHeadersAndParams(t *testing.T) {
 	for _, o := range parseModel(t) {
-		id := o.id()
-		if id == opNone {
+		op := o.find()
+		if op == nil {
 			continue
 		}
 		for _, name := range o.headers {
-			checkRule(t, o, name, headerIndex.find(http.CanonicalHeaderKey(name), id), withHeader)
+			checkRule(t, o, name, op.HeaderRule(http.CanonicalHeaderKey(name)), withHeader)
 		}
 		for _, name := range o.params {
-			checkRule(t, o, name, paramIndex.find(name, id), withParam)
+			checkRule(t, o, name, op.ParamRule(name), withParam)
 		}
 	}
 }
@@ -312,8 +316,8 @@ func documentWith(path, content string) string {
 // parsers of configurations, theirs do not report the others.
 func isReadByLenientParser(path string) bool {
 	if name, ok := strings.CutPrefix(path, "CompleteMultipartUpload/Part/"); ok {
-		_, found := reflect.TypeFor[completedPartElement]().FieldByName(name)
-		return found
+		algo, err := auth.ParseAlgorithm(strings.TrimPrefix(name, "Checksum"))
+		return name == "PartNumber" || name == "ETag" || err == nil && algo != auth.NoAlgorithm
 	}
 	return slices.Contains([]string{"Delete/Quiet", "Delete/Object/Key", "Delete/Object/VersionId",
 		"Delete/Object/ETag"}, path)
@@ -322,25 +326,24 @@ func isReadByLenientParser(path string) bool {
 // Each XML element of an implemented operation is read by its parser, or refused with a reason.
 func TestModelElements(t *testing.T) {
 	for _, o := range parseModel(t) {
-		id := o.id()
-		isFixed := slices.ContainsFunc(fixedSettings, func(s fixedSetting) bool { return s.ops[1] == o.name })
-		if id == opNone || isFixed { // a fixed setting accepts only one document
+		op := o.find()
+		if op == nil || op.Fixed != nil { // a fixed setting accepts only one document
 			continue
 		}
 		for _, path := range o.elements {
 			a := o.request()
 			a.body = strings.Replace(documentWith(path, ""), "<Object>", "<Object><Key>key</Key>", 1)
 			got := outcomeOf(t, a.build)
-			rule := slices.IndexFunc(elementRules, func(r supportRule) bool {
-				return r.ops.has(id) && strings.Contains("/"+path+"/", "/"+r.name+"/")
+			rule := slices.IndexFunc(operation.ElementRules, func(r operation.Rule) bool {
+				return r.Ops.Has(op) && strings.Contains("/"+path+"/", "/"+r.Name+"/")
 			})
 			isUnknown := errorCode(got.body) == "MalformedXML" && strings.Contains(got.body, "<Element>")
-			isLenient := id == opDeleteObjects || id == opCompleteMultipartUpload
+			isLenient := op == operation.DeleteObjects || op == operation.CompleteMultipartUpload
 			switch {
 			case rule >= 0:
-				got.expectRefusal(t, "NotImplemented", elementRules[rule].note)
+				got.expectRefusal(t, "NotImplemented", operation.ElementRules[rule].Note)
 			case isUnknown || isLenient && !isReadByLenientParser(path):
-				t.Errorf("%s: the element %s is not read, and has no rule in table.go", o.name, path)
+				t.Errorf("%s: the element %s is not read, and has no rule in package operation", o.name, path)
 			}
 		}
 	}
@@ -365,10 +368,10 @@ func TestUnknownLocksAreRefused(t *testing.T) {
 			return w.form(formAsk{fields: []string{"key=up/key", tt.name + "=ON"}})
 		}}
 		for _, a := range []ask{
-			{method: put, target: "/bucket/key?" + lock, body: "new",
+			{method: "PUT", target: "/bucket/key?" + lock, body: "new",
 				headers: []string{"Content-MD5: " + checksum(auth.MD5, "new")}},
-			{method: put, target: "/bucket/key?x-amz-copy-source=bucket%2Fsource&" + lock},
-			{method: post, target: "/bucket/key?uploads&" + lock},
+			{method: "PUT", target: "/bucket/key?x-amz-copy-source=bucket%2Fsource&" + lock},
+			{method: "POST", target: "/bucket/key?uploads&" + lock},
 		} {
 			requests = append(requests, withHeader(a, tt.name, "ON").build, func(w *world) *http.Request {
 				path, raw, _ := strings.Cut(withParam(a, tt.name, "ON").target, "?")

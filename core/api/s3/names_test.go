@@ -34,23 +34,6 @@ func TestControlCharacters(t *testing.T) {
 	}
 }
 
-// TestKeysBesideControlCharacters checks that the handling of control characters does not alter other keys in
-// the same request.
-func TestKeysBesideControlCharacters(t *testing.T) {
-	for written, want := range map[string]string{
-		"<![CDATA[&#1;]]>":                        "&#1;",
-		"<![CDATA[&#1;&#37;%41\x01\n]]>&#2;":      "&#1;&#37;%41\x01\n\x02",
-		"<!--<![CDATA[-->&#1;<![CDATA[&#1;]]>":    "\x01&#1;",
-		"&#37;41</Key></Object><Object><Key>&#1;": "%41",
-		"&#x25;</Key></Object><Object><Key>\x01":  "%",
-	} {
-		l, err := parseDeleteObjects([]byte("<Delete><Object><Key>" + written + "</Key></Object></Delete>"))
-		if err != nil || l.objects[0].key != want {
-			t.Errorf("%q: %q, %v; want %q", written, l.objects, err, want)
-		}
-	}
-}
-
 // TestCopySourcePlus checks that + means a space in x-amz-copy-source, but a literal + in a path.
 func TestCopySourcePlus(t *testing.T) {
 	w := newWorld(t)

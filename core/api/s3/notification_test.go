@@ -2,10 +2,10 @@ package s3
 
 import (
 	"context"
-	"reflect"
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/s3xml"
 	"granary/core/store/bucket"
 )
 
@@ -58,21 +58,21 @@ func TestNotificationConfiguration(t *testing.T) {
 		status int
 		want   string // the stored rules, or a part of the error
 	}{
-		{topicRule + filtered + functionRule, 200, topicRule + filtered + functionRule},
-		{queueRule(hookARN, keyFilter("prefix", "in/", "SUFFIX", " .jpg")), 200, filtered},
-		{queueRule("hook", ""), 400, "<ArgumentName>Queue</ArgumentName><ArgumentValue>hook<"},
-		{queueRule("arn:aws:sns:::hook", ""), 400, "could not be parsed"},
-		{queueRule("arn:minio:sqs::a:hook", ""), 400, "could not be parsed"},
-		{queueRule("arn:aws:sqs:::a", "") + queueRule("arn:aws:sqs:::b", ""), 400,
-			"<ArgumentName2>arn:aws:sqs:::b<"},
-		{queueRule(hookARN, keyFilter("infix", "a")), 400, "<ArgumentName>FilterRule.Name<"},
-		{queueRule(hookARN, keyFilter("prefix", "a", "Prefix", "b")), 400, "more than one prefix"},
-		{queueRule(hookARN, "<Event>s3:ObjectAccessed:*</Event>"), 400, "<ArgumentName>Event<"},
-		{queueRule(hookARN, "<Event>s3:Replication:*</Event>"), 400, "<ArgumentName>Event<"},
-		{queueRule(hookARN, "<Topic>arn:aws:sns:::hook</Topic>"), 400, "MalformedXML"},
-		{queueRule(hookARN, "<Later/>"), 400, "MalformedXML"},
-		{"<EventBridgeConfiguration/>", 501, "NotImplemented"},
-		{"", 200, ""},
+		{rules: topicRule + filtered + functionRule, status: 200, want: topicRule + filtered + functionRule},
+		{rules: queueRule(hookARN, keyFilter("prefix", "in/", "SUFFIX", " .jpg")), status: 200, want: filtered},
+		{rules: queueRule("hook", ""), status: 400, want: "<ArgumentName>Queue</ArgumentName><ArgumentValue>hook<"},
+		{rules: queueRule("arn:aws:sns:::hook", ""), status: 400, want: "could not be parsed"},
+		{rules: queueRule("arn:minio:sqs::a:hook", ""), status: 400, want: "could not be parsed"},
+		{rules: queueRule("arn:aws:sqs:::a", "") + queueRule("arn:aws:sqs:::b", ""), status: 400,
+			want: "<ArgumentName2>arn:aws:sqs:::b<"},
+		{rules: queueRule(hookARN, keyFilter("infix", "a")), status: 400, want: "<ArgumentName>FilterRule.Name<"},
+		{rules: queueRule(hookARN, keyFilter("prefix", "a", "Prefix", "b")), status: 400, want: "more than one prefix"},
+		{rules: queueRule(hookARN, "<Event>s3:ObjectAccessed:*</Event>"), status: 400, want: "<ArgumentName>Event<"},
+		{rules: queueRule(hookARN, "<Event>s3:Replication:*</Event>"), status: 400, want: "<ArgumentName>Event<"},
+		{rules: queueRule(hookARN, "<Topic>arn:aws:sns:::hook</Topic>"), status: 400, want: "MalformedXML"},
+		{rules: queueRule(hookARN, "<Later/>"), status: 400, want: "MalformedXML"},
+		{rules: "<EventBridgeConfiguration/>", status: 501, want: "NotImplemented"},
+		{status: 200},
 	} {
 		put := ask{method: "PUT", target: "/bucket?notification",
 			body: "<NotificationConfiguration>" + c.rules + "</NotificationConfiguration>"}
@@ -84,34 +84,8 @@ func TestNotificationConfiguration(t *testing.T) {
 			stored = c.want
 		}
 		got := text(w.do(ask{method: "GET", target: "/bucket?notification"}))
-		if !strings.HasSuffix(got, xmlNamespace+`">`+stored+"</NotificationConfiguration>") {
+		if !strings.HasSuffix(got, s3xml.Namespace+`">`+stored+"</NotificationConfiguration>") {
 			t.Errorf("after %s: got %s, want %s", c.rules, got, stored)
 		}
 	}
-}
-
-// FuzzNotificationXML checks that the response for an accepted configuration is accepted too, with the same
-// destinations and events.
-//
-//fuzz:others
-func FuzzNotificationXML(f *testing.F) {
-	f.Add([]byte("<NotificationConfiguration>" + topicRule + queueRule(hookARN, keyFilter("prefix", "a")) +
-		functionRule + "</NotificationConfiguration>"))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		rules, err := parseNotification(b)
-		if err != nil {
-			return
-		}
-		var d xmlWriter
-		d.writeNotification(rules)
-		again, err := parseNotification(d.b)
-		if err != nil || len(again) != len(rules) {
-			t.Fatalf("%s has %d rules, want %d: %v", d.b, len(again), len(rules), err)
-		}
-		for i, n := range rules {
-			if n.Webhook != again[i].Webhook || !reflect.DeepEqual(n.Events, again[i].Events) {
-				t.Errorf("rule %d differs in %s", i, d.b)
-			}
-		}
-	})
 }

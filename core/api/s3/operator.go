@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/intake"
 	"granary/core/api/internal/signer"
+	"granary/core/api/s3/internal/s3err"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -38,10 +39,10 @@ func (o *OperatorHandler) ServeOperator(w http.ResponseWriter, r *http.Request, 
 	r = r.Clone(context.WithValue(r.Context(), operatorContextKey{}, as))
 	r.Header.Del("Authorization")
 	path, query := intake.RawPathAndQuery(r)
-	s := auth.Signer{Key: auth.KeyID(as.ID), Secret: operatorSecret, Region: o.handler.region, Service: "s3"}
+	s := auth.Signer{Key: auth.KeyID(as.ID), Secret: operatorSecret, Region: o.handler.config.Region, Service: "s3"}
 	payload := cmp.Or(r.Header.Get("X-Amz-Content-Sha256"), auth.PayloadHash(auth.Unsigned, [32]byte{}))
 	_, err := s.Sign(&auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
-		ContentLength: r.ContentLength}, o.handler.env.Wall(), payload)
+		ContentLength: r.ContentLength}, o.handler.config.Env.Wall(), payload)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -92,7 +93,7 @@ func (operatorKeys) RefreshCaller(ctx context.Context, who *identity.Caller) (*i
 
 // IssueSession refuses, because an operator has no row from which a session could be derived.
 func (operatorKeys) IssueSession(identity.Key, identity.Session) (identity.Credentials, error) {
-	return identity.Credentials{}, newError("AccessDenied",
+	return identity.Credentials{}, s3err.New("AccessDenied",
 		"Operators have no temporary credentials: use an access key.")
 }
 
@@ -104,7 +105,7 @@ func (o operatorBuckets) ByName(ctx context.Context, name string) (bucket.Bucket
 
 // BucketsVisibleTo refuses to list buckets, which the admin API does.
 func (operatorBuckets) BucketsVisibleTo(context.Context, *identity.Caller, bucket.Page) ([]bucket.Bucket, error) {
-	return nil, newError("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
+	return nil, s3err.New("NotImplemented", "Operators list buckets with the admin API: see granary bucket list.")
 }
 
 // Create creates a bucket that belongs to a stored access key. To an operator, every existing bucket counts as
@@ -117,7 +118,7 @@ func (o operatorBuckets) Create(ctx context.Context, name string, _ identity.Key
 	}
 	owner, err := operatorOf(ctx).ChooseOwner(ctx, name)
 	if err != nil {
-		return bucket.Bucket{}, wrapError("InvalidRequest", toSentence(err.Error()), err)
+		return bucket.Bucket{}, s3err.Wrap("InvalidRequest", s3err.Sentence(err.Error()), err)
 	}
 	return o.Buckets.Create(ctx, name, owner)
 }

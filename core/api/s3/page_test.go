@@ -3,8 +3,11 @@ package s3
 import (
 	_ "embed"
 	"slices"
+	"strconv"
 	"strings"
 
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/s3err"
 	"granary/core/s3/policy"
 )
 
@@ -36,20 +39,20 @@ func compatibilityPage() string {
 	p.operations()
 	p.settings()
 	p.missing()
-	p.rules("Headers", "Header", headerRules, []string{
+	p.rules("Headers", "Header", operation.HeaderRules, []string{
 		"Headers that are not in this table are ignored, because clients send telemetry, versions and hints.",
 		"The table also applies to form fields, and to query parameters, with which presigned URLs carry headers.",
 		"A parameter named `x-amz-*` is always a header. Others, such as `If-None-Match`, are headers in writes and",
 		"presigned reads, except with Signature Version 2. A parameter with the checksum of an empty body is",
 		"ignored, because SDKs add one when they presign a URL.",
 	})
-	p.rules("Query parameters", "Parameter", paramRules, []string{
+	p.rules("Query parameters", "Parameter", operation.ParamRules, []string{
 		"The tables above list the parameters that select an operation. If no operation matches the method and",
 		"resource, the request fails with 405 MethodNotAllowed. Other parameters that are not in this table are",
 		"ignored if they have a value. Without a value they are treated as an unknown sub-resource: a write fails",
 		"with 501 NotImplemented, and a read ignores them.",
 	})
-	p.rules("XML elements", "Element", elementRules, []string{
+	p.rules("XML elements", "Element", operation.ElementRules, []string{
 		"All XML elements that S3 documents for the operations above are supported, except the following.",
 		"Any other element, or a repetition of one that may occur only once, makes a configuration document fail",
 		"with 400 MalformedXML. DeleteObjects and CompleteMultipartUpload ignore elements that S3 does not define.",
@@ -81,17 +84,10 @@ func (p *page) operations() {
 	p.line("")
 	p.line("## Operations")
 	p.table("Operation", "Request", "Requires")
-	for id := opNone + 1; id < opCount; id++ {
-		o := &operations[id]
-		if opsSetting.has(id) {
-			continue
-		}
-		p.row(o.name, "`"+requestForm(id)+"`", needs(o.action))
-	}
-	for _, s := range storedSettings {
-		for _, name := range s.ops {
-			if o := settingOps[name]; o != nil {
-				p.row(name, "`"+o.method+" /bucket?"+s.param+"`", needs(o.action))
+	for _, settings := range []bool{false, true} {
+		for _, o := range operation.Implemented() {
+			if o.Setting == settings && o.Fixed == nil {
+				p.row(o.Name, "`"+requestForm(o)+"`", needs(o.Action))
 			}
 		}
 	}
@@ -124,13 +120,12 @@ func (p *page) settings() {
 	p.line("below refer to these operations, and to those for encryption and ownership controls, as")
 	p.line("GetBucketSetting, PutBucketSetting and DeleteBucketSetting.")
 	p.table("Operations", "Parameter", "Response", "Reason")
-	for _, s := range fixedSettings {
-		answer := "`" + s.document + "`"
-		if s.code != "" {
-			answer = itoa(int64(errorCodeByName[s.code].status)) + " " + s.code
+	for _, s := range operation.FixedSettings {
+		answer := "`" + s.Document + "`"
+		if s.Code != "" {
+			answer = strconv.Itoa(s3err.CodeByName[s.Code].Status) + " " + s.Code
 		}
-		names := slices.DeleteFunc(slices.Clone(s.ops[:]), func(name string) bool { return name == "" })
-		p.row(strings.Join(names, ", "), "`"+s.param+"`", answer, s.note)
+		p.row(strings.Join(s.Names, ", "), "`"+s.Param+"`", answer, s.Note)
 	}
 }
 
@@ -146,23 +141,9 @@ func needs(a policy.Action) string {
 }
 
 // requestForm shows method, path and selecting parameter of an operation.
-func requestForm(id opID) string {
-	o := &operations[id]
-	form := o.method + " " + [...]string{"/", "/bucket", "/bucket/key"}[o.at]
-	same := id
-	switch id {
-	case opCopyObject:
-		return form + " with x-amz-copy-source"
-	case opUploadPartCopy:
-		same = opUploadPart
-	}
-	for _, s := range subresourceRoutes {
-		if s.op == same {
-			form += "?" + s.param
-			break
-		}
-	}
-	if same != id {
+func requestForm(o *operation.Operation) string {
+	form := o.Method + " " + targetOf(o)
+	if o.CopySource {
 		form += " with x-amz-copy-source"
 	}
 	return form
@@ -174,16 +155,16 @@ func (p *page) missing() {
 	p.line("## Operations that return 501 NotImplemented")
 	p.table("Operation", "Request")
 	listed := map[string]bool{}
-	for _, s := range subresourceRoutes {
-		if s.op == opNone && !listed[s.name] {
-			listed[s.name] = true
-			p.row(s.name, "`"+s.method+" "+[...]string{"/", "/bucket", "/bucket/key"}[s.at]+"?"+s.param+"`")
+	for _, o := range operation.NotImplemented {
+		if !listed[o.Name] {
+			listed[o.Name] = true
+			p.row(o.Name, "`"+requestForm(&o)+"`")
 		}
 	}
 }
 
 // rules lists one of the two tables of rules.
-func (p *page) rules(title, what string, table []supportRule, intro []string) {
+func (p *page) rules(title, what string, table []operation.Rule, intro []string) {
 	p.line("")
 	p.line("## " + title)
 	p.line("")
@@ -193,28 +174,34 @@ func (p *page) rules(title, what string, table []supportRule, intro []string) {
 	p.table(what, "Operations", "Handling", "Notes")
 	for i := range table {
 		r := &table[i]
-		p.row("`"+r.name+"`", r.scope(table[:i]), r.answer(), r.note)
+		p.row("`"+r.Name+"`", describeScope(r, table[:i]), describeHandling(r), r.Note)
 	}
 }
 
-// scope names the operations that a rule is for; before are the rules that win over it.
-func (r *supportRule) scope(before []supportRule) string {
-	if r.ops == everyOp {
-		if slices.ContainsFunc(before, func(b supportRule) bool { return b.name == r.name }) {
+// describeScope names the operations that a rule is for; before are the rules that win over it.
+func describeScope(r *operation.Rule, before []operation.Rule) string {
+	if isSubset(operation.All, r.Ops) {
+		if slices.ContainsFunc(before, func(b operation.Rule) bool { return b.Name == r.Name }) {
 			return "all others"
 		}
 		return "all"
 	}
-	var names, others []string
-	for id := opNone + 1; id < opCount; id++ {
-		if r.ops.has(id) {
-			names = append(names, operations[id].name)
-		} else {
-			others = append(others, operations[id].name)
-		}
-	}
-	if r.ops == opsWrite {
+	if isSubset(r.Ops, operation.Writes) && isSubset(operation.Writes, r.Ops) {
 		return "all writes"
+	}
+
+	var names, others []string
+	for _, o := range operation.Implemented() {
+		name, list := o.Name, &others
+		if o.Setting {
+			name = map[string]string{"GET": "Get", "PUT": "Put", "DELETE": "Delete"}[o.Method] + "BucketSetting"
+		}
+		if r.Ops.Has(o) {
+			list = &names
+		}
+		if !slices.Contains(*list, name) {
+			*list = append(*list, name)
+		}
 	}
 	if len(others) < 4 {
 		return "all but " + strings.Join(others, ", ")
@@ -222,17 +209,17 @@ func (r *supportRule) scope(before []supportRule) string {
 	return strings.Join(names, ", ")
 }
 
-// answer shows a rule's verdict.
-func (r *supportRule) answer() string {
-	switch r.handling {
-	case fixed:
-		return r.handling.String() + " `" + strings.Join(r.values, "`, `") + "`"
-	case rejected:
-		code := r.code
+// describeHandling shows the verdict of a rule.
+func describeHandling(r *operation.Rule) string {
+	switch r.Handling {
+	case operation.Fixed:
+		return r.Handling.String() + " `" + strings.Join(r.Values, "`, `") + "`"
+	case operation.Rejected:
+		code := r.Code
 		if code == "" {
 			code = "NotImplemented"
 		}
-		return r.handling.String() + ": " + itoa(int64(errorCodeByName[code].status)) + " " + code
+		return r.Handling.String() + ": " + strconv.Itoa(s3err.CodeByName[code].Status) + " " + code
 	}
-	return r.handling.String()
+	return r.Handling.String()
 }

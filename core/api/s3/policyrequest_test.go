@@ -46,7 +46,8 @@ func TestPolicyOnPartsUsesHeadersOfUpload(t *testing.T) {
 	} {
 		t.Run(header, func(t *testing.T) {
 			w := newWorld(t)
-			w.h.encrypted = func() bool { return true }
+			w.config.Encrypted = func() bool { return true }
+			w.restart()
 			w.enableObjectLock()
 			plainPart, plainComplete := w.beginUpload()
 			w.must(200, plainPart)
@@ -100,11 +101,14 @@ func TestPolicyOnSignatureAndConnection(t *testing.T) {
 		condition       string
 		allowed, denied ask
 	}{
-		{`"StringNotEquals":{"s3:authType":"REST-HEADER"}`, get, link},
-		{`"NumericGreaterThan":{"s3:signatureAge":599000}`, w.presigned("GET", "/bucket/k", nil, ""), link},
-		{`"StringEquals":{"s3:x-amz-content-sha256":"UNSIGNED-PAYLOAD"}`, get, link},
-		{`"StringEquals":{"s3:signatureversion":"AWS4-HMAC-SHA256","s3:authType":"REST-HEADER"}`, link, get},
-		{`"NumericLessThan":{"s3:TlsVersion":1.3}`, withTLS(tls.VersionTLS13), withTLS(tls.VersionTLS12)},
+		{condition: `"StringNotEquals":{"s3:authType":"REST-HEADER"}`, allowed: get, denied: link},
+		{condition: `"NumericGreaterThan":{"s3:signatureAge":599000}`, allowed: w.presigned("GET", "/bucket/k", nil,
+			""), denied: link},
+		{condition: `"StringEquals":{"s3:x-amz-content-sha256":"UNSIGNED-PAYLOAD"}`, allowed: get, denied: link},
+		{condition: `"StringEquals":{"s3:signatureversion":"AWS4-HMAC-SHA256","s3:authType":"REST-HEADER"}`,
+			allowed: link, denied: get},
+		{condition: `"NumericLessThan":{"s3:TlsVersion":1.3}`, allowed: withTLS(tls.VersionTLS13),
+			denied: withTLS(tls.VersionTLS12)},
 	} {
 		w.setPolicy(denyIf("s3:GetObject", tt.condition))
 		if a, d := w.do(tt.allowed).StatusCode, w.do(tt.denied).StatusCode; a != 200 || d != 403 {
@@ -131,12 +135,14 @@ func TestPolicyOnLockInBody(t *testing.T) {
 		ask       ask
 		denied    bool
 	}{
-		{`"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, retention("COMPLIANCE"), true},
-		{`"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, retention("GOVERNANCE"), false},
-		{`"DateGreaterThan":{"s3:object-lock-retain-until-date":"2029-01-01"}`, retention("GOVERNANCE"), true},
-		{`"DateGreaterThan":{"s3:object-lock-retain-until-date":"2031-01-01"}`, retention("GOVERNANCE"), false},
-		{`"StringNotEquals":{"s3:object-lock-legal-hold":"ON"}`, hold("OFF"), true},
-		{`"StringEquals":{"s3:object-lock-legal-hold":"ON"}`, hold("OFF"), false},
+		{condition: `"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, ask: retention("COMPLIANCE"), denied: true},
+		{condition: `"StringEquals":{"s3:object-lock-mode":"COMPLIANCE"}`, ask: retention("GOVERNANCE")},
+		{condition: `"DateGreaterThan":{"s3:object-lock-retain-until-date":"2029-01-01"}`,
+			ask: retention("GOVERNANCE"), denied: true},
+		{condition: `"DateGreaterThan":{"s3:object-lock-retain-until-date":"2031-01-01"}`,
+			ask: retention("GOVERNANCE")},
+		{condition: `"StringNotEquals":{"s3:object-lock-legal-hold":"ON"}`, ask: hold("OFF"), denied: true},
+		{condition: `"StringEquals":{"s3:object-lock-legal-hold":"ON"}`, ask: hold("OFF")},
 	} {
 		w := newWorld(t)
 		w.enableObjectLock()

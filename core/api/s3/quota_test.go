@@ -28,7 +28,8 @@ func (q *fakeQuotas) Admit(_ context.Context, w quota.WriteRequest) (func(), err
 // quotas, and stores nothing if denied. Other operations do not check quotas.
 func TestWritesCheckQuotas(t *testing.T) {
 	w, q := newWorld(t), &fakeQuotas{}
-	w.h.quotas = q
+	w.config.Quotas = q
+	w.restart()
 	w.put("a", "hello")
 	begin := func() string {
 		_, doc := w.must(200, ask{method: "POST", target: "/bucket/m?uploads"})
@@ -46,39 +47,39 @@ func TestWritesCheckQuotas(t *testing.T) {
 		do   func() *http.Request
 		want string // empty: it does not ask
 	}{
-		{"object", func() *http.Request {
+		{what: "object", do: func() *http.Request {
 			return w.request(ask{method: "PUT", target: "/bucket/b", body: "hello"})
-		}, fmt.Sprintf("bucket/b 1 objects %d bytes", row+5)},
-		{"copy", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/b 1 objects %d bytes", row+5)},
+		{what: "copy", do: func() *http.Request {
 			return w.request(ask{method: "PUT", target: "/bucket/c", headers: source})
-		}, fmt.Sprintf("bucket/c 1 objects %d bytes", row+5)},
-		{"part", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/c 1 objects %d bytes", row+5)},
+		{what: "part", do: func() *http.Request {
 			return w.request(ask{method: "PUT", target: up + "&partNumber=1", body: "hello"})
-		}, fmt.Sprintf("bucket/ 0 objects %d bytes", row+5)},
-		{"copied part", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/ 0 objects %d bytes", row+5)},
+		{what: "copied part", do: func() *http.Request {
 			return w.request(ask{method: "PUT", target: up + "&partNumber=2",
 				headers: append(source, "X-Amz-Copy-Source-Range: bytes=1-3")})
-		}, fmt.Sprintf("bucket/ 0 objects %d bytes", row+3)},
-		{"upload", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/ 0 objects %d bytes", row+3)},
+		{what: "upload", do: func() *http.Request {
 			return w.request(ask{method: "POST", target: "/bucket/n?uploads"})
-		}, fmt.Sprintf("bucket/ 0 objects %d bytes", row)},
-		{"completion", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/ 0 objects %d bytes", row)},
+		{what: "completion", do: func() *http.Request {
 			return w.request(ask{method: "POST", target: up, body: list})
-		}, "bucket/m 1 objects 0 bytes"},
-		{"form without a length", func() *http.Request {
+		}, want: "bucket/m 1 objects 0 bytes"},
+		{what: "form without a length", do: func() *http.Request {
 			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
 			r.ContentLength = -1
 			return r
-		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
-		{"form with the greatest length", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
+		{what: "form with the greatest length", do: func() *http.Request {
 			r := w.form(formAsk{file: "hello", fields: []string{"key=up/a"}})
 			r.ContentLength = 1<<63 - 1
 			return r
-		}, fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
-		{"read", func() *http.Request { return w.request(ask{method: "GET", target: "/bucket/a"}) }, ""},
-		{"deletion", func() *http.Request {
+		}, want: fmt.Sprintf("bucket/up/a 1 objects %d bytes", int64(object.PutMax)+row+3)},
+		{what: "read", do: func() *http.Request { return w.request(ask{method: "GET", target: "/bucket/a"}) }},
+		{what: "deletion", do: func() *http.Request {
 			return w.request(ask{method: "DELETE", target: "/bucket/a"})
-		}, ""},
+		}},
 	} {
 		q.refuse = &quota.ExceededError{Subject: "bucket bucket", Unit: "bytes", Quota: 1, Used: 2, Requested: 3}
 		for _, refused := range []bool{true, false} {

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"net/http"
+	"strconv"
 	"testing"
 
 	"granary/core/lib/limit"
@@ -17,7 +18,8 @@ func from(address string) func(*http.Request) {
 func TestRates(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "x")
-	w.h.rates = limit.NewClientRateLimiter(w.env, 1, 0)
+	w.config.Rates = limit.NewClientRateLimiter(w.env, 1, 0)
+	w.restart()
 	get := ask{method: "GET", target: "/bucket/a", tamper: from("192.0.2.1:1")}
 	for range 5 {
 		w.must(200, get)
@@ -38,7 +40,8 @@ func TestRates(t *testing.T) {
 // it exists.
 func TestBucketsMax(t *testing.T) {
 	w := newWorld(t)
-	w.h.bucketsMax = 2
+	w.config.BucketsMax = 2
+	w.restart()
 	create := func(name string) ask { return ask{method: "PUT", target: "/" + name} }
 	w.must(200, create("second"))
 	w.refused(400, "TooManyBuckets", create("third"))
@@ -55,10 +58,10 @@ func TestBucketsMax(t *testing.T) {
 func TestResponseMemory(t *testing.T) {
 	w := newWorld(t)
 	for i := range 500 {
-		w.put(itoa(int64(i)), "x")
+		w.put(strconv.Itoa(i), "x")
 	}
 	for range 2 {
-		others := w.h.documents.NewResponseReservation(t.Context())
+		others := w.h.config.Documents.NewResponseReservation(t.Context())
 		if err := others.Reserve(192 << 20); err != nil {
 			t.Fatal(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/s3/internal/request"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/object"
@@ -21,12 +22,12 @@ func TestDatesInConditions(t *testing.T) {
 		header     string
 		read, copy int
 	}{
-		{"If-Modified-Since: Wed, 04 Mar 2026 05:30:00 GMT", 304, 412},
-		{"If-Modified-Since: Thu, 05 Mar 2026 05:30:00 GMT", 200, 200}, // in the future
-		{"If-Modified-Since: Wed, 4 Mar 2026 05:30:00 UTC", 304, 412},
-		{"If-Unmodified-Since: Wed, 04 Mar 2026 06:00:00 +0100", 412, 412},
-		{"If-Unmodified-Since: 2026-03-04T05:00:00Z", 412, 412},
-		{"If-Unmodified-Since: yesterday", 200, 400},
+		{header: "If-Modified-Since: Wed, 04 Mar 2026 05:30:00 GMT", read: 304, copy: 412},
+		{header: "If-Modified-Since: Thu, 05 Mar 2026 05:30:00 GMT", read: 200, copy: 200}, // in the future
+		{header: "If-Modified-Since: Wed, 4 Mar 2026 05:30:00 UTC", read: 304, copy: 412},
+		{header: "If-Unmodified-Since: Wed, 04 Mar 2026 06:00:00 +0100", read: 412, copy: 412},
+		{header: "If-Unmodified-Since: 2026-03-04T05:00:00Z", read: 412, copy: 412},
+		{header: "If-Unmodified-Since: yesterday", read: 200, copy: 400},
 	} {
 		read := w.do(ask{method: "GET", target: "/bucket/k", headers: []string{tt.header}})
 		copied := w.do(ask{method: "PUT", target: "/bucket/copy",
@@ -48,20 +49,21 @@ func TestDatesInConditions(t *testing.T) {
 func TestCopyDoesNotInheritRedirect(t *testing.T) {
 	w := newWorld(t)
 	w.put("k", "x", object.Header{Name: "Content-Type", Value: "a/b"},
-		object.Header{Name: redirectHeader, Value: "/old"})
-	for _, tt := range []struct{ key, location string }{{"copy", ""}, {"copy", "/new"}, {"k", "/in-place"}} {
+		object.Header{Name: request.HeaderRedirect, Value: "/old"})
+	for _, tt := range []struct{ key, location string }{{key: "copy"}, {key: "copy", location: "/new"},
+		{key: "k", location: "/in-place"}} {
 		headers := []string{"X-Amz-Copy-Source: bucket/k"}
 		if tt.location != "" {
-			headers = append(headers, redirectHeader+": "+tt.location)
+			headers = append(headers, request.HeaderRedirect+": "+tt.location)
 		}
 		w.must(200, ask{method: "PUT", target: "/bucket/" + tt.key, headers: headers})
 		resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/" + tt.key})
-		if resp.Header.Get(redirectHeader) != tt.location || resp.Header.Get("Content-Type") != "a/b" {
+		if resp.Header.Get(request.HeaderRedirect) != tt.location || resp.Header.Get("Content-Type") != "a/b" {
 			t.Errorf("%+v: %v", tt, resp.Header)
 		}
 	}
 	w.refused(400, "InvalidRedirectLocation", ask{method: "PUT", target: "/bucket/copy",
-		headers: []string{"X-Amz-Copy-Source: bucket/k", redirectHeader + ": nowhere"}})
+		headers: []string{"X-Amz-Copy-Source: bucket/k", request.HeaderRedirect + ": nowhere"}})
 }
 
 func TestAbortHeaders(t *testing.T) {

@@ -4,15 +4,13 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
-	"pgregory.net/rapid"
 
-	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
@@ -57,7 +55,8 @@ func TestBodies(t *testing.T) {
 func TestCreateExistingBucket(t *testing.T) {
 	w := newWorld(t)
 	w.refused(409, "BucketAlreadyOwnedByYou", ask{method: "PUT", target: "/bucket"})
-	w.h.region = legacyRegion
+	w.config.Region = "us-east-1"
+	w.restart()
 	w.must(200, ask{method: "PUT", target: "/bucket"})
 	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret", CreateBuckets: true}
 	w.refused(409, "BucketAlreadyExists", ask{method: "PUT", target: "/bucket", key: guestKey})
@@ -136,12 +135,13 @@ func TestPresignedV2(t *testing.T) {
 		status               int
 		want                 string
 	}{
-		{"PUT", path, "hello", 200, ""},
-		{"GET", path, "", 200, "hello"},
-		{"GET", host, "", 200, "hello"},
-		{"GET", path + "?response-content-type=text%2Fplain&x-id=GetObject", "", 200, "hello"},
-		{"GET", path + "?max-parts=1", "", 403, "AccessDenied"},
-		{"GET", "http://s3.example.org/bucket?prefix=a", "", 403, "AccessDenied"},
+		{method: "PUT", target: path, body: "hello", status: 200},
+		{method: "GET", target: path, status: 200, want: "hello"},
+		{method: "GET", target: host, status: 200, want: "hello"},
+		{method: "GET", target: path + "?response-content-type=text%2Fplain&x-id=GetObject", status: 200,
+			want: "hello"},
+		{method: "GET", target: path + "?max-parts=1", status: 403, want: "AccessDenied"},
+		{method: "GET", target: "http://s3.example.org/bucket?prefix=a", status: 403, want: "AccessDenied"},
 	} {
 		resp := send(c.method, c.target, c.body)
 		if got := text(resp); resp.StatusCode != c.status || got != c.want && errorCode(got) != c.want {
@@ -212,8 +212,8 @@ func TestClientGone(t *testing.T) {
 		when  string
 		cause func()
 	}{
-		{"before the answer", func() { w.store.failAll = true }},
-		{"in the middle of it", func() { w.store.failAll, w.store.failAt = false, 2*bufferSize }},
+		{when: "before the answer", cause: func() { w.store.failAll = true }},
+		{when: "in the middle of it", cause: func() { w.store.failAll, w.store.failAt = false, 2*bufferSize }},
 	} {
 		c.cause()
 		resp := w.serve(w.request(ask{method: "GET", target: "/bucket/a"}).WithContext(gone))
@@ -237,97 +237,6 @@ func TestGetOptions(t *testing.T) {
 		w.do(ask{method: "GET", target: "/bucket/a", headers: []string{"Range: " + value}})
 		if got := w.store.gets[0].Offset; got != want {
 			t.Errorf("%s: offset %d, want %d", value, got, want)
-		}
-	}
-}
-
-// TestSpan compares the extent of a range with counting bytes one by one.
-func TestSpan(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		size := rapid.Int64Range(0, 20).Draw(t, "size")
-		first, last := rapid.Int64Range(0, 25).Draw(t, "first"), rapid.Int64Range(0, 25).Draw(t, "last")
-		form := rapid.IntRange(0, 2).Draw(t, "form")
-		value := [...]string{itoa(first) + "-" + itoa(last), itoa(first) + "-", "-" + itoa(last)}[form]
-		var want []int64
-		for i := range size {
-			in := i >= first && (form == 1 || i <= last)
-			if form == 2 {
-				in = i >= size-last
-			}
-			if in {
-				want = append(want, i)
-			}
-		}
-		s := parseRange("bytes=" + value)
-		if form == 0 && first > last {
-			if s.ranged {
-				t.Fatalf("%s was taken", value)
-			}
-			return
-		}
-		e, err := s.resolveForSize(size)
-		if size == 0 && form == 2 && last > 0 { // S3 answers with all of it, which is nothing
-			if err != nil || e.length != 0 || e.partial {
-				t.Fatalf("%s of 0: %+v, %v", value, e, err)
-			}
-			return
-		}
-		if (err != nil) != (len(want) == 0) {
-			t.Fatalf("%s of %d: error %v, want %v", value, size, err, want)
-		}
-		if err == nil && (e.off != want[0] || e.length != int64(len(want)) || !e.partial) {
-			t.Fatalf("%s of %d: %+v, want %v", value, size, e, want)
-		}
-	})
-}
-
-// TestConditions checks S3's precedence among conditional headers.
-func TestConditions(t *testing.T) {
-	info := object.Info{ETag: "e", Stamp: hlc.At(epoch)}
-	before, at, after := epoch.Add(-time.Hour), epoch, epoch.Add(time.Hour)
-	tests := []struct {
-		match, noneMatch string
-		modified, unmod  time.Time
-		want             int
-	}{
-		{"", "", time.Time{}, time.Time{}, 0},
-		{`"e"`, "", time.Time{}, time.Time{}, 0},
-		{`"x", "e"`, "", time.Time{}, time.Time{}, 0},
-		{"e", "", time.Time{}, time.Time{}, 0},
-		{"*", "", time.Time{}, time.Time{}, 0},
-		{`W/"e"`, "", time.Time{}, time.Time{}, 412},
-		{`"x"`, "", time.Time{}, time.Time{}, 412},
-		{`"e"`, "", time.Time{}, before, 0},
-		{`"x"`, "", time.Time{}, after, 412},
-		{"", "", time.Time{}, before, 412},
-		{"", "", time.Time{}, at, 0},
-		{"", `"e"`, time.Time{}, time.Time{}, 304},
-		{"", `W/"e"`, time.Time{}, time.Time{}, 304},
-		{"", `"x"`, time.Time{}, time.Time{}, 0},
-		{"", `"e"`, before, time.Time{}, 304},
-		{"", `"x"`, after, time.Time{}, 0},
-		{"", "", before, time.Time{}, 0},
-		{"", "", at, time.Time{}, 304},
-		{`"e"`, `"e"`, time.Time{}, time.Time{}, 304},
-		{"", "", after, before, 412},
-	}
-	for _, tt := range tests {
-		c := &request{headers: http.Header{}}
-		for name, value := range map[string]string{"If-Match": tt.match, "If-None-Match": tt.noneMatch} {
-			if value != "" {
-				c.headers.Set(name, value)
-			}
-		}
-		for name, value := range map[string]time.Time{"If-Modified-Since": tt.modified,
-			"If-Unmodified-Since": tt.unmod} {
-			if !value.IsZero() {
-				c.headers.Set(name, value.Format(http.TimeFormat))
-			}
-		}
-		k := c.parsePreconditions("")
-		status := map[string]int{ifMatch: 412, ifUnmodifiedSince: 412, ifNoneMatch: 304, ifModifiedSince: 304}
-		if got := status[k.failedHeader(&info, after)]; got != tt.want {
-			t.Errorf("%v: %d, want %d", c.headers, got, tt.want)
 		}
 	}
 }
@@ -399,40 +308,6 @@ func TestCopyRange(t *testing.T) {
 	w.refused(400, "EntityTooLarge", copyRange("bytes=0-5368709120"))
 }
 
-// TestCompositeSum checks the checksum of an upload whose parts carry SHA-256.
-func TestCompositeSum(t *testing.T) {
-	part := object.PartInfo{Number: 1, ETag: md5Of("x"), Size: 1, Checksums: []object.Checksum{
-		{Algo: "SHA256", Value: checksum(auth.SHA256, "x")}}}
-	up := object.UploadInfo{Algo: "SHA256", Type: "COMPOSITE"}
-	var none expectedChecksum
-	sums, err := none.combineParts(up, []object.PartInfo{part})
-	if err != nil || !strings.HasSuffix(sums.Checksums[0].Value, "-1") ||
-		!strings.HasSuffix(sums.ETag, "-1") {
-		t.Fatalf("%+v, %v", sums, err)
-	}
-	for value, ok := range map[string]bool{
-		sums.Checksums[0].Value:                           true,
-		strings.TrimSuffix(sums.Checksums[0].Value, "-1"): true,
-		checksum(auth.SHA256, "x"):                        false,
-	} {
-		w := expectedChecksum{algo: auth.SHA256, value: value}
-		if _, err := w.combineParts(up, []object.PartInfo{part}); (err == nil) != ok {
-			t.Errorf("%s: %v", value, err)
-		}
-	}
-	bare := object.PartInfo{Number: 2, ETag: md5Of("y"), Size: 1}
-	if _, err := none.combineParts(up, []object.PartInfo{part, bare}); err == nil {
-		t.Error("a part without checksum was taken")
-	}
-	w := expectedChecksum{algo: auth.CRC32, value: checksum(auth.CRC32, "x")}
-	if _, err := w.combineParts(up, []object.PartInfo{part}); err == nil {
-		t.Error("a checksum of another algorithm was taken")
-	}
-	if _, err := w.combineParts(object.UploadInfo{}, []object.PartInfo{part}); err == nil {
-		t.Error("a checksum that no part carries was taken")
-	}
-}
-
 // TestIfRange checks that a range applies only if If-Range matches the object.
 func TestIfRange(t *testing.T) {
 	w := newWorld(t)
@@ -442,17 +317,6 @@ func TestIfRange(t *testing.T) {
 		w.must(want, ask{method: "GET", target: "/bucket/a",
 			headers: []string{"Range: bytes=1-2", "If-Range: " + value}})
 	}
-}
-
-// TestEscapes compares the decoder of paths and the encoder of listings with net/url.
-func TestEscapes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		s := rapid.StringOf(rapid.RuneFrom([]rune("aZ0-._~/%+ &=?#ü\u20ac\x01"))).Draw(t, "s")
-		escaped := string(appendPercentEncoded(nil, s))
-		if back, err := url.PathUnescape(escaped); err != nil || back != s {
-			t.Fatalf("%q escaped is %q, which is %q: %v", s, escaped, back, err)
-		}
-	})
 }
 
 // TestSuccessIsNotLogged checks that successful requests are counted but not logged.
@@ -490,7 +354,7 @@ func TestPartsWithoutChecksum(t *testing.T) {
 		target := "/bucket/k?uploadId=" + object.UploadID{15: byte(n + 1)}.String()
 		parts, whole := "", ""
 		for i, data := range []string{strings.Repeat("x", object.PartSizeMin), "the end"} {
-			number := itoa(int64(i + 1))
+			number := strconv.Itoa(i + 1)
 			resp, _ := w.must(200, ask{method: "PUT", target: target + "&partNumber=" + number, body: data})
 			if got := resp.Header.Get(a.HeaderName()); got != checksum(a, data) {
 				t.Errorf("%v of part %s: %s", a, number, got)

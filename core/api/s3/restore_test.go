@@ -42,11 +42,11 @@ func TestBadRestoreRequests(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", "cold", object.Header{Name: object.HeaderClass, Value: "GLACIER"})
 	for _, c := range []struct{ key, content, code string }{
-		{"missing", "<Days>1</Days>", "NoSuchKey"},
-		{"a", "<Days>0</Days>", "InvalidArgument"},
-		{"a", "<Days>soon</Days>", "MalformedXML"},
-		{"a", "<Tier>Fast</Tier>", "MalformedXML"},
-		{"a", "<Type>SELECT</Type>", "NotImplemented"},
+		{key: "missing", content: "<Days>1</Days>", code: "NoSuchKey"},
+		{key: "a", content: "<Days>0</Days>", code: "InvalidArgument"},
+		{key: "a", content: "<Days>soon</Days>", code: "MalformedXML"},
+		{key: "a", content: "<Tier>Fast</Tier>", code: "MalformedXML"},
+		{key: "a", content: "<Type>SELECT</Type>", code: "NotImplemented"},
 	} {
 		said := text(w.do(ask{method: "POST", target: "/bucket/" + c.key + "?restore",
 			body: "<RestoreRequest>" + c.content + "</RestoreRequest>"}))

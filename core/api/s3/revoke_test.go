@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/backend"
+	"granary/core/api/s3/internal/ingest"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
@@ -41,7 +43,7 @@ func TestBodyIsAuthorizedAfterReading(t *testing.T) {
 			a.key, a.wire = guestKey, late{strings.NewReader(a.body), func() { revoke(w) }}
 			said := text(w.do(a))
 			o := w.store.objects[bucketID("bucket")]["a"]
-			changed := o == nil || len(tagsOf(&o.info)) > 0
+			changed := o == nil || len(backend.TagsOf(&o.info)) > 0
 			if want := name == "nothing"; changed != want || strings.Contains(said, "AccessDenied") == want {
 				t.Errorf("%s, %s revoked: changed %v: %s", a.target, name, changed, said)
 			}
@@ -52,12 +54,12 @@ func TestBodyIsAuthorizedAfterReading(t *testing.T) {
 // TestRevokingAnyActionCancelsUpload checks that an upload loses authorization when an action that only one
 // of its headers requires is denied.
 func TestRevokingAnyActionCancelsUpload(t *testing.T) {
-	const until = headerLockUntil + ": 2100-01-01T00:00:00Z"
+	const until = ingest.HeaderLockUntil + ": 2100-01-01T00:00:00Z"
 	for action, headers := range map[string][]string{
 		"s3:PutObject":          nil,
-		"s3:PutObjectTagging":   {"X-Amz-Tagging: k=v", headerLegalHold + ": ON"},
-		"s3:PutObjectLegalHold": {headerLegalHold + ": ON"},
-		"s3:PutObjectRetention": {headerLockMode + ": COMPLIANCE", until},
+		"s3:PutObjectTagging":   {"X-Amz-Tagging: k=v", ingest.HeaderLegalHold + ": ON"},
+		"s3:PutObjectLegalHold": {ingest.HeaderLegalHold + ": ON"},
+		"s3:PutObjectRetention": {ingest.HeaderLockMode + ": COMPLIANCE", until},
 		"s3:GetObject":          {"If-Match: *"},
 	} {
 		w := newWorld(t)

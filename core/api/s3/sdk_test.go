@@ -2,7 +2,6 @@ package s3
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,26 +10,27 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/api/intake"
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/request"
 	"granary/core/s3/auth"
 )
 
 // rightAnswers says what the answer to an operation that succeeds holds.
-var rightAnswers = map[opID]struct {
+var rightAnswers = map[*operation.Operation]struct {
 	status int
 	holds  string
 }{
-	opHeadBucket:              {200, ""},
-	opPutObject:               {200, ""},
-	opGetObject:               {200, ""}, // what is stored
-	opHeadObject:              {200, ""},
-	opListObjectsV2:           {200, "<Contents><Key>"},
-	opCopyObject:              {200, "<CopyObjectResult"},
-	opCreateMultipartUpload:   {200, "<UploadId>"},
-	opUploadPart:              {200, ""},
-	opCompleteMultipartUpload: {200, "-1&quot;</ETag>"},
-	opDeleteObjects:           {200, "<Deleted><Key>"},
-	opDeleteObject:            {204, ""},
+	operation.HeadBucket:              {status: 200},
+	operation.PutObject:               {status: 200},
+	operation.GetObject:               {status: 200}, // what is stored
+	operation.HeadObject:              {status: 200},
+	operation.ListObjectsV2:           {status: 200, holds: "<Contents><Key>"},
+	operation.CopyObject:              {status: 200, holds: "<CopyObjectResult"},
+	operation.CreateMultipartUpload:   {status: 200, holds: "<UploadId>"},
+	operation.UploadPart:              {status: 200},
+	operation.CompleteMultipartUpload: {status: 200, holds: "-1&quot;</ETag>"},
+	operation.DeleteObjects:           {status: 200, holds: "<Deleted><Key>"},
+	operation.DeleteObject:            {status: 204},
 }
 
 // TestSDKs replays the requests of AWS SDKs with new signatures. Each file in testdata/sdk was recorded by
@@ -50,10 +50,11 @@ func TestSDKs(t *testing.T) {
 			for record := range strings.SplitSeq(string(text), "\n\n") {
 				r.send(record)
 			}
-			for _, id := range []opID{opPutObject, opGetObject, opHeadObject, opListObjectsV2, opCopyObject,
-				opCreateMultipartUpload, opUploadPart, opCompleteMultipartUpload, opDeleteObjects} {
-				if !r.seen.has(id) {
-					t.Errorf("there is no %s", operations[id].name)
+			for _, id := range []*operation.Operation{operation.PutObject, operation.GetObject, operation.HeadObject,
+				operation.ListObjectsV2, operation.CopyObject, operation.CreateMultipartUpload, operation.UploadPart,
+				operation.CompleteMultipartUpload, operation.DeleteObjects} {
+				if !slices.Contains(r.seen, id) {
+					t.Errorf("there is no %s", id.Name)
 				}
 			}
 		})
@@ -64,7 +65,7 @@ func TestSDKs(t *testing.T) {
 type replay struct {
 	*world
 	upload string // the id of the last upload
-	seen   opSet
+	seen   []*operation.Operation
 }
 
 // send sends one record and checks its answer.
@@ -81,39 +82,35 @@ func (r *replay) send(record string) {
 		r.presign(&a)
 	}
 	req := r.request(a)
-	c := &request{h: r.h, http: req, w: httptest.NewRecorder()}
-	c.path, c.query = intake.RawPathAndQuery(req)
-	if err := c.parseTarget(); err != nil {
+	routed, err := r.route(req)
+	if err != nil {
 		r.t.Fatal(lines[0], err)
 	}
-	if err := c.selectOperation(); err != nil {
-		r.t.Fatal(lines[0], err)
-	}
-	want, known := rightAnswers[c.opID]
-	if c.opID == opGetObject || c.opID == opHeadObject {
-		want.status, want.holds = r.stored(c)
+	want, known := rightAnswers[routed.Op]
+	if routed.Op == operation.GetObject || routed.Op == operation.HeadObject {
+		want.status, want.holds = r.stored(routed)
 	}
 	resp := r.serve(req)
 	body := text(resp)
 	if !known || resp.StatusCode != want.status || !strings.Contains(body, want.holds) {
-		r.t.Errorf("%s: %s is answered with %d %s, want %d and %q", lines[0], c.opName, resp.StatusCode, body,
+		r.t.Errorf("%s: %s is answered with %d %s, want %d and %q", lines[0], routed.OpName, resp.StatusCode, body,
 			want.status, want.holds)
 	}
 	if m := uploadElement.FindStringSubmatch(body); m != nil {
 		r.upload = m[1]
 	}
-	r.seen |= opsOf(c.opID)
+	r.seen = append(r.seen, routed.Op)
 }
 
 // stored returns the right answer to a GetObject or HeadObject.
-func (r *replay) stored(c *request) (status int, holds string) {
-	o, err := r.store.find(bucketID("bucket"), c.key, "")
+func (r *replay) stored(routed *request.Request) (status int, holds string) {
+	o, err := r.store.find(bucketID("bucket"), routed.Key, "")
 	switch {
 	case err != nil:
 		return 404, ""
-	case c.opID == opHeadObject:
+	case routed.Op == operation.HeadObject:
 		return 200, ""
-	case c.headers["Range"] != nil:
+	case routed.Headers["Range"] != nil:
 		return 206, string(o.data)
 	}
 	return 200, string(o.data)

@@ -5,10 +5,13 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/api/s3/internal/backend"
+	"granary/core/api/s3/internal/s3xml"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -52,7 +55,7 @@ func TestSimulated(t *testing.T) {
 		for i := range 20 {
 			g.Go("client", func(context.Context) error {
 				data := strings.Repeat("x", 10+i)
-				r := w.request(ask{method: "PUT", target: "/bucket/" + itoa(int64(i)), body: data})
+				r := w.request(ask{method: "PUT", target: "/bucket/" + strconv.Itoa(i), body: data})
 				r.Body = &slowBody{env: env, rest: data}
 				rec := httptest.NewRecorder()
 				h.ServeHTTP(rec, r)
@@ -60,7 +63,7 @@ func TestSimulated(t *testing.T) {
 					t.Errorf("put %d: %d %s", i, rec.Code, rec.Body)
 				}
 				rec = httptest.NewRecorder()
-				h.ServeHTTP(rec, w.request(ask{method: "GET", target: "/bucket/" + itoa(int64(i))}))
+				h.ServeHTTP(rec, w.request(ask{method: "GET", target: "/bucket/" + strconv.Itoa(i)}))
 				if rec.Body.String() != data {
 					t.Errorf("get %d: %d %q", i, rec.Code, rec.Body)
 				}
@@ -86,7 +89,7 @@ type slowStore struct {
 	takes time.Duration
 }
 
-func (s slowStore) WithOptions(table.ReadOptions) Objects { return s }
+func (s slowStore) WithOptions(table.ReadOptions) backend.Objects { return s }
 
 func (s slowStore) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src object.CopySource,
 	h *[]object.Header, opts object.WriteOptions) (object.Info, error) {
@@ -99,17 +102,19 @@ func (s slowStore) Copy(ctx context.Context, b *bucket.Bucket, k object.Key, src
 // TestKeepAlive checks that a client gets a byte every few seconds during a long request, and then the result
 // in a complete document.
 func TestKeepAlive(t *testing.T) {
-	const result = `<CopyObjectResult xmlns="` + xmlNamespace + `">`
+	const result = `<CopyObjectResult xmlns="` + s3xml.Namespace + `">`
 	for _, c := range []struct {
 		takes      time.Duration
 		source     string
 		status     int
 		want, code string
 	}{
-		{4 * time.Second, "here", 200, xmlDeclaration + result, ""},
-		{4 * time.Second, "missing", 404, xmlDeclaration + "<Error>", "NoSuchKey"},
-		{17 * time.Second, "here", 200, xmlDeclaration + "  " + result, ""},
-		{17 * time.Second, "missing", 200, xmlDeclaration + "  <Error>", "NoSuchKey"},
+		{takes: 4 * time.Second, source: "here", status: 200, want: s3xml.Declaration + result},
+		{takes: 4 * time.Second, source: "missing", status: 404, want: s3xml.Declaration + "<Error>",
+			code: "NoSuchKey"},
+		{takes: 17 * time.Second, source: "here", status: 200, want: s3xml.Declaration + "  " + result},
+		{takes: 17 * time.Second, source: "missing", status: 200, want: s3xml.Declaration + "  <Error>",
+			code: "NoSuchKey"},
 	} {
 		s := sched.New(sched.Options{Seed: 7})
 		env := s.NewEnv(rt.NodeID{1}, "node")

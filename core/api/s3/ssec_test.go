@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/request"
 	"granary/core/store/object"
 )
 
@@ -67,26 +68,32 @@ func TestCustomerKeyRefused(t *testing.T) {
 		code    string
 		says    string
 	}{
-		{"no algorithm", put, good[1:], 400, "InvalidArgument", "a valid encryption algorithm"},
-		{"other algorithm", put, append([]string{ssecPrefix + "algorithm: aws:kms"}, good[1:]...), 400,
-			"InvalidEncryptionAlgorithmError", "AES256"},
-		{"no key", put, []string{good[0], good[2]}, 400, "InvalidArgument", "an appropriate secret key"},
-		{"no MD5", put, good[:2], 400, "InvalidArgument", "the client calculated MD5"},
-		{"short key", put, customer(ssecPrefix, "short"), 400, "InvalidArgument", "invalid for the"},
-		{"another MD5", put, append(good[:2:2], customer(ssecPrefix, bob)[2]), 400, "InvalidArgument",
-			"did not match"},
-		{"read without key", get, nil, 400, "InvalidRequest", "encrypted"},
-		{"read with another key", get, customer(ssecPrefix, bob), 403, "AccessDenied", "used to encrypt the object"},
-		{"key for plain content", ask{method: "GET", target: "/bucket/plain", tamper: byTLS}, good, 400,
-			"InvalidRequest", "not encrypted"},
-		{"part without key", part, nil, 400, "InvalidRequest", "encrypted"},
-		{"part with another key", part, customer(ssecPrefix, bob), 400, "InvalidRequest", "used to create the upload"},
-		{"copy without key", copied, []string{"x-amz-copy-source: bucket/secret"}, 400, "InvalidRequest",
-			"encrypted"},
-		{"copy with another key", copied, append(customer(sourcePrefix, bob),
-			"x-amz-copy-source: bucket/secret"), 403, "AccessDenied", "used to encrypt the object"},
-		{"without TLS", ask{method: "PUT", target: "/bucket/k", body: "x"}, good, 400, "InvalidRequest",
-			"secure connection"},
+		{name: "no algorithm", ask: put, headers: good[1:], status: 400, code: "InvalidArgument",
+			says: "a valid encryption algorithm"},
+		{name: "other algorithm", ask: put, headers: append([]string{ssecPrefix + "algorithm: aws:kms"}, good[1:]...),
+			status: 400, code: "InvalidEncryptionAlgorithmError", says: "AES256"},
+		{name: "no key", ask: put, headers: []string{good[0], good[2]}, status: 400, code: "InvalidArgument",
+			says: "an appropriate secret key"},
+		{name: "no MD5", ask: put, headers: good[:2], status: 400, code: "InvalidArgument",
+			says: "the client calculated MD5"},
+		{name: "short key", ask: put, headers: customer(ssecPrefix, "short"), status: 400, code: "InvalidArgument",
+			says: "invalid for the"},
+		{name: "another MD5", ask: put, headers: append(good[:2:2], customer(ssecPrefix, bob)[2]), status: 400,
+			code: "InvalidArgument", says: "did not match"},
+		{name: "read without key", ask: get, status: 400, code: "InvalidRequest", says: "encrypted"},
+		{name: "read with another key", ask: get, headers: customer(ssecPrefix, bob), status: 403,
+			code: "AccessDenied", says: "used to encrypt the object"},
+		{name: "key for plain content", ask: ask{method: "GET", target: "/bucket/plain", tamper: byTLS},
+			headers: good, status: 400, code: "InvalidRequest", says: "not encrypted"},
+		{name: "part without key", ask: part, status: 400, code: "InvalidRequest", says: "encrypted"},
+		{name: "part with another key", ask: part, headers: customer(ssecPrefix, bob), status: 400,
+			code: "InvalidRequest", says: "used to create the upload"},
+		{name: "copy without key", ask: copied, headers: []string{"x-amz-copy-source: bucket/secret"}, status: 400,
+			code: "InvalidRequest", says: "encrypted"},
+		{name: "copy with another key", ask: copied, headers: append(customer(sourcePrefix, bob),
+			"x-amz-copy-source: bucket/secret"), status: 403, code: "AccessDenied", says: "used to encrypt the object"},
+		{name: "without TLS", ask: ask{method: "PUT", target: "/bucket/k", body: "x"}, headers: good, status: 400,
+			code: "InvalidRequest", says: "secure connection"},
 	} {
 		x.ask.headers = x.headers
 		if text := w.refused(x.status, x.code, x.ask); !strings.Contains(text, x.says) {
@@ -109,7 +116,7 @@ func TestCustomerKey(t *testing.T) {
 	sum := sha256Of(data)
 	resp, _ := w.must(200, ask{method: "PUT", target: "/bucket/k", body: data, tamper: local,
 		headers: append(good, "x-amz-checksum-sha256: "+sum)})
-	if etag := unquoteETag(resp.Header.Get("Etag")); etag == md5Of(data) || len(etag) != 32 {
+	if etag := request.UnquoteETag(resp.Header.Get("Etag")); etag == md5Of(data) || len(etag) != 32 {
 		t.Errorf("ETag %s", etag)
 	}
 	w.refused(400, "BadDigest", ask{method: "PUT", target: "/bucket/k", body: "other", tamper: local,
@@ -118,8 +125,9 @@ func TestCustomerKey(t *testing.T) {
 		resp, _ := w.must(200, ask{method: method, target: "/bucket/k", tamper: local,
 			headers: append(good, "x-amz-checksum-mode: ENABLED")})
 		for name, want := range map[string]string{
-			customerHeader + "Algorithm": "AES256", customerHeader + "Key-Md5": good[2][len(ssecPrefix)+9:],
-			"X-Amz-Checksum-Sha256": sum, "Content-Length": fmt.Sprint(len(data)),
+			request.CustomerHeader + "Algorithm": "AES256", request.CustomerHeader +
+				"Key-Md5": good[2][len(ssecPrefix)+9:], "X-Amz-Checksum-Sha256": sum,
+			"Content-Length": fmt.Sprint(len(data)),
 		} {
 			if got := resp.Header.Get(name); got != want {
 				t.Errorf("%s: %s is %q, want %q", method, name, got, want)
@@ -153,14 +161,14 @@ func TestCustomerKeyUpload(t *testing.T) {
 		name    string
 		headers []string
 		sum     bool
-	}{{"with key", good, true}, {"without", nil, false}} {
+	}{{name: "with key", headers: good, sum: true}, {name: "without"}} {
 		_, body := w.must(200, ask{method: "POST", target: "/bucket/k?uploads", tamper: local,
 			headers: append(good, "x-amz-checksum-algorithm: SHA256")})
 		upload := "/bucket/k?uploadId=" + between(body, "<UploadId>", "</UploadId>")
 		resp, _ := w.must(200, ask{method: "PUT", target: upload + "&partNumber=1", body: "x", tamper: local,
 			headers: append(good, "x-amz-checksum-sha256: "+sha256Of("x"))})
 		document := "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" +
-			unquoteETag(resp.Header.Get("Etag")) + "</ETag></Part></CompleteMultipartUpload>"
+			request.UnquoteETag(resp.Header.Get("Etag")) + "</ETag></Part></CompleteMultipartUpload>"
 		_, body = w.must(200, ask{method: "POST", target: upload, body: document, headers: x.headers,
 			tamper: local})
 		if strings.Contains(body, "<ChecksumSHA256>") != x.sum {

@@ -22,15 +22,22 @@ func TestSTS(t *testing.T) {
 		status                                             int
 		code                                               string
 	}{
-		{"form", "", callerIdentityForm, "", guestKey, "guest-secret", "eu-west-3", 200, ""},
-		{"query and no region", callerIdentityForm, "", "", guestKey, "guest-secret", "", 200, ""},
-		{"wrong secret", "", callerIdentityForm, "", guestKey, "other", region, 403, "SignatureDoesNotMatch"},
-		{"changed form", "", callerIdentityForm, "a=b", guestKey, "guest-secret", region, 403, "SignatureDoesNotMatch"},
-		{"unknown key", "", callerIdentityForm, "", "GKNOBODY", "other", region, 403, "InvalidClientTokenId"},
-		{"unsigned", "", callerIdentityForm, "", "", "", region, 403, "MissingAuthenticationToken"},
-		{"other action", "", "Action=ListUsers", "", guestKey, "guest-secret", region, 400, "InvalidAction"},
-		{"repeated", "Action=x", callerIdentityForm, "", guestKey, "guest-secret", region, 400, "ValidationError"},
-		{"too large", "", strings.Repeat("a", sts.FormMax+1), "", "", "", region, 400, "ValidationError"},
+		{name: "form", form: callerIdentityForm, key: guestKey, secret: "guest-secret", region: "eu-west-3",
+			status: 200},
+		{name: "query and no region", query: callerIdentityForm, key: guestKey, secret: "guest-secret", status: 200},
+		{name: "wrong secret", form: callerIdentityForm, key: guestKey, secret: "other", region: region, status: 403,
+			code: "SignatureDoesNotMatch"},
+		{name: "changed form", form: callerIdentityForm, signedForm: "a=b", key: guestKey, secret: "guest-secret",
+			region: region, status: 403, code: "SignatureDoesNotMatch"},
+		{name: "unknown key", form: callerIdentityForm, key: "GKNOBODY", secret: "other", region: region, status: 403,
+			code: "InvalidClientTokenId"},
+		{name: "unsigned", form: callerIdentityForm, region: region, status: 403, code: "MissingAuthenticationToken"},
+		{name: "other action", form: "Action=ListUsers", key: guestKey, secret: "guest-secret", region: region,
+			status: 400, code: "InvalidAction"},
+		{name: "repeated", query: "Action=x", form: callerIdentityForm, key: guestKey, secret: "guest-secret",
+			region: region, status: 400, code: "ValidationError"},
+		{name: "too large", form: strings.Repeat("a", sts.FormMax+1), region: region, status: 400,
+			code: "ValidationError"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/api/s3/internal/s3xml"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
@@ -17,7 +19,7 @@ func taggingXML(tags ...string) string {
 	for i := 0; i < len(tags); i += 2 {
 		fmt.Fprintf(&b, "<Tag><Key>%s</Key><Value>%s</Value></Tag>", tags[i], tags[i+1])
 	}
-	return `<Tagging xmlns="` + xmlNamespace + `"><TagSet>` + b.String() + "</TagSet></Tagging>"
+	return `<Tagging xmlns="` + s3xml.Namespace + `"><TagSet>` + b.String() + "</TagSet></Tagging>"
 }
 
 func answersTags(s *transcript) {
@@ -48,12 +50,12 @@ func TestBadTags(t *testing.T) {
 		code string
 		tags []string
 	}{
-		{"BadRequest", many(tagging.ObjectMax + 1)},
-		{"InvalidTag", []string{"a", "1", "a", "2"}},
-		{"InvalidTag", []string{"", "1"}},
-		{"InvalidTag", []string{"a", "1;2"}},
-		{"InvalidTag", []string{strings.Repeat("k", tagging.KeyMax+1), "1"}},
-		{"InvalidTag", []string{"a", strings.Repeat("v", tagging.ValueMax+1)}},
+		{code: "BadRequest", tags: many(tagging.ObjectMax + 1)},
+		{code: "InvalidTag", tags: []string{"a", "1", "a", "2"}},
+		{code: "InvalidTag", tags: []string{"", "1"}},
+		{code: "InvalidTag", tags: []string{"a", "1;2"}},
+		{code: "InvalidTag", tags: []string{strings.Repeat("k", tagging.KeyMax+1), "1"}},
+		{code: "InvalidTag", tags: []string{"a", strings.Repeat("v", tagging.ValueMax+1)}},
 	} {
 		w := newWorld(t)
 		w.put("a", "x", object.Header{Name: object.HeaderTagging, Value: "kept=1"})
@@ -106,13 +108,13 @@ func TestCopiedTags(t *testing.T) {
 		headers    []string
 		tags, meta string
 	}{
-		{nil, "a=1", "old"},
-		{[]string{"X-Amz-Tagging: b=2"}, "a=1", "old"}, // as S3 does with metadata
-		{[]string{"X-Amz-Metadata-Directive: REPLACE", "X-Amz-Meta-M: new"}, "a=1", "new"},
-		{[]string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2"}, "b=2", "old"},
-		{[]string{"X-Amz-Tagging-Directive: REPLACE"}, "", "old"},
-		{[]string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2", "X-Amz-Meta-M: new",
-			"X-Amz-Metadata-Directive: REPLACE"}, "b=2", "new"},
+		{tags: "a=1", meta: "old"},
+		{headers: []string{"X-Amz-Tagging: b=2"}, tags: "a=1", meta: "old"}, // as S3 does with metadata
+		{headers: []string{"X-Amz-Metadata-Directive: REPLACE", "X-Amz-Meta-M: new"}, tags: "a=1", meta: "new"},
+		{headers: []string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2"}, tags: "b=2", meta: "old"},
+		{headers: []string{"X-Amz-Tagging-Directive: REPLACE"}, meta: "old"},
+		{headers: []string{"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Tagging: b=2", "X-Amz-Meta-M: new",
+			"X-Amz-Metadata-Directive: REPLACE"}, tags: "b=2", meta: "new"},
 	} {
 		w := newWorld(t)
 		w.put("a", "x", object.Header{Name: object.HeaderTagging, Value: "a=1"},
@@ -221,16 +223,16 @@ func TestTagsOfVersions(t *testing.T) {
 func FuzzTaggingXML(f *testing.F) {
 	f.Add([]byte(taggingXML("a", "1", "b", "")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		tags, err := parseTagging(b, tagging.ObjectMax)
+		tags, err := s3xml.ParseTagging(b, tagging.ObjectMax)
 		if err != nil {
-			if f := toAPIError(err, true); f.status >= 500 || len(f.clientMessage()) > 9000 {
+			if f := s3err.From(err, true); f.Status >= 500 || len(f.ClientMessage()) > 9000 {
 				t.Fatalf("%q: %v", b, err)
 			}
 			return
 		}
-		var d xmlWriter
-		d.writeTagging(tags)
-		if again, err := parseTagging(d.b, tagging.ObjectMax); err != nil || !slices.Equal(tags, again) {
+		var d s3xml.Writer
+		d.WriteTagging(tags)
+		if again, err := s3xml.ParseTagging(d.Buf, tagging.ObjectMax); err != nil || !slices.Equal(tags, again) {
 			t.Fatalf("%q came back as %q, %v", tags, again, err)
 		}
 	})

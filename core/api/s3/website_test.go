@@ -1,12 +1,13 @@
 package s3
 
 import (
-	"reflect"
 	"strings"
 	"testing"
+
+	"granary/core/api/s3/internal/s3xml"
 )
 
-const websiteXML = `<WebsiteConfiguration xmlns="` + xmlNamespace + `">` +
+const websiteXML = `<WebsiteConfiguration xmlns="` + s3xml.Namespace + `">` +
 	`<IndexDocument><Suffix>index.html</Suffix></IndexDocument>` +
 	`<ErrorDocument><Key>error.html</Key></ErrorDocument><RoutingRules><RoutingRule>` +
 	`<Condition><KeyPrefixEquals>old/</KeyPrefixEquals>` +
@@ -47,38 +48,17 @@ func TestBadWebsite(t *testing.T) {
 		code   string
 		ask    ask
 	}{
-		{"nothing", 400, "InvalidArgument", put("")},
-		{"cut off", 400, "MalformedXML", put("<IndexDocument>")},
-		{"index with a slash", 400, "InvalidArgument",
-			put("<IndexDocument><Suffix>a/b</Suffix></IndexDocument>")},
-		{"redirect without code", 400, "InvalidArgument",
-			rule("<Redirect><HttpRedirectCode>soon</HttpRedirectCode></Redirect>")},
-		{"too large", 400, "MaxMessageLengthExceeded", put(strings.Repeat(" ", websiteBodyMax))},
-		{"location of another kind", 400, "InvalidRedirectLocation", ask{method: "PUT", target: "/bucket/a",
-			headers: []string{"X-Amz-Website-Redirect-Location: new"}}},
+		{name: "nothing", status: 400, code: "InvalidArgument", ask: put("")},
+		{name: "cut off", status: 400, code: "MalformedXML", ask: put("<IndexDocument>")},
+		{name: "index with a slash", status: 400, code: "InvalidArgument",
+			ask: put("<IndexDocument><Suffix>a/b</Suffix></IndexDocument>")},
+		{name: "redirect without code", status: 400, code: "InvalidArgument",
+			ask: rule("<Redirect><HttpRedirectCode>soon</HttpRedirectCode></Redirect>")},
+		{name: "too large", status: 400, code: "MaxMessageLengthExceeded", ask: put(strings.Repeat(" ",
+			websiteBodyMax))},
+		{name: "location of another kind", status: 400, code: "InvalidRedirectLocation", ask: ask{method: "PUT",
+			target: "/bucket/a", headers: []string{"X-Amz-Website-Redirect-Location: new"}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) { w.refused(tt.status, tt.code, tt.ask) })
 	}
-}
-
-//fuzz:others
-func FuzzWebsiteXML(f *testing.F) {
-	f.Add([]byte(websiteXML))
-	f.Add([]byte("<WebsiteConfiguration><RedirectAllRequestsTo><HostName>a</HostName>" +
-		"<Protocol>http</Protocol></RedirectAllRequestsTo></WebsiteConfiguration>"))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		site, err := parseWebsite(b)
-		if err != nil {
-			if f := toAPIError(err, true); f.status >= 500 || len(f.clientMessage()) > 9000 {
-				t.Fatalf("%q: %v", b, err)
-			}
-			return
-		}
-		var d xmlWriter
-		d.writeWebsite(site)
-		again, err := parseWebsite(d.b)
-		if err != nil || !reflect.DeepEqual(site, again) {
-			t.Fatalf("%+v came back as %+v, %v", site, again, err)
-		}
-	})
 }

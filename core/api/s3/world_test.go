@@ -17,8 +17,10 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/s3/internal/request"
 	"granary/core/rt"
 	"granary/core/s3/auth"
+	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
@@ -37,27 +39,42 @@ var epoch = time.Date(2026, 3, 4, 5, 6, 7, 89e6, time.UTC)
 
 func newTestEnv() *testEnv { return &testEnv{wall: epoch, counts: map[string]float64{}} }
 
-func (e *testEnv) Self() rt.NodeID             { return rt.NodeID{1, 2, 3} }
-func (e *testEnv) Now() time.Duration          { return time.Second }
-func (e *testEnv) Wall() time.Time             { return e.wall }
+func (e *testEnv) Self() rt.NodeID { return rt.NodeID{1, 2, 3} }
+
+func (e *testEnv) Now() time.Duration { return time.Second }
+
+func (e *testEnv) Wall() time.Time { return e.wall }
+
 func (e *testEnv) Background() context.Context { return context.Background() }
-func (e *testEnv) Charge(rt.Work, int)         {}
-func (e *testEnv) NewLock() rt.Locker          { return new(sync.Mutex) }
-func (e *testEnv) Rand(string) *rand.Rand      { return rand.New(&lockedPCG{src: rand.NewPCG(1, 2)}) }
-func (e *testEnv) Info(m string, kv ...any)    { e.log("info", m, kv) }
-func (e *testEnv) Warn(m string, kv ...any)    { e.log("warn", m, kv) }
-func (e *testEnv) Secret(n int) []byte         { return bytes.Repeat([]byte{0xa5}, n) }
+
+func (e *testEnv) Charge(rt.Work, int) {}
+
+func (e *testEnv) NewLock() rt.Locker { return new(sync.Mutex) }
+
+func (e *testEnv) Rand(string) *rand.Rand { return rand.New(&lockedPCG{src: rand.NewPCG(1, 2)}) }
+
+func (e *testEnv) Info(m string, kv ...any) { e.log("info", m, kv) }
+
+func (e *testEnv) Warn(m string, kv ...any) { e.log("warn", m, kv) }
+
+func (e *testEnv) Secret(n int) []byte { return bytes.Repeat([]byte{0xa5}, n) }
+
 func (e *testEnv) Error(m string, kv ...any) {
 	e.log("error", m, kv)
 }
+
 func (e *testEnv) RecordPanic(p *rt.PanicError) {
 	if _, injected := p.Value.(rt.InjectedPanic); !injected {
 		panic(p)
 	}
 }
+
 func (e *testEnv) Observe(string, float64, ...string) {}
-func (e *testEnv) Spawn(_ string, f func())           { go f() }
-func (e *testEnv) NewWaiter() rt.Waiter               { return make(testWaiter, 1) }
+
+func (e *testEnv) Spawn(_ string, f func()) { go f() }
+
+func (e *testEnv) NewWaiter() rt.Waiter { return make(testWaiter, 1) }
+
 func (e *testEnv) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithCancel(ctx)
 }
@@ -76,7 +93,9 @@ func (w testWaiter) Park(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
+
 func (w testWaiter) ParkFor(context.Context, time.Duration) error { <-w; return nil }
+
 func (w testWaiter) Unpark() {
 	select {
 	case w <- struct{}{}:
@@ -116,11 +135,12 @@ const (
 
 // world is an endpoint over a fake store with one bucket.
 type world struct {
-	t     testing.TB
-	env   *testEnv
-	store *fakeStore
-	h     *Handler
-	ready error
+	t      testing.TB
+	env    *testEnv
+	store  *fakeStore
+	config Config
+	h      *Handler
+	ready  error
 }
 
 func newWorld(t testing.TB) *world {
@@ -129,13 +149,34 @@ func newWorld(t testing.TB) *world {
 	w.store.keys[adminKey] = identity.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true,
 		EnableObjectLock: true}
 	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret"}
-	w.h = New(Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Keys: fakeBuckets{w.store},
-		Region: region,
-		SigV2:  auth.SigV2Links, Domain: []string{"s3.example.org"}, Ready: func() error { return w.ready }})
+	w.config = Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Keys: fakeBuckets{w.store},
+		Region: region, SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"},
+		Ready: func() error { return w.ready }}
+	w.restart()
 	if _, err := w.store.Create(context.Background(), "bucket", adminKey); err != nil {
 		t.Fatal(err)
 	}
 	return w
+}
+
+// restart replaces the endpoint with one that has the current config.
+func (w *world) restart() { w.h = New(w.config) }
+
+// route parses a request and selects its operation, as the endpoint does before it authenticates the request.
+func (w *world) route(in *http.Request) (*request.Request, error) {
+	r := w.h.newExchange(httptest.NewRecorder(), in).r
+	if err := r.ParseTarget(); err != nil {
+		return r, err
+	}
+	return r, r.SelectOperation()
+}
+
+// oneIf returns 1 if the condition holds, and 0 otherwise.
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
 }
 
 // grant sets what the guest may do in the bucket.
@@ -148,13 +189,21 @@ func (w *world) grant(g bucket.Grant) {
 
 // put stores an object behind the endpoint's back.
 func (w *world) put(key, data string, headers ...object.Header) {
-	body := &verifyingReader{body: auth.NewBodyVerifier(strings.NewReader(data), auth.Payload{},
-		auth.BodySpec{Length: -1})}
+	body := plainBody{strings.NewReader(data), md5Of(data)}
 	if _, err := w.store.Put(context.Background(), &bucket.Bucket{ID: bucketID("bucket")}, object.Key(key), headers, -1,
 		body, object.WriteOptions{}); err != nil {
 		w.t.Fatal(err)
 	}
 }
+
+// plainBody is content without checksums or encryption.
+type plainBody struct {
+	io.Reader
+	etag string
+}
+
+func (b plainBody) Sums() (object.BodyDigests, error) { return object.BodyDigests{ETag: b.etag}, nil }
+func (plainBody) SSEC() *ssec.Key                     { return nil }
 
 // ask is a request in the making. Headers are "Name: value".
 type ask struct {
@@ -219,7 +268,7 @@ func (w *world) sign(r *http.Request, a *ask) string {
 	if a.secret == "" {
 		a.secret = w.store.keys[identity.KeyID(a.key)].Secret
 	}
-	s := auth.Signer{Key: auth.KeyID(a.key), Secret: auth.Secret(a.secret), Region: region, Service: "s3"}
+	s := auth.Signer{Key: auth.KeyID(a.key), Secret: auth.Secret(a.secret), Region: w.config.Region, Service: "s3"}
 	path, query, _ := strings.Cut(a.target, "?")
 	ar := &auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
 		ContentLength: r.ContentLength}

@@ -42,7 +42,8 @@ func newZipWorld(t *testing.T) *world {
 		w.put(key, data)
 	}
 	t.Cleanup(func() {
-		if n := w.h.zipIndexes.UnitsInUse() + w.h.zipGuests.UnitsInUse() + w.h.zipPrefetches.UnitsInUse(); n != 0 {
+		m := w.h.zipMemory
+		if n := m.Indexes.UnitsInUse() + m.Guests.UnitsInUse() + m.Prefetches.UnitsInUse(); n != 0 {
 			t.Errorf("%d bytes are still reserved", n)
 		}
 	})
@@ -95,50 +96,33 @@ func TestZipRefusals(t *testing.T) {
 	w.refused(400, "InvalidRequest", askZip(slices.Repeat([]string{"a"}, zipNamesMax+1)...))
 
 	guest := limit.Client{Credential: guestKey}
-	w.h.zipIndexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
+	w.h.zipMemory.Indexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
 	w.refused(503, "SlowDown", askZip())
 	w.must(200, ask{method: "GET", target: askZip().target})
-	w.h.zipIndexes.Release(guest, zipNodeIndexBytesMax/2)
+	w.h.zipMemory.Indexes.Release(guest, zipNodeIndexBytesMax/2)
 
 	w.setPolicy(everything)
 	w.refused(403, "AccessDenied", ask{method: "GET", target: askZip().target, key: "-"})
-	v2 := &request{verified: auth.Verified{Mechanism: auth.ByQuery, V2: true}}
-	if err := v2.downloadZip(); toAPIError(err, false).name != "AccessDenied" {
-		t.Errorf("Signature Version 2: %v", err)
-	}
 }
 
 func TestZipGuestLeavesMemoryForOthers(t *testing.T) {
 	w := newZipWorld(t)
 	refused := false
 	// Each download starts another while it holds its memory, until one is refused.
-	w.h.audit = func(e audit.Entry) {
+	w.config.Audit = func(e audit.Entry) {
 		if e.Operation != "ListObjectsV2" || w.do(askZip()).StatusCode != 503 || refused {
 			return
 		}
 		refused = true
-		other := &zipDownload{outer: &request{h: w.h}, lock: w.env.NewLock(),
-			client: limit.Client{Address: "elsewhere", Credential: guestKey}}
-		defer other.releaseMemory()
-		if err := other.reserveMemory(zipIndexBytesMax); err != nil {
-			t.Errorf("another guest of the link: %v", err)
+		other := limit.Client{Address: "elsewhere", Credential: guestKey}
+		if !w.h.zipMemory.ReserveIndex(other, zipIndexBytesMax) {
+			t.Fatal("another guest of the link gets no memory")
 		}
+		w.h.zipMemory.ReleaseIndex(other, zipIndexBytesMax)
 	}
+	w.restart()
 	if w.must(200, askZip()); !refused {
 		t.Error("no download was refused")
-	}
-}
-
-func TestZipIndexIsBounded(t *testing.T) {
-	for length, want := range map[int]int{10: zipEntriesMax, 1000: zipIndexBytesMax / (1000 + zipEntryBytes)} {
-		w, key, added := newWorld(t), object.Key(strings.Repeat("k", length)), 0
-		z := &zipDownload{outer: &request{h: w.h}, lock: w.env.NewLock()}
-		for z.addEntry(key, 1, 0) == nil {
-			added++
-		}
-		if added != want {
-			t.Errorf("the index took %d keys of %d bytes, want %d", added, length, want)
-		}
 	}
 }
 
@@ -179,10 +163,11 @@ func TestZipURLCannotReplaceShareLink(t *testing.T) {
 func TestZipAudit(t *testing.T) {
 	w := newZipWorld(t)
 	var got []string
-	w.h.audit = func(e audit.Entry) {
+	w.config.Audit = func(e audit.Entry) {
 		defer w.store.lock()()
 		got = append(got, fmt.Sprintf("%s %s %s %d %v", e.Operation, e.Object, e.Key, e.Status, e.Batch))
 	}
+	w.restart()
 	w.must(200, askZip("a", "e/"))
 	slices.Sort(got)
 	if want := []string{"DownloadZip  GKGUEST 200 false", "GetObject d/a GKGUEST 200 true",
@@ -202,29 +187,14 @@ func TestZipAborts(t *testing.T) {
 		"revoked":    func(w *world) { delete(w.store.keys, identity.KeyID(guestKey)) },
 	} {
 		w := newZipWorld(t)
-		w.h.audit = func(e audit.Entry) {
+		w.config.Audit = func(e audit.Entry) {
 			if e.Operation == "ListObjectsV2" {
 				change(w)
 			}
 		}
+		w.restart()
 		if resp := w.do(askZip()); resp.StatusCode != -1 || strings.Contains(text(resp), "PK\x05\x06") {
 			t.Errorf("%s: the download ended with status %d", name, resp.StatusCode)
 		}
 	}
-}
-
-//fuzz:others
-func FuzzZipSelection(f *testing.F) {
-	f.Add("names=a%2Cb%252C%2F")
-	f.Add("names=%25&names=")
-	f.Fuzz(func(t *testing.T, form string) {
-		names, err := parseZipSelection(form)
-		if err != nil {
-			return
-		}
-		again, err := parseZipSelection(zipSelectionForm(names))
-		if err != nil || !slices.Equal(names, again) || slices.Contains(names, "") {
-			t.Errorf("%q became %q: %v", names, again, err)
-		}
-	})
 }

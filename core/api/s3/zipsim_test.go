@@ -77,18 +77,18 @@ type zipClient struct {
 	stalled, interrupted, ended, aborted bool
 }
 
-func (d *zipClient) SetWriteDeadline(time.Time) error { d.interrupted = true; return nil }
+func (c *zipClient) SetWriteDeadline(time.Time) error { c.interrupted = true; return nil }
 
-func (d *zipClient) Write(p []byte) (int, error) {
-	for d.stalled && !d.interrupted {
-		if err := d.env.Sleep(d.env.Background(), 100*time.Millisecond); err != nil {
+func (c *zipClient) Write(p []byte) (int, error) {
+	for c.stalled && !c.interrupted {
+		if err := c.env.Sleep(c.env.Background(), 100*time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
-	if d.interrupted {
+	if c.interrupted {
 		return 0, os.ErrDeadlineExceeded
 	}
-	return d.ResponseRecorder.Write(p)
+	return c.ResponseRecorder.Write(p)
 }
 
 func (c *zipCluster) startDownload(signer auth.Signer, stalled bool) *zipClient {

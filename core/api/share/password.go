@@ -26,6 +26,7 @@ func (h *Handler) checkPassword(ctx context.Context, link identity.Key, in signi
 	if link.Share.Password == "" {
 		return "", nil
 	}
+
 	proof = deriveCode(link, "granary share password proof 1")
 	switch {
 	case hmac.Equal([]byte(in.Proof), []byte(proof)):

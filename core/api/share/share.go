@@ -65,8 +65,7 @@ type Config struct {
 	Buckets   *bucket.Store
 	Keys      *identity.Store
 	Passwords *password.Hasher
-	// S3 serves all other requests. Region and Domains are its region and the base domains of its virtual hosts.
-	S3      http.Handler
+	// Region and Domains are the S3 endpoint's region and the base domains of its virtual hosts.
 	Region  string
 	Domains []string
 	Ready   func() error // returns nil if the node serves requests
@@ -74,7 +73,7 @@ type Config struct {
 	Audit   audit.Sink
 }
 
-// Handler serves share links in front of an S3 endpoint. It is safe for concurrent use.
+// Handler serves share links beside an S3 endpoint. It is safe for concurrent use.
 type Handler struct{ Config }
 
 // New returns a Handler.
@@ -92,16 +91,18 @@ func (h *Handler) namesBucket(host string) bool {
 	return names
 }
 
-// ServeHTTP serves Path, and passes all other requests to the S3 endpoint.
+// Matches reports whether a request to the S3 endpoint's address is for this handler.
+func (h *Handler) Matches(r *http.Request) bool {
+	return r.URL != nil && r.URL.Path == Path && !h.namesBucket(r.Host)
+}
+
+// ServeHTTP serves a request that Matches: it sends the page, or signs an S3 request for it.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL == nil || r.URL.Path != Path || h.namesBucket(r.Host) {
-		h.S3.ServeHTTP(w, r)
-		return
-	}
 	header := w.Header()
 	header.Set("Content-Security-Policy", contentPolicy)
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Cache-Control", "no-store")
+
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
 		header.Set("Content-Type", "text/html; charset=utf-8")
@@ -124,7 +125,7 @@ type refusal struct {
 }
 
 // Error returns the message.
-func (e *refusal) Error() string { return e.Message }
+func (r *refusal) Error() string { return r.Message }
 
 func badRequest(format string, args ...any) *refusal {
 	return &refusal{http.StatusBadRequest, "InvalidRequest", fmt.Sprintf(format, args...)}
@@ -165,9 +166,11 @@ func (h *Handler) serveSigning(w http.ResponseWriter, r *http.Request) {
 		}
 		out, entry.Status, entry.Error = e, e.status, e.code
 	}
+
 	if h.Audit != nil {
 		h.Audit(entry)
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(entry.Status)
 	json.NewEncoder(w).Encode(out)
@@ -178,10 +181,12 @@ func (h *Handler) authenticate(ctx context.Context, authorization string) (link 
 	if err := errors.Join(h.Ready(), h.Rates.AdmitByAddress(ctx)); err != nil {
 		return link, err
 	}
+
 	id, code, ok := strings.Cut(strings.TrimPrefix(authorization, "Bearer "), ".")
 	if !ok || id == "" || len(id) > identity.KeyIDMax {
 		return link, errInvalidLink
 	}
+
 	ctx, cancel := h.Env.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	c, err := h.Keys.CallerFor(ctx, identity.KeyID(id), "")

@@ -54,6 +54,7 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 	s := link.Share
 	out = signingResponse{Bucket: s.Bucket, Prefix: s.Prefix, Upload: s.Upload, Expires: link.Expires,
 		FileBytesMax: cmp.Or(s.FileBytesMax, FileBytesMax)}
+
 	signer := auth.Signer{Key: auth.KeyID(link.ID), Secret: auth.Secret(link.Secret), Region: h.Region, Service: "s3"}
 	r := auth.Request{Method: http.MethodGet, Host: host, Path: "/" + s.Bucket + "/"}
 	switch {
@@ -84,6 +85,7 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 	default:
 		return out, &refusal{http.StatusForbidden, "AccessDenied", fmt.Sprintf("This link cannot %.20q.", in.Op)}
 	}
+
 	query, err := signer.Presign(&r, h.Env.Wall(), signatureLifetime)
 	out.URL = r.Path + "?" + query
 	return out, err
@@ -101,9 +103,12 @@ func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name string
 		strings.ContainsFunc(name, unicode.IsControl) || strings.Contains(name, "${filename}") {
 		return nil, badRequest("The file name %.80q is not allowed.", name)
 	}
+
 	now := h.Env.Wall()
 	fields = [][2]string{{"content-disposition", "attachment"}, {"content-type", "application/octet-stream"},
 		{"key", fmt.Sprintf("%s%s-%x/%s", s.Prefix, now.Format("20060102T150405Z"), h.Env.Secret(8), name)}}
+
+	// The policy fixes the value of every field, so that a guest can change none.
 	conditions := []any{[]any{"content-length-range", 0, cmp.Or(s.FileBytesMax, FileBytesMax)},
 		map[string]string{"bucket": s.Bucket}}
 	for _, f := range fields {
@@ -112,6 +117,7 @@ func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name string
 	for _, name := range []string{"$x-amz-algorithm", "$x-amz-credential", "$x-amz-date"} {
 		conditions = append(conditions, []string{"starts-with", name, ""})
 	}
+
 	document, err := json.Marshal(map[string]any{"expiration": now.Add(signatureLifetime).Format(time.RFC3339),
 		"conditions": conditions})
 	for _, f := range signer.SignPolicy(base64.StdEncoding.EncodeToString(document), now) {

@@ -1,0 +1,145 @@
+package s3
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/response"
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/api/s3/internal/s3xml"
+	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/store/object"
+)
+
+// clientGone is the error code for a request whose client has disconnected. Its status, 499 as in nginx, is
+// only logged.
+var clientGone = s3err.Code{Name: "ClientClosedRequest", Status: 499, Message: "The client closed the connection."}
+
+// sendError logs an error and sends it as the response. It returns response.ErrAborted if the response has already
+// begun or the client has disconnected.
+func (x *exchange) sendError(err error) error {
+	f := s3err.From(err, x.running && x.r.Op.Writes())
+	begun := x.w.HasBegun()
+
+	// A failure that the client caused by leaving is no server error. An interruption cancels the same context.
+	if (begun || f.Status >= 500) && rt.Abandoned(x.r.Env, x.r.HTTP.Context()) && !x.w.Interrupted() {
+		f, begun = &s3err.Error{Code: &clientGone, Cause: err}, true
+	}
+
+	x.logFailure(f, err, begun)
+	x.w.ErrorCode = f.Name
+	if begun {
+		x.w.Status = f.Status
+		return response.ErrAborted
+	}
+
+	if f.Status == http.StatusNotModified {
+		return x.w.SendEmpty(f.Status)
+	}
+
+	x.setDeleteMarkerHeaders(err)
+	if f.RetryAfter > 0 {
+		x.w.SetHeader("Retry-After", strconv.Itoa(f.RetryAfter))
+	}
+
+	d := s3xml.Writer{Buf: make([]byte, 0, 1024)}
+	if x.wrapsErrors {
+		x.writeErrorResponse(&d, f)
+	} else {
+		x.writeErrorDocument(&d, f)
+	}
+	return x.w.SendXML(f.Status, &d)
+}
+
+// writeErrorDocument builds an S3 error document, which has no XML namespace.
+func (x *exchange) writeErrorDocument(d *s3xml.Writer, f *s3err.Error) {
+	d.Buf = append(d.Buf, s3xml.Declaration...)
+	d.Open("Error")
+	d.WriteText("Code", f.Name)
+	d.WriteText("Message", f.ClientMessage())
+	details := f.Details
+	if len(details) == 0 {
+		details = x.defaultDetails(f)
+	}
+	for _, e := range details {
+		d.WriteText(e.Name, e.Value)
+	}
+	d.WriteText("Resource", x.r.Path)
+	d.WriteText("RequestId", x.r.ID)
+	d.WriteText("HostId", x.h.host)
+	d.Close("Error")
+}
+
+// defaultDetails returns the elements with which S3 names the subject of an error, for errors of the store, which
+// does not know the request.
+func (x *exchange) defaultDetails(f *s3err.Error) []s3err.Detail {
+	param := func(name string) string { return s3err.Sanitize(x.r.Params.Get(name)) }
+	switch {
+	case f.Name == "NoSuchKey":
+		return []s3err.Detail{{Name: "Key", Value: string(x.r.Key)}}
+	case f.Name == "NoSuchVersion":
+		return []s3err.Detail{{Name: "Key", Value: string(x.r.Key)}, {Name: "VersionId", Value: param("versionId")}}
+	case f.Name == "NoSuchBucket" || f.Name == "BucketNotEmpty":
+		return []s3err.Detail{{Name: "BucketName", Value: x.r.BucketName}}
+	case f.Name == "NoSuchUpload" || f.Name == "InvalidPart" || f.Name == "InvalidPartOrder":
+		return []s3err.Detail{{Name: "UploadId", Value: param("uploadId")}}
+	case f.Name == "MethodNotAllowed" && f.Cause != nil:
+		return []s3err.Detail{{Name: "Method", Value: x.r.HTTP.Method}, {Name: "ResourceType", Value: "DeleteMarker"}}
+	case errors.Is(f.Cause, object.ErrBadVersion) && x.r.Version != "":
+		return []s3err.Detail{{Name: "ArgumentName", Value: "versionId"}, {Name: "ArgumentValue",
+			Value: param("versionId")}}
+	case errors.Is(f.Cause, object.ErrPrecondition),
+		f.Name == "ConditionalRequestConflict" && x.r.Condition.IsSet():
+		return []s3err.Detail{{Name: "Condition", Value: x.failedConditionHeader()}}
+	}
+	return nil
+}
+
+// logFailure writes the single log line for a failed request, at Info level for client errors and Warn level
+// for server errors. 304 and 404 responses are not logged.
+func (x *exchange) logFailure(f *s3err.Error, err error, truncated bool) {
+	write := x.r.Env.Info
+	if f.Status >= 500 {
+		write = x.r.Env.Warn
+	}
+	if f.Status == http.StatusNotModified || f.Status == http.StatusNotFound {
+		return
+	}
+	write("request failed", "request", x.r.ID, "operation", x.r.OpName, "status", f.Status, "code", f.Name,
+		"bucket", x.r.BucketName, "key", s3err.Sanitize(string(x.r.Key)), "signer", string(x.r.Signer.Key.ID),
+		"cut_off", truncated, "error", redactedErrorText(err))
+}
+
+// redactedErrorText returns the text of an error without any signature material.
+func redactedErrorText(err error) string {
+	if a, ok := errors.AsType[*auth.Error](err); ok {
+		return a.Error()
+	}
+	return err.Error()
+}
+
+// setDeleteMarkerHeaders sets the delete marker response headers if err reports a delete marker.
+func (x *exchange) setDeleteMarkerHeaders(err error) {
+	var m *object.DeleteMarkerError
+	if !errors.As(err, &m) || x.r.Op == operation.CopyObject || x.r.Op == operation.UploadPartCopy {
+		return
+	}
+	x.w.SetHeader("X-Amz-Delete-Marker", "true")
+	x.w.SetVersionHeader(x.bucket(), m.Version)
+	if m.Requested {
+		x.w.SetHeader("Allow", http.MethodDelete)
+		x.w.SetModifiedHeaders(m.Modified(), m.ExplicitDate != 0)
+	}
+}
+
+// failedConditionHeader returns If-Match or If-None-Match, whichever made a conditional write fail. The s3fs
+// client reads this name from the error response.
+func (x *exchange) failedConditionHeader() string {
+	if x.r.Condition.Absent {
+		return "If-None-Match"
+	}
+	return "If-Match"
+}

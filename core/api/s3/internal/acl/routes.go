@@ -1,0 +1,30 @@
+package acl
+
+import (
+	"context"
+
+	"granary/core/api/s3/internal/access"
+	"granary/core/api/s3/internal/operation"
+	"granary/core/store/bucket"
+)
+
+// Store changes the ACLs of buckets. *bucket.Store implements it.
+type Store interface {
+	// SetPublicRead sets a bucket's canned ACL to public-read or private.
+	SetPublicRead(ctx context.Context, b bucket.Bucket, public bool) error
+}
+
+// Handlers serves the ACL operations of buckets and objects.
+type Handlers struct {
+	Buckets Store
+}
+
+// Routes returns the routes of the package's operations.
+func (h *Handlers) Routes() []access.Route {
+	return []access.Route{
+		access.NewRoute(operation.GetBucketAcl, getACL),
+		access.NewRoute(operation.PutBucketAcl, h.putACL),
+		access.NewRoute(operation.GetObjectAcl, getACL),
+		access.NewRoute(operation.PutObjectAcl, h.putACL),
+	}
+}

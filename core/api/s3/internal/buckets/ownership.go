@@ -1,0 +1,64 @@
+package buckets
+
+import (
+	"net/http"
+	"strings"
+
+	"granary/core/api/s3/internal/access"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/response"
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/api/s3/internal/s3xml"
+	"granary/core/store/bucket"
+)
+
+// getOwnership handles the S3 GetBucketOwnershipControls operation.
+func getOwnership(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	if a.Bucket.Ownership == bucket.NoOwnershipControls {
+		return s3err.New("OwnershipControlsNotFoundError", "").AddDetail("BucketName", r.BucketName)
+	}
+	return w.SendXMLResult(func(d *s3xml.Writer) {
+		d.OpenRoot("OwnershipControls")
+		d.Open("Rule")
+		d.WriteText("ObjectOwnership", a.Bucket.Ownership.String())
+		d.Close("Rule")
+		d.Close("OwnershipControls")
+	})
+}
+
+// putOwnership handles the S3 PutBucketOwnershipControls operation.
+func (h *Handlers) putOwnership(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	b, err := a.ReadDocument(s3xml.SettingBodyMax, request.DigestsChecked)
+	if err != nil {
+		return err
+	}
+	var x struct {
+		Ownership string `xml:"Rule>ObjectOwnership"`
+	}
+	if err := s3xml.UnmarshalConfig(b, "OwnershipControls", &x); err != nil {
+		return err
+	}
+
+	o, ok := bucket.ParseOwnership(strings.TrimSpace(x.Ownership))
+	if !ok {
+		return s3xml.ErrInvalidConfig("The ObjectOwnership must be BucketOwnerEnforced, BucketOwnerPreferred or " +
+			"ObjectWriter.")
+	}
+	if !o.EnablesACLs() && a.Bucket.Ownership.EnablesACLs() && a.Bucket.PublicRead {
+		return s3err.New("InvalidBucketAclWithObjectOwnership", "ACLs cannot be disabled while the bucket has a "+
+			"public ACL: set its ACL to private first.")
+	}
+
+	if err := h.Buckets.SetOwnership(r.Context, a.Bucket, o); err != nil {
+		return err
+	}
+	return w.SendEmpty(http.StatusOK)
+}
+
+// deleteOwnership handles DeleteBucketOwnershipControls. As in S3, this enables ACLs.
+func (h *Handlers) deleteOwnership(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	if err := h.Buckets.SetOwnership(r.Context, a.Bucket, bucket.NoOwnershipControls); err != nil {
+		return err
+	}
+	return w.SendEmpty(http.StatusNoContent)
+}

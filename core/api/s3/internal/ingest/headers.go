@@ -1,0 +1,52 @@
+package ingest
+
+import (
+	"strings"
+
+	"granary/core/api/s3/internal/access"
+	"granary/core/api/s3/internal/acl"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/tagging"
+	"granary/core/store/object"
+)
+
+// StoredHeaders returns the request headers to store with an object, and the bucket's default storage class.
+func StoredHeaders(r *request.Request, a *access.Authorization) ([]object.Header, error) {
+	headers, err := request.ExtractStoredHeaders(r.Headers)
+	return WithDefaultClass(a, headers), err
+}
+
+// WithDefaultClass gives headers that name no storage class that of the bucket. A request for STANDARD counts as
+// naming none, because some clients always send it.
+func WithDefaultClass(a *access.Authorization, headers []object.Header) []object.Header {
+	if a.Bucket.StorageClass == "" || object.StorageClassOf(headers) != object.ClassStandard {
+		return headers
+	}
+	return object.WithStorageClass(headers, a.Bucket.StorageClass)
+}
+
+// NewObjectHeaders returns the headers to store with a new object, including its tags and ACL.
+func NewObjectHeaders(r *request.Request, a *access.Authorization) ([]object.Header, error) {
+	headers, err := StoredHeaders(r, a)
+	if err == nil {
+		headers, err = acl.ApplyToNewObject(r, a, headers)
+	}
+	if err != nil {
+		return nil, err
+	}
+	tags, err := RequestTags(r, a)
+	return object.WithTagging(headers, tags), err
+}
+
+// RequestTags parses and authorizes the x-amz-tagging header, and returns the tags in their stored encoding.
+func RequestTags(r *request.Request, a *access.Authorization) (string, error) {
+	tags, err := tagging.Parse(strings.Join(r.Headers[object.HeaderTagging], "&"))
+	if err == nil {
+		err = s3xml.CheckTags(tags, tagging.ObjectMax)
+	}
+	if err != nil || len(tags) == 0 {
+		return "", err
+	}
+	return tags.String(), a.Require("s3:PutObjectTagging")
+}

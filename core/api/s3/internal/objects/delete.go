@@ -1,0 +1,269 @@
+package objects
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"granary/core/api/s3/internal/access"
+	"granary/core/api/s3/internal/readthrough"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/response"
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/api/s3/internal/s3xml"
+	"granary/core/rt"
+	"granary/core/service/quota"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/table"
+)
+
+// deleteObjectsBodyMax limits the body of DeleteObjects: 1000 keys of 1024 bytes, some of them escaped.
+const deleteObjectsBodyMax = 2 << 20
+
+// reserveDeleteMarkerQuota reserves quota for the delete marker that a deletion adds, if any. The reservation
+// lasts until done is called. The marker of an existing object may exceed the quota, which adds at most one
+// marker to each version that the quota has admitted.
+func (h *Handlers) reserveDeleteMarkerQuota(ctx context.Context, a *access.Authorization, key object.Key,
+	version string) (done func(), err error) {
+	if h.Ingester.Quotas == nil || version != "" || a.Bucket.Versioning == bucket.Unversioned {
+		return func() {}, nil
+	}
+	w := quota.WriteRequest{Bucket: &a.Bucket, Size: quota.Size{Bytes: quota.ObjectMetadataBytes(&a.Bucket, key, nil)}}
+	done, refusal := h.Ingester.Quotas.Admit(ctx, w)
+	if refusal == nil {
+		return done, nil
+	}
+	_, err = a.Objects.WithOptions(table.ReadOptions{Consistency: table.ReadAfterWrite}).Head(ctx, a.Bucket.ID, key, "")
+	if !errors.Is(err, object.ErrNoSuchKey) {
+		return func() {}, err
+	}
+	if errors.Is(refusal, quota.ErrExceeded) {
+		refusal = fmt.Errorf("%w for a delete marker; to free up space, delete versions by their IDs", refusal)
+	}
+	return nil, refusal
+}
+
+// reserveDeleteMarkerQuotas calls reserveDeleteMarkerQuota for each object of a DeleteObjects request that
+// has not already failed, and records denials in results.
+func (h *Handlers) reserveDeleteMarkerQuotas(r *request.Request, a *access.Authorization, list *deleteObjectsRequest,
+	results []deleteResult) (done func()) {
+	if a.Bucket.Versioning == bucket.Unversioned {
+		return func() {}
+	}
+
+	admitted := make([]func(), len(results))
+	_ = rt.Each(r.Context, r.Env, "admit delete marker", deleteConcurrency, len(results),
+		func(ctx context.Context, i int) error {
+			if results[i].failure != nil {
+				return nil
+			}
+			var err error
+			o := list.objects[i]
+			if admitted[i], err = h.reserveDeleteMarkerQuota(ctx, a, object.Key(o.key), o.version); err != nil {
+				admitted[i], results[i].failure = nil, s3err.From(err, false)
+			}
+			return nil
+		})
+
+	return func() {
+		for _, done := range admitted {
+			if done != nil {
+				done()
+			}
+		}
+	}
+}
+
+// rejectObjectsInImportSource records a failure in results for each object to delete that still exists in the
+// import source, and returns the indexes of the others.
+func (h *Handlers) rejectObjectsInImportSource(r *request.Request, a *access.Authorization,
+	list *deleteObjectsRequest, indexes []int, results []deleteResult) (deletable []int) {
+	from := h.Imports.Client(r, &a.Bucket)
+	if from == nil {
+		return indexes
+	}
+	ctxErr := rt.Each(r.Context, r.Env, "ask the source", deleteConcurrency, len(indexes),
+		func(ctx context.Context, n int) error {
+			if err := readthrough.CheckNotInSource(ctx, from, object.Key(list.objects[indexes[n]].key)); err != nil {
+				results[indexes[n]].failure = s3err.From(err, true)
+			}
+			return nil
+		})
+	for _, i := range indexes {
+		if ctxErr != nil {
+			results[i].failure = s3err.From(readthrough.ErrSource(ctxErr), true)
+		} else if results[i].failure == nil {
+			deletable = append(deletable, i)
+		}
+	}
+	return deletable
+}
+
+// deleteObject handles DeleteObject. A missing object is an error only for a conditional delete.
+func (h *Handlers) deleteObject(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	if r.Condition.IsSet() && r.Version != "" {
+		return errConditionalVersionDelete()
+	}
+
+	release, err := h.reserveDeleteMarkerQuota(r.Context, a, r.Key, r.Version)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	done := a.Objects.Remove(r.Context, &a.Bucket, []object.RemoveRequest{{Key: r.Key, Version: r.Version,
+		Bypass: a.BypassesGovernance(r.Key, r.Version), Condition: r.Condition, Modified: r.Modified}})[0]
+	if done.Err != nil {
+		if f := s3err.From(done.Err, true); f.Name != "NoSuchKey" || len(r.Headers["If-Match"]) > 0 {
+			return done.Err
+		}
+	}
+
+	if done.Marker {
+		w.SetHeader("X-Amz-Delete-Marker", "true")
+	}
+	if done.Version != "" {
+		w.SetVersionHeader(&a.Bucket, done.Version)
+	}
+	return w.SendEmpty(http.StatusNoContent)
+}
+
+// errConditionalVersionDelete returns the error for a conditional delete of a specific version. The content of a
+// version never changes, so a condition is meaningless.
+func errConditionalVersionDelete() error {
+	return s3err.New("NotImplemented", "Deleting a specific version cannot be conditional: the version ID "+
+		"already identifies the content.")
+}
+
+// deleteObjects handles DeleteObjects. A malformed key fails only its own entry, while an unsupported
+// condition on any entry fails the whole request.
+func (h *Handlers) deleteObjects(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	b, err := a.ReadDocument(deleteObjectsBodyMax, request.DigestsRequired)
+	if err != nil {
+		return err
+	}
+	list, err := parseDeleteObjects(b)
+	if err != nil {
+		return err
+	}
+
+	// Each entry is authorized by itself, and a denial fails only that entry.
+	results := make([]deleteResult, len(list.objects))
+	for i := range list.objects {
+		if err := authorizeDelete(r, a, &list.objects[i]); err != nil {
+			results[i].failure = s3err.From(err, true)
+		}
+	}
+	release := h.reserveDeleteMarkerQuotas(r, a, &list, results)
+	defer release()
+
+	// Unconditional deletions share one batch, whereas each condition needs a write of its own.
+	var plain, conditional []int
+	for i := range list.objects {
+		switch {
+		case results[i].failure != nil:
+		case list.objects[i].etag != "":
+			conditional = append(conditional, i)
+		default:
+			plain = append(plain, i)
+		}
+	}
+	deleteUnconditional(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, plain, results), results)
+	deleteIfETagMatches(r, a, &list, h.rejectObjectsInImportSource(r, a, &list, conditional, results), results)
+
+	h.auditDeletions(w, &list, results)
+	return w.SendXMLResult(func(d *s3xml.Writer) { list.writeResult(d, results) })
+}
+
+// auditDeletions writes an audit log entry for each object of a DeleteObjects request.
+func (h *Handlers) auditDeletions(w *response.Writer, list *deleteObjectsRequest, results []deleteResult) {
+	if h.Audit == nil {
+		return
+	}
+	e := w.AuditEntry()
+	e.Batch, e.Received, e.Source = true, 0, ""
+	for i, d := range results {
+		e.Object, e.Status, e.Error = list.objects[i].key, http.StatusNoContent, ""
+		e.Version = list.objects[i].version
+		if d.failure != nil {
+			e.Status, e.Error = d.failure.Status, d.failure.Name
+		}
+		h.Audit(e)
+	}
+}
+
+// deleteResult is the outcome for one object of a DeleteObjects request.
+type deleteResult struct {
+	object.RemoveResult
+	failure *s3err.Error // nil on success
+}
+
+// toRemoval converts an entry of a DeleteObjects request to a removal for the store.
+func toRemoval(a *access.Authorization, o objectIdentifier) object.RemoveRequest {
+	r := object.RemoveRequest{Key: object.Key(o.key), Version: access.NormalizeVersion(&a.Bucket, o.version),
+		Condition: object.Condition{ETag: o.etag}}
+	r.Bypass = r.Version != "" && a.BypassesGovernance(r.Key, r.Version)
+	return r
+}
+
+// deleteUnconditional deletes the objects at the given indexes in one batch. A missing object is not an
+// error.
+func deleteUnconditional(r *request.Request, a *access.Authorization, list *deleteObjectsRequest, indexes []int,
+	results []deleteResult) {
+	if len(indexes) == 0 {
+		return
+	}
+	all := make([]object.RemoveRequest, len(indexes))
+	for n, i := range indexes {
+		all[n] = toRemoval(a, list.objects[i])
+	}
+	for n, result := range a.Objects.Remove(r.Context, &a.Bucket, all) {
+		results[indexes[n]].RemoveResult = result
+		if result.Err == nil {
+			continue
+		}
+		if errors.Is(result.Err, object.ErrBadVersion) {
+			results[indexes[n]].failure = s3err.Wrap("NoSuchVersion", "", result.Err)
+		} else if f := s3err.From(result.Err, true); f.Name != "NoSuchKey" {
+			results[indexes[n]].failure = f
+		}
+	}
+}
+
+// deleteConcurrency limits how many objects of one DeleteObjects request are checked or conditionally deleted
+// at a time.
+const deleteConcurrency = 16
+
+// deleteIfETagMatches deletes each object at the given indexes if its ETag matches the request's.
+func deleteIfETagMatches(r *request.Request, a *access.Authorization, list *deleteObjectsRequest, indexes []int,
+	results []deleteResult) {
+	_ = rt.Each(r.Context, r.Env, "delete object", deleteConcurrency, len(indexes), func(ctx context.Context,
+		n int) error {
+		o := list.objects[indexes[n]]
+		result := a.Objects.Remove(ctx, &a.Bucket, []object.RemoveRequest{toRemoval(a, o)})[0]
+		if results[indexes[n]].RemoveResult = result; result.Err != nil {
+			results[indexes[n]].failure = s3err.From(result.Err, true)
+		}
+		return nil
+	})
+}
+
+// authorizeDelete validates and authorizes one entry of a DeleteObjects request. An entry with an ETag also
+// requires permission to read the object.
+func authorizeDelete(r *request.Request, a *access.Authorization, o *objectIdentifier) error {
+	if err := request.CheckObjectKey(o.key); err != nil {
+		return err
+	}
+	version := access.NormalizeVersion(&a.Bucket, o.version)
+	if o.etag != "" {
+		if version != "" {
+			return errConditionalVersionDelete()
+		}
+		if err := a.Check(&a.Bucket, "s3:GetObject", object.Key(o.key)); err != nil {
+			return err
+		}
+	}
+	return a.CheckVersion(r.Op.Action, object.Key(o.key), version)
+}

@@ -1,0 +1,177 @@
+package objects
+
+import (
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"granary/core/api/s3/internal/access"
+	"granary/core/api/s3/internal/backend"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/response"
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/store/object"
+)
+
+// checkConditions returns PreconditionFailed or NotModified if the object fails the preconditions of a read.
+func checkConditions(w *response.Writer, r *request.Request, a *access.Authorization, info *object.Info) error {
+	k := r.ParsePreconditions("")
+	switch failed := k.FailedHeader(info, r.Env.Wall()); failed {
+	case request.IfMatch, request.IfUnmodifiedSince:
+		return s3err.New("PreconditionFailed", "").AddDetail("Condition", failed)
+	case request.IfNoneMatch, request.IfModifiedSince:
+		setValidatorHeaders(w, a, info)
+		setFreshnessHeaders(w, r, info)
+		return s3err.New("NotModified", "")
+	}
+	return nil
+}
+
+// ifRangeMatches reports whether the Range header applies, because If-Range is absent or matches the object.
+func ifRangeMatches(r *request.Request, info *object.Info) bool {
+	values := r.Headers["If-Range"]
+	if len(values) == 0 {
+		return true
+	}
+	value := strings.TrimSpace(values[0])
+	if t, err := http.ParseTime(value); err == nil {
+		return info.Modified().Truncate(time.Second).Equal(t)
+	}
+	return value == response.QuoteETag(info.ETag)
+}
+
+// getObject handles GetObject. It sends the response header only after the first block has been read.
+func getObject(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	s, err := r.ParseReadRange()
+	if err != nil {
+		return err
+	}
+	if err := checkResponseOverrides(r); err != nil {
+		return err
+	}
+
+	o, err := a.Objects.Get(r.Context, a.Bucket.ID, r.Key, objectGetOptions(r, s))
+	if err != nil {
+		return err
+	}
+	defer o.Close()
+	info := o.Info()
+	e, err := checkConditionsAndResolveRange(w, r, a, o, &info, s)
+	if err != nil {
+		return err
+	}
+
+	// Open returns once it has the first block, so that a failure can still be sent as an error document.
+	var body io.ReadCloser = http.NoBody
+	if e.Length > 0 {
+		if body, err = o.Open(r.Context, e.Off, e.Length); err != nil {
+			return err
+		}
+		defer body.Close()
+	}
+
+	sendObjectResponseHeader(w, r, a, &info, s, e)
+	return w.StreamBody(body, e.Length)
+}
+
+// metadataOnlyOptions returns options for a Get that reads the object's metadata and part list but no data.
+func metadataOnlyOptions(r *request.Request) object.GetOptions {
+	return object.GetOptions{Offset: object.ObjectMax, SSEC: r.SSEC, Version: r.Version}
+}
+
+// headObject handles HeadObject. It opens the object only to locate a part or to check an SSE-C key.
+func headObject(w *response.Writer, r *request.Request, a *access.Authorization) error {
+	s, err := r.ParseReadRange()
+	if err != nil {
+		return err
+	}
+	if err := checkResponseOverrides(r); err != nil {
+		return err
+	}
+
+	var info object.Info
+	var o backend.Object
+	if s.Part > 0 || r.SSEC != nil {
+		if o, err = a.Objects.Get(r.Context, a.Bucket.ID, r.Key, metadataOnlyOptions(r)); err != nil {
+			return err
+		}
+		defer o.Close()
+		info = o.Info()
+	} else if info, err = a.Objects.Head(r.Context, a.Bucket.ID, r.Key, r.Version); err != nil {
+		return err
+	} else if info.Encrypted {
+		return object.ErrEncrypted
+	}
+
+	e, err := checkConditionsAndResolveRange(w, r, a, o, &info, s)
+	if err != nil {
+		return err
+	}
+	sendObjectResponseHeader(w, r, a, &info, s, e)
+	return nil
+}
+
+// checkConditionsAndResolveRange checks the preconditions of a read and returns the byte range to send. o may
+// be nil unless s selects a part.
+func checkConditionsAndResolveRange(w *response.Writer, r *request.Request, a *access.Authorization, o backend.Object,
+	info *object.Info, s request.Range) (request.ByteRange, error) {
+	if err := a.RecheckIfTagsChanged(&a.Bucket, access.ActionForVersion(r.Op.Action, r.Version), info,
+		a.Tags); err != nil {
+		return request.ByteRange{}, err
+	}
+	if err := checkConditions(w, r, a, info); err != nil {
+		return request.ByteRange{}, err
+	}
+	if s.Ranged && !ifRangeMatches(r, info) {
+		s = request.Range{}
+	}
+	e, err := s.ResolveInObject(o, info.Size)
+	if f, ok := err.(*s3err.Error); ok && f.Name == "InvalidRange" {
+		f.AddDetail("RangeRequested", s3err.Sanitize(strings.Join(r.Headers["Range"], ",")))
+		w.SetHeader("Content-Range", "bytes */"+strconv.FormatInt(info.Size, 10))
+	}
+	return e, err
+}
+
+// sendObjectResponseHeader sends the status and headers of a GetObject or HeadObject response.
+func sendObjectResponseHeader(w *response.Writer, r *request.Request, a *access.Authorization, info *object.Info,
+	s request.Range, e request.ByteRange) {
+	setObjectHeaders(w, r, a, info)
+	if s.Part > 0 && info.Parts > 0 {
+		w.SetHeader("X-Amz-Mp-Parts-Count", strconv.Itoa(info.Parts))
+	}
+
+	// A part has its own checksum. A range that covers the object has the object's, unless it was requested as
+	// the only part of an object whose checksum is composite.
+	composite := len(info.Checksums) > 0 && info.Checksums[0].Type != request.FullObject
+	if e.Length == info.Size && (s.Part == 0 || !composite) {
+		e.Sums = info.Checksums
+	}
+	if mode := r.Headers["X-Amz-Checksum-Mode"]; len(mode) > 0 && strings.EqualFold(mode[0], "ENABLED") {
+		w.SetChecksumHeaders(e.Sums)
+	}
+	w.WriteHeader(setContentRange(w, e, info.Size), e.Length)
+}
+
+// objectGetOptions returns the options for Objects.Get, including the offset or part at which reading will
+// start.
+func objectGetOptions(r *request.Request, s request.Range) object.GetOptions {
+	o := object.GetOptions{Offset: s.First, Part: s.Part, SSEC: r.SSEC, Version: r.Version, Ranged: s.Ranged}
+	if s.First == request.MaxOffset {
+		o.Offset = 0
+	}
+	return o
+}
+
+// setContentRange sets the Content-Range header if e covers only part of the object. It returns the HTTP
+// status to send: 206 in that case, and 200 otherwise.
+func setContentRange(w *response.Writer, e request.ByteRange, size int64) int {
+	if !e.Partial {
+		return http.StatusOK
+	}
+	first, last := strconv.FormatInt(e.Off, 10), strconv.FormatInt(e.Off+e.Length-1, 10)
+	w.SetHeader("Content-Range", "bytes "+first+"-"+last+"/"+strconv.FormatInt(size, 10))
+	return http.StatusPartialContent
+}

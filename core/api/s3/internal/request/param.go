@@ -1,0 +1,155 @@
+package request
+
+import (
+	"encoding/hex"
+	"errors"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/store/object"
+)
+
+// ParsePageLimit parses a page size parameter. It returns object.PageMax if the parameter is absent or
+// larger.
+func (r *Request) ParsePageLimit(name string) (int, error) {
+	n, err := r.ParseNumberParam(name, object.PageMax, MaxOffset)
+	return int(min(n, object.PageMax)), err
+}
+
+// ParseNumberParam parses a query parameter between 0 and maxValue. It returns fallback if the parameter is
+// absent.
+func (r *Request) ParseNumberParam(name string, fallback, maxValue int64) (int64, error) {
+	return ParseNumber(name, r.Params.Get(name), fallback, maxValue)
+}
+
+// ParseNumber parses a header or parameter value between 0 and maxValue. It returns fallback if the value is
+// empty.
+func ParseNumber(name, value string, fallback, maxValue int64) (int64, error) {
+	if value == "" {
+		return fallback, nil
+	}
+	n, ok := ParseNonNegativeInt(value)
+	if !ok || n > maxValue {
+		return 0, s3err.InvalidArgument(name, s3err.Sanitize(value),
+			"The value must be a non-negative integer within the allowed range.")
+	}
+	return n, nil
+}
+
+// ParseEncodingType reports whether the encoding-type parameter requests URL-encoded keys.
+func (r *Request) ParseEncodingType() (bool, error) {
+	switch value := r.Params.Get("encoding-type"); value {
+	case "":
+		return false, nil
+	case "url":
+		return true, nil
+	default:
+		return false, s3err.InvalidArgument("encoding-type", s3err.Sanitize(value),
+			"The only supported encoding type is url.")
+	}
+}
+
+// parseUploadID parses the output of UploadID.String. It returns NoSuchUpload for any other text.
+func parseUploadID(value string) (id object.UploadID, err error) {
+	if len(value) != 2*len(id) {
+		return id, s3err.New("NoSuchUpload", "").AddDetail("UploadId", s3err.Sanitize(value))
+	}
+	if _, err := hex.Decode(id[:], []byte(value)); err != nil {
+		return id, s3err.New("NoSuchUpload", "").AddDetail("UploadId", s3err.Sanitize(value))
+	}
+	return id, nil
+}
+
+// UploadID parses the uploadId query parameter.
+func (r *Request) UploadID() (object.UploadID, error) { return parseUploadID(r.Params.Get("uploadId")) }
+
+// Param is a decoded query parameter.
+type Param struct{ Name, Value string }
+
+// Params holds a request's query parameters in their original order.
+type Params []Param
+
+// ParseParams splits and decodes a raw query. A parameter without '=' has an empty value, and empty
+// parameters are dropped.
+func ParseParams(raw string) (Params, error) {
+	if raw == "" {
+		return nil, nil
+	}
+	n := strings.Count(raw, "&") + 1
+	if n > paramsMax {
+		return nil, s3err.New("InvalidURI", "The request has more than 256 parameters.")
+	}
+
+	out := make(Params, 0, n)
+	for piece := range strings.SplitSeq(raw, "&") {
+		if piece == "" {
+			continue
+		}
+		name, value, _ := strings.Cut(piece, "=")
+		var p Param
+		var ok1, ok2 bool
+		p.Name, ok1 = PercentDecode(name, true)
+		p.Value, ok2 = PercentDecode(value, true)
+		if !ok1 || !ok2 {
+			return nil, s3err.New("InvalidURI", "The query contains a malformed percent escape.")
+		}
+		out = append(out, p)
+	}
+	return out, nil
+}
+
+// Get returns the value of a parameter, or "" if it is absent.
+func (p Params) Get(name string) string {
+	value, _ := p.Lookup(name)
+	return value
+}
+
+// Lookup returns the value of a parameter and reports whether it is present.
+func (p Params) Lookup(name string) (string, bool) {
+	for i := range p {
+		if p[i].Name == name {
+			return p[i].Value, true
+		}
+	}
+	return "", false
+}
+
+// PercentDecode decodes percent escapes; ok is false if an escape is malformed. If query is set, + decodes to
+// a space.
+func PercentDecode(s string, query bool) (out string, ok bool) {
+	unescape := url.PathUnescape
+	if query {
+		unescape = url.QueryUnescape
+	}
+	out, err := unescape(s)
+	return out, err == nil
+}
+
+// ParseNonNegativeInt parses a non-negative decimal number. Values that overflow int64 become MaxOffset.
+func ParseNonNegativeInt(s string) (int64, bool) {
+	if s == "" {
+		return 0, false
+	}
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return 0, false
+		}
+	}
+	n, err := strconv.ParseInt(s, 10, 64)
+	if errors.Is(err, strconv.ErrRange) {
+		return MaxOffset, true
+	}
+	return n, err == nil
+}
+
+// ParsePartNumber parses a part number between 1 and object.PartMax.
+func ParsePartNumber(value string) (int, error) {
+	n, ok := ParseNonNegativeInt(value)
+	if !ok || n < 1 || n > object.PartMax {
+		return 0, s3err.InvalidArgument("partNumber", s3err.Sanitize(value),
+			"The part number must be between 1 and 10000.")
+	}
+	return int(n), nil
+}

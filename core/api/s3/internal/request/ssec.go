@@ -1,0 +1,58 @@
+package request
+
+import (
+	"crypto/md5"
+	"encoding/base64"
+	"net/http"
+	"net/netip"
+
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/s3/ssec"
+)
+
+// Name prefixes of the three SSE-C headers, for the object and for the copy source.
+const (
+	CustomerHeader       = "X-Amz-Server-Side-Encryption-Customer-"
+	SourceCustomerHeader = "X-Amz-Copy-Source-Server-Side-Encryption-Customer-"
+)
+
+// ParseSSECKey parses the SSE-C headers with the given prefix. It returns nil if they are absent.
+//
+// Source: "Specifying server-side encryption with customer-provided keys" in the S3 user guide.
+func (r *Request) ParseSSECKey(prefix string) (*ssec.Key, error) {
+	algorithm, key := r.Headers.Get(prefix+"Algorithm"), r.Headers.Get(prefix+"Key")
+	sum := r.Headers.Get(prefix + "Key-Md5")
+	bad := func(code, message string) (*ssec.Key, error) {
+		return nil, s3err.New(code, message).AddDetail("ArgumentName", "x-amz-server-side-encryption")
+	}
+	const must = "Requests specifying Server Side Encryption with Customer provided keys must "
+
+	secret, err := base64.StdEncoding.DecodeString(key)
+	got := md5.Sum(secret)
+	switch {
+	case algorithm == "" && key == "" && sum == "":
+		return nil, nil
+	case !isSecureConnection(r.HTTP):
+		return bad("InvalidRequest", must+"be made over a secure connection: use https.")
+	case algorithm == "":
+		return bad("InvalidArgument", must+"provide a valid encryption algorithm.")
+	case algorithm != "AES256":
+		return bad("InvalidEncryptionAlgorithmError", "")
+	case key == "":
+		return bad("InvalidArgument", must+"provide an appropriate secret key.")
+	case sum == "":
+		return bad("InvalidArgument", must+"provide the client calculated MD5 of the secret key.")
+	case err != nil || len(secret) != ssec.KeySize:
+		return bad("InvalidArgument", "The secret key was invalid for the specified algorithm: "+
+			"it must be 256 bits in base64.")
+	case base64.StdEncoding.EncodeToString(got[:]) != sum:
+		return bad("InvalidArgument", "The calculated MD5 hash of the key did not match the hash that was provided.")
+	}
+	return ssec.NewKey([ssec.KeySize]byte(secret)), nil
+}
+
+// isSecureConnection reports whether the request arrived over TLS or from the loopback interface.
+func isSecureConnection(r *http.Request) bool {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	return r.TLS != nil || err == nil && from.Addr().Unmap().IsLoopback()
+}

@@ -1,0 +1,48 @@
+package response
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"granary/core/api/s3/internal/s3xml"
+	"granary/core/rt"
+)
+
+// keepAliveInterval is the time between keep-alive bytes during a copy or CompleteMultipartUpload. Clients
+// disconnect after 15 to 60 seconds of silence.
+const keepAliveInterval = 5 * time.Second
+
+// RunWithKeepAlive runs work that takes time proportional to the object's size, and returns its error. After
+// keepAliveInterval it starts the response with status 200, and then sends a space at every interval. The
+// result or error document follows the spaces.
+//
+// Source: CopyObject, UploadPartCopy and CompleteMultipartUpload in the S3 API reference.
+func (w *Writer) RunWithKeepAlive(work func() error) error {
+	r := w.request
+	g, done := rt.NewGroup(r.Env, r.Context), r.Env.NewWaiter()
+	g.Go("s3 long request", func(context.Context) error {
+		defer done.Unpark()
+		return work()
+	})
+	for errors.Is(done.ParkFor(rt.Forever, keepAliveInterval), rt.ErrTimeout) {
+		w.sendKeepAlive()
+	}
+	return g.Wait()
+}
+
+// sendKeepAlive sends the XML declaration on the first call and a space on later calls. Write errors are
+// ignored, because a broken connection also cancels the request's context.
+func (w *Writer) sendKeepAlive() {
+	text := " "
+	if !w.keepAliveStarted {
+		w.SetHeader("Content-Type", "application/xml")
+		w.WriteHeader(http.StatusOK, -1)
+		w.keepAliveStarted, text = true, s3xml.Declaration
+	}
+	n, _ := io.WriteString(w.HTTP, text)
+	w.Sent += int64(n)
+	http.NewResponseController(w.HTTP).Flush()
+}

@@ -1,0 +1,188 @@
+package response
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+
+	"granary/core/api/internal/signer"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/api/s3/internal/s3xml"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/object"
+)
+
+// Config holds the state that the responses of an endpoint share.
+type Config struct {
+	Buffers      *BufferPool
+	LifecycleDay lifecycle.DayLength // for the expiration dates in headers
+}
+
+// Writer sends the response to one request, and records its outcome for logs and metrics.
+type Writer struct {
+	// HTTP is the underlying writer. Handlers set its headers, but send the status and the body through the Writer.
+	HTTP http.ResponseWriter
+	// EncryptedAtRest makes a successful response report server-side encryption.
+	EncryptedAtRest bool
+
+	Status    int    // 0 until the header is sent
+	ErrorCode string // the S3 error code of the response, if any
+	Sent      int64  // bytes of the body
+
+	// The following fields only appear in the audit log.
+	StoredKey    object.Key // the key that was written, if it may differ from the request's
+	StoredPolicy string     // the document that PutBucketPolicy has stored
+
+	config           *Config
+	request          *request.Request
+	interrupter      signer.Interrupter
+	keepAliveStarted bool // status 200 and the XML declaration were sent before the result was known
+}
+
+// NewWriter returns the Writer for the response to r.
+func NewWriter(c *Config, out http.ResponseWriter, r *request.Request) *Writer {
+	return &Writer{HTTP: out, config: c, request: r}
+}
+
+// NewSubresponse returns the Writer for the response to a subrequest of w's request.
+func (w *Writer) NewSubresponse(out http.ResponseWriter, r *request.Request) *Writer {
+	return NewWriter(w.config, out, r)
+}
+
+// AbortFunc returns a function that interrupts the transfers of the request; see signer.Interrupter.
+func (w *Writer) AbortFunc(keepResponse bool) func() {
+	return w.interrupter.AbortFunc(w.HTTP, w.request.HTTP, keepResponse)
+}
+
+// Interrupted reports whether a function from AbortFunc has been called.
+func (w *Writer) Interrupted() bool { return w.interrupter.Interrupted() }
+
+// HasBegun reports whether it is too late to send an error document.
+func (w *Writer) HasBegun() bool { return w.Status != 0 && !w.keepAliveStarted }
+
+// HeaderSSE requests server-side encryption at rest, and confirms it in responses.
+const HeaderSSE = "X-Amz-Server-Side-Encryption"
+
+// ErrAborted indicates that the response could not be completed after its header was sent.
+var ErrAborted = errors.New("the response was truncated")
+
+// SetHeader sets a response header. name must be in canonical form.
+func (w *Writer) SetHeader(name, value string) { w.HTTP.Header()[name] = []string{value} }
+
+// WriteHeader sends the response status and headers. length is the Content-Length, or -1 to omit it.
+func (w *Writer) WriteHeader(status int, length int64) {
+	if length >= 0 {
+		w.SetHeader("Content-Length", strconv.FormatInt(length, 10))
+	}
+	if w.EncryptedAtRest && status < 300 {
+		w.SetHeader(HeaderSSE, "AES256")
+	}
+	w.Status = status
+	w.interrupter.BeginResponse(w.HTTP.Header())
+	w.HTTP.WriteHeader(status)
+}
+
+// SendEmpty sends a response without a body.
+func (w *Writer) SendEmpty(status int) error {
+	length := int64(0)
+	if status == http.StatusNoContent || status == http.StatusNotModified {
+		length = -1
+	}
+	w.WriteHeader(status, length)
+	return nil
+}
+
+// SendXML sends an XML document as the response, or only the remainder if keep-alive output has already
+// begun.
+func (w *Writer) SendXML(status int, d *s3xml.Writer) error {
+	text := d.Buf
+	if w.keepAliveStarted {
+		w.Status, text = status, text[len(s3xml.Declaration):]
+	} else {
+		w.SetHeader("Content-Type", "application/xml")
+		w.WriteHeader(status, int64(len(text)))
+	}
+	if w.request.HTTP.Method == http.MethodHead {
+		return nil
+	}
+	n, err := w.HTTP.Write(text)
+	w.Sent += int64(n)
+	if err != nil {
+		return ErrAborted
+	}
+	return nil
+}
+
+// SendXMLResult sends a 200 response with the XML document that build writes into a pooled buffer.
+func (w *Writer) SendXMLResult(build func(*s3xml.Writer)) error {
+	r := w.request
+	d := s3xml.Writer{Buf: w.config.Buffers.get()}
+	defer func() { w.config.Buffers.put(d.Buf) }()
+	build(&d)
+
+	// a completed write must not fail for lack of memory, and its response is no larger than its request
+	// allows
+	if !r.Op.Writes() {
+		memory := r.Documents.NewResponseReservation(r.Context)
+		defer memory.Release()
+		if err := memory.Reserve(len(d.Buf)); err != nil {
+			return err
+		}
+	}
+	return w.SendXML(http.StatusOK, &d)
+}
+
+// Write sends a part of the body, after WriteHeader.
+func (w *Writer) Write(p []byte) (int, error) {
+	n, err := w.HTTP.Write(p)
+	w.Sent += int64(n)
+	return n, err
+}
+
+// StreamBody sends n bytes from r as the response body. If r yields fewer, the response is aborted.
+func (w *Writer) StreamBody(r io.Reader, n int64) error {
+	if n == 0 {
+		return nil
+	}
+
+	// A reader that holds its data in memory writes it without a copy.
+	if direct, ok := r.(io.WriterTo); ok {
+		sent, err := direct.WriteTo(w.HTTP)
+		return w.finishStream(sent, n, err)
+	}
+
+	buf := w.config.Buffers.get()
+	defer w.config.Buffers.put(buf)
+	buf = buf[:cap(buf)]
+	var sent int64
+	for sent < n {
+		k, err := r.Read(buf[:min(int64(len(buf)), n-sent)])
+		if k > 0 {
+			wrote, werr := w.HTTP.Write(buf[:k])
+			sent += int64(wrote)
+			if werr != nil {
+				return w.finishStream(sent, n, werr)
+			}
+		}
+		if err != nil {
+			return w.finishStream(sent, n, err)
+		}
+	}
+	return w.finishStream(sent, n, nil)
+}
+
+// finishStream counts the bytes sent and returns an error if the body is incomplete.
+func (w *Writer) finishStream(sent, want int64, err error) error {
+	w.Sent += sent
+	if sent == want {
+		return nil
+	}
+	if err == nil || err == io.EOF {
+		err = io.ErrUnexpectedEOF
+	}
+	return s3err.Wrap("InternalError",
+		"The response was truncated after "+strconv.FormatInt(sent, 10)+" of "+strconv.FormatInt(want, 10)+" bytes.",
+		err)
+}

@@ -1,0 +1,19 @@
+package s3xml
+
+import (
+	"net/url"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// TestEscapes compares the decoder of paths and the encoder of listings with net/url.
+func TestEscapes(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s := rapid.StringOf(rapid.RuneFrom([]rune("aZ0-._~/%+ &=?#ü\u20ac\x01"))).Draw(t, "s")
+		escaped := string(AppendPercentEncoded(nil, s))
+		if back, err := url.PathUnescape(escaped); err != nil || back != s {
+			t.Fatalf("%q escaped is %q, which is %q: %v", s, escaped, back, err)
+		}
+	})
+}

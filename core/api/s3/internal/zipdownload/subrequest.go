@@ -1,0 +1,104 @@
+package zipdownload
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"strconv"
+
+	"granary/core/api/s3/internal/access"
+	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/response"
+	"granary/core/api/s3/internal/s3err"
+	"granary/core/lib/zipstream"
+	"granary/core/store/object"
+)
+
+// withoutReadConditions returns a copy of the headers without those that make a read partial or conditional.
+func withoutReadConditions(h http.Header) http.Header {
+	h = maps.Clone(h)
+	for _, name := range []string{"Range", request.IfMatch, request.IfNoneMatch, request.IfModifiedSince,
+		request.IfUnmodifiedSince} {
+		h.Del(name)
+	}
+	return h
+}
+
+// newSubrequest returns a request that has been authenticated but not authorized, and the writer for its response.
+func (d *download) newSubrequest(ctx context.Context, op *operation.Operation, key object.Key,
+	out *subresponse) (*response.Writer, *request.Request) {
+	r := d.r.NewSubrequest(ctx, op, key, d.headers)
+	return d.w.NewSubresponse(out, r), r
+}
+
+// serveSubrequest authorizes a subrequest, calls run, and reports the outcome.
+func (d *download) serveSubrequest(w *response.Writer, r *request.Request, run access.Handler) error {
+	return d.finishSubrequest(w, r, d.a.ServeSubrequest(w, r, run))
+}
+
+// finishSubrequest writes the audit log entry of a subrequest, and adds the object's key to its error.
+func (d *download) finishSubrequest(w *response.Writer, r *request.Request, err error) error {
+	w.Status = http.StatusOK
+	if err != nil {
+		f := s3err.From(err, false)
+		w.Status, w.ErrorCode = f.Status, f.Name
+		if key := s3err.Sanitize(string(r.Key)); key != "" {
+			message := fmt.Sprintf("The file %q cannot be downloaded. %s", key, f.ClientMessage())
+			err = s3err.Wrap(f.Name, message, f.Cause).AddDetail("Key", key)
+		}
+	}
+
+	if d.Audit != nil {
+		entry := w.AuditEntry()
+		entry.Batch = true
+		d.Audit(entry)
+	}
+	return err
+}
+
+// copyObject writes the content of entry i to out with a GetObject subrequest, and then calls finish while the
+// subrequest is still subject to revocation. The object must still have the size in the index.
+func (d *download) copyObject(ctx context.Context, i int, out io.Writer, finish func(context.Context) error) error {
+	received := &subresponse{header: http.Header{}, body: out, size: d.entries[i].Size}
+	w, r := d.newSubrequest(ctx, operation.GetObject, d.keys[i], received)
+	return d.serveSubrequest(w, r, func(w *response.Writer, r *request.Request, a *access.Authorization) error {
+		err := access.CallHandler(w, r, a)
+		if received.wrongSize {
+			return s3err.New("PreconditionFailed", "It was replaced during the download.")
+		}
+		if err != nil {
+			return err
+		}
+		return finish(r.Context)
+	})
+}
+
+// discardBody returns the receiver of a response of which only the headers matter.
+func discardBody() *subresponse { return &subresponse{header: http.Header{}, body: io.Discard} }
+
+// subresponse receives the response to a subrequest.
+type subresponse struct {
+	header    http.Header
+	body      io.Writer
+	size      int64 // the expected length of the body
+	wrongSize bool
+}
+
+// Header implements http.ResponseWriter.
+func (s *subresponse) Header() http.Header { return s.header }
+
+// WriteHeader implements http.ResponseWriter.
+func (s *subresponse) WriteHeader(int) {
+	s.wrongSize = s.header.Get("Content-Length") != strconv.FormatInt(s.size, 10)
+}
+
+// Write passes on a body of the expected length, and refuses any other.
+func (s *subresponse) Write(p []byte) (int, error) {
+	if s.wrongSize {
+		return 0, zipstream.ErrSize
+	}
+	return s.body.Write(p)
+}
