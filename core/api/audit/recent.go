@@ -54,10 +54,13 @@ func (r *RecentRequests) Add(e Entry) {
 	denied := e.Status >= 400 && e.Status != http.StatusNotFound && e.Status != http.StatusPreconditionFailed
 	r.lock.Lock()
 	defer r.lock.Unlock()
+
 	if denied {
 		e.Truncate(textMax)
 		r.denied = append(r.denied[max(0, len(r.denied)+1-deniedMax):], DeniedRequest{r.env.Wall(), e})
 	}
+
+	// Denials are kept for all APIs, but only the data APIs count as traffic.
 	if e.API != "s3" && e.API != "k2v" {
 		return
 	}

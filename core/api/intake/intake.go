@@ -58,21 +58,21 @@ func (b *MemoryBudget) NewResponseReservation(ctx context.Context) ResponseReser
 
 // Reserve grows the reservation to cover a response of the given size. It returns ErrFull if the client's
 // share of the budget is exhausted.
-func (a *ResponseReservation) Reserve(bytes int) error {
-	if more := int64(bytes) - exemptSize - a.reserved; more > 0 {
-		if !a.budget.responses.TryAcquireShare(a.client, more) {
+func (r *ResponseReservation) Reserve(bytes int) error {
+	if more := int64(bytes) - exemptSize - r.reserved; more > 0 {
+		if !r.budget.responses.TryAcquireShare(r.client, more) {
 			return ErrFull
 		}
-		a.reserved += more
+		r.reserved += more
 	}
 	return nil
 }
 
 // Release returns the reserved memory to the budget.
-func (a *ResponseReservation) Release() {
-	if a.reserved > 0 {
-		a.budget.responses.Release(a.client, a.reserved)
-		a.reserved = 0
+func (r *ResponseReservation) Release() {
+	if r.reserved > 0 {
+		r.budget.responses.Release(r.client, r.reserved)
+		r.reserved = 0
 	}
 }
 
@@ -94,10 +94,10 @@ func (b *MemoryBudget) NewBodyReader(ctx context.Context, src io.Reader) *BodyRe
 
 // Read reads from the request body and reserves memory for the bytes read. It returns ErrFull if the client's
 // share of the budget is exhausted.
-func (d *BodyReader) Read(p []byte) (int, error) {
-	n, err := d.src.Read(p)
-	for d.size += int64(n); d.size-exemptSize > d.reserved; d.reserved += reserveStep {
-		if !d.budget.documents.TryAcquireShare(d.client, reserveStep) {
+func (r *BodyReader) Read(p []byte) (int, error) {
+	n, err := r.src.Read(p)
+	for r.size += int64(n); r.size-exemptSize > r.reserved; r.reserved += reserveStep {
+		if !r.budget.documents.TryAcquireShare(r.client, reserveStep) {
 			return 0, ErrFull
 		}
 	}
@@ -105,12 +105,12 @@ func (d *BodyReader) Read(p []byte) (int, error) {
 }
 
 // Size returns the number of bytes read so far.
-func (d *BodyReader) Size() int64 { return d.size }
+func (r *BodyReader) Size() int64 { return r.size }
 
 // Release returns the reserved memory to the budget.
-func (d *BodyReader) Release() {
-	d.budget.documents.Release(d.client, d.reserved)
-	d.reserved = 0
+func (r *BodyReader) Release() {
+	r.budget.documents.Release(r.client, r.reserved)
+	r.reserved = 0
 }
 
 // RawPathAndQuery returns the raw path and query from the HTTP request line.

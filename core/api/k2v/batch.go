@@ -35,23 +35,25 @@ type indexEntry struct {
 	Bytes     int64  `json:"bytes"`
 }
 
-func (c *request) readIndex() error {
-	p := c.params
-	limit, err := c.intParam("limit")
+func (r *request) readIndex() error {
+	p := r.params
+	limit, err := r.intParam("limit")
 	if err != nil {
 		return err
 	}
-	reverse, err := c.boolParam("reverse")
+	reverse, err := r.boolParam("reverse")
 	if err != nil {
 		return err
 	}
-	r := k2v.KeyRange{Prefix: p.Get("prefix"), Start: p.Get("start"), End: p.Get("end"), Limit: limit,
+
+	keys := k2v.KeyRange{Prefix: p.Get("prefix"), Start: p.Get("start"), End: p.Get("end"), Limit: limit,
 		Reverse: reverse}
-	page, err := c.Items.ReadIndex(c.ctx, c.bucket.ID, r)
+	page, err := r.Items.ReadIndex(r.ctx, r.bucket.ID, keys)
 	if err != nil {
 		return err
 	}
-	out := indexResponse{Prefix: nilIfEmpty(r.Prefix), Start: nilIfEmpty(r.Start), End: nilIfEmpty(r.End),
+
+	out := indexResponse{Prefix: nilIfEmpty(keys.Prefix), Start: nilIfEmpty(keys.Start), End: nilIfEmpty(keys.End),
 		Reverse:       reverse,
 		PartitionKeys: make([]indexEntry, len(page.Partitions)), More: page.More, NextStart: nilIfEmpty(page.Next)}
 	if limit > 0 {
@@ -61,7 +63,7 @@ func (c *request) readIndex() error {
 		n := line.Counts
 		out.PartitionKeys[i] = indexEntry{line.PK, n.Entries, n.Conflicts, n.Values, n.Bytes}
 	}
-	return c.sendJSON(http.StatusOK, out)
+	return r.sendJSON(http.StatusOK, out)
 }
 
 // insertBatchEntry is one element of an InsertBatch request.
@@ -72,30 +74,30 @@ type insertBatchEntry struct {
 	V  *string `json:"v"`
 }
 
-func (c *request) insertBatch() error {
+func (r *request) insertBatch() error {
 	var writes []k2v.Write
-	err := decodeJSONArray(c, "writes", func(in insertBatchEntry) error {
-		w, err := c.toWrite(in)
+	err := decodeJSONArray(r, "writes", func(in insertBatchEntry) error {
+		w, err := r.toWrite(in)
 		writes = append(writes, w)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	done, err := c.reserveQuota(writes...)
+	done, err := r.reserveQuota(writes...)
 	if err != nil {
 		return err
 	}
 	defer done()
-	if err := c.Items.InsertBatch(c.ctx, writes); err != nil {
+	if err := r.Items.InsertBatch(r.ctx, writes); err != nil {
 		return err
 	}
-	return c.sendEmpty(http.StatusNoContent)
+	return r.sendEmpty(http.StatusNoContent)
 }
 
 // toWrite validates one element of an InsertBatch request and converts it to a write for the store.
-func (c *request) toWrite(in insertBatchEntry) (w k2v.Write, err error) {
-	w.Key = k2v.Key{Bucket: c.bucket.ID, PK: in.PK, SK: in.SK}
+func (r *request) toWrite(in insertBatchEntry) (w k2v.Write, err error) {
+	w.Key = k2v.Key{Bucket: r.bucket.ID, PK: in.PK, SK: in.SK}
 	if w.Value.Bytes, err = decodeValue("v", in.V); err != nil {
 		return w, err
 	}
@@ -146,24 +148,24 @@ func derefString(s *string) string {
 }
 
 // toStoreSearch validates a ReadBatch query and converts it to the store's type.
-func (s readBatchQuery) toStoreSearch() (k2v.Search, error) {
-	q := k2v.Search{PK: s.PartitionKey, Single: s.SingleItem, ConflictsOnly: s.ConflictsOnly,
-		Tombstones: s.Tombstones, Nearest: s.Nearest,
-		KeyRange: k2v.KeyRange{Prefix: derefString(s.Prefix), Start: derefString(s.Start), End: derefString(s.End),
-			Reverse: s.Reverse}}
-	if err := k2v.CheckKey("partitionKey", q.PK); err != nil {
-		return q, badRequest("%v", err)
+func (q readBatchQuery) toStoreSearch() (k2v.Search, error) {
+	search := k2v.Search{PK: q.PartitionKey, Single: q.SingleItem, ConflictsOnly: q.ConflictsOnly,
+		Tombstones: q.Tombstones, Nearest: q.Nearest,
+		KeyRange: k2v.KeyRange{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End),
+			Reverse: q.Reverse}}
+	if err := k2v.CheckKey("partitionKey", search.PK); err != nil {
+		return search, badRequest("%v", err)
 	}
-	if s.Limit != nil {
-		if q.Limit = *s.Limit; q.Limit < 1 {
-			return q, badRequest("limit: %d; want a positive integer", q.Limit)
+	if q.Limit != nil {
+		if search.Limit = *q.Limit; search.Limit < 1 {
+			return search, badRequest("limit: %d; want a positive integer", search.Limit)
 		}
 	}
-	if q.Single && (s.Prefix != nil || s.End != nil || s.Limit != nil || s.Reverse || s.Start == nil) {
-		return q, badRequest("singleItem: start must be the sort key; " +
+	if search.Single && (q.Prefix != nil || q.End != nil || q.Limit != nil || q.Reverse || q.Start == nil) {
+		return search, badRequest("singleItem: start must be the sort key; " +
 			"prefix, end, limit and reverse must be absent")
 	}
-	return q, q.Validate()
+	return search, search.Validate()
 }
 
 // readBatchResult is one element of a ReadBatch response.
@@ -188,10 +190,10 @@ func encodeItems(items []k2v.Item) []itemJSON {
 	return list
 }
 
-func (c *request) readBatch() error {
+func (r *request) readBatch() error {
 	var list []readBatchQuery
 	var searches []k2v.Search
-	err := decodeJSONArray(c, "searches", func(s readBatchQuery) error {
+	err := decodeJSONArray(r, "searches", func(s readBatchQuery) error {
 		q, err := s.toStoreSearch()
 		list, searches = append(list, s), append(searches, q)
 		return err
@@ -199,15 +201,15 @@ func (c *request) readBatch() error {
 	if err != nil {
 		return err
 	}
-	results, err := c.Items.ReadBatch(c.ctx, c.bucket.ID, searches)
+	results, err := r.Items.ReadBatch(r.ctx, r.bucket.ID, searches)
 	if err != nil {
 		return err
 	}
 	out := make([]readBatchResult, len(list))
-	for i, r := range results {
-		out[i] = readBatchResult{list[i], encodeItems(r.Items), r.More, nilIfEmpty(r.Next)}
+	for i, result := range results {
+		out[i] = readBatchResult{list[i], encodeItems(result.Items), result.More, nilIfEmpty(result.Next)}
 	}
-	return c.sendJSON(http.StatusOK, out)
+	return r.sendJSON(http.StatusOK, out)
 }
 
 // deleteBatchResult is one element of a DeleteBatch response.
@@ -216,10 +218,10 @@ type deleteBatchResult struct {
 	DeletedItems int `json:"deletedItems"`
 }
 
-func (c *request) deleteBatch() error {
+func (r *request) deleteBatch() error {
 	var list []deleteBatchQuery
 	var searches []k2v.Search
-	err := decodeJSONArray(c, "searches", func(d deleteBatchQuery) error {
+	err := decodeJSONArray(r, "searches", func(d deleteBatchQuery) error {
 		s := readBatchQuery{PartitionKey: d.PartitionKey, Prefix: d.Prefix, Start: d.Start, End: d.End,
 			SingleItem: d.SingleItem}
 		q, err := s.toStoreSearch()
@@ -229,15 +231,17 @@ func (c *request) deleteBatch() error {
 	if err != nil {
 		return err
 	}
-	counts, err := c.Items.DeleteBatch(c.ctx, c.bucket.ID, searches)
+
+	counts, err := r.Items.DeleteBatch(r.ctx, r.bucket.ID, searches)
 	if err != nil {
 		return err
 	}
+
 	out := make([]deleteBatchResult, len(list))
 	for i, n := range counts {
 		out[i] = deleteBatchResult{list[i], n}
 	}
-	return c.sendJSON(http.StatusOK, out)
+	return r.sendJSON(http.StatusOK, out)
 }
 
 // pollRangeRequest is the body of a PollRange request.
@@ -256,11 +260,12 @@ type pollRangeResponse struct {
 	More       bool       `json:"more,omitempty"`
 }
 
-func (c *request) pollRange() error {
+func (r *request) pollRange() error {
 	var q pollRangeRequest
-	if err := c.decodeJSON(&q); err != nil {
+	if err := r.decodeJSON(&q); err != nil {
 		return err
 	}
+
 	seconds := ""
 	if q.Timeout != nil {
 		seconds = q.Timeout.String()
@@ -271,11 +276,12 @@ func (c *request) pollRange() error {
 	} else if err != nil {
 		return err
 	}
-	changes, err := c.Items.PollRange(c.ctx, c.bucket.ID, c.pk,
+
+	changes, err := r.Items.PollRange(r.ctx, r.bucket.ID, r.pk,
 		k2v.KeyRange{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End)},
 		derefString(q.SeenMarker), limit)
 	if err != nil {
 		return err
 	}
-	return c.sendJSON(http.StatusOK, pollRangeResponse{changes.Marker, encodeItems(changes.Items), changes.More})
+	return r.sendJSON(http.StatusOK, pollRangeResponse{changes.Marker, encodeItems(changes.Items), changes.More})
 }

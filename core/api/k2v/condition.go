@@ -10,8 +10,8 @@ import (
 )
 
 // parseCondition returns the condition of a write, or nil if it is unconditional, and its causality token.
-func (c *request) parseCondition(v k2v.Value) (condition *k2v.Condition, token string, err error) {
-	h := c.http.Header
+func (r *request) parseCondition(v k2v.Value) (condition *k2v.Condition, token string, err error) {
+	h := r.http.Header
 	match, absent := h.Values("If-Match"), h.Values("If-None-Match")
 	token = h.Get(CausalityTokenHeader)
 	switch {
@@ -26,18 +26,18 @@ func (c *request) parseCondition(v k2v.Value) (condition *k2v.Condition, token s
 			return nil, "", badRequest("If-Match: want a causality token")
 		}
 	}
-	id, err := c.idempotencyID(token, v)
+	id, err := r.idempotencyID(token, v)
 	return &k2v.Condition{Absent: len(absent) == 1, Request: id}, token, err
 }
 
 // idempotencyID derives an ID that is the same for all retries of a request from the Amz-Sdk-Invocation-Id
 // header, which AWS SDKs send. It returns the zero ID if the header is absent.
-func (c *request) idempotencyID(token string, v k2v.Value) (id crdt.WriteID, err error) {
-	given := c.http.Header.Get("Amz-Sdk-Invocation-Id")
+func (r *request) idempotencyID(token string, v k2v.Value) (id crdt.WriteID, err error) {
+	given := r.http.Header.Get("Amz-Sdk-Invocation-Id")
 	if given == "" {
 		return id, nil
 	}
-	text, err := json.Marshal([]any{given, c.signer.Key.ID, c.itemKey(), token, v})
+	text, err := json.Marshal([]any{given, r.signer.Key.ID, r.itemKey(), token, v})
 	sum := sha256.Sum256(text)
 	copy(id[:], sum[:])
 	return id, err
@@ -45,8 +45,8 @@ func (c *request) idempotencyID(token string, v k2v.Value) (id crdt.WriteID, err
 
 // rejectBatchCondition rejects conditional headers on a batch write. Ignoring them could lose data for a
 // client that relies on the condition.
-func (c *request) rejectBatchCondition() error {
-	if h := c.http.Header; c.op.writes && c.pk == "" && len(h["If-Match"])+len(h["If-None-Match"]) > 0 {
+func (r *request) rejectBatchCondition() error {
+	if h := r.http.Header; r.op.writes && r.pk == "" && len(h["If-Match"])+len(h["If-None-Match"]) > 0 {
 		return badRequest("headers: only InsertItem and DeleteItem support conditions")
 	}
 	return nil

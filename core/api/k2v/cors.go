@@ -10,30 +10,30 @@ import (
 
 // setCORSHeaders sets the CORS response headers if the bucket's rules allow the request's origin. It runs
 // before authentication so that a web page can read the error of a denied request.
-func (c *request) setCORSHeaders() {
-	if c.bucketName == "" || !cors.HasOrigin(c.http.Header) {
+func (r *request) setCORSHeaders() {
+	if r.bucketName == "" || !cors.HasOrigin(r.http.Header) {
 		return
 	}
-	rules, err := c.Buckets.CORS(c.ctx, c.bucketName)
+	rules, err := r.Buckets.CORS(r.ctx, r.bucketName)
 	if err == nil { // a later step reports any error
-		rules.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
+		rules.SetResponseHeaders(r.w.Header(), r.http.Header, r.http.Method)
 	}
 }
 
 // handlePreflight responds to a CORS preflight request, which is unsigned. To avoid revealing bucket names, a
 // missing bucket gets the same response as a bucket without rules.
-func (c *request) handlePreflight() error {
-	rules, err := c.Buckets.CORS(c.ctx, c.bucketName)
+func (r *request) handlePreflight() error {
+	rules, err := r.Buckets.CORS(r.ctx, r.bucketName)
 	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
 		return err
 	}
-	switch err := rules.SetPreflightHeaders(c.w.Header(), c.http.Header); {
+	switch err := rules.SetPreflightHeaders(r.w.Header(), r.http.Header); {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return badRequest("headers: a preflight request needs Origin and Access-Control-Request-Method")
 	case err != nil:
 		return newError("AccessDenied", "no CORS rule allows this origin, method and headers, or the bucket "+
 			"does not exist")
 	}
-	c.writeHeader(http.StatusOK, 0)
+	r.writeHeader(http.StatusOK, 0)
 	return nil
 }

@@ -69,13 +69,13 @@ type apiError struct {
 }
 
 // Error returns the K2V error code and the message.
-func (f *apiError) Error() string { return f.code + ": " + f.message }
+func (e *apiError) Error() string { return e.code + ": " + e.message }
 
 // Unwrap returns the cause.
-func (f *apiError) Unwrap() error { return f.cause }
+func (e *apiError) Unwrap() error { return e.cause }
 
-func (f *apiError) httpStatus() int {
-	if s, ok := statusByCode[f.code]; ok {
+func (e *apiError) httpStatus() int {
+	if s, ok := statusByCode[e.code]; ok {
 		return s
 	}
 	return http.StatusBadRequest // other codes from package auth
@@ -110,6 +110,7 @@ func toAPIError(err error, writes bool) *apiError {
 		}
 		return &apiError{code: a.Code(), message: message, cause: err}
 	}
+
 	for _, k := range errorKinds {
 		if errors.Is(err, k.kind) && (writes || k.code != "OutcomeUnknown") {
 			return &apiError{code: k.code, message: err.Error(), cause: err}
@@ -123,6 +124,7 @@ func toAPIError(err error, writes bool) *apiError {
 		}
 		return f
 	}
+
 	f = &apiError{code: "InternalError", message: "internal server error; see the server log for details", cause: err}
 	if writes {
 		f.message += unknownOutcomeSuffix
@@ -132,35 +134,39 @@ func toAPIError(err error, writes bool) *apiError {
 
 // sendError logs an error and sends it as the response. It returns errAborted if the response has already
 // begun or the client has disconnected.
-func (c *request) sendError(err error) error {
-	f := toAPIError(err, c.op != nil && c.op.writes)
+func (r *request) sendError(err error) error {
+	f := toAPIError(err, r.op != nil && r.op.writes)
 	status := f.httpStatus()
-	if status >= 500 && rt.Abandoned(c.Env, c.http.Context()) && !c.interrupter.Interrupted() {
-		c.status = 499 // client closed the request, as in nginx
+	if status >= 500 && rt.Abandoned(r.Env, r.http.Context()) && !r.interrupter.Interrupted() {
+		r.status = 499 // client closed the request, as in nginx
 		return errAborted
 	}
-	if c.status != 0 {
+	if r.status != 0 {
 		return errAborted
 	}
+
 	if status == http.StatusNotModified {
-		return c.sendEmpty(status)
+		return r.sendEmpty(status)
 	}
-	write := c.Env.Info
+
+	write := r.Env.Info
 	if status >= 500 {
-		write = c.Env.Warn
+		write = r.Env.Warn
 	}
 	if status != http.StatusNotFound { // a missing item is a normal outcome
-		write("k2v request failed", "operation", c.opName(), "status", status, "code", f.code, "bucket",
-			c.bucketName, "signer", string(c.verified.Key), "error", err.Error())
+		write("k2v request failed", "operation", r.opName(), "status", status, "code", f.code, "bucket",
+			r.bucketName, "signer", string(r.verified.Key), "error", err.Error())
 	}
+
 	if status == http.StatusServiceUnavailable {
 		wait := 2
 		if fast := (*limit.RateError)(nil); errors.As(err, &fast) {
 			wait = fast.RetryAfter()
 		}
-		c.w.Header().Set("Retry-After", strconv.Itoa(wait))
+		r.w.Header().Set("Retry-After", strconv.Itoa(wait))
 	}
-	path, _ := intake.RawPathAndQuery(c.http)
-	return c.sendJSON(status, map[string]string{"code": f.code, "message": f.message, "region": c.Region,
+
+	path, _ := intake.RawPathAndQuery(r.http)
+	return r.sendJSON(status, map[string]string{"code": f.code, "message": f.message, "region": r.Region,
 		"path": path})
 }

@@ -158,13 +158,17 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.ctx, c.timedWriter = timing.With(c.ctx, c.timing), timing.ResponseWriter{ResponseWriter: w, Record: c.timing}
 	c.w, c.http = h.Rates.Throttle(&c.timedWriter, r, &c.ctx)
 	start := h.Env.Now()
+
 	if h.NewRequestID != nil {
 		c.id = h.NewRequestID()
 		w.Header()["X-Amz-Request-Id"] = []string{c.id}
 	}
 	w.Header()["Server"] = []string{"granary"}
 	w.Header()["X-Content-Type-Options"] = []string{"nosniff"}
+
 	err := rt.Guard(h.Env, "k2v request", c.serve)
+
+	// Writes are locked while a bucket is being deleted. If the deletion has finished, the client is told so.
 	if errors.Is(err, bucket.ErrWriteLocked) {
 		if changed := h.Buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
 			err = changed
@@ -176,6 +180,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.received != nil {
 		c.received.Release()
 	}
+
 	entry := c.auditEntry()
 	h.Tracer.FinishRequest(c.timing, &entry)
 	if h.Audit != nil {
@@ -185,49 +190,50 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !c.isLongPoll() {
 		h.Env.Observe("k2v_request_seconds", (h.Env.Now() - start).Seconds(), "operation", c.opName())
 	}
+
 	if errors.Is(err, errAborted) {
 		panic(http.ErrAbortHandler)
 	}
 }
 
 // auditEntry returns the audit log entry for the request.
-func (c *request) auditEntry() audit.Entry {
-	e := audit.Entry{API: "k2v", From: c.http.RemoteAddr, Operation: c.opName(),
-		Bucket: c.bucketName, Object: c.pk, Status: c.status, Sent: int64(c.sent), RequestID: c.id}
-	e.SetAccessKey(c.verified.Key, c.authRequest())
-	signer.Describe(&e, &c.signer)
-	if c.received != nil {
-		e.Received = c.received.Size()
+func (r *request) auditEntry() audit.Entry {
+	e := audit.Entry{API: "k2v", From: r.http.RemoteAddr, Operation: r.opName(),
+		Bucket: r.bucketName, Object: r.pk, Status: r.status, Sent: int64(r.sent), RequestID: r.id}
+	e.SetAccessKey(r.verified.Key, r.authRequest())
+	signer.Describe(&e, &r.signer)
+	if r.received != nil {
+		e.Received = r.received.Size()
 	}
 	return e
 }
 
-func (c *request) serve() error {
-	if err := c.Ready(); err != nil {
+func (r *request) serve() error {
+	if err := r.Ready(); err != nil {
 		return newError("ServiceUnavailable", "%v", err)
 	}
 	var err error
-	c.parsedRequest, err = parseRequest(c.http)
-	c.setCORSHeaders()
+	r.parsedRequest, err = parseRequest(r.http)
+	r.setCORSHeaders()
 	if err != nil {
 		return err
 	}
-	if err := c.Rates.AdmitByAddress(c.ctx); err != nil {
+	if err := r.Rates.AdmitByAddress(r.ctx); err != nil {
 		return err
 	}
-	if c.op == opPreflight {
-		return c.handlePreflight()
+	if r.op == opPreflight {
+		return r.handlePreflight()
 	}
-	if err := cmp.Or(c.authenticateAndAuthorize(), c.rejectBatchCondition()); err != nil {
+	if err := cmp.Or(r.authenticateAndAuthorize(), r.rejectBatchCondition()); err != nil {
 		return err
 	}
-	return c.run()
+	return r.run()
 }
 
 // authenticateAndAuthorize verifies the signature, looks up the bucket and checks the access key's permission on it.
-func (c *request) authenticateAndAuthorize() error {
-	r := c.authRequest()
-	v, err := c.verifier.Verify(&r, c.Env.Wall(), signer.SecretLookup(c.ctx, c.Keys, &c.signer))
+func (r *request) authenticateAndAuthorize() error {
+	parts := r.authRequest()
+	v, err := r.verifier.Verify(&parts, r.Env.Wall(), signer.SecretLookup(r.ctx, r.Keys, &r.signer))
 	switch {
 	case err != nil:
 		return err
@@ -235,111 +241,114 @@ func (c *request) authenticateAndAuthorize() error {
 		return newError("AccessDenied",
 			"anonymous access is not supported: sign the request for the service k2v")
 	}
-	if c.OnClientTime != nil && v.PresignedSignature == "" {
-		c.OnClientTime(v.At)
+
+	// A presigned URL may be days old, so its time says nothing about the client's clock.
+	if r.OnClientTime != nil && v.PresignedSignature == "" {
+		r.OnClientTime(v.At)
 	}
-	c.verified = v
-	if c.caller, err = c.Keys.ResolveCaller(c.ctx, c.signer, string(v.Secret)); err != nil {
+	r.verified = v
+	if r.caller, err = r.Keys.ResolveCaller(r.ctx, r.signer, string(v.Secret)); err != nil {
 		return err
 	}
-	if c.ctx, err = c.Rates.AdmitByCredential(c.ctx, signer.RateCredential(&v, c.caller)); err != nil {
+	if r.ctx, err = r.Rates.AdmitByCredential(r.ctx, signer.RateCredential(&v, r.caller)); err != nil {
 		return err
 	}
-	if c.bucket, err = c.Buckets.ByName(c.ctx, c.bucketName); err != nil {
+
+	if r.bucket, err = r.Buckets.ByName(r.ctx, r.bucketName); err != nil {
 		return err
 	}
-	if !cors.HasOrigin(c.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
-		c.bucket.CORS.SetResponseHeaders(c.w.Header(), c.http.Header, c.http.Method)
+	if !cors.HasOrigin(r.http.Header) { // for cross-origin requests, setCORSHeaders has already done this
+		r.bucket.CORS.SetResponseHeaders(r.w.Header(), r.http.Header, r.http.Method)
 	}
-	return c.checkPermission(c.caller, &c.bucket)
+	return r.checkPermission(r.caller, &r.bucket)
 }
 
 // checkPermission checks that a caller may read or write the bucket, as the operation requires.
-func (c *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error {
-	from, _ := netip.ParseAddrPort(c.http.RemoteAddr)
-	r := policy.Request{Action: policy.K2VRead, Peer: from.Addr().Unmap().WithZone(""), TLS: c.http.TLS != nil,
-		Time: c.Env.Wall(), Header: c.http.Header}
-	if c.op.writes {
-		r.Action = policy.K2VWrite
+func (r *request) checkPermission(who *identity.Caller, b *bucket.Bucket) error {
+	from, _ := netip.ParseAddrPort(r.http.RemoteAddr)
+	asked := policy.Request{Action: policy.K2VRead, Peer: from.Addr().Unmap().WithZone(""), TLS: r.http.TLS != nil,
+		Time: r.Env.Wall(), Header: r.http.Header}
+	if r.op.writes {
+		asked.Action = policy.K2VWrite
 	}
-	if d := b.Decide(who, r); !d.Allowed {
-		return newError("AccessDenied", "this key may not perform %s in bucket %s: %s", r.Action, b.Name, d.Rule)
+	if d := b.Decide(who, asked); !d.Allowed {
+		return newError("AccessDenied", "this key may not perform %s in bucket %s: %s", asked.Action, b.Name, d.Rule)
 	}
 	return nil
 }
 
 // run executes the operation, and cancels it if the request's access is revoked.
-func (c *request) run() error {
-	outer := c.ctx
-	defer func() { c.ctx = outer }()
-	return c.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: c.caller,
-		Bucket: c.bucket, Writes: c.op.writes, Abort: c.interrupter.AbortFunc(c.w, c.http, c.op.writes ||
-			c.op.longPoll),
-		Allowed: func(who *identity.Caller, b *bucket.Bucket) bool { return c.checkPermission(who, b) == nil }},
+func (r *request) run() error {
+	outer := r.ctx
+	defer func() { r.ctx = outer }()
+	return r.Buckets.RunRevocable(outer, bucket.RequestAuthorization{Caller: r.caller,
+		Bucket: r.bucket, Writes: r.op.writes, Abort: r.interrupter.AbortFunc(r.w, r.http, r.op.writes ||
+			r.op.longPoll),
+		Allowed: func(who *identity.Caller, b *bucket.Bucket) bool { return r.checkPermission(who, b) == nil }},
 		func(ctx context.Context) error {
-			c.memory = c.Documents.NewResponseReservation(ctx)
-			defer c.memory.Release()
-			c.ctx = k2v.WithMemoryReservation(ctx, c.memory.Reserve)
-			if c.op.longPoll {
-				defer c.timing.Begin(timing.Poll).End()
+			r.memory = r.Documents.NewResponseReservation(ctx)
+			defer r.memory.Release()
+			r.ctx = k2v.WithMemoryReservation(ctx, r.memory.Reserve)
+			if r.op.longPoll {
+				defer r.timing.Begin(timing.Poll).End()
 			}
-			return c.op.run(c)
+			return r.op.run(r)
 		})
 }
 
 // authRequest returns the parts of the request that the signature covers.
-func (c *request) authRequest() auth.Request {
-	path, query := intake.RawPathAndQuery(c.http)
-	return auth.Request{Method: c.http.Method, Path: path, Query: query, Host: c.http.Host,
-		Header:        c.http.Header,
-		ContentLength: c.http.ContentLength, TransferEncoding: c.http.TransferEncoding}
+func (r *request) authRequest() auth.Request {
+	path, query := intake.RawPathAndQuery(r.http)
+	return auth.Request{Method: r.http.Method, Path: path, Query: query, Host: r.http.Host,
+		Header:        r.http.Header,
+		ContentLength: r.http.ContentLength, TransferEncoding: r.http.TransferEncoding}
 }
 
 // itemKey returns the key of the item that the request addresses.
-func (c *request) itemKey() k2v.Key {
-	return k2v.Key{Bucket: c.bucket.ID, PK: c.pk, SK: c.params.Get("sort_key")}
+func (r *request) itemKey() k2v.Key {
+	return k2v.Key{Bucket: r.bucket.ID, PK: r.pk, SK: r.params.Get("sort_key")}
 }
 
 // writeHeader sends the response status and headers. length is the Content-Length, or -1 to omit it.
-func (c *request) writeHeader(status int, length int) {
+func (r *request) writeHeader(status int, length int) {
 	if length >= 0 {
-		c.w.Header().Set("Content-Length", strconv.Itoa(length))
+		r.w.Header().Set("Content-Length", strconv.Itoa(length))
 	}
-	c.status = status
-	c.interrupter.BeginResponse(c.w.Header())
-	c.w.WriteHeader(status)
+	r.status = status
+	r.interrupter.BeginResponse(r.w.Header())
+	r.w.WriteHeader(status)
 }
 
 // sendBody sends a response with a body. Successful reads are charged to the response memory budget.
-func (c *request) sendBody(status int, contentType string, body []byte) error {
-	if status == http.StatusOK && !c.op.writes { // a completed write must not fail here
-		if err := c.memory.Reserve(len(body)); err != nil {
+func (r *request) sendBody(status int, contentType string, body []byte) error {
+	if status == http.StatusOK && !r.op.writes { // a completed write must not fail here
+		if err := r.memory.Reserve(len(body)); err != nil {
 			return err
 		}
 	}
-	c.w.Header().Set("Content-Type", contentType)
-	c.writeHeader(status, len(body))
-	if c.http.Method == http.MethodHead {
+	r.w.Header().Set("Content-Type", contentType)
+	r.writeHeader(status, len(body))
+	if r.http.Method == http.MethodHead {
 		return nil
 	}
-	n, err := c.w.Write(body)
-	if c.sent += n; err != nil {
+	n, err := r.w.Write(body)
+	if r.sent += n; err != nil {
 		return errAborted
 	}
 	return nil
 }
 
 // sendJSON sends v as a JSON response.
-func (c *request) sendJSON(status int, v any) error {
+func (r *request) sendJSON(status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return c.sendBody(status, "application/json", b)
+	return r.sendBody(status, "application/json", b)
 }
 
 // sendEmpty sends a response without a body.
-func (c *request) sendEmpty(status int) error {
-	c.writeHeader(status, -1)
+func (r *request) sendEmpty(status int) error {
+	r.writeHeader(status, -1)
 	return nil
 }

@@ -19,6 +19,7 @@ func parseAccept(h http.Header) (acceptedFormats, error) {
 	if len(values) == 0 {
 		return acceptedFormats{json: true}, nil
 	}
+
 	var f acceptedFormats
 	for piece := range strings.SplitSeq(strings.Join(values, ","), ",") {
 		name, _, _ := strings.Cut(piece, ";")
@@ -31,57 +32,58 @@ func parseAccept(h http.Header) (acceptedFormats, error) {
 			f.raw, f.json = true, true
 		}
 	}
+
 	if f == (acceptedFormats{}) {
 		return f, newError("NotAcceptable", "Accept: want application/json, application/octet-stream or both")
 	}
 	return f, nil
 }
 
-func (c *request) readItem() error {
-	f, err := parseAccept(c.http.Header)
+func (r *request) readItem() error {
+	f, err := parseAccept(r.http.Header)
 	if err != nil {
 		return err
 	}
-	item, err := c.Items.Read(c.ctx, c.itemKey())
+	item, err := r.Items.Read(r.ctx, r.itemKey())
 	if err != nil {
 		return err
 	}
-	return c.sendItem(f, item)
+	return r.sendItem(f, item)
 }
 
-func (c *request) pollItem() error {
-	f, err := parseAccept(c.http.Header)
+func (r *request) pollItem() error {
+	f, err := parseAccept(r.http.Header)
 	if err != nil {
 		return err
 	}
-	seen, err := k2v.ParseToken(c.params.Get("causality_token"))
+	seen, err := k2v.ParseToken(r.params.Get("causality_token"))
 	if err != nil {
 		return err
 	}
-	limit, err := parsePollTimeout(c.params.Get("timeout"))
+	limit, err := parsePollTimeout(r.params.Get("timeout"))
 	if err != nil {
 		return err
 	}
-	item, err := c.Items.PollItem(c.ctx, c.itemKey(), seen, limit)
+	item, err := r.Items.PollItem(r.ctx, r.itemKey(), seen, limit)
 	if err != nil {
 		return err
 	}
-	return c.sendItem(f, item)
+	return r.sendItem(f, item)
 }
 
 // sendItem responds with an item's values in a format that the client accepts.
-func (c *request) sendItem(f acceptedFormats, item k2v.Item) error {
-	c.setCausalityTokenHeader(item.Context)
+func (r *request) sendItem(f acceptedFormats, item k2v.Item) error {
+	r.setCausalityTokenHeader(item.Context)
 	switch one := len(item.Values) == 1; {
 	case f.raw && one && item.Values[0].Deleted:
-		return c.sendEmpty(http.StatusNoContent)
+		return r.sendEmpty(http.StatusNoContent)
 	case f.raw && one:
-		return c.sendBody(http.StatusOK, "application/octet-stream", item.Values[0].Bytes)
+		return r.sendBody(http.StatusOK, "application/octet-stream", item.Values[0].Bytes)
 	case !f.json:
-		c.writeHeader(http.StatusConflict, 0)
+		r.writeHeader(http.StatusConflict, 0)
 		return nil
 	}
-	return c.sendJSON(http.StatusOK, encodeValues(item.Values))
+	return r.sendJSON(http.StatusOK, encodeValues(item.Values))
 }
 
 // encodeValues returns the JSON representation of values: base64, or null for a tombstone.
@@ -96,30 +98,30 @@ func encodeValues(values []k2v.Value) []*string {
 	return list
 }
 
-func (c *request) setCausalityTokenHeader(seen crdt.Context) {
-	c.w.Header().Set(CausalityTokenHeader, k2v.EncodeToken(seen))
+func (r *request) setCausalityTokenHeader(seen crdt.Context) {
+	r.w.Header().Set(CausalityTokenHeader, k2v.EncodeToken(seen))
 }
 
-func (c *request) insertItem() error {
-	b, err := c.readBody("value", c.Items.ValueMax())
+func (r *request) insertItem() error {
+	b, err := r.readBody("value", r.Items.ValueMax())
 	if err != nil {
 		return err
 	}
-	return c.writeValue(k2v.Value{Bytes: b})
+	return r.writeValue(k2v.Value{Bytes: b})
 }
 
-func (c *request) deleteItem() error {
-	if _, err := c.readBody("body of a DeleteItem", 0); err != nil {
+func (r *request) deleteItem() error {
+	if _, err := r.readBody("body of a DeleteItem", 0); err != nil {
 		return err
 	}
-	return c.writeValue(k2v.Value{Deleted: true})
+	return r.writeValue(k2v.Value{Deleted: true})
 }
 
 // writeValue writes a value with the request's causality token and condition, if any. The response includes a
 // token if no concurrent values remain, or if the condition failed.
-func (c *request) writeValue(v k2v.Value) error {
-	w := k2v.Write{Key: c.itemKey(), Value: v}
-	condition, token, err := c.parseCondition(v)
+func (r *request) writeValue(v k2v.Value) error {
+	w := k2v.Write{Key: r.itemKey(), Value: v}
+	condition, token, err := r.parseCondition(v)
 	if err != nil {
 		return err
 	}
@@ -128,25 +130,29 @@ func (c *request) writeValue(v k2v.Value) error {
 			return err
 		}
 	}
-	done, err := c.reserveQuota(w)
+
+	done, err := r.reserveQuota(w)
 	if err != nil {
 		return err
 	}
 	defer done()
+
 	var seen crdt.Context
 	if condition == nil {
-		seen, err = c.Items.Insert(c.ctx, w)
+		seen, err = r.Items.Insert(r.ctx, w)
 	} else {
-		seen, err = c.Items.InsertIf(c.ctx, w, *condition)
+		seen, err = r.Items.InsertIf(r.ctx, w, *condition)
 	}
+
+	// A client whose condition has failed also gets the token, with which it can try again.
 	if failed := (*k2v.PreconditionFailed)(nil); errors.As(err, &failed) {
 		seen = failed.Seen
 	}
 	if seen != nil {
-		c.setCausalityTokenHeader(seen)
+		r.setCausalityTokenHeader(seen)
 	}
 	if err != nil {
 		return err
 	}
-	return c.sendEmpty(http.StatusNoContent)
+	return r.sendEmpty(http.StatusNoContent)
 }

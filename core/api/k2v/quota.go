@@ -7,13 +7,13 @@ import (
 
 // reserveQuota rejects writes that would exceed a quota, or reserves their size until done is called. Requests
 // that only delete are always admitted.
-func (c *request) reserveQuota(writes ...k2v.Write) (done func(), err error) {
+func (r *request) reserveQuota(writes ...k2v.Write) (done func(), err error) {
 	var size quota.Size
 	for _, w := range writes {
 		size.Bytes += w.EstimateQuotaBytes()
 	}
-	if c.Quotas == nil || size.Bytes == 0 {
+	if r.Quotas == nil || size.Bytes == 0 {
 		return func() {}, nil
 	}
-	return c.Quotas.Admit(c.ctx, quota.WriteRequest{Bucket: &c.bucket, Size: size})
+	return r.Quotas.Admit(r.ctx, quota.WriteRequest{Bucket: &r.bucket, Size: size})
 }

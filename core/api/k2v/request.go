@@ -76,12 +76,14 @@ func parseRequest(h *http.Request) (r parsedRequest, err error) {
 	if r.params, err = url.ParseQuery(query); err != nil {
 		return r, badRequest("query: %v", err)
 	}
+
 	if r.op, err = selectOperation(h.Method, &r); err != nil {
 		return r, err
 	}
 	if r.bucketName == "" {
 		return r, badRequest("path: want /<bucket> or /<bucket>/<partition key>")
 	}
+
 	for _, p := range slices.Sorted(maps.Keys(r.params)) {
 		if r.op.writes && !slices.Contains(r.op.params, p) && !strings.HasPrefix(p, "X-Amz-") {
 			return r, badRequest("query: unknown parameter %.40q of %s; supported: %q", p, r.op.name, r.op.params)
@@ -132,9 +134,9 @@ type limitedBody struct {
 
 // openBody returns a reader for a request body of at most maxBytes. Read errors are of type *apiError or
 // *auth.Error, or intake.ErrFull.
-func (c *request) openBody(name string, maxBytes int) (*limitedBody, error) {
-	r := c.authRequest()
-	spec, err := auth.NewBodySpec(&r, c.verified.Payload)
+func (r *request) openBody(name string, maxBytes int) (*limitedBody, error) {
+	parts := r.authRequest()
+	spec, err := auth.NewBodySpec(&parts, r.verified.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -143,11 +145,11 @@ func (c *request) openBody(name string, maxBytes int) (*limitedBody, error) {
 		return nil, b.errTooLong()
 	}
 	spec.SkipMD5 = true
-	if c.http.Body != nil {
-		b.src = timing.RequestBody{Body: c.http.Body, Record: c.timing}
+	if r.http.Body != nil {
+		b.src = timing.RequestBody{Body: r.http.Body, Record: r.timing}
 	}
-	c.received = c.Documents.NewBodyReader(c.ctx, auth.NewBodyVerifier(b.src, c.verified.Payload, spec))
-	b.src = c.received
+	r.received = r.Documents.NewBodyReader(r.ctx, auth.NewBodyVerifier(b.src, r.verified.Payload, spec))
+	b.src = r.received
 	return b, nil
 }
 
@@ -177,8 +179,8 @@ func hasAPIErrorCode(err error) bool {
 }
 
 // readBody reads a complete request body of at most maxBytes. name describes the body in error messages.
-func (c *request) readBody(name string, maxBytes int) ([]byte, error) {
-	b, err := c.openBody(name, maxBytes)
+func (r *request) readBody(name string, maxBytes int) ([]byte, error) {
+	b, err := r.openBody(name, maxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -186,8 +188,8 @@ func (c *request) readBody(name string, maxBytes int) ([]byte, error) {
 }
 
 // newDecoder returns a JSON decoder for the request body that rejects unknown fields.
-func (c *request) newDecoder() (*json.Decoder, error) {
-	b, err := c.openBody("body", jsonBodyMax)
+func (r *request) newDecoder() (*json.Decoder, error) {
+	b, err := r.openBody("body", jsonBodyMax)
 	if err != nil {
 		return nil, err
 	}
@@ -225,8 +227,8 @@ func expectEOF(d *json.Decoder) error {
 }
 
 // decodeJSON decodes the request body into v.
-func (c *request) decodeJSON(v any) error {
-	d, err := c.newDecoder()
+func (r *request) decodeJSON(v any) error {
+	d, err := r.newDecoder()
 	if err == nil {
 		err = convertJSONError(d.Decode(v))
 	}
@@ -249,6 +251,7 @@ func decodeJSONArray[T any](c *request, noun string, f func(v T) error) error {
 	} else if start != json.Delim('[') {
 		return badRequest("body: expected a list; see docs/reference/k2v.md")
 	}
+
 	for i := 0; d.More(); i++ {
 		if i == k2v.BatchMax {
 			return badRequest("body: more than %d %s", k2v.BatchMax, noun)
@@ -261,6 +264,7 @@ func decodeJSONArray[T any](c *request, noun string, f func(v T) error) error {
 			return err
 		}
 	}
+
 	if _, err := d.Token(); err != nil { // the closing bracket
 		return convertJSONError(err)
 	}

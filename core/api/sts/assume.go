@@ -83,6 +83,7 @@ func (c *call) assumeRole() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := identity.SelfRole
 	if arn := c.params.Get("RoleArn"); arn != "" {
 		_, name, _ = strings.Cut(arn, ":role/")
@@ -94,12 +95,14 @@ func (c *call) assumeRole() (any, error) {
 	if err := who.CheckIssuing(c.request.Describe(), identity.RoleID(name), c.assumeActions()...); err != nil {
 		return nil, err
 	}
+
 	var issued issuedCredentials
 	if name == identity.SelfRole {
 		issued, err = c.issueCredentials(who.SigningKey(), "")
 	} else {
 		issued, err = c.issueRoleCredentials(who, identity.RoleID(name))
 	}
+
 	return struct {
 		XMLName xml.Name `xml:"AssumeRoleResult"`
 		issuedCredentials
@@ -169,6 +172,7 @@ func (c *call) parseSession() (s identity.Session, err error) {
 				"devices.", name)
 		}
 	}
+
 	seconds, most := durationDefault, durationMax
 	if c.response.Action == "GetSessionToken" {
 		seconds, most = tokenDurationDefault, tokenDurationMax
@@ -176,6 +180,7 @@ func (c *call) parseSession() (s identity.Session, err error) {
 	if c.params.Has("DurationSeconds") {
 		seconds, err = strconv.Atoi(c.params.Get("DurationSeconds"))
 	}
+
 	s = identity.Session{Use: identity.UseS3, Name: c.params.Get("RoleSessionName"), Policy: c.params.Get("Policy"),
 		Expires: c.Env.Wall().Add(time.Duration(seconds) * time.Second)}
 	switch {

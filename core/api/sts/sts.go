@@ -86,6 +86,7 @@ func (s *Service) Handle(ctx context.Context, r *Request) (Response, error) {
 	if err := c.parseParams(); err != nil {
 		return c.response, err
 	}
+
 	var run func() (result any, err error)
 	switch c.params.Get("Action") {
 	case "GetCallerIdentity":
@@ -102,6 +103,7 @@ func (s *Service) Handle(ctx context.Context, r *Request) (Response, error) {
 				"AssumeRoleWithWebIdentity. The IAM API is not supported: manage identities with `granary user`, "+
 				"`granary group`, `granary role`, `granary key` and `granary policy`.")
 	}
+
 	c.response.Action = c.params.Get("Action")
 	result, err := run()
 	if err != nil {

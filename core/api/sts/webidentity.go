@@ -27,11 +27,13 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 	if identity.CheckIdentityName(name) != nil {
 		return nil, newError("ValidationError", "RoleArn must have the form arn:aws:iam::%s:role/NAME.", AccountID)
 	}
+
 	p, claims, err := c.verifyWebIdentity()
 	if err != nil {
 		return nil, err
 	}
 	c.response.Subject = claims.Text("sub")
+
 	role, rule, err := c.WebIdentity.Roles.MatchRole(c.ctx, identity.RoleID(name), p.Issuer, claims)
 	if err != nil {
 		return nil, err
@@ -43,6 +45,7 @@ func (c *call) assumeRoleWithWebIdentity() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	issued, err := c.issueCredentials(role, rule)
 	return struct {
 		XMLName xml.Name `xml:"AssumeRoleWithWebIdentityResult"`
@@ -60,6 +63,7 @@ func (c *call) verifyWebIdentity() (p identity.Provider, claims oidc.Claims, err
 	if err != nil {
 		return p, nil, err
 	}
+
 	if c.WebIdentity != nil {
 		p, err = c.WebIdentity.Roles.Provider(c.ctx, token.Issuer())
 	}
@@ -70,6 +74,7 @@ func (c *call) verifyWebIdentity() (p identity.Provider, claims oidc.Claims, err
 		return p, nil, newError("InvalidIdentityToken", "No provider with the issuer %.200q has an audience for roles.",
 			token.Issuer())
 	}
+
 	claims, err = c.WebIdentity.OIDC.Verify(c.ctx, oidc.Provider{Issuer: p.Issuer, JWKS: p.JWKS}, token, p.Audience)
 	if errors.Is(err, oidc.ErrProvider) { // the cause can name internal addresses, and the client is a stranger
 		return p, nil, newError("IDPCommunicationError", "The keys of %s are unavailable: see the node's log.",

@@ -167,24 +167,30 @@ func (t *Tracer) Follow(ctx context.Context, nodes []rt.NodeID, after string, f 
 	if len(nodes) == 0 { // this node is in no cluster yet
 		nodes = []rt.NodeID{t.Env.Self()}
 	}
+
 	readers := make([]nodeReader, len(nodes))
 	for i, node := range nodes {
 		readers[i] = nodeReader{node: node, at: positions[node.Short()]}
 	}
+
 	for began := t.Env.Now(); ctx.Err() == nil; {
 		err := rt.Each(ctx, t.Env, "trace read", readConcurrency, len(readers), func(ctx context.Context, i int) error {
 			t.readNode(ctx, &readers[i], f)
 			return nil
 		})
+
 		count, more := 0, false
 		for _, r := range readers {
 			count, more = count+len(r.requests), more || r.more
 		}
+
 		elapsed := t.Env.Now() - began
 		if err != nil || after == "" || count >= batchFull || count > 0 && elapsed >= followMin ||
 			elapsed >= followMax {
 			return t.assembleBatch(readers), err
 		}
+
+		// A node with more requests is read again at once.
 		if !more {
 			_ = t.Env.Sleep(ctx, readInterval) // the loop checks ctx
 		}

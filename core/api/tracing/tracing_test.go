@@ -25,16 +25,19 @@ func TestClassifySlow(t *testing.T) {
 		bytes int64
 		want  string
 	}{
-		{"fast", timing.Stats{Total: s, Phases: phases{timing.Commit: s}, Stall: s}, 0, ""},
-		{"many short waits", timing.Stats{Total: 3 * s, Phases: phases{timing.Commit: s, timing.Metadata: 2 * s}},
-			0, "metadata"},
-		{"large and fast", timing.Stats{Total: 60 * s, Phases: phases{timing.Blocks: 60 * s}}, 1 << 30, ""},
-		{"large and slow", timing.Stats{Total: 60 * s, Phases: phases{timing.Uplink: 60 * s}}, 8 << 20, "uplink"},
-		{"large with a stall", timing.Stats{Total: 60 * s, Stall: 5 * s, StallPhase: timing.Blocks,
-			Phases: phases{timing.ClientBody: 55 * s, timing.Blocks: 5 * s}}, 1 << 30, "blocks"},
-		{"long poll", timing.Stats{Total: 300 * s, Phases: phases{timing.Poll: 300 * s}}, 0, ""},
-		{"long poll, read slowly", timing.Stats{Total: 305 * s,
-			Phases: phases{timing.Poll: 300 * s, timing.ClientRead: 5 * s}}, 0, "client_read"},
+		{name: "fast", stats: timing.Stats{Total: s, Phases: phases{timing.Commit: s}, Stall: s}, bytes: 0},
+		{name: "many short waits", stats: timing.Stats{Total: 3 * s, Phases: phases{timing.Commit: s,
+			timing.Metadata: 2 * s}},
+			bytes: 0, want: "metadata"},
+		{name: "large and fast", stats: timing.Stats{Total: 60 * s, Phases: phases{timing.Blocks: 60 * s}},
+			bytes: 1 << 30},
+		{name: "large and slow", stats: timing.Stats{Total: 60 * s, Phases: phases{timing.Uplink: 60 * s}},
+			bytes: 8 << 20, want: "uplink"},
+		{name: "large with a stall", stats: timing.Stats{Total: 60 * s, Stall: 5 * s, StallPhase: timing.Blocks,
+			Phases: phases{timing.ClientBody: 55 * s, timing.Blocks: 5 * s}}, bytes: 1 << 30, want: "blocks"},
+		{name: "long poll", stats: timing.Stats{Total: 300 * s, Phases: phases{timing.Poll: 300 * s}}, bytes: 0},
+		{name: "long poll, read slowly", stats: timing.Stats{Total: 305 * s,
+			Phases: phases{timing.Poll: 300 * s, timing.ClientRead: 5 * s}}, bytes: 0, want: "client_read"},
 	} {
 		got := ""
 		if cause, slow := classifySlow(&c.stats, c.bytes, 2*s); slow {

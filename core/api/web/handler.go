@@ -85,11 +85,13 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := &pageRequest{h: h, http: r.WithContext(limit.WithAdmitted(ctx)), w: w}
 	defer v.auditRequest()
 	w.Header()["Server"] = []string{"granary"}
+
 	if fast, ok := errors.AsType[*limit.RateError](h.Rates.AdmitByAddress(ctx)); ok {
 		v.sendErrorPage(pageError{Status: http.StatusServiceUnavailable, Code: "SlowDown",
 			Message: "Too many requests from your address.", RetryAfter: strconv.Itoa(fast.RetryAfter())})
 		return
 	}
+
 	key, err := url.PathUnescape(strings.TrimPrefix(r.URL.EscapedPath(), "/"))
 	if err != nil {
 		v.sendErrorPage(pageError{Status: http.StatusBadRequest, Code: "InvalidURI",
@@ -101,6 +103,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		v.sendErrorPage(failure)
 		return
 	}
+
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
 		v.serve()
@@ -114,17 +117,17 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // callS3 sends a request to the S3 endpoint.
-func (v *pageRequest) callS3(w http.ResponseWriter, r *http.Request) {
-	v.forwarded = true
-	v.h.S3.ServeSubrequest(w, r, v.offline)
+func (p *pageRequest) callS3(w http.ResponseWriter, r *http.Request) {
+	p.forwarded = true
+	p.h.S3.ServeSubrequest(w, r, p.offline)
 }
 
 // auditRequest writes an audit log entry for the request, unless the S3 endpoint has already written one.
-func (v *pageRequest) auditRequest() {
-	if !v.forwarded && v.h.Audit != nil {
-		v.h.Audit(audit.Entry{API: "web", From: v.http.RemoteAddr, Operation: v.http.Method,
-			Bucket: v.h.bucketNameForHost(v.http.Host), Object: v.key, Status: v.status,
-			Error: v.w.Header().Get("X-Amz-Error-Code")})
+func (p *pageRequest) auditRequest() {
+	if !p.forwarded && p.h.Audit != nil {
+		p.h.Audit(audit.Entry{API: "web", From: p.http.RemoteAddr, Operation: p.http.Method,
+			Bucket: p.h.bucketNameForHost(p.http.Host), Object: p.key, Status: p.status,
+			Error: p.w.Header().Get("X-Amz-Error-Code")})
 	}
 }
 
@@ -178,29 +181,31 @@ func normalizeHost(host string) string {
 
 // resolveWebsite looks up the bucket and website configuration for the request's host. It returns the zero
 // pageError on success.
-func (v *pageRequest) resolveWebsite() pageError {
-	if website.IsDomainValidationKey(v.key) { // check before redirect rules, which a certificate authority would follow
+func (p *pageRequest) resolveWebsite() pageError {
+	if website.IsDomainValidationKey(p.key) { // check before redirect rules, which a certificate authority would follow
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchKey",
 			Message: "This path is reserved for certificate validation."}
 	}
-	name := v.h.bucketNameForHost(v.http.Host)
-	ctx, byName := v.http.Context(), v.h.Buckets.ByNameLocal
-	if v.offline = v.h.Buckets.AdmitOfflineRead(ctx, name); v.offline != nil {
-		byName = v.offline.ByNameLocal
+
+	name := p.h.bucketNameForHost(p.http.Host)
+	ctx, byName := p.http.Context(), p.h.Buckets.ByNameLocal
+	if p.offline = p.h.Buckets.AdmitOfflineRead(ctx, name); p.offline != nil {
+		byName = p.offline.ByNameLocal
 		// Redirects and error pages, which do not come from S3, are marked too.
-		v.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(v.offline.Age() / time.Second))}
+		p.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(p.offline.Age() / time.Second))}
 	}
-	b, err := v.h.findWebsiteBucket(ctx, v.http.Host, byName)
+
+	b, err := p.h.findWebsiteBucket(ctx, p.http.Host, byName)
 	switch {
 	case errors.Is(err, ErrNoWebsite):
 		return pageError{Status: http.StatusNotFound, Code: "NoSuchBucket",
 			Message: "No website is hosted under this name.", Bucket: name}
 	case err != nil:
-		v.h.Env.Warn("website bucket lookup failed", "bucket", name, "err", err)
+		p.h.Env.Warn("website bucket lookup failed", "bucket", name, "err", err)
 		return pageError{Status: http.StatusServiceUnavailable, Code: "ServiceUnavailable",
 			Message: "The website is temporarily unavailable: try again.", RetryAfter: "2"}
 	}
-	v.bucket, v.site = b, b.Website
+	p.bucket, p.site = b, b.Website
 	return pageError{}
 }
 
@@ -216,60 +221,60 @@ func (h *Handler) bucketNameForHost(host string) string {
 }
 
 // serve responds with a page, a redirect or an error page.
-func (v *pageRequest) serve() {
-	if v.applyRedirectRules(0) {
+func (p *pageRequest) serve() {
+	if p.applyRedirectRules(0) {
 		return
 	}
-	document := v.site.ObjectKey(v.key)
-	failure := v.serveObject(document)
+	document := p.site.ObjectKey(p.key)
+	failure := p.serveObject(document)
 	if failure.Status == 0 {
 		return
 	}
-	if failure.isNotFoundOrDenied() && document == v.key && v.headObject(v.site.ObjectKey(v.key+"/"),
+	if failure.isNotFoundOrDenied() && document == p.key && p.headObject(p.site.ObjectKey(p.key+"/"),
 		false).succeeded() {
-		v.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.URLPath(v.key + "/")})
+		p.sendRedirect(website.Redirect{Status: http.StatusFound, Location: website.URLPath(p.key + "/")})
 		return
 	}
-	if !v.applyRedirectRules(failure.Status) {
-		v.sendErrorPage(failure)
+	if !p.applyRedirectRules(failure.Status) {
+		p.sendErrorPage(failure)
 	}
 }
 
 // applyRedirectRules sends a redirect if one of the website's rules matches, and reports whether it did.
 // status is the error status, or 0 before the object is fetched.
-func (v *pageRequest) applyRedirectRules(status int) bool {
-	to, ok := v.site.FindRedirect(website.Request{Key: v.key, Host: v.http.Host, TLS: v.http.TLS != nil}, status)
+func (p *pageRequest) applyRedirectRules(status int) bool {
+	to, ok := p.site.FindRedirect(website.Request{Key: p.key, Host: p.http.Host, TLS: p.http.TLS != nil}, status)
 	if ok {
-		v.sendRedirect(to)
+		p.sendRedirect(to)
 	}
 	return ok
 }
 
 // sendRedirect responds with a redirect. It preserves the query unless the location has its own.
-func (v *pageRequest) sendRedirect(to website.Redirect) {
-	if v.http.URL.RawQuery != "" && !strings.Contains(to.Location, "?") {
-		to.Location += "?" + strings.ReplaceAll(v.http.URL.RawQuery, "#", "%23") // a literal # would start a fragment
+func (p *pageRequest) sendRedirect(to website.Redirect) {
+	if p.http.URL.RawQuery != "" && !strings.Contains(to.Location, "?") {
+		to.Location += "?" + strings.ReplaceAll(p.http.URL.RawQuery, "#", "%23") // a literal # would start a fragment
 	}
-	h := v.w.Header()
+	h := p.w.Header()
 	h["Location"] = []string{to.Location}
 	h["Content-Length"] = []string{"0"}
-	v.status = to.Status
-	v.w.WriteHeader(to.Status)
+	p.status = to.Status
+	p.w.WriteHeader(to.Status)
 }
 
 // sendErrorPage responds with the website's error document for 403 and 404 errors, if one is configured, and
 // otherwise with a default page.
-func (v *pageRequest) sendErrorPage(r pageError) {
-	v.w.Header()["X-Amz-Error-Code"] = []string{r.Code}
-	v.w.Header()["X-Amz-Error-Message"] = []string{r.Message}
-	if r.isNotFoundOrDenied() && v.site != nil && v.site.Error != "" {
-		a := &responseInterceptor{pageRequest: v, status: r.Status}
-		request := v.newS3Request(v.http.Method, v.site.Error)
+func (p *pageRequest) sendErrorPage(r pageError) {
+	p.w.Header()["X-Amz-Error-Code"] = []string{r.Code}
+	p.w.Header()["X-Amz-Error-Message"] = []string{r.Message}
+	if r.isNotFoundOrDenied() && p.site != nil && p.site.Error != "" {
+		a := &responseInterceptor{pageRequest: p, status: r.Status}
+		request := p.newS3Request(p.http.Method, p.site.Error)
 		request.Header = http.Header{} // fetch the whole document, without ranges or conditions
-		if v.callS3(a, request); a.succeeded() {
+		if p.callS3(a, request); a.succeeded() {
 			return
 		}
 	}
-	v.status = r.Status
-	r.writeHTML(v.w, v.http.Method)
+	p.status = r.Status
+	r.writeHTML(p.w, p.http.Method)
 }

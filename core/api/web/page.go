@@ -25,53 +25,55 @@ const variantsMax = 32
 
 // serveObject responds with an object, or with a precompressed variant that the browser accepts. On failure
 // it sends no response and returns the error.
-func (v *pageRequest) serveObject(key string) pageError {
-	coding, vary := v.choosePrecompressedVariant(key)
+func (p *pageRequest) serveObject(key string) pageError {
+	coding, vary := p.choosePrecompressedVariant(key)
 	if coding >= 0 {
-		if original := v.headObject(key, true); original.succeeded() && original.redirectLocation() == "" {
-			a := &responseInterceptor{pageRequest: v, vary: true, coding: contentCodings[coding].name,
+		if original := p.headObject(key, true); original.succeeded() && original.redirectLocation() == "" {
+			a := &responseInterceptor{pageRequest: p, vary: true, coding: contentCodings[coding].name,
 				original: original.header}
-			if v.fetchObject(a, key+contentCodings[coding].extension); a.succeeded() {
+			if p.fetchObject(a, key+contentCodings[coding].extension); a.succeeded() {
 				return pageError{}
 			}
 		}
 	}
-	a := &responseInterceptor{pageRequest: v, vary: vary}
-	v.fetchObject(a, key)
+	a := &responseInterceptor{pageRequest: p, vary: vary}
+	p.fetchObject(a, key)
 	return a.capturedError()
 }
 
 // fetchObject requests an object from the S3 endpoint and writes the response to a.
-func (v *pageRequest) fetchObject(a *responseInterceptor, key string) {
-	v.callS3(a, v.newS3Request(v.http.Method, key))
+func (p *pageRequest) fetchObject(a *responseInterceptor, key string) {
+	p.callS3(a, p.newS3Request(p.http.Method, key))
 }
 
 // headObject sends a HEAD request for a key to the S3 endpoint, without the visitor's headers. If allowStale
 // is set, it uses eventual consistency.
-func (v *pageRequest) headObject(key string, allowStale bool) *responseInterceptor {
-	r := v.newS3Request(http.MethodHead, key)
+func (p *pageRequest) headObject(key string, allowStale bool) *responseInterceptor {
+	r := p.newS3Request(http.MethodHead, key)
 	r.Header = http.Header{}
 	if allowStale {
 		r.Header["X-Granary-Consistency"] = []string{table.Eventual.String()}
 	}
-	a := &responseInterceptor{pageRequest: v, probe: true}
-	v.callS3(a, r)
+	a := &responseInterceptor{pageRequest: p, probe: true}
+	p.callS3(a, r)
 	return a
 }
 
 // choosePrecompressedVariant returns the index in contentCodings of the variant to serve, or -1 for the original. vary
 // reports whether any variant exists, so that the response depends on Accept-Encoding.
-func (v *pageRequest) choosePrecompressedVariant(key string) (coding int, vary bool) {
+func (p *pageRequest) choosePrecompressedVariant(key string) (coding int, vary bool) {
 	if !compressibleExtensions[strings.ToLower(path.Ext(key))] {
 		return -1, false
 	}
+
 	// only a hint; the object itself is read with the usual consistency
-	objects := v.h.Objects(table.ReadOptions{Consistency: table.Eventual, Offline: v.offline != nil})
-	variants, err := objects.List(v.http.Context(), v.bucket.ID, object.ListQuery{Prefix: key + ".", Max: variantsMax})
+	objects := p.h.Objects(table.ReadOptions{Consistency: table.Eventual, Offline: p.offline != nil})
+	variants, err := objects.List(p.http.Context(), p.bucket.ID, object.ListQuery{Prefix: key + ".", Max: variantsMax})
 	if err != nil {
 		return -1, false // fetching the original will report the error
 	}
-	wanted, best := parseAcceptEncoding(v.http.Header["Accept-Encoding"]), 0.0
+
+	wanted, best := parseAcceptEncoding(p.http.Header["Accept-Encoding"]), 0.0
 	coding = -1
 	for i, c := range contentCodings {
 		for _, e := range variants.Entries {

@@ -19,16 +19,16 @@ var forwardedHeaders = []string{
 }
 
 // newS3Request converts the visitor's request to an anonymous S3 request for an object key.
-func (v *pageRequest) newS3Request(method, key string) *http.Request {
+func (p *pageRequest) newS3Request(method, key string) *http.Request {
 	r := new(http.Request)
-	*r = *v.http
+	*r = *p.http
 	r.Method, r.Host, r.Body, r.ContentLength = method, "", http.NoBody, 0
 	r.TransferEncoding, r.Trailer, r.Form, r.PostForm = nil, nil, nil, nil
-	r.RequestURI = "/" + v.bucket.Name + website.URLPath(key)
-	r.URL = &url.URL{Path: "/" + v.bucket.Name + "/" + key}
+	r.RequestURI = "/" + p.bucket.Name + website.URLPath(key)
+	r.URL = &url.URL{Path: "/" + p.bucket.Name + "/" + key}
 	r.Header = make(http.Header, len(forwardedHeaders))
 	for _, name := range forwardedHeaders {
-		if values := v.http.Header[name]; len(values) > 0 {
+		if values := p.http.Header[name]; len(values) > 0 {
 			r.Header[name] = values
 		}
 	}
@@ -47,31 +47,32 @@ type pageError struct {
 
 // isNotFoundOrDenied reports whether the page is missing or access to it is denied. S3 distinguishes the two
 // only for clients that may list the bucket.
-func (r pageError) isNotFoundOrDenied() bool {
-	return r.Status == http.StatusNotFound || r.Status == http.StatusForbidden
+func (e pageError) isNotFoundOrDenied() bool {
+	return e.Status == http.StatusNotFound || e.Status == http.StatusForbidden
 }
 
 // writeHTML sends the error as a default HTML error page.
-func (r pageError) writeHTML(w http.ResponseWriter, method string) {
-	title := strconv.Itoa(r.Status) + " " + http.StatusText(r.Status)
+func (e pageError) writeHTML(w http.ResponseWriter, method string) {
+	title := strconv.Itoa(e.Status) + " " + http.StatusText(e.Status)
 	var b strings.Builder
 	b.WriteString("<!DOCTYPE html>\n<html lang=\"en\">\n<head><meta charset=\"utf-8\"><title>" + title +
 		"</title></head>\n<body>\n<h1>" + title + "</h1>\n<ul>\n")
-	for _, line := range [][2]string{{"Code", r.Code}, {"Message", r.Message}, {"Bucket", r.Bucket}} {
+	for _, line := range [][2]string{{"Code", e.Code}, {"Message", e.Message}, {"Bucket", e.Bucket}} {
 		if line[1] != "" {
 			b.WriteString("<li>" + line[0] + ": " + html.EscapeString(line[1]) + "</li>\n")
 		}
 	}
 	b.WriteString("</ul>\n</body>\n</html>\n")
+
 	h := w.Header()
 	h["Content-Type"] = []string{"text/html; charset=utf-8"}
 	h["Content-Length"] = []string{strconv.Itoa(b.Len())}
-	for name, value := range map[string]string{"Retry-After": r.RetryAfter, "Content-Range": r.Range} {
+	for name, value := range map[string]string{"Retry-After": e.RetryAfter, "Content-Range": e.Range} {
 		if value != "" {
 			h[name] = []string{value}
 		}
 	}
-	w.WriteHeader(r.Status)
+	w.WriteHeader(e.Status)
 	if method != http.MethodHead {
 		w.Write([]byte(b.String())) // an error means that the client has disconnected
 	}
@@ -98,62 +99,62 @@ type responseInterceptor struct {
 }
 
 // succeeded reports whether the S3 request succeeded.
-func (a *responseInterceptor) succeeded() bool { return a.failure.Status == 0 }
+func (i *responseInterceptor) succeeded() bool { return i.failure.Status == 0 }
 
 // redirectLocation returns the object's website redirect location, or "" if it has none.
-func (a *responseInterceptor) redirectLocation() string {
-	return a.Header().Get("X-Amz-Website-Redirect-Location")
+func (i *responseInterceptor) redirectLocation() string {
+	return i.Header().Get("X-Amz-Website-Redirect-Location")
 }
 
 // Header returns the headers of the S3 response, which are kept apart from the visitor's until they are
 // forwarded.
-func (a *responseInterceptor) Header() http.Header {
-	if a.header == nil {
-		a.header = http.Header{}
+func (i *responseInterceptor) Header() http.Header {
+	if i.header == nil {
+		i.header = http.Header{}
 	}
-	return a.header
+	return i.header
 }
 
 // WriteHeader captures an error status, turns an object's redirect location into a 301 response, and
 // otherwise forwards the status and headers to the visitor, unless the request is only a probe.
-func (a *responseInterceptor) WriteHeader(status int) {
-	h := a.Header()
+func (i *responseInterceptor) WriteHeader(status int) {
+	h := i.Header()
 	switch {
 	case status < 200:
-		a.w.WriteHeader(status)
+		i.w.WriteHeader(status)
 	case status >= 400:
-		a.failure = pageError{Status: status, Code: codeByStatus[status], Message: http.StatusText(status),
+		i.failure = pageError{Status: status, Code: codeByStatus[status], Message: http.StatusText(status),
 			RetryAfter: h.Get("Retry-After"), Range: h.Get("Content-Range")}
-	case a.probe:
-	case a.redirectLocation() != "" && a.status == 0:
-		a.discard = true
-		a.sendRedirect(website.Redirect{Status: http.StatusMovedPermanently, Location: a.redirectLocation()})
+	case i.probe:
+	case i.redirectLocation() != "" && i.status == 0:
+		i.discard = true
+		i.sendRedirect(website.Redirect{Status: http.StatusMovedPermanently, Location: i.redirectLocation()})
 	default:
-		a.forwardHeaders()
-		if a.status != 0 {
-			status = a.status
+		i.forwardHeaders()
+		if i.status != 0 {
+			status = i.status
 		}
-		a.w.WriteHeader(status)
+		i.w.WriteHeader(status)
 	}
 }
 
 // forwardHeaders copies the object's headers to the visitor's response. A precompressed variant gets the
 // content headers of the original.
-func (a *responseInterceptor) forwardHeaders() {
-	h := a.Header()
+func (i *responseInterceptor) forwardHeaders() {
+	h := i.Header()
 	delete(h, "Content-Security-Policy") // a website has its own origin and needs no sandbox
-	if a.coding != "" {
+	if i.coding != "" {
 		for _, name := range []string{"Content-Type", "Content-Language", "Cache-Control", "Expires"} {
-			if value, ok := a.original[name]; ok {
+			if value, ok := i.original[name]; ok {
 				h[name] = value
 			}
 		}
-		h["Content-Encoding"] = []string{a.coding}
+		h["Content-Encoding"] = []string{i.coding}
 	}
-	if a.vary {
+	if i.vary {
 		h.Add("Vary", "Accept-Encoding")
 	}
-	maps.Copy(a.w.Header(), h)
+	maps.Copy(i.w.Header(), h)
 }
 
 // codeByStatus supplies the error code for responses without an error document, such as responses to HEAD.
@@ -163,26 +164,26 @@ var codeByStatus = map[int]string{http.StatusForbidden: "AccessDenied", http.Sta
 
 // Write forwards object data to the visitor. It buffers the start of an error document instead, and discards
 // the body after a redirect.
-func (a *responseInterceptor) Write(p []byte) (int, error) {
+func (i *responseInterceptor) Write(p []byte) (int, error) {
 	switch {
-	case !a.succeeded():
-		a.errorBody = append(a.errorBody, p[:min(len(p), errorBodyMax-len(a.errorBody))]...)
+	case !i.succeeded():
+		i.errorBody = append(i.errorBody, p[:min(len(p), errorBodyMax-len(i.errorBody))]...)
 		return len(p), nil
-	case a.discard:
+	case i.discard:
 		return len(p), nil
 	}
-	return a.w.Write(p)
+	return i.w.Write(p)
 }
 
 // Unwrap returns the underlying ResponseWriter, for http.ResponseController.
-func (a *responseInterceptor) Unwrap() http.ResponseWriter { return a.w }
+func (i *responseInterceptor) Unwrap() http.ResponseWriter { return i.w }
 
 // capturedError returns the captured S3 error, with details from its error document. It returns the zero value
 // if the request succeeded.
-func (a *responseInterceptor) capturedError() pageError {
-	parsed := a.failure
-	if len(a.errorBody) > 0 && xml.Unmarshal(a.errorBody, &parsed) == nil {
+func (i *responseInterceptor) capturedError() pageError {
+	parsed := i.failure
+	if len(i.errorBody) > 0 && xml.Unmarshal(i.errorBody, &parsed) == nil {
 		return parsed
 	}
-	return a.failure
+	return i.failure
 }

@@ -22,12 +22,12 @@ type Interrupter struct {
 // AbortFunc returns a function that interrupts the request. The function aborts the transfer of the request body.
 // It aborts the response only if the response has begun and keepResponse is false, so that an error can still
 // be sent. The caller must call it repeatedly until the request has ended.
-func (c *Interrupter) AbortFunc(w http.ResponseWriter, r *http.Request, keepResponse bool) func() {
+func (i *Interrupter) AbortFunc(w http.ResponseWriter, r *http.Request, keepResponse bool) func() {
 	connection, hasBody := http.NewResponseController(w), r.ContentLength != 0
 	return func() {
-		c.bodyInterrupted.Store(hasBody) // must precede the load of responding; BeginResponse uses the opposite order
-		c.interrupted.Store(true)
-		switch responding := c.responding.Load(); {
+		i.bodyInterrupted.Store(hasBody) // must precede the load of responding; BeginResponse uses the opposite order
+		i.interrupted.Store(true)
+		switch responding := i.responding.Load(); {
 		case !responding && hasBody:
 			connection.SetReadDeadline(expiredDeadline)
 		case responding && !keepResponse:
@@ -38,13 +38,13 @@ func (c *Interrupter) AbortFunc(w http.ResponseWriter, r *http.Request, keepResp
 
 // BeginResponse records that the response is starting. It must be called before the response header is
 // written.
-func (c *Interrupter) BeginResponse(header http.Header) {
-	c.responding.Store(true)
-	if c.bodyInterrupted.Load() {
+func (i *Interrupter) BeginResponse(header http.Header) {
+	i.responding.Store(true)
+	if i.bodyInterrupted.Load() {
 		header.Set("Connection", "close")
 	}
 }
 
 // Interrupted reports whether the server has interrupted the request. If so, the request's context may be
 // cancelled even though the client is still connected.
-func (c *Interrupter) Interrupted() bool { return c.interrupted.Load() }
+func (i *Interrupter) Interrupted() bool { return i.interrupted.Load() }

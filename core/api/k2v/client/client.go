@@ -104,6 +104,7 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 	if len(body) > 0 {
 		req.Body = io.NopCloser(bytes.NewReader(body))
 	}
+
 	signer := auth.Signer{Key: c.Key, Secret: c.Secret, Region: c.Region, Service: k2v.SigningService,
 		PathTwice: true}
 	_, err = signer.Sign(&auth.Request{Method: method, Path: u.EscapedPath(), Query: u.RawQuery, Host: u.Host,
@@ -112,11 +113,13 @@ func (c *Client) DoRaw(ctx context.Context, method, target string, header http.H
 	if err != nil {
 		return Response{}, err
 	}
+
 	resp, err := c.HTTP.Do(req)
 	if err != nil {
 		return Response{}, err
 	}
 	defer resp.Body.Close()
+
 	a := Response{Status: resp.StatusCode, Header: resp.Header}
 	if a.Body, err = io.ReadAll(io.LimitReader(resp.Body, responseMax)); err != nil {
 		return a, fmt.Errorf("k2v: read response: %w", err)
@@ -135,6 +138,7 @@ func (c *Client) doRequest(ctx context.Context, method, pk string, query url.Val
 	if len(query) > 0 {
 		target += "?" + strings.ReplaceAll(query.Encode(), "+", "%20")
 	}
+
 	a, err := c.DoRaw(ctx, method, target, header, body)
 	switch {
 	case err != nil:

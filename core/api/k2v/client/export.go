@@ -30,6 +30,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	out := json.NewEncoder(w)
 	for _, pk := range keys {
 		for start, more := "", true; more; more = start != "" {
@@ -45,6 +46,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer) (n int, err error) {
 			}
 		}
 	}
+
 	return n, out.Encode(exportLine{Items: &n})
 }
 
@@ -61,6 +63,8 @@ func (c *Client) Import(ctx context.Context, r io.Reader) (n int, err error) {
 		batch, size = nil, 0
 		return err
 	}
+
+	// An item that occurs twice starts a new batch, so that its later line wins.
 	inBatch := map[[2]string]bool{}
 	err = ReadExport(r, func(e Entry) error {
 		if len(batch) == replaceItemsMax || size > replaceBytesMax || inBatch[[2]string{e.PK, e.SK}] {
@@ -112,6 +116,7 @@ func ReadExport(r io.Reader, f func(Entry) error) error {
 			return fmt.Errorf("line %d of the export: %w", n+1, err)
 		}
 	}
+
 	if err := lines.Err(); err != nil {
 		return fmt.Errorf("read the export: %w", err)
 	} else if !complete {

@@ -10,17 +10,17 @@ const exportedItem = `{"pk":"p","sk":"s","values":["YQ==",""]}` + "\n"
 // TestReadExport checks that only a complete, well-formed export is accepted.
 func TestReadExport(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
-		{exportedItem + `{"items":1}`, ""},
-		{`{"items":0}` + "\n", ""},
-		{"", "incomplete"},
-		{exportedItem, "incomplete"},
-		{exportedItem[:20], "line 1"},
-		{exportedItem + `{"items":2}`, "should have 2 items"},
-		{`{"items":0}` + "\n" + exportedItem, "after the end"},
-		{`{"items":0} {"items":0}`, "after the end"},
-		{`{"pk":"p","sk":"s","values":[null]}`, "expected an item"},
-		{`{"pk":"p","sk":"s","v":"YQ=="}`, "unknown field"},
-		{`{}`, "expected an item"},
+		{text: exportedItem + `{"items":1}`},
+		{text: `{"items":0}` + "\n"},
+		{want: "incomplete"},
+		{text: exportedItem, want: "incomplete"},
+		{text: exportedItem[:20], want: "line 1"},
+		{text: exportedItem + `{"items":2}`, want: "should have 2 items"},
+		{text: `{"items":0}` + "\n" + exportedItem, want: "after the end"},
+		{text: `{"items":0} {"items":0}`, want: "after the end"},
+		{text: `{"pk":"p","sk":"s","values":[null]}`, want: "expected an item"},
+		{text: `{"pk":"p","sk":"s","v":"YQ=="}`, want: "unknown field"},
+		{text: `{}`, want: "expected an item"},
 	} {
 		err := ReadExport(strings.NewReader(c.text), func(Entry) error { return nil })
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

@@ -83,12 +83,14 @@ func (c *Client) readEntries(ctx context.Context, entries []Entry) ([]Item, erro
 		second, err := c.readEntries(ctx, entries[len(entries)/2:])
 		return append(first, second...), err
 	}
+
 	if err == nil && len(found) != len(entries) {
 		err = fmt.Errorf("k2v: %d results for %d searches", len(found), len(entries))
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	items := make([]Item, len(entries))
 	for i, f := range found {
 		if len(f.Items) > 0 {

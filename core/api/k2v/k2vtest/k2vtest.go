@@ -53,7 +53,8 @@ func CreateKeys(ctx context.Context, b *bucket.Store) (reader, writer identity.K
 		name string
 		key  *identity.Key
 		may  bucket.Grant
-	}{{"reader", &reader, bucket.Grant{Read: true}}, {"writer", &writer, bucket.Grant{Write: true}}} {
+	}{{name: "reader", key: &reader, may: bucket.Grant{Read: true}}, {name: "writer", key: &writer,
+		may: bucket.Grant{Write: true}}} {
 		if *k.key, err = b.Identities().CreateKey(ctx, k.name, false); err != nil {
 			return reader, writer, err
 		}
@@ -147,17 +148,20 @@ func (s *suiteRunner) runBlock(text string) string {
 			s.t.Errorf("line %q", l)
 		}
 	}
+
 	if line == "" {
 		return text
 	}
 	if s.runDirective(line) {
 		return text
 	}
+
 	head := strings.Join(requestLines, "\n")
 	send, rest := s.senderFor(line)
 	rest, later := strings.CutPrefix(rest, "later ")
 	method, target, _ := strings.Cut(rest, " ")
 	ask := func() string { return s.sendRequest(send, method, target, header, strings.Join(body, "\n"), keep) }
+
 	if line == "wait" {
 		return head + s.waitBackground()
 	}
@@ -235,6 +239,7 @@ func (s *suiteRunner) sendRequest(send sendFunc, method, target string, header h
 	if err != nil {
 		return "\n=> " + err.Error()
 	}
+
 	token := a.Header.Get(k2v.CausalityTokenHeader)
 	text := string(a.Body)
 	if keep != "" {
@@ -244,6 +249,7 @@ func (s *suiteRunner) sendRequest(send sendFunc, method, target string, header h
 		}
 		s.saved = append([]savedToken{k}, s.saved...)
 	}
+
 	out := fmt.Sprintf("\n=> %d", a.Status)
 	if ct := a.Header.Get("Content-Type"); ct != "" && method != "HEAD" {
 		out += " " + ct
@@ -256,6 +262,7 @@ func (s *suiteRunner) sendRequest(send sendFunc, method, target string, header h
 			out += "\n   " + name + ": " + strings.Join(a.Header[name], " / ")
 		}
 	}
+
 	text = errorPath.ReplaceAllString(masked.ReplaceAllString(text, "$1~\""), `"region":"~"`)
 	if text != "" {
 		out += "\n   " + strings.ReplaceAll(text, "\n", "\n   ")

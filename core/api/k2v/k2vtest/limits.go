@@ -42,6 +42,7 @@ func checkKeyLimits(s *suiteRunner) {
 	if err != nil || string(item.Values[0]) != "x" {
 		s.t.Errorf("under the longest keys: %q, %v", item.Values, err)
 	}
+
 	search := func(q client.Search) error { _, err := c.ReadBatch(ctx, []client.Search{q}); return err }
 	remove := func(q client.DeleteRange) error { _, err := c.DeleteBatch(ctx, []client.DeleteRange{q}); return err }
 	list := func(q client.Search) error { _, err := c.ReadIndex(ctx, q); return err }
@@ -49,33 +50,38 @@ func checkKeyLimits(s *suiteRunner) {
 	insert := func(pk, sk string, v client.Value) error { _, err := c.Insert(ctx, pk, sk, "", v); return err }
 	read := func(pk, sk string) error { _, err := c.Read(ctx, pk, sk); return err }
 	poll := func(pk, sk string) error { _, err := c.Poll(ctx, pk, sk, "", time.Second); return err }
+
 	for _, tt := range []struct {
 		what, field string
 		err         error
 	}{
-		{"ReadItem", "partition key", read(over, "a")}, {"ReadItem", "sort key", read("a", over)},
-		{"PollItem", "partition key", poll(over, "a")}, {"PollItem", "sort key", poll("a", over)},
-		{"InsertItem", "partition key", insert(over, "a", x)},
-		{"InsertItem", "sort key", insert("a", over, x)},
-		{"DeleteItem", "partition key", insert(over, "a", nil)},
-		{"DeleteItem", "sort key", insert("a", over, nil)},
-		{"InsertBatch", "[0].pk", c.InsertBatch(ctx, singleInsertion(over, "a", x))},
-		{"InsertBatch", "[0].sk", c.InsertBatch(ctx, singleInsertion("a", over, x))},
-		{"ReadIndex", "prefix", list(client.Search{Prefix: over})},
-		{"ReadIndex", "start", list(client.Search{Start: over})},
-		{"ReadIndex", "end", list(client.Search{End: over})},
-		{"ReadBatch", "[0].partitionKey", search(client.Search{PK: over})},
-		{"ReadBatch", "[0].prefix", search(client.Search{PK: "a", Prefix: over})},
-		{"ReadBatch", "[0].start", search(client.Search{PK: "a", Start: over, SingleItem: true})},
-		{"ReadBatch", "[0].end", search(client.Search{PK: "a", End: over})},
-		{"DeleteBatch", "[0].partitionKey", remove(client.DeleteRange{PK: over})},
-		{"DeleteBatch", "[0].prefix", remove(client.DeleteRange{PK: "a", Prefix: over})},
-		{"DeleteBatch", "[0].start", remove(client.DeleteRange{PK: "a", Start: over, SingleItem: true})},
-		{"PollRange", "partition key", follow(client.Search{PK: over})},
-		{"PollRange", "prefix", follow(client.Search{PK: "a", Prefix: over})},
+		{what: "ReadItem", field: "partition key", err: read(over, "a")}, {what: "ReadItem", field: "sort key",
+			err: read("a", over)},
+		{what: "PollItem", field: "partition key", err: poll(over, "a")}, {what: "PollItem", field: "sort key",
+			err: poll("a", over)},
+		{what: "InsertItem", field: "partition key", err: insert(over, "a", x)},
+		{what: "InsertItem", field: "sort key", err: insert("a", over, x)},
+		{what: "DeleteItem", field: "partition key", err: insert(over, "a", nil)},
+		{what: "DeleteItem", field: "sort key", err: insert("a", over, nil)},
+		{what: "InsertBatch", field: "[0].pk", err: c.InsertBatch(ctx, singleInsertion(over, "a", x))},
+		{what: "InsertBatch", field: "[0].sk", err: c.InsertBatch(ctx, singleInsertion("a", over, x))},
+		{what: "ReadIndex", field: "prefix", err: list(client.Search{Prefix: over})},
+		{what: "ReadIndex", field: "start", err: list(client.Search{Start: over})},
+		{what: "ReadIndex", field: "end", err: list(client.Search{End: over})},
+		{what: "ReadBatch", field: "[0].partitionKey", err: search(client.Search{PK: over})},
+		{what: "ReadBatch", field: "[0].prefix", err: search(client.Search{PK: "a", Prefix: over})},
+		{what: "ReadBatch", field: "[0].start", err: search(client.Search{PK: "a", Start: over, SingleItem: true})},
+		{what: "ReadBatch", field: "[0].end", err: search(client.Search{PK: "a", End: over})},
+		{what: "DeleteBatch", field: "[0].partitionKey", err: remove(client.DeleteRange{PK: over})},
+		{what: "DeleteBatch", field: "[0].prefix", err: remove(client.DeleteRange{PK: "a", Prefix: over})},
+		{what: "DeleteBatch", field: "[0].start", err: remove(client.DeleteRange{PK: "a", Start: over,
+			SingleItem: true})},
+		{what: "PollRange", field: "partition key", err: follow(client.Search{PK: over})},
+		{what: "PollRange", field: "prefix", err: follow(client.Search{PK: "a", Prefix: over})},
 	} {
 		s.expectError(tt.what+" with a long "+tt.field, 400, "InvalidRequest", tt.field+": 1025 bytes", tt.err)
 	}
+
 	s.coverage.markCovered("limit/pk", "limit/sk")
 }
 
@@ -89,17 +95,20 @@ func checkValueLimits(s *suiteRunner) {
 		_, err := c.Insert(ctx, "limits", "big", token, v)
 		return err
 	}
+
 	s.expectError("a value of 1 MiB and a byte", 400, "InvalidRequest", "value: more than 1048576 bytes",
 		insert("", over))
 	s.expectError("such a value in a batch", 400, "InvalidRequest", "1048577 bytes; at most 1048576",
 		c.InsertBatch(ctx, singleInsertion("limits", "big", over)))
 	s.expectSuccess("a value of 1 MiB", insert("", most))
 	s.coverage.markCovered("limit/value")
+
 	_, err := c.InsertIf(ctx, "limits", "if", client.Condition{Absent: true}, over[:128<<10+1])
 	s.expectError("a value of 128 KiB and a byte under a condition", 400, "InvalidRequest", "at most 131072", err)
 	_, err = c.InsertIf(ctx, "limits", "if", client.Condition{Absent: true}, over[:128<<10])
 	s.expectSuccess("a value of 128 KiB under a condition", err)
 	s.coverage.markCovered("limit/condition")
+
 	s.expectError("a concurrent value of 1 MiB", 409, "ItemFull", "causality token", insert("", most))
 	item, err := c.Read(ctx, "limits", "big")
 	if err != nil || len(item.Values) != 1 || len(item.Values[0]) != 1<<20 {
@@ -107,6 +116,7 @@ func checkValueLimits(s *suiteRunner) {
 	}
 	s.expectSuccess("a superseding value of 1 MiB", insert(item.Token, most))
 	s.coverage.markCovered("limit/full-bytes")
+
 	again := make([]client.Search, 65)
 	for i := range again {
 		again[i] = client.Search{PK: "limits", Start: "big", SingleItem: true}
@@ -114,6 +124,7 @@ func checkValueLimits(s *suiteRunner) {
 	_, err = c.ReadBatch(ctx, again)
 	s.expectError("searches that find 65 MiB", 400, "InvalidRequest", "exceed 67108864 bytes", err)
 	s.coverage.markCovered("limit/answer")
+
 	var many []client.BatchWrite
 	for i := range 1001 {
 		many = append(many, singleInsertion("limits", "many", client.Value(fmt.Sprint(i)))...)
@@ -134,6 +145,7 @@ func checkBatchLimits(s *suiteRunner) {
 		insertions[i] = client.BatchWrite{PK: "nothing", SK: fmt.Sprint(i), Value: client.Value("x")}
 		searches[i].PK, deletions[i].PK = "nothing", "nothing"
 	}
+
 	s.expectError("an InsertBatch of 10,001", 400, "InvalidRequest", "more than 10000 writes",
 		c.InsertBatch(ctx, insertions))
 	_, err := c.ReadBatch(ctx, searches)
@@ -144,6 +156,7 @@ func checkBatchLimits(s *suiteRunner) {
 	if err != nil || len(found[0].Items) > 0 {
 		s.t.Errorf("after a rejected batch: %+v, %v", found, err)
 	}
+
 	// The server responds before the body is sent.
 	header := http.Header{"Expect": {"100-continue"}}
 	a, err := c.DoRaw(ctx, "POST", "/bucket", header, make([]byte, 32<<20+1))
@@ -151,6 +164,7 @@ func checkBatchLimits(s *suiteRunner) {
 		s.t.Errorf("a body of 32 MiB and a byte: %d %s, %v", a.Status, a.Body, err)
 	}
 	s.coverage.markCovered("limit/body")
+
 	_, err = c.PollRange(ctx, client.Search{PK: "nothing"}, strings.Repeat("A", 3<<20), time.Second)
 	s.expectError("a marker of more than 2 MiB", 400, "InvalidRequest", "seenMarker: 3145728 bytes", err)
 	s.coverage.markCovered("limit/marker")
@@ -163,6 +177,7 @@ func checkPagination(s *suiteRunner) {
 	const most, page = 10_000, 1500
 	before, err := c.PollRange(ctx, client.Search{PK: "pages"}, "", time.Second)
 	s.expectSuccess("a marker for an empty partition", err)
+
 	items, keys := make([]client.BatchWrite, most), make([]client.BatchWrite, page+1)
 	for i := range items {
 		items[i] = client.BatchWrite{PK: "pages", SK: fmt.Sprintf("%05d", i), Value: client.Value("x")}
@@ -174,6 +189,7 @@ func checkPagination(s *suiteRunner) {
 	s.coverage.markCovered("limit/batch")
 	s.expectSuccess("a batch of 1,501 partition keys", c.InsertBatch(ctx, keys))
 	s.w.FlushIndex()
+
 	found, err := c.ReadBatch(ctx, []client.Search{{PK: "pages"}, {PK: "pages", Limit: page}})
 	if err != nil || len(found[0].Items) != most || found[0].More {
 		s.t.Errorf("without limit: %d, %v", len(found[0].Items), err)
@@ -181,6 +197,7 @@ func checkPagination(s *suiteRunner) {
 	if err != nil || len(found[1].Items) != page || found[1].NextStart != "01500" || !found[1].More {
 		s.t.Errorf("the first page: %d, %q, %v", len(found[1].Items), found[1].NextStart, err)
 	}
+
 	index, err := c.ReadIndex(ctx, client.Search{Prefix: "pages/"})
 	if err != nil || len(index.Partitions) != page+1 || index.More {
 		s.t.Errorf("the index without limit: %d, %v", len(index.Partitions), err)
@@ -189,8 +206,10 @@ func checkPagination(s *suiteRunner) {
 	if err != nil || len(index.Partitions) != page || index.NextStart != "pages/01500" || !index.More {
 		s.t.Errorf("the first page of the index: %d, %q, %v", len(index.Partitions), index.NextStart, err)
 	}
+
 	checkLargePages(s)
 	s.coverage.markCovered("limit/page")
+
 	received := map[string]bool{}
 	for news := before; ; {
 		news, err = c.PollRange(ctx, client.Search{PK: "pages"}, news.Marker, time.Minute)
@@ -220,6 +239,7 @@ func checkLargePages(s *suiteRunner) {
 		_, err := c.Insert(ctx, "large", fmt.Sprintf("%02d", i), "", make(client.Value, 1<<20))
 		s.expectSuccess("a value of 1 MiB", err)
 	}
+
 	var sizes []int
 	total := 0
 	for start, more := "", true; more; {
@@ -244,43 +264,45 @@ func checkWithoutQuorum(s *suiteRunner) {
 	s.expectSuccess("an item", err)
 	news, err := c.PollRange(ctx, client.Search{PK: "alone"}, "", time.Second)
 	s.expectSuccess("a marker", err)
+
 	s.w.IsolateNode()
 	asks := []struct {
 		what, row string
 		ask       func() error
 		err       error
 	}{
-		{"ReadItem", "read", func() error { _, err := c.Read(ctx, "alone", "a"); return err }, nil},
-		{"ReadIndex", "read", func() error { _, err := c.ReadIndex(ctx, client.Search{}); return err }, nil},
-		{"ReadBatch", "read", func() error {
+		{what: "ReadItem", row: "read", ask: func() error { _, err := c.Read(ctx, "alone", "a"); return err }},
+		{what: "ReadIndex", row: "read", ask: func() error { _, err := c.ReadIndex(ctx, client.Search{}); return err }},
+		{what: "ReadBatch", row: "read", ask: func() error {
 			_, err := c.ReadBatch(ctx, []client.Search{{PK: "alone"}})
 			return err
-		}, nil},
-		{"InsertItem", "write", func() error {
+		}},
+		{what: "InsertItem", row: "write", ask: func() error {
 			_, err := c.Insert(ctx, "alone", "b", "", client.Value("x"))
 			return err
-		}, nil},
-		{"DeleteItem", "write", func() error {
+		}},
+		{what: "DeleteItem", row: "write", ask: func() error {
 			_, err := c.Insert(ctx, "alone", "c", "", nil)
 			return err
-		}, nil},
-		{"InsertBatch", "write", func() error {
+		}},
+		{what: "InsertBatch", row: "write", ask: func() error {
 			return c.InsertBatch(ctx, append(singleInsertion("alone", "d", client.Value("x")),
 				singleInsertion("else", "d", nil)...))
-		}, nil},
-		{"DeleteBatch", "write", func() error {
+		}},
+		{what: "DeleteBatch", row: "write", ask: func() error {
 			_, err := c.DeleteBatch(ctx, []client.DeleteRange{{PK: "alone"}})
 			return err
-		}, nil},
-		{"PollItem", "poll", func() error {
+		}},
+		{what: "PollItem", row: "poll", ask: func() error {
 			_, err := c.Poll(ctx, "alone", "a", token, time.Second)
 			return err
-		}, nil},
-		{"PollRange", "poll", func() error {
+		}},
+		{what: "PollRange", row: "poll", ask: func() error {
 			_, err := c.PollRange(ctx, client.Search{PK: "alone"}, news.Marker, time.Second)
 			return err
-		}, nil},
+		}},
 	}
+
 	var waits []func()
 	for i := range asks {
 		waits = append(waits, s.w.Go(func() { asks[i].err = asks[i].ask() }))

@@ -31,21 +31,21 @@ func newCoverage(t *testing.T) *guaranteeCoverage {
 }
 
 // markCovered records that the named guarantees are exercised.
-func (r *guaranteeCoverage) markCovered(names ...string) {
-	r.t.Helper()
+func (c *guaranteeCoverage) markCovered(names ...string) {
+	c.t.Helper()
 	for _, name := range names {
-		if _, ok := r.covered[name]; !ok {
-			r.t.Errorf("there is no row %q in rows.txt", name)
+		if _, ok := c.covered[name]; !ok {
+			c.t.Errorf("there is no row %q in rows.txt", name)
 		}
-		r.covered[name] = true
+		c.covered[name] = true
 	}
 }
 
 // reportUncovered fails the test for each guarantee that was not exercised.
-func (r *guaranteeCoverage) reportUncovered() {
-	for _, name := range r.names {
-		if !r.covered[name] {
-			r.t.Errorf("row %s of rows.txt has no test", name)
+func (c *guaranteeCoverage) reportUncovered() {
+	for _, name := range c.names {
+		if !c.covered[name] {
+			c.t.Errorf("row %s of rows.txt has no test", name)
 		}
 	}
 }
