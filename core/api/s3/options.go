@@ -31,12 +31,13 @@ func (x *exchange) applyOptions() error {
 // readSSECKeys parses the request's SSE-C keys, and echoes the algorithm and key MD5 of the object's key in
 // the response.
 func (x *exchange) readSSECKeys() (err error) {
-	if x.r.SourceSSEC, err = x.r.ParseSSECKey(request.SourceCustomerHeader); err != nil {
+	if x.r.SourceSSEC, err = x.r.ParseSSECKey(request.SourceSSECHeaders); err != nil {
 		return err
 	}
-	if x.r.SSEC, err = x.r.ParseSSECKey(request.CustomerHeader); x.r.SSEC != nil {
-		x.w.SetHeader(request.CustomerHeader+"Algorithm", "AES256")
-		x.w.SetHeader(request.CustomerHeader+"Key-Md5", x.r.Headers.Get(request.CustomerHeader+"Key-Md5"))
+	names := request.ObjectSSECHeaders
+	if x.r.SSEC, err = x.r.ParseSSECKey(names); x.r.SSEC != nil {
+		x.w.SetHeader(names.Algorithm, "AES256")
+		x.w.SetHeader(names.KeyMD5, x.r.Headers.Get(names.KeyMD5))
 	}
 	return err
 }

@@ -10,18 +10,28 @@ import (
 	"granary/core/s3/ssec"
 )
 
-// Name prefixes of the three SSE-C headers, for the object and for the copy source.
-const (
-	CustomerHeader       = "X-Amz-Server-Side-Encryption-Customer-"
-	SourceCustomerHeader = "X-Amz-Copy-Source-Server-Side-Encryption-Customer-"
+// SSECHeaders holds the canonical names of the three headers that carry an SSE-C key.
+type SSECHeaders struct{ Algorithm, Key, KeyMD5 string }
+
+// The SSE-C headers of the object and of the copy source.
+var (
+	ObjectSSECHeaders = ssecHeadersWithPrefix("X-Amz-Server-Side-Encryption-Customer-")
+	SourceSSECHeaders = ssecHeadersWithPrefix("X-Amz-Copy-Source-Server-Side-Encryption-Customer-")
 )
 
-// ParseSSECKey parses the SSE-C headers with the given prefix. It returns nil if they are absent.
+func ssecHeadersWithPrefix(prefix string) SSECHeaders {
+	return SSECHeaders{Algorithm: prefix + "Algorithm", Key: prefix + "Key", KeyMD5: prefix + "Key-Md5"}
+}
+
+// ParseSSECKey parses the given SSE-C headers. It returns nil if they are absent.
 //
 // Source: "Specifying server-side encryption with customer-provided keys" in the S3 user guide.
-func (r *Request) ParseSSECKey(prefix string) (*ssec.Key, error) {
-	algorithm, key := r.Headers.Get(prefix+"Algorithm"), r.Headers.Get(prefix+"Key")
-	sum := r.Headers.Get(prefix + "Key-Md5")
+func (r *Request) ParseSSECKey(names SSECHeaders) (*ssec.Key, error) {
+	algorithm, key, sum := r.Headers.Get(names.Algorithm), r.Headers.Get(names.Key), r.Headers.Get(names.KeyMD5)
+	if algorithm == "" && key == "" && sum == "" {
+		return nil, nil
+	}
+
 	bad := func(code, message string) (*ssec.Key, error) {
 		return nil, s3err.New(code, message).AddDetail("ArgumentName", "x-amz-server-side-encryption")
 	}
@@ -30,8 +40,6 @@ func (r *Request) ParseSSECKey(prefix string) (*ssec.Key, error) {
 	secret, err := base64.StdEncoding.DecodeString(key)
 	got := md5.Sum(secret)
 	switch {
-	case algorithm == "" && key == "" && sum == "":
-		return nil, nil
 	case !isSecureConnection(r.HTTP):
 		return bad("InvalidRequest", must+"be made over a secure connection: use https.")
 	case algorithm == "":
