@@ -6,6 +6,8 @@
 //
 // The command adds the measurements that data.csv lacks, so it can be interrupted, and then writes means.csv.
 // Delete data.csv to measure everything again, which takes about an hour.
+//
+// With -defects, it instead compares the searches of "make explore" with campaigns, and writes defects-METHOD.csv.
 package main
 
 import (
@@ -38,18 +40,24 @@ var firstSeeds = []uint64{100_000, 200_000, 300_000}
 func main() {
 	out := flag.String("out", "experiments/search", "output `directory`")
 	only := flag.String("only", "", "run only the trials whose line of output starts with this `text`")
+	defects := flag.Bool("defects", false, "compare the searches of small cases with campaigns, on past defects")
 	flag.Parse()
 	debug.SetGCPercent(400) // as in sim/cmd/sim
-	if err := run(*out, *only); err != nil {
+	run := compareCampaigns
+	if *defects {
+		run = compareOnDefects
+	}
+	err := errors.New("this build has no mutants; see go doc ./experiments/search")
+	if sched.MutantsBuilt {
+		err = run(*out, *only)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "search:", err)
 		os.Exit(1)
 	}
 }
 
-func run(dir, only string) error {
-	if !sched.MutantsBuilt {
-		return errors.New("this build has no mutants; see go doc ./experiments/search")
-	}
+func compareCampaigns(dir, only string) error {
 	data := filepath.Join(dir, "data.csv")
 	done, err := readResults(data)
 	if err != nil {

@@ -109,6 +109,8 @@ func TestPlayer(t *testing.T) {
 		{name: "the caller stands still", steps: "send; next; x at request 1 of m a1>b1", want: "x b1 c1 next"},
 		{name: "at a reply", steps: "send; x at reply 1 of m a1>b1", want: "b1 x c1"},
 		{name: "the caller ends", steps: "send; kill at request 1 of m a1>c1", want: "b1 kill"},
+		{name: "a held request outlives its caller", steps: "send; kill; release; hold at request 1 of m a1>b1",
+			want: "c1 kill b1"},
 		{name: "no such message", steps: "send; x at request 2 of m a1>b1", want: "b1 c1", unreached: 1},
 	} {
 		result, got := playBroadcast(mustParse(t, "setup;"+c.steps))
@@ -158,6 +160,22 @@ func TestRandomPlanFindsAFailureThatMinimizeShortens(t *testing.T) {
 		}
 	}
 	t.Error("no plan failed")
+}
+
+func TestInterleaveRunsEachCaseOnce(t *testing.T) {
+	numbered := func(name string, size int) Search {
+		return Search{Size: size, Case: func(number int, _ RunFunc) Result {
+			return Result{Scenario: Scenario{Setup: fmt.Sprint(name, number)}}
+		}}
+	}
+	search := Interleave([]Search{numbered("a", 3), numbered("b", 1), numbered("c", 2)})
+	var got []string
+	for n := range search.Size {
+		got = append(got, search.Case(n, nil).Scenario.Setup)
+	}
+	if want := "[a0 b0 c0 a1 c1 a2]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
 
 func TestEveryOrder(t *testing.T) {

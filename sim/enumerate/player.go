@@ -19,7 +19,8 @@ const lateTimeout = 10 * time.Second
 //
 // While a step that is placed at a message runs, that message and all others of its calling process stand still. The
 // step therefore happens at exactly that point of the caller's protocol, however long it takes. If it ends the process,
-// those messages are lost.
+// those messages are lost. A held request, however, is already in the network: it is delivered even after its caller
+// has restarted.
 type Player struct {
 	cluster *machine.Cluster
 	steps   []Step

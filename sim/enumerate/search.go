@@ -3,6 +3,7 @@ package enumerate
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"granary/sim/check"
 	"granary/sim/explore"
@@ -144,10 +145,34 @@ type Search struct {
 	Case func(number int, run RunFunc) Result
 }
 
-// ListSearch returns a search of the given scenarios. It numbers them in a fixed random order, so that any range of
-// numbers is a fair sample.
-func ListSearch(bounds string, scenarios []Scenario) Search {
-	order := rand.New(rand.NewPCG(1, 1)).Perm(len(scenarios))
-	return Search{Bounds: bounds, Size: len(scenarios),
-		Case: func(number int, run RunFunc) Result { return run(scenarios[order[number]]) }}
+// ListSearch returns a search of the scenarios in the given lists, one list after the other. It numbers those of a list
+// in a fixed random order, so that any range of numbers is a fair sample of it.
+func ListSearch(bounds string, lists ...[]Scenario) Search {
+	var all []Scenario
+	for _, list := range lists {
+		for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(len(list)) {
+			all = append(all, list[i])
+		}
+	}
+	return Search{Bounds: bounds, Size: len(all), Case: func(number int, run RunFunc) Result { return run(all[number]) }}
+}
+
+// Interleave returns a search of all cases of the given ones, which take turns until they are exhausted. Its Bounds has
+// a line for each.
+func Interleave(searches []Search) Search {
+	type source struct{ search, number int }
+	var bounds []string
+	var sources []source
+	for i, s := range searches {
+		bounds = append(bounds, s.Bounds)
+		for number := range s.Size {
+			sources = append(sources, source{i, number})
+		}
+	}
+	slices.SortStableFunc(sources, func(a, b source) int { return a.number - b.number })
+
+	return Search{Bounds: strings.Join(bounds, "\n"), Size: len(sources), Case: func(number int, run RunFunc) Result {
+		from := sources[number]
+		return searches[from.search].Case(from.number, run)
+	}}
 }

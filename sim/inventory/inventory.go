@@ -46,6 +46,21 @@ func ForEachRow(rows *replica.Store, f func(RowSummary)) error {
 	})
 }
 
+// HasTombstone reports whether any row of a node is a tombstone that will be collected. It is much cheaper than
+// ForEachRow, because it hashes nothing and stops at the first.
+func HasTombstone(rows *replica.Store) (found bool, err error) {
+	err = rows.KV().View(func(r kv.Reader) (failed error) {
+		r.Ascend([]byte{rowkey.First}, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
+			if s, _, err := rows.Registry().ParseKey(bytes.Clone(k)); err == nil && !s.Derived() {
+				found, failed = isTombstone(r, s, k, stored)
+			}
+			return !found && failed == nil
+		})
+		return failed
+	})
+	return found, err
+}
+
 func isTombstone(r kv.Reader, s replica.Schema, key, stored []byte) (bool, error) {
 	if !s.Collectable() {
 		return false, nil

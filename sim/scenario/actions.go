@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"granary/core/lib/hlc"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 	"granary/sim/enumerate"
 	"granary/sim/world"
 )
@@ -22,6 +24,10 @@ const (
 	operatorPause = 5 * time.Second
 	// detectionTime is enough for all nodes to persist a peer's heartbeat, by which they can detect its rollback.
 	detectionTime = 15 * time.Second
+	// stallTime is how long a commit of a stalled store takes.
+	stallTime = replica.WriteTimeout + time.Second
+	// clockLag is how far a lagging wall clock is behind.
+	clockLag = hlc.SkewMax / 2
 )
 
 // The actions without nodes.
@@ -59,7 +65,8 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 	}
 
 	inject := map[string]func(context.Context, []*world.Machine){"restart": r.restart, "crash": r.crash,
-		"isolate": r.isolate, "wipe": r.wipe, "image": r.takeImages, "restore": r.restore, "drain": r.drain}[verb]
+		"isolate": r.isolate, "stall": r.stall, "lag": r.lag, "wipe": r.wipe, "image": r.takeImages,
+		"restore": r.restore, "drain": r.drain}[verb]
 	switch {
 	case inject == nil:
 		return nil, fmt.Errorf("unknown action for the subject %s", r.Subject)
@@ -163,6 +170,20 @@ func (r *run) isolate(ctx context.Context, machines []*world.Machine) {
 	r.sleep(ctx, deliveryPause)
 }
 
+// stall silences the replicas but keeps their connections alive, so that callers wait for them until a timeout.
+func (r *run) stall(_ context.Context, machines []*world.Machine) {
+	for _, m := range machines {
+		m.SyncDelay = stallTime
+	}
+	r.lasting = true
+}
+
+func (r *run) lag(_ context.Context, machines []*world.Machine) {
+	for _, m := range machines {
+		m.SetWallOffset(-clockLag)
+	}
+}
+
 // toleratesLoss reports whether every acknowledged write survives if the machines lose their stores now.
 func (r *run) toleratesLoss(machines []*world.Machine) bool {
 	lost := len(machines)
@@ -253,6 +274,9 @@ func (r *run) healFaults() {
 	r.lasting, r.lastFaultAt = false, r.w.Sched.Now()
 	r.w.Net.Model().HealAllCuts()
 	for _, m := range r.w.Machines {
+		if m.SyncDelay > 0 {
+			m.SyncDelay, r.lastFaultAt = 0, r.w.Sched.Now()+stallTime // a commit may have just begun
+		}
 		r.w.BootIfDown(m)
 	}
 }

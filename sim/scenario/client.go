@@ -55,7 +55,7 @@ func (r *run) newClient(key identity.Key) client {
 	if r.Monotonic {
 		s3.config.Level = check.Monotonic
 	}
-	if r.Subject == Version {
+	if r.listsVersions() {
 		c := &versionClient{s3Client: s3}
 		c.execute = workload.NewVersionSession(s3.config, &c.history)
 		return c
@@ -80,10 +80,12 @@ type s3Client struct {
 	lastID  uint64
 }
 
-func (c *s3Client) sendOp(kind workload.Kind, node, key int, level check.ConsistencyLevel) {
+// sendOp completes an operation and executes it.
+func (c *s3Client) sendOp(op workload.Op, key int) {
 	c.lastID++
-	c.execute(workload.Op{ID: c.lastID, Client: int(c.lastID), Node: node, Kind: kind, Key: objectKeys[key], Size: 16,
-		Signed: "hash", Max: 1000, Level: level})
+	op.ID, op.Client, op.Key = c.lastID, int(c.lastID), objectKeys[key]
+	op.Size, op.Signed, op.Max = 16, "hash", 1000
+	c.execute(op)
 }
 
 // checkMirror checks the events against a listing of the bucket and the versions in h. undelivered returns the
@@ -112,7 +114,7 @@ type objectClient struct {
 
 // send relies on the requests having the names of their workload.Kind.
 func (c *objectClient) send(request string, node, key int) {
-	c.sendOp(workload.Kind(request), node, key, "")
+	c.sendOp(workload.Op{Kind: workload.Kind(request), Node: node}, key)
 }
 
 func (c *objectClient) failedSince(index int) string {
@@ -169,7 +171,7 @@ func (c *objectClient) verify() ([]check.Violation, error) {
 	h, first := c.history, len(c.history.Ops)
 	since, _ := workload.ReadBackAll(c.config)
 	durable := check.Durable(h, since)
-	c.sendOp(workload.Get, 1, mainKey, check.Monotonic)
+	c.sendOp(workload.Op{Kind: workload.Get, Node: 1, Level: check.Monotonic}, mainKey)
 	if h.Ops[len(h.Ops)-1].Absent {
 		c.send(create, 0, mainKey)
 	} else {
@@ -186,21 +188,25 @@ func (c *objectClient) verify() ([]check.Violation, error) {
 
 func (c *objectClient) describeHistory() []string { return c.history.FormatKeyOps(objectKeys[mainKey]) }
 
-// versionClient is the client of the subject Version.
+// versionClient is the client of the subjects Version and Locked.
 type versionClient struct {
 	s3Client
 	history check.VersionHistory
 }
 
 func (c *versionClient) send(request string, node, key int) {
-	kind := workload.Kind(request)
+	op := workload.Op{Kind: workload.Kind(request), Node: node}
 	switch request {
 	case remove:
-		kind = workload.RemoveNewest
+		op.Kind = workload.RemoveNewest
 	case get:
-		kind = workload.List
+		op.Kind = workload.List
+	case put, create:
+		if c.run.Subject == Locked && key == mainKey {
+			op.Retain = retentionPeriod
+		}
 	}
-	c.sendOp(kind, node, key, "")
+	c.sendOp(op, key)
 }
 
 func (c *versionClient) failedSince(index int) string {
@@ -221,10 +227,11 @@ func (c *versionClient) checkEvents() ([]check.Violation, error) {
 
 func (c *versionClient) verify() ([]check.Violation, error) {
 	first := len(c.history.Ops)
-	c.send(put, 0, mainKey)
+	c.sendOp(workload.Op{Kind: workload.Put}, mainKey) // without a retention
 	c.send(remove, 1, mainKey)
 	since := workload.ReadBackVersions(c.config, &c.history)
-	return append(check.VersionLifetimes(&c.history, since), requireSuccess(c, first)...), nil
+	return slices.Concat(check.VersionLifetimes(&c.history, since), check.ObjectLocksHold(&c.history, 0),
+		requireSuccess(c, first)), nil
 }
 
 func (c *versionClient) describeHistory() (lines []string) {

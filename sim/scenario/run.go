@@ -34,12 +34,17 @@ const (
 
 	// purgeTime is enough for garbage collection with gcConfig to purge a tombstone.
 	purgeTime = 70 * time.Second
+	// retentionPeriod is how long the versions of the subject Locked are retained.
+	retentionPeriod = 3 * time.Second
 )
 
 var gcConfig = table.GCConfig{WriteMax: 6 * time.Second, ReadMax: 20 * time.Second, Interval: 2 * time.Second}
 
+// readMethod is the RPC method that reads a row.
+const readMethod = "table.fetch"
+
 // faultMethods lists the RPC methods at which faults can be placed: those that read, write, copy or collect rows.
-var faultMethods = []string{"table.fetch", "table.write", "table.paxos", "table.resolve_pending", "table.gc_state",
+var faultMethods = []string{readMethod, "table.write", "table.paxos", "table.resolve_pending", "table.gc_state",
 	"table.offer", "table.pull", "table.gc_close", "table.gc_watermark", "k2v.write", "k2v.merge"}
 
 // Options configure a run. They do not occur in the text of a scenario.
@@ -88,7 +93,7 @@ type run struct {
 	drained *world.Machine
 	// writesLost is set once so many stores were lost that acknowledged writes may be gone.
 	writesLost bool
-	// lasting is set while a node is crashed or isolated.
+	// lasting is set while a node is crashed, isolated or stalled.
 	lasting bool
 	// lastFaultAt is the virtual time of the latest fault or repair.
 	lastFaultAt time.Duration
@@ -151,8 +156,11 @@ func (r *run) createBucket() error {
 	if r.Monotonic {
 		err = r.w.SetConsistency(bucketName, table.Monotonic)
 	}
-	if r.Subject == Versioned || r.Subject == Version {
+	if r.Subject == Versioned || r.listsVersions() {
 		err = errors.Join(err, r.w.SetVersioning(bucketName, bucket.Versioned))
+	}
+	if r.Subject == Locked {
+		err = errors.Join(err, r.w.EnableObjectLock(bucketName))
 	}
 	if r.Subject != Item {
 		err = errors.Join(err, r.addWebhook())
@@ -181,6 +189,9 @@ func (r *run) writeInitialState(ctx context.Context) error {
 		send(create, mainKey)
 	}
 	r.takeImages(ctx, r.w.Machines[:r.Replicas])
+	if r.State == Expired {
+		r.sleep(ctx, retentionPeriod+time.Second) // the compliance clocks agree only to within a round trip
+	}
 	if r.State == Purging || r.State == Purged {
 		send(remove, mainKey)
 		replicas := r.w.Machines[:r.Replicas]
@@ -211,11 +222,9 @@ func (r *run) hasNoTombstones(m *world.Machine) bool {
 	if m.Down() {
 		return false
 	}
-	none := true
-	r.w.Sched.Fail(inventory.ForEachRow(m.Node.Tables().Store, func(row inventory.RowSummary) {
-		none = none && !row.Tombstone
-	}))
-	return none
+	found, err := inventory.HasTombstone(m.Node.Tables().Store)
+	r.w.Sched.Fail(err)
+	return !found
 }
 
 // sleep lets virtual time pass in a task outside the cluster, whose context never ends.

@@ -59,6 +59,9 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: a repaired conditional write has no event", want: check.MirrorDiffers,
 			scenario: "replicas=3" + missing + "create a; get a; drop at request 1 of table.paxos a>c; " +
 				"restart a at request 3 of table.paxos a>a"},
+		{mutant: "revert: a refusal hides an unknown outcome", want: check.ListMissing,
+			scenario: "replicas=3 subject=locked state=expired; stall c; remove a; " +
+				"lag b at request 2 of table.paxos a>b"},
 		{mutant: "revert: a purge mark hides the outcome", want: check.NeedlessUnknown,
 			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>a"},
 	} {
@@ -126,18 +129,13 @@ func TestOperatorMergesWhenStatusAdvises(t *testing.T) {
 // The search of messages is left out, because discovering its messages takes several seconds.
 func TestSampleOfSearches(t *testing.T) {
 	testtier.SkipIfShort(t)
-	for replicas := ReplicasMin; replicas <= ReplicasMax; replicas++ {
-		for _, name := range []string{Orders, Random} {
-			search, err := NewSearch(name, replicas, Options{}.Run)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for n := range testtier.Repetitions(2, 50) {
-				if r := search.Case(n, Options{}.Run); r.Failed() || len(r.Unreached()) > 0 {
-					t.Errorf("%v\nviolations %v, error %v, unreached steps %v", r.Scenario, r.Violations, r.Err,
-						r.Unreached())
-				}
-			}
+	search, err := NewSearch([]string{Orders, Random}, DefaultReplicas, Options{}.Run)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n := range testtier.Repetitions(12, 300) {
+		if r := search.Case(n, Options{}.Run); r.Failed() || len(r.Unreached()) > 0 {
+			t.Errorf("%v\nviolations %v, error %v, unreached steps %v", r.Scenario, r.Violations, r.Err, r.Unreached())
 		}
 	}
 }

@@ -3,6 +3,7 @@ package scenario
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 
 	"granary/sim/enumerate"
@@ -10,41 +11,65 @@ import (
 
 // The names of the searches.
 const (
-	// Messages places one fault at every message of a write.
+	// Messages places one fault at every message of a conditional write.
 	Messages = "messages"
+	// MoreMessages does the same for plain writes, single versions, partly purged keys and a stalled replica.
+	MoreMessages = "more-messages"
 	// Orders runs every order of two requests and two faults, and LongOrders allows three faults.
 	Orders     = "orders"
 	LongOrders = "long-orders"
-	// Random draws three requests and four faults, of which two are placed at messages.
+	// Random draws up to three requests and four faults, of which two are placed at messages.
 	Random = "random"
+)
+
+// The searches and the numbers of replicas of "make explore".
+var (
+	DefaultSearches = []string{Messages, MoreMessages, Orders, Random}
+	DefaultReplicas = []int{2, 3, 4}
 )
 
 // randomCases is the size of the search Random.
 const randomCases = 5000
 
-// NewSearch returns the named search for a number of replicas. It calls run to discover the messages of scenarios.
+// NewSearch returns a search that interleaves the named searches for each number of replicas. It calls run to discover
+// the messages of scenarios.
 //
-// Errors: the name or the number of replicas is invalid.
-func NewSearch(name string, replicas int, run enumerate.RunFunc) (enumerate.Search, error) {
+// Errors: a name or a number of replicas is invalid.
+func NewSearch(names []string, replicas []int, run enumerate.RunFunc) (enumerate.Search, error) {
+	var all []enumerate.Search
+	for _, name := range names {
+		for _, n := range replicas {
+			s, err := newNamedSearch(name, n, run)
+			if err != nil {
+				return s, err
+			}
+			s.Bounds = fmt.Sprintf("%s, %d replicas: %d cases: %s", name, n, s.Size, s.Bounds)
+			all = append(all, s)
+		}
+	}
+	return enumerate.Interleave(all), nil
+}
+
+func newNamedSearch(name string, replicas int, run enumerate.RunFunc) (enumerate.Search, error) {
 	if replicas < ReplicasMin || replicas > ReplicasMax {
 		return enumerate.Search{}, fmt.Errorf("%d replicas: want %d to %d", replicas, ReplicasMin, ReplicasMax)
 	}
 	switch name {
-	case Messages:
-		return searchMessages(replicas, run), nil
+	case Messages, MoreMessages:
+		return searchMessages(name, replicas, run), nil
 	case Orders:
 		return searchOrders(replicas, 2), nil
 	case LongOrders:
 		return searchOrders(replicas, 3), nil
 	case Random:
 		return enumerate.Search{Size: randomCases,
-			Bounds: "random plans of 3 requests and 4 faults, 2 of them at messages, on any subject in any state",
+			Bounds: "random plans of up to 3 requests and 4 faults, 2 of them at messages",
 			Case: func(number int, run enumerate.RunFunc) enumerate.Result {
 				return runRandomPlan(rand.New(rand.NewPCG(uint64(number), uint64(replicas))), replicas, run)
 			}}, nil
 	}
-	return enumerate.Search{}, fmt.Errorf("unknown search %q: want %s, %s, %s or %s", name, Messages, Orders,
-		LongOrders, Random)
+	return enumerate.Search{}, fmt.Errorf("unknown search %q: want %s or %s", name, strings.Join(DefaultSearches, ", "),
+		LongOrders)
 }
 
 func (s Setup) scenario(actions ...string) enumerate.Scenario {
@@ -61,17 +86,22 @@ func (s Setup) messageFaults() []enumerate.Fault {
 	targets := strings.Split(s.replicaNames(), "")
 	for _, node := range targets {
 		faults = append(faults, enumerate.Fault{"drain " + node})
+		if s.Subject == Locked {
+			faults = append(faults, enumerate.Fault{"lag " + node})
+		}
 	}
 	if len(s.minority()) > 1 {
 		targets = append(targets, s.minority())
 	}
 	for _, nodes := range targets {
-		for _, verb := range []string{"restart ", "crash ", "isolate ", "wipe "} {
+		for _, verb := range []string{"restart ", "crash ", "isolate ", "wipe ", "restore "} {
 			faults = append(faults, enumerate.Fault{verb + nodes})
 		}
-		// An image differs most from the present if the key has been deleted and purged since.
-		faults = append(faults,
-			enumerate.Fault{"image " + nodes, heal, get + " b", remove + " b", waitPurge, "restore " + nodes})
+
+		// An image differs most from the present if the key has been deleted and purged since. The restored node
+		// resolves its pending writes before it copies the others, unless an outage makes both fall due together.
+		old := enumerate.Fault{"image " + nodes, heal, get + " b", remove + " b", waitPurge, "restore " + nodes}
+		faults = append(faults, old, append(slices.Clip(old), "isolate "+nodes))
 	}
 	faults = append(faults, enumerate.Fault{"image " + s.replicaNames(), rollBack})
 	for _, request := range []string{put, del, s.conditionalWrite(), get} {
@@ -80,31 +110,48 @@ func (s Setup) messageFaults() []enumerate.Fault {
 	return faults
 }
 
-func searchMessages(replicas int, run enumerate.RunFunc) enumerate.Search {
-	var all []enumerate.Scenario
-	var faults []enumerate.Fault
-	writes, messages := 0, 0
+// writes returns the scenarios of a setup at whose messages the search Messages or MoreMessages places its faults.
+func (s Setup) writes(search string) []enumerate.Scenario {
+	conditional, read := s.conditionalWrite()+" a", get+" "+s.spareName()
+	basic := []enumerate.Scenario{
+		s.scenario(conditional, read),
+		s.scenario("crash "+s.lastReplica(), conditional, read), // the slow path
+	}
+	more := []enumerate.Scenario{s.scenario(put+" a", read)}
+	if s.State == Live || s.State == Expired {
+		more = append(more, s.scenario("stall "+s.lastReplica(), conditional))
+	}
+	if s.listsVersions() || s.State == Purging {
+		basic, more = nil, append(more, basic...)
+	}
+
+	if search == Messages {
+		return basic
+	}
+	return more
+}
+
+func searchMessages(name string, replicas int, run enumerate.RunFunc) enumerate.Search {
+	var atWrites, atReads []enumerate.Scenario // a fault at a read is less likely to matter, so those come last
+	writes, messages, faultsMax := 0, 0, 0
 	for _, subject := range subjects {
-		for _, state := range states {
-			if subject == Versioned && state == Purging {
-				continue // its delete marker is never purged
-			}
+		for _, state := range subject.states() {
 			s := Setup{Replicas: replicas, Subject: subject, State: state}
-			conditional, read := s.conditionalWrite()+" a", get+" "+s.spareName()
-			faults = s.messageFaults()
-			for _, base := range []enumerate.Scenario{
-				s.scenario(put+" a", read),
-				s.scenario(conditional, read),
-				s.scenario("crash "+s.lastReplica(), conditional), // the slow path
-			} {
-				recorded := run(base)
-				all = append(all, enumerate.EveryMessage(recorded, faults)...)
-				writes, messages = writes+1, messages+recorded.StepMessages
+			for _, base := range s.writes(name) {
+				recorded, faults := run(base), s.messageFaults()
+				for _, c := range enumerate.EveryMessage(recorded, faults) {
+					if slices.ContainsFunc(c.Steps, func(s enumerate.Step) bool { return s.At.Method == readMethod }) {
+						atReads = append(atReads, c)
+					} else {
+						atWrites = append(atWrites, c)
+					}
+				}
+				writes, messages, faultsMax = writes+1, messages+recorded.StepMessages, max(faultsMax, len(faults))
 			}
 		}
 	}
-	return enumerate.ListSearch(fmt.Sprintf("each of %d faults at each of the %d messages of %d writes", len(faults),
-		messages, writes), all)
+	return enumerate.ListSearch(fmt.Sprintf("each of up to %d faults at each of the %d messages of %d writes",
+		faultsMax, messages, writes), atWrites, atReads)
 }
 
 // orderFaults returns the faults that happen between requests, on the given nodes.
@@ -126,19 +173,25 @@ func searchOrders(replicas, faultsMax int) enumerate.Search {
 }
 
 func runRandomPlan(r *rand.Rand, replicas int, run enumerate.RunFunc) enumerate.Result {
-	s := Setup{Replicas: replicas, Subject: pick(r, subjects), State: pick(r, states), Monotonic: r.IntN(4) == 0}
+	s := Setup{Replicas: replicas, Subject: pick(r, subjects), Monotonic: r.IntN(4) == 0}
+	s.State = pick(r, s.Subject.states())
 	// At the feature level of version 0.1, an even number of replicas cannot always recover from the loss of half.
 	s.Upgrading = replicas%2 == 1 && r.IntN(4) == 0
 
 	var actions []string
 	nodes := strings.Split(s.replicaNames()+s.spareName(), "")
-	for range 3 {
+	for range 2 {
+		target := pick(r, append(nodes[:replicas:replicas], s.minority()))
+		actions = append(actions, pick(r, append(orderFaults(target), "stall "+target, "lag "+target)))
+		nodes = append(nodes, target[:1]) // requests prefer the nodes that have had a fault
+	}
+	for range r.IntN(3) {
 		actions = append(actions, pick(r, append(s.requests(), put, s.conditionalWrite()))+" "+pick(r, nodes))
 	}
-	for range 2 {
-		actions = append(actions, pick(r, orderFaults(pick(r, append(nodes[:replicas:replicas], s.minority())))))
-	}
 	r.Shuffle(len(actions), func(i, j int) { actions[i], actions[j] = actions[j], actions[i] })
+
+	// The last request meets the effects of both faults.
+	actions = append(actions, pick(r, []string{s.conditionalWrite(), pick(r, s.requests())})+" "+pick(r, nodes))
 	return enumerate.RandomPlan(r, s.scenario(actions...), s.messageFaults(), 2, run)
 }
 

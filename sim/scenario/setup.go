@@ -23,6 +23,8 @@
 //	restart NODES    kill the processes, and start them again at once
 //	crash NODES      cut the power until the faults are healed
 //	isolate NODES    cut the nodes off from the others until the faults are healed
+//	stall NODES      delay each commit of the stores beyond the timeout of a write, until the faults are healed
+//	lag NODES        set the wall clocks back by 30s, which granary tolerates
 //	wipe NODES       lose the stores, and rejoin with empty ones
 //	image NODES      take images of the stores; the setup takes the first, before it deletes the key
 //	restore NODES    restart from the latest images
@@ -55,7 +57,9 @@ const (
 	// Versioned is the current state of a key in a versioned bucket, and Version the versions of such a key.
 	Versioned Subject = "versioned"
 	Version   Subject = "version"
-	Item      Subject = "item" // a K2V item
+	// Locked is like Version, but each new version is retained by object lock for three seconds.
+	Locked Subject = "locked"
+	Item   Subject = "item" // a K2V item
 )
 
 // State is the state of the key before the first step.
@@ -66,15 +70,25 @@ const (
 	Missing State = "missing" // never written
 	Live    State = "live"    // created by a conditional write
 	// Purged is a key that was created and deleted by conditional writes, so long ago that no replica has a tombstone.
-	// Purging is the moment at which the first replica has none. A versioned key keeps its delete marker in both.
+	// Purging is the moment at which the first replica has none. A versioned key keeps its delete marker.
 	Purged  State = "purged"
 	Purging State = "purging"
+	// Expired is a live key whose retention has just ended.
+	Expired State = "expired"
 )
 
-var (
-	subjects = []Subject{Object, Versioned, Version, Item}
-	states   = []State{Missing, Live, Purging, Purged}
-)
+var subjects = []Subject{Object, Versioned, Version, Locked, Item}
+
+// states returns the initial states that the subject can have.
+func (s Subject) states() []State {
+	switch s {
+	case Versioned:
+		return []State{Missing, Live, Purged}
+	case Locked:
+		return []State{Live, Expired}
+	}
+	return []State{Missing, Live, Purging, Purged}
+}
 
 // The range of Setup.Replicas.
 const (
@@ -128,7 +142,7 @@ func parseSetup(text string) (s Setup, err error) {
 	if !slices.Contains(subjects, s.Subject) {
 		err = errors.Join(err, fmt.Errorf("subject must be one of %v", subjects))
 	}
-	if !slices.Contains(states, s.State) {
+	if states := s.Subject.states(); !slices.Contains(states, s.State) {
 		err = errors.Join(err, fmt.Errorf("state must be one of %v", states))
 	}
 	return s, err
@@ -154,20 +168,23 @@ const (
 	get     = "get"
 )
 
+// listsVersions reports whether the requests concern single versions of the key, and not its current state.
+func (s Setup) listsVersions() bool { return s.Subject == Version || s.Subject == Locked }
+
 // requests returns the requests that the subject supports.
 func (s Setup) requests() []string {
-	if s.Subject == Version {
+	if s.listsVersions() {
 		return []string{put, del, create, remove, get}
 	}
 	return []string{put, del, create, replace, remove, get}
 }
 
-// conditionalWrite returns a conditional write whose condition holds in the initial state.
+// conditionalWrite returns a conditional write that succeeds in the initial state, unless a lock forbids it.
 func (s Setup) conditionalWrite() string {
 	switch {
-	case s.State != Live:
+	case s.State != Live && s.State != Expired:
 		return create
-	case s.Subject == Version:
+	case s.listsVersions():
 		return remove
 	}
 	return replace

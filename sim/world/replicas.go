@@ -64,8 +64,10 @@ func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
 		}
 		r := check.ReplicaSnapshot{Partition: fmt.Sprintf("%04x to %04x", first, last), Node: m.Name,
 			Rows: map[string]uint64{}}
-		for at := int(first); at <= int(last); at++ {
-			maps.Copy(r.Rows, rows[layout.Prefix(at)])
+		for prefix, ofPrefix := range rows { //det:ok prefixes have no key in common
+			if first <= prefix && prefix <= last {
+				maps.Copy(r.Rows, ofPrefix)
+			}
 		}
 		all = append(all, r)
 	})

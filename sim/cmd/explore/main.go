@@ -1,13 +1,13 @@
 // Command explore runs all small scenarios of one key on a simulated cluster; see package scenario.
 //
-//	explore                            run the searches messages and orders, for 2, 3 and 4 replicas
-//	explore -search random -replicas 2 run other searches: messages, orders, long-orders or random
-//	explore -cases 100 …               run a sample of each search
+//	explore                            run the default searches for 2, 3 and 4 replicas, taking turns
+//	explore -search orders -replicas 2 select from messages, more-messages, orders, long-orders and random
+//	explore -cases 100 …               run a sample
 //	explore -shard 2/8 …               run the second of eight shards
-//	explore -from 5000 …               resume a search at the case that its last progress line names
+//	explore -from 5000 …               resume at the case that the last progress line names
 //	explore -replay 'SETUP; STEP; …'   replay a scenario, given as text or as the name of a .txt file; -v adds the log
 //
-// It exits with 1 if any scenario fails. A commit fully determines the cases and their numbers.
+// It exits with 1 if any scenario fails. The commit, -search and -replicas determine the cases and their numbers.
 package main
 
 import (
@@ -15,6 +15,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -29,7 +30,8 @@ import (
 const progressInterval = 500
 
 type flags struct {
-	searches, replicas    string
+	searches              string
+	replicas              []int
 	shard, shards         int
 	from, cases, failures int
 	workers               int
@@ -38,22 +40,35 @@ type flags struct {
 }
 
 func main() {
-	f := flags{shard: 1, shards: 1}
-	flag.StringVar(&f.searches, "search", scenario.Messages+","+scenario.Orders, "comma-separated searches")
-	flag.StringVar(&f.replicas, "replicas", "2,3,4", "comma-separated numbers of replicas")
-	flag.Func("shard", "run shard i of n of each search, written as i/n", f.parseShard)
-	flag.IntVar(&f.from, "from", 0, "number of the first case of each search")
-	flag.IntVar(&f.cases, "cases", 0, "number of cases of each search, in all shards together; 0 means all")
-	flag.IntVar(&f.failures, "failures", 10, "end each search after this many failures")
+	f := flags{replicas: scenario.DefaultReplicas, shard: 1, shards: 1}
+	flag.StringVar(&f.searches, "search", strings.Join(scenario.DefaultSearches, ","), "comma-separated searches")
+	flag.Func("replicas", "comma-separated numbers of replicas (default 2,3,4)", f.parseReplicas)
+	flag.Func("shard", "run shard i of n, written as i/n", f.parseShard)
+	flag.IntVar(&f.from, "from", 0, "number of the first case")
+	flag.IntVar(&f.cases, "cases", 0, "number of cases, in all shards together; 0 means all")
+	flag.IntVar(&f.failures, "failures", 10, "stop after this many failures")
 	flag.IntVar(&f.workers, "workers", 0, "number of cases to run in parallel; 0 means one per processor")
 	flag.StringVar(&f.replay, "replay", "", "replay this scenario, or the one in this .txt file")
 	flag.StringVar(&f.mutants, "mutant", "", "comma-separated mutants to enable; see sim/cmd/mutants")
 	flag.BoolVar(&f.verbose, "v", false, "print the log, the messages and the history (with -replay)")
 	flag.Parse()
+	debug.SetGCPercent(800) // a run keeps only a few megabytes alive
 	if err := f.run(); err != nil {
 		fmt.Fprintln(os.Stderr, "explore:", err)
 		os.Exit(1)
 	}
+}
+
+func (f *flags) parseReplicas(text string) error {
+	f.replicas = nil
+	for word := range strings.SplitSeq(text, ",") {
+		n, err := strconv.Atoi(word)
+		if err != nil {
+			return err
+		}
+		f.replicas = append(f.replicas, n)
+	}
+	return nil
 }
 
 func (f *flags) parseShard(text string) error {
@@ -80,29 +95,19 @@ func (f *flags) run() error {
 		return f.replayScenario(options)
 	}
 
-	failed := 0
-	for name := range strings.SplitSeq(f.searches, ",") {
-		for word := range strings.SplitSeq(f.replicas, ",") {
-			replicas, err := strconv.Atoi(word)
-			if err != nil {
-				return fmt.Errorf("-replicas: %w", err)
-			}
-			search, err := scenario.NewSearch(name, replicas, options.Run)
-			if err != nil {
-				return err
-			}
-			failed += f.runSearch(fmt.Sprintf("%s, %d replicas", name, replicas), search, options.Run)
-		}
+	search, err := scenario.NewSearch(strings.Split(f.searches, ","), f.replicas, options.Run)
+	if err != nil {
+		return err
 	}
-	if failed > 0 {
+	if failed := f.runSearch(search, options.Run); failed > 0 {
 		return fmt.Errorf("%d cases failed", failed)
 	}
 	return nil
 }
 
 // runSearch runs the selected cases of a search, and returns the number of those that failed.
-func (f *flags) runSearch(title string, search enumerate.Search, run enumerate.RunFunc) (failed int) {
-	fmt.Printf("%s: %d cases: %s\n", title, search.Size, search.Bounds)
+func (f *flags) runSearch(search enumerate.Search, run enumerate.RunFunc) (failed int) {
+	fmt.Println(search.Bounds)
 	end := search.Size
 	if f.cases > 0 {
 		end = min(end, f.from+f.cases)
@@ -133,13 +138,13 @@ func (f *flags) runSearch(title string, search enumerate.Search, run enumerate.R
 			failed++
 		}
 		if done%progressInterval == 0 || failed == f.failures {
-			fmt.Printf("%s: %d cases done, %d failed; resume with -from %d\n", title, done, failed, o.number+1)
+			fmt.Printf("%d cases done, %d failed; resume with -from %d\n", done, failed, o.number+1)
 		}
 		if failed == f.failures {
 			break
 		}
 	}
-	fmt.Printf("%s: ran %d of %d cases in %d runs; %d failed\n", title, done, search.Size, runs.Load(), failed)
+	fmt.Printf("ran %d of %d cases in %d runs; %d failed\n", done, search.Size, runs.Load(), failed)
 	return failed
 }
 
