@@ -66,12 +66,14 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 
 	inject := map[string]func(context.Context, []*world.Machine){"restart": r.restart, "crash": r.crash,
 		"isolate": r.isolate, "stall": r.stall, "lag": r.lag, "wipe": r.wipe, "image": r.takeImages,
-		"restore": r.restore, "drain": r.drain}[verb]
+		"restore": r.restore, "drain": r.drain, "shrink": r.shrink, "grow": r.grow}[verb]
 	switch {
 	case inject == nil:
 		return nil, fmt.Errorf("unknown action for the subject %s", r.Subject)
-	case names == "" || strings.Trim(names, r.replicaNames()) != "" || verb == "drain" && len(names) > 1:
-		return nil, fmt.Errorf("want replicas from a to %s, and only one to drain", r.lastReplica())
+	case names == "" || strings.Trim(names, r.replicaNames()) != "":
+		return nil, fmt.Errorf("want replicas from a to %s", r.lastReplica())
+	case len(names) > 1 && (verb == "drain" || verb == "shrink" || verb == "grow"):
+		return nil, errors.New("a layout change takes one node")
 	}
 	return func(ctx context.Context) {
 		inject(ctx, slices.DeleteFunc(slices.Clone(r.w.Machines), func(m *world.Machine) bool {
@@ -250,15 +252,32 @@ func (r *run) rollBackCluster(ctx context.Context) {
 }
 
 func (r *run) drain(ctx context.Context, machines []*world.Machine) {
+	r.moveToSpare(ctx, machines[0], 0)
+}
+
+func (r *run) shrink(ctx context.Context, machines []*world.Machine) {
+	r.moveToSpare(ctx, machines[0], spareCapacity>>10)
+}
+
+// moveToSpare reduces the capacity of a replica so far that the spare takes its place.
+func (r *run) moveToSpare(ctx context.Context, m *world.Machine, capacity uint64) {
 	if r.drained != nil {
 		r.w.Env.Info("step skipped: the spare is in use")
 		return
 	}
-	r.drained = machines[0]
+	r.drained = m
+	r.resize(ctx, m, capacity)
+}
+
+func (r *run) grow(ctx context.Context, machines []*world.Machine) {
+	r.resize(ctx, machines[0], replicaCapacity)
+}
+
+func (r *run) resize(ctx context.Context, m *world.Machine, capacity uint64) {
 	r.runInBackground(ctx, operatorPause, func(ctx context.Context) {
 		ctx, cancel := r.w.Env.WithTimeout(ctx, operatorPause)
 		defer cancel()
-		if err := r.w.Resize(ctx, r.drained, 0); err != nil {
+		if err := r.w.Resize(ctx, m, capacity); err != nil {
 			r.w.Env.Info("step failed", "error", err) // other faults can prevent a layout change
 		}
 		r.sleep(ctx, deliveryPause)

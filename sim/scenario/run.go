@@ -28,7 +28,8 @@ const (
 	// delay, so a request hedges only because of a fault.
 	linkDelay = 5 * time.Millisecond
 	// spareCapacity is less than the size of one partition, so that the spare holds none until a node is drained.
-	spareCapacity = 1 << 30
+	spareCapacity   = 1 << 30
+	replicaCapacity = 1 << 40
 	// phaseTimeout bounds the virtual time of the setup, the steps and the verification.
 	phaseTimeout = 30 * time.Minute
 
@@ -110,6 +111,7 @@ func (r *run) worldOptions(o Options) world.Options {
 	options := world.DefaultOptions(1, topology)
 	options.Sched.Mutants, options.Sched.Log = o.Mutants, o.Log
 	options.Replicas, options.Capacities = r.Replicas, map[string]uint64{r.spareName(): spareCapacity}
+	options.Capacity = replicaCapacity
 	options.Partitions = 4 // the cost of a layout change grows with their number
 	options.CommitLatency, options.GC = time.Millisecond, gcConfig
 	options.PingInterval = 1500 * time.Millisecond // the longest allowed, because pings dominate the cost of waiting

@@ -35,6 +35,11 @@ func TestPastDefects(t *testing.T) {
 	}{
 		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Lost,
 			scenario: "replicas=3" + missing + "create a; get d; drain a at request 2 of table.paxos a>a"},
+		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Resurrected,
+			scenario: "replicas=3 subject=object state=live; hold at request 1 of table.resolve_pending d>a; " +
+				"hold at request 1 of table.resolve_pending d>b; shrink c; wait 1s; crash c; release; wait 10s; " +
+				"remove a; wait purge; grow c; hold at request 1 of table.resolve_pending c>a; " +
+				"hold at request 1 of table.resolve_pending c>d; heal; wait 1s; create c"},
 		{mutant: "conditional: recovery waits for replacements", want: check.NotInSync,
 			scenario: "replicas=2" + missing + "create a; get c; wipe a at reply 1 of table.paxos a>b"},
 		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,

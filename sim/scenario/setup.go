@@ -30,6 +30,8 @@
 //	restore NODES    restart from the latest images
 //	roll back        restore all replicas from their latest images, as from snapshots
 //	drain NODE       apply a layout in which the spare takes the node's place
+//	shrink NODE      the same, but the node remains a storage node
+//	grow NODE        apply a layout in which the node takes its place back
 //	wait DURATION    let time pass; timestamps are closed after about 10s
 //	wait purge       wait until garbage collection has purged all tombstones
 //	heal             start all nodes, reconnect them, and release the held messages

@@ -150,11 +150,7 @@ type rowReplicas struct{ t *Tables }
 
 func (r rowReplicas) Call(ctx context.Context, to rt.NodeID, req *replica.PaxosRequest) (*replica.FetchResponse,
 	error) {
-	resp, err := methodPaxos.Call(ctx, r.t.endpoint, to, req)
-	if req.Phase == replica.Learn { // its reply has no rows, purge mark or proposal
-		return resp, err
-	}
-	return r.t.checkReplyStamps(resp, err)
+	return r.t.checkReplyStamps(methodPaxos.Call(ctx, r.t.endpoint, to, req))
 }
 
 func (r rowReplicas) ReadNearest(ctx context.Context, row replica.RowQuery, subject string) (conditional.Read, error) {

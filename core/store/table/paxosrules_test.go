@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
+	"granary/core/lib/hlc"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
@@ -59,6 +60,56 @@ func TestConditionalRules(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Commits that take longer than a round trip do not cost a write its fast path.
+func TestFastProposalWaitsForSlowCommits(t *testing.T) {
+	c := newPaxosCluster(t, "")
+	for _, n := range c.nodes {
+		n.commit = 3 * roundTrip
+	}
+	if write := c.takeLasting(c.a); write.err != nil || !write.durable {
+		t.Errorf("the write returned %v; decided in one round: %v", write.err, write.durable)
+	}
+}
+
+// A coordinator chooses its next ballot above every promise that it has seen, so it must not believe one that the other
+// replicas would refuse, whichever phase reports it.
+func TestPromiseFromTheFutureIsRefused(t *testing.T) {
+	c := newPaxosCluster(t, "")
+	c.do(c.c, func(ctx context.Context) {
+		c.c.Env.SetWallOffset(2 * hlc.StoredSkewMax)
+		b := replica.Ballot{Stamp: c.c.tables.clock.Wall()}
+		_, err := c.c.tables.handlePaxos(ctx, c.c.ID,
+			&replica.PaxosRequest{Phase: replica.Prepare, Row: lockRow, Ballot: b, Plan: c.View.Plan()})
+		c.require(err)
+	})
+
+	for _, phase := range allPhases {
+		req := &replica.PaxosRequest{Phase: phase, Row: lockRow, Proposal: &replica.Proposal{}, Plan: c.View.Plan()}
+		c.do(c.a, func(ctx context.Context) {
+			if _, err := (rowReplicas{c.a.tables}).Call(ctx, c.c.ID, req); !errors.Is(err, hlc.ErrAhead) {
+				t.Errorf("phase %d: got %v, want %v", phase, err, hlc.ErrAhead)
+			}
+		})
+	}
+}
+
+// A replacement refuses tombstones below its purge mark. That must not keep it from confirming the recovery for which
+// its own copy waits.
+func TestRecoveryDeliversPurgedTombstone(t *testing.T) {
+	c := newPaxosCluster(t, "")
+	c.useTwoReplicas()
+	tombstone := c.mergeLock(c.a, 0)
+	c.Run(time.Minute)
+	c.promise(c.a)
+	c.raisePurgeMark(c.stamp().Add(-time.Second), c.a, c.b)
+
+	c.require(c.resolve(c.a))
+	c.transact(c.b, func(tx *replica.Tx) error {
+		row, _, err := c.b.locks.Get(&tx.Reader, lockRow.Sort)
+		return errors.Join(err, brokenIf(row.Head != tombstone.Head, "the replacement has %+v", row))
+	})
 }
 
 // brokenIf returns an error if a promise is broken.

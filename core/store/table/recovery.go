@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
@@ -67,21 +66,7 @@ func (t *Tables) TakeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey.R
 	pace repair.ThrottleFunc) (repair.SyncStats, error) {
 	req := &resolvePendingRequest{Ranges: ranges, Source: source}
 	if _, err := methodResolvePending.Call(ctx, t.endpoint, peer, req); err != nil {
-		// With an even number of replicas, the peer may need this node's vote, and this node cannot confirm the
-		// peer's state while it lacks a row that Learn omits, such as a tombstone below the purge mark. A copy brings
-		// the row for the next attempt. It does not count as complete, so its own error does not matter.
-		var done repair.SyncStats
-		if errors.Is(err, rpc.ErrRemote) && slices.ContainsFunc(ranges, t.hasSmallerReadQuorum) {
-			done, _ = t.Repairer.TakeOver(ctx, peer, ranges, source, pace)
-		}
-		return done, fmt.Errorf("resolve pending conditional writes: %w", err)
+		return repair.SyncStats{}, fmt.Errorf("resolve pending conditional writes: %w", err)
 	}
 	return t.Repairer.TakeOver(ctx, peer, ranges, source, pace)
-}
-
-// hasSmallerReadQuorum reports whether a read quorum of a partition's replicas may be too small for a write quorum.
-func (t *Tables) hasSmallerReadQuorum(partition rowkey.Range) bool {
-	first, _ := partition.Prefixes()
-	view, err := t.topology.View(first)
-	return err == nil && view.ReadSet().Read < view.ReadSet().Write
 }

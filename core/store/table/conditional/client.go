@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
@@ -67,11 +68,25 @@ func (c *client) observeStamps(reply Reply) {
 
 // sendToAll sends a Paxos request to every replica in the view.
 func (c *client) sendToAll(view migration.View, req replica.PaxosRequest) *Round {
-	req.Row, req.Plan, req.StampFloor = c.row, view.Plan(), c.maxStampSeen
+	req.Row, req.StampFloor = c.row, c.maxStampSeen
 	return quorum.StartRound(c.Quorum, c.Topology.Nearest(view.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*replica.FetchResponse, error) {
-			return c.Replicas.Call(ctx, to, &req)
+			return c.call(ctx, view, to, req)
 		})
+}
+
+// call sends a Paxos request to one replica in the view.
+//
+// A replica reports whether it is in sync with the plan's anchor. For a node that is gaining the partition, that says
+// nothing about this row: it has seen no earlier proposal, and may still have purged rows from a time when it held the
+// partition. It is therefore asked about the newest layout, with which it is in sync only once it has copied the rows.
+func (c *client) call(ctx context.Context, view migration.View, to rt.NodeID,
+	req replica.PaxosRequest) (*replica.FetchResponse, error) {
+	req.Plan = view.Plan()
+	if !slices.Contains(view.ReadSet().Nodes, to) {
+		req.Plan.Anchor, req.Plan.Salvage = req.Plan.Newest, false
+	}
+	return c.Replicas.Call(ctx, to, &req)
 }
 
 // awaitQuorum waits until a write quorum of every live replica set has performed the requested phase. It
@@ -148,11 +163,11 @@ func (c *client) sendLearn(view migration.View, b replica.Ballot, p *replica.Pro
 	head := &replica.Proposal{Head: p.Head}
 	return quorum.StartRound(c.Quorum, view.Targets(), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*replica.FetchResponse, error) {
-			req := &replica.PaxosRequest{Phase: replica.Learn, Row: c.row, Ballot: b, Proposal: p, Plan: view.Plan()}
+			req := replica.PaxosRequest{Phase: replica.Learn, Row: c.row, Ballot: b, Proposal: p}
 			if has[to] {
 				req.Proposal = head
 			}
-			return c.Replicas.Call(ctx, to, req)
+			return c.call(ctx, view, to, req)
 		})
 }
 

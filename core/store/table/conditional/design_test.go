@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestEveryRuleNamesAMutant keeps DESIGN.md and sim/mutants in step: each rule names a mutant or admits that it has
-// none, each named mutant exists, and each mutant of conditional writes belongs to a rule.
+// TestEveryRuleNamesAMutant keeps DESIGN.md and sim/mutants in step: each rule names a mutant, each named
+// mutant exists, and each mutant of conditional writes belongs to a rule.
 func TestEveryRuleNamesAMutant(t *testing.T) {
 	page, err := os.ReadFile("DESIGN.md")
 	if err != nil {
@@ -23,7 +23,7 @@ func TestEveryRuleNamesAMutant(t *testing.T) {
 		rule, _, _ = strings.Cut(rule, "\n\n")
 		_, list, _ := strings.Cut(rule, "Mutant")
 		mutants := regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(list, -1)
-		if len(mutants) == 0 && !strings.Contains(rule, "**Untested:**") {
+		if len(mutants) == 0 {
 			t.Errorf("rule %d names no mutant", i+1)
 		}
 		for _, m := range mutants {

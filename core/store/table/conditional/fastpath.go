@@ -3,6 +3,8 @@ package conditional
 import (
 	"context"
 	"errors"
+	"slices"
+	"time"
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
@@ -104,8 +106,6 @@ type fastVotes struct {
 	accepted, rejected map[rt.NodeID]bool
 }
 
-func (v fastVotes) hasAnswered(n rt.NodeID) bool { return v.accepted[n] || v.rejected[n] }
-
 func (v fastVotes) hasWriteQuorum() bool {
 	return v.set.HasWriteQuorum(func(n rt.NodeID) bool { return v.accepted[n] })
 }
@@ -132,16 +132,26 @@ func (p *proposer) gatherFastVotes(ctx context.Context, set layout.QuorumSet, b 
 	}
 
 	votes := fastVotes{set: set, accepted: map[rt.NodeID]bool{}, rejected: map[rt.NodeID]bool{}}
+	var replied []rt.NodeID
+	hasReplied := func(n rt.NodeID) bool { return slices.Contains(replied, n) }
 	for began := p.Env.Now(); round.Outstanding() > 0 && !votes.isSettled(); {
-		wait := began + p.ExpectedDelay(set.Nodes, votes.hasAnswered) - p.Env.Now()
-		if wait <= 0 {
+		usual := p.ExpectedDelay(set.Nodes, hasReplied)
+		if usual == 0 {
 			break
+		}
+
+		// Round-trip estimates do not include commit latency. No reply is overdue before those of a write quorum,
+		// which the slow path needs too, and if these were late, the others may be as late again.
+		var wait time.Duration // no limit
+		if set.HasWriteQuorum(hasReplied) {
+			wait = max((usual - (p.Env.Now() - began)).Abs(), time.Nanosecond)
 		}
 		reply, err := round.Next(ctx, wait)
 		if err != nil {
 			break
 		}
 
+		replied = append(replied, reply.Node)
 		p.observeStamps(reply)
 		switch answer := voteOf(reply); answer.Vote {
 		case quorum.Newest:

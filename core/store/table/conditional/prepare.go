@@ -59,7 +59,7 @@ func (c *client) recoverProposal(ctx context.Context, view migration.View, b rep
 	var found *replica.Proposal
 	for _, reply := range promises {
 		p := reply.Value.Accepted
-		if p == nil || state.HasResolved(p) || p.Fast && c.rulesOutFastProposal(view, promises, p) {
+		if p == nil || state.HasResolved(p) || p.Fast && rulesOutFastProposal(promises, p) {
 			continue
 		}
 
@@ -83,14 +83,11 @@ func (c *client) recoverProposal(ctx context.Context, view migration.View, b rep
 	return true, c.joinDecided(read, found, b)
 }
 
-// rulesOutFastProposal reports whether the replies to a Prepare prove that a fast proposal was not decided.
-func (c *client) rulesOutFastProposal(view migration.View, promises []Reply, p *replica.Proposal) bool {
-	// A fast proposal needs all replicas, so one that lacks it rules it out. That holds only for the read set: a
-	// node that is gaining the partition in a migration was never asked, although its store is in sync.
-	witnesses := view.ReadSet().Nodes
+// rulesOutFastProposal reports whether the replies to a Prepare prove that a fast proposal was not decided. It
+// needs all replicas, so one that is in sync and lacks it rules it out.
+func rulesOutFastProposal(promises []Reply, p *replica.Proposal) bool {
 	return slices.ContainsFunc(promises, func(r Reply) bool {
-		lacks := r.Value.Accepted == nil || r.Value.Accepted.Head != p.Head
-		return lacks && r.Value.InSync && slices.Contains(witnesses, r.Node)
+		return r.Value.InSync && (r.Value.Accepted == nil || r.Value.Accepted.Head != p.Head)
 	})
 }
 
