@@ -102,8 +102,8 @@ func compareOnDefects(dir, only string) error {
 }
 
 // findAll returns, for each mutant, the CPU time until the first case that fails with that mutant alone, and passes
-// without it. One pass serves all mutants: each case runs with all that are still missing, and only a case that fails is
-// repeated with each of them. The repetitions are not counted.
+// without it. One pass serves all mutants: each case runs with all that are still missing, and only a case that fails
+// is repeated with each of them. The repetitions are not counted.
 func (m method) findAll(mutants []string, cpuTime func() time.Duration) ([]result, error) {
 	began := cpuTime()
 	run, err := m.prepare()

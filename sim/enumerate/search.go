@@ -89,8 +89,10 @@ func RandomPlan(r *rand.Rand, base Scenario, faults []Fault, n int, run RunFunc)
 			candidates = messagesOfRandomMethod(r, candidates)
 		}
 		m, f := candidates[r.IntN(len(candidates))], faults[r.IntN(len(faults))]
-		if f.canBePlacedAt(m) {
-			next = slices.Index(result.Messages, m) + 1
+
+		// The further actions of a fault follow the last step, which would be before a message of the recovery.
+		if i := slices.Index(result.Messages, m); f.canBePlacedAt(m) && (len(f) == 1 || i < result.StepMessages) {
+			next = i + 1
 			result = run(result.Scenario.With(m, f...))
 		}
 	}
@@ -154,7 +156,8 @@ func ListSearch(bounds string, lists ...[]Scenario) Search {
 			all = append(all, list[i])
 		}
 	}
-	return Search{Bounds: bounds, Size: len(all), Case: func(number int, run RunFunc) Result { return run(all[number]) }}
+	return Search{Bounds: bounds, Size: len(all),
+		Case: func(number int, run RunFunc) Result { return run(all[number]) }}
 }
 
 // Interleave returns a search of all cases of the given ones, which take turns until they are exhausted. Its Bounds has
