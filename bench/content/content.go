@@ -1,5 +1,6 @@
 // Package content generates self-verifying object bodies. The header holds an ID and the size, from which all
-// remaining bytes are derived. No two bodies with different IDs share a block.
+// remaining bytes are derived. No two bodies with different IDs share a block. For benchmarks
+// with real files, it also archives the sources of the Go distribution.
 //
 // This package is not public API, and may change at any time.
 package content
@@ -19,16 +20,25 @@ const HeaderSize = 16
 type Content struct {
 	ID   uint64
 	Size int64 // at least HeaderSize
+	// Compressible repeats each word of the body eight times, instead of making all of them random.
+	Compressible bool
 }
+
+// compressibleBit holds Content.Compressible in the size word of the header.
+const compressibleBit = 1 << 63
 
 // wordAt returns the eight bytes at offset 8·i. It uses the mixing function of SplitMix64 (Steele, Lea, Flood
 // 2014).
 func (c Content) wordAt(i int64) uint64 {
-	switch i {
-	case 0:
+	switch {
+	case i == 0:
 		return c.ID
-	case 1:
+	case i == 1 && c.Compressible:
+		return uint64(c.Size) | compressibleBit
+	case i == 1:
 		return uint64(c.Size)
+	case c.Compressible:
+		i /= 8
 	}
 	z := c.ID*0xda942042e4dd58b5 + uint64(i)*0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
@@ -114,7 +124,9 @@ func ReadAndVerify(r io.Reader) (Content, error) {
 		}
 		return Content{}, err
 	}
-	c := Content{binary.LittleEndian.Uint64(head[:]), int64(binary.LittleEndian.Uint64(head[8:]))}
+	size := binary.LittleEndian.Uint64(head[8:])
+	c := Content{ID: binary.LittleEndian.Uint64(head[:]), Size: int64(size &^ compressibleBit),
+		Compressible: size&compressibleBit != 0}
 	return c, c.verifyBody(r)
 }
 

@@ -6,13 +6,15 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/fstest"
 	"testing/iotest"
 
 	"pgregory.net/rapid"
 )
 
 func draw(t *rapid.T) Content {
-	return Content{rapid.Uint64().Draw(t, "id"), rapid.Int64Range(HeaderSize, 200_000).Draw(t, "size")}
+	return Content{ID: rapid.Uint64().Draw(t, "id"), Size: rapid.Int64Range(HeaderSize, 200_000).Draw(t, "size"),
+		Compressible: rapid.Bool().Draw(t, "compressible")}
 }
 
 // TestReadAcceptsContent shows that Read accepts a content, and that Bytes, Reader and ReadAt agree.
@@ -40,8 +42,9 @@ func TestReadDetectsCorruption(t *testing.T) {
 		switch rapid.IntRange(0, 2).Draw(t, "how") {
 		case 0:
 			p[i] ^= byte(rapid.IntRange(1, 255).Draw(t, "by"))
-			if other := (Content{binary.LittleEndian.Uint64(p), c.Size}); bytes.Equal(p, other.Bytes()) {
-				return // so few bytes follow the header that they are right for the other number, too
+			other := Content{ID: binary.LittleEndian.Uint64(p), Size: c.Size, Compressible: p[HeaderSize-1] == 0x80}
+			if bytes.Equal(p, other.Bytes()) {
+				return // so few bytes follow the header that they are right for the other header, too
 			}
 		case 1:
 			p = append(p[:i], p[i+1:]...)
@@ -70,6 +73,22 @@ func BenchmarkFill(b *testing.B) {
 	p := make([]byte, 1<<20)
 	b.SetBytes(int64(len(p)))
 	for b.Loop() {
-		Content{1, 1 << 20}.Fill(p, 0)
+		Content{ID: 1, Size: 1 << 20}.Fill(p, 0)
+	}
+}
+
+// An archive is never padded to the requested size, and its excerpts differ even when they start again.
+func TestExcerpts(t *testing.T) {
+	files := fstest.MapFS{"a/b.go": {Data: bytes.Repeat([]byte("text"), 1000)}}
+	if _, err := tarPrefix(files, 10_000); err == nil {
+		t.Error("4,000 bytes of files yielded an archive of 10,000")
+	}
+	archive, err := tarPrefix(files, 4096)
+	if err != nil || len(archive) != 4096 {
+		t.Fatalf("%d bytes, %v", len(archive), err)
+	}
+	first, again := Excerpt(archive, 1, 2048), Excerpt(archive, 3, 2048)
+	if bytes.Equal(first, again) || !bytes.Equal(first[8:], archive[2048+8:]) || !bytes.Equal(first[8:], again[8:]) {
+		t.Errorf("the excerpts start with %.20q and %.20q", first, again)
 	}
 }

@@ -83,9 +83,9 @@ func (c *populatedCluster) writeAndVerify(ctx context.Context) error {
 		id := uint64(len(c.objects))
 		bucket := fmt.Sprint("stock", id)
 		err = errors.Join(err, client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}))
-		for _, size := range []int64{100, 100_000} {
-			v := content.Content{ID: id, Size: size}
-			_, failed := client.PutObject(ctx, bucket, fmt.Sprint(size), v.Reader(), size, "", "",
+		for _, v := range []content.Content{{ID: id, Size: 100}, {ID: id, Size: 100_000},
+			{ID: id, Size: 50_000, Compressible: true}} {
+			_, failed := client.PutObject(ctx, bucket, fmt.Sprint(v.Size), v.Reader(), v.Size, "", "",
 				minio.PutObjectOptions{})
 			err, c.objects = errors.Join(err, failed), append(c.objects, v)
 		}

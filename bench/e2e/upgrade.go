@@ -97,6 +97,9 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
 		{"the upgrade is finished", finish},
+		{"status shows the saving of new compressed blocks", func() error {
+			return errors.Join(c.writeAndVerify(ctx), awaitStatusText(ctx, first, "compression saves"))
+		}},
 		{"the old link and the features of level 2 work", fromLevel1(household.useFeatures)},
 
 		{"two nodes are upgraded to the next level", install(s.nextBinary, 0, 1)},

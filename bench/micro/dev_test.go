@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/bench/content"
 	"granary/core/s3/auth"
 	"granary/prod/config"
 	"granary/prod/daemon"
@@ -74,7 +75,7 @@ func (s *devStore) do(b *testing.B, method, path string, body []byte) {
 func BenchmarkDev(b *testing.B) {
 	s := startDev(b)
 	for _, size := range []int{4 << 10, 1 << 20} {
-		body := bytes.Repeat([]byte("granary!"), size/8)
+		body := content.Content{Size: int64(size)}.Bytes()
 		for _, clients := range []int{1, 16} {
 			b.Run(fmt.Sprintf("PUT/%d/clients=%d", size, clients), func(b *testing.B) {
 				b.SetParallelism(max(clients/2, 1))
