@@ -183,10 +183,10 @@ latency-real: ## Measure the latency of real processes in three zones 100 ms apa
 		-granary $(BIN)/granary -wan $(BIN)/wan $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/latency && exit $$status
 
-uplink: ## Measure uploads over slow uplinks; BEFORE=FILE and GARAGE=FILE add comparisons (needs root)
+uplink: ## Measure uploads over slow uplinks; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan ./experiments/uplink ./plots/cmd/plots
 	@status=0; $$(chrt -r 5 true 2>/dev/null && echo chrt -r 5) $(BIN)/uplink -granary $(BIN)/granary \
-		-wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' $(FLAGS) || status=$$?; \
+		-wan $(BIN)/wan -before '$(BEFORE)' -garage '$(GARAGE)' -minio '$(MINIO)' $(FLAGS) || status=$$?; \
 		$(BIN)/plots experiments/uplink && exit $$status
 
 figures: ## Run the experiments and render their figures

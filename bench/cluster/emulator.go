@@ -85,10 +85,24 @@ func (e *Emulator) StartGarage(ctx context.Context, o Options) (*Cluster, error)
 	return &g.Cluster, nil
 }
 
+// StartMinIO starts a MinIO server for each of the network's three nodes; see StartMinIOCluster.
+func (e *Emulator) StartMinIO(ctx context.Context, o Options) (*Cluster, error) {
+	c := &Cluster{dial: e.Dial}
+	var addresses []string
+	for i, spec := range e.Specs() {
+		c.Nodes = append(c.Nodes, o.PrepareNode(spec))
+		addresses = append(addresses, net.JoinHostPort(e.Places[i].Addr.String(), wanS3Port))
+	}
+	// The wildcard address covers only the interfaces of the node's namespace.
+	return c.startMinIONodes(ctx, addresses, func(*Node) string { return ":" + wanS3Port })
+}
+
+const wanS3Port = "3900"
+
 // wanSpecs returns the specs of the nodes of the named network.
 func wanSpecs(wanBinary, network string, nodes []wan.NodeInfo) (specs []NodeSpec) {
 	for _, p := range nodes {
-		specs = append(specs, NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:3900",
+		specs = append(specs, NodeSpec{Name: p.Name, Zone: p.Zone, S3: "127.0.0.1:" + wanS3Port,
 			Peers:  net.JoinHostPort(p.Addr.String(), "3901"),
 			Prefix: []string{wanBinary, "exec", "-name", network, p.Name, "--"}})
 	}

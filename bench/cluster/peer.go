@@ -92,28 +92,40 @@ func probeWrite(ctx context.Context, client *minio.Core) error {
 // StartMinIOCluster starts three MinIO servers with one drive each and the code 2+1, and waits until they serve
 // requests. The servers talk to each other without TLS. o.Binary is the path of the minio binary.
 func StartMinIOCluster(ctx context.Context, o Options) (*Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
-	defer cancel()
-	c := &Cluster{Key: AccessKey{ID: randomHex(10), Secret: randomHex(20)}}
-	var drives []string
+	c := &Cluster{}
+	var addresses []string
 	for i := range 3 {
 		n, err := newNode(o, fmt.Sprint("minio", i+1), "")
 		if err != nil {
 			return nil, err
 		}
-		// MINIO_CI_CD allows drives on the root file system.
-		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
-			"MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_STORAGE_CLASS_STANDARD=EC:1")
 		address := n.S3
 		if _, err := os.Stat("/.dockerenv"); err == nil {
 			// In a container, MinIO waits forever for a drive's host to stop being a loopback address.
 			address = strings.Replace(address, "127.0.0.1", "0.0.0.0", 1)
 			n.env = append(n.env, "_MINIO_SERVER_LOCAL="+address)
 		}
-		c.Nodes, drives = append(c.Nodes, n), append(drives, "http://"+address+n.DataDir)
+		c.Nodes, addresses = append(c.Nodes, n), append(addresses, address)
+	}
+	return c.startMinIONodes(ctx, addresses, func(n *Node) string { return n.S3 })
+}
+
+// startMinIONodes runs MinIO on the nodes of c, and returns c once they serve requests. The nodes reach each other at
+// the given addresses. listenAddress returns the single address on which a node serves both clients and peers.
+func (c *Cluster) startMinIONodes(ctx context.Context, addresses []string,
+	listenAddress func(*Node) string) (*Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*readyTimeout)
+	defer cancel()
+	c.Key = AccessKey{ID: randomHex(10), Secret: randomHex(20)}
+	var drives []string
+	for i, n := range c.Nodes {
+		// MINIO_CI_CD allows drives on the root file system.
+		n.env = append(n.env, "MINIO_ROOT_USER="+c.Key.ID, "MINIO_ROOT_PASSWORD="+c.Key.Secret, "MINIO_BROWSER=off",
+			"MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_STORAGE_CLASS_STANDARD=EC:1")
+		drives = append(drives, "http://"+addresses[i]+n.DataDir)
 	}
 	for _, n := range c.Nodes {
-		args := append([]string{"server", "--quiet", "--address", n.S3}, drives...)
+		args := append([]string{"server", "--quiet", "--address", listenAddress(n)}, drives...)
 		if err := errors.Join(os.MkdirAll(n.DataDir, 0o700), n.StartProcess(args...)); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}

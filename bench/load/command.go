@@ -2,7 +2,7 @@
 // per operation, throughput, latency, memory and start-up time. Writes are durable, as they are by default.
 // It also measures the speed of the simulator. The results are written as Markdown and CSV.
 //
-// With -before or -garage it alternates between several binaries and prints the ratios of their results.
+// With -before, -garage or -minio it alternates between several binaries and prints the ratios of their results.
 //
 // This package is not public API, and may change at any time.
 package load
@@ -13,9 +13,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"granary/bench/cluster"
+	"granary/bench/content"
 	"granary/bench/harness"
 	"granary/bench/report"
 )
@@ -49,8 +51,9 @@ type benchmark struct {
 
 	concurrency []int // the numbers of concurrent clients
 
-	workloadsOnly bool // skip the memory and startup measurements
-	garage        bool // the binary is Garage
+	workloadsOnly bool   // skip the memory and startup measurements
+	system        system // the kind of binary
+	sources       []byte // the archive from which compressible objects are cut
 }
 
 // Main runs the load subcommand.
@@ -60,10 +63,11 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	h.GranaryFlag(&b.binary)
 	h.ResultsFlag()
 	h.Flags.StringVar(&b.only, "only", "", "measure only what contains one of these: three PUT 4 KiB,one GET")
-	var before, garage string
-	h.ProgramFlag(&before, "before", "", "`path` of an older granary binary to compare with")
-	h.ProgramFlag(&garage, "garage", "", "`path` of a Garage 2 binary to compare with")
-	rounds := h.Flags.Int("rounds", 3, "with -before or -garage: turns of each binary")
+	others := make([]string, len(comparedSystems))
+	for i, s := range comparedSystems {
+		h.ProgramFlag(&others[i], s.name, "", "`path` of the binary of "+s.title+", to compare with")
+	}
+	rounds := h.Flags.Int("rounds", 3, "in a comparison: turns of each binary")
 	clients := h.Flags.Int("clients", 0, "number of concurrent clients; 0: 1, then 16")
 	perCell := h.Flags.Duration("time", 0, "duration of one measurement (5s)")
 	h.Flags.BoolVar(&b.unsigned, "unsigned", false, "do not sign bodies")
@@ -78,8 +82,11 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 		b.concurrency = []int{*clients}
 	}
 	b.results.quick, b.results.machine = *quick, h.MachineInfo
-	if before != "" || garage != "" {
-		return b.compareBinaries(ctx, before, garage, *rounds)
+	if b.sources, err = content.GoSources(ctx, sourcesSize); err != nil {
+		return err
+	}
+	if strings.Join(others, "") != "" {
+		return b.compareBinaries(ctx, others, *rounds)
 	}
 	for _, part := range []func(context.Context) error{b.measureOneNode, b.measureThreeNodes, b.measureStartup,
 		b.measureSimulator} {
@@ -99,8 +106,8 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 // measureOneNode measures a single node.
 func (b *benchmark) measureOneNode(ctx context.Context) error {
 	return b.measureCluster(ctx, "one", func(o cluster.Options) (*cluster.Cluster, error) {
-		if b.garage {
-			return startGarage(ctx, o, 1)
+		if b.system.start != nil {
+			return b.system.start(ctx, o, 1)
 		}
 		c, took, err := cluster.StartDev(ctx, o)
 		if err == nil {
@@ -113,19 +120,11 @@ func (b *benchmark) measureOneNode(ctx context.Context) error {
 // measureThreeNodes measures three nodes in three zones of this machine.
 func (b *benchmark) measureThreeNodes(ctx context.Context) error {
 	return b.measureCluster(ctx, "three", func(o cluster.Options) (*cluster.Cluster, error) {
-		if b.garage {
-			return startGarage(ctx, o, 3)
+		if b.system.start != nil {
+			return b.system.start(ctx, o, 3)
 		}
 		return cluster.StartThreeNodes(ctx, o)
 	})
-}
-
-func startGarage(ctx context.Context, o cluster.Options, nodes int) (*cluster.Cluster, error) {
-	g, err := cluster.StartGarage(ctx, o, nodes)
-	if err != nil {
-		return nil, err
-	}
-	return &g.Cluster, nil
 }
 
 // startClusterFunc starts a cluster to be measured.

@@ -11,18 +11,18 @@ import (
 	"granary/bench/report"
 )
 
-// compareBinaries measures this build, an older build and Garage in alternating rounds; an empty path omits
-// that binary. It prints the median results of each workload and their ratios. Absolute times on one machine
+// compareBinaries measures this build and others in alternating rounds. paths holds a binary, or nothing, for each of
+// comparedSystems. It prints the median results of each workload and their ratios. Absolute times on one machine
 // drift by more than the effect of most changes, whereas ratios within a run are stable.
-func (b *benchmark) compareBinaries(ctx context.Context, before, garage string, rounds int) (err error) {
+func (b *benchmark) compareBinaries(ctx context.Context, paths []string, rounds int) (err error) {
 	b.workloadsOnly = true
 	all := []*benchmark{b}
-	for _, path := range []string{before, garage} {
+	for i, path := range paths {
 		if path == "" {
 			continue
 		}
 		other := *b
-		other.binary, other.garage = path, path == garage
+		other.binary, other.system = path, comparedSystems[i]
 		all = append(all, &other)
 	}
 	for round := range rounds {
@@ -42,30 +42,23 @@ func (b *benchmark) compareBinaries(ctx context.Context, before, garage string, 
 	return err
 }
 
-// reportRatios reports the comparison with another binary as before.md or garage.md.
+// reportRatios reports the comparison with another binary as before.md, garage.md or minio.md.
 func (b *benchmark) reportRatios(ctx context.Context, other *benchmark, rounds int) error {
-	name, title := "before", "an older one"
-	if other.garage {
-		name, title = "garage", "Garage"
-	}
+	name := other.system.name
 	version, err := other.binaryVersion(ctx)
 	if err != nil {
 		return err
 	}
 	text := fmt.Sprintf("# This build and %s\n\nWritten by `go run ./bench load -%s FILE -time %v`. %s.\n\n"+
-		"The other binary is %s.\nBoth sync what they acknowledge. They had turns in %d rounds; the "+
-		"numbers are medians of the rounds.\nBelow a ratio of 1 this build is better.\n\n%s", title, name,
-		b.duration, b.results.machine, version, rounds, ratioTable(other.results.rows, b.results.rows))
+		"The other binary is %s.\n%s\nThey had turns in %d rounds; the numbers are medians of the rounds.\n"+
+		"Below a ratio of 1 this build is better.\n\n%s", other.system.title, name, b.duration, b.results.machine,
+		version, other.system.settings, rounds, ratioTable(other.results.rows, b.results.rows))
 	return b.harness.WriteReport(name+".md", text)
 }
 
 // binaryVersion returns the version string that the binary prints.
 func (b *benchmark) binaryVersion(ctx context.Context) (string, error) {
-	ask := "version"
-	if b.garage {
-		ask = "--version"
-	}
-	out, err := exec.CommandContext(ctx, b.binary, ask).Output()
+	out, err := exec.CommandContext(ctx, b.binary, b.system.versionArg).Output()
 	return strings.Join(strings.Fields(string(out)), " "), err
 }
 

@@ -41,7 +41,7 @@ func formatMegabytes(n int64) string { return fmt.Sprintf("%.0f MB", float64(n)/
 // must have been idle until then.
 func (s *clusterBenchmark) measureUploadMemory(ctx context.Context) error {
 	err := s.runParallel(16, func(w int, client *minio.Core) error {
-		return s.put(ctx, client, fmt.Sprintf("uploads/%d", w), bigSize)
+		return s.put(ctx, client, fmt.Sprintf("uploads/%d", w), bigObject)
 	})
 	if err != nil {
 		return err

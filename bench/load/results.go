@@ -101,7 +101,8 @@ func (r *results) write(folder string) error {
 	text := "# Load\n\nWritten by `" + command + "`. " + r.machine + ".\n\n" +
 		"CPU is that of all server processes; the clients (minio-go) run on the same machine. Writes are\n" +
 		"durable: synced before they are acknowledged. Aim: half of what the best comparable store needs\n" +
-		"on three nodes.\n\n" +
+		"on three nodes. Objects are random bytes, except for the source code, which is cut from a tar archive of\n" +
+		"the Go distribution.\n\n" +
 		report.MarkdownTable(columns, cells) + "\n" + report.MarkdownTable(factColumns, facts)
 	path := filepath.Join(folder, "load.md")
 	fmt.Println("written:", path)

@@ -32,13 +32,23 @@ type clusterBenchmark struct {
 	lastContentID atomic.Uint64
 }
 
-// sizes lists the object sizes at which PUT, GET and DELETE are measured.
-var sizes = []struct {
-	name  string
-	bytes int64
-}{{"4 KiB", 4 << 10}, {"1 MiB", 1 << 20}, {"64 MiB", bigSize}}
+// objectKind is a size and a kind of content.
+type objectKind struct {
+	name    string
+	bytes   int64
+	sources bool // excerpts from an archive of Go sources, instead of random bytes
+}
 
-const bigSize = 64 << 20
+var (
+	smallObject = objectKind{name: "4 KiB", bytes: 4 << 10}
+	bigObject   = objectKind{name: "64 MiB", bytes: bigSize}
+)
+
+// objectKinds lists the objects with which PUT, GET and DELETE are measured.
+var objectKinds = []objectKind{smallObject, {name: "1 MiB", bytes: 1 << 20}, bigObject,
+	{name: "source code of 1 MiB", bytes: 1 << 20, sources: true}}
+
+const bigSize, sourcesSize = 64 << 20, 96 << 20
 
 // workload describes one measurement: an operation, an object size and a number of clients.
 type workload struct {
@@ -73,8 +83,8 @@ func (s *clusterBenchmark) measureAll(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, size := range sizes {
-		if err := s.measureObjectSize(ctx, size.name, size.bytes); err != nil {
+	for _, kind := range objectKinds {
+		if err := s.measureObjectKind(ctx, kind); err != nil {
 			return err
 		}
 	}
@@ -87,8 +97,9 @@ func (s *clusterBenchmark) measureAll(ctx context.Context) error {
 	return s.measureIdleMemory(ctx, "after all load")
 }
 
-// measureObjectSize measures PUT, GET and DELETE for one object size.
-func (s *clusterBenchmark) measureObjectSize(ctx context.Context, name string, bytes int64) error {
+// measureObjectKind measures PUT, GET and DELETE for one kind of object.
+func (s *clusterBenchmark) measureObjectKind(ctx context.Context, kind objectKind) error {
+	name, bytes := kind.name, kind.bytes
 	var keys []string
 	most := 0
 	if bytes == bigSize {
@@ -98,7 +109,7 @@ func (s *clusterBenchmark) measureObjectSize(ctx context.Context, name string, b
 		var mu sync.Mutex
 		err := s.measureWorkload(ctx, workload{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			key := fmt.Sprintf("%s/%d/%07d", name, n, i)
-			err := s.put(ctx, client, key, bytes)
+			err := s.put(ctx, client, key, kind)
 			if err == nil {
 				mu.Lock()
 				defer mu.Unlock()
@@ -116,7 +127,7 @@ func (s *clusterBenchmark) measureObjectSize(ctx context.Context, name string, b
 		}
 		for i := range 20 {
 			keys = append(keys, fmt.Sprintf("%s/%d", name, i))
-			if err := s.put(ctx, s.clients[0], keys[i], bytes); err != nil {
+			if err := s.put(ctx, s.clients[0], keys[i], kind); err != nil {
 				return err
 			}
 		}
@@ -132,13 +143,15 @@ func (s *clusterBenchmark) measureObjectSize(ctx context.Context, name string, b
 	return s.measureDeletes(ctx, name, keys)
 }
 
-func (s *clusterBenchmark) put(ctx context.Context, client *minio.Core, key string, size int64) error {
-	c := content.Content{ID: s.lastContentID.Add(1), Size: size}
+func (s *clusterBenchmark) put(ctx context.Context, client *minio.Core, key string, kind objectKind) error {
+	c := content.Content{ID: s.lastContentID.Add(1), Size: kind.bytes}
 	var body io.Reader = c.Reader()
-	if size < bigSize {
+	if kind.sources {
+		body = bytes.NewReader(content.Excerpt(s.sources, c.ID, int(c.Size)))
+	} else if c.Size < bigSize {
 		body = bytes.NewReader(c.Bytes())
 	}
-	_, err := client.PutObject(ctx, bucket, key, body, size, "", "",
+	_, err := client.PutObject(ctx, bucket, key, body, c.Size, "", "",
 		minio.PutObjectOptions{DisableContentSha256: s.unsigned})
 	return err
 }
@@ -190,7 +203,7 @@ func (s *clusterBenchmark) measureList(ctx context.Context) error {
 	var filled atomic.Int64
 	err := s.runParallel(16, func(_ int, client *minio.Core) error {
 		for i := filled.Add(1) - 1; i < int64(s.listedKeys); i = filled.Add(1) - 1 {
-			if err := s.put(ctx, client, listKey(int(i)), 4<<10); err != nil {
+			if err := s.put(ctx, client, listKey(int(i)), smallObject); err != nil {
 				return err
 			}
 		}

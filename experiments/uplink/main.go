@@ -2,7 +2,7 @@
 
 // Command uplink measures real clusters behind slow uplinks with long queues: the time and the bytes of an
 // upload, and the delay that it adds to the household's other traffic. It compares this build of granary with
-// an earlier one and with Garage, and fails if this build misses a target. It must run as root. See README.md.
+// an earlier one, Garage and MinIO, and fails if this build misses a target. It must run as root. See README.md.
 package main
 
 import (
@@ -31,6 +31,7 @@ const (
 	current = "granary"
 	before  = "before"
 	garage  = "garage"
+	minIO   = "minio"
 )
 
 // system is a store under test.
@@ -75,15 +76,16 @@ func main() {
 
 func parseFlags() (e *experiment, err error) {
 	e = &experiment{results: results{}}
-	systems := []system{{name: current}, {name: before}, {name: garage}}
+	systems := []system{{name: current}, {name: before}, {name: garage}, {name: minIO}}
 	flag.StringVar(&systems[0].binary, current, "bin/granary", "`binary` under test; empty omits it")
 	flag.StringVar(&systems[1].binary, before, "", "earlier granary `binary` to compare with")
 	flag.StringVar(&systems[2].binary, garage, "", "Garage 2 `binary` to compare with")
+	flag.StringVar(&systems[3].binary, minIO, "", "MinIO `binary` to compare with, in all scenarios but repair")
 	flag.StringVar(&e.wan, "wan", "bin/wan", "path of the `binary`")
 	only := flag.String("only", "", "comma-separated `scenarios` to run, of "+strings.Join(scenarioNames(), ", ")+
 		"; their results are only printed")
 	rates := flag.String("rates", "5,50,100,300,1000", "uplink rates of the sweep, in `Mbit/s`")
-	flag.IntVar(&e.runs, "runs", 3, "repetitions of the upload scenario")
+	flag.IntVar(&e.runs, "runs", 3, "repetitions of the scenarios upload and sources")
 	flag.IntVar(&e.parallel, "parallel", 2*runtime.NumCPU(),
 		"clusters that run at the same time, on uplinks of up to 20 Mbit/s")
 	flag.DurationVar(&e.idle, "idle", 90*time.Second, "duration of the idle scenario")
@@ -93,9 +95,10 @@ func parseFlags() (e *experiment, err error) {
 	flag.StringVar(&e.out, "out", "experiments/uplink", "`directory` for the results of a complete run")
 	ratio := flag.Float64("ratio", 0.5, "target for the time of the PUT relative to -before; 1.05 checks for a "+
 		"regression")
+	sourcesRatio := flag.Float64("sources-ratio", 0.25, "like -ratio, for the PUT of Go sources")
 	flag.Parse()
-	relative := slices.IndexFunc(rows, func(w row) bool { return w.metric == putTime && w.relativeTo == before })
-	rows[relative].limit = *ratio
+	setLimitRelativeToBefore(putTime, *ratio)
+	setLimitRelativeToBefore(sourcesSeconds, *sourcesRatio)
 	if e.runs < 1 || e.parallel < 1 || e.idle <= 0 || flag.NArg() > 0 {
 		return nil, errors.New("-runs, -parallel and -idle must be positive, and there are no arguments")
 	}
@@ -161,12 +164,14 @@ func (e *experiment) listTrials() (trials []trial) {
 			continue
 		case s.name == "sweep":
 			rates = e.rates
-		case s.name == "upload":
+		case s.name == "upload", s.name == "sources":
 			rates = slices.Repeat(rates, e.runs)
 		}
 		for _, mbit := range rates {
 			for _, system := range e.systems {
-				trials = append(trials, trial{scenario: s, system: system, mbit: mbit})
+				if system.name != minIO || s.name != "repair" {
+					trials = append(trials, trial{scenario: s, system: system, mbit: mbit})
+				}
 			}
 		}
 	}

@@ -21,6 +21,10 @@ const (
 	copiesTime      metric = "copies_time"     // until every node has the object, in the same unit
 	putCPU          metric = "put_cpu_seconds" // of all nodes together, during the PUT
 	uplinkBytes     metric = "uplink_bytes"
+	sourcesSeconds  metric = "sources_seconds"
+	sourcesCPU      metric = "sources_cpu_seconds"
+	sourcesBytes    metric = "sources_uplink_bytes"
+	sourcesSpace    metric = "sources_disk_bytes" // on all nodes together, per byte of the object
 	againBytes      metric = "again_bytes"
 	uploadPing      metric = "upload_ping_ms"
 	smallPutLatency metric = "small_put_ms"
@@ -87,6 +91,13 @@ var rows = []row{
 	{"the same, for content that the bucket already holds", homeMbit, againBytes, "", 0.05},
 	{"median ping during the PUT, ms", homeMbit, uploadPing, "", 60},
 	{"median small PUT during it, ms", homeMbit, smallPutLatency, "", 75},
+	{"PUT of 24 MiB of Go sources, seconds", homeMbit, sourcesSeconds, "", noTarget},
+	{"the same, relative to the earlier build", homeMbit, sourcesSeconds, before, 0.25},
+	{"the same, relative to Garage", homeMbit, sourcesSeconds, garage, 0.666},
+	{"CPU seconds of all nodes during it", homeMbit, sourcesCPU, "", noTarget},
+	{"bytes on the client's uplink per byte of sources", homeMbit, sourcesBytes, "", noTarget},
+	{"bytes in the files of all nodes per byte of sources", homeMbit, sourcesSpace, "", noTarget},
+	{"the same, relative to Garage", homeMbit, sourcesSpace, garage, 1.1},
 	{"median ping from a zone that serves a repair, ms", homeMbit, repairPing, "", 50},
 	{"repair of 24 MiB, seconds", homeMbit, repairSeconds, "", noTarget},
 	{"traffic of an idle node, MB per day", homeMbit, idleMegabytes, "", noTarget},
@@ -94,6 +105,11 @@ var rows = []row{
 	{"the same, relative to the earlier build", homeMbit, idleMegabytes, before, 1.02},
 	{"`aws s3 cp` of 100 MB at 10 Mbit/s needs a retry (1 is yes)", awsMbit, awsRetried, "", 0},
 	{"its time if not, seconds", awsMbit, awsSeconds, "", noTarget},
+}
+
+// setLimitRelativeToBefore replaces the target for the ratio of a metric to that of the earlier build.
+func setLimitRelativeToBefore(m metric, limit float64) {
+	rows[slices.IndexFunc(rows, func(w row) bool { return w.metric == m && w.relativeTo == before })].limit = limit
 }
 
 // lookup returns the values of a row for a system, or nil if they were not measured.

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,7 @@ var scenarios = []scenario{
 	{"repair", homeMbit, (*testbed).measureRepair},
 	{"again", homeMbit, (*testbed).measureAgain},
 	{"upload", homeMbit, (*testbed).measureUpload},
+	{"sources", homeMbit, (*testbed).measureSources},
 	{"sweep", 0, (*testbed).measureUpload},
 }
 
@@ -108,6 +110,53 @@ func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallP
 		putSeconds: took.Seconds(), putTime: took.Seconds() / bound, copiesTime: copied.Seconds() / bound,
 		uploadPing: pingMillis, smallPutLatency: putMillis, putCPU: (usage.CPU - usageBefore.CPU).Seconds(),
 	}, nil
+}
+
+// measureSources times one PUT of real, compressible files, and measures the space that they take.
+func (b *testbed) measureSources(ctx context.Context) (values, error) {
+	archive, err := content.GoSources(ctx, int(objectSize(b.mbit)))
+	if err != nil {
+		return nil, err
+	}
+	if _, err := b.put(ctx, "small", newContent(smallSize)); err != nil {
+		return nil, err
+	}
+	if err := sleep(ctx, time.Second); err != nil {
+		return nil, err
+	}
+	empty, err := b.storedBytes()
+	if err != nil {
+		return nil, err
+	}
+
+	measured, size := values{}, int64(len(archive))
+	sent, err := b.countSent(zones[:1], func() error {
+		usageBefore, beforeErr := b.Usage()
+		took, err := b.putBody(ctx, "sources.tar", bytes.NewReader(archive), size)
+		usage, usageErr := b.Usage()
+		measured[sourcesSeconds], measured[sourcesCPU] = took.Seconds(), (usage.CPU - usageBefore.CPU).Seconds()
+		return errors.Join(beforeErr, err, usageErr, b.awaitQuiet(ctx))
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	// The stored size is not known in advance, so a missing copy shows only as a difference between the nodes.
+	var stored int64
+	err = cluster.Poll(ctx, 250*time.Millisecond, func() error {
+		sizes, err := b.storedBytes()
+		stored = 0
+		for i := range sizes {
+			sizes[i] -= empty[i]
+			stored += sizes[i]
+		}
+		if err == nil && slices.Min(sizes) < slices.Max(sizes)*99/100 {
+			err = fmt.Errorf("the nodes store different amounts: %v bytes", sizes)
+		}
+		return err
+	})
+	measured[sourcesBytes], measured[sourcesSpace] = sent/float64(size), float64(stored)/float64(size)
+	return measured, err
 }
 
 // measureAgain counts the bytes of an upload whose content the bucket already holds.

@@ -7,6 +7,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -63,10 +64,15 @@ func (e *experiment) startTestbed(ctx context.Context, t trial, folder string) (
 		}
 	}
 	o := cluster.Options{Binary: t.system.binary, Folder: folder}
-	if b.system == garage {
+	switch b.system {
+	case garage:
 		b.Cluster, err = b.network.StartGarage(ctx, o)
-	} else if b.Cluster, err = b.network.StartGranary(ctx, o); err == nil {
-		err = errors.Join(b.WaitConnected(ctx), b.WaitLayoutStable(ctx))
+	case minIO:
+		b.Cluster, err = b.network.StartMinIO(ctx, o)
+	default:
+		if b.Cluster, err = b.network.StartGranary(ctx, o); err == nil {
+			err = errors.Join(b.WaitConnected(ctx), b.WaitLayoutStable(ctx))
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -88,8 +94,12 @@ func newContent(size int64) content.Content { return content.Content{ID: rand.Ui
 
 // put uploads an object in a single request, and returns the time that this took.
 func (b *testbed) put(ctx context.Context, key string, c content.Content) (time.Duration, error) {
+	return b.putBody(ctx, key, c.Reader(), c.Size)
+}
+
+func (b *testbed) putBody(ctx context.Context, key string, body io.Reader, size int64) (time.Duration, error) {
 	began := time.Now()
-	_, err := b.client.PutObject(ctx, bucket, key, c.Reader(), c.Size, "", "",
+	_, err := b.client.PutObject(ctx, bucket, key, body, size, "", "",
 		minio.PutObjectOptions{DisableContentSha256: true})
 	return time.Since(began), err
 }
@@ -123,14 +133,20 @@ func (b *testbed) countSent(zones []string, f func() error) (sent float64, err e
 
 // blockFolder returns the directory in which a node stores its blocks.
 func (b *testbed) blockFolder(n *cluster.Node) string {
-	if b.system == garage {
+	switch b.system {
+	case garage:
 		return filepath.Join(n.DataDir, "data")
+	case minIO:
+		return filepath.Join(n.DataDir, bucket)
 	}
 	return filepath.Join(n.DataDir, "blocks")
 }
 
-// awaitCopies waits until every node stores size bytes of blocks.
+// awaitCopies waits until every node stores its share of size bytes of incompressible content.
 func (b *testbed) awaitCopies(ctx context.Context, size int64) error {
+	if b.system == minIO {
+		size /= 2 // a fragment of the code 2+1
+	}
 	for _, n := range b.Nodes {
 		if err := awaitFiles(ctx, b.blockFolder(n), size); err != nil {
 			return err
@@ -139,25 +155,38 @@ func (b *testbed) awaitCopies(ctx context.Context, size int64) error {
 	return nil
 }
 
+// storedBytes returns the total size of the block files of each node.
+func (b *testbed) storedBytes() ([]int64, error) {
+	sizes, errs := make([]int64, len(b.Nodes)), make([]error, len(b.Nodes))
+	for i, n := range b.Nodes {
+		sizes[i], errs[i] = sumFileSizes(b.blockFolder(n))
+	}
+	return sizes, errors.Join(errs...)
+}
+
 // awaitFiles waits until the files under folder have at least size bytes in total.
 func awaitFiles(ctx context.Context, folder string, size int64) error {
 	return cluster.Poll(ctx, 250*time.Millisecond, func() error {
-		var total int64
-		err := filepath.WalkDir(folder, func(_ string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() {
-				return err
-			}
-			info, err := d.Info()
-			if err == nil {
-				total += info.Size()
-			}
-			return err
-		})
+		total, err := sumFileSizes(folder)
 		if err == nil && total < size {
 			err = fmt.Errorf("%s has %d of %d bytes", folder, total, size)
 		}
 		return err
 	})
+}
+
+func sumFileSizes(folder string) (total int64, err error) {
+	err = filepath.WalkDir(folder, func(_ string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		info, err := d.Info()
+		if err == nil {
+			total += info.Size()
+		}
+		return err
+	})
+	return total, err
 }
 
 // The network is quiet if all zones together send less than quietBytes in quietInterval.
