@@ -35,20 +35,20 @@ func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
 	if err != nil {
 		return err
 	}
-	u, err := s.findUser(ctx, text)
+	u, err := s.directory.findUser(ctx, text)
 	if err != nil {
 		return err
 	}
-	return s.updateAddress(ctx, name, func(a *addressEntry) error {
+	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		switch {
 		case a.Bucket == "":
-			*a = addressEntry{Bucket: u.name, Alias: true}
-		case !a.Alias || a.Removing || slices.Contains(a.buckets(), u.name):
+			*a = addressEntry{Bucket: u.bucket.name, Alias: true}
+		case !a.Alias || a.Removing || slices.Contains(a.buckets(), u.bucket.name):
 			return fmt.Errorf("address %s %w", name, ErrExists)
 		case len(a.buckets()) >= aliasUsersMax:
 			return fmt.Errorf("%w: an alias can have at most %d users", ErrLimit, aliasUsersMax)
 		default:
-			a.Others = append(a.Others, u.name)
+			a.Others = append(a.Others, u.bucket.name)
 		}
 		return nil
 	})
@@ -62,15 +62,15 @@ func (s *Store) RemoveAlias(ctx context.Context, text, alias string) error {
 	if err != nil {
 		return err
 	}
-	u, err := s.findUser(ctx, text)
+	u, err := s.directory.findUser(ctx, text)
 	if err != nil {
 		return err
 	}
-	return s.updateAddress(ctx, name, func(a *addressEntry) error {
-		if !a.Alias || !slices.Contains(a.buckets(), u.name) {
+	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
+		if !a.Alias || !slices.Contains(a.buckets(), u.bucket.name) {
 			return fmt.Errorf("%w: %s is not an alias of %s", ErrInvalid, alias, text)
 		}
-		a.removeBucket(u.name)
+		a.removeBucket(u.bucket.name)
 		return nil
 	})
 }

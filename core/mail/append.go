@@ -315,7 +315,7 @@ func (a *appender) lastRowsSearch(prefix string, n int) client.Search {
 // checkClaimConflict reads the end of the log and returns the highest timestamp found. It returns errConflict if
 // another claim includes a UID at or above claim.First.
 func (a *appender) checkClaimConflict(ctx context.Context, claim *logRow) (prev uint64, err error) {
-	found, err := a.readBatch(ctx, a.lastRowsSearch(claimPrefix, 3), a.lastRowsSearch(changePrefix, 1),
+	found, err := a.bucket.readBatch(ctx, a.lastRowsSearch(claimPrefix, 3), a.lastRowsSearch(changePrefix, 1),
 		a.lastRowsSearch(conditionalPrefix, 1), itemSearch(mailboxPartition(a.id), pointerKey))
 	if err != nil {
 		return 0, err

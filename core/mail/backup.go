@@ -58,7 +58,7 @@ func isDamaged(err error) bool { return errors.Is(err, ErrDamaged) }
 // Source: DESIGN.md, "Backup and restore".
 func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]TransferResult, error) {
 	at := s.env.Wall().UTC().Truncate(time.Millisecond)
-	directory, users, err := s.readDirectory(ctx)
+	directory, users, err := s.directory.readDirectory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -90,11 +90,11 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 
 // readDirectory returns all items of the directory and the users in it. With Config.Bucket, there is no
 // directory and one user.
-func (s *server) readDirectory(ctx context.Context) (*archiveFile, []TransferResult, error) {
-	if s.config.Bucket != "" {
-		return nil, []TransferResult{{Bucket: s.config.Bucket}}, nil
+func (d *directory) readDirectory(ctx context.Context) (*archiveFile, []TransferResult, error) {
+	if d.config.Bucket != "" {
+		return nil, []TransferResult{{Bucket: d.config.Bucket}}, nil
 	}
-	b, directory := s.newBucket(DirectoryBucket), &archiveFile{}
+	b, directory := d.newBucket(DirectoryBucket), &archiveFile{}
 	partitions, err := b.listPartitions(ctx, addressPartition)
 	if err == nil {
 		err = b.copyPartitions(ctx, directory, partitions...)

@@ -67,15 +67,15 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 	name, c := id.String(), u.config.Vault.Cipher(s.Key)
 	var raw []byte
 	for chunk := range slices.Chunk(message, chunkSize) {
-		raw = c.Seal(raw, chunkNonce(int64(len(s.ChunkEnds))), u.compress(chunk), []byte(rawPrefix+name))
+		raw = c.Seal(raw, chunkNonce(int64(len(s.ChunkEnds))), u.coders.compress(chunk), []byte(rawPrefix+name))
 		s.ChunkEnds = append(s.ChunkEnds, int64(len(raw)))
 	}
-	waitPut := u.runAsync(ctx, func(ctx context.Context) error { return u.putObject(ctx, rawPrefix+name, raw) })
+	waitPut := u.runAsync(ctx, func(ctx context.Context) error { return u.bucket.putObject(ctx, rawPrefix+name, raw) })
 	sealed, err := u.encryptValue(ctx, "summary/"+name, s)
 	if putErr := waitPut(); putErr != nil {
 		return putErr
 	} else if err == nil {
-		_, err = u.insertItem(ctx, summaryPartition(name), name, "", sealed)
+		_, err = u.bucket.insertItem(ctx, summaryPartition(name), name, "", sealed)
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 	for n, i := range indexes {
 		searches[n] = itemSearch(summaryPartition(blobs[i].String()), blobs[i].String())
 	}
-	values, err := a.readImmutable(ctx, searches)
+	values, err := a.bucket.readImmutable(ctx, searches)
 	if err != nil {
 		return err
 	}
@@ -175,14 +175,14 @@ func (a *Account) ReadMessage(ctx context.Context, s *Summary, offset, n int64, 
 	for offset < end {
 		first := offset / chunkSize
 		limit := min(first+chunksPerRequest, (end+chunkSize-1)/chunkSize)
-		raw, err := a.getObjectRange(ctx, name, starts[first], starts[limit]-starts[first])
+		raw, err := a.bucket.getObjectRange(ctx, name, starts[first], starts[limit]-starts[first])
 		if s3client.IsNotFound(err) {
 			return fmt.Errorf("%w: %s", ErrNoMessage, name)
 		} else if err != nil {
 			return err
 		}
 		for i := first; i < limit; i++ {
-			chunk, err := a.decryptAndDecompress(c, name, chunkNonce(i),
+			chunk, err := a.coders.decryptAndDecompress(c, name, chunkNonce(i),
 				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])
 			from, to := offset-i*chunkSize, min(end-i*chunkSize, chunkSize)
 			if err == nil && int64(len(chunk)) < to {

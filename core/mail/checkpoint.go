@@ -149,7 +149,7 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 	} else if p.Size < 0 || p.Size > plaintextMax {
 		return nil, errBadCheckpoint
 	}
-	data, err := m.getObjectRange(ctx, checkpointObjectKey(m.id, p.ID), 0, p.Size)
+	data, err := m.bucket.getObjectRange(ctx, checkpointObjectKey(m.id, p.ID), 0, p.Size)
 	if err == nil {
 		data, err = m.owner.decryptBytes(ctx, checkpointObjectKey(m.id, p.ID), data)
 	}
@@ -219,7 +219,7 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 		data, err = m.encryptBytes(ctx, checkpointObjectKey(m.id, next.id), data)
 	}
 	if err == nil {
-		err = m.putObject(ctx, checkpointObjectKey(m.id, next.id), data)
+		err = m.bucket.putObject(ctx, checkpointObjectKey(m.id, next.id), data)
 	}
 	p := checkpointPointer{ID: next.id, Size: int64(len(data)), Stamp: next.view.HighestModSeq}
 	if err == nil {
@@ -227,7 +227,7 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	}
 	m.env.Sometimes("mail checkpoints collided", errors.Is(err, errConflict))
 	if errors.Is(err, errConflict) {
-		return m.deleteObject(ctx, checkpointObjectKey(m.id, next.id))
+		return m.bucket.deleteObject(ctx, checkpointObjectKey(m.id, next.id))
 	} else if err == nil {
 		err = m.deleteRows(ctx, next.Folded)
 	}
@@ -237,7 +237,7 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 		}
 	}
 	if err == nil && old.ID != 0 {
-		err = m.deleteObject(ctx, checkpointObjectKey(m.id, old.ID))
+		err = m.bucket.deleteObject(ctx, checkpointObjectKey(m.id, old.ID))
 	}
 	return err
 }
@@ -248,7 +248,7 @@ func (m *Mailbox) swapCheckpointPointer(ctx context.Context, token client.Causal
 	if err != nil {
 		return "", err
 	}
-	return m.compareAndSwap(ctx, mailboxPartition(m.id), pointerKey, token, value)
+	return m.bucket.compareAndSwap(ctx, mailboxPartition(m.id), pointerKey, token, value)
 }
 
 func (m *Mailbox) deleteRows(ctx context.Context, rows []checkpointedRow) error {
@@ -258,5 +258,5 @@ func (m *Mailbox) deleteRows(ctx context.Context, rows []checkpointedRow) error 
 			list = append(list, client.BatchWrite{PK: mailboxPartition(m.id), SK: f.Key, Token: &f.Token})
 		}
 	}
-	return m.insertAll(ctx, list)
+	return m.bucket.insertAll(ctx, list)
 }

@@ -27,9 +27,9 @@ type Recipient struct {
 func (s *Store) Recipient(ctx context.Context, address string) (*Recipient, error) {
 	r := &Recipient{address: address}
 	var err error
-	r.users, err = s.findUsersBySubaddress(ctx, address)
+	r.users, err = s.directory.findUsersBySubaddress(ctx, address)
 	if _, domain, ok := strings.Cut(address, "@"); ok && errors.Is(err, ErrNoUser) && s.config.Bucket == "" {
-		r.users, err = s.findUsers(ctx, catchAllPrefix+domain)
+		r.users, err = s.directory.findUsers(ctx, catchAllPrefix+domain)
 		r.catchAll = true
 	}
 	if err == nil {
@@ -112,14 +112,14 @@ type userCopy struct {
 func (c userCopies) addUsers(r *Recipient) bool {
 	before := len(c)
 	for _, u := range r.users {
-		c[u.name] = &userCopy{}
+		c[u.bucket.name] = &userCopy{}
 	}
 	return len(c) == before+len(r.users)
 }
 
 // deliverOnce returns the result of deliver, which it calls only the first time for a user.
 func (c userCopies) deliverOnce(u *user, deliver func() error) error {
-	state := c[u.name]
+	state := c[u.bucket.name]
 	if !state.attempted {
 		state.attempted, state.err = true, deliver()
 	}
@@ -129,7 +129,7 @@ func (c userCopies) deliverOnce(u *user, deliver func() error) error {
 // deliverCopies delivers a message to the recipient's users, except those who have been attempted already.
 func (r *Recipient) deliverCopies(ctx context.Context, message []byte, copies userCopies) error {
 	// An attempted user has passed the checks, and must not fail them now because of that very copy.
-	if !slices.ContainsFunc(r.users, func(u *user) bool { return copies[u.name].attempted }) {
+	if !slices.ContainsFunc(r.users, func(u *user) bool { return copies[u.bucket.name].attempted }) {
 		if err := r.users[0].checkMessageSize(message); err != nil {
 			return err
 		}
@@ -216,9 +216,9 @@ func (u *user) fileMessage(ctx context.Context, message []byte) error {
 // OwnsAddress reports whether the user may send from address, which must be the user's primary address or
 // one of its aliases. A catch-all alias grants no address.
 func (a *Account) OwnsAddress(ctx context.Context, address string) (bool, error) {
-	users, err := a.findUsersBySubaddress(ctx, address)
+	users, err := a.directory.findUsersBySubaddress(ctx, address)
 	if errors.Is(err, ErrNoUser) || isCatchAll(address) {
 		return false, nil
 	}
-	return slices.ContainsFunc(users, func(u *user) bool { return u.name == a.name }), err
+	return slices.ContainsFunc(users, func(u *user) bool { return u.bucket.name == a.bucket.name }), err
 }

@@ -70,16 +70,22 @@ func canonicalAddress(text string) (string, error) {
 	return text, nil
 }
 
+// directory maps email addresses to users, through the bucket DirectoryBucket.
+type directory struct {
+	*server
+	addresses map[string]cachedAddress // recent look-ups; guarded by server.lock
+}
+
 // readAddress returns the directory entry of an email address.
 //
 // Errors: ErrNoUser. A missing directory bucket is reported as a different error, because ErrNoUser would
 // bounce the mail of all users.
-func (s *server) readAddress(ctx context.Context, text string) (a addressEntry, err error) {
+func (d *directory) readAddress(ctx context.Context, text string) (a addressEntry, err error) {
 	name, err := canonicalAddress(text)
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", ErrNoUser, err)
 	}
-	found, err := s.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(addressPartition, name))
+	found, err := d.newBucket(DirectoryBucket).readBatch(ctx, itemSearch(addressPartition, name))
 	if err == nil {
 		a, err = decodeUnencrypted[addressEntry](firstLiveValue(found[0]...), kindAddress)
 	}
@@ -93,11 +99,11 @@ func (s *server) readAddress(ctx context.Context, text string) (a addressEntry, 
 
 // updateAddress atomically modifies the directory entry of an address. An entry with an empty Bucket stands
 // for an absent entry.
-func (s *server) updateAddress(ctx context.Context, name string, change func(*addressEntry) error) error {
-	s.lock.Lock()
-	delete(s.addresses, name)
-	s.lock.Unlock()
-	return s.newBucket(DirectoryBucket).updateItem(ctx, addressPartition, name, func(old []byte) ([]byte, error) {
+func (d *directory) updateAddress(ctx context.Context, name string, change func(*addressEntry) error) error {
+	d.lock.Lock()
+	delete(d.addresses, name)
+	d.lock.Unlock()
+	return d.newBucket(DirectoryBucket).updateItem(ctx, addressPartition, name, func(old []byte) ([]byte, error) {
 		a, err := decodeUnencrypted[addressEntry](old, kindAddress)
 		if err == nil {
 			err = change(&a)
@@ -110,8 +116,8 @@ func (s *server) updateAddress(ctx context.Context, name string, change func(*ad
 }
 
 // addAddress creates the directory entry of a new address. Errors: ErrExists.
-func (s *server) addAddress(ctx context.Context, name string, row addressEntry) error {
-	return s.updateAddress(ctx, name, func(a *addressEntry) error {
+func (d *directory) addAddress(ctx context.Context, name string, row addressEntry) error {
+	return d.updateAddress(ctx, name, func(a *addressEntry) error {
 		if a.Bucket != "" {
 			return fmt.Errorf("address %s %w", name, ErrExists)
 		}
@@ -123,8 +129,8 @@ func (s *server) addAddress(ctx context.Context, name string, row addressEntry) 
 // findUser returns the user who owns an address or alias. The user's profile may not be loaded yet.
 //
 // Errors: ErrNoUser, also for a shared alias or a catch-all, which identify no single user.
-func (s *server) findUser(ctx context.Context, text string) (*user, error) {
-	users, err := s.findUsers(ctx, text)
+func (d *directory) findUser(ctx context.Context, text string) (*user, error) {
+	users, err := d.findUsers(ctx, text)
 	if err != nil {
 		return nil, err
 	} else if len(users) > 1 || isCatchAll(text) {
@@ -136,34 +142,34 @@ func (s *server) findUser(ctx context.Context, text string) (*user, error) {
 // findUsers returns the users who have an address or alias, of which there is at least one.
 //
 // Errors: ErrNoUser.
-func (s *server) findUsers(ctx context.Context, text string) ([]*user, error) {
-	if s.config.Bucket != "" {
-		return s.usersByBucket(s.config.Bucket), nil
+func (d *directory) findUsers(ctx context.Context, text string) ([]*user, error) {
+	if d.config.Bucket != "" {
+		return d.usersByBucket(d.config.Bucket), nil
 	}
 	name := NormalizeAddress(text)
-	s.lock.Lock()
-	cached := s.addresses[name]
-	s.lock.Unlock()
-	if s.env.Now() < cached.until {
-		return s.usersByBucket(cached.buckets...), nil
+	d.lock.Lock()
+	cached := d.addresses[name]
+	d.lock.Unlock()
+	if d.env.Now() < cached.until {
+		return d.usersByBucket(cached.buckets...), nil
 	}
-	until := s.env.Now() + cacheTTL
-	a, err := s.readAddress(ctx, name)
+	until := d.env.Now() + cacheTTL
+	a, err := d.readAddress(ctx, name)
 	if err == nil && a.Removing {
 		err = fmt.Errorf("%w: %s is being removed", ErrNoUser, name)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.lock.Lock()
-	s.addresses[name] = cachedAddress{a.buckets(), until}
-	s.lock.Unlock()
-	return s.usersByBucket(a.buckets()...), nil
+	d.lock.Lock()
+	d.addresses[name] = cachedAddress{a.buckets(), until}
+	d.lock.Unlock()
+	return d.usersByBucket(a.buckets()...), nil
 }
 
-func (s *server) usersByBucket(names ...string) (users []*user) {
+func (d *directory) usersByBucket(names ...string) (users []*user) {
 	for _, name := range names {
-		users = append(users, s.userByBucket(name))
+		users = append(users, d.userByBucket(name))
 	}
 	return users
 }
@@ -180,7 +186,7 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	if isCatchAll(name) {
 		return "", fmt.Errorf("%w address %s: a catch-all must be the alias of a user", ErrInvalid, name)
 	}
-	if _, err := s.readAddress(ctx, name); err == nil {
+	if _, err := s.directory.readAddress(ctx, name); err == nil {
 		return "", fmt.Errorf("address %s %w", name, ErrExists)
 	} else if !errors.Is(err, ErrNoUser) && !isNoSuchBucket(err) {
 		return "", err
@@ -192,16 +198,16 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	if err != nil {
 		return "", err
 	}
-	for _, b := range []*bucketClient{s.newBucket(DirectoryBucket), u.bucketClient} {
+	for _, b := range []*bucketClient{s.newBucket(DirectoryBucket), u.bucket} {
 		if err := b.s3.CreateBucket(ctx); err != nil && !hasErrorCode(err, "BucketAlreadyOwnedByYou") {
 			return "", err
 		}
 	}
-	err = u.updateItem(ctx, accountPartition, profileKey, func([]byte) ([]byte, error) {
+	err = u.bucket.updateItem(ctx, accountPartition, profileKey, func([]byte) ([]byte, error) {
 		return codec.Seal(kindProfile, 1, p)
 	})
 	if err == nil {
-		err = s.addAddress(ctx, name, addressEntry{Bucket: u.name})
+		err = s.directory.addAddress(ctx, name, addressEntry{Bucket: u.bucket.name})
 	}
 	if errors.Is(err, ErrExists) {
 		err = errors.Join(err, u.destroyBucket(ctx))
@@ -210,8 +216,8 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 }
 
 // allAddresses returns all directory entries, keyed by email address.
-func (s *server) allAddresses(ctx context.Context) (map[string]addressEntry, error) {
-	found, err := s.newBucket(DirectoryBucket).readBatch(ctx, client.Search{PK: addressPartition})
+func (d *directory) allAddresses(ctx context.Context) (map[string]addressEntry, error) {
+	found, err := d.newBucket(DirectoryBucket).readBatch(ctx, client.Search{PK: addressPartition})
 	if isNoSuchBucket(err) {
 		return nil, nil
 	} else if err != nil {
@@ -229,7 +235,7 @@ func (s *server) allAddresses(ctx context.Context) (map[string]addressEntry, err
 // Users returns all users, sorted by address. A user is listed without passwords while being removed or
 // restored, and after deleting an attached bucket or revoking the access to it.
 func (s *Store) Users(ctx context.Context) (users []User, err error) {
-	rows, err := s.allAddresses(ctx)
+	rows, err := s.directory.allAddresses(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -265,18 +271,18 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 //
 // Errors: ErrNoUser, or ErrInvalid if the address is an alias.
 func (s *Store) RemoveUser(ctx context.Context, text string) error {
-	row, err := s.readAddress(ctx, text)
+	row, err := s.directory.readAddress(ctx, text)
 	if err != nil {
 		return err
 	} else if row.Alias {
 		return fmt.Errorf("%w: %s is an alias, not a user", ErrInvalid, text)
 	}
-	rows, err := s.allAddresses(ctx)
+	rows, err := s.directory.allAddresses(ctx)
 	// setEntries updates every directory entry that still refers to the user's bucket.
 	setEntries := func(to addressEntry) {
 		for _, name := range slices.Sorted(maps.Keys(rows)) {
 			if err == nil && slices.Contains(rows[name].buckets(), row.Bucket) {
-				err = s.updateAddress(ctx, name, func(a *addressEntry) error {
+				err = s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 					if len(a.Others) > 0 {
 						a.removeBucket(row.Bucket)
 					} else if a.Bucket == row.Bucket {
@@ -296,7 +302,7 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 
 // SetQuota sets a user's storage quota in bytes. Zero means unlimited. Errors: ErrNoUser.
 func (s *Store) SetQuota(ctx context.Context, text string, quota int64) error {
-	u, err := s.findUser(ctx, text)
+	u, err := s.directory.findUser(ctx, text)
 	if err != nil {
 		return err
 	}
@@ -304,4 +310,22 @@ func (s *Store) SetQuota(ctx context.Context, text string, quota int64) error {
 		p.Quota = quota
 		return nil
 	})
+}
+
+// findUsersBySubaddress is like findUsers but also accepts a subaddress of the form name+detail@domain (RFC 5233).
+func (d *directory) findUsersBySubaddress(ctx context.Context, address string) ([]*user, error) {
+	u, err := d.findUsers(ctx, address)
+	name, domain, _ := strings.Cut(address, "@")
+	name, _, detail := strings.Cut(name, "+")
+	if detail && errors.Is(err, ErrNoUser) {
+		return d.findUsers(ctx, name+"@"+domain)
+	} else if err != nil || d.config.Bucket == "" {
+		return u, err
+	}
+	p, err := u[0].recentProfile(ctx)
+	if err == nil && p.Address != NormalizeAddress(address) &&
+		p.Address != NormalizeAddress(name+"@"+domain) {
+		err = fmt.Errorf("%w: %.100q; this server serves only %s", ErrNoUser, address, p.Address)
+	}
+	return u, err
 }

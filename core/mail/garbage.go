@@ -29,7 +29,7 @@ const (
 func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	ctx, cancel := a.env.WithTimeout(ctx, gcTimeout)
 	defer cancel()
-	found, err := a.readBatch(ctx, itemSearch(accountPartition, lastGCKey))
+	found, err := a.bucket.readBatch(ctx, itemSearch(accountPartition, lastGCKey))
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	}
 	value, err := codec.Seal(kindLastGC, 1, a.env.Wall().Unix())
 	if err == nil {
-		_, err = a.insertItem(ctx, accountPartition, lastGCKey, causalityTokenOf(found[0]), value)
+		_, err = a.bucket.insertItem(ctx, accountPartition, lastGCKey, causalityTokenOf(found[0]), value)
 	}
 	return err
 }
@@ -73,7 +73,7 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
 		return fmt.Errorf("the wall clock moved by %v during garbage collection", elapsed)
 	}
-	return a.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
+	return a.bucket.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)
 		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); referenced[key] ||
 			!isRaw && !strings.HasPrefix(key, statePrefix) && !strings.HasPrefix(key, indexPrefix) {
@@ -85,11 +85,11 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 		}
 		if a.env.Sometimes("mail blob swept", isRaw); isRaw {
 			summary := client.DeleteRange{PK: summaryPartition(blob), Start: blob, SingleItem: true}
-			if _, err := a.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
+			if _, err := a.bucket.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
 				return err
 			}
 		}
-		return a.deleteObject(ctx, key)
+		return a.bucket.deleteObject(ctx, key)
 	})
 }
 
@@ -121,7 +121,7 @@ func (m *Mailbox) collectReferencedObjects(ctx context.Context, referenced map[s
 // swap fail.
 func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) error {
 	return m.retryOnConflict(ctx, func(int) error {
-		found, err := m.readBatch(ctx, itemSearch(mailboxPartition(m.id), pointerKey))
+		found, err := m.bucket.readBatch(ctx, itemSearch(mailboxPartition(m.id), pointerKey))
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (m *Mailbox) deleteObsoleteCheckpoint(ctx context.Context, key string) erro
 			return err
 		}
 		m.env.Sometimes("mail checkpoint swept", true)
-		return m.deleteObject(ctx, key)
+		return m.bucket.deleteObject(ctx, key)
 	})
 }
 
@@ -148,7 +148,8 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 	purged := map[MailboxID]bool{}
 	for _, d := range t.Deleted {
 		if purged[d.Info.ID] = old(d); old(d) {
-			if _, err := a.k2v.DeleteBatch(ctx, []client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
+			if _, err := a.bucket.k2v.DeleteBatch(ctx,
+				[]client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
 				return nil, err
 			}
 		}

@@ -51,8 +51,8 @@ func (u *user) checkGeneration(p *profile) error {
 	}
 	if !u.retired && *u.generation != p.Generation {
 		u.retired, u.profile, u.profileExpiry = true, &profile{}, 0
-		if u.users[u.name] == u {
-			delete(u.users, u.name)
+		if u.users[u.bucket.name] == u {
+			delete(u.users, u.bucket.name)
 		}
 		if a := u.account; a != nil {
 			a.dropSummaries()
@@ -75,7 +75,7 @@ func (u *user) checkGeneration(p *profile) error {
 // A replica may lack a content key that its newest log rows need. Promote deletes such rows, which would make
 // their mailbox unreadable, and reports them and any missing checkpoint as Problems.
 func (s *Store) Promote(ctx context.Context) ([]TransferResult, error) {
-	_, users, err := s.readDirectory(ctx)
+	_, users, err := s.directory.readDirectory(ctx)
 	for i := range users {
 		users[i].addProblem(s.newBucket(users[i].Bucket).promoteUser(ctx, &users[i]))
 	}

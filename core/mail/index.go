@@ -93,7 +93,7 @@ func (x *SearchIndex) pageOf(uid UID) *indexPage {
 func (x *SearchIndex) readPage(ctx context.Context, p *indexPage) error {
 	key := indexObjectKey(x.box.id, p.first)
 	var stored storedIndexPage
-	sealed, err := x.box.s3.Get(ctx, key, indexPageMax)
+	sealed, err := x.box.bucket.s3.Get(ctx, key, indexPageMax)
 	if err == nil {
 		err = x.box.owner.decryptValue(ctx, key, sealed, &stored)
 	}
@@ -150,6 +150,6 @@ func (x *SearchIndex) Save(ctx context.Context) {
 		if err != nil {
 			return err
 		}
-		return x.box.putObject(ctx, key, sealed)
+		return x.box.bucket.putObject(ctx, key, sealed)
 	})
 }

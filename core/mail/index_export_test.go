@@ -7,7 +7,7 @@ import (
 
 // DamageIndex overwrites the index page of a message with bytes that cannot be decrypted.
 func (m *Mailbox) DamageIndex(ctx context.Context, uid UID) error {
-	return m.putObject(ctx, indexObjectKey(m.id, uid), make([]byte, 100))
+	return m.bucket.putObject(ctx, indexObjectKey(m.id, uid), make([]byte, 100))
 }
 
 // SweepAsOf collects the garbage that is older than a time that lies ahead by the given duration.

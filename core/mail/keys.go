@@ -86,7 +86,7 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	k := &contentKey{u.newID(), u.config.Vault.Cipher(secret), public, u.env.Now() + userIdle}
 	wrapped, err := u.config.Vault.Wrap(public, k.id[:], secret)
 	if err == nil {
-		_, err = u.insertItem(ctx, keysPartition, k.id.String(), "", wrapped)
+		_, err = u.bucket.insertItem(ctx, keysPartition, k.id.String(), "", wrapped)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("store content key: %w", err)
@@ -107,7 +107,7 @@ func (u *user) encryptBytes(ctx context.Context, location string, plain []byte) 
 		return nil, err
 	}
 	nonce := u.env.Secret(nonceSize)
-	return k.cipher.Seal(slices.Concat(k.id[:], nonce), nonce, u.compress(plain), []byte(location)), nil
+	return k.cipher.Seal(slices.Concat(k.id[:], nonce), nonce, u.coders.compress(plain), []byte(location)), nil
 }
 
 // encryptValue encodes v with the codec and encrypts it with encryptBytes.
@@ -130,7 +130,7 @@ func (a *Account) decryptBytes(ctx context.Context, location string, sealed []by
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return a.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
+	return a.coders.decryptAndDecompress(c, location, sealed[head-nonceSize:head], sealed[head:])
 }
 
 // decryptValue decrypts and decodes the output of encryptValue into v.
@@ -152,10 +152,10 @@ func decodeValue(location string, plain []byte, v any) error {
 }
 
 // decryptAndDecompress returns the plaintext of a value stored at location. Errors: ErrDamaged.
-func (s *server) decryptAndDecompress(c cipher.AEAD, location string, nonce, ciphertext []byte) ([]byte, error) {
+func (p coderPool) decryptAndDecompress(c cipher.AEAD, location string, nonce, ciphertext []byte) ([]byte, error) {
 	plain, err := c.Open(nil, nonce, ciphertext, []byte(location))
 	if err == nil {
-		plain, err = s.decompress(plain)
+		plain, err = p.decompress(plain)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s is %w: %w", location, ErrDamaged, err)
@@ -178,7 +178,7 @@ func (a *Account) fetchContentKeys(ctx context.Context, values ...[]byte) error 
 	}
 	a.lock.Unlock()
 	for part := range slices.Chunk(searches, 1000) {
-		found, err := a.readBatch(ctx, part...)
+		found, err := a.bucket.readBatch(ctx, part...)
 		if err != nil {
 			return err
 		}
@@ -244,18 +244,23 @@ type zstdCoder struct {
 	decoder *zstd.Decoder
 }
 
+// coderPool compresses and decompresses stored values. It is safe for concurrent use.
+type coderPool struct {
+	pool rt.Pool // of *zstdCoder
+}
+
 // Format tags, stored in the first byte of the output of compress.
 const (
 	uncompressed = iota
 	compressed
 )
 
-func (s *server) compress(plain []byte) []byte {
+func (p coderPool) compress(plain []byte) []byte {
 	if len(plain) < 128 {
 		return append([]byte{uncompressed}, plain...)
 	}
-	c := rt.Reuse[zstdCoder](s.coders)
-	defer s.coders.Put(c)
+	c := rt.Reuse[zstdCoder](p.pool)
+	defer p.pool.Put(c)
 	if c.encoder == nil { // cannot fail with these constant options
 		c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false),
 			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(chunkSize))
@@ -263,14 +268,14 @@ func (s *server) compress(plain []byte) []byte {
 	return c.encoder.EncodeAll(plain, append(make([]byte, 0, len(plain)/2), compressed))
 }
 
-func (s *server) decompress(packed []byte) ([]byte, error) {
+func (p coderPool) decompress(packed []byte) ([]byte, error) {
 	if len(packed) == 0 || packed[0] > compressed {
 		return nil, errors.New("unknown compression format")
 	} else if packed[0] == uncompressed {
 		return packed[1:], nil
 	}
-	c := rt.Reuse[zstdCoder](s.coders)
-	defer s.coders.Put(c)
+	c := rt.Reuse[zstdCoder](p.pool)
+	defer p.pool.Put(c)
 	if c.decoder == nil {
 		c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1),
 			zstd.WithDecoderMaxMemory(plaintextMax))

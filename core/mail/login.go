@@ -56,7 +56,7 @@ func (u *user) addPassword(ctx context.Context, p *profile, name, password strin
 		return err
 	}
 	nonce := u.env.Secret(nonceSize)
-	p.Passwords[name] = u.config.Vault.Cipher(key).Seal(slices.Clone(nonce), nonce, roots, []byte(u.name))
+	p.Passwords[name] = u.config.Vault.Cipher(key).Seal(slices.Clone(nonce), nonce, roots, []byte(u.bucket.name))
 	if len(p.Passwords) > passwordsMax {
 		return fmt.Errorf("%w: a user can have at most %d passwords; remove one first", ErrLimit, passwordsMax)
 	}
@@ -67,7 +67,7 @@ func (u *user) addPassword(ctx context.Context, p *profile, name, password strin
 func (u *user) decryptRoots(p *profile, c cipher.AEAD) []byte {
 	for _, name := range slices.Sorted(maps.Keys(p.Passwords)) {
 		if v := p.Passwords[name]; len(v) > nonceSize && c != nil {
-			roots, err := c.Open(nil, v[:nonceSize], v[nonceSize:], []byte(u.name))
+			roots, err := c.Open(nil, v[:nonceSize], v[nonceSize:], []byte(u.bucket.name))
 			if err == nil && len(roots) >= keySize {
 				return roots
 			}
@@ -80,13 +80,13 @@ func (u *user) decryptRoots(p *profile, c cipher.AEAD) []byte {
 //
 // Errors: ErrNoUser.
 func (s *Store) UserID(ctx context.Context, address string) (string, error) {
-	u, err := s.findUser(ctx, address)
+	u, err := s.directory.findUser(ctx, address)
 	if isNoSuchBucket(err) {
 		return "", ErrNoUser
 	} else if err != nil {
 		return "", err
 	}
-	return u.name, nil
+	return u.bucket.name, nil
 }
 
 // Login authenticates a user by address or alias and returns their account, which the caller must close. The
@@ -94,10 +94,10 @@ func (s *Store) UserID(ctx context.Context, address string) (string, error) {
 //
 // Errors: ErrPassword.
 func (s *Store) Login(ctx context.Context, address, password string) (*Account, error) {
-	u, err := s.findUser(ctx, address)
+	u, err := s.directory.findUser(ctx, address)
 	var found [][]client.Item
 	if err == nil { // also prefetch the newest content keys, which recent mail uses
-		found, err = u.readBatch(ctx, itemSearch(accountPartition, profileKey),
+		found, err = u.bucket.readBatch(ctx, itemSearch(accountPartition, profileKey),
 			client.Search{PK: keysPartition, Reverse: true, Limit: 32}, itemSearch(accountPartition, treeKey))
 	}
 	var p *profile
@@ -266,7 +266,7 @@ func (a *Account) RotateRootKey(ctx context.Context, password string) (recovery 
 
 // rewrapKeys re-encrypts all of the user's content keys to the given public key.
 func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
-	found, err := a.readBatch(ctx, client.Search{PK: keysPartition})
+	found, err := a.bucket.readBatch(ctx, client.Search{PK: keysPartition})
 	if err != nil {
 		return err
 	}
@@ -286,5 +286,5 @@ func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
 		list = append(list, client.BatchWrite{PK: keysPartition, SK: item.SortKey, Token: &item.Token,
 			Value: wrapped})
 	}
-	return a.insertAll(ctx, list)
+	return a.bucket.insertAll(ctx, list)
 }

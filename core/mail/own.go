@@ -68,9 +68,9 @@ func (s *Store) InitAccount(ctx context.Context, address, password string) (reco
 	if recovery, err = u.generateRootKey(ctx, p, password, nil); err != nil {
 		return "", err
 	}
-	err = u.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
+	err = u.bucket.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
 		if old != nil {
-			return nil, fmt.Errorf("a mail account %w in the bucket %s", ErrExists, u.name)
+			return nil, fmt.Errorf("a mail account %w in the bucket %s", ErrExists, u.bucket.name)
 		}
 		return codec.Seal(kindProfile, 1, p)
 	})
@@ -104,7 +104,7 @@ func (s *Store) AttachUser(ctx context.Context, address, bucket string) error {
 	if err := s.newBucket(DirectoryBucket).ensureBucket(ctx); err != nil {
 		return err
 	}
-	return s.updateAddress(ctx, name, func(a *addressEntry) error {
+	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		if a.Bucket == "" && !a.Alias {
 			*a = addressEntry{Bucket: bucket, Attached: true}
 		} else if a.Bucket != bucket || a.Alias || a.Removing {

@@ -38,7 +38,7 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	if _, err := a.recentProfile(ctx); err != nil { // checks the format, since the usage is stored below
 		return 0, 0, err
 	}
-	found, err := a.readBatch(ctx, itemSearch(accountPartition, usageKey))
+	found, err := a.bucket.readBatch(ctx, itemSearch(accountPartition, usageKey))
 	if err != nil {
 		return 0, 0, err
 	}
@@ -56,7 +56,7 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	}
 	value, err := codec.Seal(kindUsage, 1, row)
 	if err == nil && quota > 0 && string(value) != string(firstLiveValue(found[0]...)) {
-		_, err = a.insertItem(ctx, accountPartition, usageKey, causalityTokenOf(found[0]), value)
+		_, err = a.bucket.insertItem(ctx, accountPartition, usageKey, causalityTokenOf(found[0]), value)
 	}
 	return row.Bytes, quota, err
 }
@@ -83,7 +83,7 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 			return used, nil
 		}
 	}
-	found, err := u.readBatch(ctx, itemSearch(accountPartition, usageKey), itemSearch(accountPartition, treeKey))
+	found, err := u.bucket.readBatch(ctx, itemSearch(accountPartition, usageKey), itemSearch(accountPartition, treeKey))
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +96,7 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 		for _, id := range decodeFilingTable(firstLiveValue(found[1]...)).destinations() {
 			searches = append(searches, claimsFrom(id, stored.Next[id]))
 		}
-		found, err = u.readBatch(ctx, searches...)
+		found, err = u.bucket.readBatch(ctx, searches...)
 	}
 	if err != nil {
 		return 0, err

@@ -20,13 +20,13 @@ const (
 var kindReceipt = codec.Register(0x97, 1, "mail receipt")
 
 func (u *user) hasReceipt(ctx context.Context, key string) (bool, error) {
-	found, err := u.readBatch(ctx, itemSearch(receiptPartition, key))
+	found, err := u.bucket.readBatch(ctx, itemSearch(receiptPartition, key))
 	return err == nil && firstLiveValue(found[0]...) != nil, err
 }
 
 // writeReceipt creates a receipt unless it exists.
 func (u *user) writeReceipt(ctx context.Context, key string) error {
-	return u.updateItem(ctx, receiptPartition, key, func(old []byte) ([]byte, error) {
+	return u.bucket.updateItem(ctx, receiptPartition, key, func(old []byte) ([]byte, error) {
 		if old != nil {
 			return old, nil
 		}
@@ -36,7 +36,7 @@ func (u *user) writeReceipt(ctx context.Context, key string) error {
 
 // deleteOldReceipts deletes the receipts older than receiptMaxAge. One that is renewed concurrently survives.
 func (u *user) deleteOldReceipts(ctx context.Context) error {
-	found, err := u.readBatch(ctx, client.Search{PK: receiptPartition})
+	found, err := u.bucket.readBatch(ctx, client.Search{PK: receiptPartition})
 	if err != nil {
 		return err
 	}
@@ -47,5 +47,5 @@ func (u *user) deleteOldReceipts(ctx context.Context) error {
 			list = append(list, client.BatchWrite{PK: receiptPartition, SK: item.SortKey, Token: &item.Token})
 		}
 	}
-	return u.insertAll(ctx, list)
+	return u.bucket.insertAll(ctx, list)
 }

@@ -32,7 +32,7 @@ func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) 
 	users, lacksAccount := []TransferResult{{Bucket: s.config.Bucket}}, []bool{true}
 	if s.config.Bucket == "" {
 		var err error
-		if users, lacksAccount, err = s.restoreDirectory(ctx, archive, o); err != nil {
+		if users, lacksAccount, err = s.directory.restoreDirectory(ctx, archive, o); err != nil {
 			return nil, err
 		}
 	}

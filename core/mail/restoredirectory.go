@@ -41,7 +41,7 @@ func decodeSavedDirectory(f *archiveFile) (savedDirectory, error) {
 // restoreDirectory adds the addresses and aliases of the users that the store lacks. It returns the selected
 // users of the snapshot, and for each whether the account is to be restored next. The directory comes first
 // because mail to an address that it lacks would bounce.
-func (s *server) restoreDirectory(ctx context.Context, archive Archive, o RestoreOptions) (users []TransferResult,
+func (d *directory) restoreDirectory(ctx context.Context, archive Archive, o RestoreOptions) (users []TransferResult,
 	lacksAccount []bool, err error) {
 	f, _, err := readSnapshot(ctx, archive, DirectoryBucket, o.At)
 	if err != nil {
@@ -62,17 +62,17 @@ func (s *server) restoreDirectory(ctx context.Context, archive Archive, o Restor
 			return nil, nil, fmt.Errorf("%w: the snapshot does not include %s", ErrNoUser, o.Address)
 		}
 	}
-	if err := s.addDirectoryItems(ctx, others); err != nil {
+	if err := d.addDirectoryItems(ctx, others); err != nil {
 		return nil, nil, err
 	}
-	current, err := s.allAddresses(ctx)
+	current, err := d.allAddresses(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	lacksAccount = make([]bool, len(users))
-	err = rt.Each(ctx, s.env, "mail addresses", transferConcurrency, len(users),
+	err = rt.Each(ctx, d.env, "mail addresses", transferConcurrency, len(users),
 		func(ctx context.Context, i int) (err error) {
-			lacksAccount[i], err = s.restoreAddresses(ctx, saved, current, &users[i])
+			lacksAccount[i], err = d.restoreAddresses(ctx, saved, current, &users[i])
 			users[i].addProblem(err)
 			return nil
 		})
@@ -80,12 +80,12 @@ func (s *server) restoreDirectory(ctx context.Context, archive Archive, o Restor
 }
 
 // addDirectoryItems creates the directory's bucket and those of the items that it lacks.
-func (s *server) addDirectoryItems(ctx context.Context, items []client.Entry) error {
-	directory := s.newBucket(DirectoryBucket)
+func (d *directory) addDirectoryItems(ctx context.Context, items []client.Entry) error {
+	directory := d.newBucket(DirectoryBucket)
 	if err := directory.ensureBucket(ctx); err != nil {
 		return err
 	}
-	return s.transferEach(ctx, len(items), func(ctx context.Context, i int) error {
+	return d.transferEach(ctx, len(items), func(ctx context.Context, i int) error {
 		return directory.updateItem(ctx, items[i].PK, items[i].SK, func(old []byte) ([]byte, error) {
 			if old != nil {
 				return old, nil
@@ -100,15 +100,15 @@ func (s *server) addDirectoryItems(ctx context.Context, items []client.Entry) er
 //
 // The aliases precede the write that completes the user, so that a repeated restore does not skip them. That
 // write is the profile, or the address if the account exists.
-func (s *server) restoreAddresses(ctx context.Context, saved savedDirectory, current map[string]addressEntry,
+func (d *directory) restoreAddresses(ctx context.Context, saved savedDirectory, current map[string]addressEntry,
 	r *TransferResult) (lacksAccount bool, err error) {
 	listed := current[r.Address].Bucket != ""
 	if listed && !current[r.Address].isAddressOf(r.Bucket) {
 		return false, errAddressTaken
 	}
 	var p profile
-	err = s.retryTransfer(ctx, func() (err error) {
-		p, _, err = s.newBucket(r.Bucket).readStoredProfile(ctx)
+	err = d.retryTransfer(ctx, func() (err error) {
+		p, _, err = d.newBucket(r.Bucket).readStoredProfile(ctx)
 		if lacksAccount = errors.Is(err, ErrNoUser) || isNoSuchBucket(err); lacksAccount {
 			return nil
 		}
@@ -118,8 +118,8 @@ func (s *server) restoreAddresses(ctx context.Context, saved savedDirectory, cur
 	case err != nil:
 		return false, err
 	case lacksAccount:
-		if err = s.restoreAddress(ctx, saved, r); err == nil {
-			err = s.restoreAliases(ctx, saved, r)
+		if err = d.restoreAddress(ctx, saved, r); err == nil {
+			err = d.restoreAliases(ctx, saved, r)
 		}
 		return err == nil, err
 	case p.Address != r.Address:
@@ -132,8 +132,8 @@ func (s *server) restoreAddresses(ctx context.Context, saved savedDirectory, cur
 		}
 		return false, nil
 	}
-	if err = s.restoreAliases(ctx, saved, r); err == nil {
-		err = s.restoreAddress(ctx, saved, r)
+	if err = d.restoreAliases(ctx, saved, r); err == nil {
+		err = d.restoreAddress(ctx, saved, r)
 	}
 	if err == nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("the address was restored, but the mail was not rolled back, "+
@@ -150,10 +150,10 @@ func (a addressEntry) isAddressOf(bucket string) bool {
 }
 
 // restoreAddress adds the primary address of the user r, unless the user has it. Errors: ErrExists.
-func (s *server) restoreAddress(ctx context.Context, saved savedDirectory, r *TransferResult) error {
+func (d *directory) restoreAddress(ctx context.Context, saved savedDirectory, r *TransferResult) error {
 	var added, taken bool
-	err := s.retryTransfer(ctx, func() error {
-		return s.updateAddress(ctx, r.Address, func(a *addressEntry) error {
+	err := d.retryTransfer(ctx, func() error {
+		return d.updateAddress(ctx, r.Address, func(a *addressEntry) error {
 			if a.Bucket == "" {
 				*a, added = saved.entries[r.Address], true
 			}
@@ -170,11 +170,11 @@ func (s *server) restoreAddress(ctx context.Context, saved savedDirectory, r *Tr
 
 // restoreAliases adds the user r to the aliases that the snapshot lists for them, and reports in r those that
 // they cannot rejoin.
-func (s *server) restoreAliases(ctx context.Context, saved savedDirectory, r *TransferResult) error {
+func (d *directory) restoreAliases(ctx context.Context, saved savedDirectory, r *TransferResult) error {
 	for _, name := range saved.aliases[r.Bucket] {
 		var refusal error
-		err := s.retryTransfer(ctx, func() error {
-			return s.updateAddress(ctx, name, func(a *addressEntry) error {
+		err := d.retryTransfer(ctx, func() error {
+			return d.updateAddress(ctx, name, func(a *addressEntry) error {
 				refusal = a.rejoin(r.Bucket, saved.entries[name].buckets())
 				return nil
 			})

@@ -157,9 +157,9 @@ func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error
 	if r.Sealed = nil; err != nil {
 		return err
 	}
-	insert := u.insertItem
+	insert := u.bucket.insertItem
 	if strings.HasPrefix(r.key, conditionalPrefix) {
-		insert = u.compareAndSwap
+		insert = u.bucket.compareAndSwap
 	}
 	token, err := insert(ctx, mailboxPartition(id), r.key, r.token, value)
 	if err == nil {

@@ -149,7 +149,7 @@ func firstWord(value []byte) string {
 
 // readFilingTable reads the current filing table from a quorum, and caches it.
 func (u *user) readFilingTable(ctx context.Context) (*filingTable, error) {
-	found, err := u.readBatch(ctx, itemSearch(accountPartition, treeKey))
+	found, err := u.bucket.readBatch(ctx, itemSearch(accountPartition, treeKey))
 	if err != nil {
 		return nil, err
 	}

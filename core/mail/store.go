@@ -53,15 +53,15 @@ type Store struct{ *server }
 
 // server holds the state shared by a Store and its users, accounts and mailboxes.
 type server struct {
-	env    rt.Env
-	config Config
-	tasks  *rt.Group
-	coders rt.Pool // of *zstdCoder
+	env       rt.Env
+	config    Config
+	tasks     *rt.Group
+	coders    coderPool
+	directory *directory
 
 	// lock guards the fields below, and the fields of users, accounts and mailboxes that are documented as
 	// guarded by it.
 	lock        rt.Locker
-	addresses   map[string]cachedAddress
 	users       map[string]*user // keyed by bucket name
 	cachedBytes int              // size of the cached summaries of all accounts
 }
@@ -73,9 +73,11 @@ func New(env rt.Env, c Config) *Store {
 	if c.ConfirmedDate == nil {
 		c.ConfirmedDate = env.Wall
 	}
-	return &Store{&server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()),
-		coders: env.NewPool(), lock: env.NewLock(), addresses: map[string]cachedAddress{},
-		users: map[string]*user{}}}
+
+	s := &server{env: env, config: c, tasks: rt.NewGroup(env, env.Background()), coders: coderPool{pool: env.NewPool()},
+		lock: env.NewLock(), users: map[string]*user{}}
+	s.directory = &directory{server: s, addresses: map[string]cachedAddress{}}
+	return &Store{s}
 }
 
 // MessageMax returns the maximum message size in bytes.

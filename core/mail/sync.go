@@ -17,7 +17,7 @@ import (
 func (m *Mailbox) pollRows(ctx context.Context, marker string, wait time.Duration) (client.RangeChanges, error) {
 	ctx, cancel := m.env.WithTimeout(ctx, wait+requestTimeout)
 	defer cancel()
-	news, err := m.k2v.PollRange(ctx, client.Search{PK: mailboxPartition(m.id)}, marker, wait)
+	news, err := m.bucket.k2v.PollRange(ctx, client.Search{PK: mailboxPartition(m.id)}, marker, wait)
 	if errors.Is(err, client.ErrNotModified) {
 		return client.RangeChanges{Marker: marker}, nil
 	}
@@ -48,12 +48,13 @@ func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.Ran
 		return client.RangeChanges{}, err
 	}
 	pk := mailboxPartition(m.id)
-	rows, err := m.readBatch(ctx, client.Search{PK: pk, End: pointerKey},
+	rows, err := m.bucket.readBatch(ctx, client.Search{PK: pk, End: pointerKey},
 		client.Search{PK: pk, Prefix: conditionalPrefix})
 	if err != nil {
 		return client.RangeChanges{}, err
 	}
-	last, err := m.readBatch(ctx, itemSearch(pk, pointerKey)) // read last, so its checkpoint covers all deleted rows
+	// Read last, so its checkpoint covers all deleted rows.
+	last, err := m.bucket.readBatch(ctx, itemSearch(pk, pointerKey))
 	return client.RangeChanges{Items: slices.Concat(append(rows, last...)...), Marker: listingMarker}, err
 }
 

@@ -204,7 +204,7 @@ func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, er
 }
 
 func (a *Account) readTree(ctx context.Context) (*mailboxTree, error) {
-	found, err := a.readBatch(ctx, itemSearch(accountPartition, treeKey))
+	found, err := a.bucket.readBatch(ctx, itemSearch(accountPartition, treeKey))
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 	}
 	defer a.treeMutex.Unlock()
 	var value client.Value
-	err := a.updateItem(ctx, accountPartition, treeKey, func(old []byte) ([]byte, error) {
+	err := a.bucket.updateItem(ctx, accountPartition, treeKey, func(old []byte) ([]byte, error) {
 		t, err := a.decodeTree(ctx, old)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ func (a *Account) WriteNewerRecords(ctx context.Context) error {
 	if err := a.writeRow(ctx, inboxID, r); err != nil {
 		return err
 	}
-	return a.updateItem(ctx, receiptPartition, "newer", func([]byte) ([]byte, error) {
+	return a.bucket.updateItem(ctx, receiptPartition, "newer", func([]byte) ([]byte, error) {
 		return codec.Seal(kindReceipt, 1, map[int]int{1: 1})
 	})
 }
@@ -24,6 +24,6 @@ func (a *Account) NewerReceiptSurvives(ctx context.Context) (bool, error) {
 	if err := a.deleteOldReceipts(ctx); err != nil {
 		return false, err
 	}
-	found, err := a.readBatch(ctx, itemSearch(receiptPartition, "newer"))
+	found, err := a.bucket.readBatch(ctx, itemSearch(receiptPartition, "newer"))
 	return err == nil && firstLiveValue(found[0]...) != nil, err
 }

@@ -3,8 +3,6 @@ package mail
 import (
 	"context"
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 
 	"granary/core/api/k2v/client"
@@ -41,7 +39,8 @@ type profile struct {
 // user is a server's state for one user's bucket that needs no password. It can add encrypted mail but cannot
 // decrypt any.
 type user struct {
-	*bucketClient
+	*server
+	bucket   *bucketClient
 	keyMutex *rt.Mutex // guards ownKey
 	ownKey   *contentKey
 
@@ -63,7 +62,8 @@ func (s *server) userByBucket(name string) *user {
 	defer s.lock.Unlock()
 	u := s.users[name]
 	if u == nil {
-		u = &user{bucketClient: s.newBucket(name), keyMutex: rt.NewMutex(s.env), appenders: map[MailboxID]*appender{}}
+		u = &user{server: s, bucket: s.newBucket(name), keyMutex: rt.NewMutex(s.env),
+			appenders: map[MailboxID]*appender{}}
 		s.users[name] = u
 	}
 	u.lastActive = s.env.Now()
@@ -76,7 +76,7 @@ var errUserRemoved = errors.New("the user was recently removed; try again in a m
 
 // readProfile reads the user's profile from the store and caches it. Errors: errUserRemoved.
 func (u *user) readProfile(ctx context.Context) (*profile, error) {
-	found, err := u.readBatch(ctx, itemSearch(accountPartition, profileKey))
+	found, err := u.bucket.readBatch(ctx, itemSearch(accountPartition, profileKey))
 	if isNoSuchBucket(err) {
 		return u.cacheProfile(nil)
 	} else if err != nil {
@@ -119,7 +119,7 @@ func (u *user) recentProfile(ctx context.Context) (*profile, error) {
 // updateProfile atomically modifies the user's profile.
 func (u *user) updateProfile(ctx context.Context, change func(*profile) error) error {
 	var value []byte
-	err := u.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
+	err := u.bucket.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
 		p, err := decodeProfile(old)
 		if old == nil {
 			return nil, errUserRemoved
@@ -143,7 +143,7 @@ func (u *user) destroyBucket(ctx context.Context) error {
 	return u.retryOnConflict(ctx, func(attempt int) error {
 		err := u.emptyBucket(ctx)
 		if err == nil {
-			err = u.s3.DeleteBucket(ctx)
+			err = u.bucket.s3.DeleteBucket(ctx)
 		}
 		if hasErrorCode(err, "BucketNotEmpty") && u.env.Sleep(ctx, time.Second) == nil {
 			return errConflict
@@ -158,7 +158,7 @@ func (u *user) destroyBucket(ctx context.Context) error {
 func (u *user) emptyBucket(ctx context.Context) error {
 	list := []client.DeleteRange{{PK: accountPartition}}
 	for start, more := "", true; more; {
-		index, err := u.k2v.ReadIndex(ctx, client.Search{Start: start})
+		index, err := u.bucket.k2v.ReadIndex(ctx, client.Search{Start: start})
 		if err != nil {
 			return err
 		}
@@ -168,29 +168,11 @@ func (u *user) emptyBucket(ctx context.Context) error {
 		start, more = index.NextStart, index.More
 	}
 	err := rt.Each(ctx, u.env, "mail removal", 16, len(list), func(ctx context.Context, i int) error {
-		_, err := u.k2v.DeleteBatch(ctx, list[i:i+1])
+		_, err := u.bucket.k2v.DeleteBatch(ctx, list[i:i+1])
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return u.eachObjectOlderThan(ctx, "", u.env.Wall().Add(clockSkewMax), u.deleteObject)
-}
-
-// findUsersBySubaddress is like findUsers but also accepts a subaddress of the form name+detail@domain (RFC 5233).
-func (s *server) findUsersBySubaddress(ctx context.Context, address string) ([]*user, error) {
-	u, err := s.findUsers(ctx, address)
-	name, domain, _ := strings.Cut(address, "@")
-	name, _, detail := strings.Cut(name, "+")
-	if detail && errors.Is(err, ErrNoUser) {
-		return s.findUsers(ctx, name+"@"+domain)
-	} else if err != nil || s.config.Bucket == "" {
-		return u, err
-	}
-	p, err := u[0].recentProfile(ctx)
-	if err == nil && p.Address != NormalizeAddress(address) &&
-		p.Address != NormalizeAddress(name+"@"+domain) {
-		err = fmt.Errorf("%w: %.100q; this server serves only %s", ErrNoUser, address, p.Address)
-	}
-	return u, err
+	return u.bucket.eachObjectOlderThan(ctx, "", u.env.Wall().Add(clockSkewMax), u.bucket.deleteObject)
 }

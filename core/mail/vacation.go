@@ -95,7 +95,7 @@ func (r *Recipient) ClaimVacationReply(ctx context.Context, sender string, messa
 	h := hmac.New(sha256.New, p.Salt)
 	fmt.Fprintf(h, "%q %q %d %q", v.Subject, v.Text, v.Start, NormalizeAddress(sender))
 	key, due := "vacation/"+hex.EncodeToString(h.Sum(nil)), false
-	err = u.updateItem(ctx, receiptPartition, key, func(old []byte) ([]byte, error) {
+	err = u.bucket.updateItem(ctx, receiptPartition, key, func(old []byte) ([]byte, error) {
 		last, err := decodeUnencrypted[int64](old, kindReceipt)
 		if due = err == nil && now-last >= int64(vacationInterval/time.Second); !due {
 			return old, err
