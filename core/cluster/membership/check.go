@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"granary/core/cluster/membership/internal/timekeeping"
 	"granary/core/lib/codec"
 	"granary/core/rt"
 )
@@ -23,10 +24,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		_, err := codec.Load[[]removalRequest](value, kindRequests)
 		return true, err
 	}
-	if bytes.Equal(key, keyCompliance) || bytes.Equal(key, keyDates) {
-		if len(value) != 16 {
-			err = fmt.Errorf("clock record of %d bytes", len(value))
-		}
+	if known, err := timekeeping.CheckRecord(key, value); known {
 		return true, err
 	}
 	if peer, ok := bytes.CutPrefix(key, keyLastHeard); ok {

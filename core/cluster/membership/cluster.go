@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"granary/core/cluster/membership/internal/timekeeping"
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/codec"
@@ -96,6 +97,7 @@ type Cluster struct {
 	endpoint    *rpc.Endpoint
 	agreement   Consensus
 	recordLevel func(FeatureLevel) error
+	timekeeper  *timekeeping.Keeper
 	level       atomic.Uint32 // copy of doc.Level
 
 	joinMu      *rt.Mutex     // held by Bootstrap, JoinWith and ConnectAt
@@ -116,8 +118,6 @@ type Cluster struct {
 	tokens           map[rt.NodeID]issuedToken // outstanding join tokens, by public key
 	routeOverrides   map[rt.NodeID]rpc.Route   // see overrideRoute
 	newerPeer        rt.NodeID                 // a peer that has a newer layout; zero if none is known
-	clocks           peerClocks
-	compliance       complianceClock
 	incarnations     rollbackDetector
 	disks            map[rt.NodeID]DiskState     // only nodes that report a disk problem
 	atCapacity       bool                        // whether this node is at capacity
@@ -147,8 +147,10 @@ func Open(c Config) (*Cluster, error) {
 		broadcasts: rt.NewSemaphore(c.Env, broadcastsMax), gossipWaker: c.Env.NewWaiter(),
 		lock: c.Env.NewLock(), tokens: map[rt.NodeID]issuedToken{}, routeOverrides: map[rt.NodeID]rpc.Route{},
 		stragglerSince: map[rt.NodeID]time.Duration{}, unreachableSince: map[rt.NodeID]time.Duration{},
-		disks:  map[rt.NodeID]DiskState{},
-		clocks: peerClocks{readings: map[rt.NodeID]clockReading{}}, incarnations: newRollbackDetector(c)}
+		disks:        map[rt.NodeID]DiskState{},
+		incarnations: newRollbackDetector(c)}
+	cl.timekeeper = cl.newTimekeeper()
+
 	var guard migration.Guard
 	err := c.Store.View(func(r kv.Reader) error {
 		guard, _ = migration.ReadGuard(r)
@@ -291,7 +293,7 @@ func (c *Cluster) updateDocument(ctx context.Context, f func(document, hlc.Stamp
 // earlier than the wall clock. The wall clock is ignored until the node has compared it with a peer's.
 func (c *Cluster) stampAfter(doc document) hlc.Stamp {
 	c.lock.Lock()
-	compared := len(c.clocks.readings) > 0 || len(c.otherMembers()) == 0
+	compared := c.timekeeper.HasReadings() || len(c.otherMembers()) == 0
 	c.lock.Unlock()
 	next := doc.newestStamp() + 1
 	if compared {
@@ -379,7 +381,7 @@ func (c *Cluster) commitDocument(after document) (changed bool, err error) {
 	isFirst := len(before.ID) == 0
 	err = c.store.Update(c.env.Background(), func(w kv.Writer) error {
 		if isFirst {
-			putDates(w, after.initialDates())
+			timekeeping.PutDates(w, after.initialDates())
 		}
 		w.Put(keyDocument, sealed)
 		guard.Put(w)

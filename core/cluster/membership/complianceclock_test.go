@@ -1,9 +1,13 @@
 package membership
 
 import (
+	"encoding/binary"
 	"errors"
 	"testing"
 	"time"
+
+	"granary/core/cluster/membership/internal/timekeeping"
+	"granary/core/lib/kv"
 )
 
 // TestComplianceClock checks that the compliance clock measures the cluster's running time regardless of the
@@ -27,7 +31,7 @@ func TestComplianceClock(t *testing.T) {
 	}
 	a.env.Kill()
 	w.boot(a)
-	check("after a start", a, time.Hour-2*complianceStoreInterval, time.Hour)
+	check("after a start", a, time.Hour-2*timekeeping.StoreInterval, time.Hour)
 	w.run(time.Minute)
 	check("after gossip", a, time.Hour+time.Minute-time.Second, time.Hour+time.Minute)
 }
@@ -41,9 +45,7 @@ func TestRetentionClocks(t *testing.T) {
 	a := w.machines[0]
 	date := a.env.Wall().Add(time.Hour)
 	a.env.SetWallOffset(50 * time.Minute)
-	a.c.lock.Lock()
-	a.c.compliance.offset += 50 * time.Minute
-	a.c.lock.Unlock()
+	a.c.timekeeper.Load(storedCompliance{reading: a.c.ComplianceTime() + 50*time.Minute})
 	w.run(time.Minute)
 	for _, m := range w.machines {
 		end, err := m.c.RetentionEnd(date)
@@ -61,7 +63,7 @@ func TestRetentionClocks(t *testing.T) {
 		t.Errorf("a date beyond all durations: %v, %v", end, err)
 	}
 	w.machines[1].env.Kill()
-	w.run(2 * retentionReadingMaxAge)
+	w.run(2 * timekeeping.RetentionReadingMaxAge)
 	if end, err := a.c.RetentionEnd(date); !errors.Is(err, ErrClocks) {
 		t.Errorf("two clocks that differ by 50 minutes, and a silent one: %v, %v", end, err)
 	}
@@ -85,4 +87,14 @@ func TestRetentionEndInNewCluster(t *testing.T) {
 			}
 		}
 	}
+}
+
+// storedCompliance is a store that holds only a reading of the compliance clock.
+type storedCompliance struct {
+	kv.Reader
+	reading time.Duration
+}
+
+func (s storedCompliance) Get([]byte) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, uint64(s.reading)), make([]byte, 8)...)
 }

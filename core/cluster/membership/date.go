@@ -2,37 +2,28 @@ package membership
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
 
+	"granary/core/cluster/membership/internal/timekeeping"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
-	"granary/core/lib/kv/keyspace"
 )
-
-// keyDates is the key under which the accepted date (8 bytes) and the confirmed date (8 bytes) are stored.
-var keyDates = []byte(keyspace.Dates)
 
 // ErrOtherDate means that an operator tried to confirm a date that the cluster's clocks do not show.
 var ErrOtherDate = errors.New("the clocks show another date")
 
-func putDates(w kv.Writer, d hlc.Dates) {
-	raw := binary.BigEndian.AppendUint64(nil, uint64(d.Accepted))
-	w.Put(keyDates, binary.BigEndian.AppendUint64(raw, uint64(d.Confirmed)))
-}
-
 // loadClocks restores the compliance clock and, on a member of a cluster, the dates of the HLC.
 func (c *Cluster) loadClocks(r kv.Reader) {
-	reached := c.compliance.load(r, c.env.Now())
+	reached := c.timekeeper.Load(r)
 	if len(c.doc.ID) == 0 {
 		return
 	}
-	newest := max(c.clock.Ceiling(), c.doc.newestStamp())
-	d := hlc.Dates{Accepted: newest, Confirmed: newest} // if the record is damaged
-	if raw := r.Get(keyDates); len(raw) == 16 {
-		d.Accepted, d.Confirmed = hlc.Stamp(binary.BigEndian.Uint64(raw)), hlc.Stamp(binary.BigEndian.Uint64(raw[8:]))
+	d, ok := timekeeping.ReadDates(r)
+	if !ok {
+		newest := max(c.clock.Ceiling(), c.doc.newestStamp())
+		d = hlc.Dates{Accepted: newest, Confirmed: newest}
 	}
 	c.resumeClock(c.doc, d, reached)
 }
@@ -74,7 +65,7 @@ func (c *Cluster) ConfirmDate(ctx context.Context, day time.Time) (time.Time, er
 func (c *Cluster) persistDates(ctx context.Context) error {
 	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
 		dates, _ := c.clock.Dates()
-		putDates(w, dates)
+		timekeeping.PutDates(w, dates)
 		return nil
 	})
 }
@@ -96,7 +87,7 @@ func (c *Cluster) dateStatus() DateStatus {
 	s := DateStatus{Shown: c.clock.Corrected(), Confirmed: dates.Confirmed.Time(), Leaped: c.clock.CheckLeap() != nil,
 		Accepted: dates.Accepted.Time(), StampLead: c.clock.Lead()}
 	c.lock.Lock()
-	compared := len(c.clocks.readings) > 0 || c.doc.decidesDateAlone(c.env.Self())
+	compared := c.timekeeper.HasReadings() || c.doc.decidesDateAlone(c.env.Self())
 	c.lock.Unlock()
 	s.NeedsConfirmation = compared && (s.Leaped || current && dates.Accepted.Sub(dates.Confirmed) > hlc.UnconfirmedMax)
 	return s

@@ -15,6 +15,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/zeebo/blake3"
 
+	"granary/core/cluster/membership/internal/timekeeping"
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
@@ -650,7 +651,7 @@ func TestRemovalReportsClockSkew(t *testing.T) {
 	w := newTestCluster(t, 73, 3)
 	w.form(3)
 	w.machines[2].env.Kill()
-	w.run(2 * readingMaxAge)
+	w.run(2 * timekeeping.ReadingMaxAge)
 	w.machines[1].env.SetWallOffset(2 * requestSkew)
 	err := w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
 		_, err := c.RemoveNow(ctx, w.machines[2].env.Self())

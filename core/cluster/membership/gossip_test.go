@@ -217,14 +217,14 @@ func TestClockOffset(t *testing.T) {
 		if off := got - offsets[i]; max(off, -off) > 20*time.Millisecond {
 			t.Errorf("%v: offset %v, want %v", m, got, offsets[i])
 		}
-		if m.c.clocks.warned != (i == 1 || i == 2) {
-			t.Errorf("%v: offset %v, warned %v", m, got, m.c.clocks.warned)
+		if m.c.timekeeper.HasWarned() != (i == 1 || i == 2) {
+			t.Errorf("%v: offset %v, warned %v", m, got, m.c.timekeeper.HasWarned())
 		}
 		m.env.SetWallOffset(0)
 	}
 	w.run(2 * time.Minute)
 	for _, m := range w.machines {
-		if off := m.c.ClockOffset(); max(off, -off) > 20*time.Millisecond || m.c.clocks.warned {
+		if off := m.c.ClockOffset(); max(off, -off) > 20*time.Millisecond || m.c.timekeeper.HasWarned() {
 			t.Errorf("%v: offset %v after all clocks were corrected", m, off)
 		}
 	}
