@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"granary/core/api/admin"
 	"granary/core/api/admin/peer"
 	"granary/core/api/s3"
@@ -9,6 +10,8 @@ import (
 	"granary/core/service/merge"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
+	"granary/core/store/table"
+	"granary/core/store/table/repair"
 )
 
 // createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
@@ -20,7 +23,7 @@ func (n *Node) createAdminComponents(c Config) {
 		Cluster: n.cluster, Endpoint: n.endpoint, OnMeasure: n.alerts.StartIfConfigured})
 	n.verifier = verify.New(verify.Config{Env: env, KV: c.KV, Identity: c.Identity, Cluster: n.cluster,
 		Buckets: n.buckets, Objects: n.objects, Items: n.items, Blocks: n.blocks, Endpoint: n.endpoint,
-		Jobs: n.jobs})
+		Inspector: n.inspector, Jobs: n.jobs})
 	n.adminPeers = peer.NewEndpoint(n.endpoint)
 	n.permits = restart.New(restart.Config{Env: env, Cluster: n.cluster, Registers: n.registers,
 		Endpoint: n.endpoint, Group: n.group, Status: n.health.Status, Restart: c.Restart,
@@ -52,15 +55,30 @@ func (n *Node) Admin(c admin.Config) *admin.Handler {
 func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
 	c.Keys, c.Directory, c.Places = n.identities, n.identities, n.buckets
-	c.Blocks, c.Rows, c.Objects, c.GarbageBytes = n.repair, n.tables, n.objects, n.objects.GarbageBytes
+	c.Blocks, c.Rows = n.repair, rowMaintainer{n.tables.Repairer, n.tables}
+	c.Objects, c.GarbageBytes, c.Previews = n.objects, n.reclaimer.GarbageBytes, n.lifecycle
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
-	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Objects: n.objects, Items: n.items,
-		Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
+	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,
+		Items: n.items, Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
 	c.CheckPort, c.Alerts, c.MailKey = n.transport.CheckPort, n.alerts, mailReservation.Owner
 	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.identities, n.oidc
 	c.Lifecycle, c.CodeEnabled, c.Merger = n.expirer, n.blocks.CodeEnabled, n.merger
 	return admin.New(c)
+}
+
+// rowMaintainer combines the parts of the tables that operators can see and control.
+type rowMaintainer struct {
+	*repair.Repairer
+	tables *table.Tables
+}
+
+// UnsupportedRowError implements admin.TableMaintainer.
+func (m rowMaintainer) UnsupportedRowError() error { return m.tables.Store.UnsupportedRowError() }
+
+// ExpediteClusterGC implements admin.TableMaintainer.
+func (m rowMaintainer) ExpediteClusterGC(ctx context.Context) error {
+	return m.tables.ExpediteClusterGC(ctx)
 }
 
 // OperatorS3 returns a new endpoint for the S3 requests of operators, for admin.Config.S3.

@@ -22,7 +22,7 @@ import (
 	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
-	"granary/core/store/object"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
@@ -120,7 +120,7 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	checker := local.OfflineChecker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
 		Fault: report.AddFault}
 	if s.Leaks {
-		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContent(s.KV, ref) }
+		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContentInStore(s.KV, ref) }
 	}
 	var err error
 	report.Blocks, err = checker.Run(ctx)
@@ -155,7 +155,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
-			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, object.CheckRecord,
+			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, reclaim.CheckRecord,
 			bucket.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {

@@ -59,6 +59,11 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/expiry"
+	"granary/core/store/object/inspect"
+	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -179,6 +184,10 @@ type Node struct {
 	identities *identity.Store
 	buckets    *bucket.Store
 	objects    *object.Store
+	changes    *changefeed.Feed
+	lifecycle  *expiry.Expirer
+	reclaimer  *reclaim.Reclaimer
+	inspector  *inspect.Inspector
 	items      *k2v.Store
 	quotas     *quota.Enforcer
 	jobs       *job.Registry
@@ -257,7 +266,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := n.repair.LoadJobState(); err != nil {
 		return n, err
 	}
-	return n, n.tables.Prepare(ctx)
+	return n, n.tables.Store.Prepare(ctx)
 }
 
 func (n *Node) createComponents(c Config) error {
@@ -287,16 +296,9 @@ func (n *Node) createComponents(c Config) error {
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 
-	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows.objects, Blocks: n.blocks,
-		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		LifecycleDay: c.LifecycleDay, BlockSize: int64(c.BlockSize),
-		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
-		IsBlockLost:  func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
-		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
-			return n.health.CheckUploadFits(ctx, size, coded)
-		}})
+	n.createObjectComponents(c, rows.objects)
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,
-		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.objects.FindUnusedOwners})
+		Endpoint: n.endpoint, Group: n.group, CheckOwners: n.reclaimer.FindUnusedOwners})
 	n.items = k2v.New(k2v.Config{Env: c.Env, KV: n.kv, Tables: n.tables, Rows: rows.items, Clock: n.clock,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, StoreID: n.storeID.ID,
 		ValueMax: c.ValueMax})
@@ -312,7 +314,7 @@ func (n *Node) createComponents(c Config) error {
 		EndSessions: n.identities.EndSessionsAfterRollback})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
-		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
+		Objects: n.lifecycle, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
 		CheckResumed: n.merger.CheckConfirmed})
 	n.createFeedConsumers(c, rows)
 
@@ -320,6 +322,25 @@ func (n *Node) createComponents(c Config) error {
 	n.createAdminComponents(c)
 	n.createAPIHandlers(c)
 	return nil
+}
+
+// createObjectComponents creates the object store, and the other components that work on its rows.
+func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
+	n.reclaimer = reclaim.New(reclaim.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
+		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs})
+	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
+		Clock: n.clock, Topology: n.cluster, Group: n.group, Jobs: n.jobs, BlockSize: int64(c.BlockSize),
+		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
+		IsBlockLost:  func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
+		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {
+			return n.health.CheckUploadFits(ctx, size, coded)
+		}})
+
+	n.changes = changefeed.New(changefeed.Config{Env: c.Env, Tables: n.tables, Rows: rows, Clock: n.clock,
+		ListKeys: n.objects.ListVersionedKeys})
+	n.lifecycle = expiry.New(expiry.Config{Env: c.Env, Store: n.tables.Store, Rows: rows, Objects: n.objects,
+		Topology: n.cluster, Endpoint: n.endpoint, Day: c.LifecycleDay})
+	n.inspector = inspect.New(n.tables.Store, rows)
 }
 
 // mailReservation protects the mail server's buckets. Another owner of its address directory could block the setup of
@@ -341,12 +362,13 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 			return n.buckets.RemovePrincipal(ctx, id, principals)
 		}})
 
+	objects := object.BucketDeleter{Tables: n.tables, Rows: rows.objects, Clock: n.clock}
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
 		Clock: n.clock, Group: n.group, Identities: n.identities, RequireFeature: n.cluster.RequireFeature,
 		Reservations: []bucket.Reservation{mailReservation},
 		// Uploads are aborted last, so that a bucket that is not empty keeps them.
-		DeletionSteps: []bucket.DeletionStep{n.objects.CheckNoObjects, n.objects.CheckNoVersions,
-			n.items.CheckNoItems, n.objects.AbortUploads}})
+		DeletionSteps: []bucket.DeletionStep{objects.CheckNoObjects, objects.CheckNoVersions,
+			n.items.CheckNoItems, objects.AbortUploads}})
 }
 
 // createFeedConsumers creates the workers for event notifications and bucket replication.
@@ -355,13 +377,13 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 	signals := assignment.NewSignals(assignment.SignalsConfig{Env: c.Env, Cluster: n.cluster, Buckets: n.buckets,
 		Endpoint: n.endpoint, Group: n.group})
 	rows.objects.OnChange, rows.items.OnIndexChange = signals.Signal, signals.Signal
-	n.notifier = notification.New(notification.Config{Env: env, Objects: n.objects, Buckets: n.buckets,
+	n.notifier = notification.New(notification.Config{Env: env, Changes: n.changes, Buckets: n.buckets,
 		Topology: n.cluster, Endpoint: n.endpoint, Outbound: c.Outbound, Jobs: n.jobs, Region: c.Region,
 		ConfirmedDate: n.clock.Confirmed, Watcher: signals})
 	n.replicator = replication.New(replication.Config{Env: wallClockEnv{c.Env, n.clock.Estimate}, KV: n.kv,
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
 		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
-		Watcher: signals, CheckResumed: n.merger.CheckConfirmed})
+		Changes: n.changes, Watcher: signals, CheckResumed: n.merger.CheckConfirmed})
 }
 
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.
@@ -378,7 +400,7 @@ func (n *Node) storedBytes() (sum uint64, err error) {
 // tableSet holds the table definitions that every node registers.
 type tableSet struct {
 	registry replica.Registry
-	objects  *object.Tables
+	objects  *model.Tables
 	blocks   *local.RefTable
 	buckets  *bucket.Tables
 	items    *k2v.Tables
@@ -387,7 +409,7 @@ type tableSet struct {
 func registerTables() *tableSet {
 	r := &tableSet{}
 	r.buckets = bucket.RegisterTables(&r.registry)
-	r.objects = object.RegisterTables(&r.registry, r.buckets)
+	r.objects = model.RegisterTables(&r.registry, r.buckets)
 	r.blocks = local.RegisterTables(&r.registry)
 	r.items = k2v.RegisterTables(&r.registry, r.buckets)
 	return r
@@ -451,7 +473,9 @@ func (n *Node) Start() {
 	n.repair.Start()
 	n.rebalancer.Start()
 	n.buckets.Start()
+	n.reclaimer.Releases.Start(n.group)
 	n.objects.Start()
+	n.reclaimer.Orphans.Start(n.group)
 	n.items.Start()
 	n.expirer.Start(n.group)
 	n.notifier.Start(n.group)
@@ -577,6 +601,12 @@ func (n *Node) BlockRepair() *repair.Service { return n.repair }
 
 // Objects returns the node's object store.
 func (n *Node) Objects() *object.Store { return n.objects }
+
+// Changes returns the change feeds of buckets.
+func (n *Node) Changes() *changefeed.Feed { return n.changes }
+
+// Inspector returns the reader of this node's own copy of objects.
+func (n *Node) Inspector() *inspect.Inspector { return n.inspector }
 
 // Replicator returns the worker for bucket replication.
 func (n *Node) Replicator() *replication.Worker { return n.replicator }

@@ -28,7 +28,7 @@ func (d *Daemon) startCompaction() {
 	j.SetSpeedLimit(compactionSpeed)
 	compact := func(ctx context.Context) error {
 		if d.kv.TakeDamageReport() {
-			d.node.Tables().StartScrub() // anti-entropy compares stored digests, which still match
+			d.node.Tables().Repairer.StartScrub() // anti-entropy compares stored digests, which still match
 		}
 		began := false
 		err := d.kv.Compact(ctx, func(ctx context.Context, bytes int64) error {

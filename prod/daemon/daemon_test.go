@@ -152,7 +152,7 @@ func TestDev(t *testing.T) {
 			t.Errorf("get %s: %d bytes, %v, want %d", key, len(got), err, len(want))
 		}
 	}
-	if err := d.node.Tables().CheckDigests(); err != nil {
+	if err := d.node.Tables().Store.CheckDigests(); err != nil {
 		t.Error(err)
 	}
 	if text := fmt.Sprint(d.opts.Log); strings.Contains(text, first.Secret) {

@@ -171,7 +171,7 @@ func (w *diskSnapshotWriter) verifyCopy() error {
 		err = fmt.Errorf("%d values are unreadable", files.DamagedValues)
 	}
 	if err != nil && w.ctx.Err() == nil {
-		w.node.Tables().StartScrub() // the damage probably comes from the store
+		w.node.Tables().Repairer.StartScrub() // the damage probably comes from the store
 		return fmt.Errorf("%w: %w", ErrSnapshotDamaged, err)
 	}
 	return err

@@ -182,7 +182,7 @@ func (d *Daemon) hasKnownDamage(s node.StoreSummary) bool {
 	if err := d.snapshotFailure.get(); d.countMetadataFaults() > 0 || errors.Is(err, bolt.ErrValueFileMissing) {
 		return true
 	}
-	corrupt, _ := d.node.Tables().CorruptRows() // includes repaired rows, of which a single replica has none
+	corrupt, _ := d.node.Tables().Repairer.CorruptRows() // includes repaired rows, of which a single replica has none
 	return corrupt > 0 && !s.HasReplicas
 }
 

@@ -26,7 +26,7 @@ import (
 	"granary/core/node"
 	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/prod/bolt"
@@ -312,7 +312,7 @@ func TestSalvageLocalRecords(t *testing.T) {
 	// A power failure can leave an acknowledged conditional write in the acceptors alone.
 	edit(func(w kv.Writer) {
 		var registry replica.Registry
-		object.RegisterTables(&registry, bucket.RegisterTables(&registry))
+		model.RegisterTables(&registry, bucket.RegisterTables(&registry))
 		var proposal replica.Proposal
 		var voted []byte
 		for _, key := range slices.Backward(kv.Keys(w, []byte{rowkey.First}, nil)) {

@@ -31,7 +31,7 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context, rowsCounted bool) err
 		if !rowsCounted {
 			tasks.Go("row count", d.countRows)
 		}
-		return d.node.Tables().EnsureScrub()
+		return d.node.Tables().Repairer.EnsureScrub()
 	}
 	report, err := d.checkMetadata(ctx)
 	if err != nil || report.Faulty == 0 {
@@ -42,7 +42,7 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context, rowsCounted bool) err
 	}
 	d.log.Error("the metadata store has faults: see granary status", "damaged", d.metadataFaults.Load(),
 		"unsupported", report.Unsupported)
-	d.node.Tables().StartScrub()
+	d.node.Tables().Repairer.StartScrub()
 	tasks.Go("metadata check", func(ctx context.Context) error {
 		for d.metadataFaults.Load() > 0 && d.env.Sleep(ctx, recheckInterval) == nil {
 			if _, err := d.checkMetadata(ctx); err != nil {
@@ -97,7 +97,7 @@ func (d *Daemon) countRows(ctx context.Context) error {
 
 // onDamagedSnapshot looks for the cause of a damaged snapshot in the store.
 func (d *Daemon) onDamagedSnapshot(ctx context.Context) {
-	if err := errors.Join(d.node.Tables().EnsureScrub(), d.countRows(ctx), d.watchStore()); err != nil {
+	if err := errors.Join(d.node.Tables().Repairer.EnsureScrub(), d.countRows(ctx), d.watchStore()); err != nil {
 		d.log.Warn("the check of the metadata store failed", "err", err)
 	}
 }

@@ -24,7 +24,7 @@ func startScrubs(w *world.World) {
 	for _, m := range w.Machines {
 		if !m.Down() {
 			m.Node.BlockRepair().StartScrub()
-			m.Node.Tables().StartScrub()
+			m.Node.Tables().Repairer.StartScrub()
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/sim/check"
 	"granary/sim/workload/wire"
 	"granary/sim/world"
@@ -193,7 +194,7 @@ func (b *rollbackRun) readObject(in rollbackBucket, target string, t *check.Time
 
 func objectReplicas(in rollbackBucket) func(*world.Machine) (migration.View, error) {
 	return func(m *world.Machine) (migration.View, error) {
-		return m.Node.Cluster().View(object.HashPrefixOf(in.ID))
+		return m.Node.Cluster().View(model.HashPrefixOf(in.ID))
 	}
 }
 

@@ -107,7 +107,7 @@ func TestStatusWarnsOfUnreadableRows(t *testing.T) {
 	c.expect(200, "PUT", "/photos/k", []byte("meow"))
 	a.KV.FlipValueBitFrom(a.rowsOf(replica.Object)[0], chooseBit(77))
 	w.runAsClient(t, func(ctx context.Context) error {
-		return w.RunOn(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().EnsureScrub() })
+		return w.RunOn(ctx, a, func(_ context.Context, n *node.Node) error { return n.Tables().Repairer.EnsureScrub() })
 	})
 	if w.mustRun(t, 5*time.Second); !hasWarning(t, w, 0, warning) {
 		t.Error("no warning")

@@ -315,8 +315,8 @@ func TestOutdatedWriteIsRepaired(t *testing.T) {
 	b := w.bucketOf(t, "photos")
 	w.runAsClient(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.anyRunningMachine(), func(ctx context.Context, n *node.Node) error {
-			page, _, err := n.Objects().ListChanges(ctx, b.ID, bucket.Replicator, nil)
-			return errors.Join(err, n.Objects().AckChanges(ctx, b.ID, bucket.Replicator, page))
+			page, _, err := n.Changes().ListChanges(ctx, b.ID, bucket.Replicator, nil)
+			return errors.Join(err, n.Changes().AckChanges(ctx, b.ID, bucket.Replicator, page))
 		})
 	})
 	overtaken = true

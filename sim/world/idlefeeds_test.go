@@ -13,7 +13,7 @@ import (
 	"granary/core/node"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/sim/sched"
 )
 
@@ -93,7 +93,7 @@ func writeBehindAssignedNode(t *testing.T, mutants ...string) (events, objects, 
 		t.Errorf("at %v, the items of an idle bucket are reported as up to date as of %v", w.Env.Wall(), at)
 	}
 
-	id, _ := w.Machines[0].Node.Cluster().FirstInSyncReplica(object.HashPrefixOf(b.ID))
+	id, _ := w.Machines[0].Node.Cluster().FirstInSyncReplica(model.HashPrefixOf(b.ID))
 	assigned := slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID == id })
 	c.at, f.log, refuse[w.Machines[assigned].Env] = (assigned+1)%len(w.Machines), nil, true
 	c.expect(200, "PUT", "/photos/a", []byte("a"))
@@ -124,7 +124,7 @@ func TestIdleFeedsFailOver(t *testing.T) {
 	f, b := newFeedReceivers(c), w.bucketOf(t, "photos")
 	c.ok(w.WithBucket("photos", f.subscribe))
 	w.mustRun(t, time.Minute)
-	id, _ := w.Machines[0].Node.Cluster().FirstInSyncReplica(object.HashPrefixOf(b.ID))
+	id, _ := w.Machines[0].Node.Cluster().FirstInSyncReplica(model.HashPrefixOf(b.ID))
 	assigned := slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID == id })
 	w.Kill(w.Machines[assigned])
 	c.from((assigned+1)%len(w.Machines)).expect(200, "PUT", "/photos/a", []byte("a"))

@@ -494,7 +494,7 @@ func TestK2VClockFarAhead(t *testing.T) {
 		var wrote error
 		w.runAsClient(t, func(ctx context.Context) error {
 			return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-				err := n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+				err := n.Tables().Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 					rows(replica.GlobalPK()).Records().Put([]byte(keyspace.K2VClock),
 						binary.BigEndian.AppendUint64(nil, ahead))
 					return nil

@@ -125,7 +125,7 @@ func (f *k2vGCCluster) mergeOldCopies(pk []byte, rows []replica.Row) {
 	f.Helper()
 	for _, m := range f.Machines {
 		f.do("late copy", func(ctx context.Context) error {
-			err := m.Node.Tables().UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
+			err := m.Node.Tables().Store.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 				return of(pk).ApplyRows(rows)
 			})
 			if errors.Is(err, quorum.ErrTooOld) {
@@ -248,7 +248,7 @@ func TestK2VMarkerValidWithLaggingWatermark(t *testing.T) {
 	f.insert(0, "stays", "", k2v.Value("y"))
 	f.collectedBut(1)
 	f.do("forget the watermark", func(ctx context.Context) error {
-		return f.Machines[0].Node.Tables().KV().Update(ctx, func(w kv.Writer) error {
+		return f.Machines[0].Node.Tables().Store.KV().Update(ctx, func(w kv.Writer) error {
 			kv.DeleteRange(w, []byte(keyspace.GCState), kv.PrefixEnd([]byte(keyspace.GCState)))
 			return nil
 		})

@@ -83,7 +83,7 @@ func TestK2VRepairedItemsAreRecounted(t *testing.T) {
 		if err := w.Net.Model().EndIsolation(late.Name); err != nil {
 			t.Fatal(err)
 		}
-		late.Node.Tables().StartScrub()
+		late.Node.Tables().Repairer.StartScrub()
 		w.mustRun(t, 3*time.Minute)
 		unsound, err := w.CheckIntegrity()
 		if err != nil || (len(unsound) > 0) != (mutant != "") {

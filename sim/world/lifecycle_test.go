@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // TestLifecycle checks that objects matching a lifecycle rule expire within an hour, even though the
@@ -33,7 +33,7 @@ func TestLifecycle(t *testing.T) {
 	if err != nil || len(buckets) != 1 {
 		t.Fatal(buckets, err)
 	}
-	first, ok := n.Cluster().FirstInSyncReplica(object.HashPrefixOf(buckets[0].ID))
+	first, ok := n.Cluster().FirstInSyncReplica(model.HashPrefixOf(buckets[0].ID))
 	down := slices.IndexFunc(w.Machines, func(m *Machine) bool { return m.ID == first })
 	if !ok || down < 0 {
 		t.Fatal(first, ok)

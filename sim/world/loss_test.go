@@ -149,7 +149,7 @@ func (c *client) expectRecovery() {
 		}
 		c.ok(c.w.Do(time.Minute, func(ctx context.Context) error {
 			return c.w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-				return n.Tables().KV().View(func(r kv.Reader) error {
+				return n.Tables().Store.KV().View(func(r kv.Reader) error {
 					report, err := node.OfflineChecker{Env: n.Env(), KV: r}.Check(ctx)
 					if err == nil && report.Faulty > 0 {
 						err = fmt.Errorf("%s: %v", m.Name, report.Faults)
@@ -346,7 +346,7 @@ func TestLocksOutlastLoss(t *testing.T) {
 				if rec.Code != http.StatusConflict {
 					t.Errorf("discard with a token: %d %s", rec.Code, rec.Body)
 				}
-				return errors.Join(err, n.Tables().DiscardIfReplaceable(ctx, m.rowsOf(replica.Version)[0]))
+				return errors.Join(err, n.Tables().Repairer.DiscardIfReplaceable(ctx, m.rowsOf(replica.Version)[0]))
 			})
 		}))
 		code, text := sendAdminRequest(t, w, 0, "POST", "/v1/lost/discard", "{}", nil)
@@ -392,7 +392,7 @@ func TestManyLostRows(t *testing.T) {
 	if n := len(slices.Compact(c.listLost())); n != itemCount+objectCount {
 		t.Errorf("%d entries, want %d", n, itemCount+objectCount)
 	}
-	if n := w.Machines[0].Node.Tables().CountLostRows(); n == 0 || n >= itemCount {
+	if n := w.Machines[0].Node.Tables().Repairer.CountLostRows(); n == 0 || n >= itemCount {
 		t.Errorf("the node remembers %d rows", n)
 	}
 	if sum := c.discardLost(); sum.Discarded != itemCount+objectCount {

@@ -160,7 +160,7 @@ func TestUnconfirmedImageRevivesNothing(t *testing.T) {
 		c.ok(w.Sched.RunUntil(time.Second, func() bool { return !newest.Down() }))
 		w.runAsClient(t, func(ctx context.Context) error {
 			return w.RunOn(ctx, newest, func(ctx context.Context, n *node.Node) error {
-				_, err := n.Tables().Sync(ctx, old.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+				_, err := n.Tables().Repairer.Sync(ctx, old.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 					migration.SourceRequirement{}, func(context.Context, int) error { return nil })
 				return err
 			})

@@ -550,7 +550,7 @@ func TestMovedDataIsDeletedFromOldNode(t *testing.T) {
 	if err != nil || rows > 0 {
 		t.Errorf("%d rows are left, %v", rows, err)
 	}
-	if err := drained.Node.Tables().CheckDigests(); err != nil {
+	if err := drained.Node.Tables().Store.CheckDigests(); err != nil {
 		t.Error(err)
 	}
 	if n := len(drained.Disk.Files()); n > 0 {

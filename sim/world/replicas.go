@@ -36,13 +36,13 @@ func (w *World) ReplicaSnapshots() ([]check.ReplicaSnapshot, error) {
 //
 // Errors: read errors of the metadata store.
 func (m *Machine) PendingWrites() (n int, err error) {
-	err = m.Node.Tables().Registry().EachPending(m.KV.Reader(), rowkey.RangeOfPrefixes(0, 0xffff),
+	err = m.Node.Tables().Store.Registry().EachPending(m.KV.Reader(), rowkey.RangeOfPrefixes(0, 0xffff),
 		func(replica.RowQuery, replica.Acceptor) bool { n++; return true })
 	return n, err
 }
 
 func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
-	if err := m.Node.Tables().CheckDigests(); err != nil {
+	if err := m.Node.Tables().Store.CheckDigests(); err != nil {
 		return nil, err
 	}
 	full := check.ReplicaSnapshot{Partition: "of all nodes", Node: m.Name, Rows: map[string]uint64{}}

@@ -23,7 +23,7 @@ import (
 func (m *Machine) votes(t *testing.T) (votes map[string]bool, voter bool) {
 	t.Helper()
 	votes = map[string]bool{}
-	err := m.Node.Tables().ViewLocal(nil, func(r *replica.Reader) error {
+	err := m.Node.Tables().Store.ViewLocal(nil, func(r *replica.Reader) error {
 		g, ok := migration.ReadGuard(r.Records())
 		voter = ok && !g.Replacement && !g.Unverified
 		prefix := []byte(keyspace.PaxosRegister)
@@ -157,7 +157,7 @@ func TestChosenLayoutSurvivesProposerCrash(t *testing.T) {
 	}
 	next := others[0].Node.Cluster().LayoutNumber() + 1
 	accepted := func(m *Machine) (all bool) {
-		err := m.Node.Tables().ViewLocal(nil, func(r *replica.Reader) error {
+		err := m.Node.Tables().Store.ViewLocal(nil, func(r *replica.Reader) error {
 			vote := r.Records().Get(fmt.Appendf(nil, keyspace.PaxosRegister+"layout/%d", next))
 			all = len(vote) > layout.DefaultParams().Partitions // an accepted value, not only a promise
 			return nil

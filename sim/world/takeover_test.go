@@ -38,7 +38,7 @@ func TestMigrationKeepsOldK2VSiblings(t *testing.T) {
 		pk, _ := f.exportItems(target)
 		f.do("take over", func(ctx context.Context) error {
 			return f.RunOn(ctx, target, func(ctx context.Context, n *node.Node) error {
-				err := n.Tables().ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(pk)},
+				err := n.Tables().Store.ChangeGCStates(ctx, 1, []layout.Prefix{layout.PrefixOf(pk)},
 					func(s *replica.GCState) error {
 						if watermarkBehind {
 							s.Watermark, s.Purged, s.PendingPurge = 0, 0, 0

@@ -240,7 +240,7 @@ func TestSpotCheck(t *testing.T) {
 	c.expectReport(c.from(1).verify(""), "intact, 600 with 3 in 3")
 	c.ok(w.WithBucket("photos", func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		for _, rank := range []uint64{0, 1, 99, 100, 377, 599, 607} {
-			key, err := w.Machines[0].Node.Objects().KeyAtRank(b.ID, rank)
+			key, err := w.Machines[0].Node.Inspector().KeyAtRank(b.ID, rank)
 			if err != nil || string(key) != fmt.Sprintf("folder/%03d", rank%600) {
 				t.Errorf("rank %d: %q, %v", rank, key, err)
 			}
@@ -353,7 +353,7 @@ func TestVerifyNeedsObjectRow(t *testing.T) {
 	key := m.rowsOf(replica.Object)[0]
 	w.runAsClient(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-			return n.Tables().UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			return n.Tables().Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				rows(key).Records().Delete(key)
 				return nil
 			})

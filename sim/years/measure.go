@@ -82,7 +82,7 @@ func (s *simulation) addActivity(to sample, sign int64) error {
 			return err
 		}
 		to[quantity{"bytes sent", activity}] += sign * traffic.Sent
-		to[quantity{"commits", activity}] += sign * m.Node.Tables().KV().Stats().Commits
+		to[quantity{"commits", activity}] += sign * m.Node.Tables().Store.KV().Stats().Commits
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func measureStore(m *world.Machine) sample {
 	out := sample{{"block files", records}: int64(len(m.Disk.Files())), {"block files", size}: m.Disk.UsedBytes()}
 	m.KV.Reader().Ascend(nil, nil, func(key, value []byte) bool {
 		name := recordName(string(key))
-		if table, _, err := m.Node.Tables().Registry().ParseKey(key); err == nil {
+		if table, _, err := m.Node.Tables().Store.Registry().ParseKey(key); err == nil {
 			_, name, _ = table.Describe()
 			name = "table " + name
 		}

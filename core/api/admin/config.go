@@ -61,6 +61,8 @@ type Config struct {
 	Usage UsageSource
 	// Objects is the cluster's object store. If nil, lifecycle previews are empty and objects count as private.
 	Objects ObjectReader
+	// Previews counts the effect of lifecycle rules. If nil, previews are empty.
+	Previews bucketapi.LifecyclePreviewer
 	// Lifecycle applies lifecycle rules on demand. If nil, such requests fail.
 	Lifecycle bucketapi.LifecycleRunner
 	// CodeEnabled reports whether the newest layout has an erasure code. If nil, it has none.
@@ -145,7 +147,6 @@ type KeyStore interface {
 // ObjectReader reads the metadata of objects. *object.Store implements it.
 type ObjectReader interface {
 	accessapi.ObjectReader
-	bucketapi.ObjectReader
 	peopleapi.ObjectReader
 }
 

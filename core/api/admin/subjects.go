@@ -43,7 +43,7 @@ func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subje
 		Sessions: auth.Sessions,
 	}
 	s.buckets = &bucketapi.Handler{
-		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, Usage: c.Usage, Objects: c.Objects, Lifecycle: c.Lifecycle,
+		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, Usage: c.Usage, Previews: c.Previews, Lifecycle: c.Lifecycle,
 		CodeEnabled: c.CodeEnabled, Webhooks: c.Webhooks, Replicator: c.Replicator, Peers: peers, Access: s.access,
 	}
 	s.layout = &layoutapi.Handler{

@@ -13,7 +13,7 @@ import (
 	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // ErrUnassigned means that no node is eligible to work on a bucket.
@@ -27,7 +27,7 @@ type Topology interface {
 
 // NodeForBucket returns the node to which a bucket is assigned, or ErrUnassigned.
 func NodeForBucket(t Topology, b bucket.BucketID) (rt.NodeID, error) {
-	node, ok := t.FirstInSyncReplica(object.HashPrefixOf(b))
+	node, ok := t.FirstInSyncReplica(model.HashPrefixOf(b))
 	if !ok {
 		return node, ErrUnassigned
 	}

@@ -11,7 +11,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/core/store/table/merkle"
 )
 
@@ -92,7 +92,7 @@ func (s *Signals) Epoch() (Epoch, error) {
 // Signal announces that this node has committed a change for the consumers of a bucket. It does not block.
 func (s *Signals) Signal(b bucket.BucketID) {
 	s.callListeners(b)
-	view, err := s.Cluster.View(object.HashPrefixOf(b))
+	view, err := s.Cluster.View(model.HashPrefixOf(b))
 	if err != nil {
 		return // a node without a layout is not part of any write quorum
 	}

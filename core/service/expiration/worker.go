@@ -25,7 +25,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/service/assignment"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/expiry"
 )
 
 // JobName is the name of the lifecycle expiration job.
@@ -40,16 +40,16 @@ const (
 	saveInterval = time.Minute
 	// pagePause is the pause between two pages of a scan.
 	pagePause = 100 * time.Millisecond
-	// defaultSpeed is the default speed limit, in bytes per second of object.ExpirationStats.Traffic. The job waits
+	// defaultSpeed is the default speed limit, in bytes per second of expiry.Stats.Traffic. The job waits
 	// only between pages, so that it never acts on rules that it read before a long pause.
 	defaultSpeed = 1 << 20
 )
 
-// Objects is the part of *object.Store that deletes expired objects.
+// Objects deletes expired objects. *expiry.Expirer implements it.
 type Objects interface {
 	// ExpirePage deletes the expired objects, versions and uploads in the page of a bucket that starts at cursor
 	// from.
-	ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
+	ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (expiry.Stats, error)
 }
 
 // Buckets is the part of *bucket.Store that provides buckets and their lifecycle rules.
@@ -176,7 +176,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 }
 
 // restAfterPage yields to clients and enforces the speed limit, after a page whose processing began at the given time.
-func (w *Worker) restAfterPage(ctx context.Context, page object.ExpirationStats, began time.Duration) error {
+func (w *Worker) restAfterPage(ctx context.Context, page expiry.Stats, began time.Duration) error {
 	return cmp.Or(w.job.Yield(ctx, w.Env.Now()-began), w.job.Throttle(ctx, page.Traffic))
 }
 
@@ -208,7 +208,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 	return nil, nil
 }
 
-func (w *Worker) recordMetrics(page object.ExpirationStats) {
+func (w *Worker) recordMetrics(page expiry.Stats) {
 	if page.Transitions > 0 {
 		w.Env.Count("lifecycle_transitions_total", float64(page.Transitions))
 		w.Env.Count("lifecycle_transition_bytes_total", float64(page.TransitionBytes))

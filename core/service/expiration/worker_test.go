@@ -15,7 +15,7 @@ import (
 	"granary/core/lib/kv/memkv"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/expiry"
 	"granary/sim/sched"
 )
 
@@ -66,17 +66,17 @@ type node struct {
 	env *sched.Env
 }
 
-func (n node) ExpirePage(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (object.ExpirationStats,
+func (n node) ExpirePage(ctx context.Context, b *bucket.Bucket, _ time.Time, from []byte) (expiry.Stats,
 	error) {
 	hour := int(n.s.Now() / time.Hour)
 	n.log = append(n.log, fmt.Sprintf("%d:%d%s%d", hour, n.env.Self()[0], b.Name, len(from)))
 	if err := n.env.Sleep(ctx, n.lag); err != nil {
-		return object.ExpirationStats{}, err
+		return expiry.Stats{}, err
 	}
 	if from == nil {
-		return object.ExpirationStats{Next: []byte{1}}, n.fails[b.Name]
+		return expiry.Stats{Next: []byte{1}}, n.fails[b.Name]
 	}
-	return object.ExpirationStats{}, nil
+	return expiry.Stats{}, nil
 }
 
 // start starts a node on its store.

@@ -17,7 +17,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
-	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 	"granary/core/store/table"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
@@ -70,12 +70,12 @@ type Page struct {
 
 // Inventory finds the lost data of a node. All fields are required. It is safe for concurrent use.
 type Inventory struct {
-	Env      rt.Env
-	Tables   *table.Tables
-	Buckets  *bucket.Store
-	Objects  *object.Store
-	Items    *k2v.Store
-	Verifier *verify.Verifier
+	Env       rt.Env
+	Tables    *table.Tables
+	Buckets   *bucket.Store
+	Inspector *inspect.Inspector
+	Items     *k2v.Store
+	Verifier  *verify.Verifier
 	// IsBlockLost reports whether every member has searched all its disks for a block in vain.
 	IsBlockLost func(context.Context, block.Hash) bool
 }
@@ -93,7 +93,7 @@ func (v *Inventory) List(ctx context.Context, text string) (Page, error) {
 	if at.objects != nil {
 		return v.listObjects(ctx, *at.objects)
 	}
-	rows, next, err := v.Tables.ScanUnreadable(ctx, at.row, false)
+	rows, next, err := v.Tables.Repairer.ScanUnreadable(ctx, at.row, false)
 	if err != nil {
 		return Page{}, err
 	}
@@ -132,7 +132,7 @@ func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardRes
 	if err != nil || at.objects != nil {
 		return result, ErrBadCursor
 	}
-	rows, next, err := v.Tables.ScanUnreadable(ctx, at.row, true)
+	rows, next, err := v.Tables.Repairer.ScanUnreadable(ctx, at.row, true)
 	for _, row := range rows {
 		if row.Loss == replica.NoLoss {
 			result.Kept++
@@ -152,7 +152,7 @@ func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardRes
 // describeRow names an unreadable row. ok is false if the row holds nothing that a client would miss, or if another
 // unreadable row stands for it.
 func (v *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, err error) {
-	s, at, err := v.Tables.Registry().ParseKey(row.Key)
+	s, at, err := v.Tables.Store.Registry().ParseKey(row.Key)
 	if err != nil {
 		return e, false, err
 	}
@@ -164,7 +164,7 @@ func (v *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, err
 		return e, true, err
 	}
 
-	subject, ok, err := v.Objects.SubjectOfRow(id, at)
+	subject, ok, err := v.Inspector.SubjectOfRow(id, at)
 	switch {
 	case err != nil, !ok && s.Derived():
 		return e, false, err

@@ -137,7 +137,7 @@ func (m *Merger) syncGlobalTables(ctx context.Context) error {
 	t := m.config.Tables
 	return m.callMembers(ctx, func(ctx context.Context, id rt.NodeID) (err error) {
 		if id != m.config.Env.Self() {
-			_, err = t.Sync(ctx, id, t.GlobalRanges(), migration.SourceRequirement{},
+			_, err = t.Repairer.Sync(ctx, id, t.Store.GlobalRanges(), migration.SourceRequirement{},
 				func(context.Context, int) error { return nil })
 		}
 		if _, damaged := errors.AsType[*repair.SkippedRowsError](err); damaged {

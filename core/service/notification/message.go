@@ -12,6 +12,8 @@ import (
 
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 )
 
 // SignatureHeader carries "sha256=" followed by the hexadecimal HMAC-SHA256 of the request body, keyed by the
@@ -74,40 +76,40 @@ type s3Entity struct {
 }
 
 // eventName returns the S3 event type of a change, or "" if S3 has none, as for a change of an object lock.
-func eventName(c *object.Change) string {
+func eventName(c *changefeed.Change) string {
 	switch {
 	case c.Cause == object.CauseForm:
 		return bucket.EventPost
-	case c.Cause == object.CauseCopy:
+	case c.Cause == model.CauseCopy:
 		return bucket.EventCopy
-	case c.Cause == object.CauseExpiration && c.Kind == object.MarkerCreated:
+	case c.Cause == model.CauseExpiration && c.Kind == model.MarkerCreated:
 		return bucket.EventExpiredMarker
-	case c.Cause == object.CauseExpiration:
+	case c.Cause == model.CauseExpiration:
 		return bucket.EventExpired
-	case c.Cause == object.CauseTransition:
+	case c.Cause == model.CauseTransition:
 		return bucket.EventTransition
-	case c.Cause == object.CauseTagging:
+	case c.Cause == model.CauseTagging:
 		return bucket.EventTagging
-	case c.Cause == object.CauseUntagging:
+	case c.Cause == model.CauseUntagging:
 		return bucket.EventTagsDeleted
-	case c.Cause == object.CauseACL:
+	case c.Cause == model.CauseACL:
 		return bucket.EventACL
 	}
 	return eventNames[c.Kind]
 }
 
 // eventNames maps the kinds of changes without a cause to their S3 event types.
-var eventNames = map[object.ChangeKind]string{object.Created: bucket.EventPut,
-	object.CreatedMultipart: bucket.EventCompleted, object.Deleted: bucket.EventDeleted,
-	object.MarkerCreated: bucket.EventMarker, object.VersionDeleted: bucket.EventDeleted}
+var eventNames = map[model.ChangeKind]string{model.Created: bucket.EventPut,
+	model.CreatedMultipart: bucket.EventCompleted, model.Deleted: bucket.EventDeleted,
+	model.MarkerCreated: bucket.EventMarker, model.VersionDeleted: bucket.EventDeleted}
 
-func newEventRecord(region, bucketName, ruleID string, c *object.Change) (r eventRecord) {
+func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r eventRecord) {
 	r = eventRecord{Version: "2.1", Source: "aws:s3", Region: region, Name: eventName(c),
 		Time: c.At.UTC().Format("2006-01-02T15:04:05.000Z")}
-	if c.Kind == object.MetadataChanged || c.Cause == object.CauseExpiration {
+	if c.Kind == model.MetadataChanged || c.Cause == model.CauseExpiration {
 		r.Version = "2.3" // as in S3
 	}
-	if c.Cause == object.CauseExpiration || c.Cause == object.CauseTransition {
+	if c.Cause == model.CauseExpiration || c.Cause == model.CauseTransition {
 		r.User.Principal = servicePrincipal
 	}
 	r.Request.SourceIP = servicePrincipal // the client's address is not recorded, and parsers reject an empty one
@@ -124,7 +126,7 @@ func newEventRecord(region, bucketName, ruleID string, c *object.Change) (r even
 
 // buildMessage encodes the first n changes of page as one webhook request body, with a record for each rule that
 // matches a change. The body is nil if there are no such records.
-func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []object.Change) (body []byte,
+func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []changefeed.Change) (body []byte,
 	n int, err error) {
 	for ; n < len(page) && len(body) < messageSizeMax; n++ {
 		c := &page[n]

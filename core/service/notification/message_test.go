@@ -10,16 +10,18 @@ import (
 	"granary/core/lib/golden"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 )
 
 // TestMessage pins the message format. The expected signature was computed with openssl dgst -sha256 -hmac.
 func TestMessage(t *testing.T) {
 	at := time.Date(2026, 3, 4, 5, 6, 7, 890e6, time.UTC)
 	rules := []bucket.NotificationRule{{Events: []string{"*"}}}
-	body, n, err := buildMessage("north", "photos", rules, []object.Change{
-		{Key: "a b/ü", Kind: object.Created, Version: "v1", ETag: "0123", At: at,
+	body, n, err := buildMessage("north", "photos", rules, []changefeed.Change{
+		{Key: "a b/ü", Kind: model.Created, Version: "v1", ETag: "0123", At: at,
 			Sequence: bytes.Repeat([]byte{10}, 32)},
-		{Key: "a b/ü", Kind: object.MarkerCreated, Version: "v2", At: at,
+		{Key: "a b/ü", Kind: model.MarkerCreated, Version: "v2", At: at,
 			Sequence: bytes.Repeat([]byte{11}, 32)},
 	})
 	if err != nil || n != 2 {
@@ -40,9 +42,9 @@ func TestMessage(t *testing.T) {
 // from there.
 func TestLongMessageIsSplit(t *testing.T) {
 	rules := []bucket.NotificationRule{{Events: []string{"*"}}}
-	page := make([]object.Change, 1000)
+	page := make([]changefeed.Change, 1000)
 	for i := range page {
-		page[i] = object.Change{Key: object.Key(strings.Repeat("ü", 512)), Kind: object.Created}
+		page[i] = changefeed.Change{Key: object.Key(strings.Repeat("ü", 512)), Kind: model.Created}
 	}
 	for told := 0; told < len(page); {
 		body, n, err := buildMessage("north", "photos", rules, page[told:])
@@ -58,8 +60,8 @@ func TestLongMessageIsSplit(t *testing.T) {
 func TestRecordPerRule(t *testing.T) {
 	rules := []bucket.NotificationRule{{ID: "all", Events: []string{"*"}},
 		{ID: "jpg", Events: []string{"*"}, Suffix: ".jpg"}}
-	body, _, err := buildMessage("north", "photos", rules, []object.Change{{Key: "a.txt", Kind: object.Created},
-		{Key: "b.jpg", Kind: object.Deleted, Cause: object.CauseExpiration}, {Key: "c", Kind: object.MetadataChanged}})
+	body, _, err := buildMessage("north", "photos", rules, []changefeed.Change{{Key: "a.txt", Kind: model.Created},
+		{Key: "b.jpg", Kind: model.Deleted, Cause: model.CauseExpiration}, {Key: "c", Kind: model.MetadataChanged}})
 	var m struct{ Records []eventRecord }
 	if err != nil || json.Unmarshal(body, &m) != nil {
 		t.Fatalf("%s: %v", body, err)

@@ -59,7 +59,7 @@ func (w *Worker) handleStatus(_ context.Context, _ rt.NodeID, req *statusRequest
 // Errors: *quorum.Error; an RPC error from the node that delivers the notifications.
 func (w *Worker) Status(ctx context.Context, b bucket.BucketID, feed bucket.ChangeConsumers) (s DeliveryStatus,
 	err error) {
-	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, b, feed); err != nil {
+	if s.Backlog, err = w.Changes.ChangeBacklog(ctx, b, feed); err != nil {
 		return s, err
 	}
 	node, err := assignment.NodeForBucket(w.Topology, b)

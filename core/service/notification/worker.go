@@ -31,7 +31,7 @@ import (
 	"granary/core/rt/outbound"
 	"granary/core/service/assignment"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 )
 
 // JobName is the name of the event notification job.
@@ -69,16 +69,17 @@ const (
 	BacklogMax    = 1_000_000
 )
 
-// Objects is the part of *object.Store that provides the change feeds.
-type Objects interface {
+// Changes is the part of *changefeed.Feed that the delivery of events needs.
+type Changes interface {
 	// ListChanges returns a page of a consumer's unacknowledged changes, oldest first.
-	ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (page []object.Change,
+	ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
+		from []byte) (page []changefeed.Change,
 		next []byte, err error)
 	// AckChanges records that a consumer has processed the given changes.
-	AckChanges(context.Context, bucket.BucketID, bucket.ChangeConsumers, []object.Change) error
+	AckChanges(context.Context, bucket.BucketID, bucket.ChangeConsumers, []changefeed.Change) error
 	// MarkPublished records that the version IDs of provisional changes, which a retry of the write could
 	// still replace, are about to be sent.
-	MarkPublished(context.Context, bucket.BucketID, bucket.ChangeConsumers, []object.Change) error
+	MarkPublished(context.Context, bucket.BucketID, bucket.ChangeConsumers, []changefeed.Change) error
 	// ChangeBacklog returns the number of a consumer's unacknowledged changes.
 	ChangeBacklog(context.Context, bucket.BucketID, bucket.ChangeConsumers) (int64, error)
 }
@@ -100,7 +101,7 @@ type Buckets interface {
 // Config holds the dependencies of a Worker. All fields are required.
 type Config struct {
 	Env      rt.Env // its wall clock determines the age of changes
-	Objects  Objects
+	Changes  Changes
 	Buckets  Buckets
 	Topology assignment.Topology
 	Watcher  assignment.Watcher
@@ -231,14 +232,14 @@ func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
 // deliverBacklog delivers up to pagesPerPoll pages of changes to a webhook, dropping changes that exceed the
 // backlog limits.
 func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliveryProgress) error {
-	backlog, err := w.Objects.ChangeBacklog(ctx, h.id, h.feed)
+	backlog, err := w.Changes.ChangeBacklog(ctx, h.id, h.feed)
 	if p.drained = err == nil && backlog == 0; err != nil || p.drained {
 		p.oldest = time.Time{}
 		return err
 	}
 	delivered, more := 0, true
 	for more && delivered < pagesPerPoll {
-		var page []object.Change
+		var page []changefeed.Change
 		if page, more, err = w.readStableChanges(ctx, h, p.cursor); err != nil {
 			return err
 		}
@@ -271,13 +272,13 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 // provisional: a retry of its write would give the version another ID. If the page contains such changes, it
 // is reread after retryHoldback and cut before the first provisional change that has appeared since. The
 // webhook therefore does not normally see the version ID of an attempt that is being retried.
-func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []byte) (page []object.Change,
+func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []byte) (page []changefeed.Change,
 	more bool, err error) {
 	settled, old := map[string]bool{}, w.Env.Wall().Add(-retryWindow)
-	unsettled := func(c object.Change) bool {
+	unsettled := func(c changefeed.Change) bool {
 		return c.Provisional && c.At.After(old) && !settled[string(c.Position)]
 	}
-	page, next, err := w.Objects.ListChanges(ctx, h.id, h.feed, from)
+	page, next, err := w.Changes.ListChanges(ctx, h.id, h.feed, from)
 	if err != nil || !slices.ContainsFunc(page, unsettled) {
 		return page, next != nil, err
 	}
@@ -287,7 +288,7 @@ func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []
 	if err := w.Env.Sleep(ctx, retryHoldback); err != nil {
 		return nil, false, err
 	}
-	page, next, err = w.Objects.ListChanges(ctx, h.id, h.feed, from)
+	page, next, err = w.Changes.ListChanges(ctx, h.id, h.feed, from)
 	if i := slices.IndexFunc(page, unsettled); i >= 0 {
 		return page[:i], true, err
 	}
@@ -295,7 +296,8 @@ func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []
 }
 
 // dropChanges acknowledges changes without delivering them.
-func (w *Worker) dropChanges(ctx context.Context, h *webhookState, page []object.Change, p *deliveryProgress) error {
+func (w *Worker) dropChanges(ctx context.Context, h *webhookState, page []changefeed.Change,
+	p *deliveryProgress) error {
 	if len(page) == 0 {
 		return nil
 	}
@@ -311,7 +313,7 @@ func (w *Worker) dropChanges(ctx context.Context, h *webhookState, page []object
 
 // countChangesToDrop returns how many changes at the start of page must be dropped because they are too old or the
 // backlog is too long.
-func (w *Worker) countChangesToDrop(page []object.Change, backlog int64) int {
+func (w *Worker) countChangesToDrop(page []changefeed.Change, backlog int64) int {
 	n := int(min(max(backlog-BacklogMax, 0), int64(len(page))))
 	for limit := w.ConfirmedDate().Add(-BacklogAgeMax); n < len(page) && page[n].At.Before(limit); {
 		n++
@@ -321,7 +323,7 @@ func (w *Worker) countChangesToDrop(page []object.Change, backlog int64) int {
 
 // deliverPage posts a page of changes to the webhook in one or more messages, acknowledging each message's
 // changes once it is accepted.
-func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []object.Change) error {
+func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []changefeed.Change) error {
 	if err := h.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -331,7 +333,7 @@ func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []object
 	if err != nil {
 		return err
 	}
-	if err := w.Objects.MarkPublished(ctx, h.id, h.feed, page); err != nil {
+	if err := w.Changes.MarkPublished(ctx, h.id, h.feed, page); err != nil {
 		return err
 	}
 	for len(page) > 0 {
@@ -375,8 +377,8 @@ func (w *Worker) readRules(ctx context.Context, h *webhookState) (rules []bucket
 	return rules, to, err
 }
 
-func (w *Worker) ackChanges(ctx context.Context, h *webhookState, page []object.Change) error {
-	err := w.Objects.AckChanges(ctx, h.id, h.feed, page)
+func (w *Worker) ackChanges(ctx context.Context, h *webhookState, page []changefeed.Change) error {
+	err := w.Changes.AckChanges(ctx, h.id, h.feed, page)
 	if err == nil {
 		w.job.AddDone(int64(len(page)))
 	}

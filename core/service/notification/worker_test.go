@@ -20,6 +20,8 @@ import (
 	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 	"granary/netsim"
 	simnet "granary/sim/net"
 	"granary/sim/outside"
@@ -35,7 +37,7 @@ type testCluster struct {
 	workers []*Worker
 	addrs   map[rt.NodeID]string
 	down    []bool
-	feed    map[bucket.BucketID][]object.Change
+	feed    map[bucket.BucketID][]changefeed.Change
 	many    int64 // more changes that wait than feed has
 	hooks   map[string]*receiver
 	marked  []object.Key // of the provisional changes that were marked as published
@@ -53,7 +55,7 @@ var photos, docs = bucket.BucketID{1}, bucket.BucketID{2}
 
 func newTestCluster(t *testing.T) *testCluster {
 	w := &testCluster{t: t, s: sched.New(sched.Options{Seed: 1}), addrs: map[rt.NodeID]string{},
-		feed: map[bucket.BucketID][]object.Change{}, down: make([]bool, 2),
+		feed: map[bucket.BucketID][]changefeed.Change{}, down: make([]bool, 2),
 		hooks: map[string]*receiver{"photos": {}, "docs": {}}}
 	t.Cleanup(w.s.Stop)
 	topology := netsim.UniformTopology("flat", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{})
@@ -90,7 +92,7 @@ func (w *testCluster) start(i int, name string, id rpc.Identity) {
 			return rpc.Route{Addr: w.addrs[p]}, true
 		}})
 		servers := outside.Servers{"photos": w.hooks["photos"], "docs": w.hooks["docs"]}
-		w.workers[i] = New(Config{Env: env, Objects: w, Buckets: w, Topology: w, Watcher: w, Endpoint: ep,
+		w.workers[i] = New(Config{Env: env, Changes: w, Buckets: w, Topology: w, Watcher: w, Endpoint: ep,
 			Outbound: servers.Client(env), Jobs: job.NewRegistry(env), Region: "north"})
 		ep.Start()
 		w.workers[i].Start(rt.NewGroup(env, env.Background()))
@@ -134,10 +136,10 @@ func (w *testCluster) ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, erro
 func (w *testCluster) SyncNotificationFeeds(context.Context, bucket.Bucket) error { return nil }
 
 // change appends a change to the feed of a bucket.
-func (w *testCluster) change(b bucket.BucketID, kind object.ChangeKind, key string) {
+func (w *testCluster) change(b bucket.BucketID, kind model.ChangeKind, key string) {
 	n := len(w.feed[b]) + 1
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
-	w.feed[b] = append(w.feed[b], object.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
+	w.feed[b] = append(w.feed[b], changefeed.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
 		Position: append(order, make([]byte, 16)...), Sequence: order})
 	w.signal(b)
 }
@@ -155,7 +157,7 @@ func (w *testCluster) Epoch() (assignment.Epoch, error) {
 }
 
 func (w *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
-	page []object.Change, next []byte, err error) {
+	page []changefeed.Change, next []byte, err error) {
 	for _, one := range w.feed[b] {
 		if one.Kind == 0 || string(one.Position) <= string(from) {
 			continue
@@ -169,7 +171,7 @@ func (w *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket
 }
 
 func (w *testCluster) AckChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
-	page []object.Change) error {
+	page []changefeed.Change) error {
 	for _, one := range page {
 		w.feed[b][binary.BigEndian.Uint64(one.Position)-1].Kind = 0
 	}
@@ -177,7 +179,7 @@ func (w *testCluster) AckChanges(_ context.Context, b bucket.BucketID, c bucket.
 }
 
 func (w *testCluster) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.ChangeConsumers,
-	page []object.Change) error {
+	page []changefeed.Change) error {
 	for _, one := range page {
 		if one.Provisional {
 			w.marked = append(w.marked, one.Key)
@@ -239,11 +241,11 @@ func (w *testCluster) expect(name string, want ...string) {
 // if its response is lost.
 func TestDeliversInOrder(t *testing.T) {
 	w := newTestCluster(t)
-	w.change(photos, object.Created, "a.jpg")
-	w.change(photos, object.Created, "a.txt")
-	w.change(photos, object.MetadataChanged, "a.jpg")
-	w.change(photos, object.Deleted, "a.jpg")
-	w.change(photos, object.CreatedMultipart, "b c/ü.jpg")
+	w.change(photos, model.Created, "a.jpg")
+	w.change(photos, model.Created, "a.txt")
+	w.change(photos, model.MetadataChanged, "a.jpg")
+	w.change(photos, model.Deleted, "a.jpg")
+	w.change(photos, model.CreatedMultipart, "b c/ü.jpg")
 	w.hooks["photos"].broken = 1
 	w.run(10 * time.Second)
 	w.expect("photos", "a.jpg Created:Put", "a.jpg Created:Put", "a.jpg Removed:Delete",
@@ -256,11 +258,11 @@ func TestDeliversInOrder(t *testing.T) {
 // TestLateChangeIsDelivered: a change that appears behind already delivered changes is still delivered.
 func TestLateChangeIsDelivered(t *testing.T) {
 	w := newTestCluster(t)
-	w.change(photos, object.Created, "a.jpg")
-	w.change(photos, object.Created, "b.jpg")
+	w.change(photos, model.Created, "a.jpg")
+	w.change(photos, model.Created, "b.jpg")
 	w.feed[photos][0].Kind = 0
 	w.run(2 * pollInterval)
-	w.feed[photos][0].Kind = object.Created
+	w.feed[photos][0].Kind = model.Created
 	w.signal(photos)
 	w.run(2 * rewindInterval)
 	w.expect("photos", "b.jpg Created:Put", "a.jpg Created:Put")
@@ -272,11 +274,11 @@ func TestRetriedWriteIsHeldBack(t *testing.T) {
 	w := newTestCluster(t)
 	w.run(discoverInterval)
 	for range 4 {
-		w.change(photos, object.Created, "first.jpg")
+		w.change(photos, model.Created, "first.jpg")
 		first := len(w.feed[photos]) - 1
 		w.feed[photos][first].Provisional = true
 		w.run(retryHoldback - time.Millisecond)
-		w.change(photos, object.Created, "retry.jpg")
+		w.change(photos, model.Created, "retry.jpg")
 		w.feed[photos][first].Kind, w.feed[photos][first+1].Provisional = 0, true
 		w.run(4*pollInterval + pollInterval/4)
 		w.expect("photos", "retry.jpg Created:Put")
@@ -291,7 +293,7 @@ func TestRetriedWriteIsHeldBack(t *testing.T) {
 func TestRedeliversAfterCrash(t *testing.T) {
 	w := newTestCluster(t)
 	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg"} {
-		w.change(photos, object.Created, key)
+		w.change(photos, model.Created, key)
 	}
 	got := func() bool { return len(w.hooks["photos"].got) == 3 }
 	if err := w.s.RunUntil(time.Minute, got); err != nil {
@@ -326,12 +328,12 @@ func TestFailingWebhookIsIsolated(t *testing.T) {
 		return s
 	}
 	w.hooks["photos"].status = http.StatusMovedPermanently
-	w.change(photos, object.Created, "a.jpg")
+	w.change(photos, model.Created, "a.jpg")
 	began := w.nodes[1].Wall().Add(time.Hour - BacklogAgeMax)
 	w.feed[photos][0].At = began
-	w.change(photos, object.Created, "b.jpg")
+	w.change(photos, model.Created, "b.jpg")
 	w.run(10 * time.Minute)
-	w.change(docs, object.Created, "c.jpg")
+	w.change(docs, model.Created, "c.jpg")
 	w.run(2 * pollInterval)
 	w.expect("docs", "c.jpg Created:Put")
 	want := DeliveryStatus{Backlog: 2, Oldest: began, Error: "webhook returned status 301 Moved Permanently"}
@@ -355,7 +357,7 @@ func TestBacklogLimitDropsOldest(t *testing.T) {
 	w := newTestCluster(t)
 	w.many = BacklogMax - 1
 	for _, key := range []string{"a.jpg", "b.jpg", "c.jpg", "d.jpg", "e.jpg"} {
-		w.change(photos, object.Created, key)
+		w.change(photos, model.Created, key)
 	}
 	w.run(2 * pollInterval)
 	w.expect("photos", "e.jpg Created:Put")

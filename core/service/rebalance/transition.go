@@ -272,7 +272,7 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 		if err := m.job.WaitWhilePaused(ctx); err != nil {
 			return total, err
 		}
-		n, err := m.Tables.DropMovedRows(ctx, r.First, r.Last, version, dropRowsMax)
+		n, err := m.Tables.Store.DropMovedRows(ctx, r.First, r.Last, version, dropRowsMax)
 		m.Env.Count("rebalance_dropped_rows_total", float64(n))
 		if total += n; err != nil || n < dropRowsMax {
 			return total, err
@@ -351,14 +351,14 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 	global := false
 	for _, s := range batch {
 		if global = global || s.global; s.global {
-			ranges = append(ranges, m.Tables.GlobalRanges()...)
+			ranges = append(ranges, m.Tables.Store.GlobalRanges()...)
 		} else {
 			ranges = append(ranges, rowkey.RangeOfPrefixes(s.first, s.last))
 		}
 	}
 	takeOver := m.Tables.TakeOver
 	if batch[0].Merges { // there is no quorum that could resolve the source's pending conditional writes
-		takeOver = m.Tables.TakeOverReadable
+		takeOver = m.Tables.Repairer.TakeOverReadable
 	}
 	done, err := takeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
 		if err := m.job.Throttle(ctx, int64(bytes)); err != nil {

@@ -11,6 +11,8 @@ import (
 	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 )
 
 const (
@@ -43,7 +45,7 @@ type bucketReplicator struct {
 	b             bucket.Bucket // the bucket with its latest settings
 	dest          *destination  // nil until the destination has been probed
 	busy          map[object.Key]bool
-	done          []object.Change // replicated but not yet acknowledged
+	done          []changefeed.Change // replicated but not yet acknowledged
 	failed        map[object.Key]*keyFailure
 	failureStreak int       // failures since the last success
 	lastErr       error     // most recent failure of any key
@@ -176,7 +178,7 @@ func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket,
 // enableChangeFeed starts the backfill of existing keys and registers replication as a consumer of the
 // bucket's changes.
 func (c *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket) error {
-	if err := c.w.Objects.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
+	if err := c.w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
 		return err
 	}
 	return c.w.Buckets.SetConsumers(ctx, b, func(c bucket.ChangeConsumers) bucket.ChangeConsumers {
@@ -187,7 +189,7 @@ func (c *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket
 // keyChanges is a key to replicate and the changes that reported it.
 type keyChanges struct {
 	key     object.Key
-	changes []object.Change
+	changes []changefeed.Change
 }
 
 // processChangePage reads a page of changes and starts replicating their keys. idle reports that no work could be
@@ -197,7 +199,7 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 	if err := c.ackCompleted(ctx); err != nil {
 		return from, false, err
 	}
-	page, next, err := c.w.Objects.ListChanges(ctx, c.id, bucket.Replicator, from)
+	page, next, err := c.w.Changes.ListChanges(ctx, c.id, bucket.Replicator, from)
 	if err == nil && from == nil {
 		err = c.updateLagMetrics(ctx, page, next != nil)
 	}
@@ -211,8 +213,8 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 		// The page may hold changes made since the settings were read, for example just after versioning was
 		// enabled. They must not be replicated and acknowledged under the older settings.
 		// A new backfill means that the operator has set the destination again, perhaps after changing it.
-		c.mustProbe = c.mustProbe || slices.ContainsFunc(page, func(change object.Change) bool {
-			return change.Kind == object.BackfillCursor && change.Key == ""
+		c.mustProbe = c.mustProbe || slices.ContainsFunc(page, func(change changefeed.Change) bool {
+			return change.Kind == model.BackfillCursor && change.Key == ""
 		})
 		if b, err := c.refreshSettings(ctx); b == nil || err != nil {
 			return from, false, err
@@ -223,7 +225,7 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 		switch {
 		case c.w.Env.Now()-began > rescanInterval:
 			return nil, false, nil
-		case it.changes[0].Kind == object.BackfillCursor:
+		case it.changes[0].Kind == model.BackfillCursor:
 			err = c.continueBackfill(ctx, it.changes[0])
 		default:
 			err = c.startKeyReplication(ctx, tasks, it)
@@ -291,14 +293,14 @@ func (c *bucketReplicator) checkCircuitBreaker() error {
 }
 
 // groupByKey groups a page of changes by key, skipping keys that are in progress or backing off.
-func (c *bucketReplicator) groupByKey(page []object.Change) (items []keyChanges) {
+func (c *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyChanges) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	at := map[object.Key]int{} // 1-based index into items
 	for _, change := range page {
-		if change.Kind == object.BackfillCursor {
+		if change.Kind == model.BackfillCursor {
 			c.backfilling, c.backfilled = true, change.Size
-			items = append(items, keyChanges{changes: []object.Change{change}})
+			items = append(items, keyChanges{changes: []changefeed.Change{change}})
 			continue
 		}
 		i := at[change.Key]
@@ -324,15 +326,15 @@ func (c *bucketReplicator) mustKeyWait(k object.Key) bool {
 
 // continueBackfill adds the next page of keys that existed before replication began to the change feed, and
 // acknowledges the change that held the scan position.
-func (c *bucketReplicator) continueBackfill(ctx context.Context, cursor object.Change) error {
-	n, more, err := c.w.Objects.ContinueBackfill(ctx, c.id, bucket.Replicator, cursor)
+func (c *bucketReplicator) continueBackfill(ctx context.Context, cursor changefeed.Change) error {
+	n, more, err := c.w.Changes.ContinueBackfill(ctx, c.id, bucket.Replicator, cursor)
 	if err != nil {
 		return err
 	}
 	c.lock.Lock()
 	c.backfilling, c.backfilled = more, n
 	c.lock.Unlock()
-	return c.w.Objects.AckChanges(ctx, c.id, bucket.Replicator, []object.Change{cursor})
+	return c.w.Changes.AckChanges(ctx, c.id, bucket.Replicator, []changefeed.Change{cursor})
 }
 
 // recordResult records the outcome of replicating a key, and schedules a retry if it failed.
@@ -365,7 +367,7 @@ func (c *bucketReplicator) ackCompleted(ctx context.Context) error {
 	c.done = nil
 	c.lock.Unlock()
 	for page := range slices.Chunk(done, 1000) {
-		if err := c.w.Objects.AckChanges(ctx, c.id, bucket.Replicator, page); err != nil {
+		if err := c.w.Changes.AckChanges(ctx, c.id, bucket.Replicator, page); err != nil {
 			c.lock.Lock()
 			c.done = append(c.done, done...)
 			c.lock.Unlock()

@@ -10,7 +10,8 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
-	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 )
 
 // K2V has no change feed. The replicator instead watches the versions in the bucket's index, and polls each
@@ -233,9 +234,9 @@ func (c *bucketReplicator) sendItems(ctx context.Context, dest RemoteItems, pk s
 // awaitObjects waits until the object changes up to a time have been replicated, or have failed.
 func (c *bucketReplicator) awaitObjects(ctx context.Context, until time.Time) error {
 	for {
-		page, _, err := c.w.Objects.ListChanges(ctx, c.id, bucket.Replicator, nil)
-		if err != nil || !slices.ContainsFunc(page, func(change object.Change) bool {
-			return change.Kind == object.BackfillCursor || !change.At.After(until) && c.keyError(change.Key) == ""
+		page, _, err := c.w.Changes.ListChanges(ctx, c.id, bucket.Replicator, nil)
+		if err != nil || !slices.ContainsFunc(page, func(change changefeed.Change) bool {
+			return change.Kind == model.BackfillCursor || !change.At.After(until) && c.keyError(change.Key) == ""
 		}) {
 			return err
 		}

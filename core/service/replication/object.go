@@ -66,7 +66,7 @@ func (c *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, k
 	if (headErr == nil || errors.Is(headErr, object.ErrNoSuchKey)) && now.Version == copied {
 		return err
 	}
-	return errors.Join(err, c.w.Objects.QueueKey(ctx, c.id, bucket.Replicator, k))
+	return errors.Join(err, c.w.Changes.QueueKey(ctx, c.id, bucket.Replicator, k))
 }
 
 // copyCurrent makes one attempt to replicate the current state of a key. If it tried to write or delete the

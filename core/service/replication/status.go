@@ -9,6 +9,8 @@ import (
 	"granary/core/service/assignment"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 )
 
 // pendingKeysMax is the maximum number of pending keys listed in a Status.
@@ -72,10 +74,10 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 		return nil, err
 	}
 	s.Backfilling = s.Backfilling || !hasFeed // the backfill has not started yet
-	if s.Backlog, err = w.Objects.ChangeBacklog(ctx, q.Bucket, bucket.Replicator); err != nil {
+	if s.Backlog, err = w.Changes.ChangeBacklog(ctx, q.Bucket, bucket.Replicator); err != nil {
 		return nil, err
 	}
-	page, _, err := w.Objects.ListChanges(ctx, q.Bucket, bucket.Replicator, nil)
+	page, _, err := w.Changes.ListChanges(ctx, q.Bucket, bucket.Replicator, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +86,7 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 		if s.Since == 0 {
 			s.Since = change.At.UnixMilli()
 		}
-		if change.Kind == object.BackfillCursor || seen[change.Key] || len(s.Pending) == pendingKeysMax {
+		if change.Kind == model.BackfillCursor || seen[change.Key] || len(s.Pending) == pendingKeysMax {
 			continue
 		}
 		seen[change.Key] = true
@@ -131,7 +133,7 @@ func (c *bucketReplicator) keyError(k object.Key) string {
 }
 
 // updateLagMetrics exports the backlog and lag metrics. page must be the first page of the change feed.
-func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.Change, more bool) error {
+func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []changefeed.Change, more bool) error {
 	waiting, lag := int64(len(page)), time.Duration(0)
 	var oldest time.Time
 	if len(page) > 0 {
@@ -143,7 +145,7 @@ func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.C
 	c.w.markActive(c)
 	if more {
 		var err error
-		if waiting, err = c.w.Objects.ChangeBacklog(ctx, c.id, bucket.Replicator); err != nil {
+		if waiting, err = c.w.Changes.ChangeBacklog(ctx, c.id, bucket.Replicator); err != nil {
 			return err
 		}
 	}
@@ -154,7 +156,7 @@ func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []object.C
 // refreshLag updates the lag while no changes are being processed. If the feed cannot be read, the last known lag
 // keeps growing.
 func (c *bucketReplicator) refreshLag(ctx context.Context) {
-	if page, next, err := c.w.Objects.ListChanges(ctx, c.id, bucket.Replicator, nil); err == nil {
+	if page, next, err := c.w.Changes.ListChanges(ctx, c.id, bucket.Replicator, nil); err == nil {
 		_ = c.updateLagMetrics(ctx, page, next != nil)
 	}
 }

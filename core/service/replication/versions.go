@@ -11,6 +11,7 @@ import (
 
 	s3client "granary/core/s3/client"
 	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // remoteVersion is a version or delete marker at the destination.
@@ -60,15 +61,15 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 	s := &versionReconciler{c: c, dest: dest, key: dest.target.Prefix + string(it.key),
 		source: c.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At}
 	for _, change := range it.changes {
-		if change.Kind == object.BackfillKey {
+		if change.Kind == model.BackfillKey {
 			s.fullScan = true
 			continue
 		}
 		name := cmp.Or(change.Version, object.NullVersion)
 		// Every write of the null version replaces the previous one.
-		removes := change.Kind == object.VersionDeleted ||
-			name == object.NullVersion && change.Kind != object.MetadataChanged
-		if removes = removes && dest.target.Deletions; removes || change.Kind == object.MetadataChanged {
+		removes := change.Kind == model.VersionDeleted ||
+			name == object.NullVersion && change.Kind != model.MetadataChanged
+		if removes = removes && dest.target.Deletions; removes || change.Kind == model.MetadataChanged {
 			if s.changed[name] = true; name != object.NullVersion {
 				s.targets = append(s.targets, name)
 			}

@@ -1,7 +1,7 @@
 // Package replication implements asynchronous bucket replication to another cluster or any S3 endpoint.
 //
 // Each bucket is handled by one node: its first replica that is up and holds all acknowledged data. That node
-// consumes the bucket's change feed (see object.Store.ListChanges), which starts with a backfill of all existing
+// consumes the bucket's change feed (see changefeed.Feed.ListChanges), which starts with a backfill of all existing
 // keys. A change only identifies a key: the node compares source and destination and brings the destination
 // to the key's current state. Every step is therefore idempotent, and concurrent work by two nodes is safe. A
 // change is acknowledged once the destination has it. A key that fails is retried with exponential backoff
@@ -37,6 +37,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
 )
 
 // JobName is the name of the bucket replication job.
@@ -60,6 +61,7 @@ type Config struct {
 	Env      rt.Env // its wall clock is used to sign requests
 	KV       kv.Store
 	Objects  *object.Store
+	Changes  *changefeed.Feed
 	Buckets  *bucket.Store
 	Topology assignment.Topology
 	Watcher  assignment.Watcher
@@ -139,7 +141,7 @@ func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket
 	if err != nil || to == nil || !hasFeed {
 		return err // without a feed, the bucket's replicator starts the backfill
 	}
-	return w.Objects.StartBackfill(ctx, b.ID, bucket.Replicator)
+	return w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator)
 }
 
 // superviseReplicators scans the buckets if the epoch has changed, and returns the errors of the running replicators.

@@ -10,6 +10,8 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/object"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 	"granary/sim/sched"
 )
 
@@ -44,8 +46,8 @@ func TestKeySchedulingAndBackoff(t *testing.T) {
 	env := s.NewEnv(rt.NodeID{1}, "a")
 	c := &bucketReplicator{w: &Worker{Config: Config{Env: env}}, lock: env.NewLock(),
 		busy: map[object.Key]bool{"b": true}, failed: map[object.Key]*keyFailure{}}
-	page := []object.Change{{Key: "a"}, {Key: "b"}, {Key: "c"}, {Key: "a"},
-		{Kind: object.BackfillCursor, Key: "a", Size: 7}}
+	page := []changefeed.Change{{Key: "a"}, {Key: "b"}, {Key: "c"}, {Key: "a"},
+		{Kind: model.BackfillCursor, Key: "a", Size: 7}}
 	turns := func() string {
 		var all []string
 		for _, it := range c.groupByKey(page) {

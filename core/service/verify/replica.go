@@ -11,6 +11,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 )
 
 // roundObjectsMax and roundBlocksMax limit the objects and blocks that are verified in one batch, and thus
@@ -43,16 +44,16 @@ func copyStateFromError(err error) copyState {
 		return copyMissing
 	case errors.Is(err, block.ErrCorrupt), errors.Is(err, codec.ErrCorrupt):
 		return copyCorrupt
-	case errors.Is(err, object.ErrReplaced):
+	case errors.Is(err, inspect.ErrReplaced):
 		return copyReplaced
 	}
 	return copyUnanswered
 }
 
 type inspectRequest struct {
-	Bucket  bucket.BucketID         `cbor:"1,keyasint"`
-	Objects []object.InspectRequest `cbor:"2,keyasint,omitempty"`
-	Blocks  []block.Hash            `cbor:"3,keyasint,omitempty"`
+	Bucket  bucket.BucketID   `cbor:"1,keyasint"`
+	Objects []inspect.Request `cbor:"2,keyasint,omitempty"`
+	Blocks  []block.Hash      `cbor:"3,keyasint,omitempty"`
 }
 
 type inspectResponse struct {
@@ -61,8 +62,8 @@ type inspectResponse struct {
 
 // copyResult describes one node's copy of a row or block.
 type copyResult struct {
-	State   copyState            `cbor:"1,keyasint"`
-	Content object.InspectResult `cbor:"2,keyasint,omitzero"` // set only for an intact row
+	State   copyState      `cbor:"1,keyasint"`
+	Content inspect.Result `cbor:"2,keyasint,omitzero"` // set only for an intact row
 	// Data and Position identify an intact fragment, as in local.Holding. Both are 0 for a full copy.
 	Data     int `cbor:"3,keyasint,omitempty"`
 	Position int `cbor:"4,keyasint,omitempty"`
@@ -81,7 +82,7 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 	resp := &inspectResponse{}
 	for _, q := range req.Objects {
 		q.Max = min(q.Max, roundBlocksMax)
-		content, err := v.Objects.InspectVersion(req.Bucket, q)
+		content, err := v.Inspector.InspectVersion(req.Bucket, q)
 		resp.Copies = append(resp.Copies, copyResult{State: copyStateFromError(err), Content: content})
 	}
 	for _, h := range req.Blocks {
@@ -115,6 +116,6 @@ type randomKeyResponse struct {
 var methodRandomKey = rpc.NewMethod[randomKeyRequest, randomKeyResponse]("verify.random_key", rpc.Meta)
 
 func (v *Verifier) handleRandomKey(_ context.Context, _ rt.NodeID, req *randomKeyRequest) (*randomKeyResponse, error) {
-	key, err := v.Objects.KeyAtRank(req.Bucket, req.Rank)
+	key, err := v.Inspector.KeyAtRank(req.Bucket, req.Rank)
 	return &randomKeyResponse{key}, err
 }

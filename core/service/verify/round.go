@@ -13,6 +13,8 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
+	"granary/core/store/object/model"
 )
 
 // inspectTimeout is the time a replica has to read its copies of one batch of objects or blocks.
@@ -20,7 +22,7 @@ const inspectTimeout = time.Minute
 
 // pendingObject is a listed object that has not been added to the report yet.
 type pendingObject struct {
-	object.InspectRequest
+	inspect.Request
 	blocks     int        // estimated from the size until a replica reports the count
 	bytes      int64      // bytes verified so far
 	redundancy Redundancy // minimum over the rows and blocks verified so far
@@ -32,7 +34,7 @@ type pendingObject struct {
 
 // verifyNextBatch verifies the rows of the next objects, and up to roundBlocksMax of their blocks.
 func (w *verification) verifyNextBatch(ctx context.Context) error {
-	view, err := w.Cluster.View(object.HashPrefixOf(w.At.ID))
+	view, err := w.Cluster.View(model.HashPrefixOf(w.At.ID))
 	if err != nil {
 		return err
 	}
@@ -41,7 +43,7 @@ func (w *verification) verifyNextBatch(ctx context.Context) error {
 	for _, node := range view.Targets() {
 		requests[node] = &inspectRequest{Bucket: w.At.ID}
 		for _, o := range batch {
-			requests[node].Objects = append(requests[node].Objects, o.InspectRequest)
+			requests[node].Objects = append(requests[node].Objects, o.Request)
 		}
 	}
 	results := w.inspectReplicas(ctx, requests)
@@ -88,7 +90,7 @@ func (w *verification) tallyRows(ctx context.Context, o *pendingObject, copies [
 
 // majorityContent returns the content reported by the most intact rows, and marks the rows that differ as
 // corrupt.
-func majorityContent(copies []copyResult) (content object.InspectResult, found bool) {
+func majorityContent(copies []copyResult) (content inspect.Result, found bool) {
 	most := 0
 	for _, c := range copies {
 		n := 0

@@ -20,6 +20,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 )
 
 // Names of the jobs for full verifications and spot checks.
@@ -46,16 +47,17 @@ var ErrRunning = errors.New("a verification is running on this node")
 
 // Config holds the dependencies of a Verifier. All fields are required.
 type Config struct {
-	Env      rt.Env
-	KV       kv.Store
-	Identity rpc.Identity // signs reports
-	Cluster  *membership.Cluster
-	Buckets  *bucket.Store
-	Objects  *object.Store
-	Items    *k2v.Store
-	Blocks   *block.Store
-	Endpoint *rpc.Endpoint
-	Jobs     *job.Registry
+	Env       rt.Env
+	KV        kv.Store
+	Identity  rpc.Identity // signs reports
+	Cluster   *membership.Cluster
+	Buckets   *bucket.Store
+	Objects   *object.Store
+	Inspector *inspect.Inspector
+	Items     *k2v.Store
+	Blocks    *block.Store
+	Endpoint  *rpc.Endpoint
+	Jobs      *job.Registry
 }
 
 // Verifier runs a node's verifications and serves the inspection requests of other nodes. It is safe for

@@ -12,6 +12,7 @@ import (
 	"granary/core/store/block"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/inspect"
 	"granary/core/store/table/replica"
 )
 
@@ -166,7 +167,7 @@ func (w *verification) listNextPage(ctx context.Context) error {
 			continue
 		}
 		o := &pendingObject{redundancy: Redundancy{Copies: w.Report.Replicas, Zones: w.Report.Replicas},
-			InspectRequest: object.InspectRequest{
+			Request: inspect.Request{
 				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Written.UnixMilli(), Latest: v.Latest}}
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)

@@ -183,7 +183,7 @@ func TestReplicaLearnsNewerLayout(t *testing.T) {
 		c.setLayout(c.codedSet(3, 2, 0, 1, 2))
 		c.mustWrite(codedRef(1))
 		late.must(func(ctx context.Context, _ *testStore) error {
-			_, err := late.rows.DropMovedRows(ctx, 0, 0xffff, stale.Layout, 100)
+			_, err := late.rows.Store.DropMovedRows(ctx, 0, 0xffff, stale.Layout, 100)
 			return err
 		})
 		c.check(late.refers(c.hash) == 1, "the node dropped a reference that it had acknowledged")

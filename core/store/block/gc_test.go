@@ -81,7 +81,7 @@ func TestDeletedReferencesAreCollected(t *testing.T) {
 		t.Errorf("a late block: %v", err)
 	}
 	err = b.do(func(ctx context.Context, _ *testStore) error {
-		return b.rows.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		return b.rows.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			_, err := rows(h[:]).MergeFrom(replica.Unsynced, []replica.Row{late})
 			return err
 		})

@@ -42,7 +42,7 @@ func TestStoryCorruptReference(t *testing.T) {
 	if err := c.Model.EndIsolation(late.Name); err != nil {
 		t.Fatal(err)
 	}
-	late.rows.StartScrub()
+	late.rows.Repairer.StartScrub()
 	c.Run(3*time.Minute + 2*removeDelay)
 	for _, h := range c.nodes {
 		if files := h.disk.Files(); len(files) != 1 || files[0] != block.HashOf(blocks[1]) {

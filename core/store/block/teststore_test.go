@@ -67,8 +67,8 @@ func (s *testStore) putLocal(ctx context.Context, h block.Hash, stored []byte, r
 		return err
 	}
 	if stored == nil {
-		return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-			return s.tables.MergeUnvoted(rows(h[:]), []replica.Row{row})
+		return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			return s.tables.Store.MergeUnvoted(rows(h[:]), []replica.Row{row})
 		})
 	}
 	_, err = s.Local.Put(ctx, h, stored, func() {}, row, p)

@@ -41,7 +41,7 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	for _, e := range identities {
 		all = append(all, BackupEntry{Provider: e.Provider, Key: e.Key, Row: e.Row, Deleted: e.Deleted})
 	}
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		var failed error
 		add := func(one BackupEntry, kind codec.Kind, row any) bool {
 			one.Row, failed = codec.Seal(kind, 1, row)

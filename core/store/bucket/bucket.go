@@ -7,7 +7,8 @@
 // OfflineReads setting allows. A miss is confirmed with a quorum of the voters, so that a bucket or key that
 // another node has just created is found. These confirmations are rate limited for unauthenticated requests.
 //
-// Package identity resolves the sender of a request, and [Bucket.Decide] makes every access decision.
+// Package identity resolves the sender of a request, and [Bucket.Decide] makes every access decision. The package
+// knows no application: one that needs protected buckets gets a [Reservation].
 //
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
 // succeeds. The decision is then published to the bucket's row.

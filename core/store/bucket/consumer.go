@@ -7,7 +7,7 @@ import (
 )
 
 // ChangeConsumers is a bit set of the consumers of a bucket's object changes, each of which has its own change
-// feed; see object.Store.ListChanges.
+// feed; see changefeed.Feed.ListChanges.
 type ChangeConsumers uint64
 
 // The consumers of object changes. Every bit other than Replicator is the feed of a notification destination; see
@@ -58,7 +58,7 @@ func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(ChangeCo
 
 // ConsumersOf returns the consumers of a bucket's object changes, according to this node's copy.
 func (s *Store) ConsumersOf(b BucketID) (all ChangeConsumers, err error) {
-	failed := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	failed := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		all, err = s.rows.Consumers(r, b)
 		return err
 	})

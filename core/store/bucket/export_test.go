@@ -35,7 +35,7 @@ func (s *Store) ClaimUserName(ctx context.Context, name, claimant string) error 
 
 // DropRow removes this node's row of a bucket, as if it were unreadable and no other replica had it.
 func (s *Store) DropRow(ctx context.Context, name string) error {
-	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+	return s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(replica.GlobalPK())
 		key := tx.KeyOf(replica.Bucket, []byte(name))
 		return s.rows.buckets.ReplaceUnreadable(tx, key, tx.Records().Get(key), nil, nil)
@@ -44,7 +44,7 @@ func (s *Store) DropRow(ctx context.Context, name string) error {
 
 // CheckIndex runs Tables.CheckIndex on this node's store.
 func (s *Store) CheckIndex(fault func(string, ...any)) error {
-	return s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	return s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		s.rows.CheckIndex(r.Records(), fault)
 		return nil
 	})

@@ -123,7 +123,7 @@ func newFileRow(stamp hlc.Stamp, data []byte) fileRow {
 
 // ListFiles returns the sorted names of the files in this node's copy that start with prefix.
 func (s *Store) ListFiles(prefix string) (names []string, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.files.Scan(r, []byte(prefix), nil, func(name []byte, row fileRow) bool {
 			if !strings.HasPrefix(string(name), prefix) {
 				return false

@@ -46,7 +46,7 @@ func (s *Store) LocalBuckets() ([]Bucket, error) { return s.Search(SearchQuery{}
 //
 // Cost: one read for the set of all buckets and for OwnedBy, and otherwise one per bucket of the set.
 func (s *Store) CountBuckets(in Set) (n int, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		n = in.readCount(r.Records())
 		return nil
 	})
@@ -109,7 +109,7 @@ func (n *nameRange) seek(r kv.Reader, from string, q *SearchQuery) {
 
 // readRanges merges the ranges, and returns the buckets that keep accepts. It ignores q.In and q.Key.
 func (s *Store) readRanges(ranges []nameRange, q SearchQuery, keep func(*Bucket) bool) (found []Bucket, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		for name, from := "", q.From; q.Limit == 0 || len(found) < q.Limit; from = name + "\x00" {
 			// Several ranges may have the bucket that was just read, and all of them must move past it.
 			for i := range ranges {
@@ -142,7 +142,7 @@ func (s *Store) IDs(from BucketID) iter.Seq2[BucketID, error] {
 		start, end := WithID(from).entryKey(""), Set{kind: setID + 1}.entryKey("")
 		for {
 			var next Set
-			err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+			err := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 				r.Records().Ascend(start, end, func(key, _ []byte) bool {
 					next, _ = parseIndexEntry(key)
 					return false
@@ -186,8 +186,9 @@ func (s *Store) BucketsWithFeeds() ([]Bucket, error) {
 //
 // Cost: two reads.
 func (s *Store) SettingsDigest() (d merkle.Digest, err error) {
-	err = s.tables.KV().View(func(r kv.Reader) error {
-		d = s.tables.GlobalTableDigest(r, replica.Bucket).Add(s.tables.GlobalTableDigest(r, replica.WriteLock))
+	err = s.tables.Store.KV().View(func(r kv.Reader) error {
+		d = s.tables.Store.GlobalTableDigest(r,
+			replica.Bucket).Add(s.tables.Store.GlobalTableDigest(r, replica.WriteLock))
 		return nil
 	})
 	return d, err

@@ -155,7 +155,7 @@ func (s *Store) WebhookFor(ctx context.Context, bucket, name string) (Webhook, e
 
 // Webhooks returns the shared webhooks in this node's copy, ordered by name.
 func (s *Store) Webhooks() (all []Webhook, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.webhooks.Scan(r, nil, nil, func(_ []byte, row webhookRow) bool {
 			if row.State.Value.URL != "" {
 				all = append(all, row.State.Value)

@@ -35,7 +35,7 @@ func NewRowCache[T any](env rt.Env) *RowCache[T] {
 // ReadLocal reads a row of a global table from this node's copy, through the cache. The caller must not
 // modify the result.
 func (d *RowCache[T]) ReadLocal(c *Client, t replica.Table[T], sort string) (v T, err error) {
-	err = c.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = c.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		row, ok, err := t.GetRow(r, []byte(sort))
 		if !ok || err != nil {
 			return err

@@ -52,7 +52,7 @@ func RegisterFetch[T any](c *Client, t replica.Table[T], fetch string) {
 // ReadLocal reads a row of a global table from this node's copy. It returns the zero value if the row is
 // missing.
 func ReadLocal[T any](c *Client, t replica.Table[T], sort string) (v T, err error) {
-	err = c.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = c.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		v, _, err = t.Get(r, []byte(sort))
 		return err
 	})

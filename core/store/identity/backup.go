@@ -29,7 +29,7 @@ func (s *Store) BackupIdentities() (all []BackupEntry, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		var failed error
 		add := func(one BackupEntry, kind codec.Kind, row any) bool {
 			one.Row, failed = codec.Seal(kind, 1, row)

@@ -35,7 +35,7 @@ func (s *Store) readLocalKey(id KeyID, born hlc.Stamp) (keyRow, error) {
 	if err != nil || row.State.Stamp != 0 {
 		return row, err
 	}
-	collected, err := s.tables.IsCollected(born)
+	collected, err := s.tables.Store.IsCollected(born)
 	if collected {
 		row = keyRow{Generation: generationDeleted, Born: born}
 	}

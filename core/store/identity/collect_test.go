@@ -137,11 +137,13 @@ func TestCopyOverlapsCollection(t *testing.T) {
 		w.must(0, func(ctx context.Context, s *identity.Store) error { return s.DeleteLocally(ctx, k.ID) })
 		return w.on(gateway, func(ctx context.Context, s *identity.Store) error {
 			tables := w.Machines[gateway].Node.Tables()
-			_, err := tables.Repairer.TakeOver(ctx, source.ID, tables.GlobalRanges(), migration.SourceRequirement{},
+			_, err := tables.Repairer.TakeOver(ctx, source.ID, tables.Store.GlobalRanges(),
+				migration.SourceRequirement{},
 				func(ctx context.Context, _ int) error {
 					source.Env.Go("collect", func() {
 						ranges := []replica.BirthRange{{First: born, Last: born}}
-						if err := source.Node.Tables().PutRangeTombstones(source.Env.Background(), ranges); err != nil {
+						if err := source.Node.Tables().Store.PutRangeTombstones(source.Env.Background(),
+							ranges); err != nil {
 							t.Error(err)
 						}
 					})
@@ -163,7 +165,7 @@ func TestRangeSparesLiveKeys(t *testing.T) {
 			if s.ConfirmBirth(ctx, born) == nil {
 				return errors.New("the birth of a live key was confirmed")
 			}
-			err := w.Machines[0].Node.Tables().CreateWithBirth(ctx,
+			err := w.Machines[0].Node.Tables().Store.CreateWithBirth(ctx,
 				func(born hlc.Stamp) error { return s.ConfirmBirth(ctx, born) })
 			if !errors.Is(err, quorum.ErrUnknown) {
 				return fmt.Errorf("an overtaken creation returned %v", err)
@@ -215,7 +217,8 @@ func TestRangeTombstoneInTheFuture(t *testing.T) {
 	withCollection(t, func(w *testCluster) error {
 		forge := func(last hlc.Stamp) error {
 			return w.on(0, func(ctx context.Context, _ *identity.Store) error {
-				return w.Machines[0].Node.Tables().PutRangeTombstones(ctx, []replica.BirthRange{{First: 1, Last: last}})
+				return w.Machines[0].Node.Tables().Store.PutRangeTombstones(ctx,
+					[]replica.BirthRange{{First: 1, Last: last}})
 			})
 		}
 		if err := forge(hlc.StampMax); !errors.Is(err, hlc.ErrAhead) {
@@ -235,7 +238,7 @@ func TestDamagedRangeTombstoneIsReplaced(t *testing.T) {
 		w.run(collectionTime)
 		for i, m := range w.Machines {
 			w.must(i, func(ctx context.Context, _ *identity.Store) error {
-				return m.Node.Tables().KV().Update(ctx, func(tx kv.Writer) error {
+				return m.Node.Tables().Store.KV().Update(ctx, func(tx kv.Writer) error {
 					at := replica.RangeTombstoneKeys()
 					key := kv.Keys(tx, at.Lo, at.Hi)[0]
 					value := slices.Clone(tx.Get(key))

@@ -28,7 +28,7 @@ func (s *Store) DelayRotation(id KeyID) func(context.Context) error {
 			return errors.New("the write of a collected key was acknowledged")
 		}
 		encoded, err := s.rows.keys.EncodeRow([]byte(id), row)
-		return errors.Join(errRead, err, s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		return errors.Join(errRead, err, s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			return rows(replica.GlobalPK()).ApplyRows([]replica.Row{encoded})
 		}))
 	}
@@ -58,6 +58,6 @@ func (s *Store) DeleteLocally(ctx context.Context, id KeyID) error {
 // ConfirmBirth asks this node to confirm a range tombstone for one birth.
 func (s *Store) ConfirmBirth(ctx context.Context, born hlc.Stamp) error {
 	ranges := []replica.BirthRange{{First: born, Last: born}}
-	_, err := s.tables.ConfirmRanges(ctx, ranges, func(kv.Reader) error { return nil })
+	_, err := s.tables.Store.ConfirmRanges(ctx, ranges, func(kv.Reader) error { return nil })
 	return err
 }

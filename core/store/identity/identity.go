@@ -293,7 +293,7 @@ func (k Kind) keyRanges() (ranges [][2][]byte) {
 // scanKeys returns the live rows in this node's copy whose ID is of the given kind, sorted by ID. It decodes
 // only rows whose encoding contains text, which makes a search among thousands of rows cheap.
 func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) (failed error) {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) (failed error) {
 		needle := []byte(text)
 		visit := func(raw replica.Row) bool {
 			if !bytes.Contains(raw.Value, needle) {
@@ -348,7 +348,7 @@ func (s *Store) checkIdentityCount(kind Kind) error {
 		most = UsersMax
 	}
 	start, end := kind.keyRange()
-	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		count = len(s.rows.keys.SortKeys(r, start, end))
 		return nil
 	})

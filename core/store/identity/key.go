@@ -351,7 +351,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if !generated {
 		return s.writeKey(ctx, k, row, stamp)
 	}
-	err = s.tables.CreateWithBirth(ctx, func(born hlc.Stamp) (err error) {
+	err = s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) (err error) {
 		row.Born = born
 		k, err = s.writeKey(ctx, k, row, stamp)
 		return err

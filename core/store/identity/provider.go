@@ -157,7 +157,7 @@ func (s *Store) Provider(ctx context.Context, issuer string) (Provider, error) {
 
 // Providers returns the providers in this node's copy, sorted by issuer.
 func (s *Store) Providers() (all []Provider, err error) {
-	err = s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.providers.Scan(r, nil, nil, func(_ []byte, row providerRow) bool {
 			if row.State.Value != nil {
 				all = append(all, *row.State.Value)

@@ -30,7 +30,7 @@ func (s *Store) EndSessionsAfterRollback(ctx context.Context) error {
 	// A corrupt row authenticates nobody, and must not keep the node from serving everybody else.
 	var users []namedRow
 	start, end := KindUser.keyRange()
-	err := s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	err := s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.keys.ScanReadable(r, start, end, func(id []byte, row keyRow) bool {
 			if row.State.Value.Live {
 				users = append(users, namedRow{KeyID(id), row})

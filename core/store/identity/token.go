@@ -130,7 +130,7 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 	}
 	row := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
 		Scope: t.Scope, Created: stamp.Time().UnixMilli(), Expires: toMillis(t.Expires), Owner: t.Owner}}}
-	return row.toToken(), secret, s.tables.CreateWithBirth(ctx, func(born hlc.Stamp) error {
+	return row.toToken(), secret, s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
 		row.Born = born
 		return global.Write(ctx, s.global, s.rows.tokens, hashSecret(secret), row)
 	})
@@ -229,7 +229,7 @@ func (s *Store) Tokens() (all []AdminToken, err error) {
 
 // scanTokens calls f with the hash and row of each token that has not been revoked.
 func (s *Store) scanTokens(f func(hash string, row tokenRow)) error {
-	return s.tables.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+	return s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		return s.rows.tokens.Scan(r, nil, nil, func(hash []byte, row tokenRow) bool {
 			if row.State.Value.Live {
 				f(string(hash), row)

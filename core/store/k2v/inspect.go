@@ -110,7 +110,7 @@ func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage
 // listLocalSortKeys returns up to limit sort keys of this node's items, from start on. It decodes no rows, so a
 // corrupt one does not hide the rows after it.
 func (s *Store) listLocalSortKeys(pk []byte, start string, limit int) (sorts []string, err error) {
-	err = s.tables.ViewLocal(pk, func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
 		lo, hi := r.KeyBounds(replica.K2VItem, []byte(start), nil)
 		header := len(r.KeyOf(replica.K2VItem, nil))
 		r.Records().Ascend(lo, hi, func(key, _ []byte) bool {
@@ -126,7 +126,7 @@ func (s *Store) listLocalSortKeys(pk []byte, start string, limit int) (sorts []s
 // a transaction fails on it. ok is false if this node has no such row.
 func (s *Store) inspectItem(pk []byte, sk string) (c ItemCopy, ok bool, err error) {
 	c.SK = sk
-	err = s.tables.ViewLocal(pk, func(r *replica.Reader) (err error) {
+	err = s.tables.Store.ViewLocal(pk, func(r *replica.Reader) (err error) {
 		var row itemRow
 		row, ok, err = s.rows.items.Get(r, []byte(sk))
 		c.Seen = row.State.Context()

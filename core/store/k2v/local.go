@@ -195,7 +195,7 @@ func (l *localWriter) initClock(tx *replica.Tx) {
 	if len(raw) == 8 {
 		l.now = max(l.now, binary.BigEndian.Uint64(raw))
 	}
-	l.now = max(l.now, stampToDotTime(l.tables.MaxClosedStamp()))
+	l.now = max(l.now, stampToDotTime(l.tables.Store.MaxClosedStamp()))
 	l.tokenLimit = max(l.now, l.maxTokenTime())
 }
 

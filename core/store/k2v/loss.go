@@ -12,7 +12,7 @@ import (
 // item, because no client can ever obtain the token of its values.
 func (s *Store) updateItems(ctx context.Context, f func(rows func([]byte) *replica.Tx) error) error {
 	isItem := func(table replica.TableID, _ replica.Address) bool { return table == replica.K2VItem }
-	return s.tables.RunDespiteLoss(ctx, isItem, func() error { return s.tables.UpdateLocal(ctx, f) })
+	return s.tables.Repairer.RunDespiteLoss(ctx, isItem, func() error { return s.tables.Store.UpdateLocal(ctx, f) })
 }
 
 // onItemLoss updates the local count after a lost item was removed. A recount reads the whole partition key, so it is
@@ -30,7 +30,7 @@ func (s *Store) onItemLoss(tx *replica.Tx, at replica.Address) error {
 // replica has never counted the item.
 func (s *Store) KeyOfRow(at replica.Address) (Key, error) {
 	key := Key{Bucket: bucket.BucketID(at.PK[:len(bucket.BucketID{})]), SK: string(at.Sort)}
-	err := s.tables.ViewLocal(at.PK, func(r *replica.Reader) error {
+	err := s.tables.Store.ViewLocal(at.PK, func(r *replica.Reader) error {
 		raw := r.Records().Get(prefixedKey(prefixCount, at.PK))
 		if raw == nil {
 			return nil

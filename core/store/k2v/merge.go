@@ -176,5 +176,5 @@ func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeReque
 		}
 		return nil
 	})
-	return resp, s.tables.ReportFutureStamp(from, err)
+	return resp, s.tables.Repairer.ReportFutureStamp(from, err)
 }

@@ -126,7 +126,7 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 	}
 	resp, page := &changesResponse{Actor: s.actor}, newChangesPage(s.actor, req.Marker, changesBytesMax)
 	var failed error
-	err := s.tables.ViewLocal(req.PK, func(r *replica.Reader) error {
+	err := s.tables.Store.ViewLocal(req.PK, func(r *replica.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), req.Plan); err != nil {
 			return err
 		}

@@ -5,18 +5,17 @@ import (
 	"slices"
 
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 )
 
-// HeaderACL is the stored header that holds an object's canned ACL. Its only value is ACLPublicRead; an object
-// without it is private.
-const (
-	HeaderACL     = "X-Amz-Acl"
-	ACLPublicRead = "public-read"
-)
+// ACLPublicRead is the only value of HeaderACL. An object without that header is private.
+const ACLPublicRead = "public-read"
 
 // IsPublicRead reports whether an object with these headers has the canned ACL public-read. Whether that ACL
 // is in effect depends on the bucket; see bucket.Bucket.Authorize.
-func IsPublicRead(headers []Header) bool { return headerValue(headers, HeaderACL) == ACLPublicRead }
+func IsPublicRead(headers []Header) bool {
+	return model.HeaderValue(headers, HeaderACL) == ACLPublicRead
+}
 
 // WithPublicRead returns the headers with the canned ACL public-read or private. It does not modify its
 // argument.
@@ -26,7 +25,7 @@ func WithPublicRead(headers []Header, public bool) []Header {
 	}
 	headers = slices.DeleteFunc(slices.Clone(headers), func(h Header) bool { return h.Name == HeaderACL })
 	if public {
-		headers = append(headers, Header{HeaderACL, ACLPublicRead})
+		headers = append(headers, Header{Name: HeaderACL, Value: ACLPublicRead})
 	}
 	return headers
 }
@@ -34,7 +33,7 @@ func WithPublicRead(headers []Header, public bool) []Header {
 // SetPublicRead sets the canned ACL of an object, or of the version called name if name is not empty, to
 // public-read or private. Errors and cost are as for SetTags.
 func (s *Store) SetPublicRead(ctx context.Context, b *bucket.Bucket, k Key, name string, public bool) error {
-	return s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *version) {
-		v.Headers, v.Cause = WithPublicRead(v.Headers, public), CauseACL
+	return s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *model.Version) {
+		v.Headers, v.Cause = WithPublicRead(v.Headers, public), model.CauseACL
 	})
 }

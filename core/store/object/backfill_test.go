@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 )
 
 // TestRelist: a backfill reports every key exactly once, including keys with many versions or only a delete
@@ -20,24 +21,24 @@ func TestRelist(t *testing.T) {
 	n.removes("b", "")
 	n.changes(bucket.Replicator)
 	n.must(func(ctx context.Context, s *Store) error {
-		if err := s.StartBackfill(ctx, testBucket, bucket.Replicator); err != nil {
+		if err := nodeOf(s).changeFeed.StartBackfill(ctx, testBucket, bucket.Replicator); err != nil {
 			return err
 		}
-		page, _, err := s.ListChanges(ctx, testBucket, bucket.Replicator, nil)
-		if err != nil || len(page) != 1 || page[0].Kind != BackfillCursor {
+		page, _, err := nodeOf(s).changeFeed.ListChanges(ctx, testBucket, bucket.Replicator, nil)
+		if err != nil || len(page) != 1 || page[0].Kind != model.BackfillCursor {
 			return fmt.Errorf("%+v, %w", page, err)
 		}
-		listed, more, err := s.ContinueBackfill(ctx, testBucket, bucket.Replicator, page[0])
+		listed, more, err := nodeOf(s).changeFeed.ContinueBackfill(ctx, testBucket, bucket.Replicator, page[0])
 		if err != nil || listed != 3 || more {
 			return fmt.Errorf("%d listed, more %v: %w", listed, more, err)
 		}
-		if err := s.AckChanges(ctx, testBucket, bucket.Replicator, page); err != nil {
+		if err := nodeOf(s).changeFeed.AckChanges(ctx, testBucket, bucket.Replicator, page); err != nil {
 			return err
 		}
 		keys := map[Key]int{}
-		page, _, err = s.ListChanges(ctx, testBucket, bucket.Replicator, nil)
+		page, _, err = nodeOf(s).changeFeed.ListChanges(ctx, testBucket, bucket.Replicator, nil)
 		for _, one := range page {
-			if one.Kind != BackfillKey {
+			if one.Kind != model.BackfillKey {
 				t.Errorf("%+v", one)
 			}
 			keys[one.Key]++

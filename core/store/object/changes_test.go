@@ -12,6 +12,8 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -19,14 +21,15 @@ import (
 // changes returns what a consumer has not taken, in words, and takes it.
 func (n *testNode) changes(c bucket.ChangeConsumers) (text string) {
 	n.c.T.Helper()
-	names := map[ChangeKind]string{Created: "put", CreatedMultipart: "parts", Deleted: "deleted",
-		MarkerCreated: "marker", VersionDeleted: "gone", MetadataChanged: "amended"}
+	names := map[model.ChangeKind]string{model.Created: "put", model.CreatedMultipart: "parts",
+		model.Deleted:       "deleted",
+		model.MarkerCreated: "marker", model.VersionDeleted: "gone", model.MetadataChanged: "amended"}
 	n.must(func(ctx context.Context, s *Store) error {
-		page, next, err := s.ListChanges(ctx, testBucket, c, nil)
+		page, next, err := nodeOf(s).changeFeed.ListChanges(ctx, testBucket, c, nil)
 		if err != nil || next != nil {
 			return fmt.Errorf("%d changes, next %x: %w", len(page), next, err)
 		}
-		waiting, err := s.ChangeBacklog(ctx, testBucket, c)
+		waiting, err := nodeOf(s).changeFeed.ChangeBacklog(ctx, testBucket, c)
 		if err != nil || int(waiting) != len(page) {
 			return fmt.Errorf("%d changes, and %d wait: %w", len(page), waiting, err)
 		}
@@ -36,7 +39,7 @@ func (n *testNode) changes(c bucket.ChangeConsumers) (text string) {
 				n.c.T.Errorf("%+v", one)
 			}
 		}
-		return s.AckChanges(ctx, testBucket, c, page)
+		return nodeOf(s).changeFeed.AckChanges(ctx, testBucket, c, page)
 	})
 	return strings.TrimSpace(text)
 }
@@ -89,8 +92,8 @@ func TestChangeFeedHasConditionalWriteSpreadByReader(t *testing.T) {
 		coordinator.crash()
 		for _, n := range c.nodes[1:] {
 			n.must(func(ctx context.Context, _ *Store) error {
-				return n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
-					tx := rows(pkOf(testBucket))
+				return n.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+					tx := rows(model.PartitionKeyOf(testBucket))
 					a, pending, err := tx.Acceptor(replica.Object, []byte("k"))
 					if !pending {
 						return fmt.Errorf("the replica has no pending proposal (%v)", err)
@@ -155,9 +158,9 @@ func TestChangeRowsAreCollected(t *testing.T) {
 		c.Run(20 * time.Minute)
 		for _, n := range c.nodes {
 			n.must(func(context.Context, *Store) error {
-				return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
+				return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
 					prefix := []byte{byte(bucket.Notifier)}
-					if got := len(n.store.rows.changes.SortKeys(r, prefix, prefixEnd(prefix))); got != want {
+					if got := len(n.store.rows.Changes.SortKeys(r, prefix, model.PrefixEnd(prefix))); got != want {
 						t.Errorf("%s: %d rows at %s, want %d", when, got, n.Name, want)
 					}
 					return nil
@@ -184,12 +187,12 @@ func TestChangeRowsAreCollected(t *testing.T) {
 func TestLastChangeMatchesCurrentState(t *testing.T) {
 	c := newTestCluster(t, 7, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
-	first := version{ID: VersionID{1}, Stamp: 10, State: stateComplete}
-	second := version{ID: VersionID{2}, Stamp: 30, State: stateComplete, Chain: replica.Chain{
+	first := model.Version{ID: VersionID{1}, Stamp: 10, State: model.StateComplete}
+	second := model.Version{ID: VersionID{2}, Stamp: 30, State: model.StateComplete, Chain: replica.Chain{
 		Root: replica.Ballot{Stamp: first.Stamp, ID: first.ID}}}
-	third := version{ID: VersionID{3}, Stamp: 20, State: stateComplete, Multipart: true}
+	third := model.Version{ID: VersionID{3}, Stamp: 20, State: model.StateComplete, Multipart: true}
 	for _, n := range c.nodes[:2] {
-		for _, v := range []version{first, second, third} {
+		for _, v := range []model.Version{first, second, third} {
 			n.merge("a", v, nil)
 		}
 	}
@@ -199,10 +202,10 @@ func TestLastChangeMatchesCurrentState(t *testing.T) {
 }
 
 // feed returns the changes that the notifier has not taken.
-func (n *testNode) feed() (page []Change) {
+func (n *testNode) feed() (page []changefeed.Change) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		page, _, err = s.ListChanges(ctx, testBucket, bucket.Notifier, nil)
+		page, _, err = nodeOf(s).changeFeed.ListChanges(ctx, testBucket, bucket.Notifier, nil)
 		return err
 	})
 	return page
@@ -213,21 +216,21 @@ func (n *testNode) feed() (page []Change) {
 func TestSequenceIgnoresArrivalOrder(t *testing.T) {
 	c := newTestCluster(t, 8, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
-	states := []version{{ID: VersionID{1}, Stamp: 10},
+	states := []model.Version{{ID: VersionID{1}, Stamp: 10},
 		{ID: VersionID{2}, Stamp: 50, Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}},
 		{ID: VersionID{3}, Stamp: 20}, {ID: VersionID{4}, Stamp: 30}}
 	for i, arrivals := range [][]int{{0, 1, 2}, {0, 2, 3, 1}, {3, 2, 1, 0}} {
 		for _, n := range arrivals {
 			v := states[n]
-			v.State, v.ETag = stateComplete, newETag(fmt.Sprint("state", n))
+			v.State, v.ETag = model.StateComplete, model.NewETag(fmt.Sprint("state", n))
 			c.nodes[i].merge("a", v, nil)
 		}
 	}
 	c.Run(5 * time.Minute)
 	page := c.nodes[0].feed()
-	slices.SortFunc(page, func(a, b Change) int { return bytes.Compare(a.Sequence, b.Sequence) })
+	slices.SortFunc(page, func(a, b changefeed.Change) int { return bytes.Compare(a.Sequence, b.Sequence) })
 	var got []string
-	for _, one := range slices.CompactFunc(page, func(a, b Change) bool {
+	for _, one := range slices.CompactFunc(page, func(a, b changefeed.Change) bool {
 		return bytes.Equal(a.Sequence, b.Sequence)
 	}) {
 		got = append(got, one.ETag)
@@ -243,15 +246,17 @@ func TestRetractedVersion(t *testing.T) {
 	for _, published := range []string{"never", "before the retry", "after the retry"} {
 		c := newTestCluster(t, 9, 1<<20)
 		c.setBucket(bucket.Versioned, bucket.Notifier)
-		a, tried := c.nodes[0], &attemptStamps{}
+		a, tried := c.nodes[0], &model.AttemptStamps{}
 		attempt := func() (name string) {
 			a.must(func(ctx context.Context, s *Store) error {
-				_, err := s.tables.WriteOne(ctx, table.Write{PK: pkOf(testBucket), Items: []table.WriteItem{{
-					Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-						v := version{ID: VersionID{1}, Stamp: stamp, State: stateMarker, Versioning: bucket.Versioned}
-						name = v.s3VersionID()
-						return tried.buildAttemptRows(s, "a", v)
-					}}}})
+				_, err := s.tables.WriteOne(ctx,
+					table.Write{PK: model.PartitionKeyOf(testBucket), Items: []table.WriteItem{{
+						Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
+							v := model.Version{ID: VersionID{1}, Stamp: stamp, State: model.StateMarker,
+								Versioning: bucket.Versioned}
+							name = v.S3VersionID()
+							return tried.BuildAttemptRows(s.rows, "a", v)
+						}}}})
 				return err
 			})
 			return name
@@ -261,18 +266,18 @@ func TestRetractedVersion(t *testing.T) {
 		publish := func(when string) {
 			if when == published {
 				a.must(func(ctx context.Context, s *Store) error {
-					return s.MarkPublished(ctx, testBucket, bucket.Notifier, page)
+					return nodeOf(s).changeFeed.MarkPublished(ctx, testBucket, bucket.Notifier, page)
 				})
 			}
 		}
 		publish("before the retry")
 		second := attempt()
 		publish("after the retry")
-		want := map[string]ChangeKind{second: MarkerCreated}
+		want := map[string]model.ChangeKind{second: model.MarkerCreated}
 		if published != "never" {
-			want[first] = VersionDeleted
+			want[first] = model.VersionDeleted
 		}
-		got := map[string]ChangeKind{}
+		got := map[string]model.ChangeKind{}
 		for _, one := range a.feed() {
 			if got[one.Version] = one.Kind; bytes.Compare(one.Sequence, page[0].Sequence) <= 0 {
 				t.Errorf("published %s: %+v does not follow the first attempt", published, one)
@@ -288,9 +293,9 @@ func TestRetractedVersion(t *testing.T) {
 func TestEmptyDecisionIsNoChange(t *testing.T) {
 	c := newTestCluster(t, 3, 1<<20)
 	c.setBucket(bucket.Unversioned, bucket.Notifier)
-	decision := objectRow{Decided: replica.Ballot{Stamp: hlc.At(c.nodes[0].Env.Wall())}}
+	decision := model.ObjectRow{Decided: replica.Ballot{Stamp: hlc.At(c.nodes[0].Env.Wall())}}
 	for _, n := range c.nodes {
-		row, err := n.store.rows.objects.EncodeRow([]byte("k"), decision)
+		row, err := n.store.rows.Objects.EncodeRow([]byte("k"), decision)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,6 +21,10 @@ import (
 	"granary/core/store/block/local"
 	"granary/core/store/block/repair"
 	"granary/core/store/bucket"
+	"granary/core/store/object/changefeed"
+	"granary/core/store/object/expiry"
+	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/netsim"
@@ -36,11 +40,12 @@ const roundTrip = 100 * time.Millisecond
 // testCluster has three nodes, each in a zone of its own, that all hold everything.
 type testCluster struct {
 	*testcluster.Cluster
-	nodes     []*testNode
-	blockSize int64
-	compress  bool
-	gc        table.GCConfig
-	cost      storeCost
+	nodes          []*testNode
+	blockSize      int64
+	compress       bool
+	gc             table.GCConfig
+	orphanPageRefs int
+	cost           storeCost
 }
 
 // testNode is a machine and the store that runs on it.
@@ -50,12 +55,16 @@ type testNode struct {
 	kv   *memkv.DiskImage
 	disk *disk.Image
 
-	store  *Store
-	blocks *block.Store
-	repair *repair.Service
-	tables *table.Tables
-	local  kv.Store
-	ahead  time.Duration // of its compliance clock
+	store      *Store
+	changeFeed *changefeed.Feed
+	expirer    *expiry.Expirer
+	reclaimer  *reclaim.Reclaimer
+	deleter    BucketDeleter
+	blocks     *block.Store
+	repair     *repair.Service
+	tables     *table.Tables
+	local      kv.Store
+	ahead      time.Duration // of its compliance clock
 }
 
 // topologyOf adds a node's compliance clock to the static topology.
@@ -104,19 +113,36 @@ func (n *testNode) compose() {
 	}
 	n.local = meteredStore{memkv.Open(n.Env, n.kv, memkv.Options{}), &n.c.cost}
 	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: n.Host}, n}
-	rows, refs := RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
+	rows, refs := model.RegisterTables(reg, bucket.RegisterTables(reg)), local.RegisterTables(reg)
 	n.tables = table.New(table.Config{Env: n.Env, Store: n.local, Clock: n.Clock, Topology: topology,
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Registry: reg, Group: n.Group, Jobs: n.Jobs, GC: n.c.gc})
 	files := local.New(local.Config{Env: n.Env, KV: n.local, Clock: n.Clock, Disk: d, Tables: n.tables.Store,
 		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(job.NewRegistry(n.Env)), Compress: n.c.compress})
 	n.blocks = block.New(block.Config{Env: n.Env, Local: files, Clock: n.Clock, Tables: n.tables, Topology: topology,
 		Quorum: n.Quorum, Endpoint: n.Endpoint, Group: n.Group, Spool: n.disk.Spool})
+	n.reclaimer = reclaim.New(reclaim.Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
+		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, PageRefs: n.c.orphanPageRefs})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
-		Topology: topology, Endpoint: n.Endpoint, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize})
+		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize})
+	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
+		ListKeys: n.store.ListVersionedKeys})
+	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store,
+		Topology: topology, Endpoint: n.Endpoint})
+	n.deleter = BucketDeleter{Tables: n.tables, Rows: rows, Clock: n.Clock}
 	n.repair = repair.New(repair.Config{Env: n.Env, Blocks: n.blocks, KV: n.local, Topology: topology,
-		Endpoint: n.Endpoint, Group: n.Group, CheckOwners: n.store.FindUnusedOwners})
+		Endpoint: n.Endpoint, Group: n.Group, CheckOwners: n.reclaimer.FindUnusedOwners})
 	n.Endpoint.Start()
 }
+
+// startJobs starts the background jobs for objects, as a real node does.
+func (n *testNode) startJobs() {
+	n.reclaimer.Releases.Start(n.Group)
+	n.store.Start()
+	n.reclaimer.Orphans.Start(n.Group)
+}
+
+// nodeOf returns the node on which a store runs.
+func nodeOf(s *Store) *testNode { return s.topology.(topologyOf).n }
 
 // crash cuts the node's power.
 func (n *testNode) crash() { n.Crash(func() { n.disk.PowerCut(n.c.Sched.Rand("power")) }) }
@@ -238,7 +264,8 @@ func (n *testNode) expectContent(k Key, data []byte) {
 	n.must(func(ctx context.Context, s *Store) error {
 		got, err := get(ctx, s, k)
 		if err == nil && !bytes.Equal(got, data) {
-			err = fmt.Errorf("object %s at %s: %d bytes that differ from the %d stored", quoteKey(k), n.Name, len(got),
+			err = fmt.Errorf("object %s at %s: %d bytes that differ from the %d stored", model.QuoteKey(k), n.Name,
+				len(got),
 				len(data))
 		}
 		return err
@@ -254,44 +281,44 @@ func (n *testNode) expectAbsent(k Key) {
 		return err
 	})
 	if !errors.Is(err, ErrNoSuchKey) {
-		n.c.T.Errorf("object %s at %s: %v, want it not to exist", quoteKey(k), n.Name, err)
+		n.c.T.Errorf("object %s at %s: %v, want it not to exist", model.QuoteKey(k), n.Name, err)
 	}
 }
 
 // rowsAt is what one node holds of the test bucket.
 type rowsAt struct {
-	objects  map[string]objectRow
+	objects  map[string]model.ObjectRow
 	payloads map[VersionID]bool
-	garbage  map[string]garbageRow
+	garbage  map[string]model.GarbageRow
 	uploads  int
-	versions []objectRow
+	versions []model.ObjectRow
 }
 
 func (n *testNode) rows() rowsAt {
 	n.c.T.Helper()
-	all := rowsAt{map[string]objectRow{}, map[VersionID]bool{}, map[string]garbageRow{}, 0, nil}
+	all := rowsAt{map[string]model.ObjectRow{}, map[VersionID]bool{}, map[string]model.GarbageRow{}, 0, nil}
 	n.must(func(ctx context.Context, s *Store) error {
-		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
+		return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
 			return errors.Join(
-				s.rows.objects.Scan(r, nil, nil, func(k []byte, v objectRow) bool {
+				s.rows.Objects.Scan(r, nil, nil, func(k []byte, v model.ObjectRow) bool {
 					all.objects[string(k)] = v
 					return true
 				}),
-				s.rows.versions.Scan(r, nil, nil, func(_ []byte, v objectRow) bool {
+				s.rows.Versions.Scan(r, nil, nil, func(_ []byte, v model.ObjectRow) bool {
 					all.versions = append(all.versions, v)
 					return true
 				}),
-				s.rows.contents.Scan(r, nil, nil, func(k []byte, c contentRow) bool {
-					if id, _ := ownerOfSortKey(k); len(c.Hashes) == 0 {
+				s.rows.Contents.Scan(r, nil, nil, func(k []byte, c model.ContentRow) bool {
+					if id, _ := model.OwnerOfSortKey(k); len(c.Hashes) == 0 {
 						all.payloads[VersionID(id)] = true
 					}
 					return true
 				}),
-				s.rows.garbage.Scan(r, nil, nil, func(k []byte, v garbageRow) bool {
+				s.rows.Garbage.Scan(r, nil, nil, func(k []byte, v model.GarbageRow) bool {
 					all.garbage[string(k)] = v
 					return true
 				}),
-				s.rows.uploads.Scan(r, nil, nil, func([]byte, uploadRow) bool { all.uploads++; return true }))
+				s.rows.Uploads.Scan(r, nil, nil, func([]byte, model.UploadRow) bool { all.uploads++; return true }))
 		})
 	})
 	return all
@@ -304,7 +331,7 @@ func (c *testCluster) checkContentRows() {
 		rows := n.rows()
 		need := map[VersionID]bool{}
 		for _, o := range slices.Concat(slices.Collect(maps.Values(rows.objects)), rows.versions) {
-			if o.Winner.exists() && o.Winner.Inline {
+			if o.Winner.Exists() && o.Winner.Inline {
 				need[o.Winner.ID] = true
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
 
@@ -30,7 +31,7 @@ func (n *testNode) now() (stamp hlc.Stamp) {
 func (n *testNode) gcState() (gc replica.GCState) {
 	n.c.T.Helper()
 	n.must(func(context.Context, *Store) error {
-		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) (err error) {
+		return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) (err error) {
 			gc, err = r.GCState()
 			return err
 		})
@@ -87,7 +88,7 @@ func TestTombstonesAreCollected(t *testing.T) {
 	}
 	a.must(func(ctx context.Context, s *Store) error {
 		_, err := put(ctx, s, "big", small)
-		return errors.Join(err, s.tables.CheckDigests())
+		return errors.Join(err, s.tables.Store.CheckDigests())
 	})
 	c.nodes[1].expectContent("big", small)
 	c.Run(5 * time.Minute)
@@ -121,15 +122,15 @@ func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 		rows = append(rows, row)
 	}
 	n.must(func(_ context.Context, s *Store) error {
-		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
-			o, ok, err := s.rows.objects.Get(r, []byte(k))
+		return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
+			o, ok, err := s.rows.Objects.Get(r, []byte(k))
 			if !ok || err != nil {
 				return errors.Join(err, errors.New("no story: it is not there"))
 			}
-			if _, err = s.rows.forEachContentRow(r, []byte(k), o.Winner, take); err != nil {
+			if _, err = s.rows.ForEachContentRow(r, []byte(k), o.Winner, take); err != nil {
 				return err
 			}
-			row, _, err := s.rows.objects.GetRow(r, []byte(k))
+			row, _, err := s.rows.Objects.GetRow(r, []byte(k))
 			take(row)
 			return err
 		})
@@ -141,8 +142,8 @@ func (n *testNode) copyOf(k Key) (rows []replica.Row) {
 func (n *testNode) deliverRows(from replica.Origin, rows []replica.Row) {
 	n.c.T.Helper()
 	err := n.do(func(ctx context.Context, _ *Store) error {
-		return n.tables.UpdateLocal(ctx, func(open func([]byte) *replica.Tx) error {
-			_, err := open(pkOf(testBucket)).MergeFrom(from, rows)
+		return n.tables.Store.UpdateLocal(ctx, func(open func([]byte) *replica.Tx) error {
+			_, err := open(model.PartitionKeyOf(testBucket)).MergeFrom(from, rows)
 			return err
 		})
 	})

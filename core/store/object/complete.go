@@ -3,15 +3,13 @@ package object
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/zeebo/blake3"
-
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -28,7 +26,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 		return Info{}, err
 	}
 	c := &completion{s: s, w: s.newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id: id, options: o,
-		versionID: completedVersionID(id, o.Parts)}
+		versionID: model.CompletedVersionID(id, o.Parts)}
 	for c.nonce == 0 {
 		c.nonce = s.env.Rand("object/id").Uint64()
 	}
@@ -45,7 +43,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	info, err := c.completeAfterQuorumRead(ctx)
 	if errors.Is(early, quorum.ErrUnknown) {
 		s.env.Sometimes("a speculative completion had an unknown outcome", true)
-		err = quorum.WrapPartialFailure("object "+quoteKey(k), err)
+		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
 	}
 	return info, err
 }
@@ -58,8 +56,8 @@ type completion struct {
 	id        UploadID
 	options   CompleteOptions
 	versionID VersionID
-	nonce     uint64 // see uploadRow.CompletionNonce
-	stamps    attemptStamps
+	nonce     uint64 // see UploadRow.CompletionNonce
+	stamps    model.AttemptStamps
 }
 
 // completeSpeculatively completes the upload in one round trip, based on the nearest replica's rows. If
@@ -67,22 +65,23 @@ type completion struct {
 // that was sent, if any.
 func (c *completion) completeSpeculatively(ctx context.Context) (info Info, confirmed bool, err error) {
 	s, k, parts := c.s, c.w.key, c.options.Parts
-	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+partsPerFetch {
+	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+model.PartsPerFetch {
 		return Info{}, false, nil
 	}
 	args, err := fetchPartsArgsFrom(k, c.id, parts[0].Number)
 	if err != nil {
 		return Info{}, false, nil
 	}
-	f, commit, ok := s.tables.FetchSpeculatively(ctx, fetchParts, pkOf(c.w.bucket), args, "upload of "+quoteKey(k),
+	f, commit, ok := s.tables.FetchSpeculatively(ctx, model.QueryParts, model.PartitionKeyOf(c.w.bucket), args,
+		"upload of "+model.QuoteKey(k),
 		s.options.Consistency)
 	if !ok {
 		return Info{}, false, nil
 	}
 	defer f.Close()
-	up, found, _ := table.DecodeRow(f, s.rows.uploads, uploadSortKey(k, c.id))
+	up, found, _ := table.DecodeRow(f, s.rows.Uploads, model.UploadSortKey(k, c.id))
 	attempts, err := s.decodeAttempts(f)
-	if err != nil || !found || !up.isOpen() ||
+	if err != nil || !found || !up.IsOpen() ||
 		decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
 		return Info{}, false, nil
 	}
@@ -106,7 +105,7 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 		return Info{}, err
 	}
 	// This call's own speculative write still needs a quorum's votes that its timestamp is the newest.
-	if up.State >= uploadCompleted && up.CompletionNonce != c.nonce {
+	if up.State >= model.UploadCompleted && up.CompletionNonce != c.nonce {
 		return c.s.repeatCompletion(ctx, b, k, c.id, up, c.versionID)
 	}
 	v, err := c.buildVersion(up, attempts)
@@ -117,36 +116,36 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 }
 
 // buildVersion checks the listed parts against the upload's attempts, and returns the version that they form.
-func (c *completion) buildVersion(up uploadRow, attempts []partAttempt) (version, error) {
+func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (model.Version, error) {
 	o, id := c.options, c.id
 	if up.EncryptedSums != nil && o.SSEC == nil &&
 		slices.ContainsFunc(o.Parts, func(p PartRef) bool { return len(p.Checksums) > 0 }) {
-		return version{}, fmt.Errorf("the checksums of the parts cannot be verified: %w", ErrEncrypted)
+		return model.Version{}, fmt.Errorf("the checksums of the parts cannot be verified: %w", ErrEncrypted)
 	}
 	v, infos, err := assembleParts(attempts, o)
 	if err != nil {
 		return v, err
 	}
-	sums, err := o.Combine(id.uploadInfo(c.w.key, up), infos)
+	sums, err := o.Combine(uploadInfoOf(id, c.w.key, up), infos)
 	if err != nil {
 		return v, err
 	}
 	v.Headers, c.w.Modified = up.Headers, up.Modified
-	v.ID, v.ETag, v.Checksums = c.versionID, newETag(sums.ETag), sums.Checksums
+	v.ID, v.ETag, v.Checksums = c.versionID, model.NewETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
-	if err := v.storePartSums(infos); err != nil {
+	if err := v.StorePartSums(infos); err != nil {
 		return v, err
 	}
 	if o.SSEC != nil {
-		scope := v.objectScope(c.w.bucket, c.w.key)
-		v.EncryptedSums, err = encryptChecksums(o.SSEC, scope, v.Checksums, v.extractPartSums()...)
+		scope := v.ObjectScope(c.w.bucket, c.w.key)
+		v.EncryptedSums, err = model.EncryptChecksums(o.SSEC, scope, v.Checksums, v.ExtractPartSums()...)
 	}
-	v.stampHistory, v.Coded = &c.stamps, id.isCoded()
+	v.StampHistory, v.Coded = &c.stamps, id.IsCoded()
 	return v, err
 }
 
 // commit writes version v and the completed upload's row in one batch. speculative is nil after a quorum read.
-func (c *completion) commit(ctx context.Context, up uploadRow, attempts []partAttempt, v version,
+func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []partAttempt, v model.Version,
 	speculative *table.SpeculativeCommit) (Info, error) {
 	s, k := c.s, c.w.key
 	up.CompletionNonce, up.Size, up.PartsCharge = c.nonce, 0, int64(len(attempts))*PartQuotaBytes(k)
@@ -155,8 +154,8 @@ func (c *completion) commit(ctx context.Context, up uploadRow, attempts []partAt
 	}
 
 	// One batch creates the object and ends the upload, so a coordinator's crash cannot separate the two.
-	info, err := s.commitWithRows(ctx, c.w, v, nil, speculative, func(stamped version) ([]replica.Row, error) {
-		return s.completedUploadRow(k, c.id, up, stamped)
+	info, err := s.commitWithRows(ctx, c.w, v, nil, speculative, func(stamped model.Version) ([]replica.Row, error) {
+		return s.rows.CompletedUploadRow(k, c.id, up, stamped)
 	})
 	var r *replica.Refusal
 	if !errors.As(err, &r) {
@@ -165,79 +164,57 @@ func (c *completion) commit(ctx context.Context, up uploadRow, attempts []partAt
 
 	// A competing completion is often the client's own retry. If it listed the same parts, its result is this
 	// one's.
-	if err = mapUploadRefusal(err); r.Code == refusedCompleted || r.Code == refusedOverwritten {
+	if err = mapUploadRefusal(err); r.Code == model.RefusedCompleted || r.Code == model.RefusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
 		info, err = s.resolveCompletionRace(ctx, c.w.bucket, k, c.id, c.versionID)
 	}
 	if !c.w.Condition.IsSet() { // other replicas may have stored the object
-		err = quorum.WrapPartialFailure("object "+quoteKey(k), err)
+		err = quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
 	}
 	return info, err
 }
 
-func (s *Store) completedUploadRow(k Key, id UploadID, up uploadRow, v version) ([]replica.Row, error) {
-	up.State, up.Completion, up.Ended = uploadCompleted, &v, v.Stamp
-	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
-	return []replica.Row{row}, err
-}
-
 // repeatCompletion handles a retried CompleteUpload. It ensures that the original completion's rows are
 // stored at a write quorum with their original timestamp.
-func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, id UploadID, up uploadRow,
+func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, id UploadID, up model.UploadRow,
 	vid VersionID) (Info, error) {
 	if up.Completion == nil || up.Completion.ID != vid {
 		return Info{}, uploadConflictError(k, id)
 	}
-	rows, err := s.completedUploadRow(k, id, up, *up.Completion)
+	rows, err := s.rows.CompletedUploadRow(k, id, up, *up.Completion)
 	if err != nil {
 		return Info{}, err
 	}
-	state, err := s.buildRows(k, *up.Completion)
+	state, err := s.rows.BuildRows(k, *up.Completion)
 	if err != nil {
 		return Info{}, err
 	}
-	_, err = s.writeOne(ctx, table.Write{Subject: "object " + quoteKey(k), PK: pkOf(b),
+	_, err = s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
-	if errors.As(err, &r) && r.Code == refusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
+	if errors.As(err, &r) && r.Code == model.RefusedOverwritten || errors.Is(err, quorum.ErrTooOld) {
 		err = nil // the upload was completed and the object has since been overwritten
 	}
-	return up.Completion.objectInfo(k), mapUploadRefusal(err)
+	return up.Completion.ObjectInfo(k), mapUploadRefusal(err)
 }
 
 // resolveCompletionRace rereads the upload after CompleteUpload lost to a concurrent completion. It succeeds
 // if the winner listed the same parts.
 func (s *Store) resolveCompletionRace(ctx context.Context, b bucket.BucketID, k Key, id UploadID, vid VersionID) (Info,
 	error) {
-	up, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id))
+	up, f, err := s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
 		return Info{}, err
 	}
 	f.Close()
-	if up.State < uploadCompleted {
+	if up.State < model.UploadCompleted {
 		return Info{}, uploadConflictError(k, id)
 	}
 	return s.repeatCompletion(ctx, b, k, id, up, vid)
 }
 
 func uploadConflictError(k Key, id UploadID) error {
-	return fmt.Errorf("upload %v of %s: %w", id, quoteKey(k), ErrUploadConflict)
-}
-
-// completedVersionID derives the version ID of a completed upload from the upload ID and the part list, so that a
-// retry produces the same version.
-func completedVersionID(id UploadID, parts []PartRef) VersionID {
-	h := blake3.New()
-	h.Write([]byte("granary complete"))
-	h.Write(id[:])
-	for _, p := range parts {
-		var head [6]byte
-		binary.BigEndian.PutUint16(head[:], uint16(p.Number))
-		binary.BigEndian.PutUint32(head[2:], uint32(len(p.ETag)))
-		h.Write(head[:])
-		h.Write([]byte(p.ETag))
-	}
-	return VersionID(h.Sum(nil)[:16])
+	return fmt.Errorf("upload %v of %s: %w", id, model.QuoteKey(k), ErrUploadConflict)
 }
 
 // checkPartOrder checks that the part list is not empty and that its part numbers are in range and strictly
@@ -259,8 +236,8 @@ func checkPartOrder(parts []PartRef) error {
 
 // assembleParts builds the version of a completed upload. For each listed part it selects the newest attempt
 // with the given number and ETag. attempts must be sorted by part number.
-func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos []PartInfo, err error) {
-	v = version{State: stateComplete, Multipart: true}
+func assembleParts(attempts []partAttempt, o CompleteOptions) (v model.Version, infos []PartInfo, err error) {
+	v = model.Version{State: model.StateComplete, Multipart: true}
 	for i, ref := range o.Parts {
 		a, ok := findAttempt(attempts, ref)
 		if !ok {
@@ -271,7 +248,7 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v version, infos 
 			return v, nil, fmt.Errorf("part %d has %d bytes: %w: every part except the last needs at least %d",
 				ref.Number, a.Size, ErrPartTooSmall, PartSizeMin)
 		}
-		p := objectPart{Number: a.Number, Owner: a.owner, Size: a.Size}
+		p := model.Part{Number: a.Number, Owner: a.owner, Size: a.Size}
 		if v.BlockSize == 0 {
 			v.BlockSize = a.blockSize
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 )
 
 // TestDistantRetention checks that no wall clock can end a retention whose date is beyond the range of the
@@ -14,8 +15,8 @@ func TestDistantRetention(t *testing.T) {
 	_, a, _ := newLockedBucket(t, 37)
 	date := a.Env.Wall().AddDate(1000, 0, 0)
 	lock := LockState{Mode: bucket.Compliance, Until: date.UnixMilli()}
-	a.must(func(_ context.Context, s *Store) error { return s.setComplianceEnd(&lock) })
-	if !lock.isRetained(clockReading{wall: date.Add(time.Hour), compliance: time.Hour}) {
+	a.must(func(_ context.Context, s *Store) error { return s.retention.setComplianceEnd(&lock) })
+	if !lock.IsRetained(model.ClockReading{Wall: date.Add(time.Hour), Compliance: time.Hour}) {
 		t.Errorf("the wall clock alone ends %+v", lock)
 	}
 }

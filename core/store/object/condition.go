@@ -7,6 +7,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -44,23 +45,17 @@ func (c Condition) Check(k Key, etag string) error {
 	case c.Absent && etag == "", c.ETag != "" && etag != "" && (c.ETag == "*" || c.ETag == etag):
 		return nil
 	case c.ETag != "" && etag == "":
-		return fmt.Errorf("object %s: %w", quoteKey(k), ErrNoSuchKey)
+		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrNoSuchKey)
 	}
-	return fmt.Errorf("object %s: %w", quoteKey(k), ErrPrecondition)
+	return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrPrecondition)
 }
 
 // alreadyAppliedError aborts a conditional write that an earlier attempt of the same request has already
 // applied. It carries the version written by that attempt.
-type alreadyAppliedError struct{ version }
+type alreadyAppliedError struct{ model.Version }
 
 // Error implements error.
 func (alreadyAppliedError) Error() string { return "an earlier attempt succeeded" }
-
-// isRetryOf reports whether current was written by an earlier attempt of the request that is writing v.
-func (v version) isRetryOf(current version) bool {
-	same := len(v.RequestID) > 0 && string(v.RequestID) == string(current.RequestID)
-	return v.ID == current.ID || same && v.State == current.State && v.ETag.String() == current.ETag.String()
-}
 
 // CheckCondition rejects a write whose condition does not hold before the request body is read. Success does
 // not guarantee that the write will succeed.
@@ -73,7 +68,7 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 	}
 	var failed error
 	for _, level := range []table.Consistency{table.Eventual, table.Monotonic} {
-		v, f, err := s.atLevel(level).readExistingVersion(ctx, b, k, "", fetchObjectArgs{})
+		v, f, err := s.atLevel(level).readExistingVersion(ctx, b, k, "", model.FetchObjectArgs{})
 		if err != nil && !errors.Is(err, ErrNoSuchKey) {
 			return err
 		}
@@ -90,33 +85,33 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 
 // writeIf writes version v if the current object satisfies c. rows builds the row batch once the version has
 // been assigned its head.
-func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v version,
-	rows func(version) ([]replica.Row, error)) (version, error) {
-	row, err := rowQuery(b, k, "", fetchObjectArgs{WithContent: true})
+func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Condition, v model.Version,
+	rows func(model.Version) ([]replica.Row, error)) (model.Version, error) {
+	row, err := model.RowQuery(b, k, "", model.FetchObjectArgs{WithContent: true})
 	if err != nil {
 		return v, err
 	}
 	v.RequestID = c.RequestID
 	var batch []replica.Row
-	write := table.ConditionalWrite{Subject: "object " + quoteKey(k), Row: row, ID: v.ID, Began: v.Began,
+	write := table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: v.ID, Began: v.Began,
 		Check: func(f *table.FetchResult) error {
-			now, _, err := table.DecodeRow(f, s.rows.objects, row.Sort)
+			now, _, err := table.DecodeRow(f, s.rows.Objects, row.Sort)
 			if err != nil {
 				return err
 			}
 			if err = c.Check(k, now.Winner.ETag.String()); err == nil && c.expectedHead != (replica.Head{}) &&
-				c.expectedHead != now.Winner.head() {
-				err = errStateChanged
+				c.expectedHead != now.Winner.Head() {
+				err = model.ErrStateChanged
 			}
 
 			// A client that lost the response must not be told that its own write violates the condition.
-			if err != nil && v.isRetryOf(now.Winner) {
+			if err != nil && v.IsRetryOf(now.Winner) {
 				return alreadyAppliedError{now.Winner}
 			}
 			return err
 		},
 		Build: func(h replica.Head) (_ []replica.Row, err error) {
-			batch, err = rows(v.withHead(h))
+			batch, err = rows(v.WithHead(h))
 			return batch, err
 		}}
 
@@ -134,12 +129,12 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if applied, ok := errors.AsType[alreadyAppliedError](err); ok {
 		s.env.Sometimes("a conditional write was repeated", true)
 		// the version has been amended, so its row is already stored
-		if v = applied.version; v.Amended != (replica.Head{}) {
+		if v = applied.Version; v.Amended != (replica.Head{}) {
 			return v, nil
 		}
-		batch, err = s.buildRows(k, v)
+		batch, err = s.rows.BuildRows(k, v)
 	} else {
-		v = v.withHead(head)
+		v = v.WithHead(head)
 	}
 
 	// A reader looks for an in-flight write only when a version with an ID is missing. A reader that finds an
@@ -147,13 +142,6 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if err != nil || v.Versioning == bucket.Unversioned || durable && v.Versioning == bucket.Versioned && !v.Multipart {
 		return v, err
 	}
-	err = s.saveRows(ctx, b, "version of object "+quoteKey(k), batch[:len(batch)-1]...)
-	return v, quorum.WrapPartialFailure("object "+quoteKey(k), err)
-}
-
-// withHead returns v as a new write with head h, clearing the fields left by earlier amendments.
-func (v version) withHead(h replica.Head) version {
-	v.Stamp, v.Chain, v.Amended, v.SourceAmended = h.Stamp, h.Chain, replica.Head{}, 0
-	v.LockChanged, v.Bypass, v.Pending = false, false, false
-	return v
+	err = s.saveRows(ctx, b, "version of object "+model.QuoteKey(k), batch[:len(batch)-1]...)
+	return v, quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
 }

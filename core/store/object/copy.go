@@ -3,7 +3,6 @@ package object
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"io"
 
@@ -11,6 +10,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -22,9 +22,9 @@ import (
 // Cost: 2 round trips for up to copyInFlightMax blocks, and one more for each further copyInFlightMax.
 func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
-	opts.Cause = CauseCopy
+	opts.Cause = model.CauseCopy
 	w := s.newObjectWrite(b, k, opts)
-	if err := cmp.Or(CheckKey(k), s.checkRowFits(pkOf(b.ID))); err != nil {
+	if err := cmp.Or(CheckKey(k), s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 	if src.Body != nil {
@@ -70,15 +70,15 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 
 // copyByReference commits a new object that shares the blocks of o. v is the version of o, with the headers and
 // checksums of the copy.
-func (s *Store) copyByReference(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
+func (s *Store) copyByReference(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
 	if v.EncryptedSums != nil {
-		return Info{}, fmt.Errorf("copy of %s by reference: %w", quoteKey(o.key), ErrEncrypted)
+		return Info{}, fmt.Errorf("copy of %s by reference: %w", model.QuoteKey(o.key), ErrEncrypted)
 	}
-	v.ID, v.Upload, v.Began, v.RequestID = s.newID(), nil, 0, nil
+	v.ID, v.Upload, v.Began, v.RequestID = model.NewID(s.env), nil, 0, nil
 	v.Lock = LockState{}
 	if v.Inline {
-		payload, err := s.rows.contents.EncodeRow(contentSortKey([]byte(w.key), block.Owner(v.ID), 0),
-			contentRow{Data: o.payload})
+		payload, err := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(w.key), block.Owner(v.ID), 0),
+			model.ContentRow{Data: o.payload})
 		if err != nil {
 			return Info{}, err
 		}
@@ -99,7 +99,7 @@ type blockCopier struct {
 }
 
 // copyBlocks adds references to the source's blocks under new owners, one per part, and commits the copy.
-func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v version) (Info, error) {
+func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v model.Version) (Info, error) {
 	g, err := s.newUploadWriter(ctx, w.bucket, block.Ref{Key: string(w.key)}, nil, -1, false)
 	if err != nil {
 		return Info{}, err
@@ -107,12 +107,12 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v vers
 	defer g.cancelUnlessCommitted()
 	g.slots, o.nearestLists = rt.NewSemaphore(s.env, copyInFlightMax), true
 	c := &blockCopier{uploadWriter: g, source: o}
-	v.Parts, v.Began, v.stampHistory = nil, g.began, &attemptStamps{}
+	v.Parts, v.Began, v.StampHistory = nil, g.began, &model.AttemptStamps{}
 	v.Coded = s.shouldCode(v.Headers)
-	for i, p := range o.version.partList() {
+	for i, p := range o.version.PartList() {
 		owner := block.Owner(v.ID)
 		if len(o.version.Parts) > 0 {
-			owner = v.ID.partOwner(i)
+			owner = v.ID.PartOwner(i)
 			copied := p
 			copied.Owner = owner
 			v.Parts = append(v.Parts, copied)
@@ -130,28 +130,22 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v vers
 	return info, err
 }
 
-// partOwner derives the block owner of part i of a copied object from the copy's version ID.
-func (v VersionID) partOwner(i int) block.Owner {
-	binary.BigEndian.PutUint32(v[12:], uint32(i))
-	return block.Owner(v)
-}
-
 // copyPart starts to add references to the blocks of one source part, and builds the new owner's block list.
-func (c *blockCopier) copyPart(ctx context.Context, p objectPart, ref block.Ref) error {
-	blocks := blockCount(p.Size, c.source.version.blockSize(p))
+func (c *blockCopier) copyPart(ctx context.Context, p model.Part, ref block.Ref) error {
+	blocks := model.BlockCount(p.Size, c.source.version.BlockSizeOf(p))
 	var hashes []byte
 	for i := range blocks {
-		h, err := c.source.hashResolver(blockPosition{owner: p.Owner, block: i})(ctx)
+		h, err := c.source.hashResolver(model.BlockPosition{Owner: p.Owner, Block: i})(ctx)
 		if err != nil {
 			return err
 		}
 		if err := c.addReference(ctx, h, ref); err != nil {
 			return err
 		}
-		if hashes = append(hashes, h[:]...); (i+1)%segmentBlocks != 0 && i < blocks-1 {
+		if hashes = append(hashes, h[:]...); (i+1)%model.SegmentBlocks != 0 && i < blocks-1 {
 			continue
 		}
-		if err := c.addSegment(ref, i/segmentBlocks, hashes); err != nil {
+		if err := c.addSegment(ref, i/model.SegmentBlocks, hashes); err != nil {
 			return err
 		}
 		hashes = nil
@@ -162,14 +156,14 @@ func (c *blockCopier) copyPart(ctx context.Context, p objectPart, ref block.Ref)
 // addSegment adds a block list segment to the final batch or, if the segment or the batch is full, starts to
 // store it ahead.
 func (c *blockCopier) addSegment(ref block.Ref, segment int, hashes []byte) error {
-	if len(hashes) == segmentBlocks*hashLen || len(c.lists) == copyInFlightMax {
+	if len(hashes) == model.SegmentBlocks*model.HashLen || len(c.lists) == copyInFlightMax {
 		c.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
-			return c.s.saveSegment(ctx, ref, segment, contentRow{Hashes: hashes, Began: c.began})
+			return c.s.saveSegment(ctx, ref, segment, model.ContentRow{Hashes: hashes, Began: c.began})
 		})
 		return nil
 	}
-	row, err := c.s.rows.contents.EncodeRow(contentSortKey([]byte(ref.Key), ref.Owner, segment),
-		contentRow{Hashes: hashes})
+	row, err := c.s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(ref.Key), ref.Owner, segment),
+		model.ContentRow{Hashes: hashes})
 	c.lists = append(c.lists, row)
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
 
@@ -143,7 +144,7 @@ func measureVersions(t *testing.T, n int) (costs []phaseCost) {
 		a.must(func(ctx context.Context, s *Store) error {
 			refs, _, err := s.blocks.Local.Index.ListReferences(nil, 2*n)
 			for _, ref := range refs {
-				s.FindUnusedOwners(ctx, []block.Ref{ref.Ref})
+				nodeOf(s).reclaimer.FindUnusedOwners(ctx, []block.Ref{ref.Ref})
 			}
 			return err
 		})
@@ -152,7 +153,7 @@ func measureVersions(t *testing.T, n int) (costs []phaseCost) {
 	phase("list", func() { a.versions(VersionsQuery{Max: 2}) })
 	phase("collect after a repair", func() {
 		a.update(func(open func([]byte) *replica.Tx) error {
-			return a.store.rows.markKeyContentAsGarbage(open(pkOf(testBucket)), []byte(k))
+			return a.store.rows.MarkKeyContentAsGarbage(open(model.PartitionKeyOf(testBucket)), []byte(k))
 		})
 		c.purge()
 	})

@@ -1,10 +1,12 @@
 // Package object implements the S3 object model on top of replicated tables and the block store: reads,
-// writes, conditional writes, copies, listings, multipart uploads, versioning, object lock, SSE-C encryption,
-// lifecycle expiration and a per-bucket change feed.
+// writes, conditional writes, copies, listings, multipart uploads, versioning, object lock and SSE-C encryption.
 //
-// Store is the entry point. A node calls RegisterTables, creates the Store with New, and calls Store.Start to
-// run its background jobs. Any node can coordinate a request for any bucket. [Store.WithOptions] selects the
+// Store is the entry point. A node calls model.RegisterTables, creates the Store with New, and calls Store.Start to
+// run its background job. Any node can coordinate a request for any bucket. [Store.WithOptions] selects the
 // consistency level of a request.
+//
+// Package model defines the rows. The change feed, lifecycle rules and the release of blocks have the packages
+// changefeed, expiry and reclaim, which a request never calls.
 //
 // # Data model
 //

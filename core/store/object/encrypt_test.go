@@ -15,6 +15,7 @@ import (
 
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
+	"granary/core/store/object/model"
 )
 
 var aliceKey, bobKey = ssec.NewKey([32]byte{1}), ssec.NewKey([32]byte{2})
@@ -244,11 +245,11 @@ func TestEncryptedAtRest(t *testing.T) {
 func swapBlocks(o *Object) {
 	hashes, _ := o.segments[0].hashes.Get(o.ctx)
 	hashes = bytes.Clone(hashes)
-	copy(hashes, hashes[hashLen:])
+	copy(hashes, hashes[model.HashLen:])
 	id := o.segments[0].id
 	o.segments = nil
 	o.cacheSegment(id, hashes)
-	o.prefetch.release(o.s)
+	o.prefetch.release()
 	o.prefetch = nil
 }
 
@@ -277,7 +278,7 @@ func TestEncryptedTampering(t *testing.T) {
 			}
 			defer o.Close()
 			x.change(o)
-			if err := o.version.decryptChecksums(testBucket, "k", aliceKey); err != nil {
+			if err := o.version.DecryptChecksums(testBucket, "k", aliceKey); err != nil {
 				return err
 			}
 			_, err = readRange(ctx, o, 0, o.version.Size)

@@ -9,25 +9,26 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/tagging"
 	"granary/core/store/bucket"
+	"granary/core/store/object/expiry"
 )
 
-// expiry is the test bucket with a rule, and the days that have passed.
-type expiry struct {
+// expiryFixture is the test bucket with a rule, and the days that have passed.
+type expiryFixture struct {
 	bucket.Bucket
 	days int
 }
 
-func expires(rule lifecycle.Rule) *expiry {
-	return &expiry{Bucket: bucket.Bucket{ID: testBucket, Lifecycle: lifecycle.Rules{rule}}}
+func expires(rule lifecycle.Rule) *expiryFixture {
+	return &expiryFixture{Bucket: bucket.Bucket{ID: testBucket, Lifecycle: lifecycle.Rules{rule}}}
 }
 
 // at expires the bucket at a node, in pages, and returns what went, in words. The preview of another node
 // must say the same.
-func (e *expiry) at(n, other *testNode) string {
+func (e *expiryFixture) at(n, other *testNode) string {
 	n.c.T.Helper()
 	n.c.Run(time.Second)
 	walk := func(n *testNode, step func(*Store) func(context.Context, *bucket.Bucket, time.Time,
-		[]byte) (ExpirationStats, error)) (all ExpirationStats) {
+		[]byte) (expiry.Stats, error)) (all expiry.Stats) {
 		n.must(func(ctx context.Context, s *Store) error {
 			now := n.Env.Wall().Add(time.Duration(e.days) * 24 * time.Hour)
 			for from := []byte(nil); ; {
@@ -41,12 +42,12 @@ func (e *expiry) at(n, other *testNode) string {
 		})
 		return all
 	}
-	preview := walk(other, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (ExpirationStats,
+	preview := walk(other, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (expiry.Stats,
 		error) {
-		return s.PreviewExpiration
+		return nodeOf(s).expirer.PreviewExpiration
 	})
-	done := walk(n, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (ExpirationStats, error) {
-		return s.ExpirePage
+	done := walk(n, func(s *Store) func(context.Context, *bucket.Bucket, time.Time, []byte) (expiry.Stats, error) {
+		return nodeOf(s).expirer.ExpirePage
 	})
 	if fmt.Sprint(preview) != fmt.Sprint(done) {
 		n.c.T.Errorf("the preview says %+v, and then %+v goes", preview, done)
@@ -103,7 +104,7 @@ func TestExpireReplaced(t *testing.T) {
 		e := expires(lifecycle.Rule{Days: 1, Filter: lifecycle.Filter{SizeMax: 3}})
 		now := a.Env.Wall().Add(48 * time.Hour)
 		all := []func(context.Context, *Store) error{func(ctx context.Context, s *Store) error {
-			_, err := s.ExpirePage(ctx, &e.Bucket, now, nil)
+			_, err := nodeOf(s).expirer.ExpirePage(ctx, &e.Bucket, now, nil)
 			return err
 		}}
 		for i := range 20 {
@@ -129,7 +130,7 @@ func TestExpireReplaced(t *testing.T) {
 		})
 		c.Model.ClearFaults()
 		last.must(func(ctx context.Context, s *Store) error {
-			page, err := s.ExpirePage(ctx, &e.Bucket, now, nil)
+			page, err := nodeOf(s).expirer.ExpirePage(ctx, &e.Bucket, now, nil)
 			if err == nil && page.Objects != 1 {
 				t.Errorf("seed %d: %+v went", seed, page)
 			}
@@ -228,7 +229,7 @@ func TestExpireStaleVersions(t *testing.T) {
 	e := expires(lifecycle.Rule{NoncurrentDays: 1, Markers: true})
 	e.Versioning = bucket.Versioned
 	last.must(func(ctx context.Context, s *Store) error {
-		page, err := s.ExpirePage(ctx, &e.Bucket, last.Env.Wall().Add(48*time.Hour), nil)
+		page, err := nodeOf(s).expirer.ExpirePage(ctx, &e.Bucket, last.Env.Wall().Add(48*time.Hour), nil)
 		if err == nil && page.Versions != 0 {
 			t.Errorf("%+v went", page)
 		}

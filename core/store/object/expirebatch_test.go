@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,15 +10,18 @@ import (
 
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
+	"granary/core/store/object/expiry"
+	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table/replica"
 )
 
 // expirePage applies a rule to one page of the versioned test bucket, two days from now.
-func (n *testNode) expirePage(rule lifecycle.Rule, from []byte) (page ExpirationStats) {
+func (n *testNode) expirePage(rule lifecycle.Rule, from []byte) (page expiry.Stats) {
 	n.c.T.Helper()
 	b := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned, Lifecycle: lifecycle.Rules{rule}}
 	n.must(func(ctx context.Context, s *Store) (err error) {
-		page, err = s.ExpirePage(ctx, b, n.Env.Wall().Add(48*time.Hour), from)
+		page, err = nodeOf(s).expirer.ExpirePage(ctx, b, n.Env.Wall().Add(48*time.Hour), from)
 		return err
 	})
 	return page
@@ -33,7 +37,7 @@ func (n *testNode) expireFrom(rule lifecycle.Rule, from []byte) {
 
 // A window of versions expires in four round trips, whether they belong to one key or to many.
 func TestExpirationRate(t *testing.T) {
-	const half = expireWindowBytes / expireTrafficMin / 2
+	const half = expiry.WindowBytes / expiry.TrafficMin / 2
 	c := newTestCluster(t, 1, 0)
 	c.setVersioning(bucket.Versioned)
 	a := c.nodes[0]
@@ -45,7 +49,8 @@ func TestExpirationRate(t *testing.T) {
 	}
 	began := a.Env.Now()
 	page := a.expirePage(lifecycle.Rule{NoncurrentDays: 1}, nil)
-	if took := a.Env.Now() - began; page.Versions != 2*half || page.Traffic != expireWindowBytes || took > 5*roundTrip {
+	if took := a.Env.Now() - began; page.Versions != 2*half || page.Traffic != expiry.WindowBytes ||
+		took > 5*roundTrip {
 		t.Errorf("%+v took %v", page, took)
 	}
 }
@@ -54,7 +59,7 @@ func TestExpirationRate(t *testing.T) {
 func TestExpirationAcrossPages(t *testing.T) {
 	c := newTestCluster(t, 1, 0)
 	a := c.nodes[0]
-	a.store.expirePageRows = 1
+	a.expirer.PageRows = 1
 	var want []string
 	for null := 1; null <= 7; null++ {
 		for size := 1; size <= 7; size++ {
@@ -80,7 +85,7 @@ func TestExpirationRecountsNewerVersions(t *testing.T) {
 	c := newTestCluster(t, 1, 0)
 	c.setVersioning(bucket.Versioned)
 	a, newest := c.nodes[0], ""
-	a.store.expirePageRows = 1
+	a.expirer.PageRows = 1
 	for size := 1; size <= 5; size++ {
 		newest = a.writes("k", strings.Repeat("x", size))
 	}
@@ -168,15 +173,17 @@ func successorAtStaleReplica(c *testCluster) error {
 func expiryDuringUndelete(c *testCluster) error {
 	c.setVersioning(bucket.Versioned)
 	a, marker := c.nodes[0], RemoveRequest{Key: "k"}
-	due := []expiredItem{{key: "k", name: a.writes("k", "1"), traffic: expireTrafficMin}}
+	due := []model.VersionRef{{Name: a.writes("k", "1")}}
 	a.must(func(ctx context.Context, s *Store) error {
 		b := &bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned}
 		marker.Version = s.Remove(ctx, b, []RemoveRequest{marker})[0].Version
 		if _, r := s.removeVersion(ctx, s.startVersionEdit(ctx, b.ID, "k", marker.Version), marker); r.Err != nil {
 			return r.Err
 		}
-		_, err := s.expireItems(ctx, b, due)
-		return err
+		if err := s.ExpireVersions(ctx, b, "k", due, false)[0]; !errors.Is(err, model.ErrStateChanged) {
+			return err
+		}
+		return nil
 	})
 	a.removes("k", marker.Version)
 	return a.reads("k", []byte("1"))
@@ -192,7 +199,7 @@ func TestExpirationIsNotClientActivity(t *testing.T) {
 		for _, n := range c.nodes {
 			n.must(func(ctx context.Context, s *Store) error {
 				began := n.Env.Now()
-				err := s.releases.job.Yield(ctx, time.Millisecond)
+				err := n.Jobs.Find(reclaim.RefReleaseJob).Yield(ctx, time.Millisecond)
 				if n.Env.Now()-began > time.Millisecond {
 					count++
 				}

@@ -7,6 +7,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -50,15 +51,15 @@ func (w *objectWrite) advanceKeyAfter(err error) bool {
 // A reference names the key under which the orphan scan looks for its owner, so the references of the first
 // attempt would not keep the blocks alive. Like a copy, the new version adds its own. Those of the first attempt
 // are collected like those of any failed conditional write.
-func (s *Store) commitFallback(ctx context.Context, w objectWrite, v version, blocks []block.Hash) (Info, error) {
-	v.ID = s.newID()
+func (s *Store) commitFallback(ctx context.Context, w objectWrite, v model.Version, blocks []block.Hash) (Info, error) {
+	v.ID = model.NewID(s.env)
 	ref := block.Ref{Owner: block.Owner(v.ID), Key: string(w.key), Coded: v.Coded}
 	g, err := s.newUploadWriter(ctx, w.bucket, ref, nil, -1, false)
 	if err != nil {
 		return Info{}, err
 	}
 	defer g.cancelUnlessCommitted()
-	v.Began, v.stampHistory = g.began, &attemptStamps{}
+	v.Began, v.StampHistory = g.began, &model.AttemptStamps{}
 
 	for _, h := range blocks {
 		if err := g.addReference(ctx, h, g.ref); err != nil {

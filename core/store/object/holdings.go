@@ -7,6 +7,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
 
@@ -32,9 +33,6 @@ type InventoryObject struct {
 	Owners []block.Owner
 }
 
-// scanPageRows is the number of rows that a full table scan reads per transaction.
-const scanPageRows = 1024
-
 // Inventory scans this node's object metadata and returns the blocks that it references, its orphaned rows
 // and the usage of each bucket. It is intended for tests.
 //
@@ -43,7 +41,7 @@ const scanPageRows = 1024
 func (s *Store) Inventory() (Inventory, error) {
 	h := &inventoryBuilder{s: s, Inventory: Inventory{Needs: map[block.Owner][]block.Hash{},
 		Usage: map[bucket.BucketID]Usage{}}, lists: map[string][]byte{}}
-	err := forEachRow(s, s.rows.contents, func(at replica.Address, c contentRow) {
+	err := model.ForEachRow(s.tables.Store, s.rows.Contents, func(at replica.Address, c model.ContentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})
 	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage} {
@@ -52,8 +50,8 @@ func (s *Store) Inventory() (Inventory, error) {
 		}
 	}
 	for sort := range h.lists { //det:ok sorted by whoever reports it
-		if owner, _ := ownerOfSortKey([]byte(sort)); h.Needs[owner] == nil {
-			h.addOrphan("content of owner %x of key %s", owner, quoteKey(objectKeyOf([]byte(sort))))
+		if owner, _ := model.OwnerOfSortKey([]byte(sort)); h.Needs[owner] == nil {
+			h.addOrphan("content of owner %x of key %s", owner, model.QuoteKey(model.ObjectKeyOf([]byte(sort))))
 		}
 	}
 	return h.Inventory, err
@@ -71,7 +69,7 @@ func (h *inventoryBuilder) addOrphan(format string, args ...any) {
 
 // addUsage adds u to the usage of the bucket that contains the row at the given address.
 func (h *inventoryBuilder) addUsage(at replica.Address, u Usage) {
-	b := bucketOf(at.PK)
+	b := model.BucketOf(at.PK)
 	h.Usage[b] = h.Usage[b].Add(u)
 }
 
@@ -84,29 +82,18 @@ func quotaBytesOf[T any](t replica.Table[T], at replica.Address, v T) int64 {
 	return replica.RowCharge(len(at.Sort), len(row.Value))
 }
 
-// forEachRow calls f for every local row of table t.
-func forEachRow[T any](s *Store, t replica.Table[T], f func(replica.Address, T)) error {
-	for from, more := []byte(nil), true; more; more = from != nil {
-		var err error
-		if from, err = t.Walk(s.tables.Store, from, scanPageRows, f); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // addNeededBlocks records the block hashes in an owner's block list, and reports the owner if the list is
 // incomplete.
 func (h *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 	hashes := []block.Hash{}
-	for i := 0; i < blocks; i += segmentBlocks {
-		raw := h.lists[string(contentSortKey([]byte(key), owner, i/segmentBlocks))]
-		for ; len(raw) >= hashLen; raw = raw[hashLen:] {
+	for i := 0; i < blocks; i += model.SegmentBlocks {
+		raw := h.lists[string(model.ContentSortKey([]byte(key), owner, i/model.SegmentBlocks))]
+		for ; len(raw) >= model.HashLen; raw = raw[model.HashLen:] {
 			hashes = append(hashes, block.Hash(raw))
 		}
 	}
 	if len(hashes) < blocks {
-		h.addOrphan("owner %x of key %s has %d blocks, but only %d are listed on this node", owner, quoteKey(key),
+		h.addOrphan("owner %x of key %s has %d blocks, but only %d are listed on this node", owner, model.QuoteKey(key),
 			blocks, len(hashes))
 	}
 	h.Needs[owner] = hashes
@@ -114,74 +101,76 @@ func (h *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks in
 
 func (h *inventoryBuilder) scanUploads() error {
 	open := map[string]bool{}
-	err := forEachRow(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
-		if u.isOpen() {
-			h.addUsage(at, Usage{Uploads: 1, Metadata: quotaBytesOf(h.s.rows.uploads, at, u)})
+	err := model.ForEachRow(h.s.tables.Store, h.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
+		if u.IsOpen() {
+			h.addUsage(at, Usage{Uploads: 1, Metadata: quotaBytesOf(h.s.rows.Uploads, at, u)})
 			open[string(at.PK)+string(at.Sort)] = true
 		}
 	})
 	if err != nil {
 		return err
 	}
-	return forEachRow(h.s, h.s.rows.uploads, func(at replica.Address, u uploadRow) {
-		if u.Part == nil || len(at.Sort) < partSuffixLen {
+	return model.ForEachRow(h.s.tables.Store, h.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
+		if u.Part == nil || len(at.Sort) < model.PartSuffixLen {
 			return
 		}
-		n, owner := parsePartSortKey(at.Sort)
-		if !open[string(at.PK)+string(uploadSortKeyOfPart(at.Sort))] {
+		n, owner := model.ParsePartSortKey(at.Sort)
+		if !open[string(at.PK)+string(model.UploadSortKeyOfPart(at.Sort))] {
 			h.addOrphan("attempt %x at part %d of an upload that is not open", owner, n)
 			return
 		}
-		h.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartQuotaBytes(objectKeyOf(at.Sort))})
-		h.addNeededBlocks(objectKeyOf(at.Sort), owner, blockCount(u.Part.Size, u.Part.BlockSize))
+		h.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartQuotaBytes(model.ObjectKeyOf(at.Sort))})
+		h.addNeededBlocks(model.ObjectKeyOf(at.Sort), owner, model.BlockCount(u.Part.Size, u.Part.BlockSize))
 	})
 }
 
 func (h *inventoryBuilder) scanObjects() error {
 	return errors.Join(
-		forEachRow(h.s, h.s.rows.objects, func(at replica.Address, o objectRow) {
-			summary := InventoryObject{Bucket: bucketOf(at.PK), Key: Key(at.Sort), Head: o.Winner.head()}
-			if v := o.Winner; v.exists() {
-				summary.ETag, summary.Owners = v.ETag.String(), v.blockOwners()
+		model.ForEachRow(h.s.tables.Store, h.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
+			summary := InventoryObject{Bucket: model.BucketOf(at.PK), Key: Key(at.Sort), Head: o.Winner.Head()}
+			if v := o.Winner; v.Exists() {
+				summary.ETag, summary.Owners = v.ETag.String(), v.BlockOwners()
 				h.addUsage(at, Usage{Objects: 1})
 				if v.Versioning == bucket.Unversioned {
 					h.addUsage(at, Usage{Bytes: v.Size})
 				}
 			}
-			if o.Winner.isListable() {
-				h.addUsage(at, Usage{Metadata: quotaBytesOf(h.s.rows.objects, at, o)})
+			if o.Winner.IsListable() {
+				h.addUsage(at, Usage{Metadata: quotaBytesOf(h.s.rows.Objects, at, o)})
 			}
 			h.addVersion(Key(at.Sort), o.Winner)
 			h.Objects = append(h.Objects, summary)
 		}),
-		forEachRow(h.s, h.s.rows.versions, func(at replica.Address, o objectRow) {
-			h.addVersion(objectKeyOf(at.Sort), o.Winner)
-			if o.Winner.exists() {
+		model.ForEachRow(h.s.tables.Store, h.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
+			h.addVersion(model.ObjectKeyOf(at.Sort), o.Winner)
+			if o.Winner.Exists() {
 				h.addUsage(at, Usage{Bytes: o.Winner.Size})
 			}
 			if o.Winner.Pending {
-				h.addOrphan("pending change of version %v of key %s", o.Winner.ID, quoteKey(objectKeyOf(at.Sort)))
+				h.addOrphan("pending change of version %v of key %s", o.Winner.ID,
+					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
 			}
-			if o.Winner.isListable() {
-				h.addUsage(at, Usage{Versions: 1, Metadata: quotaBytesOf(h.s.rows.versions, at, o)})
+			if o.Winner.IsListable() {
+				h.addUsage(at, Usage{Versions: 1, Metadata: quotaBytesOf(h.s.rows.Versions, at, o)})
 			} else {
-				h.addOrphan("tombstone of version %v of key %s", o.Winner.ID, quoteKey(objectKeyOf(at.Sort)))
+				h.addOrphan("tombstone of version %v of key %s", o.Winner.ID,
+					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
 			}
 		}))
 }
 
-func (h *inventoryBuilder) addVersion(k Key, v version) {
-	if !v.exists() {
+func (h *inventoryBuilder) addVersion(k Key, v model.Version) {
+	if !v.Exists() {
 		return
 	}
-	for _, p := range v.partList() {
-		h.addNeededBlocks(k, p.Owner, blockCount(p.Size, v.blockSize(p)))
+	for _, p := range v.PartList() {
+		h.addNeededBlocks(k, p.Owner, model.BlockCount(p.Size, v.BlockSizeOf(p)))
 	}
 }
 
 func (h *inventoryBuilder) scanGarbage() error {
-	return forEachRow(h.s, h.s.rows.garbage, func(at replica.Address, g garbageRow) {
-		k, id, _ := parseGarbageSortKey(at.Sort)
-		h.addOrphan("garbage %x of key %s", id, quoteKey(k))
+	return model.ForEachRow(h.s.tables.Store, h.s.rows.Garbage, func(at replica.Address, g model.GarbageRow) {
+		k, id, _ := model.ParseGarbageSortKey(at.Sort)
+		h.addOrphan("garbage %x of key %s", id, model.QuoteKey(k))
 	})
 }

@@ -2,7 +2,6 @@ package object
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/hex"
@@ -12,9 +11,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -31,7 +30,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 		return ListPage{}, err
 	}
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
-	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: pkOf(b),
+	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b),
 		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max,
 		Budget: s.tables.NewScanBudget()})
 	if err != nil {
@@ -44,7 +43,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 			page.Prefixes = append(page.Prefixes, page.NextKey)
 			continue
 		}
-		e, err := decodeEntry(Key(page.NextKey), item.Value)
+		e, err := model.DecodeEntry(Key(page.NextKey), item.Value)
 		if err != nil {
 			return ListPage{}, fmt.Errorf("listed object %q: %w", item.Sort, err)
 		}
@@ -70,7 +69,7 @@ func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, e
 	defer cancel()
 	var repaired [][]byte // by the previous attempt, in ascending order
 	for {
-		res, err := table.ListRowsAs(ctx, s.tables, s.rows.objects, q, s.options, decode)
+		res, err := table.ListRowsAs(ctx, s.tables, s.rows.Objects, q, s.options, decode)
 		if err != nil || len(res.Diverged) == 0 || s.options.Consistency != table.Monotonic {
 			return res, err
 		}
@@ -83,7 +82,7 @@ func listObjects[V any](ctx context.Context, s *Store, decode func([]byte) (V, e
 		if n, _ := slices.BinarySearchFunc(repaired, res.Diverged[0], bytes.Compare); n > 0 && q.Budget.Exhausted() {
 			return table.ListResult[V]{More: true, Next: table.AfterKey(repaired[n-1])}, nil
 		}
-		if repaired, err = s.writeBackWithinBudget(ctx, bucketOf(q.PK), res.Diverged, q.Budget); err != nil {
+		if repaired, err = s.writeBackWithinBudget(ctx, model.BucketOf(q.PK), res.Diverged, q.Budget); err != nil {
 			return res, err
 		}
 	}
@@ -175,60 +174,6 @@ func commonPrefixOf(key, prefix, delimiter string) (folder string, ok bool) {
 	return key[:len(prefix)+i+len(delimiter)], true
 }
 
-func (v version) listEntry(k Key) ListEntry {
-	e := ListEntry{Key: k, Size: v.Size, ETag: v.ETag.String(), Modified: modifiedTime(v.Modified, v.Stamp),
-		Class: cmp.Or(v.Class, ClassStandard)}
-	if len(v.Checksums) > 0 {
-		e.Checksum, e.ChecksumType = v.Checksums[0].Algo, v.Checksums[0].Type
-	}
-	return e
-}
-
-// decodeEntry is equivalent to version.listEntry on an encoded object row, but decodes only the fields that
-// a ListEntry needs.
-func decodeEntry(k Key, row []byte) (ListEntry, error) {
-	const stamp, size, tag, checksums, class, modified = 2, 4, 5, 7, 15, 26 // CBOR keys of the version fields
-	var f [modified + 1][]byte
-	err := replica.SplitFields(f[:], replica.PickAt(row, 1))
-	sum := replica.PickFirstElement(f[checksums])
-	return ListEntry{Key: k, Size: int64(replica.PickUint(f[size])),
-		ETag:         etag(replica.PickBytes(f[tag])).String(),
-		Modified:     modifiedTime(int64(replica.PickUint(f[modified])), hlc.Stamp(replica.PickUint(f[stamp]))),
-		Checksum:     checksumAlgorithm(replica.PickUint(sum, 1)).String(),
-		ChecksumType: checksumType(replica.PickUint(sum, 3)).String(),
-		Class:        cmp.Or(string(replica.PickBytes(f[class])), ClassStandard)}, err
-}
-
-// CheckNoObjects is a bucket.DeletionStep that fails if a read quorum has an object in the bucket. It must
-// precede CheckNoVersions, because it completes conditional writes whose version rows are not stored yet.
-func (s *Store) CheckNoObjects(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
-	next, err = s.checkNoLiveRows(ctx, s.rows.objects, b, from)
-	if err == nil && from == nil && next != nil {
-		// If the dead rows are delete markers, there is no need to keep the bucket locked while scanning them all.
-		_, err = s.CheckNoVersions(ctx, b, nil)
-	}
-	return next, err
-}
-
-// CheckNoVersions is a bucket.DeletionStep that fails if a read quorum has a version or a delete marker in the
-// bucket.
-func (s *Store) CheckNoVersions(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
-	return s.checkNoLiveRows(ctx, s.rows.versions, b, from)
-}
-
-func (s *Store) checkNoLiveRows(ctx context.Context, of replica.Table[objectRow], b bucket.BucketID,
-	from []byte) (next []byte, err error) {
-	q := table.ListRequest{Subject: "objects", PK: pkOf(b), Max: 1, Budget: s.tables.NewScanBudget()}
-	if q.From, err = table.ParseListPosition(from); err != nil {
-		return nil, err
-	}
-	page, err := table.ListRows(ctx, s.tables, of, q, s.options)
-	if len(page.Items) > 0 {
-		return nil, bucket.ErrBucketNotEmpty
-	}
-	return page.Next.Encode(), err
-}
-
 // ListUploads returns one page of the multipart uploads in progress, ordered by key and then age. The
 // markers come from the previous page and are empty for the first page. A truncated page may be empty.
 //
@@ -243,38 +188,36 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 	if err != nil || max == 0 {
 		return UploadsPage{}, err
 	}
-	res, err := table.ListRows(ctx, s.tables, s.rows.uploads, table.ListRequest{Subject: "uploads",
-		PK: pkOf(b), Budget: s.tables.NewScanBudget(),
-		Prefix: escapePrefix(prefix), Delimiter: escapePrefix(delimiter), From: from, Max: max}, s.options)
+	res, err := table.ListRows(ctx, s.tables, s.rows.Uploads, table.ListRequest{Subject: "uploads",
+		PK: model.PartitionKeyOf(b), Budget: s.tables.NewScanBudget(),
+		Prefix: model.EscapePrefix(prefix), Delimiter: model.EscapePrefix(delimiter), From: from, Max: max}, s.options)
 	if err != nil {
 		return UploadsPage{}, err
 	}
 	page := UploadsPage{Truncated: res.More}
 	for _, item := range res.Items {
 		if item.Prefix {
-			p := unescapePrefix(item.Sort)
+			p := model.UnescapePrefix(item.Sort)
 			page.Prefixes = append(page.Prefixes, p)
 			page.NextKey, page.NextUpload = p, ""
 			continue
 		}
-		k, id, _ := parseUploadSortKey(item.Sort)
-		page.Uploads = append(page.Uploads, id.uploadInfo(k, item.Value))
+		k, id, _ := model.ParseUploadSortKey(item.Sort)
+		page.Uploads = append(page.Uploads, uploadInfoOf(id, k, item.Value))
 		page.NextKey, page.NextUpload = string(k), id.String()
 	}
 	if res.More && len(res.Items) == 0 {
 		if sort, folder := res.Next.After(); folder {
-			page.NextKey = unescapePrefix(sort)
+			page.NextKey = model.UnescapePrefix(sort)
 		} else { // the row of an upload that has ended, or of one of its parts
 			var id UploadID
-			copy(id[:], sortKeySuffix(sort))
-			page.NextKey, page.NextUpload = markerAtDeadKey(string(objectKeyOf(sort)), prefix, delimiter), id.String()
+			copy(id[:], model.SortKeySuffix(sort))
+			page.NextKey, page.NextUpload = markerAtDeadKey(string(model.ObjectKeyOf(sort)), prefix, delimiter),
+				id.String()
 		}
 	}
 	return page, nil
 }
-
-// sortKeySuffix returns the part of a composite sort key that follows the object key and its terminator.
-func sortKeySuffix(sort []byte) []byte { return sort[min(escapedKeyLen(sort)+2, len(sort)):] }
 
 // uploadsResumePoint returns the position after the given markers. Without an upload marker, that is after
 // all uploads of keyMarker. For a marker inside a common prefix, see parseMarker.
@@ -284,13 +227,13 @@ func uploadsResumePoint(keyMarker, uploadMarker, prefix, delimiter string) (tabl
 	case keyMarker == "":
 		return table.ListPosition{}, nil
 	case inFolder:
-		return table.AfterPrefix(escapePrefix(after)), nil
+		return table.AfterPrefix(model.EscapePrefix(after)), nil
 	case uploadMarker == "":
-		return table.AfterPrefix(escapeKey(Key(after))), nil
+		return table.AfterPrefix(model.EscapeKey(Key(after))), nil
 	}
 	raw, err := hex.DecodeString(uploadMarker)
 	if err != nil || len(raw) != len(UploadID{}) {
 		return table.ListPosition{}, fmt.Errorf("upload id marker %.40q: %w", uploadMarker, ErrBadToken)
 	}
-	return table.AfterPrefix(uploadPrefix(Key(after), UploadID(raw))), nil
+	return table.AfterPrefix(model.UploadPrefix(Key(after), UploadID(raw))), nil
 }

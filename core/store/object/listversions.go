@@ -12,6 +12,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 )
 
@@ -50,8 +51,8 @@ type VersionsPage struct {
 type listedVersion struct {
 	key    string
 	prefix bool
-	order  versionOrder // listed in descending order
-	version
+	order  model.VersionOrder // listed in descending order
+	model.Version
 }
 
 func (a listedVersion) compare(b listedVersion) int {
@@ -61,8 +62,8 @@ func (a listedVersion) compare(b listedVersion) int {
 // versionsEnd is the position up to which a scan of versions is complete.
 type versionsEnd struct {
 	key    string
-	prefix bool         // key is a common prefix, and all keys under it are covered
-	order  versionOrder // the oldest covered version of key; zero if all are covered
+	prefix bool               // key is a common prefix, and all keys under it are covered
+	order  model.VersionOrder // the oldest covered version of key; zero if all are covered
 }
 
 // covers reports whether v is listed at or before the position.
@@ -73,9 +74,9 @@ func (e *versionsEnd) covers(v listedVersion) bool {
 // sortKeyLimit returns the lowest sort key that follows all version rows of the position's key or prefix.
 func (e *versionsEnd) sortKeyLimit() []byte {
 	if e.prefix {
-		return prefixEnd(escapePrefix(e.key))
+		return model.PrefixEnd(model.EscapePrefix(e.key))
 	}
-	return prefixEnd(escapeKey(Key(e.key)))
+	return model.PrefixEnd(model.EscapeKey(Key(e.key)))
 }
 
 // noLatestSuffix ends a version marker if the listing has passed only deleted versions of the marker's key. The next
@@ -93,7 +94,7 @@ func (e *versionsEnd) markers(q VersionsQuery) (key, version string) {
 	if e.prefix {
 		return e.key, ""
 	}
-	if e.order != (versionOrder{}) {
+	if e.order != (model.VersionOrder{}) {
 		version = base64.RawURLEncoding.EncodeToString(e.order[:])
 		if !q.mayHaveListed(e.key) {
 			version += noLatestSuffix
@@ -164,11 +165,11 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	if err != nil {
 		return VersionsPage{}, err
 	}
-	req := table.ListRequest{Subject: "versions", PK: pkOf(b), Prefix: escapePrefix(q.Prefix),
-		Delimiter: escapePrefix(q.Delimiter), From: start.from, Budget: budget,
+	req := table.ListRequest{Subject: "versions", PK: model.PartitionKeyOf(b), Prefix: model.EscapePrefix(q.Prefix),
+		Delimiter: model.EscapePrefix(q.Delimiter), From: start.from, Budget: budget,
 		Max: q.Max + 1} // one extra, since a null version is stored first but may belong on another page
 	if q.ExactKey {
-		req.Prefix = escapeKey(Key(q.Prefix))
+		req.Prefix = model.EscapeKey(Key(q.Prefix))
 	}
 	if end != nil {
 		req.End = end.sortKeyLimit()
@@ -199,14 +200,15 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 	}
 	prevKey := ""
 	for _, v := range all {
-		page.NextKey, page.NextVersion = v.key, v.s3VersionID()
+		page.NextKey, page.NextVersion = v.key, v.S3VersionID()
 		if v.prefix {
 			page.Prefixes = append(page.Prefixes, v.key)
 			continue
 		}
-		latest := v.key != prevKey && (!q.mayHaveListed(v.key) || v.s3VersionID() == current)
-		page.Versions = append(page.Versions, VersionEntry{ListEntry: v.listEntry(Key(v.key)), ID: v.ID,
-			Version: v.s3VersionID(), Latest: latest, Marker: v.State == stateMarker, Written: v.Stamp.Time()})
+		latest := v.key != prevKey && (!q.mayHaveListed(v.key) || v.S3VersionID() == current)
+		page.Versions = append(page.Versions, VersionEntry{ListEntry: model.ListEntryOf(v.Version, Key(v.key)),
+			ID:      v.ID,
+			Version: v.S3VersionID(), Latest: latest, Marker: v.State == model.StateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
 	}
 	if !page.Truncated {
@@ -234,7 +236,7 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 	k := Key(after)
 	var sort []byte
 	if q.VersionMarker != "" {
-		if sort, err = versionSortKey(k, strings.TrimSuffix(q.VersionMarker, noLatestSuffix)); err != nil {
+		if sort, err = model.VersionSortKey(k, strings.TrimSuffix(q.VersionMarker, noLatestSuffix)); err != nil {
 			return start, err
 		}
 	}
@@ -245,10 +247,10 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 	if after != q.KeyMarker { // inside a common prefix, whose versions are not listed individually
 		return versionsStart{from: table.AfterKey(sort)}, nil
 	}
-	var null, current version
-	read := func(name string, into *version) func(context.Context) error {
+	var null, current model.Version
+	read := func(name string, into *model.Version) func(context.Context) error {
 		return func(ctx context.Context) error {
-			v, f, err := s.readRowState(ctx, b, k, name, fetchObjectArgs{})
+			v, f, err := s.readRowState(ctx, b, k, name, model.FetchObjectArgs{})
 			if err != nil {
 				return err
 			}
@@ -267,14 +269,14 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 			return start, err
 		}
 	}
-	nullSort := null.orderKey().sortKey(k)
+	nullSort := null.OrderKey().SortKey(k)
 	switch {
 	case q.VersionMarker == NullVersion && null.State != 0: // a deleted version keeps its position
 		sort = nullSort
-	case null.isListable() && bytes.Compare(nullSort, sort) > 0:
-		start.null = []listedVersion{{key: q.KeyMarker, order: null.orderKey(), version: null}}
+	case null.IsListable() && bytes.Compare(nullSort, sort) > 0:
+		start.null = []listedVersion{{key: q.KeyMarker, order: null.OrderKey(), Version: null}}
 	}
-	start.from, start.current = table.AfterKey(sort), current.rowVersionID()
+	start.from, start.current = table.AfterKey(sort), current.RowVersionID()
 	return start, nil
 }
 
@@ -288,11 +290,11 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 	}
 	for _, item := range res.Items {
 		if item.Prefix {
-			all = append(all, listedVersion{key: unescapePrefix(item.Sort), prefix: true})
+			all = append(all, listedVersion{key: model.UnescapePrefix(item.Sort), prefix: true})
 			continue
 		}
 		v := item.Value.Winner
-		all = append(all, listedVersion{key: string(objectKeyOf(item.Sort)), order: v.orderKey(), version: v})
+		all = append(all, listedVersion{key: string(model.ObjectKeyOf(item.Sort)), order: v.OrderKey(), Version: v})
 	}
 	if !res.More {
 		return all, nil, nil
@@ -300,10 +302,10 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 
 	sort, prefix := res.Next.After()
 	if prefix {
-		return all, &versionsEnd{key: unescapePrefix(sort), prefix: true}, nil
+		return all, &versionsEnd{key: model.UnescapePrefix(sort), prefix: true}, nil
 	}
-	end = &versionsEnd{key: string(objectKeyOf(sort))}
-	if suffix := sortKeySuffix(sort); len(suffix) == 1+len(end.order) {
+	end = &versionsEnd{key: string(model.ObjectKeyOf(sort))}
+	if suffix := model.SortKeySuffix(sort); len(suffix) == 1+len(end.order) {
 		for i := range end.order {
 			end.order[i] = ^suffix[1+i]
 		}
@@ -324,17 +326,17 @@ func (s *Store) listStoredVersions(ctx context.Context, b bucket.BucketID, req t
 // listVersionRows lists version rows. It finishes any pending deletions in the scanned range, since the page
 // reveals them.
 func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.ListRequest) (
-	table.ListResult[objectRow], error) {
-	res, err := table.ListRows(ctx, s.tables, s.rows.versions, q, s.options)
+	table.ListResult[model.ObjectRow], error) {
+	res, err := table.ListRows(ctx, s.tables, s.rows.Versions, q, s.options)
 	var keys []Key
 	for _, sort := range res.Unfinished {
-		keys = append(keys, objectKeyOf(sort))
+		keys = append(keys, model.ObjectKeyOf(sort))
 	}
 	if keys = slices.Compact(keys); err != nil || len(keys) == 0 {
 		return res, err
 	}
 	return res, rt.Each(ctx, s.env, "finish deletion", versionDeletesMax, len(keys),
-		func(ctx context.Context, i int) error { return s.reconcileForRead(ctx, b, keys[i], version{}) })
+		func(ctx context.Context, i int) error { return s.reconcileForRead(ctx, b, keys[i], model.Version{}) })
 }
 
 // listUnversioned is like listStoredVersions for objects that predate versioning and have not been
@@ -345,19 +347,19 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 	if err != nil {
 		return nil, nil, err
 	}
-	req := table.ListRequest{Subject: "objects", PK: pkOf(b), Prefix: []byte(q.Prefix),
+	req := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Prefix: []byte(q.Prefix),
 		Delimiter: []byte(q.Delimiter), From: from, Max: q.Max, Budget: budget, RoundsMax: rounds}
 	if q.ExactKey {
 		req.End = append([]byte(q.Prefix), 0)
 	}
-	res, err := listObjects(ctx, s, s.rows.objects.Decode, req)
+	res, err := listObjects(ctx, s, s.rows.Objects.Decode, req)
 	for _, item := range res.Items {
 		v := item.Value.Winner
 		if item.Prefix {
 			all = append(all, listedVersion{key: string(item.Sort), prefix: true})
 		} else if v.Versioning == bucket.Unversioned {
 			v.Versioning = bucket.Suspended
-			all = append(all, listedVersion{key: string(item.Sort), order: v.orderKey(), version: v})
+			all = append(all, listedVersion{key: string(item.Sort), order: v.OrderKey(), Version: v})
 		}
 	}
 	if !res.More || err != nil {
@@ -371,7 +373,7 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 // "" for the null version, whose ID does not reveal its age, and for an invalid ID.
 func VersionRank(id string) string {
 	raw, err := base64.RawURLEncoding.DecodeString(id)
-	if err != nil || len(raw) != ballotOrderLen && len(raw) != 2*ballotOrderLen {
+	if err != nil || len(raw) != model.BallotOrderLen && len(raw) != 2*model.BallotOrderLen {
 		return ""
 	}
 	return string(raw)
@@ -382,12 +384,25 @@ func VersionRank(id string) string {
 //
 // Errors: ErrBadVersion; *quorum.Error. Cost: 1 round trip.
 func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, id string) (at time.Time, err error) {
-	v, f, err := s.readRowState(ctx, b, k, id, fetchObjectArgs{})
+	v, f, err := s.readRowState(ctx, b, k, id, model.FetchObjectArgs{})
 	if err != nil {
 		return at, err
 	}
-	if f.Close(); v.State == stateRemoved {
-		at = v.head().Stamp.Time()
+	if f.Close(); v.State == model.StateRemoved {
+		at = v.Head().Stamp.Time()
 	}
 	return at, nil
+}
+
+// ListVersionedKeys returns the key of each version and delete marker in one page of the keys that follow after, in
+// order. A key with several versions is repeated. The page is empty only if more is false.
+//
+// Errors: *quorum.Error.
+func (s *Store) ListVersionedKeys(ctx context.Context, b bucket.BucketID, after Key) (keys []Key, more bool,
+	err error) {
+	versions, more, err := s.listVersionsAtLeast(ctx, b, VersionsQuery{KeyMarker: string(after), Max: PageMax}, 1)
+	for _, v := range versions {
+		keys = append(keys, v.Key)
+	}
+	return keys, more, err
 }

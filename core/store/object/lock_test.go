@@ -11,6 +11,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/netsim"
@@ -269,18 +270,19 @@ func TestDeletionRefusedByOneReplicaHasUnknownOutcome(t *testing.T) {
 	}
 }
 
-// TestLateWriteCannotReplaceLockedVersion: neither a write that predates the lock nor a stateMoved record
+// TestLateWriteCannotReplaceLockedVersion: neither a write that predates the lock nor a StateMoved record
 // replaces a locked version.
 func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
-	held := version{ID: VersionID{1}, Stamp: 10, State: stateComplete, Versioning: bucket.Suspended, LockChanged: true,
-		Lock: LockState{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
+	held := model.Version{ID: VersionID{1}, Stamp: 10, State: model.StateComplete, Versioning: bucket.Suspended,
+		LockChanged: true,
+		Lock:        LockState{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
 			Chain: replica.Chain{Root: replica.Ballot{Stamp: 10, ID: VersionID{1}}}}}
-	for _, late := range []version{
-		{ID: VersionID{2}, Stamp: 15, State: stateComplete, Versioning: bucket.Suspended},
-		{ID: VersionID{1}, Stamp: 10, State: stateMoved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},
+	for _, late := range []model.Version{
+		{ID: VersionID{2}, Stamp: 15, State: model.StateComplete, Versioning: bucket.Suspended},
+		{ID: VersionID{1}, Stamp: 10, State: model.StateMoved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},
 	} {
-		a, b := objectRow{Winner: held}, objectRow{Winner: late}
-		if !a.joinVersion(b).Winner.Lock.LegalHold || !b.joinVersion(a).Winner.Lock.LegalHold {
+		a, b := model.ObjectRow{Winner: held}, model.ObjectRow{Winner: late}
+		if !a.JoinVersion(b).Winner.Lock.LegalHold || !b.JoinVersion(a).Winner.Lock.LegalHold {
 			t.Errorf("a late row replaces a version on hold: %+v", late)
 		}
 	}

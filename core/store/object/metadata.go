@@ -7,6 +7,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -20,7 +21,7 @@ import (
 // *quorum.Error.
 // Cost: 2 rounds for an object without versions, 3 for a version.
 func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, name string, asVersion bool,
-	change func(*version)) error {
+	change func(*model.Version)) error {
 	if err := CheckKey(k); err != nil {
 		return err
 	}
@@ -30,17 +31,17 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 
 	// Guess the current version from the nearest replica, so that the first round trip need not wait for a
 	// quorum read.
-	guess, f, err := s.atLevel(table.Eventual).readRowState(ctx, b, k, "", fetchObjectArgs{})
+	guess, f, err := s.atLevel(table.Eventual).readRowState(ctx, b, k, "", model.FetchObjectArgs{})
 	if err == nil {
 		f.Close()
 	}
 
 	for {
-		e := s.startVersionEdit(ctx, b, k, guess.rowVersionID())
+		e := s.startVersionEdit(ctx, b, k, guess.RowVersionID())
 		e.onlyCurrent = true
 		switch {
-		case !guess.exists():
-			err = errStateChanged
+		case !guess.Exists():
+			err = model.ErrStateChanged
 		case asVersion || guess.Versioning != bucket.Unversioned:
 			err = s.editVersion(ctx, e, change)
 		default:
@@ -59,24 +60,25 @@ func (s *Store) amendMetadata(ctx context.Context, b bucket.BucketID, k Key, nam
 		switch {
 		case readErr != nil:
 			return readErr
-		case !current.exists():
-			return current.notFoundError(k, "")
-		case current.rowVersionID() == e.name && !errors.Is(err, errStateChanged) && e.result.State != stateRemoved:
+		case !current.Exists():
+			return notFoundError(current, k, "")
+		case current.RowVersionID() == e.name && !errors.Is(err, model.ErrStateChanged) &&
+			e.result.State != model.StateRemoved:
 			return err
 		}
 		guess = current
 	}
 }
 
-// amendUnversioned changes the metadata of an unversioned object. It returns errStateChanged if the object
+// amendUnversioned changes the metadata of an unversioned object. It returns ErrStateChanged if the object
 // has been deleted or replaced by a version.
-func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change func(*version)) error {
+func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
 	if _, err := e.currentRead.Get(ctx); err != nil {
 		return err
 	}
-	_, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *version) error {
-		if v.Versioning != bucket.Unversioned || !v.exists() || !e.appliesTo(v) {
-			return errStateChanged
+	_, err := s.updateRowConditionally(ctx, e.bucket, e.key, "", func(v *model.Version) error {
+		if v.Versioning != bucket.Unversioned || !v.Exists() || !e.appliesTo(v) {
+			return model.ErrStateChanged
 		}
 		change(v)
 		return nil
@@ -91,29 +93,29 @@ func (s *Store) amendUnversioned(ctx context.Context, e *versionEdit, change fun
 // Errors: ErrBadVersion, ErrConflict, *quorum.Error, and any error from change or prepare.
 // Cost: as table.WriteIf.
 func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k Key, name string,
-	change func(*version) error, prepare func(versionWithContent) error) (versionWithContent, error) {
-	row, err := rowQuery(b, k, name, fetchObjectArgs{WithContent: true})
+	change func(*model.Version) error, prepare func(versionWithContent) error) (versionWithContent, error) {
+	row, err := model.RowQuery(b, k, name, model.FetchObjectArgs{WithContent: true})
 	if err != nil {
 		return versionWithContent{}, err
 	}
-	rowTable, subject := s.rows.objects, "object "+quoteKey(k)
+	rowTable, subject := s.rows.Objects, "object "+model.QuoteKey(k)
 	if name != "" {
-		rowTable, subject = s.rows.versions, "version of object "+quoteKey(k)
+		rowTable, subject = s.rows.Versions, "version of object "+model.QuoteKey(k)
 	}
 	var found, next, proposed versionWithContent
 	var changeErr error
-	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: s.newID(),
+	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
-			if found = (versionWithContent{version: now.Winner}); err == nil {
-				found.content, err = s.fetchedContent(f, found.version)
+			if found = (versionWithContent{Version: now.Winner}); err == nil {
+				found.content, err = s.fetchedContent(f, found.Version)
 			}
 			if err != nil {
 				return err
 			}
 			next = found
 			next.Cause = 0
-			if changeErr = change(&next.version); !next.exists() {
+			if changeErr = change(&next.Version); !next.Exists() {
 				next.content = nil
 			}
 			return changeErr
@@ -124,7 +126,7 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 			}
 			proposed = next
 			proposed.Amended = h
-			row, err := rowTable.EncodeRow(row.Sort, objectRow{Winner: proposed.version})
+			row, err := rowTable.EncodeRow(row.Sort, model.ObjectRow{Winner: proposed.Version})
 			return append(slices.Clone(proposed.content), row), err
 		}})
 	switch {
@@ -138,13 +140,13 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 }
 
 // fetchedContent returns the content rows of version v that were fetched along with its row.
-func (s *Store) fetchedContent(f *table.FetchResult, v version) (rows []replica.Row, err error) {
-	sorts, contents, err := table.DecodeRows(f, s.rows.contents)
+func (s *Store) fetchedContent(f *table.FetchResult, v model.Version) (rows []replica.Row, err error) {
+	sorts, contents, err := table.DecodeRows(f, s.rows.Contents)
 	for i, sort := range sorts {
-		if owner, ok := ownerOfSortKey(sort); !ok || !v.hasOwner(owner) {
+		if owner, ok := model.OwnerOfSortKey(sort); !ok || !v.HasOwner(owner) {
 			continue
 		}
-		row, err := s.rows.contents.EncodeRow(sort, contents[i])
+		row, err := s.rows.Contents.EncodeRow(sort, contents[i])
 		if err != nil {
 			return nil, err
 		}
@@ -153,27 +155,14 @@ func (s *Store) fetchedContent(f *table.FetchResult, v version) (rows []replica.
 	return rows, err
 }
 
-// HeaderTagging is the stored header that holds an object's tags, URL-encoded as "key=value&…".
-const HeaderTagging = "X-Amz-Tagging"
-
 // TaggingOf returns the value of HeaderTagging in headers, or "" if the header is absent.
-func TaggingOf(headers []Header) string { return headerValue(headers, HeaderTagging) }
-
-// headerValue returns the value of the named header, or "" if the header is absent.
-func headerValue(headers []Header, name string) string {
-	for i := range headers {
-		if headers[i].Name == name {
-			return headers[i].Value
-		}
-	}
-	return ""
-}
+func TaggingOf(headers []Header) string { return model.HeaderValue(headers, HeaderTagging) }
 
 // WithTagging returns a copy of headers with HeaderTagging set to tags, or removed if tags is empty.
 func WithTagging(headers []Header, tags string) []Header {
 	headers = slices.DeleteFunc(slices.Clone(headers), func(h Header) bool { return h.Name == HeaderTagging })
 	if tags != "" {
-		headers = append(headers, Header{HeaderTagging, tags})
+		headers = append(headers, Header{Name: HeaderTagging, Value: tags})
 	}
 	return headers
 }
@@ -186,13 +175,13 @@ func WithTagging(headers []Header, tags string) []Header {
 // ErrConflict, *quorum.Error.
 // Cost: 2 round trips for an unversioned object, 3 for a version.
 func (s *Store) SetTags(ctx context.Context, b *bucket.Bucket, k Key, name, tags string) (changed string, err error) {
-	cause := CauseTagging
+	cause := model.CauseTagging
 	if tags == "" {
-		cause = CauseUntagging
+		cause = model.CauseUntagging
 	}
-	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *version) {
+	err = s.amendMetadata(ctx, b.ID, k, name, b.Versioning != bucket.Unversioned, func(v *model.Version) {
 		v.Headers, v.Cause = WithTagging(v.Headers, tags), cause
-		changed = v.s3VersionID()
+		changed = v.S3VersionID()
 	})
 	return changed, err
 }

@@ -43,7 +43,7 @@ func TestSetTagsPreservesContent(t *testing.T) {
 		tag(b, nil, "a=1")
 		tag(a, nil, "a=2&b=")
 		is := head(b)
-		if !slices.Equal(is.Headers, []Header{{HeaderTagging, "a=2&b="}}) || is.Stamp != was.Stamp ||
+		if !slices.Equal(is.Headers, []Header{{Name: HeaderTagging, Value: "a=2&b="}}) || is.Stamp != was.Stamp ||
 			is.Version != was.Version {
 			t.Errorf("%+v after its tags were set, before %+v", is, was)
 		}

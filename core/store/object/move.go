@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 )
 
@@ -39,7 +39,7 @@ type MoveRequest struct {
 // ErrPrecondition to the target.
 // Source: DESIGN.md, "Moves".
 func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info, error) {
-	if err := cmp.Or(CheckKey(m.To), s.checkRowFits(pkOf(b.ID))); err != nil {
+	if err := cmp.Or(CheckKey(m.To), s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
 
@@ -50,8 +50,8 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		return Info{}, err
 	}
 	defer source.Close()
-	if err := source.version.Lock.checkDelete(s.readClocks(), false); err != nil {
-		return Info{}, fmt.Errorf("object %s: %w", quoteKey(m.From), err)
+	if err := source.version.Lock.CheckDelete(s.retention.readClocks(), false); err != nil {
+		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.From), err)
 	}
 	copied := source.version
 	if copied.Headers, err = m.Prepare(source.Info()); err != nil {
@@ -65,23 +65,23 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	if err != nil {
 		return Info{}, err
 	}
-	w := s.newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: CauseCopy})
+	w := s.newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: model.CauseCopy})
 	info, err := s.copyByReference(ctx, w, source, copied)
-	if errors.Is(err, errStateChanged) || errors.Is(err, ErrNoSuchKey) {
-		return Info{}, fmt.Errorf("object %s: %w", quoteKey(m.To), ErrConflict)
+	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
+		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrConflict)
 	} else if err != nil {
 		return Info{}, err
 	}
 
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
-	unchanged := Condition{ETag: "*", expectedHead: source.version.head()}
+	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
 	switch err := s.removeIf(ctx, m.FromBucket, RemoveRequest{Key: m.From, Condition: unchanged}).Err; {
 	case err == nil, errors.Is(err, ErrNoSuchKey):
 		return info, nil
-	case errors.Is(err, errStateChanged):
-		return Info{}, fmt.Errorf("object %s: %w", quoteKey(m.From), ErrSourceChanged)
+	case errors.Is(err, model.ErrStateChanged):
+		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.From), ErrSourceChanged)
 	default:
-		return Info{}, quorum.WrapPartialFailure("move of object "+quoteKey(m.From), err)
+		return Info{}, quorum.WrapPartialFailure("move of object "+model.QuoteKey(m.From), err)
 	}
 }
 
@@ -90,27 +90,21 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 // A target that equals the copy, as after an interrupted move, is written again. If the move relied on it instead,
 // a concurrent move in the opposite direction could rely on the source, and together they would delete both.
 func (s *Store) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m MoveRequest,
-	copied version) (Condition, error) {
-	target, f, err := s.readExistingVersion(ctx, b, m.To, "", fetchObjectArgs{})
+	copied model.Version) (Condition, error) {
+	target, f, err := s.readExistingVersion(ctx, b, m.To, "", model.FetchObjectArgs{})
 	if err == nil {
 		f.Close()
-		if target.isDuplicateOf(copied) {
-			return Condition{ETag: "*", expectedHead: target.head()}, nil
+		if target.IsDuplicateOf(copied) {
+			return Condition{ETag: "*", expectedHead: target.Head()}, nil
 		}
 	} else if !errors.Is(err, ErrNoSuchKey) {
 		return Condition{}, err
 	}
 	requested := Condition{Absent: m.Replace == "", ETag: m.Replace}
 	if requested.Check(m.To, target.ETag.String()) != nil {
-		return Condition{}, fmt.Errorf("object %s: %w", quoteKey(m.To), ErrPrecondition)
+		return Condition{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrPrecondition)
 	}
 	return requested, nil
-}
-
-// isDuplicateOf reports whether two versions have the same content, metadata and tags.
-func (v version) isDuplicateOf(other version) bool {
-	return v.Size == other.Size && v.ETag.String() == other.ETag.String() &&
-		slices.Equal(v.Checksums, other.Checksums) && slices.Equal(v.Headers, other.Headers)
 }
 
 // checkNullVersion returns ErrOldNullVersion if writing or deleting key k would destroy a noncurrent version. While
@@ -127,7 +121,7 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 	}
 	current, err := s.Head(ctx, b.ID, k, "")
 	if errors.Is(err, ErrNoSuchKey) || err == nil && current.Version != null.Version {
-		return fmt.Errorf("object %s: %w", quoteKey(k), ErrOldNullVersion)
+		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrOldNullVersion)
 	}
 	return err
 }

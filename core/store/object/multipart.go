@@ -13,19 +13,10 @@ import (
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
-
-const (
-	fetchUpload = "upload"
-	fetchParts  = "upload_parts"
-)
-
-// fetchUpload returns an upload's row; its argument is the sort key.
-func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, error) {
-	return appendRow(nil, s.rows.uploads, r, sort)
-}
 
 // CreateUpload starts a multipart upload, in 1 round. algo and typ are its checksum algorithm and type, or
 // empty. key, if not nil, is the SSE-C key of all parts.
@@ -33,70 +24,70 @@ func (s *Store) fetchUpload(r *replica.Reader, sort []byte) ([]replica.Row, erro
 // Errors: ErrBadKey, *quorum.Error.
 func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, headers []Header, algo,
 	typ string, key *ssec.Key, opts UploadOptions) (UploadID, error) {
-	if err := cmp.Or(CheckKey(k), s.checkRowFits(pkOf(b))); err != nil {
+	if err := cmp.Or(CheckKey(k), s.checkRowFits(model.PartitionKeyOf(b))); err != nil {
 		return UploadID{}, err
 	}
-	id := UploadID(s.env.Secret(len(UploadID{}))).withCoding(s.shouldCode(headers))
+	id := UploadID(s.env.Secret(len(UploadID{}))).WithCoding(s.shouldCode(headers))
 	stamp, err := s.clock.Now(ctx)
 	if err != nil {
 		return id, err
 	}
 	binary.BigEndian.PutUint64(id[:], uint64(stamp))
-	sums, err := encryptChecksums(key, uploadScope(b, k, id), nil)
+	sums, err := model.EncryptChecksums(key, model.UploadScope(b, k, id), nil)
 	if err != nil {
 		return id, err
 	}
-	lock, err := s.buildVersionLock(LockState{}, opts.Lock)
+	lock, err := s.retention.buildVersionLock(LockState{}, opts.Lock)
 	if err != nil {
 		return id, err
 	}
-	up := uploadRow{Created: stamp, Headers: headers, EncryptedSums: sums, Lock: lock, Modified: opts.Modified,
+	up := model.UploadRow{Created: stamp, Headers: headers, EncryptedSums: sums, Lock: lock, Modified: opts.Modified,
 		Request: opts.Request}
-	if up.Algo, up.Type, err = parseChecksumNames(algo, typ); err != nil {
+	if up.Algo, up.Type, err = model.ParseChecksumNames(algo, typ); err != nil {
 		return id, err
 	}
-	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
+	row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return id, err
 	}
-	return id, s.saveRows(ctx, b, "upload of "+quoteKey(k), row)
+	return id, s.saveRows(ctx, b, "upload of "+model.QuoteKey(k), row)
 }
 
 // readUpload runs the named fetch at a quorum and returns the upload's row together with the fetch result,
 // which the caller must close. It returns ErrNoSuchUpload for a missing or aborted upload.
 func (s *Store) readUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID, fetch string,
-	args []byte) (uploadRow, *table.FetchResult, error) {
-	sort := uploadSortKey(k, id)
-	f, err := s.tables.Fetch(ctx, fetch, pkOf(b), args, "upload of "+quoteKey(k), s.options)
+	args []byte) (model.UploadRow, *table.FetchResult, error) {
+	sort := model.UploadSortKey(k, id)
+	f, err := s.tables.Fetch(ctx, fetch, model.PartitionKeyOf(b), args, "upload of "+model.QuoteKey(k), s.options)
 	if err != nil {
-		return uploadRow{}, nil, err
+		return model.UploadRow{}, nil, err
 	}
-	row, ok, err := table.DecodeRow(f, s.rows.uploads, sort)
-	if err == nil && (!ok || row.State == uploadAborted) {
-		err = fmt.Errorf("upload %v of %s: %w", id, quoteKey(k), ErrNoSuchUpload)
+	row, ok, err := table.DecodeRow(f, s.rows.Uploads, sort)
+	if err == nil && (!ok || row.State == model.UploadAborted) {
+		err = fmt.Errorf("upload %v of %s: %w", id, model.QuoteKey(k), ErrNoSuchUpload)
 	}
 	if err != nil {
 		f.Close()
-		return uploadRow{}, nil, err
+		return model.UploadRow{}, nil, err
 	}
 	return row, f, nil
 }
 
 // readOpenUpload reads an upload's row at a quorum, and returns ErrNoSuchUpload unless the upload is still in
 // progress.
-func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (uploadRow, error) {
-	row, f, err := s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id))
+func (s *Store) readOpenUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (model.UploadRow, error) {
+	row, f, err := s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
 		return row, err
 	}
 	f.Close()
-	if row.State != uploadOpen {
-		return row, fmt.Errorf("upload %v of %s: %w: it was completed", id, quoteKey(k), ErrNoSuchUpload)
+	if row.State != model.UploadOpen {
+		return row, fmt.Errorf("upload %v of %s: %w: it was completed", id, model.QuoteKey(k), ErrNoSuchUpload)
 	}
 	return row, nil
 }
 
-func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
+func uploadInfoOf(id UploadID, k Key, row model.UploadRow) UploadInfo {
 	return UploadInfo{Key: k, ID: id, Initiated: row.Created.Time(), Algo: row.Algo.String(), Type: row.Type.String(),
 		Class: StorageClassOf(row.Headers), Encrypted: row.EncryptedSums != nil, Lock: row.Lock, Request: row.Request}
 }
@@ -107,14 +98,14 @@ func (id UploadID) uploadInfo(k Key, row uploadRow) UploadInfo {
 // Errors: ErrNoSuchUpload, *quorum.Error.
 // Cost: no quorum read if the nearest replica has the upload, otherwise 1 round trip.
 func (s *Store) HeadUpload(ctx context.Context, b bucket.BucketID, k Key, id UploadID) (UploadInfo, error) {
-	row, f, err := s.atLevel(table.Eventual).readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id))
+	row, f, err := s.atLevel(table.Eventual).readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id))
 	if err != nil {
-		if row, f, err = s.readUpload(ctx, b, k, id, fetchUpload, uploadSortKey(k, id)); err != nil {
+		if row, f, err = s.readUpload(ctx, b, k, id, model.QueryUpload, model.UploadSortKey(k, id)); err != nil {
 			return UploadInfo{}, err
 		}
 	}
 	f.Close()
-	return id.uploadInfo(k, row), nil
+	return uploadInfoOf(id, k, row), nil
 }
 
 // PutPart stores part n of a multipart upload, replacing any earlier part n. The existence of the upload is
@@ -133,8 +124,8 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	}
 
 	// Each attempt owns its blocks, so discarding one upload of a part number cannot free those of another.
-	owner := block.Owner(s.newID())
-	ref := block.Ref{Owner: owner, Key: string(k), Upload: id, Part: n, Coded: id.isCoded()}
+	owner := block.Owner(model.NewID(s.env))
+	ref := block.Ref{Owner: owner, Key: string(k), Upload: id, Part: n, Coded: id.IsCoded()}
 	key := body.SSEC()
 	if key != nil && size < 0 {
 		return PartInfo{}, fmt.Errorf("encrypted part %d: %w: its size must be known", n, ErrInvalidPart)
@@ -167,9 +158,10 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 	}
 	var info PartInfo
 	err = w.commitUpload(ctx, size, func(with []replica.Row, ahead *table.SpeculativeCommit) (err error) {
-		p := partRow{Size: w.size, ETag: newETag(sums.ETag),
+		p := model.PartRow{Size: w.size, ETag: model.NewETag(sums.ETag),
 			Checksums: sums.PartChecksums(up.Algo.String(), up.Type.String()), BlockSize: w.blockCapacity}
-		if p.EncryptedSums, err = encryptChecksums(key, cipherScope{w.ref, size}, p.Checksums); err != nil {
+		if p.EncryptedSums, err = model.EncryptChecksums(key, model.CipherScope{Ref: w.ref, Size: size},
+			p.Checksums); err != nil {
 			return err
 		}
 		info, err = s.savePart(ctx, w.ref, up, p, with, table.Write{Began: w.began, Speculative: ahead})
@@ -181,21 +173,21 @@ func (s *Store) PutPart(ctx context.Context, b bucket.BucketID, k Key, id Upload
 
 	// A replica that lost its store may have accepted a part of an upload that has ended.
 	if _, err = found.Get(ctx); err != nil && !errors.Is(err, ErrNoSuchUpload) {
-		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", n, quoteKey(k)), err)
+		err = quorum.WrapPartialFailure(fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), err)
 	}
 	return info, err
 }
 
 // findUploadOfPart starts a quorum read of the upload that w's part belongs to, and checks the part's SSE-C key
 // against it. A failure stops w.
-func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[uploadRow] {
+func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future[model.UploadRow] {
 	b, k, id := bucket.BucketID(w.ref.Bucket), Key(w.ref.Key), UploadID(w.ref.Upload)
-	found := rt.NewFuture[uploadRow](s.env)
+	found := rt.NewFuture[model.UploadRow](s.env)
 	tasks.spawn("find upload", func(ctx context.Context) error {
-		defer found.Set(uploadRow{}, errFetchAborted) // takes effect only after a panic
+		defer found.Set(model.UploadRow{}, errFetchAborted) // takes effect only after a panic
 		up, err := s.readOpenUpload(ctx, b, k, id)
 		if err == nil {
-			err = up.checkSSECKey(b, k, id, w.key)
+			err = up.CheckSSECKey(b, k, id, w.key)
 		}
 		if found.Set(up, err); err != nil {
 			w.failed.Set(struct{}{}, err)
@@ -210,17 +202,17 @@ func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future
 // replica. The caller must still wait for found before it acknowledges the part. If the row was stale, a
 // replica that missed the end of the upload stores an attempt that is collected with the others.
 func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
-	found *rt.Future[uploadRow]) (uploadRow, error) {
+	found *rt.Future[model.UploadRow]) (model.UploadRow, error) {
 	if found.Done() {
 		return found.Get(ctx)
 	}
 	k, id := Key(ref.Key), UploadID(ref.Upload)
-	sort := uploadSortKey(k, id)
-	if f, _, ok := s.tables.FetchSpeculatively(ctx, fetchUpload, pkOf(ref.Bucket), sort,
-		"upload of "+quoteKey(k), s.options.Consistency); ok {
+	sort := model.UploadSortKey(k, id)
+	if f, _, ok := s.tables.FetchSpeculatively(ctx, model.QueryUpload, model.PartitionKeyOf(ref.Bucket), sort,
+		"upload of "+model.QuoteKey(k), s.options.Consistency); ok {
 		defer f.Close()
-		up, ok, _ := table.DecodeRow(f, s.rows.uploads, sort)
-		if ok && up.isOpen() && up.checkSSECKey(ref.Bucket, k, id, key) == nil {
+		up, ok, _ := table.DecodeRow(f, s.rows.Uploads, sort)
+		if ok && up.IsOpen() && up.CheckSSECKey(ref.Bucket, k, id, key) == nil {
 			return up, nil
 		}
 	}
@@ -243,14 +235,14 @@ func (s BodyDigests) PartChecksums(algo, typ string) []Checksum {
 
 // savePart commits a part attempt. The batch also carries the upload's row, for replicas that missed its
 // creation.
-func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p partRow, with []replica.Row,
+func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow, p model.PartRow, with []replica.Row,
 	w table.Write) (PartInfo, error) {
 	k, id, n := Key(ref.Key), UploadID(ref.Upload), ref.Part
 	var err error
 	if p.Stamp, err = s.clock.Now(ctx); err != nil {
 		return PartInfo{}, err
 	}
-	upRow, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
+	upRow, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return PartInfo{}, err
 	}
@@ -258,14 +250,14 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up uploadRow, p par
 	if stored.EncryptedSums != nil {
 		stored.Checksums = nil
 	}
-	row, err := s.rows.uploads.EncodeRow(partSortKey(k, id, n, ref.Owner), uploadRow{Part: &stored})
+	row, err := s.rows.Uploads.EncodeRow(model.PartSortKey(k, id, n, ref.Owner), model.UploadRow{Part: &stored})
 	if err != nil {
 		return PartInfo{}, err
 	}
-	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, quoteKey(k)), pkOf(ref.Bucket)
+	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), model.PartitionKeyOf(ref.Bucket)
 	w.Items = []table.WriteItem{{With: append([]replica.Row{upRow, row}, with...)}}
 	_, err = s.writeOne(ctx, w)
-	return p.partInfo(n), mapUploadRefusal(err)
+	return p.PartInfo(n), mapUploadRefusal(err)
 }
 
 // mapUploadRefusal translates a replica's refusal of a multipart write into the corresponding client error.
@@ -278,60 +270,12 @@ func mapUploadRefusal(err error) error {
 		return asUnknownOutcome("object", err)
 	}
 	switch r.Code {
-	case refusedAttempts:
+	case model.RefusedAttempts:
 		return fmt.Errorf("%w: %w", ErrInvalidPart, r)
 	case replica.RefusedLate:
 		return fmt.Errorf("%w: %w", ErrTooSlow, r)
 	}
 	return fmt.Errorf("%w: %w", ErrNoSuchUpload, r)
-}
-
-func (p partRow) partInfo(n int) PartInfo {
-	return PartInfo{Number: n, Size: p.Size, ETag: p.ETag.String(), Modified: p.Stamp.Time(),
-		Checksums: p.Checksums}
-}
-
-// abortBatchMax is the number of uploads that AbortUploads aborts per batch.
-const abortBatchMax = 100
-
-// AbortUploads is a bucket.DeletionStep that aborts the bucket's multipart uploads, up to 100 per call. Their
-// space is freed later, as after AbortUpload.
-//
-// Errors: *quorum.Error, after which some uploads may have been aborted.
-// Cost: 2 round trips, or 1 if there are no uploads.
-func (s *Store) AbortUploads(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
-	q := table.ListRequest{Subject: "uploads", PK: pkOf(b), Max: abortBatchMax, Budget: s.tables.NewScanBudget()}
-	if q.From, err = table.ParseListPosition(from); err != nil {
-		return nil, err
-	}
-	page, err := table.ListRows(ctx, s.tables, s.rows.uploads, q, s.options)
-	if err != nil {
-		return nil, err
-	}
-	ended, err := s.clock.Now(ctx)
-	if err != nil {
-		return nil, err
-	}
-	rows := make([]replica.Row, len(page.Items))
-	for i, item := range page.Items {
-		up := item.Value
-		up.State, up.Ended = uploadAborted, ended
-		if rows[i], err = s.rows.uploads.EncodeRow(item.Sort, up); err != nil {
-			return nil, err
-		}
-	}
-	return page.Next.Encode(), s.saveAbortedUploads(ctx, b, rows)
-}
-
-// saveAbortedUploads writes the rows of aborted uploads as a read repair, so that replicas accept them
-// although the bucket is closed to writes.
-func (s *Store) saveAbortedUploads(ctx context.Context, b bucket.BucketID, rows []replica.Row) error {
-	if len(rows) == 0 {
-		return nil
-	}
-	_, err := s.tables.WriteOne(ctx, table.Write{Subject: "end of uploads", PK: pkOf(b),
-		Origin: replica.ReadRepair, Items: []table.WriteItem{{With: rows}}})
-	return err
 }
 
 // AbortUpload aborts a multipart upload. The space used by its parts is freed later. A concurrent completion
@@ -347,16 +291,16 @@ func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id Up
 	if up.Ended, err = s.clock.Now(ctx); err != nil {
 		return err
 	}
-	start, end := partsRange(k, id, 0, PartMax)
-	parts, err := s.tables.Usage(ctx, pkOf(b), "parts of "+quoteKey(k),
+	start, end := model.PartsRange(k, id, 0, PartMax)
+	parts, err := s.tables.Usage(ctx, model.PartitionKeyOf(b), "parts of "+model.QuoteKey(k),
 		table.UsageSpan{Table: replica.Upload, Start: start, End: end})
 	if err != nil {
 		return err
 	}
-	up.State, up.Size, up.PartsCharge = uploadAborted, parts[0].Bytes, parts[0].Metadata
-	row, err := s.rows.uploads.EncodeRow(uploadSortKey(k, id), up)
+	up.State, up.Size, up.PartsCharge = model.UploadAborted, parts[0].Bytes, parts[0].Metadata
+	row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return err
 	}
-	return mapUploadRefusal(s.saveRows(ctx, b, "upload of "+quoteKey(k), row))
+	return mapUploadRefusal(s.saveRows(ctx, b, "upload of "+model.QuoteKey(k), row))
 }

@@ -14,6 +14,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/s3/ssec"
+	"granary/core/store/object/model"
 )
 
 // uploadTest is an upload in progress, driven from any node.
@@ -27,7 +28,8 @@ func (c *testCluster) upload(k Key) *uploadTest {
 	c.T.Helper()
 	u := &uploadTest{c: c, k: k}
 	c.nodes[0].must(func(ctx context.Context, s *Store) (err error) {
-		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{"Expires", "b"}}, "", "", nil, UploadOptions{})
+		u.id, err = s.CreateUpload(ctx, testBucket, k, []Header{{Name: "Expires", Value: "b"}}, "", "", nil,
+			UploadOptions{})
 		return err
 	})
 	return u
@@ -104,7 +106,7 @@ func TestMultipart(t *testing.T) {
 			return err
 		}
 		defer o.Close()
-		off, n, err := o.version.partRange(3)
+		off, n, err := o.version.PartRange(3)
 		if err != nil || off != int64(len(one)) || n != int64(len(two)) {
 			return fmt.Errorf("part 3 is %d bytes from %d: %v", n, off, err)
 		}
@@ -142,7 +144,7 @@ func TestPartUploadedTwice(t *testing.T) {
 		if err != nil || more || len(parts) != 1 || parts[0].ETag != tagOf(other) {
 			return fmt.Errorf("listed %+v, more %v, %v", parts, more, err)
 		}
-		for range partAttemptsMax - 3 {
+		for range model.PartAttemptsMax - 3 {
 			if _, err := u.part(ctx, s, 4, []byte("x")); err != nil {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 )
 
@@ -22,7 +23,8 @@ func TestEveryWriteKeepsItsLevel(t *testing.T) {
 		c.isolate(c.nodes[2])
 
 		for _, k := range []Key{"inline", "blocks", "copy", "multipart", "deletion"} {
-			c.nodes[1].merge(k, version{ID: VersionID{9}, Stamp: a.now().Add(5 * time.Second), State: stateMarker}, nil)
+			c.nodes[1].merge(k, model.Version{ID: VersionID{9}, Stamp: a.now().Add(5 * time.Second),
+				State: model.StateMarker}, nil)
 			err := a.do(func(ctx context.Context, s *Store) (err error) {
 				switch s = s.atLevel(level); k {
 				case "inline":

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -26,8 +27,9 @@ func TestRefusedCompletion(t *testing.T) {
 	c.Run(roundTrip) // the upload was read
 	for _, n := range c.nodes[1:] {
 		n.must(func(ctx context.Context, s *Store) error {
-			row, err := s.rows.uploads.EncodeRow(uploadSortKey("k", u.id), uploadRow{State: uploadAborted, Ended: 1})
-			return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), []replica.Row{row}))
+			row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey("k", u.id),
+				model.UploadRow{State: model.UploadAborted, Ended: 1})
+			return errors.Join(err, n.tables.Apply(ctx, model.PartitionKeyOf(testBucket), []replica.Row{row}))
 		})
 	}
 	c.Run(time.Second)

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -36,7 +37,7 @@ func (s *Store) putBody(ctx context.Context, w objectWrite, headers []Header, si
 	}
 
 	// Small content travels in the same batch as its row, and needs neither a block buffer nor references.
-	v := version{ID: s.newID(), State: stateComplete, Headers: headers}
+	v := model.Version{ID: model.NewID(s.env), State: model.StateComplete, Headers: headers}
 	if size >= 0 && size <= InlineMax {
 		data, err := readInlineBody(body, int(size))
 		if err != nil {
@@ -96,34 +97,35 @@ func readInlineBody(body io.Reader, size int) ([]byte, error) {
 	return nil, fmt.Errorf("body is longer than the declared %d bytes: %w", size, ErrTooLarge)
 }
 
-func (s *Store) putInline(ctx context.Context, w objectWrite, v version, data []byte, body Body) (Info, error) {
+func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, data []byte, body Body) (Info, error) {
 	b, k := w.bucket, w.key
 	sums, err := body.Sums()
 	if err == nil && len(data) == 0 {
-		err = s.checkRowFits(pkOf(b))
+		err = s.checkRowFits(model.PartitionKeyOf(b))
 	}
 	if err != nil {
 		return Info{}, err
 	}
-	v.ETag, v.Checksums, v.Size, v.Inline = newETag(sums.ETag), sums.Checksums, int64(len(data)), true
+	v.ETag, v.Checksums, v.Size, v.Inline = model.NewETag(sums.ETag), sums.Checksums, int64(len(data)), true
 	key := body.SSEC()
-	if v.EncryptedSums, err = encryptChecksums(key, v.objectScope(b, k), sums.Checksums); err != nil {
+	if v.EncryptedSums, err = model.EncryptChecksums(key, v.ObjectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
-	data = s.encryptMessage(key, v.partScope(b, k, blockPosition{owner: block.Owner(v.ID)}), 0, data)
-	payload, err := s.rows.contents.EncodeRow(contentSortKey([]byte(k), block.Owner(v.ID), 0), contentRow{Data: data})
+	data = s.encryptMessage(key, v.PartScope(b, k, model.BlockPosition{Owner: block.Owner(v.ID)}), 0, data)
+	payload, err := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(k), block.Owner(v.ID), 0),
+		model.ContentRow{Data: data})
 	if err != nil {
 		return Info{}, err
 	}
 	info, err := s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
 	if w.advanceKeyAfter(err) {
-		v.ID = s.newID()
+		v.ID = model.NewID(s.env)
 		return s.putInline(ctx, w, v, data, body)
 	}
 	return info, err
 }
 
-func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *block.Buffer,
+func (s *Store) putBlocks(ctx context.Context, w objectWrite, v model.Version, first *block.Buffer,
 	eof bool, size int64, body Body) (Info, error) {
 	b, k := w.bucket, w.key
 	// Each attempt references blocks under its own ID, so that discarding one of two identical uploads does
@@ -151,9 +153,9 @@ func (s *Store) putBlocks(ctx context.Context, w objectWrite, v version, first *
 	if err != nil {
 		return Info{}, err
 	}
-	v.ETag, v.Checksums, v.Size = newETag(sums.ETag), sums.Checksums, g.size
-	v.BlockSize, v.Began, v.stampHistory = g.blockCapacity, g.began, &attemptStamps{}
-	if v.EncryptedSums, err = encryptChecksums(key, v.objectScope(b, k), sums.Checksums); err != nil {
+	v.ETag, v.Checksums, v.Size = model.NewETag(sums.ETag), sums.Checksums, g.size
+	v.BlockSize, v.Began, v.StampHistory = g.blockCapacity, g.began, &model.AttemptStamps{}
+	if v.EncryptedSums, err = model.EncryptChecksums(key, v.ObjectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
 

@@ -2,15 +2,14 @@ package object
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
 	"granary/core/cluster/quorum"
-	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 )
 
@@ -23,73 +22,15 @@ const (
 	cachedSegmentsMax = 4
 )
 
-// errFetchAborted is the result of a fetch task that panicked before producing a result.
-var errFetchAborted = errors.New("block fetch ended without a result")
-
-// pendingBlock is a block fetch in progress. Its holder must either await it successfully once or release it.
-type pendingBlock struct {
-	future   *rt.Future[*block.Buffer]
-	reserved bool // read-ahead memory is reserved for the block; see transfer.ClientBuffers
-}
-
-// startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
-// block's hash.
-func (s *Store) startBlockFetch(ctx context.Context, size int64, opts transfer.ReadOptions,
-	hash func(context.Context) (block.Hash, error)) *pendingBlock {
-	p := &pendingBlock{future: rt.NewFuture[*block.Buffer](s.env)}
-	s.group.Go("fetch block", func(context.Context) error {
-		defer p.future.Set(nil, errFetchAborted) // takes effect only after a panic
-		h, err := hash(ctx)
-		if err != nil {
-			p.future.Set(nil, err)
-			return nil
-		}
-		p.future.Set(s.readBlock(ctx, h, size, opts))
-		return nil
-	})
-	return p
-}
-
-func (p *pendingBlock) await(ctx context.Context, s *Store) (*block.Buffer, error) {
-	defer timing.From(ctx).Begin(timing.Blocks).End()
-	buf, err := p.future.Get(ctx)
-	if err == nil && p.reserved {
-		s.blocks.Buffers.ReleaseReadAhead()
-	}
-	return buf, err
-}
-
-// release frees the block's buffer as soon as the fetch ends. The caller should have cancelled the fetch.
-func (p *pendingBlock) release(s *Store) {
-	s.group.Go("drop block", func(context.Context) error {
-		if buf, err := p.future.Get(rt.Forever); err == nil {
-			buf.Release()
-		}
-		if p.reserved {
-			s.blocks.Buffers.ReleaseReadAhead()
-		}
-		return nil
-	})
-}
-
-// segmentID identifies a segment of an owner's block list.
-type segmentID struct {
-	owner  block.Owner
-	number int
-}
-
-// segmentID returns the block list segment that holds the hash of the block at this position.
-func (at blockPosition) segmentID() segmentID { return segmentID{at.owner, at.block / segmentBlocks} }
-
 // cachedSegment is a block list segment that has been fetched or is being fetched.
 type cachedSegment struct {
-	id     segmentID
+	id     model.SegmentID
 	hashes *rt.Future[[]byte]
 }
 
 // loadSegment returns a future for a block list segment, starting a fetch unless the segment is cached. It is
 // not safe for concurrent use.
-func (o *Object) loadSegment(id segmentID) *rt.Future[[]byte] {
+func (o *Object) loadSegment(id model.SegmentID) *rt.Future[[]byte] {
 	for _, k := range o.segments {
 		if k.id == id {
 			return k.hashes
@@ -105,10 +46,12 @@ func (o *Object) loadSegment(id segmentID) *rt.Future[[]byte] {
 }
 
 // cacheSegment caches a block list segment that arrived with the object row.
-func (o *Object) cacheSegment(id segmentID, hashes []byte) { o.addCacheEntry(id).Set(hashes, nil) }
+func (o *Object) cacheSegment(id model.SegmentID, hashes []byte) {
+	o.addCacheEntry(id).Set(hashes, nil)
+}
 
 // addCacheEntry adds an unresolved segment to the cache. Reads are sequential, so it evicts the oldest entry.
-func (o *Object) addCacheEntry(id segmentID) *rt.Future[[]byte] {
+func (o *Object) addCacheEntry(id model.SegmentID) *rt.Future[[]byte] {
 	if len(o.segments) == cachedSegmentsMax {
 		o.segments = append(o.segments[:0], o.segments[1:]...)
 	}
@@ -119,25 +62,26 @@ func (o *Object) addCacheEntry(id segmentID) *rt.Future[[]byte] {
 
 // readBlockListSegment reads a block list segment. A segment is written only once, so any replica's copy is
 // correct.
-func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentID) ([]byte, error) {
-	sort := contentSortKey([]byte(o.key), id.owner, id.number)
-	subject := "block list of object " + quoteKey(o.key)
+func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id model.SegmentID) ([]byte, error) {
+	sort := model.ContentSortKey([]byte(o.key), id.Owner, id.Number)
+	subject := "block list of object " + model.QuoteKey(o.key)
 	if o.nearestLists {
-		f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, subject, s.atLevel(table.Eventual).options)
+		f, err := s.tables.Fetch(ctx, model.QuerySegment, model.PartitionKeyOf(o.bucket), sort, subject,
+			s.atLevel(table.Eventual).options)
 		if err == nil {
 			defer f.Close()
-			if row, ok, _ := table.DecodeRow(f, s.rows.contents, sort); ok {
+			if row, ok, _ := table.DecodeRow(f, s.rows.Contents, sort); ok {
 				return row.Hashes, nil
 			}
 		}
 	}
-	f, err := s.tables.Fetch(ctx, fetchSegment, pkOf(o.bucket), sort, subject, s.options)
+	f, err := s.tables.Fetch(ctx, model.QuerySegment, model.PartitionKeyOf(o.bucket), sort, subject, s.options)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	for {
-		row, ok, err := table.DecodeRow(f, s.rows.contents, sort)
+		row, ok, err := table.DecodeRow(f, s.rows.Contents, sort)
 		if ok || err != nil {
 			return row.Hashes, err
 		}
@@ -150,29 +94,20 @@ func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id segmentI
 
 // hashResolver starts to load the segment for position at, and returns a function that waits for the hash of
 // the block there.
-func (o *Object) hashResolver(at blockPosition) func(context.Context) (block.Hash, error) {
-	segment := o.loadSegment(at.segmentID())
+func (o *Object) hashResolver(at model.BlockPosition) func(context.Context) (block.Hash, error) {
+	segment := o.loadSegment(at.SegmentID())
 	return func(ctx context.Context) (h block.Hash, err error) {
 		hashes, err := segment.Get(ctx)
 		if err != nil {
 			return h, err
 		}
-		h, ok := hashInSegment(hashes, at)
+		h, ok := model.HashInSegment(hashes, at)
 		if !ok {
-			return h, fmt.Errorf("block %d of object %s is in no replica's block list: %w", at.block,
-				quoteKey(o.key), block.ErrCorrupt)
+			return h, fmt.Errorf("block %d of object %s is in no replica's block list: %w", at.Block,
+				model.QuoteKey(o.key), block.ErrCorrupt)
 		}
 		return h, nil
 	}
-}
-
-// hashInSegment returns the hash of the block at position at; ok is false if the segment is too short.
-func hashInSegment(segment []byte, at blockPosition) (h block.Hash, ok bool) {
-	i := at.block % segmentBlocks * hashLen
-	if i+hashLen > len(segment) {
-		return h, false
-	}
-	return block.Hash(segment[i : i+hashLen]), true
 }
 
 // Open returns a reader for n bytes starting at offset off, once the first block has arrived. If the
@@ -190,7 +125,7 @@ func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) 
 		return &inlineReader{rest: o.payload[off : off+n]}, nil
 	}
 	r := &blockReader{o: o, next: off, end: off + n, window: o.initialReadAhead(off)}
-	r.ctx, r.cancel = o.s.env.WithTimeout(ctx, o.s.gc.ReadMax)
+	r.ctx, r.cancel = o.s.env.WithTimeout(ctx, o.s.readMax)
 	if err := r.nextBlock(); err != nil {
 		r.Close()
 		return nil, err
@@ -201,13 +136,13 @@ func (o *Object) Open(ctx context.Context, off, n int64) (io.ReadCloser, error) 
 // initialReadAhead returns the initial read-ahead window for a read from off: the number of blocks that fill
 // the path from the first block's nearest replica, or readAheadMin if that block's hash is not yet known.
 func (o *Object) initialReadAhead(off int64) int {
-	at, _ := o.version.locateOffset(off)
+	at, _ := o.version.LocateOffset(off)
 	for _, k := range o.segments {
-		if k.id != at.segmentID() || !k.hashes.Done() {
+		if k.id != at.SegmentID() || !k.hashes.Done() {
 			continue
 		}
 		hashes, _ := k.hashes.Get(o.ctx)
-		if h, ok := hashInSegment(hashes, at); ok {
+		if h, ok := model.HashInSegment(hashes, at); ok {
 			depth := o.s.blocks.Links.ReadAheadDepth(h, transfer.ReadOptions{Coded: o.version.Coded})
 			return min(max(readAheadMin, depth), readAheadMax)
 		}
@@ -241,7 +176,7 @@ func (r *inlineReader) WriteTo(w io.Writer) (int64, error) {
 // readAheadEntry is a block being fetched and the byte range of it that the read needs.
 type readAheadEntry struct {
 	block    *pendingBlock
-	at       blockPosition
+	at       model.BlockPosition
 	from, to int64
 }
 
@@ -262,35 +197,35 @@ type blockReader struct {
 // being delivered or fetched, it always starts one.
 func (r *blockReader) fillWindow() error {
 	for r.next < r.end && len(r.ahead) < r.window {
-		at, ok := r.o.version.locateOffset(r.next)
+		at, ok := r.o.version.LocateOffset(r.next)
 		if !ok {
-			return fmt.Errorf("byte %d of object %s: %w", r.next, quoteKey(r.o.key), ErrInvalidRange)
+			return fmt.Errorf("byte %d of object %s: %w", r.next, model.QuoteKey(r.o.key), ErrInvalidRange)
 		}
-		n := min(at.blockSize-at.offset, at.remaining, r.end-r.next)
+		n := min(at.BlockSize-at.Offset, at.Remaining, r.end-r.next)
 		ahead := r.current != nil || len(r.ahead) > 0
 		if ahead && !r.o.s.blocks.Buffers.TryReserveReadAhead(len(r.ahead)) {
 			return nil
 		}
 		b := r.fetchBlock(at)
 		b.reserved = ahead
-		r.ahead = append(r.ahead, readAheadEntry{b, at, at.offset, at.offset + n})
+		r.ahead = append(r.ahead, readAheadEntry{b, at, at.Offset, at.Offset + n})
 		r.next += n
 	}
 	return nil
 }
 
 // fetchBlock starts to fetch a block, or adopts the prefetched block if it matches.
-func (r *blockReader) fetchBlock(at blockPosition) *pendingBlock {
+func (r *blockReader) fetchBlock(at model.BlockPosition) *pendingBlock {
 	if g := r.o.prefetch; g != nil {
 		r.o.prefetch = nil
-		if g.owner == at.owner && g.block == at.block {
+		if g.owner == at.Owner && g.block == at.Block {
 			r.o.s.env.Sometimes("guessed block was right", true)
 			return g.future
 		}
-		g.release(r.o.s)
+		g.release()
 	}
-	opts := transfer.ReadOptions{Coded: r.o.version.Coded, Partial: at.offset > 0 || r.end-r.next < at.blockLen()}
-	return r.o.s.startBlockFetch(r.ctx, at.blockLen()+r.o.version.cipherOverhead(), opts, r.o.hashResolver(at))
+	opts := transfer.ReadOptions{Coded: r.o.version.Coded, Partial: at.Offset > 0 || r.end-r.next < at.BlockLen()}
+	return r.o.s.fetcher.startBlockFetch(r.ctx, at.BlockLen()+r.o.version.CipherOverhead(), opts, r.o.hashResolver(at))
 }
 
 // nextBlock waits for the next block. Errors are sticky.
@@ -310,7 +245,7 @@ func (r *blockReader) loadNextBlock() error {
 		return io.EOF
 	}
 	head := r.ahead[0]
-	buf, err := head.block.await(r.ctx, r.o.s)
+	buf, err := head.block.await(r.ctx)
 	if err != nil {
 		return err
 	}
@@ -322,7 +257,7 @@ func (r *blockReader) loadNextBlock() error {
 	}
 	if head.to > int64(len(content)) {
 		buf.Release()
-		return fmt.Errorf("object %s: block has %d bytes, but %d are needed: %w", quoteKey(r.o.key),
+		return fmt.Errorf("object %s: block has %d bytes, but %d are needed: %w", model.QuoteKey(r.o.key),
 			len(content), head.to, block.ErrCorrupt)
 	}
 	var memoryLow bool
@@ -338,7 +273,7 @@ func (r *blockReader) loadNextBlock() error {
 // dropReadAhead releases the blocks that were fetched ahead. The next block is then fetched on demand.
 func (r *blockReader) dropReadAhead() {
 	for _, s := range r.ahead {
-		s.block.release(r.o.s)
+		s.block.release()
 		r.next -= s.to - s.from
 	}
 	r.ahead, r.window = nil, 1

@@ -38,7 +38,7 @@ func reclaimBlocks(t *testing.T, seed uint64, blockSize int64, mutants ...string
 // start starts the jobs of a node.
 func (n *testNode) start() {
 	n.tables.Start()
-	n.store.Start()
+	n.startJobs()
 }
 
 // settle waits until everything is free that can be: for GC rounds, and until all references are looked up.
@@ -184,9 +184,9 @@ func TestReclaim(t *testing.T) {
 				return err
 			}
 		}
-		next, err := s.AbortUploads(ctx, testBucket, nil)
+		next, err := nodeOf(s).deleter.AbortUploads(ctx, testBucket, nil)
 		for next != nil && err == nil {
-			next, err = s.AbortUploads(ctx, testBucket, next)
+			next, err = nodeOf(s).deleter.AbortUploads(ctx, testBucket, next)
 		}
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
@@ -137,15 +138,17 @@ func TestJobFinishesChange(t *testing.T) {
 }
 
 // storeUnacknowledged stores a version of "k" at one replica, as a write does whose coordinator stops.
-func (n *testNode) storeUnacknowledged(data string) (v version) {
+func (n *testNode) storeUnacknowledged(data string) (v model.Version) {
 	n.c.T.Helper()
-	v = version{ID: VersionID{9}, Stamp: n.now(), State: stateComplete, Size: int64(len(data)), Inline: true,
+	v = model.Version{ID: VersionID{9}, Stamp: n.now(), State: model.StateComplete, Size: int64(len(data)),
+		Inline:     true,
 		Versioning: bucket.Versioned}
 	n.must(func(ctx context.Context, s *Store) error {
-		rows, err := s.buildRows("k", v)
-		payload, _ := s.rows.contents.EncodeRow(contentSortKey([]byte("k"), v.blockOwners()[0], 0),
-			contentRow{Data: []byte(data)})
-		return errors.Join(err, n.tables.Apply(ctx, pkOf(testBucket), append([]replica.Row{payload}, rows...)))
+		rows, err := s.rows.BuildRows("k", v)
+		payload, _ := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),
+			model.ContentRow{Data: []byte(data)})
+		return errors.Join(err, n.tables.Apply(ctx, model.PartitionKeyOf(testBucket),
+			append([]replica.Row{payload}, rows...)))
 	})
 	return v
 }
@@ -179,7 +182,7 @@ func TestDeletionOfUnacknowledged(t *testing.T) {
 	a, late := c.nodes[0], c.nodes[2]
 	a.writes("k", "1")
 	c.Run(time.Second)
-	name := late.storeUnacknowledged("22").s3VersionID()
+	name := late.storeUnacknowledged("22").S3VersionID()
 	late.expect("k", name, "22") // read repair spreads the row of the version alone
 	c.Run(time.Second)
 	c.isolate(late)
@@ -261,8 +264,8 @@ func TestConditionalVersionIsStoredWhenAcknowledged(t *testing.T) {
 			}
 
 			// Look at once, because Learn is on its way and carries the row too.
-			return b.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
-				return s.rows.versions.Scan(r, nil, nil, func([]byte, objectRow) bool { versions++; return true })
+			return b.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
+				return s.rows.Versions.Scan(r, nil, nil, func([]byte, model.ObjectRow) bool { versions++; return true })
 			})
 		})
 		if (versions == 0) != (mutant != "") {
@@ -298,10 +301,10 @@ func TestLostRetryLeavesNoContent(t *testing.T) {
 	first := a.storeUnacknowledged("22")
 	c.Run(time.Second)
 	a.writes("k", "1")
-	retry := first.withHead(replica.Head{Stamp: a.now()})
+	retry := first.WithHead(replica.Head{Stamp: a.now()})
 	a.must(func(ctx context.Context, s *Store) error {
-		rows, err := (&attemptStamps{stamps: []hlc.Stamp{first.Stamp}}).buildAttemptRows(s, "k", retry)
-		return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), rows[:1]))
+		rows, err := (&model.AttemptStamps{Stamps: []hlc.Stamp{first.Stamp}}).BuildAttemptRows(s.rows, "k", retry)
+		return errors.Join(err, a.tables.Apply(ctx, model.PartitionKeyOf(testBucket), rows[:1]))
 	})
 	c.Run(30 * time.Minute)
 	a.lists("k:1*")
@@ -319,13 +322,14 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 			a.writes("k", before)
 		}
 		c.Run(time.Second)
-		v := version{ID: VersionID{9}, Stamp: a.now(), State: stateComplete, Size: 2, Inline: true,
-			ETag: newETag("etag"), Versioning: bucket.Versioned}
+		v := model.Version{ID: VersionID{9}, Stamp: a.now(), State: model.StateComplete, Size: 2, Inline: true,
+			ETag: model.NewETag("etag"), Versioning: bucket.Versioned}
 		a.must(func(ctx context.Context, s *Store) error {
-			rows, err := s.buildRows("k", v)
-			payload, _ := s.rows.contents.EncodeRow(contentSortKey([]byte("k"), v.blockOwners()[0], 0),
-				contentRow{Data: []byte("22")})
-			return errors.Join(err, a.tables.Apply(ctx, pkOf(testBucket), []replica.Row{payload, rows[0]}))
+			rows, err := s.rows.BuildRows("k", v)
+			payload, _ := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),
+				model.ContentRow{Data: []byte("22")})
+			return errors.Join(err, a.tables.Apply(ctx, model.PartitionKeyOf(testBucket),
+				[]replica.Row{payload, rows[0]}))
 		})
 		c.startAll()
 		c.Run(20 * time.Minute)

@@ -10,12 +10,14 @@ import (
 	"granary/core/layout"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/object/reclaim"
 	"granary/core/store/table/replica"
 )
 
 // releaser returns the node that releases the references of the test bucket.
 func (c *testCluster) releaser() *testNode {
-	return c.nodes[int(layout.PrefixOf(pkOf(testBucket)))%len(c.nodes)]
+	return c.nodes[int(layout.PrefixOf(model.PartitionKeyOf(testBucket)))%len(c.nodes)]
 }
 
 // plantOwners gives every node the references and block lists of owners with one block each, in a number of
@@ -25,7 +27,8 @@ func (c *testCluster) plantOwners(count, buckets int, garbage bool) {
 	var rows []replica.Row
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
 		for i := range count {
-			ref := block.Ref{Owner: s.newID(), Bucket: bucket.BucketID{testBucket[0], byte(i % buckets)}, Key: "k"}
+			ref := block.Ref{Owner: model.NewID(s.env), Bucket: bucket.BucketID{testBucket[0], byte(i % buckets)},
+				Key: "k"}
 			row, err := s.blocks.Local.Index.NewRefRow(ctx, ref)
 			if refs, rows = append(refs, ref), append(rows, row); err != nil {
 				return err
@@ -36,12 +39,13 @@ func (c *testCluster) plantOwners(count, buckets int, garbage bool) {
 	for _, n := range c.nodes {
 		n.update(func(open func([]byte) *replica.Tx) (err error) {
 			for i := 0; i < len(refs) && err == nil; i++ {
-				owner, tx := refs[i].Owner, open(pkOf(refs[i].Bucket))
+				owner, tx := refs[i].Owner, open(model.PartitionKeyOf(refs[i].Bucket))
 				h, key := block.HashOf(owner[:]), []byte("k")
 				err = errors.Join(open(h[:]).ApplyRows(rows[i:i+1]),
-					n.store.rows.contents.Merge(tx, contentSortKey(key, owner, 0), contentRow{Hashes: h[:]}))
+					n.store.rows.Contents.Merge(tx, model.ContentSortKey(key, owner, 0),
+						model.ContentRow{Hashes: h[:]}))
 				if garbage {
-					err = errors.Join(err, n.store.rows.markUnreferenced(tx, key, owner, tx.Now()))
+					err = errors.Join(err, n.store.rows.MarkUnreferenced(tx, key, owner, tx.Now()))
 				}
 			}
 			return err
@@ -51,7 +55,7 @@ func (c *testCluster) plantOwners(count, buckets int, garbage bool) {
 
 func (n *testNode) update(f func(open func([]byte) *replica.Tx) error) {
 	n.c.T.Helper()
-	n.must(func(ctx context.Context, _ *Store) error { return n.tables.UpdateLocal(ctx, f) })
+	n.must(func(ctx context.Context, _ *Store) error { return n.tables.Store.UpdateLocal(ctx, f) })
 }
 
 // purge moves the purge mark of the test bucket to the present on all nodes, and collects the garbage.
@@ -61,7 +65,7 @@ func (c *testCluster) purge() {
 		now := n.now()
 		for range 3 { // attempts, then their upload and their garbage
 			n.must(func(ctx context.Context, _ *Store) error {
-				return n.tables.AdoptPurgeMark(ctx, HashPrefixOf(testBucket), now)
+				return n.tables.Store.AdoptPurgeMark(ctx, model.HashPrefixOf(testBucket), now)
 			})
 		}
 	}
@@ -83,9 +87,11 @@ func TestReleaseRate(t *testing.T) {
 	c.plantOwners(owners, 1, true)
 	c.purge()
 	n := c.releaser()
-	n.store.Start()
-	began, throttled := n.Env.Now(), time.Duration(owners*releaseRefBytes)*time.Second/releaseSpeed
-	c.await("the release", throttled+3*roundTrip, func() bool { return n.store.releases.job.State().Done == owners })
+	n.startJobs()
+	began, throttled := n.Env.Now(), time.Duration(owners*reclaim.ReleaseRefBytes)*time.Second/reclaim.ReleaseSpeed
+	c.await("the release", throttled+3*roundTrip, func() bool {
+		return n.Jobs.Find(reclaim.RefReleaseJob).State().Done == owners
+	})
 	if took := n.Env.Now() - began; took < throttled {
 		t.Errorf("the release took %v, but the speed limit requires %v", took, throttled)
 	}
@@ -98,7 +104,7 @@ func TestReleaseRate(t *testing.T) {
 	}
 	c.Run(5 * time.Minute)
 	n.must(func(context.Context, *Store) error {
-		left, _, err := n.tables.SummarizeTombstones(0)
+		left, _, err := n.tables.Store.SummarizeTombstones(0)
 		if len(left) > 0 || c.cost.updates > owners/4 {
 			t.Errorf("%d prefixes have tombstones after %d transactions", len(left), c.cost.updates)
 		}
@@ -113,12 +119,12 @@ func releaseInterrupted(c *testCluster) error {
 	c.purge()
 	n := c.releaser()
 	c.isolate(n)
-	n.store.Start()
+	n.startJobs()
 	c.Run(20 * time.Second)
 	n.crash()
 	n.boot()
 	c.heal()
-	n.store.Start()
+	n.startJobs()
 	c.Run(20 * time.Second)
 	if leaks := c.leaks(); len(leaks) > 0 {
 		return errors.New(leaks[0].Text)
@@ -132,16 +138,16 @@ func orphanScanWithoutReplica(c *testCluster) error {
 	c.plantOwners(owners, 1, false)
 	for _, n := range c.nodes[:2] {
 		n.update(func(open func([]byte) *replica.Tx) error {
-			tx := open(pkOf(testBucket))
-			for _, sort := range n.store.rows.contents.SortKeys(&tx.Reader, nil, nil) {
-				n.store.rows.contents.Drop(tx, sort)
+			tx := open(model.PartitionKeyOf(testBucket))
+			for _, sort := range n.store.rows.Contents.SortKeys(&tx.Reader, nil, nil) {
+				n.store.rows.Contents.Drop(tx, sort)
 			}
 			return nil
 		})
 	}
 	c.purge()
 	c.nodes[2].crash()
-	c.nodes[0].store.Start()
+	c.nodes[0].startJobs()
 	c.Run(10 * time.Minute)
 	if left := c.nodes[0].references(); left != owners {
 		return fmt.Errorf("%d of %d references remain", left, owners)
@@ -156,15 +162,15 @@ func TestOrphanScanResumes(t *testing.T) {
 	gc := quick()
 	gc.ReadMax = 3 * time.Minute // a pass is due after three to nine minutes
 	c := newClusterOf(t, 1, 0, flat(), gc)
+	c.orphanPageRefs = page
 	c.plantOwners(owners, buckets, false)
 	n := c.nodes[0]
 	restart := func() {
 		n.crash()
 		n.boot()
-		n.store.orphans.pageRefs = page
-		n.store.Start()
+		n.startJobs()
 	}
-	checked := func() int64 { return n.store.orphans.job.State().Done }
+	checked := func() int64 { return n.Jobs.Find(reclaim.RefGCJob).State().Done }
 	for restarts := 0; checked() == 0; restarts++ {
 		if restarts == 7 {
 			t.Fatal("a node that restarts every two minutes never scans")
@@ -176,10 +182,11 @@ func TestOrphanScanResumes(t *testing.T) {
 	c.Run(roundTrip / 2) // the first page is saved
 
 	restart()
-	c.Run(orphanStartDelay - time.Millisecond)
+	c.Run(reclaim.OrphanStartDelay - time.Millisecond)
 	c.cost = storeCost{}
-	c.await("the rest of the pass", 8*roundTrip, func() bool { return n.store.orphans.cursor.Passes == 1 })
-	if state := n.store.orphans.job.State(); state.Done != owners-page || state.Bytes == 0 || c.cost.updates > 5 {
+	c.await("the rest of the pass", 8*roundTrip, func() bool { return n.reclaimer.Orphans.Passes() == 1 })
+	if state := n.Jobs.Find(reclaim.RefGCJob).State(); state.Done != owners-page || state.Bytes == 0 ||
+		c.cost.updates > 5 {
 		t.Errorf("after the restart: %+v, with %d transactions", state, c.cost.updates)
 	}
 }
@@ -189,15 +196,15 @@ func TestReleaseContinuesAfterFailure(t *testing.T) {
 	c := newClusterOf(t, 1, 0, flat(), quick())
 	n := c.releaser()
 	var hashes []byte
-	for i := range releasePageRefs + 1 {
-		hashes = fmt.Appendf(hashes, "%0*d", hashLen, i)
+	for i := range reclaim.ReleasePageRefs + 1 {
+		hashes = fmt.Appendf(hashes, "%0*d", model.HashLen, i)
 	}
 	n.update(func(open func([]byte) *replica.Tx) error {
-		return n.store.releases.add(open(pkOf(testBucket)), block.Owner{1}, hashes)
+		return n.store.rows.OnFreed(open(model.PartitionKeyOf(testBucket)), block.Owner{1}, hashes)
 	})
 	c.isolate(n)
 	step := func(ctx context.Context, s *Store) error {
-		_, err := s.releases.releaseNextPage(ctx)
+		_, err := n.reclaimer.Releases.ReleaseNextPage(ctx)
 		return err
 	}
 	if first, last := n.do(step), n.do(step); first != nil || last == nil {

@@ -10,12 +10,10 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
-
-// ErrNoSuchVersion means that a key has no version with the requested ID.
-var ErrNoSuchVersion = errors.New("no such version")
 
 // RemoveRequest identifies an object to delete, or a version to delete permanently, in a call of Store.Remove.
 type RemoveRequest struct {
@@ -29,7 +27,7 @@ type RemoveRequest struct {
 	Modified int64
 
 	cause Cause // reported for a conditional deletion or the deletion of a version
-	// The deletion of a version fails with errStateChanged if expectedHead is neither zero nor the head of its row,
+	// The deletion of a version fails with ErrStateChanged if expectedHead is neither zero nor the head of its row,
 	// or if onlyNoncurrent is set and the key's current version is not newer. The requests for one key must
 	// agree on onlyNoncurrent.
 	expectedHead   replica.Head
@@ -95,7 +93,7 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 	for n := 0; n < len(indexes) && err == nil; n++ {
 		k := removals[indexes[n]].Key
 		deletions[n].Bytes = EstimateQuotaBytes(k, nil)
-		deletions[n].Row, err = rowQuery(b, k, "", fetchObjectArgs{})
+		deletions[n].Row, err = model.RowQuery(b, k, "", model.FetchObjectArgs{})
 	}
 	var needless []bool
 	if err == nil {
@@ -113,7 +111,7 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 // results of the others. A full store admits a marker only for an existing object, which bounds their number.
 func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) []int {
-	full := s.checkRowFits(pkOf(b))
+	full := s.checkRowFits(model.PartitionKeyOf(b))
 	if full == nil {
 		return indexes
 	}
@@ -134,7 +132,7 @@ func (s *Store) selectAdmittedMarkers(ctx context.Context, b bucket.BucketID, re
 func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
 	edits := make([]*versionEdit, len(removals))
-	lock, currentReads := s.env.NewLock(), map[Key]*rt.Future[version]{}
+	lock, currentReads := s.env.NewLock(), map[Key]*rt.Future[model.Version]{}
 	startEdit := func(r RemoveRequest) *versionEdit { // the edits of a key share one read of its object row
 		lock.Lock()
 		defer lock.Unlock()
@@ -168,7 +166,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	for n, k := range keys {
 		for _, i := range pending[k] {
 			if failures[n] != nil {
-				results[i].Err = quorum.WrapPartialFailure("version of object "+quoteKey(k), failures[n])
+				results[i].Err = quorum.WrapPartialFailure("version of object "+model.QuoteKey(k), failures[n])
 			} else {
 				applied = append(applied, edits[i])
 			}
@@ -181,41 +179,42 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 
 // removeIf deletes an object if it satisfies the request's condition.
 func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest) (r RemoveResult) {
-	var v version
+	var v model.Version
 	r.Err = retryOnVersioningChange(b.Versioning, true, func(versioning bucket.Versioning) (err error) {
 		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
-			version{ID: s.newID(), State: stateMarker, Versioning: versioning, Cause: q.cause,
+			model.Version{ID: model.NewID(s.env), State: model.StateMarker, Versioning: versioning, Cause: q.cause,
 				Modified: s.chooseExplicitDate(q.Modified)},
-			func(v version) ([]replica.Row, error) { return s.buildRows(q.Key, v) })
+			func(v model.Version) ([]replica.Row, error) { return s.rows.BuildRows(q.Key, v) })
 		return err
 	})
-	return v.removeResult(r.Err)
+	return removeResultOf(v, r.Err)
 }
 
-// removeResult returns the result of a deletion that wrote the tombstone or delete marker v.
-func (v version) removeResult(err error) RemoveResult {
+// removeResultOf returns the result of a deletion that wrote the tombstone or delete marker v.
+func removeResultOf(v model.Version, err error) RemoveResult {
 	if err != nil {
 		return RemoveResult{Err: err}
 	}
-	return RemoveResult{Version: v.s3VersionID(), Marker: v.Versioning != bucket.Unversioned}
+	return RemoveResult{Version: v.S3VersionID(), Marker: v.Versioning != bucket.Unversioned}
 }
 
 // writeDeletions writes tombstones or delete markers for the selected objects in one batch.
 func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals []RemoveRequest, indexes []int,
 	results []RemoveResult) {
 	first := map[Key]int{} // index of the first removal of each key
-	markers := map[Key]version{}
+	markers := map[Key]model.Version{}
 	var keys []Key
 	for _, i := range indexes {
-		if k := removals[i].Key; markers[k].stampHistory == nil {
+		if k := removals[i].Key; markers[k].StampHistory == nil {
 			first[k], keys = i, append(keys, k)
-			markers[k] = version{ID: s.newID(), State: stateMarker,
+			markers[k] = model.Version{ID: model.NewID(s.env), State: model.StateMarker,
 				Modified:     s.chooseExplicitDate(removals[i].Modified),
-				stampHistory: &attemptStamps{}}
+				StampHistory: &model.AttemptStamps{}}
 		}
 	}
 	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
-		w := table.Write{PK: pkOf(b.ID), Subject: fmt.Sprintf("deletion of %s", quoteKey(keys[0])),
+		w := table.Write{PK: model.PartitionKeyOf(b.ID),
+			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
 			Consistency: s.options.Consistency}
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
@@ -224,19 +223,19 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 			v := markers[k]
 			v.Versioning = versioning
 			w.Items = append(w.Items, table.WriteItem{Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				return v.stampHistory.buildAttemptRows(s, k, v.withHead(replica.Head{Stamp: stamp}))
+				return v.StampHistory.BuildAttemptRows(s.rows, k, v.WithHead(replica.Head{Stamp: stamp}))
 			}})
 		}
 		var retry []Key
 		for n, result := range s.tables.Write(ctx, w) {
 			k := keys[n]
-			v := markers[k].withHead(replica.Head{Stamp: result.Stamp})
+			v := markers[k].WithHead(replica.Head{Stamp: result.Stamp})
 			v.Versioning = versioning
 			// some replicas refused the previous attempt, but others may have stored it
 			if results[first[k]].Err != nil {
 				result.Err = quorum.WrapPartialFailure(w.Subject, result.Err)
 			}
-			results[first[k]] = v.removeResult(result.Err)
+			results[first[k]] = removeResultOf(v, result.Err)
 			if _, ok := bucket.RequiredVersioning(result.Err); ok {
 				retry, refused = append(retry, k), result.Err
 			}
@@ -255,12 +254,12 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 // no version was deleted.
 func (s *Store) removeVersion(ctx context.Context, e *versionEdit, r RemoveRequest) (*versionEdit, RemoveResult) {
 	isMarker := false
-	err := s.decideVersionEdit(ctx, e, func(v *version) error {
-		if r.expectedHead != (replica.Head{}) && v.head() != r.expectedHead {
-			return errStateChanged
+	err := s.decideVersionEdit(ctx, e, func(v *model.Version) error {
+		if r.expectedHead != (replica.Head{}) && v.Head() != r.expectedHead {
+			return model.ErrStateChanged
 		}
-		isMarker = v.State == stateMarker
-		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = stateRemoved, nil, nil, LockState{}, r.Bypass
+		isMarker = v.State == model.StateMarker
+		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = model.StateRemoved, nil, nil, LockState{}, r.Bypass
 		v.Cause = r.cause
 		return nil
 	})

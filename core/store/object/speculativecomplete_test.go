@@ -48,7 +48,7 @@ func (u *uploadTest) timeCompletion(parts ...PartRef) (info Info, took time.Dura
 func (c *testCluster) replicasWithObject(k Key) (count int) {
 	c.Run(10 * time.Second)
 	for _, n := range c.nodes {
-		if n.rows().objects[string(k)].Winner.exists() {
+		if n.rows().objects[string(k)].Winner.Exists() {
 			count++
 		}
 	}

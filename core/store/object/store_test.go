@@ -12,6 +12,7 @@ import (
 	"granary/core/rt"
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
+	"granary/core/store/object/model"
 )
 
 const kib = 1 << 10
@@ -57,7 +58,7 @@ func TestUnknownLength(t *testing.T) {
 // TestSegments reads an object of more than two segments of its block list, whole and in ranges.
 func TestSegments(t *testing.T) {
 	c := newTestCluster(t, 3, 64)
-	data := bytes.Repeat(content(1, 64*8), (2*segmentBlocks+40)/8)
+	data := bytes.Repeat(content(1, 64*8), (2*model.SegmentBlocks+40)/8)
 	data = append(data, 1, 2, 3)
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
 		_, err := s.Put(ctx, plainBucket, "big", nil, -1, newBody(data), WriteOptions{})
@@ -66,9 +67,9 @@ func TestSegments(t *testing.T) {
 	c.nodes[1].expectContent("big", data)
 	size := int64(len(data))
 	c.nodes[2].must(func(ctx context.Context, s *Store) error {
-		for _, at := range []int64{0, 64*32 - 1, 64 * 32, 64*segmentBlocks - 10,
-			64 * segmentBlocks,
-			64*2*segmentBlocks - 1, size - 1, size, -1, -100, -size - 5} {
+		for _, at := range []int64{0, 64*32 - 1, 64 * 32, 64*model.SegmentBlocks - 10,
+			64 * model.SegmentBlocks,
+			64*2*model.SegmentBlocks - 1, size - 1, size, -1, -100, -size - 5} {
 			o, err := s.Get(ctx, testBucket, "big", GetOptions{Offset: at})
 			if err != nil {
 				return err

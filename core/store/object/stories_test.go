@@ -17,6 +17,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
@@ -104,18 +105,19 @@ func (c *testCluster) startAll() {
 // replacedAtOne: X is acknowledged, Y reaches C alone. If C then deleted the blocks of X, and lost its disk,
 // X would be gone although one node failed. Replicas do not compare their rows here.
 func replacedAtOne(c *testCluster) error {
-	first := int(layout.PrefixOf(pkOf(testBucket))) % len(c.nodes) // which deletes references
+	first := int(layout.PrefixOf(model.PartitionKeyOf(testBucket))) % len(c.nodes) // which deletes references
 	a, last := c.nodes[(first+1)%len(c.nodes)], c.nodes[first]
 	for _, n := range c.nodes {
-		n.store.Start()
+		n.startJobs()
 		n.repair.Start()
 	}
 	data := content(1, 50*kib)
 	a.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
 	c.Run(time.Second)
 	newer := hlc.At(a.Env.Wall()).Add(time.Hour)
-	last.deliverRows(replica.AntiEntropy, last.batch("k", version{ID: VersionID{9}, Stamp: newer, State: stateComplete,
-		Size: 1, Inline: true}, []byte("y")))
+	last.deliverRows(replica.AntiEntropy, last.batch("k",
+		model.Version{ID: VersionID{9}, Stamp: newer, State: model.StateComplete,
+			Size: 1, Inline: true}, []byte("y")))
 	c.Run(30 * time.Minute)
 	last.crash()
 	return a.reads("k", data)
@@ -126,7 +128,7 @@ func replacedAtOne(c *testCluster) error {
 func commitMissed(c *testCluster) error {
 	a, b := c.nodes[0], c.nodes[1]
 	for _, n := range c.nodes {
-		n.store.Start()
+		n.startJobs()
 		n.repair.Start()
 	}
 	data := content(1, 50*kib)
@@ -156,20 +158,21 @@ func (n *testNode) complete1(k Key, id UploadID) {
 		if err != nil {
 			return err
 		}
-		v.ID, v.ETag, v.Upload, up.CompletionNonce = completedVersionID(id, refs), newETag("whole"), id[:], 1
+		v.ID, v.ETag, v.Upload, up.CompletionNonce = model.CompletedVersionID(id, refs), model.NewETag("whole"), id[:],
+			1
 		if v.Stamp, err = s.clock.Now(ctx); err != nil {
 			return err
 		}
-		rows, err := s.completedUploadRow(k, id, up, v)
+		rows, err := s.rows.CompletedUploadRow(k, id, up, v)
 		if err != nil {
 			return err
 		}
-		row, err := s.rows.objects.EncodeRow([]byte(k), objectRow{Winner: v})
+		row, err := s.rows.Objects.EncodeRow([]byte(k), model.ObjectRow{Winner: v})
 		if err != nil {
 			return err
 		}
 		return n.local.Update(ctx, func(w kv.Writer) error {
-			return n.tables.ApplyInTx(w, pkOf(testBucket), append(rows, row))
+			return n.tables.Store.ApplyInTx(w, model.PartitionKeyOf(testBucket), append(rows, row))
 		})
 	})
 }
@@ -247,7 +250,7 @@ func replacedAfterItsUpload(c *testCluster) error {
 // replacedAfterRepair: a row of a key was unreadable, so a replica looks for content that no row names. The
 // object is replaced meanwhile. Its blocks stay: somebody may read them.
 func replacedAfterRepair(c *testCluster) error {
-	first := c.nodes[int(layout.PrefixOf(pkOf(testBucket)))%len(c.nodes)] // it deletes references
+	first := c.nodes[int(layout.PrefixOf(model.PartitionKeyOf(testBucket)))%len(c.nodes)] // it deletes references
 	c.startAll()
 	write := func(data []byte) {
 		first.must(func(ctx context.Context, s *Store) error { _, err := put(ctx, s, "k", data); return err })
@@ -255,7 +258,7 @@ func replacedAfterRepair(c *testCluster) error {
 	write(content(1, 50*kib))
 	c.Run(10 * time.Second)
 	first.corruptRow(replica.Object, []byte("k"))
-	first.tables.StartScrub()
+	first.tables.Repairer.StartScrub()
 	c.Run(40 * time.Second)
 	var since hlc.Stamp
 	for _, g := range first.rows().garbage {
@@ -379,8 +382,8 @@ func lostUpload(c *testCluster) error {
 		committed = a.now()
 		c.Run(10 * time.Second)
 	}
-	b.deliverRows(replica.Unsynced, b.batch("k", version{ID: VersionID{7}, Began: began, Stamp: committed,
-		State: stateComplete, Size: 5, BlockSize: 5}, nil))
+	b.deliverRows(replica.Unsynced, b.batch("k", model.Version{ID: VersionID{7}, Began: began, Stamp: committed,
+		State: model.StateComplete, Size: 5, BlockSize: 5}, nil))
 	return b.reads("k", []byte("old"))
 }
 
@@ -485,7 +488,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 	c := reclaimCluster(t, 38)
 	a, data := c.nodes[0], content(1, 50*kib)
 	id := a.upload("k", data, 1)
-	var v version
+	var v model.Version
 	a.must(func(ctx context.Context, s *Store) error {
 		refs := []PartRef{{Number: 1, ETag: "etag"}}
 		_, all, err := s.readListedParts(ctx, testBucket, "k", id, refs)
@@ -493,7 +496,7 @@ func TestReplacedWhileItsUploadIsOpen(t *testing.T) {
 			return err
 		}
 		v, _, err = assembleParts(all, CompleteOptions{Parts: refs, Size: -1})
-		v.ID, v.Upload = completedVersionID(id, refs), id[:]
+		v.ID, v.Upload = model.CompletedVersionID(id, refs), id[:]
 		return err
 	})
 	v.Stamp = a.now()
@@ -551,7 +554,7 @@ func TestOrphans(t *testing.T) {
 	c.settle()
 	c.clean()
 	a.must(func(ctx context.Context, s *Store) error {
-		_, err := s.savePart(ctx, refs[2], uploadRow{}, partRow{}, nil, table.Write{Began: began})
+		_, err := s.savePart(ctx, refs[2], model.UploadRow{}, model.PartRow{}, nil, table.Write{Began: began})
 		if !errors.Is(err, ErrTooSlow) {
 			return fmt.Errorf("late attempt: %w", err)
 		}

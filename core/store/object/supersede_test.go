@@ -12,18 +12,19 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/store/block"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
 
 // batch is a version of an object as it travels, with its payload.
-func (n *testNode) batch(k Key, v version, data []byte) (rows []replica.Row) {
+func (n *testNode) batch(k Key, v model.Version, data []byte) (rows []replica.Row) {
 	n.c.T.Helper()
-	payload, err := n.store.rows.contents.EncodeRow(contentSortKey([]byte(k), block.Owner(v.ID), 0),
-		contentRow{Data: data})
+	payload, err := n.store.rows.Contents.EncodeRow(model.ContentSortKey([]byte(k), block.Owner(v.ID), 0),
+		model.ContentRow{Data: data})
 	if data != nil {
 		rows = append(rows, payload)
 	}
-	row, failed := n.store.rows.objects.EncodeRow([]byte(k), objectRow{Winner: v})
+	row, failed := n.store.rows.Objects.EncodeRow([]byte(k), model.ObjectRow{Winner: v})
 	if err = errors.Join(err, failed); err != nil {
 		n.c.T.Fatal(err)
 	}
@@ -31,11 +32,11 @@ func (n *testNode) batch(k Key, v version, data []byte) (rows []replica.Row) {
 }
 
 // merge applies an object version, with its payload, to one node alone, as a coordinator's late batch would.
-func (n *testNode) merge(k Key, v version, data []byte) {
+func (n *testNode) merge(k Key, v model.Version, data []byte) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, s *Store) error {
 		return n.local.Update(ctx, func(w kv.Writer) error {
-			return n.tables.ApplyInTx(w, pkOf(testBucket), n.batch(k, v, data))
+			return n.tables.Store.ApplyInTx(w, model.PartitionKeyOf(testBucket), n.batch(k, v, data))
 		})
 	})
 }
@@ -45,35 +46,37 @@ func (n *testNode) merge(k Key, v version, data []byte) {
 func TestOverwriteRecordsGarbage(t *testing.T) {
 	c := newTestCluster(t, 11, 0)
 	n := c.nodes[0]
-	small := func(id byte, stamp hlc.Stamp) version {
-		return version{ID: VersionID{id}, Stamp: stamp, State: stateComplete, Size: 1, Inline: true}
+	small := func(id byte, stamp hlc.Stamp) model.Version {
+		return model.Version{ID: VersionID{id}, Stamp: stamp, State: model.StateComplete, Size: 1, Inline: true}
 	}
-	large := func(id byte, stamp hlc.Stamp) version {
-		return version{ID: VersionID{id}, Stamp: stamp, State: stateComplete, Size: 1, BlockSize: 1}
+	large := func(id byte, stamp hlc.Stamp) model.Version {
+		return model.Version{ID: VersionID{id}, Stamp: stamp, State: model.StateComplete, Size: 1, BlockSize: 1}
 	}
 	for i, test := range []struct {
 		name     string
-		versions []version
+		versions []model.Version
 		payloads []byte // ids whose payloads stay
 		garbage  []byte // ids that become garbage
 	}{
-		{"inline by inline", []version{small(1, 1), small(2, 2)}, []byte{2}, nil},
-		{"inline by a lower stamp", []version{small(1, 2), small(2, 1)}, []byte{1}, nil},
-		{"inline by blocks", []version{small(1, 1), large(2, 2)}, nil, nil},
-		{"blocks by inline", []version{large(1, 1), small(2, 2)}, []byte{2}, []byte{1}},
-		{"blocks by blocks", []version{large(1, 1), large(2, 2)}, nil, []byte{1}},
-		{"blocks by a lower stamp", []version{large(1, 2), large(2, 1)}, nil, []byte{2}},
-		{"inline deleted", []version{small(1, 1), {ID: VersionID{2}, Stamp: 2, State: stateMarker}}, nil, nil},
-		{"blocks deleted", []version{large(1, 1), {ID: VersionID{2}, Stamp: 2, State: stateMarker}}, nil,
-			[]byte{1}},
-		{"inline under a marker", []version{{ID: VersionID{2}, Stamp: 2, State: stateMarker}, small(1, 1)}, nil,
+		{"inline by inline", []model.Version{small(1, 1), small(2, 2)}, []byte{2}, nil},
+		{"inline by a lower stamp", []model.Version{small(1, 2), small(2, 1)}, []byte{1}, nil},
+		{"inline by blocks", []model.Version{small(1, 1), large(2, 2)}, nil, nil},
+		{"blocks by inline", []model.Version{large(1, 1), small(2, 2)}, []byte{2}, []byte{1}},
+		{"blocks by blocks", []model.Version{large(1, 1), large(2, 2)}, nil, []byte{1}},
+		{"blocks by a lower stamp", []model.Version{large(1, 2), large(2, 1)}, nil, []byte{2}},
+		{"inline deleted", []model.Version{small(1, 1), {ID: VersionID{2}, Stamp: 2, State: model.StateMarker}}, nil,
 			nil},
-		{"stamped again", []version{large(1, 1), large(1, 2)}, nil, nil},
-		{"inline stamped again", []version{small(1, 1), small(1, 2)}, []byte{1}, nil},
-		{"lost, then stamped again", []version{large(1, 1), large(2, 2), large(1, 3)}, nil, []byte{1, 2}},
-		{"inline lost, then stamped again", []version{small(1, 1), small(2, 2), small(1, 3)}, []byte{1}, nil},
-		{"the same again", []version{large(1, 1), large(2, 2), large(1, 1)}, nil, []byte{1}},
-		{"empty blocks", []version{{ID: VersionID{1}, Stamp: 1, State: stateComplete, Multipart: true},
+		{"blocks deleted", []model.Version{large(1, 1), {ID: VersionID{2}, Stamp: 2, State: model.StateMarker}}, nil,
+			[]byte{1}},
+		{"inline under a marker", []model.Version{{ID: VersionID{2}, Stamp: 2, State: model.StateMarker}, small(1, 1)},
+			nil,
+			nil},
+		{"stamped again", []model.Version{large(1, 1), large(1, 2)}, nil, nil},
+		{"inline stamped again", []model.Version{small(1, 1), small(1, 2)}, []byte{1}, nil},
+		{"lost, then stamped again", []model.Version{large(1, 1), large(2, 2), large(1, 3)}, nil, []byte{1, 2}},
+		{"inline lost, then stamped again", []model.Version{small(1, 1), small(2, 2), small(1, 3)}, []byte{1}, nil},
+		{"the same again", []model.Version{large(1, 1), large(2, 2), large(1, 1)}, nil, []byte{1}},
+		{"empty blocks", []model.Version{{ID: VersionID{1}, Stamp: 1, State: model.StateComplete, Multipart: true},
 			small(2, 2)}, []byte{2}, nil},
 	} {
 		k, tag := Key(test.name), byte(i+1)
@@ -91,7 +94,7 @@ func TestOverwriteRecordsGarbage(t *testing.T) {
 			if got, want := rows.payloads[vid], bytes.IndexByte(test.payloads, id) >= 0; got != want {
 				t.Errorf("%s: payload of %d there: %v", test.name, id, got)
 			}
-			_, got := rows.garbage[string(garbageSortKey([]byte(k), vid))]
+			_, got := rows.garbage[string(model.GarbageSortKey([]byte(k), vid))]
 			if want := bytes.IndexByte(test.garbage, id) >= 0; got != want {
 				t.Errorf("%s: version %d in the garbage: %v", test.name, id, got)
 			}
@@ -136,12 +139,12 @@ func TestReadRepair(t *testing.T) {
 func TestWinnerWithoutContent(t *testing.T) {
 	c := newTestCluster(t, 13, 0)
 	n := c.nodes[0]
-	n.merge("k", version{ID: VersionID{1}, Stamp: 5, State: stateComplete, Size: 3, Inline: true}, nil)
+	n.merge("k", model.Version{ID: VersionID{1}, Stamp: 5, State: model.StateComplete, Size: 3, Inline: true}, nil)
 	err := n.do(func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "k"); return err })
 	if !errors.Is(err, replica.ErrLost) || errors.Is(err, ErrNoSuchKey) {
 		t.Errorf("content that is nowhere: %v", err)
 	}
-	v := version{ID: VersionID{2}, Stamp: 6, State: stateComplete, Size: 9, BlockSize: 9}
+	v := model.Version{ID: VersionID{2}, Stamp: 6, State: model.StateComplete, Size: 9, BlockSize: 9}
 	n.merge("lost", v, nil)
 	c.nodes[2].crash()
 	err = n.do(func(ctx context.Context, s *Store) error { _, err := get(ctx, s, "lost"); return err })
@@ -191,7 +194,8 @@ func TestLateOlderVersionLeavesNoPayload(t *testing.T) {
 		return err
 	})
 	c.Run(time.Second)
-	n.merge("k", version{ID: VersionID{1}, Stamp: 1, State: stateComplete, Size: 1, Inline: true}, []byte("x"))
+	n.merge("k", model.Version{ID: VersionID{1}, Stamp: 1, State: model.StateComplete, Size: 1, Inline: true},
+		[]byte("x"))
 	c.checkContentRows()
 }
 
@@ -200,7 +204,7 @@ func TestLateOlderVersionLeavesNoPayload(t *testing.T) {
 func TestListedClass(t *testing.T) {
 	c := newTestCluster(t, 17, 16*kib)
 	c.nodes[0].must(func(ctx context.Context, s *Store) error {
-		glacier := []Header{{HeaderClass, "GLACIER"}}
+		glacier := []Header{{Name: HeaderClass, Value: "GLACIER"}}
 		_, err := s.Put(ctx, plainBucket, "a", glacier, 1, newBody([]byte("x")), WriteOptions{})
 		for to, headers := range map[Key]*[]Header{"b": nil, "c": {}} {
 			if err == nil {
@@ -230,7 +234,8 @@ func TestCopies(t *testing.T) {
 	n := c.nodes[0]
 	small, large := content(1, 100), content(2, 700*kib)
 	n.must(func(ctx context.Context, s *Store) error {
-		_, err := s.Put(ctx, plainBucket, "small", []Header{{"Expires", "b"}}, 100, newBody(small), WriteOptions{})
+		_, err := s.Put(ctx, plainBucket, "small", []Header{{Name: "Expires", Value: "b"}}, 100, newBody(small),
+			WriteOptions{})
 		if err == nil {
 			_, err = put(ctx, s, "large", large)
 		}
@@ -248,7 +253,7 @@ func TestCopies(t *testing.T) {
 	}
 	for _, k := range []Key{"small", "large"} {
 		for _, to := range []Key{k, "copy of " + k} {
-			for _, h := range []*[]Header{nil, {{"x-amz-meta-c", "d"}}} {
+			for _, h := range []*[]Header{nil, {{Name: "x-amz-meta-c", Value: "d"}}} {
 				if err := copyTo(k, to, h); err != nil {
 					t.Fatal(err)
 				}

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -88,19 +89,19 @@ func (o *hugeObject) putParts(ctx context.Context, s *Store) error {
 		return err
 	}
 	first, other := block.HashOf(o.first), block.HashOf(o.other)
-	list := contentRow{Hashes: append(first[:], bytes.Repeat(other[:], hugePartBlocks-1)...)}
+	list := model.ContentRow{Hashes: append(first[:], bytes.Repeat(other[:], hugePartBlocks-1)...)}
 	return rt.Each(ctx, s.env, "part", 64, len(o.refs), func(ctx context.Context, i int) error {
-		ref := block.Ref{Owner: s.newID(), Bucket: testBucket, Key: string(o.k), Upload: o.id, Part: i + 1}
+		ref := block.Ref{Owner: model.NewID(s.env), Bucket: testBucket, Key: string(o.k), Upload: o.id, Part: i + 1}
 		for _, h := range []block.Hash{first, other} {
 			if err := s.blocks.AddReference(ctx, h, ref, nil); err != nil {
 				return err
 			}
 		}
-		row, err := s.rows.contents.EncodeRow(contentSortKey([]byte(o.k), ref.Owner, 0), list)
+		row, err := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(o.k), ref.Owner, 0), list)
 		if err != nil {
 			return err
 		}
-		p := partRow{Size: hugePartSize, ETag: newETag("0123"), BlockSize: block.SizeMax}
+		p := model.PartRow{Size: hugePartSize, ETag: model.NewETag("0123"), BlockSize: block.SizeMax}
 		info, err := s.savePart(ctx, ref, up, p, []replica.Row{row}, table.Write{})
 		o.refs[i] = PartRef{Number: info.Number, ETag: info.ETag}
 		return err
@@ -129,8 +130,8 @@ func (o *hugeObject) readInto(part int) func(context.Context, *Store) error {
 func (n *testNode) wantsLists(want int) {
 	n.c.T.Helper()
 	n.must(func(_ context.Context, s *Store) error {
-		return n.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
-			if got := len(s.rows.contents.SortKeys(r, nil, nil)); got != want {
+		return n.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
+			if got := len(s.rows.Contents.SortKeys(r, nil, nil)); got != want {
 				return fmt.Errorf("%s has %d block lists, want %d", n.Name, got, want)
 			}
 			return nil

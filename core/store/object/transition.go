@@ -9,54 +9,58 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 )
 
-// needsTransition reports whether a transition to class would change version v. A version that was written
+// NeedsTransition reports whether a transition to class would change version v. A version that was written
 // before the layout had an erasure code needs one even if it has that class already.
-func (s *Store) needsTransition(v version, class string) bool {
+func (s *Store) NeedsTransition(v model.Version, class string) bool {
 	now := StorageClassOf(v.Headers)
 	return lifecycle.ColderClass(now, class) != now || s.awaitsCoding(v)
 }
 
 // awaitsCoding reports whether v has blocks that could be erasure-coded, but are not.
-func (s *Store) awaitsCoding(v version) bool {
-	return !v.Coded && v.hasBlocks() && s.blocks.CodeEnabled()
+func (s *Store) awaitsCoding(v model.Version) bool {
+	return !v.Coded && v.HasBlocks() && s.blocks.CodeEnabled()
 }
 
-// transitionVersion moves a version to the storage class e.class, unless it has changed since the rules were
+// TransitionVersion moves a version to a storage class, unless it has changed since the rules were
 // evaluated. It first marks the version's block references as coded, and then amends the version. If it is
 // interrupted in between, the version is still due, and the next scan repeats both steps.
 //
 // Source: DESIGN.md, "Storage classes".
-func (s *Store) transitionVersion(ctx context.Context, b *bucket.Bucket, e *expiredItem) error {
-	name := e.name
+func (s *Store) TransitionVersion(ctx context.Context, b *bucket.Bucket, k Key, due model.VersionRef,
+	class string) error {
+	name := due.Name
 	if name == "" && b.Versioning != bucket.Unversioned {
 		name = NullVersion
 	}
-	v, f, err := s.readRowState(ctx, b.ID, e.key, name, fetchObjectArgs{})
+	v, f, err := s.readRowState(ctx, b.ID, k, name, model.FetchObjectArgs{})
 	if err != nil {
 		return err
 	}
 	f.Close()
-	if !v.exists() || v.head() != e.head {
-		return errStateChanged
+	if !v.Exists() || v.Head() != due.Head {
+		return model.ErrStateChanged
 	}
+
 	coded := s.awaitsCoding(v)
 	if coded {
-		switch err := s.markBlocksCoded(ctx, b.ID, e.key, v); {
+		switch err := s.markBlocksCoded(ctx, b.ID, k, v); {
 		case errors.Is(err, migration.ErrSyncing):
 			// Replicas can lack references for as long as a migration takes, which is no failure of the lifecycle
 			// job. The version stays due for the next scan.
-			return errStateChanged
+			return model.ErrStateChanged
 		case err != nil:
 			return err
 		}
 	}
-	edit := s.startVersionEdit(ctx, b.ID, e.key, name)
+
+	edit := s.startVersionEdit(ctx, b.ID, k, name)
 	edit.onlyID = v.ID
-	change := func(v *version) {
-		v.Class = lifecycle.ColderClass(StorageClassOf(v.Headers), e.class)
-		v.Headers, v.Coded, v.Cause = WithStorageClass(v.Headers, v.Class), v.Coded || coded, CauseTransition
+	change := func(v *model.Version) {
+		v.Class = lifecycle.ColderClass(StorageClassOf(v.Headers), class)
+		v.Headers, v.Coded, v.Cause = WithStorageClass(v.Headers, v.Class), v.Coded || coded, model.CauseTransition
 	}
 	if name == "" {
 		return s.amendUnversioned(ctx, edit, change)
@@ -65,20 +69,21 @@ func (s *Store) transitionVersion(ctx context.Context, b *bucket.Bucket, e *expi
 }
 
 // markBlocksCoded marks all block references of a version as coded, one block list segment at a time.
-func (s *Store) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v version) error {
+func (s *Store) markBlocksCoded(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
 	lists := &Object{bucket: b, key: k, nearestLists: true}
-	for _, p := range v.partList() {
-		blocks := blockCount(p.Size, v.blockSize(p))
-		for first := 0; first < blocks; first += segmentBlocks {
-			segment, err := s.readBlockListSegment(ctx, lists, segmentID{p.Owner, first / segmentBlocks})
+	for _, p := range v.PartList() {
+		blocks := model.BlockCount(p.Size, v.BlockSizeOf(p))
+		for first := 0; first < blocks; first += model.SegmentBlocks {
+			segment, err := s.readBlockListSegment(ctx, lists,
+				model.SegmentID{Owner: p.Owner, Number: first / model.SegmentBlocks})
 			if err != nil {
 				return err
 			}
-			hashes := make([]block.Hash, min(segmentBlocks, blocks-first))
+			hashes := make([]block.Hash, min(model.SegmentBlocks, blocks-first))
 			for i := range hashes {
 				var ok bool
-				if hashes[i], ok = hashInSegment(segment, blockPosition{block: i}); !ok {
-					return fmt.Errorf("block list of object %s is too short: %w", quoteKey(k), block.ErrCorrupt)
+				if hashes[i], ok = model.HashInSegment(segment, model.BlockPosition{Block: i}); !ok {
+					return fmt.Errorf("block list of object %s is too short: %w", model.QuoteKey(k), block.ErrCorrupt)
 				}
 			}
 			if err := s.blocks.MarkCoded(ctx, p.Owner, hashes); err != nil {

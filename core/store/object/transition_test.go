@@ -33,7 +33,7 @@ func overwritesThatWereTransitioned(t *testing.T, mutants ...string) (wrong int)
 		})
 		// The outcome of a transition that races with a write may be unknown.
 		_ = a.do(func(ctx context.Context, s *Store) error {
-			done, err := s.ExpirePage(ctx, b, a.Env.Wall(), nil)
+			done, err := nodeOf(s).expirer.ExpirePage(ctx, b, a.Env.Wall(), nil)
 			transitions += done.Transitions
 			return err
 		})
@@ -64,7 +64,7 @@ func TestTransitionSparesOverwrite(t *testing.T) {
 
 // TestUploadIDCarriesCoding checks that a standard upload cannot get the ID of a coded one by chance.
 func TestUploadIDCarriesCoding(t *testing.T) {
-	if coded := (UploadID{1}).withCoding(true); !coded.isCoded() || coded.withCoding(false).isCoded() {
-		t.Errorf("%v and %v", coded, coded.withCoding(false))
+	if coded := (UploadID{1}).WithCoding(true); !coded.IsCoded() || coded.WithCoding(false).IsCoded() {
+		t.Errorf("%v and %v", coded, coded.WithCoding(false))
 	}
 }

@@ -1,45 +1,22 @@
 package object
 
 import (
-	"encoding/hex"
 	"errors"
 	"io"
 	"time"
 
-	"granary/core/lib/hlc"
 	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
 )
 
 // Limits of the object model. Sizes are in bytes.
 const (
-	KeyMax      = 1024     // maximum length of an object key
-	PartMax     = 10_000   // highest part number, and maximum number of parts per upload
-	PartSizeMin = 5 << 20  // minimum size of every part except the last
-	ObjectMax   = 5 << 40  // maximum object size
-	PutMax      = 5 << 30  // maximum body size of one PutObject or UploadPart request
-	MetaMax     = 2 << 10  // maximum total size of user metadata names and values
-	InlineMax   = 32 << 10 // maximum size of an object stored inline instead of in blocks
-	PageMax     = 1000     // maximum number of entries per listing page
-	DeleteMax   = 1000     // maximum number of keys per DeleteObjects request
+	ObjectMax = 5 << 40 // maximum object size
+	PutMax    = 5 << 30 // maximum body size of one PutObject or UploadPart request
+	MetaMax   = 2 << 10 // maximum total size of user metadata names and values
+	PageMax   = 1000    // maximum number of entries per listing page
+	DeleteMax = 1000    // maximum number of keys per DeleteObjects request
 )
-
-// Key is an object's key: 1 to KeyMax bytes of UTF-8, leading slashes allowed.
-type Key string
-
-// VersionID is the internal ID of one version of an object, and the block owner of a single-part object. The
-// version ID that clients see is Info.VersionName.
-type VersionID [16]byte
-
-// String returns the id in hexadecimal.
-func (v VersionID) String() string { return hex.EncodeToString(v[:]) }
-
-// UploadID identifies a multipart upload. Clients see the result of String. It begins with the upload's timestamp,
-// so that the uploads of a key are listed oldest first.
-type UploadID [16]byte
-
-// String returns the id in hexadecimal.
-func (u UploadID) String() string { return hex.EncodeToString(u[:]) }
 
 // BodyDigests holds the ETag and checksums of a completely read body.
 type BodyDigests struct {
@@ -58,41 +35,6 @@ type Body interface {
 	Sums() (BodyDigests, error)
 	// SSEC returns the SSE-C key to encrypt the content with, or nil for no encryption.
 	SSEC() *ssec.Key
-}
-
-// Info is the metadata of an existing object or version.
-type Info struct {
-	Key     Key
-	Version VersionID
-	// VersionName is the client-visible S3 version ID. It is empty in an unversioned bucket.
-	VersionName string
-	Stamp       hlc.Stamp
-	Size        int64
-	ETag        string // without quotes; "md5-N" for a multipart object
-	Headers     []Header
-	Checksums   []Checksum
-	Parts       int // number of parts of a multipart object; 0 for a single-part object
-	// Encrypted is set for SSE-C objects. Their Checksums are available only if the key was provided.
-	Encrypted bool
-	// Lock is the version's retention and legal hold.
-	Lock LockState
-	// ExplicitDate is the modification date that the writer specified, in Unix seconds, or 0.
-	ExplicitDate int64
-}
-
-// Modified returns the object's Last-Modified time in UTC. S3 responses show it in whole seconds.
-func (i Info) Modified() time.Time { return modifiedTime(i.ExplicitDate, i.Stamp) }
-
-// ListEntry describes one object in a listing.
-type ListEntry struct {
-	Key      Key
-	Size     int64
-	ETag     string
-	Modified time.Time
-	Checksum string // checksum algorithm, or empty if the object has no checksum
-	// ChecksumType is FULL_OBJECT or COMPOSITE, or empty if the object has no checksum.
-	ChecksumType string
-	Class        string // storage class
 }
 
 // ListQuery requests one page of an object listing. Token, if not empty, is the NextToken of the previous
@@ -125,22 +67,6 @@ type GetOptions struct {
 	Ranged bool
 	// Version is the version ID to read, or empty for the current version.
 	Version string
-}
-
-// PartRef identifies an uploaded part in a CompleteUpload request.
-type PartRef struct {
-	Number    int
-	ETag      string
-	Checksums []Checksum // checksums repeated by the client; the part must have each of them
-}
-
-// PartInfo describes an uploaded part.
-type PartInfo struct {
-	Number    int
-	Size      int64
-	ETag      string
-	Modified  time.Time
-	Checksums []Checksum
 }
 
 // UploadInfo describes a multipart upload in progress.
@@ -206,9 +132,6 @@ type CopySource struct {
 
 // Errors returned by Store, for use with errors.Is.
 var (
-	ErrNoSuchKey      = errors.New("no such object")
-	ErrNoSuchUpload   = errors.New("no such upload")
-	ErrInvalidPart    = errors.New("invalid part")
 	ErrDeclaredSize   = errors.New("the object does not have the declared size")
 	ErrPartOrder      = errors.New("parts are not in ascending order")
 	ErrPartTooSmall   = errors.New("part too small")

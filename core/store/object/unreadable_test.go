@@ -13,6 +13,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/sched"
@@ -21,8 +22,8 @@ import (
 // corruptRow turns over a bit of a row of the node's store.
 func (n *testNode) corruptRow(id replica.TableID, sort []byte) {
 	n.c.T.Helper()
-	p := layout.PrefixOf(pkOf(testBucket))
-	key := slices.Concat([]byte{rowkey.First, byte(p >> 8), byte(p), byte(id)}, pkOf(testBucket), sort)
+	p := layout.PrefixOf(model.PartitionKeyOf(testBucket))
+	key := slices.Concat([]byte{rowkey.First, byte(p >> 8), byte(p), byte(id)}, model.PartitionKeyOf(testBucket), sort)
 	was := n.kv.Reader().Get(key)
 	draws := []uint64{0, 77} // the first record from key on, and the bit
 	n.kv.FlipValueBitFrom(key, func() uint64 { draw := draws[0]; draws = draws[1:]; return draw })
@@ -33,7 +34,7 @@ func (n *testNode) corruptRow(id replica.TableID, sort []byte) {
 
 // awaitRowRepair has the node find its rotten rows, and waits until they are repaired.
 func (n *testNode) awaitRowRepair() {
-	n.tables.StartScrub()
+	n.tables.Repairer.StartScrub()
 	n.c.Run(3 * time.Minute)
 }
 
@@ -84,9 +85,9 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		})
 		c.Run(20 * time.Second)
 		late.must(func(context.Context, *Store) error {
-			return late.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
-				start, end := partsRange("aborted", aborted, 0, PartMax)
-				attempt = late.store.rows.uploads.SortKeys(r, start, end)[0]
+			return late.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
+				start, end := model.PartsRange("aborted", aborted, 0, PartMax)
+				attempt = late.store.rows.Uploads.SortKeys(r, start, end)[0]
 				return nil
 			})
 		})
@@ -100,9 +101,9 @@ func TestStoryCorruptRowLeaksNoContent(t *testing.T) {
 		for _, k := range []string{"inline", "long", "parts"} {
 			late.corruptRow(replica.Object, []byte(k))
 		}
-		late.corruptRow(replica.Upload, uploadSortKey("aborted", aborted))
+		late.corruptRow(replica.Upload, model.UploadSortKey("aborted", aborted))
 		late.corruptRow(replica.Upload, attempt)
-		late.corruptRow(replica.Garbage, garbageSortKey([]byte("one"), one))
+		late.corruptRow(replica.Garbage, model.GarbageSortKey([]byte("one"), one))
 		late.awaitRowRepair()
 		c.heal()
 		late.awaitRowRepair()
@@ -145,11 +146,11 @@ func TestStoryCorruptUnacknowledgedPayload(t *testing.T) {
 		if err == nil || lonely == before {
 			t.Fatalf("the write went elsewhere: %v", err)
 		}
-		late.corruptRow(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
+		late.corruptRow(replica.Content, model.ContentSortKey([]byte("k"), block.Owner(lonely), 0))
 		if both {
 			late.corruptRow(replica.Object, []byte("k"))
 		}
-		late.tables.StartScrub()
+		late.tables.Repairer.StartScrub()
 		c.Run(time.Second)
 		c.heal()
 		late.awaitRowRepair()
@@ -180,8 +181,8 @@ func TestStoryCorruptUnacknowledgedVersion(t *testing.T) {
 	if err == nil || lonely == before {
 		t.Fatalf("the write went elsewhere: %v", err)
 	}
-	late.corruptRow(replica.Content, contentSortKey([]byte("k"), block.Owner(lonely), 0))
-	late.tables.StartScrub()
+	late.corruptRow(replica.Content, model.ContentSortKey([]byte("k"), block.Owner(lonely), 0))
+	late.tables.Repairer.StartScrub()
 	c.Run(time.Second)
 	c.heal()
 	late.awaitRowRepair()
@@ -202,14 +203,14 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 		})
 		c.Run(time.Second)
 		id, far := VersionID{9}, hlc.At(a.Env.Wall()).Add(time.Hour)
-		lonely.merge("k", version{ID: id, Stamp: far, State: stateComplete, Size: 1, Inline: true},
+		lonely.merge("k", model.Version{ID: id, Stamp: far, State: model.StateComplete, Size: 1, Inline: true},
 			[]byte("y"))
 		a.must(func(ctx context.Context, s *Store) error {
 			_, err := s.Head(ctx, testBucket, "k", "")
 			return err
 		})
 		c.Run(time.Second)
-		lonely.corruptRow(replica.Content, contentSortKey([]byte("k"), block.Owner(id), 0))
+		lonely.corruptRow(replica.Content, model.ContentSortKey([]byte("k"), block.Owner(id), 0))
 		for _, n := range c.nodes {
 			n.tables.Start()
 		}
@@ -230,7 +231,7 @@ func TestStoryRowSpreadsWithItsPayload(t *testing.T) {
 func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	c := reclaimBlocks(t, 52, kib)
 	a, b := c.nodes[0], c.nodes[1]
-	data := content(3, (segmentBlocks+10)*kib)
+	data := content(3, (model.SegmentBlocks+10)*kib)
 	var id UploadID
 	a.must(func(ctx context.Context, s *Store) (err error) {
 		if _, err = put(ctx, s, "k", []byte("old")); err == nil {
@@ -246,7 +247,7 @@ func TestStoryCorruptRowDuringUpload(t *testing.T) {
 	})
 	c.Run(10 * time.Second)
 	b.corruptRow(replica.Object, []byte("k"))
-	b.tables.StartScrub()
+	b.tables.Repairer.StartScrub()
 	c.Run(30 * time.Second)
 	a.Env.Go("go on", func() { told.Set(struct{}{}, nil) })
 	if err := c.Sched.RunUntil(time.Minute, func() bool { return uploaded }); err != nil {
@@ -280,13 +281,14 @@ func TestStoryCorruptOnTwoNodes(t *testing.T) {
 	for _, n := range c.nodes[:2] {
 		for _, k := range keys {
 			if k != "row" {
-				n.corruptRow(replica.Content, contentSortKey([]byte(k), block.Owner(objects[string(k)].Winner.ID), 0))
+				n.corruptRow(replica.Content, model.ContentSortKey([]byte(k),
+					block.Owner(objects[string(k)].Winner.ID), 0))
 			}
 			if k != "payload" {
 				n.corruptRow(replica.Object, []byte(k))
 			}
 		}
-		n.tables.StartScrub()
+		n.tables.Repairer.StartScrub()
 	}
 	c.Run(3 * time.Minute)
 	c.isolate(c.nodes[2])

@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/lib/kv"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
 
@@ -34,8 +35,8 @@ func TestUnsyncedReplicaCausesNoNullVersion(t *testing.T) {
 		t.Fatal("a write was acknowledged without a quorum")
 	}
 	empty.must(func(_ context.Context, s *Store) error {
-		return empty.tables.ViewLocal(pkOf(testBucket), func(r *replica.Reader) error {
-			row, found, err := s.rows.objects.Get(r, []byte("k"))
+		return empty.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
+			row, found, err := s.rows.Objects.Get(r, []byte("k"))
 			if !found || row.Winner.Versioning != bucket.Versioned {
 				t.Errorf("the replica has the row: %v, with versioning %v", found, row.Winner.Versioning)
 			}

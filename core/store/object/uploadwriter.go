@@ -15,6 +15,7 @@ import (
 	"granary/core/s3/ssec"
 	"granary/core/store/block"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -83,7 +84,7 @@ func (g *uploadWriter) cancelUnlessCommitted() {
 		g.boundedTasks.cancelAndWait()
 	}
 	if !g.commitSent {
-		g.s.releaseFailedUpload(g.references)
+		g.s.failedUploads.releaseReferences(g.references)
 	}
 }
 
@@ -120,7 +121,7 @@ type uploadWriter struct {
 	upload        *block.Upload
 	ref           block.Ref
 	key           *ssec.Key // SSE-C key for the blocks; nil for no encryption
-	scopeSize     int64     // content size in the blocks' cipherScope
+	scopeSize     int64     // content size in the blocks' CipherScope
 	blockCapacity int64     // plaintext bytes per block
 	hashes        []byte    // hashes of the current, incomplete block list segment
 	size          int64
@@ -238,7 +239,7 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 		return err
 	}
 	g.size += int64(len(buf.Data))
-	buf.Data = g.s.encryptMessage(g.key, cipherScope{g.ref, g.scopeSize}, len(g.blockList), buf.Data)
+	buf.Data = g.s.encryptMessage(g.key, model.CipherScope{Ref: g.ref, Size: g.scopeSize}, len(g.blockList), buf.Data)
 	h := block.HashOf(buf.Data)
 	g.s.env.Charge(rt.BLAKE3, len(buf.Data))
 	admitted, err := g.upload.Admit(ctx, h, buf, g.ref)
@@ -273,10 +274,10 @@ func (g *uploadWriter) addReference(ctx context.Context, h block.Hash, ref block
 func (g *uploadWriter) appendHash(h block.Hash) error {
 	g.hashes = append(g.hashes, h[:]...)
 	g.blockList = append(g.blockList, h)
-	if len(g.blockList)%segmentBlocks != 0 {
+	if len(g.blockList)%model.SegmentBlocks != 0 {
 		return nil
 	}
-	full, segment := contentRow{Hashes: g.hashes, Began: g.began}, len(g.blockList)/segmentBlocks-1
+	full, segment := model.ContentRow{Hashes: g.hashes, Began: g.began}, len(g.blockList)/model.SegmentBlocks-1
 	g.hashes = nil
 	g.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
 		return g.s.saveSegment(ctx, g.ref, segment, full)
@@ -348,8 +349,8 @@ func (g *uploadWriter) lastSegment() ([]replica.Row, error) {
 	if len(g.hashes) == 0 {
 		return nil, nil
 	}
-	sort := contentSortKey([]byte(g.ref.Key), g.ref.Owner, (len(g.blockList)-1)/segmentBlocks)
-	row, err := g.s.rows.contents.EncodeRow(sort, contentRow{Hashes: g.hashes})
+	sort := model.ContentSortKey([]byte(g.ref.Key), g.ref.Owner, (len(g.blockList)-1)/model.SegmentBlocks)
+	row, err := g.s.rows.Contents.EncodeRow(sort, model.ContentRow{Hashes: g.hashes})
 	return []replica.Row{row}, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/replica"
@@ -24,17 +25,14 @@ type Usage struct {
 	Metadata int64
 }
 
-// typicalRowBytes approximates the encoded size of an object, version or part row, excluding stored headers.
-const typicalRowBytes = 128
-
 // PartQuotaBytes returns the metadata size, in bytes, that quotas count for one uploaded part of a key, in
 // addition to the part's content.
-func PartQuotaBytes(k Key) int64 { return replica.RowCharge(len(k), typicalRowBytes) }
+func PartQuotaBytes(k Key) int64 { return model.PartCharge(k) }
 
 // EstimateQuotaBytes approximates the metadata size, in bytes, that quotas count for one row of an object, a
 // version, a delete marker or an upload. The exact number is only known once the row is encoded.
 func EstimateQuotaBytes(k Key, headers []Header) int64 {
-	size := typicalRowBytes
+	size := model.TypicalRowBytes
 	for _, h := range headers {
 		size += len(h.Name) + len(h.Value)
 	}
@@ -52,7 +50,8 @@ func (u Usage) Add(o Usage) Usage {
 //
 // Errors: *quorum.Error. Cost: 1 round trip, regardless of the number of objects.
 func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
-	all, err := s.tables.Usage(ctx, pkOf(b), "usage of bucket "+b.String(), table.UsageSpan{Table: replica.Object},
+	all, err := s.tables.Usage(ctx, model.PartitionKeyOf(b), "usage of bucket "+b.String(),
+		table.UsageSpan{Table: replica.Object},
 		table.UsageSpan{Table: replica.Version}, table.UsageSpan{Table: replica.Upload})
 	if err != nil {
 		return Usage{}, err
@@ -65,16 +64,16 @@ func (s *Store) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
 //
 // Cost: a few hundred rows and digests, regardless of the number of objects.
 func (s *Store) LocalUsage(b bucket.BucketID) (u Usage, ok bool, err error) {
-	pk := pkOf(b)
+	pk := model.PartitionKeyOf(b)
 	view, err := s.topology.View(layout.PrefixOf(pk))
 	if err != nil || !slices.Contains(view.ReadSet().Nodes, s.env.Self()) {
 		return u, false, err
 	}
-	err = s.tables.ViewLocal(pk, func(r *replica.Reader) error {
+	err = s.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
 		if ok = migration.AdmitRead(s.env, r.Records(), view.Plan()) == nil; ok {
-			objects := s.tables.LocalUsage(r, replica.Object, nil, nil)
-			versions := s.tables.LocalUsage(r, replica.Version, nil, nil)
-			u = combineUsage(objects, versions, s.tables.LocalUsage(r, replica.Upload, nil, nil))
+			objects := s.tables.Store.LocalUsage(r, replica.Object, nil, nil)
+			versions := s.tables.Store.LocalUsage(r, replica.Version, nil, nil)
+			u = combineUsage(objects, versions, s.tables.Store.LocalUsage(r, replica.Upload, nil, nil))
 		}
 		return nil
 	})

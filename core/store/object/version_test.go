@@ -10,11 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"granary/core/lib/codec"
-	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -335,7 +333,7 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	for _, size := range []int{10, 50 * kib} {
 		k := Key(fmt.Sprint(size))
 		data := string(content(1, size))
-		ahead := version{ID: VersionID{1}, Stamp: a.now().Add(time.Second), State: stateMarker,
+		ahead := model.Version{ID: VersionID{1}, Stamp: a.now().Add(time.Second), State: model.StateMarker,
 			Versioning: bucket.Versioned}
 		for _, n := range c.nodes {
 			n.merge(k, ahead, nil)
@@ -513,35 +511,6 @@ func TestVersionReadsAtEachConsistency(t *testing.T) {
 	c.heal()
 	a.expect("k", old, "old", "", "new")
 	c.checkContentRows()
-}
-
-// TestOrderOfVersions: ids, and the sort keys of rows, have the order of the writes.
-func TestOrderOfVersions(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		draw := func(name string) version {
-			v := version{ID: genID(t), Stamp: hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)),
-				Versioning: bucket.Versioned}
-			h := replica.Head{Stamp: v.Stamp, ID: v.ID}
-			for range rapid.IntRange(0, 2).Draw(t, "conditional writes") {
-				h = h.Next(hlc.Stamp(rapid.IntRange(1, 3).Draw(t, name)), genID(t))
-			}
-			return v.named(h)
-		}
-		a, b := draw("a"), draw("b")
-		order := a.head().Compare(b.head())
-		if got := bytes.Compare(b.sortKey("k"), a.sortKey("k")); got != order {
-			t.Fatalf("%+v and %+v: order %d, sort keys %d", a, b, order, got)
-		}
-		if sort, err := versionSortKey("k", a.s3VersionID()); err != nil || !bytes.Equal(sort, a.sortKey("k")) {
-			t.Fatalf("%q leads to %x, %v", a.s3VersionID(), sort, err)
-		}
-	})
-}
-
-// named is the version that a write with a head makes.
-func (v version) named(h replica.Head) version {
-	v.ID = h.ID
-	return v.withHead(h)
 }
 
 // TestListVersionsWhileReplaced: each object from before versioning is in every listing, also if a version

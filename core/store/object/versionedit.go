@@ -12,6 +12,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -24,21 +25,23 @@ type versionEdit struct {
 	bucket bucket.BucketID
 	key    Key
 	name   string
-	// onlyCurrent makes the edit fail with errStateChanged unless the version is the key's current version.
+	// onlyCurrent makes the edit fail with ErrStateChanged unless the version is the key's current version.
 	onlyCurrent bool
 	// onlyNoncurrent makes it fail likewise unless the current version is newer.
 	onlyNoncurrent bool
-	// onlyID, if not zero, makes an amendment fail with errStateChanged unless the row holds this version. A null
+	// onlyID, if not zero, makes an amendment fail with ErrStateChanged unless the row holds this version. A null
 	// version and an unversioned object can be replaced under the same name.
 	onlyID VersionID
 	// currentRead is a read of the object row that runs concurrently with the first round trip of decideVersionEdit.
-	currentRead *rt.Future[version]
+	currentRead *rt.Future[model.Version]
 	// result is the version row after the edit, or the row that caused the edit to fail.
 	result versionWithContent
 }
 
 // appliesTo reports whether v satisfies e.onlyID.
-func (e *versionEdit) appliesTo(v *version) bool { return e.onlyID == VersionID{} || v.ID == e.onlyID }
+func (e *versionEdit) appliesTo(v *model.Version) bool {
+	return e.onlyID == VersionID{} || v.ID == e.onlyID
+}
 
 // startVersionEdit creates a version edit and starts its read of the object row.
 func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, name string) *versionEdit {
@@ -46,13 +49,14 @@ func (s *Store) startVersionEdit(ctx context.Context, b bucket.BucketID, k Key, 
 }
 
 // startCurrentRead runs readCurrentVersion in the background, followed by confirmCurrentVersion if confirm is set.
-func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key, confirm bool) *rt.Future[version] {
-	read := rt.NewFuture[version](s.env)
+func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key,
+	confirm bool) *rt.Future[model.Version] {
+	read := rt.NewFuture[model.Version](s.env)
 	s.group.Go("read current version", func(context.Context) error {
-		var v version
+		var v model.Version
 		err := rt.Guard(s.env, "read current version", func() (err error) {
 			v, err = s.readCurrentVersion(ctx, b, k)
-			if err == nil && confirm && v.isListable() {
+			if err == nil && confirm && v.IsListable() {
 				err = s.confirmCurrentVersion(ctx, b, k, v)
 			}
 			return err
@@ -63,12 +67,12 @@ func (s *Store) startCurrentRead(ctx context.Context, b bucket.BucketID, k Key, 
 	return read
 }
 
-// confirmCurrentVersion returns errStateChanged if an object row lags behind the row of its version. After an
+// confirmCurrentVersion returns ErrStateChanged if an object row lags behind the row of its version. After an
 // interrupted deletion it still names the deleted version, although an older one is about to become current.
-func (s *Store) confirmCurrentVersion(ctx context.Context, b bucket.BucketID, k Key, current version) error {
-	row, err := s.readVersion(ctx, b, k, current.rowVersionID())
-	if err == nil && current.outdatedBy(row.version) {
-		return errStateChanged
+func (s *Store) confirmCurrentVersion(ctx context.Context, b bucket.BucketID, k Key, current model.Version) error {
+	row, err := s.readVersion(ctx, b, k, current.RowVersionID())
+	if err == nil && current.OutdatedBy(row.Version) {
+		return model.ErrStateChanged
 	}
 	return err
 }
@@ -76,18 +80,18 @@ func (s *Store) confirmCurrentVersion(ctx context.Context, b bucket.BucketID, k 
 // decideVersionEdit changes a version row with a conditional write, unless change or the version's lock forbids it.
 // A refusal reveals the version's latest change, so that change is finished before the error is returned.
 //
-// Errors: as updateRowConditionally; ErrLocked; errStateChanged; ErrNoSuchVersion if the version was already deleted.
+// Errors: as updateRowConditionally; ErrLocked; ErrStateChanged; ErrNoSuchVersion if the version was already deleted.
 // Cost: 2 round trips.
-func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change func(*version) error) error {
+func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change func(*model.Version) error) error {
 	s = s.atLevel(table.ReadAfterWrite) // the outcome must not depend on the level that the client chose
 	decide := func() (err error) {
-		e.result, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *version) error {
+		e.result, err = s.updateRowConditionally(ctx, e.bucket, e.key, e.name, func(v *model.Version) error {
 			now := *v
 			v.Bypass, v.Pending = false, true
 			if err := change(v); err != nil {
 				return err
 			}
-			return s.rows.checkLockAllowsChange(e.key, now, *v)
+			return s.rows.CheckLockAllowsChange(e.key, now, *v)
 		}, func(found versionWithContent) error { return s.prepareObjectRowForEdit(ctx, e, found) })
 		return err
 	}
@@ -95,18 +99,18 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 	// A version that a conditional write created may exist only in a proposal for the object row. A missing
 	// row is therefore believed only after such proposals are resolved.
 	err := decide()
-	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && isConditionalVersionID(e.name) {
+	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && model.IsConditionalVersionID(e.name) {
 		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
 			err = decide()
 		}
 	}
 
-	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == stateRemoved) {
-		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.version), err)
+	if err != nil && (e.result.Pending || e.onlyCurrent && e.result.State == model.StateRemoved) {
+		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.Version), err)
 	}
 
 	// Replicas check the lock against their own clocks, and may refuse what this node's clocks allowed.
-	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == refusedVersionChange {
+	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == model.RefusedVersionChange {
 		err = fmt.Errorf("%w: refused by replicas: %s", ErrLocked, r.Msg)
 	}
 	return err
@@ -120,19 +124,20 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 	switch {
 	case err != nil:
 		return err
-	case e.onlyCurrent && (!now.exists() || now.rowVersionID() != e.name):
-		return errStateChanged
-	case e.onlyNoncurrent && !(now.isListable() && now.newerThan(found.version)):
-		return errStateChanged
+	case e.onlyCurrent && (!now.Exists() || now.RowVersionID() != e.name):
+		return model.ErrStateChanged
+	case e.onlyNoncurrent && !(now.IsListable() && now.NewerThan(found.Version)):
+		return model.ErrStateChanged
 	case found.Versioning != bucket.Versioned || found.Amended != (replica.Head{}) ||
-		now.head().Compare(found.head()) >= 0:
+		now.Head().Compare(found.Head()) >= 0:
 		return nil
 	}
-	rows, err := s.buildRows(e.key, found.version)
+	rows, err := s.rows.BuildRows(e.key, found.Version)
 	if err != nil {
 		return err
 	}
-	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + quoteKey(e.key), PK: pkOf(e.bucket),
+	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + model.QuoteKey(e.key),
+		PK:     model.PartitionKeyOf(e.bucket),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: slices.Concat(found.content, rows)}}})
 	return err
 }
@@ -142,8 +147,9 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 // Errors: as reconcileObjectRow. Cost: 1 round trip, and one more if the current version was deleted.
 func (s *Store) applyEditToObjectRow(ctx context.Context, e *versionEdit) error {
 	now, err := e.currentRead.Get(ctx)
-	for ; err == nil && now.outdatedBy(e.result.version); now, err = s.readCurrentVersion(ctx, e.bucket, e.key) {
-		if err := s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err, errStateChanged) {
+	for ; err == nil && now.OutdatedBy(e.result.Version); now, err = s.readCurrentVersion(ctx, e.bucket, e.key) {
+		if err := s.updateOutdatedObjectRow(ctx, e.bucket, e.key, now, e.result); !errors.Is(err,
+			model.ErrStateChanged) {
 			return err
 		}
 	}
@@ -156,13 +162,13 @@ func (s *Store) applyEditToObjectRow(ctx context.Context, e *versionEdit) error 
 // editVersion amends an existing version, and also the object row if the version is current.
 //
 // Errors: as decideVersionEdit; *DeleteMarkerError. Cost: 3 round trips.
-func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*version)) error {
-	err := s.decideVersionEdit(ctx, e, func(v *version) error {
-		if !v.exists() {
-			return v.notFoundError(e.key, e.name)
+func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*model.Version)) error {
+	err := s.decideVersionEdit(ctx, e, func(v *model.Version) error {
+		if !v.Exists() {
+			return notFoundError(*v, e.key, e.name)
 		}
 		if !e.appliesTo(v) {
-			return errStateChanged
+			return model.ErrStateChanged
 		}
 		change(v)
 		return nil
@@ -173,7 +179,7 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*ve
 	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEditToObjectRow(ctx, e) },
 		func(ctx context.Context) error { return s.saveLockedVersion(ctx, e) })
 	if err != nil {
-		return quorum.WrapPartialFailure("version of object "+quoteKey(e.key), err)
+		return quorum.WrapPartialFailure("version of object "+model.QuoteKey(e.key), err)
 	}
 	s.clearPendingLater(e.bucket, []*versionEdit{e})
 	return nil
@@ -185,23 +191,23 @@ func (s *Store) saveLockedVersion(ctx context.Context, e *versionEdit) error {
 	if !e.result.LockChanged {
 		return nil
 	}
-	row, err := s.rows.versions.EncodeRow(e.result.sortKey(e.key), objectRow{Winner: e.result.version})
+	row, err := s.rows.Versions.EncodeRow(e.result.SortKey(e.key), model.ObjectRow{Winner: e.result.Version})
 	if err != nil {
 		return err
 	}
 	rows := append(slices.Clone(e.result.content), row)
-	return s.saveRows(ctx, e.bucket, "lock of object "+quoteKey(e.key), rows...)
+	return s.saveRows(ctx, e.bucket, "lock of object "+model.QuoteKey(e.key), rows...)
 }
 
 // clearPending clears the Pending mark in the version rows of edits that have been applied.
 func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*versionEdit) error {
-	w := table.Write{Subject: "versions", PK: pkOf(b)}
+	w := table.Write{Subject: "versions", PK: model.PartitionKeyOf(b)}
 	for _, e := range edits {
-		v := e.result.version
+		v := e.result.Version
 		v.Pending = false
 		w.Items = append(w.Items, table.WriteItem{With: e.result.content, Unvoted: true,
 			Voted: func(stamp hlc.Stamp) ([]replica.Row, error) {
-				row, err := s.rows.versions.EncodeRow(v.sortKey(e.key), objectRow{Winner: v, Applied: stamp})
+				row, err := s.rows.Versions.EncodeRow(v.SortKey(e.key), model.ObjectRow{Winner: v, Applied: stamp})
 				return []replica.Row{row}, err
 			}})
 	}

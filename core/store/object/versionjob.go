@@ -8,6 +8,7 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/rt"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
 
@@ -22,35 +23,6 @@ const (
 	// versionJobTasks is the number of rows repaired concurrently.
 	versionJobTasks = 16
 )
-
-// flagObjectRowIfStale flags an object row for background repair if it disagrees with the key's local version
-// rows, and clears the flag otherwise. This catches unacknowledged writes that arrive after a version change
-// has finished. A corrupt row must not fail the merge of another row, so a read error only sets the flag.
-func (r *Tables) flagObjectRowIfStale(tx *replica.Tx, key []byte) {
-	if tx.Origin() != replica.Bootstrap { // during bootstrap, version rows arrive long after the object row
-		differs, err := r.isObjectRowStale(&tx.Reader, Key(key))
-		r.objects.SetFlag(tx, key, differs || err != nil)
-	}
-}
-
-// isObjectRowStale reports whether the local object row of a key is outdated or hides a newer version.
-func (r *Tables) isObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
-	object, _, err := r.objects.Get(reader, []byte(k))
-	now := object.Winner
-	if err == nil && now.isListable() {
-		var row objectRow
-		if row, _, err = r.versions.Get(reader, now.sortKey(k)); now.outdatedBy(row.Winner) {
-			return true, nil
-		}
-	}
-	if err != nil {
-		return false, err
-	}
-	null, _, nullErr := r.versions.Get(reader, nullSortKey(k))
-	newest, err := r.nextLiveVersion(reader, nullSortKey(k))
-	hides := now.hidesNewerVersion(null.Winner) || now.hidesNewerVersion(newest) || now.missedWriteOf(newest)
-	return hides, errors.Join(nullErr, err)
-}
 
 // versionRepairJob repairs the object and version rows that remain flagged on this node.
 type versionRepairJob struct {
@@ -71,9 +43,9 @@ func (j *versionRepairJob) runPass(ctx context.Context) error {
 	seen := map[string]bool{}
 	var due []func(context.Context) error
 	for _, kind := range []struct {
-		table  replica.Table[objectRow]
+		table  replica.Table[model.ObjectRow]
 		repair func(context.Context, replica.Address) error
-	}{{j.s.rows.versions, j.s.finishPendingVersionEdit}, {j.s.rows.objects, j.s.repairObjectRow}} {
+	}{{j.s.rows.Versions, j.finishPendingVersionEdit}, {j.s.rows.Objects, j.repairObjectRow}} {
 		flagged, err := kind.table.FlaggedRows(j.s.tables.Store)
 		if err != nil {
 			return err
@@ -103,61 +75,61 @@ func (j *versionRepairJob) runPass(ctx context.Context) error {
 
 // finishPendingVersionEdit completes an amendment or deletion of a version that its coordinator abandoned: it
 // updates the object row and clears the version's Pending mark.
-func (s *Store) finishPendingVersionEdit(ctx context.Context, at replica.Address) error {
-	var local objectRow
-	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at replica.Address) error {
+	var local model.ObjectRow
+	err := j.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
-		if local, _, err = s.rows.versions.Get(&tx.Reader, at.Sort); err == nil {
-			s.rows.versions.SetFlag(tx, at.Sort, local.Winner.Pending)
+		if local, _, err = j.s.rows.Versions.Get(&tx.Reader, at.Sort); err == nil {
+			j.s.rows.Versions.SetFlag(tx, at.Sort, local.Winner.Pending)
 		}
 		return err
 	})
 	if err != nil || !local.Winner.Pending {
 		return err
 	}
-	e := &versionEdit{bucket: bucketOf(at.PK), key: objectKeyOf(at.Sort)}
-	if e.result, err = s.readVersion(ctx, e.bucket, e.key, local.Winner.rowVersionID()); err != nil {
+	e := &versionEdit{bucket: model.BucketOf(at.PK), key: model.ObjectKeyOf(at.Sort)}
+	if e.result, err = j.s.readVersion(ctx, e.bucket, e.key, local.Winner.RowVersionID()); err != nil {
 		return err
 	}
 	if e.result.State == 0 { // anti-entropy will either copy the row to the other replicas or remove it here
 		return nil
 	}
-	if err := s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.version); err != nil {
+	if err := j.s.reconcileObjectRow(ctx, e.bucket, e.key, e.result.Version); err != nil {
 		return err
 	}
-	return s.clearPending(ctx, e.bucket, []*versionEdit{e})
+	return j.s.clearPending(ctx, e.bucket, []*versionEdit{e})
 }
 
 // repairObjectRow resets an object row to a copy of its key's newest version. The row stays flagged until this
 // replica's object and version rows agree.
-func (s *Store) repairObjectRow(ctx context.Context, at replica.Address) error {
-	b, k := bucketOf(at.PK), Key(at.Sort)
+func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Address) error {
+	b, k := model.BucketOf(at.PK), Key(at.Sort)
 	differs := false
-	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+	err := j.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
 		tx := rows(at.PK)
-		if differs, err = s.rows.isObjectRowStale(&tx.Reader, k); err == nil {
-			s.rows.objects.SetFlag(tx, at.Sort, differs)
+		if differs, err = j.s.rows.IsObjectRowStale(&tx.Reader, k); err == nil {
+			j.s.rows.Objects.SetFlag(tx, at.Sort, differs)
 		}
 		return err
 	})
 	if err != nil || !differs {
 		return err
 	}
-	if err := s.reconcileObjectRow(ctx, b, k, version{}); err != nil {
+	if err := j.s.reconcileObjectRow(ctx, b, k, model.Version{}); err != nil {
 		return err
 	}
-	now, err := s.readCurrentVersion(ctx, b, k)
+	now, err := j.s.readCurrentVersion(ctx, b, k)
 	if err != nil {
 		return err
 	}
-	newest, err := s.newestVersion(ctx, b, k, nullSortKey(k))
-	if err == nil && now.missedWriteOf(newest.version) {
-		return s.restoreMissingObjectRow(ctx, at, newest.version)
+	newest, err := j.s.newestVersion(ctx, b, k, model.NullSortKey(k))
+	if err == nil && now.MissedWriteOf(newest.Version) {
+		return j.restoreMissingObjectRow(ctx, at, newest.Version)
 	}
-	if err != nil || !now.hidesNewerVersion(newest.version) {
+	if err != nil || !now.HidesNewerVersion(newest.Version) {
 		return err
 	}
-	if err := s.replaceObjectRow(ctx, b, k, now, newest); !errors.Is(err, errStateChanged) {
+	if err := j.s.replaceObjectRow(ctx, b, k, now, newest); !errors.Is(err, model.ErrStateChanged) {
 		return err
 	}
 	return nil
@@ -166,14 +138,14 @@ func (s *Store) repairObjectRow(ctx context.Context, at replica.Address) error {
 // restoreMissingObjectRow stores locally the object row that was originally written together with version v. The row
 // must keep its original head, because later conditional writes are ordered after it. Other replicas might
 // refuse such an old row, so each replica does this itself or receives the row through anti-entropy.
-func (s *Store) restoreMissingObjectRow(ctx context.Context, at replica.Address, v version) error {
-	return s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+func (j *versionRepairJob) restoreMissingObjectRow(ctx context.Context, at replica.Address, v model.Version) error {
+	return j.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
-		local, _, err := s.rows.versions.Get(&tx.Reader, v.sortKey(Key(at.Sort)))
+		local, _, err := j.s.rows.Versions.Get(&tx.Reader, v.SortKey(Key(at.Sort)))
 		// without the version row, its content is not on this replica
-		if err != nil || local.Winner.head() != v.head() {
+		if err != nil || local.Winner.Head() != v.Head() {
 			return err
 		}
-		return s.rows.objects.Merge(tx, at.Sort, objectRow{Winner: v})
+		return j.s.rows.Objects.Merge(tx, at.Sort, model.ObjectRow{Winner: v})
 	})
 }

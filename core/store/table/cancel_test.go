@@ -19,7 +19,7 @@ func TestAfterCommitRunsDespiteCancellation(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		ctx, cancel := n.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
-		err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		err := n.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			rows(markPK).AfterCommit(func() { ran = true })
 			return mergeUnchecked(rows(markPK), n.marks, "k", mark{Stamp: 5})
 		})

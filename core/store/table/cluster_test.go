@@ -162,7 +162,7 @@ func (c *testCluster) do(n *testNode, f func(ctx context.Context)) int {
 func (c *testCluster) mergeRows(n *testNode, tab replica.Table[mark], pk []byte, rows marks) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
+		err := n.tables.Store.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 			for _, k := range rows.keys() {
 				if err := mergeUnchecked(of(pk), tab, k, rows[k]); err != nil {
 					return err
@@ -195,7 +195,7 @@ func (c *testCluster) localRows(n *testNode, tab replica.Table[mark], pk []byte)
 	c.T.Helper()
 	all := marks{}
 	c.do(n, func(context.Context) {
-		err := n.tables.ViewLocal(pk, func(r *replica.Reader) error {
+		err := n.tables.Store.ViewLocal(pk, func(r *replica.Reader) error {
 			return tab.Scan(r, nil, nil, func(sort []byte, v mark) bool {
 				all[string(sort)] = v
 				return true

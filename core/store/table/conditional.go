@@ -120,7 +120,7 @@ func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, su
 // eachPending calls f for each local row that has a pending conditional write, until f returns false.
 func (t *Tables) eachPending(f func(replica.RowQuery, replica.Acceptor) bool) error {
 	all := rowkey.RangeOfPrefixes(0, 0xffff)
-	return t.store.View(func(r kv.Reader) error { return t.Registry().EachPending(r, all, f) })
+	return t.store.View(func(r kv.Reader) error { return t.Store.Registry().EachPending(r, all, f) })
 }
 
 // EachProposedRow calls f for each row of a table that this node has accepted as the proposal of a conditional
@@ -141,7 +141,7 @@ func EachProposedRow[T any](t *Tables, of replica.Table[T], f func(at replica.Ad
 
 // newCoordinator returns a coordinator of conditional writes that reaches the replicas through r.
 func (t *Tables) newCoordinator(r conditional.Replicas) *conditional.Coordinator {
-	return conditional.New(conditional.Config{Env: t.env, Clock: t.clock, Registry: t.Registry(), Replicas: r,
+	return conditional.New(conditional.Config{Env: t.env, Clock: t.clock, Registry: t.Store.Registry(), Replicas: r,
 		Topology: t.topology, Quorum: t.quorum, ExpectedDelay: t.expectedDelay, HasFeature: t.hasFeature})
 }
 

@@ -259,7 +259,7 @@ func TestConditionalAcrossPurgeMarks(t *testing.T) {
 			n := c.nodes[random.IntN(3)]
 			c.Sched.After(time.Duration(i)*200*time.Millisecond, func() {
 				n.Env.Go("purge", func() {
-					err := n.tables.AdoptPurgeMark(n.Env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
+					err := n.tables.Store.AdoptPurgeMark(n.Env.Background(), layout.PrefixOf(markPK), mark+hlc.Stamp(i))
 					if err != nil {
 						t.Error(err)
 					}
@@ -506,7 +506,7 @@ func TestConditionalReachesAll(t *testing.T) {
 	})
 	c.Run(time.Second)
 	c.do(missed, func(context.Context) {
-		err := missed.tables.ViewLocal(markPK, func(r *replica.Reader) error {
+		err := missed.tables.Store.ViewLocal(markPK, func(r *replica.Reader) error {
 			l, _, err := missed.locks.Get(r, lockRow.Sort)
 			if l.Holder != 1 {
 				t.Error("the replica still lacks it")

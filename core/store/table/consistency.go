@@ -205,7 +205,7 @@ func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quor
 	for _, reply := range replies {
 		var keys [][]byte
 		for _, row := range reply.Value.Rows {
-			s, err := t.Registry().Schema(row.Table)
+			s, err := t.Store.Registry().Schema(row.Table)
 			if err != nil {
 				return err
 			}
@@ -216,7 +216,7 @@ func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quor
 		if reply.Node == to || len(keys) == 0 {
 			continue
 		}
-		if err := t.OfferRows(ctx, to, reply.Node, keys); err != nil {
+		if err := t.Repairer.OfferRows(ctx, to, reply.Node, keys); err != nil {
 			return err
 		}
 	}
@@ -227,7 +227,7 @@ func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quor
 // and returns the newest version timestamp among these rows.
 func (f *FetchResult) newestVotedStamp() (voted bool, newest hlc.Stamp, err error) {
 	for _, row := range f.sortedRows() {
-		s, err := f.tables.Registry().Schema(row.Table)
+		s, err := f.tables.Store.Registry().Schema(row.Table)
 		if err != nil {
 			return false, 0, err
 		}
@@ -279,7 +279,7 @@ func (f *FetchResult) isContainedIn(have []replica.Row) (bool, error) {
 		values[rowKey{row.Table, string(row.Sort)}] = row.Value
 	}
 	for _, row := range f.sortedRows() {
-		s, err := f.tables.Registry().Schema(row.Table)
+		s, err := f.tables.Store.Registry().Schema(row.Table)
 		if err != nil {
 			return false, err
 		}

@@ -78,7 +78,7 @@ func (c *testCluster) put(n *testNode, v cell) {
 func (c *testCluster) transact(n *testNode, f func(*replica.Tx) error) {
 	c.T.Helper()
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error { return f(rows(markPK)) })
+		err := n.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error { return f(rows(markPK)) })
 		if err != nil {
 			c.T.Error(err)
 		}

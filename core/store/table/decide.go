@@ -27,14 +27,14 @@ func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.P
 		return err
 	}
 	p, err := answerDespiteLoss(ctx, t, func() (replica.PaxosReply, error) {
-		return t.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
+		return t.Store.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
 	})
 	var refusal *replica.Refusal
 	if errors.As(err, &refusal) {
 		return &replica.FetchResponse{Code: refusal.Code, Msg: refusal.Msg}, nil
 	}
 	if err != nil {
-		return nil, t.ReportFutureStamp(from, err)
+		return nil, t.Repairer.ReportFutureStamp(from, err)
 	}
 	resp.PaxosReply = p
 	return resp, nil

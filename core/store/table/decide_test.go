@@ -16,7 +16,7 @@ func TestLearnOfMissingRow(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		req := &replica.PaxosRequest{Phase: replica.Learn, Row: lockRow, Ballot: replica.Ballot{Stamp: 1},
 			Proposal: &replica.Proposal{Rows: []replica.Row{}}, Plan: migration.Plan{Newest: 1, Anchor: 1}}
-		reply, err := n.tables.HandlePaxosRequest(ctx, req, n.tables.clock.Horizon(),
+		reply, err := n.tables.Store.HandlePaxosRequest(ctx, req, n.tables.clock.Horizon(),
 			func(*replica.Reader) error { return nil })
 		if err != nil || !reply.OK {
 			t.Errorf("got %+v and error %v, want success", reply, err)

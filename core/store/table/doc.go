@@ -37,8 +37,9 @@
 //  5. Global tables are read from the local copy, under a lease that bounds their staleness; see
 //     [Tables.AwaitLease]. A node without a lease can still read its own copy; see [ReadOptions].
 //
-// Package replica stores the rows of one node, package conditional coordinates conditional writes, package repair
-// delivers writes that a replica missed, and package gc purges tombstones. DESIGN.md describes the protocols.
+// Package replica stores the rows of one node (Tables.Store), package conditional coordinates conditional writes,
+// package repair delivers writes that a replica missed (Tables.Repairer), and package gc purges tombstones.
+// DESIGN.md describes the protocols.
 //
 // Sources: Dynamo (quorums, read repair); Shapiro et al., "Conflict-free Replicated Data Types".
 //

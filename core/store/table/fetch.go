@@ -255,7 +255,7 @@ func (t *Tables) fetchFromSet(ctx context.Context, view migration.View, wants la
 // never write the row again. Rows are checked separately, when they are joined.
 func (t *Tables) checkReplyStamps(resp *replica.FetchResponse, err error) (*replica.FetchResponse, error) {
 	if err == nil {
-		err = t.CheckBallot(resp.Promised.Max(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
+		err = t.Store.CheckBallot(resp.Promised.Max(replica.Ballot{Stamp: resp.Purged}), resp.Accepted)
 	}
 	return resp, err
 }
@@ -280,7 +280,7 @@ func (f *FetchResult) addReply(reply quorum.Reply[*replica.FetchResponse]) error
 		return reply.Err
 	}
 	if err := f.joinAll(reply.Value.Rows); err != nil {
-		return f.tables.ReportFutureStamp(reply.Node, err)
+		return f.tables.Repairer.ReportFutureStamp(reply.Node, err)
 	}
 	f.replies, f.purged = append(f.replies, reply), max(f.purged, reply.Value.Purged)
 	return nil
@@ -289,7 +289,7 @@ func (f *FetchResult) addReply(reply quorum.Reply[*replica.FetchResponse]) error
 // belowPurgeMark reports whether row is a tombstone that replicas may already have purged, so that its
 // absence needs no repair.
 func (f *FetchResult) belowPurgeMark(row replica.Row) bool {
-	s, err := f.tables.Registry().Schema(row.Table)
+	s, err := f.tables.Store.Registry().Schema(row.Table)
 	return err == nil && s.BelowPurgeMark(row.Value, f.purged)
 }
 
@@ -308,14 +308,14 @@ func (f *FetchResult) joinRow(row replica.Row) error {
 	if ok && bytes.Equal(have.Value, row.Value) {
 		return nil
 	}
-	if err := f.tables.CheckStamp(row); err != nil {
+	if err := f.tables.Store.CheckStamp(row); err != nil {
 		return err
 	}
 	if !ok {
 		f.rows[key] = row
 		return nil
 	}
-	s, err := f.tables.Registry().Schema(row.Table)
+	s, err := f.tables.Store.Registry().Schema(row.Table)
 	if err != nil {
 		return err
 	}
@@ -475,7 +475,7 @@ func (f *FetchResult) prunedCopy() *FetchResult {
 // join. The voted rows come last so that their hooks can see the other rows.
 func (f *FetchResult) buildRepairBatch(lacks []replica.Row) []replica.Row {
 	isVoted := func(row replica.Row) bool {
-		s, err := f.tables.Registry().Schema(row.Table)
+		s, err := f.tables.Store.Registry().Schema(row.Table)
 		return err == nil && s.Voted()
 	}
 	rows := make([]replica.Row, 0, len(lacks)+1)
@@ -514,7 +514,8 @@ func (f *FetchResult) readRepair(ctx context.Context) {
 		case err != nil:
 			t.env.Debug("read repair failed", "node", t.topology.Describe(reply.Node), "err", err)
 		case len(resp.Answers) > 0 && resp.Answers[0].Vote.toVote() == quorum.TooOld:
-			t.HintMissedWrite(reply.Node, f.view) // only anti-entropy can deliver rows below the closed timestamp
+			t.Repairer.HintMissedWrite(reply.Node,
+				f.view) // only anti-entropy can deliver rows below the closed timestamp
 		}
 	}
 }

@@ -211,10 +211,10 @@ func TestFutureGCMarksAreRejected(t *testing.T) {
 	c.do(a, func(ctx context.Context) {
 		near := a.tables.clock.MergeLimit().Add(time.Second)
 		for _, at := range []hlc.Stamp{near, hlc.StampMax, math.MaxUint64} {
-			if err := a.tables.AdoptPurgeMark(ctx, prefix, at); !errors.Is(err, hlc.ErrAhead) {
+			if err := a.tables.Store.AdoptPurgeMark(ctx, prefix, at); !errors.Is(err, hlc.ErrAhead) {
 				t.Errorf("purge mark %v: %v", at, err)
 			}
-			err := a.tables.AdoptGCStates(ctx, []replica.GCState{{Prefix: prefix, Closed: at}}, false)
+			err := a.tables.Store.AdoptGCStates(ctx, []replica.GCState{{Prefix: prefix, Closed: at}}, false)
 			if !errors.Is(err, hlc.ErrAhead) {
 				t.Errorf("closed timestamp %v: %v", at, err)
 			}

@@ -85,7 +85,7 @@ func (c *testCluster) write(n *testNode, id byte) (stamp hlc.Stamp) {
 // storedWrite is the write that a node has in the cell, 0 if there is no row.
 func (c *testCluster) storedWrite(n *testNode) (id byte) {
 	c.do(n, func(context.Context) {
-		err := n.tables.ViewLocal(markPK, func(r *replica.Reader) error {
+		err := n.tables.Store.ViewLocal(markPK, func(r *replica.Reader) error {
 			v, _, err := n.cells.Get(r, []byte("k"))
 			id = v.Write
 			return err
@@ -151,7 +151,7 @@ func (c *testCluster) syncPair(from, with *testNode) {
 }
 
 func (n *testNode) sync(ctx context.Context, with *testNode) error {
-	_, err := n.tables.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+	_, err := n.tables.Repairer.Sync(ctx, with.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 		migration.SourceRequirement{},
 		func(context.Context, int) error { return nil })
 	return err
@@ -276,7 +276,7 @@ func TestAbandonedCopyDoesNotStopCollection(t *testing.T) {
 	c.mustCollect(a, c.stamp()-1)
 	source := c.gcState(a)
 	c.do(copier, func(ctx context.Context) {
-		if err := copier.tables.AdoptGCStates(ctx, []replica.GCState{source}, false); err != nil {
+		if err := copier.tables.Store.AdoptGCStates(ctx, []replica.GCState{source}, false); err != nil {
 			t.Error(err)
 		}
 	})
@@ -420,7 +420,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	c.mustCollect(n, old+1)
 	c.setGuard(n, migration.Guard{Newest: 2, Synced: 2})
 	c.do(n, func(ctx context.Context) {
-		if dropped, err := n.tables.DropMovedRows(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
+		if dropped, err := n.tables.Store.DropMovedRows(ctx, 0, 0xffff, 2, 100); err != nil || dropped == 0 {
 			t.Errorf("dropped %d, %v", dropped, err)
 		}
 	})
@@ -438,12 +438,12 @@ func TestGlobalCopyAdoptsNoGCState(t *testing.T) {
 	c := newTestCluster(t, 2, true)
 	a, b, p := c.nodes[0], c.nodes[1], layout.PrefixOf(replica.GlobalPK())
 	c.do(a, func(ctx context.Context) {
-		err := a.tables.AdoptGCStates(ctx, []replica.GCState{{Prefix: p, Closed: 9, Watermark: 9}}, true)
+		err := a.tables.Store.AdoptGCStates(ctx, []replica.GCState{{Prefix: p, Closed: 9, Watermark: 9}}, true)
 		if err != nil {
 			t.Error(err)
 		}
 	})
-	c.takeOver(b, a, b.tables.GlobalRanges())
+	c.takeOver(b, a, b.tables.Store.GlobalRanges())
 	c.Run(2 * time.Minute)
 	c.do(b, func(context.Context) {
 		err := b.store.View(func(r kv.Reader) error {
@@ -469,9 +469,9 @@ func TestNewRowsReadNoGCState(t *testing.T) {
 		counted := &gcCountingStore{Store: n.store}
 		c.do(n, func(ctx context.Context) {
 			rows := replica.NewStore(replica.StoreConfig{Env: n.Env, KV: counted, Clock: n.tables.clock,
-				Registry: n.tables.Registry()})
+				Registry: n.tables.Store.Registry()})
 			row, err := n.cells.EncodeRow([]byte("k"), v)
-			if err = errors.Join(err, n.tables.Prepare(ctx), rows.Prepare(ctx)); err != nil {
+			if err = errors.Join(err, n.tables.Store.Prepare(ctx), rows.Prepare(ctx)); err != nil {
 				t.Error(err)
 			}
 			_, err = rows.Merge(ctx, replica.Batch{PK: markPK, Items: [][]replica.Row{{row}}, Origin: origin,
@@ -535,7 +535,7 @@ func BenchmarkApply(b *testing.B) {
 		stamp := map[string]hlc.Stamp{"new": closed + 1, "old": closed - 1}[name]
 		b.Run(name, func(b *testing.B) {
 			c.do(n, func(ctx context.Context) {
-				if err := n.tables.Prepare(ctx); err != nil {
+				if err := n.tables.Store.Prepare(ctx); err != nil {
 					b.Error(err)
 				}
 				row, err := n.cells.EncodeRow([]byte("k"), cell{stamp, 1})
@@ -543,7 +543,7 @@ func BenchmarkApply(b *testing.B) {
 					b.Error(err)
 				}
 				for b.Loop() {
-					err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+					err := n.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 						if _, err := rows(markPK).MergeFrom(replica.AntiEntropy, []replica.Row{row}); err != nil {
 							return err
 						}

@@ -140,7 +140,7 @@ func (f *gcFaultRun) loseStore() {
 			migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(w)
 			return nil
 		})
-		if err := errors.Join(err, n.tables.Prepare(ctx)); err != nil {
+		if err := errors.Join(err, n.tables.Store.Prepare(ctx)); err != nil {
 			f.T.Error(err)
 		}
 	})

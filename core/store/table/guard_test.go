@@ -102,7 +102,7 @@ func (c *layoutChange) take(from int) (err error) {
 func (c *layoutChange) has(name string) (has bool) {
 	n := c.nodes[2]
 	c.do(n, func(context.Context) {
-		err := n.tables.ViewLocal(markPK, func(r *replica.Reader) (err error) {
+		err := n.tables.Store.ViewLocal(markPK, func(r *replica.Reader) (err error) {
 			_, has, err = n.marks.Get(r, []byte(name))
 			return err
 		})

@@ -99,7 +99,7 @@ func (t *Tables) localHeartbeat() (p heartbeat, err error) {
 			p.Newest = g.Newest
 			p.Since, p.Synced = g.GlobalSyncRange()
 		}
-		p.Rows = t.GlobalDigest(r).Fingerprint()
+		p.Rows = t.Store.GlobalDigest(r).Fingerprint()
 		return nil
 	})
 	if err == nil {
@@ -350,7 +350,7 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 	start, set := l.t.env.Now(), view.ReadSet()
 	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step,
 		Salvage: set.Salvage}
-	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.GlobalRanges(), source,
+	_, err = l.t.Repairer.TakeOver(ctx, voter, l.t.Store.GlobalRanges(), source,
 		func(context.Context, int) error { return nil })
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w within %v", quorum.ErrSilent, catchUpTimeout)

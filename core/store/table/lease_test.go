@@ -63,11 +63,11 @@ func TestHeartbeatCoversAllRows(t *testing.T) {
 	}
 	c.mergeRows(n, n.lists, replica.GlobalPK(), rows)
 	err := n.store.View(func(r kv.Reader) error {
-		scope, want := n.tables.MerkleView(r), merkle.Digest{}
-		for _, at := range n.tables.GlobalRanges() {
+		scope, want := n.tables.Store.MerkleView(r), merkle.Digest{}
+		for _, at := range n.tables.Store.GlobalRanges() {
 			want = want.Add(scope.Digest(at))
 		}
-		if got := n.tables.GlobalDigest(r); got != want || got.Rows != int64(len(rows)) {
+		if got := n.tables.Store.GlobalDigest(r); got != want || got.Rows != int64(len(rows)) {
 			t.Errorf("%v, want %v", got, want)
 		}
 		return nil

@@ -16,7 +16,7 @@ import (
 
 // answerDespiteLoss is Repairer.RunDespiteLoss for a request that overwrites no row unread.
 func answerDespiteLoss[R any](ctx context.Context, t *Tables, answer func() (R, error)) (resp R, err error) {
-	err = t.RunDespiteLoss(ctx, nil, func() (err error) {
+	err = t.Repairer.RunDespiteLoss(ctx, nil, func() (err error) {
 		resp, err = answer()
 		return err
 	})
@@ -29,8 +29,8 @@ func (t *Tables) mergeDespiteLoss(ctx context.Context, b replica.Batch) (answers
 		return b.Origin == replica.Coordinator && slices.ContainsFunc(slices.Concat(b.Items...),
 			func(row replica.Row) bool { return row.Table == table && bytes.Equal(row.Sort, at.Sort) })
 	}
-	err = t.RunDespiteLoss(ctx, overwrites, func() (err error) {
-		answers, err = t.Merge(ctx, b)
+	err = t.Repairer.RunDespiteLoss(ctx, overwrites, func() (err error) {
+		answers, err = t.Store.Merge(ctx, b)
 		return err
 	})
 	return answers, err
@@ -47,7 +47,7 @@ var methodDiscardRow = rpc.NewMethod[discardRowRequest, discardRowResponse]("tab
 
 func (t *Tables) handleDiscardRow(ctx context.Context, _ rt.NodeID, req *discardRowRequest) (*discardRowResponse,
 	error) {
-	return &discardRowResponse{}, t.DiscardIfReplaceable(ctx, req.Key)
+	return &discardRowResponse{}, t.Repairer.DiscardIfReplaceable(ctx, req.Key)
 }
 
 // DiscardLostRow has the replicas of a row discard it if it is beyond repair, and its table lets clients replace it.

@@ -95,7 +95,7 @@ func (t *Tables) handleListPage(ctx context.Context, _ rt.NodeID, req *pageReque
 
 // listLocalPage answers a listing's queries from this node's copy. offline is ReadOptions.Offline.
 func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bool) (*pageResponse, error) {
-	s, err := t.Registry().Schema(req.Table)
+	s, err := t.Store.Registry().Schema(req.Table)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Queries {
 			lo, hi := replica.NewReader(r, req.PK).KeyBounds(req.Table, ask.Start, ask.End)
-			err := t.Registry().EachPending(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
+			err := t.Store.Registry().EachPending(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
 				a replica.Acceptor) bool {
 				if a.Accepted != nil {
 					all = append(all, row)

@@ -174,7 +174,9 @@ func (c *paxosCluster) read(n *testNode, level Consistency) (l lock) {
 
 func (c *paxosCluster) raisePurgeMark(mark hlc.Stamp, at ...*testNode) {
 	for _, n := range at {
-		c.do(n, func(ctx context.Context) { c.require(n.tables.AdoptPurgeMark(ctx, layout.PrefixOf(markPK), mark)) })
+		c.do(n, func(ctx context.Context) {
+			c.require(n.tables.Store.AdoptPurgeMark(ctx, layout.PrefixOf(markPK), mark))
+		})
 	}
 }
 

@@ -62,7 +62,7 @@ func TestOfferedTombstonesArePurgedInBatches(t *testing.T) {
 	b.tables.store = commits
 	c.syncPair(b, a)
 	c.do(b, func(context.Context) {
-		err := b.tables.ViewLocal(markPK, func(r *replica.Reader) error {
+		err := b.tables.Store.ViewLocal(markPK, func(r *replica.Reader) error {
 			if left := len(b.cells.SortKeys(r, nil, nil)); left > 0 || commits.n > 3 {
 				t.Errorf("%d transactions, and %d of %d markers are left", commits.n, left, markers)
 			}

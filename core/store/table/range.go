@@ -147,7 +147,7 @@ func (t *Tables) readLocalRanges(req *rangesRequest) (*rangesResponse, error) {
 // readLocalRange returns the leading rows of a range that fit into the byte budget, and deducts their size from
 // it. The first range of a request returns at least one row, if it has any.
 func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, first bool) (part rangeRows, err error) {
-	s, err := t.Registry().Schema(req.Table)
+	s, err := t.Store.Registry().Schema(req.Table)
 	if err != nil {
 		return part, err
 	}

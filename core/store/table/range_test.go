@@ -248,7 +248,7 @@ func TestAfterCommit(t *testing.T) {
 	c.do(n, func(ctx context.Context) {
 		ran := 0
 		change := func(fail error) error {
-			return n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			return n.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 				tx := rows(markPK)
 				tx.AfterCommit(func() { ran++ })
 				tx.Records().Put([]byte("\x01own"), []byte("x"))

@@ -37,7 +37,7 @@ func (t *Tables) handleResolvePending(ctx context.Context, _ rt.NodeID,
 			return err
 		}
 		for _, in := range req.Ranges {
-			if err := t.Registry().EachPending(r, in, func(row replica.RowQuery, _ replica.Acceptor) bool {
+			if err := t.Store.Registry().EachPending(r, in, func(row replica.RowQuery, _ replica.Acceptor) bool {
 				rows = append(rows, row)
 				return len(rows) <= conditional.PendingMax
 			}); err != nil {

@@ -67,8 +67,11 @@ type Config struct {
 // Tables is a node's entry point to the replicated tables. It coordinates quorum reads and writes, and serves
 // the node's local rows to other coordinators.
 type Tables struct {
-	*replica.Store
-	*repair.Repairer
+	// Store holds this node's own rows. Its methods never contact another node.
+	Store *replica.Store
+	// Repairer brings those rows up to date with the other replicas, and repairs the unreadable ones.
+	Repairer *repair.Repairer
+
 	env             rt.Env
 	store           kv.Store
 	uncountedStore  kv.Store
@@ -160,10 +163,10 @@ func New(c Config) *Tables {
 // Start starts the background work: anti-entropy, lease renewal for the global tables, the row scrub, row
 // repair, recovery of abandoned conditional writes, and garbage collection.
 func (t *Tables) Start() {
-	t.StartAntiEntropy()
+	t.Repairer.StartAntiEntropy()
 	t.group.Keep("global lease", t.lease.run)
 	t.group.Keep("persist lease age", t.lease.persistAgeLoop)
-	t.StartRowRepair()
+	t.Repairer.StartRowRepair()
 	t.recovery.Start(t.group)
 	t.collector.Start(t.group)
 }

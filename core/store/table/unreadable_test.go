@@ -24,7 +24,7 @@ func (n *testNode) corruptRow(t testing.TB, key []byte) {
 // repairRows starts the row repair of every node.
 func (c *testCluster) repairRows() {
 	for _, n := range c.nodes {
-		c.do(n, func(context.Context) { n.tables.StartRowRepair() })
+		c.do(n, func(context.Context) { n.tables.Repairer.StartRowRepair() })
 	}
 }
 

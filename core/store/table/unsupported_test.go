@@ -49,7 +49,7 @@ func (n *testNode) storedCell(pk []byte, sort string) []byte {
 
 func (c *testCluster) putCellAt(n *testNode, pk []byte, sort string, v cell) {
 	c.do(n, func(ctx context.Context) {
-		err := n.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		err := n.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 			return mergeUnchecked(rows(pk), n.cells, sort, v)
 		})
 		if err != nil {
@@ -66,8 +66,8 @@ func TestUnsupportedRowIsNeverReplaced(t *testing.T) {
 		c.repairRows()
 		a := c.nodes[0]
 		unchanged := c.putNewer(a, cell{c.stamp(), 1})
-		c.do(a, func(context.Context) { a.tables.StartScrub() })
-		if c.Run(time.Minute); a.tables.UnsupportedRowError() == nil {
+		c.do(a, func(context.Context) { a.tables.Repairer.StartScrub() })
+		if c.Run(time.Minute); a.tables.Store.UnsupportedRowError() == nil {
 			t.Error("the scrub did not report the row")
 		}
 		c.write(a, 2)
@@ -77,7 +77,7 @@ func TestUnsupportedRowIsNeverReplaced(t *testing.T) {
 			}
 			a.Env.Sleep(ctx, time.Minute)
 			err := a.store.Update(ctx, func(w kv.Writer) error { migration.Guard{Newest: 7}.Put(w); return nil })
-			if _, failed := a.tables.DropMovedRows(ctx, 0, 0xffff, 7, 10); err != nil || failed != nil {
+			if _, failed := a.tables.Store.DropMovedRows(ctx, 0, 0xffff, 7, 10); err != nil || failed != nil {
 				t.Error(err, failed)
 			}
 		})

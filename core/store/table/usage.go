@@ -47,7 +47,7 @@ func (t *Tables) handleUsage(_ context.Context, _ rt.NodeID, req *usageRequest) 
 		}
 		at := replica.NewReader(r, req.PK)
 		for _, s := range req.Spans {
-			resp.Usage = append(resp.Usage, t.LocalUsage(at, s.Table, s.Start, s.End))
+			resp.Usage = append(resp.Usage, t.Store.LocalUsage(at, s.Table, s.Start, s.End))
 		}
 		return nil
 	})

@@ -132,7 +132,7 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
 	answers, err := t.mergeDespiteLoss(ctx, b)
 	if err != nil {
-		return nil, t.ReportFutureStamp(from, err)
+		return nil, t.Repairer.ReportFutureStamp(from, err)
 	}
 	resp := &writeResponse{Answers: make([]wireAnswer, len(answers))}
 	for i, a := range answers {
@@ -362,7 +362,7 @@ func (t *Tables) broadcastWrite(ctx context.Context, a *writeAttempt, pending []
 			func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 				resp, err := send(rpc.WithPriority(ctx, priority), to, req)
 				if err != nil {
-					t.HintMissedWrite(to, view)
+					t.Repairer.HintMissedWrite(to, view)
 				}
 				return resp, err
 			})
@@ -431,7 +431,8 @@ func (t *Tables) tallyReply(reply quorum.Reply[*writeResponse], tallies []*quoru
 	for n, tally := range tallies {
 		answer := writeVoteOf(reply, n)
 		if answer.Head > t.clock.Horizon() { // a retry above this timestamp would be rejected
-			answer = quorum.WriteAnswer{Vote: quorum.Failed, Err: t.ReportFutureStamp(reply.Node, hlc.ErrAhead)}
+			answer = quorum.WriteAnswer{Vote: quorum.Failed,
+				Err: t.Repairer.ReportFutureStamp(reply.Node, hlc.ErrAhead)}
 		}
 		t.env.Sometimes("a replica answered too old", answer.Vote == quorum.TooOld)
 		t.env.Sometimes("a replica answered superseded", answer.Vote == quorum.Superseded)

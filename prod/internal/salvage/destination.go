@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"unicode"
 
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/prod/internal/durable"
 )
 
@@ -93,7 +93,7 @@ func (d *destination) finish(err error) error {
 
 // writeObject writes the file of an entry, and updates the entry with the outcome. It returns only the errors that
 // would affect other objects too.
-func (d *destination) writeObject(ctx context.Context, e *Entry, extents iter.Seq[object.SalvagedExtent]) (err error) {
+func (d *destination) writeObject(ctx context.Context, e *Entry, extents iter.Seq[model.SalvagedExtent]) (err error) {
 	if folder, ok := strings.CutSuffix(e.Key, "/"); ok && *e.Size == 0 && !e.Noncurrent {
 		e.Path, err = d.makeDirs(splitKey("objects", e.Bucket, folder))
 	} else {
@@ -111,7 +111,7 @@ func (d *destination) writeObject(ctx context.Context, e *Entry, extents iter.Se
 	return err
 }
 
-func (d *destination) writeTemp(ctx context.Context, e *Entry, extents iter.Seq[object.SalvagedExtent]) (err error) {
+func (d *destination) writeTemp(ctx context.Context, e *Entry, extents iter.Seq[model.SalvagedExtent]) (err error) {
 	f, err := d.createFile(tempName)
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // TestHostileKeys checks rule 5.
@@ -26,7 +26,7 @@ func TestHostileKeys(t *testing.T) {
 	paths := map[string]string{}
 	for _, key := range keys {
 		e := Entry{Result: Recovered, Bucket: "b", Key: key, Size: new(int64(len(key)))}
-		extents := slices.Values([]object.SalvagedExtent{{Size: *e.Size, Data: []byte(key)}})
+		extents := slices.Values([]model.SalvagedExtent{{Size: *e.Size, Data: []byte(key)}})
 		if err := d.writeObject(t.Context(), &e, extents); err != nil {
 			t.Fatalf("%.40q: %v", key, err)
 		}

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // ManifestName is the file in the destination that has one Entry per line, in JSON.
@@ -44,7 +44,7 @@ type Entry struct {
 }
 
 // newEntry returns the entry of a version, on the assumption that its content can be read.
-func newEntry(bucket string, v object.SalvagedVersion) Entry {
+func newEntry(bucket string, v model.SalvagedVersion) Entry {
 	e := Entry{Result: Recovered, Bucket: bucket, Key: string(v.Key), Noncurrent: v.Noncurrent}
 	if v.Err != nil {
 		return e
@@ -61,7 +61,7 @@ func newEntry(bucket string, v object.SalvagedVersion) Entry {
 }
 
 // addMissing records an unreadable extent. The first one determines the reason.
-func (e *Entry) addMissing(x object.SalvagedExtent) {
+func (e *Entry) addMissing(x model.SalvagedExtent) {
 	switch n := len(e.Missing); {
 	case n > 0 && e.Missing[n-1][1] == x.Offset:
 		e.Missing[n-1][1] += x.Size

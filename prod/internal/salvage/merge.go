@@ -13,14 +13,14 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/store/block"
 	"granary/core/store/block/local"
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
 
 var errRowLost = errors.New("the metadata of this key is lost; it may also have been deleted recently")
 
-// mergedSource implements object.SalvageSource by joining the rows of all nodes.
+// mergedSource implements model.SalvageSource by joining the rows of all nodes.
 //
 // A node's stores are consulted from the newest to the oldest, and only until one has a reliable answer. Joining
 // every snapshot would revive the objects whose tombstones have been collected since.
@@ -80,7 +80,7 @@ func (m *mergedSource) isUsable(s *store) bool {
 	return s.SalvageReader != nil
 }
 
-// NextKey implements object.SalvageSource.
+// NextKey implements model.SalvageSource.
 func (m *mergedSource) NextKey(from []byte) (next []byte) {
 	if i, _ := slices.BinarySearch(m.proposedKeys, string(from)); i < len(m.proposedKeys) {
 		next = []byte(m.proposedKeys[i])
@@ -114,11 +114,11 @@ func (s *store) readCopies(schema replica.Schema, key []byte) (rows [][]byte, ce
 	return rows, certain, failed
 }
 
-// ReadRow implements object.SalvageSource. The row is stale unless it equals the join of the reliable copies alone.
-func (m *mergedSource) ReadRow(key []byte) (result object.SalvagedRow) {
+// ReadRow implements model.SalvageSource. The row is stale unless it equals the join of the reliable copies alone.
+func (m *mergedSource) ReadRow(key []byte) (result model.SalvagedRow) {
 	schema, _, err := m.registry.ParseKey(key)
 	if err != nil {
-		return object.SalvagedRow{Err: err}
+		return model.SalvagedRow{Err: err}
 	}
 	var reliable []byte
 	var isKnown, inGap bool // whether some replica has an intact answer, and whether some store has none
@@ -180,7 +180,7 @@ func (m *mergedSource) ReadRow(key []byte) (result object.SalvagedRow) {
 	return result
 }
 
-// RowCopies implements object.SalvageSource.
+// RowCopies implements model.SalvageSource.
 func (m *mergedSource) RowCopies(key []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		schema, _, err := m.registry.ParseKey(key)
@@ -211,7 +211,7 @@ func (m *mergedSource) RowCopies(key []byte) iter.Seq2[[]byte, error] {
 	}
 }
 
-// ReadBlock implements object.SalvageSource. It searches every disk, whatever the layout and the metadata record.
+// ReadBlock implements model.SalvageSource. It searches every disk, whatever the layout and the metadata record.
 func (m *mergedSource) ReadBlock(h block.Hash) ([]byte, error) {
 	var failed error
 	content, err := m.blocks.RestoreBlock(h, func(yield func([]byte) bool) {

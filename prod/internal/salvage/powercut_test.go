@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/prod/internal/powercut"
 )
 
@@ -35,7 +35,7 @@ func TestPowerCutsInSalvage(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := Entry{Result: Recovered, Bucket: "b", Key: "key", Size: new(int64(len("content")))}
-	extents := slices.Values([]object.SalvagedExtent{{Size: *e.Size, Data: []byte("content")}})
+	extents := slices.Values([]model.SalvagedExtent{{Size: *e.Size, Data: []byte("content")}})
 	if err := d.finish(d.writeObject(t.Context(), &e, extents)); err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/prod/internal/encryption"
@@ -93,7 +94,7 @@ var ErrUnsupported = errors.New("this version cannot salvage it")
 func Run(ctx context.Context, from Sources, opts Options) (Summary, error) {
 	rows := &mergedSource{Sources: from, logf: opts.Logf}
 	bucketTables := bucket.RegisterTables(&rows.registry)
-	objectTables := object.RegisterTables(&rows.registry, bucketTables)
+	objectTables := model.RegisterTables(&rows.registry, bucketTables)
 	k2v.RegisterTables(&rows.registry, bucketTables) // for their proposals, which are among those of objects
 	defer rows.close()
 	if err := rows.open(); err != nil {
@@ -163,7 +164,7 @@ func findBuckets(rows *mergedSource, tables *bucket.Tables) (buckets map[string]
 	return buckets, items
 }
 
-func writeBucket(ctx context.Context, out *destination, name string, objects *object.Salvager, opts Options) error {
+func writeBucket(ctx context.Context, out *destination, name string, objects *model.Salvager, opts Options) error {
 	for v := range objects.Versions(opts.Versions) {
 		entry := newEntry(name, v)
 		switch extents, err := objects.Extents(v, opts.SSECKeys); {
@@ -187,7 +188,7 @@ func writeBucket(ctx context.Context, out *destination, name string, objects *ob
 }
 
 // recordGaps lists the key ranges of a bucket in which objects may be missing.
-func recordGaps(out *destination, name string, objects *object.Salvager, rows *mergedSource, versions bool) error {
+func recordGaps(out *destination, name string, objects *model.Salvager, rows *mergedSource, versions bool) error {
 	tables := []replica.TableID{replica.Object}
 	if versions {
 		tables = append(tables, replica.Version)

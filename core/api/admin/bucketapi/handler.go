@@ -16,7 +16,7 @@ import (
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
-	"granary/core/store/object"
+	"granary/core/store/object/expiry"
 	"granary/core/store/table"
 )
 
@@ -28,8 +28,8 @@ type Handler struct {
 	Keys    KeyStore
 	// Usage reports bucket usage. If nil, responses omit usage.
 	Usage UsageSource
-	// Objects is the cluster's object store. If nil, lifecycle previews are empty and objects count as private.
-	Objects ObjectReader
+	// Previews counts the effect of lifecycle rules. If nil, previews are empty.
+	Previews LifecyclePreviewer
 	// Lifecycle applies lifecycle rules on demand. If nil, such requests fail.
 	Lifecycle LifecycleRunner
 	// CodeEnabled reports whether the newest layout has an erasure code. If nil, it has none.
@@ -127,11 +127,11 @@ type UsageSource interface {
 	Usage(context.Context, bucket.BucketID) (quota.Usage, error)
 }
 
-// ObjectReader reads the metadata of objects. *object.Store implements it.
-type ObjectReader interface {
+// LifecyclePreviewer counts the effect of lifecycle rules. *expiry.Expirer implements it.
+type LifecyclePreviewer interface {
 	// PreviewExpiration counts the data that a bucket's lifecycle rules would delete, in one page of the
 	// bucket.
-	PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (object.ExpirationStats, error)
+	PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (expiry.Stats, error)
 }
 
 // WebhookStatusSource reports on the delivery of event notifications. *notification.Worker implements it.

@@ -40,10 +40,10 @@ func (h *Handler) PreviewLifecycle(r route.Request, q LifecyclePreviewQuery) (Li
 			"response")
 	}
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || h.Objects == nil {
+	if err != nil || h.Previews == nil {
 		return LifecyclePreview{}, err
 	}
-	part, err := h.Objects.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), from)
+	part, err := h.Previews.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), from)
 	return LifecyclePreview{Objects: part.Objects, Versions: part.Versions, Uploads: part.Uploads, Bytes: part.Bytes,
 		Transitions: part.Transitions, TransitionBytes: part.TransitionBytes, Next: hex.EncodeToString(part.Next)}, err
 }
@@ -69,7 +69,7 @@ func (h *Handler) PreviewLifecycleRule(r route.Request, in lifecycle.Rule) (out 
 		return out, err
 	}
 	b, err := h.Buckets.ByNameFromQuorum(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || h.Objects == nil {
+	if err != nil || h.Previews == nil {
 		return out, err
 	}
 	rule, expires := b.Lifecycle.AddedExpirations(in)
@@ -79,11 +79,11 @@ func (h *Handler) PreviewLifecycleRule(r route.Request, in lifecycle.Rule) (out 
 
 	// The preview runs twice: for today, and for the time by which the rule has reached every object.
 	b.Lifecycle = lifecycle.Rules{rule}
-	due, err := h.Objects.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), nil)
+	due, err := h.Previews.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), nil)
 	if err != nil {
 		return out, err
 	}
-	all, err := h.Objects.PreviewExpiration(r.Ctx, &b, rule.Horizon(h.Env.Wall()), nil)
+	all, err := h.Previews.PreviewExpiration(r.Ctx, &b, rule.Horizon(h.Env.Wall()), nil)
 	if err != nil {
 		return out, err
 	}

@@ -12,7 +12,7 @@ import (
 	"granary/core/layout"
 	"granary/core/layout/outage"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // ConnectGracePeriod is how long after startup a node reports disconnected peers as connecting rather than
@@ -53,7 +53,7 @@ func (h *Handler) faultTolerance(f nodeinfo.Process, c membership.Status) (*Faul
 		return nil, err
 	}
 	buckets = slices.DeleteFunc(buckets, func(b bucket.Bucket) bool {
-		e := c.Needs.CurrentFailuresAt(object.HashPrefixOf(b.ID))
+		e := c.Needs.CurrentFailuresAt(model.HashPrefixOf(b.ID))
 		return e.Reads+e.Writes == 0
 	})
 	for _, b := range buckets {

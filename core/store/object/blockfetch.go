@@ -1,0 +1,84 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"granary/core/lib/timing"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/transfer"
+)
+
+// blockFetcher reads the blocks of objects in the background.
+type blockFetcher struct {
+	env         rt.Env
+	group       *rt.Group
+	blocks      *block.Store
+	isBlockLost func(context.Context, block.Hash) bool // may be nil
+}
+
+// errFetchAborted is the result of a fetch task that panicked before producing a result.
+var errFetchAborted = errors.New("block fetch ended without a result")
+
+// pendingBlock is a block fetch in progress. Its holder must either await it successfully once or release it.
+type pendingBlock struct {
+	fetcher  *blockFetcher
+	future   *rt.Future[*block.Buffer]
+	reserved bool // read-ahead memory is reserved for the block; see transfer.ClientBuffers
+}
+
+// startBlockFetch starts to fetch a block of at most size bytes in the background. The hash function resolves the
+// block's hash.
+func (f *blockFetcher) startBlockFetch(ctx context.Context, size int64, opts transfer.ReadOptions,
+	hash func(context.Context) (block.Hash, error)) *pendingBlock {
+	p := &pendingBlock{fetcher: f, future: rt.NewFuture[*block.Buffer](f.env)}
+	f.group.Go("fetch block", func(context.Context) error {
+		defer p.future.Set(nil, errFetchAborted) // takes effect only after a panic
+		h, err := hash(ctx)
+		if err != nil {
+			p.future.Set(nil, err)
+			return nil
+		}
+		p.future.Set(f.readBlock(ctx, h, size, opts))
+		return nil
+	})
+	return p
+}
+
+// readBlock reads a block. It fails with block.ErrLost if the block exists nowhere, so that the client is not told to
+// retry.
+func (f *blockFetcher) readBlock(ctx context.Context, h block.Hash, size int64,
+	opts transfer.ReadOptions) (*block.Buffer,
+	error) {
+	buf, err := f.blocks.Fetcher.Read(ctx, h, size, opts)
+	missing := errors.Is(err, block.ErrNotFound) || errors.Is(err, block.ErrCorrupt) ||
+		errors.Is(err, block.ErrTooFewFragments)
+	if missing && f.isBlockLost != nil && f.isBlockLost(ctx, h) {
+		err = fmt.Errorf("block %v: %w", h, block.ErrLost)
+	}
+	return buf, err
+}
+
+func (p *pendingBlock) await(ctx context.Context) (*block.Buffer, error) {
+	defer timing.From(ctx).Begin(timing.Blocks).End()
+	buf, err := p.future.Get(ctx)
+	if err == nil && p.reserved {
+		p.fetcher.blocks.Buffers.ReleaseReadAhead()
+	}
+	return buf, err
+}
+
+// release frees the block's buffer as soon as the fetch ends. The caller should have cancelled the fetch.
+func (p *pendingBlock) release() {
+	p.fetcher.group.Go("drop block", func(context.Context) error {
+		if buf, err := p.future.Get(rt.Forever); err == nil {
+			buf.Release()
+		}
+		if p.reserved {
+			p.fetcher.blocks.Buffers.ReleaseReadAhead()
+		}
+		return nil
+	})
+}

@@ -1,0 +1,125 @@
+package expiry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+const (
+	// WindowBytes bounds the estimated traffic of the expirations in flight.
+	WindowBytes = 512 << 10
+	// expireWindowsPerSecond limits the window to what a slow uplink sends in 50 ms.
+	expireWindowsPerSecond = 20
+	// TrafficMin is the traffic that is assumed for an item without content.
+	TrafficMin = 2 << 10
+	// expireBatchMax is the number of a key's versions that share the reads of its object row. A batch of the
+	// largest items fills the window.
+	expireBatchMax = WindowBytes / model.InlineMax
+)
+
+// estimateTraffic returns roughly how many bytes are exchanged with each replica to expire an item of the given
+// size. A conditional write fetches the inline content, or the first segment of the block list.
+func estimateTraffic(size int64) int64 {
+	if size > model.InlineMax {
+		size = min(size/block.SizeMax, model.SegmentBlocks) * int64(model.HashLen)
+	}
+	return max(size, TrafficMin)
+}
+
+// isNoncurrent reports whether the item is the deletion of a noncurrent version.
+func (e *expiredItem) isNoncurrent() bool { return e.name != "" && e.class == "" && !e.loneMarker }
+
+// batchExpiredItems splits items into runs of noncurrent versions of one key, and single other items.
+func batchExpiredItems(items []expiredItem) (batches [][]expiredItem) {
+	for len(items) > 0 {
+		n := 1
+		for n < min(len(items), expireBatchMax) && items[n].key == items[0].key &&
+			items[0].isNoncurrent() && items[n].isNoncurrent() {
+			n++
+		}
+		batches, items = append(batches, items[:n]), items[n:]
+	}
+	return batches
+}
+
+func sumTraffic(items []expiredItem) (bytes int64) {
+	for i := range items {
+		bytes += items[i].traffic
+	}
+	return bytes
+}
+
+// expireItems deletes or transitions items concurrently, and returns their estimated traffic. It marks as skipped
+// the items that fail, and those that have changed since the rules were evaluated, which is not an error.
+func (x *Expirer) expireItems(ctx context.Context, b *bucket.Bucket, items []expiredItem) (traffic int64, err error) {
+	for i := range items {
+		items[i].skipped = true
+	}
+
+	size := int64(WindowBytes)
+	if rate := x.endpoint.Uplink().Rate; rate > 0 { // the requests of clients queue behind the window
+		size = min(size, max(model.InlineMax, rate/expireWindowsPerSecond))
+	}
+
+	batches, window := batchExpiredItems(items), rt.NewSemaphore(x.env, size)
+	err = rt.Each(ctx, x.env, "expire", WindowBytes/TrafficMin, len(batches),
+		func(ctx context.Context, i int) (failed error) {
+			bytes := min(size, sumTraffic(batches[i]))
+			if err := window.Acquire(ctx, bytes); err != nil {
+				return err
+			}
+			defer window.Release(bytes)
+			for n, err := range x.expireBatch(ctx, b, batches[i]) {
+				if batches[i][n].skipped = err != nil; !hasItemChanged(err) {
+					failed = cmp.Or(failed, err)
+				}
+			}
+			return failed
+		})
+	return sumTraffic(items), err
+}
+
+// hasItemChanged reports whether an expiration failed only because its item is no longer due, or must wait for a
+// later scan.
+func hasItemChanged(err error) bool {
+	changes := []error{model.ErrStateChanged, model.ErrNoSuchKey, model.ErrNoSuchUpload, table.ErrConflict,
+		model.ErrLocked, model.ErrNoSuchVersion,
+		model.ErrDeleteMarker, bucket.ErrWriteLocked}
+	return slices.ContainsFunc(changes, func(change error) bool { return errors.Is(err, change) })
+}
+
+// expireBatch carries out one batch, and returns an error or nil for each of its items.
+func (x *Expirer) expireBatch(ctx context.Context, b *bucket.Bucket, batch []expiredItem) []error {
+	e, timeout := &batch[0], replica.WriteTimeout
+	if e.class != "" { // a transition makes a few requests for each part
+		timeout *= time.Duration(2 + e.size/model.PartSizeMin/16)
+	}
+	ctx, cancel := x.env.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	switch {
+	case e.class != "":
+		return []error{x.objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},
+			e.class)}
+	case e.upload != nil:
+		return []error{x.objects.AbortUpload(ctx, b.ID, e.key, *e.upload)}
+	case e.name == "":
+		return []error{x.objects.ExpireObject(ctx, b, e.key, e.head)}
+	}
+
+	versions := make([]model.VersionRef, len(batch))
+	for i, item := range batch {
+		versions[i] = model.VersionRef{Name: item.name, Head: item.head}
+	}
+	return x.objects.ExpireVersions(ctx, b, e.key, versions, e.loneMarker)
+}

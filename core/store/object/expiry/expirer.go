@@ -1,0 +1,203 @@
+package expiry
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"granary/core/cluster/migration"
+	"granary/core/cluster/quorum"
+	"granary/core/layout"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/s3/lifecycle"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table/replica"
+)
+
+// Topology provides the placement and proximity of replicas, and the names of nodes for messages.
+type Topology interface {
+	View(layout.Prefix) (migration.View, error)
+	Describe(rt.NodeID) string
+	Nearest([]rt.NodeID) []rt.NodeID
+}
+
+// Objects carries out what a scan has found due. *object.Store implements it. The scan reads one replica, which may be
+// stale, so each method checks at a quorum that its subject is unchanged.
+type Objects interface {
+	// ExpireObject deletes the current object of a key if its row still has the given head.
+	ExpireObject(ctx context.Context, b *bucket.Bucket, k model.Key, head replica.Head) error
+	// ExpireVersions permanently deletes noncurrent versions of a key, or else a delete marker that is its only
+	// version.
+	ExpireVersions(ctx context.Context, b *bucket.Bucket, k model.Key, versions []model.VersionRef,
+		loneMarker bool) []error
+	// NeedsTransition reports whether a transition to a storage class would change a version.
+	NeedsTransition(v model.Version, class string) bool
+	// TransitionVersion moves a version to a storage class.
+	TransitionVersion(ctx context.Context, b *bucket.Bucket, k model.Key, v model.VersionRef, class string) error
+	// AbortUpload aborts a multipart upload.
+	AbortUpload(ctx context.Context, b bucket.BucketID, k model.Key, id model.UploadID) error
+}
+
+// Config holds the dependencies and settings of an Expirer. All fields except Day are required.
+type Config struct {
+	Env      rt.Env
+	Store    *replica.Store
+	Rows     *model.Tables
+	Objects  Objects
+	Topology Topology
+	Endpoint *rpc.Endpoint
+	// Day is the length of a day in lifecycle rules.
+	Day lifecycle.DayLength
+}
+
+// Expirer applies lifecycle rules to the buckets of which this node is a replica. It is safe for concurrent use.
+type Expirer struct {
+	// PageRows is the number of rows that one page of a scan reads. A page may read more to finish the current upload.
+	// Only tests change it.
+	PageRows int
+
+	env      rt.Env
+	store    *replica.Store
+	rows     *model.Tables
+	objects  Objects
+	topology Topology
+	endpoint *rpc.Endpoint
+	day      lifecycle.DayLength
+}
+
+// New returns a node's Expirer and registers its RPC handler.
+func New(c Config) *Expirer {
+	x := &Expirer{PageRows: 1000, env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, topology: c.Topology,
+		endpoint: c.Endpoint, day: c.Day}
+	rpc.Handle(c.Endpoint, methodPreviewExpiration, x.handlePreviewExpiration)
+	return x
+}
+
+// previewPages is the number of pages that a replica scans per preview request.
+const previewPages = 100
+
+// Stats counts the objects, versions and uploads that lifecycle rules expire or transition in one
+// scanned range of a bucket.
+type Stats struct {
+	Objects  int64 `cbor:"1,keyasint,omitempty"`
+	Versions int64 `cbor:"2,keyasint,omitempty"` // includes delete markers
+	Uploads  int64 `cbor:"3,keyasint,omitempty"`
+	Bytes    int64 `cbor:"4,keyasint,omitempty"` // space freed, in bytes
+	// Transitions counts the versions that move to another storage class, and TransitionBytes is their size.
+	Transitions     int64 `cbor:"6,keyasint,omitempty"`
+	TransitionBytes int64 `cbor:"7,keyasint,omitempty"`
+	// Traffic is the estimated number of bytes that ExpirePage exchanged with each replica.
+	Traffic int64 `cbor:"-"`
+	// Next is the cursor at which the scan resumes, or nil if the scan is complete.
+	Next []byte `cbor:"5,keyasint,omitempty"`
+}
+
+// addItems adds the expired items to the totals, except items that were skipped.
+func (s *Stats) addItems(due []expiredItem) {
+	for _, item := range due {
+		switch {
+		case item.skipped:
+			continue
+		case item.class != "":
+			s.Transitions, s.TransitionBytes = s.Transitions+1, s.TransitionBytes+item.size
+			continue
+		case item.upload != nil:
+			s.Uploads++
+		case item.name != "":
+			s.Versions++
+		default:
+			s.Objects++
+		}
+		s.Bytes += item.size
+	}
+}
+
+// readReplicasAndPlan returns the readable replicas of a bucket and the layout plan under which they must admit the
+// read.
+func (x *Expirer) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
+	view, err := x.topology.View(model.HashPrefixOf(b))
+	if err != nil {
+		return nil, migration.Plan{}, err
+	}
+	return view.ReadSet().Nodes, view.Plan(), nil
+}
+
+// ExpirePage scans the page of a bucket that starts at cursor from and deletes the objects, versions and uploads
+// that its lifecycle rules have expired. It also carries out the transitions that are due. This node must be a
+// replica of the bucket. Items modified or overwritten since the scan are skipped, and concurrent calls on
+// different nodes are safe.
+//
+// Errors: migration.ErrOldLayout or migration.ErrSyncing if this node lacks some of the bucket's rows;
+// *quorum.Error, after which some items may already be deleted.
+func (x *Expirer) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats, error) {
+	_, plan, err := x.readReplicasAndPlan(b.ID)
+	if err != nil {
+		return Stats{}, err
+	}
+	page, err := x.scanLifecyclePage(b, now, from, plan)
+	if err != nil {
+		return Stats{}, err
+	}
+	done := Stats{Next: page.next}
+	done.Traffic, err = x.expireItems(rpc.WithPriority(ctx, rpc.Background), b, page.expired)
+	done.addItems(page.expired)
+	return done, err
+}
+
+type previewRequest struct {
+	Bucket     bucket.BucketID   `cbor:"1,keyasint"`
+	Versioning bucket.Versioning `cbor:"2,keyasint,omitempty"`
+	Rules      lifecycle.Rules   `cbor:"3,keyasint,omitempty"`
+	Now        int64             `cbor:"4,keyasint"` // ms since the Unix epoch
+	From       []byte            `cbor:"5,keyasint,omitempty"`
+	Plan       migration.Plan    `cbor:"6,keyasint"`
+}
+
+// methodPreviewExpiration asks a replica of a bucket to count the items that a lifecycle configuration would
+// expire.
+var methodPreviewExpiration = rpc.NewMethod[previewRequest, Stats]("object.lifecycle_preview", rpc.Meta)
+
+func (x *Expirer) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req *previewRequest) (*Stats,
+	error) {
+	b := &bucket.Bucket{ID: req.Bucket, Versioning: req.Versioning, Lifecycle: req.Rules}
+	resp := &Stats{Next: req.From}
+	for range previewPages {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		page, err := x.scanLifecyclePage(b, time.UnixMilli(req.Now).UTC(), resp.Next, req.Plan)
+		if err != nil {
+			return nil, err
+		}
+		resp.addItems(page.expired)
+		if resp.Next = page.next; page.next == nil {
+			break
+		}
+	}
+	return resp, nil
+}
+
+// PreviewExpiration counts the items that ExpirePage would delete, without deleting them. Each call covers up to
+// 100 pages starting at cursor from, as seen by one replica.
+//
+// Errors: *quorum.Error if no replica responds.
+func (x *Expirer) PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats,
+	error) {
+	nodes, plan, err := x.readReplicasAndPlan(b.ID)
+	if err != nil {
+		return Stats{}, err
+	}
+	failed := &quorum.Error{Op: "preview", Subject: fmt.Sprintf("lifecycle of bucket %q", b.Name)}
+	req := &previewRequest{Bucket: b.ID, Versioning: b.Versioning, Rules: b.Lifecycle, Now: now.UnixMilli(),
+		From: from, Plan: plan}
+	for _, node := range x.topology.Nearest(nodes) {
+		resp, err := methodPreviewExpiration.Call(ctx, x.endpoint, node, req)
+		if err == nil {
+			return *resp, nil
+		}
+		failed.Causes = append(failed.Causes, quorum.ReplicaCause{Node: x.topology.Describe(node), Err: err})
+	}
+	return Stats{}, failed
+}

@@ -1,0 +1,116 @@
+package model
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
+)
+
+// RowVersionID returns the version ID under which the version's row is read. An object that predates versioning is
+// the null version.
+func (v Version) RowVersionID() string { return cmp.Or(v.S3VersionID(), NullVersion) }
+
+// NewerThan reports whether v precedes o in a listing of their key's versions.
+func (v Version) NewerThan(o Version) bool {
+	a, b := v.OrderKey(), o.OrderKey()
+	return bytes.Compare(a[:], b[:]) > 0
+}
+
+// OutdatedBy reports whether object row state v is a stale copy of a version that has since been amended or
+// deleted. row is the state of the version row.
+func (v Version) OutdatedBy(row Version) bool {
+	return v.IsListable() && v.ID == row.ID && v.RowVersionID() == row.RowVersionID() && v.Head() != row.Head() &&
+		(!row.IsListable() || v.SourceAmended < row.Amended.Stamp)
+}
+
+// isRestored reports whether object row state v was copied from a version row by replaceObjectRow, after a
+// version was amended or deleted, instead of being written by a client.
+func (v Version) isRestored() bool {
+	return v.Amended != (replica.Head{}) && (v.Versioning != bucket.Unversioned || v.State == StateMarker)
+}
+
+// HidesNewerVersion reports whether object row state v was restored from an older version although the more
+// recent version newest exists. This happens if the write of newest was never acknowledged and propagated
+// only later.
+func (v Version) HidesNewerVersion(newest Version) bool {
+	written := replica.Head{Stamp: newest.Stamp, ID: newest.ID, Chain: newest.Chain}
+	return v.isRestored() && newest.IsListable() && written.Compare(v.Head()) < 0 &&
+		(!v.IsListable() || newest.NewerThan(v))
+}
+
+// MissedWriteOf reports whether object row state v has not received the write of version newest. This persists
+// if the write was never acknowledged and only its version row propagated before the replica holding both
+// rows was lost.
+func (v Version) MissedWriteOf(newest Version) bool {
+	return newest.IsListable() && newest.Versioning == bucket.Versioned && newest.Amended == (replica.Head{}) &&
+		v.Head().Compare(newest.Head()) < 0
+}
+
+// flagObjectRowIfStale flags an object row for background repair if it disagrees with the key's local version
+// rows, and clears the flag otherwise. This catches unacknowledged writes that arrive after a version change
+// has finished. A corrupt row must not fail the merge of another row, so a read error only sets the flag.
+func (t *Tables) flagObjectRowIfStale(tx *replica.Tx, key []byte) {
+	if tx.Origin() != replica.Bootstrap { // during bootstrap, version rows arrive long after the object row
+		differs, err := t.IsObjectRowStale(&tx.Reader, Key(key))
+		t.Objects.SetFlag(tx, key, differs || err != nil)
+	}
+}
+
+// IsObjectRowStale reports whether the local object row of a key is outdated or hides a newer version.
+func (t *Tables) IsObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
+	object, _, err := t.Objects.Get(reader, []byte(k))
+	now := object.Winner
+	if err == nil && now.IsListable() {
+		var row ObjectRow
+		if row, _, err = t.Versions.Get(reader, now.SortKey(k)); now.OutdatedBy(row.Winner) {
+			return true, nil
+		}
+	}
+	if err != nil {
+		return false, err
+	}
+	null, _, nullErr := t.Versions.Get(reader, NullSortKey(k))
+	newest, err := t.nextLiveVersion(reader, NullSortKey(k))
+	hides := now.HidesNewerVersion(null.Winner) || now.HidesNewerVersion(newest) || now.MissedWriteOf(newest)
+	return hides, errors.Join(nullErr, err)
+}
+
+// onRowLoss runs after an object row or a version row was removed because no replica can read it. The object row of a
+// versioned key is a copy of its newest version row, so either one can be rebuilt from the other.
+func (t *Tables) onRowLoss(tx *replica.Tx, k Key) error {
+	if err := t.MarkKeyContentAsGarbage(tx, []byte(k)); err != nil {
+		return err
+	}
+	object, found, err := t.Objects.Get(&tx.Reader, []byte(k))
+	if err != nil {
+		return err
+	}
+	if found {
+		v := object.Winner
+		sort := v.SortKey(k)
+		if !v.IsListable() || v.Versioning == bucket.Unversioned ||
+			t.Versions.HasRowInRange(&tx.Reader, sort, append(slices.Clip(sort), 0)) {
+			return nil
+		}
+		return t.Versions.Merge(tx, sort, ObjectRow{Winner: v})
+	}
+
+	// If this replica has missed a newer version, the merge hooks and anti-entropy correct the row.
+	newest, err := t.nextLiveVersion(&tx.Reader, NullSortKey(k))
+	if err != nil {
+		return err
+	}
+	null, _, err := t.Versions.Get(&tx.Reader, NullSortKey(k))
+	if null.Winner.IsListable() && (!newest.IsListable() || null.Winner.NewerThan(newest)) {
+		newest = null.Winner
+	}
+	if err != nil || !newest.IsListable() {
+		return err
+	}
+	newest.Pending = false
+	return t.Objects.Merge(tx, []byte(k), ObjectRow{Winner: newest})
+}

@@ -1,0 +1,389 @@
+package model
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"granary/core/lib/hlc"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
+)
+
+// NullVersion is the version ID of a version written before versioning was enabled or while it was suspended.
+// A key has at most one null version.
+const NullVersion = "null"
+
+// ErrBadVersion means that a version ID is malformed.
+var ErrBadVersion = errors.New("invalid version id")
+
+// VersionOrder is the sort position of a version among those of its key, and the source of its version ID. It
+// orders like replica.Head: by the root ballot, then by the ballot of the conditional write, if any. Each
+// ballot contributes its timestamp and the first half of its ID.
+type VersionOrder [2 * BallotOrderLen]byte
+
+// BallotOrderLen is the length of one ballot in a VersionOrder. For an unconditional write, the remaining
+// bytes are zero.
+const BallotOrderLen = 16
+
+// OrderKey returns the position of v among the versions of its key.
+func (v Version) OrderKey() (p VersionOrder) {
+	root, own := replica.Ballot{Stamp: v.Stamp, ID: v.ID}, replica.Ballot{}
+	if v.Chain != (replica.Chain{}) {
+		root, own = v.Chain.Root, root
+	}
+	for i, b := range []replica.Ballot{root, own} {
+		binary.BigEndian.PutUint64(p[BallotOrderLen*i:], uint64(b.Stamp))
+		copy(p[BallotOrderLen*i+8:BallotOrderLen*(i+1)], b.ID[:])
+	}
+	return p
+}
+
+// S3VersionID returns the client-visible version ID, or "" for an unversioned object.
+func (v Version) S3VersionID() string {
+	switch v.Versioning {
+	case bucket.Unversioned:
+		return ""
+	case bucket.Suspended:
+		return NullVersion
+	}
+	p := v.OrderKey()
+	text := p[:]
+	if v.Chain == (replica.Chain{}) {
+		text = p[:BallotOrderLen]
+	}
+	return base64.RawURLEncoding.EncodeToString(text)
+}
+
+// IsConditionalVersionID reports whether a version ID belongs to a conditionally written version.
+func IsConditionalVersionID(name string) bool {
+	return len(name) == base64.RawURLEncoding.EncodedLen(len(VersionOrder{}))
+}
+
+// Sort keys of version rows:
+//
+//	escaped key | 0                  the most recently written null version
+//	escaped key | 1 | ^order         any other version, newest first
+const (
+	sortNull  = 0
+	sortOrder = 1
+)
+
+// VersionSortKey returns the sort key of the version row for a client-visible version ID.
+//
+// Errors: ErrBadVersion.
+func VersionSortKey(k Key, name string) ([]byte, error) {
+	if name == NullVersion {
+		return NullSortKey(k), nil
+	}
+	raw, err := base64.RawURLEncoding.DecodeString(name)
+	if err != nil || len(raw) != BallotOrderLen && len(raw) != 2*BallotOrderLen {
+		return nil, fmt.Errorf("%w %.80q", ErrBadVersion, name)
+	}
+	var p VersionOrder
+	copy(p[:], raw)
+	return p.SortKey(k), nil
+}
+
+// NullSortKey returns the sort key of a key's null version, which precedes those of its other versions.
+func NullSortKey(k Key) []byte { return append(EscapeKey(k), sortNull) }
+
+// SortKey returns the sort key of the version row at this position.
+func (p VersionOrder) SortKey(k Key) []byte {
+	for i := range p {
+		p[i] ^= 0xff
+	}
+	return append(append(EscapeKey(k), sortOrder), p[:]...)
+}
+
+// SortKey returns the sort key of the version's row.
+func (v Version) SortKey(k Key) []byte {
+	if v.Versioning == bucket.Versioned {
+		return v.OrderKey().SortKey(k)
+	}
+	return NullSortKey(k)
+}
+
+// BuildRows returns the rows that write v as the new state of a key: the version row, unless the write is
+// unversioned, followed by the object row.
+func (t *Tables) BuildRows(k Key, v Version) (rows []replica.Row, err error) {
+	object := ObjectRow{Winner: v}
+	if v.Versioning != bucket.Unversioned {
+		row, err := t.Versions.EncodeRow(v.SortKey(k), object)
+		if err != nil {
+			return nil, err
+		}
+		if rows = append(rows, row); v.Head().IsConditional() {
+			object.Lasted = v.Head().Position()
+		}
+	}
+	row, err := t.Objects.EncodeRow([]byte(k), object)
+	return append(rows, row), err
+}
+
+// AttemptStamps records the timestamps of the earlier attempts of a write. Each retry with a later timestamp
+// gives the version a new ID, so the earlier IDs must be marked as moved.
+type AttemptStamps struct{ Stamps []hlc.Stamp }
+
+// BuildAttemptRows returns the rows for an attempt that has just been given a timestamp. They include a
+// StateMoved record under the version ID of each earlier attempt.
+func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []replica.Row, err error) {
+	if v.Versioning == bucket.Versioned {
+		earlier := a.Stamps
+		a.Stamps = append(a.Stamps, v.Stamp)
+		for _, stamp := range earlier {
+			old := Version{ID: v.ID, Stamp: stamp, State: StateMoved, Versioning: v.Versioning, Amended: v.Head()}
+			row, err := t.Versions.EncodeRow(old.SortKey(k), ObjectRow{Winner: old})
+			if err != nil {
+				return nil, err
+			}
+			rows = append(rows, row)
+		}
+	}
+	state, err := t.BuildRows(k, v)
+	return append(rows, state...), err
+}
+
+// registerVersions registers the version table. It uses the same row type as the object table, but replicas
+// do not vote on timestamps: a version is written once and changed only by conditional writes.
+func (t *Tables) registerVersions(to *replica.Registry) {
+	t.Versions = replica.Register(to, replica.TableDef[ObjectRow]{ID: replica.Version, Name: "version",
+		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: ObjectRow.JoinVersion, Index: indexVersion,
+		VoteHooks: replica.VoteHooks[ObjectRow]{
+			Last:    func(o ObjectRow) replica.Head { return o.Winner.Head() },
+			Decided: func(o ObjectRow) replica.Ballot { return o.Decided },
+			Decide:  ObjectRow.withDecided,
+		},
+		ListHooks: replica.ListHooks[ObjectRow]{
+			Live:    func(o ObjectRow) bool { return o.Winner.IsListable() },
+			Project: ObjectRow.projectForListing, Summary: projectEncodedVersion, Foldable: EscapedKeyLen,
+			Unfinished: func(row []byte) bool { // the fields are version.State and version.Pending
+				return versionState(replica.PickUint(row, 1, 3)) == StateRemoved && replica.PickAt(row, 1, 25) != nil
+			},
+		},
+		PartHooks: replica.PartHooks[ObjectRow]{
+			Parts: func(reader *replica.Reader, at replica.Address, o ObjectRow, f func(replica.Row)) (bool, error) {
+				return t.ForEachContentRow(reader, []byte(ObjectKeyOf(at.Sort)), o.Winner, f)
+			},
+		},
+		GCHooks: replica.GCHooks[ObjectRow]{
+			Newest: ObjectRow.newestStamp, Oldest: ObjectRow.oldestStamp, Tombstone: ObjectRow.isTombstone,
+			OnCollect: t.onVersionCollect,
+		},
+		TxHooks: replica.TxHooks[ObjectRow]{
+			Validate: t.admitVersion, OnMerge: t.onVersionMerge,
+			OnRepair: func(tx *replica.Tx, at replica.Address, is *ObjectRow) error {
+				t.Versions.SetFlag(tx, at.Sort, is != nil && is.Winner.Pending)
+				return t.MarkKeyContentAsGarbage(tx, []byte(ObjectKeyOf(at.Sort)))
+			},
+			OnLoss: func(tx *replica.Tx, at replica.Address) error {
+				t.Versions.SetFlag(tx, at.Sort, false)
+				return t.onRowLoss(tx, ObjectKeyOf(at.Sort))
+			},
+			// The row holds the version's lock, and a lock that cannot be read counts as a lock.
+			Replaceable: func(reader *replica.Reader, at replica.Address) bool {
+				return !t.writeLocks.MayHaveObjectLock(reader, BucketOf(at.PK))
+			},
+			Verify: func(reader *replica.Reader, at replica.Address, o ObjectRow) error {
+				return t.verifyObject(reader, []byte(ObjectKeyOf(at.Sort)), o)
+			},
+		},
+		SpaceHooks: replica.SpaceHooks[ObjectRow]{Usage: usageOfVersion},
+	})
+}
+
+// projectEncodedVersion is like projectEncodedObject for version rows, for which delete markers also count as live.
+func projectEncodedVersion(dst, row []byte) (projected []byte, live bool, err error) {
+	dst, live, err = projectEncodedObject(dst, row)
+	return dst, live || versionState(replica.PickUint(row, 1, 3)) == StateMarker, err
+}
+
+// admitObject refuses a coordinator's write to a closed bucket, or a write that assumed the wrong versioning
+// state.
+func (t *Tables) admitObject(tx *replica.Tx, at replica.Address, _ *ObjectRow, in ObjectRow) error {
+	if v := in.Winner; tx.Origin() != replica.Coordinator || v.Amended != (replica.Head{}) {
+		return t.writeLocks.CheckWritable(&tx.Reader, BucketOf(at.PK))
+	}
+	return t.writeLocks.CheckObjectWritable(tx, BucketOf(at.PK), in.Winner.Versioning)
+}
+
+// RefusedVersionChange is the code with which a replica refuses to delete or amend a version.
+const RefusedVersionChange = "version-change"
+
+// admitVersion validates a coordinator's write of a version row against the version's object lock and the
+// bucket's write lock.
+func (t *Tables) admitVersion(tx *replica.Tx, at replica.Address, old *ObjectRow, in ObjectRow) error {
+	if old != nil && old.Winner.Head().Compare(in.Winner.Head()) < 0 {
+		if err := t.CheckLockAllowsChange(Key(ObjectKeyOf(at.Sort)), old.Winner, in.Winner); err != nil {
+			return &replica.Refusal{Code: RefusedVersionChange, Msg: err.Error()}
+		}
+	}
+	if in.isTombstone() && in.Applied != 0 { // clearing a pending deletion is allowed even after the bucket is deleted
+		return nil
+	}
+	return t.writeLocks.CheckWritable(&tx.Reader, BucketOf(at.PK))
+}
+
+// asNullVersion converts an unversioned object into the null version, for when a versioned write overwrites
+// it. A deleted object becomes a tombstone, so that replicas that missed the deletion cannot resurrect it.
+func (v Version) asNullVersion() Version {
+	if !v.Exists() {
+		v.State = StateRemoved
+	}
+	v.Versioning = bucket.Suspended
+	return v
+}
+
+// retireVersion handles the replacement of loser by winner in an object row. It keeps loser as a noncurrent
+// version if versioning requires that, and otherwise discards its content.
+func (t *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner Version) error {
+	if loser.ID == winner.ID || loser.State == 0 {
+		return nil
+	}
+	if loser.Versioning == bucket.Unversioned {
+		// A bootstrapping replica receives the null version, if it still exists, as a separate row.
+		if winner.Versioning == bucket.Unversioned || tx.Origin() == replica.Bootstrap {
+			return t.discardContent(tx, key, loser, winner.Head().Stamp, false)
+		}
+		null := loser.asNullVersion()
+		return t.Versions.Merge(tx, null.SortKey(Key(key)), ObjectRow{Winner: null})
+	}
+
+	row, ok, err := t.Versions.Get(&tx.Reader, loser.SortKey(Key(key)))
+	if tx.IsBeyondRepair(err) { // the content stays until that row is discarded
+		return nil
+	}
+	if err != nil || ok && row.Winner.ID == loser.ID && row.Winner.State != StateRemoved {
+		return err
+	}
+	// If there is no version row, it may still arrive and reference the content.
+	return t.discardContent(tx, key, loser, winner.Head().Stamp, !ok)
+}
+
+// retireIncomingVersion is like retireVersion for a loser that has just arrived. All replicas had an object that is
+// older than the GC watermark, so this one has already made it the null version, if it was ever to become that.
+// Doing so again for a rolled-back replica would undo the deletion of the object or of its null version.
+func (t *Tables) retireIncomingVersion(tx *replica.Tx, key []byte, loser, winner Version) error {
+	if loser.State == 0 || loser.Versioning != bucket.Unversioned || winner.Versioning == bucket.Unversioned {
+		return t.retireVersion(tx, key, loser, winner)
+	}
+	gc, err := tx.GCState()
+	if err != nil {
+		return err
+	}
+	if loser.Head().Stamp <= gc.Watermark {
+		loser = loser.asNullVersion() // its content is kept only if the row of the null version has it
+	}
+	return t.retireVersion(tx, key, loser, winner)
+}
+
+// onVersionMerge is the merge hook of the version table. It discards the content of a deleted version or an
+// overwritten null version, maintains the repair flags, and records the change in the feed.
+func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectRow, in, joined ObjectRow) error {
+	losers := []Version{in.Winner}
+	if old != nil {
+		losers = append(losers, old.Winner)
+	}
+	for _, loser := range losers {
+		if joined.Winner.State == StateMoved && loser.Exists() && !loser.Multipart {
+			// Keep the content for the row under the new ID, but mark it as possible garbage: that row is
+			// lost if only one replica had it.
+			err := t.MarkUnreferenced(tx, []byte(ObjectKeyOf(at.Sort)), block.Owner(loser.ID),
+				joined.Winner.Head().Stamp)
+			if err != nil {
+				return err
+			}
+		}
+		if loser.State == StateMoved || loser.ID == joined.Winner.ID && joined.Winner.State != StateRemoved {
+			continue
+		}
+		// A write that raced with a versioning change may have left a null version that shares content with
+		// its real version.
+		unreferenced := loser.Versioning == bucket.Suspended
+		if err := t.discardUnlessCurrent(tx, []byte(ObjectKeyOf(at.Sort)), loser, joined.Winner.Head().Stamp,
+			unreferenced); err != nil {
+			return err
+		}
+	}
+
+	if old != nil && old.Winner.Pending || joined.Winner.Pending {
+		t.Versions.SetFlag(tx, at.Sort, joined.Winner.Pending)
+	}
+	if tx.Origin() != replica.Coordinator || in.Winner.Amended != (replica.Head{}) {
+		t.flagObjectRowIfStale(tx, []byte(ObjectKeyOf(at.Sort)))
+	}
+
+	if in.Applied != 0 && old != nil && old.Winner.Head().Compare(in.Winner.Head()) >= 0 {
+		return nil // clearing Pending is not a client-visible change
+	}
+	return t.recordChange(tx, at, []byte(ObjectKeyOf(at.Sort)), old, in.Winner)
+}
+
+// onVersionCollect discards the content of a version row that is removed because other replicas have already
+// collected it.
+func (t *Tables) onVersionCollect(tx *replica.Tx, at replica.Address, old ObjectRow) error {
+	if !old.Winner.Exists() {
+		return nil
+	}
+	return t.discardUnlessCurrent(tx, []byte(ObjectKeyOf(at.Sort)), old.Winner, tx.Now(), true)
+}
+
+// discardUnlessCurrent discards the content of a deleted version, unless the local object row still holds
+// that version.
+func (t *Tables) discardUnlessCurrent(tx *replica.Tx, key []byte, v Version, at hlc.Stamp, unreferenced bool) error {
+	object, _, err := t.Objects.Get(&tx.Reader, key)
+	if err != nil || object.Winner.ID == v.ID && object.Winner.Exists() {
+		return err
+	}
+	return t.discardContent(tx, key, v, at, unreferenced)
+}
+
+// WithHead returns v as a new write with head h, clearing the fields left by earlier amendments.
+func (v Version) WithHead(h replica.Head) Version {
+	v.Stamp, v.Chain, v.Amended, v.SourceAmended = h.Stamp, h.Chain, replica.Head{}, 0
+	v.LockChanged, v.Bypass, v.Pending = false, false, false
+	return v
+}
+
+// IsRetryOf reports whether current was written by an earlier attempt of the request that is writing v.
+func (v Version) IsRetryOf(current Version) bool {
+	same := len(v.RequestID) > 0 && string(v.RequestID) == string(current.RequestID)
+	return v.ID == current.ID || same && v.State == current.State && v.ETag.String() == current.ETag.String()
+}
+
+// IsDuplicateOf reports whether two versions have the same content, metadata and tags.
+func (v Version) IsDuplicateOf(other Version) bool {
+	return v.Size == other.Size && v.ETag.String() == other.ETag.String() &&
+		slices.Equal(v.Checksums, other.Checksums) && slices.Equal(v.Headers, other.Headers)
+}
+
+// VersionIDOf is the inverse of VersionSortKey.
+func VersionIDOf(sort []byte) string {
+	suffix := SortKeySuffix(sort)
+	if len(suffix) != 1+len(VersionOrder{}) {
+		return NullVersion
+	}
+	order := VersionOrder(suffix[1:])
+	for i := range order {
+		order[i] ^= 0xff
+	}
+	if [BallotOrderLen]byte(order[BallotOrderLen:]) == [BallotOrderLen]byte{} {
+		return base64.RawURLEncoding.EncodeToString(order[:BallotOrderLen])
+	}
+	return base64.RawURLEncoding.EncodeToString(order[:])
+}
+
+// VersionRef identifies one state of a version.
+type VersionRef struct {
+	Name string       // the client-visible version ID; empty in an unversioned bucket
+	Head replica.Head // the head of its row
+}
+
+// IsListedAfter reports whether the version's age places it after a sort key of its object key.
+func (v Version) IsListedAfter(sort []byte) bool {
+	return bytes.Compare(v.OrderKey().SortKey(ObjectKeyOf(sort)), sort) > 0
+}

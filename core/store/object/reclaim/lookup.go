@@ -1,0 +1,123 @@
+package reclaim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table/replica"
+)
+
+// findOrphansOwnersMax is the maximum number of owners per look-up request, all of which are checked in one
+// transaction.
+const findOrphansOwnersMax = 256
+
+// findOrphans asks every replica of a bucket about the given owners, and returns the references of the owners
+// that all replicas report as orphaned.
+func (s *OrphanScanner) findOrphans(ctx context.Context, b bucket.BucketID, all []*ownerRefs) (refs []block.RefID,
+	err error) {
+	view, err := s.config.Topology.View(layout.PrefixOf(model.PartitionKeyOf(b)))
+	if err != nil || len(view.Live) != 1 { // retry in a later pass if a layout migration is in progress
+		return nil, err
+	}
+	set := view.Live[0]
+	req := &findOrphansRequest{Bucket: b, Version: set.Version}
+	for _, o := range all {
+		req.Owners = append(req.Owners, o.ownerQuery)
+	}
+
+	// One replica that still has an owner, or does not answer, is enough to keep its references.
+	orphaned := slices.Repeat([]bool{true}, len(all))
+	lock := s.config.Env.NewLock()
+	err = rt.Each(ctx, s.config.Env, "look up owners", len(set.Nodes), len(set.Nodes),
+		func(ctx context.Context, i int) error {
+			ctx, cancel := s.config.Env.WithTimeout(ctx, replica.ReadTimeout)
+			defer cancel()
+			resp, err := methodFindOrphans.Call(ctx, s.config.Endpoint, set.Nodes[i], req)
+			if err != nil {
+				return fmt.Errorf("cannot release orphaned blocks without a response from every replica: %s: %w",
+					s.config.Topology.Describe(set.Nodes[i]), err)
+			}
+			lock.Lock()
+			defer lock.Unlock()
+			for j := range orphaned {
+				orphaned[j] = orphaned[j] && j < len(resp.Orphaned) && resp.Orphaned[j]
+			}
+			return nil
+		})
+
+	for i, o := range all {
+		if err == nil && orphaned[i] {
+			refs = append(refs, o.refs...)
+		}
+	}
+	return refs, err
+}
+
+// ownerQuery identifies a block owner to look up, with the timestamp of its newest reference.
+type ownerQuery struct {
+	Key       []byte      `cbor:"1,keyasint"`
+	Owner     block.Owner `cbor:"2,keyasint"`
+	NewestRef hlc.Stamp   `cbor:"3,keyasint"`
+}
+
+type findOrphansRequest struct {
+	Bucket  bucket.BucketID `cbor:"1,keyasint"`
+	Owners  []ownerQuery    `cbor:"2,keyasint"`
+	Version uint64          `cbor:"3,keyasint"` // layout version
+}
+
+type findOrphansResponse struct {
+	Orphaned []bool `cbor:"1,keyasint"` // one entry per requested owner
+}
+
+// methodFindOrphans is sent by a node that stores blocks to a replica of their bucket, to ask which block owners
+// are permanently gone.
+var methodFindOrphans = rpc.NewMethod[findOrphansRequest, findOrphansResponse]("object.find_orphans", rpc.Meta)
+
+func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *findOrphansRequest) (*findOrphansResponse,
+	error) {
+	if len(req.Owners) > findOrphansOwnersMax {
+		return nil, fmt.Errorf("look-up request has %d owners, at most %d are allowed: %w", len(req.Owners),
+			findOrphansOwnersMax, replica.ErrMalformedRow)
+	}
+	resp := &findOrphansResponse{Orphaned: make([]bool, len(req.Owners))}
+
+	// Nearly all owners are in use. That answer is always safe, so it need not wait for the writes of clients, or
+	// hold them up.
+	var suspects []int
+	err := r.config.Tables.Store.ViewLocal(model.PartitionKeyOf(req.Bucket), func(reader *replica.Reader) error {
+		for i, o := range req.Owners {
+			if !r.config.Rows.HasContent(reader, o.Key, o.Owner) {
+				suspects = append(suspects, i)
+			}
+		}
+		return nil
+	})
+	if err != nil || len(suspects) == 0 {
+		return resp, err
+	}
+
+	err = r.config.Tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) (err error) {
+		tx := rows(model.PartitionKeyOf(req.Bucket))
+		if err = migration.AdmitIfNotMigrating(r.config.Env, tx.Records(), req.Version); err != nil {
+			return err // this replica may lack the rows that reference the owners
+		}
+		for _, i := range suspects {
+			o := req.Owners[i]
+			if resp.Orphaned[i], err = r.config.Rows.IsOrphaned(tx, o.Key, o.Owner, o.NewestRef); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return resp, err
+}

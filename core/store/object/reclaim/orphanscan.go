@@ -1,0 +1,260 @@
+package reclaim
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"granary/core/lib/codec"
+	"granary/core/lib/job"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/block/local"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// RefGCJob is the name of the background job that finds and releases orphaned block references.
+const RefGCJob = "ref-gc"
+
+const (
+	// orphanScanSpeed is the default speed limit, in bytes of requests per second and replica.
+	orphanScanSpeed = 256 << 10
+	// orphanPageRefs is the number of references in a page of the scan. It is large so that a page fills the
+	// requests of several buckets.
+	orphanPageRefs = 16 << 10
+	// orphanLookupsMax and orphanLookupBytesMax bound the requests in flight.
+	orphanLookupsMax     = 64
+	orphanLookupBytesMax = 128 << 10
+	// ownerQueryBytes is the size of an encoded ownerQuery without its key.
+	ownerQueryBytes = 32
+	// OrphanStartDelay gives a node time to connect to its peers before it resumes a pass.
+	OrphanStartDelay = time.Minute
+)
+
+var (
+	keyOrphanCursor  = []byte(keyspace.OrphanScan)
+	kindOrphanCursor = codec.Register(0x37, 1, "orphan scan cursor")
+)
+
+// orphanCursor is the persistent state of the orphan scan.
+type orphanCursor struct {
+	// Passes is the number of finished passes, which selects the share of the next.
+	Passes int `cbor:"1,keyasint,omitempty"`
+	// Next is the position at which the current pass continues, or nil between passes.
+	Next []byte `cbor:"2,keyasint,omitempty"`
+	// Ended is when the last pass ended, or else when the node first started, in ms since the Unix epoch.
+	Ended int64 `cbor:"3,keyasint"`
+}
+
+// OrphanScanner finds block references whose owners no longer exist. Interrupted uploads leave such
+// references, and so does the loss of a node with its release queue.
+type OrphanScanner struct {
+	config          Config
+	gc              table.GCConfig
+	job             *job.Job
+	pageRefs        int
+	started, loaded bool
+	cursor          orphanCursor
+	// expedited is set if garbage collection was expedited at any time during the current pass.
+	expedited bool
+}
+
+func newOrphanScanner(c Config) *OrphanScanner {
+	s := &OrphanScanner{config: c, gc: c.Tables.GC(), job: c.Jobs.NewJob(RefGCJob, "block references checked"),
+		pageRefs: cmp.Or(c.PageRefs, orphanPageRefs)}
+	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
+	s.job.SetSpeedLimit(orphanScanSpeed)
+	return s
+}
+
+// Start starts the scan, unless garbage collection is disabled.
+func (s *OrphanScanner) Start(group *rt.Group) {
+	if s.gc.WriteMax > 0 {
+		s.job.Start(group, s.runPassIfDue)
+	}
+}
+
+// Passes returns the number of passes that this node has ever finished. It must not be called concurrently with the
+// scan, and is meant for tests.
+func (s *OrphanScanner) Passes() int { return s.cursor.Passes }
+
+// runPassIfDue is the job's step. Only the first pass after a start is scheduled by the wall clock.
+func (s *OrphanScanner) runPassIfDue(ctx context.Context) (rest time.Duration, err error) {
+	if !s.started {
+		s.started = true
+		return min(OrphanStartDelay, s.gc.ReadMax), nil
+	}
+
+	if !s.loaded {
+		if err := s.loadCursor(ctx); err != nil {
+			return 0, err
+		}
+		s.loaded = true
+		interval := s.nextInterval()
+		rest = min(interval, job.UntilDue(s.cursor.Ended, s.config.Env.Wall().UnixMilli(), interval))
+		if rest > 0 && s.cursor.Next == nil && !s.config.Tables.Store.GCExpedited() {
+			return rest, nil
+		}
+	}
+
+	err = s.runPass(ctx)
+	return s.nextInterval(), err
+}
+
+// nextInterval returns the delay before the next pass. While garbage collection is expedited the scan repeats,
+// because the first look-up of an orphan only triggers the GC round that lets a later one release it.
+func (s *OrphanScanner) nextInterval() time.Duration {
+	mean := 2 * s.gc.ReadMax
+	if s.config.Tables.Store.GCExpedited() {
+		mean = min(mean, replica.ExpeditedRequestMax)
+	}
+	return rt.Jitter(s.config.Env.Rand("object/references"), mean)
+}
+
+// loadCursor reads the cursor, or creates it if it is missing or corrupt.
+func (s *OrphanScanner) loadCursor(ctx context.Context) error {
+	found := false
+	err := s.config.Tables.Store.KV().View(func(r kv.Reader) (err error) {
+		if raw := r.Get(keyOrphanCursor); raw != nil {
+			s.cursor, err = codec.Load[orphanCursor](raw, kindOrphanCursor)
+			found = err == nil
+		}
+		return err
+	})
+	if found {
+		return err
+	}
+	if err != nil {
+		s.config.Env.Warn("cannot read the position of the references job, which starts over", "err", err)
+	}
+	s.cursor = orphanCursor{Ended: s.config.Env.Wall().UnixMilli()}
+	return s.saveCursor(ctx)
+}
+
+func (s *OrphanScanner) saveCursor(ctx context.Context) error {
+	raw, err := codec.Seal(kindOrphanCursor, 1, s.cursor)
+	if err != nil {
+		return err
+	}
+	return s.config.Tables.Store.KV().Update(ctx, func(w kv.Writer) error { w.Put(keyOrphanCursor, raw); return nil })
+}
+
+// runPass checks this node's share of its block references. The share rotates among a block's replicas, so
+// each node checks all of its references within as many passes as there are replicas. An expedited pass checks all
+// of them. References whose look-up fails wait for a later pass, and the job reports the first such error.
+func (s *OrphanScanner) runPass(ctx context.Context) (failed error) {
+	s.expedited = false
+	s.job.BeginPass(0)
+	for {
+		page, next, err := s.readPage()
+		s.expedited = s.expedited || s.config.Tables.Store.GCExpedited()
+		failed = cmp.Or(failed, err, s.releaseOrphans(ctx, s.groupByOwner(page)))
+		s.job.AddDone(int64(len(page)))
+
+		if s.cursor.Next = next; next == nil {
+			s.cursor = orphanCursor{Passes: s.cursor.Passes + 1, Ended: s.config.Env.Wall().UnixMilli()}
+		}
+		// This fails during a shutdown, so that the interrupted page is repeated.
+		if err := s.saveCursor(ctx); err != nil || next == nil {
+			return cmp.Or(err, failed)
+		}
+		if err := s.job.WaitWhilePaused(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// readPage reads the references that follow the cursor, in short transactions. next is nil at the end of the
+// pass, and after an error.
+func (s *OrphanScanner) readPage() (page []local.BlockRef, next []byte, err error) {
+	for next = s.cursor.Next; ; {
+		var refs []local.BlockRef
+		if refs, next, err = s.config.Blocks.Local.Index.ListReferences(next,
+			min(model.ScanPageRows, s.pageRefs)); err != nil {
+			return page, nil, err
+		}
+		if page = append(page, refs...); next == nil || len(page) >= s.pageRefs {
+			return page, next, nil
+		}
+	}
+}
+
+// ownerRefs is an owner and its references on this node, within one page of the scan. NewestRef covers exactly
+// these references.
+type ownerRefs struct {
+	ownerQuery
+	refs []block.RefID
+}
+
+// ownerBatch holds the owners of one look-up request.
+type ownerBatch struct {
+	bucket bucket.BucketID
+	owners []*ownerRefs
+	bytes  int64
+}
+
+// groupByOwner groups a page of references into requests. It omits references outside this pass's share and
+// references recent enough to belong to a running request.
+func (s *OrphanScanner) groupByOwner(page []local.BlockRef) (batches []*ownerBatch) {
+	open, known := map[bucket.BucketID]*ownerBatch{}, map[block.Owner]*ownerRefs{}
+	cutoff := s.config.Clock.Present().Add(-s.gc.WriteMax)
+	if s.expedited {
+		cutoff = max(cutoff, s.config.Clock.Present().Add(-replica.ExpeditedRequestMax))
+	}
+
+	for _, r := range page {
+		rank, replicas, ok := s.config.Blocks.ReplicaIndex(r.Hash)
+		if !ok || r.Created > cutoff || (rank+s.cursor.Passes)%replicas != 0 && !s.expedited {
+			continue
+		}
+		o := known[r.Owner]
+		if o == nil {
+			b := open[r.Bucket]
+			if b == nil || len(b.owners) == findOrphansOwnersMax {
+				b = &ownerBatch{bucket: r.Bucket}
+				open[r.Bucket], batches = b, append(batches, b)
+			}
+			o = &ownerRefs{ownerQuery: ownerQuery{Key: []byte(r.Key), Owner: r.Owner}}
+			known[r.Owner], b.owners = o, append(b.owners, o)
+			b.bytes += int64(ownerQueryBytes + len(r.Key))
+		}
+		o.NewestRef = max(o.NewestRef, r.Created)
+		o.refs = append(o.refs, block.RefID{Hash: r.Hash, Owner: r.Owner})
+	}
+	return batches
+}
+
+// releaseOrphans looks up batches of owners concurrently, and releases the references of the orphaned ones.
+func (s *OrphanScanner) releaseOrphans(ctx context.Context, batches []*ownerBatch) error {
+	window, found := rt.NewSemaphore(s.config.Env, orphanLookupBytesMax), make([][]block.RefID, len(batches))
+	failed := rt.Each(ctx, s.config.Env, "find orphans", orphanLookupsMax, len(batches),
+		func(ctx context.Context, i int) (err error) {
+			b := batches[i]
+			if err := s.job.Throttle(ctx, b.bytes); err != nil {
+				return err
+			}
+			if err := window.Acquire(ctx, b.bytes); err != nil {
+				return err
+			}
+			defer window.Release(b.bytes)
+			began := s.config.Env.Now()
+			if found[i], err = s.findOrphans(ctx, b.bucket, b.owners); err != nil {
+				return err
+			}
+			return s.job.Yield(ctx, s.config.Env.Now()-began)
+		})
+
+	orphans := slices.Concat(found...)
+	err := releaseReferences(ctx, s.config.Env, s.config.Blocks, s.job, orphans)
+	if err == nil && len(orphans) > 0 {
+		s.config.Env.Sometimes("a look-up found references without an owner", true)
+		s.config.Env.Count("object_orphans_released_total", float64(len(orphans)))
+	}
+	return cmp.Or(failed, err)
+}

@@ -1,0 +1,81 @@
+package reclaim
+
+import (
+	"bytes"
+
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/lib/codec"
+	"granary/core/lib/hlc"
+	"granary/core/lib/job"
+	"granary/core/lib/rpc"
+	"granary/core/rt"
+	"granary/core/store/block"
+	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// Topology provides the placement of replicas, and the names of nodes for messages.
+type Topology interface {
+	View(layout.Prefix) (migration.View, error)
+	Describe(rt.NodeID) string
+}
+
+// Config holds the dependencies of a Reclaimer. All fields except PageRefs are required.
+type Config struct {
+	Env      rt.Env
+	Tables   *table.Tables
+	Rows     *model.Tables
+	Blocks   *block.Store
+	Clock    *hlc.Clock
+	Topology Topology
+	Endpoint *rpc.Endpoint
+	Jobs     *job.Registry
+	// PageRefs is the number of references in a page of the orphan scan. Only tests set it.
+	PageRefs int
+}
+
+// Reclaimer holds a node's two jobs that release block references, and answers the look-ups of owners.
+type Reclaimer struct {
+	Releases *ReleaseQueue
+	Orphans  *OrphanScanner
+
+	config Config
+}
+
+// New returns a node's Reclaimer and registers its RPC handlers. It must be called before any row is merged, because
+// it connects the release queue to the transactions that free content.
+func New(c Config) *Reclaimer {
+	r := &Reclaimer{Releases: newReleaseQueue(c), Orphans: newOrphanScanner(c), config: c}
+	c.Rows.OnFreed = r.Releases.add
+	c.Tables.Store.OnExpediteGC(r.Orphans.job.Wake)
+	rpc.Handle(c.Endpoint, methodFindOrphans, r.handleFindOrphans)
+	rpc.Handle(c.Endpoint, methodFindUnused, r.handleFindUnused)
+	return r
+}
+
+// GarbageBytes returns the size of the overwritten and deleted versions recorded on this node whose space has
+// not been freed yet. Every replica of a bucket counts them. A corrupt row ends the count early; it will be
+// repaired shortly.
+//
+// Cost: a scan of all garbage rows.
+func (r *Reclaimer) GarbageBytes() (bytes int64) {
+	_ = model.ForEachRow(r.config.Tables.Store, r.config.Rows.Garbage, func(_ replica.Address, g model.GarbageRow) {
+		bytes += g.Size
+	})
+	return bytes
+}
+
+// CheckRecord validates a node-local record of this package. known is false for any other key.
+func CheckRecord(key, value []byte) (known bool, err error) {
+	switch {
+	case bytes.HasPrefix(key, keyRelease):
+		_, _, err = decodeReleaseEntry(key, value)
+	case bytes.Equal(key, keyOrphanCursor):
+		_, err = codec.Load[orphanCursor](value, kindOrphanCursor)
+	default:
+		return false, nil
+	}
+	return true, err
+}
