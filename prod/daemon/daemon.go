@@ -38,6 +38,10 @@ import (
 	"granary/core/store/table"
 	"granary/prod/bolt"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/formatfile"
+	"granary/prod/daemon/internal/freespace"
+	"granary/prod/daemon/internal/fscheck"
+	"granary/prod/daemon/internal/profiling"
 	"granary/prod/diskfs"
 	"granary/prod/internal/acme"
 	"granary/prod/internal/inbound"
@@ -96,9 +100,9 @@ type Daemon struct {
 	env       *sched.Env
 	transport *tcp.Transport
 	kv        *bolt.Store
-	ballast   *ballast
+	ballast   *freespace.Ballast
 	snapshots *snapshotSpace
-	space     metadataSpaceChecker
+	space     freespace.MetadataChecker
 	disk      *blockDisks
 	dirProbe  *diskfs.Probe
 	node      *node.Node
@@ -152,7 +156,8 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 			d.node.Stop(ended)
 		}
 		d.close()
-		return nil, explainError(ctx, opts.Config, explainFileSystemError(opts.Config, err))
+		err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
+		return nil, explainError(ctx, opts.Config, err)
 	}
 	d.startServers()
 	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Dir,
@@ -161,9 +166,9 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 }
 
 func (d *Daemon) openComponents(ctx context.Context) (err error) {
-	c, kind := d.opts.Config, kindNode
+	c, kind := d.opts.Config, formatfile.KindNode
 	if d.opts.Dev || d.opts.FromDev {
-		kind = kindDev
+		kind = formatfile.KindDev
 	}
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
@@ -176,8 +181,8 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	for _, r := range found.listRepairs() {
 		d.log.Warn("rebuilt a lost or damaged file; check the disk", "file", r.name, "from", r.source, "cause", r.cause)
 	}
-	d.ballast = newBallast(d.dir.path, d.log)
-	d.ballast.releaseIfDiskFull()
+	d.ballast = freespace.NewBallast(d.dir.path, d.log)
+	d.ballast.ReleaseIfDiskFull()
 	rotating, err := d.dir.loadOrCreateDataKey(c.Encryption)
 	if err != nil {
 		return err
@@ -230,7 +235,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
 		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
 		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.MaxValueSize),
-		CheckFreeSpace: d.space.check, CheckRepairSpace: d.space.checkRepair, Compress: c.Data.Compress,
+		CheckFreeSpace: d.space.Check, CheckRepairSpace: d.space.CheckRepair, Compress: c.Data.Compress,
 		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval), KeepUnreferenced: d.hold.isActive,
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
@@ -266,7 +271,7 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	d.startDiskSnapshots()
 	d.startSnapshots()
 	d.startCompaction()
-	d.ballast.createIfRoom()
+	d.ballast.CreateIfRoom()
 	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
 	rt.NewGroup(d.env, d.env.Background()).Keep("disk watch", d.watchDisksLoop)
 	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
@@ -306,7 +311,8 @@ func (d *Daemon) openStores() error {
 	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
 		d.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
 	}
-	d.space = metadataSpaceChecker{path: d.dir.path, reserve: int64(c.Data.Reserve), snapshots: d.snapshots}
+	d.space = freespace.MetadataChecker{Path: d.dir.path, Reserve: int64(c.Data.Reserve),
+		MakeRoom: d.snapshots.makeRoom}
 	var disk error
 	var wg sync.WaitGroup
 	wg.Go(func() { disk = d.openBlockDisks() })
@@ -314,10 +320,10 @@ func (d *Daemon) openStores() error {
 	opts.Encryption = d.dir.key
 	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
 	opts.LogAdvanced = d.wakeStoreWatcher
-	opts.FreeSpace, opts.IsBookkeeping = d.space.measureFreeSpace, node.IsBookkeepingKey
+	opts.FreeSpace, opts.IsBookkeeping = d.space.MeasureFreeSpace, node.IsBookkeepingKey
 	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
 	if err == nil {
-		d.kv, d.space.freePageBytes, d.snapshots.removedValueFiles = kv, kv.FreePageBytes, kv.RemovedValueFiles
+		d.kv, d.space.FreePageBytes, d.snapshots.removedValueFiles = kv, kv.FreePageBytes, kv.RemovedValueFiles
 		d.recorder = &runRecorder{path: d.dir.filePath(lastRunName), store: kv}
 	}
 	wg.Wait()
@@ -376,7 +382,8 @@ func (d *Daemon) startServers() {
 	d.serveMail()
 	d.serveWeb()
 	limits.MaxHeaderSize = 64 << 10
-	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", withProfiles(asSecure(h.WithoutAuth())), limits))
+	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", profiling.WithProfiles(asSecure(h.WithoutAuth())),
+		limits))
 	if d.listeners.admin != nil {
 		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(d.consoleURLs().S3,
 			h.WithTokenAuth()), limits))
@@ -520,7 +527,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 	if !d.opts.Dev {
 		f.PeersListen = c.PeerListenAddr()
 	}
-	if err := d.space.check(); err != nil {
+	if err := d.space.Check(); err != nil {
 		f.MetadataFull = err.Error()
 	}
 	f.SnapshotsStarved = d.snapshots.starved.Load()
@@ -581,7 +588,7 @@ func (d *Daemon) onStoreFailure(err error) {
 		return
 	}
 	if errors.Is(err, syscall.EROFS) {
-		advice = readOnlyAdvice
+		advice = fscheck.ReadOnlyAdvice
 	} else if errors.Is(err, syscall.ENOSPC) {
 		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
 			"docs/how-to/disk-space.md."

@@ -22,6 +22,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/identity"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/edge"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )
@@ -399,8 +400,8 @@ func TestFatalErrorsEndProcess(t *testing.T) {
 	opts := options(t.TempDir())
 	opts.Exit = func(code int) { codes <- code }
 	d := start(t, opts)
-	h := &clientGuardHandler{env: d.env, stallTimeout: time.Second,
-		next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { rt.Break("numbers: %d", 42) })}
+	h := &edge.Handler{Env: d.env, StallTimeout: time.Second,
+		Next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { rt.Break("numbers: %d", 42) })}
 	func() {
 		defer func() { recover() }()
 		h.ServeHTTP(discardWriter{}, &http.Request{Body: http.NoBody})

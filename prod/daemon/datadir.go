@@ -12,8 +12,12 @@ import (
 	"strings"
 	"syscall"
 
+	"granary/core/cluster/membership"
+	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/adminsock"
+	"granary/prod/daemon/internal/formatfile"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/point"
@@ -28,15 +32,9 @@ var (
 	ErrWrongOwner       = errors.New("data directory is owned by another user")
 )
 
-// Kinds of data directories.
-const (
-	kindNode = "node" // a current or future cluster member
-	kindDev  = "dev"  // created by --dev
-)
-
 // File names in a data directory.
 const (
-	formatName   = "FORMAT"
+	formatName   = formatfile.Name
 	versionName  = "VERSION" // version of the program that ran last
 	lockName     = "LOCK"
 	keyName      = "node.key"
@@ -44,7 +42,7 @@ const (
 	diskName     = "DISK"
 	blocksName   = "blocks"
 	devName      = "dev.json"
-	socketName   = "admin.sock"
+	socketName   = adminsock.Name
 	configName   = "granary.toml"
 	spareKeyName = keyName + ".spare"
 	lastRunName  = "LASTRUN" // see lastRun
@@ -114,7 +112,7 @@ func (in *inspection) initialize(kind string) error {
 		return nil
 	}
 	in.kind = kind
-	return formatFile{StoreFormat: node.InitialFormat(), kind: kind}.write(in.path)
+	return formatfile.File{StoreFormat: node.InitialFormat(), Kind: kind}.Write(in.path)
 }
 
 // lockAndInspect calls prepare with the directory's path, locks the directory, and inspects it completely. The caller
@@ -159,7 +157,7 @@ func checkDataDirKind(have, want string) error {
 	switch {
 	case have == want:
 		return nil
-	case have == kindDev:
+	case have == formatfile.KindDev:
 		return fmt.Errorf("%w: it holds a --dev store; start it with granary server --dev, make it the first "+
 			"node of a cluster with granary init, or choose another directory with --data", ErrWrongDataDirKind)
 	}
@@ -268,4 +266,29 @@ func (f *dataDir) close() error { return f.lock.Close() }
 func writeDurable(path, content string) error {
 	return durable.WriteFile(path, []byte(content),
 		func(step string) error { return point.Pass("daemon/file-" + step) })
+}
+
+// DataFormat is the format of the data directories that this build creates.
+const DataFormat = node.DataFormat
+
+// raiseLevel locks the programs that do not support a feature level out of the directory.
+func (f *dataDir) raiseLevel(level membership.FeatureLevel) error {
+	return formatfile.Update(f.path, func(file *formatfile.File) { file.Level = max(file.Level, level) })
+}
+
+// admitStore checks the format of a metadata store that may have been copied from elsewhere, and raises the
+// directory's level to the store's.
+func (f *dataDir) admitStore(store kv.Store) error {
+	var format node.StoreFormat
+	err := store.View(func(r kv.Reader) (err error) {
+		format, err = node.ReadStoreFormat(r, membership.LevelMax)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if file, err := formatfile.Read(f.path); err != nil || file.Level >= format.Level {
+		return err
+	}
+	return f.raiseLevel(format.Level)
 }

@@ -5,39 +5,44 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"granary/prod/daemon/internal/formatfile"
 )
 
 // TestDataDirValidation checks which directories are accepted, and that a rejected directory is not modified.
 func TestDataDirValidation(t *testing.T) {
-	const head = formatHeader + "format 11\nlevel 1\n"
+	const head = formatfile.Header + "format 11\nlevel 1\n"
 	for name, c := range map[string]struct {
 		files map[string]string // nil: no folder
 		kind  string
 		want  error // nil: taken
 	}{
-		"absent":        {nil, kindNode, nil},
-		"empty":         {map[string]string{}, kindNode, nil},
-		"cut short":     {map[string]string{lockName: "", formatName + ".tmp": "gran"}, kindNode, nil},
-		"configured":    {map[string]string{configName: ""}, kindNode, nil},
-		"a damaged key": {map[string]string{keyName: ""}, kindNode, errNodeKeyLost},
-		"node": {map[string]string{formatName: head + "kind node\n", "other": ""}, kindNode,
+		"absent":        {nil, formatfile.KindNode, nil},
+		"empty":         {map[string]string{}, formatfile.KindNode, nil},
+		"cut short":     {map[string]string{lockName: "", formatName + ".tmp": "gran"}, formatfile.KindNode, nil},
+		"configured":    {map[string]string{configName: ""}, formatfile.KindNode, nil},
+		"a damaged key": {map[string]string{keyName: ""}, formatfile.KindNode, errNodeKeyLost},
+		"node": {map[string]string{formatName: head + "kind node\n", "other": ""}, formatfile.KindNode,
 			nil},
-		"dev":                {map[string]string{formatName: head + "kind dev\n"}, kindDev, nil},
-		"a cluster from dev": {map[string]string{formatName: head + "kind dev\n"}, kindNode, ErrWrongDataDirKind},
-		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, kindDev, ErrWrongDataDirKind},
-		"older": {map[string]string{formatName: formatHeader + "format 10\nkind node\n"},
-			kindNode, ErrFormat},
-		"newer": {map[string]string{formatName: formatHeader + "format 999\nkind node\n"},
-			kindNode, ErrFormat},
-		"no level": {map[string]string{formatName: formatHeader + "format 11\nkind node\n"},
-			kindNode, ErrFormat},
-		"two levels":          {map[string]string{formatName: head + "kind node\nlevel 1\n"}, kindNode, ErrFormat},
-		"damaged":             {map[string]string{formatName: head + "kind no"}, kindNode, ErrFormat},
-		"another's FORMAT":    {map[string]string{formatName: "1\n"}, kindNode, ErrFormat},
-		"empty FORMAT":        {map[string]string{formatName: ""}, kindNode, ErrFormat},
-		"somebody's home":     {map[string]string{".profile": ""}, kindNode, ErrNotDataDir},
-		"a lost FORMAT":       {map[string]string{metadataName: "", lockName: ""}, kindNode, ErrNotDataDir},
-		"another kind, other": {map[string]string{formatName: head + "kind tape\n"}, kindNode, ErrFormat},
+		"dev": {map[string]string{formatName: head + "kind dev\n"}, formatfile.KindDev, nil},
+		"a cluster from dev": {map[string]string{formatName: head + "kind dev\n"}, formatfile.KindNode,
+			ErrWrongDataDirKind},
+		"dev from a cluster": {map[string]string{formatName: head + "kind node\n"}, formatfile.KindDev,
+			ErrWrongDataDirKind},
+		"older": {map[string]string{formatName: formatfile.Header + "format 10\nkind node\n"},
+			formatfile.KindNode, ErrFormat},
+		"newer": {map[string]string{formatName: formatfile.Header + "format 999\nkind node\n"},
+			formatfile.KindNode, ErrFormat},
+		"no level": {map[string]string{formatName: formatfile.Header + "format 11\nkind node\n"},
+			formatfile.KindNode, ErrFormat},
+		"two levels": {map[string]string{formatName: head + "kind node\nlevel 1\n"}, formatfile.KindNode,
+			ErrFormat},
+		"damaged":             {map[string]string{formatName: head + "kind no"}, formatfile.KindNode, ErrFormat},
+		"another's FORMAT":    {map[string]string{formatName: "1\n"}, formatfile.KindNode, ErrFormat},
+		"empty FORMAT":        {map[string]string{formatName: ""}, formatfile.KindNode, ErrFormat},
+		"somebody's home":     {map[string]string{".profile": ""}, formatfile.KindNode, ErrNotDataDir},
+		"a lost FORMAT":       {map[string]string{metadataName: "", lockName: ""}, formatfile.KindNode, ErrNotDataDir},
+		"another kind, other": {map[string]string{formatName: head + "kind tape\n"}, formatfile.KindNode, ErrFormat},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "a", "b")
@@ -56,7 +61,7 @@ func TestDataDirValidation(t *testing.T) {
 				t.Fatalf("openFolder: %v, want %v", err, c.want)
 			}
 			if err == nil {
-				if kind, err := readDataDirKind(path); kind != c.kind || err != nil {
+				if kind, err := formatfile.ReadKind(path); kind != c.kind || err != nil {
 					t.Errorf("the folder is of kind %q, %v", kind, err)
 				}
 				f.close()
@@ -79,15 +84,15 @@ func TestDataDirValidation(t *testing.T) {
 // process ID.
 func TestDataDirIsLocked(t *testing.T) {
 	path := t.TempDir()
-	first, err := openDataDir(t.Context(), options(path).Config, kindNode)
+	first, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(t.Context(), options(path).Config, kindNode); !errors.Is(err, ErrInUse) {
+	if _, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode); !errors.Is(err, ErrInUse) {
 		t.Errorf("a second user: %v, want %v", err, ErrInUse)
 	}
 	first.close()
-	second, err := openDataDir(t.Context(), options(path).Config, kindNode)
+	second, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode)
 	if err != nil {
 		t.Fatalf("after the first let go: %v", err)
 	}
@@ -103,26 +108,10 @@ func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 	if err := os.Chown(path, 65534, 65534); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(t.Context(), options(path).Config, kindNode); !errors.Is(err, ErrWrongOwner) {
+	if _, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode); !errors.Is(err, ErrWrongOwner) {
 		t.Errorf("openFolder: %v, want %v", err, ErrWrongOwner)
 	}
 	if entries, err := os.ReadDir(path); err != nil || len(entries) > 0 {
 		t.Errorf("the folder holds %v (%v), want nothing", entries, err)
 	}
-}
-
-//fuzz:others
-func FuzzFormat(f *testing.F) {
-	f.Add(formatHeader + "format 11\nkind dev\nlevel 1\n")
-	f.Add(formatHeader + "level 1\nshape round\nformat 11\nkind node\n")
-	f.Add(formatHeader + "format 3\n")
-	f.Fuzz(func(t *testing.T, text string) {
-		file, err := parseFormatFile(text)
-		if err != nil {
-			return
-		}
-		if again, err := parseFormatFile(file.encode()); again != file || err != nil {
-			t.Fatalf("%q was read as %+v, and after rewriting as %+v, %v", text, file, again, err)
-		}
-	})
 }

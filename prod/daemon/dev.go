@@ -16,6 +16,7 @@ import (
 	"granary/core/node"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/prod/daemon/internal/formatfile"
 )
 
 // DevBucket is the bucket created in a new --dev store.
@@ -40,14 +41,14 @@ func (c DevCredentials) MailPassword() string {
 
 // IsDevDataDir reports whether a data directory holds a --dev store.
 func IsDevDataDir(data string) bool {
-	kind, err := readDataDirKind(data)
-	return err == nil && kind == kindDev
+	kind, err := formatfile.ReadKind(data)
+	return err == nil && kind == formatfile.KindDev
 }
 
 // ConvertDevDataDir permanently converts the data directory of a store started with Options.FromDev into a cluster
 // node's.
 func ConvertDevDataDir(data string) error {
-	return updateFormatFile(data, func(f *formatFile) { f.kind = kindNode })
+	return formatfile.Update(data, func(f *formatfile.File) { f.Kind = formatfile.KindNode })
 }
 
 // LoadDevCredentials reads the credentials of the --dev store in a data directory.

@@ -15,6 +15,7 @@ import (
 	"granary/core/rt"
 	"granary/prod/bolt"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/formatfile"
 	"granary/prod/diskfs"
 	"granary/prod/internal/durable"
 )
@@ -160,10 +161,10 @@ func (p diskSnapshot) saveNodeFiles(from *dataDir) error {
 // rebuildDataDir creates a data directory, or completes one of the same node, with everything but the metadata store
 // and the configuration. It overwrites nothing, and can be repeated after a crash.
 func (p diskSnapshot) rebuildDataDir(path string) error {
-	_, savedErr := readDataDirKind(p.nodeDir())
+	_, savedErr := formatfile.ReadKind(p.nodeDir())
 	savedKey, keyErr := os.ReadFile(filepath.Join(p.nodeDir(), keyName))
 	wrapped, diskErr := diskfs.ReadWrappedKey(string(p))
-	kind, err := readDataDirKind(path)
+	kind, err := formatfile.ReadKind(path)
 	if err = errors.Join(err, savedErr, keyErr, diskErr); err == nil && kind == "" {
 		err = checkNoUnrelatedFiles(path)
 	}

@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
+	"granary/prod/daemon/internal/fscheck"
 	"granary/prod/internal/refusal"
 )
 
@@ -26,36 +25,14 @@ func TestUnwritableDataDirIsRefused(t *testing.T) {
 		}
 
 		runCommand(t, "mount", "-o", "remount,ro", mount)
-		expectRefusal(codeDiskReadOnly, "mount it read-write")
+		expectRefusal(fscheck.CodeDiskReadOnly, "mount it read-write")
 		runCommand(t, "mount", "-o", "remount,rw,nr_inodes=400", mount)
 		for i := 0; os.WriteFile(filepath.Join(mount, fmt.Sprint(i)), nil, 0o600) == nil; i++ {
 		}
-		expectRefusal(codeDiskFull, "out of inodes")
+		expectRefusal(fscheck.CodeDiskFull, "out of inodes")
 		runCommand(t, "mount", "-o", "remount,nr_inodes=4000", mount)
 		start(t, opts)
 	})
-}
-
-// An ambiguous error is blamed on the file system only if a feature is really missing.
-func TestMissingFileSystemFeatureIsNamed(t *testing.T) {
-	c := options(t.TempDir()).Config
-	cause := &os.PathError{Op: "open", Path: metadataName, Err: syscall.ENODEV}
-	if err := explainFileSystemError(c, cause); err != error(cause) {
-		t.Errorf("on a suitable file system: %v", err)
-	}
-
-	broken := slices.Clone(dataDirFeatures)
-	for i, feature := range dataDirFeatures {
-		if feature.name == "file locks" || strings.Contains(feature.name, "mmap") {
-			broken[i].works = func(*os.File) bool { return feature.works(nil) } // its system call fails
-		}
-	}
-	if missing := findMissingFeatures(c.Data.Dir, broken); len(missing) != 2 {
-		t.Errorf("missing features: %q", missing)
-	}
-	if left, err := os.ReadDir(c.Data.Dir); err != nil || len(left) > 0 {
-		t.Errorf("the check left %v, %v", left, err)
-	}
 }
 
 // Removing the snapshot on a block disk deletes all of its files, and no others.

@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/node"
+	"granary/prod/daemon/internal/formatfile"
 )
 
 // checksumFiles returns the checksum of each regular file below a directory.
@@ -38,10 +39,11 @@ func checksumFiles(t *testing.T, dir string) map[string][sha256.Size]byte {
 func TestFormatFileKeepsUnknownLines(t *testing.T) {
 	dir := &dataDir{path: t.TempDir()}
 	err := errors.Join(
-		writeDurable(dir.filePath(formatName), formatHeader+"shape round\nformat 11\nlevel 1\nkind dev\nlevels 9\n"),
+		writeDurable(dir.filePath(formatName),
+			formatfile.Header+"shape round\nformat 11\nlevel 1\nkind dev\nlevels 9\n"),
 		ConvertDevDataDir(dir.path), dir.raiseLevel(7))
 	got, _ := os.ReadFile(dir.filePath(formatName))
-	if string(got) != formatHeader+"format 11\nkind node\nlevel 7\nshape round\nlevels 9\n" || err != nil {
+	if string(got) != formatfile.Header+"format 11\nkind node\nlevel 7\nshape round\nlevels 9\n" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
 }
@@ -93,7 +95,7 @@ func TestUnsupportedFormatIsRefusedUntouched(t *testing.T) {
 				t.Errorf("start on the store: %v, want ErrFormat", err)
 			}
 
-			if err := updateFormatFile(dir, func(f *formatFile) { f.StoreFormat = format }); err != nil {
+			if err := formatfile.Update(dir, func(f *formatfile.File) { f.StoreFormat = format }); err != nil {
 				t.Fatal(err)
 			}
 			commands["start"] = func() error { _, err := Start(ctx, opts); return err }

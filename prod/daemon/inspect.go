@@ -21,6 +21,7 @@ import (
 	"granary/core/store/table/merkle"
 	"granary/prod/bolt"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/formatfile"
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 )
@@ -141,10 +142,10 @@ func hasAnyEntry(dir string, names ...string) bool {
 // inspectFormat determines the kind of the directory. A FORMAT file that is lost or corrupt is rebuilt: the store
 // repeats its numbers, and admitStore raises the level again.
 func (in *inspection) inspectFormat() error {
-	file, err := readFormatFile(in.path)
+	file, err := formatfile.Read(in.path)
 	isMissing := errors.Is(err, fs.ErrNotExist)
-	if !isMissing && !errors.Is(err, errCorruptFormatFile) {
-		in.kind = file.kind
+	if !isMissing && !errors.Is(err, formatfile.ErrCorrupt) {
+		in.kind = file.Kind
 		return err
 	}
 	if isMissing {
@@ -157,15 +158,15 @@ func (in *inspection) inspectFormat() error {
 	}
 
 	// A --dev store keeps its credentials when it becomes a cluster node, but gains a configuration file.
-	in.kind = kindNode
+	in.kind = formatfile.KindNode
 	if hasAnyEntry(in.path, devName) && !hasAnyEntry(in.path, configName) && !in.lastRun.hasPeers {
-		in.kind = kindDev
+		in.kind = formatfile.KindDev
 	}
 	if isMissing {
 		err = fs.ErrNotExist
 	}
 	in.repairs = append(in.repairs, fileRepair{name: formatName, source: "the metadata store", cause: err,
-		content: formatFile{StoreFormat: node.InitialFormat(), kind: in.kind}.encode})
+		content: formatfile.File{StoreFormat: node.InitialFormat(), Kind: in.kind}.Encode})
 	return nil
 }
 

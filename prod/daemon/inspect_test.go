@@ -17,6 +17,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/prod/bolt"
+	"granary/prod/daemon/internal/freespace"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/refusal"
 	"granary/prod/internal/salvage"
@@ -96,7 +97,8 @@ func copyDataDir(t *testing.T, from string) (to string) {
 	to = filepath.Join(t.TempDir(), "data")
 	mustSucceed(t, filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		target := filepath.Join(to, strings.TrimPrefix(path, from))
-		if err != nil || e.Name() == ballastName || e.Name() == socketName || strings.HasSuffix(path, ".tmp") {
+		if err != nil || e.Name() == freespace.BallastName || e.Name() == socketName ||
+			strings.HasSuffix(path, ".tmp") {
 			return err
 		}
 		if e.IsDir() {

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,15 +11,17 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"granary/core/api/admin/nodeinfo"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/adminsock"
+	"granary/prod/daemon/internal/certfile"
+	"granary/prod/daemon/internal/edge"
 	"granary/prod/internal/acme"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/telemetry"
@@ -26,9 +29,6 @@ import (
 
 // adminConnectionsMax is the connection limit of each admin API listener.
 const adminConnectionsMax = 256
-
-// socketPathMax is the maximum length of a Unix socket path, in bytes.
-const socketPathMax = 100
 
 // listeners holds a node's client and admin listeners.
 type listeners struct {
@@ -46,7 +46,7 @@ type listeners struct {
 
 	// The node's alerts read these two fields while the daemon is still starting.
 	acmeManager  atomic.Pointer[acme.CertManager]
-	certificates sync.Map // the *certificateLoader of each certificate file, by its path
+	certificates sync.Map // the *certfile.Loader of each certificate file, by its path
 
 	cleanup func() // removes the admin socket
 	// acme returns the certificate for a listener that uses ACME. It is set before any request is served.
@@ -145,12 +145,12 @@ func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string)
 			return l.acme(service, h)
 		}
 	default:
-		files, err := newCertificateLoader(cert, keyFile, l.log)
+		files, err := certfile.NewLoader(cert, keyFile, l.log)
 		if err != nil {
 			return nil, fmt.Errorf("load the certificate for %s: %w", service, err)
 		}
 		l.certificates.Store(cert, files)
-		conf.GetCertificate = files.getCertificate
+		conf.GetCertificate = files.GetCertificate
 	}
 	if slices.Contains(protocols, "h2") {
 		limitHTTP2ConnsPerAddress(conf)
@@ -181,7 +181,7 @@ func bindTCP(service, key, addr string) (net.Listener, error) {
 func listenSocket(path string) (net.Listener, error) {
 	os.Remove(path)
 	var l net.Listener
-	err := withShortSocketPath(path, func(short string) (err error) {
+	err := adminsock.WithShortPath(path, func(short string) (err error) {
 		if l, err = net.Listen("unix", short); err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func listenSocket(path string) (net.Listener, error) {
 
 // DialAdmin connects to the admin socket in a data directory.
 func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
-	err = withShortSocketPath(filepath.Join(data, socketName), func(short string) (err error) {
+	err = adminsock.WithShortPath(filepath.Join(data, socketName), func(short string) (err error) {
 		var d net.Dialer
 		c, err = d.DialContext(ctx, "unix", short)
 		return err
@@ -207,31 +207,13 @@ func DialAdmin(ctx context.Context, data string) (c net.Conn, err error) {
 	return c, err
 }
 
-// withShortSocketPath calls f with a socket path that fits the kernel's length limit. A long path is shortened by
-// opening its directory and going through /proc/self/fd, which only Linux has.
-func withShortSocketPath(path string, f func(string) error) error {
-	if len(path) <= socketPathMax {
-		return f(path)
-	}
-	if runtime.GOOS != "linux" {
-		return fmt.Errorf("socket path %s has %d bytes, at most %d: choose a data directory with a shorter path", path,
-			len(path), socketPathMax)
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return f("/proc/self/fd/" + strconv.Itoa(int(dir.Fd())) + "/" + filepath.Base(path))
-}
-
 // newHTTPServer returns an HTTP/1.1 server with the configured timeouts and limits.
 func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Server{
-		Handler: &clientGuardHandler{env: d.env, next: h, stallTimeout: s.StallTimeout, proxies: d.listeners.proxies,
-			allowPlainHTTP: s.AllowHTTP},
+		Handler: &edge.Handler{Env: d.env, Next: h, StallTimeout: s.StallTimeout, Proxies: d.listeners.proxies,
+			AllowPlainHTTP: s.AllowHTTP},
 		ReadHeaderTimeout: s.HeaderTimeout,
 		IdleTimeout:       s.IdleTimeout,
 		MaxHeaderBytes:    int(s.MaxHeaderSize),
@@ -239,6 +221,21 @@ func (d *Daemon) newHTTPServer(name string, h http.Handler, s config.S3) *http.S
 		ErrorLog:          log.New(d.log.LineWriter(name+" connection"), "", 0),
 		BaseContext:       func(net.Listener) context.Context { return d.env.Background() },
 
-		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass clientGuardHandler
+		DisableGeneralOptionsHandler: true, // "OPTIONS *" would bypass edge.Handler
 	}
+}
+
+// describeCertificates returns the certificates that may expire without the operator's help, ordered by name.
+func (l *listeners) describeCertificates() (list []nodeinfo.Certificate) {
+	for _, loader := range l.certificates.Range {
+		list = append(list, loader.(*certfile.Loader).Describe())
+	}
+	if manager := l.acmeManager.Load(); manager != nil {
+		for name, c := range manager.PendingRenewals() {
+			list = append(list, nodeinfo.Certificate{Name: name, ACME: true, NotBefore: c.NotBefore,
+				NotAfter: c.NotAfter})
+		}
+	}
+	slices.SortFunc(list, func(a, b nodeinfo.Certificate) int { return cmp.Compare(a.Name, b.Name) })
+	return list
 }

@@ -11,6 +11,8 @@ import (
 
 	"granary/core/lib/job"
 	"granary/prod/bolt"
+	"granary/prod/daemon/internal/formatfile"
+	"granary/prod/daemon/internal/freespace"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/powercut"
@@ -26,15 +28,16 @@ func syncedOptions(data string) Options {
 // uninterestingFiles returns patterns for the files of a data directory whose states would only make a recording
 // slower: those without meaningful content, and the directories for blocks, which package diskfs tests.
 func uninterestingFiles(data string) []string {
-	return []string{data + "/" + ballastName, data + "/" + lockName, data + "/blocks/LOCK", data + "/blocks/blocks/*"}
+	return []string{data + "/" + freespace.BallastName, data + "/" + lockName, data + "/blocks/LOCK",
+		data + "/blocks/blocks/*"}
 }
 
 // checkAfterStart starts a node on what a power cut has left, and calls check.
 func checkAfterStart(t *testing.T, opts Options, check func(*Daemon) error) error {
 	opts.Config.Data.Fsync, opts.Config.Metadata.Fsync, opts.Log = false, false, &logBuffer{}
-	if _, err := readFormatFile(opts.Config.Data.Dir); err == nil { // a sparse ballast saves allocating one
-		path := filepath.Join(opts.Config.Data.Dir, ballastName)
-		mustSucceed(t, os.WriteFile(path, nil, 0o600), os.Truncate(path, ballastMax))
+	if _, err := formatfile.Read(opts.Config.Data.Dir); err == nil { // a sparse ballast saves allocating one
+		path := filepath.Join(opts.Config.Data.Dir, freespace.BallastName)
+		mustSucceed(t, os.WriteFile(path, nil, 0o600), os.Truncate(path, freespace.BallastMax))
 	}
 	d, err := Start(t.Context(), opts)
 	if err != nil {
@@ -125,7 +128,7 @@ func TestPowerCutsInSnapshots(t *testing.T) {
 	d := start(t, syncedOptions(filepath.Join(powercut.TempDir(t), "data")))
 	data, s := d.dir.path, newTestSnapshotter(d)
 	s.keep, s.noSync = 1, false
-	r := powercut.Record(t, data, metadataName, metadataName+"-log?", ballastName, blocksName)
+	r := powercut.Record(t, data, metadataName, metadataName+"-log?", freespace.BallastName, blocksName)
 	promise := func(required string) {
 		r.Promise("the snapshots are complete", func() error { return checkSnapshotsAreComplete(data, required) })
 	}
@@ -192,7 +195,7 @@ func TestPowerCutsInDiskSnapshot(t *testing.T) {
 				return place.foreignError()
 			}
 			_, keyErr := os.Stat(filepath.Join(place.nodeDir(), keyName))
-			_, formatErr := readFormatFile(place.nodeDir())
+			_, formatErr := formatfile.Read(place.nodeDir())
 			return errors.Join(keyErr, formatErr, checkStoreIsComplete(place.storePath()), check())
 		})
 	}

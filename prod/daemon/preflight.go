@@ -14,6 +14,7 @@ import (
 
 	"granary/core/store/block/local"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/certfile"
 	"granary/prod/diskfs"
 	"granary/prod/internal/acme"
 	"granary/prod/internal/telemetry"
@@ -39,7 +40,7 @@ func CheckConfigFiles(c config.Config) error {
 		{"mail.tls_cert", c.Mail.TLSCert, c.Mail.TLSKey, true},
 	} {
 		if t.used && t.cert != "" && t.cert != config.ACME {
-			_, err := newCertificateLoader(t.cert, t.key, nil)
+			_, err := certfile.NewLoader(t.cert, t.key, nil)
 			add(t.setting, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/store/block"
+	"granary/prod/daemon/internal/freespace"
 	"granary/prod/diskfs"
 )
 
@@ -95,4 +96,12 @@ func (d *Daemon) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 			}
 		}
 	}
+}
+
+// restoreBallastLoop creates the ballast again once the disk has room for it.
+func (d *Daemon) restoreBallastLoop(ctx context.Context) error {
+	for d.env.Sleep(ctx, freespace.BallastInterval) == nil {
+		d.ballast.CreateIfRoom()
+	}
+	return nil
 }

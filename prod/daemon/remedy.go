@@ -19,6 +19,7 @@ import (
 	"granary/core/store/table/merkle"
 	"granary/prod/bolt"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/formatfile"
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/refusal"
@@ -301,7 +302,7 @@ func (a *advisor) adviseReset() []string {
 	steps := []string{"No snapshot can bring this node back. Give it an empty metadata store, " + sameFlags +
 		". Its blocks and the present files are kept:", "granary node reset --yes"}
 	switch {
-	case a.kind == kindDev:
+	case a.kind == formatfile.KindDev:
 		return append(steps, "granary server --dev")
 	case a.isSizeKnown && !a.hasPeers:
 		return append(steps, "granary init --replicas 1"+zone,

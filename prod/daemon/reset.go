@@ -9,6 +9,7 @@ import (
 
 	"granary/prod/bolt"
 	"granary/prod/config"
+	"granary/prod/daemon/internal/formatfile"
 	"granary/prod/diskfs"
 	"granary/prod/sched"
 )
@@ -75,7 +76,8 @@ func ResetNode(ctx context.Context, c config.Config, confirmed bool) (result Res
 
 // prepareReset completes the small files of the directory, and begins the hold.
 func (in *inspection) prepareReset() error {
-	if err := errors.Join(in.initialize(kindNode), in.rebuildFiles(), in.recordConfiguredDisks()); err != nil {
+	if err := errors.Join(in.initialize(formatfile.KindNode), in.rebuildFiles(),
+		in.recordConfiguredDisks()); err != nil {
 		return err
 	}
 	if path := in.filePath(keyName); len(in.nodeKeys) == 0 {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"granary/prod/daemon/internal/gctune"
 )
 
 // ErrRestart means that the node stopped because an operator requested a restart.
@@ -34,7 +36,7 @@ func (d *Daemon) restartFunc() func() {
 //
 // Errors: ErrRestart, a listener's error, or the error of Stop if requests were aborted.
 func (d *Daemon) Run(ctx context.Context) error {
-	tuneGC(d.env.Background())
+	gctune.Start(d.env.Background())
 	signals := cmp.Or(d.opts.Signals, make(chan os.Signal, 2))
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)

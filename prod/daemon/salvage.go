@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/prod/bolt"
+	"granary/prod/daemon/internal/formatfile"
 	"granary/prod/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/refusal"
@@ -192,8 +193,8 @@ func (f *sourceFinder) unlockAll() {
 // store repeats its numbers.
 func (f *sourceFinder) checkFormats() error {
 	for _, dir := range f.dataDirs {
-		switch _, err := readFormatFile(dir); {
-		case errors.Is(err, errCorruptFormatFile):
+		switch _, err := formatfile.Read(dir); {
+		case errors.Is(err, formatfile.ErrCorrupt):
 			f.logf("warning: the %s file of %s is damaged", formatName, dir)
 		case errors.Is(err, ErrFormat):
 			return fmt.Errorf("%s: %w", dir, err)

@@ -1,4 +1,4 @@
-package daemon
+package freespace
 
 import (
 	"io"
@@ -17,22 +17,22 @@ func TestBallast(t *testing.T) {
 		t.Fatal(err)
 	}
 	const size = 1 << 20
-	b, free := newBallast(t.TempDir(), log), int64(0)
+	b, free := NewBallast(t.TempDir(), log), int64(0)
 	b.space = func() (int64, int64, error) { return 8 * size, free, nil }
-	path := filepath.Join(b.dir, ballastName)
+	path := filepath.Join(b.dir, BallastName)
 	for _, step := range []struct {
 		name string
 		free int64
 		do   func()
 		want bool
 	}{
-		{"a full disk without a ballast", 0, b.releaseIfDiskFull, false},
-		{"little room", 2 * size, b.createIfRoom, false},
-		{"an interrupted creation", 0, func() { os.WriteFile(path, []byte("x"), 0o600) }, false},
-		{"enough room", 3 * size, b.createIfRoom, true},
-		{"a start with room", size, b.releaseIfDiskFull, true},
-		{"a disk that fills up while the node runs", 0, b.createIfRoom, true},
-		{"a start on a full disk", 0, b.releaseIfDiskFull, false},
+		{name: "a full disk without a ballast", free: 0, do: b.ReleaseIfDiskFull, want: false},
+		{name: "little room", free: 2 * size, do: b.CreateIfRoom, want: false},
+		{name: "an interrupted creation", free: 0, do: func() { os.WriteFile(path, []byte("x"), 0o600) }, want: false},
+		{name: "enough room", free: 3 * size, do: b.CreateIfRoom, want: true},
+		{name: "a start with room", free: size, do: b.ReleaseIfDiskFull, want: true},
+		{name: "a disk that fills up while the node runs", free: 0, do: b.CreateIfRoom, want: true},
+		{name: "a start on a full disk", free: 0, do: b.ReleaseIfDiskFull, want: false},
 	} {
 		free = step.free
 		step.do()

@@ -1,4 +1,4 @@
-package daemon
+package gctune
 
 import (
 	"context"
@@ -21,9 +21,9 @@ const (
 	idleSpareBytes = 1 << 20
 )
 
-// tuneGC adapts the garbage collector's target to the heap size. With Go's default, a small heap is collected
+// Start adapts the garbage collector's target to the heap size. With Go's default, a small heap is collected
 // many times per second under load, and a large one doubles. Setting GOGC disables the tuning.
-func tuneGC(ctx context.Context) {
+func Start(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}

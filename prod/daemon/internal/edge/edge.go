@@ -1,4 +1,4 @@
-package daemon
+package edge
 
 import (
 	"io"
@@ -9,16 +9,16 @@ import (
 	"granary/prod/sched"
 )
 
-// clientGuardHandler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation
+// Handler wraps every HTTP handler. It disconnects stalled clients, and makes an invariant violation
 // terminate the process instead of only the request.
-type clientGuardHandler struct {
-	env          *sched.Env
-	next         http.Handler
-	stallTimeout time.Duration
-	// proxies are trusted to report the client's address.
-	proxies inbound.TrustedProxies
-	// allowPlainHTTP lets remote clients connect without TLS. Trusted proxies always may.
-	allowPlainHTTP bool
+type Handler struct {
+	Env          *sched.Env
+	Next         http.Handler
+	StallTimeout time.Duration
+	// Proxies are trusted to report the client's address.
+	Proxies inbound.TrustedProxies
+	// AllowPlainHTTP lets remote clients connect without TLS. Trusted proxies always may.
+	AllowPlainHTTP bool
 }
 
 const (
@@ -30,38 +30,38 @@ const (
 
 // ServeHTTP passes a request to the next handler with connection deadlines that are extended as long as data
 // flows, so that only a stalled client is disconnected.
-func (e *clientGuardHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	defer e.env.ReportFatalPanic()
-	defer inbound.AbortOnPanic(e.env)
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	defer h.Env.ReportFatalPanic()
+	defer inbound.AbortOnPanic(h.Env)
 	s := &deadlineExtendingWriter{ResponseWriter: w, control: http.NewResponseController(w),
-		stallTimeout: e.stallTimeout}
+		stallTimeout: h.StallTimeout}
 	s.extendWriteDeadline() // the previous request's deadline may have passed
 	if r.Body == nil || r.Body == http.NoBody {
 		if r.Header.Get("Expect") != "" && r.ProtoAtLeast(1, 1) {
 			// net/http omits the 100 Continue for an empty body, but botocore waits for it
 			w.WriteHeader(http.StatusContinue)
 		}
-		e.admitRequest(s, r)
+		h.admitRequest(s, r)
 	} else {
-		e.serveBody(s, r)
+		h.serveBody(s, r)
 	}
 	// Leave time for net/http to flush the rest of the response.
-	s.control.SetWriteDeadline(time.Now().Add(2 * e.stallTimeout))
+	s.control.SetWriteDeadline(time.Now().Add(2 * h.StallTimeout))
 }
 
 // admitRequest rejects disallowed plain HTTP and oversized headers, and passes other requests to the next
 // handler. The caller has set the deadlines.
-func (e *clientGuardHandler) admitRequest(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) admitRequest(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case r.TLS == nil && !e.allowPlainHTTP && !e.proxies.IsLocalOrTrusted(r):
+	case r.TLS == nil && !h.AllowPlainHTTP && !h.Proxies.IsLocalOrTrusted(r):
 		http.Error(w, "This port accepts plain HTTP only from trusted proxies. Connect through a proxy. "+
 			"Operators: see s3.trusted_proxies and s3.allow_http.", http.StatusForbidden)
 	case len(r.Header) > inbound.HeaderFieldsMax:
 		w.Header().Set("Connection", "close")
 		http.Error(w, "The request has too many header fields.", http.StatusRequestHeaderFieldsTooLarge)
 	default:
-		e.proxies.ApplyForwardedHeaders(r)
-		e.next.ServeHTTP(w, r)
+		h.Proxies.ApplyForwardedHeaders(r)
+		h.Next.ServeHTTP(w, r)
 	}
 }
 
@@ -69,12 +69,12 @@ func (e *clientGuardHandler) admitRequest(w http.ResponseWriter, r *http.Request
 // body extends the deadline. The original request keeps its body, because net/http uses the body's type to
 // detect that the client is waiting for 100 Continue; it can then respond immediately if the handler never
 // reads the body.
-func (e *clientGuardHandler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
+func (h *Handler) serveBody(s *deadlineExtendingWriter, r *http.Request) {
 	s.extendReadDeadline()
 	body := &deadlineExtendingBody{body: r.Body, s: s}
 	inner := r.WithContext(r.Context())
 	inner.Body = body
-	e.admitRequest(s, inner)
+	h.admitRequest(s, inner)
 	if body.ended {
 		return
 	}

@@ -1,4 +1,4 @@
-package daemon
+package fscheck
 
 import (
 	"errors"
@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"granary/prod/config"
+	"granary/prod/daemon/internal/adminsock"
 	"granary/prod/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/refusal"
@@ -18,41 +18,41 @@ import (
 
 // The codes of refusals that concern a file system rather than the files on it.
 const (
-	codeDiskFull              refusal.Code = "disk-full"
-	codeDiskReadOnly          refusal.Code = "disk-read-only"
+	CodeDiskFull              refusal.Code = "disk-full"
+	CodeDiskReadOnly          refusal.Code = "disk-read-only"
 	codeFileSystemUnsupported refusal.Code = "file-system-unsupported"
 )
 
-// readOnlyAdvice follows an error from a read-only file system.
-const readOnlyAdvice = "The file system is read-only. If the kernel's log shows errors, repair it first. Then " +
+// ReadOnlyAdvice follows an error from a read-only file system.
+const ReadOnlyAdvice = "The file system is read-only. If the kernel's log shows errors, repair it first. Then " +
 	"mount it read-write, and start the node again. granary salvage can copy objects out without writing to it."
 
 // unsupportedErrors are the errors with which file systems reject what they do not implement.
 var unsupportedErrors = []error{errors.ErrUnsupported, os.ErrPermission, syscall.ENODEV, syscall.EINVAL,
 	syscall.ENOLCK, syscall.EIO}
 
-// explainFileSystemError adds the remedy and the code to an error from a start that was caused by a read-only, full or
+// ExplainError adds the remedy and the code to an error from a start that was caused by a read-only, full or
 // unsuitable file system. Other errors are returned unchanged.
-func explainFileSystemError(c config.Config, err error) error {
+func ExplainError(err error, dataDir string, blockDirs []string) error {
 	const startAgain = ", or enlarge the file system. Then start the node again."
 	is := func(target error) bool { return errors.Is(err, target) }
 	switch {
 	case refusal.CodeOf(err) != "":
 		return err
 	case is(syscall.EROFS):
-		return refusal.New(codeDiskReadOnly, err, readOnlyAdvice)
-	case is(syscall.ENOSPC) && diskfs.CheckInodes(c.Data.Dir, 0) != nil:
-		return refusal.New(codeDiskFull, err, "The file system is out of inodes, as df -i shows. Delete files of "+
+		return refusal.New(CodeDiskReadOnly, err, ReadOnlyAdvice)
+	case is(syscall.ENOSPC) && diskfs.CheckInodes(dataDir, 0) != nil:
+		return refusal.New(CodeDiskFull, err, "The file system is out of inodes, as df -i shows. Delete files of "+
 			"other programs"+startAgain)
 	case is(syscall.ENOSPC) || is(syscall.EDQUOT):
-		return refusal.New(codeDiskFull, err, "The disk or the user's quota is full. Stop whatever is filling it, and "+
+		return refusal.New(CodeDiskFull, err, "The disk or the user's quota is full. Stop whatever is filling it, and "+
 			"delete files of other programs"+startAgain)
 	case !slices.ContainsFunc(unsupportedErrors, is):
 		return err
 	}
 
 	// The errors are ambiguous, so try each feature by itself. A start that succeeds does not pay for this.
-	dirs, features := append([]string{c.Data.Dir}, listBlockDirs(c.Data)...), dataDirFeatures
+	dirs, features := append([]string{dataDir}, blockDirs...), dataDirFeatures
 	for _, dir := range dirs {
 		if missing := findMissingFeatures(dir, features); len(missing) > 0 {
 			return refusal.New(codeFileSystemUnsupported, err,
@@ -132,7 +132,7 @@ func canRestrict(f *os.File) bool {
 }
 
 func canListen(f *os.File) bool {
-	return withShortSocketPath(filepath.Join(filepath.Dir(f.Name()), socketName), func(path string) error {
+	return adminsock.WithShortPath(filepath.Join(filepath.Dir(f.Name()), adminsock.Name), func(path string) error {
 		l, err := net.Listen("unix", path)
 		if err != nil {
 			return err
