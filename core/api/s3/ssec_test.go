@@ -125,8 +125,10 @@ func TestCustomerKey(t *testing.T) {
 		resp, _ := w.must(200, ask{method: method, target: "/bucket/k", tamper: local,
 			headers: append(good, "x-amz-checksum-mode: ENABLED")})
 		for name, want := range map[string]string{
-			request.ObjectSSECHeaders.Algorithm: "AES256", request.ObjectSSECHeaders.KeyMD5: good[2][len(ssecPrefix)+
-				9:], "X-Amz-Checksum-Sha256": sum, "Content-Length": fmt.Sprint(len(data)),
+			request.ObjectSSECHeaders.Algorithm: "AES256",
+			request.ObjectSSECHeaders.KeyMD5:    good[2][len(ssecPrefix)+9:],
+			"X-Amz-Checksum-Sha256":             sum,
+			"Content-Length":                    fmt.Sprint(len(data)),
 		} {
 			if got := resp.Header.Get(name); got != want {
 				t.Errorf("%s: %s is %q, want %q", method, name, got, want)

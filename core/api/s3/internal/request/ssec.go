@@ -27,7 +27,14 @@ func ssecHeadersWithPrefix(prefix string) SSECHeaders {
 //
 // Source: "Specifying server-side encryption with customer-provided keys" in the S3 user guide.
 func (r *Request) ParseSSECKey(names SSECHeaders) (*ssec.Key, error) {
-	algorithm, key, sum := r.Headers.Get(names.Algorithm), r.Headers.Get(names.Key), r.Headers.Get(names.KeyMD5)
+	// Every request comes here, and Header.Get would spend most of its time on checking the long names.
+	get := func(name string) string {
+		if values := r.Headers[name]; len(values) > 0 {
+			return values[0]
+		}
+		return ""
+	}
+	algorithm, key, sum := get(names.Algorithm), get(names.Key), get(names.KeyMD5)
 	if algorithm == "" && key == "" && sum == "" {
 		return nil, nil
 	}
