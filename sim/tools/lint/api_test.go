@@ -16,7 +16,7 @@ const (
 	isNotAPI = "This package is not public API, and may change at any time."
 )
 
-// TestAPIStatus checks that every package comment states the package's API status.
+// TestAPIStatus checks that the comment of every package outside internal states its API status.
 func TestAPIStatus(t *testing.T) {
 	for _, problem := range checkAPIStatus(filesOf(t)) {
 		t.Error(problem)
@@ -28,7 +28,7 @@ func TestAPIStatusReportsProblems(t *testing.T) {
 		return ParseFile(dir+"/p.go", "// Package p is here.\n//\n// "+status+"\npackage p\n")
 	}
 	files := []*File{file("core/api", isAPI), file("core/both", isAPI+" "+isNotAPI), file("core/silent", "Hm."),
-		file("prod/internal/good", isNotAPI), file("prod/internal/public", isAPI),
+		file("prod/internal/good", "Hm."), file("prod/internal/public", isAPI),
 		ParseFile("prod/cmd/m/main.go", "package main\n")}
 	var got []string
 	for _, problem := range checkAPIStatus(files) {
@@ -40,6 +40,8 @@ func TestAPIStatusReportsProblems(t *testing.T) {
 	}
 }
 
+func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
+
 func checkAPIStatus(files []*File) (problems []string) {
 	docs := map[string]string{} // by directory
 	for _, f := range files {
@@ -49,11 +51,11 @@ func checkAPIStatus(files []*File) (problems []string) {
 	}
 	for _, dir := range slices.Sorted(maps.Keys(docs)) {
 		switch api := strings.Contains(docs[dir], isAPI); {
-		case api == strings.Contains(docs[dir], isNotAPI):
+		case isInternal(dir) && api:
+			problems = append(problems, dir+": an internal package cannot be API")
+		case !isInternal(dir) && api == strings.Contains(docs[dir], isNotAPI):
 			problems = append(problems, fmt.Sprintf("%s: the package comment needs one of the lines %q and %q",
 				dir, isAPI, isNotAPI))
-		case api && slices.Contains(strings.Split(dir, "/"), "internal"):
-			problems = append(problems, dir+": an internal package cannot be API")
 		}
 	}
 	return problems

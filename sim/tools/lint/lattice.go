@@ -154,7 +154,7 @@ func (l *ImportRules) checkCoreImportOrder(from, to string, test bool) string {
 	case lt < lf, rt < rf:
 		return ""
 	case l.rankedAncestor(from) == l.rankedAncestor(to):
-		if isUnder(from, to) || test || l.allowsChildImport(from, to) {
+		if isUnder(withoutInternal(from), withoutInternal(to)) || test || l.allowsChildImport(from, to) {
 			return ""
 		}
 		return "a package imports its parent; others of its family only where [children] lists it"
@@ -209,6 +209,7 @@ func (l *ImportRules) partRuleFor(p string) *importRule {
 
 // layerOf returns the index of a core package's layer, or -1 if it is in none.
 func (l *ImportRules) layerOf(p string) int {
+	p = withoutInternal(p)
 	return slices.IndexFunc(l.layers, func(r importRule) bool { return isUnder(p, "core/"+r.key()) })
 }
 
@@ -229,13 +230,17 @@ func (l *ImportRules) allowsChildImport(from, to string) bool {
 func (l *ImportRules) rankedAncestor(p string) string {
 	for _, r := range l.ranks {
 		for _, name := range r.cols[0] {
-			if isUnder(p, "core/"+name) {
+			if isUnder(withoutInternal(p), "core/"+name) {
 				return name
 			}
 		}
 	}
 	return ""
 }
+
+// withoutInternal returns the path by which a package of core is layered and ranked, which does not depend on its
+// visibility: core/lib/kv for core/internal/lib/kv.
+func withoutInternal(p string) string { return strings.ReplaceAll(p, "/internal/", "/") }
 
 // isTestSupport reports whether p is test support in core: a conformance suite, whose name ends in "test", or the
 // package for golden files.
