@@ -37,19 +37,24 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 	if err != nil {
 		return nil, fmt.Errorf("layout: %w", err)
 	}
+
 	c, err := newPlacementProblem(roles, params)
 	if err != nil {
 		return nil, err
 	}
+
+	// Splitting in place moves no data. It copies the previous table, which must therefore be valid.
 	if doublings, ok := onlyPartitionsDoubled(prev, roles, params); ok && prev.Validate() == nil {
 		return splitPartitions(prev, roles, doublings), nil
 	}
+
 	best := c.optimalSize()
 	if best == 0 {
 		return nil, fmt.Errorf("layout: %d storage nodes cannot hold %d replicas of %d one-byte partitions in "+
 			"%d zones: %w; capacities are in bytes: check their units",
 			len(c.capacity), c.replicas, c.partitions, c.minZones, ErrCapacity)
 	}
+
 	v := &Version{Number: 1, Params: params, Roles: roles, Algorithm: Algorithm}
 	previous := make([][]int, c.partitions)
 	var rows [][]int
@@ -62,12 +67,16 @@ func Assign(roles []Role, params Params, prev *Version) (*Version, error) {
 		v.Number, v.Parent = prev.Number+1, prev.Hash()
 		previous = c.previousRows(prev, roles)
 		rows = c.reassignRows(previous, best)
+
+		// A slightly smaller partition size leaves room on the nodes, so that more replicas may be able to
+		// stay.
 		if least := minToleratedSize(best, params.Tolerance); least < best {
 			if smaller := c.reassignRows(previous, least); countMoves(smaller, previous) < countMoves(rows, previous) {
 				rows = smaller
 			}
 		}
 	}
+
 	c.disperseReplicas(rows, previous)
 	v.Table, v.Size = c.buildTable(rows)
 	v.assignPositions(prev)

@@ -75,14 +75,17 @@ func NewCapacityBound(roles []Role, params Params) (*CapacityBound, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b := &CapacityBound{}
 	for _, i := range c.index {
 		b.nodes = append(b.nodes, roles[i].Node)
 	}
+
 	for _, l := range c.levelBounds() {
 		l.solve()
 		b.Levels = append(b.Levels, l)
 	}
+
 	b.limit = slices.MinFunc(b.Levels, func(l, o LevelBound) int { return l.limit.compare(o.limit) }).limit
 	b.Usable = b.limit.rat()
 	for i := range b.Levels {
@@ -119,6 +122,7 @@ func (l *LevelBound) solve() {
 	for _, d := range l.domains {
 		rest = rest.plus(d)
 	}
+
 	l.limit = fraction{rest, uint64(l.Spread)}
 	for k, d := range largestAmounts(l.domains, l.Spread-1) {
 		rest = rest.minus(d)
@@ -126,6 +130,7 @@ func (l *LevelBound) solve() {
 			l.limit = term
 		}
 	}
+
 	l.Usable = l.limit.rat()
 	for _, d := range l.domains {
 		switch order := (fraction{d, 1}).compare(l.limit); {
@@ -222,6 +227,7 @@ func (b *CapacityBound) Headroom(node rt.NodeID) *big.Rat {
 	if gain == 0 {
 		return nil
 	}
+
 	v := b.nodeIndex(node)
 	slope := gain.Rat()
 	var until *big.Rat
@@ -251,6 +257,7 @@ func (l *LevelBound) linearBounds(v int) []linearBound {
 	for _, o := range others {
 		rest = rest.plus(o)
 	}
+
 	top := largestAmounts(others, l.Spread-1)
 	var lines []linearBound
 	for k := range l.Spread {

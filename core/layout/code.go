@@ -156,6 +156,7 @@ func (v *Version) assignPositions(prev *Version) {
 			first, _ := p.Range(v.Params.Partitions)
 			before = prev.ErasureCode(prev.PartitionOf(first))
 		}
+
 		row := v.positionsOf(p)
 		var taken [ReplicasMax]bool
 		var newcomers []int
@@ -166,6 +167,7 @@ func (v *Version) assignPositions(prev *Version) {
 				newcomers = append(newcomers, i)
 			}
 		}
+
 		for _, i := range newcomers {
 			free := slices.Index(taken[:], false)
 			row[i], taken[free] = byte(free), true

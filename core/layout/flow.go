@@ -49,6 +49,7 @@ func (n *flowNetwork) buildAdjacency(vertices int) {
 		start[from+1]++
 		start[n.head[2*pair]+1]++
 	}
+
 	for v := range vertices {
 		start[v+1] += start[v]
 	}
@@ -57,6 +58,7 @@ func (n *flowNetwork) buildAdjacency(vertices int) {
 		n.placeArc(start, from, int32(2*pair))
 		n.placeArc(start, n.head[2*pair], int32(2*pair+1))
 	}
+
 	n.first, n.tail = n.first[:vertices+1], nil
 	n.potential = make([]int32, vertices)
 	n.distance = make([]int32, vertices)
@@ -87,6 +89,7 @@ func (n *flowNetwork) updatePotentials(source, sink int32) bool {
 	for v := range n.distance {
 		n.distance[v] = far
 	}
+
 	n.distance[source] = 0
 	n.addToBucket(0, source)
 	for d := int32(0); int(d) < len(n.buckets); d++ {
@@ -98,10 +101,12 @@ func (n *flowNetwork) updatePotentials(source, sink int32) bool {
 		}
 		n.buckets[d] = n.buckets[d][:0]
 	}
+
 	limit := n.distance[sink]
 	if limit == far {
 		return false
 	}
+
 	for v, d := range n.distance {
 		n.potential[v] += min(d, limit)
 	}

@@ -62,6 +62,7 @@ func newPlacementFlowGraph(c *placementProblem, previous [][]int, size uint64, t
 	for p := range previous {
 		g.addPartition(p, explicit)
 	}
+
 	for v := range nodes {
 		slots, at := c.maxPartitions(v, size), g.nodeVertex(v)
 		g.quota[v] = none
@@ -71,6 +72,7 @@ func newPlacementFlowGraph(c *placementProblem, previous [][]int, size uint64, t
 		g.addArc(at, sink, min(slots, targets[v]), 0)
 		g.addArc(at, overflow, max(0, slots-targets[v]), 0)
 	}
+
 	g.addArc(overflow, sink, c.replicas*c.partitions, 0)
 	g.buildAdjacency(g.vertices)
 	return g
@@ -92,6 +94,8 @@ func (g *placementFlowGraph) addPartition(p int, explicit []bool) {
 		free = g.addVertex()
 		g.addArc(source, free, more, 0)
 	}
+
+	// Only a new replica has a cost, so the cheapest flow is the placement that moves the fewest replicas.
 	for z, members := range g.zones {
 		spread := spreads[z]
 		to, most, cost := g.hubVertex(z), 1+more, int8(1)
@@ -117,6 +121,7 @@ func (g *placementFlowGraph) addPartition(p int, explicit []bool) {
 		case len(owners) > 0:
 			arcs = []int32{g.addArc(to, g.hubVertex(z), most, 1)}
 		}
+
 		for _, arc := range arcs {
 			g.hubArcs = append(g.hubArcs, replicaArc{int32(p), int32(z), arc})
 		}
@@ -136,6 +141,7 @@ func (g *placementFlowGraph) addSpreadVertices() []int {
 		}
 		return vertices
 	}
+
 	regional, more := g.addVertex(), g.minZones-g.minRegions
 	g.addArc(source, regional, g.minRegions, 0)
 	zonal := g.addVertex()
@@ -184,18 +190,21 @@ func (g *placementFlowGraph) extractRows(explicit []bool) [][]int {
 			rows[u.partition] = append(rows[u.partition], int(u.domain))
 		}
 	}
+
 	wanted := make([][]int, len(g.zones))
 	for _, u := range g.hubArcs {
 		for range g.flowOn(u.arc) {
 			wanted[u.domain] = append(wanted[u.domain], int(u.partition))
 		}
 	}
+
 	d := zoneAssigner{rows: rows, quota: make([]int, len(g.quota)), assigned: make([][]int, len(g.quota))}
 	for v, arc := range g.quota {
 		if arc != none {
 			d.quota[v] = g.flowOn(arc)
 		}
 	}
+
 	complete := true
 	for z, partitions := range wanted {
 		seed := splitmix(z)
@@ -204,6 +213,7 @@ func (g *placementFlowGraph) extractRows(explicit []bool) [][]int {
 			explicit[z], complete = true, false
 		}
 	}
+
 	if !complete {
 		return nil
 	}
@@ -251,6 +261,8 @@ func (d *zoneAssigner) assignReplica(p, v int) {
 // assignByExchange makes room for p through a shortest chain of partitions that each move to another node. It
 // searches breadth-first over the nodes whose quota is exhausted.
 func (d *zoneAssigner) assignByExchange(p int) bool {
+	// from records, for each node reached, the partition that would move to it and the node that this
+	// partition would leave. p itself leaves none.
 	type hop struct{ partition, leaves int }
 	from := make(map[int]hop)
 	var queue []int
@@ -267,6 +279,7 @@ func (d *zoneAssigner) assignByExchange(p int) bool {
 		}
 		return none
 	}
+
 	end := reach(p, none)
 	for i := 0; i < len(queue) && end == none; i++ {
 		for _, q := range d.assigned[queue[i]] {
@@ -278,6 +291,8 @@ func (d *zoneAssigner) assignByExchange(p int) bool {
 	if end == none {
 		return false
 	}
+
+	// Follow the chain backwards from the node with spare quota. Each move makes room for the next one.
 	for v := end; v != none; {
 		h := from[v]
 		d.assignReplica(h.partition, v)

@@ -20,11 +20,14 @@ func (c *placementProblem) targetLoads(size uint64) []int {
 	for i, l := range c.levels {
 		inDomain[i], repeats[i] = make([]int, l.count), (c.replicas-l.minDomains)*c.partitions
 	}
+
 	queue := loadQueue{loads: loads, weight: make([]uint64, len(c.capacity))}
 	for v, capacity := range c.capacity {
 		queue.weight[v] = min(capacity, SaturatingMul(uint64(c.partitions), size))
 		queue.nodes = append(queue.nodes, v)
 	}
+
+	// Hand out the replicas one at a time, each to the node at the top of the queue that can still take one.
 	heap.Init(&queue)
 	for left := c.replicas * c.partitions; left > 0; {
 		if len(queue.nodes) == 0 {
@@ -39,6 +42,7 @@ func (c *placementProblem) targetLoads(size uint64) []int {
 			heap.Pop(&queue) // the node takes no further partitions
 			continue
 		}
+
 		for i, l := range c.levels {
 			if inDomain[i][l.domainOf[v]] >= c.partitions {
 				repeats[i]--
@@ -105,6 +109,7 @@ func (c *placementProblem) buildRowsRoundRobin(loads []int) [][]int {
 					tokens = append(tokens, v)
 				}
 			}
+
 			if (len(tokens) >= c.partitions) != big {
 				continue
 			}
@@ -112,6 +117,7 @@ func (c *placementProblem) buildRowsRoundRobin(loads []int) [][]int {
 				seed := splitmix(z)
 				seed.shuffle(tokens)
 			}
+
 			for _, v := range tokens {
 				rows[next] = append(rows[next], v)
 				next = (next + 1) % c.partitions

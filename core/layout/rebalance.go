@@ -31,15 +31,18 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 		return nil, fmt.Errorf("layout: rebalance with a budget of %d moves: want 1 to %d: %w", budget,
 			PartitionsMax*ReplicasMax, ErrParams)
 	}
+
 	c, err := newPlacementProblem(prev.Roles, prev.Params)
 	if err != nil {
 		return nil, err
 	}
+
 	previous := c.previousRows(prev, prev.Roles)
 	rows := make([][]int, len(previous))
 	for p, row := range previous {
 		rows[p] = slices.Clone(row)
 	}
+
 	left := budget
 	if prev.Split > 0 { // apply the moves that the partition split deferred
 		rows = c.reassignRows(previous, c.optimalSize())
@@ -48,6 +51,7 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 				"the doubled partitions: %w", budget, budget-left, ErrParams)
 		}
 	}
+
 	d := newDispersionSearch(c, rows, previous)
 	left -= d.balanceLoads(c.targetLoads(c.optimalSize()), left)
 	d.swapWithinBudget(left)
@@ -87,6 +91,7 @@ func (d *dispersionSearch) nextBalancingMove(targets []int) (best replicaSlot, t
 			below = append(below, v)
 		}
 	}
+
 	distance := func(v int) int { return max(len(d.partitionsOf[v])-targets[v], targets[v]-len(d.partitionsOf[v])) }
 	farthest := func(v, w int) int { return distance(w) - distance(v) }
 	slices.SortStableFunc(above, farthest)

@@ -68,6 +68,7 @@ func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *transferSc
 	for _, node := range down {
 		s.down[node] = true
 	}
+
 	queues := map[rt.NodeID][]Partition{}
 	for p := range Partition(next.Params.Partitions) {
 		moves := s.orderedMoves(p)
@@ -77,6 +78,7 @@ func newSchedule(prev, next *Version, perNode int, down []rt.NodeID) *transferSc
 			queues[m.To] = append(queues[m.To], p)
 		}
 	}
+
 	for _, r := range next.Roles {
 		if queue := queues[r.Node]; len(queue) > 0 {
 			s.receivers = append(s.receivers, &receivingNode{r.Node, queue})
@@ -93,6 +95,7 @@ func (s *transferSchedule) nextRound() []ReplicaMove {
 	slices.SortStableFunc(s.receivers, func(a, b *receivingNode) int {
 		return cmp.Compare(len(b.queue), len(a.queue))
 	})
+
 	for _, r := range s.receivers {
 		got := 0
 		r.queue = slices.DeleteFunc(r.queue, func(p Partition) bool {
@@ -110,6 +113,7 @@ func (s *transferSchedule) nextRound() []ReplicaMove {
 			return true
 		})
 	}
+
 	for _, m := range round {
 		s.done[m.Partition]++
 	}
@@ -177,6 +181,7 @@ func (s *transferSchedule) nextMove(row, incoming, final []rt.NodeID) ReplicaMov
 			}
 		}
 	}
+
 	// Reached only if next has fewer replicas than prev. The surplus nodes are dropped at the end.
 	return ReplicaMove{To: incoming[0]}
 }

@@ -57,10 +57,12 @@ func Voters(version uint64, roles []Role) QuorumSet {
 		}
 		nodes, zones[r.Zone] = append(nodes, r.Node), append(zones[r.Zone], r.Node)
 	}
+
 	s := MajorityQuorumSet(version, nodes)
 	if len(names) < zonesMin {
 		return s
 	}
+
 	slices.Sort(names)
 	s.Write, s.Read = majorityQuorums(len(names))
 	for _, name := range names {
@@ -148,11 +150,13 @@ func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 	if len(remaining) == 0 || len(remaining) == len(s.Nodes) {
 		return s
 	}
+
 	s.Reduced = true
 	if s.Zones == nil {
 		s.Nodes, s.Write, s.Read = remaining, min(s.Write, len(remaining)), min(s.Read, len(remaining))
 		return s
 	}
+
 	var complete, nonEmpty []ZoneQuorum
 	for _, z := range s.Zones {
 		z.Nodes = slices.DeleteFunc(slices.Clone(z.Nodes), lost)
@@ -164,6 +168,7 @@ func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 			nonEmpty = append(nonEmpty, z)
 		}
 	}
+
 	if s.Zones = nonEmpty; len(complete) > 0 {
 		s.Zones = complete
 	}
@@ -172,6 +177,7 @@ func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 		s.Zones[i].Write = min(z.Write, len(z.Nodes))
 		s.Nodes = append(s.Nodes, z.Nodes...)
 	}
+
 	slices.SortFunc(s.Nodes, rt.NodeID.Compare)
 	s.Write, s.Read = min(s.Write, len(s.Zones)), min(s.Read, len(s.Zones))
 	return s

@@ -49,6 +49,7 @@ func newPlacementProblem(roles []Role, params Params) (*placementProblem, error)
 		regionOf[z], _ = slices.BinarySearch(regions, name.Region())
 		c.regions[regionOf[z]] = append(c.regions[regionOf[z]], z)
 	}
+
 	for i, r := range roles {
 		if !r.IsStorageNode() {
 			continue
@@ -60,10 +61,12 @@ func newPlacementProblem(roles []Role, params Params) (*placementProblem, error)
 		c.region = append(c.region, regionOf[z])
 		c.index = append(c.index, uint16(i))
 	}
+
 	if have := len(c.capacity); have < c.replicas {
 		return nil, fmt.Errorf("layout: %d storage nodes, %d needed for %d replicas: %w; add nodes with "+
 			"capacity, or lower the number of replicas", have, c.replicas, c.replicas, ErrTooFewNodes)
 	}
+
 	c.minZones = cmp.Or(c.minZones, min(c.replicas, len(names)))
 	c.minZones = max(c.minZones, c.minRegions)
 	if len(regions) < c.minRegions {
@@ -75,6 +78,7 @@ func newPlacementProblem(roles []Role, params Params) (*placementProblem, error)
 		return nil, fmt.Errorf("layout: %d partitions in %d zones: their product must be at most %d: %w; use "+
 			"fewer partitions, or larger zones", c.partitions, len(names), PairsMax, ErrParams)
 	}
+
 	c.levels = []failureLevel{{c.minZones, len(c.zones), c.zone}}
 	if c.minRegions > 1 {
 		c.levels = append(c.levels, failureLevel{c.minRegions, len(c.regions), c.region})
@@ -115,6 +119,7 @@ func (c *placementProblem) isFeasible(size uint64) bool {
 	for v := range c.capacity {
 		all += c.maxPartitions(v, size)
 	}
+
 	if all < c.replicas*c.partitions {
 		return false
 	}

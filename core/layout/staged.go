@@ -78,6 +78,7 @@ func (s StagedChanges) DesiredRoles(current *Version) ([]Role, Params) {
 			}
 		}
 	}
+
 	if s.Params.Stamp > 0 {
 		params = s.Params.Value
 	}

@@ -77,6 +77,7 @@ func (r Role) Validate() error {
 		msg := fmt.Sprintf(format, args...)
 		faults = append(faults, fmt.Errorf("role of node %s: %s: %w", r.Node.Short(), msg, ErrParams))
 	}
+
 	if r.Node.IsZero() {
 		fault("no node id")
 	}
@@ -89,6 +90,7 @@ func (r Role) Validate() error {
 	if len(r.Tags) > TagsMax {
 		fault("%d tags: want at most %d", len(r.Tags), TagsMax)
 	}
+
 	for _, tag := range r.Tags {
 		if !validName(tag) {
 			fault("tag %.80q: want 1 to %d bytes of text", tag, NameMax)
@@ -136,6 +138,7 @@ func (p Params) Validate() error {
 			faults = append(faults, fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrParams))
 		}
 	}
+
 	check(p.Replicas >= 1 && p.Replicas <= ReplicasMax, "replicas %d: want 1 to %d", p.Replicas, ReplicasMax)
 	check(p.MinZones >= 0 && p.MinZones <= p.Replicas, "zones %d: want 0 to %d, the number of replicas",
 		p.MinZones, p.Replicas)

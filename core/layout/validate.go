@@ -22,10 +22,12 @@ func (v *Version) Validate() error {
 	if v.Algorithm == 0 {
 		faults.add("no algorithm number")
 	}
+
 	if err := v.Params.Validate(); err != nil {
 		faults.add("%v", err)
 		return faults.err()
 	}
+
 	v.validateRoles(faults)
 	if want := v.Params.Partitions * v.Params.Replicas; len(v.Table) != want {
 		faults.add("table of %d entries: want %d", len(v.Table), want)
@@ -35,14 +37,19 @@ func (v *Version) Validate() error {
 			faults.add("table entry %d is role %d: want a storage node among the %d roles", i, index, len(v.Roles))
 		}
 	}
+
+	// The remaining checks index the roles by the table's entries, which is safe only if nothing was wrong so
+	// far.
 	if faults.nonEmpty() {
 		return faults.err()
 	}
+
 	c, err := newPlacementProblem(v.Roles, v.Params)
 	if err != nil {
 		faults.add("%v", err)
 		return faults.err()
 	}
+
 	v.validateRows(c, faults)
 	v.validatePositions(faults)
 	v.validateSize(c, faults)
@@ -110,6 +117,7 @@ func (v *Version) validateSize(c *placementProblem, faults *violationList) {
 	for i, index := range c.index {
 		loads[i] = byRole[index]
 	}
+
 	if size := c.sizeForLoads(loads); v.Size != size {
 		faults.add("size %d: the loads allow %d", v.Size, size)
 	}
@@ -117,6 +125,7 @@ func (v *Version) validateSize(c *placementProblem, faults *violationList) {
 		faults.add("%d partitions that were doubled %d times", c.partitions, v.Split)
 		return
 	}
+
 	v.validateSplit(faults)
 	c.partitions >>= v.Split
 	best := c.optimalSize()

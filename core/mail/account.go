@@ -70,6 +70,7 @@ func (a *Account) withMailbox(ctx context.Context, name string,
 	a.lock.Lock()
 	guess, guessErr := a.tree.lookupMailbox(name)
 	a.lock.Unlock()
+
 	confirm := func(ctx context.Context) error {
 		t, err := a.readTree(ctx)
 		if err == nil {
@@ -80,6 +81,7 @@ func (a *Account) withMailbox(ctx context.Context, name string,
 		}
 		return err
 	}
+
 	if guessErr == nil {
 		err = use(guess.ID, confirm)
 	} else {
@@ -164,6 +166,7 @@ func (a *Account) ListWithViews(ctx context.Context, pick func([]MailboxInfo) []
 		}
 		return err
 	}
+
 	a.lock.Lock()
 	cached := a.tree.Names
 	a.lock.Unlock()
@@ -275,6 +278,7 @@ func (a *Account) checkCopyLimit(ctx context.Context, n int) error {
 	a.copiedSinceCheck += n
 	due := a.copiedSinceCheck > limit/100
 	a.lock.Unlock()
+
 	if !due {
 		return nil
 	}
@@ -284,10 +288,12 @@ func (a *Account) checkCopyLimit(ctx context.Context, n int) error {
 			n += v.Messages.Len() + v.expunged.Len()
 		}
 	}
+
 	if n > limit {
 		return fmt.Errorf("%w: copying is limited to %d messages per account, including expunged messages", ErrLimit,
 			limit)
 	}
+
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	a.copiedSinceCheck = 0
@@ -326,16 +332,19 @@ func (a *Account) runMaintenance(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+
 	_, err := a.readTree(ctx)
 	for _, m := range a.loadedMailboxes() {
 		err = errors.Join(err, m.evictIfIdle(ctx))
 	}
+
 	a.lock.Lock()
 	count, sweep := a.usageStale && a.profile.Quota > 0, a.env.Now() >= a.nextGC
 	if sweep {
 		a.nextGC = a.env.Now() + gcTimeout
 	}
 	a.lock.Unlock()
+
 	if sweep {
 		a.runInBackground("sweep", a.collectGarbageIfDue)
 	}

@@ -35,10 +35,12 @@ func (s *Store) AddAlias(ctx context.Context, text, alias string) error {
 	if err != nil {
 		return err
 	}
+
 	u, err := s.directory.findUser(ctx, text)
 	if err != nil {
 		return err
 	}
+
 	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		switch {
 		case a.Bucket == "":

@@ -92,6 +92,7 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 		entries[i] = messageEntry{Blob: u.newID(), Size: uint32(len(m.Bytes)), Date: packDate(m.Date), Flags: m.Flags}
 		size += int64(len(m.Bytes))
 	}
+
 	store := func(ctx context.Context) error {
 		return rt.Each(ctx, u.env, "mail blobs", 16, len(list)+1, func(ctx context.Context, i int) error {
 			if i > 0 {
@@ -100,12 +101,14 @@ func (u *user) storeMessages(ctx context.Context, id MailboxID, list []MessageTo
 			return confirm(ctx)
 		})
 	}
+
 	if size > overlapMax || len(list) > 8 {
 		if err := store(ctx); err != nil {
 			return nil, err
 		}
 		store = noop
 	}
+
 	uids, err := u.appenderFor(id).addEntries(ctx, entries, store)
 	if err == nil {
 		u.addUsage(size)
@@ -123,6 +126,7 @@ func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepa
 		ready.Set(struct{}{}, err)
 		return err
 	})
+
 	for part := range slices.Chunk(entries, claimBatchMax) {
 		var first UID
 		if first, err = a.enqueueRequest(part, ready).Get(ctx); errors.Is(err, errConflict) {
@@ -137,6 +141,7 @@ func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepa
 			uids = append(uids, first+UID(i))
 		}
 	}
+
 	if prepareErr := waitPrepare(); prepareErr != nil {
 		return nil, prepareErr
 	}
@@ -164,6 +169,7 @@ func (a *appender) startWorker() {
 	running := a.running
 	a.running = true
 	a.lock.Unlock()
+
 	if running {
 		return
 	}
@@ -203,6 +209,7 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 	if err != nil {
 		return err
 	}
+
 	waitCtx, cancel := a.env.WithTimeout(ctx, blobWait)
 	defer cancel()
 	firsts := make([]UID, len(batch))
@@ -215,6 +222,7 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 		firsts[i] = r.First + UID(len(r.record.Entries))
 		r.record.Entries = append(r.record.Entries, req.entries...)
 	}
+
 	if err := a.finishClaim(ctx, r, prev); err != nil {
 		return err
 	}
@@ -223,6 +231,7 @@ func (a *appender) commitBatch(ctx context.Context, batch []*appendRequest, n in
 		m.lastAppend = r
 	}
 	a.lock.Unlock()
+
 	for i, req := range batch {
 		req.done.Set(firsts[i], nil)
 	}
@@ -279,6 +288,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 	first, fresh := uint64(a.highestUID)+1+skip, a.env.Now() < a.highestUIDExpiry
 	a.highestUID = UID(min(first+uint64(n)-1, math.MaxUint32))
 	a.lock.Unlock()
+
 	if first+uint64(n) > math.MaxUint32 {
 		return nil, 0, fmt.Errorf("%w: the mailbox has run out of UIDs; move its messages to a new mailbox", ErrLimit)
 	}
@@ -293,6 +303,7 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 			return nil // the check after the write is authoritative
 		})
 	}
+
 	writeErr := a.writeRow(ctx, a.id, r)
 	if err = waitEarlyCheck(); writeErr != nil {
 		return nil, 0, writeErr
@@ -320,10 +331,12 @@ func (a *appender) checkClaimConflict(ctx context.Context, claim *logRow) (prev 
 	if err != nil {
 		return 0, err
 	}
+
 	p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(found[3]...), kindPointer)
 	if err != nil {
 		return 0, err
 	}
+
 	prev, top, exclusive := p.Stamp, UID(0), true
 	for _, item := range slices.Concat(found[:3]...) {
 		r, err := decodeRow(item)
@@ -333,6 +346,7 @@ func (a *appender) checkClaimConflict(ctx context.Context, claim *logRow) (prev 
 		prev, top = max(prev, r.Stamp), max(top, r.last)
 		exclusive = exclusive && (r.key == claim.key || r.last < claim.First)
 	}
+
 	if a.observeUID(top); !exclusive {
 		return 0, errConflict
 	}

@@ -101,11 +101,13 @@ func (f *archiveFile) encode(name string) []byte {
 			data = append(binary.AppendUvarint(data, uint64(len(field))), field...)
 		}
 	}
+
 	for _, e := range f.items {
 		for _, v := range e.Values {
 			add('i', e.PK, e.SK, v)
 		}
 	}
+
 	for _, blob := range f.messages {
 		add('m', blob, "", nil)
 	}
@@ -123,6 +125,7 @@ func decodeArchiveFile(name string, data []byte) (*archiveFile, error) {
 		!bytes.Equal(data[end:], archiveChecksum(name, data[:end])) {
 		return nil, damaged
 	}
+
 	f := &archiveFile{}
 	for data = data[len(archiveMagic):end]; len(data) > 0; {
 		kind, fields := data[0], [3][]byte{}
@@ -134,6 +137,7 @@ func decodeArchiveFile(name string, data []byte) (*archiveFile, error) {
 			}
 			fields[i], data = data[n:n+int(size)], data[n+int(size):]
 		}
+
 		first, second, last := string(fields[0]), string(fields[1]), len(f.items)-1
 		switch {
 		case kind == 'i' && last >= 0 && f.items[last].PK == first && f.items[last].SK == second:
@@ -178,9 +182,13 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 	if err != nil || len(times) <= keep {
 		return err
 	}
+
 	expired := times[:len(times)-keep]
 	var unused []string
 	seen := map[string]bool{}
+
+	// Read the newest snapshots first, so that seen has all messages of the kept ones before an expired one
+	// is examined. A damaged snapshot that is kept is an error, since its messages would look unused.
 	for i, at := range slices.Backward(times) {
 		f, err := readArchiveFile(ctx, archive, snapshotFile(bucket, at))
 		if i < len(expired) && isDamaged(err) {
@@ -195,6 +203,7 @@ func (s *server) pruneSnapshots(ctx context.Context, archive Archive, bucket str
 			seen[blob] = true
 		}
 	}
+
 	err = s.transferEach(ctx, len(unused), func(ctx context.Context, i int) error {
 		return archive.Delete(ctx, unused[i])
 	})

@@ -62,6 +62,7 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 	if err != nil {
 		return nil, err
 	}
+
 	// Snapshots are ordered by their dates. After the clock was set back, a new one would be pruned as the oldest.
 	earlier, err := ListSnapshots(ctx, archive, cmp.Or(s.config.Bucket, DirectoryBucket))
 	if err != nil {
@@ -70,6 +71,7 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 	if n := len(earlier); n > 0 && !at.After(earlier[n-1]) {
 		at = earlier[n-1].Add(time.Millisecond)
 	}
+
 	for i := range users {
 		r := &users[i]
 		err := s.newBucket(r.Bucket).backUpUser(ctx, archive, at, r)
@@ -78,6 +80,7 @@ func (s *Store) BackUp(ctx context.Context, archive Archive, keep int) ([]Transf
 		}
 		r.addProblem(err)
 	}
+
 	if directory == nil {
 		return users, nil
 	}
@@ -151,6 +154,7 @@ func (b *bucketClient) copyPartitions(ctx context.Context, f *archiveFile, parti
 // refers to it, so the backup reads in the opposite order: mailboxes, messages, content keys, profile.
 func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.Time, r *TransferResult) error {
 	began, f := b.env.Wall().Unix(), &archiveFile{}
+
 	partitions, err := b.listPartitions(ctx, accountPartition, receiptPartition)
 	if err != nil {
 		return err
@@ -161,10 +165,12 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 	if err := b.copyMessages(ctx, archive, f, r); err != nil {
 		return err
 	}
+
 	if elapsed := time.Duration(b.env.Wall().Unix()-began) * time.Second; elapsed > b.config.KeepDeleted {
 		return fmt.Errorf("the backup took %v, so that messages may have been garbage collected meanwhile: "+
 			"run it again, which copies only new messages", elapsed)
 	}
+
 	rest := &archiveFile{}
 	if err := b.copyPartitions(ctx, rest, slices.DeleteFunc(partitions, isCopiedSeparately)...); err != nil {
 		return err
@@ -174,6 +180,7 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 			f.items = append(f.items, e)
 		}
 	}
+
 	if err := b.copyPartitions(ctx, f, keysPartition); err != nil {
 		return err
 	}
@@ -182,6 +189,7 @@ func (b *bucketClient) backUpUser(ctx context.Context, archive Archive, at time.
 		return err
 	}
 	f.addItems(accountPartition, stored)
+
 	name := snapshotFile(b.name, at)
 	if err := b.retryTransfer(ctx, func() error { return archive.Put(ctx, name, f.encode(name)) }); err != nil {
 		return err
@@ -233,27 +241,32 @@ func (b *bucketClient) copyMessages(ctx context.Context, archive Archive, f *arc
 	if err != nil {
 		return err
 	}
+
 	archived, err := archive.List(ctx, b.name+messagesFolder)
 	if err != nil {
 		return err
 	}
+
 	for _, blob := range archived {
 		if _, ok := sizes[blob]; ok {
 			f.messages = append(f.messages, blob)
 			delete(sizes, blob)
 		}
 	}
+
 	missing := slices.Sorted(maps.Keys(sizes))
 	copied := make([]bool, len(missing))
 	err = b.transferEach(ctx, len(missing), func(ctx context.Context, i int) (err error) {
 		copied[i], err = b.copyMessage(ctx, archive, missing[i], sizes[missing[i]])
 		return err
 	})
+
 	for i, blob := range missing {
 		if copied[i] {
 			f.messages, r.Copied = append(f.messages, blob), r.Copied+1
 		}
 	}
+
 	slices.Sort(f.messages)
 	r.Messages = len(f.messages)
 	return err

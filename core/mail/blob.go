@@ -63,6 +63,7 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 	if n := mime.HeaderSize(message); n <= summaryHeaderMax {
 		s.Header = append([]byte{}, message[:n]...)
 	}
+
 	s.Preview = mime.Preview(message, s.Root)
 	name, c := id.String(), u.config.Vault.Cipher(s.Key)
 	var raw []byte
@@ -70,6 +71,7 @@ func (u *user) storeBlob(ctx context.Context, id BlobID, message []byte) error {
 		raw = c.Seal(raw, chunkNonce(int64(len(s.ChunkEnds))), u.coders.compress(chunk), []byte(rawPrefix+name))
 		s.ChunkEnds = append(s.ChunkEnds, int64(len(raw)))
 	}
+
 	waitPut := u.runAsync(ctx, func(ctx context.Context) error { return u.bucket.putObject(ctx, rawPrefix+name, raw) })
 	sealed, err := u.encryptValue(ctx, "summary/"+name, s)
 	if putErr := waitPut(); putErr != nil {
@@ -108,6 +110,7 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 	for n, i := range indexes {
 		searches[n] = itemSearch(summaryPartition(blobs[i].String()), blobs[i].String())
 	}
+
 	values, err := a.bucket.readImmutable(ctx, searches)
 	if err != nil {
 		return err
@@ -115,6 +118,7 @@ func (a *Account) readSummaries(ctx context.Context, blobs []BlobID, indexes []i
 	if err := a.fetchContentKeys(ctx, values...); err != nil {
 		return err
 	}
+
 	for n, i := range indexes {
 		if values[n] == nil {
 			continue
@@ -181,6 +185,7 @@ func (a *Account) ReadMessage(ctx context.Context, s *Summary, offset, n int64, 
 		} else if err != nil {
 			return err
 		}
+
 		for i := first; i < limit; i++ {
 			chunk, err := a.coders.decryptAndDecompress(c, name, chunkNonce(i),
 				raw[starts[i]-starts[first]:starts[i+1]-starts[first]])

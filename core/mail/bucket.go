@@ -58,6 +58,7 @@ func (b *bucketClient) readBatch(ctx context.Context, searches ...client.Search)
 	if err != nil {
 		return nil, err
 	}
+
 	items := make([][]client.Item, len(found))
 	for i, f := range found {
 		items[i] = f.Items
@@ -86,6 +87,7 @@ func (b *bucketClient) readImmutable(ctx context.Context, searches []client.Sear
 				missing, indexes = append(missing, s), append(indexes, i)
 			}
 		}
+
 		if len(missing) == 0 {
 			break
 		}
@@ -93,6 +95,7 @@ func (b *bucketClient) readImmutable(ctx context.Context, searches []client.Sear
 		if err != nil {
 			return nil, err
 		}
+
 		for n, i := range indexes {
 			values[i] = firstLiveValue(found[n]...)
 		}

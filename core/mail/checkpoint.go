@@ -104,10 +104,16 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 	if err := decodeValue("the checkpoint", data[n:n+int(size)], &h); err != nil {
 		return nil, err
 	}
+
 	data = data[n+int(size):]
+	// The counts determine an allocation, so check them against the input. Each message takes at least a blob
+	// ID.
 	if min(h.Messages, h.Expunged) < 0 || max(h.Messages, h.Expunged) > len(data)/len(BlobID{}) {
 		return nil, errBadCheckpoint
 	}
+
+	// The UID, ModSeq and date are stored as differences from the previous message, which is why m carries
+	// over. The flags are an index into the header's list.
 	list := make([]Message, h.Messages+h.Expunged)
 	var m Message
 	for i := range list {
@@ -126,6 +132,7 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 			m.date + packedDate(f[3])}
 		list[i] = m
 	}
+
 	if len(data) > 0 {
 		return nil, fmt.Errorf("the checkpoint is %w: %d bytes follow its messages", ErrUnsupported, len(data))
 	}
@@ -142,6 +149,7 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 	written := m.ownCheckpoint
 	m.ownCheckpoint = nil
 	m.lock.Unlock()
+
 	if written != nil && written.id == p.ID {
 		return written, nil
 	} else if p.ID == 0 {
@@ -149,6 +157,7 @@ func (m *Mailbox) loadCheckpoint(ctx context.Context, p checkpointPointer) (*che
 	} else if p.Size < 0 || p.Size > plaintextMax {
 		return nil, errBadCheckpoint
 	}
+
 	data, err := m.bucket.getObjectRange(ctx, checkpointObjectKey(m.id, p.ID), 0, p.Size)
 	if err == nil {
 		data, err = m.owner.decryptBytes(ctx, checkpointObjectKey(m.id, p.ID), data)
@@ -174,12 +183,14 @@ func (m *Mailbox) buildCheckpoint() *checkpoint {
 		}
 		return m.isPastRetention(expunged)
 	}))
+
 	var list []checkpointedRow
 	for _, f := range m.base.Folded {
 		if r := m.rows[f.Key]; !m.pointer.Clean && (r == nil || r.Stamp != f.Stamp) {
 			list = append(list, f) // a replica may still hold the row
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		switch r := m.rows[key]; {
 		case r.isPending() && m.env.Wall().Sub(time.Unix(r.Since, 0).UTC()) < claimMaxAge:
@@ -211,9 +222,12 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	}
 	next, old, token := m.buildCheckpoint(), m.pointer, m.pointerToken
 	m.mutex.Unlock()
+
+	// Keep the checkpoint in memory, so that this server need not download what it has just written.
 	m.lock.Lock()
 	m.ownCheckpoint = next
 	m.lock.Unlock()
+
 	data, err := next.marshal()
 	if err == nil {
 		data, err = m.encryptBytes(ctx, checkpointObjectKey(m.id, next.id), data)
@@ -221,16 +235,22 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	if err == nil {
 		err = m.bucket.putObject(ctx, checkpointObjectKey(m.id, next.id), data)
 	}
+
 	p := checkpointPointer{ID: next.id, Size: int64(len(data)), Stamp: next.view.HighestModSeq}
 	if err == nil {
 		token, err = m.swapCheckpointPointer(ctx, token, p)
 	}
+
+	// The loser of a race deletes only its own object. It must leave the rows, which the winner's checkpoint
+	// may lack.
 	m.env.Sometimes("mail checkpoints collided", errors.Is(err, errConflict))
 	if errors.Is(err, errConflict) {
 		return m.bucket.deleteObject(ctx, checkpointObjectKey(m.id, next.id))
 	} else if err == nil {
 		err = m.deleteRows(ctx, next.Folded)
 	}
+
+	// The pointer is marked as clean only after all the rows that the checkpoint lists have been deleted.
 	if p.Clean = true; err == nil && token != "" {
 		if _, err = m.swapCheckpointPointer(ctx, token, p); errors.Is(err, errConflict) {
 			err = nil // the next checkpoint lists these rows again

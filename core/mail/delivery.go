@@ -38,6 +38,7 @@ func (s *Store) Recipient(ctx context.Context, address string) (*Recipient, erro
 	if err != nil {
 		return nil, err
 	}
+
 	for _, u := range r.users {
 		u.appenderFor(inboxID).startWorker() // prefetch the highest UID while the message is being received
 		if _, err := u.cachedFilingTable(ctx); err != nil {
@@ -89,6 +90,7 @@ func (s *Store) DeliverAll(ctx context.Context, to []*Recipient, concurrency int
 			overlapping = append(overlapping, i)
 		}
 	}
+
 	deliver := func(indexes []int, concurrency int) error {
 		return rt.Each(ctx, s.env, "deliver", concurrency, len(indexes), func(ctx context.Context, k int) error {
 			i := indexes[k]
@@ -162,6 +164,7 @@ func (r *Recipient) deliverShared(ctx context.Context, message []byte, copies us
 	if err != nil || cmp.Or(results...) == nil {
 		return err
 	}
+
 	for i, u := range r.users {
 		if results[i] == nil {
 			u.logFailure("record a delivery", u.writeReceipt(ctx, id))
@@ -195,6 +198,7 @@ func (u *user) fileMessage(ctx context.Context, message []byte) error {
 	if err != nil {
 		return err
 	}
+
 	list, guess := []MessageToAppend{{Bytes: message}}, f.chooseMailbox(message)
 	current := guess
 	_, err = u.storeMessages(ctx, guess, list, func(ctx context.Context) error {

@@ -150,6 +150,7 @@ func (d *directory) findUsers(ctx context.Context, text string) ([]*user, error)
 	d.lock.Lock()
 	cached := d.addresses[name]
 	d.lock.Unlock()
+
 	if d.env.Now() < cached.until {
 		return d.usersByBucket(cached.buckets...), nil
 	}
@@ -161,6 +162,7 @@ func (d *directory) findUsers(ctx context.Context, text string) ([]*user, error)
 	if err != nil {
 		return nil, err
 	}
+
 	d.lock.Lock()
 	d.addresses[name] = cachedAddress{a.buckets(), until}
 	d.lock.Unlock()
@@ -191,6 +193,7 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	} else if !errors.Is(err, ErrNoUser) && !isNoSuchBucket(err) {
 		return "", err
 	}
+
 	u := s.userByBucket(DirectoryBucket + "-" + hex.EncodeToString(s.env.Secret(8)))
 	p := &profile{Format: formatInitial, Address: name, Quota: quota, Created: s.env.Wall().Unix(),
 		Salt: s.env.Secret(16)}
@@ -198,11 +201,13 @@ func (s *Store) AddUser(ctx context.Context, text, password string, quota int64)
 	if err != nil {
 		return "", err
 	}
+
 	for _, b := range []*bucketClient{s.newBucket(DirectoryBucket), u.bucket} {
 		if err := b.s3.CreateBucket(ctx); err != nil && !hasErrorCode(err, "BucketAlreadyOwnedByYou") {
 			return "", err
 		}
 	}
+
 	err = u.bucket.updateItem(ctx, accountPartition, profileKey, func([]byte) ([]byte, error) {
 		return codec.Seal(kindProfile, 1, p)
 	})
@@ -239,6 +244,7 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	aliases := map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		if a := rows[name]; a.Alias {
@@ -249,6 +255,7 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 			users = append(users, User{Address: name, Bucket: a.Bucket})
 		}
 	}
+
 	return users, rt.Each(ctx, s.env, "mail users", requestConcurrency, len(users),
 		func(ctx context.Context, i int) error {
 			u := &users[i]
@@ -277,6 +284,7 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 	} else if row.Alias {
 		return fmt.Errorf("%w: %s is an alias, not a user", ErrInvalid, text)
 	}
+
 	rows, err := s.directory.allAddresses(ctx)
 	// setEntries updates every directory entry that still refers to the user's bucket.
 	setEntries := func(to addressEntry) {
@@ -293,6 +301,7 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 			}
 		}
 	}
+
 	if setEntries(addressEntry{Bucket: row.Bucket, Removing: true}); err == nil && !row.Attached {
 		err = s.userByBucket(row.Bucket).destroyBucket(ctx)
 	}

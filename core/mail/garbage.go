@@ -33,6 +33,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	last, err := decodeUnencrypted[int64](firstLiveValue(found[0]...), kindLastGC)
 	if err != nil || a.env.Wall().Sub(time.Unix(cmp.Or(last, a.created), 0).UTC()).Abs() < gcInterval {
 		return err
@@ -43,6 +44,7 @@ func (a *Account) collectGarbageIfDue(ctx context.Context) error {
 	if err := a.deleteOldReceipts(ctx); err != nil {
 		return err
 	}
+
 	value, err := codec.Seal(kindLastGC, 1, a.env.Wall().Unix())
 	if err == nil {
 		_, err = a.bucket.insertItem(ctx, accountPartition, lastGCKey, causalityTokenOf(found[0]), value)
@@ -59,6 +61,8 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// A deleted mailbox that has not been purged can still be restored, so its messages count as referenced.
 	referenced, boxes := map[string]bool{}, t.existingMailboxes()
 	for _, d := range t.Deleted {
 		boxes = append(boxes, d.Info)
@@ -68,21 +72,27 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 			return err
 		}
 	}
+
 	// Timeouts do not advance while the machine is suspended, so also check the wall clock. Unix times carry
 	// no monotonic reading.
 	if elapsed := time.Duration(a.env.Wall().Unix()-began.Unix()) * time.Second; elapsed.Abs() > gcTimeout {
 		return fmt.Errorf("the wall clock moved by %v during garbage collection", elapsed)
 	}
+
 	return a.bucket.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)
 		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); referenced[key] ||
 			!isRaw && !strings.HasPrefix(key, statePrefix) && !strings.HasPrefix(key, indexPrefix) {
 			return nil
 		}
+
 		owns := func(box MailboxInfo) bool { return path.Dir(key) == path.Dir(checkpointObjectKey(box.ID, 0)) }
 		if i := slices.IndexFunc(boxes, owns); i >= 0 {
 			return newMailbox(a, boxes[i].ID).deleteObsoleteCheckpoint(ctx, key)
 		}
+
+		// The summary goes first. Only the object leads to it, so an interruption would otherwise leave it
+		// behind for good.
 		if a.env.Sometimes("mail blob swept", isRaw); isRaw {
 			summary := client.DeleteRange{PK: summaryPartition(blob), Start: blob, SingleItem: true}
 			if _, err := a.bucket.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
@@ -106,10 +116,12 @@ func (m *Mailbox) collectReferencedObjects(ctx context.Context, referenced map[s
 	if err != nil {
 		return err
 	}
+
 	referenced[checkpointObjectKey(m.id, m.base.id)] = true
 	for _, p := range v.Messages.pages {
 		referenced[indexObjectKey(m.id, p.messages[0].UID)] = true
 	}
+
 	for _, msg := range v.storedMessages() {
 		referenced[rawPrefix+msg.Blob.String()] = true
 	}
@@ -145,6 +157,7 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 	if err != nil || !slices.ContainsFunc(t.Deleted, old) {
 		return t, err
 	}
+
 	purged := map[MailboxID]bool{}
 	for _, d := range t.Deleted {
 		if purged[d.Info.ID] = old(d); old(d) {
@@ -154,6 +167,7 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 			}
 		}
 	}
+
 	err = a.updateTree(ctx, func(t *mailboxTree) error {
 		t.Deleted = slices.DeleteFunc(t.Deleted, func(d deletedMailbox) bool { return purged[d.Info.ID] })
 		return nil
@@ -171,18 +185,23 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 	if oldest := a.env.Wall().Add(-a.config.KeepDeleted); since.Before(oldest) {
 		since = oldest
 	}
+
 	undeleted, err := a.restoreMailboxes(ctx, since)
 	if err != nil {
 		return 0, err
 	}
+
 	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	type location struct {
 		box int
 		msg Message
 	}
+
+	// A move also expunges the message, so an expunged message is lost only if no mailbox has its blob.
 	live, last := map[BlobID]bool{}, map[BlobID]location{} // a moved message is restored to its most recent mailbox
 	for i, v := range views {
 		for _, m := range v.Messages.All() {
@@ -196,6 +215,7 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 			}
 		}
 	}
+
 	for i, v := range views {
 		var list []Message
 		for _, m := range v.expunged.Slice() {
@@ -243,6 +263,7 @@ func (a *Account) VerifyMessages(ctx context.Context) (n int, problems []string,
 	if err != nil {
 		return 0, nil, err
 	}
+
 	for b, v := range views {
 		lines := make([]string, v.Messages.Len())
 		err := rt.Each(ctx, a.env, "mail check", 16, len(lines), func(ctx context.Context, i int) error {

@@ -62,6 +62,7 @@ func (u *user) checkGeneration(p *profile) error {
 			u.account = nil
 		}
 	}
+
 	if u.retired {
 		return errNewGeneration
 	}
@@ -87,15 +88,18 @@ func (b *bucketClient) promoteUser(ctx context.Context, r *TransferResult) error
 	if err != nil {
 		return err
 	}
+
 	r.Address = p.Address
 	partitions, err := b.listPartitions(ctx)
 	if err != nil {
 		return err
 	}
+
 	last, err := highestMailboxID(&p, partitions)
 	if err != nil {
 		return err
 	}
+
 	err = b.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
 		p, err := decodeProfile(old)
 		if err != nil || old == nil {
@@ -105,6 +109,7 @@ func (b *bucketClient) promoteUser(ctx context.Context, r *TransferResult) error
 		p.markRestored(b.env.Wall())
 		return codec.Seal(kindProfile, 1, p)
 	})
+
 	for first := MailboxID(1); err == nil && first <= last; first += mailboxIDBlock {
 		err = b.repairReplicatedMailboxes(ctx, first, r)
 	}
@@ -117,15 +122,18 @@ func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first Mail
 	if err != nil {
 		return err
 	}
+
 	// The keys are read after the rows, so that no row is deleted which a running server has just written.
 	keys, err := b.readBatch(ctx, client.Search{PK: keysPartition})
 	if err != nil {
 		return err
 	}
+
 	hasKey := map[string]bool{}
 	for _, item := range keys[0] {
 		hasKey[item.SortKey] = true
 	}
+
 	lacksKey := func(sealed []byte) bool { return len(sealed) >= len(keyID{}) && !hasKey[keyID(sealed).String()] }
 	for i, items := range logs {
 		id, unreadable := first+MailboxID(i), []client.BatchWrite(nil)
@@ -137,6 +145,7 @@ func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first Mail
 				}
 				continue
 			}
+
 			p, err := decodeUnencrypted[checkpointPointer](firstLiveValue(item), kindPointer)
 			if err != nil {
 				return err
@@ -147,6 +156,7 @@ func (b *bucketClient) repairReplicatedMailboxes(ctx context.Context, first Mail
 				r.addProblem(errMissingCheckpoint(id))
 			}
 		}
+
 		if err := b.insertAll(ctx, unreadable); err != nil {
 			return err
 		} else if len(unreadable) > 0 {

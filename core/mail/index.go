@@ -140,11 +140,13 @@ func (x *SearchIndex) Save(ctx context.Context) {
 				stored.Filters = append(stored.Filters, storedFilter{m.Blob, f})
 			}
 		}
+
 		changed := p.added || len(stored.Filters) < len(p.filters)
 		x.box.lock.Unlock()
 		if !changed || !p.readable {
 			return nil
 		}
+
 		key := indexObjectKey(x.box.id, p.first)
 		sealed, err := x.box.encryptValue(ctx, key, stored)
 		if err != nil {

@@ -72,16 +72,19 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	public := p.Public
 	if err := u.keyMutex.Lock(ctx); err != nil {
 		return nil, err
 	}
 	defer u.keyMutex.Unlock()
+
 	if k := u.ownKey; public == nil {
 		return nil, errUserRemoved
 	} else if k != nil && u.env.Now() < k.expiry && bytes.Equal(k.public, public) {
 		return k, nil
 	}
+
 	secret := u.env.Secret(keySize)
 	k := &contentKey{u.newID(), u.config.Vault.Cipher(secret), public, u.env.Now() + userIdle}
 	wrapped, err := u.config.Vault.Wrap(public, k.id[:], secret)
@@ -91,6 +94,7 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("store content key: %w", err)
 	}
+
 	u.lock.Lock()
 	if u.ownKey = k; u.account != nil {
 		u.account.ciphers[k.id] = k.cipher
@@ -177,6 +181,7 @@ func (a *Account) fetchContentKeys(ctx context.Context, values ...[]byte) error 
 		}
 	}
 	a.lock.Unlock()
+
 	for part := range slices.Chunk(searches, 1000) {
 		found, err := a.bucket.readBatch(ctx, part...)
 		if err != nil {
@@ -203,6 +208,7 @@ func (a *Account) cipherOf(ctx context.Context, id keyID) (cipher.AEAD, error) {
 	a.lock.Lock()
 	c, wrapped := a.ciphers[id], a.wrappedKeys[id.String()]
 	a.lock.Unlock()
+
 	if c != nil {
 		return c, nil
 	}
@@ -216,6 +222,7 @@ func (a *Account) cipherOf(ctx context.Context, id keyID) (cipher.AEAD, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c = a.config.Vault.Cipher(secret)
 	a.lock.Lock()
 	a.ciphers[id] = c

@@ -20,6 +20,7 @@ func LimitKeywords(existing []string, list []MessageToAppend) (kept, dropped []s
 	for _, name := range existing {
 		fits[strings.ToLower(name)] = true
 	}
+
 	for i := range list {
 		names := list[i].Flags.List()
 		fitting := slices.DeleteFunc(names, func(name string) bool {

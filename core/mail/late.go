@@ -39,6 +39,7 @@ func (t logTail) lowestMissingStamp(base *checkpoint) (least uint64) {
 	for _, f := range base.Folded {
 		known[f.Stamp] = true
 	}
+
 	for _, r := range t {
 		known[r.Stamp] = true
 	}
@@ -106,6 +107,7 @@ func (t logTail) buildModSeqRepair(base *checkpoint) logRecord {
 			}
 		}
 	}
+
 	rec, high := logRecord{Base: base.id}, base.view.HighestModSeq
 	floor, touched := high, []UIDRange(nil)
 	for i, r := range t {
@@ -114,6 +116,7 @@ func (t logTail) buildModSeqRepair(base *checkpoint) logRecord {
 			floor = min(floor, r.seenUpTo())
 		}
 	}
+
 	if floor < high { // a late row predates part of the checkpoint
 		rec.Forgotten = floor < base.view.expungeHorizon
 		for _, m := range base.view.storedMessages() {

@@ -100,6 +100,7 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 		found, err = u.bucket.readBatch(ctx, itemSearch(accountPartition, profileKey),
 			client.Search{PK: keysPartition, Reverse: true, Limit: 32}, itemSearch(accountPartition, treeKey))
 	}
+
 	var p *profile
 	if err == nil {
 		p, err = u.cacheProfile(firstLiveValue(found[0]...))
@@ -113,10 +114,12 @@ func (s *Store) Login(ctx context.Context, address, password string) (*Account, 
 	if err != nil {
 		return nil, err
 	}
+
 	a, err := u.startSession(ctx, p, password)
 	if err != nil {
 		return nil, err
 	}
+
 	a.cacheWrappedKeys(found[1])
 	if _, err := a.cacheTree(ctx, firstLiveValue(found[2]...)); err != nil {
 		a.Close()
@@ -134,6 +137,7 @@ func (u *user) startSession(ctx context.Context, p *profile, password string) (*
 		c = u.account.passwords[u.account.hashPassword(password)]
 	}
 	u.lock.Unlock()
+
 	if c == nil {
 		key, err := u.config.Vault.DeriveKey(ctx, password, p.Salt)
 		if err != nil {
@@ -141,21 +145,25 @@ func (u *user) startSession(ctx context.Context, p *profile, password string) (*
 		}
 		c = u.config.Vault.Cipher(key)
 	}
+
 	roots := u.decryptRoots(p, c)
 	if roots == nil {
 		return nil, ErrPassword
 	}
+
 	if public, err := u.config.Vault.PublicKey(roots[:keySize]); err != nil {
 		return nil, err
 	} else if !bytes.Equal(public, p.Public) {
 		return nil, fmt.Errorf("the public key of %s is %w: it does not match the root key and may have been "+
 			"replaced", p.Address, ErrDamaged)
 	}
+
 	u.lock.Lock()
 	defer u.lock.Unlock()
 	if u.account == nil {
 		u.account = newAccount(u, p)
 	}
+
 	a := u.account
 	a.passwords[a.hashPassword(password)] = c
 	a.updateRoots(roots)
@@ -270,6 +278,7 @@ func (a *Account) rewrapKeys(ctx context.Context, public []byte) error {
 	if err != nil {
 		return err
 	}
+
 	var list []client.BatchWrite
 	for _, item := range found[0] {
 		var id keyID

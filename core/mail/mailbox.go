@@ -116,11 +116,13 @@ func (m *Mailbox) awaitChanges(ctx context.Context) error {
 		}
 		return err
 	}
+
 	news, pollErr := m.pollRows(ctx, marker, pollWait)
 	if err := m.mutex.Lock(ctx); err != nil {
 		return err
 	}
 	defer m.mutex.Unlock()
+
 	switch {
 	case pollErr != nil:
 		m.consistent = false
@@ -128,6 +130,7 @@ func (m *Mailbox) awaitChanges(ctx context.Context) error {
 	case m.marker != marker || !m.consistent: // a Sync ran concurrently; the next poll returns any rows it missed
 		return nil
 	}
+
 	if err := m.mergePollResult(ctx, news); err != nil {
 		return err
 	}
@@ -157,10 +160,12 @@ func (m *Mailbox) publishView(v *View, weight int) {
 	due = due && !m.checkpointing
 	m.checkpointing = m.checkpointing || due
 	m.lock.Unlock()
+
 	changed.Set(struct{}{}, nil)
 	if !due {
 		return
 	}
+
 	m.runInBackground("checkpoint", func(ctx context.Context) error {
 		defer func() {
 			m.lock.Lock()
@@ -200,12 +205,14 @@ func (m *Mailbox) lockAndRefresh(ctx context.Context, fresh bool) error {
 	if err := m.mutex.Lock(ctx); err != nil {
 		return err
 	}
+
 	m.lock.Lock()
 	deleted := m.deleted
 	if fresh = fresh && m.syncsDone <= before; fresh { // otherwise a concurrent caller's read covers this call
 		m.syncsStarted++
 	}
 	m.lock.Unlock()
+
 	var err error
 	switch {
 	case deleted:
@@ -354,6 +361,7 @@ func (m *Mailbox) StoreFlagsIfUnchanged(ctx context.Context, uids UIDSet, op Fla
 			return err
 		}
 		defer m.mutex.Unlock()
+
 		var changed UIDSet
 		var err error
 		if changed, modified = m.View().affectedUIDs(uids, op, flags, unchangedSince); len(changed) > rangesMax {
@@ -362,6 +370,7 @@ func (m *Mailbox) StoreFlagsIfUnchanged(ctx context.Context, uids UIDSet, op Fla
 			key := fmt.Sprintf("%s%014x", conditionalPrefix, m.View().lastConditional)
 			err = m.logChangeAt(ctx, key, logRecord{Changed: changed, Op: op, Flags: flags})
 		}
+
 		if m.env.Sometimes("mail conditional changes collided", errors.Is(err, errConflict)); err == nil {
 			err = m.updateView(ctx)
 		}

@@ -35,6 +35,7 @@ func (s *Store) CheckConditionalWrites(ctx context.Context) (err error) {
 			err = cleanupErr
 		}
 	}()
+
 	var token client.CausalityToken // of the item before the round's writes
 	for round := range byte(2) {
 		if _, err := b.compareAndSwap(ctx, probePartition, key, token, []byte{round, 0}); err != nil {
@@ -63,11 +64,13 @@ func (s *Store) InitAccount(ctx context.Context, address, password string) (reco
 	if err != nil {
 		return "", err
 	}
+
 	u := s.userByBucket(s.config.Bucket)
 	p := &profile{Format: formatInitial, Address: name, Created: s.env.Wall().Unix(), Salt: s.env.Secret(16)}
 	if recovery, err = u.generateRootKey(ctx, p, password, nil); err != nil {
 		return "", err
 	}
+
 	err = u.bucket.updateItem(ctx, accountPartition, profileKey, func(old []byte) ([]byte, error) {
 		if old != nil {
 			return nil, fmt.Errorf("a mail account %w in the bucket %s", ErrExists, u.bucket.name)
@@ -104,6 +107,7 @@ func (s *Store) AttachUser(ctx context.Context, address, bucket string) error {
 	if err := s.newBucket(DirectoryBucket).ensureBucket(ctx); err != nil {
 		return err
 	}
+
 	return s.directory.updateAddress(ctx, name, func(a *addressEntry) error {
 		if a.Bucket == "" && !a.Alias {
 			*a = addressEntry{Bucket: bucket, Attached: true}

@@ -25,6 +25,7 @@ type usageRow struct {
 // Usage returns the total size of all messages and the quota, in bytes. A zero quota means unlimited. It
 // reads every mailbox.
 func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
+	// Clear the flag before reading the mailboxes, so that a change during the count sets it again.
 	a.lock.Lock()
 	a.usageStale, quota = false, a.profile.Quota
 	a.lock.Unlock()
@@ -35,6 +36,7 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 			a.usage, a.usageExpiry = used, a.env.Now()+usageTTL
 		}
 	}()
+
 	if _, err := a.recentProfile(ctx); err != nil { // checks the format, since the usage is stored below
 		return 0, 0, err
 	}
@@ -42,10 +44,12 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
+
 	boxes, views, err := a.syncAllMailboxes(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	row := usageRow{Next: map[MailboxID]UID{}}
 	for i, v := range views {
 		if row.Bytes += v.Bytes; boxes[i].ID == inboxID {
@@ -54,6 +58,7 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 			row.Next[boxes[i].ID] = v.UIDNext
 		}
 	}
+
 	value, err := codec.Seal(kindUsage, 1, row)
 	if err == nil && quota > 0 && string(value) != string(firstLiveValue(found[0]...)) {
 		_, err = a.bucket.insertItem(ctx, accountPartition, usageKey, causalityTokenOf(found[0]), value)
@@ -83,10 +88,12 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 			return used, nil
 		}
 	}
+
 	found, err := u.bucket.readBatch(ctx, itemSearch(accountPartition, usageKey), itemSearch(accountPartition, treeKey))
 	if err != nil {
 		return 0, err
 	}
+
 	stored, err := decodeUnencrypted[usageRow](firstLiveValue(found[0]...), kindUsage)
 	if err == nil {
 		claimsFrom := func(id MailboxID, next UID) client.Search {
@@ -101,6 +108,7 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	for _, item := range slices.Concat(found...) {
 		r, err := decodeRow(item)
 		if err != nil {
@@ -108,6 +116,7 @@ func (u *user) readUsage(ctx context.Context) (int64, error) {
 		}
 		stored.Bytes += r.Bytes
 	}
+
 	u.lock.Lock()
 	defer u.lock.Unlock()
 	u.usage, u.usageExpiry = stored.Bytes, u.env.Now()+usageTTL

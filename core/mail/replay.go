@@ -52,6 +52,7 @@ func (t logTail) applyTo(before *View) *View {
 			v.lastConditional = max(v.lastConditional, r.Stamp)
 		}
 	}
+
 	affected := UnionRanges(ranges)
 	messages, gone := t.applyChanges(t.addEntries(v.Messages.copyMessages(affected)))
 	expunged := append(v.expunged.copyMessages(affected), gone...)
@@ -95,6 +96,7 @@ func (t logTail) applyChanges(messages []Message) (kept, expunged []Message) {
 			expungedAt[m.UID] = cmp.Or(expungedAt[m.UID], r.Stamp)
 		})
 	}
+
 	if len(expungedAt) == 0 {
 		return messages, nil
 	}

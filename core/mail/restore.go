@@ -80,18 +80,22 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 	} else if !errors.Is(err, ErrNoUser) && !isNoSuchBucket(err) {
 		return err
 	}
+
 	f, at, err := readSnapshot(ctx, archive, b.name, limit)
 	if err != nil {
 		return err
 	}
+
 	i := slices.IndexFunc(f.items, func(e client.Entry) bool { return e.PK == accountPartition && e.SK == profileKey })
 	if i < 0 {
 		return fmt.Errorf("the snapshot is %w: it has no profile", ErrDamaged)
 	}
+
 	p, err := decodeProfile(f.items[i].Values[0])
 	if f.items = slices.Delete(f.items, i, i+1); err != nil {
 		return err
 	}
+
 	if err := b.ensureBucket(ctx); err != nil {
 		return err
 	}
@@ -101,6 +105,7 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 	if err := b.restoreMailboxItems(ctx, f, &p); err != nil {
 		return err
 	}
+
 	p.markRestored(b.env.Wall())
 	value, err := codec.Seal(kindProfile, 1, p)
 	if err == nil {
@@ -118,6 +123,7 @@ func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blo
 	if err != nil {
 		return err
 	}
+
 	r.Messages = len(blobs)
 	blobs = slices.DeleteFunc(blobs, func(blob string) bool { _, ok := present[blob]; return ok })
 	damage := make([]error, len(blobs))
@@ -134,6 +140,7 @@ func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blo
 	if err != nil {
 		return err
 	}
+
 	for _, err := range damage {
 		if r.addProblem(err); err == nil {
 			r.Copied++
@@ -149,16 +156,19 @@ func (b *bucketClient) restoreMailboxItems(ctx context.Context, f *archiveFile, 
 	if err != nil {
 		return err
 	}
+
 	for _, e := range f.items {
 		partitions = append(partitions, e.PK)
 	}
 	if p.MailboxIDs, err = highestMailboxID(p, partitions); err != nil {
 		return err
 	}
+
 	leftovers := []client.DeleteRange{{PK: accountPartition, Start: treeKey, SingleItem: true}}
 	for id := range p.MailboxIDs {
 		leftovers = append(leftovers, client.DeleteRange{PK: mailboxPartition(id + 1)})
 	}
+
 	for part := range slices.Chunk(leftovers, requestConcurrency) {
 		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 		_, err := b.k2v.DeleteBatch(request, part)

@@ -28,6 +28,7 @@ func decodeSavedDirectory(f *archiveFile) (savedDirectory, error) {
 			d.entries[e.SK] = a
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(d.entries)) {
 		if a := d.entries[name]; a.Alias && !a.Removing {
 			for _, b := range a.buckets() {
@@ -47,6 +48,7 @@ func (d *directory) restoreDirectory(ctx context.Context, archive Archive, o Res
 	if err != nil {
 		return nil, nil, err
 	}
+
 	saved, err := decodeSavedDirectory(f)
 	if err != nil {
 		return nil, nil, err
@@ -54,6 +56,7 @@ func (d *directory) restoreDirectory(ctx context.Context, archive Archive, o Res
 	if users, err = usersOf(f); err != nil {
 		return nil, nil, err
 	}
+
 	others := slices.DeleteFunc(f.items, func(e client.Entry) bool { return e.PK == addressPartition })
 	if o.Address != "" {
 		name := NormalizeAddress(o.Address)
@@ -62,6 +65,7 @@ func (d *directory) restoreDirectory(ctx context.Context, archive Archive, o Res
 			return nil, nil, fmt.Errorf("%w: the snapshot does not include %s", ErrNoUser, o.Address)
 		}
 	}
+
 	if err := d.addDirectoryItems(ctx, others); err != nil {
 		return nil, nil, err
 	}
@@ -69,6 +73,7 @@ func (d *directory) restoreDirectory(ctx context.Context, archive Archive, o Res
 	if err != nil {
 		return nil, nil, err
 	}
+
 	lacksAccount = make([]bool, len(users))
 	err = rt.Each(ctx, d.env, "mail addresses", transferConcurrency, len(users),
 		func(ctx context.Context, i int) (err error) {
@@ -106,6 +111,7 @@ func (d *directory) restoreAddresses(ctx context.Context, saved savedDirectory, 
 	if listed && !current[r.Address].isAddressOf(r.Bucket) {
 		return false, errAddressTaken
 	}
+
 	var p profile
 	err = d.retryTransfer(ctx, func() (err error) {
 		p, _, err = d.newBucket(r.Bucket).readStoredProfile(ctx)
@@ -132,6 +138,7 @@ func (d *directory) restoreAddresses(ctx context.Context, saved savedDirectory, 
 		}
 		return false, nil
 	}
+
 	if err = d.restoreAliases(ctx, saved, r); err == nil {
 		err = d.restoreAddress(ctx, saved, r)
 	}

@@ -153,14 +153,17 @@ func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error
 			return err
 		}
 	}
+
 	value, err := codec.Seal(kindRow, 1, r)
 	if r.Sealed = nil; err != nil {
 		return err
 	}
+
 	insert := u.bucket.insertItem
 	if strings.HasPrefix(r.key, conditionalPrefix) {
 		insert = u.bucket.compareAndSwap
 	}
+
 	token, err := insert(ctx, mailboxPartition(id), r.key, r.token, value)
 	if err == nil {
 		r.token = token

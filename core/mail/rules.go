@@ -100,6 +100,9 @@ func (f *filingTable) chooseMailbox(message []byte) MailboxID {
 	spam, first, budget := isMarkedSpam(message), len(f.Rules), matchBytesMax
 	for field := range mime.Fields(message) {
 		value, decoded := "", false
+
+		// The first rule wins, not the first header field. After a match, only earlier rules can change the
+		// result.
 		for i, r := range f.Rules[:first] {
 			if spam && !r.IncludeSpam || !field.HasName(r.Field) || budget == 0 {
 				continue
@@ -117,6 +120,7 @@ func (f *filingTable) chooseMailbox(message []byte) MailboxID {
 			budget = max(0, budget-len(field.Raw))
 		}
 	}
+
 	switch {
 	case first < len(f.Rules):
 		return f.Rules[first].Mailbox

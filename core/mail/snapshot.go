@@ -83,6 +83,8 @@ func (b *bucketClient) copyMailboxes(ctx context.Context, f *archiveFile, partit
 		if err != nil {
 			return err
 		}
+
+		// A mailbox may have been created since the previous round.
 		boxes = append(boxes, make([]mailboxCopy, max(0, int(last)-len(boxes)))...)
 		settled := true
 		for first := 0; first < len(boxes); first += requestConcurrency {
@@ -100,6 +102,7 @@ func (b *bucketClient) copyMailboxes(ctx context.Context, f *archiveFile, partit
 	if err != nil {
 		return fmt.Errorf("read the mailboxes: %w", err)
 	}
+
 	f.addItems(accountPartition, tree[0])
 	for i, box := range boxes {
 		if err := box.addTo(f, MailboxID(i+1)); isDamaged(err) {
@@ -152,12 +155,14 @@ func (b *bucketClient) readMailboxRound(ctx context.Context, first MailboxID, bo
 	if err != nil {
 		return false, err
 	}
+
 	settled = true
 	for i, p := range after {
 		if before[i].ID != p.ID {
 			settled = false
 			continue
 		}
+
 		next := mailboxCopy{read: true, pointer: p}
 		for _, item := range rows[i] {
 			if strings.HasPrefix(item.SortKey, claimPrefix) {
@@ -166,10 +171,14 @@ func (b *bucketClient) readMailboxRound(ctx context.Context, first MailboxID, bo
 				next.changes = append(next.changes, item)
 			}
 		}
+
+		// The checkpoint and the changes from an earlier round are kept, and only the claims are renewed.
+		// Taking newer changes could add an expunge, which would require yet another round.
 		if boxes[i].read && boxes[i].pointer.ID == p.ID {
 			boxes[i].claims = next.claims
 			continue
 		}
+
 		// If the checkpoint has been replaced, the next round finds a different pointer.
 		if next.checkpoint, err = b.readCheckpointObject(ctx, first+MailboxID(i), p); err != nil {
 			return false, err

@@ -44,6 +44,7 @@ func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.Ran
 	} else if m.env.Now() > m.listUntil {
 		return client.RangeChanges{}, client.ErrMarkerExpired
 	}
+
 	if err := m.env.Sleep(ctx, wait/4); err != nil {
 		return client.RangeChanges{}, err
 	}
@@ -53,6 +54,7 @@ func (m *Mailbox) fetchRows(ctx context.Context, wait time.Duration) (client.Ran
 	if err != nil {
 		return client.RangeChanges{}, err
 	}
+
 	// Read last, so its checkpoint covers all deleted rows.
 	last, err := m.bucket.readBatch(ctx, itemSearch(pk, pointerKey))
 	return client.RangeChanges{Items: slices.Concat(append(rows, last...)...), Marker: listingMarker}, err
@@ -81,6 +83,9 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 			return err
 		}
 	}
+
+	// Decode and decrypt everything before changing any state, so that a failed poll can be repeated from the
+	// same marker.
 	if err := m.owner.fetchContentKeys(ctx, sealed...); err != nil {
 		return err
 	}
@@ -89,16 +94,19 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 			return err
 		}
 	}
+
 	if m.consistent = !news.More && p.ID == m.pointer.ID; !m.consistent && news.Marker == listingMarker {
 		m.rows, m.published = map[string]*logRow{}, false // a listing does not report deletions
 	}
 	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
+
 	for _, item := range news.Items {
 		if firstLiveValue(item) == nil {
 			delete(m.rows, item.SortKey)
 			m.consistent = false
 		}
 	}
+
 	top := UID(0)
 	for _, r := range rows {
 		old := m.rows[r.key]
@@ -131,6 +139,7 @@ func (m *Mailbox) pollLogOnce(ctx context.Context, wait time.Duration) error {
 			return err
 		})
 	}
+
 	m.consistent = false
 	news, err := m.fetchRows(ctx, wait)
 	loadErr := waitLoad()
@@ -141,6 +150,7 @@ func (m *Mailbox) pollLogOnce(ctx context.Context, wait time.Duration) error {
 	} else if err == nil {
 		err = m.mergePollResult(ctx, news)
 	}
+
 	if loadErr == nil && base != m.base {
 		m.base, m.published = base, false
 	}
@@ -190,15 +200,18 @@ func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
 		m.env.Sometimes("mail stamp missing", missing != 0)
 		return m.logChange(ctx, logRecord{Skipped: gaps, Missing: missing})
 	}
+
 	if rec := t.buildModSeqRepair(m.base); len(rec.Repeats) > 0 {
 		m.env.Sometimes("mail late change repeated", true)
 		return m.logChange(ctx, rec)
 	}
+
 	v := m.replayTail(t)
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
 		return m.renumberLateMessages(ctx, min(len(late), claimBatchMax))
 	}
+
 	m.lastReplay = replayResult{m.base, t, v}
 	m.publishView(v, t.replayWeight())
 	return nil
@@ -277,12 +290,14 @@ func (m *Mailbox) renumberLateMessages(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+
 	m.consistent = false
 	for err = m.readUntilConsistent(ctx); err == nil && m.hasPendingClaim(UIDSet{{First: 1, Last: r.First - 1}}); {
 		if err = m.pollLogOnce(ctx, time.Second); err == nil {
 			err = m.readUntilConsistent(ctx)
 		}
 	}
+
 	var prev uint64
 	if err == nil {
 		t := tailOf(m.base, m.rows)

@@ -184,16 +184,19 @@ func (a *Account) cacheTree(ctx context.Context, value []byte) (*mailboxTree, er
 	if err != nil {
 		return nil, err
 	}
+
 	a.lock.Lock()
 	defer a.lock.Unlock()
 	if a.tree != nil && t.Version <= a.tree.Version {
 		return a.tree, nil
 	}
+
 	a.tree, a.filing = t, decodeFilingTable(value)
 	live := map[MailboxID]bool{}
 	for _, i := range t.Names {
 		live[i.ID] = true
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(a.mailboxes)) {
 		if !live[id] {
 			a.mailboxes[id].markDeleted()
@@ -217,6 +220,7 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 		return err
 	}
 	defer a.treeMutex.Unlock()
+
 	var value client.Value
 	err := a.bucket.updateItem(ctx, accountPartition, treeKey, func(old []byte) ([]byte, error) {
 		t, err := a.decodeTree(ctx, old)
@@ -285,6 +289,7 @@ func (a *Account) RenameMailbox(ctx context.Context, from, to string) error {
 	} else if strings.HasPrefix(to, from+Separator) {
 		return fmt.Errorf("%w: a mailbox cannot become its own child", ErrInvalid)
 	}
+
 	return a.updateTree(ctx, func(t *mailboxTree) error {
 		moved := slices.DeleteFunc(t.existingMailboxes(), func(i MailboxInfo) bool {
 			return !strings.HasPrefix(i.Name+Separator, from+Separator)
@@ -294,6 +299,7 @@ func (a *Account) RenameMailbox(ctx context.Context, from, to string) error {
 		} else if _, err := t.lookupMailbox(to); err == nil {
 			return fmt.Errorf("the mailbox %w", ErrExists)
 		}
+
 		for _, box := range moved {
 			t.unlinkMailbox(box.Name)
 		}

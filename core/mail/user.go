@@ -167,6 +167,7 @@ func (u *user) emptyBucket(ctx context.Context) error {
 		}
 		start, more = index.NextStart, index.More
 	}
+
 	err := rt.Each(ctx, u.env, "mail removal", 16, len(list), func(ctx context.Context, i int) error {
 		_, err := u.bucket.k2v.DeleteBatch(ctx, list[i:i+1])
 		return err

@@ -84,14 +84,19 @@ func (r *Recipient) ClaimVacationReply(ctx context.Context, sender string, messa
 	if err != nil || len(r.users) > 1 || r.catchAll {
 		return nil, err
 	}
+
 	v, now, own := p.Vacation, u.env.Wall().Unix(), []string{p.Address, NormalizeAddress(r.address)}
 	if v.Text == "" || now < v.Start || v.End != 0 && now >= v.End || !deservesReply(sender, own, message) {
 		return nil, nil
 	}
+
 	f, err := u.cachedFilingTable(ctx)
 	if err != nil || f.chooseMailbox(message) == f.Junk {
 		return nil, err
 	}
+
+	// The key covers the reply's text, so a changed reply is sent again. It is a keyed hash, so that it does
+	// not name the sender.
 	h := hmac.New(sha256.New, p.Salt)
 	fmt.Fprintf(h, "%q %q %d %q", v.Subject, v.Text, v.Start, NormalizeAddress(sender))
 	key, due := "vacation/"+hex.EncodeToString(h.Sum(nil)), false
@@ -105,6 +110,7 @@ func (r *Recipient) ClaimVacationReply(ctx context.Context, sender string, messa
 	if err != nil || !due {
 		return nil, err
 	}
+
 	from := p.Address
 	if isPlainAddress(r.address) { // do not reveal the address behind an alias
 		from = r.address
@@ -188,6 +194,7 @@ func (s *server) composeReply(v Vacation, from, to string, original []byte) []by
 			references = messageIDs(f)
 		}
 	}
+
 	if v.Subject != "" {
 		subject = v.Subject
 	}
@@ -199,6 +206,7 @@ func (s *server) composeReply(v Vacation, from, to string, original []byte) []by
 		references = append(references[max(0, len(references)-20):], parent[0])
 		fmt.Fprintf(&b, "In-Reply-To: %s\r\nReferences: %s\r\n", parent[0], strings.Join(references, "\r\n "))
 	}
+
 	b.WriteString("Auto-Submitted: auto-replied\r\nX-Auto-Response-Suppress: All\r\nMIME-Version: 1.0\r\n" +
 		"Content-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
 	w := quotedprintable.NewWriter(&b)

@@ -108,6 +108,7 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 			report.Rows = append(report.Rows, TableRowCount{rows.registry.TableName(replica.TableID(id)), n})
 		}
 	}
+
 	rows.buckets.CheckIndex(s.KV, report.AddFault)
 	rows.items.Check(s.KV, report.AddFault)
 	if report.Faulty > 0 && report.Unsupported == 0 {
@@ -117,11 +118,13 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 	if s.Disk == nil {
 		return report, ctx.Err()
 	}
+
 	checker := local.OfflineChecker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
 		Fault: report.AddFault}
 	if s.Leaks {
 		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContentInStore(s.KV, ref) }
 	}
+
 	var err error
 	report.Blocks, err = checker.Run(ctx)
 	return report, err
@@ -168,6 +171,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		report.AddFault("record %.160q: not recognized by this version of granary", key)
 		return true
 	})
+
 	if s.KV.Get(keyStoreIdentity) == nil && report.Records > 0 {
 		report.AddFault("the store has no identity")
 	}

@@ -12,12 +12,14 @@ func (n *Node) createEndpoint(c Config) error {
 	if c.RPC != nil {
 		cfg = *c.RPC
 	}
+
 	cfg.Clock = rpcClock{n.clock}
 	cfg.UploadLimit, cfg.DownloadLimit = c.UploadLimit, c.DownloadLimit
 	cfg.Feature = uint32(c.Program.Level)
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
+
 	n.transport = nat.New(nat.Config{Env: c.Env, Transport: c.Transport, Members: n.cluster, Group: n.group})
 	n.transport.Admit(n.cluster.AllowsConnection)
 	n.endpoint = rpc.New(c.Env, n.transport, cfg)

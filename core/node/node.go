@@ -224,6 +224,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if n.onRollback == nil {
 		n.onRollback = func(error) {}
 	}
+
 	var ceiling hlc.Stamp
 	err := c.KV.View(func(r kv.Reader) (err error) {
 		if n.format, err = ReadStoreFormat(r, c.Program.Level); err != nil {
@@ -241,14 +242,19 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load the node's own records: %w", err)
 	}
+
 	if err := n.incrementBootCount(ctx); err != nil {
 		return nil, err
 	}
+
+	// The clock resumes from its persisted ceiling, so that it never repeats a timestamp from before the
+	// restart.
 	n.clock = hlc.New(c.Env, ceiling, n.persistClockCeiling)
 	addr := c.Addr
 	if addr == "" {
 		addr = c.Transport.Addr()
 	}
+
 	n.cluster, err = membership.Open(membership.Config{Env: c.Env, Store: n.kv, Clock: n.clock,
 		Group: n.group, Identity: c.Identity,
 		Self:    membership.MemberInfo{Addr: addr, Name: c.Name, Encrypted: c.Encrypted},
@@ -257,6 +263,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := n.createComponents(c); err != nil {
 		return n, err
 	}

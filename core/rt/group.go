@@ -119,6 +119,7 @@ func Each(ctx context.Context, env Env, name string, concurrency, n int,
 		i, next = next, next+1
 		return i
 	}
+
 	g := NewGroup(env, ctx)
 	for range min(concurrency, n) {
 		g.Go(name, func(ctx context.Context) error {

@@ -47,6 +47,7 @@ func (d Data) BlockDisks() (list []BlockDisk, err error) {
 	if len(d.Disks) > disksMax {
 		errs = append(errs, fmt.Errorf("%d disks are listed, but the maximum is %d", len(d.Disks), disksMax))
 	}
+
 	allDraining := len(d.Disks) > 0
 	for _, text := range d.Disks {
 		disk, err := ParseBlockDisk(text)
@@ -61,6 +62,7 @@ func (d Data) BlockDisks() (list []BlockDisk, err error) {
 		allDraining = allDraining && disk.Capacity == 0
 		list = append(list, disk)
 	}
+
 	if allDraining && len(errs) == 0 {
 		errs = append(errs, errors.New("every disk has capacity 0: at least one disk must accept blocks"))
 	}

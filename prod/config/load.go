@@ -85,11 +85,13 @@ func Load(src Sources) (*Loaded, error) {
 		}
 		l.loadFile(src.File, raw)
 	}
+
 	l.loadEnv(src.Env)
 	for _, s := range src.Flags {
 		where := cmp.Or(s.Flag, "--set "+s.Key)
 		l.setFromText(where, s.Key, s.Value)
 	}
+
 	l.validateAll()
 	l.resolvePaths()
 	if len(l.errs) > 0 {
@@ -194,6 +196,7 @@ func (l *loader) loadFile(path string, raw []byte) {
 		l.addError(fmt.Sprintf("%s:%d", path, line), "%s", strings.TrimPrefix(err.Error(), "toml: "))
 		return
 	}
+
 	for _, entry := range listTOMLKeys(raw) {
 		where := fmt.Sprintf("%s:%d", path, entry.line)
 		k, ok := l.findKey(entry.name)
@@ -340,6 +343,7 @@ func editDistance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		diagonal := row[0]
 		row[0] = i + 1

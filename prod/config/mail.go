@@ -152,6 +152,7 @@ func (l *loader) validateMail(m Mail) {
 			l.recordKeyError(listener.ConfigKey(), m.checkListener(listener))
 		}
 	}
+
 	if m.Host != "" {
 		l.checkDomains("mail.host", []string{m.Host})
 	}
@@ -162,6 +163,7 @@ func (l *loader) validateMail(m Mail) {
 		l.recordKeyError("mail.tls_cert", errors.New("acme requires mail.host and a listener that answers ACME "+
 			"challenges: web.listen with web.tls_cert = \"acme\", or s3.tls_cert = \"acme\""))
 	}
+
 	_, err := m.ParseLMTPNetworks()
 	l.recordKeyError("mail.lmtp_from", err)
 	_, err = m.RelayURL()

@@ -81,6 +81,7 @@ next:
 				continue next
 			}
 		}
+
 		if k.section() != section {
 			if section != "" {
 				b.WriteByte('\n')

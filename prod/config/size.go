@@ -27,12 +27,14 @@ func ParseSize(s string) (Size, error) {
 	if len(text) > 1 {
 		text = strings.TrimSuffix(text, "B")
 	}
+
 	for _, u := range units {
 		if head, ok := cutSuffixFold(text, u.name); ok {
 			text, factor = strings.TrimSpace(head), u.bytes
 			break
 		}
 	}
+
 	whole, fraction, decimal := strings.Cut(text, ".")
 	n, err := strconv.ParseUint(whole, 10, 63)
 	if err != nil {
@@ -41,6 +43,7 @@ func ParseSize(s string) (Size, error) {
 	if n > uint64(1<<63-1)/uint64(factor) {
 		return bad("too large")
 	}
+
 	size := int64(n) * factor
 	if !decimal {
 		return Size(size), nil
@@ -48,14 +51,17 @@ func ParseSize(s string) (Size, error) {
 	if factor == 1 || fraction == "" || len(fraction) > 6 {
 		return bad("not a whole number of bytes")
 	}
+
 	f, err := strconv.ParseUint(fraction, 10, 32)
 	if err != nil {
 		return bad("not a number")
 	}
+
 	scale := int64(1)
 	for range fraction {
 		scale *= 10
 	}
+
 	part := factor/scale*int64(f) + factor%scale*int64(f)/scale
 	if size > 1<<63-1-part {
 		return bad("too large")

@@ -66,16 +66,19 @@ func (l *loader) validateAll() {
 	if c.Data.Dir == "" {
 		l.addError(l.originOf("data.dir"), "data.dir: must not be empty")
 	}
+
 	if _, err := c.Data.BlockDisks(); err != nil {
 		l.addError(l.originOf("data.disks"), "data.disks: %v", err)
 	} else if len(c.Data.Disks) > 0 && c.Data.BlockDir != "" {
 		l.addError(l.originOf("data.disks"), "data.disks: cannot be combined with data.block_dir: move that "+
 			"directory into data.disks")
 	}
+
 	l.recordKeyError("data.reserve", checkSizeRange(c.Data.Reserve, 0, 1<<60))
 	if c.Peers.Advertise != "" {
 		c.Peers.Advertise = withPeersPort(c.Peers.Advertise)
 	}
+
 	l.recordKeyError("peers.listen", checkListenAddr(c.Peers.Listen, true))
 	l.recordKeyError("peers.advertise", checkAdvertise(c.Peers.Advertise))
 	l.recordKeyError("peers.upload_limit", checkBandwidthLimit(c.Peers.UploadLimit))
@@ -92,10 +95,12 @@ func (l *loader) validateAll() {
 	if !strings.HasPrefix(c.ACME.Directory, "https://") {
 		l.addError(l.originOf("acme.directory"), "acme.directory: %.80q: expected an https:// URL", c.ACME.Directory)
 	}
+
 	if n := c.ACME.MaxTenantNames; n < 0 || n > tenantNamesMax {
 		l.addError(l.originOf("acme.max_tenant_names"), "acme.max_tenant_names: %d: must be between 0 and %d", n,
 			tenantNamesMax)
 	}
+
 	l.validateAdmin(c.Admin)
 	l.validateAudit(c.Audit)
 	l.validateMetadata(c.Metadata)
@@ -128,6 +133,7 @@ func (l *loader) validateS3(s S3) {
 		l.addError(l.originOf("s3.region"), "s3.region: %.40q: must contain only lowercase letters, digits and "+
 			"hyphens", s.Region)
 	}
+
 	_, err := auth.ParseSigV2(s.SignatureV2)
 	l.recordKeyError("s3.signature_v2", err)
 	l.checkDomains("s3.domains", s.Domains)
@@ -142,6 +148,7 @@ func (l *loader) validateS3(s S3) {
 		l.addError(l.originOf("s3.max_connections"), "s3.max_connections: %d: must be between %d and %d", n,
 			connectionsMin, connectionsMax)
 	}
+
 	if n := s.RequestRate; n < 0 || n > requestRateMax {
 		l.addError(l.originOf("s3.request_rate"), "s3.request_rate: %d: must be between 0 and %d", n, requestRateMax)
 	}
@@ -220,10 +227,12 @@ func (l *loader) validateAdmin(a Admin) {
 		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: must be between 1s and %v",
 			d, longest)
 	}
+
 	l.checkTLSPair("admin", a.TLSCert, a.TLSKey)
 	if a.Listen == AdminAuto {
 		return
 	}
+
 	l.recordKeyError("admin.listen", checkListenAddr(a.Listen, true))
 	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {
 		l.addError(l.originOf("admin.listen"), "admin.listen: %s is not a loopback address and requires "+

@@ -54,6 +54,9 @@ func AdoptDisk(c config.Config, path string) error {
 	if err != nil {
 		return err
 	}
+
+	// The disk is adopted before it is recorded, so that a crash never leaves a record of an ID that no disk
+	// has.
 	if len(c.Data.Disks) == 0 {
 		return writeDurable(f.filePath(diskName), id.String()+"\n")
 	}

@@ -63,6 +63,8 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
+
+	// The metadata is checked even if the disks cannot be opened, unless a running node has them.
 	disk, err := f.openDisksReadOnly(env, c)
 	switch {
 	case errors.Is(err, diskfs.ErrInUse):
@@ -78,6 +80,7 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 			result.AddFault("%w", cause)
 		}
 	}
+
 	var checkErr error // set if the check could not complete
 	opts := bolt.Options{Encryption: f.key}
 	result.Metadata, err = bolt.CheckFile(f.filePath(metadataName), opts, func(r kv.Reader) error {
@@ -90,6 +93,7 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 		result.CheckReport = *report
 		return nil
 	})
+
 	switch {
 	case checkErr != nil:
 		return checkErr

@@ -24,6 +24,7 @@ func (d *Daemon) startCompaction() {
 	if every := d.opts.Config.Metadata.SnapshotEvery; every > 0 {
 		interval = min(interval, every) // so that unused space is not copied again and again
 	}
+
 	j := d.node.Jobs().NewJob("metadata-compaction", "bytes")
 	j.SetSpeedLimit(compactionSpeed)
 	compact := func(ctx context.Context) error {

@@ -141,6 +141,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	if opts.Log == nil {
 		opts.Log = os.Stderr
 	}
+
 	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4),
 		storeChanged: make(chan struct{}, 1)}
 	d.log, err = telemetry.NewLog(telemetry.LogOptions{Out: opts.Log, Level: opts.Config.Log.Level,
@@ -148,6 +149,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d.meter = telemetry.NewMeter(d.log)
 	if err := d.openComponents(ctx); err != nil {
 		if d.node != nil {
@@ -159,6 +161,7 @@ func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
 		err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
 		return nil, explainError(ctx, opts.Config, err)
 	}
+
 	d.startServers()
 	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Dir,
 		"node", d.env.Self().Short(), "took", time.Since(d.startTime).Round(time.Millisecond))
@@ -173,26 +176,33 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := checkDevSettings(d.opts); err != nil {
 		return err
 	}
+
 	found, err := openDataDir(ctx, c, kind)
 	if err != nil {
 		return err
 	}
+
 	d.dir, d.hold = found.dataDir, loadHold(c.Data)
 	for _, r := range found.listRepairs() {
 		d.log.Warn("rebuilt a lost or damaged file; check the disk", "file", r.name, "from", r.source, "cause", r.cause)
 	}
+
 	d.ballast = freespace.NewBallast(d.dir.path, d.log)
 	d.ballast.ReleaseIfDiskFull()
 	rotating, err := d.dir.loadOrCreateDataKey(c.Encryption)
 	if err != nil {
 		return err
 	}
+
 	if err := d.openAuditLog(); err != nil {
 		return err
 	}
 	if d.listeners, err = openListeners(d.dir, c, d.log, d.meter); err != nil {
 		return err
 	}
+
+	// The data key comes before the node key, which it encrypts. The runtime and the transport need the node
+	// key.
 	identity, err := tcp.LoadOrCreateNodeKey(d.dir.filePath(keyName), d.dir.key)
 	if err != nil {
 		return err
@@ -200,8 +210,10 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err := d.dir.saveSpareKey(); err != nil {
 		d.log.Warn("cannot keep a spare copy of the node key", "err", err)
 	}
+
 	d.env = sched.New(tcp.NodeIDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
 	d.recent = audit.NewRecentRequests(d.env)
+
 	peers := tcp.Config{Identity: identity, Advertise: "none", MapAddr: d.opts.MapPeerAddr, Log: d.log, Meter: d.meter}
 	if !d.opts.Dev {
 		peers.Listen, peers.Advertise = c.PeerListenAddr(), c.Peers.Advertise
@@ -209,6 +221,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if d.transport, err = tcp.Listen(peers); err != nil {
 		return fmt.Errorf("%w; set peers.listen to choose another address", err)
 	}
+
 	if err := d.openStores(); err != nil {
 		return err
 	}
@@ -219,9 +232,12 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 	d.dirProbe = diskfs.NewProbe(d.dir.filePath(keyName))
+
+	// The snapshot must precede node.Open, which writes to the store.
 	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
 		return err
 	}
+
 	sigV2, err := auth.ParseSigV2(c.S3.SignatureV2)
 	if err != nil {
 		return fmt.Errorf("s3.signature_v2: %w", err)
@@ -230,6 +246,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("bandwidth limits: %w", err)
 	}
+
 	gc := table.GCForRequestMax(c.GC.MaxRequestDuration)
 	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk,
 		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
@@ -251,6 +268,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 	d.node = n
+
 	if err := d.openACME(); err != nil {
 		return err
 	}
@@ -278,6 +296,7 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	if err := applyJobSpeeds(d.node.Jobs(), d.opts.Config.Jobs); err != nil { // all jobs are registered by now
 		return err
 	}
+
 	if !d.opts.Dev {
 		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
 		return nil
@@ -308,6 +327,7 @@ func (d *Daemon) openStores() error {
 	d.snapshots = &snapshotSpace{env: d.env, dataDir: d.dir.path, hold: d.hold, free: func() (int64, error) {
 		return measureSpareSpace(findSnapshotDevice(d.dir.path), int64(c.Data.Reserve))
 	}}
+
 	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
 		d.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
 	}
@@ -379,6 +399,7 @@ func (d *Daemon) startServers() {
 	if d.listeners.k2v != nil {
 		d.startHTTPServer(d.listeners.k2v, d.newHTTPServer("K2V", d.node.K2V(), limits))
 	}
+
 	d.serveMail()
 	d.serveWeb()
 	limits.MaxHeaderSize = 64 << 10
@@ -441,12 +462,14 @@ func (d *Daemon) registerGauges() {
 		}
 		return 1
 	})
+
 	g("encrypted", "1 if encryption at rest is enabled, otherwise 0.", func() float64 {
 		if d.dir.key == nil {
 			return 0
 		}
 		return 1
 	})
+
 	g("k2v_polls", "Number of K2V poll requests that are waiting.",
 		func() float64 { return float64(d.node.K2VStore().WaitingPolls()) })
 	g("block_buffers", "Number of block buffers in use.",
@@ -519,6 +542,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 		SnapshotBytes: d.snapshots.totalBytes(),
 		Zone:          c.Node.Zone, Capacity: uint64(c.Node.Capacity),
 	}
+
 	if d.listeners.k2v != nil {
 		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
 	}
@@ -530,6 +554,7 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 	if err := d.space.Check(); err != nil {
 		f.MetadataFull = err.Error()
 	}
+
 	f.SnapshotsStarved = d.snapshots.starved.Load()
 	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), d.keyWarnings)
 	if d.describeDisks(ctx, &f); f.Capacity == 0 {
@@ -575,6 +600,7 @@ func (d *Daemon) onStoreFailure(err error) {
 		d.opts.Exit(1)
 		return
 	}
+
 	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
 		"restarting the node."
 	if denied := explainPermissionError(d.opts.Config, err); denied != nil {
@@ -654,6 +680,7 @@ func (d *Daemon) Stop(ctx context.Context) (err error) {
 				s.Close()
 			}
 		}
+
 		d.node.Stop(ctx)
 		err = errors.Join(err, d.close())
 		if err != nil {
@@ -684,6 +711,7 @@ func (d *Daemon) close() error {
 	if d.env != nil && !d.env.Stop(taskTimeout) {
 		errs = append(errs, errors.New("some background tasks did not stop in time"))
 	}
+
 	// Closing the store deletes its log by name. In a directory that was mounted since, that is another store's log.
 	if d.kv != nil && !d.dir.isReplaced() {
 		errs = append(errs, d.kv.Close())

@@ -84,6 +84,7 @@ func openDataDir(ctx context.Context, c config.Config, kind string) (*inspection
 			return nil, errors.Join(fmt.Errorf("open data directory %s: %w", in.path, err), in.close())
 		}
 	}
+
 	if err := in.checkStart(true); err != nil {
 		return nil, errors.Join(err, in.close())
 	}
@@ -198,6 +199,7 @@ func createDataDir(path string) error {
 	if err := checkOwner(path); err != nil {
 		return err
 	}
+
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
@@ -210,6 +212,7 @@ func createDataDir(path string) error {
 			return fmt.Errorf("other users can read it, and its permissions cannot be changed: %w", err)
 		}
 	}
+
 	err = durable.SyncDir(filepath.Dir(filepath.Clean(path)))
 	if errors.Is(err, os.ErrPermission) {
 		return nil // the parent directory belongs to another user
@@ -223,6 +226,7 @@ func (f *dataDir) takeLock() error {
 	if err != nil {
 		return err
 	}
+
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		f.lock = file
@@ -230,6 +234,7 @@ func (f *dataDir) takeLock() error {
 		fmt.Fprintf(file, "%d\n", os.Getpid())
 		return nil
 	}
+
 	holder, _ := io.ReadAll(io.LimitReader(file, 20))
 	file.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {

@@ -85,6 +85,7 @@ func loadOrCreateDevCredentials(f *dataDir) (DevCredentials, error) {
 
 // bootstrapDevStore creates a single-node cluster, an access key and a bucket, unless they already exist.
 func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capacity uint64) error {
+	// Each step checks whether it has been done, so the next start completes an interrupted one.
 	if n.Ready() != nil {
 		if len(n.Cluster().Status().ID) == 0 {
 			params := layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}
@@ -97,7 +98,9 @@ func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capa
 			return fmt.Errorf("create a single-node cluster: %w", err)
 		}
 	}
+
 	n.Clock().Confirm(n.Clock().Corrected()) // a --dev store is off most of the time, and has no operator to ask
+
 	id := identity.KeyID(c.KeyID)
 	have, err := n.Identities().Key(ctx, id)
 	if errors.Is(err, identity.ErrNoSuchKey) || err == nil && have.Secret != c.Secret {

@@ -130,6 +130,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 
 	b := &blockDisks{slots: slots}
 	parts, errs := make([]local.MemberDisk, len(slots)), make([]error, len(slots))
+	// Open the disks concurrently, so that their delays do not add up.
 	var wg sync.WaitGroup
 	for i, s := range slots {
 		s.opts.ReadOnly = readOnly
@@ -281,6 +282,7 @@ func (b *blockDisks) diskStatuses(ctx context.Context) (list []nodeinfo.Disk) {
 	if len(parts) == 1 {
 		return nil // the node's totals already describe a single disk
 	}
+
 	for _, p := range parts {
 		d := nodeinfo.Disk{ID: p.ID, Path: p.Name, Share: p.Weight, ReadOnly: p.ReadOnly != nil}
 		err := p.Failed

@@ -158,12 +158,14 @@ func (s *diskSnapshotter) replaceSnapshot(ctx context.Context, places []diskSnap
 		return err
 	}
 	defer s.measure()
+
 	s.place.Store(&target)
 	s.due[target] = s.env.Now() + diskSnapshotInterval
 	w := diskSnapshotWriter{diskSnapshotter: s, ctx: ctx, target: target, sizes: map[string]int64{}}
 	if err := w.writeSnapshot(); err != nil {
 		return err
 	}
+
 	s.env.Info("wrote a metadata snapshot to a block disk", "directory", target.dir())
 	for _, place := range places {
 		if place != target {
@@ -182,6 +184,7 @@ func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot,
 	if err != nil {
 		return "", err
 	}
+
 	var most int64
 	for _, place := range places {
 		total, free, err := diskfs.UsableSpace(string(place), int64(s.opts.Config.Data.Reserve))
@@ -199,6 +202,7 @@ func (s *diskSnapshotter) choosePlace(places []diskSnapshot) (best diskSnapshot,
 			best, most = place, spare
 		}
 	}
+
 	if best == "" {
 		return "", fmt.Errorf("%w: no block disk has room to spare", block.ErrDiskFull)
 	}
@@ -214,6 +218,7 @@ func (s *diskSnapshotter) evict() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	defer s.mu.Unlock()
+
 	if s.bytes.Load() == 0 {
 		return
 	}
@@ -223,6 +228,7 @@ func (s *diskSnapshotter) evict() {
 			s.attemptErr = errors.Join(s.attemptErr, diskSnapshot(disk.Name).removeContent())
 		}
 	}
+
 	s.env.Warn("the block disks have no metadata snapshot any more: free up space", "cause", s.attemptErr)
 	s.failure.set(s.attemptErr)
 	s.bytes.Store(0)

@@ -168,6 +168,7 @@ func (p diskSnapshot) rebuildDataDir(path string) error {
 	if err = errors.Join(err, savedErr, keyErr, diskErr); err == nil && kind == "" {
 		err = checkNoUnrelatedFiles(path)
 	}
+
 	f := &dataDir{path: path}
 	if err == nil {
 		err = createDataDir(path)
@@ -180,10 +181,12 @@ func (p diskSnapshot) rebuildDataDir(path string) error {
 	}
 	defer f.close()
 
+	// Another node key means that this directory belongs to a different node.
 	if key, err := os.ReadFile(f.filePath(keyName)); err == nil && !bytes.Equal(key, savedKey) {
 		return fmt.Errorf("its %s differs from that of the snapshot: move everything but %s out of the directory",
 			keyName, configName)
 	}
+
 	lacks := func(name string) bool {
 		_, err := os.Lstat(f.filePath(name))
 		return errors.Is(err, os.ErrNotExist)
@@ -197,6 +200,7 @@ func (p diskSnapshot) rebuildDataDir(path string) error {
 			return err
 		}
 	}
+
 	if wrapped != nil && lacks(dataKeyName) {
 		if err := f.writeDataKey(wrapped); err != nil {
 			return err

@@ -122,6 +122,7 @@ func (w *diskSnapshotWriter) copyValueFile(from string) error {
 	if err != nil || w.sizes[to] == info.Size() {
 		return err
 	}
+
 	content, readErr := os.ReadFile(to)
 	if readErr != nil || int64(len(content)) < info.Size() || !bolt.IsValueFileIntact(content) {
 		if errors.Is(readErr, os.ErrNotExist) {
@@ -134,6 +135,7 @@ func (w *diskSnapshotWriter) copyValueFile(from string) error {
 			return err
 		}
 	}
+
 	w.sizes[to] = int64(len(content))
 	w.job.AddDone(info.Size())
 	return w.env.Sleep(w.ctx, snapshotPause*time.Duration(len(content))/snapshotStep)

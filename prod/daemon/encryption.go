@@ -52,6 +52,7 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 	if err != nil {
 		return err
 	}
+
 	var list health.Warnings
 	for _, member := range d.disk.MemberDisks() {
 		former = slices.DeleteFunc(former, func(k knownDisk) bool { return k.id.String() == member.ID })
@@ -68,12 +69,14 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 			"cannot be updated: %v; keep the older keys, repair or remove the disk, and restart the node",
 			member.Name, cause)
 	}
+
 	if d.keyWarnings = list; !rotating || len(list) > 0 {
 		return nil
 	}
 	for _, k := range former {
 		d.log.Warn("an older key may still open a disk that is no longer configured; erase that disk", "disk", k.path)
 	}
+
 	d.log.Info("encryption key rotated on all disks; the older keys can be removed from the key file", "file",
 		d.opts.Config.Encryption.KeyFile)
 	return nil
@@ -122,6 +125,7 @@ func (f *dataDir) readDataKey(masters []*encryption.Key) (used int, err error) {
 		return 0, fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
 			ErrWrongEncryptionKey, f.path)
 	}
+
 	text, ok := strings.CutPrefix(string(raw), dataKeyHeader)
 	f.wrappedKey, err = hex.DecodeString(strings.TrimSuffix(text, "\n"))
 	if !ok || err != nil {

@@ -20,6 +20,7 @@ func (d *Daemon) registerHealthGauges() {
 			return math.NaN()
 		})
 	}
+
 	ofCluster("partitions_degraded", "Number of partitions with fewer reachable in-sync replicas than the "+
 		"layout requires.",
 		func(s health.ClusterSurvey) float64 { return float64(s.DegradedPartitions()) })
@@ -33,6 +34,7 @@ func (d *Daemon) registerHealthGauges() {
 			return math.NaN()
 		})
 	}
+
 	ofNode("node_used_bytes", "Bytes used by blocks and metadata on this node.",
 		func(f health.SpaceUsage) int64 { return f.Used })
 	ofNode("node_free_bytes", "Free bytes on this node, limited by its capacity and its disks.",

@@ -251,6 +251,7 @@ func (in *inspection) inspectStore(ctx context.Context) {
 	if in.problem != nil && !errors.Is(in.problem, errNodeKeyLost) {
 		return
 	}
+
 	path, opts := in.filePath(metadataName), viewOptions(in.key)
 	info, err := os.Stat(path)
 	if err != nil {
@@ -268,6 +269,7 @@ func (in *inspection) inspectStore(ctx context.Context) {
 		}
 		return err
 	})
+
 	switch {
 	case errors.Is(err, keysum.ErrDamaged): // bolt.Open corrects flipped bits in keys, or reports them
 		in.isChecked = false

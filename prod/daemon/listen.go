@@ -76,6 +76,7 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 			l.close()
 		}
 	}()
+
 	if l.proxies, err = c.S3.ParseTrustedProxies(); err != nil {
 		return l, fmt.Errorf("s3.trusted_proxies: %w", err)
 	}
@@ -83,12 +84,14 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 		l.newConnLimiter("s3", c.S3.MaxConnections)); err != nil {
 		return l, err
 	}
+
 	if c.K2V.Listen != "" {
 		if l.k2v, err = l.listenTCP("K2V", "k2v.listen", c.K2V.Listen, c.S3.TLSCert, c.S3.TLSKey, http1,
 			l.newConnLimiter("k2v", c.S3.MaxConnections)); err != nil {
 			return l, err
 		}
 	}
+
 	if err := l.listenWeb(c); err != nil {
 		return l, err
 	}
@@ -98,10 +101,12 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 	if err := l.listenAdmin(c); err != nil {
 		return l, err
 	}
+
 	socket, err := listenSocket(f.filePath(socketName))
 	if err != nil {
 		return l, err
 	}
+
 	l.socket = &inbound.Listener{Listener: socket, Limiter: l.newConnLimiter("socket", adminConnectionsMax)}
 	l.cleanup = func() { os.Remove(f.filePath(socketName)) }
 	return l, nil
@@ -152,6 +157,7 @@ func (l *listeners) tlsConfig(service, cert, keyFile string, protocols []string)
 		l.certificates.Store(cert, files)
 		conf.GetCertificate = files.GetCertificate
 	}
+
 	if slices.Contains(protocols, "h2") {
 		limitHTTP2ConnsPerAddress(conf)
 	}

@@ -30,6 +30,7 @@ func CheckConfigFiles(c config.Config) error {
 			errs = append(errs, fmt.Errorf("%s: %w", key, err))
 		}
 	}
+
 	for _, t := range []struct {
 		setting, cert, key string
 		used               bool
@@ -44,6 +45,7 @@ func CheckConfigFiles(c config.Config) error {
 			add(t.setting, err)
 		}
 	}
+
 	if c.Audit.File == config.Syslog {
 		log, err := telemetry.OpenAuditLog(c.Audit, nil)
 		if add("audit.file", err); err == nil {
@@ -52,6 +54,7 @@ func CheckConfigFiles(c config.Config) error {
 	} else if c.Audit.File != "" {
 		add("audit.file", checkWritableFile(c.Audit.File, c.Data.Dir))
 	}
+
 	_, rootErr := acme.LoadRoots(c.ACME.CAFile)
 	_, relayErr := loadRelay(c.Mail)
 	return errors.Join(append(errs, rootErr, relayErr, checkDataDirUsable(c))...)
@@ -143,6 +146,7 @@ func (d *Daemon) checkRestart(ctx context.Context) error {
 	if next == nil || err != nil {
 		return err
 	}
+
 	now, err := os.Stat(d.dir.path)
 	if err != nil {
 		return err
@@ -151,6 +155,7 @@ func (d *Daemon) checkRestart(ctx context.Context) error {
 		return fmt.Errorf("data.dir is %s, but this node's data is in %s: to move the data, stop the node first",
 			next.Data.Dir, d.dir.path)
 	}
+
 	running := d.opts.Config
 	running.Admin.Listen = d.AdminAddr()
 	return checkListenAddresses(running, *next)

@@ -84,6 +84,7 @@ func explainError(ctx context.Context, c config.Config, err error) error {
 	if denied := explainPermissionError(c, err); denied != nil {
 		return denied
 	}
+
 	switch code := classifyProblem(err); code {
 	case "":
 		return err
@@ -108,6 +109,7 @@ func adviseAdoption(c config.Data) (steps []string) {
 	if !hasAnyEntry(c.Dir, metadataName) {
 		return []string{"A new node needs empty directories for its blocks."}
 	}
+
 	known, knownErr := dir.readKnownDisks()
 	single, singleErr := dir.singleDiskOptions(c)
 	known = append(known, knownDisk{id: single.ID})
@@ -121,6 +123,7 @@ func adviseAdoption(c config.Data) (steps []string) {
 			recorded = append(recorded, "granary disk adopt "+quoteForShell(root)+" --yes")
 		}
 	}
+
 	if len(steps) == 0 { // the IDs are right, so the damage is in the rest of a marker
 		steps = recorded
 	}
@@ -236,6 +239,7 @@ func (a *advisor) adviseOn(code refusal.Code) (steps []string) {
 			restore = metadataName
 		}
 	}
+
 	steps = append(steps, a.adviseSalvage(code)...)
 	if restore == "" {
 		return append(steps, a.adviseReset()...)
@@ -259,11 +263,13 @@ func (a *advisor) adviseSalvage(code refusal.Code) []string {
 	if looksLikeDataDir(a.path) {
 		command += " " + quoteForShell(a.path)
 	}
+
 	for _, root := range listBlockDirs(a.config.Data) {
 		if hasAnyEntry(root, blocksName) && root != a.filePath(blocksName) && (dir == "" || filepath.Dir(root) != dir) {
 			command += " " + quoteForShell(root)
 		}
 	}
+
 	// Once a node has rewritten the damaged page, salvage finds no gap and would not turn to a snapshot by itself.
 	if code == codeRowsMissing && a.snapshot != "" {
 		command += " " + quoteForShell(a.snapshotPath)
@@ -271,6 +277,7 @@ func (a *advisor) adviseSalvage(code refusal.Code) []string {
 	if a.key != nil {
 		command += " --key-file " + quoteForShell(a.config.Encryption.KeyFile)
 	}
+
 	when := "No other node is known to have this data. First"
 	if a.hasReplicas {
 		when = "Skip this step if granary status on another node shows that the other replicas are intact. If not,"
@@ -299,6 +306,7 @@ func (a *advisor) adviseReset() []string {
 	if a.config.Node.Zone == "" {
 		zone = " --zone ZONE"
 	}
+
 	steps := []string{"No snapshot can bring this node back. Give it an empty metadata store, " + sameFlags +
 		". Its blocks and the present files are kept:", "granary node reset --yes"}
 	switch {
@@ -308,6 +316,7 @@ func (a *advisor) adviseReset() []string {
 		return append(steps, "granary init --replicas 1"+zone,
 			"The new cluster has no buckets or access keys. To get them from a backup, add --from FILE.")
 	}
+
 	steps = append(steps, "granary join TOKEN"+zone, "Run granary node invite on another node for the token. If "+
 		keyName+" is lost, this machine joins as a new node and must replace the old one: see "+
 		"docs/how-to/change-layout.md.")

@@ -51,11 +51,13 @@ func ResetNode(ctx context.Context, c config.Config, confirmed bool) (result Res
 		return result, fmt.Errorf("%w: neither %s nor a block disk has a data key for encryption.key_file",
 			ErrWrongEncryptionKey, in.path)
 	}
+
 	result.NewIdentity = len(in.nodeKeys) == 0
 	if err := in.prepareReset(); err != nil {
 		return result, err
 	}
 
+	// Prepare the empty store under another name, so that it replaces the old one in a single rename.
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	fresh := in.filePath(restoredName)

@@ -61,6 +61,7 @@ func RestoreSnapshot(ctx context.Context, c config.Config, name string) (result 
 			err = explainError(ctx, c, err)
 		}
 	}()
+
 	for _, snap := range listDiskSnapshots(c.Data) {
 		if snap.Name != name {
 			continue
@@ -69,11 +70,13 @@ func RestoreSnapshot(ctx context.Context, c config.Config, name string) (result 
 			return result, fmt.Errorf("rebuild the data directory from %s: %w", snap.disk.dir(), err)
 		}
 	}
+
 	in, err := lockExistingDataDir(ctx, c)
 	if err != nil {
 		return result, err
 	}
 	defer in.close()
+
 	if err := in.rebuildFiles(); err != nil {
 		return result, err
 	}
@@ -90,11 +93,14 @@ func (in *inspection) restoreSnapshot(ctx context.Context, c config.Data, name s
 		}
 		from = result.Snapshot.path(in.path)
 	}
+
+	// All checks and changes apply to a copy. The current store stays in place until the last step.
 	fresh := in.filePath(restoredName)
 	defer removeRestoreLeftovers(in.path)
 	if err := copyMetadataStore(fresh, from); err != nil {
 		return result, err
 	}
+
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	disk, err := in.openDisksReadOnly(env, c)
@@ -106,6 +112,7 @@ func (in *inspection) restoreSnapshot(ctx context.Context, c config.Data, name s
 		return result, fmt.Errorf("%w: %w: the restored store would treat their blocks as lost; mount the "+
 			"disks, or remove them from data.disks", ErrDisksMissing, errors.Join(absent...))
 	}
+
 	needsDigests := false
 	if result.IsCurrentStore {
 		result.DamagedValues, needsDigests, err = in.verifyCurrentStore(ctx, env, fresh)
@@ -115,6 +122,7 @@ func (in *inspection) restoreSnapshot(ctx context.Context, c config.Data, name s
 	if err != nil {
 		return result, err
 	}
+
 	summary := peekAtStore(fresh, in.key)
 	if summary == nil {
 		return result, fmt.Errorf("%w: it belongs to no cluster, so it holds no data", ErrSnapshotDamaged)
@@ -208,6 +216,7 @@ func (f *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path strin
 		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
 		return nil
 	})
+
 	switch {
 	case failed != nil:
 		return nil, 0, failed
@@ -295,6 +304,7 @@ func (f *dataDir) preserveCurrentStore(kept string) error {
 	if err := transferValueFiles(kept, f.filePath(metadataName), linkOrCopyFile); err != nil {
 		return err
 	}
+
 	to := bolt.FilePaths(kept)
 	for i, from := range slices.Backward(bolt.FilePaths(f.filePath(metadataName))) {
 		err := linkOrCopyFile(to[i], from)

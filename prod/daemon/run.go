@@ -42,11 +42,13 @@ func (d *Daemon) Run(ctx context.Context) error {
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	defer signal.Stop(signals)
 	defer signal.Stop(hangups)
+
 	if d.opts.Dev {
 		signal.Notify(signals, syscall.SIGHUP)
 	} else {
 		signal.Notify(hangups, syscall.SIGHUP)
 	}
+
 	cause := d.waitForStop(ctx, signals, hangups)
 	stopped := make(chan struct{})
 	defer close(stopped)
@@ -60,6 +62,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 		case <-stopped:
 		}
 	}()
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
 	defer cancel()
 	if err := d.Stop(ctx); cause == nil {

@@ -59,6 +59,7 @@ func (f *sourceFinder) findSources(paths, keyFiles []string, destination string)
 			return from, fmt.Errorf("the destination is inside the source %s: name a folder on another disk", dir)
 		}
 	}
+
 	for _, dir := range slices.Concat(f.dataDirs, f.disks) {
 		if isInside(destination, dir) {
 			return from, fmt.Errorf("the destination is inside the source %s: name a folder on another disk", dir)
@@ -82,6 +83,7 @@ func (f *sourceFinder) findSources(paths, keyFiles []string, destination string)
 		}
 		return c, err
 	}
+
 	if err := f.addKeysAndDisks(&from, keyFiles); err != nil {
 		return from, err
 	}
@@ -317,6 +319,7 @@ func (f *sourceFinder) addKeysAndDisks(from *salvage.Sources, keyFiles []string)
 
 	for _, root := range f.disks {
 		f.logf("found the block disk %s", root)
+		// The first key, nil, stands for a disk without encryption.
 		keys := append([]*encryption.Key{nil}, from.DataKeys...)
 		i := slices.IndexFunc(keys, func(key *encryption.Key) bool {
 			return diskfs.Check(diskfs.Options{Root: root, ReadOnly: true, Encryption: key}) == nil

@@ -88,6 +88,7 @@ func listSnapshotFiles(data string) ([]MetadataSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var list []MetadataSnapshot
 	for _, e := range entries {
 		base, ok := strings.CutSuffix(e.Name(), snapshotSuffix)
@@ -105,6 +106,7 @@ func listSnapshotFiles(data string) ([]MetadataSnapshot, error) {
 		snap.Bytes = info.Size()
 		list = append(list, snap)
 	}
+
 	slices.SortFunc(list, func(a, b MetadataSnapshot) int {
 		return cmp.Or(cmp.Compare(a.prefix, b.prefix), cmp.Compare(a.epoch, b.epoch), a.Time.Compare(b.Time))
 	})
@@ -263,6 +265,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+
 	w := &pacedSnapshotWriter{env: s.env, job: s.job, pause: s.pause, noSync: s.noSync, ctx: ctx, file: f}
 	err = s.kv.WriteSnapshot(w, func(bytes int64, valueFiles []string) error {
 		bytes += s.copiedValueBytes()
@@ -273,6 +276,9 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		err := placeValueFiles(path, valueFiles, func(to, from string) error { return s.addValueFile(ctx, to, from) })
 		return errors.Join(err, point.Pass("daemon/snapshot-linked"))
 	})
+
+	// The snapshot gets its name only after it has been synced and verified, so every file with such a name
+	// is complete.
 	if err == nil {
 		err = point.Pass("daemon/snapshot-written")
 	}
@@ -286,6 +292,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 		}
 		err = s.verify(ctx, temp, copiedValues)
 	}
+
 	err = cmp.Or(s.space.closeSnapshot(f), err) // an abandoned snapshot is truncated, which is no sign of damage
 	if err == nil {
 		err = point.Pass("daemon/snapshot-synced")
@@ -296,6 +303,7 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, path string) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(temp), bolt.RemoveFiles(path))
 	}
+
 	if err := point.Pass("daemon/snapshot-renamed"); err != nil {
 		return err
 	}

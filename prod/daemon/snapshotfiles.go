@@ -168,6 +168,7 @@ func addValueBytes(data string, list []MetadataSnapshot) {
 		}
 		return bytes
 	}
+
 	if len(list) > 0 {
 		countUnseen(filepath.Join(data, metadataName))
 	}

@@ -47,6 +47,7 @@ func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group
 	if s.requested.Swap(true) {
 		return "", errors.New("the snapshot of an earlier request is still being written: see granary job list")
 	}
+
 	return rt.Await(ctx, tasks, "requested snapshot", func() (string, error) {
 		defer s.requested.Store(false)
 		s.mu.Lock()

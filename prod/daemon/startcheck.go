@@ -33,6 +33,7 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context, rowsCounted bool) err
 		}
 		return d.node.Tables().Repairer.EnsureScrub()
 	}
+
 	report, err := d.checkMetadata(ctx)
 	if err != nil || report.Faulty == 0 {
 		return err
@@ -40,6 +41,7 @@ func (d *Daemon) checkMetadataAtStart(ctx context.Context, rowsCounted bool) err
 	if report.RowsMissing {
 		return fmt.Errorf("%s: %w", d.dir.filePath(metadataName), merkle.ErrRowsMissing)
 	}
+
 	d.log.Error("the metadata store has faults: see granary status", "damaged", d.metadataFaults.Load(),
 		"unsupported", report.Unsupported)
 	d.node.Tables().Repairer.StartScrub()

@@ -31,10 +31,12 @@ func (d *Daemon) snapshotBeforeUpgrade(ctx context.Context) error {
 	if string(last) == now || err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+
 	state, _, err := d.recorder.readState()
 	if err != nil {
 		return err
 	}
+
 	if state.isInCluster() && d.opts.Config.Metadata.Snapshots > 0 {
 		d.log.Info("version changed since the last start; taking a metadata snapshot")
 		s := d.newSnapshotter(job.NewRegistry(d.env))

@@ -59,6 +59,7 @@ func (d *Daemon) serveWeb() {
 	s := d.newHTTPServer("web", limitHTTP2Streams(d.withMailPages(d.node.WebsiteHandler()), streams),
 		d.opts.Config.S3)
 	s.Protocols.SetHTTP2(true)
+
 	// Go's defaults let each connection buffer 2 MiB, but website requests have no body.
 	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 100, MaxReadFrameSize: 16 << 10,
 		MaxReceiveBufferPerConnection: 64 << 10, WriteByteTimeout: d.opts.Config.S3.StallTimeout}
@@ -123,6 +124,7 @@ func (d *Daemon) openACME() (err error) {
 	if tlsListener == nil {
 		return nil
 	}
+
 	addr := tlsListener.Addr().(*net.TCPAddr)
 	o := acme.Options{Env: d.env, Directory: c.ACME.Directory, Email: c.ACME.Email, Root: c.ACME.CAFile,
 		Files: d.node.Buckets(), Allow: d.findHostOwner, Log: d.log.LineWriter("certificates"), TLSPort: addr.Port,
@@ -136,6 +138,7 @@ func (d *Daemon) openACME() (err error) {
 	if d.acme, err = acme.New(o); err != nil {
 		return err
 	}
+
 	d.listeners.acmeManager.Store(d.acme)
 	d.listeners.acme = func(listener string, h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		h.Conn.SetDeadline(time.Now().Add(acmeTimeout))

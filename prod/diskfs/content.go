@@ -59,10 +59,12 @@ func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
 		return dst, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return dst, err
 	}
+
 	stored := info.Size()
 	size := stored
 	if d.key != nil {
@@ -72,6 +74,7 @@ func (d *Disk) readBlockFile(h block.Hash, dst []byte) ([]byte, error) {
 	if size > FileMax {
 		return dst, fmt.Errorf("the file has %d bytes, more than the maximum of %d", stored, FileMax)
 	}
+
 	at := len(dst)
 	if int64(cap(dst)-at) < size {
 		dst = append(make([]byte, 0, int64(at)+size), dst...)

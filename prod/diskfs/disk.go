@@ -154,6 +154,7 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	if err := d.checkFreeSpace(int64(len(data))); err != nil && !d.hasLargerFile(h, len(data)) {
 		return err
 	}
+
 	temp := filepath.Join(d.opts.Root, "tmp", h.String()+"."+strconv.FormatUint(d.temps.Add(1), 10))
 	if err := d.writeTemp(temp, d.encodeBlock(h, data), !d.opts.NoSync); err != nil {
 		return d.noteRefusal(err, removeTemp(temp))
@@ -164,6 +165,7 @@ func (d *Disk) writeBlock(h block.Hash, data []byte) error {
 	if d.opts.NoSync {
 		return nil
 	}
+
 	err := d.syncs[h[0]].runShared(func() error {
 		if err := d.syncAndRecordLatency(func() error { return syncDir(d.blockDir(h)) }); err != nil {
 			// mark the failure before the next sync of this directory starts and falsely succeeds (rule 4)
@@ -196,6 +198,7 @@ func (d *Disk) writeTemp(temp string, content io.WriterTo, sync bool) error {
 	if err := writeFile(f, content); err != nil {
 		return errors.Join(wrapDiskError(err), closeFile(f))
 	}
+
 	if sync {
 		if err := d.syncAndRecordLatency(func() error { return syncFile(f) }); err != nil {
 			_ = f.Close()
@@ -205,6 +208,7 @@ func (d *Disk) writeTemp(temp string, content io.WriterTo, sync bool) error {
 			return d.markFailed(err)
 		}
 	}
+
 	if err := f.Close(); err != nil {
 		return wrapDiskError(err)
 	}
@@ -369,6 +373,7 @@ func listBlockDir(path string, shard byte) ([]block.Hash, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	var found []block.Hash
 	for {
 		names, err := f.Readdirnames(1024) // a name takes more memory than its hash

@@ -111,6 +111,7 @@ func (d *Disk) open() error {
 		_ = d.markReadOnly(errors.New("it was opened for inspection"))
 		return d.verifyMarker(m)
 	}
+
 	if lockErr == nil {
 		if err := d.fallBackToReadOnly(d.prepareDirs()); err != nil {
 			return wrapDiskError(err)
@@ -140,6 +141,7 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 		return fmt.Errorf("%w: the disk is encrypted, but this node is not: empty the disk, or restore its data "+
 			"directory", ErrWrongDisk)
 	}
+
 	if id, err := d.key.Decrypt(nil, m.keyCheck, nil); err != nil || string(id) != string(m.id[:]) {
 		return fmt.Errorf("%w: the disk is encrypted with the key of another data directory, or its %s file "+
 			"is damaged", ErrWrongDisk, markerName)
@@ -158,12 +160,14 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 	if err != nil {
 		return wrapDiskError(err)
 	}
+
 	for _, e := range entries {
 		if !ours[e.Name()] {
 			return fmt.Errorf("%w: found %q but no %s file: choose an empty directory", ErrNotEmpty, e.Name(),
 				markerName)
 		}
 	}
+
 	inside, err := filepath.Glob(filepath.Join(d.opts.Root, "blocks", "*", "*"))
 	if err == nil && len(inside) > 0 {
 		err = fmt.Errorf("%w: found blocks, such as %s, but no %s file: restore that file", ErrNotEmpty,
@@ -229,6 +233,7 @@ func (d *Disk) prepareDirs() error {
 	for first := range blockDirs {
 		paths = append(paths, d.blockDir(block.Hash{byte(first)}))
 	}
+
 	for _, path := range paths {
 		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 			return err
@@ -237,10 +242,12 @@ func (d *Disk) prepareDirs() error {
 			return err
 		}
 	}
+
 	leftovers, err := os.ReadDir(paths[0])
 	if err != nil {
 		return err
 	}
+
 	for _, e := range leftovers {
 		if !isTempName(e.Name()) {
 			continue // it belongs to another program
@@ -293,6 +300,7 @@ func (d *Disk) writeMarker() error {
 	if d.key != nil {
 		m.keyCheck, m.wrappedKey = d.key.Encrypt(nil, m.id[:], nil), d.opts.WrappedKey
 	}
+
 	temp := filepath.Join(d.opts.Root, "tmp", markerName)
 	if err := d.writeTemp(temp, strings.NewReader(m.encode()), true); err != nil {
 		return err
@@ -303,6 +311,7 @@ func (d *Disk) writeMarker() error {
 	if err := syncDir(d.opts.Root); err != nil {
 		return wrapDiskError(err)
 	}
+
 	d.id = m.id
 	d.env.Info("initialized a new disk", "root", d.opts.Root, "disk", m.id.String())
 	return nil

@@ -48,10 +48,12 @@ func writeDeb(w io.Writer, b buildInfo, list []archiveFile) error {
 		size += len(f.body)
 		fmt.Fprintf(&sums, "%x  %s\n", md5.Sum(f.body), f.path)
 	}
+
 	controlFiles := []archiveFile{
 		{"control", 0o644, fmt.Appendf(nil, controlTemplate, b.version, b.arch, size>>10)},
 		{"md5sums", 0o644, []byte(sums.String())},
 	}
+
 	for _, script := range []string{"postinst", "prerm", "postrm"} {
 		body, err := files.ReadFile("debian/" + script)
 		if err != nil {
@@ -59,14 +61,17 @@ func writeDeb(w io.Writer, b buildInfo, list []archiveFile) error {
 		}
 		controlFiles = append(controlFiles, archiveFile{script, 0o755, body})
 	}
+
 	controlArchive, err := buildTarGz(controlFiles, b.time)
 	if err != nil {
 		return err
 	}
+
 	data, err := buildTarGz(list, b.time)
 	if err != nil {
 		return err
 	}
+
 	out := bytes.NewBufferString("!<arch>\n")
 	for _, member := range []archiveFile{
 		{path: "debian-binary", body: []byte("2.0\n")},
@@ -95,17 +100,20 @@ func buildTarGz(list []archiveFile, modified time.Time) ([]byte, error) {
 		}
 		return err
 	}
+
 	var dirs []string
 	for _, f := range list {
 		for dir := path.Dir(f.path); dir != "."; dir = path.Dir(dir) {
 			dirs = append(dirs, dir+"/")
 		}
 	}
+
 	slices.Sort(dirs)
 	err := entry("", tar.TypeDir, 0o755, nil)
 	for _, dir := range slices.Compact(dirs) {
 		err = errors.Join(err, entry(dir, tar.TypeDir, 0o755, nil))
 	}
+
 	for _, f := range list {
 		err = errors.Join(err, entry(f.path, tar.TypeReg, f.mode, f.body))
 	}

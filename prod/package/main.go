@@ -89,10 +89,12 @@ func packageFiles(program string) (list []archiveFile, err error) {
 		body, readErr := files.ReadFile(name)
 		add(path, 0o644, body, readErr)
 	}
+
 	addFromDisk := func(path, name string, mode int64) {
 		body, readErr := os.ReadFile(name)
 		add(path, mode, body, readErr)
 	}
+
 	addFromDisk("usr/bin/granary", program, 0o755)
 	addEmbedded(configFile, "debian/granary.toml")
 	addEmbedded("usr/lib/systemd/system/granary.service", "debian/granary.service")
@@ -110,6 +112,7 @@ func packageFiles(program string) (list []archiveFile, err error) {
 	for _, page := range append(pages, "docs/README.md") {
 		addFromDisk("usr/share/doc/granary/"+strings.TrimPrefix(page, "docs/"), page, 0o644)
 	}
+
 	manual, readErr := gzipBytes([]byte(cli.ManPage()))
 	add("usr/share/man/man1/granary.1.gz", 0o644, manual, readErr)
 	return list, err

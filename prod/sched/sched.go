@@ -224,6 +224,7 @@ func (w *waiter) ParkFor(ctx context.Context, d time.Duration) error {
 		return nil
 	default:
 	}
+
 	var ended <-chan struct{}
 	if ctx != nil {
 		if err := ctx.Err(); err != nil {
@@ -231,11 +232,13 @@ func (w *waiter) ParkFor(ctx context.Context, d time.Duration) error {
 		}
 		ended = ctx.Done()
 	}
+
 	if d <= 0 {
 		return rt.ErrTimeout
 	}
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-w.ch:
 		return nil

@@ -60,6 +60,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 		return id, false, fmt.Errorf("tcp: node key %s is accessible to other users (mode %04o): run chmod 600 "+
 			"on it", path, mode)
 	}
+
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return id, false, fmt.Errorf("tcp: node key: %w", err)
@@ -68,6 +69,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 	if block == nil || block.Type != keyType && block.Type != encryptedKeyType {
 		return id, false, fmt.Errorf("tcp: node key %s: not a PEM file with a %q", path, keyType)
 	}
+
 	der := block.Bytes
 	if plain = block.Type == keyType; !plain {
 		if dataKey == nil {
@@ -78,6 +80,7 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 			return id, false, fmt.Errorf("tcp: node key %s: %w", path, err)
 		}
 	}
+
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
 		return id, false, fmt.Errorf("tcp: node key %s: %w", path, err)

@@ -50,20 +50,24 @@ func Listen(cfg Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t := &Transport{
 		cfg: cfg, self: NodeIDOf(cfg.Identity), cert: cert,
 		handshakes: newHandshakeLimiter(cfg), accepted: make(chan *peerConn, acceptQueueLen),
 		conns: map[*peerConn]struct{}{},
 	}
+
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if cfg.Listen == "" {
 		return t, nil
 	}
+
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive}
 	if t.listener, err = lc.Listen(t.ctx, "tcp", cfg.Listen); err != nil {
 		t.cancel()
 		return nil, fmt.Errorf("tcp: listen for peers at %s: %w", cfg.Listen, err)
 	}
+
 	t.tasks.Add(1)
 	go t.acceptLoop()
 	return t, nil
@@ -110,6 +114,7 @@ func (t *Transport) acceptLoop() {
 				return
 			}
 		}
+
 		slot := t.handshakes.acquireSlot(raw)
 		if slot == nil {
 			raw.Close()
@@ -175,6 +180,7 @@ func (t *Transport) handshake(
 		raw.Close()
 		return nil, err
 	}
+
 	if _, carried := raw.(carrierConn); !carried {
 		t.handshakes.recordMemberAddress(raw.RemoteAddr())
 	}
@@ -246,6 +252,7 @@ func (t *Transport) handshakeAsClient(ctx context.Context, raw net.Conn, to rpc.
 			return nil, err
 		}
 	}
+
 	cfg := baseTLSConfig(cert, func(s tls.ConnectionState) error {
 		peer, class, err := peerIdentity(s)
 		if err == nil && (peer != to.Peer || class != to.Class) {
@@ -253,6 +260,7 @@ func (t *Transport) handshakeAsClient(ctx context.Context, raw net.Conn, to rpc.
 		}
 		return err
 	})
+
 	cfg.NextProtos = protocols[to.Class : to.Class+1]
 	c, err := t.handshake(ctx, raw, cfg, tls.Client)
 	if err != nil {

@@ -25,6 +25,7 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 		if err != nil {
 			return err
 		}
+
 		s := segmentID{id, n}
 		first, next := s.readRecord(b, 0)
 		switch {
@@ -37,6 +38,7 @@ func Replay(path string, id, applied uint64, f func(record []byte) error) error 
 			return fmt.Errorf("%w: %s: segment %d ends at offset %d, but was sealed with %d bytes", ErrDamaged,
 				path, n-1, end, binary.LittleEndian.Uint64(first))
 		}
+
 		if end, err = s.replayRecords(b, next, f); err != nil {
 			return fmt.Errorf("%s: %w", segmentPath(path, n), err)
 		}

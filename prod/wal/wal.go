@@ -90,6 +90,7 @@ func Create(path string, id uint64, sync bool) (*Log, error) {
 		}
 		l.files[i] = f
 	}
+
 	if !sync {
 		return l, nil
 	}
@@ -111,6 +112,7 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 			return binary.LittleEndian.AppendUint64(b, uint64(l.prevSize))
 		})
 	}
+
 	b = l.appendRecord(b, l.used, payload)
 	if cap(b) <= bufferMax {
 		l.buf = b
@@ -118,6 +120,7 @@ func (l *Log) Append(payload func([]byte) []byte) error {
 	if err := point.Pass("wal/append-before"); err != nil {
 		return err
 	}
+
 	f := l.files[l.number%2]
 	if err := l.preallocate(f, l.used+int64(len(b))); err != nil {
 		return err

@@ -100,6 +100,7 @@ func (l Layouts) RolesAt(number uint64) ([]layout.Role, layout.Params, error) {
 	for _, r := range l.Layout.Roles {
 		roles[r.Node] = r
 	}
+
 	for n := l.NewestNumber(); ; n-- {
 		made, ok := l.Past.Get(crdt.UintKey(n))
 		if !ok || made.Value.Hash != hash || number > n || n == 0 {

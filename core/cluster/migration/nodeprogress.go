@@ -70,6 +70,7 @@ func (s NodeProgress) Join(o NodeProgress) NodeProgress {
 	if o.ReadFencing.compare(s.ReadFencing) > 0 {
 		j.ReadFencing = o.ReadFencing
 	}
+
 	j.RegistersTransferred, j.ReadFenced = max(s.RegistersTransferred, o.RegistersTransferred),
 		max(s.ReadFenced, o.ReadFenced)
 	j.Lost, j.Proof = s.Lost || o.Lost, nil

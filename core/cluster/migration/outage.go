@@ -26,12 +26,14 @@ func (s *RoutingState) QuorumRequirements(reachable, hasSpace func(rt.NodeID) bo
 	if s.Migrating() {
 		live = []*layout.Version{s.Before, s.Layout}
 	}
+
 	nodes := map[rt.NodeID]*nodeAvailability{}
 	for _, v := range live {
 		for _, id := range v.StorageNodes() {
 			nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 		}
 	}
+
 	for _, id := range s.StandIns() {
 		nodes[id] = &nodeAvailability{s.Node(id), reachable(id), hasSpace(id)}
 	}

@@ -34,10 +34,12 @@ func (s *RoutingState) Progress() *Progress {
 			p.Retired++
 		}
 	}
+
 	lacking := func(v *layout.Version, done func(NodeProgress) bool) []rt.NodeID {
 		return slices.DeleteFunc(v.StorageNodes(),
 			s.progressMatches(func(n NodeProgress) bool { return n.Lost || done(n) }))
 	}
+
 	p.Syncing = s.UnsyncedNodes()
 	p.Transferring = lacking(s.Before, func(n NodeProgress) bool { return n.RegistersTransferred >= j })
 	p.Fencing = lacking(s.Before, func(n NodeProgress) bool { return n.ReadFenced >= j })

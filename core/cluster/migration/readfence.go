@@ -55,6 +55,7 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 	if !slices.Contains(s.outgoing, self) || !s.outgoingVoters.HasReadQuorum(transferred) {
 		return 0
 	}
+
 	first := layout.LastStep + 1 // first step that cannot be fenced yet
 	for view := range s.allViews() {
 		if newest := view.Live[len(view.Live)-1]; view.Step < first && !s.isReadFenced(newest, view.Step) &&
@@ -62,6 +63,7 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 			first = view.Step
 		}
 	}
+
 	if step = first - 1; s.Node(self).isReadFenced(s.NewestNumber(), step) {
 		return 0
 	}

@@ -44,10 +44,12 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 	if l.Layout == nil {
 		return s
 	}
+
 	s.steps = s.stepsOf(prev.steps)
 	if l.Migrating() {
 		s.findOutgoingNodes()
 	}
+
 	s.fencedByOne, s.fencedByTwo = s.highestFencedSteps()
 	s.newest = s.replicaSets(l.Layout, prev.newest)
 	partitions := l.Layout.Params.Partitions
@@ -56,15 +58,18 @@ func NewRoutingState(l Layouts, node func(rt.NodeID) NodeProgress, prev *Routing
 		s.before = s.replicaSets(l.Before, prev.before)
 		partitions, before = max(partitions, l.Before.Params.Partitions), []layout.QuorumSet{s.voterSet(l.Before)}
 	}
+
 	globalStep := 0
 	if s.steps.byPartition != nil {
 		globalStep = layout.GlobalStep
 	}
+
 	s.Global = s.buildView(before, []layout.QuorumSet{s.voterSet(l.Layout)}, globalStep)
 	if s.canReusePartitionViews(prev) {
 		s.Parts = prev.Parts
 		return s
 	}
+
 	s.Parts = make([]View, partitions)
 	for p := range s.Parts {
 		first, _ := layout.Partition(p).Range(partitions)

@@ -53,6 +53,7 @@ func (s SyncTarget) HasEnoughSources(copied func(rt.NodeID) bool) bool {
 			from++
 		}
 	}
+
 	if from == others || s.complete {
 		return true
 	}

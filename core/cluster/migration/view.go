@@ -36,6 +36,7 @@ func (v View) Targets() []rt.NodeID {
 	for _, s := range v.Live {
 		most += len(s.Nodes)
 	}
+
 	all := make([]rt.NodeID, 0, most)
 	add := func(nodes []rt.NodeID) {
 		for _, n := range nodes {
@@ -44,6 +45,7 @@ func (v View) Targets() []rt.NodeID {
 			}
 		}
 	}
+
 	for _, s := range v.Live {
 		add(s.Nodes)
 	}

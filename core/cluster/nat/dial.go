@@ -75,6 +75,7 @@ func (r *dialRace) run() {
 			return
 		}
 	}
+
 	if t.env.Now()-began >= headStart {
 		// The peer was down or cut off when the first attempt began, so its silence proves nothing.
 		r.startAttempt(true, t.Transport.Dial)
@@ -82,6 +83,7 @@ func (r *dialRace) run() {
 	if r.wait(t.headStartFor(peer)) && (r.winner != nil || r.ctx.Err() != nil) {
 		return
 	}
+
 	for {
 		if !r.indirectPending && t.hasIndirectPath(peer) {
 			r.indirectPending = true

@@ -56,6 +56,7 @@ func (t *Transport) improvePath(peer rt.NodeID, now time.Duration) {
 	due := !diallable && !p.probing && now >= p.probeAt
 	p.probing = p.probing || due
 	t.lock.Unlock()
+
 	if diallable {
 		t.endpoint.ReplaceWorsePaths(peer, rpc.Direct)
 	} else if t.canReverse(peer) {
@@ -64,6 +65,7 @@ func (t *Transport) improvePath(peer rt.NodeID, now time.Duration) {
 	if !due {
 		return
 	}
+
 	t.group.Go("nat.probe", func(ctx context.Context) error {
 		failed := t.probePort(ctx, peer) != nil
 		now := t.env.Now()

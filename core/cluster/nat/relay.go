@@ -76,13 +76,17 @@ func (t *Transport) findRelay(ctx context.Context, peer rt.NodeID) (rt.NodeID, e
 		path, ok := t.endpoint.PathTo(id)
 		return id == peer || !ok || path.Kind != rpc.Direct
 	})
+
 	if path, _ := t.endpoint.PathTo(peer); slices.Contains(candidates, path.Relay) {
 		return path.Relay, nil
 	}
+
 	t.env.Rand("nat/relay").Shuffle(len(candidates), func(i, j int) {
 		candidates[i], candidates[j] = candidates[j], candidates[i]
 	})
 	candidates = candidates[:min(len(candidates), candidatesMax)]
+
+	// The queue has room for every answer, so the calls that finish after the first success do not block.
 	answers := rt.NewQueue[rt.NodeID](t.env, candidatesMax) // the zero ID is a refusal
 	for _, id := range candidates {
 		t.group.Go("nat.ask", func(context.Context) error {
@@ -95,6 +99,7 @@ func (t *Transport) findRelay(ctx context.Context, peer rt.NodeID) (rt.NodeID, e
 			return nil
 		})
 	}
+
 	for range candidates {
 		if id, err := answers.Get(ctx); err != nil || !id.IsZero() {
 			return id, err
@@ -164,10 +169,12 @@ func (t *Transport) relayStream(ctx context.Context, in *tunnel, target rt.NodeI
 	if err := t.admitStream(in, target); err != nil {
 		return err
 	}
+
 	open := t.dialTunnel
 	if path, _ := t.endpoint.PathTo(target); path.Kind == rpc.Reversed {
 		open = t.requestTunnel
 	}
+
 	out, err := open(ctx, target)
 	if err != nil {
 		return err
@@ -175,6 +182,7 @@ func (t *Transport) relayStream(ctx context.Context, in *tunnel, target rt.NodeI
 	if err := out.sendHeader(header{op: opRelayed, node: in.Peer()}); err != nil {
 		return err
 	}
+
 	t.env.Sometimes("nat: a stream is relayed", true)
 	t.group.Go("nat.forward", func(ctx context.Context) error { t.forward(ctx, out, in); return nil })
 	t.forward(ctx, in, out)

@@ -78,10 +78,12 @@ func (t *Transport) OnCallback(from rt.NodeID) {
 	}
 	t.lock.Lock()
 	defer t.lock.Unlock()
+
 	p := t.peerOf(from)
 	if p.callbacks >= callbacksMax {
 		return
 	}
+
 	p.callbacks++
 	t.group.Go("nat.callback", func(ctx context.Context) error {
 		tun, err := t.dialTunnel(ctx, from)

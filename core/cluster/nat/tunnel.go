@@ -185,6 +185,7 @@ func (t *Transport) serveTunnel(ctx context.Context, tun *tunnel) {
 	if err == nil {
 		return
 	}
+
 	tun.Close()
 	if !errors.Is(err, io.EOF) { // a probe closes its tunnel without a header
 		t.env.Debug("a tunnel was refused or failed", "peer", tun.Peer().Short(), "err", err)

@@ -103,6 +103,7 @@ func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepare
 	if err := r.checkRoundLimit(req.Key, acceptorState{Promised: req.Ballot}); err != nil {
 		return nil, err
 	}
+
 	if req.Ballot == (ballot{}) {
 		err := r.store.View(func(w kv.Reader) (err error) {
 			if err = r.admitVote(w, req.Plan); err == nil {
@@ -112,6 +113,7 @@ func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepare
 		})
 		return &prepareResponse{before}, err
 	}
+
 	before, err := r.updateAcceptorState(ctx, req.Key, req.Plan, func(s acceptorState) (acceptorState, bool) {
 		if req.Ballot.compare(s.Promised) <= 0 {
 			return s, false
@@ -168,10 +170,12 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 		if before, err = loadAcceptorState(w, key); err != nil {
 			return err
 		}
+
 		after, changed := f(before)
 		if !changed {
 			return nil
 		}
+
 		sealed, err := codec.Seal(kindState, 1, after)
 		if err != nil {
 			return err

@@ -200,6 +200,7 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 			return nil, err
 		}
 	}
+
 	if refused != nil {
 		return nil, refused
 	}
@@ -220,6 +221,9 @@ func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState,
 		return resp, err
 	}, func(from rt.NodeID, p *prepareResponse) bool {
 		c.round = max(c.round, p.State.Promised.Round)
+
+		// The response has the state from before this request. If that promise was already as high, the voter
+		// did not promise b.
 		if b != (ballot{}) && p.State.Promised.compare(b) >= 0 {
 			return false
 		}
@@ -229,6 +233,7 @@ func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState,
 		}
 		return true
 	})
+
 	if err != nil {
 		return acceptorState{}, false, err
 	}
@@ -275,6 +280,8 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 	if err != nil {
 		return view, err
 	}
+
+	// Only the voters of the live sets take part in a ballot.
 	view.Learners = nil
 	plan := view.Plan()
 	plan.Salvage = plan.Salvage || view.Live[0].Salvage // unlike for rows, the votes of both live sets count

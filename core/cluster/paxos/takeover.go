@@ -75,16 +75,19 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 		if err != nil || len(resp.States) == 0 {
 			return err
 		}
+
 		for _, k := range resp.States {
 			if err := r.checkRoundLimit(k.Key, k.State); err != nil {
 				return err
 			}
 		}
+
 		if err := r.store.Update(ctx, func(w kv.Writer) error {
 			return mergeAcceptorStates(w, resp.States)
 		}); err != nil {
 			return err
 		}
+
 		for _, k := range resp.States {
 			r.onAccept(k.Key)
 		}

@@ -57,6 +57,7 @@ func (r *Round[R]) GatherBallot(ctx context.Context, expectedDelay ExpectedDelay
 				elapsed := env.Now() - began
 				wait = max(usual-elapsed, elapsed/2)
 			}
+
 			reply, err := r.Next(ctx, wait)
 			if err != nil && !errors.Is(err, rt.ErrTimeout) {
 				r.err = err

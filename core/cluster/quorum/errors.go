@@ -59,6 +59,7 @@ func (e *Error) Error() string {
 	case e.Of > 0:
 		fmt.Fprintf(&b, ": %d of %d replicas needed, %d answered", e.Need, e.Of, e.Got)
 	}
+
 	for i, c := range e.Causes {
 		sep := "; "
 		if i == 0 {
@@ -66,6 +67,7 @@ func (e *Error) Error() string {
 		}
 		fmt.Fprintf(&b, "%s%s: %v", sep, c.Node, c.Err)
 	}
+
 	if len(e.Causes) > 0 {
 		b.WriteByte(')')
 	}

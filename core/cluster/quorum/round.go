@@ -126,6 +126,7 @@ func (r *Round[R]) CallNext() bool {
 	s.lock.Lock()
 	s.running++
 	s.lock.Unlock()
+
 	r.engine.group.Go("quorum call", func(context.Context) error {
 		ctx, cancel := r.engine.env.WithTimeout(r.ctx, r.timeout)
 		defer cancel()

@@ -317,6 +317,7 @@ func (t *Tally) QuorumError(subject string, describe func(rt.NodeID) string, ear
 	if t.read {
 		e.Op = "read"
 	}
+
 	for i, set := range t.sets {
 		for _, node := range set.Nodes {
 			e.Unknown = e.Unknown || !t.read && t.voteOf(node) != Refused && t.voteOf(node) != TooOld

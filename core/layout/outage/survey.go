@@ -37,6 +37,7 @@ func (c ClusterQuorums) FaultTolerance() FaultTolerance {
 	if s.Now == c.totalOutage() {
 		return s
 	}
+
 	more := map[LossImpact]FailedRequests{} // partitions affected in addition to those that already fail
 	for _, p := range c.Partitions {
 		now := p.failuresWithout(noneLost)
@@ -45,6 +46,7 @@ func (c ClusterQuorums) FaultTolerance() FaultTolerance {
 			more[l] = more[l].plus(FailedRequests{then.Reads - now.Reads, then.Writes - now.Writes, false})
 		}
 	}
+
 	isolated := c.isolatedNodes(s.Now)
 	for _, l := range c.candidateLosses(slices.SortedFunc(maps.Keys(c.Zones), rt.NodeID.Compare)) {
 		all, changes := c.globalOutage(c.LostBy(l))

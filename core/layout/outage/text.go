@@ -20,6 +20,7 @@ func (s FaultTolerance) Text(name func(rt.NodeID) string) string {
 	if s.Survives() == Nothing {
 		level = "node"
 	}
+
 	var effects []string
 	names := map[string][]string{}
 	for _, l := range s.Losses {
@@ -36,6 +37,7 @@ func (s FaultTolerance) Text(name func(rt.NodeID) string) string {
 		}
 		names[effect] = append(names[effect], subject)
 	}
+
 	for _, effect := range effects {
 		verb := "stop"
 		if effect == everything {
@@ -68,6 +70,7 @@ func (e FailedRequests) Text(partitions int) string {
 			list = append(list, "some "+k.what)
 		}
 	}
+
 	if e.Changes {
 		list = append(list, "changes of buckets and keys")
 	}

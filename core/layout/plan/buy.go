@@ -84,23 +84,27 @@ func CheapestExpansion(in ExpansionRequest) (*ExpansionPlan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	order := &ExpansionPlan{Target: in.Target, Before: optimalUsable(in.Roles, in.Params), Items: []NodeExpansion{},
 		Roles: s.ExpansionRequest.Roles}
 	if order.Usable = order.Before; order.Before >= in.Target {
 		return order, nil
 	}
+
 	_, bound, err := s.solveCheapest(func(capacity uint64) float64 {
 		return float64(capacity) / float64(in.Target)
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	slots, _, err := s.solveCheapest(func(capacity uint64) float64 {
 		return float64(capacity/s.size) / float64(in.Params.Partitions)
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	order.Bound = bound
 	if s.fillExpansionPlan(order, slots); order.Usable < in.Target {
 		return nil, fmt.Errorf("plan: %s usable: %w in units of %s; give a smaller unit",
@@ -142,6 +146,7 @@ func newExpansionSolver(in ExpansionRequest) (*expansionSolver, error) {
 	if in.Unit > layout.CapacityMax {
 		return nil, fmt.Errorf("plan: unit of %d bytes: want at most %d", in.Unit, uint64(layout.CapacityMax))
 	}
+
 	in.Unit = cmp.Or(in.Unit, defaultUnit)
 	s := &expansionSolver{ExpansionRequest: in, roles: slices.Clone(in.Roles)}
 	s.Names = map[rt.NodeID]string{}
@@ -154,11 +159,13 @@ func newExpansionSolver(in ExpansionRequest) (*expansionSolver, error) {
 			s.roles = append(s.roles, layout.Role{Node: node, Zone: zone})
 		}
 	}
+
 	for i, r := range s.roles {
 		s.isNew = append(s.isNew, i >= len(in.Roles))
 		s.order = append(s.order, i)
 		s.zones = append(s.zones, r.Zone)
 	}
+
 	slices.Sort(s.zones)
 	s.zones = slices.Compact(s.zones)
 	for _, zone := range sortedKeys(in.Prices) {
@@ -170,9 +177,11 @@ func newExpansionSolver(in ExpansionRequest) (*expansionSolver, error) {
 		}
 		s.maxPrice = max(s.maxPrice, in.Prices[zone])
 	}
+
 	s.minZones = max(1, minZones(in.Roles, in.Params))
 	partitions := uint64(in.Params.Partitions)
 	s.size = (in.Target + partitions - 1) / partitions
+
 	// Enlarge the smallest nodes first, so that few nodes change, and new nodes last.
 	slices.SortStableFunc(s.order, func(a, b int) int {
 		return cmp.Or(compareBools(s.isNew[a], s.isNew[b]),

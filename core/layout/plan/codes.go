@@ -53,21 +53,25 @@ func (m *reportBuilder) fillCodes() {
 		p.Data, p.Replicas, p.MinZones, p.MinRegions = data, replicas, 0, min(p.MinRegions, replicas)
 		return p
 	}
+
 	var options []layout.Params
 	if len(zones) >= baselineReplicas || planned.HasCode() {
 		options = append(options, option(0, baselineReplicas))
 	}
+
 	for n := baselineReplicas; n <= min(len(zones), listedFragmentsMax); n++ {
 		for parity := 1; parity <= min(n/2, listedParityMax); parity++ {
 			options = append(options, option(n-parity, n))
 		}
 	}
+
 	chosen := slices.IndexFunc(options, func(p layout.Params) bool {
 		return p.CodeName() == planned.CodeName() && p.Replicas == planned.Replicas
 	})
 	if chosen < 0 && planned.HasCode() {
 		chosen, options = len(options), append(options, planned)
 	}
+
 	for i, p := range options {
 		perZone := p.Replicas - min(p.Replicas, len(zones)) + 1
 		if i == chosen {
@@ -108,6 +112,7 @@ func (o *CodeOption) estimateRebuild(zones []zoneResources, data int, timed bool
 	for _, z := range zones {
 		total += float64(z.uplink)
 	}
+
 	for lost, z := range zones {
 		held := min(z.largestNode, o.Standard)
 		o.RebuildBytes = max(o.RebuildBytes, layout.SaturatingMul(held, uint64(data)))
@@ -119,6 +124,7 @@ func (o *CodeOption) estimateRebuild(zones []zoneResources, data int, timed bool
 			}
 		}
 	}
+
 	if timed {
 		o.RebuildSeconds = &seconds
 	}
@@ -159,10 +165,12 @@ func (m *reportBuilder) warnAboutCode() {
 	if !p.HasCode() {
 		return
 	}
+
 	perZone := maxReplicasPerZone(m.Next)
 	if prev == nil || prev.Params.CodeName() != p.CodeName() || perZone > maxReplicasPerZone(prev) {
 		m.Warnings = append(m.Warnings, CheckDurability(p, perZone)...)
 	}
+
 	chosen := m.Codes[slices.IndexFunc(m.Codes, func(o CodeOption) bool { return o.Chosen })]
 	if s := chosen.RebuildSeconds; s != nil && *s > slowRebuildSeconds {
 		m.addWarning(SlowRebuild, "use smaller nodes, faster uplinks or a code with more parity fragments",
@@ -184,6 +192,7 @@ func (m *reportBuilder) warnCodeChange() {
 	if prev == nil || !prev.Params.HasCode() || prev.Params.Data == m.Next.Params.Data {
 		return
 	}
+
 	var tight []string
 	for _, c := range m.nodeTable.members {
 		staying := c.bytesAfter - c.bytesIncoming
@@ -192,12 +201,14 @@ func (m *reportBuilder) warnCodeChange() {
 			tight = append(tight, m.in.nodeName(c.id))
 		}
 	}
+
 	text := fmt.Sprintf("leaving the code %s replaces every fragment with a full copy, which is %d times as large",
 		prev.Params.CodeName(), prev.Params.Data)
 	if len(tight) == 0 {
 		m.addWarning(FragmentsExpand, "", "%s; the migration estimate does not include this", text)
 		return
 	}
+
 	m.requireConfirmation(NoSpaceForCopies, "add capacity or delete data first, unless little of it is erasure-coded",
 		"%s; if all data is erasure-coded, %s will run out of space, and the migration cannot finish", text,
 		formatNames(tight))

@@ -60,6 +60,7 @@ func (s *sharingStats) expectationFactor() float64 {
 		squares += n * n
 		inZone[s.Roles[u].Zone] += n
 	}
+
 	forbidden := squares
 	if s.distinct {
 		forbidden = 0
@@ -67,6 +68,7 @@ func (s *sharingStats) expectationFactor() float64 {
 			forbidden += float64(len(held)) * inZone[s.Roles[u].Zone]
 		}
 	}
+
 	replicas := s.Params.Replicas
 	pairs := float64(s.Params.Partitions) * float64(replicas*(replicas-1)) // ordered pairs
 	return ratio(pairs, sum*sum-forbidden)
@@ -78,6 +80,7 @@ func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
 	if held == 0 || s.Params.Replicas < 2 {
 		return
 	}
+
 	clear(s.shared)
 	clear(s.sends)
 	rebuild, peers := 0, []int(nil)
@@ -96,6 +99,7 @@ func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
 			rebuild = max(rebuild, s.sends[from])
 		}
 	}
+
 	partners, possible := 0, 0
 	for v, n := range s.shared {
 		if s.canShare(u, v) && len(s.partitionsOf[v]) > 0 {
@@ -110,6 +114,7 @@ func (s *sharingStats) measureNode(u int, scale float64, d *Dispersion) {
 		d.MaxPair = max(d.MaxPair, n)
 		d.WorstPartner = max(d.WorstPartner, ratio(float64(n), float64(held)))
 	}
+
 	possible = min(possible, held*(s.Params.Replicas-1))
 	d.Partners = min(d.Partners, ratio(float64(partners), float64(possible)))
 	d.Rebuild = max(d.Rebuild, ratio(float64(rebuild), float64(held)))

@@ -40,6 +40,7 @@ func (r *Report) Explain() string {
 		}
 		return t.String()
 	}
+
 	t.addLine("The layout holds %s: %d partitions of at most %s, each on %s in at least %s.",
 		formatBytes(u.After), s.Partitions,
 		formatBytes(u.PartitionSize), plural(s.Replicas, "node"), plural(s.MinZones, "zone"))
@@ -50,6 +51,7 @@ func (r *Report) Explain() string {
 		t.addLine("The tolerance of %s leaves %s unused in order to move less data.", formatTolerance(s.Tolerance),
 			formatBytes(u.Optimum-u.After))
 	}
+
 	switch lost := formatBytes(u.Bound - min(u.Optimum, u.Bound)); {
 	case u.Rounding < roundingThreshold:
 	case s.PartitionsAdvised > s.Partitions:
@@ -58,6 +60,7 @@ func (r *Report) Explain() string {
 	default:
 		t.addLine("%s is lost to rounding to whole partitions.", lost)
 	}
+
 	for i := range r.WhatIf {
 		t.addWhatIf(&r.WhatIf[i])
 	}
@@ -87,6 +90,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 	if i < 0 {
 		return "", false
 	}
+
 	n := &r.Nodes[i]
 	var t explanationBuilder
 	switch {
@@ -99,6 +103,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 		t.addLine("%s, in zone %s, is a gateway: it serves requests and stores no partition.", n.Name, n.Zone)
 		return t.String(), true
 	}
+
 	t.addLine("%s, in zone %s, has a capacity of %s and stores %d of %s, which use %s of its capacity when the "+
 		"cluster is full.",
 		n.Name, n.Zone, formatBytes(n.Capacity), n.After, plural(r.Settings.Partitions, "partition"),
@@ -106,6 +111,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 	if n.Before > 0 && n.Gained+n.Lost > 0 {
 		t.addLine("It had %d partitions; it gains %d and loses %d.", n.Before, n.Gained, n.Lost)
 	}
+
 	r.explainLoad(&t, n)
 	r.explainMarginalGain(&t, n)
 	for i := range r.WhatIf {
@@ -113,6 +119,7 @@ func (r *Report) ExplainNode(id rt.NodeID) (text string, ok bool) {
 			t.addWhatIf(w)
 		}
 	}
+
 	if n.Down {
 		t.addLine("It is currently offline.")
 	}

@@ -59,6 +59,7 @@ func (m *reportBuilder) limitText() string {
 	if len(m.Limit.Limiting) > 1 {
 		verb = "limit"
 	}
+
 	var answers []string
 	grown := false
 	for _, w := range m.WhatIf {
@@ -71,6 +72,7 @@ func (m *reportBuilder) limitText() string {
 			answers = append(answers, fmt.Sprintf("dropping to %s would give %s", w.Text, formatBytes(w.Usable)))
 		}
 	}
+
 	text := formatNames(m.Limit.Limiting) + " " + verb
 	if len(answers) == 0 {
 		return text
@@ -87,11 +89,13 @@ func (m *reportBuilder) fillWhatIf() {
 		zone     layout.ZoneName
 		capacity uint64
 	}
+
 	seen := map[nodeSize]bool{}
 	byName := make([]*nodeChange, 0, len(m.nodeTable.members))
 	for i := range m.nodeTable.members {
 		byName = append(byName, &m.nodeTable.members[i])
 	}
+
 	slices.SortFunc(byName, func(a, b *nodeChange) int { return cmp.Compare(m.in.nodeName(a.id), m.in.nodeName(b.id)) })
 	for _, c := range byName {
 		kind := nodeSize{c.newRole.Zone, c.newRole.Capacity}
@@ -100,12 +104,14 @@ func (m *reportBuilder) fillWhatIf() {
 			limiting = append(limiting, c)
 		}
 	}
+
 	for _, c := range limiting[:min(len(limiting), variantsMax)] {
 		if m.in.checkInterrupt() != nil {
 			return
 		}
 		m.WhatIf = append(m.WhatIf, m.evaluateGrowth(step, c))
 	}
+
 	slices.SortStableFunc(m.WhatIf, func(a, b WhatIf) int { return cmp.Compare(b.Gain, a.Gain) })
 	if len(m.WhatIf) > 0 && m.WhatIf[0].Gain <= 0 {
 		m.WhatIf = slices.Insert(m.WhatIf, 0, m.evaluateJointGrowth(step))
@@ -123,17 +129,20 @@ func (m *reportBuilder) addSpreadVariants() {
 			zones++
 		}
 	}
+
 	try := func(text string, change func(*WhatIf, *layout.Params)) {
 		w, params := WhatIf{Text: text}, m.in.Params
 		change(&w, &params)
 		m.WhatIf = append(m.WhatIf, m.evaluateVariant(w, m.in.Roles, params))
 	}
+
 	setZones := func(n int) {
 		try(plural(n, "zone"), func(w *WhatIf, p *layout.Params) { w.MinZones, p.MinZones = n, n })
 	}
 	for n := s.MinZones - 1; n >= max(s.MinRegions, m.in.Params.WriteQuorum()+1); n-- {
 		setZones(n)
 	}
+
 	if more := s.MinZones + 1; more <= min(s.Replicas, zones) {
 		setZones(more)
 	}

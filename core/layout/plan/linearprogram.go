@@ -109,6 +109,7 @@ func (p *linearProgram) runSimplex() (float64, []float64, error) {
 		if r.right < 0 { // the solver requires non-negative right-hand sides
 			sign = -1
 		}
+
 		for _, t := range r.terms {
 			a.Set(i, t.column, a.At(i, t.column)+sign*t.factor)
 		}
@@ -116,12 +117,14 @@ func (p *linearProgram) runSimplex() (float64, []float64, error) {
 		if r.equal {
 			continue
 		}
+
 		a.Set(i, slack, sign)
 		if sign > 0 {
 			basis = append(basis, slack)
 		}
 		slack++
 	}
+
 	if len(basis) < len(p.rows) {
 		basis = nil
 	}

@@ -33,11 +33,13 @@ func BuildReport(in ReportInput) (*Report, error) {
 	if err := in.checkInterrupt(); err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
 	}
+
 	in.Roles = sortedRoles(in.Roles)
 	m := &reportBuilder{Report: newReport(), in: in}
 	if in.Previous != nil {
 		m.Number = in.Previous.Number + 1
 	}
+
 	next, err := in.Next, error(nil)
 	if next == nil {
 		next, err = layout.Assign(in.Roles, in.Params, in.Previous)
@@ -45,6 +47,7 @@ func BuildReport(in ReportInput) (*Report, error) {
 		in.Roles, in.Params = next.Roles, next.Params
 		m.in = in
 	}
+
 	m.nodeTable = newNodeTable(&m.in)
 	m.fillSettings()
 	if err != nil {
@@ -52,11 +55,13 @@ func BuildReport(in ReportInput) (*Report, error) {
 		m.fillNodesAndZones()
 		return m.Report, nil
 	}
+
 	m.Next, m.Number = next, next.Number
 	m.nodeTable.loadRows(&m.in, next)
 	if m.bound, err = layout.NewCapacityBound(in.Roles, in.Params); err != nil {
 		rt.Break("plan: version %d was assigned but has no bound: %v", next.Number, err)
 	}
+
 	for _, step := range []func(){m.fillUsableCapacity, m.fillNodesAndZones, m.fillWhatIf, m.fillCapacityLimit,
 		m.fillMigration,
 		m.fillMigrationDuration,
@@ -67,6 +72,7 @@ func BuildReport(in ReportInput) (*Report, error) {
 		}
 		step()
 	}
+
 	for _, w := range m.Warnings {
 		m.Confirm = m.Confirm || w.Confirm
 	}

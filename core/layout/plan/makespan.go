@@ -71,6 +71,7 @@ func (m *reportBuilder) buildTraffic() *trafficModel {
 		l := networkLink{name: m.in.nodeName(c.id), speed: float64(m.in.bandwidthOf(c.id))}
 		t.out, t.in, t.zoneOf = append(t.out, l), append(t.in, l), append(t.zoneOf, z)
 	}
+
 	known := map[string]int{} // index into t.groups, by zone and sources
 	for _, mv := range m.moves {
 		if len(mv.sources) < mv.needed {
@@ -81,6 +82,7 @@ func (m *reportBuilder) buildTraffic() *trafficModel {
 				return nil
 			}
 		}
+
 		bytes, zone := float64(mv.bytes), t.zoneOf[mv.to]
 		t.in[mv.to].load += bytes * float64(mv.needed)
 		t.bytes += bytes
@@ -88,6 +90,7 @@ func (m *reportBuilder) buildTraffic() *trafficModel {
 		for _, n := range mv.sources {
 			key = binary.AppendUvarint(key, uint64(n))
 		}
+
 		g, ok := known[string(key)]
 		if !ok {
 			g = len(t.groups)
@@ -196,6 +199,7 @@ func (t *trafficModel) optimizeSources() {
 		}
 		p.equalTo(float64(group.needed)*group.bytes/t.bytes, all...)
 	}
+
 	for _, l := range links {
 		p.atMost(0, append(carried[l], linearTerm{duration, -l.speed * unit / t.bytes})...)
 	}
@@ -203,6 +207,7 @@ func (t *trafficModel) optimizeSources() {
 	if err != nil {
 		return
 	}
+
 	for _, l := range links {
 		l.load = 0
 	}

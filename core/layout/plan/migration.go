@@ -21,10 +21,12 @@ func (m *reportBuilder) fillMigration() {
 	if m.in.Previous == nil {
 		return
 	}
+
 	g.Measured = len(m.in.PartitionBytes) > 0
 	for _, bytes := range m.in.PartitionBytes {
 		g.PartitionMax = max(g.PartitionMax, bytes)
 	}
+
 	if g.Measured {
 		g.PartitionMean = m.Usable.Stored / uint64(len(m.in.PartitionBytes))
 	}

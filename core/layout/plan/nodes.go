@@ -83,12 +83,14 @@ func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 		}
 		return out
 	}
+
 	prev := in.Previous
 	number := c.indicesOf(next.Roles)
 	var old []int
 	if prev != nil {
 		old = c.indicesOf(prev.Roles)
 	}
+
 	for p := range layout.Partition(next.Params.Partitions) {
 		after := translate(next, p, number)
 		c.after = append(c.after, after)
@@ -97,6 +99,7 @@ func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 			c.members[n].newLoad++
 			c.members[n].bytesAfter += bytes
 		}
+
 		if prev == nil {
 			continue
 		}
@@ -108,6 +111,7 @@ func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 				c.members[n].bytesIncoming += bytes
 			}
 		}
+
 		for _, n := range before {
 			c.members[n].oldLoad++
 			c.members[n].bytesBefore += bytes
@@ -151,10 +155,12 @@ func (m *reportBuilder) fillNodesAndZones() {
 		}
 		m.addToZone(z, n, m.nodeTable.members[i].newRole)
 	}
+
 	slices.SortFunc(m.Nodes, func(a, b NodeSummary) int {
 		return cmp.Or(compareBools(a.Removed, b.Removed), cmp.Compare(a.Zone, b.Zone),
 			cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
+
 	m.Zones = []ZoneSummary{}
 	for _, name := range slices.Sorted(maps.Keys(zones)) {
 		z := zones[name]

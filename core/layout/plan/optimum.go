@@ -74,11 +74,13 @@ func solvePlacement(roles []layout.Role, p layout.Params, unit float64, rowsMax 
 	if classLPRows(all, levels) > rowsMax {
 		o.Program, newProgram = programCuts, newCutLP
 	}
+
 	program := newProgram(all, p.Replicas, levels)
 	_, x, err := program.solve()
 	if err != nil {
 		return nil, err
 	}
+
 	usable := x[usableColumn]
 	dual, prices, err := program.shadowPrices(all)
 	if err != nil {
@@ -87,6 +89,7 @@ func solvePlacement(roles []layout.Role, p layout.Params, unit float64, rowsMax 
 	if !(math.Abs(dual/usable-1) <= optimumTolerance) {
 		return nil, fmt.Errorf("plan: the placement program has the optimum %g, but its dual has %g", usable, dual)
 	}
+
 	o.Usable = usable * unit
 	for i, share := range evenShares(all, levels, p.Replicas, usable) {
 		for _, r := range all[i].nodes {
@@ -106,15 +109,18 @@ func (m *reportBuilder) fillOptimum() {
 		m.LP.Error = err.Error()
 		return
 	}
+
 	m.LP = LPSummary{Usable: o.Usable, Reached: min(1, float64(m.Usable.After)/o.Usable), Program: o.Program}
 	byID := map[string]NodeOptimum{}
 	for _, n := range o.Nodes {
 		byID[n.Node.String()] = n
 	}
+
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
 		n.Share, n.ShadowPrice = byID[n.ID].Share, byID[n.ID].ShadowPrice
 	}
+
 	if math.Abs(o.Usable/exact-1) > optimumTolerance {
 		m.addWarning(BoundMismatch, "report this bug and include this plan; the layout is not affected",
 			"the bound is %.0f bytes, but the linear program finds %.0f", exact, o.Usable)

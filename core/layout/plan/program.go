@@ -115,6 +115,7 @@ func newClassLP(all []nodeClass, replicas int, levels []failureLevel) *placement
 		p.atMost(0, linearTerm{x, 1}, linearTerm{usableColumn, -c.size()}) // at most one replica per node
 		every = append(every, linearTerm{x, -1})
 	}
+
 	p.atMost(0, every...)
 	for _, l := range levels {
 		spread := []linearTerm{{usableColumn, float64(l.spread)}}

@@ -68,6 +68,7 @@ func (s *expansionSolver) solveCheapest(useful func(capacity uint64) float64) ([
 		region.add(has)
 		regions[zone.Region()] = region
 	}
+
 	p.atLeast(float64(s.Params.Replicas), all)
 	p.atLeast(float64(s.minZones), spread)
 	if s.Params.MinRegions > 1 {
@@ -77,6 +78,7 @@ func (s *expansionSolver) solveCheapest(useful func(capacity uint64) float64) ([
 		}
 		p.atLeast(float64(s.Params.MinRegions), wide)
 	}
+
 	cost, x, err := p.solve()
 	switch {
 	case errors.Is(err, ErrTooLarge):
@@ -85,12 +87,14 @@ func (s *expansionSolver) solveCheapest(useful func(capacity uint64) float64) ([
 		return nil, 0, fmt.Errorf("plan: %s usable: %w: %w; give prices for more zones, or allow larger or "+
 			"additional nodes", formatBytes(s.Target), ErrUnreachable, err)
 	}
+
 	sold := make([]float64, len(s.zones))
 	for z := range s.zones {
 		if bought[z] != none {
 			sold[z] = x[bought[z]]
 		}
 	}
+
 	// If the purchase gives another zone storage nodes, the default MinZones grows, so solve again.
 	if zones := minZones(s.rolesAfter(s.allocateToNodes(sold)), s.Params); zones > s.minZones {
 		s.minZones = zones
@@ -155,6 +159,7 @@ func (s *expansionSolver) fillExpansionPlan(o *ExpansionPlan, sold []float64) {
 	if s.Params.HasCode() {
 		o.Coded = layout.SaturatingMul(o.Usable, uint64(s.Params.Data))
 	}
+
 	for i, r := range s.roles {
 		if added[i] == 0 {
 			continue

@@ -17,6 +17,7 @@ func evenShares(all []nodeClass, levels []failureLevel, replicas int, usable flo
 	for i, c := range all {
 		rate[i] = c.size() * min(1, c.capacity/usable)
 	}
+
 	for remaining := 1.0; remaining > fillTolerance; {
 		for _, l := range levels {
 			l.stopRepeats(held, rate, replicas)
@@ -34,6 +35,7 @@ func evenShares(all []nodeClass, levels []failureLevel, replicas int, usable flo
 		}
 		remaining -= step
 	}
+
 	for i, c := range all {
 		held[i] /= c.size()
 	}

@@ -132,6 +132,7 @@ func (w *textWriter) writeSummary(r *Report) {
 	if s.MinRegions > 1 {
 		regions = fmt.Sprintf(" of %d regions", s.MinRegions)
 	}
+
 	rows := append(r.capacityRows(),
 		fmt.Sprintf("bound\t%s, of which rounding to whole partitions takes %s", formatBytes(u.Bound),
 			formatPercent(u.Rounding)),
@@ -144,6 +145,7 @@ func (w *textWriter) writeSummary(r *Report) {
 		rows = append(rows, fmt.Sprintf("tolerance\t%s, which leaves %s unused", formatTolerance(s.Tolerance),
 			formatBytes(u.Optimum-u.After)))
 	}
+
 	if u.Before > 0 {
 		rows = append(rows, "to move\t"+g.text(), "time\t"+g.timeText())
 	}
@@ -232,12 +234,14 @@ func (n *NodeSummary) tableRow(r *Report) string {
 	if n.Capacity > 0 && r.LP.Error == "" {
 		share, shadowPrice = formatNumber(n.Share*float64(r.Settings.Partitions)), n.shadowPriceText()
 	}
+
 	switch {
 	case n.Removed:
 		capacity, price = "leaves", ""
 	case n.Capacity == 0:
 		capacity, price = "gateway", ""
 	}
+
 	var marks []string
 	for _, mark := range []struct {
 		is   bool
@@ -332,11 +336,13 @@ func (o *ExpansionPlan) Text() string {
 		w.writeLine("nothing to buy: %s are usable already", formatBytes(o.Before))
 		return b.String()
 	}
+
 	w.writeLine("%s usable (now %s) after adding %s of capacity at a cost of %s; the lower bound on the cost is %s",
 		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost), formatNumber(o.Bound))
 	if o.Coded > 0 {
 		w.writeLine("this holds %s of erasure-coded data", formatBytes(o.Coded))
 	}
+
 	w.writeLine("")
 	rows := []string{"zone\tnode\tadd\tthen\tcost"}
 	for _, i := range o.Items {

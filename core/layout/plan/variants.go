@@ -70,18 +70,21 @@ func (m *reportBuilder) fillCapacityAfterLosses() {
 			}))
 		}
 	}
+
 	var storing []layout.Role
 	for _, r := range m.in.Roles {
 		if r.IsStorageNode() {
 			storing = append(storing, r)
 		}
 	}
+
 	if len(storing) > lossesMax {
 		return
 	}
 	slices.SortStableFunc(storing, func(a, b layout.Role) int {
 		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(m.in.nodeName(a.Node), m.in.nodeName(b.Node)))
 	})
+
 	for _, lost := range storing {
 		if m.in.checkInterrupt() != nil {
 			return

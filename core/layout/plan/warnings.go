@@ -36,6 +36,7 @@ func refusalsFor(roles []layout.Role, p layout.Params, err error) []Notice {
 			regions[r.Zone.Region()] = true
 		}
 	}
+
 	refuse := func(code NoticeCode, remedy, format string, args ...any) []Notice {
 		return []Notice{{Code: code, Text: fmt.Sprintf(format, args...), Remedy: remedy}}
 	}
@@ -121,6 +122,7 @@ func (m *reportBuilder) warnRegressions(lessSafe bool) {
 		m.requireConfirmation(SpreadReduced, "keep the current minimum number of regions",
 			"each partition will span %s instead of %d", plural(s.MinRegions, "region"), s.MinRegionsBefore)
 	}
+
 	if before := m.in.Previous.Params.Replicas; s.Replicas < before {
 		m.requireConfirmation(ReplicasReduced, "", "each partition will have %s instead of %d",
 			plural(s.Replicas, "replica"), before)
@@ -163,6 +165,7 @@ func (m *reportBuilder) warnCoarsePartitions() {
 			small = append(small, n.Name)
 		}
 	}
+
 	s, u := m.Settings, m.Usable
 	if len(small) > 0 {
 		m.addWarning(TooSmall, "enlarge them, make them gateways, or use more partitions",
@@ -199,6 +202,7 @@ func (m *reportBuilder) warnFreeSpace() {
 				formatBytes(c.bytesIncoming), formatBytes(c.bytesBefore+c.bytesIncoming-c.newRole.Capacity), capacity)
 		}
 	}
+
 	if g := m.Migration; g.PartitionMax > unevenThreshold*g.PartitionMean {
 		m.addWarning(UnevenPartitions, "", "the largest partition holds %s, the mean is %s: nodes fill unevenly",
 			formatBytes(g.PartitionMax), formatBytes(g.PartitionMean))
@@ -216,16 +220,19 @@ func (m *reportBuilder) warnOfflineNodes() {
 			gaining = append(gaining, n.Name)
 		}
 	}
+
 	if len(gaining) > 0 {
 		m.requireConfirmation(TargetOffline, "wait until they are back online, or remove them",
 			"partitions are assigned to nodes that are down: %s", formatNames(gaining))
 	}
+
 	lost := 0
 	for _, mv := range m.moves {
 		if len(mv.sources) < mv.needed {
 			lost++
 		}
 	}
+
 	switch {
 	case lost == 0:
 	case m.in.Previous.Params.HasCode():

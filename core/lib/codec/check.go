@@ -52,8 +52,11 @@ func (c *shapeChecker) checkItem(s *shape, at, depth int) int {
 	if at >= len(c.data) || depth > DepthMax {
 		return c.fail(s, ErrMalformed, "truncated or nested too deeply at byte %d", at)
 	}
+
 	first := c.data[at]
 	major, arg, size := first>>5, uint64(first&31), 1
+
+	// A null or a value with its own decoder may have a major type that the shape does not list.
 	if s.majors&(1<<major) == 0 {
 		switch {
 		case first == itemNull && s.nullable:
@@ -63,6 +66,9 @@ func (c *shapeChecker) checkItem(s *shape, at, depth int) int {
 		}
 		return c.fail(s, ErrMalformed, "unexpected item %#x at byte %d", first, at)
 	}
+
+	// The input is untrusted, so make sure that the argument's 1, 2, 4 or 8 bytes are present before reading
+	// them.
 	if arg >= argInline {
 		if arg > argInline+3 || at+1<<(arg-argInline) >= len(c.data) {
 			return c.fail(s, ErrMalformed, "invalid item head at byte %d", at)
@@ -136,6 +142,7 @@ func (c *shapeChecker) findField(s *shape, at, depth int) (field *shape, next in
 	} else if major == majorUint && key < uint64(len(s.numbered)) {
 		field = s.numbered[key]
 	}
+
 	switch {
 	case field != nil:
 		return field, next

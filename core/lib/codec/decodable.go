@@ -35,6 +35,7 @@ func checkDecodable(data []byte) *decodabilityError {
 	if len(data)+SealSize > SizeMax {
 		return &decodabilityError{ErrLimit, fmt.Sprintf("%d bytes, at most %d", len(data), SizeMax-SealSize)}
 	}
+
 	var remaining [DepthMax + 1]uint64 // items remaining in each open array or map
 	for depth := 0; len(data) > 0; {
 		major, arg, size := parseItemHead(data)
@@ -59,10 +60,13 @@ func checkDecodable(data []byte) *decodabilityError {
 			}
 			children = 2 * arg
 		}
+
 		container := major == majorArray || major == majorMap
 		if container && depth == DepthMax {
 			return &decodabilityError{ErrLimit, fmt.Sprintf("nested deeper than %d", DepthMax)}
 		}
+
+		// A container counts as one item of its parent as soon as it opens.
 		if depth > 0 {
 			remaining[depth]--
 		}
@@ -70,6 +74,8 @@ func checkDecodable(data []byte) *decodabilityError {
 			depth++
 			remaining[depth] = children
 		}
+
+		// One item may be the last of several nested containers, and an empty container is complete at once.
 		for depth > 0 && remaining[depth] == 0 {
 			depth--
 		}

@@ -89,12 +89,14 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 		cause := fmt.Errorf(format, args...)
 		return 0, nil, &Error{Op: "open", Subject: kind.String(), Kind: is, Cause: cause}
 	}
+
 	if len(data) > SizeMax {
 		return openError(ErrLimit, "%d bytes, at most %d", len(data), SizeMax)
 	}
 	if len(data) <= SealSize {
 		return openError(ErrCorrupt, "%d bytes, at least %d", len(data), SealSize+1)
 	}
+
 	body, want := data[:len(data)-checksumSize], binary.BigEndian.Uint32(data[len(data)-checksumSize:])
 	if have := crc32.Checksum(body, castagnoli); have != want {
 		return openError(ErrCorrupt, "checksum of %d bytes is %08x, stored checksum is %08x", len(body), have, want)
@@ -102,6 +104,7 @@ func Open(data []byte, kind Kind) (version uint8, payload []byte, err error) {
 	if got := Kind(body[0]); got != kind {
 		return openError(ErrKind, "stored as %v", got)
 	}
+
 	version = body[1]
 	if version == 0 || version > kind.NewestVersion() {
 		_, _, err := openError(ErrVersion, "stored as version %d, newest known is %d", version, kind.NewestVersion())

@@ -78,12 +78,15 @@ func (set shapeSet) build(t reflect.Type) *shape {
 	if s := set[t]; s != nil {
 		return s
 	}
+
 	s := &shape{length: -1}
 	set[t] = s // before the components, which may refer back to t
 	for t.Kind() == reflect.Pointer {
 		t, s.nullable = t.Elem(), true
 	}
 	s.typ = t
+
+	// The fields of a type with its own decoder say nothing about its encoding.
 	value := reflect.New(t)
 	if _, s.custom = value.Interface().(cbor.Unmarshaler); s.custom {
 		if w, ok := value.Interface().(Wrapper); ok {
@@ -151,6 +154,7 @@ func (set shapeSet) addFields(s *shape, t reflect.Type) {
 		if base.Kind() == reflect.Pointer {
 			base = base.Elem()
 		}
+
 		embedded := f.Anonymous && base.Kind() == reflect.Struct
 		switch {
 		case tag == "-" || !f.IsExported() && !embedded:

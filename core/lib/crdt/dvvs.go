@@ -238,6 +238,9 @@ func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 	if len(entries) > 0 && entries[0].Node == AllNodes {
 		floor = entries[0].Discard
 	}
+
+	// Collect all superseded IDs before removing any value. A retry may have stored a copy of the same write
+	// in another node's entry, and that copy is superseded too.
 	for i := range entries {
 		e := &entries[i]
 		e.Discard = max(e.Discard, floor)
@@ -247,6 +250,7 @@ func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 			}
 		}
 	}
+
 	for i := range entries {
 		e := &entries[i]
 		var live []DVVSValue
@@ -261,9 +265,11 @@ func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 		}
 		e.Values = live
 	}
+
 	if floor > 0 {
 		entries, superseded = pruneBelowFloor(entries, superseded, floor)
 	}
+
 	if len(entries) == 0 {
 		entries = nil
 	}
@@ -303,6 +309,7 @@ func joinSuperseded(a, b []supersededID) []supersededID {
 	case len(a) == 0:
 		return b
 	}
+
 	out := make([]supersededID, 0, len(a)+len(b))
 	for len(a) > 0 && len(b) > 0 {
 		switch order := bytes.Compare(a[0].ID[:], b[0].ID[:]); {

@@ -105,6 +105,7 @@ func (m Map[K, V]) Join(o Map[K, V]) Map[K, V] {
 	if len(a) == 0 {
 		return o
 	}
+
 	out := make([]entry[K, V], 0, max(len(a), len(b)))
 	for len(a) > 0 && len(b) > 0 {
 		switch order := a[0].Key.Compare(b[0].Key); {

@@ -74,6 +74,7 @@ func Encode(mem []byte, name [32]byte, content []byte, k, n int) ([][]byte, erro
 	if err != nil {
 		return nil, err
 	}
+
 	length, payload := FragmentLen(len(content), k), payloadLen(len(content), k)
 	mem = slices.Grow(mem[:0], n*length)
 	fragments, rest := make([][]byte, n), content
@@ -85,6 +86,7 @@ func Encode(mem []byte, name [32]byte, content []byte, k, n int) ([][]byte, erro
 			rest = rest[copied:]
 		}
 	}
+
 	if err := coder.Encode(fragments); err != nil {
 		return nil, err
 	}
@@ -144,10 +146,12 @@ func Decode(mem []byte, fragments []Fragment) ([]byte, error) {
 		}
 		shards[f.Position], n = f.Payload, max(n, f.Position+1)
 	}
+
 	mem = slices.Grow(mem[:0], k*payload)
 	for i := range k { // an empty shard is reconstructed into its capacity
 		shards[i] = append(mem[i*payload:i*payload:(i+1)*payload], shards[i]...)
 	}
+
 	if n == k {
 		return mem[:size], nil
 	}

@@ -243,10 +243,12 @@ func (j *Job) State() State {
 	case s.Paused:
 		now = j.pausedAt
 	}
+
 	elapsed := now - j.passStart
 	if elapsed > 0 {
 		s.BytesRate = float64(j.bytes) / elapsed.Seconds()
 	}
+
 	if elapsed > 0 && j.done > 0 {
 		s.Rate = float64(j.done) / elapsed.Seconds()
 		if left := j.total - j.done; left > 0 && !s.Paused {

@@ -61,6 +61,7 @@ func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 		s.lock.Unlock()
 		return nil
 	}
+
 	w := &semaphoreWaiter{Waiter: s.env.NewWaiter(), client: c}
 	s.waiting = append(s.waiting, w)
 	s.lock.Unlock()
@@ -70,6 +71,7 @@ func (s *Semaphore) Acquire(ctx context.Context, c Client) error {
 	if err == nil {
 		return nil
 	}
+
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	if w.granted {

@@ -104,11 +104,13 @@ func (c *Client) cachedMetadata(ctx context.Context, p Provider, sufficient func
 		e = &cacheEntry{fetching: rt.NewMutex(c.env)}
 		c.cache[p] = e
 	}
+
 	m, now := e.metadata, c.env.Now()
 	usable := m != nil && now-m.fetched < staleMax && sufficient(m)
 	// While one request refreshes a usable copy, the others keep using it.
 	hit := usable && (now-m.fetched < cacheLifetime || now < e.nextFetch)
 	c.lock.Unlock()
+
 	if hit {
 		return m, nil
 	}
@@ -116,6 +118,7 @@ func (c *Client) cachedMetadata(ctx context.Context, p Provider, sufficient func
 		return nil, fmt.Errorf("%w: %w", ErrProvider, err)
 	}
 	defer e.fetching.Unlock()
+
 	c.refresh(p, e)
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -135,6 +138,7 @@ func (c *Client) refresh(p Provider, e *cacheEntry) {
 		e.nextFetch = c.env.Now() + refetchDelay
 	}
 	c.lock.Unlock()
+
 	if !due {
 		return
 	}
@@ -142,6 +146,7 @@ func (c *Client) refresh(p Provider, e *cacheEntry) {
 	if err != nil {
 		c.env.Warn("cannot fetch the keys of an identity provider", "issuer", p.Issuer, "err", err)
 	}
+
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if e.err = err; err == nil {
@@ -226,12 +231,14 @@ func (c *Client) send(ctx context.Context, endpoint, authorization, form string)
 	if c.http == nil {
 		return 0, nil, fmt.Errorf("%w: this node has no HTTP client", ErrProvider)
 	}
+
 	ctx, cancel := c.env.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint, strings.NewReader(form))
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrProvider, err)
 	}
+
 	r.Header.Set("Accept", "application/json")
 	if authorization != "" {
 		r.Header.Set("Authorization", authorization)
@@ -240,11 +247,13 @@ func (c *Client) send(ctx context.Context, endpoint, authorization, form string)
 		r.Method = http.MethodPost
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
+
 	resp, err := c.http.Do(r)
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrProvider, err)
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, responseMax+1))
 	if err != nil {
 		return 0, nil, fmt.Errorf("%w: read the response of %s: %w", ErrProvider, endpoint, err)

@@ -58,16 +58,19 @@ func (c *Client) StartSignIn(ctx context.Context, app Application, verifier stri
 	if err != nil {
 		return "", "", err
 	}
+
 	scopes := slices.DeleteFunc(slices.Clone(app.Scopes), func(s string) bool { return s == "openid" })
 	if len(app.Scopes) == 0 {
 		if scopes = []string{"profile", "email"}; slices.Contains(m.Scopes, "groups") {
 			scopes = append(scopes, "groups")
 		}
 	}
+
 	state, separator := hashVerifier(labelState, verifier), "?"
 	if strings.Contains(m.Authorization, "?") {
 		separator = "&"
 	}
+
 	return m.Authorization + separator + url.Values{"response_type": {"code"}, "client_id": {app.ClientID},
 		"redirect_uri": {app.RedirectURL}, "scope": {strings.Join(append([]string{"openid"}, scopes...), " ")},
 		"state": {state}, "nonce": {hashVerifier(labelNonce, verifier)},
@@ -87,10 +90,12 @@ func (c *Client) FinishSignIn(ctx context.Context, app Application, code, verifi
 	if err != nil {
 		return nil, err
 	}
+
 	t, err := ParseToken(idToken)
 	if err != nil {
 		return nil, err
 	}
+
 	claims, err := c.Verify(ctx, app.Provider, t, app.ClientID)
 	switch {
 	case err != nil:
@@ -102,10 +107,14 @@ func (c *Client) FinishSignIn(ctx context.Context, app Application, code, verifi
 	case m.UserInfo == "" || accessToken == "":
 		return claims, nil
 	}
+
 	var info Claims
 	if err := c.getJSON(ctx, m.UserInfo, "Bearer "+accessToken, &info); err != nil {
 		return nil, err
 	}
+
+	// The UserInfo response is not signed, so its subject must match the token's, and the token's claims take
+	// precedence (OpenID Connect Core, section 5.3.2).
 	if info.Text("sub") != claims.Text("sub") {
 		return nil, fmt.Errorf("%w: its UserInfo endpoint describes another subject than the ID token", ErrProvider)
 	}
@@ -124,16 +133,19 @@ func (c *Client) redeemCode(ctx context.Context, endpoint string, app Applicatio
 		authorization = ""
 		form.Set("client_id", app.ClientID)
 	}
+
 	status, body, err := c.send(ctx, endpoint, authorization, form.Encode())
 	if err != nil {
 		return "", "", err
 	}
+
 	var out struct {
 		IDToken     string `json:"id_token"`
 		AccessToken string `json:"access_token"`
 		Error       string `json:"error"`
 		Description string `json:"error_description"`
 	}
+
 	switch err := json.Unmarshal(body, &out); {
 	case err == nil && out.Error != "":
 		return "", "", fmt.Errorf("%w: the provider refused the code with %.80q: %.200s", ErrSignIn, out.Error,

@@ -74,6 +74,7 @@ func (c *Client) Verify(ctx context.Context, p Provider, t *Token, audience stri
 	if err := c.verifySignature(ctx, p, t.signed); err != nil {
 		return nil, err
 	}
+
 	now := c.env.Wall()
 	expires, hasExpiry := t.claims["exp"].(float64)
 	notBefore, hasStart := t.claims["nbf"].(float64)
@@ -96,6 +97,7 @@ func (c *Client) verifySignature(ctx context.Context, p Provider, signed *jose.J
 	isCandidate := func(k jose.JSONWebKey) bool {
 		return (header.KeyID == "" || k.KeyID == header.KeyID) && (k.Algorithm == "" || k.Algorithm == header.Algorithm)
 	}
+
 	m := new(metadata)
 	if p.JWKS != "" {
 		m.keys, err = parseKeys([]byte(p.JWKS))
@@ -105,6 +107,7 @@ func (c *Client) verifySignature(ctx context.Context, p Provider, signed *jose.J
 	if err != nil {
 		return err
 	}
+
 	for _, k := range m.keys {
 		if isCandidate(k) {
 			if _, err := signed.Verify(k.Key); err == nil {

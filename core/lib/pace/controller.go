@@ -128,6 +128,7 @@ func (c *Controller) Update(s Sample) {
 		// After a retransmission, TCP delivers all the data behind the lost packet at once.
 		s.Delivered = min(s.Delivered, c.capacity*3/2)
 	}
+
 	c.smoothed += scale(s.Delivered-c.smoothed, elapsed, time.Second)
 	c.baseShift = min(c.baseShift, s.Delay)
 	s.Delay = max(s.Delay-c.baseShift-s.Jitter, 0)
@@ -201,16 +202,23 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	}
 	target := c.target(s)
 	c.trackCapacity(s, target, elapsed)
+
 	// response is the time in which the proportional term corrects an error: three times the feedback delay.
 	response := 3 * (s.RTT + 50*time.Millisecond)
 	offTarget := max(target-s.Delay, -response*3/4)
 	settled := s.Now > c.drainEnd+response
+
+	// The integral term rises only while the rate holds a sender back. A short queue says nothing about the
+	// link if the senders are idle, or if the queue has just been drained on purpose.
 	if offTarget < 0 || s.Limited && settled {
 		c.steady += scale(scale(c.steady, offTarget, response), elapsed, 3*response)
 	}
+
+	// A queue that stays almost empty gives no hint of the spare capacity, so the increase accelerates.
 	if c.emptyFor = extendIf(s.Limited && settled && s.Delay < target/4, c.emptyFor, elapsed); c.emptyFor > response/2 {
 		c.steady += scale(scale(c.steady, min(c.emptyFor, 2*response), 4*response), elapsed, response)
 	}
+
 	floor := c.floor(s)
 	// Data that TCP accepted earlier can keep the queue long. The link then still delivers at its full rate.
 	c.steady = min(max(c.steady, floor, min(s.Delivered, c.capacity)*9/10), rateMax)
@@ -219,6 +227,9 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	if displaced {
 		c.rate = max(c.rate, floor)
 	}
+
+	// Backing off cannot shorten another sender's queue, so a long contest starts a trial without pacing. The
+	// queue is also drained regularly, so that the base delay can be measured.
 	c.contestedFor = extendIf(displaced && s.Delay > target+engageDelay/2, c.contestedFor, elapsed)
 	switch {
 	case c.contestedFor >= contestedTime && (s.Foreground || !c.verified) &&

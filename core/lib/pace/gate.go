@@ -85,6 +85,7 @@ func (g *Gate) Wait(ctx context.Context, n int, background bool) error {
 	if background {
 		queue = &g.background
 	}
+
 	g.lock.Lock()
 	defer g.lock.Unlock()
 	*queue = append(*queue, w)

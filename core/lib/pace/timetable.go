@@ -39,6 +39,7 @@ func ParseTimetable(text string, location *time.Location, parseRate func(string)
 	if len(entries) > 0 && !strings.ContainsAny(text, ",:") {
 		entries = []string{"00:00," + t.text}
 	}
+
 	var errs []error
 	for _, entry := range entries {
 		when, amount, ok := strings.Cut(entry, ",")
@@ -57,6 +58,7 @@ func ParseTimetable(text string, location *time.Location, parseRate func(string)
 			t.changes = append(t.changes, limitChange{minute, rate})
 		}
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return Timetable{}, err
 	}

@@ -24,6 +24,7 @@ func (ep *Endpoint) callWithRedial(ctx context.Context, to *peer, out outgoingCa
 		if err != nil {
 			return nil, ep.callError(out.info, to, ErrUnsent, err)
 		}
+
 		st, kind, err := c.roundTrip(ctx, out)
 		if err == nil {
 			if err = ep.responseError(out.info, to, st); err != nil && st.hasBody {
@@ -31,6 +32,7 @@ func (ep *Endpoint) callWithRedial(ctx context.Context, to *peer, out outgoingCa
 			}
 			return st, err
 		}
+
 		canRetry := attempt == 0 && c.unusable.Load() && ctx.Err() == nil && out.body.reader == nil
 		if kind == ErrUnsent && canRetry || errors.Is(err, errRetired) {
 			ep.env.Sometimes("rpc: a call moves to a new connection", true)
@@ -102,14 +104,17 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 	if err := c.reserveQueueSpace(ctx, st, size); err != nil {
 		return nil, err
 	}
+
 	head := requestHead{method: []byte(name), envelope: c.ep.currentEnvelope()}
 	if left, ok := c.env.Remaining(ctx); ok {
 		head.timeout = max(left, 1)
 	}
+
 	flags := out.body.firstFrameFlags()
 	if PriorityOf(ctx) == Background {
 		flags |= flagBackground
 	}
+
 	frame, rest := encodeRequestFrame(0, flags, head, out.msg)
 	c.lock.Lock()
 	if err := c.checkCanOpenStream(st); err != nil {
@@ -117,12 +122,14 @@ func (c *conn) openStream(ctx context.Context, st *stream, out outgoingCall) (re
 		c.lock.Unlock()
 		return nil, err
 	}
+
 	c.lastStreamID++
 	st.id = c.lastStreamID
 	if st.id == streamMax || st.id == c.ep.cfg.CallsPerConn {
 		c.retired = true
 		c.unusable.Store(true)
 	}
+
 	binary.BigEndian.PutUint32(frame[5:], st.id)
 	c.streams[st.id] = st
 	c.resetSilenceIfIdle()
@@ -178,6 +185,7 @@ func (c *conn) cancelCall(st *stream) (kind error) {
 		err = c.enqueueControlFrame(wireError{code: codeCanceled,
 			text: "cancelled by the caller"}.encodeResetFrame(st.id))
 	}
+
 	if c.closeErr == nil {
 		done = c.removeStream(st)
 	}

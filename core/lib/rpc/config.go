@@ -164,11 +164,13 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf("rpc config: %s is %d, want at least %d", name, value, low))
 		}
 	}
+
 	atMost := func(name string, value, high int64) {
 		if value > high {
 			errs = append(errs, fmt.Errorf("rpc config: %s is %d, want at most %d", name, value, high))
 		}
 	}
+
 	if c.Clock == nil {
 		errs = append(errs, errors.New("rpc config: Clock is not set"))
 	}

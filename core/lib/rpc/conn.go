@@ -79,9 +79,12 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 		lowest: VersionLowest, highest: VersionHighest, feature: c.ep.cfg.Feature,
 		window: uint32(c.ep.cfg.windowFor(c.class)), envelope: c.ep.currentEnvelope(), parallel: c.parallel.Load(),
 	}
+
+	// Both sides send their hello before they read, so the handshake needs no further round trip.
 	if _, err := c.raw.Write(mine.encodeFrame()); err != nil {
 		return err
 	}
+
 	h, err := r.readHeader()
 	if err != nil {
 		return err
@@ -100,11 +103,14 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 	if theirs.window == 0 || theirs.window > windowMax {
 		return fmt.Errorf("%w: window of %d bytes", errFrame, theirs.window)
 	}
+
 	version := min(mine.highest, theirs.highest)
 	if version < mine.lowest || version < theirs.lowest {
 		return fmt.Errorf("%w: this node supports %d to %d, the peer %d to %d", ErrVersion, mine.lowest, mine.highest,
 			theirs.lowest, theirs.highest)
 	}
+
+	// Record the peer's feature level before checking it, so that the level of a refused peer is known too.
 	c.ep.lock.Lock()
 	c.peer.feature, c.peer.greeted = theirs.feature, true
 	c.ep.lock.Unlock()
@@ -115,6 +121,7 @@ func (c *conn) exchangeHellos(r *frameReader) error {
 	if err := c.ep.mergeEnvelope(c.peer.id, theirs.envelope); err != nil {
 		return err
 	}
+
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.peerHello, c.ready = theirs, c.closeErr == nil
@@ -234,6 +241,7 @@ func (c *conn) checkLiveness(now time.Duration) error {
 		c.lock.Unlock()
 		return fmt.Errorf("%w for %v", ErrSilent, silent)
 	}
+
 	due := c.dialled && c.pingToken == 0 && now-c.pingAt >= cfg.PingEvery
 	mute := now-time.Duration(c.lastWrite.Load()) >= cfg.PingEvery*3/2
 	c.lock.Unlock()

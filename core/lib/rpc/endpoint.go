@@ -156,12 +156,14 @@ func (ep *Endpoint) admitRequest(p *peer, st *stream, method []byte) responseSta
 	if st.hasBody {
 		bytes += st.recv.window
 	}
+
 	switch {
 	case ep.hooks.Permit != nil && !ep.hooks.Permit(p.id, string(method), bytes):
 		return statusRefused
 	case h == nil:
 		return statusUnknownMethod
 	}
+
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
 	limit := ep.cfg.InboundMaxBytes
@@ -170,6 +172,7 @@ func (ep *Endpoint) admitRequest(p *peer, st *stream, method []byte) responseSta
 		ep.counters.overloaded.Add(1)
 		return statusOverloaded
 	}
+
 	p.serving++
 	ep.requests++
 	ep.inboundBytes += bytes
@@ -227,6 +230,7 @@ func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 		raw.Close()
 		return nil
 	}
+
 	p := ep.getOrCreatePeer(raw.Peer())
 	c.peer = p
 	ep.conns = append(ep.conns, c)
@@ -236,6 +240,7 @@ func (ep *Endpoint) registerConn(raw Conn, dialled, parallel bool) *conn {
 		surplus = ep.acceptedConnToEvict(p, c.class)
 	}
 	ep.lock.Unlock()
+
 	if surplus != nil {
 		surplus.closeWithError(ErrConnLost)
 	}
@@ -307,6 +312,7 @@ func (ep *Endpoint) checkConns(stall time.Duration, includeIdle bool) {
 		}
 	}
 	ep.lock.Unlock()
+
 	for _, c := range conns {
 		if err := c.checkLiveness(now); err != nil {
 			ep.env.Warn("closing connection to unresponsive peer", "peer", c.peer.id.Short(), "class", c.class,
@@ -393,6 +399,7 @@ func (ep *Endpoint) callLocalEncoded(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var out encodedResponse
 	err = rt.Guard(ep.env, h.task, func() (err error) {
 		out, err = h.run(ctx, ep.self, msg, b.localReader())

@@ -120,6 +120,7 @@ func (h frameHeader) validate() error {
 	default:
 		return fmt.Errorf("%w: type %d", errFrame, h.kind)
 	}
+
 	if n := int(h.length); n < low || n > high {
 		return fmt.Errorf("%w: type %d has %d bytes, want %d to %d", errFrame, h.kind, n, low, high)
 	}

@@ -66,11 +66,13 @@ func HandleBody[Req, Resp any](
 			return resp, out, err
 		}
 	}
+
 	run := func(ctx context.Context, from rt.NodeID, msg []byte, body io.Reader) (encodedResponse, error) {
 		req := new(Req)
 		if err := codec.Unmarshal(msg, req); err != nil {
 			return encodedResponse{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
+
 		resp, out, err := f(ctx, from, req, body)
 		if err != nil {
 			out.close()
@@ -86,6 +88,8 @@ func HandleBody[Req, Resp any](
 		}
 		return encodedResponse{msg: b, body: out}, nil
 	}
+
+	// A call from this node to itself skips the encoding.
 	local := func(ctx context.Context, from rt.NodeID, req any, body io.Reader) (any, Body, error) {
 		resp, out, err := f(ctx, from, req.(*Req), body)
 		if resp == nil {
@@ -93,6 +97,7 @@ func HandleBody[Req, Resp any](
 		}
 		return resp, out, err
 	}
+
 	ep.registerHandler(&handler{info: m.info, task: "rpc " + m.info.name, run: run, local: local})
 }
 
@@ -133,6 +138,7 @@ func (m Method[Req, Resp]) callBody(
 		}
 		return resp.(*Resp), body, nil
 	}
+
 	msg, err := codec.Marshal(req)
 	if err == nil {
 		err = checkMessageSize(msg)
@@ -140,6 +146,7 @@ func (m Method[Req, Resp]) callBody(
 	if err != nil {
 		return nil, nil, &Error{Method: m.info.name, Peer: to, Kind: ErrUnsent, Cause: err}
 	}
+
 	var answer []byte
 	var body io.ReadCloser = noBody{}
 	if to == ep.self {
@@ -150,6 +157,7 @@ func (m Method[Req, Resp]) callBody(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	resp := new(Resp)
 	if err := codec.UnmarshalEnvelope(answer, resp); err != nil {
 		body.Close()

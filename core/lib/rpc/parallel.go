@@ -40,6 +40,7 @@ func (ep *Endpoint) EnsureParallelConns(id rt.NodeID, want int) int {
 	if id == ep.self || want <= 0 {
 		return 0
 	}
+
 	now := ep.env.Now()
 	ep.lock.Lock()
 	defer ep.lock.Unlock()
@@ -82,6 +83,7 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		ep.parallel--
 		ep.lock.Unlock()
 	}()
+
 	dialled := func(c *conn) {
 		now, estimate := ep.env.Now(), ep.Estimate(p.id)
 		ep.lock.Lock()
@@ -95,22 +97,26 @@ func (ep *Endpoint) dialParallel(p *peer) {
 		}
 		ep.startParallelDials(p, now)
 	}
+
 	raw, err := ep.dialRaw(p, Bulk, true)
 	if err != nil {
 		ep.env.Count("rpc_dial_errors_total", 1)
 		dialled(nil)
 		return
 	}
+
 	c := ep.registerConn(raw, true, true)
 	if c == nil {
 		dialled(nil)
 		return
 	}
+
 	open := false
 	c.handshakeAndRead(func() {
 		open = true
 		dialled(c)
 	})
+
 	if !open {
 		dialled(nil)
 	}

@@ -54,6 +54,7 @@ func (w *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(
 	if w.peer, lanes = w.ep.parallelConnsByLoad(to); len(lanes) == 0 {
 		return w.abortWithError(errNoParallel)
 	}
+
 	for i := range w.streams {
 		m, err := msg(i)
 		if err == nil && len(m) > parallelMessageMax {
@@ -89,6 +90,7 @@ func (w *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg
 			case !answered:
 				continue
 			}
+
 			w.streams[i], w.anyAnswered = nil, true
 			w.pending--
 			if err := w.ep.responseError(w.info, w.peer, st); err != nil {
@@ -98,6 +100,7 @@ func (w *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg
 				return err
 			}
 		}
+
 		if w.pending == before {
 			if err := w.waiter.Park(ctx); err != nil {
 				return w.abortWithError(err)

@@ -191,6 +191,7 @@ func (ep *Endpoint) pickConn(p *peer, class Class, now time.Duration) (*conn, *r
 			slots = append(slots, &p.bulk[i])
 		}
 	}
+
 	var best *conn
 	var empty *connSlot
 	var wait *rt.Future[*conn]
@@ -206,6 +207,7 @@ func (ep *Endpoint) pickConn(p *peer, class Class, now time.Duration) (*conn, *r
 			empty = s
 		}
 	}
+
 	const busy = 2 // concurrent calls at which another connection is worthwhile
 	switch {
 	case ep.closed:
@@ -217,6 +219,8 @@ func (ep *Endpoint) pickConn(p *peer, class Class, now time.Duration) (*conn, *r
 	case best == nil && now < p.retryAt:
 		return nil, nil, fmt.Errorf("%w: %w", ErrBackoff, p.lastErr)
 	}
+
+	// If a busy connection exists, this call uses it, and only later calls benefit from the new one.
 	empty.c, empty.dial = nil, rt.NewFuture[*conn](ep.env)
 	future := empty.dial
 	ep.group.Go("rpc.dial", func(context.Context) error {
@@ -236,15 +240,18 @@ func (ep *Endpoint) dialAndRun(p *peer, class Class, s *connSlot, future *rt.Fut
 		ep.finishDial(p, s, future, nil, err)
 		return
 	}
+
 	c := ep.registerConn(raw, true, false)
 	if c == nil {
 		ep.finishDial(p, s, future, nil, ErrClosed)
 		return
 	}
+
 	c.handshakeAndRead(func() {
 		ep.finishDial(p, s, future, c, nil)
 		c.sendPing(uint64(max(ep.env.Now(), 1)))
 	})
+
 	c.lock.Lock()
 	err = c.closeErr
 	c.lock.Unlock()
@@ -259,6 +266,7 @@ func (ep *Endpoint) dialRaw(p *peer, class Class, parallel bool) (Conn, error) {
 	if !ok {
 		return nil, ErrUnknownPeer
 	}
+
 	ctx, cancel := ep.env.WithTimeout(ep.ctx, ep.cfg.DialTimeout)
 	defer cancel()
 	raw, err := ep.tr.Dial(ctx, Target{Addr: route.Addr, Peer: p.id, Class: class, As: route.As,
@@ -279,12 +287,14 @@ func (ep *Endpoint) finishDial(p *peer, s *connSlot, future *rt.Future[*conn], c
 	if err != nil {
 		jitter = ep.env.Rand("rpc/backoff").Int64()
 	}
+
 	now := ep.env.Now()
 	ep.lock.Lock()
 	if s.dial != future {
 		ep.lock.Unlock()
 		return
 	}
+
 	s.c, s.dial = c, nil
 	if err == nil && s == &p.meta {
 		ep.metaDials++

@@ -132,15 +132,18 @@ func (c *conn) onReport(b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	now := c.env.Now()
 	rtt, peerTime, delay, received := now-time.Duration(words[0]), words[1], time.Duration(words[2]), words[3]
 	if rtt < 0 {
 		return fmt.Errorf("%w: report of a probe that was never sent", errFrame)
 	}
+
 	c.peer.estimator.RecordResponse()
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	p := &c.measured
+
 	// A queue in one direction lengthens the round trip by as much. Any further one-way delay is the result of
 	// a clock that drifts or jumps.
 	p.delays = [2]time.Duration{min(delay, p.rtt.Add(now, rtt)), p.delays[0]}
@@ -213,11 +216,13 @@ func (r *prober) probeOnce() bool {
 	if u.foreground.Swap(false) {
 		r.foregroundAt = now
 	}
+
 	active, idle, backlogged := ep.surveyLinks(now)
 	limited := u.paced.Waiting()
 	if len(active) == 0 && !limited && now-time.Duration(u.externalAt.Load()) > time.Second {
 		return false
 	}
+
 	targets := ep.addReferences(active, idle)
 	rounds := time.Duration((len(targets) + probesPerRound - 1) / probesPerRound)
 	if s, ok := combineReports(targets, now, rounds*r.interval()+reportLifetime); ok {
@@ -226,6 +231,7 @@ func (r *prober) probeOnce() bool {
 		s.Limited, s.Backlogged = limited, backlogged
 		u.steer(func(c *pace.Controller) { c.Update(s); u.sample = s })
 	}
+
 	rate := ep.Uplink().Rate
 	for range min(len(targets), probesPerRound) {
 		r.turn++
@@ -237,6 +243,7 @@ func (r *prober) probeOnce() bool {
 // surveyLinks returns the Meta connections to the paced peers that data is being sent to, and to the other
 // paced peers. backlogged reports whether data for each active peer is waiting for TCP.
 func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlogged bool) {
+	// Collect the connections first, so that the endpoint's lock is released before theirs are taken.
 	var conns []*conn
 	ep.lock.Lock()
 	for _, c := range ep.conns {
@@ -245,6 +252,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 		}
 	}
 	ep.lock.Unlock()
+
 	var blocked []*peer
 	for _, c := range conns {
 		c.lock.Lock()
@@ -252,6 +260,7 @@ func (ep *Endpoint) surveyLinks(now time.Duration) (active, idle []*conn, backlo
 		if admitted != c.measured.admitted || c.peer.traffic.waiting.Load() > 0 {
 			c.measured.admitted, c.measured.activeAt = admitted, now
 		}
+
 		switch {
 		case c.class == Bulk:
 			if c.queuedBytes >= dataMax {

@@ -95,6 +95,7 @@ func (f *frameReader) peek(n int) ([]byte, error) {
 		f.w = copy(f.buf, f.buf[f.r:f.w])
 		f.r = 0
 	}
+
 	for f.w-f.r < n {
 		m, err := f.read(f.buf[f.w:])
 		f.w += m
@@ -142,6 +143,7 @@ func (c *conn) readLoop(r *frameReader) error {
 
 // dispatchFrame reads the payload of one frame and passes it to the handler for its type.
 func (c *conn) dispatchFrame(r *frameReader, h frameHeader) error {
+	// The payloads of these frames outlive the call, so they cannot stay in the reader's shared buffer.
 	switch h.kind {
 	case kindRequest:
 		b, err := r.readOwnedPayload(h)
@@ -162,6 +164,7 @@ func (c *conn) dispatchFrame(r *frameReader, h frameHeader) error {
 		}
 		return c.onData(h, b)
 	}
+
 	b, err := r.readPayload(h)
 	if err != nil {
 		return err
@@ -212,6 +215,7 @@ func (c *conn) onResponse(h frameHeader, b []byte) error {
 	if err := c.ep.mergeEnvelope(c.peer.id, m.envelope); err != nil {
 		return err
 	}
+
 	c.lock.Lock()
 	st := c.streams[h.stream]
 	if st == nil {
@@ -222,6 +226,7 @@ func (c *conn) onResponse(h frameHeader, b []byte) error {
 		c.lock.Unlock()
 		return fmt.Errorf("%w: a second response on stream %d", errFrame, h.stream)
 	}
+
 	st.status = m.status
 	complete, err := st.receiveHead(m.size, m.part, h.flags)
 	done := false
@@ -230,6 +235,7 @@ func (c *conn) onResponse(h frameHeader, b []byte) error {
 		done = c.onResponseProgress(st, complete)
 	}
 	c.lock.Unlock()
+
 	if done {
 		return errRetired
 	}
@@ -260,10 +266,12 @@ func (c *conn) onData(h frameHeader, b []byte) error {
 		c.lock.Unlock()
 		return fmt.Errorf("%w: data before the response on stream %d", errFrame, h.stream)
 	}
+
 	complete, grant, err := st.receiveData(b, h.flags&flagEnd != 0)
 	if err == nil && grant > 0 {
 		err = c.enqueueControlFrame(encodeCreditFrame(st.id, grant))
 	}
+
 	done := false
 	if err == nil && !st.server {
 		done = c.onResponseProgress(st, complete)
@@ -272,6 +280,8 @@ func (c *conn) onData(h frameHeader, b []byte) error {
 		st.wake()
 	}
 	c.lock.Unlock()
+
+	// The handler is started only after the connection's lock has been released.
 	switch {
 	case err != nil:
 		return err
@@ -305,12 +315,14 @@ func (c *conn) onReset(h frameHeader, b []byte) error {
 	if err != nil {
 		return err
 	}
+
 	c.lock.Lock()
 	st := c.streams[h.stream]
 	if st == nil {
 		defer c.lock.Unlock()
 		return c.onUnknownStream(h)
 	}
+
 	st.failWithError(fmt.Errorf("%w: %w", ErrBodyEnded, f.toError()))
 	done := !st.started && c.removeStream(st)
 	c.lock.Unlock()

@@ -56,6 +56,8 @@ func (q *frameQueue) pop() (queuedFrame, bool) {
 // stopped, the connection closes or ctx is done, it returns that error and makes no reservation.
 func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 	c.lock.Lock()
+
+	// One stream may queue only a few frames, so that a large body cannot keep the others waiting.
 	for st.queued >= streamFramesMax && st.sendErr == nil && c.closeErr == nil {
 		if err := st.waitForSendEvent(ctx); err != nil {
 			c.lock.Unlock()
@@ -63,13 +65,17 @@ func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 		}
 	}
 	defer c.lock.Unlock()
+
 	if err := c.checkSendable(st); err != nil {
 		return err
 	}
+
+	// Take free space only if nobody is waiting. Otherwise small frames could starve a large one.
 	if len(c.spaceWaiters) == 0 && c.hasQueueSpace(n) {
 		c.queuedBytes += n
 		return nil
 	}
+
 	st.spaceNeeded, st.granted = n, false
 	c.spaceWaiters = append(c.spaceWaiters, st)
 	for {
@@ -85,6 +91,7 @@ func (c *conn) reserveQueueSpace(ctx context.Context, st *stream, n int) error {
 		case c.closeErr != nil:
 			return err
 		case st.granted:
+			// The space was granted just as the wait failed. Pass it on, or it would stay reserved forever.
 			c.queuedBytes -= n
 			c.grantQueueSpace()
 		default:
@@ -189,6 +196,7 @@ func (c *conn) dequeueBatch() (batch, large []byte) {
 		if !ok {
 			break
 		}
+
 		c.recordDequeued(f)
 		if len(f.buf) >= unbatchedMinBytes {
 			large = f.buf
@@ -227,6 +235,7 @@ func (c *conn) writeLoop(ctx context.Context) error {
 		idle := batch == nil && large == nil
 		c.writerIdle = idle
 		c.lock.Unlock()
+
 		if dead != nil {
 			return nil
 		}
@@ -283,6 +292,7 @@ func (st *stream) sendFrom(ctx context.Context, r io.Reader) error {
 		if err != nil {
 			return err
 		}
+
 		buf := st.c.ep.bufs.get()[:headerSize+n]
 		n, err = r.Read(buf[headerSize:])
 		if err != nil && err != io.EOF {
@@ -337,10 +347,12 @@ func (st *stream) sendDataFrame(ctx context.Context, buf []byte, last bool) erro
 		c.ep.bufs.put(buf)
 		return err
 	}
+
 	flags := uint8(0)
 	if last {
 		flags = flagEnd
 	}
+
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if err := c.checkSendable(st); err != nil {
@@ -350,6 +362,7 @@ func (st *stream) sendDataFrame(ctx context.Context, buf []byte, last bool) erro
 		}
 		return err
 	}
+
 	st.credit.take(len(buf) - headerSize)
 	c.enqueueDataFrame(st, finishFrame(buf, kindData, flags, st.id))
 	return nil

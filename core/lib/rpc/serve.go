@@ -35,6 +35,7 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 	if c.dialled {
 		return fmt.Errorf("%w: a request on a connection dialled by this node", errFrame)
 	}
+
 	st := &stream{
 		c: c, id: h.stream, server: true,
 		credit: sendCredit{available: int64(c.peerHello.window)}, recv: newRecvCredit(c.ep.cfg.windowFor(c.class)),
@@ -46,6 +47,9 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 	if err := c.ep.mergeEnvelope(c.peer.id, m.envelope); err != nil {
 		return err
 	}
+
+	// Admission comes before the connection's lock is taken, so every failure below has to release the
+	// request again.
 	status := c.ep.admitRequest(c.peer, st, m.method)
 	c.lock.Lock()
 	if h.stream <= c.lastStreamID {
@@ -54,6 +58,7 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 		err = c.closeErr
 	}
 	c.lastStreamID = max(c.lastStreamID, h.stream)
+
 	if err != nil || status != statusOK {
 		if err == nil {
 			err = c.rejectRequest(st, status)
@@ -62,6 +67,7 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 		c.ep.releaseRequest(st)
 		return err
 	}
+
 	st.ctx, st.cancel = c.ep.handlerContext(m.timeout)
 	if h.flags&flagBackground != 0 {
 		st.ctx = WithPriority(st.ctx, Background)
@@ -71,6 +77,7 @@ func (c *conn) onRequest(h frameHeader, b []byte) error {
 	c.resetSilenceIfIdle()
 	c.activeStreams.Add(1)
 	c.lock.Unlock()
+
 	if complete {
 		c.ep.startHandler(st)
 	}
@@ -102,6 +109,7 @@ func (c *conn) serveRequest(st *stream) {
 		in = &bodyReader{st: st, ctx: st.ctx}
 		r = in
 	}
+
 	var out encodedResponse
 	err := rt.Guard(c.env, st.handler.task, func() (err error) {
 		if err := c.awaitDownlinkForMessage(st.ctx, len(st.msg)); err != nil {
@@ -110,10 +118,12 @@ func (c *conn) serveRequest(st *stream) {
 		out, err = st.handler.run(st.ctx, c.peer.id, st.msg, r)
 		return err
 	})
+
 	st.msg = nil
 	if in != nil {
 		in.Close()
 	}
+
 	_ = rt.Guard(c.env, st.handler.task, func() error {
 		defer out.body.close()
 		if !errors.Is(err, ErrUnanswered) {
@@ -136,15 +146,18 @@ func (c *conn) sendResponse(st *stream, out encodedResponse, err error) {
 		head.status = statusError
 		out = encodedResponse{msg: handlerWireError(err).encode()}
 	}
+
 	flags := out.body.firstFrameFlags()
 	frame, rest := encodeResponseFrame(st.id, flags, head, out.msg)
 	if c.sendHead(st.ctx, st, frame) != nil {
 		return // the caller has cancelled
 	}
+
 	err = st.sendRemainderAndBody(st.ctx, rest, out.body)
 	if err == nil {
 		return
 	}
+
 	c.lock.Lock()
 	if st.sendErr == nil && c.closeErr == nil {
 		err = c.enqueueControlFrame(handlerWireError(err).encodeResetFrame(st.id))

@@ -111,6 +111,7 @@ func (st *stream) receiveData(p []byte, end bool) (complete bool, grant uint32, 
 	if err := st.recv.recordReceived(len(p)); err != nil {
 		return false, 0, err
 	}
+
 	st.ended = end
 	switch {
 	case st.assembling:
@@ -127,6 +128,10 @@ func (st *stream) receiveData(p []byte, end bool) (complete bool, grant uint32, 
 		st.bufferChunk(p)
 		p = nil
 	}
+
+	// The frame is invalid if the stream ends within the message, or if it continues beyond a message that
+	// has no body. Credit is granted at once for all bytes that were not buffered; a buffered chunk earns its
+	// credit when it is read.
 	switch {
 	case end && st.assembling, !end && complete && !st.hasBody, !complete && !st.assembling && !st.hasBody:
 		return false, 0, fmt.Errorf("%w: the data does not fit its message", errFrame)
@@ -176,6 +181,7 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 	case len(p) == 0:
 		return 0, nil
 	}
+
 	if len(b.cur) == 0 {
 		if err := b.nextChunk(); err != nil {
 			return 0, err
@@ -184,6 +190,7 @@ func (b *bodyReader) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	n := copy(p, b.cur)
 	b.cur = b.cur[n:]
 	b.returnCredit(n)
@@ -210,6 +217,7 @@ func (b *bodyReader) nextChunk() error {
 		case st.recvErr != nil:
 			return st.recvErr
 		}
+
 		if err := st.waitForRecvEvent(b.ctx); err != nil {
 			return err
 		}

@@ -224,6 +224,7 @@ func (ep *Endpoint) maintainUplink(conns []*conn) {
 			c.sendProbe(ep.uplink.upload.Rate()) // the peer needs the rate for ExtendTimeout
 		}
 	}
+
 	s := ep.Uplink()
 	ep.env.Gauge("rpc_uplink_capacity_bytes_per_second", float64(s.Capacity))
 	ep.env.Gauge("rpc_uplink_queue_delay_seconds", s.QueueDelay.Seconds())

@@ -18,11 +18,13 @@ func (p *parser) readAppendMessage() (m mail.MessageToAppend) {
 	if p.hasPrefix(` "`) {
 		m.Date = p.expectSpace().readDate(dateTimeLayout)
 	}
+
 	wrapped := p.expectSpace().accept("UTF8 (") // RFC 6855
 	binary := p.accept("~")
 	if m.Bytes = p.readLiteral(); wrapped {
 		p.expect(")")
 	}
+
 	switch {
 	case len(m.Bytes) == 0:
 		p.fail(statusNo("", "The message is empty."))
@@ -91,6 +93,7 @@ func parseReplace(p *parser) commandFunc {
 	if !old.isSingle() {
 		p.fail(statusBad("REPLACE requires exactly one message."))
 	}
+
 	name, message := p.expectSpace().readMailboxName(), p.readAppendMessage()
 	return func(s *session) error {
 		list, uids, err := s.currentMessages(old)
@@ -141,6 +144,7 @@ func parseCopy(move bool) func(*parser) commandFunc {
 			if err != nil || len(list) == 0 {
 				return err
 			}
+
 			var info mail.MailboxInfo
 			var to []mail.UID
 			if move {

@@ -35,12 +35,14 @@ func parseFetch(p *parser) commandFunc {
 		}
 		return true
 	})
+
 	if f.vanished && !(p.uid && conditional && p.enabled.hasAny(qresync)) {
 		p.fail(statusBad("VANISHED requires ENABLE QRESYNC, UID FETCH and CHANGEDSINCE."))
 	}
 	if p.uid && !f.hasItem("UID") {
 		f.items = slices.Insert(f.items, 0, fetchItem{name: "UID"})
 	}
+
 	// Send the items that need no summary first, because some clients expect the UID and flags before a body.
 	short := slices.DeleteFunc(slices.Clone(f.items), needsSummary)
 	f.items = append(short, slices.DeleteFunc(f.items, func(it fetchItem) bool { return !needsSummary(it) })...)
@@ -70,12 +72,14 @@ func (f *fetchCommand) run(s *session) error {
 	if err := f.markSeen(s, indexes); err != nil {
 		return err
 	}
+
 	if !slices.ContainsFunc(f.items, needsSummary) {
 		for _, i := range indexes {
 			err = cmp.Or(err, f.sendMessage(s, &messageContent{index: i}))
 		}
 		return err
 	}
+
 	if err = f.streamMessages(s, indexes); err != nil { // the client may not have received all of the new \Seen flags
 		for _, i := range indexes {
 			if f.markedSeen.Has(s.box.messages.At(i).UID) {
@@ -111,11 +115,13 @@ func (f *fetchCommand) markSeen(s *session, indexes []int) error {
 	if b.readOnly || !slices.ContainsFunc(f.items, marks) {
 		return nil
 	}
+
 	for _, i := range indexes {
 		if m := b.messages.At(i); !m.Flags.Has(mail.Seen) {
 			f.markedSeen = f.markedSeen.Add(m.UID)
 		}
 	}
+
 	if len(f.markedSeen) == 0 {
 		return nil
 	}
@@ -133,11 +139,13 @@ func (f *fetchCommand) streamMessages(s *session, indexes []int) (firstErr error
 	if len(indexes) == 1 {
 		contents = func(one []int) ([]messageContent, error) { return f.loadWithReadAhead(s, one[0]) }
 	}
+
 	for batch := range slices.Chunk(indexes, summaryBatchSize) {
 		list, err := contents(batch)
 		if err != nil {
 			return err
 		}
+
 		for len(list) > 0 {
 			if err := s.checkPasswordNotRevoked(); err != nil {
 				return err
@@ -168,6 +176,7 @@ func (f *fetchCommand) sendMessage(s *session, c *messageContent) error {
 	if marked && s.enabled.hasAny(condStore|rev2) && !f.hasItem("UID") {
 		r.writeUID(m)
 	}
+
 	for _, it := range f.items {
 		if marked && needsSummary(it) {
 			if marked = false; !f.hasItem("FLAGS") {

@@ -28,6 +28,7 @@ func (s *session) runIdle() error {
 		defer stop()
 		return s.sendUpdatesWhileIdle(ctx)
 	})
+
 	s.reader.ctx, s.reader.deadline = reading, s.env.Now()+idleTimeout
 	line, err := readLine(s.in, preAuthCommandMax)
 	s.reader.ctx = s.ctx
@@ -52,6 +53,7 @@ func (s *session) sendUpdatesWhileIdle(ctx context.Context) error {
 			}
 			s.sendHighestModSeq(nil)
 		}
+
 		if err := s.out.flush(); err != nil {
 			return err
 		}

@@ -78,6 +78,7 @@ func readRequest(in *bufio.Reader, limit int, admit admitLiteralFunc) (*rawComma
 		if err != nil || !ok {
 			return r, err
 		}
+
 		if total += n + literalOverhead; r.rejection == nil {
 			err := admit(r, n, total, wait)
 			if refusal, ok := errors.AsType[*statusResponse](err); ok && refusal.kind == "NO" {
@@ -86,6 +87,7 @@ func readRequest(in *bufio.Reader, limit int, admit admitLiteralFunc) (*rawComma
 				return r, err
 			}
 		}
+
 		switch {
 		case r.rejection != nil && wait:
 			return r, nil
@@ -158,6 +160,7 @@ func (s *session) admitLiteral(r *rawCommand, n, total int64, wait bool) error {
 		}
 		s.reader.deadline += time.Duration(n) * (time.Second / literalRate)
 	}
+
 	if wait {
 		s.out.writeLine("+ OK")
 		return s.out.flush()

@@ -69,6 +69,7 @@ func (p *parser) readFetchItems() (items []fetchItem) {
 			p.fail(statusNo("LIMIT", fmt.Sprintf("FETCH accepts at most %d items.", itemsMax)))
 		}
 	}
+
 	if p.hasPrefix("(") {
 		p.readList(read)
 	} else {
@@ -91,6 +92,7 @@ func (p *parser) readFetchItem() (items []fetchItem) {
 	case name == "PREVIEW": // previews are precomputed, so LAZY has no effect (RFC 8970)
 		p.accept(" (LAZY)")
 	}
+
 	for name := range strings.FieldsSeq(name) {
 		it, all := fetchItem{name: name}, int64(math.MaxInt64)
 		switch name {
@@ -125,19 +127,27 @@ func (p *parser) readSectionItem(name string) fetchItem {
 	case base != "BODY":
 		p.failUnknown("item", name)
 	}
+
 	var label []string
+
+	// In a section such as 1.2.TEXT, more is set after a dot, which another part number or a specifier must
+	// follow.
 	more := !p.hasPrefix("]")
 	for ; more && p.atDigit(); more = p.accept(".") {
 		n := p.readNonZero()
 		c.path, label = append(c.path, int(min(n, math.MaxInt32))), append(label, fmt.Sprint(n))
 	}
+
 	if more && c.form == formRaw {
 		label = append(label, p.readSpecifier(c))
 	} else if more {
 		p.failExpected("a part number")
 	}
+
 	p.expect("]")
 	name = base + "[" + strings.Join(label, ".") + "]"
+
+	// The response names only the offset of a partial fetch, without its length (RFC 9051, section 7.5.2).
 	if c.form != formBinarySize && p.accept("<") {
 		c.offset = int64(p.readNumber(63))
 		p.expect(".")

@@ -89,9 +89,11 @@ func (p *searchKeyParser) readSearchKeys() searchKey {
 }
 
 func (p *searchKeyParser) readSearchKey() searchKey {
+	// Keys nest, so this limit also bounds the depth of the recursion.
 	if p.count++; p.count > keysMax {
 		p.fail(statusNo("LIMIT", fmt.Sprintf("SEARCH accepts at most %d keys.", keysMax)))
 	}
+
 	switch {
 	case p.accept("("):
 		defer p.expect(")")
@@ -100,6 +102,7 @@ func (p *searchKeyParser) readSearchKey() searchKey {
 		p.usesSeqNums = p.usesSeqNums || !p.hasPrefix("$")
 		return sequenceSetKey(p.readSequenceSet(false))
 	}
+
 	switch word := p.readWord(); word {
 	case "NOT":
 		p.expectSpace()
@@ -154,6 +157,7 @@ func (p *searchKeyParser) readAttributeKey(word string) func(*mail.Message) bool
 		id := p.expectSpace().readAstring()
 		return func(m *mail.Message) bool { return word == "EMAILID" && emailID(m.Blob) == id }
 	}
+
 	name, negated := strings.CutPrefix(word, "UN")
 	flag := `\` + name
 	if name == "KEYWORD" {

@@ -30,6 +30,7 @@ func parseList(p *parser) commandFunc {
 			"RECURSIVEMATCH": &l.recursive, "REMOTE": new(bool)}[name]
 		return enableOption(option)
 	})
+
 	if l.recursive && !l.onlySubscribed && !l.onlySpecial {
 		p.fail(statusBad("RECURSIVEMATCH requires another selection option."))
 	}
@@ -45,6 +46,7 @@ func parseList(p *parser) commandFunc {
 				"SPECIAL-USE": &l.special}[name])
 		})
 	}
+
 	all := !l.extended || p.enabled.hasAny(rev2)
 	l.subscribed = l.subscribed || l.onlySubscribed
 	l.children, l.special = l.children || all, l.special || l.onlySpecial || all
@@ -81,6 +83,7 @@ func (p *parser) readPatterns() (patterns []string) {
 			patterns = append(patterns, normalizeInbox(reference+text))
 		}
 	}
+
 	if p.expectSpace().hasPrefix("(") {
 		p.readList(pattern)
 	} else {
@@ -145,6 +148,7 @@ func (l *listCommand) matchingEntries(s *session, boxes []mail.MailboxInfo) (lis
 		}
 		return tree[name]
 	}
+
 	for _, info := range boxes {
 		e := at(info.Name)
 		e.MailboxInfo = info
@@ -158,6 +162,7 @@ func (l *listCommand) matchingEntries(s *session, boxes []mail.MailboxInfo) (lis
 			}
 		}
 	}
+
 	all := !l.onlySubscribed && !l.onlySpecial
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
 		if e := tree[name]; e.matched && (e.selected || all && e.hasChildren || l.recursive && e.hasUnmatched) {
@@ -174,6 +179,7 @@ func (l *listCommand) run(s *session) error {
 		}
 		return nil
 	}
+
 	hasStatus := func(e *listEntry) bool { return l.status != nil && e.selected && e.exists() }
 	boxes, views, err := s.account.ListWithViews(s.ctx, func(boxes []mail.MailboxInfo) (wanted []mail.MailboxInfo) {
 		if l.status == nil {
@@ -189,6 +195,7 @@ func (l *listCommand) run(s *session) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range l.matchingEntries(s, boxes) {
 		s.out.writeLine(`* %s (%s) "/" %s%s`, s.command.name, l.formatAttributes(e), s.formatMailboxName(e.Name),
 			l.childInfo(e))

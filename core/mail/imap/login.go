@@ -52,6 +52,7 @@ func parseAuthenticate(p *parser) commandFunc {
 			response = p.readAstring()
 		}
 	})
+
 	return func(s *session) (err error) {
 		switch {
 		case mechanism != "PLAIN":
@@ -69,6 +70,7 @@ func parseAuthenticate(p *parser) commandFunc {
 			}
 			response = string(line)
 		}
+
 		address, password, err := parseSASLPlain(response)
 		if err != nil {
 			return err

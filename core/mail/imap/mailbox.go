@@ -26,12 +26,14 @@ func parseCreate(p *parser) commandFunc {
 		}
 		use = specialUses[i]
 	}
+
 	p.readOptionsIfAny(func(option string) bool {
 		if option == "USE" {
 			p.expectSpace().readList(attribute)
 		}
 		return option == "USE"
 	})
+
 	return func(s *session) error {
 		info, err := s.account.CreateMailbox(s.ctx, name, use)
 		s.command.code = "MAILBOXID (" + mailboxID(info.ID) + ")"

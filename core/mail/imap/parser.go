@@ -209,6 +209,7 @@ func (p *parser) readFlags() mail.Flags {
 		}
 		names = append(names, name)
 	}
+
 	if p.hasPrefix("(") {
 		p.readList(flag)
 	} else {

@@ -85,6 +85,7 @@ func (f *fetchCommand) prefetchContent(s *session, list []messageContent) (n int
 			reads, bytes = append(reads, c), bytes+c.prefetched.n
 		}
 	}
+
 	if len(reads) == 0 {
 		return n
 	}
@@ -93,6 +94,7 @@ func (f *fetchCommand) prefetchContent(s *session, list []messageContent) (n int
 		c.bytes, c.err = s.readMessageRange(ctx, c.summary, c.prefetched)
 		return nil
 	}
+
 	// only a panic causes an error here
 	if err := rt.Each(s.ctx, s.env, "imap fetch", len(reads), len(reads), read); err != nil {
 		list[0].err = errors.Join(errUnavailable, err)

@@ -89,6 +89,7 @@ func (r *fetchResponse) writeSection(it fetchItem, c *messageContent) (err error
 			return err
 		}
 	}
+
 	switch sec.form {
 	case formEnvelope:
 		writeData(r.beginItem(it.name), mime.AppendEnvelope(nil, data))
@@ -102,19 +103,26 @@ func (r *fetchResponse) writeSection(it fetchItem, c *messageContent) (err error
 			return err
 		}
 	}
+
 	if sec.form == formBinarySize {
 		r.beginItem(it.name).writeNumber(uint64(len(data)))
 		return nil
 	}
+
+	// For raw sections, the partial range was already applied to the source. For the others it refers to the
+	// derived data.
 	if sec.form != formRaw {
 		part := sec.clampRange(int64(len(data)))
 		data = data[part.offset:part.end()]
 	}
+
+	// An ordinary literal must not contain NUL, which requires the literal8 syntax (RFC 3516).
 	if sec.form == formBinary && bytes.IndexByte(data, 0) >= 0 {
 		r.beginItem(it.name).writeLine("~{%d}", len(data))
 		writeData(&r.out, data)
 		return nil
 	}
+
 	r.beginItem(it.name).writeLine("{%d}", len(data))
 	writeLiteralData(&r.out, data)
 	return nil

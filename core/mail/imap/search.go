@@ -43,6 +43,7 @@ func parseSearch(p *parser) commandFunc {
 				"SAVE": &c.save}[name])
 		})
 	}
+
 	if c.all && c.partial.first > 0 {
 		p.fail(statusBad("ALL and PARTIAL are mutually exclusive."))
 	}
@@ -143,6 +144,7 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 	if c.partial.first > 0 && !c.min && !c.max && !c.count {
 		limit = c.partial.last
 	}
+
 	var pending []int // messages that the view alone cannot decide
 	n, m := s.box.messages.Len(), &searchCandidate{box: s.box}
 	indexAt := func(k int) int {
@@ -151,6 +153,7 @@ func (c *searchCommand) findMatches(s *session) (found []int, err error) {
 		}
 		return k
 	}
+
 	spanOf := func(k int) mail.UID { return s.box.messages.At(indexAt(k)).UID / mail.IndexSpan }
 	for k := 0; k < n && int64(len(found)) < limit; k++ {
 		switch m.index = indexAt(k); c.key(m) {
@@ -183,6 +186,7 @@ func (c *searchCommand) matchWithIndex(s *session, indexes []int, enough int64) 
 	indexes = slices.DeleteFunc(indexes, func(i int) bool {
 		return c.key(&searchCandidate{box: s.box, index: i, filter: index.Filter(s.box.messages.At(i))}) == noMatch
 	})
+
 	for batch := range slices.Chunk(indexes, summaryBatchSize) {
 		more, err := c.matchByContent(s, batch, index)
 		if err != nil {
@@ -212,6 +216,7 @@ func (c *searchCommand) matchByContent(s *session, indexes []int, index *mail.Se
 	if err != nil {
 		return nil, err
 	}
+
 	verdicts := make([]matchResult, len(list))
 	var pending []int
 	for k, m := range list {
@@ -227,6 +232,7 @@ func (c *searchCommand) matchByContent(s *session, indexes []int, index *mail.Se
 			pending = append(pending, k)
 		}
 	}
+
 	reading, stop := s.env.WithCancel(s.ctx) // cancel on the first failure; the other reads would be as slow
 	defer stop()
 	read := func(ctx context.Context, i int) (err error) {
@@ -238,6 +244,7 @@ func (c *searchCommand) matchByContent(s *session, indexes []int, index *mail.Se
 		return err
 	}
 	err = rt.Each(reading, s.env, "imap search", searchConcurrency, len(pending), read)
+
 	for k, v := range verdicts {
 		if v == definiteMatch {
 			found = append(found, indexes[k])
@@ -254,15 +261,18 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 	if err := ctx.Err(); err != nil {
 		return noMatch, err
 	}
+
 	memory := 8 * size // raw, decoded, and two UTF-8 copies of up to three times the size
 	if err := s.userState.searchMutex.Lock(ctx); err != nil {
 		return noMatch, err
 	}
+
 	err := s.searchMemory.Acquire(ctx, memory)
 	if s.userState.searchMutex.Unlock(); err != nil {
 		return noMatch, err
 	}
 	defer s.searchMemory.Release(memory)
+
 	text, err := s.readMessageRange(ctx, m.summary, byteRange{0, size})
 	switch {
 	case errors.Is(err, mail.ErrNoMessage):
@@ -311,6 +321,7 @@ func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
 	if c.all && nonEmpty {
 		fmt.Fprint(out, " ALL ", s.box.numbersOf(found, uid))
 	}
+
 	if c.partial.first > 0 {
 		numbers := cmp.Or(s.box.numbersOf(c.partial.applyTo(found), uid).String(), "NIL")
 		fmt.Fprintf(out, " PARTIAL (%s %s)", c.partial.text, numbers)

@@ -64,9 +64,11 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 	if err != nil {
 		return err
 	}
+
 	v := box.View()
 	s.box = &selectedMailbox{Mailbox: box, id: info.ID, readOnly: readOnly,
 		view: v, messages: v.Messages, uidNext: v.UIDNext, modSeq: v.HighestModSeq}
+
 	s.sendMailboxFlags(v.Messages)
 	s.out.writeLine("* %d EXISTS", v.Messages.Len())
 	if s.enabled.hasAny(rev2) {
@@ -74,6 +76,7 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 	} else {
 		s.out.writeLine("* 0 RECENT")
 	}
+
 	if v.Unseen > 0 && !s.enabled.hasAny(rev2) {
 		for i := range min(v.Messages.Len(), unseenScanMax) {
 			if !v.Messages.At(i).Flags.Has(mail.Seen) {
@@ -82,12 +85,15 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 			}
 		}
 	}
+
 	s.out.writeLine("* OK [UIDVALIDITY %d] UIDs are valid.", info.UIDValidity)
 	s.out.writeLine("* OK [UIDNEXT %d] Next UID.", v.UIDNext)
 	s.out.writeLine("* OK [MAILBOXID (%s)] Mailbox ID.", mailboxID(info.ID))
 	if s.enabled.hasAny(condStore) {
 		s.out.writeLine("* OK [HIGHESTMODSEQ %d] Highest mod-sequence.", v.HighestModSeq)
 	}
+
+	// The client's UIDs and mod-sequence mean nothing if the UIDVALIDITY has changed.
 	if since.uidValidity == info.UIDValidity && since.modSeq != v.HighestModSeq {
 		s.sendVanishedEarlier(since.known, since.modSeq)
 		for i, m := range v.Messages.All() {
@@ -96,6 +102,7 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 			}
 		}
 	}
+
 	if s.command.code = "READ-WRITE"; readOnly {
 		s.command.code = "READ-ONLY"
 	}
@@ -150,6 +157,7 @@ func parseUIDBatches(p *parser) commandFunc {
 			p.fail(statusNo("TOOMANY", fmt.Sprintf("A batch range can cover at most %d messages.", uidBatchTotalMax)))
 		}
 	}
+
 	if size < uidBatchSizeMin {
 		p.fail(statusNo("TOOFEW", fmt.Sprintf("The batch size must be at least %d messages.", uidBatchSizeMin)))
 	}

@@ -50,6 +50,7 @@ func (b *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
 	if s.saved {
 		numbers = b.saved
 	}
+
 	for _, r := range numbers {
 		from, to := int(r.First)-1, int(r.Last)
 		if s.uid || s.saved {
@@ -170,6 +171,7 @@ func (s *session) advanceView(v *mail.View, freezeSeqNums bool, handled func(fla
 	if v == b.view && (freezeSeqNums || !b.withheld) {
 		return
 	}
+
 	d := b.diffView(v, freezeSeqNums)
 	s.sendExpunges(d.expunged)
 	known, oldKeywords := b.messages, b.view.Keywords
@@ -184,6 +186,7 @@ func (s *session) advanceView(v *mail.View, freezeSeqNums bool, handled func(fla
 	if d.added {
 		s.out.writeLine("* %d EXISTS", b.messages.Len())
 	}
+
 	for _, c := range d.changed {
 		visible := s.enabled.hasAny(condStore) || c.old.Flags != c.current.Flags
 		if (handled == nil || !handled(c)) && visible {

@@ -91,11 +91,13 @@ func (s *session) handleCommand() error {
 	if err := s.checkPasswordNotRevoked(); err != nil {
 		return err
 	}
+
 	// A web page can post a form to any port that browsers do not block. Its body must not run as LOGIN commands,
 	// whose failures would lock the visitor out.
 	if bytes.HasPrefix(r.text, []byte("POST /")) {
 		return statusBye("", "This is not an HTTP server.")
 	}
+
 	c := parseCommand(r, s.currentState(), s.enabled)
 	if c.flags&selectsMailbox != 0 && s.box != nil && (c.rejection == nil || c.rejection.kind == "NO") {
 		s.unselectMailbox()
@@ -104,6 +106,7 @@ func (s *session) handleCommand() error {
 	if c.name == "SEARCH" && s.box != nil && c.rejection != nil && c.rejection.kind == "NO" {
 		s.box.saved = nil // a pipelined command that uses $ must not see an older result (RFC 5182 §2.1)
 	}
+
 	switch s.command = c; {
 	case c.rejection != nil:
 		return s.completeCommand(c.rejection)
@@ -134,6 +137,7 @@ func (s *session) completeCommand(result error) error {
 	if err := errors.Join(s.out.err, s.ctx.Err()); err != nil {
 		return err
 	}
+
 	answer := &statusResponse{"OK", c.code, c.name + " completed."}
 	if result != nil {
 		answer = statusForError(result)
@@ -141,15 +145,20 @@ func (s *session) completeCommand(result error) error {
 	if answer.kind == "BYE" {
 		return s.handleBye(answer)
 	}
+
 	if answer == errUnavailable || answer.code == "CORRUPTION" {
 		s.env.Warn("imap: command failed", "command", c.name, "user", s.user, "error", result)
 	}
+
 	var deleted error
 	if s.box != nil && answer.kind != "BAD" && c.afterResponse == nil {
 		deleted = s.sendMailboxUpdates()
 		s.sendHighestModSeq(answer)
 	}
+
 	s.out.writeLine("%s %v", c.tag, answer)
+
+	// Only consecutive invalid commands count towards the limit.
 	if s.badCommands++; answer.kind != "BAD" {
 		s.badCommands = 0
 	}

@@ -23,12 +23,14 @@ func (p *parser) readSequenceSet(uid bool) sequenceSet {
 	if s.saved = p.accept("$"); s.saved {
 		return s
 	}
+
 	number := func() mail.UID { // returns 0 for *
 		if p.accept("*") {
 			return 0
 		}
 		return mail.UID(p.readNonZero())
 	}
+
 	var ranges []mail.UIDRange
 	for more := true; more; more = p.accept(",") {
 		a := number()

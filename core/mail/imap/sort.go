@@ -51,6 +51,7 @@ func parseSort(p *parser) commandFunc {
 	if len(names) == 0 {
 		p.fail(statusBad("SORT requires at least one sort key."))
 	}
+
 	needsHeader := slices.ContainsFunc(names, func(name string) bool { return name != "ARRIVAL" && name != "SIZE" })
 	c := &searchCommand{}
 	c.respond = func(s *session, found []int) error {
@@ -58,6 +59,7 @@ func parseSort(p *parser) commandFunc {
 		if err != nil {
 			return err
 		}
+
 		slices.SortFunc(items, func(a, b *sortItem) int {
 			for i, name := range names {
 				if order := sortOrders[name](a, b); order != 0 {
@@ -66,6 +68,7 @@ func parseSort(p *parser) commandFunc {
 			}
 			return cmp.Compare(a.index, b.index)
 		})
+
 		for i, item := range items {
 			found[i] = item.index
 		}
@@ -84,17 +87,20 @@ func (s *session) loadSortItems(indexes []int, needsHeader bool, visit func(*sor
 		return nil, statusNo("LIMIT", fmt.Sprintf("At most %d messages can be ordered by their headers.",
 			sortMessagesMax))
 	}
+
 	items := make([]*sortItem, len(indexes))
 	for k, i := range indexes {
 		m := s.box.messages.At(i)
 		arrival := m.Date().Unix()
 		items[k] = &sortItem{index: i, arrival: arrival, date: arrival, size: m.Size}
 	}
+
 	for first := 0; needsHeader && first < len(items); first += summaryBatchSize {
 		list, err := s.loadSummaries(indexes[first:min(first+summaryBatchSize, len(items))])
 		if err != nil {
 			return nil, err
 		}
+
 		for k := range list {
 			header, err := s.readSortHeader(&list[k])
 			item := items[first+k]

@@ -26,11 +26,13 @@ func parseStore(p *parser) commandFunc {
 		}
 		return c.conditional
 	})
+
 	if p.expectSpace().accept("+") {
 		c.op = mail.AddFlags
 	} else if p.accept("-") {
 		c.op = mail.RemoveFlags
 	}
+
 	p.expect("FLAGS")
 	c.silent = p.accept(".SILENT")
 	if c.flags = p.expectSpace().readFlags(); len(c.flags.List()) > mail.KeywordsMax+len(systemFlags.List()) {
@@ -48,11 +50,13 @@ func (c *storeCommand) run(s *session) error {
 	if c.conditional {
 		return c.runConditional(s, indexes)
 	}
+
 	uids := b.uidsOf(indexes)
 	v, err := b.StoreFlags(s.ctx, uids, c.op, c.flags)
 	if err != nil {
 		return byeIfMailboxDeleted(err)
 	}
+
 	// memoized, as adjacent messages often have the same flags
 	var from, to mail.Flags = "", mail.Flags("").Apply(c.op, c.flags)
 	s.advanceView(v, s.command.freezeSeqNums, func(ch flagChange) bool {
@@ -82,6 +86,7 @@ func (c *storeCommand) runConditional(s *session, indexes []int) error {
 	if err != nil {
 		return byeIfMailboxDeleted(err)
 	}
+
 	before := b.messages
 	s.advanceViewInPlace(v, uids)
 	failed := slices.DeleteFunc(indexes, func(i int) bool {
@@ -122,6 +127,7 @@ func (s *session) expungeDeleted(include func(mail.UID) bool) error {
 	if err != nil || s.box.readOnly {
 		return err
 	}
+
 	marked := func(v *mail.View) (uids mail.UIDSet) {
 		for _, m := range v.Messages.All() {
 			if (include == nil || include(m.UID)) && m.Flags.Has(mail.Deleted) {

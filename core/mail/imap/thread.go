@@ -29,16 +29,19 @@ func parseThread(p *parser) commandFunc {
 	if algorithm != "REFERENCES" && algorithm != "ORDEREDSUBJECT" {
 		p.failUnknown("threading algorithm", algorithm)
 	}
+
 	c := &searchCommand{respond: func(s *session, found []int) error {
 		linker := threadLinker{byID: map[[16]byte]*threadNode{}}
 		visit := linker.linkMessage
 		if algorithm == "ORDEREDSUBJECT" {
 			visit = nil
 		}
+
 		items, err := s.loadSortItems(found, true, visit)
 		if err != nil {
 			return err
 		}
+
 		threads := linker.buildThreads()
 		if visit == nil {
 			threads = threadBySubject(items)
@@ -46,6 +49,7 @@ func parseThread(p *parser) commandFunc {
 		if s.out.writeText("* THREAD"); len(threads) > 0 {
 			s.out.writeText(" ")
 		}
+
 		s.writeThreads(threads)
 		s.out.writeText("\r\n")
 		return nil
@@ -131,6 +135,7 @@ func (l *threadLinker) linkMessage(item *sortItem, header []byte) error {
 	if n.item != nil { // only the first message with an ID can be referenced
 		n = l.nodeFor("")
 	}
+
 	n.item = item
 	var parent *threadNode
 	for _, reference := range references {
@@ -140,6 +145,7 @@ func (l *threadLinker) linkMessage(item *sortItem, header []byte) error {
 		}
 		parent = next
 	}
+
 	if l.setParent(n, parent); len(l.nodes) > threadNodesMax || l.steps > threadStepsMax {
 		return statusNo("LIMIT", "The messages have too many references. Thread fewer messages.")
 	}
@@ -174,6 +180,7 @@ func (l *threadLinker) buildThreads() (threads []*threadNode) {
 			n.parent.children = append(n.parent.children, n)
 		}
 	}
+
 	for _, n := range roots {
 		if n.children = appendPruned(nil, n.children); n.item != nil || len(n.children) > 1 {
 			threads = append(threads, n)
@@ -181,6 +188,7 @@ func (l *threadLinker) buildThreads() (threads []*threadNode) {
 			threads = append(threads, n.children...)
 		}
 	}
+
 	sortThreads(threads)
 	threads = mergeBySubject(threads)
 	sortThreads(threads)
@@ -209,6 +217,7 @@ func mergeBySubject(threads []*threadNode) (merged []*threadNode) {
 			bySubject[subject] = n
 		}
 	}
+
 	for _, n := range threads {
 		subject := n.firstItem().Subject
 		switch into := bySubject[subject]; {

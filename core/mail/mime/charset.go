@@ -58,6 +58,7 @@ func toUTF8(text []byte, charset string) string {
 			text = decoded
 		}
 	}
+
 	if utf8.Valid(text) {
 		return string(text)
 	}

@@ -102,12 +102,14 @@ func decodeEncodedWords(value []byte) string {
 		if n < 0 {
 			return out.String() + toUTF8(pending, charset) + toUTF8(value[plain:], "")
 		}
+
 		i += n
 		w, ok := parseEncodedWord(value[i:])
 		if !ok {
 			i += 2
 			continue
 		}
+
 		between := value[plain:i]
 		if plain > 0 && len(bytes.Trim(between, " \t")) == 0 {
 			between = nil

@@ -40,6 +40,7 @@ func AppendEnvelope(dst, header []byte) []byte {
 			texts[i] = f.Value
 		}
 	}
+
 	dst = append(dst, '(')
 	for i, text := range texts {
 		switch {

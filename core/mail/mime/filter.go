@@ -35,6 +35,7 @@ func NewTextFilter(message []byte, root *Part) TextFilter {
 			}
 		}
 	}
+
 	n := len(words)
 	for ; n > 1; n /= 2 {
 		set := 0
@@ -48,6 +49,7 @@ func NewTextFilter(message []byte, root *Part) TextFilter {
 			words[i] |= words[n/2+i]
 		}
 	}
+
 	f := make(TextFilter, 8*n)
 	for i := range f {
 		f[i] = byte(words[i/8] >> (i % 8 * 8))

@@ -47,10 +47,12 @@ func Fields(header []byte) iter.Seq[Field] {
 			if isEmptyLine(line) {
 				return
 			}
+
 			n := len(line)
 			for n < len(rest) && isBlank(rest[n]) {
 				n += len(firstLine(rest[n:]))
 			}
+
 			f := Field{Raw: rest[:n], Value: trimLineEnd(rest[:n])}
 			if colon := bytes.IndexByte(line, ':'); colon >= 0 {
 				f.Name, f.Value = bytes.TrimRight(line[:colon], " \t"), f.Value[colon+1:]
@@ -58,6 +60,7 @@ func Fields(header []byte) iter.Seq[Field] {
 					f.Value = f.Value[1:]
 				}
 			}
+
 			if rest = rest[n:]; !yield(f) {
 				return
 			}

@@ -107,6 +107,7 @@ func joinContinuations(list paramList) paramList {
 		}
 		return err == nil
 	})
+
 	slices.SortStableFunc(pieces, func(a, b paramSegment) int {
 		return cmp.Or(cmp.Compare(a.base, b.base), cmp.Compare(a.index, b.index))
 	})
@@ -127,18 +128,21 @@ func appendJoinedParam(list paramList, pieces []paramSegment) paramList {
 	for i, p := range pieces {
 		extended, complete = extended || p.extended, complete && p.index == i
 	}
+
 	if !complete {
 		for _, p := range pieces {
 			list = append(list, p.param)
 		}
 		return list
 	}
+
 	name, value := pieces[0].base, []byte(nil)
 	if extended {
 		if name += "*"; !pieces[0].extended {
 			value = []byte("''")
 		}
 	}
+
 	for _, p := range pieces {
 		if extended && !p.extended {
 			p.value = strings.ReplaceAll(p.value, "%", "%25")

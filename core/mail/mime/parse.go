@@ -64,6 +64,7 @@ func (p *parser) parsePart(start int, parent partContext) (*Part, delimiter) {
 		!media.declared:
 		part.kind = kindMessage
 	}
+
 	if !complete || part.kind != kindLeaf && (parent.depth == depthMax || p.parts == partsMax) {
 		part.kind = kindOpaque
 	}

@@ -61,6 +61,7 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 	if err := codec.Unmarshal(data, &list); err != nil {
 		return err
 	}
+
 	parts := make([]Part, len(list))
 	var path []*Part // the previous part and its ancestors, root first
 	for i, s := range list {
@@ -74,6 +75,7 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 		}
 		path = append(path, &parts[i])
 	}
+
 	if len(parts) == 0 || !parts[0].isWellNested(0, parts[0].End) {
 		return fmt.Errorf("%w: the MIME parts are not properly nested", codec.ErrMalformed)
 	}

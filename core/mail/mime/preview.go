@@ -53,6 +53,7 @@ func (p *Part) firstTextPart() *Part {
 	if p.kind == kindLeaf && m.matchesType("text", "") && !equalFold(disposition, "attachment") {
 		return p
 	}
+
 	var first *Part
 	for _, child := range p.Parts {
 		text := child.firstTextPart()
@@ -115,6 +116,7 @@ func stripTags(document string) string {
 			_, document, _ = strings.Cut(comment, "-->")
 			continue
 		}
+
 		name, closing := tagName(rest)
 		if name == "" {
 			if document = rest; found && depth == 0 {
@@ -122,6 +124,7 @@ func stripTags(document string) string {
 			}
 			continue
 		}
+
 		_, document, _ = strings.Cut(rest, ">")
 		switch {
 		case depth > 0 && name == hidden && closing:

@@ -63,11 +63,13 @@ func (p *Part) yieldTexts(message []byte, headers bool, yield func(string) bool)
 			}
 		}
 	}
+
 	for _, child := range p.Parts {
 		if !child.yieldTexts(message, headers, yield) {
 			return false
 		}
 	}
+
 	m := p.contentType()
 	if len(p.Parts) == 0 && (m.matchesType("text", "") || m.matchesType("message", "") || m.matchesType("multipart",
 		"")) {
@@ -97,6 +99,7 @@ func SentDate(header []byte) (time.Time, bool) {
 		s.readWord(atomSpecials)
 		s.accept(',')
 	}
+
 	day, name, year := s.readNumber(), s.readWord(atomSpecials), s.readNumber()
 	month, err := time.Parse("Jan", name[:min(len(name), 3)])
 	var clock [3]int
@@ -111,6 +114,7 @@ func SentDate(header []byte) (time.Time, bool) {
 	} else if year < 1000 {
 		year += 1900
 	}
+
 	zone := time.FixedZone("", zoneOffset(s.readWord(atomSpecials)))
 	t := time.Date(year, month.Month(), day, clock[0], clock[1], min(clock[2], 59), 0, zone)
 	if t.Day() != day || t.Hour() != clock[0] {

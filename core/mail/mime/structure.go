@@ -45,6 +45,7 @@ func (p *Part) appendSinglePart(dst []byte, f StructureOptions) []byte {
 	case p.kind == kindMessage && !m.matchesType("message", "global"):
 		m.main, m.sub = "message", "rfc822"
 	}
+
 	if _, ok := m.params.get("charset"); !ok && m.matchesType("text", "") {
 		m.params = append(m.params, param{"charset", "us-ascii"})
 	}
@@ -60,6 +61,7 @@ func (p *Part) appendSinglePart(dst []byte, f StructureOptions) []byte {
 		dst = AppendEnvelope(append(dst, ' '), p.Parts[0].fields)
 		dst = p.Parts[0].AppendStructure(append(dst, ' '), f)
 	}
+
 	if message || m.matchesType("text", "") {
 		dst = strconv.AppendInt(append(dst, ' '), p.lines, 10)
 	}

@@ -43,6 +43,7 @@ func Run(t *testing.T, h Harness) {
 		{"streams are independent", testStreamsIndependent},
 		{"a pool gives each value to one user", testPoolExclusive},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) { h(t, func(env rt.Env) { tt.f(t, env) }) })
 	}
@@ -143,12 +144,14 @@ func testQueueBounded(t *testing.T, env rt.Env) {
 		}
 		return nil
 	})
+
 	for i := range 100 {
 		got, err := q.Get(env.Background())
 		if err != nil || got != i {
 			t.Fatalf("Get = %d, %v, want %d", got, err, i)
 		}
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
@@ -164,12 +167,14 @@ func testQueueDrainsAfterClose(t *testing.T, env rt.Env) {
 	if q.TryPut(3) {
 		t.Error("TryPut above the bound")
 	}
+
 	q.Close()
 	for want := 1; want <= 2; want++ {
 		if got, err := q.Get(env.Background()); err != nil || got != want {
 			t.Errorf("Get = %d, %v, want %d", got, err, want)
 		}
 	}
+
 	if _, err := q.Get(env.Background()); !errors.Is(err, rt.ErrQueueClosed) {
 		t.Errorf("Get = %v, want ErrQueueClosed", err)
 	}
@@ -195,6 +200,7 @@ func testCancelledGetLosesNoItem(t *testing.T, env rt.Env) {
 			return nil
 		})
 	}
+
 	g.Go("put", func(ctx context.Context) error {
 		for i := range items {
 			q.TryPut(i)
@@ -204,11 +210,13 @@ func testCancelledGetLosesNoItem(t *testing.T, env rt.Env) {
 		}
 		return nil
 	})
+
 	g.Wait()
 	var all []int
 	for v, ok := got.TryGet(); ok; v, ok = got.TryGet() {
 		all = append(all, v)
 	}
+
 	slices.Sort(all)
 	if len(slices.Compact(all)) != items {
 		t.Errorf("%d of %d items arrived", len(all), items)
@@ -233,12 +241,14 @@ func testSemaphoreLosesNoUnits(t *testing.T, env rt.Env) {
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
 	if s.InUse() != 0 || !s.TryAcquire(3) {
 		t.Errorf("%d units were lost", s.InUse())
 	}
+
 	s.Overdraw(2)
 	if s.Release(2); s.InUse() != 3 || s.TryAcquire(1) {
 		t.Errorf("%d units in use after an overdraft was paid back, want 3", s.InUse())
@@ -267,6 +277,7 @@ func testMutexExcludes(t *testing.T, env rt.Env) {
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil || total != 50 {
 		t.Errorf("total %d, %v", total, err)
 	}
@@ -318,16 +329,19 @@ func testGroupWait(t *testing.T, env rt.Env) {
 		g.Go("nested", func(ctx context.Context) error { return env.Sleep(ctx, 2*time.Millisecond) })
 		return first
 	})
+
 	g.Go("b", func(ctx context.Context) error {
 		env.Sleep(ctx, time.Millisecond)
 		panic(rt.InjectedPanic("boom"))
 	})
+
 	if err := g.Wait(); !errors.Is(err, first) {
 		t.Errorf("Wait = %v, want the first error", err)
 	}
 	if g.Live() != 0 {
 		t.Errorf("%d tasks live after Wait", g.Live())
 	}
+
 	alone := rt.NewGroup(env, env.Background())
 	alone.Go("b", func(context.Context) error { panic(rt.InjectedPanic("boom")) })
 	var p *rt.PanicError
@@ -350,6 +364,7 @@ func testEach(t *testing.T, env rt.Env) {
 			}
 			return nil
 		})
+
 		if int(calls.Load()) != n || most.Load() > 3 {
 			t.Errorf("%d of %d calls made, %d concurrently", calls.Load(), n, most.Load())
 		}
@@ -357,6 +372,7 @@ func testEach(t *testing.T, env rt.Env) {
 			t.Errorf("%d calls: %v, want the error of the first odd index", n, err)
 		}
 	}
+
 	var panicked *rt.PanicError
 	err := rt.Each(env.Background(), env, "piece", 2, 2,
 		func(context.Context, int) error { panic(rt.InjectedPanic("piece")) })
@@ -375,12 +391,14 @@ func testKeepRestarts(t *testing.T, env rt.Env) {
 		}
 		return done
 	})
+
 	if err := g.Wait(); !errors.Is(err, done) || runs != 3 {
 		t.Errorf("Wait = %v after %d runs, want the worker's own error after 3", err, runs)
 	}
 	if d := env.Now() - began; d < 300*time.Millisecond {
 		t.Errorf("restart delays total %v, want 100 ms plus 200 ms", d)
 	}
+
 	ended := rt.NewGroup(env, env.Background())
 	ended.Cancel()
 	ended.Keep("worker", func(context.Context) error { panic(rt.InjectedPanic("boom")) })

@@ -40,10 +40,12 @@ func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 			return BodySpec{}, checksumError(ErrMalformedMD5, "Content-MD5", "must be sent once, as 16 bytes in base64")
 		}
 	}
+
 	var err error
 	if s.Checksum, err = headerChecksum(r.Header); err != nil {
 		return BodySpec{}, err
 	}
+
 	s.HasChecksum = s.Checksum.Algorithm != NoAlgorithm
 	if err := s.parseTrailerHeader(r, p.Mode); err != nil {
 		return BodySpec{}, err
@@ -183,6 +185,7 @@ func (b *BodyVerifier) decodeAndHash(p []byte) (int, error) {
 			rest = rest[used:]
 		}
 	}
+
 	b.hasher.Write(p[:kept])
 	if b.spec.Length >= 0 && b.hasher.size > b.spec.Length {
 		return 0, bodyError(ErrBodyTooLong, strconv.FormatInt(b.hasher.size, 10)+" bytes",
@@ -206,10 +209,12 @@ func (b *BodyVerifier) verifyAtEOF(err error) error {
 			return err
 		}
 	}
+
 	if b.spec.Length >= 0 && b.hasher.size < b.spec.Length {
 		return bodyError(ErrIncompleteBody, strconv.FormatInt(b.hasher.size, 10)+" bytes",
 			"the declared length is "+strconv.FormatInt(b.spec.Length, 10))
 	}
+
 	sums := b.hasher.Sums()
 	if err := b.verifyDigests(&sums); err != nil {
 		return err
@@ -226,6 +231,7 @@ func (b *BodyVerifier) verifyDigests(sums *Sums) error {
 	if b.spec.HasMD5 && sums.MD5 != b.spec.MD5 {
 		return checksumError(ErrMD5Mismatch, "", "hash the body exactly as it is sent")
 	}
+
 	want, known := b.spec.Checksum, b.spec.HasChecksum
 	if b.spec.InTrailer {
 		var err error
@@ -234,6 +240,7 @@ func (b *BodyVerifier) verifyDigests(sums *Sums) error {
 		}
 		known = true
 	}
+
 	if known && sums.Checksum != want {
 		return checksumError(ErrChecksumMismatch, strings.ToLower(want.Algorithm.HeaderName()), "")
 	}

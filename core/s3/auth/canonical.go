@@ -99,6 +99,7 @@ func parseQuery(raw string) ([]queryParam, error) {
 	if n > queryParamsMax {
 		return nil, verifyError(ErrTooLarge, "query", "send at most 1024 parameters")
 	}
+
 	params := make([]queryParam, 0, n)
 	for piece := range strings.SplitSeq(raw, "&") {
 		if piece == "" {
@@ -137,6 +138,7 @@ func canonicalComponent(s string) (string, bool) {
 		}
 		i += 2
 	}
+
 	if i == len(s) {
 		return s, true
 	}
@@ -233,6 +235,7 @@ func appendHeaderValue(dst []byte, value string) []byte {
 	if strings.IndexByte(value, '\t') < 0 && !strings.Contains(value, "  ") {
 		return append(dst, value...)
 	}
+
 	blank := false
 	for i := range len(value) {
 		c := value[i]
@@ -279,12 +282,14 @@ func appendCanonicalRequest(dst []byte, r *Request, c *authClaim, pathTwice bool
 	} else if dst, err = appendCanonicalURI(dst, r.Path); err != nil {
 		return dst, err
 	}
+
 	dst = append(dst, '\n')
 	dst = appendCanonicalQuery(dst, c.params)
 	dst = append(dst, '\n')
 	if dst, err = appendCanonicalHeaders(dst, r, c.signedHeaders); err != nil {
 		return dst, err
 	}
+
 	for i, name := range c.signedHeaders {
 		dst = append(dst, "\n;"[min(i, 1)])
 		dst = append(dst, name...)

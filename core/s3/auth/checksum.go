@@ -244,6 +244,7 @@ func headerChecksum(header map[string][]string) (Checksum, error) {
 		sum.Algorithm = a
 		count += len(header[name])
 	}
+
 	switch {
 	case unknown:
 		return Checksum{}, checksumError(ErrUnknownAlgorithm, "x-amz-checksum-*", algorithmsHint)

@@ -126,6 +126,7 @@ func (c *ChunkParser) readLine(src []byte) (line []byte, used int, ok bool) {
 	if i >= 0 && c.lineLen == 0 {
 		return src[:used], used, true
 	}
+
 	copy(c.line[c.lineLen:], src[:used])
 	c.lineLen += used
 	if i < 0 {
@@ -169,6 +170,7 @@ func (c *ChunkParser) parseLine(line []byte) error {
 	if len(body) > 0 {
 		return bodyError(ErrMalformedChunk, "the end of a chunk", "the data is longer than the chunk size")
 	}
+
 	switch c.state {
 	case wantDataEnd:
 		c.state = wantHeader
@@ -195,12 +197,14 @@ func (c *ChunkParser) parseChunkHeader(line []byte) error {
 		return bodyError(ErrBodyTooLong, "a chunk",
 			"the chunk exceeds x-amz-decoded-content-length or 5 GiB")
 	}
+
 	c.chunkRemaining = size
 	c.bodyRemaining -= size
 	if size > 0 {
 		c.state = wantData
 		return nil
 	}
+
 	c.state = wantLastEnd
 	if c.mode.hasTrailer() {
 		c.state = wantTrailer
@@ -255,6 +259,7 @@ func (c *ChunkParser) parseTrailerLine(line []byte) error {
 		c.trailerSigned = true
 		return c.verifyTrailerSignature(value)
 	}
+
 	if c.blankLines > 0 || len(c.trailer) == trailersMax {
 		return bodyError(ErrMalformedTrailer, name, "at most 4 fields, then the signature")
 	}

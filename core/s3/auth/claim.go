@@ -94,6 +94,7 @@ func (c *authClaim) setCredential(s string) error {
 		}
 		parts[i], rest = rest[j+1:], rest[:j]
 	}
+
 	if parts[0] != scopeTerminator {
 		return c.malformedError("Credential", "must end with aws4_request")
 	}
@@ -103,6 +104,7 @@ func (c *authClaim) setCredential(s string) error {
 	if len(parts[3]) != len(dayLayout) {
 		return c.malformedError("Credential", "the date must have the form YYYYMMDD")
 	}
+
 	c.key = KeyID(rest)
 	c.scope = credentialScope{day: parts[3], region: parts[2], service: parts[1]}
 	return nil
@@ -125,6 +127,7 @@ func (c *authClaim) setSignedHeaders(s string) error {
 			return c.malformedError("SignedHeaders", "must be lower-case header names separated by semicolons")
 		}
 	}
+
 	if !slices.IsSorted(c.signedHeaders) {
 		slices.Sort(c.signedHeaders)
 	}
@@ -192,10 +195,12 @@ func parseAuthorization(value string) (authClaim, error) {
 	if len(value) > authorizationMax {
 		return c, verifyError(ErrTooLarge, "Authorization", "at most 8 KiB")
 	}
+
 	scheme, rest, _ := strings.Cut(value, " ")
 	if err := checkScheme(scheme); err != nil {
 		return c, err
 	}
+
 	var seen [3]bool
 	for rest != "" {
 		var field string
@@ -220,6 +225,7 @@ func parseAuthorization(value string) (authClaim, error) {
 			return c, err
 		}
 	}
+
 	if seen != [3]bool{true, true, true} {
 		return c, c.malformedError("Authorization", "must contain Credential, SignedHeaders and Signature")
 	}

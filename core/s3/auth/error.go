@@ -130,6 +130,7 @@ func (e *Error) Error() string {
 		b.WriteString(e.Subject)
 		b.WriteString(": ")
 	}
+
 	b.WriteString(e.Kind.Error())
 	if e.Cause != nil {
 		b.WriteString(": ")

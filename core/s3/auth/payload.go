@@ -53,6 +53,7 @@ func parsePayload(value string) (Payload, error) {
 	case "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD", "STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD-TRAILER":
 		return Payload{}, verifyError(ErrUnsupportedMechanism, "SigV4A", "sign chunks with AWS4-HMAC-SHA256")
 	}
+
 	p := Payload{Mode: Hashed}
 	if !decodeHexSHA256(&p.SHA256, value) {
 		return Payload{}, verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256",

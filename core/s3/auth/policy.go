@@ -37,10 +37,12 @@ func ParsePostPolicy(document string) (PostPolicy, error) {
 	if err != nil || len(document) > PolicyMax {
 		return p, policyError("policy", "encode the document in base64, at most 20 KiB")
 	}
+
 	var doc struct {
 		Expiration string            `json:"expiration"`
 		Conditions []json.RawMessage `json:"conditions"`
 	}
+
 	if err := decodeJSON(raw, &doc); err != nil {
 		e := policyError("policy", "")
 		e.Cause = err
@@ -52,6 +54,7 @@ func ParsePostPolicy(document string) (PostPolicy, error) {
 	if len(doc.Conditions) > policyConditionsMax {
 		return p, policyError("conditions", "at most 256")
 	}
+
 	for i, raw := range doc.Conditions {
 		if err := p.addCondition(raw); err != nil {
 			err.Subject = "condition " + strconv.Itoa(i+1)
@@ -86,6 +89,7 @@ func (p *PostPolicy) addCondition(raw json.RawMessage) *Error {
 	if err := decodeJSON(raw, &list); err != nil || len(list) != 3 {
 		return policyError("", "a condition must be an object with one field or a list of three elements")
 	}
+
 	op, _ := list[0].(string)
 	switch strings.ToLower(op) {
 	case "eq", "starts-with":
@@ -169,11 +173,13 @@ func (p *PostPolicy) Check(f Form, bucket, key string, now time.Time) error {
 			return verifyError(ErrPolicyViolated, c.String(), "")
 		}
 	}
+
 	for _, field := range f {
 		if name := strings.ToLower(field.Name); !isExemptField(name) && !named[name] {
 			return verifyError(ErrPolicyViolated, field.Name, "add a condition for this field to the policy")
 		}
 	}
+
 	if !named["bucket"] || !named["key"] {
 		return verifyError(ErrPolicyViolated, "bucket and key", "the policy must have conditions for both")
 	}

@@ -53,10 +53,12 @@ func (v *Verifier) VerifyPost(
 		}
 		verify = v.verifyFormV2
 	}
+
 	signer, document, err := verify(f, lookup)
 	if err != nil {
 		return VerifiedPost{}, err
 	}
+
 	policy, err := ParsePostPolicy(document)
 	if err != nil {
 		return VerifiedPost{}, err
@@ -116,6 +118,7 @@ func (v *Verifier) parseForm(f Form) (authClaim, string, error) {
 		}
 		values[i] = value
 	}
+
 	if len(values[0]) > PolicyMax {
 		return c, "", verifyError(ErrMalformedPolicy, "policy", "at most 20 KiB")
 	}
@@ -128,6 +131,7 @@ func (v *Verifier) parseForm(f Form) (authClaim, string, error) {
 	if err := v.checkScope(&c); err != nil {
 		return c, "", err
 	}
+
 	if err := c.setAmzDate(values[3]); err != nil {
 		return c, "", err
 	}

@@ -57,16 +57,19 @@ func parsePresigned(params []queryParam) (authClaim, error) {
 	if err := c.setAmzDate(values[paramDate]); err != nil {
 		return c, err
 	}
+
 	if err := c.setSignedHeaders(values[paramSignedHeaders]); err != nil {
 		return c, err
 	}
 	if err := c.setSignature(values[paramSignature]); err != nil {
 		return c, err
 	}
+
 	seconds, err := strconv.ParseUint(values[paramExpires], 10, 32)
 	if err != nil || seconds < 1 || seconds > uint64(ExpiresMax/time.Second) {
 		return c, c.malformedError("X-Amz-Expires", "must be between 1 and 604800 seconds")
 	}
+
 	c.expires = time.Duration(seconds) * time.Second
 	c.payloadHash = values[paramContentSHA256]
 	return c, nil
@@ -89,6 +92,7 @@ func (c *authClaim) presignedValues(params []queryParam) (values [paramsKnown]st
 		seen[i] = true
 		values[i] = unescapeComponent(p.value)
 	}
+
 	for i := range paramsRequired {
 		if !seen[i] {
 			return values, c.malformedError(presignedNames[i], "the parameter is missing")

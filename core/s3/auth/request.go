@@ -61,6 +61,7 @@ func (r *Request) signedValues(lower string, scratch *[1]string) (values []strin
 	if values, ok = lookupLowerCaseHeader(r.Header, lower); ok && len(values) > 0 {
 		return values, true
 	}
+
 	switch lower {
 	case "content-length":
 		if r.ContentLength < 0 {

@@ -48,15 +48,18 @@ func (s *Signer) Sign(r *Request, now time.Time, payload string) (*ChunkSigner, 
 	if s.Token != "" {
 		r.Header[sessionTokenName] = []string{s.Token}
 	}
+
 	c.signedHeaders = headersToSign(r)
 	var err error
 	if c.params, err = parseQuery(r.Query); err != nil {
 		return nil, err
 	}
+
 	key, err := s.computeSignature(r, &c)
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header["Authorization"] = []string{algorithmV4 + " Credential=" + s.formatCredential(&c) + ", SignedHeaders=" +
 		strings.Join(c.signedHeaders, ";") + ", Signature=" + hex.EncodeToString(c.signature[:])}
 	if payload == modeNames[SignedChunks] || payload == modeNames[SignedChunksTrailer] {
@@ -76,17 +79,20 @@ func (s *Signer) Presign(r *Request, now time.Time, lifetime time.Duration) (str
 	if lifetime < time.Second || lifetime > ExpiresMax {
 		return "", c.malformedError("X-Amz-Expires", "must be between 1 and 604800 seconds")
 	}
+
 	c.signedHeaders = headersToSign(r)
 	var err error
 	if c.params, err = parseQuery(r.Query); err != nil {
 		return "", err
 	}
+
 	add := func(i int, value string) {
 		c.params = append(c.params, queryParam{presignedNames[i], EscapeQuery(value)})
 	}
 	if s.Token != "" {
 		c.params = append(c.params, queryParam{sessionTokenName, EscapeQuery(s.Token)})
 	}
+
 	add(paramAlgorithm, algorithmV4)
 	add(paramCredential, s.formatCredential(&c))
 	add(paramDate, c.amzDate)

@@ -84,6 +84,7 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 		return Verified{}, verifyError(ErrUnsupportedMechanism, "SigV2",
 			useV4Hint+`; if the client cannot, the operator can set s3.signature_v2 = "`+mode+`"`)
 	}
+
 	c, err := parseV2(r, params)
 	if err != nil {
 		return Verified{}, err
@@ -94,6 +95,7 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 	if err := c.rejectUnsignedParams(r, params); err != nil {
 		return Verified{}, err
 	}
+
 	verified, err := verifyAnonymous(r)
 	if err != nil {
 		return Verified{}, err
@@ -102,12 +104,15 @@ func (v *Verifier) verifyV2(r *Request, params []queryParam, now time.Time, look
 	if err != nil {
 		return Verified{}, err
 	}
+
+	// As in Verify, everything that needs no secret was checked first, because the lookup may block.
 	if c.token, err = findSessionToken(r, params); err != nil {
 		return Verified{}, err
 	}
 	if verified.Secret, err = c.findSigningSecret(toSign, lookup); err != nil {
 		return Verified{}, err
 	}
+
 	verified.Mechanism, verified.Key, verified.At, verified.V2 = c.mechanism, c.key, c.signedAt, true
 	if c.mechanism == ByQuery {
 		verified.PresignedSignature = string(c.signature[:])
@@ -122,6 +127,7 @@ func parseV2(r *Request, params []queryParam) (authClaimV2, error) {
 	if n > 0 {
 		c.mechanism = ByHeader
 	}
+
 	var key, signature string
 	values := map[string]string{}
 	for _, p := range params {
@@ -133,6 +139,7 @@ func parseV2(r *Request, params []queryParam) (authClaimV2, error) {
 			values[p.name] = unescapeComponent(p.value)
 		}
 	}
+
 	switch {
 	case n > 1 || n == 1 && len(values) > 0:
 		return c, verifyError(ErrTwoMechanisms, "Authorization",
@@ -297,6 +304,7 @@ func amzHeadersV2(r *Request, params []queryParam) ([]queryParam, error) {
 			out = append(out, queryParam{strings.ToLower(name), strings.Join(trimmed, ",")})
 		}
 	}
+
 	for _, p := range params {
 		if !isAmzHeader(p.name) {
 			continue
@@ -309,6 +317,7 @@ func amzHeadersV2(r *Request, params []queryParam) ([]queryParam, error) {
 			out = append(out, h)
 		}
 	}
+
 	slices.SortFunc(out, compareParams)
 	for i, h := range out {
 		if i > 0 && out[i-1].name == h.name {
@@ -355,11 +364,13 @@ func (v *Verifier) verifyFormV2(f Form, lookup SecretLookup) (Verified, string, 
 		return Verified{}, "", verifyError(ErrMalformedPolicy, "policy",
 			"the field is required and must be at most 20 KiB")
 	}
+
 	c := authClaimV2{mechanism: ByForm}
 	c.token, _ = f.get(sessionTokenName)
 	if err := c.setKeyAndSignature(key, signature); err != nil {
 		return Verified{}, "", err
 	}
+
 	secret, err := c.findSigningSecret([]byte(document), lookup)
 	form := Verified{Mechanism: ByForm, V2: true, Key: c.key, Secret: secret,
 		PresignedSignature: string(c.signature[:])}

@@ -73,6 +73,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 	if isV2(r, params) {
 		return v.verifyV2(r, params, now, lookup)
 	}
+
 	c, err := parseClaim(r, params)
 	if err != nil {
 		return Verified{}, err
@@ -80,6 +81,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 	if c.mechanism == Anonymous {
 		return verifyAnonymous(r)
 	}
+
 	payload, err := v.validateClaim(r, &c, now)
 	if err != nil {
 		return Verified{}, err
@@ -89,6 +91,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 		return Verified{}, err
 	}
 	toSign := appendStringToSign(make([]byte, 0, 256), c.amzDate, c.scope, canonical)
+
 	secret, key, err := v.findSigningSecret(&c, toSign, lookup)
 	if err != nil {
 		return Verified{}, err
@@ -98,9 +101,12 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 		e.Mechanism, e.CanonicalRequest, e.StringToSign = c.mechanism, string(canonical), string(toSign)
 		return Verified{}, e
 	}
+
+	// The signature of each chunk covers the previous one, starting with the signature of the request.
 	if payload.Mode.hasSignedChunks() {
 		payload.chain = newSignatureChain(&key, c.amzDate, c.scope, c.signature)
 	}
+
 	verified := Verified{
 		Mechanism: c.mechanism, Key: c.key, Secret: secret, Payload: payload, At: c.signedAt,
 	}
@@ -190,6 +196,7 @@ func (v *Verifier) validateClaim(r *Request, c *authClaim, now time.Time) (Paylo
 			return Payload{}, err
 		}
 	}
+
 	if err := c.checkTime(now); err != nil {
 		return Payload{}, err
 	}
@@ -251,6 +258,7 @@ func (c *authClaim) readDate(r *Request) error {
 	if value == "" {
 		return verifyError(ErrMissingDate, "X-Amz-Date", "send YYYYMMDDTHHMMSSZ")
 	}
+
 	at, ok := parseDate(value)
 	if !ok {
 		return verifyError(ErrMalformedDate, "Date", "send X-Amz-Date as YYYYMMDDTHHMMSSZ")
@@ -347,10 +355,12 @@ func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 		c.payloadHash = r.PayloadHash
 		return parsePayload(r.PayloadHash)
 	}
+
 	value, err := r.singleHeader("X-Amz-Content-Sha256")
 	if err != nil {
 		return Payload{}, err
 	}
+
 	if c.mechanism == ByHeader {
 		if value == "" {
 			return Payload{}, verifyError(ErrMissingContentSHA256, "X-Amz-Content-Sha256",
@@ -359,12 +369,14 @@ func (c *authClaim) parsePayloadMode(r *Request) (Payload, error) {
 		c.payloadHash = value
 		return parsePayload(value)
 	}
+
 	if c.payloadHash == "" {
 		c.payloadHash = value
 	}
 	if c.payloadHash == "" {
 		c.payloadHash = modeNames[Unsigned]
 	}
+
 	p, err := parsePayload(c.payloadHash)
 	if err == nil && p.Mode.hasSignedChunks() {
 		err = verifyError(ErrMalformedContentSHA256, "X-Amz-Content-Sha256", "a presigned URL cannot sign chunks")

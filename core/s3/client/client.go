@@ -137,15 +137,18 @@ func (b *Bucket) doRequest(ctx context.Context, q request, handle func(*http.Res
 	transferTime := time.Duration(max(q.size, q.responseSize)/transferRateMin) * time.Second
 	ctx, cancel := b.Env.WithTimeout(ctx, requestTimeoutBase+transferTime)
 	defer cancel()
+
 	r, sent, err := b.newSignedRequest(ctx, q)
 	if err != nil {
 		return err
 	}
+
 	resp, err := b.HTTP.Do(r)
 	if err == nil {
 		err = b.handleResponse(q, resp, handle)
 		resp.Body.Close()
 	}
+
 	_, _ = sent.Get(rt.Forever) // wait until the HTTP client has released the request body
 	if err == nil || errors.As(err, new(*Error)) {
 		return err
@@ -187,6 +190,7 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 	if q.key != "" {
 		target += "/" + auth.EscapePath(q.key)
 	}
+
 	body := &closeSignalingBody{Reader: q.body, closed: rt.NewFuture[struct{}](b.Env)}
 	r, err = http.NewRequestWithContext(ctx, q.method, target, body)
 	if err != nil {
@@ -202,6 +206,7 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 		r.Body = http.NoBody
 		body.Close()
 	}
+
 	region := cmp.Or(b.Region, "us-east-1")
 	signer := auth.Signer{Key: auth.KeyID(b.Key), Secret: auth.Secret(b.Secret), Region: region,
 		Service: "s3"}

@@ -120,6 +120,7 @@ func (b *Bucket) GetSubresource(ctx context.Context, name string) (doc []byte, h
 	} else if !known {
 		return nil, nil, fmt.Errorf("the document of the sub-resource %q is not known", name)
 	}
+
 	q := request{method: http.MethodGet, query: url.Values{name: {""}}}
 	err = b.doRequest(ctx, q, func(resp *http.Response) error {
 		raw, err := readBody(resp)

@@ -80,6 +80,7 @@ func (b *Bucket) ListWithQuery(ctx context.Context, by ListQuery) (ListPage, err
 var ErrNoMarker = errors.New("the listing is truncated, but has no marker for the next page")
 
 func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page ListPage, err error) {
+	// XML cannot represent every character that a key may contain.
 	q.Set("encoding-type", "url")
 	var doc struct {
 		EncodingType, NextKeyMarker, NextVersionIdMarker, NextContinuationToken string
@@ -88,19 +89,25 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page 
 		CommonPrefixes []struct{ Prefix string }
 		All            []Version `xml:",any"`
 	}
+
 	if err := b.getBucketXML(ctx, q, root, &doc); err != nil {
 		return page, err
 	}
+
 	unescape := url.QueryUnescape
 	if doc.EncodingType != "url" { // some stores ignore encoding-type
 		unescape = func(s string) (string, error) { return s, nil }
 	}
+
 	for _, p := range doc.CommonPrefixes {
 		if p.Prefix, err = unescape(p.Prefix); err != nil {
 			return page, err
 		}
 		page.Prefixes = append(page.Prefixes, p.Prefix)
 	}
+
+	// Versions and delete markers have different element names. They are decoded as one list, which keeps
+	// their order.
 	for _, v := range doc.All {
 		if kind := v.XMLName.Local; kind != "Version" && kind != "Contents" && !v.IsDeleteMarker() {
 			continue
@@ -111,6 +118,9 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page 
 		v.ETag = strings.Trim(v.ETag, `"`)
 		page.Versions = append(page.Versions, v)
 	}
+
+	// A truncated page without a marker is an error, because the caller would take it for the end of the
+	// listing.
 	switch {
 	case !doc.IsTruncated:
 	case doc.NextContinuationToken != "":

@@ -106,6 +106,7 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 	if n > 0 {
 		h.Set("Range", fmt.Sprintf("bytes=%d-%d", off, off+n-1))
 	}
+
 	return b.doRequest(ctx, request{method: http.MethodGet, key: v.Key, query: versionQuery(v.VersionId), header: h,
 		responseSize: n}, func(answer *http.Response) error {
 		// SeaweedFS would evaluate If-Match against the current version, and not against the requested one.
@@ -203,12 +204,14 @@ func (b *Bucket) ListUploads(ctx context.Context, key string) (ids []string, err
 			IsTruncated                       bool
 			NextKeyMarker, NextUploadIdMarker string
 		}
+
 		err = b.getBucketXML(ctx, query, "ListMultipartUploadsResult", &doc)
 		for _, u := range doc.Upload {
 			if u.Key == key {
 				ids = append(ids, u.UploadId)
 			}
 		}
+
 		// The key sorts before all others with its prefix. A store that ignores markers repeats the page.
 		if err != nil || !doc.IsTruncated || doc.NextKeyMarker != key ||
 			doc.NextUploadIdMarker == query.Get("upload-id-marker") {
@@ -225,10 +228,12 @@ func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, h http.
 		PartNumber int
 		ETag       string
 	}
+
 	doc := struct {
 		XMLName xml.Name `xml:"CompleteMultipartUpload"`
 		Part    []part
 	}{}
+
 	for _, p := range parts {
 		doc.Part = append(doc.Part, part{p.PartNumber, p.ETag})
 	}
@@ -236,6 +241,7 @@ func (b *Bucket) CompleteUpload(ctx context.Context, key, upload string, h http.
 	if err != nil {
 		return err
 	}
+
 	q := request{method: http.MethodPost, key: key, query: url.Values{"uploadId": {upload}}, header: h,
 		body: bytes.NewReader(raw), size: int64(len(raw))}
 	return b.requestDocument(ctx, q, &struct{}{}, "CompleteMultipartUploadResult")

@@ -52,12 +52,14 @@ func (rs Rules) SetPreflightHeaders(out, in http.Header) error {
 	if !HasOrigin(in) || method == "" {
 		return ErrNotPreflight
 	}
+
 	var names []string
 	for name := range strings.SplitSeq(strings.Join(in.Values(headerHeaders), ","), ",") {
 		if name = strings.ToLower(strings.TrimSpace(name)); name != "" {
 			names = append(names, name)
 		}
 	}
+
 	if len(names) > requestedHeadersMax {
 		return ErrRefused
 	}
@@ -65,6 +67,7 @@ func (rs Rules) SetPreflightHeaders(out, in http.Header) error {
 	if r == nil {
 		return ErrRefused
 	}
+
 	out.Set("Vary", strings.Join([]string{headerOrigin, headerHeaders, headerMethod}, ", "))
 	r.setAllowOrigin(out, origin)
 	out.Set("Access-Control-Allow-Methods", strings.Join(r.Methods, ", "))

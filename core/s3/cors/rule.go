@@ -114,26 +114,31 @@ func (f *validator) checkRule(r Rule) {
 	if len(r.Methods) == 0 {
 		f.addProblem("no AllowedMethod")
 	}
+
 	for _, o := range r.Origins {
 		if f.checkWildcards("AllowedOrigin", o); o == "" || !isVisibleASCII(o) {
 			f.addProblem("AllowedOrigin %.80q: want visible ASCII characters, as in https://example.org", o)
 		}
 	}
+
 	for _, m := range r.Methods {
 		if !slices.Contains(Methods, m) {
 			f.addProblem("AllowedMethod %.80q: want one of %s", m, strings.Join(Methods, ", "))
 		}
 	}
+
 	for _, h := range r.Headers {
 		if f.checkWildcards("AllowedHeader", h); !isToken(h) {
 			f.addProblem("AllowedHeader %.80q: want the name of a header, or a pattern with *", h)
 		}
 	}
+
 	for _, h := range r.Expose {
 		if strings.Contains(h, "*") || !isToken(h) {
 			f.addProblem("ExposeHeader %.80q: want the name of a header, without wildcard", h)
 		}
 	}
+
 	if r.MaxAge != nil && *r.MaxAge < 0 {
 		f.addProblem("MaxAgeSeconds %d: must not be negative", *r.MaxAge)
 	}

@@ -16,6 +16,7 @@ func (r Rules) AddedExpirations(next Rule) (added Rule, ok bool) {
 			old = o
 		}
 	}
+
 	added = Rule{ID: next.ID, Filter: next.Filter}
 	if old.Days == 0 || next.Days < old.Days {
 		added.Days = next.Days

@@ -108,6 +108,7 @@ func (r Rules) CheckAndAssignIDs() error {
 		}
 		seen[r[i].ID] = true
 	}
+
 	for i, n := 0, 0; i < len(r); i++ {
 		for r[i].ID == "" {
 			n++
@@ -126,6 +127,7 @@ func (r *Rule) validate() error {
 			return fmt.Errorf("%d days: want 1 to %d", n, daysMax)
 		}
 	}
+
 	switch {
 	case len(r.ID) > IDMax:
 		return fmt.Errorf("the ID has %d bytes, at most %d", len(r.ID), IDMax)
@@ -160,12 +162,14 @@ func (r Rule) String() string {
 			actions = append(actions, fmt.Sprintf(format, args...))
 		}
 	}
+
 	for _, t := range r.Transitions {
 		actions = append(actions, "objects "+t.String())
 	}
 	for _, t := range r.NoncurrentTransitions {
 		actions = append(actions, "noncurrent versions "+t.String())
 	}
+
 	add(r.Days > 0, "objects expire after %s", formatDays(r.Days))
 	add(r.Date != 0, "objects expire from %s on", time.Unix(r.Date, 0).UTC().Format(time.DateOnly))
 	add(r.Markers, "expired delete markers are removed")

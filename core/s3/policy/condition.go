@@ -42,6 +42,7 @@ func (c *condition) evaluate(r *Request) bool {
 		}
 		return c.ifExists && len(have) == 0 || slices.ContainsFunc(have, fits)
 	}
+
 	have, ok := c.key.value(r)
 	ok = ok && (!c.key.listingOnly || r.Action.isListing())
 	switch {

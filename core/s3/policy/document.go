@@ -48,6 +48,7 @@ func readValue(d *json.Decoder, depth int) (any, error) {
 	if depth == depthMax {
 		return nil, errors.New("nested too deeply")
 	}
+
 	switch t {
 	case json.Delim('['):
 		list := []any{}

@@ -145,12 +145,14 @@ func (p *Policy) editStatements(bucket string, add []Statement, drop func(*state
 			return nil, fmt.Errorf("%w: this node cannot parse the existing policy", ErrMalformed)
 		}
 	}
+
 	kept := d.Statement[:0]
 	for i, raw := range d.Statement {
 		if !drop(&p.statements[i]) {
 			kept = append(kept, raw)
 		}
 	}
+
 	for _, s := range add {
 		raw, err := json.Marshal(s)
 		if err != nil {
@@ -158,6 +160,7 @@ func (p *Policy) editStatements(bucket string, add []Statement, drop func(*state
 		}
 		kept = append(kept, raw)
 	}
+
 	if d.Statement = kept; len(kept) == 0 {
 		return nil, nil
 	}

@@ -43,11 +43,13 @@ func (r *parser) parseConditions(v any) (list []condition) {
 	if !ok {
 		r.addProblem("Condition: want an object of operators")
 	}
+
 	for _, by := range block {
 		keys, ok := by.value.(jsonObject)
 		if !ok {
 			r.addProblem("Condition %.40q: want an object of condition keys", by.name)
 		}
+
 		name, ifExists := strings.CutSuffix(by.name, "IfExists")
 		name, all := strings.CutPrefix(name, forAllValuesPrefix)
 		name, any := strings.CutPrefix(name, forAnyValuePrefix)
@@ -56,6 +58,7 @@ func (r *parser) parseConditions(v any) (list []condition) {
 			r.addProblem("Condition: the operator %.40q is not known", by.name)
 			continue
 		}
+
 		for _, m := range keys {
 			c := condition{ifExists: ifExists, forAll: all}
 			if at >= 0 {
@@ -81,6 +84,7 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 		r.addProblem("Condition: the key %.80q is not supported", m.name)
 		return false
 	}
+
 	typ := boolType // the value type of Null
 	if c.op != nil {
 		typ = c.op.typ
@@ -89,6 +93,7 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 			return false
 		}
 	}
+
 	for _, v := range asList(m.value) {
 		switch v.(type) {
 		case string, bool, json.Number:
@@ -103,6 +108,7 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 		r.checkVariables("Condition "+c.key.name, value)
 		c.values = append(c.values, value)
 	}
+
 	if len(c.values) == 0 || c.op == nil && len(c.values) != 1 {
 		r.addProblem("Condition %s: %d values", c.key.name, len(c.values))
 	}
@@ -120,6 +126,7 @@ func (r *parser) checkActionsHaveResources(s *statement) {
 		onObject: slices.ContainsFunc(s.resources.patterns,
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}
+
 	for _, pattern := range s.actions.patterns {
 		fits := r.matchingActions(pattern)
 		if len(fits) == 0 || slices.ContainsFunc(fits, func(a *actionInfo) bool { return about[a.kind] }) {

@@ -91,10 +91,12 @@ func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 	if p.unparsable {
 		return Deny, unparsableName
 	}
+
 	action, resource := strings.ToLower(string(r.Action)), arnPrefix+r.Bucket
 	if r.Object != "" {
 		resource += "/" + r.Object
 	}
+
 	for i := range p.statements {
 		s := &p.statements[i]
 		if r.NamedOnly && !s.deny && !s.principals.names(r) {

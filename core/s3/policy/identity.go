@@ -112,6 +112,7 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 			}
 			continue
 		}
+
 		for _, pattern := range s.resources.patterns {
 			pattern, ok := expandVariables(pattern, r, true)
 			bucket, key, hasKey := strings.Cut(pattern, "/")
@@ -163,6 +164,7 @@ func (p *Policy) BucketPatterns(r *Request) (patterns []string) {
 		if s.resources.negated {
 			return []string{"*"}
 		}
+
 		for _, pattern := range s.resources.patterns {
 			pattern, ok := expandVariables(pattern, r, true)
 			if !ok {

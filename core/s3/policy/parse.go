@@ -110,6 +110,7 @@ func (r *parser) parsePolicy(root jsonObject) (statements []statement) {
 			r.addProblem("the element %.40q is not known; a policy has Version, Id and Statement", m.name)
 		}
 	}
+
 	if len(statements) == 0 {
 		r.addProblem("there is no Statement")
 	}
@@ -125,6 +126,7 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 	// other services.
 	onData, onCredentials := r.classifyStatement(o)
 	foreign := !onData && !(onCredentials && s.deny)
+
 	for _, m := range o {
 		stem := strings.TrimPrefix(m.name, "Not")
 		not := stem != m.name
@@ -132,6 +134,7 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 			r.addProblem("there are %s and Not%s: want one of them", stem, stem)
 		}
 		seen[stem] = true
+
 		switch {
 		case m.name == "Sid":
 			s.sid = r.parseString(m)
@@ -159,12 +162,14 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 	if !seen["Resource"] && !onData { // MinIO's statements about its other services have none
 		seen["Resource"], s.resources.patterns = true, []string{"*"}
 	}
+
 	seen["Principal"] = seen["Principal"] || r.identity
 	for _, stem := range [...]string{"Effect", "Principal", "Action", "Resource"} {
 		if !seen[stem] {
 			r.addProblem("there is no %s", stem)
 		}
 	}
+
 	if r.identity {
 		s.principals.everyone = true
 		r.checkDenyHasResources(&s)
@@ -173,6 +178,7 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 		}
 		return s
 	}
+
 	if s.principals.negated && !s.deny {
 		r.addProblem("NotPrincipal is allowed only with Deny, because with Allow it would grant access to " +
 			"everyone else")
@@ -191,6 +197,7 @@ func (r *parser) parsePrincipals(m jsonMember) (p principalSet) {
 	if len(o) == 0 {
 		r.addProblem(`%s: want "*", or {"AWS": [...]} with the ids of access keys`, m.name)
 	}
+
 	for _, by := range o {
 		if by.name != "AWS" && by.name != "CanonicalUser" {
 			r.addProblem("%s: %.40q is not supported: list access keys under AWS", m.name, by.name)

@@ -21,6 +21,7 @@ func (m *wildcardMatcher) match(pattern, s string) bool {
 	if !m.matchPrefix(head, s) {
 		return false
 	}
+
 	s = s[len(head):]
 	for {
 		var piece string

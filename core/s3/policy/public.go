@@ -68,6 +68,7 @@ func exceedsPublicThreshold(networks []netip.Prefix) bool {
 	slices.SortFunc(networks, func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
 	})
+
 	var units4, units6 int
 	var counted netip.Prefix
 	for _, n := range networks {

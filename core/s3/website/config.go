@@ -176,12 +176,14 @@ func (s *Config) Check() error {
 		f.addProblemIf(s.Index == "" || strings.Contains(s.Index, "/"),
 			"IndexDocument needs a Suffix without slash, as index.html")
 	}
+
 	f.checkText("Suffix", s.Index)
 	f.checkText("Key of the ErrorDocument", s.Error)
 	f.addProblemIf(len(s.Rules) > rulesMax, "%d routing rules; at most %d", len(s.Rules), rulesMax)
 	for i := range s.Rules {
 		f.checkRule(fmt.Sprintf("routing rule %d: ", i+1), &s.Rules[i])
 	}
+
 	if len(f) == 0 {
 		return nil
 	}

@@ -64,6 +64,7 @@ func (w *Worker) takeDueBatch(d Destination, o *observer) (*outbox, ledger) {
 		box = &outbox{added: d.Added}
 		w.outboxes[d.Name] = box
 	}
+
 	batch := w.ledger.FilterMap(func(key crdt.StringKey, r record) (record, bool) {
 		return r, r.isPendingFor(d) && !o.contradicts(key, r)
 	})
@@ -104,6 +105,7 @@ func (w *Worker) finishDelivery(d Destination, box *outbox, batch ledger, err er
 	} else {
 		w.Env.Info("delivered an alert", "destination", d.Name, "changes", batch.Len())
 	}
+
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	if err != nil {
@@ -111,6 +113,7 @@ func (w *Worker) finishDelivery(d Destination, box *outbox, batch ledger, err er
 		box.retryAt = w.Env.Now() + box.backoff
 		return
 	}
+
 	*box = outbox{added: d.Added}
 	now := hlc.At(w.Env.Wall())
 	w.mergeLocked(batch.FilterMap(func(_ crdt.StringKey, r record) (record, bool) {

@@ -59,6 +59,7 @@ func (w *Worker) Destinations() (all []Destination, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range names {
 		raw, err := w.Files.LocalFile(name)
 		if err != nil {
@@ -103,6 +104,7 @@ func (w *Worker) SetDestination(ctx context.Context, name, url string) (Destinat
 	if _, err := w.Sender.Describe(url); err != nil {
 		return Destination{}, fmt.Errorf("%w: %w", ErrInvalidDestination, err)
 	}
+
 	old, err := w.ReadDestination(ctx, name)
 	if errors.Is(err, ErrNoSuchDestination) {
 		var names []string
@@ -113,10 +115,12 @@ func (w *Worker) SetDestination(ctx context.Context, name, url string) (Destinat
 	if err != nil {
 		return Destination{}, err
 	}
+
 	d := Destination{Name: name, URL: url, Added: w.stampAfter(old.Added)}
 	if old.URL == url {
 		d = old // written again, because the earlier write may have failed to reach a quorum
 	}
+
 	raw, err := codec.Marshal(d)
 	if err != nil {
 		return d, err

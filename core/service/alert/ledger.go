@@ -156,11 +156,13 @@ func (w *Worker) saveLedger(ctx context.Context) {
 	current, unsaved := w.ledger, w.unsaved
 	w.unsaved = false
 	w.lock.Unlock()
+
 	if !unsaved {
 		return
 	}
 	limited, cancel := w.Env.WithTimeout(ctx, syncTimeout)
 	defer cancel()
+
 	sealed, err := codec.Seal(kindLedger, 1, current)
 	if err == nil {
 		err = w.KV.Update(limited, func(tx kv.Writer) error { tx.Put(keyLedger, sealed); return nil })
@@ -206,12 +208,14 @@ func (w *Worker) syncLedger(ctx context.Context, peers []peer) {
 	current, unpublished := w.ledger, w.unpublished
 	w.unpublished = false
 	w.lock.Unlock()
+
 	for i := range peers {
 		peers[i].push = peers[i].push || unpublished
 	}
 	if !slices.ContainsFunc(peers, func(p peer) bool { return p.push || p.pull }) {
 		return
 	}
+
 	ctx, cancel := w.Env.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	_ = rt.Each(ctx, w.Env, "sync alerts", syncTasks, len(peers), func(ctx context.Context, i int) error {

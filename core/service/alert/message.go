@@ -45,6 +45,7 @@ func newMessage(batch ledger) Message {
 			resolved = append(resolved, a)
 		}
 	}
+
 	var parts []string
 	if len(raised) > 0 {
 		parts = append(parts, "warning: "+summarizeKinds(raised))
@@ -52,6 +53,7 @@ func newMessage(batch ledger) Message {
 	if len(resolved) > 0 {
 		parts = append(parts, "resolved: "+summarizeKinds(resolved))
 	}
+
 	m := Message{Title: "granary " + strings.Join(parts, "; "), Alerts: slices.Concat(raised, resolved)}
 	for i, a := range m.Alerts {
 		paragraph := a.describe()

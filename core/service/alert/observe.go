@@ -90,6 +90,7 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 			differing[key] = c.Warning
 		}
 	}
+
 	for _, w := range list {
 		key := crdt.StringKey(strings.ToValidUTF8(w.Key(), "?")) // the encoding accepts only UTF-8
 		if r, _ := known.Get(key); r.Change.Value.Active {
@@ -98,6 +99,9 @@ func (o *observer) reconcile(tracked *differences, list health.Warnings, incompl
 			differing[key] = w
 		}
 	}
+
+	// A difference must last for the whole hold-down. Its timer starts again if it vanished in between, or if
+	// the ledger's entry has changed.
 	before := *tracked
 	*tracked = differences{}
 	for _, key := range slices.Sorted(maps.Keys(differing)) {
@@ -139,6 +143,7 @@ func (o *observer) recordChange(key crdt.StringKey, last crdt.LWW[change], w hea
 		}
 		o.Env.Warn("a warning has appeared", "kind", w.Kind, "text", w.Text)
 	}
+
 	o.lock.Lock()
 	defer o.lock.Unlock()
 	o.updateLocked(key, record{Change: next})

@@ -101,10 +101,12 @@ func (w *Worker) run(ctx context.Context, destinations []Destination, wake rt.Wa
 			destinations = latest
 		}
 	}
+
 	// Nobody keeps the records current from now on, so a later destination must not receive them.
 	w.lock.Lock()
 	w.ledger, w.unsaved, w.outboxes = ledger{}, true, map[string]*outbox{}
 	w.lock.Unlock()
+
 	w.saveLedger(ctx)
 	w.lock.Lock()
 	defer w.lock.Unlock()
@@ -121,6 +123,7 @@ func (o *observer) updatePeers() bool {
 	if rank < 0 {
 		return false
 	}
+
 	promoted, changed := rank == 0 && o.rank != 0, len(reachable)-1 != len(o.peers)
 	var peers []peer
 	for _, id := range slices.Delete(reachable, rank, rank+1) {
@@ -132,6 +135,7 @@ func (o *observer) updatePeers() bool {
 		}
 		peers = append(peers, p)
 	}
+
 	o.peers, o.rank = peers, rank
 	now := o.Env.Now()
 	if changed || o.unsettledUntil == 0 {

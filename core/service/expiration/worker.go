@@ -130,6 +130,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.started = true
 		return w.pollInterval(), w.loadCursor()
 	}
+
 	if err := w.Buckets.AwaitLease(ctx); err != nil { // the rules may have changed
 		return 0, err
 	}
@@ -138,9 +139,11 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 			return min(w.pollInterval(), time.Minute), err
 		}
 	}
+
 	if worked, err := w.scanRequestedPage(ctx); worked {
 		return pagePause, err
 	}
+
 	now := w.Env.Wall()
 	today := w.Day.DaysSinceEpoch(now)
 	// start a new day only between passes, since a pass may outlast its day
@@ -149,6 +152,7 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		clear(w.done)
 		w.job.BeginPass(0)
 	}
+
 	b, err := w.nextBucket(ctx)
 	if err != nil {
 		return 0, err
@@ -158,15 +162,19 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 		w.lastErr, w.cursor.Bucket = nil, bucket.BucketID{}
 		return w.pollInterval(), failed
 	}
+
 	if b.ID != w.cursor.Bucket {
 		w.cursor.Bucket, w.cursor.Next, w.bucketFailed = b.ID, nil, false
 	}
+
 	w.bucketName = b.Name
 	began := w.Env.Now()
 	page, err := w.Objects.ExpirePage(ctx, b, now, w.cursor.Next)
 	if w.cursor.Next = page.Next; err != nil { // continue after the failed page, so that it does not block the rest
 		w.lastErr, w.bucketFailed = fmt.Errorf("bucket %q: %w", b.Name, err), true
 	}
+
+	// A bucket with a failed page is not done, so that a later pass on the same day returns to it.
 	if page.Next == nil && !w.bucketFailed {
 		w.done[b.ID] = true
 		w.job.AddDone(1)
@@ -189,6 +197,7 @@ func (w *Worker) nextBucket(ctx context.Context) (*bucket.Bucket, error) {
 			return &b, nil
 		}
 	}
+
 	for id, err := range w.Buckets.IDs(w.cursor.Bucket) {
 		if err != nil {
 			return nil, err

@@ -60,6 +60,7 @@ func (m *Monitor) runUsageSampler(ctx context.Context) error {
 		}
 		return err
 	})
+
 	for up := time.Duration(0); ; up += sampleInterval {
 		if err == nil && (up%recountInterval == 0 || !m.counted.Load()) {
 			err = m.Blocks.Local.Index.RecountUsedBytes(ctx)

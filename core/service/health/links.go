@@ -43,6 +43,7 @@ func (s ClusterSurvey) connectionGraph() connectionGraph {
 			g.nodes, g.silent[n.ID] = append(g.nodes, n.ID), r.failed
 		}
 	}
+
 	for _, from := range g.nodes {
 		for _, p := range s.reports[from].Paths {
 			if _, surveyed := g.silent[p.Peer]; !surveyed || p.Peer == from {

@@ -129,6 +129,7 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		} else if limit = m.capacityIn(layouts.Layout); m.Env.Now()-migrated < shrinkDelay {
 			limit = max(limit, m.capacityIn(layouts.Before))
 		}
+
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
 		m.limit.Store(limit)
 		m.Cluster.SetAtCapacity(m.CheckCapacity() != nil)
@@ -176,6 +177,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	for _, d := range m.Repair.CorruptDisks() {
 		r.Corrupt += d.Blocks
 	}
+
 	some, _, err := m.Blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
 	if !some && err == nil {
 		some, err = m.Blocks.Local.Index.Repairs.HasInTransit(0, ^layout.Prefix(0))
@@ -183,6 +185,7 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 	if !some {
 		return &r, err
 	}
+
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
 		lacks, awaits, failed := m.Blocks.Local.Index.Repairs.HasMissing(first, last)
 		if err = cmp.Or(err, failed); lacks {
@@ -270,6 +273,7 @@ func (m *Monitor) collectReports(nodes []membership.NodeStatus) map[rt.NodeID]no
 			reports[n.ID] = nodeReport{failed: true}
 		}
 	}
+
 	err := rt.Each(ctx, m.Env, "health", reportTasks, len(nodes), func(ctx context.Context, i int) error {
 		if !nodes[i].Connected || nodes[i].Removed {
 			return nil

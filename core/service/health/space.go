@@ -158,6 +158,7 @@ func (s ClusterSurvey) Space() *ClusterSpace {
 		if !role.IsStorageNode() || n.Lost || n.Removed {
 			continue
 		}
+
 		node := NodeSpace{n.ID.String(), cmp.Or(n.Member.Name, n.ID.Short()), string(role.Zone),
 			s.reports[n.ID].spaceUsage(int64(role.Capacity))}
 		out.Nodes = append(out.Nodes, node)
@@ -171,17 +172,22 @@ func (s ClusterSurvey) Space() *ClusterSpace {
 		if n.Partitions == 0 {
 			continue
 		}
+
+		// Data spreads evenly over the partitions, so the cluster is full as soon as the node with the least
+		// free space per partition is.
 		free, estimated := s.freeAfterMigration(n, node.SpaceUsage, perPartition)
 		out.Estimated = out.Estimated || estimated
 		if clusterFree := mulDiv(free, int64(v.Params.Partitions), int64(n.Partitions)); clusterFree < out.Free {
 			out.Free, out.LimitedBy = clusterFree, node.Name
 		}
 	}
+
 	out.Free = min(out.Free, out.Usable)
 	out.CompressionPercent = int(mulDiv(out.CompressionSaved, 100, max(1, uncompressed)))
 	if k := int64(v.Params.Data); v.Params.HasCode() {
 		out.CodedFree, out.CodedUsable = mulDiv(out.Free, k, 1), mulDiv(out.Usable, k, 1)
 	}
+
 	slices.SortStableFunc(out.Nodes, func(a, b NodeSpace) int {
 		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(a.Name, b.Name))
 	})
@@ -235,6 +241,7 @@ func (s ClusterSurvey) EstimatePartitionBytes() (size int64) {
 			settled = append(settled, estimate)
 		}
 	}
+
 	if len(settled) > 0 {
 		return slices.Min(settled)
 	}

@@ -93,14 +93,17 @@ func (v *Inventory) List(ctx context.Context, text string) (Page, error) {
 	if at.objects != nil {
 		return v.listObjects(ctx, *at.objects)
 	}
+
 	rows, next, err := v.Tables.Repairer.ScanUnreadable(ctx, at.row, false)
 	if err != nil {
 		return Page{}, err
 	}
+
 	page := Page{Entries: []Entry{}, Next: cursor{row: next}.String()}
 	if next == nil {
 		page.Next = cursor{objects: &verify.ScanPosition{}}.String()
 	}
+
 	for _, row := range rows {
 		e, ok, err := v.describeRow(row)
 		if err != nil {
@@ -132,6 +135,7 @@ func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardRes
 	if err != nil || at.objects != nil {
 		return result, ErrBadCursor
 	}
+
 	rows, next, err := v.Tables.Repairer.ScanUnreadable(ctx, at.row, true)
 	for _, row := range rows {
 		if row.Loss == replica.NoLoss {
@@ -140,6 +144,7 @@ func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardRes
 			result.Discarded++
 		}
 	}
+
 	if result.Discarded > 0 {
 		v.Env.Warn("an operator discarded lost rows", "rows", result.Discarded)
 	}

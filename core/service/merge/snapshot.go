@@ -92,6 +92,7 @@ func (m *Merger) takeSnapshots(ctx context.Context, state approval) (running []r
 		}
 		return nil
 	})
+
 	slices.SortFunc(running, rt.NodeID.Compare)
 	if err == nil {
 		err = failure

@@ -28,17 +28,20 @@ func (w *Worker) discoverWebhooks() error {
 	if err != nil || epoch == w.epoch && len(w.unsynced) == 0 {
 		return err
 	}
+
 	w.epoch = assignment.Epoch{} // repeat the scan if it fails
 	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
 		return err
 	}
+
 	var assigned []*bucket.Bucket
 	for i := range all {
 		if assignment.IsAssignedHere(w.Env, w.Topology, all[i].ID) {
 			assigned = append(assigned, &all[i])
 		}
 	}
+
 	w.updateWebhooks(assigned)
 	if err = w.repairFeeds(assigned); err == nil {
 		w.epoch = epoch
@@ -55,6 +58,7 @@ func (w *Worker) updateWebhooks(buckets []*bucket.Bucket) {
 	for _, h := range w.hooks {
 		former[feedKey{h.id, h.feed, h.destination}], slots[h.destination] = h, h.slots
 	}
+
 	w.hooks, w.byBucket = nil, map[bucket.BucketID][]*webhookState{}
 	for _, b := range buckets {
 		for _, feed := range b.NotificationFeeds().Split() {
@@ -88,6 +92,7 @@ func (w *Worker) repairFeeds(buckets []*bucket.Bucket) error {
 		if err != nil {
 			return err
 		}
+
 		since, known := before[b.ID]
 		switch {
 		case enabled&^bucket.Replicator == b.NotificationFeeds():

@@ -112,6 +112,7 @@ func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r 
 	if c.Cause == model.CauseExpiration || c.Cause == model.CauseTransition {
 		r.User.Principal = servicePrincipal
 	}
+
 	r.Request.SourceIP = servicePrincipal // the client's address is not recorded, and parsers reject an empty one
 	r.S3.Version, r.S3.Configuration = "1.0", cmp.Or(ruleID, "granary")
 	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
@@ -146,6 +147,7 @@ func buildMessage(region, bucketName string, rules []bucket.NotificationRule, pa
 			body = append(body, encoded...)
 		}
 	}
+
 	if body != nil {
 		body = append(body, "]}"...)
 	}

@@ -195,12 +195,14 @@ func (w *Worker) startDeliveries(context.Context) (time.Duration, error) {
 		}
 		w.discoverAt = w.Env.Now() + discoverInterval
 	}
+
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	w.active = slices.DeleteFunc(w.active, func(h *webhookState) bool {
 		h.active = h.busy || h.signaled || h.err != nil || !h.drained
 		return !h.active
 	})
+
 	var failed error
 	for _, h := range w.active {
 		if h.err != nil {
@@ -237,6 +239,7 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 		p.oldest = time.Time{}
 		return err
 	}
+
 	delivered, more := 0, true
 	for more && delivered < pagesPerPoll {
 		var page []changefeed.Change
@@ -246,6 +249,7 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 		if len(page) == 0 {
 			break
 		}
+
 		p.oldest = page[0].At
 		expired := w.countChangesToDrop(page, backlog)
 		if err := w.dropChanges(ctx, h, page[:expired], p); err != nil {
@@ -260,8 +264,11 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 				return err
 			}
 		}
+
+		// The cursor passes a page only once it has been delivered or dropped, so a failure repeats the page.
 		p.cursor, p.oldest, backlog = page[len(page)-1].Position, time.Time{}, backlog-int64(len(page))
 	}
+
 	if now := w.Env.Now(); !more && backlog > 0 && now >= p.rewindAt { // some changes arrived behind the cursor
 		p.cursor, p.rewindAt = nil, now+rewindInterval
 	}
@@ -278,16 +285,19 @@ func (w *Worker) readStableChanges(ctx context.Context, h *webhookState, from []
 	unsettled := func(c changefeed.Change) bool {
 		return c.Provisional && c.At.After(old) && !settled[string(c.Position)]
 	}
+
 	page, next, err := w.Changes.ListChanges(ctx, h.id, h.feed, from)
 	if err != nil || !slices.ContainsFunc(page, unsettled) {
 		return page, next != nil, err
 	}
+
 	for _, c := range page {
 		settled[string(c.Position)] = true
 	}
 	if err := w.Env.Sleep(ctx, retryHoldback); err != nil {
 		return nil, false, err
 	}
+
 	page, next, err = w.Changes.ListChanges(ctx, h.id, h.feed, from)
 	if i := slices.IndexFunc(page, unsettled); i >= 0 {
 		return page[:i], true, err
@@ -328,6 +338,7 @@ func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []change
 		return err
 	}
 	defer h.slots.Release(1)
+
 	// The rules are read after the page, so that no change is filtered by rules that it postdates.
 	rules, to, err := w.readRules(ctx, h)
 	if err != nil {
@@ -336,6 +347,7 @@ func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []change
 	if err := w.Changes.MarkPublished(ctx, h.id, h.feed, page); err != nil {
 		return err
 	}
+
 	for len(page) > 0 {
 		if err := w.job.WaitWhilePaused(ctx); err != nil {
 			return err
@@ -393,6 +405,7 @@ func (w *Worker) postMessage(ctx context.Context, to bucket.Webhook, body []byte
 	if err != nil {
 		return err
 	}
+
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", "granary")
 	r.Header.Set(SignatureHeader, signBody(to.Secret, body))
@@ -404,6 +417,7 @@ func (w *Worker) postMessage(ctx context.Context, to bucket.Webhook, body []byte
 		return err
 	}
 	defer resp.Body.Close()
+
 	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, responseMax)); err != nil {
 		return err
 	}

@@ -84,11 +84,13 @@ func (k *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duratio
 		return nil, err
 	}
 	defer a.fetchMu.Unlock()
+
 	if fresh, now := k.isFresh(a, maxAge); fresh {
 		return a, nil
 	} else if now != failures {
 		return nil, a.fetchErr
 	}
+
 	k.lock.Lock()
 	at, ended := k.Env.Now(), a.completed
 	k.lock.Unlock()

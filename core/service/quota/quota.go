@@ -173,10 +173,14 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 		}
 		counted = append(counted, a)
 	}
+
 	owner, err := k.ownerUsage(ctx, b.Owner, maxAge)
 	if err != nil {
 		return nil, err
 	}
+
+	// The check and the reservation share one critical section. Otherwise concurrent writes could each fit
+	// into the same remaining space.
 	k.lock.Lock()
 	defer k.lock.Unlock()
 	if owner.quota != (bucket.Quota{}) && !b.Place {
@@ -192,19 +196,23 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 				return nil, err
 			}
 		}
+
 		if err := checkQuota(quota, subject, a.chargedSize(), growth); err != nil {
 			if checkQuota(quota, subject, a.chargedSize().minus(a.replaced), growth) == nil {
 				err = errOverwritesPending
 			}
 			return nil, err
 		}
+
 		if err := a.checkOverwriteCredit(quota, w.Size.Bytes-max(growth.Bytes, 0)); err != nil {
 			return nil, err
 		}
 	}
+
 	if len(counted) == 0 {
 		return func() {}, nil
 	}
+
 	// the write may fail, so do not count the space that it would free
 	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
 	return k.reserveWrite(counted, w, growth), nil

@@ -31,6 +31,7 @@ func (m *Migrator) copyWithProgress(ctx context.Context, copyRows func(context.C
 			wake.Unpark()
 			return err
 		}
+
 		for {
 			if err := wake.ParkFor(ctx, reportInterval); !errors.Is(err, rt.ErrTimeout) {
 				return err
@@ -84,6 +85,7 @@ func (m *Migrator) lastCompletedStep() (step int, err error) {
 		case s.step <= m.pending.Step:
 			continue
 		}
+
 		m.lock.Lock()
 		done := s.HasEnoughSources(func(peer rt.NodeID) bool { return m.copied[s.sourceKey(peer)] })
 		m.lock.Unlock()

@@ -121,6 +121,7 @@ func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch 
 			break
 		}
 	}
+
 	for _, s := range batch {
 		q.inFlight[s.partition] = true
 		q.busy[peer] = true
@@ -154,6 +155,7 @@ func (q *transferQueue) endTransfer(now time.Duration, peer rt.NodeID, batch []p
 			q.copied[s.sourceKey(peer)] = true
 		}
 	}
+
 	switch {
 	case errors.Is(err, ErrSourceBusy):
 		q.failed[peer] = sourceFailure{err, now + retryInterval}
@@ -162,6 +164,7 @@ func (q *transferQueue) endTransfer(now time.Duration, peer rt.NodeID, batch []p
 	default:
 		delete(q.failed, peer)
 	}
+
 	for _, w := range q.waiters {
 		w.Unpark()
 	}

@@ -188,6 +188,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 		}
 		m.reviewed = pending.Newest
 	}
+
 	m.mayMerge = m.Cluster.Routing().HasDeadlock() && m.Merger.IsApproved()
 	if err := m.copyRows(ctx); err != nil {
 		return err
@@ -208,6 +209,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 			return err
 		}
 	}
+
 	m.Env.Sometimes("deadlocked replicas were merged", m.merged)
 	m.merged = false
 	m.Env.Info("this node holds all data that the layout assigns to it", "version", pending.Version)
@@ -252,6 +254,7 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 	if partitions == 0 || again && m.Env.Now() < m.dropAt {
 		return nil
 	}
+
 	total := 0
 	for _, r := range ranges {
 		n, err := m.dropRange(ctx, version, r)
@@ -260,6 +263,7 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 		}
 		total += n
 	}
+
 	m.Env.Sometimes("surplus rows dropped", total > 0)
 	m.Env.Sometimes("surplus rows came late", total > 0 && again)
 	m.dropped, m.dropAt = found, m.Env.Now()+dropInterval
@@ -310,6 +314,7 @@ func (m *Migrator) runTransfers(ctx context.Context, queue *transferQueue) error
 	m.lock.Lock()
 	queue.waiters = append(queue.waiters, wake)
 	m.lock.Unlock()
+
 	for {
 		if err := m.job.WaitWhilePaused(ctx); err != nil {
 			return err
@@ -317,6 +322,7 @@ func (m *Migrator) runTransfers(ctx context.Context, queue *transferQueue) error
 		m.lock.Lock()
 		peer, batch, idle := queue.beginTransfer(m.Env.Now())
 		m.lock.Unlock()
+
 		switch {
 		case idle:
 			return nil
@@ -326,10 +332,12 @@ func (m *Migrator) runTransfers(ctx context.Context, queue *transferQueue) error
 			}
 			continue
 		}
+
 		err := m.copyFromPeer(ctx, peer, batch)
 		if err != nil {
 			err = fmt.Errorf("copy from %s: %w", m.Cluster.Describe(peer), err)
 		}
+
 		m.lock.Lock()
 		done := queue.endTransfer(m.Env.Now(), peer, batch, err)
 		m.lock.Unlock()
@@ -345,6 +353,7 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 		return err
 	}
 	defer lease.releaseAsync()
+
 	source := batch[0].sourceRequirement()
 	source.Fenced = m.pending.Newest
 	var ranges []rowkey.Range
@@ -356,16 +365,20 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 			ranges = append(ranges, rowkey.RangeOfPrefixes(s.first, s.last))
 		}
 	}
+
 	takeOver := m.Tables.TakeOver
 	if batch[0].Merges { // there is no quorum that could resolve the source's pending conditional writes
 		takeOver = m.Tables.Repairer.TakeOverReadable
 	}
+
+	// The lease is renewed as bytes arrive, so a long transfer keeps its slot at the source.
 	done, err := takeOver(ctx, peer, ranges, source, func(ctx context.Context, bytes int) error {
 		if err := m.job.Throttle(ctx, int64(bytes)); err != nil {
 			return err
 		}
 		return lease.acquireOrRenew(ctx)
 	})
+
 	m.Env.Count("rebalance_received_bytes_total", float64(done.Bytes))
 	m.Env.Count("rebalance_received_rows_total", float64(done.Received))
 	m.Env.Sometimes("rows taken over for a layout", done.Received > 0)
@@ -394,6 +407,7 @@ func (m *Migrator) partitionsToCopy() (all []partitionToCopy) {
 		}
 		all = append(all, partitionToCopy{p, s, v.Step, transfer})
 	}
+
 	if v, err := m.Cluster.GlobalView(); err == nil {
 		add(partition{global: true}, v, layout.Transfer{Round: -1})
 	}
@@ -447,6 +461,7 @@ func (m *Migrator) checkBlocksArrived() error {
 		}
 		missing += n
 	}
+
 	if missing == 0 {
 		return nil
 	}
@@ -456,6 +471,7 @@ func (m *Migrator) checkBlocksArrived() error {
 			offline = append(offline, m.Cluster.Describe(n.ID))
 		}
 	}
+
 	if n, err := m.Blocks.CountUnconfirmed(); err == nil && n > 0 && len(offline) > 0 {
 		return fmt.Errorf("%d blocks have not been copied yet, and %d may be only on %s: bring the node back online "+
 			"or, if it is permanently lost, run granary node accept-loss", missing, n, strings.Join(offline, " or "))

@@ -84,17 +84,23 @@ func (c *bucketReplicator) run(ctx context.Context) {
 		_ = tasks.Wait()
 		c.cleanUp(ctx)
 	}()
+
+	// If the feed exists, another node may have been replicating the bucket until now.
 	if hasFeed, _ := c.w.isChangeFeedEnabled(c.id); hasFeed {
 		c.refreshLag(ctx)
 		_ = c.w.Env.Sleep(ctx, takeoverDelay)
 	}
+
 	var from []byte
 	itemsStarted := false
 	var scanStarted time.Duration // when the feed was last read from its start
 	for tries := 0; ctx.Err() == nil; {
+		// A change may arrive behind the position that has been read, so the feed is regularly read from its
+		// start again.
 		if now := c.w.Env.Now(); from == nil || now-scanStarted > rescanInterval {
 			from, scanStarted = nil, now
 		}
+
 		b, err := c.refreshSettings(ctx)
 		if b == nil && err == nil {
 			return
@@ -103,11 +109,13 @@ func (c *bucketReplicator) run(ctx context.Context) {
 			itemsStarted = true
 			tasks.Go("copy items", c.replicateItems)
 		}
+
 		c.wakeItems.Unpark() // the destination may have changed
 		var idle bool
 		if err == nil {
 			from, idle, err = c.processChangePage(ctx, tasks, from)
 		}
+
 		if c.setError(err); err != nil && ctx.Err() == nil {
 			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
 		}
@@ -152,6 +160,7 @@ func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket,
 		err == nil && (b.ID != c.id || !assignment.IsAssignedHere(c.w.Env, c.w.Topology, b.ID)) {
 		return nil, nil
 	}
+
 	var hasFeed bool
 	if err == nil {
 		hasFeed, err = c.w.isChangeFeedEnabled(b.ID)
@@ -169,6 +178,7 @@ func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket,
 	if b.Replication == nil || err != nil {
 		return nil, err
 	}
+
 	if err := c.w.checkNotSuspended(*b.Replication); err != nil {
 		return nil, err
 	}
@@ -206,9 +216,11 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 	if err != nil {
 		return from, false, err
 	}
+
 	if len(page) == 0 && from == nil && c.isIdle() {
 		return nil, true, c.abortAllUploads(ctx, c.dest)
 	}
+
 	if len(page) > 0 {
 		// The page may hold changes made since the settings were read, for example just after versioning was
 		// enabled. They must not be replicated and acknowledged under the older settings.
@@ -220,9 +232,11 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 			return from, false, err
 		}
 	}
+
 	items, began := c.groupByKey(page), c.w.Env.Now()
 	for _, it := range items {
 		switch {
+		// Return regularly, so that the caller rereads the settings and the start of the feed.
 		case c.w.Env.Now()-began > rescanInterval:
 			return nil, false, nil
 		case it.changes[0].Kind == model.BackfillCursor:
@@ -347,10 +361,12 @@ func (c *bucketReplicator) recordResult(it keyChanges, err error) {
 		delete(c.failed, it.key)
 		return
 	}
+
 	delete(c.busy, it.key)
 	if !isUnsendable(err) {
 		c.failureStreak, c.lastErr = c.failureStreak+1, err
 	}
+
 	f := c.failed[it.key]
 	if f == nil {
 		f = &keyFailure{}
@@ -366,6 +382,7 @@ func (c *bucketReplicator) ackCompleted(ctx context.Context) error {
 	done := c.done
 	c.done = nil
 	c.lock.Unlock()
+
 	for page := range slices.Chunk(done, 1000) {
 		if err := c.w.Changes.AckChanges(ctx, c.id, bucket.Replicator, page); err != nil {
 			c.lock.Lock()
@@ -374,6 +391,7 @@ func (c *bucketReplicator) ackCompleted(ctx context.Context) error {
 			return err
 		}
 	}
+
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	for _, change := range done {

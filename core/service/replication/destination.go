@@ -107,10 +107,12 @@ func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucke
 	old := c.dest
 	c.b = *b
 	c.lock.Unlock()
+
 	sameTarget := old != nil && old.target == *b.Replication
 	if sameTarget && old.source == featuresOf(b) && c.w.Env.Now()-old.probedAt < probeInterval && !c.mustProbe {
 		return nil
 	}
+
 	dest, err := c.w.probe(ctx, *b.Replication, featuresOf(b))
 	if err != nil {
 		return err
@@ -118,6 +120,7 @@ func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucke
 	if sameTarget && !c.mustProbe {
 		dest.observations = old.observations
 	}
+
 	c.lock.Lock()
 	c.dest, c.mustProbe = dest, false
 	c.lock.Unlock()
@@ -135,6 +138,7 @@ func (w *Worker) checkDestination(ctx context.Context, b *bucket.Bucket, to buck
 	if err != nil {
 		return err
 	}
+
 	key := to.Prefix + probeName(b.ID)
 	id, err := dest.CreateUpload(ctx, key, http.Header{})
 	if s3client.IsUnsupported(err) {
@@ -142,17 +146,20 @@ func (w *Worker) checkDestination(ctx context.Context, b *bucket.Bucket, to buck
 	} else if err != nil {
 		return err
 	}
+
 	local, err := w.Objects.ListUploads(ctx, b.ID, key, "", "", "", 1000)
 	for page := local; err == nil && page.Truncated; {
 		page, err = w.Objects.ListUploads(ctx, b.ID, key, "", page.NextKey, page.NextUpload, 1000)
 		local.Uploads = append(local.Uploads, page.Uploads...)
 	}
+
 	if abortErr := dest.AbortUpload(ctx, key, id); abortErr != nil {
 		w.Env.Warn("failed to abort the test upload at the replication destination", "bucket", b.Name, "err", abortErr)
 	}
 	if err != nil {
 		return fmt.Errorf("list the uploads of the source bucket: %w", err)
 	}
+
 	for _, up := range local.Uploads {
 		if up.ID.String() == id {
 			return errSameBucket

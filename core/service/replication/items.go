@@ -57,6 +57,7 @@ func (c *bucketReplicator) replicateItems(ctx context.Context) error {
 		if pause > 0 && failures == 0 {
 			c.awaitItemChanges(ctx, max(compareAt-c.w.Env.Now(), time.Hour))
 		}
+
 		c.lock.Lock()
 		to := c.b.Replication
 		if to == nil || *to != target {
@@ -66,17 +67,23 @@ func (c *bucketReplicator) replicateItems(ctx context.Context) error {
 			c.itemsSince = c.w.Env.Wall()
 		}
 		c.lock.Unlock()
+
 		if pause = pollInterval; to == nil || to.K2VEndpoint == "" {
 			failures = 0
 			c.finishItemPass()
 			continue
 		}
+
+		// The progress describes one destination. It is also discarded regularly, which forces a full
+		// comparison.
 		if *to != target || c.w.Env.Now() > compareAt {
 			target, progress, compareAt = *to, map[string]*partitionProgress{}, c.w.Env.Now()+itemCompareInterval
 		}
+
 		c.w.markActive(c)
 		began := c.w.Env.Wall()
 		err := c.syncChangedPartitions(ctx, c.w.DialItems(target, suspendableClient{c.w, target}), progress)
+
 		c.lock.Lock()
 		if err == nil {
 			c.items, c.itemsSince, failures = ItemStatus{SyncedAt: began.UnixMilli()}, began, 0
@@ -134,12 +141,14 @@ func (c *bucketReplicator) syncChangedPartitions(ctx context.Context, dest Remot
 	if err != nil {
 		return err
 	}
+
 	changed := slices.DeleteFunc(all, func(v k2v.PartitionVersion) bool {
 		if progress[v.PK] == nil {
 			progress[v.PK] = &partitionProgress{}
 		}
 		return progress[v.PK].version == v.Version
 	})
+
 	return rt.Each(ctx, c.w.Env, "copy items", 4, len(changed), func(ctx context.Context, i int) error {
 		if err := c.w.job.WaitWhilePaused(ctx); err != nil {
 			return err
@@ -171,6 +180,7 @@ func (c *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, 
 		}
 		marker, more = changes.Marker, changes.More
 	}
+
 	if !incremental {
 		if err := c.comparePartition(ctx, dest, pk); err != nil {
 			return err
@@ -193,6 +203,8 @@ func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItem
 			return err
 		}
 	}
+
+	// Deletions are found from the destination's keys, because this side may have purged their tombstones.
 	for start, more := "", true; more; more = start != "" {
 		keys, next, err := dest.ListSortKeys(ctx, pk, start)
 		if start = next; err != nil {
@@ -206,6 +218,7 @@ func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItem
 		if err != nil {
 			return err
 		}
+
 		var deleted []k2v.Item
 		for i, f := range found {
 			if len(f.Items) == 0 {

@@ -34,6 +34,7 @@ func (c *bucketReplicator) checkKeyName(ctx context.Context, dest *destination, 
 	if strings.Contains(key, "//") || strings.HasPrefix(dest.target.Prefix, "/") {
 		probes = append(probes, dest.target.Prefix+name+"//key")
 	}
+
 	for _, probe := range probes {
 		if dest.plain {
 			return errMergedKey
@@ -54,15 +55,18 @@ func (d *destination) storesLiterally(ctx context.Context, key string) (literal 
 		return false, err
 	}
 	defer d.keyProbes.Release(1)
+
 	literal, known := d.literal[key]
 	if known {
 		return literal, nil
 	}
+
 	const emptyMD5 = "1B2M2Y8AsgTpgAmY7PhCfg=="
 	stored, err := d.Put(ctx, key, http.Header{"Content-Md5": {emptyMD5}}, http.NoBody, 0)
 	if err != nil {
 		return false, err
 	}
+
 	page, err := d.List(ctx, key, "")
 	literal = slices.ContainsFunc(page.Versions, func(v s3client.Version) bool { return v.Key == key })
 	if err == nil && literal { // some stores repeat the requested prefix in their listings
@@ -72,6 +76,7 @@ func (d *destination) storesLiterally(ctx context.Context, key string) (literal 
 			err = nil
 		}
 	}
+
 	if deleteErr := d.Delete(ctx, key, stored.Version); !s3client.IsPermanentError(deleteErr) {
 		err = errors.Join(err, deleteErr) // a destination that forbids deletions keeps the empty object
 	}

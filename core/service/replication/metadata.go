@@ -61,6 +61,7 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 		d.noTags.Store(true)
 		err = nil
 	}
+
 	if d.noTags.Load() && len(want) > 0 {
 		d.noteOmitted("tags")
 	}

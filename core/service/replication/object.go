@@ -79,6 +79,7 @@ func (c *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k
 	if err != nil && !s3client.IsNotFound(err) {
 		return copied, false, err
 	}
+
 	info, err := c.w.Objects.Head(ctx, c.id, k, "")
 	switch {
 	case errors.Is(err, object.ErrNoSuchKey) && (!found || !dest.target.Deletions):
@@ -92,6 +93,7 @@ func (c *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k
 	case found && s3client.HasOpaqueETag(h):
 		dest.opaqueETags.Store(true)
 	}
+
 	o, err := c.w.Objects.Get(ctx, c.id, k, object.GetOptions{})
 	if errors.Is(err, object.ErrNoSuchKey) {
 		return copied, false, nil // a later change reports the deletion
@@ -107,6 +109,7 @@ func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *
 	info := o.Info()
 	h := replicatedHeaders(&info)
 	tags := object.TaggingOf(info.Headers)
+
 	// Only content and a type: the response to the upload confirms the whole object.
 	simple := len(h) == 1 && tags == "" && info.Parts == 0 && info.Lock == object.LockState{}
 	dest.recordSourceVersion(h, &info)
@@ -116,6 +119,7 @@ func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *
 	if dest.locks {
 		setLockHeaders(h, info.Lock, c.w.Env.Wall())
 	}
+
 	err := c.uploadObject(ctx, dest, o, h)
 	if s3client.IsUnsupported(err) && h.Get(object.HeaderTagging) != "" {
 		dest.noTags.Store(true)
@@ -140,6 +144,7 @@ func (c *bucketReplicator) confirmObject(ctx context.Context, dest *destination,
 	if err != nil {
 		return err
 	}
+
 	if !hasSameContent(info, h, size) {
 		// Stores also differ in how they derive the ETag of a multipart upload from those of its parts.
 		if size != info.Size || h.Get(headerSourceVersion) != "" || info.Parts == 0 && !s3client.HasOpaqueETag(h) {
@@ -147,6 +152,7 @@ func (c *bucketReplicator) confirmObject(ctx context.Context, dest *destination,
 		}
 		dest.opaqueETags.Store(true)
 	}
+
 	for name, values := range replicatedHeaders(info) { //det:ok noteOmitted sorts
 		if h.Get(name) != "" || values[0] == "" {
 			continue
@@ -156,6 +162,7 @@ func (c *bucketReplicator) confirmObject(ctx context.Context, dest *destination,
 		}
 		dest.noteOmitted(name)
 	}
+
 	var id string
 	if dest.versions {
 		id = h.Get("X-Amz-Version-Id")
@@ -176,11 +183,13 @@ func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, 
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
 	}
+
 	body, err := o.Open(rpc.WithPriority(ctx, rpc.Background), 0, info.Size)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	key := dest.target.Prefix + string(info.Key)
 	stored, err := dest.Put(ctx, key, h, c.w.paceBody(ctx, body), info.Size)
 	if err == nil && stored.ETag != info.ETag {

@@ -55,10 +55,12 @@ func (c *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinatio
 	if err != nil {
 		return err
 	}
+
 	err = c.finishUpload(ctx, dest, o, record, up)
 	if record.WithMD5 || !errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts) {
 		return err
 	}
+
 	// The parts' ETags do not confirm them, so start again and let the destination check each part.
 	dest.opaqueETags.Store(true)
 	dest.recordSourceVersion(h, &info)
@@ -81,6 +83,7 @@ func (c *bucketReplicator) finishUpload(ctx context.Context, dest *destination, 
 		}
 		off += p.Size
 	}
+
 	if !record.WithMD5 {
 		if err := up.VerifyResumedParts(func() (string, error) { return info.ETag, nil }); err != nil {
 			return err
@@ -109,6 +112,7 @@ func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o 
 		}
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum.Sum(nil)))
 	}
+
 	body, err := o.Open(ctx, off, size)
 	if err != nil {
 		return part, err
@@ -134,6 +138,7 @@ func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 	if err != nil || up == nil {
 		return nil, nil, err
 	}
+
 	if up.Version != info.Version || up.To != dest.target.String() || dest.plain {
 		return nil, nil, c.abortUpload(ctx, dest, info.Key, up)
 	}
@@ -183,6 +188,7 @@ func (c *bucketReplicator) abortAllUploads(ctx context.Context, dest *destinatio
 		})
 		return err
 	})
+
 	for i := range uploads {
 		if err == nil {
 			err = c.abortUpload(ctx, dest, object.Key(keys[i][len(prefix):]), &uploads[i])

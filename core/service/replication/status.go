@@ -69,18 +69,22 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 		c.refreshItemStatus(ctx)
 		s = c.localStatus()
 	}
+
 	hasFeed, err := w.isChangeFeedEnabled(q.Bucket)
 	if err != nil {
 		return nil, err
 	}
+
 	s.Backfilling = s.Backfilling || !hasFeed // the backfill has not started yet
 	if s.Backlog, err = w.Changes.ChangeBacklog(ctx, q.Bucket, bucket.Replicator); err != nil {
 		return nil, err
 	}
+
 	page, _, err := w.Changes.ListChanges(ctx, q.Bucket, bucket.Replicator, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	seen := map[object.Key]bool{}
 	for _, change := range page {
 		if s.Since == 0 {
@@ -107,6 +111,7 @@ func (c *bucketReplicator) localStatus() *Status {
 	if c.err != nil {
 		s.Error = c.err.Error()
 	}
+
 	if c.dest != nil {
 		for _, lost := range []struct {
 			what string

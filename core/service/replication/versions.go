@@ -76,12 +76,14 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 		}
 		s.deleted = s.deleted || removes
 	}
+
 	slices.SortFunc(s.targets, func(a, b string) int {
 		return strings.Compare(object.VersionRank(b), object.VersionRank(a))
 	})
 	if err := s.scanDestination(ctx); err != nil {
 		return err
 	}
+
 	for _, v := range slices.Backward(s.missing) {
 		if err := s.replicateVersion(ctx, v); err != nil {
 			return err
@@ -115,6 +117,7 @@ func (s *versionReconciler) scanDestination(ctx context.Context) error {
 			break
 		}
 	}
+
 	if s.matched && len(s.anonymous) == 0 {
 		return nil
 	}
@@ -155,9 +158,12 @@ func (s *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.V
 	if s.fullScan || s.changed[object.NullVersion] || target == "" || target > s.rank {
 		return page, nil
 	}
+
 	lo, hi := 0, len(page)
 	for mid := hi - 1; lo < hi; mid = (lo + hi) / 2 {
 		at := mid
+
+		// A delete marker does not reveal its source, so probe the nearest newer version instead.
 		for at > lo && page[at].IsDeleteMarker() {
 			at--
 		}
@@ -212,6 +218,7 @@ func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+
 	sourceID := v.header.Get(headerSourceVersion)
 	if sourceID == "" {
 		if !hasRoomForSourceVersion(v.header) {
@@ -219,6 +226,7 @@ func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
 		}
 		return nil
 	}
+
 	at, err := s.source.findVersion(ctx, sourceID)
 	if err != nil {
 		return err
@@ -229,6 +237,7 @@ func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	} else if at < 0 {
 		err = s.applyLaterDeletion(ctx, v, sourceID)
 	}
+
 	if err = s.deferRefusal(err); err != nil || at < 0 {
 		return err
 	}
@@ -242,6 +251,7 @@ func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	for s.rank != "" && object.VersionRank(s.nextTarget()) > s.rank {
 		delete(s.changed, s.nextTarget())
 	}
+
 	s.source.advancePast(sourceID)
 	s.rank = cmp.Or(object.VersionRank(sourceID), s.rank)
 	return nil
@@ -281,6 +291,7 @@ func (s *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 			return err
 		}
 	}
+
 	if newest {
 		s.missing = between
 	}
@@ -307,6 +318,7 @@ func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 				return i, &info, nil
 			}
 		}
+
 		if adjacent && (!c.Marker || s.dest.target.Deletions) {
 			break
 		}
@@ -361,6 +373,7 @@ func (s *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		}
 		return s.dest.Delete(ctx, s.key, "")
 	}
+
 	o, err := s.c.w.Objects.Get(ctx, s.c.id, s.source.key, object.GetOptions{Version: v.Version})
 	if isVersionGone(err) {
 		return nil // a later change reports the deletion
@@ -368,6 +381,7 @@ func (s *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 		return err
 	}
 	defer o.Close()
+
 	info := o.Info()
 	if of := replicatedFrom(&info); of != "" && !s.dest.plain {
 		// The version was itself replicated. With two-way replication, the destination may hold its original.

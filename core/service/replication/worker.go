@@ -133,10 +133,12 @@ func (w *Worker) SetDestination(ctx context.Context, b bucket.Bucket, to *bucket
 			return fmt.Errorf("%w: %s cannot be used: %v", bucket.ErrInvalidReplication, to, err)
 		}
 	}
+
 	if err := w.Buckets.SetReplication(ctx, b, to); err != nil {
 		return err
 	}
 	defer w.job.Wake()
+
 	hasFeed, err := w.isChangeFeedEnabled(b.ID)
 	if err != nil || to == nil || !hasFeed {
 		return err // without a feed, the bucket's replicator starts the backfill
@@ -203,10 +205,12 @@ func (w *Worker) startReplicators() error {
 	for _, c := range running {
 		c.wake()
 	}
+
 	all, err := w.Buckets.BucketsWithFeeds()
 	if err != nil {
 		return err
 	}
+
 	var failed []error
 	for i := range all {
 		if w.replicatorFor(all[i].ID) != nil {

@@ -157,6 +157,7 @@ func (p *Coordinator) handleRestart(ctx context.Context, from rt.NodeID, _ *stru
 	if _, err := p.handleCheck(ctx, from, nil); err != nil {
 		return nil, err
 	}
+
 	d, err := p.RequestStop(ctx, []rt.NodeID{c.Env.Self()}, true)
 	if err == nil && d.Stops.IsZero() {
 		c.Env.Info("restarting", "asked by", c.Cluster.Describe(from))

@@ -28,6 +28,7 @@ func countDistinct(copies []copyResult) (distinct, needed int) {
 			positions[c.Data][c.Position] = true
 		}
 	}
+
 	best := Redundancy{Copies: full}
 	for _, c := range copies {
 		fragments := len(positions[c.Data])
@@ -59,6 +60,7 @@ func (w *verification) sampleDecoding(ctx context.Context, o *pendingObject, h b
 		w.Report.Decoded > 0 && w.Env.Rand("verify").IntN(decodeOneIn) != 0 {
 		return
 	}
+
 	ctx, cancel := w.Env.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	switch err := w.Blocks.Fetcher.VerifyFragments(ctx, h); {

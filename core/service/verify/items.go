@@ -78,12 +78,14 @@ func (w *verification) verifyNextItems(ctx context.Context) error {
 		w.items.pending = false
 		return nil
 	}
+
 	if err := w.rereadLaggingItems(ctx, items); err != nil {
 		return err
 	}
 	for _, item := range items {
 		w.tallyItem(item)
 	}
+
 	if w.items.tries, w.items.pending = 0, next != nil; next != nil {
 		w.NextItem = *next
 	} else if len(items) > 0 {
@@ -100,20 +102,24 @@ func (w *verification) readNextItems(ctx context.Context) (items []*inspectedIte
 	if w.NextItem.SK != "" {
 		keys.Limit = 1 // a large partition key would use up the batch, and the others would be read in vain
 	}
+
 	index, err := w.Items.ReadIndex(ctx, w.At.ID, keys)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	wanted := make([]k2v.InspectRange, len(index.Partitions))
 	for i, p := range index.Partitions {
 		if wanted[i].PK = p.PK; p.PK == w.NextItem.PK {
 			wanted[i].Start = w.NextItem.SK
 		}
 	}
+
 	ranges, err := w.inspectItemRanges(ctx, wanted)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, r := range ranges {
 		if !r.view.ReadSet().HasReadQuorum(func(node rt.NodeID) bool { _, ok := r.pages[node]; return ok }) {
 			return nil, nil, fmt.Errorf("too few replicas of the K2V partition key %.80q responded", r.PK)
@@ -125,10 +131,14 @@ func (w *verification) readNextItems(ctx context.Context) (items []*inspectedIte
 		for _, sk := range sorts {
 			items = append(items, r.collectItem(sk))
 		}
+
+		// The position is a single pair of keys, so the batch must end at the first partition key that is
+		// incomplete.
 		if more {
 			return items, &itemMarker{r.PK, rest}, nil
 		}
 	}
+
 	if index.More {
 		next = &itemMarker{PK: index.Next}
 	}
@@ -189,12 +199,14 @@ func (w *verification) rereadLaggingItems(ctx context.Context, items []*inspecte
 			wanted = append(wanted, k2v.InspectRange{PK: item.PK, Start: item.SK, Single: true})
 		}
 	}
+
 	if len(lagging) == 0 {
 		return nil
 	}
 	if err := w.Env.Sleep(ctx, min(wait, settleTime)); err != nil {
 		return err
 	}
+
 	ranges, err := w.inspectItemRanges(ctx, wanted)
 	for i, r := range ranges {
 		maps.Copy(lagging[i].copies, r.collectItem(r.Start).copies)
@@ -232,16 +244,19 @@ func (w *verification) tallyItem(item *inspectedItem) {
 		}
 		return n
 	}
+
 	worst := item.copyStates(k2v.LiveValue{}) // every readable copy covers the zero value
 	if len(item.values) == 0 && (count(worst, copyIntact) > 0 || count(worst, copyCorrupt) == 0) {
 		return
 	}
+
 	for _, v := range item.values {
 		if states := item.copyStates(v); count(states, copyIntact) < count(worst, copyIntact) {
 			worst = states
 		}
 		w.Counted, w.Report.Bytes = w.Counted+v.Bytes, w.Report.Bytes+v.Bytes
 	}
+
 	tally := &pendingObject{redundancy: Redundancy{Copies: w.Report.Replicas, Zones: w.Report.Replicas}}
 	w.tallyCopies(tally, worst)
 	w.Report.addObject(ObjectRedundancy{Bucket: w.At.Name, PartitionKey: item.PK, Key: item.SK,
@@ -261,13 +276,16 @@ func (w *verification) inspectItemRanges(ctx context.Context, wanted []k2v.Inspe
 			assigned[node] = append(assigned[node], i)
 		}
 	}
+
 	nodes := slices.SortedFunc(maps.Keys(assigned), rt.NodeID.Compare)
 	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !w.Cluster.Reaches(node) })
 	if len(nodes) == 0 {
 		return ranges, ctx.Err()
 	}
+
 	calls, cancel := w.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
 	defer cancel()
+
 	lock := w.Env.NewLock()
 	err := rt.Each(calls, w.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
 		node, req := nodes[i], &inspectItemsRequest{Bucket: w.At.ID}
@@ -280,11 +298,15 @@ func (w *verification) inspectItemRanges(ctx context.Context, wanted []k2v.Inspe
 		}
 		lock.Lock()
 		defer lock.Unlock()
+
+		// The response comes from another node, so its length is not trusted.
 		for j, page := range resp.Pages[:min(len(resp.Pages), len(req.Ranges))] {
 			ranges[assigned[node][j]].pages[node] = page
 		}
 		return nil
 	})
+
+	// A failed node only lacks its pages. The caller decides whether the remaining replicas suffice.
 	if err != nil {
 		w.Env.Warn("a node failed to read its K2V items for a verification", "err", err)
 	}

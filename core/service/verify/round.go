@@ -38,6 +38,7 @@ func (w *verification) verifyNextBatch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	batch := w.nextBatch()
 	requests := map[rt.NodeID]*inspectRequest{}
 	for _, node := range view.Targets() {
@@ -46,6 +47,7 @@ func (w *verification) verifyNextBatch(ctx context.Context) error {
 			requests[node].Objects = append(requests[node].Objects, o.Request)
 		}
 	}
+
 	results := w.inspectReplicas(ctx, requests)
 	var hashes []block.Hash
 	var owners []*pendingObject
@@ -103,6 +105,7 @@ func majorityContent(copies []copyResult) (content inspect.Result, found bool) {
 			most, content = n, c.Content
 		}
 	}
+
 	for i, c := range copies {
 		if c.State == copyIntact && !reflect.DeepEqual(c.Content, content) {
 			copies[i].State = copyCorrupt
@@ -136,6 +139,7 @@ func (w *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, ow
 			requests[node].Blocks = append(requests[node].Blocks, h)
 		}
 	}
+
 	results := w.inspectReplicas(ctx, requests)
 	for i, o := range owners {
 		copies := results.popNextPerNode(replicas[i])
@@ -155,6 +159,7 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 			n, zones[w.Cluster.Zone(c.node)] = n+1, true
 		}
 	}
+
 	distinct, needed := countDistinct(copies)
 	o.redundancy = o.redundancy.limitedBy(Redundancy{Copies: distinct, Zones: len(zones), Needed: needed})
 	for _, c := range copies {

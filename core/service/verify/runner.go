@@ -112,6 +112,7 @@ func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, e
 	if wait := r.resumeAt - r.Env.Now(); wait > 0 {
 		return wait, nil
 	}
+
 	objects, bytes := w.Report.Objects, w.Report.Bytes
 	more, err := w.advance(ctx)
 	if err != nil {
@@ -120,6 +121,7 @@ func (r *verificationRunner) runStep(ctx context.Context) (rest time.Duration, e
 	if !more {
 		return 0, r.publishAndEnd(ctx, w)
 	}
+
 	_, err = r.runIfCurrent(ctx, w, func() error {
 		r.latest.Store(w.Report.clone())
 		r.job.AddDone(w.Report.Objects - objects)
@@ -183,6 +185,7 @@ func (r *verificationRunner) resumeSaved() error {
 	if err := w.collectRemainingBuckets(); err != nil {
 		return err
 	}
+
 	if after := w.After; w.At.Name != "" {
 		w.next, w.items.pending = &after, true
 	}

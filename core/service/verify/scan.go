@@ -60,6 +60,7 @@ func (v *Verifier) ScanUnreadable(ctx context.Context, from ScanPosition) (*Unre
 	if c.Layout == nil {
 		return nil, fmt.Errorf("%w: %s", membership.ErrNoLayout, c.Missing)
 	}
+
 	w := &verification{Verifier: v, result: &UnreadablePage{}}
 	w.Report, w.At.Name = &Report{Replicas: c.Layout.Params.Replicas}, from.Bucket
 	if err := w.collectRemainingBuckets(); err != nil {
@@ -91,6 +92,7 @@ func (v *Verifier) ScanUnreadable(ctx context.Context, from ScanPosition) (*Unre
 			}
 			continue
 		}
+
 		if len(w.page) > 0 && w.page[0].firstLoss != nil { // its other blocks make no difference
 			w.page[0].done = true
 			w.addFinishedToReport()

@@ -60,6 +60,7 @@ func (v *Verifier) updateUnresolved(ctx context.Context, r *Report, raw []byte) 
 	if err != nil { // must not keep the new report from being published
 		v.Env.Warn("cannot read an earlier verification report", "err", err)
 	}
+
 	written := ""
 	if r.Verdict == Unreadable {
 		written = unreadableFile(r)
@@ -67,6 +68,7 @@ func (v *Verifier) updateUnresolved(ctx context.Context, r *Report, raw []byte) 
 			return err
 		}
 	}
+
 	for _, old := range earlier {
 		if name := unreadableFile(old); name != written && r.supersedes(old) {
 			if err := v.Buckets.WriteFile(ctx, name, nil); err != nil {

@@ -97,6 +97,7 @@ func (v *Verifier) BeginVerification(ctx context.Context, name string, full bool
 	if err := v.Buckets.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
+
 	w := &verification{Verifier: v, spot: !full, deadline: v.Env.Now() + spotCheckTime}
 	w.Report = &Report{Cluster: hex.EncodeToString(c.ID), Node: v.Cluster.Describe(v.Env.Self()),
 		Bucket: name, Started: v.Env.Wall().UTC(), Replicas: c.Layout.Params.Replicas}
@@ -106,6 +107,7 @@ func (v *Verifier) BeginVerification(ctx context.Context, name string, full bool
 	if name != "" && len(w.remaining) == 0 {
 		return nil, fmt.Errorf("bucket %.80q: %w", name, bucket.ErrNoSuchBucket)
 	}
+
 	begun, r := w.Report.clone(), v.spotRunner
 	if full {
 		w.Total, r = v.countObjects(ctx, w.remaining), v.fullRunner

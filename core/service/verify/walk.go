@@ -156,6 +156,7 @@ func (w *verification) listNextPage(ctx context.Context) error {
 	if err != nil {
 		return w.handleListError(ctx, err)
 	}
+
 	w.next, w.tries = nil, 0
 	var wait time.Duration
 	for _, v := range page.Versions {
@@ -174,6 +175,7 @@ func (w *verification) listNextPage(ctx context.Context) error {
 		}
 		w.page, wait = append(w.page, o), max(wait, settleTime-w.Env.Wall().Sub(v.Written))
 	}
+
 	if page.Truncated {
 		w.next = &listMarker{page.NextKey, page.NextVersion}
 	} else if w.start != "" && !w.wrapped {

@@ -71,6 +71,7 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 	if err != nil {
 		return err
 	}
+
 	c := replicatedWrite{Payload: transfer.Payload{Hash: b.hash, Ref: row, Coded: b.ref.Coded},
 		owner: b.ref.Owner, pending: pending}
 
@@ -100,6 +101,7 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 			return err
 		}
 	}
+
 	c.Buffer, c.Slot = b.buf, b.slot
 	s.Links.ResizeSlot(b.slot, len(c.Stored))
 	if s.Links.ShouldForward(b.slot, b.upload.opts.SingleBlock) {
@@ -130,6 +132,7 @@ func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (st
 	if err != nil {
 		return nil, true, err
 	}
+
 	plan := planWrite(view, writeLinks{replicas: view.Targets(), acceptsFragments: s.Links.AcceptsFragments})
 	if plan.k == 0 {
 		return nil, false, nil

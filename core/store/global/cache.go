@@ -40,6 +40,7 @@ func (d *RowCache[T]) ReadLocal(c *Client, t replica.Table[T], sort string) (v T
 		if !ok || err != nil {
 			return err
 		}
+
 		d.lock.Lock()
 		defer d.lock.Unlock()
 		known, ok := d.rows[sort]

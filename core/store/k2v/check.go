@@ -49,6 +49,7 @@ func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 		if raw == nil && sum.Progress.isEmpty() {
 			return // rows without values have no count record
 		}
+
 		local, err := codec.Load[localCount](raw, kindCount)
 		switch {
 		case raw == nil:
@@ -62,6 +63,8 @@ func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 		}
 		counted++ // an unreadable record is reported by CheckRecord
 	}
+
+	// The rows of a partition key are adjacent, so its count is complete when the next key begins.
 	r.items.Each(kvr, func(at replica.Address, v itemRow) bool {
 		if !bytes.Equal(pk, at.PK) {
 			end()
@@ -72,6 +75,8 @@ func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 		return true
 	})
 	end()
+
+	// The scan above cannot find a count whose items are all gone.
 	records := 0
 	kvr.Ascend(prefixCount, kv.PrefixEnd(prefixCount), func(_, raw []byte) bool {
 		local, err := codec.Load[localCount](raw, kindCount)

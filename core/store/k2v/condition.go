@@ -125,6 +125,7 @@ func (t *conditionalWrite) checkCondition(f *table.FetchResult) (err error) {
 	if err := checkToken(t.Seen, seen, latest); err != nil {
 		return err
 	}
+
 	after, _ := state.Write(conditionalActor, 0, t.Seen, crdt.DVVSValue{ID: t.Request})
 	switch {
 	case state.HasWrite(t.Request):

@@ -49,6 +49,7 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 		}
 		return nil
 	}
+
 	// Check the pending proposals first, so that a proposal decided in the meantime is found among the items.
 	err := table.EachProposedRow(s.tables, s.rows.items, func(at replica.Address, row itemRow) {
 		resp.Live = resp.Live || bucketOf(at.PK) == req.Bucket && row.isLive()
@@ -56,12 +57,14 @@ func (s *Store) handleHasItems(ctx context.Context, _ rt.NodeID, req *hasItemsRe
 	if err != nil {
 		return nil, err
 	}
+
 	budget, pageRows := s.tables.NewScanBudget(), 4*s.tables.ScanLimits().RunRows
 	scanPage := func(context.Context) (err error) {
 		resp.Next, err = s.rows.items.WalkUnder(s.tables.Store, req.Bucket[:], resp.Next, pageRows, admit,
 			func(_ replica.Address, row itemRow) { resp.Live = resp.Live || statsOfItem(row.State).Entries > 0 })
 		return err
 	}
+
 	for more := true; more && !resp.Live; more = resp.Next != nil && !budget.Exhausted() {
 		if _, err := budget.RunRound(ctx, false, scanPage); err != nil {
 			return nil, err
@@ -107,6 +110,8 @@ func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID, from []byte) 
 // checkEmptyOnce makes one attempt of checkEmpty with the current layout. fails lists the nodes that failed.
 func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, from []byte) (next []byte,
 	fails []quorum.ReplicaFailure, err error) {
+	// A bucket's items may be in any partition, so every replica set needs a quorum. Each node is asked only
+	// once, and its reply counts in all of its sets.
 	var tallies []*quorum.Tally
 	var nodes []rt.NodeID
 	plans := map[rt.NodeID][]migration.Plan{}
@@ -122,11 +127,13 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, from []by
 			}
 		}
 	})
+
 	round := quorum.StartRound(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
 			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to], from})
 		})
 	defer round.Close()
+
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
@@ -137,10 +144,12 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, from []by
 		if v := reply.Value; reply.Err == nil && v.Next != nil && (next == nil || bytes.Compare(v.Next, next) < 0) {
 			next = v.Next
 		}
+
 		for _, t := range tallies {
 			t.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 		}
 	}
+
 	for _, t := range tallies {
 		if t.Verdict(false) != quorum.Acked {
 			s.quorum.CountFailure("read")

@@ -187,6 +187,7 @@ func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, jo
 	if !joined.State.Context().HasWritesNotIn(before.Context()) && statsOfItem(before) == statsOfItem(joined.State) {
 		return nil
 	}
+
 	tx.AfterCommit(func() { s.notifySubscribers(at) })
 	records := tx.Records()
 	key := prefixedKey(prefixCount, at.PK)
@@ -197,6 +198,7 @@ func (s *Store) onItemMerge(tx *replica.Tx, at replica.Address, old *itemRow, jo
 			return err
 		}
 	}
+
 	c := &local.Count
 	local.PK = cmp.Or(joined.PK, local.PK) // a row that holds only a ballot has no partition key
 	c.Progress = c.Progress.removeItem(before).addItem(joined.State)
@@ -366,6 +368,7 @@ func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, e
 	if err != nil || len(dirty) == 0 {
 		return nil, err
 	}
+
 	if len(dirty) == indexPageSize {
 		next = append(prefixedKey(prefixDirty, dirty[indexPageSize-1].pk), 0)
 	}
@@ -399,11 +402,13 @@ func (s *Store) sendCounts(ctx context.Context, dirty []dirtyCount) error {
 		}
 		return rows, nil
 	}
+
 	_, err := s.tables.WriteOne(ctx, table.Write{Subject: "k2v index of bucket " + b.String(), PK: b[:],
 		Items: []table.WriteItem{{Voted: stamped, Unvoted: true}}})
 	if err != nil {
 		return err
 	}
+
 	return s.store.Update(ctx, func(w kv.Writer) error {
 		for _, d := range dirty {
 			key := prefixedKey(prefixDirty, d.pk)

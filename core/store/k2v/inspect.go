@@ -84,11 +84,13 @@ func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage
 				return nil, err
 			}
 		}
+
 		for _, sk := range sorts {
 			if !q.Single && (items >= inspectItemsMax || dots >= inspectDotsMax || bytes >= inspectBytesMax) {
 				pages[i].More = true
 				break
 			}
+
 			c, ok, err := s.inspectItem(pk, sk)
 			if err != nil {
 				return nil, err
@@ -98,6 +100,7 @@ func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage
 			} else if !q.Single { // purged since it was listed; the entry keeps the page's position
 				pages[i].Copies = append(pages[i].Copies, ItemCopy{SK: sk})
 			}
+
 			items, dots = items+1, dots+len(c.Seen)+len(c.Live)
 			for _, v := range c.Live {
 				bytes += v.Bytes

@@ -125,6 +125,7 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]par
 			}
 			index[name], l.items = item, append(l.items, item)
 		}
+
 		if i == 0 {
 			l.initClock(item.tx)
 		}
@@ -133,6 +134,7 @@ func (l *localWriter) applyWrites(writes []wireWrite, done []writeResult) ([]par
 			return nil, err
 		}
 	}
+
 	// Each write advances the clock by at least a millisecond. Stop well before the horizon, beyond which the
 	// other replicas would refuse every write.
 	if l.now > stampToDotTime(l.clock.Horizon().Add(-hlc.StoredSkewMax/2)) {
@@ -172,10 +174,12 @@ func (l *localWriter) storeItems() (parts []partitionRows, err error) {
 				return nil, err
 			}
 		}
+
 		row, _, err := l.Store.rows.items.GetRow(&item.tx.Reader, sk)
 		if err != nil {
 			return nil, err
 		}
+
 		row.Value = slices.Clone(row.Value)
 		at, ok := index[string(item.pk)]
 		if !ok {

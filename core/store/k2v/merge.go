@@ -67,6 +67,7 @@ func (s *Store) batchMerges(parts []partitionRows) (all []*mergeCall, err error)
 		}
 		byPlace[name] = append(byPlace[name], p)
 	}
+
 	for _, name := range order {
 		for _, req := range splitIntoMessages(byPlace[name]) {
 			req.Plan = views[name].Plan()
@@ -139,10 +140,12 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 		tally.Add(s.env.Self(), quorum.WriteAnswer{Vote: quorum.Newest})
 		to = slices.DeleteFunc(to, func(n rt.NodeID) bool { return n == s.env.Self() })
 	}
+
 	round := quorum.StartRound(s.quorum, to, 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*mergeResponse, error) {
 			return methodMerge.Call(ctx, s.endpoint, to, req)
 		})
+
 	for reply := range round.Gather(ctx, 0, tally) {
 		vote := quorum.Newest
 		if reply.Err == nil && reply.Value.Syncing {

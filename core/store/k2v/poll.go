@@ -55,17 +55,22 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *waitingPoll, timeout 
 	if timeout < PollMin || timeout > PollMax {
 		return invalidf("timeout: %v; want %v to %v", timeout, PollMin, PollMax)
 	}
+
 	p.wake, p.client = s.env.NewWaiter(), limit.ClientFrom(ctx)
 	at, err := s.watchers.addPoll(pk, p)
 	if err != nil {
 		return err
 	}
 	defer s.watchers.removePoll(pk, p)
+
+	// The poll is registered before the first check, so that a change between a check and the wait is not
+	// missed.
 	for ends := s.env.Now() + timeout; ; {
 		done, err := false, s.renewSubscriptions(ctx, pk, at)
 		if err == nil {
 			done, err = check(ctx)
 		}
+
 		left := ends - s.env.Now()
 		switch {
 		case done || errors.Is(err, ErrInvalid) || errors.Is(err, ErrMarkerExpired):
@@ -77,6 +82,7 @@ func (s *Store) runPoll(ctx context.Context, pk []byte, p *waitingPoll, timeout 
 		case left <= 0:
 			return err
 		}
+
 		wctx, cancel := s.env.WithTimeout(ctx, min(left, watchRenewInterval))
 		if p.wake.Park(wctx) == nil {
 			s.env.Sometimes("k2v poll woken", true)
@@ -134,10 +140,12 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 		if err != nil {
 			return err
 		}
+
 		resp.Floor = gc.Watermark
 		if resp.Expired = !req.Marker.isInitial() && gc.Purged > req.Marker.Floor; resp.Expired {
 			return nil
 		}
+
 		resp.Cursor = s.currentCursor(r, req)
 		return s.eachPossiblyChangedRow(r, req, resp.Cursor, func(row replica.Row) bool {
 			var state crdt.DVVS
@@ -148,6 +156,7 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 			return failed == nil
 		})
 	})
+
 	if resp.Rows, resp.Truncated = page.sortedRows(), page.truncated; resp.Truncated {
 		resp.Upto, resp.Cursor = page.upto, journalCursor{}
 	}
@@ -175,13 +184,17 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r K
 			return changes, err
 		}
 	}
+
 	m = m.filterItems(r.containsKey)
 	floor := m.Floor
+
 	check := func(ctx context.Context) (bool, error) {
 		var next pollMarker
 		if changes.Items, next, changes.More, err = s.fetchChanges(ctx, itemPK(b, pk), r, m); err != nil {
 			return false, err
 		}
+		// Advance the marker even without changes, so that the next check does not cover the same writes
+		// again.
 		if len(changes.Items) == 0 && seen != "" && limit != PollNow {
 			m = next
 			return false, nil
@@ -189,10 +202,12 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r K
 		changes.Marker, err = next.encode()
 		return err == nil, err
 	}
+
 	if limit == PollNow {
 		_, err = check(ctx)
 		return changes, err
 	}
+
 	err = s.runPoll(ctx, itemPK(b, pk), &waitingPoll{matches: r.containsKey}, limit, check)
 	// Return a new marker even without changes, so that it keeps up with the GC watermark.
 	if errors.Is(err, ErrNoChanges) && m.Floor > floor {
@@ -209,6 +224,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 	if err != nil {
 		return nil, m, false, err
 	}
+
 	req := &changesRequest{PK: pk, Prefix: r.Prefix, Start: r.Start, End: r.End, Marker: m, Plan: view.Plan()}
 	found, expired, floor := map[string]crdt.DVVS{}, false, hlc.Stamp(0)
 	cursors := m.Cursors
@@ -229,6 +245,7 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 				fresh = append(fresh, seenItemOf(string(row.Sort), state.Context()))
 				found[string(row.Sort)] = found[string(row.Sort)].Join(state)
 			}
+
 			if !resp.Truncated {
 				resp.Upto = math.MaxUint64
 			}
@@ -242,12 +259,14 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 	if err != nil {
 		return nil, m, false, err
 	}
+
 	if m.isInitial() || !more { // otherwise the remaining items may include older deletions
 		next.Floor = max(m.Floor, floor)
 	}
 	if !more && len(next.Items) > 0 { // every replica has all writes up to the GC watermark
 		next = next.join(pollMarker{Clock: crdt.Context{{Node: crdt.AllNodes, Time: stampToDotTime(floor)}}})
 	}
+
 	next.Cursors = cursors
 	for _, sk := range sortedKeys(found) {
 		items = append(items, itemOf([]byte(sk), found[sk]))

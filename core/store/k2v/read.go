@@ -111,6 +111,7 @@ func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, sk
 	if q.Start, q.End = r.keyBounds(); q.End != nil && string(q.Start) >= string(q.End) {
 		return "", nil
 	}
+
 	scan := rangeScan{rest: q, start: r.Start}
 	for rounds := 0; ; rounds++ {
 		var part table.RangeResult[indexRow]
@@ -122,11 +123,13 @@ func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, sk
 		if !completed {
 			return scan.last, err
 		}
+
 		for i, sort := range part.Sorts {
 			if more, err := f(sort, part.Rows[i]); err != nil || !more {
 				return "", err
 			}
 		}
+
 		if part.Whole {
 			return "", nil
 		}

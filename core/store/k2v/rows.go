@@ -121,6 +121,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		},
 		SpaceHooks: replica.SpaceHooks[itemRow]{Data: itemRow.isLive, HasDataOf: itemRow.hasValuesOf},
 	})
+
 	rows.index = replica.Register(r, replica.TableDef[indexRow]{ID: replica.K2VIndex, Name: "k2v index",
 		Kind: kindIndex, Version: 1, PKLen: len(bucket.BucketID{}), Join: indexRow.Join,
 		ListHooks: replica.ListHooks[indexRow]{Live: func(r indexRow) bool { return !r.isEmpty() }},

@@ -141,6 +141,7 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 	if len(searches) > BatchMax {
 		return nil, invalidf("%d searches; at most %d", len(searches), BatchMax)
 	}
+
 	found, left := make([]SearchResult, len(searches)), AnswerMax
 	var open []*searchState
 	for i, q := range searches {
@@ -152,18 +153,21 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 				out: &found[i]})
 		}
 	}
+
 	budget := s.tables.NewScanBudget()
 	for rounds := 0; len(open) > 0; rounds++ {
 		parts, err := s.readSearchRound(ctx, open, budget, rounds)
 		if err != nil {
 			return nil, err
 		}
+
 		var rest []*searchState
 		for i, q := range open {
 			if parts == nil || !q.addPage(parts[i], &left) {
 				rest = append(rest, q)
 			}
 		}
+
 		if parts == nil || budget.Exhausted() {
 			rest = slices.DeleteFunc(rest, (*searchState).truncate)
 		}
@@ -186,12 +190,15 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []Search) ([]int, error) {
 	// the results are not returned, and must not abort the deletion halfway
 	ctx = context.WithValue(ctx, reserveKey{}, nil)
+
+	// index maps each open search to its position in the request, since finished searches drop out.
 	deleted := make([]int, len(searches))
 	wrote := false
 	index := make([]int, len(searches))
 	for i := range index {
 		index[i] = i
 	}
+
 	for open := searches; len(open) > 0; {
 		found, err := s.ReadBatch(ctx, b, open)
 		var writes []Write
@@ -201,17 +208,21 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 					Value: Value{Deleted: true}})
 			}
 		}
+
 		for len(writes) > 0 && err == nil {
 			n := min(len(writes), BatchMax)
 			wrote, err = true, s.InsertBatch(ctx, writes[:n])
 			writes = writes[n:]
 		}
+
+		// Once any deletion has been sent, the error must not claim that nothing has changed.
 		if err != nil {
 			if wrote {
 				err = quorum.WrapPartialFailure("deletions of a batch", err)
 			}
 			return deleted, err
 		}
+
 		var rest []Search
 		var at []int
 		for i, f := range found {

@@ -38,6 +38,7 @@ func ParseToken(token string) (crdt.Context, error) {
 	case len(b)%16 != 8 || len(b) > 8+16*tokenMax:
 		return nil, invalidf("causality token: %d bytes; want 8, and 16 for each node", len(b))
 	}
+
 	sum := binary.BigEndian.Uint64(b)
 	var c crdt.Context
 	for rest := b[8:]; len(rest) > 0; rest = rest[16:] {
@@ -48,6 +49,7 @@ func ParseToken(token string) (crdt.Context, error) {
 		sum ^= d.Node ^ d.Time
 		c = append(c, d)
 	}
+
 	if sum != 0 {
 		return nil, invalidf("causality token: wrong checksum; send it as it was received")
 	}

@@ -122,6 +122,7 @@ func (s *Store) notifySubscribers(at replica.Address) {
 	} else {
 		w.pks[string(at.PK)] = leases
 	}
+
 	var idle []rt.NodeID
 	for _, l := range leases {
 		if w.enqueueChange(l.node, at) {
@@ -129,6 +130,7 @@ func (s *Store) notifySubscribers(at replica.Address) {
 		}
 	}
 	w.lock.Unlock()
+
 	for _, node := range idle {
 		s.group.Go("k2v notify", func(ctx context.Context) error { return s.sendOutbox(ctx, node) })
 	}
@@ -142,6 +144,7 @@ func (w *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle 
 		box = &notificationOutbox{pending: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
 		w.out[node] = box
 	}
+
 	pk, sort := string(at.PK), string(at.Sort)
 	n := box.pending[pk]
 	if n == nil {
@@ -149,6 +152,7 @@ func (w *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle 
 		box.pending[pk], box.seen[pk] = n, map[string]bool{}
 		box.order = append(box.order, pk)
 	}
+
 	switch {
 	case n.All || box.seen[pk][sort]:
 	case len(n.Sorts) == notifyMax:
@@ -171,12 +175,14 @@ func (s *Store) sendOutbox(ctx context.Context, node rt.NodeID) error {
 			w.lock.Unlock()
 			return nil
 		}
+
 		pk := box.order[0]
 		n := box.pending[pk]
 		box.order = box.order[1:]
 		delete(box.pending, pk)
 		delete(box.seen, pk)
 		w.lock.Unlock()
+
 		nctx, cancel := s.env.WithTimeout(ctx, notifyTimeout)
 		_, err := methodNotify.Call(nctx, s.endpoint, node, n)
 		cancel()
@@ -272,6 +278,7 @@ func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partition
 		return err
 	}
 	defer at.renew.Unlock()
+
 	if at.renewed > 0 && s.env.Now()-at.renewed < watchRenewInterval {
 		return nil
 	}
@@ -279,6 +286,7 @@ func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partition
 	if err != nil {
 		return err
 	}
+
 	now := s.env.Now()
 	err = callReadQuorum(ctx, s, view, nil, "watch", func(ctx context.Context, to rt.NodeID) (*watchResponse, error) {
 		return methodWatch.Call(ctx, s.endpoint, to, &watchRequest{PK: pk})
@@ -299,6 +307,7 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, m
 	set := view.ReadSet()
 	round := quorum.StartRound(s.quorum, s.topology.Nearest(set.Nodes), 0, replica.ReadTimeout, call)
 	defer round.Close()
+
 	tally := quorum.NewReadTally(set.ForReads())
 	count := func(reply quorum.Reply[R]) {
 		if reply.Err == nil {
@@ -309,6 +318,7 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, m
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
+
 	for reply := range round.Gather(ctx, 0, tally) {
 		count(reply)
 	}
@@ -316,6 +326,7 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, m
 		s.quorum.CountFailure("k2v_poll")
 		return tally.QuorumError(subject, s.topology.Describe, false)
 	}
+
 	for more != nil && more() {
 		reply, err := round.Next(ctx, pollGrace)
 		if err != nil {

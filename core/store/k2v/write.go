@@ -125,10 +125,12 @@ func (s *Store) selectNeededWrites(ctx context.Context, writes []Write) (needed 
 					Query: replica.Query{Name: fetchItem, Args: []byte(w.SK)}}})
 		}
 	}
+
 	needless, err := s.tables.FindNeedlessDeletions(ctx, deletions)
 	if err != nil {
 		return nil, err
 	}
+
 	for i, w := range writes {
 		if !w.Value.Deleted || !needless[0] {
 			needed = append(needed, i)

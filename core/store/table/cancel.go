@@ -35,6 +35,7 @@ func (c ConditionalWrite) withRevocableCallbacks(env rt.Env) (_ ConditionalWrite
 		}
 		return f()
 	}
+
 	check, makeRows := c.Check, c.Build
 	c.Check = func(f *FetchResult) error { return unlessRevoked(func() error { return check(f) }) }
 	c.Build = func(h replica.Head) (rows []replica.Row, err error) {

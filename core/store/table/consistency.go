@@ -121,6 +121,7 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 	if tally.Verdict(false) == quorum.Acked {
 		return true, nil
 	}
+
 	repairable := f.prunedCopy()
 	if len(repairable.rows) == 0 {
 		return true, nil
@@ -148,6 +149,7 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 				answer = quorum.WriteAnswer{Vote: quorum.Failed, Err: err}
 			}
 		}
+
 		if tally.Add(reply.Node, answer); tally.Verdict(true) == quorum.RetryNewer {
 			return false, nil
 		}
@@ -171,6 +173,7 @@ func (f *FetchResult) propagateDecidedRow() error {
 	if err != nil || len(rest) == len(f.view.Targets()) { // no replica has merged the decided row yet
 		return err
 	}
+
 	t, pk, replies := f.tables, f.pk, f.replies // the tasks must not read f, which continues to receive replies
 	for _, reply := range replies {
 		if !slices.Contains(rest, reply.Node) || !t.backgroundReads.TryAcquire(1) {
@@ -213,6 +216,7 @@ func (t *Tables) offerRepliedRows(ctx context.Context, pk []byte, replies []quor
 				keys = append(keys, replica.NewReader(nil, pk).KeyOf(row.Table, row.Sort))
 			}
 		}
+
 		if reply.Node == to || len(keys) == 0 {
 			continue
 		}
@@ -260,6 +264,7 @@ func (f *FetchResult) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, erro
 			tally.Add(reply.Node, quorum.WriteAnswer{Vote: quorum.Newest})
 		}
 	}
+
 	var rest []rt.NodeID
 	for _, node := range f.view.Targets() {
 		if !holds[node] {
@@ -278,11 +283,13 @@ func (f *FetchResult) isContainedIn(have []replica.Row) (bool, error) {
 	for _, row := range have {
 		values[rowKey{row.Table, string(row.Sort)}] = row.Value
 	}
+
 	for _, row := range f.sortedRows() {
 		s, err := f.tables.Store.Registry().Schema(row.Table)
 		if err != nil {
 			return false, err
 		}
+
 		value, ok := values[rowKey{row.Table, string(row.Sort)}]
 		switch {
 		case s.Derived() || s.BelowPurgeMark(row.Value, f.purged):

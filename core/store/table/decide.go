@@ -26,6 +26,7 @@ func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.P
 		}
 		return err
 	}
+
 	p, err := answerDespiteLoss(ctx, t, func() (replica.PaxosReply, error) {
 		return t.Store.HandlePaxosRequest(ctx, req, t.maxAcceptableStamp(req.StampFloor), read)
 	})

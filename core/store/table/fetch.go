@@ -315,6 +315,7 @@ func (f *FetchResult) joinRow(row replica.Row) error {
 		f.rows[key] = row
 		return nil
 	}
+
 	s, err := f.tables.Store.Registry().Schema(row.Table)
 	if err != nil {
 		return err
@@ -443,6 +444,7 @@ func (f *FetchResult) rowsMissingFrom(have []replica.Row) []replica.Row {
 			same++
 		}
 	}
+
 	if same == len(f.rows) {
 		return nil
 	}
@@ -450,6 +452,7 @@ func (f *FetchResult) rowsMissingFrom(have []replica.Row) []replica.Row {
 	for _, row := range have {
 		got[rowKey{row.Table, string(row.Sort)}] = row.Value
 	}
+
 	var lacks []replica.Row
 	for _, row := range f.sortedRows() {
 		v, ok := got[rowKey{row.Table, string(row.Sort)}]
@@ -505,6 +508,7 @@ func (f *FetchResult) readRepair(ctx context.Context) {
 		if len(rows) == 0 {
 			continue
 		}
+
 		t.env.Sometimes("read repair", true)
 		t.env.Count("table_read_repairs_total", 1)
 		req := &writeRequest{PK: f.pk, Items: [][]replica.Row{f.buildRepairBatch(rows)}, ReadRepair: true,

@@ -90,6 +90,7 @@ func (t *Tables) localHeartbeat() (p heartbeat, err error) {
 		latest = nil
 	}
 	l.lock.Unlock()
+
 	if latest != nil {
 		return *latest, nil
 	}
@@ -180,6 +181,7 @@ func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Du
 		}
 		return -1
 	}
+
 	for _, id := range set.Nodes {
 		since := at(id)
 		if since >= 0 && since+LeaseDuration > l.until &&
@@ -187,6 +189,7 @@ func (l *globalLease) tryRenew(set layout.QuorumSet, mine heartbeat, now time.Du
 			l.until = since + LeaseDuration
 		}
 	}
+
 	if now < l.until {
 		renewed, l.renewed = l.renewed, nil
 	}
@@ -227,10 +230,12 @@ func (t *Tables) CheckLease(d time.Duration) error {
 	if err != nil {
 		return err
 	}
+
 	mine, err := t.localHeartbeat()
 	if err != nil {
 		return err
 	}
+
 	l, now := t.lease, t.env.Now()
 	l.lock.Lock()
 	waiting := l.tryRenew(view.ReadSet(), mine, now)
@@ -239,6 +244,7 @@ func (t *Tables) CheckLease(d time.Duration) error {
 		err = l.leaseError(view.ReadSet())
 	}
 	l.lock.Unlock()
+
 	if waiting != nil {
 		waiting.Set(struct{}{}, nil)
 	}
@@ -256,20 +262,24 @@ func (l *globalLease) pendingRenewal(now time.Duration, retried bool) (renewed *
 	if lasts {
 		return nil, 0, nil
 	}
+
 	view, err := l.t.topology.GlobalView()
 	if err != nil {
 		return nil, 0, err
 	}
+
 	mine, err := l.t.localHeartbeat()
 	if err != nil {
 		return nil, 0, err
 	}
+
 	l.lock.Lock()
 	others := l.tryRenew(view.ReadSet(), mine, now)
 	if others != nil {
 		defer others.Set(struct{}{}, nil) // runs after the lock is released
 	}
 	defer l.lock.Unlock()
+
 	if now < l.until { // this node is a voter and forms a read quorum by itself
 		return nil, 0, nil
 	}
@@ -280,6 +290,7 @@ func (l *globalLease) pendingRenewal(now time.Duration, retried bool) (renewed *
 		l.connectVoters(view.ReadSet(), now)
 		left = l.lastConnect + leaseRetry - now
 	}
+
 	if l.renewed == nil {
 		l.renewed = rt.NewFuture[struct{}](l.t.env)
 	}
@@ -327,6 +338,7 @@ func (l *globalLease) run(ctx context.Context) error {
 		voters := slices.SortedFunc(maps.Keys(l.differs), rt.NodeID.Compare)
 		clear(l.differs)
 		l.lock.Unlock()
+
 		_ = rt.Each(ctx, l.t.env, "catch up with a voter", catchUpConcurrency, len(voters),
 			func(ctx context.Context, i int) error {
 				err := l.syncWithVoter(ctx, voters[i])
@@ -347,6 +359,7 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 	if err != nil {
 		return err
 	}
+
 	start, set := l.t.env.Now(), view.ReadSet()
 	source := migration.SourceRequirement{Fenced: view.Layout, Synced: set.Version, Step: view.Step,
 		Salvage: set.Salvage}
@@ -358,6 +371,7 @@ func (l *globalLease) syncWithVoter(ctx context.Context, voter rt.NodeID) error 
 	if err != nil {
 		return err
 	}
+
 	mine, err := l.t.localHeartbeat()
 	if err == nil {
 		l.markSynced(voter, start, set, mine)

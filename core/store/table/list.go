@@ -136,6 +136,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	}
 	id, _, _ := tab.Describe()
 	l := newListMerger(tab, q, all, t.scan.RunRows)
+
 	for queries := l.nextQueries(); queries != nil; queries = l.nextQueries() {
 		req := &pageRequest{Table: id, PK: q.PK, All: all, Queries: queries, Bytes: RoundBytes(l.rounds)}
 		var answers [][]replicaPage
@@ -145,6 +146,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 			answers, err = t.fetchPages(ctx, req, q.Subject, opts)
 			return err
 		})
+
 		if completed {
 			err = l.mergeAnswers(answers)
 			t.env.Sometimes("a listing skipped dead rows by digest", !l.disputed && len(answers[0][0].runs) > 0)
@@ -163,6 +165,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 			l.truncate()
 		}
 	}
+
 	t.env.Sometimes("listing took a second round", l.rounds > 1)
 	t.env.Sometimes("a truncated page was empty", l.more && len(l.items) == 0)
 	return decodePage(l, decode)
@@ -194,6 +197,7 @@ func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page List
 			}
 		}
 	}
+
 	if page.More {
 		page.Next = l.next
 		if start, ok := l.next.startKey(); ok {
@@ -241,6 +245,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	if opts.Offline {
 		set = t.onlySelf(set)
 	}
+
+	// A read tally waits for set.Write replies, so that field selects the consistency. A monotonic read needs
+	// a write quorum to tell which rows already are on one.
 	nodes := t.topology.Nearest(set.Nodes)
 	switch opts.Consistency {
 	case Monotonic:
@@ -252,6 +259,7 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 	default:
 		set.Write = set.Read
 	}
+
 	round := quorum.StartRound(t.quorum, nodes, first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
 			if opts.Offline {
@@ -259,6 +267,7 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 			}
 			return methodListPage.Call(ctx, t.endpoint, to, &req)
 		})
+
 	tally, size := quorum.NewReadTally(set), 0
 	for reply := range round.Gather(ctx, hedgeDelay, tally) {
 		var got []replicaPage
@@ -273,6 +282,7 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
+
 	if tally.Verdict(false) != quorum.Acked {
 		round.Close()
 		return nil, nil, tally.Failures(), t.readQuorumError("list", subject, tally, round.Err())

@@ -95,12 +95,14 @@ func (l *listMerger) nextQueries() []pageQuery {
 			l.queried = append(l.queried, i)
 		}
 	}
+
 	if len(l.queried) == 0 {
 		// A replica that missed deletions spends its limit on rows that turn out to be dead.
 		live := l.max + 1 - len(l.items) + groupLiveGrowth*l.stale
 		return []pageQuery{{Start: l.lo, End: l.hi, PrefixLen: l.prefixLen, Delimiter: l.delim,
 			LiveLimit: live, DeadLimit: l.deadLimit, Runs: newRunPolicy(l.runRows, l.rangeDisputed)}}
 	}
+
 	asks := make([]pageQuery, len(l.queried))
 	for n, i := range l.queried {
 		it := &l.items[i]

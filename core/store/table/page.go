@@ -99,10 +99,12 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 	if err != nil {
 		return nil, err
 	}
+
 	open, err := t.pendingRows(s, req) // before the scan, so that a write decided in between is not missed
 	if err != nil {
 		return nil, err
 	}
+
 	var purged hlc.Stamp
 	view := func(scan func(kv.Reader) error) error {
 		return t.store.View(func(r kv.Reader) (err error) {
@@ -115,6 +117,7 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 			return scan(r)
 		})
 	}
+
 	limits := pageLimits{bytes: clampLimit(cmp.Or(req.Bytes, pageBytesMax), pageBytesMax), rowsPerTx: pageRowsPerTx}
 	resp, err := scanLocalPage(ctx, view, s, req, limits)
 	if err != nil {
@@ -160,6 +163,7 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 		return nil, fmt.Errorf("table %s: page of partition key %x, %d ranges: %w",
 			name, req.PK, len(req.Queries), replica.ErrMalformedRow)
 	}
+
 	resp := &pageResponse{Answers: make([]pageAnswer, len(req.Queries))}
 	left, dead := max.bytes, pageDeadLimit
 	for i, ask := range req.Queries {
@@ -167,6 +171,7 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 		if left <= 0 || dead <= 0 {
 			break
 		}
+
 		scan := newPageScan(s, req.PK, ask, req.All, pageLimits{left / (len(req.Queries) - i), max.rowsPerTx})
 		for !scan.done {
 			if err := ctx.Err(); err != nil {
@@ -176,6 +181,7 @@ func scanLocalPage(ctx context.Context, view readTxFunc, s replica.Schema, req *
 				return nil, err
 			}
 		}
+
 		scan.answer.Runs = scan.runs.finish()
 		resp.Answers[i] = scan.answer
 		left, dead = left-len(scan.answer.Rows)-scan.runs.size, dead-scan.dead
@@ -242,19 +248,24 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 			return p.skipTo(k, to)
 		}
 	}
+
 	var live bool
 	if p.row, live, p.err = p.schema.ProjectForListing(p.row[:0], stored); p.err != nil {
 		p.err = replica.WrapUnreadable(k, p.err)
 		return false
 	}
+
 	live = live || p.all
+	// The first row is always accepted, however large, so that every page makes progress.
 	if n := len(p.answer.Rows) + p.runs.size; n > 0 && n+len(sort)+len(p.row)+packOverheadMax > p.limits.bytes {
 		p.done = true
 		return false
 	}
+
 	if p.runs.absorbRow(p.answer.End, sort, p.row, !live && !p.schema.IsUnfinished(p.row)) {
 		return p.markExamined(sort, false) && p.continueAfter(k)
 	}
+
 	p.answer.Rows = packRow(p.answer.Rows, sort, p.row, live)
 	if p.answer.Count++; p.answer.Count == pageSampleRows {
 		p.preallocate()
@@ -262,9 +273,12 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 	if live {
 		p.live++
 	}
+
 	if !p.markExamined(sort, live) {
 		return false
 	}
+
+	// The other rows under a common prefix would not appear in the listing, so seek past them.
 	if group := commonPrefixLen(p.schema, p.query.PrefixLen, p.query.Delimiter, sort); live && group > 0 {
 		p.next = append(p.next, kv.PrefixEnd(k[:p.sortOffset+group])...)
 		return false

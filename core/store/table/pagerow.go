@@ -58,6 +58,7 @@ func unpackRows(packed []byte, count int) ([]pageRow, error) {
 			return nil, fmt.Errorf("page row %d of %d, at byte %d: %w", i, count, at, replica.ErrMalformedRow)
 		}
 	}
+
 	if len(rest) > 0 {
 		return nil, fmt.Errorf("page of %d rows: %d bytes left over: %w", count, len(rest), replica.ErrMalformedRow)
 	}
@@ -97,6 +98,8 @@ func (a pageAnswer) unpackAndCheck(ask pageQuery) (replicaPage, error) {
 	if err != nil {
 		return replicaPage{}, err
 	}
+
+	// The answer comes from another node, and the merge relies on its bounds.
 	inside := func(sort []byte) bool {
 		return bytes.Compare(sort, ask.Start) >= 0 && (ask.End == nil || bytes.Compare(sort, ask.End) < 0)
 	}
@@ -104,11 +107,13 @@ func (a pageAnswer) unpackAndCheck(ask pageQuery) (replicaPage, error) {
 	if out.whole {
 		out.end = nil
 	}
+
 	ok := out.end == nil || inside(out.end)
 	if n := len(rows); ok && n > 0 {
 		last := rows[n-1].sort
 		ok = inside(rows[0].sort) && inside(last) && (out.whole || bytes.Compare(last, out.end) <= 0)
 	}
+
 	for _, run := range a.Runs {
 		ok = ok && len(run.After) > 0 && inside(run.After) && (out.whole || bytes.Compare(run.After, out.end) < 0)
 	}

@@ -155,13 +155,16 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 	if len(req.PK) != pkLen {
 		return part, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, replica.ErrMalformedRow)
 	}
+
 	if *budget -= rangeOverhead; *budget < 0 && !first {
 		return part, nil
 	}
+
 	lo, hi := replica.NewReader(nil, req.PK).KeyBounds(id, req.Start, req.End)
 	runs := runBuilder{policy: req.Runs}
 	var last []byte
 	full, counted, skipped := false, 0, 0
+
 	visit := func(k, stored []byte) bool {
 		var row []byte
 		live := true
@@ -172,6 +175,7 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 			err = replica.WrapUnreadable(k, err)
 			return false
 		}
+
 		sort, size := k[rowkey.GroupLen+pkLen:], len(k)+len(row)
 		full = size+runs.size > *budget && (len(part.Rows) > 0 || !first) ||
 			counted >= clampLimit(req.Max, RangeMax) || skipped > pageRunsMax*req.Runs.Rows
@@ -190,11 +194,13 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		*budget, last = *budget-size, append(last[:0], sort...)
 		return true
 	}
+
 	if req.Reverse {
 		r.Descend(lo, hi, visit)
 	} else {
 		r.Ascend(lo, hi, visit)
 	}
+
 	if part.Runs = runs.finish(); part.Runs != nil {
 		part.End, *budget = last, *budget-runs.size-len(last)
 	}
@@ -227,10 +233,12 @@ func ReadRanges[T any](ctx context.Context, t *Tables, tab replica.Table[T], qs 
 		for i, q := range qs {
 			out[i].Rest = q
 		}
+
 		asks, err := t.batchRanges(tab.ID(), qs)
 		if err != nil {
 			return nil, err
 		}
+
 		fails, err := readRangesOnce(ctx, t, tab, asks, out)
 		if err == nil {
 			return out, nil
@@ -292,10 +300,13 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 		if err != nil {
 			return nil, err
 		}
+
+		// Ranges can share a message only if they agree in the plan, the Nearest option and the replicas.
 		set := fmt.Append(nil, view.Plan(), q.Nearest)
 		for _, n := range view.ReadSet().Nodes {
 			set = append(set, n[:]...)
 		}
+
 		req := rangeRequest{Table: id, PK: q.PK, Start: q.Start, End: q.End, Reverse: q.Reverse,
 			Max: RangeMax}
 		if q.Max > 0 {
@@ -304,15 +315,19 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 		if q.SkipDead {
 			req.Runs = newRunPolicy(t.scan.RunRows, q.disputed)
 		}
+
 		a := open[string(set)]
 		if a == nil || a.size+req.size() > rangesBytesMax || len(a.index) == rangesMax {
 			a = &rangesBatch{view: view, nearest: q.Nearest, subject: q.Subject}
 			open[string(set)], asks = a, append(asks, a)
 		}
+
 		a.index, a.size = append(a.index, i), a.size+req.size()
 		a.req.Ranges = append(a.req.Ranges, req)
 		a.req.Bytes = max(a.req.Bytes, cmp.Or(q.Bytes, pageBytesMax))
 	}
+
+	// The batches share the byte budget, so that the total does not grow with the number of replica sets.
 	for _, a := range asks {
 		a.req.Plan = a.view.Plan()
 		a.req.Bytes = max(a.req.Bytes/len(asks), rangesBytesMin)
@@ -330,6 +345,7 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 	if err != nil {
 		return fails, err
 	}
+
 	runs := make([][]deadRun, len(replies))
 	for n, at := range a.index {
 		parts := make([]quorum.Reply[*replica.FetchResponse], 0, len(replies))
@@ -344,12 +360,14 @@ func readRangesBatch[T any](ctx context.Context, t *Tables, tab replica.Table[T]
 			parts = append(parts, quorum.Reply[*replica.FetchResponse]{Node: reply.Node,
 				Value: &replica.FetchResponse{Rows: part.Rows, Purged: part.Purged}})
 		}
+
 		rest := out[at].Rest
 		rest.disputed = false
 		findDisputes(runs, func(_ int, after []byte) {
 			cut.lowerTo(after)
 			rest.disputed = true
 		})
+
 		t.env.Sometimes("a range read skipped dead rows by digest", !rest.disputed && len(runs[0]) > 0)
 		f := &FetchResult{tables: t, view: a.view, pk: a.req.Ranges[n].PK, subject: a.subject,
 			rows: map[rowKey]replica.Row{}, replies: parts, round: emptyRound(t)}
@@ -369,11 +387,13 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 	if a.nearest && !set.Salvage {
 		set, first, hedgeDelay = layout.QuorumSet{Nodes: set.Nodes, Write: 1}, 1, nearestHedgeDelay
 	}
+
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(set.Nodes), first, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*rangesResponse, error) {
 			return methodRanges.Call(ctx, t.endpoint, to, &a.req)
 		})
 	defer round.Close()
+
 	var replies []quorum.Reply[*rangesResponse]
 	tally := quorum.NewReadTally(set)
 	for reply := range round.Gather(ctx, hedgeDelay, tally) {
@@ -385,6 +405,7 @@ func (t *Tables) gatherRangeReplies(ctx context.Context, a *rangesBatch) ([]quor
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
+
 	if tally.Verdict(false) != quorum.Acked {
 		return nil, tally.Failures(), t.readQuorumError("read", a.subject, tally, round.Err())
 	}
@@ -434,6 +455,7 @@ func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q Ra
 		}
 		f.purged = max(f.purged, v.Purged)
 	}
+
 	if out.Sorts, out.Rows, err = DecodeRows(f, tab); err != nil {
 		return out, err
 	}

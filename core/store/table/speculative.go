@@ -74,6 +74,7 @@ func (t *Tables) EnableSpeculativeWrites(wait func(ctx context.Context, precondi
 		t.env.Sometimes("a row was there before its coordinator knew that it may be", true)
 		return nil
 	}
+
 	rpc.Handle(t.endpoint, methodSpeculative, func(ctx context.Context, from rt.NodeID,
 		req *speculativeRequest) (*writeResponse, error) {
 		var err error

@@ -110,6 +110,7 @@ func (t *Tables) confirmRead(pk []byte, check *readCheck) error {
 	if err != nil {
 		return fmt.Errorf("%w: %v", ErrPrecondition, err)
 	}
+
 	if !slices.Equal(digest, check.Digest) {
 		return fmt.Errorf("%w: the rows differ from those that the coordinator read", ErrPrecondition)
 	}

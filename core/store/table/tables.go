@@ -142,6 +142,7 @@ func New(c Config) *Tables {
 	if t.hasFeature == nil {
 		t.hasFeature = func(membership.Feature) bool { return false }
 	}
+
 	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}

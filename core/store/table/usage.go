@@ -79,6 +79,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 			return methodUsage.Call(ctx, t.endpoint, to, &req)
 		})
 	defer round.Close()
+
 	all := make([]merkle.Usage, len(req.Spans))
 	tally := quorum.NewReadTally(set.ForReads())
 	for reply := range round.Gather(ctx, 0, tally) {
@@ -94,6 +95,7 @@ func (t *Tables) usageOnce(ctx context.Context, v migration.View, subject string
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
 	}
+
 	if tally.Verdict(false) != quorum.Acked {
 		return nil, tally.Failures(), t.readQuorumError("read", subject, tally, round.Err())
 	}

@@ -128,12 +128,14 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	if req.origin() == replica.Coordinator { // any other write repairs what a read has found
 		t.noteRequest(ctx)
 	}
+
 	b := replica.Batch{PK: req.PK, Items: req.Items, Origin: req.origin(), Began: req.Began, Plan: req.Plan,
 		VoteAgain: req.VoteAgain, StampMax: t.maxAcceptableStamp(req.StampFloor)}
 	answers, err := t.mergeDespiteLoss(ctx, b)
 	if err != nil {
 		return nil, t.Repairer.ReportFutureStamp(from, err)
 	}
+
 	resp := &writeResponse{Answers: make([]wireAnswer, len(answers))}
 	for i, a := range answers {
 		resp.Answers[i] = wireAnswer{Vote: toWireVote(a.Vote), Head: a.Head}

@@ -32,11 +32,13 @@ func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subj
 		tallies = append(tallies, quorum.NewTally(v, false))
 		names = append(names, fmt.Sprintf("%s in partition %04x to %04x", subject, first, last))
 	})
+
 	req := &writeRequest{PK: replica.GlobalPK(), Items: [][]replica.Row{rows}, Plan: global.Plan()}
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(global.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
 		})
+
 	ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
@@ -44,6 +46,7 @@ func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subj
 			tally.Add(reply.Node, writeVoteOf(reply, 0))
 		}
 	}
+
 	round.FinishInBackground(req.size())
 	for i, tally := range tallies {
 		if tally.Verdict(false) != quorum.Acked {

@@ -48,6 +48,7 @@ func armKillPoint() {
 	if err != nil {
 		return
 	}
+
 	os.Remove(path)
 	var name string
 	var pass int64
@@ -55,6 +56,7 @@ func armKillPoint() {
 		fmt.Fprintf(os.Stderr, "%s: %v in %q\n", path, err, raw)
 		return
 	}
+
 	var passed atomic.Int64
 	err = failpoint.EnableCall(point.Every, func(at string) {
 		if at == name && passed.Add(1) == pass {
@@ -76,6 +78,7 @@ func slowDownSyncs() {
 	if err != nil {
 		return
 	}
+
 	delay, err := time.ParseDuration(string(raw))
 	if err == nil {
 		err = failpoint.EnableCall(point.Every, func(at string) {

@@ -114,6 +114,7 @@ func New(o Options) (*CertManager, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zapcore.EncoderConfig{MessageKey: "message",
 		NameKey: "of"}), zapcore.AddSync(o.Log), zap.WarnLevel))
 	c := &CertManager{waiting: limit.NewSemaphore(o.Env, waitingMax),
@@ -122,6 +123,7 @@ func New(o Options) (*CertManager, error) {
 		_, err := o.Allow(ctx, name)
 		return err
 	}
+
 	c.cache = certmagic.NewCache(certmagic.CacheOptions{Logger: log,
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return c.config, nil }})
 	c.config = certmagic.New(c.cache, certmagic.Config{Logger: log, Storage: &clusterStorage{files: o.Files},

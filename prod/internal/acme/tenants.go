@@ -52,6 +52,7 @@ func (l *tenantOrderLimiter) admitOrder(ctx context.Context, files certmagic.Sto
 	if err != nil || tenant == "" {
 		return err
 	}
+
 	cost := int(orderInterval.Seconds())
 	wait, ok := l.orders.Reserve("tenant "+tenant, cost, 0)
 	if ok && !renewal {
@@ -77,6 +78,7 @@ func (l *tenantOrderLimiter) reserveTenantName(ctx context.Context, files certma
 		return err
 	}
 	defer files.Unlock(ctx, namesFile)
+
 	var names []tenantNameRecord
 	raw, err := files.Load(ctx, namesFile)
 	if err == nil {
@@ -85,6 +87,7 @@ func (l *tenantOrderLimiter) reserveTenantName(ctx context.Context, files certma
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read %s: %w", namesFile, err)
 	}
+
 	now, own := l.Env.Wall(), 0
 	names = slices.DeleteFunc(names, func(n tenantNameRecord) bool { return now.Sub(n.Time).Abs() >= namesWindow })
 	for _, n := range names {
@@ -95,6 +98,7 @@ func (l *tenantOrderLimiter) reserveTenantName(ctx context.Context, files certma
 			own++
 		}
 	}
+
 	if len(names) >= l.MaxTenantNames || 2*own >= l.MaxTenantNames {
 		return fmt.Errorf("%s: certificates were ordered for %d new tenant host names within a week, %d of them "+
 			"for access key %s: wait, or raise acme.max_tenant_names", name, len(names), own, tenant)

@@ -50,6 +50,7 @@ func replaceFile(path string, temp *os.File, step func(name string) error, write
 	if err == nil {
 		err = SyncFile(temp)
 	}
+
 	err = errors.Join(err, temp.Close())
 	if err == nil {
 		err = step("synced")

@@ -34,10 +34,12 @@ func ReadKeyFile(path string) (keys []*Key, err error) {
 		return nil, fmt.Errorf("%w: %s is world-readable: run chmod o-r on it, and replace the key if it may "+
 			"have been exposed", ErrKeyFile, path)
 	}
+
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, line := range strings.Fields(string(raw)) {
 		secret, err := hex.DecodeString(line)
 		if err != nil || len(secret) != SecretSize || len(keys) == keysMax {
@@ -46,6 +48,7 @@ func ReadKeyFile(path string) (keys []*Key, err error) {
 		}
 		keys = append(keys, NewKey(secret))
 	}
+
 	if len(keys) == 0 {
 		return nil, fmt.Errorf("%w: %s is empty: generate a key with granary config keygen", ErrKeyFile, path)
 	}

@@ -43,6 +43,7 @@ func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client
 		h.Del(headerClass)
 		i.updateTally(m, func(t *tally) { t.addLostClass(class) })
 	}
+
 	tags, _, err := i.readSourceTags(ctx, m, v)
 	if len(tags) > 0 {
 		h.Set("X-Amz-Tagging", tags.String())
@@ -50,6 +51,7 @@ func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client
 	if err != nil || !m.locks {
 		return err
 	}
+
 	lock, err := i.readSourceLock(ctx, m, v)
 	if lock.Mode != "" {
 		h.Set("X-Amz-Object-Lock-Mode", lock.Mode)
@@ -130,10 +132,12 @@ func (i *Importer) syncLock(ctx context.Context, m *BucketTask, from, to *s3clie
 	if err != nil || want.Mode == "" && !want.LegalHold {
 		return "", err
 	}
+
 	have, err := m.To.ReadLock(ctx, to.Key, to.VersionId)
 	if err != nil {
 		return "", err
 	}
+
 	if want.LegalHold && !have.LegalHold {
 		if !repair {
 			return "no legal hold in the destination", nil
@@ -141,6 +145,7 @@ func (i *Importer) syncLock(ctx context.Context, m *BucketTask, from, to *s3clie
 			return "", err
 		}
 	}
+
 	shorter := have.RetainUntilDate.Before(want.RetainUntilDate)
 	switch weaker := want.Mode == modeCompliance && have.Mode != modeCompliance; {
 	case !shorter && !weaker:
@@ -165,14 +170,17 @@ func (i *Importer) syncTags(ctx context.Context, m *BucketTask, from, to *s3clie
 	if probed && !i.SyncTags {
 		return "", nil
 	}
+
 	want, known, err := i.readSourceTags(ctx, m, from)
 	if !known || !i.SyncTags {
 		return "", err
 	}
+
 	have, err := m.To.Tags(ctx, to.Key, to.VersionId)
 	for _, tags := range []tagging.Set{want, have} {
 		slices.SortFunc(tags, func(a, b tagging.Tag) int { return strings.Compare(a.Key, b.Key) })
 	}
+
 	switch {
 	case err != nil || slices.Equal(want, have):
 		return "", err

@@ -25,6 +25,7 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 	} else if err != nil {
 		return err
 	}
+
 	m.server = h.Get("Server")
 	m.versioning, err = m.remote.VersioningStatus(ctx)
 	switch {
@@ -35,6 +36,7 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 	case err != nil && !i.skipsSetting(propertyVersioning):
 		m.report.addOmission(propertyVersioning, "could not be read: %v", err)
 	}
+
 	if m.versions = !i.Latest; m.versions && i.Shared {
 		return ErrVersionedSource
 	}
@@ -85,6 +87,7 @@ func (i *Importer) checkDatesCanBeKept(ctx context.Context, m *BucketTask) error
 	} else if err != nil || i.ApplyRules {
 		return err
 	}
+
 	here, err := readSetting(ctx, m.To, &lifecycleSetting)
 	if err != nil {
 		return fmt.Errorf("check for lifecycle rules, which would act on the imported dates (--apply-rules "+
@@ -93,6 +96,7 @@ func (i *Importer) checkDatesCanBeKept(ctx context.Context, m *BucketTask) error
 	if !strings.Contains(here.canonical, "Expiration") {
 		return nil
 	}
+
 	if m.remote != nil { // equal rules were confirmed by an earlier run
 		there, err := readSetting(ctx, m.remote, &lifecycleSetting)
 		if err == nil && there.canonical == here.canonical {

@@ -51,10 +51,13 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		plan.missing = p.from
 		return plan, nil
 	}
+
 	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{},
 		sums: map[*s3client.Version]string{}, headers: map[*s3client.Version]map[string]string{},
 		sourceTwins: countTwins(p.from), destinationTwins: countTwins(p.to)}
 	sourceEnd, destinationEnd := 0, 0 // just after the last pair
+	// Match greedily and in order. The destination's versions cannot be reordered, so a copy counts only if
+	// it follows the previous one.
 	for s := range p.from {
 		for d := destinationEnd; d < len(p.to) && plan.copies[s] < 0; d++ {
 			if same, err := k.isCopy(ctx, s, d); err != nil {
@@ -65,6 +68,9 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 			}
 		}
 	}
+
+	// Versions can only be appended. A gap can therefore be filled only by copying everything from there on
+	// again.
 	plan.missing = p.from[sourceEnd:]
 	if plan.gaps > 0 && replace {
 		plan.missing = p.from[slices.Index(plan.copies, -1):]
@@ -72,6 +78,9 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 	if destinationEnd == len(p.to) {
 		return plan, nil
 	}
+
+	// The destination has further versions after the last match, so its current version may not be the
+	// source's.
 	last, current := len(p.from)-1, len(p.to)-1
 	if same, err := k.isCopy(ctx, last, current); err != nil || same {
 		plan.copies[last] = current
@@ -123,6 +132,7 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 	if from.Size != to.Size || from.IsDeleteMarker() != to.IsDeleteMarker() {
 		return false, nil
 	}
+
 	if k.m.dates && !keptDate(from).Equal(keptDate(to)) {
 		// A kept date identifies the source version. Without one, equal content must suffice.
 		imported, err := k.isImported(ctx, d)
@@ -130,6 +140,7 @@ func (k *keyMatcher) isCopy(ctx context.Context, s, d int) (bool, error) {
 			return false, err
 		}
 	}
+
 	if from.IsDeleteMarker() {
 		return true, nil
 	}
@@ -175,6 +186,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	if err != nil && !IsPermanentError(err) {
 		return err
 	}
+
 	i.job.AddDone(int64(len(p.from)))
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -196,6 +208,7 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 		reason = fmt.Sprintf("old versions missing in the destination: %d. --replace appends the history again "+
 			"from the first of them", plan.gaps)
 	}
+
 	if reason == "" {
 		return nil
 	}
@@ -216,6 +229,7 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	if len(p.from) == 0 {
 		return
 	}
+
 	r, t := &m.report, &m.tally
 	if t.keys++; p.unlisted {
 		t.unlistedKeys++
@@ -223,6 +237,7 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	if m.versions {
 		r.ExtraVersions += int64(len(p.to))
 	}
+
 	for s := range p.from {
 		from := &p.from[s]
 		r.Objects, r.Bytes = r.Objects+1, r.Bytes+from.Size
@@ -235,6 +250,7 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 		if m.versions {
 			r.ExtraVersions--
 		}
+
 		to := &p.to[plan.copies[s]]
 		if m.dates && !keptDate(from).Equal(keptDate(to)) && !m.mayBeClientWrite(to) {
 			t.otherDates++

@@ -102,6 +102,7 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 		i.job.AddDone(objectOverhead)
 		return m.To.PutDeleteMarker(ctx, v.Key, m.addDate(http.Header{}, v))
 	}
+
 	h, part, err := m.From.CopyParams(ctx, v)
 	if err == nil {
 		err = i.addAttributes(ctx, m, v, h)
@@ -109,6 +110,7 @@ func (i *Importer) copyVersion(ctx context.Context, m *BucketTask, p *keyVersion
 	if err != nil {
 		return err
 	}
+
 	var etag string
 	if part > 0 {
 		etag, err = i.copyParts(ctx, m, v, h, i.preconditions(*p), part)
@@ -149,12 +151,15 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 		up = &transfer.Upload{}
 		if up.ID, err = m.To.CreateUpload(ctx, v.Key, h); err == nil {
 			i.uploads.Store(m.To.Name+"/"+v.Key, up.ID)
+			// The label is stored as the part with the highest number, which the completed object omits. It
+			// tells a later run which content the upload is for.
 			_, err = m.To.PutPart(ctx, v.Key, up.ID, partsMax, nil, bytes.NewReader(label), int64(len(label)))
 		}
 	}
 	if err != nil {
 		return "", err
 	}
+
 	stored := false
 	for n, off := 1, int64(0); off < v.Size || off == 0; n, off = n+1, off+size {
 		want := min(size, v.Size-off)
@@ -173,13 +178,16 @@ func (i *Importer) copyParts(ctx context.Context, m *BucketTask, v *s3client.Ver
 		}
 		i.job.AddDone(want)
 	}
+
 	i.job.AddDone(objectOverhead)
+	// Parts from an earlier run were not read again, so the source may have changed since.
 	err = up.VerifyResumedParts(func() (string, error) { return m.From.ETag(ctx, v) })
 	if errors.Is(err, transfer.ErrStaleParts) {
 		return "", errors.Join(err, m.To.AbortUpload(ctx, v.Key, up.ID))
 	} else if err != nil {
 		return "", err
 	}
+
 	if err = m.To.CompleteUpload(ctx, v.Key, up.ID, condition, up.Parts); isPreconditionFailed(err) {
 		err = cmp.Or(m.To.AbortUpload(ctx, v.Key, up.ID), err)
 	}
@@ -206,6 +214,7 @@ func (i *Importer) findResumableUpload(ctx context.Context, m *BucketTask, key s
 		own, _ := i.uploads.Load(m.To.Name + "/" + key)
 		uploads = slices.DeleteFunc(uploads, func(id string) bool { return id != own })
 	}
+
 	for _, id := range uploads {
 		up, err := transfer.ResumeUpload(ctx, &m.To.Bucket, key, id)
 		if up != nil && up.Stored[partsMax].ETag == fmt.Sprintf("%x", md5.Sum(label)) {

@@ -54,6 +54,7 @@ func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error
 	if err != nil {
 		return err
 	}
+
 	var names []string
 	for _, e := range entries {
 		name := e.Name()
@@ -62,6 +63,7 @@ func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error
 		}
 		names = append(names, name)
 	}
+
 	slices.Sort(names) // in key order: a-b before a/b
 	for _, name := range names {
 		key := dir + name
@@ -71,6 +73,7 @@ func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error
 			}
 			continue
 		}
+
 		info, err := os.Stat(f.filePath(key))
 		if err != nil {
 			return err

@@ -84,12 +84,14 @@ func (g GarageAdminClient) get(ctx context.Context, call string, out any) error 
 	if err != nil {
 		return err
 	}
+
 	r.Header.Set("Authorization", "Bearer "+g.Token)
 	resp, err := g.HTTP.Do(r)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	body := json.NewDecoder(io.LimitReader(resp.Body, garageResponseMax))
 	if resp.StatusCode != http.StatusOK {
 		var errorBody struct{ Message string }

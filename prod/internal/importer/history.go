@@ -26,10 +26,12 @@ func orderHistory(ctx context.Context, from Source, listed []s3client.Version) (
 		seen[v.VersionId] = true
 		return repeated
 	})
+
 	for n := 0; n+1 < len(all) && all[n].VersionId == nullVersion &&
 		all[n+1].LastModified.Before(all[n].LastModified); n++ {
 		all[n], all[n+1] = all[n+1], all[n]
 	}
+
 	isCurrent := func(v s3client.Version) bool { return v.IsLatest }
 	if first := slices.IndexFunc(all, isCurrent); len(all) == 1 {
 		return all, nil
@@ -45,6 +47,7 @@ func orderHistory(ctx context.Context, from Source, listed []s3client.Version) (
 			return v.VersionId == cmp.Or(head.VersionId, nullVersion)
 		}
 	}
+
 	for n, v := range slices.Backward(all) {
 		if isCurrent(v) {
 			return append(slices.Delete(all, n, n+1), v), nil

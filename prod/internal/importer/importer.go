@@ -116,11 +116,14 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 			return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
 		}
 	}
+
 	if i.Prepared != nil {
 		if err := i.Prepared(); err != nil {
 			return nil, err
 		}
 	}
+
+	// The first pass copies nothing. It only measures the work, for the progress report.
 	var objects, cost atomic.Int64
 	i.beginPhase("scanning for missing objects", 0)
 	err := i.forEachKey(ctx, tasks, func(ctx context.Context, m *BucketTask, p keyVersions) error {
@@ -135,14 +138,17 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	if err != nil {
 		return nil, err
 	}
+
 	i.beginPhase("copying", cost.Load())
 	if err := i.forEachKey(ctx, tasks, i.syncKey); err != nil {
 		return nil, err
 	}
+
 	i.beginPhase("comparing", objects.Load())
 	if err := i.forEachKey(ctx, tasks, i.compareKey); err != nil {
 		return nil, err
 	}
+
 	receipts := make([]Report, len(tasks))
 	for n := range tasks {
 		if err := i.finishBucket(ctx, &tasks[n]); err != nil {

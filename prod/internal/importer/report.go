@@ -126,6 +126,7 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	if slices.Sort(t.lostClasses); len(t.lostClasses) > 0 {
 		r.addOmission(propertyClass, "objects of the classes %q have another class here", t.lostClasses)
 	}
+
 	if t.eventHolds {
 		r.addOmission(propertyLocks, "some versions have event holds, which granary does not support. Their copies "+
 			"are locked only until their current retain-until dates: place legal holds on them")
@@ -133,6 +134,7 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 	if t.tagsDenied {
 		r.addOmission(propertyTags, "the source denies reading object tags. Allow it, and add --sync-tags")
 	}
+
 	if earlier := t.stored - t.copied; earlier > 0 && m.remote != nil {
 		what := "headers and metadata"
 		if !i.SyncTags && !i.skips(propertyTags) {
@@ -140,6 +142,7 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 		}
 		r.addUnverified("the %s of objects that this run did not copy: %d", what, earlier)
 	}
+
 	if m.remote != nil {
 		r.addUnverified("object ACLs, and settings outside the S3 API such as quotas, which are never imported")
 	}

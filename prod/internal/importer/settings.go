@@ -63,6 +63,7 @@ func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...
 			s.name == settingRetention && !m.locks {
 			continue
 		}
+
 		var want settingDocument
 		err := retry(ctx, i.env, func() (err error) {
 			if want, err = readSetting(ctx, m.remote, &s); err != nil {
@@ -75,6 +76,7 @@ func (i *Importer) importSettings(ctx context.Context, m *BucketTask, stages ...
 		if err == nil && want.canonical == "" {
 			continue
 		}
+
 		if err := m.report.recordSetting(s.name, err); err != nil {
 			return err
 		}
@@ -102,6 +104,7 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 	if s.stage == never {
 		return refuse("it refers to accounts or services of the source: configure it here by hand")
 	}
+
 	if s.name == settingPolicy {
 		raw := renamePolicyBucket(want.raw, m.remote.Name, m.To.Name)
 		p, err := policy.Parse(m.To.Name, string(raw))
@@ -115,6 +118,7 @@ func (i *Importer) applySetting(ctx context.Context, m *BucketTask, s bucketSett
 			return err
 		}
 	}
+
 	have, err := readSetting(ctx, m.To, &s)
 	switch {
 	case err != nil || have.canonical == want.canonical:

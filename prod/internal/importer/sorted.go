@@ -72,6 +72,7 @@ func mergeRuns(runs []listing) listing {
 				return
 			}
 		}
+
 		for more && yield(left, leftErr) && leftErr == nil {
 			left, leftErr, more = nextLeft()
 		}
@@ -92,6 +93,7 @@ func (s *spillFile) writeRun(run listing) (err error) {
 			err = fmt.Errorf("sort the source's listing (TMPDIR selects the directory): %w", err)
 		}
 	}()
+
 	if s.file == nil {
 		if s.file, err = os.CreateTemp("", "granary-import-"); err != nil {
 			return err
@@ -100,6 +102,7 @@ func (s *spillFile) writeRun(run listing) (err error) {
 			return err
 		}
 	}
+
 	w := bufio.NewWriter(s.file)
 	encoder, count, start := gob.NewEncoder(w), 0, s.size
 	for v := range run {
@@ -108,12 +111,15 @@ func (s *spillFile) writeRun(run listing) (err error) {
 		}
 		count++
 	}
+
 	if err := w.Flush(); err != nil {
 		return err
 	}
 	if s.size, err = s.file.Seek(0, io.SeekCurrent); err != nil {
 		return err
 	}
+
+	// A gob stream starts with its type definitions, so each run needs its own encoder and decoder.
 	decoder := gob.NewDecoder(io.NewSectionReader(s.file, start, s.size-start))
 	s.runs = append(s.runs, func(yield func(s3client.Version, error) bool) {
 		for range count {

@@ -71,11 +71,13 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 				yield(s3client.Version{}, err)
 				return
 			}
+
 			for _, v := range page.Versions {
 				if !yield(v, nil) {
 					return
 				}
 			}
+
 			if key, id = page.NextKey, page.NextVersion; key == "" {
 				return
 			}
@@ -120,17 +122,20 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 			return nil, 0, err
 		}
 	}
+
 	h := http.Header{}
 	for _, name := range copiedHeaders {
 		if value := all.Get(name); value != "" && value != "aws-chunked" {
 			h.Set(name, value)
 		}
 	}
+
 	for name, values := range all {
 		if strings.HasPrefix(name, "X-Amz-Meta-") {
 			h[name] = values
 		}
 	}
+
 	switch {
 	case parts == 0 && v.Size <= putMax:
 		size = 0

@@ -91,6 +91,7 @@ func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
 		r.addUnverified(hidden + "it has not counted this bucket yet")
 		return nil
 	}
+
 	found, err := m.countSourceKeys(ctx)
 	if when := at.UTC().Format(time.RFC3339); counted > found && !i.skips(propertyCount) {
 		r.addOmission(propertyCount, "MinIO counted %d keys at %s, but only %d were found. Unless keys were deleted "+

@@ -66,6 +66,7 @@ func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error]
 			}
 		})
 	}
+
 	for w, err := range keys {
 		if err != nil {
 			cancel(err)
@@ -75,6 +76,7 @@ func (i *Importer) visitKeys(ctx context.Context, keys iter.Seq2[keyWork, error]
 		}
 		next <- w
 	}
+
 	close(next)
 	wg.Wait()
 	return context.Cause(ctx)
@@ -96,6 +98,7 @@ func groupByKey(all listing) iter.Seq2[[]s3client.Version, error] {
 				yield(nil, err)
 				return
 			}
+
 			if len(group) > 0 && v.Key != group[0].Key {
 				slices.Reverse(group)
 				if !yield(group, nil) {
@@ -105,6 +108,7 @@ func groupByKey(all listing) iter.Seq2[[]s3client.Version, error] {
 			}
 			group = append(group, v)
 		}
+
 		if len(group) > 0 {
 			slices.Reverse(group)
 			yield(group, nil)
@@ -119,6 +123,7 @@ func mergeListings(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[keyV
 		defer stopFrom()
 		nextTo, stopTo := iter.Pull2(to)
 		defer stopTo()
+
 		a, err, _ := nextFrom()
 		b, errTo, _ := nextTo()
 		for {
@@ -132,6 +137,8 @@ func mergeListings(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[keyV
 			if a == nil && b == nil {
 				return
 			}
+
+			// An exhausted listing is nil. If both have the same key, both advance.
 			var p keyVersions
 			if b == nil || a != nil && a[0].Key <= b[0].Key {
 				p.key, p.from = a[0].Key, a
@@ -145,6 +152,7 @@ func mergeListings(from, to iter.Seq2[[]s3client.Version, error]) iter.Seq2[keyV
 			if p.from != nil {
 				a, err, _ = nextFrom()
 			}
+
 			if !yield(p, nil) {
 				return
 			}

@@ -28,16 +28,19 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		slot := l.Limiter.Acquire(raw)
 		if slot == nil {
 			raw.Close()
 			continue
 		}
+
 		limitUnsentBytes(raw)
 		c := &slotConn{Conn: socket.WithRawSyscalls(raw), slot: slot, unread: newUnreadLimiter(raw)}
 		if !l.Proxies.isTrusted(addrOf(raw.RemoteAddr())) {
 			return c, nil
 		}
+
 		return proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE),
 			proxyproto.ValidateHeader(func(h *proxyproto.Header) error {
 				if addrOf(h.SourceAddr).IsValid() && !slot.Reassign(h.SourceAddr) {

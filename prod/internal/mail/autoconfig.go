@@ -168,6 +168,7 @@ func (h *webHandler) serveAutoconfig(w http.ResponseWriter, r *http.Request) boo
 	default:
 		return false
 	}
+
 	switch {
 	case h.IMAP == nil:
 		http.Error(w, "This server does not offer IMAP.", http.StatusNotFound)

@@ -93,6 +93,7 @@ func (d *localTransaction) Rcpt(to string, _ *smtp.RcptOptions) error {
 	if err != nil {
 		return s.countDeliveryResult(err)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.current.to = append(d.current.to, recipient{to, user})
@@ -122,15 +123,18 @@ func (s *Server) deliverToAll(ctx context.Context, e envelope, message []byte, r
 		return slices.Concat([]byte("Return-Path: <"+quoteAddress(e.from)+">\r\nDelivered-To: "+
 			quoteAddress(e.to[i].address)+"\r\n"+received), text)
 	}
+
 	users, delivered := make([]*mail.Recipient, len(e.to)), make([]bool, len(e.to))
 	for i, to := range e.to {
 		users[i] = to.user
 	}
+
 	err := s.Store.DeliverAll(ctx, users, tasks, func(i int) []byte { return withTrace(i, message) },
 		func(i int, err error) {
 			delivered[i] = err == nil
 			report(i, s.countDeliveryResult(err))
 		})
+
 	header := message[:mime.HeaderSize(message)]
 	for i, to := range e.to {
 		if delivered[i] {

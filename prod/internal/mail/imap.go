@@ -94,10 +94,12 @@ func runCancelableIO(ctx context.Context, setDeadline func(time.Time) error, tra
 		setDeadline(expiredDeadline)
 		close(interrupted)
 	})
+
 	err := transfer()
 	if stop() {
 		return err
 	}
+
 	<-interrupted
 	setDeadline(time.Time{})
 	if err != nil {

@@ -65,6 +65,7 @@ func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.
 	if err != nil {
 		return mail.MailboxInfo{}, err
 	}
+
 	existing = slices.DeleteFunc(existing, func(i mail.MailboxInfo) bool { return i.UIDValidity == 0 })
 	at := slices.IndexFunc(existing, func(i mail.MailboxInfo) bool {
 		return box.specialUse != "" &&
@@ -73,6 +74,7 @@ func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.
 	if at < 0 {
 		at = slices.IndexFunc(existing, func(i mail.MailboxInfo) bool { return i.Name == box.localName })
 	}
+
 	var info mail.MailboxInfo
 	if at >= 0 {
 		info = existing[at]
@@ -80,6 +82,7 @@ func (im *Importer) ensureMailbox(ctx context.Context, box sourceMailbox) (mail.
 	} else if info, err = im.To.CreateMailbox(ctx, box.localName, box.specialUse); err != nil {
 		return info, err
 	}
+
 	if info.Subscribed != box.subscribed {
 		err = im.To.Subscribe(ctx, info.Name, box.subscribed)
 	}
@@ -100,15 +103,20 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	if r.Messages = max(count, len(list)); len(list) < count {
 		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list), count))
 	}
+
 	info, err := im.ensureMailbox(ctx, box)
 	if err != nil {
 		return err
 	}
+
 	r.Mailbox = info.Name
 	views, err := im.To.SyncMailboxes(ctx, []mail.MailboxInfo{info})
 	if err != nil {
 		return err
 	}
+
+	// Messages are grouped by date and size, so that only those with a possible match need to be read and
+	// hashed.
 	existing := existingMessages{account: im.To, unhashed: map[dateAndSize][]mail.BlobID{},
 		sums: map[messageFingerprint]int{}, keywords: views[0].Keywords}
 	for _, m := range views[0].Messages.All() {
@@ -119,6 +127,7 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	if list, err = existing.selectPossiblyMissing(ctx, views[0].Messages.Slice(), list); err != nil {
 		return err
 	}
+
 	r.Present = listed - len(list)
 	for len(list) > 0 {
 		n, size := 0, int64(0)
@@ -140,6 +149,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 	if err != nil {
 		return err
 	}
+
 	var missing []mail.MessageToAppend
 	var size int64
 	for _, m := range list {
@@ -159,6 +169,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 			size += int64(len(body))
 		}
 	}
+
 	if len(missing) == 0 {
 		return nil
 	}
@@ -167,6 +178,7 @@ func (im *Importer) importBatch(ctx context.Context, list []sourceMessage, exist
 	if _, _, err := im.To.Append(ctx, r.Mailbox, missing...); err != nil {
 		return err
 	}
+
 	r.Copied, r.Bytes = r.Copied+len(missing), r.Bytes+size
 	im.Copied.Add(int64(len(missing)))
 	return nil
@@ -197,10 +209,12 @@ func (h *existingMessages) selectPossiblyMissing(ctx context.Context, local []ma
 		dateAndSize
 		id string
 	}
+
 	lacking := map[label]int{}
 	for _, m := range remote {
 		lacking[label{m.dateAndSize(), m.id}]++
 	}
+
 	for part := range slices.Chunk(local, 1000) {
 		blobs := make([]mail.BlobID, len(part))
 		for i, m := range part {
@@ -216,6 +230,7 @@ func (h *existingMessages) selectPossiblyMissing(ctx context.Context, local []ma
 			}
 		}
 	}
+
 	return slices.DeleteFunc(remote, func(m sourceMessage) bool {
 		return m.id != "" && lacking[label{m.dateAndSize(), m.id}] <= 0
 	}), nil
@@ -240,6 +255,7 @@ func (h *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body
 			h.sums[messageFingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
 		}
 	}
+
 	delete(h.unhashed, o)
 	c := messageFingerprint{o, sha256.Sum256(body)}
 	if h.sums[c] == 0 {

@@ -94,6 +94,7 @@ func (f *inflater) beginBlock() {
 		f.fail(io.EOF)
 		return
 	}
+
 	f.final = f.readBits(1) == 1
 	switch f.readBits(2) {
 	case 0:
@@ -148,6 +149,7 @@ func (f *inflater) readDynamicHuffmanCodes() {
 	for _, symbol := range order[:given] {
 		first[symbol] = f.readBits(3)
 	}
+
 	var lengths []int
 	for c := newHuffmanCode(first); len(lengths) < literals+distances && f.err == nil; {
 		switch symbol := f.readSymbol(c); {
@@ -163,6 +165,7 @@ func (f *inflater) readDynamicHuffmanCodes() {
 			f.fail(errDeflate)
 		}
 	}
+
 	if len(lengths) != literals+distances {
 		f.fail(errDeflate)
 		return

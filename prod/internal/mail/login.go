@@ -57,6 +57,7 @@ func (s *Server) logIn(ctx context.Context, protocol string, c remoteEnd, addres
 		e.Status, e.Error = http.StatusServiceUnavailable, "Unavailable"
 		s.Env.Warn("mail login could not be verified", "err", err)
 	}
+
 	s.Audit(e)
 	s.Env.Count("mail_logins_total", 1, "protocol", protocol, "status", strconv.Itoa(e.Status))
 	return account, err
@@ -70,10 +71,12 @@ func (s *Server) checkPassword(ctx context.Context, c remoteEnd, address, passwo
 		account, err = s.Store.Login(limit.WithClient(ctx, limit.Client{Address: client}), address, password)
 		return err
 	}
+
 	if isLocalConn(c) {
 		err = s.checkLocalPassword(ctx, address, verify)
 		return account, err
 	}
+
 	err = s.clientLimiter.attemptLogin(ctx, network, func() error {
 		user, _, err := s.loginFailureKey(limit.WithClient(ctx, limit.Client{Address: network}), address)
 		switch {
@@ -177,6 +180,7 @@ func (g *failedLoginLimiter) attemptLogin(ctx context.Context, client string, ch
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if _, ok := g.failures.Reserve(client, 0, 0); !ok {
 		return errTooManyFailures
 	}

@@ -41,6 +41,7 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+
 	tlsConfig := &tls.Config{ServerName: r.URL.Hostname(), MinVersion: tls.VersionTLS12}
 	var c *smtp.Client
 	switch {
@@ -55,6 +56,7 @@ func (r *Relay) dial(ctx context.Context, host string) (*smtp.Client, error) {
 		c.CommandTimeout, c.SubmissionTimeout = relayTimeout, storeTimeout
 		err = c.Hello(host)
 	}
+
 	if user := r.URL.User.Username(); err == nil && user != "" {
 		login := sasl.NewPlainClient("", user, r.Password)
 		if !c.SupportsAuth(sasl.Plain) {
@@ -124,6 +126,7 @@ func (r *relayTransaction) sendMessage(message []byte) error {
 	defer c.release()
 	defer c.Close()
 	defer time.AfterFunc(clientTimeout, func() { c.Close() }).Stop() // go-smtp sets no write deadline
+
 	w, err := c.Data()
 	if err != nil {
 		return err

@@ -149,12 +149,14 @@ func (s *Server) receiveMessage(client limit.Client, r io.Reader, handle func(co
 		}
 		pieces = append(pieces, piece)
 	}
+
 	switch {
 	case errors.Is(err, smtp.ErrTooLongLine):
 		return smtpError(554, 6, 0, "the message contains a line that is too long")
 	case err != io.EOF:
 		return err
 	}
+
 	message := bytes.Join(pieces, nil)
 	clear(pieces)
 	return s.runAsNodeTask(func(ctx context.Context) error { return handle(ctx, message) })

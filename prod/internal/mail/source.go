@@ -53,15 +53,18 @@ func OpenImportSource(ctx context.Context, u *url.URL, user, password string) (*
 	} else if config.IsLoopback(u.Host) {
 		dial = imapclient.DialInsecure
 	}
+
 	c, err := dial(u.Host, &imapclient.Options{TLSConfig: &tls.Config{ServerName: u.Hostname()}})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", u.Host, err)
 	}
+
 	s := &ImportSource{c, context.AfterFunc(ctx, func() { c.Close() })}
 	if err := c.Login(user, password).Wait(); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("log in to %s as %s: %w", u.Host, user, err)
 	}
+
 	// If the server advertises IMAP4rev2, the client library encodes mailbox names for it even though it was
 	// never enabled. Hide the capability.
 	if caps := c.Caps(); caps.Has(imap.CapIMAP4rev1) {
@@ -101,6 +104,7 @@ func (s *ImportSource) listMailboxes() (list []sourceMailbox, err error) {
 			prefix = spaces.Personal[0].Prefix
 		}
 	}
+
 	extended := caps.Has(imap.CapListExtended)
 	all, err := s.client.List("", "*", &imap.ListOptions{ReturnSubscribed: extended,
 		ReturnSpecialUse: extended && caps.Has(imap.CapSpecialUse)}).Collect()
@@ -161,6 +165,7 @@ func (s *ImportSource) listMessages(name string) (list []sourceMessage, count in
 	if err != nil || box.NumMessages == 0 {
 		return nil, 0, err
 	}
+
 	fetch := s.client.Fetch(imap.UIDSet{{Start: 1}}, &imap.FetchOptions{UID: true, Flags: true,
 		InternalDate: true, RFC822Size: true, BodySection: []*imap.FetchItemBodySection{{Peek: true,
 			Specifier: imap.PartSpecifierHeader, HeaderFields: []string{"Message-ID"}}}})
@@ -169,16 +174,19 @@ func (s *ImportSource) listMessages(name string) (list []sourceMessage, count in
 		if err != nil {
 			return nil, 0, errors.Join(err, fetch.Close())
 		}
+
 		var id string
 		for _, section := range m.BodySection {
 			id = messageID(section.Bytes)
 		}
+
 		var flags []string
 		for _, f := range m.Flags {
 			if !strings.EqualFold(string(f), `\Recent`) {
 				flags = append(flags, string(f))
 			}
 		}
+
 		if !m.InternalDate.IsZero() { // skip unsolicited flag updates caused by other clients
 			list = append(list, sourceMessage{m.UID, m.RFC822Size, m.InternalDate, mail.FlagsOf(flags...),
 				id})

@@ -172,6 +172,7 @@ func (u *submissionSession) Data(r io.Reader) error {
 		}()
 		r = strict
 	}
+
 	return s.toSMTPError(s.receiveMessage(client, r, func(ctx context.Context, message []byte) error {
 		if err := u.checkLogin(); err != nil {
 			return err
@@ -223,11 +224,13 @@ func originatorAddresses(message []byte) []*netmail.Address {
 	if err != nil || len(m.Header["From"]) != 1 {
 		return nil
 	}
+
 	for name := range m.Header {
 		if strings.ContainsAny(name, " \t") {
 			return nil
 		}
 	}
+
 	// the charset of display names is irrelevant
 	anyCharset := func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
 	parser := netmail.AddressParser{WordDecoder: &mime.WordDecoder{CharsetReader: anyCharset}}

@@ -119,6 +119,7 @@ func (h *webHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Body = http.MaxBytesReader(w, r.Body, formSizeMax); h.serveAutoconfig(w, r) {
 		return
 	}
+
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // an unknown address counts as remote
 	client, page, status := webClient{net.TCPAddrFromAddrPort(from)}, accountPage{WebConfig: h.WebConfig}, http.StatusOK
 	switch {
@@ -139,6 +140,7 @@ func (h *webHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return h.submitForm(ctx, client, r.PostForm, &page)
 		}))
 	}
+
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
 	accountPageTemplate.Execute(w, page)
@@ -179,14 +181,18 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 			return errSessionExpired
 		}
 	}
+
 	account, err := h.logIn(ctx, webProtocol, client, session.Address, session.Password)
 	if err != nil {
 		return err
 	}
 	defer account.Close()
+
+	// A device's password gives access to the mail, but must not be enough to change the account.
 	if !account.IsOwnerPassword(session.Password) {
 		return errDevicePassword
 	}
+
 	action := form.Get("action")
 	if action == "ChangePassword" {
 		// The holder of an open page can guess the password here, so this check is limited and logged like a login.
@@ -196,6 +202,7 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 		}
 		confirmed.Close()
 	}
+
 	if action != "" {
 		err = applyAction(ctx, account, &session, form, page)
 	}
@@ -203,6 +210,8 @@ func (h *webHandler) submitForm(ctx context.Context, client webClient, form url.
 		h.Audit(audit.Entry{API: webProtocol, From: client.addr.String(), Key: account.Address(), Verified: true,
 			Operation: action, Status: http.StatusOK})
 	}
+
+	// The page shows the settings even after a failed action.
 	if loadErr := page.loadSettings(ctx, account); loadErr != nil || errors.Is(err, mail.ErrPassword) {
 		return errors.Join(err, loadErr)
 	}

@@ -69,6 +69,7 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 		readFile(archive, "stsuser_mappings", &e.externalPolicies)); err != nil {
 		return nil, err
 	}
+
 	p := &Plan{}
 	memberships := map[string][]identity.KeyID{}
 	imported := map[identity.KeyID]bool{}
@@ -79,6 +80,7 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 			p.Entries, imported[k.ID] = append(p.Entries, k), true
 		}
 	}
+
 	for _, name := range sortedNames(e.groups) {
 		g := e.groups[name]
 		k, err := e.convertIdentity(identity.GroupID(name), name, e.groupPolicies[name].Policy, g.Status)
@@ -91,11 +93,13 @@ func Convert(archive *zip.Reader, now time.Time) (*Plan, error) {
 			memberships[member] = append(memberships[member], k.ID)
 		}
 	}
+
 	for _, name := range sortedNames(e.users) {
 		k, err := e.convertIdentity(identity.UserID(name), name, e.userPolicies[name].Policy, e.users[name].Status)
 		k.Groups = memberships[name]
 		add(k, err)
 	}
+
 	for _, name := range sortedNames(e.users) {
 		add(identity.Key{ID: identity.KeyID(name), Secret: e.users[name].SecretKey, Parent: identity.UserID(name)}, nil)
 	}
@@ -137,6 +141,7 @@ func (e *export) convertIdentity(id identity.KeyID, name, policies, status strin
 	if err := identity.CheckIdentityName(name); err != nil {
 		return k, err
 	}
+
 	var statements []map[string]json.RawMessage
 	for name := range strings.SplitSeq(policies, ",") {
 		p, ok := e.policies[strings.TrimSpace(name)]
@@ -148,6 +153,7 @@ func (e *export) convertIdentity(id identity.KeyID, name, policies, status strin
 			statements = append(statements, s)
 		}
 	}
+
 	if len(statements) == 0 {
 		return k, nil
 	}

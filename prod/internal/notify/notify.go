@@ -78,6 +78,7 @@ func (s *Sender) Send(ctx context.Context, rawURL string, m alert.Message) error
 		s.countCalls(rawURL, -1)
 		return fmt.Errorf("%s has not finished %d earlier deliveries", u.Host, callsMax)
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		err := guard(func() error {
@@ -90,6 +91,7 @@ func (s *Sender) Send(ctx context.Context, rawURL string, m alert.Message) error
 		s.countCalls(rawURL, -1)
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		return redact(err, u)
@@ -191,16 +193,19 @@ func (s *Sender) post(ctx context.Context, target string, m alert.Message) error
 	if err != nil {
 		return err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
+
 	r.Header.Set("Content-Type", "application/json")
 	resp, err := s.client.Do(r)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("the webhook responded with status %d", resp.StatusCode)
 	}
@@ -216,15 +221,18 @@ func redact(err error, u *url.URL) error {
 	if request := (*url.Error)(nil); errors.As(err, &request) {
 		err = request.Err
 	}
+
 	parts := append(strings.Split(u.Path, "/"), u.User.Username())
 	for _, values := range u.Query() {
 		parts = append(parts, values...)
 	}
+
 	// Shorter parts, such as "v1" or "no", keep no secret, and would match unrelated words.
 	parts = slices.DeleteFunc(parts, func(p string) bool { return len(p) < 4 })
 	if password, _ := u.User.Password(); password != "" {
 		parts = append(parts, password)
 	}
+
 	slices.SortFunc(parts, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	var pairs []string
 	for _, p := range parts {
@@ -233,6 +241,7 @@ func redact(err error, u *url.URL) error {
 			pairs = append(pairs, form, "***")
 		}
 	}
+
 	text := strings.NewReplacer(pairs...).Replace(err.Error())
 	text = strings.Map(func(r rune) rune { return max(r, ' ') }, text)
 	return fmt.Errorf("%.*s", errorTextMax, text)

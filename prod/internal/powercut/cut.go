@@ -161,6 +161,7 @@ func (h history) images(root *node) iter.Seq[image] {
 			if !yield(image{base, h.listFiles(root, ".", keep, nil)}) {
 				return
 			}
+
 			for _, u := range uncertainties {
 				for i, o := range u.outcomes {
 					part := "the content of"

@@ -256,6 +256,7 @@ func (r *Recording) readDir(path string, seen map[*node]bool) *version {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		r.t.Error(err)
 	}
+
 	v := &version{entries: map[string]*node{}}
 	for _, e := range entries {
 		child := filepath.Join(path, e.Name())

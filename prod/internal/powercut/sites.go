@@ -87,6 +87,7 @@ func findSites(tree fs.FS, verdicts map[string]string) ([]site, error) {
 		}
 		return err
 	})
+
 	for i, s := range f.sites {
 		f.sites[i].verdict = verdicts[s.name]
 	}
@@ -105,6 +106,7 @@ func (f *siteFinder) inspectFile(name string, file *ast.File) {
 	usesBolt := slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
 		return i.Path.Value == `"go.etcd.io/bbolt"`
 	})
+
 	for _, decl := range file.Decls {
 		scope := file.Name.Name
 		if fn, ok := decl.(*ast.FuncDecl); ok {

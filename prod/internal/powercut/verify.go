@@ -94,6 +94,7 @@ func (v verifier) checkCut(h history, p *promise) error {
 		if err := im.writeTo(v.root); err != nil {
 			v.t.Fatal(err)
 		}
+
 		if err := p.check(); err != nil {
 			var files strings.Builder
 			for _, f := range im.files {

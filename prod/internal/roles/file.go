@@ -74,6 +74,7 @@ func Parse(path string, raw []byte) (*ClusterDescription, error) {
 		p.addError(at, "invalid TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
 		return nil, p.joinErrors()
 	}
+
 	p.keys = keyPositions(raw)
 	f := &ClusterDescription{Params: layout.DefaultParams()}
 	p.parseParams(values, &f.Params)
@@ -152,6 +153,7 @@ func (p *parser) checkUnknownKeys() {
 				known = slices.Contains(nodeKeys, parts[2])
 			}
 		}
+
 		if !known {
 			p.addError(p.keys[name], "%s: unknown key; valid keys are %s", parts[len(parts)-1],
 				strings.Join(list, ", "))
@@ -185,6 +187,7 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 		}
 		*k.to = int(n)
 	}
+
 	if v, ok := values["tolerance"]; ok {
 		t, err := decodeTolerance(v)
 		if err != nil {
@@ -192,6 +195,7 @@ func (p *parser) parseParams(values map[string]any, out *layout.Params) {
 		}
 		out.Tolerance = int(t)
 	}
+
 	if n := out.Partitions; n&(n-1) != 0 {
 		p.addError(p.positionOf("partitions"), "partitions = %d: must be a power of two, such as %d or %d", n,
 			floorPowerOfTwo(n), 2*floorPowerOfTwo(n))
@@ -242,6 +246,7 @@ func (p *parser) parseNodes(values map[string]any, f *ClusterDescription) {
 	if len(list) == 0 {
 		p.addError(position{1, 1}, "no nodes: add a [[node]] table with name, zone and capacity for each node")
 	}
+
 	first := map[string]int{}
 	for i, v := range list {
 		where := fmt.Sprintf("node.%d", i)
@@ -265,6 +270,7 @@ func (p *parser) parseNode(where string, i int, table map[string]any) (n Node) {
 	if name, ok := table["name"].(string); ok && name != "" {
 		what = fmt.Sprintf("node %.40q", name)
 	}
+
 	text := func(key, remedy string) string {
 		v, ok := table[key]
 		s, isText := v.(string)
@@ -278,6 +284,7 @@ func (p *parser) parseNode(where string, i int, table map[string]any) (n Node) {
 		}
 		return s
 	}
+
 	n.Name = text("name", `add one, as in name = "celeri"`)
 	n.Zone = text("zone", `add its failure domain, as in zone = "neptune"`)
 	v, ok := table["capacity"]
@@ -285,6 +292,7 @@ func (p *parser) parseNode(where string, i int, table map[string]any) (n Node) {
 		p.addError(p.positionOf(where), `%s has no capacity: add one, as in capacity = "5T"; 0 is a gateway`, what)
 		return n
 	}
+
 	capacity, err := decodeCapacity(v)
 	if err != nil {
 		p.addError(p.positionOf(where+".capacity"), "%s: capacity: %v", what, err)
@@ -314,6 +322,7 @@ func decodeCapacity(v any) (uint64, error) {
 		return 0, fmt.Errorf("%.40s: expected a whole number of bytes, or a string such as \"500G\" or \"1.5T\"",
 			fmt.Sprint(v))
 	}
+
 	if size < 0 || size > layout.CapacityMax {
 		return 0, fmt.Errorf("%d: must be between 0 and %v bytes", int64(size), config.Size(layout.CapacityMax))
 	}

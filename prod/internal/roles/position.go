@@ -17,6 +17,7 @@ func keyPositions(raw []byte) map[string]position {
 			w.lines = append(w.lines, i+1)
 		}
 	}
+
 	w.p.Reset(raw)
 	prefix := ""
 	for w.p.NextExpression() {

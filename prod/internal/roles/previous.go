@@ -47,14 +47,17 @@ func ParsePreviousLayout(path string, raw []byte, f *ClusterDescription) (*layou
 		return nil, nil, fmt.Errorf("%s:%d:%d: %w; expected the output of granary layout simulate --json", path,
 			line, len(before)-bytes.LastIndexByte(before, '\n'), err)
 	}
+
 	v, err := t.toVersion(f)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w; expected the output of granary layout simulate --json", path, err)
 	}
+
 	names := map[rt.NodeID]string{}
 	for _, n := range t.Nodes {
 		names[layout.NodeIDFromName(n.Name)] = n.Name
 	}
+
 	for _, row := range t.Table {
 		for _, name := range row {
 			names[layout.NodeIDFromName(name)] = name
@@ -74,6 +77,7 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 	if t.isOtherCluster(f) {
 		return nil, errors.New("table: none of its nodes is in the description, so it belongs to another cluster")
 	}
+
 	v := &layout.Version{Number: max(t.Version, 1), Algorithm: layout.Algorithm, Split: t.Split}
 	v.Params = layout.Params{
 		Replicas: len(t.Table[0]), MinZones: t.MinZones, MinRegions: t.MinRegions, Partitions: len(t.Table),
@@ -82,6 +86,7 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 	if err != nil {
 		return nil, err
 	}
+
 	v.Params.Data = coded.Data
 	if v.Number > 1 {
 		v.Parent[0] = 1 // placeholder for an unknown parent
@@ -90,10 +95,12 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 		return nil, fmt.Errorf("table of %d partitions with %d nodes in the first: %w", len(t.Table),
 			len(t.Table[0]), err)
 	}
+
 	v.Roles = t.collectRoles(f)
 	if len(v.Roles) > layout.NodesMax {
 		return nil, fmt.Errorf("%d nodes exceed the maximum of %d", len(v.Roles), layout.NodesMax)
 	}
+
 	index := map[rt.NodeID]uint16{}
 	for i, r := range v.Roles {
 		if err := r.Validate(); err != nil {
@@ -101,6 +108,7 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 		}
 		index[r.Node] = uint16(i)
 	}
+
 	for p, row := range t.Table {
 		var entries []uint16
 		for _, name := range row {
@@ -116,6 +124,7 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 			v.Positions = append(v.Positions, byte(position)) // any numbering leads to the same moves
 		}
 	}
+
 	v.Size = uint64(layout.CapacityMax)
 	for i, load := range v.PartitionCounts() {
 		if load > 0 {
@@ -149,11 +158,13 @@ func (t *previousLayout) collectRoles(f *ClusterDescription) []layout.Role {
 	for _, n := range f.Nodes {
 		known[n.Name] = layout.Role{Zone: layout.NormalizeZoneName(n.Zone), Capacity: n.Capacity}
 	}
+
 	in := map[rt.NodeID]layout.Role{}
 	for _, n := range t.Nodes {
 		known[n.Name] = layout.Role{Zone: layout.NormalizeZoneName(n.Zone), Capacity: n.Capacity}
 		in[layout.NodeIDFromName(n.Name)] = known[n.Name]
 	}
+
 	for _, row := range t.Table {
 		for _, name := range row {
 			r, ok := known[name]
@@ -166,6 +177,7 @@ func (t *previousLayout) collectRoles(f *ClusterDescription) []layout.Role {
 			in[layout.NodeIDFromName(name)] = r
 		}
 	}
+
 	roles := make([]layout.Role, 0, len(in))
 	for id, r := range in {
 		r.Node = id

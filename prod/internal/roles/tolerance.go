@@ -19,16 +19,19 @@ func ParseTolerance(s string) (Tolerance, error) {
 		return 0, fmt.Errorf("tolerance %.40q: %s; expected a percentage such as 1%% or 0.25%%, or a fraction "+
 			"such as 0.01, up to %v", s, why, Tolerance(layout.ToleranceMax))
 	}
+
 	text, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
 	digits := 4
 	if percent {
 		text, digits = strings.TrimSpace(text), 2
 	}
+
 	whole, fraction, _ := strings.Cut(text, ".")
 	fraction = strings.TrimRight(fraction, "0")
 	if len(fraction) > digits {
 		return bad("finer than 0.01%")
 	}
+
 	n, err := strconv.ParseUint(whole+fraction+strings.Repeat("0", digits-len(fraction)), 10, 63)
 	switch {
 	case err != nil || whole == "":

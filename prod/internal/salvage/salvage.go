@@ -177,6 +177,7 @@ func writeBucket(ctx context.Context, out *destination, name string, objects *mo
 				return fmt.Errorf("write %q in bucket %s: %w", v.Key, name, err)
 			}
 		}
+
 		if err := cmp.Or(out.record(entry), ctx.Err()); err != nil {
 			return err
 		}

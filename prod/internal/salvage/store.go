@@ -66,6 +66,7 @@ func (m *mergedSource) openStore(s *store) error {
 	if s.isOutdated {
 		r.AssumeOutdated(s.path)
 	}
+
 	s.coverage, err = m.ReadCoverage(localRecords{store: r})
 	switch {
 	case errors.Is(err, ErrUnsupported):
@@ -88,6 +89,7 @@ func (m *mergedSource) openStore(s *store) error {
 			written = info.ModTime()
 		}
 	}
+
 	m.logf("  node %s, last modified %s UTC", cmp.Or(s.coverage.Name, "unknown"), written.UTC().Format(time.DateTime))
 	switch {
 	case s.isSnapshot:

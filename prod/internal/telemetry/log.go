@@ -69,12 +69,14 @@ func NewLog(o LogOptions) (*Log, error) {
 			return nil, fmt.Errorf("log level %q: %w", o.Level, err)
 		}
 	}
+
 	opts := &slog.HandlerOptions{Level: l.level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if redactedKeys[strings.ToLower(a.Key)] {
 			a.Value = slog.StringValue("(hidden)")
 		}
 		return a
 	}}
+
 	var h slog.Handler = slog.NewTextHandler(o.Out, opts)
 	if o.JSON {
 		h = slog.NewJSONHandler(o.Out, opts)
@@ -125,6 +127,7 @@ func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
 			l.kinds[k] = a
 		}
 	}
+
 	if a.fullAt.Before(now) {
 		a.fullAt = now
 	}
@@ -132,6 +135,7 @@ func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
 		a.suppressed++
 		return 0, false
 	}
+
 	a.fullAt = a.fullAt.Add(logInterval)
 	suppressed, a.suppressed = a.suppressed, 0
 	return suppressed, true

@@ -194,17 +194,20 @@ func (m *Meter) findOrCreateSeries(name string, kind metricKind, labels []string
 			everyOtherElement(labels, 0)))
 		return nil
 	}
+
 	var buf [128]byte
 	key := buf[:0]
 	for i := 1; i < len(labels); i += 2 {
 		key = append(append(key, labels[i]...), 0xff)
 	}
+
 	x.mu.RLock()
 	s := x.series[string(key)]
 	x.mu.RUnlock()
 	if s != nil {
 		return s
 	}
+
 	s, err := x.addSeries(string(key), everyOtherElement(labels, 1))
 	if err != nil {
 		m.reportMisuse(name, err.Error())
@@ -236,6 +239,7 @@ func (x *metricFamily) addSeries(key string, values []string) (s any, err error)
 	if len(x.series) >= seriesMax {
 		return nil, fmt.Errorf("exceeds the limit of %d series; further series are dropped", seriesMax)
 	}
+
 	for i, v := range values {
 		values[i] = strings.ToValidUTF8(v, "\uFFFD")
 	}
@@ -260,6 +264,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 		m.reportMisuse(name, "a label has no value")
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if x := m.metrics[name]; x != nil {
@@ -269,6 +274,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 		m.reportMisuseLocked(name, fmt.Sprintf("exceeds the limit of %d metrics", metricsMax))
 		return nil
 	}
+
 	x := &metricFamily{kind: kind, labels: everyOtherElement(labels, 0), series: map[string]any{}}
 	full, help := prefix+name, cmp.Or(helpTexts[name], strings.ReplaceAll(name, "_", " "))
 	switch kind {
@@ -281,6 +287,7 @@ func (m *Meter) createMetric(name string, kind metricKind, labels []string) *met
 			Buckets: histogramBuckets(name)},
 			x.labels)
 	}
+
 	if err := m.registry.Register(x.vec); err != nil {
 		m.reportMisuseLocked(name, err.Error())
 		return nil

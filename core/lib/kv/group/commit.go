@@ -17,12 +17,14 @@ func (c *Committer) commitLoop(ctx context.Context) error {
 			c.failPending(err)
 			return nil
 		}
+
 		if !more {
 			if c.wake.Park(ctx) != nil {
 				c.Fail(fmt.Errorf("%w: node is shutting down", kv.ErrClosed))
 			}
 			continue
 		}
+
 		if err := rt.Guard(c.env, "kv commit", func() error { return c.commitBatch(ctx) }); err != nil {
 			if ctx.Err() != nil {
 				err = fmt.Errorf("%w: node is shutting down: %w", kv.ErrClosed, err)
@@ -69,10 +71,12 @@ func (c *Committer) commitBatch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	c.env.Sometimes("kv: several updates in one commit", n > 1)
 	if err := c.recordCommit(n); err != nil {
 		return err
 	}
+
 	for _, u := range c.pending[:n] {
 		u.wakeCaller()
 	}

@@ -94,6 +94,7 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	if err != nil {
 		return err
 	}
+
 	if err := u.done.Park(ctx); err != nil {
 		if u.state.CompareAndSwap(queued, abandoned) {
 			return err
@@ -104,6 +105,7 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 			return err
 		}
 	}
+
 	err = u.err
 	c.lock.Lock()
 	defer c.lock.Unlock()
@@ -119,6 +121,7 @@ func (c *Committer) enqueueUpdate(f func(kv.Writer) error) (*pendingUpdate, erro
 	if err := c.errLocked(); err != nil {
 		return nil, err
 	}
+
 	var u *pendingUpdate
 	if n := len(c.free); n > 0 {
 		u, c.free = c.free[n-1], c.free[:n-1]
@@ -127,6 +130,7 @@ func (c *Committer) enqueueUpdate(f func(kv.Writer) error) (*pendingUpdate, erro
 	} else {
 		u = &pendingUpdate{done: c.env.NewWaiter()}
 	}
+
 	u.f = f
 	c.queue = append(c.queue, u)
 	if len(c.queue) == 1 {

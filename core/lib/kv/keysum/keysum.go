@@ -78,10 +78,12 @@ func RepairKey(key, stored []byte) (original []byte, damaged bool, err error) {
 	if len(stored) < Size {
 		return nil, true, err
 	}
+
 	original = bytes.Clone(key)
 	if bits.OnesCount32(checksumSyndrome(key, stored)) == 1 {
 		return original, true, nil
 	}
+
 	for bit := range 8 * len(key) {
 		original[bit/8] ^= 1 << (bit % 8)
 		if checksumSyndrome(original, stored) == 0 {

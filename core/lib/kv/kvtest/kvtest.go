@@ -55,11 +55,13 @@ func Run(t *testing.T, open func(t T) Harness) {
 		{"a cancelled update never runs", testCancelledUpdate},
 		{"stats count", testStats},
 	}
+
 	for _, tt := range simple {
 		t.Run(tt.name, func(t *testing.T) {
 			open(t).Do(t, func(env rt.Env, s kv.Store) { tt.f(t, env, s) })
 		})
 	}
+
 	t.Run("close", func(t *testing.T) { testClose(t, open(t)) })
 	t.Run("close commits what is queued", func(t *testing.T) { testCloseDrainsQueue(t, open(t)) })
 	t.Run("a model agrees", func(t *testing.T) { testAgainstReference(t, open) })
@@ -130,11 +132,13 @@ func testEmptyValue(t *testing.T, env rt.Env, s kv.Store) {
 		if v := r.Get([]byte("nil")); v == nil || len(v) != 0 {
 			t.Errorf("%s: nil value reads %v", when, v)
 		}
+
 		for _, key := range []string{"absent", "", strings.Repeat("k", kv.KeyMax+1)} {
 			if v := r.Get([]byte(key)); v != nil {
 				t.Errorf("%s: absent key of %d bytes reads %v", when, len(key), v)
 			}
 		}
+
 		r.Ascend(nil, nil, func(k, v []byte) bool {
 			if v == nil {
 				t.Errorf("%s: scan gives nil for %q", when, k)
@@ -142,6 +146,7 @@ func testEmptyValue(t *testing.T, env rt.Env, s kv.Store) {
 			return true
 		})
 	}
+
 	mustUpdate(t, env, s, func(w kv.Writer) {
 		w.Put([]byte("empty"), []byte{})
 		w.Put([]byte("nil"), nil)
@@ -174,6 +179,7 @@ func testScanBounds(t *testing.T, env rt.Env, s kv.Store) {
 			w.Put([]byte(k), []byte(strings.ToUpper(k)))
 		}
 	})
+
 	tests := []struct{ start, end, up, down string }{
 		{"", "-", "a=A b=B c=C d=D", "d=D c=C b=B a=A"},
 		{"b", "-", "b=B c=C d=D", "d=D c=C b=B"},
@@ -186,6 +192,7 @@ func testScanBounds(t *testing.T, env rt.Env, s kv.Store) {
 		{"", "zz", "a=A b=B c=C d=D", "d=D c=C b=B a=A"},
 		{"", "", "", ""},
 	}
+
 	check := func(r kv.Reader) {
 		for _, tt := range tests {
 			end := []byte(tt.end)
@@ -203,6 +210,7 @@ func testScanBounds(t *testing.T, env rt.Env, s kv.Store) {
 			t.Errorf("scans told to stop after 2 keys each visited %d", n)
 		}
 	}
+
 	mustView(t, s, check)
 	mustUpdate(t, env, s, func(w kv.Writer) { check(w) })
 	mustUpdate(t, env, s, func(w kv.Writer) { // the same content, half of it in the overlay
@@ -220,6 +228,7 @@ func testReadsOwnWrites(t *testing.T, env rt.Env, s kv.Store) {
 		w.Put([]byte("a"), []byte("1"))
 		w.Put([]byte("c"), []byte("3"))
 	})
+
 	mustUpdate(t, env, s, func(w kv.Writer) {
 		w.Put([]byte("b"), []byte("2"))
 		w.Put([]byte("c"), []byte("three"))
@@ -257,6 +266,7 @@ func testLimits(t *testing.T, env rt.Env, s kv.Store) {
 			w.Descend(nil, nil, func(k, _ []byte) bool { w.Put(k, k); return true })
 		}},
 	}
+
 	for _, tt := range bad {
 		err := s.Update(env.Background(), func(w kv.Writer) error {
 			defer markPanicAsInjected()
@@ -269,6 +279,7 @@ func testLimits(t *testing.T, env rt.Env, s kv.Store) {
 			t.Errorf("%s: %v, want a PanicError", tt.name, err)
 		}
 	}
+
 	mustView(t, s, func(r kv.Reader) {
 		if n := len(r.Get(longest)); n != 1<<20 {
 			t.Errorf("longest key has a value of %d bytes", n)
@@ -306,6 +317,7 @@ func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 				}
 				return nil
 			})
+
 			var p *rt.PanicError
 			if ok := [3]bool{err == nil, errors.Is(err, errRefused), errors.As(err, &p)}; !ok[i%3] {
 				t.Errorf("update %d: %v", i, err)
@@ -313,6 +325,7 @@ func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
@@ -343,6 +356,7 @@ func testSnapshotIsolation(t *testing.T, env rt.Env, s kv.Store) {
 			return nil
 		})
 	}
+
 	for range 4 {
 		g.Go("read", func(ctx context.Context) error {
 			seen := 0
@@ -364,6 +378,7 @@ func testSnapshotIsolation(t *testing.T, env rt.Env, s kv.Store) {
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}

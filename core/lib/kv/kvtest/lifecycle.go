@@ -28,6 +28,7 @@ func testGroupCommit(t *testing.T, env rt.Env, s kv.Store) {
 			})
 		})
 	}
+
 	started, before := env.NewWaiter(), env.Now()
 	put("first", func() {
 		started.Unpark()
@@ -38,12 +39,14 @@ func testGroupCommit(t *testing.T, env rt.Env, s kv.Store) {
 			}
 		}
 	})
+
 	if err := started.Park(env.Background()); err != nil {
 		t.Error(err)
 	}
 	for i := range tasks {
 		put(fmt.Sprintf("u%02d", i), func() {})
 	}
+
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
@@ -107,6 +110,7 @@ func testClose(t *testing.T, h Harness) {
 			t.Errorf("update after close: %v", err)
 		}
 	})
+
 	h.Do(t, func(env rt.Env, s kv.Store) {
 		mustView(t, s, func(r kv.Reader) { checkEqual(t, "reopened", dumpAscending(r, nil, nil), "k=v") })
 	})
@@ -131,12 +135,14 @@ func testCloseDrainsQueue(t *testing.T, h Harness) {
 				return nil
 			})
 		}
+
 		env.Sleep(env.Background(), time.Microsecond)
 		if err := s.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
 		g.Wait()
 	})
+
 	h.Do(t, func(env rt.Env, s kv.Store) {
 		mustView(t, s, func(r kv.Reader) {
 			for i, ok := range acked {
@@ -188,6 +194,7 @@ func writeUntilCrash(t T, h CrashHarness, tasks int, after time.Duration, acked 
 				}
 			})
 		}
+
 		// Any update visible to a view must be durable, even before it is acknowledged.
 		g.Go("read", func(ctx context.Context) error {
 			for {
@@ -195,6 +202,7 @@ func writeUntilCrash(t T, h CrashHarness, tasks int, after time.Duration, acked 
 				env.Sleep(ctx, 20*time.Microsecond)
 			}
 		})
+
 		env.Sleep(env.Background(), after)
 		crash()
 		t.Errorf("crash returned")

@@ -103,6 +103,7 @@ func (m referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff str
 			}
 		}
 	}
+
 	var err error
 	if st.kind == "view" {
 		err = s.View(func(r kv.Reader) error { f(r, nil); return nil })
@@ -118,6 +119,7 @@ func (m referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff str
 			return nil
 		})
 	}
+
 	var p *rt.PanicError
 	switch {
 	case st.kind == "refuse" && errors.Is(err, errRefused), st.kind == "panic" && errors.As(err, &p):
@@ -158,6 +160,7 @@ func (m referenceStore) compareScan(r kv.Reader, o scriptOp) string {
 		fmt.Fprintf(&got, "%x=%x ", k, v)
 		return o.limit > 0
 	}
+
 	n := min(o.limit, len(keys))
 	if o.kind == "up" {
 		r.Ascend(o.key, o.end, visit)
@@ -165,6 +168,7 @@ func (m referenceStore) compareScan(r kv.Reader, o scriptOp) string {
 		slices.Reverse(keys)
 		r.Descend(o.key, o.end, visit)
 	}
+
 	for _, k := range keys[:n] {
 		fmt.Fprintf(&want, "%x=%x ", k, m[k])
 	}

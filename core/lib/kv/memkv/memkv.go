@@ -230,15 +230,18 @@ func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 			}
 		}
 	}
+
 	if s.opts.Sync != nil {
 		if err := s.opts.Sync(); err != nil {
 			return err
 		}
 	}
+
 	s.image.durable, s.image.inFlight = next, snapshot{}
 	if s.opts.OnCommit != nil {
 		writes.Each(func(w overlay.Write) { s.opts.OnCommit(w.Key) })
 	}
+
 	s.tx.Lock()
 	defer s.tx.Unlock()
 	s.visible = next

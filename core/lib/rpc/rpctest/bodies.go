@@ -56,6 +56,7 @@ func testLargeBodies(e *testEnv) {
 				if stream {
 					b = rpc.ReaderBody(&trackingBodyReader{data: data})
 				}
+
 				req := &testMessage{N: i, Data: testData(i, 100_000)}
 				resp, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, req, b)
 				if err != nil {
@@ -63,6 +64,7 @@ func testLargeBodies(e *testEnv) {
 					return
 				}
 				defer r.Close()
+
 				got, err := io.ReadAll(r)
 				if err != nil || !bytes.Equal(got, data) || resp.N != i {
 					e.Errorf("body of %d bytes: %d came back, %v", size, len(got), err)
@@ -87,11 +89,13 @@ func testSlowReader(e *testEnv) {
 				return req, rpc.ReaderBody(src), nil
 			})
 	}, func(c *rpc.Config) { c.BulkConnsMax = 1 })
+
 	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.Body{})
 	if err != nil {
 		e.Errorf("CallBody: %v", err)
 		return
 	}
+
 	window := int64(rpc.DefaultConfig().BulkWindowBytes)
 	for i := range 30 {
 		if _, err := methodBulk.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
@@ -104,6 +108,7 @@ func testSlowReader(e *testEnv) {
 			e.Errorf("round %d: %d bytes were sent to a reader that does not read, window %d", i, n, window)
 		}
 	}
+
 	got, err := io.ReadAll(r)
 	if err != nil || !bytes.Equal(got, src.data) {
 		e.Errorf("%d bytes came, %v", len(got), err)
@@ -120,6 +125,7 @@ func testEarlyResponse(e *testEnv) {
 				return req, rpc.Body{}, err
 			})
 	}, nil)
+
 	for _, n := range []int{0, 1000, 3 << 20} {
 		src := &trackingBodyReader{data: testData(1, 16<<20), closed: rt.NewFuture[bool](e.rt())}
 		_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: n}, rpc.ReaderBody(src))
@@ -152,6 +158,7 @@ func testBodyReadError(e *testEnv) {
 				return req, rpc.ReaderBody(&trackingBodyReader{data: testData(1, 700_000), err: errRegistered}), nil
 			})
 	}, nil)
+
 	src := &trackingBodyReader{data: testData(1, 500_000), err: broken}
 	_, _, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 1}, rpc.ReaderBody(src))
 	if !errors.Is(err, broken) || errors.Is(err, rpc.ErrUnsent) {
@@ -160,6 +167,7 @@ func testBodyReadError(e *testEnv) {
 	if err, _ := seen.Get(e.ctx()); err == nil {
 		e.Errorf("the handler read a truncated body without an error")
 	}
+
 	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{N: 2}, rpc.Body{})
 	if err != nil {
 		e.Errorf("CallBody: %v", err)
@@ -180,6 +188,7 @@ func testBodyClosedEarly(e *testEnv) {
 				return req, rpc.ReaderBody(src), nil
 			})
 	}, nil)
+
 	_, r, err := methodBulk.CallBody(e.ctx(), p.a, p.idb, &testMessage{}, rpc.Body{})
 	if err != nil {
 		e.Errorf("CallBody: %v", err)
@@ -188,10 +197,12 @@ func testBodyClosedEarly(e *testEnv) {
 	if _, err := io.ReadFull(r, make([]byte, 100)); err != nil {
 		e.Errorf("Read: %v", err)
 	}
+
 	r.Close()
 	if _, err := r.Read(make([]byte, 100_000_000)); err == nil {
 		e.Errorf("Read after Close succeeded")
 	}
+
 	src.closed.Get(e.ctx())
 	if n := src.at.Load(); n == int64(len(src.data)) {
 		e.Errorf("all was sent although nobody read it")

@@ -86,6 +86,7 @@ func testConcurrentCalls(e *testEnv) {
 			rpc.Handle(ep, methodBulk, echo)
 		}
 	}, nil)
+
 	var fs []func()
 	for i := range 120 {
 		fs = append(fs, func() {
@@ -93,14 +94,17 @@ func testConcurrentCalls(e *testEnv) {
 			if i%2 == 1 {
 				ep, to = p.b, p.ida
 			}
+
 			m := methodEcho
 			if i%3 == 0 {
 				m = methodBulk
 			}
+
 			data := testData(i, i*i*i%300_000)
 			if i == 60 {
 				data = testData(i, 3<<20)
 			}
+
 			resp, err := m.Call(e.ctx(), ep, to, &testMessage{N: i, Data: data})
 			if err != nil || resp.N != i || !bytes.Equal(resp.Data, data) {
 				e.Errorf("call %d of %d bytes: %v", i, len(data), err)
@@ -117,6 +121,7 @@ func testCallErrors(e *testEnv) {
 		_, err := methodFail.Call(e.ctx(), p.a, p.idb, &testMessage{N: n})
 		return err
 	}
+
 	want := func(what string, err error, is ...error) {
 		for _, kind := range is {
 			if !errors.Is(err, kind) {
@@ -127,6 +132,7 @@ func testCallErrors(e *testEnv) {
 			e.Errorf("%s: both sent and not sent: %v", what, err)
 		}
 	}
+
 	if err := call(0); err != nil {
 		e.Errorf("a nil answer: %v", err)
 	}
@@ -134,6 +140,7 @@ func testCallErrors(e *testEnv) {
 	if err := call(2); errors.Is(err, errUnregistered) || !errors.Is(err, rpc.ErrRemote) {
 		e.Errorf("unregistered: %v", err)
 	}
+
 	want("panic", call(3), rpc.ErrRemote, rpc.ErrInternal)
 	want("answer too large", call(4), rpc.ErrRemote, rpc.ErrTooLarge)
 	_, err := methodMissing.Call(e.ctx(), p.a, p.idb, &testMessage{})
@@ -148,6 +155,7 @@ func testCallErrors(e *testEnv) {
 	if err := call(0); err != nil {
 		e.Errorf("after all that: %v", err)
 	}
+
 	ctx, cancel := e.rt().WithCancel(e.ctx())
 	cancel()
 	_, err = methodFail.Call(ctx, p.a, p.idb, &testMessage{})
@@ -169,6 +177,7 @@ func testLocalCall(e *testEnv) {
 				all, err := io.ReadAll(r)
 				return req, rpc.BytesBody(all), err
 			})
+
 		req := &testMessage{N: 3}
 		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrInternal) {
 			e.Errorf("encode %t: panic: %v", encode, err)
@@ -179,11 +188,13 @@ func testLocalCall(e *testEnv) {
 		if _, err := methodMissing.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrUnknownMethod) {
 			e.Errorf("encode %t: missing: %v", encode, err)
 		}
+
 		resp, r, err := methodBulk.CallBody(e.ctx(), ep, ep.Self(), req, rpc.BytesBody(testData(1, 1000)))
 		if err != nil {
 			e.Errorf("encode %t: %v", encode, err)
 			return
 		}
+
 		got, err := io.ReadAll(r)
 		r.Close()
 		if err != nil || !bytes.Equal(got, testData(1, 1000)) {
@@ -207,6 +218,7 @@ func testEnvelope(e *testEnv) {
 	if got := p.clocks[1].Last(); got != 5000 {
 		e.Errorf("the callee's clock is at %d, want 5000", got)
 	}
+
 	p.clocks[1].last.Store(9000)
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("Call: %v", err)
@@ -242,11 +254,13 @@ func checkOverload(e *testEnv, size int, limit func(*rpc.Config)) {
 			return req, err
 		})
 	}, limit)
+
 	wait := func() {
 		if _, err := methodWait.Call(e.ctx(), p.a, p.idb, &testMessage{Data: testData(1, size)}); err != nil {
 			e.Errorf("a waiting call: %v", err)
 		}
 	}
+
 	e.runConcurrently(wait, wait, wait, func() {
 		for range 3 {
 			entered.Get(e.ctx())
@@ -257,6 +271,7 @@ func checkOverload(e *testEnv, size int, limit func(*rpc.Config)) {
 		}
 		gate.Set(1, nil)
 	})
+
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("afterwards: %v", err)
 	}
@@ -287,6 +302,7 @@ func testDeadline(e *testEnv) {
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("echo: %v", err)
 	}
+
 	ctx, cancel := e.rt().WithTimeout(e.ctx(), limit)
 	defer cancel()
 	_, err := methodWait.Call(ctx, p.a, p.idb, &testMessage{})
@@ -320,6 +336,7 @@ func testCancellation(e *testEnv) {
 	if why, _ := left.Get(e.ctx()); !errors.Is(why, context.Canceled) {
 		e.Errorf("the handler's context: %v, want Canceled", why)
 	}
+
 	if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("the connection after it: %v", err)
 	}

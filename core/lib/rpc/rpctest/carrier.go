@@ -19,6 +19,7 @@ func testCarriedConns(e *testEnv) {
 		e.runConcurrently(func() { near, dialErr = a.DialOver(out, to) }, func() { far, acceptErr = b.AcceptOver(in) })
 		return near, far, dialErr, acceptErr
 	}
+
 	if _, _, dialErr, acceptErr := connect(rpc.Target{Peer: b.Self(), As: &guest}, a.Self()); acceptErr == nil ||
 		!errors.Is(dialErr, rpc.ErrIdentity) {
 		e.Errorf("a stranger in a member's tunnel: %v and %v, want ErrIdentity and an error", dialErr, acceptErr)
@@ -26,6 +27,7 @@ func testCarriedConns(e *testEnv) {
 	if _, _, err, _ := connect(rpc.Target{Peer: key}, a.Self()); !errors.Is(err, rpc.ErrIdentity) {
 		e.Errorf("a tunnel to the wrong node: %v, want ErrIdentity", err)
 	}
+
 	near, far, dialErr, acceptErr := connect(rpc.Target{Peer: b.Self(), Class: rpc.Bulk, As: &guest}, key)
 	if dialErr != nil || acceptErr != nil {
 		e.Errorf("DialOver: %v; AcceptOver: %v", dialErr, acceptErr)
@@ -34,6 +36,7 @@ func testCarriedConns(e *testEnv) {
 	if near.Peer() != b.Self() || far.Peer() != key || far.Class() != rpc.Bulk {
 		e.Errorf("the peers are %v and %v, and the class is %v", near.Peer(), far.Peer(), far.Class())
 	}
+
 	data := testData(1, 300<<10)
 	e.runConcurrently(func() {
 		_, _ = near.Write(data)

@@ -29,6 +29,7 @@ func testReconnect(e *testEnv) {
 	if why, _ := left.Get(e.ctx()); !errors.Is(why, context.Canceled) {
 		e.Errorf("the handler's context: %v, want Canceled", why)
 	}
+
 	for range 3 {
 		if _, err := methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{}); err != nil {
 			e.Errorf("a call after it: %v", err)
@@ -115,12 +116,14 @@ func testSilentPeer(e *testEnv) {
 	if d := failed - start; d < 2*time.Second || d > 4*time.Second {
 		e.Errorf("silence was noticed after %v, want about 3s", d)
 	}
+
 	if why, _ := left.Get(e.ctx()); !errors.Is(why, context.Canceled) {
 		e.Errorf("the handler's context: %v, want Canceled", why)
 	}
 	e.w.Cut(false)
 	ctx, cancel := e.rt().WithTimeout(e.ctx(), time.Minute)
 	defer cancel()
+
 	if _, err := methodEcho.Call(ctx, p.a, p.idb, &testMessage{}); err != nil {
 		e.Errorf("a call after healing: %v", err)
 	}
@@ -150,6 +153,7 @@ func testStress(e *testEnv) {
 		c.BackoffMin, c.BackoffMax = time.Millisecond, 2*time.Millisecond
 		c.CallsPerConn = 20
 	})
+
 	var fs []func()
 	for i := range 16 {
 		fs = append(fs, func() {
@@ -159,6 +163,7 @@ func testStress(e *testEnv) {
 			}
 		})
 	}
+
 	e.runConcurrently(fs...)
 	if p.done.Load() == 0 {
 		e.Errorf("not one call of the storm succeeded")
@@ -171,6 +176,7 @@ func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) {
 	if r.IntN(2) == 0 {
 		ep, to = p.b, p.ida
 	}
+
 	limit := []int{5_000, 80_000, 500_000}[r.IntN(3)]
 	ctx, cancel := e.rt().WithTimeout(e.ctx(), time.Duration(r.IntN(limit))*time.Microsecond)
 	defer cancel()
@@ -195,6 +201,7 @@ func (e *testEnv) makeRandomCall(p *endpointPair, r *rand.Rand, n int) {
 	if err == nil {
 		p.done.Add(1)
 	}
+
 	if k := (*rpc.Error)(nil); err != nil && !errors.As(err, &k) {
 		e.Errorf("call %d: an error of another type: %v", n, err)
 	}
@@ -207,15 +214,18 @@ func (e *testEnv) makeRandomBodyCall(
 	if r.IntN(2) == 0 {
 		b = rpc.ReaderBody(&trackingBodyReader{data: data})
 	}
+
 	_, body, err := methodBulk.CallBody(ctx, ep, to, &testMessage{Data: data[:len(data)/3]}, b)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	if r.IntN(4) == 0 {
 		_, _ = io.ReadFull(body, make([]byte, len(data)/2))
 		return nil
 	}
+
 	got, err := io.ReadAll(body)
 	if err == nil && !bytes.Equal(got, data) {
 		e.Errorf("a body of %d bytes came back as %d", len(data), len(got))

@@ -45,6 +45,7 @@ func protocolViolations() []protocolViolation {
 	call := func(flags byte, size uint32, part []byte) []byte {
 		return rawFrame(2, flags, 1, rawRequest("rpctest.bulk", size, part))
 	}
+
 	const endFlag, bodyFlag = 1, 2
 	big := make([]byte, 60_000)
 	open := call(bodyFlag, 1, []byte{0xa0})
@@ -52,6 +53,7 @@ func protocolViolations() []protocolViolation {
 	for range 20 {
 		flood = append(flood, rawFrame(4, 0, 1, big)...)
 	}
+
 	return []protocolViolation{
 		{"not a hello", [][]byte{[]byte("GET / HTTP/1.1\r\nHost: granary\r\n\r\n")}},
 		{"an earlier protocol only", [][]byte{rawHello(1, rpc.VersionLowest-1, 1<<20)}},

@@ -147,6 +147,7 @@ func (e *testEnv) newPair(setup func(p *endpointPair), tune func(*rpc.Config)) *
 		if tune != nil {
 			tune(&cfg)
 		}
+
 		n.Transport.Admit(func(id rt.NodeID) bool { return id == other.Self() })
 		eps[i] = rpc.New(n.Env, n.Transport, cfg)
 		eps[i].SetHooks(rpc.Hooks{
@@ -158,11 +159,13 @@ func (e *testEnv) newPair(setup func(p *endpointPair), tune func(*rpc.Config)) *
 			OnLayout: func(_ rt.NodeID, v uint64) { p.seen[i].Store(v) },
 		})
 	}
+
 	p.a, p.b = eps[0], eps[1]
 	p.ida, p.idb = p.a.Self(), p.b.Self()
 	if setup != nil {
 		setup(p)
 	}
+
 	p.a.Start()
 	p.b.Start()
 	return p

@@ -31,6 +31,7 @@ func (e *testEnv) openTransportConn(class rpc.Class) (near, far rpc.Conn) {
 	if near.Peer() != b.Self() || far.Peer() != a.Self() {
 		e.Errorf("peers are %v and %v", near.Peer(), far.Peer())
 	}
+
 	if near.Class() != class || far.Class() != class {
 		e.Errorf("classes are %v and %v, want %v", near.Class(), far.Class(), class)
 	}
@@ -53,6 +54,7 @@ func testByteStreams(e *testEnv) {
 				}
 			}
 		}
+
 		read := func(c rpc.Conn, want []byte) func() {
 			return func() {
 				got := make([]byte, len(want))
@@ -61,11 +63,13 @@ func testByteStreams(e *testEnv) {
 				}
 			}
 		}
+
 		e.runConcurrently(write(near, there), read(far, there), write(far, back), read(near, back))
 		near.Close()
 		if n, err := far.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 			e.Errorf("Read after the other end closed = %d, %v, want EOF", n, err)
 		}
+
 		far.Close()
 		if _, err := far.Write([]byte{1}); err == nil {
 			e.Errorf("Write after Close succeeded")
@@ -85,6 +89,7 @@ func testAuthentication(e *testEnv) {
 		}
 		return err
 	}
+
 	if err := dial(rpc.Target{Peer: b.Self()}); !errors.Is(err, rpc.ErrIdentity) {
 		e.Errorf("dialled before Admit: %v, want ErrIdentity", err)
 	}
@@ -98,6 +103,7 @@ func testAuthentication(e *testEnv) {
 	if err := dial(rpc.Target{Peer: b.Self(), As: &id}); err != nil {
 		e.Errorf("the guest was refused: %v", err)
 	}
+
 	c, err := b.Accept(e.ctx())
 	if err != nil || c.Peer() != key {
 		e.Errorf("accepted %v, %v, want the guest", c, err)

@@ -116,6 +116,7 @@ func (a *Array) Write(ctx context.Context, h block.Hash, data []byte) error {
 			return err
 		}
 	}
+
 	if err := cmp.Or(full, readOnly); err != nil {
 		return err
 	}
@@ -166,6 +167,7 @@ func (a *Array) Read(ctx context.Context, h block.Hash, dst []byte) ([]byte, err
 			return dst, err
 		}
 	}
+
 	if failure == nil {
 		failure = a.notFoundError()
 	}
@@ -241,6 +243,7 @@ func (a *Array) Usage(ctx context.Context) (block.DiskUsage, error) {
 		}
 		return nil
 	})
+
 	if writable.Total == 0 {
 		return readOnly, err
 	}

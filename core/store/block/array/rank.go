@@ -24,10 +24,12 @@ func rankDisks(ids []string, weights []int64, h block.Hash) []int {
 		at   int
 		cost uint64 // -log2(u), fixed point
 	}
+
 	all := make([]entry, len(ids))
 	for i, id := range ids {
 		all[i] = entry{i, negLog2(rendezvousHash(id, h))}
 	}
+
 	slices.SortFunc(all, func(a, b entry) int {
 		wa, wb := uint64(weights[a.at]), uint64(weights[b.at])
 		// a.cost/wa < b.cost/wb, in 128 bits; a weight of 0 makes the quotient infinite.
@@ -46,6 +48,7 @@ func rankDisks(ids []string, weights []int64, h block.Hash) []int {
 		}
 		return compareUint64(uint64(a.at), uint64(b.at))
 	})
+
 	places := make([]int, len(all))
 	for i, e := range all {
 		places[i] = e.at

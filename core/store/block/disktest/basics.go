@@ -32,6 +32,7 @@ func testBasics(t *testing.T, m DiskHarness) {
 			func() error { return d.Write(ctx, h, testContent(4, 5)) },
 			func() error { return wantFile(ctx, d, h, testContent(4, 5)) },
 		}
+
 		for i, step := range steps {
 			if err := step(); err != nil {
 				return fmt.Errorf("step %d: %w", i, err)
@@ -74,6 +75,7 @@ func testEndedContext(t *testing.T, m DiskHarness) {
 			{"list", func() error { _, err := d.List(ended, 0); return err }},
 			{"usage", func() error { _, err := d.Usage(ended); return err }},
 		}
+
 		for _, c := range calls {
 			if err := c.call(); !errors.Is(err, context.Canceled) {
 				return fmt.Errorf("%s with an ended context: %v", c.name, err)
@@ -131,6 +133,7 @@ func testReopen(t *testing.T, m DiskHarness) {
 		}
 		return nil
 	})
+
 	for range 2 {
 		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			var all []block.Hash
@@ -151,6 +154,7 @@ func testFullDisk(t *testing.T, m DiskHarness) {
 	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		return errors.Join(d.Write(ctx, a, testContent(1, 9000)), d.Write(ctx, b, testContent(2, 9000)))
 	})
+
 	m.Fill()
 	mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 		if u, err := d.Usage(ctx); err != nil || u.Free != 0 {

@@ -98,6 +98,7 @@ func (l *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, e
 			}
 		}
 	})
+
 	if failure != nil {
 		return interrupted, failure
 	}
@@ -116,6 +117,7 @@ func testCrash(t *testing.T, m DiskHarness) {
 		{"write", 2, 9000}, {"write", 2, 5000}, {"write", 3, 100}, {"remove", 3, 0}, {"write", 3, 4096},
 		{"write", 0, 0}, {"remove", 2, 0}, {"write", 1, 70_000},
 	}
+
 	l := newCrashModel()
 	n := 0
 	for ; n < crashPointsMax; n++ {
@@ -127,6 +129,7 @@ func testCrash(t *testing.T, m DiskHarness) {
 			break
 		}
 	}
+
 	if n < len(script) || n == crashPointsMax {
 		t.Fatalf("implausible count of %d crash points for a script of %d calls", n, len(script))
 	}
@@ -153,6 +156,7 @@ func testFailedSync(t *testing.T, m DiskHarness) {
 		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			return l.applyOp(ctx, d, diskOp{"write", 2, 9000})
 		})
+
 		m.FailSync(n)
 		mustRunOnMachine(t, m, func(ctx context.Context, _ rt.Env, d block.Disk) error {
 			err := l.applyOp(ctx, d, diskOp{"write", 2, 7000})
@@ -162,6 +166,7 @@ func testFailedSync(t *testing.T, m DiskHarness) {
 			}
 			return l.wantWritesRefused(ctx, d, err)
 		})
+
 		if m.Crash != nil {
 			m.Crash(0, func(context.Context, rt.Env, block.Disk) {})
 		}
@@ -169,6 +174,7 @@ func testFailedSync(t *testing.T, m DiskHarness) {
 			return l.checkRecovered(ctx, d)
 		})
 	}
+
 	if n < 2 {
 		t.Fatal("a Write without a sync")
 	}

@@ -98,6 +98,7 @@ func testConcurrent(t *testing.T, m DiskHarness) {
 		for i := range plans {
 			plans[i] = drawPlan(t, 6, "write", "write", "read", "remove")
 		}
+
 		mustRunOnMachine(t, m, func(ctx context.Context, env rt.Env, d block.Disk) error {
 			if err := removeAll(ctx, d); err != nil {
 				return err

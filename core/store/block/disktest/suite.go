@@ -60,6 +60,7 @@ func Run(t *testing.T, open func(t *testing.T) DiskHarness) {
 		{"Crash", testCrash, func(m DiskHarness) bool { return m.Crash != nil }},
 		{"CrashRandom", testCrashRandom, func(m DiskHarness) bool { return m.Crash != nil }},
 	}
+
 	for _, test := range tests {
 		if test.can != nil && !test.can(open(t)) {
 			continue

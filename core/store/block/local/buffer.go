@@ -146,6 +146,7 @@ func (p *BufferPool) Acquire(ctx context.Context) (*Buffer, error) {
 	p.env.Count("block_buffer_waits_total", 1, "pool", p.name)
 	p.addWaiting(1)
 	defer p.addWaiting(-1)
+
 	wait, cancel := p.env.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	switch err := p.limit.Acquire(wait, c); {

@@ -80,18 +80,22 @@ func (c *OfflineChecker) Run(ctx context.Context) (CheckCounts, error) {
 	if err := c.checkFiles(ctx, &found); err != nil {
 		return found, err
 	}
+
 	var last Hash
 	c.Rows.refs.Each(c.KV, func(at replica.Address, v refRow) bool {
 		h := Hash(at.PK)
 		if v.isLive() && c.Owned != nil && !c.Owned(v.toRef(at.Sort)) {
 			c.Fault("block %v: owner %x of object %q no longer exists", h, at.Sort, v.Key)
 		}
+
+		// The references of a block are adjacent, so last suffices to count each missing block once.
 		if !v.isLive() || h == last {
 			return true
 		}
 		if p, present := readPresence(c.KV, h); present && (p.IsCopy() || v.Coded) {
 			return true
 		}
+
 		last = h
 		found.Missing++
 		if queued := c.KV.Get(repairQueueKey(h)); len(queued) != repairEntryLen {
@@ -111,6 +115,7 @@ func (c *OfflineChecker) checkFiles(ctx context.Context, found *CheckCounts) err
 		if err != nil {
 			return err
 		}
+
 		from, to := presenceRange(byte(shard))
 		c.KV.Ascend(from, to, func(key, value []byte) bool {
 			if known, err := CheckRecord(key, value); !known || err != nil {
@@ -146,6 +151,7 @@ func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte,
 	if !c.isReferenced(h) {
 		found.Unreferenced++
 	}
+
 	if !hasFile && c.partial {
 		found.Away++
 		return nil
@@ -154,9 +160,11 @@ func (c *OfflineChecker) checkPresent(ctx context.Context, h Hash, value []byte,
 		c.Fault("block %v: recorded as present, without a file", h)
 		return nil
 	}
+
 	if !c.Content {
 		return nil
 	}
+
 	stored, err := c.Disk.Read(ctx, h, c.buf[:0])
 	c.buf = stored
 	if held := HoldingOf(stored); err == nil && !held.Covers(record.Holding) {
@@ -192,6 +200,7 @@ func QueueMissingForRepair(ctx context.Context, store kv.Store, disk Disk) (gone
 		if err != nil {
 			return gone, err
 		}
+
 		for page := range slices.Chunk(missing, requeueMax) {
 			err := store.Update(ctx, func(w kv.Writer) error {
 				for _, h := range page {

@@ -83,11 +83,13 @@ func (f *Codec) tryCompress(ctx context.Context, buf *Buffer, limit int) (bool, 
 	if !f.compress || len(data) < compressMin {
 		return false, nil
 	}
+
 	e, err := f.encoders.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer f.encoders.release(e)
+
 	if n := min(len(data), sampleSize); n < len(data) && compressionGainPercent(n, len(e.encode(data[:n]))) < gainMin {
 		return false, nil
 	}
@@ -148,11 +150,13 @@ func (f *Codec) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst 
 	default:
 		return nil, fmt.Errorf("block %v: unknown encoding %d: %w", h, form, ErrCorrupt)
 	}
+
 	d, err := f.decoders.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer f.decoders.release(d)
+
 	out, err := d.decode(body)
 	if err != nil {
 		return nil, fmt.Errorf("block %v: %w: %w", h, ErrCorrupt, err)

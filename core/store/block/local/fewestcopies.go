@@ -18,6 +18,7 @@ func (q *RepairQueue) ListByFewestCopies(limit int) ([]Hash, error) {
 	if err != nil || len(page) == 0 || len(parts) == 0 {
 		return page, err
 	}
+
 	var ordered []Hash
 	err = q.kv.View(func(r kv.Reader) error {
 		least := r.Get(repairQueueKey(page[0]))
@@ -34,6 +35,7 @@ func (q *RepairQueue) ListByFewestCopies(limit int) ([]Hash, error) {
 		}
 		return nil
 	})
+
 	if len(ordered) == 0 { // the first blocks were repaired concurrently
 		return page, err
 	}

@@ -28,6 +28,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 	if err != nil {
 		return best, err
 	}
+
 	for _, member := range s.MemberDisks() {
 		if member.Failed != nil {
 			continue
@@ -38,6 +39,7 @@ func (s *Store) findBestFile(ctx context.Context, h Hash, buf *Buffer) (best bes
 		} else if err != nil {
 			return best, err
 		}
+
 		p, loser := s.Index.presenceOf(stored), member.Disk
 		if intact && (best.disk == nil || !best.IsCopy() && p.Covers(recorded)) {
 			best.presence, best.disk, loser = p, member.Disk, best.disk
@@ -60,6 +62,7 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 		if err != nil {
 			return presence{}, err
 		}
+
 		best, err := s.findBestFile(ctx, h, buf)
 		if err == nil && best.disk != nil {
 			defer buf.Release()
@@ -75,6 +78,7 @@ func (s *Store) writeFile(ctx context.Context, h Hash, stored []byte) (presence,
 			return presence{}, err
 		}
 	}
+
 	if err := s.disk.Write(ctx, h, stored); err != nil {
 		return presence{}, fmt.Errorf("store block %v: %w", h, err)
 	}

@@ -27,11 +27,13 @@ func (s *Store) VerifyLocalCopy(ctx context.Context, h Hash) error {
 		if err != nil || !kept {
 			return cmp.Or(err, ErrNotFound)
 		}
+
 		buf, err := s.checking.Acquire(ctx)
 		if err != nil {
 			return err
 		}
 		defer buf.Release()
+
 		recorded, _, failed := s.Index.Holding(h)
 		stored, intact, err := s.readVerified(ctx, s.disk, h, buf)
 		if err = cmp.Or(failed, err); err != nil && !errors.Is(err, ErrNotFound) {
@@ -59,10 +61,12 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact b
 		return held, false, err
 	}
 	defer buf.Release()
+
 	stored, err := s.disk.Read(ctx, h, buf.mem[:0])
 	if err == nil {
 		err = s.Codec.VerifyStored(ctx, stored, h)
 	}
+
 	if found := HoldingOf(stored); err == nil && !found.IsCopy() {
 		// After an interrupted write, another disk may have the copy that was to replace this fragment.
 		best, err := s.findBestFile(ctx, h, buf)
@@ -74,6 +78,7 @@ func (s *Store) searchDisks(ctx context.Context, h Hash) (held Holding, intact b
 	if err == nil || ctx.Err() != nil {
 		return HoldingOf(stored), err == nil, err
 	}
+
 	s.ReportUnreadable(h, err)
 	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt) {
 		return held, false, nil

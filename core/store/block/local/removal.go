@@ -67,6 +67,7 @@ func (q *DeleteQueue) ListDue(limit int) (page []DeleteQueueEntry, next time.Dur
 		page = append(page, DeleteQueueEntry{bytes.Clone(k), Hash(k[len(keyDelete)+8:])})
 		return len(page) < limit
 	}
+
 	err = q.kv.View(func(r kv.Reader) error {
 		r.Ascend(keyDelete, kv.PrefixEnd(keyDelete), func(k, _ []byte) bool {
 			due := int64(binary.BigEndian.Uint64(k[len(keyDelete):]))

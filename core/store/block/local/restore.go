@@ -19,6 +19,7 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 			}
 			return errors.Join(err, s.Index.unqueueIfUnneeded(ctx, h))
 		}
+
 		if full, err := s.Index.Repairs.PostponeIfFull(ctx, h); full || err != nil {
 			return err
 		}

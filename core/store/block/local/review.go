@@ -30,10 +30,12 @@ func (ix *Index) ReviewHoldings(ctx context.Context) error {
 			return err
 		}
 	}
+
 	confirmed, err := ix.Repairs.ListByRank(RankConfirmedMissing, RankConfirmedMissing, math.MaxInt)
 	if err != nil {
 		return err
 	}
+
 	for page := range slices.Chunk(confirmed, reviewPage) {
 		if err := ix.Repairs.SetRanks(ctx, page, RankUnknown); err != nil {
 			return err
@@ -57,6 +59,7 @@ func (ix *Index) listStaleHoldings(r kv.Reader, from []byte) (stale []Hash, next
 		hashes, records = append(hashes, Hash(k[len(keyPresent):])), append(records, decodePresence(record))
 		return true
 	})
+
 	for i, h := range hashes {
 		if ix.Placement.isMisplaced(r, h, records[i].Holding) ||
 			hasCode && ix.Trims.isTrimCandidate(replica.NewReader(r, h[:]), h, records[i]) {

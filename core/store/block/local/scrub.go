@@ -133,6 +133,7 @@ func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) 
 			return err
 		}
 		defer buf.Release()
+
 		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
 
@@ -270,6 +271,7 @@ func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Dis
 			r.Adopted++
 		}
 	})
+
 	if old {
 		if err := d.Remove(ctx, h); err != nil {
 			return err

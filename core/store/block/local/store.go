@@ -130,6 +130,7 @@ func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error 
 		l = &hashLock{mutex: rt.NewMutex(s.env)}
 		s.hashes[h] = l
 	}
+
 	l.users++
 	s.lock.Unlock()
 	defer func() {
@@ -139,6 +140,7 @@ func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error 
 			delete(s.hashes, h)
 		}
 	}()
+
 	if err := l.mutex.Lock(ctx); err != nil {
 		return err
 	}

@@ -65,7 +65,6 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 			// the transaction was refused, so remove the file as well
 			err = errors.Join(err, s.removeUnrecorded(ctx, h))
 		}
-
 		if err != nil && have {
 			s.ReportCorruption(h) // the file is now a copy, but a fragment is recorded
 		}

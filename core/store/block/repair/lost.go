@@ -68,6 +68,7 @@ func (s *Service) ListLost(after local.Hash) ([]LostBlock, error) {
 			list = append(list, LostBlock{Hash: h, MarkedLost: r == local.RankMarkedLost})
 		}
 	}
+
 	slices.SortFunc(list, func(a, b LostBlock) int { return a.Hash.Compare(b.Hash) })
 	list = list[:min(len(list), LostMax)]
 	for i := range list {
@@ -151,6 +152,7 @@ func (s *Service) searchAllMembers(ctx context.Context, hashes []local.Hash) ([]
 	for _, h := range hashes {
 		req.Hashes = append(req.Hashes, h[:])
 	}
+
 	have, failed := make([]*transfer.PresenceResponse, len(members)), make([]error, len(members))
 	err := rt.Each(ctx, s.env, "seek", len(members), len(members), func(ctx context.Context, i int) error {
 		ctx, cancel := s.env.WithTimeout(ctx, searchTimeout)
@@ -165,9 +167,12 @@ func (s *Service) searchAllMembers(ctx context.Context, hashes []local.Hash) ([]
 		have[i] = resp
 		return nil
 	})
+
+	// Every member must answer, because a silent one may hold the last copy.
 	if err := errors.Join(append(failed, err)...); err != nil {
 		return nil, err
 	}
+
 	rejections := make([]error, len(hashes))
 	for n := range hashes {
 		var found []local.Holding
@@ -200,6 +205,7 @@ func (s *Service) handleSearchDisks(ctx context.Context, _ rt.NodeID,
 	if absent := local.OfflineDiskErrors(s.local.MemberDisks()); len(absent) > 0 {
 		return nil, errors.Join(absent...)
 	}
+
 	resp := &transfer.PresenceResponse{Have: make([]byte, len(hashes))}
 	for i, h := range hashes {
 		held, intact, err := s.local.FindIntactFile(ctx, h)

@@ -87,11 +87,13 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 		q.backoff, q.retryAt = 0, 0
 		return job.Idle, nil
 	}
+
 	now := q.s.env.Now()
 	if q.retryAt == 0 {
 		q.backoff = resyncBackoff.Next(q.backoff)
 		q.retryAt = now + q.backoff
 	}
+
 	if now < q.retryAt {
 		lost, err := q.s.CountUnavailable()
 		noSpace, failed := q.queue.CountRank(local.RankNoSpace)
@@ -103,6 +105,7 @@ func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest tim
 		}
 		return q.retryAt - now, cmp.Or(err, failed, markedErr, stalled)
 	}
+
 	if q.fetched.Swap(0) > 0 {
 		q.backoff = 0
 	}
@@ -285,6 +288,7 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	if err != nil || !need.Needed {
 		return errors.Join(err, s.local.CancelRepair(ctx, h))
 	}
+
 	if full, err := q.queue.PostponeIfFull(ctx, h); full || err != nil {
 		return err
 	}
@@ -306,11 +310,13 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 		}
 		urgent = true
 	}
+
 	priority := rpc.Background
 	if urgent {
 		defer q.urgent.Release(1)
 		priority = rpc.Foreground
 	}
+
 	stored, err := s.fetcher.FetchForRepair(rpc.WithPriority(ctx, priority), view, h, need, buf)
 	switch {
 	case ctx.Err() != nil:
@@ -327,6 +333,7 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	if err = s.local.Restore(ctx, h, stored, s.scrub.countHealed); err != nil {
 		return err
 	}
+
 	q.fetched.Add(1)
 	s.env.Count("block_resync_total", 1)
 	s.env.Count("block_resync_bytes_total", float64(len(stored)))

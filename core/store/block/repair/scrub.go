@@ -153,6 +153,7 @@ func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) 
 	requested, neverRun := c.requested, c.state.Current.Began == 0
 	due := job.UntilDue(c.state.Last.Began, now, scrubInterval)
 	c.lock.Unlock()
+
 	switch {
 	case neverRun && !requested && c.state.Last.Began == 0:
 		// On the first start the store is empty, so the first scrub is due after scrubInterval.
@@ -199,16 +200,19 @@ func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 		}
 		disks = append(disks, r)
 	}
+
 	c.lock.Lock()
 	if old := c.state.Current; old.Began != 0 && old.Ended == 0 && !old.Names {
 		c.requested = true // the interrupted pass starts again after this one
 	}
+
 	c.state.Current = ScrubPass{Began: c.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
 	c.state.Searched, c.state.Cursors, c.state.DisksInUse, c.state.Seen = 0, make([]scrubCursor, len(disks)), used, 0
 	if !namesOnly {
 		c.state.ageCorruption()
 	}
 	c.lock.Unlock()
+
 	c.progressStarted = false
 	c.env.Sometimes("scrub began, for the disks have changed", namesOnly)
 	return c.resumePass(ctx)

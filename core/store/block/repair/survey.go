@@ -39,6 +39,7 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 	if err != nil {
 		return nil, err
 	}
+
 	results := make([]local.SurveyResult, len(page))
 	for i, h := range page {
 		results[i].InTransit = s.blocks.Sender.IsSendingTo(h, s.env.Self())

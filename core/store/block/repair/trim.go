@@ -60,10 +60,12 @@ func (q *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 		}
 		q.cursor, q.nextAt = []byte{}, 0
 	}
+
 	due, next, err := q.queue.ListDue(q.cursor, trimPage)
 	if err != nil {
 		return 0, err
 	}
+
 	err = q.trimBlocks(ctx, due) // the pass continues after an error, so that one block cannot hold up the rest
 	if err != nil {
 		q.postpone("failing: " + err.Error())
@@ -156,6 +158,7 @@ func (q *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandid
 			}
 		}
 	}
+
 	answers, err := s.fetcher.QueryPresence(ctx, hashes, batches, true)
 	if err != nil {
 		return nil, err

@@ -233,6 +233,7 @@ func (a *assembler) findWrongFragments(ctx context.Context) (wrong []rt.NodeID, 
 		return nil, err
 	}
 	defer mem.Release()
+
 	for _, f := range a.fragments {
 		right, err := erasure.Encode(mem.Scratch(), a.hash, a.dst.Data, f.Data, max(f.Data, f.Position)+1)
 		if err != nil {

@@ -56,6 +56,7 @@ func (cb *ClientBuffers) BufferUpload(ctx context.Context, r io.Reader,
 			return nil, false, err
 		}
 	}
+
 	from := &uploadReader{Reader: r, bufferHold: cb.newBufferHold(cb.filling, c), buffers: cb}
 	b, eof, err = cb.fillDirect(ctx, c, from, size)
 	if from.spool != nil {

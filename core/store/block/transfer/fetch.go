@@ -95,6 +95,7 @@ func (f *Fetcher) fetchCopy(ctx context.Context, h local.Hash, call *fetchCall, 
 			buf.Release()
 		}
 	}()
+
 	stored, err := f.readStoredFrom(ctx, h, call, size, buf)
 	if err == nil {
 		buf.Data, err = f.local.Codec.DecodeStored(ctx, stored, h, buf.Scratch())
@@ -178,6 +179,7 @@ func readAllBounded(dst []byte, r io.Reader) ([]byte, error) {
 			}
 			continue
 		}
+
 		n, err := r.Read(dst[len(dst):cap(dst)])
 		dst = dst[:len(dst)+n]
 		if err == io.EOF {

@@ -156,6 +156,7 @@ func (f *Forwarder) send(ctx context.Context, c forwardedCopy) error {
 	if left <= 0 {
 		return context.DeadlineExceeded
 	}
+
 	ctx, cancel := s.env.WithTimeout(ctx, left)
 	defer cancel()
 	if len(c.req.Ref.Sort) == len(local.Owner{}) { // skip the blocks of uploads that were aborted in the meantime
@@ -163,11 +164,13 @@ func (f *Forwarder) send(ctx context.Context, c forwardedCopy) error {
 			return err
 		}
 	}
+
 	buf, err := f.buffers.Acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer buf.Release()
+
 	stored, err := s.local.ReadFile(ctx, h, buf.Data[:0])
 	if err == nil && !local.HoldingOf(stored).IsCopy() {
 		return local.ErrFragment // the copy was trimmed, so the receiver has had the block
@@ -191,11 +194,13 @@ func (f *Forwarder) finish(c forwardedCopy, err error) {
 			"node", s.topology.Describe(c.to), "err", err)
 		s.env.Count("block_forwards_dropped_total", 1)
 	}
+
 	f.lock.Lock()
 	defer f.lock.Unlock()
 	if f.busy > forwardRateHalfLife {
 		f.sent, f.busy = f.sent/2, f.busy/2
 	}
+
 	f.busy, f.busyAt = f.busy+max(0, now-f.busyAt), now
 	if err == nil {
 		f.sent += c.size

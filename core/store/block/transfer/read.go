@@ -95,6 +95,7 @@ func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h loca
 		return err
 	}
 	defer f.assembling.Release(int64(k))
+
 	nodes := f.withOtherMembers(f.links.orderForRead(view.Targets()))
 	a := &assembler{fetcher: f, hash: h, dst: dst, k: k,
 		timeout: f.links.transferTimeout(nodes, getTimeout, min(size, local.SizeMax)),
@@ -102,12 +103,14 @@ func (f *Fetcher) readFragments(ctx context.Context, view migration.View, h loca
 			return f.readStoredFrom(ctx, h, call, size, buf)
 		}}
 	defer a.close()
+
 	if err := a.run(ctx, view, nodes); err != nil {
 		if ctx.Err() == nil {
 			f.quorum.CountFailure("read")
 		}
 		return err
 	}
+
 	f.env.Sometimes("a block was decoded from fragments", len(a.fragments) >= k)
 	if a.mismatch {
 		_, _ = a.correctWrongFragments(ctx) // the content is verified, so the read succeeds regardless

@@ -46,6 +46,7 @@ func (f *Fetcher) rebuild(ctx context.Context, view migration.View, h local.Hash
 	}); i > 0 {
 		nodes = slices.Concat(nodes[i:i+1], nodes[:i], nodes[i+1:])
 	}
+
 	a := f.newRepairAssembler(h, buf)
 	a.accept = want
 	defer a.close()
@@ -73,17 +74,20 @@ func (f *Fetcher) VerifyFragments(ctx context.Context, h local.Hash) error {
 	if err != nil {
 		return err
 	}
+
 	buf, err := f.reading.Acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer buf.Release()
+
 	a := f.newRepairAssembler(h, buf)
 	a.exhaustive = true
 	defer a.close()
 	if err := a.run(ctx, view, f.links.orderForRead(view.Targets())); err != nil {
 		return err
 	}
+
 	wrong, err := a.correctWrongFragments(ctx)
 	for _, id := range wrong {
 		node := f.topology.Describe(id)
@@ -170,6 +174,7 @@ func (f *Fetcher) orderForRepair(replicas []rt.NodeID) []rt.NodeID {
 			remote = append(remote, id)
 		}
 	}
+
 	f.lock.Lock()
 	defer f.lock.Unlock()
 	slices.SortStableFunc(remote, func(a, b rt.NodeID) int {

@@ -154,10 +154,12 @@ func (s *server) addStripe(t *stripedWrite, buf *local.Buffer, req *writeStripeR
 		t.seen[i] = true
 	}
 	s.lock.Unlock()
+
 	if bad {
 		return false, fmt.Errorf("stripe at offset %d is a duplicate or belongs to another block: %w", req.Offset,
 			rpc.ErrMalformed)
 	}
+
 	copy(buf.Data[req.Offset:t.size], req.Data)
 	s.lock.Lock()
 	defer s.lock.Unlock()

@@ -48,6 +48,7 @@ func (s *server) handleReadStripe(ctx context.Context, from rt.NodeID,
 		return nil, fmt.Errorf("invalid request for the stripe at offset %d of %d stripes: %w", req.Offset,
 			req.Stripes, rpc.ErrMalformed)
 	}
+
 	l := s.beginStripedRead(transferID{from, req.Transfer}, req)
 	buf, err := l.stored.Get(ctx)
 	if err != nil {
@@ -59,6 +60,7 @@ func (s *server) handleReadStripe(ctx context.Context, from rt.NodeID,
 			local.ErrNotFound)
 	}
 	defer buf.Release()
+
 	resp := &readStripeResponse{Size: len(buf.Data)}
 	if req.Offset < len(buf.Data) {
 		resp.Data = bytes.Clone(buf.Data[req.Offset:min(req.Offset+stripeBytes, len(buf.Data))])
@@ -154,6 +156,7 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, from rt.Node
 	for i := range reqs {
 		reqs[i] = &readStripeRequest{Hash: h, Transfer: id, Stripes: n, Offset: i * stripeBytes}
 	}
+
 	size := -1
 	err := methodReadStripe.CallParallel(ctx, f.endpoint, from, reqs, func(i int, resp *readStripeResponse) (bool,
 		error) {
@@ -173,6 +176,7 @@ func (f *Fetcher) receiveStripes(ctx context.Context, h local.Hash, from rt.Node
 	if err != nil {
 		return nil, err
 	}
+
 	f.env.Count("block_stripes_total", float64(n))
 	f.env.Sometimes("block fetched in pieces", true)
 	return dst[:size], nil

@@ -101,15 +101,18 @@ func (w *uplinkWindow) acquire(ctx context.Context, size int64) (*Slot, error) {
 	if w.tryAdmit(slot, size, false) == 0 {
 		return slot, nil
 	}
+
 	w.env.Sometimes("a block waited for the uplink", true)
 	defer timing.From(ctx).Begin(timing.Uplink).End()
 	slot.waited = true
 	w.addWaiting(1)
 	defer w.addWaiting(-1)
+
 	if err := w.queue.Lock(ctx); err != nil {
 		return nil, err
 	}
 	defer w.queue.Unlock()
+
 	for stalled := false; ; {
 		wait := w.tryAdmit(slot, size, stalled)
 		if wait == 0 {

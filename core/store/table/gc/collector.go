@@ -100,6 +100,7 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 		if aged, more, err = c.Rows.SummarizeTombstones(from); err != nil {
 			return err
 		}
+
 		var purgeable []layout.Prefix
 		for _, summary := range aged {
 			from = summary.Prefix + 1
@@ -110,12 +111,15 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 				due = append(due, summary.Prefix)
 			}
 		}
+
 		if err := errors.Join(c.PurgeTombstones(ctx, purgeable...), c.throttle(ctx, 0)); err != nil {
 			return err
 		}
 	}
+
 	c.job.BeginPass(int64(len(due)))
 	var fails []error
+	// A failed round does not end the pass, because an unreachable replica affects only its own prefixes.
 	for page := range slices.Chunk(due, prefixesMax) {
 		if err := c.RunRound(ctx, c.groupByReplicaSet(page), at); err != nil {
 			fails = append(fails, err)

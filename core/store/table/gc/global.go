@@ -81,6 +81,7 @@ func (c *Collector) collectGlobalRows(ctx context.Context, at hlc.Stamp) error {
 		if err != nil || len(view.Live) != 1 || slices.Index(view.Live[0].Nodes, c.Env.Self()) != 0 {
 			return nil
 		}
+
 		ranges, more, err := c.Rows.PlanRanges(at, globalBatchMax)
 		if err != nil || len(ranges) == 0 {
 			return err
@@ -90,6 +91,7 @@ func (c *Collector) collectGlobalRows(ctx context.Context, at hlc.Stamp) error {
 			c.Env.Info("the records of deleted keys are kept until every member has confirmed the deletion", "err", err)
 			return nil
 		}
+
 		c.Env.Sometimes("deleted keys were collected", true)
 		c.Env.Info("collected the records of deleted keys", "ranges", len(ranges))
 		if err := c.throttle(ctx, 0); err != nil || !more {

@@ -40,6 +40,7 @@ func (c *digestBuilder) addRow(key, stored []byte) (skipTo []byte) {
 		c.group = bytes.Clone(rowkey.GroupPrefix(key))
 		c.open[levelGroup].record = recordKey(levelGroup, c.group)
 	}
+
 	rank := rangeLevelOf(key)
 	for level := range c.open {
 		if level >= levelRange && level <= rank {
@@ -101,6 +102,7 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 			faults = append(faults, fmt.Sprintf(format, args...))
 		}
 	}
+
 	right, missing := 0, false
 	c := &digestBuilder{hash: hash, emit: func(record []byte, want Digest) {
 		raw := r.Get(record)
@@ -112,6 +114,7 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 			fault("digest %x has %v, want %v", record, got, want)
 		}
 	}}
+
 	c.addRows(r, []byte{rowkey.First}, -1)
 	c.flushAll()
 	kept := 0
@@ -119,12 +122,14 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 		kept++
 		return true
 	})
+
 	if kept != right {
 		fault("%d digests without rows", kept-right)
 	}
 	if n == 0 {
 		return nil
 	}
+
 	err := fmt.Errorf("%d digests do not match the rows: %s", n, strings.Join(faults, "; "))
 	if missing || kept > right {
 		return fmt.Errorf("%w: %w", ErrRowsMissing, err)
@@ -151,6 +156,7 @@ func CheckCounts(ctx context.Context, r kv.Reader) error {
 		missing += max(unseen, 0)
 		return ctx.Err() == nil
 	})
+
 	if ctx.Err() != nil || missing == 0 {
 		return ctx.Err()
 	}
@@ -197,6 +203,7 @@ func Build(ctx context.Context, store kv.Store, hash RowHashFunc) error {
 	if err := Drop(ctx, store); err != nil {
 		return err
 	}
+
 	var nodes []digestRecord
 	emit := func(record []byte, d Digest) { nodes = append(nodes, digestRecord{record, d}) }
 	c := &digestBuilder{hash: hash, emit: emit}
@@ -211,6 +218,7 @@ func Build(ctx context.Context, store kv.Store, hash RowHashFunc) error {
 		if from == nil {
 			c.flushAll()
 		}
+
 		err = store.Update(ctx, func(w kv.Writer) error {
 			for _, n := range nodes {
 				w.Put(n.record, n.digest.encode())

@@ -85,10 +85,12 @@ func (t Tree) UpdateRow(key []byte, before, after Digest) {
 	if delta == (Digest{}) {
 		return
 	}
+
 	rank := rangeLevelOf(key)
 	if rank >= levelRange && before.Rows < after.Rows {
 		t.recountRange(key, before) // the range's digest must match its rows before the range is split
 	}
+
 	t.addDelta(recordKey(levelGroup, rowkey.GroupPrefix(key)), delta, false)
 	for level := levelRange; level <= levelBroad; level++ {
 		switch {
@@ -188,10 +190,12 @@ func (t Tree) recountRange(key []byte, own Digest) {
 		}
 		return true
 	})
+
 	delta := actual.sub(recorded)
 	if delta == (Digest{}) {
 		return
 	}
+
 	t.addDelta(recordKey(levelGroup, group), delta, false)
 	for level := levelRange; level <= levelBroad; level++ {
 		if at := coveringRecord(t, level, key); at != nil {

@@ -31,6 +31,7 @@ func (v View) Digest(at rowkey.Range) (all Digest) {
 		groupSpan
 		group Digest
 	}
+
 	var edges []edge
 	v.eachGroup(at, func(g groupSpan, d Digest) bool {
 		if len(g.Lo) == rowkey.GroupLen && bytes.Equal(g.Hi, g.end) {
@@ -40,6 +41,7 @@ func (v View) Digest(at rowkey.Range) (all Digest) {
 		}
 		return true
 	})
+
 	for _, g := range edges {
 		// The range of a global table is narrower than its group, but has all of the group's rows.
 		if g.group.Rows > v.ListMax && !v.hasRow(rowkey.GroupPrefix(g.Lo), g.Lo) && !v.hasRow(g.Hi, g.end) {
@@ -95,6 +97,7 @@ func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {
 		})
 		return all
 	}
+
 	first := nextRangeStart(v, level, lo, hi)
 	all = v.sumWithinGroup(level-1, lo, first, end)
 	var last []byte
@@ -104,6 +107,7 @@ func (v View) sumWithinGroup(level int, lo, hi, end []byte) (all Digest) {
 		last, d = rowKeyOf(k), decode(stored)
 		return true
 	})
+
 	switch {
 	case last == nil:
 		return all
@@ -129,12 +133,14 @@ func (v View) Split(at rowkey.Range, rows int64) [][]byte {
 		n++
 		return true
 	})
+
 	switch {
 	case n == 0:
 		return nil
 	case n > 1:
 		return v.splitPoints(levelGroup, at.Lo, at.Hi, n)
 	}
+
 	level, n := levelRange, v.countDigests(levelRange, only.Lo, only.Hi, splitMax+1)
 	if n > splitMax {
 		if broad := v.countDigests(levelBroad, only.Lo, only.Hi, splitMax+1); broad > splitMax/32 {
@@ -181,6 +187,7 @@ func (v View) ListLeaves(at rowkey.Range, max int) (rows []Leaf, next []byte) {
 		groups = append(groups, g)
 		return len(groups) <= max
 	})
+
 	for _, g := range groups {
 		v.Ascend(g.Lo, g.Hi, func(k, stored []byte) bool {
 			d := v.Hash(k, stored)

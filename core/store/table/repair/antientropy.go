@@ -88,10 +88,12 @@ func (e *antiEntropy) syncNextPeer(ctx context.Context) error {
 	if !ok {
 		return e.lastErr
 	}
+
 	hinted := e.takeHint(peer) // a write missed during the session adds a new hint
 	if hinted {
 		delete(e.matched, peer)
 	}
+
 	err := e.syncWithPeer(ctx, peer, shared[peer])
 	if hinted && err != nil || errors.Is(err, errSessionTimeLimit) {
 		e.addHint(peer)
@@ -165,6 +167,7 @@ func (e *antiEntropy) choosePeer(shared map[rt.NodeID]*sharedRanges) (peer rt.No
 			return n, true
 		}
 	}
+
 	if len(e.remaining) == 0 {
 		e.startPass(shared)
 	}

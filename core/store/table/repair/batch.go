@@ -81,10 +81,12 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 			} else if err != nil {
 				return err
 			}
+
 			b.Syncing = source == migration.SourceRequirement{} && !r.inSync(snap, rowkey.Prefix(key))
 			if b.Next != 0 && len(out.Batches) > 0 {
 				return nil // a split batch must be the first of its message
 			}
+
 			out.Batches, size, skip = append(out.Batches, b), size+n, 0
 			if b.Next != 0 {
 				return nil
@@ -118,15 +120,18 @@ func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int
 	if err != nil {
 		return b, 0, err
 	}
+
 	b.PK = bytes.Clone(at.PK)
 	stored := snap.Get(key)
 	if stored == nil {
 		return b, 0, nil
 	}
+
 	value, err := s.Unseal(stored)
 	if err != nil {
 		return b, 0, replica.WrapUnreadable(key, err)
 	}
+
 	i := 0
 	take := func(row replica.Row) {
 		if i++; i <= skip || b.Next != 0 {
@@ -140,6 +145,8 @@ func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int
 		}
 		b.Next = i - 1
 	}
+
+	// The parts precede the row, so that the receiver never stores a row whose content is still to come.
 	if _, err := s.Parts(replica.NewReader(snap, b.PK), at, value, take); err != nil {
 		return b, 0, err
 	}
@@ -185,6 +192,7 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 					r.rows.AssumeClosed(tx)
 				}
 			}
+
 			purge, err := tx.MergeFrom(from, b.Rows)
 			switch {
 			case errors.Is(err, replica.ErrFull), errors.Is(err, hlc.ErrAhead):

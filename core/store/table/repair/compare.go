@@ -58,12 +58,14 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 		return nil, fmt.Errorf("comparison of %d ranges, at most %d: %w", len(req.Queries), queriesMax,
 			replica.ErrMalformedRow)
 	}
+
 	resp := &compareResponse{Answers: make([]rangeAnswer, len(req.Queries))}
 	for _, ask := range req.Queries {
 		if len(ask.Lo) == 0 || ask.Lo[0] != rowkey.First || bytes.Compare(ask.Lo, ask.Hi) >= 0 {
 			return nil, fmt.Errorf("comparison of [%x, %x): %w", ask.Lo, ask.Hi, replica.ErrMalformedRow)
 		}
 	}
+
 	size := 0
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
@@ -98,6 +100,7 @@ func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
 	if mine.Fingerprint() == ask.Digest {
 		return rangeAnswer{Same: true}
 	}
+
 	a.Starts = v.Split(ask.Range, mine.Rows)
 	if len(a.Starts) > 0 {
 		for _, part := range ask.Range.SplitAt(a.Starts) {
@@ -105,11 +108,13 @@ func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
 		}
 		return a
 	}
+
 	rows, next := v.ListLeaves(ask.Range, listPageMax)
 	a.Next = next
 	if len(rows) > 0 {
 		a.Prefix = commonPrefix(rows[0].Key, rows[len(rows)-1].Key)
 	}
+
 	for _, row := range rows {
 		a.Keys = append(a.Keys, row.Key[len(a.Prefix):])
 		a.Sums = append(a.Sums, row.Sum)

@@ -42,6 +42,7 @@ func (r *Repairer) HintMissedWrite(node rt.NodeID, view migration.View) {
 		}
 		return
 	}
+
 	if !r.hints.TryAcquire(1) {
 		return
 	}

@@ -181,6 +181,8 @@ func (r *Repairer) RunDespiteLoss(ctx context.Context, overwrites func(replica.T
 	var examined map[string]bool
 	for {
 		err := run()
+
+		// Each row is examined only once, which ends the loop if the transaction keeps failing on it.
 		key, known := replica.UnreadableRow(err)
 		if key == nil || examined[string(key)] {
 			return err
@@ -198,6 +200,7 @@ func (r *Repairer) RunDespiteLoss(ctx context.Context, overwrites func(replica.T
 		if loss, failed := r.examineRow(ctx, key, discard); loss == replica.NoLoss || failed != nil {
 			return errors.Join(err, failed)
 		}
+
 		if examined == nil {
 			examined = map[string]bool{}
 		}

@@ -24,17 +24,20 @@ func (r *Repairer) sharedRangesByPeer() map[rt.NodeID]*sharedRanges {
 	if err != nil {
 		return all
 	}
+
 	global := r.rows.GlobalRanges()
 	for _, n := range view.Targets() {
 		if n != self && len(global) > 0 {
 			all[n] = &sharedRanges{ranges: slices.Clone(global), partitions: 1}
 		}
 	}
+
 	r.topology.EachView(func(first, last layout.Prefix, v migration.View) {
 		nodes := v.Targets()
 		if !slices.Contains(nodes, self) {
 			return
 		}
+
 		at := rowkey.RangeOfPrefixes(first, last)
 		for _, n := range nodes {
 			if n == self {

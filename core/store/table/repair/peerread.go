@@ -47,9 +47,11 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 	if len(others) == 0 {
 		return peerRows{complete: true}, fmt.Errorf("%w: no other node has a replica", replica.ErrUnreadable)
 	}
+
 	if (set.Reduced || set.Salvage) && !set.HasReadQuorum(func(n rt.NodeID) bool { return n != r.env.Self() }) {
 		set = layout.QuorumSet{Nodes: others, Read: len(others)} // the other replicas will never return
 	}
+
 	table, _, _ := s.Describe()
 	req := &rowRequest{Key: key, Plan: view.Plan()}
 	ctx, cancel := r.env.WithTimeout(ctx, replica.ReadTimeout)
@@ -59,6 +61,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 			return methodGetRow.Call(ctx, r.endpoint, to, req)
 		})
 	defer round.Close()
+
 	tally := quorum.NewReadTally(set.ForReads())
 	answered := 0
 	addReply := func(reply quorum.Reply[*rowResponse]) {
@@ -66,6 +69,8 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 			reply.Err = r.ReportFutureStamp(reply.Node, r.rows.CheckStamp(replica.Row{Table: table,
 				Value: reply.Value.Value}))
 		}
+
+		// A peer whose own copy is unreadable has answered, although it does not count towards the quorum.
 		if reply.Err == nil || errors.Is(reply.Err, replica.ErrUnreadable) {
 			answered++
 		}
@@ -90,6 +95,7 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 			return peerRows{}, err
 		}
 	}
+
 	if tally.Verdict(false) != quorum.Acked {
 		return rows, tally.QuorumError("the row from other replicas", r.topology.Describe, false)
 	}
@@ -117,6 +123,7 @@ func (r *Repairer) handleGetRow(_ context.Context, _ rt.NodeID, req *rowRequest)
 	if err != nil {
 		return nil, err
 	}
+
 	resp := &rowResponse{}
 	return resp, r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitRead(r.env, snap, req.Plan); err != nil {

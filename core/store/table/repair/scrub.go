@@ -106,10 +106,12 @@ func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err erro
 	if !c.started && len(state.Resume) > 0 {
 		state.Next = state.Resume
 	}
+
 	c.started = true
 	if err := c.recordFindings(ctx, &state); err != nil {
 		return 0, err
 	}
+
 	now := c.r.env.Wall().UnixMilli()
 	due := job.UntilDue(state.Began, now, scrubInterval)
 	switch asked := c.takeRequest(); {
@@ -125,6 +127,7 @@ func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err erro
 	case len(state.Next) == 0:
 		return min(due, scrubPollInterval), nil
 	}
+
 	if !c.progressShown {
 		c.job.BeginPass(prefixCount)
 		c.job.AddDone(prefixesBefore(state.Next))
@@ -173,17 +176,20 @@ func (c *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest
 	if err != nil {
 		return 0, err
 	}
+
 	for _, key := range bad {
 		c.r.env.Sometimes("scrub found an unreadable row", true)
 		c.r.unreadable.add(key)
 		state.Corrupt++
 	}
+
 	switch {
 	case c.r.unreadable.isEmpty():
 		state.Resume = nil
 	case len(state.Resume) == 0 && len(bad) > 0:
 		state.Resume = state.Next
 	}
+
 	if err := c.job.Throttle(ctx, size); err != nil {
 		return 0, err
 	}

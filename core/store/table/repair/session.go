@@ -88,6 +88,7 @@ func (x *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats
 		}
 		return nil
 	})
+
 	for err == nil && len(x.stack) > 0 {
 		err = x.compareNextRanges(ctx)
 	}
@@ -155,12 +156,14 @@ func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 	case len(a.Starts) > 0:
 		return x.queueSubranges(ask.Range, a)
 	}
+
 	if len(a.Sums) != len(a.Keys) {
 		return fmt.Errorf("%d keys with %d sums: %w", len(a.Keys), len(a.Sums), replica.ErrMalformedRow)
 	}
 	if x.isSalvage() && len(a.Keys) == 0 && len(x.watermarks) == 0 {
 		return nil // an empty store proves no deletion, so there is no need to list the local rows
 	}
+
 	rest := ask.Range
 	if len(a.Next) > 0 {
 		rest.Hi = a.Next
@@ -169,6 +172,7 @@ func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 			return err
 		}
 	}
+
 	theirs := make([]merkle.Leaf, len(a.Keys))
 	for i, k := range a.Keys {
 		theirs[i] = merkle.Leaf{Key: slices.Concat(a.Prefix, k), Sum: a.Sums[i]}
@@ -215,12 +219,14 @@ func (x *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 		if err != nil {
 			return err
 		}
+
 		n := len(theirs)
 		if next != nil {
 			n, _ = slices.BinarySearchFunc(theirs, next, func(l merkle.Leaf, k []byte) int {
 				return bytes.Compare(l.Key, k)
 			})
 		}
+
 		x.queueDifferences(mine, theirs[:n])
 		if len(x.toPull)+len(x.toOffer) >= flushRows || x.keyBytes >= flushKeyBytes {
 			if err := x.transferRows(ctx); err != nil {
@@ -244,6 +250,7 @@ func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 		case len(theirs) > 0:
 			order = bytes.Compare(mine[0].Key, theirs[0].Key)
 		}
+
 		switch {
 		case order < 0:
 			x.toOffer = append(x.toOffer, mine[0].Key)
@@ -253,6 +260,7 @@ func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 			x.toPull = append(x.toPull, theirs[0])
 			x.keyBytes += len(theirs[0].Key)
 		}
+
 		if order <= 0 {
 			mine = mine[1:]
 		}

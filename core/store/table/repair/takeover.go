@@ -74,6 +74,7 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 			req.Ranges = append(req.Ranges, keys)
 		}
 	}
+
 	slices.SortFunc(req.Ranges, func(a, b rowkey.Range) int { return bytes.Compare(a.Lo, b.Lo) })
 	for more := len(req.Ranges) > 0; more; {
 		cctx, cancel := r.env.WithTimeout(ctx, syncTimeout)
@@ -129,9 +130,11 @@ func (r *Repairer) takeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		if done = done.add(some); failed != nil {
 			return done, failed
 		}
+
 		if err = x.catchUpRangeTombstones(ctx, ranges); err != nil {
 			break
 		}
+
 		// The peer may have purged tombstones before they were copied. Only a changed watermark reveals this,
 		// and the copy must then be repeated.
 		if states, err = r.fetchGCStates(ctx, peer, ranges, source); err != nil {

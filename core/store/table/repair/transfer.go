@@ -112,6 +112,8 @@ func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 // closes a timestamp in the meantime.
 func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
+		// Read the count before the call, so that the merge notices a timestamp that was closed at any time
+		// during the pull.
 		closings := x.r.rows.CloseCount()
 		cctx, cancel := x.r.syncContext(ctx, x.peer)
 		got, err := methodPull.Call(cctx, x.r.endpoint, x.peer, &pullRequest{keys, skip, x.source})
@@ -137,6 +139,7 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		if err != nil {
 			return p, err
 		}
+
 		for i, b := range got.Batches {
 			if b.Skipped && len(keys[i]) >= rowkey.GroupLen {
 				p.Skipped = append(p.Skipped, rowkey.Prefix(keys[i]))
@@ -174,15 +177,18 @@ func (x *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 	if x.watermarks != nil { // in a TakeOver, source constrains the peer and not this node
 		source = migration.SourceRequirement{}
 	}
+
 	for skip := 0; len(keys) > 0; {
 		got, err := x.r.sendOffer(ctx, x.peer, &offerRequest{Keys: keys, Skip: skip, Source: source})
 		if err != nil {
 			return err
 		}
+
 		x.undecoded.Add(got.Skipped)
 		if got.Full {
 			x.skipped = fmt.Errorf("%s: %w", x.r.topology.Describe(x.peer), replica.ErrFull)
 		}
+
 		if x.watermarks == nil {
 			for _, p := range got.Purged {
 				if err := x.r.rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
@@ -190,6 +196,7 @@ func (x *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
 				}
 			}
 		}
+
 		if err := x.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}

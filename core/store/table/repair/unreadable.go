@@ -104,6 +104,8 @@ func (r *Repairer) repairRow(ctx context.Context, key []byte) error {
 			return nil
 		}
 
+		// Without a quorum, the join may lack an acknowledged write. It is safe only if a copy provably
+		// equals the lost row, or if the row never changes.
 		lost := theirs.findLostRow(r.rows.MerkleView(tx.Records()).RecordedRange(key))
 		if noQuorum != nil && lost == nil && !s.IsImmutable(theirs.joined) {
 			return fmt.Errorf("repair a row of table %s: %w", name, noQuorum)

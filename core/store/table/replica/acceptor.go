@@ -358,6 +358,7 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 	if err := s.CheckBallot(q.Ballot, q.Proposal); err != nil {
 		return p, err
 	}
+
 	var after []func()
 	err = s.kv.Update(ctx, func(w kv.Writer) (err error) {
 		after = after[:0]
@@ -521,7 +522,6 @@ func (d *paxosStep) applyDecision() (ok bool, err error) {
 	if _, err := d.tx.MergeFrom(Learned, rows); err != nil {
 		return false, err
 	}
-
 	if err := d.loadRow(); err != nil {
 		return false, err
 	}

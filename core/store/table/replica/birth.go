@@ -169,6 +169,7 @@ func (s *Store) PlanRanges(last hlc.Stamp, limit int) (ranges []BirthRange, more
 			}
 			return !more
 		})
+
 		if hasGarbage {
 			ranges = append(ranges, gap)
 		}
@@ -196,6 +197,7 @@ func (s *Store) ConfirmRanges(ctx context.Context, ranges []BirthRange, admit fu
 	} else if last >= now {
 		return nil, fmt.Errorf("range tombstone up to %v: %w", last, hlc.ErrAhead)
 	}
+
 	for old := s.closed.confirmedBirths.Load(); old < uint64(last); old = s.closed.confirmedBirths.Load() {
 		s.closed.confirmedBirths.CompareAndSwap(old, uint64(last))
 	}

@@ -39,6 +39,7 @@ func Check(r kv.Reader, registry *Registry, fault func(format string, args ...an
 		}
 		return true
 	})
+
 	if err := merkle.Check(r, registry.rowDigest); err != nil {
 		fault("%w", err)
 	}
@@ -96,15 +97,18 @@ func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error
 	if err != nil {
 		return err
 	}
+
 	var faults []error
 	if len(rec.Votes) > 0 && t.def.Head == nil {
 		faults = append(faults, fmt.Errorf("%d votes in an unvoted table", len(rec.Votes)))
 	}
+
 	for _, vote := range rec.Votes {
 		if t.def.Head != nil && vote.Compare(t.def.Head(v)) >= 0 {
 			faults = append(faults, fmt.Errorf("remembered vote for %v is not older than the row", vote.Stamp))
 		}
 	}
+
 	if t.def.Parts != nil && !rec.Incomplete {
 		whole, err := t.def.Parts(r, at, v, func(Row) {})
 		if err == nil && !whole {
@@ -112,12 +116,14 @@ func (t *typedTable[T]) verifyStored(r *Reader, at Address, stored []byte) error
 		}
 		faults = append(faults, err)
 	}
+
 	for _, key := range t.indexKeys(r.KeyOf(t.def.ID, at.Sort), v) {
 		if r.kv.Get(key) == nil {
 			faults = append(faults, fmt.Errorf("index record %.160q is missing", key))
 			break
 		}
 	}
+
 	if t.def.Verify != nil {
 		faults = append(faults, t.def.Verify(r, at, v))
 	}

@@ -146,6 +146,7 @@ func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) err
 	if err != nil {
 		return updated, err
 	}
+
 	updated.advancePurgeMark(s.complianceClock(), s.currentPurgeDelay())
 	if updated == old {
 		return updated, nil
@@ -153,6 +154,7 @@ func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) err
 	if updated.Closed > old.Closed || updated.Round != old.Round {
 		s.closed.recordClose(updated.Closed)
 	}
+
 	sealed, err := codec.Seal(kindGCState, 1, updated)
 	if err == nil {
 		w.Put(gcStateKey(p), sealed)
@@ -190,6 +192,7 @@ func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) e
 			return err
 		}
 	}
+
 	return s.kv.Update(ctx, func(w kv.Writer) error {
 		for _, theirs := range all {
 			_, err := s.changeGCState(w, theirs.Prefix, func(g *GCState) error {
@@ -227,6 +230,7 @@ func (s *Store) AdoptPurgeMark(ctx context.Context, p layout.Prefix, at hlc.Stam
 		})
 		return err
 	})
+
 	for next := (PurgeCursor{Prefixes: []layout.Prefix{p}}); err == nil && len(next.Prefixes) > 0; {
 		next, _, err = s.PurgeTombstones(ctx, next)
 	}

@@ -119,6 +119,7 @@ func (h Head) ProposalOutcome(proposed Head) (decided, known bool) {
 	case proposed.Base.ID == maxID:
 		replaced = proposed.Ancestors[0]
 	}
+
 	for _, id := range h.ancestorIDs() {
 		switch id {
 		case [8]byte(proposed.ID[:8]):

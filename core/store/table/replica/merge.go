@@ -124,6 +124,7 @@ func (tx *Tx) applyItem(rows []Row) (quorum.WriteAnswer, error) {
 	if err := tx.checkUploadAge(); err != nil {
 		return answer, err
 	}
+
 	for _, parts := range []bool{true, false} {
 		for _, row := range rows {
 			s, err := tx.registry.Schema(row.Table)
@@ -205,6 +206,7 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 			return quorum.WriteAnswer{Vote: quorum.Stored}, err
 		}
 	}
+
 	incoming, err := t.Decode(in)
 	if err != nil {
 		return quorum.WriteAnswer{}, err
@@ -217,6 +219,7 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 	if err := t.checkSpaceForRow(tx, at, incoming, in); err != nil {
 		return quorum.WriteAnswer{}, err
 	}
+
 	var rec storedRow
 	var old *T
 	if stored := tx.storedRecord(t.def.ID, at.Sort); stored != nil {
@@ -229,11 +232,13 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 		}
 		old = &v
 	}
+
 	if checksByOrigin[tx.origin].valid {
 		if err := t.validateWrite(tx, at, old, incoming); err != nil {
 			return quorum.WriteAnswer{}, err
 		}
 	}
+
 	above, in, err := t.checkAge(tx, rec.Row, incoming, in)
 	if err != nil {
 		return quorum.WriteAnswer{}, err

@@ -49,6 +49,7 @@ func PickAt(encoded []byte, path ...uint64) []byte {
 		if !ok || major != cborMap {
 			return nil
 		}
+
 		encoded = nil
 		for ; ok && n > 0 && encoded == nil; n-- {
 			var k, kind uint64
@@ -108,6 +109,9 @@ func pickStruct(dst, b []byte, keep []FieldSelector) (out, rest []byte, ok bool)
 	if !ok || major != cborMap {
 		return dst, b, false
 	}
+
+	// The number of kept fields is not known yet. The head is written as one byte and completed at the end,
+	// which is why kept is limited.
 	at, kept := len(dst), 0
 	dst = append(dst, cborMap<<5)
 	for ; n > 0; n-- {
@@ -116,6 +120,7 @@ func pickStruct(dst, b []byte, keep []FieldSelector) (out, rest []byte, ok bool)
 		if kind, key, rest, ok = cborHead(rest); !ok || kind != cborUint {
 			return dst, entry, false
 		}
+
 		f := findField(keep, key)
 		if f != nil && f.In != nil {
 			dst = append(dst, entry[:len(entry)-len(rest)]...)
@@ -123,6 +128,7 @@ func pickStruct(dst, b []byte, keep []FieldSelector) (out, rest []byte, ok bool)
 		} else if rest, ok = cborSkip(rest, codec.DepthMax); ok && f != nil {
 			dst = append(dst, entry[:len(entry)-len(rest)]...)
 		}
+
 		if f != nil {
 			kept++
 		}
@@ -164,10 +170,12 @@ func cborHead(b []byte) (major, n uint64, rest []byte, ok bool) {
 	if info <= shortMax {
 		return major, uint64(info), rest, true
 	}
+
 	w := 1 << (info - shortMax - 1) // width of the argument in bytes
 	if w > 8 || len(rest) < w {
 		return 0, 0, b, false
 	}
+
 	switch w {
 	case 1:
 		n = uint64(rest[0])
@@ -200,15 +208,18 @@ var cborLen = func() (lengths [256]uint8) {
 
 // cborSkip skips one CBOR item that is nested at most depth levels deep.
 func cborSkip(b []byte, depth int) (rest []byte, ok bool) {
+	// Most items have a length that follows from their first byte.
 	if len(b) > 0 && depth >= 0 {
 		if n := int(cborLen[b[0]]); 0 < n && n <= len(b) {
 			return b[n:], true
 		}
 	}
+
 	major, n, rest, ok := cborHead(b)
 	if !ok || depth < 0 {
 		return b, false
 	}
+
 	switch major {
 	case cborBytes, cborText:
 		if n > uint64(len(rest)) {

@@ -8,16 +8,19 @@ func (t *typedTable[T]) ProjectForListing(dst, stored []byte) (projected []byte,
 	if err != nil {
 		return dst, false, err
 	}
+
 	switch {
 	case t.def.Summary != nil:
 		return t.def.Summary(dst, row)
 	case t.def.Live == nil && t.def.Project == nil:
 		return append(dst, row...), true, nil
 	}
+
 	v, err := t.Decode(row)
 	if err != nil {
 		return dst, false, err
 	}
+
 	live = t.def.Live == nil || t.def.Live(v)
 	if t.def.Project == nil {
 		return append(dst, row...), live, nil

@@ -45,6 +45,7 @@ func (s *Store) dropRows(w kv.Writer, at rowkey.Range, limit int, after *[]func(
 		}
 		return len(keys) < limit
 	})
+
 	for _, key := range keys {
 		tab, at, err := s.registry.ParseKey(key)
 		if err != nil {

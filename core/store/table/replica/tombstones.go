@@ -116,6 +116,7 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 	if err != nil {
 		return true, WrapUnreadable(key, err)
 	}
+
 	own, err := tx.GCState()
 	switch {
 	case err != nil:
@@ -131,6 +132,7 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 	case t.changedAfter(v, mark):
 		return true, nil // a recent change of an old row, which the source has not received yet
 	}
+
 	above, left := t.def.Above(v, mark)
 	switch {
 	case !left:
@@ -156,6 +158,7 @@ func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte
 	if len(keys) == 0 {
 		return nil, nil
 	}
+
 	err = s.UpdateLocal(ctx, func(rows func([]byte) *Tx) error {
 		left = left[:0]
 		for i, key := range keys {
@@ -196,6 +199,8 @@ const tombstonePrefixesMax = 256
 func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones, more bool, err error) {
 	now := s.complianceClock()
 	err = s.kv.View(func(r kv.Reader) error {
+		// first seeks to the next tombstone from lo. Within a prefix they are ordered by age, so two seeks
+		// replace a scan of its tombstones.
 		first := func(lo []byte) (p layout.Prefix, age hlc.Stamp, ok bool) {
 			r.Ascend(lo, kv.PrefixEnd(keyTombstone), func(k, _ []byte) bool {
 				p = layout.Prefix(binary.BigEndian.Uint16(k[len(keyTombstone):]))
@@ -204,6 +209,7 @@ func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones,
 			})
 			return p, age, ok
 		}
+
 		p, oldest, ok := first(tombstoneKey(from, 0, nil))
 		for ; ok && len(all) < tombstonePrefixesMax; p, oldest,
 			ok = first(tombstoneKey(p, hlc.StampMax, []byte{0xff})) {
@@ -211,9 +217,12 @@ func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones,
 			if err != nil {
 				return err
 			}
+
+			// Advance a copy of the state, to see whether a purge would now move the mark.
 			was := g
 			g.advancePurgeMark(now, s.currentPurgeDelay())
 			summary := PrefixTombstones{Prefix: p, Purgeable: oldest <= g.Purged || oldest <= g.Watermark && g != was}
+
 			above := g.Watermark + 1
 			if g.Watermark <= g.CopiedWatermark { // the rows were copied, so every tombstone needs a new GC round
 				above = 1
@@ -340,6 +349,7 @@ func (s *Store) purgeEntry(w kv.Writer, entry []byte, after *[]func()) (purged b
 	if err != nil {
 		return false, err
 	}
+
 	if stored := w.Get(key); stored != nil {
 		row, err := schema.Unseal(stored)
 		if err != nil {

@@ -41,6 +41,7 @@ func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, 
 		t.def.Oldest(incoming) > max(tx.closed.upperBound(), tx.unsyncedFloor) {
 		return incoming, in, nil
 	}
+
 	g, err := tx.GCState()
 	if err != nil {
 		return incoming, in, err

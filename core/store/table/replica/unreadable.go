@@ -132,6 +132,7 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 	} else {
 		was = t.merkleTree(tx).RecountCorruptRow(key, stored)
 	}
+
 	if t.def.Births != nil {
 		deleteBirthEntries(tx.w, key)
 		if value != nil {
@@ -141,6 +142,7 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 			}
 		}
 	}
+
 	var row *T
 	if value == nil {
 		tx.w.Delete(key)
@@ -155,6 +157,7 @@ func (t *typedTable[T]) replaceUnreadable(tx *Tx, key, stored, value, lost []byt
 		row = &v
 	}
 	t.merkleTree(tx).UpdateRow(key, was, digest)
+
 	if hook == nil {
 		return nil
 	}
@@ -171,6 +174,7 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 	if t.def.Head != nil {
 		rec.ForgottenUpTo = t.def.Head(v).Stamp
 	}
+
 	if t.def.Parts != nil {
 		whole, err := t.def.Parts(&tx.Reader, at, v, func(Row) {})
 		if err != nil && !errors.Is(err, ErrUnreadable) { // an unreadable part may be waiting for this repair
@@ -178,10 +182,12 @@ func (t *typedTable[T]) putRepaired(tx *Tx, at Address, key, value []byte, v T) 
 		}
 		rec.Incomplete = !whole
 	}
+
 	sealed, err := codec.Seal(t.def.Kind, t.def.Version, rec)
 	if err != nil {
 		return digest, err
 	}
+
 	tx.w.Put(key, sealed)
 	updateIndexes(tx.w, nil, t.indexKeys(key, v))
 	return t.digestOfRecord(key, rec), nil

@@ -21,27 +21,42 @@ func acceptAll(kv.Reader) error { return nil }
 // WalkUnder implements Table.
 func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admit func(kv.Reader) error,
 	f func(at Address, v T)) (next []byte, err error) {
+	// A local key consists of a marker byte, the hash prefix, the table ID, the partition key and the sort
+	// key. A table's rows are therefore not adjacent: each hash prefix has its own run of them, between the
+	// rows of other tables.
 	key := bytes.Clone(from)
 	if key == nil {
 		key = append([]byte{rowkey.First, 0, 0, byte(t.def.ID)}, pkPrefix...)
 	}
+
 	end := []byte{rowkey.First + 1}
 	err = s.kv.View(func(r kv.Reader) (failed error) {
 		if failed = admit(r); failed != nil {
 			return failed
 		}
+
+		// Each iteration reads one run. key is where to continue, and stays nil if the scan reaches the end
+		// of all rows.
 		for seeks := 0; key != nil && seeks < WalkPrefixesMax && max > 0; seeks++ {
 			at := key
 			key = nil
 			r.Ascend(at, end, func(k, stored []byte) bool {
+				// The run has ended, or not yet begun. Seek to the next possible row, instead of reading the
+				// rows in between.
 				if k[rowkey.GroupLen-1] != byte(t.def.ID) || !bytes.HasPrefix(k[rowkey.GroupLen:], pkPrefix) {
 					key = NextTableKey(k, byte(t.def.ID), pkPrefix)
 					return false
 				}
+
+				// The budget is used up, so the next call starts at k. It is copied because it does not
+				// outlive the transaction.
 				if max == 0 {
 					key = bytes.Clone(k)
 					return false
 				}
+
+				// A row in a newer format stays undecodable for this version, so give the caller the key
+				// after it. Appending a zero byte yields the smallest greater key.
 				var v T
 				if v, failed = t.decodeStored(stored); failed != nil {
 					if failed = WrapUnreadable(k, failed); errors.Is(failed, ErrUnsupportedRow) {
@@ -49,6 +64,7 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 					}
 					return false
 				}
+
 				max--
 				f(t.addressOf(k), v)
 				return true

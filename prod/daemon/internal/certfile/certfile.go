@@ -58,6 +58,7 @@ func (l *Loader) reloadIfChanged() error {
 		}
 		modTimes[i] = info.ModTime()
 	}
+
 	if modTimes == l.modTimes {
 		return nil
 	}

@@ -86,11 +86,13 @@ func findMissingFeatures(dir string, features []fileSystemFeature) (missing []st
 		return nil
 	}
 	defer os.RemoveAll(temp)
+
 	scratch, err := os.CreateTemp(temp, "")
 	if err != nil {
 		return nil
 	}
 	defer scratch.Close()
+
 	if _, err := scratch.Write([]byte{0}); err != nil {
 		return nil
 	}
