@@ -302,20 +302,22 @@ func TestStreamsDeliver(t *testing.T) {
 		d := driver{t: t, s: s}
 		for range rapid.IntRange(1, 30).Draw(t, "actions") {
 			d.until(d.now + time.Duration(rapid.IntRange(0, 500).Draw(t, "pause"))*ms)
-			switch rapid.IntRange(0, 6).Draw(t, "action") {
-			case 0, 1:
+			actions := []string{"send", "send", "consume", "cut forward", "cut backward", "heal",
+				"toggle deafness"}
+			switch rapid.SampledFrom(actions).Draw(t, "action") {
+			case "send":
 				n := rapid.IntRange(1, 100_000).Draw(t, "bytes")
 				d.sent += int64(n)
 				s.Send(d.now, n)
-			case 2:
+			case "consume":
 				s.Consume(d.now, rapid.IntRange(0, int(s.ArrivedBytes()-s.consumed)).Draw(t, "consume"))
-			case 3:
+			case "cut forward":
 				err = m.CutOneWay("a", "b")
-			case 4:
+			case "cut backward":
 				err = m.CutOneWay("b2", "a1")
-			case 5:
+			case "heal":
 				m.ClearFaults()
-			case 6:
+			case "toggle deafness":
 				deaf = !deaf
 			}
 			if err != nil {

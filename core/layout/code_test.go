@@ -117,18 +117,19 @@ func checkPositionHistories(t *testing.T, roles []Role) error {
 
 func changeAtRandom(t *testing.T, random *rand.Rand, prev *Version) *Version {
 	roles, params := slices.Clone(prev.Roles), prev.Params
-	switch random.IntN(5) {
-	case 0:
+	actions := []string{"change code", "split", "rebalance", "resize", "replace node"}
+	switch actions[random.IntN(len(actions))] {
+	case "change code":
 		params = coded(t, []string{"2+1", "2+2", "3+1", "3+2", "4+2"}[random.IntN(5)], params.Partitions)
-	case 1:
+	case "split":
 		params.Partitions = min(2*params.Partitions, 16)
-	case 2:
+	case "rebalance":
 		v, err := Rebalance(prev, len(prev.Table))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return v
-	case 3:
+	case "resize":
 		roles[random.IntN(len(roles))].Capacity = (1 + random.Uint64N(4)) * terabyte
 	default:
 		roles[random.IntN(len(roles))].Node = rt.NodeID{byte(random.IntN(2)), byte(prev.Number), 0xbb}

@@ -131,14 +131,16 @@ func (st *storm) fault() {
 	r := st.draw
 	model := st.net.Model()
 	x, y := names[r.IntN(6)], names[r.IntN(6)]
-	switch r.IntN(8) {
-	case 0:
+	actions := []string{"cut", "cut one way", "degrade", "kill", "heal", "heal", "heal",
+		"heal"}
+	switch actions[r.IntN(len(actions))] {
+	case "cut":
 		model.Cut(x, y)
-	case 1:
+	case "cut one way":
 		model.CutOneWay(x, y)
-	case 2:
+	case "degrade":
 		model.Degrade(x, y, netsim.Degradation{Delay: 100 * ms, Jitter: 50 * ms, Loss: 50_000})
-	case 3:
+	case "kill":
 		name := names[r.IntN(4)]
 		st.nodes[name].env.Kill()
 		if r.IntN(2) == 0 {

@@ -244,20 +244,22 @@ func TestAlertsUnderFaults(t *testing.T) {
 		c.loseResponse = func(*Machine) bool { return r.IntN(4) == 0 }
 		for range 10 {
 			m := nodes[r.IntN(len(nodes))]
-			switch r.IntN(6) {
-			case 0:
+			actions := []string{"crash", "toggle disk", "toggle disk", "toggle receiver", "isolate",
+				"heal"}
+			switch actions[r.IntN(len(actions))] {
+			case "crash":
 				c.w.Crash(m)
-			case 1, 2:
+			case "toggle disk":
 				c.setDiskLost(m, c.w.LostDisks[m.Name] == nil)
-			case 3:
+			case "toggle receiver":
 				receiverDown = !receiverDown
-			case 4:
+			case "isolate":
 				model.ClearFaults()
 				isolated = m
 				if err := model.Isolate(m.Name); err != nil {
 					t.Fatal(err)
 				}
-			case 5:
+			case "heal":
 				model.ClearFaults()
 				isolated = nil
 				for _, m := range nodes {

@@ -106,8 +106,10 @@ func TestRaiseFloorPreservesLiveValues(t *testing.T) {
 		h := &forgetful{past: []moment{{}}}
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
 			n := rapid.IntRange(0, 2).Draw(t, "node")
-			switch rapid.IntRange(0, 8).Draw(t, "step") {
-			case 0, 1:
+			actions := []string{"write", "write", "retry", "epoch", "raise floor", "forget", "forget",
+				"merge", "merge"}
+			switch rapid.SampledFrom(actions).Draw(t, "step") {
+			case "write":
 				h.writes++
 				v := crdt.DVVSValue{ID: crdt.WriteID{h.writes}, Bytes: fmt.Append(nil, h.writes)}
 				if v.Deleted = rapid.IntRange(0, 2).Draw(t, "deleted") > 0; v.Deleted {
@@ -119,16 +121,16 @@ func TestRaiseFloorPreservesLiveValues(t *testing.T) {
 					read = rapid.SampledFrom(h.past).Draw(t, "token")
 				}
 				h.write(n, read, v)
-			case 2:
+			case "retry":
 				if len(h.fresh) > 0 {
 					h.write(n, moment{}, rapid.SampledFrom(h.fresh).Draw(t, "again"))
 				}
-			case 3:
+			case "epoch":
 				now := slices.Max(h.clocks[:])
 				h.epoch(now - min(now, rapid.Uint64Max(3).Draw(t, "keep")))
-			case 4:
+			case "raise floor":
 				h.floors[n] = h.level // the others' may follow, or not
-			case 5, 6:
+			case "forget":
 				for n := range h.items { // what one still has tells the others
 					if rapid.IntRange(0, 4).Draw(t, "forgets") > 0 && h.forget(n) {
 						forgotten++

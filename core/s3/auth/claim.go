@@ -213,12 +213,12 @@ func parseAuthorization(value string) (authClaim, error) {
 		}
 		seen[i] = true
 		var err error
-		switch i {
-		case 0:
+		switch name {
+		case "Credential":
 			err = c.setCredential(v)
-		case 1:
+		case "SignedHeaders":
 			err = c.setSignedHeaders(v)
-		case 2:
+		case "Signature":
 			err = c.setSignature(v)
 		}
 		if err != nil {

@@ -152,15 +152,16 @@ func TestLimiterMatchesModel(t *testing.T) {
 		for now := 1; now < 100; now++ {
 			if len(all) > 0 && rapid.Bool().Draw(t, "old") {
 				o := rapid.SampledFrom(all).Draw(t, "which")
-				switch rapid.IntRange(0, 2).Draw(t, "what") {
-				case 0:
+				actions := []string{"release", "mark busy", "mark idle"}
+				switch rapid.SampledFrom(actions).Draw(t, "action") {
+				case "release":
 					o.place.Release()
 					o.place.Release()
 					all = slices.DeleteFunc(all, func(x *open) bool { return x == o })
-				case 1:
+				case "mark busy":
 					o.place.SetIdle(false)
 					o.idle = 0
-				case 2:
+				case "mark idle":
 					o.place.SetIdle(true)
 					if o.idle == 0 {
 						o.idle = now

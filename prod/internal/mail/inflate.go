@@ -96,15 +96,17 @@ func (f *inflater) beginBlock() {
 	}
 
 	f.final = f.readBits(1) == 1
+
+	const blockStored, blockFixed, blockDynamic = 0, 1, 2 // BTYPE in RFC 1951, section 3.2.3
 	switch f.readBits(2) {
-	case 0:
+	case blockStored:
 		f.readBits(f.numBits) // skip to the next byte boundary
 		if f.stored = f.readBits(16); f.stored^f.readBits(16) != 0xffff {
 			f.fail(errDeflate)
 		}
-	case 1:
+	case blockFixed:
 		f.literals, f.distances = fixedLiterals, fixedDistances
-	case 2:
+	case blockDynamic:
 		f.readDynamicHuffmanCodes()
 	default:
 		f.fail(errDeflate)

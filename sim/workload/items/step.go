@@ -20,6 +20,26 @@ type simulatedClient struct {
 	values  int        // number of values that the step has written
 }
 
+// stepAction is the kind of request that a step makes.
+type stepAction int
+
+const (
+	readMergeWrite  stepAction = iota
+	writeWithToken             // with the client's last token, from a read or a write
+	blindWrite                 // without a token
+	deleteWithToken            // with the client's last token
+	batchInsert
+	rangeOperation // reads a partition, or deletes some of its items
+	poll
+	plainRead
+)
+
+// actionMix lists each action as often as its share of the steps. Any change gives every seed a different run.
+var actionMix = [...]stepAction{
+	readMergeWrite, readMergeWrite, readMergeWrite, readMergeWrite, writeWithToken, writeWithToken,
+	blindWrite, deleteWithToken, batchInsert, rangeOperation, poll, plainRead,
+}
+
 // runStep draws and executes the action of one step.
 func (w *simulatedClient) runStep(s Step) {
 	w.current, w.values = s, 0
@@ -27,33 +47,35 @@ func (w *simulatedClient) runStep(s Step) {
 	node := w.random.IntN(w.Nodes)
 	pk, sk := w.random.IntN(w.partitionKeys), w.random.IntN(w.sortKeys)
 	key := historyKey(pk, sk)
-	action := w.random.IntN(12)
-	if w.shortLived && action < 4 && w.seen[key].Token != "" {
-		action = 7
+
+	action := actionMix[w.random.IntN(len(actionMix))]
+	if w.shortLived && action == readMergeWrite && w.seen[key].Token != "" {
+		action = deleteWithToken
 	}
+
 	switch action {
-	case 0, 1, 2, 3: // read, merge, write
+	case readMergeWrite:
 		seen := w.readItem(node, pk, sk, -1)
 		if seen.At > 0 {
 			w.seen[key] = w.writeItem(node, pk, sk, seen, w.nextUniqueValue())
 		}
-	case 4, 5: // write with the last token, from a read or a write
+	case writeWithToken:
 		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], w.nextUniqueValue())
-	case 6: // blind write, without a token
+	case blindWrite:
 		w.seen[key] = w.writeItem(node, pk, sk, check.CausalContext{}, w.nextUniqueValue())
-	case 7:
+	case deleteWithToken:
 		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], "")
-	case 8:
+	case batchInsert:
 		w.insertBatch(node, pk)
-	case 9:
+	case rangeOperation:
 		if w.sweeps && w.random.IntN(2) == 0 {
 			w.deleteBatch(node, pk, sk)
 		} else {
 			w.readPartition(node, pk)
 		}
-	case 10:
+	case poll:
 		w.pollItem(node, pk, sk)
-	default:
+	case plainRead:
 		w.seen[key] = w.readItem(node, pk, sk, -1)
 	}
 }

@@ -34,15 +34,24 @@ var (
 
 func echo(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) { return req, nil }
 
+// The values of testMessage.N that select the behavior of failingHandler.
+const (
+	replyNil = iota
+	failRegistered
+	failUnregistered
+	failByPanic
+	replyTooLarge
+)
+
 func failingHandler(_ context.Context, _ rt.NodeID, req *testMessage) (*testMessage, error) {
 	switch req.N {
-	case 0:
+	case replyNil:
 		return nil, nil
-	case 1:
+	case failRegistered:
 		return nil, fmt.Errorf("row 7: %w", errRegistered)
-	case 2:
+	case failUnregistered:
 		return nil, errUnregistered
-	case 3:
+	case failByPanic:
 		panic(rt.InjectedPanic("the handler's own fault"))
 	}
 	return &testMessage{Data: make([]byte, rpc.MessageMax)}, nil
@@ -133,16 +142,16 @@ func testCallErrors(e *testEnv) {
 		}
 	}
 
-	if err := call(0); err != nil {
+	if err := call(replyNil); err != nil {
 		e.Errorf("a nil answer: %v", err)
 	}
-	want("registered", call(1), rpc.ErrRemote, errRegistered)
-	if err := call(2); errors.Is(err, errUnregistered) || !errors.Is(err, rpc.ErrRemote) {
+	want("registered", call(failRegistered), rpc.ErrRemote, errRegistered)
+	if err := call(failUnregistered); errors.Is(err, errUnregistered) || !errors.Is(err, rpc.ErrRemote) {
 		e.Errorf("unregistered: %v", err)
 	}
 
-	want("panic", call(3), rpc.ErrRemote, rpc.ErrInternal)
-	want("answer too large", call(4), rpc.ErrRemote, rpc.ErrTooLarge)
+	want("panic", call(failByPanic), rpc.ErrRemote, rpc.ErrInternal)
+	want("answer too large", call(replyTooLarge), rpc.ErrRemote, rpc.ErrTooLarge)
 	_, err := methodMissing.Call(e.ctx(), p.a, p.idb, &testMessage{})
 	want("missing", err, rpc.ErrUnknownMethod, rpc.ErrUnsent)
 	_, err = methodEcho.Call(e.ctx(), p.a, p.idb, &testMessage{Data: make([]byte, rpc.MessageMax)})
@@ -150,9 +159,9 @@ func testCallErrors(e *testEnv) {
 	_, err = methodEcho.Call(e.ctx(), p.a, rt.NodeID{9}, &testMessage{})
 	want("unknown peer", err, rpc.ErrUnknownPeer, rpc.ErrUnsent)
 	p.permit.Store(false)
-	want("refused", call(0), rpc.ErrRefused, rpc.ErrUnsent)
+	want("refused", call(replyNil), rpc.ErrRefused, rpc.ErrUnsent)
 	p.permit.Store(true)
-	if err := call(0); err != nil {
+	if err := call(replyNil); err != nil {
 		e.Errorf("after all that: %v", err)
 	}
 
@@ -178,11 +187,12 @@ func testLocalCall(e *testEnv) {
 				return req, rpc.BytesBody(all), err
 			})
 
-		req := &testMessage{N: 3}
+		req := &testMessage{N: failByPanic}
 		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrInternal) {
 			e.Errorf("encode %t: panic: %v", encode, err)
 		}
-		if _, err := methodFail.Call(e.ctx(), ep, ep.Self(), &testMessage{N: 1}); !errors.Is(err, errRegistered) {
+		_, err := methodFail.Call(e.ctx(), ep, ep.Self(), &testMessage{N: failRegistered})
+		if !errors.Is(err, errRegistered) {
 			e.Errorf("encode %t: error: %v", encode, err)
 		}
 		if _, err := methodMissing.Call(e.ctx(), ep, ep.Self(), req); !errors.Is(err, rpc.ErrUnknownMethod) {
