@@ -19,12 +19,12 @@ var ErrNoVersion = errors.New("the history has no such layout version")
 // PastMax is the number of layout versions kept in the history, including the live one.
 const PastMax = 32
 
-// historyMap is the layout history: the newest PastMax versions by number, each with its creation timestamp.
-type historyMap = crdt.Map[crdt.UintKey, crdt.LWW[historyEntry]]
+// History is the layout history: the newest PastMax versions by number, each with its creation timestamp.
+type History = crdt.Map[crdt.UintKey, crdt.LWW[HistoryEntry]]
 
-// historyEntry is one version in the history. It stores only the role changes relative to the previous
+// HistoryEntry is one version in the history. It stores only the role changes relative to the previous
 // version; full roles are reconstructed from the live version.
-type historyEntry struct {
+type HistoryEntry struct {
 	Hash    layout.Hash         `cbor:"1,keyasint"`
 	Parent  layout.Hash         `cbor:"2,keyasint"`
 	Params  layout.Params       `cbor:"3,keyasint"`
@@ -35,13 +35,13 @@ type historyEntry struct {
 
 // joinHistory merges two histories and keeps the newest PastMax versions. This is still a lattice join,
 // because a dropped version is older than PastMax others and remains so in every later merge.
-func joinHistory(a, b historyMap) historyMap {
+func joinHistory(a, b History) History {
 	all := a.Join(b)
 	excess := all.Len() - PastMax
 	if excess <= 0 {
 		return all
 	}
-	var newest historyMap
+	var newest History
 	for number, made := range all.All() {
 		if excess--; excess < 0 {
 			newest = newest.JoinKey(number, made)
@@ -52,8 +52,8 @@ func joinHistory(a, b historyMap) historyMap {
 
 // FilterPeerHistory returns the acceptable part of another node's history: its versions newer than l's, up to its
 // own newest. An entry that l already has is accepted only if it differs in nothing but its timestamp.
-func (l Layouts) FilterPeerHistory(others Layouts) historyMap {
-	type entry = crdt.LWW[historyEntry]
+func (l Layouts) FilterPeerHistory(others Layouts) History {
+	type entry = crdt.LWW[HistoryEntry]
 	return others.Past.FilterMap(func(number crdt.UintKey, made entry) (entry, bool) {
 		known, ok := l.Past.Get(number)
 		switch {
@@ -68,7 +68,7 @@ func (l Layouts) FilterPeerHistory(others Layouts) historyMap {
 }
 
 // isValid reports whether the entry's parameters and roles are valid, which also bounds its size.
-func (v historyEntry) isValid() bool {
+func (v HistoryEntry) isValid() bool {
 	for _, c := range v.Changes {
 		for _, role := range []*layout.Role{c.From, c.To} {
 			if role != nil && role.Validate() != nil {
@@ -81,12 +81,12 @@ func (v historyEntry) isValid() bool {
 
 // historyDelta returns a history that contains only version v, for merging into a document. prev is nil for
 // the first version.
-func historyDelta(stamp hlc.Stamp, v, prev *layout.Version) historyMap {
+func historyDelta(stamp hlc.Stamp, v, prev *layout.Version) History {
 	var had []layout.Role
 	if prev != nil {
 		had = prev.Roles
 	}
-	return historyMap{}.JoinKey(crdt.UintKey(v.Number), crdt.LWW[historyEntry]{Stamp: stamp, Value: historyEntry{
+	return History{}.JoinKey(crdt.UintKey(v.Number), crdt.LWW[HistoryEntry]{Stamp: stamp, Value: HistoryEntry{
 		Hash: v.Hash(), Parent: v.Parent, Params: v.Params, Changes: layout.DiffRoles(had, v.Roles),
 		Usable: v.UsableCapacity(), Moves: v.CountMovesFrom(prev)}})
 }

@@ -13,7 +13,7 @@ import (
 type Layouts struct {
 	// Layout is the newest version, or nil if there is none yet.
 	Layout *layout.Version `cbor:"5,keyasint,omitempty"`
-	Past   historyMap      `cbor:"6,keyasint,omitzero"`
+	Past   History         `cbor:"6,keyasint,omitzero"`
 	// Before is the predecessor of Layout, or nil if there is none. It stays live until Stable reaches
 	// Layout's number.
 	Before *layout.Version `cbor:"7,keyasint,omitempty"`

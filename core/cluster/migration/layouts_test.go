@@ -46,8 +46,8 @@ func drawLayouts(t *rapid.T) (l Layouts) {
 	l.Stable = uint64(rapid.IntRange(0, 2).Draw(t, "stable"))
 	first := rapid.IntRange(1, 50).Draw(t, "oldest")
 	for n := range rapid.IntRange(0, PastMax).Draw(t, "past") {
-		made := crdt.LWW[historyEntry]{Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
-			Value: historyEntry{Moves: rapid.IntRange(0, 2).Draw(t, "moves")}}
+		made := crdt.LWW[HistoryEntry]{Stamp: hlc.Stamp(rapid.IntRange(1, 4).Draw(t, "stamp")),
+			Value: HistoryEntry{Moves: rapid.IntRange(0, 2).Draw(t, "moves")}}
 		l.Past = l.Past.JoinKey(crdt.UintKey(first+n), made)
 	}
 	return l
@@ -63,11 +63,11 @@ func TestHistoryOfAnotherChain(t *testing.T) {
 	}
 	made, _ := l.Past.Get(1)
 	made.Value.Hash[0]++
-	l.Past = historyMap{}.JoinKey(1, made)
+	l.Past = History{}.JoinKey(1, made)
 	if _, _, err := l.RolesAt(1); !errors.Is(err, ErrNoVersion) {
 		t.Errorf("got %v", err)
 	}
-	l.Past = historyMap{}
+	l.Past = History{}
 	_, _, err := l.RolesAt(1)
 	if !errors.Is(err, ErrNoVersion) || !strings.Contains(err.Error(), "it is empty") {
 		t.Errorf("without history: %v", err)

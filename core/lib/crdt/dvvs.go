@@ -92,17 +92,17 @@ type DVVSValue struct {
 	Bytes   []byte  `cbor:"4,keyasint,omitempty"` // nil if Deleted or empty
 }
 
-// dvvsEntry holds the writes of one node: the values with Time above Discard that have not been superseded,
+// DVVSEntry holds the writes of one node: the values with Time above Discard that have not been superseded,
 // sorted by time.
-type dvvsEntry struct {
+type DVVSEntry struct {
 	Node    uint64      `cbor:"1,keyasint"`
 	Discard uint64      `cbor:"2,keyasint,omitempty"` // values up to this time are superseded
 	Last    uint64      `cbor:"3,keyasint"`           // the node's newest time seen; >= Discard
 	Values  []DVVSValue `cbor:"4,keyasint,omitempty"`
 }
 
-// supersededID records the ID of a superseded write and the newest time of any value with that ID.
-type supersededID struct {
+// SupersededID records the ID of a superseded write and the newest time of any value with that ID.
+type SupersededID struct {
 	ID   WriteID `cbor:"1,keyasint"`
 	Time uint64  `cbor:"2,keyasint"`
 }
@@ -125,8 +125,8 @@ const SupersededMax = 256
 // Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014;
 // core/store/k2v/DESIGN.md, "The item".
 type DVVS struct {
-	Entries    []dvvsEntry    `cbor:"1,keyasint,omitempty"` // ordered by Node
-	Superseded []supersededID `cbor:"2,keyasint,omitempty"` // ordered by ID
+	Entries    []DVVSEntry    `cbor:"1,keyasint,omitempty"` // ordered by Node
+	Superseded []SupersededID `cbor:"2,keyasint,omitempty"` // ordered by ID
 }
 
 // Context returns the version vector of the writes that d has seen.
@@ -196,7 +196,7 @@ func (d DVVS) HasWrite(id WriteID) bool {
 // Join merges two replicas of the set. The result keeps each value of d and o that neither side has
 // superseded.
 func (d DVVS) Join(o DVVS) DVVS {
-	out := make([]dvvsEntry, 0, max(len(d.Entries), len(o.Entries)))
+	out := make([]DVVSEntry, 0, max(len(d.Entries), len(o.Entries)))
 	a, b := d.Entries, o.Entries
 	for len(a) > 0 && len(b) > 0 {
 		switch {
@@ -215,8 +215,8 @@ func (d DVVS) Join(o DVVS) DVVS {
 
 // joinEntries joins two entries of the same node by taking the union of their values. A value that either
 // side has superseded, through Discard or a superseded ID, is removed later by normalizeDVVS.
-func joinEntries(a, b dvvsEntry) dvvsEntry {
-	e := dvvsEntry{Node: a.Node, Discard: max(a.Discard, b.Discard), Last: max(a.Last, b.Last)}
+func joinEntries(a, b DVVSEntry) DVVSEntry {
+	e := DVVSEntry{Node: a.Node, Discard: max(a.Discard, b.Discard), Last: max(a.Last, b.Last)}
 	x, y := a.Values, b.Values
 	for len(x) > 0 || len(y) > 0 {
 		switch {
@@ -233,7 +233,7 @@ func joinEntries(a, b dvvsEntry) dvvsEntry {
 
 // normalizeDVVS removes superseded values and records their IDs, so that equal states have equal
 // representations.
-func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
+func normalizeDVVS(entries []DVVSEntry, superseded []SupersededID) DVVS {
 	var floor uint64
 	if len(entries) > 0 && entries[0].Node == AllNodes {
 		floor = entries[0].Discard
@@ -246,7 +246,7 @@ func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 		e.Discard = max(e.Discard, floor)
 		for _, v := range e.Values {
 			if v.Time <= e.Discard {
-				superseded = joinSuperseded(superseded, []supersededID{{v.ID, v.Time}})
+				superseded = joinSuperseded(superseded, []SupersededID{{v.ID, v.Time}})
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 			_, isSuperseded := findSuperseded(superseded, v.ID)
 			switch {
 			case isSuperseded:
-				superseded = joinSuperseded(superseded, []supersededID{{v.ID, v.Time}})
+				superseded = joinSuperseded(superseded, []SupersededID{{v.ID, v.Time}})
 			case v.Time > e.Discard:
 				live = append(live, v)
 			}
@@ -278,15 +278,15 @@ func normalizeDVVS(entries []dvvsEntry, superseded []supersededID) DVVS {
 
 // pruneBelowFloor removes the entries and superseded IDs for times up to floor, which the AllNodes entry
 // covers.
-func pruneBelowFloor(entries []dvvsEntry, superseded []supersededID, floor uint64) ([]dvvsEntry, []supersededID) {
+func pruneBelowFloor(entries []DVVSEntry, superseded []SupersededID, floor uint64) ([]DVVSEntry, []SupersededID) {
 	entries = slices.DeleteFunc(entries,
-		func(e dvvsEntry) bool { return e.Node != AllNodes && e.Last <= floor })
+		func(e DVVSEntry) bool { return e.Node != AllNodes && e.Last <= floor })
 	for i := range entries {
 		if e := &entries[i]; e.Node != AllNodes && e.Discard <= floor {
 			e.Discard = 0
 		}
 	}
-	var kept []supersededID
+	var kept []SupersededID
 	for _, s := range superseded {
 		if s.Time > floor {
 			kept = append(kept, s)
@@ -295,14 +295,14 @@ func pruneBelowFloor(entries []dvvsEntry, superseded []supersededID, floor uint6
 	return entries, kept
 }
 
-func findSuperseded(superseded []supersededID, id WriteID) (int, bool) {
-	return slices.BinarySearchFunc(superseded, id, func(s supersededID, id WriteID) int {
+func findSuperseded(superseded []SupersededID, id WriteID) (int, bool) {
+	return slices.BinarySearchFunc(superseded, id, func(s SupersededID, id WriteID) int {
 		return bytes.Compare(s.ID[:], id[:])
 	})
 }
 
 // joinSuperseded merges two sorted lists of superseded IDs without modifying either.
-func joinSuperseded(a, b []supersededID) []supersededID {
+func joinSuperseded(a, b []SupersededID) []SupersededID {
 	switch {
 	case len(b) == 0:
 		return a
@@ -310,7 +310,7 @@ func joinSuperseded(a, b []supersededID) []supersededID {
 		return b
 	}
 
-	out := make([]supersededID, 0, len(a)+len(b))
+	out := make([]SupersededID, 0, len(a)+len(b))
 	for len(a) > 0 && len(b) > 0 {
 		switch order := bytes.Compare(a[0].ID[:], b[0].ID[:]); {
 		case order < 0:
@@ -318,7 +318,7 @@ func joinSuperseded(a, b []supersededID) []supersededID {
 		case order > 0:
 			out, b = append(out, b[0]), b[1:]
 		default:
-			out = append(out, supersededID{a[0].ID, max(a[0].Time, b[0].Time)})
+			out = append(out, SupersededID{a[0].ID, max(a[0].Time, b[0].Time)})
 			a, b = a[1:], b[1:]
 		}
 	}
@@ -326,16 +326,16 @@ func joinSuperseded(a, b []supersededID) []supersededID {
 }
 
 // newestSuperseded truncates the list to its newest SupersededMax IDs.
-func newestSuperseded(superseded []supersededID) []supersededID {
+func newestSuperseded(superseded []SupersededID) []SupersededID {
 	if len(superseded) <= SupersededMax {
 		return superseded
 	}
 	byTime := slices.Clone(superseded)
-	slices.SortFunc(byTime, func(a, b supersededID) int {
+	slices.SortFunc(byTime, func(a, b SupersededID) int {
 		return cmp.Or(cmp.Compare(b.Time, a.Time), bytes.Compare(a.ID[:], b.ID[:]))
 	})
 	byTime = byTime[:SupersededMax]
-	slices.SortFunc(byTime, func(a, b supersededID) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(byTime, func(a, b SupersededID) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	return byTime
 }
 
@@ -344,11 +344,11 @@ func newestSuperseded(superseded []supersededID) []supersededID {
 func (d DVVS) Write(node, floor uint64, seen Context, v DVVSValue) (DVVS, uint64) {
 	cover := DVVS{}
 	for _, dot := range seen {
-		cover.Entries = append(cover.Entries, dvvsEntry{Node: dot.Node, Discard: dot.Time, Last: dot.Time})
+		cover.Entries = append(cover.Entries, DVVSEntry{Node: dot.Node, Discard: dot.Time, Last: dot.Time})
 	}
 	d = d.Join(cover)
 	v.Time = max(d.Context().TimeOf(node), floor) + 1
-	written := DVVS{Entries: []dvvsEntry{{Node: node, Last: v.Time, Values: []DVVSValue{v}}}}
+	written := DVVS{Entries: []DVVSEntry{{Node: node, Last: v.Time, Values: []DVVSValue{v}}}}
 	return d.Join(written), v.Time
 }
 
@@ -363,7 +363,7 @@ func (d DVVS) RaiseFloor(floor uint64) DVVS {
 	if floor <= d.Context().TimeOf(AllNodes) {
 		return d
 	}
-	return d.Join(DVVS{Entries: []dvvsEntry{{Node: AllNodes, Discard: floor, Last: floor}}})
+	return d.Join(DVVS{Entries: []DVVSEntry{{Node: AllNodes, Discard: floor, Last: floor}}})
 }
 
 // ValuesAfter returns d with only the values newer than time. The removed values are not marked as

@@ -1,0 +1,129 @@
+package lint
+
+import (
+	"fmt"
+	"go/ast"
+	"go/types"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// TestPublicSignatures checks that another module can name every type that a public package asks for or returns.
+func TestPublicSignatures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	public := 0
+	for _, p := range typedPackages(t) {
+		if !slices.ContainsFunc(p.Syntax, func(f *ast.File) bool { return strings.Contains(f.Doc.Text(), isAPI) }) {
+			continue
+		}
+		public++
+		for _, problem := range findHiddenTypes(p.Types) {
+			t.Errorf("%s: %s, which other modules cannot name", relativePath(p.PkgPath), problem)
+		}
+	}
+	if public == 0 {
+		t.Error("found no public package")
+	}
+}
+
+type singleImporter struct{ pkg *types.Package }
+
+func (i singleImporter) Import(string) (*types.Package, error) { return i.pkg, nil }
+
+func TestPublicSignaturesReportsHiddenTypes(t *testing.T) {
+	check := func(path, source string, imported *types.Package) *types.Package {
+		f := ParseFile("p.go", source)
+		config := types.Config{Importer: singleImporter{imported}}
+		p, err := config.Check(path, f.Set, []*ast.File{f.Syntax}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	private := check("m/internal/x", "package x; type T int", nil)
+	public := check("m/p", `package p
+		import "m/internal/x"
+		type hidden int
+		type List[E any] []E
+		type Good struct{ private x.T; Next *Good }
+		type Field struct{ F map[string][]x.T }
+		type Interface interface{ M() hidden }
+		type Method int
+		func (*Method) M(func(x.T)) {}
+		func (Good) m(x.T) {}
+		func Result() List[*x.T] { return nil }
+		func private(x.T) {}
+		var Variable hidden`, private)
+
+	want := []string{"Field uses m/internal/x.T", "Interface uses m/p.hidden", "Method uses m/internal/x.T",
+		"Result uses m/internal/x.T", "Variable uses m/p.hidden"}
+	if diff := cmp.Diff(want, findHiddenTypes(public)); diff != "" {
+		t.Errorf("problems (-want +got):\n%s", diff)
+	}
+}
+
+// findHiddenTypes reports the internal and unexported types in the exported declarations of a package.
+func findHiddenTypes(p *types.Package) (problems []string) {
+	for _, name := range p.Scope().Names() {
+		if !ast.IsExported(name) {
+			continue
+		}
+		visit := func(o *types.TypeName) {
+			if o.Pkg() != nil && (!o.Exported() || isInternal(o.Pkg().Path())) {
+				problems = append(problems, fmt.Sprintf("%s uses %s.%s", name, o.Pkg().Path(), o.Name()))
+			}
+		}
+
+		o := p.Scope().Lookup(name)
+		_, isType := o.(*types.TypeName)
+		if named, ok := o.Type().(*types.Named); ok && isType {
+			visitTypeNames(named.Underlying(), visit)
+			visitMembers(slices.Collect(named.Methods()), visit)
+		} else if isType {
+			visitTypeNames(types.Unalias(o.Type()), visit)
+		} else {
+			visitTypeNames(o.Type(), visit)
+		}
+	}
+	return problems
+}
+
+// visitTypeNames calls visit for the named types of which t is composed, except in unexported fields and methods.
+func visitTypeNames(t types.Type, visit func(*types.TypeName)) {
+	switch t := t.(type) {
+	case interface {
+		Obj() *types.TypeName
+		TypeArgs() *types.TypeList
+	}: // a defined type or an alias
+		visit(t.Obj())
+		for argument := range t.TypeArgs().Types() {
+			visitTypeNames(argument, visit)
+		}
+	case *types.Map:
+		visitTypeNames(t.Key(), visit)
+		visitTypeNames(t.Elem(), visit)
+	case interface{ Elem() types.Type }:
+		visitTypeNames(t.Elem(), visit)
+	case *types.Signature:
+		for _, v := range slices.AppendSeq(slices.Collect(t.Params().Variables()), t.Results().Variables()) {
+			visitTypeNames(v.Type(), visit)
+		}
+	case *types.Struct:
+		visitMembers(slices.Collect(t.Fields()), visit)
+	case *types.Interface:
+		visitMembers(slices.Collect(t.Methods()), visit)
+	}
+}
+
+func visitMembers[O types.Object](members []O, visit func(*types.TypeName)) {
+	for _, m := range members {
+		if m.Exported() {
+			visitTypeNames(m.Type(), visit)
+		}
+	}
+}
