@@ -146,6 +146,6 @@ func (m *Model) activeFaults(p *nodePair) (cut bool, extra Path) {
 	return cut, extra
 }
 
-func (h *nodeState) matches(name string) bool {
-	return name == h.name || name == h.zone.name || name == AnyNode
+func (s *nodeState) matches(name string) bool {
+	return name == s.name || name == s.zone.name || name == AnyNode
 }

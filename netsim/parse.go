@@ -89,30 +89,30 @@ func ParseTopology(data []byte) (Topology, error) {
 }
 
 // convertTopology converts a decoded file to a Topology, and records the values that cannot be parsed.
-func (c *topologyValidator) convertTopology(f topologyFile) Topology {
+func (v *topologyValidator) convertTopology(f topologyFile) Topology {
 	t := Topology{Name: f.Name}
-	t.Between = c.overridePath("between", f.Between, Path{})
-	t.Inside = c.overridePath("inside", f.Inside, Path{})
+	t.Between = v.overridePath("between", f.Between, Path{})
+	t.Inside = v.overridePath("inside", f.Inside, Path{})
 	zoneOf := map[string]string{}
 	for _, z := range f.Zone {
 		what := fmt.Sprintf("zone %q", z.Name)
 		zone := Zone{Name: z.Name, NAT: z.NAT}
-		readQuantity(c, what+": up", z.Up, rateUnits, &zone.Up)
-		readQuantity(c, what+": down", z.Down, rateUnits, &zone.Down)
-		readQuantity(c, what+": queue", z.Queue, timeUnits, &zone.Queue)
+		readQuantity(v, what+": up", z.Up, rateUnits, &zone.Up)
+		readQuantity(v, what+": down", z.Down, rateUnits, &zone.Down)
+		readQuantity(v, what+": queue", z.Queue, timeUnits, &zone.Queue)
 		t.Zones = append(t.Zones, zone)
 	}
 	for _, n := range f.Node {
 		t.Nodes = append(t.Nodes, Node(n))
 		zoneOf[n.Name] = n.Zone
 	}
-	c.convertLinks(&t, f.Link, zoneOf)
+	v.convertLinks(&t, f.Link, zoneOf)
 	return t
 }
 
 // convertLinks adds the file's links to t. It converts zone links first, because node links inherit from
 // them.
-func (c *topologyValidator) convertLinks(t *Topology, links []fileLink, zoneOf map[string]string) {
+func (v *topologyValidator) convertLinks(t *Topology, links []fileLink, zoneOf map[string]string) {
 	zones := map[[2]string]Path{}
 	for _, ofNodes := range []bool{false, true} {
 		for _, l := range links {
@@ -127,7 +127,7 @@ func (c *topologyValidator) convertLinks(t *Topology, links []fileLink, zoneOf m
 				} else {
 					base = t.zonePath(nil, from, to)
 				}
-				path := c.overridePath(fmt.Sprintf("link %q to %q", from, to), l.pathSettings(), base)
+				path := v.overridePath(fmt.Sprintf("link %q to %q", from, to), l.pathSettings(), base)
 				t.Links = append(t.Links, Link{From: from, To: to, Path: path})
 				if !ofNodes {
 					zones[ends] = path
@@ -158,11 +158,11 @@ func (l fileLink) directions() [][2]string {
 }
 
 // overridePath returns base with the settings present in p applied.
-func (c *topologyValidator) overridePath(what string, p filePath, base Path) Path {
-	readQuantity(c, what+": delay", p.Delay, timeUnits, &base.Delay)
-	readQuantity(c, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
-	readQuantity(c, what+": loss", p.Loss, lossUnits, &base.Loss)
-	readQuantity(c, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
+func (v *topologyValidator) overridePath(what string, p filePath, base Path) Path {
+	readQuantity(v, what+": delay", p.Delay, timeUnits, &base.Delay)
+	readQuantity(v, what+": jitter", p.Jitter, timeUnits, &base.Jitter)
+	readQuantity(v, what+": loss", p.Loss, lossUnits, &base.Loss)
+	readQuantity(v, what+": bandwidth", p.Bandwidth, rateUnits, &base.Bandwidth)
 	return base
 }
 

@@ -80,16 +80,16 @@ type arrivalEvent struct {
 // arrivalQueue is a FIFO of events. It is sorted by time, because packets between two nodes arrive in order.
 type arrivalQueue []arrivalEvent
 
-func (f arrivalQueue) nextTime() (time.Duration, bool) {
-	if len(f) == 0 {
+func (q arrivalQueue) nextTime() (time.Duration, bool) {
+	if len(q) == 0 {
 		return 0, false
 	}
-	return f[0].at, true
+	return q[0].at, true
 }
 
-func (f *arrivalQueue) pop() arrivalEvent {
-	e := (*f)[0]
-	*f = dropFront(*f, 1)
+func (q *arrivalQueue) pop() arrivalEvent {
+	e := (*q)[0]
+	*q = dropFront(*q, 1)
 	return e
 }
 

@@ -82,27 +82,27 @@ type rtoEstimator struct {
 	backoff      int // number of consecutive timeouts
 }
 
-func (c *rtoEstimator) addSample(r time.Duration) {
-	if c.srtt == 0 {
-		c.srtt, c.rttvar = r, r/2
+func (e *rtoEstimator) addSample(r time.Duration) {
+	if e.srtt == 0 {
+		e.srtt, e.rttvar = r, r/2
 		return
 	}
-	c.rttvar += ((r - c.srtt).Abs() - c.rttvar) / 4
-	c.srtt += (r - c.srtt) / 8
+	e.rttvar += ((r - e.srtt).Abs() - e.rttvar) / 4
+	e.srtt += (r - e.srtt) / 8
 }
 
 // baseRTO returns the retransmission timeout without backoff.
-func (c *rtoEstimator) baseRTO(t TCPParams) time.Duration {
-	if c.srtt == 0 {
+func (e *rtoEstimator) baseRTO(t TCPParams) time.Duration {
+	if e.srtt == 0 {
 		return t.InitialRTO
 	}
-	return min(c.srtt+max(4*c.rttvar, t.MinRTO), t.MaxRTO)
+	return min(e.srtt+max(4*e.rttvar, t.MinRTO), t.MaxRTO)
 }
 
 // currentRTO returns the retransmission timeout with exponential backoff.
-func (c *rtoEstimator) currentRTO(t TCPParams) time.Duration {
-	d := c.baseRTO(t)
-	for range c.backoff {
+func (e *rtoEstimator) currentRTO(t TCPParams) time.Duration {
+	d := e.baseRTO(t)
+	for range e.backoff {
 		d = min(2*d, t.MaxRTO)
 	}
 	return d

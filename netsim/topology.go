@@ -151,95 +151,95 @@ type topologyValidator struct {
 	problems   []string
 }
 
-func (c *topologyValidator) addProblem(format string, args ...any) {
-	c.problems = append(c.problems, fmt.Sprintf(format, args...))
+func (v *topologyValidator) addProblem(format string, args ...any) {
+	v.problems = append(v.problems, fmt.Sprintf(format, args...))
 }
 
-func (c *topologyValidator) toError(name string) error {
-	if len(c.problems) == 0 {
+func (v *topologyValidator) toError(name string) error {
+	if len(v.problems) == 0 {
 		return nil
 	}
-	return fmt.Errorf("topology %q: %w:\n  %s", name, ErrTopology, strings.Join(c.problems, "\n  "))
+	return fmt.Errorf("topology %q: %w:\n  %s", name, ErrTopology, strings.Join(v.problems, "\n  "))
 }
 
-func (c *topologyValidator) checkZone(z Zone) {
+func (v *topologyValidator) checkZone(z Zone) {
 	what := fmt.Sprintf("zone %q", z.Name)
-	c.checkName(what, z.Name, "zone")
-	c.checkRate(what+": up", z.Up)
-	c.checkRate(what+": down", z.Down)
+	v.checkName(what, z.Name, "zone")
+	v.checkRate(what+": up", z.Up)
+	v.checkRate(what+": down", z.Down)
 	if z.Queue < 0 || z.Queue > DelayMax {
-		c.addProblem("%s: queue %v, want 0 to %v", what, z.Queue, DelayMax)
+		v.addProblem("%s: queue %v, want 0 to %v", what, z.Queue, DelayMax)
 	}
 }
 
-func (c *topologyValidator) checkNode(n Node) {
+func (v *topologyValidator) checkNode(n Node) {
 	what := fmt.Sprintf("node %q", n.Name)
-	c.checkName(what, n.Name, "node")
-	if c.kind[n.Zone] != "zone" {
-		c.addProblem("%s: zone %q is not declared", what, n.Zone)
+	v.checkName(what, n.Name, "node")
+	if v.kind[n.Zone] != "zone" {
+		v.addProblem("%s: zone %q is not declared", what, n.Zone)
 	}
 	addr := n.Addr()
 	if len(addr) > NameMax {
-		c.addProblem("%s: address of %d bytes, at most %d", what, len(addr), NameMax)
+		v.addProblem("%s: address of %d bytes, at most %d", what, len(addr), NameMax)
 	}
-	if other, taken := c.addr[addr]; taken && other != n.Name {
-		c.addProblem("%s: address %q is that of node %q", what, addr, other)
+	if other, taken := v.addr[addr]; taken && other != n.Name {
+		v.addProblem("%s: address %q is that of node %q", what, addr, other)
 	}
-	c.addr[addr] = n.Name
+	v.addr[addr] = n.Name
 }
 
-func (c *topologyValidator) checkName(what, name, kind string) {
+func (v *topologyValidator) checkName(what, name, kind string) {
 	switch {
 	case name == "" || name == AnyNode || len(name) > NameMax || strings.ContainsFunc(name, isUnprintable):
-		c.addProblem("%s: a name is 1 to %d printable ASCII bytes without blanks, and not %q", what, NameMax, AnyNode)
-	case c.kind[name] != "":
-		c.addProblem("%s: the name is taken by a %s", what, c.kind[name])
+		v.addProblem("%s: a name is 1 to %d printable ASCII bytes without blanks, and not %q", what, NameMax, AnyNode)
+	case v.kind[name] != "":
+		v.addProblem("%s: the name is taken by a %s", what, v.kind[name])
 	default:
-		c.kind[name] = kind
+		v.kind[name] = kind
 	}
 }
 
 func isUnprintable(r rune) bool { return r <= ' ' || r > '~' }
 
-func (c *topologyValidator) checkRate(what string, r BitRate) {
+func (v *topologyValidator) checkRate(what string, r BitRate) {
 	if r != 0 && (r < RateMin || r > RateMax) {
-		c.addProblem("%s: %d bit/s, want %d to %d or 0 for no limit",
+		v.addProblem("%s: %d bit/s, want %d to %d or 0 for no limit",
 			what, int64(r), int64(RateMin), int64(RateMax))
 	}
 }
 
-func (c *topologyValidator) checkPath(what string, p Path) {
+func (v *topologyValidator) checkPath(what string, p Path) {
 	if p.Delay < 0 || p.Delay > DelayMax {
-		c.addProblem("%s: delay %v, want 0 to %v", what, p.Delay, DelayMax)
+		v.addProblem("%s: delay %v, want 0 to %v", what, p.Delay, DelayMax)
 	}
 	if p.Jitter < 0 || p.Jitter > p.Delay {
-		c.addProblem("%s: jitter %v, want 0 to the delay, %v", what, p.Jitter, p.Delay)
+		v.addProblem("%s: jitter %v, want 0 to the delay, %v", what, p.Jitter, p.Delay)
 	}
 	if p.Loss < 0 || p.Loss > TotalLoss {
-		c.addProblem("%s: loss %d ppm, want 0 to %d", what, int64(p.Loss), int64(TotalLoss))
+		v.addProblem("%s: loss %d ppm, want 0 to %d", what, int64(p.Loss), int64(TotalLoss))
 	}
-	c.checkRate(what+": bandwidth", p.Bandwidth)
+	v.checkRate(what+": bandwidth", p.Bandwidth)
 }
 
-func (c *topologyValidator) checkLink(l Link, seen map[[2]string]bool) {
+func (v *topologyValidator) checkLink(l Link, seen map[[2]string]bool) {
 	what := fmt.Sprintf("link %q to %q", l.From, l.To)
-	from, to := c.kind[l.From], c.kind[l.To]
+	from, to := v.kind[l.From], v.kind[l.To]
 	switch {
 	case from == "":
-		c.addProblem("%s: %q is not declared", what, l.From)
+		v.addProblem("%s: %q is not declared", what, l.From)
 	case to == "":
-		c.addProblem("%s: %q is not declared", what, l.To)
+		v.addProblem("%s: %q is not declared", what, l.To)
 	case from != to:
-		c.addProblem("%s: joins a %s and a %s; want two zones or two nodes", what, from, to)
+		v.addProblem("%s: joins a %s and a %s; want two zones or two nodes", what, from, to)
 	case from == "node" && l.From == l.To:
-		c.addProblem("%s: joins a node to itself", what)
+		v.addProblem("%s: joins a node to itself", what)
 	}
 	ends := [2]string{l.From, l.To}
 	if seen[ends] {
-		c.addProblem("%s: declared twice", what)
+		v.addProblem("%s: declared twice", what)
 	}
 	seen[ends] = true
-	c.checkPath(what, l.Path)
+	v.checkPath(what, l.Path)
 }
 
 // Addr returns the address that other nodes dial: Address, or the name.

@@ -21,13 +21,13 @@ type point struct {
 type points []point
 
 // Len returns the number of points in the series.
-func (d points) Len() int { return len(d) }
+func (p points) Len() int { return len(p) }
 
 // XY returns the coordinates of point i.
-func (d points) XY(i int) (x, y float64) { return d[i].x, d[i].y }
+func (p points) XY(i int) (x, y float64) { return p[i].x, p[i].y }
 
 // YError returns how far the error bar of point i extends below and above its value.
-func (d points) YError(i int) (low, high float64) { return d[i].y - d[i].low, d[i].high - d[i].y }
+func (p points) YError(i int) (low, high float64) { return p[i].y - p[i].low, p[i].high - p[i].y }
 
 // errNotShown is returned for a row in a category that the figure omits.
 var errNotShown = errors.New("not shown")

@@ -68,17 +68,17 @@ func styleOf(s *Series, i int) seriesStyle {
 	return seriesStyle{palette[i], marks[i]}
 }
 
-func (l seriesStyle) lineStyle() draw.LineStyle {
-	return draw.LineStyle{Color: l.color, Width: vg.Points(lineWidth)}
+func (s seriesStyle) lineStyle() draw.LineStyle {
+	return draw.LineStyle{Color: s.color, Width: vg.Points(lineWidth)}
 }
 
-func (l seriesStyle) glyphStyle() draw.GlyphStyle {
-	return draw.GlyphStyle{Color: l.color, Radius: vg.Points(markRadius), Shape: l.mark}
+func (s seriesStyle) glyphStyle() draw.GlyphStyle {
+	return draw.GlyphStyle{Color: s.color, Radius: vg.Points(markRadius), Shape: s.mark}
 }
 
 // bandColor returns a translucent version of the series' color.
-func (l seriesStyle) bandColor() color.Color {
-	c := l.color
+func (s seriesStyle) bandColor() color.Color {
+	c := s.color
 	return color.NRGBA{R: c.R, G: c.G, B: c.B, A: 0x40}
 }
 

@@ -33,7 +33,7 @@ type faultPlan struct {
 
 // listen opens a loopback port and forwards its connections to address inside the nodes' network namespaces,
 // until ctx ends.
-func (b *faultProxy) listen(ctx context.Context, address string) (string, error) {
+func (fp *faultProxy) listen(ctx context.Context, address string) (string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -45,26 +45,26 @@ func (b *faultProxy) listen(ctx context.Context, address string) (string, error)
 			if err != nil {
 				return
 			}
-			go b.forward(ctx, client, address)
+			go fp.forward(ctx, client, address)
 		}
 	}()
 	return l.Addr().String(), nil
 }
 
 // forward connects a client to one of the nodes and copies data in both directions until one side closes.
-func (b *faultProxy) forward(ctx context.Context, client net.Conn, address string) {
+func (fp *faultProxy) forward(ctx context.Context, client net.Conn, address string) {
 	defer client.Close()
-	server, err := b.Dial(b.chooseNode(), address)
+	server, err := fp.Dial(fp.chooseNode(), address)
 	if err != nil {
 		fmt.Fprintf(client, "* BYE balancer: %v\r\n", err)
 		return
 	}
 	defer server.Close()
 	go func() {
-		io.Copy(faultTriggerWriter{server, b, ctx}, client)
+		io.Copy(faultTriggerWriter{server, fp, ctx}, client)
 		server.(*net.TCPConn).CloseWrite()
 	}()
-	io.Copy(faultTriggerWriter{client, b, ctx}, server) // errors surface in the client program
+	io.Copy(faultTriggerWriter{client, fp, ctx}, server) // errors surface in the client program
 }
 
 // faultTriggerWriter counts each Write call on a proxied connection, so that the proxy injects its fault
@@ -76,49 +76,49 @@ type faultTriggerWriter struct {
 }
 
 // Write counts the call, which may inject the planned fault, and then forwards p.
-func (c faultTriggerWriter) Write(p []byte) (int, error) {
-	c.proxy.countWrite(c.ctx)
-	return c.dst.Write(p)
+func (w faultTriggerWriter) Write(p []byte) (int, error) {
+	w.proxy.countWrite(w.ctx)
+	return w.dst.Write(p)
 }
 
 // chooseNode returns the node for a new connection.
-func (b *faultProxy) chooseNode() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.plan.pinClients && b.writes < b.plan.afterWrites {
-		return b.plan.node
+func (fp *faultProxy) chooseNode() int {
+	fp.mu.Lock()
+	defer fp.mu.Unlock()
+	if fp.plan.pinClients && fp.writes < fp.plan.afterWrites {
+		return fp.plan.node
 	}
 	for {
-		node := b.next % len(b.Nodes)
-		b.next++
-		if node != b.plan.node || b.plan.fault == noFault {
+		node := fp.next % len(fp.Nodes)
+		fp.next++
+		if node != fp.plan.node || fp.plan.fault == noFault {
 			return node
 		}
 	}
 }
 
 // countWrite counts one proxied write and injects the planned fault when it is due.
-func (b *faultProxy) countWrite(ctx context.Context) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.writes++; b.writes == b.plan.afterWrites && b.plan.fault != noFault {
-		b.err = b.injectFault(ctx, b.plan.node, b.plan.fault)
+func (fp *faultProxy) countWrite(ctx context.Context) {
+	fp.mu.Lock()
+	defer fp.mu.Unlock()
+	if fp.writes++; fp.writes == fp.plan.afterWrites && fp.plan.fault != noFault {
+		fp.err = fp.injectFault(ctx, fp.plan.node, fp.plan.fault)
 	}
 }
 
 // runWithFault calls use with fault plan p in effect, and then heals the cluster. The first connection is
 // routed to the node that precedes the victim, which was the previous step's victim and has missed that
 // step's writes.
-func (b *faultProxy) runWithFault(ctx context.Context, p faultPlan, use func() error) error {
-	b.mu.Lock()
-	b.plan, b.next, b.writes, b.err = p, p.node+len(b.Nodes)-1, 0, nil
-	b.mu.Unlock()
+func (fp *faultProxy) runWithFault(ctx context.Context, p faultPlan, use func() error) error {
+	fp.mu.Lock()
+	fp.plan, fp.next, fp.writes, fp.err = p, p.node+len(fp.Nodes)-1, 0, nil
+	fp.mu.Unlock()
 	err := use()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.plan = faultPlan{}
-	if err == nil && b.writes < p.afterWrites {
-		err = fmt.Errorf("the fault was due after %d writes, but there were %d", p.afterWrites, b.writes)
+	fp.mu.Lock()
+	defer fp.mu.Unlock()
+	fp.plan = faultPlan{}
+	if err == nil && fp.writes < p.afterWrites {
+		err = fmt.Errorf("the fault was due after %d writes, but there were %d", p.afterWrites, fp.writes)
 	}
-	return errors.Join(err, b.err, b.healFaults(ctx))
+	return errors.Join(err, fp.err, fp.healFaults(ctx))
 }

@@ -102,12 +102,12 @@ type importSession struct {
 
 // runImport imports the bucket. It fails unless no key differs, the receipt lists exactly the given properties
 // as not imported, and the exit code agrees.
-func (w *importSession) runImport(ctx context.Context, omitted string, flags ...string) error {
-	n := w.destination.Nodes[0]
-	cmd := exec.CommandContext(ctx, n.Binary(), append([]string{"import", "http://" + w.source.Nodes[0].S3, w.bucket,
-		"--key", w.source.Key.ID, "--json"}, flags...)...)
+func (s *importSession) runImport(ctx context.Context, omitted string, flags ...string) error {
+	n := s.destination.Nodes[0]
+	cmd := exec.CommandContext(ctx, n.Binary(), append([]string{"import", "http://" + s.source.Nodes[0].S3, s.bucket,
+		"--key", s.source.Key.ID, "--json"}, flags...)...)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = n.Env(), strings.NewReader(w.source.Key.Secret+"\n"), &stderr
+	cmd.Env, cmd.Stdin, cmd.Stderr = n.Env(), strings.NewReader(s.source.Key.Secret+"\n"), &stderr
 	out, exit := cmd.Output()
 	var receipts []struct {
 		Different   int
@@ -127,16 +127,16 @@ func (w *importSession) runImport(ctx context.Context, omitted string, flags ...
 }
 
 // put stores an object in the source, and returns its version ID.
-func (w *importSession) put(ctx context.Context, key, text string, o minio.PutObjectOptions) (string, error) {
+func (s *importSession) put(ctx context.Context, key, text string, o minio.PutObjectOptions) (string, error) {
 	o.SendContentMd5 = true
-	info, err := w.from.PutObject(ctx, w.bucket, key, strings.NewReader(text), int64(len(text)), o)
+	info, err := s.from.PutObject(ctx, s.bucket, key, strings.NewReader(text), int64(len(text)), o)
 	return info.VersionID, err
 }
 
 // putEach stores objects whose content is their key.
-func (w *importSession) putEach(ctx context.Context, keys ...string) error {
+func (s *importSession) putEach(ctx context.Context, keys ...string) error {
 	for _, key := range keys {
-		if _, err := w.put(ctx, key, key, minio.PutObjectOptions{}); err != nil {
+		if _, err := s.put(ctx, key, key, minio.PutObjectOptions{}); err != nil {
 			return err
 		}
 	}
@@ -144,8 +144,8 @@ func (w *importSession) putEach(ctx context.Context, keys ...string) error {
 }
 
 // describeObject returns the content and properties of a key's current version, as text.
-func (w *importSession) describeObject(ctx context.Context, c *minio.Client, key string) (string, error) {
-	body, info, h, err := minio.Core{Client: c}.GetObject(ctx, w.bucket, key, minio.GetObjectOptions{})
+func (s *importSession) describeObject(ctx context.Context, c *minio.Client, key string) (string, error) {
+	body, info, h, err := minio.Core{Client: c}.GetObject(ctx, s.bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return "", err
 	}
@@ -158,10 +158,10 @@ func (w *importSession) describeObject(ctx context.Context, c *minio.Client, key
 }
 
 // compareObjects checks that the current versions of some keys are equal in both stores.
-func (w *importSession) compareObjects(ctx context.Context, keys ...string) error {
+func (s *importSession) compareObjects(ctx context.Context, keys ...string) error {
 	for _, key := range keys {
-		want, wantErr := w.describeObject(ctx, w.from, key)
-		got, err := w.describeObject(ctx, w.to, key)
+		want, wantErr := s.describeObject(ctx, s.from, key)
+		got, err := s.describeObject(ctx, s.to, key)
 		if err := errors.Join(wantErr, err); err != nil || got != want {
 			return errors.Join(fmt.Errorf("%q is %.200q, want %.200q", key, got, want), err)
 		}
@@ -170,79 +170,79 @@ func (w *importSession) compareObjects(ctx context.Context, keys ...string) erro
 }
 
 // checkObjects imports more than a page of objects, whose keys sort differently as paths and as bytes.
-func (w *importSession) checkObjects(ctx context.Context) error {
+func (s *importSession) checkObjects(ctx context.Context) error {
 	keys := []string{"photos.zip", "photos-old/a", "photos0", "a folder/ü+&=.txt"}
 	for n := range 1010 {
 		keys = append(keys, fmt.Sprintf("photos/%04d.jpg", n))
 	}
 	rich := minio.PutObjectOptions{ContentType: "text/x", UserMetadata: map[string]string{"Color": "red"}}
-	if w.peer != garagePeer.name { // which has neither
+	if s.peer != garagePeer.name { // which has neither
 		rich.UserTags, rich.StorageClass = map[string]string{"kind": "rich"}, "REDUCED_REDUNDANCY"
 	}
-	_, richErr := w.put(ctx, "rich", "content", rich)
-	_, largeErr := w.put(ctx, "large", strings.Repeat("0123456789", 1_100_000),
+	_, richErr := s.put(ctx, "rich", "content", rich)
+	_, largeErr := s.put(ctx, "large", strings.Repeat("0123456789", 1_100_000),
 		minio.PutObjectOptions{PartSize: 5 << 20})
 	// The pause separates the objects' dates from the time of the import.
-	if err := errors.Join(w.putEach(ctx, keys...), richErr, largeErr, harness.Sleep(ctx, time.Second)); err != nil {
+	if err := errors.Join(s.putEach(ctx, keys...), richErr, largeErr, harness.Sleep(ctx, time.Second)); err != nil {
 		return err
 	}
-	if err := errors.Join(w.runImport(ctx, ""), w.compareObjects(ctx, append(keys, "rich", "large")...)); err != nil {
+	if err := errors.Join(s.runImport(ctx, ""), s.compareObjects(ctx, append(keys, "rich", "large")...)); err != nil {
 		return err
 	}
-	if _, err := w.put(ctx, "photos.zip", "overwritten", minio.PutObjectOptions{}); err != nil {
+	if _, err := s.put(ctx, "photos.zip", "overwritten", minio.PutObjectOptions{}); err != nil {
 		return err
 	}
-	return errors.Join(w.runImport(ctx, ""), w.compareObjects(ctx, "photos.zip"))
+	return errors.Join(s.runImport(ctx, ""), s.compareObjects(ctx, "photos.zip"))
 }
 
 // checkVersions imports a history that spans all versioning states, and again after a version was deleted.
-func (w *importSession) checkVersions(ctx context.Context) error {
+func (s *importSession) checkVersions(ctx context.Context) error {
 	var middle string
 	put := func(key, text string) (err error) {
-		middle, err = w.put(ctx, key, text, minio.PutObjectOptions{})
+		middle, err = s.put(ctx, key, text, minio.PutObjectOptions{})
 		return err
 	}
-	err := errors.Join(put("early", "1"), w.from.EnableVersioning(ctx, w.bucket), put("early", "22"),
-		put("gone", "1"), w.from.RemoveObject(ctx, w.bucket, "gone", minio.RemoveObjectOptions{}),
+	err := errors.Join(put("early", "1"), s.from.EnableVersioning(ctx, s.bucket), put("early", "22"),
+		put("gone", "1"), s.from.RemoveObject(ctx, s.bucket, "gone", minio.RemoveObjectOptions{}),
 		put("k", "1"), put("k", "22"))
 	deleted := minio.RemoveObjectOptions{VersionID: middle}
-	if err := errors.Join(err, put("k", "333"), w.from.SuspendVersioning(ctx, w.bucket), put("k", "4444")); err != nil {
+	if err := errors.Join(err, put("k", "333"), s.from.SuspendVersioning(ctx, s.bucket), put("k", "4444")); err != nil {
 		return err
 	}
 	check := func() error {
-		if err := errors.Join(w.runImport(ctx, ""), w.compareObjects(ctx, "early", "k")); err != nil {
+		if err := errors.Join(s.runImport(ctx, ""), s.compareObjects(ctx, "early", "k")); err != nil {
 			return err
 		}
 		var got []string
-		for v := range w.to.ListObjects(ctx, w.bucket, minio.ListObjectsOptions{WithVersions: true}) {
+		for v := range s.to.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{WithVersions: true}) {
 			got = append(got, fmt.Sprint(v.Key, v.Size))
 		}
 		want := strings.Fields("early2 early1 gone0 gone1 k4 k3 k2 k1")
-		if status, err := w.to.GetBucketVersioning(ctx, w.bucket); !slices.Equal(got, want) || !status.Suspended() {
+		if status, err := s.to.GetBucketVersioning(ctx, s.bucket); !slices.Equal(got, want) || !status.Suspended() {
 			return errors.Join(fmt.Errorf("versions %q and status %q, want %q", got, status.Status, want), err)
 		}
 		return nil
 	}
-	return errors.Join(check(), w.from.RemoveObject(ctx, w.bucket, "k", deleted), check())
+	return errors.Join(check(), s.from.RemoveObject(ctx, s.bucket, "k", deleted), check())
 }
 
 // checkLocks imports a retention and a legal hold, and then an extension of the retention.
-func (w *importSession) checkLocks(ctx context.Context) error {
+func (s *importSession) checkLocks(ctx context.Context) error {
 	mode, until := minio.Compliance, time.Now().Add(time.Hour).Truncate(time.Second)
-	_, err := w.put(ctx, "locked", "1", minio.PutObjectOptions{Mode: mode, RetainUntilDate: until,
+	_, err := s.put(ctx, "locked", "1", minio.PutObjectOptions{Mode: mode, RetainUntilDate: until,
 		LegalHold: minio.LegalHoldEnabled})
 	days, unit := uint(1), minio.Days
-	if err := errors.Join(err, w.putEach(ctx, "free"),
-		w.from.SetObjectLockConfig(ctx, w.bucket, &mode, &days, &unit)); err != nil {
+	if err := errors.Join(err, s.putEach(ctx, "free"),
+		s.from.SetObjectLockConfig(ctx, s.bucket, &mode, &days, &unit)); err != nil {
 		return err
 	}
 	until = until.Add(time.Hour)
-	if err := errors.Join(w.runImport(ctx, ""), w.compareObjects(ctx, "locked", "free"),
-		w.from.PutObjectRetention(ctx, w.bucket, "locked", minio.PutObjectRetentionOptions{Mode: &mode,
-			RetainUntilDate: &until}), w.runImport(ctx, ""), w.compareObjects(ctx, "locked")); err != nil {
+	if err := errors.Join(s.runImport(ctx, ""), s.compareObjects(ctx, "locked", "free"),
+		s.from.PutObjectRetention(ctx, s.bucket, "locked", minio.PutObjectRetentionOptions{Mode: &mode,
+			RetainUntilDate: &until}), s.runImport(ctx, ""), s.compareObjects(ctx, "locked")); err != nil {
 		return err
 	}
-	if _, got, _, _, err := w.to.GetObjectLockConfig(ctx, w.bucket); got == nil || *got != mode {
+	if _, got, _, _, err := s.to.GetObjectLockConfig(ctx, s.bucket); got == nil || *got != mode {
 		return errors.Join(errors.New("the default retention is missing"), err)
 	}
 	return nil
@@ -250,16 +250,16 @@ func (w *importSession) checkLocks(ctx context.Context) error {
 
 // checkUnlisted imports from MinIO two objects that its listings omit: one that read-through has served, and
 // one that is named in a file.
-func (w *importSession) checkUnlisted(ctx context.Context) error {
-	keys, file := []string{"docs", "docs/served", "docs/b/named"}, filepath.Join(w.home, "keys")
-	if err := errors.Join(w.putEach(ctx, keys...), os.WriteFile(file, []byte(keys[2]+"\n"), 0o600)); err != nil {
+func (s *importSession) checkUnlisted(ctx context.Context) error {
+	keys, file := []string{"docs", "docs/served", "docs/b/named"}, filepath.Join(s.home, "keys")
+	if err := errors.Join(s.putEach(ctx, keys...), os.WriteFile(file, []byte(keys[2]+"\n"), 0o600)); err != nil {
 		return err
 	}
 	counting, cancel := context.WithTimeout(ctx, 3*time.Minute) // until MinIO's scanner has seen the bucket
 	defer cancel()
-	if err := cluster.Poll(counting, 2*time.Second, func() error { return w.runImport(ctx, "count") }); err != nil {
+	if err := cluster.Poll(counting, 2*time.Second, func() error { return s.runImport(ctx, "count") }); err != nil {
 		return err
 	}
-	return errors.Join(w.runImport(ctx, "count", "--read-through"), w.compareObjects(ctx, keys[1]),
-		w.runImport(ctx, "", "--read-through", "--keys", file), w.compareObjects(ctx, keys...))
+	return errors.Join(s.runImport(ctx, "count", "--read-through"), s.compareObjects(ctx, keys[1]),
+		s.runImport(ctx, "", "--read-through", "--keys", file), s.compareObjects(ctx, keys...))
 }

@@ -14,28 +14,28 @@ import (
 
 // checkSettings imports lifecycle rules, a public policy and CORS rules, as far as the source has them. The
 // first two must wait for confirmation, and a further run must recognize all of them.
-func (w *importSession) checkSettings(ctx context.Context) error {
-	hasPolicy, hasCORS := w.peer != garagePeer.name, w.peer != minioPeer.name
+func (s *importSession) checkSettings(ctx context.Context) error {
+	hasPolicy, hasCORS := s.peer != garagePeer.name, s.peer != minioPeer.name
 	pending := "lifecycle"
-	err := errors.Join(w.putEach(ctx, "k"), w.from.SetBucketLifecycle(ctx, w.bucket, &lifecycle.Configuration{
+	err := errors.Join(s.putEach(ctx, "k"), s.from.SetBucketLifecycle(ctx, s.bucket, &lifecycle.Configuration{
 		Rules: []lifecycle.Rule{{ID: "temporary", Status: "Enabled", RuleFilter: lifecycle.Filter{Prefix: "tmp/"},
 			Expiration: lifecycle.Expiration{Days: 30}}}}))
 	if hasPolicy {
 		pending += ",policy"
-		err = errors.Join(err, w.from.SetBucketPolicy(ctx, w.bucket, `{"Version":"2012-10-17","Statement":[{
-			"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::`+w.bucket+`/*"}]}`))
+		err = errors.Join(err, s.from.SetBucketPolicy(ctx, s.bucket, `{"Version":"2012-10-17","Statement":[{
+			"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::`+s.bucket+`/*"}]}`))
 	}
 	if hasCORS {
-		err = errors.Join(err, w.from.SetBucketCors(ctx, w.bucket, cors.NewConfig([]cors.Rule{{
+		err = errors.Join(err, s.from.SetBucketCors(ctx, s.bucket, cors.NewConfig([]cors.Rule{{
 			AllowedOrigin: []string{"https://example.org"}, AllowedMethod: []string{"GET"}}})))
 	}
 	if err != nil {
 		return err
 	}
 	check := func(confirmed bool) error {
-		rules, _ := w.to.GetBucketLifecycle(ctx, w.bucket) // fails if there are none
-		policy, policyErr := w.to.GetBucketPolicy(ctx, w.bucket)
-		origins, corsErr := w.to.GetBucketCors(ctx, w.bucket)
+		rules, _ := s.to.GetBucketLifecycle(ctx, s.bucket) // fails if there are none
+		policy, policyErr := s.to.GetBucketPolicy(ctx, s.bucket)
+		origins, corsErr := s.to.GetBucketCors(ctx, s.bucket)
 		got := [3]bool{rules != nil && rules.Rules[0].Expiration.Days == 30 &&
 			rules.Rules[0].RuleFilter.Prefix == "tmp/",
 			strings.Contains(policy, "s3:GetObject"), origins != nil}
@@ -44,6 +44,6 @@ func (w *importSession) checkSettings(ctx context.Context) error {
 		}
 		return errors.Join(policyErr, corsErr)
 	}
-	return errors.Join(w.runImport(ctx, pending), check(false), w.runImport(ctx, "", "--apply-rules"), check(true),
-		w.runImport(ctx, ""))
+	return errors.Join(s.runImport(ctx, pending), check(false), s.runImport(ctx, "", "--apply-rules"), check(true),
+		s.runImport(ctx, ""))
 }

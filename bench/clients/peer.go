@@ -33,9 +33,9 @@ func startGarageNode(ctx context.Context, o cluster.Options) (*cluster.Cluster, 
 }
 
 // startPeer installs a store if necessary, and starts it with its data in folder. The caller must close it.
-func (s *testEnv) startPeer(ctx context.Context, p peerStore, folder string) (*cluster.Cluster, error) {
-	if err := s.installClient(ctx, p.name); err != nil {
+func (e *testEnv) startPeer(ctx context.Context, p peerStore, folder string) (*cluster.Cluster, error) {
+	if err := e.installClient(ctx, p.name); err != nil {
 		return nil, err
 	}
-	return p.start(ctx, cluster.Options{Binary: filepath.Join(s.cacheDir, p.name, "bin", p.program), Folder: folder})
+	return p.start(ctx, cluster.Options{Binary: filepath.Join(e.cacheDir, p.name, "bin", p.program), Folder: folder})
 }

@@ -80,20 +80,20 @@ type clientSession struct {
 }
 
 // runScenario runs the steps of the file scenario and verifies each listing and download.
-func (w *clientSession) runScenario(ctx context.Context) error {
-	fetched := filepath.Join(w.home, "fetched")
+func (s *clientSession) runScenario(ctx context.Context) error {
+	fetched := filepath.Join(s.home, "fetched")
 	for _, step := range [][]string{
-		{"put", w.filesDir(), "a"}, {"list", "a"}, {"get", "a", fetched},
+		{"put", s.filesDir(), "a"}, {"list", "a"}, {"get", "a", fetched},
 		{"move", "a", "b"}, {"list", "b"}, {"copy", "b", "c"}, {"get", "c", fetched},
 		{"delete", "b"}, {"delete", "c"},
 	} {
-		out, err := w.runStep(ctx, step...)
+		out, err := s.runStep(ctx, step...)
 		switch {
 		case err != nil:
 		case step[0] == "list":
-			err = w.checkListedNames(out)
+			err = s.checkListedNames(out)
 		case step[0] == "get":
-			err = w.checkDownloadedFiles(fetched)
+			err = s.checkDownloadedFiles(fetched)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", strings.Join(step, " "), err)
@@ -103,16 +103,16 @@ func (w *clientSession) runScenario(ctx context.Context) error {
 }
 
 // runStep runs one step of the client's program, and returns its standard output.
-func (w *clientSession) runStep(ctx context.Context, step ...string) (string, error) {
+func (s *clientSession) runStep(ctx context.Context, step ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	line := w.expandPaths(slices.Concat(w.command, step))
+	line := s.expandPaths(slices.Concat(s.command, step))
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	var out, stderr bytes.Buffer
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.home, &out, &stderr
+	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = s.env, s.home, &out, &stderr
 	began := time.Now()
 	err := cmd.Run()
-	fmt.Printf("     %5.1f s    %s %s\n", time.Since(began).Seconds(), w.name, step[0])
+	fmt.Printf("     %5.1f s    %s %s\n", time.Since(began).Seconds(), s.name, step[0])
 	if err != nil {
 		err = fmt.Errorf("%w\n%s", err, outputTail(stderr.String()+out.String()))
 	}
@@ -120,10 +120,10 @@ func (w *clientSession) runStep(ctx context.Context, step ...string) (string, er
 }
 
 // checkListedNames checks that lines lists exactly the names of the test files.
-func (s *testEnv) checkListedNames(lines string) error {
+func (e *testEnv) checkListedNames(lines string) error {
 	got := strings.Split(strings.TrimSuffix(lines, "\n"), "\n")
 	slices.Sort(got)
-	want := slices.Sorted(maps.Keys(s.hashes))
+	want := slices.Sorted(maps.Keys(e.hashes))
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
 			return fmt.Errorf("%d names, want %d; the first difference is %q, want %q", len(got), len(want),
@@ -134,20 +134,20 @@ func (s *testEnv) checkListedNames(lines string) error {
 }
 
 // checkDownloadedFiles checks that a directory contains exactly the test files, byte for byte, and then removes it.
-func (s *testEnv) checkDownloadedFiles(folder string) error {
+func (e *testEnv) checkDownloadedFiles(folder string) error {
 	got, err := hashFiles(folder)
 	if err != nil {
 		return err
 	}
-	for name, want := range s.hashes {
+	for name, want := range e.hashes {
 		if sum, ok := got[name]; !ok {
-			return fmt.Errorf("%d files, want %d; %q is missing", len(got), len(s.hashes), name)
+			return fmt.Errorf("%d files, want %d; %q is missing", len(got), len(e.hashes), name)
 		} else if sum != want {
 			return fmt.Errorf("%q has different content", name)
 		}
 	}
-	if len(got) != len(s.hashes) {
-		return fmt.Errorf("%d files, want %d", len(got), len(s.hashes))
+	if len(got) != len(e.hashes) {
+		return fmt.Errorf("%d files, want %d", len(got), len(e.hashes))
 	}
 	return os.RemoveAll(folder)
 }

@@ -28,23 +28,23 @@ type testEnv struct {
 
 // prepareTestFiles locates the source directory, writes the files that clients upload, and records their
 // hashes.
-func (s *testEnv) prepareTestFiles() (err error) {
-	s.sourceDir, err = filepath.Abs("bench/clients")
+func (e *testEnv) prepareTestFiles() (err error) {
+	e.sourceDir, err = filepath.Abs("bench/clients")
 	if err == nil {
-		err = writeTestFiles(s.filesDir(), s.fileCount)
+		err = writeTestFiles(e.filesDir(), e.fileCount)
 	}
 	if err == nil {
-		s.hashes, err = hashFiles(s.filesDir())
+		e.hashes, err = hashFiles(e.filesDir())
 	}
 	return err
 }
 
 // filesDir returns the directory of test files that clients upload.
-func (s *testEnv) filesDir() string { return filepath.Join(s.runDir, "files") }
+func (e *testEnv) filesDir() string { return filepath.Join(e.runDir, "files") }
 
 // clientEnv returns the environment that points client programs at the store, the cache and the source
 // directory.
-func (s *testEnv) clientEnv(store *cluster.Cluster) []string {
+func (e *testEnv) clientEnv(store *cluster.Cluster) []string {
 	n := store.Nodes[0]
 	var all []string
 	for _, n := range store.Nodes {
@@ -53,23 +53,23 @@ func (s *testEnv) clientEnv(store *cluster.Cluster) []string {
 	return append(n.Env(), "AWS_ENDPOINT_URL=http://"+n.S3, "AWS_ACCESS_KEY_ID="+store.Key.ID,
 		"AWS_SECRET_ACCESS_KEY="+store.Key.Secret, "AWS_REGION="+cluster.Region,
 		"AWS_DEFAULT_REGION="+cluster.Region, "AWS_EC2_METADATA_DISABLED=true", "AWS_ALLOW_HTTP=true",
-		"ENDPOINTS="+strings.Join(all, " "), "LC_ALL=C.UTF-8", "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir)
+		"ENDPOINTS="+strings.Join(all, " "), "LC_ALL=C.UTF-8", "CACHE="+e.cacheDir, "SOURCE="+e.sourceDir)
 }
 
 // expandPaths returns a command line in which $CACHE and $SOURCE are replaced.
-func (s *testEnv) expandPaths(line []string) (expanded []string) {
+func (e *testEnv) expandPaths(line []string) (expanded []string) {
 	for _, word := range line {
-		expanded = append(expanded, strings.NewReplacer("$CACHE", s.cacheDir, "$SOURCE", s.sourceDir).Replace(word))
+		expanded = append(expanded, strings.NewReplacer("$CACHE", e.cacheDir, "$SOURCE", e.sourceDir).Replace(word))
 	}
 	return expanded
 }
 
 // installClient runs the install script for a kind of client. It takes only seconds if the client is already
 // installed.
-func (s *testEnv) installClient(ctx context.Context, kind string) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.sourceDir, "install"), kind)
+func (e *testEnv) installClient(ctx context.Context, kind string) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(e.sourceDir, "install"), kind)
 	var out bytes.Buffer
-	cmd.Env = append(os.Environ(), "CACHE="+s.cacheDir, "SOURCE="+s.sourceDir)
+	cmd.Env = append(os.Environ(), "CACHE="+e.cacheDir, "SOURCE="+e.sourceDir)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("install %s: %w\n%s", kind, err, outputTail(out.String()))

@@ -40,37 +40,37 @@ var suites = []externalSuite{
 // suiteTimeout includes the compilation of the tests.
 const suiteTimeout = 40 * time.Minute
 
-func (t *externalSuite) label() string { return t.name }
+func (es *externalSuite) label() string { return es.name }
 
 // run runs the suite against a dedicated node and compares its failures with the known ones.
-func (t *externalSuite) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+func (es *externalSuite) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, suiteTimeout)
 	defer cancel()
-	folder := filepath.Join(s.runDir, t.name)
+	folder := filepath.Join(s.runDir, es.name)
 	store, _, err := cluster.StartDev(ctx, cluster.Options{Binary: s.binary, Folder: folder,
 		Env: []string{"GRANARY_S3_SIGNATURE_V2=all"}}) // some tests use Signature Version 2
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	cmd := exec.CommandContext(ctx, filepath.Join(s.sourceDir, "suites/main.sh"), t.name, t.source)
+	cmd := exec.CommandContext(ctx, filepath.Join(s.sourceDir, "suites/main.sh"), es.name, es.source)
 	var out bytes.Buffer
 	cmd.Env, cmd.Stdout, cmd.Stderr = s.clientEnv(store), &out, &out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // kill the whole process group
 	exit := cmd.Run()
-	if err := os.WriteFile(filepath.Join(s.runDir, t.name+".log"), out.Bytes(), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(s.runDir, es.name+".log"), out.Bytes(), 0o600); err != nil {
 		return nil, err
 	}
 	results := parseTestOutput(out.String())
 	if len(results) == 0 {
 		return nil, fmt.Errorf("no test ran: %v\n%s", exit, outputTail(out.String()))
 	}
-	known, err := readKnownFailures(filepath.Join(s.sourceDir, "known.txt"), t.name)
+	known, err := readKnownFailures(filepath.Join(s.sourceDir, "known.txt"), es.name)
 	if err != nil {
 		return nil, err
 	}
-	return append([]string{t.source}, summarizeResults(results, known)...), checkAgainstKnownFailures(results, known)
+	return append([]string{es.source}, summarizeResults(results, known)...), checkAgainstKnownFailures(results, known)
 }
 
 // resultPatterns matches the per-test result lines of go test, pytest and cargo test.

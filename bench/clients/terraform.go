@@ -20,7 +20,7 @@ var terraform = terraformTrial{shellClient("terraform", "terraform", endpointEnv
 
 // run has Terraform create, update and destroy the resources while nodes are being killed. The nodes encrypt
 // data at rest, because buckets have no encryption configuration otherwise.
-func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+func (t *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	key, err := cluster.RunStandalone(ctx, cluster.Options{Binary: s.binary, Folder: s.runDir}, "config", "keygen")
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, e
 	encrypted := *s
 	encrypted.nodeEnv = []string{"GRANARY_ENCRYPTION_KEY_FILE=" + keyFile}
 	var resources string
-	version, err := r.runOnCluster(ctx, &encrypted, func(w *clientSession, ctx context.Context) (err error) {
+	version, err := t.runOnCluster(ctx, &encrypted, func(w *clientSession, ctx context.Context) (err error) {
 		// No object matches the filters of the notifications, so nothing is sent to this URL.
 		if _, err := w.store.Nodes[0].RunCommand(ctx, "webhook", "set", "events", "http://127.0.0.1:9/"); err != nil {
 			return err
@@ -44,12 +44,12 @@ func (r *terraformTrial) run(ctx context.Context, s *testEnv) (cells []string, e
 		}
 		return w.checkBucketsDestroyed(ctx)
 	})
-	return []string{version, r.settingsDoc, strings.TrimSpace(resources)}, err
+	return []string{version, t.settingsDoc, strings.TrimSpace(resources)}, err
 }
 
 // checkBucketsDestroyed checks that only the driver's own bucket is left.
-func (w *clientSession) checkBucketsDestroyed(ctx context.Context) error {
-	client, err := w.store.S3Client(0)
+func (s *clientSession) checkBucketsDestroyed(ctx context.Context) error {
+	client, err := s.store.S3Client(0)
 	if err != nil {
 		return err
 	}

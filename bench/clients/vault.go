@@ -25,10 +25,10 @@ type objectLockTrial struct {
 }
 
 // run creates a backup with the client, attacks it, and verifies the restore.
-func (v *objectLockTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
+func (t *objectLockTrial) run(ctx context.Context, s *testEnv) (cells []string, err error) {
 	denied := 0
-	version, err := v.runOnCluster(ctx, s, func(w *clientSession, ctx context.Context) error {
-		thief, err := w.createLockedBucket(ctx, v.setsRetention)
+	version, err := t.runOnCluster(ctx, s, func(w *clientSession, ctx context.Context) error {
+		thief, err := w.createLockedBucket(ctx, t.setsRetention)
 		if err != nil {
 			return err
 		}
@@ -50,15 +50,15 @@ func (v *objectLockTrial) run(ctx context.Context, s *testEnv) (cells []string, 
 		}
 		return w.checkDownloadedFiles(fetched)
 	})
-	return []string{version, v.settingsDoc, strconv.Itoa(denied)}, err
+	return []string{version, t.settingsDoc, strconv.Itoa(denied)}, err
 }
 
 const lockedBucket = "vault"
 
 // createLockedBucket creates a bucket with object lock and gives the session an access key with read and
 // write permission on it. It returns a second S3 client with the same key, for the attacker.
-func (w *clientSession) createLockedBucket(ctx context.Context, retains bool) (*minio.Core, error) {
-	owner, err := w.store.S3Client(0)
+func (s *clientSession) createLockedBucket(ctx context.Context, retains bool) (*minio.Core, error) {
+	owner, err := s.store.S3Client(0)
 	if err == nil {
 		err = owner.MakeBucket(ctx, lockedBucket, minio.MakeBucketOptions{ObjectLocking: true})
 	}
@@ -68,8 +68,8 @@ func (w *clientSession) createLockedBucket(ctx context.Context, retains bool) (*
 	if err != nil {
 		return nil, err
 	}
-	node := w.store.Nodes[0]
-	theirs := *w.store
+	node := s.store.Nodes[0]
+	theirs := *s.store
 	if theirs.Key, err = node.CreateKey(ctx, "backup"); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (w *clientSession) createLockedBucket(ctx context.Context, retains bool) (*
 	if err != nil {
 		return nil, err
 	}
-	w.env = append(w.testEnv.clientEnv(&theirs), "BUCKET="+lockedBucket, "HOME="+w.home, "GRANARY="+w.binary)
+	s.env = append(s.testEnv.clientEnv(&theirs), "BUCKET="+lockedBucket, "HOME="+s.home, "GRANARY="+s.binary)
 	return theirs.S3Client(0)
 }
 

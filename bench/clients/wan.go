@@ -21,11 +21,11 @@ const (
 type wanCluster struct{ *cluster.WANCluster }
 
 // startWANCluster starts the network and the nodes. env is added to the environment of the nodes.
-func (s *testEnv) startWANCluster(ctx context.Context, folder string, env []string) (wanCluster, error) {
+func (e *testEnv) startWANCluster(ctx context.Context, folder string, env []string) (wanCluster, error) {
 	topology := netsim.UniformTopology("mail", 3, 1, netsim.Path{Delay: 2 * time.Millisecond}, netsim.Path{})
 	env = append(env, "GRANARY_MAIL_IMAP_LISTEN="+imapAddress, "GRANARY_MAIL_LMTP_LISTEN="+lmtpAddress)
-	nodes := cluster.Options{Binary: s.binary, Folder: folder, Env: env}
-	c, err := cluster.StartOnWAN(ctx, nodes, s.wan, topology)
+	nodes := cluster.Options{Binary: e.binary, Folder: folder, Env: env}
+	c, err := cluster.StartOnWAN(ctx, nodes, e.wan, topology)
 	return wanCluster{c}, err
 }
 
@@ -39,20 +39,20 @@ const (
 )
 
 // injectFault kills a node or partitions its zone.
-func (t wanCluster) injectFault(ctx context.Context, node int, f fault) error {
+func (c wanCluster) injectFault(ctx context.Context, node int, f fault) error {
 	if f == killed {
-		return t.Nodes[node].Kill(ctx)
+		return c.Nodes[node].Kill(ctx)
 	}
-	return t.Network.Cut(t.Nodes[node].Zone, netsim.AnyNode)
+	return c.Network.Cut(c.Nodes[node].Zone, netsim.AnyNode)
 }
 
 // healFaults restores the network, restarts killed nodes, and waits until all nodes are ready and connected.
-func (t wanCluster) healFaults(ctx context.Context) error {
-	err := t.Network.Heal(netsim.AnyNode, netsim.AnyNode)
-	for _, n := range t.Nodes {
+func (c wanCluster) healFaults(ctx context.Context) error {
+	err := c.Network.Heal(netsim.AnyNode, netsim.AnyNode)
+	for _, n := range c.Nodes {
 		if !n.Running() {
 			err = errors.Join(err, n.Start())
 		}
 	}
-	return errors.Join(err, t.WaitReady(ctx), t.WaitConnected(ctx))
+	return errors.Join(err, c.WaitReady(ctx), c.WaitConnected(ctx))
 }

@@ -52,8 +52,8 @@ func StartOnWAN(ctx context.Context, o Options, wanBinary string, t netsim.Topol
 
 // Dial connects to an address from inside a node's network namespace, so it reaches the node even while its
 // zone is partitioned.
-func (s *WANCluster) Dial(node int, address string) (conn net.Conn, err error) {
-	err = s.Network.RunInNamespace(s.Nodes[node].Name, func() (err error) {
+func (w *WANCluster) Dial(node int, address string) (conn net.Conn, err error) {
+	err = w.Network.RunInNamespace(w.Nodes[node].Name, func() (err error) {
 		conn, err = net.Dial("tcp", address)
 		return err
 	})
@@ -61,8 +61,8 @@ func (s *WANCluster) Dial(node int, address string) (conn net.Conn, err error) {
 }
 
 // Close kills the nodes and ends the network.
-func (s *WANCluster) Close() error {
-	err := s.Cluster.Close()
-	s.stop(nil)
-	return errors.Join(err, s.Network.Close())
+func (w *WANCluster) Close() error {
+	err := w.Cluster.Close()
+	w.stop(nil)
+	return errors.Join(err, w.Network.Close())
 }

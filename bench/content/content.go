@@ -103,8 +103,8 @@ var ErrTruncated = errors.New("stream truncated")
 type truncationReader struct{ io.Reader }
 
 // Read reads from the underlying stream and wraps io.ErrUnexpectedEOF in ErrTruncated.
-func (s truncationReader) Read(p []byte) (int, error) {
-	n, err := s.Reader.Read(p)
+func (r truncationReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("%w: %w", ErrTruncated, err)
 	}

@@ -19,51 +19,51 @@ type historyRecorder struct {
 }
 
 // newContentID returns a unique content ID for a write.
-func (l *historyRecorder) newContentID() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.lastValue++
-	return l.lastValue
+func (r *historyRecorder) newContentID() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lastValue++
+	return r.lastValue
 }
 
 // beginOp records the start of an operation and returns its index in the history.
-func (l *historyRecorder) beginOp(op check.Op) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.history.Begin(time.Since(l.began), op)
+func (r *historyRecorder) beginOp(op check.Op) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.history.Begin(time.Since(r.began), op)
 }
 
 // endOp records the completion of operation i. If change is not nil, it is called first to fill in the result.
-func (l *historyRecorder) endOp(i int, o check.Outcome, change func(*check.Op)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (r *historyRecorder) endOp(i int, o check.Outcome, change func(*check.Op)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if change != nil {
-		change(&l.history.Ops[i])
+		change(&r.history.Ops[i])
 	}
-	l.history.End(time.Since(l.began), i, o)
+	r.history.End(time.Since(r.began), i, o)
 }
 
 // nextEvent returns a new event number in the history's logical order.
-func (l *historyRecorder) nextEvent() int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.history.Tick()
+func (r *historyRecorder) nextEvent() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.history.Tick()
 }
 
 // checkHistory runs all checkers on the history. Every key must have been read at or after event number
 // since.
-func (l *historyRecorder) checkHistory(since int64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	verdict, err := check.CrossCheck(&l.history, 0)
+func (r *historyRecorder) checkHistory(since int64) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	verdict, err := check.CrossCheck(&r.history, 0)
 	if err != nil {
 		return err
 	}
-	all := append(verdict.Violations, check.Durable(&l.history, since)...)
+	all := append(verdict.Violations, check.Durable(&r.history, since)...)
 	if n := len(verdict.Report.Unknown); n > 0 {
 		return fmt.Errorf("porcupine gave up on %d of %d keys", n, verdict.Report.Keys)
 	}
-	return describeViolations(all, l.history.FormatKeyOps)
+	return describeViolations(all, r.history.FormatKeyOps)
 }
 
 // describeViolations returns an error with the first violations, or nil if there are none. lines, unless nil,
@@ -86,13 +86,13 @@ func describeViolations(all []check.Violation, lines func(key string) []string) 
 // opCounts holds the number of recorded operations by outcome and by kind.
 type opCounts struct{ ok, failed, unknown, puts, deletes, gets, lists int }
 
-func (l *historyRecorder) countOps() opCounts {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s := opCounts{ok: l.history.CountOutcome(check.OK), failed: l.history.CountOutcome(check.Failed),
-		unknown: l.history.CountOutcome(check.Unknown)}
-	for i := range l.history.Ops {
-		switch l.history.Ops[i].Kind {
+func (r *historyRecorder) countOps() opCounts {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := opCounts{ok: r.history.CountOutcome(check.OK), failed: r.history.CountOutcome(check.Failed),
+		unknown: r.history.CountOutcome(check.Unknown)}
+	for i := range r.history.Ops {
+		switch r.history.Ops[i].Kind {
 		case check.Put:
 			s.puts++
 		case check.Delete:

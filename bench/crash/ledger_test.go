@@ -9,15 +9,15 @@ import (
 )
 
 // write records an acknowledged put.
-func (l *historyRecorder) write(key string) check.ValueID {
-	v := check.ValueID(l.newContentID())
-	l.endOp(l.beginOp(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
+func (r *historyRecorder) write(key string) check.ValueID {
+	v := check.ValueID(r.newContentID())
+	r.endOp(r.beginOp(check.Op{Kind: check.Put, Key: key, Value: v, Size: 20}), check.OK, nil)
 	return v
 }
 
 // read records a read of a value, of nothing if it is 0.
-func (l *historyRecorder) read(key string, v check.ValueID) {
-	l.endOp(l.beginOp(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
+func (r *historyRecorder) read(key string, v check.ValueID) {
+	r.endOp(r.beginOp(check.Op{Kind: check.Get, Key: key, Size: -1}), check.OK, func(op *check.Op) {
 		op.Value, op.Absent = v, v == 0
 	})
 }

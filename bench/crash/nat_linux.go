@@ -57,40 +57,40 @@ func NATFaults(ctx context.Context, o Options) error {
 	return nil
 }
 
-func (r *natTest) run(ctx context.Context) (err error) {
+func (t *natTest) run(ctx context.Context) (err error) {
 	topology := netsim.UniformTopology("nat", 3, 1, netsim.Path{Delay: 12 * time.Millisecond}, netsim.Path{})
-	for i := r.open; i < 3; i++ {
+	for i := t.open; i < 3; i++ {
 		topology.Zones[i].NAT = true
 	}
-	nodes := cluster.Options{Binary: r.Binary, Folder: filepath.Join(r.Folder, fmt.Sprint("nat", 3-r.open))}
-	if r.cluster, err = cluster.StartOnWAN(ctx, nodes, r.Wan, topology); err != nil {
+	nodes := cluster.Options{Binary: t.Binary, Folder: filepath.Join(t.Folder, fmt.Sprint("nat", 3-t.open))}
+	if t.cluster, err = cluster.StartOnWAN(ctx, nodes, t.Wan, topology); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, r.cluster.Close()) }()
-	if r.load, err = NewLoad(ctx, r.cluster.Cluster, r.Seed, networkPace); err != nil {
+	defer func() { err = errors.Join(err, t.cluster.Close()) }()
+	if t.load, err = NewLoad(ctx, t.cluster.Cluster, t.Seed, networkPace); err != nil {
 		return err
 	}
-	if r.open == 1 {
-		r.load.outages.essential = []int{0}
+	if t.open == 1 {
+		t.load.outages.essential = []int{0}
 	}
 	for _, step := range []func(context.Context) error{
-		r.checkJoinReports, r.expireMappings, r.changeAddresses, r.killRelay, r.killAtRandom, r.restartAll,
+		t.checkJoinReports, t.expireMappings, t.changeAddresses, t.killRelay, t.killAtRandom, t.restartAll,
 	} {
 		if err := step(ctx); err != nil {
 			return err
 		}
-		if err := pollFor(ctx, func() error { return r.checkAnswers(ctx) }); err != nil {
+		if err := pollFor(ctx, func() error { return t.checkAnswers(ctx) }); err != nil {
 			return err
 		}
 	}
-	if err := r.load.Verify(ctx); err != nil {
+	if err := t.load.Verify(ctx); err != nil {
 		return err
 	}
-	r.Logf("  verified: %s", r.load.Summary())
-	if n, first := r.load.Failures(); n > 0 {
+	t.Logf("  verified: %s", t.load.Summary())
+	if n, first := t.load.Failures(); n > 0 {
 		return fmt.Errorf("no data was lost, but %d operations through unaffected nodes failed, the first %w", n, first)
 	}
-	return r.cluster.Stop(ctx)
+	return t.cluster.Stop(ctx)
 }
 
 func pollFor(ctx context.Context, f func() error) error {
@@ -100,15 +100,15 @@ func pollFor(ctx context.Context, f func() error) error {
 }
 
 // checkJoinReports checks that each join has printed the true state of its node's port.
-func (r *natTest) checkJoinReports(ctx context.Context) error {
+func (t *natTest) checkJoinReports(ctx context.Context) error {
 	return pollFor(ctx, func() error {
 		for i := 1; i < 3; i++ {
 			want := "connected to this node"
-			if i >= r.open {
+			if i >= t.open {
 				want = "cannot connect to this node"
 			}
-			if log, err := os.ReadFile(r.cluster.Nodes[i].LogFile); !strings.Contains(string(log), want) {
-				return errors.Join(fmt.Errorf("the join of %s did not print %q", r.cluster.Nodes[i].Name, want), err)
+			if log, err := os.ReadFile(t.cluster.Nodes[i].LogFile); !strings.Contains(string(log), want) {
+				return errors.Join(fmt.Errorf("the join of %s did not print %q", t.cluster.Nodes[i].Name, want), err)
 			}
 		}
 		return nil
@@ -125,21 +125,21 @@ func askJSON[T any](ctx context.Context, n *cluster.Node, args ...string) (answe
 }
 
 // checkAnswers checks that every node reports the closed ports, and that only a sole open node is needed.
-func (r *natTest) checkAnswers(ctx context.Context) error {
+func (t *natTest) checkAnswers(ctx context.Context) error {
 	want := "any zone"
-	if r.open == 1 {
-		want = "nothing; without node " + r.cluster.Nodes[0].Name + ", everything stops"
+	if t.open == 1 {
+		want = "nothing; without node " + t.cluster.Nodes[0].Name + ", everything stops"
 	}
-	for _, asked := range r.cluster.Nodes {
+	for _, asked := range t.cluster.Nodes {
 		s, err := askJSON[statusapi.Status](ctx, asked, "status")
 		if err != nil {
 			return err
 		}
 		warned := strings.Contains(s.Warnings.String(), "single point")
-		if s.FaultTolerance == nil || s.FaultTolerance.Text != want || warned != (r.open == 1) {
+		if s.FaultTolerance == nil || s.FaultTolerance.Text != want || warned != (t.open == 1) {
 			return fmt.Errorf("status at %s: %+v and %q, want %q", asked.Name, s.FaultTolerance, s.Warnings, want)
 		}
-		for i, n := range r.cluster.Nodes {
+		for i, n := range t.cluster.Nodes {
 			check, err := askJSON[statusapi.StopCheck](ctx, asked, "node", "ok-to-stop", n.Name, "--dry-run")
 			if err != nil {
 				return err
@@ -148,7 +148,7 @@ func (r *natTest) checkAnswers(ctx context.Context) error {
 				return o.Name == n.Name &&
 					o.NoOpenPort
 			})
-			if check.OKToStop != (i > 0 || r.open > 1) || closed != (i >= r.open) {
+			if check.OKToStop != (i > 0 || t.open > 1) || closed != (i >= t.open) {
 				return fmt.Errorf("%s about %s: ok-to-stop %+v, no open port: %t", asked.Name, n.Name, check, closed)
 			}
 		}
@@ -158,45 +158,45 @@ func (r *natTest) checkAnswers(ctx context.Context) error {
 
 // underFault runs the load, calls inject, and waits until all nodes are connected and serve requests again. Only
 // requests through the victim may fail meanwhile. It prints the time from the end of inject to the recovery.
-func (r *natTest) underFault(ctx context.Context, victim int, name string, inject func() error) error {
-	defer r.load.Start(ctx)()
-	r.load.outages.markDown(victim)
-	defer r.load.outages.markUp()
+func (t *natTest) underFault(ctx context.Context, victim int, name string, inject func() error) error {
+	defer t.load.Start(ctx)()
+	t.load.outages.markDown(victim)
+	defer t.load.outages.markUp()
 	if err := inject(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	began := time.Now()
-	if err := r.awaitRecovery(ctx); err != nil {
+	if err := t.awaitRecovery(ctx); err != nil {
 		return fmt.Errorf("after %s: %w", name, err)
 	}
-	r.Logf("  %s at %s: recovered after %.1f s", name, r.cluster.Nodes[victim].Name, time.Since(began).Seconds())
-	r.load.outages.markUp()
+	t.Logf("  %s at %s: recovered after %.1f s", name, t.cluster.Nodes[victim].Name, time.Since(began).Seconds())
+	t.load.outages.markUp()
 	return harness.Sleep(ctx, 2*time.Second)
 }
 
 // awaitRecovery waits until a write succeeds through each node, and all nodes are connected.
-func (r *natTest) awaitRecovery(ctx context.Context) error {
-	for i := range r.cluster.Nodes {
-		if err := pollFor(ctx, func() error { return r.putThrough(ctx, i) }); err != nil {
+func (t *natTest) awaitRecovery(ctx context.Context) error {
+	for i := range t.cluster.Nodes {
+		if err := pollFor(ctx, func() error { return t.putThrough(ctx, i) }); err != nil {
 			return err
 		}
 	}
-	return r.cluster.WaitConnected(ctx)
+	return t.cluster.WaitConnected(ctx)
 }
 
 // putThrough writes an object of one block through a node, and records it in the history.
-func (r *natTest) putThrough(ctx context.Context, node int) error {
-	return r.load.newWorker(2*workers+node).put(ctx, node, keyName(node), 100<<10)
+func (t *natTest) putThrough(ctx context.Context, node int) error {
+	return t.load.newWorker(2*workers+node).put(ctx, node, keyName(node), 100<<10)
 }
 
 // expireMappings lets the last zone's NAT forget the connections that are idle during a pause of the load.
-func (r *natTest) expireMappings(ctx context.Context) error {
-	zone := r.cluster.Nodes[2].Zone
-	if err := r.cluster.Network.SetNATTimeout(zone, natTimeout); err != nil {
+func (t *natTest) expireMappings(ctx context.Context) error {
+	zone := t.cluster.Nodes[2].Zone
+	if err := t.cluster.Network.SetNATTimeout(zone, natTimeout); err != nil {
 		return err
 	}
-	r.load.outages.markDown(2)
-	stop := r.load.Start(ctx) // a mapping gets the new timeout with its next packet
+	t.load.outages.markDown(2)
+	stop := t.load.Start(ctx) // a mapping gets the new timeout with its next packet
 	err := harness.Sleep(ctx, 3*time.Second)
 	if stop(); err != nil {
 		return err
@@ -204,18 +204,18 @@ func (r *natTest) expireMappings(ctx context.Context) error {
 	if err := harness.Sleep(ctx, 2*natTimeout); err != nil {
 		return err
 	}
-	return r.underFault(ctx, 2, "expired mappings", func() error {
-		if err := r.cluster.Network.SetNATTimeout(zone, time.Hour); err != nil {
+	return t.underFault(ctx, 2, "expired mappings", func() error {
+		if err := t.cluster.Network.SetNATTimeout(zone, time.Hour); err != nil {
 			return err
 		}
 		return harness.Sleep(ctx, detectionTime)
 	})
 }
 
-func (r *natTest) changeAddresses(ctx context.Context) error {
-	for i := r.open; i < 3; i++ {
-		err := r.underFault(ctx, i, "new public address", func() error {
-			return r.cluster.Network.ChangePublicAddress(r.cluster.Nodes[i].Zone)
+func (t *natTest) changeAddresses(ctx context.Context) error {
+	for i := t.open; i < 3; i++ {
+		err := t.underFault(ctx, i, "new public address", func() error {
+			return t.cluster.Network.ChangePublicAddress(t.cluster.Nodes[i].Zone)
 		})
 		if err != nil {
 			return err
@@ -225,19 +225,19 @@ func (r *natTest) changeAddresses(ctx context.Context) error {
 }
 
 // killRelay kills the first open node, and checks that the others behave as ok-to-stop has predicted.
-func (r *natTest) killRelay(ctx context.Context) error {
-	relay := r.cluster.Nodes[0]
-	return r.underFault(ctx, 0, "restart after SIGKILL", func() error {
+func (t *natTest) killRelay(ctx context.Context) error {
+	relay := t.cluster.Nodes[0]
+	return t.underFault(ctx, 0, "restart after SIGKILL", func() error {
 		if err := errors.Join(relay.Kill(ctx), harness.Sleep(ctx, leaseExpiry)); err != nil {
 			return err
 		}
 		for i := 1; i < 3; i++ {
-			s, err := askJSON[statusapi.Status](ctx, r.cluster.Nodes[i], "status")
+			s, err := askJSON[statusapi.Status](ctx, t.cluster.Nodes[i], "status")
 			if err != nil {
 				return err
 			}
-			if err := r.putThrough(ctx, i); (err != nil) != (r.open == 1) || s.FaultTolerance.Stopped != (err != nil) {
-				return fmt.Errorf("through %s: write error %v, status %+v", r.cluster.Nodes[i].Name, err,
+			if err := t.putThrough(ctx, i); (err != nil) != (t.open == 1) || s.FaultTolerance.Stopped != (err != nil) {
+				return fmt.Errorf("through %s: write error %v, status %+v", t.cluster.Nodes[i].Name, err,
 					s.FaultTolerance)
 			}
 		}
@@ -246,32 +246,32 @@ func (r *natTest) killRelay(ctx context.Context) error {
 }
 
 // killAtRandom kills nodes in quick succession, as RunKillRounds does.
-func (r *natTest) killAtRandom(ctx context.Context) error {
-	defer r.load.Start(ctx)()
-	random, points := rand.New(rand.NewPCG(r.Seed, uint64(r.open))), HasFailpoints(r.cluster.Nodes[0])
+func (t *natTest) killAtRandom(ctx context.Context) error {
+	defer t.load.Start(ctx)()
+	random, points := rand.New(rand.NewPCG(t.Seed, uint64(t.open))), HasFailpoints(t.cluster.Nodes[0])
 	var kills [3]int
-	for range min(r.Kills, natKillsMax) {
+	for range min(t.Kills, natKillsMax) {
 		plan := randomKill(random, points)
-		essential := slices.Contains(r.load.outages.essential, plan.Node)
+		essential := slices.Contains(t.load.outages.essential, plan.Node)
 		if kills[plan.Node]++; essential {
-			plan.AfterRestart = r.awaitRecovery
+			plan.AfterRestart = t.awaitRecovery
 		}
-		if _, err := r.load.KillAndRestart(ctx, plan); err != nil {
+		if _, err := t.load.KillAndRestart(ctx, plan); err != nil {
 			return err
 		}
 	}
-	r.Logf("  kills of each node: %v", kills)
+	t.Logf("  kills of each node: %v", kills)
 	return nil
 }
 
 // restartAll runs a rolling restart from the first node, which is restarted last. It must be refused at that point
 // if the node is the only open one.
-func (r *natTest) restartAll(ctx context.Context) error {
-	out, err := r.cluster.Nodes[0].RunCommand(ctx, "node", "restart", "--rolling", "--wait", "1m")
+func (t *natTest) restartAll(ctx context.Context) error {
+	out, err := t.cluster.Nodes[0].RunCommand(ctx, "node", "restart", "--rolling", "--wait", "1m")
 	refused := err != nil && strings.Contains(err.Error(), "2 of 3") && strings.Contains(err.Error(), "no open port")
-	if r.open == 1 && !refused || r.open > 1 && err != nil {
+	if t.open == 1 && !refused || t.open > 1 && err != nil {
 		return errors.Join(fmt.Errorf("the rolling restart printed %q", out), err)
 	}
-	r.Logf("  rolling restart: %d of 3 nodes", strings.Count(out, "restarted"))
+	t.Logf("  rolling restart: %d of 3 nodes", strings.Count(out, "restarted"))
 	return nil
 }

@@ -132,15 +132,15 @@ func NetworkFaults(ctx context.Context, o Options) (err error) {
 }
 
 // prepareLoads creates the buckets, and a webhook at the loopback address of every node.
-func (r *networkFaultTest) prepareLoads(ctx context.Context) (err error) {
-	if !HasFailpoints(r.cluster.Nodes[0]) {
-		return fmt.Errorf("%s cannot delay its syncs: build it with -tags failpoints", r.Binary)
+func (t *networkFaultTest) prepareLoads(ctx context.Context) (err error) {
+	if !HasFailpoints(t.cluster.Nodes[0]) {
+		return fmt.Errorf("%s cannot delay its syncs: build it with -tags failpoints", t.Binary)
 	}
-	for _, n := range r.cluster.Nodes {
-		err := r.cluster.Network.RunInNamespace(n.Name, func() error {
+	for _, n := range t.cluster.Nodes {
+		err := t.cluster.Network.RunInNamespace(n.Name, func() error {
 			listener, err := net.Listen("tcp", webhookAddress)
 			if err == nil {
-				go r.webhook.server.Serve(listener)
+				go t.webhook.server.Serve(listener)
 			}
 			return err
 		})
@@ -148,16 +148,16 @@ func (r *networkFaultTest) prepareLoads(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if r.load, err = NewLoad(ctx, r.cluster.Cluster, r.Seed, networkPace); err != nil {
+	if t.load, err = NewLoad(ctx, t.cluster.Cluster, t.Seed, networkPace); err != nil {
 		return err
 	}
-	if r.versions, err = newVersionLoad(ctx, r.load); err != nil {
+	if t.versions, err = newVersionLoad(ctx, t.load); err != nil {
 		return err
 	}
-	if r.conditions, err = newConditionalWriteLoad(ctx, r.load); err != nil {
+	if t.conditions, err = newConditionalWriteLoad(ctx, t.load); err != nil {
 		return err
 	}
-	return r.webhook.subscribe(ctx, r.cluster.Nodes[0], loadBucket, versionBucket)
+	return t.webhook.subscribe(ctx, t.cluster.Nodes[0], loadBucket, versionBucket)
 }
 
 // networkPace is the pause between two operations of a client. It leaves enough CPU time on a small machine
@@ -165,27 +165,27 @@ func (r *networkFaultTest) prepareLoads(ctx context.Context) (err error) {
 const networkPace = 50 * time.Millisecond
 
 // runFaults injects each fault in turn under load, and returns the latency of conditional writes under each.
-func (r *networkFaultTest) runFaults(ctx context.Context) (stalls []faultLatency, err error) {
-	defer r.load.Start(ctx)()
-	defer r.versions.start(ctx)()
-	defer r.conditions.start(ctx)()
-	r.Logf("competing conditional writes, from %v after each fault begins:", detectionTime)
+func (t *networkFaultTest) runFaults(ctx context.Context) (stalls []faultLatency, err error) {
+	defer t.load.Start(ctx)()
+	defer t.versions.start(ctx)()
+	defer t.conditions.start(ctx)()
+	t.Logf("competing conditional writes, from %v after each fault begins:", detectionTime)
 	for i, f := range faults {
-		s, err := r.runFault(ctx, f, (i+int(r.Seed%3))%3)
+		s, err := t.runFault(ctx, f, (i+int(t.Seed%3))%3)
 		if err != nil {
 			return nil, fmt.Errorf("fault %q: %w", f.name, err)
 		}
 		stalls = append(stalls, s)
-		r.Logf("  %s", s.formatLine(stalls[0]))
+		t.Logf("  %s", s.formatLine(stalls[0]))
 	}
 	return stalls, nil
 }
 
 // runFault starts a fault, measures conditional writes, ends the fault, and waits for the victim to recover.
-func (r *networkFaultTest) runFault(ctx context.Context, f fault, victim int) (s faultLatency, err error) {
-	r.load.outages.markDown(victim)
-	defer r.load.outages.markUp()
-	if err := f.set(ctx, r, victim, true); err != nil {
+func (t *networkFaultTest) runFault(ctx context.Context, f fault, victim int) (s faultLatency, err error) {
+	t.load.outages.markDown(victim)
+	defer t.load.outages.markUp()
+	if err := f.set(ctx, t, victim, true); err != nil {
 		return s, err
 	}
 	through := [2]int{(victim + 1) % 3, (victim + 2) % 3}
@@ -193,31 +193,31 @@ func (r *networkFaultTest) runFault(ctx context.Context, f fault, victim int) (s
 		through[1] = victim
 	}
 	s = faultLatency{fault: f.name, bounded: f.bounded}
-	if s.latency, s.writes, err = r.conditions.measureRaces(ctx, through, detectionTime, r.Window); err != nil {
+	if s.latency, s.writes, err = t.conditions.measureRaces(ctx, through, detectionTime, t.Window); err != nil {
 		return s, err
 	}
-	if err := f.set(ctx, r, victim, false); err != nil {
+	if err := f.set(ctx, t, victim, false); err != nil {
 		return s, err
 	}
-	if err := r.cluster.WaitConnected(ctx); err != nil {
+	if err := t.cluster.WaitConnected(ctx); err != nil {
 		return s, err
 	}
-	return s, r.cluster.WaitReady(ctx)
+	return s, t.cluster.WaitReady(ctx)
 }
 
 // verify checks all histories. The clients must have stopped.
-func (r *networkFaultTest) verify(ctx context.Context) error {
+func (t *networkFaultTest) verify(ctx context.Context) error {
 	errs := []error{
-		r.webhook.awaitAllEvents(ctx, r.load.clients[0], loadBucket, false),
-		r.webhook.awaitAllEvents(ctx, r.load.clients[0], versionBucket, true),
-		r.load.Verify(ctx), r.versions.verify(ctx), r.conditions.verify(),
+		t.webhook.awaitAllEvents(ctx, t.load.clients[0], loadBucket, false),
+		t.webhook.awaitAllEvents(ctx, t.load.clients[0], versionBucket, true),
+		t.load.Verify(ctx), t.versions.verify(ctx), t.conditions.verify(),
 	}
-	r.Logf("objects: %s", r.load.Summary())
-	r.Logf("versions: %s", r.versions.summary())
-	r.Logf("conditions: %s", r.conditions.summary())
-	r.Logf("webhook: %d events of objects, %d of versions", len(r.webhook.eventsOf(loadBucket)),
-		len(r.webhook.eventsOf(versionBucket)))
-	if n, first := r.load.Failures(); n > 0 {
+	t.Logf("objects: %s", t.load.Summary())
+	t.Logf("versions: %s", t.versions.summary())
+	t.Logf("conditions: %s", t.conditions.summary())
+	t.Logf("webhook: %d events of objects, %d of versions", len(t.webhook.eventsOf(loadBucket)),
+		len(t.webhook.eventsOf(versionBucket)))
+	if n, first := t.load.Failures(); n > 0 {
 		errs = append(errs, fmt.Errorf("%d operations through healthy nodes failed, the first %w", n, first))
 	}
 	return errors.Join(errs...)

@@ -55,7 +55,7 @@ var StartupFailpoints = []Failpoint{
 }
 
 // String returns the failpoint's package and name, and the number of times it must be reached.
-func (p Failpoint) String() string { return fmt.Sprintf("%s %s, pass %d", p.Package, p.Name, p.Pass) }
+func (f Failpoint) String() string { return fmt.Sprintf("%s %s, pass %d", f.Package, f.Name, f.Pass) }
 
 // randomFailpoint picks one of the failpoints, and chooses at random how often the node must reach it before
 // dying, from 1 to its Pass.
@@ -70,8 +70,8 @@ func randomFailpoint(r *rand.Rand, points []Failpoint) Failpoint {
 const armSuffix = ".die-at"
 
 // arm enables the failpoint in the node's running process or, if running is false, in its next process.
-func (p Failpoint) arm(n *cluster.Node, running bool) error {
-	line := fmt.Sprintf("%s/%s %d\n", p.Package, p.Name, p.Pass)
+func (f Failpoint) arm(n *cluster.Node, running bool) error {
+	line := fmt.Sprintf("%s/%s %d\n", f.Package, f.Name, f.Pass)
 	if err := os.WriteFile(n.DataDir+armSuffix, []byte(line), 0o600); err != nil || !running {
 		return err
 	}

@@ -24,36 +24,36 @@ func newSuccessTracker() *successTracker {
 }
 
 // recordSuccess records a successful operation, and its duration.
-func (p *successTracker) recordSuccess(writes bool, took time.Duration, what string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (t *successTracker) recordSuccess(writes bool, took time.Duration, what string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := time.Now()
-	p.stall[writes] = max(p.stall[writes], now.Sub(p.last[writes]))
-	p.latencies = append(p.latencies, took)
-	if took > p.maxLatency {
-		p.maxLatency, p.slowestOp = took, what
+	t.stall[writes] = max(t.stall[writes], now.Sub(t.last[writes]))
+	t.latencies = append(t.latencies, took)
+	if took > t.maxLatency {
+		t.maxLatency, t.slowestOp = took, what
 	}
-	p.last[writes] = now
+	t.last[writes] = now
 }
 
 // longestStalls returns the longest periods so far without a successful read and without a successful write.
-func (p *successTracker) longestStalls() (reads, writes time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (t *successTracker) longestStalls() (reads, writes time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := time.Now()
-	return max(p.stall[false], now.Sub(p.last[false])), max(p.stall[true], now.Sub(p.last[true]))
+	return max(t.stall[false], now.Sub(t.last[false])), max(t.stall[true], now.Sub(t.last[true]))
 }
 
 // latency returns the median, p99 and maximum latency of the successful operations so far.
-func (p *successTracker) latency() LatencySummary {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	n := len(p.latencies)
+func (t *successTracker) latency() LatencySummary {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := len(t.latencies)
 	if n == 0 {
 		return LatencySummary{}
 	}
-	slices.Sort(p.latencies)
-	return LatencySummary{Median: p.latencies[n/2], P99: p.latencies[n*99/100], Max: p.maxLatency, Slowest: p.slowestOp}
+	slices.Sort(t.latencies)
+	return LatencySummary{Median: t.latencies[n/2], P99: t.latencies[n*99/100], Max: t.maxLatency, Slowest: t.slowestOp}
 }
 
 // outageLog records the node that is currently down and the sequence of nodes that have been down.
@@ -65,41 +65,41 @@ type outageLog struct {
 	essential []int
 }
 
-func (d *outageLog) markDown(node int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.all, d.current = append(d.all, node), node
+func (l *outageLog) markDown(node int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.all, l.current = append(l.all, node), node
 }
 
-func (d *outageLog) markUp() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.current = -1
+func (l *outageLog) markUp() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current = -1
 }
 
 // downNode returns the node that is down, -1 for none.
-func (d *outageLog) downNode() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.current
+func (l *outageLog) downNode() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current
 }
 
 // completedCount returns the number of outages that have ended.
-func (d *outageLog) completedCount() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.current >= 0 {
-		return len(d.all) - 1
+func (l *outageLog) completedCount() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.current >= 0 {
+		return len(l.all) - 1
 	}
-	return len(d.all)
+	return len(l.all)
 }
 
 // stayedUp reports whether a node and the essential nodes have been up continuously since completedCount
 // returned before.
-func (d *outageLog) stayedUp(node, before int) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return !slices.ContainsFunc(d.all[before:], func(down int) bool {
-		return down == node || slices.Contains(d.essential, down)
+func (l *outageLog) stayedUp(node, before int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !slices.ContainsFunc(l.all[before:], func(down int) bool {
+		return down == node || slices.Contains(l.essential, down)
 	})
 }

@@ -19,10 +19,10 @@ type faultLatency struct {
 func p99Limit(killed faultLatency) time.Duration { return 2*killed.latency.P99 + 200*time.Millisecond }
 
 // formatLine formats the fault's latencies, and their limit if there is one, as a line of the report.
-func (s faultLatency) formatLine(killed faultLatency) string {
-	line := fmt.Sprintf("%-12s  p99 %6.3f s  median %6.3f s  max %6.3f s  %5d writes", s.fault,
-		s.latency.P99.Seconds(), s.latency.Median.Seconds(), s.latency.Max.Seconds(), s.writes)
-	if s.bounded {
+func (l faultLatency) formatLine(killed faultLatency) string {
+	line := fmt.Sprintf("%-12s  p99 %6.3f s  median %6.3f s  max %6.3f s  %5d writes", l.fault,
+		l.latency.P99.Seconds(), l.latency.Median.Seconds(), l.latency.Max.Seconds(), l.writes)
+	if l.bounded {
 		line += fmt.Sprintf("  (limit of p99: %.3f s)", p99Limit(killed).Seconds())
 	}
 	return line

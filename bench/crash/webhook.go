@@ -39,23 +39,23 @@ func newWebhookReceiver() *webhookReceiver {
 
 // ServeHTTP implements http.Handler. It rejects malformed messages, whose events are then reported as
 // missing.
-func (h *webhookReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.events.Record(r.Body); err != nil {
+func (wr *webhookReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	wr.mu.Lock()
+	defer wr.mu.Unlock()
+	if err := wr.events.Record(r.Body); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	}
 }
 
 // eventsOf returns the events of a bucket so far.
-func (h *webhookReceiver) eventsOf(bucket string) []check.NotificationEvent {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.events[bucket]
+func (wr *webhookReceiver) eventsOf(bucket string) []check.NotificationEvent {
+	wr.mu.Lock()
+	defer wr.mu.Unlock()
+	return wr.events[bucket]
 }
 
 // subscribe enables event notifications for the buckets and waits until the setting has reached every node.
-func (h *webhookReceiver) subscribe(ctx context.Context, via *cluster.Node, buckets ...string) error {
+func (wr *webhookReceiver) subscribe(ctx context.Context, via *cluster.Node, buckets ...string) error {
 	for _, bucket := range buckets {
 		if _, err := via.RunCommand(ctx, "bucket", "notify", bucket, "http://"+webhookAddress); err != nil {
 			return err
@@ -65,7 +65,8 @@ func (h *webhookReceiver) subscribe(ctx context.Context, via *cluster.Node, buck
 }
 
 // awaitAllEvents waits until replaying the received events in sequencer order reproduces the bucket's contents.
-func (h *webhookReceiver) awaitAllEvents(ctx context.Context, client *minio.Core, bucket string, versioned bool) error {
+func (wr *webhookReceiver) awaitAllEvents(ctx context.Context, client *minio.Core, bucket string,
+	versioned bool) error {
 	bounded, cancel := context.WithTimeout(ctx, deliveryTimeout)
 	defer cancel()
 	err := cluster.Poll(bounded, time.Second, func() error {
@@ -74,7 +75,7 @@ func (h *webhookReceiver) awaitAllEvents(ctx context.Context, client *minio.Core
 			return err
 		}
 		contents := &check.BucketContents{Bucket: bucket, Versioned: versioned, Versions: versions}
-		return describeViolations(check.EventsReproduceBucket(contents, h.eventsOf(bucket)), nil)
+		return describeViolations(check.EventsReproduceBucket(contents, wr.eventsOf(bucket)), nil)
 	})
 	if err != nil {
 		return fmt.Errorf("event notifications: %w", err)

@@ -55,7 +55,7 @@ func Main(ctx context.Context, h *harness.Harness) error {
 
 // runScenarios runs the scenario with the given name, or all if it is empty. Scenarios mostly wait for timers, so
 // several run at once. The output of each is printed when it ends.
-func (s *testEnv) runScenarios(ctx context.Context, only string, concurrency int) {
+func (e *testEnv) runScenarios(ctx context.Context, only string, concurrency int) {
 	var running sync.WaitGroup
 	var reporting sync.Mutex
 	slots := make(chan struct{}, concurrency)
@@ -67,14 +67,14 @@ func (s *testEnv) runScenarios(ctx context.Context, only string, concurrency int
 		running.Go(func() {
 			defer func() { <-slots }()
 			var output strings.Builder
-			own := *s
+			own := *e
 			own.stepReport = newStepReport(&output)
 			scenario.run(ctx, &own)
 
 			reporting.Lock()
 			defer reporting.Unlock()
-			fmt.Fprint(s.out, output.String())
-			s.addTotals(own.stepReport)
+			fmt.Fprint(e.out, output.String())
+			e.addTotals(own.stepReport)
 		})
 	}
 	running.Wait()

@@ -87,28 +87,28 @@ func runMailScenario(ctx context.Context, s *testEnv) {
 	}
 }
 
-func (p *mailCluster) start(ctx context.Context, binary string) error {
-	if err := p.startNodes(ctx, binary); err != nil {
+func (c *mailCluster) start(ctx context.Context, binary string) error {
+	if err := c.startNodes(ctx, binary); err != nil {
 		return err
 	}
-	return p.Nodes[0].AddMailUser(ctx, mailUser, mailPassword)
+	return c.Nodes[0].AddMailUser(ctx, mailUser, mailPassword)
 }
 
-func (p *mailCluster) startNodes(ctx context.Context, binary string) error {
+func (c *mailCluster) startNodes(ctx context.Context, binary string) error {
 	ports, err := loopback.Reserve(9)
 	if err != nil {
 		return err
 	}
-	p.imap, p.lmtp, p.web = ports[:3], ports[3:6], ports[6:]
+	c.imap, c.lmtp, c.web = ports[:3], ports[3:6], ports[6:]
 	node := func(i int) cluster.Options {
-		return cluster.Options{Binary: binary, Folder: p.folder,
-			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + p.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + p.lmtp[i],
-				"GRANARY_WEB_LISTEN=" + p.web[i], "GRANARY_MAIL_HOST=localhost"}}
+		return cluster.Options{Binary: binary, Folder: c.folder,
+			Env: []string{"GRANARY_MAIL_IMAP_LISTEN=" + c.imap[i], "GRANARY_MAIL_LMTP_LISTEN=" + c.lmtp[i],
+				"GRANARY_WEB_LISTEN=" + c.web[i], "GRANARY_MAIL_HOST=localhost"}}
 	}
-	if p.Cluster, err = cluster.StartFirstNode(ctx, node(0), 3); err != nil {
+	if c.Cluster, err = cluster.StartFirstNode(ctx, node(0), 3); err != nil {
 		return err
 	}
-	return errors.Join(p.AddNode(ctx, node(1)), p.AddNode(ctx, node(2)), p.WaitReady(ctx))
+	return errors.Join(c.AddNode(ctx, node(1)), c.AddNode(ctx, node(2)), c.WaitReady(ctx))
 }
 
 func runProgram(ctx context.Context, program string, args ...string) error {
@@ -118,16 +118,16 @@ func runProgram(ctx context.Context, program string, args ...string) error {
 	return nil
 }
 
-func (p *mailCluster) deliverMessage(ctx context.Context, node int, subject string) error {
-	return runProgram(ctx, "swaks", "--protocol", "LMTP", "--server", p.lmtp[node], "--to", mailUser,
+func (c *mailCluster) deliverMessage(ctx context.Context, node int, subject string) error {
+	return runProgram(ctx, "swaks", "--protocol", "LMTP", "--server", c.lmtp[node], "--to", mailUser,
 		"--from", "bob@example.net", "--header", "Subject: "+subject)
 }
 
 // syncMaildir synchronizes a maildir through a node and checks that it contains exactly the wanted messages,
 // each given as SUBJECT:FLAGS.
-func (p *mailCluster) syncMaildir(ctx context.Context, node int, maildir string, want ...string) error {
-	host, port, _ := net.SplitHostPort(p.imap[node])
-	path := filepath.Join(p.folder, maildir)
+func (c *mailCluster) syncMaildir(ctx context.Context, node int, maildir string, want ...string) error {
+	host, port, _ := net.SplitHostPort(c.imap[node])
+	path := filepath.Join(c.folder, maildir)
 	config := fmt.Appendf(nil, mbsyncrc, host, port, mailUser, mailPassword, path)
 	if err := os.WriteFile(path+".conf", config, 0o600); err != nil {
 		return err
@@ -135,7 +135,7 @@ func (p *mailCluster) syncMaildir(ctx context.Context, node int, maildir string,
 	if err := runProgram(ctx, "mbsync", "--config", path+".conf", "inbox"); err != nil {
 		return err
 	}
-	files, err := p.readSubjects(maildir)
+	files, err := c.readSubjects(maildir)
 	var got []string
 	for file, subject := range files {
 		_, flags, _ := strings.Cut(file, ":2,")
@@ -150,8 +150,8 @@ func (p *mailCluster) syncMaildir(ctx context.Context, node int, maildir string,
 var subjectField = regexp.MustCompile(`(?m)^Subject: (\w+)`)
 
 // readSubjects returns the subject of each file in a maildir.
-func (p *mailCluster) readSubjects(maildir string) (map[string]string, error) {
-	files, err := filepath.Glob(filepath.Join(p.folder, maildir, "*", "*"))
+func (c *mailCluster) readSubjects(maildir string) (map[string]string, error) {
+	files, err := filepath.Glob(filepath.Join(c.folder, maildir, "*", "*"))
 	subjects := map[string]string{}
 	for _, file := range files {
 		text, errRead := os.ReadFile(file)
@@ -166,9 +166,9 @@ func (p *mailCluster) readSubjects(maildir string) (map[string]string, error) {
 var messagesAfterEdits = []string{"draft:D", "four:", "one:FS", "three:"}
 
 // editMaildir changes a maildir as a mail reader would: it flags one message, deletes one, and adds one.
-func (p *mailCluster) editMaildir(maildir string) error {
-	cur := filepath.Join(p.folder, maildir, "cur")
-	files, err := p.readSubjects(maildir)
+func (c *mailCluster) editMaildir(maildir string) error {
+	cur := filepath.Join(c.folder, maildir, "cur")
+	files, err := c.readSubjects(maildir)
 	for file, subject := range files {
 		flags := map[string]string{"one": "FS", "two": "T"}[subject]
 		name, _, _ := strings.Cut(filepath.Base(file), ":")

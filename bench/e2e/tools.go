@@ -96,11 +96,11 @@ func newToolSession(s *testEnv, c *cluster.Cluster, program, path string) (*tool
 }
 
 // createFiles creates the test data: a 64 MiB file and a directory tree to synchronize.
-func (w *toolSession) createFiles() error {
-	if err := os.MkdirAll(w.folder, 0o700); err != nil {
+func (s *toolSession) createFiles() error {
+	if err := os.MkdirAll(s.folder, 0o700); err != nil {
 		return err
 	}
-	f, err := os.Create(w.path("big"))
+	f, err := os.Create(s.path("big"))
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (w *toolSession) createFiles() error {
 		return err
 	}
 	for i := range 40 {
-		path := w.path(fmt.Sprintf("tree/folder %d/file %d ü+&.txt", i%4, i))
+		path := s.path(fmt.Sprintf("tree/folder %d/file %d ü+&.txt", i%4, i))
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			return err
 		}
@@ -121,17 +121,17 @@ func (w *toolSession) createFiles() error {
 	return nil
 }
 
-func (w *toolSession) path(name string) string { return filepath.Join(w.folder, name) }
+func (s *toolSession) path(name string) string { return filepath.Join(s.folder, name) }
 
 // runTool runs the tool and returns its standard output.
-func (w *toolSession) runTool(ctx context.Context, args ...string) (string, error) {
-	return w.runProgram(ctx, w.program, append(slices.Clone(w.commonArgs), args...)...)
+func (s *toolSession) runTool(ctx context.Context, args ...string) (string, error) {
+	return s.runProgram(ctx, s.program, append(slices.Clone(s.commonArgs), args...)...)
 }
 
-func (w *toolSession) runProgram(ctx context.Context, program string, args ...string) (string, error) {
+func (s *toolSession) runProgram(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	var out, stderr bytes.Buffer
-	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = w.env, w.folder, &out, &stderr
+	cmd.Env, cmd.Dir, cmd.Stdout, cmd.Stderr = s.env, s.folder, &out, &stderr
 	if err := cmd.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err,
 			lastBytes(stderr.String()+out.String(), 2000))
@@ -142,9 +142,9 @@ func (w *toolSession) runProgram(ctx context.Context, program string, args ...st
 func lastBytes(s string, most int) string { return s[max(0, len(s)-most):] }
 
 // runToolEach runs the tool once per argument list, stopping at the first failure.
-func (w *toolSession) runToolEach(ctx context.Context, list ...[]string) error {
+func (s *toolSession) runToolEach(ctx context.Context, list ...[]string) error {
 	for _, args := range list {
-		if _, err := w.runTool(ctx, args...); err != nil {
+		if _, err := s.runTool(ctx, args...); err != nil {
 			return err
 		}
 	}
@@ -152,12 +152,12 @@ func (w *toolSession) runToolEach(ctx context.Context, list ...[]string) error {
 }
 
 // compareFiles compares two files by their SHA-256.
-func (w *toolSession) compareFiles(a, b string) error {
-	x, err := hashFile(w.path(a))
+func (s *toolSession) compareFiles(a, b string) error {
+	x, err := hashFile(s.path(a))
 	if err != nil {
 		return err
 	}
-	y, err := hashFile(w.path(b))
+	y, err := hashFile(s.path(b))
 	if err == nil && x != y {
 		err = fmt.Errorf("%s has SHA-256 %x, %s has %x", a, x, b, y)
 	}
@@ -178,12 +178,12 @@ func hashFile(path string) (out [32]byte, err error) {
 }
 
 // compareTrees compares two folders: names and contents of all files.
-func (w *toolSession) compareTrees(a, b string) error {
-	x, err := hashTree(w.path(a))
+func (s *toolSession) compareTrees(a, b string) error {
+	x, err := hashTree(s.path(a))
 	if err != nil {
 		return err
 	}
-	y, err := hashTree(w.path(b))
+	y, err := hashTree(s.path(b))
 	if err != nil {
 		return err
 	}
@@ -207,12 +207,12 @@ func hashTree(root string) (lines []string, err error) {
 }
 
 // putManyKeys stores 1,500 keys with minio-go, for the tool to list.
-func (w *toolSession) putManyKeys(ctx context.Context) error {
-	client, err := w.store.S3Client(0)
+func (s *toolSession) putManyKeys(ctx context.Context) error {
+	client, err := s.store.S3Client(0)
 	if err != nil {
 		return err
 	}
-	return putKeys(ctx, client, w.bucket, "list/", listedKeys)
+	return putKeys(ctx, client, s.bucket, "list/", listedKeys)
 }
 
 // expectLineCount checks the number of lines that contain a text.
@@ -230,12 +230,12 @@ func expectLineCount(out, containing string, want int) error {
 }
 
 // checkPresignedGet fetches a presigned URL with net/http, and compares the answer with a file.
-func (w *toolSession) checkPresignedGet(ctx context.Context, url, want string) error {
+func (s *toolSession) checkPresignedGet(ctx context.Context, url, want string) error {
 	req, err := newGetRequest(ctx, strings.TrimSpace(url))
 	if err != nil {
 		return err
 	}
-	expected, err := os.ReadFile(w.path(want))
+	expected, err := os.ReadFile(s.path(want))
 	if err != nil {
 		return err
 	}

@@ -247,27 +247,27 @@ var resticSteps = []toolStep{
 
 // checkListings stores many keys and lists them with the tool. The recursive listing must show every key, and
 // the delimited one must show each folder on a line that contains folderMark.
-func (w *toolSession) checkListings(ctx context.Context, recursive, delimited []string, folderMark string) error {
-	if err := w.putManyKeys(ctx); err != nil {
+func (s *toolSession) checkListings(ctx context.Context, recursive, delimited []string, folderMark string) error {
+	if err := s.putManyKeys(ctx); err != nil {
 		return err
 	}
-	out, err := w.runTool(ctx, recursive...)
+	out, err := s.runTool(ctx, recursive...)
 	if err != nil {
 		return err
 	}
 	if err := expectLineCount(out, "key ", listedKeys); err != nil {
 		return err
 	}
-	if out, err = w.runTool(ctx, delimited...); err != nil {
+	if out, err = s.runTool(ctx, delimited...); err != nil {
 		return err
 	}
 	return expectLineCount(out, folderMark, 30)
 }
 
 // checkRoundTrip uploads the file "big" and downloads it to the file named back, which must then be identical.
-func (w *toolSession) checkRoundTrip(ctx context.Context, back string, upload, download []string) error {
-	if err := w.runToolEach(ctx, upload, download); err != nil {
+func (s *toolSession) checkRoundTrip(ctx context.Context, back string, upload, download []string) error {
+	if err := s.runToolEach(ctx, upload, download); err != nil {
 		return err
 	}
-	return w.compareFiles("big", back)
+	return s.compareFiles("big", back)
 }

@@ -74,22 +74,22 @@ func startHostileGroup(ctx context.Context, from [4]byte, clients []*hostileClie
 }
 
 // disconnect stops the clients and returns the number of connections that the node had left open.
-func (c *hostileGroup) disconnect() int {
-	c.stop()
-	<-c.done
-	return c.openConns
+func (g *hostileGroup) disconnect() int {
+	g.stop()
+	<-g.done
+	return g.openConns
 }
 
-func (c *hostileGroup) run(ctx context.Context) {
-	defer close(c.done)
+func (g *hostileGroup) run(ctx context.Context) {
+	defer close(g.done)
 	every := time.NewTicker(time.Second / ticksPerSecond)
 	defer every.Stop()
 	for tick := 0; ; tick++ {
 		select {
 		case <-ctx.Done():
-			for _, one := range c.clients {
+			for _, one := range g.clients {
 				if one.fd >= 0 {
-					c.openConns++
+					g.openConns++
 					syscall.Close(one.fd)
 				}
 			}
@@ -97,13 +97,13 @@ func (c *hostileGroup) run(ctx context.Context) {
 		case <-every.C:
 		}
 		opened := 0
-		for i := tick % ticksPerSecond; i < len(c.clients); i += ticksPerSecond {
-			one := c.clients[i]
+		for i := tick % ticksPerSecond; i < len(g.clients); i += ticksPerSecond {
+			one := g.clients[i]
 			if one.fd < 0 && opened < connectsPerTick && time.Since(one.disconnectedAt) > reconnectDelay {
 				opened++
-				one.connect(c.from)
+				one.connect(g.from)
 			}
-			if one.fd >= 0 && !c.serviceClient(i) {
+			if one.fd >= 0 && !g.serviceClient(i) {
 				syscall.Close(one.fd)
 				one.fd, one.disconnectedAt = -1, time.Now()
 			}
@@ -134,14 +134,14 @@ func (c *hostileClient) connect(from [4]byte) {
 
 // serviceClient performs one round of non-blocking reads and writes for client i, and reports whether its
 // connection should stay open.
-func (c *hostileGroup) serviceClient(i int) bool {
-	one := c.clients[i]
-	n, err := syscall.Read(one.fd, c.buf[:])
+func (g *hostileGroup) serviceClient(i int) bool {
+	one := g.clients[i]
+	n, err := syscall.Read(one.fd, g.buf[:])
 	if err != nil && !errors.Is(err, syscall.EAGAIN) || err == nil && n == 0 {
 		return false
 	}
 	if n > 0 && (one.behavior == upload || // an early response means that the node rejected the upload
-		one.behavior == download && !one.gotResponse && !bytes.HasPrefix(c.buf[:n], []byte("HTTP/1.1 200 "))) {
+		one.behavior == download && !one.gotResponse && !bytes.HasPrefix(g.buf[:n], []byte("HTTP/1.1 200 "))) {
 		return false
 	}
 	one.gotResponse = one.gotResponse || n > 0
@@ -154,11 +154,11 @@ func (c *hostileGroup) serviceClient(i int) bool {
 		return true
 	}
 	for one.sent < uploadBurstBytes {
-		if !one.send(c.body[one.sent:uploadBurstBytes]) {
+		if !one.send(g.body[one.sent:uploadBurstBytes]) {
 			return true
 		}
 	}
-	one.send(c.body[:trickleBytes])
+	one.send(g.body[:trickleBytes])
 	return true
 }
 

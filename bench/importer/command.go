@@ -78,21 +78,21 @@ func Main(ctx context.Context, h *harness.Harness) (err error) {
 	return m.runSteps(ctx)
 }
 
-func (m *importRun) runSteps(ctx context.Context) error {
+func (ir *importRun) runSteps(ctx context.Context) error {
 	for _, step := range []struct {
 		name string
 		do   func() error
 	}{
-		{fmt.Sprint("the source has ", m.objects, " objects"), func() error { return m.fillSource(ctx) }},
-		{"the import is killed", func() error { return m.killImportAt(ctx, m.objects/3) }},
-		{"read-through shows all objects", func() error { return m.checkReadThrough(ctx) }},
-		{"the import is killed again", func() error { return m.killImportAt(ctx, m.objects*2/3) }},
-		{"read-through shows all objects", func() error { return m.checkReadThrough(ctx) }},
-		{"the import ends", func() error { return m.importCommand(ctx).Run() }},
+		{fmt.Sprint("the source has ", ir.objects, " objects"), func() error { return ir.fillSource(ctx) }},
+		{"the import is killed", func() error { return ir.killImportAt(ctx, ir.objects/3) }},
+		{"read-through shows all objects", func() error { return ir.checkReadThrough(ctx) }},
+		{"the import is killed again", func() error { return ir.killImportAt(ctx, ir.objects*2/3) }},
+		{"read-through shows all objects", func() error { return ir.checkReadThrough(ctx) }},
+		{"the import ends", func() error { return ir.importCommand(ctx).Run() }},
 		{"without the source, each object has its SHA-256, type and metadata", func() error {
-			return errors.Join(m.sourceCluster.Close(), m.forEachObject(ctx, m.verifyObject))
+			return errors.Join(ir.sourceCluster.Close(), ir.forEachObject(ctx, ir.verifyObject))
 		}},
-		{"all are listed", func() error { return m.checkListing(ctx) }},
+		{"all are listed", func() error { return ir.checkListing(ctx) }},
 	} {
 		began := time.Now()
 		if err := step.do(); err != nil {
@@ -104,37 +104,37 @@ func (m *importRun) runSteps(ctx context.Context) error {
 }
 
 // importCommand returns the granary import command, which is killed with SIGKILL when ctx ends.
-func (m *importRun) importCommand(ctx context.Context) *exec.Cmd {
-	n := m.destinationCluster.Nodes[0]
-	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+m.sourceCluster.Nodes[0].S3, "--key",
-		m.sourceCluster.Key.ID, "--read-through", bucket)
-	if cmd.Env = n.Env(); m.garage != nil {
-		cmd.Args = append(cmd.Args, "--garage-admin", m.garage.Admin)
-		cmd.Env = append(cmd.Env, "GARAGE_ADMIN_TOKEN="+m.garage.Token)
+func (ir *importRun) importCommand(ctx context.Context) *exec.Cmd {
+	n := ir.destinationCluster.Nodes[0]
+	cmd := exec.CommandContext(ctx, n.Binary(), "import", "http://"+ir.sourceCluster.Nodes[0].S3, "--key",
+		ir.sourceCluster.Key.ID, "--read-through", bucket)
+	if cmd.Env = n.Env(); ir.garage != nil {
+		cmd.Args = append(cmd.Args, "--garage-admin", ir.garage.Admin)
+		cmd.Env = append(cmd.Env, "GARAGE_ADMIN_TOKEN="+ir.garage.Token)
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(m.sourceCluster.Key.Secret+"\n"), os.Stdout, os.Stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(ir.sourceCluster.Key.Secret+"\n"), os.Stdout, os.Stderr
 	return cmd
 }
 
 // killImportAt runs the import and kills it once the destination has the given number of objects.
-func (m *importRun) killImportAt(ctx context.Context, objects int) error {
+func (ir *importRun) killImportAt(ctx context.Context, objects int) error {
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- m.importCommand(ctx).Run()
+		ended <- ir.importCommand(ctx).Run()
 		kill()
 	}()
 	var info struct{ Usage struct{ Objects int } }
-	err := cluster.Poll(ctx, time.Duration(m.objects)*20*time.Microsecond, func() error {
-		out, err := m.destinationCluster.Nodes[0].RunCommand(ctx, "bucket", "info", bucket, "--json")
+	err := cluster.Poll(ctx, time.Duration(ir.objects)*20*time.Microsecond, func() error {
+		out, err := ir.destinationCluster.Nodes[0].RunCommand(ctx, "bucket", "info", bucket, "--json")
 		if err = errors.Join(err, json.Unmarshal([]byte(out), &info)); info.Usage.Objects < objects {
 			return errors.Join(err, errors.New("too few objects have been imported"))
 		}
 		return nil
 	})
 	kill()
-	if how := <-ended; err != nil || how == nil || info.Usage.Objects == m.objects {
+	if how := <-ended; err != nil || how == nil || info.Usage.Objects == ir.objects {
 		return errors.Join(errors.New("the import ended before it was killed"), how, err)
 	}
 	fmt.Println("killed at", info.Usage.Objects, "objects")

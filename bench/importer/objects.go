@@ -16,23 +16,23 @@ import (
 )
 
 // objectAt returns the key and content of object i. Keys ascend. The last object has three parts.
-func (m *importRun) objectAt(i int) (string, content.Content) {
+func (ir *importRun) objectAt(i int) (string, content.Content) {
 	v := content.Content{ID: uint64(i), Size: int64(100 + i%1900)}
-	if i == m.objects-1 {
+	if i == ir.objects-1 {
 		v.Size = 11 << 20
 	}
 	return fmt.Sprintf("é %05d/a+%d", i/100, 100+i%100), v
 }
 
 // forEachObject calls f for all objects, several at a time, until one call fails.
-func (m *importRun) forEachObject(ctx context.Context, f func(context.Context, int) error) error {
+func (ir *importRun) forEachObject(ctx context.Context, f func(context.Context, int) error) error {
 	const workers = 16
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	for first := range workers {
 		wg.Go(func() {
-			for i := first; i < m.objects && ctx.Err() == nil; i += workers {
+			for i := first; i < ir.objects && ctx.Err() == nil; i += workers {
 				if err := f(ctx, i); err != nil {
 					cancel(fmt.Errorf("object %d: %w", i, err))
 				}
@@ -44,34 +44,34 @@ func (m *importRun) forEachObject(ctx context.Context, f func(context.Context, i
 }
 
 // fillSource creates the bucket and its objects in the source.
-func (m *importRun) fillSource(ctx context.Context) error {
-	if err := m.createBucket(ctx); err != nil {
+func (ir *importRun) fillSource(ctx context.Context) error {
+	if err := ir.createBucket(ctx); err != nil {
 		return err
 	}
-	return m.forEachObject(ctx, func(ctx context.Context, i int) error { return m.putObject(ctx, m.source, i) })
+	return ir.forEachObject(ctx, func(ctx context.Context, i int) error { return ir.putObject(ctx, ir.source, i) })
 }
 
 // createBucket creates the source bucket. On Garage it also adds readOnlyKey and a key without permissions.
-func (m *importRun) createBucket(ctx context.Context) error {
-	if m.garage == nil {
-		return m.source.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
+func (ir *importRun) createBucket(ctx context.Context) error {
+	if ir.garage == nil {
+		return ir.source.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
 	}
 	for _, args := range [][]string{
 		{"bucket", "create", bucket},
 		{"key", "create", "unused"},
 		{"key", "import", "--yes", "-n", "reader", readOnlyKey.ID, readOnlyKey.Secret},
 		{"bucket", "allow", bucket, "--read", "--key", readOnlyKey.ID},
-		{"bucket", "allow", bucket, "--read", "--write", "--owner", "--key", m.sourceCluster.Key.ID},
+		{"bucket", "allow", bucket, "--read", "--write", "--owner", "--key", ir.sourceCluster.Key.ID},
 	} {
-		if _, err := m.sourceCluster.Nodes[0].RunCommand(ctx, args...); err != nil {
+		if _, err := ir.sourceCluster.Nodes[0].RunCommand(ctx, args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (m *importRun) putObject(ctx context.Context, c *minio.Core, i int) error {
-	key, v := m.objectAt(i)
+func (ir *importRun) putObject(ctx context.Context, c *minio.Core, i int) error {
+	key, v := ir.objectAt(i)
 	_, err := c.Client.PutObject(ctx, bucket, key, v.Reader(), v.Size, minio.PutObjectOptions{
 		ContentType: "text/x", UserMetadata: map[string]string{"Number": fmt.Sprint(i)}, PartSize: 5 << 20,
 		DisableContentSha256: true})
@@ -80,9 +80,9 @@ func (m *importRun) putObject(ctx context.Context, c *minio.Core, i int) error {
 
 // verifyObject reads object i from the destination and compares its content, type and metadata with the
 // original.
-func (m *importRun) verifyObject(ctx context.Context, i int) error {
-	key, v := m.objectAt(i)
-	body, info, _, err := m.destination.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
+func (ir *importRun) verifyObject(ctx context.Context, i int) error {
+	key, v := ir.objectAt(i)
+	body, info, _, err := ir.destination.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return err
 	}
@@ -103,15 +103,15 @@ func (m *importRun) verifyObject(ctx context.Context, i int) error {
 }
 
 // checkReadThrough compares the listings of both stores, and reads the last objects, which are not imported yet.
-func (m *importRun) checkReadThrough(ctx context.Context) error {
+func (ir *importRun) checkReadThrough(ctx context.Context) error {
 	for _, o := range []minio.ListObjectsOptions{{Recursive: true}, {MaxKeys: 7}} {
-		want, failed := listEntries(ctx, m.source, o)
-		got, err := listEntries(ctx, m.destination, o)
+		want, failed := listEntries(ctx, ir.source, o)
+		got, err := listEntries(ctx, ir.destination, o)
 		if err = errors.Join(err, failed); err != nil || !slices.Equal(got, want) {
 			return errors.Join(err, fmt.Errorf("listings differ: %d entries, want %d", len(got), len(want)))
 		}
 	}
-	return errors.Join(m.verifyObject(ctx, m.objects-2), m.verifyObject(ctx, m.objects-1))
+	return errors.Join(ir.verifyObject(ctx, ir.objects-2), ir.verifyObject(ctx, ir.objects-1))
 }
 
 func listEntries(ctx context.Context, c *minio.Core, o minio.ListObjectsOptions) (all []string, err error) {
@@ -123,14 +123,14 @@ func listEntries(ctx context.Context, c *minio.Core, o minio.ListObjectsOptions)
 
 // checkListing checks the number of objects in the destination and, with Garage as the source, that
 // readOnlyKey cannot write.
-func (m *importRun) checkListing(ctx context.Context) error {
-	if all, err := listEntries(ctx, m.destination, minio.ListObjectsOptions{Recursive: true}); len(all) != m.objects {
+func (ir *importRun) checkListing(ctx context.Context) error {
+	if all, err := listEntries(ctx, ir.destination, minio.ListObjectsOptions{Recursive: true}); len(all) != ir.objects {
 		return errors.Join(err, fmt.Errorf("%d objects are listed", len(all)))
 	}
-	if m.garage == nil {
+	if ir.garage == nil {
 		return nil
 	}
-	if err := m.putObject(ctx, m.destination, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
+	if err := ir.putObject(ctx, ir.destination, 0); minio.ToErrorResponse(err).Code != "AccessDenied" {
 		return errors.Join(err, errors.New("a write was not denied"))
 	}
 	return nil

@@ -16,19 +16,19 @@ import (
 )
 
 // measureIdleMemory leaves the cluster idle for a while and then records the memory of each process.
-func (s *clusterBenchmark) measureIdleMemory(ctx context.Context, when string) error {
-	fmt.Printf("%s: idle for %v\n", s.name, s.idle)
+func (b *clusterBenchmark) measureIdleMemory(ctx context.Context, when string) error {
+	fmt.Printf("%s: idle for %v\n", b.name, b.idle)
 	select {
-	case <-time.After(s.idle):
+	case <-time.After(b.idle):
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	for _, n := range s.cluster.Nodes {
+	for _, n := range b.cluster.Nodes {
 		u, err := n.Usage()
 		if err != nil {
 			return err
 		}
-		s.results.addMetric(fmt.Sprintf("memory of %s (%s), %s and %v idle", n.Name, s.name, when, s.idle),
+		b.results.addMetric(fmt.Sprintf("memory of %s (%s), %s and %v idle", n.Name, b.name, when, b.idle),
 			"%s resident (%s without mapped files), %s at most", formatMegabytes(u.RSS), formatMegabytes(u.Anon),
 			formatMegabytes(u.PeakRSS))
 	}
@@ -39,19 +39,19 @@ func formatMegabytes(n int64) string { return fmt.Sprintf("%.0f MB", float64(n)/
 
 // measureUploadMemory records the peak memory while 16 clients each upload 64 MiB concurrently. The processes
 // must have been idle until then.
-func (s *clusterBenchmark) measureUploadMemory(ctx context.Context) error {
-	err := s.runParallel(16, func(w int, client *minio.Core) error {
-		return s.put(ctx, client, fmt.Sprintf("uploads/%d", w), bigObject)
+func (b *clusterBenchmark) measureUploadMemory(ctx context.Context) error {
+	err := b.runParallel(16, func(w int, client *minio.Core) error {
+		return b.put(ctx, client, fmt.Sprintf("uploads/%d", w), bigObject)
 	})
 	if err != nil {
 		return err
 	}
-	for _, n := range s.cluster.Nodes {
+	for _, n := range b.cluster.Nodes {
 		u, err := n.Usage()
 		if err != nil {
 			return err
 		}
-		s.results.addMetric(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, s.name),
+		b.results.addMetric(fmt.Sprintf("memory of %s (%s), 16 uploads of 64 MiB at a time", n.Name, b.name),
 			"%s at most (aim: 128 MB)", formatMegabytes(u.PeakRSS))
 	}
 	return nil
@@ -100,27 +100,27 @@ func (b *benchmark) measureStartup(ctx context.Context) (err error) {
 
 // writeTombstones creates rows quickly: deleting an absent key leaves a tombstone, and one request deletes
 // 1,000 keys.
-func (s *clusterBenchmark) writeTombstones(ctx context.Context) error {
-	client, err := s.cluster.S3Client(0)
+func (b *clusterBenchmark) writeTombstones(ctx context.Context) error {
+	client, err := b.cluster.S3Client(0)
 	if err != nil {
 		return err
 	}
 	if err := client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
-	s.clients = append(s.clients, client)
+	b.clients = append(b.clients, client)
 	var next atomic.Int64
 	began := time.Now()
-	err = s.runParallel(4, func(_ int, client *minio.Core) error {
-		for i := next.Add(1) - 1; i < int64(s.batches) && ctx.Err() == nil; i = next.Add(1) - 1 {
+	err = b.runParallel(4, func(_ int, client *minio.Core) error {
+		for i := next.Add(1) - 1; i < int64(b.batches) && ctx.Err() == nil; i = next.Add(1) - 1 {
 			if err := deleteBatch(ctx, client, i); err != nil {
 				return err
 			}
 		}
 		return ctx.Err()
 	})
-	rows := float64(s.batches * listPageSize)
-	s.results.addMetric("tombstones written by DeleteObjects", "%.0f a second",
+	rows := float64(b.batches * listPageSize)
+	b.results.addMetric("tombstones written by DeleteObjects", "%.0f a second",
 		rows/time.Since(began).Seconds())
 	return err
 }

@@ -67,49 +67,49 @@ func (b *benchmark) isSelected(text string) bool {
 	})
 }
 
-func (s *clusterBenchmark) measureAll(ctx context.Context) error {
-	for i := range s.cluster.Nodes {
-		client, err := s.cluster.S3Client(i)
+func (b *clusterBenchmark) measureAll(ctx context.Context) error {
+	for i := range b.cluster.Nodes {
+		client, err := b.cluster.S3Client(i)
 		if err != nil {
 			return err
 		}
-		s.clients = append(s.clients, client)
+		b.clients = append(b.clients, client)
 	}
-	if err := s.clients[0].MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
+	if err := b.clients[0].MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
 		return err
 	}
-	if s.isSelected(s.name+" memory") && !s.workloadsOnly {
-		if err := errors.Join(s.measureIdleMemory(ctx, "after start"), s.measureUploadMemory(ctx)); err != nil {
+	if b.isSelected(b.name+" memory") && !b.workloadsOnly {
+		if err := errors.Join(b.measureIdleMemory(ctx, "after start"), b.measureUploadMemory(ctx)); err != nil {
 			return err
 		}
 	}
 	for _, kind := range objectKinds {
-		if err := s.measureObjectKind(ctx, kind); err != nil {
+		if err := b.measureObjectKind(ctx, kind); err != nil {
 			return err
 		}
 	}
-	if err := s.measureList(ctx); err != nil {
+	if err := b.measureList(ctx); err != nil {
 		return err
 	}
-	if !s.isSelected(s.name+" memory") || s.workloadsOnly {
+	if !b.isSelected(b.name+" memory") || b.workloadsOnly {
 		return nil
 	}
-	return s.measureIdleMemory(ctx, "after all load")
+	return b.measureIdleMemory(ctx, "after all load")
 }
 
 // measureObjectKind measures PUT, GET and DELETE for one kind of object.
-func (s *clusterBenchmark) measureObjectKind(ctx context.Context, kind objectKind) error {
+func (b *clusterBenchmark) measureObjectKind(ctx context.Context, kind objectKind) error {
 	name, bytes := kind.name, kind.bytes
 	var keys []string
 	most := 0
 	if bytes == bigSize {
-		most = s.bigOps
+		most = b.bigOps
 	}
-	for _, n := range s.concurrency {
+	for _, n := range b.concurrency {
 		var mu sync.Mutex
-		err := s.measureWorkload(ctx, workload{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
+		err := b.measureWorkload(ctx, workload{"PUT", name, bytes, n, most}, func(i int, client *minio.Core) error {
 			key := fmt.Sprintf("%s/%d/%07d", name, n, i)
-			err := s.put(ctx, client, key, kind)
+			err := b.put(ctx, client, key, kind)
 			if err == nil {
 				mu.Lock()
 				defer mu.Unlock()
@@ -122,41 +122,41 @@ func (s *clusterBenchmark) measureObjectKind(ctx context.Context, kind objectKin
 		}
 	}
 	if len(keys) == 0 {
-		if !s.isSelected(s.name+" GET "+name) && !s.isSelected(s.name+" DELETE "+name) {
+		if !b.isSelected(b.name+" GET "+name) && !b.isSelected(b.name+" DELETE "+name) {
 			return nil
 		}
 		for i := range 20 {
 			keys = append(keys, fmt.Sprintf("%s/%d", name, i))
-			if err := s.put(ctx, s.clients[0], keys[i], kind); err != nil {
+			if err := b.put(ctx, b.clients[0], keys[i], kind); err != nil {
 				return err
 			}
 		}
 	}
-	for _, n := range s.concurrency {
-		err := s.measureWorkload(ctx, workload{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
-			return s.get(ctx, client, keys[rand.IntN(len(keys))], bytes)
+	for _, n := range b.concurrency {
+		err := b.measureWorkload(ctx, workload{"GET", name, bytes, n, most}, func(i int, client *minio.Core) error {
+			return b.get(ctx, client, keys[rand.IntN(len(keys))], bytes)
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return s.measureDeletes(ctx, name, keys)
+	return b.measureDeletes(ctx, name, keys)
 }
 
-func (s *clusterBenchmark) put(ctx context.Context, client *minio.Core, key string, kind objectKind) error {
-	c := content.Content{ID: s.lastContentID.Add(1), Size: kind.bytes}
+func (b *clusterBenchmark) put(ctx context.Context, client *minio.Core, key string, kind objectKind) error {
+	c := content.Content{ID: b.lastContentID.Add(1), Size: kind.bytes}
 	var body io.Reader = c.Reader()
 	if kind.sources {
-		body = bytes.NewReader(content.Excerpt(s.sources, c.ID, int(c.Size)))
+		body = bytes.NewReader(content.Excerpt(b.sources, c.ID, int(c.Size)))
 	} else if c.Size < bigSize {
 		body = bytes.NewReader(c.Bytes())
 	}
 	_, err := client.PutObject(ctx, bucket, key, body, c.Size, "", "",
-		minio.PutObjectOptions{DisableContentSha256: s.unsigned})
+		minio.PutObjectOptions{DisableContentSha256: b.unsigned})
 	return err
 }
 
-func (s *clusterBenchmark) get(ctx context.Context, client *minio.Core, key string, size int64) error {
+func (b *clusterBenchmark) get(ctx context.Context, client *minio.Core, key string, size int64) error {
 	body, _, _, err := client.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return err
@@ -169,21 +169,21 @@ func (s *clusterBenchmark) get(ctx context.Context, client *minio.Core, key stri
 }
 
 // measureDeletes measures deleting the objects of one size, first creating copies if there are too few.
-func (s *clusterBenchmark) measureDeletes(ctx context.Context, name string, keys []string) error {
-	if !s.isSelected(s.name + " DELETE " + name) {
+func (b *clusterBenchmark) measureDeletes(ctx context.Context, name string, keys []string) error {
+	if !b.isSelected(b.name + " DELETE " + name) {
 		return nil
 	}
-	for i := 0; len(keys) < len(s.concurrency)*s.deletes; i++ {
+	for i := 0; len(keys) < len(b.concurrency)*b.deletes; i++ {
 		to := fmt.Sprintf("%s/copy/%d", name, i)
-		if _, err := s.clients[0].CopyObject(ctx, bucket, keys[0], bucket, to, nil, minio.CopySrcOptions{},
+		if _, err := b.clients[0].CopyObject(ctx, bucket, keys[0], bucket, to, nil, minio.CopySrcOptions{},
 			minio.PutObjectOptions{}); err != nil {
 			return fmt.Errorf("copy, to have more to delete: %w", err)
 		}
 		keys = append(keys, to)
 	}
-	for i, n := range s.concurrency {
-		mine := keys[i*len(keys)/len(s.concurrency) : (i+1)*len(keys)/len(s.concurrency)]
-		err := s.measureWorkload(ctx, workload{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
+	for i, n := range b.concurrency {
+		mine := keys[i*len(keys)/len(b.concurrency) : (i+1)*len(keys)/len(b.concurrency)]
+		err := b.measureWorkload(ctx, workload{"DELETE", name, 0, n, len(mine)}, func(i int, client *minio.Core) error {
 			return client.RemoveObject(ctx, bucket, mine[i], minio.RemoveObjectOptions{})
 		})
 		if err != nil {
@@ -196,14 +196,14 @@ func (s *clusterBenchmark) measureDeletes(ctx context.Context, name string, keys
 const listPageSize = 1000
 
 // measureList measures listing one page, starting from a random key.
-func (s *clusterBenchmark) measureList(ctx context.Context) error {
-	if !s.isSelected(s.name + " LIST") {
+func (b *clusterBenchmark) measureList(ctx context.Context) error {
+	if !b.isSelected(b.name + " LIST") {
 		return nil
 	}
 	var filled atomic.Int64
-	err := s.runParallel(16, func(_ int, client *minio.Core) error {
-		for i := filled.Add(1) - 1; i < int64(s.listedKeys); i = filled.Add(1) - 1 {
-			if err := s.put(ctx, client, listKey(int(i)), smallObject); err != nil {
+	err := b.runParallel(16, func(_ int, client *minio.Core) error {
+		for i := filled.Add(1) - 1; i < int64(b.listedKeys); i = filled.Add(1) - 1 {
+			if err := b.put(ctx, client, listKey(int(i)), smallObject); err != nil {
 				return err
 			}
 		}
@@ -212,9 +212,9 @@ func (s *clusterBenchmark) measureList(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range s.concurrency {
-		err := s.measureWorkload(ctx, workload{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
-			after := listKey(rand.IntN(s.listedKeys - listPageSize))
+	for _, n := range b.concurrency {
+		err := b.measureWorkload(ctx, workload{"LIST", "1,000 keys", 0, n, 0}, func(_ int, client *minio.Core) error {
+			after := listKey(rand.IntN(b.listedKeys - listPageSize))
 			page, err := client.ListObjectsV2(bucket, "list/", after, "", "", listPageSize)
 			if err == nil && len(page.Contents) != listPageSize {
 				err = fmt.Errorf("a page has %d keys, want %d", len(page.Contents), listPageSize)
@@ -231,18 +231,18 @@ func (s *clusterBenchmark) measureList(ctx context.Context) error {
 func listKey(i int) string { return fmt.Sprintf("list/folder %02d/object %06d", i/500, i) }
 
 // runParallel runs f in n goroutines, each with the client of one node.
-func (s *clusterBenchmark) runParallel(n int, f func(worker int, client *minio.Core) error) error {
-	return parallel.All(n, func(w int) error { return f(w, s.clients[w%len(s.clients)]) })
+func (b *clusterBenchmark) runParallel(n int, f func(worker int, client *minio.Core) error) error {
+	return parallel.All(n, func(w int) error { return f(w, b.clients[w%len(b.clients)]) })
 }
 
 // measureWorkload has the workload's clients call f repeatedly for the duration of a measurement, with i
 // counting from 0, and records the result. Failures are counted and do not stop the measurement.
-func (s *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
+func (b *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	f func(i int, client *minio.Core) error) error {
-	if !s.isSelected(s.name + " " + c.op + " " + c.size) {
+	if !b.isSelected(b.name + " " + c.op + " " + c.size) {
 		return nil
 	}
-	before, err := s.settledUsage(ctx)
+	before, err := b.settledUsage(ctx)
 	if err != nil {
 		return err
 	}
@@ -250,8 +250,8 @@ func (s *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	failed := failureCounter{mu: new(sync.Mutex)}
 	took := make([][]time.Duration, c.clients)
 	began := time.Now()
-	err = s.runParallel(c.clients, func(w int, client *minio.Core) error {
-		for ctx.Err() == nil && (c.op == "DELETE" || time.Since(began) < s.duration) {
+	err = b.runParallel(c.clients, func(w int, client *minio.Core) error {
+		for ctx.Err() == nil && (c.op == "DELETE" || time.Since(began) < b.duration) {
 			i := int(next.Add(1)) - 1
 			if c.maxOps > 0 && i >= c.maxOps {
 				return nil
@@ -269,7 +269,7 @@ func (s *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	if err != nil {
 		return err
 	}
-	after, err := s.settledUsage(ctx)
+	after, err := b.settledUsage(ctx)
 	if err != nil {
 		return err
 	}
@@ -277,7 +277,7 @@ func (s *clusterBenchmark) measureWorkload(ctx context.Context, c workload,
 	if len(all) == 0 {
 		return fmt.Errorf("%s %s with %d clients: nothing succeeded: %w", c.op, c.size, c.clients, failed.first)
 	}
-	s.results.addRow(workloadResult{store: s.name, workload: c, ops: len(all), failures: failed,
+	b.results.addRow(workloadResult{store: b.name, workload: c, ops: len(all), failures: failed,
 		cpu:     after.CPU - before.CPU,
 		elapsed: elapsed, p50: all[len(all)/2], p99: all[len(all)*99/100]})
 	return nil
@@ -299,9 +299,9 @@ func (f *failureCounter) record(err error) {
 }
 
 // settledUsage pauses for the servers' background work to finish, and returns their resource usage.
-func (s *clusterBenchmark) settledUsage(ctx context.Context) (cluster.ResourceUsage, error) {
-	if err := harness.Sleep(ctx, s.settle); err != nil {
+func (b *clusterBenchmark) settledUsage(ctx context.Context) (cluster.ResourceUsage, error) {
+	if err := harness.Sleep(ctx, b.settle); err != nil {
 		return cluster.ResourceUsage{}, err
 	}
-	return s.cluster.Usage()
+	return b.cluster.Usage()
 }

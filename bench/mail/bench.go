@@ -32,9 +32,9 @@ type benchmark struct {
 func userAddress(i int) string { return fmt.Sprintf("user%d@example.org", i) }
 
 // userPasswords returns the passwords of the benchmark users, keyed by address.
-func (p config) userPasswords() map[string]string {
+func (c config) userPasswords() map[string]string {
 	users := map[string]string{}
-	for i := range p.connections/connectionsPerUser + 1 {
+	for i := range c.connections/connectionsPerUser + 1 {
 		users[userAddress(i)] = password
 	}
 	return users

@@ -63,27 +63,27 @@ func Main(ctx context.Context, h *harness.Harness) error {
 }
 
 // measureAll measures the setups in sequence and returns the results as Markdown.
-func (p config) measureAll(ctx context.Context, machine string, setups []string) (page string, err error) {
+func (c config) measureAll(ctx context.Context, machine string, setups []string) (page string, err error) {
 	version, err := dovecot.Version()
 	if err != nil {
 		return "", err
 	}
 	// Dovecot runs throughout, because granary uses its certificate.
-	other, err := dovecot.Start(ctx, dovecot.Options{Users: p.userPasswords()})
+	other, err := dovecot.Start(ctx, dovecot.Options{Users: c.userPasswords()})
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, other.Close()) }()
 	r := &results{cells: map[[2]string]string{}}
 	for _, name := range setups {
-		s, err := p.startSetup(ctx, name, other)
+		s, err := c.startSetup(ctx, name, other)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
-		b := &benchmark{config: p, mailServer: s, results: r, setup: name}
+		b := &benchmark{config: c, mailServer: s, results: r, setup: name}
 		if err := errors.Join(b.measureSetup(ctx), s.close()); err != nil {
 			return "", fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	return r.formatMarkdown(machine, version, p, setups), nil
+	return r.formatMarkdown(machine, version, c, setups), nil
 }

@@ -39,8 +39,8 @@ type mailServer interface {
 }
 
 // startSetup starts the server for the named setup.
-func (p config) startSetup(ctx context.Context, setup string, d *dovecot.Server) (mailServer, error) {
-	o := cluster.Options{Binary: p.granary, Folder: filepath.Join(p.folder, setup),
+func (c config) startSetup(ctx context.Context, setup string, d *dovecot.Server) (mailServer, error) {
+	o := cluster.Options{Binary: c.granary, Folder: filepath.Join(c.folder, setup),
 		Env: []string{"GRANARY_MAIL_TLS_CERT=" + d.Cert, "GRANARY_MAIL_TLS_KEY=" + d.Key}}
 	g := &granaryServer{}
 	var err error
@@ -58,7 +58,7 @@ func (p config) startSetup(ctx context.Context, setup string, d *dovecot.Server)
 	case "sites":
 		topology, err := netsim.Preset("3dc-100ms")
 		if err == nil {
-			g.sites, err = cluster.StartOnWAN(ctx, o, p.wan, topology)
+			g.sites, err = cluster.StartOnWAN(ctx, o, c.wan, topology)
 		}
 		if err != nil {
 			return nil, err
@@ -67,7 +67,7 @@ func (p config) startSetup(ctx context.Context, setup string, d *dovecot.Server)
 	default:
 		return nil, errors.New("unknown setup: want dovecot, one, three or sites")
 	}
-	if err := g.enableMail(ctx, p.userPasswords()); err != nil {
+	if err := g.enableMail(ctx, c.userPasswords()); err != nil {
 		return nil, errors.Join(err, g.close())
 	}
 	return g, nil

@@ -135,16 +135,16 @@ func (r *planRun) runRequest(ctx context.Context, op Operation, key string) erro
 // SummaryRows summarizes the latencies measured with plan p. template supplies the world, system and topology. rtt
 // is the inter-zone round-trip time from NearestZoneRTT, and quorum is the lower bound for a reply from a
 // majority of zones, from QuorumLatencyBound.
-func (t Latencies) SummaryRows(template RowKey, p Plan, rtt, quorum time.Duration) []Row {
+func (l Latencies) SummaryRows(template RowKey, p Plan, rtt, quorum time.Duration) []Row {
 	var rows []Row
 	for _, op := range Operations {
-		if len(t[op]) == 0 {
+		if len(l[op]) == 0 {
 			continue
 		}
 		b := template
 		b.Operation, b.Size, b.Idle = op, p.Size, p.Idle
 		bound := time.Duration(op.QuorumRounds()) * quorum
-		rows = append(rows, Summarize(b, t[op], rtt, bound))
+		rows = append(rows, Summarize(b, l[op], rtt, bound))
 	}
 	return rows
 }

@@ -138,13 +138,13 @@ type lastByteTimer struct {
 }
 
 // Read copies the next bytes of the body and records the time when it returns the last one.
-func (r *lastByteTimer) Read(p []byte) (int, error) {
-	if len(r.remaining) == 0 {
+func (t *lastByteTimer) Read(p []byte) (int, error) {
+	if len(t.remaining) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p, r.remaining)
-	if r.remaining = r.remaining[n:]; len(r.remaining) == 0 {
-		r.last = time.Now()
+	n := copy(p, t.remaining)
+	if t.remaining = t.remaining[n:]; len(t.remaining) == 0 {
+		t.last = time.Now()
 	}
 	return n, nil
 }

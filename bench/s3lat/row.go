@@ -74,8 +74,8 @@ func MergeRows(old, fresh []Row) []Row {
 }
 
 // compare orders keys by topology, size, idle period and operation, and then by world and system.
-func (b RowKey) compare(c RowKey) int {
-	return cmp.Or(cmp.Compare(b.Topology, c.Topology), cmp.Compare(b.Size, c.Size), cmp.Compare(b.Idle, c.Idle),
-		cmp.Compare(slices.Index(Operations, b.Operation), slices.Index(Operations, c.Operation)),
-		cmp.Compare(b.Source, c.Source), cmp.Compare(b.System, c.System))
+func (k RowKey) compare(c RowKey) int {
+	return cmp.Or(cmp.Compare(k.Topology, c.Topology), cmp.Compare(k.Size, c.Size), cmp.Compare(k.Idle, c.Idle),
+		cmp.Compare(slices.Index(Operations, k.Operation), slices.Index(Operations, c.Operation)),
+		cmp.Compare(k.Source, c.Source), cmp.Compare(k.System, c.System))
 }

@@ -120,11 +120,11 @@ func splitPartitions(prev *Version, roles []Role, doublings int) *Version {
 
 // previousRows returns, for each partition, the sorted indices of the storage nodes that hold its data in
 // prev.
-func (c *placementProblem) previousRows(prev *Version, roles []Role) [][]int {
-	rows := make([][]int, c.partitions)
+func (pp *placementProblem) previousRows(prev *Version, roles []Role) [][]int {
+	rows := make([][]int, pp.partitions)
 	for p := range rows {
-		for _, node := range previousNodes(prev, p, c.partitions) {
-			v, ok := slices.BinarySearchFunc(c.index, node, func(i uint16, n rt.NodeID) int {
+		for _, node := range previousNodes(prev, p, pp.partitions) {
+			v, ok := slices.BinarySearchFunc(pp.index, node, func(i uint16, n rt.NodeID) int {
 				return roles[i].Node.Compare(n)
 			})
 			if ok {
@@ -150,17 +150,17 @@ func countMoves(rows, previous [][]int) int {
 
 // buildTable converts rows of storage node indices into a Table of role indices, and returns it with its
 // partition size.
-func (c *placementProblem) buildTable(rows [][]int) (Table, uint64) {
-	table := make(Table, 0, c.partitions*c.replicas)
-	loads := make([]int, len(c.capacity))
+func (pp *placementProblem) buildTable(rows [][]int) (Table, uint64) {
+	table := make(Table, 0, pp.partitions*pp.replicas)
+	loads := make([]int, len(pp.capacity))
 	for p, row := range rows {
-		if len(row) != c.replicas {
-			rt.Break("layout: partition %d got %d replicas of %d", p, len(row), c.replicas)
+		if len(row) != pp.replicas {
+			rt.Break("layout: partition %d got %d replicas of %d", p, len(row), pp.replicas)
 		}
 		for _, v := range slices.Sorted(slices.Values(row)) {
 			loads[v]++
-			table = append(table, c.index[v])
+			table = append(table, pp.index[v])
 		}
 	}
-	return table, c.sizeForLoads(loads)
+	return table, pp.sizeForLoads(loads)
 }

@@ -58,12 +58,12 @@ type LevelBound struct {
 // yields 1/n usable bytes. Zero means that it yields none.
 type MarginalValue int
 
-// Rat returns the usable bytes per byte of capacity: 1/p, or 0 if p is zero.
-func (p MarginalValue) Rat() *big.Rat {
-	if p == 0 {
+// Rat returns the usable bytes per byte of capacity: 1/v, or 0 if v is zero.
+func (v MarginalValue) Rat() *big.Rat {
+	if v == 0 {
 		return new(big.Rat)
 	}
-	return big.NewRat(1, int64(p))
+	return big.NewRat(1, int64(v))
 }
 
 // NewCapacityBound computes the capacity bound of a cluster. The bound depends on neither the tolerance nor the
@@ -96,17 +96,17 @@ func NewCapacityBound(roles []Role, params Params) (*CapacityBound, error) {
 }
 
 // levelBounds returns an unsolved LevelBound for each failure level, starting with the node level.
-func (c *placementProblem) levelBounds() []LevelBound {
-	node := LevelBound{Name: "node", Spread: c.replicas}
-	for v, capacity := range c.capacity {
+func (pp *placementProblem) levelBounds() []LevelBound {
+	node := LevelBound{Name: "node", Spread: pp.replicas}
+	for v, capacity := range pp.capacity {
 		node.domainOf = append(node.domainOf, v)
 		node.domains = append(node.domains, uint128{lo: capacity})
 	}
 	all := []LevelBound{node}
-	for i, l := range c.levels {
+	for i, l := range pp.levels {
 		bound := LevelBound{Name: []string{"zone", "region"}[i], Spread: l.minDomains, domainOf: l.domainOf,
 			domains: make([]uint128, l.count)}
-		for v, capacity := range c.capacity {
+		for v, capacity := range pp.capacity {
 			d := &bound.domains[l.domainOf[v]]
 			*d = d.plus(uint128{lo: capacity})
 		}
@@ -309,14 +309,14 @@ type fraction struct {
 	denominator uint64 // at least 1, at most ReplicasMax
 }
 
-func (s fraction) compare(o fraction) int {
-	return s.numerator.times(o.denominator).compare(o.numerator.times(s.denominator))
+func (f fraction) compare(o fraction) int {
+	return f.numerator.times(o.denominator).compare(o.numerator.times(f.denominator))
 }
 
-func (s fraction) rat() *big.Rat {
-	n := new(big.Int).SetUint64(s.numerator.hi)
-	n.Lsh(n, 64).Or(n, new(big.Int).SetUint64(s.numerator.lo))
-	return new(big.Rat).SetFrac(n, new(big.Int).SetUint64(s.denominator))
+func (f fraction) rat() *big.Rat {
+	n := new(big.Int).SetUint64(f.numerator.hi)
+	n.Lsh(n, 64).Or(n, new(big.Int).SetUint64(f.numerator.lo))
+	return new(big.Rat).SetFrac(n, new(big.Int).SetUint64(f.denominator))
 }
 
 // validatedProblem validates the arguments of Assign and returns the cluster and the sorted roles.

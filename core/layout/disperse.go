@@ -15,8 +15,8 @@ const (
 //
 // Determinism: the seed depends only on the sizes of the arguments.
 // Cost: trialsPerSlot trials per new replica, at most trialsMax, each linear in the replicas per partition.
-func (c *placementProblem) disperseReplicas(rows, previous [][]int) {
-	d := newDispersionSearch(c, rows, previous)
+func (pp *placementProblem) disperseReplicas(rows, previous [][]int) {
+	d := newDispersionSearch(pp, rows, previous)
 	if len(d.newReplicas) == 0 {
 		return
 	}
@@ -175,8 +175,8 @@ func (d *dispersionSearch) replaceNode(s replicaSlot, node int) {
 }
 
 // keepsZoneSpread reports whether a row still spans enough zones and regions after node in replaces node out.
-func (c *placementProblem) keepsZoneSpread(row []int, out, in int) bool {
-	for _, l := range c.levels {
+func (pp *placementProblem) keepsZoneSpread(row []int, out, in int) bool {
+	for _, l := range pp.levels {
 		domains := 1 // the domain of the incoming node
 		for i, v := range row {
 			if v != out && l.domainOf[v] != l.domainOf[in] && !slices.ContainsFunc(row[:i], func(w int) bool {

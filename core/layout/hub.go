@@ -9,11 +9,11 @@ import (
 // reassignRows returns the nodes of each partition for the given partition size, keeping as many previous
 // replicas as possible. Among such tables, it picks one whose loads are closest to the target loads.
 // DESIGN.md describes the method.
-func (c *placementProblem) reassignRows(previous [][]int, size uint64) [][]int {
-	targets := c.targetLoads(size)
-	explicit := make([]bool, len(c.zones))
+func (pp *placementProblem) reassignRows(previous [][]int, size uint64) [][]int {
+	targets := pp.targetLoads(size)
+	explicit := make([]bool, len(pp.zones))
 	for {
-		g := newPlacementFlowGraph(c, previous, size, targets, explicit)
+		g := newPlacementFlowGraph(pp, previous, size, targets, explicit)
 		g.solve()
 		if rows := g.extractRows(explicit); rows != nil {
 			return rows
@@ -230,11 +230,11 @@ type zoneAssigner struct {
 
 // assignReplicas assigns one replica for each entry of partitions, which may contain duplicates, and reports
 // whether it succeeded.
-func (d *zoneAssigner) assignReplicas(partitions []int) bool {
+func (a *zoneAssigner) assignReplicas(partitions []int) bool {
 	for _, p := range partitions {
-		if v := d.nodeWithMostQuota(p); v != none {
-			d.assignReplica(p, v)
-		} else if !d.assignByExchange(p) {
+		if v := a.nodeWithMostQuota(p); v != none {
+			a.assignReplica(p, v)
+		} else if !a.assignByExchange(p) {
 			return false
 		}
 	}
@@ -242,37 +242,37 @@ func (d *zoneAssigner) assignReplicas(partitions []int) bool {
 }
 
 // nodeWithMostQuota returns the node with the largest remaining quota that does not yet hold p, or none.
-func (d *zoneAssigner) nodeWithMostQuota(p int) int {
+func (a *zoneAssigner) nodeWithMostQuota(p int) int {
 	best, most := none, 0
-	for _, v := range d.members {
-		if d.quota[v] > most && !slices.Contains(d.rows[p], v) {
-			best, most = v, d.quota[v]
+	for _, v := range a.members {
+		if a.quota[v] > most && !slices.Contains(a.rows[p], v) {
+			best, most = v, a.quota[v]
 		}
 	}
 	return best
 }
 
-func (d *zoneAssigner) assignReplica(p, v int) {
-	d.rows[p] = append(d.rows[p], v)
-	d.assigned[v] = append(d.assigned[v], p)
-	d.quota[v]--
+func (a *zoneAssigner) assignReplica(p, v int) {
+	a.rows[p] = append(a.rows[p], v)
+	a.assigned[v] = append(a.assigned[v], p)
+	a.quota[v]--
 }
 
 // assignByExchange makes room for p through a shortest chain of partitions that each move to another node. It
 // searches breadth-first over the nodes whose quota is exhausted.
-func (d *zoneAssigner) assignByExchange(p int) bool {
+func (a *zoneAssigner) assignByExchange(p int) bool {
 	// from records, for each node reached, the partition that would move to it and the node that this
 	// partition would leave. p itself leaves none.
 	type hop struct{ partition, leaves int }
 	from := make(map[int]hop)
 	var queue []int
 	reach := func(q, leaves int) (end int) {
-		for _, v := range d.members {
-			if _, seen := from[v]; seen || slices.Contains(d.rows[q], v) {
+		for _, v := range a.members {
+			if _, seen := from[v]; seen || slices.Contains(a.rows[q], v) {
 				continue
 			}
 			from[v] = hop{q, leaves}
-			if d.quota[v] > 0 {
+			if a.quota[v] > 0 {
 				return v
 			}
 			queue = append(queue, v)
@@ -282,7 +282,7 @@ func (d *zoneAssigner) assignByExchange(p int) bool {
 
 	end := reach(p, none)
 	for i := 0; i < len(queue) && end == none; i++ {
-		for _, q := range d.assigned[queue[i]] {
+		for _, q := range a.assigned[queue[i]] {
 			if end = reach(q, queue[i]); end != none {
 				break
 			}
@@ -295,11 +295,11 @@ func (d *zoneAssigner) assignByExchange(p int) bool {
 	// Follow the chain backwards from the node with spare quota. Each move makes room for the next one.
 	for v := end; v != none; {
 		h := from[v]
-		d.assignReplica(h.partition, v)
+		a.assignReplica(h.partition, v)
 		if h.leaves != none {
-			d.rows[h.partition] = removeValue(d.rows[h.partition], h.leaves)
-			d.assigned[h.leaves] = removeValue(d.assigned[h.leaves], h.partition)
-			d.quota[h.leaves]++
+			a.rows[h.partition] = removeValue(a.rows[h.partition], h.leaves)
+			a.assigned[h.leaves] = removeValue(a.assigned[h.leaves], h.partition)
+			a.quota[h.leaves]++
 		}
 		v = h.leaves
 	}

@@ -12,39 +12,39 @@ import (
 // these loads exists for the given partition size. Where the constraints leave a choice, loads are
 // proportional to capacity. A node's capacity is capped at the size of all partitions together, since it
 // holds each partition at most once.
-func (c *placementProblem) targetLoads(size uint64) []int {
-	loads := make([]int, len(c.capacity))
-	inDomain := make([][]int, len(c.levels))
+func (pp *placementProblem) targetLoads(size uint64) []int {
+	loads := make([]int, len(pp.capacity))
+	inDomain := make([][]int, len(pp.levels))
 	// per level: replicas that domains may still take beyond one of every partition
-	repeats := make([]int, len(c.levels))
-	for i, l := range c.levels {
-		inDomain[i], repeats[i] = make([]int, l.count), (c.replicas-l.minDomains)*c.partitions
+	repeats := make([]int, len(pp.levels))
+	for i, l := range pp.levels {
+		inDomain[i], repeats[i] = make([]int, l.count), (pp.replicas-l.minDomains)*pp.partitions
 	}
 
-	queue := loadQueue{loads: loads, weight: make([]uint64, len(c.capacity))}
-	for v, capacity := range c.capacity {
-		queue.weight[v] = min(capacity, SaturatingMul(uint64(c.partitions), size))
+	queue := loadQueue{loads: loads, weight: make([]uint64, len(pp.capacity))}
+	for v, capacity := range pp.capacity {
+		queue.weight[v] = min(capacity, SaturatingMul(uint64(pp.partitions), size))
 		queue.nodes = append(queue.nodes, v)
 	}
 
 	// Hand out the replicas one at a time, each to the node at the top of the queue that can still take one.
 	heap.Init(&queue)
-	for left := c.replicas * c.partitions; left > 0; {
+	for left := pp.replicas * pp.partitions; left > 0; {
 		if len(queue.nodes) == 0 {
 			rt.Break("layout: size %d is feasible, but %d replicas have no node", size, left)
 		}
 		v := queue.nodes[0]
-		full := loads[v] == c.maxPartitions(v, size)
-		for i, l := range c.levels {
-			full = full || inDomain[i][l.domainOf[v]] >= c.partitions && repeats[i] == 0
+		full := loads[v] == pp.maxPartitions(v, size)
+		for i, l := range pp.levels {
+			full = full || inDomain[i][l.domainOf[v]] >= pp.partitions && repeats[i] == 0
 		}
 		if full {
 			heap.Pop(&queue) // the node takes no further partitions
 			continue
 		}
 
-		for i, l := range c.levels {
-			if inDomain[i][l.domainOf[v]] >= c.partitions {
+		for i, l := range pp.levels {
+			if inDomain[i][l.domainOf[v]] >= pp.partitions {
 				repeats[i]--
 			}
 			inDomain[i][l.domainOf[v]]++
@@ -98,11 +98,11 @@ func (q *loadQueue) Less(i, j int) bool {
 // buildRowsRoundRobin assigns nodes to partitions so that each node gets its given load, by the construction
 // of Theorem 1 in DESIGN.md. It lists each node once per replica, zone by zone, starting with the zones that
 // can hold every partition, and distributes the list over the partitions in turn. It ignores regions.
-func (c *placementProblem) buildRowsRoundRobin(loads []int) [][]int {
-	rows := make([][]int, c.partitions)
+func (pp *placementProblem) buildRowsRoundRobin(loads []int) [][]int {
+	rows := make([][]int, pp.partitions)
 	next := 0
 	for _, big := range []bool{true, false} {
-		for z, members := range c.zones {
+		for z, members := range pp.zones {
 			var tokens []int
 			for _, v := range members {
 				for range loads[v] {
@@ -110,17 +110,17 @@ func (c *placementProblem) buildRowsRoundRobin(loads []int) [][]int {
 				}
 			}
 
-			if (len(tokens) >= c.partitions) != big {
+			if (len(tokens) >= pp.partitions) != big {
 				continue
 			}
-			if len(tokens) <= c.partitions {
+			if len(tokens) <= pp.partitions {
 				seed := splitmix(z)
 				seed.shuffle(tokens)
 			}
 
 			for _, v := range tokens {
 				rows[next] = append(rows[next], v)
-				next = (next + 1) % c.partitions
+				next = (next + 1) % pp.partitions
 			}
 		}
 	}

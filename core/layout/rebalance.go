@@ -171,7 +171,7 @@ func (d *dispersionSearch) randomSwap() swapCandidate {
 			replicaSlot{b.partition, a.node}) - d.countNewReplicas(a, b)}
 }
 
-// betterThan reports whether x gains more per move than y. A swap that adds no moves counts as half a move.
-func (x swapCandidate) betterThan(y swapCandidate) bool {
-	return x.gain*int64(max(1, 2*y.moves)) > y.gain*int64(max(1, 2*x.moves))
+// betterThan reports whether c gains more per move than y. A swap that adds no moves counts as half a move.
+func (c swapCandidate) betterThan(y swapCandidate) bool {
+	return c.gain*int64(max(1, 2*y.moves)) > y.gain*int64(max(1, 2*c.moves))
 }

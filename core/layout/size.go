@@ -105,33 +105,33 @@ func domainNames(roles []Role) (zones []ZoneName, regions []string) {
 }
 
 // maxPartitions returns how many partitions of the given size node v can hold.
-func (c *placementProblem) maxPartitions(v int, size uint64) int {
-	return int(min(uint64(c.partitions), c.capacity[v]/size))
+func (pp *placementProblem) maxPartitions(v int, size uint64) int {
+	return int(min(uint64(pp.partitions), pp.capacity[v]/size))
 }
 
 // isFeasible reports whether the nodes can hold all replicas of partitions of the given size in enough zones
 // and regions (Theorem 1 of DESIGN.md). Size zero is always feasible.
-func (c *placementProblem) isFeasible(size uint64) bool {
+func (pp *placementProblem) isFeasible(size uint64) bool {
 	if size == 0 {
 		return true
 	}
 	all := 0
-	for v := range c.capacity {
-		all += c.maxPartitions(v, size)
+	for v := range pp.capacity {
+		all += pp.maxPartitions(v, size)
 	}
 
-	if all < c.replicas*c.partitions {
+	if all < pp.replicas*pp.partitions {
 		return false
 	}
-	for _, l := range c.levels {
+	for _, l := range pp.levels {
 		inDomain, pairs := make([]int, l.count), 0
 		for v, domain := range l.domainOf {
-			inDomain[domain] += c.maxPartitions(v, size)
+			inDomain[domain] += pp.maxPartitions(v, size)
 		}
 		for _, slots := range inDomain {
-			pairs += min(c.partitions, slots)
+			pairs += min(pp.partitions, slots)
 		}
-		if pairs < l.minDomains*c.partitions {
+		if pairs < l.minDomains*pp.partitions {
 			return false
 		}
 	}
@@ -142,11 +142,11 @@ func (c *placementProblem) isFeasible(size uint64) bool {
 // partition fits.
 //
 // Cost: 60 passes over the nodes.
-func (c *placementProblem) optimalSize() uint64 {
+func (pp *placementProblem) optimalSize() uint64 {
 	low, high := uint64(0), uint64(CapacityMax) // low is feasible, high+1 is not
 	for low < high {
 		middle := low + (high-low+1)/2
-		if c.isFeasible(middle) {
+		if pp.isFeasible(middle) {
 			low = middle
 		} else {
 			high = middle - 1
@@ -164,15 +164,15 @@ func minToleratedSize(best uint64, tolerance int) uint64 {
 }
 
 // sizeForLoads returns the largest partition size at which every storage node can hold its load.
-func (c *placementProblem) sizeForLoads(loads []int) uint64 {
+func (pp *placementProblem) sizeForLoads(loads []int) uint64 {
 	size := uint64(math.MaxUint64)
 	for v, load := range loads {
 		if load > 0 {
-			size = min(size, c.capacity[v]/uint64(load))
+			size = min(size, pp.capacity[v]/uint64(load))
 		}
 	}
 	if size == math.MaxUint64 {
-		rt.Break("layout: a table of %d partitions has no replicas", c.partitions)
+		rt.Break("layout: a table of %d partitions has no replicas", pp.partitions)
 	}
 	return size
 }

@@ -30,11 +30,11 @@ type StagedRole struct {
 // Validate checks the staged role of node and reports all problems at once.
 //
 // Errors: ErrParams.
-func (w StagedRole) Validate(node rt.NodeID) error {
+func (r StagedRole) Validate(node rt.NodeID) error {
 	switch {
-	case !w.Remove:
-		return Role{Node: node, Zone: w.Zone, Capacity: w.Capacity, Tags: w.Tags}.Validate()
-	case w.Zone != "" || w.Capacity > 0 || len(w.Tags) > 0:
+	case !r.Remove:
+		return Role{Node: node, Zone: r.Zone, Capacity: r.Capacity, Tags: r.Tags}.Validate()
+	case r.Zone != "" || r.Capacity > 0 || len(r.Tags) > 0:
 		return fmt.Errorf("node %s is staged for removal but also has a role: %w", node.Short(), ErrParams)
 	}
 	return nil

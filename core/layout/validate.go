@@ -155,20 +155,20 @@ type violationList struct {
 	omitted int
 }
 
-func (f *violationList) add(format string, args ...any) {
-	if len(f.errs) == violationsMax {
-		f.omitted++
+func (l *violationList) add(format string, args ...any) {
+	if len(l.errs) == violationsMax {
+		l.omitted++
 		return
 	}
 	msg := fmt.Sprintf(format, args...)
-	f.errs = append(f.errs, fmt.Errorf("layout: version %d: %s: %w", f.number, msg, ErrInvalid))
+	l.errs = append(l.errs, fmt.Errorf("layout: version %d: %s: %w", l.number, msg, ErrInvalid))
 }
 
-func (f *violationList) nonEmpty() bool { return len(f.errs) > 0 }
+func (l *violationList) nonEmpty() bool { return len(l.errs) > 0 }
 
-func (f *violationList) err() error {
-	if f.omitted > 0 {
-		f.errs = append(f.errs, fmt.Errorf("and %d more", f.omitted))
+func (l *violationList) err() error {
+	if l.omitted > 0 {
+		l.errs = append(l.errs, fmt.Errorf("and %d more", l.omitted))
 	}
-	return errors.Join(f.errs...)
+	return errors.Join(l.errs...)
 }

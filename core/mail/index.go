@@ -70,19 +70,19 @@ func (m *Mailbox) LoadIndex(ctx context.Context, uids []UID) *SearchIndex {
 }
 
 // forEachPage calls f for all pages concurrently, and logs its errors.
-func (x *SearchIndex) forEachPage(ctx context.Context, work string, f func(context.Context, *indexPage) error) {
-	err := rt.Each(ctx, x.box.env, "mail index", 8, len(x.pages), func(ctx context.Context, i int) error {
-		ctx, cancel := x.box.env.WithTimeout(ctx, requestTimeout)
+func (si *SearchIndex) forEachPage(ctx context.Context, work string, f func(context.Context, *indexPage) error) {
+	err := rt.Each(ctx, si.box.env, "mail index", 8, len(si.pages), func(ctx context.Context, i int) error {
+		ctx, cancel := si.box.env.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		return f(ctx, x.pages[i])
+		return f(ctx, si.pages[i])
 	})
 	if ctx.Err() == nil {
-		x.box.logFailure(work, err)
+		si.box.logFailure(work, err)
 	}
 }
 
-func (x *SearchIndex) pageOf(uid UID) *indexPage {
-	for _, p := range x.pages {
+func (si *SearchIndex) pageOf(uid UID) *indexPage {
+	for _, p := range si.pages {
 		if p.first == uid-uid%uidsPerPage {
 			return p
 		}
@@ -90,12 +90,12 @@ func (x *SearchIndex) pageOf(uid UID) *indexPage {
 	return nil
 }
 
-func (x *SearchIndex) readPage(ctx context.Context, p *indexPage) error {
-	key := indexObjectKey(x.box.id, p.first)
+func (si *SearchIndex) readPage(ctx context.Context, p *indexPage) error {
+	key := indexObjectKey(si.box.id, p.first)
 	var stored storedIndexPage
-	sealed, err := x.box.bucket.s3.Get(ctx, key, indexPageMax)
+	sealed, err := si.box.bucket.s3.Get(ctx, key, indexPageMax)
 	if err == nil {
-		err = x.box.owner.decryptValue(ctx, key, sealed, &stored)
+		err = si.box.owner.decryptValue(ctx, key, sealed, &stored)
 	}
 	if s3client.IsNotFound(err) || errors.Is(err, ErrDamaged) || errors.Is(err, s3client.ErrLength) {
 		stored, err = storedIndexPage{}, nil
@@ -109,31 +109,31 @@ func (x *SearchIndex) readPage(ctx context.Context, p *indexPage) error {
 }
 
 // Filter returns the filter of a message that was passed to LoadIndex, or nil if it is not indexed.
-func (x *SearchIndex) Filter(m *Message) mime.TextFilter {
-	x.box.lock.Lock()
-	defer x.box.lock.Unlock()
-	return x.pageOf(m.UID).filters[m.Blob]
+func (si *SearchIndex) Filter(m *Message) mime.TextFilter {
+	si.box.lock.Lock()
+	defer si.box.lock.Unlock()
+	return si.pageOf(m.UID).filters[m.Blob]
 }
 
 // Add indexes a message that was passed to LoadIndex, unless it is indexed already. text is its complete
 // content.
-func (x *SearchIndex) Add(m *Message, s *Summary, text []byte) {
-	if x.Filter(m) != nil {
+func (si *SearchIndex) Add(m *Message, s *Summary, text []byte) {
+	if si.Filter(m) != nil {
 		return
 	}
-	filter, p := mime.NewTextFilter(text, s.Root), x.pageOf(m.UID)
-	x.box.lock.Lock()
-	defer x.box.lock.Unlock()
+	filter, p := mime.NewTextFilter(text, s.Root), si.pageOf(m.UID)
+	si.box.lock.Lock()
+	defer si.box.lock.Unlock()
 	p.filters[m.Blob], p.added = filter, true
 }
 
 // Save writes the pages that have new filters, or filters of expunged messages, which it drops. A failure is
 // only logged. If two servers write a page concurrently, the filters of one are lost and later rebuilt.
-func (x *SearchIndex) Save(ctx context.Context) {
-	x.forEachPage(ctx, "write the search index", func(ctx context.Context, p *indexPage) error {
-		list := x.box.View().Messages.copyMessages(UIDSet{{First: p.first, Last: p.first + uidsPerPage - 1}})
+func (si *SearchIndex) Save(ctx context.Context) {
+	si.forEachPage(ctx, "write the search index", func(ctx context.Context, p *indexPage) error {
+		list := si.box.View().Messages.copyMessages(UIDSet{{First: p.first, Last: p.first + uidsPerPage - 1}})
 		stored := storedIndexPage{Version: mime.FilterVersion}
-		x.box.lock.Lock()
+		si.box.lock.Lock()
 		for _, m := range list {
 			isCopy := func(f storedFilter) bool { return f.Blob == m.Blob }
 			if f := p.filters[m.Blob]; f != nil && !slices.ContainsFunc(stored.Filters, isCopy) {
@@ -142,16 +142,16 @@ func (x *SearchIndex) Save(ctx context.Context) {
 		}
 
 		changed := p.added || len(stored.Filters) < len(p.filters)
-		x.box.lock.Unlock()
+		si.box.lock.Unlock()
 		if !changed || !p.readable {
 			return nil
 		}
 
-		key := indexObjectKey(x.box.id, p.first)
-		sealed, err := x.box.encryptValue(ctx, key, stored)
+		key := indexObjectKey(si.box.id, p.first)
+		sealed, err := si.box.encryptValue(ctx, key, stored)
 		if err != nil {
 			return err
 		}
-		return x.box.bucket.putObject(ctx, key, sealed)
+		return si.box.bucket.putObject(ctx, key, sealed)
 	})
 }

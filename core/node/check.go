@@ -95,34 +95,34 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 //
 // Errors: ErrFormat, context errors, and failure to list a disk. The report then holds the faults found so far.
 // Cost: several reads of the whole store, plus a read of all blocks if Content is set.
-func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
-	if _, err := ReadStoreFormat(s.KV, membership.LevelMax); errors.Is(err, ErrFormat) {
+func (c OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
+	if _, err := ReadStoreFormat(c.KV, membership.LevelMax); errors.Is(err, ErrFormat) {
 		return &CheckReport{}, err
 	}
 	report := &CheckReport{}
 	rows := registerTables()
-	s.checkRecords(report)
+	c.checkRecords(report)
 	report.LocalStateDamaged = report.Faulty > 0
-	for id, n := range replica.Check(s.KV, &rows.registry, report.AddFault) {
+	for id, n := range replica.Check(c.KV, &rows.registry, report.AddFault) {
 		if n > 0 {
 			report.Rows = append(report.Rows, TableRowCount{rows.registry.TableName(replica.TableID(id)), n})
 		}
 	}
 
-	rows.buckets.CheckIndex(s.KV, report.AddFault)
-	rows.items.Check(s.KV, report.AddFault)
+	rows.buckets.CheckIndex(c.KV, report.AddFault)
+	rows.items.Check(c.KV, report.AddFault)
 	if report.Faulty > 0 && report.Unsupported == 0 {
 		report.Inconsistent = true
-		replica.CheckChecksums(s.KV, &rows.registry, func(string, ...any) { report.Inconsistent = false })
+		replica.CheckChecksums(c.KV, &rows.registry, func(string, ...any) { report.Inconsistent = false })
 	}
-	if s.Disk == nil {
+	if c.Disk == nil {
 		return report, ctx.Err()
 	}
 
-	checker := local.OfflineChecker{Env: s.Env, KV: s.KV, Rows: rows.blocks, Disk: s.Disk, Content: s.Content,
+	checker := local.OfflineChecker{Env: c.Env, KV: c.KV, Rows: rows.blocks, Disk: c.Disk, Content: c.Content,
 		Fault: report.AddFault}
-	if s.Leaks {
-		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContentInStore(s.KV, ref) }
+	if c.Leaks {
+		checker.Owned = func(ref block.Ref) bool { return rows.objects.HasContentInStore(c.KV, ref) }
 	}
 
 	var err error
@@ -134,12 +134,12 @@ func (s OfflineChecker) Check(ctx context.Context) (*CheckReport, error) {
 // of each row that KV.Ascend yields, and the number of rows. KV.Ascend may omit rows that are expensive to read.
 //
 // Errors: context errors.
-func (s OfflineChecker) CheckQuickly(ctx context.Context) (*CheckReport, error) {
+func (c OfflineChecker) CheckQuickly(ctx context.Context) (*CheckReport, error) {
 	report := &CheckReport{}
-	s.checkRecords(report)
+	c.checkRecords(report)
 	report.LocalStateDamaged = report.Faulty > 0
-	replica.CheckChecksums(s.KV, &registerTables().registry, report.AddFault)
-	if err := merkle.CheckCounts(ctx, s.KV); errors.Is(err, merkle.ErrRowsMissing) {
+	replica.CheckChecksums(c.KV, &registerTables().registry, report.AddFault)
+	if err := merkle.CheckCounts(ctx, c.KV); errors.Is(err, merkle.ErrRowsMissing) {
 		report.AddFault("%w", err)
 	}
 	return report, ctx.Err()
@@ -152,9 +152,9 @@ func RebuildDigests(ctx context.Context, store kv.Store) error {
 }
 
 // checkRecords validates all records other than table rows, using each package's record checker.
-func (s OfflineChecker) checkRecords(report *CheckReport) {
-	s.KV.AscendKeys(nil, nil, func([]byte) bool { report.Records++; return true })
-	s.KV.Ascend(nil, []byte{rowkey.First}, func(key, value []byte) bool {
+func (c OfflineChecker) checkRecords(report *CheckReport) {
+	c.KV.AscendKeys(nil, nil, func([]byte) bool { report.Records++; return true })
+	c.KV.Ascend(nil, []byte{rowkey.First}, func(key, value []byte) bool {
 		for _, check := range []func(key, value []byte) (bool, error){checkRecord, membership.CheckRecord,
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
@@ -172,7 +172,7 @@ func (s OfflineChecker) checkRecords(report *CheckReport) {
 		return true
 	})
 
-	if s.KV.Get(keyStoreIdentity) == nil && report.Records > 0 {
+	if c.KV.Get(keyStoreIdentity) == nil && report.Records > 0 {
 		report.AddFault("the store has no identity")
 	}
 }

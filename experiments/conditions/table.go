@@ -51,8 +51,8 @@ func contentionCSV(cells [][]*run) []byte {
 	return text.Bytes()
 }
 
-func (p runConfig) sharingLabel() string {
-	if p.shared {
+func (c runConfig) sharingLabel() string {
+	if c.shared {
 		return "one"
 	}
 	return "own"

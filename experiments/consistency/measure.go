@@ -40,8 +40,8 @@ type levelResult struct {
 	idle, first, second, put time.Duration
 }
 
-func (c *levelResult) meanMillis(total time.Duration) float64 {
-	return total.Seconds() * 1000 / float64(max(c.trials, 1))
+func (r *levelResult) meanMillis(total time.Duration) float64 {
+	return total.Seconds() * 1000 / float64(max(r.trials, 1))
 }
 
 // client sends S3 requests to one machine.
@@ -53,7 +53,7 @@ type client struct {
 
 // measure runs the trials for one consistency level and writer delay sequentially, on a cluster of three
 // zones with two machines each.
-func (c *levelResult) measure(seed uint64) error {
+func (r *levelResult) measure(seed uint64) error {
 	topology := netsim.UniformTopology("sites", 3, 2, netsim.Path{Delay: delay, Jitter: jitter}, netsim.Path{})
 	w, err := world.New(world.DefaultOptions(seed, topology))
 	if err != nil {
@@ -74,16 +74,16 @@ func (c *levelResult) measure(seed uint64) error {
 			continue
 		}
 		err := w.Net.Model().Degrade(w.Machines[writer].Name, w.Machines[i].Name,
-			netsim.Degradation{Delay: c.writerDelay})
+			netsim.Degradation{Delay: r.writerDelay})
 		if err != nil {
 			return err
 		}
 	}
 	draw := rand.New(rand.NewPCG(seed, 0))
 	return w.Do(24*time.Hour, func(ctx context.Context) error {
-		for n := range c.trials {
-			if err := c.runTrial(ctx, clients, draw, n); err != nil {
-				return fmt.Errorf("%v, %v slow, trial %d: %w", c.level, c.writerDelay, n, err)
+		for n := range r.trials {
+			if err := r.runTrial(ctx, clients, draw, n); err != nil {
+				return fmt.Errorf("%v, %v slow, trial %d: %w", r.level, r.writerDelay, n, err)
 			}
 		}
 		return nil
@@ -92,22 +92,22 @@ func (c *levelResult) measure(seed uint64) error {
 
 // runTrial writes a new value. During the write it reads from a random other machine, and then reads again in
 // a different zone. After the write is acknowledged, it reads in a zone other than the writer's.
-func (c *levelResult) runTrial(ctx context.Context, clients []client, draw *rand.Rand, n int) error {
+func (r *levelResult) runTrial(ctx context.Context, clients []client, draw *rand.Rand, n int) error {
 	env := clients[0].w.Env
 	reader := pickClient(draw, clients, func(s client) bool { return s.machine != writer })
 	second := pickClient(draw, clients, func(s client) bool { return s.zone() != reader.zone() })
 	third := pickClient(draw, clients, func(s client) bool { return s.zone() != clients[writer].zone() })
-	begin := time.Duration(draw.Int64N(int64(2*delay + c.writerDelay)))
+	begin := time.Duration(draw.Int64N(int64(2*delay + r.writerDelay)))
 	group := rt.NewGroup(env, ctx)
 	group.Go("write", func(ctx context.Context) error {
-		took, err := clients[writer].writeValue(c.level, n+1)
+		took, err := clients[writer].writeValue(r.level, n+1)
 		if err != nil {
 			return err
 		}
-		c.put += took
-		later, _, err := third.readValue(c.level)
+		r.put += took
+		later, _, err := third.readValue(r.level)
 		if later != n+1 {
-			c.stale++
+			r.stale++
 		}
 		return err
 	})
@@ -115,26 +115,26 @@ func (c *levelResult) runTrial(ctx context.Context, clients []client, draw *rand
 		if err := env.Sleep(ctx, begin); err != nil {
 			return err
 		}
-		before, took, err := reader.readValue(c.level)
+		before, took, err := reader.readValue(r.level)
 		if err != nil {
 			return err
 		}
-		c.first += took
-		after, took, err := second.readValue(c.level)
-		c.second += took
+		r.first += took
+		after, took, err := second.readValue(r.level)
+		r.second += took
 		if after < before {
-			c.nonMonotonic++
+			r.nonMonotonic++
 		}
 		return err
 	})
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	if err := env.Sleep(ctx, 4*delay+2*c.writerDelay); err != nil {
+	if err := env.Sleep(ctx, 4*delay+2*r.writerDelay); err != nil {
 		return err
 	}
-	_, took, err := reader.readValue(c.level)
-	c.idle += took
+	_, took, err := reader.readValue(r.level)
+	r.idle += took
 	return err
 }
 
@@ -147,16 +147,16 @@ func pickClient(draw *rand.Rand, clients []client, allowed func(client) bool) cl
 	}
 }
 
-func (s client) zone() string { return s.w.Machines[s.machine].Zone }
+func (c client) zone() string { return c.w.Machines[c.machine].Zone }
 
-func (s client) writeValue(level table.Consistency, value int) (took time.Duration, err error) {
-	_, took, err = s.sendRequest(http.MethodPut, level, []byte(strconv.Itoa(value)))
+func (c client) writeValue(level table.Consistency, value int) (took time.Duration, err error) {
+	_, took, err = c.sendRequest(http.MethodPut, level, []byte(strconv.Itoa(value)))
 	return took, err
 }
 
 // readValue returns the number stored in the object, or 0 if the object does not exist.
-func (s client) readValue(level table.Consistency) (value int, took time.Duration, err error) {
-	body, took, err := s.sendRequest(http.MethodGet, level, nil)
+func (c client) readValue(level table.Consistency) (value int, took time.Duration, err error) {
+	body, took, err := c.sendRequest(http.MethodGet, level, nil)
 	if err == nil && body != nil {
 		value, err = strconv.Atoi(string(body))
 	}
@@ -165,16 +165,16 @@ func (s client) readValue(level table.Consistency) (value int, took time.Duratio
 
 // sendRequest sends a signed request for the experiment's single object. The returned body is nil if the
 // object does not exist.
-func (s client) sendRequest(method string, level table.Consistency, content []byte) (answer []byte, took time.Duration,
+func (c client) sendRequest(method string, level table.Consistency, content []byte) (answer []byte, took time.Duration,
 	err error) {
 	req := wire.Request{Method: method, Target: "/bench/object",
 		Header: http.Header{"X-Granary-Consistency": {level.String()}}}
 	if content != nil {
 		req.Body, req.Length = bytes.NewReader(content), int64(len(content))
 	}
-	start := s.w.Sched.Now()
-	got, answer, err := s.w.S3Client(s.key, time.Minute).Fetch(s.machine, req)
-	took = s.w.Sched.Now() - start
+	start := c.w.Sched.Now()
+	got, answer, err := c.w.S3Client(c.key, time.Minute).Fetch(c.machine, req)
+	took = c.w.Sched.Now() - start
 	switch {
 	case err != nil || got.Status == http.StatusOK:
 		return answer, took, err

@@ -51,25 +51,25 @@ func openCluster(seed uint64, topology netsim.Topology, gateways ...string) (*te
 }
 
 // measurePlan runs one plan against a machine and returns the result rows.
-func (p *testCluster) measurePlan(machine int, plan s3lat.Plan) ([]s3lat.Row, error) {
-	node := p.topology.Nodes[machine].Name
-	round, err := s3lat.NearestZoneRTT(p.topology, node)
+func (c *testCluster) measurePlan(machine int, plan s3lat.Plan) ([]s3lat.Row, error) {
+	node := c.topology.Nodes[machine].Name
+	round, err := s3lat.NearestZoneRTT(c.topology, node)
 	if err != nil {
 		return nil, err
 	}
-	quorum, err := s3lat.QuorumLatencyBound(p.topology, node, 2)
+	quorum, err := s3lat.QuorumLatencyBound(c.topology, node, 2)
 	if err != nil {
 		return nil, err
 	}
 	var times s3lat.Latencies
-	err = p.world.Do(runTimeout, func(ctx context.Context) (err error) {
-		times, err = s3lat.Measure(ctx, s3latAdapter{p.clients[machine]}, p.world.Env.Sleep, plan)
+	err = c.world.Do(runTimeout, func(ctx context.Context) (err error) {
+		times, err = s3lat.Measure(ctx, s3latAdapter{c.clients[machine]}, c.world.Env.Sleep, plan)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%s at %s, %d bytes: %w", p.topology.Name, node, plan.Size, err)
+		return nil, fmt.Errorf("%s at %s, %d bytes: %w", c.topology.Name, node, plan.Size, err)
 	}
-	like := s3lat.RowKey{Source: s3lat.Simulated, System: "granary", Topology: p.topology.Name}
+	like := s3lat.RowKey{Source: s3lat.Simulated, System: "granary", Topology: c.topology.Name}
 	return times.SummaryRows(like, plan, round, quorum), nil
 }
 

@@ -46,7 +46,7 @@ var methodAsk = rpc.NewMethod[empty, empty]("latency.ask", rpc.Meta)
 
 // measureJitter writes jitter.csv: the latency of a quorum read by strategy and jitter, with and without
 // stalls.
-func (r *experiment) measureJitter() error {
+func (e *experiment) measureJitter() error {
 	type cell struct {
 		strategy readStrategy
 		jitter   time.Duration
@@ -61,9 +61,9 @@ func (r *experiment) measureJitter() error {
 			}
 		}
 	}
-	err := r.runSimulations(len(cells), func(i int) (err error) {
+	err := e.runSimulations(len(cells), func(i int) (err error) {
 		c := &cells[i]
-		c.times, err = measureQuorumReads(r.seed, c.strategy, c.jitter, c.stalls)
+		c.times, err = measureQuorumReads(e.seed, c.strategy, c.jitter, c.stalls)
 		return err
 	})
 	if err != nil {
@@ -81,7 +81,7 @@ func (r *experiment) measureJitter() error {
 			formatMillis(sum/readsPerRun), formatMillis(c.times[readsPerRun/2]),
 			formatMillis(c.times[readsPerRun*99/100]))
 	}
-	return r.writeFile("jitter.csv", out.Bytes())
+	return e.writeFile("jitter.csv", out.Bytes())
 }
 
 // measureQuorumReads returns the latencies of readsPerRun quorum reads coordinated by one replica.
@@ -174,18 +174,18 @@ func newQuorumReader(s *sched.Sched, jitter time.Duration, stalls bool) (*quorum
 }
 
 // timeQuorumRead performs one quorum read and returns its latency.
-func (a *quorumReader) timeQuorumRead(how readStrategy) (time.Duration, error) {
-	ctx := a.env.Background()
-	start := a.env.Now()
-	round := quorum.StartRound(a.engine, a.replicas, how.first, time.Minute,
+func (r *quorumReader) timeQuorumRead(how readStrategy) (time.Duration, error) {
+	ctx := r.env.Background()
+	start := r.env.Now()
+	round := quorum.StartRound(r.engine, r.replicas, how.first, time.Minute,
 		func(ctx context.Context, to rt.NodeID) (struct{}, error) {
-			_, err := methodAsk.Call(ctx, a.endpoint, to, &empty{})
+			_, err := methodAsk.Call(ctx, r.endpoint, to, &empty{})
 			return struct{}{}, err
 		})
 	for heard := 0; heard < 2; {
 		wait := time.Duration(0)
 		if how.hedge {
-			wait = a.endpoint.Estimate(a.replicas[1]).RTT.Upper()
+			wait = r.endpoint.Estimate(r.replicas[1]).RTT.Upper()
 		}
 		reply, err := round.Next(ctx, wait)
 		switch {
@@ -199,7 +199,7 @@ func (a *quorumReader) timeQuorumRead(how readStrategy) (time.Duration, error) {
 			heard++
 		}
 	}
-	took := a.env.Now() - start
+	took := r.env.Now() - start
 	round.FinishInBackground(0)
 	return took, nil
 }

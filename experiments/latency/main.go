@@ -75,28 +75,28 @@ func main() {
 }
 
 // runJobs generates all data files.
-func (r *experiment) runJobs() error {
+func (e *experiment) runJobs() error {
 	start := time.Now()
 	jobs := []dataFileJob{{"data.csv", (*experiment).measureOperations},
 		{"distance.csv", (*experiment).measureDistance},
 		{"jitter.csv", (*experiment).measureJitter},
 		{"large.csv", (*experiment).measureThroughput}}
-	err := parallel.All(len(jobs), func(i int) error { return jobs[i].make(r) })
+	err := parallel.All(len(jobs), func(i int) error { return jobs[i].make(e) })
 	fmt.Printf("finished in %.1f s\n", time.Since(start).Seconds())
 	return err
 }
 
 // runSimulations calls f for 0 to n-1, with parallelism limited by slots. Each call is an independent
 // simulation, so the order does not affect the results.
-func (r *experiment) runSimulations(n int, f func(i int) error) error {
+func (e *experiment) runSimulations(n int, f func(i int) error) error {
 	return parallel.All(n, func(i int) error {
-		r.slots <- struct{}{}
-		defer func() { <-r.slots }()
+		e.slots <- struct{}{}
+		defer func() { <-e.slots }()
 		return f(i)
 	})
 }
 
 // writeFile writes a data file to the output directory.
-func (r *experiment) writeFile(name string, text []byte) error {
-	return os.WriteFile(filepath.Join(r.folder, name), text, 0o644)
+func (e *experiment) writeFile(name string, text []byte) error {
+	return os.WriteFile(filepath.Join(e.folder, name), text, 0o644)
 }

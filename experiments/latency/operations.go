@@ -12,15 +12,15 @@ import (
 
 // measureOperations writes data.csv and prints it as a table. It covers granary, the baseline stores on the
 // same network, and published measurements. Existing rows from real processes are preserved.
-func (r *experiment) measureOperations() error {
+func (e *experiment) measureOperations() error {
 	var granary [4][]s3lat.Row
 	topology, err := loadTopology("3dc-100ms")
 	if err != nil {
 		return err
 	}
 	all := latencyPlans(s3lat.BaseOperations)
-	err = r.runSimulations(len(all), func(i int) error {
-		p, err := openCluster(r.seed, topology)
+	err = e.runSimulations(len(all), func(i int) error {
+		p, err := openCluster(e.seed, topology)
 		if err != nil {
 			return err
 		}
@@ -31,13 +31,13 @@ func (r *experiment) measureOperations() error {
 	if err != nil {
 		return err
 	}
-	others, err := baseline.Measure(r.seed, topology, all[:2])
+	others, err := baseline.Measure(e.seed, topology, all[:2])
 	if err != nil {
 		return err
 	}
 	rows := slices.Concat(slices.Concat(granary[:]...), others, publishedRows(topology.Name))
 	fmt.Print(s3lat.FormatTable(rows))
-	return s3lat.UpdateCSV(filepath.Join(r.folder, "data.csv"), rows,
+	return s3lat.UpdateCSV(filepath.Join(e.folder, "data.csv"), rows,
 		func(b s3lat.RowKey) bool { return b.Source != s3lat.Real && b.Topology == topology.Name })
 }
 

@@ -17,13 +17,13 @@ var zoneRTTs = []time.Duration{1, 3, 10, 30, 100, 200, 300}
 
 // measureDistance writes distance.csv: the latency of every operation by round-trip time between zones, for
 // small and medium objects. Jitter is a fifth of the round-trip time.
-func (r *experiment) measureDistance() error {
+func (e *experiment) measureDistance() error {
 	cells := make([][]s3lat.Row, 2*len(zoneRTTs))
-	err := r.runSimulations(len(cells), func(i int) error {
+	err := e.runSimulations(len(cells), func(i int) error {
 		trip, size := zoneRTTs[i/2]*time.Millisecond, []int64{smallSize, mediumSize}[i%2]
 		topology := netsim.UniformTopology(fmt.Sprint(trip), 3, 2, netsim.Path{Delay: trip / 2, Jitter: trip / 10},
 			netsim.Path{Delay: min(trip/2, 250*time.Microsecond)})
-		p, err := openCluster(r.seed, topology)
+		p, err := openCluster(e.seed, topology)
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func (r *experiment) measureDistance() error {
 				row.RoundTrips())
 		}
 	}
-	return r.writeFile("distance.csv", out.Bytes())
+	return e.writeFile("distance.csv", out.Bytes())
 }
 
 func formatMillis(d time.Duration) string {
@@ -57,18 +57,18 @@ const largeObjectSamples = 5
 // measureThroughput writes large.csv: the throughput for a 64 MiB object by round-trip time between zones.
 // The object is written in a storage zone and read through a gateway in a fourth zone. Each request follows
 // ten idle seconds.
-func (r *experiment) measureThroughput() error {
+func (e *experiment) measureThroughput() error {
 	type cell struct{ put, get []stopwatch.RequestTiming }
 	cells := make([]cell, len(zoneRTTs))
 	base, err := loadTopology(gatewayTopology)
 	if err != nil {
 		return err
 	}
-	err = r.runSimulations(len(cells), func(i int) error {
+	err = e.runSimulations(len(cells), func(i int) error {
 		topology := base
 		topology.Between.Delay = zoneRTTs[i] * time.Millisecond / 2
 		topology.Inside.Delay = min(topology.Between.Delay, topology.Inside.Delay)
-		p, err := openCluster(r.seed, topology, gateway)
+		p, err := openCluster(e.seed, topology, gateway)
 		if err != nil {
 			return err
 		}
@@ -99,22 +99,22 @@ func (r *experiment) measureThroughput() error {
 		}
 		fmt.Fprintf(&out, "%d,GET,%s,%s\n", zoneRTTs[i], formatMillis(first), formatRates(c.get))
 	}
-	return r.writeFile("large.csv", out.Bytes())
+	return e.writeFile("large.csv", out.Bytes())
 }
 
 // timeLargeObject writes a large object through the first machine and reads it through the last, each after
 // an idle period.
-func (p *testCluster) timeLargeObject(ctx context.Context) (put, get stopwatch.RequestTiming, err error) {
+func (c *testCluster) timeLargeObject(ctx context.Context) (put, get stopwatch.RequestTiming, err error) {
 	const rest = 10 * time.Second
 	object := "/" + bucketName + "/large"
-	if err = p.world.Env.Sleep(ctx, rest); err == nil {
-		put, err = p.clients[0].TimeRequest("PUT", object, largeSize)
+	if err = c.world.Env.Sleep(ctx, rest); err == nil {
+		put, err = c.clients[0].TimeRequest("PUT", object, largeSize)
 	}
 	if err == nil {
-		err = p.world.Env.Sleep(ctx, rest)
+		err = c.world.Env.Sleep(ctx, rest)
 	}
 	if err == nil {
-		get, err = p.clients[len(p.clients)-1].TimeRequest("GET", object, 0)
+		get, err = c.clients[len(c.clients)-1].TimeRequest("GET", object, 0)
 	}
 	return put, get, err
 }

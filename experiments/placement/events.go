@@ -84,14 +84,14 @@ func collectMetrics(trials []trial, method, event int) []tableMetrics {
 
 // measureChanges measures the algorithm's initial placement table, and the table after each change to the
 // initial cluster.
-func (m algorithm) measureChanges(first cluster, changes []clusterChange) (metricsSeries, error) {
-	before, s, err := m.placeAndMeasure(nil, first)
+func (a algorithm) measureChanges(first cluster, changes []clusterChange) (metricsSeries, error) {
+	before, s, err := a.placeAndMeasure(nil, first)
 	if err != nil {
 		return nil, err
 	}
 	h := metricsSeries{s}
 	for _, change := range changes {
-		_, s, err := m.placeAndMeasure(before, change.after)
+		_, s, err := a.placeAndMeasure(before, change.after)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", change.name, err)
 		}
@@ -101,13 +101,13 @@ func (m algorithm) measureChanges(first cluster, changes []clusterChange) (metri
 }
 
 // placeAndMeasure computes the table for c, given the previous state, and measures it.
-func (m algorithm) placeAndMeasure(before *placementState, c cluster) (*placementState, tableMetrics, error) {
-	t, err := m.place(c, before)
+func (a algorithm) placeAndMeasure(before *placementState, c cluster) (*placementState, tableMetrics, error) {
+	t, err := a.place(c, before)
 	if err != nil {
-		return nil, tableMetrics{}, fmt.Errorf("%s: %w", m.name, err)
+		return nil, tableMetrics{}, fmt.Errorf("%s: %w", a.name, err)
 	}
 	after := &placementState{c, t}
-	s, err := m.measureTable(before, after)
+	s, err := a.measureTable(before, after)
 	return after, s, err
 }
 

@@ -14,12 +14,12 @@ func newMaglevPermutation(c cluster, id, partitions int) maglevPermutation {
 
 // takeNext returns the next partition in the permutation that satisfies wanted, or -1 if none is left. A
 // skipped partition is never offered again.
-func (f *maglevPermutation) takeNext(partitions int, wanted func(p int) bool) int {
-	for ; f.left > 0; f.left-- {
-		p := f.next
-		f.next = (f.next + f.skip) % partitions
+func (mp *maglevPermutation) takeNext(partitions int, wanted func(p int) bool) int {
+	for ; mp.left > 0; mp.left-- {
+		p := mp.next
+		mp.next = (mp.next + mp.skip) % partitions
 		if wanted(p) {
-			f.left--
+			mp.left--
 			return p
 		}
 	}

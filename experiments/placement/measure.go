@@ -22,15 +22,15 @@ type tableMetrics struct {
 
 // usablePct returns the usable capacity as a percentage of the best capacity with infinitely small
 // partitions.
-func (s tableMetrics) usablePct() float64 { return 100 * s.usable / s.bound }
-func (s tableMetrics) movedPct() float64  { return 100 * float64(s.moves) / float64(s.slots) }
+func (m tableMetrics) usablePct() float64 { return 100 * m.usable / m.bound }
+func (m tableMetrics) movedPct() float64  { return 100 * float64(m.moves) / float64(m.slots) }
 
 // measureTable returns the metrics of the placement table in after. If before is nil, the table is the
 // initial one and no movement is measured.
-func (m algorithm) measureTable(before, after *placementState) (tableMetrics, error) {
+func (a algorithm) measureTable(before, after *placementState) (tableMetrics, error) {
 	c, t := after.cluster, after.table
 	s := tableMetrics{
-		usable: t.usableCapacity(c), violations: t.zoneViolations(c), dispersion: measureDispersion(c, t, m.minZones),
+		usable: t.usableCapacity(c), violations: t.zoneViolations(c), dispersion: measureDispersion(c, t, a.minZones),
 		slots: len(t) * replicas,
 	}
 	var err error
@@ -41,7 +41,7 @@ func (m algorithm) measureTable(before, after *placementState) (tableMetrics, er
 	s.gained = totalLoadIncrease(before, after)
 	s.minMoves = s.gained
 	if s.moves > s.gained {
-		s.minMoves, err = minimumMoves(before, after, m.minZones)
+		s.minMoves, err = minimumMoves(before, after, a.minZones)
 	}
 	return s, err
 }

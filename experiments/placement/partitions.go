@@ -82,8 +82,8 @@ func predictedUsableShare(nodes, partitions int) float64 {
 
 // usablePct returns the usable capacity of a random cluster with the given number of partitions, as a
 // percentage of its capacity with infinitely small partitions.
-func (g partitionSetting) usablePct(seed uint64, method string, partitions int) (float64, error) {
-	c := randomCluster(rand.New(rand.NewPCG(seed, uint64(g.nodes))), seed, g.nodes, g.zones)
+func (s partitionSetting) usablePct(seed uint64, method string, partitions int) (float64, error) {
+	c := randomCluster(rand.New(rand.NewPCG(seed, uint64(s.nodes))), seed, s.nodes, s.zones)
 	limit, err := capacityBound(c)
 	if err != nil {
 		return 0, err

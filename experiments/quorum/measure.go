@@ -60,17 +60,17 @@ func measureAll(p params) ([]result, error) {
 }
 
 // simulate measures the stale reads and latencies for the result's quorum sizes and jitter.
-func (c *result) simulate(p params) error {
-	w, err := newWorld(p, c.size, c.jitter)
+func (r *result) simulate(p params) error {
+	w, err := newWorld(p, r.size, r.jitter)
 	if err == nil {
 		defer w.sched.Stop()
-		err = w.runTrials(p.reads, c)
+		err = w.runTrials(p.reads, r)
 	}
 	if err == nil {
-		c.stale, err = countStaleReads(&w.history)
+		r.stale, err = countStaleReads(&w.history)
 	}
 	if err != nil {
-		return fmt.Errorf("cell W=%d, R=%d, jitter %v: %w", c.size.write, c.size.read, c.jitter, err)
+		return fmt.Errorf("cell W=%d, R=%d, jitter %v: %w", r.size.write, r.size.read, r.jitter, err)
 	}
 	return nil
 }

@@ -77,27 +77,27 @@ func newNode(s *sched.Sched, n *net.Net, name string, id rpc.Identity, routes ma
 }
 
 // applyWrite handles a write at a replica: it keeps the newer entry and reports whether that is e.
-func (x *node) applyWrite(e registerValue) *writeResponse {
-	if e.Stamp <= x.current.Stamp {
-		return &writeResponse{Vote: quorum.Superseded, Head: x.current.Stamp}
+func (n *node) applyWrite(e registerValue) *writeResponse {
+	if e.Stamp <= n.current.Stamp {
+		return &writeResponse{Vote: quorum.Superseded, Head: n.current.Stamp}
 	}
-	x.current = e
+	n.current = e
 	return &writeResponse{Vote: quorum.Newest}
 }
 
 // write stores v and returns once a write quorum has acknowledged it. The other replicas receive v in the
 // background.
-func (x *node) write(ctx context.Context, v check.ValueID) error {
-	stamp, err := x.clock.Now(ctx)
+func (n *node) write(ctx context.Context, v check.ValueID) error {
+	stamp, err := n.clock.Now(ctx)
 	if err != nil {
 		return err
 	}
 	e := registerValue{Stamp: stamp, Value: v}
-	round := quorum.StartRound(x.engine, x.view.Targets(), 0, time.Minute,
+	round := quorum.StartRound(n.engine, n.view.Targets(), 0, time.Minute,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
-			return methodWrite.Call(ctx, x.ep, to, &e)
+			return methodWrite.Call(ctx, n.ep, to, &e)
 		})
-	tally := quorum.NewTally(x.view, true)
+	tally := quorum.NewTally(n.view, true)
 	for {
 		reply, err := round.Next(ctx, 0)
 		if err != nil {
@@ -119,11 +119,11 @@ func (x *node) write(ctx context.Context, v check.ValueID) error {
 }
 
 // read queries all replicas and returns the newest value among the first responses that form a read quorum.
-func (x *node) read(ctx context.Context) (check.ValueID, error) {
-	set := x.view.ReadSet()
-	round := quorum.StartRound(x.engine, set.Nodes, 0, time.Minute,
+func (n *node) read(ctx context.Context) (check.ValueID, error) {
+	set := n.view.ReadSet()
+	round := quorum.StartRound(n.engine, set.Nodes, 0, time.Minute,
 		func(ctx context.Context, to rt.NodeID) (*registerValue, error) {
-			return methodRead.Call(ctx, x.ep, to, &empty{})
+			return methodRead.Call(ctx, n.ep, to, &empty{})
 		})
 	defer round.Close()
 	var newest registerValue

@@ -56,6 +56,6 @@ func measureAll(clients int, seeds uint64) (data, totals string, err error) {
 	return d.String(), sums.String(), nil
 }
 
-func (s requestCounts) plus(o requestCounts) requestCounts {
-	return requestCounts{s.reads + o.reads, s.stale + o.stale, s.failed + o.failed, s.writes + o.writes}
+func (c requestCounts) plus(o requestCounts) requestCounts {
+	return requestCounts{c.reads + o.reads, c.stale + o.stale, c.failed + o.failed, c.writes + o.writes}
 }

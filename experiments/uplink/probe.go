@@ -65,10 +65,10 @@ const (
 
 // startPing pings a host outside the homes from a node, so that only that node's uplink delays the ping. A ping
 // is a UDP packet, which the emulated network treats like ICMP. The host answers until ctx is done.
-func (b *testbed) startPing(ctx context.Context, from int) (*probe, error) {
-	target := b.internet
+func (t *testbed) startPing(ctx context.Context, from int) (*probe, error) {
+	target := t.internet
 	var echo *net.UDPConn
-	err := b.network.RunInNamespace(target.Name, func() (err error) {
+	err := t.network.RunInNamespace(target.Name, func() (err error) {
 		echo, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(target.Addr, 0)))
 		return err
 	})
@@ -87,7 +87,7 @@ func (b *testbed) startPing(ctx context.Context, from int) (*probe, error) {
 	}()
 	return startProbe(pingInterval, func(number uint64) error {
 		var c net.Conn
-		err := b.network.RunInNamespace(b.Nodes[from].Name, func() (err error) {
+		err := t.network.RunInNamespace(t.Nodes[from].Name, func() (err error) {
 			c, err = net.Dial("udp4", echo.LocalAddr().String())
 			return err
 		})

@@ -58,18 +58,18 @@ const (
 
 // measureUpload times one large PUT, and pings and small PUTs from the same zone during it. It counts the
 // zone's bytes until every node has a copy.
-func (b *testbed) measureUpload(ctx context.Context) (values, error) {
+func (t *testbed) measureUpload(ctx context.Context) (values, error) {
 	smallPut := func(number uint64) error {
-		_, err := b.put(ctx, fmt.Sprint("small/", number), newContent(smallSize))
+		_, err := t.put(ctx, fmt.Sprint("small/", number), newContent(smallSize))
 		return err
 	}
 	if err := errors.Join(smallPut(0), sleep(ctx, time.Second)); err != nil {
 		return nil, err
 	}
-	object := newContent(objectSize(b.mbit))
+	object := newContent(objectSize(t.mbit))
 	var measured values
-	sent, err := b.countSent(zones[:1], func() (err error) {
-		measured, err = b.timeUpload(ctx, object, smallPut)
+	sent, err := t.countSent(zones[:1], func() (err error) {
+		measured, err = t.timeUpload(ctx, object, smallPut)
 		return err
 	})
 	if err != nil {
@@ -80,32 +80,32 @@ func (b *testbed) measureUpload(ctx context.Context) (values, error) {
 }
 
 // timeUpload uploads the object while it runs the probes, and returns once the network is quiet.
-func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallPut func(uint64) error) (values, error) {
-	usageBefore, err := b.Usage()
+func (t *testbed) timeUpload(ctx context.Context, object content.Content, smallPut func(uint64) error) (values, error) {
+	usageBefore, err := t.Usage()
 	if err != nil {
 		return nil, err
 	}
 	began := time.Now()
-	ping, err := b.startPing(ctx, 0)
+	ping, err := t.startPing(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
 	puts := startProbe(smallPutInterval, smallPut)
-	took, err := b.put(ctx, "large", object)
-	usage, usageErr := b.Usage()
+	took, err := t.put(ctx, "large", object)
+	usage, usageErr := t.Usage()
 	pingMillis, pingErr := ping.finish()
 	putMillis, putErr := puts.finish()
 	if err := errors.Join(err, usageErr, pingErr, putErr); err != nil {
 		return nil, err
 	}
-	if err := b.awaitCopies(ctx, object.Size); err != nil {
+	if err := t.awaitCopies(ctx, object.Size); err != nil {
 		return nil, err
 	}
 	copied := time.Since(began)
-	if err := b.awaitQuiet(ctx); err != nil {
+	if err := t.awaitQuiet(ctx); err != nil {
 		return nil, err
 	}
-	bound := float64(8*object.Size) / float64(b.mbit*1_000_000)
+	bound := float64(8*object.Size) / float64(t.mbit*1_000_000)
 	return values{
 		putSeconds: took.Seconds(), putTime: took.Seconds() / bound, copiesTime: copied.Seconds() / bound,
 		uploadPing: pingMillis, smallPutLatency: putMillis, putCPU: (usage.CPU - usageBefore.CPU).Seconds(),
@@ -113,29 +113,29 @@ func (b *testbed) timeUpload(ctx context.Context, object content.Content, smallP
 }
 
 // measureSources times one PUT of real, compressible files, and measures the space that they take.
-func (b *testbed) measureSources(ctx context.Context) (values, error) {
-	archive, err := content.GoSources(ctx, int(objectSize(b.mbit)))
+func (t *testbed) measureSources(ctx context.Context) (values, error) {
+	archive, err := content.GoSources(ctx, int(objectSize(t.mbit)))
 	if err != nil {
 		return nil, err
 	}
-	if _, err := b.put(ctx, "small", newContent(smallSize)); err != nil {
+	if _, err := t.put(ctx, "small", newContent(smallSize)); err != nil {
 		return nil, err
 	}
 	if err := sleep(ctx, time.Second); err != nil {
 		return nil, err
 	}
-	empty, err := b.storedBytes()
+	empty, err := t.storedBytes()
 	if err != nil {
 		return nil, err
 	}
 
 	measured, size := values{}, int64(len(archive))
-	sent, err := b.countSent(zones[:1], func() error {
-		usageBefore, beforeErr := b.Usage()
-		took, err := b.putBody(ctx, "sources.tar", bytes.NewReader(archive), size)
-		usage, usageErr := b.Usage()
+	sent, err := t.countSent(zones[:1], func() error {
+		usageBefore, beforeErr := t.Usage()
+		took, err := t.putBody(ctx, "sources.tar", bytes.NewReader(archive), size)
+		usage, usageErr := t.Usage()
 		measured[sourcesSeconds], measured[sourcesCPU] = took.Seconds(), (usage.CPU - usageBefore.CPU).Seconds()
-		return errors.Join(beforeErr, err, usageErr, b.awaitQuiet(ctx))
+		return errors.Join(beforeErr, err, usageErr, t.awaitQuiet(ctx))
 	})
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (b *testbed) measureSources(ctx context.Context) (values, error) {
 	// The stored size is not known in advance, so a missing copy shows only as a difference between the nodes.
 	var stored int64
 	err = cluster.Poll(ctx, 250*time.Millisecond, func() error {
-		sizes, err := b.storedBytes()
+		sizes, err := t.storedBytes()
 		stored = 0
 		for i := range sizes {
 			sizes[i] -= empty[i]
@@ -160,23 +160,23 @@ func (b *testbed) measureSources(ctx context.Context) (values, error) {
 }
 
 // measureAgain counts the bytes of an upload whose content the bucket already holds.
-func (b *testbed) measureAgain(ctx context.Context) (values, error) {
-	object := newContent(objectSize(b.mbit))
-	if err := b.store(ctx, "first", object); err != nil {
+func (t *testbed) measureAgain(ctx context.Context) (values, error) {
+	object := newContent(objectSize(t.mbit))
+	if err := t.store(ctx, "first", object); err != nil {
 		return nil, err
 	}
-	sent, err := b.countSent(zones[:1], func() error { return b.store(ctx, "second", object) })
+	sent, err := t.countSent(zones[:1], func() error { return t.store(ctx, "second", object) })
 	return values{againBytes: sent / float64(object.Size)}, err
 }
 
 // measureRepair deletes the last node's blocks, and pings from both other zones from the first repaired
 // block to the last. It reports the worse of the two zones.
-func (b *testbed) measureRepair(ctx context.Context) (values, error) {
-	object := newContent(objectSize(b.mbit))
-	if err := b.store(ctx, "large", object); err != nil {
+func (t *testbed) measureRepair(ctx context.Context) (values, error) {
+	object := newContent(objectSize(t.mbit))
+	if err := t.store(ctx, "large", object); err != nil {
 		return nil, err
 	}
-	folder, err := b.loseBlocks(ctx, b.Nodes[2])
+	folder, err := t.loseBlocks(ctx, t.Nodes[2])
 	if err == nil {
 		err = awaitFiles(ctx, folder, 256<<10)
 	}
@@ -186,7 +186,7 @@ func (b *testbed) measureRepair(ctx context.Context) (values, error) {
 	var pings []*probe
 	for from := 0; from < 2 && err == nil; from++ {
 		var p *probe
-		if p, err = b.startPing(ctx, from); err == nil {
+		if p, err = t.startPing(ctx, from); err == nil {
 			pings = append(pings, p)
 		}
 	}
@@ -203,44 +203,44 @@ func (b *testbed) measureRepair(ctx context.Context) (values, error) {
 }
 
 // loseBlocks deletes a node's blocks and starts their repair. It returns the directory that receives them.
-func (b *testbed) loseBlocks(ctx context.Context, n *cluster.Node) (string, error) {
-	if b.system != garage {
+func (t *testbed) loseBlocks(ctx context.Context, n *cluster.Node) (string, error) {
+	if t.system != garage {
 		return n.DataDir + "-new-disk", n.ReplaceDisk(ctx, n.DataDir+"-new-disk")
 	}
-	prefixes, err := filepath.Glob(filepath.Join(b.blockFolder(n), "[0-9a-f][0-9a-f]"))
+	prefixes, err := filepath.Glob(filepath.Join(t.blockFolder(n), "[0-9a-f][0-9a-f]"))
 	for _, prefix := range prefixes {
 		err = errors.Join(err, os.RemoveAll(prefix))
 	}
 	if err == nil {
 		_, err = n.RunCommand(ctx, "repair", "--yes", "blocks")
 	}
-	return b.blockFolder(n), err
+	return t.blockFolder(n), err
 }
 
 // idleSettleTime is the pause between the last request and the idle measurement.
 const idleSettleTime = 20 * time.Second
 
 // measureIdle extrapolates the mean traffic of an idle node to a day.
-func (b *testbed) measureIdle(ctx context.Context) (values, error) {
-	if err := errors.Join(b.store(ctx, "object", newContent(4<<20)), sleep(ctx, idleSettleTime)); err != nil {
+func (t *testbed) measureIdle(ctx context.Context) (values, error) {
+	if err := errors.Join(t.store(ctx, "object", newContent(4<<20)), sleep(ctx, idleSettleTime)); err != nil {
 		return nil, err
 	}
-	sent, err := b.countSent(zones, func() error { return sleep(ctx, b.idle) })
-	return values{idleMegabytes: sent / 1e6 / float64(len(zones)) * 24 / b.idle.Hours()}, err
+	sent, err := t.countSent(zones, func() error { return sleep(ctx, t.idle) })
+	return values{idleMegabytes: sent / 1e6 / float64(len(zones)) * 24 / t.idle.Hours()}, err
 }
 
 const awsSize = 100_000_000
 
 // measureAWS uploads a file with the AWS CLI's default settings. It stops the CLI at its first retry.
-func (b *testbed) measureAWS(ctx context.Context) (values, error) {
-	file := filepath.Join(b.folder, "file")
+func (t *testbed) measureAWS(ctx context.Context) (values, error) {
+	file := filepath.Join(t.folder, "file")
 	if err := os.WriteFile(file, newContent(awsSize).Bytes(), 0o600); err != nil {
 		return nil, err
 	}
-	cmd := exec.CommandContext(ctx, "aws", "--debug", "--endpoint-url", "http://"+b.Nodes[0].S3,
+	cmd := exec.CommandContext(ctx, "aws", "--debug", "--endpoint-url", "http://"+t.Nodes[0].S3,
 		"s3", "cp", file, "s3://"+bucket+"/file")
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") }),
-		"AWS_ACCESS_KEY_ID="+b.Key.ID, "AWS_SECRET_ACCESS_KEY="+b.Key.Secret, "AWS_DEFAULT_REGION="+cluster.Region,
+		"AWS_ACCESS_KEY_ID="+t.Key.ID, "AWS_SECRET_ACCESS_KEY="+t.Key.Secret, "AWS_DEFAULT_REGION="+cluster.Region,
 		"AWS_CONFIG_FILE="+os.DevNull, "NO_PROXY=127.0.0.1", "no_proxy=127.0.0.1")
 	cmd.SysProcAttr = cluster.DieWithParent()
 	log, err := cmd.StderrPipe()
@@ -248,7 +248,7 @@ func (b *testbed) measureAWS(ctx context.Context) (values, error) {
 		return nil, err
 	}
 	began := time.Now()
-	if err := b.network.RunInNamespace(b.Nodes[0].Name, cmd.Start); err != nil {
+	if err := t.network.RunInNamespace(t.Nodes[0].Name, cmd.Start); err != nil {
 		return nil, fmt.Errorf("%w (apt-get install awscli)", err)
 	}
 	lines, last := bufio.NewScanner(log), ""

@@ -83,48 +83,48 @@ func (e *experiment) startTestbed(ctx context.Context, t trial, folder string) (
 	return b, b.client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
 }
 
-func (b *testbed) close() (err error) {
-	if b.Cluster != nil {
-		err = b.Close()
+func (t *testbed) close() (err error) {
+	if t.Cluster != nil {
+		err = t.Close()
 	}
-	return errors.Join(err, b.network.Shutdown())
+	return errors.Join(err, t.network.Shutdown())
 }
 
 func newContent(size int64) content.Content { return content.Content{ID: rand.Uint64(), Size: size} }
 
 // put uploads an object in a single request, and returns the time that this took.
-func (b *testbed) put(ctx context.Context, key string, c content.Content) (time.Duration, error) {
-	return b.putBody(ctx, key, c.Reader(), c.Size)
+func (t *testbed) put(ctx context.Context, key string, c content.Content) (time.Duration, error) {
+	return t.putBody(ctx, key, c.Reader(), c.Size)
 }
 
-func (b *testbed) putBody(ctx context.Context, key string, body io.Reader, size int64) (time.Duration, error) {
+func (t *testbed) putBody(ctx context.Context, key string, body io.Reader, size int64) (time.Duration, error) {
 	began := time.Now()
-	_, err := b.client.PutObject(ctx, bucket, key, body, size, "", "",
+	_, err := t.client.PutObject(ctx, bucket, key, body, size, "", "",
 		minio.PutObjectOptions{DisableContentSha256: true})
 	return time.Since(began), err
 }
 
 // store uploads an object, and waits until all nodes have it and the network is quiet.
-func (b *testbed) store(ctx context.Context, key string, c content.Content) error {
-	if _, err := b.put(ctx, key, c); err != nil {
+func (t *testbed) store(ctx context.Context, key string, c content.Content) error {
+	if _, err := t.put(ctx, key, c); err != nil {
 		return err
 	}
-	if err := b.awaitCopies(ctx, c.Size); err != nil {
+	if err := t.awaitCopies(ctx, c.Size); err != nil {
 		return err
 	}
-	return b.awaitQuiet(ctx)
+	return t.awaitQuiet(ctx)
 }
 
 // countSent returns the bytes that the given zones send during f, with all headers and retransmissions.
-func (b *testbed) countSent(zones []string, f func() error) (sent float64, err error) {
-	start, err := b.network.Stats(false)
+func (t *testbed) countSent(zones []string, f func() error) (sent float64, err error) {
+	start, err := t.network.Stats(false)
 	if err != nil {
 		return 0, err
 	}
 	if err := f(); err != nil {
 		return 0, err
 	}
-	end, err := b.network.Stats(false)
+	end, err := t.network.Stats(false)
 	for _, zone := range zones {
 		sent += float64(end.Zones[zone].Sent - start.Zones[zone].Sent)
 	}
@@ -132,8 +132,8 @@ func (b *testbed) countSent(zones []string, f func() error) (sent float64, err e
 }
 
 // blockFolder returns the directory in which a node stores its blocks.
-func (b *testbed) blockFolder(n *cluster.Node) string {
-	switch b.system {
+func (t *testbed) blockFolder(n *cluster.Node) string {
+	switch t.system {
 	case garage:
 		return filepath.Join(n.DataDir, "data")
 	case minIO:
@@ -143,12 +143,12 @@ func (b *testbed) blockFolder(n *cluster.Node) string {
 }
 
 // awaitCopies waits until every node stores its share of size bytes of incompressible content.
-func (b *testbed) awaitCopies(ctx context.Context, size int64) error {
-	if b.system == minIO {
+func (t *testbed) awaitCopies(ctx context.Context, size int64) error {
+	if t.system == minIO {
 		size /= 2 // a fragment of the code 2+1
 	}
-	for _, n := range b.Nodes {
-		if err := awaitFiles(ctx, b.blockFolder(n), size); err != nil {
+	for _, n := range t.Nodes {
+		if err := awaitFiles(ctx, t.blockFolder(n), size); err != nil {
 			return err
 		}
 	}
@@ -156,10 +156,10 @@ func (b *testbed) awaitCopies(ctx context.Context, size int64) error {
 }
 
 // storedBytes returns the total size of the block files of each node.
-func (b *testbed) storedBytes() ([]int64, error) {
-	sizes, errs := make([]int64, len(b.Nodes)), make([]error, len(b.Nodes))
-	for i, n := range b.Nodes {
-		sizes[i], errs[i] = sumFileSizes(b.blockFolder(n))
+func (t *testbed) storedBytes() ([]int64, error) {
+	sizes, errs := make([]int64, len(t.Nodes)), make([]error, len(t.Nodes))
+	for i, n := range t.Nodes {
+		sizes[i], errs[i] = sumFileSizes(t.blockFolder(n))
 	}
 	return sizes, errors.Join(errs...)
 }
@@ -196,9 +196,9 @@ const (
 )
 
 // awaitQuiet waits until the network is quiet, so that deferred and redundant transfers are counted.
-func (b *testbed) awaitQuiet(ctx context.Context) error {
+func (t *testbed) awaitQuiet(ctx context.Context) error {
 	for {
-		sent, err := b.countSent(zones, func() error { return sleep(ctx, quietInterval) })
+		sent, err := t.countSent(zones, func() error { return sleep(ctx, quietInterval) })
 		if err != nil || sent < quietBytes {
 			return err
 		}

@@ -34,8 +34,8 @@ type namespace struct {
 	tun  int      // file descriptor of the device
 }
 
-func (s *namespace) close() error {
-	return errors.Join(unix.Close(s.tun), s.file.Close())
+func (n *namespace) close() error {
+	return errors.Join(unix.Close(n.tun), n.file.Close())
 }
 
 // runInNamespace runs f on a thread in the namespace ns, or in a new namespace if ns is nil.
@@ -69,8 +69,8 @@ func runInNamespace(ns *os.File, f func() error) error {
 }
 
 // setSysctls applies kernel settings inside the namespace.
-func (s *namespace) setSysctls(sysctl map[string]string) error {
-	return runInNamespace(s.file, func() error {
+func (n *namespace) setSysctls(sysctl map[string]string) error {
+	return runInNamespace(n.file, func() error {
 		for name, value := range sysctl {
 			path := "/proc/sys/" + strings.ReplaceAll(name, ".", "/")
 			if err := os.WriteFile(path, []byte(value), 0); err != nil {

@@ -36,23 +36,23 @@ type DelayHistogram struct {
 	Max   time.Duration
 }
 
-func (e *DelayHistogram) add(d time.Duration) {
+func (h *DelayHistogram) add(d time.Duration) {
 	d = max(d, 0)
-	e.Count[min(int(d/bucketWidth), len(e.Count)-1)]++
-	e.Total++
-	e.Max = max(e.Max, d)
+	h.Count[min(int(d/bucketWidth), len(h.Count)-1)]++
+	h.Total++
+	h.Max = max(h.Max, d)
 }
 
 // Quantile returns the given quantile of the timing errors, in thousandths, rounded up to a bucket boundary.
 // The result is at most Max, and 0 if there were no packets.
-func (e *DelayHistogram) Quantile(perMille int64) time.Duration {
-	need := (e.Total*perMille + 999) / 1000
-	for i, n := range e.Count {
-		if need -= n; need <= 0 && i < len(e.Count)-1 && e.Total > 0 {
-			return min(time.Duration(i+1)*bucketWidth, e.Max)
+func (h *DelayHistogram) Quantile(perMille int64) time.Duration {
+	need := (h.Total*perMille + 999) / 1000
+	for i, n := range h.Count {
+		if need -= n; need <= 0 && i < len(h.Count)-1 && h.Total > 0 {
+			return min(time.Duration(i+1)*bucketWidth, h.Max)
 		}
 	}
-	return e.Max
+	return h.Max
 }
 
 // String returns the counters as readable text, over several lines.

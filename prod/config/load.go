@@ -51,16 +51,16 @@ type ValidationError struct {
 }
 
 // Error returns the origin and the message.
-func (f ValidationError) Error() string { return f.Origin + ": " + f.Message }
+func (e ValidationError) Error() string { return e.Origin + ": " + e.Message }
 
 // ValidationErrors lists all problems in a configuration, in the order of the sources.
 type ValidationErrors []ValidationError
 
 // Error returns one line per problem.
-func (f ValidationErrors) Error() string {
-	lines := make([]string, len(f))
-	for i := range f {
-		lines[i] = f[i].Error()
+func (e ValidationErrors) Error() string {
+	lines := make([]string, len(e))
+	for i := range e {
+		lines[i] = e[i].Error()
 	}
 	return strings.Join(lines, "\n")
 }

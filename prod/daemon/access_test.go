@@ -19,15 +19,15 @@ import (
 )
 
 // createToken creates an admin token through a client, and returns a client that uses the token.
-func (h signInFixture) createToken(t *testing.T, c route.Client, name, scope string) bearerClient {
+func (f signInFixture) createToken(t *testing.T, c route.Client, name, scope string) bearerClient {
 	t.Helper()
 	token := callExpecting(t, 200, c, admin.CreateToken, accessapi.CreateTokenRequest{Name: name, Scope: scope})
-	return bearerClient{http.DefaultClient, h.consoleURLs().URL, token.Secret}
+	return bearerClient{http.DefaultClient, f.consoleURLs().URL, token.Secret}
 }
 
-func (h signInFixture) changeIdentity(t *testing.T, id string, change peopleapi.IdentityChange) {
+func (f signInFixture) changeIdentity(t *testing.T, id string, change peopleapi.IdentityChange) {
 	t.Helper()
-	callExpecting(t, 200, h.operator, admin.UpdateIdentity.For(id), change)
+	callExpecting(t, 200, f.operator, admin.UpdateIdentity.For(id), change)
 }
 
 func TestTokensEndWithTheirPerson(t *testing.T) {

@@ -35,61 +35,61 @@ type diskSnapshot string
 // ENCRYPTION is rebuilt from the disk's own DISK file, so that a key rotation has no further copy to update.
 var nodeFileNames = []string{formatName, keyName, diskName, disksName, versionName, configName}
 
-func (p diskSnapshot) storePath() string { return diskfs.SnapshotPath(string(p)) }
-func (p diskSnapshot) tempPath() string  { return p.storePath() + ".tmp" }
-func (p diskSnapshot) valueDir() string  { return p.storePath() + bolt.ValueDirSuffix }
-func (p diskSnapshot) dir() string       { return filepath.Dir(p.storePath()) }
-func (p diskSnapshot) nodeDir() string   { return filepath.Join(p.dir(), "node") }
-func (p diskSnapshot) ownerPath() string { return filepath.Join(p.dir(), "OWNER") }
+func (ds diskSnapshot) storePath() string { return diskfs.SnapshotPath(string(ds)) }
+func (ds diskSnapshot) tempPath() string  { return ds.storePath() + ".tmp" }
+func (ds diskSnapshot) valueDir() string  { return ds.storePath() + bolt.ValueDirSuffix }
+func (ds diskSnapshot) dir() string       { return filepath.Dir(ds.storePath()) }
+func (ds diskSnapshot) nodeDir() string   { return filepath.Join(ds.dir(), "node") }
+func (ds diskSnapshot) ownerPath() string { return filepath.Join(ds.dir(), "OWNER") }
 
 // valuePath returns the path for the copy of one of the store's value files.
-func (p diskSnapshot) valuePath(original string) string {
-	return filepath.Join(p.valueDir(), filepath.Base(original))
+func (ds diskSnapshot) valuePath(original string) string {
+	return filepath.Join(ds.valueDir(), filepath.Base(original))
 }
 
 // exists reports whether the disk has a complete snapshot.
-func (p diskSnapshot) exists() bool {
-	_, err := os.Stat(p.storePath())
+func (ds diskSnapshot) exists() bool {
+	_, err := os.Stat(ds.storePath())
 	return err == nil
 }
 
 // isForeign reports whether the disk has a snapshot of another node or cluster. After the loss of its metadata store,
 // a machine may well restart with an empty one, and must not then destroy the snapshot that was kept for this case.
 // Later versions may append lines to the OWNER file.
-func (p diskSnapshot) isForeign(owner string) bool {
-	raw, _ := os.ReadFile(p.ownerPath()) // if in doubt, the snapshot is kept
-	return p.exists() && !strings.HasPrefix(string(raw), owner)
+func (ds diskSnapshot) isForeign(owner string) bool {
+	raw, _ := os.ReadFile(ds.ownerPath()) // if in doubt, the snapshot is kept
+	return ds.exists() && !strings.HasPrefix(string(raw), owner)
 }
 
 // wasWrittenBy reports whether the OWNER file names the given node.
-func (p diskSnapshot) wasWrittenBy(node rt.NodeID) bool {
-	raw, _ := os.ReadFile(p.ownerPath())
+func (ds diskSnapshot) wasWrittenBy(node rt.NodeID) bool {
+	raw, _ := os.ReadFile(ds.ownerPath())
 	return strings.Contains(string(raw), "\nnode "+node.String()+"\n")
 }
 
-func (p diskSnapshot) foreignError() error {
+func (ds diskSnapshot) foreignError() error {
 	return fmt.Errorf("%w: %s is from an earlier data directory, and may be the only copy of its metadata: restore "+
-		"it (see \"Lost data directory\" in docs/how-to/recover.md), or delete it", diskfs.ErrWrongDisk, p.dir())
+		"it (see \"Lost data directory\" in docs/how-to/recover.md), or delete it", diskfs.ErrWrongDisk, ds.dir())
 }
 
 // untilDue returns the rest of diskSnapshotInterval since the last attempt. It is the schedule's only use of the wall
 // clock. A date in the future is reset, or else a node that restarts daily would wait until that date.
-func (p diskSnapshot) untilDue() time.Duration {
-	info, err := os.Stat(p.ownerPath())
+func (ds diskSnapshot) untilDue() time.Duration {
+	info, err := os.Stat(ds.ownerPath())
 	if err != nil {
 		return 0
 	}
 	age := time.Since(info.ModTime())
 	if age < 0 {
-		_ = os.Chtimes(p.ownerPath(), time.Time{}, time.Now()) // the next start tries again
+		_ = os.Chtimes(ds.ownerPath(), time.Time{}, time.Now()) // the next start tries again
 	}
 	return diskSnapshotInterval - min(max(age, 0), diskSnapshotInterval)
 }
 
 // size returns the size of the snapshot and of the remains of an interrupted attempt, in bytes.
-func (p diskSnapshot) size() (bytes int64) {
-	paths, _ := p.listValueFiles()
-	for _, path := range append(paths, p.storePath(), p.tempPath()) {
+func (ds diskSnapshot) size() (bytes int64) {
+	paths, _ := ds.listValueFiles()
+	for _, path := range append(paths, ds.storePath(), ds.tempPath()) {
 		if info, err := os.Stat(path); err == nil {
 			bytes += info.Size()
 		}
@@ -99,26 +99,26 @@ func (p diskSnapshot) size() (bytes int64) {
 
 // removeContent deletes the snapshot, but neither the OWNER file, which keeps the schedule, nor the files of other
 // programs.
-func (p diskSnapshot) removeContent() error {
-	if _, err := os.Lstat(p.dir()); errors.Is(err, os.ErrNotExist) {
+func (ds diskSnapshot) removeContent() error {
+	if _, err := os.Lstat(ds.dir()); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := errors.Join(os.RemoveAll(p.storePath()), durable.SyncDir(p.dir())); err != nil {
+	if err := errors.Join(os.RemoveAll(ds.storePath()), durable.SyncDir(ds.dir())); err != nil {
 		return err
 	}
-	paths, err := p.listValueFiles()
+	paths, err := ds.listValueFiles()
 	for _, name := range nodeFileNames {
-		paths = append(paths, filepath.Join(p.nodeDir(), name), filepath.Join(p.nodeDir(), name+".tmp"))
+		paths = append(paths, filepath.Join(ds.nodeDir(), name), filepath.Join(ds.nodeDir(), name+".tmp"))
 	}
-	return errors.Join(err, removeOwnEntries(append(paths, p.tempPath(), p.valueDir(), p.nodeDir())...),
-		durable.SyncDir(p.dir()))
+	return errors.Join(err, removeOwnEntries(append(paths, ds.tempPath(), ds.valueDir(), ds.nodeDir())...),
+		durable.SyncDir(ds.dir()))
 }
 
 // valueFileName matches the copy of a value file, and the remains of an interrupted one.
 var valueFileName = regexp.MustCompile(`^[0-9a-f]{16}(\.tmp)?$`)
 
-func (p diskSnapshot) listValueFiles() ([]string, error) {
-	paths, err := listDirPaths(p.valueDir())
+func (ds diskSnapshot) listValueFiles() ([]string, error) {
+	paths, err := listDirPaths(ds.valueDir())
 	return slices.DeleteFunc(paths, func(s string) bool { return !valueFileName.MatchString(filepath.Base(s)) }), err
 }
 
@@ -132,22 +132,22 @@ func removeOwnEntries(paths ...string) (err error) {
 	return err
 }
 
-func (p diskSnapshot) remove() error {
-	if err := p.removeContent(); err != nil {
+func (ds diskSnapshot) remove() error {
+	if err := ds.removeContent(); err != nil {
 		return err
 	}
-	return removeOwnEntries(p.ownerPath(), p.ownerPath()+".tmp", p.dir())
+	return removeOwnEntries(ds.ownerPath(), ds.ownerPath()+".tmp", ds.dir())
 }
 
 // saveNodeFiles copies those of nodeFileNames that have changed. They may be newer than the snapshot, and should be:
 // a restore has to know the disks that were added since.
-func (p diskSnapshot) saveNodeFiles(from *dataDir) error {
+func (ds diskSnapshot) saveNodeFiles(from *dataDir) error {
 	for _, name := range nodeFileNames {
 		content, err := os.ReadFile(from.filePath(name))
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}
-		to := filepath.Join(p.nodeDir(), name)
+		to := filepath.Join(ds.nodeDir(), name)
 		if old, _ := os.ReadFile(to); err == nil && !bytes.Equal(old, content) {
 			err = writeDurable(to, string(content))
 		}
@@ -160,10 +160,10 @@ func (p diskSnapshot) saveNodeFiles(from *dataDir) error {
 
 // rebuildDataDir creates a data directory, or completes one of the same node, with everything but the metadata store
 // and the configuration. It overwrites nothing, and can be repeated after a crash.
-func (p diskSnapshot) rebuildDataDir(path string) error {
-	_, savedErr := formatfile.ReadKind(p.nodeDir())
-	savedKey, keyErr := os.ReadFile(filepath.Join(p.nodeDir(), keyName))
-	wrapped, diskErr := diskfs.ReadWrappedKey(string(p))
+func (ds diskSnapshot) rebuildDataDir(path string) error {
+	_, savedErr := formatfile.ReadKind(ds.nodeDir())
+	savedKey, keyErr := os.ReadFile(filepath.Join(ds.nodeDir(), keyName))
+	wrapped, diskErr := diskfs.ReadWrappedKey(string(ds))
 	kind, err := formatfile.ReadKind(path)
 	if err = errors.Join(err, savedErr, keyErr, diskErr); err == nil && kind == "" {
 		err = checkNoUnrelatedFiles(path)
@@ -192,7 +192,7 @@ func (p diskSnapshot) rebuildDataDir(path string) error {
 		return errors.Is(err, os.ErrNotExist)
 	}
 	for _, name := range nodeFileNames {
-		content, err := os.ReadFile(filepath.Join(p.nodeDir(), name))
+		content, err := os.ReadFile(filepath.Join(ds.nodeDir(), name))
 		if err == nil && name != configName && lacks(name) {
 			err = writeDurable(f.filePath(name), string(content))
 		}

@@ -105,16 +105,16 @@ func startHousehold(t *testing.T) signInFixture {
 }
 
 // signIn signs a person in, and expects the given status.
-func (h signInFixture) signIn(t *testing.T, status int, subject, name string, groups ...any) bearerClient {
+func (f signInFixture) signIn(t *testing.T, status int, subject, name string, groups ...any) bearerClient {
 	t.Helper()
-	return h.signInWithClaims(t, status, map[string]any{"sub": subject, "preferred_username": name, "groups": groups})
+	return f.signInWithClaims(t, status, map[string]any{"sub": subject, "preferred_username": name, "groups": groups})
 }
 
-func (h signInFixture) signInWithClaims(t *testing.T, status int, claims map[string]any) bearerClient {
+func (f signInFixture) signInWithClaims(t *testing.T, status int, claims map[string]any) bearerClient {
 	t.Helper()
-	c, verifier := bearerClient{http.DefaultClient, h.consoleURLs().URL, ""}, strings.Repeat("v", 43)
+	c, verifier := bearerClient{http.DefaultClient, f.consoleURLs().URL, ""}, strings.Repeat("v", 43)
 	start := callExpecting(t, 200, c, admin.StartLogin, peopleapi.StartLoginRequest{Verifier: verifier})
-	code := h.provider.Authorize(start.URL, claims)
+	code := f.provider.Authorize(start.URL, claims)
 	c.bearer = callExpecting(t, status, c, admin.FinishLogin, peopleapi.FinishLoginRequest{Code: code,
 		Verifier: verifier}).Secret
 	return c

@@ -43,8 +43,8 @@ func (c *Config) drawAddressChange(r *rand.Rand) {
 
 // checkAddressChange runs the plan's AddressChange on a healthy, idle cluster. A wrong address must connect nothing.
 // The right one must bring back the whole cluster with all its data, and must not be needed again after a restart.
-func (r *simulation) checkAddressChange() error {
-	change, machines := r.plan.Config.AddressChange, r.w.Machines
+func (sim *simulation) checkAddressChange() error {
+	change, machines := sim.plan.Config.AddressChange, sim.w.Machines
 	if change == "" {
 		return nil
 	}
@@ -52,81 +52,82 @@ func (r *simulation) checkAddressChange() error {
 	for i, m := range machines {
 		switch change {
 		case FreshAddresses:
-			addrs = append(addrs, "moved-"+r.w.Net.Addr(m.Name))
+			addrs = append(addrs, "moved-"+sim.w.Net.Addr(m.Name))
 		case RotatedAddresses:
-			addrs = append(addrs, r.w.Net.Addr(machines[(i+1)%len(machines)].Name))
+			addrs = append(addrs, sim.w.Net.Addr(machines[(i+1)%len(machines)].Name))
 		default:
 			return fmt.Errorf("unknown address change %q", change)
 		}
 	}
-	if err := r.restartAllAt(addrs); err != nil {
+	if err := sim.restartAllAt(addrs); err != nil {
 		return err
 	}
 
-	hasOpenPort := func(m *world.Machine) bool { return !r.plan.Config.allBehindNAT([]string{m.Name}) }
+	hasOpenPort := func(m *world.Machine) bool { return !sim.plan.Config.allBehindNAT([]string{m.Name}) }
 	hub := slices.IndexFunc(machines, hasOpenPort)
-	err := r.w.Do(phaseTimeout, func(ctx context.Context) error {
+	err := sim.w.Do(phaseTimeout, func(ctx context.Context) error {
 		for i, m := range machines {
 			if i == hub {
 				continue
 			}
-			if err := r.connectToHub(ctx, m, machines[hub]); err != nil {
+			if err := sim.connectToHub(ctx, m, machines[hub]); err != nil {
 				return fmt.Errorf("connect %s to %s: %w", m.Name, machines[hub].Name, err)
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		err = r.w.Sched.Run(reconnectTime)
+		err = sim.w.Sched.Run(reconnectTime)
 	}
 	if err == nil {
-		err = r.restartAllAt(addrs)
+		err = sim.restartAllAt(addrs)
 	}
 	if err != nil {
 		return err
 	}
 
-	r.w.Env.Sometimes("a cluster reconnected at new addresses", true)
-	return r.w.Do(phaseTimeout, func(context.Context) error {
+	sim.w.Env.Sometimes("a cluster reconnected at new addresses", true)
+	return sim.w.Do(phaseTimeout, func(context.Context) error {
 		if i := slices.IndexFunc(machines, func(m *world.Machine) bool { return !m.HoldsLease() }); i >= 0 {
 			return fmt.Errorf("%s has not found the other nodes", machines[i].Name)
 		}
-		since, _ := workload.ReadBackAll(r.clientConfig())
-		r.Violations = slices.Concat(r.Violations, check.Durable(r.History, since), check.OpsSucceed(r.History, since))
+		since, _ := workload.ReadBackAll(sim.clientConfig())
+		sim.Violations = slices.Concat(sim.Violations, check.Durable(sim.History, since),
+			check.OpsSucceed(sim.History, since))
 		return nil
 	})
 }
 
 // restartAllAt stops all nodes, starts each at the address with its index, and gives them time to connect.
-func (r *simulation) restartAllAt(addrs []string) error {
-	for _, m := range r.w.Machines {
-		r.w.Kill(m)
+func (sim *simulation) restartAllAt(addrs []string) error {
+	for _, m := range sim.w.Machines {
+		sim.w.Kill(m)
 	}
-	if err := r.w.Sched.Run(time.Second); err != nil {
+	if err := sim.w.Sched.Run(time.Second); err != nil {
 		return err
 	}
-	for i, m := range r.w.Machines {
-		r.w.Net.SetAddr(m.Name, addrs[i])
+	for i, m := range sim.w.Machines {
+		sim.w.Net.SetAddr(m.Name, addrs[i])
 	}
-	for _, m := range r.w.Machines {
-		r.w.BootIfDown(m)
+	for _, m := range sim.w.Machines {
+		sim.w.BootIfDown(m)
 	}
-	return r.w.Sched.Run(reconnectTime)
+	return sim.w.Sched.Run(reconnectTime)
 }
 
 // connectToHub gives m the address of hub, after first giving it its own by mistake.
-func (r *simulation) connectToHub(ctx context.Context, m, hub *world.Machine) error {
-	return r.w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) (err error) {
+func (sim *simulation) connectToHub(ctx context.Context, m, hub *world.Machine) error {
+	return sim.w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) (err error) {
 		// Any node that has connected before may already have told m where the hub is.
-		if addr, _ := c.MemberAddr(hub.ID); addr != r.w.Net.Addr(hub.Name) {
-			if _, err := c.ConnectAt(ctx, hub.ID, r.w.Net.Addr(m.Name)); err == nil {
-				if addr, _ = c.MemberAddr(hub.ID); addr != r.w.Net.Addr(hub.Name) {
+		if addr, _ := c.MemberAddr(hub.ID); addr != sim.w.Net.Addr(hub.Name) {
+			if _, err := c.ConnectAt(ctx, hub.ID, sim.w.Net.Addr(m.Name)); err == nil {
+				if addr, _ = c.MemberAddr(hub.ID); addr != sim.w.Net.Addr(hub.Name) {
 					return errors.New("another node was accepted as the hub")
 				}
 			}
 		}
 		for range connectAttempts {
-			if _, err = c.ConnectAt(ctx, hub.ID, r.w.Net.Addr(hub.Name)); err == nil {
+			if _, err = c.ConnectAt(ctx, hub.ID, sim.w.Net.Addr(hub.Name)); err == nil {
 				break
 			}
 		}

@@ -34,44 +34,44 @@ func NewSummary() *Summary {
 }
 
 // Add includes the result of one run in the summary.
-func (t *Summary) Add(r *Result) {
-	t.Seeds++
-	t.Mail, t.Topic = r.Plan.Config.Mail, r.Plan.Config.Topic
+func (s *Summary) Add(r *Result) {
+	s.Seeds++
+	s.Mail, s.Topic = r.Plan.Config.Mail, r.Plan.Config.Topic
 	if len(r.Plan.Config.Homes) > 0 {
-		t.Homes++
+		s.Homes++
 	}
 	if r.Plan.Config.hasNAT() {
-		t.NAT++
+		s.NAT++
 	}
 	if r.Plan.isCalm() {
-		t.Calm++
+		s.Calm++
 	}
-	t.Ops += r.Ops
-	t.Virtual += r.Virtual
-	t.Unknown += r.Unknown
-	t.Hashes[r.Hash] = true
-	t.reachedBy[r.Seed] = r.reachedGoals()
+	s.Ops += r.Ops
+	s.Virtual += r.Virtual
+	s.Unknown += r.Unknown
+	s.Hashes[r.Hash] = true
+	s.reachedBy[r.Seed] = r.reachedGoals()
 	for k, n := range r.Faults {
-		t.Faults[k] += n
+		s.Faults[k] += n
 	}
 	for name := range r.Sometimes {
-		t.Sometimes[name]++
+		s.Sometimes[name]++
 	}
 	if r.Failed() {
-		t.Failed = append(t.Failed, r.Seed)
+		s.Failed = append(s.Failed, r.Seed)
 	}
 }
 
 // String returns the summary on one line.
-func (t *Summary) String() string {
+func (s *Summary) String() string {
 	var faults []string
 	for _, f := range fault.Kinds() {
-		if n := t.Faults[f.Kind]; n > 0 {
+		if n := s.Faults[f.Kind]; n > 0 {
 			faults = append(faults, fmt.Sprintf("%d %s", n, f.Kind))
 		}
 	}
 	return fmt.Sprintf("%d seeds (%d on home connections, %d with NAT, %d without faults), %d operations, "+
 		"%.1f virtual hours, faults: %s; %d distinct hashes, %d keys left unknown by porcupine, %d failed",
-		t.Seeds, t.Homes, t.NAT, t.Calm, t.Ops, t.Virtual.Hours(), strings.Join(faults, ", "),
-		len(t.Hashes), t.Unknown, len(t.Failed))
+		s.Seeds, s.Homes, s.NAT, s.Calm, s.Ops, s.Virtual.Hours(), strings.Join(faults, ", "),
+		len(s.Hashes), s.Unknown, len(s.Failed))
 }

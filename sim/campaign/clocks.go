@@ -59,9 +59,9 @@ func (p *Plan) drawWrongClocks(r *rand.Rand, span time.Duration, always bool) {
 
 // checkNoFutureStamps checks that no wrong clock has left a trace in the timestamps. A node's ceiling bounds all
 // that it has issued, in any of its runs.
-func (r *simulation) checkNoFutureStamps() error {
-	limit := hlc.At(r.w.Env.Wall()).Add(ceilingAheadMax)
-	for _, m := range r.w.Machines {
+func (sim *simulation) checkNoFutureStamps() error {
+	limit := hlc.At(sim.w.Env.Wall()).Add(ceilingAheadMax)
+	for _, m := range sim.w.Machines {
 		if m.Down() {
 			continue
 		}

@@ -11,23 +11,23 @@ import (
 const seedsPerGoal = 2
 
 // coverageGoals returns the rare states and fault kinds that a campaign must reach, named as in UnreachedGoals.
-func (t *Summary) coverageGoals() []string {
-	return (&Summary{Mail: t.Mail, Topic: t.Topic}).UnreachedGoals()
+func (s *Summary) coverageGoals() []string {
+	return (&Summary{Mail: s.Mail, Topic: s.Topic}).UnreachedGoals()
 }
 
 // CoveringSeeds returns a small sorted subset of the campaign's seeds that reaches each rare state and each kind of
 // fault twice, or as often as the whole campaign did if that is less. It is a greedy set cover.
-func (t *Summary) CoveringSeeds() (seeds []uint64) {
+func (s *Summary) CoveringSeeds() (seeds []uint64) {
 	need := map[string]int{}
-	for _, goal := range t.coverageGoals() {
+	for _, goal := range s.coverageGoals() {
 		need[goal] = seedsPerGoal
 	}
-	candidates := slices.Sorted(maps.Keys(t.reachedBy))
+	candidates := slices.Sorted(maps.Keys(s.reachedBy))
 	for {
 		best, bestGain := 0, 0
 		for i, seed := range candidates {
 			gain := 0
-			for _, goal := range t.reachedBy[seed] {
+			for _, goal := range s.reachedBy[seed] {
 				gain += min(need[goal], 1)
 			}
 			if gain > bestGain {
@@ -38,7 +38,7 @@ func (t *Summary) CoveringSeeds() (seeds []uint64) {
 			slices.Sort(seeds)
 			return seeds
 		}
-		for _, goal := range t.reachedBy[candidates[best]] {
+		for _, goal := range s.reachedBy[candidates[best]] {
 			need[goal] = max(need[goal]-1, 0)
 		}
 		seeds = append(seeds, candidates[best])

@@ -88,10 +88,10 @@ func (h *credentialHolder) claims(extra bool) map[string]any {
 }
 
 // issueAll stores the objects and the providers, and issues the plan's credentials through different nodes.
-func (r *simulation) issueAll(ctx context.Context, holders []*credentialHolder) error {
-	owner := r.w.S3Client(r.key, time.Minute)
+func (sim *simulation) issueAll(ctx context.Context, holders []*credentialHolder) error {
+	owner := sim.w.S3Client(sim.key, time.Minute)
 	for _, key := range []string{objectInside, objectOutside, objectForeign} {
-		err := r.retrySetup(ctx, func() error {
+		err := sim.retrySetup(ctx, func() error {
 			resp, body, err := owner.Fetch(0, wire.Request{Method: http.MethodPut, Target: "/" + bucketName + "/" + key,
 				Body: strings.NewReader("x"), Length: 1})
 			if err == nil && resp.Status != http.StatusOK {
@@ -103,8 +103,8 @@ func (r *simulation) issueAll(ctx context.Context, holders []*credentialHolder) 
 			return err
 		}
 	}
-	err := r.retrySetup(ctx, func() error {
-		return r.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
+	err := sim.retrySetup(ctx, func() error {
+		return sim.onStore(ctx, 0, func(ctx context.Context, s *bucket.Store) error {
 			return errors.Join(s.Identities().PutProvider(ctx, identity.Provider{Issuer: issuers[0], Name: "stays",
 				Audience: "sim"}),
 				s.Identities().PutProvider(ctx,
@@ -113,23 +113,23 @@ func (r *simulation) issueAll(ctx context.Context, holders []*credentialHolder) 
 					Trust: []identity.TrustRule{{Issuer: issuers[0], Claims: map[string]string{"extra": "true"}}}}))
 		})
 	})
-	err = errors.Join(err, r.w.Env.Sleep(ctx, propagationTime))
+	err = errors.Join(err, sim.w.Env.Sleep(ctx, propagationTime))
 	for i := 0; i < len(holders) && err == nil; i++ {
-		c := r.plan.Config.Credentials[i]
-		h := &credentialHolder{simulation: r, Credential: c, all: holders, name: fmt.Sprint("p", i),
-			rand:   rand.New(rand.NewPCG(r.plan.Seed, uint64(1000+i))),
-			client: r.w.S3Client(identity.Key{}, 3*time.Second)}
+		c := sim.plan.Config.Credentials[i]
+		h := &credentialHolder{simulation: sim, Credential: c, all: holders, name: fmt.Sprint("p", i),
+			rand:   rand.New(rand.NewPCG(sim.plan.Seed, uint64(1000+i))),
+			client: sim.w.S3Client(identity.Key{}, 3*time.Second)}
 		h.requests.Name = fmt.Sprintf("%s %+v", h.name, c)
 		h.steps.Name, holders[i] = "running request of "+h.requests.Name, h
-		err = r.retrySetup(ctx, func() error { return r.onStore(ctx, i%len(r.w.Machines), h.issue) })
+		err = sim.retrySetup(ctx, func() error { return sim.onStore(ctx, i%len(sim.w.Machines), h.issue) })
 	}
 	return err
 }
 
 // retrySetup repeats a step of the setup, which Buggify can make fail before any fault has begun.
-func (r *simulation) retrySetup(ctx context.Context, step func() error) (err error) {
+func (sim *simulation) retrySetup(ctx context.Context, step func() error) (err error) {
 	for range 20 {
-		if err = step(); err == nil || r.w.Env.Sleep(ctx, time.Second) != nil {
+		if err = step(); err == nil || sim.w.Env.Sleep(ctx, time.Second) != nil {
 			break
 		}
 	}

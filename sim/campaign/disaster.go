@@ -107,13 +107,13 @@ type disasterRun struct {
 var errRecoveryEnds = errors.New("the recovery cannot continue")
 
 // checkDisaster runs the plan's Disaster on a healthy, idle cluster.
-func (r *simulation) checkDisaster() error {
-	if !r.plan.Config.Disaster.isEnabled() {
+func (sim *simulation) checkDisaster() error {
+	if !sim.plan.Config.Disaster.isEnabled() {
 		return nil
 	}
-	d := &disasterRun{simulation: r, Disaster: r.plan.Config.Disaster, nextOpID: firstDisasterOpID,
-		random: rand.New(rand.NewPCG(r.plan.Seed, disasterOpsStream))}
-	for _, m := range r.w.Machines {
+	d := &disasterRun{simulation: sim, Disaster: sim.plan.Config.Disaster, nextOpID: firstDisasterOpID,
+		random: rand.New(rand.NewPCG(sim.plan.Seed, disasterOpsStream))}
+	for _, m := range sim.w.Machines {
 		if slices.Contains(d.Lost, m.Name) {
 			d.lost, d.lostIDs = append(d.lost, m), append(d.lostIDs, m.ID)
 		} else {
@@ -123,12 +123,12 @@ func (r *simulation) checkDisaster() error {
 	if len(d.lost) == 0 || len(d.survivors) == 0 {
 		return nil // shrinking has removed them
 	}
-	r.w.StopWatchingBlocks()
-	switch err := r.w.Do(2*phaseTimeout, d.run); {
+	sim.w.StopWatchingBlocks()
+	switch err := sim.w.Do(2*phaseTimeout, d.run); {
 	case errors.Is(err, errRecoveryEnds):
 		return nil
 	case err != nil:
-		return fmt.Errorf("after the loss of %v:%s\n%w", d.Lost, r.w.DescribeMigration(), err)
+		return fmt.Errorf("after the loss of %v:%s\n%w", d.Lost, sim.w.DescribeMigration(), err)
 	}
 	return d.awaitFullRedundancy()
 }

@@ -192,69 +192,69 @@ func (e *Erasure) applyTo(o *world.Options) {
 }
 
 // configureErasure starts the block watcher, and creates the archive bucket and the transition rule.
-func (r *simulation) configureErasure() (err error) {
-	if !r.plan.Config.Erasure.isEnabled() {
+func (sim *simulation) configureErasure() (err error) {
+	if !sim.plan.Config.Erasure.isEnabled() {
 		return nil
 	}
-	r.blocks = r.w.WatchBlocks()
-	if r.archiveKey, err = r.w.MakeBucket(archiveBucket); err != nil || !r.plan.Config.Erasure.Transition {
+	sim.blocks = sim.w.WatchBlocks()
+	if sim.archiveKey, err = sim.w.MakeBucket(archiveBucket); err != nil || !sim.plan.Config.Erasure.Transition {
 		return err
 	}
-	return r.w.Do(phaseTimeout, func(context.Context) error {
-		return workload.NewBucketInspector(r.clientConfig()).SetTransitionRule(transitionPrefix)
+	return sim.w.Do(phaseTimeout, func(context.Context) error {
+		return workload.NewBucketInspector(sim.clientConfig()).SetTransitionRule(transitionPrefix)
 	})
 }
 
 // archiveClientConfig returns the client configuration for the bucket of Plan.Archive.
-func (r *simulation) archiveClientConfig() workload.Config {
-	c := r.clientConfig()
-	c.Bucket, c.Key, c.Secret = archiveBucket, auth.KeyID(r.archiveKey.ID), auth.Secret(r.archiveKey.Secret)
-	c.History = &r.archive
+func (sim *simulation) archiveClientConfig() workload.Config {
+	c := sim.clientConfig()
+	c.Bucket, c.Key, c.Secret = archiveBucket, auth.KeyID(sim.archiveKey.ID), auth.Secret(sim.archiveKey.Secret)
+	c.History = &sim.archive
 	return c
 }
 
 // checkErasure checks the placement of all blocks, and then that the cluster survives the loss of a failure domain.
-func (r *simulation) checkErasure() error {
-	if r.blocks == nil {
+func (sim *simulation) checkErasure() error {
+	if sim.blocks == nil {
 		return nil
 	}
-	coded, err := r.awaitPlacement()
-	if err != nil || r.plan.Config.Disaster.isEnabled() {
+	coded, err := sim.awaitPlacement()
+	if err != nil || sim.plan.Config.Disaster.isEnabled() {
 		return err
 	}
-	if r.plan.Config.Erasure.Replacement.Lost != "" {
-		return r.checkReplacement()
+	if sim.plan.Config.Erasure.Replacement.Lost != "" {
+		return sim.checkReplacement()
 	}
-	r.w.Env.Sometimes("coded blocks were read without a failure domain", coded > 0)
-	return r.checkWithoutLastDomain()
+	sim.w.Env.Sometimes("coded blocks were read without a failure domain", coded > 0)
+	return sim.checkWithoutLastDomain()
 }
 
 // awaitPlacement checks that transitions, trims and repairs finish, so that every node holds exactly what the
 // layout assigns to it. It returns the number of blocks that are stored as fragments.
-func (r *simulation) awaitPlacement() (coded int, err error) {
+func (sim *simulation) awaitPlacement() (coded int, err error) {
 	// A reference that reaches a former replica after it has dropped the partition stays until the next sweep.
-	err = r.pollUntilCleanWithin(2*livenessLimit, func() (left []check.Violation, err error) {
-		left, coded = r.blocks.CheckPlacement()
-		unconverted, err := r.findUnconverted()
+	err = sim.pollUntilCleanWithin(2*livenessLimit, func() (left []check.Violation, err error) {
+		left, coded = sim.blocks.CheckPlacement()
+		unconverted, err := sim.findUnconverted()
 		return append(left, unconverted...), err
 	})
 	return coded, err
 }
 
 // findUnconverted returns a violation for each reference that the transition rule has yet to mark as coded.
-func (r *simulation) findUnconverted() (left []check.Violation, err error) {
-	if !r.plan.Config.Erasure.Transition || !r.w.Machines[0].Node.Blocks().CodeEnabled() {
+func (sim *simulation) findUnconverted() (left []check.Violation, err error) {
+	if !sim.plan.Config.Erasure.Transition || !sim.w.Machines[0].Node.Blocks().CodeEnabled() {
 		return nil, nil
 	}
 	var main bucket.BucketID
-	err = r.w.WithBucket(bucketName, func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
+	err = sim.w.WithBucket(bucketName, func(_ context.Context, _ *bucket.Store, b bucket.Bucket) error {
 		main = b.ID
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range r.w.Machines {
+	for _, m := range sim.w.Machines {
 		for from, more := []byte(nil), !m.Down(); more; more = from != nil {
 			var page []local.BlockRef
 			if page, from, err = m.Node.Blocks().Local.Index.ListReferences(from, 1000); err != nil {
@@ -275,32 +275,32 @@ func (r *simulation) findUnconverted() (left []check.Violation, err error) {
 // checkWithoutLastDomain cuts the power of the last zone, or of the last node if a zone has several replicas.
 // All writes through the other nodes must then succeed, and all objects must be readable. The last zone has the
 // fewest nodes, and is never the only one with an open port.
-func (r *simulation) checkWithoutLastDomain() error {
-	config := &r.plan.Config
+func (sim *simulation) checkWithoutLastDomain() error {
+	config := &sim.plan.Config
 	var survivors []int
-	for i, m := range r.w.Machines {
+	for i, m := range sim.w.Machines {
 		if config.Zones >= 3 && int(m.Zone[0]-'a') == config.Zones-1 || config.Zones < 3 && i == len(config.Nodes)-1 {
-			r.w.Crash(m)
+			sim.w.Crash(m)
 		} else {
 			survivors = append(survivors, i)
 		}
 	}
-	if err := r.w.Sched.Run(outageDetectionTime); err != nil {
+	if err := sim.w.Sched.Run(outageDetectionTime); err != nil {
 		return err
 	}
-	return r.checkAllServed(survivors)
+	return sim.checkAllServed(survivors)
 }
 
 // checkAllServed checks that all writes through the given nodes succeed, and that all objects are readable.
-func (r *simulation) checkAllServed(survivors []int) error {
-	main, archive := r.clientConfig(), r.archiveClientConfig()
+func (sim *simulation) checkAllServed(survivors []int) error {
+	main, archive := sim.clientConfig(), sim.archiveClientConfig()
 	main.Reachable, archive.Reachable = survivors, survivors
-	return r.w.Do(phaseTimeout, func(context.Context) error {
+	return sim.w.Do(phaseTimeout, func(context.Context) error {
 		workload.ReadBackAll(main)
-		workload.Run(main, newWorkloadPlan(withNewIDs(r.plan.Late)))
+		workload.Run(main, newWorkloadPlan(withNewIDs(sim.plan.Late)))
 		workload.ReadBackAll(main) // runPhases requires all of these operations to succeed
 		since, _ := workload.ReadBackAll(archive)
-		r.Violations = append(r.Violations, check.Durable(&r.archive, since)...)
+		sim.Violations = append(sim.Violations, check.Durable(&sim.archive, since)...)
 		return nil
 	})
 }

@@ -191,27 +191,28 @@ func (p *Plan) drawFocusedOps(r *rand.Rand, w workloadSet) {
 
 // checkSafetyOnly ends a run without waiting for the cluster to converge. It reads all data right after healing,
 // before anti-entropy can hide a write that too few replicas have stored. These reads may fail.
-func (r *simulation) checkSafetyOnly() error {
-	r.faults.HealAll()
-	if err := r.w.Sched.Run(restartTime); err != nil {
+func (sim *simulation) checkSafetyOnly() error {
+	sim.faults.HealAll()
+	if err := sim.w.Sched.Run(restartTime); err != nil {
 		return err
 	}
-	err := r.w.Do(phaseTimeout, func(context.Context) error {
-		g := rt.NewGroup(r.w.Env, r.w.Env.Background())
+	err := sim.w.Do(phaseTimeout, func(context.Context) error {
+		g := rt.NewGroup(sim.w.Env, sim.w.Env.Background())
 		readBack := func(enabled bool, read func()) {
 			if enabled {
 				g.Go("read back", func(context.Context) error { read(); return nil })
 			}
 		}
-		readBack(len(r.plan.Ops) > 0, func() { workload.ReadBackAll(r.clientConfig()) })
-		readBack(len(r.plan.Versions) > 0, func() { workload.ReadBackVersions(r.versionsClientConfig(), r.Versions) })
-		readBack(r.items != nil, func() { r.items.ReadBack() })
+		readBack(len(sim.plan.Ops) > 0, func() { workload.ReadBackAll(sim.clientConfig()) })
+		readBack(len(sim.plan.Versions) > 0,
+			func() { workload.ReadBackVersions(sim.versionsClientConfig(), sim.Versions) })
+		readBack(sim.items != nil, func() { sim.items.ReadBack() })
 		return g.Wait()
 	})
 	if err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
-	r.Violations = slices.Concat(r.Violations, check.VersionLifetimes(r.Versions, check.Never),
-		check.ObjectLocksHold(r.Versions, r.plan.medianClockErrorMax()))
-	return r.checkHistory()
+	sim.Violations = slices.Concat(sim.Violations, check.VersionLifetimes(sim.Versions, check.Never),
+		check.ObjectLocksHold(sim.Versions, sim.plan.medianClockErrorMax()))
+	return sim.checkHistory()
 }

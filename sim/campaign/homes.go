@@ -85,9 +85,9 @@ func (c *Config) hasNAT() bool {
 
 // survivorsCanConnect reports whether the nodes other than the victims can all talk to each other. Nodes in
 // different zones behind NAT need a relay with an open port.
-func (r *simulation) survivorsCanConnect() bool {
-	t := r.w.Net.Model().Topology()
-	survivors := r.plan.Config.nonVictimIndexes()
+func (sim *simulation) survivorsCanConnect() bool {
+	t := sim.w.Net.Model().Topology()
+	survivors := sim.plan.Config.nonVictimIndexes()
 	return slices.ContainsFunc(survivors, func(relay int) bool {
 		cannotDial := func(i int) bool { return !t.CanDial(t.Nodes[i].Name, t.Nodes[relay].Name) }
 		return !slices.ContainsFunc(survivors, cannotDial)
@@ -108,16 +108,16 @@ const missingCopyInterval = 250 * time.Millisecond
 
 // watchMissingCopies asks every node of a calm run for the missing and lost blocks that it would report to
 // "granary status", until the returned function is called. It records a violation for the first report.
-func (r *simulation) watchMissingCopies() (stop func()) {
-	stopped := !r.plan.isCalm()
-	for _, m := range r.w.Machines {
+func (sim *simulation) watchMissingCopies() (stop func()) {
+	stopped := !sim.plan.isCalm()
+	for _, m := range sim.w.Machines {
 		if stopped {
 			break
 		}
 		env, blocks, repairs := m.Env, m.Node.Blocks(), m.Node.BlockRepair()
 		env.Go("watch missing copies", func() {
 			for !stopped && env.Sleep(env.Background(), missingCopyInterval) == nil {
-				if r.reportMissingCopies(m, blocks, repairs) {
+				if sim.reportMissingCopies(m, blocks, repairs) {
 					return
 				}
 			}
@@ -126,32 +126,33 @@ func (r *simulation) watchMissingCopies() (stop func()) {
 	return func() { stopped = true }
 }
 
-func (r *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store, repairs *repair.Service) bool {
+func (sim *simulation) reportMissingCopies(m *world.Machine, blocks *block.Store, repairs *repair.Service) bool {
 	missing, _, err := blocks.Local.Index.Repairs.HasMissing(0, ^layout.Prefix(0))
 	lost, lostErr := repairs.CountUnavailable()
 	if err = errors.Join(err, lostErr); err != nil {
-		r.w.Sched.Fail(fmt.Errorf("missing blocks of %s: %w", m.Name, err))
+		sim.w.Sched.Fail(fmt.Errorf("missing blocks of %s: %w", m.Name, err))
 	}
 	if !missing && lost == 0 {
 		return false
 	}
-	r.Violations = append(r.Violations, check.Violation{Kind: check.FalseAlarm, Op: -1, By: -1,
-		Key:  "store of " + m.Name,
-		Text: fmt.Sprintf("reports missing blocks (%d of them lost) at %v, without any fault", lost, r.w.Sched.Now())})
+	sim.Violations = append(sim.Violations, check.Violation{Kind: check.FalseAlarm, Op: -1, By: -1,
+		Key: "store of " + m.Name,
+		Text: fmt.Sprintf("reports missing blocks (%d of them lost) at %v, without any fault", lost,
+			sim.w.Sched.Now())})
 	return true
 }
 
 // checkNoDuplicates records a violation if replicas received more blocks that they already had than hedged
 // writes explain, in a calm run. No two uploads of a plan have a block in common.
-func (r *simulation) checkNoDuplicates() {
-	if !r.plan.isCalm() {
+func (sim *simulation) checkNoDuplicates() {
+	if !sim.plan.isCalm() {
 		return
 	}
-	r.w.Env.Sometimes("a reference overtook its block without faults",
-		r.w.Sched.RareStateCounts()["resync left a block to its sender"] > 0)
-	duplicates, hedges := r.w.Sched.Counter("block_duplicates_total"), r.w.Sched.Counter("block_write_hedges_total")
+	sim.w.Env.Sometimes("a reference overtook its block without faults",
+		sim.w.Sched.RareStateCounts()["resync left a block to its sender"] > 0)
+	duplicates, hedges := sim.w.Sched.Counter("block_duplicates_total"), sim.w.Sched.Counter("block_write_hedges_total")
 	if duplicates > hedges {
-		r.Violations = append(r.Violations, check.Violation{Kind: check.DuplicateBlock, Op: -1, By: -1,
+		sim.Violations = append(sim.Violations, check.Violation{Kind: check.DuplicateBlock, Op: -1, By: -1,
 			Text: fmt.Sprintf("replicas received %v blocks twice, with %v hedged writes", duplicates, hedges)})
 	}
 }

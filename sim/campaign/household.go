@@ -77,48 +77,48 @@ type householdWorkload interface {
 }
 
 // runHousehold runs a plan of the household topic.
-func (r *simulation) runHousehold() (err error) {
-	c := &r.plan.Config
-	if r.key, err = r.w.MakeBucket(bucketName); err == nil && c.Household.Versioned {
-		err = r.w.SetVersioning(bucketName, bucket.Versioned)
+func (sim *simulation) runHousehold() (err error) {
+	c := &sim.plan.Config
+	if sim.key, err = sim.w.MakeBucket(bucketName); err == nil && c.Household.Versioned {
+		err = sim.w.SetVersioning(bucketName, bucket.Versioned)
 	}
 	if err != nil {
 		return fmt.Errorf("make the bucket: %w", err)
 	}
-	all := r.newHouseholdWorkloads()
+	all := sim.newHouseholdWorkloads()
 	runPhase := func(phase func(householdWorkload, context.Context) error) error {
-		return r.w.Do(phaseTimeout, func(ctx context.Context) error {
-			return rt.Each(ctx, r.w.Env, "household", len(all), len(all),
+		return sim.w.Do(phaseTimeout, func(ctx context.Context) error {
+			return rt.Each(ctx, sim.w.Env, "household", len(all), len(all),
 				func(ctx context.Context, i int) error { return phase(all[i], ctx) })
 		})
 	}
-	if err := errors.Join(runPhase(householdWorkload.prepare), r.w.Sched.Run(propagationTime)); err != nil {
+	if err := errors.Join(runPhase(householdWorkload.prepare), sim.w.Sched.Run(propagationTime)); err != nil {
 		return fmt.Errorf("prepare the household: %w", err)
 	}
 
-	r.startedAt, r.faults = r.w.Sched.Now(), r.w.InjectFaults(r.plan.Faults)
-	r.w.Sched.After(c.Span, r.faults.HealTemporary)
+	sim.startedAt, sim.faults = sim.w.Sched.Now(), sim.w.InjectFaults(sim.plan.Faults)
+	sim.w.Sched.After(c.Span, sim.faults.HealTemporary)
 	err = runPhase(householdWorkload.run)
-	if r.Faults = r.faults.Counts(); err != nil {
+	if sim.Faults = sim.faults.Counts(); err != nil {
 		return fmt.Errorf("workload: %w", err)
 	}
 
-	if err := errors.Join(r.healAll(), scrubAndSettle(r.w, r.settleDuration())); err != nil {
+	if err := errors.Join(sim.healAll(), scrubAndSettle(sim.w, sim.settleDuration())); err != nil {
 		return err
 	}
-	differ, err := r.awaitConvergence()
-	r.Violations = append(r.Violations, differ...)
-	return errors.Join(err, r.checkIntegrity(), runPhase(householdWorkload.verify))
+	differ, err := sim.awaitConvergence()
+	sim.Violations = append(sim.Violations, differ...)
+	return errors.Join(err, sim.checkIntegrity(), runPhase(householdWorkload.verify))
 }
 
-func (r *simulation) newHouseholdWorkloads() []householdWorkload {
-	named := func(name string) householdClient { return householdClient{r, name, r.w.Sched.Rand(name)} }
+func (sim *simulation) newHouseholdWorkloads() []householdWorkload {
+	named := func(name string) householdClient { return householdClient{sim, name, sim.w.Sched.Rand(name)} }
 	all := []householdWorkload{&guestUploads{householdClient: named("inbox")},
 		&repeatedMoves{householdClient: named("renamed")}}
-	for i := range r.plan.Config.Household.Accounts {
+	for i := range sim.plan.Config.Household.Accounts {
 		all = append(all, &account{householdClient: named(fmt.Sprint("person", i))})
 	}
-	for i := range r.plan.Config.Household.Folders {
+	for i := range sim.plan.Config.Household.Folders {
 		all = append(all, &racingMoves{named(fmt.Sprint("folder", i))})
 	}
 	return all

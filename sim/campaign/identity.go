@@ -63,88 +63,90 @@ func (p *Plan) drawIdentity(stream func(uint64) *rand.Rand) {
 }
 
 // runIdentity runs a plan of the identity topic.
-func (r *simulation) runIdentity() (err error) {
-	if r.key, err = r.w.MakeBucket(bucketName); err != nil {
+func (sim *simulation) runIdentity() (err error) {
+	if sim.key, err = sim.w.MakeBucket(bucketName); err != nil {
 		return fmt.Errorf("make the bucket: %w", err)
 	}
-	holders := make([]*credentialHolder, len(r.plan.Config.Credentials))
-	if err := r.w.Do(phaseTimeout, func(ctx context.Context) error { return r.issueAll(ctx, holders) }); err != nil {
+	holders := make([]*credentialHolder, len(sim.plan.Config.Credentials))
+	if err := sim.w.Do(phaseTimeout,
+		func(ctx context.Context) error { return sim.issueAll(ctx, holders) }); err != nil {
 		return fmt.Errorf("issue the credentials: %w", err)
 	}
-	if err := r.w.Sched.Run(propagationTime); err != nil {
+	if err := sim.w.Sched.Run(propagationTime); err != nil {
 		return err
 	}
-	restored := r.w.Sched.Rand("restored node").IntN(len(r.w.Machines))
-	image, keys := r.w.Machines[restored].Backup(), &churnedKeys{}
-	r.startedAt, r.faults = r.w.Sched.Now(), r.w.InjectFaults(r.plan.Faults)
+	restored := sim.w.Sched.Rand("restored node").IntN(len(sim.w.Machines))
+	image, keys := sim.w.Machines[restored].Backup(), &churnedKeys{}
+	sim.startedAt, sim.faults = sim.w.Sched.Now(), sim.w.InjectFaults(sim.plan.Faults)
 	var signIns []check.SignIn
-	err = r.w.Do(phaseTimeout, func(ctx context.Context) error {
-		g := rt.NewGroup(r.w.Env, ctx)
+	err = sim.w.Do(phaseTimeout, func(ctx context.Context) error {
+		g := rt.NewGroup(sim.w.Env, ctx)
 		for _, h := range holders {
 			g.Go("use", h.useRepeatedly)
 			g.Go("revoke", h.revokeInTime)
 			g.Go("change", h.changeConcurrently)
 			g.Go("run", h.runLongRequest)
 		}
-		g.Go("churn", func(ctx context.Context) error { return r.churnKeys(ctx, keys) })
+		g.Go("churn", func(ctx context.Context) error { return sim.churnKeys(ctx, keys) })
 		for subject := range 3 {
-			g.Go("sign in", func(ctx context.Context) error { return r.raceForNames(ctx, subject, &signIns) })
+			g.Go("sign in", func(ctx context.Context) error { return sim.raceForNames(ctx, subject, &signIns) })
 		}
 		return g.Wait()
 	})
-	if r.Faults = r.faults.Counts(); err != nil {
+	if sim.Faults = sim.faults.Counts(); err != nil {
 		return fmt.Errorf("workload: %w", err)
 	}
-	if err := r.healAll(); err != nil {
+	if err := sim.healAll(); err != nil {
 		return err
 	}
-	if err := r.w.Sched.Run(reconnectTime); err != nil {
+	if err := sim.w.Sched.Run(reconnectTime); err != nil {
 		return err
 	}
-	err = r.w.Do(phaseTimeout, func(context.Context) error {
+	err = sim.w.Do(phaseTimeout, func(context.Context) error {
 		for _, h := range holders {
-			for i := range r.w.Machines {
+			for i := range sim.w.Machines {
 				h.use(i, objectInside, true)
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		err = r.checkKeyCollection(keys, holders, restored, image)
+		err = sim.checkKeyCollection(keys, holders, restored, image)
 	}
 	for _, h := range holders {
-		r.Violations = slices.Concat(r.Violations, check.Credentials(&h.requests, table.LeaseDuration))
+		sim.Violations = slices.Concat(sim.Violations, check.Credentials(&h.requests, table.LeaseDuration))
 		h.steps.RevocationAcked = h.requests.RevocationAcked
-		r.Violations = slices.Concat(r.Violations, check.Credentials(&h.steps, table.LeaseDuration+runningCheckDelay))
+		sim.Violations = slices.Concat(sim.Violations,
+			check.Credentials(&h.steps, table.LeaseDuration+runningCheckDelay))
 	}
-	r.Violations = append(r.Violations, check.UniqueUserNames(signIns)...)
+	sim.Violations = append(sim.Violations, check.UniqueUserNames(signIns)...)
 	return err
 }
 
 // onStore runs f on the bucket store of the node with the given index.
-func (r *simulation) onStore(ctx context.Context, i int, f func(context.Context, *bucket.Store) error) error {
-	return r.w.WithBucketStore(ctx, r.w.Machines[i], f)
+func (sim *simulation) onStore(ctx context.Context, i int, f func(context.Context, *bucket.Store) error) error {
+	return sim.w.WithBucketStore(ctx, sim.w.Machines[i], f)
 }
 
 // inIdentitySpan waits for d, and reports whether the phase with faults is still going on.
-func (r *simulation) inIdentitySpan(ctx context.Context, d time.Duration) bool {
-	return r.w.Env.Sleep(ctx, d) == nil && r.w.Sched.Now() < r.startedAt+identitySpan
+func (sim *simulation) inIdentitySpan(ctx context.Context, d time.Duration) bool {
+	return sim.w.Env.Sleep(ctx, d) == nil && sim.w.Sched.Now() < sim.startedAt+identitySpan
 }
 
 // raceForNames signs in a new subject under a new name every few seconds, as other tasks do with the same names.
-func (r *simulation) raceForNames(ctx context.Context, racer int, signIns *[]check.SignIn) error {
+func (sim *simulation) raceForNames(ctx context.Context, racer int, signIns *[]check.SignIn) error {
 	const interval = 8 * time.Second
-	for r.inIdentitySpan(ctx, interval-r.w.Sched.Now()%interval) {
-		round := int(r.w.Sched.Now() / interval)
+	for sim.inIdentitySpan(ctx, interval-sim.w.Sched.Now()%interval) {
+		round := int(sim.w.Sched.Now() / interval)
 		subject := fmt.Sprintf("racer-%d-%d", racer, round)
 		// A sign-in whose response is lost proves nothing, so its error is ignored.
-		_ = r.onStore(ctx, (racer+round)%len(r.w.Machines), func(ctx context.Context, s *bucket.Store) error {
+		_ = sim.onStore(ctx, (racer+round)%len(sim.w.Machines), func(ctx context.Context, s *bucket.Store) error {
 			user, _, err := s.Identities().SignIn(ctx, issuers[0], map[string]any{"sub": subject, "extra": true},
 				fmt.Sprint("name", round))
 			if err == nil {
 				*signIns = append(*signIns, check.SignIn{Subject: subject, User: string(user.ID)})
 			}
-			r.w.Env.Sometimes("a subject lost the race for a name", errors.Is(err, identity.ErrDenied))
+			sim.w.Env.Sometimes("a subject lost the race for a name", errors.Is(err, identity.ErrDenied))
 			return nil
 		})
 	}

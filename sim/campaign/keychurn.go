@@ -17,8 +17,8 @@ import (
 type churnedKeys struct{ live, deleted []identity.KeyID }
 
 // createGrantedKey creates an access key with a grant through a node. Faults may make either step fail.
-func (r *simulation) createGrantedKey(ctx context.Context, node int, keys *churnedKeys) {
-	_ = r.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error {
+func (sim *simulation) createGrantedKey(ctx context.Context, node int, keys *churnedKeys) {
+	_ = sim.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error {
 		k, err := s.Identities().CreateKey(ctx, "churn", false)
 		if err == nil {
 			_, err = s.ChangeGrant(ctx, bucketName, k.ID, func(g *bucket.Grant) { g.Read = true })
@@ -29,18 +29,18 @@ func (r *simulation) createGrantedKey(ctx context.Context, node int, keys *churn
 }
 
 // churnKeys creates and deletes access keys while garbage collection runs under faults.
-func (r *simulation) churnKeys(ctx context.Context, keys *churnedKeys) error {
-	random := r.w.Sched.Rand("key churn")
-	for r.inIdentitySpan(ctx, time.Duration(random.Int64N(int64(4*time.Second)))) {
-		node := random.IntN(len(r.w.Machines))
+func (sim *simulation) churnKeys(ctx context.Context, keys *churnedKeys) error {
+	random := sim.w.Sched.Rand("key churn")
+	for sim.inIdentitySpan(ctx, time.Duration(random.Int64N(int64(4*time.Second)))) {
+		node := random.IntN(len(sim.w.Machines))
 		if len(keys.live) == 0 || random.IntN(2) == 0 {
-			r.createGrantedKey(ctx, node, keys)
+			sim.createGrantedKey(ctx, node, keys)
 			continue
 		}
 		i := random.IntN(len(keys.live))
 		id := keys.live[i]
 		keys.live = slices.Delete(keys.live, i, i+1)
-		err := r.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error {
+		err := sim.onStore(ctx, node, func(ctx context.Context, s *bucket.Store) error {
 			return s.Identities().DeleteKey(ctx, id)
 		})
 		if errors.Is(err, identity.ErrNoSuchKey) {
@@ -53,9 +53,9 @@ func (r *simulation) churnKeys(ctx context.Context, keys *churnedKeys) error {
 }
 
 // awaitKeysCollected checks that the deleted keys vanish from every store without a trace, and that the others stay.
-func (r *simulation) awaitKeysCollected(keys *churnedKeys) error {
-	return r.pollUntilClean(func() (found []check.Violation, _ error) {
-		for _, m := range r.w.Machines {
+func (sim *simulation) awaitKeysCollected(keys *churnedKeys) error {
+	return sim.pollUntilClean(func() (found []check.Violation, _ error) {
+		for _, m := range sim.w.Machines {
 			for i, id := range slices.Concat(keys.live, keys.deleted) {
 				if live := i < len(keys.live); m.ContainsText(string(id)) != live {
 					found = append(found, check.Violation{Kind: check.Leaked, Key: string(id), Op: -1, By: -1,
@@ -69,7 +69,7 @@ func (r *simulation) awaitKeysCollected(keys *churnedKeys) error {
 
 // checkKeyCollection waits until the deleted keys are collected. It then restores a node from an image in which all
 // credentials are valid, and uses them there from the moment that it starts.
-func (r *simulation) checkKeyCollection(keys *churnedKeys, holders []*credentialHolder, node int,
+func (sim *simulation) checkKeyCollection(keys *churnedKeys, holders []*credentialHolder, node int,
 	image machine.Backup) error {
 	for _, h := range holders {
 		// The key that assumed a role is deleted with its user, and not with the role.
@@ -79,17 +79,17 @@ func (r *simulation) checkKeyCollection(keys *churnedKeys, holders []*credential
 			keys.deleted = append(keys.deleted, h.row)
 		}
 	}
-	if err := r.awaitKeysCollected(keys); err != nil {
+	if err := sim.awaitKeysCollected(keys); err != nil {
 		return err
 	}
 
-	m := r.w.Machines[node]
-	r.w.Crash(m)
-	r.w.RollBack(m, image)
-	r.w.Boot(m)
-	err := r.w.Do(phaseTimeout, func(ctx context.Context) (err error) {
+	m := sim.w.Machines[node]
+	sim.w.Crash(m)
+	sim.w.RollBack(m, image)
+	sim.w.Boot(m)
+	err := sim.w.Do(phaseTimeout, func(ctx context.Context) (err error) {
 		for wait := time.Millisecond; wait < reconnectTime && err == nil; wait *= 4 {
-			err = r.w.Env.Sleep(ctx, wait)
+			err = sim.w.Env.Sleep(ctx, wait)
 			for _, h := range holders {
 				h.use(node, objectInside, false)
 			}
@@ -99,5 +99,5 @@ func (r *simulation) checkKeyCollection(keys *churnedKeys, holders []*credential
 	if err != nil {
 		return err
 	}
-	return r.awaitKeysCollected(keys)
+	return sim.awaitKeysCollected(keys)
 }

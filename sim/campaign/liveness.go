@@ -57,61 +57,61 @@ func (c *Config) drawTiming(r *rand.Rand) {
 
 // configureBackgroundWork creates the bucket with lifecycle rules, the replication destination and the webhooks,
 // if the plan has them.
-func (r *simulation) configureBackgroundWork() error {
-	if len(r.plan.Expiring) > 0 {
-		if err := r.createExpiringBucket(); err != nil {
+func (sim *simulation) configureBackgroundWork() error {
+	if len(sim.plan.Expiring) > 0 {
+		if err := sim.createExpiringBucket(); err != nil {
 			return err
 		}
 	}
-	if err := r.configureWebhooks(); err != nil {
+	if err := sim.configureWebhooks(); err != nil {
 		return err
 	}
 	// Last, because the replicator enables its feed in the background, which can make another change fail.
-	return r.configureReplication()
+	return sim.configureReplication()
 }
 
-func (r *simulation) createExpiringBucket() (err error) {
-	if r.expiringKey, err = r.w.MakeBucket(expiringBucket); err != nil {
+func (sim *simulation) createExpiringBucket() (err error) {
+	if sim.expiringKey, err = sim.w.MakeBucket(expiringBucket); err != nil {
 		return err
 	}
-	if len(r.plan.Versions) > 0 {
-		err = r.w.SetVersioning(expiringBucket, bucket.Versioned)
+	if len(sim.plan.Versions) > 0 {
+		err = sim.w.SetVersioning(expiringBucket, bucket.Versioned)
 	}
 	filter := lifecycle.Filter{Prefix: workload.ExpiringPrefix}
 	rules := lifecycle.Rules{{Filter: filter, Days: 1, NoncurrentDays: 1, UploadDays: 1},
 		{Filter: filter, Markers: true},
 		{Days: int(30 * 24 * time.Hour / shortDay.Duration())}} // only a wrong clock makes this rule due
-	return errors.Join(err, r.w.WithBucket(expiringBucket,
+	return errors.Join(err, sim.w.WithBucket(expiringBucket,
 		func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			return s.SetLifecycle(ctx, b, rules)
 		}))
 }
 
 // expiringClientConfig returns the client configuration for the bucket with lifecycle rules.
-func (r *simulation) expiringClientConfig() workload.Config {
-	c := r.clientConfig()
-	c.Bucket, c.Key = expiringBucket, auth.KeyID(r.expiringKey.ID)
-	c.Secret = auth.Secret(r.expiringKey.Secret)
+func (sim *simulation) expiringClientConfig() workload.Config {
+	c := sim.clientConfig()
+	c.Bucket, c.Key = expiringBucket, auth.KeyID(sim.expiringKey.ID)
+	c.Secret = auth.Secret(sim.expiringKey.Secret)
 	return c
 }
 
 // bucketClientConfigs returns a client configuration for each bucket of the plan.
-func (r *simulation) bucketClientConfigs() []workload.Config {
-	all := []workload.Config{r.clientConfig()}
-	if len(r.plan.Versions) > 0 {
-		all = append(all, r.versionsClientConfig())
+func (sim *simulation) bucketClientConfigs() []workload.Config {
+	all := []workload.Config{sim.clientConfig()}
+	if len(sim.plan.Versions) > 0 {
+		all = append(all, sim.versionsClientConfig())
 	}
-	if len(r.plan.Expiring) > 0 {
-		all = append(all, r.expiringClientConfig())
+	if len(sim.plan.Expiring) > 0 {
+		all = append(all, sim.expiringClientConfig())
 	}
 	return all
 }
 
 // listContents lists a bucket's versions and uploads, running the simulation until the listing completes.
-func (r *simulation) listContents(c workload.Config) (contents *check.BucketContents, err error) {
-	err = r.w.Do(phaseTimeout, func(context.Context) (err error) {
+func (sim *simulation) listContents(c workload.Config) (contents *check.BucketContents, err error) {
+	err = sim.w.Do(phaseTimeout, func(context.Context) (err error) {
 		if contents, err = workload.NewBucketInspector(c).Contents(); err == nil {
-			contents.Versioned = len(r.plan.Versions) > 0
+			contents.Versioned = len(sim.plan.Versions) > 0
 		}
 		return err
 	})
@@ -120,54 +120,54 @@ func (r *simulation) listContents(c workload.Config) (contents *check.BucketCont
 
 // pollUntilClean repeats a check until it finds no violation. After livenessLimit it records the remaining
 // violations.
-func (r *simulation) pollUntilClean(find func() ([]check.Violation, error)) error {
-	return r.pollUntilCleanWithin(livenessLimit, find)
+func (sim *simulation) pollUntilClean(find func() ([]check.Violation, error)) error {
+	return sim.pollUntilCleanWithin(livenessLimit, find)
 }
 
-func (r *simulation) pollUntilCleanWithin(limit time.Duration, find func() ([]check.Violation, error)) error {
-	for deadline := r.w.Sched.Now() + limit; ; {
+func (sim *simulation) pollUntilCleanWithin(limit time.Duration, find func() ([]check.Violation, error)) error {
+	for deadline := sim.w.Sched.Now() + limit; ; {
 		left, err := find()
-		if err != nil || len(left) == 0 || r.w.Sched.Now() >= deadline {
-			r.Violations = append(r.Violations, left...)
+		if err != nil || len(left) == 0 || sim.w.Sched.Now() >= deadline {
+			sim.Violations = append(sim.Violations, left...)
 			return err
 		}
-		if err := r.w.Sched.Run(livenessInterval); err != nil {
+		if err := sim.w.Sched.Run(livenessInterval); err != nil {
 			return err
 		}
 	}
 }
 
 // awaitExpiration checks that lifecycle expiration deletes all matching objects.
-func (r *simulation) awaitExpiration() error {
-	if len(r.plan.Expiring) == 0 {
+func (sim *simulation) awaitExpiration() error {
+	if len(sim.plan.Expiring) == 0 {
 		return nil
 	}
-	r.w.Env.Sometimes("lifecycle rules had objects to expire", slices.ContainsFunc(r.expiring.Ops,
+	sim.w.Env.Sometimes("lifecycle rules had objects to expire", slices.ContainsFunc(sim.expiring.Ops,
 		func(op check.VersionOp) bool { return op.Kind == check.Put && op.Outcome == check.OK }))
-	return r.pollUntilClean(func() ([]check.Violation, error) {
-		contents, err := r.listContents(r.expiringClientConfig())
+	return sim.pollUntilClean(func() ([]check.Violation, error) {
+		contents, err := sim.listContents(sim.expiringClientConfig())
 		if err != nil {
 			return nil, err
 		}
-		return check.LifecycleExpired(contents, workload.ExpiringPrefix, &r.expiring), nil
+		return check.LifecycleExpired(contents, workload.ExpiringPrefix, &sim.expiring), nil
 	})
 }
 
 // awaitUsageAndEvents checks that the usage of each bucket, and the events at the webhook, come to agree with
 // the bucket's listings.
-func (r *simulation) awaitUsageAndEvents() error {
-	return r.pollUntilClean(func() (all []check.Violation, _ error) {
-		for _, c := range r.bucketClientConfigs() {
-			contents, err := r.listContents(c)
+func (sim *simulation) awaitUsageAndEvents() error {
+	return sim.pollUntilClean(func() (all []check.Violation, _ error) {
+		for _, c := range sim.bucketClientConfigs() {
+			contents, err := sim.listContents(c)
 			if err != nil {
 				return nil, err
 			}
-			usage, err := r.w.BucketUsage(c.Bucket)
+			usage, err := sim.w.BucketUsage(c.Bucket)
 			if err != nil {
 				return nil, err
 			}
 			all = slices.Concat(all, check.UsageMatchesListings(contents, usage),
-				r.checkEvents(&r.webhook, contents))
+				sim.checkEvents(&sim.webhook, contents))
 		}
 		return all, nil
 	})
@@ -175,26 +175,26 @@ func (r *simulation) awaitUsageAndEvents() error {
 
 // checkEvents compares the event notifications that a webhook received for a bucket with the bucket's
 // contents and its clients' history. It returns a violation for each missing or wrong event.
-func (r *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []check.Violation {
-	if !r.plan.Config.Webhook {
+func (sim *simulation) checkEvents(h *flakyWebhook, c *check.BucketContents) []check.Violation {
+	if !sim.plan.Config.Webhook {
 		return nil
 	}
 	events := h.events[c.Bucket]
-	r.w.Env.Sometimes("a webhook mirrored a bucket with versions",
+	sim.w.Env.Sometimes("a webhook mirrored a bucket with versions",
 		c.Bucket == versionsBucket && len(events) > 0)
 	var missing []check.Violation
 	wrong := check.EventsReproduceBucket(c, events)
 	switch c.Bucket {
 	case versionsBucket:
-		missing = check.VersionEventsDelivered(c, events, r.Versions)
-		wrong = append(wrong, check.PhantomVersions(c, events, r.Versions)...)
+		missing = check.VersionEventsDelivered(c, events, sim.Versions)
+		wrong = append(wrong, check.PhantomVersions(c, events, sim.Versions)...)
 	case expiringBucket: // lifecycle rules also delete versions that no client has seen
-		missing = check.VersionEventsDelivered(c, events, &r.expiring)
+		missing = check.VersionEventsDelivered(c, events, &sim.expiring)
 	default:
-		missing = check.EventsDelivered(c, events, r.History)
+		missing = check.EventsDelivered(c, events, sim.History)
 		wrong = append(wrong, check.PhantomVersions(c, events, &check.VersionHistory{})...)
 	}
-	return append(missing, r.exemptLostWrites(c.Bucket, wrong)...)
+	return append(missing, sim.exemptLostWrites(c.Bucket, wrong)...)
 }
 
 // destroysRows is the set of fault kinds that make a replica lose stored rows.
@@ -209,20 +209,20 @@ type retainedVersion struct {
 // checkRetentionsExpire checks that every version under object lock retention can be deleted once its date
 // has passed. It releases all legal holds, deletes the versions already due, advances virtual time to the
 // last date, and deletes the rest.
-func (r *simulation) checkRetentionsExpire() error {
-	if !slices.ContainsFunc(r.plan.Versions, func(op workload.Op) bool { return op.Retain != 0 }) {
+func (sim *simulation) checkRetentionsExpire() error {
+	if !slices.ContainsFunc(sim.plan.Versions, func(op workload.Op) bool { return op.Retain != 0 }) {
 		return nil
 	}
-	contents, err := r.listContents(r.versionsClientConfig())
+	contents, err := sim.listContents(sim.versionsClientConfig())
 	if err != nil {
 		return err
 	}
-	all, err := r.releaseHolds(contents)
+	all, err := sim.releaseHolds(contents)
 	if err != nil {
 		return fmt.Errorf("release the legal holds: %w", err)
 	}
 	var due, later []retainedVersion
-	now := r.w.Env.Wall()
+	now := sim.w.Env.Wall()
 	last := now
 	for _, one := range all {
 		if one.until.Before(now) {
@@ -231,19 +231,19 @@ func (r *simulation) checkRetentionsExpire() error {
 			last = one.until
 		}
 	}
-	if err := r.deleteRetained(contents, due); err != nil || len(later) == 0 {
+	if err := sim.deleteRetained(contents, due); err != nil || len(later) == 0 {
 		return err
 	}
-	if err := r.w.SkipTime(last.Sub(r.w.Env.Wall())); err != nil {
+	if err := sim.w.SkipTime(last.Sub(sim.w.Env.Wall())); err != nil {
 		return err
 	}
-	return r.deleteRetained(contents, later)
+	return sim.deleteRetained(contents, later)
 }
 
 // releaseHolds removes all legal holds, and returns the versions that have a retention.
-func (r *simulation) releaseHolds(c *check.BucketContents) (all []retainedVersion, err error) {
-	err = r.w.Do(phaseTimeout, func(context.Context) error {
-		inspector := workload.NewBucketInspector(r.versionsClientConfig())
+func (sim *simulation) releaseHolds(c *check.BucketContents) (all []retainedVersion, err error) {
+	err = sim.w.Do(phaseTimeout, func(context.Context) error {
+		inspector := workload.NewBucketInspector(sim.versionsClientConfig())
 		for _, v := range c.Versions {
 			if v.Marker {
 				continue
@@ -262,15 +262,15 @@ func (r *simulation) releaseHolds(c *check.BucketContents) (all []retainedVersio
 }
 
 // deleteRetained deletes versions whose retention has expired, retrying while the store denies the deletion.
-func (r *simulation) deleteRetained(c *check.BucketContents, pending []retainedVersion) error {
-	inspector := workload.NewBucketInspector(r.versionsClientConfig())
-	return r.pollUntilClean(func() (left []check.Violation, err error) {
-		err = r.w.Do(phaseTimeout, func(context.Context) error {
+func (sim *simulation) deleteRetained(c *check.BucketContents, pending []retainedVersion) error {
+	inspector := workload.NewBucketInspector(sim.versionsClientConfig())
+	return sim.pollUntilClean(func() (left []check.Violation, err error) {
+		err = sim.w.Do(phaseTimeout, func(context.Context) error {
 			pending = slices.DeleteFunc(pending, func(one retainedVersion) bool {
 				err := inspector.DeleteVersion(one.version)
-				if r.w.Env.Sometimes("a retention ended", err == nil); err != nil {
+				if sim.w.Env.Sometimes("a retention ended", err == nil); err != nil {
 					left = append(left, c.NewViolation(check.StillRetained, one.version.Key,
-						"%v after the date: %v", r.w.Env.Wall().Sub(one.until), err))
+						"%v after the date: %v", sim.w.Env.Wall().Sub(one.until), err))
 				}
 				return err == nil
 			})

@@ -44,32 +44,32 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 
 // runMail runs the mail clients of a plan one simulated day at a time, and then checks the final state of the
 // mailboxes. The plan's faults occur on the first day.
-func (r *simulation) runMail() error {
-	clients, err := messages.Start(messages.Config{World: r.w, Steps: r.plan.Mail,
-		Faults: r.plan.Config.MailFaults, History: r.Mail})
+func (sim *simulation) runMail() error {
+	clients, err := messages.Start(messages.Config{World: sim.w, Steps: sim.plan.Mail,
+		Faults: sim.plan.Config.MailFaults, History: sim.Mail})
 	if err != nil {
 		return fmt.Errorf("add the user: %w", err)
 	}
-	r.startedAt = r.w.Sched.Now()
-	r.faults = r.w.InjectFaults(r.plan.Faults)
-	r.Faults = r.faults.Counts()
+	sim.startedAt = sim.w.Sched.Now()
+	sim.faults = sim.w.InjectFaults(sim.plan.Faults)
+	sim.Faults = sim.faults.Counts()
 	for _, day := range clients.Days() {
-		if err := r.pauseUntil(r.startedAt + time.Duration(day)*24*time.Hour); err != nil {
+		if err := sim.pauseUntil(sim.startedAt + time.Duration(day)*24*time.Hour); err != nil {
 			return err
 		}
 		if err := clients.RunDay(day); err != nil {
 			return fmt.Errorf("workload of day %d: %w", day, err)
 		}
-		if err := r.healAll(); err != nil {
+		if err := sim.healAll(); err != nil {
 			return err
 		}
 	}
-	if r.Faults[fault.RowRot] > 0 { // a node fails all requests while its copy of the access key is corrupted
-		if err := scrubAndSettle(r.w, settleTime); err != nil {
+	if sim.Faults[fault.RowRot] > 0 { // a node fails all requests while its copy of the access key is corrupted
+		if err := scrubAndSettle(sim.w, settleTime); err != nil {
 			return err
 		}
 	}
-	if r.Violations, err = clients.Verify(); err != nil {
+	if sim.Violations, err = clients.Verify(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
 	return nil
@@ -77,9 +77,9 @@ func (r *simulation) runMail() error {
 
 // pauseUntil pauses all machines until the given virtual time, which is almost free to simulate. Their mail
 // servers resume with long-outdated views and sessions.
-func (r *simulation) pauseUntil(until time.Duration) error {
-	if until <= r.w.Sched.Now() {
+func (sim *simulation) pauseUntil(until time.Duration) error {
+	if until <= sim.w.Sched.Now() {
 		return nil
 	}
-	return r.w.SkipTime(until - r.w.Sched.Now())
+	return sim.w.SkipTime(until - sim.w.Sched.Now())
 }

@@ -95,11 +95,11 @@ var MailRareStates = []string{
 }
 
 // requiredStates returns the rare states that the campaign must reach.
-func (t *Summary) requiredStates() []string {
-	if t.Topic != "" {
-		return findTopic(t.Topic).rareStates
+func (s *Summary) requiredStates() []string {
+	if s.Topic != "" {
+		return findTopic(s.Topic).rareStates
 	}
-	if t.Mail {
+	if s.Mail {
 		return MailRareStates
 	}
 	return RareStates
@@ -107,12 +107,12 @@ func (t *Summary) requiredStates() []string {
 
 // FormatRareStates formats the number of seeds that reached each rare state, including required states that no seed
 // reached.
-func (t *Summary) FormatRareStates() string {
+func (s *Summary) FormatRareStates() string {
 	var b strings.Builder
-	names := append(slices.Sorted(maps.Keys(t.Sometimes)), t.requiredStates()...)
+	names := append(slices.Sorted(maps.Keys(s.Sometimes)), s.requiredStates()...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		fmt.Fprintf(&b, "  %6d  %s\n", t.Sometimes[name], name)
+		fmt.Fprintf(&b, "  %6d  %s\n", s.Sometimes[name], name)
 	}
 	return b.String()
 }
@@ -123,14 +123,14 @@ func faultGoalName(k fault.Kind) string { return "fault " + string(k) }
 
 // UnreachedGoals lists the states in RareStates that no seed reached and the fault kinds that never occurred. For a
 // campaign with mail or a topic, it lists only the unreached states of that campaign's own list.
-func (t *Summary) UnreachedGoals() (names []string) {
+func (s *Summary) UnreachedGoals() (names []string) {
 	for _, f := range fault.Kinds() {
-		if t.Faults[f.Kind] == 0 && !t.Mail && t.Topic == "" {
+		if s.Faults[f.Kind] == 0 && !s.Mail && s.Topic == "" {
 			names = append(names, faultGoalName(f.Kind))
 		}
 	}
-	for _, name := range t.requiredStates() {
-		if t.Sometimes[name] == 0 {
+	for _, name := range s.requiredStates() {
+		if s.Sometimes[name] == 0 {
 			names = append(names, name)
 		}
 	}

@@ -49,74 +49,74 @@ func (c *Config) drawReplacement(r *rand.Rand) {
 }
 
 // machineNamed returns nil if the plan has no such node.
-func (r *simulation) machineNamed(name string) *world.Machine {
-	if i := slices.Index(r.plan.Config.Nodes, name); i >= 0 {
-		return r.w.Machines[i]
+func (sim *simulation) machineNamed(name string) *world.Machine {
+	if i := slices.Index(sim.plan.Config.Nodes, name); i >= 0 {
+		return sim.w.Machines[i]
 	}
 	return nil
 }
 
 // checkReplacement runs the plan's Replacement on a healthy, idle cluster. Afterwards the remaining nodes must hold
 // exactly what the new layout assigns to them, and serve every object.
-func (r *simulation) checkReplacement() error {
-	x := r.plan.Config.Erasure.Replacement
-	lost, spare := r.machineNamed(x.Lost), r.machineNamed(x.Spare)
+func (sim *simulation) checkReplacement() error {
+	x := sim.plan.Config.Erasure.Replacement
+	lost, spare := sim.machineNamed(x.Lost), sim.machineNamed(x.Spare)
 	if lost == nil || spare == nil {
 		return fmt.Errorf("cannot replace %q with %q: no such node", x.Lost, x.Spare)
 	}
 	var survivors []int
-	for i, m := range r.w.Machines {
+	for i, m := range sim.w.Machines {
 		if m != lost {
 			survivors = append(survivors, i)
 		}
 	}
-	r.blocks.ForgetDamage()
-	err := r.w.Do(2*phaseTimeout, func(ctx context.Context) error {
-		ctx, cancel := r.w.Env.WithTimeout(ctx, phaseTimeout)
+	sim.blocks.ForgetDamage()
+	err := sim.w.Do(2*phaseTimeout, func(ctx context.Context) error {
+		ctx, cancel := sim.w.Env.WithTimeout(ctx, phaseTimeout)
 		defer cancel()
-		g := rt.NewGroup(r.w.Env, ctx)
-		g.Go("operator", func(ctx context.Context) error { return r.loseAndReplace(ctx, lost, spare) })
+		g := rt.NewGroup(sim.w.Env, ctx)
+		g.Go("operator", func(ctx context.Context) error { return sim.loseAndReplace(ctx, lost, spare) })
 		g.Go("archive", func(context.Context) error {
-			c := r.archiveClientConfig()
+			c := sim.archiveClientConfig()
 			c.Reachable = survivors
-			workload.Run(c, newWorkloadPlan(withNewIDs(r.plan.Archive)))
+			workload.Run(c, newWorkloadPlan(withNewIDs(sim.plan.Archive)))
 			return nil
 		})
 		return g.Wait()
 	})
 	if err == nil {
-		settled := func() bool { return !r.faults.OperatorBusy() && r.w.LayoutSettled() }
-		err = r.w.Sched.RunUntil(phaseTimeout, settled)
+		settled := func() bool { return !sim.faults.OperatorBusy() && sim.w.LayoutSettled() }
+		err = sim.w.Sched.RunUntil(phaseTimeout, settled)
 	}
 	if err != nil {
-		return fmt.Errorf("replace %s:%s\n%w", x.Lost, r.w.DescribeMigration(), err)
+		return fmt.Errorf("replace %s:%s\n%w", x.Lost, sim.w.DescribeMigration(), err)
 	}
-	coded, err := r.awaitPlacement()
+	coded, err := sim.awaitPlacement()
 	if err != nil {
 		return err
 	}
-	r.w.Env.Sometimes("a destroyed node's fragments were rebuilt on its replacement", coded > 0)
-	return r.checkAllServed(survivors)
+	sim.w.Env.Sometimes("a destroyed node's fragments were rebuilt on its replacement", coded > 0)
+	return sim.checkAllServed(survivors)
 }
 
-func (r *simulation) loseAndReplace(ctx context.Context, lost, spare *world.Machine) error {
-	x := r.plan.Config.Erasure.Replacement
-	if err := r.w.DiscardStaged(ctx); err != nil {
+func (sim *simulation) loseAndReplace(ctx context.Context, lost, spare *world.Machine) error {
+	x := sim.plan.Config.Erasure.Replacement
+	if err := sim.w.DiscardStaged(ctx); err != nil {
 		return fmt.Errorf("discard staged changes: %w", err)
 	}
 	if x.Code != "" {
-		r.faults.ChangeCode(0, x.Code)
-	} else if m := r.machineNamed(x.Resized); m != nil {
-		if err := r.w.Resize(ctx, m, resizedCapacity); err != nil {
+		sim.faults.ChangeCode(0, x.Code)
+	} else if m := sim.machineNamed(x.Resized); m != nil {
+		if err := sim.w.Resize(ctx, m, resizedCapacity); err != nil {
 			return fmt.Errorf("resize %s: %w", m.Name, err)
 		}
 	}
-	if err := r.w.Env.Sleep(ctx, x.Delay); err != nil {
+	if err := sim.w.Env.Sleep(ctx, x.Delay); err != nil {
 		return err
 	}
-	r.w.Env.Sometimes("a node was destroyed during a migration", lost.Node.Cluster().Layouts().Migrating())
-	r.w.Destroy(lost)
-	return r.w.Replace(ctx, lost, spare, x.How)
+	sim.w.Env.Sometimes("a node was destroyed during a migration", lost.Node.Cluster().Layouts().Migrating())
+	sim.w.Destroy(lost)
+	return sim.w.Replace(ctx, lost, spare, x.How)
 }
 
 // resizedCapacity is a third of the capacity of a simulated node, in bytes.

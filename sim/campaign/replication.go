@@ -44,14 +44,14 @@ func (d *flakyDestination) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // configureReplication replicates every bucket, with its deletions, if the plan says so.
-func (r *simulation) configureReplication() error {
-	if !r.plan.Config.Replication {
+func (sim *simulation) configureReplication() error {
+	if !sim.plan.Config.Replication {
 		return nil
 	}
-	r.destination.random = r.w.Sched.Rand("destination")
-	r.w.Outside[destinationHost] = &r.destination
-	for _, c := range r.bucketClientConfigs() {
-		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	sim.destination.random = sim.w.Sched.Rand("destination")
+	sim.w.Outside[destinationHost] = &sim.destination
+	for _, c := range sim.bucketClientConfigs() {
+		err := sim.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			return s.SetReplication(ctx, b, &bucket.ReplicationTarget{Endpoint: "http://" + destinationHost,
 				Bucket: b.Name, Key: "key", Secret: "secret", Deletions: true, AllowDotSegments: true})
 		})
@@ -63,18 +63,18 @@ func (r *simulation) configureReplication() error {
 }
 
 // awaitReplication checks that the destination comes to hold the current objects of every bucket.
-func (r *simulation) awaitReplication() error {
-	if !r.plan.Config.Replication {
+func (sim *simulation) awaitReplication() error {
+	if !sim.plan.Config.Replication {
 		return nil
 	}
-	return r.pollUntilClean(func() (all []check.Violation, _ error) {
-		for _, c := range r.bucketClientConfigs() {
-			contents, err := r.listContents(c)
+	return sim.pollUntilClean(func() (all []check.Violation, _ error) {
+		for _, c := range sim.bucketClientConfigs() {
+			contents, err := sim.listContents(c)
 			if err != nil {
 				return nil, err
 			}
-			wrong := check.ReplicaEqualsBucket(contents, r.destination.ETags(c.Bucket))
-			all = append(all, r.exemptLostWrites(c.Bucket, wrong)...)
+			wrong := check.ReplicaEqualsBucket(contents, sim.destination.ETags(c.Bucket))
+			all = append(all, sim.exemptLostWrites(c.Bucket, wrong)...)
 		}
 		return all, nil
 	})
@@ -83,18 +83,18 @@ func (r *simulation) awaitReplication() error {
 // exemptLostWrites removes the violations of a change consumer that a fault may excuse. A write that was not
 // acknowledged may be on one replica only. If that replica loses rows, the write can survive without its change, or
 // the change without the write.
-func (r *simulation) exemptLostWrites(bucket string, wrong []check.Violation) []check.Violation {
-	if !slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool { return destroysRows[e.Kind] }) {
+func (sim *simulation) exemptLostWrites(bucket string, wrong []check.Violation) []check.Violation {
+	if !slices.ContainsFunc(sim.plan.Faults, func(e fault.Event) bool { return destroysRows[e.Kind] }) {
 		return wrong
 	}
 	var uncertain map[string]bool
 	switch bucket {
 	case versionsBucket:
-		uncertain = r.Versions.UncertainKeys()
+		uncertain = sim.Versions.UncertainKeys()
 	case expiringBucket:
-		uncertain = r.expiring.UncertainKeys()
+		uncertain = sim.expiring.UncertainKeys()
 	default:
-		uncertain = r.History.UncertainKeys()
+		uncertain = sim.History.UncertainKeys()
 	}
 	return slices.DeleteFunc(wrong, func(v check.Violation) bool { return uncertain[v.Key] })
 }

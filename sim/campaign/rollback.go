@@ -47,7 +47,7 @@ type Rollback struct {
 	Crashes []string `json:"crashes,omitempty"`
 }
 
-func (b *Rollback) isEnabled() bool { return len(b.Rounds) > 0 }
+func (r *Rollback) isEnabled() bool { return len(r.Rounds) > 0 }
 
 // Round is one batch of changes before a Rollback.
 type Round struct {
@@ -123,136 +123,136 @@ type rollbackRun struct {
 }
 
 // runRollback runs a plan of the rollback topic.
-func (r *simulation) runRollback() error {
-	b := &rollbackRun{simulation: r, Rollback: r.plan.Config.Rollback, images: map[string]machine.Backup{},
-		random: rand.New(rand.NewPCG(r.plan.Seed, rollbackOpsStream))}
+func (sim *simulation) runRollback() error {
+	b := &rollbackRun{simulation: sim, Rollback: sim.plan.Config.Rollback, images: map[string]machine.Backup{},
+		random: rand.New(rand.NewPCG(sim.plan.Seed, rollbackOpsStream))}
 	if err := b.createSubjects(); err != nil {
 		return fmt.Errorf("create the buckets: %w", err)
 	}
-	if err := r.w.Do(phaseTimeout, b.runRounds); err != nil {
+	if err := sim.w.Do(phaseTimeout, b.runRounds); err != nil {
 		return fmt.Errorf("before the rollback: %w", err)
 	}
-	if err := r.w.Do(phaseTimeout, b.recoverCluster); err != nil {
-		return fmt.Errorf("after the rollback:%s\n%w", r.w.DescribeMigration(), err)
+	if err := sim.w.Do(phaseTimeout, b.recoverCluster); err != nil {
+		return fmt.Errorf("after the rollback:%s\n%w", sim.w.DescribeMigration(), err)
 	}
 
 	// Anti-entropy and garbage collection must not bring back or remove anything later.
-	if err := r.w.Sched.Run(purgeTime); err != nil {
+	if err := sim.w.Sched.Run(purgeTime); err != nil {
 		return err
 	}
-	differ, err := r.awaitConvergence()
-	if r.Violations = append(r.Violations, differ...); err != nil {
+	differ, err := sim.awaitConvergence()
+	if sim.Violations = append(sim.Violations, differ...); err != nil {
 		return err
 	}
-	if err := r.w.Do(phaseTimeout, b.checkService); err != nil {
+	if err := sim.w.Do(phaseTimeout, b.checkService); err != nil {
 		return fmt.Errorf("after the recovery: %w", err)
 	}
-	faults, err := r.w.CheckIntegrity()
-	r.Violations = append(r.Violations, faults...)
+	faults, err := sim.w.CheckIntegrity()
+	sim.Violations = append(sim.Violations, faults...)
 	return err
 }
 
-func (b *rollbackRun) restoreOf(m *world.Machine) Restore {
-	if i := slices.IndexFunc(b.Restores, func(r Restore) bool { return r.Node == m.Name }); i >= 0 {
-		return b.Restores[i]
+func (rr *rollbackRun) restoreOf(m *world.Machine) Restore {
+	if i := slices.IndexFunc(rr.Restores, func(r Restore) bool { return r.Node == m.Name }); i >= 0 {
+		return rr.Restores[i]
 	}
-	return Restore{Round: len(b.Rounds) - 1}
+	return Restore{Round: len(rr.Rounds) - 1}
 }
 
 // runRounds makes the changes of all rounds, and takes the images.
-func (b *rollbackRun) runRounds(ctx context.Context) error {
-	for i, round := range b.Rounds {
-		absent := b.machineNamed(round.Absent)
+func (rr *rollbackRun) runRounds(ctx context.Context) error {
+	for i, round := range rr.Rounds {
+		absent := rr.machineNamed(round.Absent)
 		if absent != nil {
-			b.w.Kill(absent)
+			rr.w.Kill(absent)
 		}
-		if err := errors.Join(b.w.Env.Sleep(ctx, time.Second), b.changeSubjects(ctx, i, round.Absent),
-			b.w.Env.Sleep(ctx, round.Pause)); err != nil {
+		if err := errors.Join(rr.w.Env.Sleep(ctx, time.Second), rr.changeSubjects(ctx, i, round.Absent),
+			rr.w.Env.Sleep(ctx, round.Pause)); err != nil {
 			return fmt.Errorf("round %d: %w", i, err)
 		}
-		if m := b.machineNamed(round.Resized); m != nil {
-			resize, cancel := b.w.Env.WithTimeout(ctx, 5*time.Second)
-			_ = b.w.Resize(resize, m, round.Capacity) // fails if too few storage nodes would remain
+		if m := rr.machineNamed(round.Resized); m != nil {
+			resize, cancel := rr.w.Env.WithTimeout(ctx, 5*time.Second)
+			_ = rr.w.Resize(resize, m, round.Capacity) // fails if too few storage nodes would remain
 			cancel()
-			_ = b.w.Env.Sleep(ctx, round.Delay)
+			_ = rr.w.Env.Sleep(ctx, round.Delay)
 		}
-		for _, m := range b.w.Machines {
-			if restore := b.restoreOf(m); restore.Round == i && restore.How != "empty" {
-				b.images[m.Name] = m.Backup()
-				b.recordSurvivors(m)
+		for _, m := range rr.w.Machines {
+			if restore := rr.restoreOf(m); restore.Round == i && restore.How != "empty" {
+				rr.images[m.Name] = m.Backup()
+				rr.recordSurvivors(m)
 			}
 		}
-		if absent != nil && i < len(b.Rounds)-1 {
-			b.w.BootIfDown(absent)
-			_ = b.w.Env.Sleep(ctx, 6*time.Second) // until it is connected, so that it receives the next round
+		if absent != nil && i < len(rr.Rounds)-1 {
+			rr.w.BootIfDown(absent)
+			_ = rr.w.Env.Sleep(ctx, 6*time.Second) // until it is connected, so that it receives the next round
 		}
 	}
 	return nil
 }
 
 // restoreMachines stops all machines, and starts them as the plan says.
-func (b *rollbackRun) restoreMachines(ctx context.Context) error {
-	for _, m := range b.w.Machines {
-		b.w.Crash(m)
+func (rr *rollbackRun) restoreMachines(ctx context.Context) error {
+	for _, m := range rr.w.Machines {
+		rr.w.Crash(m)
 	}
-	b.restored = true
-	err := b.w.Env.Sleep(ctx, time.Second)
-	for _, m := range b.w.Machines {
-		restore := b.restoreOf(m)
+	rr.restored = true
+	err := rr.w.Env.Sleep(ctx, time.Second)
+	for _, m := range rr.w.Machines {
+		restore := rr.restoreOf(m)
 		switch restore.How {
 		case "image":
-			b.w.RollBack(m, b.images[m.Name])
+			rr.w.RollBack(m, rr.images[m.Name])
 		case "snapshot":
-			b.w.RollBackToSnapshot(m, b.images[m.Name])
+			rr.w.RollBackToSnapshot(m, rr.images[m.Name])
 		case "empty":
-			b.w.LoseStore(m)
-			b.w.Env.Go("rejoin", func() { _ = b.w.Rejoin(ctx, m) }) // the cluster does not settle if this fails
+			rr.w.LoseStore(m)
+			rr.w.Env.Go("rejoin", func() { _ = rr.w.Rejoin(ctx, m) }) // the cluster does not settle if this fails
 		}
-		b.w.Sched.After(restore.Delay, func() { b.w.BootIfDown(m) })
+		rr.w.Sched.After(restore.Delay, func() { rr.w.BootIfDown(m) })
 	}
-	return errors.Join(err, b.w.Env.Sleep(ctx, 15*time.Second))
+	return errors.Join(err, rr.w.Env.Sleep(ctx, 15*time.Second))
 }
 
 // recoverCluster restores the machines, and plays the operator until every node is in sync.
-func (b *rollbackRun) recoverCluster(ctx context.Context) error {
-	ctx, cancel := b.w.Env.WithTimeout(ctx, livenessLimit)
+func (rr *rollbackRun) recoverCluster(ctx context.Context) error {
+	ctx, cancel := rr.w.Env.WithTimeout(ctx, livenessLimit)
 	defer cancel()
-	if err := b.restoreMachines(ctx); err != nil {
+	if err := rr.restoreMachines(ctx); err != nil {
 		return err
 	}
-	approved, err := b.followAdvice(ctx)
-	if b.w.Env.Sometimes("a rollback needed no merge", !approved); err != nil || !approved {
-		return errors.Join(err, b.w.Env.Sleep(ctx, propagationTime), b.readSubjects(ctx))
+	approved, err := rr.followAdvice(ctx)
+	if rr.w.Env.Sometimes("a rollback needed no merge", !approved); err != nil || !approved {
+		return errors.Join(err, rr.w.Env.Sleep(ctx, propagationTime), rr.readSubjects(ctx))
 	}
 
 	// From here on the operator does nothing, and whatever a client can read must be the merged state.
-	crashes := b.Crashes
-	for !b.w.LayoutSettled() {
+	crashes := rr.Crashes
+	for !rr.w.LayoutSettled() {
 		if len(crashes) > 0 {
-			b.crashDuringMerge(ctx, b.machineNamed(crashes[0]))
+			rr.crashDuringMerge(ctx, rr.machineNamed(crashes[0]))
 			crashes = crashes[1:]
 		}
-		if b.w.Env.Sleep(ctx, time.Second) != nil {
+		if rr.w.Env.Sleep(ctx, time.Second) != nil {
 			return errors.New("the merge does not finish")
 		}
-		_ = b.readSubject(ctx, pick(b.random, b.subjects)) // fails while its partition is deadlocked
+		_ = rr.readSubject(ctx, pick(rr.random, rr.subjects)) // fails while its partition is deadlocked
 	}
-	return errors.Join(b.w.Env.Sleep(ctx, propagationTime), b.readSubjects(ctx), b.confirmMerge(ctx))
+	return errors.Join(rr.w.Env.Sleep(ctx, propagationTime), rr.readSubjects(ctx), rr.confirmMerge(ctx))
 }
 
-func (b *rollbackRun) crashDuringMerge(ctx context.Context, m *world.Machine) {
-	if b.w.Env.Sleep(ctx, time.Duration(b.random.Int64N(int64(4*time.Second)))) != nil || m == nil {
+func (rr *rollbackRun) crashDuringMerge(ctx context.Context, m *world.Machine) {
+	if rr.w.Env.Sleep(ctx, time.Duration(rr.random.Int64N(int64(4*time.Second)))) != nil || m == nil {
 		return
 	}
-	b.w.Env.Sometimes("a node crashed during a merge", !m.InSync())
-	b.w.Crash(m)
-	b.w.Sched.After(time.Second, func() { b.w.BootIfDown(m) })
+	rr.w.Env.Sometimes("a node crashed during a merge", !m.InSync())
+	rr.w.Crash(m)
+	rr.w.Sched.After(time.Second, func() { rr.w.BootIfDown(m) })
 }
 
 // warningOn returns the text of a kind of warning in a machine's status, or "" if it has none or is down.
-func (b *rollbackRun) warningOn(ctx context.Context, m *world.Machine, kind string) string {
+func (rr *rollbackRun) warningOn(ctx context.Context, m *world.Machine, kind string) string {
 	var status statusapi.Status
-	_ = admin.GetStatus.Call(ctx, b.w.AdminClient(m), statusapi.StatusQuery{Brief: true}, &status)
+	_ = admin.GetStatus.Call(ctx, rr.w.AdminClient(m), statusapi.StatusQuery{Brief: true}, &status)
 	if i := slices.IndexFunc(status.Warnings, func(w health.Warning) bool { return w.Kind == kind }); i >= 0 {
 		return status.Warnings[i].Text
 	}
@@ -261,29 +261,29 @@ func (b *rollbackRun) warningOn(ctx context.Context, m *world.Machine, kind stri
 
 // followAdvice asks random nodes for their status until the cluster has recovered by itself, or until the merge that
 // one of them recommends has been approved.
-func (b *rollbackRun) followAdvice(ctx context.Context) (approved bool, err error) {
+func (rr *rollbackRun) followAdvice(ctx context.Context) (approved bool, err error) {
 	var refusal error
-	for hesitated := false; !b.w.LayoutSettled(); {
-		if b.w.Env.Sleep(ctx, 2*time.Second) != nil {
+	for hesitated := false; !rr.w.LayoutSettled(); {
+		if rr.w.Env.Sleep(ctx, 2*time.Second) != nil {
 			return false, errors.Join(errors.New("the status names no remedy that works"), refusal)
 		}
-		m := pick(b.random, b.w.Machines)
-		if !strings.Contains(b.warningOn(ctx, m, "replicas-deadlocked"), "granary node merge-replicas --yes") {
+		m := pick(rr.random, rr.w.Machines)
+		if !strings.Contains(rr.warningOn(ctx, m, "replicas-deadlocked"), "granary node merge-replicas --yes") {
 			continue
 		}
 		if !hesitated {
-			hesitated, _ = true, b.w.Env.Sleep(ctx, hesitationTime)
+			hesitated, _ = true, rr.w.Env.Sleep(ctx, hesitationTime)
 			if !m.Down() && !m.Node.Cluster().Status().Deadlocked {
-				b.report(check.MergedUnsafely, "the deadlock that %s reported has ended without a command", m.Name)
+				rr.report(check.MergedUnsafely, "the deadlock that %s reported has ended without a command", m.Name)
 			}
 		}
 
 		var result clusterapi.MergeResult
-		refusal = admin.MergeReplicas.Call(ctx, b.w.AdminClient(m), clusterapi.MergeRequest{Yes: true}, &result)
+		refusal = admin.MergeReplicas.Call(ctx, rr.w.AdminClient(m), clusterapi.MergeRequest{Yes: true}, &result)
 		if result.Started {
-			b.w.Env.Sometimes("a merge began during a migration", !m.Down() && m.Node.Cluster().Layouts().Migrating())
-			if i := slices.IndexFunc(b.w.Machines, func(m *world.Machine) bool { return m.Snapshots == 0 }); i >= 0 {
-				b.report(check.MergedUnsafely, "%s has taken no snapshot", b.w.Machines[i].Name)
+			rr.w.Env.Sometimes("a merge began during a migration", !m.Down() && m.Node.Cluster().Layouts().Migrating())
+			if i := slices.IndexFunc(rr.w.Machines, func(m *world.Machine) bool { return m.Snapshots == 0 }); i >= 0 {
+				rr.report(check.MergedUnsafely, "%s has taken no snapshot", rr.w.Machines[i].Name)
 			}
 			return true, nil
 		}
@@ -292,31 +292,31 @@ func (b *rollbackRun) followAdvice(ctx context.Context) (approved bool, err erro
 }
 
 // confirmMerge checks that every node waits for the operator's confirmation, and gives it.
-func (b *rollbackRun) confirmMerge(ctx context.Context) error {
-	for _, m := range b.w.Machines {
-		if !strings.Contains(b.warningOn(ctx, m, "merge-unconfirmed"), "granary node confirm-merge") {
-			b.report(check.MergedUnsafely, "%s does not wait for a confirmation", m.Name)
+func (rr *rollbackRun) confirmMerge(ctx context.Context) error {
+	for _, m := range rr.w.Machines {
+		if !strings.Contains(rr.warningOn(ctx, m, "merge-unconfirmed"), "granary node confirm-merge") {
+			rr.report(check.MergedUnsafely, "%s does not wait for a confirmation", m.Name)
 		}
 	}
-	return admin.ConfirmMerge.Call(ctx, b.w.AdminClient(pick(b.random, b.w.Machines)), nil, nil)
+	return admin.ConfirmMerge.Call(ctx, rr.w.AdminClient(pick(rr.random, rr.w.Machines)), nil, nil)
 }
 
 // checkService checks the surviving data once more, and that the cluster accepts changes of every kind.
-func (b *rollbackRun) checkService(ctx context.Context) error {
-	for _, m := range b.w.Machines {
-		if text := b.warningOn(ctx, m, "merge-unconfirmed"); text != "" {
+func (rr *rollbackRun) checkService(ctx context.Context) error {
+	for _, m := range rr.w.Machines {
+		if text := rr.warningOn(ctx, m, "merge-unconfirmed"); text != "" {
 			return fmt.Errorf("%s still warns: %s", m.Name, text)
 		}
 	}
-	if err := b.readSubjects(ctx); err != nil {
+	if err := rr.readSubjects(ctx); err != nil {
 		return err
 	}
-	for _, s := range b.subjects {
+	for _, s := range rr.subjects {
 		state, err := s.change(ctx, s.last)
 		if err != nil {
 			return fmt.Errorf("change %s: %w", s.Name, err)
 		}
 		s.States, s.Survived = []string{state}, 0
 	}
-	return errors.Join(b.w.Env.Sleep(ctx, time.Second), b.readSubjects(ctx)) // revocations spread asynchronously
+	return errors.Join(rr.w.Env.Sleep(ctx, time.Second), rr.readSubjects(ctx)) // revocations spread asynchronously
 }

@@ -52,13 +52,13 @@ type rollbackBucket struct {
 }
 
 // createSubjects creates the buckets, and describes the subjects in them.
-func (b *rollbackRun) createSubjects() error {
+func (rr *rollbackRun) createSubjects() error {
 	var plain, locked, late rollbackBucket
 	for i, in := range []*rollbackBucket{&plain, &locked, &late} {
 		name := []string{bucketName, lockedBucket, lateBucket}[i]
-		key, err := b.w.MakeBucket(name)
+		key, err := rr.w.MakeBucket(name)
 		if err == nil {
-			err = b.w.WithBucket(name, func(_ context.Context, _ *bucket.Store, found bucket.Bucket) error {
+			err = rr.w.WithBucket(name, func(_ context.Context, _ *bucket.Store, found bucket.Bucket) error {
 				*in = rollbackBucket{found, key}
 				return nil
 			})
@@ -68,21 +68,21 @@ func (b *rollbackRun) createSubjects() error {
 		}
 	}
 	for i := range subjectsPerKind {
-		for _, s := range []*subject{b.objectSubject(plain, fmt.Sprint("object", i)),
-			b.itemSubject(plain, fmt.Sprint("item", i)), b.lockSubject(locked, fmt.Sprint("lock", i)),
-			b.nullVersionSubject(late, fmt.Sprint("null", i)), b.keySubject(fmt.Sprint("key", i))} {
+		for _, s := range []*subject{rr.objectSubject(plain, fmt.Sprint("object", i)),
+			rr.itemSubject(plain, fmt.Sprint("item", i)), rr.lockSubject(locked, fmt.Sprint("lock", i)),
+			rr.nullVersionSubject(late, fmt.Sprint("null", i)), rr.keySubject(fmt.Sprint("key", i))} {
 			s.States, s.missedBy, s.last = []string{absent}, []string{""}, absent
-			b.subjects = append(b.subjects, s)
+			rr.subjects = append(rr.subjects, s)
 		}
 	}
-	return errors.Join(b.w.SetVersioning(lockedBucket, bucket.Versioned), b.w.EnableObjectLock(lockedBucket),
-		b.w.Sched.Run(propagationTime))
+	return errors.Join(rr.w.SetVersioning(lockedBucket, bucket.Versioned), rr.w.EnableObjectLock(lockedBucket),
+		rr.w.Sched.Run(propagationTime))
 }
 
 // changeSubjects creates every subject in the first round, and changes half of them in each later one.
-func (b *rollbackRun) changeSubjects(ctx context.Context, round int, absentMachine string) error {
+func (rr *rollbackRun) changeSubjects(ctx context.Context, round int, absentMachine string) error {
 	if round == 1 {
-		err := b.onStore(ctx, b.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
+		err := rr.onStore(ctx, rr.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
 			late, err := s.ByName(ctx, lateBucket)
 			if err != nil {
 				return err
@@ -93,8 +93,8 @@ func (b *rollbackRun) changeSubjects(ctx context.Context, round int, absentMachi
 			return fmt.Errorf("enable versioning: %w", err)
 		}
 	}
-	for _, s := range b.subjects {
-		if round > 0 && b.random.IntN(2) == 0 {
+	for _, s := range rr.subjects {
+		if round > 0 && rr.random.IntN(2) == 0 {
 			continue
 		}
 		state, err := s.change(ctx, s.last)
@@ -108,11 +108,11 @@ func (b *rollbackRun) changeSubjects(ctx context.Context, round int, absentMachi
 
 // recordSurvivors records the states that a machine's image has. The network is healthy, so a replica that is in sync
 // has received every change for which it was not absent.
-func (b *rollbackRun) recordSurvivors(m *world.Machine) {
+func (rr *rollbackRun) recordSurvivors(m *world.Machine) {
 	if !m.InSync() {
 		return
 	}
-	for _, s := range b.subjects {
+	for _, s := range rr.subjects {
 		if s.view != nil {
 			if v, err := s.view(m); err != nil || !slices.Contains(v.ReadSet().Nodes, m.ID) {
 				continue
@@ -127,41 +127,41 @@ func (b *rollbackRun) recordSurvivors(m *world.Machine) {
 }
 
 // readSubject checks the current state of a subject, if it can be read.
-func (b *rollbackRun) readSubject(ctx context.Context, s *subject) error {
+func (rr *rollbackRun) readSubject(ctx context.Context, s *subject) error {
 	state, err := s.read(ctx)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", s.Name, err)
 	}
-	s.last, b.Violations = state, append(b.Violations, check.NothingUndone(s.Timeline, state)...)
+	s.last, rr.Violations = state, append(rr.Violations, check.NothingUndone(s.Timeline, state)...)
 	return nil
 }
 
-func (b *rollbackRun) readSubjects(ctx context.Context) error {
-	for _, s := range b.subjects {
-		if err := b.readSubject(ctx, s); err != nil {
+func (rr *rollbackRun) readSubjects(ctx context.Context) error {
+	for _, s := range rr.subjects {
+		if err := rr.readSubject(ctx, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *rollbackRun) anyRunningNode() int {
-	if up := b.runningNodes(); len(up) > 0 {
-		return pick(b.random, up)
+func (rr *rollbackRun) anyRunningNode() int {
+	if up := rr.runningNodes(); len(up) > 0 {
+		return pick(rr.random, up)
 	}
 	return 0
 }
 
 // send sends an S3 request. It fails unless the response is a success or has the tolerated status.
-func (b *rollbackRun) send(in rollbackBucket, method, target, body string, tolerated int) (*wire.Response, error) {
-	b.Ops++
+func (rr *rollbackRun) send(in rollbackBucket, method, target, body string, tolerated int) (*wire.Response, error) {
+	rr.Ops++
 	sum := md5.Sum([]byte(body))
 	r := wire.Request{Method: method, Target: "/" + in.Name + "/" + target}
 	if body != "" {
 		r.Header = http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
 		r.Body, r.Length = strings.NewReader(body), int64(len(body))
 	}
-	resp, text, err := b.w.S3Client(in.key, 20*time.Second).Fetch(b.anyRunningNode(), r)
+	resp, text, err := rr.w.S3Client(in.key, 20*time.Second).Fetch(rr.anyRunningNode(), r)
 	if err == nil && resp.Status/100 != 2 && resp.Status != tolerated {
 		err = fmt.Errorf("%s %s: status %d: %.300s", method, r.Target, resp.Status, text)
 	}
@@ -169,9 +169,9 @@ func (b *rollbackRun) send(in rollbackBucket, method, target, body string, toler
 }
 
 // putObject writes new content, half of the time in blocks, and returns its ETag.
-func (b *rollbackRun) putObject(in rollbackBucket, key string) (string, error) {
-	content := fmt.Sprint(b.random.Uint64()) + strings.Repeat(" ", b.random.IntN(2)*object.InlineMax)
-	resp, err := b.send(in, http.MethodPut, key, content, 0)
+func (rr *rollbackRun) putObject(in rollbackBucket, key string) (string, error) {
+	content := fmt.Sprint(rr.random.Uint64()) + strings.Repeat(" ", rr.random.IntN(2)*object.InlineMax)
+	resp, err := rr.send(in, http.MethodPut, key, content, 0)
 	if err != nil {
 		return "", err
 	}
@@ -180,14 +180,14 @@ func (b *rollbackRun) putObject(in rollbackBucket, key string) (string, error) {
 
 // readObject returns an object's ETag. It also reads the content if every node is a replica. Otherwise the images with
 // the object's row need not be the ones with its blocks.
-func (b *rollbackRun) readObject(in rollbackBucket, target string, t *check.Timeline) (string, error) {
-	resp, err := b.send(in, http.MethodHead, target, "", http.StatusNotFound)
+func (rr *rollbackRun) readObject(in rollbackBucket, target string, t *check.Timeline) (string, error) {
+	resp, err := rr.send(in, http.MethodHead, target, "", http.StatusNotFound)
 	if err != nil || resp.Status == http.StatusNotFound {
 		return absent, err
 	}
 	etag := resp.Header.Get("ETag")
-	if c := &b.plan.Config; len(c.Nodes) == max(3, c.Replicas) && etag == t.States[t.Survived] {
-		_, err = b.send(in, http.MethodGet, target, "", 0)
+	if c := &rr.plan.Config; len(c.Nodes) == max(3, c.Replicas) && etag == t.States[t.Survived] {
+		_, err = rr.send(in, http.MethodGet, target, "", 0)
 	}
 	return etag, err
 }
@@ -199,33 +199,33 @@ func objectReplicas(in rollbackBucket) func(*world.Machine) (migration.View, err
 }
 
 // objectSubject is an unversioned object that is overwritten, deleted and created again.
-func (b *rollbackRun) objectSubject(in rollbackBucket, key string) *subject {
+func (rr *rollbackRun) objectSubject(in rollbackBucket, key string) *subject {
 	s := &subject{Timeline: check.Timeline{Name: key}, view: objectReplicas(in)}
-	s.read = func(context.Context) (string, error) { return b.readObject(in, key, &s.Timeline) }
+	s.read = func(context.Context) (string, error) { return rr.readObject(in, key, &s.Timeline) }
 	s.change = func(_ context.Context, from string) (string, error) {
-		if from == absent || b.random.IntN(3) == 0 {
-			return b.putObject(in, key)
+		if from == absent || rr.random.IntN(3) == 0 {
+			return rr.putObject(in, key)
 		}
-		_, err := b.send(in, http.MethodDelete, key, "", 0)
+		_, err := rr.send(in, http.MethodDelete, key, "", 0)
 		return absent, err
 	}
 	return s
 }
 
 // nullVersionSubject is an object from before its bucket had versioning. Later versions hide it, and it is deleted.
-func (b *rollbackRun) nullVersionSubject(in rollbackBucket, key string) *subject {
+func (rr *rollbackRun) nullVersionSubject(in rollbackBucket, key string) *subject {
 	s := &subject{Timeline: check.Timeline{Name: key}, view: objectReplicas(in)}
 	null, created := key+"?versionId=null", false
-	s.read = func(context.Context) (string, error) { return b.readObject(in, null, &s.Timeline) }
+	s.read = func(context.Context) (string, error) { return rr.readObject(in, null, &s.Timeline) }
 	s.change = func(_ context.Context, from string) (string, error) {
 		if !created {
 			created = true
-			return b.putObject(in, key)
+			return rr.putObject(in, key)
 		}
 		// After the rollback, the bucket may be unversioned again, so that this write replaces the null version.
-		_, err := b.putObject(in, key)
-		if err == nil && (b.random.IntN(3) > 0 || b.restored) {
-			_, err = b.send(in, http.MethodDelete, null, "", 0)
+		_, err := rr.putObject(in, key)
+		if err == nil && (rr.random.IntN(3) > 0 || rr.restored) {
+			_, err = rr.send(in, http.MethodDelete, null, "", 0)
 			return absent, err
 		}
 		return from, err
@@ -234,10 +234,10 @@ func (b *rollbackRun) nullVersionSubject(in rollbackBucket, key string) *subject
 }
 
 // lockSubject is a version whose legal hold is toggled, and whose retention is extended.
-func (b *rollbackRun) lockSubject(in rollbackBucket, key string) *subject {
+func (rr *rollbackRun) lockSubject(in rollbackBucket, key string) *subject {
 	s, days := &subject{Timeline: check.Timeline{Name: key}, view: objectReplicas(in)}, 0
 	s.read = func(context.Context) (string, error) {
-		resp, err := b.send(in, http.MethodHead, key, "", http.StatusNotFound)
+		resp, err := rr.send(in, http.MethodHead, key, "", http.StatusNotFound)
 		if err != nil || resp.Status == http.StatusNotFound {
 			return absent, err
 		}
@@ -245,10 +245,10 @@ func (b *rollbackRun) lockSubject(in rollbackBucket, key string) *subject {
 		until := resp.Header.Get("X-Amz-Object-Lock-Retain-Until-Date")
 		if hold || until != "" {
 			version := key + "?versionId=" + resp.Header.Get("X-Amz-Version-Id")
-			if resp, err = b.send(in, http.MethodDelete, version, "", http.StatusForbidden); err != nil {
+			if resp, err = rr.send(in, http.MethodDelete, version, "", http.StatusForbidden); err != nil {
 				return "", err
 			} else if resp.Status != http.StatusForbidden {
-				b.report(check.LockViolated, "%s was deleted", version)
+				rr.report(check.LockViolated, "%s was deleted", version)
 			}
 		}
 		return fmt.Sprintf("hold %t, until %s", hold, until), nil
@@ -256,15 +256,15 @@ func (b *rollbackRun) lockSubject(in rollbackBucket, key string) *subject {
 	s.change = func(ctx context.Context, from string) (_ string, err error) {
 		switch days++; {
 		case from == absent:
-			_, err = b.putObject(in, key)
-		case b.random.IntN(2) == 0:
-			until := b.w.Env.Wall().AddDate(0, 0, days).Format(time.RFC3339)
-			_, err = b.send(in, http.MethodPut, key+"?retention=",
+			_, err = rr.putObject(in, key)
+		case rr.random.IntN(2) == 0:
+			until := rr.w.Env.Wall().AddDate(0, 0, days).Format(time.RFC3339)
+			_, err = rr.send(in, http.MethodPut, key+"?retention=",
 				"<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>"+until+"</RetainUntilDate></Retention>", 0)
 		case strings.HasPrefix(from, "hold true"):
-			_, err = b.send(in, http.MethodPut, key+"?legal-hold=", "<LegalHold><Status>OFF</Status></LegalHold>", 0)
+			_, err = rr.send(in, http.MethodPut, key+"?legal-hold=", "<LegalHold><Status>OFF</Status></LegalHold>", 0)
 		default:
-			_, err = b.send(in, http.MethodPut, key+"?legal-hold=", "<LegalHold><Status>ON</Status></LegalHold>", 0)
+			_, err = rr.send(in, http.MethodPut, key+"?legal-hold=", "<LegalHold><Status>ON</Status></LegalHold>", 0)
 		}
 		if err != nil {
 			return "", err
@@ -275,19 +275,19 @@ func (b *rollbackRun) lockSubject(in rollbackBucket, key string) *subject {
 }
 
 // itemSubject is a K2V item that is replaced, deleted and created again.
-func (b *rollbackRun) itemSubject(in rollbackBucket, pk string) *subject {
+func (rr *rollbackRun) itemSubject(in rollbackBucket, pk string) *subject {
 	s := &subject{Timeline: check.Timeline{Name: pk}}
 	s.view = func(m *world.Machine) (migration.View, error) {
 		return m.Node.Cluster().View(k2v.HashPrefixOf(in.ID, pk))
 	}
 	items := func() *client.Client {
-		b.Ops++
-		signer := b.w.S3Client(in.key, 0).Signer
-		return &client.Client{HTTP: b.w.K2VHTTPClient(b.anyRunningNode()), Endpoint: "http://k2v.test",
-			Bucket: in.Name, Region: world.Region, Key: signer.Key, Secret: signer.Secret, Now: b.w.Env.Wall}
+		rr.Ops++
+		signer := rr.w.S3Client(in.key, 0).Signer
+		return &client.Client{HTTP: rr.w.K2VHTTPClient(rr.anyRunningNode()), Endpoint: "http://k2v.test",
+			Bucket: in.Name, Region: world.Region, Key: signer.Key, Secret: signer.Secret, Now: rr.w.Env.Wall}
 	}
 	readItem := func(ctx context.Context) (client.Item, error) {
-		ctx, cancel := b.w.Env.WithTimeout(ctx, 20*time.Second)
+		ctx, cancel := rr.w.Env.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		item, err := items().Read(ctx, pk, "sk")
 		if errors.Is(err, client.ErrNoSuchItem) {
@@ -308,8 +308,8 @@ func (b *rollbackRun) itemSubject(in rollbackBucket, pk string) *subject {
 	s.change = func(ctx context.Context, from string) (string, error) {
 		item, err := readItem(ctx)
 		to, value := absent, client.Value(nil)
-		if from == absent || b.random.IntN(3) == 0 {
-			to = fmt.Sprint(b.random.Uint64())
+		if from == absent || rr.random.IntN(3) == 0 {
+			to = fmt.Sprint(rr.random.Uint64())
 			value = client.Value(to)
 		}
 		if err == nil {
@@ -321,11 +321,11 @@ func (b *rollbackRun) itemSubject(in rollbackBucket, pk string) *subject {
 }
 
 // keySubject is an access key that is created once, and then revoked.
-func (b *rollbackRun) keySubject(name string) *subject {
+func (rr *rollbackRun) keySubject(name string) *subject {
 	var id identity.KeyID
 	s := &subject{Timeline: check.Timeline{Name: name}}
 	s.read = func(ctx context.Context) (string, error) {
-		err := b.onStore(ctx, b.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
+		err := rr.onStore(ctx, rr.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
 			_, err := s.Identities().Key(ctx, id)
 			return err
 		})
@@ -336,7 +336,7 @@ func (b *rollbackRun) keySubject(name string) *subject {
 	}
 	s.change = func(ctx context.Context, from string) (to string, err error) {
 		to = absent
-		err = b.onStore(ctx, b.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
+		err = rr.onStore(ctx, rr.anyRunningNode(), func(ctx context.Context, s *bucket.Store) error {
 			if id == "" {
 				key, err := s.Identities().CreateKey(ctx, name, false)
 				id, to = key.ID, "valid"

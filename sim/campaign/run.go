@@ -194,127 +194,129 @@ type simulation struct {
 	archive    check.History
 }
 
-func (r *simulation) runPhases() error {
-	if err := r.w.FormCluster(); err != nil {
+func (sim *simulation) runPhases() error {
+	if err := sim.w.FormCluster(); err != nil {
 		return fmt.Errorf("form the cluster: %w", err)
 	}
-	if r.plan.Config.Mail {
-		return r.runMail()
+	if sim.plan.Config.Mail {
+		return sim.runMail()
 	}
-	if len(r.plan.Config.Credentials) > 0 {
-		return r.runIdentity()
+	if len(sim.plan.Config.Credentials) > 0 {
+		return sim.runIdentity()
 	}
-	if r.plan.Config.Household.isEnabled() {
-		return r.runHousehold()
+	if sim.plan.Config.Household.isEnabled() {
+		return sim.runHousehold()
 	}
-	if r.plan.Config.Rollback.isEnabled() {
-		return r.runRollback()
+	if sim.plan.Config.Rollback.isEnabled() {
+		return sim.runRollback()
 	}
 	var err error
-	if r.key, err = r.w.MakeBucket(bucketName); err != nil {
+	if sim.key, err = sim.w.MakeBucket(bucketName); err != nil {
 		return fmt.Errorf("make the bucket: %w", err)
 	}
-	if err := r.setConsistency(); err != nil {
+	if err := sim.setConsistency(); err != nil {
 		return fmt.Errorf("set the bucket's level: %w", err)
 	}
-	if err := r.enableVersioning(); err != nil {
+	if err := sim.enableVersioning(); err != nil {
 		return fmt.Errorf("keep versions: %w", err)
 	}
-	if err := r.configureBackgroundWork(); err != nil {
+	if err := sim.configureBackgroundWork(); err != nil {
 		return fmt.Errorf("configure lifecycle rules and notifications: %w", err)
 	}
-	if err := r.configureErasure(); err != nil {
+	if err := sim.configureErasure(); err != nil {
 		return fmt.Errorf("configure erasure coding: %w", err)
 	}
-	if err := r.fillDisks(); err != nil {
+	if err := sim.fillDisks(); err != nil {
 		return fmt.Errorf("fill the disks: %w", err)
 	}
-	r.startedAt = r.w.Sched.Now()
-	r.faults = r.w.InjectFaults(r.plan.Faults)
-	for _, change := range r.plan.Config.Erasure.Changes {
-		r.faults.ChangeCode(change.At, change.Code)
+	sim.startedAt = sim.w.Sched.Now()
+	sim.faults = sim.w.InjectFaults(sim.plan.Faults)
+	for _, change := range sim.plan.Config.Erasure.Changes {
+		sim.faults.ChangeCode(change.At, change.Code)
 	}
-	if span := r.plan.Config.Span; span > 0 {
-		r.w.Sched.After(span, r.faults.HealTemporary)
+	if span := sim.plan.Config.Span; span > 0 {
+		sim.w.Sched.After(span, sim.faults.HealTemporary)
 	}
-	stopWatching := r.watchMissingCopies()
-	err = r.w.Do(phaseTimeout, r.runWorkload)
-	r.Faults = r.faults.Counts()
+	stopWatching := sim.watchMissingCopies()
+	err = sim.w.Do(phaseTimeout, sim.runWorkload)
+	sim.Faults = sim.faults.Counts()
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
 	}
-	if err := r.checkNoFutureStamps(); err != nil {
+	if err := sim.checkNoFutureStamps(); err != nil {
 		return err
 	}
-	if r.plan.Config.SafetyOnly {
-		return r.checkSafetyOnly()
+	if sim.plan.Config.SafetyOnly {
+		return sim.checkSafetyOnly()
 	}
-	r.faults.HealTemporary()
-	r.webhook.healed, r.destination.healed = true, true
-	if err := r.checkWhileVictimsDown(); err != nil {
-		return fmt.Errorf("without %v: %w", r.plan.Config.Victims, err)
+	sim.faults.HealTemporary()
+	sim.webhook.healed, sim.destination.healed = true, true
+	if err := sim.checkWhileVictimsDown(); err != nil {
+		return fmt.Errorf("without %v: %w", sim.plan.Config.Victims, err)
 	}
-	if err := r.healAll(); err != nil {
+	if err := sim.healAll(); err != nil {
 		return err
 	}
-	if err := scrubAndSettle(r.w, r.settleDuration()); err != nil {
+	if err := scrubAndSettle(sim.w, sim.settleDuration()); err != nil {
 		return err
 	}
 	stopWatching()
-	if err := r.emptyDisks(); err != nil {
+	if err := sim.emptyDisks(); err != nil {
 		return fmt.Errorf("empty the disks: %w", err)
 	}
-	if err := r.verifyAfterHealing(); err != nil {
+	if err := sim.verifyAfterHealing(); err != nil {
 		return fmt.Errorf("after everything was healed: %w", err)
 	}
-	r.checkNoDuplicates()
-	r.Violations = slices.Concat(r.Violations, check.Durable(r.History, r.since), check.OpsSucceed(r.History, r.since))
-	if err := r.checkHistory(); err != nil || len(r.Violations) > 0 {
+	sim.checkNoDuplicates()
+	sim.Violations = slices.Concat(sim.Violations, check.Durable(sim.History, sim.since),
+		check.OpsSucceed(sim.History, sim.since))
+	if err := sim.checkHistory(); err != nil || len(sim.Violations) > 0 {
 		return err
 	}
-	if err := r.checkAddressChange(); err != nil {
+	if err := sim.checkAddressChange(); err != nil {
 		return fmt.Errorf("after all addresses have changed: %w", err)
 	}
-	return r.checkDisaster()
+	return sim.checkDisaster()
 }
 
 // healAll ends all faults and waits until all nodes are in sync with the same layout.
-func (r *simulation) healAll() error {
-	r.faults.HealAll()
-	r.w.ResumeAntiEntropy()
-	settled := func() bool { return !r.faults.OperatorBusy() && r.w.LayoutSettled() }
-	if err := r.w.Sched.RunUntil(phaseTimeout, settled); err != nil {
-		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w", r.w.DescribeMigration(), err)
+func (sim *simulation) healAll() error {
+	sim.faults.HealAll()
+	sim.w.ResumeAntiEntropy()
+	settled := func() bool { return !sim.faults.OperatorBusy() && sim.w.LayoutSettled() }
+	if err := sim.w.Sched.RunUntil(phaseTimeout, settled); err != nil {
+		return fmt.Errorf("the layout change does not complete after the healing:%s\n%w",
+			sim.w.DescribeMigration(), err)
 	}
 	return nil
 }
 
 // setConsistency sets the main bucket's consistency level and waits for it to reach all nodes.
-func (r *simulation) setConsistency() error {
-	if r.plan.Config.Level == "" {
+func (sim *simulation) setConsistency() error {
+	if sim.plan.Config.Level == "" {
 		return nil
 	}
-	level, err := table.ParseConsistency(string(r.plan.Config.Level))
+	level, err := table.ParseConsistency(string(sim.plan.Config.Level))
 	if err != nil {
 		return err
 	}
-	if err := r.w.SetConsistency(bucketName, level); err != nil {
+	if err := sim.w.SetConsistency(bucketName, level); err != nil {
 		return err
 	}
-	return r.w.Sched.Run(propagationTime)
+	return sim.w.Sched.Run(propagationTime)
 }
 
 // enableVersioning creates the versioned bucket and enables versioning on both buckets, if the plan has
 // operations on versions.
-func (r *simulation) enableVersioning() (err error) {
-	if len(r.plan.Versions) == 0 {
+func (sim *simulation) enableVersioning() (err error) {
+	if len(sim.plan.Versions) == 0 {
 		return nil
 	}
-	if r.versionsKey, err = r.w.MakeBucket(versionsBucket); err != nil {
+	if sim.versionsKey, err = sim.w.MakeBucket(versionsBucket); err != nil {
 		return err
 	}
-	return errors.Join(r.w.SetVersioning(bucketName, bucket.Versioned),
-		r.w.SetVersioning(versionsBucket, bucket.Versioned), r.w.EnableObjectLock(versionsBucket))
+	return errors.Join(sim.w.SetVersioning(bucketName, bucket.Versioned),
+		sim.w.SetVersioning(versionsBucket, bucket.Versioned), sim.w.EnableObjectLock(versionsBucket))
 }
 
 // medianClockErrorMax returns the error that the plan's faults may cause in the cluster's median clock. If most clocks
@@ -334,75 +336,75 @@ func (p *Plan) medianClockErrorMax() time.Duration {
 }
 
 // versionsClientConfig returns the client configuration for the versioned bucket.
-func (r *simulation) versionsClientConfig() workload.Config {
-	c := r.clientConfig()
-	c.Bucket, c.Key = versionsBucket, auth.KeyID(r.versionsKey.ID)
-	c.Secret = auth.Secret(r.versionsKey.Secret)
+func (sim *simulation) versionsClientConfig() workload.Config {
+	c := sim.clientConfig()
+	c.Bucket, c.Key = versionsBucket, auth.KeyID(sim.versionsKey.ID)
+	c.Secret = auth.Secret(sim.versionsKey.Secret)
 	return c
 }
 
-func (r *simulation) settleDuration() time.Duration {
-	if d := r.plan.Config.Settle; d > 0 {
+func (sim *simulation) settleDuration() time.Duration {
+	if d := sim.plan.Config.Settle; d > 0 {
 		return d
 	}
 	return settleTime
 }
 
-func (r *simulation) clientConfig() workload.Config {
-	return workload.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeS3, Nodes: len(r.w.Machines),
-		Bucket: bucketName, Region: world.Region, Key: auth.KeyID(r.key.ID),
-		Secret: auth.Secret(r.key.Secret), Silent: r.plan.Config.Silent, Level: r.plan.Config.Level,
-		Link: wire.Link{Delay: time.Millisecond}, History: r.History}
+func (sim *simulation) clientConfig() workload.Config {
+	return workload.Config{Sched: sim.w.Sched, Env: sim.w.Env, Serve: sim.w.ServeS3, Nodes: len(sim.w.Machines),
+		Bucket: bucketName, Region: world.Region, Key: auth.KeyID(sim.key.ID),
+		Secret: auth.Secret(sim.key.Secret), Silent: sim.plan.Config.Silent, Level: sim.plan.Config.Level,
+		Link: wire.Link{Delay: time.Millisecond}, History: sim.History}
 }
 
 // workloadDeadline returns the virtual time after which clients start no more operations.
-func (r *simulation) workloadDeadline() time.Duration {
-	if span := r.plan.Config.Span; span > 0 {
-		return r.startedAt + span + restartTime
+func (sim *simulation) workloadDeadline() time.Duration {
+	if span := sim.plan.Config.Span; span > 0 {
+		return sim.startedAt + span + restartTime
 	}
-	return r.startedAt + workloadDuration
+	return sim.startedAt + workloadDuration
 }
 
 // runWorkload runs all clients while faults are injected.
-func (r *simulation) runWorkload(context.Context) error {
-	g := rt.NewGroup(r.w.Env, r.w.Env.Background())
-	itemsConfig := items.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeK2V,
-		Nodes: len(r.w.Machines), Bucket: bucketName, Region: world.Region, Key: auth.KeyID(r.key.ID),
-		Secret: auth.Secret(r.key.Secret), Link: wire.Link{Delay: time.Millisecond}, Seed: r.plan.Seed,
-		Steps: r.plan.Items, Until: r.workloadDeadline(), History: r.Items}
-	if !r.plan.Config.Focused || len(r.plan.Items) > 0 {
-		r.items = items.Start(itemsConfig)
+func (sim *simulation) runWorkload(context.Context) error {
+	g := rt.NewGroup(sim.w.Env, sim.w.Env.Background())
+	itemsConfig := items.Config{Sched: sim.w.Sched, Env: sim.w.Env, Serve: sim.w.ServeK2V,
+		Nodes: len(sim.w.Machines), Bucket: bucketName, Region: world.Region, Key: auth.KeyID(sim.key.ID),
+		Secret: auth.Secret(sim.key.Secret), Link: wire.Link{Delay: time.Millisecond}, Seed: sim.plan.Seed,
+		Steps: sim.plan.Items, Until: sim.workloadDeadline(), History: sim.Items}
+	if !sim.plan.Config.Focused || len(sim.plan.Items) > 0 {
+		sim.items = items.Start(itemsConfig)
 	}
 	g.Go("objects", func(context.Context) error {
-		c := r.clientConfig()
-		c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
-		r.Responses = workload.Run(c, newWorkloadPlan(r.plan.Ops))
+		c := sim.clientConfig()
+		c.Until, c.Timeout = sim.workloadDeadline(), sim.plan.Config.ClientTimeout
+		sim.Responses = workload.Run(c, newWorkloadPlan(sim.plan.Ops))
 		return nil
 	})
-	if r.items != nil {
-		g.Go("items", func(context.Context) error { r.items.RunClients(); return nil })
+	if sim.items != nil {
+		g.Go("items", func(context.Context) error { sim.items.RunClients(); return nil })
 	}
 	g.Go("versions", func(context.Context) error {
-		if len(r.plan.Versions) > 0 {
-			c := r.versionsClientConfig()
-			c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
-			r.VersionResponses = workload.RunVersions(c, r.Versions, newWorkloadPlan(r.plan.Versions))
+		if len(sim.plan.Versions) > 0 {
+			c := sim.versionsClientConfig()
+			c.Until, c.Timeout = sim.workloadDeadline(), sim.plan.Config.ClientTimeout
+			sim.VersionResponses = workload.RunVersions(c, sim.Versions, newWorkloadPlan(sim.plan.Versions))
 		}
 		return nil
 	})
-	if len(r.plan.Archive) > 0 {
+	if len(sim.plan.Archive) > 0 {
 		g.Go("archive", func(context.Context) error {
-			c := r.archiveClientConfig()
-			c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
-			workload.Run(c, newWorkloadPlan(r.plan.Archive))
+			c := sim.archiveClientConfig()
+			c.Until, c.Timeout = sim.workloadDeadline(), sim.plan.Config.ClientTimeout
+			workload.Run(c, newWorkloadPlan(sim.plan.Archive))
 			return nil
 		})
 	}
-	if len(r.plan.Expiring) > 0 {
+	if len(sim.plan.Expiring) > 0 {
 		g.Go("expiring", func(context.Context) error {
-			c := r.expiringClientConfig()
-			c.Until, c.Timeout = r.workloadDeadline(), r.plan.Config.ClientTimeout
-			workload.RunVersions(c, &r.expiring, newWorkloadPlan(r.plan.Expiring))
+			c := sim.expiringClientConfig()
+			c.Until, c.Timeout = sim.workloadDeadline(), sim.plan.Config.ClientTimeout
+			workload.RunVersions(c, &sim.expiring, newWorkloadPlan(sim.plan.Expiring))
 			return nil
 		})
 	}
@@ -411,46 +413,46 @@ func (r *simulation) runWorkload(context.Context) error {
 
 // checkWhileVictimsDown checks that the healthy nodes serve all requests and return every acknowledged write
 // while the victims, the nodes with permanent faults, have not recovered.
-func (r *simulation) checkWhileVictimsDown() error {
-	if len(r.plan.Config.Victims) == 0 || len(r.plan.Ops) == 0 {
+func (sim *simulation) checkWhileVictimsDown() error {
+	if len(sim.plan.Config.Victims) == 0 || len(sim.plan.Ops) == 0 {
 		return nil
 	}
-	if err := r.w.Sched.Run(reconnectTime); err != nil {
+	if err := sim.w.Sched.Run(reconnectTime); err != nil {
 		return err
 	}
-	if !r.survivorsCanConnect() {
-		r.w.Env.Sometimes("every open port is among the victims", true)
+	if !sim.survivorsCanConnect() {
+		sim.w.Env.Sometimes("every open port is among the victims", true)
 		return nil
 	}
-	if r.migrationNeedsVictims() {
-		r.w.Env.Sometimes("a change of the layout waits for those who are gone", true)
+	if sim.migrationNeedsVictims() {
+		sim.w.Env.Sometimes("a change of the layout waits for those who are gone", true)
 		return nil
 	}
-	c := r.clientConfig()
-	c.Reachable = r.plan.Config.nonVictimIndexes()
+	c := sim.clientConfig()
+	c.Reachable = sim.plan.Config.nonVictimIndexes()
 	var since int64
-	err := r.w.Do(phaseTimeout, func(context.Context) error {
-		since = r.History.Tick()
-		if r.plan.Config.SmallDisks.Capacity == 0 { // a full cluster cannot free space without the victims
-			workload.Run(c, newWorkloadPlan(r.plan.Late))
+	err := sim.w.Do(phaseTimeout, func(context.Context) error {
+		since = sim.History.Tick()
+		if sim.plan.Config.SmallDisks.Capacity == 0 { // a full cluster cannot free space without the victims
+			workload.Run(c, newWorkloadPlan(sim.plan.Late))
 		}
 		workload.ReadBackAll(c)
 		return nil
 	})
-	r.Violations = append(r.Violations, check.OpsSucceed(r.History, since)...)
-	r.Violations = append(r.Violations, check.Durable(r.History, since)...)
+	sim.Violations = append(sim.Violations, check.OpsSucceed(sim.History, since)...)
+	sim.Violations = append(sim.Violations, check.Durable(sim.History, since)...)
 	return err
 }
 
 // migrationNeedsVictims reports whether a layout migration cannot finish without the victims. That is the
 // case if the non-victims that are in sync form less than a read quorum, either of all storage nodes or of
 // some partition's replicas.
-func (r *simulation) migrationNeedsVictims() bool {
+func (sim *simulation) migrationNeedsVictims() bool {
 	var newest membership.Status
 	var set layout.QuorumSet
 	inSync := map[rt.NodeID]bool{}
-	for _, i := range r.plan.Config.nonVictimIndexes() {
-		m := r.w.Machines[i]
+	for _, i := range sim.plan.Config.nonVictimIndexes() {
+		m := sim.w.Machines[i]
 		if m.Down() {
 			continue
 		}
@@ -475,34 +477,35 @@ func (r *simulation) migrationNeedsVictims() bool {
 }
 
 // verifyAfterHealing compares the replicas, reads back all data and waits for background work to finish.
-func (r *simulation) verifyAfterHealing() error {
-	if err := r.checkNoFutureStamps(); err != nil {
+func (sim *simulation) verifyAfterHealing() error {
+	if err := sim.checkNoFutureStamps(); err != nil {
 		return err
 	}
-	differ, err := r.awaitConvergence() // first, because the verification triggers read repair
+	differ, err := sim.awaitConvergence() // first, because the verification triggers read repair
 	if err != nil {
 		return err
 	}
-	r.Violations = append(r.Violations, differ...)
-	err = r.w.Do(phaseTimeout, func(context.Context) error {
-		r.since, _ = workload.ReadBackAll(r.clientConfig())
-		if len(r.plan.Versions) > 0 {
-			since := workload.ReadBackVersions(r.versionsClientConfig(), r.Versions)
-			r.Violations = append(r.Violations, check.VersionLifetimes(r.Versions, since)...)
-			r.Violations = append(r.Violations, check.ObjectLocksHold(r.Versions, r.plan.medianClockErrorMax())...)
+	sim.Violations = append(sim.Violations, differ...)
+	err = sim.w.Do(phaseTimeout, func(context.Context) error {
+		sim.since, _ = workload.ReadBackAll(sim.clientConfig())
+		if len(sim.plan.Versions) > 0 {
+			since := workload.ReadBackVersions(sim.versionsClientConfig(), sim.Versions)
+			sim.Violations = append(sim.Violations, check.VersionLifetimes(sim.Versions, since)...)
+			sim.Violations = append(sim.Violations,
+				check.ObjectLocksHold(sim.Versions, sim.plan.medianClockErrorMax())...)
 		}
-		if r.items == nil {
+		if sim.items == nil {
 			return nil
 		}
-		lost, err := r.items.Verify()
-		r.Violations = append(r.Violations, lost...)
+		lost, err := sim.items.Verify()
+		sim.Violations = append(sim.Violations, lost...)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	steps := []func() error{r.awaitExpiration, r.checkIntegrity, r.awaitUsageAndEvents, r.awaitLateWebhook,
-		r.awaitReplication, r.checkRetentionsExpire, r.checkErasure}
+	steps := []func() error{sim.awaitExpiration, sim.checkIntegrity, sim.awaitUsageAndEvents, sim.awaitLateWebhook,
+		sim.awaitReplication, sim.checkRetentionsExpire, sim.checkErasure}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err
@@ -513,9 +516,9 @@ func (r *simulation) verifyAfterHealing() error {
 
 // awaitConvergence compares the replicas. Because garbage collection is still running, a difference counts
 // only if it persists for several rounds of anti-entropy.
-func (r *simulation) awaitConvergence() (left []check.Violation, err error) {
+func (sim *simulation) awaitConvergence() (left []check.Violation, err error) {
 	for attempt := 0; ; attempt++ {
-		replicas, err := r.w.ReplicaSnapshots()
+		replicas, err := sim.w.ReplicaSnapshots()
 		if err != nil {
 			return nil, err
 		}
@@ -523,7 +526,7 @@ func (r *simulation) awaitConvergence() (left []check.Violation, err error) {
 		if len(left) == 0 || attempt == convergenceChecksMax {
 			return left, nil
 		}
-		if err := r.w.Sched.Run(convergenceInterval); err != nil {
+		if err := sim.w.Sched.Run(convergenceInterval); err != nil {
 			return nil, err
 		}
 	}
@@ -536,44 +539,44 @@ var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: t
 // checkIntegrity runs "granary check" on every node and then checks for leaked rows and blocks. It ignores
 // the findings on nodes whose blocks a fault has damaged, because those blocks may not have been repaired
 // yet.
-func (r *simulation) checkIntegrity() error {
-	found, err := r.w.CheckIntegrity()
+func (sim *simulation) checkIntegrity() error {
+	found, err := sim.w.CheckIntegrity()
 	for _, v := range found {
-		harmed := slices.ContainsFunc(r.plan.Faults, func(e fault.Event) bool {
+		harmed := slices.ContainsFunc(sim.plan.Faults, func(e fault.Event) bool {
 			return e.Kind.Destructive() && !staysConsistent[e.Kind] && v.Key == "store of "+e.On
 		})
 		if !harmed {
-			r.Violations = append(r.Violations, v)
+			sim.Violations = append(sim.Violations, v)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	left, err := awaitNoLeaks(r.w)
-	r.Violations = append(r.Violations, left...)
+	left, err := awaitNoLeaks(sim.w)
+	sim.Violations = append(sim.Violations, left...)
 	return err
 }
 
-func (r *simulation) checkHistory() error {
-	verdict, err := check.CrossCheck(r.History, stepBudget)
-	r.Violations = slices.Concat(r.Violations, verdict.Violations, check.K2VItems(r.Items))
-	r.Unknown = len(verdict.Report.Unknown)
+func (sim *simulation) checkHistory() error {
+	verdict, err := check.CrossCheck(sim.History, stepBudget)
+	sim.Violations = slices.Concat(sim.Violations, verdict.Violations, check.K2VItems(sim.Items))
+	sim.Unknown = len(verdict.Report.Unknown)
 	if err != nil {
 		return err
 	}
-	archived, err := check.CrossCheck(&r.archive, stepBudget)
-	if r.Violations = append(r.Violations, archived.Violations...); err != nil {
+	archived, err := check.CrossCheck(&sim.archive, stepBudget)
+	if sim.Violations = append(sim.Violations, archived.Violations...); err != nil {
 		return err
 	}
-	back, unknown, err := check.MonotonicReads(r.History, stepBudget)
-	r.Violations = append(r.Violations, back...)
-	r.Unknown += unknown
+	back, unknown, err := check.MonotonicReads(sim.History, stepBudget)
+	sim.Violations = append(sim.Violations, back...)
+	sim.Unknown += unknown
 	if err != nil {
 		return err
 	}
-	broken, unknown := check.ConditionalWrites(r.History, stepBudget)
-	r.Violations = append(r.Violations, broken...)
-	r.Unknown += unknown
+	broken, unknown := check.ConditionalWrites(sim.History, stepBudget)
+	sim.Violations = append(sim.Violations, broken...)
+	sim.Unknown += unknown
 	if len(verdict.Report.Illegal) > 0 && len(verdict.Violations) == 0 {
 		return errors.New("porcupine found a violation that the direct checker did not")
 	}

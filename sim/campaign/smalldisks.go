@@ -53,22 +53,22 @@ func (p *Plan) drawSmallDisks(r *rand.Rand, o Options) {
 }
 
 // fillDisks writes filler objects until the fullest node has only the planned free space.
-func (r *simulation) fillDisks() (err error) {
-	disks := r.plan.Config.SmallDisks
+func (sim *simulation) fillDisks() (err error) {
+	disks := sim.plan.Config.SmallDisks
 	if disks.Capacity == 0 {
 		return nil
 	}
-	if r.filler.key, err = r.w.MakeBucket(fillerBucket); err != nil {
+	if sim.filler.key, err = sim.w.MakeBucket(fillerBucket); err != nil {
 		return err
 	}
-	for ; r.filler.count < int(8*disks.Capacity/fillerSize); r.filler.count++ {
-		size := min(fillerSize, disks.Capacity-disks.Free-r.w.UsedBytesMax())
+	for ; sim.filler.count < int(8*disks.Capacity/fillerSize); sim.filler.count++ {
+		size := min(fillerSize, disks.Capacity-disks.Free-sim.w.UsedBytesMax())
 		if size <= 0 {
 			break
 		}
 		// Buggify can fail a request even now. The next one makes up for it.
-		req := world.RandomUpload(fmt.Sprint(fillerPrefix, r.filler.count), size)
-		if _, err := r.w.SendS3(0, r.filler.key, req); err != nil {
+		req := world.RandomUpload(fmt.Sprint(fillerPrefix, sim.filler.count), size)
+		if _, err := sim.w.SendS3(0, sim.filler.key, req); err != nil {
 			return err
 		}
 	}
@@ -76,38 +76,38 @@ func (r *simulation) fillDisks() (err error) {
 }
 
 // emptyDisks checks that the healed cluster lets the filler be deleted, frees its space, and accepts uploads again.
-func (r *simulation) emptyDisks() error {
-	capacity := r.plan.Config.SmallDisks.Capacity
+func (sim *simulation) emptyDisks() error {
+	capacity := sim.plan.Config.SmallDisks.Capacity
 	if capacity == 0 {
 		return nil
 	}
-	r.w.Env.Sometimes("a full node was emptied", r.w.UsedBytesMax() >= capacity)
+	sim.w.Env.Sometimes("a full node was emptied", sim.w.UsedBytesMax() >= capacity)
 	expect := func(want, i int, req wire.Request) error {
-		status, err := r.w.SendS3(i%len(r.w.Machines), r.filler.key, req)
+		status, err := sim.w.SendS3(i%len(sim.w.Machines), sim.filler.key, req)
 		if err == nil && status != want {
 			err = fmt.Errorf("%s %s: status %d, want %d", req.Method, req.Target, status, want)
 		}
 		return err
 	}
-	for i := range r.filler.count {
+	for i := range sim.filler.count {
 		req := wire.Request{Method: "DELETE", Target: fmt.Sprint(fillerPrefix, i)}
 		if err := expect(http.StatusNoContent, i, req); err != nil {
 			return err
 		}
 	}
 
-	err := r.pollUntilClean(func() ([]check.Violation, error) {
-		if used := r.w.UsedBytesMax(); used > capacity/2 {
+	err := sim.pollUntilClean(func() ([]check.Violation, error) {
+		if used := sim.w.UsedBytesMax(); used > capacity/2 {
 			return []check.Violation{{Kind: check.Leaked, Op: -1, By: -1,
 				Text: fmt.Sprintf("a node still uses %d of %d bytes without the filler", used, capacity)}}, nil
 		}
 		return nil, nil
 	})
 	if err == nil {
-		err = r.w.Sched.Run(propagationTime)
+		err = sim.w.Sched.Run(propagationTime)
 	}
 	if err != nil {
 		return err
 	}
-	return expect(http.StatusOK, r.filler.count, world.RandomUpload(fillerPrefix+"last", fillerSize))
+	return expect(http.StatusOK, sim.filler.count, world.RandomUpload(fillerPrefix+"last", fillerSize))
 }

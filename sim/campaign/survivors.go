@@ -38,12 +38,13 @@ type survivingItem struct {
 	sizes  []int
 }
 
-func (r *simulation) report(kind check.ViolationKind, format string, args ...any) {
-	r.Violations = append(r.Violations, check.Violation{Kind: kind, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
+func (sim *simulation) report(kind check.ViolationKind, format string, args ...any) {
+	sim.Violations = append(sim.Violations,
+		check.Violation{Kind: kind, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
 }
 
-func (r *simulation) runningNodes() (indexes []int) {
-	for i, m := range r.w.Machines {
+func (sim *simulation) runningNodes() (indexes []int) {
+	for i, m := range sim.w.Machines {
 		if !m.Down() {
 			indexes = append(indexes, i)
 		}

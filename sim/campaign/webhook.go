@@ -19,19 +19,19 @@ const (
 // configureWebhooks gives every bucket two webhooks, if the plan has them. The shared one rejects everything until
 // the private one has received all events, which shows that a dead webhook delays no other. Its events are split
 // between two rules.
-func (r *simulation) configureWebhooks() error {
-	r.webhook = flakyWebhook{random: r.w.Sched.Rand("webhook"), events: check.EventLog{}}
-	r.lateWebhook = flakyWebhook{random: r.w.Sched.Rand("late webhook"), events: check.EventLog{}, down: true}
-	if !r.plan.Config.Webhook {
+func (sim *simulation) configureWebhooks() error {
+	sim.webhook = flakyWebhook{random: sim.w.Sched.Rand("webhook"), events: check.EventLog{}}
+	sim.lateWebhook = flakyWebhook{random: sim.w.Sched.Rand("late webhook"), events: check.EventLog{}, down: true}
+	if !sim.plan.Config.Webhook {
 		return nil
 	}
-	r.w.Outside[privateWebhookHost], r.w.Outside[sharedWebhookHost] = &r.webhook, &r.lateWebhook
+	sim.w.Outside[privateWebhookHost], sim.w.Outside[sharedWebhookHost] = &sim.webhook, &sim.lateWebhook
 	private := bucket.NotificationRule{URL: "http://" + privateWebhookHost + "/"}
 	shared := bucket.Webhook{Name: sharedWebhookHost, URL: "http://" + sharedWebhookHost + "/"}
 	rules := []bucket.NotificationRule{{Webhook: shared.Name, Events: []string{"ObjectCreated:*"}},
 		{Webhook: shared.Name, Events: []string{"ObjectRemoved:*", "LifecycleExpiration:*"}}}
-	for _, c := range r.bucketClientConfigs() {
-		err := r.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	for _, c := range sim.bucketClientConfigs() {
+		err := sim.w.WithBucket(c.Bucket, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 			if _, err := s.SetPrivateWebhook(ctx, b, private, false); err != nil {
 				return err
 			}
@@ -48,18 +48,18 @@ func (r *simulation) configureWebhooks() error {
 }
 
 // awaitLateWebhook brings the shared webhook up, and checks that it receives all the events that it has missed.
-func (r *simulation) awaitLateWebhook() error {
-	if !r.plan.Config.Webhook {
+func (sim *simulation) awaitLateWebhook() error {
+	if !sim.plan.Config.Webhook {
 		return nil
 	}
-	r.lateWebhook.down, r.lateWebhook.healed = false, true
-	return r.pollUntilClean(func() (all []check.Violation, _ error) {
-		for _, c := range r.bucketClientConfigs() {
-			contents, err := r.listContents(c)
+	sim.lateWebhook.down, sim.lateWebhook.healed = false, true
+	return sim.pollUntilClean(func() (all []check.Violation, _ error) {
+		for _, c := range sim.bucketClientConfigs() {
+			contents, err := sim.listContents(c)
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, r.checkEvents(&r.lateWebhook, contents)...)
+			all = append(all, sim.checkEvents(&sim.lateWebhook, contents)...)
 		}
 		return all, nil
 	})
@@ -76,17 +76,17 @@ type flakyWebhook struct {
 
 // ServeHTTP records the events of one delivery. Until the webhook is healed, it rejects one delivery in eight
 // with status 503, and drops the connection after recording another one in eight.
-func (h *flakyWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (fw *flakyWebhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	const refuse, disconnect, outcomes = 0, 1, 8
-	outcome := h.random.IntN(outcomes)
-	if h.down || !h.healed && outcome == refuse {
+	outcome := fw.random.IntN(outcomes)
+	if fw.down || !fw.healed && outcome == refuse {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
-	if err := h.events.Record(r.Body); err != nil {
+	if err := fw.events.Record(r.Body); err != nil {
 		rt.Break("webhook: %v", err)
 	}
-	if !h.healed && outcome == disconnect {
+	if !fw.healed && outcome == disconnect {
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -42,30 +42,30 @@ type writeIndex struct {
 // sorted, and rets[i] is the latest return of the first i+1 writes.
 type latestReturnIndex struct{ calls, rets []int64 }
 
-func (p *latestReturnIndex) add(w *keyWrite) {
+func (ri *latestReturnIndex) add(w *keyWrite) {
 	ret := w.ret
-	if n := len(p.rets); n > 0 {
-		ret = max(ret, p.rets[n-1])
+	if n := len(ri.rets); n > 0 {
+		ret = max(ret, ri.rets[n-1])
 	}
-	p.calls, p.rets = append(p.calls, w.call), append(p.rets, ret)
+	ri.calls, ri.rets = append(ri.calls, w.call), append(ri.rets, ret)
 }
 
 // maxReturnBefore returns the latest return among the writes called before t, or -1 if there is none.
-func (p *latestReturnIndex) maxReturnBefore(t int64) int64 {
-	n := sort.Search(len(p.calls), func(i int) bool { return p.calls[i] >= t })
+func (ri *latestReturnIndex) maxReturnBefore(t int64) int64 {
+	n := sort.Search(len(ri.calls), func(i int) bool { return ri.calls[i] >= t })
 	if n == 0 {
 		return -1
 	}
-	return p.rets[n-1]
+	return ri.rets[n-1]
 }
 
 // lazyWriteIndex returns the register's write index, building it on first use. All writes must have been added by
 // then.
-func (r *keyHistory) lazyWriteIndex() *writeIndex {
-	if r.index == nil {
-		r.index = newWriteIndex(r)
+func (kh *keyHistory) lazyWriteIndex() *writeIndex {
+	if kh.index == nil {
+		kh.index = newWriteIndex(kh)
 	}
-	return r.index
+	return kh.index
 }
 
 func newWriteIndex(r *keyHistory) *writeIndex {
@@ -100,29 +100,29 @@ func newWriteIndex(r *keyHistory) *writeIndex {
 // supersedingWrite returns the write with the latest call among those acknowledged before t. For a read
 // called at t, every write acknowledged before that call is superseded. No write is superseded for eventual
 // reads. The implicit initial deletion counts as acknowledged, so a result always exists.
-func (x *writeIndex) supersedingWrite(r *keyHistory, t int64, level ConsistencyLevel) *keyWrite {
+func (wi *writeIndex) supersedingWrite(r *keyHistory, t int64, level ConsistencyLevel) *keyWrite {
 	if level == Eventual {
 		return &r.writes[0]
 	}
-	n := sort.Search(len(x.acked), func(i int) bool { return r.writes[x.acked[i]].ret >= t })
-	return &r.writes[x.latest[max(n, 1)-1]]
+	n := sort.Search(len(wi.acked), func(i int) bool { return r.writes[wi.acked[i]].ret >= t })
+	return &r.writes[wi.latest[max(n, 1)-1]]
 }
 
 // latestCandidateReturn returns the latest acknowledgement, as an event number, among the writes that could
 // have produced the state read by s and were called before s returned. It returns -1 if there is no such
 // write.
-func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *keyHistory, s *keyObservation) int64 {
+func (wi *writeIndex) latestCandidateReturn(b *keyedHistory, r *keyHistory, s *keyObservation) int64 {
 	switch s.effect {
 	case absence:
-		return x.absent.maxReturnBefore(s.ret)
+		return wi.absent.maxReturnBefore(s.ret)
 	case unknownContent:
-		return x.present.maxReturnBefore(s.ret)
+		return wi.present.maxReturnBefore(s.ret)
 	}
-	best, named := int64(-1), x.byValue[s.value]
+	best, named := int64(-1), wi.byValue[s.value]
 	if s.value == 0 {
-		named = x.byETag[s.etag]
+		named = wi.byETag[s.etag]
 	}
-	for _, list := range [][]int{named, x.copies} {
+	for _, list := range [][]int{named, wi.copies} {
 		for _, i := range list {
 			if w := &r.writes[i]; w.call < s.ret && b.couldProduce(w, s) {
 				best = max(best, w.ret)
@@ -134,11 +134,11 @@ func (x *writeIndex) latestCandidateReturn(b *keyedHistory, r *keyHistory, s *ke
 
 // checkRegister returns a violation for each read or listing of one key that saw a superseded write, or a
 // state that no write produced.
-func (b *keyedHistory) checkRegister(r *keyHistory) []Violation {
+func (h *keyedHistory) checkRegister(r *keyHistory) []Violation {
 	x := r.lazyWriteIndex()
 	observed := map[ValueID]bool{}
 	for i := range r.observations {
-		for _, v := range b.candidateValues(&r.observations[i]) {
+		for _, v := range h.candidateValues(&r.observations[i]) {
 			observed[v] = true
 		}
 	}
@@ -146,15 +146,15 @@ func (b *keyedHistory) checkRegister(r *keyHistory) []Violation {
 	for i := range r.observations {
 		s := &r.observations[i]
 		superseding := x.supersedingWrite(r, s.call, s.level)
-		best := x.latestCandidateReturn(b, r, s)
+		best := x.latestCandidateReturn(h, r, s)
 		if best >= superseding.call {
 			continue
 		}
 		v := Violation{Key: r.key, Op: s.op, By: -1}
 		if best >= 0 {
-			b.describeSuperseded(&v, s, superseding, observed)
+			h.describeSuperseded(&v, s, superseding, observed)
 		} else {
-			b.describeUnexplained(&v, r, s)
+			h.describeUnexplained(&v, r, s)
 		}
 		if s.list {
 			v.Kind = listViolationKind(v.Kind, s)
@@ -166,7 +166,7 @@ func (b *keyedHistory) checkRegister(r *keyHistory) []Violation {
 
 // describeSuperseded sets the kind (Stale, Lost or Resurrected) and text of v for a read that returned a
 // write which had already been overwritten or deleted.
-func (b *keyedHistory) describeSuperseded(v *Violation, s *keyObservation, superseding *keyWrite,
+func (h *keyedHistory) describeSuperseded(v *Violation, s *keyObservation, superseding *keyWrite,
 	observed map[ValueID]bool) {
 	v.By = superseding.op
 	switch {
@@ -177,35 +177,35 @@ func (b *keyedHistory) describeSuperseded(v *Violation, s *keyObservation, super
 	default:
 		v.Kind = Stale
 	}
-	v.Text = fmt.Sprintf("saw %s, which was superseded before #%d was called: %s", b.observationText(s), superseding.op,
-		b.h.Ops[superseding.op])
+	v.Text = fmt.Sprintf("saw %s, which was superseded before #%d was called: %s", h.observationText(s), superseding.op,
+		h.h.Ops[superseding.op])
 }
 
 // describeUnexplained sets the kind (NeverWritten, FailedWriteSeen or FutureRead) and text of v for a read of
 // a value that no eligible write produced. This never applies to absence, because every key starts with an
 // implicit deletion.
-func (b *keyedHistory) describeUnexplained(v *Violation, r *keyHistory, s *keyObservation) {
-	v.Kind, v.Text = NeverWritten, "saw "+b.observationText(s)+", which was never written"
-	for _, value := range b.candidateValues(s) {
-		first, known := b.origin[value]
+func (h *keyedHistory) describeUnexplained(v *Violation, r *keyHistory, s *keyObservation) {
+	v.Kind, v.Text = NeverWritten, "saw "+h.observationText(s)+", which was never written"
+	for _, value := range h.candidateValues(s) {
+		first, known := h.origin[value]
 		failed, isFailed := r.failed[value]
 		switch {
 		case isFailed:
 			v.Kind, v.By = FailedWriteSeen, failed
-			v.Text = fmt.Sprintf("saw %s of #%d, which failed: %s", value, failed, b.h.Ops[failed])
+			v.Text = fmt.Sprintf("saw %s of #%d, which failed: %s", value, failed, h.h.Ops[failed])
 			return
-		case known && b.h.Ops[first].Key == r.key:
+		case known && h.h.Ops[first].Key == r.key:
 			v.Kind, v.By = FutureRead, first
 			v.Text = fmt.Sprintf("saw %s of #%d before it was called", value, first)
 			return
 		case known:
 			v.By = first
-			v.Text = fmt.Sprintf("saw %s, which #%d wrote under %q", value, first, b.h.Ops[first].Key)
+			v.Text = fmt.Sprintf("saw %s, which #%d wrote under %q", value, first, h.h.Ops[first].Key)
 		}
 	}
 }
 
-func (b *keyedHistory) observationText(s *keyObservation) string {
+func (h *keyedHistory) observationText(s *keyObservation) string {
 	switch {
 	case s.effect == absence:
 		return "absence"
@@ -229,17 +229,17 @@ func listViolationKind(f ViolationKind, s *keyObservation) ViolationKind {
 }
 
 // checkContent compares the bytes, size and ETag returned by a read with those of the write.
-func (b *keyedHistory) checkContent(i int, op *Op) []Violation {
+func (h *keyedHistory) checkContent(i int, op *Op) []Violation {
 	wrong := func(format string, args ...any) []Violation {
 		return []Violation{{Kind: WrongBytes, Key: op.Key, Op: i, By: -1, Text: fmt.Sprintf(format, args...)}}
 	}
-	first, known := b.origin[op.Value]
+	first, known := h.origin[op.Value]
 	if op.Mismatch != "" {
 		return wrong("%s", op.Mismatch)
 	} else if !known || !op.Kind.isRead() {
 		return nil
 	}
-	w := &b.h.Ops[first]
+	w := &h.h.Ops[first]
 	switch {
 	case op.Size >= 0 && w.Size >= 0 && op.Size != w.Size:
 		return wrong("%s has %d bytes, %d were written", op.Value, op.Size, w.Size)

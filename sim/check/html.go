@@ -53,15 +53,15 @@ func RenderKeyHistory(h *History, key string) ([]byte, error) {
 
 // excerptBefore returns a copy of the key's history with at most visualizeOpsMax operations around event
 // number end, for visualization. Earlier writes are kept if the remaining reads may still return them.
-func (r *keyHistory) excerptBefore(end int64) *keyHistory {
+func (kh *keyHistory) excerptBefore(end int64) *keyHistory {
 	type point struct {
 		call, ret int64
 	}
 	var all []point
-	for _, w := range r.writes[1:] {
+	for _, w := range kh.writes[1:] {
 		all = append(all, point{w.call, w.ret})
 	}
-	for _, s := range r.observations {
+	for _, s := range kh.observations {
 		all = append(all, point{s.call, s.ret})
 	}
 	slices.SortFunc(all, func(x, y point) int { return int(min(max(x.call-y.call, -1), 1)) })
@@ -70,7 +70,7 @@ func (r *keyHistory) excerptBefore(end int64) *keyHistory {
 		last = min(n+visualizeOpsAfter, len(all))
 	}
 	if last <= visualizeOpsMax && last == len(all) {
-		return r
+		return kh
 	}
 	first, after := int64(0), int64(Never)
 	if last > visualizeOpsMax {
@@ -79,14 +79,14 @@ func (r *keyHistory) excerptBefore(end int64) *keyHistory {
 	if last < len(all) {
 		after = all[last].call
 	}
-	part := &keyHistory{key: r.key, failed: r.failed, writes: slices.Clone(r.writes[:1])}
-	bar := r.lazyWriteIndex().supersedingWrite(r, first, ReadAfterWrite).call
-	for _, w := range r.writes[1:] {
+	part := &keyHistory{key: kh.key, failed: kh.failed, writes: slices.Clone(kh.writes[:1])}
+	bar := kh.lazyWriteIndex().supersedingWrite(kh, first, ReadAfterWrite).call
+	for _, w := range kh.writes[1:] {
 		if w.ret >= bar && w.call < after {
 			part.writes = append(part.writes, w)
 		}
 	}
-	for _, s := range r.observations {
+	for _, s := range kh.observations {
 		if s.call >= first && s.call < after {
 			part.observations = append(part.observations, s)
 		}

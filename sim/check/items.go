@@ -171,29 +171,29 @@ func K2VItems(h *ItemHistory) []Violation {
 	return append(all, h.checkRangePolls()...)
 }
 
-func (j *itemChecker) addViolation(f ViolationKind, op *ItemOp, format string, args ...any) {
-	j.violations = append(j.violations, Violation{Kind: f, Key: j.key, Op: -1, By: -1,
+func (ic *itemChecker) addViolation(f ViolationKind, op *ItemOp, format string, args ...any) {
+	ic.violations = append(ic.violations, Violation{Kind: f, Key: ic.key, Op: -1, By: -1,
 		Text: fmt.Sprintf(format, args...) + "; " + op.String()})
 }
 
 // causalPast returns the set of K2V values that the token of s covers: the values read with it and,
 // transitively, the values that their writers had read. If swept is set, it includes values that a
 // DeleteBatch may have deleted.
-func (j *itemChecker) causalPast(s CausalContext, swept bool) map[string]bool {
+func (ic *itemChecker) causalPast(s CausalContext, swept bool) map[string]bool {
 	all := map[string]bool{}
 	for _, v := range s.Values {
 		all[v] = true
-		for u := range j.causalPastOfValue(v, swept) {
+		for u := range ic.causalPastOfValue(v, swept) {
 			all[u] = true
 		}
 	}
 	if s.Deleted {
-		for _, d := range j.deletes {
+		for _, d := range ic.deletes {
 			if d.Call < s.At && d.Outcome != Failed && d.From.At < s.At {
-				for u := range j.causalPast(d.From, swept) {
+				for u := range ic.causalPast(d.From, swept) {
 					all[u] = true
 				}
-				for u, w := range j.writes {
+				for u, w := range ic.writes {
 					if swept && d.Sweep && w.Call < min(d.Return, s.At) {
 						all[u] = true
 					}
@@ -206,17 +206,17 @@ func (j *itemChecker) causalPast(s CausalContext, swept bool) map[string]bool {
 
 // causalPastOfValue returns the K2V values that the writer of v had read, directly or transitively. The
 // result is memoized.
-func (j *itemChecker) causalPastOfValue(v string, swept bool) map[string]bool {
-	pasts := j.pasts[swept]
+func (ic *itemChecker) causalPastOfValue(v string, swept bool) map[string]bool {
+	pasts := ic.pasts[swept]
 	if p, ok := pasts[v]; ok {
 		return p
 	}
-	w := j.writes[v]
+	w := ic.writes[v]
 	if w == nil {
 		return nil
 	}
 	pasts[v] = nil // there are no cycles: a write follows its reads
-	p := j.causalPast(w.From, swept)
+	p := ic.causalPast(w.From, swept)
 	pasts[v] = p
 	return p
 }
@@ -228,39 +228,39 @@ func withCollectedDeletion(s CausalContext, r *ItemOp) CausalContext {
 	return s
 }
 
-func (j *itemChecker) checkRead(r *ItemOp) {
+func (ic *itemChecker) checkRead(r *ItemOp) {
 	if r.Poll && r.NoChange {
-		j.checkTimedOutPoll(r)
+		ic.checkTimedOutPoll(r)
 		return
 	}
-	past := j.causalPast(withCollectedDeletion(r.Got, r), true)
+	past := ic.causalPast(withCollectedDeletion(r.Got, r), true)
 	seen, _ := k2v.ParseToken(r.Got.Token)
 	for _, v := range r.Got.Values {
-		if w := j.writes[v]; w == nil || w.Outcome == Failed || w.Call > r.Return {
-			j.addViolation(ItemNeverWritten, r, "value %q", v)
+		if w := ic.writes[v]; w == nil || w.Outcome == Failed || w.Call > r.Return {
+			ic.addViolation(ItemNeverWritten, r, "value %q", v)
 		}
 		for _, u := range r.Got.Values {
-			if u != v && j.causalPastOfValue(v, false)[u] {
-				j.addViolation(ItemSuperseded, r, "%q is still there beside %q, whose writer had read it", u, v)
+			if u != v && ic.causalPastOfValue(v, false)[u] {
+				ic.addViolation(ItemSuperseded, r, "%q is still there beside %q, whose writer had read it", u, v)
 			}
 		}
 	}
-	for _, w := range j.ops {
+	for _, w := range ic.ops {
 		if !w.Write || w.Outcome != OK || w.Return > r.Call {
 			continue
 		}
 		if w.Value != "" && !past[w.Value] {
-			j.addViolation(ItemLost, r, "%q is missing, written by %v", w.Value, w)
+			ic.addViolation(ItemLost, r, "%q is missing, written by %v", w.Value, w)
 		}
 		for _, token := range []string{w.From.Token, w.Got.Token} {
 			if c, _ := k2v.ParseToken(token); c.HasWritesNotIn(seen) && r.Got.Token != "" {
-				j.addViolation(ItemTokenStale, r, "its token does not cover that of %v", w)
+				ic.addViolation(ItemTokenStale, r, "its token does not cover that of %v", w)
 			}
 		}
 		for _, v := range r.Got.Values {
-			swept := w.Sweep && j.writes[v] != nil && j.writes[v].Outcome == OK && j.writes[v].Return < w.Call
+			swept := w.Sweep && ic.writes[v] != nil && ic.writes[v].Outcome == OK && ic.writes[v].Return < w.Call
 			if swept || slices.Contains(w.From.Values, v) && v != w.Value {
-				j.addViolation(ItemSuperseded, r, "%q was replaced by %v", v, w)
+				ic.addViolation(ItemSuperseded, r, "%q was replaced by %v", v, w)
 			}
 		}
 	}
@@ -268,16 +268,16 @@ func (j *itemChecker) checkRead(r *ItemOp) {
 
 // checkConditionalWrites reports a successful conditional write that had not seen a value acknowledged before
 // its call, and two successful conditional writes of which neither had seen the other.
-func (j *itemChecker) checkConditionalWrites() {
+func (ic *itemChecker) checkConditionalWrites() {
 	var done []*ItemOp
 	pasts := map[*ItemOp]map[string]bool{}
-	for _, w := range j.ops {
+	for _, w := range ic.ops {
 		if !w.Write || w.Outcome != OK || w.Value == "" {
 			continue
 		}
 		done = append(done, w)
 		if w.Conditional {
-			pasts[w] = j.causalPast(withCollectedDeletion(w.From, w), true)
+			pasts[w] = ic.causalPast(withCollectedDeletion(w.From, w), true)
 		}
 	}
 	for _, w := range done {
@@ -285,7 +285,7 @@ func (j *itemChecker) checkConditionalWrites() {
 			switch past := pasts[w]; {
 			case u == w || !w.Conditional || past[u.Value]:
 			case u.Return < w.Call, u.Conditional && !pasts[u][w.Value]:
-				j.addViolation(ItemUnseen, w, "%q was not seen, written by %v", u.Value, u)
+				ic.addViolation(ItemUnseen, w, "%q was not seen, written by %v", u.Value, u)
 			}
 		}
 	}
@@ -294,21 +294,21 @@ func (j *itemChecker) checkConditionalWrites() {
 // pollSlack is the time within which polls must observe an acknowledged write.
 const pollSlack = 15 * time.Second
 
-func (j *itemChecker) checkTimedOutPoll(r *ItemOp) {
-	past := j.causalPast(withCollectedDeletion(r.From, r), true)
-	for _, w := range j.ops {
+func (ic *itemChecker) checkTimedOutPoll(r *ItemOp) {
+	past := ic.causalPast(withCollectedDeletion(r.From, r), true)
+	for _, w := range ic.ops {
 		if w.Write && w.Outcome == OK && w.Value != "" && !past[w.Value] &&
 			(w.Return < r.Call || w.ReturnedAt+pollSlack < r.ReturnedAt) && w.Call > r.From.At {
-			j.addViolation(PollMissed, r, "the poll missed %v", w)
+			ic.addViolation(PollMissed, r, "the poll missed %v", w)
 		}
 	}
 }
 
 // checkFinalReads checks that all nodes return the same values and causality token for the item at the end of
 // the run.
-func (j *itemChecker) checkFinalReads() {
+func (ic *itemChecker) checkFinalReads() {
 	var first *ItemOp
-	for _, op := range j.ops {
+	for _, op := range ic.ops {
 		switch {
 		case op.Node == 0 || op.Outcome != OK:
 		case first == nil:
@@ -316,7 +316,7 @@ func (j *itemChecker) checkFinalReads() {
 		case len(op.Got.Values)+len(first.Got.Values) == 0:
 			// One node may still have a tombstone that the other has collected.
 		case op.Got.Token != first.Got.Token || !slices.Equal(op.Got.Values, first.Got.Values):
-			j.addViolation(ItemsDiffer, op, "node %d shows %q, node %d %q", op.Node, op.Got.Values, first.Node,
+			ic.addViolation(ItemsDiffer, op, "node %d shows %q, node %d %q", op.Node, op.Got.Values, first.Node,
 				first.Got.Values)
 		}
 	}

@@ -90,19 +90,19 @@ func newKeyedHistory(h *History) *keyedHistory {
 
 // registerFor returns the history of one key. If there is none yet, it creates one that holds the implicit
 // initial deletion.
-func (b *keyedHistory) registerFor(key string) *keyHistory {
-	r := b.registers[key]
+func (h *keyedHistory) registerFor(key string) *keyHistory {
+	r := h.registers[key]
 	if r == nil {
 		r = &keyHistory{key: key, failed: map[ValueID]int{}}
 		r.writes = []keyWrite{{op: -1, effect: absence}}
-		b.registers[key] = r
-		b.keys = append(b.keys, key)
+		h.registers[key] = r
+		h.keys = append(h.keys, key)
 	}
 	return r
 }
 
-func (b *keyedHistory) addWrite(i int, op *Op) {
-	r := b.registerFor(op.Key)
+func (h *keyedHistory) addWrite(i int, op *Op) {
+	r := h.registerFor(op.Key)
 	if op.Outcome == Failed {
 		if op.Value != 0 {
 			r.failed[op.Value] = i
@@ -117,44 +117,44 @@ func (b *keyedHistory) addWrite(i int, op *Op) {
 	switch {
 	case op.Kind == Delete:
 		w.effect = absence
-	case op.Value == 0 && (op.Outcome != OK || len(b.byETag[op.ETag]) == 0):
+	case op.Value == 0 && (op.Outcome != OK || len(h.byETag[op.ETag]) == 0):
 		w.effect = unknownContent
 	}
 	r.writes = append(r.writes, w)
 }
 
-func (b *keyedHistory) addRead(i int, op *Op) {
+func (h *keyedHistory) addRead(i int, op *Op) {
 	s := keyObservation{op: i, call: op.Call, ret: op.Return, effect: content, value: op.Value, etag: op.ETag,
 		level: op.Level}
 	if op.Absent {
 		s.effect = absence
 	} else if op.Value != 0 {
-		s.etag = b.etagOf(op.Value)
+		s.etag = h.etagOf(op.Value)
 	}
-	r := b.registerFor(op.Key)
+	r := h.registerFor(op.Key)
 	r.observations = append(r.observations, s)
 }
 
 // etagOf returns the ETag of a value, empty if it has none.
-func (b *keyedHistory) etagOf(v ValueID) string {
-	if first, known := b.origin[v]; known {
-		return b.h.Ops[first].ETag
+func (h *keyedHistory) etagOf(v ValueID) string {
+	if first, known := h.origin[v]; known {
+		return h.h.Ops[first].ETag
 	}
 	return ""
 }
 
 // candidateValues returns the IDs of the written values that a read may have seen: the ID it reported or,
 // without one, all values with its ETag.
-func (b *keyedHistory) candidateValues(s *keyObservation) []ValueID {
+func (h *keyedHistory) candidateValues(s *keyObservation) []ValueID {
 	if s.value != 0 {
 		return []ValueID{s.value}
 	}
-	return b.byETag[s.etag]
+	return h.byETag[s.etag]
 }
 
 // couldProduce reports whether the write w could have produced the value or absence that the read s observed.
 // It ignores their timing.
-func (b *keyedHistory) couldProduce(w *keyWrite, s *keyObservation) bool {
+func (h *keyedHistory) couldProduce(w *keyWrite, s *keyObservation) bool {
 	switch {
 	case s.effect == absence || w.effect == absence:
 		return s.effect == w.effect
@@ -165,9 +165,9 @@ func (b *keyedHistory) couldProduce(w *keyWrite, s *keyObservation) bool {
 	case w.effect == content:
 		return w.etag != "" && w.etag == s.etag
 	}
-	return slices.ContainsFunc(b.candidateValues(s), func(v ValueID) bool {
-		first, known := b.origin[v]
-		return known && (w.from == "" || b.h.Ops[first].Key == w.from)
+	return slices.ContainsFunc(h.candidateValues(s), func(v ValueID) bool {
+		first, known := h.origin[v]
+		return known && (w.from == "" || h.h.Ops[first].Key == w.from)
 	})
 }
 

@@ -45,22 +45,22 @@ func Linearizable(h *History, budget int) (all []Violation, unknown int, err err
 
 // explainIllegal finds a shortest run of reads, in order of their returns, that is not linearizable together
 // with the writes of r. Removing reads never makes a history illegal, so both ends are found by bisection.
-func (b *keyedHistory) explainIllegal(r *keyHistory, budget int) Violation {
+func (h *keyedHistory) explainIllegal(r *keyHistory, budget int) Violation {
 	reads := slices.SortedFunc(slices.Values(r.observations),
 		func(x, y keyObservation) int { return cmp.Compare(x.ret, y.ret) })
 	illegal := func(first, last int) bool {
 		part := &keyHistory{key: r.key, writes: r.writes, observations: reads[first : last+1]}
-		return b.searchLinearization(part, budget) == porcupine.Illegal
+		return h.searchLinearization(part, budget) == porcupine.Illegal
 	}
 	last := sort.Search(len(reads)-1, func(i int) bool { return illegal(0, i) })
 	first := sort.Search(last, func(i int) bool { return !illegal(i+1, last) })
 	v := Violation{Kind: NotLinearizable, Key: r.key, Op: reads[last].op, By: -1,
-		Text: "saw " + b.observationText(&reads[last])}
+		Text: "saw " + h.observationText(&reads[last])}
 	if first == last {
 		v.Text += ", which no order of the writes explains"
 	} else {
 		v.By = reads[first].op
-		v.Text += fmt.Sprintf(", although #%d saw %s", v.By, b.observationText(&reads[first]))
+		v.Text += fmt.Sprintf(", although #%d saw %s", v.By, h.observationText(&reads[first]))
 	}
 	return v
 }

@@ -17,11 +17,11 @@ type listItem struct {
 
 // addListings converts every listing into observations of the keys it covers, to be checked together with
 // other reads. It returns violations for malformed pages and impossible common prefixes.
-func (b *keyedHistory) addListings() []Violation {
+func (h *keyedHistory) addListings() []Violation {
 	var all []Violation
-	universe := slices.Clone(b.keys)
-	for i := range b.h.Ops {
-		op := &b.h.Ops[i]
+	universe := slices.Clone(h.keys)
+	for i := range h.h.Ops {
+		op := &h.h.Ops[i]
 		if op.Kind != List || op.Listing == nil || len(op.Listing.Pages) == 0 {
 			continue
 		}
@@ -30,10 +30,10 @@ func (b *keyedHistory) addListings() []Violation {
 			all = append(all, Violation{Kind: ListMalformed, Op: i, By: -1, Text: bad})
 			continue
 		}
-		all = append(all, b.addListedEntries(i, op.Listing, items)...)
-		all = append(all, b.addUnlistedKeys(i, op.Listing, items, universe)...)
+		all = append(all, h.addListedEntries(i, op.Listing, items)...)
+		all = append(all, h.addUnlistedKeys(i, op.Listing, items, universe)...)
 	}
-	slices.Sort(b.keys)
+	slices.Sort(h.keys)
 	return all
 }
 
@@ -105,7 +105,7 @@ func (l *Listing) validateItem(it *listItem) string {
 }
 
 // addListedEntries records each listed object as an observation, and returns violations for wrong sizes.
-func (b *keyedHistory) addListedEntries(op int, l *Listing, items []listItem) []Violation {
+func (h *keyedHistory) addListedEntries(op int, l *Listing, items []listItem) []Violation {
 	var all []Violation
 	for i := range items {
 		it := &items[i]
@@ -114,15 +114,15 @@ func (b *keyedHistory) addListedEntries(op int, l *Listing, items []listItem) []
 		}
 		p := &l.Pages[it.page]
 		s := keyObservation{op: op, call: p.Call, ret: p.Return, effect: content, etag: it.entry.ETag, list: true,
-			level: b.h.Ops[op].Level}
-		if v := b.candidateValues(&s); len(v) > 0 && !slices.ContainsFunc(v, func(v ValueID) bool {
-			size := b.h.Ops[b.origin[v]].Size
+			level: h.h.Ops[op].Level}
+		if v := h.candidateValues(&s); len(v) > 0 && !slices.ContainsFunc(v, func(v ValueID) bool {
+			size := h.h.Ops[h.origin[v]].Size
 			return size < 0 || size == it.entry.Size
 		}) {
-			all = append(all, Violation{Kind: WrongBytes, Key: it.name, Op: op, By: b.origin[v[0]],
+			all = append(all, Violation{Kind: WrongBytes, Key: it.name, Op: op, By: h.origin[v[0]],
 				Text: fmt.Sprintf("listed with %d bytes, that etag is of another size", it.entry.Size)})
 		}
-		r := b.registerFor(it.name)
+		r := h.registerFor(it.name)
 		r.observations = append(r.observations, s)
 	}
 	return all
@@ -130,7 +130,7 @@ func (b *keyedHistory) addListedEntries(op int, l *Listing, items []listItem) []
 
 // addUnlistedKeys records an observation of absence for each key that the listing covers but omits. It also
 // checks that some key can exist under each common prefix.
-func (b *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, universe []string) []Violation {
+func (h *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, universe []string) []Violation {
 	alive := map[string]bool{}
 	from, _ := slices.BinarySearch(universe, l.Prefix)
 	for _, key := range universe[from:] {
@@ -144,12 +144,12 @@ func (b *keyedHistory) addUnlistedKeys(op int, l *Listing, items []listItem, uni
 		case key <= l.After:
 		case shown && common:
 			p := &l.Pages[items[at].page]
-			alive[name] = alive[name] || b.mayExist(key, p.Call, p.Return, b.h.Ops[op].Level)
+			alive[name] = alive[name] || h.mayExist(key, p.Call, p.Return, h.h.Ops[op].Level)
 		case shown, common && strings.HasPrefix(l.After, name):
 		default:
 			if s, covered := l.impliedAbsence(items, at); covered {
-				s.op, s.level = op, b.h.Ops[op].Level
-				r := b.registers[key]
+				s.op, s.level = op, h.h.Ops[op].Level
+				r := h.registers[key]
 				r.observations = append(r.observations, s)
 			}
 		}
@@ -180,8 +180,8 @@ func (l *Listing) impliedAbsence(items []listItem, at int) (s keyObservation, co
 }
 
 // mayExist reports whether a read of key during [call, ret] could legally find an object.
-func (b *keyedHistory) mayExist(key string, call, ret int64, level ConsistencyLevel) bool {
-	r := b.registers[key]
+func (h *keyedHistory) mayExist(key string, call, ret int64, level ConsistencyLevel) bool {
+	r := h.registers[key]
 	x := r.lazyWriteIndex()
 	return x.present.maxReturnBefore(ret) >= x.supersedingWrite(r, call, level).call
 }

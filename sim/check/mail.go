@@ -70,16 +70,16 @@ func Mail(h *MailHistory) []Violation {
 }
 
 // addViolation records a violation revealed by operation i, unless its mailbox already has one of that kind.
-func (j *mailChecker) addViolation(f ViolationKind, i int, format string, args ...any) {
-	name := j.ops[i].Name
-	if !slices.ContainsFunc(j.violations, func(v Violation) bool { return v.Kind == f && v.Key == name }) {
-		j.violations = append(j.violations, Violation{Kind: f, Key: name, Op: i, By: -1,
+func (c *mailChecker) addViolation(f ViolationKind, i int, format string, args ...any) {
+	name := c.ops[i].Name
+	if !slices.ContainsFunc(c.violations, func(v Violation) bool { return v.Kind == f && v.Key == name }) {
+		c.violations = append(c.violations, Violation{Kind: f, Key: name, Op: i, By: -1,
 			Text: fmt.Sprintf(format, args...)})
 	}
 }
 
 // anyOp reports whether any operation satisfies test.
-func (j *mailChecker) anyOp(test func(*MailOp) bool) bool { return slices.ContainsFunc(j.ops, test) }
+func (c *mailChecker) anyOp(test func(*MailOp) bool) bool { return slices.ContainsFunc(c.ops, test) }
 
 // mailboxUID identifies a message by mailbox and UID.
 type mailboxUID struct {
@@ -90,32 +90,32 @@ type mailboxUID struct {
 // checkUIDs checks invariants 2 and 3: a UID always refers to the same content, a session's UIDNEXT and
 // HIGHESTMODSEQ never decrease, and a new message's UID is at least every UIDNEXT reported before it was
 // sent.
-func (j *mailChecker) checkUIDs() {
+func (c *mailChecker) checkUIDs() {
 	texts := map[mailboxUID]int{}
 	sessions := map[int]*MailOp{}
-	for i, op := range j.ops {
+	for i, op := range c.ops {
 		for _, m := range op.Messages {
 			if m.UID == 0 {
 				continue
 			}
 			if text, ok := texts[mailboxUID{op.Box, m.UID}]; ok && text != m.Text {
-				j.addViolation(MailUIDReused, i, "UID %d names text %d, and before text %d", m.UID, m.Text, text)
+				c.addViolation(MailUIDReused, i, "UID %d names text %d, and before text %d", m.UID, m.Text, text)
 			}
 			texts[mailboxUID{op.Box, m.UID}] = m.Text
 			if op.Kind == MailView && m.UID >= op.UIDNext {
-				j.addViolation(MailBelowUIDNext, i, "UIDNEXT is %d, but UID %d exists", op.UIDNext, m.UID)
+				c.addViolation(MailBelowUIDNext, i, "UIDNEXT is %d, but UID %d exists", op.UIDNext, m.UID)
 			}
-			if op.Kind == MailAdd && j.anyOp(func(v *MailOp) bool {
+			if op.Kind == MailAdd && c.anyOp(func(v *MailOp) bool {
 				return v.Kind == MailView && v.Box == op.Box && v.Return < op.Call && v.UIDNext > m.UID
 			}) {
-				j.addViolation(MailBelowUIDNext, i, "text %d got UID %d, below a UIDNEXT from before", m.Text, m.UID)
+				c.addViolation(MailBelowUIDNext, i, "text %d got UID %d, below a UIDNEXT from before", m.Text, m.UID)
 			}
 		}
 		if op.Session == 0 {
 			continue
 		}
 		if was := sessions[op.Session]; was != nil && (op.UIDNext < was.UIDNext || op.ModSeq < was.ModSeq) {
-			j.addViolation(MailBelowUIDNext, i,
+			c.addViolation(MailBelowUIDNext, i,
 				"UIDNEXT and HIGHESTMODSEQ of a session fell from %d and %d to %d and %d",
 				was.UIDNext, was.ModSeq, op.UIDNext, op.ModSeq)
 		}
@@ -125,58 +125,58 @@ func (j *mailChecker) checkUIDs() {
 
 // checkUIDValidity checks invariant 4: a name and a UIDVALIDITY identify one mailbox, and a name's
 // UIDVALIDITY changes only if that name is renamed or deleted.
-func (j *mailChecker) checkUIDValidity() {
+func (c *mailChecker) checkUIDValidity() {
 	type version struct {
 		name     string
 		validity uint32
 	}
 	boxes, first := map[version]uint64{}, map[string]uint32{}
-	for i, op := range j.ops {
+	for i, op := range c.ops {
 		if op.Validity == 0 {
 			continue
 		}
 		if box, ok := boxes[version{op.Name, op.Validity}]; ok && box != op.Box {
-			j.addViolation(MailValidity, i, "UIDVALIDITY %d names mailboxes %d and %d", op.Validity, box, op.Box)
+			c.addViolation(MailValidity, i, "UIDVALIDITY %d names mailboxes %d and %d", op.Validity, box, op.Box)
 		}
 		boxes[version{op.Name, op.Validity}] = op.Box
 		first[op.Name] = cmp.Or(first[op.Name], op.Validity)
-		if first[op.Name] != op.Validity && !j.anyOp(func(o *MailOp) bool {
+		if first[op.Name] != op.Validity && !c.anyOp(func(o *MailOp) bool {
 			return (o.Kind == MailRename || o.Kind == MailDelete) && o.Name == op.Name && o.Call < op.Return
 		}) {
-			j.addViolation(MailValidity, i, "UIDVALIDITY changed from %d to %d", first[op.Name], op.Validity)
+			c.addViolation(MailValidity, i, "UIDVALIDITY changed from %d to %d", first[op.Name], op.Validity)
 		}
 	}
 }
 
 // checkConverged checks that the final view or client cache recorded by operation i equals the first final
 // view of the same mailbox (mail invariant 5).
-func (j *mailChecker) checkConverged(i int) {
-	op := j.ops[i]
-	at := slices.IndexFunc(j.ops, func(v *MailOp) bool {
+func (c *mailChecker) checkConverged(i int) {
+	op := c.ops[i]
+	at := slices.IndexFunc(c.ops, func(v *MailOp) bool {
 		return v.Kind == MailView && v.Final && v.Box == op.Box
 	})
 	if at < 0 {
-		j.addViolation(MailDiffers, i, "no server shows the mailbox of this cache")
+		c.addViolation(MailDiffers, i, "no server shows the mailbox of this cache")
 		return
 	}
-	want := j.ops[at]
+	want := c.ops[at]
 	if op.Kind == MailView {
 		if !slices.Equal(op.Messages, want.Messages) || op.UIDNext != want.UIDNext ||
 			op.ModSeq != want.ModSeq {
-			j.addViolation(MailDiffers, i, "the view of %s differs from the view of %s in #%d", op.Who, want.Who, at)
+			c.addViolation(MailDiffers, i, "the view of %s differs from the view of %s in #%d", op.Who, want.Who, at)
 		}
 		return
 	}
 	for _, m := range want.Messages {
 		if got, ok := op.findMessage(m.UID); !ok {
-			j.addViolation(MailBelowUIDNext, i, "%s never learns of UID %d", op.Who, m.UID)
+			c.addViolation(MailBelowUIDNext, i, "%s never learns of UID %d", op.Who, m.UID)
 		} else if got.Flags != m.Flags {
-			j.addViolation(MailStale, i, "%s has flags %q for UID %d, want %q", op.Who, got.Flags, m.UID, m.Flags)
+			c.addViolation(MailStale, i, "%s has flags %q for UID %d, want %q", op.Who, got.Flags, m.UID, m.Flags)
 		}
 	}
 	for _, m := range op.Messages {
 		if _, ok := want.findMessage(m.UID); !ok {
-			j.addViolation(MailStale, i, "%s never learns that UID %d is gone", op.Who, m.UID)
+			c.addViolation(MailStale, i, "%s never learns that UID %d is gone", op.Who, m.UID)
 		}
 	}
 }

@@ -8,10 +8,10 @@ import (
 // checkFlags checks the flags in the fresh view at index i. Like an object key, each flag of each message is
 // a regular register: its value must come from a change that has not been superseded. Because clocks may be
 // wrong, only a change made by a freshly synchronized server supersedes others.
-func (j *mailChecker) checkFlags(i int) {
-	view := j.ops[i]
+func (c *mailChecker) checkFlags(i int) {
+	view := c.ops[i]
 	changes, first := map[uint32][]*MailOp{}, map[uint32]string{}
-	for _, op := range j.ops {
+	for _, op := range c.ops {
 		if op.Box != view.Box || op.Call > view.Return || op.Kind != MailStore && op.Kind != MailAdd {
 			continue
 		}
@@ -32,7 +32,7 @@ func (j *mailChecker) checkFlags(i int) {
 		for _, flag := range flags {
 			on := hasFlag(m.Flags, flag)
 			if !flagValueAllowed(changes[m.UID], view, flag, on, !known || hasFlag(was, flag) == on) {
-				j.addViolation(MailFlags, i, "%s shows UID %d with %s = %v", view.Who, m.UID, flag, on)
+				c.addViolation(MailFlags, i, "%s shows UID %d with %s = %v", view.Who, m.UID, flag, on)
 			}
 		}
 	}
@@ -58,20 +58,20 @@ func flagValueAllowed(changes []*MailOp, view *MailOp, flag string, on, initial 
 }
 
 // checkConditionalStores checks that at most one conditional flag change succeeds per message and ModSeq.
-func (j *mailChecker) checkConditionalStores() {
+func (c *mailChecker) checkConditionalStores() {
 	type state struct {
 		mailboxUID
 		modSeq uint64
 	}
 	winners := map[state]int{}
-	for i, op := range j.ops {
+	for i, op := range c.ops {
 		if !op.Conditional || op.Return == Never {
 			continue
 		}
 		for _, m := range op.Messages {
 			s := state{mailboxUID{op.Box, m.UID}, m.ModSeq}
 			if other, ok := winners[s]; ok {
-				j.addViolation(MailFlags, i, "#%d also changed UID %d if its ModSeq was %d", other, m.UID, m.ModSeq)
+				c.addViolation(MailFlags, i, "#%d also changed UID %d if its ModSeq was %d", other, m.UID, m.ModSeq)
 			}
 			winners[s] = i
 		}

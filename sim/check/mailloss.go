@@ -5,17 +5,17 @@ import "slices"
 // checkViewHasAckedMessages checks that the freshly synchronized mailbox view of operation i has lost no
 // message (mail invariant 1). The view must contain every acknowledged copy of each message, minus one for
 // each of its UIDs that a client has started to remove.
-func (j *mailChecker) checkViewHasAckedMessages(i int) {
-	view := j.ops[i]
+func (c *mailChecker) checkViewHasAckedMessages(i int) {
+	view := c.ops[i]
 	var texts []int
 	want, removed := map[int]int{}, map[uint32]bool{}
-	for _, op := range j.ops {
+	for _, op := range c.ops {
 		if op.Box != view.Box {
 			continue
 		}
 		for _, m := range op.Messages {
 			switch {
-			case op.Kind == MailAdd && op.acknowledgedBefore(view.Call) && !j.mayBeEmptied(op, view):
+			case op.Kind == MailAdd && op.acknowledgedBefore(view.Call) && !c.mayBeEmptied(op, view):
 				texts = append(texts, m.Text)
 				want[m.Text]++
 			case op.removesMessages() && op.Call < view.Return && !removed[m.UID]:
@@ -26,7 +26,7 @@ func (j *mailChecker) checkViewHasAckedMessages(i int) {
 	}
 	for _, text := range texts {
 		if got := view.countCopies(text); got < want[text] {
-			j.addViolation(MailLost, i, "%s shows text %d %d times, want %d", view.Who, text, got, want[text])
+			c.addViolation(MailLost, i, "%s shows text %d %d times, want %d", view.Who, text, got, want[text])
 		}
 	}
 }
@@ -35,8 +35,8 @@ func (j *mailChecker) checkViewHasAckedMessages(i int) {
 func (op *MailOp) removesMessages() bool { return op.Kind == MailExpunge || op.Kind == MailMove }
 
 // mayBeEmptied reports whether a rename of INBOX may have emptied the mailbox between add and view.
-func (j *mailChecker) mayBeEmptied(add, view *MailOp) bool {
-	return j.anyOp(func(op *MailOp) bool {
+func (c *mailChecker) mayBeEmptied(add, view *MailOp) bool {
+	return c.anyOp(func(op *MailOp) bool {
 		return op.Kind == MailEmpty && op.Box == add.Box && op.Call < view.Return &&
 			!op.acknowledgedBefore(add.Call)
 	})
@@ -44,10 +44,10 @@ func (j *mailChecker) mayBeEmptied(add, view *MailOp) bool {
 
 // checkNoUnexpectedMessages checks that the view at index i contains only messages that were added and, if it is fresh,
 // no expunged UID.
-func (j *mailChecker) checkNoUnexpectedMessages(i int) {
-	view := j.ops[i]
+func (c *mailChecker) checkNoUnexpectedMessages(i int) {
+	view := c.ops[i]
 	added := map[int]bool{}
-	for _, op := range j.ops {
+	for _, op := range c.ops {
 		if op.Kind == MailView {
 			continue
 		}
@@ -57,13 +57,13 @@ func (j *mailChecker) checkNoUnexpectedMessages(i int) {
 				continue
 			}
 			if _, ok := view.findMessage(m.UID); ok {
-				j.addViolation(MailGhost, i, "%s shows UID %d, which was expunged", view.Who, m.UID)
+				c.addViolation(MailGhost, i, "%s shows UID %d, which was expunged", view.Who, m.UID)
 			}
 		}
 	}
 	for _, m := range view.Messages {
 		if !added[m.Text] {
-			j.addViolation(MailGhost, i, "%s shows text %d, which nobody added", view.Who, m.Text)
+			c.addViolation(MailGhost, i, "%s shows text %d, which nobody added", view.Who, m.Text)
 		}
 	}
 }
@@ -71,16 +71,16 @@ func (j *mailChecker) checkNoUnexpectedMessages(i int) {
 // checkNoMessageLost checks invariant 1 across all mailboxes, which covers interrupted moves and restores. Every
 // acknowledged message must be in some mailbox at the end, unless it may have been deleted with no later
 // restore.
-func (j *mailChecker) checkNoMessageLost() {
-	for i, add := range j.ops {
+func (c *mailChecker) checkNoMessageLost() {
+	for i, add := range c.ops {
 		if add.Kind != MailAdd || add.Return == Never {
 			continue
 		}
 		for _, m := range add.Messages {
 			there := func(op *MailOp) bool { return op.Kind == MailView && op.Final && op.countCopies(m.Text) > 0 }
-			gone := func(op *MailOp) bool { return j.mayHaveDeleted(op, m.Text) && !j.wasRestored(op, m.Text) }
-			if !j.anyOp(there) && !j.anyOp(gone) {
-				j.addViolation(MailLost, i, "text %d is in no mailbox at the end", m.Text)
+			gone := func(op *MailOp) bool { return c.mayHaveDeleted(op, m.Text) && !c.wasRestored(op, m.Text) }
+			if !c.anyOp(there) && !c.anyOp(gone) {
+				c.addViolation(MailLost, i, "text %d is in no mailbox at the end", m.Text)
 			}
 		}
 	}
@@ -88,14 +88,14 @@ func (j *mailChecker) checkNoMessageLost() {
 
 // mayHaveDeleted reports whether op may have deleted the given content. A mailbox deletion may affect any message
 // ever added to a name that is renamed or deleted.
-func (j *mailChecker) mayHaveDeleted(op *MailOp, text int) bool {
+func (c *mailChecker) mayHaveDeleted(op *MailOp, text int) bool {
 	if op.Kind == MailExpunge {
 		return op.countCopies(text) > 0
-	} else if j.mayHaveDeletedFiled(op, text) {
+	} else if c.mayHaveDeletedFiled(op, text) {
 		return true
 	}
-	return op.Kind == MailDelete && j.anyOp(func(add *MailOp) bool {
-		return add.Kind == MailAdd && add.countCopies(text) > 0 && j.anyOp(func(o *MailOp) bool {
+	return op.Kind == MailDelete && c.anyOp(func(add *MailOp) bool {
+		return add.Kind == MailAdd && add.countCopies(text) > 0 && c.anyOp(func(o *MailOp) bool {
 			return (o.Kind == MailDelete || o.Kind == MailRename) && o.Name == add.Name
 		})
 	})
@@ -103,20 +103,20 @@ func (j *mailChecker) mayHaveDeleted(op *MailOp, text int) bool {
 
 // wasRestored reports whether an acknowledged restore began after the deletion and after every addition of
 // the given content.
-func (j *mailChecker) wasRestored(deletion *MailOp, text int) bool {
-	return j.anyOp(func(r *MailOp) bool {
+func (c *mailChecker) wasRestored(deletion *MailOp, text int) bool {
+	return c.anyOp(func(r *MailOp) bool {
 		return r.Kind == MailRestore && r.Return != Never && deletion.acknowledgedBefore(r.Call) &&
-			!j.anyOp(func(add *MailOp) bool {
+			!c.anyOp(func(add *MailOp) bool {
 				return add.Kind == MailAdd && add.countCopies(text) > 0 && !add.acknowledgedBefore(r.Call)
 			})
 	})
 }
 
 // checkMailboxesExist checks that no more mailboxes are missing at the end than were deleted.
-func (j *mailChecker) checkMailboxesExist() {
+func (c *mailChecker) checkMailboxesExist() {
 	deleted := 0
 	known := []uint64{0}
-	for _, op := range j.ops {
+	for _, op := range c.ops {
 		if op.Kind == MailDelete {
 			deleted++
 		}
@@ -124,13 +124,13 @@ func (j *mailChecker) checkMailboxesExist() {
 			known = append(known, op.Box)
 		}
 	}
-	for i, op := range j.ops {
+	for i, op := range c.ops {
 		if slices.Contains(known, op.Box) {
 			continue
 		}
 		known = append(known, op.Box)
 		if deleted--; deleted < 0 {
-			j.addViolation(MailLost, i, "mailbox %d is gone, and nobody deleted it", op.Box)
+			c.addViolation(MailLost, i, "mailbox %d is gone, and nobody deleted it", op.Box)
 		}
 	}
 }

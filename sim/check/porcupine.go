@@ -79,14 +79,14 @@ type modelState []readableWrite
 
 // regularModel returns the sequential specification of a regular register for one key. Every step fails once
 // *steps is exhausted.
-func (b *keyedHistory) regularModel(r *keyHistory, steps *int) porcupine.Model {
+func (h *keyedHistory) regularModel(r *keyHistory, steps *int) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return modelState{{w: 0, acked: true}} },
 		StepContext: func(_ context.Context, state, input, _ any) (bool, any) {
 			if *steps--; *steps < 0 {
 				return false, state
 			}
-			return b.stepRegularModel(r, state.(modelState), input.(modelStep))
+			return h.stepRegularModel(r, state.(modelState), input.(modelStep))
 		},
 		Equal: func(x, y any) bool {
 			return slices.EqualFunc(x.(modelState), y.(modelState), func(m, n readableWrite) bool {
@@ -100,13 +100,13 @@ func (b *keyedHistory) regularModel(r *keyHistory, steps *int) porcupine.Model {
 			}
 			return hash
 		},
-		DescribeOperation: func(input, _ any) string { return b.describeStep(r, input.(modelStep)) },
-		DescribeState:     func(state any) string { return b.describeState(r, state.(modelState)) },
+		DescribeOperation: func(input, _ any) string { return h.describeStep(r, input.(modelStep)) },
+		DescribeState:     func(state any) string { return h.describeState(r, state.(modelState)) },
 	}
 }
 
 // stepRegularModel reports whether a step is legal in state now, and returns the next state.
-func (b *keyedHistory) stepRegularModel(r *keyHistory, now modelState, in modelStep) (bool, any) {
+func (h *keyedHistory) stepRegularModel(r *keyHistory, now modelState, in modelStep) (bool, any) {
 	switch in.kind {
 	case stepCall:
 		m := readableWrite{w: in.w}
@@ -135,21 +135,21 @@ func (b *keyedHistory) stepRegularModel(r *keyHistory, now modelState, in modelS
 		return true, next
 	}
 	if in.s.level == Eventual { // any earlier write
-		written := func(w keyWrite) bool { return w.call < in.s.ret && b.couldProduce(&w, in.s) }
+		written := func(w keyWrite) bool { return w.call < in.s.ret && h.couldProduce(&w, in.s) }
 		return slices.ContainsFunc(r.writes, written), now
 	}
-	ok := slices.ContainsFunc(now, func(m readableWrite) bool { return b.couldProduce(&r.writes[m.w], in.s) })
+	ok := slices.ContainsFunc(now, func(m readableWrite) bool { return h.couldProduce(&r.writes[m.w], in.s) })
 	return ok, now
 }
 
 // searchRegularModel runs porcupine on one key. The linearization info is set only if verbose is, for
 // visualization.
-func (b *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget int,
+func (h *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget int,
 	verbose bool) (porcupine.CheckResult, porcupine.LinearizationInfo) {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
-	m, ops := b.regularModel(r, &budget), b.porcupineOperations(r, f)
+	m, ops := h.regularModel(r, &budget), h.porcupineOperations(r, f)
 	var info porcupine.LinearizationInfo
 	verdict := porcupine.Ok
 	if verbose {
@@ -165,18 +165,18 @@ func (b *keyedHistory) searchRegularModel(r *keyHistory, f intervalMode, budget 
 
 // porcupineOperations converts a key's history into porcupine operations. Event numbers are doubled to leave room
 // for a point just after each event. The package documentation explains why reads can be shrunk to points.
-func (b *keyedHistory) porcupineOperations(r *keyHistory, f intervalMode) []porcupine.Operation {
+func (h *keyedHistory) porcupineOperations(r *keyHistory, f intervalMode) []porcupine.Operation {
 	var ops []porcupine.Operation
 	add := func(op int, in modelStep, call, ret int64) {
 		client := 0
 		if op >= 0 {
-			client = b.h.Ops[op].Client
+			client = h.h.Ops[op].Client
 		}
 		ops = append(ops, porcupine.Operation{ClientId: client, Input: in, Call: call, Return: ret})
 	}
 	for i := 1; i < len(r.writes); i++ {
 		w := &r.writes[i]
-		add(w.op, modelStep{kind: stepCall, w: i, outcome: b.h.Ops[w.op].Outcome}, 2*w.call, 2*w.call)
+		add(w.op, modelStep{kind: stepCall, w: i, outcome: h.h.Ops[w.op].Outcome}, 2*w.call, 2*w.call)
 		if w.ret == Never {
 			continue
 		}
@@ -190,7 +190,7 @@ func (b *keyedHistory) porcupineOperations(r *keyHistory, f intervalMode) []porc
 		s := &r.observations[i]
 		from, to := 2*s.call, 2*s.ret
 		if f == pointIntervals {
-			from = b.readLinearizationPoint(r, s)
+			from = h.readLinearizationPoint(r, s)
 			to = from
 		}
 		add(s.op, modelStep{kind: stepRead, s: s}, from, to)
@@ -201,41 +201,41 @@ func (b *keyedHistory) porcupineOperations(r *keyHistory, f intervalMode) []porc
 // readLinearizationPoint picks the instant at which the model treats a read as happening, in doubled event
 // numbers: just after the call of the first write within the read's interval that could have produced its
 // result, or otherwise the read's own call.
-func (b *keyedHistory) readLinearizationPoint(r *keyHistory, s *keyObservation) int64 {
+func (h *keyedHistory) readLinearizationPoint(r *keyHistory, s *keyObservation) int64 {
 	for i := range r.writes { // ordered by call
 		w := &r.writes[i]
 		if w.call > s.ret {
 			break
 		}
-		if w.call > s.call && b.couldProduce(w, s) {
+		if w.call > s.call && h.couldProduce(w, s) {
 			return 2*w.call + 1
 		}
 	}
 	return 2 * s.call
 }
 
-func (b *keyedHistory) describeStep(r *keyHistory, in modelStep) string {
+func (h *keyedHistory) describeStep(r *keyHistory, in modelStep) string {
 	switch in.kind {
 	case stepCall:
-		s := b.writeText(&r.writes[in.w]) + " called"
+		s := h.writeText(&r.writes[in.w]) + " called"
 		if in.outcome == Unknown {
 			s += ", outcome unknown"
 		}
 		return s
 	case stepAck:
-		return b.writeText(&r.writes[in.w])
+		return h.writeText(&r.writes[in.w])
 	}
 	kind := "read"
 	if in.s.list {
 		kind = "listing"
 	}
-	return fmt.Sprintf("%s: %s", kind, b.observationText(in.s))
+	return fmt.Sprintf("%s: %s", kind, h.observationText(in.s))
 }
 
-func (b *keyedHistory) describeState(r *keyHistory, now modelState) string {
+func (h *keyedHistory) describeState(r *keyHistory, now modelState) string {
 	var parts []string
 	for _, m := range now {
-		s := b.writeText(&r.writes[m.w])
+		s := h.writeText(&r.writes[m.w])
 		if !m.acked {
 			s += "?"
 		}
@@ -244,7 +244,7 @@ func (b *keyedHistory) describeState(r *keyHistory, now modelState) string {
 	return "{" + strings.Join(parts, ", ") + "}"
 }
 
-func (b *keyedHistory) writeText(w *keyWrite) string {
+func (h *keyedHistory) writeText(w *keyWrite) string {
 	switch {
 	case w.op < 0:
 		return "nothing"

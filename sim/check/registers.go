@@ -49,14 +49,14 @@ func MonotonicReads(h *History, budget int) (all []Violation, unknown int, err e
 
 // onlyMonotonicReads returns a copy of the key's history with all writes but only the reads at the monotonic
 // level. It returns nil if any write has another level or no read is monotonic.
-func (r *keyHistory) onlyMonotonicReads(h *History) *keyHistory {
-	m := &keyHistory{key: r.key, writes: r.writes}
-	for _, w := range r.writes {
+func (kh *keyHistory) onlyMonotonicReads(h *History) *keyHistory {
+	m := &keyHistory{key: kh.key, writes: kh.writes}
+	for _, w := range kh.writes {
 		if w.op >= 0 && h.Ops[w.op].Level != Monotonic {
 			return nil
 		}
 	}
-	for _, s := range r.observations {
+	for _, s := range kh.observations {
 		if s.level == Monotonic {
 			m.observations = append(m.observations, s)
 		}
@@ -77,13 +77,13 @@ type valueInterval struct {
 	s        *keyObservation // a read that may have returned any of several writes
 }
 
-func (z valueInterval) heldThroughout() bool { return z.from < z.to }
+func (i valueInterval) heldThroughout() bool { return i.from < i.to }
 
 // checkIntervalConflicts returns a violation if a key must have held one write throughout an interval, yet is
 // known to have held another within it. Such a history is not linearizable.
-func (b *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
+func (h *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
 	var long, short []valueInterval
-	for _, z := range b.valueIntervals(r) {
+	for _, z := range h.valueIntervals(r) {
 		if z.heldThroughout() {
 			long = append(long, z)
 		} else {
@@ -94,7 +94,7 @@ func (b *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
 	fail := func(held, other valueInterval) {
 		all = append(all, Violation{Kind: NonMonotonic, Key: r.key, Op: held.op, By: other.op,
 			Text: fmt.Sprintf("%s was there from %d to %d: in between was #%d",
-				b.writeText(&r.writes[held.w]), held.from, held.to, other.op)})
+				h.writeText(&r.writes[held.w]), held.from, held.to, other.op)})
 	}
 	for i := 1; i < len(long); i++ {
 		if long[i].from < long[i-1].to {
@@ -104,7 +104,7 @@ func (b *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
 	}
 	for _, z := range short {
 		at, _ := slices.BinarySearchFunc(long, z, func(l, z valueInterval) int { return cmp.Compare(l.from, z.from) })
-		if at > 0 && z.to < long[at-1].to && (z.s == nil || !b.couldProduce(&r.writes[long[at-1].w], z.s)) {
+		if at > 0 && z.to < long[at-1].to && (z.s == nil || !h.couldProduce(&r.writes[long[at-1].w], z.s)) {
 			fail(long[at-1], z)
 		}
 	}
@@ -114,7 +114,7 @@ func (b *keyedHistory) checkIntervalConflicts(r *keyHistory) (all []Violation) {
 // valueIntervals returns, for each write that was acknowledged or identified by a read, the interval during
 // which the key is known to have held it. Each read that could have returned any of several writes gets its
 // own interval.
-func (b *keyedHistory) valueIntervals(r *keyHistory) []valueInterval {
+func (h *keyedHistory) valueIntervals(r *keyHistory) []valueInterval {
 	of := make([]valueInterval, len(r.writes))
 	for i, w := range r.writes {
 		of[i] = valueInterval{from: w.ret, to: w.call, w: i, op: w.op}
@@ -122,7 +122,7 @@ func (b *keyedHistory) valueIntervals(r *keyHistory) []valueInterval {
 	var all []valueInterval
 	for i := range r.observations {
 		s := &r.observations[i]
-		w := b.uniqueWriter(r, s)
+		w := h.uniqueWriter(r, s)
 		if w < 0 {
 			all = append(all, valueInterval{from: s.ret, to: s.call, op: s.op, s: s})
 			continue
@@ -142,10 +142,10 @@ func (b *keyedHistory) valueIntervals(r *keyHistory) []valueInterval {
 
 // uniqueWriter returns the index of the only write that explains an observation, or -1 if there is not
 // exactly one.
-func (b *keyedHistory) uniqueWriter(r *keyHistory, s *keyObservation) int {
+func (h *keyedHistory) uniqueWriter(r *keyHistory, s *keyObservation) int {
 	found := -1
 	for i := range r.writes {
-		if b.couldProduce(&r.writes[i], s) {
+		if h.couldProduce(&r.writes[i], s) {
 			if found >= 0 || r.writes[i].op < 0 {
 				return -1
 			}
@@ -157,14 +157,14 @@ func (b *keyedHistory) uniqueWriter(r *keyHistory, s *keyObservation) int {
 
 // searchLinearization uses porcupine to decide whether the reads and writes of one key are linearizable. It
 // returns porcupine.Unknown after budget model steps.
-func (b *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.CheckResult {
+func (h *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.CheckResult {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
 	var ops []porcupine.Operation
 	for i := 1; i < len(r.writes); i++ {
 		w := &r.writes[i]
-		seen := func(s keyObservation) bool { return b.couldProduce(w, &s) }
+		seen := func(s keyObservation) bool { return h.couldProduce(w, &s) }
 		if w.ret < Never || slices.ContainsFunc(r.observations, seen) { // otherwise the write can be ordered last
 			ops = append(ops, porcupine.Operation{Input: i, Call: w.call, Return: w.ret})
 		}
@@ -173,7 +173,7 @@ func (b *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 		s := &r.observations[i]
 		ops = append(ops, porcupine.Operation{Input: s, Call: s.call, Return: s.ret})
 	}
-	if porcupine.CheckOperations(b.atomicRegisterModel(r, &budget), ops) {
+	if porcupine.CheckOperations(h.atomicRegisterModel(r, &budget), ops) {
 		return porcupine.Ok
 	}
 	if budget < 0 {
@@ -184,7 +184,7 @@ func (b *keyedHistory) searchLinearization(r *keyHistory, budget int) porcupine.
 
 // atomicRegisterModel returns the model of an atomic register whose state is the index of a write. Every step fails
 // once *steps is exhausted.
-func (b *keyedHistory) atomicRegisterModel(r *keyHistory, steps *int) porcupine.Model {
+func (h *keyedHistory) atomicRegisterModel(r *keyHistory, steps *int) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return 0 },
 		StepContext: func(_ context.Context, state, input, _ any) (bool, any) {
@@ -192,7 +192,7 @@ func (b *keyedHistory) atomicRegisterModel(r *keyHistory, steps *int) porcupine.
 				return false, state
 			}
 			if s, ok := input.(*keyObservation); ok {
-				return b.couldProduce(&r.writes[state.(int)], s), state
+				return h.couldProduce(&r.writes[state.(int)], s), state
 			}
 			return true, input
 		},

@@ -89,8 +89,8 @@ type versionChecker struct {
 
 func versionMapKey(key, version string) string { return key + "\x00" + version }
 
-func (j *versionChecker) addViolation(f ViolationKind, key, version, format string, args ...any) {
-	j.violations = append(j.violations, Violation{Kind: f, Key: key, Op: -1, By: -1,
+func (c *versionChecker) addViolation(f ViolationKind, key, version, format string, args ...any) {
+	c.violations = append(c.violations, Violation{Kind: f, Key: key, Op: -1, By: -1,
 		Text: fmt.Sprintf("version %q ", version) + fmt.Sprintf(format, args...)})
 }
 
@@ -144,11 +144,11 @@ func VersionLifetimes(h *VersionHistory, since int64) []Violation {
 }
 
 // applyObservedDeletions ends each version's lifetime at the first read that observed its deletion.
-func (j *versionChecker) applyObservedDeletions() {
-	for name, l := range j.lifetimes { //det:ok each is changed by itself
+func (c *versionChecker) applyObservedDeletions() {
+	for name, l := range c.lifetimes { //det:ok each is changed by itself
 		key, version, _ := strings.Cut(name, "\x00")
-		for i := range j.ops {
-			op := &j.ops[i]
+		for i := range c.ops {
+			op := &c.ops[i]
 			if op.Outcome == OK && l.createdAt < op.Call && l.deleteCalledAt < op.Return &&
 				op.showsDeleted(key, version) {
 				l.deletedAt = min(l.deletedAt, op.Return)
@@ -159,24 +159,24 @@ func (j *versionChecker) applyObservedDeletions() {
 
 // checkHead reports a read of a key's current version that returned a deleted version. If final is set, no
 // write is in progress, and the version must also be the latest in the most recent listing.
-func (j *versionChecker) checkHead(i int, op *VersionOp, final bool) {
-	if l := j.lifetimes[versionMapKey(op.Key, op.Version)]; l != nil && l.deletedAt < op.Call {
-		j.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is the present state in #%d", i)
-	} else if latest := j.latest[op.Key]; final && latest != op.Version {
-		j.addViolation(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
+func (c *versionChecker) checkHead(i int, op *VersionOp, final bool) {
+	if l := c.lifetimes[versionMapKey(op.Key, op.Version)]; l != nil && l.deletedAt < op.Call {
+		c.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is the present state in #%d", i)
+	} else if latest := c.latest[op.Key]; final && latest != op.Version {
+		c.addViolation(Stale, op.Key, op.Version, "is the present state in #%d, the latest is %q", i, latest)
 	}
 }
 
 // checkFailedWrites reports content or locks, returned by a read of a version, that only a failed write can
 // explain.
-func (j *versionChecker) checkFailedWrites(i int, read *VersionOp) {
+func (c *versionChecker) checkFailedWrites(i int, read *VersionOp) {
 	var allowed []string
-	for n := range j.ops {
-		op := &j.ops[n]
+	for n := range c.ops {
+		op := &c.ops[n]
 		wrote := op.Kind == Put && op.Value == read.Value
 		switch {
 		case wrote && op.Outcome == Failed:
-			j.addViolation(FailedWriteSeen, read.Key, read.Version, "in #%d was written by #%d, which failed", i, n)
+			c.addViolation(FailedWriteSeen, read.Key, read.Version, "in #%d was written by #%d, which failed", i, n)
 			return
 		case op.Outcome != Failed && (wrote || op.Kind == Lock && op.Version == read.Version):
 			allowed = append(allowed, op.Locks...)
@@ -184,7 +184,7 @@ func (j *versionChecker) checkFailedWrites(i int, read *VersionOp) {
 	}
 	for _, lock := range read.Locks {
 		if !slices.Contains(allowed, lock) {
-			j.addViolation(FailedWriteSeen, read.Key, read.Version, "has a lock in #%d that was never granted: %s",
+			c.addViolation(FailedWriteSeen, read.Key, read.Version, "has a lock in #%d that was never granted: %s",
 				i, lock)
 		}
 	}
@@ -193,19 +193,19 @@ func (j *versionChecker) checkFailedWrites(i int, read *VersionOp) {
 // checkUnackedMarkers checks that a listing has no more unacknowledged delete markers for a key than the key
 // has deletions with an unknown outcome. Markers can only be counted, because they have no content that
 // identifies their writer.
-func (j *versionChecker) checkUnackedMarkers(i int, list *VersionOp) {
+func (c *versionChecker) checkUnackedMarkers(i int, list *VersionOp) {
 	unknown := map[string]int{}
-	for n := range j.ops {
-		if op := &j.ops[n]; op.Kind == Delete && !op.ByID && op.Outcome == Unknown {
+	for n := range c.ops {
+		if op := &c.ops[n]; op.Kind == Delete && !op.ByID && op.Outcome == Unknown {
 			unknown[op.Key]++
 		}
 	}
 	for _, v := range list.Listed {
-		if !v.Marker || j.lifetimes[versionMapKey(v.Key, v.Version)] != nil {
+		if !v.Marker || c.lifetimes[versionMapKey(v.Key, v.Version)] != nil {
 			continue
 		}
 		if unknown[v.Key]--; unknown[v.Key] < 0 {
-			j.addViolation(FailedWriteSeen, v.Key, v.Version,
+			c.addViolation(FailedWriteSeen, v.Key, v.Version,
 				"is a marker in #%d that only a failed deletion explains", i)
 		}
 	}
@@ -213,51 +213,51 @@ func (j *versionChecker) checkUnackedMarkers(i int, list *VersionOp) {
 
 // checkGet reports a read by version ID that missed an acknowledged version, found a deleted one, or returned
 // the wrong content.
-func (j *versionChecker) checkGet(i int, op *VersionOp) {
-	l := j.lifetimes[versionMapKey(op.Key, op.Version)]
+func (c *versionChecker) checkGet(i int, op *VersionOp) {
+	l := c.lifetimes[versionMapKey(op.Key, op.Version)]
 	there := op.Value != 0 || op.Marker
 	switch {
 	case l == nil:
 	case !there && l.createdAt < op.Call && op.Return < l.deleteCalledAt:
-		j.addViolation(Lost, op.Key, op.Version, "was acknowledged, and is not there in #%d", i)
+		c.addViolation(Lost, op.Key, op.Version, "was acknowledged, and is not there in #%d", i)
 	case there && l.deletedAt < op.Call:
-		j.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is there in #%d", i)
+		c.addViolation(Resurrected, op.Key, op.Version, "was deleted by its id, and is there in #%d", i)
 	case there && (op.Value != l.value || op.Marker != l.marker):
-		j.addViolation(WrongBytes, op.Key, op.Version, "is %v in #%d, not %v", op.Value, i, l.value)
+		c.addViolation(WrongBytes, op.Key, op.Version, "is %v in #%d, not %v", op.Value, i, l.value)
 	}
 }
 
 // checkList reports a listing of versions that omits an acknowledged version, includes a deleted one, repeats
 // one, or does not start each key with exactly one latest version.
-func (j *versionChecker) checkList(i int, op *VersionOp) {
+func (c *versionChecker) checkList(i int, op *VersionOp) {
 	listed, latest := map[string]bool{}, map[string]int{}
-	j.latest = map[string]string{}
+	c.latest = map[string]string{}
 	for _, v := range op.Listed {
 		name := versionMapKey(v.Key, v.Version)
-		if l := j.lifetimes[name]; l != nil && l.deletedAt < op.Call {
-			j.addViolation(ListGhost, v.Key, v.Version, "was deleted by its id, and is listed in #%d", i)
+		if l := c.lifetimes[name]; l != nil && l.deletedAt < op.Call {
+			c.addViolation(ListGhost, v.Key, v.Version, "was deleted by its id, and is listed in #%d", i)
 		}
 		if listed[name] {
-			j.addViolation(ListMalformed, v.Key, v.Version, "is listed twice in #%d", i)
+			c.addViolation(ListMalformed, v.Key, v.Version, "is listed twice in #%d", i)
 		}
 		if listed[name] = true; v.Latest {
 			// Between two pages, a deletion of the latest version makes the next one the latest.
-			previous := j.lifetimes[versionMapKey(v.Key, j.latest[v.Key])]
+			previous := c.lifetimes[versionMapKey(v.Key, c.latest[v.Key])]
 			// An unacknowledged version may also be visible to the read quorum of one page, and not to the next.
 			if previous == nil || previous.createdAt > op.Call || previous.deleteCalledAt < op.Return {
 				latest[v.Key] = 0
 			}
 			latest[v.Key]++
-			j.latest[v.Key] = v.Version
+			c.latest[v.Key] = v.Version
 		}
 		if latest[v.Key] != 1 {
-			j.addViolation(ListMalformed, v.Key, v.Version, "is behind %d latest ones in #%d", latest[v.Key], i)
+			c.addViolation(ListMalformed, v.Key, v.Version, "is behind %d latest ones in #%d", latest[v.Key], i)
 		}
 	}
-	for name, l := range j.lifetimes { //det:ok sorted afterwards
+	for name, l := range c.lifetimes { //det:ok sorted afterwards
 		if l.createdAt < op.Call && op.Return < l.deleteCalledAt && !listed[name] {
 			key, version, _ := strings.Cut(name, "\x00")
-			j.addViolation(ListMissing, key, version, "was acknowledged, and is not listed in #%d", i)
+			c.addViolation(ListMissing, key, version, "was acknowledged, and is not listed in #%d", i)
 		}
 	}
 }

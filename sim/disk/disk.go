@@ -200,8 +200,8 @@ func (d *Disk) Usage(ctx context.Context) (block.DiskUsage, error) {
 		ReadOnly: d.image.checkWritable()}, nil
 }
 
-func (m *Image) checkWritable() error {
-	if m.ReadOnly {
+func (i *Image) checkWritable() error {
+	if i.ReadOnly {
 		return block.ErrDiskReadOnly
 	}
 	return nil

@@ -32,14 +32,14 @@ func uniformDuration(low, high time.Duration) func(*rand.Rand) time.Duration {
 
 // FailNthSync makes the nth upcoming sync of a Write fail, counting from 0. The node's Disk then rejects every
 // later Write.
-func (m *Image) FailNthSync(n int) { m.failSync = n + 1 }
+func (i *Image) FailNthSync(n int) { i.failSync = n + 1 }
 
 // CancelSyncFailure cancels a FailNthSync that has not taken effect yet.
-func (m *Image) CancelSyncFailure() { m.failSync = 0 }
+func (i *Image) CancelSyncFailure() { i.failSync = 0 }
 
 // RandomFile returns a random visible file; ok is false if there is none.
-func (m *Image) RandomFile(r *rand.Rand) (h block.Hash, ok bool) {
-	files := m.Files()
+func (i *Image) RandomFile(r *rand.Rand) (h block.Hash, ok bool) {
+	files := i.Files()
 	if len(files) == 0 {
 		return h, false
 	}
@@ -48,8 +48,8 @@ func (m *Image) RandomFile(r *rand.Rand) (h block.Hash, ok bool) {
 
 // FlipBit flips the given bit, modulo the file's length in bits, in the file named h. It returns false if the
 // file is missing or empty.
-func (m *Image) FlipBit(h block.Hash, bit uint64) bool {
-	n := m.lookupInode(h)
+func (i *Image) FlipBit(h block.Hash, bit uint64) bool {
+	n := i.lookupInode(h)
 	if n == nil || len(n.data) == 0 {
 		return false
 	}
@@ -61,8 +61,8 @@ func (m *Image) FlipBit(h block.Hash, bit uint64) bool {
 
 // BreakSector makes every Read of the file under h fail with ErrDisk until the file is written again. It
 // reports false if there is no file.
-func (m *Image) BreakSector(h block.Hash) bool {
-	n := m.lookupInode(h)
+func (i *Image) BreakSector(h block.Hash) bool {
+	n := i.lookupInode(h)
 	if n == nil {
 		return false
 	}
@@ -72,8 +72,8 @@ func (m *Image) BreakSector(h block.Hash) bool {
 
 // misdirectPage simulates a misdirected write: one page of the new inode n lands in a random existing file
 // and is zeroed in n. It returns false if there is no other file.
-func (m *Image) misdirectPage(r *rand.Rand, n *inode) bool {
-	h, ok := m.RandomFile(r)
+func (i *Image) misdirectPage(r *rand.Rand, n *inode) bool {
+	h, ok := i.RandomFile(r)
 	if !ok || len(n.data) == 0 {
 		return false
 	}
@@ -81,7 +81,7 @@ func (m *Image) misdirectPage(r *rand.Rand, n *inode) bool {
 	page := append([]byte(nil), n.data[from:min(from+PageSize, len(n.data))]...)
 	clear(n.data[from : from+len(page)])
 
-	victim := m.lookupInode(h)
+	victim := i.lookupInode(h)
 	victim.data = append([]byte(nil), victim.data...)
 	at := 0
 	if p := len(victim.data) / PageSize; p > 0 {

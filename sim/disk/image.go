@@ -72,12 +72,12 @@ func NewImage() *Image {
 	return &Image{files: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-// CopyDurable returns an independent disk with the durable files of m, like a backup taken at this moment. Faults
+// CopyDurable returns an independent disk with the durable files of i, like a backup taken at this moment. Faults
 // are not copied.
-func (m *Image) CopyDurable() *Image {
+func (i *Image) CopyDurable() *Image {
 	c := NewImage()
-	c.Timing, c.Capacity, c.NoSync = m.Timing, m.Capacity, m.NoSync
-	m.files.Scan(func(f *dirEntry) bool {
+	c.Timing, c.Capacity, c.NoSync = i.Timing, i.Capacity, i.NoSync
+	i.files.Scan(func(f *dirEntry) bool {
 		if f.durable != nil {
 			n := *f.durable
 			c.files.Set(&dirEntry{hash: f.hash, cached: &n, durable: &n})
@@ -90,49 +90,49 @@ func (m *Image) CopyDurable() *Image {
 
 // Restore replaces all files with the durable files of from. Timing, capacity and injected faults are
 // unchanged. The node that used the image must be dead.
-func (m *Image) Restore(from *Image) {
+func (i *Image) Restore(from *Image) {
 	c := from.CopyDurable()
-	m.files, m.dirty, m.used = c.files, c.dirty, c.used
+	i.files, i.dirty, i.used = c.files, c.dirty, c.used
 }
 
-func (m *Image) findFile(h block.Hash) *dirEntry {
-	f, _ := m.files.Get(&dirEntry{hash: h})
+func (i *Image) findFile(h block.Hash) *dirEntry {
+	f, _ := i.files.Get(&dirEntry{hash: h})
 	return f
 }
 
 // lookupInode returns the visible content of the file named h, or nil.
-func (m *Image) lookupInode(h block.Hash) *inode {
-	if f := m.findFile(h); f != nil {
+func (i *Image) lookupInode(h block.Hash) *inode {
+	if f := i.findFile(h); f != nil {
 		return f.cached
 	}
 	return nil
 }
 
 // setCachedInode points the name h at an inode, in the page cache only. A nil inode removes the file.
-func (m *Image) setCachedInode(h block.Hash, to *inode) {
-	f := m.findFile(h)
+func (i *Image) setCachedInode(h block.Hash, to *inode) {
+	f := i.findFile(h)
 	if f == nil {
 		f = &dirEntry{hash: h}
-		m.files.Set(f)
+		i.files.Set(f)
 	}
 	if len(f.pending) == 0 {
-		m.dirty[h[0]] = append(m.dirty[h[0]], f)
+		i.dirty[h[0]] = append(i.dirty[h[0]], f)
 	}
 	if f.cached != nil {
-		m.used -= allocatedBytes(len(f.cached.data))
+		i.used -= allocatedBytes(len(f.cached.data))
 	}
-	m.changes++
+	i.changes++
 	f.cached = to
-	f.pending = append(f.pending, dirChange{m.changes, to})
-	if m.OnChange != nil {
-		m.OnChange(h)
+	f.pending = append(f.pending, dirChange{i.changes, to})
+	if i.OnChange != nil {
+		i.OnChange(h)
 	}
 }
 
 // syncDir makes a directory's changes durable up to sequence number upTo.
-func (m *Image) syncDir(dir byte, upTo uint64) {
-	remaining := m.dirty[dir][:0]
-	for _, f := range m.dirty[dir] {
+func (i *Image) syncDir(dir byte, upTo uint64) {
+	remaining := i.dirty[dir][:0]
+	for _, f := range i.dirty[dir] {
 		n := 0
 		for n < len(f.pending) && f.pending[n].seq <= upTo {
 			f.durable = f.pending[n].to
@@ -143,16 +143,16 @@ func (m *Image) syncDir(dir byte, upTo uint64) {
 			remaining = append(remaining, f)
 		} else {
 			f.pending = nil
-			m.dropIfUnused(f)
+			i.dropIfUnused(f)
 		}
 	}
-	clear(m.dirty[dir][len(remaining):])
-	m.dirty[dir] = remaining
+	clear(i.dirty[dir][len(remaining):])
+	i.dirty[dir] = remaining
 }
 
-func (m *Image) dropIfUnused(f *dirEntry) {
+func (i *Image) dropIfUnused(f *dirEntry) {
 	if f.cached == nil && f.durable == nil && len(f.pending) == 0 {
-		m.files.Delete(f)
+		i.files.Delete(f)
 	}
 }
 
@@ -164,28 +164,28 @@ type PowerCutDamage struct {
 
 // PowerCut discards a random part, drawn from r, of the data that is not durable. The node that used the
 // image must be dead.
-func (m *Image) PowerCut(r *rand.Rand) PowerCutDamage {
+func (i *Image) PowerCut(r *rand.Rand) PowerCutDamage {
 	var loss PowerCutDamage
-	for dir := range m.dirty {
-		for _, f := range m.dirty[dir] {
+	for dir := range i.dirty {
+		for _, f := range i.dirty[dir] {
 			kept := r.IntN(len(f.pending) + 1)
 			loss.Changes += len(f.pending) - kept
 			if kept > 0 {
 				f.durable = f.pending[kept-1].to
 			}
 			f.cached, f.pending = f.durable, nil
-			m.dropIfUnused(f)
+			i.dropIfUnused(f)
 		}
-		m.dirty[dir] = nil
+		i.dirty[dir] = nil
 	}
-	m.files.Scan(func(f *dirEntry) bool {
+	i.files.Scan(func(f *dirEntry) bool {
 		if !f.cached.synced {
 			f.cached.data, f.cached.synced = tearContent(r, f.cached.data), true
 			loss.Torn++
 		}
 		return true
 	})
-	m.recomputeUsed()
+	i.recomputeUsed()
 	return loss
 }
 
@@ -211,11 +211,11 @@ func tearContent(r *rand.Rand, data []byte) []byte {
 }
 
 // recomputeUsed sets used to the space occupied by the visible files.
-func (m *Image) recomputeUsed() {
-	m.used = 0
-	m.files.Scan(func(f *dirEntry) bool {
+func (i *Image) recomputeUsed() {
+	i.used = 0
+	i.files.Scan(func(f *dirEntry) bool {
 		if f.cached != nil {
-			m.used += allocatedBytes(len(f.cached.data))
+			i.used += allocatedBytes(len(f.cached.data))
 		}
 		return true
 	})
@@ -224,32 +224,32 @@ func (m *Image) recomputeUsed() {
 // allocatedBytes returns the disk space of an n-byte file: whole pages, and at least one.
 func allocatedBytes(n int) int64 { return int64(max(1, (n+PageSize-1)/PageSize)) * PageSize }
 
-func (m *Image) capacityBytes() int64 {
-	if m.Capacity == 0 {
+func (i *Image) capacityBytes() int64 {
+	if i.Capacity == 0 {
 		return 1 << 40
 	}
-	return m.Capacity
+	return i.Capacity
 }
 
 // UsedBytes returns the number of used bytes.
-func (m *Image) UsedBytes() int64 { return m.used }
+func (i *Image) UsedBytes() int64 { return i.used }
 
 // Files lists the visible files, in ascending order.
-func (m *Image) Files() []block.Hash { return m.FilesInShards(0, 0xff) }
+func (i *Image) Files() []block.Hash { return i.FilesInShards(0, 0xff) }
 
 // Peek returns the content of the file named h, or nil, bypassing latency and read errors. The caller must
 // not modify the result.
-func (m *Image) Peek(h block.Hash) []byte {
-	if n := m.lookupInode(h); n != nil {
+func (i *Image) Peek(h block.Hash) []byte {
+	if n := i.lookupInode(h); n != nil {
 		return n.data[:len(n.data):len(n.data)]
 	}
 	return nil
 }
 
 // FilesInShards is like Files for an inclusive range of shards.
-func (m *Image) FilesInShards(firstShard, lastShard byte) []block.Hash {
+func (i *Image) FilesInShards(firstShard, lastShard byte) []block.Hash {
 	var page []block.Hash
-	m.files.Ascend(&dirEntry{hash: block.Hash{firstShard}}, func(f *dirEntry) bool {
+	i.files.Ascend(&dirEntry{hash: block.Hash{firstShard}}, func(f *dirEntry) bool {
 		if f.hash[0] > lastShard {
 			return false
 		}

@@ -10,13 +10,13 @@ import (
 
 // Spool creates an in-memory temporary file for transfer.SpoolFileFactory. Spool files consume neither time nor
 // space, but cannot be created on a full, read-only or dead disk.
-func (m *Image) Spool() (transfer.SpoolFile, error) {
+func (i *Image) Spool() (transfer.SpoolFile, error) {
 	switch {
-	case m.Dead:
+	case i.Dead:
 		return nil, fmt.Errorf("%w: dead", block.ErrDisk)
-	case m.ReadOnly:
+	case i.ReadOnly:
 		return nil, block.ErrDiskReadOnly
-	case m.used+block.SizeMax > m.capacityBytes():
+	case i.used+block.SizeMax > i.capacityBytes():
 		return nil, fmt.Errorf("%w: spool file", block.ErrDiskFull)
 	}
 	return &spoolFile{}, nil

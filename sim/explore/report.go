@@ -121,13 +121,13 @@ func NewRecorder(nodes []netsim.Node) *Recorder {
 }
 
 // Log records a log line. Use it as sched.Options.Log.
-func (c *Recorder) Log(l sched.LogLine) {
-	c.log.Add(l)
-	c.diagram.AddLogLine(l)
+func (rec *Recorder) Log(l sched.LogLine) {
+	rec.log.Add(l)
+	rec.diagram.AddLogLine(l)
 }
 
 // Observe records a network event. Use it as net.Options.Observe.
-func (c *Recorder) Observe(e net.Event) { c.diagram.AddNetEvent(e) }
+func (rec *Recorder) Observe(e net.Event) { rec.diagram.AddNetEvent(e) }
 
 // Files maps the names of the files of a report to their content.
 type Files map[string][]byte
@@ -135,8 +135,8 @@ type Files map[string][]byte
 // Files renders the recorded run, which r describes. It may be called once. The files are the nodes' log
 // (nodes.log), a space-time diagram (space-time.svg), a Perfetto trace (trace.json) and, for a violation of
 // read-after-write consistency, porcupine's visualization of the key (history.html).
-func (c *Recorder) Files(r *Report) Files {
-	files := Files{"nodes.log": []byte(c.log.String())}
+func (rec *Recorder) Files(r *Report) Files {
+	files := Files{"nodes.log": []byte(rec.log.String())}
 	for _, v := range r.Violations {
 		if v.Kind == check.NotLinearizable {
 			continue
@@ -151,11 +151,11 @@ func (c *Recorder) Files(r *Report) Files {
 		if e.For > 0 {
 			span.To = span.From + e.For
 		}
-		c.diagram.AddSpan(span)
+		rec.diagram.AddSpan(span)
 	}
 	from, to := r.diagramWindow()
-	files["space-time.svg"] = c.diagram.SVG(r.History, r.Violations, from, to)
-	if timeline, err := trace.RenderTimeline(r.History, r.Violations, c.diagram.Spans(), r.End); err == nil {
+	files["space-time.svg"] = rec.diagram.SVG(r.History, r.Violations, from, to)
+	if timeline, err := trace.RenderTimeline(r.History, r.Violations, rec.diagram.Spans(), r.End); err == nil {
 		files["trace.json"] = timeline
 	}
 	return files

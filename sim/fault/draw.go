@@ -23,8 +23,8 @@ type Constraints struct {
 }
 
 // DrawVictims picks the nodes that may suffer destructive or permanent faults.
-func (s Constraints) DrawVictims(r *rand.Rand) (names []string) {
-	t := s.Topology
+func (c Constraints) DrawVictims(r *rand.Rand) (names []string) {
+	t := c.Topology
 	zone := t.Zones[r.IntN(len(t.Zones))].Name
 	lone := t.Nodes[r.IntN(len(t.Nodes))].Name
 	for _, n := range t.Nodes {
@@ -84,12 +84,12 @@ func DrawPlan(r *rand.Rand, s Constraints, victims []string) []Event {
 // drawDrainableNodes picks the nodes that may be drained temporarily. At least one node per zone, and at least
 // three in total, remain storage nodes. If victims can fail permanently, the remaining storage nodes include
 // more non-victims than there are victims.
-func (s Constraints) drawDrainableNodes(r *rand.Rand, victims []string) (names []string) {
+func (c Constraints) drawDrainableNodes(r *rand.Rand, victims []string) (names []string) {
 	steady, others, zones := 0, 0, map[string]bool{}
-	for _, i := range r.Perm(len(s.Topology.Nodes)) {
-		n := s.Topology.Nodes[i]
+	for _, i := range r.Perm(len(c.Topology.Nodes)) {
+		n := c.Topology.Nodes[i]
 		victim := slices.Contains(victims, n.Name)
-		if !zones[n.Zone] || steady < 3 || s.Permanent && !victim && others <= len(victims) {
+		if !zones[n.Zone] || steady < 3 || c.Permanent && !victim && others <= len(victims) {
 			zones[n.Zone] = true
 			if steady++; !victim {
 				others++
@@ -106,8 +106,8 @@ func jitter(r *rand.Rand, mean time.Duration) time.Duration {
 }
 
 // drawTarget picks the target and the amount of a fault.
-func (s Constraints) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []string) {
-	t := s.Topology
+func (c Constraints) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []string) {
+	t := c.Topology
 	a, b := r.IntN(len(t.Zones)), 1+r.IntN(max(1, len(t.Zones)-1))
 	machine, victim := t.Nodes[r.IntN(len(t.Nodes))].Name, victims[r.IntN(len(victims))]
 	switch {
@@ -116,7 +116,7 @@ func (s Constraints) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []st
 	case f.target == zone:
 		e.On = t.Zones[a].Name
 	case f.target == natZone:
-		zones := s.natZones()
+		zones := c.natZones()
 		e.On = zones[r.IntN(len(zones))]
 	case f.target == zonePair:
 		e.On, e.To = t.Zones[a].Name, t.Zones[(a+b)%len(t.Zones)].Name
@@ -134,10 +134,10 @@ func (s Constraints) drawTarget(r *rand.Rand, e *Event, f KindInfo, victims []st
 }
 
 // drawStaggeredIsolations generates events that isolate machines one by one and reconnect them in a different order.
-func (s Constraints) drawStaggeredIsolations(r *rand.Rand) (plan []Event) {
-	at, end := jitter(r, s.Length/2), time.Duration(0)
-	for _, i := range r.Perm(len(s.Topology.Nodes))[:1+r.IntN(len(s.Topology.Nodes))] {
-		plan = append(plan, Event{At: at, Kind: Isolate, On: s.Topology.Nodes[i].Name})
+func (c Constraints) drawStaggeredIsolations(r *rand.Rand) (plan []Event) {
+	at, end := jitter(r, c.Length/2), time.Duration(0)
+	for _, i := range r.Perm(len(c.Topology.Nodes))[:1+r.IntN(len(c.Topology.Nodes))] {
+		plan = append(plan, Event{At: at, Kind: Isolate, On: c.Topology.Nodes[i].Name})
 		at += time.Duration(r.IntN(2_000)) * time.Millisecond
 	}
 	end = at
@@ -149,14 +149,14 @@ func (s Constraints) drawStaggeredIsolations(r *rand.Rand) (plan []Event) {
 }
 
 // drawPermanentFaults generates permanent faults on the victims, which the store must tolerate.
-func (s Constraints) drawPermanentFaults(r *rand.Rand, victims []string) (plan []Event) {
+func (c Constraints) drawPermanentFaults(r *rand.Rand, victims []string) (plan []Event) {
 	lasting := []Kind{Crash, Kill, Pause, Isolate, DeadDisk, FullDisk, SlowDisk, ClockSkew}
-	if s.NoSync {
+	if c.NoSync {
 		lasting = lasting[1:]
 	}
 	add := func(k Kind, on, to string) {
 		f, _ := k.lookupInfo()
-		e := Event{At: time.Duration(r.Int64N(int64(s.Length))), Kind: k, On: on, To: to}
+		e := Event{At: time.Duration(r.Int64N(int64(c.Length))), Kind: k, On: on, To: to}
 		if f.amount != none {
 			e.Amount = 1 + r.Int64N(f.amountMax)
 		}
@@ -167,8 +167,8 @@ func (s Constraints) drawPermanentFaults(r *rand.Rand, victims []string) (plan [
 			add(lasting[r.IntN(len(lasting))], v, "")
 		}
 	}
-	if len(s.Topology.Zones) >= 3 && r.IntN(2) == 0 {
-		mine, other := s.zoneOf(victims[0]), s.Topology.Zones[r.IntN(len(s.Topology.Zones))].Name
+	if len(c.Topology.Zones) >= 3 && r.IntN(2) == 0 {
+		mine, other := c.zoneOf(victims[0]), c.Topology.Zones[r.IntN(len(c.Topology.Zones))].Name
 		switch {
 		case other == mine:
 			add(Partition, mine, "")
@@ -181,10 +181,10 @@ func (s Constraints) drawPermanentFaults(r *rand.Rand, victims []string) (plan [
 	return plan
 }
 
-func (s Constraints) zoneOf(node string) string { return s.Topology.ZoneOf(node).Name }
+func (c Constraints) zoneOf(node string) string { return c.Topology.ZoneOf(node).Name }
 
-func (s Constraints) natZones() (names []string) {
-	for _, z := range s.Topology.Zones {
+func (c Constraints) natZones() (names []string) {
+	for _, z := range c.Topology.Zones {
 		if z.NAT {
 			names = append(names, z.Name)
 		}

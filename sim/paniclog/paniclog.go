@@ -34,9 +34,9 @@ func NewWriter(fail func(...any)) io.Writer { return checkingWriter(fail) }
 
 type checkingWriter func(...any)
 
-func (fail checkingWriter) Write(p []byte) (int, error) {
+func (w checkingWriter) Write(p []byte) (int, error) {
 	if err := Check(string(p)); err != nil {
-		fail(err)
+		w(err)
 	}
 	return len(p), nil
 }

@@ -166,18 +166,18 @@ type signalChan = <-chan struct{}
 // lazyDoneChan is a lazily allocated channel that is closed at most once.
 type lazyDoneChan struct{ ch chan struct{} }
 
-func (s *lazyDoneChan) channel(raised bool) signalChan {
-	if s.ch == nil {
-		s.ch = make(chan struct{})
+func (c *lazyDoneChan) channel(raised bool) signalChan {
+	if c.ch == nil {
+		c.ch = make(chan struct{})
 		if raised {
-			close(s.ch)
+			close(c.ch)
 		}
 	}
-	return s.ch
+	return c.ch
 }
 
-func (s *lazyDoneChan) closeIfAllocated() {
-	if s.ch != nil {
-		close(s.ch)
+func (c *lazyDoneChan) closeIfAllocated() {
+	if c.ch != nil {
+		close(c.ch)
 	}
 }

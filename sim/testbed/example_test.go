@@ -15,13 +15,13 @@ type unreplicated map[string][]byte
 
 func openUnreplicated(*testbed.Node) (testbed.Store, error) { return unreplicated{}, nil }
 
-func (s unreplicated) Put(_ context.Context, key string, value []byte) error {
-	s[key] = value
+func (u unreplicated) Put(_ context.Context, key string, value []byte) error {
+	u[key] = value
 	return nil
 }
 
-func (s unreplicated) Get(_ context.Context, key string) ([]byte, error) {
-	if value, ok := s[key]; ok {
+func (u unreplicated) Get(_ context.Context, key string) ([]byte, error) {
+	if value, ok := u[key]; ok {
 		return value, nil
 	}
 	return nil, testbed.ErrNotFound

@@ -98,28 +98,28 @@ func (s *SpaceTimeDiagram) SVG(h *check.History, violations []check.Violation, f
 	return []byte(fmt.Sprintf(svgHeader, p.width, bottom+48) + p.shapes.String() + p.labels.String() + "</svg>\n")
 }
 
-func (p *canvas) inRange(t time.Duration) bool { return p.from <= t && t <= p.to }
+func (c *canvas) inRange(t time.Duration) bool { return c.from <= t && t <= c.to }
 
 // selectEvents chooses the messages and log lines to draw.
-func (p *canvas) selectEvents() {
-	for i := range p.messages {
-		if m := &p.messages[i]; p.inRange(m.sent) && m.from != m.to {
-			p.shown = append(p.shown, m)
+func (c *canvas) selectEvents() {
+	for i := range c.messages {
+		if m := &c.messages[i]; c.inRange(m.sent) && m.from != m.to {
+			c.shown = append(c.shown, m)
 		}
 	}
-	if len(p.shown) > drawnMax {
-		slices.SortStableFunc(p.shown, func(a, b *message) int { return cmp.Compare(b.bytes, a.bytes) })
-		p.shown = p.shown[:drawnMax]
+	if len(c.shown) > drawnMax {
+		slices.SortStableFunc(c.shown, func(a, b *message) int { return cmp.Compare(b.bytes, a.bytes) })
+		c.shown = c.shown[:drawnMax]
 	}
-	for _, l := range p.notes {
-		if p.inRange(l.At) && len(p.logged) < drawnMax {
-			p.logged = append(p.logged, l)
+	for _, l := range c.notes {
+		if c.inRange(l.At) && len(c.logged) < drawnMax {
+			c.logged = append(c.logged, l)
 		}
 	}
 }
 
 // selectOperations chooses the operations on keys with violations.
-func (p *canvas) selectOperations(h *check.History, violations []check.Violation) {
+func (c *canvas) selectOperations(h *check.History, violations []check.Violation) {
 	keys, bad := map[string]bool{}, map[int]string{}
 	for _, v := range violations {
 		keys[v.Key], bad[v.Op] = true, v.Text
@@ -127,60 +127,60 @@ func (p *canvas) selectOperations(h *check.History, violations []check.Violation
 	for i := range h.Ops {
 		bar := operationBar{Op: &h.Ops[i], index: i, end: h.Ops[i].ReturnedAt, violation: bad[i]}
 		if bar.Return == check.Never {
-			bar.end = p.to
+			bar.end = c.to
 		}
-		if keys[bar.Key] && bar.CalledAt <= p.to && bar.end >= p.from {
-			p.bars = append(p.bars, bar)
+		if keys[bar.Key] && bar.CalledAt <= c.to && bar.end >= c.from {
+			c.bars = append(c.bars, bar)
 		}
 	}
 }
 
 // buildAxis creates the time axis. A period counts as idle if it is three times as long as a typical message.
-func (p *canvas) buildAxis() {
-	times := []time.Duration{p.from, p.to}
+func (c *canvas) buildAxis() {
+	times := []time.Duration{c.from, c.to}
 	var flights []time.Duration
-	for _, m := range p.shown {
+	for _, m := range c.shown {
 		if times = append(times, m.sent); m.delivered {
 			times, flights = append(times, m.arrived), append(flights, m.arrived-m.sent)
 		}
 	}
-	for _, l := range p.logged {
+	for _, l := range c.logged {
 		times = append(times, l.At)
 	}
-	for _, b := range p.bars {
+	for _, b := range c.bars {
 		times = append(times, b.CalledAt, b.end)
 	}
-	for _, s := range p.spans {
+	for _, s := range c.spans {
 		times = append(times, s.From, s.To)
 	}
 	idle := 20 * time.Millisecond
 	if slices.Sort(flights); len(flights) > 0 {
 		idle = max(idle, 3*flights[len(flights)/2])
 	}
-	times = slices.DeleteFunc(times, func(t time.Duration) bool { return !p.inRange(t) })
-	p.axis = newTimeAxis(times, idle, marginLeft, float64(p.width-marginRight))
+	times = slices.DeleteFunc(times, func(t time.Duration) bool { return !c.inRange(t) })
+	c.axis = newTimeAxis(times, idle, marginLeft, float64(c.width-marginRight))
 }
 
 // layOutRows puts each operation into the lowest free lane above its node, and places the nodes' lines. It
 // returns the y coordinate below the last row.
-func (p *canvas) layOutRows() int {
+func (c *canvas) layOutRows() int {
 	laneEnds := map[string][]int{}
-	for i := range p.bars {
-		b := &p.bars[i]
+	for i := range c.bars {
+		b := &c.bars[i]
 		labelWidth := charWidth * len([]rune(b.label()))
-		b.labelX = min(p.axis.x(b.CalledAt)+3, p.width-labelWidth)
+		b.labelX = min(c.axis.x(b.CalledAt)+3, c.width-labelWidth)
 		ends := laneEnds[b.Node]
 		if b.lane = slices.IndexFunc(ends, func(end int) bool { return end <= b.labelX-3 }); b.lane < 0 {
 			b.lane, ends = len(ends), append(ends, 0)
 		}
-		ends[b.lane] = max(p.axis.x(b.end), b.labelX+labelWidth)
+		ends[b.lane] = max(c.axis.x(b.end), b.labelX+labelWidth)
 		laneEnds[b.Node] = ends
 	}
 	y := captionHeight + laneHeight*len(laneEnds[""])
-	p.rowY = map[string]int{"": y}
-	for _, n := range p.nodes {
+	c.rowY = map[string]int{"": y}
+	for _, n := range c.nodes {
 		y += laneHeight*len(laneEnds[n.Name]) + 8
-		p.rowY[n.Name] = y
+		c.rowY[n.Name] = y
 		y += rowGap
 	}
 	return y - rowGap/2
@@ -208,98 +208,98 @@ func textArea(x, y int, text string) image.Rectangle {
 	return image.Rect(x, y-lineHeight+2, x+charWidth*len([]rune(text)), y+2)
 }
 
-func (p *canvas) drawText(x, y int, color, text string) {
-	p.occupied = append(p.occupied, textArea(x, y, text))
-	fmt.Fprintf(&p.labels, `<text class="halo" x="%d" y="%d" fill="%s">%s</text>`+"\n", x, y, color,
+func (c *canvas) drawText(x, y int, color, text string) {
+	c.occupied = append(c.occupied, textArea(x, y, text))
+	fmt.Fprintf(&c.labels, `<text class="halo" x="%d" y="%d" fill="%s">%s</text>`+"\n", x, y, color,
 		html.EscapeString(text))
 }
 
 // drawLabel draws text at the first of the given baselines at which it covers no other text, or not at all.
-func (p *canvas) drawLabel(x int, color, text string, ys ...int) {
-	x = min(x, p.width-textArea(0, 0, text).Dx())
+func (c *canvas) drawLabel(x int, color, text string, ys ...int) {
+	x = min(x, c.width-textArea(0, 0, text).Dx())
 	for _, y := range ys {
-		if !slices.ContainsFunc(p.occupied, textArea(x, y, text).Overlaps) {
-			p.drawText(x, y, color, text)
+		if !slices.ContainsFunc(c.occupied, textArea(x, y, text).Overlaps) {
+			c.drawText(x, y, color, text)
 			return
 		}
 	}
 }
 
 // drawAxis shades the shortened periods, and writes the times of some events.
-func (p *canvas) drawAxis(bottom int) {
+func (c *canvas) drawAxis(bottom int) {
 	lastTick := -tickGap
-	for i, t := range p.axis.times {
-		x := p.axis.x(t)
-		if p.axis.shortenedBefore(i) {
-			before := p.axis.times[i-1]
-			fmt.Fprintf(&p.shapes, `<rect x="%d" y="%d" width="%d" height="%d" fill="#eee"><title>%v</title></rect>`+
-				"\n", p.axis.x(before), captionHeight, x-p.axis.x(before), bottom-captionHeight,
+	for i, t := range c.axis.times {
+		x := c.axis.x(t)
+		if c.axis.shortenedBefore(i) {
+			before := c.axis.times[i-1]
+			fmt.Fprintf(&c.shapes, `<rect x="%d" y="%d" width="%d" height="%d" fill="#eee"><title>%v</title></rect>`+
+				"\n", c.axis.x(before), captionHeight, x-c.axis.x(before), bottom-captionHeight,
 				(t - before).Round(time.Millisecond))
 		}
-		if x >= lastTick+tickGap && x+tickGap <= p.width+marginRight {
+		if x >= lastTick+tickGap && x+tickGap <= c.width+marginRight {
 			lastTick = x
-			fmt.Fprintf(&p.shapes, `<path d="M%d %dv6" stroke="gray"/>`+"\n", x, bottom)
-			p.drawText(x-3, bottom+18, "gray", fmt.Sprintf("%.3fs", t.Seconds()))
+			fmt.Fprintf(&c.shapes, `<path d="M%d %dv6" stroke="gray"/>`+"\n", x, bottom)
+			c.drawText(x-3, bottom+18, "gray", fmt.Sprintf("%.3fs", t.Seconds()))
 		}
 	}
 }
 
-func (p *canvas) drawOperations() {
-	for _, b := range p.bars {
+func (c *canvas) drawOperations() {
+	for _, b := range c.bars {
 		fill, stroke := "#dbe9f6", "steelblue"
 		if b.violation != "" {
 			fill, stroke = "#fbd5da", "crimson"
 		}
-		x, y := p.axis.x(b.CalledAt), p.rowY[b.Node]-laneHeight*(b.lane+1)
-		fmt.Fprintf(&p.shapes, `<rect x="%d" y="%d" width="%d" height="17" rx="3" fill="%s" stroke="%s">`+
-			`<title>%s</title></rect>`+"\n", x, y, max(p.axis.x(b.end)-x, 2), fill, stroke,
+		x, y := c.axis.x(b.CalledAt), c.rowY[b.Node]-laneHeight*(b.lane+1)
+		fmt.Fprintf(&c.shapes, `<rect x="%d" y="%d" width="%d" height="17" rx="3" fill="%s" stroke="%s">`+
+			`<title>%s</title></rect>`+"\n", x, y, max(c.axis.x(b.end)-x, 2), fill, stroke,
 			html.EscapeString(fmt.Sprintf("#%d %s %s", b.index, b.Op, b.violation)))
-		p.drawText(b.labelX, y+13, "black", b.label())
+		c.drawText(b.labelX, y+13, "black", b.label())
 	}
 }
 
 // drawFaults draws a band for the duration of each fault on every affected node.
-func (p *canvas) drawFaults() {
-	for _, s := range p.spans {
-		for _, n := range p.nodes {
-			if s.To < p.from || s.From > p.to || s.Track != "*" && s.Track != n.Name && s.Track != n.Zone {
+func (c *canvas) drawFaults() {
+	for _, s := range c.spans {
+		for _, n := range c.nodes {
+			if s.To < c.from || s.From > c.to || s.Track != "*" && s.Track != n.Name && s.Track != n.Zone {
 				continue
 			}
-			x, y := p.axis.x(s.From), p.rowY[n.Name]
-			fmt.Fprintf(&p.shapes, `<rect x="%d" y="%d" width="%d" height="8" fill="orange" fill-opacity="0.6">`+
-				`<title>%s</title></rect>`+"\n", x, y-4, max(p.axis.x(s.To)-x, 2), html.EscapeString(s.Name))
-			p.drawLabel(x, "#b45309", s.Name, y+18, y+18+lineHeight, y+18+2*lineHeight)
+			x, y := c.axis.x(s.From), c.rowY[n.Name]
+			fmt.Fprintf(&c.shapes, `<rect x="%d" y="%d" width="%d" height="8" fill="orange" fill-opacity="0.6">`+
+				`<title>%s</title></rect>`+"\n", x, y-4, max(c.axis.x(s.To)-x, 2), html.EscapeString(s.Name))
+			c.drawLabel(x, "#b45309", s.Name, y+18, y+18+lineHeight, y+18+2*lineHeight)
 		}
 	}
 }
 
-func (p *canvas) drawLogLines() {
-	for _, l := range p.logged {
-		y, onNode := p.rowY[l.Node]
+func (c *canvas) drawLogLines() {
+	for _, l := range c.logged {
+		y, onNode := c.rowY[l.Node]
 		if !onNode {
 			continue
 		}
-		x, text := p.axis.x(l.At), logText(l)
+		x, text := c.axis.x(l.At), logText(l)
 		fill := "white"
 		if l.Level == "info" {
 			fill = "black"
 		}
-		fmt.Fprintf(&p.shapes, `<circle cx="%d" cy="%d" r="3.5" fill="%s" stroke="black"><title>%v %s</title>`+
+		fmt.Fprintf(&c.shapes, `<circle cx="%d" cy="%d" r="3.5" fill="%s" stroke="black"><title>%v %s</title>`+
 			"</circle>\n", x, y, fill, l.At, html.EscapeString(text))
-		if len(p.logged) <= sparseMax && l.Level == "info" {
+		if len(c.logged) <= sparseMax && l.Level == "info" {
 			if runes := []rune(text); len(runes) > labelMax {
 				text = string(runes[:labelMax-1]) + "…"
 			}
-			p.drawLabel(x, "black", text, y+18, y+18+lineHeight, y+18+2*lineHeight)
+			c.drawLabel(x, "black", text, y+18, y+18+lineHeight, y+18+2*lineHeight)
 		}
 	}
 }
 
 // drawMessages draws an arrow for each message. One that never arrives ends in a cross, and one that arrives
 // after the time range ends at the edge.
-func (p *canvas) drawMessages() {
-	for _, m := range p.shown {
-		x1, y1, x2, y2 := p.axis.x(m.sent), p.rowY[m.from], p.axis.x(m.arrived), p.rowY[m.to]
+func (c *canvas) drawMessages() {
+	for _, m := range c.shown {
+		x1, y1, x2, y2 := c.axis.x(m.sent), c.rowY[m.from], c.axis.x(m.arrived), c.rowY[m.to]
 		class, title := "request", fmt.Sprintf("%s: %d bytes, %v to %v", &m.content, m.bytes, m.sent, m.arrived)
 		if len(m.responses) > 0 {
 			class = "reply"
@@ -308,15 +308,15 @@ func (p *canvas) drawMessages() {
 		case !m.delivered:
 			class, title = "lost", fmt.Sprintf("%s: %d bytes to %s never came", &m.content, m.bytes, m.to)
 			x2, y2 = x1+lostLength*rowGap/max(y2-y1, y1-y2, 1), y1+lostLength*cmp.Compare(y2, y1)
-			fmt.Fprintf(&p.shapes, `<path d="M%d %dl8 8m0-8l-8 8" class="lost"/>`+"\n", x2-4, y2-4)
-		case m.arrived > p.to:
-			y2 = y1 + int(int64(y2-y1)*int64(p.to-m.sent)/int64(m.arrived-m.sent))
+			fmt.Fprintf(&c.shapes, `<path d="M%d %dl8 8m0-8l-8 8" class="lost"/>`+"\n", x2-4, y2-4)
+		case m.arrived > c.to:
+			y2 = y1 + int(int64(y2-y1)*int64(c.to-m.sent)/int64(m.arrived-m.sent))
 		}
-		fmt.Fprintf(&p.shapes, `<line x1="%d" y1="%d" x2="%d" y2="%d" class="%s"><title>%s</title></line>`+"\n",
+		fmt.Fprintf(&c.shapes, `<line x1="%d" y1="%d" x2="%d" y2="%d" class="%s"><title>%s</title></line>`+"\n",
 			x1, y1, x2, y2, class, html.EscapeString(title))
-		if len(p.shown) <= sparseMax && len(m.requests) > 0 && y1 != y2 {
+		if len(c.shown) <= sparseMax && len(m.requests) > 0 && y1 != y2 {
 			dy := min(max((y2-y1)*3/4, -60), 60)
-			p.drawLabel(x1+(x2-x1)*dy/(y2-y1)+8, "teal", m.requests[0], y1+dy+4)
+			c.drawLabel(x1+(x2-x1)*dy/(y2-y1)+8, "teal", m.requests[0], y1+dy+4)
 		}
 	}
 }

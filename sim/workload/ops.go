@@ -34,15 +34,15 @@ func (op *Op) putHistoryOp() check.Op {
 }
 
 // withContentBody returns the request with bytes [off, end) of v as its body.
-func (a request) withContentBody(v objectContent, off, end int64) request {
-	a.size = end - off
-	a.body = func() io.Reader { return v.reader(off, end) }
-	if a.signed == "hash" {
+func (r request) withContentBody(v objectContent, off, end int64) request {
+	r.size = end - off
+	r.body = func() io.Reader { return v.reader(off, end) }
+	if r.signed == "hash" {
 		h := sha256.New()
 		io.Copy(h, v.reader(off, end))
-		h.Sum(a.sum[:0])
+		h.Sum(r.sum[:0])
 	}
-	return a
+	return r
 }
 
 func (r *runner) putObject(op *Op) {

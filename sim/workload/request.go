@@ -168,8 +168,8 @@ func (r *runner) newRequest(a request) (req wire.Request, payload string) {
 }
 
 // withTextBody returns the request with s as its body.
-func (a request) withTextBody(s string) request {
-	a.body = func() io.Reader { return strings.NewReader(s) }
-	a.size, a.sum = int64(len(s)), sha256.Sum256([]byte(s))
-	return a
+func (r request) withTextBody(s string) request {
+	r.body = func() io.Reader { return strings.NewReader(s) }
+	r.size, r.sum = int64(len(s)), sha256.Sum256([]byte(s))
+	return r
 }

@@ -50,10 +50,10 @@ type Config struct {
 type ResponseCounts map[string]int
 
 // String lists the counts, sorted by name.
-func (s ResponseCounts) String() string {
+func (c ResponseCounts) String() string {
 	text := ""
-	for _, name := range slices.Sorted(maps.Keys(s)) {
-		text += fmt.Sprintf("%s: %d\n", name, s[name])
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		text += fmt.Sprintf("%s: %d\n", name, c[name])
 	}
 	return text
 }

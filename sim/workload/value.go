@@ -18,15 +18,15 @@ type objectContent struct {
 }
 
 // wordAt returns the i-th 8-byte word of the value.
-func (v objectContent) wordAt(i uint64) uint64 {
+func (c objectContent) wordAt(i uint64) uint64 {
 	if i == 0 {
-		return v.id
+		return c.id
 	}
-	stream := v.id
-	if v.id&sharedContent != 0 {
+	stream := c.id
+	if c.id&sharedContent != 0 {
 		stream &= sharedContent | compressibleContent
 	}
-	if v.id&compressibleContent != 0 && i/64%4 == 3 {
+	if c.id&compressibleContent != 0 && i/64%4 == 3 {
 		return 0
 	}
 	h := (stream*0x9e3779b97f4a7c15 + i) * 0xbf58476d1ce4e5b9
@@ -35,21 +35,21 @@ func (v objectContent) wordAt(i uint64) uint64 {
 }
 
 // fillAt fills p with the value's bytes starting at offset off.
-func (v objectContent) fillAt(p []byte, off int64) {
+func (c objectContent) fillAt(p []byte, off int64) {
 	for ; off%8 == 0 && len(p) >= 8; p, off = p[8:], off+8 {
-		binary.LittleEndian.PutUint64(p, v.wordAt(uint64(off/8)))
+		binary.LittleEndian.PutUint64(p, c.wordAt(uint64(off/8)))
 	}
 	for len(p) > 0 {
 		var w [8]byte
-		binary.LittleEndian.PutUint64(w[:], v.wordAt(uint64(off/8)))
+		binary.LittleEndian.PutUint64(w[:], c.wordAt(uint64(off/8)))
 		n := copy(p, w[off%8:])
 		p, off = p[n:], off+int64(n)
 	}
 }
 
 // reader returns a reader of the bytes [off, end).
-func (v objectContent) reader(off, end int64) io.Reader {
-	return &contentReader{v: v, off: off, end: end}
+func (c objectContent) reader(off, end int64) io.Reader {
+	return &contentReader{v: c, off: off, end: end}
 }
 
 type contentReader struct {
@@ -73,29 +73,29 @@ func (r *contentReader) Read(p []byte) (int, error) {
 }
 
 // etag returns the value's ETag when uploaded in the given number of parts; 0 means a single PutObject.
-func (v objectContent) etag(parts int) string {
+func (c objectContent) etag(parts int) string {
 	if parts == 0 {
-		return hex.EncodeToString(v.md5Range(0, v.size))
+		return hex.EncodeToString(c.md5Range(0, c.size))
 	}
 	whole := md5.New()
 	for n := range parts {
-		whole.Write(v.md5Range(v.partRange(n, parts)))
+		whole.Write(c.md5Range(c.partRange(n, parts)))
 	}
 	return fmt.Sprintf("%s-%d", hex.EncodeToString(whole.Sum(nil)), parts)
 }
 
 // partRange returns the byte range of the n-th part, counting from 0.
-func (v objectContent) partRange(n, parts int) (off, end int64) {
+func (c objectContent) partRange(n, parts int) (off, end int64) {
 	off = int64(n) * partSize
 	if n == parts-1 {
-		return off, v.size
+		return off, c.size
 	}
 	return off, off + partSize
 }
 
-func (v objectContent) md5Range(off, end int64) []byte {
+func (c objectContent) md5Range(off, end int64) []byte {
 	h := md5.New()
-	io.Copy(h, v.reader(off, end))
+	io.Copy(h, c.reader(off, end))
 	return h.Sum(nil)
 }
 

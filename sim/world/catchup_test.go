@@ -19,11 +19,11 @@ type catchingUp struct {
 }
 
 // replaceTwoZones applies a version that replaces the nodes of zones a and c.
-func (w *catchingUp) replaceTwoZones(t *testing.T) {
+func (c *catchingUp) replaceTwoZones(t *testing.T) {
 	t.Helper()
-	come := []*Machine{w.Machines[3], w.Machines[5]}
-	if err := errors.Join(w.stage(w.left, come[0], 1<<40), w.stage(w.left, come[1], 1<<40),
-		w.stage(w.left, w.fails, -1), w.stage(w.left, w.left, -1), w.apply(w.left)); err != nil {
+	come := []*Machine{c.Machines[3], c.Machines[5]}
+	if err := errors.Join(c.stage(c.left, come[0], 1<<40), c.stage(c.left, come[1], 1<<40),
+		c.stage(c.left, c.fails, -1), c.stage(c.left, c.left, -1), c.apply(c.left)); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range come {
@@ -33,9 +33,9 @@ func (w *catchingUp) replaceTwoZones(t *testing.T) {
 
 // holdBlockFetches stops the node that is behind from fetching blocks, so that it cannot get in sync, until release is
 // called.
-func (w *catchingUp) holdBlockFetches(t *testing.T) (release func()) {
+func (c *catchingUp) holdBlockFetches(t *testing.T) (release func()) {
 	t.Helper()
-	fetching := w.behind.Node.Jobs().Find(repair.ResyncJob)
+	fetching := c.behind.Node.Jobs().Find(repair.ResyncJob)
 	fetching.Pause()
 	return fetching.Resume
 }

@@ -56,8 +56,8 @@ type readOnlyDisk struct {
 }
 
 // Read appends the content of block h to dst, or returns block.ErrNotFound.
-func (i readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte, error) {
-	data := i.Peek(h)
+func (d readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte, error) {
+	data := d.Peek(h)
 	if data == nil {
 		return dst, block.ErrNotFound
 	}
@@ -65,8 +65,8 @@ func (i readOnlyDisk) Read(_ context.Context, h block.Hash, dst []byte) ([]byte,
 }
 
 // List returns the hashes of a shard in ascending order.
-func (i readOnlyDisk) List(_ context.Context, shard byte) ([]block.Hash, error) {
-	return i.FilesInShards(shard, shard), nil
+func (d readOnlyDisk) List(_ context.Context, shard byte) ([]block.Hash, error) {
+	return d.FilesInShards(shard, shard), nil
 }
 
 // DescribeMigration describes each running machine's view of all nodes' progress in the current layout

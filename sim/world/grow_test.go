@@ -49,9 +49,9 @@ func newPopulatedBucket(t *testing.T, w *World) *bucketProbe {
 	return m
 }
 
-func (m *bucketProbe) getAll() {
+func (bp *bucketProbe) getAll() {
 	for i := range filledObjects {
-		m.get(i)
+		bp.get(i)
 	}
 }
 

@@ -32,15 +32,15 @@ type K2VHTTPClient struct {
 
 // Do runs the request in a task of the machine's node and waits for the complete response. It fails if the
 // machine is down.
-func (d *K2VHTTPClient) Do(req *http.Request) (*http.Response, error) {
-	m := d.w.Machines[d.i]
+func (c *K2VHTTPClient) Do(req *http.Request) (*http.Response, error) {
+	m := c.w.Machines[c.i]
 	if m.Down() {
 		return nil, fmt.Errorf("machine %s is down", m.Name)
 	}
 	env, handler := m.Env, m.Node.K2V()
 	r := req.Clone(env.Background())
 	r.RequestURI = r.URL.RequestURI()
-	done := rt.NewFuture[*http.Response](d.w.Env)
+	done := rt.NewFuture[*http.Response](c.w.Env)
 	env.Go("k2v", func() {
 		rec := httptest.NewRecorder()
 		handler.ServeHTTP(rec, r)

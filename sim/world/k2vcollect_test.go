@@ -46,27 +46,27 @@ func newK2VGCCluster(t *testing.T, mutant string) *k2vGCCluster {
 }
 
 // do sends one request.
-func (f *k2vGCCluster) do(what string, request func(ctx context.Context) error) {
-	f.Helper()
-	if err := f.Do(20*time.Minute, request); err != nil {
-		f.Fatalf("%s: %v", what, err)
+func (kc *k2vGCCluster) do(what string, request func(ctx context.Context) error) {
+	kc.Helper()
+	if err := kc.Do(20*time.Minute, request); err != nil {
+		kc.Fatalf("%s: %v", what, err)
 	}
 }
 
-func (f *k2vGCCluster) insert(at int, sk string, token k2v.CausalityToken, v k2v.Value) (next k2v.CausalityToken) {
-	f.Helper()
-	f.do("insert "+sk, func(ctx context.Context) (err error) {
-		next, err = f.clients[at].Insert(ctx, "pk", sk, token, v)
+func (kc *k2vGCCluster) insert(at int, sk string, token k2v.CausalityToken, v k2v.Value) (next k2v.CausalityToken) {
+	kc.Helper()
+	kc.do("insert "+sk, func(ctx context.Context) (err error) {
+		next, err = kc.clients[at].Insert(ctx, "pk", sk, token, v)
 		return err
 	})
 	return next
 }
 
 // readOnAllNodes returns the values of an item through the first node, and the differing results of other nodes.
-func (f *k2vGCCluster) readOnAllNodes(sk string) (shown string) {
-	f.Helper()
-	for i, c := range f.clients {
-		f.do("read "+sk, func(ctx context.Context) error {
+func (kc *k2vGCCluster) readOnAllNodes(sk string) (shown string) {
+	kc.Helper()
+	for i, c := range kc.clients {
+		kc.do("read "+sk, func(ctx context.Context) error {
 			item, err := c.Read(ctx, "pk", sk)
 			if errors.Is(err, k2v.ErrNoSuchItem) {
 				item, err = k2v.Item{}, nil
@@ -83,25 +83,25 @@ func (f *k2vGCCluster) readOnAllNodes(sk string) (shown string) {
 }
 
 // awaitCollection waits until no node has a row of any item, or of the index.
-func (f *k2vGCCluster) awaitCollection() { f.Helper(); f.collectedBut(0) }
+func (kc *k2vGCCluster) awaitCollection() { kc.Helper(); kc.collectedBut(0) }
 
 // collectedBut waits until each node has only so many items, and as many rows of the index.
-func (f *k2vGCCluster) collectedBut(stay int) {
-	f.Helper()
+func (kc *k2vGCCluster) collectedBut(stay int) {
+	kc.Helper()
 	for left, wait := 1, 0; left > 0; wait++ {
-		if f.mustRun(f.T, 10*time.Second); wait == 60 {
-			f.Fatalf("%d rows are left", left)
+		if kc.mustRun(kc.T, 10*time.Second); wait == 60 {
+			kc.Fatalf("%d rows are left", left)
 		}
 		left = 0
-		for _, m := range f.Machines {
+		for _, m := range kc.Machines {
 			left += len(m.items()) + len(m.rowsOf(replica.K2VIndex)) - 2*stay
 		}
 	}
 }
 
 // exportItems returns the items of a node in the form in which they are sent to another one.
-func (f *k2vGCCluster) exportItems(m *Machine) (pk []byte, rows []replica.Row) {
-	f.Helper()
+func (kc *k2vGCCluster) exportItems(m *Machine) (pk []byte, rows []replica.Row) {
+	kc.Helper()
 	for _, k := range m.items() {
 		var stored struct {
 			Row []byte `cbor:"1,keyasint"`
@@ -111,7 +111,7 @@ func (f *k2vGCCluster) exportItems(m *Machine) (pk []byte, rows []replica.Row) {
 			err = codec.Unmarshal(payload, &stored)
 		}
 		if err != nil {
-			f.Fatal(err)
+			kc.Fatal(err)
 		}
 		const head, pkLen = 4, 16 + 32
 		pk = k[head : head+pkLen]
@@ -121,10 +121,10 @@ func (f *k2vGCCluster) exportItems(m *Machine) (pk []byte, rows []replica.Row) {
 }
 
 // mergeOldCopies lets every node merge old copies.
-func (f *k2vGCCluster) mergeOldCopies(pk []byte, rows []replica.Row) {
-	f.Helper()
-	for _, m := range f.Machines {
-		f.do("late copy", func(ctx context.Context) error {
+func (kc *k2vGCCluster) mergeOldCopies(pk []byte, rows []replica.Row) {
+	kc.Helper()
+	for _, m := range kc.Machines {
+		kc.do("late copy", func(ctx context.Context) error {
 			err := m.Node.Tables().Store.UpdateLocal(ctx, func(of func([]byte) *replica.Tx) error {
 				return of(pk).ApplyRows(rows)
 			})
@@ -158,13 +158,13 @@ func TestK2VCollectedItemStaysDeleted(t *testing.T) {
 
 // pollUntilStopped polls the range until it is stopped. It returns the last values that it got of an item, and whether
 // its marker ever expired.
-func (f *k2vGCCluster) pollUntilStopped(c *k2v.Client, sk string) (stop func() (values []k2v.Value, expired bool)) {
-	done, end := false, rt.NewFuture[struct{}](f.Env)
+func (kc *k2vGCCluster) pollUntilStopped(c *k2v.Client, sk string) (stop func() (values []k2v.Value, expired bool)) {
+	done, end := false, rt.NewFuture[struct{}](kc.Env)
 	var values []k2v.Value
 	expired := false
-	f.Env.Go("follower", func() {
+	kc.Env.Go("follower", func() {
 		for marker := ""; !done; {
-			news, err := c.PollRange(f.Env.Background(), k2v.Search{PK: "pk"}, marker, 10*time.Second)
+			news, err := c.PollRange(kc.Env.Background(), k2v.Search{PK: "pk"}, marker, 10*time.Second)
 			expired = expired || errors.Is(err, k2v.ErrMarkerExpired)
 			if err != nil {
 				continue
@@ -180,7 +180,7 @@ func (f *k2vGCCluster) pollUntilStopped(c *k2v.Client, sk string) (stop func() (
 	})
 	return func() ([]k2v.Value, bool) {
 		done = true
-		f.do("end of the follower", func(ctx context.Context) error { _, err := end.Get(ctx); return err })
+		kc.do("end of the follower", func(ctx context.Context) error { _, err := end.Get(ctx); return err })
 		return values, expired
 	}
 }

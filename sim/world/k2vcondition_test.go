@@ -38,28 +38,28 @@ func newK2VConditionCluster(t *testing.T, seed uint64, mutants ...string) *k2vCo
 }
 
 // insert writes a value under a condition through a node, and returns the outcome.
-func (f *k2vConditionCluster) insert(at int, sk string, c k2v.Condition,
+func (cc *k2vConditionCluster) insert(at int, sk string, c k2v.Condition,
 	v k2v.Value) (token k2v.CausalityToken, err error) {
-	if failed := f.Do(time.Minute, func(ctx context.Context) error {
-		token, err = f.clients[at].InsertIf(ctx, "pk", sk, c, v)
+	if failed := cc.Do(time.Minute, func(ctx context.Context) error {
+		token, err = cc.clients[at].InsertIf(ctx, "pk", sk, c, v)
 		return nil
 	}); failed != nil {
-		f.Fatal(failed)
+		cc.Fatal(failed)
 	}
 	return token, err
 }
 
-func (f *k2vConditionCluster) want(what string, err, want error) {
-	f.Helper()
+func (cc *k2vConditionCluster) want(what string, err, want error) {
+	cc.Helper()
 	if !errors.Is(err, want) || want == nil && err != nil {
-		f.Errorf("%s: %v, want %v", what, err, want)
+		cc.Errorf("%s: %v, want %v", what, err, want)
 	}
 }
 
-func (f *k2vConditionCluster) values(at int, sk string) (shown string) {
-	f.Helper()
-	if err := f.Do(time.Minute, func(ctx context.Context) error {
-		item, err := f.clients[at].Read(ctx, "pk", sk)
+func (cc *k2vConditionCluster) values(at int, sk string) (shown string) {
+	cc.Helper()
+	if err := cc.Do(time.Minute, func(ctx context.Context) error {
+		item, err := cc.clients[at].Read(ctx, "pk", sk)
 		shown = fmt.Sprintf("%q", item.Values)
 		return err
 	}); err != nil {
@@ -275,54 +275,54 @@ func namesInItem(values []k2v.Value) (all []string) {
 }
 
 // add reads the item and writes it with one more name.
-func (f *k2vConditionCluster) add(at int, name string, conditional bool) *addition {
-	ctx, cancel := f.Env.WithTimeout(f.Env.Background(), 15*time.Second)
+func (cc *k2vConditionCluster) add(at int, name string, conditional bool) *addition {
+	ctx, cancel := cc.Env.WithTimeout(cc.Env.Background(), 15*time.Second)
 	defer cancel()
-	item, err := f.clients[at].Read(ctx, "pk", "sk")
+	item, err := cc.clients[at].Read(ctx, "pk", "sk")
 	if err != nil && !errors.Is(err, k2v.ErrNoSuchItem) {
 		return nil
 	}
-	a := &addition{name: name, conditional: conditional, seen: namesInItem(item.Values), began: f.Sched.Now(),
+	a := &addition{name: name, conditional: conditional, seen: namesInItem(item.Values), began: cc.Sched.Now(),
 		condition: k2v.Condition{Absent: item.Token == "", Token: item.Token, Request: name}}
 	a.value = k2v.Value(strings.Join(append(slices.Clone(a.seen), name), " "))
 	if conditional {
-		_, a.err = f.clients[at].InsertIf(ctx, "pk", "sk", a.condition, a.value)
+		_, a.err = cc.clients[at].InsertIf(ctx, "pk", "sk", a.condition, a.value)
 	} else {
-		_, a.err = f.clients[at].Insert(ctx, "pk", "sk", item.Token, a.value)
+		_, a.err = cc.clients[at].Insert(ctx, "pk", "sk", item.Token, a.value)
 	}
-	a.done = f.Sched.Now()
+	a.done = cc.Sched.Now()
 	return a
 }
 
 // runContendedWrites lets clients add names, while nodes are cut off or crash. Afterwards the cluster rests.
-func (f *k2vConditionCluster) runContendedWrites(seed uint64) (all []*addition) {
+func (cc *k2vConditionCluster) runContendedWrites(seed uint64) (all []*addition) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	within := func(n int) time.Duration { return time.Duration(random.IntN(n)) * time.Millisecond }
 	for i := range 24 {
 		at, conditional := random.IntN(3), random.IntN(3) > 0
-		f.Sched.After(within(12_000), func() {
-			f.Env.Go("client", func() {
-				if a := f.add(at, fmt.Sprint("n", i), conditional); a != nil {
+		cc.Sched.After(within(12_000), func() {
+			cc.Env.Go("client", func() {
+				if a := cc.add(at, fmt.Sprint("n", i), conditional); a != nil {
 					all = append(all, a)
 				}
 			})
 		})
 	}
 	for range 4 {
-		m, begins, lasts := f.Machines[random.IntN(3)], within(12_000), 200*time.Millisecond+within(3000)
+		m, begins, lasts := cc.Machines[random.IntN(3)], within(12_000), 200*time.Millisecond+within(3000)
 		if random.IntN(2) == 0 {
-			f.Sched.After(begins, func() {
+			cc.Sched.After(begins, func() {
 				if !m.Down() {
-					f.Crash(m)
-					f.Sched.After(lasts, func() { f.Boot(m) })
+					cc.Crash(m)
+					cc.Sched.After(lasts, func() { cc.Boot(m) })
 				}
 			})
 			continue
 		}
-		f.Sched.After(begins, func() { f.Net.Model().Isolate(m.Name) })
-		f.Sched.After(begins+lasts, func() { f.Net.Model().EndIsolation(m.Name) })
+		cc.Sched.After(begins, func() { cc.Net.Model().Isolate(m.Name) })
+		cc.Sched.After(begins+lasts, func() { cc.Net.Model().EndIsolation(m.Name) })
 	}
-	f.mustRun(f.T, 90*time.Second)
+	cc.mustRun(cc.T, 90*time.Second)
 	return all
 }
 

@@ -110,17 +110,17 @@ type directClient struct {
 
 // Do implements client.HTTPDoer and outbound.Client. Cancelling the request cancels the handler's context. The
 // request fails if the node dies before responding.
-func (e directClient) Do(r *http.Request) (*http.Response, error) {
+func (c directClient) Do(r *http.Request) (*http.Response, error) {
 	if r.Body != nil {
 		defer r.Body.Close()
 	}
-	at, handler, up := e.serve(e.machine)
+	at, handler, up := c.serve(c.machine)
 	switch {
 	case r.Context().Err() != nil:
 		return nil, r.Context().Err()
 	case !up:
-		return nil, fmt.Errorf("machine %d is down", e.machine)
-	case at == e.from:
+		return nil, fmt.Errorf("machine %d is down", c.machine)
+	case at == c.from:
 		answer, err := outside.CallHandler(r.Context(), handler, r)
 		if r.Context().Err() != nil {
 			return nil, r.Context().Err()
@@ -129,10 +129,10 @@ func (e directClient) Do(r *http.Request) (*http.Response, error) {
 	}
 	ctx, cancel := at.WithCancel(at.Background())
 	defer cancel()
-	done := rt.NewFuture[*http.Response](e.from)
+	done := rt.NewFuture[*http.Response](c.from)
 	at.Go("request", func() { done.Set(outside.CallHandler(ctx, handler, r)) })
-	e.from.Go("connection", func() {
-		_ = e.from.NewWaiter().Park(ctx) // until the request or the node ends
+	c.from.Go("connection", func() {
+		_ = c.from.NewWaiter().Park(ctx) // until the request or the node ends
 		done.Set(nil, outside.ErrBroken)
 	})
 	return done.Get(r.Context())

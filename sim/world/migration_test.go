@@ -104,24 +104,24 @@ type bucketProbe struct {
 // padding makes an object too large to be stored in its row.
 const padding = 100_000
 
-func (m *bucketProbe) put(i, version int) {
-	m.text[i] = fmt.Sprintf("%d, version %d", i, version)
-	body := []byte(m.text[i])
+func (bp *bucketProbe) put(i, version int) {
+	bp.text[i] = fmt.Sprintf("%d, version %d", i, version)
+	body := []byte(bp.text[i])
 	if i%8 == 0 {
 		body = append(body, content(padding)...) // in a block
 	}
-	if got := m.do("PUT", m.path(i), body); got.Code != 200 {
-		m.wrong = append(m.wrong, fmt.Sprintf("%d was not written: %d %s", i, got.Code, got.Body))
+	if got := bp.do("PUT", bp.path(i), body); got.Code != 200 {
+		bp.wrong = append(bp.wrong, fmt.Sprintf("%d was not written: %d %s", i, got.Code, got.Body))
 	}
 }
 
-func (m *bucketProbe) path(i int) string { return fmt.Sprintf("/photos/%03d", i) }
+func (bp *bucketProbe) path(i int) string { return fmt.Sprintf("/photos/%03d", i) }
 
-func (m *bucketProbe) get(i int) {
-	got := m.do("GET", m.path(i), nil)
-	if body := got.Body.String(); got.Code != 200 || !strings.HasPrefix(body, m.text[i]) ||
-		i%8 == 0 && len(body) != len(m.text[i])+padding {
-		m.wrong = append(m.wrong, fmt.Sprintf("%d: %d %.60q, want %q", i, got.Code, body, m.text[i]))
+func (bp *bucketProbe) get(i int) {
+	got := bp.do("GET", bp.path(i), nil)
+	if body := got.Body.String(); got.Code != 200 || !strings.HasPrefix(body, bp.text[i]) ||
+		i%8 == 0 && len(body) != len(bp.text[i])+padding {
+		bp.wrong = append(bp.wrong, fmt.Sprintf("%d: %d %.60q, want %q", i, got.Code, body, bp.text[i]))
 	}
 }
 

@@ -22,8 +22,8 @@ type deliveredEvents struct {
 	twice  bool // some event came again
 }
 
-func (h *deliveredEvents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h.asked++; h.asked%5 == 0 {
+func (e *deliveredEvents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if e.asked++; e.asked%5 == 0 {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
@@ -40,27 +40,27 @@ func (h *deliveredEvents) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, one := range m.Records {
 		o := one.S3.Object
-		if h.states[o.Key] == nil {
-			h.states[o.Key] = map[string]string{}
+		if e.states[o.Key] == nil {
+			e.states[o.Key] = map[string]string{}
 		}
-		_, again := h.states[o.Key][o.Sequencer]
-		h.twice = h.twice || again
-		h.states[o.Key][o.Sequencer] = o.ETag
+		_, again := e.states[o.Key][o.Sequencer]
+		e.twice = e.twice || again
+		e.states[o.Key][o.Sequencer] = o.ETag
 	}
-	if h.asked%5 == 3 {
+	if e.asked%5 == 3 {
 		panic(http.ErrAbortHandler)
 	}
 }
 
 // history returns the states of a key in the order of their sequencers.
-func (h *deliveredEvents) history(key string) (states []string) {
+func (e *deliveredEvents) history(key string) (states []string) {
 	var order []string
-	for s := range h.states[key] {
+	for s := range e.states[key] {
 		order = append(order, s)
 	}
 	slices.Sort(order)
 	for _, s := range order {
-		states = append(states, h.states[key][s])
+		states = append(states, e.states[key][s])
 	}
 	return states
 }

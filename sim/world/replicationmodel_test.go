@@ -108,50 +108,50 @@ type randomChanges struct {
 	locks bool
 }
 
-func (m randomChanges) pick(values ...string) string { return values[m.r.IntN(len(values))] }
+func (c randomChanges) pick(values ...string) string { return values[c.r.IntN(len(values))] }
 
-func (m randomChanges) write(path string) {
+func (c randomChanges) write(path string) {
 	var header []string
 	for _, h := range [][2]string{{"Content-Type", "text/plain"}, {"Cache-Control", "no-store"},
-		{"Content-Disposition", "inline"}, {"X-Amz-Tagging", m.pick("n=1", "n=2", "n=1&m=2")},
-		{"X-Amz-Meta-N", m.pick("1", "2", strings.Repeat("x", object.MetaMax-1))}} {
-		if m.r.IntN(2) == 0 {
+		{"Content-Disposition", "inline"}, {"X-Amz-Tagging", c.pick("n=1", "n=2", "n=1&m=2")},
+		{"X-Amz-Meta-N", c.pick("1", "2", strings.Repeat("x", object.MetaMax-1))}} {
+		if c.r.IntN(2) == 0 {
 			header = append(header, h[0], h[1])
 		}
 	}
-	if data := []byte(m.pick("", "a", "a", "b")); m.r.IntN(5) == 0 {
-		m.putInParts(path, data, header...)
+	if data := []byte(c.pick("", "a", "a", "b")); c.r.IntN(5) == 0 {
+		c.putInParts(path, data, header...)
 	} else {
-		m.do("PUT", path, data, header...)
+		c.do("PUT", path, data, header...)
 	}
 }
 
 // changeVersion deletes or amends a random version. Retentions only grow, since replication never weakens one.
-func (m randomChanges) changeVersion() {
-	all := m.w.versions(m.t, "photos")
+func (c randomChanges) changeVersion() {
+	all := c.w.versions(c.t, "photos")
 	if len(all) == 0 {
 		return
 	}
-	v := all[m.r.IntN(len(all))]
+	v := all[c.r.IntN(len(all))]
 	path, query := "/photos/"+auth.EscapePath(string(v.Key)), ""
 	if v.Version != "" {
 		query = "versionId=" + v.Version
 	}
 	put := func(resource, doc string) {
-		m.do("PUT", path+"?"+resource+"&"+query, []byte(doc), "Content-Md5", contentMD5(doc),
+		c.do("PUT", path+"?"+resource+"&"+query, []byte(doc), "Content-Md5", contentMD5(doc),
 			"X-Amz-Bypass-Governance-Retention", "true")
 	}
-	switch n := m.r.IntN(10); {
+	switch n := c.r.IntN(10); {
 	case n < 3:
-		m.do("DELETE", path+"?"+query, nil)
+		c.do("DELETE", path+"?"+query, nil)
 	case n < 4:
-		m.do("DELETE", path+"?tagging&"+query, nil)
-	case n < 6 || !m.locks:
-		put("tagging", "<Tagging><TagSet><Tag><Key>n</Key><Value>"+m.pick("1", "2")+"</Value></Tag></TagSet></Tagging>")
+		c.do("DELETE", path+"?tagging&"+query, nil)
+	case n < 6 || !c.locks:
+		put("tagging", "<Tagging><TagSet><Tag><Key>n</Key><Value>"+c.pick("1", "2")+"</Value></Tag></TagSet></Tagging>")
 	case n < 7:
-		put("legal-hold", "<LegalHold><Status>"+m.pick("ON", "OFF")+"</Status></LegalHold>")
+		put("legal-hold", "<LegalHold><Status>"+c.pick("ON", "OFF")+"</Status></LegalHold>")
 	default:
-		put("retention", m.retention(m.pick("GOVERNANCE", "COMPLIANCE")))
+		put("retention", c.retention(c.pick("GOVERNANCE", "COMPLIANCE")))
 	}
 }
 
@@ -162,39 +162,39 @@ func (c *client) retention(mode string) string {
 }
 
 // run makes changes while nodes crash and the other store fails, and then heals everything.
-func (m randomChanges) run(e *externalStore, steps int) {
+func (c randomChanges) run(e *externalStore, steps int) {
 	trouble := 0
 	e.fails = func(*http.Request) (int, bool) {
-		if n := m.r.IntN(100); n < trouble {
+		if n := c.r.IntN(100); n < trouble {
 			return 503, false
 		} else {
 			return 0, n < 2*trouble
 		}
 	}
 	bootAll := func() {
-		for _, machine := range m.w.Machines {
-			m.w.BootIfDown(machine)
+		for _, machine := range c.w.Machines {
+			c.w.BootIfDown(machine)
 		}
-		m.w.mustRun(m.t, 20*time.Second)
+		c.w.mustRun(c.t, 20*time.Second)
 	}
 	for range steps {
-		path := fmt.Sprintf("/photos/%d%%20+", m.r.IntN(3))
-		switch n := m.r.IntN(40); {
+		path := fmt.Sprintf("/photos/%d%%20+", c.r.IntN(3))
+		switch n := c.r.IntN(40); {
 		case n < 17:
-			m.write(path)
+			c.write(path)
 		case n < 21:
-			m.do("DELETE", path, nil)
+			c.do("DELETE", path, nil)
 		case n < 37:
-			m.changeVersion()
+			c.changeVersion()
 		case n < 39:
-			trouble = []int{0, 0, 20}[m.r.IntN(3)]
+			trouble = []int{0, 0, 20}[c.r.IntN(3)]
 		default:
 			bootAll()
-			down := m.r.IntN(3)
-			m.w.Crash(m.w.Machines[down])
-			m.at = (down + 1) % 3
+			down := c.r.IntN(3)
+			c.w.Crash(c.w.Machines[down])
+			c.at = (down + 1) % 3
 		}
-		m.w.mustRun(m.t, time.Duration(m.r.IntN(6000))*time.Millisecond)
+		c.w.mustRun(c.t, time.Duration(c.r.IntN(6000))*time.Millisecond)
 	}
 	trouble = 0
 	bootAll()

@@ -19,20 +19,20 @@ type mutantScenario struct {
 }
 
 // check runs the scenario with the correct protocol, or with the mutant.
-func (p mutantScenario) check(t *testing.T) {
+func (s mutantScenario) check(t *testing.T) {
 	t.Helper()
-	for _, mutant := range sched.MutantsToTest(p.mutant) {
-		if kept := p.runWith(t, mutant); kept != (mutant == "") {
+	for _, mutant := range sched.MutantsToTest(s.mutant) {
+		if kept := s.runWith(t, mutant); kept != (mutant == "") {
 			t.Errorf("with mutant %q: the promise is kept: %v", mutant, kept)
 		}
 	}
 }
 
-func (p mutantScenario) runWith(t *testing.T, mutant string) bool {
+func (s mutantScenario) runWith(t *testing.T, mutant string) bool {
 	t.Helper()
 	w, c := newBucket(t, 1, mutant)
 	w.mustRun(t, 5*time.Second)
-	return p.kept(w, c)
+	return s.kept(w, c)
 }
 
 // ok fails the scenario when an operator's step fails.

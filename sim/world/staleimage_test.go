@@ -108,11 +108,12 @@ func (c *client) itemsViaSecondNode(t *testing.T) *k2vConditionCluster {
 
 // abandonInsert restarts the second node after it has sent the Prepare of a conditional write, and runs until the
 // replicas have resolved the write.
-func (f *k2vConditionCluster) abandonInsert(sortKey string, c k2v.Condition) {
-	f.Env.Go("client", func() { _, _ = f.clients[0].InsertIf(f.Env.Background(), "pk", sortKey, c, k2v.Value("new")) })
-	f.mustRun(f.T, replicaRoundTrip*2/3)
-	f.Restart(f.Machines[1], f.Machines[1].Env)
-	f.mustRun(f.T, 2*time.Minute)
+func (cc *k2vConditionCluster) abandonInsert(sortKey string, c k2v.Condition) {
+	cc.Env.Go("client",
+		func() { _, _ = cc.clients[0].InsertIf(cc.Env.Background(), "pk", sortKey, c, k2v.Value("new")) })
+	cc.mustRun(cc.T, replicaRoundTrip*2/3)
+	cc.Restart(cc.Machines[1], cc.Machines[1].Env)
+	cc.mustRun(cc.T, 2*time.Minute)
 }
 
 // An abandoned conditional write of a purged item leaves a row that holds only a ballot. That row must still supersede

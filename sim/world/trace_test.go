@@ -64,8 +64,8 @@ type delayingReader struct {
 	d   time.Duration
 }
 
-func (p delayingReader) Read([]byte) (int, error) {
-	if err := p.env.Sleep(p.env.Background(), p.d); err != nil {
+func (r delayingReader) Read([]byte) (int, error) {
+	if err := r.env.Sleep(r.env.Background(), r.d); err != nil {
 		return 0, err
 	}
 	return 0, io.EOF

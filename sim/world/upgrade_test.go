@@ -22,16 +22,16 @@ var (
 )
 
 // install restarts a machine with a program, while the client works through another one.
-func (m *bucketProbe) install(i int, p membership.BuildInfo) {
-	w, machine := m.w, m.w.Machines[i]
+func (bp *bucketProbe) install(i int, p membership.BuildInfo) {
+	w, machine := bp.w, bp.w.Machines[i]
 	w.Kill(machine)
-	w.mustRun(m.t, time.Second)
-	m.at = (i + 1) % len(w.Machines)
-	m.put(0, int(w.Sched.Now()))
+	w.mustRun(bp.t, time.Second)
+	bp.at = (i + 1) % len(w.Machines)
+	bp.put(0, int(w.Sched.Now()))
 	machine.Program = p
 	w.BootIfDown(machine)
-	w.mustRun(m.t, 10*time.Second)
-	m.getAll()
+	w.mustRun(bp.t, 10*time.Second)
+	bp.getAll()
 }
 
 // Nodes are upgraded in random order, and one is temporarily downgraded, without any request failing. The

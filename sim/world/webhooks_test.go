@@ -24,24 +24,24 @@ type eventReceiver struct {
 	events check.EventLog
 }
 
-func (h *eventReceiver) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
-	if h.hangs {
-		_ = h.w.Env.Sleep(r.Context(), time.Hour)
+func (er *eventReceiver) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+	if er.hangs {
+		_ = er.w.Env.Sleep(r.Context(), time.Hour)
 		panic(http.ErrAbortHandler)
 	}
-	if err := h.events.Record(r.Body); err != nil {
+	if err := er.events.Record(r.Body); err != nil {
 		panic(err)
 	}
 }
 
 // expect checks the names and keys of the events that have arrived since the last call.
-func (h *eventReceiver) expect(t *testing.T, want ...string) {
+func (er *eventReceiver) expect(t *testing.T, want ...string) {
 	t.Helper()
 	var got []string
-	for _, e := range h.events["photos"] {
+	for _, e := range er.events["photos"] {
 		got = append(got, e.Name+" "+e.Key)
 	}
-	if clear(h.events); !slices.Equal(got, want) {
+	if clear(er.events); !slices.Equal(got, want) {
 		t.Errorf("received %q, want %q", got, want)
 	}
 }

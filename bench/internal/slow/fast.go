@@ -24,19 +24,19 @@ type RequestStats struct {
 }
 
 // Quantile returns the latency at the given quantile, for example 0.99 for p99, or 0 if there are no samples.
-func (t *RequestStats) Quantile(share float64) time.Duration {
-	if len(t.Latencies) == 0 {
+func (s *RequestStats) Quantile(share float64) time.Duration {
+	if len(s.Latencies) == 0 {
 		return 0
 	}
-	return t.Latencies[min(len(t.Latencies)-1, int(share*float64(len(t.Latencies))))]
+	return s.Latencies[min(len(s.Latencies)-1, int(share*float64(len(s.Latencies))))]
 }
 
-func (t *RequestStats) timeRequest(f func() error) {
+func (s *RequestStats) timeRequest(f func() error) {
 	began := time.Now()
 	if err := f(); err != nil {
-		t.Failed = append(t.Failed, err)
+		s.Failed = append(s.Failed, err)
 	} else {
-		t.Latencies = append(t.Latencies, time.Since(began))
+		s.Latencies = append(s.Latencies, time.Since(began))
 	}
 }
 

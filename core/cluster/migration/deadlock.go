@@ -38,8 +38,8 @@ func (s *RoutingState) HasDeadlock() bool {
 
 // MergeTarget returns the sources of a deadlocked partition that an operator has decided to merge: all of the given
 // members, whether they are in sync or not. An image of a former replica may hold rows that no current replica has.
-func (g PendingWork) MergeTarget(self rt.NodeID, members []rt.NodeID) SyncTarget {
+func (w PendingWork) MergeTarget(self rt.NodeID, members []rt.NodeID) SyncTarget {
 	// No member has read-fenced the newest version, so none rejects a request that names it.
-	return SyncTarget{self: self, Merges: true, Set: layout.QuorumSet{Version: g.Newest, Nodes: members,
+	return SyncTarget{self: self, Merges: true, Set: layout.QuorumSet{Version: w.Newest, Nodes: members,
 		Read: len(members), Write: len(members), Salvage: true}}
 }

@@ -68,15 +68,15 @@ func (l Layouts) FilterPeerHistory(others Layouts) History {
 }
 
 // isValid reports whether the entry's parameters and roles are valid, which also bounds its size.
-func (v HistoryEntry) isValid() bool {
-	for _, c := range v.Changes {
+func (e HistoryEntry) isValid() bool {
+	for _, c := range e.Changes {
 		for _, role := range []*layout.Role{c.From, c.To} {
 			if role != nil && role.Validate() != nil {
 				return false
 			}
 		}
 	}
-	return len(v.Changes) <= 2*layout.NodesMax && v.Params.Validate() == nil
+	return len(e.Changes) <= 2*layout.NodesMax && e.Params.Validate() == nil
 }
 
 // historyDelta returns a history that contains only version v, for merging into a document. prev is nil for

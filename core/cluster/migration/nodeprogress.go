@@ -37,9 +37,9 @@ type NodeProgress struct {
 }
 
 // SignedFields returns the fields that the node asserts about itself: all except Lost and Proof.
-func (s NodeProgress) SignedFields() NodeProgress {
-	s.Lost, s.Proof = false, nil
-	return s
+func (p NodeProgress) SignedFields() NodeProgress {
+	p.Lost, p.Proof = false, nil
+	return p
 }
 
 // StepsDone records that a node has completed the migration to Version up to and including Step.
@@ -57,24 +57,24 @@ func (s StepsDone) coversStep(version uint64, step int) bool {
 	return s.Version == version && 0 < step && step <= s.Step
 }
 
-// Join returns the least upper bound of s and o. The result keeps a proof only if the node signed exactly
+// Join returns the least upper bound of p and o. The result keeps a proof only if the node signed exactly
 // those claims. A new store does not inherit the old store's sync progress. It does inherit the read fence,
 // which a replacement store applies before it serves any request.
-func (s NodeProgress) Join(o NodeProgress) NodeProgress {
-	j := s
-	if cmp.Or(cmp.Compare(s.Generation, o.Generation), bytes.Compare(s.Store, o.Store),
-		cmp.Compare(s.Synced, o.Synced), cmp.Compare(s.Since, o.Since), s.SyncedSteps.compare(o.SyncedSteps)) < 0 {
+func (p NodeProgress) Join(o NodeProgress) NodeProgress {
+	j := p
+	if cmp.Or(cmp.Compare(p.Generation, o.Generation), bytes.Compare(p.Store, o.Store),
+		cmp.Compare(p.Synced, o.Synced), cmp.Compare(p.Since, o.Since), p.SyncedSteps.compare(o.SyncedSteps)) < 0 {
 		j.Generation, j.Store, j.Synced, j.Since, j.SyncedSteps = o.Generation, o.Store, o.Synced, o.Since,
 			o.SyncedSteps
 	}
-	if o.ReadFencing.compare(s.ReadFencing) > 0 {
+	if o.ReadFencing.compare(p.ReadFencing) > 0 {
 		j.ReadFencing = o.ReadFencing
 	}
 
-	j.RegistersTransferred, j.ReadFenced = max(s.RegistersTransferred, o.RegistersTransferred),
-		max(s.ReadFenced, o.ReadFenced)
-	j.Lost, j.Proof = s.Lost || o.Lost, nil
-	for _, part := range []NodeProgress{s, o} {
+	j.RegistersTransferred, j.ReadFenced = max(p.RegistersTransferred, o.RegistersTransferred),
+		max(p.ReadFenced, o.ReadFenced)
+	j.Lost, j.Proof = p.Lost || o.Lost, nil
+	for _, part := range []NodeProgress{p, o} {
 		if bytes.Compare(part.Proof, j.Proof) > 0 && reflect.DeepEqual(part.SignedFields(), j.SignedFields()) {
 			j.Proof = part.Proof
 		}
@@ -83,37 +83,37 @@ func (s NodeProgress) Join(o NodeProgress) NodeProgress {
 }
 
 // WithSynced returns the progress delta for a store that has become in sync with version.
-func (s NodeProgress) WithSynced(version uint64) NodeProgress {
-	since := s.Since
-	if s.Synced+1 < version {
+func (p NodeProgress) WithSynced(version uint64) NodeProgress {
+	since := p.Since
+	if p.Synced+1 < version {
 		since = version
 	}
-	return NodeProgress{Generation: s.Generation, Store: s.Store, Synced: version, Since: since}
+	return NodeProgress{Generation: p.Generation, Store: p.Store, Synced: version, Since: since}
 }
 
 // holdsData reports whether the store holds all acknowledged data of a version for the partitions in a
 // migration step.
-func (s NodeProgress) holdsData(version uint64, step int) bool {
-	return s.Since <= version && version <= s.Synced || s.SyncedSteps.coversStep(version, step)
+func (p NodeProgress) holdsData(version uint64, step int) bool {
+	return p.Since <= version && version <= p.Synced || p.SyncedSteps.coversStep(version, step)
 }
 
 // isSynced reports whether the store is in sync with version, or a later one, for the partitions in a
 // migration step.
-func (s NodeProgress) isSynced(version uint64, step int) bool {
-	return s.Synced >= version || s.SyncedSteps.coversStep(version, step)
+func (p NodeProgress) isSynced(version uint64, step int) bool {
+	return p.Synced >= version || p.SyncedSteps.coversStep(version, step)
 }
 
 // isReadFenced reports whether the node rejects requests served by replica sets older than version, for the
 // partitions in a migration step.
-func (s NodeProgress) isReadFenced(version uint64, step int) bool {
-	return s.ReadFenced >= version || s.ReadFencing.coversStep(version, step)
+func (p NodeProgress) isReadFenced(version uint64, step int) bool {
+	return p.ReadFenced >= version || p.ReadFencing.coversStep(version, step)
 }
 
 // WithStore returns the progress delta that starts a new generation with the store id. It returns the zero
 // value if that store is already current.
-func (s NodeProgress) WithStore(id []byte) NodeProgress {
-	if s.Generation > 0 && bytes.Equal(s.Store, id) {
+func (p NodeProgress) WithStore(id []byte) NodeProgress {
+	if p.Generation > 0 && bytes.Equal(p.Store, id) {
 		return NodeProgress{}
 	}
-	return NodeProgress{Generation: s.Generation + 1, Store: id}
+	return NodeProgress{Generation: p.Generation + 1, Store: id}
 }

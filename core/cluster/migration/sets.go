@@ -32,9 +32,9 @@ func (s *RoutingState) replicaSets(v *layout.Version, prev replicaSets) replicaS
 }
 
 // setAt returns the replica set of the partition that contains x, as a one-element slice.
-func (p replicaSets) setAt(x layout.Prefix) []layout.QuorumSet {
-	i := layout.PartitionOf(x, len(p.sets))
-	return p.sets[i : i+1 : i+1]
+func (s replicaSets) setAt(x layout.Prefix) []layout.QuorumSet {
+	i := layout.PartitionOf(x, len(s.sets))
+	return s.sets[i : i+1 : i+1]
 }
 
 // voterSet returns a version's quorum set for the global tables and the Paxos registers.
@@ -76,9 +76,9 @@ func (s *RoutingState) usesSteps() bool {
 }
 
 // stepAt returns the migration step of the partition that contains x, or 0 if no node is migrating.
-func (t partitionSteps) stepAt(x layout.Prefix) int {
-	if t.byPartition == nil {
+func (s partitionSteps) stepAt(x layout.Prefix) int {
+	if s.byPartition == nil {
 		return 0
 	}
-	return t.byPartition[layout.PartitionOf(x, len(t.byPartition))]
+	return s.byPartition[layout.PartitionOf(x, len(s.byPartition))]
 }

@@ -24,18 +24,18 @@ type SyncTarget struct {
 // The node copies from a read quorum of the view's read set, after which it holds all acknowledged data. It
 // counts itself as a source if its own data is complete enough:
 //
-//   - In the replica set of g.Version or a later version, each member has stored everything that it
+//   - In the replica set of w.Version or a later version, each member has stored everything that it
 //     acknowledged since that version was chosen, unless its store was replaced.
 //   - Data acknowledged earlier is complete on each member that is in sync.
-func (g PendingWork) SyncTargetFor(self rt.NodeID, v View) (s SyncTarget, ok bool) {
+func (w PendingWork) SyncTargetFor(self rt.NodeID, v View) (s SyncTarget, ok bool) {
 	set := v.ReadSet()
-	held := g.Version == g.Newest && StepsDone{g.Newest, g.Step}.coversStep(v.Layout, v.Step)
+	held := w.Version == w.Newest && StepsDone{w.Newest, w.Step}.coversStep(v.Layout, v.Step)
 	s = SyncTarget{Set: set, self: self, complete: held}
 	member := slices.Contains(set.Nodes, self)
-	s.needsOtherSource = set.Version >= g.Version && !g.Replaced
-	s.selfCounts = s.needsOtherSource || set.Version < g.Version && g.Synced >= set.Version && member
+	s.needsOtherSource = set.Version >= w.Version && !w.Replaced
+	s.selfCounts = s.needsOtherSource || set.Version < w.Version && w.Synced >= set.Version && member
 	return s, slices.ContainsFunc(v.Live, func(live layout.QuorumSet) bool {
-		return live.Version == g.Version && slices.Contains(live.Nodes, self)
+		return live.Version == w.Version && slices.Contains(live.Nodes, self)
 	})
 }
 

@@ -153,31 +153,31 @@ type proposal struct {
 }
 
 // run retries the proposal, with backoff, until an attempt is not preempted.
-func (c *proposal) run(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
+func (pr *proposal) run(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
 	for {
-		value, err := c.tryBallot(ctx, f)
+		value, err := pr.tryBallot(ctx, f)
 		if !errors.Is(err, errPreempted) {
 			return value, err
 		}
-		if err := c.backOff(ctx); err != nil {
-			return nil, c.quorumError(c.lastTally, err)
+		if err := pr.backOff(ctx); err != nil {
+			return nil, pr.quorumError(pr.lastTally, err)
 		}
 	}
 }
 
 // tryBallot runs the prepare and accept phases once, with a ballot higher than any that the voters have
 // reported.
-func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
-	b := ballot{Round: c.round + 1, Node: c.env.Self()}
-	newest, decided, err := c.prepare(ctx, b)
+func (pr *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)) ([]byte, error) {
+	b := ballot{Round: pr.round + 1, Node: pr.env.Self()}
+	newest, decided, err := pr.prepare(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 
 	// An earlier attempt has sent a value, on which another proposer may have built since. Calling f again could
 	// apply the change twice.
-	if newest.Accepted.compare(c.sent) > 0 && c.sent != (ballot{}) && !c.idempotent {
-		return nil, c.quorumError(c.lastTally, errSuperseded)
+	if newest.Accepted.compare(pr.sent) > 0 && pr.sent != (ballot{}) && !pr.idempotent {
+		return nil, pr.quorumError(pr.lastTally, errSuperseded)
 	}
 
 	value, refused := f(bytes.Clone(newest.Value))
@@ -187,7 +187,7 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 	case refused != nil:
 		value = newest.Value // make sure that the value that f rejected is decided
 	case len(value) > ValueMax:
-		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", c.key, len(value), ValueMax)
+		return nil, fmt.Errorf("register %.300q: value of %d bytes: want at most %d", pr.key, len(value), ValueMax)
 	}
 	if newest.Accepted == (ballot{}) && value == nil {
 		return nil, refused // the register was never set and stays unset
@@ -196,7 +196,7 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 	// Even an unchanged value must be accepted by a quorum before it is returned. Otherwise a later proposer could
 	// miss it.
 	if !decided || !bytes.Equal(value, newest.Value) {
-		if err := c.accept(ctx, b, value); err != nil {
+		if err := pr.accept(ctx, b, value); err != nil {
 			return nil, err
 		}
 	}
@@ -210,17 +210,17 @@ func (c *proposal) tryBallot(ctx context.Context, f func([]byte) ([]byte, error)
 // prepare asks the voters to promise b, and returns the state with the highest accepted ballot. decided is
 // true if a quorum last accepted that ballot, so that its value is already decided. A zero b only reads the
 // states.
-func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState, decided bool, err error) {
+func (pr *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState, decided bool, err error) {
 	accepted := map[rt.NodeID]ballot{}
-	view, err := callVoters(ctx, c, 0, func(ctx context.Context, to rt.NodeID, p migration.Plan) (
+	view, err := callVoters(ctx, pr, 0, func(ctx context.Context, to rt.NodeID, p migration.Plan) (
 		*prepareResponse, error) {
-		resp, err := methodPrepare.Call(ctx, c.endpoint, to, &prepareRequest{Key: c.key, Ballot: b, Plan: p})
+		resp, err := methodPrepare.Call(ctx, pr.endpoint, to, &prepareRequest{Key: pr.key, Ballot: b, Plan: p})
 		if err == nil {
-			err = c.checkRoundLimit(c.key, resp.State)
+			err = pr.checkRoundLimit(pr.key, resp.State)
 		}
 		return resp, err
 	}, func(from rt.NodeID, p *prepareResponse) bool {
-		c.round = max(c.round, p.State.Promised.Round)
+		pr.round = max(pr.round, p.State.Promised.Round)
 
 		// The response has the state from before this request. If that promise was already as high, the voter
 		// did not promise b.
@@ -252,18 +252,18 @@ func (c *proposal) prepare(ctx context.Context, b ballot) (newest acceptorState,
 }
 
 // accept asks the voters to accept value with ballot b.
-func (c *proposal) accept(ctx context.Context, b ballot, value []byte) error {
-	c.sent = b
+func (pr *proposal) accept(ctx context.Context, b ballot, value []byte) error {
+	pr.sent = b
 	call := func(ctx context.Context, to rt.NodeID, p migration.Plan) (*acceptResponse, error) {
-		req := &acceptRequest{Key: c.key, Ballot: b, Value: value, Plan: p}
-		resp, err := methodAccept.Call(ctx, c.endpoint, to, req)
+		req := &acceptRequest{Key: pr.key, Ballot: b, Value: value, Plan: p}
+		resp, err := methodAccept.Call(ctx, pr.endpoint, to, req)
 		if err == nil {
-			err = c.checkRoundLimit(c.key, acceptorState{Promised: resp.Promised})
+			err = pr.checkRoundLimit(pr.key, acceptorState{Promised: resp.Promised})
 		}
 		return resp, err
 	}
-	_, err := callVoters(ctx, c, int64(len(value)), call, func(_ rt.NodeID, a *acceptResponse) bool {
-		c.round = max(c.round, a.Promised.Round)
+	_, err := callVoters(ctx, pr, int64(len(value)), call, func(_ rt.NodeID, a *acceptResponse) bool {
+		pr.round = max(pr.round, a.Promised.Round)
 		return a.Promised.compare(b) <= 0
 	})
 	return err
@@ -317,17 +317,17 @@ func callVoters[R any](ctx context.Context, c *proposal, bytes int64,
 
 // refreshLayout fetches the layout from voters that rejected the request's layout as outdated, and reports
 // whether the plan has changed.
-func (c *proposal) refreshLayout(ctx context.Context, view migration.View, tally *quorum.Tally) bool {
-	return quorum.RefreshLayout(ctx, c.topology, tally.Failures(),
-		quorum.PlanChanged(view.Plan(), c.topology.GlobalView))
+func (pr *proposal) refreshLayout(ctx context.Context, view migration.View, tally *quorum.Tally) bool {
+	return quorum.RefreshLayout(ctx, pr.topology, tally.Failures(),
+		quorum.PlanChanged(view.Plan(), pr.topology.GlobalView))
 }
 
 // quorumError returns the error for a failed change. Its outcome is unknown only if an accept request was
 // sent.
-func (c *proposal) quorumError(tally *quorum.Tally, cause error) error {
-	c.quorum.CountFailure("paxos")
-	sent := c.sent != (ballot{})
-	e := tally.QuorumError(fmt.Sprintf("register %q", c.key), c.topology.Describe, sent)
+func (pr *proposal) quorumError(tally *quorum.Tally, cause error) error {
+	pr.quorum.CountFailure("paxos")
+	sent := pr.sent != (ballot{})
+	e := tally.QuorumError(fmt.Sprintf("register %q", pr.key), pr.topology.Describe, sent)
 	e.Op, e.Unknown = "change", sent
 	if cause != nil && len(e.Causes) == 0 {
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: cause})
@@ -337,7 +337,7 @@ func (c *proposal) quorumError(tally *quorum.Tally, cause error) error {
 
 // backOff sleeps before the next attempt for a random, exponentially growing time, so that one of several
 // competing proposers succeeds.
-func (c *proposal) backOff(ctx context.Context) error {
-	c.backoff = conflictBackoff.Next(c.backoff)
-	return c.env.Sleep(ctx, rt.Jitter(c.env.Rand("register/rest"), c.backoff))
+func (pr *proposal) backOff(ctx context.Context) error {
+	pr.backoff = conflictBackoff.Next(pr.backoff)
+	return pr.env.Sleep(ctx, rt.Jitter(pr.env.Rand("register/rest"), pr.backoff))
 }

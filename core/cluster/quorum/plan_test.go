@@ -11,7 +11,7 @@ import (
 
 type layoutSource func(rt.NodeID) error
 
-func (f layoutSource) FetchDocument(_ context.Context, node rt.NodeID) error { return f(node) }
+func (s layoutSource) FetchDocument(_ context.Context, node rt.NodeID) error { return s(node) }
 
 // TestRefreshLayout checks that a rejected request is retried whenever its plan has changed, however the new
 // layout arrived.

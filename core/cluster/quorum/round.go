@@ -50,15 +50,15 @@ func BeforeDeadline(env rt.Env, ctx context.Context) bool {
 }
 
 // CountFailure increments the metric of operations ("read", "write" or "list") that failed to reach a quorum.
-func (e *RoundRunner) CountFailure(op string) {
-	e.env.Count("quorum_failures_total", 1, "operation", op)
+func (r *RoundRunner) CountFailure(op string) {
+	r.env.Count("quorum_failures_total", 1, "operation", op)
 }
 
 // BackgroundCalls returns the number of calls still running after their writes were acknowledged.
-func (e *RoundRunner) BackgroundCalls() int {
-	e.lock.Lock()
-	defer e.lock.Unlock()
-	return e.calls
+func (r *RoundRunner) BackgroundCalls() int {
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	return r.calls
 }
 
 // Reply is one replica's reply in a Round.
@@ -243,21 +243,21 @@ func (r *Round[R]) FinishInBackground(bytes int64) {
 	s.detached, s.bytes = true, bytes
 }
 
-func (e *RoundRunner) reserveBackground(calls int, bytes int64) bool {
-	e.lock.Lock()
-	defer e.lock.Unlock()
-	if e.calls+calls > BackgroundMax || e.bytes+bytes > BackgroundBytesMax {
-		e.env.Count("quorum_background_dropped_total", float64(calls))
+func (r *RoundRunner) reserveBackground(calls int, bytes int64) bool {
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	if r.calls+calls > BackgroundMax || r.bytes+bytes > BackgroundBytesMax {
+		r.env.Count("quorum_background_dropped_total", float64(calls))
 		return false
 	}
-	e.calls += calls
-	e.bytes += bytes
+	r.calls += calls
+	r.bytes += bytes
 	return true
 }
 
-func (e *RoundRunner) releaseBackground(calls int, bytes int64) {
-	e.lock.Lock()
-	defer e.lock.Unlock()
-	e.calls -= calls
-	e.bytes -= bytes
+func (r *RoundRunner) releaseBackground(calls int, bytes int64) {
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	r.calls -= calls
+	r.bytes -= bytes
 }

@@ -74,6 +74,6 @@ func (c ClusterQuorums) isolatedNodes(now FailedRequests) []rt.NodeID {
 }
 
 // worst returns the higher value of each field.
-func (e FailedRequests) worst(o FailedRequests) FailedRequests {
-	return FailedRequests{max(e.Reads, o.Reads), max(e.Writes, o.Writes), e.Changes || o.Changes}
+func (r FailedRequests) worst(o FailedRequests) FailedRequests {
+	return FailedRequests{max(r.Reads, o.Reads), max(r.Writes, o.Writes), r.Changes || o.Changes}
 }

@@ -40,8 +40,8 @@ type PartitionQuorums struct {
 	Partial []rt.NodeID
 }
 
-func (n PartitionQuorums) isWritable(lost func(rt.NodeID) bool) bool {
-	return !slices.ContainsFunc(n.Write, func(q QuorumRequirement) bool { return !q.isMet(lost) })
+func (pq PartitionQuorums) isWritable(lost func(rt.NodeID) bool) bool {
+	return !slices.ContainsFunc(pq.Write, func(q QuorumRequirement) bool { return !q.isMet(lost) })
 }
 
 // ClusterQuorums describes the quorums that a cluster's requests depend on.
@@ -63,10 +63,10 @@ type FailedRequests struct {
 }
 
 // IsZero reports whether no requests are affected.
-func (e FailedRequests) IsZero() bool { return e == FailedRequests{} }
+func (r FailedRequests) IsZero() bool { return r == FailedRequests{} }
 
-func (e FailedRequests) plus(o FailedRequests) FailedRequests {
-	return FailedRequests{e.Reads + o.Reads, e.Writes + o.Writes, e.Changes || o.Changes}
+func (r FailedRequests) plus(o FailedRequests) FailedRequests {
+	return FailedRequests{r.Reads + o.Reads, r.Writes + o.Writes, r.Changes || o.Changes}
 }
 
 // ForLayout returns the quorum requirements of a layout version, assuming that every node is up and in sync.
@@ -131,12 +131,12 @@ func (c ClusterQuorums) totalOutage() FailedRequests {
 }
 
 // failuresWithout returns the effect of losing nodes on a single partition.
-func (n PartitionQuorums) failuresWithout(lost func(rt.NodeID) bool) (e FailedRequests) {
-	if !n.Read.isMet(lost) || len(n.Complete) > 0 && layout.CountNodes(n.Complete, lost) == len(n.Complete) ||
-		slices.ContainsFunc(n.Partial, lost) || !n.hasEnoughFragments(lost) {
+func (pq PartitionQuorums) failuresWithout(lost func(rt.NodeID) bool) (e FailedRequests) {
+	if !pq.Read.isMet(lost) || len(pq.Complete) > 0 && layout.CountNodes(pq.Complete, lost) == len(pq.Complete) ||
+		slices.ContainsFunc(pq.Partial, lost) || !pq.hasEnoughFragments(lost) {
 		e.Reads = 1
 	}
-	if !n.isWritable(lost) {
+	if !pq.isWritable(lost) {
 		e.Writes = 1
 	}
 	return e
@@ -144,21 +144,21 @@ func (n PartitionQuorums) failuresWithout(lost func(rt.NodeID) bool) (e FailedRe
 
 // hasEnoughFragments reports whether erasure-coded blocks can be decoded without the lost nodes. That takes k
 // replicas that have all blocks. If there are fewer such replicas already, any replica may hold a needed fragment.
-func (n PartitionQuorums) hasEnoughFragments(lost func(rt.NodeID) bool) bool {
-	set := n.Read.Set
+func (pq PartitionQuorums) hasEnoughFragments(lost func(rt.NodeID) bool) bool {
+	set := pq.Read.Set
 	if !set.Code.Enabled() {
 		return true
 	}
-	serves := func(id rt.NodeID) bool { return n.Read.Eligible(id) && !lost(id) }
+	serves := func(id rt.NodeID) bool { return pq.Read.Eligible(id) && !lost(id) }
 	serving := layout.CountNodes(set.Nodes, serves)
 	switch {
 	case serving < set.Code.Data:
 		return false
-	case len(n.Complete) == 0:
+	case len(pq.Complete) == 0:
 		return true
 	}
-	return layout.CountNodes(n.Complete, serves) >= set.Code.Data ||
-		serving == layout.CountNodes(set.Nodes, n.Read.Eligible)
+	return layout.CountNodes(pq.Complete, serves) >= set.Code.Data ||
+		serving == layout.CountNodes(set.Nodes, pq.Read.Eligible)
 }
 
 // CurrentFailuresAt returns the requests that currently fail in the partition that contains prefix x.

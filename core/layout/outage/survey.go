@@ -63,8 +63,8 @@ func (c ClusterQuorums) FaultTolerance() FaultTolerance {
 }
 
 // quorumNodes returns the nodes of all quorums, possibly with duplicates.
-func (n PartitionQuorums) quorumNodes() (ids []rt.NodeID) {
-	for _, q := range slices.Concat(n.Write, []QuorumRequirement{n.Read}) {
+func (pq PartitionQuorums) quorumNodes() (ids []rt.NodeID) {
+	for _, q := range slices.Concat(pq.Write, []QuorumRequirement{pq.Read}) {
 		ids = append(ids, q.Set.Nodes...)
 	}
 	return ids
@@ -103,11 +103,11 @@ const (
 
 // Survives returns the largest single failure that leaves all requests working. It returns Nothing if some
 // requests already fail.
-func (s FaultTolerance) Survives() SurvivableFailure {
+func (t FaultTolerance) Survives() SurvivableFailure {
 	switch {
-	case !s.Now.IsZero() || slices.ContainsFunc(s.Losses, func(l LossImpact) bool { return !l.Node.IsZero() }):
+	case !t.Now.IsZero() || slices.ContainsFunc(t.Losses, func(l LossImpact) bool { return !l.Node.IsZero() }):
 		return Nothing
-	case len(s.Losses) > 0:
+	case len(t.Losses) > 0:
 		return AnyNode
 	}
 	return AnyZone
@@ -115,16 +115,16 @@ func (s FaultTolerance) Survives() SurvivableFailure {
 
 // WorseThan reports whether the loss of a single zone, or of a single node, fails a kind of request that it
 // did not fail in before.
-func (s FaultTolerance) WorseThan(before FaultTolerance) bool {
-	zone, node := s.vulnerableKinds()
+func (t FaultTolerance) WorseThan(before FaultTolerance) bool {
+	zone, node := t.vulnerableKinds()
 	zoneBefore, nodeBefore := before.vulnerableKinds()
 	return zone&^zoneBefore|node&^nodeBefore != 0
 }
 
 // vulnerableKinds returns the kinds of requests that the loss of some zone would fail, and the same for the
 // loss of some node.
-func (s FaultTolerance) vulnerableKinds() (zone, node requestKinds) {
-	for _, l := range s.Losses {
+func (t FaultTolerance) vulnerableKinds() (zone, node requestKinds) {
+	for _, l := range t.Losses {
 		if l.Node.IsZero() {
 			zone |= l.Stops.affectedKinds()
 		} else {
@@ -137,8 +137,8 @@ func (s FaultTolerance) vulnerableKinds() (zone, node requestKinds) {
 // requestKinds is a bit set of request kinds: reads, writes and changes to the global tables.
 type requestKinds uint8
 
-func (e FailedRequests) affectedKinds() (k requestKinds) {
-	for i, stops := range []bool{e.Reads > 0, e.Writes > 0, e.Changes} {
+func (r FailedRequests) affectedKinds() (k requestKinds) {
+	for i, stops := range []bool{r.Reads > 0, r.Writes > 0, r.Changes} {
 		if stops {
 			k |= 1 << i
 		}

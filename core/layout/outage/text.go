@@ -12,18 +12,18 @@ const namesMax = 3
 
 // Text returns a one-line summary that completes the phrase "survives the loss of", such as "any node;
 // without zone paris, everything stops". name returns a node's display name.
-func (s FaultTolerance) Text(name func(rt.NodeID) string) string {
-	text, level := string(s.Survives()), "zone"
-	if !s.Now.IsZero() {
-		return text + "; stopped now: " + s.Now.Text(s.Partitions)
+func (t FaultTolerance) Text(name func(rt.NodeID) string) string {
+	text, level := string(t.Survives()), "zone"
+	if !t.Now.IsZero() {
+		return text + "; stopped now: " + t.Now.Text(t.Partitions)
 	}
-	if s.Survives() == Nothing {
+	if t.Survives() == Nothing {
 		level = "node"
 	}
 
 	var effects []string
 	names := map[string][]string{}
-	for _, l := range s.Losses {
+	for _, l := range t.Losses {
 		subject := string(l.Zone)
 		if !l.Node.IsZero() {
 			subject = name(l.Node)
@@ -31,7 +31,7 @@ func (s FaultTolerance) Text(name func(rt.NodeID) string) string {
 		if l.Node.IsZero() != (level == "zone") {
 			continue
 		}
-		effect := l.Stops.Text(s.Partitions)
+		effect := l.Stops.Text(t.Partitions)
 		if len(names[effect]) == 0 {
 			effects = append(effects, effect)
 		}
@@ -53,15 +53,15 @@ const everything = "everything"
 
 // Text describes the failing requests in a cluster with the given number of partitions, such as "some reads
 // and writes".
-func (e FailedRequests) Text(partitions int) string {
-	if e == (FailedRequests{partitions, partitions, true}) {
+func (r FailedRequests) Text(partitions int) string {
+	if r == (FailedRequests{partitions, partitions, true}) {
 		return everything
 	}
 	var list []string
 	for _, k := range []struct {
 		partitions int
 		what       string
-	}{{e.Reads, "reads"}, {e.Writes, "writes"}} {
+	}{{r.Reads, "reads"}, {r.Writes, "writes"}} {
 		switch k.partitions {
 		case 0:
 		case partitions:
@@ -71,7 +71,7 @@ func (e FailedRequests) Text(partitions int) string {
 		}
 	}
 
-	if e.Changes {
+	if r.Changes {
 		list = append(list, "changes of buckets and keys")
 	}
 	return JoinList(list, " and ")

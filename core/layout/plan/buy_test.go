@@ -13,9 +13,9 @@ import (
 	"granary/core/rt"
 )
 
-func (o *ExpansionPlan) String() string {
+func (p *ExpansionPlan) String() string {
 	var items []string
-	for _, i := range o.Items {
+	for _, i := range p.Items {
 		items = append(items, fmt.Sprintf("%s %s", i.Node, formatBytes(i.Added)))
 	}
 	return strings.Join(items, ", ")

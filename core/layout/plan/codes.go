@@ -46,8 +46,8 @@ type zoneResources struct {
 }
 
 // fillCodes sets Report.Codes: three full copies, each code that has one fragment per zone, and the planned code.
-func (m *reportBuilder) fillCodes() {
-	zones, planned := m.zonesByUplink(), m.in.Params
+func (rb *reportBuilder) fillCodes() {
+	zones, planned := rb.zonesByUplink(), rb.in.Params
 	option := func(data, replicas int) layout.Params {
 		p := planned
 		p.Data, p.Replicas, p.MinZones, p.MinRegions = data, replicas, 0, min(p.MinRegions, replicas)
@@ -75,23 +75,23 @@ func (m *reportBuilder) fillCodes() {
 	for i, p := range options {
 		perZone := p.Replicas - min(p.Replicas, len(zones)) + 1
 		if i == chosen {
-			p, perZone = planned, maxReplicasPerZone(m.Next)
+			p, perZone = planned, maxReplicasPerZone(rb.Next)
 		}
-		data, standard := max(1, p.Data), optimalUsable(m.in.Roles, p)
+		data, standard := max(1, p.Data), optimalUsable(rb.in.Roles, p)
 		o := CodeOption{Code: cmp.Or(p.CodeName(), layout.NoCode), Standard: standard, Chosen: i == chosen,
 			Usable: layout.SaturatingMul(standard, uint64(data)), Spare: p.Replicas - data - perZone}
 		o.estimateRebuild(zones, data, len(zones) >= p.Replicas)
-		m.Codes = append(m.Codes, o)
+		rb.Codes = append(rb.Codes, o)
 	}
 }
 
 // zonesByUplink returns the zones that have storage nodes, fastest uplink first. The nodes of a zone are assumed to
 // share its uplink.
-func (m *reportBuilder) zonesByUplink() []zoneResources {
+func (rb *reportBuilder) zonesByUplink() []zoneResources {
 	byName := map[layout.ZoneName]zoneResources{}
-	for _, r := range m.in.Roles {
+	for _, r := range rb.in.Roles {
 		if z := byName[r.Zone]; r.IsStorageNode() {
-			uplink := cmp.Or(m.in.ZoneBandwidth[r.Zone], max(z.uplink, m.in.bandwidthOf(r.Node)))
+			uplink := cmp.Or(rb.in.ZoneBandwidth[r.Zone], max(z.uplink, rb.in.bandwidthOf(r.Node)))
 			byName[r.Zone] = zoneResources{max(z.largestNode, r.Capacity), uplink}
 		}
 	}
@@ -159,26 +159,26 @@ func CheckDurability(p layout.Params, perZone int) []Notice {
 
 // warnAboutCode adds the warnings about the planned erasure code. A risk that the live layout has with the same
 // code has been accepted before, and needs no second confirmation.
-func (m *reportBuilder) warnAboutCode() {
-	prev, p := m.in.Previous, m.Next.Params
-	m.warnCodeChange()
+func (rb *reportBuilder) warnAboutCode() {
+	prev, p := rb.in.Previous, rb.Next.Params
+	rb.warnCodeChange()
 	if !p.HasCode() {
 		return
 	}
 
-	perZone := maxReplicasPerZone(m.Next)
+	perZone := maxReplicasPerZone(rb.Next)
 	if prev == nil || prev.Params.CodeName() != p.CodeName() || perZone > maxReplicasPerZone(prev) {
-		m.Warnings = append(m.Warnings, CheckDurability(p, perZone)...)
+		rb.Warnings = append(rb.Warnings, CheckDurability(p, perZone)...)
 	}
 
-	chosen := m.Codes[slices.IndexFunc(m.Codes, func(o CodeOption) bool { return o.Chosen })]
+	chosen := rb.Codes[slices.IndexFunc(rb.Codes, func(o CodeOption) bool { return o.Chosen })]
 	if s := chosen.RebuildSeconds; s != nil && *s > slowRebuildSeconds {
-		m.addWarning(SlowRebuild, "use smaller nodes, faster uplinks or a code with more parity fragments",
+		rb.addWarning(SlowRebuild, "use smaller nodes, faster uplinks or a code with more parity fragments",
 			"rebuilding a full node transfers up to %s and takes about %s, during which its data has less redundancy",
 			formatBytes(chosen.RebuildBytes), formatSeconds(*s))
 	}
-	if copies := m.Codes[0].Usable; chosen.Usable < copies {
-		m.addWarning(BelowThreeCopies, "choose a code with fewer fragments, or enlarge the smallest zones",
+	if copies := rb.Codes[0].Usable; chosen.Usable < copies {
+		rb.addWarning(BelowThreeCopies, "choose a code with fewer fragments, or enlarge the smallest zones",
 			"the code %s makes %s usable, less than the %s of three full copies", chosen.Code,
 			formatBytes(chosen.Usable), formatBytes(copies))
 	}
@@ -187,29 +187,29 @@ func (m *reportBuilder) warnAboutCode() {
 // warnCodeChange checks the free space for a change of k, including the removal of the code. Nodes that stay in a
 // partition then replace each fragment with a full copy, which is k times as large. The share of the data that is
 // erasure-coded is not known, so the worst case needs confirmation but is not refused.
-func (m *reportBuilder) warnCodeChange() {
-	prev := m.in.Previous
-	if prev == nil || !prev.Params.HasCode() || prev.Params.Data == m.Next.Params.Data {
+func (rb *reportBuilder) warnCodeChange() {
+	prev := rb.in.Previous
+	if prev == nil || !prev.Params.HasCode() || prev.Params.Data == rb.Next.Params.Data {
 		return
 	}
 
 	var tight []string
-	for _, c := range m.nodeTable.members {
+	for _, c := range rb.nodeTable.members {
 		staying := c.bytesAfter - c.bytesIncoming
 		growth := layout.SaturatingMul(staying, uint64(prev.Params.Data-1))
 		if used := c.bytesBefore + c.bytesIncoming; growth > c.newRole.Capacity-min(used, c.newRole.Capacity) {
-			tight = append(tight, m.in.nodeName(c.id))
+			tight = append(tight, rb.in.nodeName(c.id))
 		}
 	}
 
 	text := fmt.Sprintf("leaving the code %s replaces every fragment with a full copy, which is %d times as large",
 		prev.Params.CodeName(), prev.Params.Data)
 	if len(tight) == 0 {
-		m.addWarning(FragmentsExpand, "", "%s; the migration estimate does not include this", text)
+		rb.addWarning(FragmentsExpand, "", "%s; the migration estimate does not include this", text)
 		return
 	}
 
-	m.requireConfirmation(NoSpaceForCopies, "add capacity or delete data first, unless little of it is erasure-coded",
+	rb.requireConfirmation(NoSpaceForCopies, "add capacity or delete data first, unless little of it is erasure-coded",
 		"%s; if all data is erasure-coded, %s will run out of space, and the migration cannot finish", text,
 		formatNames(tight))
 }

@@ -126,13 +126,13 @@ const clumpedThreshold = 2
 
 // fillDispersion records how evenly pairs of nodes share partitions in the new and the previous layout, and
 // warns if rebuilding a lost node would burden only a few peers.
-func (m *reportBuilder) fillDispersion() {
-	m.Dispersion = MeasureDispersion(m.Next)
-	if m.in.Previous != nil {
-		m.DispersionBefore = MeasureDispersion(m.in.Previous)
+func (rb *reportBuilder) fillDispersion() {
+	rb.Dispersion = MeasureDispersion(rb.Next)
+	if rb.in.Previous != nil {
+		rb.DispersionBefore = MeasureDispersion(rb.in.Previous)
 	}
-	if d := m.Dispersion; d.Excess > clumpedThreshold {
-		m.addWarning(LowDispersion, "run a rebalance",
+	if d := rb.Dispersion; d.Excess > clumpedThreshold {
+		rb.addWarning(LowDispersion, "run a rebalance",
 			"two nodes share %s times the expected number of partitions; if a node is lost, a single peer "+
 				"must send up to %s of its data",
 			formatNumber(d.Excess), formatPercent(d.Rebuild))

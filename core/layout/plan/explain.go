@@ -14,11 +14,11 @@ const roundingThreshold = 0.001
 // explanationBuilder builds an explanation line by line.
 type explanationBuilder struct{ strings.Builder }
 
-func (s *explanationBuilder) addLine(format string, args ...any) {
-	fmt.Fprintf(s, format+"\n", args...)
+func (b *explanationBuilder) addLine(format string, args ...any) {
+	fmt.Fprintf(b, format+"\n", args...)
 }
 
-func (s *explanationBuilder) addWhatIf(w *WhatIf) {
+func (b *explanationBuilder) addWhatIf(w *WhatIf) {
 	change := ""
 	if w.Gain != 0 {
 		change = ", " + formatByteDelta(w.Gain)
@@ -26,7 +26,7 @@ func (s *explanationBuilder) addWhatIf(w *WhatIf) {
 	if until := w.untilText(); until != "" {
 		change += ", " + until
 	}
-	s.addLine("With %s: %s usable%s.", w.Text, formatBytes(w.Usable), change)
+	b.addLine("With %s: %s usable%s.", w.Text, formatBytes(w.Usable), change)
 }
 
 // Explain describes in prose the layout's usable capacity, its limiting factor and the changes that would

@@ -96,21 +96,21 @@ func newReport() *Report {
 }
 
 // fillSettings sets Report.Settings and the current usable and stored bytes.
-func (m *reportBuilder) fillSettings() {
-	p := m.in.Params
-	m.Settings = Settings{
-		Replicas: p.Replicas, MinZones: minZones(m.in.Roles, p), MinRegions: max(1, p.MinRegions),
-		Partitions: p.Partitions, PartitionsAdvised: advisedPartitions(m.in.Roles), Tolerance: p.Tolerance,
+func (rb *reportBuilder) fillSettings() {
+	p := rb.in.Params
+	rb.Settings = Settings{
+		Replicas: p.Replicas, MinZones: minZones(rb.in.Roles, p), MinRegions: max(1, p.MinRegions),
+		Partitions: p.Partitions, PartitionsAdvised: advisedPartitions(rb.in.Roles), Tolerance: p.Tolerance,
 		Code: p.CodeName(),
 	}
-	if prev := m.in.Previous; prev != nil {
-		m.Settings.MinZonesBefore = minZones(prev.Roles, prev.Params)
-		m.Settings.MinRegionsBefore = max(1, prev.Params.MinRegions)
-		m.Settings.PartitionsBefore = prev.Params.Partitions
-		m.Usable.Before, m.Usable.CodedBefore = prev.UsableCapacity(), prev.CodedCapacity()
+	if prev := rb.in.Previous; prev != nil {
+		rb.Settings.MinZonesBefore = minZones(prev.Roles, prev.Params)
+		rb.Settings.MinRegionsBefore = max(1, prev.Params.MinRegions)
+		rb.Settings.PartitionsBefore = prev.Params.Partitions
+		rb.Usable.Before, rb.Usable.CodedBefore = prev.UsableCapacity(), prev.CodedCapacity()
 	}
-	for _, bytes := range m.in.PartitionBytes {
-		m.Usable.Stored += bytes
+	for _, bytes := range rb.in.PartitionBytes {
+		rb.Usable.Stored += bytes
 	}
 }
 
@@ -154,15 +154,15 @@ func optimalUsable(roles []layout.Role, p layout.Params) uint64 {
 	return layout.SaturatingMul(size, uint64(p.Partitions))
 }
 
-func (m *reportBuilder) fillUsableCapacity() {
-	u, p := &m.Usable, m.in.Params
-	u.After, u.CodedAfter = m.Next.UsableCapacity(), m.Next.CodedCapacity()
-	u.PartitionSize = m.Next.Size
-	u.Optimum = optimalUsable(m.in.Roles, p)
-	u.Bound = floorUint64(m.bound.Usable)
+func (rb *reportBuilder) fillUsableCapacity() {
+	u, p := &rb.Usable, rb.in.Params
+	u.After, u.CodedAfter = rb.Next.UsableCapacity(), rb.Next.CodedCapacity()
+	u.PartitionSize = rb.Next.Size
+	u.Optimum = optimalUsable(rb.in.Roles, p)
+	u.Bound = floorUint64(rb.bound.Usable)
 	u.Rounding = 1 - ratio(float64(u.Optimum), float64(u.Bound))
-	p.Partitions = m.Settings.PartitionsAdvised
-	u.Advised = optimalUsable(m.in.Roles, p)
+	p.Partitions = rb.Settings.PartitionsAdvised
+	u.Advised = optimalUsable(rb.in.Roles, p)
 }
 
 // floorUint64 rounds r down, saturating at the maximum uint64.

@@ -44,36 +44,36 @@ const (
 )
 
 // fillMigrationDuration estimates the minimum duration of the migration.
-func (m *reportBuilder) fillMigrationDuration() {
-	t := m.buildTraffic()
+func (rb *reportBuilder) fillMigrationDuration() {
+	t := rb.buildTraffic()
 	if t == nil || t.bytes == 0 {
 		return
 	}
-	t.assignGreedily(m.moves)
+	t.assignGreedily(rb.moves)
 	t.optimizeSources()
-	m.Migration.Seconds, m.Migration.Method, m.Migration.Bottleneck = &t.seconds, t.method, t.bottleneck
+	rb.Migration.Seconds, rb.Migration.Method, rb.Migration.Bottleneck = &t.seconds, t.method, t.bottleneck
 }
 
 // buildTraffic returns the migration's network model, or nil if the bandwidth of a node involved is unknown.
-func (m *reportBuilder) buildTraffic() *trafficModel {
+func (rb *reportBuilder) buildTraffic() *trafficModel {
 	t := &trafficModel{}
 	var zones []string
-	for i := range m.nodeTable.members {
-		c := &m.nodeTable.members[i]
+	for i := range rb.nodeTable.members {
+		c := &rb.nodeTable.members[i]
 		zone := string(c.effectiveRole().Zone)
 		z := slices.Index(zones, zone)
 		if z < 0 {
 			z = len(zones)
 			zones = append(zones, zone)
-			limit := networkLink{name: "zone " + zone, speed: float64(m.in.ZoneBandwidth[c.effectiveRole().Zone])}
+			limit := networkLink{name: "zone " + zone, speed: float64(rb.in.ZoneBandwidth[c.effectiveRole().Zone])}
 			t.zoneOut, t.zoneIn = append(t.zoneOut, limit), append(t.zoneIn, limit)
 		}
-		l := networkLink{name: m.in.nodeName(c.id), speed: float64(m.in.bandwidthOf(c.id))}
+		l := networkLink{name: rb.in.nodeName(c.id), speed: float64(rb.in.bandwidthOf(c.id))}
 		t.out, t.in, t.zoneOf = append(t.out, l), append(t.in, l), append(t.zoneOf, z)
 	}
 
 	known := map[string]int{} // index into t.groups, by zone and sources
-	for _, mv := range m.moves {
+	for _, mv := range rb.moves {
 		if len(mv.sources) < mv.needed {
 			continue
 		}

@@ -15,49 +15,49 @@ type replicaCopy struct {
 }
 
 // fillMigration sets Report.Migration from the replicas to copy.
-func (m *reportBuilder) fillMigration() {
-	g := &m.Migration
+func (rb *reportBuilder) fillMigration() {
+	g := &rb.Migration
 	g.TransfersMax = layout.TransfersPerNode
-	if m.in.Previous == nil {
+	if rb.in.Previous == nil {
 		return
 	}
 
-	g.Measured = len(m.in.PartitionBytes) > 0
-	for _, bytes := range m.in.PartitionBytes {
+	g.Measured = len(rb.in.PartitionBytes) > 0
+	for _, bytes := range rb.in.PartitionBytes {
 		g.PartitionMax = max(g.PartitionMax, bytes)
 	}
 
 	if g.Measured {
-		g.PartitionMean = m.Usable.Stored / uint64(len(m.in.PartitionBytes))
+		g.PartitionMean = rb.Usable.Stored / uint64(len(rb.in.PartitionBytes))
 	}
-	m.moves = m.listMoves()
-	g.Replicas = len(m.moves)
-	g.Share = ratio(float64(g.Replicas), float64(len(m.Next.Table)))
-	for _, mv := range m.moves {
+	rb.moves = rb.listMoves()
+	g.Replicas = len(rb.moves)
+	g.Share = ratio(float64(g.Replicas), float64(len(rb.Next.Table)))
+	for _, mv := range rb.moves {
 		g.Bytes += mv.bytes
 	}
-	m.scheduleRounds()
+	rb.scheduleRounds()
 }
 
 // listMoves returns the replicas that must be copied to new nodes, in partition order.
-func (m *reportBuilder) listMoves() []replicaCopy {
+func (rb *reportBuilder) listMoves() []replicaCopy {
 	var moves []replicaCopy
-	for p, after := range m.nodeTable.after {
-		before := m.nodeTable.before[p]
+	for p, after := range rb.nodeTable.after {
+		before := rb.nodeTable.before[p]
 		for _, to := range after {
 			if slices.Contains(before, to) {
 				continue
 			}
-			mv := replicaCopy{to: to, bytes: m.Next.Size}
-			if len(m.in.PartitionBytes) > 0 {
-				mv.bytes = m.in.partitionBytes(layout.Partition(p), m.Next.Params.Partitions)
+			mv := replicaCopy{to: to, bytes: rb.Next.Size}
+			if len(rb.in.PartitionBytes) > 0 {
+				mv.bytes = rb.in.partitionBytes(layout.Partition(p), rb.Next.Params.Partitions)
 			}
 			for _, n := range before {
-				if !m.in.isDown(m.nodeTable.members[n].id) {
+				if !rb.in.isDown(rb.nodeTable.members[n].id) {
 					mv.sources = append(mv.sources, n)
 				}
 			}
-			moves = append(moves, m.withFragmentSources(mv, layout.Partition(p)))
+			moves = append(moves, rb.withFragmentSources(mv, layout.Partition(p)))
 		}
 	}
 	return moves
@@ -66,16 +66,16 @@ func (m *reportBuilder) listMoves() []replicaCopy {
 // withFragmentSources sets the number of sources that a move needs, assuming that all data is erasure-coded if the
 // live layout has a code. A fragment is copied from its former holder if possible, and otherwise computed from k
 // other fragments.
-func (m *reportBuilder) withFragmentSources(mv replicaCopy, p layout.Partition) replicaCopy {
-	prev := m.in.Previous
-	if mv.needed = max(1, prev.Params.Data); mv.needed == 1 || prev.Params.Data != m.Next.Params.Data {
+func (rb *reportBuilder) withFragmentSources(mv replicaCopy, p layout.Partition) replicaCopy {
+	prev := rb.in.Previous
+	if mv.needed = max(1, prev.Params.Data); mv.needed == 1 || prev.Params.Data != rb.Next.Params.Data {
 		return mv
 	}
-	first, _ := p.Range(m.Next.Params.Partitions)
+	first, _ := p.Range(rb.Next.Params.Partitions)
 	before := prev.ErasureCode(prev.PartitionOf(first))
-	wanted, _ := m.Next.ErasureCode(p).Position(m.nodeTable.members[mv.to].id)
+	wanted, _ := rb.Next.ErasureCode(p).Position(rb.nodeTable.members[mv.to].id)
 	for _, from := range mv.sources {
-		if held, _ := before.Position(m.nodeTable.members[from].id); held == wanted {
+		if held, _ := before.Position(rb.nodeTable.members[from].id); held == wanted {
 			mv.sources, mv.needed = []int{from}, 1
 			break
 		}
@@ -85,15 +85,15 @@ func (m *reportBuilder) withFragmentSources(mv replicaCopy, p layout.Partition) 
 
 // scheduleRounds orders the moves into transfer rounds. If there are too many moves, it only computes the
 // number of rounds that the busiest receiver needs.
-func (m *reportBuilder) scheduleRounds() {
-	if len(m.moves) <= layout.ScheduledMax {
-		m.Rounds = layout.TransferRounds(m.in.Previous, m.Next, m.Migration.TransfersMax, m.in.Down)
-		m.Migration.Rounds = len(m.Rounds)
+func (rb *reportBuilder) scheduleRounds() {
+	if len(rb.moves) <= layout.ScheduledMax {
+		rb.Rounds = layout.TransferRounds(rb.in.Previous, rb.Next, rb.Migration.TransfersMax, rb.in.Down)
+		rb.Migration.Rounds = len(rb.Rounds)
 		return
 	}
 	most := 0
-	for _, c := range m.nodeTable.members {
+	for _, c := range rb.nodeTable.members {
 		most = max(most, c.newLoad-c.kept)
 	}
-	m.Migration.Rounds = (most + m.Migration.TransfersMax - 1) / m.Migration.TransfersMax
+	rb.Migration.Rounds = (most + rb.Migration.TransfersMax - 1) / rb.Migration.TransfersMax
 }

@@ -57,24 +57,24 @@ func newNodeTable(in *ReportInput) *nodeTable {
 	return c
 }
 
-func (c *nodeTable) indexOf(node rt.NodeID, among int) (int, bool) {
-	return slices.BinarySearchFunc(c.members[:among], node, func(m nodeChange, id rt.NodeID) int {
+func (t *nodeTable) indexOf(node rt.NodeID, among int) (int, bool) {
+	return slices.BinarySearchFunc(t.members[:among], node, func(m nodeChange, id rt.NodeID) int {
 		return m.id.Compare(id)
 	})
 }
 
 // indicesOf returns the index in members of each role's node.
-func (c *nodeTable) indicesOf(roles []layout.Role) []int {
+func (t *nodeTable) indicesOf(roles []layout.Role) []int {
 	out := make([]int, len(roles))
 	for i, r := range roles {
-		out[i], _ = c.indexOf(r.Node, len(c.members))
+		out[i], _ = t.indexOf(r.Node, len(t.members))
 	}
 	return out
 }
 
 // loadRows converts both tables to member indices and counts each node's partitions before and after the
 // change.
-func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
+func (t *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 	translate := func(v *layout.Version, partition layout.Partition, number []int) []int {
 		row := v.ReplicaIndices(partition)
 		out := make([]int, len(row))
@@ -85,19 +85,19 @@ func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 	}
 
 	prev := in.Previous
-	number := c.indicesOf(next.Roles)
+	number := t.indicesOf(next.Roles)
 	var old []int
 	if prev != nil {
-		old = c.indicesOf(prev.Roles)
+		old = t.indicesOf(prev.Roles)
 	}
 
 	for p := range layout.Partition(next.Params.Partitions) {
 		after := translate(next, p, number)
-		c.after = append(c.after, after)
+		t.after = append(t.after, after)
 		bytes := in.partitionBytes(p, next.Params.Partitions)
 		for _, n := range after {
-			c.members[n].newLoad++
-			c.members[n].bytesAfter += bytes
+			t.members[n].newLoad++
+			t.members[n].bytesAfter += bytes
 		}
 
 		if prev == nil {
@@ -105,18 +105,18 @@ func (c *nodeTable) loadRows(in *ReportInput, next *layout.Version) {
 		}
 		first, _ := p.Range(next.Params.Partitions)
 		before := translate(prev, prev.PartitionOf(first), old)
-		c.before = append(c.before, before)
+		t.before = append(t.before, before)
 		for _, n := range after {
 			if !slices.Contains(before, n) {
-				c.members[n].bytesIncoming += bytes
+				t.members[n].bytesIncoming += bytes
 			}
 		}
 
 		for _, n := range before {
-			c.members[n].oldLoad++
-			c.members[n].bytesBefore += bytes
+			t.members[n].oldLoad++
+			t.members[n].bytesBefore += bytes
 			if slices.Contains(after, n) {
-				c.members[n].kept++
+				t.members[n].kept++
 			}
 		}
 	}
@@ -142,30 +142,30 @@ func (in *ReportInput) partitionBytes(p layout.Partition, partitions int) uint64
 }
 
 // fillNodesAndZones lists the capacity and the partitions gained and lost for each node and each zone.
-func (m *reportBuilder) fillNodesAndZones() {
-	m.Nodes = make([]NodeSummary, 0, len(m.nodeTable.members))
+func (rb *reportBuilder) fillNodesAndZones() {
+	rb.Nodes = make([]NodeSummary, 0, len(rb.nodeTable.members))
 	zones := map[string]*ZoneSummary{}
-	for i := range m.nodeTable.members {
-		n := m.describeNode(&m.nodeTable.members[i])
-		m.Nodes = append(m.Nodes, n)
+	for i := range rb.nodeTable.members {
+		n := rb.describeNode(&rb.nodeTable.members[i])
+		rb.Nodes = append(rb.Nodes, n)
 		z := zones[n.Zone]
 		if z == nil {
 			z = &ZoneSummary{Name: n.Zone}
 			zones[n.Zone] = z
 		}
-		m.addToZone(z, n, m.nodeTable.members[i].newRole)
+		rb.addToZone(z, n, rb.nodeTable.members[i].newRole)
 	}
 
-	slices.SortFunc(m.Nodes, func(a, b NodeSummary) int {
+	slices.SortFunc(rb.Nodes, func(a, b NodeSummary) int {
 		return cmp.Or(compareBools(a.Removed, b.Removed), cmp.Compare(a.Zone, b.Zone),
 			cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 
-	m.Zones = []ZoneSummary{}
+	rb.Zones = []ZoneSummary{}
 	for _, name := range slices.Sorted(maps.Keys(zones)) {
 		z := zones[name]
-		z.Used = m.utilization(z.After, z.Capacity)
-		m.Zones = append(m.Zones, *z)
+		z.Used = rb.utilization(z.After, z.Capacity)
+		rb.Zones = append(rb.Zones, *z)
 	}
 }
 
@@ -180,34 +180,34 @@ func compareBools(a, b bool) int {
 }
 
 // utilization returns the share of capacity that the given number of full partitions occupies.
-func (m *reportBuilder) utilization(partitions int, capacity uint64) float64 {
-	if m.Next == nil {
+func (rb *reportBuilder) utilization(partitions int, capacity uint64) float64 {
+	if rb.Next == nil {
 		return 0
 	}
-	return ratio(float64(partitions)*float64(m.Next.Size), float64(capacity))
+	return ratio(float64(partitions)*float64(rb.Next.Size), float64(capacity))
 }
 
-func (m *reportBuilder) describeNode(c *nodeChange) NodeSummary {
+func (rb *reportBuilder) describeNode(c *nodeChange) NodeSummary {
 	r := c.effectiveRole()
 	n := NodeSummary{
-		ID: c.id.String(), Name: m.in.nodeName(c.id), Zone: string(r.Zone), Capacity: c.newRole.Capacity,
+		ID: c.id.String(), Name: rb.in.nodeName(c.id), Zone: string(r.Zone), Capacity: c.newRole.Capacity,
 		CapacityBefore: c.oldRole.Capacity, Before: c.oldLoad, After: c.newLoad, Gained: c.newLoad - c.kept,
 		Lost:   c.oldLoad - c.kept,
-		Stored: c.bytesBefore, StoredAfter: c.bytesAfter, Added: m.in.Previous != nil && c.oldRole.Node.IsZero(),
-		Removed: c.newRole.Node.IsZero(), Down: m.in.isDown(c.id),
+		Stored: c.bytesBefore, StoredAfter: c.bytesAfter, Added: rb.in.Previous != nil && c.oldRole.Node.IsZero(),
+		Removed: c.newRole.Node.IsZero(), Down: rb.in.isDown(c.id),
 	}
-	if m.Next == nil || !c.newRole.IsStorageNode() {
+	if rb.Next == nil || !c.newRole.IsStorageNode() {
 		return n
 	}
-	n.Used = m.utilization(c.newLoad, n.Capacity)
-	n.TooSmall = n.Capacity < m.Next.Size
-	n.Limits = m.bound.MarginalLoss(c.id) > 0
-	n.Price, _ = m.bound.MarginalGain(c.id).Rat().Float64()
-	n.LossPrice, _ = m.bound.MarginalLoss(c.id).Rat().Float64()
+	n.Used = rb.utilization(c.newLoad, n.Capacity)
+	n.TooSmall = n.Capacity < rb.Next.Size
+	n.Limits = rb.bound.MarginalLoss(c.id) > 0
+	n.Price, _ = rb.bound.MarginalGain(c.id).Rat().Float64()
+	n.LossPrice, _ = rb.bound.MarginalLoss(c.id).Rat().Float64()
 	return n
 }
 
-func (m *reportBuilder) addToZone(z *ZoneSummary, n NodeSummary, is layout.Role) {
+func (rb *reportBuilder) addToZone(z *ZoneSummary, n NodeSummary, is layout.Role) {
 	z.Capacity += n.Capacity
 	z.Before += n.Before
 	z.After += n.After
@@ -216,7 +216,7 @@ func (m *reportBuilder) addToZone(z *ZoneSummary, n NodeSummary, is layout.Role)
 	z.Limits = z.Limits || n.Limits
 	if is.IsStorageNode() {
 		z.Nodes++
-		z.Full = m.Next != nil && m.bound.HasSurplus(&m.bound.Levels[zoneLevel], is.Node)
+		z.Full = rb.Next != nil && rb.bound.HasSurplus(&rb.bound.Levels[zoneLevel], is.Node)
 	}
 }
 

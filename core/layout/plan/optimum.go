@@ -102,27 +102,27 @@ func solvePlacement(roles []layout.Role, p layout.Params, unit float64, rowsMax 
 
 // fillOptimum adds the solution of the linear program to the report, and warns if it disagrees with the exact
 // bound.
-func (m *reportBuilder) fillOptimum() {
-	exact, _ := m.bound.Usable.Float64()
-	o, err := solvePlacement(m.in.Roles, m.in.Params, exact, RowsMax)
+func (rb *reportBuilder) fillOptimum() {
+	exact, _ := rb.bound.Usable.Float64()
+	o, err := solvePlacement(rb.in.Roles, rb.in.Params, exact, RowsMax)
 	if err != nil {
-		m.LP.Error = err.Error()
+		rb.LP.Error = err.Error()
 		return
 	}
 
-	m.LP = LPSummary{Usable: o.Usable, Reached: min(1, float64(m.Usable.After)/o.Usable), Program: o.Program}
+	rb.LP = LPSummary{Usable: o.Usable, Reached: min(1, float64(rb.Usable.After)/o.Usable), Program: o.Program}
 	byID := map[string]NodeOptimum{}
 	for _, n := range o.Nodes {
 		byID[n.Node.String()] = n
 	}
 
-	for i := range m.Nodes {
-		n := &m.Nodes[i]
+	for i := range rb.Nodes {
+		n := &rb.Nodes[i]
 		n.Share, n.ShadowPrice = byID[n.ID].Share, byID[n.ID].ShadowPrice
 	}
 
 	if math.Abs(o.Usable/exact-1) > optimumTolerance {
-		m.addWarning(BoundMismatch, "report this bug and include this plan; the layout is not affected",
+		rb.addWarning(BoundMismatch, "report this bug and include this plan; the layout is not affected",
 			"the bound is %.0f bytes, but the linear program finds %.0f", exact, o.Usable)
 	}
 }

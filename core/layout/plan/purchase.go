@@ -18,9 +18,9 @@ type linearExpr struct {
 	terms    []linearTerm
 }
 
-func (s *linearExpr) add(o linearExpr) {
-	s.constant += o.constant
-	s.terms = append(s.terms, o.terms...)
+func (e *linearExpr) add(o linearExpr) {
+	e.constant += o.constant
+	e.terms = append(e.terms, o.terms...)
 }
 
 // atLeast adds the constraint s ≥ right.

@@ -167,34 +167,34 @@ func formatTolerance(tenThousandths int) string {
 	return formatNumber(float64(tenThousandths)/100) + " %"
 }
 
-func (g *MigrationEstimate) text() string {
-	if g.Replicas == 0 {
+func (e *MigrationEstimate) text() string {
+	if e.Replicas == 0 {
 		return "nothing"
 	}
 	return fmt.Sprintf("%s (%s), %s, in the order of %s; at most %d transfers at once per node",
-		plural(g.Replicas, "replica"), formatPercent(g.Share), g.bytesText(), plural(g.Rounds, "transfer round"),
-		g.TransfersMax)
+		plural(e.Replicas, "replica"), formatPercent(e.Share), e.bytesText(), plural(e.Rounds, "transfer round"),
+		e.TransfersMax)
 }
 
-func (g *MigrationEstimate) bytesText() string {
-	if g.Measured {
-		return formatBytes(g.Bytes)
+func (e *MigrationEstimate) bytesText() string {
+	if e.Measured {
+		return formatBytes(e.Bytes)
 	}
-	return "at most " + formatBytes(g.Bytes)
+	return "at most " + formatBytes(e.Bytes)
 }
 
-func (g *MigrationEstimate) timeText() string {
+func (e *MigrationEstimate) timeText() string {
 	switch {
-	case g.Replicas == 0:
+	case e.Replicas == 0:
 		return "none"
-	case g.Seconds == nil:
+	case e.Seconds == nil:
 		return "unknown: no bandwidth was measured or given"
 	}
 	least := "at least"
-	if g.Method == byGreedy {
+	if e.Method == byGreedy {
 		least = "about"
 	}
-	return fmt.Sprintf("%s %s; the link of %s is the slowest", least, formatSeconds(*g.Seconds), g.Bottleneck)
+	return fmt.Sprintf("%s %s; the link of %s is the slowest", least, formatSeconds(*e.Seconds), e.Bottleneck)
 }
 
 func (d *Dispersion) text() string {
@@ -278,14 +278,14 @@ func (w *textWriter) writeWhatIf(r *Report) {
 	w.writeTable(rows)
 }
 
-func (v *WhatIf) untilText() string {
+func (w *WhatIf) untilText() string {
 	switch {
-	case v.Until == 0:
+	case w.Until == 0:
 		return ""
-	case v.Then == 0:
-		return "until +" + formatBytes(v.Until) + ", then no further gain"
+	case w.Then == 0:
+		return "until +" + formatBytes(w.Until) + ", then no further gain"
 	}
-	return fmt.Sprintf("until +%s, then %s TB per TB added", formatBytes(v.Until), formatNumber(v.Then))
+	return fmt.Sprintf("until +%s, then %s TB per TB added", formatBytes(w.Until), formatNumber(w.Then))
 }
 
 // writeToleranceTradeoffs writes the table of moved replicas and usable capacity for each tolerance.
@@ -329,23 +329,23 @@ func (w *textWriter) writeLosses(r *Report) {
 }
 
 // Text renders the order for operators.
-func (o *ExpansionPlan) Text() string {
+func (p *ExpansionPlan) Text() string {
 	var b strings.Builder
 	w := &textWriter{out: &b}
-	if len(o.Items) == 0 {
-		w.writeLine("nothing to buy: %s are usable already", formatBytes(o.Before))
+	if len(p.Items) == 0 {
+		w.writeLine("nothing to buy: %s are usable already", formatBytes(p.Before))
 		return b.String()
 	}
 
 	w.writeLine("%s usable (now %s) after adding %s of capacity at a cost of %s; the lower bound on the cost is %s",
-		formatBytes(o.Usable), formatBytes(o.Before), formatBytes(o.Added), formatNumber(o.Cost), formatNumber(o.Bound))
-	if o.Coded > 0 {
-		w.writeLine("this holds %s of erasure-coded data", formatBytes(o.Coded))
+		formatBytes(p.Usable), formatBytes(p.Before), formatBytes(p.Added), formatNumber(p.Cost), formatNumber(p.Bound))
+	if p.Coded > 0 {
+		w.writeLine("this holds %s of erasure-coded data", formatBytes(p.Coded))
 	}
 
 	w.writeLine("")
 	rows := []string{"zone\tnode\tadd\tthen\tcost"}
-	for _, i := range o.Items {
+	for _, i := range p.Items {
 		rows = append(rows, fmt.Sprintf("%s\t%s\t%s\t%s\t%s", i.Zone, i.Node, formatBytes(i.Added),
 			formatBytes(i.CapacityBefore+i.Added), formatNumber(i.Cost)))
 	}

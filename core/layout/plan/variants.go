@@ -21,23 +21,23 @@ var frontierTolerances = []int{0, 50, 100, 200, 500}
 
 // fillToleranceTradeoffs recomputes the layout with other tolerances, and records in Report.Frontier how much
 // data each would move and how much capacity it would leave usable.
-func (m *reportBuilder) fillToleranceTradeoffs() {
-	if m.in.Previous == nil || m.in.Next != nil || len(m.Next.Table) > frontierMax {
+func (rb *reportBuilder) fillToleranceTradeoffs() {
+	if rb.in.Previous == nil || rb.in.Next != nil || len(rb.Next.Table) > frontierMax {
 		return
 	}
-	chosen := m.in.Params.Tolerance
+	chosen := rb.in.Params.Tolerance
 	all := append(slices.Clip(frontierTolerances), chosen)
 	slices.Sort(all)
 	for _, tolerance := range slices.Compact(all) {
-		if m.in.checkInterrupt() != nil {
+		if rb.in.checkInterrupt() != nil {
 			return
 		}
-		f := ToleranceTradeoff{Tolerance: tolerance, Replicas: m.Migration.Replicas, Bytes: m.Migration.Bytes,
-			Usable: m.Usable.After, Chosen: true}
+		f := ToleranceTradeoff{Tolerance: tolerance, Replicas: rb.Migration.Replicas, Bytes: rb.Migration.Bytes,
+			Usable: rb.Usable.After, Chosen: true}
 		if tolerance != chosen {
-			f = evaluateTolerance(m.in, tolerance)
+			f = evaluateTolerance(rb.in, tolerance)
 		}
-		m.Frontier = append(m.Frontier, f)
+		rb.Frontier = append(rb.Frontier, f)
 	}
 }
 
@@ -59,20 +59,20 @@ func evaluateTolerance(in ReportInput, tolerance int) ToleranceTradeoff {
 }
 
 // fillCapacityAfterLosses evaluates the cluster without each single zone and node, and sets Report.Losses.
-func (m *reportBuilder) fillCapacityAfterLosses() {
-	for _, z := range m.Zones {
-		if m.in.checkInterrupt() != nil {
+func (rb *reportBuilder) fillCapacityAfterLosses() {
+	for _, z := range rb.Zones {
+		if rb.in.checkInterrupt() != nil {
 			return
 		}
 		if z.Nodes > 0 {
-			m.Losses = append(m.Losses, m.evaluateLoss(CapacityAfterLoss{Zone: z.Name}, func(r layout.Role) bool {
+			rb.Losses = append(rb.Losses, rb.evaluateLoss(CapacityAfterLoss{Zone: z.Name}, func(r layout.Role) bool {
 				return string(r.Zone) == z.Name
 			}))
 		}
 	}
 
 	var storing []layout.Role
-	for _, r := range m.in.Roles {
+	for _, r := range rb.in.Roles {
 		if r.IsStorageNode() {
 			storing = append(storing, r)
 		}
@@ -82,29 +82,29 @@ func (m *reportBuilder) fillCapacityAfterLosses() {
 		return
 	}
 	slices.SortStableFunc(storing, func(a, b layout.Role) int {
-		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(m.in.nodeName(a.Node), m.in.nodeName(b.Node)))
+		return cmp.Or(cmp.Compare(a.Zone, b.Zone), cmp.Compare(rb.in.nodeName(a.Node), rb.in.nodeName(b.Node)))
 	})
 
 	for _, lost := range storing {
-		if m.in.checkInterrupt() != nil {
+		if rb.in.checkInterrupt() != nil {
 			return
 		}
-		l := CapacityAfterLoss{Zone: string(lost.Zone), Node: m.in.nodeName(lost.Node)}
-		m.Losses = append(m.Losses, m.evaluateLoss(l, func(r layout.Role) bool { return r.Node == lost.Node }))
+		l := CapacityAfterLoss{Zone: string(lost.Zone), Node: rb.in.nodeName(lost.Node)}
+		rb.Losses = append(rb.Losses, rb.evaluateLoss(l, func(r layout.Role) bool { return r.Node == lost.Node }))
 	}
 }
 
 // evaluateLoss completes l with the layout that is possible without the lost roles.
-func (m *reportBuilder) evaluateLoss(l CapacityAfterLoss, lost func(layout.Role) bool) CapacityAfterLoss {
-	rest := slices.DeleteFunc(slices.Clone(m.in.Roles), lost)
-	size, err := layout.OptimalPartitionSize(rest, m.in.Params)
-	l.MinZones = minZones(rest, m.in.Params)
-	l.Usable = layout.SaturatingMul(size, uint64(m.in.Params.Partitions))
+func (rb *reportBuilder) evaluateLoss(l CapacityAfterLoss, lost func(layout.Role) bool) CapacityAfterLoss {
+	rest := slices.DeleteFunc(slices.Clone(rb.in.Roles), lost)
+	size, err := layout.OptimalPartitionSize(rest, rb.in.Params)
+	l.MinZones = minZones(rest, rb.in.Params)
+	l.Usable = layout.SaturatingMul(size, uint64(rb.in.Params.Partitions))
 	if err == nil && size == 0 {
 		err = layout.ErrCapacity
 	}
 	if err != nil {
-		l.Refused = refusalsFor(rest, m.in.Params, err)[0].Text
+		l.Refused = refusalsFor(rest, rb.in.Params, err)[0].Text
 	}
 	return l
 }

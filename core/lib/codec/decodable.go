@@ -12,7 +12,7 @@ type decodabilityError struct {
 	detail string
 }
 
-func (u *decodabilityError) Error() string { return u.detail }
+func (e *decodabilityError) Error() string { return e.detail }
 
 // CBOR major types and the first additional-information value that announces length bytes (RFC 8949 §3).
 const (

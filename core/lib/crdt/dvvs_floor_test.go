@@ -25,66 +25,66 @@ type forgetful struct {
 // moment is a state that a client or a replica has seen.
 type moment struct{ item, twin crdt.DVVS }
 
-func (h *forgetful) note(n int) { h.past = append(h.past, moment{h.items[n], h.twins[n]}) }
+func (f *forgetful) note(n int) { f.past = append(f.past, moment{f.items[n], f.twins[n]}) }
 
 // write writes with the context of an earlier read.
-func (h *forgetful) write(n int, read moment, v crdt.DVVSValue) {
-	if h.items[n].HasWrite(v.ID) || h.twins[n].HasWrite(v.ID) {
+func (f *forgetful) write(n int, read moment, v crdt.DVVSValue) {
+	if f.items[n].HasWrite(v.ID) || f.twins[n].HasWrite(v.ID) {
 		return
 	}
 	node := uint64(n + 1)
-	clock := max(h.clocks[n], read.twin.Context().TimeOf(node)) // both get one time
-	h.items[n], h.clocks[n] = h.items[n].Write(node, clock, read.item.Context(), v)
-	h.items[n] = h.items[n].RaiseFloor(h.floors[n])
-	h.twins[n], _ = h.twins[n].Write(node, clock, read.twin.Context(), v)
-	h.note(n)
+	clock := max(f.clocks[n], read.twin.Context().TimeOf(node)) // both get one time
+	f.items[n], f.clocks[n] = f.items[n].Write(node, clock, read.item.Context(), v)
+	f.items[n] = f.items[n].RaiseFloor(f.floors[n])
+	f.twins[n], _ = f.twins[n].Write(node, clock, read.twin.Context(), v)
+	f.note(n)
 }
 
 // merge merges a state of any age.
-func (h *forgetful) merge(n int, m moment) {
-	h.twins[n] = h.twins[n].Join(m.twin)
+func (f *forgetful) merge(n int, m moment) {
+	f.twins[n] = f.twins[n].Join(m.twin)
 	in := m.item
-	if len(h.items[n].Entries) == 0 { // what is no newer than the floor is gone
-		if in = in.ValuesAfter(h.floors[n]); len(in.DistinctValues()) == 0 {
+	if len(f.items[n].Entries) == 0 { // what is no newer than the floor is gone
+		if in = in.ValuesAfter(f.floors[n]); len(in.DistinctValues()) == 0 {
 			return
 		}
-		in = in.RaiseFloor(h.floors[n])
+		in = in.RaiseFloor(f.floors[n])
 	}
-	h.items[n] = h.items[n].Join(in)
-	h.note(n)
+	f.items[n] = f.items[n].Join(in)
+	f.note(n)
 }
 
 // epoch raises the floors to t: first no replica accepts older writes, then all have the same state.
-func (h *forgetful) epoch(t uint64) {
+func (f *forgetful) epoch(t uint64) {
 	var all, twin crdt.DVVS
-	for n := range h.items {
-		h.clocks[n] = max(h.clocks[n], t)
-		all, twin = all.Join(h.items[n]), twin.Join(h.twins[n])
+	for n := range f.items {
+		f.clocks[n] = max(f.clocks[n], t)
+		all, twin = all.Join(f.items[n]), twin.Join(f.twins[n])
 	}
-	for n := range h.items {
-		h.twins[n] = twin
+	for n := range f.items {
+		f.twins[n] = twin
 		if len(all.Entries) > 0 {
-			h.items[n] = all
+			f.items[n] = all
 		}
 	}
-	h.level, h.fresh = max(h.level, t), nil
+	f.level, f.fresh = max(f.level, t), nil
 }
 
 // forget drops a deletion that is old enough.
-func (h *forgetful) forget(n int) bool {
+func (f *forgetful) forget(n int) bool {
 	newest := uint64(0)
-	for _, d := range h.items[n].Context() {
+	for _, d := range f.items[n].Context() {
 		newest = max(newest, d.Time)
 	}
-	for _, v := range h.items[n].AllValues {
+	for _, v := range f.items[n].AllValues {
 		if !v.Deleted {
 			return false
 		}
 	}
-	if newest == 0 || newest > h.floors[n] {
+	if newest == 0 || newest > f.floors[n] {
 		return false
 	}
-	h.items[n] = crdt.DVVS{}
+	f.items[n] = crdt.DVVS{}
 	return true
 }
 

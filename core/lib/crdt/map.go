@@ -18,7 +18,7 @@ type Key[K any] interface {
 type StringKey string
 
 // Compare orders strings bytewise.
-func (t StringKey) Compare(o StringKey) int { return cmp.Compare(t, o) }
+func (k StringKey) Compare(o StringKey) int { return cmp.Compare(k, o) }
 
 // UintKey is an unsigned integer that implements Key.
 type UintKey uint64

@@ -59,46 +59,46 @@ func earlier(a, b time.Time) time.Time {
 }
 
 // observeWall records a reading of the local wall clock, and accepts it if it needs no outside evidence.
-func (k *calendar) observeWall(origin time.Time) {
-	if k.shown = origin; !k.Corrected.IsZero() {
-		k.shown = k.Corrected
+func (c *calendar) observeWall(origin time.Time) {
+	if c.shown = origin; !c.Corrected.IsZero() {
+		c.shown = c.Corrected
 	}
-	if !k.guarded || isWithin(SkewMax, k.shown, k.accepted) || k.hasQuorum() && !k.hasLeaped() {
-		k.acceptShown()
+	if !c.guarded || isWithin(SkewMax, c.shown, c.accepted) || c.hasQuorum() && !c.hasLeaped() {
+		c.acceptShown()
 	}
 }
 
-func (k *calendar) hasQuorum() bool { return k.Alone || isWithin(SkewMax, k.shown, k.Agreed) }
+func (c *calendar) hasQuorum() bool { return c.Alone || isWithin(SkewMax, c.shown, c.Agreed) }
 
-func (k *calendar) hasLeaped() bool { return !isWithin(LeapMax, k.shown, k.accepted) }
+func (c *calendar) hasLeaped() bool { return !isWithin(LeapMax, c.shown, c.accepted) }
 
 // acceptShown makes the corrected wall clock the accepted date. The confirmed date follows small adjustments. It
 // also follows a leap backward, which shows that it was wrong itself.
-func (k *calendar) acceptShown() {
-	if !k.guarded || isWithin(SkewMax, k.shown, k.confirmed) || k.confirmed.Sub(k.shown) > LeapMax {
-		k.confirmed = k.shown
+func (c *calendar) acceptShown() {
+	if !c.guarded || isWithin(SkewMax, c.shown, c.confirmed) || c.confirmed.Sub(c.shown) > LeapMax {
+		c.confirmed = c.shown
 	}
-	k.accepted, k.current = k.shown, true
+	c.accepted, c.current = c.shown, true
 }
 
 // confirmUpTo advances the confirmed date, but not beyond the accepted date.
-func (k *calendar) confirmUpTo(origin time.Time) {
-	if origin = earlier(origin, k.accepted); origin.After(k.confirmed) {
-		k.confirmed = origin
+func (c *calendar) confirmUpTo(origin time.Time) {
+	if origin = earlier(origin, c.accepted); origin.After(c.confirmed) {
+		c.confirmed = origin
 	}
 }
 
-func (k *calendar) datesAt(now time.Duration) Dates {
-	return Dates{At(k.accepted.Add(now)), At(earlier(k.confirmed, k.accepted).Add(now))}
+func (c *calendar) datesAt(now time.Duration) Dates {
+	return Dates{At(c.accepted.Add(now)), At(earlier(c.confirmed, c.accepted).Add(now))}
 }
 
 // newDateError explains why the shown date is not accepted.
-func (k *calendar) newDateError(now time.Duration) error {
-	if !k.hasLeaped() {
+func (c *calendar) newDateError(now time.Duration) error {
+	if !c.hasLeaped() {
 		return fmt.Errorf("%w: this node has not yet compared its clock with a quorum", ErrDate)
 	}
 	return fmt.Errorf("%w: the clock has jumped from %s to %s; see granary status", ErrDate,
-		k.accepted.Add(now).Format(time.DateOnly), k.shown.Add(now).Format(time.DateOnly))
+		c.accepted.Add(now).Format(time.DateOnly), c.shown.Add(now).Format(time.DateOnly))
 }
 
 // lockAndRead acquires c.lock, brings the calendar up to date, and returns the monotonic time.

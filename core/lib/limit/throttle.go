@@ -34,20 +34,20 @@ type throttler struct {
 }
 
 // waitForBytes blocks until the client's rate allows n more bytes.
-func (p throttler) waitForBytes(n int) error {
+func (t throttler) waitForBytes(n int) error {
 	var longest time.Duration
-	c := ClientFrom(*p.ctx)
+	c := ClientFrom(*t.ctx)
 	for _, name := range [...]string{c.Address, c.Credential} {
 		if name != "" {
-			wait, _ := p.rates.bytes.Reserve(name, n, math.MaxInt64)
+			wait, _ := t.rates.bytes.Reserve(name, n, math.MaxInt64)
 			longest = max(longest, wait)
 		}
 	}
 	if longest == 0 {
 		return nil
 	}
-	defer timing.From(*p.ctx).Begin(timing.RateLimit).End()
-	return p.rates.env.Sleep(*p.ctx, longest)
+	defer timing.From(*t.ctx).Begin(timing.RateLimit).End()
+	return t.rates.env.Sleep(*t.ctx, longest)
 }
 
 type throttledBody struct {

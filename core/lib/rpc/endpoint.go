@@ -352,7 +352,7 @@ func (ep *Endpoint) publishMetrics(queued int) {
 
 // recordCall records the latency and outcome of a finished call in the metrics. Latency is recorded by method
 // and separately by peer, because one histogram with both labels would have thousands of series.
-func (t *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, to rt.NodeID, start time.Duration, err error) {
+func (c *endpointCounters) recordCall(ep *Endpoint, info *methodInfo, to rt.NodeID, start time.Duration, err error) {
 	seconds := (ep.env.Now() - start).Seconds()
 	ep.env.Observe("rpc_call_seconds", seconds, info.labels...)
 	if to != ep.self && !errors.Is(err, ErrUnsent) {

@@ -144,8 +144,8 @@ func toWireError(err error) wireError {
 }
 
 // toError converts a received wireError to an error that wraps the error registered for its code.
-func (f wireError) toError() error {
-	return &remoteError{text: f.text, base: errcode.Lookup(f.code)}
+func (e wireError) toError() error {
+	return &remoteError{text: e.text, base: errcode.Lookup(e.code)}
 }
 
 // errorKind returns the error kind that corresponds to a failed response's status.

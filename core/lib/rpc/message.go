@@ -115,17 +115,17 @@ type wireError struct {
 	text string
 }
 
-func (f wireError) append(b []byte) []byte {
-	code, text := f.code[:min(len(f.code), codeMax)], f.text[:min(len(f.text), textMax)]
+func (e wireError) append(b []byte) []byte {
+	code, text := e.code[:min(len(e.code), codeMax)], e.text[:min(len(e.text), textMax)]
 	b = append(b, byte(len(code)))
 	b = append(b, code...)
 	return append(b, text...)
 }
 
-func (f wireError) encode() []byte { return f.append(nil) }
+func (e wireError) encode() []byte { return e.append(nil) }
 
-func (f wireError) encodeResetFrame(stream uint32) []byte {
-	return finishFrame(f.append(newFrame(1+len(f.code)+len(f.text))), kindReset, 0, stream)
+func (e wireError) encodeResetFrame(stream uint32) []byte {
+	return finishFrame(e.append(newFrame(1+len(e.code)+len(e.text))), kindReset, 0, stream)
 }
 
 func parseWireError(b []byte) (wireError, error) {

@@ -119,56 +119,56 @@ func newTown(t *testing.T, tune func(*rpc.Config)) *town {
 	return w
 }
 
-func (w *town) peer() rt.NodeID { return w.ep[1].Self() }
+func (tw *town) peer() rt.NodeID { return tw.ep[1].Self() }
 
-func (w *town) until(done func() bool) {
-	w.t.Helper()
-	if err := w.s.RunUntil(time.Hour, done); err != nil {
-		w.t.Fatal(err)
+func (tw *town) until(done func() bool) {
+	tw.t.Helper()
+	if err := tw.s.RunUntil(time.Hour, done); err != nil {
+		tw.t.Fatal(err)
 	}
 }
 
-func (w *town) pass(d time.Duration) {
-	w.t.Helper()
-	if err := w.s.Run(d); err != nil {
-		w.t.Fatal(err)
+func (tw *town) pass(d time.Duration) {
+	tw.t.Helper()
+	if err := tw.s.Run(d); err != nil {
+		tw.t.Fatal(err)
 	}
 }
 
 // do runs f as a task of the first node.
-func (w *town) do(f func()) {
-	w.t.Helper()
+func (tw *town) do(f func()) {
+	tw.t.Helper()
 	done := false
-	w.env[0].Go("do", func() { f(); done = true })
-	w.until(func() bool { return done })
+	tw.env[0].Go("do", func() { f(); done = true })
+	tw.until(func() bool { return done })
 }
 
 // parallel opens n lanes and returns how many there are a second later.
-func (w *town) parallel(n int) (open int) {
-	w.t.Helper()
-	w.do(func() { w.ep[0].EnsureParallelConns(w.peer(), n) })
-	w.pass(3 * time.Second)
-	w.do(func() { open = w.ep[0].EnsureParallelConns(w.peer(), n) })
+func (tw *town) parallel(n int) (open int) {
+	tw.t.Helper()
+	tw.do(func() { tw.ep[0].EnsureParallelConns(tw.peer(), n) })
+	tw.pass(3 * time.Second)
+	tw.do(func() { open = tw.ep[0].EnsureParallelConns(tw.peer(), n) })
 	return open
 }
 
 // double makes n calls side by side, each with so many bytes, and returns how long they took.
-func (w *town) double(numbers []int, bytes int) (took time.Duration, err error) {
-	w.t.Helper()
-	w.do(func() {
+func (tw *town) double(numbers []int, bytes int) (took time.Duration, err error) {
+	tw.t.Helper()
+	tw.do(func() {
 		var reqs []*number
 		for _, n := range numbers {
 			reqs = append(reqs, &number{N: n, Data: make([]byte, bytes)})
 		}
-		start := w.env[0].Now()
-		err = methodDouble.CallParallel(w.env[0].Background(), w.ep[0], w.peer(), reqs,
+		start := tw.env[0].Now()
+		err = methodDouble.CallParallel(tw.env[0].Background(), tw.ep[0], tw.peer(), reqs,
 			func(i int, resp *number) (enough bool, err error) {
 				if resp.N != 2*numbers[i] || len(resp.Data) != bytes {
 					err = fmt.Errorf("the answer to %d is %d with %d bytes", numbers[i], resp.N, len(resp.Data))
 				}
 				return false, err
 			})
-		took = w.env[0].Now() - start
+		took = tw.env[0].Now() - start
 	})
 	return took, err
 }
@@ -312,26 +312,26 @@ func TestParallelConnDetectsSilence(t *testing.T) {
 }
 
 // stall makes calls of methodStall and returns how long it took until one was answered.
-func (w *town) stall(numbers ...int) (took time.Duration, err error) {
-	w.t.Helper()
-	w.do(func() {
+func (tw *town) stall(numbers ...int) (took time.Duration, err error) {
+	tw.t.Helper()
+	tw.do(func() {
 		var reqs []*number
 		for _, n := range numbers {
 			reqs = append(reqs, &number{N: n})
 		}
-		ctx, cancel := w.env[0].WithTimeout(w.env[0].Background(), time.Minute)
+		ctx, cancel := tw.env[0].WithTimeout(tw.env[0].Background(), time.Minute)
 		defer cancel()
-		start := w.env[0].Now()
-		err = methodStall.CallParallel(ctx, w.ep[0], w.peer(), reqs,
+		start := tw.env[0].Now()
+		err = methodStall.CallParallel(ctx, tw.ep[0], tw.peer(), reqs,
 			func(int, *number) (bool, error) { return true, nil })
-		took = w.env[0].Now() - start
+		took = tw.env[0].Now() - start
 	})
 	return took, err
 }
 
 // calls counts the calls in hand at both ends.
-func (w *town) calls() (n int) {
-	w.do(func() { n = w.ep[0].Stats().Calls + w.ep[1].Stats().Calls })
+func (tw *town) calls() (n int) {
+	tw.do(func() { n = tw.ep[0].Stats().Calls + tw.ep[1].Stats().Calls })
 	return n
 }
 

@@ -49,51 +49,51 @@ type parallelCall struct {
 }
 
 // sendRequests sends every request, using msg to encode each.
-func (w *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(i int) ([]byte, error)) error {
+func (c *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(i int) ([]byte, error)) error {
 	var lanes []*conn
-	if w.peer, lanes = w.ep.parallelConnsByLoad(to); len(lanes) == 0 {
-		return w.abortWithError(errNoParallel)
+	if c.peer, lanes = c.ep.parallelConnsByLoad(to); len(lanes) == 0 {
+		return c.abortWithError(errNoParallel)
 	}
 
-	for i := range w.streams {
+	for i := range c.streams {
 		m, err := msg(i)
 		if err == nil && len(m) > parallelMessageMax {
 			err = ErrTooLarge
 		}
 		if err != nil {
-			return w.abortWithError(err)
+			return c.abortWithError(err)
 		}
 		st := lanes[i%len(lanes)].newStream()
-		st.sendWaiter = w.waiter
-		if _, err := st.c.openStream(ctx, st, outgoingCall{info: w.info, msg: m}); err != nil {
-			return w.abortWithError(err)
+		st.sendWaiter = c.waiter
+		if _, err := st.c.openStream(ctx, st, outgoingCall{info: c.info, msg: m}); err != nil {
+			return c.abortWithError(err)
 		}
-		w.streams[i] = st
-		w.pending++
+		c.streams[i] = st
+		c.pending++
 	}
 	return nil
 }
 
 // gatherResponses passes responses to take until all have arrived or take reports enough. It fails as soon as
 // any of the connections fails.
-func (w *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg []byte) (bool, error)) error {
-	for w.pending > 0 {
-		before := w.pending
-		for i, st := range w.streams {
+func (c *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg []byte) (bool, error)) error {
+	for c.pending > 0 {
+		before := c.pending
+		for i, st := range c.streams {
 			if st == nil {
 				continue
 			}
 			answered, err := st.pollResponse()
 			switch {
 			case err != nil:
-				return w.abortWithError(err)
+				return c.abortWithError(err)
 			case !answered:
 				continue
 			}
 
-			w.streams[i], w.anyAnswered = nil, true
-			w.pending--
-			if err := w.ep.responseError(w.info, w.peer, st); err != nil {
+			c.streams[i], c.anyAnswered = nil, true
+			c.pending--
+			if err := c.ep.responseError(c.info, c.peer, st); err != nil {
 				return err
 			}
 			if enough, err := take(i, st.msg); enough || err != nil {
@@ -101,9 +101,9 @@ func (w *parallelCall) gatherResponses(ctx context.Context, take func(i int, msg
 			}
 		}
 
-		if w.pending == before {
-			if err := w.waiter.Park(ctx); err != nil {
-				return w.abortWithError(err)
+		if c.pending == before {
+			if err := c.waiter.Park(ctx); err != nil {
+				return c.abortWithError(err)
 			}
 		}
 	}
@@ -121,33 +121,33 @@ func (st *stream) pollResponse() (answered bool, err error) {
 }
 
 // abortWithError cancels the pending calls and returns the *Error for the whole operation.
-func (w *parallelCall) abortWithError(cause error) error {
-	return w.ep.callError(w.info, w.peer, w.cancelPending(), cause)
+func (c *parallelCall) abortWithError(cause error) error {
+	return c.ep.callError(c.info, c.peer, c.cancelPending(), cause)
 }
 
 // cancelPending cancels the unanswered calls. It returns ErrUnknown if the peer may have executed any call,
 // and ErrUnsent otherwise.
-func (w *parallelCall) cancelPending() (kind error) {
+func (c *parallelCall) cancelPending() (kind error) {
 	kind = ErrUnsent
-	if w.anyAnswered {
+	if c.anyAnswered {
 		kind = ErrUnknown
 	}
-	for i, st := range w.streams {
+	for i, st := range c.streams {
 		if st != nil {
 			if st.c.cancelCall(st) == ErrUnknown {
 				kind = ErrUnknown
 			}
-			w.streams[i] = nil
+			c.streams[i] = nil
 		}
 	}
-	w.pending = 0
+	c.pending = 0
 	return kind
 }
 
 // detachPending stops waiting for the unanswered calls without notifying the peer. Late responses are
 // discarded.
-func (w *parallelCall) detachPending() {
-	for i, st := range w.streams {
+func (c *parallelCall) detachPending() {
+	for i, st := range c.streams {
 		if st == nil {
 			continue
 		}
@@ -155,7 +155,7 @@ func (w *parallelCall) detachPending() {
 		done := st.c.closeErr == nil && st.c.removeStream(st)
 		st.c.lock.Unlock()
 		st.c.closeIfNeeded(nil, done)
-		w.streams[i] = nil
+		c.streams[i] = nil
 	}
-	w.pending = 0
+	c.pending = 0
 }

@@ -11,8 +11,8 @@ import (
 type piggybackHistory [2][]byte
 
 // encodeFrame encodes a ping or pong. Frames must be sent in the order of the calls.
-func (s *piggybackHistory) encodeFrame(k frameKind, p pingPayload) []byte {
-	last := &s[k-kindPing]
+func (ph *piggybackHistory) encodeFrame(k frameKind, p pingPayload) []byte {
+	last := &ph[k-kindPing]
 	if len(*last) > 0 && bytes.Equal(*last, p.piggyback) {
 		p.piggyback = nil
 		return finishFrame(p.encodeFrame(k), k, flagRepeat, 0)
@@ -22,9 +22,9 @@ func (s *piggybackHistory) encodeFrame(k frameKind, p pingPayload) []byte {
 }
 
 // parseFrame decodes a ping or pong. Its piggyback bytes are valid until the next call.
-func (s *piggybackHistory) parseFrame(h frameHeader, b []byte) (pingPayload, error) {
+func (ph *piggybackHistory) parseFrame(h frameHeader, b []byte) (pingPayload, error) {
 	p, err := parsePing(b)
-	last := &s[h.kind-kindPing]
+	last := &ph[h.kind-kindPing]
 	switch {
 	case err != nil:
 		return p, err

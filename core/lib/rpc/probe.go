@@ -201,8 +201,8 @@ type prober struct {
 }
 
 // interval returns the time until the next round. It is longer on slow links, to limit the overhead.
-func (r *prober) interval() time.Duration {
-	if rate := r.ep.Uplink().Rate; rate != 0 && rate < 1<<20 {
+func (p *prober) interval() time.Duration {
+	if rate := p.ep.Uplink().Rate; rate != 0 && rate < 1<<20 {
 		return 2 * probeInterval
 	}
 	return probeInterval
@@ -210,11 +210,11 @@ func (r *prober) interval() time.Duration {
 
 // probeOnce passes the latest reports to the controller and sends a round of probes. It returns false if no
 // data is being sent.
-func (r *prober) probeOnce() bool {
-	ep, u, now := r.ep, r.ep.uplink, r.ep.env.Now()
-	r.external.Add(now, u.external.Load())
+func (p *prober) probeOnce() bool {
+	ep, u, now := p.ep, p.ep.uplink, p.ep.env.Now()
+	p.external.Add(now, u.external.Load())
 	if u.foreground.Swap(false) {
-		r.foregroundAt = now
+		p.foregroundAt = now
 	}
 
 	active, idle, backlogged := ep.surveyLinks(now)
@@ -225,17 +225,17 @@ func (r *prober) probeOnce() bool {
 
 	targets := ep.addReferences(active, idle)
 	rounds := time.Duration((len(targets) + probesPerRound - 1) / probesPerRound)
-	if s, ok := combineReports(targets, now, rounds*r.interval()+reportLifetime); ok {
-		s.Delivered += r.external.Rate()
-		s.Foreground = r.foregroundAt != 0 && now-r.foregroundAt < foregroundLinger
+	if s, ok := combineReports(targets, now, rounds*p.interval()+reportLifetime); ok {
+		s.Delivered += p.external.Rate()
+		s.Foreground = p.foregroundAt != 0 && now-p.foregroundAt < foregroundLinger
 		s.Limited, s.Backlogged = limited, backlogged
 		u.steer(func(c *pace.Controller) { c.Update(s); u.sample = s })
 	}
 
 	rate := ep.Uplink().Rate
 	for range min(len(targets), probesPerRound) {
-		r.turn++
-		targets[r.turn%len(targets)].sendProbe(rate)
+		p.turn++
+		targets[p.turn%len(targets)].sendProbe(rate)
 	}
 	return true
 }

@@ -44,11 +44,11 @@ type deadlineReader struct {
 
 // Read reads from the connection until the deadline. After the deadline, it fails with a BYE status that
 // reports the timeout to the client.
-func (s *deadlineReader) Read(p []byte) (int, error) {
-	ctx, cancel := s.env.WithTimeout(s.ctx, s.deadline-s.env.Now())
+func (r *deadlineReader) Read(p []byte) (int, error) {
+	ctx, cancel := r.env.WithTimeout(r.ctx, r.deadline-r.env.Now())
 	defer cancel()
-	n, err := s.conn.Read(ctx, p)
-	if err != nil && s.env.Now() >= s.deadline {
+	n, err := r.conn.Read(ctx, p)
+	if err != nil && r.env.Now() >= r.deadline {
 		err = statusBye("", "Timed out waiting for the client.")
 	}
 	return n, err

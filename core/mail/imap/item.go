@@ -192,23 +192,23 @@ func (p *parser) readSpecifier(c *messageSection) string {
 // byteRange is a range of n bytes at an offset within a message.
 type byteRange struct{ offset, n int64 }
 
-func (e byteRange) end() int64 { return e.offset + e.n }
+func (r byteRange) end() int64 { return r.offset + r.n }
 
 // clampRange returns the partial range that the client requested, clamped to a result of size bytes.
-func (c *messageSection) clampRange(size int64) byteRange {
-	offset := min(c.offset, size)
-	return byteRange{offset, min(c.n, size-offset)}
+func (s *messageSection) clampRange(size int64) byteRange {
+	offset := min(s.offset, size)
+	return byteRange{offset, min(s.n, size-offset)}
 }
 
 // sourceRange returns the range of message bytes from which the section is computed. It is empty if the part
 // does not exist.
-func (c *messageSection) sourceRange(root *mime.Part) byteRange {
-	offset, n, ok := root.SectionRange(c.path, c.specifier)
+func (s *messageSection) sourceRange(root *mime.Part) byteRange {
+	offset, n, ok := root.SectionRange(s.path, s.specifier)
 	switch {
 	case !ok:
 		return byteRange{}
-	case c.form == formRaw:
-		part := c.clampRange(n)
+	case s.form == formRaw:
+		part := s.clampRange(n)
 		return byteRange{offset + part.offset, part.n}
 	}
 	return byteRange{offset, n}

@@ -48,41 +48,41 @@ func writeData[T string | []byte](o *responseWriter, p T) {
 }
 
 // Write passes p on and always reports it as fully written; only the error indicates a failure.
-func (o *responseWriter) Write(p []byte) (int, error) {
-	writeData(o, p)
-	return len(p), o.err
+func (w *responseWriter) Write(p []byte) (int, error) {
+	writeData(w, p)
+	return len(p), w.err
 }
 
-func (o *responseWriter) writeText(pieces ...string) {
+func (w *responseWriter) writeText(pieces ...string) {
 	for _, piece := range pieces {
-		writeData(o, piece)
+		writeData(w, piece)
 	}
 }
 
-func (o *responseWriter) writeNumber(n uint64) {
+func (w *responseWriter) writeNumber(n uint64) {
 	var digits [20]byte
-	writeData(o, strconv.AppendUint(digits[:0], n, 10))
+	writeData(w, strconv.AppendUint(digits[:0], n, 10))
 }
 
-func (o *responseWriter) writeLine(format string, args ...any) {
-	fmt.Fprintf(o, format, args...)
-	writeData(o, "\r\n")
+func (w *responseWriter) writeLine(format string, args ...any) {
+	fmt.Fprintf(w, format, args...)
+	writeData(w, "\r\n")
 }
 
 // flush sends the buffered output and returns the first error that the writer encountered.
-func (o *responseWriter) flush() error {
-	if o.buffer == nil {
-		return o.err
+func (w *responseWriter) flush() error {
+	if w.buffer == nil {
+		return w.err
 	}
-	if o.err == nil {
-		ctx, cancel := o.env.WithTimeout(o.ctx, writeTimeout)
-		o.err = o.conn.Write(ctx, o.buffer.bytes[:o.buffer.n])
+	if w.err == nil {
+		ctx, cancel := w.env.WithTimeout(w.ctx, writeTimeout)
+		w.err = w.conn.Write(ctx, w.buffer.bytes[:w.buffer.n])
 		cancel()
 	}
-	o.buffer.n = 0
-	o.pool.Put(o.buffer)
-	o.buffer = nil
-	return o.err
+	w.buffer.n = 0
+	w.pool.Put(w.buffer)
+	w.buffer = nil
+	return w.err
 }
 
 var quoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -201,9 +201,9 @@ func (c *searchCommand) matchWithIndex(s *session, indexes []int, enough int64) 
 }
 
 // uidList returns the UIDs of the messages at the given indexes.
-func (b *selectedMailbox) uidList(indexes []int) (uids []mail.UID) {
+func (m *selectedMailbox) uidList(indexes []int) (uids []mail.UID) {
 	for _, i := range indexes {
-		uids = append(uids, b.messages.At(i).UID)
+		uids = append(uids, m.messages.At(i).UID)
 	}
 	return uids
 }

@@ -36,31 +36,31 @@ type selectedMailbox struct {
 
 // starValue returns the value of * in a sequence set: the last UID or sequence number, or 0 in an empty
 // mailbox.
-func (b *selectedMailbox) starValue(uid bool) mail.UID {
-	n := b.messages.Len()
+func (m *selectedMailbox) starValue(uid bool) mail.UID {
+	n := m.messages.Len()
 	if uid && n > 0 {
-		return b.messages.At(n - 1).UID
+		return m.messages.At(n - 1).UID
 	}
 	return mail.UID(n)
 }
 
 // resolveSet returns the indexes of the messages in a sequence set, in ascending order.
-func (b *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
-	numbers := s.expandStar(b.starValue(s.uid))
+func (m *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
+	numbers := s.expandStar(m.starValue(s.uid))
 	if s.saved {
-		numbers = b.saved
+		numbers = m.saved
 	}
 
 	for _, r := range numbers {
 		from, to := int(r.First)-1, int(r.Last)
 		if s.uid || s.saved {
 			var found bool
-			from, _ = b.messages.Find(r.First)
-			if to, found = b.messages.Find(r.Last); found {
+			from, _ = m.messages.Find(r.First)
+			if to, found = m.messages.Find(r.Last); found {
 				to++
 			}
-		} else if r.First == 0 || r.Last > b.starValue(false) {
-			return nil, statusBad("Invalid sequence number: the mailbox has %d messages.", b.messages.Len())
+		} else if r.First == 0 || r.Last > m.starValue(false) {
+			return nil, statusBad("Invalid sequence number: the mailbox has %d messages.", m.messages.Len())
 		}
 		for indexes = slices.Grow(indexes, to-from); from < to; from++ {
 			indexes = append(indexes, from)
@@ -70,18 +70,18 @@ func (b *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
 }
 
 // uidsOf returns the UIDs of the messages at the given ascending indexes.
-func (b *selectedMailbox) uidsOf(indexes []int) (uids mail.UIDSet) {
+func (m *selectedMailbox) uidsOf(indexes []int) (uids mail.UIDSet) {
 	for _, i := range indexes {
-		uids = uids.Add(b.messages.At(i).UID)
+		uids = uids.Add(m.messages.At(i).UID)
 	}
 	return uids
 }
 
 // numbersOf returns the UIDs, or the sequence numbers if uid is false, of the messages at the given ascending
 // indexes.
-func (b *selectedMailbox) numbersOf(indexes []int, uid bool) (numbers mail.UIDSet) {
+func (m *selectedMailbox) numbersOf(indexes []int, uid bool) (numbers mail.UIDSet) {
 	if uid {
-		return b.uidsOf(indexes)
+		return m.uidsOf(indexes)
 	}
 	for _, i := range indexes {
 		numbers = numbers.Add(mail.UID(i + 1))
@@ -106,12 +106,12 @@ type flagChange struct {
 
 // diffView compares the client's state with v. If freezeSeqNums is true, expunged messages remain in the list
 // and are marked as withheld.
-func (b *selectedMailbox) diffView(v *mail.View, freezeSeqNums bool) (d viewDiff) {
+func (m *selectedMailbox) diffView(v *mail.View, freezeSeqNums bool) (d viewDiff) {
 	var hidden mail.UIDSet
 	var kept []mail.Message
-	for c := range b.messages.Diff(v.Messages) {
+	for c := range m.messages.Diff(v.Messages) {
 		switch {
-		case c.Old == nil && c.New.UID < b.uidNext:
+		case c.Old == nil && c.New.UID < m.uidNext:
 			hidden = hidden.Add(c.New.UID)
 		case c.Old == nil:
 			d.added = true

@@ -121,13 +121,13 @@ func (p *parser) readPartialRange() (g partialRange) {
 }
 
 // applyTo returns the results that fall within the range.
-func (g partialRange) applyTo(results []int) []int {
-	if g.first == 0 {
+func (r partialRange) applyTo(results []int) []int {
+	if r.first == 0 {
 		return results
 	}
 	n := int64(len(results))
-	from, to := min(g.first-1, n), min(g.last, n)
-	if g.backwards {
+	from, to := min(r.first-1, n), min(r.last, n)
+	if r.backwards {
 		from, to = n-to, n-from
 	}
 	return results[from:to]

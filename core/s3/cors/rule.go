@@ -83,70 +83,70 @@ type validator struct {
 	count    int
 }
 
-func (f *validator) addProblem(format string, args ...any) {
-	if f.count++; f.count <= problemsMax {
-		f.problems = append(f.problems, f.prefix+fmt.Sprintf(format, args...))
+func (v *validator) addProblem(format string, args ...any) {
+	if v.count++; v.count <= problemsMax {
+		v.problems = append(v.problems, v.prefix+fmt.Sprintf(format, args...))
 	}
 }
 
-func (f *validator) err() error {
-	if f.count == 0 {
+func (v *validator) err() error {
+	if v.count == 0 {
 		return nil
 	}
-	text := strings.Join(f.problems, "; ")
-	if more := f.count - len(f.problems); more > 0 {
+	text := strings.Join(v.problems, "; ")
+	if more := v.count - len(v.problems); more > 0 {
 		text += fmt.Sprintf("; and %d more problems", more)
 	}
 	return fmt.Errorf("%w: %s", ErrInvalid, text)
 }
 
-func (f *validator) checkRule(r Rule) {
+func (v *validator) checkRule(r Rule) {
 	if n := len(r.ID); n > IDMax {
-		f.addProblem("ID of %d bytes; at most %d", n, IDMax)
+		v.addProblem("ID of %d bytes; at most %d", n, IDMax)
 	}
 	hidden := func(c rune) bool { return !unicode.IsPrint(c) }
 	if !utf8.ValidString(r.ID) || strings.ContainsFunc(r.ID, hidden) {
-		f.addProblem("ID %.80q: want visible characters", r.ID)
+		v.addProblem("ID %.80q: want visible characters", r.ID)
 	}
 	if len(r.Origins) == 0 {
-		f.addProblem("no AllowedOrigin")
+		v.addProblem("no AllowedOrigin")
 	}
 	if len(r.Methods) == 0 {
-		f.addProblem("no AllowedMethod")
+		v.addProblem("no AllowedMethod")
 	}
 
 	for _, o := range r.Origins {
-		if f.checkWildcards("AllowedOrigin", o); o == "" || !isVisibleASCII(o) {
-			f.addProblem("AllowedOrigin %.80q: want visible ASCII characters, as in https://example.org", o)
+		if v.checkWildcards("AllowedOrigin", o); o == "" || !isVisibleASCII(o) {
+			v.addProblem("AllowedOrigin %.80q: want visible ASCII characters, as in https://example.org", o)
 		}
 	}
 
 	for _, m := range r.Methods {
 		if !slices.Contains(Methods, m) {
-			f.addProblem("AllowedMethod %.80q: want one of %s", m, strings.Join(Methods, ", "))
+			v.addProblem("AllowedMethod %.80q: want one of %s", m, strings.Join(Methods, ", "))
 		}
 	}
 
 	for _, h := range r.Headers {
-		if f.checkWildcards("AllowedHeader", h); !isToken(h) {
-			f.addProblem("AllowedHeader %.80q: want the name of a header, or a pattern with *", h)
+		if v.checkWildcards("AllowedHeader", h); !isToken(h) {
+			v.addProblem("AllowedHeader %.80q: want the name of a header, or a pattern with *", h)
 		}
 	}
 
 	for _, h := range r.Expose {
 		if strings.Contains(h, "*") || !isToken(h) {
-			f.addProblem("ExposeHeader %.80q: want the name of a header, without wildcard", h)
+			v.addProblem("ExposeHeader %.80q: want the name of a header, without wildcard", h)
 		}
 	}
 
 	if r.MaxAge != nil && *r.MaxAge < 0 {
-		f.addProblem("MaxAgeSeconds %d: must not be negative", *r.MaxAge)
+		v.addProblem("MaxAgeSeconds %d: must not be negative", *r.MaxAge)
 	}
 }
 
-func (f *validator) checkWildcards(element, pattern string) {
+func (v *validator) checkWildcards(element, pattern string) {
 	if n := strings.Count(pattern, "*"); n > 1 {
-		f.addProblem("%s %.80q: %d wildcards; at most one", element, pattern, n)
+		v.addProblem("%s %.80q: %d wildcards; at most one", element, pattern, n)
 	}
 }
 

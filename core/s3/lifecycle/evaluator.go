@@ -80,28 +80,28 @@ func (r Rules) NewEvaluator(day DayLength, now time.Time, key string) *Evaluator
 
 // Add adds the next older version, and reports whether it is an expired noncurrent version that must
 // be deleted permanently.
-func (o *Evaluator) Add(v Version) (expired bool) {
-	o.last, o.lastReplaced = v, o.last.Modified
-	if o.count == 0 {
-		o.current = v
+func (e *Evaluator) Add(v Version) (expired bool) {
+	e.last, e.lastReplaced = v, e.last.Modified
+	if e.count == 0 {
+		e.current = v
 	} else {
-		expired = o.rules.isNoncurrentExpired(o.day, o.now, o.key, &v, o.count-1, o.lastReplaced)
+		expired = e.rules.isNoncurrentExpired(e.day, e.now, e.key, &v, e.count-1, e.lastReplaced)
 	}
-	o.count++
+	e.count++
 	return expired
 }
 
 // CurrentAction returns the action that is due for the current version.
-func (o *Evaluator) CurrentAction() Action {
-	if o.count == 0 {
+func (e *Evaluator) CurrentAction() Action {
+	if e.count == 0 {
 		return Keep
 	}
-	at, _, expires := o.rules.ExpirationTime(o.day, o.key, o.current)
-	expired := expires && !o.now.Before(at)
+	at, _, expires := e.rules.ExpirationTime(e.day, e.key, e.current)
+	expired := expires && !e.now.Before(at)
 	switch {
-	case !o.current.Marker && expired:
+	case !e.current.Marker && expired:
 		return Expire
-	case o.current.Marker && o.count == 1 && (expired || o.rules.removesExpiredMarker(o.key, &o.current)):
+	case e.current.Marker && e.count == 1 && (expired || e.rules.removesExpiredMarker(e.key, &e.current)):
 		return RemoveMarker
 	}
 	return Keep

@@ -57,19 +57,19 @@ func (r *Rule) hasTransitions() bool { return len(r.Transitions)+len(r.Noncurren
 
 // TargetClass returns the coldest storage class to which a transition is due for the version that was added last,
 // or "" if there is none. It does not consider the version's present class.
-func (o *Evaluator) TargetClass() (class string) {
-	for i := range o.rules {
-		rule := &o.rules[i]
-		transitions, since := rule.Transitions, o.last.Modified
-		if o.count > 1 {
-			transitions, since = rule.NoncurrentTransitions, o.lastReplaced
+func (e *Evaluator) TargetClass() (class string) {
+	for i := range e.rules {
+		rule := &e.rules[i]
+		transitions, since := rule.Transitions, e.last.Modified
+		if e.count > 1 {
+			transitions, since = rule.NoncurrentTransitions, e.lastReplaced
 		}
-		if rule.Disabled || len(transitions) == 0 || o.last.Marker || !rule.matches(o.key, &o.last) {
+		if rule.Disabled || len(transitions) == 0 || e.last.Marker || !rule.matches(e.key, &e.last) {
 			continue
 		}
 		for _, t := range transitions {
-			newer := max(0, o.count-2) // noncurrent versions
-			if newer >= t.Kept && t.isDue(o.day, o.now, since) && !rule.isTooSmall(o.last.Size, t.Class) {
+			newer := max(0, e.count-2) // noncurrent versions
+			if newer >= t.Kept && t.isDue(e.day, e.now, since) && !rule.isTooSmall(e.last.Size, t.Class) {
 				class = ColderClass(class, t.Class)
 			}
 		}

@@ -11,11 +11,11 @@ func matchesAny(pattern string, names []string) bool {
 }
 
 // matchingActions returns the actions that match a lower-case pattern, among those that the policy can govern.
-func (r *parser) matchingActions(pattern string) (list []*actionInfo) {
+func (ps *parser) matchingActions(pattern string) (list []*actionInfo) {
 	for i, name := range lowerActionNames {
 		a := &actionTable[i]
 		ofBucket := (a.kind == onBucket || a.kind == onObject) && !a.name.IsK2V()
-		if (r.identity || ofBucket) && matchPattern(pattern, name) {
+		if (ps.identity || ofBucket) && matchPattern(pattern, name) {
 			list = append(list, a)
 		}
 	}
@@ -24,14 +24,14 @@ func (r *parser) matchingActions(pattern string) (list []*actionInfo) {
 
 // checkAction validates one value of the Action or NotAction element of a statement. A value that matches no request
 // is harmless where it would allow something. Elsewhere it must not leave its author with a false sense of safety.
-func (r *parser) checkAction(element, name string, deny bool) {
+func (ps *parser) checkAction(element, name string, deny bool) {
 	pattern, negated := strings.ToLower(name), element == "NotAction"
 	service, _, _ := strings.Cut(pattern, ":")
-	if len(r.matchingActions(pattern)) > 0 {
+	if len(ps.matchingActions(pattern)) > 0 {
 		return
 	}
-	if !r.identity && service != "s3" {
-		r.addProblem("%s: %.80q is no action of S3 on a bucket or an object", element, name)
+	if !ps.identity && service != "s3" {
+		ps.addProblem("%s: %.80q is no action of S3 on a bucket or an object", element, name)
 		return
 	}
 	if matchesAny(pattern, absentActions) {
@@ -41,19 +41,19 @@ func (r *parser) checkAction(element, name string, deny bool) {
 	for _, a := range unenforcedActions {
 		if matchPattern(pattern, a.name) {
 			if restricts := deny != negated; restricts {
-				r.addProblem("%s: %.80q cannot restrict anything: %s", element, name, a.advice)
+				ps.addProblem("%s: %.80q cannot restrict anything: %s", element, name, a.advice)
 			}
 			return
 		}
 	}
 
 	switch {
-	case !r.identity:
-		r.addProblem("%s: %.80q is no action of S3 on a bucket or an object", element, name)
+	case !ps.identity:
+		ps.addProblem("%s: %.80q is no action of S3 on a bucket or an object", element, name)
 	case !isForeignAction(pattern):
-		r.addProblem("%s: %.80q is no action of S3 or K2V", element, name)
+		ps.addProblem("%s: %.80q is no action of S3 or K2V", element, name)
 	case (deny || negated) && (service == "sts" || hasMisspeltService(pattern)):
-		r.addProblem("%s: %.80q is no action of S3, K2V or STS", element, name)
+		ps.addProblem("%s: %.80q is no action of S3, K2V or STS", element, name)
 	}
 }
 
@@ -68,16 +68,16 @@ func hasMisspeltService(pattern string) bool {
 
 // checkDenyHasResources checks that each action in a Deny statement of an identity policy has a resource of its
 // kind. For example, K2V applies to the bucket, so denying it on bucket/* would have no effect.
-func (r *parser) checkDenyHasResources(s *statement) {
+func (ps *parser) checkDenyHasResources(s *statement) {
 	if !s.deny || s.actions.negated || s.resources.negated || len(s.resources.patterns) == 0 {
 		return
 	}
 	hasResource := func(a *actionInfo) bool { return slices.ContainsFunc(s.resources.patterns, a.acceptsResource) }
 	for _, pattern := range s.actions.patterns {
-		if actions := r.matchingActions(pattern); len(actions) > 0 && !slices.ContainsFunc(actions, hasResource) {
+		if actions := ps.matchingActions(pattern); len(actions) > 0 && !slices.ContainsFunc(actions, hasResource) {
 			example := [...]string{onService: "*", onBucket: arnPrefix + "BUCKET", onObject: arnPrefix + "BUCKET/*",
 				onIdentity: "*"}[actions[0].kind]
-			r.addProblem("the Deny of %s would have no effect on any Resource: add one such as %s", actions[0].name,
+			ps.addProblem("the Deny of %s would have no effect on any Resource: add one such as %s", actions[0].name,
 				example)
 		}
 	}

@@ -128,12 +128,12 @@ type rawDocument struct {
 type rawStatements []json.RawMessage
 
 // UnmarshalJSON accepts either a list of statements or a single statement object.
-func (l *rawStatements) UnmarshalJSON(b []byte) error {
+func (s *rawStatements) UnmarshalJSON(b []byte) error {
 	if b[0] == '{' {
-		*l = rawStatements{slices.Clone(b)}
+		*s = rawStatements{slices.Clone(b)}
 		return nil
 	}
-	return json.Unmarshal(b, (*[]json.RawMessage)(l))
+	return json.Unmarshal(b, (*[]json.RawMessage)(s))
 }
 
 // editStatements returns a new policy without the statements selected by drop and with the statements in add.

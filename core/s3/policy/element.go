@@ -17,37 +17,37 @@ func asList(v any) []any {
 }
 
 // parseString parses an element whose value must be a string without control characters.
-func (r *parser) parseString(m jsonMember) string {
+func (ps *parser) parseString(m jsonMember) string {
 	s, ok := m.value.(string)
 	if !ok || strings.ContainsFunc(s, unicode.IsControl) {
-		r.addProblem("%s: want a string without control characters", m.name)
+		ps.addProblem("%s: want a string without control characters", m.name)
 	}
 	return s
 }
 
 // parseStrings parses an element whose value is a string or a non-empty list of strings.
-func (r *parser) parseStrings(m jsonMember) (list []string) {
+func (ps *parser) parseStrings(m jsonMember) (list []string) {
 	for _, v := range asList(m.value) {
-		list = append(list, r.parseString(jsonMember{m.name, v}))
+		list = append(list, ps.parseString(jsonMember{m.name, v}))
 	}
 	if len(list) == 0 {
-		r.addProblem("%s: the list is empty", m.name)
+		ps.addProblem("%s: the list is empty", m.name)
 	}
 	return list
 }
 
 // parseConditions parses a statement's Condition block, which maps operators to condition keys and their
 // values.
-func (r *parser) parseConditions(v any) (list []condition) {
+func (ps *parser) parseConditions(v any) (list []condition) {
 	block, ok := v.(jsonObject)
 	if !ok {
-		r.addProblem("Condition: want an object of operators")
+		ps.addProblem("Condition: want an object of operators")
 	}
 
 	for _, by := range block {
 		keys, ok := by.value.(jsonObject)
 		if !ok {
-			r.addProblem("Condition %.40q: want an object of condition keys", by.name)
+			ps.addProblem("Condition %.40q: want an object of condition keys", by.name)
 		}
 
 		name, ifExists := strings.CutSuffix(by.name, "IfExists")
@@ -55,7 +55,7 @@ func (r *parser) parseConditions(v any) (list []condition) {
 		name, any := strings.CutPrefix(name, forAnyValuePrefix)
 		at := slices.IndexFunc(operators, func(o operator) bool { return o.name == name })
 		if at < 0 && by.name != "Null" {
-			r.addProblem("Condition: the operator %.40q is not known", by.name)
+			ps.addProblem("Condition: the operator %.40q is not known", by.name)
 			continue
 		}
 
@@ -64,11 +64,11 @@ func (r *parser) parseConditions(v any) (list []condition) {
 			if at >= 0 {
 				c.op = &operators[at]
 			}
-			if !r.parseCondition(&c, m) {
+			if !ps.parseCondition(&c, m) {
 				continue
 			}
 			if several := c.key.values != nil; at >= 0 && several != (all || any) {
-				r.addProblem("Condition %s: %s or %s is required for multivalued keys, and not allowed for "+
+				ps.addProblem("Condition %s: %s or %s is required for multivalued keys, and not allowed for "+
 					"other keys", c.key.name, forAllValuesPrefix, forAnyValuePrefix)
 			}
 			list = append(list, c)
@@ -79,9 +79,9 @@ func (r *parser) parseConditions(v any) (list []condition) {
 
 // parseCondition parses one condition key and its values into c. It returns false if the key is unsupported
 // or does not suit the operator.
-func (r *parser) parseCondition(c *condition, m jsonMember) bool {
+func (ps *parser) parseCondition(c *condition, m jsonMember) bool {
 	if c.key = findConditionKey(m.name); c.key == nil {
-		r.addProblem("Condition: the key %.80q is not supported", m.name)
+		ps.addProblem("Condition: the key %.80q is not supported", m.name)
 		return false
 	}
 
@@ -89,7 +89,7 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 	if c.op != nil {
 		typ = c.op.typ
 		if typ != c.key.typ {
-			r.addProblem("Condition %s: %s cannot be applied to %s", c.key.name, c.op.name, typeNames[c.key.typ])
+			ps.addProblem("Condition %s: %s cannot be applied to %s", c.key.name, c.op.name, typeNames[c.key.typ])
 			return false
 		}
 	}
@@ -98,59 +98,59 @@ func (r *parser) parseCondition(c *condition, m jsonMember) bool {
 		switch v.(type) {
 		case string, bool, json.Number:
 		default:
-			r.addProblem("Condition %s: want a string, a number, true or false", c.key.name)
+			ps.addProblem("Condition %s: want a string, a number, true or false", c.key.name)
 			continue
 		}
 		value, err := typ.parseValue(fmt.Sprint(v))
 		if err != nil {
-			r.addProblem("Condition %s: %.80q: %v", c.key.name, v, err)
+			ps.addProblem("Condition %s: %.80q: %v", c.key.name, v, err)
 		}
-		r.checkVariables("Condition "+c.key.name, value)
+		ps.checkVariables("Condition "+c.key.name, value)
 		c.values = append(c.values, value)
 	}
 
 	if len(c.values) == 0 || c.op == nil && len(c.values) != 1 {
-		r.addProblem("Condition %s: %d values", c.key.name, len(c.values))
+		ps.addProblem("Condition %s: %d values", c.key.name, len(c.values))
 	}
 	return true
 }
 
 // checkActionsHaveResources checks that every action has a resource to which it can apply. For example, a listing
 // applies to the bucket, so allowing it on bucket/* would have no effect.
-func (r *parser) checkActionsHaveResources(s *statement) {
+func (ps *parser) checkActionsHaveResources(s *statement) {
 	if s.actions.negated || s.resources.negated || len(s.resources.patterns) == 0 {
 		return
 	}
 	about := map[resourceKind]bool{
-		onBucket: s.resources.contains(new(Request), arnPrefix+r.bucket),
+		onBucket: s.resources.contains(new(Request), arnPrefix+ps.bucket),
 		onObject: slices.ContainsFunc(s.resources.patterns,
 			func(p string) bool { return strings.ContainsAny(p, "/*") }),
 	}
 
 	for _, pattern := range s.actions.patterns {
-		fits := r.matchingActions(pattern)
+		fits := ps.matchingActions(pattern)
 		if len(fits) == 0 || slices.ContainsFunc(fits, func(a *actionInfo) bool { return about[a.kind] }) {
 			continue
 		}
-		what, resource := "objects", arnPrefix+r.bucket+"/*"
+		what, resource := "objects", arnPrefix+ps.bucket+"/*"
 		if fits[0].kind == onBucket {
-			what, resource = "the bucket", arnPrefix+r.bucket
+			what, resource = "the bucket", arnPrefix+ps.bucket
 		}
-		r.addProblem("the Action %s applies to %s, which no Resource covers: add %s", fits[0].name, what, resource)
+		ps.addProblem("the Action %s applies to %s, which no Resource covers: add %s", fits[0].name, what, resource)
 	}
 }
 
 // checkListingOnlyKeys rejects a statement that combines a condition key found only in list requests, such as
 // s3:prefix, with an action that is not a listing.
-func (r *parser) checkListingOnlyKeys(s *statement) {
+func (ps *parser) checkListingOnlyKeys(s *statement) {
 	at := slices.IndexFunc(s.conditions, func(c condition) bool { return c.key.listingOnly })
 	if at < 0 || s.actions.negated {
 		return
 	}
 	for _, action := range s.actions.patterns {
 		if !strings.Contains(action, "*") && !strings.HasPrefix(action, "s3:listbucket") &&
-			len(r.matchingActions(action)) > 0 {
-			r.addProblem("Condition %s: applies only to listings: move %s to a separate statement",
+			len(ps.matchingActions(action)) > 0 {
+			ps.addProblem("Condition %s: applies only to listings: move %s to a separate statement",
 				s.conditions[at].key.name, action)
 		}
 	}

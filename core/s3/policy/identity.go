@@ -34,14 +34,14 @@ func isForeignAction(pattern string) bool {
 
 // classifyStatement reports whether the actions of a statement may apply to buckets or their content, and whether
 // they may apply to the issuing of credentials.
-func (r *parser) classifyStatement(o jsonObject) (onData, onCredentials bool) {
+func (ps *parser) classifyStatement(o jsonObject) (onData, onCredentials bool) {
 	at := slices.IndexFunc(o, func(m jsonMember) bool { return m.name == "Action" })
-	if at < 0 || !r.identity {
-		return true, r.identity
+	if at < 0 || !ps.identity {
+		return true, ps.identity
 	}
 	for _, v := range asList(o[at].value) {
 		name, _ := v.(string)
-		for _, a := range r.matchingActions(strings.ToLower(name)) {
+		for _, a := range ps.matchingActions(strings.ToLower(name)) {
 			onData, onCredentials = onData || a.kind != onIdentity, onCredentials || a.kind == onIdentity
 		}
 	}

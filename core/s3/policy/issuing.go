@@ -19,8 +19,8 @@ const ownService = "granary:"
 
 // parseForeignScope parses the resources and conditions of a statement that may use those of other services, and
 // is valid regardless. If they cannot be evaluated, an Allow applies to no request and a Deny to all.
-func (r *parser) parseForeignScope(o jsonObject, s *statement) {
-	lenient := parser{identity: true, allowsVariables: r.allowsVariables}
+func (ps *parser) parseForeignScope(o jsonObject, s *statement) {
+	lenient := parser{identity: true, allowsVariables: ps.allowsVariables}
 	for _, m := range o {
 		switch m.name {
 		case "Resource", "NotResource":

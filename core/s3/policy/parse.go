@@ -77,85 +77,85 @@ type parser struct {
 }
 
 // addProblem records a validation problem in the current statement.
-func (r *parser) addProblem(format string, args ...any) {
-	if len(r.problems) < problemsMax {
-		r.problems = append(r.problems, r.prefix+fmt.Sprintf(format, args...))
+func (ps *parser) addProblem(format string, args ...any) {
+	if len(ps.problems) < problemsMax {
+		ps.problems = append(ps.problems, ps.prefix+fmt.Sprintf(format, args...))
 	}
 }
 
 // parsePolicy parses the top-level object of a policy.
-func (r *parser) parsePolicy(root jsonObject) (statements []statement) {
-	r.allowsVariables = slices.ContainsFunc(root, func(m jsonMember) bool {
+func (ps *parser) parsePolicy(root jsonObject) (statements []statement) {
+	ps.allowsVariables = slices.ContainsFunc(root, func(m jsonMember) bool {
 		return m.name == "Version" && m.value == "2012-10-17"
 	})
 	for _, m := range root {
 		switch m.name {
 		case "Version":
 			if m.value != "2012-10-17" && m.value != "2008-10-17" {
-				r.addProblem("Version %.40q: want 2012-10-17", fmt.Sprint(m.value))
+				ps.addProblem("Version %.40q: want 2012-10-17", fmt.Sprint(m.value))
 			}
 		case "Id":
-			r.parseString(m)
+			ps.parseString(m)
 		case "Statement":
 			for i, v := range asList(m.value) {
-				r.prefix = fmt.Sprintf("statement %d: ", i+1)
+				ps.prefix = fmt.Sprintf("statement %d: ", i+1)
 				if o, ok := v.(jsonObject); ok {
-					statements = append(statements, r.parseStatement(o))
+					statements = append(statements, ps.parseStatement(o))
 				} else {
-					r.addProblem("want an object")
+					ps.addProblem("want an object")
 				}
 			}
-			r.prefix = ""
+			ps.prefix = ""
 		default:
-			r.addProblem("the element %.40q is not known; a policy has Version, Id and Statement", m.name)
+			ps.addProblem("the element %.40q is not known; a policy has Version, Id and Statement", m.name)
 		}
 	}
 
 	if len(statements) == 0 {
-		r.addProblem("there is no Statement")
+		ps.addProblem("there is no Statement")
 	}
 	return statements
 }
 
 // parseStatement parses and validates one statement.
-func (r *parser) parseStatement(o jsonObject) (s statement) {
+func (ps *parser) parseStatement(o jsonObject) (s statement) {
 	seen := map[string]bool{}
 	s.deny = slices.ContainsFunc(o, func(m jsonMember) bool { return m.name == "Effect" && m.value == "Deny" })
 
 	// Statements that are neither about data nor deny credentials may use the resources and condition keys of
 	// other services.
-	onData, onCredentials := r.classifyStatement(o)
+	onData, onCredentials := ps.classifyStatement(o)
 	foreign := !onData && !(onCredentials && s.deny)
 
 	for _, m := range o {
 		stem := strings.TrimPrefix(m.name, "Not")
 		not := stem != m.name
 		if seen[stem] {
-			r.addProblem("there are %s and Not%s: want one of them", stem, stem)
+			ps.addProblem("there are %s and Not%s: want one of them", stem, stem)
 		}
 		seen[stem] = true
 
 		switch {
 		case m.name == "Sid":
-			s.sid = r.parseString(m)
+			s.sid = ps.parseString(m)
 		case m.name == "Effect":
-			if r.parseString(m) != "Allow" && !s.deny {
-				r.addProblem("Effect: want Allow or Deny")
+			if ps.parseString(m) != "Allow" && !s.deny {
+				ps.addProblem("Effect: want Allow or Deny")
 			}
-		case stem == "Principal" && r.identity:
-			r.addProblem("an identity policy has no %s: it applies to its own user, group, role or key", m.name)
+		case stem == "Principal" && ps.identity:
+			ps.addProblem("an identity policy has no %s: it applies to its own user, group, role or key", m.name)
 		case foreign && (stem == "Resource" || m.name == "Condition"):
 		case stem == "Principal":
-			s.principals = r.parsePrincipals(m)
+			s.principals = ps.parsePrincipals(m)
 			s.principals.negated = not
 		case stem == "Action":
-			s.actions = patternSet{negated: not, patterns: r.parseActions(m, s.deny)}
+			s.actions = patternSet{negated: not, patterns: ps.parseActions(m, s.deny)}
 		case stem == "Resource":
-			s.resources = patternSet{negated: not, patterns: r.parseResources(m)}
+			s.resources = patternSet{negated: not, patterns: ps.parseResources(m)}
 		case m.name == "Condition":
-			s.conditions = r.parseConditions(m.value)
+			s.conditions = ps.parseConditions(m.value)
 		default:
-			r.addProblem("the element %.40q is not known", m.name)
+			ps.addProblem("the element %.40q is not known", m.name)
 		}
 	}
 
@@ -163,52 +163,52 @@ func (r *parser) parseStatement(o jsonObject) (s statement) {
 		seen["Resource"], s.resources.patterns = true, []string{"*"}
 	}
 
-	seen["Principal"] = seen["Principal"] || r.identity
+	seen["Principal"] = seen["Principal"] || ps.identity
 	for _, stem := range [...]string{"Effect", "Principal", "Action", "Resource"} {
 		if !seen[stem] {
-			r.addProblem("there is no %s", stem)
+			ps.addProblem("there is no %s", stem)
 		}
 	}
 
-	if r.identity {
+	if ps.identity {
 		s.principals.everyone = true
-		r.checkDenyHasResources(&s)
+		ps.checkDenyHasResources(&s)
 		if foreign {
-			r.parseForeignScope(o, &s)
+			ps.parseForeignScope(o, &s)
 		}
 		return s
 	}
 
 	if s.principals.negated && !s.deny {
-		r.addProblem("NotPrincipal is allowed only with Deny, because with Allow it would grant access to " +
+		ps.addProblem("NotPrincipal is allowed only with Deny, because with Allow it would grant access to " +
 			"everyone else")
 	}
-	r.checkActionsHaveResources(&s)
-	r.checkListingOnlyKeys(&s)
+	ps.checkActionsHaveResources(&s)
+	ps.checkListingOnlyKeys(&s)
 	return s
 }
 
 // parsePrincipals parses a Principal or NotPrincipal element.
-func (r *parser) parsePrincipals(m jsonMember) (p principalSet) {
+func (ps *parser) parsePrincipals(m jsonMember) (p principalSet) {
 	if m.value == "*" {
 		return principalSet{everyone: true}
 	}
 	o, _ := m.value.(jsonObject)
 	if len(o) == 0 {
-		r.addProblem(`%s: want "*", or {"AWS": [...]} with the ids of access keys`, m.name)
+		ps.addProblem(`%s: want "*", or {"AWS": [...]} with the ids of access keys`, m.name)
 	}
 
 	for _, by := range o {
 		if by.name != "AWS" && by.name != "CanonicalUser" {
-			r.addProblem("%s: %.40q is not supported: list access keys under AWS", m.name, by.name)
+			ps.addProblem("%s: %.40q is not supported: list access keys under AWS", m.name, by.name)
 			continue
 		}
-		for _, name := range r.parseStrings(by) {
+		for _, name := range ps.parseStrings(by) {
 			switch id := principalKeyID(name); {
 			case name == "*":
 				p.everyone = true
 			case !isPrincipalID(id):
-				r.addProblem("%s: %.80q is not an access key: give its id, user/NAME, group/NAME, role/NAME, or * "+
+				ps.addProblem("%s: %.80q is not an access key: give its id, user/NAME, group/NAME, role/NAME, or * "+
 					"for everybody", m.name, name)
 			default:
 				p.keys = append(p.keys, id)
@@ -241,24 +241,25 @@ func isPrincipalID(id string) bool {
 }
 
 // parseActions parses an Action or NotAction element into lower-case wildcard patterns.
-func (r *parser) parseActions(m jsonMember, deny bool) (patterns []string) {
-	for _, name := range r.parseStrings(m) {
-		r.checkAction(m.name, name, deny)
+func (ps *parser) parseActions(m jsonMember, deny bool) (patterns []string) {
+	for _, name := range ps.parseStrings(m) {
+		ps.checkAction(m.name, name, deny)
 		patterns = append(patterns, strings.ToLower(name))
 	}
 	return patterns
 }
 
 // parseResources parses a Resource or NotResource element. Each resource must be the bucket or objects in it.
-func (r *parser) parseResources(m jsonMember) (patterns []string) {
-	for _, name := range r.parseStrings(m) {
+func (ps *parser) parseResources(m jsonMember) (patterns []string) {
+	for _, name := range ps.parseStrings(m) {
 		of, _, _ := strings.Cut(name, "/")
-		r.checkVariables(m.name, name)
-		if r.identity && !isIdentityResource(name) {
-			r.addProblem("%s: %.80q: want *, %sBUCKET or %[3]sBUCKET/KEY", m.name, name, arnPrefix)
-		} else if !r.identity && !matchPattern(of, arnPrefix+r.bucket) {
-			r.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects", m.name, name,
-				arnPrefix, r.bucket)
+		ps.checkVariables(m.name, name)
+		if ps.identity && !isIdentityResource(name) {
+			ps.addProblem("%s: %.80q: want *, %sBUCKET or %[3]sBUCKET/KEY", m.name, name, arnPrefix)
+		} else if !ps.identity && !matchPattern(of, arnPrefix+ps.bucket) {
+			ps.addProblem("%s: %.80q is not in this bucket: want %s%[4]s, or %[3]s%[4]s/* for its objects",
+				m.name, name,
+				arnPrefix, ps.bucket)
 		}
 		patterns = append(patterns, withoutAccount(name))
 	}

@@ -70,11 +70,11 @@ type patternSet struct {
 }
 
 // contains reports whether s is in the set. r supplies the variables in the patterns, and counts the steps.
-func (t *patternSet) contains(r *Request, s string) bool {
-	for _, p := range t.patterns {
+func (ps *patternSet) contains(r *Request, s string) bool {
+	for _, p := range ps.patterns {
 		if p, ok := expandVariables(p, r, true); ok && r.matcher.match(p, s) {
-			return !t.negated
+			return !ps.negated
 		}
 	}
-	return t.negated
+	return ps.negated
 }

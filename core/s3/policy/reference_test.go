@@ -30,22 +30,22 @@ func anyLike(patterns []string, s string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return fits(p, s) })
 }
 
-func (s *plain) covers(r *Request) bool {
+func (p *plain) covers(r *Request) bool {
 	resource := "arn:aws:s3:::bucket"
 	if r.Object != "" {
 		resource += "/" + r.Object
 	}
-	keys := s.Principal["AWS"]
+	keys := p.Principal["AWS"]
 	if !slices.Contains(keys, "*") && (r.Key == "" || !slices.Contains(keys, r.Key)) ||
-		!anyLike(s.Action, string(r.Action)) || !anyLike(s.Resource, resource) {
+		!anyLike(p.Action, string(r.Action)) || !anyLike(p.Resource, resource) {
 		return false
 	}
 	prefix, sent := r.Param("prefix")
 	sent = sent && r.Action == "s3:ListBucket"
-	if want, ok := s.Condition["StringLike"]["s3:prefix"]; ok && !(sent && anyLike(want, prefix)) {
+	if want, ok := p.Condition["StringLike"]["s3:prefix"]; ok && !(sent && anyLike(want, prefix)) {
 		return false
 	}
-	want, ok := s.Condition["StringNotLike"]["s3:prefix"]
+	want, ok := p.Condition["StringNotLike"]["s3:prefix"]
 	return !ok || !sent || !anyLike(want, prefix)
 }
 

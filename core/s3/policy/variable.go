@@ -62,17 +62,17 @@ func cutVariable(s string) (before string, v *variable, after string) {
 }
 
 // checkVariables reports a problem unless every variable in a resource or condition value is supported.
-func (r *parser) checkVariables(element, value string) {
+func (ps *parser) checkVariables(element, value string) {
 	rest := value
 	for _, v, after := cutVariable(rest); v != nil; _, v, after = cutVariable(rest) {
 		rest = after
 	}
 	switch {
 	case strings.Contains(rest, "${"):
-		r.addProblem("%s: %.80q: the only supported variables are ${aws:userid}, ${aws:username}, ${*}, ${?} "+
+		ps.addProblem("%s: %.80q: the only supported variables are ${aws:userid}, ${aws:username}, ${*}, ${?} "+
 			"and ${$}", element, value)
-	case rest != value && !r.allowsVariables:
-		r.addProblem(`%s: %.80q: variables require "Version": "2012-10-17"`, element, value)
+	case rest != value && !ps.allowsVariables:
+		ps.addProblem(`%s: %.80q: variables require "Version": "2012-10-17"`, element, value)
 	}
 }
 

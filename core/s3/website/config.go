@@ -75,21 +75,21 @@ var ErrInvalid = errors.New("invalid website configuration")
 
 // ObjectKey returns the key of the object to serve for a requested key: the index document for a folder, and
 // otherwise the key itself.
-func (s *Config) ObjectKey(key string) string {
+func (c *Config) ObjectKey(key string) string {
 	if key == "" || strings.HasSuffix(key, "/") {
-		return key + s.Index
+		return key + c.Index
 	}
 	return key
 }
 
 // FindRedirect returns the redirect for a request, if any. Call it with status 0 before reading the object, and
 // again with the HTTP status if the read fails.
-func (s *Config) FindRedirect(r Request, status int) (to Redirect, ok bool) {
-	if s.All != nil {
-		return Redirect{301, s.All.redirectURL(r, URLPath(r.Key))}, true
+func (c *Config) FindRedirect(r Request, status int) (to Redirect, ok bool) {
+	if c.All != nil {
+		return Redirect{301, c.All.redirectURL(r, URLPath(r.Key))}, true
 	}
-	for i := range s.Rules {
-		if rule := &s.Rules[i]; rule.Error == status && strings.HasPrefix(r.Key, rule.Prefix) {
+	for i := range c.Rules {
+		if rule := &c.Rules[i]; rule.Error == status && strings.HasPrefix(r.Key, rule.Prefix) {
 			to = Redirect{rule.Status, rule.Target.redirectURL(r, rule.rewritePath(r.Key))}
 			to.Status = cmp.Or(to.Status, 301)
 			return to, true
@@ -165,23 +165,23 @@ func rootedPath(escaped string) string {
 // Check validates the configuration and reports up to ten problems together.
 //
 // Errors: ErrInvalid.
-func (s *Config) Check() error {
+func (c *Config) Check() error {
 	var f validator
-	if s.All != nil {
-		f.addProblemIf(s.Index != "" || s.Error != "" || len(s.Rules) > 0,
+	if c.All != nil {
+		f.addProblemIf(c.Index != "" || c.Error != "" || len(c.Rules) > 0,
 			"RedirectAllRequestsTo cannot be combined with any other element")
-		f.addProblemIf(s.All.Host == "", "RedirectAllRequestsTo needs a HostName")
-		f.checkTarget("RedirectAllRequestsTo", s.All)
+		f.addProblemIf(c.All.Host == "", "RedirectAllRequestsTo needs a HostName")
+		f.checkTarget("RedirectAllRequestsTo", c.All)
 	} else {
-		f.addProblemIf(s.Index == "" || strings.Contains(s.Index, "/"),
+		f.addProblemIf(c.Index == "" || strings.Contains(c.Index, "/"),
 			"IndexDocument needs a Suffix without slash, as index.html")
 	}
 
-	f.checkText("Suffix", s.Index)
-	f.checkText("Key of the ErrorDocument", s.Error)
-	f.addProblemIf(len(s.Rules) > rulesMax, "%d routing rules; at most %d", len(s.Rules), rulesMax)
-	for i := range s.Rules {
-		f.checkRule(fmt.Sprintf("routing rule %d: ", i+1), &s.Rules[i])
+	f.checkText("Suffix", c.Index)
+	f.checkText("Key of the ErrorDocument", c.Error)
+	f.addProblemIf(len(c.Rules) > rulesMax, "%d routing rules; at most %d", len(c.Rules), rulesMax)
+	for i := range c.Rules {
+		f.checkRule(fmt.Sprintf("routing rule %d: ", i+1), &c.Rules[i])
 	}
 
 	if len(f) == 0 {
@@ -193,21 +193,21 @@ func (s *Config) Check() error {
 // validator collects the problems found in a website configuration.
 type validator []string
 
-func (f *validator) addProblemIf(invalid bool, format string, args ...any) {
+func (v *validator) addProblemIf(invalid bool, format string, args ...any) {
 	if invalid {
-		*f = append(*f, fmt.Sprintf(format, args...))
+		*v = append(*v, fmt.Sprintf(format, args...))
 	}
 }
 
-func (f *validator) checkText(element, text string) {
-	f.addProblemIf(len(text) > textMax || !utf8.ValidString(text), "%s: want at most %d bytes of UTF-8",
+func (v *validator) checkText(element, text string) {
+	v.addProblemIf(len(text) > textMax || !utf8.ValidString(text), "%s: want at most %d bytes of UTF-8",
 		element, textMax)
 }
 
-func (f *validator) checkTarget(element string, t *RedirectTarget) {
-	f.addProblemIf(t.Protocol != "" && t.Protocol != "http" && t.Protocol != "https",
+func (v *validator) checkTarget(element string, t *RedirectTarget) {
+	v.addProblemIf(t.Protocol != "" && t.Protocol != "http" && t.Protocol != "https",
 		"%s: Protocol %.40q: want http or https", element, t.Protocol)
-	f.addProblemIf(len(t.Host) > 255 || strings.ContainsFunc(t.Host, isInvalidHostRune),
+	v.addProblemIf(len(t.Host) > 255 || strings.ContainsFunc(t.Host, isInvalidHostRune),
 		"%s: HostName %.80q: want a host name, with or without port", element, t.Host)
 }
 
@@ -216,19 +216,19 @@ func isInvalidHostRune(r rune) bool {
 	return r <= ' ' || r > '~' || strings.ContainsRune(`/\?#@"<>%`, r)
 }
 
-func (f *validator) checkRule(prefix string, r *Rule) {
-	f.checkTarget(prefix+"Redirect", &r.Target)
-	f.checkText(prefix+"KeyPrefixEquals", r.Prefix)
-	f.addProblemIf(r.Error != 0 && (r.Error < 400 || r.Error > 599),
+func (v *validator) checkRule(prefix string, r *Rule) {
+	v.checkTarget(prefix+"Redirect", &r.Target)
+	v.checkText(prefix+"KeyPrefixEquals", r.Prefix)
+	v.addProblemIf(r.Error != 0 && (r.Error < 400 || r.Error > 599),
 		"%sHttpErrorCodeReturnedEquals %d: want 400 to 599", prefix, r.Error)
-	f.addProblemIf(r.Status != 0 && !slices.Contains(redirectStatuses, r.Status),
+	v.addProblemIf(r.Status != 0 && !slices.Contains(redirectStatuses, r.Status),
 		"%sHttpRedirectCode %d: want 301, 302, 303, 307 or 308", prefix, r.Status)
-	f.addProblemIf(r.Key != nil && r.NewPrefix != nil, "%sReplaceKeyWith excludes ReplaceKeyPrefixWith", prefix)
-	f.addProblemIf(r.Key == nil && r.NewPrefix == nil && r.Target == (RedirectTarget{}) && r.Status == 0,
+	v.addProblemIf(r.Key != nil && r.NewPrefix != nil, "%sReplaceKeyWith excludes ReplaceKeyPrefixWith", prefix)
+	v.addProblemIf(r.Key == nil && r.NewPrefix == nil && r.Target == (RedirectTarget{}) && r.Status == 0,
 		"%sRedirect is empty", prefix)
 	for _, text := range []*string{r.Key, r.NewPrefix} {
 		if text != nil {
-			f.checkText(prefix+"the new key", *text)
+			v.checkText(prefix+"the new key", *text)
 		}
 	}
 }

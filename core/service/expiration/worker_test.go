@@ -32,30 +32,30 @@ type town struct {
 
 var nodes = []rt.NodeID{{1}, {2}}
 
-func (w *town) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
-	i := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !w.down[id] })
+func (tw *town) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
+	i := slices.IndexFunc(nodes, func(id rt.NodeID) bool { return !tw.down[id] })
 	return nodes[i], true
 }
 
-func (w *town) AwaitLease(context.Context) error { return nil }
+func (tw *town) AwaitLease(context.Context) error { return nil }
 
-func (w *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
+func (tw *town) ByName(_ context.Context, name string) (bucket.Bucket, error) {
 	return bucket.Bucket{ID: bucket.BucketID{name[0] - 'a' + 1}, Name: name}, nil
 }
 
-func (w *town) ByNameFromQuorum(ctx context.Context, name string) (bucket.Bucket, error) {
-	return w.ByName(ctx, name)
+func (tw *town) ByNameFromQuorum(ctx context.Context, name string) (bucket.Bucket, error) {
+	return tw.ByName(ctx, name)
 }
 
-func (w *town) IDs(from bucket.BucketID) iter.Seq2[bucket.BucketID, error] {
-	w.lists++
+func (tw *town) IDs(from bucket.BucketID) iter.Seq2[bucket.BucketID, error] {
+	tw.lists++
 	return func(yield func(bucket.BucketID, error) bool) {
 		for id := max(from[0], 1); id <= 2 && yield(bucket.BucketID{id}, nil); id++ {
 		}
 	}
 }
 
-func (w *town) Search(q bucket.SearchQuery) ([]bucket.Bucket, error) {
+func (tw *town) Search(q bucket.SearchQuery) ([]bucket.Bucket, error) {
 	all := []bucket.Bucket{{ID: bucket.BucketID{2}, Name: "b"}, {ID: bucket.BucketID{1}, Name: "a"}}
 	return slices.DeleteFunc(all, func(b bucket.Bucket) bool { return bucket.WithID(b.ID) != q.In }), nil
 }
@@ -80,26 +80,26 @@ func (n node) ExpirePage(ctx context.Context, b *bucket.Bucket, _ time.Time, fro
 }
 
 // start starts a node on its store.
-func (w *town) start(id rt.NodeID, image *memkv.DiskImage) (*sched.Env, *job.Registry) {
-	env := w.s.NewEnv(id, fmt.Sprint("node", id[0]))
+func (tw *town) start(id rt.NodeID, image *memkv.DiskImage) (*sched.Env, *job.Registry) {
+	env := tw.s.NewEnv(id, fmt.Sprint("node", id[0]))
 	jobs := job.NewRegistry(env)
 	env.Go("start", func() {
-		New(Config{Env: env, KV: memkv.Open(env, image, memkv.Options{}), Objects: node{w, env}, Buckets: w,
-			Topology: w, Jobs: jobs}).Start(rt.NewGroup(env, env.Background()))
+		New(Config{Env: env, KV: memkv.Open(env, image, memkv.Options{}), Objects: node{tw, env}, Buckets: tw,
+			Topology: tw, Jobs: jobs}).Start(rt.NewGroup(env, env.Background()))
 	})
 	return env, jobs
 }
 
 // expect runs the world to an hour, and compares what was expired since.
-func (w *town) expect(hour int, want string) {
-	w.t.Helper()
-	if err := w.s.Run(time.Duration(hour)*time.Hour - w.s.Now()); err != nil {
-		w.t.Fatal(err)
+func (tw *town) expect(hour int, want string) {
+	tw.t.Helper()
+	if err := tw.s.Run(time.Duration(hour)*time.Hour - tw.s.Now()); err != nil {
+		tw.t.Fatal(err)
 	}
-	if got := strings.Join(w.log, " "); got != want {
-		w.t.Errorf("until hour %d: %s, want %s", hour, got, want)
+	if got := strings.Join(tw.log, " "); got != want {
+		tw.t.Errorf("until hour %d: %s, want %s", hour, got, want)
 	}
-	w.log = nil
+	tw.log = nil
 }
 
 // TestWorker: one node scans each bucket once a day, and another takes over when it is down. A failed page is

@@ -119,21 +119,21 @@ func (r nodeReport) spaceUsage(capacity int64) SpaceUsage {
 		growth: r.Growth, Unknown: !r.Counted}.withPercentAndForecast()
 }
 
-func (f SpaceUsage) plus(o SpaceUsage) SpaceUsage {
-	return SpaceUsage{Capacity: f.Capacity + o.Capacity, Used: f.Used + o.Used, Free: f.Free + o.Free,
-		Other: f.Other + o.Other, growth: f.growth + o.growth, Unknown: f.Unknown || o.Unknown}.withPercentAndForecast()
+func (u SpaceUsage) plus(o SpaceUsage) SpaceUsage {
+	return SpaceUsage{Capacity: u.Capacity + o.Capacity, Used: u.Used + o.Used, Free: u.Free + o.Free,
+		Other: u.Other + o.Other, growth: u.growth + o.growth, Unknown: u.Unknown || o.Unknown}.withPercentAndForecast()
 }
 
-// withPercentAndForecast returns f with Percent and DaysLeft computed from the other fields.
-func (f SpaceUsage) withPercentAndForecast() SpaceUsage {
-	if f.Unknown {
-		return SpaceUsage{Capacity: f.Capacity, Unknown: true}
+// withPercentAndForecast returns u with Percent and DaysLeft computed from the other fields.
+func (u SpaceUsage) withPercentAndForecast() SpaceUsage {
+	if u.Unknown {
+		return SpaceUsage{Capacity: u.Capacity, Unknown: true}
 	}
-	f.Percent = int(mulDiv(f.Used+f.Other, 100, max(1, f.Used+f.Other+f.Free)))
-	if f.growth > 0 && f.Free/f.growth < forecastDaysMax {
-		f.DaysLeft = int((f.Free + f.growth - 1) / f.growth)
+	u.Percent = int(mulDiv(u.Used+u.Other, 100, max(1, u.Used+u.Other+u.Free)))
+	if u.growth > 0 && u.Free/u.growth < forecastDaysMax {
+		u.DaysLeft = int((u.Free + u.growth - 1) / u.growth)
 	}
-	return f
+	return u
 }
 
 // mulDiv returns n × by / per, saturating instead of overflowing.

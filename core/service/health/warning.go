@@ -27,29 +27,29 @@ func (w Warning) Key() string { return w.Kind + "/" + w.Node + "/" + w.Subject }
 type Warnings []Warning
 
 // Add appends a warning about the cluster, with a text formatted as by fmt.Sprintf.
-func (l *Warnings) Add(kind, subject, format string, args ...any) {
-	*l = append(*l, Warning{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)})
+func (ws *Warnings) Add(kind, subject, format string, args ...any) {
+	*ws = append(*ws, Warning{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)})
 }
 
 // AddIf is like Add, but does nothing unless cond is true.
-func (l *Warnings) AddIf(cond bool, kind, subject, format string, args ...any) {
+func (ws *Warnings) AddIf(cond bool, kind, subject, format string, args ...any) {
 	if cond {
-		l.Add(kind, subject, format, args...)
+		ws.Add(kind, subject, format, args...)
 	}
 }
 
 // ObservedBy sets Node in all warnings of the list, and returns the list.
-func (l Warnings) ObservedBy(node string) Warnings {
-	for i := range l {
-		l[i].Node = node
+func (ws Warnings) ObservedBy(node string) Warnings {
+	for i := range ws {
+		ws[i].Node = node
 	}
-	return l
+	return ws
 }
 
 // String returns the texts, one per line.
-func (l Warnings) String() string {
-	texts := make([]string, len(l))
-	for i, w := range l {
+func (ws Warnings) String() string {
+	texts := make([]string, len(ws))
+	for i, w := range ws {
 		texts[i] = w.Text
 	}
 	return strings.Join(texts, "\n")

@@ -85,16 +85,16 @@ type Inventory struct {
 //
 // Errors: ErrBadCursor; errors of the metadata store and of ctx.
 // Cost: a few seconds per page. The whole list reads all rows of this node, and all copies of all objects.
-func (v *Inventory) List(ctx context.Context, text string) (Page, error) {
+func (inv *Inventory) List(ctx context.Context, text string) (Page, error) {
 	at, err := parseCursor(text)
 	if err != nil {
 		return Page{}, err
 	}
 	if at.objects != nil {
-		return v.listObjects(ctx, *at.objects)
+		return inv.listObjects(ctx, *at.objects)
 	}
 
-	rows, next, err := v.Tables.Repairer.ScanUnreadable(ctx, at.row, false)
+	rows, next, err := inv.Tables.Repairer.ScanUnreadable(ctx, at.row, false)
 	if err != nil {
 		return Page{}, err
 	}
@@ -105,7 +105,7 @@ func (v *Inventory) List(ctx context.Context, text string) (Page, error) {
 	}
 
 	for _, row := range rows {
-		e, ok, err := v.describeRow(row)
+		e, ok, err := inv.describeRow(row)
 		if err != nil {
 			return Page{}, err
 		}
@@ -130,13 +130,13 @@ type DiscardResult struct {
 // locks that they may hold.
 //
 // Errors: as List. Some rows may have been discarded, and the call can be repeated.
-func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardResult, err error) {
+func (inv *Inventory) Discard(ctx context.Context, text string) (result DiscardResult, err error) {
 	at, err := parseCursor(text)
 	if err != nil || at.objects != nil {
 		return result, ErrBadCursor
 	}
 
-	rows, next, err := v.Tables.Repairer.ScanUnreadable(ctx, at.row, true)
+	rows, next, err := inv.Tables.Repairer.ScanUnreadable(ctx, at.row, true)
 	for _, row := range rows {
 		if row.Loss == replica.NoLoss {
 			result.Kept++
@@ -146,7 +146,7 @@ func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardRes
 	}
 
 	if result.Discarded > 0 {
-		v.Env.Warn("an operator discarded lost rows", "rows", result.Discarded)
+		inv.Env.Warn("an operator discarded lost rows", "rows", result.Discarded)
 	}
 	if next != nil {
 		result.Next = cursor{row: next}.String()
@@ -156,20 +156,20 @@ func (v *Inventory) Discard(ctx context.Context, text string) (result DiscardRes
 
 // describeRow names an unreadable row. ok is false if the row holds nothing that a client would miss, or if another
 // unreadable row stands for it.
-func (v *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, err error) {
-	s, at, err := v.Tables.Store.Registry().ParseKey(row.Key)
+func (inv *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, err error) {
+	s, at, err := inv.Tables.Store.Registry().ParseKey(row.Key)
 	if err != nil {
 		return e, false, err
 	}
 	e.State = [...]string{replica.NoLoss: Unavailable, replica.Uncertain: Uncertain, replica.Lost: Lost}[row.Loss]
 	id, name, _ := s.Describe()
 	if id == replica.K2VItem {
-		key, err := v.Items.KeyOfRow(at)
-		e.Kind, e.Bucket, e.PartitionKey, e.Key = KindItem, v.nameOf(key.Bucket), key.PK, key.SK
+		key, err := inv.Items.KeyOfRow(at)
+		e.Kind, e.Bucket, e.PartitionKey, e.Key = KindItem, inv.nameOf(key.Bucket), key.PK, key.SK
 		return e, true, err
 	}
 
-	subject, ok, err := v.Inspector.SubjectOfRow(id, at)
+	subject, ok, err := inv.Inspector.SubjectOfRow(id, at)
 	switch {
 	case err != nil, !ok && s.Derived():
 		return e, false, err
@@ -181,7 +181,7 @@ func (v *Inventory) describeRow(row repair.UnreadableRow) (e Entry, ok bool, err
 	default:
 		e.Kind = KindObject
 	}
-	e.Bucket, e.Key, e.Version = v.nameOf(subject.Bucket), string(subject.Key), subject.Version
+	e.Bucket, e.Key, e.Version = inv.nameOf(subject.Bucket), string(subject.Key), subject.Version
 	return e, true, nil
 }
 
@@ -196,16 +196,16 @@ func printableKey(sort []byte) string {
 }
 
 // nameOf returns the name of a bucket, or its ID if it was deleted or its row is unreadable too.
-func (v *Inventory) nameOf(id bucket.BucketID) string {
-	if found, _ := v.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(id)}); len(found) > 0 {
+func (inv *Inventory) nameOf(id bucket.BucketID) string {
+	if found, _ := inv.Buckets.Search(bucket.SearchQuery{In: bucket.WithID(id)}); len(found) > 0 {
 		return found[0].Name
 	}
 	return hex.EncodeToString(id[:])
 }
 
 // listObjects returns a page of the unreadable objects that the scan of this node's rows has not named.
-func (v *Inventory) listObjects(ctx context.Context, from verify.ScanPosition) (Page, error) {
-	found, err := v.Verifier.ScanUnreadable(ctx, from)
+func (inv *Inventory) listObjects(ctx context.Context, from verify.ScanPosition) (Page, error) {
+	found, err := inv.Verifier.ScanUnreadable(ctx, from)
 	if err != nil {
 		return Page{}, err
 	}
@@ -215,9 +215,9 @@ func (v *Inventory) listObjects(ctx context.Context, from verify.ScanPosition) (
 	}
 
 	lost := make([]bool, len(found.Objects))
-	err = rt.Each(ctx, v.Env, "search for block", searchTasks, len(lost), func(ctx context.Context, i int) error {
+	err = rt.Each(ctx, inv.Env, "search for block", searchTasks, len(lost), func(ctx context.Context, i int) error {
 		o := found.Objects[i]
-		lost[i] = !o.Unanswered && (o.Block == nil || v.IsBlockLost(ctx, *o.Block))
+		lost[i] = !o.Unanswered && (o.Block == nil || inv.IsBlockLost(ctx, *o.Block))
 		return nil
 	})
 	for i, o := range found.Objects {

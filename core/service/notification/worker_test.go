@@ -76,47 +76,47 @@ func newTestCluster(t *testing.T) *testCluster {
 	return w
 }
 
-func (w *testCluster) start(i int, name string, id rpc.Identity) {
-	env := w.nodes[i]
-	tr, err := w.network.NewTransport(env, name, id)
+func (tc *testCluster) start(i int, name string, id rpc.Identity) {
+	env := tc.nodes[i]
+	tr, err := tc.network.NewTransport(env, name, id)
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	w.addrs[env.Self()] = tr.Addr()
+	tc.addrs[env.Self()] = tr.Addr()
 	tr.Admit(func(rt.NodeID) bool { return true })
 	env.Go("boot", func() {
 		cfg := rpc.DefaultConfig()
 		cfg.Clock = hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
 		ep := rpc.New(env, tr, cfg)
 		ep.SetHooks(rpc.Hooks{Route: func(p rt.NodeID) (rpc.Route, bool) {
-			return rpc.Route{Addr: w.addrs[p]}, true
+			return rpc.Route{Addr: tc.addrs[p]}, true
 		}})
-		servers := outside.Servers{"photos": w.hooks["photos"], "docs": w.hooks["docs"]}
-		w.workers[i] = New(Config{Env: env, Changes: w, Buckets: w, Topology: w, Watcher: w, Endpoint: ep,
+		servers := outside.Servers{"photos": tc.hooks["photos"], "docs": tc.hooks["docs"]}
+		tc.workers[i] = New(Config{Env: env, Changes: tc, Buckets: tc, Topology: tc, Watcher: tc, Endpoint: ep,
 			Outbound: servers.Client(env), Jobs: job.NewRegistry(env), Region: "north"})
 		ep.Start()
-		w.workers[i].Start(rt.NewGroup(env, env.Background()))
+		tc.workers[i].Start(rt.NewGroup(env, env.Background()))
 	})
 }
 
-func (w *testCluster) run(d time.Duration) {
-	w.t.Helper()
-	if err := w.s.Run(d); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) run(d time.Duration) {
+	tc.t.Helper()
+	if err := tc.s.Run(d); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-func (w *testCluster) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
-	i := slices.Index(w.down, false)
-	return w.nodes[i].Self(), true
+func (tc *testCluster) FirstInSyncReplica(layout.Prefix) (rt.NodeID, bool) {
+	i := slices.Index(tc.down, false)
+	return tc.nodes[i].Self(), true
 }
 
-func (w *testCluster) ByName(_ context.Context, name string) (bucket.Bucket, error) {
-	all, err := w.BucketsWithFeeds()
+func (tc *testCluster) ByName(_ context.Context, name string) (bucket.Bucket, error) {
+	all, err := tc.BucketsWithFeeds()
 	return all[slices.IndexFunc(all, func(b bucket.Bucket) bool { return b.Name == name })], err
 }
 
-func (w *testCluster) BucketsWithFeeds() ([]bucket.Bucket, error) {
+func (tc *testCluster) BucketsWithFeeds() ([]bucket.Bucket, error) {
 	hook := func(name string) []bucket.NotificationRule {
 		return []bucket.NotificationRule{{Feed: bucket.Notifier, URL: "http://" + name + "/hook", Secret: "secret",
 			Events: []string{"ObjectCreated:*", "ObjectRemoved:*"}, Suffix: ".jpg"}}
@@ -125,40 +125,40 @@ func (w *testCluster) BucketsWithFeeds() ([]bucket.Bucket, error) {
 		{ID: photos, Name: "photos", PrivateWebhooks: hook("photos")}}, nil
 }
 
-func (w *testCluster) WebhookFor(context.Context, string, string) (bucket.Webhook, error) {
+func (tc *testCluster) WebhookFor(context.Context, string, string) (bucket.Webhook, error) {
 	return bucket.Webhook{}, bucket.ErrNoSuchWebhook
 }
 
-func (w *testCluster) ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, error) {
+func (tc *testCluster) ConsumersOf(bucket.BucketID) (bucket.ChangeConsumers, error) {
 	return bucket.Notifier, nil
 }
 
-func (w *testCluster) SyncNotificationFeeds(context.Context, bucket.Bucket) error { return nil }
+func (tc *testCluster) SyncNotificationFeeds(context.Context, bucket.Bucket) error { return nil }
 
 // change appends a change to the feed of a bucket.
-func (w *testCluster) change(b bucket.BucketID, kind model.ChangeKind, key string) {
-	n := len(w.feed[b]) + 1
+func (tc *testCluster) change(b bucket.BucketID, kind model.ChangeKind, key string) {
+	n := len(tc.feed[b]) + 1
 	order := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(n))
-	w.feed[b] = append(w.feed[b], changefeed.Change{Key: object.Key(key), Kind: kind, At: w.nodes[1].Wall(),
+	tc.feed[b] = append(tc.feed[b], changefeed.Change{Key: object.Key(key), Kind: kind, At: tc.nodes[1].Wall(),
 		Position: append(order, make([]byte, 16)...), Sequence: order})
-	w.signal(b)
+	tc.signal(b)
 }
 
-func (w *testCluster) signal(b bucket.BucketID) {
-	for i, env := range w.nodes {
-		env.Go("signal", func() { w.workers[i].activateBucket(b) })
+func (tc *testCluster) signal(b bucket.BucketID) {
+	for i, env := range tc.nodes {
+		env.Go("signal", func() { tc.workers[i].activateBucket(b) })
 	}
 }
 
-func (w *testCluster) OnSignal(func(bucket.BucketID)) {}
+func (tc *testCluster) OnSignal(func(bucket.BucketID)) {}
 
-func (w *testCluster) Epoch() (assignment.Epoch, error) {
-	return assignment.Epoch{Topology: uint64(1 + slices.Index(w.down, false))}, nil
+func (tc *testCluster) Epoch() (assignment.Epoch, error) {
+	return assignment.Epoch{Topology: uint64(1 + slices.Index(tc.down, false))}, nil
 }
 
-func (w *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
+func (tc *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []changefeed.Change, next []byte, err error) {
-	for _, one := range w.feed[b] {
+	for _, one := range tc.feed[b] {
 		if one.Kind == 0 || string(one.Position) <= string(from) {
 			continue
 		}
@@ -170,33 +170,33 @@ func (w *testCluster) ListChanges(_ context.Context, b bucket.BucketID, c bucket
 	return page, nil, nil
 }
 
-func (w *testCluster) AckChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
+func (tc *testCluster) AckChanges(_ context.Context, b bucket.BucketID, c bucket.ChangeConsumers,
 	page []changefeed.Change) error {
 	for _, one := range page {
-		w.feed[b][binary.BigEndian.Uint64(one.Position)-1].Kind = 0
+		tc.feed[b][binary.BigEndian.Uint64(one.Position)-1].Kind = 0
 	}
 	return nil
 }
 
-func (w *testCluster) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.ChangeConsumers,
+func (tc *testCluster) MarkPublished(_ context.Context, _ bucket.BucketID, _ bucket.ChangeConsumers,
 	page []changefeed.Change) error {
 	for _, one := range page {
 		if one.Provisional {
-			w.marked = append(w.marked, one.Key)
+			tc.marked = append(tc.marked, one.Key)
 		}
 	}
 	return nil
 }
 
-func (w *testCluster) ChangeBacklog(_ context.Context, b bucket.BucketID,
+func (tc *testCluster) ChangeBacklog(_ context.Context, b bucket.BucketID,
 	c bucket.ChangeConsumers) (n int64, err error) {
-	for _, one := range w.feed[b] {
+	for _, one := range tc.feed[b] {
 		if one.Kind != 0 {
 			n++
 		}
 	}
 	if n > 0 {
-		n += w.many
+		n += tc.many
 	}
 	return n, nil
 }
@@ -229,12 +229,12 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 }
 
 // expect compares what a webhook was told since.
-func (w *testCluster) expect(name string, want ...string) {
-	w.t.Helper()
-	if got := w.hooks[name].got; !slices.Equal(got, want) {
-		w.t.Errorf("%s was told %q, want %q", name, got, want)
+func (tc *testCluster) expect(name string, want ...string) {
+	tc.t.Helper()
+	if got := tc.hooks[name].got; !slices.Equal(got, want) {
+		tc.t.Errorf("%s was told %q, want %q", name, got, want)
 	}
-	w.hooks[name].got = nil
+	tc.hooks[name].got = nil
 }
 
 // TestDeliversInOrder: a webhook receives the changes that match its filter in order, and receives them again

@@ -50,33 +50,33 @@ type usageSnapshot struct {
 
 // chargedSize returns the size that counts against the quota: the fetched usage plus the writes admitted
 // since.
-func (a *cachedUsage) chargedSize() Size {
-	return Size{a.usage.Objects, a.usage.ChargedBytes()}.plus(a.inFlight).plus(a.completed)
+func (u *cachedUsage) chargedSize() Size {
+	return Size{u.usage.Objects, u.usage.ChargedBytes()}.plus(u.inFlight).plus(u.completed)
 }
 
 // cacheEntryFor returns the cached usage for id, a bucket.BucketID or a identity.KeyID, creating an empty entry
 // if necessary.
-func (k *Enforcer) cacheEntryFor(id any) *cachedUsage {
-	k.lock.Lock()
-	defer k.lock.Unlock()
-	a := k.cache[id]
+func (e *Enforcer) cacheEntryFor(id any) *cachedUsage {
+	e.lock.Lock()
+	defer e.lock.Unlock()
+	a := e.cache[id]
 	if a != nil {
 		return a
 	}
-	if len(k.cache) >= cacheEntriesMax {
-		maps.DeleteFunc(k.cache, func(_ any, a *cachedUsage) bool { return a.inFlight == Size{} })
+	if len(e.cache) >= cacheEntriesMax {
+		maps.DeleteFunc(e.cache, func(_ any, a *cachedUsage) bool { return a.inFlight == Size{} })
 	}
-	a = &cachedUsage{fetchMu: rt.NewMutex(k.Env)}
-	k.cache[id] = a
+	a = &cachedUsage{fetchMu: rt.NewMutex(e.Env)}
+	e.cache[id] = a
 	return a
 }
 
 // refreshUsage returns the cached usage for id, calling fetch first if it is older than maxAge. Concurrent
 // requests share one call of fetch, and its result or error.
-func (k *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duration,
+func (e *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duration,
 	fetch func(context.Context) (usageSnapshot, error)) (*cachedUsage, error) {
-	a := k.cacheEntryFor(id)
-	fresh, failures := k.isFresh(a, maxAge)
+	a := e.cacheEntryFor(id)
+	fresh, failures := e.isFresh(a, maxAge)
 	if fresh {
 		return a, nil
 	}
@@ -85,18 +85,18 @@ func (k *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duratio
 	}
 	defer a.fetchMu.Unlock()
 
-	if fresh, now := k.isFresh(a, maxAge); fresh {
+	if fresh, now := e.isFresh(a, maxAge); fresh {
 		return a, nil
 	} else if now != failures {
 		return nil, a.fetchErr
 	}
 
-	k.lock.Lock()
-	at, ended := k.Env.Now(), a.completed
-	k.lock.Unlock()
+	e.lock.Lock()
+	at, ended := e.Env.Now(), a.completed
+	e.lock.Unlock()
 	now, err := fetch(ctx)
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	e.lock.Lock()
+	defer e.lock.Unlock()
 	if err != nil {
 		if ctx.Err() == nil { // a cancellation concerns only this request, so do not share it
 			a.failures, a.fetchErr = a.failures+1, err
@@ -108,8 +108,8 @@ func (k *Enforcer) refreshUsage(ctx context.Context, id any, maxAge time.Duratio
 }
 
 // isFresh reports whether the cached usage is younger than maxAge, and returns the number of failed fetches.
-func (k *Enforcer) isFresh(a *cachedUsage, maxAge time.Duration) (fresh bool, failures int) {
-	k.lock.Lock()
-	defer k.lock.Unlock()
-	return a.fetched && k.Env.Now()-a.fetchedAt < maxAge, a.failures
+func (e *Enforcer) isFresh(a *cachedUsage, maxAge time.Duration) (fresh bool, failures int) {
+	e.lock.Lock()
+	defer e.lock.Unlock()
+	return a.fetched && e.Env.Now()-a.fetchedAt < maxAge, a.failures
 }

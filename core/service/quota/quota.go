@@ -58,19 +58,19 @@ func New(c Config) *Enforcer {
 // old.
 //
 // Errors: *quorum.Error.
-func (k *Enforcer) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
-	a, err := k.bucketUsage(ctx, b, recheckAfter)
+func (e *Enforcer) Usage(ctx context.Context, b bucket.BucketID) (Usage, error) {
+	a, err := e.bucketUsage(ctx, b, recheckAfter)
 	if err != nil {
 		return Usage{}, err
 	}
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	e.lock.Lock()
+	defer e.lock.Unlock()
 	return a.usage, nil
 }
 
-func (k *Enforcer) bucketUsage(ctx context.Context, b bucket.BucketID, age time.Duration) (*cachedUsage, error) {
-	return k.refreshUsage(ctx, b, age, func(ctx context.Context) (now usageSnapshot, err error) {
-		now.usage, err = k.fetchUsage(ctx, b)
+func (e *Enforcer) bucketUsage(ctx context.Context, b bucket.BucketID, age time.Duration) (*cachedUsage, error) {
+	return e.refreshUsage(ctx, b, age, func(ctx context.Context) (now usageSnapshot, err error) {
+		now.usage, err = e.fetchUsage(ctx, b)
 		return now, err
 	})
 }
@@ -95,14 +95,14 @@ func SumUsage[U interface{ Add(U) U }](ctx context.Context, env rt.Env, list []b
 
 // ownerUsage returns the cached quota of an access key and, if it has one, the total usage of all buckets
 // that it owns.
-func (k *Enforcer) ownerUsage(ctx context.Context, id identity.KeyID, age time.Duration) (*cachedUsage, error) {
-	return k.refreshUsage(ctx, id, age, func(ctx context.Context) (now usageSnapshot, err error) {
-		quota, owned, err := k.Buckets.KeyQuota(id)
+func (e *Enforcer) ownerUsage(ctx context.Context, id identity.KeyID, age time.Duration) (*cachedUsage, error) {
+	return e.refreshUsage(ctx, id, age, func(ctx context.Context) (now usageSnapshot, err error) {
+		quota, owned, err := e.Buckets.KeyQuota(id)
 		if err != nil {
 			return now, err
 		}
 		now.quota = quota
-		now.usage, err = SumUsage(ctx, k.Env, owned, k.fetchUsage)
+		now.usage, err = SumUsage(ctx, e.Env, owned, e.fetchUsage)
 		return now, err
 	})
 }
@@ -125,14 +125,14 @@ type WriteRequest struct {
 // *quorum.Error if the usage cannot be fetched.
 // Cost: none without a quota. With a quota, one round trip every ten seconds, and one or two more before a
 // refusal, or for a move that is larger than the free quota.
-func (k *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err error) {
-	done, err = k.tryAdmit(ctx, &w, w.Size, usageTTL)
+func (e *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err error) {
+	done, err = e.tryAdmit(ctx, &w, w.Size, usageTTL)
 	if !errors.Is(err, ErrExceeded) && !errors.Is(err, errOverwritesPending) {
 		return done, err
 	}
 	growth := w.Size
 	if w.Replaces != "" {
-		old, err := k.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
+		old, err := e.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
 		if err == nil {
 			growth = growth.minus(Size{1, bytesFreedByOverwrite(w.Bucket, w.Replaces, old)})
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
@@ -140,9 +140,9 @@ func (k *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err 
 		}
 	}
 	if w.Move { // only the replicas know whether earlier moves have freed their sources
-		return k.tryAdmit(ctx, &w, growth, 0)
+		return e.tryAdmit(ctx, &w, growth, 0)
 	}
-	return k.tryAdmit(ctx, &w, growth, recheckAfter)
+	return e.tryAdmit(ctx, &w, growth, recheckAfter)
 }
 
 // bytesFreedByOverwrite returns the bytes freed by overwriting object old. If it is kept as a noncurrent
@@ -162,27 +162,27 @@ var errOverwritesPending = fmt.Errorf("%w: the write will fit within the quota o
 
 // tryAdmit implements Admit with usage snapshots no older than maxAge. It checks the net growth against the
 // quotas but reserves the write's full size, since the old object is not freed until the write ends.
-func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, maxAge time.Duration) (done func(),
+func (e *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, maxAge time.Duration) (done func(),
 	err error) {
 	b := w.Bucket
 	counted := make([]*cachedUsage, 0, 2)
 	if b.Quota != (bucket.Quota{}) {
-		a, err := k.bucketUsage(ctx, b.ID, maxAge)
+		a, err := e.bucketUsage(ctx, b.ID, maxAge)
 		if err != nil {
 			return nil, err
 		}
 		counted = append(counted, a)
 	}
 
-	owner, err := k.ownerUsage(ctx, b.Owner, maxAge)
+	owner, err := e.ownerUsage(ctx, b.Owner, maxAge)
 	if err != nil {
 		return nil, err
 	}
 
 	// The check and the reservation share one critical section. Otherwise concurrent writes could each fit
 	// into the same remaining space.
-	k.lock.Lock()
-	defer k.lock.Unlock()
+	e.lock.Lock()
+	defer e.lock.Unlock()
 	if owner.quota != (bucket.Quota{}) && !b.Place {
 		counted = append(counted, owner)
 	}
@@ -215,15 +215,15 @@ func (k *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 
 	// the write may fail, so do not count the space that it would free
 	growth.Objects, growth.Bytes = max(growth.Objects, 0), max(growth.Bytes, 0)
-	return k.reserveWrite(counted, w, growth), nil
+	return e.reserveWrite(counted, w, growth), nil
 }
 
 // checkOverwriteCredit postpones a write that expects to free credit bytes, if the overwrites in progress would then
 // expect to free more than can be stored. Otherwise a client could stall an overwrite, delete its object, store
 // another through a second node, and repeat that without limit. The caller must hold Enforcer.lock.
-func (a *cachedUsage) checkOverwriteCredit(q bucket.Quota, credit int64) error {
-	pending := a.replaced.Bytes
-	if q.Bytes > 0 && credit > 0 && pending > 0 && pending+credit > max(q.Bytes, a.usage.ChargedBytes()) {
+func (u *cachedUsage) checkOverwriteCredit(q bucket.Quota, credit int64) error {
+	pending := u.replaced.Bytes
+	if q.Bytes > 0 && credit > 0 && pending > 0 && pending+credit > max(q.Bytes, u.usage.ChargedBytes()) {
 		return errOverwritesPending
 	}
 	return nil
@@ -234,9 +234,9 @@ func (a *cachedUsage) checkOverwriteCredit(q bucket.Quota, credit int64) error {
 // Unlike an overwrite, a move may free nothing: it can be interrupted, its source can change, and concurrent moves
 // can share one source. A node therefore lets only one move at a time exceed the quota, which limits the lasting
 // excess to one object. The caller must hold Enforcer.lock.
-func (a *cachedUsage) checkMove(q bucket.Quota, subject string, size Size) error {
-	err := checkQuota(q, subject, a.chargedSize().minus(size), size) // the usage includes the source
-	if err != nil && a.replaced != (Size{}) {
+func (u *cachedUsage) checkMove(q bucket.Quota, subject string, size Size) error {
+	err := checkQuota(q, subject, u.chargedSize().minus(size), size) // the usage includes the source
+	if err != nil && u.replaced != (Size{}) {
 		return errOverwritesPending
 	}
 	return err
@@ -244,8 +244,8 @@ func (a *cachedUsage) checkMove(q bucket.Quota, subject string, size Size) error
 
 // reserveWrite adds a write's size to the cached usage of its bucket and owner. It returns the function to
 // call when the write ends, after which only its net growth is counted, unless it is a move. The caller must
-// hold k.lock.
-func (k *Enforcer) reserveWrite(accounts []*cachedUsage, w *WriteRequest, growth Size) (done func()) {
+// hold e.lock.
+func (e *Enforcer) reserveWrite(accounts []*cachedUsage, w *WriteRequest, growth Size) (done func()) {
 	size, replaced := w.Size, w.Size.minus(growth)
 	if w.Move {
 		growth = size
@@ -254,8 +254,8 @@ func (k *Enforcer) reserveWrite(accounts []*cachedUsage, w *WriteRequest, growth
 		a.inFlight, a.replaced = a.inFlight.plus(size), a.replaced.plus(replaced)
 	}
 	return func() {
-		k.lock.Lock()
-		defer k.lock.Unlock()
+		e.lock.Lock()
+		defer e.lock.Unlock()
 		for _, a := range accounts {
 			a.inFlight, a.completed = a.inFlight.minus(size), a.completed.plus(growth)
 			a.replaced = a.replaced.minus(replaced)

@@ -25,17 +25,17 @@ type fakeStore struct {
 	lag     func() // of an answer
 }
 
-func (w *fakeStore) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err error) {
-	w.asked++
-	w.lag()
-	for _, size := range w.objects[b] {
+func (s *fakeStore) Usage(_ context.Context, b bucket.BucketID) (u object.Usage, err error) {
+	s.asked++
+	s.lag()
+	for _, size := range s.objects[b] {
 		u = u.Add(object.Usage{Objects: 1, Bytes: size})
 	}
-	return u, w.fails
+	return u, s.fails
 }
 
-func (w *fakeStore) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string) (object.Info, error) {
-	size, ok := w.objects[b][k]
+func (s *fakeStore) Head(_ context.Context, b bucket.BucketID, k object.Key, _ string) (object.Info, error) {
+	size, ok := s.objects[b][k]
 	if !ok {
 		return object.Info{}, fmt.Errorf("%s: %w", k, object.ErrNoSuchKey)
 	}
@@ -49,11 +49,11 @@ func (noItems) Usage(context.Context, bucket.BucketID) (merkle.Usage, error) {
 	return merkle.Usage{}, nil
 }
 
-func (w *fakeStore) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
-	if w.quota == q {
+func (s *fakeStore) KeyQuota(identity.KeyID) (q bucket.Quota, owned []bucket.BucketID, err error) {
+	if s.quota == q {
 		return q, nil, nil
 	}
-	return w.quota, []bucket.BucketID{{1}, {2}}, nil
+	return s.quota, []bucket.BucketID{{1}, {2}}, nil
 }
 
 // client writes through one node.

@@ -26,12 +26,12 @@ func (u Usage) ChargedBytes() int64 {
 }
 
 // fetchUsage fetches a bucket's object usage and K2V usage from their replicas in parallel.
-func (k *Enforcer) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, err error) {
-	err = rt.Each(ctx, k.Env, "fetch usage", 2, 2, func(ctx context.Context, i int) (err error) {
+func (e *Enforcer) fetchUsage(ctx context.Context, b bucket.BucketID) (u Usage, err error) {
+	err = rt.Each(ctx, e.Env, "fetch usage", 2, 2, func(ctx context.Context, i int) (err error) {
 		if i == 0 {
-			u.Usage, err = k.Objects.Usage(ctx, b)
+			u.Usage, err = e.Objects.Usage(ctx, b)
 		} else {
-			u.Items, err = k.Items.Usage(ctx, b)
+			u.Items, err = e.Items.Usage(ctx, b)
 		}
 		return err
 	})

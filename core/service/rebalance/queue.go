@@ -39,23 +39,23 @@ type partitionToCopy struct {
 }
 
 // compare orders partitions for copying: by migration step and then by transfer round.
-func (s partitionToCopy) compare(o partitionToCopy) int {
-	return cmp.Or(cmp.Compare(s.step, o.step), cmp.Compare(s.Round, o.Round))
+func (p partitionToCopy) compare(o partitionToCopy) int {
+	return cmp.Or(cmp.Compare(p.step, o.step), cmp.Compare(p.Round, o.Round))
 }
 
 // sourceRequirement returns the layout version and migration step that a node must have synced before the
 // partition may be copied from it.
-func (s partitionToCopy) sourceRequirement() migration.SourceRequirement {
-	return migration.SourceRequirement{Synced: s.Set.Version, Step: s.step, Salvage: s.Set.Salvage}
+func (p partitionToCopy) sourceRequirement() migration.SourceRequirement {
+	return migration.SourceRequirement{Synced: p.Set.Version, Step: p.step, Salvage: p.Set.Salvage}
 }
 
 // canShareTransfer reports whether two partitions are copied in the same way.
-func (s partitionToCopy) canShareTransfer(o partitionToCopy) bool {
-	return s.sourceRequirement() == o.sourceRequirement() && s.Merges == o.Merges
+func (p partitionToCopy) canShareTransfer(o partitionToCopy) bool {
+	return p.sourceRequirement() == o.sourceRequirement() && p.Merges == o.Merges
 }
 
-func (s partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {
-	return partitionSource{s.partition, s.Set.Version, peer, s.Merges}
+func (p partitionToCopy) sourceKey(peer rt.NodeID) partitionSource {
+	return partitionSource{p.partition, p.Set.Version, peer, p.Merges}
 }
 
 // transferQueue schedules the partitions that a node still has to copy. It is guarded by Migrator.lock.

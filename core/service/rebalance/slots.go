@@ -45,16 +45,16 @@ func newTransferSlots(capacity int) transferSlots {
 }
 
 // tryLease grants or renews a node's lease, and reports whether the node now holds a slot.
-func (p transferSlots) tryLease(node rt.NodeID, now time.Duration) bool {
-	for id, until := range p.expiry {
+func (s transferSlots) tryLease(node rt.NodeID, now time.Duration) bool {
+	for id, until := range s.expiry {
 		if until <= now {
-			delete(p.expiry, id)
+			delete(s.expiry, id)
 		}
 	}
-	if _, has := p.expiry[node]; !has && len(p.expiry) >= p.capacity {
+	if _, has := s.expiry[node]; !has && len(s.expiry) >= s.capacity {
 		return false
 	}
-	p.expiry[node] = now + leaseTTL
+	s.expiry[node] = now + leaseTTL
 	return true
 }
 
@@ -84,20 +84,20 @@ type slotLease struct {
 // has passed.
 //
 // Errors: ErrSourceBusy; RPC errors.
-func (p *slotLease) acquireOrRenew(ctx context.Context) error {
-	now := p.m.Env.Now()
-	if p.renewedAt > 0 && now < p.renewedAt+renewInterval {
+func (l *slotLease) acquireOrRenew(ctx context.Context) error {
+	now := l.m.Env.Now()
+	if l.renewedAt > 0 && now < l.renewedAt+renewInterval {
 		return nil
 	}
-	p.renewedAt = now
-	_, err := methodSlot.Call(ctx, p.m.Endpoint, p.source, &slotRequest{})
+	l.renewedAt = now
+	_, err := methodSlot.Call(ctx, l.m.Endpoint, l.source, &slotRequest{})
 	return err
 }
 
 // releaseAsync releases the slot without waiting for the source's response.
-func (p *slotLease) releaseAsync() {
-	p.m.Group.Go("layout leave", func(ctx context.Context) error {
-		_, _ = methodSlot.Call(ctx, p.m.Endpoint, p.source, &slotRequest{Release: true})
+func (l *slotLease) releaseAsync() {
+	l.m.Group.Go("layout leave", func(ctx context.Context) error {
+		_, _ = methodSlot.Call(ctx, l.m.Endpoint, l.source, &slotRequest{Release: true})
 		return nil
 	})
 }

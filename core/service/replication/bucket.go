@@ -64,9 +64,9 @@ type bucketReplicator struct {
 }
 
 // wake makes the replicator reread the bucket's settings and look for changes.
-func (c *bucketReplicator) wake() {
-	c.wakeObjects.Unpark()
-	c.wakeItems.Unpark()
+func (br *bucketReplicator) wake() {
+	br.wakeObjects.Unpark()
+	br.wakeItems.Unpark()
 }
 
 // keyFailure is the retry state of a key that could not be replicated.
@@ -77,18 +77,18 @@ type keyFailure struct {
 }
 
 // run replicates the bucket for as long as it is assigned to this node and has a destination.
-func (c *bucketReplicator) run(ctx context.Context) {
-	tasks := rt.NewGroup(c.w.Env, ctx)
+func (br *bucketReplicator) run(ctx context.Context) {
+	tasks := rt.NewGroup(br.w.Env, ctx)
 	defer func() {
 		tasks.Cancel()
 		_ = tasks.Wait()
-		c.cleanUp(ctx)
+		br.cleanUp(ctx)
 	}()
 
 	// If the feed exists, another node may have been replicating the bucket until now.
-	if hasFeed, _ := c.w.isChangeFeedEnabled(c.id); hasFeed {
-		c.refreshLag(ctx)
-		_ = c.w.Env.Sleep(ctx, takeoverDelay)
+	if hasFeed, _ := br.w.isChangeFeedEnabled(br.id); hasFeed {
+		br.refreshLag(ctx)
+		_ = br.w.Env.Sleep(ctx, takeoverDelay)
 	}
 
 	var from []byte
@@ -97,81 +97,81 @@ func (c *bucketReplicator) run(ctx context.Context) {
 	for tries := 0; ctx.Err() == nil; {
 		// A change may arrive behind the position that has been read, so the feed is regularly read from its
 		// start again.
-		if now := c.w.Env.Now(); from == nil || now-scanStarted > rescanInterval {
+		if now := br.w.Env.Now(); from == nil || now-scanStarted > rescanInterval {
 			from, scanStarted = nil, now
 		}
 
-		b, err := c.refreshSettings(ctx)
+		b, err := br.refreshSettings(ctx)
 		if b == nil && err == nil {
 			return
 		}
 		if err == nil && b.Replication.K2VEndpoint != "" && !itemsStarted {
 			itemsStarted = true
-			tasks.Go("copy items", c.replicateItems)
+			tasks.Go("copy items", br.replicateItems)
 		}
 
-		c.wakeItems.Unpark() // the destination may have changed
+		br.wakeItems.Unpark() // the destination may have changed
 		var idle bool
 		if err == nil {
-			from, idle, err = c.processChangePage(ctx, tasks, from)
+			from, idle, err = br.processChangePage(ctx, tasks, from)
 		}
 
-		if c.setError(err); err != nil && ctx.Err() == nil {
-			c.w.Env.Warn("bucket replication has stopped", "bucket", c.name, "err", err)
+		if br.setError(err); err != nil && ctx.Err() == nil {
+			br.w.Env.Warn("bucket replication has stopped", "bucket", br.name, "err", err)
 		}
 		if err != nil {
-			c.w.markActive(c)
-			c.refreshLag(ctx)
-			_ = c.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), rescanInterval))
+			br.w.markActive(br)
+			br.refreshLag(ctx)
+			_ = br.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), rescanInterval))
 			tries++
 		} else if tries = 0; idle && from == nil {
-			c.awaitChanges(ctx)
+			br.awaitChanges(ctx)
 		}
 	}
 }
 
 // awaitChanges waits for the next poll of the change feed. An empty feed is not polled until the replicator is woken.
-func (c *bucketReplicator) awaitChanges(ctx context.Context) {
-	c.lock.Lock()
-	drained := c.oldest.IsZero() && len(c.busy) == 0
-	c.lock.Unlock()
-	if c.w.Env.Sleep(ctx, pollInterval) == nil && drained {
-		_ = c.wakeObjects.ParkFor(ctx, idleCheckInterval)
+func (br *bucketReplicator) awaitChanges(ctx context.Context) {
+	br.lock.Lock()
+	drained := br.oldest.IsZero() && len(br.busy) == 0
+	br.lock.Unlock()
+	if br.w.Env.Sleep(ctx, pollInterval) == nil && drained {
+		_ = br.wakeObjects.ParkFor(ctx, idleCheckInterval)
 	}
 }
 
 // cleanUp acknowledges completed changes and aborts this node's multipart uploads, which no other node could
 // resume. It skips both on shutdown, since the node resumes them after its restart.
-func (c *bucketReplicator) cleanUp(ctx context.Context) {
-	c.setGauges(0, 0)
-	if ctx.Err() != nil || c.dest == nil {
+func (br *bucketReplicator) cleanUp(ctx context.Context) {
+	br.setGauges(0, 0)
+	if ctx.Err() != nil || br.dest == nil {
 		return
 	}
-	if err := errors.Join(c.ackCompleted(ctx), c.abortAllUploads(ctx, c.dest)); err != nil {
-		c.w.Env.Warn("failed to clean up after bucket replication ended", "bucket", c.name, "err", err)
+	if err := errors.Join(br.ackCompleted(ctx), br.abortAllUploads(ctx, br.dest)); err != nil {
+		br.w.Env.Warn("failed to clean up after bucket replication ended", "bucket", br.name, "err", err)
 	}
 }
 
 // refreshSettings rereads the bucket, enables or disables its change feed to match its settings, and probes
 // the destination. It returns a nil bucket and no error if this node should stop replicating.
-func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket, error) {
-	b, err := c.w.Buckets.ByName(ctx, c.name)
+func (br *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket, error) {
+	b, err := br.w.Buckets.ByName(ctx, br.name)
 	if errors.Is(err, bucket.ErrNoSuchBucket) ||
-		err == nil && (b.ID != c.id || !assignment.IsAssignedHere(c.w.Env, c.w.Topology, b.ID)) {
+		err == nil && (b.ID != br.id || !assignment.IsAssignedHere(br.w.Env, br.w.Topology, b.ID)) {
 		return nil, nil
 	}
 
 	var hasFeed bool
 	if err == nil {
-		hasFeed, err = c.w.isChangeFeedEnabled(b.ID)
+		hasFeed, err = br.w.isChangeFeedEnabled(b.ID)
 	}
 	switch {
 	case err != nil:
 		return nil, err
 	case b.Replication != nil && !hasFeed:
-		err = c.enableChangeFeed(ctx, b)
+		err = br.enableChangeFeed(ctx, b)
 	case b.Replication == nil && hasFeed:
-		err = c.w.Buckets.SetConsumers(ctx, b, func(all bucket.ChangeConsumers) bucket.ChangeConsumers {
+		err = br.w.Buckets.SetConsumers(ctx, b, func(all bucket.ChangeConsumers) bucket.ChangeConsumers {
 			return all &^ bucket.Replicator
 		})
 	}
@@ -179,19 +179,19 @@ func (c *bucketReplicator) refreshSettings(ctx context.Context) (*bucket.Bucket,
 		return nil, err
 	}
 
-	if err := c.w.checkNotSuspended(*b.Replication); err != nil {
+	if err := br.w.checkNotSuspended(*b.Replication); err != nil {
 		return nil, err
 	}
-	return &b, c.probeDestination(ctx, &b)
+	return &b, br.probeDestination(ctx, &b)
 }
 
 // enableChangeFeed starts the backfill of existing keys and registers replication as a consumer of the
 // bucket's changes.
-func (c *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket) error {
-	if err := c.w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
+func (br *bucketReplicator) enableChangeFeed(ctx context.Context, b bucket.Bucket) error {
+	if err := br.w.Changes.StartBackfill(ctx, b.ID, bucket.Replicator); err != nil {
 		return err
 	}
-	return c.w.Buckets.SetConsumers(ctx, b, func(c bucket.ChangeConsumers) bucket.ChangeConsumers {
+	return br.w.Buckets.SetConsumers(ctx, b, func(c bucket.ChangeConsumers) bucket.ChangeConsumers {
 		return c | bucket.Replicator
 	})
 }
@@ -204,45 +204,46 @@ type keyChanges struct {
 
 // processChangePage reads a page of changes and starts replicating their keys. idle reports that no work could be
 // started.
-func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Group, from []byte) (next []byte, idle bool,
+func (br *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Group,
+	from []byte) (next []byte, idle bool,
 	err error) {
-	if err := c.ackCompleted(ctx); err != nil {
+	if err := br.ackCompleted(ctx); err != nil {
 		return from, false, err
 	}
-	page, next, err := c.w.Changes.ListChanges(ctx, c.id, bucket.Replicator, from)
+	page, next, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, from)
 	if err == nil && from == nil {
-		err = c.updateLagMetrics(ctx, page, next != nil)
+		err = br.updateLagMetrics(ctx, page, next != nil)
 	}
 	if err != nil {
 		return from, false, err
 	}
 
-	if len(page) == 0 && from == nil && c.isIdle() {
-		return nil, true, c.abortAllUploads(ctx, c.dest)
+	if len(page) == 0 && from == nil && br.isIdle() {
+		return nil, true, br.abortAllUploads(ctx, br.dest)
 	}
 
 	if len(page) > 0 {
 		// The page may hold changes made since the settings were read, for example just after versioning was
 		// enabled. They must not be replicated and acknowledged under the older settings.
 		// A new backfill means that the operator has set the destination again, perhaps after changing it.
-		c.mustProbe = c.mustProbe || slices.ContainsFunc(page, func(change changefeed.Change) bool {
+		br.mustProbe = br.mustProbe || slices.ContainsFunc(page, func(change changefeed.Change) bool {
 			return change.Kind == model.BackfillCursor && change.Key == ""
 		})
-		if b, err := c.refreshSettings(ctx); b == nil || err != nil {
+		if b, err := br.refreshSettings(ctx); b == nil || err != nil {
 			return from, false, err
 		}
 	}
 
-	items, began := c.groupByKey(page), c.w.Env.Now()
+	items, began := br.groupByKey(page), br.w.Env.Now()
 	for _, it := range items {
 		switch {
 		// Return regularly, so that the caller rereads the settings and the start of the feed.
-		case c.w.Env.Now()-began > rescanInterval:
+		case br.w.Env.Now()-began > rescanInterval:
 			return nil, false, nil
 		case it.changes[0].Kind == model.BackfillCursor:
-			err = c.continueBackfill(ctx, it.changes[0])
+			err = br.continueBackfill(ctx, it.changes[0])
 		default:
-			err = c.startKeyReplication(ctx, tasks, it)
+			err = br.startKeyReplication(ctx, tasks, it)
 		}
 		if err != nil {
 			return from, false, err
@@ -252,24 +253,24 @@ func (c *bucketReplicator) processChangePage(ctx context.Context, tasks *rt.Grou
 }
 
 // isIdle reports whether no key is being replicated or awaiting acknowledgement.
-func (c *bucketReplicator) isIdle() bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return len(c.busy) == 0
+func (br *bucketReplicator) isIdle() bool {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	return len(br.busy) == 0
 }
 
 // startKeyReplication waits for a free slot and starts a task that replicates one key.
-func (c *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.Group, it keyChanges) error {
-	if err := c.acquireSlots(ctx); err != nil {
+func (br *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.Group, it keyChanges) error {
+	if err := br.acquireSlots(ctx); err != nil {
 		return err
 	}
-	c.lock.Lock()
-	c.busy[it.key] = true
-	c.lock.Unlock()
+	br.lock.Lock()
+	br.busy[it.key] = true
+	br.lock.Unlock()
 	tasks.Go("copy object", func(ctx context.Context) error {
-		defer c.slots.Release(1)
-		defer c.w.nodeSlots.Release(1)
-		c.recordResult(it, rt.Guard(c.w.Env, "copy object", func() error { return c.syncKey(ctx, it) }))
+		defer br.slots.Release(1)
+		defer br.w.nodeSlots.Release(1)
+		br.recordResult(it, rt.Guard(br.w.Env, "copy object", func() error { return br.syncKey(ctx, it) }))
 		return nil
 	})
 	return nil
@@ -277,49 +278,49 @@ func (c *bucketReplicator) startKeyReplication(ctx context.Context, tasks *rt.Gr
 
 // acquireSlots waits until the per-bucket and per-node limits allow another key. If all recent attempts
 // failed, it returns the last failure instead.
-func (c *bucketReplicator) acquireSlots(ctx context.Context) error {
-	if err := c.w.job.WaitWhilePaused(ctx); err != nil {
+func (br *bucketReplicator) acquireSlots(ctx context.Context) error {
+	if err := br.w.job.WaitWhilePaused(ctx); err != nil {
 		return err
 	}
-	if err := c.slots.Acquire(ctx, 1); err != nil {
+	if err := br.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	err := c.checkCircuitBreaker()
+	err := br.checkCircuitBreaker()
 	if err == nil {
-		err = c.w.nodeSlots.Acquire(ctx, 1)
+		err = br.w.nodeSlots.Acquire(ctx, 1)
 	}
 	if err != nil {
-		c.slots.Release(1)
+		br.slots.Release(1)
 	}
 	return err
 }
 
 // checkCircuitBreaker is a circuit breaker: after keysPerBucketMax consecutive failures it returns the last error,
 // and then allows one more attempt.
-func (c *bucketReplicator) checkCircuitBreaker() error {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if c.failureStreak < keysPerBucketMax {
+func (br *bucketReplicator) checkCircuitBreaker() error {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	if br.failureStreak < keysPerBucketMax {
 		return nil
 	}
-	c.failureStreak = keysPerBucketMax - 1
-	return fmt.Errorf("the last %d attempts failed: %w", keysPerBucketMax, c.lastErr)
+	br.failureStreak = keysPerBucketMax - 1
+	return fmt.Errorf("the last %d attempts failed: %w", keysPerBucketMax, br.lastErr)
 }
 
 // groupByKey groups a page of changes by key, skipping keys that are in progress or backing off.
-func (c *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyChanges) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
+func (br *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyChanges) {
+	br.lock.Lock()
+	defer br.lock.Unlock()
 	at := map[object.Key]int{} // 1-based index into items
 	for _, change := range page {
 		if change.Kind == model.BackfillCursor {
-			c.backfilling, c.backfilled = true, change.Size
+			br.backfilling, br.backfilled = true, change.Size
 			items = append(items, keyChanges{changes: []changefeed.Change{change}})
 			continue
 		}
 		i := at[change.Key]
 		if i == 0 {
-			if c.mustKeyWait(change.Key) {
+			if br.mustKeyWait(change.Key) {
 				continue
 			}
 			items = append(items, keyChanges{key: change.Key})
@@ -332,98 +333,98 @@ func (c *bucketReplicator) groupByKey(page []changefeed.Change) (items []keyChan
 }
 
 // mustKeyWait reports whether a key must wait because it is in progress, is backing off, or too many other
-// keys have failed. The caller must hold c.lock.
-func (c *bucketReplicator) mustKeyWait(k object.Key) bool {
-	f := c.failed[k]
-	return c.busy[k] || f != nil && c.w.Env.Now() < f.retryAt || f == nil && len(c.failed) >= failedKeysMax
+// keys have failed. The caller must hold br.lock.
+func (br *bucketReplicator) mustKeyWait(k object.Key) bool {
+	f := br.failed[k]
+	return br.busy[k] || f != nil && br.w.Env.Now() < f.retryAt || f == nil && len(br.failed) >= failedKeysMax
 }
 
 // continueBackfill adds the next page of keys that existed before replication began to the change feed, and
 // acknowledges the change that held the scan position.
-func (c *bucketReplicator) continueBackfill(ctx context.Context, cursor changefeed.Change) error {
-	n, more, err := c.w.Changes.ContinueBackfill(ctx, c.id, bucket.Replicator, cursor)
+func (br *bucketReplicator) continueBackfill(ctx context.Context, cursor changefeed.Change) error {
+	n, more, err := br.w.Changes.ContinueBackfill(ctx, br.id, bucket.Replicator, cursor)
 	if err != nil {
 		return err
 	}
-	c.lock.Lock()
-	c.backfilling, c.backfilled = more, n
-	c.lock.Unlock()
-	return c.w.Changes.AckChanges(ctx, c.id, bucket.Replicator, []changefeed.Change{cursor})
+	br.lock.Lock()
+	br.backfilling, br.backfilled = more, n
+	br.lock.Unlock()
+	return br.w.Changes.AckChanges(ctx, br.id, bucket.Replicator, []changefeed.Change{cursor})
 }
 
 // recordResult records the outcome of replicating a key, and schedules a retry if it failed.
-func (c *bucketReplicator) recordResult(it keyChanges, err error) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
+func (br *bucketReplicator) recordResult(it keyChanges, err error) {
+	br.lock.Lock()
+	defer br.lock.Unlock()
 	if err == nil {
-		c.done = append(c.done, it.changes...) // the key stays busy until these are acknowledged
-		c.failureStreak = 0
-		delete(c.failed, it.key)
+		br.done = append(br.done, it.changes...) // the key stays busy until these are acknowledged
+		br.failureStreak = 0
+		delete(br.failed, it.key)
 		return
 	}
 
-	delete(c.busy, it.key)
+	delete(br.busy, it.key)
 	if !isUnsendable(err) {
-		c.failureStreak, c.lastErr = c.failureStreak+1, err
+		br.failureStreak, br.lastErr = br.failureStreak+1, err
 	}
 
-	f := c.failed[it.key]
+	f := br.failed[it.key]
 	if f == nil {
 		f = &keyFailure{}
-		c.failed[it.key] = f
+		br.failed[it.key] = f
 	}
-	f.retryAt, f.err = c.w.Env.Now()+retryBackoff.Delay(f.tries), err
+	f.retryAt, f.err = br.w.Env.Now()+retryBackoff.Delay(f.tries), err
 	f.tries++
 }
 
 // ackCompleted acknowledges the changes of the keys that have been replicated.
-func (c *bucketReplicator) ackCompleted(ctx context.Context) error {
-	c.lock.Lock()
-	done := c.done
-	c.done = nil
-	c.lock.Unlock()
+func (br *bucketReplicator) ackCompleted(ctx context.Context) error {
+	br.lock.Lock()
+	done := br.done
+	br.done = nil
+	br.lock.Unlock()
 
 	for page := range slices.Chunk(done, 1000) {
-		if err := c.w.Changes.AckChanges(ctx, c.id, bucket.Replicator, page); err != nil {
-			c.lock.Lock()
-			c.done = append(c.done, done...)
-			c.lock.Unlock()
+		if err := br.w.Changes.AckChanges(ctx, br.id, bucket.Replicator, page); err != nil {
+			br.lock.Lock()
+			br.done = append(br.done, done...)
+			br.lock.Unlock()
 			return err
 		}
 	}
 
-	c.lock.Lock()
-	defer c.lock.Unlock()
+	br.lock.Lock()
+	defer br.lock.Unlock()
 	for _, change := range done {
-		delete(c.busy, change.Key)
+		delete(br.busy, change.Key)
 	}
 	return nil
 }
 
 // setError records the error that blocks the whole bucket; nil clears it.
-func (c *bucketReplicator) setError(err error) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.err = err
+func (br *bucketReplicator) setError(err error) {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	br.err = err
 }
 
 // isUpToDate reports whether the replicator has neither a known backlog nor an error.
-func (c *bucketReplicator) isUpToDate() bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return c.err == nil && c.oldest.IsZero() && c.itemsSince.IsZero()
+func (br *bucketReplicator) isUpToDate() bool {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	return br.err == nil && br.oldest.IsZero() && br.itemsSince.IsZero()
 }
 
 // jobError returns the error to show in the job's status, or nil if replication is healthy. It contains no
 // object keys, because job status is visible to tokens with the read scope.
-func (c *bucketReplicator) jobError() error {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if c.err != nil || c.items.Error != "" {
-		return fmt.Errorf("bucket %q: replication has stopped: see granary bucket replicate %[1]s", c.name)
+func (br *bucketReplicator) jobError() error {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	if br.err != nil || br.items.Error != "" {
+		return fmt.Errorf("bucket %q: replication has stopped: see granary bucket replicate %[1]s", br.name)
 	}
-	if n := len(c.failed); n > 0 {
-		return fmt.Errorf("bucket %q: %d keys failed to replicate: see granary bucket replicate %[1]s", c.name, n)
+	if n := len(br.failed); n > 0 {
+		return fmt.Errorf("bucket %q: %d keys failed to replicate: see granary bucket replicate %[1]s", br.name, n)
 	}
 	return nil
 }

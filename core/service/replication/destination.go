@@ -102,28 +102,28 @@ func (w *Worker) probe(ctx context.Context, to bucket.ReplicationTarget, source 
 
 // probeDestination probes the bucket's destination, unless a recent result for the same target and source features
 // is cached.
-func (c *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucket) error {
-	c.lock.Lock()
-	old := c.dest
-	c.b = *b
-	c.lock.Unlock()
+func (br *bucketReplicator) probeDestination(ctx context.Context, b *bucket.Bucket) error {
+	br.lock.Lock()
+	old := br.dest
+	br.b = *b
+	br.lock.Unlock()
 
 	sameTarget := old != nil && old.target == *b.Replication
-	if sameTarget && old.source == featuresOf(b) && c.w.Env.Now()-old.probedAt < probeInterval && !c.mustProbe {
+	if sameTarget && old.source == featuresOf(b) && br.w.Env.Now()-old.probedAt < probeInterval && !br.mustProbe {
 		return nil
 	}
 
-	dest, err := c.w.probe(ctx, *b.Replication, featuresOf(b))
+	dest, err := br.w.probe(ctx, *b.Replication, featuresOf(b))
 	if err != nil {
 		return err
 	}
-	if sameTarget && !c.mustProbe {
+	if sameTarget && !br.mustProbe {
 		dest.observations = old.observations
 	}
 
-	c.lock.Lock()
-	c.dest, c.mustProbe = dest, false
-	c.lock.Unlock()
+	br.lock.Lock()
+	br.dest, br.mustProbe = dest, false
+	br.lock.Unlock()
 	return nil
 }
 

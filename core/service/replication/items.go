@@ -49,95 +49,95 @@ type partitionProgress struct {
 
 // replicateItems makes a pass over the bucket's K2V items whenever they may have changed, but at most once
 // per pollInterval, until ctx ends.
-func (c *bucketReplicator) replicateItems(ctx context.Context) error {
+func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 	var target bucket.ReplicationTarget
 	var progress map[string]*partitionProgress
 	var compareAt time.Duration
-	for pause, failures := time.Duration(0), 0; c.w.Env.Sleep(ctx, pause) == nil; {
+	for pause, failures := time.Duration(0), 0; br.w.Env.Sleep(ctx, pause) == nil; {
 		if pause > 0 && failures == 0 {
-			c.awaitItemChanges(ctx, max(compareAt-c.w.Env.Now(), time.Hour))
+			br.awaitItemChanges(ctx, max(compareAt-br.w.Env.Now(), time.Hour))
 		}
 
-		c.lock.Lock()
-		to := c.b.Replication
+		br.lock.Lock()
+		to := br.b.Replication
 		if to == nil || *to != target {
-			c.items, c.itemsSince = ItemStatus{}, time.Time{}
+			br.items, br.itemsSince = ItemStatus{}, time.Time{}
 		}
-		if to != nil && to.K2VEndpoint != "" && c.itemsSince.IsZero() {
-			c.itemsSince = c.w.Env.Wall()
+		if to != nil && to.K2VEndpoint != "" && br.itemsSince.IsZero() {
+			br.itemsSince = br.w.Env.Wall()
 		}
-		c.lock.Unlock()
+		br.lock.Unlock()
 
 		if pause = pollInterval; to == nil || to.K2VEndpoint == "" {
 			failures = 0
-			c.finishItemPass()
+			br.finishItemPass()
 			continue
 		}
 
 		// The progress describes one destination. It is also discarded regularly, which forces a full
 		// comparison.
-		if *to != target || c.w.Env.Now() > compareAt {
-			target, progress, compareAt = *to, map[string]*partitionProgress{}, c.w.Env.Now()+itemCompareInterval
+		if *to != target || br.w.Env.Now() > compareAt {
+			target, progress, compareAt = *to, map[string]*partitionProgress{}, br.w.Env.Now()+itemCompareInterval
 		}
 
-		c.w.markActive(c)
-		began := c.w.Env.Wall()
-		err := c.syncChangedPartitions(ctx, c.w.DialItems(target, suspendableClient{c.w, target}), progress)
+		br.w.markActive(br)
+		began := br.w.Env.Wall()
+		err := br.syncChangedPartitions(ctx, br.w.DialItems(target, suspendableClient{br.w, target}), progress)
 
-		c.lock.Lock()
+		br.lock.Lock()
 		if err == nil {
-			c.items, c.itemsSince, failures = ItemStatus{SyncedAt: began.UnixMilli()}, began, 0
+			br.items, br.itemsSince, failures = ItemStatus{SyncedAt: began.UnixMilli()}, began, 0
 		} else {
-			c.items.Error, pause = err.Error(), min(retryBackoff.Delay(failures), rescanInterval)
+			br.items.Error, pause = err.Error(), min(retryBackoff.Delay(failures), rescanInterval)
 			failures++
 		}
-		c.lock.Unlock()
-		c.finishItemPass()
+		br.lock.Unlock()
+		br.finishItemPass()
 	}
 	return nil
 }
 
 // awaitItemChanges waits until the replicator is woken, or for at most timeout. The destination does not
 // fall behind meanwhile.
-func (c *bucketReplicator) awaitItemChanges(ctx context.Context, timeout time.Duration) {
-	if c.wakeItems.ParkFor(ctx, 0) == nil {
+func (br *bucketReplicator) awaitItemChanges(ctx context.Context, timeout time.Duration) {
+	if br.wakeItems.ParkFor(ctx, 0) == nil {
 		return
 	}
-	c.lock.Lock()
-	c.itemsSince, c.nextItemPass = time.Time{}, rt.NewFuture[struct{}](c.w.Env)
-	c.lock.Unlock()
-	_ = c.wakeItems.ParkFor(ctx, timeout)
+	br.lock.Lock()
+	br.itemsSince, br.nextItemPass = time.Time{}, rt.NewFuture[struct{}](br.w.Env)
+	br.lock.Unlock()
+	_ = br.wakeItems.ParkFor(ctx, timeout)
 }
 
 // finishItemPass releases the callers of refreshItemStatus.
-func (c *bucketReplicator) finishItemPass() {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if c.nextItemPass != nil {
-		c.nextItemPass.Set(struct{}{}, nil)
-		c.nextItemPass = nil
+func (br *bucketReplicator) finishItemPass() {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	if br.nextItemPass != nil {
+		br.nextItemPass.Set(struct{}{}, nil)
+		br.nextItemPass = nil
 	}
 }
 
 // refreshItemStatus requests a pass over the items of an idle bucket and waits briefly for it, so that
 // ItemStatus.SyncedAt is recent. Operators rely on that time before they fail over.
-func (c *bucketReplicator) refreshItemStatus(ctx context.Context) {
-	c.lock.Lock()
-	pass := c.nextItemPass
-	c.lock.Unlock()
+func (br *bucketReplicator) refreshItemStatus(ctx context.Context) {
+	br.lock.Lock()
+	pass := br.nextItemPass
+	br.lock.Unlock()
 	if pass != nil {
-		ctx, cancel := c.w.Env.WithTimeout(ctx, time.Second)
+		ctx, cancel := br.w.Env.WithTimeout(ctx, time.Second)
 		defer cancel()
-		c.wakeItems.Unpark()
+		br.wakeItems.Unpark()
 		_, _ = pass.Get(ctx)
 	}
 }
 
 // syncChangedPartitions replicates the partition keys whose version differs from that in progress. One that
 // fails does not block the others.
-func (c *bucketReplicator) syncChangedPartitions(ctx context.Context, dest RemoteItems,
+func (br *bucketReplicator) syncChangedPartitions(ctx context.Context, dest RemoteItems,
 	progress map[string]*partitionProgress) error {
-	all, err := c.w.Items.ListPartitionVersions(ctx, c.id)
+	all, err := br.w.Items.ListPartitionVersions(ctx, br.id)
 	if err != nil {
 		return err
 	}
@@ -149,12 +149,12 @@ func (c *bucketReplicator) syncChangedPartitions(ctx context.Context, dest Remot
 		return progress[v.PK].version == v.Version
 	})
 
-	return rt.Each(ctx, c.w.Env, "copy items", 4, len(changed), func(ctx context.Context, i int) error {
-		if err := c.w.job.WaitWhilePaused(ctx); err != nil {
+	return rt.Each(ctx, br.w.Env, "copy items", 4, len(changed), func(ctx context.Context, i int) error {
+		if err := br.w.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
 		p := progress[changed[i].PK]
-		if err := c.syncPartition(ctx, dest, changed[i].PK, p); err != nil {
+		if err := br.syncPartition(ctx, dest, changed[i].PK, p); err != nil {
 			return fmt.Errorf("partition key %.80q: %w", changed[i].PK, err)
 		}
 		p.version = changed[i].Version
@@ -164,16 +164,17 @@ func (c *bucketReplicator) syncChangedPartitions(ctx context.Context, dest Remot
 
 // syncPartition sends the items that have changed since p.marker. Without a usable marker, it obtains a new one
 // and then compares all items.
-func (c *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, pk string, p *partitionProgress) error {
+func (br *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, pk string,
+	p *partitionProgress) error {
 	incremental, marker := p.marker != "", p.marker
 	for more := true; more; {
-		changes, err := c.w.Items.PollRange(ctx, c.id, pk, k2v.KeyRange{}, marker, k2v.PollNow)
+		changes, err := br.w.Items.PollRange(ctx, br.id, pk, k2v.KeyRange{}, marker, k2v.PollNow)
 		if errors.Is(err, k2v.ErrMarkerExpired) || errors.Is(err, k2v.ErrInvalid) { // or the marker is too large
 			incremental, marker = false, ""
 			break
 		}
 		if err == nil && incremental {
-			err = c.sendItems(ctx, dest, pk, changes.Items)
+			err = br.sendItems(ctx, dest, pk, changes.Items)
 		}
 		if err != nil {
 			return err
@@ -182,7 +183,7 @@ func (c *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, 
 	}
 
 	if !incremental {
-		if err := c.comparePartition(ctx, dest, pk); err != nil {
+		if err := br.comparePartition(ctx, dest, pk); err != nil {
 			return err
 		}
 	}
@@ -191,15 +192,15 @@ func (c *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems, 
 }
 
 // comparePartition sends all live items of a partition key, and then deletes the destination's other items.
-func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItems, pk string) error {
+func (br *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItems, pk string) error {
 	for page := (k2v.SearchResult{More: true}); page.More; {
-		found, err := c.w.Items.ReadBatch(ctx, c.id,
+		found, err := br.w.Items.ReadBatch(ctx, br.id,
 			[]k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: page.Next, Limit: itemPageSize}}})
 		if err != nil {
 			return err
 		}
 		page = found[0]
-		if err := c.sendItems(ctx, dest, pk, page.Items); err != nil {
+		if err := br.sendItems(ctx, dest, pk, page.Items); err != nil {
 			return err
 		}
 	}
@@ -214,7 +215,7 @@ func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItem
 		for i, sk := range keys {
 			searches[i] = k2v.Search{PK: pk, KeyRange: k2v.KeyRange{Start: sk}, Single: true}
 		}
-		found, err := c.w.Items.ReadBatch(ctx, c.id, searches)
+		found, err := br.w.Items.ReadBatch(ctx, br.id, searches)
 		if err != nil {
 			return err
 		}
@@ -225,7 +226,7 @@ func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItem
 				deleted = append(deleted, k2v.Item{SortKey: keys[i]})
 			}
 		}
-		if err := c.sendItems(ctx, dest, pk, deleted); err != nil {
+		if err := br.sendItems(ctx, dest, pk, deleted); err != nil {
 			return err
 		}
 	}
@@ -234,26 +235,26 @@ func (c *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItem
 
 // sendItems writes items to the destination, once it has the objects that were written before them. Items
 // often refer to objects, as those of mail do.
-func (c *bucketReplicator) sendItems(ctx context.Context, dest RemoteItems, pk string, items []k2v.Item) error {
+func (br *bucketReplicator) sendItems(ctx context.Context, dest RemoteItems, pk string, items []k2v.Item) error {
 	if len(items) == 0 {
 		return nil
 	}
-	if err := c.awaitObjects(ctx, c.w.Env.Wall()); err != nil {
+	if err := br.awaitObjects(ctx, br.w.Env.Wall()); err != nil {
 		return err
 	}
 	return dest.Replace(ctx, pk, items)
 }
 
 // awaitObjects waits until the object changes up to a time have been replicated, or have failed.
-func (c *bucketReplicator) awaitObjects(ctx context.Context, until time.Time) error {
+func (br *bucketReplicator) awaitObjects(ctx context.Context, until time.Time) error {
 	for {
-		page, _, err := c.w.Changes.ListChanges(ctx, c.id, bucket.Replicator, nil)
+		page, _, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, nil)
 		if err != nil || !slices.ContainsFunc(page, func(change changefeed.Change) bool {
-			return change.Kind == model.BackfillCursor || !change.At.After(until) && c.keyError(change.Key) == ""
+			return change.Kind == model.BackfillCursor || !change.At.After(until) && br.keyError(change.Key) == ""
 		}) {
 			return err
 		}
-		if err := c.w.Env.Sleep(ctx, time.Second); err != nil {
+		if err := br.w.Env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}

@@ -25,8 +25,8 @@ func isUnsendable(err error) bool {
 
 // checkKeyName returns errMergedKey if a destination key has an empty segment, as in "/a" or "a//b", and the
 // destination does not store such keys literally.
-func (c *bucketReplicator) checkKeyName(ctx context.Context, dest *destination, key string) error {
-	name := probeName(c.id)
+func (br *bucketReplicator) checkKeyName(ctx context.Context, dest *destination, key string) error {
+	name := probeName(br.id)
 	var probes []string
 	if strings.HasPrefix(key, "/") && dest.target.Prefix == "" {
 		probes = append(probes, "/"+name)

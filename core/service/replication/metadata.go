@@ -35,9 +35,9 @@ func setLockHeaders(h http.Header, l object.LockState, now time.Time) {
 
 // syncMetadata updates the tags and lock of a destination object to match the source. id is its version ID at the
 // destination, or empty, and h holds its headers.
-func (c *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
+func (br *bucketReplicator) syncMetadata(ctx context.Context, dest *destination, info *object.Info, id string,
 	h http.Header) error {
-	return errors.Join(dest.syncTags(ctx, info, id), c.syncLock(ctx, dest, info, id, h))
+	return errors.Join(dest.syncTags(ctx, info, id), br.syncLock(ctx, dest, info, id, h))
 }
 
 // lacksFeature reports whether a request for tags or a lock failed because the destination does not support them.
@@ -70,7 +70,7 @@ func (d *destination) syncTags(ctx context.Context, info *object.Info, id string
 
 // syncLock updates the object lock at the destination to match the source. It removes a legal hold only if
 // deletions are replicated.
-func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, info *object.Info, id string,
+func (br *bucketReplicator) syncLock(ctx context.Context, dest *destination, info *object.Info, id string,
 	h http.Header) error {
 	if !dest.locks {
 		return nil
@@ -83,7 +83,7 @@ func (c *bucketReplicator) syncLock(ctx context.Context, dest *destination, info
 	if lacksFeature(err) {
 		dest.noteOmitted("legal holds")
 	}
-	retentionErr := dest.syncRetention(ctx, key, id, l, h, c.w.Env.Wall())
+	retentionErr := dest.syncRetention(ctx, key, id, l, h, br.w.Env.Wall())
 	if lacksFeature(retentionErr) {
 		dest.noteOmitted("retention")
 	}

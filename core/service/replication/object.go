@@ -19,30 +19,30 @@ import (
 
 // syncKey brings the destination to the current state of one key: it copies what the destination lacks, and
 // updates or deletes what it already has.
-func (c *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
-	c.lock.Lock()
-	dest := c.dest
-	c.lock.Unlock()
-	err := c.checkKeyName(ctx, dest, dest.target.Prefix+string(it.key))
+func (br *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
+	br.lock.Lock()
+	dest := br.dest
+	br.lock.Unlock()
+	err := br.checkKeyName(ctx, dest, dest.target.Prefix+string(it.key))
 	switch {
 	case err != nil:
-		return c.unlessDeleted(ctx, dest, it.key, err)
+		return br.unlessDeleted(ctx, dest, it.key, err)
 	case dest.versions:
-		return c.syncVersions(ctx, dest, it)
+		return br.syncVersions(ctx, dest, it)
 	}
-	if err = c.syncCurrent(ctx, dest, it.key); errors.Is(err, s3client.ErrDotSegment) {
-		return c.unlessDeleted(ctx, dest, it.key, err)
+	if err = br.syncCurrent(ctx, dest, it.key); errors.Is(err, s3client.ErrDotSegment) {
+		return br.unlessDeleted(ctx, dest, it.key, err)
 	}
 	return err
 }
 
 // unlessDeleted returns the reason for which a key could not be sent, unless that reason is permanent and the key
 // has no content left to replicate. Deleting such a key at the source therefore clears it from the backlog.
-func (c *bucketReplicator) unlessDeleted(ctx context.Context, dest *destination, k object.Key, reason error) error {
+func (br *bucketReplicator) unlessDeleted(ctx context.Context, dest *destination, k object.Key, reason error) error {
 	if !isUnsendable(reason) && !s3client.IsPermanentError(reason) {
 		return reason
 	}
-	source := c.newSourceVersionList(k)
+	source := br.newSourceVersionList(k)
 	if err := source.readAll(ctx); err != nil {
 		return err
 	}
@@ -56,22 +56,22 @@ func (c *bucketReplicator) unlessDeleted(ctx context.Context, dest *destination,
 
 // syncCurrent replicates only the current state of a key. If the key changes meanwhile, another node may have
 // replicated and acknowledged the newer state just before this node overwrote it, so the key is queued again.
-func (c *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, k object.Key) error {
-	copied, wrote, err := c.copyCurrent(ctx, dest, k)
+func (br *bucketReplicator) syncCurrent(ctx context.Context, dest *destination, k object.Key) error {
+	copied, wrote, err := br.copyCurrent(ctx, dest, k)
 	if !wrote {
 		return err
 	}
 	// A write that has failed may still have been stored.
-	now, headErr := c.w.Objects.Head(ctx, c.id, k, "")
+	now, headErr := br.w.Objects.Head(ctx, br.id, k, "")
 	if (headErr == nil || errors.Is(headErr, object.ErrNoSuchKey)) && now.Version == copied {
 		return err
 	}
-	return errors.Join(err, c.w.Changes.QueueKey(ctx, c.id, bucket.Replicator, k))
+	return errors.Join(err, br.w.Changes.QueueKey(ctx, br.id, bucket.Replicator, k))
 }
 
 // copyCurrent makes one attempt to replicate the current state of a key. If it tried to write or delete the
 // destination object, it returns the source version, which is zero for a deletion.
-func (c *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k object.Key) (copied object.VersionID,
+func (br *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k object.Key) (copied object.VersionID,
 	wrote bool, err error) {
 	key := dest.target.Prefix + string(k)
 	h, size, err := dest.Head(ctx, key, "")
@@ -80,7 +80,7 @@ func (c *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k
 		return copied, false, err
 	}
 
-	info, err := c.w.Objects.Head(ctx, c.id, k, "")
+	info, err := br.w.Objects.Head(ctx, br.id, k, "")
 	switch {
 	case errors.Is(err, object.ErrNoSuchKey) && (!found || !dest.target.Deletions):
 		return copied, false, nil
@@ -89,23 +89,23 @@ func (c *bucketReplicator) copyCurrent(ctx context.Context, dest *destination, k
 	case err != nil:
 		return copied, false, err
 	case found && matchesSource(&info, h, size):
-		return copied, false, c.syncMetadata(ctx, dest, &info, "", h)
+		return copied, false, br.syncMetadata(ctx, dest, &info, "", h)
 	case found && s3client.HasOpaqueETag(h):
 		dest.opaqueETags.Store(true)
 	}
 
-	o, err := c.w.Objects.Get(ctx, c.id, k, object.GetOptions{})
+	o, err := br.w.Objects.Get(ctx, br.id, k, object.GetOptions{})
 	if errors.Is(err, object.ErrNoSuchKey) {
 		return copied, false, nil // a later change reports the deletion
 	} else if err != nil {
 		return copied, false, err
 	}
 	defer o.Close()
-	return o.Info().Version, true, c.putObject(ctx, dest, o)
+	return o.Info().Version, true, br.putObject(ctx, dest, o)
 }
 
 // putObject writes an object to the destination with its headers, tags and lock.
-func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object) error {
+func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o *object.Object) error {
 	info := o.Info()
 	h := replicatedHeaders(&info)
 	tags := object.TaggingOf(info.Headers)
@@ -117,29 +117,29 @@ func (c *bucketReplicator) putObject(ctx context.Context, dest *destination, o *
 		h.Set(object.HeaderTagging, tags)
 	}
 	if dest.locks {
-		setLockHeaders(h, info.Lock, c.w.Env.Wall())
+		setLockHeaders(h, info.Lock, br.w.Env.Wall())
 	}
 
-	err := c.uploadObject(ctx, dest, o, h)
+	err := br.uploadObject(ctx, dest, o, h)
 	if s3client.IsUnsupported(err) && h.Get(object.HeaderTagging) != "" {
 		dest.noTags.Store(true)
 		h.Del(object.HeaderTagging)
-		err = c.uploadObject(ctx, dest, o, h)
+		err = br.uploadObject(ctx, dest, o, h)
 	}
 	if err != nil {
 		return err
 	}
-	if c.w.job.AddDone(1); simple {
+	if br.w.job.AddDone(1); simple {
 		return nil
 	}
-	return c.confirmObject(ctx, dest, &info)
+	return br.confirmObject(ctx, dest, &info)
 }
 
 var errNotStored = errors.New("the destination returns other content than was just written")
 
 // confirmObject reads back the metadata of an object that has just been written. Some stores ignore headers or
 // tags without an error, and a resumed multipart upload has the tags and lock with which it started.
-func (c *bucketReplicator) confirmObject(ctx context.Context, dest *destination, info *object.Info) error {
+func (br *bucketReplicator) confirmObject(ctx context.Context, dest *destination, info *object.Info) error {
 	h, size, err := dest.Head(ctx, dest.target.Prefix+string(info.Key), "")
 	if err != nil {
 		return err
@@ -168,17 +168,18 @@ func (c *bucketReplicator) confirmObject(ctx context.Context, dest *destination,
 		id = h.Get("X-Amz-Version-Id")
 	}
 	if info.Parts == 0 && object.TaggingOf(info.Headers) == "" {
-		return c.syncLock(ctx, dest, info, id, h)
+		return br.syncLock(ctx, dest, info, id, h)
 	}
-	return c.syncMetadata(ctx, dest, info, id, h)
+	return br.syncMetadata(ctx, dest, info, id, h)
 }
 
 // uploadObject sends an object's content in a single request, or as a multipart upload if the source has
 // parts.
-func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, o *object.Object, h http.Header) error {
+func (br *bucketReplicator) uploadObject(ctx context.Context, dest *destination, o *object.Object,
+	h http.Header) error {
 	info := o.Info()
 	if info.Parts > 0 {
-		return c.uploadMultipart(ctx, dest, o, h)
+		return br.uploadMultipart(ctx, dest, o, h)
 	}
 	if sum, err := hex.DecodeString(info.ETag); err == nil && len(sum) == md5.Size {
 		h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
@@ -191,7 +192,7 @@ func (c *bucketReplicator) uploadObject(ctx context.Context, dest *destination, 
 	defer body.Close()
 
 	key := dest.target.Prefix + string(info.Key)
-	stored, err := dest.Put(ctx, key, h, c.w.paceBody(ctx, body), info.Size)
+	stored, err := dest.Put(ctx, key, h, br.w.paceBody(ctx, body), info.Size)
 	if err == nil && stored.ETag != info.ETag {
 		dest.opaqueETags.Store(true)
 	}

@@ -41,22 +41,22 @@ func uploadRecordKey(b bucket.BucketID, k object.Key) []byte {
 }
 
 // uploadMultipart uploads an object with the same part boundaries as the source, so that both have the same ETag.
-func (c *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
+func (br *bucketReplicator) uploadMultipart(ctx context.Context, dest *destination, o *object.Object,
 	h http.Header) error {
 	info := o.Info()
-	record, up, err := c.resumeUpload(ctx, dest, &info)
+	record, up, err := br.resumeUpload(ctx, dest, &info)
 	if err == nil && up == nil {
 		record = &uploadRecord{Version: info.Version, To: dest.target.String(),
 			WithMD5: dest.requiresMD5 || dest.opaqueETags.Load()}
 		if record.ID, err = dest.CreateUpload(ctx, dest.target.Prefix+string(info.Key), h); err == nil {
-			up, err = &transfer.Upload{ID: record.ID}, c.saveUploadRecord(ctx, info.Key, record)
+			up, err = &transfer.Upload{ID: record.ID}, br.saveUploadRecord(ctx, info.Key, record)
 		}
 	}
 	if err != nil {
 		return err
 	}
 
-	err = c.finishUpload(ctx, dest, o, record, up)
+	err = br.finishUpload(ctx, dest, o, record, up)
 	if record.WithMD5 || !errors.Is(err, s3client.ErrUnconfirmed) && !errors.Is(err, transfer.ErrStaleParts) {
 		return err
 	}
@@ -64,20 +64,20 @@ func (c *bucketReplicator) uploadMultipart(ctx context.Context, dest *destinatio
 	// The parts' ETags do not confirm them, so start again and let the destination check each part.
 	dest.opaqueETags.Store(true)
 	dest.recordSourceVersion(h, &info)
-	if err := c.abortUpload(ctx, dest, info.Key, record); err != nil {
+	if err := br.abortUpload(ctx, dest, info.Key, record); err != nil {
 		return err
 	}
-	return c.uploadMultipart(ctx, dest, o, h)
+	return br.uploadMultipart(ctx, dest, o, h)
 }
 
 // finishUpload sends the parts that an upload lacks, and completes it.
-func (c *bucketReplicator) finishUpload(ctx context.Context, dest *destination, o *object.Object, record *uploadRecord,
+func (br *bucketReplicator) finishUpload(ctx context.Context, dest *destination, o *object.Object, record *uploadRecord,
 	up *transfer.Upload) error {
 	info := o.Info()
 	var off int64
 	for _, p := range o.Parts() {
 		if err := up.AddPart(p.Number, p.Size, func() (s3client.Part, error) {
-			return c.uploadPart(ctx, dest, o, record, p.Number, off, p.Size)
+			return br.uploadPart(ctx, dest, o, record, p.Number, off, p.Size)
 		}); err != nil {
 			return err
 		}
@@ -92,11 +92,11 @@ func (c *bucketReplicator) finishUpload(ctx context.Context, dest *destination, 
 	if err := dest.CompleteUpload(ctx, dest.target.Prefix+string(info.Key), up.ID, nil, up.Parts); err != nil {
 		return err
 	}
-	return c.saveUploadRecord(ctx, info.Key, nil)
+	return br.saveUploadRecord(ctx, info.Key, nil)
 }
 
 // uploadPart uploads part n, the size bytes at offset off, to the destination.
-func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o *object.Object, up *uploadRecord,
+func (br *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o *object.Object, up *uploadRecord,
 	n int, off, size int64) (part s3client.Part, err error) {
 	ctx = rpc.WithPriority(ctx, rpc.Background)
 	h := http.Header{}
@@ -104,7 +104,7 @@ func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o 
 		sum := md5.New()
 		body, err := o.Open(ctx, off, size)
 		if err == nil {
-			_, err = io.Copy(sum, transfer.Throttle(ctx, c.w.job, body))
+			_, err = io.Copy(sum, transfer.Throttle(ctx, br.w.job, body))
 			body.Close()
 		}
 		if err != nil {
@@ -119,15 +119,15 @@ func (c *bucketReplicator) uploadPart(ctx context.Context, dest *destination, o 
 	}
 	defer body.Close()
 	key := dest.target.Prefix + string(o.Info().Key)
-	return dest.PutPart(ctx, key, up.ID, n, h, c.w.paceBody(ctx, body), size)
+	return dest.PutPart(ctx, key, up.ID, n, h, br.w.paceBody(ctx, body), size)
 }
 
 // resumeUpload returns the interrupted upload of an object version, or nil if there is none. It aborts an upload
 // that was started for another version or destination, or at a destination that gets only plain requests.
-func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
+func (br *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 	info *object.Info) (up *uploadRecord, resumed *transfer.Upload, err error) {
-	err = c.w.KV.View(func(r kv.Reader) error {
-		raw := r.Get(uploadRecordKey(c.id, info.Key))
+	err = br.w.KV.View(func(r kv.Reader) error {
+		raw := r.Get(uploadRecordKey(br.id, info.Key))
 		if raw == nil {
 			return nil
 		}
@@ -140,46 +140,46 @@ func (c *bucketReplicator) resumeUpload(ctx context.Context, dest *destination,
 	}
 
 	if up.Version != info.Version || up.To != dest.target.String() || dest.plain {
-		return nil, nil, c.abortUpload(ctx, dest, info.Key, up)
+		return nil, nil, br.abortUpload(ctx, dest, info.Key, up)
 	}
 	resumed, err = transfer.ResumeUpload(ctx, &dest.Bucket, dest.target.Prefix+string(info.Key), up.ID)
 	if err == nil && resumed == nil {
-		err = c.saveUploadRecord(ctx, info.Key, nil)
+		err = br.saveUploadRecord(ctx, info.Key, nil)
 	}
 	return up, resumed, err
 }
 
 // abortUpload aborts a multipart upload at the destination and deletes its record. The destination may
 // already have discarded the upload.
-func (c *bucketReplicator) abortUpload(ctx context.Context, dest *destination, k object.Key, up *uploadRecord) error {
+func (br *bucketReplicator) abortUpload(ctx context.Context, dest *destination, k object.Key, up *uploadRecord) error {
 	if up.To == dest.target.String() {
 		if err := dest.AbortUpload(ctx, dest.target.Prefix+string(k), up.ID); err != nil &&
 			!s3client.IsPermanentError(err) {
 			return err
 		}
 	}
-	return c.saveUploadRecord(ctx, k, nil)
+	return br.saveUploadRecord(ctx, k, nil)
 }
 
 // saveUploadRecord stores the upload record for a key, or deletes it if up is nil.
-func (c *bucketReplicator) saveUploadRecord(ctx context.Context, k object.Key, up *uploadRecord) error {
-	return c.w.KV.Update(ctx, func(w kv.Writer) error {
+func (br *bucketReplicator) saveUploadRecord(ctx context.Context, k object.Key, up *uploadRecord) error {
+	return br.w.KV.Update(ctx, func(w kv.Writer) error {
 		if up == nil {
-			w.Delete(uploadRecordKey(c.id, k))
+			w.Delete(uploadRecordKey(br.id, k))
 			return nil
 		}
 		raw, err := codec.Seal(kindUpload, 1, *up)
-		w.Put(uploadRecordKey(c.id, k), raw)
+		w.Put(uploadRecordKey(br.id, k), raw)
 		return err
 	})
 }
 
 // abortAllUploads aborts every multipart upload that this node has started for the bucket.
-func (c *bucketReplicator) abortAllUploads(ctx context.Context, dest *destination) error {
-	prefix := uploadRecordKey(c.id, "")
+func (br *bucketReplicator) abortAllUploads(ctx context.Context, dest *destination) error {
+	prefix := uploadRecordKey(br.id, "")
 	var keys [][]byte
 	var uploads []uploadRecord
-	err := c.w.KV.View(func(r kv.Reader) (err error) {
+	err := br.w.KV.View(func(r kv.Reader) (err error) {
 		r.Ascend(prefix, kv.PrefixEnd(prefix), func(key, value []byte) bool {
 			var up uploadRecord
 			up, err = codec.Load[uploadRecord](value, kindUpload)
@@ -191,7 +191,7 @@ func (c *bucketReplicator) abortAllUploads(ctx context.Context, dest *destinatio
 
 	for i := range uploads {
 		if err == nil {
-			err = c.abortUpload(ctx, dest, object.Key(keys[i][len(prefix):]), &uploads[i])
+			err = br.abortUpload(ctx, dest, object.Key(keys[i][len(prefix):]), &uploads[i])
 		}
 	}
 	return err

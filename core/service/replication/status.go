@@ -104,65 +104,65 @@ func (w *Worker) handleStatus(ctx context.Context, _ rt.NodeID, q *statusRequest
 }
 
 // localStatus returns the part of the Status that the replicator holds in memory.
-func (c *bucketReplicator) localStatus() *Status {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	s := &Status{Backfilling: c.backfilling, Backfilled: c.backfilled, Failed: len(c.failed), Items: c.items}
-	if c.err != nil {
-		s.Error = c.err.Error()
+func (br *bucketReplicator) localStatus() *Status {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	s := &Status{Backfilling: br.backfilling, Backfilled: br.backfilled, Failed: len(br.failed), Items: br.items}
+	if br.err != nil {
+		s.Error = br.err.Error()
 	}
 
-	if c.dest != nil {
+	if br.dest != nil {
 		for _, lost := range []struct {
 			what string
 			is   bool
-		}{{"versions", c.b.Versioning != bucket.Unversioned && !c.dest.versions},
-			{"locks", c.b.ObjectLock != nil && !c.dest.locks}} {
+		}{{"versions", br.b.Versioning != bucket.Unversioned && !br.dest.versions},
+			{"locks", br.b.ObjectLock != nil && !br.dest.locks}} {
 			if lost.is {
 				s.Unsupported = append(s.Unsupported, lost.what)
 			}
 		}
-		s.Unsupported = append(s.Unsupported, c.dest.listOmitted()...)
+		s.Unsupported = append(s.Unsupported, br.dest.listOmitted()...)
 	}
 	return s
 }
 
 // keyError returns the last replication error of a key, or "" if it has none.
-func (c *bucketReplicator) keyError(k object.Key) string {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if f := c.failed[k]; f != nil {
+func (br *bucketReplicator) keyError(k object.Key) string {
+	br.lock.Lock()
+	defer br.lock.Unlock()
+	if f := br.failed[k]; f != nil {
 		return f.err.Error()
 	}
 	return ""
 }
 
 // updateLagMetrics exports the backlog and lag metrics. page must be the first page of the change feed.
-func (c *bucketReplicator) updateLagMetrics(ctx context.Context, page []changefeed.Change, more bool) error {
+func (br *bucketReplicator) updateLagMetrics(ctx context.Context, page []changefeed.Change, more bool) error {
 	waiting, lag := int64(len(page)), time.Duration(0)
 	var oldest time.Time
 	if len(page) > 0 {
-		oldest, lag = page[0].At, max(0, c.w.Env.Wall().Sub(page[0].At))
+		oldest, lag = page[0].At, max(0, br.w.Env.Wall().Sub(page[0].At))
 	}
-	c.lock.Lock()
-	c.oldest = oldest
-	c.lock.Unlock()
-	c.w.markActive(c)
+	br.lock.Lock()
+	br.oldest = oldest
+	br.lock.Unlock()
+	br.w.markActive(br)
 	if more {
 		var err error
-		if waiting, err = c.w.Changes.ChangeBacklog(ctx, c.id, bucket.Replicator); err != nil {
+		if waiting, err = br.w.Changes.ChangeBacklog(ctx, br.id, bucket.Replicator); err != nil {
 			return err
 		}
 	}
-	c.setGauges(waiting, lag)
+	br.setGauges(waiting, lag)
 	return nil
 }
 
 // refreshLag updates the lag while no changes are being processed. If the feed cannot be read, the last known lag
 // keeps growing.
-func (c *bucketReplicator) refreshLag(ctx context.Context) {
-	if page, next, err := c.w.Changes.ListChanges(ctx, c.id, bucket.Replicator, nil); err == nil {
-		_ = c.updateLagMetrics(ctx, page, next != nil)
+func (br *bucketReplicator) refreshLag(ctx context.Context) {
+	if page, next, err := br.w.Changes.ListChanges(ctx, br.id, bucket.Replicator, nil); err == nil {
+		_ = br.updateLagMetrics(ctx, page, next != nil)
 	}
 }
 
@@ -198,7 +198,7 @@ func (w *Worker) Lags(ctx context.Context, nodes []rt.NodeID) []assignment.Lag {
 		})
 }
 
-func (c *bucketReplicator) setGauges(waiting int64, lag time.Duration) {
-	c.w.Env.Gauge("replication_pending_changes", float64(waiting), "bucket", c.name)
-	c.w.Env.Gauge("replication_lag_seconds", lag.Seconds(), "bucket", c.name)
+func (br *bucketReplicator) setGauges(waiting int64, lag time.Duration) {
+	br.w.Env.Gauge("replication_pending_changes", float64(waiting), "bucket", br.name)
+	br.w.Env.Gauge("replication_lag_seconds", lag.Seconds(), "bucket", br.name)
 }

@@ -57,9 +57,9 @@ type versionReconciler struct {
 
 // syncVersions replicates a key's missing versions, oldest first. It first applies deletions and metadata
 // changes to the versions that the destination already has.
-func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
-	s := &versionReconciler{c: c, dest: dest, key: dest.target.Prefix + string(it.key),
-		source: c.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At}
+func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination, it keyChanges) error {
+	s := &versionReconciler{c: br, dest: dest, key: dest.target.Prefix + string(it.key),
+		source: br.newSourceVersionList(it.key), changed: map[string]bool{}, since: it.changes[0].At}
 	for _, change := range it.changes {
 		if change.Kind == model.BackfillKey {
 			s.fullScan = true
@@ -92,57 +92,57 @@ func (c *bucketReplicator) syncVersions(ctx context.Context, dest *destination, 
 	return s.refused
 }
 
-// deferRefusal records a permanent error in s.refused, and returns any other error.
-func (s *versionReconciler) deferRefusal(err error) error {
+// deferRefusal records a permanent error in r.refused, and returns any other error.
+func (r *versionReconciler) deferRefusal(err error) error {
 	if !s3client.IsPermanentError(err) && !lacksFeature(err) {
 		return err
 	}
-	s.refused = cmp.Or(s.refused, err)
+	r.refused = cmp.Or(r.refused, err)
 	return nil
 }
 
 // scanDestination scans the destination's versions, newest first, until it has found the newest replicated
 // version, and has found or passed all changed versions.
-func (s *versionReconciler) scanDestination(ctx context.Context) error {
+func (r *versionReconciler) scanDestination(ctx context.Context) error {
 	for after, id := "", ""; ; {
-		page, err := s.dest.ListVersions(ctx, s.key, after, id)
+		page, err := r.dest.ListVersions(ctx, r.key, after, id)
 		if err != nil {
 			return err
 		}
-		isLongerKey := func(v s3client.Version) bool { return v.Key != s.key }
-		if err := s.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil || s.isScanComplete() {
+		isLongerKey := func(v s3client.Version) bool { return v.Key != r.key }
+		if err := r.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil || r.isScanComplete() {
 			return err
 		}
-		if after, id = page.NextKey, page.NextVersion; after != s.key {
+		if after, id = page.NextKey, page.NextVersion; after != r.key {
 			break
 		}
 	}
 
-	if s.matched && len(s.anonymous) == 0 {
+	if r.matched && len(r.anonymous) == 0 {
 		return nil
 	}
-	if err := s.source.readAll(ctx); err != nil {
+	if err := r.source.readAll(ctx); err != nil {
 		return err
 	}
-	return s.matchAnonymous(ctx, len(s.source.versions))
+	return r.matchAnonymous(ctx, len(r.source.versions))
 }
 
-func (s *versionReconciler) isScanComplete() bool {
-	return s.matched && len(s.changed) == 0 && len(s.anonymous) == 0 && !s.fullScan
+func (r *versionReconciler) isScanComplete() bool {
+	return r.matched && len(r.changed) == 0 && len(r.anonymous) == 0 && !r.fullScan
 }
 
 // scanPage matches one page of the destination's versions. It tries to skip ahead at the start and after each match.
-func (s *versionReconciler) scanPage(ctx context.Context, page []s3client.Version) (err error) {
-	s.heads = map[string]remoteVersion{}
-	for skippedTo := ""; len(page) > 0 && !s.isScanComplete() && err == nil; {
+func (r *versionReconciler) scanPage(ctx context.Context, page []s3client.Version) (err error) {
+	r.heads = map[string]remoteVersion{}
+	for skippedTo := ""; len(page) > 0 && !r.isScanComplete() && err == nil; {
 		switch v := page[0]; {
-		case s.rank != skippedTo:
-			page, err = s.skipUnchanged(ctx, page)
-			skippedTo = s.rank
+		case r.rank != skippedTo:
+			page, err = r.skipUnchanged(ctx, page)
+			skippedTo = r.rank
 		case v.IsDeleteMarker():
-			page, s.anonymous = page[1:], append(s.anonymous, remoteVersion{id: v.VersionId})
+			page, r.anonymous = page[1:], append(r.anonymous, remoteVersion{id: v.VersionId})
 		default:
-			page, err = page[1:], s.matchVersion(ctx, v.VersionId)
+			page, err = page[1:], r.matchVersion(ctx, v.VersionId)
 		}
 	}
 	return err
@@ -153,9 +153,9 @@ func (s *versionReconciler) scanPage(ctx context.Context, page []s3client.Versio
 // Only a HEAD request reveals the source of a destination version, so this is a binary search, which tries the end of
 // the page first. It skips only to a version that still exists at the source, because nothing older is replicated
 // after such a version. A deleted version gives no such guarantee.
-func (s *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.Version) ([]s3client.Version, error) {
-	target := object.VersionRank(s.nextTarget())
-	if s.fullScan || s.changed[object.NullVersion] || target == "" || target > s.rank {
+func (r *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.Version) ([]s3client.Version, error) {
+	target := object.VersionRank(r.nextTarget())
+	if r.fullScan || r.changed[object.NullVersion] || target == "" || target > r.rank {
 		return page, nil
 	}
 
@@ -170,18 +170,18 @@ func (s *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.V
 		if page[at].IsDeleteMarker() {
 			break
 		}
-		v, err := s.headVersion(ctx, page[at].VersionId)
+		v, err := r.headVersion(ctx, page[at].VersionId)
 		sourceID, exists := v.header.Get(headerSourceVersion), false
 		rank := object.VersionRank(sourceID)
-		if err == nil && target < rank && rank < s.rank {
-			exists, err = s.source.hasVersion(ctx, sourceID)
+		if err == nil && target < rank && rank < r.rank {
+			exists, err = r.source.hasVersion(ctx, sourceID)
 		}
 		switch {
 		case err != nil:
 			return nil, err
 		case exists:
-			s.source.advancePast(sourceID)
-			lo, s.rank, s.anonymous = at+1, rank, nil
+			r.source.advancePast(sourceID)
+			lo, r.rank, r.anonymous = at+1, rank, nil
 		default:
 			hi = at
 		}
@@ -189,32 +189,32 @@ func (s *versionReconciler) skipUnchanged(ctx context.Context, page []s3client.V
 	return page[lo:], nil
 }
 
-// nextTarget returns the ID of the newest version in s.changed other than the null version, or "".
-func (s *versionReconciler) nextTarget() string {
-	for ; len(s.targets) > 0; s.targets = s.targets[1:] {
-		if s.changed[s.targets[0]] {
-			return s.targets[0]
+// nextTarget returns the ID of the newest version in r.changed other than the null version, or "".
+func (r *versionReconciler) nextTarget() string {
+	for ; len(r.targets) > 0; r.targets = r.targets[1:] {
+		if r.changed[r.targets[0]] {
+			return r.targets[0]
 		}
 	}
 	return ""
 }
 
 // headVersion returns the metadata of a version on the current page of the destination.
-func (s *versionReconciler) headVersion(ctx context.Context, id string) (remoteVersion, error) {
-	if _, ok := s.heads[id]; !ok {
-		h, size, err := s.dest.Head(ctx, s.key, id)
+func (r *versionReconciler) headVersion(ctx context.Context, id string) (remoteVersion, error) {
+	if _, ok := r.heads[id]; !ok {
+		h, size, err := r.dest.Head(ctx, r.key, id)
 		if err != nil {
 			return remoteVersion{}, err
 		}
-		s.heads[id] = remoteVersion{id, h, size}
+		r.heads[id] = remoteVersion{id, h, size}
 	}
-	return s.heads[id], nil
+	return r.heads[id], nil
 }
 
 // matchVersion matches one destination version, which is not a delete marker, with its source version, and
 // applies any pending change to it.
-func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
-	v, err := s.headVersion(ctx, id)
+func (r *versionReconciler) matchVersion(ctx context.Context, id string) error {
+	v, err := r.headVersion(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -222,94 +222,94 @@ func (s *versionReconciler) matchVersion(ctx context.Context, id string) error {
 	sourceID := v.header.Get(headerSourceVersion)
 	if sourceID == "" {
 		if !hasRoomForSourceVersion(v.header) {
-			s.anonymous = append(s.anonymous, v)
+			r.anonymous = append(r.anonymous, v)
 		}
 		return nil
 	}
 
-	at, err := s.source.findVersion(ctx, sourceID)
+	at, err := r.source.findVersion(ctx, sourceID)
 	if err != nil {
 		return err
 	}
-	if name, _, _ := strings.Cut(sourceID, "."); s.changed[name] || s.fullScan && at >= 0 {
-		delete(s.changed, name)
-		err = s.applyVersionChange(ctx, v, sourceID)
+	if name, _, _ := strings.Cut(sourceID, "."); r.changed[name] || r.fullScan && at >= 0 {
+		delete(r.changed, name)
+		err = r.applyVersionChange(ctx, v, sourceID)
 	} else if at < 0 {
-		err = s.applyLaterDeletion(ctx, v, sourceID)
+		err = r.applyLaterDeletion(ctx, v, sourceID)
 	}
 
-	if err = s.deferRefusal(err); err != nil || at < 0 {
+	if err = r.deferRefusal(err); err != nil || at < 0 {
 		return err
 	}
-	if err := s.matchAnonymous(ctx, at); err != nil {
+	if err := r.matchAnonymous(ctx, at); err != nil {
 		return err
 	}
 
 	// Stop looking for the changed versions that the scan has passed: they are anonymous, or not at the destination.
 	// Compare with the previous match, because this one may be a duplicate that a second node has written on top of
 	// newer versions.
-	for s.rank != "" && object.VersionRank(s.nextTarget()) > s.rank {
-		delete(s.changed, s.nextTarget())
+	for r.rank != "" && object.VersionRank(r.nextTarget()) > r.rank {
+		delete(r.changed, r.nextTarget())
 	}
 
-	s.source.advancePast(sourceID)
-	s.rank = cmp.Or(object.VersionRank(sourceID), s.rank)
+	r.source.advancePast(sourceID)
+	r.rank = cmp.Or(object.VersionRank(sourceID), r.rank)
 	return nil
 }
 
 // applyLaterDeletion deletes a destination version if its deletion is further on in the change feed. Otherwise, after
 // a mass deletion, every page of changes would examine the versions of all later pages again. The evidence is the
 // version's tombstone, so a version that the source has merely lost is kept.
-func (s *versionReconciler) applyLaterDeletion(ctx context.Context, v remoteVersion, sourceID string) error {
-	if !s.dest.target.Deletions || object.VersionRank(sourceID) == "" {
+func (r *versionReconciler) applyLaterDeletion(ctx context.Context, v remoteVersion, sourceID string) error {
+	if !r.dest.target.Deletions || object.VersionRank(sourceID) == "" {
 		return nil
 	}
-	at, err := s.c.w.Objects.VersionDeletedAt(ctx, s.c.id, s.source.key, sourceID)
-	if err != nil || at.Before(s.since) {
+	at, err := r.c.w.Objects.VersionDeletedAt(ctx, r.c.id, r.source.key, sourceID)
+	if err != nil || at.Before(r.since) {
 		return err
 	}
-	return s.deleteVersion(ctx, v)
+	return r.deleteVersion(ctx, v)
 }
 
 // matchAnonymous aligns the anonymous destination versions, oldest first, with the source versions between the
 // latest match and the next, at source index at. A destination version without a counterpart was deleted at the
 // source. Before the first match, the source versions that remain are the ones to replicate.
-func (s *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
-	between, newest := s.source.versions[:at], !s.matched
-	for _, v := range slices.Backward(s.anonymous) {
-		i, info, err := s.findCounterpart(ctx, v, between, newest)
+func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
+	between, newest := r.source.versions[:at], !r.matched
+	for _, v := range slices.Backward(r.anonymous) {
+		i, info, err := r.findCounterpart(ctx, v, between, newest)
 		switch {
 		case err != nil:
 		case i >= 0:
-			if between = between[:i]; info != nil && (s.fullScan || len(s.changed) > 0) {
-				err = s.c.syncMetadata(ctx, s.dest, info, v.id, v.header)
+			if between = between[:i]; info != nil && (r.fullScan || len(r.changed) > 0) {
+				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
 			}
-		case s.deleted || v.header == nil && s.dest.target.Deletions:
-			err = s.dest.Delete(ctx, s.key, v.id)
+		case r.deleted || v.header == nil && r.dest.target.Deletions:
+			err = r.dest.Delete(ctx, r.key, v.id)
 		}
-		if err := s.deferRefusal(err); err != nil {
+		if err := r.deferRefusal(err); err != nil {
 			return err
 		}
 	}
 
 	if newest {
-		s.missing = between
+		r.missing = between
 	}
-	s.matched, s.anonymous = true, nil
+	r.matched, r.anonymous = true, nil
 	return nil
 }
 
 // findCounterpart returns the index of the oldest candidate that an anonymous destination version equals, or -1,
 // and its metadata unless it is a delete marker. With adjacent, it does not skip a candidate that the destination
 // should have, because that one would then never be replicated.
-func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion, candidates []sourceVersion,
+func (r *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion, candidates []sourceVersion,
 	adjacent bool) (int, *object.Info, error) {
 	for i, c := range slices.Backward(candidates) {
 		switch {
 		case c.Marker && v.header == nil:
 			return i, nil, nil
 		case !c.Marker && v.header != nil && c.Size == v.size:
-			info, found, err := s.source.readVersion(ctx, sourceVersionID(c.Version, c.ID))
+			info, found, err := r.source.readVersion(ctx, sourceVersionID(c.Version, c.ID))
 			if err != nil {
 				return -1, nil, err
 			}
@@ -319,7 +319,7 @@ func (s *versionReconciler) findCounterpart(ctx context.Context, v remoteVersion
 			}
 		}
 
-		if adjacent && (!c.Marker || s.dest.target.Deletions) {
+		if adjacent && (!c.Marker || r.dest.target.Deletions) {
 			break
 		}
 	}
@@ -332,26 +332,26 @@ func isVersionGone(err error) bool {
 }
 
 // applyVersionChange deletes or amends a destination version to match the current state of its source version.
-func (s *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string) error {
-	info, found, err := s.source.readVersion(ctx, sourceID)
+func (r *versionReconciler) applyVersionChange(ctx context.Context, v remoteVersion, sourceID string) error {
+	info, found, err := r.source.readVersion(ctx, sourceID)
 	switch {
 	case err != nil:
 		return err
 	case found:
-		return s.c.syncMetadata(ctx, s.dest, &info, v.id, v.header)
-	case !s.deleted:
+		return r.c.syncMetadata(ctx, r.dest, &info, v.id, v.header)
+	case !r.deleted:
 		return nil
 	}
-	return s.deleteVersion(ctx, v)
+	return r.deleteVersion(ctx, v)
 }
 
-func (s *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) error {
-	if v.header.Get(headerHold) == "ON" && s.dest.locks { // the source released its hold before the deletion
-		if err := s.dest.SetLegalHold(ctx, s.key, v.id, false); err != nil {
+func (r *versionReconciler) deleteVersion(ctx context.Context, v remoteVersion) error {
+	if v.header.Get(headerHold) == "ON" && r.dest.locks { // the source released its hold before the deletion
+		if err := r.dest.SetLegalHold(ctx, r.key, v.id, false); err != nil {
 			return err
 		}
 	}
-	return s.dest.Delete(ctx, s.key, v.id)
+	return r.dest.Delete(ctx, r.key, v.id)
 }
 
 // replicatedFrom returns the source version ID recorded in an object that was itself created by replication,
@@ -366,15 +366,15 @@ func replicatedFrom(info *object.Info) string {
 }
 
 // replicateVersion replicates one version or delete marker.
-func (s *versionReconciler) replicateVersion(ctx context.Context, v sourceVersion) error {
+func (r *versionReconciler) replicateVersion(ctx context.Context, v sourceVersion) error {
 	if v.Marker {
-		if !s.dest.target.Deletions {
+		if !r.dest.target.Deletions {
 			return nil
 		}
-		return s.dest.Delete(ctx, s.key, "")
+		return r.dest.Delete(ctx, r.key, "")
 	}
 
-	o, err := s.c.w.Objects.Get(ctx, s.c.id, s.source.key, object.GetOptions{Version: v.Version})
+	o, err := r.c.w.Objects.Get(ctx, r.c.id, r.source.key, object.GetOptions{Version: v.Version})
 	if isVersionGone(err) {
 		return nil // a later change reports the deletion
 	} else if err != nil {
@@ -383,15 +383,15 @@ func (s *versionReconciler) replicateVersion(ctx context.Context, v sourceVersio
 	defer o.Close()
 
 	info := o.Info()
-	if of := replicatedFrom(&info); of != "" && !s.dest.plain {
+	if of := replicatedFrom(&info); of != "" && !r.dest.plain {
 		// The version was itself replicated. With two-way replication, the destination may hold its original.
 		name, _, _ := strings.Cut(of, ".")
-		h, size, err := s.dest.Head(ctx, s.key, name)
+		h, size, err := r.dest.Head(ctx, r.key, name)
 		if err == nil && matchesSource(&info, h, size) {
 			return nil
 		} else if err != nil && !s3client.IsPermanentError(err) {
 			return err
 		}
 	}
-	return s.c.putObject(ctx, s.dest, o)
+	return r.c.putObject(ctx, r.dest, o)
 }

@@ -18,15 +18,15 @@ var methodCheck = rpc.NewMethod[struct{}, struct{}]("restart.check", rpc.Meta)
 // CheckStart asks a node whether it would start again after a restart.
 //
 // Errors: ErrWouldNotStart, RPC errors.
-func (p *Coordinator) CheckStart(ctx context.Context, node rt.NodeID) error {
-	_, err := methodCheck.Call(ctx, p.config.Endpoint, node, &struct{}{})
+func (co *Coordinator) CheckStart(ctx context.Context, node rt.NodeID) error {
+	_, err := methodCheck.Call(ctx, co.config.Endpoint, node, &struct{}{})
 	return err
 }
 
-func (p *Coordinator) handleCheck(ctx context.Context, _ rt.NodeID, _ *struct{}) (*struct{}, error) {
-	if p.config.Check != nil {
-		if err := p.config.Check(ctx); err != nil {
-			p.config.Env.Warn("this node would not start again after a restart", "err", err)
+func (co *Coordinator) handleCheck(ctx context.Context, _ rt.NodeID, _ *struct{}) (*struct{}, error) {
+	if co.config.Check != nil {
+		if err := co.config.Check(ctx); err != nil {
+			co.config.Env.Warn("this node would not start again after a restart", "err", err)
 			return nil, fmt.Errorf("%w: %w", ErrWouldNotStart, err)
 		}
 	}

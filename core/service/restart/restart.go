@@ -94,16 +94,16 @@ var errUnchanged = errors.New("no permit is given")
 // them permits.
 //
 // Errors: *quorum.Error. Cost: 2 round trips, plus one for the cluster status.
-func (p *Coordinator) RequestStop(ctx context.Context, nodes []rt.NodeID, reserve bool) (d StopDecision, err error) {
-	c := p.config.Status(ctx)
-	_, err = p.config.Registers.Change(ctx, registerKey, func(raw []byte) (_ []byte, err error) {
+func (co *Coordinator) RequestStop(ctx context.Context, nodes []rt.NodeID, reserve bool) (d StopDecision, err error) {
+	c := co.config.Status(ctx)
+	_, err = co.config.Registers.Change(ctx, registerKey, func(raw []byte) (_ []byte, err error) {
 		var held []stopPermit
 		if raw != nil {
 			if held, err = codec.Load[[]stopPermit](raw, kindPermits); err != nil {
 				return nil, err
 			}
 		}
-		if d, held = p.decideStop(c, held, nodes); !reserve || !d.Stops.IsZero() {
+		if d, held = co.decideStop(c, held, nodes); !reserve || !d.Stops.IsZero() {
 			return nil, errUnchanged
 		}
 		return codec.Seal(kindPermits, 1, held)
@@ -115,9 +115,9 @@ func (p *Coordinator) RequestStop(ctx context.Context, nodes []rt.NodeID, reserv
 }
 
 // decideStop returns the decision for nodes, and the list of permits to store if they are granted theirs.
-func (p *Coordinator) decideStop(c membership.Status, held []stopPermit, nodes []rt.NodeID) (d StopDecision,
+func (co *Coordinator) decideStop(c membership.Status, held []stopPermit, nodes []rt.NodeID) (d StopDecision,
 	next []stopPermit) {
-	now := p.config.Env.Wall()
+	now := co.config.Env.Wall()
 	for _, other := range held {
 		if other.isActive(c, now) && !slices.Contains(nodes, other.Node) {
 			d.Others, next = append(d.Others, other.Node), append(next, other)
@@ -141,24 +141,24 @@ var methodRestart = rpc.NewMethod[struct{}, StopDecision]("restart.node", rpc.Me
 // restarts only if both succeed.
 //
 // Errors: ErrWouldNotStart, RPC errors, and the errors of RequestStop.
-func (p *Coordinator) Restart(ctx context.Context, node rt.NodeID) (StopDecision, error) {
-	d, err := methodRestart.Call(ctx, p.config.Endpoint, node, &struct{}{})
+func (co *Coordinator) Restart(ctx context.Context, node rt.NodeID) (StopDecision, error) {
+	d, err := methodRestart.Call(ctx, co.config.Endpoint, node, &struct{}{})
 	if err != nil {
 		return StopDecision{}, err
 	}
 	return *d, nil
 }
 
-func (p *Coordinator) handleRestart(ctx context.Context, from rt.NodeID, _ *struct{}) (*StopDecision, error) {
-	c := p.config
+func (co *Coordinator) handleRestart(ctx context.Context, from rt.NodeID, _ *struct{}) (*StopDecision, error) {
+	c := co.config
 	if c.Restart == nil {
 		return nil, errors.New("this node cannot restart itself")
 	}
-	if _, err := p.handleCheck(ctx, from, nil); err != nil {
+	if _, err := co.handleCheck(ctx, from, nil); err != nil {
 		return nil, err
 	}
 
-	d, err := p.RequestStop(ctx, []rt.NodeID{c.Env.Self()}, true)
+	d, err := co.RequestStop(ctx, []rt.NodeID{c.Env.Self()}, true)
 	if err == nil && d.Stops.IsZero() {
 		c.Env.Info("restarting", "asked by", c.Cluster.Describe(from))
 		c.Group.Go("restart", func(ctx context.Context) error {

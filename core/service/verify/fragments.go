@@ -54,25 +54,25 @@ func (r Redundancy) limitedBy(o Redundancy) Redundancy {
 
 // sampleDecoding decodes the first coded block of a verification and a sample of the others, and compares all
 // replicas' fragments with those of the decoded block. A wrong fragment counts against the block's object.
-func (w *verification) sampleDecoding(ctx context.Context, o *pendingObject, h block.Hash, copies []copyResult) {
+func (vf *verification) sampleDecoding(ctx context.Context, o *pendingObject, h block.Hash, copies []copyResult) {
 	if !slices.ContainsFunc(copies, func(c copyResult) bool { return c.Data > 0 }) ||
 		slices.ContainsFunc(copies, func(c copyResult) bool { return c.State != copyIntact }) ||
-		w.Report.Decoded > 0 && w.Env.Rand("verify").IntN(decodeOneIn) != 0 {
+		vf.Report.Decoded > 0 && vf.Env.Rand("verify").IntN(decodeOneIn) != 0 {
 		return
 	}
 
-	ctx, cancel := w.Env.WithTimeout(ctx, inspectTimeout)
+	ctx, cancel := vf.Env.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	switch err := w.Blocks.Fetcher.VerifyFragments(ctx, h); {
+	switch err := vf.Blocks.Fetcher.VerifyFragments(ctx, h); {
 	case err == nil:
-		w.Report.Decoded++
+		vf.Report.Decoded++
 	case errors.Is(err, block.ErrCorrupt):
-		w.Report.Decoded, w.Report.Inconsistent = w.Report.Decoded+1, w.Report.Inconsistent+1
+		vf.Report.Decoded, vf.Report.Inconsistent = vf.Report.Decoded+1, vf.Report.Inconsistent+1
 		r := o.redundancy
-		r.Copies = max(1, r.Needed, min(r.Copies, w.Report.Replicas-1))
+		r.Copies = max(1, r.Needed, min(r.Copies, vf.Report.Replicas-1))
 		o.redundancy = o.redundancy.limitedBy(r)
-		w.Env.Warn("a block has a wrong fragment", "block", h, "bucket", w.At.Name, "key", o.Key, "err", err)
+		vf.Env.Warn("a block has a wrong fragment", "block", h, "bucket", vf.At.Name, "key", o.Key, "err", err)
 	default: // a replica went offline, or the object was deleted
-		w.Env.Warn("failed to decode a block for a verification", "block", h, "err", err)
+		vf.Env.Warn("failed to decode a block for a verification", "block", h, "err", err)
 	}
 }

@@ -68,54 +68,54 @@ type inspectedItem struct {
 
 // verifyNextItems verifies a batch of the current bucket's K2V items. If they cannot be listed, it waits for the
 // next attempt or, after the last one, reports the bucket as unlisted.
-func (w *verification) verifyNextItems(ctx context.Context) error {
-	items, next, err := w.readNextItems(ctx)
+func (vf *verification) verifyNextItems(ctx context.Context) error {
+	items, next, err := vf.readNextItems(ctx)
 	if err != nil {
-		if w.items.tries++; !w.isLastTry(w.items.tries) || ctx.Err() != nil {
-			return w.Env.Sleep(ctx, listRetryDelay)
+		if vf.items.tries++; !vf.isLastTry(vf.items.tries) || ctx.Err() != nil {
+			return vf.Env.Sleep(ctx, listRetryDelay)
 		}
-		w.reportUnlisted(err)
-		w.items.pending = false
+		vf.reportUnlisted(err)
+		vf.items.pending = false
 		return nil
 	}
 
-	if err := w.rereadLaggingItems(ctx, items); err != nil {
+	if err := vf.rereadLaggingItems(ctx, items); err != nil {
 		return err
 	}
 	for _, item := range items {
-		w.tallyItem(item)
+		vf.tallyItem(item)
 	}
 
-	if w.items.tries, w.items.pending = 0, next != nil; next != nil {
-		w.NextItem = *next
+	if vf.items.tries, vf.items.pending = 0, next != nil; next != nil {
+		vf.NextItem = *next
 	} else if len(items) > 0 {
 		last := items[len(items)-1]
-		w.NextItem = itemMarker{last.PK, last.SK + "\x00"}
+		vf.NextItem = itemMarker{last.PK, last.SK + "\x00"}
 	}
 	return nil
 }
 
 // readNextItems lists the next partition keys in the index, and has their replicas read up to roundObjectsMax items.
 // next is the position after these items, or nil at the end of the bucket.
-func (w *verification) readNextItems(ctx context.Context) (items []*inspectedItem, next *itemMarker, err error) {
-	keys := k2v.KeyRange{Start: w.NextItem.PK, Limit: roundPartitionKeysMax}
-	if w.NextItem.SK != "" {
+func (vf *verification) readNextItems(ctx context.Context) (items []*inspectedItem, next *itemMarker, err error) {
+	keys := k2v.KeyRange{Start: vf.NextItem.PK, Limit: roundPartitionKeysMax}
+	if vf.NextItem.SK != "" {
 		keys.Limit = 1 // a large partition key would use up the batch, and the others would be read in vain
 	}
 
-	index, err := w.Items.ReadIndex(ctx, w.At.ID, keys)
+	index, err := vf.Items.ReadIndex(ctx, vf.At.ID, keys)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	wanted := make([]k2v.InspectRange, len(index.Partitions))
 	for i, p := range index.Partitions {
-		if wanted[i].PK = p.PK; p.PK == w.NextItem.PK {
-			wanted[i].Start = w.NextItem.SK
+		if wanted[i].PK = p.PK; p.PK == vf.NextItem.PK {
+			wanted[i].Start = vf.NextItem.SK
 		}
 	}
 
-	ranges, err := w.inspectItemRanges(ctx, wanted)
+	ranges, err := vf.inspectItemRanges(ctx, wanted)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -183,7 +183,7 @@ func (r inspectedRange) collectItem(sk string) *inspectedItem {
 // rereadLaggingItems reads the items of which a replica lacks a value again, once that value is settleTime old,
 // because its write may have been in progress. The values to look for stay the same, so further writes to a busy
 // item do not make a replica appear to lag.
-func (w *verification) rereadLaggingItems(ctx context.Context, items []*inspectedItem) error {
+func (vf *verification) rereadLaggingItems(ctx context.Context, items []*inspectedItem) error {
 	var lagging []*inspectedItem
 	var wanted []k2v.InspectRange
 	var wait time.Duration
@@ -191,7 +191,7 @@ func (w *verification) rereadLaggingItems(ctx context.Context, items []*inspecte
 		lags := false
 		for _, v := range item.values {
 			if slices.ContainsFunc(item.copyStates(v), func(c copyResult) bool { return c.State == copyMissing }) {
-				lags, wait = true, max(wait, settleTime-w.Env.Wall().Sub(time.UnixMilli(int64(v.Dot.Time)).UTC()))
+				lags, wait = true, max(wait, settleTime-vf.Env.Wall().Sub(time.UnixMilli(int64(v.Dot.Time)).UTC()))
 			}
 		}
 		if lags {
@@ -203,11 +203,11 @@ func (w *verification) rereadLaggingItems(ctx context.Context, items []*inspecte
 	if len(lagging) == 0 {
 		return nil
 	}
-	if err := w.Env.Sleep(ctx, min(wait, settleTime)); err != nil {
+	if err := vf.Env.Sleep(ctx, min(wait, settleTime)); err != nil {
 		return err
 	}
 
-	ranges, err := w.inspectItemRanges(ctx, wanted)
+	ranges, err := vf.inspectItemRanges(ctx, wanted)
 	for i, r := range ranges {
 		maps.Copy(lagging[i].copies, r.collectItem(r.Start).copies)
 	}
@@ -235,7 +235,7 @@ func (item *inspectedItem) copyStates(v k2v.LiveValue) []copyResult {
 
 // tallyItem adds an item to the report, with the redundancy of its least-replicated value. A deleted item is skipped.
 // An item whose only copies are corrupt is unreadable, because it is unknown whether it was deleted.
-func (w *verification) tallyItem(item *inspectedItem) {
+func (vf *verification) tallyItem(item *inspectedItem) {
 	count := func(states []copyResult, state copyState) (n int) {
 		for _, c := range states {
 			if c.State == state {
@@ -254,20 +254,20 @@ func (w *verification) tallyItem(item *inspectedItem) {
 		if states := item.copyStates(v); count(states, copyIntact) < count(worst, copyIntact) {
 			worst = states
 		}
-		w.Counted, w.Report.Bytes = w.Counted+v.Bytes, w.Report.Bytes+v.Bytes
+		vf.Counted, vf.Report.Bytes = vf.Counted+v.Bytes, vf.Report.Bytes+v.Bytes
 	}
 
-	tally := &pendingObject{redundancy: Redundancy{Copies: w.Report.Replicas, Zones: w.Report.Replicas}}
-	w.tallyCopies(tally, worst)
-	w.Report.addObject(ObjectRedundancy{Bucket: w.At.Name, PartitionKey: item.PK, Key: item.SK,
+	tally := &pendingObject{redundancy: Redundancy{Copies: vf.Report.Replicas, Zones: vf.Report.Replicas}}
+	vf.tallyCopies(tally, worst)
+	vf.Report.addObject(ObjectRedundancy{Bucket: vf.At.Name, PartitionKey: item.PK, Key: item.SK,
 		Redundancy: tally.redundancy})
 }
 
 // inspectItemRanges has the replicas of each range read it, with one concurrent request per node.
-func (w *verification) inspectItemRanges(ctx context.Context, wanted []k2v.InspectRange) ([]inspectedRange, error) {
+func (vf *verification) inspectItemRanges(ctx context.Context, wanted []k2v.InspectRange) ([]inspectedRange, error) {
 	ranges, assigned := make([]inspectedRange, len(wanted)), map[rt.NodeID][]int{}
 	for i, q := range wanted {
-		view, err := w.Cluster.View(k2v.HashPrefixOf(w.At.ID, q.PK))
+		view, err := vf.Cluster.View(k2v.HashPrefixOf(vf.At.ID, q.PK))
 		if err != nil {
 			return nil, err
 		}
@@ -278,21 +278,21 @@ func (w *verification) inspectItemRanges(ctx context.Context, wanted []k2v.Inspe
 	}
 
 	nodes := slices.SortedFunc(maps.Keys(assigned), rt.NodeID.Compare)
-	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !w.Cluster.Reaches(node) })
+	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !vf.Cluster.Reaches(node) })
 	if len(nodes) == 0 {
 		return ranges, ctx.Err()
 	}
 
-	calls, cancel := w.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
+	calls, cancel := vf.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
 	defer cancel()
 
-	lock := w.Env.NewLock()
-	err := rt.Each(calls, w.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
-		node, req := nodes[i], &inspectItemsRequest{Bucket: w.At.ID}
+	lock := vf.Env.NewLock()
+	err := rt.Each(calls, vf.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
+		node, req := nodes[i], &inspectItemsRequest{Bucket: vf.At.ID}
 		for _, at := range assigned[node] {
 			req.Ranges = append(req.Ranges, wanted[at])
 		}
-		resp, err := methodInspectItems.Call(ctx, w.Endpoint, node, req)
+		resp, err := methodInspectItems.Call(ctx, vf.Endpoint, node, req)
 		if err != nil {
 			return err
 		}
@@ -308,7 +308,7 @@ func (w *verification) inspectItemRanges(ctx context.Context, wanted []k2v.Inspe
 
 	// A failed node only lacks its pages. The caller decides whether the remaining replicas suffice.
 	if err != nil {
-		w.Env.Warn("a node failed to read its K2V items for a verification", "err", err)
+		vf.Env.Warn("a node failed to read its K2V items for a verification", "err", err)
 	}
 	return ranges, ctx.Err()
 }

@@ -33,36 +33,36 @@ type pendingObject struct {
 }
 
 // verifyNextBatch verifies the rows of the next objects, and up to roundBlocksMax of their blocks.
-func (w *verification) verifyNextBatch(ctx context.Context) error {
-	view, err := w.Cluster.View(model.HashPrefixOf(w.At.ID))
+func (vf *verification) verifyNextBatch(ctx context.Context) error {
+	view, err := vf.Cluster.View(model.HashPrefixOf(vf.At.ID))
 	if err != nil {
 		return err
 	}
 
-	batch := w.nextBatch()
+	batch := vf.nextBatch()
 	requests := map[rt.NodeID]*inspectRequest{}
 	for _, node := range view.Targets() {
-		requests[node] = &inspectRequest{Bucket: w.At.ID}
+		requests[node] = &inspectRequest{Bucket: vf.At.ID}
 		for _, o := range batch {
 			requests[node].Objects = append(requests[node].Objects, o.Request)
 		}
 	}
 
-	results := w.inspectReplicas(ctx, requests)
+	results := vf.inspectReplicas(ctx, requests)
 	var hashes []block.Hash
 	var owners []*pendingObject
 	for _, o := range batch {
-		for _, h := range w.tallyRows(ctx, o, results.popNextPerNode(view.Targets())) {
+		for _, h := range vf.tallyRows(ctx, o, results.popNextPerNode(view.Targets())) {
 			hashes, owners = append(hashes, h), append(owners, o)
 		}
 	}
-	return w.verifyBlocks(ctx, hashes, owners)
+	return vf.verifyBlocks(ctx, hashes, owners)
 }
 
 // nextBatch selects the objects to verify next, and how many blocks of each, up to roundBlocksMax in total.
-func (w *verification) nextBatch() (batch []*pendingObject) {
+func (vf *verification) nextBatch() (batch []*pendingObject) {
 	left := roundBlocksMax
-	for _, o := range w.page {
+	for _, o := range vf.page {
 		if !o.done && left > 0 {
 			o.Max = min(left, o.blocks-o.From)
 			batch, left = append(batch, o), left-o.Max
@@ -73,20 +73,20 @@ func (w *verification) nextBatch() (batch []*pendingObject) {
 
 // tallyRows counts the intact copies of an object's rows, and returns the hashes of the blocks to verify
 // next.
-func (w *verification) tallyRows(ctx context.Context, o *pendingObject, copies []copyResult) []block.Hash {
+func (vf *verification) tallyRows(ctx context.Context, o *pendingObject, copies []copyResult) []block.Hash {
 	content, found := majorityContent(copies)
 	newer := slices.ContainsFunc(copies, func(c copyResult) bool { return c.State == copyReplaced })
-	if (newer || !found) && w.wasReplaced(ctx, o) {
+	if (newer || !found) && vf.wasReplaced(ctx, o) {
 		o.changed, o.done = true, true
 		return nil
 	}
-	w.tallyCopies(o, copies)
-	w.noteLoss(o, nil, copies)
+	vf.tallyCopies(o, copies)
+	vf.noteLoss(o, nil, copies)
 	hashes := content.Hashes[:min(len(content.Hashes), o.Max)]
 	o.From, o.blocks = o.From+len(hashes), content.Blocks
 	o.done = o.From >= o.blocks || len(hashes) < o.Max
 	o.bytes += content.Bytes
-	w.Report.Bytes += content.Bytes
+	vf.Report.Bytes += content.Bytes
 	return hashes
 }
 
@@ -116,18 +116,18 @@ func majorityContent(copies []copyResult) (content inspect.Result, found bool) {
 
 // wasReplaced reports whether a quorum read finds the object overwritten or deleted. A single replica cannot
 // decide this, because it may hold a failed write.
-func (w *verification) wasReplaced(ctx context.Context, o *pendingObject) bool {
-	now, err := w.Objects.Head(ctx, w.At.ID, o.Key, o.Version)
+func (vf *verification) wasReplaced(ctx context.Context, o *pendingObject) bool {
+	now, err := vf.Objects.Head(ctx, vf.At.ID, o.Key, o.Version)
 	return err == nil && now.Version != o.ID || errors.Is(err, object.ErrNoSuchVersion) ||
 		errors.As(err, new(*object.DeleteMarkerError))
 }
 
 // verifyBlocks has every replica verify the given blocks, and counts the copies toward each block's object in
 // owners.
-func (w *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, owners []*pendingObject) error {
+func (vf *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, owners []*pendingObject) error {
 	requests, replicas := map[rt.NodeID]*inspectRequest{}, make([][]rt.NodeID, len(hashes))
 	for i, h := range hashes {
-		view, err := w.Cluster.View(layout.PrefixOf(h[:]))
+		view, err := vf.Cluster.View(layout.PrefixOf(h[:]))
 		if err != nil {
 			return err
 		}
@@ -140,23 +140,23 @@ func (w *verification) verifyBlocks(ctx context.Context, hashes []block.Hash, ow
 		}
 	}
 
-	results := w.inspectReplicas(ctx, requests)
+	results := vf.inspectReplicas(ctx, requests)
 	for i, o := range owners {
 		copies := results.popNextPerNode(replicas[i])
-		w.tallyCopies(o, copies)
-		w.noteLoss(o, &hashes[i], copies)
-		w.sampleDecoding(ctx, o, hashes[i], copies)
+		vf.tallyCopies(o, copies)
+		vf.noteLoss(o, &hashes[i], copies)
+		vf.sampleDecoding(ctx, o, hashes[i], copies)
 	}
 	return ctx.Err()
 }
 
 // tallyCopies updates an object's redundancy with the copies of one of its rows or blocks, and records the
 // faults of their nodes.
-func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
+func (vf *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 	n, zones := 0, map[layout.ZoneName]bool{}
 	for _, c := range copies {
 		if c.State == copyIntact {
-			n, zones[w.Cluster.Zone(c.node)] = n+1, true
+			n, zones[vf.Cluster.Zone(c.node)] = n+1, true
 		}
 	}
 
@@ -164,10 +164,10 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 	o.redundancy = o.redundancy.limitedBy(Redundancy{Copies: distinct, Zones: len(zones), Needed: needed})
 	for _, c := range copies {
 		// during a migration, the extra replicas need not have a copy
-		if c.State == copyIntact || c.State != copyCorrupt && n >= w.Report.Replicas {
+		if c.State == copyIntact || c.State != copyCorrupt && n >= vf.Report.Replicas {
 			continue
 		}
-		switch faults := w.Report.faultsEntryFor(w.Cluster.Describe(c.node)); c.State {
+		switch faults := vf.Report.faultsEntryFor(vf.Cluster.Describe(c.node)); c.State {
 		case copyCorrupt:
 			faults.Damaged++
 		case copyMissing, copyReplaced:
@@ -182,11 +182,11 @@ func (w *verification) tallyCopies(o *pendingObject, copies []copyResult) {
 type replicaResults map[rt.NodeID][]copyResult
 
 // popNextPerNode removes and returns the next result of each of the given nodes.
-func (a replicaResults) popNextPerNode(nodes []rt.NodeID) []copyResult {
+func (r replicaResults) popNextPerNode(nodes []rt.NodeID) []copyResult {
 	copies := make([]copyResult, len(nodes))
 	for i, node := range nodes {
-		if queued := a[node]; len(queued) > 0 {
-			copies[i], a[node] = queued[0], queued[1:]
+		if queued := r[node]; len(queued) > 0 {
+			copies[i], r[node] = queued[0], queued[1:]
 		}
 		copies[i].node = node
 	}
@@ -195,14 +195,14 @@ func (a replicaResults) popNextPerNode(nodes []rt.NodeID) []copyResult {
 
 // inspectReplicas sends each node its request concurrently. The copies of a node that fails count as
 // unanswered.
-func (w *verification) inspectReplicas(ctx context.Context, requests map[rt.NodeID]*inspectRequest) replicaResults {
-	ctx, cancel := w.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
+func (vf *verification) inspectReplicas(ctx context.Context, requests map[rt.NodeID]*inspectRequest) replicaResults {
+	ctx, cancel := vf.Env.WithTimeout(rpc.WithPriority(ctx, rpc.Background), inspectTimeout)
 	defer cancel()
 	nodes := slices.SortedFunc(maps.Keys(requests), rt.NodeID.Compare)
-	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !w.Cluster.Reaches(node) })
-	all, lock := replicaResults{}, w.Env.NewLock()
-	err := rt.Each(ctx, w.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
-		resp, err := methodInspect.Call(ctx, w.Endpoint, nodes[i], requests[nodes[i]])
+	nodes = slices.DeleteFunc(nodes, func(node rt.NodeID) bool { return !vf.Cluster.Reaches(node) })
+	all, lock := replicaResults{}, vf.Env.NewLock()
+	err := rt.Each(ctx, vf.Env, "verify", len(nodes), len(nodes), func(ctx context.Context, i int) error {
+		resp, err := methodInspect.Call(ctx, vf.Endpoint, nodes[i], requests[nodes[i]])
 		if err == nil {
 			lock.Lock()
 			defer lock.Unlock()
@@ -211,7 +211,7 @@ func (w *verification) inspectReplicas(ctx context.Context, requests map[rt.Node
 		return err
 	})
 	if err != nil {
-		w.Env.Warn("a node failed to read its copies for a verification", "err", err)
+		vf.Env.Warn("a node failed to read its copies for a verification", "err", err)
 	}
 	return all
 }

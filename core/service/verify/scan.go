@@ -104,29 +104,29 @@ func (v *Verifier) ScanUnreadable(ctx context.Context, from ScanPosition) (*Unre
 	}
 }
 
-func (w *verification) scanPosition() *ScanPosition {
+func (vf *verification) scanPosition() *ScanPosition {
 	switch {
-	case len(w.page) > 0:
-		return &ScanPosition{Bucket: w.At.Name, Key: w.After.Key, Version: w.After.Version, Blocks: w.page[0].From,
-			ID: w.page[0].ID}
-	case w.next != nil:
-		return &ScanPosition{Bucket: w.At.Name, Key: w.next.Key, Version: w.next.Version}
+	case len(vf.page) > 0:
+		return &ScanPosition{Bucket: vf.At.Name, Key: vf.After.Key, Version: vf.After.Version, Blocks: vf.page[0].From,
+			ID: vf.page[0].ID}
+	case vf.next != nil:
+		return &ScanPosition{Bucket: vf.At.Name, Key: vf.next.Key, Version: vf.next.Version}
 	}
-	return &ScanPosition{Bucket: w.At.Name, Finished: true}
+	return &ScanPosition{Bucket: vf.At.Name, Finished: true}
 }
 
 // noteLoss records the copies of an object's rows, or of its block h, if they are the first to make it unreadable.
-func (w *verification) noteLoss(o *pendingObject, h *block.Hash, copies []copyResult) {
+func (vf *verification) noteLoss(o *pendingObject, h *block.Hash, copies []copyResult) {
 	if o.redundancy.Copies > 0 || o.firstLoss != nil {
 		return
 	}
-	o.firstLoss = &UnreadableObject{Bucket: w.At.Name, Key: string(o.Key), Version: o.Version, Block: h}
+	o.firstLoss = &UnreadableObject{Bucket: vf.At.Name, Key: string(o.Key), Version: o.Version, Block: h}
 	if h == nil {
 		o.firstLoss.Unanswered = slices.ContainsFunc(copies, func(c copyResult) bool {
 			return c.State == copyUnanswered
 		})
 		o.firstLoss.CorruptHere = slices.ContainsFunc(copies, func(c copyResult) bool {
-			return c.State == copyCorrupt && c.node == w.Env.Self()
+			return c.State == copyCorrupt && c.node == vf.Env.Self()
 		})
 	}
 }

@@ -76,60 +76,61 @@ type verification struct {
 
 // advance verifies one batch, lists one page or moves to the next bucket, and reports whether more work
 // remains. A bucket's objects and K2V items take turns, so that a spot check samples both.
-func (w *verification) advance(ctx context.Context) (more bool, err error) {
-	w.stopBucketAfterDeadline(w.deadline)
-	itemsNext := w.items.pending && (w.items.turn && w.tries == 0 || !w.hasPendingObjects())
-	w.items.turn = !itemsNext && w.hasPendingObjects()
+func (vf *verification) advance(ctx context.Context) (more bool, err error) {
+	vf.stopBucketAfterDeadline(vf.deadline)
+	itemsNext := vf.items.pending && (vf.items.turn && vf.tries == 0 || !vf.hasPendingObjects())
+	vf.items.turn = !itemsNext && vf.hasPendingObjects()
 	switch {
 	case itemsNext:
-		err = w.verifyNextItems(ctx)
-		if w.items.pending {
-			w.stopBucketAfterDeadline(w.bucketDeadline)
+		err = vf.verifyNextItems(ctx)
+		if vf.items.pending {
+			vf.stopBucketAfterDeadline(vf.bucketDeadline)
 		}
-	case len(w.page) > 0:
-		if err := w.verifyNextBatch(ctx); err != nil {
+	case len(vf.page) > 0:
+		if err := vf.verifyNextBatch(ctx); err != nil {
 			return true, err
 		}
-		w.addFinishedToReport()
-		w.stopBucketAfterDeadline(w.bucketDeadline)
-	case w.next != nil:
-		err = w.listNextPage(ctx)
-	case len(w.remaining) == 0:
+		vf.addFinishedToReport()
+		vf.stopBucketAfterDeadline(vf.bucketDeadline)
+	case vf.next != nil:
+		err = vf.listNextPage(ctx)
+	case len(vf.remaining) == 0:
 		return false, nil
-	case w.spot && w.Env.Now() >= w.deadline:
-		w.Report.Sample, w.remaining = true, nil
+	case vf.spot && vf.Env.Now() >= vf.deadline:
+		vf.Report.Sample, vf.remaining = true, nil
 	default:
-		w.startNextBucket(ctx)
+		vf.startNextBucket(ctx)
 	}
 	return true, err
 }
 
-func (w *verification) hasPendingObjects() bool { return len(w.page) > 0 || w.next != nil }
+func (vf *verification) hasPendingObjects() bool { return len(vf.page) > 0 || vf.next != nil }
 
 // startNextBucket moves on to the next bucket. A spot check gives it an equal share of the remaining time.
-func (w *verification) startNextBucket(ctx context.Context) {
-	w.At, w.After, w.start, w.wrapped, w.tries = w.remaining[0], listMarker{}, "", false, 0
-	w.NextItem, w.items, w.unlisted = itemMarker{}, itemScan{pending: true}, false
-	if w.spot {
-		w.start = w.randomKey(ctx)
-		w.bucketDeadline = w.Env.Now() + (w.deadline-w.Env.Now())/time.Duration(len(w.remaining))
+func (vf *verification) startNextBucket(ctx context.Context) {
+	vf.At, vf.After, vf.start, vf.wrapped, vf.tries = vf.remaining[0], listMarker{}, "", false, 0
+	vf.NextItem, vf.items, vf.unlisted = itemMarker{}, itemScan{pending: true}, false
+	if vf.spot {
+		vf.start = vf.randomKey(ctx)
+		vf.bucketDeadline = vf.Env.Now() + (vf.deadline-vf.Env.Now())/time.Duration(len(vf.remaining))
 	}
-	w.remaining, w.next = w.remaining[1:], &listMarker{Key: w.start}
-	w.Report.Buckets++
+	vf.remaining, vf.next = vf.remaining[1:], &listMarker{Key: vf.start}
+	vf.Report.Buckets++
 }
 
 // randomKey returns the key of a random object in the current bucket, or "" if no replica provides one.
-func (w *verification) randomKey(ctx context.Context) string {
-	node, err := assignment.NodeForBucket(w.Cluster, w.At.ID)
+func (vf *verification) randomKey(ctx context.Context) string {
+	node, err := assignment.NodeForBucket(vf.Cluster, vf.At.ID)
 	if err != nil {
 		return ""
 	}
-	ctx, cancel := w.Env.WithTimeout(ctx, keyTimeout)
+	ctx, cancel := vf.Env.WithTimeout(ctx, keyTimeout)
 	defer cancel()
-	resp, err := methodRandomKey.Call(ctx, w.Endpoint, node, &randomKeyRequest{w.At.ID, w.Env.Rand("verify").Uint64()})
+	resp, err := methodRandomKey.Call(ctx, vf.Endpoint, node,
+		&randomKeyRequest{vf.At.ID, vf.Env.Rand("verify").Uint64()})
 	if err != nil {
-		w.Env.Warn("failed to pick a random key: the spot check starts at the first key",
-			"bucket", w.At.Name, "err", err)
+		vf.Env.Warn("failed to pick a random key: the spot check starts at the first key",
+			"bucket", vf.At.Name, "err", err)
 		return ""
 	}
 	return string(resp.Key)
@@ -137,122 +138,122 @@ func (w *verification) randomKey(ctx context.Context) string {
 
 // stopBucketAfterDeadline stops a spot check's scan of the current bucket once the deadline has passed. A partly
 // verified object is reported based on the verified part.
-func (w *verification) stopBucketAfterDeadline(deadline time.Duration) {
-	if !w.spot || w.Env.Now() < deadline || !w.hasPendingObjects() && !w.items.pending {
+func (vf *verification) stopBucketAfterDeadline(deadline time.Duration) {
+	if !vf.spot || vf.Env.Now() < deadline || !vf.hasPendingObjects() && !vf.items.pending {
 		return
 	}
-	for _, o := range w.page {
+	for _, o := range vf.page {
 		if o.done || o.From > 0 {
-			w.addObjectToReport(o)
+			vf.addObjectToReport(o)
 		}
 	}
-	w.Report.Sample, w.page, w.next, w.items.pending = true, nil, nil, false
+	vf.Report.Sample, vf.page, vf.next, vf.items.pending = true, nil, nil, false
 }
 
 // listNextPage lists the next page of the current bucket's versions, and waits until they are settleTime old.
-func (w *verification) listNextPage(ctx context.Context) error {
-	page, err := w.Objects.ListVersions(ctx, w.At.ID, object.VersionsQuery{KeyMarker: w.next.Key,
-		VersionMarker: w.next.Version, Max: roundObjectsMax})
+func (vf *verification) listNextPage(ctx context.Context) error {
+	page, err := vf.Objects.ListVersions(ctx, vf.At.ID, object.VersionsQuery{KeyMarker: vf.next.Key,
+		VersionMarker: vf.next.Version, Max: roundObjectsMax})
 	if err != nil {
-		return w.handleListError(ctx, err)
+		return vf.handleListError(ctx, err)
 	}
 
-	w.next, w.tries = nil, 0
+	vf.next, vf.tries = nil, 0
 	var wait time.Duration
 	for _, v := range page.Versions {
-		if w.wrapped && string(v.Key) > w.start {
+		if vf.wrapped && string(v.Key) > vf.start {
 			page.Truncated = false
 			break
 		}
 		if v.Marker {
 			continue
 		}
-		o := &pendingObject{redundancy: Redundancy{Copies: w.Report.Replicas, Zones: w.Report.Replicas},
+		o := &pendingObject{redundancy: Redundancy{Copies: vf.Report.Replicas, Zones: vf.Report.Replicas},
 			Request: inspect.Request{
 				Key: v.Key, Version: v.Version, ID: v.ID, Modified: v.Written.UnixMilli(), Latest: v.Latest}}
 		if v.Size > object.InlineMax {
 			o.blocks = int((v.Size + block.SizeMax - 1) / block.SizeMax)
 		}
-		w.page, wait = append(w.page, o), max(wait, settleTime-w.Env.Wall().Sub(v.Written))
+		vf.page, wait = append(vf.page, o), max(wait, settleTime-vf.Env.Wall().Sub(v.Written))
 	}
 
 	if page.Truncated {
-		w.next = &listMarker{page.NextKey, page.NextVersion}
-	} else if w.start != "" && !w.wrapped {
-		w.next, w.wrapped = &listMarker{}, true
+		vf.next = &listMarker{page.NextKey, page.NextVersion}
+	} else if vf.start != "" && !vf.wrapped {
+		vf.next, vf.wrapped = &listMarker{}, true
 	}
-	return w.Env.Sleep(ctx, min(wait, settleTime))
+	return vf.Env.Sleep(ctx, min(wait, settleTime))
 }
 
 // handleListError waits before the next listing attempt or, after the last attempt, reports the bucket as
 // unlisted.
-func (w *verification) handleListError(ctx context.Context, cause error) error {
-	if w.tries++; !w.isLastTry(w.tries) && !errors.Is(cause, replica.ErrLost) || ctx.Err() != nil {
-		return w.Env.Sleep(ctx, listRetryDelay)
+func (vf *verification) handleListError(ctx context.Context, cause error) error {
+	if vf.tries++; !vf.isLastTry(vf.tries) && !errors.Is(cause, replica.ErrLost) || ctx.Err() != nil {
+		return vf.Env.Sleep(ctx, listRetryDelay)
 	}
-	w.reportUnlisted(cause)
-	w.next, w.items.pending = nil, false // the K2V index has the same replicas as the objects
+	vf.reportUnlisted(cause)
+	vf.next, vf.items.pending = nil, false // the K2V index has the same replicas as the objects
 	return nil
 }
 
 // isLastTry reports whether a listing that has failed the given number of times must be given up.
-func (w *verification) isLastTry(tries int) bool {
-	return tries >= fullTries || w.result != nil ||
-		w.spot && (tries >= spotTries || w.Env.Now()+listRetryDelay >= w.bucketDeadline)
+func (vf *verification) isLastTry(tries int) bool {
+	return tries >= fullTries || vf.result != nil ||
+		vf.spot && (tries >= spotTries || vf.Env.Now()+listRetryDelay >= vf.bucketDeadline)
 }
 
 // reportUnlisted records that the current bucket could not be listed completely, unless that is known already.
-func (w *verification) reportUnlisted(cause error) {
-	if w.unlisted {
+func (vf *verification) reportUnlisted(cause error) {
+	if vf.unlisted {
 		return
 	}
-	if w.unlisted = true; w.result != nil {
-		w.result.Unlisted = append(w.result.Unlisted, UnlistedBucket{w.At.Name, cause})
+	if vf.unlisted = true; vf.result != nil {
+		vf.result.Unlisted = append(vf.result.Unlisted, UnlistedBucket{vf.At.Name, cause})
 	}
-	if w.Report.Unlisted++; w.Report.Unlisted <= reportExamplesMax {
-		text := fmt.Sprintf("bucket %s: %.500v", w.At.Name, cause)
-		w.Report.Errors = append(w.Report.Errors, strings.ToValidUTF8(text, "?"))
+	if vf.Report.Unlisted++; vf.Report.Unlisted <= reportExamplesMax {
+		text := fmt.Sprintf("bucket %s: %.500v", vf.At.Name, cause)
+		vf.Report.Errors = append(vf.Report.Errors, strings.ToValidUTF8(text, "?"))
 	}
 }
 
 // addFinishedToReport adds the finished objects at the start of the page to the report.
-func (w *verification) addFinishedToReport() {
-	for ; len(w.page) > 0 && w.page[0].done; w.page = w.page[1:] {
-		w.addObjectToReport(w.page[0])
+func (vf *verification) addFinishedToReport() {
+	for ; len(vf.page) > 0 && vf.page[0].done; vf.page = vf.page[1:] {
+		vf.addObjectToReport(vf.page[0])
 	}
 }
 
-func (w *verification) addObjectToReport(o *pendingObject) {
-	w.Counted += o.bytes
-	if w.result != nil && o.firstLoss != nil && !o.changed {
-		w.result.Objects = append(w.result.Objects, *o.firstLoss)
+func (vf *verification) addObjectToReport(o *pendingObject) {
+	vf.Counted += o.bytes
+	if vf.result != nil && o.firstLoss != nil && !o.changed {
+		vf.result.Objects = append(vf.result.Objects, *o.firstLoss)
 	}
-	if w.After = (listMarker{string(o.Key), o.Version}); o.changed {
-		w.Report.Changed++
+	if vf.After = (listMarker{string(o.Key), o.Version}); o.changed {
+		vf.Report.Changed++
 		return
 	}
-	found := ObjectRedundancy{Bucket: w.At.Name, Key: string(o.Key), Redundancy: o.redundancy}
+	found := ObjectRedundancy{Bucket: vf.At.Name, Key: string(o.Key), Redundancy: o.redundancy}
 	if o.Version != object.NullVersion {
 		found.Version = o.Version
 	}
-	w.Report.addObject(found)
+	vf.Report.addObject(found)
 }
 
 // collectRemainingBuckets collects the buckets that remain to be verified. A spot check starts at a random one.
-func (w *verification) collectRemainingBuckets() error {
+func (vf *verification) collectRemainingBuckets() error {
 	var q bucket.SearchQuery
-	if w.Report.Bucket != "" {
-		q = bucket.SearchQuery{From: w.Report.Bucket, Limit: 1}
+	if vf.Report.Bucket != "" {
+		q = bucket.SearchQuery{From: vf.Report.Bucket, Limit: 1}
 	}
-	all, err := w.Buckets.Search(q)
+	all, err := vf.Buckets.Search(q)
 	for _, b := range all {
-		if b.Name > w.At.Name && (w.Report.Bucket == "" || b.Name == w.Report.Bucket) {
-			w.remaining = append(w.remaining, bucketRef{b.ID, b.Name})
+		if b.Name > vf.At.Name && (vf.Report.Bucket == "" || b.Name == vf.Report.Bucket) {
+			vf.remaining = append(vf.remaining, bucketRef{b.ID, b.Name})
 		}
 	}
-	if w.spot && len(w.remaining) > 0 {
-		first := w.Env.Rand("verify").IntN(len(w.remaining))
-		w.remaining = slices.Concat(w.remaining[first:], w.remaining[:first])
+	if vf.spot && len(vf.remaining) > 0 {
+		first := vf.Env.Rand("verify").IntN(len(vf.remaining))
+		vf.remaining = slices.Concat(vf.remaining[first:], vf.remaining[:first])
 	}
 	return err
 }

@@ -117,100 +117,100 @@ func newClusterOn(t testing.TB, topo netsim.Topology, o sched.Options) *testClus
 }
 
 // boot starts the node on what its machine holds.
-func (h *testNode) boot() { h.Boot(h.compose) }
+func (tn *testNode) boot() { tn.Boot(tn.compose) }
 
-func (h *testNode) compose() {
-	d, err := h.openDisks()
+func (tn *testNode) compose() {
+	d, err := tn.openDisks()
 	if err != nil {
 		panic(err)
 	}
-	h.local = memkv.Open(h.Env, h.kv, memkv.Options{
-		Latency: func(int, int64) time.Duration { return h.c.commit },
+	tn.local = memkv.Open(tn.Env, tn.kv, memkv.Options{
+		Latency: func(int, int64) time.Duration { return tn.c.commit },
 		Sync: func() error {
-			if h.failCommit != nil && h.failCommit() {
+			if tn.failCommit != nil && tn.failCommit() {
 				return errors.New("injected commit failure")
 			}
 			return nil
 		}})
-	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: h.Host}, h}
+	reg, topology := &replica.Registry{}, topologyOf{testcluster.Topology{Host: tn.Host}, tn}
 	refs := local.RegisterTables(reg)
-	h.rows = table.New(table.Config{Env: h.Env, Store: h.local, Clock: h.Clock, Topology: topology,
-		Quorum: h.Quorum, Endpoint: h.Endpoint, Registry: reg, Group: h.Group, Jobs: h.Jobs, GC: h.c.gc})
-	files := local.New(local.Config{Env: h.Env, KV: h.local, Clock: h.Clock, Disk: d, Tables: h.rows.Store,
-		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(h.Jobs),
-		Compress: h.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
-		MayRecordSaving:  func() bool { return h.c.pastInitialLevel },
-		KeepUnreferenced: func() bool { return h.keepUnreferenced },
+	tn.rows = table.New(table.Config{Env: tn.Env, Store: tn.local, Clock: tn.Clock, Topology: topology,
+		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Registry: reg, Group: tn.Group, Jobs: tn.Jobs, GC: tn.c.gc})
+	files := local.New(local.Config{Env: tn.Env, KV: tn.local, Clock: tn.Clock, Disk: d, Tables: tn.rows.Store,
+		Rows: refs, Layout: topology, Jobs: repair.RegisterJobs(tn.Jobs),
+		Compress: tn.c.compress, CodedSizeMin: codedSizeMin, TrimDelay: trimDelay,
+		MayRecordSaving:  func() bool { return tn.c.pastInitialLevel },
+		KeepUnreferenced: func() bool { return tn.keepUnreferenced },
 		CheckSpace: func() error {
-			if h.full {
+			if tn.full {
 				return block.ErrDiskFull
 			}
 			return nil
 		}})
-	blocks := block.New(block.Config{Env: h.Env, Local: files, Clock: h.Clock, Tables: h.rows, Topology: topology,
-		Quorum: h.Quorum, Endpoint: h.Endpoint, Group: h.Group, Spool: h.disk.Spool})
-	repairs := repair.New(repair.Config{Env: h.Env, Blocks: blocks, KV: h.local, Topology: topology,
-		Endpoint: h.Endpoint, Group: h.Group})
-	h.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: h.local, tables: h.rows}
-	if err := h.store.LoadJobState(); err != nil {
+	blocks := block.New(block.Config{Env: tn.Env, Local: files, Clock: tn.Clock, Tables: tn.rows, Topology: topology,
+		Quorum: tn.Quorum, Endpoint: tn.Endpoint, Group: tn.Group, Spool: tn.disk.Spool})
+	repairs := repair.New(repair.Config{Env: tn.Env, Blocks: blocks, KV: tn.local, Topology: topology,
+		Endpoint: tn.Endpoint, Group: tn.Group})
+	tn.store = &testStore{Store: blocks, Service: repairs, disk: d, kv: tn.local, tables: tn.rows}
+	if err := tn.store.LoadJobState(); err != nil {
 		panic(err)
 	}
-	if h.c.paced {
-		h.Endpoint.SetHooks(rpc.Hooks{Route: h.Route, Zone: rt.NodeID.Short})
+	if tn.c.paced {
+		tn.Endpoint.SetHooks(rpc.Hooks{Route: tn.Route, Zone: rt.NodeID.Short})
 	}
-	h.Endpoint.Start()
-	h.rows.Start()
-	h.store.Start()
+	tn.Endpoint.Start()
+	tn.rows.Start()
+	tn.store.Start()
 }
 
 // openDisks opens the disk of the machine, or all of them as one.
-func (h *testNode) openDisks() (block.Disk, error) {
-	if len(h.more) == 0 {
-		return disk.Open(h.Env, h.disk)
+func (tn *testNode) openDisks() (block.Disk, error) {
+	if len(tn.more) == 0 {
+		return disk.Open(tn.Env, tn.disk)
 	}
 	var parts []local.MemberDisk
-	for i, image := range append([]*disk.Image{h.disk}, h.more...) {
+	for i, image := range append([]*disk.Image{tn.disk}, tn.more...) {
 		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: 1 << 40}
-		if d, err := disk.Open(h.Env, image); err != nil {
+		if d, err := disk.Open(tn.Env, image); err != nil {
 			p.Failed = err
 		} else {
 			p.Disk = d
 		}
-		if i == 0 && h.drain {
+		if i == 0 && tn.drain {
 			p.Weight = 0
 		}
 		parts = append(parts, p)
 	}
-	return array.New(h.Env, parts)
+	return array.New(tn.Env, parts)
 }
 
 // crash cuts the node's power.
-func (h *testNode) crash() {
-	h.Crash(func() {
-		for _, image := range append([]*disk.Image{h.disk}, h.more...) {
-			image.PowerCut(h.c.Sched.Rand("power"))
+func (tn *testNode) crash() {
+	tn.Crash(func() {
+		for _, image := range append([]*disk.Image{tn.disk}, tn.more...) {
+			image.PowerCut(tn.c.Sched.Rand("power"))
 		}
 	})
 }
 
 // do runs f as a task of a node to its end, and returns its error.
-func (h *testNode) do(f func(ctx context.Context, s *testStore) error) (err error) {
-	h.c.T.Helper()
-	h.Do(func(ctx context.Context) { err = f(ctx, h.store) })
+func (tn *testNode) do(f func(ctx context.Context, s *testStore) error) (err error) {
+	tn.c.T.Helper()
+	tn.Do(func(ctx context.Context) { err = f(ctx, tn.store) })
 	return err
 }
 
 // must is do that expects no error.
-func (h *testNode) must(f func(ctx context.Context, s *testStore) error) {
-	h.c.T.Helper()
-	if err := h.do(f); err != nil {
-		h.c.T.Fatal(err)
+func (tn *testNode) must(f func(ctx context.Context, s *testStore) error) {
+	tn.c.T.Helper()
+	if err := tn.do(f); err != nil {
+		tn.c.T.Fatal(err)
 	}
 }
 
 // put stores a block through the node.
-func (h *testNode) put(data []byte, owner byte) error {
-	return h.do(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, owner) })
+func (tn *testNode) put(data []byte, owner byte) error {
+	return tn.do(func(ctx context.Context, s *testStore) error { return put(ctx, s, data, owner) })
 }
 
 func put(ctx context.Context, s *testStore, data []byte, owner byte) error {
@@ -227,8 +227,8 @@ func refOf(owner byte) block.Ref {
 }
 
 // release marks the owner's reference to a block deleted.
-func (h *testNode) release(owner byte, hashes ...block.Hash) error {
-	return h.do(func(ctx context.Context, s *testStore) error {
+func (tn *testNode) release(owner byte, hashes ...block.Hash) error {
+	return tn.do(func(ctx context.Context, s *testStore) error {
 		var refs []block.RefID
 		for _, h := range hashes {
 			refs = append(refs, block.RefID{Hash: h, Owner: block.Owner{owner}})
@@ -238,17 +238,17 @@ func (h *testNode) release(owner byte, hashes ...block.Hash) error {
 }
 
 // fence makes g the guard of the node's store.
-func (h *testNode) fence(g migration.Guard) {
-	h.c.T.Helper()
-	h.must(func(ctx context.Context, _ *testStore) error {
-		return h.local.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
+func (tn *testNode) fence(g migration.Guard) {
+	tn.c.T.Helper()
+	tn.must(func(ctx context.Context, _ *testStore) error {
+		return tn.local.Update(ctx, func(w kv.Writer) error { g.Put(w); return nil })
 	})
 }
 
 // refers counts the live references to a block that the node holds.
-func (h *testNode) refers(hash block.Hash) (n int) {
-	h.c.T.Helper()
-	h.must(func(_ context.Context, s *testStore) error {
+func (tn *testNode) refers(hash block.Hash) (n int) {
+	tn.c.T.Helper()
+	tn.must(func(_ context.Context, s *testStore) error {
 		refs, _, err := s.Local.Index.ListReferences(nil, 1000)
 		for _, r := range refs {
 			if r.Hash == hash {
@@ -261,18 +261,18 @@ func (h *testNode) refers(hash block.Hash) (n int) {
 }
 
 // known reports presence, whole that the file is there and verifies.
-func (h *testNode) known(hash block.Hash) (known bool) {
-	h.c.T.Helper()
-	h.must(func(_ context.Context, s *testStore) (err error) {
+func (tn *testNode) known(hash block.Hash) (known bool) {
+	tn.c.T.Helper()
+	tn.must(func(_ context.Context, s *testStore) (err error) {
 		_, known, err = s.Local.Index.Holding(hash)
 		return err
 	})
 	return known
 }
 
-func (h *testNode) whole(hash block.Hash) bool {
+func (tn *testNode) whole(hash block.Hash) bool {
 	var file []byte
-	for _, image := range append([]*disk.Image{h.disk}, h.more...) {
+	for _, image := range append([]*disk.Image{tn.disk}, tn.more...) {
 		if !image.Dead && file == nil {
 			file = image.Peek(hash)
 		}
@@ -281,11 +281,11 @@ func (h *testNode) whole(hash block.Hash) bool {
 }
 
 // holds reports whether the node has a block: its presence and its file. One without the other is an error.
-func (h *testNode) holds(hash block.Hash) bool {
-	h.c.T.Helper()
-	known, whole := h.known(hash), h.whole(hash)
+func (tn *testNode) holds(hash block.Hash) bool {
+	tn.c.T.Helper()
+	known, whole := tn.known(hash), tn.whole(hash)
 	if known != whole {
-		h.c.T.Errorf("%s: block %v known: %v, whole on disk: %v", h.Name, hash, known, whole)
+		tn.c.T.Errorf("%s: block %v known: %v, whole on disk: %v", tn.Name, hash, known, whole)
 	}
 	return known
 }
@@ -303,12 +303,12 @@ func (c *testCluster) wantAll(blocks ...[]byte) {
 	}
 }
 
-func (h *testNode) wantMissing(want int64) {
-	h.c.T.Helper()
-	h.must(func(_ context.Context, s *testStore) error {
+func (tn *testNode) wantMissing(want int64) {
+	tn.c.T.Helper()
+	tn.must(func(_ context.Context, s *testStore) error {
 		n, err := s.Local.Index.Repairs.CountMissing(0, 0xffff)
 		if err == nil && (n != want || s.Local.Index.Repairs.Len() != want) {
-			h.c.T.Errorf("%s misses %d blocks, by its own count %d, want %d", h.Name, n, s.Local.Index.Repairs.Len(),
+			tn.c.T.Errorf("%s misses %d blocks, by its own count %d, want %d", tn.Name, n, s.Local.Index.Repairs.Len(),
 				want)
 		}
 		return err

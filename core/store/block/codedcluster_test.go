@@ -103,8 +103,8 @@ func (c *codedCluster) changeLayout(live ...layout.QuorumSet) {
 	}
 }
 
-func (h *testNode) raiseFence(ctx context.Context, version uint64) error {
-	return h.local.Update(ctx, func(w kv.Writer) error { migration.Guard{Newest: version}.Put(w); return nil })
+func (tn *testNode) raiseFence(ctx context.Context, version uint64) error {
+	return tn.local.Update(ctx, func(w kv.Writer) error { migration.Guard{Newest: version}.Put(w); return nil })
 }
 
 func (c *codedCluster) pause(job string) {

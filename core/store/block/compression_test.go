@@ -21,14 +21,14 @@ func newMixedCluster(t *testing.T) *testCluster {
 }
 
 // wantTotals checks the used and the saved bytes of a node, both as they were tracked and after a recount.
-func (h *testNode) wantTotals(when string, used, saved int) {
-	h.c.T.Helper()
+func (tn *testNode) wantTotals(when string, used, saved int) {
+	tn.c.T.Helper()
 	for _, how := range []string{"tracked", "recounted"} {
-		if ix := h.store.Local.Index; ix.UsedBytes() != int64(used) || ix.SavedBytes() != int64(saved) {
-			h.c.T.Errorf("%s, %s: %s uses %d bytes and saves %d, want %d and %d", when, how, h.Name, ix.UsedBytes(),
+		if ix := tn.store.Local.Index; ix.UsedBytes() != int64(used) || ix.SavedBytes() != int64(saved) {
+			tn.c.T.Errorf("%s, %s: %s uses %d bytes and saves %d, want %d and %d", when, how, tn.Name, ix.UsedBytes(),
 				ix.SavedBytes(), used, saved)
 		}
-		h.must(func(ctx context.Context, s *testStore) error { return s.Local.Index.RecountUsedBytes(ctx) })
+		tn.must(func(ctx context.Context, s *testStore) error { return s.Local.Index.RecountUsedBytes(ctx) })
 	}
 }
 

@@ -16,16 +16,16 @@ import (
 )
 
 // addSecondDisk restarts the node with another disk, and waits until the disk has its share of the blocks.
-func (h *testNode) addSecondDisk() {
-	h.crash()
-	h.more = []*disk.Image{disk.NewImage()}
-	h.boot()
-	h.scrubbed(true)
+func (tn *testNode) addSecondDisk() {
+	tn.crash()
+	tn.more = []*disk.Image{disk.NewImage()}
+	tn.boot()
+	tn.scrubbed(true)
 }
 
 // pollDisks asks for the usage of the node's disks, as the health monitor does periodically.
-func (h *testNode) pollDisks() {
-	h.must(func(ctx context.Context, s *testStore) error { _, err := s.disk.Usage(ctx); return err })
+func (tn *testNode) pollDisks() {
+	tn.must(func(ctx context.Context, s *testStore) error { _, err := s.disk.Usage(ctx); return err })
 }
 
 // A read-only disk holds up neither repairs, nor scrubs, nor removals. Once it is writable, it gets its blocks back.

@@ -29,18 +29,18 @@ func collectingCluster(t *testing.T, o sched.Options) *testCluster {
 }
 
 // references counts the references that a node holds, deleted ones among them.
-func (h *testNode) references() (n int) {
-	h.c.T.Helper()
-	h.must(func(context.Context, *testStore) error {
-		return inventory.ForEachRow(h.rows.Store, func(s inventory.RowSummary) { n++ })
+func (tn *testNode) references() (n int) {
+	tn.c.T.Helper()
+	tn.must(func(context.Context, *testStore) error {
+		return inventory.ForEachRow(tn.rows.Store, func(s inventory.RowSummary) { n++ })
 	})
 	return n
 }
 
 // newRefRow returns an owner's reference as the node would send it now.
-func (h *testNode) newRefRow(owner byte) (row replica.Row) {
-	h.c.T.Helper()
-	h.must(func(ctx context.Context, s *testStore) (err error) {
+func (tn *testNode) newRefRow(owner byte) (row replica.Row) {
+	tn.c.T.Helper()
+	tn.must(func(ctx context.Context, s *testStore) (err error) {
 		row, err = s.Local.Index.NewRefRow(ctx, refOf(owner))
 		return err
 	})
@@ -148,10 +148,10 @@ func TestStoryRolledBackStoreDropsReference(t *testing.T) {
 var settled = migration.Guard{Newest: 1, ReadFence: 1, Since: 1, Synced: 1}
 
 // forgetGCStates removes the GC states of a node.
-func (h *testNode) forgetGCStates() {
-	h.c.T.Helper()
-	h.must(func(ctx context.Context, _ *testStore) error {
-		return h.local.Update(ctx, func(w kv.Writer) error {
+func (tn *testNode) forgetGCStates() {
+	tn.c.T.Helper()
+	tn.must(func(ctx context.Context, _ *testStore) error {
+		return tn.local.Update(ctx, func(w kv.Writer) error {
 			kv.DeleteRange(w, []byte(keyspace.GCState), kv.PrefixEnd([]byte(keyspace.GCState)))
 			return nil
 		})

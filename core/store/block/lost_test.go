@@ -44,9 +44,9 @@ func clusterWithLostBlock(t *testing.T, o sched.Options) (c *testCluster, data [
 }
 
 // lost lists the lost blocks that the node knows.
-func (h *testNode) lost() (list []repair.LostBlock) {
-	h.c.T.Helper()
-	h.must(func(_ context.Context, s *testStore) (err error) {
+func (tn *testNode) lost() (list []repair.LostBlock) {
+	tn.c.T.Helper()
+	tn.must(func(_ context.Context, s *testStore) (err error) {
 		list, err = s.ListLost(block.Hash{})
 		return err
 	})
@@ -54,9 +54,9 @@ func (h *testNode) lost() (list []repair.LostBlock) {
 }
 
 // markLost marks a block lost, and returns why that was not done.
-func (h *testNode) markLost(hash block.Hash) (why error) {
-	h.c.T.Helper()
-	err := h.do(func(ctx context.Context, s *testStore) error {
+func (tn *testNode) markLost(hash block.Hash) (why error) {
+	tn.c.T.Helper()
+	err := tn.do(func(ctx context.Context, s *testStore) error {
 		whys, err := s.MarkLost(ctx, []block.Hash{hash})
 		if err == nil {
 			why = whys[0]
@@ -67,17 +67,17 @@ func (h *testNode) markLost(hash block.Hash) (why error) {
 }
 
 // missing counts the blocks that the node waits for.
-func (h *testNode) missing() (n int64) {
-	h.c.T.Helper()
-	h.must(func(_ context.Context, s *testStore) (err error) {
+func (tn *testNode) missing() (n int64) {
+	tn.c.T.Helper()
+	tn.must(func(_ context.Context, s *testStore) (err error) {
 		n, err = s.Local.Index.Repairs.CountMissing(0, 0xffff)
 		return err
 	})
 	return n
 }
 
-func (h *testNode) read(hash block.Hash) error {
-	return h.do(func(ctx context.Context, s *testStore) error {
+func (tn *testNode) read(hash block.Hash) error {
+	return tn.do(func(ctx context.Context, s *testStore) error {
 		buf, err := s.Get(ctx, hash, block.SizeMax)
 		if err == nil {
 			buf.Release()

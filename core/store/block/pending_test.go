@@ -15,19 +15,19 @@ import (
 
 // met asks a node to wait for blocks that a row refers to, as if they were on their way to it. It returns the
 // answer, and how long it took.
-func (h *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, err error) {
-	h.c.T.Helper()
-	err = h.do(func(ctx context.Context, s *testStore) error {
-		ctx, cancel := h.Env.WithTimeout(ctx, 5*time.Second)
+func (tn *testNode) met(p migration.Plan, blocks ...[]byte) (took time.Duration, err error) {
+	tn.c.T.Helper()
+	err = tn.do(func(ctx context.Context, s *testStore) error {
+		ctx, cancel := tn.Env.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		start := h.Env.Now()
+		start := tn.Env.Now()
 		var pending []block.PendingBlock
 		for _, b := range blocks {
 			pending = append(pending, block.PendingBlock{Hash: block.HashOf(b), Owner: block.Owner{1},
-				Holders: []rt.NodeID{h.ID}, Plan: p})
+				Holders: []rt.NodeID{tn.ID}, Plan: p})
 		}
 		err := s.AwaitPending(ctx, pending...)
-		took = h.Env.Now() - start
+		took = tn.Env.Now() - start
 		return err
 	})
 	return took, err

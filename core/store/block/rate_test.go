@@ -96,11 +96,11 @@ func TestResyncRateAndMemory(t *testing.T) {
 }
 
 // writeRow writes a new reference to a block at a quorum, as a small PUT writes its row, and returns the time taken.
-func (h *testNode) writeRow(hash block.Hash) time.Duration {
-	w := table.Write{PK: hash[:], Items: []table.WriteItem{{With: []replica.Row{h.newRefRow(2)}}}}
-	start := h.c.Sched.Now()
-	h.must(func(ctx context.Context, _ *testStore) error { return h.rows.Write(ctx, w)[0].Err })
-	return h.c.Sched.Now() - start
+func (tn *testNode) writeRow(hash block.Hash) time.Duration {
+	w := table.Write{PK: hash[:], Items: []table.WriteItem{{With: []replica.Row{tn.newRefRow(2)}}}}
+	start := tn.c.Sched.Now()
+	tn.must(func(ctx context.Context, _ *testStore) error { return tn.rows.Write(ctx, w)[0].Err })
+	return tn.c.Sched.Now() - start
 }
 
 // A node that takes part in writes fetches 256 small blocks a second, and speeds up when the writes end.

@@ -27,26 +27,26 @@ func clusterWithBlocks(t *testing.T, o sched.Options, blocks [][]byte) *testClus
 }
 
 // scrubbed runs until a scrub of the node is over, and returns what it found.
-func (h *testNode) scrubbed(names bool) repair.ScrubPass {
-	h.c.T.Helper()
+func (tn *testNode) scrubbed(names bool) repair.ScrubPass {
+	tn.c.T.Helper()
 	over := func() bool {
-		now, _ := h.store.ScrubStatus()
+		now, _ := tn.store.ScrubStatus()
 		return now.Ended != 0 && now.Names == names
 	}
-	before, _ := h.store.ScrubStatus()
+	before, _ := tn.store.ScrubStatus()
 	if !names {
-		h.store.StartScrub()
+		tn.store.StartScrub()
 	}
-	err := h.c.Sched.RunUntil(time.Hour, func() bool {
-		now, _ := h.store.ScrubStatus()
+	err := tn.c.Sched.RunUntil(time.Hour, func() bool {
+		now, _ := tn.store.ScrubStatus()
 		return over() && now.Began != before.Began
 	})
 	if err != nil {
-		h.c.T.Fatal(err)
+		tn.c.T.Fatal(err)
 	}
-	now, _ := h.store.ScrubStatus()
+	now, _ := tn.store.ScrubStatus()
 	if now.Names != names {
-		h.c.T.Errorf("pass %+v", now)
+		tn.c.T.Errorf("pass %+v", now)
 	}
 	return now
 }

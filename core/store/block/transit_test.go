@@ -35,12 +35,12 @@ func newSlowThirdCopyCluster(t *testing.T, coordinator int, mutant string) (c *t
 }
 
 // reportsMissing reports whether the node's status would show a missing or lost block, or a stalled resync.
-func (h *testNode) reportsMissing() (missing bool) {
-	h.must(func(_ context.Context, s *testStore) (err error) {
+func (tn *testNode) reportsMissing() (missing bool) {
+	tn.must(func(_ context.Context, s *testStore) (err error) {
 		missing, _, err = s.Local.Index.Repairs.HasMissing(0, 0xffff)
 		return err
 	})
-	return missing || h.missing() > 0 || len(h.lost()) > 0 || h.Jobs.Find(repair.ResyncJob).State().Error != ""
+	return missing || tn.missing() > 0 || len(tn.lost()) > 0 || tn.Jobs.Find(repair.ResyncJob).State().Error != ""
 }
 
 // A block that its coordinator is still sending is neither fetched nor reported as missing, whether or not the

@@ -30,19 +30,19 @@ func newHomeCluster(t *testing.T, mutant string, uplinks ...netsim.BitRate) *tes
 
 // upload stores blocks through the node as one upload, and returns the time taken and the replicas that were named
 // as holders of pending blocks.
-func (h *testNode) upload(opts block.UploadOptions, owner byte, blocks [][]byte) (took time.Duration,
+func (tn *testNode) upload(opts block.UploadOptions, owner byte, blocks [][]byte) (took time.Duration,
 	holders []rt.NodeID) {
-	h.c.T.Helper()
-	return h.continueUpload(h.store.NewUpload(opts), refOf(owner), blocks)
+	tn.c.T.Helper()
+	return tn.continueUpload(tn.store.NewUpload(opts), refOf(owner), blocks)
 }
 
 // continueUpload is like upload, but adds the blocks to an existing upload.
-func (h *testNode) continueUpload(u *block.Upload, ref block.Ref, blocks [][]byte) (took time.Duration,
+func (tn *testNode) continueUpload(u *block.Upload, ref block.Ref, blocks [][]byte) (took time.Duration,
 	holders []rt.NodeID) {
-	h.c.T.Helper()
-	start := h.c.Sched.Now()
-	h.must(func(ctx context.Context, s *testStore) error {
-		group := rt.NewGroup(h.Env, ctx)
+	tn.c.T.Helper()
+	start := tn.c.Sched.Now()
+	tn.must(func(ctx context.Context, s *testStore) error {
+		group := rt.NewGroup(tn.Env, ctx)
 		for _, data := range blocks {
 			buf, _, err := s.Buffers.BufferUpload(ctx, bytes.NewReader(data), block.SizeMax)
 			if err != nil {
@@ -60,7 +60,7 @@ func (h *testNode) continueUpload(u *block.Upload, ref block.Ref, blocks [][]byt
 		return group.Wait()
 	})
 	slices.SortFunc(holders, rt.NodeID.Compare)
-	return h.c.Sched.Now() - start, slices.Compact(holders)
+	return tn.c.Sched.Now() - start, slices.Compact(holders)
 }
 
 // forwarderAndThird returns the node that has copies to forward and the node that waits for them.

@@ -34,27 +34,27 @@ func NewRowCache[T any](env rt.Env) *RowCache[T] {
 
 // ReadLocal reads a row of a global table from this node's copy, through the cache. The caller must not
 // modify the result.
-func (d *RowCache[T]) ReadLocal(c *Client, t replica.Table[T], sort string) (v T, err error) {
+func (rc *RowCache[T]) ReadLocal(c *Client, t replica.Table[T], sort string) (v T, err error) {
 	err = c.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
 		row, ok, err := t.GetRow(r, []byte(sort))
 		if !ok || err != nil {
 			return err
 		}
 
-		d.lock.Lock()
-		defer d.lock.Unlock()
-		known, ok := d.rows[sort]
+		rc.lock.Lock()
+		defer rc.lock.Unlock()
+		known, ok := rc.rows[sort]
 		if !ok || !bytes.Equal(known.value, row.Value) {
 			if known.row, err = t.Decode(row.Value); err != nil {
 				return err
 			}
 			size := len(row.Value) + cacheEntryBytes
-			if d.bytes += size; d.bytes > rowCacheBytesMax {
-				clear(d.rows)
-				d.bytes = size
+			if rc.bytes += size; rc.bytes > rowCacheBytesMax {
+				clear(rc.rows)
+				rc.bytes = size
 			}
 			known.value = bytes.Clone(row.Value)
-			d.rows[sort] = known
+			rc.rows[sort] = known
 		}
 		v = known.row
 		return nil

@@ -37,7 +37,7 @@ func checkLen(b []byte, n int) error {
 }
 
 // Check recounts the items of an offline store, and calls fault for each stored count that differs.
-func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
+func (t *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 	var pk []byte
 	var sum replicaCount
 	counted := 0
@@ -65,7 +65,7 @@ func (r *Tables) Check(kvr kv.Reader, fault func(format string, args ...any)) {
 	}
 
 	// The rows of a partition key are adjacent, so its count is complete when the next key begins.
-	r.items.Each(kvr, func(at replica.Address, v itemRow) bool {
+	t.items.Each(kvr, func(at replica.Address, v itemRow) bool {
 		if !bytes.Equal(pk, at.PK) {
 			end()
 			pk, sum = bytes.Clone(at.PK), replicaCount{}

@@ -116,38 +116,38 @@ type conditionalWrite struct {
 
 // checkCondition evaluates the condition against the fetched item, and returns an error if the write must not
 // proceed.
-func (t *conditionalWrite) checkCondition(f *table.FetchResult) (err error) {
-	if t.current, _, err = table.DecodeRow(f, t.rows.items, []byte(t.SK)); err != nil {
+func (w *conditionalWrite) checkCondition(f *table.FetchResult) (err error) {
+	if w.current, _, err = table.DecodeRow(f, w.rows.items, []byte(w.SK)); err != nil {
 		return err
 	}
-	state, seen := t.current.State, t.current.State.Context()
-	latest := t.maxTokenTime()
-	if err := checkToken(t.Seen, seen, latest); err != nil {
+	state, seen := w.current.State, w.current.State.Context()
+	latest := w.maxTokenTime()
+	if err := checkToken(w.Seen, seen, latest); err != nil {
 		return err
 	}
 
-	after, _ := state.Write(conditionalActor, 0, t.Seen, crdt.DVVSValue{ID: t.Request})
+	after, _ := state.Write(conditionalActor, 0, w.Seen, crdt.DVVSValue{ID: w.Request})
 	switch {
-	case state.HasWrite(t.Request):
+	case state.HasWrite(w.Request):
 		return errAlreadyApplied
-	case t.Absent && !t.current.isLive():
+	case w.Absent && !w.current.isLive():
 		return nil
-	case !t.Absent && t.current.isEmpty() && len(t.Seen) > 0:
-		return fmt.Errorf("%v: %w", t.Key, ErrNoSuchItem)
-	case !t.Absent && writeResultOf(after, t.Request).Only:
+	case !w.Absent && w.current.isEmpty() && len(w.Seen) > 0:
+		return fmt.Errorf("%v: %w", w.Key, ErrNoSuchItem)
+	case !w.Absent && writeResultOf(after, w.Request).Only:
 		return nil
 	}
-	return &PreconditionFailed{t.Key, seen}
+	return &PreconditionFailed{w.Key, seen}
 }
 
 // buildRows returns the row to propose. Its value supersedes exactly the values on which the condition was
 // evaluated.
-func (t *conditionalWrite) buildRows(h replica.Head) ([]replica.Row, error) {
-	state, _ := crdt.DVVS{}.Write(conditionalActor, stampToDotTime(h.Stamp), t.Seen.Join(t.current.State.Context()),
-		crdt.DVVSValue{ID: t.Request, Deleted: t.Value.Deleted, Bytes: t.Value.Bytes})
+func (w *conditionalWrite) buildRows(h replica.Head) ([]replica.Row, error) {
+	state, _ := crdt.DVVS{}.Write(conditionalActor, stampToDotTime(h.Stamp), w.Seen.Join(w.current.State.Context()),
+		crdt.DVVSValue{ID: w.Request, Deleted: w.Value.Deleted, Bytes: w.Value.Bytes})
 	// The root of the chain of conditional writes is a purge mark, and every replica has seen all writes up
 	// to that mark.
-	t.proposed = itemRow{PK: t.PK, State: state.RaiseFloor(stampToDotTime(h.Root.Stamp)), Last: h}
-	row, err := t.rows.items.EncodeRow([]byte(t.SK), t.proposed)
+	w.proposed = itemRow{PK: w.PK, State: state.RaiseFloor(stampToDotTime(h.Root.Stamp)), Last: h}
+	row, err := w.rows.items.EncodeRow([]byte(w.SK), w.proposed)
 	return []replica.Row{row}, err
 }

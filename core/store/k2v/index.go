@@ -42,9 +42,9 @@ func statsOfItem(d crdt.DVVS) (c PartitionStats) {
 	return c
 }
 
-func (c PartitionStats) addSigned(o PartitionStats, sign int64) PartitionStats {
-	return PartitionStats{c.Entries + sign*o.Entries, c.Conflicts + sign*o.Conflicts, c.Values + sign*o.Values,
-		c.Bytes + sign*o.Bytes}
+func (s PartitionStats) addSigned(o PartitionStats, sign int64) PartitionStats {
+	return PartitionStats{s.Entries + sign*o.Entries, s.Conflicts + sign*o.Conflicts, s.Values + sign*o.Values,
+		s.Bytes + sign*o.Bytes}
 }
 
 // writeProgress measures how many writes of a partition key a replica has seen. Newest is the newest time in the
@@ -58,35 +58,35 @@ type writeProgress struct {
 	Low    uint64
 }
 
-func (k writeProgress) addItem(d crdt.DVVS) writeProgress {
+func (p writeProgress) addItem(d crdt.DVVS) writeProgress {
 	var carry uint64
 	for _, dot := range d.Context() {
-		k.Newest = max(k.Newest, dot.Time)
-		k.Low, carry = bits.Add64(k.Low, dot.Time, 0)
-		k.High += carry
+		p.Newest = max(p.Newest, dot.Time)
+		p.Low, carry = bits.Add64(p.Low, dot.Time, 0)
+		p.High += carry
 	}
-	return k
+	return p
 }
 
-func (k writeProgress) removeItem(d crdt.DVVS) writeProgress {
+func (p writeProgress) removeItem(d crdt.DVVS) writeProgress {
 	var borrow uint64
 	for _, dot := range d.Context() {
-		k.Low, borrow = bits.Sub64(k.Low, dot.Time, 0)
-		k.High -= borrow
+		p.Low, borrow = bits.Sub64(p.Low, dot.Time, 0)
+		p.High -= borrow
 	}
-	return k
+	return p
 }
 
-func (k writeProgress) less(o writeProgress) bool {
-	return cmp.Or(cmp.Compare(k.Newest, o.Newest), cmp.Compare(k.High, o.High), cmp.Compare(k.Low, o.Low)) < 0
+func (p writeProgress) less(o writeProgress) bool {
+	return cmp.Or(cmp.Compare(p.Newest, o.Newest), cmp.Compare(p.High, o.High), cmp.Compare(p.Low, o.Low)) < 0
 }
 
 // sameItems reports whether two progress values have the same sum of write times, and so describe the same
 // set of current items.
-func (k writeProgress) sameItems(o writeProgress) bool { return k.High == o.High && k.Low == o.Low }
+func (p writeProgress) sameItems(o writeProgress) bool { return p.High == o.High && p.Low == o.Low }
 
 // isEmpty reports whether the replica has no items under the partition key.
-func (k writeProgress) isEmpty() bool { return k.sameItems(writeProgress{}) }
+func (p writeProgress) isEmpty() bool { return p.sameItems(writeProgress{}) }
 
 // replicaCount is one replica's statistics for a partition key.
 type replicaCount struct {
@@ -237,7 +237,7 @@ func (s *Store) onItemRepair(tx *replica.Tx, at replica.Address, repaired *itemR
 
 // recountItems recomputes the count of a partition key from its readable items. Unreadable items are counted
 // when they are repaired.
-func (r *Tables) recountItems(tx *replica.Tx, pk []byte) (local localCount, err error) {
+func (t *Tables) recountItems(tx *replica.Tx, pk []byte) (local localCount, err error) {
 	if raw := tx.Records().Get(prefixedKey(prefixCount, pk)); raw != nil {
 		if local, err = codec.Load[localCount](raw, kindCount); err != nil {
 			return local, err
@@ -245,7 +245,7 @@ func (r *Tables) recountItems(tx *replica.Tx, pk []byte) (local localCount, err 
 	}
 	c := &local.Count
 	*c = replicaCount{At: c.At, Progress: writeProgress{Newest: c.Progress.Newest}}
-	err = r.items.ScanReadable(&tx.Reader, nil, nil, func(sort []byte, v itemRow) bool {
+	err = t.items.ScanReadable(&tx.Reader, nil, nil, func(sort []byte, v itemRow) bool {
 		c.Progress = c.Progress.addItem(v.State)
 		c.addItem(sort, v.State, 1)
 		return true
@@ -255,26 +255,26 @@ func (r *Tables) recountItems(tx *replica.Tx, pk []byte) (local localCount, err 
 
 // onItemMove updates the local count after an item has moved to other nodes. The count is sent to the index only
 // once no items remain, because the new replicas report the moved items.
-func (r *Tables) onItemMove(tx *replica.Tx, at replica.Address, old itemRow) error {
+func (t *Tables) onItemMove(tx *replica.Tx, at replica.Address, old itemRow) error {
 	records := tx.Records()
 	records.Delete(prefixedKey(prefixDirty, at.PK))
-	local, ok, err := r.subtractItem(tx, at, old)
+	local, ok, err := t.subtractItem(tx, at, old)
 	if !ok || err != nil || !local.Count.Progress.isEmpty() {
 		return err
 	}
 	local.Count.Progress = writeProgress{}
-	return local.putDirty(records, at.PK, r.store.nowMillis())
+	return local.putDirty(records, at.PK, t.store.nowMillis())
 }
 
 // onItemCollect updates the local count after an item was garbage collected. If the local item was a tombstone,
 // it did not contribute to the statistics, and the index needs no update.
-func (r *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) error {
-	local, ok, err := r.subtractItem(tx, at, old)
+func (t *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) error {
+	local, ok, err := t.subtractItem(tx, at, old)
 	switch {
 	case !ok || err != nil:
 		return err
 	case statsOfItem(old.State) != PartitionStats{}:
-		return local.putDirty(tx.Records(), at.PK, r.store.nowMillis())
+		return local.putDirty(tx.Records(), at.PK, t.store.nowMillis())
 	case local.Count.Progress.isEmpty() && tx.Records().Get(prefixedKey(prefixDirty, at.PK)) == nil:
 		tx.Records().Delete(prefixedKey(prefixCount, at.PK))
 	}
@@ -283,7 +283,7 @@ func (r *Tables) onItemCollect(tx *replica.Tx, at replica.Address, old itemRow) 
 
 // subtractItem removes an item from the local count of its partition key. ok is false if there is no count
 // record.
-func (r *Tables) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (local localCount, ok bool, err error) {
+func (t *Tables) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (local localCount, ok bool, err error) {
 	records, key := tx.Records(), prefixedKey(prefixCount, at.PK)
 	raw := records.Get(key)
 	if raw == nil {
@@ -296,7 +296,7 @@ func (r *Tables) subtractItem(tx *replica.Tx, at replica.Address, old itemRow) (
 	if len(old.State.Context()) > 0 || old.Decided != (replica.Ballot{}) {
 		c.Progress = c.Progress.removeItem(old.State)
 		c.addItem(at.Sort, old.State, -1)
-	} else if local, err = r.recountItems(tx, at.PK); err != nil { // the item was unreadable
+	} else if local, err = t.recountItems(tx, at.PK); err != nil { // the item was unreadable
 		return local, false, err
 	}
 	return local, true, local.put(records, at.PK)

@@ -92,14 +92,14 @@ func (m pollMarker) join(o pollMarker) pollMarker {
 }
 
 // withoutCoveredWrites returns the item without the context entries that clock covers.
-func (t seenItem) withoutCoveredWrites(clock crdt.Context) seenItem {
+func (i seenItem) withoutCoveredWrites(clock crdt.Context) seenItem {
 	var rest crdt.Context
-	for _, d := range t.Seen {
+	for _, d := range i.Seen {
 		if d.Time > clock.TimeOf(d.Node) {
 			rest = append(rest, d)
 		}
 	}
-	return seenItem{t.SK, rest}
+	return seenItem{i.SK, rest}
 }
 
 // filterItems returns the marker with only the items whose sort keys satisfy keep.

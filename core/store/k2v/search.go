@@ -31,31 +31,31 @@ type SearchResult struct {
 	Next  string
 }
 
-func (q Search) matchesItem(i Item) bool {
-	return (q.Tombstones || i.Live()) && (!q.ConflictsOnly || len(i.Values) > 1) && len(i.Values) > 0
+func (s Search) matchesItem(i Item) bool {
+	return (s.Tombstones || i.Live()) && (!s.ConflictsOnly || len(i.Values) > 1) && len(i.Values) > 0
 }
 
 // validate checks the keys and the range of a search.
-func (q Search) validate() error {
-	if err := CheckKey("partitionKey", q.PK); err != nil {
+func (s Search) validate() error {
+	if err := CheckKey("partitionKey", s.PK); err != nil {
 		return err
 	}
-	if q.Single {
-		return CheckKey("start", q.Start)
+	if s.Single {
+		return CheckKey("start", s.Start)
 	}
-	return q.KeyRange.Validate()
+	return s.KeyRange.Validate()
 }
 
 // rangeRequest returns the table range to read for a search. ok is false if the range is empty.
-func (q Search) rangeRequest(b bucket.BucketID) (r table.RangeRequest, ok bool) {
-	r = table.RangeRequest{Subject: fmt.Sprintf("items of partition %.80q", q.PK), PK: itemPK(b, q.PK),
-		Reverse: q.Reverse, Max: q.readLimit(), Nearest: q.Nearest}
-	if q.Single {
-		r.Start, r.End, r.Max, r.Reverse = []byte(q.Start), append([]byte(q.Start), 0), 1, false
+func (s Search) rangeRequest(b bucket.BucketID) (r table.RangeRequest, ok bool) {
+	r = table.RangeRequest{Subject: fmt.Sprintf("items of partition %.80q", s.PK), PK: itemPK(b, s.PK),
+		Reverse: s.Reverse, Max: s.readLimit(), Nearest: s.Nearest}
+	if s.Single {
+		r.Start, r.End, r.Max, r.Reverse = []byte(s.Start), append([]byte(s.Start), 0), 1, false
 		return r, true
 	}
-	r.SkipDead = !q.Tombstones
-	r.Start, r.End = q.keyBounds()
+	r.SkipDead = !s.Tombstones
+	r.Start, r.End = s.keyBounds()
 	return r, r.End == nil || string(r.Start) < string(r.End)
 }
 
@@ -72,10 +72,10 @@ const itemOverhead = 64
 // addPage appends the matching items of a page to the result, and reports whether the search is complete. It
 // stops at the search's limit or, after the first item, when the byte budget left, which all searches of the
 // batch share, is exhausted.
-func (q *searchState) addPage(part table.RangeResult[itemRow], left *int) (done bool) {
+func (s *searchState) addPage(part table.RangeResult[itemRow], left *int) (done bool) {
 	for i, sk := range part.Sorts {
 		item := itemOf(sk, part.Rows[i].State)
-		if !q.matchesItem(item) {
+		if !s.matchesItem(item) {
 			continue
 		}
 		size := itemOverhead + len(sk) + 16*len(item.Context)
@@ -83,23 +83,23 @@ func (q *searchState) addPage(part table.RangeResult[itemRow], left *int) (done 
 			size += len(v.Bytes)
 		}
 		*left -= size
-		if n := len(q.out.Items); q.limitReached(n) || n > 0 && *left < 0 {
-			q.out.More, q.out.Next = true, string(sk)
+		if n := len(s.out.Items); s.limitReached(n) || n > 0 && *left < 0 {
+			s.out.More, s.out.Next = true, string(sk)
 			return true
 		}
-		q.out.Items = append(q.out.Items, item)
+		s.out.Items = append(s.out.Items, item)
 	}
-	q.advance(part.Rest, part.Last)
+	s.advance(part.Rest, part.Last)
 	return part.Whole
 }
 
 // truncate ends the result at the last key covered, and reports whether the search has advanced enough for that.
-func (q *searchState) truncate() bool {
-	if !q.hasAdvanced() {
+func (s *searchState) truncate() bool {
+	if !s.hasAdvanced() {
 		return false
 	}
-	q.out.More, q.out.Next = true, q.last
-	q.out.Items = slices.DeleteFunc(q.out.Items, func(i Item) bool { return i.SortKey == q.last })
+	s.out.More, s.out.Next = true, s.last
+	s.out.Items = slices.DeleteFunc(s.out.Items, func(i Item) bool { return i.SortKey == s.last })
 	return true
 }
 

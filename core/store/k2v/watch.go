@@ -102,11 +102,11 @@ func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest
 	return nil, nil
 }
 
-// dropExpired deletes the partition keys whose leases have all expired. The caller must hold w.lock.
-func (w *subscriptions) dropExpired(now time.Duration) {
-	for pk, leases := range w.pks { //det:ok the keys are deleted, in any order
+// dropExpired deletes the partition keys whose leases have all expired. The caller must hold s.lock.
+func (s *subscriptions) dropExpired(now time.Duration) {
+	for pk, leases := range s.pks { //det:ok the keys are deleted, in any order
 		if !slices.ContainsFunc(leases, func(l subscriptionLease) bool { return l.expires >= now }) {
-			delete(w.pks, pk)
+			delete(s.pks, pk)
 		}
 	}
 }
@@ -138,11 +138,11 @@ func (s *Store) notifySubscribers(at replica.Address) {
 
 // enqueueChange adds a change to a node's outbox. It returns true if the caller must start a task to drain
 // the outbox.
-func (w *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle bool) {
-	box := w.out[node]
+func (s *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle bool) {
+	box := s.out[node]
 	if idle = box == nil; idle {
 		box = &notificationOutbox{pending: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
-		w.out[node] = box
+		s.out[node] = box
 	}
 
 	pk, sort := string(at.PK), string(at.Sort)
@@ -219,7 +219,7 @@ func newPollRegistry(env rt.Env) *pollRegistry {
 		pks: map[string]*partitionPolls{}}
 }
 
-func (w *pollRegistry) waitingCount() int { return int(w.slots.UnitsInUse()) }
+func (r *pollRegistry) waitingCount() int { return int(r.slots.UnitsInUse()) }
 
 func (s *Store) handleNotify(_ context.Context, _ rt.NodeID, req *notifyRequest) (*notifyResponse, error) {
 	w := s.watchers
@@ -244,30 +244,30 @@ func (p *waitingPoll) wakeUp() { p.wake.Unpark() }
 
 // addPoll registers a poll on a partition key. It returns ErrTooManyPolls if no slot is available for the
 // client.
-func (w *pollRegistry) addPoll(pk []byte, p *waitingPoll) (*partitionPolls, error) {
-	if !w.slots.TryAcquireShare(p.client, 1) {
+func (r *pollRegistry) addPoll(pk []byte, p *waitingPoll) (*partitionPolls, error) {
+	if !r.slots.TryAcquireShare(p.client, 1) {
 		return nil, ErrTooManyPolls
 	}
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	at := w.pks[string(pk)]
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	at := r.pks[string(pk)]
 	if at == nil {
-		at = &partitionPolls{renew: rt.NewMutex(w.env)}
-		w.pks[string(pk)] = at
+		at = &partitionPolls{renew: rt.NewMutex(r.env)}
+		r.pks[string(pk)] = at
 	}
 	at.polls = append(at.polls, p)
 	return at, nil
 }
 
-func (w *pollRegistry) removePoll(pk []byte, p *waitingPoll) {
-	w.slots.Release(p.client, 1)
-	w.lock.Lock()
-	defer w.lock.Unlock()
-	at := w.pks[string(pk)]
+func (r *pollRegistry) removePoll(pk []byte, p *waitingPoll) {
+	r.slots.Release(p.client, 1)
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	at := r.pks[string(pk)]
 	i := slices.Index(at.polls, p)
 	at.polls = slices.Delete(at.polls, i, i+1)
 	if len(at.polls) == 0 {
-		delete(w.pks, string(pk))
+		delete(r.pks, string(pk))
 	}
 }
 

@@ -498,9 +498,9 @@ type gcCountingStore struct {
 	looks int
 }
 
-func (l *gcCountingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
-	return l.Store.Update(ctx, func(w kv.Writer) error {
-		if err := f(lookingWriter{w, l}); err != nil {
+func (s *gcCountingStore) Update(ctx context.Context, f func(kv.Writer) error) error {
+	return s.Store.Update(ctx, func(w kv.Writer) error {
+		if err := f(lookingWriter{w, s}); err != nil {
 			return err
 		}
 		return errUndo

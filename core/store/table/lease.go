@@ -74,8 +74,8 @@ type heartbeat struct {
 
 // countsIn reports whether the node counts toward a quorum of the voters. Its store must have every write that was
 // acknowledged under their layout version, unless too few such stores have survived.
-func (p heartbeat) countsIn(voters layout.QuorumSet) bool {
-	return voters.Salvage || p.Since <= voters.Version && voters.Version <= p.Synced
+func (h heartbeat) countsIn(voters layout.QuorumSet) bool {
+	return voters.Salvage || h.Since <= voters.Version && voters.Version <= h.Synced
 }
 
 // localHeartbeat returns this node's heartbeat, which covers all rows that the node acknowledged before the

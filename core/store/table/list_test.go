@@ -82,7 +82,7 @@ type fixedStore struct {
 	keys, values [][]byte
 }
 
-func (h *fixedStore) View(f func(kv.Reader) error) error { return f(heapReader{h: h}) }
+func (s *fixedStore) View(f func(kv.Reader) error) error { return f(heapReader{h: s}) }
 
 type heapReader struct {
 	kv.Reader
@@ -263,19 +263,19 @@ func randomWorld(r *rand.Rand, replicas int) *listingCase {
 }
 
 // pages lists page after page and returns all items and the rounds of each page.
-func (w *listingCase) pages(t testing.TB, pick func() []int) (items []string, rounds []int) {
+func (c *listingCase) pages(t testing.TB, pick func() []int) (items []string, rounds []int) {
 	t.Helper()
 	var stores []*fixedStore
-	for _, m := range w.replicas {
-		stores = append(stores, m.store(t, w.tab))
+	for _, m := range c.replicas {
+		stores = append(stores, m.store(t, c.tab))
 	}
-	q := w.q
+	q := c.q
 	for {
-		l := newListMerger(w.tab, q, false, w.dead)
-		page := listOnePage(t, w.tab, stores, l, w.max, pick, w.hasty)
+		l := newListMerger(c.tab, q, false, c.dead)
+		page := listOnePage(t, c.tab, stores, l, c.max, pick, c.hasty)
 		got := formatPage(page)
-		if len(got) > w.q.Max || page.More && len(got) < w.q.Max && w.hasty == nil {
-			t.Fatalf("page of %d items, max %d, more %v", len(got), w.q.Max, page.More)
+		if len(got) > c.q.Max || page.More && len(got) < c.q.Max && c.hasty == nil {
+			t.Fatalf("page of %d items, max %d, more %v", len(got), c.q.Max, page.More)
 		}
 		items, rounds = append(items, got...), append(rounds, page.Rounds)
 		if len(rounds) > 10_000 {
@@ -296,10 +296,10 @@ func (w *listingCase) pages(t testing.TB, pick func() []int) (items []string, ro
 	}
 }
 
-func (w *listingCase) describe() string {
+func (c *listingCase) describe() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%+v dead %d limits %+v\n", w.q, w.dead, w.max)
-	for i, m := range w.replicas {
+	fmt.Fprintf(&b, "%+v dead %d limits %+v\n", c.q, c.dead, c.max)
+	for i, m := range c.replicas {
 		fmt.Fprintf(&b, "replica %d:", i)
 		for _, k := range m.keys() {
 			fmt.Fprintf(&b, " %q=%d", k, m[k].Stamp)

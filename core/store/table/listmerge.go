@@ -365,11 +365,11 @@ func (l *listMerger) truncate() {
 }
 
 // resumeAfter returns the listing position that follows the entry.
-func (it *listEntry) resumeAfter() ListPosition {
-	if it.group {
-		return AfterPrefix(it.sort)
+func (e *listEntry) resumeAfter() ListPosition {
+	if e.group {
+		return AfterPrefix(e.sort)
 	}
-	return AfterKey(it.sort)
+	return AfterKey(e.sort)
 }
 
 // pageCursor is a read position in one replica's page.

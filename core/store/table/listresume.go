@@ -28,19 +28,19 @@ func AfterKey(sort []byte) ListPosition { return ListPosition{afterKey, sort} }
 // be empty.
 func AfterPrefix(prefix []byte) ListPosition { return ListPosition{afterPrefix, prefix} }
 
-// IsZero reports whether r is the beginning of a listing.
-func (r ListPosition) IsZero() bool { return r.kind == fromStart }
+// IsZero reports whether p is the beginning of a listing.
+func (p ListPosition) IsZero() bool { return p.kind == fromStart }
 
-// After returns the key that r follows, and whether that key is a prefix.
-func (r ListPosition) After() (key []byte, prefix bool) { return r.key, r.kind == afterPrefix }
+// After returns the key that p follows, and whether that key is a prefix.
+func (p ListPosition) After() (key []byte, prefix bool) { return p.key, p.kind == afterPrefix }
 
-// startKey returns the lowest sort key after r. ok is false if there is no such key.
-func (r ListPosition) startKey() (start []byte, ok bool) {
-	switch r.kind {
+// startKey returns the lowest sort key after p. ok is false if there is no such key.
+func (p ListPosition) startKey() (start []byte, ok bool) {
+	switch p.kind {
 	case afterKey:
-		return append(append(make([]byte, 0, len(r.key)+1), r.key...), 0), true
+		return append(append(make([]byte, 0, len(p.key)+1), p.key...), 0), true
 	case afterPrefix:
-		start = kv.PrefixEnd(r.key)
+		start = kv.PrefixEnd(p.key)
 		return start, start != nil
 	}
 	return nil, true
@@ -49,14 +49,14 @@ func (r ListPosition) startKey() (start []byte, ok bool) {
 // positionFormatVersion is the first byte of an encoded ListPosition.
 const positionFormatVersion = 1
 
-// Encode serializes r for a continuation token. The zero ListPosition encodes as nil.
+// Encode serializes p for a continuation token. The zero ListPosition encodes as nil.
 //
 //	version 1 | kind: 1 after key, 2 after prefix | key or prefix
-func (r ListPosition) Encode() []byte {
-	if r.kind == fromStart {
+func (p ListPosition) Encode() []byte {
+	if p.kind == fromStart {
 		return nil
 	}
-	return append([]byte{positionFormatVersion, byte(r.kind)}, r.key...)
+	return append([]byte{positionFormatVersion, byte(p.kind)}, p.key...)
 }
 
 // ParseListPosition parses the output of ListPosition.Encode and rejects any other input.

@@ -74,7 +74,7 @@ type rangeRequest struct {
 	Runs    runPolicy       `cbor:"7,keyasint,omitzero"`
 }
 
-func (q *rangeRequest) size() int { return len(q.PK) + len(q.Start) + len(q.End) + rangeOverhead }
+func (r *rangeRequest) size() int { return len(r.PK) + len(r.Start) + len(r.End) + rangeOverhead }
 
 // rangesResponse holds one part for each of the leading ranges of the request: as many as fit, and at least
 // one.

@@ -18,9 +18,9 @@ const (
 	unlock
 )
 
-func (v commandKind) isWrite() bool { return v == put || v == remove || v.isLockOp() }
+func (k commandKind) isWrite() bool { return k == put || k == remove || k.isLockOp() }
 
-func (v commandKind) isLockOp() bool { return v >= tryLock }
+func (k commandKind) isLockOp() bool { return k >= tryLock }
 
 // command is a client request. Only commands that modify state are appended to the log.
 type command struct {

@@ -14,8 +14,8 @@ type electionTimer struct {
 	timeoutTicks int // ticks before an election; redrawn on each reset, between electionTicks and twice that
 }
 
-func (s *electionTimer) reset(env rt.Env) {
-	s.ticks, s.timeoutTicks = 0, electionTicks+env.Rand("raft").IntN(electionTicks)
+func (t *electionTimer) reset(env rt.Env) {
+	t.ticks, t.timeoutTicks = 0, electionTicks+env.Rand("raft").IntN(electionTicks)
 }
 
 // tick advances the library's clock on the leader, and the election timer on other members.

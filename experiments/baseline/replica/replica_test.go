@@ -16,13 +16,13 @@ import (
 // writer writes with its own counter, since it is the only writer.
 type writer struct{ *Node }
 
-func (s *writer) Put(ctx context.Context, key string, value []byte) error {
-	held, err := s.LocalRow(key)
+func (w *writer) Put(ctx context.Context, key string, value []byte) error {
+	held, err := w.LocalRow(key)
 	if err != nil {
 		return err
 	}
-	row := Row{Key: key, Version: s.NextVersion(held.Version.Counter), Live: true, ValueSize: len(value)}
-	return s.WriteQuorum(ctx, WriteRequest{Row: row, Value: value, Commit: true})
+	row := Row{Key: key, Version: w.NextVersion(held.Version.Counter), Live: true, ValueSize: len(value)}
+	return w.WriteQuorum(ctx, WriteRequest{Row: row, Value: value, Commit: true})
 }
 
 func startCluster(t *testing.T, mutant string) *testbed.Cluster {

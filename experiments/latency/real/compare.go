@@ -14,19 +14,19 @@ import (
 
 // compareWith runs the selected measurements with the binary under test and an earlier one in turn, each time
 // on a new cluster, and prints their ratios. It stores nothing.
-func (r *experiment) compareWith(ctx context.Context, binary string, rounds int) error {
-	before := *r
+func (e *experiment) compareWith(ctx context.Context, binary string, rounds int) error {
+	before := *e
 	before.granary = binary
 	for round := range rounds {
-		for _, build := range []*experiment{r, &before} {
+		for _, build := range []*experiment{e, &before} {
 			fmt.Printf("round %d: %s\n", round+1, build.granary)
 			if err := build.runScenarios(ctx); err != nil {
 				return err
 			}
 		}
 	}
-	fmt.Print("\n", formatRatios(before.rows, r.rows))
-	return errors.Join(r.checkDiscarded(), before.checkDiscarded())
+	fmt.Print("\n", formatRatios(before.rows, e.rows))
+	return errors.Join(e.checkDiscarded(), before.checkDiscarded())
 }
 
 // formatRatios returns a table of the measurements that both builds completed.

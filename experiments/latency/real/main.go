@@ -97,24 +97,24 @@ func realMain() (err error) {
 	return errors.Join(err, r.checkDiscarded())
 }
 
-func (r *experiment) checkDiscarded() error {
-	if len(r.discarded) == 0 {
+func (e *experiment) checkDiscarded() error {
+	if len(e.discarded) == 0 {
 		return nil
 	}
 	return fmt.Errorf("measurements discarded because the machine was too busy to emulate the network accurately: %s",
-		strings.Join(r.discarded, "; "))
+		strings.Join(e.discarded, "; "))
 }
 
 // runScenarios runs every scenario that has a measurement selected by -only.
-func (r *experiment) runScenarios(ctx context.Context) error {
-	for _, s := range allScenarios(r) {
+func (e *experiment) runScenarios(ctx context.Context) error {
+	for _, s := range allScenarios(e) {
 		s.measurements = slices.DeleteFunc(s.measurements, func(m measurement) bool {
-			return !r.only.MatchString(s.measurementName(m))
+			return !e.only.MatchString(s.measurementName(m))
 		})
 		if len(s.measurements) == 0 {
 			continue
 		}
-		if err := r.runScenario(ctx, s); err != nil {
+		if err := e.runScenario(ctx, s); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
@@ -122,28 +122,28 @@ func (r *experiment) runScenarios(ctx context.Context) error {
 }
 
 // runScenario starts the network and cluster of a scenario, runs its measurements, and stops both.
-func (r *experiment) runScenario(ctx context.Context, s scenario) (err error) {
+func (e *experiment) runScenario(ctx context.Context, s scenario) (err error) {
 	folder, err := os.MkdirTemp("", "granary-latency-")
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if r.keep {
+		if e.keep {
 			fmt.Println("kept:", folder)
 			return
 		}
 		err = errors.Join(err, os.RemoveAll(folder))
 	}()
-	w, err := r.startTestbed(ctx, s, folder)
+	w, err := e.startTestbed(ctx, s, folder)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	for _, m := range s.measurements {
 		if s.resync {
-			err = r.runDuringResync(ctx, w, m, func() error { return r.measureWithRetries(ctx, w, m) })
+			err = e.runDuringResync(ctx, w, m, func() error { return e.measureWithRetries(ctx, w, m) })
 		} else {
-			err = r.measureWithRetries(ctx, w, m)
+			err = e.measureWithRetries(ctx, w, m)
 		}
 		if err != nil {
 			return err

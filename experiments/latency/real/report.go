@@ -24,9 +24,9 @@ const (
 
 // publishResults merges the rows into the experiment's data.csv, and regenerates the table in README.md from
 // all real-process rows in that file.
-func (r *experiment) publishResults(folder string) error {
+func (e *experiment) publishResults(folder string) error {
 	data, readme := filepath.Join(folder, "data.csv"), filepath.Join(folder, "real", "README.md")
-	if err := s3lat.UpdateCSV(data, r.rows, nil); err != nil {
+	if err := s3lat.UpdateCSV(data, e.rows, nil); err != nil {
 		return err
 	}
 	f, err := os.Open(data)
@@ -46,7 +46,7 @@ func (r *experiment) publishResults(folder string) error {
 	if err != nil {
 		return err
 	}
-	fresh, err := replaceTable(string(text), formatReport(append(rows, simulated...), r.loads))
+	fresh, err := replaceTable(string(text), formatReport(append(rows, simulated...), e.loads))
 	if err != nil {
 		return fmt.Errorf("%s: %w", readme, err)
 	}
@@ -163,13 +163,13 @@ func formatSize(bytes int64) string {
 }
 
 // formatMarkdown returns the target as Markdown, in bold if the row missed it.
-func (a latencyTarget) formatMarkdown(row s3lat.Row) string {
+func (t latencyTarget) formatMarkdown(row s3lat.Row) string {
 	text, missed := "", false
 	switch {
-	case a.ratio > 0:
-		text, missed = fmt.Sprintf("%.2f", a.ratio), row.RatioToBound() > a.ratio
-	case a.absolute > 0:
-		text, missed = fmt.Sprint(a.absolute), row.Mean > a.absolute
+	case t.ratio > 0:
+		text, missed = fmt.Sprintf("%.2f", t.ratio), row.RatioToBound() > t.ratio
+	case t.absolute > 0:
+		text, missed = fmt.Sprint(t.absolute), row.Mean > t.absolute
 	}
 	if missed {
 		text = "**" + text + "**"

@@ -26,20 +26,20 @@ const (
 
 // runDuringResync runs f while the measured node fetches all its blocks from remote zones, so that requests and
 // blocks share its connections. It returns an error unless blocks arrive both before and after f.
-func (r *experiment) runDuringResync(ctx context.Context, w *testbed, m measurement, f func() error) error {
+func (e *experiment) runDuringResync(ctx context.Context, w *testbed, m measurement, f func() error) error {
 	round, err := s3lat.NearestZoneRTT(w.topology, m.node)
 	if err != nil {
 		return err
 	}
 	lasts := time.Duration((m.plan.Count+m.plan.WarmUp)*len(s3lat.BaseOperations))*round + resyncMargin
 	const nodesPerSite = 2 // the nodes share their zone's replica of the data
-	if err := w.uploadData(ctx, m.node, nodesPerSite*int(lasts.Seconds())*r.resyncSpeed<<20); err != nil {
+	if err := w.uploadData(ctx, m.node, nodesPerSite*int(lasts.Seconds())*e.resyncSpeed<<20); err != nil {
 		return err
 	}
 	n := w.cluster.Nodes[slices.IndexFunc(w.cluster.Nodes, func(n *cluster.Node) bool {
 		return n.Name == m.node
 	})]
-	if err := r.replaceDisk(ctx, n); err != nil {
+	if err := e.replaceDisk(ctx, n); err != nil {
 		return err
 	}
 	if err := w.cluster.WaitConnected(ctx); err != nil {
@@ -59,9 +59,9 @@ func (r *experiment) runDuringResync(ctx context.Context, w *testbed, m measurem
 }
 
 // uploadData uploads at least the given number of bytes through a node.
-func (w *testbed) uploadData(ctx context.Context, node string, bytes int) error {
+func (t *testbed) uploadData(ctx context.Context, node string, bytes int) error {
 	return parallel.All(fillClients, func(c int) error {
-		store, err := w.newS3Client(node, fmt.Sprint("fill-", c))
+		store, err := t.newS3Client(node, fmt.Sprint("fill-", c))
 		if err == nil {
 			_, err = store.MakeBucket(ctx)
 		}
@@ -73,11 +73,11 @@ func (w *testbed) uploadData(ctx context.Context, node string, bytes int) error 
 }
 
 // replaceDisk restarts a node with an empty block directory.
-func (r *experiment) replaceDisk(ctx context.Context, n *cluster.Node) error {
+func (e *experiment) replaceDisk(ctx context.Context, n *cluster.Node) error {
 	if err := n.ReplaceDisk(ctx, n.DataDir+"-new-disk"); err != nil {
 		return err
 	}
-	_, err := n.RunCommand(ctx, "job", "throttle", "resync", fmt.Sprint(r.resyncSpeed<<20))
+	_, err := n.RunCommand(ctx, "job", "throttle", "resync", fmt.Sprint(e.resyncSpeed<<20))
 	return err
 }
 

@@ -24,7 +24,7 @@ type testbed struct {
 }
 
 // startTestbed starts the network of a scenario and a cluster on it, with data directories under folder.
-func (r *experiment) startTestbed(ctx context.Context, s scenario, folder string) (_ *testbed, err error) {
+func (e *experiment) startTestbed(ctx context.Context, s scenario, folder string) (_ *testbed, err error) {
 	w := &testbed{scenario: s}
 	defer func() {
 		if err != nil {
@@ -34,41 +34,41 @@ func (r *experiment) startTestbed(ctx context.Context, s scenario, folder string
 	if w.topology, err = netsim.LoadTopology(s.topology, os.ReadFile); err != nil {
 		return nil, err
 	}
-	flags := []string{"-queue", r.queue.String()}
+	flags := []string{"-queue", e.queue.String()}
 	for setting, value := range s.sysctl {
 		flags = append(flags, "-sysctl", setting+"="+value)
 	}
-	if w.network, err = cluster.StartEmulator(r.wan, s.topology, flags...); err != nil {
+	if w.network, err = cluster.StartEmulator(e.wan, s.topology, flags...); err != nil {
 		return nil, err
 	}
 	places := w.network.Specs()
 	for i := range places {
 		places[i].Gateway = places[i].Name == s.gateway
 	}
-	w.cluster, err = cluster.StartFromSpecs(ctx, cluster.Options{Binary: r.granary, Folder: folder}, places)
+	w.cluster, err = cluster.StartFromSpecs(ctx, cluster.Options{Binary: e.granary, Folder: folder}, places)
 	if err != nil {
 		return nil, err
 	}
 	return w, w.cluster.WaitLayoutStable(ctx)
 }
 
-func (w *testbed) close() error {
+func (t *testbed) close() error {
 	var errs []error
-	if w.cluster != nil {
-		errs = append(errs, w.cluster.Close())
+	if t.cluster != nil {
+		errs = append(errs, t.cluster.Close())
 	}
-	if w.network != nil {
-		errs = append(errs, w.network.Shutdown())
+	if t.network != nil {
+		errs = append(errs, t.network.Shutdown())
 	}
 	return errors.Join(errs...)
 }
 
 // newS3Client returns an S3 client that connects from inside the node's network namespace.
-func (w *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
-	return s3lat.NewS3Store(s3lat.Endpoint{URL: "http://" + w.cluster.Nodes[0].S3, Region: cluster.Region,
-		Key: w.cluster.Key.ID, Secret: w.cluster.Key.Secret, Bucket: bucket,
+func (t *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
+	return s3lat.NewS3Store(s3lat.Endpoint{URL: "http://" + t.cluster.Nodes[0].S3, Region: cluster.Region,
+		Key: t.cluster.Key.ID, Secret: t.cluster.Key.Secret, Bucket: bucket,
 		Dial: func(ctx context.Context, network, addr string) (c net.Conn, err error) {
-			err = w.network.RunInNamespace(node, func() (err error) {
+			err = t.network.RunInNamespace(node, func() (err error) {
 				var d net.Dialer
 				c, err = d.DialContext(ctx, network, addr)
 				return err
@@ -79,26 +79,26 @@ func (w *testbed) newS3Client(node, bucket string) (*s3lat.S3Store, error) {
 
 // measureWithRetries runs one measurement, and repeats it if the network emulation was inaccurate during the
 // attempt.
-func (r *experiment) measureWithRetries(ctx context.Context, w *testbed, m measurement) error {
+func (e *experiment) measureWithRetries(ctx context.Context, w *testbed, m measurement) error {
 	name := w.scenario.measurementName(m)
-	for range r.attempts {
+	for range e.attempts {
 		fmt.Printf("%s: %d × %v\n", name, m.plan.Count, m.plan.Operations)
-		rows, exact, err := r.measureOnce(ctx, w, m)
+		rows, exact, err := e.measureOnce(ctx, w, m)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		fmt.Print(s3lat.FormatTable(rows))
 		if exact {
-			r.rows = append(r.rows, rows...)
+			e.rows = append(e.rows, rows...)
 			return nil
 		}
 		fmt.Println("Measurement discarded: the machine was too busy.")
 	}
-	r.discarded = append(r.discarded, name)
+	e.discarded = append(e.discarded, name)
 	return nil
 }
 
-func (r *experiment) measureOnce(ctx context.Context, w *testbed, m measurement) (rows []s3lat.Row, exact bool,
+func (e *experiment) measureOnce(ctx context.Context, w *testbed, m measurement) (rows []s3lat.Row, exact bool,
 	err error) {
 	store, err := w.newS3Client(m.node, "bench")
 	if err != nil {
@@ -110,14 +110,14 @@ func (r *experiment) measureOnce(ctx context.Context, w *testbed, m measurement)
 	if _, err := w.network.Stats(true); err != nil {
 		return nil, false, err
 	}
-	if err := r.loads.sampleLoad(); err != nil {
+	if err := e.loads.sampleLoad(); err != nil {
 		return nil, false, err
 	}
 	times, err := s3lat.Measure(ctx, store, s3lat.RealSleep, m.plan)
 	if err != nil {
 		return nil, false, err
 	}
-	if err := r.loads.sampleLoad(); err != nil {
+	if err := e.loads.sampleLoad(); err != nil {
 		return nil, false, err
 	}
 	if exact, err = w.checkNetworkAccuracy(m); err != nil {
@@ -162,11 +162,11 @@ const latenessMax = 500 * time.Microsecond
 
 // checkNetworkAccuracy prints the emulator's timing statistics for a measurement and reports whether they are
 // acceptable.
-func (w *testbed) checkNetworkAccuracy(m measurement) (bool, error) {
-	stats, err := w.network.Stats(true)
+func (t *testbed) checkNetworkAccuracy(m measurement) (bool, error) {
+	stats, err := t.network.Stats(true)
 	if err != nil {
 		return false, err
 	}
 	fmt.Println(stats)
-	return m.plan.Size > smallSize || w.scenario.resync || stats.Errors.Quantile(990) <= latenessMax, nil
+	return m.plan.Size > smallSize || t.scenario.resync || stats.Errors.Quantile(990) <= latenessMax, nil
 }

@@ -105,19 +105,19 @@ func run(verb string, args []string) error {
 }
 
 // startNetwork implements wan up. It runs the network in a separate process unless -wait is given.
-func (c *subcommandArgs) startNetwork() error {
-	if len(c.args) != 1 {
+func (a *subcommandArgs) startNetwork() error {
+	if len(a.args) != 1 {
 		return errors.New(usage + strings.Join(netsim.PresetNames(), " "))
 	}
-	topology, err := netsim.LoadTopology(c.args[0], os.ReadFile)
+	topology, err := netsim.LoadTopology(a.args[0], os.ReadFile)
 	if err != nil {
 		return err
 	}
-	c.name = cmp.Or(c.name, topology.Name)
-	if !c.wait {
-		return c.startInBackground()
+	a.name = cmp.Or(a.name, topology.Name)
+	if !a.wait {
+		return a.startInBackground()
 	}
-	sysctl, err := parseSettings(c.sysctl)
+	sysctl, err := parseSettings(a.sysctl)
 	if err != nil {
 		return err
 	}
@@ -128,28 +128,28 @@ func (c *subcommandArgs) startNetwork() error {
 	runtime.GOMAXPROCS(16)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	n, err := wan.StartNetwork(topology, wan.Options{Queue: c.queue, Seed: c.seed, Sysctl: sysctl})
+	n, err := wan.StartNetwork(topology, wan.Options{Queue: a.queue, Seed: a.seed, Sysctl: sysctl})
 	if err != nil {
 		return err
 	}
-	err = wan.ServeControl(ctx, c.name, n)
+	err = wan.ServeControl(ctx, a.name, n)
 	return errors.Join(err, n.Close())
 }
 
 // startInBackground re-executes this program with -wait, and returns once the network is up.
-func (c *subcommandArgs) startInBackground() error {
-	if _, err := wan.Connect(c.name); err == nil {
-		return fmt.Errorf("%s: %w: stop it with wan down", c.name, wan.ErrAlreadyRunning)
+func (a *subcommandArgs) startInBackground() error {
+	if _, err := wan.Connect(a.name); err == nil {
+		return fmt.Errorf("%s: %w: stop it with wan down", a.name, wan.ErrAlreadyRunning)
 	}
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	args := []string{"up", "-wait", "-name", c.name, "-queue", c.queue.String(), "-seed", fmt.Sprint(c.seed)}
-	for _, s := range c.sysctl {
+	args := []string{"up", "-wait", "-name", a.name, "-queue", a.queue.String(), "-seed", fmt.Sprint(a.seed)}
+	for _, s := range a.sysctl {
 		args = append(args, "-sysctl", s)
 	}
-	cmd := exec.Command(self, append(args, c.args[0])...)
+	cmd := exec.Command(self, append(args, a.args[0])...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -164,33 +164,33 @@ func (c *subcommandArgs) startInBackground() error {
 			return fmt.Errorf("%s: %w", strings.TrimPrefix(strings.TrimSpace(stderr.String()), "wan: "), err)
 		case <-time.After(5 * time.Millisecond):
 		}
-		if n, err := wan.Connect(c.name); err == nil {
+		if n, err := wan.Connect(a.name); err == nil {
 			return printNodes(n)
 		}
 	}
 }
 
 // runClientCommand executes a subcommand against a running network.
-func (c *subcommandArgs) runClientCommand(verb string) error {
+func (a *subcommandArgs) runClientCommand(verb string) error {
 	want := map[string]int{"nodes": 0, "cut": 2, "heal": 2, "stats": 0, "down": 0, "nat-timeout": 2, "renumber": 1}
-	if n, ok := want[verb]; ok && len(c.args) != n {
-		return fmt.Errorf("wan %s takes %d arguments, not %q", verb, n, c.args)
+	if n, ok := want[verb]; ok && len(a.args) != n {
+		return fmt.Errorf("wan %s takes %d arguments, not %q", verb, n, a.args)
 	}
 	if verb == "exec" {
-		if len(c.args) > 1 && c.args[1] == "--" {
-			c.args = slices.Delete(c.args, 1, 2)
+		if len(a.args) > 1 && a.args[1] == "--" {
+			a.args = slices.Delete(a.args, 1, 2)
 		}
-		if len(c.args) < 2 {
+		if len(a.args) < 2 {
 			return errors.New("usage: wan exec NODE -- PROGRAM ARGUMENTS")
 		}
 	}
-	if c.name == "" {
+	if a.name == "" {
 		var err error
-		if c.name, err = wan.OnlyRunningNetwork(); err != nil {
+		if a.name, err = wan.OnlyRunningNetwork(); err != nil {
 			return err
 		}
 	}
-	n, err := wan.Connect(c.name)
+	n, err := wan.Connect(a.name)
 	if err != nil {
 		return err
 	}
@@ -198,25 +198,25 @@ func (c *subcommandArgs) runClientCommand(verb string) error {
 	case "nodes":
 		return printNodes(n)
 	case "cut":
-		return n.Cut(c.args[0], c.args[1])
+		return n.Cut(a.args[0], a.args[1])
 	case "heal":
-		return n.Heal(c.args[0], c.args[1])
+		return n.Heal(a.args[0], a.args[1])
 	case "stats":
-		return printStats(n, c.reset)
+		return printStats(n, a.reset)
 	case "nat-timeout":
-		timeout, err := time.ParseDuration(c.args[1])
+		timeout, err := time.ParseDuration(a.args[1])
 		if err != nil {
 			return err
 		}
-		return n.SetNATTimeout(c.args[0], timeout)
+		return n.SetNATTimeout(a.args[0], timeout)
 	case "renumber":
-		return n.ChangePublicAddress(c.args[0])
+		return n.ChangePublicAddress(a.args[0])
 	case "down":
 		return n.Shutdown()
 	case "set":
-		return setPath(n, c.args)
+		return setPath(n, a.args)
 	case "exec":
-		return n.Exec(c.args[0], c.args[1:])
+		return n.Exec(a.args[0], a.args[1:])
 	}
 	return fmt.Errorf("unknown command %q\n%s%s", verb, usage, strings.Join(netsim.PresetNames(), " "))
 }

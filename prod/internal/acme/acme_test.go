@@ -25,7 +25,7 @@ type remoteConn struct {
 	host byte
 }
 
-func (f remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, f.host)} }
+func (c remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.host)} }
 
 func newCertificates(t *testing.T, allow func(context.Context, string) (string, error)) *CertManager {
 	t.Helper()

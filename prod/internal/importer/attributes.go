@@ -26,8 +26,8 @@ const (
 var storageClasses = lifecycle.StorageClasses()
 
 // addDate adds a version's modification date to the headers of its copy, if dates are kept.
-func (m *BucketTask) addDate(h http.Header, v *s3client.Version) http.Header {
-	if m.dates {
+func (t *BucketTask) addDate(h http.Header, v *s3client.Version) http.Header {
+	if t.dates {
 		h.Set(s3client.HeaderModified, keptDate(v).Format(http.TimeFormat))
 	}
 	return h

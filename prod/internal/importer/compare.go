@@ -105,8 +105,8 @@ func (k *keyMatcher) keepsCurrent(ctx context.Context) (bool, error) {
 
 // mayBeClientWrite reports whether a destination version that has no kept date was written after clients
 // started to use the destination.
-func (m *BucketTask) mayBeClientWrite(v *s3client.Version) bool {
-	return !m.SharedSince.IsZero() && !v.LastModified.Before(m.SharedSince)
+func (t *BucketTask) mayBeClientWrite(v *s3client.Version) bool {
+	return !t.SharedSince.IsZero() && !v.LastModified.Before(t.SharedSince)
 }
 
 // isImported reports whether an import is known to have written destination version d.

@@ -25,8 +25,8 @@ type DirectorySource struct {
 }
 
 // Current implements Source.
-func (f *DirectorySource) Current(_ context.Context, key string) (*s3client.Version, error) {
-	info, err := os.Stat(f.filePath(key))
+func (s *DirectorySource) Current(_ context.Context, key string) (*s3client.Version, error) {
+	info, err := os.Stat(s.filePath(key))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
@@ -37,9 +37,9 @@ func (f *DirectorySource) Current(_ context.Context, key string) (*s3client.Vers
 
 // ListObjects implements Source. It follows symbolic links to files, and fails on anything that is neither a regular
 // file nor a directory.
-func (f *DirectorySource) ListObjects(context.Context, bool) iter.Seq2[s3client.Version, error] {
+func (s *DirectorySource) ListObjects(context.Context, bool) iter.Seq2[s3client.Version, error] {
 	return func(yield func(s3client.Version, error) bool) {
-		if err := f.listDir("", yield); err != nil && err != errStopListing {
+		if err := s.listDir("", yield); err != nil && err != errStopListing {
 			yield(s3client.Version{}, err)
 		}
 	}
@@ -49,8 +49,8 @@ func (f *DirectorySource) ListObjects(context.Context, bool) iter.Seq2[s3client.
 var errStopListing = fmt.Errorf("enough")
 
 // listDir yields the files below dir, which is empty or ends with a slash.
-func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error) bool) error {
-	entries, err := os.ReadDir(f.filePath(dir))
+func (s *DirectorySource) listDir(dir string, yield func(s3client.Version, error) bool) error {
+	entries, err := os.ReadDir(s.filePath(dir))
 	if err != nil {
 		return err
 	}
@@ -68,19 +68,19 @@ func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error
 	for _, name := range names {
 		key := dir + name
 		if strings.HasSuffix(name, "/") {
-			if err := f.listDir(key, yield); err != nil {
+			if err := s.listDir(key, yield); err != nil {
 				return err
 			}
 			continue
 		}
 
-		info, err := os.Stat(f.filePath(key))
+		info, err := os.Stat(s.filePath(key))
 		if err != nil {
 			return err
 		}
 		if !info.Mode().IsRegular() {
 			return fmt.Errorf("%s is neither a regular file nor a directory: move it elsewhere, or replace it "+
-				"with a copy of its target", f.filePath(key))
+				"with a copy of its target", s.filePath(key))
 		}
 		if !yield(s3client.Version{Key: key, Size: info.Size(), LastModified: info.ModTime()}, nil) {
 			return errStopListing
@@ -89,18 +89,18 @@ func (f *DirectorySource) listDir(dir string, yield func(s3client.Version, error
 	return nil
 }
 
-func (f *DirectorySource) filePath(key string) string {
-	return filepath.Join(f.Root, filepath.FromSlash(key))
+func (s *DirectorySource) filePath(key string) string {
+	return filepath.Join(s.Root, filepath.FromSlash(key))
 }
 
 // ETag implements Source. It reads the whole file.
-func (f *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string, error) {
+func (s *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string, error) {
 	if v.Size <= partSize {
-		return md5Range(ctx, nil, f, v, 0, v.Size)
+		return md5Range(ctx, nil, s, v, 0, v.Size)
 	}
 	var parts []s3client.Part
 	for off, size := int64(0), partSizeFor(v.Size); off < v.Size; off += size {
-		etag, err := md5Range(ctx, nil, f, v, off, min(size, v.Size-off))
+		etag, err := md5Range(ctx, nil, s, v, off, min(size, v.Size-off))
 		if err != nil {
 			return "", err
 		}
@@ -110,10 +110,10 @@ func (f *DirectorySource) ETag(ctx context.Context, v *s3client.Version) (string
 }
 
 // CopyParams implements Source.
-func (f *DirectorySource) CopyParams(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
-	err = f.GetRange(ctx, v, 0, min(v.Size, 512), func(head io.Reader) error {
+func (s *DirectorySource) CopyParams(ctx context.Context, v *s3client.Version) (h http.Header, part int64, err error) {
+	err = s.GetRange(ctx, v, 0, min(v.Size, 512), func(head io.Reader) error {
 		raw, err := io.ReadAll(head)
-		h = f.Headers(v.Key, raw)
+		h = s.Headers(v.Key, raw)
 		return err
 	})
 	if v.Size > partSize {
@@ -123,9 +123,9 @@ func (f *DirectorySource) CopyParams(ctx context.Context, v *s3client.Version) (
 }
 
 // GetRange implements Source.
-func (f *DirectorySource) GetRange(_ context.Context, v *s3client.Version, off, n int64,
+func (s *DirectorySource) GetRange(_ context.Context, v *s3client.Version, off, n int64,
 	use func(io.Reader) error) error {
-	file, err := os.Open(f.filePath(v.Key))
+	file, err := os.Open(s.filePath(v.Key))
 	if err != nil {
 		return err
 	}

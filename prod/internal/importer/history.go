@@ -79,8 +79,8 @@ func (i *Importer) resolveKey(ctx context.Context, m *BucketTask, p *keyVersions
 }
 
 // lookUpSource returns the current version of a key in the source, or nothing if there is none.
-func (m *BucketTask) lookUpSource(ctx context.Context, key string) ([]s3client.Version, error) {
-	v, err := m.From.Current(ctx, key)
+func (t *BucketTask) lookUpSource(ctx context.Context, key string) ([]s3client.Version, error) {
+	v, err := t.From.Current(ctx, key)
 	if v == nil {
 		return nil, err
 	}
@@ -88,8 +88,8 @@ func (m *BucketTask) lookUpSource(ctx context.Context, key string) ([]s3client.V
 }
 
 // lookUpDestination returns the versions of a key in the destination, oldest first.
-func (m *BucketTask) lookUpDestination(ctx context.Context, key string) ([]s3client.Version, error) {
-	for group, err := range groupByKey(m.To.list(ctx, key, m.versions)) {
+func (t *BucketTask) lookUpDestination(ctx context.Context, key string) ([]s3client.Version, error) {
+	for group, err := range groupByKey(t.To.list(ctx, key, t.versions)) {
 		if err != nil || group[0].Key == key { // an exact match sorts first
 			return group, err
 		}

@@ -218,7 +218,7 @@ func IsPermanentError(err error) bool {
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.
 type partialProgressError struct{ error }
 
-func (a partialProgressError) Unwrap() error { return a.error }
+func (e partialProgressError) Unwrap() error { return e.error }
 
 // retry calls f with backoff until it succeeds, returns a permanent error, or has made no progress for
 // minutes.

@@ -8,27 +8,27 @@ import (
 
 // isMinIO reports whether the source identifies itself as MinIO, whose listings omit "docs/a" if an object
 // named "docs" exists.
-func (m *BucketTask) isMinIO() bool { return strings.HasPrefix(m.server, "MinIO") }
+func (t *BucketTask) isMinIO() bool { return strings.HasPrefix(t.server, "MinIO") }
 
 // ListsOutOfOrder reports whether the source is known not to list keys in byte order. It is valid once
 // Importer.Prepared is called.
-func (m *BucketTask) ListsOutOfOrder() bool { return strings.HasPrefix(m.server, "SeaweedFS") }
+func (t *BucketTask) ListsOutOfOrder() bool { return strings.HasPrefix(t.server, "SeaweedFS") }
 
 // mayBeUnlisted reports whether the source may have a key although its listing does not.
-func (m *BucketTask) mayBeUnlisted(key string) bool {
-	_, named := m.extraKeys[key]
-	return named || m.isMinIO() && strings.Contains(key, "/")
+func (t *BucketTask) mayBeUnlisted(key string) bool {
+	_, named := t.extraKeys[key]
+	return named || t.isMinIO() && strings.Contains(key, "/")
 }
 
-// loadExtraKeys replaces m.extraKeys. It must not run concurrently with a pass over the keys.
-func (m *BucketTask) loadExtraKeys() error {
-	if m.ExtraKeys == nil {
+// loadExtraKeys replaces t.extraKeys. It must not run concurrently with a pass over the keys.
+func (t *BucketTask) loadExtraKeys() error {
+	if t.ExtraKeys == nil {
 		return nil
 	}
-	keys, err := m.ExtraKeys()
-	m.extraKeys = map[string]struct{}{}
+	keys, err := t.ExtraKeys()
+	t.extraKeys = map[string]struct{}{}
 	for _, key := range keys {
-		m.extraKeys[key] = struct{}{}
+		t.extraKeys[key] = struct{}{}
 	}
 	return err
 }
@@ -106,14 +106,14 @@ func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
 
 // countSourceKeys returns the number of keys found in the source, including those whose current version is a
 // delete marker.
-func (m *BucketTask) countSourceKeys(ctx context.Context) (int64, error) {
-	if m.versions || m.versioning == "" {
-		return m.tally.keys, nil
+func (t *BucketTask) countSourceKeys(ctx context.Context) (int64, error) {
+	if t.versions || t.versioning == "" {
+		return t.tally.keys, nil
 	}
-	keys := m.tally.unlistedKeys
-	for _, err := range groupByKey(sortListing(m.From.ListObjects(ctx, true), sortRunMax)) {
+	keys := t.tally.unlistedKeys
+	for _, err := range groupByKey(sortListing(t.From.ListObjects(ctx, true), sortRunMax)) {
 		if IsPermanentError(err) { // the access key may not list versions
-			return m.tally.keys, nil
+			return t.tally.keys, nil
 		} else if err != nil {
 			return 0, err
 		}

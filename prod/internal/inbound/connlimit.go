@@ -64,11 +64,11 @@ func NewConnLimiter(o LimiterOptions) *ConnLimiter {
 
 // Acquire returns a slot for conn, or nil if none is available, in which case the caller must close conn.
 // Acquire may evict an idle connection, and later calls may evict conn.
-func (p *ConnLimiter) Acquire(conn net.Conn) *ConnSlot {
-	slot := &ConnSlot{limiter: p, conn: conn}
-	p.mu.Lock()
-	evicted, ok := p.admitSlot(slot, ClientNetwork(conn.RemoteAddr()))
-	p.mu.Unlock()
+func (l *ConnLimiter) Acquire(conn net.Conn) *ConnSlot {
+	slot := &ConnSlot{limiter: l, conn: conn}
+	l.mu.Lock()
+	evicted, ok := l.admitSlot(slot, ClientNetwork(conn.RemoteAddr()))
+	l.mu.Unlock()
 	evicted.closeEvictedConn()
 	if !ok {
 		return nil
@@ -78,76 +78,76 @@ func (p *ConnLimiter) Acquire(conn net.Conn) *ConnSlot {
 
 // Reassign counts the connection against another client address, such as the one reported by a proxy. If that
 // address is over its connection limit, Reassign releases the slot and returns false.
-func (p *ConnSlot) Reassign(to net.Addr) bool {
-	s := p.limiter
+func (cs *ConnSlot) Reassign(to net.Addr) bool {
+	s := cs.limiter
 	s.mu.Lock()
-	if p.owner == nil {
+	if cs.owner == nil {
 		s.mu.Unlock()
 		return false
 	}
-	s.removeSlot(p)
-	evicted, ok := s.admitSlot(p, ClientNetwork(to))
+	s.removeSlot(cs)
+	evicted, ok := s.admitSlot(cs, ClientNetwork(to))
 	s.mu.Unlock()
 	evicted.closeEvictedConn()
 	return ok
 }
 
 // Release frees the slot. It is idempotent.
-func (p *ConnSlot) Release() {
-	p.limiter.mu.Lock()
-	defer p.limiter.mu.Unlock()
-	if p.owner != nil {
-		p.limiter.removeSlot(p)
+func (cs *ConnSlot) Release() {
+	cs.limiter.mu.Lock()
+	defer cs.limiter.mu.Unlock()
+	if cs.owner != nil {
+		cs.limiter.removeSlot(cs)
 	}
 }
 
 // SetIdle records whether the connection is waiting for a request or serving one.
-func (p *ConnSlot) SetIdle(idle bool) {
-	p.limiter.mu.Lock()
-	defer p.limiter.mu.Unlock()
-	h := p.owner
-	if h == nil || idle == (p.idle != nil) {
+func (cs *ConnSlot) SetIdle(idle bool) {
+	cs.limiter.mu.Lock()
+	defer cs.limiter.mu.Unlock()
+	h := cs.owner
+	if h == nil || idle == (cs.idle != nil) {
 		return
 	}
 	if idle {
-		p.idle = h.idle.PushBack(p)
+		cs.idle = h.idle.PushBack(cs)
 	} else {
-		h.idle.Remove(p.idle)
-		p.idle = nil
+		h.idle.Remove(cs.idle)
+		cs.idle = nil
 	}
-	p.limiter.fixHeap(h)
+	cs.limiter.fixHeap(h)
 }
 
 // closeEvictedConn closes the connection of an evicted slot. It is a no-op on a nil slot.
-func (p *ConnSlot) closeEvictedConn() {
-	if p != nil {
-		p.conn.Close()
+func (cs *ConnSlot) closeEvictedConn() {
+	if cs != nil {
+		cs.conn.Close()
 	}
 }
 
 // admitSlot registers a slot for an address. It returns the idle slot that it evicted, if any.
-func (p *ConnLimiter) admitSlot(slot *ConnSlot, network netip.Prefix) (evicted *ConnSlot, ok bool) {
+func (l *ConnLimiter) admitSlot(slot *ConnSlot, network netip.Prefix) (evicted *ConnSlot, ok bool) {
 	held := 0
-	if h := p.addrs[network]; h != nil {
+	if h := l.addrs[network]; h != nil {
 		held = h.open
 	}
-	if held >= thresholdFactor*(p.opts.Max-p.open) {
-		if evicted = p.pickIdleSlotToEvict(network, held); evicted == nil {
-			p.reportLimitReached("connections_refused_total")
+	if held >= thresholdFactor*(l.opts.Max-l.open) {
+		if evicted = l.pickIdleSlotToEvict(network, held); evicted == nil {
+			l.reportLimitReached("connections_refused_total")
 			return nil, false
 		}
-		p.reportLimitReached("connections_evicted_total")
-		p.removeSlot(evicted)
+		l.reportLimitReached("connections_evicted_total")
+		l.removeSlot(evicted)
 	}
-	p.addSlot(slot, network)
+	l.addSlot(slot, network)
 	return evicted, true
 }
 
 // pickIdleSlotToEvict returns the idle slot that a new connection from network may evict, or nil.
-func (p *ConnLimiter) pickIdleSlotToEvict(network netip.Prefix, held int) *ConnSlot {
-	h := p.addrs[network]
-	if len(p.byCount) > 0 && p.byCount[0].open > held {
-		h = p.byCount[0]
+func (l *ConnLimiter) pickIdleSlotToEvict(network netip.Prefix, held int) *ConnSlot {
+	h := l.addrs[network]
+	if len(l.byCount) > 0 && l.byCount[0].open > held {
+		h = l.byCount[0]
 	}
 	if h == nil || h.idle.Len() == 0 {
 		return nil
@@ -155,66 +155,66 @@ func (p *ConnLimiter) pickIdleSlotToEvict(network netip.Prefix, held int) *ConnS
 	return h.idle.Front().Value.(*ConnSlot)
 }
 
-func (p *ConnLimiter) addSlot(slot *ConnSlot, network netip.Prefix) {
-	h := p.addrs[network]
+func (l *ConnLimiter) addSlot(slot *ConnSlot, network netip.Prefix) {
+	h := l.addrs[network]
 	if h == nil {
 		h = &addressConns{network: network, heapIndex: -1}
-		p.addrs[network] = h
+		l.addrs[network] = h
 	}
 	slot.owner, slot.idle = h, h.idle.PushBack(slot)
-	p.adjustCount(h, 1)
+	l.adjustCount(h, 1)
 }
 
-func (p *ConnLimiter) removeSlot(slot *ConnSlot) {
+func (l *ConnLimiter) removeSlot(slot *ConnSlot) {
 	h := slot.owner
 	if slot.idle != nil {
 		h.idle.Remove(slot.idle)
 	}
 	slot.owner, slot.idle = nil, nil
-	p.adjustCount(h, -1)
+	l.adjustCount(h, -1)
 	if h.open == 0 {
-		delete(p.addrs, h.network)
+		delete(l.addrs, h.network)
 	}
 }
 
 // adjustCount changes the connection count of an address by delta.
-func (p *ConnLimiter) adjustCount(h *addressConns, delta int) {
+func (l *ConnLimiter) adjustCount(h *addressConns, delta int) {
 	h.open += delta
-	p.open += delta
-	p.fixHeap(h)
-	if p.opts.Meter != nil {
-		p.opts.Meter.Gauge("connections", float64(p.open), "listener", p.opts.Listener)
+	l.open += delta
+	l.fixHeap(h)
+	if l.opts.Meter != nil {
+		l.opts.Meter.Gauge("connections", float64(l.open), "listener", l.opts.Listener)
 	}
 }
 
 // fixHeap updates an address's position in byCount after its connections change.
-func (p *ConnLimiter) fixHeap(h *addressConns) {
+func (l *ConnLimiter) fixHeap(h *addressConns) {
 	switch {
 	case h.heapIndex < 0 && h.idle.Len() > 0:
-		heap.Push(&p.byCount, h)
+		heap.Push(&l.byCount, h)
 	case h.heapIndex >= 0 && h.idle.Len() == 0:
-		heap.Remove(&p.byCount, h.heapIndex)
+		heap.Remove(&l.byCount, h.heapIndex)
 	case h.heapIndex >= 0:
-		heap.Fix(&p.byCount, h.heapIndex)
+		heap.Fix(&l.byCount, h.heapIndex)
 	}
 }
 
 // reportLimitReached counts an evicted or refused connection. At most once per warnInterval, it logs the address
 // with the most connections.
-func (p *ConnLimiter) reportLimitReached(metric string) {
-	if p.opts.Meter != nil {
-		p.opts.Meter.Count(metric, 1, "listener", p.opts.Listener)
+func (l *ConnLimiter) reportLimitReached(metric string) {
+	if l.opts.Meter != nil {
+		l.opts.Meter.Count(metric, 1, "listener", l.opts.Listener)
 	}
-	if now := time.Now(); p.opts.Log != nil && now.Sub(p.lastWarning) >= warnInterval {
-		p.lastWarning = now
+	if now := time.Now(); l.opts.Log != nil && now.Sub(l.lastWarning) >= warnInterval {
+		l.lastWarning = now
 		busiest := &addressConns{}
-		for _, h := range p.addrs {
+		for _, h := range l.addrs {
 			if h.open > busiest.open {
 				busiest = h
 			}
 		}
-		p.opts.Log.Warn("too many connections: closing idle connections and refusing new ones", "listener",
-			p.opts.Listener, "open", p.open, "max", p.opts.Max, "address", busiest.network, "held", busiest.open)
+		l.opts.Log.Warn("too many connections: closing idle connections and refusing new ones", "listener",
+			l.opts.Listener, "open", l.open, "max", l.opts.Max, "address", busiest.network, "held", busiest.open)
 	}
 }
 
@@ -234,28 +234,28 @@ func addrOf(a net.Addr) netip.Addr {
 type addrHeap []*addressConns
 
 // Len implements heap.Interface.
-func (b addrHeap) Len() int { return len(b) }
+func (ah addrHeap) Len() int { return len(ah) }
 
 // Less orders the address with more open connections first.
-func (b addrHeap) Less(i, j int) bool { return b[i].open > b[j].open }
+func (ah addrHeap) Less(i, j int) bool { return ah[i].open > ah[j].open }
 
 // Swap implements heap.Interface.
-func (b addrHeap) Swap(i, j int) {
-	b[i], b[j] = b[j], b[i]
-	b[i].heapIndex, b[j].heapIndex = i, j
+func (ah addrHeap) Swap(i, j int) {
+	ah[i], ah[j] = ah[j], ah[i]
+	ah[i].heapIndex, ah[j].heapIndex = i, j
 }
 
 // Push implements heap.Interface.
-func (b *addrHeap) Push(h any) {
-	h.(*addressConns).heapIndex = len(*b)
-	*b = append(*b, h.(*addressConns))
+func (ah *addrHeap) Push(h any) {
+	h.(*addressConns).heapIndex = len(*ah)
+	*ah = append(*ah, h.(*addressConns))
 }
 
 // Pop implements heap.Interface.
-func (b *addrHeap) Pop() any {
-	last := len(*b) - 1
-	h := (*b)[last]
-	(*b)[last], h.heapIndex = nil, -1
-	*b = (*b)[:last]
+func (ah *addrHeap) Pop() any {
+	last := len(*ah) - 1
+	h := (*ah)[last]
+	(*ah)[last], h.heapIndex = nil, -1
+	*ah = (*ah)[:last]
 	return h
 }

@@ -51,13 +51,13 @@ func (r *strictCRReader) Read(p []byte) (n int, err error) {
 // rejectAndDisconnect answers a DATA command without waiting for the end of the message, and closes the
 // connection, so that no part of the message is read as a command. It first discards the client's input,
 // because a client that is still sending would otherwise see a reset instead of the reply.
-func (u *submissionSession) rejectAndDisconnect(reply *smtp.SMTPError) {
-	u.Logout()
-	u.account = nil // go-smtp may still run the commands that it has buffered
-	defer u.conn.Close()
-	u.conn.SetDeadline(time.Now().Add(lingerTimeout))
+func (ss *submissionSession) rejectAndDisconnect(reply *smtp.SMTPError) {
+	ss.Logout()
+	ss.account = nil // go-smtp may still run the commands that it has buffered
+	defer ss.conn.Close()
+	ss.conn.SetDeadline(time.Now().Add(lingerTimeout))
 	status := reply.EnhancedCode
-	fmt.Fprintf(u.conn, "%d %d.%d.%d %s\r\n421 4.5.0 closing the connection\r\n", reply.Code, status[0], status[1],
+	fmt.Fprintf(ss.conn, "%d %d.%d.%d %s\r\n421 4.5.0 closing the connection\r\n", reply.Code, status[0], status[1],
 		status[2], reply.Message)
-	io.Copy(io.Discard, u.conn)
+	io.Copy(io.Discard, ss.conn)
 }

@@ -67,22 +67,22 @@ func quoteAddress(address string) string {
 }
 
 // Mail implements smtp.Session.
-func (d *localTransaction) Mail(from string, _ *smtp.MailOptions) error {
+func (t *localTransaction) Mail(from string, _ *smtp.MailOptions) error {
 	if err := checkAddress(from); err != nil {
 		return err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.current.from, d.current.via = from, d.via
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.current.from, t.current.via = from, t.via
 	return nil
 }
 
 // Rcpt implements smtp.Session.
-func (d *localTransaction) Rcpt(to string, _ *smtp.RcptOptions) error {
+func (t *localTransaction) Rcpt(to string, _ *smtp.RcptOptions) error {
 	if err := checkAddress(to); err != nil {
 		return err
 	}
-	s := d.server
+	s := t.server
 	var user *mail.Recipient
 	err := s.runAsNodeTask(func(ctx context.Context) (err error) {
 		if err = s.Prepare(ctx); err == nil {
@@ -94,23 +94,23 @@ func (d *localTransaction) Rcpt(to string, _ *smtp.RcptOptions) error {
 		return s.countDeliveryResult(err)
 	}
 
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.current.to = append(d.current.to, recipient{to, user})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.current.to = append(t.current.to, recipient{to, user})
 	return nil
 }
 
 // Reset implements smtp.Session.
-func (d *localTransaction) Reset() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.current = envelope{}
+func (t *localTransaction) Reset() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.current = envelope{}
 }
 
-func (d *localTransaction) currentEnvelope() envelope {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.current
+func (t *localTransaction) currentEnvelope() envelope {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.current
 }
 
 // deliverToAll gives each user among the recipients one copy of a message, and calls report with each

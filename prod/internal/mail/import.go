@@ -203,7 +203,7 @@ type messageFingerprint struct {
 // downloads little. It drops a message if its date, size and Message-ID occur at least as often locally as in
 // the source. Date and size alone are not enough, because an earlier migration may have given all messages
 // the same date.
-func (h *existingMessages) selectPossiblyMissing(ctx context.Context, local []mail.Message, remote []sourceMessage) (
+func (em *existingMessages) selectPossiblyMissing(ctx context.Context, local []mail.Message, remote []sourceMessage) (
 	[]sourceMessage, error) {
 	type label struct {
 		dateAndSize
@@ -220,7 +220,7 @@ func (h *existingMessages) selectPossiblyMissing(ctx context.Context, local []ma
 		for i, m := range part {
 			blobs[i] = m.Blob
 		}
-		summaries, err := h.account.Summaries(ctx, blobs)
+		summaries, err := em.account.Summaries(ctx, blobs)
 		if err != nil {
 			return nil, err
 		}
@@ -238,9 +238,9 @@ func (h *existingMessages) selectPossiblyMissing(ctx context.Context, local []ma
 
 // consumeMatch reports whether the destination mailbox has a message with the same date and content. Each
 // existing message matches at most once.
-func (h *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body []byte) (bool, error) {
-	for blobs := range slices.Chunk(h.unhashed[o], batchMessages) {
-		summaries, err := h.account.Summaries(ctx, blobs)
+func (em *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body []byte) (bool, error) {
+	for blobs := range slices.Chunk(em.unhashed[o], batchMessages) {
+		summaries, err := em.account.Summaries(ctx, blobs)
 		if err != nil {
 			return false, err
 		}
@@ -249,18 +249,18 @@ func (h *existingMessages) consumeMatch(ctx context.Context, o dateAndSize, body
 				return false, errors.New("a message in the destination mailbox is damaged; run granary mail check")
 			}
 			sum := sha256.New()
-			if err := h.account.ReadMessage(ctx, s, 0, s.Size, sum); err != nil {
+			if err := em.account.ReadMessage(ctx, s, 0, s.Size, sum); err != nil {
 				return false, err
 			}
-			h.sums[messageFingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
+			em.sums[messageFingerprint{o, [sha256.Size]byte(sum.Sum(nil))}]++
 		}
 	}
 
-	delete(h.unhashed, o)
+	delete(em.unhashed, o)
 	c := messageFingerprint{o, sha256.Sum256(body)}
-	if h.sums[c] == 0 {
+	if em.sums[c] == 0 {
 		return false, nil
 	}
-	h.sums[c]--
+	em.sums[c]--
 	return true, nil
 }

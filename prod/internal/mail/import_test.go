@@ -24,9 +24,9 @@ import (
 // sevenBits fails a test if a connection has a byte beyond ASCII, which IMAP4rev1 does not allow in names.
 type sevenBits struct{ *testing.T }
 
-func (t sevenBits) Write(p []byte) (int, error) {
+func (sb sevenBits) Write(p []byte) (int, error) {
 	if slices.ContainsFunc(p, func(b byte) bool { return b > 127 }) {
-		t.Errorf("on the wire: %q", p)
+		sb.Errorf("on the wire: %q", p)
 	}
 	return len(p), nil
 }
@@ -34,8 +34,8 @@ func (t sevenBits) Write(p []byte) (int, error) {
 // underreportingSession is a session whose mailbox Hiding has one message more than it lists.
 type underreportingSession struct{ imapserver.SessionIMAP4rev2 }
 
-func (h underreportingSession) Select(name string, o *imap.SelectOptions) (*imap.SelectData, error) {
-	data, err := h.SessionIMAP4rev2.Select(name, o)
+func (s underreportingSession) Select(name string, o *imap.SelectOptions) (*imap.SelectData, error) {
+	data, err := s.SessionIMAP4rev2.Select(name, o)
 	if name == "Hiding" {
 		data.NumMessages++
 	}

@@ -35,144 +35,144 @@ func newInflater(in io.Reader) *inflater {
 }
 
 // Read implements io.Reader. After an error, all further calls return that error.
-func (f *inflater) Read(p []byte) (n int, err error) {
-	for n < len(p) && f.err == nil {
+func (i *inflater) Read(p []byte) (n int, err error) {
+	for n < len(p) && i.err == nil {
 		var b int
 		switch {
-		case f.length > 0:
-			b = int(f.window[(f.written-int64(f.distance))%windowSize])
-			f.length--
-		case f.stored > 0:
-			b = f.readBits(8)
-			f.stored--
-		case f.literals != nil:
-			if b = f.readSymbol(f.literals); b > 255 {
-				f.readBackReference(b)
+		case i.length > 0:
+			b = int(i.window[(i.written-int64(i.distance))%windowSize])
+			i.length--
+		case i.stored > 0:
+			b = i.readBits(8)
+			i.stored--
+		case i.literals != nil:
+			if b = i.readSymbol(i.literals); b > 255 {
+				i.readBackReference(b)
 				continue
 			}
 		case n > 0: // a block has ended
 			return n, nil
 		default:
-			f.beginBlock()
+			i.beginBlock()
 			continue
 		}
-		if f.err == nil {
-			p[n], f.window[f.written%windowSize] = byte(b), byte(b)
-			n, f.written = n+1, f.written+1
+		if i.err == nil {
+			p[n], i.window[i.written%windowSize] = byte(b), byte(b)
+			n, i.written = n+1, i.written+1
 		}
 	}
-	return n, f.err
+	return n, i.err
 }
 
 // fail records err unless an error is already recorded. Afterwards, readBits returns zero.
-func (f *inflater) fail(err error) {
-	if f.err == nil {
-		f.err = err
+func (i *inflater) fail(err error) {
+	if i.err == nil {
+		i.err = err
 	}
 }
 
 // readBits consumes the next n bits, where n <= 16, and returns them as a number.
-func (f *inflater) readBits(n int) int {
-	for ; f.numBits < n && f.err == nil; f.numBits += 8 {
-		b, err := f.in.ReadByte()
+func (i *inflater) readBits(n int) int {
+	for ; i.numBits < n && i.err == nil; i.numBits += 8 {
+		b, err := i.in.ReadByte()
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		f.bits, f.err = f.bits|uint(b)<<f.numBits, err
+		i.bits, i.err = i.bits|uint(b)<<i.numBits, err
 	}
-	if f.err != nil {
+	if i.err != nil {
 		return 0
 	}
-	value := f.bits & (1<<n - 1)
-	f.bits, f.numBits = f.bits>>n, f.numBits-n
+	value := i.bits & (1<<n - 1)
+	i.bits, i.numBits = i.bits>>n, i.numBits-n
 	return int(value)
 }
 
 // beginBlock reads a block header (RFC 1951 §3.2.3).
-func (f *inflater) beginBlock() {
-	if f.final {
-		f.fail(io.EOF)
+func (i *inflater) beginBlock() {
+	if i.final {
+		i.fail(io.EOF)
 		return
 	}
 
-	f.final = f.readBits(1) == 1
+	i.final = i.readBits(1) == 1
 
 	const blockStored, blockFixed, blockDynamic = 0, 1, 2 // BTYPE in RFC 1951, section 3.2.3
-	switch f.readBits(2) {
+	switch i.readBits(2) {
 	case blockStored:
-		f.readBits(f.numBits) // skip to the next byte boundary
-		if f.stored = f.readBits(16); f.stored^f.readBits(16) != 0xffff {
-			f.fail(errDeflate)
+		i.readBits(i.numBits) // skip to the next byte boundary
+		if i.stored = i.readBits(16); i.stored^i.readBits(16) != 0xffff {
+			i.fail(errDeflate)
 		}
 	case blockFixed:
-		f.literals, f.distances = fixedLiterals, fixedDistances
+		i.literals, i.distances = fixedLiterals, fixedDistances
 	case blockDynamic:
-		f.readDynamicHuffmanCodes()
+		i.readDynamicHuffmanCodes()
 	default:
-		f.fail(errDeflate)
+		i.fail(errDeflate)
 	}
 }
 
 // readBackReference handles a literal/length symbol above 255. It either ends the block or reads the length and
 // distance of a back-reference (RFC 1951 §3.2.5).
-func (f *inflater) readBackReference(symbol int) {
+func (i *inflater) readBackReference(symbol int) {
 	switch {
 	case symbol == 256:
-		f.literals, f.distances = nil, nil
+		i.literals, i.distances = nil, nil
 		return
 	case symbol == 285:
-		f.length = 258
+		i.length = 258
 	case symbol > 285:
-		f.fail(errDeflate)
+		i.fail(errDeflate)
 	default:
-		f.length = 3 + f.readExtraBits(symbol-257, 4)
+		i.length = 3 + i.readExtraBits(symbol-257, 4)
 	}
-	f.distance = 1 + f.readExtraBits(f.readSymbol(f.distances), 2)
-	if int64(f.distance) > min(f.written, windowSize) {
-		f.fail(errDeflate)
+	i.distance = 1 + i.readExtraBits(i.readSymbol(i.distances), 2)
+	if int64(i.distance) > min(i.written, windowSize) {
+		i.fail(errDeflate)
 	}
 }
 
 // readExtraBits returns the value of a length or distance symbol, consuming its extra bits. The first two
 // groups of symbols have no extra bits, and each later group has one more than the previous group.
-func (f *inflater) readExtraBits(symbol, group int) int {
+func (i *inflater) readExtraBits(symbol, group int) int {
 	if symbol < 2*group {
 		return symbol
 	}
 	extra := symbol/group - 1
-	return (group+symbol%group)<<extra + f.readBits(extra)
+	return (group+symbol%group)<<extra + i.readBits(extra)
 }
 
 // readDynamicHuffmanCodes reads a block's dynamic Huffman codes (RFC 1951 §3.2.7).
-func (f *inflater) readDynamicHuffmanCodes() {
-	literals, distances, given := 257+f.readBits(5), 1+f.readBits(5), 4+f.readBits(4)
+func (i *inflater) readDynamicHuffmanCodes() {
+	literals, distances, given := 257+i.readBits(5), 1+i.readBits(5), 4+i.readBits(4)
 	order := []int{16, 17, 18, 0, 8, 7, 9, 6, 10, 5, 11, 4, 12, 3, 13, 2, 14, 1, 15}
 	first := make([]int, len(order))
 	for _, symbol := range order[:given] {
-		first[symbol] = f.readBits(3)
+		first[symbol] = i.readBits(3)
 	}
 
 	var lengths []int
-	for c := newHuffmanCode(first); len(lengths) < literals+distances && f.err == nil; {
-		switch symbol := f.readSymbol(c); {
+	for c := newHuffmanCode(first); len(lengths) < literals+distances && i.err == nil; {
+		switch symbol := i.readSymbol(c); {
 		case symbol < 16:
 			lengths = append(lengths, symbol)
 		case symbol == 17:
-			lengths = append(lengths, repeatCodeLength(0, 3+f.readBits(3))...)
+			lengths = append(lengths, repeatCodeLength(0, 3+i.readBits(3))...)
 		case symbol == 18:
-			lengths = append(lengths, repeatCodeLength(0, 11+f.readBits(7))...)
+			lengths = append(lengths, repeatCodeLength(0, 11+i.readBits(7))...)
 		case len(lengths) > 0:
-			lengths = append(lengths, repeatCodeLength(lengths[len(lengths)-1], 3+f.readBits(2))...)
+			lengths = append(lengths, repeatCodeLength(lengths[len(lengths)-1], 3+i.readBits(2))...)
 		default:
-			f.fail(errDeflate)
+			i.fail(errDeflate)
 		}
 	}
 
 	if len(lengths) != literals+distances {
-		f.fail(errDeflate)
+		i.fail(errDeflate)
 		return
 	}
-	f.literals, f.distances = newHuffmanCode(lengths[:literals]), newHuffmanCode(lengths[literals:])
+	i.literals, i.distances = newHuffmanCode(lengths[:literals]), newHuffmanCode(lengths[literals:])
 }
 
 func repeatCodeLength(length, times int) []int { return slices.Repeat([]int{length}, times) }
@@ -199,19 +199,19 @@ func newHuffmanCode(lengths []int) *huffmanCode {
 }
 
 // readSymbol decodes one Huffman symbol, one bit at a time.
-func (f *inflater) readSymbol(c *huffmanCode) int {
+func (i *inflater) readSymbol(c *huffmanCode) int {
 	rank := 0 // rank of the bits read so far among the code words of that length
 	for _, symbols := range c[1:] {
-		if f.numBits > 0 { // inlined fast path of readBits(1)
-			rank, f.bits, f.numBits = rank<<1|int(f.bits&1), f.bits>>1, f.numBits-1
+		if i.numBits > 0 { // inlined fast path of readBits(1)
+			rank, i.bits, i.numBits = rank<<1|int(i.bits&1), i.bits>>1, i.numBits-1
 		} else {
-			rank = rank<<1 | f.readBits(1)
+			rank = rank<<1 | i.readBits(1)
 		}
 		if rank < len(symbols) {
 			return int(symbols[rank])
 		}
 		rank -= len(symbols)
 	}
-	f.fail(errDeflate)
+	i.fail(errDeflate)
 	return 0
 }

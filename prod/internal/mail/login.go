@@ -134,20 +134,20 @@ type knownNetworks struct {
 	byUser map[string][]string // most recent last
 }
 
-func (f *knownNetworks) isKnown(user, network string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return slices.Contains(f.byUser[user], network)
+func (kn *knownNetworks) isKnown(user, network string) bool {
+	kn.mu.Lock()
+	defer kn.mu.Unlock()
+	return slices.Contains(kn.byUser[user], network)
 }
 
-func (f *knownNetworks) recordLogin(user, network string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.byUser == nil {
-		f.byUser = map[string][]string{}
+func (kn *knownNetworks) recordLogin(user, network string) {
+	kn.mu.Lock()
+	defer kn.mu.Unlock()
+	if kn.byUser == nil {
+		kn.byUser = map[string][]string{}
 	}
-	list := append(slices.DeleteFunc(f.byUser[user], func(n string) bool { return n == network }), network)
-	f.byUser[user] = list[max(0, len(list)-knownNetworksMax):]
+	list := append(slices.DeleteFunc(kn.byUser[user], func(n string) bool { return n == network }), network)
+	kn.byUser[user] = list[max(0, len(list)-knownNetworksMax):]
 }
 
 // failedLoginLimiter limits the rate of failed logins per client. It is safe for concurrent use.
@@ -171,9 +171,9 @@ func newFailedLoginLimiter(env rt.Env, burst int) *failedLoginLimiter {
 
 // attemptLogin runs a password check unless the client has exceeded its limit of failures. Concurrent checks
 // are all counted, so they lengthen the client's subsequent wait.
-func (g *failedLoginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
-	t := g.adjustLoginCount(client, 1)
-	defer g.adjustLoginCount(client, -1)
+func (l *failedLoginLimiter) attemptLogin(ctx context.Context, client string, check func() error) error {
+	t := l.adjustLoginCount(client, 1)
+	defer l.adjustLoginCount(client, -1)
 	select {
 	case t.running <- struct{}{}:
 		defer func() { <-t.running }()
@@ -181,29 +181,29 @@ func (g *failedLoginLimiter) attemptLogin(ctx context.Context, client string, ch
 		return ctx.Err()
 	}
 
-	if _, ok := g.failures.Reserve(client, 0, 0); !ok {
+	if _, ok := l.failures.Reserve(client, 0, 0); !ok {
 		return errTooManyFailures
 	}
 	err := check()
 	// A correct, cached password bypasses the hashing queue, so a full queue also reveals a wrong guess and
 	// counts as a failure.
 	if errors.Is(err, mail.ErrPassword) || errors.Is(err, errLoginQueueFull) {
-		g.failures.Reserve(client, int(failureInterval.Seconds()), math.MaxInt64)
+		l.failures.Reserve(client, int(failureInterval.Seconds()), math.MaxInt64)
 	}
 	return err
 }
 
 // adjustLoginCount adjusts the number of a client's logins in progress and returns the client's state.
-func (g *failedLoginLimiter) adjustLoginCount(client string, logins int) *concurrentLoginSlots {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	t := g.clients[client]
+func (l *failedLoginLimiter) adjustLoginCount(client string, logins int) *concurrentLoginSlots {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t := l.clients[client]
 	if t == nil {
 		t = &concurrentLoginSlots{running: make(chan struct{}, failuresMax)}
-		g.clients[client] = t
+		l.clients[client] = t
 	}
 	if t.logins += logins; t.logins == 0 {
-		delete(g.clients, client)
+		delete(l.clients, client)
 	}
 	return t
 }

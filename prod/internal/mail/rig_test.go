@@ -52,9 +52,9 @@ type fastVault struct {
 	observe func(context.Context) // is called for each password; may be nil
 }
 
-func (q fastVault) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
-	if q.observe != nil {
-		q.observe(ctx)
+func (v fastVault) DeriveKey(ctx context.Context, password string, salt []byte) ([]byte, error) {
+	if v.observe != nil {
+		v.observe(ctx)
 	}
 	sum := sha256.Sum256(append([]byte(password), salt...))
 	return sum[:], nil
@@ -224,28 +224,28 @@ func (r *rig) smtp(c net.Conn, hello string) lineConn {
 }
 
 // say sends a line, and expects answers with these codes.
-func (t lineConn) say(line string, codes ...int) {
-	t.Helper()
-	t.PrintfLine("%s", line)
-	t.want(codes...)
+func (c lineConn) say(line string, codes ...int) {
+	c.Helper()
+	c.PrintfLine("%s", line)
+	c.want(codes...)
 }
 
-func (t lineConn) want(codes ...int) {
-	t.Helper()
+func (c lineConn) want(codes ...int) {
+	c.Helper()
 	for _, code := range codes {
-		if _, _, err := t.ReadResponse(code); err != nil {
-			t.Fatalf("want %d: %v", code, err)
+		if _, _, err := c.ReadResponse(code); err != nil {
+			c.Fatalf("want %d: %v", code, err)
 		}
 	}
 }
 
 // send sends a message to recipients that are accepted, and expects answers with these codes.
-func (t lineConn) send(from, to, message string, codes ...int) {
-	t.Helper()
-	t.say("MAIL FROM:<"+from+">", 250)
+func (c lineConn) send(from, to, message string, codes ...int) {
+	c.Helper()
+	c.say("MAIL FROM:<"+from+">", 250)
 	for _, one := range strings.Fields(to) {
-		t.say("RCPT TO:<"+one+">", 250)
+		c.say("RCPT TO:<"+one+">", 250)
 	}
-	t.say("DATA", 354)
-	t.say(message+".", codes...)
+	c.say("DATA", 354)
+	c.say(message+".", codes...)
 }

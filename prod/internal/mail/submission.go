@@ -52,20 +52,20 @@ type submissionSession struct {
 }
 
 // AuthMechanisms returns PLAIN and LOGIN, or no mechanism if the client is remote and does not use TLS.
-func (u *submissionSession) AuthMechanisms() []string {
-	if !isSecureConn(u.conn) {
+func (ss *submissionSession) AuthMechanisms() []string {
+	if !isSecureConn(ss.conn) {
 		return nil
 	}
 	return []string{sasl.Plain, sasl.Login}
 }
 
 // Auth implements smtp.AuthSession.
-func (u *submissionSession) Auth(mechanism string) (sasl.Server, error) {
+func (ss *submissionSession) Auth(mechanism string) (sasl.Server, error) {
 	switch {
-	case !isSecureConn(u.conn):
+	case !isSecureConn(ss.conn):
 		return nil, smtpError(538, 7, 11, "authentication requires TLS")
 	case mechanism == sasl.Login:
-		return &saslLogin{login: u.logIn}, nil
+		return &saslLogin{login: ss.logIn}, nil
 	case mechanism != sasl.Plain:
 		return nil, smtp.ErrAuthUnknownMechanism
 	}
@@ -73,13 +73,13 @@ func (u *submissionSession) Auth(mechanism string) (sasl.Server, error) {
 		if identity != "" && identity != address {
 			return smtp.ErrAuthFailed
 		}
-		return u.logIn(address, password)
+		return ss.logIn(address, password)
 	}), nil
 }
 
-func (u *submissionSession) logIn(address, password string) error {
-	err := u.server.runAsNodeTask(func(ctx context.Context) (err error) {
-		u.account, err = u.server.logIn(ctx, config.Submission, u.conn, address, password)
+func (ss *submissionSession) logIn(address, password string) error {
+	err := ss.server.runAsNodeTask(func(ctx context.Context) (err error) {
+		ss.account, err = ss.server.logIn(ctx, config.Submission, ss.conn, address, password)
 		return err
 	})
 	switch {
@@ -88,7 +88,7 @@ func (u *submissionSession) logIn(address, password string) error {
 	case err != nil:
 		return smtpError(454, 7, 0, "temporary authentication failure: try again later")
 	}
-	u.password = password
+	ss.password = password
 	return nil
 }
 
@@ -112,38 +112,38 @@ func (l *saslLogin) Next(response []byte) (challenge []byte, done bool, err erro
 }
 
 // checkLogin rejects a client that has not authenticated or whose password has since been revoked.
-func (u *submissionSession) checkLogin() error {
-	if u.account == nil || !u.account.PasswordValid(u.password) {
+func (ss *submissionSession) checkLogin() error {
+	if ss.account == nil || !ss.account.PasswordValid(ss.password) {
 		return smtpError(530, 7, 0, "authentication required")
 	}
 	return nil
 }
 
 // Mail implements smtp.Session. An empty sender is allowed, because read receipts use it.
-func (u *submissionSession) Mail(from string, o *smtp.MailOptions) error {
-	if err := u.checkLogin(); err != nil {
+func (ss *submissionSession) Mail(from string, o *smtp.MailOptions) error {
+	if err := ss.checkLogin(); err != nil {
 		return err
 	}
-	err := u.server.runAsNodeTask(func(ctx context.Context) error {
+	err := ss.server.runAsNodeTask(func(ctx context.Context) error {
 		if from != "" {
-			if err := u.checkOwnsAddress(ctx, from); err != nil {
+			if err := ss.checkOwnsAddress(ctx, from); err != nil {
 				return err
 			}
 		}
-		if u.relay.Relay == nil {
-			return u.local.Mail(from, o)
+		if ss.relay.Relay == nil {
+			return ss.local.Mail(from, o)
 		}
-		return u.relay.begin(ctx, u.account.Address(), from, o)
+		return ss.relay.begin(ctx, ss.account.Address(), from, o)
 	})
-	return u.server.toSMTPError(err)
+	return ss.server.toSMTPError(err)
 }
 
 // checkOwnsAddress rejects an address that does not belong to the authenticated user.
-func (u *submissionSession) checkOwnsAddress(ctx context.Context, address string) error {
+func (ss *submissionSession) checkOwnsAddress(ctx context.Context, address string) error {
 	if err := checkAddress(address); err != nil {
 		return err
 	}
-	owns, err := u.account.OwnsAddress(ctx, address)
+	owns, err := ss.account.OwnsAddress(ctx, address)
 	if err == nil && !owns {
 		return smtpError(550, 7, 1, "%+q is not one of your addresses", address)
 	}
@@ -151,38 +151,38 @@ func (u *submissionSession) checkOwnsAddress(ctx context.Context, address string
 }
 
 // Rcpt implements smtp.Session.
-func (u *submissionSession) Rcpt(to string, o *smtp.RcptOptions) error {
-	if u.relay.Relay == nil {
-		return u.local.Rcpt(to, o)
+func (ss *submissionSession) Rcpt(to string, o *smtp.RcptOptions) error {
+	if ss.relay.Relay == nil {
+		return ss.local.Rcpt(to, o)
 	}
-	return u.server.toSMTPError(u.relay.addRecipient(to))
+	return ss.server.toSMTPError(ss.relay.addRecipient(to))
 }
 
 // Data implements smtp.Session. SMTP has a single reply for all recipients, so after a failure some of them
 // may have received the message.
-func (u *submissionSession) Data(r io.Reader) error {
-	s, e := u.server, u.local.currentEnvelope()
-	client := limit.Client{Credential: u.account.Address()}
+func (ss *submissionSession) Data(r io.Reader) error {
+	s, e := ss.server, ss.local.currentEnvelope()
+	client := limit.Client{Credential: ss.account.Address()}
 	if _, chunked := r.(*io.PipeReader); !chunked { // go-smtp passes the chunks of BDAT through a pipe
 		strict := &strictCRReader{in: r}
 		defer func() {
 			if strict.bareCR {
-				u.rejectAndDisconnect(errBareCR)
+				ss.rejectAndDisconnect(errBareCR)
 			}
 		}()
 		r = strict
 	}
 
 	return s.toSMTPError(s.receiveMessage(client, r, func(ctx context.Context, message []byte) error {
-		if err := u.checkLogin(); err != nil {
+		if err := ss.checkLogin(); err != nil {
 			return err
 		}
-		if err := u.checkOriginators(ctx, message); err != nil {
+		if err := ss.checkOriginators(ctx, message); err != nil {
 			return err
 		}
 		message = s.completeHeader(message)
-		if u.relay.Relay != nil {
-			return u.relay.sendMessage(message)
+		if ss.relay.Relay != nil {
+			return ss.relay.sendMessage(message)
 		}
 		results := make([]error, len(e.to))
 		err := s.deliverToAll(ctx, e, message, func(i int, err error) { results[i] = err })
@@ -192,7 +192,7 @@ func (u *submissionSession) Data(r io.Reader) error {
 
 // checkOriginators rejects a message unless all addresses in its originatorFields belong to the user.
 // Otherwise a relay would sign a forged message.
-func (u *submissionSession) checkOriginators(ctx context.Context, message []byte) error {
+func (ss *submissionSession) checkOriginators(ctx context.Context, message []byte) error {
 	if hasBareCR(message) {
 		return errBareCR
 	}
@@ -205,7 +205,7 @@ func (u *submissionSession) checkOriginators(ctx context.Context, message []byte
 			strings.Join(originatorFields, ", "))
 	}
 	for _, author := range list {
-		if err := u.checkOwnsAddress(ctx, author.Address); err != nil {
+		if err := ss.checkOwnsAddress(ctx, author.Address); err != nil {
 			return err
 		}
 	}
@@ -248,16 +248,16 @@ func originatorAddresses(message []byte) []*netmail.Address {
 }
 
 // Reset implements smtp.Session.
-func (u *submissionSession) Reset() {
-	u.local.Reset()
-	u.relay.abort()
+func (ss *submissionSession) Reset() {
+	ss.local.Reset()
+	ss.relay.abort()
 }
 
 // Logout implements smtp.Session.
-func (u *submissionSession) Logout() error {
-	u.relay.abort()
-	if u.account != nil {
-		u.account.Close()
+func (ss *submissionSession) Logout() error {
+	ss.relay.abort()
+	if ss.account != nil {
+		ss.account.Close()
 	}
 	return nil
 }

@@ -39,9 +39,9 @@ type Node struct {
 }
 
 // Roles returns the layout roles of the nodes. Node IDs are derived from the names.
-func (f *ClusterDescription) Roles() []layout.Role {
-	list := make([]layout.Role, len(f.Nodes))
-	for i, n := range f.Nodes {
+func (d *ClusterDescription) Roles() []layout.Role {
+	list := make([]layout.Role, len(d.Nodes))
+	for i, n := range d.Nodes {
 		list[i] = layout.Role{Node: layout.NodeIDFromName(n.Name), Zone: layout.NormalizeZoneName(n.Zone),
 			Capacity: n.Capacity}
 	}
@@ -49,9 +49,9 @@ func (f *ClusterDescription) Roles() []layout.Role {
 }
 
 // NodeNames maps node IDs to node names.
-func (f *ClusterDescription) NodeNames() map[rt.NodeID]string {
+func (d *ClusterDescription) NodeNames() map[rt.NodeID]string {
 	names := map[rt.NodeID]string{}
-	for _, n := range f.Nodes {
+	for _, n := range d.Nodes {
 		names[layout.NodeIDFromName(n.Name)] = n.Name
 	}
 	return names

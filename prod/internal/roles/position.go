@@ -43,59 +43,59 @@ type keyPositionScanner struct {
 
 // recordKey records the position of an expression's key, and returns its dotted name and position. A dot
 // inside a quoted part is replaced with a question mark, which occurs in no valid key.
-func (w *keyPositionScanner) recordKey(prefix string, e *unstable.Node) (name string, at position) {
+func (s *keyPositionScanner) recordKey(prefix string, e *unstable.Node) (name string, at position) {
 	name = prefix
 	for it := e.Key(); it.Next(); {
 		n := it.Node()
 		if at.line == 0 {
-			at = w.positionAt(int(n.Raw.Offset))
+			at = s.positionAt(int(n.Raw.Offset))
 		} else {
 			name += "."
 		}
 		name += strings.ReplaceAll(string(n.Data), ".", "?")
 	}
-	if _, ok := w.keys[name]; !ok {
-		w.keys[name] = at
+	if _, ok := s.keys[name]; !ok {
+		s.keys[name] = at
 	}
 	return name, at
 }
 
 // recordArrayTable records the next table of an array and returns its numbered name.
-func (w *keyPositionScanner) recordArrayTable(name string, at position) string {
-	name, w.count[name] = fmt.Sprintf("%s.%d", name, w.count[name]), w.count[name]+1
-	w.keys[name] = at
+func (s *keyPositionScanner) recordArrayTable(name string, at position) string {
+	name, s.count[name] = fmt.Sprintf("%s.%d", name, s.count[name]), s.count[name]+1
+	s.keys[name] = at
 	return name
 }
 
 // recordValue records the key of a key-value expression and the keys of any inline tables in its value.
-func (w *keyPositionScanner) recordValue(prefix string, e *unstable.Node) {
-	name, at := w.recordKey(prefix, e)
+func (s *keyPositionScanner) recordValue(prefix string, e *unstable.Node) {
+	name, at := s.recordKey(prefix, e)
 	switch v := e.Value(); v.Kind {
 	case unstable.InlineTable:
-		w.recordInlineTable(name, v)
+		s.recordInlineTable(name, v)
 	case unstable.Array:
 		for it := v.Children(); it.Next(); {
 			if table := it.Node(); table.Kind == unstable.InlineTable {
-				w.recordInlineTable(w.recordArrayTable(name, at), table)
+				s.recordInlineTable(s.recordArrayTable(name, at), table)
 			}
 		}
 	}
 }
 
-func (w *keyPositionScanner) recordInlineTable(name string, table *unstable.Node) {
+func (s *keyPositionScanner) recordInlineTable(name string, table *unstable.Node) {
 	for it := table.Children(); it.Next(); {
-		w.recordValue(name+".", it.Node())
+		s.recordValue(name+".", it.Node())
 	}
 }
 
-func (w *keyPositionScanner) positionAt(offset int) position {
-	i, found := slices.BinarySearch(w.lines, offset)
+func (s *keyPositionScanner) positionAt(offset int) position {
+	i, found := slices.BinarySearch(s.lines, offset)
 	if found {
 		i++
 	}
 	begin := 0
 	if i > 0 {
-		begin = w.lines[i-1]
+		begin = s.lines[i-1]
 	}
 	return position{i + 1, offset - begin + 1}
 }

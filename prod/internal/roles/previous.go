@@ -67,22 +67,22 @@ func ParsePreviousLayout(path string, raw []byte, f *ClusterDescription) (*layou
 }
 
 // toVersion converts the partition table to a layout version.
-func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, error) {
-	if len(t.Table) == 0 {
+func (l *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, error) {
+	if len(l.Table) == 0 {
 		return nil, errors.New("table: missing or empty")
 	}
-	if t.Version > versionMax {
-		return nil, fmt.Errorf("version: %d: must be at most %d", t.Version, uint64(versionMax))
+	if l.Version > versionMax {
+		return nil, fmt.Errorf("version: %d: must be at most %d", l.Version, uint64(versionMax))
 	}
-	if t.isOtherCluster(f) {
+	if l.isOtherCluster(f) {
 		return nil, errors.New("table: none of its nodes is in the description, so it belongs to another cluster")
 	}
 
-	v := &layout.Version{Number: max(t.Version, 1), Algorithm: layout.Algorithm, Split: t.Split}
+	v := &layout.Version{Number: max(l.Version, 1), Algorithm: layout.Algorithm, Split: l.Split}
 	v.Params = layout.Params{
-		Replicas: len(t.Table[0]), MinZones: t.MinZones, MinRegions: t.MinRegions, Partitions: len(t.Table),
-		Tolerance: t.Tolerance}
-	coded, err := v.Params.WithCode(t.Code)
+		Replicas: len(l.Table[0]), MinZones: l.MinZones, MinRegions: l.MinRegions, Partitions: len(l.Table),
+		Tolerance: l.Tolerance}
+	coded, err := v.Params.WithCode(l.Code)
 	if err != nil {
 		return nil, err
 	}
@@ -92,11 +92,11 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 		v.Parent[0] = 1 // placeholder for an unknown parent
 	}
 	if err := v.Params.Validate(); err != nil {
-		return nil, fmt.Errorf("table of %d partitions with %d nodes in the first: %w", len(t.Table),
-			len(t.Table[0]), err)
+		return nil, fmt.Errorf("table of %d partitions with %d nodes in the first: %w", len(l.Table),
+			len(l.Table[0]), err)
 	}
 
-	v.Roles = t.collectRoles(f)
+	v.Roles = l.collectRoles(f)
 	if len(v.Roles) > layout.NodesMax {
 		return nil, fmt.Errorf("%d nodes exceed the maximum of %d", len(v.Roles), layout.NodesMax)
 	}
@@ -109,7 +109,7 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 		index[r.Node] = uint16(i)
 	}
 
-	for p, row := range t.Table {
+	for p, row := range l.Table {
 		var entries []uint16
 		for _, name := range row {
 			entries = append(entries, index[layout.NodeIDFromName(name)])
@@ -138,11 +138,11 @@ func (t *previousLayout) toVersion(f *ClusterDescription) (*layout.Version, erro
 const versionMax = 1 << 62
 
 // isOtherCluster reports whether the new description has nodes, none of which appears in the partition table.
-func (t *previousLayout) isOtherCluster(f *ClusterDescription) bool {
+func (l *previousLayout) isOtherCluster(f *ClusterDescription) bool {
 	if len(f.Nodes) == 0 {
 		return false
 	}
-	for _, row := range t.Table {
+	for _, row := range l.Table {
 		for _, name := range row {
 			if slices.ContainsFunc(f.Nodes, func(n Node) bool { return n.Name == name }) {
 				return false
@@ -153,19 +153,19 @@ func (t *previousLayout) isOtherCluster(f *ClusterDescription) bool {
 }
 
 // collectRoles returns a role for every node in Table or Nodes, sorted by node ID.
-func (t *previousLayout) collectRoles(f *ClusterDescription) []layout.Role {
+func (l *previousLayout) collectRoles(f *ClusterDescription) []layout.Role {
 	known := map[string]layout.Role{}
 	for _, n := range f.Nodes {
 		known[n.Name] = layout.Role{Zone: layout.NormalizeZoneName(n.Zone), Capacity: n.Capacity}
 	}
 
 	in := map[rt.NodeID]layout.Role{}
-	for _, n := range t.Nodes {
+	for _, n := range l.Nodes {
 		known[n.Name] = layout.Role{Zone: layout.NormalizeZoneName(n.Zone), Capacity: n.Capacity}
 		in[layout.NodeIDFromName(n.Name)] = known[n.Name]
 	}
 
-	for _, row := range t.Table {
+	for _, row := range l.Table {
 		for _, name := range row {
 			r, ok := known[name]
 			if !ok {

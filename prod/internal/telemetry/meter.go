@@ -217,11 +217,11 @@ func (m *Meter) findOrCreateSeries(name string, kind metricKind, labels []string
 }
 
 // hasLabelNames reports whether the name-value pairs in labels match the metric's label names, in order.
-func (x *metricFamily) hasLabelNames(labels []string) bool {
-	if len(labels) != 2*len(x.labels) {
+func (f *metricFamily) hasLabelNames(labels []string) bool {
+	if len(labels) != 2*len(f.labels) {
 		return false
 	}
-	for i, name := range x.labels {
+	for i, name := range f.labels {
 		if labels[2*i] != name {
 			return false
 		}
@@ -230,20 +230,20 @@ func (x *metricFamily) hasLabelNames(labels []string) bool {
 }
 
 // addSeries creates the series with the given label values, unless it exists.
-func (x *metricFamily) addSeries(key string, values []string) (s any, err error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if s := x.series[key]; s != nil {
+func (f *metricFamily) addSeries(key string, values []string) (s any, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if s := f.series[key]; s != nil {
 		return s, nil
 	}
-	if len(x.series) >= seriesMax {
+	if len(f.series) >= seriesMax {
 		return nil, fmt.Errorf("exceeds the limit of %d series; further series are dropped", seriesMax)
 	}
 
 	for i, v := range values {
 		values[i] = strings.ToValidUTF8(v, "\uFFFD")
 	}
-	switch vec := x.vec.(type) {
+	switch vec := f.vec.(type) {
 	case *prometheus.CounterVec:
 		s, err = vec.GetMetricWithLabelValues(values...)
 	case *prometheus.GaugeVec:
@@ -254,7 +254,7 @@ func (x *metricFamily) addSeries(key string, values []string) (s any, err error)
 	if err != nil {
 		return nil, err
 	}
-	x.series[key] = s
+	f.series[key] = s
 	return s, nil
 }
 

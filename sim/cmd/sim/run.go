@@ -85,11 +85,11 @@ func runCampaign(f flags) error {
 }
 
 // runRegressionPlans runs the regression plans, each of which failed in the past.
-func (s *campaignRun) runRegressionPlans() error {
-	if s.corpus == "" {
+func (cr *campaignRun) runRegressionPlans() error {
+	if cr.corpus == "" {
 		return nil
 	}
-	files, err := filepath.Glob(filepath.Join(s.corpus, "*.plan"))
+	files, err := filepath.Glob(filepath.Join(cr.corpus, "*.plan"))
 	if err != nil {
 		return err
 	}
@@ -107,22 +107,22 @@ func (s *campaignRun) runRegressionPlans() error {
 	return nil
 }
 
-func (s *campaignRun) recordResult(r *campaign.Result) {
-	s.summary.Add(r)
+func (cr *campaignRun) recordResult(r *campaign.Result) {
+	cr.summary.Add(r)
 	if r.Failed() {
 		r.WriteReport(os.Stdout)
-		if s.failed++; s.failed <= reportsMax && (s.out != "" || s.shrink) {
+		if cr.failed++; cr.failed <= reportsMax && (cr.out != "" || cr.shrink) {
 			dir := ""
-			if s.out != "" {
-				dir = filepath.Join(s.out, fmt.Sprint("seed-", r.Seed))
+			if cr.out != "" {
+				dir = filepath.Join(cr.out, fmt.Sprint("seed-", r.Seed))
 			}
-			if err := s.shrinkAndReport(r.Plan, dir); err != nil {
-				s.lastErr = err
+			if err := cr.shrinkAndReport(r.Plan, dir); err != nil {
+				cr.lastErr = err
 			}
 		}
 	}
-	if s.summary.Seeds%50 == 0 {
-		fmt.Fprintf(os.Stderr, "%d seeds, %d failed\n", s.summary.Seeds, len(s.summary.Failed))
+	if cr.summary.Seeds%50 == 0 {
+		fmt.Fprintf(os.Stderr, "%d seeds, %d failed\n", cr.summary.Seeds, len(cr.summary.Failed))
 	}
 }
 

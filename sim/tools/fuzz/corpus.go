@@ -33,9 +33,9 @@ type seedSelector struct {
 
 // extendSeedCorpus adds the inputs in directory found that increase the package's coverage to the target's seed
 // corpus, smallest first.
-func (c *fuzzSession) extendSeedCorpus(ctx context.Context, t *target, found string) error {
-	s := &seedSelector{target: t, binary: filepath.Join(c.bin, "cover.test"),
-		scratch: filepath.Join(c.bin, "scratch"), seedDir: filepath.Join("testdata", "fuzz", t.name)}
+func (fs *fuzzSession) extendSeedCorpus(ctx context.Context, t *target, found string) error {
+	s := &seedSelector{target: t, binary: filepath.Join(fs.bin, "cover.test"),
+		scratch: filepath.Join(fs.bin, "scratch"), seedDir: filepath.Join("testdata", "fuzz", t.name)}
 	inputs, err := readInputs(found)
 	if err != nil || len(inputs) == 0 {
 		return err

@@ -82,42 +82,42 @@ func run() error {
 }
 
 // loadTargets discovers the fuzz targets, loads their accumulated times and applies the -only filter.
-func (c *fuzzSession) loadTargets(ctx context.Context, only string) (err error) {
-	if c.targets, err = findTargets("."); err != nil {
+func (fs *fuzzSession) loadTargets(ctx context.Context, only string) (err error) {
+	if fs.targets, err = findTargets("."); err != nil {
 		return err
 	}
-	if err := readCPUTimes(cpuTimesFile, c.targets); err != nil {
+	if err := readCPUTimes(cpuTimesFile, fs.targets); err != nil {
 		return err
 	}
-	for _, t := range c.targets {
+	for _, t := range fs.targets {
 		if t.matchesFilter(only) {
-			c.chosen = append(c.chosen, t)
+			fs.chosen = append(fs.chosen, t)
 		}
 	}
-	if len(c.chosen) == 0 {
+	if len(fs.chosen) == 0 {
 		return fmt.Errorf("no fuzz target matches %q", only)
 	}
 	cache, err := newCommand(ctx, ".", "go", "env", "GOCACHE").Output()
 	if err != nil {
 		return fmt.Errorf("go env: %w", err)
 	}
-	c.cache = filepath.Join(strings.TrimSpace(string(cache)), "fuzz")
-	c.bin, err = os.MkdirTemp("", "granary-fuzz-")
+	fs.cache = filepath.Join(strings.TrimSpace(string(cache)), "fuzz")
+	fs.bin, err = os.MkdirTemp("", "granary-fuzz-")
 	return err
 }
 
 // fuzzOneTimeSlice fuzzes a target for one time slice and adds useful inputs to its seed corpus.
-func (c *fuzzSession) fuzzOneTimeSlice(ctx context.Context, t *target) error {
+func (fs *fuzzSession) fuzzOneTimeSlice(ctx context.Context, t *target) error {
 	fmt.Printf("%s %s: %v of %v\n", time.Now().Format(time.DateTime), t, t.spent.Round(time.Second),
-		t.timeGoal()*time.Duration(c.multiplier))
-	binary := filepath.Join(c.bin, "fuzz.test")
+		t.timeGoal()*time.Duration(fs.multiplier))
+	binary := filepath.Join(fs.bin, "fuzz.test")
 	build := newCommand(ctx, ".", "go", "test", "-c", "-fuzz", t.runPattern(), "-o", binary, "./"+t.dir)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	// Give a target that is just short of its goal enough time to be useful.
-	turn := min(c.timeSlice, max(10*time.Second, t.timeGoal()*time.Duration(c.multiplier)-t.spent))
-	found := filepath.Join(c.cache, module, t.dir)
+	turn := min(fs.timeSlice, max(10*time.Second, t.timeGoal()*time.Duration(fs.multiplier)-t.spent))
+	found := filepath.Join(fs.cache, module, t.dir)
 	cmd := newCommand(ctx, t.dir, binary, "-test.run", "^$", "-test.fuzz", t.runPattern(), "-test.parallel", "1",
 		"-test.fuzztime", turn.String(), "-test.fuzzcachedir", found,
 		"-test.fuzzminimizetime", "100x") // otherwise Go spends up to a minute minimizing each new input
@@ -129,5 +129,5 @@ func (c *fuzzSession) fuzzOneTimeSlice(ctx context.Context, t *target) error {
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, regexp.MustCompile(`(?m)^fuzz: elapsed.*\n`).ReplaceAll(out, nil))
 	}
-	return c.extendSeedCorpus(ctx, t, filepath.Join(found, t.name))
+	return fs.extendSeedCorpus(ctx, t, filepath.Join(found, t.name))
 }

@@ -16,7 +16,7 @@ var shownParts = []string{"core", "prod", "sim"}
 
 // PackageTable returns a Markdown table of the packages, excluding subpackages, with the first clause of each
 // package comment. Packages in core are ordered by rank, lowest first.
-func (l *ImportRules) PackageTable(files []*File) string {
+func (ir *ImportRules) PackageTable(files []*File) string {
 	docs := map[string]string{} // by directory
 	for _, f := range files {
 		if f.Test || f.Syntax == nil || topLevelDirIndex(f.Path) < 0 {
@@ -33,7 +33,7 @@ func (l *ImportRules) PackageTable(files []*File) string {
 		}
 	}
 	slices.SortFunc(packages, func(a, b string) int {
-		return cmp.Or(cmp.Compare(topLevelDirIndex(a), topLevelDirIndex(b)), cmp.Compare(l.rankOf(a), l.rankOf(b)),
+		return cmp.Or(cmp.Compare(topLevelDirIndex(a), topLevelDirIndex(b)), cmp.Compare(ir.rankOf(a), ir.rankOf(b)),
 			cmp.Compare(a, b))
 	})
 	text := "| package | what it does |\n|---|---|\n"

@@ -77,23 +77,23 @@ func ParseImportRules(text string) (*ImportRules, error) {
 }
 
 // CheckPackage returns one message, including the reason, for each forbidden import of p, or nil.
-func (l *ImportRules) CheckPackage(p Package) []string {
+func (ir *ImportRules) CheckPackage(p Package) []string {
 	var problems []string
 	check := func(imports []string, test bool) {
 		for _, imp := range imports {
-			if why := l.checkImport(p.Path, imp, test); why != "" {
+			if why := ir.checkImport(p.Path, imp, test); why != "" {
 				problems = append(problems,
 					fmt.Sprintf("%s%s imports %s: %s", p.Path, testLabel(test), relativePath(imp), why))
 			}
 		}
 	}
-	if l.partRuleFor(p.Path) == nil {
+	if ir.partRuleFor(p.Path) == nil {
 		return []string{p.Path + ": no row in [parts] covers it; say there what it may import, and why"}
 	}
-	if isUnder(p.Path, "core") && l.layerOf(p.Path) < 0 {
+	if isUnder(p.Path, "core") && ir.layerOf(p.Path) < 0 {
 		return []string{p.Path + ": is outside the layers of core; move it into a folder listed in [layers]"}
 	}
-	if isUnder(p.Path, "core") && l.rankOf(p.Path) < 0 {
+	if isUnder(p.Path, "core") && ir.rankOf(p.Path) < 0 {
 		return []string{p.Path + ": has no rank; give it one in [ranks], with the reason"}
 	}
 	check(p.Imports, false)
@@ -109,24 +109,24 @@ func testLabel(test bool) string {
 }
 
 // checkImport returns the reason why package from must not import imp, or "" if it may.
-func (l *ImportRules) checkImport(from, imp string, test bool) string {
+func (ir *ImportRules) checkImport(from, imp string, test bool) string {
 	switch {
 	case imp == "C":
 		return "cgo is not portable and starts threads of its own"
 	case inStd(imp):
-		return l.checkStdlibImport(from, imp, test)
+		return ir.checkStdlibImport(from, imp, test)
 	case !inModule(imp):
-		return l.checkThirdPartyImport(from, imp, test)
+		return ir.checkThirdPartyImport(from, imp, test)
 	}
 	to := relativePath(imp)
 	if test && to == from {
 		return "" // package x_test
 	}
-	part := l.partRuleFor(from)
+	part := ir.partRuleFor(from)
 	if !isUnderAny(to, part.cols[1]) && !(test && isUnderAny(to, part.cols[2])) {
 		return part.reason
 	}
-	for _, r := range l.only {
+	for _, r := range ir.only {
 		if isUnder(to, r.key()) && !isUnder(from, r.key()) && !isUnderAny(from+"/.", r.cols[1]) {
 			return "only " + strings.Join(r.cols[1], ", ") + " may: " + r.reason
 		}
@@ -135,43 +135,43 @@ func (l *ImportRules) checkImport(from, imp string, test bool) string {
 		return "a conformance suite is for tests; here it would pull package testing into a binary"
 	}
 	if isUnder(from, "core") && isUnder(to, "core") {
-		return l.checkCoreImportOrder(from, to, test)
+		return ir.checkCoreImportOrder(from, to, test)
 	}
 	return ""
 }
 
 // checkCoreImportOrder returns the reason why one core package must not import another, or "" if it may. A
 // package may import lower layers and, within its layer, packages of a lower rank in lattice.txt.
-func (l *ImportRules) checkCoreImportOrder(from, to string, test bool) string {
-	rf, rt := l.rankOf(from), l.rankOf(to)
-	lf, lt := l.layerOf(from), l.layerOf(to)
+func (ir *ImportRules) checkCoreImportOrder(from, to string, test bool) string {
+	rf, rt := ir.rankOf(from), ir.rankOf(to)
+	lf, lt := ir.layerOf(from), ir.layerOf(to)
 	switch {
 	case rt < 0 || lt < 0:
 		return "it has no rank in [ranks]"
 	case lt > lf:
 		return fmt.Sprintf("a package never imports a higher layer, and %s (%s) is below %s (%s)",
-			l.layers[lf].key(), l.layers[lf].reason, l.layers[lt].key(), l.layers[lt].reason)
+			ir.layers[lf].key(), ir.layers[lf].reason, ir.layers[lt].key(), ir.layers[lt].reason)
 	case lt < lf, rt < rf:
 		return ""
-	case l.rankedAncestor(from) == l.rankedAncestor(to):
-		if isUnder(withoutInternal(from), withoutInternal(to)) || test || l.allowsChildImport(from, to) {
+	case ir.rankedAncestor(from) == ir.rankedAncestor(to):
+		if isUnder(withoutInternal(from), withoutInternal(to)) || test || ir.allowsChildImport(from, to) {
 			return ""
 		}
 		return "a package imports its parent; others of its family only where [children] lists it"
 	}
 	return fmt.Sprintf("a package imports lower ranks only, and %s stands at rank %d (%s), "+
 		"%s at rank %d (%s); an interface in the lower package, implemented above, reverses the import",
-		from, rf, l.ranks[rf].reason, to, rt, l.ranks[rt].reason)
+		from, rf, ir.ranks[rf].reason, to, rt, ir.ranks[rt].reason)
 }
 
 // checkStdlibImport checks an import from the standard library. Only non-test code in core is restricted to an
 // allow-list.
-func (l *ImportRules) checkStdlibImport(from, imp string, test bool) string {
+func (ir *ImportRules) checkStdlibImport(from, imp string, test bool) string {
 	is := func(r importRule) bool { return r.key() == imp }
 	switch {
-	case test, !isUnder(from, "core"), slices.ContainsFunc(l.std, is):
+	case test, !isUnder(from, "core"), slices.ContainsFunc(ir.std, is):
 		return ""
-	case isTestSupport(from) && slices.ContainsFunc(l.stdSuites, is):
+	case isTestSupport(from) && slices.ContainsFunc(ir.stdSuites, is):
 		return ""
 	}
 	return "not in the list [std] of sim/tools/lint/lattice.txt; add it to the allow-list with a reason if it " +
@@ -180,8 +180,8 @@ func (l *ImportRules) checkStdlibImport(from, imp string, test bool) string {
 }
 
 // checkThirdPartyImport checks an import from another module. Conformance suites count as tests.
-func (l *ImportRules) checkThirdPartyImport(from, imp string, test bool) string {
-	for _, r := range l.thirdParty {
+func (ir *ImportRules) checkThirdPartyImport(from, imp string, test bool) string {
+	for _, r := range ir.thirdParty {
 		if !isUnder(imp, r.key()) {
 			continue
 		}
@@ -197,38 +197,38 @@ func (l *ImportRules) checkThirdPartyImport(from, imp string, test bool) string 
 
 // partRuleFor returns the rule in the [parts] section of lattice.txt, which lists a directory's allowed
 // imports, whose directory is the longest prefix of package p. It returns nil if there is none.
-func (l *ImportRules) partRuleFor(p string) *importRule {
+func (ir *ImportRules) partRuleFor(p string) *importRule {
 	var best *importRule
-	for i, r := range l.parts {
+	for i, r := range ir.parts {
 		if isUnder(p, r.key()) && (best == nil || len(r.key()) > len(best.key())) {
-			best = &l.parts[i]
+			best = &ir.parts[i]
 		}
 	}
 	return best
 }
 
 // layerOf returns the index of a core package's layer, or -1 if it is in none.
-func (l *ImportRules) layerOf(p string) int {
+func (ir *ImportRules) layerOf(p string) int {
 	p = withoutInternal(p)
-	return slices.IndexFunc(l.layers, func(r importRule) bool { return isUnder(p, "core/"+r.key()) })
+	return slices.IndexFunc(ir.layers, func(r importRule) bool { return isUnder(p, "core/"+r.key()) })
 }
 
 // rankOf returns a core package's position in the import order given by the [ranks] section of lattice.txt,
 // lowest first, or -1 if it is not listed.
-func (l *ImportRules) rankOf(p string) int {
-	family := l.rankedAncestor(p)
-	return slices.IndexFunc(l.ranks, func(r importRule) bool { return slices.Contains(r.cols[0], family) })
+func (ir *ImportRules) rankOf(p string) int {
+	family := ir.rankedAncestor(p)
+	return slices.IndexFunc(ir.ranks, func(r importRule) bool { return slices.Contains(r.cols[0], family) })
 }
 
-func (l *ImportRules) allowsChildImport(from, to string) bool {
-	return slices.ContainsFunc(l.children, func(r importRule) bool {
+func (ir *ImportRules) allowsChildImport(from, to string) bool {
+	return slices.ContainsFunc(ir.children, func(r importRule) bool {
 		return r.key() == from && slices.Contains(r.cols[1], to)
 	})
 }
 
 // rankedAncestor returns the name in [ranks] that covers p, such as lib/kv for core/lib/kv/memkv, or "" if none does.
-func (l *ImportRules) rankedAncestor(p string) string {
-	for _, r := range l.ranks {
+func (ir *ImportRules) rankedAncestor(p string) string {
+	for _, r := range ir.ranks {
 		for _, name := range r.cols[0] {
 			if isUnder(withoutInternal(p), "core/"+name) {
 				return name

@@ -83,32 +83,32 @@ func (c *determinismChecker) rangesOverMapValues(loop *ast.RangeStmt) bool {
 }
 
 // iterationsIndependent reports whether no iteration reads state that another iteration modifies.
-func (l *mapOrderProver) iterationsIndependent() bool {
-	if l.writesMaps && l.readsMaps {
+func (p *mapOrderProver) iterationsIndependent() bool {
+	if p.writesMaps && p.readsMaps {
 		return false
 	}
-	for _, x := range l.appended {
-		if l.reads[x] {
+	for _, x := range p.appended {
+		if p.reads[x] {
 			return false
 		}
 	}
-	for _, t := range l.changed {
-		if l.reads[t.of] || l.whole[t.root] || l.derefs {
+	for _, t := range p.changed {
+		if p.reads[t.of] || p.whole[t.root] || p.derefs {
 			return false
 		}
-		for _, u := range l.changed {
+		for _, u := range p.changed {
 			if t.of == u.of && t.how != u.how {
 				return false
 			}
 		}
 	}
-	same := func(r string) bool { return r == l.returns[0] }
-	if len(l.returns) > 0 && (l.effects > 0 || l.breaks || !allOf(l.returns, same)) {
+	same := func(r string) bool { return r == p.returns[0] }
+	if len(p.returns) > 0 && (p.effects > 0 || p.breaks || !allOf(p.returns, same)) {
 		return false
 	}
-	if l.breaks { // any iteration may be the last, so all must have the same effect
-		first := func(t loopAssignment) bool { return t.how[0] == '=' && t.of == l.changed[0].of }
-		return l.effects == len(l.changed) && allOf(l.changed, first)
+	if p.breaks { // any iteration may be the last, so all must have the same effect
+		first := func(t loopAssignment) bool { return t.how[0] == '=' && t.of == p.changed[0].of }
+		return p.effects == len(p.changed) && allOf(p.changed, first)
 	}
 	return true
 }
@@ -117,174 +117,174 @@ func allOf[T any](list []T, is func(T) bool) bool {
 	return !slices.ContainsFunc(list, func(t T) bool { return !is(t) })
 }
 
-func (l *mapOrderProver) checkBlock(b *ast.BlockStmt) bool { return l.checkStmts(b.List) }
+func (p *mapOrderProver) checkBlock(b *ast.BlockStmt) bool { return p.checkStmts(b.List) }
 
-func (l *mapOrderProver) checkStmts(list []ast.Stmt) bool {
+func (p *mapOrderProver) checkStmts(list []ast.Stmt) bool {
 	for _, s := range list {
-		if !l.checkStmt(s) {
+		if !p.checkStmt(s) {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *mapOrderProver) checkStmt(s ast.Stmt) bool {
+func (p *mapOrderProver) checkStmt(s ast.Stmt) bool {
 	switch s := s.(type) {
 	case nil, *ast.EmptyStmt:
 		return true
 	case *ast.BlockStmt:
-		return l.checkBlock(s)
+		return p.checkBlock(s)
 	case *ast.AssignStmt:
-		return l.checkAssign(s)
+		return p.checkAssign(s)
 	case *ast.IncDecStmt:
-		return l.checkIncDec(s.X)
+		return p.checkIncDec(s.X)
 	case *ast.ExprStmt:
-		return l.checkDelete(s.X)
+		return p.checkDelete(s.X)
 	case *ast.DeclStmt:
-		return l.checkDecl(s)
+		return p.checkDecl(s)
 	case *ast.IfStmt:
-		return l.checkStmt(s.Init) && l.isPure(s.Cond) && l.checkBlock(s.Body) && l.checkStmt(s.Else)
+		return p.checkStmt(s.Init) && p.isPure(s.Cond) && p.checkBlock(s.Body) && p.checkStmt(s.Else)
 	case *ast.SwitchStmt:
-		return l.checkSwitch(s)
+		return p.checkSwitch(s)
 	case *ast.RangeStmt:
 		inner := s.Tok == token.DEFINE || isBlank(s.Key) && isBlank(s.Value)
-		_, iterates := l.c.pass.TypesInfo.TypeOf(s.X).Underlying().(*types.Signature)
-		return inner && !iterates && l.isPure(s.X) && l.checkInnerLoopOrCase(s.Body.List)
+		_, iterates := p.c.pass.TypesInfo.TypeOf(s.X).Underlying().(*types.Signature)
+		return inner && !iterates && p.isPure(s.X) && p.checkInnerLoopOrCase(s.Body.List)
 	case *ast.BranchStmt:
 		if s.Label != nil || s.Tok != token.BREAK && s.Tok != token.CONTINUE {
 			return false
 		}
-		l.breaks = l.breaks || s.Tok == token.BREAK && l.depth == 0
+		p.breaks = p.breaks || s.Tok == token.BREAK && p.depth == 0
 		return true
 	case *ast.ReturnStmt:
-		return l.checkReturn(s)
+		return p.checkReturn(s)
 	}
 	return false
 }
 
-func (l *mapOrderProver) checkInnerLoopOrCase(list []ast.Stmt) bool {
-	l.depth++
-	defer func() { l.depth-- }()
-	return l.checkStmts(list)
+func (p *mapOrderProver) checkInnerLoopOrCase(list []ast.Stmt) bool {
+	p.depth++
+	defer func() { p.depth-- }()
+	return p.checkStmts(list)
 }
 
-func (l *mapOrderProver) checkSwitch(s *ast.SwitchStmt) bool {
-	if !l.checkStmt(s.Init) || s.Tag != nil && !l.isPure(s.Tag) {
+func (p *mapOrderProver) checkSwitch(s *ast.SwitchStmt) bool {
+	if !p.checkStmt(s.Init) || s.Tag != nil && !p.isPure(s.Tag) {
 		return false
 	}
 	for _, clause := range s.Body.List {
 		c := clause.(*ast.CaseClause)
-		if !l.allPure(c.List) || !l.checkInnerLoopOrCase(c.Body) {
+		if !p.allPure(c.List) || !p.checkInnerLoopOrCase(c.Body) {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *mapOrderProver) checkDecl(s *ast.DeclStmt) bool {
+func (p *mapOrderProver) checkDecl(s *ast.DeclStmt) bool {
 	d := s.Decl.(*ast.GenDecl)
 	for _, spec := range d.Specs {
-		if v, ok := spec.(*ast.ValueSpec); ok && !l.allPure(v.Values) {
+		if v, ok := spec.(*ast.ValueSpec); ok && !p.allPure(v.Values) {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *mapOrderProver) checkReturn(s *ast.ReturnStmt) bool {
+func (p *mapOrderProver) checkReturn(s *ast.ReturnStmt) bool {
 	var what []string
 	for _, r := range s.Results {
-		k := l.constantIdentity(r)
+		k := p.constantIdentity(r)
 		if k == "" {
 			return false
 		}
 		what = append(what, k)
 	}
-	l.returns = append(l.returns, strings.Join(what, ", "))
+	p.returns = append(p.returns, strings.Join(what, ", "))
 	return true
 }
 
-func (l *mapOrderProver) checkAssign(s *ast.AssignStmt) bool {
+func (p *mapOrderProver) checkAssign(s *ast.AssignStmt) bool {
 	if s.Tok == token.DEFINE {
-		return l.allPure(s.Rhs)
+		return p.allPure(s.Rhs)
 	}
 	if len(s.Lhs) != 1 || len(s.Rhs) != 1 {
 		return false
 	}
 	lhs, rhs := s.Lhs[0], s.Rhs[0]
-	if l.isElementAtLoopKey(lhs) {
-		l.effects++
-		l.writesMaps = true
-		if call := l.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
-			return l.allPure(call.Args[1:])
+	if p.isElementAtLoopKey(lhs) {
+		p.effects++
+		p.writesMaps = true
+		if call := p.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
+			return p.allPure(call.Args[1:])
 		}
-		return l.isPure(rhs)
+		return p.isPure(rhs)
 	}
 	switch s.Tok {
 	case token.ADD_ASSIGN, token.SUB_ASSIGN:
-		return l.isPure(rhs) && l.isInteger(lhs) && l.recordChange(lhs, "+")
+		return p.isPure(rhs) && p.isInteger(lhs) && p.recordChange(lhs, "+")
 	case token.OR_ASSIGN, token.AND_ASSIGN, token.XOR_ASSIGN, token.MUL_ASSIGN, token.AND_NOT_ASSIGN:
-		return l.isPure(rhs) && l.isInteger(lhs) && l.recordChange(lhs, s.Tok.String())
+		return p.isPure(rhs) && p.isInteger(lhs) && p.recordChange(lhs, s.Tok.String())
 	case token.ASSIGN:
-		return l.checkPlainAssign(lhs, rhs)
+		return p.checkPlainAssign(lhs, rhs)
 	}
 	return false
 }
 
 // checkPlainAssign reports whether lhs = rhs is independent of the iteration order.
-func (l *mapOrderProver) checkPlainAssign(lhs, rhs ast.Expr) bool {
-	if x := l.asVariable(lhs); x != nil {
-		if call := l.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
-			if !l.isLoopLocal(x) {
-				l.effects++
-				l.appended = append(l.appended, x)
+func (p *mapOrderProver) checkPlainAssign(lhs, rhs ast.Expr) bool {
+	if x := p.asVariable(lhs); x != nil {
+		if call := p.asBuiltinCall(rhs, "append"); call != nil && sameExpr(call.Args[0], lhs) {
+			if !p.isLoopLocal(x) {
+				p.effects++
+				p.appended = append(p.appended, x)
 			}
-			return l.allPure(call.Args[1:])
+			return p.allPure(call.Args[1:])
 		}
-		if l.isLoopLocal(x) {
-			return l.isPure(rhs)
+		if p.isLoopLocal(x) {
+			return p.isPure(rhs)
 		}
 	}
 	for _, fold := range []string{"max", "min"} {
-		if call := l.asBuiltinCall(rhs, fold); call != nil && sameExpr(call.Args[0], lhs) {
-			return l.allPure(call.Args[1:]) && !l.isFloat(lhs) && l.recordChange(lhs, fold)
+		if call := p.asBuiltinCall(rhs, fold); call != nil && sameExpr(call.Args[0], lhs) {
+			return p.allPure(call.Args[1:]) && !p.isFloat(lhs) && p.recordChange(lhs, fold)
 		}
 	}
-	k := l.constantIdentity(rhs)
-	return k != "" && l.recordChange(lhs, "="+k)
+	k := p.constantIdentity(rhs)
+	return k != "" && p.recordChange(lhs, "="+k)
 }
 
 // checkIncDec reports whether x++ or x-- is independent of the iteration order.
-func (l *mapOrderProver) checkIncDec(x ast.Expr) bool {
-	if l.isElementAtLoopKey(x) {
-		l.effects++
-		l.writesMaps = true
+func (p *mapOrderProver) checkIncDec(x ast.Expr) bool {
+	if p.isElementAtLoopKey(x) {
+		p.effects++
+		p.writesMaps = true
 		return true
 	}
-	return l.isInteger(x) && l.recordChange(x, "+")
+	return p.isInteger(x) && p.recordChange(x, "+")
 }
 
 // checkDelete reports whether e is delete(m, k) with the loop's own key.
-func (l *mapOrderProver) checkDelete(e ast.Expr) bool {
-	call := l.asBuiltinCall(e, "delete")
-	if call == nil || !l.isLoopKey(call.Args[1]) || l.rootVariable(call.Args[0]) == nil {
+func (p *mapOrderProver) checkDelete(e ast.Expr) bool {
+	call := p.asBuiltinCall(e, "delete")
+	if call == nil || !p.isLoopKey(call.Args[1]) || p.rootVariable(call.Args[0]) == nil {
 		return false
 	}
-	l.effects++
-	l.writesMaps = true
+	p.effects++
+	p.writesMaps = true
 	return true
 }
 
 // recordChange records that the loop assigns to lhs. It returns false if lhs is not a variable or field.
-func (l *mapOrderProver) recordChange(lhs ast.Expr, how string) bool {
-	of, root := l.assignTarget(lhs), l.rootVariable(lhs)
+func (p *mapOrderProver) recordChange(lhs ast.Expr, how string) bool {
+	of, root := p.assignTarget(lhs), p.rootVariable(lhs)
 	if of == nil || root == nil {
 		return false
 	}
-	if of == root && l.isLoopLocal(root) {
+	if of == root && p.isLoopLocal(root) {
 		return true
 	}
-	l.effects++
-	l.changed = append(l.changed, loopAssignment{of, root, how})
+	p.effects++
+	p.changed = append(p.changed, loopAssignment{of, root, how})
 	return true
 }

@@ -86,6 +86,6 @@ func applySuppressions(fset *token.FileSet, found []analysis.Diagnostic, es []Su
 	return left
 }
 
-func (e Suppression) coversLine(line int) bool {
-	return line == e.Pos.Line || e.ownLine && line == e.Pos.Line+1
+func (s Suppression) coversLine(line int) bool {
+	return line == s.Pos.Line || s.ownLine && line == s.Pos.Line+1
 }

@@ -60,8 +60,8 @@ type nodeHTTPClient struct {
 
 // Do sends the request to the node over a simulated connection, with a longer timeout for polls. It returns
 // errRefused if the node is down.
-func (d nodeHTTPClient) Do(req *http.Request) (*http.Response, error) {
-	env, h, ok := d.c.Serve(d.node)
+func (nh nodeHTTPClient) Do(req *http.Request) (*http.Response, error) {
+	env, h, ok := nh.c.Serve(nh.node)
 	if !ok {
 		return nil, errRefused
 	}
@@ -69,7 +69,7 @@ func (d nodeHTTPClient) Do(req *http.Request) (*http.Response, error) {
 	if req.ContentLength > 0 {
 		w.Body, w.Length = req.Body, req.ContentLength
 	}
-	wc := wire.Client{Sched: d.c.Sched, Env: d.c.Env, Link: d.c.Link}
+	wc := wire.Client{Sched: nh.c.Sched, Env: nh.c.Env, Link: nh.c.Link}
 	limit := requestTimeout
 	if req.URL.Query().Has("causality_token") || req.URL.Query().Has("poll_range") {
 		limit += pollTimeout
@@ -164,8 +164,8 @@ func (r *runner) startPollers() *Workload {
 
 // RunClients runs each client's steps in its own task, and returns when all clients have finished or
 // Config.Until has passed.
-func (run *Workload) RunClients() {
-	r := run.r
+func (wl *Workload) RunClients() {
+	r := wl.r
 	g := rt.NewGroup(r.Env, r.Env.Background())
 	lines := map[int][]Step{}
 	for _, s := range r.Steps {
@@ -190,15 +190,15 @@ func (run *Workload) RunClients() {
 
 // Verify reads every item through every node, stops the range pollers and returns a violation if the K2V
 // index does not match the items. It must be called after all faults are healed.
-func (run *Workload) Verify() (found []check.Violation, err error) {
-	r := run.r
+func (wl *Workload) Verify() (found []check.Violation, err error) {
+	r := wl.r
 	for range 2 { // these passes trigger read repair
 		r.readAll(func(int) int { return -1 })
 		r.Env.Sleep(r.Env.Background(), repairTime)
 	}
 	r.readAll(func(node int) int { return node })
 	r.finishedAt = r.Sched.Now()
-	if err := run.pollers.Wait(); err != nil {
+	if err := wl.pollers.Wait(); err != nil {
 		return nil, err
 	}
 	return r.checkIndex()
@@ -206,7 +206,7 @@ func (run *Workload) Verify() (found []check.Violation, err error) {
 
 // ReadBack reads every item through every node. Unlike Verify, it expects neither that the reads succeed nor that
 // the replicas have converged.
-func (run *Workload) ReadBack() { run.r.readAll(func(int) int { return -1 }) }
+func (wl *Workload) ReadBack() { wl.r.readAll(func(int) int { return -1 }) }
 
 // repairTime is the time allowed for read repair to finish.
 const repairTime = 5 * time.Second

@@ -41,54 +41,54 @@ var actionMix = [...]stepAction{
 }
 
 // runStep draws and executes the action of one step.
-func (w *simulatedClient) runStep(s Step) {
-	w.current, w.values = s, 0
-	w.random = rand.New(rand.NewPCG(w.Seed^0x6974656d73, uint64(s.Client)<<32|uint64(s.Number)))
-	node := w.random.IntN(w.Nodes)
-	pk, sk := w.random.IntN(w.partitionKeys), w.random.IntN(w.sortKeys)
+func (c *simulatedClient) runStep(s Step) {
+	c.current, c.values = s, 0
+	c.random = rand.New(rand.NewPCG(c.Seed^0x6974656d73, uint64(s.Client)<<32|uint64(s.Number)))
+	node := c.random.IntN(c.Nodes)
+	pk, sk := c.random.IntN(c.partitionKeys), c.random.IntN(c.sortKeys)
 	key := historyKey(pk, sk)
 
-	action := actionMix[w.random.IntN(len(actionMix))]
-	if w.shortLived && action == readMergeWrite && w.seen[key].Token != "" {
+	action := actionMix[c.random.IntN(len(actionMix))]
+	if c.shortLived && action == readMergeWrite && c.seen[key].Token != "" {
 		action = deleteWithToken
 	}
 
 	switch action {
 	case readMergeWrite:
-		seen := w.readItem(node, pk, sk, -1)
+		seen := c.readItem(node, pk, sk, -1)
 		if seen.At > 0 {
-			w.seen[key] = w.writeItem(node, pk, sk, seen, w.nextUniqueValue())
+			c.seen[key] = c.writeItem(node, pk, sk, seen, c.nextUniqueValue())
 		}
 	case writeWithToken:
-		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], w.nextUniqueValue())
+		c.seen[key] = c.writeItem(node, pk, sk, c.seen[key], c.nextUniqueValue())
 	case blindWrite:
-		w.seen[key] = w.writeItem(node, pk, sk, check.CausalContext{}, w.nextUniqueValue())
+		c.seen[key] = c.writeItem(node, pk, sk, check.CausalContext{}, c.nextUniqueValue())
 	case deleteWithToken:
-		w.seen[key] = w.writeItem(node, pk, sk, w.seen[key], "")
+		c.seen[key] = c.writeItem(node, pk, sk, c.seen[key], "")
 	case batchInsert:
-		w.insertBatch(node, pk)
+		c.insertBatch(node, pk)
 	case rangeOperation:
-		if w.sweeps && w.random.IntN(2) == 0 {
-			w.deleteBatch(node, pk, sk)
+		if c.sweeps && c.random.IntN(2) == 0 {
+			c.deleteBatch(node, pk, sk)
 		} else {
-			w.readPartition(node, pk)
+			c.readPartition(node, pk)
 		}
 	case poll:
-		w.pollItem(node, pk, sk)
+		c.pollItem(node, pk, sk)
 	case plainRead:
-		w.seen[key] = w.readItem(node, pk, sk, -1)
+		c.seen[key] = c.readItem(node, pk, sk, -1)
 	}
 }
 
 // nextUniqueValue returns a value that no other write uses.
-func (w *simulatedClient) nextUniqueValue() string {
-	w.values++
-	return fmt.Sprintf("v%d.%d.%d", w.current.Client, w.current.Number, w.values)
+func (c *simulatedClient) nextUniqueValue() string {
+	c.values++
+	return fmt.Sprintf("v%d.%d.%d", c.current.Client, c.current.Number, c.values)
 }
 
 // writeItem calls sendWrite, with a condition in every third step.
-func (w *simulatedClient) writeItem(node, pk, sk int, from check.CausalContext, v string) check.CausalContext {
-	return w.sendWrite(node, pk, sk, from, v, w.current.Number%3 == 0)
+func (c *simulatedClient) writeItem(node, pk, sk int, from check.CausalContext, v string) check.CausalContext {
+	return c.sendWrite(node, pk, sk, from, v, c.current.Number%3 == 0)
 }
 
 // sendWrite writes a value, or deletes the item if the value is empty. It returns the client's new causal
@@ -143,63 +143,63 @@ func classifyWriteError(err error) check.Outcome {
 }
 
 // insertBatch writes a random subset of a partition's items, each blindly or with its last token.
-func (w *simulatedClient) insertBatch(node, pk int) {
+func (c *simulatedClient) insertBatch(node, pk int) {
 	var list []client.BatchWrite
 	var ops []int
-	for sk := range w.sortKeys {
-		if w.random.IntN(2) == 0 {
+	for sk := range c.sortKeys {
+		if c.random.IntN(2) == 0 {
 			continue
 		}
 		in := client.BatchWrite{PK: fmt.Sprint("pk", pk), SK: fmt.Sprint("sk", sk)}
-		op := check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: w.nextUniqueValue()}
-		if seen, ok := w.seen[op.Key]; ok && seen.Token != "" && w.random.IntN(2) == 0 {
+		op := check.ItemOp{Write: true, Key: historyKey(pk, sk), Value: c.nextUniqueValue()}
+		if seen, ok := c.seen[op.Key]; ok && seen.Token != "" && c.random.IntN(2) == 0 {
 			token := client.CausalityToken(seen.Token)
 			in.Token, op.From = &token, seen
 		}
 		in.Value = client.Value(op.Value)
-		list, ops = append(list, in), append(ops, w.History.Begin(w.Sched.Now(), op))
+		list, ops = append(list, in), append(ops, c.History.Begin(c.Sched.Now(), op))
 	}
 	if len(list) == 0 {
 		return
 	}
-	outcome := classifyWriteError(w.clientFor(node).InsertBatch(w.Env.Background(), list))
+	outcome := classifyWriteError(c.clientFor(node).InsertBatch(c.Env.Background(), list))
 	for _, i := range ops {
-		w.History.End(w.Sched.Now(), i, outcome)
+		c.History.End(c.Sched.Now(), i, outcome)
 	}
 }
 
 // deleteBatch deletes one item or a whole partition with DeleteBatch, which takes no tokens.
-func (w *simulatedClient) deleteBatch(node, pk, sk int) {
-	from, to := 0, w.sortKeys
+func (c *simulatedClient) deleteBatch(node, pk, sk int) {
+	from, to := 0, c.sortKeys
 	d := client.DeleteRange{PK: fmt.Sprint("pk", pk)}
-	if w.random.IntN(2) == 0 {
+	if c.random.IntN(2) == 0 {
 		from, to = sk, sk+1
 		d.Start, d.SingleItem = fmt.Sprint("sk", sk), true
 	}
 	var ops []int
 	for sk := from; sk < to; sk++ {
 		op := check.ItemOp{Write: true, Sweep: true, Key: historyKey(pk, sk)}
-		ops = append(ops, w.History.Begin(w.Sched.Now(), op))
+		ops = append(ops, c.History.Begin(c.Sched.Now(), op))
 	}
-	counts, err := w.clientFor(node).DeleteBatch(w.Env.Background(), []client.DeleteRange{d})
+	counts, err := c.clientFor(node).DeleteBatch(c.Env.Background(), []client.DeleteRange{d})
 	outcome, deleted := classifyWriteError(err), 0
 	if err == nil {
 		deleted = counts[0]
 	}
 	for _, i := range ops {
-		w.History.End(w.Sched.Now(), i, outcome)
+		c.History.End(c.Sched.Now(), i, outcome)
 	}
-	w.Sched.AddToTrace("item sweep", uint64(ops[0]), uint64(outcome), uint64(deleted))
+	c.Sched.AddToTrace("item sweep", uint64(ops[0]), uint64(outcome), uint64(deleted))
 }
 
 // readPartition reads all items of a partition with ReadBatch.
-func (w *simulatedClient) readPartition(node, pk int) {
+func (c *simulatedClient) readPartition(node, pk int) {
 	var ops []int
-	for sk := range w.sortKeys {
-		ops = append(ops, w.History.Begin(w.Sched.Now(), check.ItemOp{Key: historyKey(pk, sk)}))
+	for sk := range c.sortKeys {
+		ops = append(ops, c.History.Begin(c.Sched.Now(), check.ItemOp{Key: historyKey(pk, sk)}))
 	}
-	found, err := readAllPages(w.Env.Background(), w.clientFor(node),
-		client.Search{PK: fmt.Sprint("pk", pk), Tombstones: true, Reverse: w.random.IntN(2) == 0})
+	found, err := readAllPages(c.Env.Background(), c.clientFor(node),
+		client.Search{PK: fmt.Sprint("pk", pk), Tombstones: true, Reverse: c.random.IntN(2) == 0})
 	for sk, i := range ops {
 		item := client.Item{}
 		if err == nil {
@@ -209,7 +209,7 @@ func (w *simulatedClient) readPartition(node, pk int) {
 				}
 			}
 		}
-		w.seen[historyKey(pk, sk)] = w.recordRead(i, item, err)
+		c.seen[historyKey(pk, sk)] = c.recordRead(i, item, err)
 	}
 }
 
@@ -228,16 +228,16 @@ func readAllPages(ctx context.Context, c *client.Client, s client.Search) (all [
 }
 
 // pollItem waits for a change to an item since the client's last token.
-func (w *simulatedClient) pollItem(node, pk, sk int) {
+func (c *simulatedClient) pollItem(node, pk, sk int) {
 	key := historyKey(pk, sk)
-	from := w.seen[key]
-	i := w.History.Begin(w.Sched.Now(), check.ItemOp{Key: key, Poll: true, From: from})
-	item, err := w.clientFor(node).Poll(w.Env.Background(), fmt.Sprint("pk", pk), fmt.Sprint("sk", sk),
+	from := c.seen[key]
+	i := c.History.Begin(c.Sched.Now(), check.ItemOp{Key: key, Poll: true, From: from})
+	item, err := c.clientFor(node).Poll(c.Env.Background(), fmt.Sprint("pk", pk), fmt.Sprint("sk", sk),
 		client.CausalityToken(from.Token), pollTimeout)
 	if errors.Is(err, client.ErrNotModified) {
-		w.History.Ops[i].NoChange = true
-		w.History.End(w.Sched.Now(), i, check.OK)
+		c.History.Ops[i].NoChange = true
+		c.History.End(c.Sched.Now(), i, check.OK)
 		return
 	}
-	w.seen[key] = w.recordRead(i, item, err)
+	c.seen[key] = c.recordRead(i, item, err)
 }

@@ -46,10 +46,10 @@ type recordedView struct {
 }
 
 // recordCache records a cache that was brought up to date with a final view.
-func (r *Workload) recordCache(who string, c *mailboxCache, final recordedView) {
+func (w *Workload) recordCache(who string, c *mailboxCache, final recordedView) {
 	op := *final.MailOp
 	op.Kind, op.Who, op.Session, op.Messages = check.MailCache, who, 0, nil
-	r.beginOp(op, c.messages...)
+	w.beginOp(op, c.messages...)
 }
 
 // hopsMax is the number of later mailbox views that checkHypotheticalClients tries as a client's second view.
@@ -58,8 +58,8 @@ const hopsMax = 6
 // checkHypotheticalClients simulates clients that were not part of the run. Each starts from some recorded
 // view of the mailbox, optionally switches to another server, and then fetches the changes up to the final
 // view. The first cache that ends up wrong is recorded in the history.
-func (r *Workload) checkHypotheticalClients(final recordedView) {
-	views := slices.DeleteFunc(slices.Clone(r.views), func(v recordedView) bool { return v.Box != final.Box })
+func (w *Workload) checkHypotheticalClients(final recordedView) {
+	views := slices.DeleteFunc(slices.Clone(w.views), func(v recordedView) bool { return v.Box != final.Box })
 	same := func(a, b mail.Message) bool { return a.UID == b.UID && a.Flags == b.Flags }
 	for i, first := range views {
 		hops := []recordedView{first}
@@ -74,8 +74,8 @@ func (r *Workload) checkHypotheticalClients(final recordedView) {
 			c.fetchChanges(second.view)
 			c.fetchChanges(final.view)
 			if !slices.EqualFunc(c.messages, final.view.Messages.Slice(), same) {
-				a, b := slices.Index(r.History.Ops, first.MailOp), slices.Index(r.History.Ops, second.MailOp)
-				r.recordCache(fmt.Sprintf("a client of #%d and #%d", a, b), c, final)
+				a, b := slices.Index(w.History.Ops, first.MailOp), slices.Index(w.History.Ops, second.MailOp)
+				w.recordCache(fmt.Sprintf("a client of #%d and #%d", a, b), c, final)
 				return
 			}
 		}

@@ -45,8 +45,8 @@ type session struct {
 var errDisconnected = errors.New("the connection ended")
 
 // newSession connects a client to a server.
-func (r *Workload) newSession(c *client, at *server) *session {
-	s := &session{Workload: r, client: c, server: at, who: c.name + "@" + at.env.Name(),
+func (w *Workload) newSession(c *client, at *server) *session {
+	s := &session{Workload: w, client: c, server: at, who: c.name + "@" + at.env.Name(),
 		work: rt.NewQueue[func()](at.env, 1)}
 	s.ctx, s.close = at.env.WithCancel(at.ctx)
 	at.env.Go("session", func() {
@@ -60,7 +60,7 @@ func (r *Workload) newSession(c *client, at *server) *session {
 
 // callServer runs f in the client's session on the given server and waits for the result. The client
 // disconnects if that takes longer than limit.
-func (r *Workload) callServer(c *client, at *server, limit time.Duration, f func(*session) error) error {
+func (w *Workload) callServer(c *client, at *server, limit time.Duration, f func(*session) error) error {
 	if at == nil {
 		return errDisconnected
 	}
@@ -68,13 +68,13 @@ func (r *Workload) callServer(c *client, at *server, limit time.Duration, f func
 		if s != nil {
 			s.close()
 		}
-		c.session = r.newSession(c, at)
+		c.session = w.newSession(c, at)
 	}
 	s := c.session
-	ctx, done := r.World.Env.WithTimeout(s.ctx, limit)
+	ctx, done := w.World.Env.WithTimeout(s.ctx, limit)
 	err := errDisconnected
 	s.work.TryPut(func() { err = f(s); done() })
-	if _ = r.World.Env.NewWaiter().Park(ctx); err == errDisconnected {
+	if _ = w.World.Env.NewWaiter().Park(ctx); err == errDisconnected {
 		s.close()
 	}
 	return err
@@ -153,12 +153,12 @@ func (s *session) newOp(kind check.MailKind, box mail.MailboxInfo) check.MailOp 
 }
 
 // beginOp appends an operation on the given messages to the history.
-func (r *Workload) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp {
+func (w *Workload) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp {
 	for _, m := range list {
 		op.Messages = append(op.Messages, check.MailMessage{UID: uint32(m.UID), Text: int(m.Size),
 			ModSeq: m.ModSeq, Flags: string(m.Flags)})
 	}
-	r.History.Ops = append(r.History.Ops, &op)
+	w.History.Ops = append(w.History.Ops, &op)
 	return &op
 }
 

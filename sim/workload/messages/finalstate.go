@@ -20,24 +20,24 @@ import (
 //  2. A freshly started server lists every mailbox and reads every message.
 //  3. Every client updates its caches once, and so do hypothetical clients; see checkHypotheticalClients.
 //  4. No disk may contain the user's data in plaintext.
-func (r *Workload) Verify() ([]check.Violation, error) {
-	r.healed = true
-	if err := r.World.Do(phaseTimeout, r.verifyFinalState); err != nil {
-		return r.violations, err
+func (w *Workload) Verify() ([]check.Violation, error) {
+	w.healed = true
+	if err := w.World.Do(phaseTimeout, w.verifyFinalState); err != nil {
+		return w.violations, err
 	}
-	return slices.Concat(r.violations, check.Mail(r.History), r.findPlaintext()), nil
+	return slices.Concat(w.violations, check.Mail(w.History), w.findPlaintext()), nil
 }
 
-func (r *Workload) verifyFinalState(ctx context.Context) error {
-	if err := r.World.Env.Sleep(ctx, settleTime); err != nil {
+func (w *Workload) verifyFinalState(ctx context.Context) error {
+	if err := w.World.Env.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
 	var boxes []mail.MailboxInfo
 	// together logs in n clients and runs f for them concurrently.
 	together := func(n int, who func(int) (*client, *server), f func(*session, int) error) error {
-		return rt.Each(ctx, r.World.Env, "mail client", n, n, func(_ context.Context, i int) error {
+		return rt.Each(ctx, w.World.Env, "mail client", n, n, func(_ context.Context, i int) error {
 			c, at := who(i)
-			return r.callServer(c, at, phaseTimeout, func(s *session) error {
+			return w.callServer(c, at, phaseTimeout, func(s *session) error {
 				if err := s.login(); err != nil {
 					return err
 				}
@@ -45,15 +45,15 @@ func (r *Workload) verifyFinalState(ctx context.Context) error {
 			})
 		})
 	}
-	cold := r.startServer(0)
+	cold := w.startServer(0)
 	reader := func(int) (*client, *server) { return newClient("reader"), cold }
-	watcher := func(i int) (*client, *server) { return newClient("watcher"), r.serverAt(i) }
-	known := func(i int) (*client, *server) { return r.clients[i], r.serverAt(i) }
+	watcher := func(i int) (*client, *server) { return newClient("watcher"), w.serverAt(i) }
+	known := func(i int) (*client, *server) { return w.clients[i], w.serverAt(i) }
 	err := together(1, watcher, func(s *session, _ int) (err error) {
 		boxes, err = s.listMailboxes()
 		return err
 	})
-	if nodes := len(r.servers); err == nil {
+	if nodes := len(w.servers); err == nil {
 		err = together(len(boxes)*nodes, watcher,
 			func(s *session, i int) error { return s.recordViewAfterIdle(boxes[i/nodes].Name) })
 	}
@@ -61,9 +61,9 @@ func (r *Workload) verifyFinalState(ctx context.Context) error {
 		err = together(len(boxes), reader, func(s *session, i int) error { return s.verifyMailbox(boxes[i].Name) })
 	}
 	if err == nil {
-		err = together(len(r.clients), known, func(s *session, _ int) error { return s.recordFinalCaches(boxes) })
+		err = together(len(w.clients), known, func(s *session, _ int) error { return s.recordFinalCaches(boxes) })
 	}
-	if err == nil && r.household.enabled {
+	if err == nil && w.household.enabled {
 		err = together(1, reader, func(s *session, _ int) error { return s.verifyHousehold() })
 	}
 	return err
@@ -126,8 +126,8 @@ func (s *session) recordFinalCaches(boxes []mail.MailboxInfo) error {
 }
 
 // findPlaintext searches all disks for unencrypted user data.
-func (r *Workload) findPlaintext() (all []check.Violation) {
-	for _, m := range r.World.Machines {
+func (w *Workload) findPlaintext() (all []check.Violation) {
+	for _, m := range w.World.Machines {
 		for _, text := range []string{plaintextMarker, world.MailPassword} {
 			if m.ContainsText(text) {
 				all = append(all, check.Violation{Kind: check.MailExposed, Op: -1, By: -1,

@@ -90,9 +90,9 @@ func (s *session) addUser() error {
 }
 
 // Days returns the days that have steps, ascending. Day 0 is always among them.
-func (r *Workload) Days() []int {
+func (w *Workload) Days() []int {
 	days := []int{0}
-	for _, s := range r.Steps {
+	for _, s := range w.Steps {
 		days = append(days, s.Day)
 	}
 	slices.Sort(days)
@@ -101,20 +101,20 @@ func (r *Workload) Days() []int {
 
 // RunDay runs the steps of one simulated day, with the clients in parallel, and advances the simulation until
 // they finish. Sessions stay open afterwards.
-func (r *Workload) RunDay(day int) error {
-	env, begun := r.World.Env, r.World.Sched.Now()
-	return r.World.Do(phaseTimeout, func(ctx context.Context) error {
-		n := len(r.clients)
+func (w *Workload) RunDay(day int) error {
+	env, begun := w.World.Env, w.World.Sched.Now()
+	return w.World.Do(phaseTimeout, func(ctx context.Context) error {
+		n := len(w.clients)
 		return rt.Each(ctx, env, "mail client", n, n, func(ctx context.Context, i int) error {
-			for _, step := range r.Steps {
-				wait := begun + step.At - r.World.Sched.Now()
+			for _, step := range w.Steps {
+				wait := begun + step.At - w.World.Sched.Now()
 				if step.Client != i || step.Day != day || wait < -latenessMax {
 					continue
 				}
 				if err := env.Sleep(ctx, wait); err != nil {
 					return err
 				}
-				r.runStep(step)
+				w.runStep(step)
 			}
 			return nil
 		})
@@ -123,9 +123,9 @@ func (r *Workload) RunDay(day int) error {
 
 // runStep executes a step in its client's session. Transient errors are ignored; a permanent error is
 // recorded as a violation.
-func (r *Workload) runStep(step Step) {
+func (w *Workload) runStep(step Step) {
 	step.Limit = cmp.Or(step.Limit, stepTimeout)
-	_ = r.callServer(r.clients[step.Client], r.serverAt(step.Node), step.Limit, func(s *session) error {
+	_ = w.callServer(w.clients[step.Client], w.serverAt(step.Node), step.Limit, func(s *session) error {
 		err := s.executeStep(step)
 		s.server.env.Debug("mail step", "id", step.ID, "kind", step.Kind, "who", s.who, "error", err)
 		s.checkStepError(step, err)

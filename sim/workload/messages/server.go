@@ -18,27 +18,27 @@ type server struct {
 }
 
 // serverAt returns a node's mail server, starting it if necessary, or nil if the node is down.
-func (r *Workload) serverAt(node int) *server {
-	node %= len(r.servers)
-	if r.World.Machines[node].Down() {
+func (w *Workload) serverAt(node int) *server {
+	node %= len(w.servers)
+	if w.World.Machines[node].Down() {
 		return nil
 	}
-	if s := r.servers[node]; s == nil || s.ctx.Err() != nil {
-		r.servers[node] = r.startServer(node)
+	if s := w.servers[node]; s == nil || s.ctx.Err() != nil {
+		w.servers[node] = w.startServer(node)
 	}
-	return r.servers[node]
+	return w.servers[node]
 }
 
 // startServer starts a mail server with empty caches on a node.
-func (r *Workload) startServer(node int) *server {
-	s := &server{env: r.World.Machines[node].Env}
+func (w *Workload) startServer(node int) *server {
+	s := &server{env: w.World.Machines[node].Env}
 	s.ctx, s.crash = s.env.WithCancel(s.env.Background())
-	c := r.World.MailConfig(s.env, node, r.key)
-	c.K2V.HTTP, c.S3.HTTP = faultyLink{r, s, c.K2V.HTTP}, faultyLink{r, s, c.S3.HTTP}
+	c := w.World.MailConfig(s.env, node, w.key)
+	c.K2V.HTTP, c.S3.HTTP = faultyLink{w, s, c.K2V.HTTP}, faultyLink{w, s, c.S3.HTTP}
 	s.Store = mail.New(s.env, c)
 	s.env.Go("mail", func() {
 		if err := s.Run(s.ctx); s.ctx.Err() == nil {
-			r.World.Sched.Fail(errors.Join(errors.New("a mail server has ended"), err))
+			w.World.Sched.Fail(errors.Join(errors.New("a mail server has ended"), err))
 		}
 	})
 	return s

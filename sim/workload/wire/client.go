@@ -153,79 +153,79 @@ func (c *Client) newExchange(server *sched.Env, req Request, timeout time.Durati
 }
 
 // sendBody streams the request body to the server.
-func (x *exchange) sendBody() error {
-	if ok, err := x.proceed.Get(x.ctx); err != nil || !ok {
+func (e *exchange) sendBody() error {
+	if ok, err := e.proceed.Get(e.ctx); err != nil || !ok {
 		return nil
 	}
-	src := x.req.Body
-	if x.req.Length >= 0 {
-		src = io.LimitReader(src, x.req.Length)
+	src := e.req.Body
+	if e.req.Length >= 0 {
+		src = io.LimitReader(src, e.req.Length)
 	}
 	sent := int64(0)
 	buf := make([]byte, segmentMax)
 	for {
 		n, err := src.Read(buf)
 		if n > 0 {
-			wrote, werr := x.up.write(x.ctx, buf[:n])
+			wrote, werr := e.up.write(e.ctx, buf[:n])
 			sent += int64(wrote)
 			if werr != nil {
 				return nil // the response, or its absence, reports the failure
 			}
 		}
 		switch {
-		case err == io.EOF && (x.req.Length < 0 || sent == x.req.Length):
-			x.requestSent = true
-			x.up.closeWith(io.EOF)
+		case err == io.EOF && (e.req.Length < 0 || sent == e.req.Length):
+			e.requestSent = true
+			e.up.closeWith(io.EOF)
 			return nil
 		case err == io.EOF:
 			err = io.ErrUnexpectedEOF
 			fallthrough
 		case err != nil:
-			x.sendErr = err
-			x.disconnect()
-			x.cancel()
+			e.sendErr = err
+			e.disconnect()
+			e.cancel()
 			return nil
 		}
 	}
 }
 
 // closeWithError closes an exchange that got no response and returns the error for the caller.
-func (x *exchange) closeWithError(err error) error {
-	x.close()
+func (e *exchange) closeWithError(err error) error {
+	e.close()
 	if errors.Is(err, context.Canceled) {
 		err = ErrReset
 	}
-	if x.sendErr != nil {
-		err = x.sendErr
+	if e.sendErr != nil {
+		err = e.sendErr
 	}
-	return &Error{RequestSent: x.requestSent, Err: err}
+	return &Error{RequestSent: e.requestSent, Err: err}
 }
 
 // disconnect closes the connection early. The server notices after the link's delay.
-func (x *exchange) disconnect() {
-	if x.disconnecting {
+func (e *exchange) disconnect() {
+	if e.disconnecting {
 		return
 	}
-	x.disconnecting = true
-	x.c.Sched.After(x.c.Link.Delay, func() {
-		if x.server.Dead() {
+	e.disconnecting = true
+	e.c.Sched.After(e.c.Link.Delay, func() {
+		if e.server.Dead() {
 			return
 		}
-		x.clientGone = true
-		x.up.reset()
-		x.down.reset()
-		x.cancelIfDisconnected()
+		e.clientGone = true
+		e.up.reset()
+		e.down.reset()
+		e.cancelIfDisconnected()
 	})
 }
 
 // close closes the client's side and waits for the task that sends the body.
-func (x *exchange) close() {
-	if !x.done || !x.requestSent {
-		x.disconnect()
+func (e *exchange) close() {
+	if !e.done || !e.requestSent {
+		e.disconnect()
 	}
-	x.proceed.Set(false, nil)
-	x.cancel()
-	err := x.sender.Wait()
+	e.proceed.Set(false, nil)
+	e.cancel()
+	err := e.sender.Wait()
 	if p, ok := errors.AsType[*rt.PanicError](err); ok {
 		rt.Break("wire: %v\n%s", p, p.Stack)
 	}
@@ -272,27 +272,27 @@ func (r *Response) Close() {
 func (r *Response) RequestSent() bool { return r.x.requestSent }
 
 // newServerRequest builds the http.Request that the handler receives.
-func (x *exchange) newServerRequest(ctx context.Context) *http.Request {
-	u, err := url.ParseRequestURI(x.req.Target)
+func (e *exchange) newServerRequest(ctx context.Context) *http.Request {
+	u, err := url.ParseRequestURI(e.req.Target)
 	if err != nil {
-		rt.Break("wire: target %q: %v", x.req.Target, err)
+		rt.Break("wire: target %q: %v", e.req.Target, err)
 	}
 	r := &http.Request{
-		Method: x.req.Method, URL: u, RequestURI: x.req.Target, Host: x.req.Host,
+		Method: e.req.Method, URL: u, RequestURI: e.req.Target, Host: e.req.Host,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Header: x.req.Header.Clone(), RemoteAddr: "192.0.2.1:49152", Body: http.NoBody,
+		Header: e.req.Header.Clone(), RemoteAddr: "192.0.2.1:49152", Body: http.NoBody,
 	}
-	x.body = &requestBody{x: x, remaining: 0, ended: true}
-	if x.req.Body != nil && x.req.Length != 0 {
-		x.body.remaining, x.body.ended = x.req.Length, false
-		r.Body, r.ContentLength = x.body, x.req.Length
+	e.body = &requestBody{x: e, remaining: 0, ended: true}
+	if e.req.Body != nil && e.req.Length != 0 {
+		e.body.remaining, e.body.ended = e.req.Length, false
+		r.Body, r.ContentLength = e.body, e.req.Length
 	}
-	if x.req.Body != nil && x.req.Length < 0 {
+	if e.req.Body != nil && e.req.Length < 0 {
 		r.TransferEncoding = []string{"chunked"}
-	} else if x.req.Body != nil {
-		r.Header.Set("Content-Length", strconv.FormatInt(x.req.Length, 10))
+	} else if e.req.Body != nil {
+		r.Header.Set("Content-Length", strconv.FormatInt(e.req.Length, 10))
 	}
-	if x.req.Expect {
+	if e.req.Expect {
 		r.Header.Set("Expect", "100-continue")
 	}
 	return r.WithContext(ctx)

@@ -28,15 +28,15 @@ type responseHead struct {
 
 // runHandler serves the request with h, and then completes the response or, if h aborts, resets the
 // connection. It must be called in a task of the server.
-func (x *exchange) runHandler(h http.Handler) {
-	ctx, cancel := x.server.WithCancel(x.server.Background())
-	x.cancelRequest = cancel
-	x.request = x.newServerRequest(ctx)
-	x.w = &responseWriter{x: x, header: http.Header{}, length: -1}
-	x.cancelIfDisconnected()
+func (e *exchange) runHandler(h http.Handler) {
+	ctx, cancel := e.server.WithCancel(e.server.Background())
+	e.cancelRequest = cancel
+	e.request = e.newServerRequest(ctx)
+	e.w = &responseWriter{x: e, header: http.Header{}, length: -1}
+	e.cancelIfDisconnected()
 	finished := false
 	defer func() {
-		if x.server.Dead() {
+		if e.server.Dead() {
 			return
 		}
 		v := recover()
@@ -46,34 +46,34 @@ func (x *exchange) runHandler(h http.Handler) {
 		if v == nil && !finished {
 			return // the run is being stopped
 		}
-		x.onHandlerReturn(v != nil)
+		e.onHandlerReturn(v != nil)
 	}()
-	h.ServeHTTP(x.w, x.request)
-	x.w.finishResponse()
+	h.ServeHTTP(e.w, e.request)
+	e.w.finishResponse()
 	finished = true
 }
 
 // onHandlerReturn closes the server's side after the handler has returned or aborted.
-func (x *exchange) onHandlerReturn(aborted bool) {
-	x.w.handlerDone, x.body.handlerDone = true, true
-	x.cancelRequest()
+func (e *exchange) onHandlerReturn(aborted bool) {
+	e.w.handlerDone, e.body.handlerDone = true, true
+	e.cancelRequest()
 	if aborted {
-		x.down.closeWith(ErrReset)
+		e.down.closeWith(ErrReset)
 	} else {
-		x.down.closeWith(io.EOF) // the client detects a truncated body
+		e.down.closeWith(io.EOF) // the client detects a truncated body
 	}
-	x.c.Sched.After(x.c.Link.Delay, func() { // a client that still sends learns that the connection is closed
-		if !x.requestSent {
-			x.up.reset()
+	e.c.Sched.After(e.c.Link.Delay, func() { // a client that still sends learns that the connection is closed
+		if !e.requestSent {
+			e.up.reset()
 		}
 	})
 }
 
 // cancelIfDisconnected cancels the request context if the client has disconnected and net/http would have
 // detected it.
-func (x *exchange) cancelIfDisconnected() {
-	if x.clientGone && x.cancelRequest != nil && x.body.ended {
-		x.cancelRequest()
+func (e *exchange) cancelIfDisconnected() {
+	if e.clientGone && e.cancelRequest != nil && e.body.ended {
+		e.cancelRequest()
 	}
 }
 

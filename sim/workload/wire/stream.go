@@ -63,72 +63,72 @@ func newStream(s *sched.Sched, from, to *sched.Env, l Link, rate int64) *stream 
 }
 
 // pushSegment queues a segment that occupies n bytes on the link.
-func (t *stream) pushSegment(g segment, n int) {
-	t.linkFreeAt = max(t.linkFreeAt, t.s.Now())
-	if t.rate > 0 {
-		t.linkFreeAt += time.Duration(int64(n) * int64(time.Second) / t.rate)
+func (s *stream) pushSegment(g segment, n int) {
+	s.linkFreeAt = max(s.linkFreeAt, s.s.Now())
+	if s.rate > 0 {
+		s.linkFreeAt += time.Duration(int64(n) * int64(time.Second) / s.rate)
 	}
-	g.at = t.linkFreeAt + t.delay
-	t.segments = append(t.segments, g)
-	t.canRead.Unpark()
+	g.at = s.linkFreeAt + s.delay
+	s.segments = append(s.segments, g)
+	s.canRead.Unpark()
 }
 
 // write sends a copy of p, blocking while the window is full.
-func (t *stream) write(ctx context.Context, p []byte) (n int, err error) {
+func (s *stream) write(ctx context.Context, p []byte) (n int, err error) {
 	for n < len(p) {
-		for t.broken == nil && t.buffered >= t.window {
-			if err := t.parkUntil(ctx, t.canWrite, t.writeDeadline, 0); err != nil {
+		for s.broken == nil && s.buffered >= s.window {
+			if err := s.parkUntil(ctx, s.canWrite, s.writeDeadline, 0); err != nil {
 				return n, err
 			}
 		}
-		if t.broken != nil {
-			return n, t.broken
+		if s.broken != nil {
+			return n, s.broken
 		}
-		if t.ended {
+		if s.ended {
 			rt.Break("wire: write behind the end of a stream")
 		}
 		size := min(segmentMax, len(p)-n)
-		t.buffered += size
-		t.pushSegment(segment{data: append([]byte(nil), p[n:n+size]...)}, size)
+		s.buffered += size
+		s.pushSegment(segment{data: append([]byte(nil), p[n:n+size]...)}, size)
 		n += size
 	}
 	return n, nil
 }
 
 // closeWith ends the stream. The reader gets err after all data written so far.
-func (t *stream) closeWith(err error) {
-	if !t.ended && t.broken == nil {
-		t.ended = true
-		t.pushSegment(segment{end: err}, 0)
+func (s *stream) closeWith(err error) {
+	if !s.ended && s.broken == nil {
+		s.ended = true
+		s.pushSegment(segment{end: err}, 0)
 	}
 }
 
 // peekSegment waits for the oldest segment to arrive and returns it without removing it.
-func (t *stream) peekSegment(ctx context.Context) (*segment, error) {
+func (s *stream) peekSegment(ctx context.Context) (*segment, error) {
 	for {
-		if t.broken != nil {
-			return nil, t.broken
+		if s.broken != nil {
+			return nil, s.broken
 		}
 		arrives := time.Duration(0)
-		if t.first < len(t.segments) {
-			g := &t.segments[t.first]
-			if g.at <= t.s.Now() {
+		if s.first < len(s.segments) {
+			g := &s.segments[s.first]
+			if g.at <= s.s.Now() {
 				return g, nil
 			}
 			arrives = g.at
 		}
-		if err := t.parkUntil(ctx, t.canRead, t.readDeadline, arrives); err != nil {
+		if err := s.parkUntil(ctx, s.canRead, s.readDeadline, arrives); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // read copies data that have arrived. It waits for the first byte or the end.
-func (t *stream) read(ctx context.Context, p []byte) (int, error) {
+func (s *stream) read(ctx context.Context, p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	g, err := t.peekSegment(ctx)
+	g, err := s.peekSegment(ctx)
 	switch {
 	case err != nil:
 		return 0, err
@@ -139,25 +139,25 @@ func (t *stream) read(ctx context.Context, p []byte) (int, error) {
 	}
 	n := copy(p, g.data)
 	g.data = g.data[n:]
-	t.buffered -= n
+	s.buffered -= n
 	if len(g.data) == 0 {
-		t.popSegment()
+		s.popSegment()
 	}
-	t.canWrite.Unpark()
+	s.canWrite.Unpark()
 	return n, nil
 }
 
-func (t *stream) popSegment() {
-	t.segments[t.first] = segment{}
-	t.first++
-	if t.first == len(t.segments) {
-		t.segments, t.first = t.segments[:0], 0
+func (s *stream) popSegment() {
+	s.segments[s.first] = segment{}
+	s.first++
+	if s.first == len(s.segments) {
+		s.segments, s.first = s.segments[:0], 0
 	}
 }
 
 // parkUntil parks until w is unparked, the time at is reached or the deadline by passes. Zero disables either
 // time.
-func (t *stream) parkUntil(ctx context.Context, w rt.Waiter, by, at time.Duration) error {
+func (s *stream) parkUntil(ctx context.Context, w rt.Waiter, by, at time.Duration) error {
 	until := at
 	if by > 0 && (until == 0 || by < until) {
 		until = by
@@ -165,23 +165,23 @@ func (t *stream) parkUntil(ctx context.Context, w rt.Waiter, by, at time.Duratio
 	if until == 0 {
 		return w.Park(ctx)
 	}
-	if by > 0 && by <= t.s.Now() {
+	if by > 0 && by <= s.s.Now() {
 		return errDeadline
 	}
-	if err := w.ParkFor(ctx, until-t.s.Now()); err != nil && !errors.Is(err, rt.ErrTimeout) {
+	if err := w.ParkFor(ctx, until-s.s.Now()); err != nil && !errors.Is(err, rt.ErrTimeout) {
 		return err
 	}
 	return nil
 }
 
 // reset breaks the stream immediately for both sides, discarding data in flight.
-func (t *stream) reset() {
-	if t.broken != nil {
+func (s *stream) reset() {
+	if s.broken != nil {
 		return
 	}
-	t.broken = ErrReset
-	t.canRead.Unpark()
-	t.canWrite.Unpark()
+	s.broken = ErrReset
+	s.canRead.Unpark()
+	s.canWrite.Unpark()
 }
 
 // readerFunc adapts a function to io.Reader.

@@ -18,9 +18,9 @@ import (
 // referenceStore is a naive model of a store: a map that is sorted for every scan.
 type referenceStore map[string]string
 
-func (m referenceStore) keysInRange(start, end []byte) []string {
+func (rs referenceStore) keysInRange(start, end []byte) []string {
 	var keys []string
-	for _, k := range slices.Sorted(maps.Keys(m)) {
+	for _, k := range slices.Sorted(maps.Keys(rs)) {
 		if k >= string(start) && (end == nil || k < string(end)) {
 			keys = append(keys, k)
 		}
@@ -94,8 +94,8 @@ func drawOp(t *rapid.T) scriptOp {
 }
 
 // runStep executes a step on the store and on the reference, and describes the first difference.
-func (m referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff string) {
-	work := maps.Clone(m)
+func (rs referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff string) {
+	work := maps.Clone(rs)
 	f := func(r kv.Reader, w kv.Writer) {
 		for _, o := range st.ops {
 			if d := work.runOp(r, w, o); d != "" && diff == "" {
@@ -126,34 +126,34 @@ func (m referenceStore) runStep(env rt.Env, s kv.Store, st scriptStep) (diff str
 	case err != nil || st.kind == "refuse" || st.kind == "panic":
 		return fmt.Sprintf("%s returned %v", st.kind, err)
 	default:
-		clear(m)
-		maps.Copy(m, work)
+		clear(rs)
+		maps.Copy(rs, work)
 	}
 	return diff
 }
 
 // runOp executes one operation on the store and on the reference. In a view, w is nil and writes are skipped.
-func (m referenceStore) runOp(r kv.Reader, w kv.Writer, o scriptOp) string {
+func (rs referenceStore) runOp(r kv.Reader, w kv.Writer, o scriptOp) string {
 	switch {
 	case o.kind == "put" && w != nil:
 		w.Put(o.key, o.value)
-		m[string(o.key)] = string(o.value)
+		rs[string(o.key)] = string(o.value)
 	case o.kind == "delete" && w != nil:
 		w.Delete(o.key)
-		delete(m, string(o.key))
+		delete(rs, string(o.key))
 	case o.kind == "get":
-		got, want := r.Get(o.key), m[string(o.key)]
-		if _, found := m[string(o.key)]; found != (got != nil) || string(got) != want {
+		got, want := r.Get(o.key), rs[string(o.key)]
+		if _, found := rs[string(o.key)]; found != (got != nil) || string(got) != want {
 			return fmt.Sprintf("%x is %x (nil %v), want %x (found %v)", o.key, got, got == nil, want, found)
 		}
 	case o.kind == "up", o.kind == "down":
-		return m.compareScan(r, o)
+		return rs.compareScan(r, o)
 	}
 	return ""
 }
 
-func (m referenceStore) compareScan(r kv.Reader, o scriptOp) string {
-	keys := m.keysInRange(o.key, o.end)
+func (rs referenceStore) compareScan(r kv.Reader, o scriptOp) string {
+	keys := rs.keysInRange(o.key, o.end)
 	var got, want strings.Builder
 	visit := func(k, v []byte) bool {
 		o.limit--
@@ -170,7 +170,7 @@ func (m referenceStore) compareScan(r kv.Reader, o scriptOp) string {
 	}
 
 	for _, k := range keys[:n] {
-		fmt.Fprintf(&want, "%x=%x ", k, m[k])
+		fmt.Fprintf(&want, "%x=%x ", k, rs[k])
 	}
 	if got.String() != want.String() {
 		return fmt.Sprintf("[%x %x) gives %s, want %s", o.key, o.end, got.String(), want.String())

@@ -15,15 +15,15 @@ import (
 //
 // As in a corrupted disk page, the record keeps its position and misdirects searches. A transaction that
 // encounters it fails the store with keysum.ErrDamaged, and the next Open corrects it.
-func (m *DiskImage) FlipKeyBitFrom(from []byte, draw func() uint64) bool {
-	p := m.randomRecord(from, draw)
+func (i *DiskImage) FlipKeyBitFrom(from []byte, draw func() uint64) bool {
+	p := i.randomRecord(from, draw)
 	if p == nil {
 		return false
 	}
-	if m.flippedKeys == nil {
-		m.flippedKeys = map[*record][]byte{}
+	if i.flippedKeys == nil {
+		i.flippedKeys = map[*record][]byte{}
 	}
-	m.flippedKeys[p] = flipBit(p.key, draw)
+	i.flippedKeys[p] = flipBit(p.key, draw)
 	return true
 }
 

@@ -63,29 +63,29 @@ func NewDiskImage() *DiskImage { return &DiskImage{durable: snapshot{tree: newTr
 
 // Copy returns an independent image of the durable state, like a backup taken now.
 // Cost: O(1).
-func (m *DiskImage) Copy() *DiskImage {
-	return &DiskImage{durable: snapshot{tree: m.durable.tree.Copy(), bytes: m.durable.bytes}}
+func (i *DiskImage) Copy() *DiskImage {
+	return &DiskImage{durable: snapshot{tree: i.durable.tree.Copy(), bytes: i.durable.bytes}}
 }
 
 // Reader returns a reader of the current durable state, for checkers that inspect a store from outside its
 // node. It does not see later commits.
-func (m *DiskImage) Reader() kv.Reader { return &snapshotReader{tree: m.durable.tree} }
+func (i *DiskImage) Reader() kv.Reader { return &snapshotReader{tree: i.durable.tree} }
 
 // FlipValueBit simulates bit rot by flipping one bit in the value of a random record, using draw as the source of
 // randomness. An open store sees the change. It reports false if there is no record or its value is empty.
-func (m *DiskImage) FlipValueBit(draw func() uint64) bool {
-	return m.FlipValueBitFrom(nil, draw)
+func (i *DiskImage) FlipValueBit(draw func() uint64) bool {
+	return i.FlipValueBitFrom(nil, draw)
 }
 
 // FlipValueBitFrom is like FlipValueBit, but chooses among the records with keys >= from.
-func (m *DiskImage) FlipValueBitFrom(from []byte, draw func() uint64) bool {
-	p := m.randomRecord(from, draw)
+func (i *DiskImage) FlipValueBitFrom(from []byte, draw func() uint64) bool {
+	p := i.randomRecord(from, draw)
 	if p == nil || len(p.value) == 0 {
 		return false
 	}
 	flipped := &record{key: p.key, value: flipBit(p.value, draw)}
-	m.durable.tree.Set(flipped)
-	if next := m.inFlight.tree; next != nil {
+	i.durable.tree.Set(flipped)
+	if next := i.inFlight.tree; next != nil {
 		if q, ok := next.Get(p); ok && q == p { // not modified by the commit in progress
 			next.Set(flipped)
 		}
@@ -94,9 +94,9 @@ func (m *DiskImage) FlipValueBitFrom(from []byte, draw func() uint64) bool {
 }
 
 // randomRecord returns a random record with a key >= from, or nil if there is none.
-func (m *DiskImage) randomRecord(from []byte, draw func() uint64) *record {
-	n, below := m.durable.tree.Len(), 0
-	m.durable.tree.Scan(func(p *record) bool {
+func (i *DiskImage) randomRecord(from []byte, draw func() uint64) *record {
+	n, below := i.durable.tree.Len(), 0
+	i.durable.tree.Scan(func(p *record) bool {
 		if bytes.Compare(p.key, from) < 0 {
 			below++
 			return true
@@ -106,7 +106,7 @@ func (m *DiskImage) randomRecord(from []byte, draw func() uint64) *record {
 	if n == below {
 		return nil
 	}
-	p, _ := m.durable.tree.GetAt(below + int(draw()%uint64(n-below)))
+	p, _ := i.durable.tree.GetAt(below + int(draw()%uint64(n-below)))
 	return p
 }
 
@@ -194,22 +194,22 @@ func (s *Store) Close() error {
 type engine Store
 
 // View runs f on the last committed snapshot. If f encounters a corrupted key, the store fails permanently.
-func (s *engine) View(f func(kv.Reader) error) error {
-	err := s.runView(f)
+func (e *engine) View(f func(kv.Reader) error) error {
+	err := e.runView(f)
 	if errors.Is(err, keysum.ErrDamaged) {
-		s.env.Sometimes("kv: a transaction met a damaged key", true)
-		s.committer.Fail(err)
+		e.env.Sometimes("kv: a transaction met a damaged key", true)
+		e.committer.Fail(err)
 	}
 	return err
 }
 
-func (s *engine) runView(f func(kv.Reader) error) error {
-	scribble := s.env.Buggify("kv: scribble over what a transaction read", 0.1)
-	s.tx.Lock()
-	defer s.tx.Unlock()
-	r := &snapshotReader{tree: s.visible.tree, scribble: scribble}
+func (e *engine) runView(f func(kv.Reader) error) error {
+	scribble := e.env.Buggify("kv: scribble over what a transaction read", 0.1)
+	e.tx.Lock()
+	defer e.tx.Unlock()
+	r := &snapshotReader{tree: e.visible.tree, scribble: scribble}
 	defer r.invalidate()
-	if flipped := s.image.flippedKeys; flipped != nil {
+	if flipped := e.image.flippedKeys; flipped != nil {
 		return viewVerified(r, flipped, f)
 	}
 	return f(r)
@@ -217,41 +217,41 @@ func (s *engine) runView(f func(kv.Reader) error) error {
 
 // Commit applies the writes to a copy of the snapshot, simulates the commit latency and the sync, and then
 // makes the result durable and visible.
-func (s *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
-	if s.image.owner != (*Store)(s) {
+func (e *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
+	if e.image.owner != (*Store)(e) {
 		rt.Break("kv image opened again while a store still commits to it")
 	}
-	next := s.applyWrites(writes)
-	s.image.inFlight = next
-	if s.opts.Latency != nil {
-		if d := s.opts.Latency(writes.Len(), writes.Bytes()); d > 0 {
-			if err := s.env.Sleep(ctx, d); err != nil {
+	next := e.applyWrites(writes)
+	e.image.inFlight = next
+	if e.opts.Latency != nil {
+		if d := e.opts.Latency(writes.Len(), writes.Bytes()); d > 0 {
+			if err := e.env.Sleep(ctx, d); err != nil {
 				return err
 			}
 		}
 	}
 
-	if s.opts.Sync != nil {
-		if err := s.opts.Sync(); err != nil {
+	if e.opts.Sync != nil {
+		if err := e.opts.Sync(); err != nil {
 			return err
 		}
 	}
 
-	s.image.durable, s.image.inFlight = next, snapshot{}
-	if s.opts.OnCommit != nil {
-		writes.Each(func(w overlay.Write) { s.opts.OnCommit(w.Key) })
+	e.image.durable, e.image.inFlight = next, snapshot{}
+	if e.opts.OnCommit != nil {
+		writes.Each(func(w overlay.Write) { e.opts.OnCommit(w.Key) })
 	}
 
-	s.tx.Lock()
-	defer s.tx.Unlock()
-	s.visible = next
-	s.size.Store(next.bytes)
+	e.tx.Lock()
+	defer e.tx.Unlock()
+	e.visible = next
+	e.size.Store(next.bytes)
 	return nil
 }
 
 // applyWrites returns a copy of the visible snapshot with the writes applied.
-func (s *engine) applyWrites(writes *overlay.Overlay) snapshot {
-	next := snapshot{tree: s.visible.tree.Copy(), bytes: s.visible.bytes}
+func (e *engine) applyWrites(writes *overlay.Overlay) snapshot {
+	next := snapshot{tree: e.visible.tree.Copy(), bytes: e.visible.bytes}
 	writes.Each(func(w overlay.Write) {
 		var old *record
 		var found bool

@@ -16,30 +16,30 @@ import (
 // sorted is a naive kv.Reader on a map.
 type sorted map[string]string
 
-func (m sorted) Get(key []byte) []byte {
-	if v, found := m[string(key)]; found {
+func (s sorted) Get(key []byte) []byte {
+	if v, found := s[string(key)]; found {
 		return []byte(v)
 	}
 	return nil
 }
 
-func (m sorted) Ascend(start, end []byte, f func(key, value []byte) bool) {
-	m.scan(slices.Sorted(maps.Keys(m)), start, end, f)
+func (s sorted) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	s.scan(slices.Sorted(maps.Keys(s)), start, end, f)
 }
 
-func (m sorted) AscendKeys(start, end []byte, f func(key []byte) bool) {
-	m.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
+func (s sorted) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	s.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
 }
 
-func (m sorted) Descend(start, end []byte, f func(key, value []byte) bool) {
-	keys := slices.Sorted(maps.Keys(m))
+func (s sorted) Descend(start, end []byte, f func(key, value []byte) bool) {
+	keys := slices.Sorted(maps.Keys(s))
 	slices.Reverse(keys)
-	m.scan(keys, start, end, f)
+	s.scan(keys, start, end, f)
 }
 
-func (m sorted) scan(keys []string, start, end []byte, f func(key, value []byte) bool) {
+func (s sorted) scan(keys []string, start, end []byte, f func(key, value []byte) bool) {
 	for _, k := range keys {
-		if k >= string(start) && (end == nil || k < string(end)) && !f([]byte(k), []byte(m[k])) {
+		if k >= string(start) && (end == nil || k < string(end)) && !f([]byte(k), []byte(s[k])) {
 			return
 		}
 	}

@@ -19,22 +19,22 @@ type trackingBodyReader struct {
 	closed *rt.Future[bool]
 }
 
-func (s *trackingBodyReader) Read(p []byte) (int, error) {
-	at := s.at.Load()
-	if int(at) == len(s.data) {
-		if s.err != nil {
-			return 0, s.err
+func (r *trackingBodyReader) Read(p []byte) (int, error) {
+	at := r.at.Load()
+	if int(at) == len(r.data) {
+		if r.err != nil {
+			return 0, r.err
 		}
 		return 0, io.EOF
 	}
-	n := copy(p, s.data[at:])
-	s.at.Add(int64(n))
+	n := copy(p, r.data[at:])
+	r.at.Add(int64(n))
 	return n, nil
 }
 
-func (s *trackingBodyReader) Close() error {
-	if s.closed != nil {
-		s.closed.Set(true, nil)
+func (r *trackingBodyReader) Close() error {
+	if r.closed != nil {
+		r.closed.Set(true, nil)
 	}
 	return nil
 }

@@ -33,11 +33,11 @@ func newRig(t testing.TB, weights ...int64) *rig {
 }
 
 // open makes the array of a node.
-func (m *rig) open(env rt.Env) (*array.Array, error) {
+func (r *rig) open(env rt.Env) (*array.Array, error) {
 	var parts []local.MemberDisk
-	for i, image := range m.images {
+	for i, image := range r.images {
 		d, err := disk.Open(env, image)
-		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: m.weights[i],
+		p := local.MemberDisk{ID: fmt.Sprint("disk ", i), Name: fmt.Sprint("/mnt/", i), Weight: r.weights[i],
 			Failed: err}
 		if err == nil {
 			p.Disk = d
@@ -48,17 +48,17 @@ func (m *rig) open(env rt.Env) (*array.Array, error) {
 }
 
 // run runs f as a task of a node, for at most so many steps; it reports whether f was cut short.
-func (m *rig) run(crashAt int, f disktest.DiskTask) (cut bool) {
-	m.t.Helper()
-	m.seed++
-	s := sched.New(sched.Options{Seed: m.seed})
+func (r *rig) run(crashAt int, f disktest.DiskTask) (cut bool) {
+	r.t.Helper()
+	r.seed++
+	s := sched.New(sched.Options{Seed: r.seed})
 	defer s.Stop()
 	env := s.NewEnv(rt.NodeID{1}, "node")
 	done := false
 	env.Go("node", func() {
-		a, err := m.open(env)
+		a, err := r.open(env)
 		if err != nil {
-			m.t.Error(err)
+			r.t.Error(err)
 			return
 		}
 		f(env.Background(), env, a)
@@ -66,15 +66,15 @@ func (m *rig) run(crashAt int, f disktest.DiskTask) (cut bool) {
 	})
 	if crashAt < 0 {
 		if err := s.RunUntil(time.Hour, func() bool { return done }); err != nil {
-			m.t.Fatal(err)
+			r.t.Fatal(err)
 		}
 		return false
 	}
 	if err := s.Run(time.Duration(crashAt)); err != nil {
-		m.t.Fatal(err)
+		r.t.Fatal(err)
 	}
 	env.Kill()
-	for _, image := range m.images {
+	for _, image := range r.images {
 		image.PowerCut(s.Rand("power"))
 	}
 	return !done

@@ -32,36 +32,36 @@ func newCrashModel() *crashModel {
 
 // applyOp runs one write or remove on the disk and updates the legal versions. During a write both the old
 // and new versions are legal, and afterwards only the new one. A removal need not survive a crash.
-func (l *crashModel) applyOp(ctx context.Context, d block.Disk, o diskOp) error {
-	before := l.versions[o.File]
+func (cm *crashModel) applyOp(ctx context.Context, d block.Disk, o diskOp) error {
+	before := cm.versions[o.File]
 	if o.Kind == "remove" {
-		l.versions[o.File] = append(before[:len(before):len(before)], versionAbsent)
+		cm.versions[o.File] = append(before[:len(before):len(before)], versionAbsent)
 		if err := d.Remove(ctx, testHash(o.File)); err != nil {
 			return err
 		}
 		return wantFile(ctx, d, testHash(o.File), nil)
 	}
-	l.next++
-	v := l.next
-	l.sizes[v] = o.Size
-	l.versions[o.File] = append(before[:len(before):len(before)], v)
+	cm.next++
+	v := cm.next
+	cm.sizes[v] = o.Size
+	cm.versions[o.File] = append(before[:len(before):len(before)], v)
 	if err := d.Write(ctx, testHash(o.File), testContent(v, o.Size)); err != nil {
 		return err
 	}
-	l.versions[o.File] = []int{v}
+	cm.versions[o.File] = []int{v}
 	return wantFile(ctx, d, testHash(o.File), testContent(v, o.Size))
 }
 
 // checkRecovered checks that every file is a complete copy of one of its legal versions. That version then
 // becomes the only legal one, because every file visible on a freshly opened disk must be durable.
-func (l *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
+func (cm *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
 	present := diskModel{}
-	for f := range l.versions {
-		found, data, err := l.matchVersion(ctx, d, f)
+	for f := range cm.versions {
+		found, data, err := cm.matchVersion(ctx, d, f)
 		if err != nil {
 			return err
 		}
-		l.versions[f] = []int{found}
+		cm.versions[f] = []int{found}
 		if found != versionAbsent {
 			present[testHash(f)] = data
 		}
@@ -69,30 +69,30 @@ func (l *crashModel) checkRecovered(ctx context.Context, d block.Disk) error {
 	return wantListing(ctx, d, present.list())
 }
 
-func (l *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {
+func (cm *crashModel) matchVersion(ctx context.Context, d block.Disk, f int) (version int, data []byte, err error) {
 	got, err := d.Read(ctx, testHash(f), nil)
 	if err != nil && !errors.Is(err, block.ErrNotFound) {
 		return 0, nil, err
 	}
-	for _, v := range l.versions[f] {
+	for _, v := range cm.versions[f] {
 		if v == versionAbsent && err != nil {
 			return v, nil, nil
 		}
-		if v != versionAbsent && err == nil && string(got) == string(testContent(v, l.sizes[v])) {
+		if v != versionAbsent && err == nil && string(got) == string(testContent(v, cm.sizes[v])) {
 			return v, got, nil
 		}
 	}
 	return 0, nil, fmt.Errorf("file %d: %d bytes, error %v: none of the legal versions %v of sizes %v", f,
-		len(got), err, l.versions[f], l.sizes)
+		len(got), err, cm.versions[f], cm.sizes)
 }
 
 // runAndCrash runs a script, crashes at the nth crash point, and checks the recovered disk. It reports
 // whether the crash interrupted the script.
-func (l *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, error) {
+func (cm *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, error) {
 	failure := error(nil)
 	interrupted := m.Crash(n, func(ctx context.Context, _ rt.Env, d block.Disk) {
 		for i, o := range script {
-			if err := l.applyOp(ctx, d, o); err != nil {
+			if err := cm.applyOp(ctx, d, o); err != nil {
 				failure = fmt.Errorf("call %d, %+v: %w", i, o, err)
 				return
 			}
@@ -103,7 +103,7 @@ func (l *crashModel) runAndCrash(m DiskHarness, n int, script []diskOp) (bool, e
 		return interrupted, failure
 	}
 	failure = errors.New("the check of the recovered disk did not finish")
-	m.Run(func(ctx context.Context, _ rt.Env, d block.Disk) { failure = l.checkRecovered(ctx, d) })
+	m.Run(func(ctx context.Context, _ rt.Env, d block.Disk) { failure = cm.checkRecovered(ctx, d) })
 	if failure != nil {
 		return interrupted, fmt.Errorf("after the crash at %d: %w", n, failure)
 	}
@@ -182,11 +182,11 @@ func testFailedSync(t *testing.T, m DiskHarness) {
 
 // wantWritesRefused checks a disk whose last Write failed with err: either the old or the new file is
 // present, and all further writes are refused.
-func (l *crashModel) wantWritesRefused(ctx context.Context, d block.Disk, err error) error {
+func (cm *crashModel) wantWritesRefused(ctx context.Context, d block.Disk, err error) error {
 	if !errors.Is(err, block.ErrDisk) {
 		return fmt.Errorf("a failed sync: %w, want ErrDisk", err)
 	}
-	if _, _, err := l.matchVersion(ctx, d, 2); err != nil {
+	if _, _, err := cm.matchVersion(ctx, d, 2); err != nil {
 		return err
 	}
 	for _, f := range []int{2, 4, 2} {
@@ -194,6 +194,6 @@ func (l *crashModel) wantWritesRefused(ctx context.Context, d block.Disk, err er
 			return fmt.Errorf("write after a failed sync: %v, want ErrDisk", err)
 		}
 	}
-	_, _, err = l.matchVersion(ctx, d, 2)
+	_, _, err = cm.matchVersion(ctx, d, 2)
 	return errors.Join(err, wantFile(ctx, d, testHash(4), nil))
 }

@@ -42,7 +42,7 @@ func drawPlan(t *rapid.T, n int, kinds ...string) []diskOp {
 // diskModel is an in-memory reference model of a disk.
 type diskModel map[block.Hash][]byte
 
-func (w diskModel) list() []block.Hash { return slices.SortedFunc(maps.Keys(w), block.Hash.Compare) }
+func (m diskModel) list() []block.Hash { return slices.SortedFunc(maps.Keys(m), block.Hash.Compare) }
 
 // runPlan runs a plan on both the disk and the model and compares the results. file maps the plan's file
 // indexes to hashes.

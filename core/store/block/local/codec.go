@@ -57,17 +57,17 @@ func newBlockCodec(env rt.Env, compress bool) *Codec {
 }
 
 // EncodeStored converts buf's content to its stored form, in place.
-func (f *Codec) EncodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
-	return f.EncodeIfAtMost(ctx, buf, SizeMax+TrailerLen)
+func (c *Codec) EncodeStored(ctx context.Context, buf *Buffer) ([]byte, error) {
+	return c.EncodeIfAtMost(ctx, buf, SizeMax+TrailerLen)
 }
 
 // EncodeIfAtMost is like EncodeStored, but returns nil and leaves buf unchanged if the stored form would have more
 // than limit bytes.
-func (f *Codec) EncodeIfAtMost(ctx context.Context, buf *Buffer, limit int) ([]byte, error) {
+func (c *Codec) EncodeIfAtMost(ctx context.Context, buf *Buffer, limit int) ([]byte, error) {
 	if len(buf.Data) > SizeMax {
 		rt.Break("block of %d bytes, at most %d", len(buf.Data), SizeMax)
 	}
-	switch packed, err := f.tryCompress(ctx, buf, limit-TrailerLen); {
+	switch packed, err := c.tryCompress(ctx, buf, limit-TrailerLen); {
 	case packed:
 		return append(buf.Data, formZstd), nil
 	case err != nil || len(buf.Data)+TrailerLen > limit:
@@ -78,23 +78,23 @@ func (f *Codec) EncodeIfAtMost(ctx context.Context, buf *Buffer, limit int) ([]b
 
 // tryCompress compresses buf's content if compression is enabled, saves at least gainMin percent and leaves at
 // most limit bytes. It reports whether it did.
-func (f *Codec) tryCompress(ctx context.Context, buf *Buffer, limit int) (bool, error) {
+func (c *Codec) tryCompress(ctx context.Context, buf *Buffer, limit int) (bool, error) {
 	data := buf.Data
-	if !f.compress || len(data) < compressMin {
+	if !c.compress || len(data) < compressMin {
 		return false, nil
 	}
 
-	e, err := f.encoders.acquire(ctx)
+	e, err := c.encoders.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer f.encoders.release(e)
+	defer c.encoders.release(e)
 
 	if n := min(len(data), sampleSize); n < len(data) && compressionGainPercent(n, len(e.encode(data[:n]))) < gainMin {
 		return false, nil
 	}
 	out := e.encode(data)
-	f.env.Charge(rt.Zstd, len(data))
+	c.env.Charge(rt.Zstd, len(data))
 	if compressionGainPercent(len(data), len(out)) < gainMin || len(out) > limit {
 		return false, nil
 	}
@@ -119,8 +119,8 @@ func compressionSaving(stored []byte) int64 {
 // VerifyStored checks that stored is a valid copy or fragment of block h.
 //
 // Errors: ErrCorrupt, or the context's error.
-func (f *Codec) VerifyStored(ctx context.Context, stored []byte, h Hash) error {
-	_, err := f.decodeAndVerify(ctx, stored, h, nil)
+func (c *Codec) VerifyStored(ctx context.Context, stored []byte, h Hash) error {
+	_, err := c.decodeAndVerify(ctx, stored, h, nil)
 	if errors.Is(err, ErrFragment) {
 		return nil
 	}
@@ -131,18 +131,18 @@ func (f *Codec) VerifyStored(ctx context.Context, stored []byte, h Hash) error {
 // which may overlap stored.
 //
 // Errors: as VerifyStored; ErrFragment for an intact fragment.
-func (f *Codec) DecodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
-	return f.decodeAndVerify(ctx, stored, h, dst[:0])
+func (c *Codec) DecodeStored(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+	return c.decodeAndVerify(ctx, stored, h, dst[:0])
 }
 
-func (f *Codec) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
+func (c *Codec) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst []byte) ([]byte, error) {
 	if len(stored) == 0 || len(stored) > SizeMax+TrailerLen {
 		return nil, fmt.Errorf("block %v: invalid stored size of %d bytes: %w", h, len(stored), ErrCorrupt)
 	}
 	body := stored[:len(stored)-TrailerLen]
 	switch form := stored[len(body)]; form {
 	case formPlain:
-		return body, f.CheckHash(body, h)
+		return body, c.CheckHash(body, h)
 	case formFragment:
 		_, err := ParseFragment(h, stored)
 		return nil, cmp.Or(err, ErrFragment)
@@ -151,25 +151,25 @@ func (f *Codec) decodeAndVerify(ctx context.Context, stored []byte, h Hash, dst 
 		return nil, fmt.Errorf("block %v: unknown encoding %d: %w", h, form, ErrCorrupt)
 	}
 
-	d, err := f.decoders.acquire(ctx)
+	d, err := c.decoders.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer f.decoders.release(d)
+	defer c.decoders.release(d)
 
 	out, err := d.decode(body)
 	if err != nil {
 		return nil, fmt.Errorf("block %v: %w: %w", h, ErrCorrupt, err)
 	}
-	if err := f.CheckHash(out, h); err != nil || dst == nil {
+	if err := c.CheckHash(out, h); err != nil || dst == nil {
 		return nil, err
 	}
 	return append(dst, out...), nil
 }
 
 // CheckHash returns ErrCorrupt unless content has the hash h.
-func (f *Codec) CheckHash(content []byte, h Hash) error {
-	f.env.Charge(rt.BLAKE3, len(content))
+func (c *Codec) CheckHash(content []byte, h Hash) error {
+	c.env.Charge(rt.BLAKE3, len(content))
 	if got := HashOf(content); got != h {
 		return fmt.Errorf("block %v: %d bytes hash to %v: %w", h, len(content), got, ErrCorrupt)
 	}
@@ -224,17 +224,17 @@ func newCoderPool[T any](env rt.Env, build func() T) *coderPool[T] {
 	return &coderPool[T]{free: env.NewPool(), limit: rt.NewSemaphore(env, codersMax), build: build}
 }
 
-func (s *coderPool[T]) acquire(ctx context.Context) (coder T, err error) {
-	if err := s.limit.Acquire(ctx, 1); err != nil {
+func (p *coderPool[T]) acquire(ctx context.Context) (coder T, err error) {
+	if err := p.limit.Acquire(ctx, 1); err != nil {
 		return coder, err
 	}
-	if coder, ok := s.free.Get().(T); ok {
+	if coder, ok := p.free.Get().(T); ok {
 		return coder, nil
 	}
-	return s.build(), nil
+	return p.build(), nil
 }
 
-func (s *coderPool[T]) release(coder T) {
-	s.free.Put(coder)
-	s.limit.Release(1)
+func (p *coderPool[T]) release(coder T) {
+	p.free.Put(coder)
+	p.limit.Release(1)
 }

@@ -32,8 +32,8 @@ func ParseFragment(h Hash, stored []byte) (erasure.Fragment, error) {
 
 // UncodedMax returns the largest stored size at which a block of size bytes is kept as copies, because it is too
 // small for erasure coding or compresses to no more than a fragment.
-func (f *Codec) UncodedMax(size, k int) int {
-	return max(f.codedSizeMin-1, erasure.FragmentLen(size, k))
+func (c *Codec) UncodedMax(size, k int) int {
+	return max(c.codedSizeMin-1, erasure.FragmentLen(size, k))
 }
 
 // CutFragments cuts the content of block h into n fragments, which are stored in mem.
@@ -43,13 +43,13 @@ func (f *Codec) UncodedMax(size, k int) int {
 // checksums.
 //
 // Errors: ErrCorrupt.
-func (f *Codec) CutFragments(h Hash, content []byte, k, n int, mem *Buffer) ([][]byte, error) {
+func (c *Codec) CutFragments(h Hash, content []byte, k, n int, mem *Buffer) ([][]byte, error) {
 	fragments, err := erasure.Encode(mem.mem, h, content, k, n)
 	if err != nil {
 		return nil, err
 	}
 	trailers := joinTrailers(fragments)
-	if err := f.CheckHash(content, h); err != nil {
+	if err := c.CheckHash(content, h); err != nil {
 		return nil, err
 	}
 	if fragments, err = erasure.Encode(mem.mem, h, content, k, n); err != nil {
@@ -70,13 +70,13 @@ func joinTrailers(fragments [][]byte) (trailers []byte) {
 
 // replaceWithFragment replaces the content of block h in buf with the stored form of one of its fragments, and
 // returns that.
-func (f *Codec) replaceWithFragment(ctx context.Context, h Hash, buf *Buffer, want Holding) ([]byte, error) {
-	mem, err := f.reencoding.Acquire(ctx)
+func (c *Codec) replaceWithFragment(ctx context.Context, h Hash, buf *Buffer, want Holding) ([]byte, error) {
+	mem, err := c.reencoding.Acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer mem.Release()
-	fragments, err := f.CutFragments(h, buf.Data, want.Data, max(want.Data, want.Position)+1, mem)
+	fragments, err := c.CutFragments(h, buf.Data, want.Data, max(want.Data, want.Position)+1, mem)
 	if err != nil {
 		return nil, err
 	}
@@ -86,15 +86,15 @@ func (f *Codec) replaceWithFragment(ctx context.Context, h Hash, buf *Buffer, wa
 
 // EncodeAs converts the content of block h in buf to the stored form of want, or to a copy if the block is not
 // worth coding.
-func (f *Codec) EncodeAs(ctx context.Context, h Hash, buf *Buffer, want Holding) ([]byte, error) {
+func (c *Codec) EncodeAs(ctx context.Context, h Hash, buf *Buffer, want Holding) ([]byte, error) {
 	if want.IsCopy() {
-		return f.EncodeStored(ctx, buf)
+		return c.EncodeStored(ctx, buf)
 	}
-	stored, err := f.EncodeIfAtMost(ctx, buf, f.UncodedMax(len(buf.Data), want.Data))
+	stored, err := c.EncodeIfAtMost(ctx, buf, c.UncodedMax(len(buf.Data), want.Data))
 	if stored != nil || err != nil {
 		return stored, err
 	}
-	return f.replaceWithFragment(ctx, h, buf, want)
+	return c.replaceWithFragment(ctx, h, buf, want)
 }
 
 // InspectFile verifies the stored form of block h, and reports whether it is a copy or which fragment it is. A
@@ -112,10 +112,10 @@ func InspectFile(h Hash, stored []byte) (Holding, error) {
 }
 
 // MayBeCoded reports whether a block with size bytes of content is large enough for erasure coding.
-func (f *Codec) MayBeCoded(size int64) bool { return size+TrailerLen >= int64(f.codedSizeMin) }
+func (c *Codec) MayBeCoded(size int64) bool { return size+TrailerLen >= int64(c.codedSizeMin) }
 
 // AcquireFragmentBuffer waits for a buffer that holds all fragments of a block. The caller must release it without
 // waiting for anything else.
-func (f *Codec) AcquireFragmentBuffer(ctx context.Context) (*Buffer, error) {
-	return f.reencoding.Acquire(ctx)
+func (c *Codec) AcquireFragmentBuffer(ctx context.Context) (*Buffer, error) {
+	return c.reencoding.Acquire(ctx)
 }

@@ -31,16 +31,16 @@ func (s *Store) queueReport(h Hash) {
 }
 
 // HasReports reports whether CheckReported has any work.
-func (c *FileScrubber) HasReports() bool {
-	c.s.lock.Lock()
-	defer c.s.lock.Unlock()
-	return len(c.s.reported) > 0
+func (fs *FileScrubber) HasReports() bool {
+	fs.s.lock.Lock()
+	defer fs.s.lock.Unlock()
+	return len(fs.s.reported) > 0
 }
 
 // CheckReported verifies the blocks that readers have reported as damaged, and queues their repair if necessary. It
 // returns false if any report since the last call has been dropped, in which case only a scrub can find the block.
-func (c *FileScrubber) CheckReported(ctx context.Context) (complete bool, err error) {
-	s := c.s
+func (fs *FileScrubber) CheckReported(ctx context.Context) (complete bool, err error) {
+	s := fs.s
 	s.lock.Lock()
 	reported, overflowed := s.reported, s.reportsOverflowed
 	s.reported, s.reportsOverflowed = nil, false

@@ -59,17 +59,17 @@ func (s *Store) NewFileScrubber(progress ScrubProgress) *FileScrubber {
 
 // FindMissing queues the repair of the recorded blocks of a shard that have no file, and returns the number of
 // records in the shard.
-func (c *FileScrubber) FindMissing(ctx context.Context, shard byte) (records int64, err error) {
-	missing, records, err := listWithoutFile(ctx, c.s.kv, c.s.disk, shard)
+func (fs *FileScrubber) FindMissing(ctx context.Context, shard byte) (records int64, err error) {
+	missing, records, err := listWithoutFile(ctx, fs.s.kv, fs.s.disk, shard)
 	if err != nil {
 		return 0, err
 	}
 
 	// Files and records are not one snapshot, so a difference must be confirmed under the hash lock. After the loss
 	// of a disk there are millions, whose transactions have to share their syncs.
-	return records, rt.Each(ctx, c.s.env, "confirm missing blocks", confirmTasks, len(missing),
+	return records, rt.Each(ctx, fs.s.env, "confirm missing blocks", confirmTasks, len(missing),
 		func(ctx context.Context, i int) error {
-			return c.s.withHashLock(ctx, missing[i], func() error { return c.confirmMissing(ctx, missing[i]) })
+			return fs.s.withHashLock(ctx, missing[i], func() error { return fs.confirmMissing(ctx, missing[i]) })
 		})
 }
 
@@ -97,57 +97,57 @@ func listWithoutFile(ctx context.Context, store kv.Store, disk Disk, shard byte)
 
 // confirmMissing rechecks that a recorded block has no readable file on any disk in use, and if so queues its
 // repair. The caller must hold the hash lock.
-func (c *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
-	if here, err := c.s.Index.isPresent(h); err != nil || !here {
+func (fs *FileScrubber) confirmMissing(ctx context.Context, h Hash) error {
+	if here, err := fs.s.Index.isPresent(h); err != nil || !here {
 		return err
 	}
-	buf, err := c.s.scrubbing.Acquire(ctx)
+	buf, err := fs.s.scrubbing.Acquire(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = c.s.disk.Read(ctx, h, buf.Data[:0])
+	_, err = fs.s.disk.Read(ctx, h, buf.Data[:0])
 	buf.Release()
 	if !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrDisk) {
 		return err
 	}
-	c.progress.AddMissing()
-	return c.s.Index.recordMissing(ctx, h)
+	fs.progress.AddMissing()
+	return fs.s.Index.recordMissing(ctx, h)
 }
 
 // CheckFile verifies one block file on a disk, and repairs, moves, adopts or removes it as needed. A
 // names-only pass skips files that are recorded as present and on their home disk. It returns the number of bytes
 // read.
-func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
-	err = c.s.withHashLock(ctx, h, func() error {
-		recorded, here, err := c.s.Index.lookUpPresence(h)
+func (fs *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) (read int64, err error) {
+	err = fs.s.withHashLock(ctx, h, func() error {
+		recorded, here, err := fs.s.Index.lookUpPresence(h)
 		if err != nil {
 			return err
 		}
-		names := c.progress.NamesOnly()
-		if here && names && c.s.homeDisk(h) == part {
+		names := fs.progress.NamesOnly()
+		if here && names && fs.s.homeDisk(h) == part {
 			return nil
 		}
 
-		buf, err := c.s.scrubbing.Acquire(ctx)
+		buf, err := fs.s.scrubbing.Acquire(ctx)
 		if err != nil {
 			return err
 		}
 		defer buf.Release()
 
-		stored, intact, err := c.s.readVerified(ctx, d, h, buf)
+		stored, intact, err := fs.s.readVerified(ctx, d, h, buf)
 		read = int64(len(stored))
 
 		// Correct a record that does not describe the file, even if both are copies: one may be compressed and the
 		// other not. Before a fragment is moved, make sure that it does not overwrite a better file.
-		found := c.s.Index.presenceOf(stored)
-		if here && intact && (found != recorded || !found.IsCopy() && c.s.homeDisk(h) != part) {
-			if err = c.s.reconcileFiles(ctx, h, buf); err == nil {
-				stored, intact, err = c.s.readVerified(ctx, d, h, buf)
+		found := fs.s.Index.presenceOf(stored)
+		if here && intact && (found != recorded || !found.IsCopy() && fs.s.homeDisk(h) != part) {
+			if err = fs.s.reconcileFiles(ctx, h, buf); err == nil {
+				stored, intact, err = fs.s.readVerified(ctx, d, h, buf)
 			}
 			if err == nil {
-				recorded, _, err = c.s.Index.lookUpPresence(h)
+				recorded, _, err = fs.s.Index.lookUpPresence(h)
 			}
-			if err == nil && intact && c.s.Index.presenceOf(stored) != recorded {
+			if err == nil && intact && fs.s.Index.presenceOf(stored) != recorded {
 				return nil // a worse file that could not be removed from a read-only disk
 			}
 		}
@@ -158,43 +158,43 @@ func (c *FileScrubber) CheckFile(ctx context.Context, part int, d Disk, h Hash) 
 		case err != nil:
 			return err
 		case here && intact:
-			return c.handleIntactFile(ctx, part, d, h, stored)
+			return fs.handleIntactFile(ctx, part, d, h, stored)
 		case here:
-			return c.repairDamaged(ctx, part, h, buf)
+			return fs.repairDamaged(ctx, part, h, buf)
 		}
-		return c.handleUnrecordedFile(ctx, part, d, h, stored, intact)
+		return fs.handleUnrecordedFile(ctx, part, d, h, stored, intact)
 	})
 	return read, ignoreReadOnly(err)
 }
 
 // handleIntactFile handles an intact file of a present block: it queues the block's removal if it is unreferenced,
 // and moves it to its home disk. The caller must hold the hash lock.
-func (c *FileScrubber) handleIntactFile(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	c.progress.UpdateDiskResult(part, func(r *ScrubResult) {
+func (fs *FileScrubber) handleIntactFile(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) {
 		r.Checked++
 		r.Bytes += int64(len(stored))
 	})
-	if err := c.queueUnreferenced(ctx, h); err != nil {
+	if err := fs.queueUnreferenced(ctx, h); err != nil {
 		return err
 	}
-	return c.moveToHomeDisk(ctx, part, d, h, stored)
+	return fs.moveToHomeDisk(ctx, part, d, h, stored)
 }
 
 // repairDamaged handles a corrupt file of a present block. If another disk has an intact file, the corrupt
 // one is removed; otherwise the block is queued for repair. The caller must hold the hash lock.
-func (c *FileScrubber) repairDamaged(ctx context.Context, part int, h Hash, buf *Buffer) error {
-	c.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Bad++ })
-	return c.s.reconcileFiles(ctx, h, buf)
+func (fs *FileScrubber) repairDamaged(ctx context.Context, part int, h Hash, buf *Buffer) error {
+	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Bad++ })
+	return fs.s.reconcileFiles(ctx, h, buf)
 }
 
 // moveToHomeDisk moves an intact block to the disk that its hash assigns it to, unless that disk is full. The
 // caller must hold the hash lock.
-func (c *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
-	home := c.s.homeDisk(h)
+func (fs *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h Hash, stored []byte) error {
+	home := fs.s.homeDisk(h)
 	if home == part || home < 0 {
 		return nil
 	}
-	err := c.s.MemberDisks()[home].Disk.Write(ctx, h, stored)
+	err := fs.s.MemberDisks()[home].Disk.Write(ctx, h, stored)
 	if errors.Is(err, ErrDiskFull) {
 		return nil // the home disk is full, so leave the block in place
 	}
@@ -202,32 +202,32 @@ func (c *FileScrubber) moveToHomeDisk(ctx context.Context, part int, d Disk, h H
 		err = d.Remove(ctx, h)
 	}
 	if err == nil {
-		c.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Moved++ })
-		c.s.env.Sometimes("a block moved to another disk", true)
+		fs.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Moved++ })
+		fs.s.env.Sometimes("a block moved to another disk", true)
 	}
 	return err
 }
 
 // queueUnreferenced queues the removal of a block that has no live reference, in case its delete queue entry
 // was lost.
-func (c *FileScrubber) queueUnreferenced(ctx context.Context, h Hash) error {
+func (fs *FileScrubber) queueUnreferenced(ctx context.Context, h Hash) error {
 	live := false
-	err := c.s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
-		live, err = c.s.rows.hasLiveRef(r)
+	err := fs.s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
+		live, err = fs.s.rows.hasLiveRef(r)
 		return err
 	})
 	if err != nil || live {
 		return err
 	}
-	return c.s.Index.Deletions.queueDelete(ctx, h)
+	return fs.s.Index.Deletions.queueDelete(ctx, h)
 }
 
 // handleUnrecordedFile handles a file without a presence record, left by an interrupted write or removal or unknown
 // to a restored metadata store. An intact, referenced file is recorded as present; an unreferenced file is
 // removed after scrubGrace. The caller must hold the hash lock.
-func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
+func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Disk, h Hash, stored []byte,
 	intact bool) error {
-	s, now := c.s, wallMillis(c.s.env, 0)
+	s, now := fs.s, wallMillis(fs.s.env, 0)
 	keep, old, adopted, awaitsRepair := s.Index.Deletions.isSuspended(), false, false, false
 	err := s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(h[:])
@@ -261,7 +261,7 @@ func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Dis
 		return err
 	}
 
-	c.progress.UpdateDiskResult(part, func(r *ScrubResult) {
+	fs.progress.UpdateDiskResult(part, func(r *ScrubResult) {
 		if awaitsRepair {
 			r.Bad++
 		} else {
@@ -276,7 +276,7 @@ func (c *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Dis
 		if err := d.Remove(ctx, h); err != nil {
 			return err
 		}
-		c.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Removed++ })
+		fs.progress.UpdateDiskResult(part, func(r *ScrubResult) { r.Removed++ })
 		s.env.Sometimes("unknown file removed", true)
 	}
 	return nil

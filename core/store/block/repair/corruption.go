@@ -28,24 +28,24 @@ func (s *Service) CorruptDisks() []CorruptDisk {
 }
 
 // recordCorruption counts a corrupt file on a disk. It must be called before the repair removes the evidence.
-func (c *scrubJob) recordCorruption(ctx context.Context, member local.MemberDisk) error {
-	c.lock.Lock()
-	i := slices.IndexFunc(c.state.Corrupt, func(d CorruptDisk) bool { return d.Disk == member.ID })
+func (j *scrubJob) recordCorruption(ctx context.Context, member local.MemberDisk) error {
+	j.lock.Lock()
+	i := slices.IndexFunc(j.state.Corrupt, func(d CorruptDisk) bool { return d.Disk == member.ID })
 	if i < 0 {
-		i, c.state.Corrupt = len(c.state.Corrupt), append(c.state.Corrupt, CorruptDisk{Disk: member.ID})
+		i, j.state.Corrupt = len(j.state.Corrupt), append(j.state.Corrupt, CorruptDisk{Disk: member.ID})
 	}
-	d := &c.state.Corrupt[i]
+	d := &j.state.Corrupt[i]
 	if member.ID != local.SoleDisk {
 		d.Name = member.Name
 	}
 	known := d.Recent
 	d.Blocks, d.Recent = d.Blocks+1, true
-	c.lock.Unlock()
+	j.lock.Unlock()
 
 	if known { // a failing disk must not cost one more commit per block
 		return nil
 	}
-	return c.saveState(ctx)
+	return j.saveState(ctx)
 }
 
 // ageCorruption is called when a pass that verifies content begins.

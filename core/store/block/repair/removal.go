@@ -30,8 +30,8 @@ type removalJob struct {
 
 // removeDue removes one batch of blocks that are due. If none is due, it returns the time until the next
 // removal.
-func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err error) {
-	page, next, err := q.queue.ListDue(removalBatch)
+func (j *removalJob) removeDue(ctx context.Context) (rest time.Duration, err error) {
+	page, next, err := j.queue.ListDue(removalBatch)
 	if err != nil {
 		return 0, err
 	}
@@ -39,10 +39,10 @@ func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 		return next, nil
 	}
 
-	began := q.env.Now()
+	began := j.env.Now()
 	var freed atomic.Int64
-	err = rt.Each(ctx, q.env, BlockGCJob, len(page), len(page), func(ctx context.Context, i int) error {
-		size, err := q.local.Remove(ctx, page[i].Hash)
+	err = rt.Each(ctx, j.env, BlockGCJob, len(page), len(page), func(ctx context.Context, i int) error {
+		size, err := j.local.Remove(ctx, page[i].Hash)
 		freed.Add(size)
 		return err
 	})
@@ -51,8 +51,8 @@ func (q *removalJob) removeDue(ctx context.Context) (rest time.Duration, err err
 	}
 
 	// Delete the queue entries last, so that the removals are repeated after a crash.
-	if err := q.queue.Dequeue(ctx, page); err != nil {
+	if err := j.queue.Dequeue(ctx, page); err != nil {
 		return 0, err
 	}
-	return 0, cmp.Or(q.job.Yield(ctx, q.env.Now()-began), q.job.Throttle(ctx, freed.Load()))
+	return 0, cmp.Or(j.job.Yield(ctx, j.env.Now()-began), j.job.Throttle(ctx, freed.Load()))
 }

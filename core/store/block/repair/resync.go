@@ -63,17 +63,17 @@ type resyncJob struct {
 
 // runStep fetches blocks for some time. If no block can be fetched now, it returns the time until the
 // next retry.
-func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if busy, err := q.surveyAndFetch(ctx); busy || err != nil {
+func (j *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if busy, err := j.surveyAndFetch(ctx); busy || err != nil {
 		return 0, err
 	}
-	q.window.reset()
-	inTransit, err := q.queue.CountRank(local.RankInTransit)
+	j.window.reset()
+	inTransit, err := j.queue.CountRank(local.RankInTransit)
 	if err != nil {
 		return 0, err
 	}
-	rest, err = q.retryStalled(ctx, inTransit)
-	if recheck := max(q.recheckAt-q.s.env.Now(), 1); inTransit > 0 && (rest == job.Idle || rest > recheck) {
+	rest, err = j.retryStalled(ctx, inTransit)
+	if recheck := max(j.recheckAt-j.s.env.Now(), 1); inTransit > 0 && (rest == job.Idle || rest > recheck) {
 		rest = recheck
 	}
 	return rest, err
@@ -81,55 +81,55 @@ func (q *resyncJob) runStep(ctx context.Context) (rest time.Duration, err error)
 
 // retryStalled schedules another survey of the queued blocks that could not be fetched, and returns the time
 // until it is due. InTransit is the number of queued blocks that are not stalled.
-func (q *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest time.Duration, err error) {
-	n := q.queue.Len() - inTransit
+func (j *resyncJob) retryStalled(ctx context.Context, inTransit int64) (rest time.Duration, err error) {
+	n := j.queue.Len() - inTransit
 	if n <= 0 {
-		q.backoff, q.retryAt = 0, 0
+		j.backoff, j.retryAt = 0, 0
 		return job.Idle, nil
 	}
 
-	now := q.s.env.Now()
-	if q.retryAt == 0 {
-		q.backoff = resyncBackoff.Next(q.backoff)
-		q.retryAt = now + q.backoff
+	now := j.s.env.Now()
+	if j.retryAt == 0 {
+		j.backoff = resyncBackoff.Next(j.backoff)
+		j.retryAt = now + j.backoff
 	}
 
-	if now < q.retryAt {
-		lost, err := q.s.CountUnavailable()
-		noSpace, failed := q.queue.CountRank(local.RankNoSpace)
-		marked, markedErr := q.queue.CountRank(local.RankMarkedLost)
+	if now < j.retryAt {
+		lost, err := j.s.CountUnavailable()
+		noSpace, failed := j.queue.CountRank(local.RankNoSpace)
+		marked, markedErr := j.queue.CountRank(local.RankMarkedLost)
 		stalled := resyncStalledError(lost, noSpace, marked)
-		if silent := q.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
+		if silent := j.silent.Load(); lost > 0 && silent != nil && len(*silent) > 0 {
 			stalled = fmt.Errorf("%w; fragments may be on %s, which did not respond", stalled,
 				strings.Join(*silent, ", "))
 		}
-		return q.retryAt - now, cmp.Or(err, failed, markedErr, stalled)
+		return j.retryAt - now, cmp.Or(err, failed, markedErr, stalled)
 	}
 
-	if q.fetched.Swap(0) > 0 {
-		q.backoff = 0
+	if j.fetched.Swap(0) > 0 {
+		j.backoff = 0
 	}
-	q.retryAt = 0
-	return 0, q.resetStalledRanks(ctx)
+	j.retryAt = 0
+	return 0, j.resetStalledRanks(ctx)
 }
 
 // surveyAndFetch surveys some unranked blocks, and then fetches the blocks with the fewest copies for up to
 // resyncStepTime. It reports whether there was any work.
-func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
-	if busy, err = q.surveyDue(ctx); err != nil {
+func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
+	if busy, err = j.surveyDue(ctx); err != nil {
 		return busy, err
 	}
-	page, err := q.queue.ListByFewestCopies(resyncPage)
+	page, err := j.queue.ListByFewestCopies(resyncPage)
 	if err != nil || len(page) == 0 {
 		return busy, err
 	}
 
 	// The step stops starting blocks at its deadline, or after a local error such as a full disk. Either way, those
 	// in progress are completed.
-	starting, stopStarting := q.s.env.WithTimeout(ctx, resyncStepTime)
+	starting, stopStarting := j.s.env.WithTimeout(ctx, resyncStepTime)
 	defer stopStarting()
-	surveyNow, stopSurveys := q.startSurveys(ctx)
-	fetches := rt.NewGroup(q.s.env, ctx)
+	surveyNow, stopSurveys := j.startSurveys(ctx)
+	fetches := rt.NewGroup(j.s.env, ctx)
 	defer func() { err = cmp.Or(err, fetches.Wait(), stopSurveys()) }()
 
 	// A block stays in the queue while it is fetched, so the following pages must skip it.
@@ -137,14 +137,14 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	for len(page) > 0 && err == nil {
 		for _, h := range page {
 			started[h] = true
-			if err := q.startFetch(starting, fetches, h, stopStarting); starting.Err() != nil {
+			if err := j.startFetch(starting, fetches, h, stopStarting); starting.Err() != nil {
 				return true, nil
 			} else if err != nil {
 				return true, err
 			}
 		}
 		surveyNow()
-		page, err = q.queue.ListByFewestCopies(resyncPage + fetches.Live())
+		page, err = j.queue.ListByFewestCopies(resyncPage + fetches.Live())
 		page = slices.DeleteFunc(page, func(h local.Hash) bool { return started[h] })
 	}
 	return true, err
@@ -152,24 +152,24 @@ func (q *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 
 // startFetch waits until a block fits into the window, and then resyncs it in a task of fetches. The task calls
 // onError if it fails.
-func (q *resyncJob) startFetch(ctx context.Context, fetches *rt.Group, h local.Hash, onError func()) error {
-	entry, err := q.queue.Entry(h)
+func (j *resyncJob) startFetch(ctx context.Context, fetches *rt.Group, h local.Hash, onError func()) error {
+	entry, err := j.queue.Entry(h)
 	if err != nil {
 		return err
 	}
-	buf, err := q.s.resyncing.Acquire(ctx, entry.CopySize)
+	buf, err := j.s.resyncing.Acquire(ctx, entry.CopySize)
 	if err != nil {
 		return err
 	}
-	if err := q.window.acquire(ctx); err != nil {
+	if err := j.window.acquire(ctx); err != nil {
 		buf.Release()
 		return err
 	}
 
 	fetches.Go(ResyncJob, func(ctx context.Context) error {
-		began := q.s.env.Now()
-		defer func() { buf.Release(); q.window.release(q.s.env.Now() - began) }()
-		err := q.resyncBlock(ctx, h, entry.Rank == 1, buf)
+		began := j.s.env.Now()
+		defer func() { buf.Release(); j.window.release(j.s.env.Now() - began) }()
+		err := j.resyncBlock(ctx, h, entry.Rank == 1, buf)
 		if err != nil {
 			onError()
 		}
@@ -180,12 +180,12 @@ func (q *resyncJob) startFetch(ctx context.Context, fetches *rt.Group, h local.H
 
 // surveyDue surveys the blocks in transit if that is due, and some unranked blocks. It reports whether there
 // were unranked blocks.
-func (q *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
-	if err := q.recheckTransit(ctx); err != nil {
+func (j *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
+	if err := j.recheckTransit(ctx); err != nil {
 		return false, err
 	}
 	for range surveyPages {
-		page, err := q.queue.ListByRank(local.RankUnknown, local.RankUnknown, transfer.PresenceQueryMax)
+		page, err := j.queue.ListByRank(local.RankUnknown, local.RankUnknown, transfer.PresenceQueryMax)
 		if err != nil {
 			return false, err
 		}
@@ -193,7 +193,7 @@ func (q *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 			break
 		}
 		busy = true
-		if err := q.surveyCopies(ctx, page); err != nil {
+		if err := j.surveyCopies(ctx, page); err != nil {
 			return true, err
 		}
 	}
@@ -204,15 +204,15 @@ func (q *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 // of the fetches, and at least every surveyInterval. On a slow link a page outlasts transitTTL and SurveyGrace, after
 // which blocks in transit would count as missing. stop waits for a running survey, and returns the error that ended
 // the surveys, if any.
-func (q *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() error) {
-	running, cancel := q.s.env.WithCancel(ctx)
-	group, wakeup := rt.NewGroup(q.s.env, ctx), q.s.env.NewWaiter()
+func (j *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() error) {
+	running, cancel := j.s.env.WithCancel(ctx)
+	group, wakeup := rt.NewGroup(j.s.env, ctx), j.s.env.NewWaiter()
 	group.Go("survey", func(ctx context.Context) error {
 		for {
 			if _ = wakeup.ParkFor(running, surveyInterval); running.Err() != nil {
 				return nil
 			}
-			if _, err := q.surveyDue(ctx); err != nil {
+			if _, err := j.surveyDue(ctx); err != nil {
 				return err
 			}
 		}
@@ -236,13 +236,13 @@ func resyncStalledError(lost, noSpace, markedLost int64) error {
 
 // resetStalledRanks resets blocks that no replica held, or that did not fit, to RankUnknown so that they are
 // surveyed again.
-func (q *resyncJob) resetStalledRanks(ctx context.Context) error {
+func (j *resyncJob) resetStalledRanks(ctx context.Context) error {
 	for {
-		page, err := q.queue.ListByRank(local.RankNoSpace, local.RankUnavailable, transfer.PresenceQueryMax)
+		page, err := j.queue.ListByRank(local.RankNoSpace, local.RankUnavailable, transfer.PresenceQueryMax)
 		if err != nil || len(page) == 0 {
 			return err
 		}
-		if err := q.queue.SetRanks(ctx, page, local.RankUnknown); err != nil {
+		if err := j.queue.SetRanks(ctx, page, local.RankUnknown); err != nil {
 			return err
 		}
 	}
@@ -250,8 +250,8 @@ func (q *resyncJob) resetStalledRanks(ctx context.Context) error {
 
 // surveyCopies asks the replicas which of the blocks they hold, and ranks each block by its number of copies.
 // A block that is in transit to this node is not fetched.
-func (q *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
-	results, err := q.s.surveyBlocks(ctx, page)
+func (j *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
+	results, err := j.s.surveyBlocks(ctx, page)
 	if err != nil {
 		return err
 	}
@@ -262,34 +262,34 @@ func (q *resyncJob) surveyCopies(ctx context.Context, page []local.Hash) error {
 		if r.InTransit || r.Unused || local.Redundancy(r.Holdings) > 0 {
 			continue
 		}
-		if err := q.adoptFile(ctx, page[i]); errors.Is(err, rpc.ErrOverloaded) {
+		if err := j.adoptFile(ctx, page[i]); errors.Is(err, rpc.ErrOverloaded) {
 			break // fetches hold the buffers, so leave the rest to the next survey
 		} else if err != nil { // must not hold up the other blocks
-			q.s.env.Debug("failed to adopt the file of a missing block", "block", page[i], "err", err)
+			j.s.env.Debug("failed to adopt the file of a missing block", "block", page[i], "err", err)
 		}
 	}
-	return q.s.index.RankBlocks(ctx, page, results)
+	return j.s.index.RankBlocks(ctx, page, results)
 }
 
-func (q *resyncJob) adoptFile(ctx context.Context, h local.Hash) error {
-	buf, err := q.s.resyncing.Acquire(ctx, 0)
+func (j *resyncJob) adoptFile(ctx context.Context, h local.Hash) error {
+	buf, err := j.s.resyncing.Acquire(ctx, 0)
 	if err != nil {
 		return err
 	}
 	defer buf.Release()
-	return q.s.local.AdoptFile(ctx, h, buf, q.s.scrub.countHealed)
+	return j.s.local.AdoptFile(ctx, h, buf, j.s.scrub.countHealed)
 }
 
 // resyncBlock fetches one block from other nodes and stores it. It returns only local errors; if the block cannot
 // be fetched, a later retry asks again.
-func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer) error {
-	s := q.s
+func (j *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool, buf *local.Buffer) error {
+	s := j.s
 	need, err := s.index.RepairNeedOf(h)
 	if err != nil || !need.Needed {
 		return errors.Join(err, s.local.CancelRepair(ctx, h))
 	}
 
-	if full, err := q.queue.PostponeIfFull(ctx, h); full || err != nil {
+	if full, err := j.queue.PostponeIfFull(ctx, h); full || err != nil {
 		return err
 	}
 
@@ -302,10 +302,10 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	// Blocks with one copy left keep a fair share of the links, and all others yield to clients. The share grows with
 	// the number of streams, so it must not be granted to the whole window. On a limited link the others wait
 	// for their turn, because a fetch that starts in the background stays there.
-	urgent := lastCopy && q.urgent.TryAcquire(1)
+	urgent := lastCopy && j.urgent.TryAcquire(1)
 	isLimited := func(id rt.NodeID) bool { return s.endpoint.Estimate(id).ReceiveLimit != 0 }
 	if lastCopy && !urgent && slices.ContainsFunc(view.Targets(), isLimited) {
-		if err := q.urgent.Acquire(ctx, 1); err != nil {
+		if err := j.urgent.Acquire(ctx, 1); err != nil {
 			return err
 		}
 		urgent = true
@@ -313,7 +313,7 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 
 	priority := rpc.Background
 	if urgent {
-		defer q.urgent.Release(1)
+		defer j.urgent.Release(1)
 		priority = rpc.Foreground
 	}
 
@@ -322,41 +322,41 @@ func (q *resyncJob) resyncBlock(ctx context.Context, h local.Hash, lastCopy bool
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, rpc.ErrOverloaded): // a busy replica is not a lost copy, so retry after the other blocks
-		return cmp.Or(s.env.Sleep(ctx, overloadedDelay), q.queue.SetRanks(ctx, []local.Hash{h}, local.RankMany))
+		return cmp.Or(s.env.Sleep(ctx, overloadedDelay), j.queue.SetRanks(ctx, []local.Hash{h}, local.RankMany))
 	case err != nil:
 		// A failed fetch does not prove that the block is gone. Only a survey can confirm that.
 		s.env.Debug("failed to fetch a missing block", "block", h, "err", err)
 		s.env.Sometimes("resync found a block nowhere", true)
-		return q.queue.SetRanks(ctx, []local.Hash{h}, local.RankUnavailable)
+		return j.queue.SetRanks(ctx, []local.Hash{h}, local.RankUnavailable)
 	}
 
 	if err = s.local.Restore(ctx, h, stored, s.scrub.countHealed); err != nil {
 		return err
 	}
 
-	q.fetched.Add(1)
+	j.fetched.Add(1)
 	s.env.Count("block_resync_total", 1)
 	s.env.Count("block_resync_bytes_total", float64(len(stored)))
 	s.env.Sometimes("resync brought a block", true)
 	if lastCopy {
-		return q.job.Throttle(ctx, int64(len(stored)))
+		return j.job.Throttle(ctx, int64(len(stored)))
 	}
-	return q.job.ThrottleItem(ctx, int64(len(stored)))
+	return j.job.ThrottleItem(ctx, int64(len(stored)))
 }
 
 // recheckTransit surveys the blocks in transit again if that is due, so that resync fetches those whose sender
 // has given up or failed.
-func (q *resyncJob) recheckTransit(ctx context.Context) error {
-	if q.s.env.Now() < q.recheckAt {
+func (j *resyncJob) recheckTransit(ctx context.Context) error {
+	if j.s.env.Now() < j.recheckAt {
 		return nil
 	}
-	q.recheckAt = q.s.env.Now() + local.TransitCheckInterval
+	j.recheckAt = j.s.env.Now() + local.TransitCheckInterval
 	for after := (local.Hash{}); ; {
-		page, err := q.queue.ListRankAfter(local.RankInTransit, after, transfer.PresenceQueryMax)
+		page, err := j.queue.ListRankAfter(local.RankInTransit, after, transfer.PresenceQueryMax)
 		if err != nil || len(page) == 0 {
 			return err
 		}
-		if err := q.surveyCopies(ctx, page); err != nil {
+		if err := j.surveyCopies(ctx, page); err != nil {
 			return err
 		}
 		after = page[len(page)-1]

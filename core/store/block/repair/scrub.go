@@ -87,11 +87,11 @@ type scrubJob struct {
 // StartScrub requests a scrub, which starts immediately unless one is already running.
 func (s *Service) StartScrub() { s.scrub.requestPass() }
 
-func (c *scrubJob) requestPass() {
-	c.lock.Lock()
-	c.requested = true
-	c.lock.Unlock()
-	c.job.Wake()
+func (j *scrubJob) requestPass() {
+	j.lock.Lock()
+	j.requested = true
+	j.lock.Unlock()
+	j.job.Wake()
 }
 
 // ScrubStatus returns the running or most recent pass, and the last finished pass that verified content.
@@ -105,84 +105,84 @@ func (s *Service) ScrubStatus() (current, last ScrubPass) {
 }
 
 // countHealed records that a corrupt or missing block was restored.
-func (c *scrubJob) countHealed() {
-	c.lock.Lock()
-	c.state.Current.Healed++
-	c.lock.Unlock()
-	c.env.Count("block_repaired_total", 1)
-	c.env.Sometimes("a damaged or lost block was healed", true)
+func (j *scrubJob) countHealed() {
+	j.lock.Lock()
+	j.state.Current.Healed++
+	j.lock.Unlock()
+	j.env.Count("block_repaired_total", 1)
+	j.env.Sometimes("a damaged or lost block was healed", true)
 }
 
 // loadState reads the scrub state saved before the last restart.
-func (c *scrubJob) loadState() error {
-	return c.kv.View(func(r kv.Reader) (err error) {
+func (j *scrubJob) loadState() error {
+	return j.kv.View(func(r kv.Reader) (err error) {
 		if raw := r.Get(keyScrub); raw != nil {
-			c.state, err = codec.Load[scrubState](raw, kindScrub)
+			j.state, err = codec.Load[scrubState](raw, kindScrub)
 		}
 		return err
 	})
 }
 
 // saveState persists the scrub state.
-func (c *scrubJob) saveState(ctx context.Context) error {
-	c.lock.Lock()
-	raw, err := codec.Seal(kindScrub, 1, c.state)
-	c.lock.Unlock()
+func (j *scrubJob) saveState(ctx context.Context) error {
+	j.lock.Lock()
+	raw, err := codec.Seal(kindScrub, 1, j.state)
+	j.lock.Unlock()
 	if err != nil {
 		return err
 	}
-	return c.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
+	return j.kv.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
 }
 
 // runStep checks the blocks reported as corrupt, and then starts a scrub pass that is due or continues
 // the running pass. If there is no work, it returns how long to sleep.
-func (c *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	complete, err := c.files.CheckReported(ctx)
+func (j *scrubJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	complete, err := j.files.CheckReported(ctx)
 	if !complete && ctx.Err() == nil {
-		c.env.Warn("some reports of damaged blocks could not be checked, so all blocks will be scrubbed")
-		c.requestPass()
+		j.env.Warn("some reports of damaged blocks could not be checked, so all blocks will be scrubbed")
+		j.requestPass()
 	}
 	if err != nil {
 		return 0, err
 	}
 
-	used, now := c.disksInUse(), c.env.Wall().UnixMilli()
-	c.lock.Lock()
-	running := c.state.Current.Ended == 0 && c.state.Current.Began != 0
-	changed := !slices.Equal(used, c.state.DisksInUse)
-	requested, neverRun := c.requested, c.state.Current.Began == 0
-	due := job.UntilDue(c.state.Last.Began, now, scrubInterval)
-	c.lock.Unlock()
+	used, now := j.disksInUse(), j.env.Wall().UnixMilli()
+	j.lock.Lock()
+	running := j.state.Current.Ended == 0 && j.state.Current.Began != 0
+	changed := !slices.Equal(used, j.state.DisksInUse)
+	requested, neverRun := j.requested, j.state.Current.Began == 0
+	due := job.UntilDue(j.state.Last.Began, now, scrubInterval)
+	j.lock.Unlock()
 
 	switch {
-	case neverRun && !requested && c.state.Last.Began == 0:
+	case neverRun && !requested && j.state.Last.Began == 0:
 		// On the first start the store is empty, so the first scrub is due after scrubInterval.
-		c.lock.Lock()
-		c.state.Last = ScrubPass{Began: now, Ended: now}
-		c.state.DisksInUse = used
-		c.lock.Unlock()
-		return 0, c.saveState(ctx)
+		j.lock.Lock()
+		j.state.Last = ScrubPass{Began: now, Ended: now}
+		j.state.DisksInUse = used
+		j.lock.Unlock()
+		return 0, j.saveState(ctx)
 	case changed:
 		// This replaces a running pass, because the blocks of a failed disk must be queued for repair at once.
-		return 0, c.beginPass(ctx, true, used)
-	case running && !c.progressStarted:
+		return 0, j.beginPass(ctx, true, used)
+	case running && !j.progressStarted:
 		// The node has restarted during a pass.
-		return 0, c.resumePass(ctx)
+		return 0, j.resumePass(ctx)
 	case running:
-		return 0, c.continuePass(ctx)
+		return 0, j.continuePass(ctx)
 	case requested || due <= 0:
-		c.lock.Lock()
-		c.requested = false
-		c.lock.Unlock()
-		return 0, c.beginPass(ctx, false, used)
+		j.lock.Lock()
+		j.requested = false
+		j.lock.Unlock()
+		return 0, j.beginPass(ctx, false, used)
 	}
 	return min(due, scrubPollInterval), nil
 }
 
 // disksInUse returns a fingerprint of the disks in use, including whether each accepts new blocks. It also covers
 // their positions, because the cursors of a pass would otherwise apply to the wrong disks after a reordering.
-func (c *scrubJob) disksInUse() (ids []string) {
-	for i, p := range c.local.MemberDisks() {
+func (j *scrubJob) disksInUse() (ids []string) {
+	for i, p := range j.local.MemberDisks() {
 		if p.Failed == nil {
 			ids = append(ids, fmt.Sprintf("%d %s %t", i, p.ID, p.Weight > 0 && p.ReadOnly == nil))
 		}
@@ -191,9 +191,9 @@ func (c *scrubJob) disksInUse() (ids []string) {
 }
 
 // beginPass starts a scrub pass over the current set of disks.
-func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string) error {
+func (j *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string) error {
 	var disks []local.ScrubResult
-	for _, p := range c.local.MemberDisks() {
+	for _, p := range j.local.MemberDisks() {
 		r := local.ScrubResult{Disk: p.ID, Name: p.Name}
 		if p.Failed != nil {
 			r.Failed = p.Failed.Error()
@@ -201,73 +201,73 @@ func (c *scrubJob) beginPass(ctx context.Context, namesOnly bool, used []string)
 		disks = append(disks, r)
 	}
 
-	c.lock.Lock()
-	if old := c.state.Current; old.Began != 0 && old.Ended == 0 && !old.Names {
-		c.requested = true // the interrupted pass starts again after this one
+	j.lock.Lock()
+	if old := j.state.Current; old.Began != 0 && old.Ended == 0 && !old.Names {
+		j.requested = true // the interrupted pass starts again after this one
 	}
 
-	c.state.Current = ScrubPass{Began: c.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
-	c.state.Searched, c.state.Cursors, c.state.DisksInUse, c.state.Seen = 0, make([]scrubCursor, len(disks)), used, 0
+	j.state.Current = ScrubPass{Began: j.env.Wall().UnixMilli(), Names: namesOnly, Disks: disks}
+	j.state.Searched, j.state.Cursors, j.state.DisksInUse, j.state.Seen = 0, make([]scrubCursor, len(disks)), used, 0
 	if !namesOnly {
-		c.state.ageCorruption()
+		j.state.ageCorruption()
 	}
-	c.lock.Unlock()
+	j.lock.Unlock()
 
-	c.progressStarted = false
-	c.env.Sometimes("scrub began, for the disks have changed", namesOnly)
-	return c.resumePass(ctx)
+	j.progressStarted = false
+	j.env.Sometimes("scrub began, for the disks have changed", namesOnly)
+	return j.resumePass(ctx)
 }
 
 // resumePass reports the progress of the current pass to the job and saves the state.
-func (c *scrubJob) resumePass(ctx context.Context) error {
-	n, err := c.local.Index.CountPresent()
+func (j *scrubJob) resumePass(ctx context.Context) error {
+	n, err := j.local.Index.CountPresent()
 	if err != nil {
 		return err
 	}
-	c.progressStarted = true
-	c.job.BeginPass(2 * n) // each block is counted twice: by FindMissing and on its disk
-	c.lock.Lock()
-	seen := c.state.Seen
-	c.listed = make([][]local.Hash, len(c.state.Cursors))
-	c.lock.Unlock()
-	c.job.AddDone(seen)
-	return c.saveState(ctx)
+	j.progressStarted = true
+	j.job.BeginPass(2 * n) // each block is counted twice: by FindMissing and on its disk
+	j.lock.Lock()
+	seen := j.state.Seen
+	j.listed = make([][]local.Hash, len(j.state.Cursors))
+	j.lock.Unlock()
+	j.job.AddDone(seen)
+	return j.saveState(ctx)
 }
 
 // endPass records the end of the current pass.
-func (c *scrubJob) endPass(ctx context.Context) error {
-	c.lock.Lock()
-	c.state.Current.Ended = c.env.Wall().UnixMilli()
-	if pass := c.state.Current; !pass.Names {
-		c.state.Last = pass
-		c.state.forgetOldCorruption()
+func (j *scrubJob) endPass(ctx context.Context) error {
+	j.lock.Lock()
+	j.state.Current.Ended = j.env.Wall().UnixMilli()
+	if pass := j.state.Current; !pass.Names {
+		j.state.Last = pass
+		j.state.forgetOldCorruption()
 	}
-	c.lock.Unlock()
-	c.job.EndPass() // the total may not have been reached: missing and removed blocks count only once
-	return c.saveState(ctx)
+	j.lock.Unlock()
+	j.job.EndPass() // the total may not have been reached: missing and removed blocks count only once
+	return j.saveState(ctx)
 }
 
 // UpdateDiskResult applies f to the current result of the disk with index part.
-func (c *scrubJob) UpdateDiskResult(part int, f func(*local.ScrubResult)) {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	if part >= 0 && part < len(c.state.Current.Disks) {
-		f(&c.state.Current.Disks[part])
+func (j *scrubJob) UpdateDiskResult(part int, f func(*local.ScrubResult)) {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	if part >= 0 && part < len(j.state.Current.Disks) {
+		f(&j.state.Current.Disks[part])
 	}
 }
 
 // NamesOnly implements local.ScrubProgress.
-func (c *scrubJob) NamesOnly() bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return c.state.Current.Names
+func (j *scrubJob) NamesOnly() bool {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	return j.state.Current.Names
 }
 
 // AddMissing implements local.ScrubProgress.
-func (c *scrubJob) AddMissing() {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	c.state.Current.Missing++
+func (j *scrubJob) AddMissing() {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	j.state.Current.Missing++
 }
 
 // CheckRecord is like [local.CheckRecord], but also recognizes the state of the scrub.

@@ -16,99 +16,99 @@ type scrubCursor struct {
 	After local.Hash `cbor:"2,keyasint"` // the last file checked
 }
 
-func (at scrubCursor) hasMore() bool { return at.Shard < local.Shards }
+func (c scrubCursor) hasMore() bool { return c.Shard < local.Shards }
 
 // continuePass works on the current pass for about scrubStepTime, and then saves its progress.
-func (c *scrubJob) continuePass(ctx context.Context) (err error) {
-	c.lock.Lock()
-	searched, cursors := c.state.Searched, slices.Clone(c.state.Cursors)
-	c.lock.Unlock()
+func (j *scrubJob) continuePass(ctx context.Context) (err error) {
+	j.lock.Lock()
+	searched, cursors := j.state.Searched, slices.Clone(j.state.Cursors)
+	j.lock.Unlock()
 
-	deadline := c.env.Now() + scrubStepTime
+	deadline := j.env.Now() + scrubStepTime
 	switch {
 	case searched < local.Shards:
-		err = c.searchMissing(ctx, searched, deadline)
+		err = j.searchMissing(ctx, searched, deadline)
 	case slices.ContainsFunc(cursors, scrubCursor.hasMore):
-		err = rt.Each(ctx, c.env, ScrubJob, len(cursors), len(cursors), func(ctx context.Context, disk int) error {
-			return c.checkDisk(ctx, disk, cursors[disk], deadline)
+		err = rt.Each(ctx, j.env, ScrubJob, len(cursors), len(cursors), func(ctx context.Context, disk int) error {
+			return j.checkDisk(ctx, disk, cursors[disk], deadline)
 		})
 	default:
-		return c.endPass(ctx)
+		return j.endPass(ctx)
 	}
-	return cmp.Or(err, c.saveState(ctx))
+	return cmp.Or(err, j.saveState(ctx))
 }
 
 // mayContinue reports whether a step has time left, and no damaged block is waiting for it to end.
-func (c *scrubJob) mayContinue(deadline time.Duration) bool {
-	return c.env.Now() < deadline && !c.files.HasReports()
+func (j *scrubJob) mayContinue(deadline time.Duration) bool {
+	return j.env.Now() < deadline && !j.files.HasReports()
 }
 
 // searchMissing looks for recorded blocks without a file, starting at the given shard.
-func (c *scrubJob) searchMissing(ctx context.Context, shard int, deadline time.Duration) error {
-	for more := true; more && shard < local.Shards; more = c.mayContinue(deadline) {
-		n, err := c.files.FindMissing(ctx, byte(shard))
+func (j *scrubJob) searchMissing(ctx context.Context, shard int, deadline time.Duration) error {
+	for more := true; more && shard < local.Shards; more = j.mayContinue(deadline) {
+		n, err := j.files.FindMissing(ctx, byte(shard))
 		if err != nil {
 			return err
 		}
 		shard++
-		c.recordProgress(n, func(s *scrubState) { s.Searched = shard })
+		j.recordProgress(n, func(s *scrubState) { s.Searched = shard })
 	}
 	return nil
 }
 
 // checkDisk checks the files of one disk, starting at its cursor. Each disk has the job's speed limit to itself.
-func (c *scrubJob) checkDisk(ctx context.Context, disk int, at scrubCursor, deadline time.Duration) error {
-	for more := true; more && at.hasMore(); more = c.mayContinue(deadline) {
-		members := c.local.MemberDisks()
+func (j *scrubJob) checkDisk(ctx context.Context, disk int, at scrubCursor, deadline time.Duration) error {
+	for more := true; more && at.hasMore(); more = j.mayContinue(deadline) {
+		members := j.local.MemberDisks()
 		var checked, read int64
 		var err error
-		switch files := c.listed[disk]; {
+		switch files := j.listed[disk]; {
 		case disk >= len(members) || members[disk].Failed != nil:
 			at.Shard = local.Shards
 		case len(files) == 0:
-			at = c.listShard(ctx, disk, members[disk].Disk, at)
+			at = j.listShard(ctx, disk, members[disk].Disk, at)
 		default:
-			if read, err = c.files.CheckFile(ctx, disk, members[disk].Disk, files[0]); err != nil {
+			if read, err = j.files.CheckFile(ctx, disk, members[disk].Disk, files[0]); err != nil {
 				return err
 			}
-			checked, at.After, c.listed[disk] = 1, files[0], files[1:]
+			checked, at.After, j.listed[disk] = 1, files[0], files[1:]
 			if len(files) == 1 {
-				at.Shard, c.listed[disk] = at.Shard+1, nil
+				at.Shard, j.listed[disk] = at.Shard+1, nil
 			}
 		}
 
-		c.recordProgress(checked, func(s *scrubState) { s.Cursors[disk] = at })
-		if err := cmp.Or(ctx.Err(), c.job.ThrottleLane(ctx, disk, read)); err != nil {
+		j.recordProgress(checked, func(s *scrubState) { s.Cursors[disk] = at })
+		if err := cmp.Or(ctx.Err(), j.job.ThrottleLane(ctx, disk, read)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// listShard fills c.listed with the unchecked files of the cursor's shard. It returns the new cursor, which skips the
+// listShard fills j.listed with the unchecked files of the cursor's shard. It returns the new cursor, which skips the
 // shard if there are none. A shard that cannot be listed is skipped too, and the disk is reported as incomplete.
-func (c *scrubJob) listShard(ctx context.Context, disk int, d local.Disk, at scrubCursor) scrubCursor {
+func (j *scrubJob) listShard(ctx context.Context, disk int, d local.Disk, at scrubCursor) scrubCursor {
 	files, err := d.List(ctx, byte(at.Shard))
 	if ctx.Err() != nil {
 		return at // the node is stopping, which is no fault of the disk
 	}
 	if err != nil {
-		c.UpdateDiskResult(disk, func(r *local.ScrubResult) { r.Failed = err.Error() })
+		j.UpdateDiskResult(disk, func(r *local.ScrubResult) { r.Failed = err.Error() })
 	}
-	c.listed[disk] = slices.DeleteFunc(files, func(h local.Hash) bool { return h.Compare(at.After) <= 0 })
-	if len(c.listed[disk]) == 0 {
+	j.listed[disk] = slices.DeleteFunc(files, func(h local.Hash) bool { return h.Compare(at.After) <= 0 })
+	if len(j.listed[disk]) == 0 {
 		at.Shard++
 	}
 	return at
 }
 
 // recordProgress counts blocks as checked, and advances a cursor in the same critical section.
-func (c *scrubJob) recordProgress(blocks int64, advance func(*scrubState)) {
-	c.lock.Lock()
-	c.state.Seen += blocks
-	advance(&c.state)
-	c.lock.Unlock()
+func (j *scrubJob) recordProgress(blocks int64, advance func(*scrubState)) {
+	j.lock.Lock()
+	j.state.Seen += blocks
+	advance(&j.state)
+	j.lock.Unlock()
 	if blocks > 0 {
-		c.job.AddDone(blocks)
+		j.job.AddDone(blocks)
 	}
 }

@@ -45,72 +45,72 @@ type trimJob struct {
 func (s *Service) TrimBacklog() local.TrimBacklog { return s.index.Trims.Backlog() }
 
 // postpone records why a block stays in the queue.
-func (q *trimJob) postpone(reason string) { q.reason.Store(&reason) }
+func (j *trimJob) postpone(reason string) { j.reason.Store(&reason) }
 
 // runStep handles one page of the queue, or returns the time until the next pass.
-func (q *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if now := q.s.env.Now(); q.cursor == nil {
-		if q.queue.Len() <= 0 {
-			q.nextAt = 0
-			q.queue.SetWaiting(nil)
+func (j *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
+	if now := j.s.env.Now(); j.cursor == nil {
+		if j.queue.Len() <= 0 {
+			j.nextAt = 0
+			j.queue.SetWaiting(nil)
 			return job.Idle, nil
 		}
-		if q.nextAt = cmp.Or(q.nextAt, now+q.queue.Delay()); now < q.nextAt {
-			return q.nextAt - now, nil
+		if j.nextAt = cmp.Or(j.nextAt, now+j.queue.Delay()); now < j.nextAt {
+			return j.nextAt - now, nil
 		}
-		q.cursor, q.nextAt = []byte{}, 0
+		j.cursor, j.nextAt = []byte{}, 0
 	}
 
-	due, next, err := q.queue.ListDue(q.cursor, trimPage)
+	due, next, err := j.queue.ListDue(j.cursor, trimPage)
 	if err != nil {
 		return 0, err
 	}
 
-	err = q.trimBlocks(ctx, due) // the pass continues after an error, so that one block cannot hold up the rest
+	err = j.trimBlocks(ctx, due) // the pass continues after an error, so that one block cannot hold up the rest
 	if err != nil {
-		q.postpone("failing: " + err.Error())
+		j.postpone("failing: " + err.Error())
 	}
-	if q.cursor = next; next == nil {
-		q.queue.SetWaiting(q.reason.Swap(nil))
+	if j.cursor = next; next == nil {
+		j.queue.SetWaiting(j.reason.Swap(nil))
 	}
 	return 0, err
 }
 
-func (q *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) {
-	s := q.s
+func (j *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) {
+	s := j.s
 	var candidates []local.TrimCandidate
 	var hashes, obsolete []local.Hash
 	for _, h := range due {
-		c, trimmable, failed := q.examine(ctx, h)
+		c, trimmable, failed := j.examine(ctx, h)
 		switch err = cmp.Or(err, failed); {
 		case failed != nil:
 		case !trimmable:
 			obsolete = append(obsolete, h)
-		case q.isSetReady(c.Set):
+		case j.isSetReady(c.Set):
 			candidates, hashes = append(candidates, c), append(hashes, h)
 		}
 	}
-	if err = cmp.Or(q.queue.DropObsolete(ctx, obsolete), err); len(candidates) == 0 {
+	if err = cmp.Or(j.queue.DropObsolete(ctx, obsolete), err); len(candidates) == 0 {
 		return err
 	}
 
 	// The replicas may trim concurrently. That is safe, because each keeps the fragment that the others count on.
-	agreed, failed := q.askReplicas(ctx, candidates, hashes)
+	agreed, failed := j.askReplicas(ctx, candidates, hashes)
 	return cmp.Or(failed, rt.Each(ctx, s.env, TrimJob, trimTasks, len(agreed), func(ctx context.Context, i int) error {
 		read, err := s.local.Trim(ctx, agreed[i])
 		if errors.Is(err, local.ErrTrimOvertaken) {
 			s.env.Sometimes("a trim was overtaken", true)
-			q.postpone("waiting for the layout migration or for concurrent writes")
+			j.postpone("waiting for the layout migration or for concurrent writes")
 			err = nil
 		}
-		return cmp.Or(err, q.job.Throttle(ctx, int64(read)))
+		return cmp.Or(err, j.job.Throttle(ctx, int64(read)))
 	}), err)
 }
 
 // examine reports whether a queued block is still a copy whose live references are all coded. If a fragment is
 // recorded, it first checks the file, which is still the copy if a trim was interrupted.
-func (q *trimJob) examine(ctx context.Context, h local.Hash) (c local.TrimCandidate, trimmable bool, err error) {
-	s := q.s
+func (j *trimJob) examine(ctx context.Context, h local.Hash) (c local.TrimCandidate, trimmable bool, err error) {
+	s := j.s
 	held, present, err := s.index.Holding(h)
 	if err == nil && present && !held.IsCopy() {
 		err = s.local.Reconcile(ctx, h)
@@ -125,20 +125,20 @@ func (q *trimJob) examine(ctx context.Context, h local.Hash) (c local.TrimCandid
 	if c.Hash = h; len(view.Live) == 1 {
 		c.Set = view.Live[0]
 	}
-	c.Digest, err = q.queue.Digest(h)
+	c.Digest, err = j.queue.Digest(h)
 	return c, c.Digest != nil && s.index.Placement.CodeEnabled(), err
 }
 
 // isSetReady reports whether all n replicas of a set can be asked. set is the zero value during a migration.
-func (q *trimJob) isSetReady(set layout.QuorumSet) bool {
-	s := q.s
+func (j *trimJob) isSetReady(set layout.QuorumSet) bool {
+	s := j.s
 	if !set.Code.Enabled() || !slices.Contains(set.Nodes, s.env.Self()) {
-		q.postpone("waiting for the layout migration")
+		j.postpone("waiting for the layout migration")
 		return false
 	}
 	for _, holder := range set.Code.Holders {
 		if id := holder.Node; !slices.Contains(set.Nodes, id) || id != s.env.Self() && !s.endpoint.Connected(id) {
-			q.postpone("waiting for " + s.topology.Describe(id))
+			j.postpone("waiting for " + s.topology.Describe(id))
 			return false
 		}
 	}
@@ -147,9 +147,9 @@ func (q *trimJob) isSetReady(set layout.QuorumSet) bool {
 
 // askReplicas returns the candidates for which every replica holds its fragment or a copy, and has the same live
 // references as this node. A replica that held the block only for another owner could remove it at any time.
-func (q *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandidate,
+func (j *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandidate,
 	hashes []local.Hash) ([]local.TrimCandidate, error) {
-	s := q.s
+	s := j.s
 	var batches []transfer.ReplicaBatch
 	for i, c := range candidates {
 		for _, id := range c.Set.Nodes {
@@ -174,7 +174,7 @@ func (q *trimJob) askReplicas(ctx context.Context, candidates []local.TrimCandid
 				c.Digest) {
 				refusals[at]++
 				s.env.Sometimes("a replica held up a trim", true)
-				q.postpone("waiting for " + s.topology.Describe(b.Node) + " to catch up")
+				j.postpone("waiting for " + s.topology.Describe(b.Node) + " to catch up")
 			}
 		}
 	}

@@ -158,9 +158,9 @@ type byteCountingReader struct {
 }
 
 // Read implements io.Reader.
-func (p byteCountingReader) Read(b []byte) (int, error) {
-	n, err := p.Reader.Read(b)
-	p.n.Add(int64(n))
+func (r byteCountingReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	r.n.Add(int64(n))
 	return n, err
 }
 

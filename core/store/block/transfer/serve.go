@@ -145,20 +145,20 @@ type bufferBody struct {
 }
 
 // Read implements io.Reader.
-func (s *bufferBody) Read(p []byte) (int, error) {
-	if len(s.rest) == 0 {
+func (b *bufferBody) Read(p []byte) (int, error) {
+	if len(b.rest) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p, s.rest)
-	s.rest = s.rest[n:]
+	n := copy(p, b.rest)
+	b.rest = b.rest[n:]
 	return n, nil
 }
 
 // Close implements io.Closer.
-func (s *bufferBody) Close() error {
-	if s.buf != nil {
-		s.buf.Release()
-		s.buf, s.rest = nil, nil
+func (b *bufferBody) Close() error {
+	if b.buf != nil {
+		b.buf.Release()
+		b.buf, b.rest = nil, nil
 	}
 	return nil
 }

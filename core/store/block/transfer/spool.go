@@ -78,62 +78,62 @@ func (cb *ClientBuffers) newSpoolStream(op string) (*spoolStream, error) {
 }
 
 // chunkLocation returns the nonce and file offset of the chunk at a content offset.
-func (f *spoolStream) chunkLocation(at int64) (nonce []byte, off int64) {
+func (s *spoolStream) chunkLocation(at int64) (nonce []byte, off int64) {
 	n := at / spoolChunk
-	nonce = binary.BigEndian.AppendUint64(make([]byte, 4, f.aead.NonceSize()), uint64(n))
-	return nonce, n * int64(len(f.chunk))
+	nonce = binary.BigEndian.AppendUint64(make([]byte, 4, s.aead.NonceSize()), uint64(n))
+	return nonce, n * int64(len(s.chunk))
 }
 
 // appendChunk encrypts and appends a chunk. Every chunk except the last must have spoolChunk bytes.
-func (f *spoolStream) appendChunk(content []byte) error {
-	nonce, off := f.chunkLocation(f.size)
-	f.size += int64(len(content))
-	_, err := f.file.WriteAt(f.aead.Seal(f.chunk[:0], nonce, content, nil), off)
+func (s *spoolStream) appendChunk(content []byte) error {
+	nonce, off := s.chunkLocation(s.size)
+	s.size += int64(len(content))
+	_, err := s.file.WriteAt(s.aead.Seal(s.chunk[:0], nonce, content, nil), off)
 	return err
 }
 
 // loadChunk reads and decrypts the next chunk.
 //
 // Errors: io.EOF after the last chunk; ErrDisk.
-func (f *spoolStream) loadChunk() error {
-	if f.next == f.size {
+func (s *spoolStream) loadChunk() error {
+	if s.next == s.size {
 		return io.EOF
 	}
-	nonce, off := f.chunkLocation(f.next)
-	n := min(spoolChunk, f.size-f.next)
-	sealed := f.chunk[:n+int64(f.aead.Overhead())]
-	_, err := f.file.ReadAt(sealed, off)
+	nonce, off := s.chunkLocation(s.next)
+	n := min(spoolChunk, s.size-s.next)
+	sealed := s.chunk[:n+int64(s.aead.Overhead())]
+	_, err := s.file.ReadAt(sealed, off)
 	if err == nil || err == io.EOF {
-		f.rest, err = f.aead.Open(sealed[:0], nonce, sealed, nil)
+		s.rest, err = s.aead.Open(sealed[:0], nonce, sealed, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: spool file is corrupt: %w", local.ErrDisk, err)
 	}
-	f.next += n
+	s.next += n
 	return nil
 }
 
 // Read implements io.Reader.
-func (f *spoolStream) Read(p []byte) (int, error) {
-	if len(f.rest) == 0 {
-		if err := f.loadChunk(); err != nil {
+func (s *spoolStream) Read(p []byte) (int, error) {
+	if len(s.rest) == 0 {
+		if err := s.loadChunk(); err != nil {
 			return 0, err
 		}
 	}
-	n := copy(p, f.rest)
-	f.rest = f.rest[n:]
+	n := copy(p, s.rest)
+	s.rest = s.rest[n:]
 	return n, nil
 }
 
 // WriteTo implements io.WriterTo.
-func (f *spoolStream) WriteTo(w io.Writer) (total int64, err error) {
+func (s *spoolStream) WriteTo(w io.Writer) (total int64, err error) {
 	for {
-		n, err := w.Write(f.rest)
-		total, f.rest = total+int64(n), f.rest[n:]
+		n, err := w.Write(s.rest)
+		total, s.rest = total+int64(n), s.rest[n:]
 		if err != nil {
 			return total, err
 		}
-		if err := f.loadChunk(); err == io.EOF {
+		if err := s.loadChunk(); err == io.EOF {
 			return total, nil
 		} else if err != nil {
 			return total, err
@@ -142,7 +142,7 @@ func (f *spoolStream) WriteTo(w io.Writer) (total int64, err error) {
 }
 
 // Close implements io.Closer.
-func (f *spoolStream) Close() error { return f.file.Close() }
+func (s *spoolStream) Close() error { return s.file.Close() }
 
 // fillBuffer reads from r until b holds size bytes or r ends, and reports whether r reached EOF. It releases b
 // on error or panic.
@@ -248,12 +248,12 @@ func (cb *ClientBuffers) newBufferHold(shared *limit.Semaphore, c limit.Client) 
 
 // checkFairShare returns rpc.ErrOverloaded if the client has held its buffer for holdTimeMin and holds more
 // buffers than a waiting client.
-func (t *bufferHold) checkFairShare() error {
-	if t == nil || t.env.Now()-t.since < holdTimeMin || !t.shared.HoldsMoreThanWaiter(t.client) {
+func (h *bufferHold) checkFairShare() error {
+	if h == nil || h.env.Now()-h.since < holdTimeMin || !h.shared.HoldsMoreThanWaiter(h.client) {
 		return nil
 	}
-	t.env.Sometimes("a slow client was ended", true)
-	t.env.Count("block_slow_client_disconnects_total", 1)
+	h.env.Sometimes("a slow client was ended", true)
+	h.env.Count("block_slow_client_disconnects_total", 1)
 	return fmt.Errorf("%w: the client was too slow while others waited for memory, and there is no free space "+
 		"for a spool file", rpc.ErrOverloaded)
 }

@@ -120,13 +120,13 @@ type trickle struct {
 }
 
 // Read implements io.Reader.
-func (r *trickle) Read(p []byte) (int, error) {
-	if len(r.rest) == 0 {
+func (t *trickle) Read(p []byte) (int, error) {
+	if len(t.rest) == 0 {
 		return 0, io.EOF
 	}
-	n := copy(p[:min(len(p), 1<<10)], r.rest)
-	r.rest = r.rest[n:]
-	return n, r.env.Sleep(r.ctx, time.Second)
+	n := copy(p[:min(len(p), 1<<10)], t.rest)
+	t.rest = t.rest[n:]
+	return n, t.env.Sleep(t.ctx, time.Second)
 }
 
 // TestCorruptSpoolIsDetected: spooled content that a disk has corrupted is neither stored nor delivered.

@@ -38,10 +38,10 @@ var (
 
 var errDeletionsDiffer = errors.New("the members do not have the same deletions yet")
 
-func (q *birthRangesRequest) validate() error {
+func (r *birthRangesRequest) validate() error {
 	inverted := func(b replica.BirthRange) bool { return b.First > b.Last }
-	if len(q.Ranges) > globalBatchMax || slices.ContainsFunc(q.Ranges, inverted) {
-		return fmt.Errorf("GC round of %d ranges: %w", len(q.Ranges), replica.ErrMalformedRow)
+	if len(r.Ranges) > globalBatchMax || slices.ContainsFunc(r.Ranges, inverted) {
+		return fmt.Errorf("GC round of %d ranges: %w", len(r.Ranges), replica.ErrMalformedRow)
 	}
 	return nil
 }

@@ -39,9 +39,9 @@ var (
 	methodRaiseWatermark = rpc.NewMethod[roundRequest, roundResponse]("table.gc_watermark", rpc.Meta)
 )
 
-func (q *roundRequest) validate() error {
-	if len(q.Prefixes) > prefixesMax || q.Round == 0 {
-		return fmt.Errorf("GC round %d of %d prefixes: %w", q.Round, len(q.Prefixes), replica.ErrMalformedRow)
+func (r *roundRequest) validate() error {
+	if len(r.Prefixes) > prefixesMax || r.Round == 0 {
+		return fmt.Errorf("GC round %d of %d prefixes: %w", r.Round, len(r.Prefixes), replica.ErrMalformedRow)
 	}
 	return nil
 }

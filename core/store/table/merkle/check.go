@@ -30,45 +30,45 @@ type digestRecord struct {
 
 // addRow adds the next row. If the row's table is excluded from the tree, it returns the key to which the
 // scan can skip, and otherwise nil.
-func (c *digestBuilder) addRow(key, stored []byte) (skipTo []byte) {
-	d := c.hash(key, stored)
+func (b *digestBuilder) addRow(key, stored []byte) (skipTo []byte) {
+	d := b.hash(key, stored)
 	if d.Rows == 0 {
 		return kv.PrefixEnd(rowkey.GroupPrefix(key))
 	}
-	if !bytes.Equal(c.group, rowkey.GroupPrefix(key)) {
-		c.flushAll()
-		c.group = bytes.Clone(rowkey.GroupPrefix(key))
-		c.open[levelGroup].record = recordKey(levelGroup, c.group)
+	if !bytes.Equal(b.group, rowkey.GroupPrefix(key)) {
+		b.flushAll()
+		b.group = bytes.Clone(rowkey.GroupPrefix(key))
+		b.open[levelGroup].record = recordKey(levelGroup, b.group)
 	}
 
 	rank := rangeLevelOf(key)
-	for level := range c.open {
+	for level := range b.open {
 		if level >= levelRange && level <= rank {
-			c.flushLevel(level)
-			c.open[level].record = recordKey(level, key)
+			b.flushLevel(level)
+			b.open[level].record = recordKey(level, key)
 		}
-		c.open[level].digest = c.open[level].digest.Add(d)
+		b.open[level].digest = b.open[level].digest.Add(d)
 	}
 	return nil
 }
 
-func (c *digestBuilder) flushLevel(level int) {
-	if n := c.open[level]; n.record != nil {
-		c.emit(n.record, n.digest)
+func (b *digestBuilder) flushLevel(level int) {
+	if n := b.open[level]; n.record != nil {
+		b.emit(n.record, n.digest)
 	}
-	c.open[level] = digestRecord{}
+	b.open[level] = digestRecord{}
 }
 
 // flushAll emits the unfinished digests of all levels, ending the current group.
-func (c *digestBuilder) flushAll() {
-	for level := range c.open {
-		c.flushLevel(level)
+func (b *digestBuilder) flushAll() {
+	for level := range b.open {
+		b.flushLevel(level)
 	}
 }
 
 // addRows adds up to max rows, starting at from. It returns the key at which to continue, or nil after the
 // last row.
-func (c *digestBuilder) addRows(r kv.Reader, from []byte, max int) []byte {
+func (b *digestBuilder) addRows(r kv.Reader, from []byte, max int) []byte {
 	for n := 0; from != nil; {
 		var next []byte
 		r.Ascend(from, []byte{rowkey.First + 1}, func(k, stored []byte) bool {
@@ -77,7 +77,7 @@ func (c *digestBuilder) addRows(r kv.Reader, from []byte, max int) []byte {
 				return false
 			}
 			n++
-			next = c.addRow(k, stored)
+			next = b.addRow(k, stored)
 			return next == nil
 		})
 		if from = next; n == max {

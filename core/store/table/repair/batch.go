@@ -212,8 +212,8 @@ func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
 
 // countProgress returns the number of rows that arrived completely, and the number of parts received so far
 // of the next row.
-func (b *pullResponse) countProgress(skip int) (whole, next int, err error) {
-	for _, one := range b.Batches {
+func (r *pullResponse) countProgress(skip int) (whole, next int, err error) {
+	for _, one := range r.Batches {
 		if one.Next == 0 {
 			whole++
 		} else if next = one.Next; next <= skip {
@@ -223,8 +223,8 @@ func (b *pullResponse) countProgress(skip int) (whole, next int, err error) {
 	return whole, next, nil
 }
 
-func (b *pullResponse) size() (n int) {
-	for _, one := range b.Batches {
+func (r *pullResponse) size() (n int) {
+	for _, one := range r.Batches {
 		for _, row := range one.Rows {
 			n += len(row.Sort) + len(row.Value) + 16
 		}

@@ -98,122 +98,122 @@ func (r *Repairer) EnsureScrub() error {
 }
 
 // runStep scrubs the next page, starts a pass that is due, or returns how long the job should sleep.
-func (c *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err error) {
-	state, err := c.loadState()
+func (rs *rowScrubber) runStep(ctx context.Context) (rest time.Duration, err error) {
+	state, err := rs.loadState()
 	if err != nil {
 		return 0, err
 	}
-	if !c.started && len(state.Resume) > 0 {
+	if !rs.started && len(state.Resume) > 0 {
 		state.Next = state.Resume
 	}
 
-	c.started = true
-	if err := c.recordFindings(ctx, &state); err != nil {
+	rs.started = true
+	if err := rs.recordFindings(ctx, &state); err != nil {
 		return 0, err
 	}
 
-	now := c.r.env.Wall().UnixMilli()
+	now := rs.r.env.Wall().UnixMilli()
 	due := job.UntilDue(state.Began, now, scrubInterval)
-	switch asked := c.takeRequest(); {
+	switch asked := rs.takeRequest(); {
 	case asked || state.Began != 0 && len(state.Next) == 0 && due <= 0:
-		c.progressShown = false
-		return 0, c.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First},
+		rs.progressShown = false
+		return 0, rs.saveState(ctx, scrubState{Began: now, Next: []byte{rowkey.First},
 			CorruptBefore: max(state.Corrupt, state.CorruptBefore)})
 	case state.Began == 0: // first start of the node: there are no rows to scrub yet
-		return 0, c.saveState(ctx, scrubState{Began: now})
-	case len(state.Next) == 0 && len(state.Resume) > 0 && c.r.unreadable.isEmpty():
+		return 0, rs.saveState(ctx, scrubState{Began: now})
+	case len(state.Next) == 0 && len(state.Resume) > 0 && rs.r.unreadable.isEmpty():
 		state.Resume = nil
-		return 0, c.saveState(ctx, state)
+		return 0, rs.saveState(ctx, state)
 	case len(state.Next) == 0:
 		return min(due, scrubPollInterval), nil
 	}
 
-	if !c.progressShown {
-		c.job.BeginPass(prefixCount)
-		c.job.AddDone(prefixesBefore(state.Next))
-		c.progressShown = true
+	if !rs.progressShown {
+		rs.job.BeginPass(prefixCount)
+		rs.job.AddDone(prefixesBefore(state.Next))
+		rs.progressShown = true
 	}
-	return c.scrubNextPage(ctx, state)
+	return rs.scrubNextPage(ctx, state)
 }
 
 // recordFindings adds the unreadable rows that requests have found to the state, so that the warning outlasts their
 // repair, and so that a restarted node finds those again that were not repaired. A failing disk must not cost one more
 // commit per row, so further rows wait for the next pass.
-func (c *rowScrubber) recordFindings(ctx context.Context, state *scrubState) error {
-	found := c.r.unreadable.uncounted.Load()
-	if found == 0 || state.Corrupt > 0 && len(state.Resume) > 0 && len(state.Next) == 0 && !c.isRequested() {
+func (rs *rowScrubber) recordFindings(ctx context.Context, state *scrubState) error {
+	found := rs.r.unreadable.uncounted.Load()
+	if found == 0 || state.Corrupt > 0 && len(state.Resume) > 0 && len(state.Next) == 0 && !rs.isRequested() {
 		return nil
 	}
 	state.Corrupt, state.Resume = state.Corrupt+found, []byte{rowkey.First}
-	err := c.saveState(ctx, *state)
+	err := rs.saveState(ctx, *state)
 	if err == nil {
-		c.r.unreadable.uncounted.Add(-found)
+		rs.r.unreadable.uncounted.Add(-found)
 	}
 	return err
 }
 
-func (c *rowScrubber) isRequested() bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return c.requested
+func (rs *rowScrubber) isRequested() bool {
+	rs.lock.Lock()
+	defer rs.lock.Unlock()
+	return rs.requested
 }
 
 // takeRequest reports whether a scrub pass was requested, and clears the request.
-func (c *rowScrubber) takeRequest() bool {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	asked := c.requested
-	c.requested = false
+func (rs *rowScrubber) takeRequest() bool {
+	rs.lock.Lock()
+	defer rs.lock.Unlock()
+	asked := rs.requested
+	rs.requested = false
 	return asked
 }
 
 // scrubNextPage verifies the next page of rows, queues unreadable rows for repair, and saves the progress.
-func (c *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest time.Duration, err error) {
-	if c.r.unreadable.isFull() {
+func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (rest time.Duration, err error) {
+	if rs.r.unreadable.isFull() {
 		return scrubRetry, nil
 	}
-	next, size, bad, err := c.findCorruptRows(state.Next)
+	next, size, bad, err := rs.findCorruptRows(state.Next)
 	if err != nil {
 		return 0, err
 	}
 
 	for _, key := range bad {
-		c.r.env.Sometimes("scrub found an unreadable row", true)
-		c.r.unreadable.add(key)
+		rs.r.env.Sometimes("scrub found an unreadable row", true)
+		rs.r.unreadable.add(key)
 		state.Corrupt++
 	}
 
 	switch {
-	case c.r.unreadable.isEmpty():
+	case rs.r.unreadable.isEmpty():
 		state.Resume = nil
 	case len(state.Resume) == 0 && len(bad) > 0:
 		state.Resume = state.Next
 	}
 
-	if err := c.job.Throttle(ctx, size); err != nil {
+	if err := rs.job.Throttle(ctx, size); err != nil {
 		return 0, err
 	}
 	before := prefixesBefore(state.Next)
 	if state.Next = next; next == nil {
-		c.job.AddDone(prefixCount - before)
+		rs.job.AddDone(prefixCount - before)
 		state.CorruptBefore = 0
 	} else {
-		c.job.AddDone(prefixesBefore(next) - before)
+		rs.job.AddDone(prefixesBefore(next) - before)
 	}
-	return 0, c.saveState(ctx, state)
+	return 0, rs.saveState(ctx, state)
 }
 
 // findCorruptRows reads a page of rows and returns in bad the keys of rows that fail their checksum. next is nil
 // after the last page.
-func (c *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad [][]byte, err error) {
-	err = c.r.store.View(func(snap kv.Reader) error {
+func (rs *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad [][]byte, err error) {
+	err = rs.r.store.View(func(snap kv.Reader) error {
 		snap.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
 			if size >= scrubPageBytes {
 				next = bytes.Clone(key)
 				return false
 			}
 			size += int64(len(key) + len(stored))
-			if c.isUnreadable(key, stored) {
+			if rs.isUnreadable(key, stored) {
 				bad = append(bad, bytes.Clone(key))
 			}
 			return true
@@ -224,13 +224,13 @@ func (c *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad
 }
 
 // isUnreadable reports whether a row fails its checksum. It reports an unsupported row to the operator.
-func (c *rowScrubber) isUnreadable(key, stored []byte) bool {
-	s, _, err := c.r.rows.Registry().ParseKey(key)
+func (rs *rowScrubber) isUnreadable(key, stored []byte) bool {
+	s, _, err := rs.r.rows.Registry().ParseKey(key)
 	if err == nil {
 		_, err = s.Unseal(stored)
 	}
 	if errors.Is(err, replica.ErrUnsupportedRow) {
-		c.r.rows.ReportRowError(replica.WrapUnreadable(key, err))
+		rs.r.rows.ReportRowError(replica.WrapUnreadable(key, err))
 	}
 	return errors.Is(err, codec.ErrCorrupt)
 }
@@ -242,8 +242,8 @@ func prefixesBefore(key []byte) int64 {
 	return int64(at[0])<<8 | int64(at[1])
 }
 
-func (c *rowScrubber) loadState() (state scrubState, err error) {
-	err = c.r.store.View(func(snap kv.Reader) (err error) {
+func (rs *rowScrubber) loadState() (state scrubState, err error) {
+	err = rs.r.store.View(func(snap kv.Reader) (err error) {
 		if raw := snap.Get(keyScrub); raw != nil {
 			state, err = codec.Load[scrubState](raw, kindScrub)
 		}
@@ -252,12 +252,12 @@ func (c *rowScrubber) loadState() (state scrubState, err error) {
 	return state, err
 }
 
-func (c *rowScrubber) saveState(ctx context.Context, state scrubState) error {
+func (rs *rowScrubber) saveState(ctx context.Context, state scrubState) error {
 	raw, err := codec.Seal(kindScrub, 1, state)
 	if err != nil {
 		return err
 	}
-	return c.r.store.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
+	return rs.r.store.Update(ctx, func(w kv.Writer) error { w.Put(keyScrub, raw); return nil })
 }
 
 // CheckRecord validates the stored scrub state. known is false for records of other packages.

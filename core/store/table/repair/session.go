@@ -65,8 +65,8 @@ type SyncStats struct {
 	Sent     int // rows that were stale or missing on the peer
 }
 
-func (x SyncStats) add(y SyncStats) SyncStats {
-	return SyncStats{x.Rounds + y.Rounds, x.Bytes + y.Bytes, x.Received + y.Received, x.Sent + y.Sent}
+func (s SyncStats) add(y SyncStats) SyncStats {
+	return SyncStats{s.Rounds + y.Rounds, s.Bytes + y.Bytes, s.Received + y.Received, s.Sent + y.Sent}
 }
 
 // Sync makes the given key ranges identical on this node and a peer. The peer must be in the migration state
@@ -81,48 +81,48 @@ func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Ran
 	return (&syncSession{r: r, peer: peer, source: source, pace: pace}).run(ctx, ranges)
 }
 
-func (x *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats, error) {
-	err := x.r.store.View(func(snap kv.Reader) error {
+func (s *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats, error) {
+	err := s.r.store.View(func(snap kv.Reader) error {
 		for _, at := range slices.Backward(ranges) {
-			x.stack = append(x.stack, rangeQuery{at, x.r.rows.MerkleView(snap).Digest(at).Fingerprint()})
+			s.stack = append(s.stack, rangeQuery{at, s.r.rows.MerkleView(snap).Digest(at).Fingerprint()})
 		}
 		return nil
 	})
 
-	for err == nil && len(x.stack) > 0 {
-		err = x.compareNextRanges(ctx)
+	for err == nil && len(s.stack) > 0 {
+		err = s.compareNextRanges(ctx)
 	}
 	if err == nil {
-		err = x.transferRows(ctx)
+		err = s.transferRows(ctx)
 	}
-	if x.readableOnly && x.undecoded.OrNil() != nil {
-		x.r.env.Warn("damaged rows were left out of a merge", "peer", x.r.topology.Describe(x.peer),
-			"hash_prefixes", len(x.undecoded.Prefixes))
-		return x.stats, cmp.Or(err, x.skipped)
+	if s.readableOnly && s.undecoded.OrNil() != nil {
+		s.r.env.Warn("damaged rows were left out of a merge", "peer", s.r.topology.Describe(s.peer),
+			"hash_prefixes", len(s.undecoded.Prefixes))
+		return s.stats, cmp.Or(err, s.skipped)
 	}
-	return x.stats, cmp.Or(err, x.skipped, x.undecoded.OrNil())
+	return s.stats, cmp.Or(err, s.skipped, s.undecoded.OrNil())
 }
 
 // recordAndThrottle adds a round trip of the given size to the statistics, and throttles the session.
-func (x *syncSession) recordAndThrottle(ctx context.Context, bytes int) error {
-	x.stats.Rounds++
-	x.stats.Bytes += bytes
-	return x.pace(ctx, bytes)
+func (s *syncSession) recordAndThrottle(ctx context.Context, bytes int) error {
+	s.stats.Rounds++
+	s.stats.Bytes += bytes
+	return s.pace(ctx, bytes)
 }
 
 // compareNextRanges pops a batch of key ranges from the stack and compares them with the peer.
-func (x *syncSession) compareNextRanges(ctx context.Context) error {
+func (s *syncSession) compareNextRanges(ctx context.Context) error {
 	var asks []rangeQuery
 	size := 0
-	for len(x.stack) > 0 && len(asks) < queriesMax && size < compareBytesMax {
-		ask := x.stack[len(x.stack)-1]
-		asks, x.stack = append(asks, ask), x.stack[:len(x.stack)-1]
+	for len(s.stack) > 0 && len(asks) < queriesMax && size < compareBytesMax {
+		ask := s.stack[len(s.stack)-1]
+		asks, s.stack = append(asks, ask), s.stack[:len(s.stack)-1]
 		size += len(ask.Lo) + len(ask.Hi) + 32
 	}
 
-	cctx, cancel := x.r.syncContext(ctx, x.peer)
+	cctx, cancel := s.r.syncContext(ctx, s.peer)
 	defer cancel()
-	resp, err := methodCompare.Call(cctx, x.r.endpoint, x.peer, &compareRequest{asks, x.source})
+	resp, err := methodCompare.Call(cctx, s.r.endpoint, s.peer, &compareRequest{asks, s.source})
 	if err != nil {
 		return err
 	}
@@ -132,13 +132,13 @@ func (x *syncSession) compareNextRanges(ctx context.Context) error {
 	for i := range asks {
 		size += resp.Answers[i].size()
 	}
-	if err := x.recordAndThrottle(ctx, size); err != nil {
+	if err := s.recordAndThrottle(ctx, size); err != nil {
 		return err
 	}
 
 	// The peer defers the last ranges. They must return to the stack first, or the search would not be depth-first.
 	for i, ask := range slices.Backward(asks) {
-		if err := x.handleRangeAnswer(ctx, ask, resp.Answers[i]); err != nil {
+		if err := s.handleRangeAnswer(ctx, ask, resp.Answers[i]); err != nil {
 			return err
 		}
 	}
@@ -146,29 +146,29 @@ func (x *syncSession) compareNextRanges(ctx context.Context) error {
 }
 
 // handleRangeAnswer queues the comparisons and row transfers that the peer's answer for a range calls for.
-func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
+func (s *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
 	switch {
 	case a.Same:
 		return nil
 	case a.Deferred:
-		x.stack = append(x.stack, ask)
+		s.stack = append(s.stack, ask)
 		return nil
 	case len(a.Starts) > 0:
-		return x.queueSubranges(ask.Range, a)
+		return s.queueSubranges(ask.Range, a)
 	}
 
 	if len(a.Sums) != len(a.Keys) {
 		return fmt.Errorf("%d keys with %d sums: %w", len(a.Keys), len(a.Sums), replica.ErrMalformedRow)
 	}
-	if x.isSalvage() && len(a.Keys) == 0 && len(x.watermarks) == 0 {
+	if s.isSalvage() && len(a.Keys) == 0 && len(s.watermarks) == 0 {
 		return nil // an empty store proves no deletion, so there is no need to list the local rows
 	}
 
 	rest := ask.Range
 	if len(a.Next) > 0 {
 		rest.Hi = a.Next
-		x.stack = append(x.stack, rangeQuery{Range: rowkey.Range{Lo: a.Next, Hi: ask.Hi}})
-		if err := x.refreshDigest(&x.stack[len(x.stack)-1]); err != nil {
+		s.stack = append(s.stack, rangeQuery{Range: rowkey.Range{Lo: a.Next, Hi: ask.Hi}})
+		if err := s.refreshDigest(&s.stack[len(s.stack)-1]); err != nil {
 			return err
 		}
 	}
@@ -177,30 +177,30 @@ func (x *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a r
 	for i, k := range a.Keys {
 		theirs[i] = merkle.Leaf{Key: slices.Concat(a.Prefix, k), Sum: a.Sums[i]}
 	}
-	return x.compareRows(ctx, rest, theirs)
+	return s.compareRows(ctx, rest, theirs)
 }
 
 // refreshDigest sets the digest of a range query from the current local rows.
-func (x *syncSession) refreshDigest(ask *rangeQuery) error {
-	return x.r.store.View(func(snap kv.Reader) error {
-		ask.Digest = x.r.rows.MerkleView(snap).Digest(ask.Range).Fingerprint()
+func (s *syncSession) refreshDigest(ask *rangeQuery) error {
+	return s.r.store.View(func(snap kv.Reader) error {
+		ask.Digest = s.r.rows.MerkleView(snap).Digest(ask.Range).Fingerprint()
 		return nil
 	})
 }
 
 // queueSubranges pushes each subrange onto the stack if its local digest differs from the peer's.
-func (x *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
+func (s *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 	all := at.SplitAt(a.Starts)
 	if len(a.Digests) != len(all) {
 		return fmt.Errorf("%d digests for %d subranges: %w", len(a.Digests), len(all), replica.ErrMalformedRow)
 	}
-	return x.r.store.View(func(snap kv.Reader) error {
+	return s.r.store.View(func(snap kv.Reader) error {
 		for i, part := range slices.Backward(all) {
 			if bytes.Compare(part.Lo, part.Hi) >= 0 {
 				return fmt.Errorf("invalid subrange [%x, %x): %w", part.Lo, part.Hi, replica.ErrMalformedRow)
 			}
-			if mine := x.r.rows.MerkleView(snap).Digest(part).Fingerprint(); mine != a.Digests[i] {
-				x.stack = append(x.stack, rangeQuery{part, mine})
+			if mine := s.r.rows.MerkleView(snap).Digest(part).Fingerprint(); mine != a.Digests[i] {
+				s.stack = append(s.stack, rangeQuery{part, mine})
 			}
 		}
 		return nil
@@ -208,12 +208,12 @@ func (x *syncSession) queueSubranges(at rowkey.Range, a rangeAnswer) error {
 }
 
 // compareRows compares the peer's row list for a key range with the local rows, one page at a time.
-func (x *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs []merkle.Leaf) error {
+func (s *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs []merkle.Leaf) error {
 	for {
 		var mine []merkle.Leaf
 		var next []byte
-		err := x.r.store.View(func(snap kv.Reader) error {
-			mine, next = x.r.rows.MerkleView(snap).ListLeaves(at, listPageMax)
+		err := s.r.store.View(func(snap kv.Reader) error {
+			mine, next = s.r.rows.MerkleView(snap).ListLeaves(at, listPageMax)
 			return nil
 		})
 		if err != nil {
@@ -227,9 +227,9 @@ func (x *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 			})
 		}
 
-		x.queueDifferences(mine, theirs[:n])
-		if len(x.toPull)+len(x.toOffer) >= flushRows || x.keyBytes >= flushKeyBytes {
-			if err := x.transferRows(ctx); err != nil {
+		s.queueDifferences(mine, theirs[:n])
+		if len(s.toPull)+len(s.toOffer) >= flushRows || s.keyBytes >= flushKeyBytes {
+			if err := s.transferRows(ctx); err != nil {
 				return err
 			}
 		}
@@ -241,7 +241,7 @@ func (x *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 }
 
 // queueDifferences compares two sorted row lists, and queues each differing row to be pulled or offered.
-func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
+func (s *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 	for len(mine) > 0 || len(theirs) > 0 {
 		order := -1
 		switch {
@@ -253,12 +253,12 @@ func (x *syncSession) queueDifferences(mine, theirs []merkle.Leaf) {
 
 		switch {
 		case order < 0:
-			x.toOffer = append(x.toOffer, mine[0].Key)
-			x.keyBytes += len(mine[0].Key)
+			s.toOffer = append(s.toOffer, mine[0].Key)
+			s.keyBytes += len(mine[0].Key)
 		case order == 0 && mine[0].Sum == theirs[0].Sum:
 		default:
-			x.toPull = append(x.toPull, theirs[0])
-			x.keyBytes += len(theirs[0].Key)
+			s.toPull = append(s.toPull, theirs[0])
+			s.keyBytes += len(theirs[0].Key)
 		}
 
 		if order <= 0 {

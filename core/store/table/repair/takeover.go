@@ -155,15 +155,15 @@ var errRangeTombstonesChanging = errors.New("the range tombstones kept changing 
 // catchUpRangeTombstones completes a session that has copied the global tables. The peer may have replaced a tombstone
 // by a range after the session compared the ranges, and before it pulled the tombstone. This node would then have
 // neither, and could accept a deleted key. Only a session of a single round trip sees one state of the peer.
-func (x *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowkey.Range) error {
+func (s *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowkey.Range) error {
 	keys := replica.RangeTombstoneKeys()
 	isCopied := slices.ContainsFunc(copied, func(at rowkey.Range) bool { return bytes.Equal(at.Lo, keys.Lo) })
-	if !isCopied || x.stats.Rounds == 1 {
+	if !isCopied || s.stats.Rounds == 1 {
 		return nil
 	}
 	for range rangeTombstoneSyncsMax {
-		again := &syncSession{r: x.r, peer: x.peer, source: x.source, pace: x.pace, watermarks: x.watermarks,
-			readableOnly: x.readableOnly}
+		again := &syncSession{r: s.r, peer: s.peer, source: s.source, pace: s.pace, watermarks: s.watermarks,
+			readableOnly: s.readableOnly}
 		if done, err := again.run(ctx, []rowkey.Range{keys}); err != nil || done.Rounds == 1 {
 			return err
 		}

@@ -51,21 +51,21 @@ var methodOffer = rpc.NewMethod[offerRequest, offerResponse]("table.offer", rpc.
 
 // transferRows exchanges the queued rows. It first pulls and merges the peer's rows, and then offers the rows
 // that still differ from the peer's.
-func (x *syncSession) transferRows(ctx context.Context) error {
-	keys := make([][]byte, len(x.toPull))
-	for i, l := range x.toPull {
+func (s *syncSession) transferRows(ctx context.Context) error {
+	keys := make([][]byte, len(s.toPull))
+	for i, l := range s.toPull {
 		keys[i] = l.Key
 	}
-	if err := x.pullRows(ctx, keys); err != nil {
+	if err := s.pullRows(ctx, keys); err != nil {
 		return err
 	}
 
 	// Pulling first saves most offers. If the join equals the peer's row, the peer lacks nothing.
-	onlyHere := len(x.toOffer)
-	err := x.r.store.View(func(snap kv.Reader) error {
-		for _, l := range x.toPull {
-			if x.r.rows.MerkleView(snap).RowHash(l.Key) != l.Sum {
-				x.toOffer = append(x.toOffer, l.Key)
+	onlyHere := len(s.toOffer)
+	err := s.r.store.View(func(snap kv.Reader) error {
+		for _, l := range s.toPull {
+			if s.r.rows.MerkleView(snap).RowHash(l.Key) != l.Sum {
+				s.toOffer = append(s.toOffer, l.Key)
 			}
 		}
 		return nil
@@ -73,36 +73,36 @@ func (x *syncSession) transferRows(ctx context.Context) error {
 
 	// While this store copies a source, an old row that the source lacks was deleted there, and its tombstone
 	// purged. Such rows are removed here instead of being offered.
-	if err == nil && x.watermarks != nil {
+	if err == nil && s.watermarks != nil {
 		// A row that did not arrive still differs, and must not be mistaken for a deletion.
-		x.toOffer = append(x.toOffer[:onlyHere], slices.DeleteFunc(x.toOffer[onlyHere:],
-			func(key []byte) bool { return x.undecoded.Contains(rowkey.Prefix(key)) })...)
-		missing, differ := x.toOffer[:onlyHere], x.toOffer[onlyHere:]
-		if x.toOffer, err = x.r.rows.MirrorDeletions(ctx, missing, differ, x.watermarks); err == nil {
-			err = x.pullRows(ctx, differ) // fetch values that the removed rows had masked
+		s.toOffer = append(s.toOffer[:onlyHere], slices.DeleteFunc(s.toOffer[onlyHere:],
+			func(key []byte) bool { return s.undecoded.Contains(rowkey.Prefix(key)) })...)
+		missing, differ := s.toOffer[:onlyHere], s.toOffer[onlyHere:]
+		if s.toOffer, err = s.r.rows.MirrorDeletions(ctx, missing, differ, s.watermarks); err == nil {
+			err = s.pullRows(ctx, differ) // fetch values that the removed rows had masked
 		}
 	}
 
 	// The source of a salvage need not be a replica. If it is one, it copies from this node in turn.
-	if err == nil && !x.isSalvage() {
-		err = x.offerRows(ctx, x.toOffer)
+	if err == nil && !s.isSalvage() {
+		err = s.offerRows(ctx, s.toOffer)
 	}
-	x.toPull, x.toOffer, x.keyBytes = nil, nil, 0
+	s.toPull, s.toOffer, s.keyBytes = nil, nil, 0
 	return err
 }
 
 // pullRows fetches rows and their parts from the peer and merges them locally.
-func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
+func (s *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 	for skip := 0; len(keys) > 0; {
-		got, err := x.pullOnce(ctx, keys, skip)
+		got, err := s.pullOnce(ctx, keys, skip)
 		if err != nil {
 			return err
 		}
-		if err := x.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
+		if err := s.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
-		x.undecoded.Add(got.Skipped)
-		x.stats.Received += got.Whole
+		s.undecoded.Add(got.Skipped)
+		s.stats.Received += got.Whole
 		keys, skip = keys[got.Whole:], got.Next
 	}
 	return nil
@@ -110,13 +110,13 @@ func (x *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 
 // pullOnce fetches and merges as many rows as fit into one message. It repeats the fetch if this replica
 // closes a timestamp in the meantime.
-func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
+func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
 		// Read the count before the call, so that the merge notices a timestamp that was closed at any time
 		// during the pull.
-		closings := x.r.rows.CloseCount()
-		cctx, cancel := x.r.syncContext(ctx, x.peer)
-		got, err := methodPull.Call(cctx, x.r.endpoint, x.peer, &pullRequest{keys, skip, x.source})
+		closings := s.r.rows.CloseCount()
+		cctx, cancel := s.r.syncContext(ctx, s.peer)
+		got, err := methodPull.Call(cctx, s.r.endpoint, s.peer, &pullRequest{keys, skip, s.source})
 		cancel()
 		if err != nil {
 			return p, err
@@ -125,16 +125,16 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			return p, fmt.Errorf("%d batches for %d keys: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
 
-		p.Purged, err = x.r.mergePulledRows(ctx, got, x.originOf, closings)
+		p.Purged, err = s.r.mergePulledRows(ctx, got, s.originOf, closings)
 		if errors.Is(err, errClosedDuringPull) {
-			x.r.env.Sometimes("a pull began before a timestamp was closed", true)
+			s.r.env.Sometimes("a pull began before a timestamp was closed", true)
 			continue
 		}
 
 		// Skipped batches do not end the session, because later rows may be deletions that free space. The
 		// error is kept, so that the session does not count as a complete sync.
 		if errors.Is(err, replica.ErrFull) || errors.Is(err, hlc.ErrAhead) {
-			x.skipped, p.Full, err = x.r.ReportFutureStamp(x.peer, err), errors.Is(err, replica.ErrFull), nil
+			s.skipped, p.Full, err = s.r.ReportFutureStamp(s.peer, err), errors.Is(err, replica.ErrFull), nil
 		}
 		if err != nil {
 			return p, err
@@ -152,19 +152,19 @@ func (x *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 }
 
 // isSalvage reports whether the session copies a peer that may not be in sync.
-func (x *syncSession) isSalvage() bool { return x.watermarks != nil && x.source.Salvage }
+func (s *syncSession) isSalvage() bool { return s.watermarks != nil && s.source.Salvage }
 
 // originOf returns the origin of the peer's rows under the partition key of tx.
-func (x *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
+func (s *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
 	switch {
-	case x.watermarks == nil:
+	case s.watermarks == nil:
 		return replica.AntiEntropy, nil
-	case !x.isSalvage():
+	case !s.isSalvage():
 		return replica.Bootstrap, nil
 	}
 	own, err := tx.GCState()
-	if x.watermarks[own.Prefix] < own.Watermark {
-		x.r.env.Sometimes("rows were salvaged from before a GC round", true)
+	if s.watermarks[own.Prefix] < own.Watermark {
+		s.r.env.Sometimes("rows were salvaged from before a GC round", true)
 		return replica.Outdated, err
 	}
 	return replica.Salvaged, err
@@ -172,35 +172,35 @@ func (x *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
 
 // offerRows asks the peer to pull rows. Rows are never pushed, because a replica may accept old rows only
 // from pulls that it started itself.
-func (x *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
-	source := x.source
-	if x.watermarks != nil { // in a TakeOver, source constrains the peer and not this node
+func (s *syncSession) offerRows(ctx context.Context, keys [][]byte) error {
+	source := s.source
+	if s.watermarks != nil { // in a TakeOver, source constrains the peer and not this node
 		source = migration.SourceRequirement{}
 	}
 
 	for skip := 0; len(keys) > 0; {
-		got, err := x.r.sendOffer(ctx, x.peer, &offerRequest{Keys: keys, Skip: skip, Source: source})
+		got, err := s.r.sendOffer(ctx, s.peer, &offerRequest{Keys: keys, Skip: skip, Source: source})
 		if err != nil {
 			return err
 		}
 
-		x.undecoded.Add(got.Skipped)
+		s.undecoded.Add(got.Skipped)
 		if got.Full {
-			x.skipped = fmt.Errorf("%s: %w", x.r.topology.Describe(x.peer), replica.ErrFull)
+			s.skipped = fmt.Errorf("%s: %w", s.r.topology.Describe(s.peer), replica.ErrFull)
 		}
 
-		if x.watermarks == nil {
+		if s.watermarks == nil {
 			for _, p := range got.Purged {
-				if err := x.r.rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
+				if err := s.r.rows.AdoptPurgeMark(ctx, p.Prefix, p.At); err != nil {
 					return err
 				}
 			}
 		}
 
-		if err := x.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
+		if err := s.recordAndThrottle(ctx, keysSize(keys)+got.Size); err != nil {
 			return err
 		}
-		x.stats.Sent += got.Whole
+		s.stats.Sent += got.Whole
 		keys, skip = keys[got.Whole:], got.Next
 	}
 	return nil

@@ -388,24 +388,24 @@ type paxosStep struct {
 	state    PaxosState // state of the local row
 }
 
-func (d *paxosStep) run(p *PaxosReply) (err error) {
-	if d.acceptor, _, err = loadAcceptor(d.tx.w, d.key); err != nil {
+func (ps *paxosStep) run(p *PaxosReply) (err error) {
+	if ps.acceptor, _, err = loadAcceptor(ps.tx.w, ps.key); err != nil {
 		return err
 	}
-	if err := d.loadRow(); err != nil {
+	if err := ps.loadRow(); err != nil {
 		return err
 	}
 
 	// A decision is a fact, so it is merged whatever this replica has promised since.
-	if d.Phase == Learn {
-		p.Promised = d.acceptor.Promised.Max(d.state.Decided)
-		p.OK, err = d.applyDecision()
+	if ps.Phase == Learn {
+		p.Promised = ps.acceptor.Promised.Max(ps.state.Decided)
+		p.OK, err = ps.applyDecision()
 		return err
 	}
 
 	// The effective promise outlives the acceptor: it is kept by the row once the acceptor is deleted, and by
 	// the closed timestamp once the row is purged.
-	gc, err := d.tx.GCState()
+	gc, err := ps.tx.GCState()
 	if err != nil {
 		return err
 	}
@@ -413,46 +413,46 @@ func (d *paxosStep) run(p *PaxosReply) (err error) {
 	if gc.Closed == 0 {
 		closed = Ballot{}
 	}
-	p.Promised = closed.Max(d.acceptor.Promised).Max(d.state.Decided)
-	if p.OK = d.admitsBallot(p); !p.OK {
-		p.Accepted = d.acceptor.Accepted
+	p.Promised = closed.Max(ps.acceptor.Promised).Max(ps.state.Decided)
+	if p.OK = ps.admitsBallot(p); !p.OK {
+		p.Accepted = ps.acceptor.Accepted
 		return nil
 	}
 
 	// Accepting a ballot also promises it, because this replica may have seen no Prepare.
-	if d.Phase != Prepare {
-		err = d.acceptProposal()
+	if ps.Phase != Prepare {
+		err = ps.acceptProposal()
 	}
-	d.acceptor.Promised, d.acceptor.Query = d.Ballot, d.Row.Query
-	p.Accepted = d.acceptor.Accepted
+	ps.acceptor.Promised, ps.acceptor.Query = ps.Ballot, ps.Row.Query
+	p.Accepted = ps.acceptor.Accepted
 	if err == nil {
-		err = d.acceptor.put(d.tx.w, d.key)
+		err = ps.acceptor.put(ps.tx.w, ps.key)
 	}
 	return err
 }
 
-// loadRow reads the local row into d.row and d.state.
-func (d *paxosStep) loadRow() (err error) {
-	d.row = Row{Table: d.Row.Table, Sort: d.Row.Sort}
-	if stored := d.tx.w.Get(d.key); stored != nil {
-		if d.row.Value, err = d.Unseal(stored); err != nil {
-			return WrapUnreadable(d.key, err)
+// loadRow reads the local row into ps.row and ps.state.
+func (ps *paxosStep) loadRow() (err error) {
+	ps.row = Row{Table: ps.Row.Table, Sort: ps.Row.Sort}
+	if stored := ps.tx.w.Get(ps.key); stored != nil {
+		if ps.row.Value, err = ps.Unseal(stored); err != nil {
+			return WrapUnreadable(ps.key, err)
 		}
-		d.row.Value = bytes.Clone(d.row.Value)
+		ps.row.Value = bytes.Clone(ps.row.Value)
 	}
-	d.state, err = d.State(d.row.Value)
+	ps.state, err = ps.State(ps.row.Value)
 	return err
 }
 
 // admitsBallot reports whether the request's ballot is high enough for its phase. A fast proposal must also
 // be a direct successor of the local state.
-func (d *paxosStep) admitsBallot(p *PaxosReply) bool {
-	switch order := p.Promised.Compare(d.Ballot); d.Phase {
+func (ps *paxosStep) admitsBallot(p *PaxosReply) bool {
+	switch order := p.Promised.Compare(ps.Ballot); ps.Phase {
 	case Prepare:
 		return order < 0
 	case FastAccept:
-		return order < 0 && p.InSync && d.acceptor.Promised == (Ballot{}) &&
-			d.state.IsDirectSuccessor(d.Proposal.Head)
+		return order < 0 && p.InSync && ps.acceptor.Promised == (Ballot{}) &&
+			ps.state.IsDirectSuccessor(ps.Proposal.Head)
 	default:
 		return order <= 0
 	}
@@ -460,16 +460,16 @@ func (d *paxosStep) admitsBallot(p *PaxosReply) bool {
 
 // acceptProposal validates the proposal and records it in the acceptor. If the local row has already moved
 // past the proposal's base, the proposal counts as accepted without being recorded.
-func (d *paxosStep) acceptProposal() error {
-	p := *d.Proposal
-	p.Ballot, p.Fast = d.Ballot, d.Phase == FastAccept
-	if d.state.supersedes(&p) {
+func (ps *paxosStep) acceptProposal() error {
+	p := *ps.Proposal
+	p.Ballot, p.Fast = ps.Ballot, ps.Phase == FastAccept
+	if ps.state.supersedes(&p) {
 		return nil
 	}
 
 	// The coordinator may omit rows that this replica has already accepted.
-	if p.Rows == nil && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == p.Head {
-		p.Rows = d.acceptor.Accepted.Rows
+	if p.Rows == nil && ps.acceptor.Accepted != nil && ps.acceptor.Accepted.Head == p.Head {
+		p.Rows = ps.acceptor.Accepted.Rows
 	}
 	if p.Rows == nil {
 		return fmt.Errorf("proposal without rows: %w", ErrMalformedRow)
@@ -477,60 +477,60 @@ func (d *paxosStep) acceptProposal() error {
 
 	// This is the last chance to refuse the rows, because a decided write must be merged. For the same
 	// reason, a recovered proposal is not checked: it may already have been acknowledged.
-	if !d.Recovery {
-		if err := d.tx.checkUploadAge(); err != nil {
+	if !ps.Recovery {
+		if err := ps.tx.checkUploadAge(); err != nil {
 			return err
 		}
 	}
 	for _, row := range p.Rows {
-		s, err := d.tx.registry.Schema(row.Table)
-		if err == nil && !d.Recovery {
-			err = s.checkProposed(d.tx, Address{d.Row.PK, row.Sort}, row.Value)
+		s, err := ps.tx.registry.Schema(row.Table)
+		if err == nil && !ps.Recovery {
+			err = s.checkProposed(ps.tx, Address{ps.Row.PK, row.Sort}, row.Value)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	d.acceptor.Accepted = &p
+	ps.acceptor.Accepted = &p
 	return nil
 }
 
 // applyDecision merges the decided rows and reports whether the local row now reflects the decision. The
 // request may omit the rows if this replica has accepted them or already stores the decided state.
-func (d *paxosStep) applyDecision() (ok bool, err error) {
+func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	// A decision about a missing row has an empty list, which only encoding turns into nil. A request from this
 	// node is not encoded.
-	rows, head := d.Proposal.Rows, d.Proposal.Head
-	if len(rows) == 0 && d.acceptor.Accepted != nil && d.acceptor.Accepted.Head == head {
-		rows = d.acceptor.Accepted.Rows
+	rows, head := ps.Proposal.Rows, ps.Proposal.Head
+	if len(rows) == 0 && ps.acceptor.Accepted != nil && ps.acceptor.Accepted.Head == head {
+		rows = ps.acceptor.Accepted.Rows
 	}
 	if len(rows) == 0 {
 		// Without the rows, a replica that is behind must not record the ballot, which would claim that its
 		// row reflects the decision. One that has the decided state, or a later one, lacks only the ballot.
-		if d.state.Head.Compare(head) < 0 {
+		if ps.state.Head.Compare(head) < 0 {
 			return false, nil
 		}
-		rows = []Row{d.row}
+		rows = []Row{ps.row}
 	}
 
 	// The ballot is stored in the row, so repair carries it to the replicas that miss this message.
 	rows = append([]Row(nil), rows...)
 	last := &rows[len(rows)-1]
-	if last.Value, err = d.RaiseDecidedBallot(last.Value, d.Ballot); err != nil {
+	if last.Value, err = ps.RaiseDecidedBallot(last.Value, ps.Ballot); err != nil {
 		return false, err
 	}
-	if _, err := d.tx.MergeFrom(Learned, rows); err != nil {
+	if _, err := ps.tx.MergeFrom(Learned, rows); err != nil {
 		return false, err
 	}
-	if err := d.loadRow(); err != nil {
+	if err := ps.loadRow(); err != nil {
 		return false, err
 	}
 
 	// A replica that is not in sync only confirms that it has stored the decision, as for a plain write. It may hold
 	// a newer row that no other replica accepts from it, and that must not block the recovery for which it waits.
 	// Source: ../conditional/DESIGN.md, "Replicas that are not in sync".
-	if d.tx.unsynced && d.state.Head.Compare(head) > 0 {
+	if ps.tx.unsynced && ps.state.Head.Compare(head) > 0 {
 		return true, nil
 	}
-	return d.state.Head == head || d.state.ConfirmsLasting(d.Proposal), nil
+	return ps.state.Head == head || ps.state.ConfirmsLasting(ps.Proposal), nil
 }

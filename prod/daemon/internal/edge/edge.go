@@ -96,38 +96,38 @@ type deadlineExtendingWriter struct {
 }
 
 // Unwrap returns the underlying writer for http.ResponseController.
-func (s *deadlineExtendingWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+func (w *deadlineExtendingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // shouldExtend reports whether an eighth of the stall timeout has passed since *last, and if so sets *last to
 // now. This limits deadline updates, so that small reads and writes stay cheap.
-func (s *deadlineExtendingWriter) shouldExtend(last *time.Time) bool {
+func (w *deadlineExtendingWriter) shouldExtend(last *time.Time) bool {
 	now := time.Now()
-	if now.Sub(*last) < s.stallTimeout/8 {
+	if now.Sub(*last) < w.stallTimeout/8 {
 		return false
 	}
 	*last = now
 	return true
 }
 
-func (s *deadlineExtendingWriter) extendReadDeadline() {
-	if s.shouldExtend(&s.readExtended) {
-		s.control.SetReadDeadline(s.readExtended.Add(s.stallTimeout))
+func (w *deadlineExtendingWriter) extendReadDeadline() {
+	if w.shouldExtend(&w.readExtended) {
+		w.control.SetReadDeadline(w.readExtended.Add(w.stallTimeout))
 	}
 }
 
-func (s *deadlineExtendingWriter) extendWriteDeadline() {
-	if s.shouldExtend(&s.writeExtended) {
-		s.control.SetWriteDeadline(s.writeExtended.Add(s.stallTimeout))
+func (w *deadlineExtendingWriter) extendWriteDeadline() {
+	if w.shouldExtend(&w.writeExtended) {
+		w.control.SetWriteDeadline(w.writeExtended.Add(w.stallTimeout))
 	}
 }
 
 // Write sends p in pieces of writeChunkSize bytes and extends the write deadline before each, so that a slow
 // client is not mistaken for a stalled one.
-func (s *deadlineExtendingWriter) Write(p []byte) (n int, err error) {
+func (w *deadlineExtendingWriter) Write(p []byte) (n int, err error) {
 	for {
-		s.extendWriteDeadline()
+		w.extendWriteDeadline()
 		piece := p[n:min(len(p), n+writeChunkSize)]
-		m, err := s.ResponseWriter.Write(piece)
+		m, err := w.ResponseWriter.Write(piece)
 		n += m
 		if err != nil || n == len(p) {
 			return n, err
