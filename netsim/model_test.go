@@ -173,15 +173,14 @@ func TestLinksAreSharedAsDeclared(t *testing.T) {
 		sends ends
 		want  times
 	}{
-		{"one pair of zones", nil, ends{{"a1", "b1"}, {"a2", "b2"}}, times{11 * ms, 12 * ms}},
-		{"two directions", nil, ends{{"a1", "b1"}, {"b1", "a1"}}, times{11 * ms, 11 * ms}},
-		{"two pairs of zones", nil, ends{{"a1", "b1"}, {"a1", "c1"}}, times{11 * ms, 11 * ms}},
-		{"one way out", func(t *Topology) { t.Zones[0].Up = 50e6 },
-			ends{{"a1", "b1"}, {"a2", "c1"}, {"b1", "c1"}}, times{12 * ms, 14 * ms, 11 * ms}},
-		{"one way in", func(t *Topology) { t.Zones[2].Down = 50e6 },
-			ends{{"a1", "c1"}, {"b1", "c2"}, {"c1", "a1"}}, times{12 * ms, 14 * ms, 11 * ms}},
-		{"inside a zone", nil, ends{{"a1", "a2"}, {"a2", "a1"}, {"a1", "a2"}},
-			times{ms, ms, 2 * ms}},
+		{name: "one pair of zones", sends: ends{{"a1", "b1"}, {"a2", "b2"}}, want: times{11 * ms, 12 * ms}},
+		{name: "two directions", sends: ends{{"a1", "b1"}, {"b1", "a1"}}, want: times{11 * ms, 11 * ms}},
+		{name: "two pairs of zones", sends: ends{{"a1", "b1"}, {"a1", "c1"}}, want: times{11 * ms, 11 * ms}},
+		{name: "one way out", zones: func(t *Topology) { t.Zones[0].Up = 50e6 },
+			sends: ends{{"a1", "b1"}, {"a2", "c1"}, {"b1", "c1"}}, want: times{12 * ms, 14 * ms, 11 * ms}},
+		{name: "one way in", zones: func(t *Topology) { t.Zones[2].Down = 50e6 },
+			sends: ends{{"a1", "c1"}, {"b1", "c2"}, {"c1", "a1"}}, want: times{12 * ms, 14 * ms, 11 * ms}},
+		{name: "inside a zone", sends: ends{{"a1", "a2"}, {"a2", "a1"}, {"a1", "a2"}}, want: times{ms, ms, 2 * ms}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			topo := UniformTopology("x", 3, 2, limited, Path{Bandwidth: 100e6})

@@ -83,34 +83,34 @@ func TestParseReportsEveryError(t *testing.T) {
 		name, file string
 		want       []string
 	}{
-		{"unknown keys", "nam = 1\n[between]\nlatency = \"1ms\"\n[[zone]]\nname = \"a\"\nregion = 2\n",
-			[]string{`line 1, column 1: unknown key "nam"`, `line 3, column 1: unknown key "between.latency"`,
+		{name: "unknown keys", file: "nam = 1\n[between]\nlatency = \"1ms\"\n[[zone]]\nname = \"a\"\nregion = 2\n",
+			want: []string{`line 1, column 1: unknown key "nam"`, `line 3, column 1: unknown key "between.latency"`,
 				`line 6, column 1: unknown key "zone.region"`}},
-		{"a float", "[between]\ndelay = 0.5\n", []string{"line 2, column 9"}},
-		{"no TOML", "[between\n", []string{"line 1"}},
-		{"quantities", `[between]
+		{name: "a float", file: "[between]\ndelay = 0.5\n", want: []string{"line 2, column 9"}},
+		{name: "no TOML", file: "[between\n", want: []string{"line 1"}},
+		{name: "quantities", file: `[between]
 delay = "5"
 jitter = "0.5ns"
 loss = "1.23456%"
 bandwidth = "1Tbit/s"`,
-			[]string{`between: delay: "5": want a number and a unit (h, m, s, ms, us, ns)`,
+			want: []string{`between: delay: "5": want a number and a unit (h, m, s, ms, us, ns)`,
 				`between: jitter: "0.5ns": too large, or not a whole number of ns`,
 				`between: loss: "1.23456%": too large, or not a whole number of ppm`,
 				`between: bandwidth: "1Tbit/s": unknown unit "Tbit/s"`}},
-		{"values", "[between]\ndelay = \"2h\"\njitter = \"3h\"\nloss = \"101%\"\nbandwidth = \"1bit/s\"\n",
-			[]string{"between: delay 2h0m0s, want 0 to 1h0m0s",
+		{name: "values", file: "[between]\ndelay = \"2h\"\njitter = \"3h\"\nloss = \"101%\"\nbandwidth = \"1bit/s\"\n",
+			want: []string{"between: delay 2h0m0s, want 0 to 1h0m0s",
 				"between: jitter 3h0m0s, want 0 to the delay, 2h0m0s",
 				"between: loss 1010000 ppm", "between: bandwidth: 1 bit/s, want 1000 to 1000000000000"}},
-		{"names", `zone = [{name = "a"}, {name = "a"}, {name = "*"}, {name = "b c"}]
+		{name: "names", file: `zone = [{name = "a"}, {name = "a"}, {name = "*"}, {name = "b c"}]
 node = [{name = "a", zone = "a"}, {name = "n", zone = "x"}, {name = "m", zone = "a", address = "n"}]
 link = [{from = "a", to = "q"}, {from = "n", to = "a"}, {from = "n", to = "n"},
   {from = "a", to = "a"}, {from = "a", to = "a"}]`,
-			[]string{`zone "a": the name is taken by a zone`, `zone "*": a name is`, `zone "b c": a name is`,
+			want: []string{`zone "a": the name is taken by a zone`, `zone "*": a name is`, `zone "b c": a name is`,
 				`node "a": the name is taken by a zone`, `node "n": zone "x" is not declared`,
 				`node "m": address "n" is that of node "n"`, `link "a" to "q": "q" is not declared`,
 				`link "n" to "a": joins a node and a zone`, `link "n" to "n": joins a node to itself`,
 				`link "a" to "a": declared twice`}},
-		{"size", strings.Repeat("#", FileMax+1), []string{"at most 1048576"}},
+		{name: "size", file: strings.Repeat("#", FileMax+1), want: []string{"at most 1048576"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			topo, err := ParseTopology([]byte(c.file))
@@ -132,9 +132,14 @@ func TestQuantityIsExact(t *testing.T) {
 		units []unit
 		want  int64
 	}{
-		{"0", timeUnits, 0}, {"0.25ms", timeUnits, 250_000}, {"1.000000001s", timeUnits, 1_000_000_001},
-		{"0.1%", lossUnits, 1000}, {"0.0001%", lossUnits, 1}, {"7ppm", lossUnits, 7},
-		{"2.5Gbit/s", rateUnits, 2_500_000_000}, {"10kbit/s", rateUnits, 10_000},
+		{s: "0", units: timeUnits, want: 0},
+		{s: "0.25ms", units: timeUnits, want: 250_000},
+		{s: "1.000000001s", units: timeUnits, want: 1_000_000_001},
+		{s: "0.1%", units: lossUnits, want: 1000},
+		{s: "0.0001%", units: lossUnits, want: 1},
+		{s: "7ppm", units: lossUnits, want: 7},
+		{s: "2.5Gbit/s", units: rateUnits, want: 2_500_000_000},
+		{s: "10kbit/s", units: rateUnits, want: 10_000},
 	} {
 		if got, err := parseQuantity(c.s, c.units); got != c.want || err != nil {
 			t.Errorf("%q: %d, %v; want %d", c.s, got, err, c.want)

@@ -92,11 +92,11 @@ func TestTransmitTimeRoundsUp(t *testing.T) {
 		n    int
 		want time.Duration
 	}{
-		{1_000_000_000, 1500, 12 * time.Microsecond},
-		{RateMin, 1, 8 * time.Millisecond},
-		{7, 1, 1142857143},
-		{RateMax, 1, 1},
-		{RateMin, PacketMax, 8388608 * time.Millisecond},
+		{rate: 1_000_000_000, n: 1500, want: 12 * time.Microsecond},
+		{rate: RateMin, n: 1, want: 8 * time.Millisecond},
+		{rate: 7, n: 1, want: 1142857143},
+		{rate: RateMax, n: 1, want: 1},
+		{rate: RateMin, n: PacketMax, want: 8388608 * time.Millisecond},
 	} {
 		if got := c.rate.transmitTime(c.n); got != c.want {
 			t.Errorf("%d bytes at %v: %v, want %v", c.n, c.rate, got, c.want)

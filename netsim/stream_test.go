@@ -67,9 +67,9 @@ func TestRestartAfterIdle(t *testing.T) {
 		keep bool
 		want time.Duration
 	}{
-		{0, false, 50 * ms},
-		{10 * time.Second, false, 650 * ms},
-		{10 * time.Second, true, 50 * ms},
+		{rest: 0, keep: false, want: 50 * ms},
+		{rest: 10 * time.Second, keep: false, want: 650 * ms},
+		{rest: 10 * time.Second, keep: true, want: 50 * ms},
 	} {
 		tcp := DefaultTCP()
 		tcp.KeepWindow = c.keep
@@ -155,12 +155,14 @@ func TestLossIsDelay(t *testing.T) {
 		lost  []int // which packets are lost
 		want  time.Duration
 	}{
-		{"none", []int{100, 100}, nil, 60 * ms},
-		{"the first: noticed when the second is acknowledged", []int{100, 100}, []int{1}, 160 * ms},
-		{"the last: a time-out after the latest acknowledgement", []int{100, 100}, []int{2},
-			100*ms + 300*ms + 50*ms},
-		{"both: after the time-out of the first", []int{100, 100}, []int{1, 2}, 300*ms + 50*ms},
-		{"twice: the time-out doubles", []int{100}, []int{1, 2}, 300*ms + 600*ms + 50*ms},
+		{name: "none", bytes: []int{100, 100}, want: 60 * ms},
+		{name: "the first: noticed when the second is acknowledged", bytes: []int{100, 100}, lost: []int{1},
+			want: 160 * ms},
+		{name: "the last: a time-out after the latest acknowledgement", bytes: []int{100, 100}, lost: []int{2},
+			want: 100*ms + 300*ms + 50*ms},
+		{name: "both: after the time-out of the first", bytes: []int{100, 100}, lost: []int{1, 2},
+			want: 300*ms + 50*ms},
+		{name: "twice: the time-out doubles", bytes: []int{100}, lost: []int{1, 2}, want: 300*ms + 600*ms + 50*ms},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := mustModel(t, topo)
@@ -437,9 +439,9 @@ func TestAcksArePiggybacked(t *testing.T) {
 		question, answer int
 		known            time.Duration
 	}{
-		{100, 100, 103 * ms},
-		{100, 0, 140 * ms},
-		{2_920, 0, 100 * ms},
+		{question: 100, answer: 100, known: 103 * ms},
+		{question: 100, answer: 0, known: 140 * ms},
+		{question: 2_920, answer: 0, known: 100 * ms},
 	} {
 		there, back := joined(t, DefaultTCP(), flat())
 		there.WatchAcks(true)

@@ -152,22 +152,24 @@ func TestBadData(t *testing.T) {
 		data func(string) string
 		want []string
 	}{
-		{"not a number", swap("7.5", "fast"), []string{"data.csv:3:", `"mean" is "fast"`}},
-		{"not finite", swap("7.5", "NaN"), []string{"data.csv:3:", "finite"}},
-		{"out of order", swap("7.5,5,12", "7.5,8,12"),
-			[]string{"data.csv:3:", "least, mean, most are 8, 7.5, 12"}},
-		{"too few fields", swap("read,100,hdd,7.5,5,12", "read,100"), []string{"data.csv:3:", "2 fields"}},
-		{"open quote", swap("read,400", `"read,400`), []string{"data.csv:", "quote"}},
-		{"twice", swap("write,400,", "write,0,"),
-			[]string{"data.csv:6:", "same x as line 5", "write <fsync>"}},
-		{"no such row", func(s string) string { return strings.ReplaceAll(s, "write,", "wrote,") },
-			[]string{"data.csv", "no line with", "operation:write"}},
-		{"no such column", swap("least", "lowest"), []string{"data.csv", `no column "least"`, "lowest"}},
-		{"unnamed column", swap("least", ""), []string{"data.csv:1:", "column 5"}},
-		{"column twice", swap("least", "mean"), []string{"data.csv:1:", "column 5"}},
-		{"empty", func(string) string { return "" }, []string{"data.csv", "column names"}},
-		{"only names", func(s string) string { return s[:strings.Index(s, "\n")+1] },
-			[]string{"data.csv", "at least one more"}},
+		{name: "not a number", data: swap("7.5", "fast"), want: []string{"data.csv:3:", `"mean" is "fast"`}},
+		{name: "not finite", data: swap("7.5", "NaN"), want: []string{"data.csv:3:", "finite"}},
+		{name: "out of order", data: swap("7.5,5,12", "7.5,8,12"),
+			want: []string{"data.csv:3:", "least, mean, most are 8, 7.5, 12"}},
+		{name: "too few fields", data: swap("read,100,hdd,7.5,5,12", "read,100"),
+			want: []string{"data.csv:3:", "2 fields"}},
+		{name: "open quote", data: swap("read,400", `"read,400`), want: []string{"data.csv:", "quote"}},
+		{name: "twice", data: swap("write,400,", "write,0,"),
+			want: []string{"data.csv:6:", "same x as line 5", "write <fsync>"}},
+		{name: "no such row", data: func(s string) string { return strings.ReplaceAll(s, "write,", "wrote,") },
+			want: []string{"data.csv", "no line with", "operation:write"}},
+		{name: "no such column", data: swap("least", "lowest"),
+			want: []string{"data.csv", `no column "least"`, "lowest"}},
+		{name: "unnamed column", data: swap("least", ""), want: []string{"data.csv:1:", "column 5"}},
+		{name: "column twice", data: swap("least", "mean"), want: []string{"data.csv:1:", "column 5"}},
+		{name: "empty", data: func(string) string { return "" }, want: []string{"data.csv", "column names"}},
+		{name: "only names", data: func(s string) string { return s[:strings.Index(s, "\n")+1] },
+			want: []string{"data.csv", "at least one more"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := plots.DrawAll(folder(t, nil, c.data))
@@ -184,18 +186,18 @@ func TestBadSpec(t *testing.T) {
 		spec func(string) string
 		want []string
 	}{
-		{"syntax", swap(`file = "lines.svg"`, `file = lines.svg`), []string{"figures.toml:2:"}},
-		{"unknown", swap(`title =`, `titel =`), []string{"figures.toml:5:", "titel"}},
-		{"type", swap(`km = "0"`, `km = 0`), []string{"figures.toml:39:", "integer"}},
-		{"several", func(s string) string {
+		{name: "syntax", spec: swap(`file = "lines.svg"`, `file = lines.svg`), want: []string{"figures.toml:2:"}},
+		{name: "unknown", spec: swap(`title =`, `titel =`), want: []string{"figures.toml:5:", "titel"}},
+		{name: "type", spec: swap(`km = "0"`, `km = 0`), want: []string{"figures.toml:39:", "integer"}},
+		{name: "several", spec: func(s string) string {
 			return strings.NewReplacer(`kind = "lines"`, `kind = "pie"`, `"band"`, `"cloud"`, "420", "42").Replace(s)
-		}, []string{"figures.toml", `kind is "pie"`, `spread "cloud"`, "side of 42 points", `"bars.svg"`}},
-		{"folders", swap("lines.svg", "../lines.svg"), []string{"want NAME.svg"}},
-		{"same file", swap("bars.svg", "lines.svg"), []string{"two figures"}},
-		{"half a spread", swap("low = \"least\"\n", ""), []string{"one of low and high"}},
-		{"x of bars", swap(`category = "{disk}, {operation}"`, `column = "km"`),
-			[]string{"bars want x.category"}},
-		{"no figure", func(string) string { return "" }, []string{"no [[figure]]"}},
+		}, want: []string{"figures.toml", `kind is "pie"`, `spread "cloud"`, "side of 42 points", `"bars.svg"`}},
+		{name: "folders", spec: swap("lines.svg", "../lines.svg"), want: []string{"want NAME.svg"}},
+		{name: "same file", spec: swap("bars.svg", "lines.svg"), want: []string{"two figures"}},
+		{name: "half a spread", spec: swap("low = \"least\"\n", ""), want: []string{"one of low and high"}},
+		{name: "x of bars", spec: swap(`category = "{disk}, {operation}"`, `column = "km"`),
+			want: []string{"bars want x.category"}},
+		{name: "no figure", spec: func(string) string { return "" }, want: []string{"no [[figure]]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := plots.DrawAll(folder(t, c.spec, nil))
@@ -207,10 +209,10 @@ func TestBadSpec(t *testing.T) {
 		spec func(string) string
 		want []string
 	}{
-		{"open category", swap("{operation}", "{operation"), []string{"without its }"}},
-		{"category of no column", swap("{operation}", "{size}"), []string{`no column "size"`}},
-		{"where of no column", swap("km =", "miles ="), []string{`no column "miles"`}},
-		{"empty range", swap("max = 60", "max = -60"), []string{"axis y from 0 to -60"}},
+		{name: "open category", spec: swap("{operation}", "{operation"), want: []string{"without its }"}},
+		{name: "category of no column", spec: swap("{operation}", "{size}"), want: []string{`no column "size"`}},
+		{name: "where of no column", spec: swap("km =", "miles ="), want: []string{`no column "miles"`}},
+		{name: "empty range", spec: swap("max = 60", "max = -60"), want: []string{"axis y from 0 to -60"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := plots.DrawAll(folder(t, c.spec, nil))

@@ -64,15 +64,16 @@ func TestDifferences(t *testing.T) {
 	const dovecot = "> list\na\nb\n> count\n2\n"
 	const named = "A reason.\n> mutt: count\n- 2\n+ 3\n> curl: list\n- a\n"
 	for _, c := range []struct{ name, granary, named, want string }{
-		{"equal", dovecot, "", ""},
-		{"named", "> list\na\nb\n> count\n3\n", named, ""},
-		{"not named", "> list\na\nb\n> count\n3\n", "", "> mutt: count\n- 2\n+ 3\n"},
-		{"named otherwise", "> list\na\nb\n> count\n4\n", named, "> mutt: count\n- 2\n+ 4\n"},
-		{"gone", dovecot, named, "no longer occurs:\n> mutt: count"},
-		{"no reason", dovecot, "> curl: list\n- a\n", "no reason"},
-		{"twice", "> list\na\na\nb\n> count\n2\n", "", "> mutt: list\n+ a\n"},
-		{"order", "> list\nb\na\n> count\n2\n", "", "> mutt: list\n- a\n- b\n+ b\n+ a\n"},
-		{"ends early", "> list\na\nb\n", "", "section 2"},
+		{name: "equal", granary: dovecot, want: ""},
+		{name: "named", granary: "> list\na\nb\n> count\n3\n", named: named, want: ""},
+		{name: "not named", granary: "> list\na\nb\n> count\n3\n", want: "> mutt: count\n- 2\n+ 3\n"},
+		{name: "named otherwise", granary: "> list\na\nb\n> count\n4\n", named: named,
+			want: "> mutt: count\n- 2\n+ 4\n"},
+		{name: "gone", granary: dovecot, named: named, want: "no longer occurs:\n> mutt: count"},
+		{name: "no reason", granary: dovecot, named: "> curl: list\n- a\n", want: "no reason"},
+		{name: "twice", granary: "> list\na\na\nb\n> count\n2\n", want: "> mutt: list\n+ a\n"},
+		{name: "order", granary: "> list\nb\na\n> count\n2\n", want: "> mutt: list\n- a\n- b\n+ b\n+ a\n"},
+		{name: "ends early", granary: "> list\na\nb\n", want: "section 2"},
 	} {
 		err := checkKnownDifferences("mutt", diffOutputs("mutt", dovecot, c.granary), c.named)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

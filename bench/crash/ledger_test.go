@@ -29,12 +29,12 @@ func TestRecorderDetectsViolations(t *testing.T) {
 		play func(l *historyRecorder) (since int64)
 		want string // empty: passes
 	}{
-		{"honest", func(l *historyRecorder) int64 {
+		{name: "honest", play: func(l *historyRecorder) int64 {
 			v, since := l.write("k"), l.nextEvent()
 			l.read("k", v)
 			return since
-		}, ""},
-		{"unknown outcomes may have happened or not", func(l *historyRecorder) int64 {
+		}, want: ""},
+		{name: "unknown outcomes may have happened or not", play: func(l *historyRecorder) int64 {
 			v := l.write("k")
 			w := check.ValueID(l.newContentID())
 			l.endOp(l.beginOp(check.Op{Kind: check.Put, Key: "k", Value: w, Size: 20}), check.Unknown, nil)
@@ -42,24 +42,24 @@ func TestRecorderDetectsViolations(t *testing.T) {
 			l.read("k", v)
 			l.read("k", w)
 			return since
-		}, ""},
-		{"lost", func(l *historyRecorder) int64 {
+		}, want: ""},
+		{name: "lost", play: func(l *historyRecorder) int64 {
 			l.write("k")
 			since := l.nextEvent()
 			l.read("k", 0)
 			return since
-		}, "lost"},
-		{"stale", func(l *historyRecorder) int64 {
+		}, want: "lost"},
+		{name: "stale", play: func(l *historyRecorder) int64 {
 			v := l.write("k")
 			w, since := l.write("k"), l.nextEvent()
 			l.read("k", w)
 			l.read("k", v)
 			return since
-		}, "stale"},
-		{"never read again", func(l *historyRecorder) int64 {
+		}, want: "stale"},
+		{name: "never read again", play: func(l *historyRecorder) int64 {
 			l.read("k", l.write("k"))
 			return l.nextEvent()
-		}, "unreadable"},
+		}, want: "unreadable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := &historyRecorder{began: time.Now()}

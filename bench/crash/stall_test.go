@@ -11,10 +11,11 @@ func TestCheckStalls(t *testing.T) {
 		faultLatency
 		ok bool
 	}{
-		{faultLatency{"at the limit", true, 100, LatencySummary{P99: 300 * time.Millisecond}}, true},
-		{faultLatency{"beyond the limit", true, 100, LatencySummary{P99: 301 * time.Millisecond}}, false},
-		{faultLatency{"without a limit", false, 100, LatencySummary{P99: time.Second}}, true},
-		{faultLatency{"not measured", true, 0, LatencySummary{}}, false},
+		{faultLatency: faultLatency{"at the limit", true, 100, LatencySummary{P99: 300 * time.Millisecond}}, ok: true},
+		{faultLatency: faultLatency{"beyond the limit", true, 100, LatencySummary{P99: 301 * time.Millisecond}},
+			ok: false},
+		{faultLatency: faultLatency{"without a limit", false, 100, LatencySummary{P99: time.Second}}, ok: true},
+		{faultLatency: faultLatency{"not measured", true, 0, LatencySummary{}}, ok: false},
 	} {
 		if err := checkFaultLatencies([]faultLatency{killed, tc.faultLatency}); (err == nil) != tc.ok {
 			t.Errorf("%s: %v", tc.fault, err)

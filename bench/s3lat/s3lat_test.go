@@ -31,7 +31,13 @@ func TestBoundIsTheMeanOfDraws(t *testing.T) {
 	for _, tt := range []struct {
 		topo netsim.Topology
 		need int
-	}{{three, 2}, {three, 3}, {uneven, 2}, {uneven, 3}, {uneven, 4}} {
+	}{
+		{topo: three, need: 2},
+		{topo: three, need: 3},
+		{topo: uneven, need: 2},
+		{topo: uneven, need: 3},
+		{topo: uneven, need: 4},
+	} {
 		got, err := QuorumLatencyBound(tt.topo, "a1", tt.need)
 		if err != nil {
 			t.Fatal(err)

@@ -11,9 +11,9 @@ func TestGrowthCheck(t *testing.T) {
 		usage func(minute int) int
 		leaks bool
 	}{
-		{"warm-up", func(minute int) int { return min(minute, 15) }, false},
-		{"periodic collection", func(minute int) int { return 10 + minute%8 }, false},
-		{"one descriptor a minute", func(minute int) int { return 40 + minute }, true},
+		{name: "warm-up", usage: func(minute int) int { return min(minute, 15) }, leaks: false},
+		{name: "periodic collection", usage: func(minute int) int { return 10 + minute%8 }, leaks: false},
+		{name: "one descriptor a minute", usage: func(minute int) int { return 40 + minute }, leaks: true},
 	} {
 		var s timeSeries
 		for minute := range 60 {

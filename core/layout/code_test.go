@@ -155,12 +155,12 @@ func TestInvalidPositions(t *testing.T) {
 // TestFragmentQuorums lists, for one partition, the minimal sets of replicas that may acknowledge a coded write.
 func TestFragmentQuorums(t *testing.T) {
 	tests := []struct{ code, zones, want string }{
-		{"2+1", "abc", "012"},
-		{"2+1", "aab", "012"}, // the failure domain is the node
-		{"2+2", "abcd", "012 013 023 123"},
-		{"2+2", "aabc", "023 123"},
-		{"3+2", "abcde", "0123 0124 0134 0234 1234"},
-		{"4+2", "aabbcc", "012345"},
+		{code: "2+1", zones: "abc", want: "012"},
+		{code: "2+1", zones: "aab", want: "012"}, // the failure domain is the node
+		{code: "2+2", zones: "abcd", want: "012 013 023 123"},
+		{code: "2+2", zones: "aabc", want: "023 123"},
+		{code: "3+2", zones: "abcde", want: "0123 0124 0134 0234 1234"},
+		{code: "4+2", zones: "aabbcc", want: "012345"},
 	}
 	for _, tt := range tests {
 		set := assign(t, rolesIn(tt.zones), coded(t, tt.code, 1), nil).QuorumSet(0)

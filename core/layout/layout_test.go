@@ -90,14 +90,15 @@ func TestReferenceCluster(t *testing.T) {
 		moves int
 		gb    uint64
 	}{
-		{"unchanged", talk(), 0, 14883},
-		{"drained node", celeri, held, 10000},
-		{"removed node", slices.Delete(talk(), 6, 7), held, 10000},
-		{"node doubled whose zone is no bottleneck", doubled, 0, 14883},
-		{"gateway in a zone of its own", append(talk(), role(8, "pluto", 0)), 0, 14883},
-		{"giant node where there is enough", giant, 0, 14883},
-		{"node added to the bottleneck", append(talk(), role(8, "neptune", 10*terabyte)), 64, 20000},
-		{"a fourth zone", append(talk(), role(8, "mars", 10*terabyte)), 113, 22456},
+		{name: "unchanged", roles: talk(), moves: 0, gb: 14883},
+		{name: "drained node", roles: celeri, moves: held, gb: 10000},
+		{name: "removed node", roles: slices.Delete(talk(), 6, 7), moves: held, gb: 10000},
+		{name: "node doubled whose zone is no bottleneck", roles: doubled, moves: 0, gb: 14883},
+		{name: "gateway in a zone of its own", roles: append(talk(), role(8, "pluto", 0)), moves: 0, gb: 14883},
+		{name: "giant node where there is enough", roles: giant, moves: 0, gb: 14883},
+		{name: "node added to the bottleneck", roles: append(talk(), role(8, "neptune", 10*terabyte)),
+			moves: 64, gb: 20000},
+		{name: "a fourth zone", roles: append(talk(), role(8, "mars", 10*terabyte)), moves: 113, gb: 22456},
 	}
 	if got, want := first.CountMovesFrom(nil), 3*256; got != want {
 		t.Errorf("a first table moves %d replicas, want %d", got, want)
@@ -207,23 +208,30 @@ func TestAssignErrors(t *testing.T) {
 		want   error
 		text   string
 	}{
-		{"no nodes", nil, DefaultParams(), ErrTooFewNodes, "0 storage nodes, 3 needed"},
-		{"gateways do not count", []Role{a, b, role(3, "c", 0)}, DefaultParams(), ErrTooFewNodes,
-			"2 storage nodes"},
-		{"zones", []Role{a, role(2, "a", 1)}, params(2, 2, 1), ErrTooFewZones, `nodes ["a"], 2 needed`},
-		{"tiny", []Role{a, b}, params(2, 2, 256), ErrCapacity, "check their units"},
-		{"replicas", []Role{a}, params(0, 0, 1), ErrParams, "replicas 0: want 1 to 16"},
-		{"zones over replicas", []Role{a, b}, params(1, 2, 1), ErrParams, "zones 2: want 0 to 1"},
-		{"partitions", []Role{a}, params(1, 1, 100), ErrParams, "partitions 100: want a power of two"},
-		{"partitions over the limit", []Role{a}, params(1, 1, 1<<17), ErrParams, "up to 65536"},
-		{"tolerance", []Role{a}, Params{Replicas: 1, MinZones: 1, Partitions: 1, Tolerance: 9999}, ErrParams,
-			"tolerance 9999"},
-		{"twice", []Role{a, b, a}, params(1, 1, 1), ErrParams, "has two roles"},
-		{"no zone", []Role{role(1, "", 5)}, params(1, 1, 1), ErrParams, "zone \"\""},
-		{"no id", []Role{{Zone: "a", Capacity: 5}}, params(1, 1, 1), ErrParams, "no node id"},
-		{"capacity", []Role{role(1, "a", 1<<61)}, params(1, 1, 1), ErrParams, "want at most"},
-		{"tag", []Role{{Node: node(1), Zone: "a", Tags: []string{"\xff"}}}, params(1, 1, 1), ErrParams,
-			"tag"},
+		{name: "no nodes", params: DefaultParams(), want: ErrTooFewNodes, text: "0 storage nodes, 3 needed"},
+		{name: "gateways do not count", roles: []Role{a, b, role(3, "c", 0)}, params: DefaultParams(),
+			want: ErrTooFewNodes, text: "2 storage nodes"},
+		{name: "zones", roles: []Role{a, role(2, "a", 1)}, params: params(2, 2, 1), want: ErrTooFewZones,
+			text: `nodes ["a"], 2 needed`},
+		{name: "tiny", roles: []Role{a, b}, params: params(2, 2, 256), want: ErrCapacity, text: "check their units"},
+		{name: "replicas", roles: []Role{a}, params: params(0, 0, 1), want: ErrParams,
+			text: "replicas 0: want 1 to 16"},
+		{name: "zones over replicas", roles: []Role{a, b}, params: params(1, 2, 1), want: ErrParams,
+			text: "zones 2: want 0 to 1"},
+		{name: "partitions", roles: []Role{a}, params: params(1, 1, 100), want: ErrParams,
+			text: "partitions 100: want a power of two"},
+		{name: "partitions over the limit", roles: []Role{a}, params: params(1, 1, 1<<17), want: ErrParams,
+			text: "up to 65536"},
+		{name: "tolerance", roles: []Role{a}, params: Params{Replicas: 1, MinZones: 1, Partitions: 1, Tolerance: 9999},
+			want: ErrParams, text: "tolerance 9999"},
+		{name: "twice", roles: []Role{a, b, a}, params: params(1, 1, 1), want: ErrParams, text: "has two roles"},
+		{name: "no zone", roles: []Role{role(1, "", 5)}, params: params(1, 1, 1), want: ErrParams, text: "zone \"\""},
+		{name: "no id", roles: []Role{{Zone: "a", Capacity: 5}}, params: params(1, 1, 1), want: ErrParams,
+			text: "no node id"},
+		{name: "capacity", roles: []Role{role(1, "a", 1<<61)}, params: params(1, 1, 1), want: ErrParams,
+			text: "want at most"},
+		{name: "tag", roles: []Role{{Node: node(1), Zone: "a", Tags: []string{"\xff"}}},
+			params: params(1, 1, 1), want: ErrParams, text: "tag"},
 	}
 	for _, tt := range tests {
 		_, err := Assign(tt.roles, tt.params, nil)
@@ -365,7 +373,12 @@ func FuzzOpenVersion(f *testing.F) {
 
 func BenchmarkAssign(b *testing.B) {
 	for _, bb := range []struct{ nodes, partitions, zones int }{
-		{7, 256, 0}, {100, 1024, 0}, {100, 1024, 2}, {1000, 1024, 0}, {1000, 16384, 0}, {1000, 16384, 2},
+		{nodes: 7, partitions: 256, zones: 0},
+		{nodes: 100, partitions: 1024, zones: 0},
+		{nodes: 100, partitions: 1024, zones: 2},
+		{nodes: 1000, partitions: 1024, zones: 0},
+		{nodes: 1000, partitions: 16384, zones: 0},
+		{nodes: 1000, partitions: 16384, zones: 2},
 	} {
 		params := Params{Replicas: 3, MinZones: bb.zones, Partitions: bb.partitions}
 		roles := bigCluster(bb.nodes, min(10, bb.nodes/2))

@@ -10,7 +10,11 @@ import (
 // BenchmarkMovement measures the table in DESIGN.md: moves after one change, as a ratio to the lower bound.
 func BenchmarkMovement(b *testing.B) {
 	for _, alpha := range []int{3, 2, 1} {
-		for _, size := range []struct{ nodes, zones int }{{10, 3}, {20, 5}, {50, 5}} {
+		for _, size := range []struct{ nodes, zones int }{
+			{nodes: 10, zones: 3},
+			{nodes: 20, zones: 5},
+			{nodes: 50, zones: 5},
+		} {
 			for _, change := range []string{"remove", "add", "double"} {
 				name := fmt.Sprintf("zones=%d/of=%d/nodes=%d/%s", alpha, size.zones, size.nodes, change)
 				b.Run(name, func(b *testing.B) {

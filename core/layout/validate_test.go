@@ -20,32 +20,33 @@ func TestValidateRefuses(t *testing.T) {
 		damage func(v *Version)
 		text   string
 	}{
-		{"no number", func(v *Version) { v.Number = 0 }, "number 0"},
-		{"first with parent", func(v *Version) { v.Parent = Hash{1} }, "number 1 with parent"},
-		{"later without parent", func(v *Version) { v.Number = 2 }, "number 2 with parent"},
-		{"algorithm", func(v *Version) { v.Algorithm = 0 }, "no algorithm"},
-		{"parameters", func(v *Version) { v.Params.Replicas = 0 }, "replicas 0"},
-		{"roles out of order", func(v *Version) { v.Roles[0], v.Roles[1] = v.Roles[1], v.Roles[0] },
-			"not above"},
-		{"role twice", func(v *Version) { v.Roles[1] = v.Roles[0] }, "not above"},
-		{"bad role", func(v *Version) { v.Roles[0].Zone = "" }, "zone \"\""},
-		{"short table", func(v *Version) { v.Table = v.Table[1:] }, "table of 23 entries: want 24"},
-		{"long table", func(v *Version) { v.Table = append(v.Table, 0) }, "table of 25 entries"},
-		{"no table", func(v *Version) { v.Table = nil }, "table of 0 entries"},
-		{"index out of range", func(v *Version) { v.Table[0] = 99 }, "entry 0 is role 99"},
-		{"gateway stores", func(v *Version) { v.Table[2] = gateway }, "entry 2 is role 7"},
-		{"row out of order", func(v *Version) { v.Table[0], v.Table[1] = v.Table[1], v.Table[0] },
-			"do not ascend"},
-		{"node twice", func(v *Version) { v.Table[1] = v.Table[0] }, "do not ascend"},
-		{"one zone", func(v *Version) { copy(v.Table, []uint16{4, 5, 6}) }, `in zones ["neptune"], want 2`},
-		{"too few nodes", func(v *Version) {
+		{name: "no number", damage: func(v *Version) { v.Number = 0 }, text: "number 0"},
+		{name: "first with parent", damage: func(v *Version) { v.Parent = Hash{1} }, text: "number 1 with parent"},
+		{name: "later without parent", damage: func(v *Version) { v.Number = 2 }, text: "number 2 with parent"},
+		{name: "algorithm", damage: func(v *Version) { v.Algorithm = 0 }, text: "no algorithm"},
+		{name: "parameters", damage: func(v *Version) { v.Params.Replicas = 0 }, text: "replicas 0"},
+		{name: "roles out of order",
+			damage: func(v *Version) { v.Roles[0], v.Roles[1] = v.Roles[1], v.Roles[0] }, text: "not above"},
+		{name: "role twice", damage: func(v *Version) { v.Roles[1] = v.Roles[0] }, text: "not above"},
+		{name: "bad role", damage: func(v *Version) { v.Roles[0].Zone = "" }, text: "zone \"\""},
+		{name: "short table", damage: func(v *Version) { v.Table = v.Table[1:] }, text: "table of 23 entries: want 24"},
+		{name: "long table", damage: func(v *Version) { v.Table = append(v.Table, 0) }, text: "table of 25 entries"},
+		{name: "no table", damage: func(v *Version) { v.Table = nil }, text: "table of 0 entries"},
+		{name: "index out of range", damage: func(v *Version) { v.Table[0] = 99 }, text: "entry 0 is role 99"},
+		{name: "gateway stores", damage: func(v *Version) { v.Table[2] = gateway }, text: "entry 2 is role 7"},
+		{name: "row out of order",
+			damage: func(v *Version) { v.Table[0], v.Table[1] = v.Table[1], v.Table[0] }, text: "do not ascend"},
+		{name: "node twice", damage: func(v *Version) { v.Table[1] = v.Table[0] }, text: "do not ascend"},
+		{name: "one zone", damage: func(v *Version) { copy(v.Table, []uint16{4, 5, 6}) },
+			text: `in zones ["neptune"], want 2`},
+		{name: "too few nodes", damage: func(v *Version) {
 			v.Params.Replicas, v.Params.Partitions = 8, 2
 			v.Table = v.Table[:16]
-		}, "8 needed"},
-		{"size too great", func(v *Version) { v.Size++ }, "the loads allow"},
-		{"size too small", func(v *Version) { v.Size-- }, "the loads allow"},
-		{"better table exists", func(v *Version) { v.Roles[gateway].Capacity = 20 * terabyte },
-			"the optimum is"},
+		}, text: "8 needed"},
+		{name: "size too great", damage: func(v *Version) { v.Size++ }, text: "the loads allow"},
+		{name: "size too small", damage: func(v *Version) { v.Size-- }, text: "the loads allow"},
+		{name: "better table exists", damage: func(v *Version) { v.Roles[gateway].Capacity = 20 * terabyte },
+			text: "the optimum is"},
 	}
 	for _, tt := range tests {
 		v := *good

@@ -18,7 +18,11 @@ import (
 var stores = []struct {
 	name string
 	open testbed.OpenFunc
-}{{"raftlog", raftlog.Open}, {"lockstore", lockstore.Open}, {"fourround", fourround.Open}}
+}{
+	{name: "raftlog", open: raftlog.Open},
+	{name: "lockstore", open: lockstore.Open},
+	{name: "fourround", open: fourround.Open},
+}
 
 func campaignFor(open testbed.OpenFunc) testbed.Campaign {
 	return testbed.Campaign{Open: open, Workload: testbed.Workload{Keys: 3, DeletePercent: 10}}
@@ -84,12 +88,12 @@ func TestMutantsAreCaught(t *testing.T) {
 		open testbed.OpenFunc
 		name string
 	}{
-		{fourround.Open, "replica/own counter"},
-		{fourround.Open, "replica/read of one"},
-		{lockstore.Open, "lockstore/write without lock"},
-		{lockstore.Open, "replica/read of one"},
-		{raftlog.Open, "raftlog/local read"},
-		{raftlog.Open, "raftlog/apply twice"},
+		{open: fourround.Open, name: "replica/own counter"},
+		{open: fourround.Open, name: "replica/read of one"},
+		{open: lockstore.Open, name: "lockstore/write without lock"},
+		{open: lockstore.Open, name: "replica/read of one"},
+		{open: raftlog.Open, name: "raftlog/local read"},
+		{open: raftlog.Open, name: "raftlog/apply twice"},
 	} {
 		c := campaignFor(m.open)
 		c.Mutants = []string{m.name}

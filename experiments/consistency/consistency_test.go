@@ -35,7 +35,11 @@ func TestMonotonicReadsThroughS3(t *testing.T) {
 	for _, tc := range []struct {
 		level table.Consistency
 		back  bool
-	}{{table.ReadAfterWrite, true}, {table.Monotonic, false}, {table.Eventual, true}} {
+	}{
+		{level: table.ReadAfterWrite, back: true},
+		{level: table.Monotonic, back: false},
+		{level: table.Eventual, back: true},
+	} {
 		if testing.Short() && tc.level == table.Eventual {
 			continue
 		}

@@ -120,8 +120,10 @@ func TestLoadsByCapacity(t *testing.T) {
 		place func(cluster, int) placementTable
 		slack float64 // in standard deviations of straws
 	}{
-		{"rendezvous", rendezvous, 4}, {"straw", crushStraws, 4}, {"try 2", maglevPerReplica, 1},
-		{"try 1", zoneAwareHashRing, 40},
+		{name: "rendezvous", place: rendezvous, slack: 4},
+		{name: "straw", place: crushStraws, slack: 4},
+		{name: "try 2", place: maglevPerReplica, slack: 1},
+		{name: "try 1", place: zoneAwareHashRing, slack: 40},
 	} {
 		got := try.place(c, rows)
 		for _, n := range c.nodes {

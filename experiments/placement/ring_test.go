@@ -14,8 +14,8 @@ func TestRingMatchesDefinition(t *testing.T) {
 		place  func(cluster, int) placementTable
 		domain func(int) int
 	}{
-		"nodes": {consistentHashRing, func(id int) int { return id }},
-		"zones": {zoneAwareHashRing, func(id int) int { return zones[id] }},
+		"nodes": {place: consistentHashRing, domain: func(id int) int { return id }},
+		"zones": {place: zoneAwareHashRing, domain: func(id int) int { return zones[id] }},
 	} {
 		got := try.place(c, partitions)
 		for p := 0; p < ringPoints; p += 1021 {

@@ -42,7 +42,11 @@ func TestSummary(t *testing.T) {
 	for _, c := range []struct {
 		moves, needed int
 		want          string
-	}{{0, 0, "1.00"}, {3, 0, ""}, {3, 2, "1.50"}} {
+	}{
+		{moves: 0, needed: 0, want: "1.00"},
+		{moves: 3, needed: 0, want: ""},
+		{moves: 3, needed: 2, want: "1.50"},
+	} {
 		if got := formatRatio(c.moves, c.needed); got != c.want {
 			t.Errorf("ratio(%d, %d) = %q, want %q", c.moves, c.needed, got, c.want)
 		}

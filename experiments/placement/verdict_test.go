@@ -57,11 +57,11 @@ func TestVerdictOfEvents(t *testing.T) {
 func TestVerdictOfTalk(t *testing.T) {
 	optimum := readData(t, "events.csv", eventsHeader).where(t, "setting", "talk", "method", "optimum")
 	for event, want := range map[string]struct{ bound, usable, moved float64 }{
-		initialEvent:           {15, 14.884, 0},
-		"remove celeri":        {10, 10, 11.1},
-		"add 10 TB in neptune": {20, 20, 8.3},
-		"io 20 to 40 TB":       {15, 14.884, 0},
-		"4th zone of 10 TB":    {22.5, 22.456, 14.7},
+		initialEvent:           {bound: 15, usable: 14.884, moved: 0},
+		"remove celeri":        {bound: 10, usable: 10, moved: 11.1},
+		"add 10 TB in neptune": {bound: 20, usable: 20, moved: 8.3},
+		"io 20 to 40 TB":       {bound: 15, usable: 14.884, moved: 0},
+		"4th zone of 10 TB":    {bound: 22.5, usable: 22.456, moved: 14.7},
 	} {
 		line := optimum.where(t, "event", event)
 		for column, want := range map[string]float64{"bound_tb": want.bound, "usable_tb": want.usable} {

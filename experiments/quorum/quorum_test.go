@@ -137,7 +137,10 @@ func TestModelMatchesSampling(t *testing.T) {
 		for _, c := range []struct {
 			size  quorumSizes
 			stale int
-		}{{quorumSizes{2, 1}, write2}, {quorumSizes{1, 2}, read2}} {
+		}{
+			{size: quorumSizes{2, 1}, stale: write2},
+			{size: quorumSizes{1, 2}, stale: read2},
+		} {
 			if model := predictedStaleFraction(p, c.size, jitter); !near(c.stale, draws, model) {
 				t.Errorf("%+v, jitter %v: %d of %d draws, the model says %.0f", c.size, jitter, c.stale,
 					draws, model*draws)
@@ -192,7 +195,11 @@ func TestWilson(t *testing.T) {
 	for _, c := range []struct {
 		count, n  int
 		low, high float64
-	}{{0, 10_000, 0, 3.8}, {10_000, 10_000, 9996.2, 10_000}, {50, 100, 40.4, 59.6}} {
+	}{
+		{count: 0, n: 10_000, low: 0, high: 3.8},
+		{count: 10_000, n: 10_000, low: 9996.2, high: 10_000},
+		{count: 50, n: 100, low: 40.4, high: 59.6},
+	} {
 		low, high := wilsonInterval(c.count, c.n)
 		if math.Abs(low-c.low) > 0.1 || math.Abs(high-c.high) > 0.1 {
 			t.Errorf("wilson(%d, %d) = %.1f, %.1f; want %.1f, %.1f", c.count, c.n, low, high, c.low, c.high)

@@ -13,11 +13,13 @@ func TestTargetsJudgeTheMedianOfTheCurrentBuild(t *testing.T) {
 		times map[string][]float64
 		want  []string
 	}{
-		"all met":     {map[string][]float64{current: {1.1, 3, 1.2}, before: {2.4}, garage: {1.8}}, nil},
-		"slow":        {map[string][]float64{current: {1.1, 1.3, 1.3}}, []string{"put_time is 1.3, above 1.2"}},
-		"only others": {map[string][]float64{before: {3}, garage: {2}}, nil},
-		"close to Garage": {map[string][]float64{current: {1.2}, garage: {1.5}},
-			[]string{"put_time/garage is 0.8, above 0.7"}},
+		"all met": {times: map[string][]float64{current: {1.1, 3, 1.2}, before: {2.4}, garage: {1.8}},
+			want: nil},
+		"slow": {times: map[string][]float64{current: {1.1, 1.3, 1.3}},
+			want: []string{"put_time is 1.3, above 1.2"}},
+		"only others": {times: map[string][]float64{before: {3}, garage: {2}}, want: nil},
+		"close to Garage": {times: map[string][]float64{current: {1.2}, garage: {1.5}},
+			want: []string{"put_time/garage is 0.8, above 0.7"}},
 	} {
 		r := results{}
 		for system, times := range tt.times {

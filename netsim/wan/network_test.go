@@ -383,16 +383,16 @@ func TestPacketParsing(t *testing.T) {
 		data     []byte
 		to, size int
 	}{
-		"plain":     {packet(100, addrOf(2), nil), 2, 100},
-		"beyond":    {packet(100, addrOf(3), nil), -1, 100},
-		"first":     {packet(100, baseAddr, nil), -1, 100},
-		"foreign":   {packet(100, netip.MustParseAddr("10.87.0.1"), nil), -1, 100},
-		"IPv6":      {packet(100, addrOf(0), func(b []byte) { b[headerBytes] = 0x60 }), -1, 100},
-		"short":     {make([]byte, headerBytes+19), -1, 19},
-		"shortest":  {nil, -1, 1},
-		"train":     {packet(52+3*1448, addrOf(0), train), 0, 3 * 1500},
-		"uneven":    {packet(52+2*1448+1, addrOf(0), train), 0, 2*1500 + 53},
-		"one of it": {packet(52+1448, addrOf(0), train), 0, 1500},
+		"plain":     {data: packet(100, addrOf(2), nil), to: 2, size: 100},
+		"beyond":    {data: packet(100, addrOf(3), nil), to: -1, size: 100},
+		"first":     {data: packet(100, baseAddr, nil), to: -1, size: 100},
+		"foreign":   {data: packet(100, netip.MustParseAddr("10.87.0.1"), nil), to: -1, size: 100},
+		"IPv6":      {data: packet(100, addrOf(0), func(b []byte) { b[headerBytes] = 0x60 }), to: -1, size: 100},
+		"short":     {data: make([]byte, headerBytes+19), to: -1, size: 19},
+		"shortest":  {data: nil, to: -1, size: 1},
+		"train":     {data: packet(52+3*1448, addrOf(0), train), to: 0, size: 3 * 1500},
+		"uneven":    {data: packet(52+2*1448+1, addrOf(0), train), to: 0, size: 2*1500 + 53},
+		"one of it": {data: packet(52+1448, addrOf(0), train), to: 0, size: 1500},
 	} {
 		_, to := packetAddrs(tt.data)
 		if got := slices.Index([]netip.Addr{addrOf(0), addrOf(1), addrOf(2)}, to); got != tt.to {

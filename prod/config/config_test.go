@@ -254,8 +254,10 @@ func TestOverridesRoundTrip(t *testing.T) {
 
 func TestPeerListen(t *testing.T) {
 	for _, c := range []struct{ listen, advertise, want string }{
-		{"", "", "127.0.0.1:3901"}, {"", "a.example:4000", ":4000"}, {"1.2.3.4:5", "a:6", "1.2.3.4:5"},
-		{"", "127.0.0.1:4000", "127.0.0.1:4000"},
+		{listen: "", advertise: "", want: "127.0.0.1:3901"},
+		{listen: "", advertise: "a.example:4000", want: ":4000"},
+		{listen: "1.2.3.4:5", advertise: "a:6", want: "1.2.3.4:5"},
+		{listen: "", advertise: "127.0.0.1:4000", want: "127.0.0.1:4000"},
 	} {
 		got := Config{Peers: Peers{Listen: c.listen, Advertise: c.advertise}}.PeerListenAddr()
 		if got != c.want {

@@ -152,14 +152,16 @@ func TestDenyStopsNewCredentials(t *testing.T) {
 		deny                               string
 		assumeRole, webIdentity, createKey int
 	}{
-		{`"Action":"s3:*","Resource":"*"`, 200, 200, 200},
-		{`"Action":"sts:AssumeRole","Resource":"*"`, 403, 200, 200},
-		{`"Action":"sts:*"`, 403, 403, 200},
-		{`"Action":"sts:*","Resource":"arn:aws:iam::123456789012:role/ci"`, 200, 403, 200},
-		{`"Action":["sts:*","iam:*"],` + ifLocal, 403, 403, 403},
-		{`"Action":["sts:*","iam:*"],` + strings.Replace(ifLocal, "Ip", "NotIp", 1), 200, 200, 200},
-		{`"NotAction":"s3:GetObject","Resource":"*"`, 403, 200, 200},
-		{`"Action":"admin:CreateServiceAccount"`, 200, 200, 403},
+		{deny: `"Action":"s3:*","Resource":"*"`, assumeRole: 200, webIdentity: 200, createKey: 200},
+		{deny: `"Action":"sts:AssumeRole","Resource":"*"`, assumeRole: 403, webIdentity: 200, createKey: 200},
+		{deny: `"Action":"sts:*"`, assumeRole: 403, webIdentity: 403, createKey: 200},
+		{deny: `"Action":"sts:*","Resource":"arn:aws:iam::123456789012:role/ci"`, assumeRole: 200,
+			webIdentity: 403, createKey: 200},
+		{deny: `"Action":["sts:*","iam:*"],` + ifLocal, assumeRole: 403, webIdentity: 403, createKey: 403},
+		{deny: `"Action":["sts:*","iam:*"],` + strings.Replace(ifLocal, "Ip", "NotIp", 1), assumeRole: 200,
+			webIdentity: 200, createKey: 200},
+		{deny: `"NotAction":"s3:GetObject","Resource":"*"`, assumeRole: 403, webIdentity: 200, createKey: 200},
+		{deny: `"Action":"admin:CreateServiceAccount"`, assumeRole: 200, webIdentity: 200, createKey: 403},
 	} {
 		t.Log(c.deny)
 		h.changeIdentity(t, "group/family",

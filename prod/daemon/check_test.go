@@ -79,17 +79,17 @@ func TestCheck(t *testing.T) {
 		file, want string
 		spoil      func(raw []byte) []byte // nil result: no file
 	}{
-		{blocks[0], "block corrupt", func(raw []byte) []byte { raw[len(raw)/2] ^= 1; return raw }},
-		{blocks[0], "without a file", func([]byte) []byte { return nil }},
-		{filepath.Join(folder, keyName), "no such file", func([]byte) []byte { return nil }},
-		{filepath.Join(folder, keyName), "not a PEM", func([]byte) []byte { return []byte("x") }},
-		{filepath.Join(folder, diskName), "not the expected disk",
-			func([]byte) []byte { return []byte(strings.Repeat("ab", 16) + "\n") }},
-		{filepath.Join(folder, "blocks", "DISK"), "not the expected disk",
-			func([]byte) []byte { return nil }},
-		{filepath.Join(folder, metadataName), "is missing", func([]byte) []byte { return nil }},
-		{filepath.Join(folder, metadataName), "damaged",
-			func(raw []byte) []byte { clear(raw[2*4096 : len(raw)/2]); return raw }},
+		{file: blocks[0], want: "block corrupt", spoil: func(raw []byte) []byte { raw[len(raw)/2] ^= 1; return raw }},
+		{file: blocks[0], want: "without a file", spoil: func([]byte) []byte { return nil }},
+		{file: filepath.Join(folder, keyName), want: "no such file", spoil: func([]byte) []byte { return nil }},
+		{file: filepath.Join(folder, keyName), want: "not a PEM", spoil: func([]byte) []byte { return []byte("x") }},
+		{file: filepath.Join(folder, diskName), want: "not the expected disk",
+			spoil: func([]byte) []byte { return []byte(strings.Repeat("ab", 16) + "\n") }},
+		{file: filepath.Join(folder, "blocks", "DISK"), want: "not the expected disk",
+			spoil: func([]byte) []byte { return nil }},
+		{file: filepath.Join(folder, metadataName), want: "is missing", spoil: func([]byte) []byte { return nil }},
+		{file: filepath.Join(folder, metadataName), want: "damaged",
+			spoil: func(raw []byte) []byte { clear(raw[2*4096 : len(raw)/2]); return raw }},
 	} {
 		raw, err := os.ReadFile(tt.file)
 		if err != nil {

@@ -80,14 +80,14 @@ func TestConsoleObjects(t *testing.T) {
 		status              int
 		allowed             string
 	}{
-		{at.URL, "OPTIONS", own.URL, 200, at.URL},
-		{at.URL, "PUT", own.URL, 200, at.URL},
-		{"http://pages.example", "OPTIONS", own.URL, 403, ""},
-		{"null", "PUT", own.URL, 200, ""},
-		{at.URL, "OPTIONS", at.S3 + "/demo/a", 403, ""},
-		{at.URL, "GET", at.URL + "/demo/a", 401, ""},
-		{at.URL, "DELETE", own.URL, 403, at.URL},
-		{at.URL, "PUT", other.URL, 403, at.URL},
+		{origin: at.URL, method: "OPTIONS", url: own.URL, status: 200, allowed: at.URL},
+		{origin: at.URL, method: "PUT", url: own.URL, status: 200, allowed: at.URL},
+		{origin: "http://pages.example", method: "OPTIONS", url: own.URL, status: 403},
+		{origin: "null", method: "PUT", url: own.URL, status: 200},
+		{origin: at.URL, method: "OPTIONS", url: at.S3 + "/demo/a", status: 403},
+		{origin: at.URL, method: "GET", url: at.URL + "/demo/a", status: 401},
+		{origin: at.URL, method: "DELETE", url: own.URL, status: 403, allowed: at.URL},
+		{origin: at.URL, method: "PUT", url: other.URL, status: 403, allowed: at.URL},
 	} {
 		resp, body := fromPage(t, http.DefaultClient, c.origin, c.method, c.url)
 		if resp.StatusCode != c.status || resp.Header.Get("Access-Control-Allow-Origin") != c.allowed {

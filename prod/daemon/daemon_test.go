@@ -226,10 +226,15 @@ func TestAdminOverTCP(t *testing.T) {
 		path, bearer string
 		want         int
 	}{
-		{"/livez", "", 200}, {"/readyz", "", 200}, {"/metrics", "", 200}, {"/v1/status", "", 401},
-		{"/v1/status", "x" + token, 401}, {"/v1/status", token, 200}, {"/v1/keys", "", 401},
-		{"/v1/keys/" + d.DevCredentials().KeyID, token, 200}, {"/v1/keys/" + d.DevCredentials().KeyID + "/secret",
-			token, 403},
+		{path: "/livez", bearer: "", want: 200},
+		{path: "/readyz", bearer: "", want: 200},
+		{path: "/metrics", bearer: "", want: 200},
+		{path: "/v1/status", bearer: "", want: 401},
+		{path: "/v1/status", bearer: "x" + token, want: 401},
+		{path: "/v1/status", bearer: token, want: 200},
+		{path: "/v1/keys", bearer: "", want: 401},
+		{path: "/v1/keys/" + d.DevCredentials().KeyID, bearer: token, want: 200},
+		{path: "/v1/keys/" + d.DevCredentials().KeyID + "/secret", bearer: token, want: 403},
 	} {
 		if got := ask(c.path, c.bearer); got != c.want {
 			t.Errorf("GET %s: %d, want %d", c.path, got, c.want)
@@ -273,10 +278,11 @@ func TestExpectContinue(t *testing.T) {
 		size, sent   int
 		want         []int
 	}{
-		{"empty body", DevBucket, 0, 0, []int{100, 200}},
-		{"missing bucket", "no-such-bucket", 1000, 0, []int{404}},
-		{"missing bucket, large body", "no-such-bucket", 1 << 30, 0, []int{404}},
-		{"missing bucket, impatient client", "no-such-bucket", 16 << 20, 16 << 20, []int{404}},
+		{name: "empty body", bucket: DevBucket, size: 0, sent: 0, want: []int{100, 200}},
+		{name: "missing bucket", bucket: "no-such-bucket", size: 1000, sent: 0, want: []int{404}},
+		{name: "missing bucket, large body", bucket: "no-such-bucket", size: 1 << 30, sent: 0, want: []int{404}},
+		{name: "missing bucket, impatient client", bucket: "no-such-bucket", size: 16 << 20, sent: 16 << 20,
+			want: []int{404}},
 	} {
 		u, err := s3Client(t, d).PresignedPutObject(t.Context(), c.bucket, "key", time.Hour)
 		if err != nil {

@@ -174,17 +174,18 @@ func TestEncryptionKeys(t *testing.T) {
 		keys []string
 		want string // in the error; empty: it starts
 	}{
-		{"a new folder", &opts, []string{old}, ""},
-		{"again", &opts, []string{old}, ""},
-		{"no key", &opts, nil, "set encryption.key_file to its key file"},
-		{"another key", &opts, []string{next}, "encrypted with a key that is not in"},
-		{"no key in the file", &opts, []string{"x"}, "expected 1 to 16 lines"},
-		{"rotation", &opts, []string{next, old}, ""},
-		{"the old key alone", &opts, []string{old}, "encrypted with a key that is not in"},
-		{"the new key alone", &opts, []string{next}, ""},
-		{"a folder without encryption", &plain, nil, ""},
-		{"a key for a folder with data", &plain, []string{old}, "has data but no ENCRYPTION file"},
-		{"still without", &plain, nil, ""},
+		{name: "a new folder", opts: &opts, keys: []string{old}, want: ""},
+		{name: "again", opts: &opts, keys: []string{old}, want: ""},
+		{name: "no key", opts: &opts, want: "set encryption.key_file to its key file"},
+		{name: "another key", opts: &opts, keys: []string{next}, want: "encrypted with a key that is not in"},
+		{name: "no key in the file", opts: &opts, keys: []string{"x"}, want: "expected 1 to 16 lines"},
+		{name: "rotation", opts: &opts, keys: []string{next, old}, want: ""},
+		{name: "the old key alone", opts: &opts, keys: []string{old}, want: "encrypted with a key that is not in"},
+		{name: "the new key alone", opts: &opts, keys: []string{next}, want: ""},
+		{name: "a folder without encryption", opts: &plain, want: ""},
+		{name: "a key for a folder with data", opts: &plain, keys: []string{old},
+			want: "has data but no ENCRYPTION file"},
+		{name: "still without", opts: &plain, want: ""},
 	} {
 		step.opts.Config.Encryption.KeyFile = ""
 		if step.keys != nil {
@@ -224,9 +225,9 @@ func TestEncryptionKeys(t *testing.T) {
 func TestEncryptedDisk(t *testing.T) {
 	key := keyFile(t, encryption.GenerateMasterKey())
 	for _, c := range []struct{ filled, opened, want string }{
-		{"", key, "the disk is not encrypted"},
-		{key, "", "the disk is encrypted, but this node is not"},
-		{key, key, "encrypted with the key of another data directory"},
+		{filled: "", opened: key, want: "the disk is not encrypted"},
+		{filled: key, opened: "", want: "the disk is encrypted, but this node is not"},
+		{filled: key, opened: key, want: "encrypted with the key of another data directory"},
 	} {
 		blocks := filepath.Join(t.TempDir(), "blocks")
 		at := func(file string) Options {

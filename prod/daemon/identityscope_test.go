@@ -27,14 +27,15 @@ func TestScopeKeysCannotRaiseItself(t *testing.T) {
 		method, path, body string
 		status             int
 	}{
-		{"POST", "", `{"id":"user/anna"}`, 200},
-		{"POST", "/user%2Fanna", `{"disabled":true}`, 200},
-		{"POST", "/user%2Fanna", `{"add_groups":["admins"]}`, 403},
-		{"POST", "/user%2Fanna", `{"add_trust":[{"provider":"p","claims":{"sub":"1"}}]}`, 403},
-		{"POST", "", `{"id":"user/ben","add_groups":["admins"]}`, 403},
-		{"POST", "", `{"id":"group/mine","scope":"admin"}`, 403},
-		{"POST", "/group%2Fadmins", `{"policy":""}`, 403},
-		{"DELETE", "/group%2Fadmins", "", 403},
+		{method: "POST", body: `{"id":"user/anna"}`, status: 200},
+		{method: "POST", path: "/user%2Fanna", body: `{"disabled":true}`, status: 200},
+		{method: "POST", path: "/user%2Fanna", body: `{"add_groups":["admins"]}`, status: 403},
+		{method: "POST", path: "/user%2Fanna", body: `{"add_trust":[{"provider":"p","claims":{"sub":"1"}}]}`,
+			status: 403},
+		{method: "POST", body: `{"id":"user/ben","add_groups":["admins"]}`, status: 403},
+		{method: "POST", body: `{"id":"group/mine","scope":"admin"}`, status: 403},
+		{method: "POST", path: "/group%2Fadmins", body: `{"policy":""}`, status: 403},
+		{method: "DELETE", path: "/group%2Fadmins", status: 403},
 	} {
 		r := httptest.NewRequest(c.method, "http://"+d.AdminAddr()+"/v1/identities"+c.path,
 			strings.NewReader(c.body))

@@ -33,19 +33,21 @@ func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
 		want   string // in the error; empty for none
 		change func(*config.Config)
 	}{
-		{"s3.tls_cert", func(c *config.Config) { c.S3.TLSCert, c.S3.TLSKey = missing, missing }},
-		{"mail.tls_cert", func(c *config.Config) { c.Mail.TLSCert, c.Mail.TLSKey = junk, junk }},
-		{"audit.file", func(c *config.Config) { c.Audit.File = missing }},
-		{"encryption.key_file", func(c *config.Config) { c.Encryption.KeyFile = missing }},
-		{"is not encrypted", func(c *config.Config) { c.Encryption.KeyFile = key }},
-		{"mail.relay_password_file", func(c *config.Config) {
+		{want: "s3.tls_cert", change: func(c *config.Config) { c.S3.TLSCert, c.S3.TLSKey = missing, missing }},
+		{want: "mail.tls_cert", change: func(c *config.Config) { c.Mail.TLSCert, c.Mail.TLSKey = junk, junk }},
+		{want: "audit.file", change: func(c *config.Config) { c.Audit.File = missing }},
+		{want: "encryption.key_file", change: func(c *config.Config) { c.Encryption.KeyFile = missing }},
+		{want: "is not encrypted", change: func(c *config.Config) { c.Encryption.KeyFile = key }},
+		{want: "mail.relay_password_file", change: func(c *config.Config) {
 			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
 		}},
-		{"cannot write to /proc", func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
-		{"unrelated files", func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
-		{"", func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
-		{"", func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} }},
-		{"data.disks is empty", func(*config.Config) {}},
+		{want: "cannot write to /proc",
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
+		{want: "unrelated files", change: func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
+		{want: "", change: func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
+		{want: "",
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} }},
+		{want: "data.disks is empty", change: func(*config.Config) {}},
 	} {
 		next := opts
 		tt.change(&next.Config)

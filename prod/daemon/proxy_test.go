@@ -21,8 +21,8 @@ func TestTrustedProxy(t *testing.T) {
 		status  int
 		from    string
 	}{
-		{[]string{"127.0.0.0/8"}, http.StatusOK, `"client_address":"192.0.2.7:0"`},
-		{[]string{"192.0.2.7"}, http.StatusForbidden, `"client_address":"127.0.0.1:`},
+		{proxies: []string{"127.0.0.0/8"}, status: http.StatusOK, from: `"client_address":"192.0.2.7:0"`},
+		{proxies: []string{"192.0.2.7"}, status: http.StatusForbidden, from: `"client_address":"127.0.0.1:`},
 	} {
 		opts := options(t.TempDir())
 		opts.Config.S3.TrustedProxies = c.proxies

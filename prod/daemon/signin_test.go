@@ -154,7 +154,10 @@ func TestPeopleReachOnlyWhatIsTheirs(t *testing.T) {
 		for _, p := range []struct {
 			bearerClient
 			has route.Scope
-		}{{anna, route.ScopeNone}, {ben, route.ScopeRead}} {
+		}{
+			{bearerClient: anna, has: route.ScopeNone},
+			{bearerClient: ben, has: route.ScopeRead},
+		} {
 			if d.Scope > max(p.has, route.ScopeMetrics) && d.Scope != route.ScopeUser {
 				sendExpecting(t, 403, d.Method, p.base+d.Path, "Authorization: Bearer "+p.bearer, "")
 			}
@@ -298,13 +301,14 @@ func TestAssumeRoleWithWebIdentity(t *testing.T) {
 		status      int
 		want        string
 	}{
-		{"deploy", "aud", "granary", 200, "assumed-role/deploy/job</Arn>"},
-		{"deploy", "sub", "repo:acme/other:main", 403, "repo:acme/other:main"},
-		{"missing", "aud", "granary", 403, "repo:acme/site:main"},
-		{"deploy", "aud", "console", 400, "InvalidIdentityToken"}, // an ID token of a sign-in
-		{"deploy", "iss", stranger.URL, 400, "InvalidIdentityToken"},
-		{"deploy", "exp", 1, 400, "ExpiredTokenException"},
-		{"../group/family", "aud", "granary", 400, "ValidationError"},
+		{role: "deploy", claim: "aud", value: "granary", status: 200, want: "assumed-role/deploy/job</Arn>"},
+		{role: "deploy", claim: "sub", value: "repo:acme/other:main", status: 403, want: "repo:acme/other:main"},
+		{role: "missing", claim: "aud", value: "granary", status: 403, want: "repo:acme/site:main"},
+		{role: "deploy", claim: "aud", value: "console", status: 400,
+			want: "InvalidIdentityToken"}, // an ID token of a sign-in
+		{role: "deploy", claim: "iss", value: stranger.URL, status: 400, want: "InvalidIdentityToken"},
+		{role: "deploy", claim: "exp", value: 1, status: 400, want: "ExpiredTokenException"},
+		{role: "../group/family", claim: "aud", value: "granary", status: 400, want: "ValidationError"},
 	} {
 		claims := map[string]any{"sub": "repo:acme/site:main", "aud": "granary"}
 		claims[c.claim] = c.value

@@ -78,10 +78,10 @@ func TestIsUpgradeFinished(t *testing.T) {
 		peer  *membership.BuildInfo
 		want  bool
 	}{
-		"finished":         {2, &own, true},
-		"level not raised": {1, &own, false},
-		"older peer":       {2, &membership.BuildInfo{Version: "old", Level: 2}, false},
-		"unknown peer":     {2, nil, false},
+		"finished":         {level: 2, peer: &own, want: true},
+		"level not raised": {level: 1, peer: &own, want: false},
+		"older peer":       {level: 2, peer: &membership.BuildInfo{Version: "old", Level: 2}, want: false},
+		"unknown peer":     {level: 2, peer: nil, want: false},
 	} {
 		status := membership.Status{Level: c.level, Nodes: []membership.NodeStatus{{Program: &own}, {Program: c.peer}}}
 		if got := isUpgradeFinished(status, own); got != c.want {

@@ -14,7 +14,13 @@ func TestSnapshotBeforeUpgrade(t *testing.T) {
 	for _, c := range []struct {
 		version, bucket string
 		snapshots       int
-	}{{"1", "first", 0}, {"1", "again", 0}, {"2", "second", 1}, {"3", "third", 2}, {"4", "fourth", 2}} {
+	}{
+		{version: "1", bucket: "first", snapshots: 0},
+		{version: "1", bucket: "again", snapshots: 0},
+		{version: "2", bucket: "second", snapshots: 1},
+		{version: "3", bucket: "third", snapshots: 2},
+		{version: "4", bucket: "fourth", snapshots: 2},
+	} {
 		opts.Version = c.version
 		d := start(t, opts)
 		err := s3Client(t, d).MakeBucket(t.Context(), c.bucket, minio.MakeBucketOptions{})

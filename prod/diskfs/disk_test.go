@@ -157,7 +157,12 @@ func TestLayoutOnDisk(t *testing.T) {
 	for _, entry := range []struct {
 		path string
 		perm os.FileMode
-	}{{"", 0o700}, {"blocks", 0o700}, {"blocks/ab", 0o700}, {"blocks/ab/" + name, 0o600}} {
+	}{
+		{path: "", perm: 0o700},
+		{path: "blocks", perm: 0o700},
+		{path: "blocks/ab", perm: 0o700},
+		{path: "blocks/ab/" + name, perm: 0o600},
+	} {
 		info, err := os.Stat(filepath.Join(m.opts.Root, entry.path))
 		if err != nil || info.Mode().Perm() != entry.perm {
 			t.Errorf("%q: %v, error %v, want %v", entry.path, info.Mode(), err, entry.perm)
@@ -224,18 +229,21 @@ func TestWrongDirectoriesAreRejected(t *testing.T) {
 		want error
 		hint string
 	}{
-		{"empty mount point", func(string) error { return nil }, one, ErrWrongDisk, "mounted"},
-		{"absent folder", os.Remove, one, ErrWrongDisk, "mounted"},
-		{"another disk", marker(ID{15: 2}.String()), one, ErrWrongDisk, "were swapped"},
-		{"damaged marker", marker("xyz"), ID{}, ErrWrongDisk, "damaged"},
-		{"two IDs", marker(one.String() + "\nid " + one.String()), one, ErrWrongDisk, "damaged"},
-		{"damaged key check", marker(one.String() + "\nkey-chuck 0a\ndata-key 0b"), one, ErrWrongDisk, "damaged"},
-		{"unreleased format", func(root string) error {
+		{name: "empty mount point", make: func(string) error { return nil }, id: one, want: ErrWrongDisk,
+			hint: "mounted"},
+		{name: "absent folder", make: os.Remove, id: one, want: ErrWrongDisk, hint: "mounted"},
+		{name: "another disk", make: marker(ID{15: 2}.String()), id: one, want: ErrWrongDisk, hint: "were swapped"},
+		{name: "damaged marker", make: marker("xyz"), id: ID{}, want: ErrWrongDisk, hint: "damaged"},
+		{name: "two IDs", make: marker(one.String() + "\nid " + one.String()), id: one, want: ErrWrongDisk,
+			hint: "damaged"},
+		{name: "damaged key check", make: marker(one.String() + "\nkey-chuck 0a\ndata-key 0b"), id: one,
+			want: ErrWrongDisk, hint: "damaged"},
+		{name: "unreleased format", make: func(root string) error {
 			return os.WriteFile(filepath.Join(root, "DISK"), []byte("granary disk 1\n"+one.String()+"\n"), 0o600)
-		}, ID{}, ErrWrongDisk, "the version of granary that wrote it"},
-		{"zero marker", marker(ID{}.String()), ID{}, ErrWrongDisk, "damaged"},
-		{"somebody's files", file("letters/one.txt"), ID{}, ErrNotEmpty, "empty directory"},
-		{"blocks without marker", file("blocks/ab/some"), ID{}, ErrNotEmpty, "restore"},
+		}, id: ID{}, want: ErrWrongDisk, hint: "the version of granary that wrote it"},
+		{name: "zero marker", make: marker(ID{}.String()), id: ID{}, want: ErrWrongDisk, hint: "damaged"},
+		{name: "somebody's files", make: file("letters/one.txt"), id: ID{}, want: ErrNotEmpty, hint: "empty directory"},
+		{name: "blocks without marker", make: file("blocks/ab/some"), id: ID{}, want: ErrNotEmpty, hint: "restore"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -44,11 +44,11 @@ func TestPackage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ what, want string }{
-		{"--field", "Version: 1.2.3~rc1"},
-		{"--contents", "-rwxr-xr-x 0/0               3 2027-01-15"},
-		{"--contents", "./usr/share/granary/granary.toml"},
-		{"--contents", "./usr/share/doc/granary/how-to/install.md"},
-		{"--info", "postinst"},
+		{what: "--field", want: "Version: 1.2.3~rc1"},
+		{what: "--contents", want: "-rwxr-xr-x 0/0               3 2027-01-15"},
+		{what: "--contents", want: "./usr/share/granary/granary.toml"},
+		{what: "--contents", want: "./usr/share/doc/granary/how-to/install.md"},
+		{what: "--info", want: "postinst"},
 	} {
 		out, err := exec.Command("dpkg-deb", c.what, path).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), c.want) {

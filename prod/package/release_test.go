@@ -71,12 +71,12 @@ func TestOnlyRecordedSourcesAreARelease(t *testing.T) {
 	shell := enterScratchRepository(t, "go.mod", "prod/package/version.sh")
 	const development = `\+dev\.\d{14}\.[0-9a-f]{12}`
 	for _, step := range []struct{ change, want string }{
-		{"echo 1.2.2 0123456789 >prod/package/releases.txt; commit", "1.2.2" + development},
-		{"echo 1.2.3 $(git rev-parse HEAD) >>prod/package/releases.txt; commit", "1.2.3"},
-		{"touch prod/DESIGN.md prod/a_test.go; commit", "1.2.3"},
-		{"touch prod/a.go", "1.2.3" + development + ".modified"},
-		{"commit", "1.2.3" + development},
-		{"rm -rf .git", `1.2.3\+dev`},
+		{change: "echo 1.2.2 0123456789 >prod/package/releases.txt; commit", want: "1.2.2" + development},
+		{change: "echo 1.2.3 $(git rev-parse HEAD) >>prod/package/releases.txt; commit", want: "1.2.3"},
+		{change: "touch prod/DESIGN.md prod/a_test.go; commit", want: "1.2.3"},
+		{change: "touch prod/a.go", want: "1.2.3" + development + ".modified"},
+		{change: "commit", want: "1.2.3" + development},
+		{change: "rm -rf .git", want: `1.2.3\+dev`},
 	} {
 		got := shell(step.change + "; prod/package/version.sh")
 		if !regexp.MustCompile("^" + step.want + "$").MatchString(got) {

@@ -49,11 +49,11 @@ func TestBadKeysAreRefused(t *testing.T) {
 		content []byte
 		mode    os.FileMode
 	}{
-		"empty":    {nil, 0o600},
-		"text":     {[]byte("secret"), 0o600},
-		"cut":      {content[:len(content)/2], 0o600},
-		"damaged":  {bytes.Replace(content, []byte("MC4C"), []byte("MD4C"), 1), 0o600},
-		"readable": {content, 0o640},
+		"empty":    {content: nil, mode: 0o600},
+		"text":     {content: []byte("secret"), mode: 0o600},
+		"cut":      {content: content[:len(content)/2], mode: 0o600},
+		"damaged":  {content: bytes.Replace(content, []byte("MC4C"), []byte("MD4C"), 1), mode: 0o600},
+		"readable": {content: content, mode: 0o640},
 	} {
 		path := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(path, tt.content, tt.mode); err != nil {

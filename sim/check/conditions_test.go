@@ -14,16 +14,19 @@ func TestConditions(t *testing.T) {
 		good bool
 		ops  []Op // one after another
 	}{
-		{"a log", true, []Op{create("a"), swap("a", "b"), read("b"), refused(swap("a", "c")), read("b")}},
-		{"two creations", false, []Op{create("a"), create("b")}},
-		{"a refusal without a reason", false, []Op{create("a"), refused(swap("a", "b"))}},
-		{"a lost write", false, []Op{create("a"), swap("a", "b"), read("a")}},
-		{"a write that came late", true, []Op{unknown(create("a")), read(""), read("a"),
+		{name: "a log", good: true,
+			ops: []Op{create("a"), swap("a", "b"), read("b"), refused(swap("a", "c")), read("b")}},
+		{name: "two creations", good: false, ops: []Op{create("a"), create("b")}},
+		{name: "a refusal without a reason", good: false, ops: []Op{create("a"), refused(swap("a", "b"))}},
+		{name: "a lost write", good: false, ops: []Op{create("a"), swap("a", "b"), read("a")}},
+		{name: "a write that came late", good: true, ops: []Op{unknown(create("a")), read(""), read("a"),
 			refused(create("b"))}},
-		{"one that came back", false, []Op{create("a"), swap("a", "b"), read("b"), read("a")}},
-		{"a deletion", true, []Op{create("a"), {Kind: Delete, Condition: "a", Outcome: OK}, create("b"), read("b")}},
-		{"a plain write, which is not judged", true, []Op{create("a"), {Kind: Put, ETag: "b", Outcome: OK},
-			create("c")}},
+		{name: "one that came back", good: false, ops: []Op{create("a"), swap("a", "b"), read("b"), read("a")}},
+		{name: "a deletion", good: true,
+			ops: []Op{create("a"), {Kind: Delete, Condition: "a", Outcome: OK}, create("b"), read("b")}},
+		{name: "a plain write, which is not judged", good: true,
+			ops: []Op{create("a"), {Kind: Put, ETag: "b", Outcome: OK},
+				create("c")}},
 	} {
 		h := &History{}
 		for _, op := range tc.ops {

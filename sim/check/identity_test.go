@@ -11,13 +11,13 @@ func TestCredentials(t *testing.T) {
 		use  CredentialUse
 		want ViolationKind
 	}{
-		{CredentialUse{Start: 31 * s, Succeeded: true}, ""},
-		{CredentialUse{Start: 32 * s, Succeeded: true}, LateRevocation},
-		{CredentialUse{Succeeded: true, Forbidden: true}, ExcessiveAccess},
-		{CredentialUse{End: 19 * s, Denied: true}, ValidCredentialRefused},
-		{CredentialUse{End: 19 * s, MustAnswer: true}, ValidCredentialRefused},
-		{CredentialUse{End: 19 * s}, ""},
-		{CredentialUse{End: 20 * s, Denied: true}, ""},
+		{use: CredentialUse{Start: 31 * s, Succeeded: true}, want: ""},
+		{use: CredentialUse{Start: 32 * s, Succeeded: true}, want: LateRevocation},
+		{use: CredentialUse{Succeeded: true, Forbidden: true}, want: ExcessiveAccess},
+		{use: CredentialUse{End: 19 * s, Denied: true}, want: ValidCredentialRefused},
+		{use: CredentialUse{End: 19 * s, MustAnswer: true}, want: ValidCredentialRefused},
+		{use: CredentialUse{End: 19 * s}, want: ""},
+		{use: CredentialUse{End: 20 * s, Denied: true}, want: ""},
 	} {
 		var got ViolationKind
 		h := CredentialHistory{RevocationBegan: 20 * s, RevocationAcked: 21 * s, Uses: []CredentialUse{c.use}}

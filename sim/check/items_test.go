@@ -40,127 +40,127 @@ func TestItems(t *testing.T) {
 		tell func(s *itemStory)
 		want ViolationKind // empty: none
 	}{
-		"concurrent, then merged": {func(s *itemStory) {
+		"concurrent, then merged": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
 			s.write("c", s.read("a", "b"))
 			s.read("c")
-		}, ""},
-		"a value vanishes": {func(s *itemStory) {
+		}, want: ""},
+		"a value vanishes": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
 			s.read("b")
-		}, ItemLost},
-		"a token covered what was not read": {func(s *itemStory) {
+		}, want: ItemLost},
+		"a token covered what was not read": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			seen := s.read("a")
 			s.write("b", CausalContext{})
 			s.write("c", seen)
 			s.read("c")
-		}, ItemLost},
-		"in the past of the past": {func(s *itemStory) {
+		}, want: ItemLost},
+		"in the past of the past": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", s.read("a"))
 			s.write("c", s.read("b"))
 			s.read("c")
-		}, ""},
-		"conditional writes that saw each other": {func(s *itemStory) {
+		}, want: ""},
+		"conditional writes that saw each other": {tell: func(s *itemStory) {
 			s.writeIf("a", CausalContext{Deleted: true, At: 1})
 			s.writeIf("b", s.read("a"))
 			s.write("c", CausalContext{})
 			s.writeIf("d", s.read("b", "c"))
-		}, ""},
-		"two conditional writes with one token": {func(s *itemStory) {
+		}, want: ""},
+		"two conditional writes with one token": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			seen := s.read("a")
 			s.writeIf("b", seen)
 			s.writeIf("c", seen)
-		}, ItemUnseen},
-		"a conditional write that missed a plain one": {func(s *itemStory) {
+		}, want: ItemUnseen},
+		"a conditional write that missed a plain one": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			seen := s.read("a")
 			s.write("b", CausalContext{})
 			s.writeIf("c", seen)
-		}, ItemUnseen},
-		"a superseded value is back": {func(s *itemStory) {
+		}, want: ItemUnseen},
+		"a superseded value is back": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", s.read("a"))
 			s.read("a", "b")
-		}, ItemSuperseded},
-		"never written": {func(s *itemStory) { s.read("a") }, ItemNeverWritten},
-		"failed": {func(s *itemStory) {
+		}, want: ItemSuperseded},
+		"never written": {tell: func(s *itemStory) { s.read("a") }, want: ItemNeverWritten},
+		"failed": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.h.Ops[0].Outcome = Failed
 			s.read("a")
-		}, ItemNeverWritten},
-		"deleted": {func(s *itemStory) {
+		}, want: ItemNeverWritten},
+		"deleted": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("", s.read("a"))
 			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-		}, ""},
-		"deleted, unread": {func(s *itemStory) {
+		}, want: ""},
+		"deleted, unread": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("", CausalContext{})
 			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-		}, ItemLost},
-		"swept": {func(s *itemStory) {
+		}, want: ItemLost},
+		"swept": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.sweep()
 			s.add(ItemOp{Got: CausalContext{Deleted: true}})
 			s.write("b", CausalContext{})
 			s.add(ItemOp{Got: CausalContext{Values: []string{"b"}, Deleted: true}})
-		}, ""},
-		"swept, and back": {func(s *itemStory) {
+		}, want: ""},
+		"swept, and back": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.sweep()
 			s.read("a")
-		}, ItemSuperseded},
-		"written before a sweep ended, and still there": {func(s *itemStory) {
+		}, want: ItemSuperseded},
+		"written before a sweep ended, and still there": {tell: func(s *itemStory) {
 			i := s.h.Begin(0, ItemOp{Key: "k", Write: true, Sweep: true})
 			s.write("a", CausalContext{})
 			s.h.End(0, i, OK)
 			s.write("b", s.add(ItemOp{Got: CausalContext{Values: []string{"a"}, Deleted: true}}))
 			s.write("c", CausalContext{})
 			s.read("b", "c")
-		}, ""},
-		"written after the sweep, and gone": {func(s *itemStory) {
+		}, want: ""},
+		"written after the sweep, and gone": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.sweep()
 			s.write("b", CausalContext{})
 			s.add(ItemOp{Got: CausalContext{Deleted: true}})
-		}, ItemLost},
-		"a later token covers less": {func(s *itemStory) {
+		}, want: ItemLost},
+		"a later token covers less": {tell: func(s *itemStory) {
 			s.add(ItemOp{Write: true, Value: "a", Got: CausalContext{Token: token(1, 5)}})
 			s.add(ItemOp{Got: CausalContext{Values: []string{"a"}, Token: token(1, 4)}})
-		}, ItemTokenStale},
-		"a poll misses a write": {func(s *itemStory) {
+		}, want: ItemTokenStale},
+		"a poll misses a write": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			seen := s.read("a")
 			s.write("b", seen)
 			s.add(ItemOp{Poll: true, NoChange: true, From: seen})
-		}, PollMissed},
-		"a poll has seen it": {func(s *itemStory) {
+		}, want: PollMissed},
+		"a poll has seen it": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.add(ItemOp{Poll: true, NoChange: true, From: s.read("a")})
-		}, ""},
-		"nodes differ": {func(s *itemStory) {
+		}, want: ""},
+		"nodes differ": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
 			s.h.Polled = map[string]crdt.Context{"k": {{Node: 1, Time: 9}}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
 			s.add(ItemOp{Node: 2, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 8)}})
-		}, ItemsDiffer},
-		"a poll returned the tombstone before it was collected": {func(s *itemStory) {
+		}, want: ItemsDiffer},
+		"a poll returned the tombstone before it was collected": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.h.Polled = map[string]crdt.Context{"k": {{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"},
 				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
-		}, ""},
-		"a poll missed a change": {func(s *itemStory) {
+		}, want: ""},
+		"a poll missed a change": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.h.Polled = map[string]crdt.Context{"k": {{Node: 1, Time: 8}}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"}, Token: token(1, 9)}})
-		}, PollMissed},
+		}, want: PollMissed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &itemStory{}

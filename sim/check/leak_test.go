@@ -19,24 +19,27 @@ func TestLeaks(t *testing.T) {
 		change func(*NodeInventory)
 		want   string // in the only violation
 	}{
-		{"whole", func(*NodeInventory) {}, ""},
-		{"reference too many", func(n *NodeInventory) { n.Refs[BlockRef{h, block.Owner{3}}] = true },
-			"that nothing needs"},
-		{"reference missing", func(n *NodeInventory) {
+		{name: "whole", change: func(*NodeInventory) {}, want: ""},
+		{name: "reference too many",
+			change: func(n *NodeInventory) { n.Refs[BlockRef{h, block.Owner{3}}] = true }, want: "that nothing needs"},
+		{name: "reference missing", change: func(n *NodeInventory) {
 			delete(n.Refs, BlockRef{h, o})
 			delete(n.Blocks, h)
-		}, "lacks the reference"},
-		{"reference missing at no replica", func(n *NodeInventory) {
+		}, want: "lacks the reference"},
+		{name: "reference missing at no replica", change: func(n *NodeInventory) {
 			delete(n.Refs, BlockRef{h, o})
 			delete(n.Blocks, h)
 			n.IsReplica = func(block.Hash) bool { return false }
-		}, ""},
-		{"block too many", func(n *NodeInventory) { n.Blocks[block.Hash{4}] = true }, "to which nothing refers"},
-		{"block missing", func(n *NodeInventory) { delete(n.Blocks, h) }, "lacks block"},
-		{"blocks not checked", func(n *NodeInventory) { n.Blocks = nil }, ""},
-		{"loose row", func(n *NodeInventory) { n.Orphans = []string{"garbage"} }, "keeps the garbage"},
-		{"wrong usage", func(n *NodeInventory) { n.Miscounted = []string{"bucket b"} }, "counts wrongly: bucket b"},
-		{"needed by one node alone", func(n *NodeInventory) { n.Needs = nil }, ""},
+		}, want: ""},
+		{name: "block too many", change: func(n *NodeInventory) { n.Blocks[block.Hash{4}] = true },
+			want: "to which nothing refers"},
+		{name: "block missing", change: func(n *NodeInventory) { delete(n.Blocks, h) }, want: "lacks block"},
+		{name: "blocks not checked", change: func(n *NodeInventory) { n.Blocks = nil }, want: ""},
+		{name: "loose row", change: func(n *NodeInventory) { n.Orphans = []string{"garbage"} },
+			want: "keeps the garbage"},
+		{name: "wrong usage", change: func(n *NodeInventory) { n.Miscounted = []string{"bucket b"} },
+			want: "counts wrongly: bucket b"},
+		{name: "needed by one node alone", change: func(n *NodeInventory) { n.Needs = nil }, want: ""},
 	} {
 		a, b := holding("a"), holding("b")
 		tt.change(&b)

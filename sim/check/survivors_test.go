@@ -10,16 +10,16 @@ func TestSurvivorsServe(t *testing.T) {
 		read  Op
 		legal bool
 	}{
-		{Op{Kind: Get, Key: "kept", ETag: "new", Outcome: OK}, true},
-		{Op{Kind: Get, Key: "kept", ETag: "old", Outcome: OK}, false},
-		{Op{Kind: Get, Key: "kept", Absent: true, Outcome: OK}, false},
-		{Op{Kind: Get, Key: "kept", Outcome: Failed}, false},
-		{Op{Kind: Get, Key: "gone", Absent: true, Outcome: OK}, true},
-		{Op{Kind: Get, Key: "damaged", Outcome: Failed}, true},
-		{Op{Kind: Head, Key: "damaged", Outcome: Failed}, false},
-		{Op{Kind: Get, Key: "damaged", ETag: "new", Mismatch: "byte 9", Outcome: OK}, false},
-		{Op{Kind: Get, Key: "undecided", ETag: "proposed", Value: 7, Outcome: OK}, true},
-		{Op{Kind: Get, Key: "undecided", ETag: "other", Value: 8, Outcome: OK}, false},
+		{read: Op{Kind: Get, Key: "kept", ETag: "new", Outcome: OK}, legal: true},
+		{read: Op{Kind: Get, Key: "kept", ETag: "old", Outcome: OK}, legal: false},
+		{read: Op{Kind: Get, Key: "kept", Absent: true, Outcome: OK}, legal: false},
+		{read: Op{Kind: Get, Key: "kept", Outcome: Failed}, legal: false},
+		{read: Op{Kind: Get, Key: "gone", Absent: true, Outcome: OK}, legal: true},
+		{read: Op{Kind: Get, Key: "damaged", Outcome: Failed}, legal: true},
+		{read: Op{Kind: Head, Key: "damaged", Outcome: Failed}, legal: false},
+		{read: Op{Kind: Get, Key: "damaged", ETag: "new", Mismatch: "byte 9", Outcome: OK}, legal: false},
+		{read: Op{Kind: Get, Key: "undecided", ETag: "proposed", Value: 7, Outcome: OK}, legal: true},
+		{read: Op{Kind: Get, Key: "undecided", ETag: "other", Value: 8, Outcome: OK}, legal: false},
 	} {
 		if got := SurvivorsServe(&History{Ops: []Op{c.read}}, rows, unsettled); (len(got) == 0) != c.legal {
 			t.Errorf("%v: got the violations %v, want legal = %v", c.read, got, c.legal)

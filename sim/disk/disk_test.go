@@ -108,11 +108,11 @@ func TestSpaceIsCounted(t *testing.T) {
 			call func() error
 			free int64
 		}{
-			{func() error { return d.Write(ctx, block.Hash{1}, make([]byte, PageSize+1)) }, 3},
-			{func() error { return d.Write(ctx, block.Hash{2}, nil) }, 2},
-			{func() error { return d.Write(ctx, block.Hash{1}, make([]byte, 2*PageSize)) }, 2}, // replaces
-			{func() error { return d.Remove(ctx, block.Hash{1}) }, 4},
-			{func() error { return d.Write(ctx, block.Hash{3}, make([]byte, 4*PageSize)) }, 0},
+			{call: func() error { return d.Write(ctx, block.Hash{1}, make([]byte, PageSize+1)) }, free: 3},
+			{call: func() error { return d.Write(ctx, block.Hash{2}, nil) }, free: 2},
+			{call: func() error { return d.Write(ctx, block.Hash{1}, make([]byte, 2*PageSize)) }, free: 2}, // replaces
+			{call: func() error { return d.Remove(ctx, block.Hash{1}) }, free: 4},
+			{call: func() error { return d.Write(ctx, block.Hash{3}, make([]byte, 4*PageSize)) }, free: 0},
 		}
 		for i, step := range steps {
 			if err := step.call(); err != nil {
@@ -271,7 +271,11 @@ func TestTiming(t *testing.T) {
 	for _, tt := range []struct {
 		slow int64
 		want time.Duration
-	}{{0, 3 * second}, {1, 3 * second}, {5, 15 * second}} {
+	}{
+		{slow: 0, want: 3 * second},
+		{slow: 1, want: 3 * second},
+		{slow: 5, want: 15 * second},
+	} {
 		image := NewImage()
 		s := sched.New(sched.Options{Seed: 1})
 		env := s.NewEnv(rt.NodeID{1}, "node")

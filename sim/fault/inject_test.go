@@ -64,36 +64,37 @@ func TestEveryKindHappensAndEnds(t *testing.T) {
 		line   string
 		during func(w *world.World) bool
 	}{
-		{"0s crash a1 for 5s", down("a1")},
-		{"0s kill a1 for 5s", down("a1")},
-		{"0s pause a1 for 5s", func(w *world.World) bool { return w.Machines[0].Env.Paused() }},
-		{"0s zone-loss b for 5s", down("b1")},
-		{"0s restarts * 7 for 9s", func(w *world.World) bool { return !down()(w) }},
-		{"0s torn-write a1 for 5s", func(w *world.World) bool { return w.Machines[0].Disk.Interrupt != nil }},
-		{"0s sync-failure a1 1 for 5s", nil},
-		{"0s store-failure a1 for 5s", nil},
-		{"0s isolate a1 for 5s", reaches("a1", "b1", false)},
-		{"0s partition a for 5s", reaches("a1", "b1", false)},
-		{"0s one-way a>b for 5s", reaches("a1", "b1", false)},
-		{"0s flap a 800ms for 5s", reaches("a1", "b1", false)}, // off at 0.8 s, on at 1.6 s
-		{"0s latency a>b 200ms for 5s", slow},
-		{"0s loss a>b 1000000 for 5s", slow},
-		{"0s clock a1 -30s for 5s", func(w *world.World) bool { return skew(w) == -30*time.Second }},
-		{"0s clock-jumps a1 30s for 5s", func(w *world.World) bool { return skew(w) != 0 }},
-		{"0s slow-disk a1 9 for 5s", func(w *world.World) bool { return w.Machines[0].Disk.Slow == 9 }},
-		{"0s dead-disk a1 for 5s", func(w *world.World) bool { return w.Machines[0].Disk.Dead }},
-		{"0s full-disk a1 2 for 5s", func(w *world.World) bool {
+		{line: "0s crash a1 for 5s", during: down("a1")},
+		{line: "0s kill a1 for 5s", during: down("a1")},
+		{line: "0s pause a1 for 5s", during: func(w *world.World) bool { return w.Machines[0].Env.Paused() }},
+		{line: "0s zone-loss b for 5s", during: down("b1")},
+		{line: "0s restarts * 7 for 9s", during: func(w *world.World) bool { return !down()(w) }},
+		{line: "0s torn-write a1 for 5s",
+			during: func(w *world.World) bool { return w.Machines[0].Disk.Interrupt != nil }},
+		{line: "0s sync-failure a1 1 for 5s", during: nil},
+		{line: "0s store-failure a1 for 5s", during: nil},
+		{line: "0s isolate a1 for 5s", during: reaches("a1", "b1", false)},
+		{line: "0s partition a for 5s", during: reaches("a1", "b1", false)},
+		{line: "0s one-way a>b for 5s", during: reaches("a1", "b1", false)},
+		{line: "0s flap a 800ms for 5s", during: reaches("a1", "b1", false)}, // off at 0.8 s, on at 1.6 s
+		{line: "0s latency a>b 200ms for 5s", during: slow},
+		{line: "0s loss a>b 1000000 for 5s", during: slow},
+		{line: "0s clock a1 -30s for 5s", during: func(w *world.World) bool { return skew(w) == -30*time.Second }},
+		{line: "0s clock-jumps a1 30s for 5s", during: func(w *world.World) bool { return skew(w) != 0 }},
+		{line: "0s slow-disk a1 9 for 5s", during: func(w *world.World) bool { return w.Machines[0].Disk.Slow == 9 }},
+		{line: "0s dead-disk a1 for 5s", during: func(w *world.World) bool { return w.Machines[0].Disk.Dead }},
+		{line: "0s full-disk a1 2 for 5s", during: func(w *world.World) bool {
 			return w.Machines[0].Disk.Capacity == 8192
 		}},
-		{"0s rot a1 3 for 5s", nil},
-		{"0s bad-sector a1 3 for 5s", nil},
-		{"0s misdirected-write a1 2 for 5s", func(w *world.World) bool {
+		{line: "0s rot a1 3 for 5s", during: nil},
+		{line: "0s bad-sector a1 3 for 5s", during: nil},
+		{line: "0s misdirected-write a1 2 for 5s", during: func(w *world.World) bool {
 			return w.Machines[0].Disk.MisdirectNext == 2
 		}},
-		{"0s lost-blocks a1 for 5s", nil},
-		{"0s lost-store a1 for 5s", down("a1")},
-		{"0s layout-change a1 3 for 5s", nil},
-		{"0s row-rot a1 0 for 5s", nil},
+		{line: "0s lost-blocks a1 for 5s", during: nil},
+		{line: "0s lost-store a1 for 5s", during: down("a1")},
+		{line: "0s layout-change a1 3 for 5s", during: nil},
+		{line: "0s row-rot a1 0 for 5s", during: nil},
 	} {
 		t.Run(tt.line, func(t *testing.T) {
 			t.Parallel()
@@ -194,13 +195,15 @@ func TestRollbackOnlyWhenDetectable(t *testing.T) {
 		at      time.Duration // the rollback does not happen before
 		happens bool
 	}{
-		{"nothing is missing", nil, time.Minute, false},
-		{"started since", []string{"1s kill a1 for 1s"}, 2 * time.Second, true},
-		{"one hears late", []string{"1s kill a1 for 1s", "500ms isolate b1 for 20s"}, 20 * time.Second, true},
-		{"one is down", []string{"1s kill a1 for 1s", "500ms crash b1 for 20s"}, 20 * time.Second, true},
-		{"another is lost", []string{"4s kill a1 for 1s", "0s lost-store b1 for 10s"}, 12 * time.Second,
-			true},
-		{"one node knows", []string{"1s kill a1 for 1s", "500ms isolate b1 for 10m"}, time.Minute, false},
+		{name: "nothing is missing", at: time.Minute},
+		{name: "started since", with: []string{"1s kill a1 for 1s"}, at: 2 * time.Second, happens: true},
+		{name: "one hears late", with: []string{"1s kill a1 for 1s", "500ms isolate b1 for 20s"},
+			at: 20 * time.Second, happens: true},
+		{name: "one is down", with: []string{"1s kill a1 for 1s", "500ms crash b1 for 20s"},
+			at: 20 * time.Second, happens: true},
+		{name: "another is lost", with: []string{"4s kill a1 for 1s", "0s lost-store b1 for 10s"},
+			at: 12 * time.Second, happens: true},
+		{name: "one node knows", with: []string{"1s kill a1 for 1s", "500ms isolate b1 for 10m"}, at: time.Minute},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

@@ -171,30 +171,34 @@ func TestPeerIdentityIsVerified(t *testing.T) {
 		want   error
 		at     time.Duration
 	}{
-		{"all well", func(*world, *rpc.Target) {}, nil, 200 * ms},
-		{"another peer", func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{1} }, rpc.ErrIdentity, 200 * ms},
-		{"no peer named", func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{} }, rpc.ErrIdentity, 200 * ms},
-		{"not admitted", func(w *world, _ *rpc.Target) {
+		{name: "all well", change: func(*world, *rpc.Target) {}, want: nil, at: 200 * ms},
+		{name: "another peer", change: func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{1} },
+			want: rpc.ErrIdentity, at: 200 * ms},
+		{name: "no peer named", change: func(_ *world, t *rpc.Target) { t.Peer = rt.NodeID{} },
+			want: rpc.ErrIdentity, at: 200 * ms},
+		{name: "not admitted", change: func(w *world, _ *rpc.Target) {
 			w.nodes["b1"].Admit(func(rt.NodeID) bool { return false })
-		}, rpc.ErrIdentity, 200 * ms},
-		{"no peer admitted", func(w *world, _ *rpc.Target) {
+		}, want: rpc.ErrIdentity, at: 200 * ms},
+		{name: "no peer admitted", change: func(w *world, _ *rpc.Target) {
 			w.nodes["b1"].Admit(nil)
-		}, rpc.ErrIdentity, 200 * ms},
-		{"a token", func(w *world, t *rpc.Target) {
+		}, want: rpc.ErrIdentity, at: 200 * ms},
+		{name: "a token", change: func(w *world, t *rpc.Target) {
 			t.As = &token
 			w.nodes["b1"].Admit(func(id rt.NodeID) bool { return id == NodeIDOf(token) })
-		}, nil, 200 * ms},
-		{"no such address", func(_ *world, t *rpc.Target) { t.Addr = "moon" }, rpc.ErrUnreachable, 0},
-		{"closed over there", func(w *world, _ *rpc.Target) {
+		}, want: nil, at: 200 * ms},
+		{name: "no such address", change: func(_ *world, t *rpc.Target) { t.Addr = "moon" },
+			want: rpc.ErrUnreachable, at: 0},
+		{name: "closed over there", change: func(w *world, _ *rpc.Target) {
 			w.nodes["b1"].Close()
-		}, rpc.ErrUnreachable, 100 * ms},
-		{"closed here", func(w *world, _ *rpc.Target) { w.nodes["a1"].Close() }, rpc.ErrClosed, 0},
-		{"cut", func(w *world, _ *rpc.Target) {
+		}, want: rpc.ErrUnreachable, at: 100 * ms},
+		{name: "closed here", change: func(w *world, _ *rpc.Target) { w.nodes["a1"].Close() },
+			want: rpc.ErrClosed, at: 0},
+		{name: "cut", change: func(w *world, _ *rpc.Target) {
 			w.net.Model().Cut("a", "b")
-		}, rpc.ErrUnreachable, 127 * time.Second},
-		{"dead", func(w *world, _ *rpc.Target) {
+		}, want: rpc.ErrUnreachable, at: 127 * time.Second},
+		{name: "dead", change: func(w *world, _ *rpc.Target) {
 			w.nodes["b1"].env.Kill()
-		}, rpc.ErrUnreachable, 127 * time.Second},
+		}, want: rpc.ErrUnreachable, at: 127 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := flatWorld(t)

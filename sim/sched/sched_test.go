@@ -226,25 +226,26 @@ func TestRuntimeMisusePanics(t *testing.T) {
 		f    func(env *Env)
 		want string
 	}{
-		{"lock across a wait", func(env *Env) {
+		{name: "lock across a wait", f: func(env *Env) {
 			l := env.NewLock()
 			l.Lock()
 			env.Sleep(env.Background(), 1)
-		}, "waits while it holds a lock"},
-		{"lock twice", func(env *Env) {
+		}, want: "waits while it holds a lock"},
+		{name: "lock twice", f: func(env *Env) {
 			l := env.NewLock()
 			l.Lock()
 			l.Lock()
-		}, "lock taken twice"},
-		{"never waits", func(env *Env) {
+		}, want: "lock taken twice"},
+		{name: "never waits", f: func(env *Env) {
 			for {
 				env.Now()
 			}
-		}, "without waiting"},
-		{"always", func(env *Env) { env.Always(false, "water is dry") }, "water is dry"},
-		{"recovered panic", func(e *Env) { _ = rt.Guard(e, "guarded", func() error { panic("boom") }) }, "boom"},
-		{"panic", func(*Env) { panic("boom") }, "boom"},
-		{"stall", func(env *Env) { env.NewWaiter().Park(rt.Forever) }, "every task waits"},
+		}, want: "without waiting"},
+		{name: "always", f: func(env *Env) { env.Always(false, "water is dry") }, want: "water is dry"},
+		{name: "recovered panic",
+			f: func(e *Env) { _ = rt.Guard(e, "guarded", func() error { panic("boom") }) }, want: "boom"},
+		{name: "panic", f: func(*Env) { panic("boom") }, want: "boom"},
+		{name: "stall", f: func(env *Env) { env.NewWaiter().Park(rt.Forever) }, want: "every task waits"},
 	}
 	for _, tt := range tests {
 		s := New(Options{Seed: 1, StepsMax: 1000})

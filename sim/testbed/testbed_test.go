@@ -160,9 +160,10 @@ func TestOnlyDestructiveFaultsLoseData(t *testing.T) {
 		{fault: "6s crash b1 for 1s"},
 		{fault: "6s lost-store b1 for 1s", lost: true},
 		{fault: "1s set-back b1 for 6s", lost: true},
-		{"6s lost-store b1 for 1s", &recorder{tolerates: true}, true, "begin lost-store, end lost-store"},
-		{"6s lost-store b1 for 1s", &recorder{}, false, "begin crash, begin crash"},
-		{"6s row-rot b1 1 for 1s", &recorder{}, false, "begin row-rot, end row-rot"},
+		{fault: "6s lost-store b1 for 1s", extension: &recorder{tolerates: true}, lost: true,
+			calls: "begin lost-store, end lost-store"},
+		{fault: "6s lost-store b1 for 1s", extension: &recorder{}, calls: "begin crash, begin crash"},
+		{fault: "6s row-rot b1 1 for 1s", extension: &recorder{}, calls: "begin row-rot, end row-rot"},
 	} {
 		c := testbed.Campaign{Open: abd.Open(true)}
 		if tc.extension != nil {
@@ -199,8 +200,12 @@ func TestDiskFaultsReachTheStore(t *testing.T) {
 		open  testbed.OpenFunc
 		fault string
 	}{
-		{abd.Open(true), "slow-disk a1 100"}, {abd.Open(true), "dead-disk a1"}, {abd.Open(true), "store-failure a1"},
-		{openFiles, "torn-write a1"}, {openFiles, "sync-failure a1 1"}, {openFiles, "dead-disk a1"},
+		{open: abd.Open(true), fault: "slow-disk a1 100"},
+		{open: abd.Open(true), fault: "dead-disk a1"},
+		{open: abd.Open(true), fault: "store-failure a1"},
+		{open: openFiles, fault: "torn-write a1"},
+		{open: openFiles, fault: "sync-failure a1 1"},
+		{open: openFiles, fault: "dead-disk a1"},
 	} {
 		c := testbed.Campaign{Open: tc.open, Topology: oneNode,
 			Workload: testbed.Workload{Timeout: 200 * time.Millisecond}}

@@ -142,12 +142,16 @@ func TestBrokenStores(t *testing.T) {
 		set  func(*store)
 		want []check.ViolationKind
 	}{
-		{"stale cache", func(s *store) { s.stale = true }, []check.ViolationKind{check.Stale, check.Resurrected}},
-		{"lost delete", func(s *store) { s.lostDelete = true }, []check.ViolationKind{check.Resurrected}},
-		{"lost put", func(s *store) { s.lostPut = true }, []check.ViolationKind{check.Lost}},
-		{"bit flip", func(s *store) { s.flip = true }, []check.ViolationKind{check.WrongBytes}},
-		{"listing hides a key", func(s *store) { s.hide = true }, []check.ViolationKind{check.ListMissing}},
-		{"refused and stored", func(s *store) { s.takeBack = true }, []check.ViolationKind{check.FailedWriteSeen}},
+		{name: "stale cache", set: func(s *store) { s.stale = true },
+			want: []check.ViolationKind{check.Stale, check.Resurrected}},
+		{name: "lost delete", set: func(s *store) { s.lostDelete = true },
+			want: []check.ViolationKind{check.Resurrected}},
+		{name: "lost put", set: func(s *store) { s.lostPut = true }, want: []check.ViolationKind{check.Lost}},
+		{name: "bit flip", set: func(s *store) { s.flip = true }, want: []check.ViolationKind{check.WrongBytes}},
+		{name: "listing hides a key", set: func(s *store) { s.hide = true },
+			want: []check.ViolationKind{check.ListMissing}},
+		{name: "refused and stored", set: func(s *store) { s.takeBack = true },
+			want: []check.ViolationKind{check.FailedWriteSeen}},
 	}
 	for _, tt := range tests {
 		seen := map[check.ViolationKind]int{}

@@ -29,7 +29,11 @@ func TestRoundTripsByConsistencyLevel(t *testing.T) {
 	for _, tc := range []struct {
 		level  table.Consistency
 		rounds float64
-	}{{table.Monotonic, 1}, {table.Eventual, 0}, {table.ReadAfterWrite, 1}} {
+	}{
+		{level: table.Monotonic, rounds: 1},
+		{level: table.Eventual, rounds: 0},
+		{level: table.ReadAfterWrite, rounds: 1},
+	} {
 		c.setConsistency("bucket", tc.level)
 		c.must(200, 1, "PUT", "/bucket/small", small)
 		c.must(200, 1, "PUT", "/bucket/big", big)

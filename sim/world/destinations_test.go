@@ -80,12 +80,12 @@ func TestDestinationIsProbed(t *testing.T) {
 		key            identity.Key
 		refuse, reason string
 	}{
-		{"nowhere", "there", e.key, "", "no server answers"},
-		{"www", "there", e.key, "", "not an S3 listing"},
-		{host, "missing", e.key, "", "NoSuchBucket"},
-		{host, "there", identity.Key{ID: e.key.ID, Secret: "wrong"}, "", "SignatureDoesNotMatch"},
-		{host, "there", e.key, "POST", "status 403"},
-		{host, "photos", c.key, "", "source bucket itself"},
+		{host: "nowhere", name: "there", key: e.key, reason: "no server answers"},
+		{host: "www", name: "there", key: e.key, reason: "not an S3 listing"},
+		{host: host, name: "missing", key: e.key, reason: "NoSuchBucket"},
+		{host: host, name: "there", key: identity.Key{ID: e.key.ID, Secret: "wrong"}, reason: "SignatureDoesNotMatch"},
+		{host: host, name: "there", key: e.key, refuse: "POST", reason: "status 403"},
+		{host: host, name: "photos", key: c.key, reason: "source bucket itself"},
 	} {
 		refuse = bad.refuse
 		code, text := e.replicateTo(t, bad.host, bad.name, bad.key)

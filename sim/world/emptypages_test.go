@@ -245,9 +245,11 @@ func TestDeleteBucketKeepsItsProgress(t *testing.T) {
 		live []string
 		want int
 	}{
-		{"objects", loadObjects, nil, 204}, {"objects", loadObjects, []string{"z"}, 409},
-		{"items", loadItems, nil, 204}, {"items", loadItems, []string{"z"}, 409},
-		{"uploads", loadUploads, []string{"z"}, 204},
+		{name: "objects", load: loadObjects, want: 204},
+		{name: "objects", load: loadObjects, live: []string{"z"}, want: 409},
+		{name: "items", load: loadItems, want: 204},
+		{name: "items", load: loadItems, live: []string{"z"}, want: 409},
+		{name: "uploads", load: loadUploads, live: []string{"z"}, want: 204},
 	} {
 		_, c := tinyScanWorld(t, 200*time.Millisecond)
 		for keys := range slices.Chunk(numberedKeys("old", 0, 120), 20) {

@@ -148,7 +148,10 @@ func TestGrowthToUnencryptedNodesNeedsConfirmation(t *testing.T) {
 	for _, c := range []struct {
 		body   string
 		status int
-	}{{"{}", 409}, {`{"confirm":["unencrypted_node"]}`, 200}} {
+	}{
+		{body: "{}", status: 409},
+		{body: `{"confirm":["unencrypted_node"]}`, status: 200},
+	} {
 		if status, text := sendAdminRequest(t, w, 0, "POST", "/v1/layout/apply", c.body, nil); status != c.status {
 			t.Errorf("apply %s: %d %s", c.body, status, text)
 		}

@@ -243,7 +243,10 @@ func TestK2VConditionalRoundTripBudgets(t *testing.T) {
 		sk     string
 		want   error
 		rounds int
-	}{{"b", nil, 3}, {"a", k2v.ErrPrecondition, 1}} {
+	}{
+		{sk: "b", want: nil, rounds: 3},
+		{sk: "a", want: k2v.ErrPrecondition, rounds: 1},
+	} {
 		from := f.Sched.Now()
 		_, err := f.insert(1, one.sk, k2v.Condition{Absent: true}, k2v.Value("1"))
 		f.want(one.sk, err, one.want)

@@ -164,15 +164,16 @@ func TestRequestCostDoesNotGrowWithRows(t *testing.T) {
 		load       rowLoader
 		requests   requests
 	}{
-		{"objects", bucket.Unversioned, loadObjects, objects},
-		{"null versions", bucket.Suspended, loadObjects, objects},
-		{"delete markers", bucket.Versioned, loadVersions, objects},
-		{"uploads", bucket.Unversioned, loadUploads, requests{"ListMultipartUploads": get("max-uploads=5&uploads=")}},
-		{"items", bucket.Unversioned, loadItems, requests{
+		{name: "objects", versioning: bucket.Unversioned, load: loadObjects, requests: objects},
+		{name: "null versions", versioning: bucket.Suspended, load: loadObjects, requests: objects},
+		{name: "delete markers", versioning: bucket.Versioned, load: loadVersions, requests: objects},
+		{name: "uploads", versioning: bucket.Unversioned, load: loadUploads,
+			requests: requests{"ListMultipartUploads": get("max-uploads=5&uploads=")}},
+		{name: "items", versioning: bucket.Unversioned, load: loadItems, requests: requests{
 			"ReadBatch":            search(k2vclient.Search{PK: "pk", Limit: 5}),
 			"ReadBatch in reverse": search(k2vclient.Search{PK: "pk", Limit: 5, Reverse: true}),
 			"DeleteBucket":         objects["DeleteBucket"]}},
-		{"partition keys", bucket.Unversioned, loadPartitions, requests{
+		{name: "partition keys", versioning: bucket.Unversioned, load: loadPartitions, requests: requests{
 			"ReadIndex": search(k2vclient.Search{Limit: 5})}},
 	} {
 		for state, dead := range map[string]bool{"live": false, "dead": true} {

@@ -63,21 +63,23 @@ func TestOfflineReads(t *testing.T) {
 		status         int
 		marked         bool
 	}{
-		{c, "GET", "/photos/cat", nil, 200, true},
-		{c, "GET", "/photos/cat", []string{"Range", "bytes=5-9"}, 206, true},
-		{c, "HEAD", "/photos/cat", nil, 200, true},
-		{c, "OPTIONS", "/photos/cat", preflight, 403, true}, // the bucket has no CORS rules
-		{c, "HEAD", "/photos", nil, 200, true},
-		{c, "GET", "/photos/dog", nil, 404, true},
-		{c, "GET", "/photos/cat", []string{"X-Granary-Consistency", "read-after-write"}, 503, true},
-		{c, "GET", "/photos?list-type=2", nil, 503, true},
-		{c, "GET", "/photos?policy", nil, 503, true},
-		{c, "PUT", "/photos/bird", nil, 503, false},
-		{c, "DELETE", "/photos/cat", nil, 503, false},
-		{c, "GET", "/films/a", nil, 503, false},
-		{c, "GET", "/", nil, 503, false},
-		{stranger, "GET", "/photos/cat", nil, 503, true},
-		{forger, "GET", "/photos/cat", nil, 403, true},
+		{c: c, method: "GET", target: "/photos/cat", status: 200, marked: true},
+		{c: c, method: "GET", target: "/photos/cat", header: []string{"Range", "bytes=5-9"}, status: 206, marked: true},
+		{c: c, method: "HEAD", target: "/photos/cat", status: 200, marked: true},
+		{c: c, method: "OPTIONS", target: "/photos/cat", header: preflight, status: 403,
+			marked: true}, // the bucket has no CORS rules
+		{c: c, method: "HEAD", target: "/photos", status: 200, marked: true},
+		{c: c, method: "GET", target: "/photos/dog", status: 404, marked: true},
+		{c: c, method: "GET", target: "/photos/cat",
+			header: []string{"X-Granary-Consistency", "read-after-write"}, status: 503, marked: true},
+		{c: c, method: "GET", target: "/photos?list-type=2", status: 503, marked: true},
+		{c: c, method: "GET", target: "/photos?policy", status: 503, marked: true},
+		{c: c, method: "PUT", target: "/photos/bird", status: 503},
+		{c: c, method: "DELETE", target: "/photos/cat", status: 503},
+		{c: c, method: "GET", target: "/films/a", status: 503},
+		{c: c, method: "GET", target: "/", status: 503},
+		{c: stranger, method: "GET", target: "/photos/cat", status: 503, marked: true},
+		{c: forger, method: "GET", target: "/photos/cat", status: 403, marked: true},
 	} {
 		a := r.c.do(r.method, r.target, nil, r.header...)
 		if marked := a.Header().Get(headerOffline) != ""; a.Code != r.status || marked != r.marked {

@@ -40,7 +40,10 @@ func TestPresignedURLExpiresByMedianClock(t *testing.T) {
 	for _, phase := range []struct {
 		after time.Duration
 		want  int
-	}{{time.Second, 200}, {time.Minute, 403}} {
+	}{
+		{after: time.Second, want: 200},
+		{after: time.Minute, want: 403},
+	} {
 		w.mustRun(t, phase.after)
 		for i, m := range w.Machines {
 			query, err := signer.Presign(&auth.Request{Method: "GET", Path: "/photos/cat", Host: "sim"},

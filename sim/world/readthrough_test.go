@@ -46,25 +46,25 @@ func TestReadThrough(t *testing.T) {
 		status        int
 		has           string
 	}{
-		{"GET /photos/a", "", 200, "abcdef"},
-		{"HEAD /photos/a", "", 200, "x-amz-meta-color:[red]"},
-		{"GET /photos/a Range bytes=-2", "", 206, "] ef"},
-		{"GET /photos/a If-Match other", "", 412, ""},
-		{"GET /photos/a X-Granary-Read-Through off", "", 404, ""},
-		{"GET /photos/b", "", 404, "NoSuchKey"},
-		{"GET /photos/a?tagging", "", 503, "not been imported"},
-		{"PUT /photos/a If-None-Match *", "x", 503, "not been imported"},
-		{"PUT /photos/b X-Amz-Copy-Source photos/a", "", 503, "not been imported"},
-		{"PUT /photos/b If-None-Match *", "x", 200, ""},
-		{"PUT /photos/a", "newer", 200, ""},
-		{"DELETE /photos/a", "", 409, "after the import"},
-		{"POST /photos?delete Content-Md5 " + base64.StdEncoding.EncodeToString(sum[:]), both, 200,
-			"InvalidBucketState"},
-		{"GET /photos/a", "", 200, "newer"},
-		{"GET /photos/b", "", 404, ""},
-		{"GET /photos/secret", "", 200, ""},
-		{"PUT /photos?policy", deny, 204, ""},
-		{"GET /photos/secret", "", 403, ""},
+		{request: "GET /photos/a", status: 200, has: "abcdef"},
+		{request: "HEAD /photos/a", status: 200, has: "x-amz-meta-color:[red]"},
+		{request: "GET /photos/a Range bytes=-2", status: 206, has: "] ef"},
+		{request: "GET /photos/a If-Match other", status: 412},
+		{request: "GET /photos/a X-Granary-Read-Through off", status: 404},
+		{request: "GET /photos/b", status: 404, has: "NoSuchKey"},
+		{request: "GET /photos/a?tagging", status: 503, has: "not been imported"},
+		{request: "PUT /photos/a If-None-Match *", body: "x", status: 503, has: "not been imported"},
+		{request: "PUT /photos/b X-Amz-Copy-Source photos/a", status: 503, has: "not been imported"},
+		{request: "PUT /photos/b If-None-Match *", body: "x", status: 200},
+		{request: "PUT /photos/a", body: "newer", status: 200},
+		{request: "DELETE /photos/a", status: 409, has: "after the import"},
+		{request: "POST /photos?delete Content-Md5 " + base64.StdEncoding.EncodeToString(sum[:]), body: both,
+			status: 200, has: "InvalidBucketState"},
+		{request: "GET /photos/a", status: 200, has: "newer"},
+		{request: "GET /photos/b", status: 404},
+		{request: "GET /photos/secret", status: 200},
+		{request: "PUT /photos?policy", body: deny, status: 204},
+		{request: "GET /photos/secret", status: 403},
 	} {
 		words := strings.Fields(c.request)
 		got := here.do(words[0], words[1], []byte(c.body), words[2:]...)
@@ -89,7 +89,10 @@ func TestReadThroughListing(t *testing.T) {
 	for _, side := range []struct {
 		*client
 		path string
-	}{{there, "/there/"}, {here, "/photos/"}} {
+	}{
+		{client: there, path: "/there/"},
+		{client: here, path: "/photos/"},
+	} {
 		for range 25 {
 			key := string("abc"[random.IntN(3)])
 			for range random.IntN(4) {

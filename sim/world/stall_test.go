@@ -103,9 +103,9 @@ func TestContentionWithFaultyReplica(t *testing.T) {
 		name   string
 		inject func(*World, *Machine) error
 	}{
-		{"killed", func(w *World, m *Machine) error { w.Kill(m); return nil }},
-		{"silent", func(w *World, m *Machine) error { return w.Net.Model().Isolate(m.Name) }},
-		{"slow", func(_ *World, m *Machine) error { m.SyncDelay = 5 * time.Second; return nil }},
+		{name: "killed", inject: func(w *World, m *Machine) error { w.Kill(m); return nil }},
+		{name: "silent", inject: func(w *World, m *Machine) error { return w.Net.Model().Isolate(m.Name) }},
+		{name: "slow", inject: func(_ *World, m *Machine) error { m.SyncDelay = 5 * time.Second; return nil }},
 	}
 	for _, rtt := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
 		killed := map[string]time.Duration{}
@@ -119,7 +119,11 @@ func TestContentionWithFaultyReplica(t *testing.T) {
 			for _, kind := range []struct {
 				name   string
 				create creator
-			}{{"object", c.createObject}, {"item", c.createItem}, {"bucket", c.createBucket}} {
+			}{
+				{name: "object", create: c.createObject},
+				{name: "item", create: c.createItem},
+				{name: "bucket", create: c.createBucket},
+			} {
 				what := fmt.Sprintf("round trip %v, %s replica, %s", rtt, fault.name, kind.name)
 				var longest time.Duration
 				for i := range 25 {

@@ -91,7 +91,12 @@ func (c *client) expectCurrentWrites() {
 
 // Wrong clocks delete nothing, and once they are corrected, all nodes work without an operator.
 func TestWrongDateLeavesNoTrace(t *testing.T) {
-	for _, size := range []struct{ wrong, nodes int }{{1, 1}, {1, 3}, {2, 3}, {3, 3}} {
+	for _, size := range []struct{ wrong, nodes int }{
+		{wrong: 1, nodes: 1},
+		{wrong: 1, nodes: 3},
+		{wrong: 2, nodes: 3},
+		{wrong: 3, nodes: 3},
+	} {
 		for _, offset := range []time.Duration{fiveYears, -fiveYears, tenDays} {
 			for _, downtime := range []time.Duration{0, time.Second} {
 				t.Run(fmt.Sprint(size, offset, downtime), func(t *testing.T) {

@@ -12,7 +12,13 @@ import (
 // earlier ones.
 func TestSyncDoesNotImplyEarlierVersions(t *testing.T) {
 	var s NodeProgress
-	for _, tt := range []struct{ version, since uint64 }{{3, 3}, {4, 3}, {5, 3}, {7, 7}, {8, 7}} {
+	for _, tt := range []struct{ version, since uint64 }{
+		{version: 3, since: 3},
+		{version: 4, since: 3},
+		{version: 5, since: 3},
+		{version: 7, since: 7},
+		{version: 8, since: 7},
+	} {
 		s = s.WithSynced(tt.version)
 		if s.Since != tt.since || s.Synced != tt.version || s.holdsData(tt.since-1, 0) || !s.holdsData(tt.since, 0) ||
 			!s.holdsData(tt.version, 0) || s.holdsData(tt.version+1, 0) {
@@ -39,16 +45,16 @@ func TestGuardOfSteps(t *testing.T) {
 			plan         Plan
 			open, inSync bool
 		}{
-			{Plan{2, 2, 1, false}, true, true},
-			{Plan{2, 2, 4, false}, true, true},
-			{Plan{2, 2, 5, false}, true, mutant != ""},
-			{Plan{2, 2, 0, false}, true, false}, // the coordinator knows that the migration is over
-			{Plan{3, 2, 1, false}, true, false}, // a step of the next migration
-			{Plan{2, 1, 3, false}, false, true},
-			{Plan{2, 1, 4, false}, true, true},
-			{Plan{2, 1, 0, false}, false, true},
-			{Plan{1, 1, 0, false}, false, true}, // the coordinator does not know of the migration
-			{Plan{1, 1, 9, false}, false, true}, // a step of the migration before
+			{plan: Plan{2, 2, 1, false}, open: true, inSync: true},
+			{plan: Plan{2, 2, 4, false}, open: true, inSync: true},
+			{plan: Plan{2, 2, 5, false}, open: true, inSync: mutant != ""},
+			{plan: Plan{2, 2, 0, false}, open: true, inSync: false}, // the coordinator knows that the migration is over
+			{plan: Plan{3, 2, 1, false}, open: true, inSync: false}, // a step of the next migration
+			{plan: Plan{2, 1, 3, false}, open: false, inSync: true},
+			{plan: Plan{2, 1, 4, false}, open: true, inSync: true},
+			{plan: Plan{2, 1, 0, false}, open: false, inSync: true},
+			{plan: Plan{1, 1, 0, false}, open: false, inSync: true}, // the coordinator does not know of the migration
+			{plan: Plan{1, 1, 9, false}, open: false, inSync: true}, // a step of the migration before
 		} {
 			err := g.checkReadFence(tt.plan)
 			if (err == nil) != tt.open || err != nil && !errors.Is(err, ErrOldLayout) {

@@ -190,7 +190,7 @@ var attacks = []struct {
 	mutant string
 	run    func(relay, a, b *host) (succeeded bool)
 }{
-	{"nat: a join token may open tunnels", func(relay, a, b *host) (ok bool) {
+	{mutant: "nat: a join token may open tunnels", run: func(relay, a, b *host) (ok bool) {
 		relay.remove(a)
 		relay.guests = append(relay.guests, a.id)
 		a.do(func(ctx context.Context) {
@@ -199,7 +199,7 @@ var attacks = []struct {
 		})
 		return ok
 	}},
-	{"nat: the target need not be a member", func(relay, a, b *host) (ok bool) {
+	{mutant: "nat: the target need not be a member", run: func(relay, a, b *host) (ok bool) {
 		// The relay still has a connection to b, as it does to notify a removed member.
 		relay.strangers = append(relay.strangers, b.id)
 		a.do(func(ctx context.Context) {
@@ -208,7 +208,7 @@ var attacks = []struct {
 		})
 		return ok
 	}},
-	{"nat: the relay's admission is trusted", func(relay, a, b *host) (ok bool) {
+	{mutant: "nat: the relay's admission is trusted", run: func(relay, a, b *host) (ok bool) {
 		b.remove(a)
 		b.guests = append(b.guests, a.id)
 		a.do(func(ctx context.Context) {
@@ -217,7 +217,7 @@ var attacks = []struct {
 		})
 		return ok
 	}},
-	{"nat: a relay may pose as the caller", func(relay, a, b *host) (ok bool) {
+	{mutant: "nat: a relay may pose as the caller", run: func(relay, a, b *host) (ok bool) {
 		relay.do(func(ctx context.Context) {
 			tun, err := relay.nat.requestTunnel(ctx, b.id)
 			relay.c.must(err)
@@ -226,12 +226,12 @@ var attacks = []struct {
 		})
 		return ok
 	}},
-	{"nat: streams outlive a removal", func(relay, a, b *host) bool {
+	{mutant: "nat: streams outlive a removal", run: func(relay, a, b *host) bool {
 		relay.remove(a) // b has not heard of it
 		relay.c.run(time.Second)
 		return a.pathTo(b) != "none" || b.pathTo(a) != "none"
 	}},
-	{"nat: streams are not bounded", func(relay, a, b *host) bool {
+	{mutant: "nat: streams are not bounded", run: func(relay, a, b *host) bool {
 		a.do(func(ctx context.Context) {
 			for range 2 * pairStreamsMax {
 				a.openTunnel(ctx, relay, header{op: opForward, node: b.id})

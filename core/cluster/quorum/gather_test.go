@@ -49,14 +49,22 @@ func TestGather(t *testing.T) {
 		verdict    Verdict
 		err        error
 	}{
-		{"two of three", 0, 0, Newest, [3]int{10, 20, 900}, 20 * ms, 3, Acked, nil},
-		{"one fails", 0, 0, Newest, [3]int{-1, 20, 30}, 30 * ms, 3, Acked, nil},
-		{"two fail", 0, 0, Newest, [3]int{-1, -1, 900}, 0, 3, Exhausted, nil},
-		{"a hedge", 2, 50 * ms, Newest, [3]int{10, 900, 10}, 70 * ms, 3, Acked, nil},
-		{"no hedge", 2, 50 * ms, Newest, [3]int{10, 40, 10}, 40 * ms, 2, Acked, nil},
-		{"the next after a failure", 2, 0, Newest, [3]int{-1, 40, 10}, 50 * ms, 3, Acked, nil},
-		{"superseded, silence", 0, 50 * ms, Superseded, [3]int{10, 900, 900}, 60 * ms, 3, RetryNewer, nil},
-		{"a deadline", 0, 0, Newest, [3]int{10, 2000, 2000}, 1000 * ms, 3, Waiting, context.DeadlineExceeded},
+		{name: "two of three", first: 0, hedgeDelay: 0, vote: Newest, delays: [3]int{10, 20, 900},
+			took: 20 * ms, asked: 3, verdict: Acked},
+		{name: "one fails", first: 0, hedgeDelay: 0, vote: Newest, delays: [3]int{-1, 20, 30}, took: 30 * ms,
+			asked: 3, verdict: Acked},
+		{name: "two fail", first: 0, hedgeDelay: 0, vote: Newest, delays: [3]int{-1, -1, 900}, took: 0,
+			asked: 3, verdict: Exhausted},
+		{name: "a hedge", first: 2, hedgeDelay: 50 * ms, vote: Newest, delays: [3]int{10, 900, 10},
+			took: 70 * ms, asked: 3, verdict: Acked},
+		{name: "no hedge", first: 2, hedgeDelay: 50 * ms, vote: Newest, delays: [3]int{10, 40, 10},
+			took: 40 * ms, asked: 2, verdict: Acked},
+		{name: "the next after a failure", first: 2, hedgeDelay: 0, vote: Newest, delays: [3]int{-1, 40, 10},
+			took: 50 * ms, asked: 3, verdict: Acked},
+		{name: "superseded, silence", first: 0, hedgeDelay: 50 * ms, vote: Superseded,
+			delays: [3]int{10, 900, 900}, took: 60 * ms, asked: 3, verdict: RetryNewer},
+		{name: "a deadline", first: 0, hedgeDelay: 0, vote: Newest, delays: [3]int{10, 2000, 2000},
+			took: 1000 * ms, asked: 3, verdict: Waiting, err: context.DeadlineExceeded},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -24,12 +24,12 @@ func TestRefreshLayout(t *testing.T) {
 		fetched int
 		again   bool
 	}{
-		"the first tells":           {[]error{lost, old, old}, nil, 1, 1, true},
-		"only the second tells":     {[]error{old, old}, nil, 2, 2, true},
-		"gossip was faster":         {[]error{old, old}, nil, 0, 0, true},
-		"the fetch fails, too late": {[]error{old}, lost, 1, 1, true},
-		"none tells":                {[]error{old, old}, nil, 3, 2, false},
-		"none refused":              {[]error{lost, lost}, nil, 0, 0, false},
+		"the first tells":           {answers: []error{lost, old, old}, enough: 1, fetched: 1, again: true},
+		"only the second tells":     {answers: []error{old, old}, enough: 2, fetched: 2, again: true},
+		"gossip was faster":         {answers: []error{old, old}, enough: 0, fetched: 0, again: true},
+		"the fetch fails, too late": {answers: []error{old}, fetch: lost, enough: 1, fetched: 1, again: true},
+		"none tells":                {answers: []error{old, old}, enough: 3, fetched: 2},
+		"none refused":              {answers: []error{lost, lost}, enough: 0, fetched: 0},
 	} {
 		var fails []ReplicaFailure
 		for i, err := range c.answers {

@@ -165,9 +165,9 @@ func TestDetachWithinLimits(t *testing.T) {
 		bytes    int64
 		detached int // rounds of three that fit
 	}{
-		{"calls", 0, BackgroundMax / 3},
-		{"bytes", BackgroundBytesMax / 30, 10},
-		{"one is too much", BackgroundBytesMax, 0},
+		{name: "calls", bytes: 0, detached: BackgroundMax / 3},
+		{name: "bytes", bytes: BackgroundBytesMax / 30, detached: 10},
+		{name: "one is too much", bytes: BackgroundBytesMax, detached: 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -271,8 +271,10 @@ func TestWaitIsChargedToTheReplicaThatCausedIt(t *testing.T) {
 		want       rt.NodeID
 		wantWaited time.Duration
 	}{
-		{"quorum", 3, 0, map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 500}, node(2), 500},
-		{"hedge", 2, 100 * time.Millisecond, map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 20}, node(1), 101},
+		{name: "quorum", first: 3, hedge: 0, delays: map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 500},
+			want: node(2), wantWaited: 500},
+		{name: "hedge", first: 2, hedge: 100 * time.Millisecond,
+			delays: map[rt.NodeID]int{node(0): 1, node(1): 900, node(2): 20}, want: node(1), wantWaited: 101},
 	} {
 		inSim(t, 0, func(env *sched.Env, e *RoundRunner) {
 			record := timing.Start(env)

@@ -317,20 +317,22 @@ func TestErrorText(t *testing.T) {
 		want    string
 		unknown bool
 	}{
-		{"nobody answers", nil, `write object "k": 2 of 3 replicas needed, 0 answered (node 0: no answer; ` +
-			`node 1: no answer; node 2: no answer); the write may have happened, or may still happen`, true},
-		{"nothing was sent", []WriteAnswer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
+		{name: "nobody answers", want: `write object "k": 2 of 3 replicas needed, 0 answered (node 0: no answer; ` +
+			`node 1: no answer; node 2: no answer); the write may have happened, or may still happen`, unknown: true},
+		{name: "nothing was sent", answers: []WriteAnswer{{Vote: Refused, Err: cause}, {Vote: Refused, Err: cause},
 			{Vote: Refused, Err: cause}},
-			`write object "k": 2 of 3 replicas needed, 0 answered ` +
-				`(node 0: down; node 1: down; node 2: down)`, false},
-		{"one stored it", []WriteAnswer{{Vote: Newest}, {Vote: Failed, Err: cause}, {Vote: Refused, Err: cause}},
-			`write object "k": 2 of 3 replicas needed, 1 answered (node 1: down; node 2: down);` +
-				` the write may have happened, or may still happen`, true},
-		{"none can tell", []WriteAnswer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
-			`write object "k": 2 of 3 replicas needed, 0 answered (` +
+			want: `write object "k": 2 of 3 replicas needed, 0 answered ` +
+				`(node 0: down; node 1: down; node 2: down)`},
+		{name: "one stored it",
+			answers: []WriteAnswer{{Vote: Newest}, {Vote: Failed, Err: cause}, {Vote: Refused, Err: cause}},
+			want: `write object "k": 2 of 3 replicas needed, 1 answered (node 1: down; node 2: down);` +
+				` the write may have happened, or may still happen`, unknown: true},
+		{name: "none can tell", answers: []WriteAnswer{{Vote: Stored}, {Vote: Stored}, {Vote: Superseded, Head: 5}},
+			want: `write object "k": 2 of 3 replicas needed, 0 answered (` +
 				`node 0: stored it, but cannot tell whether it is the newest; ` +
 				`node 1: stored it, but cannot tell whether it is the newest; ` +
-				`node 2: stored it, but has a newer one); the write may have happened, or may still happen`, true},
+				`node 2: stored it, but has a newer one); the write may have happened, or may still happen`,
+			unknown: true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -10,7 +10,11 @@ import (
 
 // BenchmarkSurvey surveys large layouts.
 func BenchmarkSurvey(b *testing.B) {
-	for _, size := range []struct{ nodes, partitions int }{{9, 256}, {100, 1024}, {1000, 16384}} {
+	for _, size := range []struct{ nodes, partitions int }{
+		{nodes: 9, partitions: 256},
+		{nodes: 100, partitions: 1024},
+		{nodes: 1000, partitions: 16384},
+	} {
 		var roles []layout.Role
 		for i := range size.nodes {
 			roles = append(roles, layout.Role{Node: rt.NodeID{byte(i >> 8), byte(i), 1},

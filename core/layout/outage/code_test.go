@@ -14,13 +14,13 @@ func TestCodedReadsNeedKReplicas(t *testing.T) {
 		complete, lost []int
 		reads          bool
 	}{
-		{"copies, read quorum left", 0, nil, []int{0, 1}, true},
-		{"3+1, read quorum left", 3, nil, []int{0, 1}, false},
-		{"3+1, k left", 3, nil, []int{0}, true},
-		{"k complete replicas left", 2, []int{0, 1}, []int{2}, true},
-		{"one complete replica left", 2, []int{0, 1}, []int{1}, false},
-		{"fewer than k complete, no loss", 2, []int{0}, nil, true},
-		{"fewer than k complete, any loss", 2, []int{0}, []int{3}, false},
+		{name: "copies, read quorum left", data: 0, lost: []int{0, 1}, reads: true},
+		{name: "3+1, read quorum left", data: 3, lost: []int{0, 1}},
+		{name: "3+1, k left", data: 3, lost: []int{0}, reads: true},
+		{name: "k complete replicas left", data: 2, complete: []int{0, 1}, lost: []int{2}, reads: true},
+		{name: "one complete replica left", data: 2, complete: []int{0, 1}, lost: []int{1}},
+		{name: "fewer than k complete, no loss", data: 2, complete: []int{0}, reads: true},
+		{name: "fewer than k complete, any loss", data: 2, complete: []int{0}, lost: []int{3}},
 	}
 	for _, tt := range tests {
 		p := ForLayout(version(t, 4, "a", "b", "c", "d")).Partitions[0]

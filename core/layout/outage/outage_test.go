@@ -133,17 +133,20 @@ func TestText(t *testing.T) {
 		down     []byte
 		want     string
 	}{
-		{3, []string{"paris", "lyon", "lille"}, nil, "any zone"},
-		{3, []string{"paris", "paris", "lyon"}, nil, "any node; without zone paris, everything stops"},
-		{3, []string{"paris", "paris", "paris"}, nil, "any node; without zone paris, everything stops"},
-		{2, []string{"paris", "lyon"}, nil,
-			"nothing; without node n2 or n1, writes and changes of buckets and keys stop"},
-		{1, []string{"paris"}, nil, "nothing; without node n1, everything stops"},
-		{3, []string{"paris", "lyon", "lille"}, []byte{2},
-			"nothing; without node n3 or n1, everything stops"},
-		{3, []string{"paris", "lyon", "lille"}, []byte{2, 3}, "nothing; stopped now: everything"},
-		{3, []string{"a", "a", "b", "b", "c", "c"}, []byte{1},
-			"nothing; without node n3, n4, n5 or n6, some reads, some writes and changes of buckets and " +
+		{replicas: 3, zones: []string{"paris", "lyon", "lille"}, want: "any zone"},
+		{replicas: 3, zones: []string{"paris", "paris", "lyon"},
+			want: "any node; without zone paris, everything stops"},
+		{replicas: 3, zones: []string{"paris", "paris", "paris"},
+			want: "any node; without zone paris, everything stops"},
+		{replicas: 2, zones: []string{"paris", "lyon"},
+			want: "nothing; without node n2 or n1, writes and changes of buckets and keys stop"},
+		{replicas: 1, zones: []string{"paris"}, want: "nothing; without node n1, everything stops"},
+		{replicas: 3, zones: []string{"paris", "lyon", "lille"}, down: []byte{2},
+			want: "nothing; without node n3 or n1, everything stops"},
+		{replicas: 3, zones: []string{"paris", "lyon", "lille"}, down: []byte{2, 3},
+			want: "nothing; stopped now: everything"},
+		{replicas: 3, zones: []string{"a", "a", "b", "b", "c", "c"}, down: []byte{1},
+			want: "nothing; without node n3, n4, n5 or n6, some reads, some writes and changes of buckets and " +
 				"keys stop"},
 	} {
 		v := version(t, tt.replicas, tt.zones...)
@@ -165,9 +168,13 @@ func TestWorseThan(t *testing.T) {
 		name          string
 		after, before FaultTolerance
 		want          bool
-	}{{"unchanged", three, three, false}, {"one zone fewer", twoSites, three, true},
-		{"one zone more", three, twoSites, false}, {"one copy less", twoCopies, three, true},
-		{"a fourth zone", four, three, false}} {
+	}{
+		{name: "unchanged", after: three, before: three, want: false},
+		{name: "one zone fewer", after: twoSites, before: three, want: true},
+		{name: "one zone more", after: three, before: twoSites, want: false},
+		{name: "one copy less", after: twoCopies, before: three, want: true},
+		{name: "a fourth zone", after: four, before: three, want: false},
+	} {
 		if got := tt.after.WorseThan(tt.before); got != tt.want {
 			t.Errorf("%s: worse: %v", tt.name, got)
 		}

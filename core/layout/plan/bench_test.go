@@ -10,7 +10,10 @@ import (
 // BenchmarkMake plans the loss of a node.
 func BenchmarkMake(b *testing.B) {
 	for _, bb := range []struct{ nodes, zones, partitions int }{
-		{7, 3, 256}, {100, 10, 1024}, {1000, 10, 1024}, {1000, 10, 16384},
+		{nodes: 7, zones: 3, partitions: 256},
+		{nodes: 100, zones: 10, partitions: 1024},
+		{nodes: 1000, zones: 10, partitions: 1024},
+		{nodes: 1000, zones: 10, partitions: 16384},
 	} {
 		roles := randomCluster(bb.nodes, bb.zones)
 		p := layout.Params{Replicas: 3, Partitions: bb.partitions}

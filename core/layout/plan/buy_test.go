@@ -34,16 +34,19 @@ func TestBuyReferenceCluster(t *testing.T) {
 		cost float64
 		want string
 	}{
-		{"enough", ExpansionRequest{Target: 14 * terabyte, Prices: alike}, 0, ""},
-		{"20 TB", ExpansionRequest{Target: 20 * terabyte, Prices: alike}, 5, "celeri 5 TB"},
-		{"25 TB", ExpansionRequest{Target: 25 * terabyte, Prices: alike}, 15, "io 5 TB, celeri 10 TB"},
-		{"30 TB", ExpansionRequest{Target: 30 * terabyte, Prices: alike}, 25, "io 10 TB, celeri 15.2 TB"},
-		{"price", ExpansionRequest{Target: 20 * terabyte, Prices: dear}, 50, "celeri 5 TB"},
-		{"small nodes", ExpansionRequest{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte}, 5,
-			"celeri 1.95 TB, concombre 1.95 TB, courgette 1.09 TB"},
-		{"new zone", ExpansionRequest{Params: three, Target: 20 * terabyte,
+		{name: "enough", in: ExpansionRequest{Target: 14 * terabyte, Prices: alike}, cost: 0, want: ""},
+		{name: "20 TB", in: ExpansionRequest{Target: 20 * terabyte, Prices: alike}, cost: 5, want: "celeri 5 TB"},
+		{name: "25 TB", in: ExpansionRequest{Target: 25 * terabyte, Prices: alike}, cost: 15,
+			want: "io 5 TB, celeri 10 TB"},
+		{name: "30 TB", in: ExpansionRequest{Target: 30 * terabyte, Prices: alike}, cost: 25,
+			want: "io 10 TB, celeri 15.2 TB"},
+		{name: "price", in: ExpansionRequest{Target: 20 * terabyte, Prices: dear}, cost: 50, want: "celeri 5 TB"},
+		{name: "small nodes", in: ExpansionRequest{Target: 20 * terabyte, Prices: alike, AnyNodeMax: 7 * terabyte},
+			cost: 5, want: "celeri 1.95 TB, concombre 1.95 TB, courgette 1.09 TB"},
+		{name: "new zone", in: ExpansionRequest{Params: three, Target: 20 * terabyte,
 			NewNodes: map[layout.ZoneName]int{"pluto": 1},
-			Prices:   map[layout.ZoneName]float64{"pluto": 1, "neptune": 3}}, 5, "new node 1 in pluto 5 TB"},
+			Prices:   map[layout.ZoneName]float64{"pluto": 1, "neptune": 3}}, cost: 5,
+			want: "new node 1 in pluto 5 TB"},
 	}
 	for _, tt := range tests {
 		tt.in.Roles, tt.in.Names = talk(), names()
@@ -90,22 +93,27 @@ func TestBuyRefuses(t *testing.T) {
 		want error
 		text string
 	}{
-		{"only one zone sells", ExpansionRequest{Params: p, Target: 25 * terabyte, Prices: neptune}, ErrUnreachable,
-			"give prices for more zones"},
-		{"nodes are small", ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune,
+		{name: "only one zone sells", in: ExpansionRequest{Params: p, Target: 25 * terabyte, Prices: neptune},
+			want: ErrUnreachable, text: "give prices for more zones"},
+		{name: "nodes are small", in: ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune,
 			NodeMax:    map[rt.NodeID]uint64{node(5): 6 * terabyte},
-			AnyNodeMax: 5 * terabyte}, ErrUnreachable, "larger or additional nodes"},
-		{"nothing is sold", ExpansionRequest{Params: p, Target: 20 * terabyte}, ErrUnreachable, "20 TB usable"},
-		{"no target", ExpansionRequest{Params: p, Prices: neptune}, nil, "target of 0 bytes"},
-		{"no price", ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"neptune": -1}}, nil,
-			"price -1 in neptune"},
-		{"a price beyond digits", ExpansionRequest{Params: p, Target: 1,
-			Prices: map[layout.ZoneName]float64{"neptune": 1e308}}, nil, "price 1e+308 in neptune: want"},
-		{"a unit too large", ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63}, nil,
-			"unit of 9223372036854775808 bytes"},
-		{"no such zone", ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"pluto": 1}}, nil,
-			"price in pluto: the zone has no nodes"},
-		{"parameters", ExpansionRequest{Target: 1, Prices: neptune}, layout.ErrParams, "replicas 0"},
+			AnyNodeMax: 5 * terabyte}, want: ErrUnreachable, text: "larger or additional nodes"},
+		{name: "nothing is sold", in: ExpansionRequest{Params: p, Target: 20 * terabyte}, want: ErrUnreachable,
+			text: "20 TB usable"},
+		{name: "no target", in: ExpansionRequest{Params: p, Prices: neptune}, want: nil, text: "target of 0 bytes"},
+		{name: "no price",
+			in:   ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"neptune": -1}},
+			want: nil, text: "price -1 in neptune"},
+		{name: "a price beyond digits", in: ExpansionRequest{Params: p, Target: 1,
+			Prices: map[layout.ZoneName]float64{"neptune": 1e308}}, want: nil, text: "price 1e+308 in neptune: want"},
+		{name: "a unit too large",
+			in: ExpansionRequest{Params: p, Target: 20 * terabyte, Prices: neptune, Unit: 1 << 63}, want: nil,
+			text: "unit of 9223372036854775808 bytes"},
+		{name: "no such zone",
+			in:   ExpansionRequest{Params: p, Target: 1, Prices: map[layout.ZoneName]float64{"pluto": 1}},
+			want: nil, text: "price in pluto: the zone has no nodes"},
+		{name: "parameters", in: ExpansionRequest{Target: 1, Prices: neptune}, want: layout.ErrParams,
+			text: "replicas 0"},
 	}
 	many := ExpansionRequest{Params: p, Target: terabyte, Prices: map[layout.ZoneName]float64{}}
 	for i := range 60 {

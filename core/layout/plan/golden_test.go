@@ -18,12 +18,12 @@ func events() []event {
 	doubled := talk()
 	doubled[0].Capacity *= 2
 	return []event{
-		{"unchanged", talk()},
-		{"celeri-leaves", slices.Delete(talk(), 4, 5)},
-		{"neptune-grows", append(talk(), role(8, "neptune", 10*terabyte))},
-		{"io-doubled", doubled},
-		{"fourth-zone", append(talk(), role(8, "pluto", 10*terabyte))},
-		{"io-leaves", talk()[1:]},
+		{name: "unchanged", roles: talk()},
+		{name: "celeri-leaves", roles: slices.Delete(talk(), 4, 5)},
+		{name: "neptune-grows", roles: append(talk(), role(8, "neptune", 10*terabyte))},
+		{name: "io-doubled", roles: doubled},
+		{name: "fourth-zone", roles: append(talk(), role(8, "pluto", 10*terabyte))},
+		{name: "io-leaves", roles: talk()[1:]},
 	}
 }
 

@@ -95,16 +95,17 @@ func TestMigrationTime(t *testing.T) {
 		seconds float64 // 0: unknown, or not looked at
 		slowest string
 	}{
-		{"given", ReportInput{Previous: first, Roles: pluto, AnyBandwidth: 100_000_000}, byProgram, 99_075,
-			"persil"},
-		{"measured", ReportInput{Previous: first, Roles: pluto, Bandwidth: measured}, byProgram, 99_075,
-			"persil"},
-		{"a slow zone", ReportInput{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
-			byProgram, 198_150, "zone pluto"},
-		{"some unknown", ReportInput{Previous: first, Roles: pluto, Bandwidth: allButOne}, "", 0, ""},
-		{"nothing moves", ReportInput{Previous: first, Roles: talk(), AnyBandwidth: 1}, "", 0, ""},
-		{"too many sorts of moves", ReportInput{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
-			byGreedy, 0, ""},
+		{name: "given", in: ReportInput{Previous: first, Roles: pluto, AnyBandwidth: 100_000_000},
+			method: byProgram, seconds: 99_075, slowest: "persil"},
+		{name: "measured", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: measured},
+			method: byProgram, seconds: 99_075, slowest: "persil"},
+		{name: "a slow zone", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: measured, ZoneBandwidth: slow},
+			method: byProgram, seconds: 198_150, slowest: "zone pluto"},
+		{name: "some unknown", in: ReportInput{Previous: first, Roles: pluto, Bandwidth: allButOne}, seconds: 0},
+		{name: "nothing moves", in: ReportInput{Previous: first, Roles: talk(), AnyBandwidth: 1}, seconds: 0},
+		{name: "too many sorts of moves",
+			in:     ReportInput{Previous: before, Roles: many[1:], Params: fine, AnyBandwidth: 1},
+			method: byGreedy, seconds: 0},
 	}
 	for _, tt := range tests {
 		if tt.in.Names = names(); tt.in.Params.Replicas == 0 {

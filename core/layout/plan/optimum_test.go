@@ -242,7 +242,9 @@ func TestLargeClusters(t *testing.T) {
 		roles   []layout.Role
 		program string
 	}{
-		{randomCluster(50, 5), "classes"}, {randomCluster(1000, 10), "cuts"}, {sizes, "classes"},
+		{roles: randomCluster(50, 5), program: "classes"},
+		{roles: randomCluster(1000, 10), program: "cuts"},
+		{roles: sizes, program: "classes"},
 	}
 	p := layout.Params{Replicas: 3, Partitions: 1024}
 	for _, tt := range tests {

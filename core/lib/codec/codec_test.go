@@ -120,14 +120,14 @@ func TestEncodingIsCanonical(t *testing.T) {
 		v    any
 		want string
 	}{
-		{uint64(23), "17"},
-		{uint64(24), "1818"},
-		{uint64(65536), "1a00010000"},
-		{int64(-1), "20"},
-		{[3]byte{1, 2, 3}, "43010203"},
-		{"é", "62c3a9"},
-		{map[string]uint64{"bb": 1, "a": 2, "c": 3}, "a361610261630362626201"},
-		{inner{Name: "n"}, "a101616e"},
+		{v: uint64(23), want: "17"},
+		{v: uint64(24), want: "1818"},
+		{v: uint64(65536), want: "1a00010000"},
+		{v: int64(-1), want: "20"},
+		{v: [3]byte{1, 2, 3}, want: "43010203"},
+		{v: "é", want: "62c3a9"},
+		{v: map[string]uint64{"bb": 1, "a": 2, "c": 3}, want: "a361610261630362626201"},
+		{v: inner{Name: "n"}, want: "a101616e"},
 	}
 	for _, tt := range tests {
 		got, err := Marshal(tt.v)
@@ -139,20 +139,20 @@ func TestEncodingIsCanonical(t *testing.T) {
 
 func TestUnmarshalRejectsInvalidInput(t *testing.T) {
 	tests := []struct{ name, hex string }{
-		{"empty", ""},
-		{"truncated", "a102"},
-		{"trailing byte", "a10205ff"},
-		{"duplicate key", "a202050206"},
-		{"indefinite map", "bf0205ff"},
-		{"indefinite text", "a1037f6161ff"},
-		{"tag", "a102c105"},
-		{"invalid text", "a10361ff"},
-		{"wrong type", "a1026161"},
-		{"too large for the field", "a106" + "1bffffffffffffffff"},
-		{"too deep", "a118c8" + strings.Repeat("81", DepthMax) + "00"},
-		{"array that lies about its length", "a105" + "9b0000000100000000"},
-		{"array over the limit", "a105" + "9a00020001"},
-		{"byte string that lies about its length", "a104" + "5b7fffffffffffffff"},
+		{name: "empty", hex: ""},
+		{name: "truncated", hex: "a102"},
+		{name: "trailing byte", hex: "a10205ff"},
+		{name: "duplicate key", hex: "a202050206"},
+		{name: "indefinite map", hex: "bf0205ff"},
+		{name: "indefinite text", hex: "a1037f6161ff"},
+		{name: "tag", hex: "a102c105"},
+		{name: "invalid text", hex: "a10361ff"},
+		{name: "wrong type", hex: "a1026161"},
+		{name: "too large for the field", hex: "a106" + "1bffffffffffffffff"},
+		{name: "too deep", hex: "a118c8" + strings.Repeat("81", DepthMax) + "00"},
+		{name: "array that lies about its length", hex: "a105" + "9b0000000100000000"},
+		{name: "array over the limit", hex: "a105" + "9a00020001"},
+		{name: "byte string that lies about its length", hex: "a104" + "5b7fffffffffffffff"},
 	}
 	for _, tt := range tests {
 		data, err := hex.DecodeString(tt.hex)
@@ -184,14 +184,14 @@ func TestMarshalRejectsUndecodableValues(t *testing.T) {
 		v    any
 		want error
 	}{
-		{"text", row{Key: "\xff"}, ErrText},
-		{"text inside", row{Subs: []inner{{}, {Name: "ok\xc3"}}}, ErrText},
-		{"text as key", map[string]uint64{"\xff": 1}, ErrText},
-		{"too deep", []any{deep}, ErrLimit},
-		{"long array", make([]bool, ArrayMax+1), ErrLimit},
-		{"too long", make([]byte, SizeMax), ErrLimit},
-		{"function", func() {}, ErrType},
-		{"channel inside", struct{ C chan int }{}, ErrType},
+		{name: "text", v: row{Key: "\xff"}, want: ErrText},
+		{name: "text inside", v: row{Subs: []inner{{}, {Name: "ok\xc3"}}}, want: ErrText},
+		{name: "text as key", v: map[string]uint64{"\xff": 1}, want: ErrText},
+		{name: "too deep", v: []any{deep}, want: ErrLimit},
+		{name: "long array", v: make([]bool, ArrayMax+1), want: ErrLimit},
+		{name: "too long", v: make([]byte, SizeMax), want: ErrLimit},
+		{name: "function", v: func() {}, want: ErrType},
+		{name: "channel inside", v: struct{ C chan int }{}, want: ErrType},
 	}
 	for _, tt := range tests {
 		if got, err := Marshal(tt.v); !errors.Is(err, tt.want) {

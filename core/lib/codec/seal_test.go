@@ -59,11 +59,12 @@ func TestOpenRejectsInvalidInput(t *testing.T) {
 		want error
 		text string
 	}{
-		{"newer", resum(newer), ErrVersion, "test row: unknown version: stored as version 9"},
-		{"version zero", resum(zero), ErrVersion, "version 0"},
-		{"other kind", mustSeal(t, kindOther, 1, fullRow()), ErrKind, "stored as other test row"},
-		{"other payload", noRow, ErrMalformed, "test row"},
-		{"oversize", make([]byte, SizeMax+1), ErrLimit, "at most"},
+		{name: "newer", data: resum(newer), want: ErrVersion, text: "test row: unknown version: stored as version 9"},
+		{name: "version zero", data: resum(zero), want: ErrVersion, text: "version 0"},
+		{name: "other kind", data: mustSeal(t, kindOther, 1, fullRow()), want: ErrKind,
+			text: "stored as other test row"},
+		{name: "other payload", data: noRow, want: ErrMalformed, text: "test row"},
+		{name: "oversize", data: make([]byte, SizeMax+1), want: ErrLimit, text: "at most"},
 	}
 	for _, tt := range tests {
 		_, err := Load[row](tt.data, kindRow)

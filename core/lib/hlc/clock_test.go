@@ -222,15 +222,15 @@ func TestMergeBoundedLimitsSkew(t *testing.T) {
 		wall := hlc.At(env.Wall())
 		majority := wall.Add(time.Hour)
 		for _, tt := range []struct{ stamp, want hlc.Stamp }{
-			{wall.Add(-time.Hour), wall.Add(-time.Hour)},
-			{wall.Add(hlc.SkewMax + time.Second), wall.Add(-time.Hour)},
-			{wall.Add(hlc.SkewMax), wall.Add(hlc.SkewMax)},
-			{wall, wall.Add(hlc.SkewMax)},
-			{wall.Add(hlc.SkewMax + time.Second), wall.Add(hlc.SkewMax)},
-			{majority, majority},
-			{majority.Add(hlc.SkewMax), majority.Add(hlc.SkewMax)},
-			{majority.Add(hlc.SkewMax + time.Second), majority.Add(hlc.SkewMax)},
-			{math.MaxUint64, majority.Add(hlc.SkewMax)},
+			{stamp: wall.Add(-time.Hour), want: wall.Add(-time.Hour)},
+			{stamp: wall.Add(hlc.SkewMax + time.Second), want: wall.Add(-time.Hour)},
+			{stamp: wall.Add(hlc.SkewMax), want: wall.Add(hlc.SkewMax)},
+			{stamp: wall, want: wall.Add(hlc.SkewMax)},
+			{stamp: wall.Add(hlc.SkewMax + time.Second), want: wall.Add(hlc.SkewMax)},
+			{stamp: majority, want: majority},
+			{stamp: majority.Add(hlc.SkewMax), want: majority.Add(hlc.SkewMax)},
+			{stamp: majority.Add(hlc.SkewMax + time.Second), want: majority.Add(hlc.SkewMax)},
+			{stamp: math.MaxUint64, want: majority.Add(hlc.SkewMax)},
 		} {
 			if tt.stamp == majority {
 				clock.Merge(majority)

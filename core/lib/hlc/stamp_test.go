@@ -13,11 +13,11 @@ func TestStampString(t *testing.T) {
 		s    Stamp
 		want string
 	}{
-		{0, "1970-01-01T00:00:00.000Z+0"},
-		{At(at) + 9, "2026-01-02T02:04:05.678Z+9"},
-		{At(at) + 1<<16, "2026-01-02T02:04:05.679Z+0"}, // the counter carries
-		{At(time.Date(1960, 1, 1, 0, 0, 0, 0, time.UTC)), "1970-01-01T00:00:00.000Z+0"},
-		{StampMax, "6429-10-17T02:45:55.327Z+65535"},
+		{s: 0, want: "1970-01-01T00:00:00.000Z+0"},
+		{s: At(at) + 9, want: "2026-01-02T02:04:05.678Z+9"},
+		{s: At(at) + 1<<16, want: "2026-01-02T02:04:05.679Z+0"}, // the counter carries
+		{s: At(time.Date(1960, 1, 1, 0, 0, 0, 0, time.UTC)), want: "1970-01-01T00:00:00.000Z+0"},
+		{s: StampMax, want: "6429-10-17T02:45:55.327Z+65535"},
 	}
 	for _, tt := range tests {
 		if got := tt.s.String(); got != tt.want {

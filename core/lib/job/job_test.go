@@ -117,8 +117,12 @@ func TestPace(t *testing.T) {
 		for _, tt := range []struct {
 			speed, bytes int64
 			want         time.Duration
-		}{{1000, 500, 2 * time.Second}, {2000, 500, time.Second}, {0, 1 << 40, 0},
-			{3, 1, 1333332 * time.Microsecond}} {
+		}{
+			{speed: 1000, bytes: 500, want: 2 * time.Second},
+			{speed: 2000, bytes: 500, want: time.Second},
+			{speed: 0, bytes: 1 << 40, want: 0},
+			{speed: 3, bytes: 1, want: 1333332 * time.Microsecond},
+		} {
 			j.SetSpeedLimit(tt.speed)
 			if got := took(4, tt.bytes); got != tt.want {
 				t.Errorf("4 times %d bytes at %d/s took %v, want %v", tt.bytes, tt.speed, got, tt.want)

@@ -16,11 +16,11 @@ func TestClassAndLimits(t *testing.T) {
 		far      bool
 		limit    int64
 	}{
-		{true, ms, Local, false, 0},
-		{true, 10 * ms, Local, true, 0},
-		{false, ms, Adjacent, false, 100},
-		{false, 2 * ms, Remote, false, 100},
-		{false, 10 * ms, Remote, true, 100},
+		{sameZone: true, rtt: ms, class: Local, limit: 0},
+		{sameZone: true, rtt: 10 * ms, class: Local, far: true, limit: 0},
+		{sameZone: false, rtt: ms, class: Adjacent, limit: 100},
+		{sameZone: false, rtt: 2 * ms, class: Remote, limit: 100},
+		{sameZone: false, rtt: 10 * ms, class: Remote, far: true, limit: 100},
 	} {
 		e := NewEstimator(new(sync.Mutex))
 		e.RecordRTT(c.rtt)

@@ -28,8 +28,14 @@ func registerPhone(t testing.TB) (*authenticator, passkey.Credential) {
 }
 
 func TestNewRelyingParty(t *testing.T) {
-	for _, c := range []struct{ origin, id string }{{party.Origin, party.ID}, {"https://localhost", "localhost"},
-		{"", ""}, {"http://home.example", ""}, {"https://192.0.2.1:3903", ""}, {"https://[2001:db8::1]", ""}} {
+	for _, c := range []struct{ origin, id string }{
+		{origin: party.Origin, id: party.ID},
+		{origin: "https://localhost", id: "localhost"},
+		{origin: "", id: ""},
+		{origin: "http://home.example", id: ""},
+		{origin: "https://192.0.2.1:3903", id: ""},
+		{origin: "https://[2001:db8::1]", id: ""},
+	} {
 		if p, ok := passkey.NewRelyingParty(c.origin); p.ID != c.id || ok != (c.id != "") {
 			t.Errorf("%q: got %q, %t, want %q", c.origin, p.ID, ok, c.id)
 		}
@@ -41,13 +47,13 @@ func TestBothCeremoniesReject(t *testing.T) {
 		name   string
 		change func(*authenticator)
 	}{
-		{"the port of S3", func(a *authenticator) { a.Party.Origin = "https://home.example:3900" }},
-		{"a subdomain", func(a *authenticator) { a.Party.Origin = "https://www.home.example:3903" }},
-		{"another relying party", func(a *authenticator) { a.Party.ID = "other.example" }},
-		{"a frame", func(a *authenticator) { a.CrossOrigin = true }},
-		{"an unverified user", func(a *authenticator) { a.Flags = securitykey.UserPresent }},
-		{"an absent user", func(a *authenticator) { a.Flags = securitykey.UserVerified }},
-		{"a long ID", func(a *authenticator) { a.CredentialID = make([]byte, 1024) }},
+		{name: "the port of S3", change: func(a *authenticator) { a.Party.Origin = "https://home.example:3900" }},
+		{name: "a subdomain", change: func(a *authenticator) { a.Party.Origin = "https://www.home.example:3903" }},
+		{name: "another relying party", change: func(a *authenticator) { a.Party.ID = "other.example" }},
+		{name: "a frame", change: func(a *authenticator) { a.CrossOrigin = true }},
+		{name: "an unverified user", change: func(a *authenticator) { a.Flags = securitykey.UserPresent }},
+		{name: "an absent user", change: func(a *authenticator) { a.Flags = securitykey.UserVerified }},
+		{name: "a long ID", change: func(a *authenticator) { a.CredentialID = make([]byte, 1024) }},
 	} {
 		phone, credential := registerPhone(t)
 		c.change(phone)
@@ -79,7 +85,11 @@ func TestPublicKeyLimits(t *testing.T) {
 	for _, c := range []struct {
 		algorithm, bits int
 		want            error
-	}{{rs256, 4096, nil}, {rs256, 8192, passkey.ErrInvalid}, {rs1, 2048, passkey.ErrInvalid}} {
+	}{
+		{algorithm: rs256, bits: 4096, want: nil},
+		{algorithm: rs256, bits: 8192, want: passkey.ErrInvalid},
+		{algorithm: rs1, bits: 2048, want: passkey.ErrInvalid},
+	} {
 		a := securitykey.New(party, "anna", "laptop")
 		a.PublicKey = map[int]any{1: 3, 3: c.algorithm, -1: bytes.Repeat([]byte{0xc1}, c.bits/8), -2: []byte{1, 0, 1}}
 		if _, err := party.VerifyRegistration(a.Register(challenge)); !errors.Is(err, c.want) {

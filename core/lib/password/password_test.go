@@ -105,12 +105,15 @@ func TestGuessesAreLimited(t *testing.T) {
 		want  int
 		guess func(f *fixture, n string) error
 	}{
-		{"one address", 10, func(f *fixture, n string) error { return f.try("a", "anna", n, "") }},
-		{"one /48", 10, func(f *fixture, n string) error { return f.try("2001:db8:1:"+n+"::/64", "anna", n, "") }},
-		{"many accounts", 30, func(f *fixture, n string) error { return f.try("a", n, n, "") }},
-		{"many addresses", 60, func(f *fixture, n string) error { return f.try(n, "anna", n, "") }},
-		{"forged devices", 10, func(f *fixture, n string) error { return f.try("a", "anna", n, signDevice("", n)) }},
-		{"stolen device", 10, func(f *fixture, n string) error { return f.try(n, "anna", n, signDevice(f.hash, "x")) }},
+		{name: "one address", want: 10, guess: func(f *fixture, n string) error { return f.try("a", "anna", n, "") }},
+		{name: "one /48", want: 10,
+			guess: func(f *fixture, n string) error { return f.try("2001:db8:1:"+n+"::/64", "anna", n, "") }},
+		{name: "many accounts", want: 30, guess: func(f *fixture, n string) error { return f.try("a", n, n, "") }},
+		{name: "many addresses", want: 60, guess: func(f *fixture, n string) error { return f.try(n, "anna", n, "") }},
+		{name: "forged devices", want: 10,
+			guess: func(f *fixture, n string) error { return f.try("a", "anna", n, signDevice("", n)) }},
+		{name: "stolen device", want: 10,
+			guess: func(f *fixture, n string) error { return f.try(n, "anna", n, signDevice(f.hash, "x")) }},
 	} {
 		withFixture(t, func(f *fixture) {
 			f.try("home", "anna", rightPassword, "")

@@ -15,9 +15,17 @@ func TestRepeatedPiggybackIsOmittedAndRestored(t *testing.T) {
 		data    string
 		omitted bool
 	}{
-		{kindPing, "", false}, {kindPing, "a", false}, {kindPong, "a", false}, {kindPing, "a", true},
-		{kindPong, "b", false}, {kindPing, "a", true}, {kindPong, "b", true}, {kindPong, "a", false},
-		{kindPing, "", false}, {kindPing, "", false}, {kindPing, "a", false},
+		{kind: kindPing, data: "", omitted: false},
+		{kind: kindPing, data: "a", omitted: false},
+		{kind: kindPong, data: "a", omitted: false},
+		{kind: kindPing, data: "a", omitted: true},
+		{kind: kindPong, data: "b", omitted: false},
+		{kind: kindPing, data: "a", omitted: true},
+		{kind: kindPong, data: "b", omitted: true},
+		{kind: kindPong, data: "a", omitted: false},
+		{kind: kindPing, data: "", omitted: false},
+		{kind: kindPing, data: "", omitted: false},
+		{kind: kindPing, data: "a", omitted: false},
 	} {
 		frame := sender.encodeFrame(step.kind, pingPayload{piggyback: []byte(step.data)})
 		h, err := parseHeader(frame)

@@ -20,7 +20,12 @@ func TestUploadFillsLinkButNotQueue(t *testing.T) {
 	for _, tt := range []struct {
 		mbit            int64
 		delay, delayMax time.Duration
-	}{{5, 12 * ms, 45 * ms}, {20, 12 * ms, 30 * ms}, {100, 12 * ms, 30 * ms}, {20, 50 * ms, 30 * ms}} {
+	}{
+		{mbit: 5, delay: 12 * ms, delayMax: 45 * ms},
+		{mbit: 20, delay: 12 * ms, delayMax: 30 * ms},
+		{mbit: 100, delay: 12 * ms, delayMax: 30 * ms},
+		{mbit: 20, delay: 50 * ms, delayMax: 30 * ms},
+	} {
 		t.Run(fmt.Sprintf("%d Mbit/s, %v", tt.mbit, tt.delay), func(t *testing.T) {
 			spec := dsl
 			spec.up, spec.path.Delay = tt.mbit*mbit, tt.delay
@@ -98,10 +103,10 @@ func TestSharingWithPlainTCP(t *testing.T) {
 		competitorFirst bool
 		low, high       int64
 	}{
-		{"foreground keeps its share", rpc.Foreground, false, 30, 65},
-		{"foreground obtains its share", rpc.Foreground, true, 25, 65},
-		{"background yields", rpc.Background, false, 3, 20},
-		{"background stays small", rpc.Background, true, 1, 20},
+		{name: "foreground keeps its share", priority: rpc.Foreground, low: 30, high: 65},
+		{name: "foreground obtains its share", priority: rpc.Foreground, competitorFirst: true, low: 25, high: 65},
+		{name: "background yields", priority: rpc.Background, low: 3, high: 20},
+		{name: "background stays small", priority: rpc.Background, competitorFirst: true, low: 1, high: 20},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h := newHomes(t, dsl, "a1", "a3", "b1", "c1")
@@ -179,10 +184,10 @@ func TestFastLinkIsNotThrottled(t *testing.T) {
 		jitter  time.Duration
 		disturb func(h *homes)
 	}{
-		{"jitter", 20 * ms, func(*homes) {}},
-		{"clock drift", 0, func(h *homes) { h.nodes["b1"].driftPPM = 10_000 }},
-		{"clock step", 0, func(h *homes) { h.nodes["b1"].offset += 300 * ms }},
-		{"longer path", 0, func(h *homes) {
+		{name: "jitter", jitter: 20 * ms, disturb: func(*homes) {}},
+		{name: "clock drift", jitter: 0, disturb: func(h *homes) { h.nodes["b1"].driftPPM = 10_000 }},
+		{name: "clock step", jitter: 0, disturb: func(h *homes) { h.nodes["b1"].offset += 300 * ms }},
+		{name: "longer path", jitter: 0, disturb: func(h *homes) {
 			h.check(h.model.Degrade("a", "b", netsim.Degradation{Delay: 60 * ms}))
 			h.pass(10 * second)
 		}},

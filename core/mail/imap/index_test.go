@@ -52,10 +52,10 @@ func TestIndexedSearchAgreesWithScan(t *testing.T) {
 				key     string
 				matches func([2]string) bool
 			}{
-				{"BODY " + literal(strings.ToUpper(body)), inBody},
-				{"NOT TEXT " + literal(text), func(m [2]string) bool { return !inText(m) }},
-				{"OR TEXT " + literal(text) + " BODY " + literal(body),
-					func(m [2]string) bool { return inText(m) || inBody(m) }},
+				{key: "BODY " + literal(strings.ToUpper(body)), matches: inBody},
+				{key: "NOT TEXT " + literal(text), matches: func(m [2]string) bool { return !inText(m) }},
+				{key: "OR TEXT " + literal(text) + " BODY " + literal(body),
+					matches: func(m [2]string) bool { return inText(m) || inBody(m) }},
 			} {
 				want := "* SEARCH"
 				for i, m := range messages {

@@ -43,20 +43,21 @@ func TestRoundTripsDoNotGrowWithMessages(t *testing.T) {
 			command, want string
 			most          int
 		}{
-			{"UID FETCH 1:* (FLAGS INTERNALDATE RFC822.SIZE)", "* 1024 FETCH", 0},
-			{"UID SEARCH RETURN (COUNT) UNSEEN", "COUNT 1024", 0},
-			{"UIDBATCHES 500", `(TAG "t") 1024:525,524:25,24:1` + "\r\n", 0},
-			{"UIDBATCHES 512 2:3", `(TAG "t") 512:1` + "\r\n", 0},
-			{"FETCH 1:64 (ENVELOPE BODYSTRUCTURE BODY.PEEK[HEADER] PREVIEW)", `"s64"`, 0},
-			{"SEARCH RETURN (COUNT) SUBJECT s64", "COUNT 16", 0},
-			{"FETCH 1:64 BODY.PEEK[]", "body 64.", 2},
-			{fetches + "CAPABILITY", "(UID 64 BODY[TEXT] {10}\r\nbody 64.", 2},
-			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 7},                 // builds the index, with a first key
-			{`SEARCH 1:64 BODY "body 64."`, "SEARCH 64\r\n", 3},                 // uses it
-			{`STORE 1:* +FLAGS \Flagged`, `* 1024 FETCH (FLAGS (\Flagged))`, 2}, // and a first key
-			{"NOOP", "", 1},
-			{"STATUS INBOX (MESSAGES)", "MESSAGES 1024", 1},
-			{`LIST "" * RETURN (STATUS (MESSAGES))`, "MESSAGES 1024", 1},
+			{command: "UID FETCH 1:* (FLAGS INTERNALDATE RFC822.SIZE)", want: "* 1024 FETCH", most: 0},
+			{command: "UID SEARCH RETURN (COUNT) UNSEEN", want: "COUNT 1024", most: 0},
+			{command: "UIDBATCHES 500", want: `(TAG "t") 1024:525,524:25,24:1` + "\r\n", most: 0},
+			{command: "UIDBATCHES 512 2:3", want: `(TAG "t") 512:1` + "\r\n", most: 0},
+			{command: "FETCH 1:64 (ENVELOPE BODYSTRUCTURE BODY.PEEK[HEADER] PREVIEW)", want: `"s64"`, most: 0},
+			{command: "SEARCH RETURN (COUNT) SUBJECT s64", want: "COUNT 16", most: 0},
+			{command: "FETCH 1:64 BODY.PEEK[]", want: "body 64.", most: 2},
+			{command: fetches + "CAPABILITY", want: "(UID 64 BODY[TEXT] {10}\r\nbody 64.", most: 2},
+			{command: `SEARCH 1:64 BODY "body 64."`, want: "SEARCH 64\r\n",
+				most: 7}, // builds the index, with a first key
+			{command: `SEARCH 1:64 BODY "body 64."`, want: "SEARCH 64\r\n", most: 3},                 // uses it
+			{command: `STORE 1:* +FLAGS \Flagged`, want: `* 1024 FETCH (FLAGS (\Flagged))`, most: 2}, // and a first key
+			{command: "NOOP", want: "", most: 1},
+			{command: "STATUS INBOX (MESSAGES)", want: "MESSAGES 1024", most: 1},
+			{command: `LIST "" * RETURN (STATUS (MESSAGES))`, want: "MESSAGES 1024", most: 1},
 		} {
 			c.servers[1] = imap.New(c.Env, c.StartMailServer(c.Env, c.MailConfig(c.Env, 1, c.Key)), imap.Options{})
 			b := c.login(ctx, 1)

@@ -117,16 +117,18 @@ func TestLimits(t *testing.T) {
 		parts   int
 		last    string // type
 	}{
-		"many parts": {mixed + strings.Repeat("--b\n\nx\n", 3000), partsMax, `"text" "plain"`},
-		"many messages": {mixed + strings.Repeat("--b\nContent-Type:message/rfc822\n\n\nx\n", 3000),
-			partsMax, "octet"},
-		"deep messages": {strings.Repeat("Content-Type: message/rfc822\n\n", 100), depthMax + 1, "octet"},
-		"deep parts":    {deep, depthMax + 1, "octet"},
-		"long types": {mixed + strings.Repeat("--b\nContent-Type: a/b; c="+long[:100]+"\n\n"+long+"\n", 3000),
-			partsMax, "octet"},
-		"long fields": {mixed + strings.Repeat("--b\nContent-ID: "+long+"\nContent-Type: a/b\n\nx\n", 500),
-			501, `"a" "b"`},
-		"many addresses": {"To: g:" + strings.Repeat("a,", 2*addressesMax), 1, `"text" "plain"`},
+		"many parts": {message: mixed + strings.Repeat("--b\n\nx\n", 3000), parts: partsMax,
+			last: `"text" "plain"`},
+		"many messages": {message: mixed + strings.Repeat("--b\nContent-Type:message/rfc822\n\n\nx\n", 3000),
+			parts: partsMax, last: "octet"},
+		"deep messages": {message: strings.Repeat("Content-Type: message/rfc822\n\n", 100),
+			parts: depthMax + 1, last: "octet"},
+		"deep parts": {message: deep, parts: depthMax + 1, last: "octet"},
+		"long types": {message: mixed + strings.Repeat("--b\nContent-Type: a/b; c="+long[:100]+"\n\n"+long+"\n",
+			3000), parts: partsMax, last: "octet"},
+		"long fields": {message: mixed + strings.Repeat("--b\nContent-ID: "+long+"\nContent-Type: a/b\n\nx\n", 500),
+			parts: 501, last: `"a" "b"`},
+		"many addresses": {message: "To: g:" + strings.Repeat("a,", 2*addressesMax), parts: 1, last: `"text" "plain"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			last := checkMessage(t, []byte(tt.message))

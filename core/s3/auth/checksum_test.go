@@ -101,14 +101,21 @@ func TestChecksumTypes(t *testing.T) {
 		want ChecksumType
 		ok   bool
 	}{
-		{"", NoAlgorithm, UnsetType, true},
-		{"", CRC32, Composite, true}, {"", CRC64NVME, FullObject, true}, {"", SHA256, Composite, true},
-		{"FULL_OBJECT", CRC32, FullObject, true}, {"FULL_OBJECT", CRC32C, FullObject, true},
-		{"COMPOSITE", CRC32C, Composite, true}, {"COMPOSITE", SHA1, Composite, true},
-		{"", XXHash3, Composite, true}, {"FULL_OBJECT", XXHash128, 0, false},
-		{"FULL_OBJECT", SHA1, 0, false}, {"FULL_OBJECT", SHA256, 0, false}, {"COMPOSITE", CRC64NVME, 0,
-			false},
-		{"PARTIAL", CRC32, 0, false}, {"FULL_OBJECT", NoAlgorithm, 0, false},
+		{text: "", a: NoAlgorithm, want: UnsetType, ok: true},
+		{text: "", a: CRC32, want: Composite, ok: true},
+		{text: "", a: CRC64NVME, want: FullObject, ok: true},
+		{text: "", a: SHA256, want: Composite, ok: true},
+		{text: "FULL_OBJECT", a: CRC32, want: FullObject, ok: true},
+		{text: "FULL_OBJECT", a: CRC32C, want: FullObject, ok: true},
+		{text: "COMPOSITE", a: CRC32C, want: Composite, ok: true},
+		{text: "COMPOSITE", a: SHA1, want: Composite, ok: true},
+		{text: "", a: XXHash3, want: Composite, ok: true},
+		{text: "FULL_OBJECT", a: XXHash128, want: 0},
+		{text: "FULL_OBJECT", a: SHA1, want: 0},
+		{text: "FULL_OBJECT", a: SHA256, want: 0},
+		{text: "COMPOSITE", a: CRC64NVME, want: 0, ok: false},
+		{text: "PARTIAL", a: CRC32, want: 0},
+		{text: "FULL_OBJECT", a: NoAlgorithm, want: 0},
 	}
 	for _, c := range cases {
 		got, err := ParseChecksumType(c.text, c.a)

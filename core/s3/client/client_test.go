@@ -37,9 +37,9 @@ func TestPutVerifiesDigest(t *testing.T) {
 		header, value string
 		err           error
 	}{
-		{"ETag", `"9dd4e461268c8034f5c8564e155c67a6"`, nil},
-		{"X-Amz-Checksum-Crc64nvme", "Lb1nAmRU5LE=", nil},
-		{"ETag", `"0cc175b9c0f1b6a831c399e269772661"`, ErrUnconfirmed},
+		{header: "ETag", value: `"9dd4e461268c8034f5c8564e155c67a6"`, err: nil},
+		{header: "X-Amz-Checksum-Crc64nvme", value: "Lb1nAmRU5LE=", err: nil},
+		{header: "ETag", value: `"0cc175b9c0f1b6a831c399e269772661"`, err: ErrUnconfirmed},
 	} {
 		against(t, func(w http.ResponseWriter, r *http.Request) {
 			if body, err := io.ReadAll(r.Body); string(body) != "x" || err != nil || r.ContentLength != 1 {
@@ -65,15 +65,16 @@ func TestErrorResponses(t *testing.T) {
 		do     func(context.Context, *Bucket) error
 		want   string
 	}{
-		{503, doc, func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
-			`DELETE "k": status 503: Busy: later`},
-		{200, doc, func(ctx context.Context, b *Bucket) error { return b.CompleteUpload(ctx, "k", "u", nil, nil) },
-			`POST "k": status 200: Busy: later`},
-		{404, "", head, `HEAD "k": status 404`},
-		{503, "<Error><Op>x</Op><Status>404</Status></Error>",
-			func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
-			`DELETE "k": status 503`},
-		{301, "", head, `HEAD "k": status 301: http://elsewhere/`},
+		{status: 503, body: doc, do: func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
+			want: `DELETE "k": status 503: Busy: later`},
+		{status: 200, body: doc,
+			do:   func(ctx context.Context, b *Bucket) error { return b.CompleteUpload(ctx, "k", "u", nil, nil) },
+			want: `POST "k": status 200: Busy: later`},
+		{status: 404, do: head, want: `HEAD "k": status 404`},
+		{status: 503, body: "<Error><Op>x</Op><Status>404</Status></Error>",
+			do:   func(ctx context.Context, b *Bucket) error { return b.Delete(ctx, "k", "") },
+			want: `DELETE "k": status 503`},
+		{status: 301, do: head, want: `HEAD "k": status 301: http://elsewhere/`},
 	} {
 		against(t, func(w http.ResponseWriter, r *http.Request) {
 			if tt.status == 301 {

@@ -32,12 +32,12 @@ func TestEdit(t *testing.T) {
 		request Request
 		want    Effect
 	}{
-		{Request{Key: "GK1", Action: "s3:ListBucket", Param: params("prefix", "home/a")}, Allow},
-		{Request{Key: "GK1", Action: "s3:ListBucket"}, None},
-		{Request{Key: "GK1", Action: "s3:GetBucketLocation"}, Allow},
-		{Request{Key: "GK1", Action: "s3:PutObject", Object: "home/a"}, None},
-		{Request{Action: "s3:GetObject", Object: "a"}, Allow},
-		{Request{Action: "s3:GetObject", Object: "x"}, Deny},
+		{request: Request{Key: "GK1", Action: "s3:ListBucket", Param: params("prefix", "home/a")}, want: Allow},
+		{request: Request{Key: "GK1", Action: "s3:ListBucket"}, want: None},
+		{request: Request{Key: "GK1", Action: "s3:GetBucketLocation"}, want: Allow},
+		{request: Request{Key: "GK1", Action: "s3:PutObject", Object: "home/a"}, want: None},
+		{request: Request{Action: "s3:GetObject", Object: "a"}, want: Allow},
+		{request: Request{Action: "s3:GetObject", Object: "x"}, want: Deny},
 	} {
 		if got := judge(tt.request); got != tt.want {
 			t.Errorf("%+v: effect %d, want %d", tt.request, got, tt.want)

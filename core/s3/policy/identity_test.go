@@ -23,13 +23,13 @@ func TestIdentityPolicy(t *testing.T) {
 		r    Request
 		want Effect
 	}{
-		{Request{Key: "role/ci", Action: "s3:PutObject", Bucket: "b", Object: "t*$/a"}, Allow},
-		{Request{Key: "role/ci", Action: "s3:PutObject", Bucket: "b", Object: "tx$/a"}, None},
-		{Request{Key: "user/anna", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, Allow},
-		{Request{Key: "role/anna", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, None},
-		{Request{Key: "a*", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, None},
-		{Request{Key: "role/ci", Action: ListAllMyBuckets}, Allow},
-		{Request{Key: "role/ci", Action: K2VRead, Bucket: "b"}, None},
+		{r: Request{Key: "role/ci", Action: "s3:PutObject", Bucket: "b", Object: "t*$/a"}, want: Allow},
+		{r: Request{Key: "role/ci", Action: "s3:PutObject", Bucket: "b", Object: "tx$/a"}, want: None},
+		{r: Request{Key: "user/anna", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, want: Allow},
+		{r: Request{Key: "role/anna", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, want: None},
+		{r: Request{Key: "a*", Action: "s3:GetObject", Bucket: "b", Object: "home/anna/a"}, want: None},
+		{r: Request{Key: "role/ci", Action: ListAllMyBuckets}, want: Allow},
+		{r: Request{Key: "role/ci", Action: K2VRead, Bucket: "b"}, want: None},
 	} {
 		if got, _ := p.Evaluate(&c.r); got != c.want {
 			t.Errorf("%s %s %s: got %v, want %v", c.r.Key, c.r.Action, c.r.Object, got, c.want)
@@ -53,23 +53,23 @@ func TestOnlyEnforcedRestrictionsAreAccepted(t *testing.T) {
 		action, resource             string
 		allow, deny, allowEveryOther bool
 	}{
-		{"s3:Describe*", "*", true, true, true},
-		{"s3:ListenBucketNotification", "*", true, true, true},
-		{"s3:GetAccessPoint", "arn:aws:s3:us-east-1:1:accesspoint/*", true, true, false},
-		{"kms:Decrypt", "*", true, true, true},
-		{"sts:GetSessionToken", "*", true, true, true},
-		{"sts:AssumeRole", "arn:aws:iam::1:role/*", true, true, true},
-		{"s3:HeadBucket", "*", true, false, false},
-		{"s3:DeleteBucketCors", "*", true, false, false},
-		{"sts:GetCallerIdentity", "*", true, false, false},
-		{"s3:GetObjet", "*", false, false, false},
-		{"s4:GetObject", "*", true, false, false},
-		{"sts:AsumeRole", "*", true, false, false},
-		{"sts:AssumeRole", "arn:aws:s3:::*", true, false, true},
-		{"k2v:Write", "arn:aws:s3:::b/*", true, false, true},
-		{"s3:GetObject", "arn:aws:s3:::b", true, false, true},
-		{"s3:GetObject", "arn:aws:S3:::b/*", true, false, true},
-		{"s3:*", "arn:aws:s3:::b", true, true, true},
+		{action: "s3:Describe*", resource: "*", allow: true, deny: true, allowEveryOther: true},
+		{action: "s3:ListenBucketNotification", resource: "*", allow: true, deny: true, allowEveryOther: true},
+		{action: "s3:GetAccessPoint", resource: "arn:aws:s3:us-east-1:1:accesspoint/*", allow: true, deny: true},
+		{action: "kms:Decrypt", resource: "*", allow: true, deny: true, allowEveryOther: true},
+		{action: "sts:GetSessionToken", resource: "*", allow: true, deny: true, allowEveryOther: true},
+		{action: "sts:AssumeRole", resource: "arn:aws:iam::1:role/*", allow: true, deny: true, allowEveryOther: true},
+		{action: "s3:HeadBucket", resource: "*", allow: true},
+		{action: "s3:DeleteBucketCors", resource: "*", allow: true},
+		{action: "sts:GetCallerIdentity", resource: "*", allow: true},
+		{action: "s3:GetObjet", resource: "*"},
+		{action: "s4:GetObject", resource: "*", allow: true},
+		{action: "sts:AsumeRole", resource: "*", allow: true},
+		{action: "sts:AssumeRole", resource: "arn:aws:s3:::*", allow: true, allowEveryOther: true},
+		{action: "k2v:Write", resource: "arn:aws:s3:::b/*", allow: true, allowEveryOther: true},
+		{action: "s3:GetObject", resource: "arn:aws:s3:::b", allow: true, allowEveryOther: true},
+		{action: "s3:GetObject", resource: "arn:aws:S3:::b/*", allow: true, allowEveryOther: true},
+		{action: "s3:*", resource: "arn:aws:s3:::b", allow: true, deny: true, allowEveryOther: true},
 	} {
 		for form, want := range map[string]bool{`"Allow","Action"`: c.allow, `"Deny","Action"`: c.deny,
 			`"Allow","NotAction"`: c.allowEveryOther} {
@@ -92,15 +92,15 @@ func TestNotResourceHidesExcludedBuckets(t *testing.T) {
 		action, excluded string
 		named            bool
 	}{
-		{"s3:*", `"arn:aws:s3:::secret","arn:aws:s3:::secret/*"`, false},
-		{"*", `"arn:aws:s3:::sec*"`, false},
-		{"s3:ListBucket", `"arn:aws:s3:::secret"`, false},
-		{"k2v:Read", `"arn:aws:s3:::secret"`, false},
-		{"s3:GetObject", `"arn:aws:s3:::secret/*"`, false},
-		{"s3:GetObject", `"arn:aws:s3:::secret/a/*","arn:aws:s3:::secret/"`, true},
-		{"s3:*", `"arn:aws:s3:::secret"`, true},
-		{"s3:*", `"arn:aws:s3:::secret/*"`, true},
-		{"s3:*", `"arn:aws:s3:::other*"`, true},
+		{action: "s3:*", excluded: `"arn:aws:s3:::secret","arn:aws:s3:::secret/*"`, named: false},
+		{action: "*", excluded: `"arn:aws:s3:::sec*"`, named: false},
+		{action: "s3:ListBucket", excluded: `"arn:aws:s3:::secret"`, named: false},
+		{action: "k2v:Read", excluded: `"arn:aws:s3:::secret"`, named: false},
+		{action: "s3:GetObject", excluded: `"arn:aws:s3:::secret/*"`, named: false},
+		{action: "s3:GetObject", excluded: `"arn:aws:s3:::secret/a/*","arn:aws:s3:::secret/"`, named: true},
+		{action: "s3:*", excluded: `"arn:aws:s3:::secret"`, named: true},
+		{action: "s3:*", excluded: `"arn:aws:s3:::secret/*"`, named: true},
+		{action: "s3:*", excluded: `"arn:aws:s3:::other*"`, named: true},
 	} {
 		p, err := ParseIdentity(`{"Statement":{"Effect":"Allow","Action":"` + c.action + `","NotResource":[` +
 			c.excluded + `]}}`)

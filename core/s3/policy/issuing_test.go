@@ -8,19 +8,24 @@ func TestDenyOfShareLinks(t *testing.T) {
 		elements        string
 		denies, refused bool
 	}{
-		{`"Action":"*","Resource":"*"`, false, false},
-		{`"Action":["s3:*","iam:*","admin:*","sts:*","*:Create*"],"Resource":"*"`, false, false},
-		{`"NotAction":"s3:Get*","Resource":"*"`, false, false},
-		{`"Action":"granary:CreateShareLink","Resource":"*"`, true, false},
-		{`"Action":["granary:*","iam:CreateAccessKey"],"Resource":"arn:aws:iam::1:user/anna"`, true, false},
-		{`"Action":"granary:*","NotResource":"arn:aws:iam::1:user/anna"`, false, false},
-		{`"Action":"granary:*","Resource":"*","Condition":{"Bool":{"aws:SecureTransport":"true"}}`, false, false},
-		{`"Action":"granary:*","Resource":"*","Condition":{"Bool":{"other:Key":"true"}}`, true, false},
-		{`"Action":"granary:*","Resource":"arn:aws:s3:::photos/*"`, false, true},
-		{`"Action":"granary:CreateLink","Resource":"*"`, false, true},
-		{`"Action":"iam:CreateShareLink","Resource":"*"`, false, true},
-		{`"Action":"granary:*","Resource":"arn:aws:iam::*:group/children"`, false, true},
-		{`"Action":"granary:*","Resource":"*","Condition":{"StringLike":{"s3:prefix":"*"}}`, false, true},
+		{elements: `"Action":"*","Resource":"*"`, denies: false, refused: false},
+		{elements: `"Action":["s3:*","iam:*","admin:*","sts:*","*:Create*"],"Resource":"*"`, denies: false,
+			refused: false},
+		{elements: `"NotAction":"s3:Get*","Resource":"*"`, denies: false, refused: false},
+		{elements: `"Action":"granary:CreateShareLink","Resource":"*"`, denies: true, refused: false},
+		{elements: `"Action":["granary:*","iam:CreateAccessKey"],"Resource":"arn:aws:iam::1:user/anna"`,
+			denies: true, refused: false},
+		{elements: `"Action":"granary:*","NotResource":"arn:aws:iam::1:user/anna"`, denies: false, refused: false},
+		{elements: `"Action":"granary:*","Resource":"*","Condition":{"Bool":{"aws:SecureTransport":"true"}}`,
+			denies: false, refused: false},
+		{elements: `"Action":"granary:*","Resource":"*","Condition":{"Bool":{"other:Key":"true"}}`,
+			denies: true, refused: false},
+		{elements: `"Action":"granary:*","Resource":"arn:aws:s3:::photos/*"`, denies: false, refused: true},
+		{elements: `"Action":"granary:CreateLink","Resource":"*"`, denies: false, refused: true},
+		{elements: `"Action":"iam:CreateShareLink","Resource":"*"`, denies: false, refused: true},
+		{elements: `"Action":"granary:*","Resource":"arn:aws:iam::*:group/children"`, denies: false, refused: true},
+		{elements: `"Action":"granary:*","Resource":"*","Condition":{"StringLike":{"s3:prefix":"*"}}`,
+			denies: false, refused: true},
 	} {
 		p, err := ParseIdentity(`{"Statement":{"Effect":"Deny",` + c.elements + `}}`)
 		if err != nil {

@@ -18,15 +18,15 @@ func TestPublicNetworks(t *testing.T) {
 		statements [][]string
 		public     bool
 	}{
-		{"all addresses", [][]string{all}, true},
-		{"two statements", [][]string{{"11.0.0.0/8"}, {"12.0.0.0/8"}, {"10.0.0.0/8"}}, true},
-		{"IPv6", [][]string{{"2001:db8::/32", "2001:db9::/32"}}, true},
-		{"around a private range", [][]string{{"11.0.0.0/8", "192.168.0.0/13"}}, true},
-		{"one of each family", [][]string{{"11.0.0.0/8", "2001:db8::/32"}}, false},
-		{"overlapping", [][]string{{"11.1.0.0/16", "11.2.3.4/8"}, {"11.0.0.0/8"}}, false},
-		{"private ranges", [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}},
-			false},
-		{"offices", [][]string{{"192.0.2.0/24", "198.51.100.7", "2001:db8::1"}}, false},
+		{name: "all addresses", statements: [][]string{all}, public: true},
+		{name: "two statements", statements: [][]string{{"11.0.0.0/8"}, {"12.0.0.0/8"}, {"10.0.0.0/8"}}, public: true},
+		{name: "IPv6", statements: [][]string{{"2001:db8::/32", "2001:db9::/32"}}, public: true},
+		{name: "around a private range", statements: [][]string{{"11.0.0.0/8", "192.168.0.0/13"}}, public: true},
+		{name: "one of each family", statements: [][]string{{"11.0.0.0/8", "2001:db8::/32"}}, public: false},
+		{name: "overlapping", statements: [][]string{{"11.1.0.0/16", "11.2.3.4/8"}, {"11.0.0.0/8"}}, public: false},
+		{name: "private ranges",
+			statements: [][]string{{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "11.0.0.0/8"}}, public: false},
+		{name: "offices", statements: [][]string{{"192.0.2.0/24", "198.51.100.7", "2001:db8::1"}}, public: false},
 	} {
 		var statements []string
 		for _, networks := range tt.statements {

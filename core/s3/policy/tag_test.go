@@ -15,23 +15,27 @@ func TestTagConditions(t *testing.T) {
 		condition, existing, sent string
 		want, reads               bool
 	}{
-		{`"StringEquals":{"s3:ExistingObjectTag/Public":"yes"}`, "Public=yes&a=b", "", true, true},
-		{`"StringEquals":{"s3:existingobjecttag/Public":"yes"}`, "Public=no", "", false, true},
-		{`"StringEquals":{"s3:ExistingObjectTag/public":"yes"}`, "Public=yes", "", false, true},
-		{`"StringNotEquals":{"s3:ExistingObjectTag/a":"b"}`, "", "", true, true},
-		{`"StringEquals":{"s3:RequestObjectTag/a":["b","c"]}`, "", "d=&a=c", true, false},
-		{`"StringEquals":{"s3:RequestObjectTag/a":["b","c"]}`, "a=c", "", false, false},
-		{`"Null":{"s3:RequestObjectTag/a":true}`, "a=c", "", true, false},
-		{`"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":["a*","b"]}`, "", "ab=&b=", true, false},
-		{`"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":["a*","b"]}`, "", "ab=&c=", false, false},
-		{`"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":"a"}`, "", "", true, false},
-		{`"ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":"a"}`, "", "c=&a=", true, false},
-		{`"ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":"a"}`, "", "", false, false},
-		{`"ForAnyValue:StringEqualsIfExists":{"s3:RequestObjectTagKeys":"a"}`, "", "", true, false},
-		{`"ForAnyValue:StringEqualsIfExists":{"s3:RequestObjectTagKeys":"a"}`, "", "b=", false, false},
-		{`"Null":{"s3:RequestObjectTagKeys":true}`, "", "a=", false, false},
-		{`"Null":{"s3:RequestObjectTagKeys":true}`, "", "", true, false},
-		{`"StringEquals":{"s3:RequestObjectTag/a":"b"}`, "", "c= a=b", true, false}, // the header comes twice
+		{condition: `"StringEquals":{"s3:ExistingObjectTag/Public":"yes"}`, existing: "Public=yes&a=b",
+			want: true, reads: true},
+		{condition: `"StringEquals":{"s3:existingobjecttag/Public":"yes"}`, existing: "Public=no", want: false,
+			reads: true},
+		{condition: `"StringEquals":{"s3:ExistingObjectTag/public":"yes"}`, existing: "Public=yes",
+			want: false, reads: true},
+		{condition: `"StringNotEquals":{"s3:ExistingObjectTag/a":"b"}`, want: true, reads: true},
+		{condition: `"StringEquals":{"s3:RequestObjectTag/a":["b","c"]}`, sent: "d=&a=c", want: true},
+		{condition: `"StringEquals":{"s3:RequestObjectTag/a":["b","c"]}`, existing: "a=c", want: false},
+		{condition: `"Null":{"s3:RequestObjectTag/a":true}`, existing: "a=c", want: true},
+		{condition: `"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":["a*","b"]}`, sent: "ab=&b=", want: true},
+		{condition: `"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":["a*","b"]}`, sent: "ab=&c=", want: false},
+		{condition: `"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":"a"}`, want: true},
+		{condition: `"ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":"a"}`, sent: "c=&a=", want: true},
+		{condition: `"ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":"a"}`, want: false},
+		{condition: `"ForAnyValue:StringEqualsIfExists":{"s3:RequestObjectTagKeys":"a"}`, want: true},
+		{condition: `"ForAnyValue:StringEqualsIfExists":{"s3:RequestObjectTagKeys":"a"}`, sent: "b=", want: false},
+		{condition: `"Null":{"s3:RequestObjectTagKeys":true}`, sent: "a=", want: false},
+		{condition: `"Null":{"s3:RequestObjectTagKeys":true}`, want: true},
+		{condition: `"StringEquals":{"s3:RequestObjectTag/a":"b"}`, sent: "c= a=b",
+			want: true}, // the header comes twice
 	} {
 		p, err := Parse("b", with(`"Action":"s3:GetObject","Condition":{`+tt.condition+`}`))
 		if err != nil {

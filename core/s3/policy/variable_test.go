@@ -21,11 +21,11 @@ func TestVariables(t *testing.T) {
 		key, folder string
 		own         bool
 	}{
-		{"alice", "home/alice/", true},
-		{"alice", "home/bob/", false},
-		{"alice", "home/${aws:userid}/", false},
-		{"", "home//", false},
-		{"*", "home/bob/", false},
+		{key: "alice", folder: "home/alice/", own: true},
+		{key: "alice", folder: "home/bob/", own: false},
+		{key: "alice", folder: "home/${aws:userid}/", own: false},
+		{key: "", folder: "home//", own: false},
+		{key: "*", folder: "home/bob/", own: false},
 	} {
 		read, _ := p.Evaluate(&Request{Key: tt.key, Bucket: "b", Action: "s3:GetObject", Object: tt.folder + "x"})
 		list, _ := p.Evaluate(&Request{Key: tt.key, Bucket: "b", Action: "s3:ListBucket",

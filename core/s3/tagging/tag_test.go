@@ -14,21 +14,21 @@ func TestCheck(t *testing.T) {
 		want   Set
 		ok     bool
 	}{
-		{"", nil, true},
-		{"a=b", Set{{"a", "b"}}, true},
-		{"a&b=", Set{{"a", ""}, {"b", ""}}, true},
-		{"z+1=%C3%A9%3D&A=_.:/=%2B-@", Set{{"z 1", "é="}, {"A", "_.:/=+-@"}}, true},
-		{"a=1&A=2", Set{{"a", "1"}, {"A", "2"}}, true},
-		{"a=1&a=1", Set{{"a", "1"}, {"a", "1"}}, false},
-		{"=b", Set{{"", "b"}}, false},
-		{"a=%", nil, false},
-		{"a=b*", Set{{"a", "b*"}}, false},
-		{"a%0A=b", Set{{"a\n", "b"}}, false},
-		{"a=%FF", Set{{"a", "\xff"}}, false},
-		{"aws:a=b", Set{{"aws:a", "b"}}, false},
-		{many(KeyMax) + "=" + many(ValueMax), Set{{many(KeyMax), many(ValueMax)}}, true},
-		{many(KeyMax+1) + "=", Set{{many(KeyMax + 1), ""}}, false},
-		{"a=" + many(ValueMax+1), Set{{"a", many(ValueMax + 1)}}, false},
+		{header: "", want: nil, ok: true},
+		{header: "a=b", want: Set{{"a", "b"}}, ok: true},
+		{header: "a&b=", want: Set{{"a", ""}, {"b", ""}}, ok: true},
+		{header: "z+1=%C3%A9%3D&A=_.:/=%2B-@", want: Set{{"z 1", "é="}, {"A", "_.:/=+-@"}}, ok: true},
+		{header: "a=1&A=2", want: Set{{"a", "1"}, {"A", "2"}}, ok: true},
+		{header: "a=1&a=1", want: Set{{"a", "1"}, {"a", "1"}}, ok: false},
+		{header: "=b", want: Set{{"", "b"}}, ok: false},
+		{header: "a=%", want: nil, ok: false},
+		{header: "a=b*", want: Set{{"a", "b*"}}, ok: false},
+		{header: "a%0A=b", want: Set{{"a\n", "b"}}, ok: false},
+		{header: "a=%FF", want: Set{{"a", "\xff"}}, ok: false},
+		{header: "aws:a=b", want: Set{{"aws:a", "b"}}, ok: false},
+		{header: many(KeyMax) + "=" + many(ValueMax), want: Set{{many(KeyMax), many(ValueMax)}}, ok: true},
+		{header: many(KeyMax+1) + "=", want: Set{{many(KeyMax + 1), ""}}, ok: false},
+		{header: "a=" + many(ValueMax+1), want: Set{{"a", many(ValueMax + 1)}}, ok: false},
 	} {
 		set, err := Parse(tt.header)
 		if err == nil {

@@ -14,12 +14,13 @@ func TestGrowth(t *testing.T) {
 		samples []usageSample
 		want    int64
 	}{
-		"one sample":          {[]usageSample{{0, 5, 1}}, 0},
-		"two days":            {[]usageSample{{0, 0, 1}, {day, 900, 1}, {2 * day, 200, 1}}, 100},
-		"shrinking":           {[]usageSample{{0, 50, 1}, {day, 0, 1}}, -50},
-		"only the last week":  {[]usageSample{{0, 0, 1}, {day, 9000, 1}, {8 * day, 9070, 1}}, 10},
-		"another layout":      {[]usageSample{{0, 0, 1}, {day, 9000, 2}, {2 * day, 9010, 2}}, 10},
-		"a clock is set back": {[]usageSample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}}, 20},
+		"one sample":         {samples: []usageSample{{0, 5, 1}}, want: 0},
+		"two days":           {samples: []usageSample{{0, 0, 1}, {day, 900, 1}, {2 * day, 200, 1}}, want: 100},
+		"shrinking":          {samples: []usageSample{{0, 50, 1}, {day, 0, 1}}, want: -50},
+		"only the last week": {samples: []usageSample{{0, 0, 1}, {day, 9000, 1}, {8 * day, 9070, 1}}, want: 10},
+		"another layout":     {samples: []usageSample{{0, 0, 1}, {day, 9000, 2}, {2 * day, 9010, 2}}, want: 10},
+		"a clock is set back": {samples: []usageSample{{0, 0, 1}, {3 * day, 5, 1}, {day, 10, 1}, {day, 20, 1}},
+			want: 20},
 	} {
 		var h usageHistory
 		for _, s := range c.samples {
@@ -37,11 +38,14 @@ func TestSmallDisk(t *testing.T) {
 		used, diskFree, diskTotal int64
 		want                      SpaceUsage
 	}{
-		"a small disk":           {90, 10, 100, SpaceUsage{Free: 10, Percent: 90}},
-		"others fill the disk":   {1, 100, 1000, SpaceUsage{Free: 100, Other: 899, Percent: 90}},
-		"others leave nothing":   {0, 0, 1000, SpaceUsage{Other: 1000, Percent: 100}},
-		"others fill a big disk": {0, 250, 9000, SpaceUsage{Free: 250, Other: 750, Percent: 75}},
-		"others leave enough":    {100, 2000, 9000, SpaceUsage{Free: 900, Percent: 10}},
+		"a small disk": {used: 90, diskFree: 10, diskTotal: 100, want: SpaceUsage{Free: 10, Percent: 90}},
+		"others fill the disk": {used: 1, diskFree: 100, diskTotal: 1000,
+			want: SpaceUsage{Free: 100, Other: 899, Percent: 90}},
+		"others leave nothing": {used: 0, diskFree: 0, diskTotal: 1000, want: SpaceUsage{Other: 1000, Percent: 100}},
+		"others fill a big disk": {used: 0, diskFree: 250, diskTotal: 9000,
+			want: SpaceUsage{Free: 250, Other: 750, Percent: 75}},
+		"others leave enough": {used: 100, diskFree: 2000, diskTotal: 9000,
+			want: SpaceUsage{Free: 900, Percent: 10}},
 	} {
 		c.want.Capacity, c.want.Used = 1000, c.used
 		r := nodeReport{Blocks: c.used, DiskFree: c.diskFree, DiskTotal: c.diskTotal, Counted: true}
@@ -66,12 +70,12 @@ func TestLastCopy(t *testing.T) {
 		own, second, third nodeReport
 		may                bool
 	}{
-		"another is whole":  {nodeReport{}, nodeReport{}, lacks, true},
-		"all lack some":     {lacks, lacks, lacks, false},
-		"one does not tell": {nodeReport{}, silent, lacks, false},
-		"no replica has it": {lost, lost, lost, true},
-		"only in transit":   {waits, waits, waits, true},
-		"last in transit":   {nodeReport{}, lacks, waits, false},
+		"another is whole":  {own: nodeReport{}, second: nodeReport{}, third: lacks, may: true},
+		"all lack some":     {own: lacks, second: lacks, third: lacks},
+		"one does not tell": {own: nodeReport{}, second: silent, third: lacks},
+		"no replica has it": {own: lost, second: lost, third: lost, may: true},
+		"only in transit":   {own: waits, second: waits, third: waits, may: true},
+		"last in transit":   {own: nodeReport{}, second: lacks, third: waits},
 	} {
 		s := ClusterSurvey{reports: map[rt.NodeID]nodeReport{ids[0]: c.own, ids[1]: c.second, ids[2]: c.third}}
 		s.cluster.Needs = outage.ClusterQuorums{Global: needs, Partitions: []outage.PartitionQuorums{needs}}

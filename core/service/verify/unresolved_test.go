@@ -7,13 +7,13 @@ func TestReportSupersedesOnlyWhatItCovers(t *testing.T) {
 		later, earlier Report
 		want           bool
 	}{
-		{Report{}, Report{Bucket: "a"}, true},
-		{Report{Bucket: "a"}, Report{Bucket: "a", Sample: true}, true},
-		{Report{Sample: true}, Report{Sample: true}, true},
-		{Report{Bucket: "b"}, Report{Bucket: "a"}, false},
-		{Report{Bucket: "a"}, Report{}, false},
-		{Report{Sample: true}, Report{Bucket: "a"}, false},
-		{Report{Unlisted: 1}, Report{}, false},
+		{later: Report{}, earlier: Report{Bucket: "a"}, want: true},
+		{later: Report{Bucket: "a"}, earlier: Report{Bucket: "a", Sample: true}, want: true},
+		{later: Report{Sample: true}, earlier: Report{Sample: true}, want: true},
+		{later: Report{Bucket: "b"}, earlier: Report{Bucket: "a"}, want: false},
+		{later: Report{Bucket: "a"}, earlier: Report{}, want: false},
+		{later: Report{Sample: true}, earlier: Report{Bucket: "a"}, want: false},
+		{later: Report{Unlisted: 1}, earlier: Report{}, want: false},
 	} {
 		if got := c.later.supersedes(&c.earlier); got != c.want {
 			t.Errorf("%+v supersedes %+v: %v", c.later, c.earlier, got)

@@ -39,7 +39,10 @@ func TestCodingAndCompression(t *testing.T) {
 	for _, tc := range []struct {
 		random int
 		want   string
-	}{{15_000, allFragments}, {7_000, "copy copy copy"}} {
+	}{
+		{random: 15_000, want: allFragments},
+		{random: 7_000, want: "copy copy copy"},
+	} {
 		var mutants []string
 		if tc.want == allFragments {
 			mutants = []string{"erasure: fragments of the compressed form"}

@@ -74,8 +74,8 @@ func (c *testCluster) countResynced() int { return int(c.Sched.Counter("block_re
 // Between distant zones, resync fills its 8 MiB with blocks of any size, and no node exceeds them.
 func TestResyncRateAndMemory(t *testing.T) {
 	for _, tc := range []struct{ blocks, size, buffers, rateMin int }{
-		{1200, 64 << 10, 128, 600},
-		{20, block.SizeMax, 8, 10},
+		{blocks: 1200, size: 64 << 10, buffers: 128, rateMin: 600},
+		{blocks: 20, size: block.SizeMax, buffers: 8, rateMin: 10},
 	} {
 		c, late := startCatchUp(t, testcluster.FlatTopology(3, 50*time.Millisecond), some(tc.blocks, tc.size))
 		late.Jobs.Find(repair.ResyncJob).SetSpeedLimit(0)

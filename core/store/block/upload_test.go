@@ -98,8 +98,8 @@ func TestDirectFanOut(t *testing.T) {
 		opts   block.UploadOptions
 		blocks [][]byte
 	}{
-		{20e6, block.UploadOptions{SingleBlock: true}, some(1, 900_000)},
-		{5e9, block.UploadOptions{}, some(4, 900_000)},
+		{rate: 20e6, opts: block.UploadOptions{SingleBlock: true}, blocks: some(1, 900_000)},
+		{rate: 5e9, opts: block.UploadOptions{}, blocks: some(4, 900_000)},
 	} {
 		c := newHomeCluster(t, "", tc.rate, tc.rate, tc.rate)
 		if !tc.opts.SingleBlock {

@@ -19,7 +19,11 @@ func TestIndexOfFormerReplicas(t *testing.T) {
 	for _, c := range []struct {
 		replicas []rt.NodeID
 		want     int64
-	}{{[]rt.NodeID{behind, present}, 2}, {[]rt.NodeID{behind}, 1}, {[]rt.NodeID{{4}}, 3}} {
+	}{
+		{replicas: []rt.NodeID{behind, present}, want: 2},
+		{replicas: []rt.NodeID{behind}, want: 1},
+		{replicas: []rt.NodeID{{4}}, want: 3},
+	} {
 		if got := row.mostCurrentStats(c.replicas).Entries; got != c.want {
 			t.Errorf("replicas %v: %d entries, want %d", c.replicas, got, c.want)
 		}

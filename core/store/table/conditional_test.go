@@ -225,7 +225,10 @@ func TestLinearizableConditionalWrites(t *testing.T) {
 	for _, tc := range []struct {
 		level Consistency
 		plain bool
-	}{{ReadAfterWrite, false}, {Monotonic, true}} {
+	}{
+		{level: ReadAfterWrite, plain: false},
+		{level: Monotonic, plain: true},
+	} {
 		ops, taken := 0, 0
 		for seed := range uint64(seeds) {
 			c := newTestCluster(t, seed, false)

@@ -21,40 +21,41 @@ var ways = []struct {
 	name string
 	send func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error
 }{
-	{"write", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+	{name: "write", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
 		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, StampFloor: at})
 	}},
-	{"write of two items", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
-		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies[:1], lies[1:]}, StampFloor: at})
-	}},
-	{"read repair", func(ctx context.Context, liar, to *testNode, lies []replica.Row, _ hlc.Stamp) error {
+	{name: "write of two items",
+		send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+			return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies[:1], lies[1:]}, StampFloor: at})
+		}},
+	{name: "read repair", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, _ hlc.Stamp) error {
 		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, ReadRepair: true})
 	}},
-	{"write-back", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+	{name: "write-back", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
 		return liar.writesTo(ctx, to, writeRequest{Items: [][]replica.Row{lies}, WriteBack: true, StampFloor: at})
 	}},
-	{"anti-entropy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
+	{name: "anti-entropy", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		return to.sync(ctx, liar)
 	}},
-	{"offer", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
+	{name: "offer", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		return liar.sync(ctx, to)
 	}},
-	{"copy", func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
+	{name: "copy", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, _ hlc.Stamp) error {
 		_, err := to.tables.TakeOver(ctx, liar.Env.Self(), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
 			migration.SourceRequirement{}, func(context.Context, int) error { return nil })
 		return err
 	}},
-	{"prepare", func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
+	{name: "prepare", send: func(ctx context.Context, liar, to *testNode, _ []replica.Row, at hlc.Stamp) error {
 		return liar.sendPaxosRequest(ctx, to,
 			replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: at}})
 	}},
-	{"accept", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+	{name: "accept", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
 		return liar.sendPaxosRequest(ctx, to,
 			replica.PaxosRequest{Phase: replica.Accept, Ballot: replica.Ballot{Stamp: 1},
 				Recovery:   true,
 				StampFloor: at, Proposal: &replica.Proposal{Head: replica.Head{}.Next(1, [16]byte{9}), Rows: lies[1:]}})
 	}},
-	{"learn", func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
+	{name: "learn", send: func(ctx context.Context, liar, to *testNode, lies []replica.Row, at hlc.Stamp) error {
 		return liar.sendPaxosRequest(ctx, to,
 			replica.PaxosRequest{Phase: replica.Learn, Ballot: replica.Ballot{Stamp: at},
 				Proposal: &replica.Proposal{Head: replica.Head{Stamp: at}, Rows: lies[1:]}})
@@ -184,7 +185,10 @@ func TestRowFromTheFutureWaits(t *testing.T) {
 	for _, want := range []struct {
 		a, b byte
 		err  error
-	}{{0, 8, hlc.ErrAhead}, {7, 8, nil}} {
+	}{
+		{a: 0, b: 8, err: hlc.ErrAhead},
+		{a: 7, b: 8, err: nil},
+	} {
 		c.do(a, func(ctx context.Context) {
 			if err := a.sync(ctx, ahead); !errors.Is(err, want.err) {
 				t.Errorf("sync: %v, want %v", err, want.err)

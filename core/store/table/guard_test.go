@@ -117,9 +117,9 @@ func (c *layoutChange) has(name string) (has bool) {
 // fence, or if the fence is raised after the copy, the write is acknowledged and then lost.
 func TestWriteFence(t *testing.T) {
 	tests := map[string]struct{ early, acked bool }{ // taken over before the fence; acknowledged after it
-		"":                                {false, false},
-		"migration: fence after the copy": {true, false},
-		"migration: no write fence":       {false, true},
+		"":                                {early: false, acked: false},
+		"migration: fence after the copy": {early: true, acked: false},
+		"migration: no write fence":       {early: false, acked: true},
 	}
 	for mutant, want := range tests {
 		if !sched.MutantRunsInThisBuild(mutant) {
@@ -234,8 +234,8 @@ func TestPageAdmitsEveryScan(t *testing.T) {
 		then migration.Guard
 		want error
 	}{
-		{migration.Guard{Newest: 2, Synced: 2, ReadFence: 2}, migration.ErrOldLayout},
-		{migration.Guard{Newest: 2}, migration.ErrSyncing},
+		{then: migration.Guard{Newest: 2, Synced: 2, ReadFence: 2}, want: migration.ErrOldLayout},
+		{then: migration.Guard{Newest: 2}, want: migration.ErrSyncing},
 	} {
 		c.setGuard(n, migration.Guard{Newest: 1, Synced: 1})
 		c.do(n, func(ctx context.Context) {

@@ -17,10 +17,10 @@ func TestLeaseAge(t *testing.T) {
 		t.Errorf("age before the first lease: %v", a.age)
 	}
 	for name, c := range map[string]struct{ ran, wall, want time.Duration }{
-		"both clocks agree":        {hour, hour, hour},
-		"wall clock was set back":  {hour, -24 * hour, hour},
-		"machine was suspended":    {time.Second, 5 * hour, 5 * hour},
-		"wall clock does not tick": {hour, 0, hour},
+		"both clocks agree":        {ran: hour, wall: hour, want: hour},
+		"wall clock was set back":  {ran: hour, wall: -24 * hour, want: hour},
+		"machine was suspended":    {ran: time.Second, wall: 5 * hour, want: 5 * hour},
+		"wall clock does not tick": {ran: hour, wall: 0, want: hour},
 	} {
 		a := leased()
 		if a.advance(start+c.ran, noon.Add(c.wall), a.until); a.age != c.want {
@@ -30,9 +30,9 @@ func TestLeaseAge(t *testing.T) {
 	a := leased()
 	a.advance(start+hour, noon.Add(hour), a.until)
 	for name, c := range map[string]struct{ down, want time.Duration }{
-		"long downtime":           {3 * hour, 4 * hour},
-		"immediate restart":       {0, hour + leaseAgeStoreInterval},
-		"wall clock was set back": {-time.Second, LeaseAgeUnknown},
+		"long downtime":           {down: 3 * hour, want: 4 * hour},
+		"immediate restart":       {down: 0, want: hour + leaseAgeStoreInterval},
+		"wall clock was set back": {down: -time.Second, want: LeaseAgeUnknown},
 	} {
 		restarted := loadLeaseAge(a.encode(), 0, a.wall.Add(c.down))
 		if restarted.age != c.want {

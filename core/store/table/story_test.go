@@ -79,47 +79,50 @@ var commands = []struct {
 	run  func(s *story, a []string)
 }{
 	// Clients. A wrong clock is corrected before a write is sent again.
-	{"_ writes _", func(s *story, a []string) { s.write(s.node(a[0]), a[1]) }},
-	{"_ writes _ in the background", func(s *story, a []string) {
+	{form: "_ writes _", run: func(s *story, a []string) { s.write(s.node(a[0]), a[1]) }},
+	{form: "_ writes _ in the background", run: func(s *story, a []string) {
 		n := s.node(a[0])
 		n.Env.Go("writer", func() { s.say("%s: %s", a[1], s.send(n, a[1])) })
 	}},
-	{"_ deletes", func(s *story, a []string) { s.write(s.node(a[0]), tombstone) }},
-	{"the clock of the next writer is wrong by _", func(s *story, a []string) { s.ahead = s.duration(a[0]) }},
-	{"_ reads", func(s *story, a []string) { s.read(s.node(a[0])) }},
-	{"from now on reads and writes are monotonic", func(s *story, _ []string) { s.level = Monotonic }},
+	{form: "_ deletes", run: func(s *story, a []string) { s.write(s.node(a[0]), tombstone) }},
+	{form: "the clock of the next writer is wrong by _",
+		run: func(s *story, a []string) { s.ahead = s.duration(a[0]) }},
+	{form: "_ reads", run: func(s *story, a []string) { s.read(s.node(a[0])) }},
+	{form: "from now on reads and writes are monotonic", run: func(s *story, _ []string) { s.level = Monotonic }},
 
 	// Copies of a write that were long on their way.
-	{"_ pauses before it sends _", func(s *story, a []string) { s.cell(a[1], s.stamp()) }},
-	{"late _ reaches _", func(s *story, a []string) { s.late(a, writeRequest{}) }},
-	{"late _ reaches _ by read repair", func(s *story, a []string) { s.late(a, writeRequest{ReadRepair: true}) }},
-	{"late _ reaches _ by write-back", func(s *story, a []string) { s.late(a, writeRequest{WriteBack: true}) }},
+	{form: "_ pauses before it sends _", run: func(s *story, a []string) { s.cell(a[1], s.stamp()) }},
+	{form: "late _ reaches _", run: func(s *story, a []string) { s.late(a, writeRequest{}) }},
+	{form: "late _ reaches _ by read repair",
+		run: func(s *story, a []string) { s.late(a, writeRequest{ReadRepair: true}) }},
+	{form: "late _ reaches _ by write-back",
+		run: func(s *story, a []string) { s.late(a, writeRequest{WriteBack: true}) }},
 
 	// Replicas and their stores.
-	{"rows", func(s *story, _ []string) {
+	{form: "rows", run: func(s *story, _ []string) {
 		all := s.storedWrites()
 		s.say("a: %s, b: %s, c: %s", valueOf(all[0]), valueOf(all[1]), valueOf(all[2]))
 	}},
-	{"only _ has _", func(s *story, a []string) { s.put(s.node(a[0]), s.cell(a[1], s.stamp())) }},
-	{"_ syncs with _", func(s *story, a []string) { s.syncPair(s.node(a[0]), s.node(a[1])) }},
-	{"_ syncs with _ in the background", func(s *story, a []string) {
+	{form: "only _ has _", run: func(s *story, a []string) { s.put(s.node(a[0]), s.cell(a[1], s.stamp())) }},
+	{form: "_ syncs with _", run: func(s *story, a []string) { s.syncPair(s.node(a[0]), s.node(a[1])) }},
+	{form: "_ syncs with _ in the background", run: func(s *story, a []string) {
 		from, with := s.node(a[0]), s.node(a[1])
 		from.Env.Go("sync", func() { s.failed(from.sync(from.Env.Background(), with)) })
 	}},
-	{"_ loses its store", func(s *story, a []string) { s.replaceStore(s.node(a[0])) }},
-	{"_ is rolled back to _", func(s *story, a []string) {
+	{form: "_ loses its store", run: func(s *story, a []string) { s.replaceStore(s.node(a[0])) }},
+	{form: "_ is rolled back to _", run: func(s *story, a []string) {
 		s.replaceStore(s.node(a[0]))
 		s.put(s.node(a[0]), s.sent[a[1]])
 	}},
-	{"_ recovers", func(s *story, a []string) { s.resync(s.node(a[0])) }},
-	{"_ begins to copy from _", func(s *story, a []string) {
+	{form: "_ recovers", run: func(s *story, a []string) { s.resync(s.node(a[0])) }},
+	{form: "_ begins to copy from _", run: func(s *story, a []string) {
 		s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)})
 	}},
-	{"the row of _ is corrupted", func(s *story, a []string) {
+	{form: "the row of _ is corrupted", run: func(s *story, a []string) {
 		s.repairRows()
 		s.node(a[0]).corruptRow(s.T, keyOf(s.nodes[0].cells, "k"))
 	}},
-	{"_ drops its row", func(s *story, a []string) {
+	{form: "_ drops its row", run: func(s *story, a []string) {
 		cells := s.nodes[0].cells
 		key := keyOf(cells, "k")
 		s.transact(s.node(a[0]), func(tx *replica.Tx) error {
@@ -128,30 +131,30 @@ var commands = []struct {
 	}},
 
 	// A layout change: a alone has a replica at first, and other nodes have them later.
-	{"the layout changes from a to _", func(s *story, a []string) { s.changeLayout(a[0]) }},
-	{"_ reads with the old layout", func(s *story, a []string) {
+	{form: "the layout changes from a to _", run: func(s *story, a []string) { s.changeLayout(a[0]) }},
+	{form: "_ reads with the old layout", run: func(s *story, a []string) {
 		view := s.View
 		s.View = migration.View{Layout: 1, Live: view.Live[:1]}
 		s.read(s.node(a[0]))
 		s.View = view
 	}},
-	{"the old layout is retired", func(s *story, _ []string) { s.retireLayout() }},
+	{form: "the old layout is retired", run: func(s *story, _ []string) { s.retireLayout() }},
 
 	// Garbage collection of all that is older. A round begins with a closed timestamp, and repairs until all
 	// replicas are equal. It ends when the GC watermark rises, and tombstones below it are removed.
-	{"gc", func(s *story, _ []string) { s.failed(s.collect(s.nodes[0], s.stamp()-1)) }},
-	{"gc begins", func(s *story, _ []string) { s.beginRound() }},
-	{"gc ends", func(s *story, _ []string) { s.endRound(s.nodes...) }},
-	{"gc ends at _", func(s *story, a []string) { s.endRound(s.node(a[0])) }},
+	{form: "gc", run: func(s *story, _ []string) { s.failed(s.collect(s.nodes[0], s.stamp()-1)) }},
+	{form: "gc begins", run: func(s *story, _ []string) { s.beginRound() }},
+	{form: "gc ends", run: func(s *story, _ []string) { s.endRound(s.nodes...) }},
+	{form: "gc ends at _", run: func(s *story, a []string) { s.endRound(s.node(a[0])) }},
 
 	// Time and the network.
-	{"_ pass", func(s *story, a []string) { s.Run(s.duration(a[0])) }},
-	{"_ is cut off", func(s *story, a []string) { s.failed(s.Model.Isolate(a[0])) }},
-	{"_ cannot send to _", func(s *story, a []string) { s.failed(s.Model.CutOneWay(a[0], a[1])) }},
-	{"_ needs _ to reach _", func(s *story, a []string) {
+	{form: "_ pass", run: func(s *story, a []string) { s.Run(s.duration(a[0])) }},
+	{form: "_ is cut off", run: func(s *story, a []string) { s.failed(s.Model.Isolate(a[0])) }},
+	{form: "_ cannot send to _", run: func(s *story, a []string) { s.failed(s.Model.CutOneWay(a[0], a[1])) }},
+	{form: "_ needs _ to reach _", run: func(s *story, a []string) {
 		s.failed(s.Model.Degrade(a[0], a[2], netsim.Degradation{Delay: s.duration(a[1])}))
 	}},
-	{"the network heals", func(s *story, _ []string) { s.Model.ClearFaults() }},
+	{form: "the network heals", run: func(s *story, _ []string) { s.Model.ClearFaults() }},
 }
 
 // execute runs a command and returns its output.

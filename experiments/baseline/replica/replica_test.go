@@ -73,10 +73,10 @@ func TestVersions(t *testing.T) {
 		a, b Version
 		want int
 	}{
-		{Version{1, 9}, Version{2, 1}, -1},
-		{Version{2, 1}, Version{2, 2}, -1},
-		{Version{2, 2}, Version{2, 2}, 0},
-		{Version{3, 1}, Version{2, 2}, 1},
+		{a: Version{1, 9}, b: Version{2, 1}, want: -1},
+		{a: Version{2, 1}, b: Version{2, 2}, want: -1},
+		{a: Version{2, 2}, b: Version{2, 2}, want: 0},
+		{a: Version{3, 1}, b: Version{2, 2}, want: 1},
 	} {
 		if got := c.a.Compare(c.b); got != c.want || c.b.Compare(c.a) != -c.want {
 			t.Errorf("%v against %v: %d, want %d", c.a, c.b, got, c.want)

@@ -23,19 +23,19 @@ func TestReport(t *testing.T) {
 		real, sim s3lat.Row
 		want      string
 	}{
-		"good": {row("real", s3lat.GetObject, smallSize, 100*ms, 95*ms),
-			row("sim", s3lat.GetObject, smallSize, 96*ms, 0), "| 1.05 | 1.10 | 96.0 | +4.0 ms |"},
-		"slow": {row("real", s3lat.GetObject, smallSize, 107*ms, 95*ms),
-			row("sim", s3lat.GetObject, smallSize, 96*ms, 0), "| 1.13 | **1.10** | 96.0 | **+11.0 ms** |"},
-		"absolute": {row("real", s3lat.PutLastByte, mediumSize, 221*ms, 190*ms),
-			row("sim", s3lat.PutLastByte, mediumSize, 215*ms, 0), "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
-		"no bound": {row("real", s3lat.ListBuckets, smallSize, ms, 0), row("sim", s3lat.ListBuckets, smallSize, 0, 0),
-			"|  | 3ms | | |"},
-		"no aim": {row("real", s3lat.GetObject, mediumSize, 100*ms, 95*ms),
-			row("sim", s3lat.GetObject, mediumSize, 100*ms, 0), "| 1.05 |  | 100.0 | +0.0 ms |"},
-		"large": {row("real", s3lat.PutObject, largeSize, 4000*ms, 3000*ms),
-			row("sim", s3lat.PutObject, largeSize, 3000*ms, 0),
-			"| 1.33 | **1.25** | 3000.0 | **+1000.0 ms** |"},
+		"good": {real: row("real", s3lat.GetObject, smallSize, 100*ms, 95*ms),
+			sim: row("sim", s3lat.GetObject, smallSize, 96*ms, 0), want: "| 1.05 | 1.10 | 96.0 | +4.0 ms |"},
+		"slow": {real: row("real", s3lat.GetObject, smallSize, 107*ms, 95*ms),
+			sim: row("sim", s3lat.GetObject, smallSize, 96*ms, 0), want: "| 1.13 | **1.10** | 96.0 | **+11.0 ms** |"},
+		"absolute": {real: row("real", s3lat.PutLastByte, mediumSize, 221*ms, 190*ms),
+			sim: row("sim", s3lat.PutLastByte, mediumSize, 215*ms, 0), want: "| 1.16 | **220ms** | 215.0 | +6.0 ms |"},
+		"no bound": {real: row("real", s3lat.ListBuckets, smallSize, ms, 0),
+			sim: row("sim", s3lat.ListBuckets, smallSize, 0, 0), want: "|  | 3ms | | |"},
+		"no aim": {real: row("real", s3lat.GetObject, mediumSize, 100*ms, 95*ms),
+			sim: row("sim", s3lat.GetObject, mediumSize, 100*ms, 0), want: "| 1.05 |  | 100.0 | +0.0 ms |"},
+		"large": {real: row("real", s3lat.PutObject, largeSize, 4000*ms, 3000*ms),
+			sim:  row("sim", s3lat.PutObject, largeSize, 3000*ms, 0),
+			want: "| 1.33 | **1.25** | 3000.0 | **+1000.0 ms** |"},
 	} {
 		got := formatReport([]s3lat.Row{tt.real, tt.sim}, loadAverageRange{1, 2})
 		if !strings.Contains(got, tt.want) {

@@ -119,9 +119,15 @@ func TestTenantNamesAreLimited(t *testing.T) {
 		name             string
 		renewal, allowed bool
 	}{
-		{"1.a", false, true}, {"2.a", false, true}, {"3.a", false, false}, {"2.a", false, true},
-		{"1.b", false, true}, {"2.b", false, true}, {"1.c", false, false}, {"old.a", true, true},
-		{"operator", false, true},
+		{name: "1.a", renewal: false, allowed: true},
+		{name: "2.a", renewal: false, allowed: true},
+		{name: "3.a", renewal: false, allowed: false},
+		{name: "2.a", renewal: false, allowed: true},
+		{name: "1.b", renewal: false, allowed: true},
+		{name: "2.b", renewal: false, allowed: true},
+		{name: "1.c", renewal: false, allowed: false},
+		{name: "old.a", renewal: true, allowed: true},
+		{name: "operator", renewal: false, allowed: true},
 	} {
 		if err := newTenantNode(t, folder)(tt.name, tt.renewal); (err == nil) != tt.allowed {
 			t.Errorf("%+v: %v", tt, err)

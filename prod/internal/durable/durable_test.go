@@ -14,8 +14,12 @@ func TestWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken := errors.New("broken")
-	for _, tt := range []struct{ at, want string }{{"created", "old"}, {"synced", "old"}, {"renamed", "new"},
-		{"", "newer"}} {
+	for _, tt := range []struct{ at, want string }{
+		{at: "created", want: "old"},
+		{at: "synced", want: "old"},
+		{at: "renamed", want: "new"},
+		{at: "", want: "newer"},
+	} {
 		var steps []string
 		err := WriteFile(path, []byte(tt.want), func(step string) error {
 			if steps = append(steps, step); step == tt.at {

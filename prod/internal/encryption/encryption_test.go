@@ -28,14 +28,14 @@ func TestKey(t *testing.T) {
 			encrypted, context []byte
 			ok                 bool
 		}{
-			"same key":        {k, encrypted, context, true},
-			"after a restart": {NewKey(secret), encrypted, context, true},
-			"other key":       {NewKey(make([]byte, SecretSize)), encrypted, context, false},
-			"other purpose":   {k.DeriveSubkey("another purpose"), encrypted, context, false},
-			"other context":   {k, encrypted, []byte("there"), false},
-			"changed":         {k, changed, context, false},
-			"cut":             {k, encrypted[:len(encrypted)-1], context, false},
-			"too short":       {k, encrypted[:Overhead-1], context, false},
+			"same key":        {key: k, encrypted: encrypted, context: context, ok: true},
+			"after a restart": {key: NewKey(secret), encrypted: encrypted, context: context, ok: true},
+			"other key":       {key: NewKey(make([]byte, SecretSize)), encrypted: encrypted, context: context},
+			"other purpose":   {key: k.DeriveSubkey("another purpose"), encrypted: encrypted, context: context},
+			"other context":   {key: k, encrypted: encrypted, context: []byte("there")},
+			"changed":         {key: k, encrypted: changed, context: context},
+			"cut":             {key: k, encrypted: encrypted[:len(encrypted)-1], context: context},
+			"too short":       {key: k, encrypted: encrypted[:Overhead-1], context: context},
 		} {
 			got, err := c.key.Decrypt([]byte("before"), c.encrypted, c.context)
 			want := "before"
@@ -86,9 +86,14 @@ func TestReadKeys(t *testing.T) {
 		mode    os.FileMode
 		want    int // keys
 	}{
-		{a, 0o600, 1}, {a + "\n", 0o440, 1}, {a + "\n" + b + "\n", 0o600, 2},
-		{"", 0o600, 0}, {a[1:], 0o600, 0}, {a + a, 0o600, 0}, {strings.Repeat(a+"\n", 17), 0o600, 0},
-		{a, 0o604, 0},
+		{content: a, mode: 0o600, want: 1},
+		{content: a + "\n", mode: 0o440, want: 1},
+		{content: a + "\n" + b + "\n", mode: 0o600, want: 2},
+		{content: "", mode: 0o600, want: 0},
+		{content: a[1:], mode: 0o600, want: 0},
+		{content: a + a, mode: 0o600, want: 0},
+		{content: strings.Repeat(a+"\n", 17), mode: 0o600, want: 0},
+		{content: a, mode: 0o604, want: 0},
 	} {
 		path := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(path, []byte(c.content), c.mode); err != nil {

@@ -67,31 +67,34 @@ func TestPlanKey(t *testing.T) {
 		sharedSince    int64
 		want, replace  string
 	}{
-		{"first run", "a1 b2", "", 0, "a1 b2", "a1 b2"},
-		{"interrupted", "a1 b2 c3", "a1 b2", 0, "c3", "c3"},
-		{"complete", "a1 -2 c3", "a1 -2 c3", 0, "", ""},
-		{"equal content", "a1 a1 a2", "a1 a1", 0, "a2", "a2"},
-		{"oldest deleted", "b2 c3", "a1 b2", 0, "c3", "c3"},
-		{"middle deleted", "a1 c3", "a1 b2 c3", 0, "", ""},
-		{"current deleted", "a1 b2", "a1 b2 c3", 0, "b2", "b2"},
-		{"marker deleted", "a1", "a1 -2", 0, "a1", "a1"},
-		{"restored earlier", "a1 b2", "a1 b2 c3 b2", 0, "", ""},
-		{"latest imported earlier", "a1 b2", "b2", 0, "gaps", "a1 b2"},
-		{"overwritten in the same second", "b5", "a5", 0, "b5", "b5"},
-		{"overwritten with new metadata", "a6", "a5", 0, "a6", "a6"},
-		{"source clock ahead", "b90", "a80", 50, "b90", "b90"},
-		{"newer client write", "a1 b2", "a1 x9*", 0, "newer", "b2"},
-		{"client deletion", "a1", "a1 -9*", 0, "newer", "a1"},
-		{"older client write", "a5", "x1*", 0, "a5", "a5"},
-		{"client write during read-through", "a90", "x50*", 50, "newer", "newer"},
-		{"copied without dates", "a1 b2", "a8* b9*", 0, "", ""},
-		{"twins", "a1 a1+", "a1 a1+", 0, "", ""},
-		{"current twin deleted", "a1", "a1 a1+", 0, "a1", "a1"},
-		{"current twin with metadata remains", "a1+", "a1+ a1", 0, "a1+", "a1+"},
-		{"twin restored earlier", "a1", "a1 a1+ a1", 0, "", ""},
-		{"older twin deleted", "a1+", "a1 a1+", 0, "", ""},
-		{"latest twin imported earlier", "a1 a1+", "a1+", 0, "gaps", "a1 a1+"},
-		{"twin without dates deleted", "a1", "a8* a9+*", 0, "newer", "a1"},
+		{name: "first run", from: "a1 b2", sharedSince: 0, want: "a1 b2", replace: "a1 b2"},
+		{name: "interrupted", from: "a1 b2 c3", to: "a1 b2", sharedSince: 0, want: "c3", replace: "c3"},
+		{name: "complete", from: "a1 -2 c3", to: "a1 -2 c3", sharedSince: 0, want: ""},
+		{name: "equal content", from: "a1 a1 a2", to: "a1 a1", sharedSince: 0, want: "a2", replace: "a2"},
+		{name: "oldest deleted", from: "b2 c3", to: "a1 b2", sharedSince: 0, want: "c3", replace: "c3"},
+		{name: "middle deleted", from: "a1 c3", to: "a1 b2 c3", sharedSince: 0, want: ""},
+		{name: "current deleted", from: "a1 b2", to: "a1 b2 c3", sharedSince: 0, want: "b2", replace: "b2"},
+		{name: "marker deleted", from: "a1", to: "a1 -2", sharedSince: 0, want: "a1", replace: "a1"},
+		{name: "restored earlier", from: "a1 b2", to: "a1 b2 c3 b2", sharedSince: 0, want: ""},
+		{name: "latest imported earlier", from: "a1 b2", to: "b2", sharedSince: 0, want: "gaps", replace: "a1 b2"},
+		{name: "overwritten in the same second", from: "b5", to: "a5", sharedSince: 0, want: "b5", replace: "b5"},
+		{name: "overwritten with new metadata", from: "a6", to: "a5", sharedSince: 0, want: "a6", replace: "a6"},
+		{name: "source clock ahead", from: "b90", to: "a80", sharedSince: 50, want: "b90", replace: "b90"},
+		{name: "newer client write", from: "a1 b2", to: "a1 x9*", sharedSince: 0, want: "newer", replace: "b2"},
+		{name: "client deletion", from: "a1", to: "a1 -9*", sharedSince: 0, want: "newer", replace: "a1"},
+		{name: "older client write", from: "a5", to: "x1*", sharedSince: 0, want: "a5", replace: "a5"},
+		{name: "client write during read-through", from: "a90", to: "x50*", sharedSince: 50, want: "newer",
+			replace: "newer"},
+		{name: "copied without dates", from: "a1 b2", to: "a8* b9*", sharedSince: 0, want: ""},
+		{name: "twins", from: "a1 a1+", to: "a1 a1+", sharedSince: 0, want: ""},
+		{name: "current twin deleted", from: "a1", to: "a1 a1+", sharedSince: 0, want: "a1", replace: "a1"},
+		{name: "current twin with metadata remains", from: "a1+", to: "a1+ a1", sharedSince: 0, want: "a1+",
+			replace: "a1+"},
+		{name: "twin restored earlier", from: "a1", to: "a1 a1+ a1", sharedSince: 0, want: ""},
+		{name: "older twin deleted", from: "a1+", to: "a1 a1+", sharedSince: 0, want: ""},
+		{name: "latest twin imported earlier", from: "a1 a1+", to: "a1+", sharedSince: 0, want: "gaps",
+			replace: "a1 a1+"},
+		{name: "twin without dates deleted", from: "a1", to: "a8* a9+*", sharedSince: 0, want: "newer", replace: "a1"},
 	} {
 		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
 			m := &BucketTask{From: bucket, To: bucket, dates: true, versions: true}
@@ -183,13 +186,13 @@ func (s headSource) Current(context.Context, string) (*s3client.Version, error) 
 // TestOrderHistory checks the listings that SeaweedFS 4.18 returns. A trailing ! marks IsLatest.
 func TestOrderHistory(t *testing.T) {
 	for _, tt := range []struct{ name, listed, head, want string }{
-		{"as in S3", "c1! b2 a3", "", "a3 b2 c1"},
-		{"suspended", "b1 a1 null1!", "", "a1 b1 null1"},
-		{"written before versioning", "b1! a1 null1!", "b1", "null1 a1 b1"},
-		{"enabled again", "c4! b2 a1 null3!", "c4", "a1 b2 null3 c4"},
-		{"deleted", "-2! null1!", "", "null1 -2"},
-		{"repeated at a page boundary", "b2! b2! a1", "", "a1 b2"},
-		{"current version not listed", "b2! a1!", "c3", "error"},
+		{name: "as in S3", listed: "c1! b2 a3", want: "a3 b2 c1"},
+		{name: "suspended", listed: "b1 a1 null1!", want: "a1 b1 null1"},
+		{name: "written before versioning", listed: "b1! a1 null1!", head: "b1", want: "null1 a1 b1"},
+		{name: "enabled again", listed: "c4! b2 a1 null3!", head: "c4", want: "a1 b2 null3 c4"},
+		{name: "deleted", listed: "-2! null1!", want: "null1 -2"},
+		{name: "repeated at a page boundary", listed: "b2! b2! a1", want: "a1 b2"},
+		{name: "current version not listed", listed: "b2! a1!", head: "c3", want: "error"},
 	} {
 		var listed []s3client.Version
 		for word := range strings.FieldsSeq(tt.listed) {
@@ -259,15 +262,15 @@ func TestParseSetting(t *testing.T) {
 		subresource, a, b string // an empty b stands for no setting
 		equal             bool
 	}{
-		{"ownershipControls", "<O><Rule><ObjectOwnership></ObjectOwnership></Rule></O>", "", true},
-		{"object-lock", "<O><ObjectLockEnabled>Enabled</ObjectLockEnabled></O>", "", true},
-		{"acl", "<P><AccessControlList>" + grant + "</AccessControlList></P>", "", true},
-		{"acl", "<P><AccessControlList>" + grant + "<Grant><Grantee><URI>all</URI></Grantee></Grant>" +
-			"</AccessControlList></P>", "", false},
-		{"lifecycle", "<L><Rule><ID>x</ID><Filter><Prefix/></Filter><Days>1</Days></Rule></L>",
-			"<L xmlns='n'> <Rule><Days>1</Days><Filter/></Rule></L>", true},
-		{"lifecycle", "<L><Rule><Days>1</Days></Rule></L>", "<L><Rule><Days>10</Days></Rule></L>", false},
-		{"lifecycle", "<L><Prefix>false</Prefix><Days>1</Days></L>", "<L><Days>1</Days></L>", false},
+		{subresource: "ownershipControls", a: "<O><Rule><ObjectOwnership></ObjectOwnership></Rule></O>", equal: true},
+		{subresource: "object-lock", a: "<O><ObjectLockEnabled>Enabled</ObjectLockEnabled></O>", equal: true},
+		{subresource: "acl", a: "<P><AccessControlList>" + grant + "</AccessControlList></P>", equal: true},
+		{subresource: "acl", a: "<P><AccessControlList>" + grant + "<Grant><Grantee><URI>all</URI></Grantee></Grant>" +
+			"</AccessControlList></P>"},
+		{subresource: "lifecycle", a: "<L><Rule><ID>x</ID><Filter><Prefix/></Filter><Days>1</Days></Rule></L>",
+			b: "<L xmlns='n'> <Rule><Days>1</Days><Filter/></Rule></L>", equal: true},
+		{subresource: "lifecycle", a: "<L><Rule><Days>1</Days></Rule></L>", b: "<L><Rule><Days>10</Days></Rule></L>"},
+		{subresource: "lifecycle", a: "<L><Prefix>false</Prefix><Days>1</Days></L>", b: "<L><Days>1</Days></L>"},
 	} {
 		s := &bucketSetting{subresource: tt.subresource}
 		a, err := parseSetting(s, []byte(tt.a))

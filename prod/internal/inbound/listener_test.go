@@ -92,9 +92,11 @@ func TestPROXY(t *testing.T) {
 		proxies []netip.Prefix
 		want    string
 	}{
-		{header(1), loopback, "192.0.2.1"}, {header(2), loopback, "192.0.2.1"},
-		{nil, loopback, "127.0.0.1"}, {nil, nil, "127.0.0.1"},
-		{header(1), nil, "400 Bad Request"},
+		{begin: header(1), proxies: loopback, want: "192.0.2.1"},
+		{begin: header(2), proxies: loopback, want: "192.0.2.1"},
+		{begin: nil, proxies: loopback, want: "127.0.0.1"},
+		{begin: nil, proxies: nil, want: "127.0.0.1"},
+		{begin: header(1), proxies: nil, want: "400 Bad Request"},
 	} {
 		l, _, _ := serve(t, 4, c.proxies...)
 		resp := sendRequest(t, dial(t, l), c.begin, "/")

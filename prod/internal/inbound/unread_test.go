@@ -17,14 +17,14 @@ func TestUnreadLimiter(t *testing.T) {
 		bytes int
 		want  bool
 	}{
-		{"a small request", 0, 1000, false},
-		{"a pause between small requests", time.Minute, bulkBytes, false},
-		{"the start of an upload", 0, steadyBytes - 1, true},
-		{"not yet steady", pauseMin - 1, 1, true},
-		{"steady", 0, 1000, false},
-		{"backpressure", pauseMin, steadyBytes, true},
-		{"continued backpressure", pauseMin, steadyBytes, true},
-		{"steady again", 0, 1, false},
+		{name: "a small request", pause: 0, bytes: 1000, want: false},
+		{name: "a pause between small requests", pause: time.Minute, bytes: bulkBytes, want: false},
+		{name: "the start of an upload", pause: 0, bytes: steadyBytes - 1, want: true},
+		{name: "not yet steady", pause: pauseMin - 1, bytes: 1, want: true},
+		{name: "steady", pause: 0, bytes: 1000, want: false},
+		{name: "backpressure", pause: pauseMin, bytes: steadyBytes, want: true},
+		{name: "continued backpressure", pause: pauseMin, bytes: steadyBytes, want: true},
+		{name: "steady again", pause: 0, bytes: 1, want: false},
 	} {
 		now = now.Add(step.pause)
 		if u.beforeRead(clock); limited != step.want {

@@ -143,7 +143,8 @@ func TestCompress(t *testing.T) {
 	partial, partialIn := dialCompressed(r)
 	w := must(flate.NewWriter(c, flate.DefaultCompression))
 	for _, noop := range []struct{ tag, deflated string }{
-		{"c", "\x4a\x56\xf0\xf3\xf7\x0f\xe0\xe5\x02\x08"}, {"d", "\xa0\x14\x28\x0d\x10"},
+		{tag: "c", deflated: "\x4a\x56\xf0\xf3\xf7\x0f\xe0\xe5\x02\x08"},
+		{tag: "d", deflated: "\xa0\x14\x28\x0d\x10"},
 	} {
 		fmt.Fprint(w, "s SELECT INBOX\r\nf FETCH 1 BODY.PEEK[]\r\n")
 		w.Flush()

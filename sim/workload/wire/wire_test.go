@@ -96,36 +96,36 @@ func TestHandlerBugsPanic(t *testing.T) {
 		f    func(w *world, rw http.ResponseWriter, r *http.Request)
 		want string
 	}{
-		{"write after return", func(w *world, rw http.ResponseWriter, _ *http.Request) {
+		{name: "write after return", f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
 			w.server.Go("late", func() {
 				w.server.Sleep(rt.Forever, time.Second)
 				rw.Write([]byte("x"))
 			})
-		}, "after ServeHTTP had returned"},
-		{"header after return", func(w *world, rw http.ResponseWriter, _ *http.Request) {
+		}, want: "after ServeHTTP had returned"},
+		{name: "header after return", f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
 			w.server.Go("late", func() { w.server.Sleep(rt.Forever, time.Second); rw.Header().Set("a", "b") })
-		}, "after ServeHTTP had returned"},
-		{"body after return", func(w *world, _ http.ResponseWriter, r *http.Request) {
+		}, want: "after ServeHTTP had returned"},
+		{name: "body after return", f: func(w *world, _ http.ResponseWriter, r *http.Request) {
 			w.server.Go("late", func() {
 				w.server.Sleep(rt.Forever, time.Second)
 				r.Body.Read(make([]byte, 1))
 			})
-		}, "after ServeHTTP had returned"},
-		{"two heads", func(_ *world, rw http.ResponseWriter, _ *http.Request) {
+		}, want: "after ServeHTTP had returned"},
+		{name: "two heads", f: func(_ *world, rw http.ResponseWriter, _ *http.Request) {
 			rw.WriteHeader(200)
 			rw.WriteHeader(500)
-		}, "second WriteHeader"},
-		{"bad status",
-			func(_ *world, rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(7) }, "invalid status"},
-		{"bad length", func(_ *world, rw http.ResponseWriter, _ *http.Request) {
+		}, want: "second WriteHeader"},
+		{name: "bad status", f: func(_ *world, rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(7) },
+			want: "invalid status"},
+		{name: "bad length", f: func(_ *world, rw http.ResponseWriter, _ *http.Request) {
 			rw.Header().Set("Content-Length", "-1")
 			rw.WriteHeader(200)
-		}, "invalid Content-Length"},
-		{"two writers", func(w *world, rw http.ResponseWriter, _ *http.Request) {
+		}, want: "invalid Content-Length"},
+		{name: "two writers", f: func(w *world, rw http.ResponseWriter, _ *http.Request) {
 			w.server.Go("other", func() { rw.Write(make([]byte, 1<<20)) })
 			rw.Write(make([]byte, 1<<20))
-		}, "two tasks"},
-		{"panic", func(*world, http.ResponseWriter, *http.Request) { panic("boom") }, "boom"},
+		}, want: "two tasks"},
+		{name: "panic", f: func(*world, http.ResponseWriter, *http.Request) { panic("boom") }, want: "boom"},
 	}
 	for _, tt := range tests {
 		w := newWorld(t, link)

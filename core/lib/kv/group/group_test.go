@@ -78,9 +78,9 @@ func TestCommitSizeLimits(t *testing.T) {
 		n, size int
 		most    int // writes in a commit
 	}{
-		{"updates", 3 * group.UpdatesMax, 0, group.UpdatesMax},
-		{"bytes", 30, 1 << 20, 4},
-		{"one larger than the limit", 3, group.BytesMax + 1, 1},
+		{name: "updates", n: 3 * group.UpdatesMax, size: 0, most: group.UpdatesMax},
+		{name: "bytes", n: 30, size: 1 << 20, most: 4},
+		{name: "one larger than the limit", n: 3, size: group.BytesMax + 1, most: 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -24,11 +24,11 @@ func TestRestoreBlock(t *testing.T) {
 		files [][]byte
 		want  error
 	}{
-		{nil, ErrNotFound},
-		{[][]byte{{}, {1, formPlain}}, ErrCorrupt},
-		{[][]byte{{1, formZstd}, append(bytes.Clone(content), formPlain)}, nil},
-		{[][]byte{good[0], good[0], otherCode[1], miscomputed[1]}, ErrNotFound},
-		{[][]byte{miscomputed[1], otherCode[1], good[0], good[2]}, nil},
+		{files: nil, want: ErrNotFound},
+		{files: [][]byte{{}, {1, formPlain}}, want: ErrCorrupt},
+		{files: [][]byte{{1, formZstd}, append(bytes.Clone(content), formPlain)}, want: nil},
+		{files: [][]byte{good[0], good[0], otherCode[1], miscomputed[1]}, want: ErrNotFound},
+		{files: [][]byte{miscomputed[1], otherCode[1], good[0], good[2]}, want: nil},
 	} {
 		got, err := new(Salvager).RestoreBlock(h, slices.Values(test.files))
 		if !errors.Is(err, test.want) || err == nil && !bytes.Equal(got, content) {

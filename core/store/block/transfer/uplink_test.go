@@ -9,10 +9,10 @@ import (
 
 func TestOnlyReachableLimitBinds(t *testing.T) {
 	for _, tc := range []struct{ limit, capacity, measured, want int64 }{
-		{1000e6, 0, 100e6, 0},
-		{1000e6, 0, 400e6, 1000e6},
-		{1000e6, 120e6, 100e6, 120e6},
-		{1e6, 0, 1e5, 1e6},
+		{limit: 1000e6, capacity: 0, measured: 100e6, want: 0},
+		{limit: 1000e6, capacity: 0, measured: 400e6, want: 1000e6},
+		{limit: 1000e6, capacity: 120e6, measured: 100e6, want: 120e6},
+		{limit: 1e6, capacity: 0, measured: 1e5, want: 1e6},
 	} {
 		s := rpc.UplinkStatus{UploadLimit: tc.limit, Capacity: tc.capacity}
 		s.Rate = link.LowerLimit(tc.limit, tc.capacity)

@@ -97,10 +97,10 @@ func TestPullChecksSourceState(t *testing.T) {
 		source migration.SourceRequirement
 		want   error
 	}{
-		{migration.Guard{Newest: 2, Since: 2, Synced: 2}, migration.SourceRequirement{}, nil},
-		{first, migration.SourceRequirement{Fenced: 1, Synced: 1}, nil},
-		{first, migration.SourceRequirement{Fenced: 2, Synced: 1}, migration.ErrOldLayout},
-		{first, migration.SourceRequirement{Fenced: 1, Synced: 2}, migration.ErrSyncing},
+		{guard: migration.Guard{Newest: 2, Since: 2, Synced: 2}, source: migration.SourceRequirement{}, want: nil},
+		{guard: first, source: migration.SourceRequirement{Fenced: 1, Synced: 1}, want: nil},
+		{guard: first, source: migration.SourceRequirement{Fenced: 2, Synced: 1}, want: migration.ErrOldLayout},
+		{guard: first, source: migration.SourceRequirement{Fenced: 1, Synced: 2}, want: migration.ErrSyncing},
 	} {
 		c.guard(n, tt.guard)
 		n.Do(func(context.Context) {

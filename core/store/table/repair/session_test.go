@@ -135,9 +135,12 @@ func TestSyncedRowsGetTheirVotes(t *testing.T) {
 		stamp uint64
 		want  quorum.Vote
 	}{
-		{"new", 50, quorum.Newest}, {"new", 49, quorum.Superseded}, {"new", 51, quorum.Newest},
-		{"new", 50, quorum.Newest},
-		{"old", 50, quorum.Superseded}, {"old", 60, quorum.Newest},
+		{sort: "new", stamp: 50, want: quorum.Newest},
+		{sort: "new", stamp: 49, want: quorum.Superseded},
+		{sort: "new", stamp: 51, want: quorum.Newest},
+		{sort: "new", stamp: 50, want: quorum.Newest},
+		{sort: "old", stamp: 50, want: quorum.Superseded},
+		{sort: "old", stamp: 60, want: quorum.Newest},
 	} {
 		if got := vote(tt.sort, tt.stamp); got != tt.want {
 			t.Errorf("%s@%d: vote %v, want %v", tt.sort, tt.stamp, got, tt.want)

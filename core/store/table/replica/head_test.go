@@ -55,20 +55,22 @@ func TestOutcomeAcrossPurgeMarks(t *testing.T) {
 		proposed, now   Head
 		happened, known bool
 	}{
-		{"a rival with the same mark", mine, after(missing, 10), false, true},
-		{"a rival with a later mark", mine, after(missing, 20), false, true},
-		{"a rival with an earlier mark", mine, after(missing, 5), false, true},
-		{"a rival that saw the tombstone", after(missing, 20), after(oldTombstone, 10), false, true},
-		{"a rival that did not see it", after(oldTombstone, 10), after(missing, 20), false, true},
-		{"a rival after an old chain", mine, after(oldChain, 20), false, true},
-		{"decided, then a later mark", mine, after(mine, 20), true, true},
-		{"decided, deleted, then a later mark", mine, later(after(second, 20), 3), true, true},
-		{"a rival, then a later mark", later(mine, 1), after(second, 20), false, true},
-		{"a rival in a long chain", rebased, after(later(afterLongChain, 1), 30), false, true},
-		{"decided in a long chain", rebased, after(rebased, 30), true, true},
-		{"too many writes later", mine, rebased, false, false},
-		{"a plain write came between", mine, after(newTombstone, 20), false, false},
-		{"decided with a stamp below the mark", slowClock, after(slowClock, 20), false, false},
+		{name: "a rival with the same mark", proposed: mine, now: after(missing, 10), known: true},
+		{name: "a rival with a later mark", proposed: mine, now: after(missing, 20), known: true},
+		{name: "a rival with an earlier mark", proposed: mine, now: after(missing, 5), known: true},
+		{name: "a rival that saw the tombstone", proposed: after(missing, 20), now: after(oldTombstone, 10),
+			known: true},
+		{name: "a rival that did not see it", proposed: after(oldTombstone, 10), now: after(missing, 20), known: true},
+		{name: "a rival after an old chain", proposed: mine, now: after(oldChain, 20), known: true},
+		{name: "decided, then a later mark", proposed: mine, now: after(mine, 20), happened: true, known: true},
+		{name: "decided, deleted, then a later mark", proposed: mine, now: later(after(second, 20), 3),
+			happened: true, known: true},
+		{name: "a rival, then a later mark", proposed: later(mine, 1), now: after(second, 20), known: true},
+		{name: "a rival in a long chain", proposed: rebased, now: after(later(afterLongChain, 1), 30), known: true},
+		{name: "decided in a long chain", proposed: rebased, now: after(rebased, 30), happened: true, known: true},
+		{name: "too many writes later", proposed: mine, now: rebased},
+		{name: "a plain write came between", proposed: mine, now: after(newTombstone, 20)},
+		{name: "decided with a stamp below the mark", proposed: slowClock, now: after(slowClock, 20)},
 	} {
 		if happened, known := tc.now.ProposalOutcome(tc.proposed); happened != tc.happened || known != tc.known {
 			t.Errorf("%s: happened %v, known %v; want %v, %v", tc.name, happened, known, tc.happened, tc.known)

@@ -198,10 +198,10 @@ func TestMirrorDeletions(t *testing.T) {
 		head, oldest, decided hlc.Stamp
 		left                  bool
 	}{
-		"deleted there":                {5, 5, 0, false},
-		"deleted, with a ballot since": {5, 5, 15, false},
-		"new":                          {15, 15, 0, true},
-		"a change of an old one":       {15, 5, 15, true},
+		"deleted there":                {head: 5, oldest: 5, decided: 0},
+		"deleted, with a ballot since": {head: 5, oldest: 5, decided: 15},
+		"new":                          {head: 15, oldest: 15, decided: 0, left: true},
+		"a change of an old one":       {head: 15, oldest: 5, decided: 15, left: true},
 	} {
 		def := markDef()
 		def.Head = func(mark) Head { return Head{Stamp: tt.head} }
