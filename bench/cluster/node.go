@@ -242,7 +242,7 @@ func (n *Node) Metrics(ctx context.Context) (string, error) {
 	return text, err
 }
 
-// adminSocket is an admin.Client for the socket in a node's data directory.
+// adminSocket is a route.Client for the socket in a node's data directory.
 type adminSocket struct {
 	node    *Node
 	timeout time.Duration
@@ -254,10 +254,10 @@ const pollTimeout = 2 * time.Second
 // AdminClient returns a client of the node's admin API that has all rights. timeout limits each request.
 func (n *Node) AdminClient(timeout time.Duration) route.Client { return adminSocket{n, timeout} }
 
-// String implements admin.Client.
+// String implements route.Client.
 func (s adminSocket) String() string { return s.node.Name }
 
-// Send implements admin.Client.
+// Send implements route.Client.
 func (s adminSocket) Send(r *http.Request) (*http.Response, error) {
 	client := http.Client{Timeout: s.timeout, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
