@@ -26,8 +26,8 @@ func TestLostRowsKeepGoodSnapshot(t *testing.T) {
 		t.Errorf("snapshots %v, want %s", names, good)
 	}
 	expectStatusText(t, d, "metadata store of this node is damaged", true)
-	if d.snapshots.expendableBytes() > 0 || d.checkRestart(t.Context()) == nil {
-		t.Error("a full disk would delete the good snapshot, or a restart is allowed")
+	if d.snapshots.expendableBytes() > 0 || len(d.failed) == 0 {
+		t.Error("a full disk would delete the good snapshot, or the node goes on serving")
 	}
 	mustSucceed(t, d.StopWithShortTimeout())
 
