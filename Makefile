@@ -25,7 +25,7 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
 .PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants next-level e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
-	check-console check-journey console-speed check-chart bench-erasure bench-scale
+	check-console check-journey console-speed check-chart bench-erasure bench-scale bench-harddisk
 
 .DEFAULT_GOAL := help
 help: ## List the targets
@@ -158,6 +158,11 @@ bench-scale: ## Measure costs as a store grows; BEFORE=FILE and GARAGE=FILE add 
 	@status=0; $(BIN)/bench scale -granary $(BIN)/granary -wan $(BIN)/wan -before '$(BEFORE)' \
 		-garage '$(GARAGE)' $(if $(ONLY),-only $(ONLY)) $(FLAGS) || status=$$?; \
 		$(BIN)/plots bench/results/scale && exit $$status
+
+bench-harddisk: ## Measure on an emulated hard disk; BEFORE=FILE, GARAGE=FILE and MINIO=FILE add comparisons (needs root)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
+	unshare --mount $(BIN)/bench harddisk -granary $(BIN)/granary -before '$(BEFORE)' -garage '$(GARAGE)' \
+		-minio '$(MINIO)' $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 
 .PHONY: years
 years: export GOGC ?= 400

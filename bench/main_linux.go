@@ -3,6 +3,7 @@ package main
 import (
 	"granary/bench/clients"
 	"granary/bench/damage"
+	"granary/bench/harddisk"
 	"granary/bench/harness"
 	"granary/bench/mail"
 	"granary/bench/mail/compare"
@@ -15,6 +16,8 @@ func init() {
 	commands = append(commands, []harness.Command{
 		{Name: "clients", Main: clients.Main, Summary: "test popular S3 and mail clients, and third-party test suites"},
 		{Name: "damage", Main: damage.Main, Summary: "start nodes on damaged directories, and follow their advice"},
+		{Name: "harddisk", Main: harddisk.Main, Summary: "measure S3 requests, the scrub and starts on a hard disk"},
+		{Name: harddisk.DeviceCommand, Main: harddisk.DeviceMain, Summary: "serve the emulated disk of harddisk"},
 		{Name: "mail", Main: mail.Main, Summary: "measure IMAP and LMTP, side by side with Dovecot"},
 		{Name: "mail-sort", Main: compare.SortMain, Summary: "compare SORT and THREAD with Dovecot's"},
 		{Name: "mail-compare", Main: compare.Main, Summary: "compare the MIME parsing of [FILE...] with Dovecot's"},

@@ -109,6 +109,15 @@ func StartFirstNode(ctx context.Context, o Options, replicas int) (*Cluster, err
 	return c, nil
 }
 
+// Resume starts a single node on the data that StartFirstNode has left in o.Folder, without waiting for it.
+func Resume(o Options, key AccessKey) (*Cluster, error) {
+	n, err := newNode(o, "node1", "zone1")
+	if err != nil {
+		return nil, err
+	}
+	return &Cluster{Nodes: []*Node{n}, Key: key}, n.Start()
+}
+
 // Init starts the node with "granary init" and waits until it prints a join token. With one replica it prints
 // none, so Init waits until it is ready.
 func (n *Node) Init(ctx context.Context, replicas int) error {

@@ -81,14 +81,22 @@ func randomHex(bytes int) string {
 	return fmt.Sprintf("%x", b)
 }
 
-// addNode starts a Garage node, connects the other nodes to it, and assigns it a zone and capacity in the
-// staged layout.
-func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, replicas int) error {
+// ResumeGarage starts a single node on the data that StartGarage has left in o.Folder, without waiting for it.
+func ResumeGarage(o Options, key AccessKey) (*Cluster, error) {
+	n, err := newNode(o, "garage1", "garage1")
+	if err != nil {
+		return nil, err
+	}
+	g := &GarageCluster{Cluster: Cluster{Key: key}, Token: randomHex(32)}
+	return &g.Cluster, g.startNode(o, n, 1)
+}
+
+// startNode writes the configuration of a node, starts it, and appends it to g.Nodes.
+func (g *GarageCluster) startNode(o Options, n *Node, replicas int) error {
 	ports, err := loopback.Reserve(1)
 	if err != nil {
 		return err
 	}
-	n := o.PrepareNode(spec)
 	g.Admin = "http://" + ports[0]
 	config := fmt.Appendf(nil, garageConfig, n.DataDir, replicas, n.Peers, g.Token, Region, n.S3, ports[0],
 		!o.GarageNoSync)
@@ -97,9 +105,18 @@ func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, r
 	}
 	n.Setenv("GARAGE_CONFIG_FILE=" + n.DataDir + ".toml")
 	n.Setenv("RUST_LOG=warn") // by default Garage logs every request
-	others := g.Nodes
 	g.Nodes = append(g.Nodes, n)
-	if err := errors.Join(n.StartProcess("server"), n.retryCommand(ctx, "status")); err != nil {
+	return n.StartProcess("server")
+}
+
+// addNode starts a Garage node, connects the other nodes to it, and assigns it a zone and capacity in the
+// staged layout.
+func (g *GarageCluster) addNode(ctx context.Context, o Options, spec NodeSpec, replicas int) error {
+	n, others := o.PrepareNode(spec), g.Nodes
+	if err := g.startNode(o, n, replicas); err != nil {
+		return err
+	}
+	if err := n.retryCommand(ctx, "status"); err != nil {
 		return err
 	}
 	address, err := n.RunCommand(ctx, "node", "id", "-q")

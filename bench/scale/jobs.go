@@ -12,6 +12,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/harness"
+	"granary/bench/internal/lights3"
 	"granary/core/api/admin"
 	"granary/core/api/admin/monitorapi"
 	s3client "granary/core/s3/client"
@@ -38,7 +39,7 @@ func (t *trial) removeSpeedLimits(ctx context.Context, jobs ...string) (err erro
 		return nil
 	}
 	for _, n := range t.cluster.Nodes {
-		client := n.AdminClient(requestTimeout)
+		client := n.AdminClient(lights3.Timeout)
 		for _, job := range jobs {
 			err = errors.Join(err, admin.ThrottleJob.For(job).Call(ctx, client, monitorapi.ThrottleJobRequest{}, nil))
 		}

@@ -96,8 +96,8 @@ func (t *trial) probeLatency(work func() error) ([]time.Duration, error) {
 	probed := make(chan error, 1)
 	go func() {
 		probed <- parallel.All(len(medians), func(node int) error {
-			c := &connection{cluster: t.cluster, node: node}
-			defer c.close()
+			c := t.connectTo(node)
+			defer c.Close()
 			var latencies []time.Duration
 			for len(latencies) == 0 || !finished.Load() {
 				began := time.Now()

@@ -17,6 +17,7 @@ import (
 
 	"granary/bench/cluster"
 	"granary/bench/harness"
+	"granary/bench/internal/lights3"
 	"granary/bench/report"
 	"granary/core/api/admin"
 	"granary/core/api/admin/monitorapi"
@@ -190,7 +191,7 @@ func (t *trial) setJobsPaused(ctx context.Context, paused bool, jobs ...string) 
 	}
 	for _, n := range t.cluster.Nodes {
 		for _, job := range jobs {
-			err = errors.Join(err, operation.For(job).Call(ctx, n.AdminClient(requestTimeout), monitorapi.JobQuery{},
+			err = errors.Join(err, operation.For(job).Call(ctx, n.AdminClient(lights3.Timeout), monitorapi.JobQuery{},
 				nil))
 		}
 	}

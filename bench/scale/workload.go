@@ -18,6 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"granary/bench/internal/lights3"
 )
 
 const (
@@ -65,22 +67,32 @@ func (id objectID) appendContent(b []byte, size int) []byte {
 	return append(binary.BigEndian.AppendUint64(b, uint64(id)), pool[offset:][:size-8]...)
 }
 
+// connection is an S3 client with a buffer for the content of objects.
+type connection struct {
+	lights3.Conn
+	content []byte
+}
+
+func (t *trial) connectTo(node int) *connection {
+	return &connection{Conn: lights3.Conn{Cluster: t.cluster, Node: node}}
+}
+
 func (c *connection) putObject(bucket string, id objectID, size int, header string) error {
 	c.content = id.appendContent(c.content[:0], size)
-	_, err := c.send(request{method: "PUT", path: id.pathIn(bucket), header: header, body: c.content})
+	_, err := c.Send(lights3.Request{Method: "PUT", Path: id.pathIn(bucket), Header: header, Body: c.content})
 	return err
 }
 
 // checkObject reads an object and compares its content.
 func (c *connection) checkObject(id objectID, size int) error {
-	body, err := c.send(request{method: "GET", path: id.pathIn(dataBucket)})
+	body, err := c.Send(lights3.Request{Method: "GET", Path: id.pathIn(dataBucket)})
 	if c.content = id.appendContent(c.content[:0], size); err == nil && !bytes.Equal(body, c.content) {
 		err = fmt.Errorf("GET %s: wrong content of %d bytes", id.pathIn(dataBucket), len(body))
 	}
 	return err
 }
 
-// deleteBatch sends one DeleteObjects request. It returns errServer if any key was not deleted.
+// deleteBatch sends one DeleteObjects request. It returns lights3.ErrServer if any key was not deleted.
 func (c *connection) deleteBatch(ids []objectID) error {
 	b := append(c.content[:0], "<Delete><Quiet>true</Quiet>"...)
 	for _, id := range ids {
@@ -88,10 +100,10 @@ func (c *connection) deleteBatch(ids []objectID) error {
 	}
 	c.content = append(b, "</Delete>"...)
 	sum := md5.Sum(c.content)
-	body, err := c.send(request{method: "POST", path: "/" + dataBucket, query: "delete=", body: c.content,
-		header: "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n"})
+	body, err := c.Send(lights3.Request{Method: "POST", Path: "/" + dataBucket, Query: "delete=", Body: c.content,
+		Header: "Content-MD5: " + base64.StdEncoding.EncodeToString(sum[:]) + "\r\n"})
 	if _, failure, found := bytes.Cut(body, []byte("<Error>")); found {
-		return fmt.Errorf("DeleteObjects: %w: %.300s", errServer, failure)
+		return fmt.Errorf("DeleteObjects: %w: %.300s", lights3.ErrServer, failure)
 	}
 	return err
 }
@@ -104,10 +116,10 @@ func cutElement(document []byte, tag string) (text, rest []byte, found bool) {
 
 // listObjects lists the whole bucket.
 func (t *trial) listObjects(ctx context.Context) (ids []objectID, err error) {
-	c := &connection{cluster: t.cluster}
-	defer c.close()
+	c := t.connectTo(0)
+	defer c.Close()
 	for query := ""; ctx.Err() == nil; {
-		page, err := c.send(request{method: "GET", path: "/" + dataBucket, query: query + "list-type=2"})
+		page, err := c.Send(lights3.Request{Method: "GET", Path: "/" + dataBucket, Query: query + "list-type=2"})
 		if err != nil {
 			return nil, err
 		}
@@ -136,8 +148,8 @@ func (t *trial) sendRequests(ctx context.Context, clients, count int, send func(
 	var workers sync.WaitGroup
 	for range clients {
 		workers.Go(func() {
-			c := &connection{cluster: t.cluster}
-			defer c.close()
+			c := t.connectTo(0)
+			defer c.Close()
 			for i := int(next.Add(1)) - 1; i < count && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
 				if err := send(c, i); err != nil {
 					cancel(err)
@@ -171,7 +183,7 @@ func sampleDuring(interval time.Duration, sample, work func() error) error {
 func (t *trial) fillBucket(ctx context.Context, clients, total, size int) error {
 	err := t.sendRequests(ctx, clients, total-t.objects, func(c *connection, i int) (err error) {
 		for range 3 {
-			if err = c.putObject(dataBucket, nthObject(t.objects+i), size, ""); !errors.Is(err, errServer) {
+			if err = c.putObject(dataBucket, nthObject(t.objects+i), size, ""); !errors.Is(err, lights3.ErrServer) {
 				break
 			}
 			t.logf("%v", err)
@@ -196,7 +208,7 @@ func (t *trial) deleteObjects(ctx context.Context, limit time.Duration) (failed 
 			return nil
 		}
 		err := c.deleteBatch(batches[i])
-		if errors.Is(err, errServer) {
+		if errors.Is(err, lights3.ErrServer) {
 			t.logf("%v", err)
 			failures.Add(1)
 			return nil

@@ -1,0 +1,131 @@
+//go:build linux
+
+package harddisk
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"granary/bench/internal/diskmodel"
+)
+
+const (
+	tinyObjectBytes = 256
+	// keyFile is the file on a filled image that holds the store's access key.
+	keyFile = "key.json"
+)
+
+// Names of the measurements that have targets.
+const (
+	putRate     = "PUTs a second"
+	failedPuts  = "PUTs that failed or got SlowDown"
+	lateLatency = "99th percentile after the first third of the time, s"
+	rateRatio   = "rate with a slow replica, as a fraction of the rate without"
+)
+
+// measureColdStore measures PUTs into a large store after a restart, and then the start after a crash.
+func (t *trial) measureColdStore(ctx context.Context) error {
+	if err := t.mountFilledDisk(ctx); err != nil {
+		return err
+	}
+	took, err := t.restartCold(ctx)
+	if err != nil {
+		return err
+	}
+	t.record("start, s", took.Seconds())
+
+	counted, countErr := t.disk.ReadCounters()
+	used, usageErr := t.cluster.Usage()
+	o, err := t.runLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: t.clients, first: t.objects,
+		count: unlimited, duration: t.coldTime})
+	if err := errors.Join(countErr, usageErr, err); err != nil {
+		return err
+	}
+	counters, countErr := t.disk.ReadCounters()
+	usage, usageErr := t.cluster.Usage()
+	if err := errors.Join(countErr, usageErr); err != nil {
+		return err
+	}
+	t.recordPuts(o)
+	t.record(lateLatency, o.latencyAfter(t.coldTime/3, 0.99))
+	t.record("longest PUT, s", o.latencyAfter(0, 1))
+	counters, puts := counters.Since(counted), float64(len(o.list))
+	t.record("CPU time per PUT, ms", (usage.CPU-used.CPU).Seconds()*1000/puts)
+	t.record("seeks per 1,000 PUTs", float64(counters.Seeks)*1000/puts)
+	t.record("seeks per MiB written", float64(counters.Seeks)/(float64(counters.WrittenBytes)/(1<<20)))
+	t.record("flushes per 1,000 PUTs", float64(counters.Flushes)*1000/puts)
+	if t.system.isGranary() {
+		status, err := t.cluster.Nodes[0].RunCommand(ctx, "status")
+		t.logf("status:\n%s", cmp.Or(status, fmt.Sprint(err)))
+	}
+
+	if took, err = t.restartCold(ctx); err == nil {
+		t.record("start after a kill, s", took.Seconds())
+	}
+	return err
+}
+
+func (t *trial) recordPuts(o outcomes) {
+	failed, first := o.countFailures("")
+	slowed, _ := o.countFailures("<Code>SlowDown<")
+	t.record(putRate, o.successRate())
+	t.record(failedPuts, float64(failed))
+	t.record("of those, SlowDown", float64(slowed))
+	if first != nil {
+		t.logf("the first failure: %v", first)
+	}
+}
+
+// mountFilledDisk mounts a copy of the system's filled image, which it creates if necessary.
+func (t *trial) mountFilledDisk(ctx context.Context) error {
+	stores := cmp.Or(t.stores, t.dir)
+	filled := filepath.Join(stores, fmt.Sprintf("%s-%d.img", t.system, t.objects))
+	_, err := os.Stat(filled)
+	if errors.Is(err, os.ErrNotExist) {
+		if err := errors.Join(os.MkdirAll(stores, 0o700), t.fillImage(ctx)); err != nil {
+			return err
+		}
+		if err = diskmodel.CopyImage(t.imagePath(), filled+".tmp"); err == nil {
+			err = os.Rename(filled+".tmp", filled)
+		}
+	} else if err == nil {
+		err = diskmodel.CopyImage(filled, t.imagePath())
+	}
+	if err == nil {
+		err = t.mountDisk(ctx, t.slowdown)
+	}
+	if err != nil {
+		return err
+	}
+	key, err := os.ReadFile(filepath.Join(t.disk.Dir, keyFile))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(key, &t.key)
+}
+
+// fillImage writes the objects to a new store in the trial's image, stops the node cleanly, and unmounts the image.
+func (t *trial) fillImage(ctx context.Context) error {
+	t.logf("filling a store with %d objects", t.objects)
+	if err := t.mountEmptyDisk(ctx, 0); err != nil {
+		return err
+	}
+	t.options.GarageNoSync = true
+	err := t.startEmptyNode(ctx)
+	t.options.GarageNoSync = false
+	if err == nil {
+		_, err = t.runFlawlessLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: 64, count: t.objects,
+			duration: unlimited})
+	}
+	if err != nil {
+		return err
+	}
+	key, err := json.Marshal(t.key)
+	return errors.Join(err, os.WriteFile(filepath.Join(t.disk.Dir, keyFile), key, 0o600), t.cluster.Stop(ctx),
+		t.unmountDisk())
+}

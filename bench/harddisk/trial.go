@@ -1,0 +1,188 @@
+//go:build linux
+
+package harddisk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"granary/bench/cluster"
+	"granary/bench/internal/diskmodel"
+	"granary/bench/internal/lights3"
+	"granary/bench/report"
+)
+
+// startTimeout limits the start of a node with an empty page cache.
+const startTimeout = 15 * time.Minute
+
+// trial is the run of one scenario on one system.
+type trial struct {
+	*benchmark
+	scenario scenario
+	system   system
+
+	dir     string
+	options cluster.Options
+	disk    *diskmodel.Disk  // nil unless mounted
+	cluster *cluster.Cluster // nil unless running
+	key     cluster.AccessKey
+}
+
+func (t *trial) run(ctx context.Context) (err error) {
+	if t.dir, err = os.MkdirTemp(t.harness.Dir, t.scenario.name); err != nil {
+		return err
+	}
+	// The empty GOGC leaves garbage collection at the node's own default.
+	t.options = cluster.Options{Binary: *t.binaries[t.system], LogFolder: t.dir, Env: []string{"GOGC="}}
+	t.logf("starting")
+	err = t.scenario.measure(t, ctx)
+	if err = errors.Join(err, t.unmountDisk()); err != nil {
+		t.logf("failed: %v", err)
+		err = fmt.Errorf("%s, %s: %w", t.scenario.name, t.system, err)
+	}
+	return errors.Join(err, t.harness.RemoveUnlessKept(t.dir))
+}
+
+func (t *trial) logf(format string, args ...any) {
+	fmt.Printf("%s %s, %s: %s\n", time.Now().Format(time.TimeOnly), t.scenario.name, t.system,
+		fmt.Sprintf(format, args...))
+}
+
+// record prints and saves a measured value.
+func (t *trial) record(name string, value float64) {
+	t.logf("%s: %s", name, report.FormatNumber(value))
+	t.results.add(measurement{t.scenario.name, name}, t.system, value)
+}
+
+func (t *trial) imagePath() string { return filepath.Join(t.dir, "image") }
+
+// mountEmptyDisk formats and mounts the trial's image. For slowdown, see mountDisk.
+func (t *trial) mountEmptyDisk(ctx context.Context, slowdown int) error {
+	if err := diskmodel.Format(t.imagePath()); err != nil {
+		return err
+	}
+	return t.mountDisk(ctx, slowdown)
+}
+
+// mountDisk mounts the trial's image, and makes it the folder of new nodes. A slowdown of 0 switches the delays off.
+func (t *trial) mountDisk(ctx context.Context, slowdown int) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	server := func(dir string) *exec.Cmd {
+		return exec.Command(self, DeviceCommand, "-image", t.imagePath(), "-dir", dir,
+			"-slowdown", fmt.Sprint(slowdown))
+	}
+	if slowdown == 0 {
+		server = nil
+	}
+	if t.disk, err = diskmodel.Mount(ctx, t.imagePath(), t.dir, server); err != nil {
+		return err
+	}
+	t.options.Folder = t.disk.Dir
+	return nil
+}
+
+// unmountDisk kills the nodes and unmounts the disk, if there are any.
+func (t *trial) unmountDisk() error {
+	err := t.killNodes()
+	if t.disk != nil {
+		err = errors.Join(err, t.disk.Close())
+		t.disk = nil
+	}
+	return err
+}
+
+func (t *trial) killNodes() (err error) {
+	if t.cluster != nil {
+		err = t.cluster.Close()
+		t.cluster = nil
+	}
+	return err
+}
+
+// startEmptyNode starts a cluster of one node with an empty bucket.
+func (t *trial) startEmptyNode(ctx context.Context) (err error) {
+	switch t.system {
+	case garage:
+		var g *cluster.GarageCluster
+		if g, err = cluster.StartGarage(ctx, t.options, 1); err == nil {
+			t.cluster = &g.Cluster
+		}
+	case minIO:
+		t.cluster, err = cluster.StartMinIO(ctx, t.options)
+	default:
+		if t.cluster, err = cluster.StartFirstNode(ctx, t.options, 1); err == nil {
+			err = t.cluster.CreateDefaultKey(ctx)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	t.key = t.cluster.Key
+	return t.sendOnce(lights3.Request{Method: "PUT", Path: bucketPath})
+}
+
+// restartCold kills the node if it is running, and starts it with none of the hard disk in the page cache. It returns
+// the time until the node lists its bucket.
+func (t *trial) restartCold(ctx context.Context) (took time.Duration, err error) {
+	if err := errors.Join(t.killNodes(), t.disk.DropCache()); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	switch t.system {
+	case garage:
+		t.cluster, err = cluster.ResumeGarage(t.options, t.key)
+	case minIO:
+		t.cluster, err = cluster.StartMinIO(ctx, t.options)
+	default:
+		t.cluster, err = cluster.Resume(t.options, t.key)
+	}
+	if err != nil {
+		return 0, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	err = cluster.Poll(ctx, 100*time.Millisecond, func() error {
+		if n := t.cluster.Nodes[0]; !n.Running() {
+			cancel()
+			return fmt.Errorf("the node has exited:\n%s", n.LogTail(10))
+		}
+		return t.sendOnce(lights3.Request{Method: "GET", Path: bucketPath, Query: "list-type=2&prefix=none%2F"})
+	})
+	return time.Since(began), err
+}
+
+func (t *trial) sendOnce(r lights3.Request) error {
+	c := lights3.Conn{Cluster: t.cluster}
+	defer c.Close()
+	_, err := c.Send(r)
+	return err
+}
+
+// measurement identifies a row of the report.
+type measurement struct{ scenario, name string }
+
+// results holds the measured values, in the order of their first appearance.
+type results struct {
+	order  []measurement
+	values map[measurement]map[system]float64
+}
+
+func (r *results) add(m measurement, s system, value float64) {
+	if r.values == nil {
+		r.values = map[measurement]map[system]float64{}
+	}
+	if !slices.Contains(r.order, m) {
+		r.order, r.values[m] = append(r.order, m), map[system]float64{}
+	}
+	r.values[m][s] = value
+}
