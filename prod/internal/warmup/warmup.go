@@ -1,0 +1,155 @@
+// Package warmup reads a file into the page cache if random reads of it are slow.
+//
+// A memory-mapped B+tree is read one page at a time. A hard disk delivers about 120 scattered pages a second, but
+// 35,000 in sequence, so reading the whole file is much faster than waiting for the pages that are needed.
+//
+// A Warmer does nothing until it is told of a slow read. It then times a few reads at random positions, which shows
+// whether the disk is the cause, and not a long scan or a lack of CPU time. An SSD passes this probe even if nothing
+// is cached. The file is read only if it fits into the memory that the machine and the container have to spare, which
+// is known only on Linux.
+//
+// This package is not public API, and may change at any time.
+package warmup
+
+import (
+	"context"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// slowRead is the duration from which a read may have waited for a seek.
+const slowRead = 2 * time.Millisecond
+
+const (
+	// A file is cold if slowProbesMin of probeCount reads are slow.
+	probeCount, slowProbesMin = 32, 4
+	// probeInterval is the least time between two probes.
+	probeInterval = time.Second
+	// pauseFactor is the length of the pause after a pass, as a multiple of its duration. It limits the harm if the
+	// kernel keeps evicting the file.
+	pauseFactor = 9
+
+	// A pass requests one window at a time. Other reads wait behind it, so it is normally small. But it also waits
+	// behind them, so it grows as far as needed to reach passBytesPerSecond.
+	windowBytesMin, windowBytesMax = 2 << 20, 16 << 20
+	passBytesPerSecond             = 50e6
+)
+
+// file is a file whose reads can be timed. Errors are not reported, since the file's real readers will meet them.
+type file interface {
+	// timeRead reads one byte, and returns how long that took.
+	timeRead(offset int64) time.Duration
+	// load reads a range into the page cache, and returns how long that took.
+	load(offset, length int64) time.Duration
+}
+
+// Warmer watches one file. It is safe for concurrent use.
+type Warmer struct {
+	path     string
+	onPass   func(bytes int64, took time.Duration)
+	tooLarge atomic.Bool
+	wake     chan struct{}
+	cancel   context.CancelFunc
+	task     sync.WaitGroup
+}
+
+// Start returns a Warmer for the file at path, which it probes at once in the background. The file may be replaced at
+// any time. onPass, unless nil, is called after the whole file has been read.
+func Start(path string, onPass func(bytes int64, took time.Duration)) *Warmer {
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &Warmer{path: path, onPass: onPass, wake: make(chan struct{}, 1), cancel: cancel}
+	w.task.Go(func() { w.run(ctx) })
+	return w
+}
+
+// ObserveRead reports how long some reads of the file took. It does not block.
+func (w *Warmer) ObserveRead(took time.Duration) {
+	if took >= slowRead {
+		select {
+		case w.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// IsTooLarge reports whether the latest probe found the file cold, and too large for the memory.
+func (w *Warmer) IsTooLarge() bool { return w.tooLarge.Load() }
+
+// Stop ends the background work, and waits for the read in progress.
+func (w *Warmer) Stop() {
+	w.cancel()
+	w.task.Wait()
+}
+
+func (w *Warmer) run(ctx context.Context) {
+	for {
+		var took time.Duration
+		if f, err := os.Open(w.path); err == nil {
+			if info, err := f.Stat(); err == nil {
+				took = w.warmIfCold(ctx, osFile{f}, info.Size(), spareMemory)
+			}
+			f.Close()
+		}
+		select {
+		case <-time.After(max(probeInterval, pauseFactor*took)):
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-w.wake:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// warmIfCold probes a file and reads it if that helps. It returns the duration of the pass, or 0 if there was none.
+func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory func() int64) (took time.Duration) {
+	cold := isCold(f, size)
+	tooLarge := cold && size > spareMemory()/4*3 // the rest is for other files, and for the process to grow
+	if w.tooLarge.Store(tooLarge); !cold || tooLarge {
+		return 0
+	}
+
+	for offset, window := int64(0), int64(windowBytesMin); offset < size; {
+		if ctx.Err() != nil {
+			return took
+		}
+		step := f.load(offset, min(window, size-offset))
+		offset, took = offset+window, took+step
+		window = min(max(int64(step.Seconds()*passBytesPerSecond), windowBytesMin), windowBytesMax)
+	}
+	if w.onPass != nil {
+		w.onPass(size, took)
+	}
+	return took
+}
+
+func isCold(f file, size int64) bool {
+	slow := 0
+	for i := 0; i < probeCount && slow < slowProbesMin && size > 0; i++ {
+		if f.timeRead(rand.Int64N(size)) >= slowRead {
+			slow++
+		}
+	}
+	return slow == slowProbesMin
+}
+
+// osFile implements file.
+type osFile struct{ *os.File }
+
+func (f osFile) timeRead(offset int64) time.Duration {
+	began := time.Now()
+	_, _ = f.ReadAt(make([]byte, 1), offset)
+	return time.Since(began)
+}
+
+func (f osFile) load(offset, length int64) time.Duration {
+	began := time.Now()
+	requestRange(f.File, offset, length)
+	f.timeRead(offset + length - 1) // waits for the last request
+	return time.Since(began)
+}
