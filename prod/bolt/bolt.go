@@ -23,8 +23,10 @@ import (
 	"granary/core/lib/kv/overlay"
 	"granary/core/rt"
 	"granary/core/store/table/rowkey"
+	"granary/prod/internal/congestion"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
+	"granary/prod/internal/warmup"
 	"granary/prod/wal"
 )
 
@@ -33,6 +35,9 @@ type Options struct {
 	// Fsync syncs every commit to disk. Without it, a power failure can corrupt the whole store, not only the
 	// latest writes, so disable it only for tests and disposable data.
 	Fsync bool
+	// SlowDisk makes checkpoints write in order, paces commits, and enables Store.IsCongested. Set it for a hard
+	// disk; see congestion.ProbeDisk.
+	SlowDisk bool
 	// FillPercent is the fill level at which bbolt splits pages, from 10 to 100. High values suit sequential
 	// keys, and low values suit random keys.
 	FillPercent int
@@ -130,6 +135,9 @@ type Store struct {
 	values  *valueFileCache
 	commits *group.Committer
 	views   viewManager
+	warmer  *warmup.Warmer
+	monitor *congestion.Monitor // nil unless the disk is slow
+	pacer   *checkpointPacer
 
 	compactMu     sync.Mutex // held during Compact; guards the fields below
 	unmovable     liveBytes  // damaged value files, which compaction skips until their live size changes
@@ -175,8 +183,15 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{env: env, opts: opts, key: opts.valueKey(), checkpointTask: rt.NewGroup(env, env.Background()),
-		path: path, values: newValueFileCache(path), unmovable: liveBytes{}, batchSize: batchInitial}
+		path: path, values: newValueFileCache(path), unmovable: liveBytes{}, batchSize: batchInitial,
+		pacer: newCheckpointPacer()}
+	if opts.SlowDisk {
+		s.monitor = congestion.NewMonitor(env.Now)
+	}
 	if err := s.openFile(path); err != nil {
+		if s.warmer != nil {
+			s.warmer.Stop()
+		}
 		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
 	}
@@ -215,6 +230,9 @@ func (s *Store) openFile(path string) (err error) {
 	if s.db, err = s.openBolt(path, size); err != nil {
 		return explainOpenError(err)
 	}
+	s.warmer = warmup.Start(path, func(bytes int64, took time.Duration) {
+		s.env.Info("read the metadata file into the page cache, because its disk is slow", "bytes", bytes, "took", took)
+	})
 
 	// Leftovers are removed before the replay, which may need their space.
 	err = os.RemoveAll(path + compactSuffix)
@@ -276,7 +294,7 @@ func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
 		Timeout:         s.opts.LockTimeout,
 		NoSync:          !s.opts.Fsync,
-		FreelistType:    bbolt.FreelistMapType,
+		FreelistType:    s.opts.freelistType(),
 		InitialMmapSize: mapped,
 		MaxSize:         mapped, // remapping would wait forever for the read transaction that viewManager holds
 	})
@@ -349,7 +367,7 @@ func (s *Store) View(f func(kv.Reader) error) error {
 	if err := s.commits.Err(); err != nil {
 		return err
 	}
-	return (*commitEngine)(s).View(f)
+	return s.viewRecords(f)
 }
 
 // Update implements kv.Store.
@@ -365,6 +383,15 @@ func (s *Store) Stats() kv.Stats {
 	stats.FreeBytes = s.FreePageBytes() + max(0, values-s.liveValueBytes.Load())
 	return stats
 }
+
+// IsCongested reports whether a slow disk has recently been unable to keep up with the updates.
+func (s *Store) IsCongested() bool { return s.monitor.State() >= congestion.Congested }
+
+// IsBottleneck reports whether that has lasted for minutes.
+func (s *Store) IsBottleneck() bool { return s.monitor.State() == congestion.Bottleneck }
+
+// ExceedsMemory reports whether reads of the bbolt file were slow when last measured, and it is too large to cache.
+func (s *Store) ExceedsMemory() bool { return s.warmer.IsTooLarge() }
 
 // FileBytes returns the sizes of the bbolt file and of all value files.
 func (s *Store) FileBytes() (tree, values int64) { return s.treeBytes.Load(), s.valueBytes.Load() }
@@ -452,6 +479,7 @@ func (s *Store) Close() error {
 }
 
 func (s *Store) closeFiles() error {
+	s.warmer.Stop()
 	s.values.closeAll()
 	err := s.db.Close()
 	if s.log != nil {

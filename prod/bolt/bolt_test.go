@@ -61,7 +61,7 @@ func TestConformance(t *testing.T) {
 	testtier.SkipIfShort(t)
 	busy := fast()
 	busy.CheckpointBytes = 1 // a checkpoint for every commit
-	busy.FirstRowKey, busy.LargeValueBytes = nil, 2
+	busy.FirstRowKey, busy.LargeValueBytes, busy.SlowDisk = nil, 2, true
 	encrypted := fast()
 	encrypted.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
 	for name, opts := range map[string]Options{"default": fast(), "checkpoints": busy,

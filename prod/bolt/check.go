@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"granary/core/lib/kv"
+	"granary/prod/internal/warmup"
 	"granary/prod/wal"
 )
 
@@ -173,6 +174,7 @@ func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB)
 		return explainOpenError(err)
 	}
 	defer db.Close()
+	defer warmup.Start(path, nil).Stop() // most callers read all pages, in the order of their keys
 	if err := db.View(checkRootPage); err != nil {
 		return err
 	}

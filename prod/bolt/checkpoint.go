@@ -58,7 +58,7 @@ func (e *commitEngine) applyWrites(writes []overlay.Write, at logPosition) error
 	if e.copy != nil {
 		e.copy.mirrorWrites(writes)
 	}
-	for dirty := int64(0); ; {
+	for dirty, total := int64(0), len(writes); ; {
 		n, changed, err := e.commitCheckpointBatch(writes, dirtyBytesMax, at)
 		if err != nil {
 			return err
@@ -68,14 +68,16 @@ func (e *commitEngine) applyWrites(writes []overlay.Write, at logPosition) error
 			e.applied, e.peakDirtyBytes = at, max(e.peakDirtyBytes, dirty)
 			return nil
 		}
+		e.pacer.setRemaining(float64(len(writes)) / float64(total))
+
 		// Pages with large values are bigger, by an amount known only after the commit. Adapt the batch size
 		// to it.
 		e.batchSize = int(max(1, min(int64(n)*dirtyBytesMax/max(changed, 1), int64(min(2*e.batchSize, batchMax)))))
 	}
 }
 
-// checkpointIfDue starts a checkpoint if the pending writes are large or old enough. The caller holds
-// commitMu.
+// checkpointIfDue starts a checkpoint if the pending writes are large or old enough. Their age alone is no
+// reason to wait for the previous checkpoint. The caller holds commitMu.
 func (e *commitEngine) checkpointIfDue() error {
 	now := e.env.Now()
 	_, size := e.log.CurrentSegment()
@@ -86,10 +88,14 @@ func (e *commitEngine) checkpointIfDue() error {
 	if e.rowsLogged.Load() {
 		interval = checkpointInterval
 	}
-	if max(size, e.views.activeLayerBytes()) < e.opts.CheckpointBytes && now-e.oldestWrite < interval {
-		return nil
+	pending := max(size, e.views.activeLayerBytes())
+	if pending >= e.opts.CheckpointBytes || now-e.oldestWrite >= interval && e.pacer.isIdle() {
+		return e.startCheckpoint()
 	}
-	return e.startCheckpoint()
+	if e.opts.SlowDisk {
+		e.pacer.awaitRoom(float64(pending) / float64(e.opts.CheckpointBytes))
+	}
+	return nil
 }
 
 // startCheckpoint waits for the previous checkpoint, and then starts moving all committed writes into the
@@ -100,7 +106,9 @@ func (e *commitEngine) startCheckpoint() error {
 	}
 	writes, at := e.sealSegment()
 	e.checkpointTask = rt.NewGroup(e.env, e.env.Background())
+	e.pacer.begin()
 	e.checkpointTask.Go("kv checkpoint", func(context.Context) error {
+		defer e.pacer.end()
 		err := e.runCheckpoint(writes, at)
 		if err != nil {
 			e.commits.Fail(err)
@@ -163,8 +171,10 @@ func (e *commitEngine) checkpointAndWait() error {
 		return err
 	}
 	e.commitMu.Lock()
-	err := kv.ErrClosed
-	if !e.closed {
+	var err error
+	if e.closed {
+		err = kv.ErrClosed
+	} else if e.checkpointTask == running { // a newer one has the writes too, and starting another would wait for it
 		err = e.startCheckpoint()
 	}
 	running = e.checkpointTask

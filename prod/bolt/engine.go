@@ -21,16 +21,25 @@ import (
 // batch of updates to the write-ahead log, and runs the checkpoints that move them into the bbolt file.
 type commitEngine Store
 
-// View implements group.Engine. It calls f with a snapshot of the file, overlaid with the writes that are not
-// yet checkpointed. Corruption detected during a read fails the whole store.
+// View implements group.Engine. f runs the updates of one commit.
 func (e *commitEngine) View(f func(kv.Reader) error) error {
-	return (*Store)(e).viewTree(func(tree *verifyingReader, recent pendingWrites) error {
-		r := decodingReader{base: recent.overlayOn(tree), key: e.key, files: e.values, onError: func(err error) {
+	e.monitor.BeginStep()
+	defer e.monitor.EndStep()
+	return (*Store)(e).viewRecords(f)
+}
+
+// viewRecords calls f with a snapshot of the file, overlaid with the writes that are not yet checkpointed.
+// Corruption detected during a read fails the whole store.
+func (s *Store) viewRecords(f func(kv.Reader) error) error {
+	began := s.env.Now()
+	defer func() { s.warmer.ObserveRead(s.env.Now() - began) }()
+	return s.viewTree(func(tree *verifyingReader, recent pendingWrites) error {
+		r := decodingReader{base: recent.overlayOn(tree), key: s.key, files: s.values, onError: func(err error) {
 			if !errors.Is(err, errValueDamaged) {
 				tree.enterBolt()
 				tree.leaveBolt(fmt.Errorf("%w: %w", kv.ErrFailed, err)) // aborts f
 			}
-			e.env.Warn("a value in the metadata store is unreadable", "err", err)
+			s.env.Warn("a value in the metadata store is unreadable", "err", err)
 		}}
 		defer r.release()
 		return f(&r)
@@ -67,6 +76,8 @@ func (s *Store) viewTree(f func(*verifyingReader, pendingWrites) error) (err err
 // them visible to new views. It first starts a checkpoint if one is due.
 func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error {
 	began := e.env.Now()
+	e.monitor.BeginStep()
+	defer e.monitor.EndStep()
 	e.commitMu.Lock()
 	defer e.commitMu.Unlock()
 	if err := e.checkpointIfDue(); err != nil {

@@ -26,6 +26,18 @@ import (
 // freelistBytesMax is the size of the longest freelist that a checkpoint writes. It describes 32 MiB of pages.
 const freelistBytesMax = 64 << 10
 
+// freelistType chooses how bbolt keeps its free pages in memory. Both types have the same format in the file.
+//
+// The array hands out pages in ascending order, so a checkpoint sweeps the file once, whereas the hash map would cost
+// a seek for most pages. But the array is shifted for every node that needs several pages. After a mass deletion in a
+// large store that takes a third of a millisecond, which is worth paying only to save a seek.
+func (o Options) freelistType() bbolt.FreelistType {
+	if o.SlowDisk {
+		return bbolt.FreelistArrayType
+	}
+	return bbolt.FreelistMapType
+}
+
 // limitFreelistWrites makes the next transaction of db omit the freelist if it is long.
 func limitFreelistWrites(db *bbolt.DB) {
 	stats := db.Stats()
