@@ -112,7 +112,9 @@ type Config struct {
 	CheckFreeSpace func() error   // fails if the metadata disk is full; may be nil
 	// CheckRepairSpace is like CheckFreeSpace for rows of other replicas, which may use a part of the reserve.
 	CheckRepairSpace func() error
-	Audit            audit.Sink // audit log for client requests; may be nil
+	// IsCongested, if not nil, reports whether the metadata disk cannot keep up with the writes. It must not block.
+	IsCongested func() bool
+	Audit       audit.Sink // audit log for client requests; may be nil
 	// Program is the version and feature level of this node. The level is membership.LevelMax except in
 	// simulations.
 	Program membership.BuildInfo
@@ -291,7 +293,7 @@ func (n *Node) createComponents(c Config) error {
 		CheckRepairSpace: n.freeSpaceCheck((*health.Monitor).CheckRepairCapacity, c.CheckRepairSpace),
 		HasFeature:       func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		GC:               c.GC, ComplianceClock: n.cluster.ComplianceTime,
-		IsConfirmedBy: n.cluster.IsConfirmedBy})
+		IsConfirmedBy: n.cluster.IsConfirmedBy, IsCongested: c.IsCongested})
 
 	localBlocks := local.New(local.Config{Env: c.Env, KV: n.kv, Clock: n.clock, Disk: c.Disk, Tables: n.tables.Store,
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,

@@ -15,6 +15,8 @@ type pingPayload struct {
 	Store membership.StoreIncarnation `cbor:"2,keyasint"`
 	Disks membership.DiskState        `cbor:"3,keyasint,omitempty"`
 	Free  *int64                      `cbor:"8,keyasint,omitempty"` // see health.Monitor.ScarceSpace
+
+	Congested bool `cbor:"9,keyasint,omitempty"` // see table.Throttle
 }
 
 // encodePiggyback returns the state to attach to a ping or its response. It is the Piggyback hook of
@@ -22,6 +24,8 @@ type pingPayload struct {
 func (n *Node) encodePiggyback(isResponse bool) []byte {
 	state := pingPayload{Store: n.cluster.Heartbeat(), Disks: n.cluster.DiskStateOf(n.env.Self())}
 	state.Free = n.health.ScarceSpace()
+	state.Congested = n.tables.Throttle().IsSelfCongested() &&
+		n.cluster.RequireFeature(membership.FeatureCongestion) == nil
 	if isResponse {
 		state.Rows = n.tables.Heartbeat()
 	}
@@ -41,5 +45,6 @@ func (n *Node) onPiggyback(from rt.NodeID, raw []byte, asked time.Duration) {
 	n.cluster.OnHeartbeat(from, state.Store)
 	n.cluster.SetDiskState(from, state.Disks)
 	n.health.SetScarceSpace(from, state.Free)
+	n.tables.Throttle().SetPeerCongested(from, state.Congested)
 	n.tables.OnHeartbeat(from, state.Rows, asked)
 }

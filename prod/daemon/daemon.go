@@ -44,6 +44,7 @@ import (
 	"granary/prod/daemon/internal/profiling"
 	"granary/prod/diskfs"
 	"granary/prod/internal/acme"
+	"granary/prod/internal/congestion"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/notify"
 	"granary/prod/internal/openapi"
@@ -257,6 +258,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
 		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
 		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
+		IsCongested: d.kv.IsCongested,
 		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo, PasswordKDF: argon2.IDKey,
 		Restart:      d.restartFunc(),
 		CheckRestart: d.checkRestart,
@@ -339,6 +341,7 @@ func (d *Daemon) openStores() error {
 	opts := bolt.DefaultOptions()
 	opts.Encryption = d.dir.key
 	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
+	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(d.dir.filePath(metadataName)+".probe")
 	opts.LogAdvanced = d.wakeStoreWatcher
 	opts.FreeSpace, opts.IsBookkeeping = d.space.MeasureFreeSpace, node.IsBookkeepingKey
 	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
@@ -556,13 +559,14 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 	}
 
 	f.SnapshotsStarved = d.snapshots.starved.Load()
-	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), d.keyWarnings)
+	congested, slowState := d.checkCongestion()
+	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), congested, d.keyWarnings)
 	if d.describeDisks(ctx, &f); f.Capacity == 0 {
 		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
 		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
 	}
 	if !d.opts.Dev {
-		d.node.Cluster().SetDiskState(d.env.Self(), f.DiskState())
+		d.node.Cluster().SetDiskState(d.env.Self(), f.DiskState()|slowState)
 	}
 	return f
 }

@@ -109,6 +109,10 @@ type Machine struct {
 	Encrypted bool
 	// SyncDelay is extra latency added to every commit of the machine's metadata store.
 	SyncDelay time.Duration
+	// WriteDelay is like SyncDelay, but is added for each record of a commit.
+	WriteDelay time.Duration
+	// Congested is whether the machine's metadata store reports that its disk cannot keep up.
+	Congested bool
 
 	// Snapshots counts the metadata snapshots that the machine's nodes were asked to take.
 	Snapshots int
@@ -201,7 +205,9 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		return nil, err
 	}
 	var store kv.Store = memkv.Open(env, m.KV, memkv.Options{
-		Latency:   func(int, int64) time.Duration { return w.opts.CommitLatency + m.SyncDelay },
+		Latency: func(writes int, _ int64) time.Duration {
+			return w.opts.CommitLatency + m.SyncDelay + time.Duration(writes)*m.WriteDelay
+		},
 		Sync:      m.SyncError,
 		OnCommit:  func(key []byte) { w.watcher.onCommit(m, key) },
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
@@ -226,7 +232,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		}
 	}
 	return node.Open(env.Background(), node.Config{Env: env, Transport: transport, KV: store, Disk: d,
-		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax,
+		Spool: m.Disk.Spool, BucketsMax: w.opts.BucketsMax, IsCongested: func() bool { return m.Congested },
 		Identity: m.Identity, Program: m.Program, Encrypted: m.Encrypted, RecordLevel: m.recordLevel,
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,

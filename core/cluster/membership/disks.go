@@ -16,6 +16,9 @@ const (
 	// NoUsableDisk means that the node cannot write to its data directory or to any block disk. It implies
 	// DisksFailed.
 	NoUsableDisk
+	// MetadataSlow means that the metadata disk has been unable to keep up with the writes for minutes. It needs
+	// FeatureCongestion.
+	MetadataSlow
 )
 
 // Full reports whether the node rejects requests that need more space.

@@ -46,6 +46,8 @@ const (
 	FeaturePurgeMarks Feature = 2
 	// FeatureDiscardLostRows lets a node ask other replicas to discard a row that is beyond repair.
 	FeatureDiscardLostRows Feature = 2
+	// FeatureCongestion lets a node report in its pings that its metadata disk cannot keep up.
+	FeatureCongestion Feature = 2
 )
 
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.

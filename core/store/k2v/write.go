@@ -102,6 +102,14 @@ func (s *Store) insertAll(ctx context.Context, writes []Write) ([]writeResult, e
 	if err != nil {
 		return nil, err
 	}
+	release, err := s.tables.Throttle().Admit(ctx, len(needed), func(i int) []byte {
+		return itemPK(writes[needed[i]].Bucket, writes[needed[i]].PK)
+	})
+	if err != nil {
+		return nil, quorum.CoordinatorError("write", "items", err, false)
+	}
+	defer release()
+
 	b := &writeBatch{writes: make([]wireWrite, len(writes)), results: make([]writeResult, len(writes))}
 	for i, w := range writes {
 		b.writes[i] = wireWrite{Bucket: w.Bucket, PK: w.PK, SK: w.SK, Seen: w.Seen,

@@ -78,6 +78,11 @@ func (t *Tables) WriteLasting(ctx context.Context, c ConditionalWrite) (head rep
 // writeIf implements WriteIf and WriteLasting.
 func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, lasting bool) (_ replica.Head, unanimous bool,
 	_ error) {
+	release, err := t.throttle.Admit(ctx, 1, func(int) []byte { return c.Row.PK })
+	if err != nil {
+		return replica.Head{}, false, quorum.CoordinatorError("write", c.Subject, err, false)
+	}
+	defer release()
 	c, revoke := c.withRevocableCallbacks(t.env)
 	defer revoke()
 	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Lasting: lasting,

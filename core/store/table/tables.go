@@ -53,6 +53,8 @@ type Config struct {
 	CheckSpace func() error
 	// CheckRepairSpace is optional; see replica.StoreConfig.
 	CheckRepairSpace func() error
+	// IsCongested reports whether the disk of Store cannot keep up with the writes. It must not block. Nil means never.
+	IsCongested func() bool
 	// GC configures garbage collection. For ComplianceClock, see replica.StoreConfig.
 	GC              GCConfig
 	ComplianceClock func() time.Duration
@@ -91,6 +93,7 @@ type Tables struct {
 	recovery        *conditional.RecoveryJob
 	scan            ScanLimits
 	tombstoneBudget *limit.Limiter
+	throttle        *Throttle
 
 	hasFeature func(membership.Feature) bool
 
@@ -138,6 +141,7 @@ func New(c Config) *Tables {
 		fetchers:      map[string]Fetcher{}, pruners: map[string]func(*FetchResult){},
 		backgroundReads: rt.NewSemaphore(c.Env, backgroundReadsMax), gc: c.GC, scan: c.Scan.withDefaults()}
 	t.tombstoneBudget = limit.NewLimiter(c.Env, tombstoneBudgetRate, tombstoneBudgetPeriod)
+	t.throttle = newThrottle(c, t.viewOfPK)
 	t.putClocks, t.hasFeature = c.PutClocks, c.HasFeature
 	if t.hasFeature == nil {
 		t.hasFeature = func(membership.Feature) bool { return false }
@@ -171,6 +175,9 @@ func (t *Tables) Start() {
 	t.recovery.Start(t.group)
 	t.collector.Start(t.group)
 }
+
+// Throttle returns the limit on writes to congested replicas. Write and WriteIf apply it themselves.
+func (t *Tables) Throttle() *Throttle { return t.throttle }
 
 // GC returns the garbage collection settings.
 func (t *Tables) GC() GCConfig { return t.gc }

@@ -164,6 +164,14 @@ const deadlineGrace = 100 * time.Millisecond
 //
 // Errors, per item: *replica.Refusal, *quorum.Error, or the error that prevented the batch from being sent.
 func (t *Tables) Write(ctx context.Context, w Write) []WriteResult {
+	// Reads must not fail for their repairs, and an overload must not keep an operator from revoking a key.
+	if w.Origin == replica.Coordinator && !w.Global {
+		release, err := t.throttle.Admit(ctx, len(w.Items), func(int) []byte { return w.PK })
+		if err != nil {
+			return t.failAllItems(w, err, false)
+		}
+		defer release()
+	}
 	results, sent, err := runDetached(ctx, t,
 		func(ctx context.Context) []WriteResult { return t.writeWithRetries(ctx, w) })
 	if err != nil {

@@ -115,5 +115,7 @@ var helpTexts = map[string]string{
 	"table_unsupported_rows_total":   "Number of times that a row had a format unknown to this version.",
 	"table_writebacks_total":         "Number of rows that monotonic reads wrote back before responding.",
 
+	"throttled_writes_total": "Number of writes delayed or rejected because metadata disks could not keep up.",
+
 	"worker_restarts_total": "Number of background tasks restarted after a panic.",
 }

@@ -134,6 +134,8 @@ func (h *Handler) peerWarnings(c membership.Status) (list health.Warnings) {
 		reported.AddIf(n.Disks&membership.DisksFailed != 0, "disk-failed", "",
 			"a disk of node %s failed or is read-only: run granary status on that node for details",
 			members.DisplayName(n))
+		reported.AddIf(n.Disks&membership.MetadataSlow != 0, "metadata-disk-slow", "", "the metadata disk of node %s "+
+			"cannot keep up with the writes: run granary status on that node for advice", members.DisplayName(n))
 		list = append(list, reported.ObservedBy(n.ID.String())...)
 	}
 	return list

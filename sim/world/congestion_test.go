@@ -1,0 +1,171 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/kv"
+	"granary/core/store/table/rowkey"
+	"granary/netsim"
+	"granary/sim/sched"
+)
+
+// congestCluster returns a cluster in which the machines with the given indexes spend a seek on every record.
+func congestCluster(t *testing.T, mutant string, nodes int, congested ...int) (*World, *client) {
+	t.Helper()
+	o := DefaultOptions(1, netsim.UniformTopology("near", nodes, 1, netsim.Path{Delay: 5 * time.Millisecond},
+		netsim.Path{}))
+	o.Replicas = nodes
+	w, c := withBucket(t, o, mutant)
+	c.expect(200, "PUT", "/photos/first", nil)
+	for _, i := range congested {
+		w.Machines[i].WriteDelay, w.Machines[i].Congested = 12*time.Millisecond, true
+	}
+	w.mustRun(t, 5*time.Second) // for the pings
+	return w, c
+}
+
+// writeByKind makes a plain PUT, a conditional PUT or a K2V insert, depending on the task. Its error includes the code.
+func (c *client) writeByKind(ctx context.Context, task int, name string) error {
+	var header []string
+	switch task % 3 {
+	case 1:
+		header = []string{"If-None-Match", "*"}
+	case 2:
+		items := k2vClient(c.w, c.at, c.key)
+		items.Bucket = "photos"
+		_, err := items.Insert(ctx, "pk", name, "", []byte("meow"))
+		return err
+	}
+	a := &answer{ResponseRecorder: httptest.NewRecorder(), env: c.w.Sched}
+	err := c.ask(ctx, a, "PUT", &url.URL{Scheme: "http", Host: "sim", Path: "/photos/" + name}, []byte("meow"), header)
+	if err == nil && a.Code != http.StatusOK {
+		err = fmt.Errorf("status %d: %s", a.Code, a.Body)
+	}
+	return err
+}
+
+// findNames returns the parts of the machine's row keys that are enclosed in parentheses and start with "name".
+func findNames(t *testing.T, w *World, m *Machine) map[string]bool {
+	names := map[string]bool{}
+	w.runAsClient(t, func(context.Context) error {
+		return m.Node.Tables().Store.KV().View(func(r kv.Reader) error {
+			r.AscendKeys([]byte{rowkey.First}, nil, func(key []byte) bool {
+				if _, rest, found := strings.Cut(string(key), "(name"); found {
+					rest, _, _ = strings.Cut(rest, ")")
+					names["(name"+rest+")"] = true
+				}
+				return true
+			})
+			return nil
+		})
+	})
+	return names
+}
+
+// If the quorum cannot keep up, every write either succeeds or gets SlowDown without having reached any replica, and
+// clients that try again all succeed.
+func TestCongestedQuorumSlowsClientsDown(t *testing.T) {
+	mutant := sched.MutantsToTest("table: writes to congested replicas are not limited")[0]
+	for _, tt := range []struct {
+		name      string
+		nodes     int
+		congested []int
+		lastDown  bool
+	}{
+		{name: "single node", nodes: 1, congested: []int{0}},
+		{name: "both other replicas", nodes: 3, congested: []int{1, 2}},
+		{name: "the only other replica that is up", nodes: 3, congested: []int{1}, lastDown: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, c := congestCluster(t, mutant, tt.nodes, tt.congested...)
+			running := w.Machines
+			if tt.lastDown {
+				running = running[:2]
+				w.Crash(w.Machines[2])
+				w.mustRun(t, 30*time.Second)
+			}
+			const clients = 360
+			accepted, rejected, unknown := map[string]bool{}, 0, 0
+			w.measureLatenciesUntil(t, clients, func() bool { return len(accepted)+unknown >= clients },
+				func(ctx context.Context, task, round int) error {
+					name := fmt.Sprintf("(name%d-%d)", task, round)
+					switch err := c.writeByKind(ctx, task, name); {
+					case err == nil:
+						accepted[name] = true
+					case strings.Contains(err.Error(), "SlowDown"):
+						rejected++
+					case mutant != "" && strings.Contains(err.Error(), "OutcomeUnknown"):
+						unknown++
+					default:
+						return err
+					}
+					return nil
+				})
+			if mutant != "" {
+				if unknown == 0 {
+					t.Error("the mutant causes no unknown outcome")
+				}
+				return
+			}
+			if rejected == 0 {
+				t.Error("no write was rejected")
+			}
+
+			w.mustRun(t, 30*time.Second)
+			for _, m := range running {
+				stored := findNames(t, w, m)
+				for name := range stored {
+					if !accepted[name] {
+						t.Errorf("%s has %s, which got SlowDown", m.Name, name)
+					}
+				}
+				if len(stored) != len(accepted) {
+					t.Errorf("%s has %d of the %d acknowledged writes", m.Name, len(stored), len(accepted))
+				}
+			}
+		})
+	}
+}
+
+// One congested replica of three delays nothing. It misses writes, is reported, and catches up.
+func TestOneCongestedReplicaDelaysNothing(t *testing.T) {
+	const clients, duration = 128, 150 * time.Millisecond
+	countPuts := func(w *World, c *client) int {
+		end := w.Sched.Now() + duration
+		return len(w.measureLatenciesUntil(t, clients, func() bool { return w.Sched.Now() >= end },
+			func(ctx context.Context, task, round int) error {
+				return c.writeByKind(ctx, 0, fmt.Sprintf("(name%d-%d)", task, round))
+			}))
+	}
+	without := countPuts(congestCluster(t, "", 3))
+	w, c := congestCluster(t, "", 3, 2)
+	slow := w.Machines[2]
+	with := countPuts(w, c)
+	if 5*with < 4*without {
+		t.Errorf("%d PUTs with a congested replica, and %d without", with, without)
+	}
+
+	w.mustRun(t, 12*time.Second) // the calls time out
+	if got := len(findNames(t, w, slow)); got >= with {
+		t.Fatalf("the congested replica has kept up with %d PUTs", got)
+	}
+	w.mustRun(t, 3*time.Minute)
+	if got := len(findNames(t, w, slow)); got != with {
+		t.Errorf("the congested replica has %d of %d objects", got, with)
+	}
+
+	slow.Node.Cluster().SetDiskState(slow.Node.Env().Self(), membership.MetadataSlow)
+	w.mustRun(t, 3*time.Second)
+	if kinds := c.warningKinds(); !slices.Contains(kinds, "metadata-disk-slow") {
+		t.Errorf("another node's status has the warnings %v", kinds)
+	}
+}
