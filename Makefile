@@ -104,10 +104,12 @@ sim-cover: ## Choose new seeds for sim-fixed
 	set -e; for topic in $(TOPICS); do \
 		$(TOPIC_SIM) -rare -first $(FIRST) -seeds $(TOPIC_SEEDS) -cover sim/seeds/$$topic.txt; done
 
-.PHONY: explore
-explore: export GOGC ?= 400
+.PHONY: explore explore-sample
 explore: ## Run all small scenarios of one key; SHARD=i/n and FLAGS select some
 	$(GO) run ./sim/cmd/explore -shard $(SHARD) $(FLAGS)
+
+explore-sample: ## Run a fixed sample of the small scenarios, in two CPU minutes
+	$(GO) run ./sim/cmd/explore -cases 500
 
 NEXT_LEVEL := -overlay $(BIN)/_nextlevel/overlay.json
 
