@@ -27,6 +27,7 @@ func TestConditionalRules(t *testing.T) {
 		{play: playRefusalOnOneCopy, mutants: []string{"conditional: the state stays on one replica"}},
 		{play: playOvertakenWrite, mutants: []string{"conditional: a state forgets its ancestors",
 			"conditional: its own proposal is forgotten"}},
+		{play: playOverwrittenFastProposal, mutants: []string{"conditional: silence counts as a rejection"}},
 		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one"}},
 		{play: playSilentReplica, mutants: []string{"conditional: a rejected ballot waits for all"}},
 		{play: playRecoveryDuringWithdrawal, mutants: []string{"conditional: a refusal precedes the withdrawal",
@@ -48,6 +49,13 @@ func TestConditionalRules(t *testing.T) {
 		{play: playRepairOfLasting, mutants: []string{"conditional: repair drops the lasting rows"}},
 		{play: playSuccessorOfLasting, mutants: []string{"conditional: a successor drops the lasting rows"}},
 		{play: playLastingOnQuorum, mutants: []string{"conditional: a quorum makes lasting rows durable"}},
+
+		// These mutants were written as a blind test of "make explore"; see experiments/search.
+		{play: playTwoPendingProposals, mutants: []string{"blind: recovery takes the first proposal"}},
+		{play: playRowInOldImage, mutants: []string{"blind: prepare joins unsynced rows"}},
+		{play: playWriteOnSpreadState, mutants: []string{"blind: spreading the state closes the ballot"}},
+		{play: playWriteToNewReplicas, mutants: []string{"blind: only the read set learns"}},
+		{play: playOverwrittenAccept, mutants: []string{"blind: an overwritten accept counts as undecided"}},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
 			t.Run(strings.TrimPrefix(tc.mutants[0], "conditional: "), func(t *testing.T) {
@@ -159,6 +167,31 @@ func playOvertakenWrite(c *paxosCluster) error {
 	})
 	c.heal()
 	return first.err
+}
+
+// All replicas accept a fast proposal, which a reader can prove without a ballot. A plain write replaces it before its
+// coordinator, which got no reply, looks for the outcome.
+func playOverwrittenFastProposal(c *paxosCluster) error {
+	return c.readAndOverwrite(c.decideUnnoticed())
+}
+
+// As above, but a write quorum has accepted the proposal in an Accept phase.
+func playOverwrittenAccept(c *paxosCluster) error {
+	c.set(lost, c.a, "c", replica.FastAccept)
+	c.set(replyLost, c.a, "abc", replica.Accept)
+	c.set(held, c.a, "abc", replica.Prepare)
+	return c.readAndOverwrite(c.take(c.a, 1, 0))
+}
+
+// readAndOverwrite reads a decided write that is still running, replaces it with a plain write, and lets it end.
+func (c *paxosCluster) readAndOverwrite(first *writeOutcome) error {
+	if holder := c.read(c.b, ReadAfterWrite).Holder; holder != 1 {
+		c.T.Errorf("the holder is %d, so the proposal was not decided", holder)
+	}
+	c.do(c.b, func(ctx context.Context) { c.require(c.b.forceLock(ctx, ReadAfterWrite, 2, 2)) })
+
+	c.heal()
+	return brokenIf(first.failed(), "the write returned %v, but a read has seen it", first.err)
 }
 
 // A decided write is deleted, and the row is created again from a higher purge mark, before the first coordinator looks
@@ -318,6 +351,47 @@ func playProposalInOldImage(c *paxosCluster) error {
 
 	c.require(c.resolve(c.c))
 	return brokenIf(c.read(c.a, Monotonic).Holder != 0, "the deleted row has returned")
+}
+
+// A store that is not in sync holds a row that has been deleted and purged since.
+func playRowInOldImage(c *paxosCluster) error {
+	c.mergeLock(c.c, 1)
+	c.setGuard(c.c, migration.Guard{Newest: 1, ReadFence: 1, Replacement: true})
+	c.Run(time.Minute)
+	c.raisePurgeMark(c.stamp().Add(-time.Second), c.a, c.b)
+
+	c.require(c.resolve(c.c))
+	return brokenIf(c.read(c.a, Monotonic).Holder != 0, "the deleted row has returned")
+}
+
+// A recovery hears first of a proposal that has lost, and then of the one that was decided.
+func playTwoPendingProposals(c *paxosCluster) error {
+	c.accept(1, c.a)
+	c.Run(time.Second)
+	c.accept(2, c.b, c.c)
+
+	c.require(c.resolve(c.a))
+	return brokenIf(c.read(c.a, Monotonic).Holder != 2, "the decided write is lost")
+}
+
+// A write first has to spread the state that it replaces, and no replica learns of its decision.
+func playWriteOnSpreadState(c *paxosCluster) error {
+	c.mergeLock(c.a, 1)
+	c.set(held, c.a, "abc", replica.Accept)
+	write := c.take(c.a, 2, 1)
+
+	c.set(lost, c.a, "abc", replica.Learn)
+	c.set(delivered, c.a, "abc", replica.Accept)
+	c.Run(time.Second)
+	c.require(write.err)
+	return brokenIf(c.read(c.b, ReadAfterWrite).Holder != 2, "a read misses the acknowledged write")
+}
+
+// The new replicas of a migration have to confirm the state before a write can replace it.
+func playWriteToNewReplicas(c *paxosCluster) error {
+	c.mergeLock(c.a, 1)
+	c.changeLayout("bc")
+	return c.take(c.a, 2, 1).err
 }
 
 // A write reaches only the old replica of a migration, after the new replicas have copied its rows.

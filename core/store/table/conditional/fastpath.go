@@ -77,6 +77,7 @@ func (p *proposer) sendFastProposal(ctx context.Context, view migration.View, b 
 	votes := p.gatherFastVotes(ctx, view.Live[0], b, round, seen)
 
 	accepted := votes.accepted
+	p.fastRejected = len(votes.rejected) > 0
 	switch {
 	case !votes.mayBeDecided():
 		return seen, errPreempted

@@ -66,6 +66,9 @@ type proposer struct {
 	proposal *replica.Proposal
 	// usedSlowPath is set once the proposal has been sent in a regular Accept phase.
 	usedSlowPath bool
+	// fastRejected is set if a replica has rejected the proposal as a fast one. A replica that did not answer may
+	// have accepted it.
+	fastRejected bool
 	// refusal is the error with which a replica refused the proposal, or nil.
 	refusal error
 	// unanimous is set if all replicas accepted the proposal in one round.
@@ -166,7 +169,7 @@ func (p *proposer) buildProposal(b replica.Ballot, read Read) error {
 	head := state.NextHead(purgeMark(read), b.Stamp, p.write.ID)
 	rows, err := p.write.Build(head)
 	p.proposal = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: p.write.Lasting}
-	p.usedSlowPath = false
+	p.usedSlowPath, p.fastRejected = false, false
 	return err
 }
 
@@ -282,7 +285,7 @@ func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, er
 	case known:
 		p.proposal = nil // a competing proposal was decided instead
 		return false, nil
-	case !p.usedSlowPath && !p.sawHigherPromise && !p.write.Lasting:
+	case p.fastRejected && !p.usedSlowPath && !p.sawHigherPromise && !p.write.Lasting:
 		// Not all replicas accepted the fast proposal, so it can only have been decided by another node's
 		// recovery, and a replica of this quorum would then have promised that node's ballot. This does not
 		// hold for a lasting proposal, which can still be recovered after a plain write.
