@@ -142,6 +142,14 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		}
 	}
 
+	// A Paxos round that writes nothing merges the row again, to store its ballot. If the change has been delivered and
+	// collected since, a new entry would be too old for the other replicas to accept, and would stay here forever.
+	if tx.Origin() == replica.Learned && old != nil && old.Winner.Head() == head {
+		if collected, err := tx.WasCollected(head.Stamp); err != nil || collected {
+			return err
+		}
+	}
+
 	consumers, err := t.writeLocks.Consumers(&tx.Reader, BucketOf(at.PK))
 	if err != nil || consumers == 0 {
 		return err
