@@ -41,9 +41,9 @@ type method struct {
 
 var methods = []method{
 	{name: "explore", limit: 10 * time.Minute, prepare: smallCases(scenario.DefaultSearches...)},
-	{name: "random-plans", limit: 5 * time.Minute, prepare: smallCases(scenario.Random)},
-	{name: broad, limit: 5 * time.Minute, prepare: campaignSeeds(false)},
-	{name: swarm, limit: 5 * time.Minute, prepare: campaignSeeds(true)},
+	{name: "random-plans", limit: 2 * time.Minute, prepare: smallCases(scenario.Random)},
+	{name: broad, limit: 2 * time.Minute, prepare: campaignSeeds(false)},
+	{name: swarm, limit: 2 * time.Minute, prepare: campaignSeeds(true)},
 }
 
 func smallCases(searches ...string) func() (caseFunc, error) {

@@ -46,9 +46,6 @@ func TestPastDefects(t *testing.T) {
 			scenario: "replicas=2 subject=object state=purged; wipe a; isolate a; put a; create b"},
 		{mutant: "conditional: a newer row blocks recovery", want: check.NotInSync,
 			scenario: "replicas=4 subject=object state=purged; wipe ab; isolate ab; put a; create d"},
-		{mutant: "gc: a new replica takes old rows from an unsynced store", want: check.Resurrected,
-			scenario: "replicas=2 subject=object state=purged; restore a; drain a; " +
-				"hold at request 1 of table.resolve_pending c>b; wait 8s; create b"},
 		{mutant: "revert: a ballot needs votes", want: check.FailedAfterHealing,
 			scenario: "replicas=2" + missing + "create a; get c; restart a at reply 1 of table.paxos a>a"},
 		{mutant: "revert: a ballot has an event", want: check.Undelivered,
@@ -67,8 +64,10 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: a refusal hides an unknown outcome", want: check.ListMissing,
 			scenario: "replicas=3 subject=locked state=expired; stall c; remove a; " +
 				"lag b at request 2 of table.paxos a>b"},
+		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
+			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
 		{mutant: "revert: a purge mark hides the outcome", want: check.NeedlessUnknown,
-			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>a"},
+			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>c"},
 	} {
 		mutants := sched.MutantsToTest(c.mutant)
 		result := play(t, Options{Mutants: mutants}, c.scenario)
@@ -76,6 +75,20 @@ func TestPastDefects(t *testing.T) {
 		if mutants[0] == "" && result.Failed() || mutants[0] != "" && !found {
 			t.Errorf("mutant %q, scenario %q: violations %v, error %v", mutants[0], c.scenario, result.Violations,
 				result.Err)
+		}
+	}
+}
+
+// A node that is gaining a partition must not take a purged row from a restored store, because a coordinator of version
+// 0.1 would spread it. The first mutant stands in for such a coordinator.
+func TestNewReplicaTakesNoPurgedRow(t *testing.T) {
+	const text = "replicas=2 subject=object state=purged; restore a; drain a; " +
+		"hold at request 1 of table.resolve_pending c>b; wait 8s; create b"
+	oldCoordinator := sched.MutantsToTest("conditional: a new replica rules out a fast proposal")[0]
+	for _, mutant := range append(sched.MutantsToTest("gc: a new replica takes old rows from an unsynced store"), "") {
+		result := play(t, Options{Mutants: []string{oldCoordinator, mutant}}, text)
+		if mutant == "" && result.Failed() || mutant != "" && !hasViolation(result, check.Resurrected) {
+			t.Errorf("mutant %q: violations %v, error %v", mutant, result.Violations, result.Err)
 		}
 	}
 }

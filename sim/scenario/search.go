@@ -131,8 +131,28 @@ func (s Setup) writes(search string) []enumerate.Scenario {
 	return more
 }
 
+// rankCase orders the cases of a search of messages, from 0 to 3. A fault at a read is least likely to matter. The
+// search Messages already samples all faults, so MoreMessages begins with the cases that depend most on the subject and
+// its state: races of two conditional writes without a fault, and clocks that disagree on the end of a retention.
+func (s Setup) rankCase(search string, c enumerate.Scenario) int {
+	i := slices.IndexFunc(c.Steps, enumerate.Step.IsPlaced)
+	if i < 0 {
+		return 2
+	}
+	startsWith := func(step int, verb string) bool { return strings.HasPrefix(c.Steps[step].Action, verb+" ") }
+	switch {
+	case c.Steps[i].At.Method == readMethod:
+		return 3
+	case search == MoreMessages && startsWith(0, s.conditionalWrite()) && startsWith(i, s.conditionalWrite()):
+		return 0
+	case s.State == Expired && startsWith(i, "lag"):
+		return 1
+	}
+	return 2
+}
+
 func searchMessages(name string, replicas int, run enumerate.RunFunc) enumerate.Search {
-	var atWrites, atReads []enumerate.Scenario // a fault at a read is less likely to matter, so those come last
+	var byRank [4][]enumerate.Scenario
 	writes, messages, faultsMax := 0, 0, 0
 	for _, subject := range subjects {
 		for _, state := range subject.states() {
@@ -140,18 +160,15 @@ func searchMessages(name string, replicas int, run enumerate.RunFunc) enumerate.
 			for _, base := range s.writes(name) {
 				recorded, faults := run(base), s.messageFaults()
 				for _, c := range enumerate.EveryMessage(recorded, faults) {
-					if slices.ContainsFunc(c.Steps, func(s enumerate.Step) bool { return s.At.Method == readMethod }) {
-						atReads = append(atReads, c)
-					} else {
-						atWrites = append(atWrites, c)
-					}
+					rank := s.rankCase(name, c)
+					byRank[rank] = append(byRank[rank], c)
 				}
 				writes, messages, faultsMax = writes+1, messages+recorded.StepMessages, max(faultsMax, len(faults))
 			}
 		}
 	}
 	return enumerate.ListSearch(fmt.Sprintf("each of up to %d faults at each of the %d messages of %d writes",
-		faultsMax, messages, writes), atWrites, atReads)
+		faultsMax, messages, writes), byRank[:]...)
 }
 
 // orderFaults returns the faults that happen between requests, on the given nodes.
@@ -167,9 +184,23 @@ func searchOrders(replicas, faultsMax int) enumerate.Search {
 		requests = append(requests, request+" a", request+" "+s.lastReplica())
 	}
 	faults := orderFaults(s.minority())
+
+	// The parts of a case interact most if two nodes send requests under all its faults, so those cases come first.
+	var first, others []enumerate.Scenario
+	for _, c := range enumerate.EveryOrder(s.scenario(), requests, 2, faults, faultsMax) {
+		if len(c.Steps) == faultsMax+2 && areRequestsOfTwoNodes(c.Steps[faultsMax:], requests) {
+			first = append(first, c)
+		} else {
+			others = append(others, c)
+		}
+	}
 	return enumerate.ListSearch(fmt.Sprintf("every order of up to 2 of %d requests and up to %d of %d faults, "+
-		"on a purged object", len(requests), faultsMax, len(faults)),
-		enumerate.EveryOrder(s.scenario(), requests, 2, faults, faultsMax))
+		"on a purged object", len(requests), faultsMax, len(faults)), first, others)
+}
+
+func areRequestsOfTwoNodes(pair []enumerate.Step, requests []string) bool {
+	x, y := pair[0].Action, pair[1].Action
+	return slices.Contains(requests, x) && slices.Contains(requests, y) && x[len(x)-1] != y[len(y)-1]
 }
 
 func runRandomPlan(r *rand.Rand, replicas int, run enumerate.RunFunc) enumerate.Result {
