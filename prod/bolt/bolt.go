@@ -188,6 +188,7 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	if opts.SlowDisk {
 		s.monitor = congestion.NewMonitor(env.Now)
 	}
+
 	if err := s.openFile(path); err != nil {
 		if s.warmer != nil {
 			s.warmer.Stop()
@@ -195,6 +196,7 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 		s.markIfDamaged(path, err)
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
 	}
+
 	s.commits = group.New(env, (*commitEngine)(s), func(err error) {
 		if s.markIfDamaged(path, err); opts.Failed != nil {
 			opts.Failed(err)
@@ -319,6 +321,7 @@ func (s *Store) ensureRecordsBucket(path string) error {
 	if err != nil || !fresh {
 		return err
 	}
+
 	ids, err := listValueFiles(s.values.dir)
 	if err == nil {
 		err = s.setAsideValueFiles(ids)
@@ -326,6 +329,7 @@ func (s *Store) ensureRecordsBucket(path string) error {
 	if err != nil {
 		return err
 	}
+
 	return commitTx(s.db, path, func(tx *bbolt.Tx) error {
 		_, err := tx.CreateBucket(bucketName)
 		return err
@@ -423,12 +427,14 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
 		return err
 	}
+
 	var files []string
 	var snap *sharedReadTx
 	s.treeMu.Lock() // the usage table must match the view
 	for id := range s.usage {
 		files = append(files, id.pathIn(s.values.dir))
 	}
+
 	err := s.treeErr
 	if err == nil {
 		snap, _, err = s.views.acquire()
@@ -438,6 +444,7 @@ func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []
 		return err
 	}
 	defer s.views.release(snap)
+
 	if err := s.checkValueFilesExist(files); err != nil {
 		return err
 	}
@@ -457,6 +464,7 @@ func (s *Store) Close() error {
 	defer s.compactMu.Unlock()
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
+
 	if s.closed {
 		return err
 	}
@@ -467,6 +475,7 @@ func (s *Store) Close() error {
 	if err == nil && s.db.NoFreelistSync {
 		err = s.writeFreelist()
 	}
+
 	s.views.close()
 	s.runCleanups()
 	if err == nil {

@@ -169,12 +169,14 @@ func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB)
 			err = newDamageError(v)
 		}
 	}()
+
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
 	if err != nil {
 		return explainOpenError(err)
 	}
 	defer db.Close()
 	defer warmup.Start(path, nil).Stop() // most callers read all pages, in the order of their keys
+
 	if err := db.View(checkRootPage); err != nil {
 		return err
 	}

@@ -170,6 +170,7 @@ func (e *commitEngine) checkpointAndWait() error {
 	if err := running.Wait(); err != nil { // wait without the lock, so that commits continue
 		return err
 	}
+
 	e.commitMu.Lock()
 	var err error
 	if e.closed {
@@ -177,6 +178,7 @@ func (e *commitEngine) checkpointAndWait() error {
 	} else if e.checkpointTask == running { // a newer one has the writes too, and starting another would wait for it
 		err = e.startCheckpoint()
 	}
+
 	running = e.checkpointTask
 	e.commitMu.Unlock()
 	if err != nil {

@@ -142,6 +142,7 @@ func (c compaction) compactValues() error {
 			return syscall.Stat(f.id.pathIn(c.values.dir), &stat) == nil && stat.Nlink > 1
 		})
 	}
+
 	for len(files) > 0 {
 		// The second limit bounds the reads of a step whose files are nearly empty.
 		var sources []fileID
@@ -152,6 +153,7 @@ func (c compaction) compactValues() error {
 			}
 			sources, live, size = append(sources, f.id), live+f.live, size+f.size
 		}
+
 		err := c.mergeValueFiles(sources)
 		if errors.Is(err, ErrNoRoom) && len(sources) > 1 {
 			// The file with the least live data may still fit, and its garbage then makes room for the next.
@@ -161,6 +163,7 @@ func (c compaction) compactValues() error {
 		if err != nil {
 			return err
 		}
+
 		files = files[len(sources):]
 		if err := c.finishStep("values", live); err != nil {
 			return err
@@ -194,6 +197,7 @@ func (c compaction) readLiveEntries(sources []fileID) (live []liveEntry, err err
 			errors.Is(err, os.ErrPermission) {
 			return nil, err // no evidence of damage
 		}
+
 		err = c.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
 			forEachIntactEntry(id, content, func(w overlay.Write, ref valueRef) {
 				if e := (liveEntry{w, ref}); e.isReferencedBy(tree) {
@@ -272,6 +276,7 @@ func (c compaction) redirectReferences(entries []liveEntry, refs []valueRef) err
 	if err != nil || len(refs) == 0 {
 		return err
 	}
+
 	if len(writes) == 0 {
 		c.retireValueFile(refs[0].file)
 	} else if err := (*commitEngine)(c.Store).applyWrites(writes, c.applied); err != nil {

@@ -53,6 +53,7 @@ func (s *Store) viewTree(f func(*verifyingReader, pendingWrites) error) (err err
 	if err != nil {
 		return err
 	}
+
 	r := verifyingReader{bucket: snap.bucket}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -80,6 +81,7 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	defer e.monitor.EndStep()
 	e.commitMu.Lock()
 	defer e.commitMu.Unlock()
+
 	if err := e.checkpointIfDue(); err != nil {
 		return err
 	}
@@ -93,16 +95,19 @@ func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error 
 	if err != nil {
 		return fmt.Errorf("kv: commit: %w", err)
 	}
+
 	e.views.addWrites(stored)
 	e.classifyWrites(stored)
 	if err := point.Pass("bolt/published"); err != nil {
 		return err
 	}
+
 	segment, used := e.log.CurrentSegment()
 	grown := e.logged.Swap(used)/wal.GrowthStep != used/wal.GrowthStep
 	if (grown || segment != e.loggedSegment) && e.opts.LogAdvanced != nil {
 		e.opts.LogAdvanced()
 	}
+
 	e.loggedSegment = segment
 	e.env.Observe("metadata_commit_seconds", (e.env.Now() - began).Seconds())
 	return nil
@@ -132,12 +137,14 @@ func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int6
 	if err != nil {
 		return 0, 0, err
 	}
+
 	defer func() {
 		if v := recover(); v != nil {
 			err = newDamageError(v)
 			abandonTx(tx)
 		}
 	}()
+
 	changes := liveBytes{}
 	n, err = e.putWithinBudget(tx, writes[:min(len(writes), e.batchSize)], budget, changes)
 	if err == nil && len(changes) > 0 {
@@ -153,6 +160,7 @@ func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int6
 		tx.Rollback()
 		return 0, 0, err
 	}
+
 	if err := durable.Commit(e.path, !e.db.NoSync, tx.Commit); err != nil {
 		return 0, 0, err
 	}

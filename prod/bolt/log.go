@@ -49,10 +49,12 @@ func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
 		at, err = readPosition(tx)
 		return err
 	})
+
 	writes := overlay.NewLayer()
 	if err != nil || at.log == 0 {
 		return writes, err
 	}
+
 	err = wal.Replay(path, at.log, at.applied, func(record []byte) error {
 		for len(record) > 0 {
 			var w overlay.Write

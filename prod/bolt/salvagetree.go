@@ -120,6 +120,7 @@ func (t *salvageTree) findBuckets() {
 	if native.Uint64(other[metaTxAt:]) > native.Uint64(meta[metaTxAt:]) {
 		meta = other
 	}
+
 	for _, b := range parseNode(t.readPages(native.Uint64(meta[metaRootAt:]))).records {
 		switch {
 		case len(b.Value) < bucketHeaderSize:

@@ -65,6 +65,7 @@ func (t usageTable) putFiles(tx *bbolt.Tx, ids []fileID) error {
 	if err != nil {
 		return err
 	}
+
 	for _, id := range ids {
 		be := binary.BigEndian
 		b := be.AppendUint64(nil, uint64(id))
@@ -131,6 +132,7 @@ func (s *Store) loadUsage(recount bool) error {
 	if err != nil {
 		return newDamageError(err)
 	}
+
 	if s.usage != nil {
 		return nil
 	}
@@ -200,11 +202,13 @@ func (s *Store) setAsideValueFiles(ids []fileID) error {
 	if err := durable.MkdirAll(aside); err != nil {
 		return err
 	}
+
 	for _, id := range ids {
 		if err := os.Rename(id.pathIn(s.values.dir), id.pathIn(aside)); err != nil {
 			return err
 		}
 	}
+
 	if err := durable.SyncDir(aside); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ func encodeWrites(writes *overlay.Overlay, key *encryption.Key) []overlay.Write 
 	if key != nil {
 		overhead += encryption.Overhead
 	}
+
 	writes.Each(func(w overlay.Write) {
 		if w.Value != nil {
 			// The key is copied too, because it would keep the original value's memory alive.
@@ -97,6 +98,7 @@ func (r *decodingReader) decodeValue(key, stored []byte) (value []byte) {
 		r.onError(fmt.Errorf("%w: record %.80x is neither inline nor a valid reference", errValueDamaged, key))
 		return make([]byte, valueRefSize) // the true length is unknown
 	}
+
 	if r.key == nil || len(value) == 0 {
 		return value
 	}

@@ -61,6 +61,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if _, err := checkPageLinks(tx); err != nil { // a cursor would not survive a cycle
 		return err
 	}
+
 	corrected, err := forEachCorrectedRecord(tx, func(_, _ []byte) error { return nil })
 	if err != nil {
 		return err
@@ -71,6 +72,7 @@ func (s *Store) verifyOrRepair(tx *bbolt.Tx, path string) error {
 	if err := s.replaceByCorrectedCopy(tx, path); err != nil {
 		return fmt.Errorf("correct %d damaged keys: %w", corrected, err)
 	}
+
 	s.env.Error("corrected flipped bits in keys of the metadata store; check the disk and the memory",
 		"keys", corrected)
 	return nil
@@ -83,6 +85,7 @@ func forEachCorrectedRecord(tx *bbolt.Tx, f func(key, value []byte) error) (corr
 	if err != nil {
 		return 0, err
 	}
+
 	var previous []byte
 	c := bucket.Cursor()
 	for k, stored := c.First(); k != nil; k, stored = c.Next() {
@@ -131,6 +134,7 @@ func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
 	if err != nil {
 		return err
 	}
+
 	var keys, values [][]byte
 	size := 0
 	flush := func(tx *bbolt.Tx) error {
@@ -147,6 +151,7 @@ func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
 		keys, values, size = keys[:0], values[:0], 0
 		return at.put(tx)
 	}
+
 	_, err = forEachCorrectedRecord(from, func(key, value []byte) error {
 		keys, values = append(keys, key), append(values, value)
 		if size += len(key) + len(value); size < repairBatchBytes {

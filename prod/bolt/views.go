@@ -128,15 +128,18 @@ func (v *viewManager) publishSnapshot(db *bbolt.DB, applied *overlay.Layer) (err
 			err = newDamageError(p)
 		}
 	}()
+
 	tx, err := db.Begin(false)
 	if err != nil {
 		return err
 	}
+
 	next := &sharedReadTx{tx: tx, bucket: tx.Bucket(bucketName), refs: 1}
 	if next.bucket == nil {
 		tx.Rollback()
 		return newDamageError("the bucket is missing")
 	}
+
 	v.mu.Lock()
 	v.generation++
 	next.generation, v.open = v.generation, append(v.open, v.generation)

@@ -42,6 +42,7 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	if ctx.Selected() != nil {
 		return kong.DefaultHelpPrinter(options, ctx)
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "Usage: granary <command> [flags]\n\n%s\nTo try it, run: granary server --dev\n", root.Help)
 	for _, n := range root.Children {
@@ -52,10 +53,12 @@ func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 			fmt.Fprintf(&b, "  %-18s %s\n", n.Name, n.Help)
 		}
 	}
+
 	b.WriteString("\nGlobal flags:\n")
 	for _, f := range root.Flags {
 		fmt.Fprintf(&b, "  %-18s %s\n", strings.TrimSpace(f.String()), f.Help)
 	}
+
 	b.WriteString("\nRun \"granary help <command>\" for its subcommands and flags.\n")
 	_, err := fmt.Fprint(ctx.Stdout, b.String())
 	return err

@@ -45,16 +45,19 @@ func Main(ctx context.Context, w Invocation) (code int) {
 			code = int(e)
 		}
 	}()
+
 	var g commandGrammar
 	command, err := g.newParser(w).Parse(expandHelpAndVersionArgs(w.Args))
 	if err != nil {
 		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
 		return ExitUsage
 	}
+
 	a := &app.App{Invocation: app.Invocation(w), GlobalFlags: g.GlobalFlags, Version: Version(), Ctx: ctx}
 	if err = command.Run(a); err == nil {
 		return 0
 	}
+
 	a.PrintError(err)
 	if app.IsUsageError(err) {
 		return ExitUsage

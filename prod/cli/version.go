@@ -35,6 +35,7 @@ func currentBuild() buildDescription {
 	if b.Version != "" {
 		return b
 	}
+
 	b.Version = Release + "+dev"
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {

@@ -38,14 +38,17 @@ func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subje
 		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, ProcessInfo: c.ProcessInfo, Objects: c.Objects, S3: c.S3,
 		Audit: c.Audit, Console: c.Console, MailKey: c.MailKey, Auth: auth, Sessions: auth.Sessions,
 	}
+
 	s.lock = &lockapi.Handler{
 		Env: c.Env, Cluster: c.Cluster, Buckets: c.Buckets, ObjectLockDelay: c.ObjectLockDelay,
 		Sessions: auth.Sessions,
 	}
+
 	s.buckets = &bucketapi.Handler{
 		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, Usage: c.Usage, Previews: c.Previews, Lifecycle: c.Lifecycle,
 		CodeEnabled: c.CodeEnabled, Webhooks: c.Webhooks, Replicator: c.Replicator, Peers: peers, Access: s.access,
 	}
+
 	s.layout = &layoutapi.Handler{
 		Env: c.Env, Cluster: c.Cluster, ProcessInfo: c.ProcessInfo, Health: c.Health, Delays: s.lock,
 	}
@@ -55,25 +58,30 @@ func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subje
 		Replicator: c.Replicator, Health: c.Health, Verifier: c.Verifier, Alerts: c.Alerts, Merger: c.Merger,
 		GarbageBytes: c.GarbageBytes, Jobs: c.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
 	}
+
 	s.cluster = &clusterapi.Handler{
 		Env: c.Env, Cluster: c.Cluster, ProcessInfo: c.ProcessInfo, Permits: c.Permits, Merger: c.Merger,
 		CheckPort: c.CheckPort, OnJoin: c.OnJoin, Delays: s.lock, Status: s.status,
 	}
+
 	s.people = &peopleapi.Handler{
 		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, Directory: c.Directory, Places: c.Places,
 		ProcessInfo: c.ProcessInfo, Accounts: c.Accounts, OIDC: c.OIDC, Usage: c.Usage, Objects: c.Objects,
 		Console: c.Console, AllowHTTPPasswords: c.AllowHTTPPasswords, Auth: auth, Sessions: auth.Sessions,
 		Limits: peopleapi.NewLimits(c.Env), Access: s.access,
 	}
+
 	s.repair = &repairapi.Handler{
 		Env: c.Env, Cluster: c.Cluster, Buckets: c.Buckets, Blocks: c.Blocks, Rows: c.Rows, Verifier: c.Verifier,
 		Losses: c.Losses, TakeSnapshot: c.TakeSnapshot, Peers: peers, Delays: s.lock,
 	}
+
 	s.monitor = &monitorapi.Handler{
 		Env: c.Env, Cluster: c.Cluster, Ready: c.Ready, Alerts: c.Alerts, Jobs: c.Jobs, Peers: peers,
 		Audit: c.Audit, Recent: c.Recent, Tracer: c.Tracer, Metrics: c.Metrics, OpenAPI: c.OpenAPI, Delays: s.lock,
 		Access: s.access,
 	}
+
 	s.backup = &backupapi.Handler{
 		Buckets: c.Buckets, Layouts: s.layout, Destinations: s.monitor,
 	}

@@ -51,6 +51,7 @@ func loadFiles() map[string]staticFile {
 	if err != nil {
 		rt.Break("console: %v", err)
 	}
+
 	dir, byPath := fmt.Sprintf("/console/%.6x/", hash.Sum(nil)), map[string]staticFile{}
 	for _, f := range list {
 		if f.name == "index.html" {
@@ -78,6 +79,7 @@ func NewHandler(s3 string, api http.Handler) http.Handler {
 			api.ServeHTTP(w, r)
 			return
 		}
+
 		h.Set("Content-Type", contentTypes[path.Ext(f.name)]+"; charset=utf-8")
 		h.Set("Cache-Control", "max-age=31536000, immutable")
 		if r.URL.Path == "/" {

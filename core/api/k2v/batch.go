@@ -84,11 +84,13 @@ func (r *request) insertBatch() error {
 	if err != nil {
 		return err
 	}
+
 	done, err := r.reserveQuota(writes...)
 	if err != nil {
 		return err
 	}
 	defer done()
+
 	if err := r.Items.InsertBatch(r.ctx, writes); err != nil {
 		return err
 	}
@@ -201,10 +203,12 @@ func (r *request) readBatch() error {
 	if err != nil {
 		return err
 	}
+
 	results, err := r.Items.ReadBatch(r.ctx, r.bucket.ID, searches)
 	if err != nil {
 		return err
 	}
+
 	out := make([]readBatchResult, len(list))
 	for i, result := range results {
 		out[i] = readBatchResult{list[i], encodeItems(result.Items), result.More, nilIfEmpty(result.Next)}

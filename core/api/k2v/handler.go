@@ -221,6 +221,7 @@ func (r *request) serve() error {
 	if err := r.Rates.AdmitByAddress(r.ctx); err != nil {
 		return err
 	}
+
 	if r.op == opPreflight {
 		return r.handlePreflight()
 	}

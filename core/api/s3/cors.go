@@ -37,6 +37,7 @@ func (x *exchange) handlePreflight() error {
 			return f
 		}
 	}
+
 	switch err := rules.SetPreflightHeaders(x.w.HTTP.Header(), x.r.HTTP.Header); {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return s3err.New("BadRequest",

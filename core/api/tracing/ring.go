@@ -95,12 +95,14 @@ func (r *ring) read(from position, f *Filter) (p page) {
 	if r.lastRead = r.env.Now(); !r.recording.Swap(true) {
 		r.end = position{Recording: max(r.env.Wall().UnixNano(), r.end.Recording+1)}
 	}
+
 	switch {
 	case from == position{}:
 		return page{next: r.end}
 	case from.Recording != r.end.Recording || from.Next < 0 || from.Next > r.end.Next:
 		p.gap, from = true, position{Recording: r.end.Recording}
 	}
+
 	p.dropped = max(r.end.Next-int64(len(r.requests))-from.Next, 0)
 	for from.Next += p.dropped; from.Next < r.end.Next && len(p.requests) < pageMax; from.Next++ {
 		if c := &r.requests[from.Next%ringSize]; f.matches(c) {

@@ -37,6 +37,7 @@ func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 	if err := c.AnnounceSelf(ctx); err != nil && ctx.Err() == nil {
 		c.env.Warn("this node's address could not be announced", "err", err)
 	}
+
 	c.updateMigrationProgress(ctx)
 	doc, _ := c.snapshot()
 	c.finishAbandonedLayoutDecision(doc)
@@ -83,6 +84,7 @@ func (d document) firstLayoutBlocker() string {
 			zones[r.Zone] = true
 		}
 	}
+
 	switch {
 	case storing < params.Replicas:
 		return fmt.Sprintf("%s needed: %d of %d storage nodes have joined",
@@ -241,6 +243,7 @@ func (d document) checkSuccessor(v *layout.Version) error {
 		return fmt.Errorf("version %d does not follow version %d, which is live: %w", v.Number, d.NewestNumber(),
 			ErrChanged)
 	}
+
 	roles, params := d.effectiveStaged().DesiredRoles(d.Layout)
 	if v.Params == params && len(layout.DiffRoles(roles, v.Roles)) == 0 {
 		return nil

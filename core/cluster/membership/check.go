@@ -20,6 +20,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		}
 		return true, err
 	}
+
 	if bytes.Equal(key, keyRequests) {
 		_, err := codec.Load[[]removalRequest](value, kindRequests)
 		return true, err
@@ -27,6 +28,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	if known, err := timekeeping.CheckRecord(key, value); known {
 		return true, err
 	}
+
 	if peer, ok := bytes.CutPrefix(key, keyLastHeard); ok {
 		m, err := codec.Load[peerStoreRecord](value, kindLastHeard)
 		if err == nil && (len(peer) != len(rt.NodeID{}) || m.Boot == 0) {
@@ -34,6 +36,7 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		}
 		return true, err
 	}
+
 	peer, ok := bytes.CutPrefix(key, keyTokens)
 	if !ok {
 		return false, nil

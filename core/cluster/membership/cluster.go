@@ -319,6 +319,7 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 		return false, err
 	}
 	defer c.writeMu.Unlock()
+
 	doc, _ := c.snapshot()
 	if len(doc.ID) > 0 && len(theirs.ID) > 0 && string(doc.ID) != string(theirs.ID) {
 		return false, fmt.Errorf("peer belongs to cluster %x, this node to %x", theirs.ID, doc.ID)
@@ -328,6 +329,7 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 			return false, fmt.Errorf("from a peer: %w", err)
 		}
 	}
+
 	c.resendConsentRequests(from, doc, theirs)
 	if theirs = c.filterGossip(from, doc, theirs); theirs.NewerThan(doc.Layouts) {
 		c.recomputeAndCompareLayout(theirs.Layout, doc.Layout)

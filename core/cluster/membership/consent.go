@@ -131,6 +131,7 @@ func (c *Cluster) handleRemovalConsent(ctx context.Context, from rt.NodeID, req 
 		return nil, fmt.Errorf("node %s is %v off: %w", c.env.Self().Short(),
 			here.At.Sub(req.At).Round(time.Second), ErrSkew)
 	}
+
 	ok := c.grantRemovalRequest(*req)
 	if ok && req.Stores {
 		c.exchangeRemovalRequests(ctx, req, voters)
@@ -141,11 +142,13 @@ func (c *Cluster) handleRemovalConsent(ctx context.Context, from rt.NodeID, req 
 			req.Node.Short())
 		return nil, ErrManyRemovals
 	}
+
 	now := c.env.Now()
 	c.lock.Lock()
 	maps.DeleteFunc(c.consents.given, func(_ [2]rt.NodeID, at time.Duration) bool {
 		return now-at >= consentTTL
 	})
+
 	c.consents.given[[2]rt.NodeID{from, req.Node}] = now
 	c.lock.Unlock()
 	c.env.Warn("a member is being removed", "node", req.Node.Short(), "by", from.Short())
@@ -232,10 +235,12 @@ func (c *Cluster) updateRemovalRequests(by rt.NodeID, f func([]removalRequest) (
 			others = append(others, r)
 		}
 	}
+
 	if own, ok = f(own); ok {
 		c.consents.requests = append(others, own...)
 	}
 	c.lock.Unlock()
+
 	if ok {
 		c.persistRemovalRequests()
 	}

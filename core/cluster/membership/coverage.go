@@ -83,6 +83,7 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 	if err != nil {
 		return StoreMembership{}, fmt.Errorf("cluster document: %w", err)
 	}
+
 	coverage := doc.coverageOf(r, storeID)
 	m := StoreMembership{Cluster: doc.ID, InSync: coverage.InSync()}
 	members := 0
@@ -94,6 +95,7 @@ func ReadStoreMembership(r kv.Reader, storeID []byte) (StoreMembership, error) {
 			members++
 		}
 	}
+
 	storing := len(doc.rollbackWitnesses(rt.NodeID{})) // no node has the zero ID, so none is left out
 	m.HasPeers = members > 1
 	m.HasReplicas = m.HasPeers && (doc.Layout == nil || doc.Layout.Params.Replicas > 1 && storing > 1)

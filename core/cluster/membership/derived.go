@@ -32,12 +32,14 @@ func deriveState(d document, form encodedDocument, prev *derivedState) *derivedS
 	for _, r := range roles {
 		v.zones[r.Node] = r.Zone
 	}
+
 	if d.Layout == nil {
 		return v
 	}
 	for _, r := range d.Layout.Roles {
 		v.zones[r.Node] = r.Zone
 	}
+
 	voters := v.Global.Targets()
 	for _, id := range d.memberIDs() {
 		if !slices.Contains(voters, id) {
@@ -176,16 +178,19 @@ func (c *Cluster) Nearest(nodes []rt.NodeID) []rt.NodeID {
 		id   rt.NodeID
 		rank time.Duration
 	}
+
 	rank := make([]ranked, len(nodes))
 	for i, id := range nodes {
 		rank[i] = ranked{id, c.distanceTo(cache, self, id)}
 	}
+
 	slices.SortFunc(rank, func(a, b ranked) int {
 		if a.rank != b.rank {
 			return cmp.Compare(a.rank, b.rank)
 		}
 		return a.id.Compare(b.id)
 	})
+
 	out := make([]rt.NodeID, len(nodes))
 	for i := range rank {
 		out[i] = rank[i].id

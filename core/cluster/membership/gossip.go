@@ -80,6 +80,7 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 			return nil, err
 		}
 	}
+
 	if _, cache := c.snapshot(); len(req.Doc) > 0 && cache.digest != req.Digest {
 		changed, err := c.mergeEncodedDocument(ctx, from, req.Doc)
 		if err != nil {
@@ -89,6 +90,7 @@ func (c *Cluster) handleGossip(ctx context.Context, from rt.NodeID, req *gossipR
 			c.env.Sometimes("cluster document merged", true)
 		}
 	}
+
 	resp := &gossipResponse{Wall: c.env.Wall().UnixMilli(), Stamp: c.clock.Reached(),
 		LastHeard: c.peerStoreRecordOf(from), Compliance: c.ComplianceTime(), Version: c.program.Version}
 	// While the record describes the same incarnation, only its Seq changes, which is no evidence against that
@@ -124,6 +126,7 @@ func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipReq
 	c.lock.Lock()
 	req.Checked = c.incarnations.checked[peer]
 	c.lock.Unlock()
+
 	start := c.env.Now()
 	resp, err := methodGossip.Call(ctx, c.endpoint, peer, req)
 	if err != nil {
@@ -132,10 +135,12 @@ func (c *Cluster) sendGossip(ctx context.Context, peer rt.NodeID, req *gossipReq
 	if err := c.onGossipResponse(ctx, peer, resp, c.env.Now()-start); err != nil || len(resp.Doc) == 0 {
 		return err
 	}
+
 	_, cache := c.snapshot()
 	if cache.digest == blake3.Sum256(resp.Doc) {
 		return nil
 	}
+
 	_, err = methodGossip.Call(ctx, c.endpoint, peer,
 		&gossipRequest{Digest: cache.digest, Doc: cache.raw, Version: c.program.Version})
 	return err
@@ -166,6 +171,7 @@ func (c *Cluster) runGossip(ctx context.Context) error {
 				c.env.Debug("gossip failed", "peer", c.Describe(peer), "err", err)
 			}
 		}
+
 		err := c.gossipWaker.ParkFor(ctx, rt.Jitter(c.env.Rand("cluster/gossip"), gossipInterval))
 		if err != nil && !errors.Is(err, rt.ErrTimeout) {
 			return nil

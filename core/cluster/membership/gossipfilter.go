@@ -35,6 +35,7 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 	if ours.Layout == nil {
 		return theirs
 	}
+
 	removed, newLayout := c.confirmIrreversibleChanges(from, ours, theirs)
 	latest := max(c.clock.MergeLimit(), ours.newestStamp()+unseenChangesMax)
 	theirs.Members = theirs.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
@@ -52,16 +53,19 @@ func (c *Cluster) filterGossip(from rt.NodeID, ours, theirs document) document {
 		m.Progress = c.filterProgress(id, known.Progress, m.Progress)
 		return m, ok || m.Info.Stamp > 0 && c.allowNewMemberFrom(from)
 	})
+
 	theirs.Staged.Roles = entriesUpTo(latest, theirs.Staged.Roles).FilterMap(
 		func(id rt.NodeID, w crdt.LWW[layout.StagedRole]) (crdt.LWW[layout.StagedRole], bool) {
 			_, known := ours.Members.Get(id)
 			_, claimed := theirs.Members.Get(id)
 			return w, (known || claimed) && w.Value.Validate(id) == nil
 		})
+
 	theirs.Staged.Params = dropFutureWrite(latest, theirs.Staged.Params)
 	if theirs.Staged.Params.Value.Validate() != nil {
 		theirs.Staged.Params = crdt.LWW[layout.Params]{}
 	}
+
 	theirs.Past = entriesUpTo(latest, theirs.Past)
 	theirs.Stable = 0 // recomputed locally from the nodes' progress
 	if !newLayout {

@@ -44,10 +44,12 @@ func (c *Cluster) maybeGrowToThreeReplicas(doc document) {
 		now < c.nextAutoApply {
 		return
 	}
+
 	roles, params := doc.effectiveStaged().DesiredRoles(doc.Layout)
 	if slices.ContainsFunc(roles, func(r layout.Role) bool { return r.IsStorageNode() && !c.isReachable(r.Node) }) {
 		return
 	}
+
 	c.nextAutoApply, params.Replicas = now+autoApplyInterval, grownReplicas
 	c.group.Go("make three copies", func(ctx context.Context) error {
 		v, err := layout.Assign(roles, params, doc.Layout)
@@ -73,6 +75,7 @@ func (c *Cluster) applyIfDataFits(ctx context.Context, v *layout.Version) error 
 				ErrUnsuitable, stored, v.UsableCapacity())
 		}
 	}
+
 	if err := c.StageParams(ctx, func(p *layout.Params) { p.Replicas = v.Params.Replicas }); err != nil {
 		return err
 	}

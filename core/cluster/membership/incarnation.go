@@ -169,6 +169,7 @@ func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerS
 	if l.current == nil {
 		return nil
 	}
+
 	inc, doc := l.current(), c.currentDocument()
 	reason := ""
 	if m != nil {
@@ -179,12 +180,14 @@ func (c *Cluster) checkForRollback(ctx context.Context, peer rt.NodeID, m *peerS
 		}
 		reason = m.rollbackEvidence(inc, l.base)
 	}
+
 	if store := doc.progressOf(c.env.Self()).Store; l.inDocument && !bytes.Equal(store, c.storeID) {
 		reason = "another store has replaced it"
 	}
 	if reason != "" {
 		return c.reportRollback(fmt.Errorf("%w: %s, according to %s", ErrRolledBack, reason, c.Describe(peer)))
 	}
+
 	c.lock.Lock()
 	l.compared[peer] = true
 	if m != nil && m.Nonce == inc.Nonce {

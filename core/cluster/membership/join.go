@@ -122,6 +122,7 @@ func (c *Cluster) issueJoinToken(ctx context.Context, requester rt.NodeID) (Join
 	if len(doc.ID) == 0 {
 		return JoinToken{}, ErrNoCluster
 	}
+
 	c.expireTokens(ctx)
 	t := JoinToken{Addr: c.self.Addr, Node: c.env.Self(), Secret: c.env.Secret(ed25519.SeedSize)}
 	key, until := nodeIDFromSeed(t.Secret), c.env.Wall().Add(TokenTTL)
@@ -131,6 +132,7 @@ func (c *Cluster) issueJoinToken(ctx context.Context, requester rt.NodeID) (Join
 		c.tokens[key] = issuedToken{until, requester}
 	}
 	c.lock.Unlock()
+
 	if full {
 		return JoinToken{}, fmt.Errorf("%w, at most %d: use some, or wait until they expire", ErrManyTokens, tokensMax)
 	}
@@ -138,6 +140,7 @@ func (c *Cluster) issueJoinToken(ctx context.Context, requester rt.NodeID) (Join
 	if !requester.IsZero() {
 		stored = append(stored, requester[:]...)
 	}
+
 	err := c.store.Update(ctx, func(w kv.Writer) error { w.Put(tokenKey(key), stored); return nil })
 	if err != nil {
 		c.lock.Lock()
@@ -158,11 +161,13 @@ func (c *Cluster) expireTokens(ctx context.Context) {
 			expired = append(expired, key)
 		}
 	}
+
 	slices.SortFunc(expired, rt.NodeID.Compare)
 	for _, key := range expired {
 		delete(c.tokens, key)
 	}
 	c.lock.Unlock()
+
 	if len(expired) == 0 {
 		return
 	}
@@ -175,6 +180,7 @@ func (c *Cluster) expireTokens(ctx context.Context) {
 	if err != nil {
 		c.env.Warn("expired join tokens could not be removed from the store", "err", err)
 	}
+
 	for _, key := range expired {
 		c.disconnectLater(key)
 	}
@@ -238,6 +244,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if doc, _ := c.snapshot(); doc.isRemoved(req.Node) {
 		return nil, refused
 	}
+
 	level, _ := c.endpoint.FeatureLevel(from)
 	if err := c.FeatureLevel().CheckSupport(FeatureLevel(level)); err != nil {
 		return nil, err
@@ -245,6 +252,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err := c.consumeJoinToken(ctx, from); err != nil {
 		return nil, err
 	}
+
 	err := c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {
 		if doc.isRemoved(req.Node) {
 			return doc, refused
@@ -256,6 +264,7 @@ func (c *Cluster) handleJoin(ctx context.Context, from rt.NodeID, req *joinReque
 	if err != nil {
 		return nil, err
 	}
+
 	c.env.Info("node joined", "node", req.Node.Short(), "name", req.Member.Name, "addr", req.Member.Addr)
 	doc, _ := c.snapshot()
 	return &joinResponse{Doc: doc, Confirmed: hlc.At(c.clock.Confirmed())}, nil
@@ -288,11 +297,13 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 		return err
 	}
 	defer c.joinMu.Unlock()
+
 	if doc, _ := c.snapshot(); len(doc.ID) > 0 {
 		return ErrInCluster
 	}
 	ctx, cancel := c.env.WithTimeout(ctx, joinTimeout)
 	defer cancel()
+
 	self := c.env.Self()
 	role.Node = self
 	req := &joinRequest{Node: self, Member: c.self, Role: role, Store: c.storeID,
@@ -302,6 +313,7 @@ func (c *Cluster) JoinWith(ctx context.Context, t JoinToken, role layout.Role) e
 		return fmt.Errorf("the token was used, has expired or belongs to another cluster (join through %s: %w)",
 			t.Addr, err)
 	}
+
 	unanswered := errors.Is(err, rpc.ErrUnreachable) || errors.Is(err, context.DeadlineExceeded)
 	incompatible := errors.Is(err, rpc.ErrVersion) || errors.Is(err, ErrOldVersion) // these fail the handshake
 	if errors.Is(err, rpc.ErrUnsent) && unanswered && !incompatible {

@@ -108,16 +108,19 @@ func ReadLastHeard(r kv.Reader, node rt.NodeID) (generation uint64, newest Store
 	if data == nil {
 		return 0, newest, nil
 	}
+
 	doc, err := codec.Load[document](data, kindDocument)
 	if err != nil {
 		return 0, newest, fmt.Errorf("cluster document: %w", err)
 	}
+
 	progress := doc.progressOf(node)
 	newest.Store = progress.Store
 	raw := r.Get(lastHeardKey(node))
 	if raw == nil {
 		return progress.Generation, newest, nil
 	}
+
 	m, err := codec.Load[peerStoreRecord](raw, kindLastHeard)
 	if err != nil {
 		return 0, newest, fmt.Errorf("last-heard record of a peer's store: %w", err)
@@ -154,11 +157,13 @@ func (c *Cluster) persistPeerStoreRecords(ctx context.Context) error {
 			ids, dirty[id] = append(ids, id), c.incarnations.peers[id]
 		}
 	}
+
 	clear(c.incarnations.dirty)
 	c.lock.Unlock()
 	if len(ids) == 0 {
 		return nil
 	}
+
 	return c.incarnations.uncounted.Update(ctx, func(w kv.Writer) error {
 		for _, id := range ids {
 			sealed, err := codec.Seal(kindLastHeard, 1, dirty[id])

@@ -21,6 +21,7 @@ func (c *Cluster) Bootstrap(ctx context.Context, params layout.Params, role layo
 		return err
 	}
 	defer c.joinMu.Unlock()
+
 	self := c.env.Self()
 	role.Node = self
 	return c.updateDocument(ctx, func(doc document, stamp hlc.Stamp) (document, error) {

@@ -17,6 +17,7 @@ func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 	if !doc.isMember(self) {
 		return
 	}
+
 	c.watchStragglers(cache)
 	s := doc.progressOf(self).WithStore(c.storeID)
 	switch step := cache.FenceableStep(self, c.isReachable, c.waitsForStragglers); {
@@ -28,6 +29,7 @@ func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 	case s.Generation == 0:
 		return
 	}
+
 	if err := c.mergeOwnProgress(ctx, s); err != nil && ctx.Err() == nil {
 		c.env.Warn("this node's migration progress could not be stored", "err", err)
 	}

@@ -105,12 +105,14 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 	case node == doc.Founder && doc.Layout == nil:
 		return nil, fmt.Errorf("node %s: %w: it applies the first layout", node.Short(), ErrFounder)
 	}
+
 	others := slices.DeleteFunc(doc.memberIDs(), func(id rt.NodeID) bool { return id == node })
 	request := c.signedRemovalRequest(node)
 	agreed, err := c.callAll(ctx, others, func(ctx context.Context, id rt.NodeID) error {
 		_, err := methodConsent.Call(ctx, c.endpoint, id, request)
 		return err
 	})
+
 	if judges := doc.votersExcept(node); !judges.HasWriteQuorum(containedIn(agreed)) {
 		c.env.Warn("too few members consented to a removal", "node", node.Short(), "err", err)
 		for _, kind := range []error{ErrManyRemovals, ErrNoVoter, ErrSkew} {
@@ -121,12 +123,14 @@ func (c *Cluster) removeMember(ctx context.Context, node rt.NodeID) (unnotified 
 		return nil, fmt.Errorf("node %s was not removed, and nothing changed: %w: %s", node.Short(),
 			ErrNoMajority, describeQuorumShortfall(judges, containedIn(agreed)))
 	}
+
 	err = c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
 		return document{Members: memberMap{}.JoinKey(node, memberEntry{Removed: true})}, nil
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	notified, _ := c.callAll(ctx, agreed, func(ctx context.Context, id rt.NodeID) error {
 		if id == c.env.Self() {
 			return nil
@@ -149,6 +153,7 @@ func (c *Cluster) callAll(ctx context.Context, nodes []rt.NodeID, f func(context
 			return nil
 		})
 	}
+
 	for range nodes {
 		r, err := results.Get(ctx)
 		if err != nil {
@@ -244,12 +249,14 @@ func (c *Cluster) maybeReassignRemovedNodes(doc document) {
 	if !doc.layoutUsesRemovedNode() || doc.Migrating() || now < c.nextAutoApply {
 		return
 	}
+
 	first := slices.IndexFunc(doc.Layout.StorageNodes(), func(id rt.NodeID) bool {
 		return !doc.isRemoved(id) && c.isReachable(id)
 	})
 	if first < 0 || doc.Layout.StorageNodes()[first] != c.env.Self() {
 		return
 	}
+
 	c.nextAutoApply = now + autoApplyInterval
 	c.group.Go("replace copies of removed nodes", func(ctx context.Context) error {
 		if number, err := c.reassignRemovedNodes(ctx); err != nil {

@@ -73,6 +73,7 @@ func (c *Cluster) StageRevert(ctx context.Context, number uint64) error {
 		case doc.Layout == nil:
 			return doc, fmt.Errorf("%w: there is no version to revert to", ErrNoLayout)
 		}
+
 		roles, params := doc.Layout.Roles, doc.Layout.Params
 		if number != 0 {
 			var err error
@@ -80,6 +81,7 @@ func (c *Cluster) StageRevert(ctx context.Context, number uint64) error {
 				return doc, err
 			}
 		}
+
 		var delta layout.StagedChanges
 		wanted, wantedParams := doc.effectiveStaged().DesiredRoles(doc.Layout)
 		for _, change := range layout.DiffRoles(wanted, roles) {
@@ -90,6 +92,7 @@ func (c *Cluster) StageRevert(ctx context.Context, number uint64) error {
 				delta = delta.WithRole(stamp, *change.To)
 			}
 		}
+
 		if params != wantedParams {
 			delta = delta.WithParams(stamp, params)
 		}

@@ -141,6 +141,7 @@ func (c *Cluster) Status() Status {
 	if doc.Migrating() {
 		s.Before = doc.Before
 	}
+
 	s.Change, s.Copies, s.Undecided = cache.Progress(), cache.ReplicaHistogram(c.isReachable),
 		c.describeMissingVoters(cache)
 	s.Deadlocked = cache.HasDeadlock()
@@ -154,11 +155,13 @@ func (c *Cluster) Status() Status {
 	for _, r := range roles {
 		capacity[r.Node] = r.Capacity
 	}
+
 	if doc.Layout != nil {
 		for i, load := range doc.Layout.PartitionCounts() {
 			held[doc.Layout.Roles[i].Node] = load
 		}
 	}
+
 	unconfirmed := c.pendingWitnesses()
 	for id, m := range doc.Members.All() {
 		n := NodeStatus{ID: id, Member: m.Info.Value, Removed: m.Removed, Zone: cache.zones[id],

@@ -25,6 +25,7 @@ func (c *Cluster) watchStragglers(cache *derivedState) {
 		blocked = len(stragglers) > 0 && cache.ReadsBlocked(c.isReachable)
 		unreachable = slices.DeleteFunc(stragglers, c.isReachable)
 	}
+
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	before := c.stragglerSince
@@ -35,6 +36,7 @@ func (c *Cluster) watchStragglers(cache *derivedState) {
 			c.stragglerSince[id] = since
 		}
 	}
+
 	switch {
 	case !blocked:
 		c.readsBlockedSince = 0

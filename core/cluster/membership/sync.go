@@ -29,6 +29,7 @@ func (c *Cluster) SyncWithVoters(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	set := cache.Global.Live[len(cache.Global.Live)-1]
 	results := rt.NewQueue[nodeCallResult](c.env, len(set.Nodes))
 	for _, id := range set.Nodes {
@@ -65,6 +66,7 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results
 		} else {
 			h, ended = results.Get(ctx)
 		}
+
 		switch {
 		case errors.Is(ended, rt.ErrTimeout):
 			return nil
@@ -74,6 +76,7 @@ func (c *Cluster) awaitQuorum(ctx context.Context, set layout.QuorumSet, results
 			good = append(good, h.node)
 			continue
 		}
+
 		bad, fails = append(bad, h.node), append(fails, h.err)
 		failed := containedIn(bad)
 		if left := func(id rt.NodeID) bool { return !failed(id) }; !set.HasWriteQuorum(left) {

@@ -62,6 +62,7 @@ func (b *Bucket) authorizeByACL(r *policy.Request, refusal AccessDecision) Acces
 	default:
 		return refusal
 	}
+
 	switch {
 	case !b.Ownership.EnablesACLs():
 	case !b.HonorsPublicACLs():

@@ -34,10 +34,12 @@ func (s *Store) BackupConfig(ctx context.Context) (all []BackupEntry, err error)
 	if all, err = s.backupClusterSettings(); err != nil {
 		return nil, err
 	}
+
 	identities, err := s.identities.BackupIdentities()
 	if err != nil {
 		return nil, err
 	}
+
 	for _, e := range identities {
 		all = append(all, BackupEntry{Provider: e.Provider, Key: e.Key, Row: e.Row, Deleted: e.Deleted})
 	}

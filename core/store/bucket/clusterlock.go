@@ -50,6 +50,7 @@ func (s *Store) AcquireClusterLock(ctx context.Context, name string) (release fu
 		if err == nil {
 			return s.renewClusterLock(name, id), nil
 		}
+
 		// After an unknown outcome this call may already hold the lock, which the next attempt detects.
 		if !errors.Is(err, errLockHeld) && !errors.Is(err, quorum.ErrUnknown) {
 			return nil, err

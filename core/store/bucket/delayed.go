@@ -34,6 +34,7 @@ func (s *Store) DelayedRequests() (all []DelayedRequest, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range names {
 		var r DelayedRequest
 		raw, err := s.LocalFile(name)

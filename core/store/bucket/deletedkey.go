@@ -44,6 +44,7 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.Ke
 	if err != nil {
 		return err
 	}
+
 	b, _ := s.toBucket(row, name)
 	p := b.Policy
 	for _, principal := range names {
@@ -51,6 +52,7 @@ func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.Ke
 			return err
 		}
 	}
+
 	delta := bucketRow{Incarnation: row.Incarnation}
 	if g, _ := row.Grants.Get(id); g.Value != 0 {
 		delta.Grants = delta.Grants.JoinKey(id, grantEntry{Stamp: stamp, KeyBorn: g.KeyBorn})

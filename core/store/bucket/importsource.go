@@ -36,6 +36,7 @@ func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSourc
 			return err
 		}
 	}
+
 	err := s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
 		if from != nil && b.Source != nil {
 			from.Since = b.Source.Since

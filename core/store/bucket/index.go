@@ -96,15 +96,18 @@ func (b *bucketRow) indexedSets(name string) []Set {
 	if !live {
 		return nil
 	}
+
 	sets := []Set{{}, WithID(v.ID), OwnedBy(v.Owner)}
 	for _, g := range v.Grants {
 		sets = append(sets, withPrincipal(string(g.Key)))
 	}
+
 	for _, id := range v.Policy.AccessKeys() {
 		if v.Policy.NamesAccessKey(id) {
 			sets = append(sets, withPrincipal(id))
 		}
 	}
+
 	for _, rule := range v.NotificationRules {
 		sets = append(sets, WithWebhook(rule.Webhook))
 	}
@@ -152,6 +155,7 @@ func updateIndex(w kv.Writer, name string, before, after []Set) error {
 	for _, s := range after {
 		wanted[s] = true
 	}
+
 	for _, s := range slices.Concat(before, after) {
 		var err error
 		switch key := s.entryKey(name); {
@@ -244,6 +248,7 @@ func (r *Tables) CheckIndex(store kv.Reader, fault func(format string, args ...a
 		}
 		return true
 	})
+
 	for _, key := range kv.Keys(store, []byte(keyIndex), kv.PrefixEnd([]byte(keyIndex))) {
 		if _, err := CheckRecord(key, nil); err != nil {
 			continue

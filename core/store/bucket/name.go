@@ -19,6 +19,7 @@ func CheckName(name string) error {
 	if len(name) < 3 || len(name) > 63 {
 		return bad("it must have 3 to 63 characters")
 	}
+
 	for i := range len(name) {
 		c := name[i]
 		alnum := c >= 'a' && c <= 'z' || c >= '0' && c <= '9'
@@ -26,12 +27,14 @@ func CheckName(name string) error {
 			return bad("only lower-case letters, digits, hyphens and dots, a letter or digit at both ends")
 		}
 	}
+
 	if strings.Contains(name, "..") {
 		return bad("it must not have two dots in a row")
 	}
 	if a, err := netip.ParseAddr(name); err == nil && a.Is4() {
 		return bad("it must not look like an IP address")
 	}
+
 	for _, prefix := range []string{"xn--", "sthree-", "amzn-s3-demo-"} {
 		if strings.HasPrefix(name, prefix) {
 			return bad("the prefix " + prefix + " is reserved")

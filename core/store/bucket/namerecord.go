@@ -192,6 +192,7 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 	if err != nil || known.Incarnation.Stamp >= n.Stamp {
 		return err
 	}
+
 	row, err := s.rows.buckets.EncodeRow([]byte(name), n.toBucketRow())
 	if err != nil {
 		return err
@@ -199,6 +200,7 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 	if err := s.tables.Apply(ctx, replica.GlobalPK(), []replica.Row{row}); err != nil {
 		return err
 	}
+
 	s.group.Go("publish bucket", func(ctx context.Context) error {
 		if err := s.global.WriteEncoded(ctx, name, row); err != nil {
 			s.env.Debug("failed to publish a bucket name; the sweep will retry", "bucket", name, "err", err)

@@ -33,6 +33,7 @@ func (s *Store) SetPrivateWebhook(ctx context.Context, b Bucket, n NotificationR
 	if err := n.validate(); err != nil {
 		return n, err
 	}
+
 	n.Secret = identity.NewSecret(s.env)
 	err := s.changeRules(ctx, b, privateWebhooksSetting, privateFeeds, func(all []NotificationRule) []NotificationRule {
 		i := slices.IndexFunc(all, func(o NotificationRule) bool { return o.URL == n.URL })
@@ -84,6 +85,7 @@ func (s *Store) RemoveNotifications(ctx context.Context, b Bucket, destination s
 			return selected
 		})
 	}
+
 	if err := s.changeRules(ctx, b, privateWebhooksSetting, privateFeeds, remove); err != nil {
 		return err
 	}

@@ -83,6 +83,7 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 			return err
 		}
 	}
+
 	err := objectLockSetting.set(ctx, s, b, &l)
 	if b.ObjectLock == nil { // the register has changed: versioning can no longer be suspended
 		return quorum.WrapPartialFailure(fmt.Sprintf("object lock of bucket %q", b.Name), err)

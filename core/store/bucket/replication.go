@@ -61,6 +61,7 @@ func (c *ReplicationTarget) Validate(bucket string) error {
 	case c.Prefix != "":
 		return fmt.Errorf("%w: K2V items cannot be replicated with a prefix", ErrInvalidReplication)
 	}
+
 	if u, err := outbound.ParseURL(c.K2VEndpoint); err != nil || u.RawQuery != "" {
 		return fmt.Errorf("%w: the K2V endpoint must be an HTTP URL without a query string", ErrInvalidReplication)
 	}

@@ -131,6 +131,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	if !incarnation.Live || len(incarnation.ID) != len(BucketID{}) {
 		return Bucket{}, false
 	}
+
 	out := Bucket{ID: BucketID(incarnation.ID), Name: name, Owner: incarnation.Owner,
 		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
 		Consistency: b.Consistency.Value, Policy: cache.Load(name, b.Policy.Value),
@@ -143,6 +144,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	if b.Quota.Stamp == 0 { // a later grant can reach this node before the row that the creation has published
 		out.Quota.Bytes = incarnation.PlaceBytes
 	}
+
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
 	out.Encryption, out.MFADeleteDisabled = b.Encryption.Value, b.MFADeleteDisabled.Value

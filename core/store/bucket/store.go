@@ -132,10 +132,12 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, err)
 	}
+
 	row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, name)
 	if err != nil {
 		return Bucket{}, err
 	}
+
 	b, ok := s.toBucket(row, name)
 	if !ok {
 		if err := beforeConfirm(); err != nil {
@@ -147,6 +149,7 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 		}
 		b, ok = s.toBucket(row.Join(decided.toBucketRow()), name)
 	}
+
 	if !ok {
 		return Bucket{}, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 	}
@@ -268,6 +271,7 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID
 	if err != nil {
 		return Bucket{}, err
 	}
+
 	b, _ := s.toBucket(row, name)
 	g, _ := b.Grant(key)
 	change(&g)
@@ -275,6 +279,7 @@ func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID
 	if entry.KeyBorn, err = s.birthForGrant(ctx, row, key); err != nil {
 		return Bucket{}, err
 	}
+
 	delta := bucketRow{Incarnation: row.Incarnation}
 	delta.Grants = delta.Grants.JoinKey(key, entry)
 	if err := global.Write(ctx, s.global, s.rows.buckets, name, delta); err != nil {

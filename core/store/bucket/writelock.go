@@ -119,6 +119,7 @@ func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 	if err != nil {
 		return nameRecord{}, err
 	}
+
 	_, err = s.registers.Change(ctx, namePrefix+name, func(value []byte) ([]byte, error) {
 		now, err := decodeNameRecord(value)
 		if err != nil {

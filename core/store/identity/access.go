@@ -32,6 +32,7 @@ func (c *Caller) EvaluatePolicies(r *policy.Request) (allowedBy, refusedBy strin
 			refusedBy = p.name + " does not allow it"
 		}
 	}
+
 	for _, p := range c.policies {
 		switch effect, by := p.Evaluate(r); {
 		case effect == policy.Deny:

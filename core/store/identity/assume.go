@@ -114,10 +114,12 @@ func (r *resolver) checkSource(c *Caller) error {
 	if err != nil {
 		return err
 	}
+
 	holder, err := r.resolve(row, nil, "")
 	if err != nil {
 		return err
 	}
+
 	rule, _ := c.rows[0].Trust.Get(c.Session.Rule)
 	signed := func(secret string) bool { return fingerprintSecret(c.secret, secret) == source.Fingerprint }
 	switch {

@@ -62,12 +62,14 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all, children, trusting []namedRow
 	for _, kind := range [...]Kind{KindGroup, KindRole, KindUser, KindAccessKey} {
 		rows, err := s.scanKeys(kind, "")
 		if err != nil {
 			return nil, err
 		}
+
 		for _, row := range rows {
 			row.Groups = row.Groups.FilterMap(func(id KeyID, m crdt.LWW[*reference]) (crdt.LWW[*reference], bool) {
 				return m, m.Value != nil && !s.isDeleted(id, *m.Value)
@@ -81,6 +83,7 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 				return r, r.Value != nil &&
 					slices.ContainsFunc(providers, func(p Provider) bool { return p.Issuer == r.Value.Issuer })
 			})
+
 			claimed := &row.Claimed.Value.Groups
 			*claimed = slices.DeleteFunc(*claimed,
 				func(c claimedGroup) bool { return s.isDeleted(c.Group, c.Reference) })
@@ -123,10 +126,12 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 	if err != nil {
 		return err
 	}
+
 	k, ok := row.toKey(id)
 	if !ok {
 		return s.restoreDeletedName(ctx, id)
 	}
+
 	now, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(id))
 	if err != nil {
 		return err
@@ -141,6 +146,7 @@ func (s *Store) RestoreKey(ctx context.Context, id KeyID, saved []byte) error {
 	if _, err = s.CreateIdentity(ctx, k); err != nil && !errors.Is(err, ErrIdentityExists) {
 		return err
 	}
+
 	if err := s.restoreSignIn(ctx, k.ID, row.Claimed.Value); err != nil {
 		return err
 	}

@@ -139,6 +139,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if err := k.validateIdentity(); err != nil {
 		return k, err
 	}
+
 	row, stamp, err := s.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
@@ -146,6 +147,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if row.State.Value.Live {
 		return k, fmt.Errorf("%s: %w", k.ID, ErrIdentityExists)
 	}
+
 	// An interrupted deletion may have left grants, which would open the place of an earlier user to this one.
 	if row.Generation > 0 {
 		if err := s.removeFromBuckets(ctx, k.ID, nil); err != nil {
@@ -158,6 +160,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	if row, err = s.applyAttributes(ctx, row, k, stamp); err != nil {
 		return k, err
 	}
+
 	if k.Kind() == KindUser && row.Generation == 0 {
 		if won, err := s.claimUserName(ctx, k.ID, operatorClaim); err != nil {
 			return k, err
@@ -166,6 +169,7 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 				k.ID, ErrIdentityExists)
 		}
 	}
+
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
@@ -182,14 +186,17 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	if err != nil {
 		return Key{}, err
 	}
+
 	old, ok := s.currentKey(id, row)
 	if !ok {
 		return Key{}, errMissing(id)
 	}
+
 	want, _ := s.currentKey(id, row)
 	if err := change(&want); err != nil {
 		return Key{}, err
 	}
+
 	k := old
 	k.Policy, k.Groups, k.Trust, k.Scope, k.Disabled = want.Policy, want.Groups, want.Trust, want.Scope, want.Disabled
 	k.CreateBuckets, k.EnableObjectLock, k.SetDates = want.CreateBuckets, want.EnableObjectLock, want.SetDates
@@ -217,6 +224,7 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 			return row, err
 		}
 	}
+
 	setIfChanged(&row.Policy, stamp, k.Policy)
 	setIfChanged(&row.Scope, stamp, k.Scope)
 	setIfChanged(&row.Disabled, stamp, k.Disabled)
@@ -225,6 +233,7 @@ func (s *Store) applyAttributes(ctx context.Context, row keyRow, k Key, stamp hl
 			row.Groups = row.Groups.JoinKey(id, crdt.LWW[*reference]{Stamp: stamp})
 		}
 	}
+
 	for _, id := range k.Groups {
 		if m, _ := row.Groups.Get(id); m.Value != nil && !s.isDeleted(id, *m.Value) {
 			continue
@@ -305,6 +314,7 @@ func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
 			}
 			return failed == nil
 		}
+
 		for _, at := range kind.keyRanges() {
 			if err := s.rows.keys.ScanRows(r, at[0], at[1], visit); err != nil || failed != nil {
 				return errors.Join(err, failed)
@@ -368,6 +378,7 @@ func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
 	if err != nil {
 		return reference{}, err
 	}
+
 	parent, ok := row.toKey(k.Parent)
 	switch {
 	case !ok:
@@ -376,6 +387,7 @@ func (s *Store) attachToParent(ctx context.Context, k Key) (reference, error) {
 		return reference{}, fmt.Errorf("%w: an access key can belong only to a user, and a share link to a user "+
 			"or to an access key that has none", ErrInvalidKey)
 	}
+
 	children, err := s.Children(k.Parent)
 	if err == nil && len(children) >= ChildrenMax {
 		err = fmt.Errorf("%w: %s has %d access keys and share links; delete one first", ErrTooMany,

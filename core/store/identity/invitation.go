@@ -117,6 +117,7 @@ func (s *Store) checkInvitee(ctx context.Context, id KeyID, row keyRow, byAdmin 
 	if byAdmin {
 		return nil
 	}
+
 	for _, groupID := range slices.Concat(k.Groups, k.Claimed) {
 		group, err := s.readQuorumKey(ctx, groupID)
 		if err != nil {

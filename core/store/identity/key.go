@@ -198,6 +198,7 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 	if s.PreviousStamp != 0 && s.PreviousStamp <= k.SecretRevoked {
 		s.PreviousSecret, s.PreviousSecretUntil = "", 0
 	}
+
 	out := Key{ID: id, Secret: s.Secret, Name: s.Name, CreateBuckets: s.CreateBuckets,
 		Created: time.UnixMilli(s.Created).UTC(), Expires: fromMillis(s.Expires),
 		PreviousSecret: s.PreviousSecret, PreviousSecretUntil: fromMillis(s.PreviousSecretUntil),
@@ -211,11 +212,13 @@ func (k keyRow) toKey(id KeyID) (Key, bool) {
 			out.Groups = append(out.Groups, group)
 		}
 	}
+
 	for _, c := range k.Claimed.Value.Groups {
 		if !c.Undecided {
 			out.Claimed = append(out.Claimed, c.Group)
 		}
 	}
+
 	for _, r := range k.Trust.All() {
 		if r.Value != nil {
 			out.Trust = append(out.Trust, *r.Value)
@@ -268,6 +271,7 @@ func (s *Store) lookUpKeyRow(ctx context.Context, id KeyID, offline bool) (keyRo
 			return keyRow{}, fmt.Errorf("access key %.40q: %w", id, err)
 		}
 	}
+
 	row, err := s.keys.ReadLocal(s.global, s.rows.keys, string(id))
 	if err != nil || row.State.Value.Live {
 		return row, err
@@ -278,6 +282,7 @@ func (s *Store) lookUpKeyRow(ctx context.Context, id KeyID, offline bool) (keyRo
 	if offline {
 		return keyRow{}, fmt.Errorf("key %q: %w", id, table.ErrOffline)
 	}
+
 	row, err = s.readQuorumKey(ctx, id)
 	if err == nil && !row.State.Value.Live {
 		return keyRow{}, errMissing(id)
@@ -305,6 +310,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 			return k, fmt.Errorf("share link with a password: %w", err)
 		}
 	}
+
 	generated := k.ID == ""
 	if generated {
 		prefix := "GK"
@@ -313,6 +319,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 		}
 		k.ID, k.Secret = KeyID(prefix+hex.EncodeToString(s.env.Secret(12))), NewSecret(s.env)
 	}
+
 	err := errors.Join(k.Validate(), k.validateIdentity())
 	if k.Share != nil {
 		err = errors.Join(err, s.checkBucketName(k.Share.Bucket))
@@ -320,10 +327,12 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if err != nil {
 		return k, err
 	}
+
 	row, stamp, err := s.readKeyForChange(ctx, k.ID)
 	if err != nil {
 		return k, err
 	}
+
 	if old, exists := row.toKey(k.ID); !exists {
 		// Grants that an interrupted deletion has left would work for the new key, but be collected with the old one.
 		if row.Born != 0 {
@@ -345,12 +354,14 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	if err != nil {
 		return k, err
 	}
+
 	if k.Created.IsZero() {
 		k.Created = stamp.Time()
 	}
 	if !generated {
 		return s.writeKey(ctx, k, row, stamp)
 	}
+
 	err = s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) (err error) {
 		row.Born = born
 		k, err = s.writeKey(ctx, k, row, stamp)
@@ -420,6 +431,7 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 	if err != nil {
 		return Key{}, err
 	}
+
 	k, ok := row.toKey(id)
 	switch {
 	case !ok:
@@ -432,6 +444,7 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 		return Key{}, fmt.Errorf("access key %.40q: %w, until %s", id, ErrRotating,
 			k.PreviousSecretUntil.Format(time.RFC3339))
 	}
+
 	k.PreviousSecret, k.PreviousSecretUntil, k.Secret = "", time.Time{}, NewSecret(s.env)
 	if overlap > 0 {
 		k.PreviousSecret, k.PreviousSecretUntil = row.State.Value.Secret, s.env.Wall().Add(overlap)
@@ -460,6 +473,7 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 	if err != nil || !condition(row) {
 		return err
 	}
+
 	found, previous := row.State.Value.Live, row
 	if !found && row.Generation == 0 && id.Kind() == KindUser { // an interrupted sign-in may hold the name
 		claimant, err := s.registers.Read(ctx, string(id))
@@ -468,6 +482,7 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 		}
 		found = claimant != nil
 	}
+
 	if found {
 		row = keyRow{State: crdt.LWW[keyState]{Stamp: stamp}, Generation: row.Generation + 1, Born: row.Born}
 	}
@@ -476,6 +491,7 @@ func (s *Store) deleteKeyIf(ctx context.Context, id KeyID, condition func(keyRow
 			return err
 		}
 	}
+
 	s.eraseClaimedHash(ctx, id, previous)
 	if err := s.deleteChildren(ctx, id, row.Generation); err != nil {
 		return err

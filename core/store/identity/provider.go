@@ -67,6 +67,7 @@ func (p Provider) validate(all []Provider) error {
 			faults = append(faults, fmt.Errorf("%w: %s", ErrInvalidProvider, fmt.Sprintf(format, args...)))
 		}
 	}
+
 	refuse(CheckIdentityName(p.Name) != nil, "%v", CheckIdentityName(p.Name))
 	refuse(!isIssuerURL(p.Issuer), "the issuer %.100q must be an https URL without credentials, query or fragment; "+
 		"http is allowed only on a loopback address", p.Issuer)

@@ -149,12 +149,14 @@ func (s *Store) IssueSession(k Key, session Session) (Credentials, error) {
 	if !session.suits(k.Kind()) || k.Secret == "" {
 		return Credentials{}, fmt.Errorf("%w: %s cannot have such a session", ErrInvalidSession, k.Describe())
 	}
+
 	encoded, err := codec.Marshal(sessionToken{Version: sessionVersion, Key: k.ID, Use: session.Use,
 		Expires: session.Expires.Unix(), Name: session.Name, Rule: session.Rule, Policy: session.Policy,
 		Nonce: s.env.Secret(8), SignedOut: k.SignedOut, Source: session.source})
 	if err != nil {
 		return Credentials{}, fmt.Errorf("%w: %w", ErrInvalidSession, err)
 	}
+
 	token := base64.RawURLEncoding.EncodeToString(encoded)
 	if len(token) > SessionTokenMax {
 		return Credentials{}, ErrSessionPolicyTooLarge
@@ -247,10 +249,12 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 			return Signer{}, err
 		}
 	}
+
 	row, err := s.lookUpKeyRow(ctx, id, offline)
 	if err != nil {
 		return Signer{}, err
 	}
+
 	k, _ := row.toKey(id)
 	switch {
 	case hasExpired(k.Expires, now):
@@ -261,6 +265,7 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 		return Signer{}, fmt.Errorf("offline reads accept neither temporary credentials nor share links: %w",
 			table.ErrOffline)
 	}
+
 	signer := Signer{Key: k, Session: session, row: row, offline: offline, rowSecrets: k.validSecrets(now)}
 	if signer.Secrets = signer.rowSecrets; session != nil {
 		signer.Secrets = make([]string, len(signer.rowSecrets))

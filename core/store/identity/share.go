@@ -49,6 +49,7 @@ func (s *Share) limit() string {
 		b, _ := json.Marshal(text) // a string can always be encoded
 		return string(b)
 	}
+
 	below := policy.EscapeLiteral(s.Prefix) + "*"
 	statements := `{"Effect":"Allow","Action":"s3:PutObject","Resource":` + quote(bucket+"/"+below) + `}`
 	if !s.Upload {

@@ -63,10 +63,12 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	if _, err := s.Provider(ctx, issuer); err != nil {
 		return Key{}, "", err
 	}
+
 	groups, err := s.matchGroups(issuer, claims)
 	if err != nil {
 		return Key{}, "", err
 	}
+
 	id := UserID(name)
 	switch users, err := s.findUsers(rule.ID()); {
 	case err != nil:
@@ -83,6 +85,7 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	case CheckIdentityName(name) != nil:
 		return Key{}, "", refusal("%v", CheckIdentityName(name))
 	}
+
 	row, stamp, err := s.readKeyForChange(ctx, id)
 	if err == nil && row.findRule(rule.ID()) == nil {
 		row, err = s.newUserRow(ctx, id, row, rule, stamp)
@@ -93,6 +96,7 @@ func (s *Store) SignIn(ctx context.Context, issuer string, claims map[string]any
 	if row.Disabled.Value {
 		return Key{}, "", refusal("%s is disabled", id)
 	}
+
 	now, last := s.env.Wall(), row.Claimed.Value
 	if !slices.Equal(groups, last.Groups) || now.Sub(time.UnixMilli(last.At).UTC()).Abs() >= claimedRefreshInterval {
 		row.Claimed = row.Claimed.Set(stamp, signInRecord{Groups: groups, At: now.UnixMilli()})
@@ -142,6 +146,7 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	if row.State.Stamp != 0 || key.State.Stamp != 0 {
 		return row, taken
 	}
+
 	quota, err := s.defaultQuota()
 	if err != nil {
 		return row, err
@@ -154,6 +159,7 @@ func (s *Store) newUserRow(ctx context.Context, id KeyID, row keyRow, rule Trust
 	} else if !won {
 		return row, taken
 	}
+
 	// The lowest timestamp loses against every later change, should this write be delayed while another sign-in
 	// of the same person creates the user.
 	const first hlc.Stamp = 1

@@ -111,15 +111,18 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 	if err := s.tables.AwaitLease(ctx); err != nil {
 		return t, "", err
 	}
+
 	all, err := s.Tokens()
 	if err != nil {
 		return t, "", err
 	}
+
 	for _, other := range all {
 		if other.Name == t.Name {
 			return t, "", fmt.Errorf("token %q: %w", t.Name, ErrTokenExists)
 		}
 	}
+
 	if len(all) >= TokensMax {
 		return t, "", fmt.Errorf("token %q: %w: the limit of %d tokens is reached", t.Name, ErrInvalidToken, len(all))
 	}
@@ -128,6 +131,7 @@ func (s *Store) CreateToken(ctx context.Context, t AdminToken) (created AdminTok
 	if err != nil {
 		return t, "", err
 	}
+
 	row := tokenRow{State: crdt.LWW[tokenState]{Stamp: stamp, Value: tokenState{Live: true, Name: t.Name,
 		Scope: t.Scope, Created: stamp.Time().UnixMilli(), Expires: toMillis(t.Expires), Owner: t.Owner}}}
 	return row.toToken(), secret, s.tables.Store.CreateWithBirth(ctx, func(born hlc.Stamp) error {
@@ -208,6 +212,7 @@ func (s *Store) deleteTokens(ctx context.Context, matches func(tokenState) bool)
 	if err != nil {
 		return 0, err
 	}
+
 	for _, hash := range hashes {
 		stamp, err := s.clock.NowAfter(ctx, found[hash].State.Stamp)
 		if err != nil {

@@ -117,6 +117,7 @@ func (t TrustRule) findProblem(kind Kind) string {
 		}
 		return ""
 	}
+
 	if t.Issuer == "" || len(t.Claims) == 0 || len(t.Claims) > ruleClaimsMax {
 		return fmt.Sprintf("want a provider, and 1 to %d claims", ruleClaimsMax)
 	}
@@ -127,6 +128,7 @@ func (t TrustRule) findProblem(kind Kind) string {
 		}
 		return ""
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(t.Claims)) {
 		value := t.Claims[name]
 		if name == "" || value == "" || len(name)+len(value) > claimBytesMax ||
@@ -135,6 +137,7 @@ func (t TrustRule) findProblem(kind Kind) string {
 				name, claimBytesMax)
 		}
 	}
+
 	if kind == KindRole && !namesTenant(sub) {
 		return "the rule of a role needs the claim sub, with a complete owner, namespace or host before any *, such " +
 			"as repo:OWNER/* or system:serviceaccount:NAMESPACE:*"
@@ -163,6 +166,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 			row.Trust = row.Trust.JoinKey(id, crdt.LWW[*TrustRule]{Stamp: stamp})
 		}
 	}
+
 	for _, rule := range k.Trust {
 		if old := row.findRule(rule.ID()); old != nil && !s.isOrphaned(*old) {
 			continue
@@ -175,6 +179,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 			row.Trust = row.Trust.JoinKey(rule.ID(), crdt.LWW[*TrustRule]{Stamp: stamp, Value: bound})
 			continue
 		}
+
 		provider, err := global.ReadQuorum(ctx, s.global, s.rows.providers, "provider", rule.Issuer)
 		if err != nil {
 			return row, err
@@ -182,6 +187,7 @@ func (s *Store) applyTrust(ctx context.Context, row keyRow, k Key, stamp hlc.Sta
 		if provider.State.Value == nil {
 			return row, fmt.Errorf("provider %.100q: %w", rule.Issuer, ErrNoSuchProvider)
 		}
+
 		if k.Kind() == KindUser {
 			others, err := s.findUsers(rule.ID())
 			if err != nil {

@@ -44,10 +44,12 @@ func (k Key) validateIdentity() error {
 			faults = append(faults, invalidError(fmt.Sprintf("%.80s: ", k.Describe())+fmt.Sprintf(format, args...)))
 		}
 	}
+
 	if kind >= KindUser {
 		faults = append(faults, CheckIdentityName(k.ID.Name()))
 		refuse(k.Parent != "" || !k.Expires.IsZero(), "only access keys and share links have a parent or expire")
 	}
+
 	hasPermissions := k.CreateBuckets || k.EnableObjectLock || k.SetDates || k.QuotaBytes != 0
 	refuse(k.ID == RoleID(SelfRole), "the name is reserved")
 	refuse(k.QuotaBytes < 0, "the quota must not be negative")
@@ -66,12 +68,14 @@ func (k Key) validateIdentity() error {
 		problem := rule.findProblem(kind)
 		refuse(problem != "", "trust rule: %s", problem)
 	}
+
 	documents := []string{k.Policy, k.Limit}
 	if k.Share != nil {
 		refuse(k.Parent == "" || k.Expires.IsZero(), "a share link needs a parent and an expiry time")
 		refuse(k.Share.FileBytesMax < 0, "the maximum size of a file must not be negative")
 		documents = append(documents, k.Share.limit())
 	}
+
 	for _, document := range documents {
 		if document != "" {
 			_, err := policy.ParseIdentity(document)

@@ -68,10 +68,12 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+model.PartsPerFetch {
 		return Info{}, false, nil
 	}
+
 	args, err := fetchPartsArgsFrom(k, c.id, parts[0].Number)
 	if err != nil {
 		return Info{}, false, nil
 	}
+
 	f, commit, ok := s.tables.FetchSpeculatively(ctx, model.QueryParts, model.PartitionKeyOf(c.w.bucket), args,
 		"upload of "+model.QuoteKey(k),
 		s.options.Consistency)
@@ -79,16 +81,19 @@ func (c *completion) completeSpeculatively(ctx context.Context) (info Info, conf
 		return Info{}, false, nil
 	}
 	defer f.Close()
+
 	up, found, _ := table.DecodeRow(f, s.rows.Uploads, model.UploadSortKey(k, c.id))
 	attempts, err := s.decodeAttempts(f)
 	if err != nil || !found || !up.IsOpen() ||
 		decryptPartSums(c.w.bucket, k, c.id, up, attempts, c.options.SSEC) != nil {
 		return Info{}, false, nil
 	}
+
 	v, err := c.buildVersion(up, attempts)
 	if err != nil { // the replica may lack a part, so only a quorum read can reject the request
 		return Info{}, false, nil
 	}
+
 	info, err = c.commit(ctx, up, attempts, v, commit)
 	s.env.Sometimes("a speculative completion was not confirmed", !commit.Ready.Done())
 	return info, commit.Ready.Done(), err
@@ -122,14 +127,17 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 		slices.ContainsFunc(o.Parts, func(p PartRef) bool { return len(p.Checksums) > 0 }) {
 		return model.Version{}, fmt.Errorf("the checksums of the parts cannot be verified: %w", ErrEncrypted)
 	}
+
 	v, infos, err := assembleParts(attempts, o)
 	if err != nil {
 		return v, err
 	}
+
 	sums, err := o.Combine(uploadInfoOf(id, c.w.key, up), infos)
 	if err != nil {
 		return v, err
 	}
+
 	v.Headers, c.w.Modified = up.Headers, up.Modified
 	v.ID, v.ETag, v.Checksums = c.versionID, model.NewETag(sums.ETag), sums.Checksums
 	v.Upload, v.EncryptedSums, v.Lock = id[:], up.EncryptedSums, up.Lock
@@ -185,10 +193,12 @@ func (s *Store) repeatCompletion(ctx context.Context, b bucket.BucketID, k Key, 
 	if err != nil {
 		return Info{}, err
 	}
+
 	state, err := s.rows.BuildRows(k, *up.Completion)
 	if err != nil {
 		return Info{}, err
 	}
+
 	_, err = s.writeOne(ctx, table.Write{Subject: "object " + model.QuoteKey(k), PK: model.PartitionKeyOf(b),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: append(rows, state...)}}})
 	var r *replica.Refusal
@@ -248,6 +258,7 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v model.Version, 
 			return v, nil, fmt.Errorf("part %d has %d bytes: %w: every part except the last needs at least %d",
 				ref.Number, a.Size, ErrPartTooSmall, PartSizeMin)
 		}
+
 		p := model.Part{Number: a.Number, Owner: a.owner, Size: a.Size}
 		if v.BlockSize == 0 {
 			v.BlockSize = a.blockSize
@@ -255,10 +266,12 @@ func assembleParts(attempts []partAttempt, o CompleteOptions) (v model.Version, 
 		if a.blockSize != v.BlockSize {
 			p.BlockSize = a.blockSize
 		}
+
 		v.Parts = append(v.Parts, p)
 		v.Size += a.Size
 		infos = append(infos, a.PartInfo)
 	}
+
 	if v.Size > ObjectMax {
 		return v, nil, fmt.Errorf("object of %d bytes: %w: at most %d", v.Size, ErrTooLarge, int64(ObjectMax))
 	}

@@ -27,18 +27,21 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 	if err := cmp.Or(CheckKey(k), s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}
+
 	if src.Body != nil {
 		if err := s.copies.Acquire(ctx, limit.ClientFrom(ctx)); err != nil {
 			return Info{}, err
 		}
 		defer s.copies.Release(limit.ClientFrom(ctx), 1)
 	}
+
 	o, err := s.get(ctx, src.Bucket, src.Key, GetOptions{SSEC: src.SSEC, Version: src.Version},
 		src.Body != nil)
 	if err != nil {
 		return Info{}, err
 	}
 	defer o.Close()
+
 	if err := src.Check(o.Info()); err != nil {
 		return Info{}, err
 	}
@@ -46,10 +49,12 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 		return Info{}, fmt.Errorf("source of %d bytes: %w: at most %d in one copy", o.version.Size,
 			ErrTooLarge, int64(PutMax))
 	}
+
 	stored := o.version.Headers
 	if headers != nil {
 		stored = *headers
 	}
+
 	if src.Body != nil {
 		r, err := o.Open(ctx, 0, o.version.Size)
 		if err != nil {
@@ -58,6 +63,7 @@ func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySourc
 		defer r.Close()
 		return s.Put(ctx, b, k, stored, o.version.Size, src.Body(r), w.WriteOptions)
 	}
+
 	v := o.version
 	v.Headers = stored
 	if src.Sums != nil {
@@ -105,6 +111,7 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 		return Info{}, err
 	}
 	defer g.cancelUnlessCommitted()
+
 	g.slots, o.nearestLists = rt.NewSemaphore(s.env, copyInFlightMax), true
 	c := &blockCopier{uploadWriter: g, source: o}
 	v.Parts, v.Began, v.StampHistory = nil, g.began, &model.AttemptStamps{}
@@ -122,6 +129,7 @@ func (s *Store) copyBlocks(ctx context.Context, w objectWrite, o *Object, v mode
 			return Info{}, err
 		}
 	}
+
 	var info Info
 	err = g.commitUpload(ctx, -1, func(_ []replica.Row, ahead *table.SpeculativeCommit) (err error) {
 		info, err = s.commitVersion(ctx, w, v, c.lists, ahead)
@@ -179,12 +187,14 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 		return PartInfo{}, err
 	}
 	defer s.copies.Release(limit.ClientFrom(ctx), 1)
+
 	o, err := s.Get(ctx, src.Bucket, src.Key, GetOptions{Offset: src.Start, SSEC: src.SSEC,
 		Version: src.Version, Ranged: src.End > 0})
 	if err != nil {
 		return PartInfo{}, err
 	}
 	defer o.Close()
+
 	if err := src.Check(o.Info()); err != nil {
 		return PartInfo{}, err
 	}
@@ -192,6 +202,7 @@ func (s *Store) CopyPart(ctx context.Context, b bucket.BucketID, k Key, id Uploa
 	if src.Start < 0 || src.Start > end || end > o.version.Size {
 		return PartInfo{}, fmt.Errorf("bytes %d to %d of %d: %w", src.Start, end, o.version.Size, ErrInvalidRange)
 	}
+
 	r, err := o.Open(ctx, src.Start, end-src.Start)
 	if err != nil {
 		return PartInfo{}, err

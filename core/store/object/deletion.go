@@ -62,14 +62,17 @@ func (d BucketDeleter) AbortUploads(ctx context.Context, b bucket.BucketID, from
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}
+
 	page, err := table.ListRows(ctx, d.Tables, d.Rows.Uploads, q, table.ReadOptions{})
 	if err != nil {
 		return nil, err
 	}
+
 	ended, err := d.Clock.Now(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	rows := make([]replica.Row, len(page.Items))
 	for i, item := range page.Items {
 		up := item.Value

@@ -53,6 +53,7 @@ func decryptPartSums(b bucket.BucketID, k Key, id UploadID, up model.UploadRow, 
 	if err := up.CheckSSECKey(b, k, id, key); err != nil {
 		return err
 	}
+
 	for i := range attempts {
 		a := &attempts[i]
 		scope := model.CipherScope{Size: a.Size,

@@ -91,6 +91,7 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 	if eager && opts.Version == "" {
 		o.prefetch = s.prefetchFirstBlock(o.ctx, b, k, opts)
 	}
+
 	v, f, err := s.readExistingVersion(ctx, b, k, opts.Version,
 		model.FetchObjectArgs{WithContent: true, Offset: opts.Offset,
 			Part: opts.Part})
@@ -99,6 +100,7 @@ func (s *Store) get(ctx context.Context, b bucket.BucketID, k Key, opts GetOptio
 		return nil, err
 	}
 	defer f.Close()
+
 	o.version = v
 	if err = o.version.DecryptChecksums(b, k, opts.SSEC); err == nil {
 		err = o.awaitFirstContent(ctx, f, opts)
@@ -192,6 +194,7 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 	if err := CheckKey(k); err != nil {
 		return model.Version{}, nil, err
 	}
+
 	// A monotonic read may have to write the row back to more replicas, and a row is never sent without its
 	// content.
 	args.WithContent = args.WithContent || s.options.Consistency == table.Monotonic
@@ -199,14 +202,17 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 	if err != nil {
 		return model.Version{}, nil, err
 	}
+
 	f, err := s.tables.FetchRow(ctx, query, "object "+model.QuoteKey(k), s.options)
 	if err != nil {
 		return model.Version{}, nil, err
 	}
+
 	rowTable := s.rows.Objects
 	if name != "" {
 		rowTable = s.rows.Versions
 	}
+
 	row, _, err := table.DecodeRow(f, rowTable, query.Sort)
 	if err != nil {
 		f.Close()
@@ -245,6 +251,7 @@ func (o *Object) loadFirstContent(f *table.FetchResult, opts GetOptions) (bool, 
 	if !needed {
 		return true, nil
 	}
+
 	content, ok, err := table.DecodeRow(f, o.s.rows.Contents, sort)
 	if !ok || err != nil {
 		return false, err
@@ -253,6 +260,7 @@ func (o *Object) loadFirstContent(f *table.FetchResult, opts GetOptions) (bool, 
 		o.payload = content.Data
 		return int64(len(content.Data)) == v.Size+v.CipherOverhead(), nil
 	}
+
 	at, _ := v.LocateOffset(v.StartOffset(opts.Offset, opts.Part))
 	if _, ok := model.HashInSegment(content.Hashes, at); !ok {
 		return false, nil
@@ -291,14 +299,17 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 		}
 		return err
 	})
+
 	at, ok := v.LocateOffset(v.StartOffset(opts.Offset, opts.Part))
 	if err != nil || !ok {
 		return nil
 	}
+
 	h, ok := model.HashInSegment(segment.Hashes, at)
 	if !ok || !s.blocks.InLocalZone(h) {
 		return nil
 	}
+
 	read := transfer.ReadOptions{Coded: v.Coded, Partial: opts.Ranged}
 	future := s.fetcher.startBlockFetch(ctx, at.BlockLen()+v.CipherOverhead(), read,
 		func(context.Context) (block.Hash, error) { return h, nil })

@@ -110,6 +110,7 @@ func (h *inventoryBuilder) scanUploads() error {
 	if err != nil {
 		return err
 	}
+
 	return model.ForEachRow(h.s.tables.Store, h.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
 		if u.Part == nil || len(at.Sort) < model.PartSuffixLen {
 			return

@@ -29,6 +29,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	if err != nil || q.Max == 0 {
 		return ListPage{}, err
 	}
+
 	encoded := func(row []byte) ([]byte, error) { return row, nil }
 	res, err := listObjects(ctx, s, encoded, table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b),
 		Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), From: from, Max: q.Max,
@@ -36,6 +37,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	if err != nil {
 		return ListPage{}, err
 	}
+
 	page := ListPage{Truncated: res.More}
 	for i, item := range res.Items {
 		page.NextKey = string(item.Sort)
@@ -49,6 +51,7 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 		}
 		page.Entries = append(slices.Grow(page.Entries, len(res.Items)-i), e)
 	}
+
 	if res.More {
 		page.NextToken = base64.RawURLEncoding.EncodeToString(res.Next.Encode())
 	}
@@ -129,10 +132,12 @@ func (q ListQuery) resumePoint() (table.ListPosition, error) {
 		}
 		return table.AfterKey([]byte(after)), nil
 	}
+
 	raw, err := base64.RawURLEncoding.DecodeString(q.Token)
 	if err != nil {
 		return table.ListPosition{}, fmt.Errorf("%w: %w", ErrBadToken, err)
 	}
+
 	from, err := table.ParseListPosition(raw)
 	if err != nil {
 		return from, fmt.Errorf("%w: %w", ErrBadToken, err)
@@ -188,12 +193,14 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 	if err != nil || max == 0 {
 		return UploadsPage{}, err
 	}
+
 	res, err := table.ListRows(ctx, s.tables, s.rows.Uploads, table.ListRequest{Subject: "uploads",
 		PK: model.PartitionKeyOf(b), Budget: s.tables.NewScanBudget(),
 		Prefix: model.EscapePrefix(prefix), Delimiter: model.EscapePrefix(delimiter), From: from, Max: max}, s.options)
 	if err != nil {
 		return UploadsPage{}, err
 	}
+
 	page := UploadsPage{Truncated: res.More}
 	for _, item := range res.Items {
 		if item.Prefix {
@@ -206,6 +213,7 @@ func (s *Store) ListUploads(ctx context.Context, b bucket.BucketID, prefix, deli
 		page.Uploads = append(page.Uploads, uploadInfoOf(id, k, item.Value))
 		page.NextKey, page.NextUpload = string(k), id.String()
 	}
+
 	if res.More && len(res.Items) == 0 {
 		if sort, folder := res.Next.After(); folder {
 			page.NextKey = model.UnescapePrefix(sort)

@@ -30,6 +30,7 @@ func (p ListPage) Merge(o ListPage, maxEntries int) ListPage {
 			all[prefix] = nil
 		}
 	}
+
 	end, _, _ := ListQuery{Token: p.NextToken}.StartAfter() // cannot fail: the token came from List
 	out := ListPage{Truncated: p.Truncated || o.Truncated || len(all) > maxEntries, NextKey: p.NextKey}
 	token := p.NextToken
@@ -45,6 +46,7 @@ func (p ListPage) Merge(o ListPage, maxEntries int) ListPage {
 		}
 		out.NextKey, token = name, base64.RawURLEncoding.EncodeToString(next.Encode())
 	}
+
 	if out.Truncated {
 		out.NextToken = token
 	}

@@ -198,6 +198,7 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 	if len(all) > q.Max {
 		all, page.Truncated = all[:q.Max], true
 	}
+
 	prevKey := ""
 	for _, v := range all {
 		page.NextKey, page.NextVersion = v.key, v.S3VersionID()
@@ -211,6 +212,7 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 			Version: v.S3VersionID(), Latest: latest, Marker: v.State == model.StateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
 	}
+
 	if !page.Truncated {
 		page.NextKey, page.NextVersion = "", ""
 	}
@@ -244,6 +246,7 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 		start.from, err = uploadsResumePoint(q.KeyMarker, "", q.Prefix, q.Delimiter)
 		return start, err
 	}
+
 	if after != q.KeyMarker { // inside a common prefix, whose versions are not listed individually
 		return versionsStart{from: table.AfterKey(sort)}, nil
 	}
@@ -261,6 +264,7 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 			return nil
 		}
 	}
+
 	if err := s.inParallel(ctx, read(NullVersion, &null), read("", &current)); err != nil {
 		return start, err
 	}
@@ -269,6 +273,7 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 			return start, err
 		}
 	}
+
 	nullSort := null.OrderKey().SortKey(k)
 	switch {
 	case q.VersionMarker == NullVersion && null.State != 0: // a deleted version keeps its position
@@ -347,11 +352,13 @@ func (s *Store) listUnversioned(ctx context.Context, b bucket.BucketID, q Versio
 	if err != nil {
 		return nil, nil, err
 	}
+
 	req := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Prefix: []byte(q.Prefix),
 		Delimiter: []byte(q.Delimiter), From: from, Max: q.Max, Budget: budget, RoundsMax: rounds}
 	if q.ExactKey {
 		req.End = append([]byte(q.Prefix), 0)
 	}
+
 	res, err := listObjects(ctx, s, s.rows.Objects.Decode, req)
 	for _, item := range res.Items {
 		v := item.Value.Winner

@@ -98,10 +98,12 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 	if err != nil {
 		return versionWithContent{}, err
 	}
+
 	rowTable, subject := s.rows.Objects, "object "+model.QuoteKey(k)
 	if name != "" {
 		rowTable, subject = s.rows.Versions, "version of object "+model.QuoteKey(k)
 	}
+
 	var found, next, proposed versionWithContent
 	var changeErr error
 	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),

@@ -32,20 +32,24 @@ func (s *Store) CreateUpload(ctx context.Context, b bucket.BucketID, k Key, head
 	if err != nil {
 		return id, err
 	}
+
 	binary.BigEndian.PutUint64(id[:], uint64(stamp))
 	sums, err := model.EncryptChecksums(key, model.UploadScope(b, k, id), nil)
 	if err != nil {
 		return id, err
 	}
+
 	lock, err := s.retention.buildVersionLock(LockState{}, opts.Lock)
 	if err != nil {
 		return id, err
 	}
+
 	up := model.UploadRow{Created: stamp, Headers: headers, EncryptedSums: sums, Lock: lock, Modified: opts.Modified,
 		Request: opts.Request}
 	if up.Algo, up.Type, err = model.ParseChecksumNames(algo, typ); err != nil {
 		return id, err
 	}
+
 	row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return id, err
@@ -242,18 +246,22 @@ func (s *Store) savePart(ctx context.Context, ref block.Ref, up model.UploadRow,
 	if p.Stamp, err = s.clock.Now(ctx); err != nil {
 		return PartInfo{}, err
 	}
+
 	upRow, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {
 		return PartInfo{}, err
 	}
+
 	stored := p
 	if stored.EncryptedSums != nil {
 		stored.Checksums = nil
 	}
+
 	row, err := s.rows.Uploads.EncodeRow(model.PartSortKey(k, id, n, ref.Owner), model.UploadRow{Part: &stored})
 	if err != nil {
 		return PartInfo{}, err
 	}
+
 	w.Subject, w.PK = fmt.Sprintf("part %d of %s", n, model.QuoteKey(k)), model.PartitionKeyOf(ref.Bucket)
 	w.Items = []table.WriteItem{{With: append([]replica.Row{upRow, row}, with...)}}
 	_, err = s.writeOne(ctx, w)
@@ -291,12 +299,14 @@ func (s *Store) AbortUpload(ctx context.Context, b bucket.BucketID, k Key, id Up
 	if up.Ended, err = s.clock.Now(ctx); err != nil {
 		return err
 	}
+
 	start, end := model.PartsRange(k, id, 0, PartMax)
 	parts, err := s.tables.Usage(ctx, model.PartitionKeyOf(b), "parts of "+model.QuoteKey(k),
 		table.UsageSpan{Table: replica.Upload, Start: start, End: end})
 	if err != nil {
 		return err
 	}
+
 	up.State, up.Size, up.PartsCharge = model.UploadAborted, parts[0].Bytes, parts[0].Metadata
 	row, err := s.rows.Uploads.EncodeRow(model.UploadSortKey(k, id), up)
 	if err != nil {

@@ -42,6 +42,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 			firsts = append(firsts, ref.Number)
 		}
 	}
+
 	ups, found := make([]model.UploadRow, len(firsts)), make([][]partAttempt, len(firsts))
 	tasks := s.newBoundedTasks(ctx)
 	defer tasks.cancelAndWait()
@@ -55,6 +56,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 			return err
 		})
 	}
+
 	if err := tasks.wait(); err != nil {
 		return up, nil, err
 	}
@@ -130,6 +132,7 @@ func (s *Store) scanParts(ctx context.Context, b bucket.BucketID, k Key, id Uplo
 		if err != nil {
 			return nil, false, err
 		}
+
 		for _, item := range page.Items {
 			if item.Value.Part == nil {
 				continue

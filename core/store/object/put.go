@@ -106,17 +106,20 @@ func (s *Store) putInline(ctx context.Context, w objectWrite, v model.Version, d
 	if err != nil {
 		return Info{}, err
 	}
+
 	v.ETag, v.Checksums, v.Size, v.Inline = model.NewETag(sums.ETag), sums.Checksums, int64(len(data)), true
 	key := body.SSEC()
 	if v.EncryptedSums, err = model.EncryptChecksums(key, v.ObjectScope(b, k), sums.Checksums); err != nil {
 		return Info{}, err
 	}
+
 	data = s.encryptMessage(key, v.PartScope(b, k, model.BlockPosition{Owner: block.Owner(v.ID)}), 0, data)
 	payload, err := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte(k), block.Owner(v.ID), 0),
 		model.ContentRow{Data: data})
 	if err != nil {
 		return Info{}, err
 	}
+
 	info, err := s.commitVersion(ctx, w, v, []replica.Row{payload}, nil)
 	if w.advanceKeyAfter(err) {
 		v.ID = model.NewID(s.env)

@@ -75,11 +75,13 @@ func (s *Store) readBlockListSegment(ctx context.Context, o *Object, id model.Se
 			}
 		}
 	}
+
 	f, err := s.tables.Fetch(ctx, model.QuerySegment, model.PartitionKeyOf(o.bucket), sort, subject, s.options)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+
 	for {
 		row, ok, err := table.DecodeRow(f, s.rows.Contents, sort)
 		if ok || err != nil {
@@ -244,11 +246,13 @@ func (r *blockReader) loadNextBlock() error {
 	if len(r.ahead) == 0 {
 		return io.EOF
 	}
+
 	head := r.ahead[0]
 	buf, err := head.block.await(r.ctx)
 	if err != nil {
 		return err
 	}
+
 	r.ahead = r.ahead[1:]
 	content, err := r.o.decryptBlock(head.at, buf.Data)
 	if err != nil {
@@ -260,6 +264,7 @@ func (r *blockReader) loadNextBlock() error {
 		return fmt.Errorf("object %s: block has %d bytes, but %d are needed: %w", model.QuoteKey(r.o.key),
 			len(content), head.to, block.ErrCorrupt)
 	}
+
 	var memoryLow bool
 	r.current, memoryLow = r.o.s.blocks.Buffers.NewDownloadReader(buf, content[head.from:head.to])
 	r.window = min(r.window*2, readAheadMax)

@@ -73,6 +73,7 @@ func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key
 		if err != nil || !current.OutdatedBy(row.Version) {
 			return err
 		}
+
 		if err := s.updateOutdatedObjectRow(ctx, b, k, current, row); !errors.Is(err, model.ErrStateChanged) {
 			return err
 		}
@@ -117,6 +118,7 @@ func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, 
 	if err != nil {
 		return err
 	}
+
 	id := model.NewID(s.env)
 	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: id,
 		Check: func(f *table.FetchResult) error {
@@ -185,6 +187,7 @@ func (s *Store) newestVersion(ctx context.Context, b bucket.BucketID, k Key, aft
 		}
 		return first, err
 	}
+
 	guess, _ := list(ctx, table.Eventual) // on error, the missing guess costs one more round trip
 	for {
 		var first model.Version

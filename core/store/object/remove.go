@@ -71,6 +71,7 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 			versions = append(versions, i)
 		}
 	}
+
 	if b.Versioning == bucket.Unversioned {
 		objects = s.selectNeededDeletions(ctx, b.ID, removals, objects, results)
 	} else {
@@ -79,6 +80,7 @@ func (s *Store) Remove(ctx context.Context, b *bucket.Bucket, removals []RemoveR
 	if len(objects) > 0 {
 		s.writeDeletions(ctx, b, removals, objects, results)
 	}
+
 	s.removeVersions(ctx, b.ID, removals, versions, results)
 	s.removeLostVersions(ctx, b, removals, versions, results)
 	return results
@@ -95,10 +97,12 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 		deletions[n].Bytes = EstimateQuotaBytes(k, nil)
 		deletions[n].Row, err = model.RowQuery(b, k, "", model.FetchObjectArgs{})
 	}
+
 	var needless []bool
 	if err == nil {
 		needless, err = s.tables.FindNeedlessDeletions(ctx, deletions)
 	}
+
 	for n, i := range indexes {
 		if results[i].Err = err; err == nil && !needless[n] {
 			needed = append(needed, i)
@@ -142,11 +146,13 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 		return &versionEdit{bucket: b, key: r.Key, name: r.Version, onlyNoncurrent: r.onlyNoncurrent,
 			currentRead: currentReads[r.Key]}
 	}
+
 	_ = rt.Each(ctx, s.env, "delete version", versionDeletesMax, len(indexes), func(ctx context.Context, n int) error {
 		i := indexes[n]
 		edits[i], results[i] = s.removeVersion(ctx, startEdit(removals[i]), removals[i])
 		return nil
 	})
+
 	var keys []Key
 	pending := map[Key][]int{}
 	for _, i := range indexes {
@@ -156,12 +162,14 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 			}
 		}
 	}
+
 	// One reconciliation covers all edits of a key that were decided before it.
 	failures := make([]error, len(keys))
 	_ = rt.Each(ctx, s.env, "restore version", versionDeletesMax, len(keys), func(ctx context.Context, n int) error {
 		failures[n] = s.applyEditToObjectRow(ctx, edits[pending[keys[n]][0]])
 		return nil
 	})
+
 	var applied []*versionEdit
 	for n, k := range keys {
 		for _, i := range pending[k] {
@@ -172,6 +180,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 			}
 		}
 	}
+
 	if len(applied) > 0 {
 		s.clearPendingLater(b, applied)
 	}
@@ -212,6 +221,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 				StampHistory: &model.AttemptStamps{}}
 		}
 	}
+
 	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
 		w := table.Write{PK: model.PartitionKeyOf(b.ID),
 			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
@@ -219,6 +229,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		if len(keys) > 1 {
 			w.Subject = fmt.Sprintf("deletion of %d objects", len(keys))
 		}
+
 		for _, k := range keys {
 			v := markers[k]
 			v.Versioning = versioning
@@ -226,6 +237,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 				return v.StampHistory.BuildAttemptRows(s.rows, k, v.WithHead(replica.Head{Stamp: stamp}))
 			}})
 		}
+
 		var retry []Key
 		for n, result := range s.tables.Write(ctx, w) {
 			k := keys[n]
@@ -240,11 +252,13 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 				retry, refused = append(retry, k), result.Err
 			}
 		}
+
 		if refused != nil {
 			keys = retry
 		}
 		return refused
 	})
+
 	for _, i := range indexes {
 		results[i] = results[first[removals[i].Key]]
 	}

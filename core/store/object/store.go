@@ -170,6 +170,7 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	if v.StampHistory == nil {
 		v.StampHistory = &model.AttemptStamps{}
 	}
+
 	err = retryOnVersioningChange(w.versioning, w.Condition.IsSet(), func(versioning bucket.Versioning) (err error) {
 		if v.Lock != (LockState{}) {
 			versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it

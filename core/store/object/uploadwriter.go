@@ -172,6 +172,7 @@ func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.P
 		writes[i] = g.writes[n]
 	}
 	g.lock.Unlock()
+
 	for _, w := range writes {
 		p, err := w.Get(ctx)
 		if err != nil {
@@ -238,6 +239,7 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 		buf.Release()
 		return err
 	}
+
 	g.size += int64(len(buf.Data))
 	buf.Data = g.s.encryptMessage(g.key, model.CipherScope{Ref: g.ref, Size: g.scopeSize}, len(g.blockList), buf.Data)
 	h := block.HashOf(buf.Data)
@@ -248,6 +250,7 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 		buf.Release()
 		return err
 	}
+
 	g.recordReference(g.ref.Owner, h)
 	g.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
 		defer g.slots.Release(1)

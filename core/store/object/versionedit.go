@@ -132,10 +132,12 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 		now.Head().Compare(found.Head()) >= 0:
 		return nil
 	}
+
 	rows, err := s.rows.BuildRows(e.key, found.Version)
 	if err != nil {
 		return err
 	}
+
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + model.QuoteKey(e.key),
 		PK:     model.PartitionKeyOf(e.bucket),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: slices.Concat(found.content, rows)}}})
@@ -176,6 +178,7 @@ func (s *Store) editVersion(ctx context.Context, e *versionEdit, change func(*mo
 	if err != nil {
 		return err
 	}
+
 	err = s.inParallel(ctx, func(ctx context.Context) error { return s.applyEditToObjectRow(ctx, e) },
 		func(ctx context.Context) error { return s.saveLockedVersion(ctx, e) })
 	if err != nil {

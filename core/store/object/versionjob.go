@@ -57,6 +57,7 @@ func (j *versionRepairJob) runPass(ctx context.Context) error {
 			}
 		}
 	}
+
 	if j.lastFlagged = seen; len(due) == 0 {
 		return nil
 	}
@@ -87,6 +88,7 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 	if err != nil || !local.Winner.Pending {
 		return err
 	}
+
 	e := &versionEdit{bucket: model.BucketOf(at.PK), key: model.ObjectKeyOf(at.Sort)}
 	if e.result, err = j.s.readVersion(ctx, e.bucket, e.key, local.Winner.RowVersionID()); err != nil {
 		return err
@@ -115,6 +117,7 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 	if err != nil || !differs {
 		return err
 	}
+
 	if err := j.s.reconcileObjectRow(ctx, b, k, model.Version{}); err != nil {
 		return err
 	}
@@ -122,6 +125,7 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 	if err != nil {
 		return err
 	}
+
 	newest, err := j.s.newestVersion(ctx, b, k, model.NullSortKey(k))
 	if err == nil && now.MissedWriteOf(newest.Version) {
 		return j.restoreMissingObjectRow(ctx, at, newest.Version)

@@ -93,11 +93,13 @@ func (w *Warmer) run(ctx context.Context) {
 			}
 			f.Close()
 		}
+
 		select {
 		case <-time.After(max(probeInterval, pauseFactor*took)):
 		case <-ctx.Done():
 			return
 		}
+
 		select {
 		case <-w.wake:
 		case <-ctx.Done():

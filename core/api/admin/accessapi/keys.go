@@ -22,6 +22,7 @@ func (h *Handler) ChooseOwner(ctx context.Context, bucketName, key string) (iden
 	if err != nil {
 		return "", err
 	}
+
 	if owner == "" {
 		keys, err := h.Keys.Keys()
 		if err != nil {
@@ -35,6 +36,7 @@ func (h *Handler) ChooseOwner(ctx context.Context, bucketName, key string) (iden
 		}
 		owner = keys[0].ID
 	}
+
 	k, err := h.Keys.Key(ctx, owner)
 	if k.Kind() == identity.KindGroup || k.Kind() == identity.KindShareLink {
 		return "", route.BadRequest("a %s cannot own a bucket", k.Kind())
@@ -66,6 +68,7 @@ func validateNewKey(in CreateKeyRequest) error {
 	if isOperatorKeyID(in.ID) {
 		return route.BadRequest("key id %q is reserved for the S3 requests of operators", in.ID)
 	}
+
 	if len(in.Secret) < secretMin || len(in.Secret) > secretMax || !isVisibleASCII(in.Secret, "") {
 		return route.BadRequest("invalid secret for key %s: want %d to %d visible characters", in.ID, secretMin,
 			secretMax)
@@ -213,6 +216,7 @@ func (h *Handler) ResolveKeyID(text string) (identity.KeyID, error) {
 			named = append(named, k.ID)
 		}
 	}
+
 	switch {
 	case len(named) > 1:
 		return "", &route.Error{Status: http.StatusConflict, Code: "ambiguous_key",

@@ -76,6 +76,7 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 		_, err := h.Destinations.PutAlertDestination(r, in.Alert, string(in.Row))
 		return RestoreResult{}, err
 	}
+
 	target, err := h.Buckets.RestoreEntry(r.Ctx, bucket.BackupEntry{Key: identity.KeyID(in.Key), Bucket: in.Bucket,
 		Webhook: in.Webhook, Provider: in.Provider, Setting: in.Setting, Row: in.Row})
 	if isUndecodable(err) {

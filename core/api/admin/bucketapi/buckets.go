@@ -28,6 +28,7 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 		to := ReplicationTargetOf(b.Replication)
 		out.Replication = &to
 	}
+
 	for _, g := range b.Grants {
 		out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Keys.KeyName(g.Key), Read: g.Read,
 			Write: g.Write, Owner: g.Owner})
@@ -141,6 +142,7 @@ func (h *Handler) RevokePermissions(r route.Request, in Grant) (Bucket, error) {
 	if in.Prefix != "" {
 		return h.changePrefixGrant(r, id, in, false)
 	}
+
 	hadGrant := false
 	b, err := h.updateGrant(r, id, in, func(g *bucket.Grant) {
 		hadGrant = g.Read || g.Write || g.Owner

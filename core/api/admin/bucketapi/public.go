@@ -48,6 +48,7 @@ func prefixGrantsOf(b *bucket.Bucket) (grants []Grant, lists []bool) {
 	if b.Policy == nil || json.Unmarshal([]byte(b.Policy.Document()), &document) != nil {
 		return nil, nil
 	}
+
 	for _, raw := range document.Statement {
 		key, access, prefix, ok := parseFolderStatement(b.Name, raw)
 		if !ok {
@@ -107,10 +108,12 @@ func (h *Handler) replaceFolderStatements(r route.Request, b *bucket.Bucket, pre
 	for _, access := range remove {
 		sids = append(sids, policy.FolderSid(prefix, key, access))
 	}
+
 	var statements []policy.Statement
 	for _, access := range add {
 		statements = append(statements, policy.FolderStatement(b.Name, prefix, key, access))
 	}
+
 	p, err := b.Policy.WithoutStatements(b.Name, sids...)
 	if err == nil {
 		p, err = p.WithStatements(b.Name, statements...)
@@ -154,6 +157,7 @@ func (h *Handler) MakePrivate(r route.Request, in MakePrivateRequest) (Bucket, e
 			both := []policy.Access{policy.AccessRead, policy.AccessList}
 			return h.replaceFolderStatements(r, b, in.Prefix, "", both, nil)
 		}
+
 		p, err := b.Policy.WithoutPublicAccess(b.Name)
 		if err == nil && b.Policy.IsPublic() {
 			err = h.Buckets.SetPolicy(r.Ctx, *b, p)
@@ -181,6 +185,7 @@ func (h *Handler) changePrefixGrant(r route.Request, id identity.KeyID, in Grant
 			"a prefix requires an access key and the read or write permission, and cannot " +
 				"be combined with the owner permission")
 	}
+
 	return h.changeBucket(r, func(b *bucket.Bucket) error {
 		if allow {
 			return h.replaceFolderStatements(r, b, in.Prefix, string(id), nil, kinds)
@@ -203,6 +208,7 @@ func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in G
 	if _, err := h.Keys.Key(r.Ctx, id); err != nil { // a mistyped name would protect nothing
 		return Bucket{}, err
 	}
+
 	return h.changeBucket(r, func(b *bucket.Bucket) error {
 		if !allow && slices.ContainsFunc(b.Grants, func(g bucket.Grant) bool { return g.Key == id && g.Owner }) {
 			return route.BadRequest("the key %.140q has the owner permission, so it could lift this restriction: use "+
@@ -237,6 +243,7 @@ func (h *Handler) SetACLs(r route.Request, in SetACLsRequest) (Bucket, error) {
 	if publicList && !in.Enabled {
 		return Bucket{}, route.BadRequest("public listing is an ACL, and requires that ACLs are enabled")
 	}
+
 	return h.changeBucket(r, func(b *bucket.Bucket) error {
 		block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
 		if publicList && (block.BlockPublicAcls || block.IgnorePublicAcls) {

@@ -92,10 +92,12 @@ func (h *Handler) ChangeTags(r route.Request, in ChangeTagsRequest) (Bucket, err
 				return errNoSuchRule(b, "tag %.140q", key)
 			}
 		}
+
 		b.Tags = slices.DeleteFunc(slices.Clone(b.Tags), func(t tagging.Tag) bool {
 			_, replaced := in.Set[t.Key]
 			return replaced || slices.Contains(in.Remove, t.Key)
 		})
+
 		if n := len(b.Tags) + len(in.Set); n > tagging.BucketMax {
 			return route.BadRequest("%d tags: a bucket can have at most %d", n, tagging.BucketMax)
 		}

@@ -46,6 +46,7 @@ func (h *Handler) SetQuota(r route.Request, in SetQuotaRequest) (Bucket, error) 
 	if in.Bytes == nil && in.Objects == nil {
 		return Bucket{}, route.BadRequest("no quota specified")
 	}
+
 	b.Quota, err = h.Buckets.SetQuota(r.Ctx, b, func(q *bucket.Quota) {
 		if in.Bytes != nil {
 			q.Bytes = *in.Bytes

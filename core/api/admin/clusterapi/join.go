@@ -41,6 +41,7 @@ func (h *Handler) initialRole(r route.Request, o InitialRole) (layout.Role, erro
 	case o.Gateway && o.Capacity > 0:
 		return layout.Role{}, route.BadRequest("a gateway node cannot have a capacity")
 	}
+
 	o.Zone = cmp.Or(o.Zone, f.Zone)
 	if o.Zone == "" {
 		e := route.BadRequest("no zone specified")
@@ -50,6 +51,7 @@ func (h *Handler) initialRole(r route.Request, o InitialRole) (layout.Role, erro
 	if err := layoutapi.CheckZone(o.Zone); err != nil {
 		return layout.Role{}, err
 	}
+
 	if !o.Gateway && o.Capacity == 0 {
 		if o.Capacity = f.Capacity; o.Capacity == 0 {
 			e := route.BadRequest("no capacity specified, and the disk size is unknown: %s", f.DiskError)

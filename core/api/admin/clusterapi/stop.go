@@ -77,11 +77,13 @@ func (h *Handler) nodesToStop(c membership.Status, node, zone string) (nodes []r
 	case zone == "":
 		return []rt.NodeID{h.Env.Self()}, nil
 	}
+
 	for _, n := range c.Nodes {
 		if n.Zone == layout.NormalizeZoneName(zone) && !n.Removed {
 			nodes = append(nodes, n.ID)
 		}
 	}
+
 	if len(nodes) == 0 {
 		return nil, &route.Error{Status: http.StatusNotFound, Code: "no_such_zone",
 			Message: "no node is in zone " + zone, Hint: "see granary status"}

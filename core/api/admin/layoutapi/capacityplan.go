@@ -34,6 +34,7 @@ func (in CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.Expan
 	for zone, price := range in.Prices { //det:ok into another map
 		p.Prices[layout.NormalizeZoneName(zone)] = price
 	}
+
 	total := 0
 	for zone, n := range in.NewNodes { //det:ok into another map
 		if n < 0 || n > newNodesMax {
@@ -42,6 +43,7 @@ func (in CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.Expan
 		p.NewNodes[layout.NormalizeZoneName(zone)] = n
 		total += n
 	}
+
 	if total > newNodesMax {
 		return plan.ExpansionPlan{}, route.BadRequest("%d new nodes in all zones: want at most %d", total, newNodesMax)
 	}

@@ -18,6 +18,7 @@ func (h *Handler) GetLayout(r route.Request, _ route.NoBody) (Layout, error) {
 	if len(c.ID) == 0 {
 		return Layout{}, membership.ErrNoCluster
 	}
+
 	l := Layout{Params: paramsOf(c.Params), Roles: []Role{}, Staged: changesOf(c, c.Pending),
 		Missing: c.Missing, Warnings: h.stagedCapacityWarnings(r, c)}
 	if c.Layout != nil {
@@ -125,6 +126,7 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 		e.Hint = "specify replicas, min_zones, min_regions, partitions, tolerance or code; the others stay unchanged"
 		return Layout{}, e
 	}
+
 	var invalid error
 	err = h.Cluster.StageParams(r.Ctx, func(p *layout.Params) {
 		var next layout.Params
@@ -137,6 +139,7 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 			*p = next
 		}
 	})
+
 	if err := cmp.Or(invalid, err); err != nil {
 		return Layout{}, err
 	}

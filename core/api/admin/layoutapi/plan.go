@@ -161,6 +161,7 @@ func (c Confirmation) checkPlan(r *plan.Report) error {
 			}
 		}
 	}
+
 	if len(unconfirmed) == 0 {
 		return nil
 	}
@@ -198,6 +199,7 @@ func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanat
 	if err != nil {
 		return LayoutExplanation{}, err
 	}
+
 	in := plannerInput(h.Env.Self(), c)
 	in.Next = c.Layout
 	report, err := makePlan(r, in)
@@ -207,16 +209,19 @@ func (h *Handler) ExplainLayout(r route.Request, _ route.NoBody) (LayoutExplanat
 	if err := CheckFeasible(report); err != nil {
 		return LayoutExplanation{}, err
 	}
+
 	e := LayoutExplanation{Report: *report}
 	nameOrID := r.HTTP.PathValue("node")
 	if nameOrID == "" {
 		e.Text = report.Explain()
 		return e, nil
 	}
+
 	n, err := members.Find(c, nameOrID)
 	if err != nil {
 		return LayoutExplanation{}, err
 	}
+
 	text, ok := report.ExplainNode(n.ID)
 	if !ok {
 		return LayoutExplanation{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_node",
@@ -233,6 +238,7 @@ func (h *Handler) applyProtectedLayout(r route.Request, c membership.Status, nex
 	if c.Layout == nil || preservesRedundancy(c.Layout, next) {
 		return adopt()
 	}
+
 	var names, roles []string
 	for _, role := range next.Roles {
 		roles = append(roles, fmt.Sprintf("%s %q %d", role.Node.String(), role.Zone, role.Capacity))
@@ -240,6 +246,7 @@ func (h *Handler) applyProtectedLayout(r route.Request, c membership.Status, nex
 			names = append(names, cmp.Or(members.Name(c, role.Node), role.Node.Short()))
 		}
 	}
+
 	text := fmt.Sprintf("apply layout version %d with replicas=%d on %d storage nodes (%.200s)", next.Number,
 		next.Params.Replicas, len(names), strings.Join(names, ", "))
 	if next.Params.HasCode() {

@@ -91,6 +91,7 @@ func (h *Handler) simulateAdd(c membership.Status, to *plan.ReportInput, in Simu
 		} else {
 			to.Encrypted = append(to.Encrypted, id) // assume that a new node gets an encryption key
 		}
+
 		role := layout.Role{Node: id, Zone: layout.NormalizeZoneName(added.Zone), Capacity: added.Capacity}
 		if added.Name == "" {
 			return route.BadRequest("a node to add has no name")
@@ -118,6 +119,7 @@ func SimulationOf(r *plan.Report) LayoutSimulation {
 	if r.Usable.Before > 0 {
 		s.Moves = r.Migration.Replicas
 	}
+
 	names := map[string]string{}
 	for _, n := range r.Nodes {
 		names[n.ID] = n.Name
@@ -130,6 +132,7 @@ func SimulationOf(r *plan.Report) LayoutSimulation {
 			s.Prices[n.Name] = n.Price
 		}
 	}
+
 	for p := range layout.Partition(r.Next.Params.Partitions) {
 		row := make([]string, 0, r.Next.Params.Replicas)
 		for _, node := range r.Next.Replicas(p) {

@@ -133,11 +133,13 @@ func (h *Handler) findOrStartWaitingPeriod(r route.Request, d bucket.DelayedRequ
 			Message: fmt.Sprintf("%d requests are already waiting", len(all)),
 			Hint:    "cancel some (see granary object-lock status), or " + localHint}
 	}
+
 	ready := h.Env.Wall().Add(h.waitingPeriod())
 	d.Ready, d.Expires = ready.UnixMilli(), ready.Add(usablePeriods*h.waitingPeriod()).UnixMilli()
 	if d.Reading, err = h.Cluster.RetentionEnd(ready); err != nil {
 		return d, fmt.Errorf("%w: start of the waiting period: %w", quorum.ErrUnavailable, err)
 	}
+
 	h.Env.Warn("admin request delayed because of object lock", "token", d.Token, "operation",
 		d.Operation, "until", ready)
 	return d, h.Buckets.PutDelayedRequest(r.Ctx, d)

@@ -60,6 +60,7 @@ func (h *Handler) CancelDelayedRequest(r route.Request, _ route.NoBody) (route.E
 	if err != nil {
 		return route.EmptyResponse{}, err
 	}
+
 	id, found := r.HTTP.PathValue("id"), false
 	for _, d := range all {
 		if h.describeDelayedRequest(d).ID != id {
@@ -70,6 +71,7 @@ func (h *Handler) CancelDelayedRequest(r route.Request, _ route.NoBody) (route.E
 		}
 		found = true
 	}
+
 	if !found {
 		return route.EmptyResponse{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_request",
 			Message: fmt.Sprintf("no delayed request has the id %.40q", id),
@@ -90,6 +92,7 @@ func (h *Handler) SetClusterMaxRetention(r route.Request, in SetMaxRetentionRequ
 	if err = cmp.Or(err, bucket.CheckMaxRetention(days)); err != nil {
 		return ObjectLockStatus{}, err
 	}
+
 	set := func() error { return h.Buckets.SetClusterMaxRetention(r.Ctx, days) }
 	if days > current {
 		err = h.RunProtected(r, Operation{Text: fmt.Sprintf("raise the maximum retention to %d days",

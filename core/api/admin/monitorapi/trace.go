@@ -40,6 +40,7 @@ func (h *Handler) TraceRequests(r route.Request, q TraceQuery) (batch tracing.Tr
 	if err != nil {
 		return batch, err
 	}
+
 	var nodes []rt.NodeID
 	if q.Node != "" {
 		n, err := members.Find(h.Cluster.Status(), q.Node)
@@ -48,6 +49,7 @@ func (h *Handler) TraceRequests(r route.Request, q TraceQuery) (batch tracing.Tr
 		}
 		nodes = append(nodes, n.ID)
 	}
+
 	if batch, err = h.Tracer.Follow(r.Ctx, nodes, q.Cursor, filter); errors.Is(err, tracing.ErrBadCursor) {
 		err = route.BadRequest("%v", err)
 	} else if err != nil && rt.Abandoned(h.Env, r.HTTP.Context()) {

@@ -397,10 +397,12 @@ func (h *Handler) changeTrustRules(k *identity.Key, in IdentityChange, providers
 		if err != nil {
 			return err
 		}
+
 		rule := identity.TrustRule{Issuer: given.Provider, Claims: given.Claims, Key: key}
 		if at := slices.IndexFunc(providers, func(p identity.Provider) bool { return p.Name == rule.Issuer }); at >= 0 {
 			rule.Issuer = providers[at].Issuer
 		}
+
 		at := slices.IndexFunc(k.Trust, func(t identity.TrustRule) bool { return t.ID() == rule.ID() })
 		switch removes := i < len(in.RemoveTrust); {
 		case removes && given.Provider == "" && given.Key == "":

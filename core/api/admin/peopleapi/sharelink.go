@@ -97,6 +97,7 @@ func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *buc
 	if s.Upload {
 		actions = []policy.Action{"s3:PutObject"}
 	}
+
 	for _, action := range actions {
 		probe := policy.Request{Action: action, Object: s.Prefix + "file", Peer: from.Addr(), Time: h.Env.Wall(),
 			TLS: strings.HasPrefix(h.Console.S3, "https:")}
@@ -184,10 +185,12 @@ func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (S
 	if err != nil {
 		return ShareLink{}, err
 	}
+
 	owner, err := h.Accounts.CallerFor(r.Ctx, id, "")
 	if err != nil {
 		return ShareLink{}, err
 	}
+
 	link, err := h.putShareLink(r, owner, in.CreateMyShareLinkRequest)
 	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_folder" {
 		e.Hint = "check the spelling, or add --new-folder if its files will come later"

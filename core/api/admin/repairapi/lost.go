@@ -182,6 +182,7 @@ func (h *Handler) markLost(ctx context.Context, blocks []string, out *MarkLostRe
 	others := slices.DeleteFunc(slices.Clone(h.Cluster.Status().Nodes), func(n membership.NodeStatus) bool {
 		return n.ID == h.Env.Self() || !n.Connected || n.Lost || n.Removed
 	})
+
 	for ; err == nil; others = others[1:] {
 		out.Marked, blocks = append(out.Marked, done.Marked...), nil
 		for _, b := range done.Refused {
@@ -209,12 +210,14 @@ func (h *Handler) MarkLostLocally(ctx context.Context, blocks []string) (out Mar
 	if h.Blocks == nil {
 		return out, route.ErrMissingComponent("stores no blocks")
 	}
+
 	causes, err := h.Blocks.MarkLost(ctx, list)
 	if err != nil {
 		return out, &route.Error{Status: http.StatusServiceUnavailable, Code: "not_marked_lost",
 			Message: err.Error(), Hint: "an offline node or disk may hold the last replica: bring it back " +
 				"online, mark the node lost (granary node accept-loss), or remove the disk from data.disks"}
 	}
+
 	for i, b := range list {
 		if causes[i] != nil {
 			out.Refused = append(out.Refused, RefusedBlock{Block: b.String(), Reason: causes[i].Error()})

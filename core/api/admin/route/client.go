@@ -65,6 +65,7 @@ func (o endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, er
 	if query := d.encodeQuery(in); query != "" {
 		target += "?" + query
 	}
+
 	var body io.Reader = http.NoBody
 	if d.Body != nil {
 		raw, err := json.Marshal(in)
@@ -73,6 +74,7 @@ func (o endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, er
 		}
 		body = bytes.NewReader(raw)
 	}
+
 	r, err := http.NewRequestWithContext(ctx, d.Method, target, body)
 	if err != nil {
 		return nil, err
@@ -80,6 +82,7 @@ func (o endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, er
 	if d.Body != nil {
 		r.Header.Set("Content-Type", MediaJSON)
 	}
+
 	resp, err := c.Send(r)
 	if err != nil {
 		return nil, err

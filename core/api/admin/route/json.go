@@ -26,6 +26,7 @@ func (d *Description) decodeBody(r *http.Request, in any) error {
 	if len(raw) == 0 && (d.Body == nil || d.BodyOptional) {
 		return nil
 	}
+
 	if d.Body == nil {
 		in = &struct{}{}
 	}
@@ -46,6 +47,7 @@ func WriteJSON(w http.ResponseWriter, out any, failure *Error) {
 	if failure != nil {
 		status, out = failure.Status, failure
 	}
+
 	raw, err := json.Marshal(out)
 	if err != nil { // for example NaN, which JSON cannot represent
 		http.Error(w, fmt.Sprintf("cannot encode the response of type %T: %v", out, err),
@@ -55,6 +57,7 @@ func WriteJSON(w http.ResponseWriter, out any, failure *Error) {
 	if v := reflect.ValueOf(out); v.Kind() == reflect.Slice && v.IsNil() {
 		raw = []byte("[]") // the OpenAPI document promises a list
 	}
+
 	header := w.Header()
 	header.Set("Content-Type", MediaJSON)
 	header.Set("Cache-Control", "no-store")

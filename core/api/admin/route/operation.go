@@ -149,6 +149,7 @@ func describe(in, out reflect.Type, scope Scope, pattern, mediaType string, path
 	if n := strings.Count(d.Path, "{"); n != pathParams {
 		rt.Break("admin: %s has %d path parameters, want %d", pattern, n, pathParams)
 	}
+
 	switch in {
 	case reflect.TypeFor[NoBody]():
 	case reflect.TypeFor[Unparsed]():

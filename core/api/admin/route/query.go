@@ -52,6 +52,7 @@ func (d *Description) decodeQuery(rawQuery string, in any) error {
 	if err != nil {
 		return BadRequest("invalid query: %.100v", err)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		i := slices.IndexFunc(d.Query, func(p QueryParam) bool { return p.Name == name })
 		if i < 0 {

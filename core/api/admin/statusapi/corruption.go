@@ -74,6 +74,7 @@ func (h *Handler) scrubWarnings() (list health.Warnings) {
 				phrase.Count(d.Blocks, "corrupt block"), remedy)
 		}
 	}
+
 	if h.Rows != nil {
 		rows, err := h.Rows.CorruptRows()
 		list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)

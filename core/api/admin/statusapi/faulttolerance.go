@@ -70,17 +70,20 @@ func projectedFaultTolerance(c membership.Status) *FaultTolerance {
 	for _, r := range roles {
 		zones[r.Zone] = true
 	}
+
 	missing := max(0, c.Params.Replicas-len(roles), c.Params.MinZones-len(zones))
 	for i := range missing {
 		name := fmt.Sprintf("new zone %d", i+1)
 		roles = append(roles, layout.Role{Node: layout.NodeIDFromName(name), Zone: layout.ZoneName(name),
 			Capacity: layout.CapacityMax})
 	}
+
 	s := &FaultTolerance{Survives: string(outage.Nothing), Text: "nothing yet"}
 	v, err := layout.Assign(roles, c.Params, nil)
 	if err != nil {
 		return s
 	}
+
 	then := outage.ForLayout(v).FaultTolerance().Text(members.Namer(c))
 	switch missing {
 	case 0:

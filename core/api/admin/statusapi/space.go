@@ -73,11 +73,13 @@ func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
 	if err != nil {
 		return err
 	}
+
 	to.Space, to.Integrity, to.Coding = s.Space(), h.describeIntegrity(s), s.Coding()
 	corrupt := s.CorruptBlocks()
 	for i, n := range to.Nodes {
 		to.Nodes[i].CorruptBlocks = corrupt[n.ID]
 	}
+
 	if b := s.ForwardBacklog(); b.Blocks > 0 {
 		to.Backlog = &CopyBacklog{Blocks: b.Blocks, Bytes: b.Bytes,
 			SecondsLeft: int64((b.TimeLeft + time.Second - 1) / time.Second)}
@@ -104,6 +106,7 @@ func spaceWarnings(nodes []health.NodeSpace) health.Warnings {
 		case n.DaysLeft > 1:
 			text += fmt.Sprintf(", and will be full within %d days", n.DaysLeft)
 		}
+
 		remedy := "enlarge its disks"
 		switch {
 		case n.Used+n.Free >= n.Capacity:
@@ -222,14 +225,17 @@ func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
 	if n, err := h.Buckets.CountBuckets(bucket.Set{}); err == nil && n > totalUsageBucketsMax {
 		return &TotalUsage{Buckets: n, Error: "there are too many buckets to add up here: see granary usage"}
 	}
+
 	all, err := h.Buckets.LocalBuckets()
 	if err != nil {
 		return &TotalUsage{Error: err.Error()}
 	}
+
 	ids := make([]bucket.BucketID, len(all))
 	for i, b := range all {
 		ids[i] = b.ID
 	}
+
 	ctx, cancel := h.Env.WithTimeout(ctx, bucketapi.UsageTimeout)
 	defer cancel()
 	sum, err := quota.SumUsage(ctx, h.Env, ids, h.Usage.Usage)

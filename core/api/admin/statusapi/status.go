@@ -91,6 +91,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 			NoOpenPort: n.NoOpenPort, Relay: relayName(c, n),
 			Version: versionOf(n), Link: describeLink(n),
 		})
+
 		list[len(list)-1].setLiveCapacity(c, n)
 		if h.Health != nil && !n.Connected {
 			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)

@@ -26,6 +26,7 @@ func (h *Handler) EvaluateStop(r route.Request, c membership.Status, nodes []rt.
 		out.OKToStop = true // no requests are served and no data is stored yet
 		return out
 	}
+
 	effect := c.Needs.FailuresWithout(stopping)
 	if out.OKToStop = effect.IsZero(); !out.OKToStop {
 		out.Impact, out.Until = effect.Text(len(c.Needs.Partitions)), stopPrecondition(c, stopping)

@@ -27,6 +27,7 @@ func upgradeWarning(c membership.Status) string {
 	for _, n := range nodes {
 		newest, versions[n.Program.Version] = max(newest, n.Program.Level), true
 	}
+
 	delete(versions, "")
 	var older []string
 	for _, n := range nodes {
@@ -34,6 +35,7 @@ func upgradeWarning(c membership.Status) string {
 			older = append(older, members.DisplayName(n))
 		}
 	}
+
 	slices.Sort(older)
 	const next = "one at a time, then run granary upgrade finish"
 	switch names := strings.Join(older, ", "); {

@@ -148,6 +148,7 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 	for _, n := range c.Copies {
 		total += n
 	}
+
 	for copies, n := range c.Copies {
 		if n == 0 || copies >= min(2, c.Layout.Params.Replicas) {
 			continue
@@ -159,6 +160,7 @@ func underReplicationWarnings(c membership.Status) (list health.Warnings) {
 		list.Add(kind, "", "%d of %d partitions have %s that is complete and reachable: %s", n, total, have,
 			underReplicationRemedy(c))
 	}
+
 	for _, n := range c.Nodes {
 		list.AddIf(n.Lost && !n.Removed, "node-lost", n.ID.String(),
 			"node %s is marked lost: remove it with granary node remove %s once no layout uses it",
@@ -255,6 +257,7 @@ func DuplicateNameWarnings(nodes []Node) (warnings health.Warnings) {
 			}
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		remedy := "give each a unique name under [node] in its granary.toml, and restart it"
 		if id := offline[name]; id != "" {

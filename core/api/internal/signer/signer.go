@@ -39,6 +39,7 @@ func SecretLookup(ctx context.Context, keys KeyStore, found *identity.Signer) au
 		case err != nil:
 			return nil, err
 		}
+
 		*found = s
 		secrets := make([]auth.Secret, len(s.Secrets))
 		for i, secret := range s.Secrets {

@@ -43,6 +43,7 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 		if err != nil {
 			return err
 		}
+
 		var writes []BatchWrite
 		for i, e := range part {
 			want := Item{Values: e.Values}.LiveValues()
@@ -60,6 +61,7 @@ func (c *Client) Replace(ctx context.Context, entries []Entry) error {
 				writes = append(writes, w)
 			}
 		}
+
 		if err := c.insertInBatches(ctx, writes); err != nil {
 			return err
 		}

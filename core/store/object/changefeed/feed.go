@@ -78,10 +78,12 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}
+
 	res, err := table.ListRows(ctx, f.tables, f.rows.Changes, q, table.ReadOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, item := range res.Items {
 		row := item.Value
 		change := Change{Key: model.Key(row.Key), Kind: row.Kind, Cause: row.Cause, Version: row.Version,
@@ -93,6 +95,7 @@ func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 		}
 		page = append(page, change)
 	}
+
 	if res.More {
 		next = page[len(page)-1].Position
 	}
@@ -132,6 +135,7 @@ func (f *Feed) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 	if err != nil {
 		return err
 	}
+
 	rows := make([]replica.Row, len(page))
 	for i, change := range page {
 		rows[i], err = f.rows.Changes.EncodeRow(append([]byte{model.FeedPrefix(c)}, change.Position...),
@@ -140,6 +144,7 @@ func (f *Feed) markChanges(ctx context.Context, b bucket.BucketID, c bucket.Chan
 			return err
 		}
 	}
+
 	_, err = f.tables.WriteOne(rpc.WithPriority(ctx, rpc.Background),
 		table.Write{Subject: "changes", PK: model.PartitionKeyOf(b),
 			Items: []table.WriteItem{{With: rows}}})

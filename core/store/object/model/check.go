@@ -19,6 +19,7 @@ func (t *Tables) verifyObject(reader *replica.Reader, key []byte, o ObjectRow) e
 	default:
 		return fmt.Errorf("version %v has invalid state %d", v.ID, v.State)
 	}
+
 	if !v.Exists() {
 		return nil
 	}
@@ -29,6 +30,7 @@ func (t *Tables) verifyObject(reader *replica.Reader, key []byte, o ObjectRow) e
 		}
 		return err
 	}
+
 	if len(v.Parts) > 0 {
 		sum := int64(0)
 		for _, p := range v.Parts {

@@ -144,6 +144,7 @@ func (v *Version) DecryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) erro
 				block.ErrCorrupt)
 		}
 	}
+
 	sums, err := DecryptChecksumList(key, v.ObjectScope(b, k), v.EncryptedSums, v.Checksums)
 	if v.Checksums = sums.Checksums; err != nil || len(sums.PartSums) == 0 {
 		return err
@@ -152,6 +153,7 @@ func (v *Version) DecryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) erro
 		return fmt.Errorf("object %s: %d parts, but checksums of %d: %w", QuoteKey(k), len(v.Parts),
 			len(sums.PartSums), block.ErrCorrupt)
 	}
+
 	v.Parts = slices.Clone(v.Parts)
 	for i := range v.Parts {
 		v.Parts[i].Sum = sums.PartSums[i]

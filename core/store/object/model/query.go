@@ -85,6 +85,7 @@ func (s QueryServer) FetchVersion(r *replica.Reader, raw []byte) ([]replica.Row,
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
+
 	o, ok, err := s.rows.Versions.Get(r, args.Sort)
 	if null := append(EscapeKey(Key(args.Key)), sortNull); err == nil && bytes.Equal(args.Sort, null) {
 		var now ObjectRow
@@ -96,6 +97,7 @@ func (s QueryServer) FetchVersion(r *replica.Reader, raw []byte) ([]replica.Row,
 	if !ok || err != nil {
 		return nil, err
 	}
+
 	row, err := s.rows.Versions.EncodeRow(args.Sort, o)
 	if err != nil || !args.WithContent {
 		return []replica.Row{row}, err
@@ -162,20 +164,24 @@ func (s QueryServer) FetchParts(r *replica.Reader, raw []byte) ([]replica.Row, e
 	if err := codec.Unmarshal(raw, &args); err != nil {
 		return nil, err
 	}
+
 	k, id, ok := ParseUploadSortKey(args.Sort)
 	if !ok {
 		return nil, fmt.Errorf("upload sort key %x: %w", args.Sort, replica.ErrMalformedRow)
 	}
+
 	rows, err := appendRow(nil, s.rows.Uploads, r, args.Sort)
 	if err != nil {
 		return nil, err
 	}
+
 	start, end := PartsRange(k, id, args.First, args.Last)
 	maxRows := len(rows) + PartsPerFetch*PartAttemptsMax
 	err = s.rows.Uploads.ScanRows(r, start, end, func(row replica.Row) bool {
 		rows = append(rows, row)
 		return len(rows) <= maxRows
 	})
+
 	if len(rows) > maxRows {
 		return nil, fmt.Errorf("upload %v has more than %d attempts for parts %d to %d: abort the upload", id,
 			PartsPerFetch*PartAttemptsMax, args.First, args.Last)

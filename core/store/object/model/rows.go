@@ -391,6 +391,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 			},
 		},
 	})
+
 	rows.Contents = replica.Register(r, replica.TableDef[ContentRow]{ID: replica.Content, Name: "content",
 		Kind: kindContent, Version: 1, Derived: true, PKLen: pkLen, Join: ContentRow.Join,
 		PartHooks: replica.PartHooks[ContentRow]{
@@ -400,6 +401,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		TxHooks:    replica.TxHooks[ContentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
 		SpaceHooks: replica.SpaceHooks[ContentRow]{Data: func(c ContentRow) bool { return len(c.Data) > 0 }},
 	})
+
 	rows.Uploads = replica.Register(r, replica.TableDef[UploadRow]{ID: replica.Upload, Name: "upload",
 		Kind: kindUpload, Version: 1, PKLen: pkLen, Join: UploadRow.Join, Index: indexAttempt,
 		ListHooks: replica.ListHooks[UploadRow]{Live: UploadRow.IsOpen, Foldable: EscapedKeyLen, Skip: skipParts},
@@ -417,6 +419,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		},
 		SpaceHooks: replica.SpaceHooks[UploadRow]{Usage: usageOfUpload},
 	})
+
 	rows.registerObjects(r)
 	rows.registerVersions(r)
 	rows.registerChanges(r)
@@ -475,6 +478,7 @@ func (t *Tables) ForEachContentRow(reader *replica.Reader, key []byte, v Version
 		}
 		return ok, err
 	}
+
 	whole = true
 	for _, p := range v.PartList() {
 		ok, err := t.forEachSegment(reader, key, p.Owner, BlockCount(p.Size, v.BlockSizeOf(p)), f)
@@ -494,11 +498,13 @@ func (t *Tables) FindContentParents(reader *replica.Reader, part replica.Address
 	if !ok {
 		return nil, nil
 	}
+
 	sort := []byte(ObjectKeyOf(part.Sort))
 	o, _, err := t.Objects.Get(reader, sort)
 	if err != nil {
 		return nil, err
 	}
+
 	of, err := t.findVersionByOwner(reader, sort, owner)
 	if err != nil {
 		return nil, err
@@ -512,6 +518,7 @@ func (t *Tables) FindContentParents(reader *replica.Reader, part replica.Address
 	if keys != nil {
 		return keys, nil
 	}
+
 	if attempt := t.findAttemptByOwner(reader, sort, owner); attempt != nil {
 		return [][]byte{reader.KeyOf(replica.Upload, attempt)}, nil
 	}

@@ -184,6 +184,7 @@ func (t *Tables) admitUpload(tx *replica.Tx, at replica.Address, old *UploadRow,
 	if _, _, ok := ParseUploadSortKey(at.Sort); !ok {
 		return fmt.Errorf("upload sort key %x: %w", at.Sort, replica.ErrMalformedRow)
 	}
+
 	if old == nil { // either the upload ended and was collected, or this replica missed its creation
 		forgot, err := tx.WasCollected(in.Created)
 		if forgot {
@@ -191,6 +192,7 @@ func (t *Tables) admitUpload(tx *replica.Tx, at replica.Address, old *UploadRow,
 		}
 		return err
 	}
+
 	switch {
 	case old.State == UploadAborted && in.State == UploadCompleted:
 		return &replica.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
@@ -213,18 +215,21 @@ func (t *Tables) admitPart(tx *replica.Tx, at replica.Address, old *UploadRow) e
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case ok && up.State == UploadAborted:
 		return &replica.Refusal{Code: refusedAborted, Msg: "the upload was aborted"}
 	case ok && up.State >= UploadCompleted:
 		return &replica.Refusal{Code: RefusedCompleted, Msg: "the upload was completed"}
 	}
+
 	attempts := 0
 	number := at.Sort[:max(0, len(at.Sort)-len(block.Owner{}))]
 	err = t.Uploads.ScanRows(&tx.Reader, number, PrefixEnd(number), func(replica.Row) bool {
 		attempts++
 		return attempts < PartAttemptsMax
 	})
+
 	if attempts >= PartAttemptsMax {
 		return &replica.Refusal{Code: RefusedAttempts,
 			Msg: fmt.Sprintf("the part has already been uploaded %d times: abort the upload", attempts)}

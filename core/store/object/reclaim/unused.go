@@ -103,6 +103,7 @@ func (r *Reclaimer) handleFindUnused(_ context.Context, _ rt.NodeID, req *findUn
 		return nil, fmt.Errorf("request has %d owners, at most %d are allowed: %w", len(req.Owners),
 			findOrphansOwnersMax, rpc.ErrMalformed)
 	}
+
 	resp := &findUnusedResponse{Unused: make([]bool, len(req.Owners))}
 	return resp, r.config.Tables.Store.ViewLocal(model.PartitionKeyOf(req.Bucket), func(reader *replica.Reader) error {
 		if err := migration.AdmitRead(r.config.Env, reader.Records(), req.Plan); err != nil {

@@ -28,10 +28,12 @@ func (c accessExplainCmd) Run(a *app.App) error {
 	if c.Key != "-" {
 		in.Key = c.Key
 	}
+
 	var err error
 	if in.SessionPolicy, err = peoplecmd.ReadIdentityPolicy(c.SessionPolicy); err != nil {
 		return err
 	}
+
 	return app.CallAndPrint(a, admin.ExplainAccess.For(name), in, func(d accessapi.AccessDecision) {
 		if d.Allowed {
 			a.Printf("allowed by %s\n", app.EscapeTerminalLine(d.Rule))

@@ -80,16 +80,19 @@ func (c keyCreateCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	var k accessapi.Key
 	in := accessapi.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.Seconds(),
 		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates, User: c.User, Limit: limit}
 	if err := app.Call(a, admin.CreateKey, in, &k); err != nil {
 		return err
 	}
+
 	shown := k
 	if !c.ShowSecret {
 		shown.Secret = ""
 	}
+
 	return a.PrintResult(shown, func() {
 		name := display.ShellQuoteIfNeeded(FormatKey(k.Name, k.ID))
 		if k.User != "" {
@@ -139,10 +142,12 @@ func (c keyRotateCmd) Run(a *app.App) error {
 	if err := app.Call(a, admin.RotateKey.For(c.ID), in, &k); err != nil {
 		return err
 	}
+
 	shown := k
 	if !c.ShowSecret {
 		shown.Secret = ""
 	}
+
 	return a.PrintResult(shown, func() {
 		a.Printf("key id   %s\nsecret   %s\n\n", k.ID, k.Secret)
 		if k.OldSecretExpires.IsZero() {
@@ -175,6 +180,7 @@ func (c keyInfoCmd) Run(a *app.App) error {
 	if c.ShowSecret {
 		op = admin.GetKeySecret
 	}
+
 	return app.CallAndPrint(a, op.For(c.ID), nil, func(k accessapi.Key) {
 		a.Printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
 			"create buckets  %s\n", k.ID, k.Name, display.Time(k.Created), display.FormatExpiry(k.Expires),
@@ -188,6 +194,7 @@ func (c keyInfoCmd) Run(a *app.App) error {
 		if k.EnableObjectLock {
 			a.Printf("object lock     can enable\n")
 		}
+
 		if k.SetDates {
 			a.Printf("dates           can set\n")
 		}
@@ -197,10 +204,12 @@ func (c keyInfoCmd) Run(a *app.App) error {
 		if k.Secret != "" {
 			a.Printf("secret          %s\n", k.Secret)
 		}
+
 		buckets := "none"
 		if len(k.Buckets) > 0 {
 			buckets = strings.Join(k.Buckets, ", ")
 		}
+
 		a.Printf("buckets         %s\n", buckets)
 		if k.QuotaBytes > 0 {
 			a.Printf("quota           %s in total for the buckets it owns\n", display.Size(k.QuotaBytes))

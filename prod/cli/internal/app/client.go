@@ -43,6 +43,7 @@ func (a *App) NewAdminClient() (*Client, error) {
 	if url == "" {
 		url = a.Getenv("GRANARY_ADMIN_URL")
 	}
+
 	if url != "" {
 		if !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {
 			return nil, UsageError(fmt.Errorf("--admin %s: expected http://host:port or https://host:port", url))
@@ -56,6 +57,7 @@ func (a *App) NewAdminClient() (*Client, error) {
 		return &Client{HTTP: &http.Client{Timeout: RequestTimeout}, Base: strings.TrimSuffix(url, "/"),
 			Token: token, location: "at " + url}, nil
 	}
+
 	folder := a.DataDir()
 	if a.Data == "" {
 		loaded, err := a.LoadConfig(ConfigFlags{})
@@ -85,10 +87,12 @@ func (c *Client) Send(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r.URL, r.Host = target, target.Host
 	if c.Token != "" {
 		r.Header.Set("Authorization", "Bearer "+c.Token)
 	}
+
 	resp, err := c.HTTP.Do(r)
 	if err == nil {
 		return resp, nil

@@ -59,6 +59,7 @@ func (c ConfigFlags) Overrides() ([]config.FlagSetting, error) {
 			list = append(list, config.FlagSetting{Key: f.key, Value: *f.value, Flag: f.flag})
 		}
 	}
+
 	if c.AllowHTTP {
 		list = append(list, config.FlagSetting{Key: "s3.allow_http", Value: "true", Flag: "--allow-http"})
 	}

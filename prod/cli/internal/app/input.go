@@ -89,6 +89,7 @@ func (a *App) readSecretLine(prompt string) (string, error) {
 			}
 		}
 	}
+
 	if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = errors.New("the input is empty")

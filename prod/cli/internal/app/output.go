@@ -37,6 +37,7 @@ func (a *App) ShowProgress(progress func() string) (stop func()) {
 	if IsTerminal(a.Err) {
 		interval, before, after = terminalProgressInterval, "\r\x1b[K", ""
 	}
+
 	ctx, cancel := context.WithCancel(a.Ctx)
 	done := make(chan struct{})
 	go func() {
@@ -52,6 +53,7 @@ func (a *App) ShowProgress(progress func() string) (stop func()) {
 			}
 		}
 	}()
+
 	return func() {
 		cancel()
 		<-done

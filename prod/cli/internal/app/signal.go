@@ -30,6 +30,7 @@ func (a *App) TrapSignals() (release func() error) {
 			result <- nil
 		}
 	}()
+
 	return func() error {
 		cancel()
 		a.Ctx = parent

@@ -50,20 +50,24 @@ func (c Apply) Run(a *app.App) error {
 	if err != nil {
 		return app.UsageError(fmt.Errorf("file %s: %w", c.File, err))
 	}
+
 	var keys []accessapi.Key
 	var buckets []bucketapi.Bucket
 	err = errors.Join(app.Call(a, admin.ListKeys, nil, &keys), app.Call(a, admin.ListBuckets, nil, &buckets))
 	if err != nil {
 		return err
 	}
+
 	p := &applyPlan{a: a, dir: filepath.Dir(c.File), ids: map[string]string{}, names: map[string]string{}}
 	for _, k := range keys {
 		p.indexKey(k)
 	}
+
 	p.planKeys(d, keys)
 	if err := p.planIdentities(d); err != nil {
 		return err
 	}
+
 	p.planBuckets(d, buckets)
 	if len(p.problems) > 0 {
 		return app.UsageError(fmt.Errorf("file %s: %s", c.File, strings.Join(slices.Compact(p.problems), "\n")))
@@ -145,6 +149,7 @@ func (p *applyPlan) planKeys(d applyManifest, existing []accessapi.Key) {
 			}, "create key %s", name)
 			continue
 		}
+
 		for _, k := range existing {
 			if k.ID == id && k.CreateBuckets != want.CreateBuckets {
 				p.addProblem("keys.%s: create_buckets is %v and cannot be changed", name, k.CreateBuckets)
@@ -164,6 +169,7 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 		if err := bucket.CheckName(name); err != nil {
 			p.addProblem("buckets.%s: %v", name, err)
 		}
+
 		want := map[string]bucketapi.Grant{}
 		grant := func(key string, more bucketapi.Grant) {
 			id, ok := p.ids[key]
@@ -177,10 +183,12 @@ func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
 			want[id] = bucketapi.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
 				Owner: g.Owner || more.Owner}
 		}
+
 		grant(b.Owner, bucketapi.Grant{Read: true, Write: true, Owner: true})
 		for _, key := range b.Read {
 			grant(key, bucketapi.Grant{Read: true})
 		}
+
 		for _, key := range b.Write {
 			grant(key, bucketapi.Grant{Write: true})
 		}
@@ -247,6 +255,7 @@ func (p *applyPlan) executeAndPrint(c Apply) error {
 		}
 		list = append(list, s.description)
 	}
+
 	return p.a.PrintResult(map[string]any{"changes": list, "applied": c.Yes}, func() {
 		for _, description := range list {
 			p.a.Printf("%s\n", description)

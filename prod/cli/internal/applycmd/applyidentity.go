@@ -44,10 +44,12 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 	if err := app.Call(p.a, admin.ListIdentities, peopleapi.IdentityQuery{}, &existing); err != nil {
 		return err
 	}
+
 	current := map[string]peopleapi.Identity{}
 	for _, i := range existing {
 		current[i.ID], p.ids[i.ID] = i, i.ID
 	}
+
 	for at, declared := range [...]map[string]identityManifest{d.Groups, d.Users, d.Roles} {
 		kind := [...]identity.Kind{identity.KindGroup, identity.KindUser, identity.KindRole}[at]
 		for _, name := range slices.Sorted(maps.Keys(declared)) {

@@ -149,6 +149,7 @@ func (p *settingsPlan) planVersioningAndLock() {
 		addChange(p, admin.SetVersioning, bucketapi.SetVersioningRequest{Enabled: want}, "%s versioning",
 			display.Choose(*want, "enable", "suspend"))
 	}
+
 	oldLimit := p.now.MaxRetentionDays
 	limit := int(*cmp.Or(p.want.MaxRetention, new(app.Days(oldLimit))))
 	planLimit := func() {
@@ -156,11 +157,13 @@ func (p *settingsPlan) planVersioningAndLock() {
 			"set the maximum retention to %s", bucketcmd.DescribeMaxRetention(
 				bucketapi.Bucket{MaxRetentionDays: limit})[0])
 	}
+
 	// The maximum must never be below the default retention, so raise it first and lower it last.
 	raises := oldLimit > 0 && (limit == 0 || limit > oldLimit)
 	if raises {
 		planLimit()
 	}
+
 	retention := p.now.DefaultRetention
 	if lock != nil {
 		retention = bucketapi.Retention{Mode: lock.Mode, Days: int(lock.Retention)}
@@ -198,6 +201,7 @@ func (p *settingsPlan) planLifecycle() {
 		}
 		want = append(want, s.ApplyTo(lifecycle.Rule{}))
 	}
+
 	if len(want) > 0 && !p.isValid("lifecycle", want.CheckAndAssignIDs()) {
 		return
 	}
@@ -207,6 +211,7 @@ func (p *settingsPlan) planLifecycle() {
 				"remove the lifecycle rule %s", bucketcmd.FormatLifecycleRule(r))
 		}
 	}
+
 	for _, w := range want {
 		if !slices.ContainsFunc(p.now.Lifecycle, func(r lifecycle.Rule) bool { return sameJSON(r, w) }) {
 			addChange(p, admin.PutLifecycleRule, w, "set the lifecycle rule %s%s", bucketcmd.FormatLifecycleRule(w),
@@ -297,6 +302,7 @@ func (p *settingsPlan) planPublicPrefixes(want []bucketapi.PublicPrefix, block p
 				bucketcmd.FormatPublicPrefix(now))
 		}
 	}
+
 	unblock()
 	for i, w := range want {
 		switch {
@@ -414,12 +420,14 @@ func (p *settingsPlan) planReplication() {
 	if spec == nil {
 		return
 	}
+
 	if *spec == (replicationSpec{}) {
 		if now != nil {
 			addChange(p, admin.DisableReplication, nil, "stop replicating %s", bucketcmd.FormatReplicationTarget(*now))
 		}
 		return
 	}
+
 	want := bucketapi.ReplicationTarget{Endpoint: spec.URL, Bucket: cmp.Or(spec.Bucket, p.now.Name),
 		Region: spec.Region,
 		Key:    spec.Key, Prefix: spec.Prefix, Deletions: spec.Deletions, AllowDotSegments: spec.AllowDotSegments,
@@ -444,6 +452,7 @@ func (p *settingsPlan) planLimits() {
 				"set the quota to %s", cmp.Or(display.Quota(want), "none"))
 		}
 	}
+
 	if want := p.want.Consistency; want != nil {
 		level, err := table.ParseConsistency(*want)
 		if p.isValid("consistency", err) && level.String() != p.now.Consistency {
@@ -451,6 +460,7 @@ func (p *settingsPlan) planLimits() {
 				"set the consistency to %s", *want)
 		}
 	}
+
 	if want := p.want.StorageClass; want != nil {
 		class := cmp.Or(strings.ToUpper(*want), lifecycle.ClassStandard)
 		if p.isValid("storage_class", bucket.CheckStorageClass(class)) && class != p.now.StorageClass {
@@ -458,6 +468,7 @@ func (p *settingsPlan) planLimits() {
 				"set the storage class of new objects to %s", class)
 		}
 	}
+
 	if spec := p.want.OfflineReads; spec != nil {
 		want := bucketapi.OfflineReads{MaxAgeSeconds: spec.MaxAge.Seconds(), Listings: spec.Listings}
 		if want.Listings && want.MaxAgeSeconds == 0 {

@@ -25,10 +25,12 @@ func (c Backup) Run(a *app.App) error {
 	if err := app.Call(a, admin.CreateBackup, nil, &b); err != nil {
 		return err
 	}
+
 	passphrase, err := a.ReadPassphrase(true)
 	if err != nil {
 		return err
 	}
+
 	raw, err := json.Marshal(b)
 	if err != nil {
 		return err
@@ -39,6 +41,7 @@ func (c Backup) Run(a *app.App) error {
 	if err := durable.WriteFile(c.File, raw, func(string) error { return nil }); err != nil {
 		return err
 	}
+
 	counts := CountBackupEntries(b.Entries)
 	return a.PrintResult(counts, func() {
 		a.Printf("%s contains %v, including secrets and settings but no objects.\n"+

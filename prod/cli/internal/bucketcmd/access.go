@@ -72,6 +72,7 @@ func (c bucketPolicyCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	return a.PrintResult(b.Policy, func() {
 		var text bytes.Buffer
 		if len(b.Policy) == 0 || json.Indent(&text, b.Policy, "", "  ") != nil {

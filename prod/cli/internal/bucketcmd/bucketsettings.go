@@ -61,6 +61,7 @@ func (c bucketLockCmd) Run(a *app.App) error {
 	default:
 		return showSettings(a, c.Name, versioningView, objectLockView)
 	}
+
 	err := changeSettings(a, admin.SetObjectLock.For(c.Name), in, versioningView, objectLockView)
 	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == route.CodeConfirmationRequired {
 		if in.Confirm = a.AskToContinue(e.Message); !in.Confirm {

@@ -89,12 +89,14 @@ func (c bucketLifecycleCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	var node peer.NodeRef
 	if c.RunNow {
 		if err := app.Call(a, admin.RunLifecycle.For(c.Name), nil, &node); err != nil {
 			return fmt.Errorf("the rules are saved, but could not be applied now: %w", err)
 		}
 	}
+
 	return a.PrintResult(append(lifecycle.Rules{}, b.Lifecycle...), func() {
 		printLifecycleRules(a, b)
 		if c.RunNow {
@@ -112,10 +114,12 @@ func (c bucketLifecycleCmd) changeRule(a *app.App) (changed bucketapi.Bucket, er
 	if err := c.CheckTransitionClass(); err != nil {
 		return changed, app.UsageError(err)
 	}
+
 	var b bucketapi.Bucket
 	if err := app.Call(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
 		return changed, err
 	}
+
 	var old lifecycle.Rule
 	if i := slices.IndexFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.ID == c.ruleID() }); i >= 0 {
 		old = b.Lifecycle[i]
@@ -127,6 +131,7 @@ func (c bucketLifecycleCmd) changeRule(a *app.App) (changed bucketapi.Bucket, er
 		return changed, fmt.Errorf("bucket %s has no lifecycle rule %q: to add it, specify --prefix, or --prefix '' "+
 			"for all objects", c.Name, c.ID)
 	}
+
 	rule := c.ApplyTo(old)
 	if old.ID != "" && rule.String() == "" {
 		in := bucketapi.RemoveLifecycleRuleRequest{ID: old.ID}
@@ -158,6 +163,7 @@ func printLifecycleRules(a *app.App, b bucketapi.Bucket) {
 	for _, r := range b.Lifecycle {
 		t.AddRow(r.ID, r.Filter.String(), formatLifecycleActions(r))
 	}
+
 	t.Flush("no lifecycle rules; add one with a flag such as --expire 90d or --expire-noncurrent 30d")
 	a.Printf("\nMultipart uploads that match no rule are aborted %d days after their last part.\n",
 		lifecycle.DefaultUploadDays)
@@ -193,6 +199,7 @@ func (c bucketLifecycleCmd) previewExpiration(a *app.App) error {
 			break
 		}
 	}
+
 	return a.PrintResult(all, func() {
 		t := a.NewTable("WOULD EXPIRE TODAY", "AMOUNT")
 		t.AddRow("objects", strconv.FormatInt(all.Objects, 10))

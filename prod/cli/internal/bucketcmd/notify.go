@@ -40,6 +40,7 @@ func (c bucketNotifyCmd) Run(a *app.App) error {
 		return changeSettings(a, admin.SubscribeWebhook.For(c.Name), bucketapi.SubscribeWebhookRequest{Webhook: c.URL,
 			Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix}, notificationView)
 	}
+
 	in := bucketapi.SetNotificationRequest{URL: c.URL, Events: c.Events, Prefix: c.Prefix, Suffix: c.Suffix,
 		NewSecret: c.NewSecret}
 	return app.CallAndPrint(a, admin.SetNotification.For(c.Name), in, func(to bucketapi.NotificationDestination) {
@@ -77,14 +78,17 @@ func printNotificationDestination(a *app.App, to bucketapi.NotificationDestinati
 			a.Printf("keys     %s*%s\n", app.EscapeTerminalLine(n.Prefix), app.EscapeTerminalLine(n.Suffix))
 		}
 	}
+
 	s := to.State
 	if s == nil {
 		return
 	}
+
 	a.Printf("backlog  %s", display.Count(int(s.Pending), "change"))
 	if !s.Oldest.IsZero() {
 		a.Printf(", the oldest from %s UTC", display.Time(s.Oldest))
 	}
+
 	a.Printf("\n")
 	if s.Dropped > 0 {
 		a.Printf("dropped  %s that expired before delivery\n", display.Count(int(s.Dropped), "change"))

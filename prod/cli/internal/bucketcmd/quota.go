@@ -60,6 +60,7 @@ func (c bucketQuotaCmd) Run(a *app.App) error {
 		}
 		in.Bytes = (*int64)(&size)
 	}
+
 	printUsage := func(b bucketapi.Bucket) {
 		printBucketUsage(a, b)
 		printQuota(a, b.Quota)
@@ -67,6 +68,7 @@ func (c bucketQuotaCmd) Run(a *app.App) error {
 			a.Printf("quota    none\n")
 		}
 	}
+
 	if c.Size == nil && c.Objects == nil {
 		return app.CallAndPrint(a, admin.GetBucket.For(c.Name), nil, printUsage)
 	}

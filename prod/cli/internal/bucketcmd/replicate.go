@@ -40,6 +40,7 @@ func (c bucketReplicateCmd) Run(a *app.App) error {
 		return app.CallAndPrint(a, admin.GetReplication.For(c.Name), nil,
 			func(to bucketapi.ReplicationTarget) { printReplication(a, c.Name, to) })
 	}
+
 	if c.Key == "" {
 		return app.UsageError(errors.New("missing --key: specify an access key for the destination"))
 	}
@@ -47,6 +48,7 @@ func (c bucketReplicateCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	in := bucketapi.ReplicationTarget{Endpoint: c.URL, Bucket: cmp.Or(c.Bucket, c.Name), Region: c.Region, Key: c.Key,
 		Secret: secret, Prefix: c.Prefix, Deletions: c.Deletions, AllowDotSegments: c.AllowDotSegments,
 		K2VEndpoint: c.K2VEndpoint}

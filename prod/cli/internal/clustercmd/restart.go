@@ -26,6 +26,7 @@ func (c nodeRestartCmd) Run(a *app.App) error {
 	if err := app.Call(a, admin.ListNodes, nil, &all); err != nil {
 		return err
 	}
+
 	for _, n := range all {
 		if n.Self { // restart this node last, because the command monitors the other nodes through it
 			todo = append(todo, n)
@@ -33,12 +34,14 @@ func (c nodeRestartCmd) Run(a *app.App) error {
 			todo = slices.Insert(todo, 0, n)
 		}
 	}
+
 	if len(todo) == 0 {
 		return errors.New("this node is not in a cluster: stop and start it manually")
 	}
 	if err := checkRestarts(a, todo, time.Now().Add(c.Wait)); err != nil {
 		return fmt.Errorf("no node was restarted:\n%w", err)
 	}
+
 	for i, n := range todo {
 		name := cmp.Or(n.Name, display.ShortID(n.ID))
 		if err := restartNode(a, n.ID, time.Now().Add(c.Wait)); err != nil {

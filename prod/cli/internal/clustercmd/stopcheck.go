@@ -27,6 +27,7 @@ func (c nodeOKToStopCmd) Run(a *app.App) error {
 	if c.DryRun {
 		op = admin.CheckStop
 	}
+
 	s, err := awaitSafeToStop(a, op, clusterapi.StopCheckQuery{Node: c.Node, Zone: c.Zone}, time.Now().Add(c.Wait))
 	if err != nil {
 		return err
@@ -34,6 +35,7 @@ func (c nodeOKToStopCmd) Run(a *app.App) error {
 	if !s.OKToStop {
 		return errors.Join(a.PrintResult(s, func() {}), errors.New(unsafeStopReason(s)))
 	}
+
 	return a.PrintResult(s, func() {
 		a.Printf("safe to stop %s: no requests will fail\n", strings.Join(s.Nodes, ", "))
 		if !c.DryRun {

@@ -26,20 +26,24 @@ func (c Import) importGarageKeys(a *app.App, moves []importer.BucketTask) error 
 	if g.Token == "" {
 		return app.UsageError(errors.New("--garage-admin requires a Garage admin token in GARAGE_ADMIN_TOKEN"))
 	}
+
 	keys, err := g.Keys(a.Ctx)
 	if err != nil {
 		return err
 	}
+
 	own := slices.IndexFunc(keys, func(k importer.GarageKey) bool { return k.ID == c.Key })
 	if own < 0 {
 		return fmt.Errorf("the Garage cluster at %s has no key %s: --garage-admin must be the admin API of the source",
 			g.URL, c.Key)
 	}
+
 	bucketNames := map[string][]string{}
 	for _, m := range moves {
 		id := keys[own].BucketID(m.From.(*importer.Bucket).Name)
 		bucketNames[id] = append(bucketNames[id], m.To.Name)
 	}
+
 	for _, k := range keys {
 		if err := importGarageKey(a, k, bucketNames); err != nil {
 			return fmt.Errorf("import key %s: %w", k.ID, err)

@@ -113,6 +113,7 @@ func (c Import) checkReceipts(receipts []importer.Report) error {
 			omitted = append(omitted, o.Property)
 		}
 	}
+
 	if different > 0 {
 		problems = append(problems, "mismatch with the source in "+display.Count(int(different), "key"))
 	}
@@ -140,6 +141,7 @@ func (c Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
 		}
 		named = strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
 	}
+
 	for n := range moves {
 		moves[n].ExtraKeys = func() (found []string, err error) {
 			if c.ReadThrough {
@@ -208,10 +210,12 @@ func (c Import) printImportReports(a *app.App, all []importer.Report) {
 		}
 		t.AddRow(r.Bucket, r.Objects, config.Size(r.Bytes).FormatRounded(), equal, r.OnlyInDestination)
 	}
+
 	t.Flush("the access key cannot list any buckets in the source")
 	for _, r := range all {
 		printReceiptDetails(a, r)
 	}
+
 	if len(all) > 0 && c.GarageAdmin == "" {
 		a.Printf("\nPermissions are not imported. Grant them to each additional key with:\n")
 		for _, r := range all {
@@ -228,6 +232,7 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 	for _, d := range r.Listed {
 		a.Printf("%s/%s: %s\n", r.Bucket, app.EscapeTerminalLine(d.Key), app.EscapeTerminalLine(d.Reason))
 	}
+
 	if r.ExtraVersions > 0 {
 		line("kept %s that the source does not have", display.Count(int(r.ExtraVersions), "version"))
 	}
@@ -237,6 +242,7 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 	if len(r.Skipped) > 0 {
 		line("skipped on request: %s", strings.Join(r.Skipped, ", "))
 	}
+
 	for _, o := range r.NotImported {
 		line("not imported: %s: %s", o.Property, o.Reason)
 	}
@@ -258,6 +264,7 @@ func (c Import) enableReadThrough(a *app.App, moves []importer.BucketTask) error
 			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
+
 		var b bucketapi.Bucket
 		if err := app.Call(a, admin.GetBucket.For(m.To.Name), nil, &b); err != nil {
 			return err

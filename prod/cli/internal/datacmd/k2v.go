@@ -60,6 +60,7 @@ func newK2VClient(a *app.App, bucket string, wait time.Duration) (*k2v.Client, e
 		c.Region = cmp.Or(c.Region, "us-east-1")
 		return c, nil
 	}
+
 	dev, s, err := a.LoadDevStore("K2V_ENDPOINT")
 	if err != nil {
 		return nil, err
@@ -67,6 +68,7 @@ func newK2VClient(a *app.App, bucket string, wait time.Duration) (*k2v.Client, e
 	if s.K2V == "" {
 		return nil, errors.New("K2V is not enabled on the server: set k2v.listen")
 	}
+
 	c.Endpoint, c.Region = s.K2V, s.S3.Region
 	c.Key, c.Secret = auth.KeyID(dev.KeyID), auth.Secret(dev.Secret)
 	return c, nil
@@ -183,6 +185,7 @@ func writeK2VItem(a *app.App, i k2vItemArgs, token causalityTokenFlag, c k2vCond
 	if err != nil {
 		return err
 	}
+
 	var next k2v.CausalityToken
 	if c == (k2vConditionFlags{}) {
 		next, err = k.Insert(a.Ctx, i.PK, i.SK, k2v.CausalityToken(token), v)
@@ -196,6 +199,7 @@ func writeK2VItem(a *app.App, i k2vItemArgs, token causalityTokenFlag, c k2vCond
 	if err != nil {
 		return err
 	}
+
 	return a.PrintResult(map[string]k2v.CausalityToken{"token": next}, func() {
 		if next == "" {
 			a.Printf("Done. The item has concurrent values; show them with granary k2v read.\n")
@@ -219,6 +223,7 @@ func (c k2vListCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	page := k2v.SearchResult{More: true, NextStart: c.Start}
 	for page.More && len(page.Items) == 0 {
 		found, err := k.ReadBatch(a.Ctx, []k2v.Search{{PK: c.PK, Prefix: c.Prefix, Start: page.NextStart, End: c.End,
@@ -228,10 +233,12 @@ func (c k2vListCmd) Run(a *app.App) error {
 		}
 		page = found[0]
 	}
+
 	items := make([]k2vItemJSON, len(page.Items))
 	for i, item := range page.Items {
 		items[i] = k2vItemJSON(item)
 	}
+
 	return a.PrintResult(map[string]any{"items": items, "more": page.More, "next_start": page.NextStart}, func() {
 		for _, item := range items {
 			a.Printf("%q\n", item.SortKey)
@@ -261,6 +268,7 @@ func (c k2vIndexCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	page := k2v.IndexPage{More: true, NextStart: c.Start}
 	for page.More && len(page.Partitions) == 0 {
 		page, err = k.ReadIndex(a.Ctx, k2v.Search{Prefix: c.Prefix, Start: page.NextStart, End: c.End,
@@ -269,6 +277,7 @@ func (c k2vIndexCmd) Run(a *app.App) error {
 			return err
 		}
 	}
+
 	return a.PrintResult(page, func() {
 		t := a.NewTable("PARTITION KEY", "ITEMS", "CONFLICTS", "VALUES", "BYTES")
 		for _, p := range page.Partitions {
@@ -291,6 +300,7 @@ func (c k2vPollCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	if c.Token == "" {
 		item, err := k.Read(a.Ctx, c.PK, c.SK)
 		if err != nil && !errors.Is(err, k2v.ErrNoSuchItem) {
@@ -298,6 +308,7 @@ func (c k2vPollCmd) Run(a *app.App) error {
 		}
 		c.Token = causalityTokenFlag(item.Token)
 	}
+
 	item, err := k.Poll(a.Ctx, c.PK, c.SK, k2v.CausalityToken(c.Token), c.Timeout)
 	if errors.Is(err, k2v.ErrNotModified) {
 		return fmt.Errorf("the item did not change within %v", c.Timeout)

@@ -24,11 +24,13 @@ func (c k2vExportCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	export := func(w io.Writer) (int, error) {
 		buffered := bufio.NewWriter(w)
 		n, err := k.Export(a.Ctx, buffered)
 		return n, errors.Join(err, buffered.Flush())
 	}
+
 	if c.File == "-" {
 		_, err := export(a.Out)
 		return err
@@ -36,6 +38,7 @@ func (c k2vExportCmd) Run(a *app.App) error {
 	if info, err := os.Lstat(c.File); err == nil && !info.Mode().IsRegular() {
 		return app.UsageError(fmt.Errorf("%s is not a regular file: use - for standard output", c.File))
 	}
+
 	var n int
 	err = durable.WriteStream(c.File, func(w io.Writer) (err error) {
 		n, err = export(w)
@@ -44,6 +47,7 @@ func (c k2vExportCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	return a.PrintResult(map[string]int{"items": n}, func() {
 		a.Printf("Exported %s to %s.\n", display.Count(n, "item"), c.File)
 	})
@@ -60,6 +64,7 @@ func (c k2vImportCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	in := a.In
 	if c.File != "-" {
 		file, err := os.Open(c.File)
@@ -75,6 +80,7 @@ func (c k2vImportCmd) Run(a *app.App) error {
 		}
 		in = file
 	}
+
 	n, err := k.Import(a.Ctx, in)
 	if err != nil {
 		return fmt.Errorf("the import stopped after %s, and can safely be repeated: %w", display.Count(n, "item"), err)

@@ -34,10 +34,12 @@ func (c objectHistoryCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	all, err := listVersions(a.Ctx, b, c.Key, false)
 	if err != nil {
 		return err
 	}
+
 	return a.PrintResult(all, func() {
 		t := a.NewTable("TIME (UTC)", "SIZE", "VERSION", "")
 		for _, v := range all {

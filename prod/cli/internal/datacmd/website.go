@@ -51,14 +51,17 @@ func (c websitePublishCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	to, err := a.NewS3Client(c.Bucket, c.Owner)
 	if err != nil {
 		return err
 	}
+
 	p := websitePublisher{bucket: to, websitePublishCmd: c, files: files}
 	if err := p.run(a.Ctx); err != nil {
 		return err
 	}
+
 	return a.PrintResult(p.result, func() {
 		a.Printf("%d uploaded, %d unchanged, %d deleted\n", p.result.Uploaded, p.result.Unchanged, p.result.Deleted)
 		if p.result.Address == "" {
@@ -148,6 +151,7 @@ func (p *websitePublisher) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if p.Delete {
 		var stale []string
 		for key := range p.etags {
@@ -177,12 +181,14 @@ func forEachKeyConcurrently(ctx context.Context, keys []string, f func(context.C
 			}
 		})
 	}
+
 	for _, key := range keys {
 		if ctx.Err() != nil {
 			break
 		}
 		next <- key
 	}
+
 	close(next)
 	wg.Wait()
 	return context.Cause(ctx)
@@ -215,6 +221,7 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 		return err
 	}
 	defer f.Close()
+
 	etag := md5.New()
 	size, err := io.Copy(etag, f)
 	if err != nil {
@@ -224,6 +231,7 @@ func (p *websitePublisher) uploadFile(ctx context.Context, key string) error {
 		p.incrementCounter(&p.result.Unchanged)
 		return nil
 	}
+
 	head := make([]byte, 512)
 	n, err := f.ReadAt(head, 0)
 	if err != nil && err != io.EOF {

@@ -66,6 +66,7 @@ func (c layoutCapacityCmd) buildRequest() (layoutapi.CapacityPlanRequest, error)
 		}
 		*f.to = uint64(size)
 	}
+
 	for zone, price := range c.Price {
 		if !(price > 0) || math.IsInf(price, 0) {
 			return in, app.UsageError(fmt.Errorf("--price %s=%g: must be greater than 0", zone, price))

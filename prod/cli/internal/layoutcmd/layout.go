@@ -37,6 +37,7 @@ func printLayout(a *app.App, l layoutapi.Layout) {
 		}
 		t.Flush("no roles")
 	}
+
 	if l.StagedParams != nil {
 		a.Printf("\nstaged: %s\n", formatLayoutParams(*l.StagedParams))
 	}
@@ -44,6 +45,7 @@ func printLayout(a *app.App, l layoutapi.Layout) {
 		a.Printf("\nstaged:\n")
 		printRoleChanges(a, l.Staged)
 	}
+
 	for _, n := range l.Warnings {
 		a.Printf("\nWarning: %s; %s.\n", n.Text, n.Remedy)
 	}
@@ -202,6 +204,7 @@ func (layoutHistoryCmd) Run(a *app.App) error {
 				a.Printf("  %s: %s -> %s\n", changedNodeName(c), formatRole(c.From), formatRole(c.To))
 			}
 		}
+
 		if len(list) == 0 {
 			a.Printf("no layout yet; see granary layout show\n")
 		}

@@ -44,10 +44,12 @@ func (c layoutPlanCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	var p layoutapi.Plan
 	if err := app.Call(a, admin.PlanLayout, layoutapi.PlanQuery{Bandwidth: bandwidth}, &p); err != nil {
 		return err
 	}
+
 	err = a.PrintResult(p, func() {
 		if p.Unchanged {
 			a.Printf("%s\nno changes are staged; granary layout explain shows the limits of the live layout\n",
@@ -143,6 +145,7 @@ func (c layoutSimulateCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	var s layoutapi.LayoutSimulation
 	switch {
 	case c.Roles != "" && c.Staged:
@@ -169,6 +172,7 @@ func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err err
 	if in.StageParamsRequest, err = c.toParamsRequest(); err != nil {
 		return in, err
 	}
+
 	for _, text := range c.Add {
 		rest, size, ok := cutLast(text, ":")
 		name, zone, ok2 := cutLast(rest, ":")
@@ -181,6 +185,7 @@ func (c layoutSimulateCmd) buildRequest() (in layoutapi.SimulateRequest, err err
 		}
 		in.Add = append(in.Add, layoutapi.HypotheticalNode{Name: name, Zone: zone, Capacity: uint64(capacity)})
 	}
+
 	for _, text := range c.Resize {
 		name, size, ok := cutLast(text, ":")
 		if !ok {
@@ -210,10 +215,12 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 	if err != nil {
 		return s, app.UsageError(err)
 	}
+
 	f, err := roles.Parse(path, raw)
 	if err != nil {
 		return s, app.UsageError(err)
 	}
+
 	input := plan.ReportInput{AnyBandwidth: in.Bandwidth, Names: map[rt.NodeID]string{}}
 	if previous != "" {
 		if raw, err = os.ReadFile(previous); err != nil {
@@ -223,6 +230,7 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 			return s, app.UsageError(err)
 		}
 	}
+
 	if err := editRolesFile(path, f, in); err != nil {
 		return s, app.UsageError(err)
 	}
@@ -231,6 +239,7 @@ func simulateOffline(path, previous string, in layoutapi.SimulateRequest) (s lay
 	if input.Params, err = in.ApplyTo(f.Params); err != nil {
 		return s, app.UsageError(err)
 	}
+
 	report, err := plan.BuildReport(input)
 	if err != nil {
 		return s, err

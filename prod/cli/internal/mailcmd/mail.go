@@ -126,6 +126,7 @@ func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account
 	if err != nil {
 		return err
 	}
+
 	account, err := (*mail.Account)(nil), mail.ErrPassword
 	if demo := devMailPassword(a, l.Address); demo != "" && l.PasswordFile == "" {
 		account, err = store.Login(a.Ctx, l.Address, demo)
@@ -214,16 +215,19 @@ func (c mailImportCmd) Run(a *app.App) error {
 	if err != nil {
 		return app.UsageError(fmt.Errorf("--from: %w", err))
 	}
+
 	return c.withAccount(a, func(store *mail.Store, account *mail.Account) error {
 		password, err := a.ReadPassword(c.FromPasswordFile, "password for "+from.Hostname(), false)
 		if err != nil {
 			return err
 		}
+
 		source, err := mailserver.OpenImportSource(a.Ctx, from, cmp.Or(from.User.Username(), c.Address), password)
 		if err != nil {
 			return err
 		}
 		defer source.Close()
+
 		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax()}
 		stop := a.ShowProgress(func() string { return "copied " + display.Count(int(im.Copied.Load()), "message") })
 		receipts, err := im.Run(a.Ctx)
@@ -251,6 +255,7 @@ func printMailImportResults(a *app.App, all []mailserver.ImportResult) error {
 			}
 		}
 	})
+
 	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
 		return errors.New("the import is incomplete: run the same command again to resume it")
 	}

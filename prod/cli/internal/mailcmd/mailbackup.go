@@ -39,16 +39,19 @@ func (c mailArchiveArgs) openArchive(a *app.App) (mail.Archive, error) {
 		}
 		return mailserver.DirArchive(c.Location), nil
 	}
+
 	u, err := url.Parse(c.Location)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil ||
 		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" || c.Key == "" {
 		return nil, app.UsageError(
 			errors.New("a backup on an S3 endpoint needs https://HOST/BUCKET[/PREFIX] and --key"))
 	}
+
 	secret, err := a.ReadTrimmedSecret("secret")
 	if err != nil {
 		return nil, err
 	}
+
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/")+"/", "/")
 	return &mailserver.S3Archive{Prefix: prefix, Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}),
 		HTTP: outbound.NewHTTPClient(), Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: c.Region,
@@ -62,14 +65,17 @@ func (c mailArchiveArgs) transferMail(a *app.App,
 	if err != nil {
 		return err
 	}
+
 	store, err := c.openStore(a)
 	if err != nil {
 		return err
 	}
+
 	results, err := transfer(store, archive)
 	if err != nil && len(results) == 0 {
 		return err
 	}
+
 	return errors.Join(err, printMailTransfers(a, results, func() {
 		t := a.NewTable("ADDRESS", "BUCKET", "SNAPSHOT", "MESSAGES", "COPIED")
 		for _, r := range results {
@@ -188,14 +194,17 @@ func (c mailPromoteCmd) Run(a *app.App) error {
 		return app.UsageError(errors.New("all clients will download their mail again: revoke the access key that " +
 			"replicates into this store, and confirm with --yes"))
 	}
+
 	store, err := c.openStore(a)
 	if err != nil {
 		return err
 	}
+
 	results, err := store.Promote(a.Ctx)
 	if err != nil {
 		return err
 	}
+
 	return printMailTransfers(a, results, func() {
 		for _, r := range results {
 			if len(r.Problems) == 0 {

@@ -53,6 +53,7 @@ func (f mailBucketFlags) openBucketStore(a *app.App, env rt.Env, keepDeleted tim
 			errors.New("missing bucket, endpoints or credentials: set --bucket, --endpoint and " +
 				"--k2v-endpoint, and an access key for the bucket in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
 	}
+
 	store := mail.New(env, mail.Config{K2V: items, S3: s3, Vault: mailserver.NewVault(env), Bucket: f.Bucket,
 		KeepDeleted: keepDeleted})
 	if err := store.CheckConditionalWrites(a.Ctx); err != nil {

@@ -47,18 +47,22 @@ func (c mailUserAddCmd) Run(a *app.App) error {
 	if err != nil {
 		return app.UsageError(err)
 	}
+
 	store, err := openMailStore(a)
 	if err != nil {
 		return err
 	}
+
 	password, err := a.ReadPassword(c.PasswordFile, "password", true)
 	if err != nil {
 		return err
 	}
+
 	key, err := store.AddUser(a.Ctx, c.Address, password, int64(quota))
 	if err != nil {
 		return err
 	}
+
 	err = printRecoveryKey(a, "Added "+c.Address+".", c.Address, key)
 	a.PrintfUnlessJSON("Next: %s mail settings thunderbird %s\n", a.ProgramName(),
 		display.ShellQuoteIfNeeded(c.Address))
@@ -83,14 +87,17 @@ func (mailUserListCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	users, err := store.Users(a.Ctx)
 	if err != nil {
 		return err
 	}
+
 	shown := []mailUserJSON{}
 	for _, u := range users {
 		shown = append(shown, mailUserJSON(u))
 	}
+
 	return a.PrintResult(shown, func() {
 		t := a.NewTable("ADDRESS", "ALIASES", "QUOTA", "PASSWORDS", "BUCKET", "CREATED")
 		for _, u := range users {
@@ -180,6 +187,7 @@ func (c mailPasswdCmd) Run(a *app.App) error {
 			}
 			done = "Changed the password. Device passwords and the recovery key remain valid."
 		}
+
 		if err := account.SetPassword(a.Ctx, cmp.Or(c.Device, mail.MainPassword), password); err != nil {
 			return err
 		}

@@ -95,6 +95,7 @@ func (c alertTestCmd) Run(a *app.App) error {
 			return errors.New(noAlertDestinations)
 		}
 	}
+
 	var failures []error
 	result := alertTestResult{Delivered: []string{}}
 	for _, d := range all {
@@ -104,6 +105,7 @@ func (c alertTestCmd) Run(a *app.App) error {
 			result.Delivered = append(result.Delivered, d.Name)
 		}
 	}
+
 	return errors.Join(append(failures, a.PrintResult(result, func() {
 		for _, name := range result.Delivered {
 			a.Printf("%s accepted a test message\n", name)

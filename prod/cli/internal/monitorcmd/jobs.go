@@ -27,6 +27,7 @@ func printJobs(a *app.App, list []monitorapi.Job) {
 		case j.Done == j.Total && j.Error == "":
 			state = "idle"
 		}
+
 		if j.Error != "" {
 			state += ": " + j.Error
 		}
@@ -37,6 +38,7 @@ func printJobs(a *app.App, list []monitorapi.Job) {
 		if j.BytesRate > 0 {
 			rate += ", " + config.Size(j.BytesRate).FormatRounded() + "/s"
 		}
+
 		limit := ""
 		if j.Speed > 0 {
 			limit = config.Size(j.Speed).FormatRounded() + "/s"

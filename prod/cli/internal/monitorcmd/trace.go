@@ -92,6 +92,7 @@ func printTraceGaps(a *app.App, gaps []tracing.TraceGap, failedBefore []string) 
 			}
 		}
 	}
+
 	for _, node := range failedBefore {
 		if !slices.Contains(failing, node) {
 			notice("tracing %s again", node)
@@ -114,6 +115,7 @@ func formatTracedRequest(r tracing.TracedRequest) string {
 	if n := r.Received + r.Sent; n > 0 {
 		fields = append(fields, display.Size(n))
 	}
+
 	var phases []string
 	for _, name := range slices.SortedFunc(maps.Keys(r.PhasesMillis), func(x, y string) int {
 		return cmp.Or(cmp.Compare(r.PhasesMillis[y], r.PhasesMillis[x]), cmp.Compare(x, y))
@@ -122,6 +124,7 @@ func formatTracedRequest(r tracing.TracedRequest) string {
 			phases = append(phases, name+" "+formatMillis(ms))
 		}
 	}
+
 	if r.SlowestReplica != "" {
 		phases = append(phases, "slowest replica "+r.SlowestReplica+" "+formatMillis(r.ReplicaWaitMillis))
 	}

@@ -184,6 +184,7 @@ func (c identityInfoCmd) Run(a *app.App) error {
 				a.Printf("%-15s %s\n", label, app.EscapeTerminalLine(value))
 			}
 		}
+
 		show(true, "id", i.ID)
 		show(true, "created", display.Time(i.Created))
 		show(i.Disabled, "status", "disabled")
@@ -197,6 +198,7 @@ func (c identityInfoCmd) Run(a *app.App) error {
 		for _, p := range i.Places {
 			show(true, "place", formatPlace(p))
 		}
+
 		show(i.Password, "password", "set")
 		show(!i.InvitedUntil.IsZero(), "invited until", display.Time(i.InvitedUntil))
 		show(!i.SignedIn.IsZero(), "signed in", display.Time(i.SignedIn))
@@ -377,11 +379,13 @@ func (c EndSessions) Run(a *app.App) error {
 		}
 		all = append(all, list...)
 	}
+
 	for i := 0; i < len(all) && c.Yes; i++ {
 		if err := app.Call(a, admin.SignOutIdentity.For(all[i].ID), nil, nil); err != nil {
 			return fmt.Errorf("%s: %w\n%d of %d are done; run the command again", all[i].ID, err, i, len(all))
 		}
 	}
+
 	return a.PrintResult(map[string]any{"identities": len(all), "applied": c.Yes}, func() {
 		if c.Yes {
 			a.Printf("Gave %d users, roles and share links a new secret. The sessions of access keys that belong to "+

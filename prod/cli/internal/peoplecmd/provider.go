@@ -46,11 +46,13 @@ func (c providerAddCmd) Run(a *app.App) (err error) {
 			return errors.New(c.JWKS + " is empty")
 		}
 	}
+
 	if c.ClientID != "" && !c.PublicClient {
 		if in.ClientSecret, err = a.ReadTrimmedSecret("client secret"); err != nil {
 			return err
 		}
 	}
+
 	return app.CallAndPrint(a, admin.SetProvider.For(c.Name), in, func(p peopleapi.Provider) {
 		a.Printf("added provider %s\n", p.Name)
 		if p.RedirectURL != "" {

@@ -36,10 +36,12 @@ func (c userImportCmd) Run(a *app.App) error {
 		return app.UsageError(fmt.Errorf("read %s: %w", c.File, err))
 	}
 	defer archive.Close()
+
 	plan, err := minioiam.Convert(&archive.Reader, time.Now())
 	if err != nil {
 		return app.UsageError(fmt.Errorf("read %s: %w", c.File, err))
 	}
+
 	result := userImportResult{DryRun: !c.Yes, Imported: []string{},
 		Omitted: append([]minioiam.Omission{}, plan.Omitted...)}
 	imported := map[identity.KeyID]bool{}

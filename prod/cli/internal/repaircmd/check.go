@@ -37,10 +37,12 @@ func (c Check) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	found, err := daemon.CheckDataDir(a.Ctx, loaded.Config, daemon.CheckOptions{Content: c.Blocks, Leaks: c.Leaks})
 	if err != nil {
 		return err
 	}
+
 	r := checkReport{MetadataBytes: found.Metadata.FileBytes, Records: found.Records,
 		Rows: map[string]int64{}, Blocks: found.Blocks.Blocks,
 		BlockBytes: found.Blocks.Bytes, BlocksRead: c.Blocks,
@@ -49,6 +51,7 @@ func (c Check) Run(a *app.App) error {
 	for _, t := range found.Rows {
 		r.Rows[t.Table] = t.Rows
 	}
+
 	err = a.PrintResult(r, func() { printCheckReport(a, found, c.Blocks) })
 	if err == nil && found.Refusal != nil {
 		return found.Refusal

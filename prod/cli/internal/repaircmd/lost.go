@@ -18,6 +18,7 @@ func (listLostBlocksCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	return a.PrintResult(list, func() {
 		t := a.NewTable("BLOCK", "STATE", "BUCKET", "KEY")
 		for _, b := range list {
@@ -84,6 +85,7 @@ func (c blockMarkLostCmd) Run(a *app.App) error {
 			}
 		}
 	}
+
 	all := repairapi.MarkLostResult{Marked: []string{}, Refused: []repairapi.RefusedBlock{}}
 	for len(c.Blocks) > 0 {
 		n := min(len(c.Blocks), markLostBatchSize)
@@ -96,6 +98,7 @@ func (c blockMarkLostCmd) Run(a *app.App) error {
 		all.Marked = append(all.Marked, done.Marked...)
 		all.Refused, c.Blocks = append(all.Refused, done.Refused...), c.Blocks[n:]
 	}
+
 	return a.PrintResult(all, func() {
 		a.Printf("marked %d blocks as lost: the affected objects cannot be read\n", len(all.Marked))
 		for _, r := range all.Refused {

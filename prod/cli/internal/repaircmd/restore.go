@@ -91,15 +91,18 @@ func (snapshotListCmd) Run(a *app.App) error {
 	if err != nil {
 		return err
 	}
+
 	folder := loaded.Config.Data.Dir
 	list, err := daemon.ListRestorableSnapshots(loaded.Config.Data)
 	if err != nil {
 		return err
 	}
+
 	lines := make([]snapshotJSON, len(list))
 	for i, s := range list {
 		lines[i] = snapshotJSON{s.Name, s.Bytes}
 	}
+
 	return a.PrintResult(lines, func() {
 		t := a.NewTable("SNAPSHOT", "SIZE")
 		for _, s := range list {

@@ -36,11 +36,13 @@ func (c Verify) Run(a *app.App) error {
 	case c.Cancel:
 		return app.CallAndPrintSuccess(a, admin.CancelVerification, nil, "cancelled all verifications on this node\n")
 	}
+
 	var r *verify.Report
 	in := repairapi.VerifyRequest{Bucket: c.Bucket, Full: c.Full}
 	if err := app.Call(a, admin.StartVerification, in, &r); err != nil {
 		return err
 	}
+
 	if c.Full && !c.Wait {
 		return a.PrintResult(r, func() {
 			a.Printf("started the verify job: see granary job list for progress, and granary verify --last for " +
@@ -60,6 +62,7 @@ func (c Verify) awaitResult(a *app.App, started *verify.Report) error {
 		if err := app.Call(a, admin.GetIntegrity, nil, &now); err != nil {
 			return err
 		}
+
 		r := now.Spot
 		if c.Full {
 			r = now.Full
@@ -189,6 +192,7 @@ func printMissingReplicas(a *app.App, r *verify.Report) {
 		}
 		t.Flush("")
 	}
+
 	if len(r.Worst) > 0 {
 		t := a.NewTable("\nREPLICAS", "ZONES", "BUCKET", "KEY", "VERSION")
 		for _, o := range r.Worst {
@@ -200,6 +204,7 @@ func printMissingReplicas(a *app.App, r *verify.Report) {
 		}
 		t.Flush("")
 	}
+
 	if more := r.ObjectsWithFewerCopies(r.Replicas) - int64(len(r.Worst)); more > 0 {
 		a.Printf("and %d more\n", more)
 	}

@@ -38,6 +38,7 @@ func (c Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 			"three replicas: omit --replicas, --zones, --min-zones, --gateway and --from, or choose another " +
 			"directory with --data"))
 	}
+
 	a.FromDev = true
 	return initOrJoinCluster(a, c.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
 		s statusapi.Status, err error) {
@@ -48,15 +49,18 @@ func (c Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 		if err := admin.StageRole.Call(a.Ctx, server, role, nil); err != nil {
 			return s, err
 		}
+
 		apply := layoutapi.ApplyRequest{Confirmation: layoutapi.Confirmation{Confirm: c.Confirm}}
 		if err := admin.ApplyLayout.Call(a.Ctx, server, apply, nil); err != nil {
 			return s, errors.Join(err, admin.StageRevert.Call(a.Ctx, server, layoutapi.RevertRequest{}, nil))
 		}
+
 		err = errors.Join(saveConfig(a, loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Dir),
 			admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s))
 		if err != nil {
 			return s, err
 		}
+
 		s = awaitLayoutAndPrintMembership(a, server, s,
 			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
 		return s, printJoinCommands(a, server, s, c.Replicas-1)
@@ -201,10 +205,12 @@ func (c Join) Run(a *app.App) error {
 			word = line
 		}
 	}
+
 	token, err := membership.ParseToken(word)
 	if err != nil {
 		return app.UsageError(err)
 	}
+
 	return initOrJoinCluster(a, c.ConfigFlags, &token, func(server *app.Client, o clusterapi.InitialRole) (
 		s statusapi.Status, err error) {
 		if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
@@ -215,6 +221,7 @@ func (c Join) Run(a *app.App) error {
 			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
 				"Then join again; the token was not used", own, advertiseHint)
 		}
+
 		o.Gateway, o.Confirm = c.Gateway, c.Confirm
 		err = admin.JoinCluster.Call(a.Ctx, server, clusterapi.JoinRequest{Token: word, InitialRole: o}, &s)
 		if err != nil && local && s.Cluster == nil {
@@ -224,6 +231,7 @@ func (c Join) Run(a *app.App) error {
 		if err != nil {
 			return s, err
 		}
+
 		check := s.PortCheck
 		s = awaitLayoutAndPrintMembership(a, server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
 			display.Count(len(s.Nodes), "node"))
@@ -378,15 +386,18 @@ func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.S
 				storageNodes++
 			}
 		}
+
 		known := s.FaultTolerance == nil || s.FaultTolerance.Survives != ""
 		if s.Ready && known || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
 			break
 		}
+
 		select {
 		case <-a.Ctx.Done():
 			return s
 		case <-time.After(layoutPollInterval):
 		}
+
 		var now statusapi.Status
 		if admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &now) != nil {
 			break
@@ -451,6 +462,7 @@ func (c Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
 			return 0, app.UsageError(fmt.Errorf("invalid number of zones %q: must be at least 1", line))
 		}
 	}
+
 	switch {
 	case zones < 0:
 		return 0, app.UsageError(fmt.Errorf("--zones %d: must be at least 1", zones))

@@ -92,6 +92,7 @@ func (r *relauncher) checkRestart(ctx context.Context) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, restartCheckTimeout)
 	defer cancel()
 	check := exec.CommandContext(ctx, args[0], args[1:]...)
@@ -101,10 +102,12 @@ func (r *relauncher) checkRestart(ctx context.Context) (*config.Config, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("run %s config check: %w", args[0], err)
 	}
+
 	flags, err := r.keptFlags()
 	if err != nil {
 		return nil, err
 	}
+
 	next, err := config.Load(r.a.ConfigSources(flags))
 	if err != nil {
 		return nil, nil // only the installed version understands the configuration

@@ -30,11 +30,13 @@ func withBackupRestore(a *app.App, b *backupapi.Backup, createCluster func(*app.
 		if err != nil {
 			return s, err
 		}
+
 		a.PrintfUnlessJSON("\nThe backed-up cluster had these nodes:\n")
 		for _, r := range b.Layout.Roles {
 			a.PrintfUnlessJSON("  %s: --zone %s --capacity %d\n", r.Name, display.ShellQuoteIfNeeded(r.Zone),
 				r.Capacity)
 		}
+
 		a.PrintfUnlessJSON("\nKeep this command running: %v will be restored once enough nodes have joined.\n",
 			backupcmd.CountBackupEntries(b.Entries))
 		for !s.Ready {
@@ -65,6 +67,7 @@ func restoreBackupEntries(a *app.App, server *app.Client, all []backupapi.Backup
 				entry.Provider+entry.Key+entry.Webhook+entry.Bucket+entry.Alert+entry.Setting, err)
 			continue
 		}
+
 		restored = append(restored, entry)
 		if to := done.ReplicatedTo; to != nil {
 			a.PrintfUnlessJSON("Replication of %s is disabled. Its replicated objects are in %s/%s/%s\n", entry.Bucket,

@@ -88,6 +88,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 	if dev && loaded.Origin("log.level") == "default" {
 		c.Log.Level = "warn"
 	}
+
 	setDevDefault := func(key, port string, listen *string) {
 		if !dev || loaded.Origin(key) != "default" {
 			return
@@ -97,6 +98,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 		}
 		*listen = "127.0.0.1:" + port
 	}
+
 	setDevDefault("k2v.listen", config.K2VPort, &c.K2V.Listen)
 	setDevDefault("web.listen", config.WebPort, &c.Web.Listen)
 	for _, l := range c.Mail.Listeners() {
@@ -104,6 +106,7 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 			setDevDefault(l.ConfigKey(), freePortOrZero(l.DevPort), l.Addr)
 		}
 	}
+
 	return daemon.Start(a.Ctx, daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
 		FromDev: a.FromDev, Signals: a.Signals, Joined: func() error { return saveConfig(a, loaded) },
 		CheckRestart: next.checkRestart})

@@ -181,6 +181,7 @@ func PrintNodes(a *app.App, list []statusapi.Node) {
 		case n.Connected:
 			state = "healthy"
 		}
+
 		if n.RTTMillis > 0 {
 			rtt = fmt.Sprintf("%.1f ms", n.RTTMillis)
 		}

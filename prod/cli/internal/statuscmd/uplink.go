@@ -17,6 +17,7 @@ func printLinks(a *app.App, s statusapi.Status) {
 	if u.Capacity > 0 {
 		a.Printf("uplink   %s measured, queueing delay %.0f ms\n", formatBitRate(u.Capacity), u.QueueDelayMillis)
 	}
+
 	printLimit(a, "upload", u.UploadLimit, u.UploadTimetable)
 	printLimit(a, "download", u.DownloadLimit, u.DownloadTimetable)
 	for _, n := range s.Nodes {

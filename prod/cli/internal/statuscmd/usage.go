@@ -45,11 +45,13 @@ func printFreeSpace(a *app.App, s *health.ClusterSpace) {
 	if s.Estimated {
 		about = "about "
 	}
+
 	a.Printf("free space for %s%s of objects, out of %s; limited by node %s",
 		about, display.Size(s.Free), display.Size(s.Usable), s.LimitedBy)
 	if s.DaysLeft > 0 && s.Free > 0 {
 		a.Printf("; full within %s", display.Count(s.DaysLeft, "day"))
 	}
+
 	a.Printf("\n")
 	if s.CodedUsable > 0 {
 		a.Printf("           or %s%s of erasure-coded objects, out of %s\n", about, display.Size(s.CodedFree),

@@ -59,6 +59,7 @@ func Find(c membership.Status, nameOrID string) (membership.NodeStatus, error) {
 			found = append(found, n)
 		}
 	}
+
 	if len(found) > 1 {
 		found = slices.DeleteFunc(found, func(n membership.NodeStatus) bool { return n.Removed })
 	}
@@ -69,6 +70,7 @@ func Find(c membership.Status, nameOrID string) (membership.NodeStatus, error) {
 		return membership.NodeStatus{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_node",
 			Message: "no node has the ID or name " + nameOrID, Hint: "see granary status"}
 	}
+
 	return membership.NodeStatus{}, &route.Error{Status: http.StatusConflict, Code: "ambiguous_node",
 		Message: "more than one node matches " + nameOrID,
 		Hint:    "use the node's ID, or a longer prefix of it: see granary status"}

@@ -63,12 +63,14 @@ func parseACLDocument(r *request.Request, a *access.Authorization, b []byte) (pu
 			Permission string
 		} `xml:"AccessControlList>Grant"`
 	}
+
 	if err := s3xml.UnmarshalConfig(b, "AccessControlPolicy", &x); err != nil {
 		return false, s3err.Wrap("MalformedACLError", s3err.From(err, false).Message, err)
 	}
 	if id := strings.TrimSpace(x.Owner.ID); id != "" && id != string(a.Bucket.Owner) {
 		return false, s3err.InvalidArgument("CanonicalUser/ID", s3err.Sanitize(id), "An ACL cannot change the owner.")
 	}
+
 	var wanted []request.ACLGrant
 	for _, g := range x.Grant {
 		grantee := strings.TrimSpace(g.Grantee.ID + g.Grantee.URI + g.Grantee.EmailAddress)

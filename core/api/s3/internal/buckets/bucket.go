@@ -81,6 +81,7 @@ func (h *Handlers) checkBucketLimit(r *request.Request, a *access.Authorization,
 	if err != nil || own+inFlight < h.BucketsMax {
 		return err
 	}
+
 	same, err := h.Buckets.BucketsVisibleTo(r.Context, a.Caller, bucket.Page{Prefix: r.BucketName, Limit: 1})
 	if err != nil {
 		return err

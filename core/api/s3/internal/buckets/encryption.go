@@ -17,6 +17,7 @@ func (h *Handlers) getEncryption(w *response.Writer, r *request.Request, a *acce
 		return s3err.New("ServerSideEncryptionConfigurationNotFoundError",
 			"Not all storage nodes encrypt data at rest.").AddDetail("BucketName", r.BucketName)
 	}
+
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.OpenRoot("ServerSideEncryptionConfiguration")
 		d.Open("Rule")

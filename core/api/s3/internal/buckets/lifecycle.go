@@ -118,6 +118,7 @@ func parseLifecycle(b []byte) (lifecycle.Rules, error) {
 	if len(x.Rule) == 0 {
 		return nil, s3xml.ErrInvalidConfig("A LifecycleConfiguration needs at least one Rule.")
 	}
+
 	rules := make(lifecycle.Rules, 0, len(x.Rule))
 	for i := range x.Rule {
 		rule, err := x.Rule[i].toRule()
@@ -292,6 +293,7 @@ func writeLifecycle(d *s3xml.Writer, rules lifecycle.Rules) {
 		} else {
 			d.WriteText("Status", "Enabled")
 		}
+
 		writeTransitions(d, r)
 		writeLifecycleActions(d, r)
 		d.Close("Rule")
@@ -342,6 +344,7 @@ func writeLifecycleActions(d *s3xml.Writer, r *lifecycle.Rule) {
 		}
 		d.Close("Expiration")
 	}
+
 	if r.NoncurrentDays > 0 {
 		d.Open("NoncurrentVersionExpiration")
 		d.WriteInt("NoncurrentDays", int64(r.NoncurrentDays))
@@ -350,6 +353,7 @@ func writeLifecycleActions(d *s3xml.Writer, r *lifecycle.Rule) {
 		}
 		d.Close("NoncurrentVersionExpiration")
 	}
+
 	if r.UploadDays > 0 {
 		d.Open("AbortIncompleteMultipartUpload")
 		d.WriteInt("DaysAfterInitiation", int64(r.UploadDays))

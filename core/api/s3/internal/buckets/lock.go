@@ -25,6 +25,7 @@ func getObjectLock(w *response.Writer, r *request.Request, a *access.Authorizati
 	if l == nil {
 		return s3err.New("ObjectLockConfigurationNotFoundError", "").AddDetail("BucketName", r.BucketName)
 	}
+
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.OpenRoot("ObjectLockConfiguration")
 		d.WriteText("ObjectLockEnabled", "Enabled")

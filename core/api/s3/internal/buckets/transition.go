@@ -39,6 +39,7 @@ func (e *lifecycleRuleElement) applyTransitionsTo(r *lifecycle.Rule) (err error)
 		}
 		r.Transitions = append(r.Transitions, t)
 	}
+
 	for _, element := range e.NoncurrentTransitions {
 		if element.Days == nil || element.Class == "" {
 			return s3xml.ErrInvalidConfig("A NoncurrentVersionTransition needs NoncurrentDays and a StorageClass.")
@@ -80,6 +81,7 @@ func writeTransitions(d *s3xml.Writer, r *lifecycle.Rule) {
 		d.WriteText("StorageClass", t.Class)
 		d.Close("Transition")
 	}
+
 	for _, t := range r.NoncurrentTransitions {
 		d.Open("NoncurrentVersionTransition")
 		d.WriteInt("NoncurrentDays", int64(t.Days))

@@ -116,6 +116,7 @@ func parseObjectChecksum(r *request.Request) (w expectedChecksum, err error) {
 			return w, err
 		}
 	}
+
 	switch typ := r.Headers.Get("X-Amz-Checksum-Type"); typ {
 	case "":
 	case auth.FullObject.String():

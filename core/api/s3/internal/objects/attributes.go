@@ -125,6 +125,7 @@ func writeObjectParts(d *s3xml.Writer, parts []object.PartInfo, after, maxParts 
 	for len(parts) > 0 && int64(parts[0].Number) <= after {
 		parts = parts[1:]
 	}
+
 	page := parts[:min(int64(len(parts)), maxParts)]
 	d.WriteBool("IsTruncated", maxParts > 0 && len(page) < len(parts))
 	d.WriteNextPartNumberMarker(page)

@@ -84,6 +84,7 @@ func (h *Handlers) rejectObjectsInImportSource(r *request.Request, a *access.Aut
 	if from == nil {
 		return indexes
 	}
+
 	ctxErr := rt.Each(r.Context, r.Env, "ask the source", deleteConcurrency, len(indexes),
 		func(ctx context.Context, n int) error {
 			if err := readthrough.CheckNotInSource(ctx, from, object.Key(list.objects[indexes[n]].key)); err != nil {
@@ -91,6 +92,7 @@ func (h *Handlers) rejectObjectsInImportSource(r *request.Request, a *access.Aut
 			}
 			return nil
 		})
+
 	for _, i := range indexes {
 		if ctxErr != nil {
 			results[i].failure = s3err.From(readthrough.ErrSource(ctxErr), true)
@@ -219,6 +221,7 @@ func deleteUnconditional(r *request.Request, a *access.Authorization, list *dele
 	for n, i := range indexes {
 		all[n] = toRemoval(a, list.objects[i])
 	}
+
 	for n, result := range a.Objects.Remove(r.Context, &a.Bucket, all) {
 		results[indexes[n]].RemoveResult = result
 		if result.Err == nil {

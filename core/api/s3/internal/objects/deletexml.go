@@ -113,6 +113,7 @@ func escapeControls(b []byte) []byte {
 				return s3xml.AppendPercentEncoded(nil, string(c))
 			})
 		}
+
 		text := string(found)
 		if digits, ok := strings.CutPrefix(text, "&#"); ok {
 			base := 10

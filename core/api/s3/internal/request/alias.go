@@ -128,6 +128,7 @@ func (r *Request) bodyRequest() auth.Request {
 	if !r.hoisted {
 		return parts
 	}
+
 	parts.Header = maps.Clone(parts.Header)
 	if parts.Header == nil {
 		parts.Header = http.Header{}
@@ -135,6 +136,7 @@ func (r *Request) bodyRequest() auth.Request {
 	if values := r.Headers["Content-Md5"]; values != nil {
 		parts.Header["Content-Md5"] = values
 	}
+
 	for a := range auth.Algorithms {
 		name := a.HeaderName()
 		if values := r.Headers[name]; values != nil && parts.Header[name] == nil && values[0] != emptyBodyChecksum(a) {

@@ -68,6 +68,7 @@ func (b *Body) Sums() (object.BodyDigests, error) {
 			Algo: s.Checksum.Algorithm.String(), Value: s.Checksum.String(), Type: b.typ,
 		}}
 	}
+
 	for _, h := range b.spare {
 		sum := h.Sums().Checksum
 		sums.Computed = append(sums.Computed, object.Checksum{Algo: sum.Algorithm.String(), Value: sum.String()})

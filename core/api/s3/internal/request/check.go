@@ -32,6 +32,7 @@ func (r *Request) checkHeaders() error {
 			firstRejected = name
 		}
 	}
+
 	if total > headerBytesMax {
 		return s3err.New("RequestHeaderSectionTooLarge", "").AddDetail("MaxSizeAllowed", strconv.Itoa(headerBytesMax))
 	}

@@ -58,6 +58,7 @@ func (s *elementSchema) addFields(t reflect.Type) {
 		if path == "" {
 			path = f.Name
 		}
+
 		element := s
 		for name := range strings.SplitSeq(path, ">") {
 			if element.child(name) == nil {
@@ -65,11 +66,13 @@ func (s *elementSchema) addFields(t reflect.Type) {
 			}
 			element = element.child(name)
 		}
+
 		content := f.Type
 		element.repeated = content.Kind() == reflect.Slice
 		for content.Kind() == reflect.Slice || content.Kind() == reflect.Pointer {
 			content = content.Elem()
 		}
+
 		if element.text = content.Kind() != reflect.Struct; !element.text {
 			element.addFields(content)
 		}
@@ -84,6 +87,7 @@ func (s *elementSchema) validate(d *xml.Decoder) error {
 		if err != nil {
 			return ErrMalformed(err)
 		}
+
 		switch t := token.(type) {
 		case xml.EndElement:
 			return nil

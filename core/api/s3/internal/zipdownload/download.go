@@ -144,11 +144,13 @@ func parseSelection(form string) ([]string, error) {
 	if err != nil || len(fields) != 1 || fields[0].Name != "names" {
 		return nil, malformed
 	}
+
 	names := strings.SplitN(fields[0].Value, ",", namesMax+1)
 	if len(names) > namesMax {
 		return nil, s3err.New("InvalidRequest", "More than "+strconv.Itoa(namesMax)+
 			" items are selected. Select fewer, or download the whole folder.")
 	}
+
 	for i := range names {
 		if names[i], err = url.PathUnescape(names[i]); err != nil || names[i] == "" {
 			return nil, malformed
