@@ -429,7 +429,7 @@ type rpcClock struct{ *hlc.Clock }
 
 // Merge advances the clock to the timestamp of a received message, within the bound that
 // hlc.Clock.MergeBounded enforces.
-func (h rpcClock) Merge(s hlc.Stamp) { h.MergeBounded(s) }
+func (c rpcClock) Merge(s hlc.Stamp) { c.MergeBounded(s) }
 
 // incrementBootCount increments the store's boot count and draws a new nonce. On the first start it also assigns the
 // store ID.

@@ -78,10 +78,10 @@ func formatCSV(rows [][]string) []byte {
 	return b.Bytes()
 }
 
-func (all results) dataCSV() []byte {
+func (rs results) dataCSV() []byte {
 	rows := [][]string{{"half", "search", "first_seed", "mutant", "cpu_s", "seeds", "failure"}}
 	for _, t := range allTrials() {
-		if r, ok := all[t]; ok {
+		if r, ok := rs[t]; ok {
 			rows = append(rows, []string{t.half, t.method, fmt.Sprint(t.firstSeed), t.mutant,
 				fmt.Sprintf("%.2f", r.cpu.Seconds()), fmt.Sprint(r.seeds), r.failure})
 		}
@@ -119,10 +119,10 @@ func readResults(path string) (results, error) {
 
 // geometricMean returns the mean CPU seconds of the selected trials, their number, and how many of them found
 // the mutant. A trial that gave up counts as cpuLimit.
-func (all results) geometricMean(selected func(trial) bool) (seconds float64, trials, found int) {
+func (rs results) geometricMean(selected func(trial) bool) (seconds float64, trials, found int) {
 	sum := 0.0
 	for _, t := range allTrials() {
-		if r, ok := all[t]; ok && selected(t) {
+		if r, ok := rs[t]; ok && selected(t) {
 			sum += math.Log(r.cpu.Seconds())
 			if trials++; r.failure != "" {
 				found++
@@ -133,7 +133,7 @@ func (all results) geometricMean(selected func(trial) bool) (seconds float64, tr
 }
 
 // meansCSV returns the geometric means for each mutant, and for each half under the name "all".
-func (all results) meansCSV() []byte {
+func (rs results) meansCSV() []byte {
 	rows := [][]string{{"half", "number", "mutant", "search", "cpu_s", "trials", "found"}}
 	for _, half := range []string{reported, tuning} {
 		for i, mutant := range slices.Concat(mutants, []string{"all"}) {
@@ -142,7 +142,7 @@ func (all results) meansCSV() []byte {
 				number = mutant
 			}
 			for _, method := range []string{broad, swarm} {
-				seconds, trials, found := all.geometricMean(func(t trial) bool {
+				seconds, trials, found := rs.geometricMean(func(t trial) bool {
 					return t.half == half && t.method == method && (t.mutant == mutant || mutant == "all")
 				})
 				if trials > 0 {

@@ -35,20 +35,20 @@ func (s *Store) LogState() LogState {
 }
 
 // checkFiles returns ErrOutdated unless the store at path, whose tree is at the given position, has reached the state.
-func (want LogState) checkFiles(path string, at logPosition) error {
-	if want.ID == 0 || want.ID != at.log || want.Segment <= at.applied {
+func (s LogState) checkFiles(path string, at logPosition) error {
+	if s.ID == 0 || s.ID != at.log || s.Segment <= at.applied {
 		return nil
 	}
-	if want.Segment > at.applied+2 {
+	if s.Segment > at.applied+2 {
 		return fmt.Errorf("%w: it is older than its write-ahead log", ErrOutdated)
 	}
-	for n := at.applied + 1; n <= want.Segment; n++ {
+	for n := at.applied + 1; n <= s.Segment; n++ {
 		file := wal.FilePaths(path)[n%2]
 		size, err := fileSize(file)
 		if err != nil {
 			return err
 		}
-		if size < want.Sizes[n%2] || n == want.Segment && !wal.HasSegment(path, at.log, n) {
+		if size < s.Sizes[n%2] || n == s.Segment && !wal.HasSegment(path, at.log, n) {
 			return fmt.Errorf("%w: the write-ahead log %s is missing, truncated or old", ErrOutdated, file)
 		}
 	}

@@ -75,12 +75,12 @@ type pendingWrites struct {
 }
 
 // overlayOn returns a reader that sees the pending writes on top of base.
-func (r pendingWrites) overlayOn(base kv.Reader) kv.Reader {
-	if r.sealed != nil {
-		base = r.sealed.ReaderOver(base)
+func (w pendingWrites) overlayOn(base kv.Reader) kv.Reader {
+	if w.sealed != nil {
+		base = w.sealed.ReaderOver(base)
 	}
-	if r.active.Len() > 0 {
-		base = r.active.ReaderOver(base)
+	if w.active.Len() > 0 {
+		base = w.active.ReaderOver(base)
 	}
 	return base
 }

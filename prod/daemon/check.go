@@ -59,13 +59,13 @@ func CheckDataDir(ctx context.Context, c config.Config, opts CheckOptions) (*Che
 }
 
 // checkIntegrity adds the faults of the metadata store and of the block disks to result.
-func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions, result *CheckResult) error {
+func (dd *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions, result *CheckResult) error {
 	env := sched.New([32]byte{}, sched.Options{})
 	defer env.Stop(taskTimeout)
 	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
 
 	// The metadata is checked even if the disks cannot be opened, unless a running node has them.
-	disk, err := f.openDisksReadOnly(env, c)
+	disk, err := dd.openDisksReadOnly(env, c)
 	switch {
 	case errors.Is(err, diskfs.ErrInUse):
 		return err
@@ -82,8 +82,8 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	}
 
 	var checkErr error // set if the check could not complete
-	opts := bolt.Options{Encryption: f.key}
-	result.Metadata, err = bolt.CheckFile(f.filePath(metadataName), opts, func(r kv.Reader) error {
+	opts := bolt.Options{Encryption: dd.key}
+	result.Metadata, err = bolt.CheckFile(dd.filePath(metadataName), opts, func(r kv.Reader) error {
 		stopped.KV = r
 		report, err := stopped.Check(ctx)
 		checkErr = err
@@ -98,7 +98,7 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	case checkErr != nil:
 		return checkErr
 	case errors.Is(err, fs.ErrNotExist):
-		result.AddFault("the metadata store %s is missing or empty", f.filePath(metadataName))
+		result.AddFault("the metadata store %s is missing or empty", dd.filePath(metadataName))
 	case err != nil:
 		result.AddFault("%w", err)
 	}
@@ -109,16 +109,16 @@ func (f *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth Check
 	case isMetadataDamage(err) && !errors.Is(err, keysum.ErrDamaged):
 		result.Refusal = err
 	case result.LocalStateDamaged && result.Unsupported == 0:
-		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), bolt.ErrDamaged)
+		result.Refusal = fmt.Errorf("%s: %w", dd.filePath(metadataName), bolt.ErrDamaged)
 	case result.RowsMissing:
-		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), merkle.ErrRowsMissing)
+		result.Refusal = fmt.Errorf("%s: %w", dd.filePath(metadataName), merkle.ErrRowsMissing)
 	case result.Inconsistent:
-		result.Refusal = fmt.Errorf("%s: %w", f.filePath(metadataName), bolt.ErrDamaged)
+		result.Refusal = fmt.Errorf("%s: %w", dd.filePath(metadataName), bolt.ErrDamaged)
 	}
 	return nil
 }
 
 // openDisksReadOnly opens the block disks without modifying them.
-func (f *dataDir) openDisksReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
-	return f.openDisks(env, c, func(error) {}, true)
+func (dd *dataDir) openDisksReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
+	return dd.openDisks(env, c, func(error) {}, true)
 }

@@ -365,10 +365,10 @@ func (d *Daemon) openBlockDisks() (err error) {
 
 // singleDiskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
 // start, or zero on the first start.
-func (f *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
+func (dd *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
 	opts := diskfs.Options{Root: c.BlockDir, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
-	opts.Root = cmp.Or(opts.Root, f.filePath(blocksName))
-	raw, err := os.ReadFile(f.filePath(diskName))
+	opts.Root = cmp.Or(opts.Root, dd.filePath(blocksName))
+	raw, err := os.ReadFile(dd.filePath(diskName))
 	if errors.Is(err, os.ErrNotExist) {
 		return opts, nil
 	}
@@ -376,7 +376,7 @@ func (f *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
 		opts.ID, err = diskfs.ParseID(strings.TrimSpace(string(raw)))
 	}
 	if err != nil {
-		return opts, fmt.Errorf("%w: file %s: %w", errDiskRecord, f.filePath(diskName), err)
+		return opts, fmt.Errorf("%w: file %s: %w", errDiskRecord, dd.filePath(diskName), err)
 	}
 	return opts, nil
 }

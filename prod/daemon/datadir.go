@@ -221,15 +221,15 @@ func createDataDir(path string) error {
 }
 
 // takeLock acquires the lock file, which stays locked until close or process exit.
-func (f *dataDir) takeLock() error {
-	file, err := os.OpenFile(filepath.Join(f.path, lockName), os.O_RDWR|os.O_CREATE, 0o600)
+func (dd *dataDir) takeLock() error {
+	file, err := os.OpenFile(filepath.Join(dd.path, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
 
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
-		f.lock = file
+		dd.lock = file
 		file.Truncate(0)
 		fmt.Fprintf(file, "%d\n", os.Getpid())
 		return nil
@@ -263,9 +263,9 @@ func checkOwner(path string) error {
 		"(systemctl start granary), or run this command as that user (sudo -u %s)", ErrWrongOwner, name, name)
 }
 
-func (f *dataDir) filePath(name string) string { return filepath.Join(f.path, name) }
+func (dd *dataDir) filePath(name string) string { return filepath.Join(dd.path, name) }
 
-func (f *dataDir) close() error { return f.lock.Close() }
+func (dd *dataDir) close() error { return dd.lock.Close() }
 
 // writeDurable atomically and durably writes a file that only its owner can read.
 func writeDurable(path, content string) error {
@@ -277,13 +277,13 @@ func writeDurable(path, content string) error {
 const DataFormat = node.DataFormat
 
 // raiseLevel locks the programs that do not support a feature level out of the directory.
-func (f *dataDir) raiseLevel(level membership.FeatureLevel) error {
-	return formatfile.Update(f.path, func(file *formatfile.File) { file.Level = max(file.Level, level) })
+func (dd *dataDir) raiseLevel(level membership.FeatureLevel) error {
+	return formatfile.Update(dd.path, func(file *formatfile.File) { file.Level = max(file.Level, level) })
 }
 
 // admitStore checks the format of a metadata store that may have been copied from elsewhere, and raises the
 // directory's level to the store's.
-func (f *dataDir) admitStore(store kv.Store) error {
+func (dd *dataDir) admitStore(store kv.Store) error {
 	var format node.StoreFormat
 	err := store.View(func(r kv.Reader) (err error) {
 		format, err = node.ReadStoreFormat(r, membership.LevelMax)
@@ -292,8 +292,8 @@ func (f *dataDir) admitStore(store kv.Store) error {
 	if err != nil {
 		return err
 	}
-	if file, err := formatfile.Read(f.path); err != nil || file.Level >= format.Level {
+	if file, err := formatfile.Read(dd.path); err != nil || file.Level >= format.Level {
 		return err
 	}
-	return f.raiseLevel(format.Level)
+	return dd.raiseLevel(format.Level)
 }

@@ -117,8 +117,8 @@ func (b *blockDisks) Spool() (f transfer.SpoolFile, err error) {
 // openDisks opens the block disks and verifies that they are the ones used at the last start. A node starts without
 // those that are missing or mismatched; see checkAnyDiskUsable. failed is called when a sync fails on the last disk in
 // use. If readOnly is set, no disk is modified.
-func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks, error) {
-	slots, known, err := f.planDisks(c)
+func (dd *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), readOnly bool) (*blockDisks, error) {
+	slots, known, err := dd.planDisks(c)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 		b.Array, err = array.New(env, parts)
 	}
 	if err == nil && !readOnly {
-		err = f.recordOpenDisks(c, known, parts)
+		err = dd.recordOpenDisks(c, known, parts)
 	}
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
@@ -159,16 +159,16 @@ func (f *dataDir) openDisks(env *sched.Env, c config.Data, failed func(error), r
 }
 
 // planDisks returns a slot for each configured disk, and the disks that the node has used before. It modifies nothing.
-func (f *dataDir) planDisks(c config.Data) (slots []*diskSlot, known []knownDisk, err error) {
-	known, knownErr := f.readKnownDisks()
-	single, singleErr := f.singleDiskOptions(c)
+func (dd *dataDir) planDisks(c config.Data) (slots []*diskSlot, known []knownDisk, err error) {
+	known, knownErr := dd.readKnownDisks()
+	single, singleErr := dd.singleDiskOptions(c)
 	list, listErr := c.BlockDisks()
-	single.Encryption, single.WrappedKey = f.key, f.wrappedKey
+	single.Encryption, single.WrappedKey = dd.key, dd.wrappedKey
 	switch err := errors.Join(knownErr, singleErr, listErr); {
 	case err != nil:
 		return nil, nil, err
 	case len(list) == 0 && len(known) > 0:
-		return nil, nil, f.errDisksUnlisted(known)
+		return nil, nil, dd.errDisksUnlisted(known)
 	case len(known) == 0 && single.ID != diskfs.ID{}: // the node has had a single disk until now
 		known = []knownDisk{{single.ID, single.Root}}
 	}
@@ -205,9 +205,9 @@ func checkAnyDiskUsable(parts []local.MemberDisk, mayBeLate bool) error {
 	return fmt.Errorf("no block disk is usable: %w", errors.Join(errs...))
 }
 
-func (f *dataDir) errDisksUnlisted(known []knownDisk) error {
+func (dd *dataDir) errDisksUnlisted(known []knownDisk) error {
 	return fmt.Errorf("data.disks is empty, but this node has blocks on %d disks: list them in data.disks, using "+
-		"PATH=0 to drain a disk (see %s)", len(known), f.filePath(disksName))
+		"PATH=0 to drain a disk (see %s)", len(known), dd.filePath(disksName))
 }
 
 func errForeignDisk(path string, id diskfs.ID) error {
@@ -225,8 +225,8 @@ type knownDisk struct {
 
 // readKnownDisks reads the DISKS file. It returns nil if the node has never used data.disks. If lines are
 // damaged, it returns an error and the disks of the other lines.
-func (f *dataDir) readKnownDisks() (known []knownDisk, err error) {
-	raw, err := os.ReadFile(f.filePath(disksName))
+func (dd *dataDir) readKnownDisks() (known []knownDisk, err error) {
+	raw, err := os.ReadFile(dd.filePath(disksName))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -239,19 +239,19 @@ func (f *dataDir) readKnownDisks() (known []knownDisk, err error) {
 			known = append(known, knownDisk{id, path})
 		} else {
 			err = fmt.Errorf("%w: file %s: line %.80q: expected a disk ID and a directory", errDiskRecord,
-				f.filePath(disksName), line)
+				dd.filePath(disksName), line)
 		}
 	}
 	return known, err
 }
 
 // recordOpenDisks records the disks that a start has opened, so that the next one recognizes them.
-func (f *dataDir) recordOpenDisks(c config.Data, known []knownDisk, parts []local.MemberDisk) error {
+func (dd *dataDir) recordOpenDisks(c config.Data, known []knownDisk, parts []local.MemberDisk) error {
 	if len(c.Disks) == 0 {
 		if len(known) > 0 {
 			return nil
 		}
-		return writeDurable(f.filePath(diskName), parts[0].ID+"\n")
+		return writeDurable(dd.filePath(diskName), parts[0].ID+"\n")
 	}
 	var now []knownDisk
 	for _, p := range parts {
@@ -259,21 +259,21 @@ func (f *dataDir) recordOpenDisks(c config.Data, known []knownDisk, parts []loca
 			now = append(now, knownDisk{disk.ID(), p.Name})
 		}
 	}
-	return f.recordDisks(append(now, known...))
+	return dd.recordDisks(append(now, known...))
 }
 
 // recordDisks writes the DISKS file. Of several entries for one disk, the first is kept.
-func (f *dataDir) recordDisks(disks []knownDisk) error {
+func (dd *dataDir) recordDisks(disks []knownDisk) error {
 	text := ""
 	for _, k := range disks {
 		if !strings.Contains(text, k.id.String()) {
 			text += k.id.String() + " " + k.path + "\n"
 		}
 	}
-	if raw, err := os.ReadFile(f.filePath(disksName)); err == nil && string(raw) == text {
+	if raw, err := os.ReadFile(dd.filePath(disksName)); err == nil && string(raw) == text {
 		return nil
 	}
-	return writeDurable(f.filePath(disksName), text)
+	return writeDurable(dd.filePath(disksName), text)
 }
 
 // diskStatuses returns the status of each block disk, or nil if there is only one.

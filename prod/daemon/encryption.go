@@ -30,17 +30,17 @@ const dataKeyHeader = "granary data key 1\n"
 // opened. rotating reports whether the key file has older keys.
 //
 // Errors: ErrWrongEncryptionKey, encryption.ErrKeyFile, or a file system error.
-func (f *dataDir) loadOrCreateDataKey(c config.Encryption) (rotating bool, err error) {
-	masters, err := f.readMasterKeys(c)
+func (dd *dataDir) loadOrCreateDataKey(c config.Encryption) (rotating bool, err error) {
+	masters, err := dd.readMasterKeys(c)
 	if err != nil {
 		return false, err
 	}
-	if _, err := os.Lstat(f.filePath(dataKeyName)); len(masters) > 0 && errors.Is(err, os.ErrNotExist) {
-		return false, f.createDataKey(masters[0])
+	if _, err := os.Lstat(dd.filePath(dataKeyName)); len(masters) > 0 && errors.Is(err, os.ErrNotExist) {
+		return false, dd.createDataKey(masters[0])
 	}
-	used, err := f.readDataKey(masters)
+	used, err := dd.readDataKey(masters)
 	if err == nil && used > 0 {
-		err = f.writeDataKey(encryption.WrapDataKey(masters[0], f.key))
+		err = dd.writeDataKey(encryption.WrapDataKey(masters[0], dd.key))
 	}
 	return len(masters) > 1, err
 }
@@ -85,11 +85,11 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 // readMasterKeys returns the configured master keys, newest first, or nil if no key file is configured. It
 // rejects a key file inside the data directory, because anyone who obtained the directory would also have the
 // key.
-func (f *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error) {
+func (dd *dataDir) readMasterKeys(c config.Encryption) ([]*encryption.Key, error) {
 	if c.KeyFile == "" {
 		return nil, nil
 	}
-	if folder, err := realPath(f.path); err == nil && isInside(c.KeyFile, folder) {
+	if folder, err := realPath(dd.path); err == nil && isInside(c.KeyFile, folder) {
 		return nil, fmt.Errorf("%w: encryption.key_file %s is inside the data directory that it encrypts: move "+
 			"it elsewhere", ErrWrongEncryptionKey, c.KeyFile)
 	}
@@ -112,10 +112,10 @@ func realPath(path string) (string, error) {
 	return filepath.EvalSymlinks(path)
 }
 
-// readDataKey decrypts the data key into f.key, which stays nil if the directory is not encrypted. used is
+// readDataKey decrypts the data key into dd.key, which stays nil if the directory is not encrypted. used is
 // the index of the master key that decrypted it.
-func (f *dataDir) readDataKey(masters []*encryption.Key) (used int, err error) {
-	raw, err := os.ReadFile(f.filePath(dataKeyName))
+func (dd *dataDir) readDataKey(masters []*encryption.Key) (used int, err error) {
+	raw, err := os.ReadFile(dd.filePath(dataKeyName))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return 0, nil
@@ -123,29 +123,29 @@ func (f *dataDir) readDataKey(masters []*encryption.Key) (used int, err error) {
 		return 0, err
 	case len(masters) == 0:
 		return 0, fmt.Errorf("%w: the data directory %s is encrypted: set encryption.key_file to its key file",
-			ErrWrongEncryptionKey, f.path)
+			ErrWrongEncryptionKey, dd.path)
 	}
 
 	text, ok := strings.CutPrefix(string(raw), dataKeyHeader)
-	f.wrappedKey, err = hex.DecodeString(strings.TrimSuffix(text, "\n"))
+	dd.wrappedKey, err = hex.DecodeString(strings.TrimSuffix(text, "\n"))
 	if !ok || err != nil {
 		return 0, fmt.Errorf("%w: the file %s is corrupt: restore it from a backup", ErrWrongEncryptionKey,
-			f.filePath(dataKeyName))
+			dd.filePath(dataKeyName))
 	}
-	if f.key, used, err = encryption.UnwrapDataKey(masters, f.wrappedKey); err == nil {
+	if dd.key, used, err = encryption.UnwrapDataKey(masters, dd.wrappedKey); err == nil {
 		return used, nil
 	}
 	return 0, fmt.Errorf("%w: the data directory %s is encrypted with a key that is not in "+
-		"encryption.key_file: set it to the correct key file", ErrWrongEncryptionKey, f.path)
+		"encryption.key_file: set it to the correct key file", ErrWrongEncryptionKey, dd.path)
 }
 
 // createDataKey generates and stores the data key of a new data directory.
-func (f *dataDir) createDataKey(master *encryption.Key) error {
-	if err := f.checkEncryptionCanBegin(); err != nil {
+func (dd *dataDir) createDataKey(master *encryption.Key) error {
+	if err := dd.checkEncryptionCanBegin(); err != nil {
 		return err
 	}
-	f.key = newDataKey()
-	return f.writeDataKey(encryption.WrapDataKey(master, f.key))
+	dd.key = newDataKey()
+	return dd.writeDataKey(encryption.WrapDataKey(master, dd.key))
 }
 
 func newDataKey() *encryption.Key {
@@ -155,19 +155,19 @@ func newDataKey() *encryption.Key {
 }
 
 // checkEncryptionCanBegin rejects a directory without a data key that already holds data.
-func (f *dataDir) checkEncryptionCanBegin() error {
-	if _, err := os.Lstat(f.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
+func (dd *dataDir) checkEncryptionCanBegin() error {
+	if _, err := os.Lstat(dd.filePath(metadataName)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: the data directory %s has data but no %s file: if it is encrypted, that file "+
 			"is lost; if it is not encrypted, unset encryption.key_file; to encrypt existing data, "+
-			"see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, f.path, dataKeyName)
+			"see docs/how-to/encryption-at-rest.md", ErrWrongEncryptionKey, dd.path, dataKeyName)
 	}
 	return nil
 }
 
 // writeDataKey atomically replaces the file that stores the wrapped data key.
-func (f *dataDir) writeDataKey(wrapped []byte) error {
-	f.wrappedKey = wrapped
-	return writeDurable(f.filePath(dataKeyName), encodeDataKey(wrapped))
+func (dd *dataDir) writeDataKey(wrapped []byte) error {
+	dd.wrappedKey = wrapped
+	return writeDurable(dd.filePath(dataKeyName), encodeDataKey(wrapped))
 }
 
 func encodeDataKey(wrapped []byte) string { return dataKeyHeader + hex.EncodeToString(wrapped) + "\n" }

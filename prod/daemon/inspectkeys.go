@@ -63,12 +63,12 @@ func (in *inspection) matchNodeKey() error {
 }
 
 // saveSpareKey keeps a second copy of the node key. Without its key, a single node could not use its intact store.
-func (f *dataDir) saveSpareKey() error {
-	key, err := os.ReadFile(f.filePath(keyName))
-	if spare, _ := os.ReadFile(f.filePath(spareKeyName)); err != nil || string(spare) == string(key) {
+func (dd *dataDir) saveSpareKey() error {
+	key, err := os.ReadFile(dd.filePath(keyName))
+	if spare, _ := os.ReadFile(dd.filePath(spareKeyName)); err != nil || string(spare) == string(key) {
 		return err
 	}
-	return writeDurable(f.filePath(spareKeyName), string(key))
+	return writeDurable(dd.filePath(spareKeyName), string(key))
 }
 
 // inspectDataKey loads the data key. If its file is unusable, it takes the copy on one of the node's block disks.

@@ -121,8 +121,8 @@ func checkDataDirUsable(c config.Config) error {
 
 // checkDisksUsable returns the errors with which openDisks would fail, without opening a disk. mayBeLate is as for
 // checkAnyDiskUsable.
-func (f *dataDir) checkDisksUsable(c config.Data, mayBeLate bool) error {
-	slots, _, err := f.planDisks(c)
+func (dd *dataDir) checkDisksUsable(c config.Data, mayBeLate bool) error {
+	slots, _, err := dd.planDisks(c)
 	if err != nil {
 		return err
 	}

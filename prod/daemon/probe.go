@@ -33,10 +33,10 @@ func (d *Daemon) watchDisksLoop(ctx context.Context) error {
 }
 
 // isReplaced reports whether the path now leads to another directory than the locked one.
-func (f *dataDir) isReplaced() bool {
-	held, heldErr := f.lock.Stat()
-	_, dirErr := os.Stat(f.path)
-	now, err := os.Stat(f.filePath(lockName))
+func (dd *dataDir) isReplaced() bool {
+	held, heldErr := dd.lock.Stat()
+	_, dirErr := os.Stat(dd.path)
+	now, err := os.Stat(dd.filePath(lockName))
 	return heldErr == nil && dirErr == nil && (errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(held, now))
 }
 

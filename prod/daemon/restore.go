@@ -180,8 +180,8 @@ func findSnapshot(c config.Data, name string) (MetadataSnapshot, error) {
 //
 // Snapshots share their value files, so rejecting damage in those would let one bad sector spoil every snapshot.
 // Such a snapshot is accepted if its faults are confined to rows, which the node can repair.
-func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) (damagedValues int64, _ error) {
-	report, damagedValues, err := f.checkStoreCopy(ctx, env, path)
+func (dd *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path string) (damagedValues int64, _ error) {
+	report, damagedValues, err := dd.checkStoreCopy(ctx, env, path)
 	if err == nil && report.Faulty > 0 && (damagedValues == 0 || report.RowsMissing) {
 		err = errSnapshotFaults(report)
 	}
@@ -190,12 +190,12 @@ func (f *dataDir) verifySnapshot(ctx context.Context, env *sched.Env, path strin
 
 // verifyCurrentStore is like verifySnapshot, but accepts any fault in the rows, and drops a damaged log from the copy.
 // needsDigests is set if the digests may count rows that are gone for good.
-func (f *dataDir) verifyCurrentStore(ctx context.Context, env *sched.Env, path string) (damagedValues int64,
+func (dd *dataDir) verifyCurrentStore(ctx context.Context, env *sched.Env, path string) (damagedValues int64,
 	needsDigests bool, _ error) {
-	report, damagedValues, err := f.checkStoreCopy(ctx, env, path)
+	report, damagedValues, err := dd.checkStoreCopy(ctx, env, path)
 	if errors.Is(err, wal.ErrDamaged) {
 		if err = wal.RemoveFiles(path); err == nil {
-			report, damagedValues, err = f.checkStoreCopy(ctx, env, path)
+			report, damagedValues, err = dd.checkStoreCopy(ctx, env, path)
 		}
 	}
 	if err != nil {
@@ -209,10 +209,10 @@ func errSnapshotFaults(report *node.CheckReport) error {
 }
 
 // checkStoreCopy checks a copy of the metadata store, and fails if it has faults outside its rows.
-func (f *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path string) (report *node.CheckReport,
+func (dd *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path string) (report *node.CheckReport,
 	damagedValues int64, _ error) {
 	var failed error
-	files, err := bolt.CheckFile(path, bolt.Options{Encryption: f.key}, func(r kv.Reader) error {
+	files, err := bolt.CheckFile(path, bolt.Options{Encryption: dd.key}, func(r kv.Reader) error {
 		report, failed = node.OfflineChecker{Env: env, KV: r}.Check(ctx)
 		return nil
 	})
@@ -233,13 +233,13 @@ func (f *dataDir) checkStoreCopy(ctx context.Context, env *sched.Env, path strin
 
 // replaceMetadataStore installs the file fresh as the metadata store, and preserves the previous store at the path
 // kept, which is empty if nothing was left of it.
-func (f *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
+func (dd *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 	if err := point.Pass("daemon/restore-ready"); err != nil {
 		return "", err
 	}
-	if hasStoreFiles(f.filePath(metadataName)) {
-		kept = snapshotPath(f.path, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat))
-		err = f.preserveCurrentStore(kept)
+	if hasStoreFiles(dd.filePath(metadataName)) {
+		kept = snapshotPath(dd.path, replacedPrefix+time.Now().UTC().Format(snapshotTimeFormat))
+		err = dd.preserveCurrentStore(kept)
 	}
 	if err == nil {
 		err = point.Pass("daemon/restore-kept")
@@ -249,7 +249,7 @@ func (f *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 	// rename decides between them. After a crash, the next start clears away the files of the other one.
 	restored := map[string]bool{}
 	if err == nil {
-		err = transferValueFiles(f.filePath(metadataName), fresh, func(to, from string) error {
+		err = transferValueFiles(dd.filePath(metadataName), fresh, func(to, from string) error {
 			restored[to] = true
 			return os.Rename(from, to)
 		})
@@ -258,7 +258,7 @@ func (f *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 		err = point.Pass("daemon/restore-values")
 	}
 	if err == nil {
-		err = os.Rename(fresh, f.filePath(metadataName))
+		err = os.Rename(fresh, dd.filePath(metadataName))
 	}
 	if err == nil {
 		err = point.Pass("daemon/restore-renamed")
@@ -266,12 +266,12 @@ func (f *dataDir) replaceMetadataStore(fresh string) (kept string, err error) {
 	if err != nil {
 		return kept, err
 	}
-	if err := durable.SyncDir(f.path); err != nil {
+	if err := durable.SyncDir(dd.path); err != nil {
 		return kept, err
 	}
 
 	// The other files have been preserved with the previous store.
-	files, err := bolt.ValueFilePaths(f.filePath(metadataName))
+	files, err := bolt.ValueFilePaths(dd.filePath(metadataName))
 	for _, file := range files {
 		if !restored[file] {
 			err = errors.Join(err, os.Remove(file))
@@ -297,16 +297,16 @@ func copyMetadataStore(to, from string) error {
 // preserveCurrentStore links or copies the files of the current metadata store to the path kept. The bbolt file
 // comes last, so that a store is never listed without its other files. If it is lost, an empty file takes its place, by
 // which salvage finds the others.
-func (f *dataDir) preserveCurrentStore(kept string) error {
-	if err := createPrivateDir(f.filePath(snapshotsName)); err != nil {
+func (dd *dataDir) preserveCurrentStore(kept string) error {
+	if err := createPrivateDir(dd.filePath(snapshotsName)); err != nil {
 		return err
 	}
-	if err := transferValueFiles(kept, f.filePath(metadataName), linkOrCopyFile); err != nil {
+	if err := transferValueFiles(kept, dd.filePath(metadataName), linkOrCopyFile); err != nil {
 		return err
 	}
 
 	to := bolt.FilePaths(kept)
-	for i, from := range slices.Backward(bolt.FilePaths(f.filePath(metadataName))) {
+	for i, from := range slices.Backward(bolt.FilePaths(dd.filePath(metadataName))) {
 		err := linkOrCopyFile(to[i], from)
 		if errors.Is(err, os.ErrNotExist) {
 			if err = nil; i == 0 {
@@ -317,5 +317,5 @@ func (f *dataDir) preserveCurrentStore(kept string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(f.filePath(snapshotsName))
+	return durable.SyncDir(dd.filePath(snapshotsName))
 }

@@ -167,7 +167,7 @@ func newSigned() *signed {
 }
 
 // ask returns the answer to a request; nil if the request cannot be made.
-func (w *signed) ask(t *testing.T, method, path, query string, body []byte) *httptest.ResponseRecorder {
+func (s *signed) ask(t *testing.T, method, path, query string, body []byte) *httptest.ResponseRecorder {
 	t.Helper()
 	u, err := url.ParseRequestURI(path + "?" + query)
 	if err != nil || !strings.HasPrefix(path, "/") {
@@ -184,12 +184,12 @@ func (w *signed) ask(t *testing.T, method, path, query string, body []byte) *htt
 		return nil
 	}
 	rec := httptest.NewRecorder()
-	w.env.Go("request", func() {
+	s.env.Go("request", func() {
 		n := nothing{t}
-		h := New(Config{Env: wallEnv{w.env}, Items: n, Buckets: n, Keys: n, Region: "r", Documents: w.documents})
+		h := New(Config{Env: wallEnv{s.env}, Items: n, Buckets: n, Keys: n, Region: "r", Documents: s.documents})
 		h.ServeHTTP(rec, req)
 	})
-	if err := w.s.Run(time.Minute); err != nil {
+	if err := s.s.Run(time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	return rec

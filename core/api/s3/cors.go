@@ -12,25 +12,25 @@ import (
 
 // setCORSHeaders sets the CORS response headers if the bucket's rules allow the request's origin. It runs
 // before authentication so that a web page can read the error of a denied request.
-func (x *exchange) setCORSHeaders() {
-	if x.r.BucketName == "" || !cors.HasOrigin(x.r.HTTP.Header) {
+func (exc *exchange) setCORSHeaders() {
+	if exc.r.BucketName == "" || !cors.HasOrigin(exc.r.HTTP.Header) {
 		return
 	}
-	rules, err := x.h.gate.CORS(x.r)
+	rules, err := exc.h.gate.CORS(exc.r)
 	if err == nil { // a later step reports any error
-		method := cmp.Or(x.r.HTTP.Header.Get("Access-Control-Request-Method"), x.r.HTTP.Method) // as in S3
-		rules.SetResponseHeaders(x.w.HTTP.Header(), x.r.HTTP.Header, method)
+		method := cmp.Or(exc.r.HTTP.Header.Get("Access-Control-Request-Method"), exc.r.HTTP.Method) // as in S3
+		rules.SetResponseHeaders(exc.w.HTTP.Header(), exc.r.HTTP.Header, method)
 	}
 }
 
 // handlePreflight responds to a CORS preflight request, which is unsigned. To avoid revealing bucket names, a
 // missing bucket gets the same response as a bucket without rules.
-func (x *exchange) handlePreflight() error {
-	x.r.OpName = "Preflight"
+func (exc *exchange) handlePreflight() error {
+	exc.r.OpName = "Preflight"
 	var rules cors.Rules
-	if x.r.BucketName != "" {
+	if exc.r.BucketName != "" {
 		var err error
-		if rules, err = x.h.gate.CORS(x.r); err != nil &&
+		if rules, err = exc.h.gate.CORS(exc.r); err != nil &&
 			!errors.Is(err, bucket.ErrNoSuchBucket) {
 			f := s3err.From(err, false)
 			f.Message = "" // do not reveal the cause to an unauthenticated client
@@ -38,12 +38,12 @@ func (x *exchange) handlePreflight() error {
 		}
 	}
 
-	switch err := rules.SetPreflightHeaders(x.w.HTTP.Header(), x.r.HTTP.Header); {
+	switch err := rules.SetPreflightHeaders(exc.w.HTTP.Header(), exc.r.HTTP.Header); {
 	case errors.Is(err, cors.ErrNotPreflight):
 		return s3err.New("BadRequest",
 			"A preflight request requires the Origin and Access-Control-Request-Method headers.")
 	case err != nil:
 		return s3err.New("AccessForbidden", "")
 	}
-	return x.w.SendEmpty(http.StatusOK)
+	return exc.w.SendEmpty(http.StatusOK)
 }

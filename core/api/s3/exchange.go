@@ -52,121 +52,122 @@ func (h *Handler) newExchange(out http.ResponseWriter, in *http.Request) *exchan
 }
 
 // serve runs the steps of a request in the order given in the package documentation.
-func (x *exchange) serve(offline *bucket.OfflineRead) error {
-	if err := x.h.config.Ready(); err != nil {
+func (exc *exchange) serve(offline *bucket.OfflineRead) error {
+	if err := exc.h.config.Ready(); err != nil {
 		f := s3err.Wrap("ServiceUnavailable", s3err.Sentence(err.Error()), err)
 		f.RetryAfter = 5
 		return f
 	}
-	if err := x.r.ParseTarget(); err != nil {
+	if err := exc.r.ParseTarget(); err != nil {
 		return err
 	}
 
-	x.beginOfflineRead(offline)
-	preflight := x.r.HTTP.Method == http.MethodOptions
+	exc.beginOfflineRead(offline)
+	preflight := exc.r.HTTP.Method == http.MethodOptions
 	if !preflight {
-		x.setCORSHeaders()
+		exc.setCORSHeaders()
 	}
-	if err := x.h.config.Rates.AdmitByAddress(x.r.Context); err != nil {
+	if err := exc.h.config.Rates.AdmitByAddress(exc.r.Context); err != nil {
 		return err
 	}
 
 	switch {
 	case preflight:
-		return x.handlePreflight()
-	case x.r.Level == operation.AtService && x.r.HTTP.Method == http.MethodPost:
-		return x.serveSTS()
-	case x.isForS3Control():
-		return x.rejectS3Control()
+		return exc.handlePreflight()
+	case exc.r.Level == operation.AtService && exc.r.HTTP.Method == http.MethodPost:
+		return exc.serveSTS()
+	case exc.isForS3Control():
+		return exc.rejectS3Control()
 	}
-	return x.serveOperation()
+	return exc.serveOperation()
 }
 
 // serveOperation routes, authenticates, authorizes and runs an S3 operation.
-func (x *exchange) serveOperation() error {
-	if err := x.r.SelectOperation(); err != nil {
+func (exc *exchange) serveOperation() error {
+	if err := exc.r.SelectOperation(); err != nil {
 		return err
 	}
-	if err := x.r.CheckHeadersAndParams(); err != nil {
+	if err := exc.r.CheckHeadersAndParams(); err != nil {
 		return err
 	}
 
-	who, err := x.h.gate.Authenticate(x.r)
+	who, err := exc.h.gate.Authenticate(exc.r)
 	if err != nil {
 		return err
 	}
-	if err := x.applyClientRateLimit(who); err != nil {
+	if err := exc.applyClientRateLimit(who); err != nil {
 		return err
 	}
-	if err := x.r.ParseGrantHeaders(); err != nil {
+	if err := exc.r.ParseGrantHeaders(); err != nil {
 		return err
 	}
 
 	// Anonymous requests are limited before authorization, which may read the object's tags or ACL.
-	if x.r.IsAnonymous() {
-		release, err := x.admitAnonymous()
+	if exc.r.IsAnonymous() {
+		release, err := exc.admitAnonymous()
 		if err != nil {
 			return err
 		}
 		defer release()
 	}
-	if x.a, err = x.h.gate.Authorize(x.w, x.r, who); err != nil {
+	if exc.a, err = exc.h.gate.Authorize(exc.w, exc.r, who); err != nil {
 		return err
 	}
-	if err := x.applyOptions(); err != nil {
+	if err := exc.applyOptions(); err != nil {
 		return err
 	}
 
-	x.running = true
-	return x.a.Run()
+	exc.running = true
+	return exc.a.Run()
 }
 
 // applyClientRateLimit counts the request against its principal's rate limit, and attaches the client's
 // identity to the context so that shared resources are divided fairly.
-func (x *exchange) applyClientRateLimit(who *identity.Caller) (err error) {
-	x.r.Context, err = x.h.config.Rates.AdmitByCredential(x.r.Context, signer.RateCredential(&x.r.Signature, who))
+func (exc *exchange) applyClientRateLimit(who *identity.Caller) (err error) {
+	exc.r.Context, err = exc.h.config.Rates.AdmitByCredential(exc.r.Context,
+		signer.RateCredential(&exc.r.Signature, who))
 	return err
 }
 
 // admitAnonymous counts an anonymous request against Config.UnsignedMax until release is called.
-func (x *exchange) admitAnonymous() (release func(), err error) {
-	client := limit.ClientFrom(x.r.Context)
-	if !x.h.unsigned.TryAcquireShare(client, 1) {
+func (exc *exchange) admitAnonymous() (release func(), err error) {
+	client := limit.ClientFrom(exc.r.Context)
+	if !exc.h.unsigned.TryAcquireShare(client, 1) {
 		return nil, s3err.New("SlowDown", "Too many anonymous requests are in progress: retry the request.")
 	}
-	return func() { x.h.unsigned.Release(client, 1) }, nil
+	return func() { exc.h.unsigned.Release(client, 1) }, nil
 }
 
 // bucket returns the request's bucket, which is empty unless the request was authorized.
-func (x *exchange) bucket() *bucket.Bucket {
-	if x.a == nil {
+func (exc *exchange) bucket() *bucket.Bucket {
+	if exc.a == nil {
 		return &bucket.Bucket{}
 	}
-	return &x.a.Bucket
+	return &exc.a.Bucket
 }
 
 // recordRequest updates the request metrics, and reports the request to the tracer and the audit log.
-func (x *exchange) recordRequest() {
-	entry := x.w.AuditEntry()
-	if r := x.stsResponse; r != nil {
+func (exc *exchange) recordRequest() {
+	entry := exc.w.AuditEntry()
+	if r := exc.stsResponse; r != nil {
 		if entry.Subject = r.Subject; r.Issued != "" {
 			entry.Key, entry.Verified = string(r.Key), true
 			entry.Session, entry.SessionName = string(r.Issued), r.SessionName
 		}
 	}
 
-	x.h.config.Tracer.FinishRequest(x.r.Timing, &entry)
-	if x.h.config.Audit != nil {
-		x.h.config.Audit(entry)
+	exc.h.config.Tracer.FinishRequest(exc.r.Timing, &entry)
+	if exc.h.config.Audit != nil {
+		exc.h.config.Audit(entry)
 	}
 
-	env, name := x.r.Env, x.r.OpName
-	env.Count("s3_requests_total", 1, "operation", name, "status", strconv.Itoa(x.w.Status))
-	env.Observe("s3_request_seconds", (env.Now() - x.r.Start).Seconds(), "operation", name)
-	if x.w.Sent > 0 {
-		env.Count("s3_sent_bytes_total", float64(x.w.Sent), "operation", name)
+	env, name := exc.r.Env, exc.r.OpName
+	env.Count("s3_requests_total", 1, "operation", name, "status", strconv.Itoa(exc.w.Status))
+	env.Observe("s3_request_seconds", (env.Now() - exc.r.Start).Seconds(), "operation", name)
+	if exc.w.Sent > 0 {
+		env.Count("s3_sent_bytes_total", float64(exc.w.Sent), "operation", name)
 	}
-	if received := x.r.BytesReceived(); received > 0 {
+	if received := exc.r.BytesReceived(); received > 0 {
 		env.Count("s3_received_bytes_total", float64(received), "operation", name)
 	}
 }

@@ -20,96 +20,96 @@ var clientGone = s3err.Code{Name: "ClientClosedRequest", Status: 499, Message: "
 
 // sendError logs an error and sends it as the response. It returns response.ErrAborted if the response has already
 // begun or the client has disconnected.
-func (x *exchange) sendError(err error) error {
-	f := s3err.From(err, x.running && x.r.Op.Writes())
-	begun := x.w.HasBegun()
+func (exc *exchange) sendError(err error) error {
+	f := s3err.From(err, exc.running && exc.r.Op.Writes())
+	begun := exc.w.HasBegun()
 
 	// A failure that the client caused by leaving is no server error. An interruption cancels the same context.
-	if (begun || f.Status >= 500) && rt.Abandoned(x.r.Env, x.r.HTTP.Context()) && !x.w.Interrupted() {
+	if (begun || f.Status >= 500) && rt.Abandoned(exc.r.Env, exc.r.HTTP.Context()) && !exc.w.Interrupted() {
 		f, begun = &s3err.Error{Code: &clientGone, Cause: err}, true
 	}
 
-	x.logFailure(f, err, begun)
-	x.w.ErrorCode = f.Name
+	exc.logFailure(f, err, begun)
+	exc.w.ErrorCode = f.Name
 	if begun {
-		x.w.Status = f.Status
+		exc.w.Status = f.Status
 		return response.ErrAborted
 	}
 
 	if f.Status == http.StatusNotModified {
-		return x.w.SendEmpty(f.Status)
+		return exc.w.SendEmpty(f.Status)
 	}
 
-	x.setDeleteMarkerHeaders(err)
+	exc.setDeleteMarkerHeaders(err)
 	if f.RetryAfter > 0 {
-		x.w.SetHeader("Retry-After", strconv.Itoa(f.RetryAfter))
+		exc.w.SetHeader("Retry-After", strconv.Itoa(f.RetryAfter))
 	}
 
 	d := s3xml.Writer{Buf: make([]byte, 0, 1024)}
-	if x.wrapsErrors {
-		x.writeErrorResponse(&d, f)
+	if exc.wrapsErrors {
+		exc.writeErrorResponse(&d, f)
 	} else {
-		x.writeErrorDocument(&d, f)
+		exc.writeErrorDocument(&d, f)
 	}
-	return x.w.SendXML(f.Status, &d)
+	return exc.w.SendXML(f.Status, &d)
 }
 
 // writeErrorDocument builds an S3 error document, which has no XML namespace.
-func (x *exchange) writeErrorDocument(d *s3xml.Writer, f *s3err.Error) {
+func (exc *exchange) writeErrorDocument(d *s3xml.Writer, f *s3err.Error) {
 	d.Buf = append(d.Buf, s3xml.Declaration...)
 	d.Open("Error")
 	d.WriteText("Code", f.Name)
 	d.WriteText("Message", f.ClientMessage())
 	details := f.Details
 	if len(details) == 0 {
-		details = x.defaultDetails(f)
+		details = exc.defaultDetails(f)
 	}
 	for _, e := range details {
 		d.WriteText(e.Name, e.Value)
 	}
-	d.WriteText("Resource", x.r.Path)
-	d.WriteText("RequestId", x.r.ID)
-	d.WriteText("HostId", x.h.host)
+	d.WriteText("Resource", exc.r.Path)
+	d.WriteText("RequestId", exc.r.ID)
+	d.WriteText("HostId", exc.h.host)
 	d.Close("Error")
 }
 
 // defaultDetails returns the elements with which S3 names the subject of an error, for errors of the store, which
 // does not know the request.
-func (x *exchange) defaultDetails(f *s3err.Error) []s3err.Detail {
-	param := func(name string) string { return s3err.Sanitize(x.r.Params.Get(name)) }
+func (exc *exchange) defaultDetails(f *s3err.Error) []s3err.Detail {
+	param := func(name string) string { return s3err.Sanitize(exc.r.Params.Get(name)) }
 	switch {
 	case f.Name == "NoSuchKey":
-		return []s3err.Detail{{Name: "Key", Value: string(x.r.Key)}}
+		return []s3err.Detail{{Name: "Key", Value: string(exc.r.Key)}}
 	case f.Name == "NoSuchVersion":
-		return []s3err.Detail{{Name: "Key", Value: string(x.r.Key)}, {Name: "VersionId", Value: param("versionId")}}
+		return []s3err.Detail{{Name: "Key", Value: string(exc.r.Key)}, {Name: "VersionId", Value: param("versionId")}}
 	case f.Name == "NoSuchBucket" || f.Name == "BucketNotEmpty":
-		return []s3err.Detail{{Name: "BucketName", Value: x.r.BucketName}}
+		return []s3err.Detail{{Name: "BucketName", Value: exc.r.BucketName}}
 	case f.Name == "NoSuchUpload" || f.Name == "InvalidPart" || f.Name == "InvalidPartOrder":
 		return []s3err.Detail{{Name: "UploadId", Value: param("uploadId")}}
 	case f.Name == "MethodNotAllowed" && f.Cause != nil:
-		return []s3err.Detail{{Name: "Method", Value: x.r.HTTP.Method}, {Name: "ResourceType", Value: "DeleteMarker"}}
-	case errors.Is(f.Cause, object.ErrBadVersion) && x.r.Version != "":
+		return []s3err.Detail{{Name: "Method", Value: exc.r.HTTP.Method}, {Name: "ResourceType", Value: "DeleteMarker"}}
+	case errors.Is(f.Cause, object.ErrBadVersion) && exc.r.Version != "":
 		return []s3err.Detail{{Name: "ArgumentName", Value: "versionId"}, {Name: "ArgumentValue",
 			Value: param("versionId")}}
 	case errors.Is(f.Cause, object.ErrPrecondition),
-		f.Name == "ConditionalRequestConflict" && x.r.Condition.IsSet():
-		return []s3err.Detail{{Name: "Condition", Value: x.failedConditionHeader()}}
+		f.Name == "ConditionalRequestConflict" && exc.r.Condition.IsSet():
+		return []s3err.Detail{{Name: "Condition", Value: exc.failedConditionHeader()}}
 	}
 	return nil
 }
 
 // logFailure writes the single log line for a failed request, at Info level for client errors and Warn level
 // for server errors. 304 and 404 responses are not logged.
-func (x *exchange) logFailure(f *s3err.Error, err error, truncated bool) {
-	write := x.r.Env.Info
+func (exc *exchange) logFailure(f *s3err.Error, err error, truncated bool) {
+	write := exc.r.Env.Info
 	if f.Status >= 500 {
-		write = x.r.Env.Warn
+		write = exc.r.Env.Warn
 	}
 	if f.Status == http.StatusNotModified || f.Status == http.StatusNotFound {
 		return
 	}
-	write("request failed", "request", x.r.ID, "operation", x.r.OpName, "status", f.Status, "code", f.Name,
-		"bucket", x.r.BucketName, "key", s3err.Sanitize(string(x.r.Key)), "signer", string(x.r.Signer.Key.ID),
+	write("request failed", "request", exc.r.ID, "operation", exc.r.OpName, "status", f.Status, "code", f.Name,
+		"bucket", exc.r.BucketName, "key", s3err.Sanitize(string(exc.r.Key)), "signer", string(exc.r.Signer.Key.ID),
 		"cut_off", truncated, "error", redactedErrorText(err))
 }
 
@@ -122,23 +122,23 @@ func redactedErrorText(err error) string {
 }
 
 // setDeleteMarkerHeaders sets the delete marker response headers if err reports a delete marker.
-func (x *exchange) setDeleteMarkerHeaders(err error) {
+func (exc *exchange) setDeleteMarkerHeaders(err error) {
 	var m *object.DeleteMarkerError
-	if !errors.As(err, &m) || x.r.Op == operation.CopyObject || x.r.Op == operation.UploadPartCopy {
+	if !errors.As(err, &m) || exc.r.Op == operation.CopyObject || exc.r.Op == operation.UploadPartCopy {
 		return
 	}
-	x.w.SetHeader("X-Amz-Delete-Marker", "true")
-	x.w.SetVersionHeader(x.bucket(), m.Version)
+	exc.w.SetHeader("X-Amz-Delete-Marker", "true")
+	exc.w.SetVersionHeader(exc.bucket(), m.Version)
 	if m.Requested {
-		x.w.SetHeader("Allow", http.MethodDelete)
-		x.w.SetModifiedHeaders(m.Modified(), m.ExplicitDate != 0)
+		exc.w.SetHeader("Allow", http.MethodDelete)
+		exc.w.SetModifiedHeaders(m.Modified(), m.ExplicitDate != 0)
 	}
 }
 
 // failedConditionHeader returns If-Match or If-None-Match, whichever made a conditional write fail. The s3fs
 // client reads this name from the error response.
-func (x *exchange) failedConditionHeader() string {
-	if x.r.Condition.Absent {
+func (exc *exchange) failedConditionHeader() string {
+	if exc.r.Condition.Absent {
 		return "If-None-Match"
 	}
 	return "If-Match"

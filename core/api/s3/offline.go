@@ -21,17 +21,17 @@ type OfflineReads interface {
 
 // beginOfflineRead switches a read to this node's own copy if the node is cut off and the bucket allows that.
 // It precedes the first lookup of a bucket or access key. admitted is nil unless the decision was already made.
-func (x *exchange) beginOfflineRead(admitted *bucket.OfflineRead) {
-	method := x.r.HTTP.Method
-	if x.h.config.Offline == nil || x.r.BucketName == "" ||
+func (exc *exchange) beginOfflineRead(admitted *bucket.OfflineRead) {
+	method := exc.r.HTTP.Method
+	if exc.h.config.Offline == nil || exc.r.BucketName == "" ||
 		method != http.MethodGet && method != http.MethodHead && method != http.MethodOptions {
 		return
 	}
 	if admitted == nil {
-		admitted = x.h.config.Offline.AdmitOfflineRead(x.r.Context, x.r.BucketName)
+		admitted = exc.h.config.Offline.AdmitOfflineRead(exc.r.Context, exc.r.BucketName)
 	}
 	if admitted != nil {
-		x.r.Offline = admitted
-		x.w.SetHeader(headerOffline, strconv.FormatInt(int64(admitted.Age()/time.Second), 10))
+		exc.r.Offline = admitted
+		exc.w.SetHeader(headerOffline, strconv.FormatInt(int64(admitted.Age()/time.Second), 10))
 	}
 }

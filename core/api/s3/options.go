@@ -15,29 +15,29 @@ import (
 )
 
 // applyOptions parses and authorizes the headers that operations of several subjects accept.
-func (x *exchange) applyOptions() error {
-	if err := x.readSSECKeys(); err != nil {
+func (exc *exchange) applyOptions() error {
+	if err := exc.readSSECKeys(); err != nil {
 		return err
 	}
-	if err := x.checkServerSideEncryption(); err != nil {
+	if err := exc.checkServerSideEncryption(); err != nil {
 		return err
 	}
-	if err := x.applyWriteCondition(); err != nil {
+	if err := exc.applyWriteCondition(); err != nil {
 		return err
 	}
-	return x.readModifiedDate()
+	return exc.readModifiedDate()
 }
 
 // readSSECKeys parses the request's SSE-C keys, and echoes the algorithm and key MD5 of the object's key in
 // the response.
-func (x *exchange) readSSECKeys() (err error) {
-	if x.r.SourceSSEC, err = x.r.ParseSSECKey(request.SourceSSECHeaders); err != nil {
+func (exc *exchange) readSSECKeys() (err error) {
+	if exc.r.SourceSSEC, err = exc.r.ParseSSECKey(request.SourceSSECHeaders); err != nil {
 		return err
 	}
 	names := request.ObjectSSECHeaders
-	if x.r.SSEC, err = x.r.ParseSSECKey(names); x.r.SSEC != nil {
-		x.w.SetHeader(names.Algorithm, "AES256")
-		x.w.SetHeader(names.KeyMD5, x.r.Headers.Get(names.KeyMD5))
+	if exc.r.SSEC, err = exc.r.ParseSSECKey(names); exc.r.SSEC != nil {
+		exc.w.SetHeader(names.Algorithm, "AES256")
+		exc.w.SetHeader(names.KeyMD5, exc.r.Headers.Get(names.KeyMD5))
 	}
 	return err
 }
@@ -45,18 +45,18 @@ func (x *exchange) readSSECKeys() (err error) {
 // checkServerSideEncryption rejects a request for server-side encryption unless all storage nodes encrypt
 // data at rest, and an SSE-C upload if the bucket blocks them. It also records whether the response reports
 // encryption.
-func (x *exchange) checkServerSideEncryption() error {
-	wanted := x.r.Headers[response.HeaderSSE] != nil
-	if wanted && x.r.SSEC != nil {
+func (exc *exchange) checkServerSideEncryption() error {
+	wanted := exc.r.Headers[response.HeaderSSE] != nil
+	if wanted && exc.r.SSEC != nil {
 		return s3err.InvalidArgument("x-amz-server-side-encryption", "AES256",
 			"This header cannot be combined with a customer-provided key (SSE-C): omit it.")
 	}
-	if x.r.SSEC != nil && x.r.Op.Writes() && x.a.Bucket.Encryption.Blocked == bucket.BlockedSSEC {
+	if exc.r.SSEC != nil && exc.r.Op.Writes() && exc.a.Bucket.Encryption.Blocked == bucket.BlockedSSEC {
 		return s3err.New("AccessDenied", "The bucket's encryption configuration blocks uploads with a "+
 			"customer-provided key (SSE-C).")
 	}
-	x.w.EncryptedAtRest = x.r.SSEC == nil && operation.WithCustomerKey.Has(x.r.Op) && x.h.config.Encrypted()
-	if wanted && !x.w.EncryptedAtRest {
+	exc.w.EncryptedAtRest = exc.r.SSEC == nil && operation.WithCustomerKey.Has(exc.r.Op) && exc.h.config.Encrypted()
+	if wanted && !exc.w.EncryptedAtRest {
 		return s3err.New("NotImplemented", "Not all storage nodes encrypt data at rest: omit the header, or ask "+
 			"the operator to enable encryption at rest.").AddDetail("Header", "x-amz-server-side-encryption")
 	}
@@ -66,11 +66,11 @@ func (x *exchange) checkServerSideEncryption() error {
 // applyWriteCondition parses the If-Match or If-None-Match condition of a write. It fails a PutObject early
 // if the condition does not currently hold, so that clients that wait for 100-continue do not upload in vain.
 // Other operations are left to the store, which alone can recognize the retry of a request that succeeded.
-func (x *exchange) applyWriteCondition() error {
-	if !operation.ConditionalWrites.Has(x.r.Op) {
+func (exc *exchange) applyWriteCondition() error {
+	if !operation.ConditionalWrites.Has(exc.r.Op) {
 		return nil
 	}
-	match, absent := x.r.Headers["If-Match"], len(x.r.Headers["If-None-Match"]) > 0
+	match, absent := exc.r.Headers["If-Match"], len(exc.r.Headers["If-None-Match"]) > 0
 	switch {
 	case len(match) == 0 && !absent:
 		return nil
@@ -85,45 +85,45 @@ func (x *exchange) applyWriteCondition() error {
 		if k.ETag = request.UnquoteETag(match[0]); k.ETag == "" {
 			return s3err.InvalidArgument("If-Match", s3err.Sanitize(match[0]), "The value must be an ETag or *.")
 		}
-		if err := x.a.Require("s3:GetObject"); err != nil {
+		if err := exc.a.Require("s3:GetObject"); err != nil {
 			return err
 		}
 	}
 
 	// The SDKs repeat this ID in their retries. It is hashed with the key, so that clients cannot use each
 	// other's.
-	if id := x.r.Headers.Get("Amz-Sdk-Invocation-Id"); id != "" {
-		sum := sha256.Sum256([]byte(string(x.r.Signer.Key.ID) + "\x00" + id))
+	if id := exc.r.Headers.Get("Amz-Sdk-Invocation-Id"); id != "" {
+		sum := sha256.Sum256([]byte(string(exc.r.Signer.Key.ID) + "\x00" + id))
 		k.RequestID = sum[:16]
 	}
 
-	if err := x.h.imports.CheckImported(x.r, x.a, &x.a.Bucket, x.r.Key); err != nil {
+	if err := exc.h.imports.CheckImported(exc.r, exc.a, &exc.a.Bucket, exc.r.Key); err != nil {
 		return err
 	}
-	x.r.Condition = k
-	if x.r.Op != operation.PutObject {
+	exc.r.Condition = k
+	if exc.r.Op != operation.PutObject {
 		return nil
 	}
-	return x.a.Objects.CheckCondition(x.r.Context, x.a.Bucket.ID, x.r.Key, k)
+	return exc.a.Objects.CheckCondition(exc.r.Context, exc.a.Bucket.ID, exc.r.Key, k)
 }
 
 // readModifiedDate authorizes and parses the request's explicit modification date. It needs a permission that
 // only an operator can grant, because a false date defeats lifecycle rules, caches and restores to a point in
 // time. Presigned URLs are excluded, since their holder could add the header.
-func (x *exchange) readModifiedDate() error {
-	values := x.r.Headers[s3client.HeaderModified]
+func (exc *exchange) readModifiedDate() error {
+	values := exc.r.Headers[s3client.HeaderModified]
 	if len(values) == 0 {
 		return nil
 	}
-	if x.r.Signature.Mechanism != auth.ByHeader || !x.a.Caller.Principal.SetDates {
+	if exc.r.Signature.Mechanism != auth.ByHeader || !exc.a.Caller.Principal.SetDates {
 		return s3err.New("AccessDenied", "This request is not allowed to set a modification date. Sign it in the "+
 			"Authorization header, with a key that was created with --set-dates.")
 	}
 	date, err := http.ParseTime(values[0])
-	if err != nil || date.Unix() <= 0 || len(values) > 1 || x.r.Version != "" {
+	if err != nil || date.Unix() <= 0 || len(values) > 1 || exc.r.Version != "" {
 		return s3err.InvalidArgument(s3client.HeaderModified, s3err.Sanitize(values[0]),
 			"The value must be one HTTP date after the start of 1970, in a request without a version ID.")
 	}
-	x.r.Modified = date.Unix()
+	exc.r.Modified = date.Unix()
 	return nil
 }

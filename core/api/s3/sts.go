@@ -18,9 +18,9 @@ import (
 // AWS_ENDPOINT_URL is set: the Security Token Service (STS) and S3 Control.
 
 // serveSTS handles a POST to the service, which S3 does not define and STS uses for all actions.
-func (x *exchange) serveSTS() error {
-	x.wrapsErrors = true
-	form, err := x.r.ReadRawBody(sts.FormMax + 1)
+func (exc *exchange) serveSTS() error {
+	exc.wrapsErrors = true
+	form, err := exc.r.ReadRawBody(sts.FormMax + 1)
 	if err != nil {
 		return s3err.FromBodyRead(err)
 	}
@@ -33,23 +33,23 @@ func (x *exchange) serveSTS() error {
 		}
 	}()
 	admit := func(who *identity.Caller, v auth.Verified) (err error) {
-		if x.r.Signature = v; who != nil {
-			x.r.Signer = identity.Signer{Key: who.Key, Session: who.Session}
+		if exc.r.Signature = v; who != nil {
+			exc.r.Signer = identity.Signer{Key: who.Key, Session: who.Session}
 		}
-		if err = x.applyClientRateLimit(who); err == nil && who == nil {
-			release, err = x.admitAnonymous()
+		if err = exc.applyClientRateLimit(who); err == nil && who == nil {
+			release, err = exc.admitAnonymous()
 		}
 		return err
 	}
 	describe := func() policy.Request {
-		return x.r.DescribeForPolicy(policy.Request{Peer: request.ClientAddr(x.r.HTTP), TLS: x.r.HTTP.TLS != nil,
-			Time: x.r.Env.Wall(), Header: x.r.HTTP.Header})
+		return exc.r.DescribeForPolicy(policy.Request{Peer: request.ClientAddr(exc.r.HTTP), TLS: exc.r.HTTP.TLS != nil,
+			Time: exc.r.Env.Wall(), Header: exc.r.HTTP.Header})
 	}
 
-	result, err := x.h.sts.Handle(x.r.Context, &sts.Request{Request: x.r.SignedParts(), Form: form, ID: x.r.ID,
+	result, err := exc.h.sts.Handle(exc.r.Context, &sts.Request{Request: exc.r.SignedParts(), Form: form, ID: exc.r.ID,
 		Admit: admit, Describe: describe})
-	if x.stsResponse = &result; result.Action != "" {
-		x.r.OpName = result.Action
+	if exc.stsResponse = &result; result.Action != "" {
+		exc.r.OpName = result.Action
 	}
 
 	if e, ok := errors.AsType[*sts.Error](err); ok {
@@ -58,25 +58,25 @@ func (x *exchange) serveSTS() error {
 		return s3err.HideLookupFailure(err)
 	}
 
-	x.w.SetHeader("Cache-Control", "no-store")
-	return x.w.SendXML(http.StatusOK, &s3xml.Writer{Buf: append([]byte(s3xml.Declaration), result.Body...)})
+	exc.w.SetHeader("Cache-Control", "no-store")
+	return exc.w.SendXML(http.StatusOK, &s3xml.Writer{Buf: append([]byte(s3xml.Declaration), result.Body...)})
 }
 
 // isForS3Control reports whether the request addresses the S3 Control API.
-func (x *exchange) isForS3Control() bool {
-	return x.r.Headers["X-Amz-Account-Id"] != nil && strings.HasPrefix(x.r.Path, "/v20180820/")
+func (exc *exchange) isForS3Control() bool {
+	return exc.r.Headers["X-Amz-Account-Id"] != nil && strings.HasPrefix(exc.r.Path, "/v20180820/")
 }
 
 // rejectS3Control rejects a request for the S3 Control API. Terraform's AWS provider manages bucket tags with
 // that API if it knows the account ID, and falls back to the S3 operations after MethodNotAllowed.
-func (x *exchange) rejectS3Control() error {
-	x.wrapsErrors = true
+func (exc *exchange) rejectS3Control() error {
+	exc.wrapsErrors = true
 	return s3err.New("MethodNotAllowed", "The S3 Control API is not supported: use the operations of S3.")
 }
 
 // writeErrorResponse builds an error document in the form of STS and S3 Control, whose clients cannot read
 // that of S3.
-func (x *exchange) writeErrorResponse(d *s3xml.Writer, f *s3err.Error) {
+func (exc *exchange) writeErrorResponse(d *s3xml.Writer, f *s3err.Error) {
 	fault := "Sender"
 	if f.Status >= 500 {
 		fault = "Receiver"
@@ -87,6 +87,6 @@ func (x *exchange) writeErrorResponse(d *s3xml.Writer, f *s3err.Error) {
 	d.WriteText("Code", f.Name)
 	d.WriteText("Message", f.ClientMessage())
 	d.Close("Error")
-	d.WriteText("RequestId", x.r.ID)
+	d.WriteText("RequestId", exc.r.ID)
 	d.Close("ErrorResponse")
 }

@@ -80,10 +80,10 @@ type removalConsents struct {
 	given    map[[2]rt.NodeID]time.Duration // time of consent, keyed by requester and target node
 }
 
-func (s *removalConsents) load(r kv.Reader) (err error) {
-	s.given = map[[2]rt.NodeID]time.Duration{}
+func (c *removalConsents) load(r kv.Reader) (err error) {
+	c.given = map[[2]rt.NodeID]time.Duration{}
 	if raw := r.Get(keyRequests); raw != nil {
-		s.requests, err = codec.Load[[]removalRequest](raw, kindRequests)
+		c.requests, err = codec.Load[[]removalRequest](raw, kindRequests)
 	}
 	return err
 }

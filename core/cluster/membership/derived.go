@@ -222,9 +222,9 @@ func (c *Cluster) SameZone(node rt.NodeID) bool {
 }
 
 // sameZone reports whether two nodes are known to be in the same zone.
-func (v *derivedState) sameZone(a, b rt.NodeID) bool {
-	zone, ok := v.zones[a]
-	return ok && zone == v.zones[b]
+func (s *derivedState) sameZone(a, b rt.NodeID) bool {
+	zone, ok := s.zones[a]
+	return ok && zone == s.zones[b]
 }
 
 // The minimum HedgeDelay, and the delay used when a round-trip time is unknown.

@@ -197,26 +197,26 @@ func newLied(t *testing.T, seed uint64) *lied {
 		size: len(cache.raw)}
 }
 
-func (w *lied) now() hlc.Stamp {
-	return hlc.At(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(w.s.Now()))
+func (l *lied) now() hlc.Stamp {
+	return hlc.At(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(l.s.Now()))
 }
 
 // check reports what a lie has changed at the honest nodes, and whether their operators can still change
 // something.
-func (w *lied) check(lie string) {
-	w.t.Helper()
-	first := w.honest[0]
-	w.turn++
-	role, tolerance := first.role(), int(w.turn%layout.ToleranceMax)
-	role.Node, role.Capacity = first.env.Self(), 1<<40+w.turn
-	w.must(first, func(ctx context.Context, c *Cluster) error {
+func (l *lied) check(lie string) {
+	l.t.Helper()
+	first := l.honest[0]
+	l.turn++
+	role, tolerance := first.role(), int(l.turn%layout.ToleranceMax)
+	role.Node, role.Capacity = first.env.Self(), 1<<40+l.turn
+	l.must(first, func(ctx context.Context, c *Cluster) error {
 		if err := c.StageRole(ctx, role); err != nil {
 			return err
 		}
 		return c.StageParams(ctx, func(p *layout.Params) { p.Tolerance = tolerance })
 	})
-	err := w.s.RunUntil(20*time.Second, func() bool {
-		for _, m := range w.honest {
+	err := l.s.RunUntil(20*time.Second, func() bool {
+		for _, m := range l.honest {
 			staged := m.c.doc.effectiveStaged()
 			wish, _ := staged.Roles.Get(role.Node)
 			if wish.Value.Capacity != role.Capacity || staged.Params.Value.Tolerance != tolerance {
@@ -226,29 +226,29 @@ func (w *lied) check(lie string) {
 		return true
 	})
 	if err != nil {
-		w.t.Fatalf("%s: operators cannot stage a role any more: %v", lie, err)
+		l.t.Fatalf("%s: operators cannot stage a role any more: %v", lie, err)
 	}
-	for _, m := range w.honest {
-		if fault := w.fault(m); fault != "" {
-			w.t.Errorf("%s: %v: %s", lie, m, fault)
+	for _, m := range l.honest {
+		if fault := l.fault(m); fault != "" {
+			l.t.Errorf("%s: %v: %s", lie, m, fault)
 		}
 	}
 }
 
 // fault says what is wrong with what an honest machine believes; empty if nothing is.
-func (w *lied) fault(m *machine) string {
+func (l *lied) fault(m *machine) string {
 	doc, cache := m.c.snapshot()
-	switch is := w.s.Now(); {
-	case doc.Layout.Hash() != w.layout || doc.Migrating():
+	switch is := l.s.Now(); {
+	case doc.Layout.Hash() != l.layout || doc.Migrating():
 		return fmt.Sprintf("layout %d, stable %d", doc.NewestNumber(), doc.Stable)
-	case m.c.clock.Last() > w.now().Add(hlc.SkewMax+time.Second):
-		return fmt.Sprintf("its clock is %v ahead", m.c.clock.Last().Sub(w.now()))
+	case m.c.clock.Last() > l.now().Add(hlc.SkewMax+time.Second):
+		return fmt.Sprintf("its clock is %v ahead", m.c.clock.Last().Sub(l.now()))
 	case m.c.ComplianceTime() > is:
 		return fmt.Sprintf("the cluster has run for %v, not %v", is, m.c.ComplianceTime())
-	case len(cache.raw) > 2*w.size:
-		return fmt.Sprintf("the document has grown from %d to %d bytes", w.size, len(cache.raw))
+	case len(cache.raw) > 2*l.size:
+		return fmt.Sprintf("the document has grown from %d to %d bytes", l.size, len(cache.raw))
 	}
-	for _, o := range w.honest {
+	for _, o := range l.honest {
 		is, _ := doc.Members.Get(o.env.Self())
 		switch s := is.Progress; {
 		case is.Removed || s.Lost:
@@ -267,19 +267,19 @@ func (w *lied) fault(m *machine) string {
 }
 
 // end removes the liar, which ends all of it.
-func (w *lied) end() {
-	w.t.Helper()
-	w.must(w.honest[1], func(ctx context.Context, c *Cluster) error {
-		r, err := c.RemoveNow(ctx, w.liar.env.Self())
+func (l *lied) end() {
+	l.t.Helper()
+	l.must(l.honest[1], func(ctx context.Context, c *Cluster) error {
+		r, err := c.RemoveNow(ctx, l.liar.env.Self())
 		if err == nil && r.Delay != nil {
 			err = r.Delay
 		}
 		return err
 	})
-	w.within(time.Minute, func() bool { return w.agree(3) })
-	for _, m := range w.honest {
-		if doc := m.c.doc; m.c.AllowsConnection(w.liar.env.Self()) || doc.layoutUsesRemovedNode() {
-			w.t.Errorf("%v: the liar is still there", m)
+	l.within(time.Minute, func() bool { return l.agree(3) })
+	for _, m := range l.honest {
+		if doc := m.c.doc; m.c.AllowsConnection(l.liar.env.Self()) || doc.layoutUsesRemovedNode() {
+			l.t.Errorf("%v: the liar is still there", m)
 		}
 	}
 }
@@ -427,18 +427,18 @@ func TestStolenNodeRemovesAtMostMinority(t *testing.T) {
 }
 
 // tell has a liar send its document to a machine, with some nodes as removed.
-func (w *testCluster) tell(liar, to *machine, removed ...*machine) {
+func (tc *testCluster) tell(liar, to *machine, removed ...*machine) {
 	doc := liar.c.currentDocument()
 	for _, m := range removed {
 		doc = doc.Join(document{Members: memberMap{}.JoinKey(m.env.Self(), memberEntry{Removed: true})})
 	}
-	w.send(liar, to, doc)
+	tc.send(liar, to, doc)
 }
 
 // send has a liar send a document to a machine.
-func (w *testCluster) send(liar, to *machine, doc document) {
+func (tc *testCluster) send(liar, to *machine, doc document) {
 	e := encodeDocument(doc)
-	_ = w.on(liar, func(ctx context.Context, c *Cluster) error {
+	_ = tc.on(liar, func(ctx context.Context, c *Cluster) error {
 		_, err := methodGossip.Call(ctx, c.endpoint, to.env.Self(),
 			&gossipRequest{Digest: e.digest, Doc: e.raw})
 		return err

@@ -15,9 +15,9 @@ import (
 )
 
 // guardOf returns the guard of a machine's store.
-func (w *testCluster) guardOf(m *machine) (g migration.Guard) {
-	w.t.Helper()
-	w.must(m, func(_ context.Context, c *Cluster) error {
+func (tc *testCluster) guardOf(m *machine) (g migration.Guard) {
+	tc.t.Helper()
+	tc.must(m, func(_ context.Context, c *Cluster) error {
 		return c.store.View(func(r kv.Reader) error { g, _ = migration.ReadGuard(r); return nil })
 	})
 	return g

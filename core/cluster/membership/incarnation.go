@@ -49,16 +49,16 @@ func newRollbackDetector(c Config) rollbackDetector {
 }
 
 // load reads the last-heard records and the store's unverified flag.
-func (l *rollbackDetector) load(r kv.Reader, doc document, self rt.NodeID, store []byte) (err error) {
+func (d *rollbackDetector) load(r kv.Reader, doc document, self rt.NodeID, store []byte) (err error) {
 	g, _ := migration.ReadGuard(r)
-	l.unverified, l.inDocument = g.Unverified, bytes.Equal(doc.progressOf(self).Store, store)
+	d.unverified, d.inDocument = g.Unverified, bytes.Equal(doc.progressOf(self).Store, store)
 	r.Ascend(keyLastHeard, append(slices.Clone(keyLastHeard), 0xff), func(k, raw []byte) bool {
 		var m peerStoreRecord
 		if m, err = codec.Load[peerStoreRecord](raw, kindLastHeard); err != nil {
 			err = fmt.Errorf("last-heard record of a peer's store: %w", err)
 			return false
 		}
-		l.peers[rt.NodeID(k[len(keyLastHeard):])] = m
+		d.peers[rt.NodeID(k[len(keyLastHeard):])] = m
 		return true
 	})
 	return err

@@ -28,17 +28,17 @@ type image struct {
 	updates         []int // by number
 }
 
-func (l *rollbackModel) start() {
-	if l.trusted {
-		l.base = l.seq
+func (m *rollbackModel) start() {
+	if m.trusted {
+		m.base = m.seq
 	}
-	l.boot++
-	l.nonces++
-	l.nonce, l.trusted = l.nonces, false
+	m.boot++
+	m.nonces++
+	m.nonce, m.trusted = m.nonces, false
 }
 
-func (l *rollbackModel) is() StoreIncarnation {
-	return StoreIncarnation{Store: []byte("store"), Boot: l.boot, Nonce: l.nonce, Seq: l.seq}
+func (m *rollbackModel) is() StoreIncarnation {
+	return StoreIncarnation{Store: []byte("store"), Boot: m.boot, Nonce: m.nonce, Seq: m.seq}
 }
 
 // TestRollbackIsDetected checks that, for any history of a store, a witness that has seen lost updates

@@ -290,16 +290,16 @@ func TestTwoJoinsOfOneNode(t *testing.T) {
 }
 
 // visitor replaces machine m by an endpoint with another identity, and calls f with it.
-func (w *testCluster) visitor(m *machine, as rpc.Identity,
+func (tc *testCluster) visitor(m *machine, as rpc.Identity,
 	f func(ctx context.Context, ep *rpc.Endpoint, to rt.NodeID)) {
-	w.t.Helper()
+	tc.t.Helper()
 	m.env.Kill()
-	env := w.s.NewEnv(simnet.NodeIDOf(as), "visitor")
-	tr, err := w.net.NewTransport(env, m.name, as)
+	env := tc.s.NewEnv(simnet.NodeIDOf(as), "visitor")
+	tr, err := tc.net.NewTransport(env, m.name, as)
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	host, done := w.machines[0], false
+	host, done := tc.machines[0], false
 	addr := host.c.self.Addr
 	env.Go("visit", func() {
 		cfg := rpc.DefaultConfig()
@@ -313,7 +313,7 @@ func (w *testCluster) visitor(m *machine, as rpc.Identity,
 		f(env.Background(), ep, simnet.NodeIDOf(host.id))
 		done = true
 	})
-	w.within(10*time.Minute, func() bool { return done })
+	tc.within(10*time.Minute, func() bool { return done })
 	env.Kill()
 }
 
@@ -433,22 +433,22 @@ func TestRemovedNodeIsRejected(t *testing.T) {
 
 // checkNoReturn checks that machine 0 refuses a removed key that comes with a valid token, and keeps the
 // token.
-func (w *testCluster) checkNoReturn(id rt.NodeID, gone *machine) {
-	w.t.Helper()
-	token := w.token(w.machines[0])
+func (tc *testCluster) checkNoReturn(id rt.NodeID, gone *machine) {
+	tc.t.Helper()
+	token := tc.token(tc.machines[0])
 	key := nodeIDFromSeed(token.Secret)
 	seed := ed25519.NewKeyFromSeed(gone.id.Seed[:])
 	role := gone.role()
 	role.Node = id
 	req := &joinRequest{Node: id, Member: MemberInfo{Addr: "x"}, Role: role,
 		Proof: ed25519.Sign(seed, joinProofMessage(key, id))}
-	err := w.on(w.machines[0], func(ctx context.Context, c *Cluster) error {
+	err := tc.on(tc.machines[0], func(ctx context.Context, c *Cluster) error {
 		_,
 			err := c.handleJoin(ctx, key, req)
 		return err
 	})
-	if !errors.Is(err, ErrRemoved) || len(w.machines[0].c.tokens) != 1 {
-		w.t.Errorf("a removed key joins again: %v", err)
+	if !errors.Is(err, ErrRemoved) || len(tc.machines[0].c.tokens) != 1 {
+		tc.t.Errorf("a removed key joins again: %v", err)
 	}
 }
 

@@ -60,37 +60,37 @@ func lastHeardKey(peer rt.NodeID) []byte { return append(slices.Clone(keyLastHea
 // persisted immediately.
 const lastHeardStoreInterval = 10 * time.Second
 
-// withReport returns m updated with an incarnation that the store reported. A report of an older or
-// conflicting incarnation is ignored, so that m remains as evidence of a rollback.
-func (m peerStoreRecord) withReport(inc StoreIncarnation) peerStoreRecord {
+// withReport returns r updated with an incarnation that the store reported. A report of an older or
+// conflicting incarnation is ignored, so that r remains as evidence of a rollback.
+func (r peerStoreRecord) withReport(inc StoreIncarnation) peerStoreRecord {
 	switch {
-	case !bytes.Equal(m.Store, inc.Store):
+	case !bytes.Equal(r.Store, inc.Store):
 		return peerStoreRecord{StoreIncarnation: inc}
-	case inc.Boot > m.Boot:
-		if m.Seq > m.Earlier.Seq {
-			m.Earlier = m.StoreIncarnation
+	case inc.Boot > r.Boot:
+		if r.Seq > r.Earlier.Seq {
+			r.Earlier = r.StoreIncarnation
 		}
-		return peerStoreRecord{inc, m.Earlier}
-	case inc.Boot == m.Boot && inc.Nonce == m.Nonce && inc.Seq > m.Seq:
-		m.StoreIncarnation = inc
+		return peerStoreRecord{inc, r.Earlier}
+	case inc.Boot == r.Boot && inc.Nonce == r.Nonce && inc.Seq > r.Seq:
+		r.StoreIncarnation = inc
 	}
-	return m
+	return r
 }
 
-// rollbackEvidence describes why m proves that a store with the given incarnation was rolled back, or returns
+// rollbackEvidence describes why r proves that a store with the given incarnation was rolled back, or returns
 // an empty string if it does not. base is the store's commit count at its first start after it was last
 // verified.
-func (m peerStoreRecord) rollbackEvidence(inc StoreIncarnation, base uint64) string {
-	earlier := m.Earlier.Seq
+func (r peerStoreRecord) rollbackEvidence(inc StoreIncarnation, base uint64) string {
+	earlier := r.Earlier.Seq
 	switch {
-	case !bytes.Equal(m.Store, inc.Store):
-		return "" // m describes a different store; the document determines which is newer
-	case m.Boot > inc.Boot:
-		return fmt.Sprintf("it was started %d times, and this is start %d", m.Boot, inc.Boot)
-	case m.Boot == inc.Boot && m.Nonce != inc.Nonce:
+	case !bytes.Equal(r.Store, inc.Store):
+		return "" // r describes a different store; the document determines which is newer
+	case r.Boot > inc.Boot:
+		return fmt.Sprintf("it was started %d times, and this is start %d", r.Boot, inc.Boot)
+	case r.Boot == inc.Boot && r.Nonce != inc.Nonce:
 		return fmt.Sprintf("its start %d had a different nonce", inc.Boot)
-	case m.Boot < inc.Boot:
-		earlier = max(earlier, m.Seq)
+	case r.Boot < inc.Boot:
+		earlier = max(earlier, r.Seq)
 	}
 	if earlier > base {
 		return fmt.Sprintf("it had %d commits, but only %d at this start", earlier, base)

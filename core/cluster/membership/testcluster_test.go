@@ -37,17 +37,17 @@ type testCluster struct {
 }
 
 // Decide implements Consensus.
-func (w *testCluster) Decide(_ context.Context, key string, value []byte) ([]byte, error) {
-	if w.decided[key] == nil {
-		w.decided[key] = value
+func (tc *testCluster) Decide(_ context.Context, key string, value []byte) ([]byte, error) {
+	if tc.decided[key] == nil {
+		tc.decided[key] = value
 	}
-	return w.decided[key], nil
+	return tc.decided[key], nil
 }
 
 // ScanAccepted implements Consensus: every machine accepted what was decided.
-func (w *testCluster) ScanAccepted(prefix string, f func(string, []byte) bool) error {
-	for _, key := range slices.Sorted(maps.Keys(w.decided)) {
-		if strings.HasPrefix(key, prefix) && !f(key, w.decided[key]) {
+func (tc *testCluster) ScanAccepted(prefix string, f func(string, []byte) bool) error {
+	for _, key := range slices.Sorted(maps.Keys(tc.decided)) {
+		if strings.HasPrefix(key, prefix) && !f(key, tc.decided[key]) {
 			break
 		}
 	}
@@ -55,12 +55,12 @@ func (w *testCluster) ScanAccepted(prefix string, f func(string, []byte) bool) e
 }
 
 // follow does a machine's part in migrations at once, as if it had no data to move.
-func (w *testCluster) follow(ctx context.Context, m *machine, wake rt.Waiter) error {
+func (tc *testCluster) follow(ctx context.Context, m *machine, wake rt.Waiter) error {
 	for {
 		g, far := m.c.PendingMigration()
 		var err error
 		switch {
-		case !far || w.stay:
+		case !far || tc.stay:
 			err = wake.Park(ctx)
 		case g.TransferRegisters:
 			err = m.c.SetRegistersTransferred(ctx, g.Newest)
@@ -111,25 +111,25 @@ func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCl
 	return w
 }
 
-func (w *testCluster) boot(m *machine) {
-	w.t.Helper()
-	m.env = w.s.NewEnv(simnet.NodeIDOf(m.id), m.name)
-	tr, err := w.net.NewTransport(m.env, m.name, m.id)
+func (tc *testCluster) boot(m *machine) {
+	tc.t.Helper()
+	m.env = tc.s.NewEnv(simnet.NodeIDOf(m.id), m.name)
+	tr, err := tc.net.NewTransport(m.env, m.name, m.id)
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	env, booted := m.env, false
 	env.Go("boot", func() {
 		clock := hlc.New(env, 0, func(context.Context, hlc.Stamp) error { return nil })
 		store := memkv.Open(env, m.image,
-			memkv.Options{Latency: func(int, int64) time.Duration { return w.commit }})
+			memkv.Options{Latency: func(int, int64) time.Duration { return tc.commit }})
 		c, err := Open(Config{Env: env, Store: store, Clock: clock,
 			Group: rt.NewGroup(env, env.Background()), Identity: m.id, StoreID: m.store,
 			Self:        MemberInfo{Addr: tr.Addr(), Name: m.label},
 			Incarnation: func() StoreIncarnation { return StoreIncarnation{Store: m.store, Boot: 1, Nonce: 1, Seq: 5} },
-			OnRollback:  func(why error) { w.rolledBack(why) }})
+			OnRollback:  func(why error) { tc.rolledBack(why) }})
 		if err != nil {
-			w.s.Fail(err)
+			tc.s.Fail(err)
 			return
 		}
 		cfg := rpc.DefaultConfig()
@@ -139,13 +139,13 @@ func (w *testCluster) boot(m *machine) {
 		tr.Admit(c.AllowsConnection)
 		wake := env.NewWaiter()
 		c.OnChange(wake.Unpark)
-		c.Start(m.ep, w)
+		c.Start(m.ep, tc)
 		m.ep.Start()
-		env.Go("follow", func() { _ = w.follow(env.Background(), m, wake) })
+		env.Go("follow", func() { _ = tc.follow(env.Background(), m, wake) })
 		booted = true
 	})
-	if err := w.s.RunUntil(time.Second, func() bool { return booted }); err != nil {
-		w.t.Fatal(err)
+	if err := tc.s.RunUntil(time.Second, func() bool { return booted }); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
@@ -154,44 +154,44 @@ type heard struct{ *hlc.Clock }
 func (h heard) Merge(s hlc.Stamp) { h.MergeBounded(s) }
 
 // on runs f as a task of m and waits for it.
-func (w *testCluster) on(m *machine, f func(ctx context.Context, c *Cluster) error) error {
-	w.t.Helper()
-	return w.all([]*machine{m}, f)[0]
+func (tc *testCluster) on(m *machine, f func(ctx context.Context, c *Cluster) error) error {
+	tc.t.Helper()
+	return tc.all([]*machine{m}, f)[0]
 }
 
 // all runs f on several machines at once, and waits for all of them.
-func (w *testCluster) all(ms []*machine, f func(ctx context.Context, c *Cluster) error) []error {
-	w.t.Helper()
+func (tc *testCluster) all(ms []*machine, f func(ctx context.Context, c *Cluster) error) []error {
+	tc.t.Helper()
 	errs, left := make([]error, len(ms)), len(ms)
 	for i, m := range ms {
 		m.env.Go("test", func() { errs[i] = f(m.env.Background(), m.c); left-- })
 	}
-	if err := w.s.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
-		w.t.Fatal(err)
+	if err := tc.s.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
+		tc.t.Fatal(err)
 	}
 	return errs
 }
 
 // must is like on, but f must not fail.
-func (w *testCluster) must(m *machine, f func(ctx context.Context, c *Cluster) error) {
-	w.t.Helper()
-	if err := w.on(m, f); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) must(m *machine, f func(ctx context.Context, c *Cluster) error) {
+	tc.t.Helper()
+	if err := tc.on(m, f); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-func (w *testCluster) run(d time.Duration) {
-	w.t.Helper()
-	if err := w.s.Run(d); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) run(d time.Duration) {
+	tc.t.Helper()
+	if err := tc.s.Run(d); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
 // within runs until cond holds.
-func (w *testCluster) within(limit time.Duration, cond func() bool) {
-	w.t.Helper()
-	if err := w.s.RunUntil(limit, cond); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) within(limit time.Duration, cond func() bool) {
+	tc.t.Helper()
+	if err := tc.s.RunUntil(limit, cond); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
@@ -201,17 +201,17 @@ func (m *machine) role() layout.Role {
 
 func (m *machine) gateway() layout.Role { return layout.Role{Zone: layout.ZoneName(m.zone)} }
 
-func (w *testCluster) found(replicas, zones int) {
-	w.t.Helper()
+func (tc *testCluster) found(replicas, zones int) {
+	tc.t.Helper()
 	params := layout.DefaultParams()
 	params.Replicas, params.MinZones = replicas, zones
-	m := w.machines[0]
-	w.must(m, func(ctx context.Context, c *Cluster) error { return c.Bootstrap(ctx, params, m.role()) })
+	m := tc.machines[0]
+	tc.must(m, func(ctx context.Context, c *Cluster) error { return c.Bootstrap(ctx, params, m.role()) })
 }
 
-func (w *testCluster) token(m *machine) (token JoinToken) {
-	w.t.Helper()
-	w.must(m, func(ctx context.Context, c *Cluster) (err error) {
+func (tc *testCluster) token(m *machine) (token JoinToken) {
+	tc.t.Helper()
+	tc.must(m, func(ctx context.Context, c *Cluster) (err error) {
 		token, err = c.NewJoinToken(ctx)
 		return err
 	})
@@ -219,29 +219,29 @@ func (w *testCluster) token(m *machine) (token JoinToken) {
 }
 
 // join adds machine m with a fresh token of machine 0.
-func (w *testCluster) join(m *machine, role layout.Role) {
-	w.t.Helper()
-	token := w.token(w.machines[0])
-	w.must(m, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, role) })
+func (tc *testCluster) join(m *machine, role layout.Role) {
+	tc.t.Helper()
+	token := tc.token(tc.machines[0])
+	tc.must(m, func(ctx context.Context, c *Cluster) error { return c.JoinWith(ctx, token, role) })
 }
 
 // form makes a cluster of n machines with n replicas, and waits for the layout.
-func (w *testCluster) form(n int) {
-	w.t.Helper()
-	w.found(n, 0)
-	for _, m := range w.machines[1:n] {
-		w.join(m, m.role())
+func (tc *testCluster) form(n int) {
+	tc.t.Helper()
+	tc.found(n, 0)
+	for _, m := range tc.machines[1:n] {
+		tc.join(m, m.role())
 	}
-	w.within(time.Minute, func() bool { return w.agree(n) && w.machines[0].c.LayoutNumber() > 0 })
+	tc.within(time.Minute, func() bool { return tc.agree(n) && tc.machines[0].c.LayoutNumber() > 0 })
 }
 
 // agree reports whether the first n machines have the same document, and no migration is going on.
-func (w *testCluster) agree(n int) bool {
-	if doc := w.machines[0].c.doc; doc.Stable < doc.NewestNumber() && !w.stay {
+func (tc *testCluster) agree(n int) bool {
+	if doc := tc.machines[0].c.doc; doc.Stable < doc.NewestNumber() && !tc.stay {
 		return false
 	}
-	for _, m := range w.machines[:n] {
-		if m.c.cache.digest != w.machines[0].c.cache.digest {
+	for _, m := range tc.machines[:n] {
+		if m.c.cache.digest != tc.machines[0].c.cache.digest {
 			return false
 		}
 	}

@@ -19,44 +19,44 @@ const (
 func policyOf(statements string) string { return `{"Statement":[{` + statements + `}]}` }
 
 // createReader creates a role that trusts a key or user, and allows anna to assume it.
-func (o *identityFixture) createReader(trusted identity.KeyID) {
-	o.must(0, func(ctx context.Context, s *bucket.Store) error {
+func (f *identityFixture) createReader(trusted identity.KeyID) {
+	f.must(0, func(ctx context.Context, s *bucket.Store) error {
 		_, err := s.Identities().CreateIdentity(ctx,
 			identity.Key{ID: reader, Policy: statement("Allow", "s3:GetObject", "*"),
 				Trust: []identity.TrustRule{{Key: trusted}, {Issuer: issuer, Claims: map[string]string{"sub": "1"}}}})
 		return err
 	})
-	o.change(anna, func(k *identity.Key) { k.Policy = policyOf(allowReader) })
+	f.change(anna, func(k *identity.Key) { k.Policy = policyOf(allowReader) })
 }
 
-func (w *testCluster) assumeReader(with identity.Credentials, want error) (c identity.Credentials) {
-	w.t.Helper()
+func (tc *testCluster) assumeReader(with identity.Credentials, want error) (c identity.Credentials) {
+	tc.t.Helper()
 	var got error
-	w.must(1, func(ctx context.Context, s *bucket.Store) error {
+	tc.must(1, func(ctx context.Context, s *bucket.Store) error {
 		who, err := authenticate(ctx, s, with)
 		if err == nil {
 			c, got = s.Identities().AssumeRole(ctx, who, reader, policy.Request{},
-				identity.Session{Use: identity.UseS3, Expires: w.Env.Wall().Add(time.Hour)})
+				identity.Session{Use: identity.UseS3, Expires: tc.Env.Wall().Add(time.Hour)})
 		}
 		return err
 	})
 	if !errors.Is(got, want) {
-		w.t.Errorf("assuming the role: got %v, want %v", got, want)
+		tc.t.Errorf("assuming the role: got %v, want %v", got, want)
 	}
 	return c
 }
 
-func (w *testCluster) addKey(k identity.Key) identity.Credentials {
-	w.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
+func (tc *testCluster) addKey(k identity.Key) identity.Credentials {
+	tc.must(0, func(ctx context.Context, s *bucket.Store) (err error) {
 		k, err = s.Identities().PutKey(ctx, k)
 		return err
 	})
-	w.run(time.Second)
+	tc.run(time.Second)
 	return permanent(k)
 }
 
-func (w *testCluster) addCenturyLink() identity.Credentials {
-	return w.addKey(identity.Key{Parent: anna, Expires: w.Env.Wall().AddDate(100, 0, 0),
+func (tc *testCluster) addCenturyLink() identity.Credentials {
+	return tc.addKey(identity.Key{Parent: anna, Expires: tc.Env.Wall().AddDate(100, 0, 0),
 		Share: &identity.Share{Bucket: "home"}})
 }
 

@@ -67,8 +67,8 @@ func (s *Store) ConsumersOf(b BucketID) (all ChangeConsumers, err error) {
 
 // Consumers returns the consumers of a bucket's object changes, according to this replica. reader must belong
 // to the transaction of the object write.
-func (r *Tables) Consumers(reader *replica.Reader, b BucketID) (ChangeConsumers, error) {
-	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
+func (t *Tables) Consumers(reader *replica.Reader, b BucketID) (ChangeConsumers, error) {
+	g, _, err := t.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	if err != nil || g.State == bucketDeleted {
 		return 0, err
 	}

@@ -14,12 +14,12 @@ import (
 )
 
 // createKey creates an access key that is valid for a while.
-func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
-	w.t.Helper()
-	w.must(i, func(ctx context.Context, s *bucket.Store) (err error) {
+func (tc *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
+	tc.t.Helper()
+	tc.must(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		k = identity.Key{}
 		if valid > 0 {
-			k.Expires = w.Machines[i].Env.Wall().Add(valid)
+			k.Expires = tc.Machines[i].Env.Wall().Add(valid)
 		}
 		k, err = s.Identities().PutKey(ctx, k)
 		return err
@@ -28,10 +28,10 @@ func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
 }
 
 // must is on for what has to succeed.
-func (w *testCluster) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
-	w.t.Helper()
-	if err := w.on(i, f); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) must(i int, f func(ctx context.Context, s *bucket.Store) error) {
+	tc.t.Helper()
+	if err := tc.on(i, f); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 

@@ -56,24 +56,24 @@ func newIdentityFixture(t *testing.T, mutant string) *identityFixture {
 	return o
 }
 
-func (o *identityFixture) session(k identity.Key, session identity.Session) identity.Credentials {
-	o.t.Helper()
-	session.Expires = o.Env.Wall().Add(time.Hour)
-	c, err := o.Machines[0].Node.Identities().IssueSession(k, session)
+func (f *identityFixture) session(k identity.Key, session identity.Session) identity.Credentials {
+	f.t.Helper()
+	session.Expires = f.Env.Wall().Add(time.Hour)
+	c, err := f.Machines[0].Node.Identities().IssueSession(k, session)
 	if err != nil {
-		o.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return c
 }
 
 // assumeRole returns a session of anna's access key, as STS issues it.
-func (o *identityFixture) assumeRole() identity.Credentials {
+func (f *identityFixture) assumeRole() identity.Credentials {
 	var who *identity.Caller
-	o.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
-		who, err = authenticate(ctx, s, permanent(o.key))
+	f.must(1, func(ctx context.Context, s *bucket.Store) (err error) {
+		who, err = authenticate(ctx, s, permanent(f.key))
 		return err
 	})
-	return o.session(who.SigningKey(), identity.Session{Use: identity.UseS3})
+	return f.session(who.SigningKey(), identity.Session{Use: identity.UseS3})
 }
 
 func permanent(k identity.Key) identity.Credentials {
@@ -89,8 +89,8 @@ func authenticate(ctx context.Context, s *bucket.Store, c identity.Credentials) 
 }
 
 // decide returns the decision of node 2 about a request. An error counts as a refusal.
-func (o *identityFixture) decide(c identity.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
-	if err := o.on(2, func(ctx context.Context, s *bucket.Store) error {
+func (f *identityFixture) decide(c identity.Credentials, b bucket.Bucket, r policy.Request) (d bucket.AccessDecision) {
+	if err := f.on(2, func(ctx context.Context, s *bucket.Store) error {
 		who, err := authenticate(ctx, s, c)
 		if err == nil {
 			d = b.Decide(who, r)
@@ -107,10 +107,10 @@ func update(ctx context.Context, s *bucket.Store, id identity.KeyID, change func
 	return err
 }
 
-func (o *identityFixture) change(id identity.KeyID, change func(*identity.Key)) {
-	o.t.Helper()
-	o.must(0, func(ctx context.Context, s *bucket.Store) error { return update(ctx, s, id, change) })
-	o.run(time.Second)
+func (f *identityFixture) change(id identity.KeyID, change func(*identity.Key)) {
+	f.t.Helper()
+	f.must(0, func(ctx context.Context, s *bucket.Store) error { return update(ctx, s, id, change) })
+	f.run(time.Second)
 }
 
 // Each scenario reports whether its promise holds, and is named after the mutant that breaks it.

@@ -122,7 +122,7 @@ func (b *bucketRow) indexedSets(name string) []Set {
 
 // MayHaveObjectLock reports whether a bucket has object lock, or is unknown on this replica. It reads only the index,
 // so it works even if the bucket's row is unreadable.
-func (r *Tables) MayHaveObjectLock(reader *replica.Reader, b BucketID) bool {
+func (t *Tables) MayHaveObjectLock(reader *replica.Reader, b BucketID) bool {
 	prefix := WithID(b).entryKey("")
 	entries := kv.Keys(reader.Records(), prefix, kv.PrefixEnd(prefix))
 	return len(entries) != 1 || reader.Records().Get(WithObjectLock().entryKey(string(entries[0][len(prefix):]))) != nil
@@ -205,14 +205,14 @@ func (s Set) countEntries(r kv.Reader) (n int) {
 }
 
 // isActive reports whether background work must watch the row, which is then flagged.
-func (g writeLockRow) isActive() bool {
-	return g.State == writesLocked || g.State == writesOpen && g.Consumers != 0
+func (r writeLockRow) isActive() bool {
+	return r.State == writesLocked || r.State == writesOpen && r.Consumers != 0
 }
 
 // writeLockHooks returns the hooks that flag the active rows of the write lock table.
-func (r *Tables) writeLockHooks() replica.TxHooks[writeLockRow] {
+func (t *Tables) writeLockHooks() replica.TxHooks[writeLockRow] {
 	flag := func(tx *replica.Tx, at replica.Address, row *writeLockRow) error {
-		r.writeLocks.SetFlag(tx, at.Sort, row != nil && row.isActive() && len(at.Sort) == len(BucketID{}))
+		t.writeLocks.SetFlag(tx, at.Sort, row != nil && row.isActive() && len(at.Sort) == len(BucketID{}))
 		return nil
 	}
 	return replica.TxHooks[writeLockRow]{
@@ -237,9 +237,9 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 }
 
 // CheckIndex calls fault for each difference between the bucket index and the readable rows of a store.
-func (r *Tables) CheckIndex(store kv.Reader, fault func(format string, args ...any)) {
+func (t *Tables) CheckIndex(store kv.Reader, fault func(format string, args ...any)) {
 	expected, counted := map[string]bool{}, map[Set]bool{}
-	r.buckets.Each(store, func(at replica.Address, row bucketRow) bool {
+	t.buckets.Each(store, func(at replica.Address, row bucketRow) bool {
 		for _, s := range row.indexedSets(string(at.Sort)) {
 			key := s.entryKey(string(at.Sort))
 			if expected[string(key)] = true; store.Get(key) == nil {
@@ -255,7 +255,7 @@ func (r *Tables) CheckIndex(store kv.Reader, fault func(format string, args ...a
 		}
 		s, name := parseIndexEntry(key)
 		if !expected[string(key)] {
-			if _, _, err := r.buckets.GetKV(store, replica.GlobalPK(), []byte(name)); err == nil {
+			if _, _, err := t.buckets.GetKV(store, replica.GlobalPK(), []byte(name)); err == nil {
 				fault("bucket %q does not belong in set %x of the bucket index", name, s.encode())
 			}
 		}

@@ -27,42 +27,42 @@ func newNotificationFixture(t *testing.T, seed uint64) notificationFixture {
 	return notificationFixture{w, t, photos}
 }
 
-func (w notificationFixture) setPrivate(n bucket.NotificationRule,
+func (f notificationFixture) setPrivate(n bucket.NotificationRule,
 	newSecret bool) (got bucket.NotificationRule, err error) {
-	err = w.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
-		got, err = s.SetPrivateWebhook(ctx, w.photos, n, newSecret)
+	err = f.on(0, func(ctx context.Context, s *bucket.Store) (err error) {
+		got, err = s.SetPrivateWebhook(ctx, f.photos, n, newSecret)
 		return err
 	})
 	return got, err
 }
 
-func (w notificationFixture) setRules(webhooks ...string) error {
+func (f notificationFixture) setRules(webhooks ...string) error {
 	var rules []bucket.NotificationRule
 	for _, name := range webhooks {
 		rules = append(rules, bucket.NotificationRule{Webhook: name, Events: []string{"*"}})
 	}
-	return w.on(0, func(ctx context.Context, s *bucket.Store) error {
-		return s.SetNotificationRules(ctx, w.photos, rules)
+	return f.on(0, func(ctx context.Context, s *bucket.Store) error {
+		return s.SetNotificationRules(ctx, f.photos, rules)
 	})
 }
 
-func (w notificationFixture) remove(destination string) error {
-	return w.on(0, func(ctx context.Context, s *bucket.Store) error {
-		return s.RemoveNotifications(ctx, w.photos, destination)
+func (f notificationFixture) remove(destination string) error {
+	return f.on(0, func(ctx context.Context, s *bucket.Store) error {
+		return s.RemoveNotifications(ctx, f.photos, destination)
 	})
 }
 
 // expect checks the destinations that another node sees, and that exactly their feeds are enabled.
-func (w notificationFixture) expect(err error, want string) bucket.Bucket {
-	w.t.Helper()
-	w.run(time.Second)
-	b, findErr := w.find(1, "photos")
-	enabled, feedErr := w.Machines[1].Node.Buckets().ConsumersOf(b.ID)
+func (f notificationFixture) expect(err error, want string) bucket.Bucket {
+	f.t.Helper()
+	f.run(time.Second)
+	b, findErr := f.find(1, "photos")
+	enabled, feedErr := f.Machines[1].Node.Buckets().ConsumersOf(b.ID)
 	if err = errors.Join(err, findErr, feedErr); err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	if got := fmt.Sprint(b.PrivateWebhooks, b.NotificationRules); got != want || enabled != b.NotificationFeeds() {
-		w.t.Errorf("destinations %s, want %s; enabled feeds %b, want %b", got, want, enabled, b.NotificationFeeds())
+		f.t.Errorf("destinations %s, want %s; enabled feeds %b, want %b", got, want, enabled, b.NotificationFeeds())
 	}
 	return b
 }

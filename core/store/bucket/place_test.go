@@ -17,13 +17,13 @@ import (
 	"granary/sim/world"
 )
 
-func (w *testCluster) expectPlace(i int, name string, owner identity.KeyID, size int64, want error) (b bucket.Bucket) {
-	w.t.Helper()
-	if err := w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
+func (tc *testCluster) expectPlace(i int, name string, owner identity.KeyID, size int64, want error) (b bucket.Bucket) {
+	tc.t.Helper()
+	if err := tc.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		b, err = s.CreatePlace(ctx, name, owner, size)
 		return err
 	}); !errors.Is(err, want) {
-		w.t.Fatalf("place %s of %s: got %v, want %v", name, owner, err, want)
+		tc.t.Fatalf("place %s of %s: got %v, want %v", name, owner, err, want)
 	}
 	return b
 }

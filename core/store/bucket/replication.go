@@ -28,41 +28,41 @@ type ReplicationTarget struct {
 }
 
 // String returns the destination's URL, without credentials.
-func (c ReplicationTarget) String() string { return c.Endpoint + "/" + c.Bucket + "/" + c.Prefix }
+func (t ReplicationTarget) String() string { return t.Endpoint + "/" + t.Bucket + "/" + t.Prefix }
 
 // GoString returns the same as String, to keep the secret out of logs.
-func (c ReplicationTarget) GoString() string { return c.String() }
+func (t ReplicationTarget) GoString() string { return t.String() }
 
-// Validate checks c as the replication target of the named bucket, without contacting it. A nil target is valid.
+// Validate checks t as the replication target of the named bucket, without contacting it. A nil target is valid.
 //
 // Errors: ErrInvalidReplication.
-func (c *ReplicationTarget) Validate(bucket string) error {
-	if c == nil {
+func (t *ReplicationTarget) Validate(bucket string) error {
+	if t == nil {
 		return nil
 	}
-	u, err := outbound.ParseURL(c.Endpoint)
+	u, err := outbound.ParseURL(t.Endpoint)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: endpoint: %w", ErrInvalidReplication, err)
 	case u.RawQuery != "":
-		return fmt.Errorf("%w: the endpoint %s must not have a query string", ErrInvalidReplication, c.Endpoint)
-	case c.Bucket == "" || len(c.Bucket) > 255:
+		return fmt.Errorf("%w: the endpoint %s must not have a query string", ErrInvalidReplication, t.Endpoint)
+	case t.Bucket == "" || len(t.Bucket) > 255:
 		return fmt.Errorf("%w: the remote bucket name is missing or too long", ErrInvalidReplication)
-	case c.Key == "" || c.Secret == "" || len(c.Key)+len(c.Secret)+len(c.Region) > 4096:
+	case t.Key == "" || t.Secret == "" || len(t.Key)+len(t.Secret)+len(t.Region) > 4096:
 		return fmt.Errorf("%w: the access key or secret for the remote store is missing or too long",
 			ErrInvalidReplication)
-	case len(c.Prefix) > 512:
-		return fmt.Errorf("%w: the prefix has %d bytes, the maximum is 512", ErrInvalidReplication, len(c.Prefix))
-	case c.Prefix != "" && c.Bucket == bucket:
+	case len(t.Prefix) > 512:
+		return fmt.Errorf("%w: the prefix has %d bytes, the maximum is 512", ErrInvalidReplication, len(t.Prefix))
+	case t.Prefix != "" && t.Bucket == bucket:
 		return fmt.Errorf("%w: with a prefix, the destination bucket must have a different name, to prevent a "+
 			"replication loop", ErrInvalidReplication)
-	case c.K2VEndpoint == "":
+	case t.K2VEndpoint == "":
 		return nil
-	case c.Prefix != "":
+	case t.Prefix != "":
 		return fmt.Errorf("%w: K2V items cannot be replicated with a prefix", ErrInvalidReplication)
 	}
 
-	if u, err := outbound.ParseURL(c.K2VEndpoint); err != nil || u.RawQuery != "" {
+	if u, err := outbound.ParseURL(t.K2VEndpoint); err != nil || u.RawQuery != "" {
 		return fmt.Errorf("%w: the K2V endpoint must be an HTTP URL without a query string", ErrInvalidReplication)
 	}
 	return nil

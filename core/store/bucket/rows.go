@@ -31,9 +31,9 @@ type bucketIncarnation struct {
 	PlaceBytes int64 `cbor:"5,keyasint,omitempty"`
 }
 
-func (l bucketIncarnation) equal(o bucketIncarnation) bool {
-	return l.Live == o.Live && bytes.Equal(l.ID, o.ID) && l.Owner == o.Owner && l.Created == o.Created &&
-		l.PlaceBytes == o.PlaceBytes
+func (i bucketIncarnation) equal(o bucketIncarnation) bool {
+	return i.Live == o.Live && bytes.Equal(i.ID, o.ID) && i.Owner == o.Owner && i.Created == o.Created &&
+		i.PlaceBytes == o.PlaceBytes
 }
 
 // Permission bits of a grant.

@@ -112,9 +112,9 @@ func (s *Store) abortRevokedRequests(ctx context.Context) error {
 }
 
 // abortRequest cancels a request with the given cause, unless it has already finished.
-func (l *runningRequests) abortRequest(r *runningRequest, cause error) {
-	l.lock.Lock()
-	defer l.lock.Unlock()
+func (rr *runningRequests) abortRequest(r *runningRequest, cause error) {
+	rr.lock.Lock()
+	defer rr.lock.Unlock()
 	if r.done {
 		return
 	}

@@ -74,25 +74,27 @@ func nonRestoredSetting[T any](field setting[T]) setting[T] {
 	return field
 }
 
-func (f setting[T]) join(dst, src *bucketRow) { *f(dst) = f(dst).Join(*f(src)) }
+func (st setting[T]) join(dst, src *bucketRow) { *st(dst) = st(dst).Join(*st(src)) }
 
-func (f setting[T]) stamp(row *bucketRow) hlc.Stamp { return f(row).Stamp }
+func (st setting[T]) stamp(row *bucketRow) hlc.Stamp { return st(row).Stamp }
 
-func (f setting[T]) restore(dst, src *bucketRow, stamp hlc.Stamp) { f.assign(dst, stamp, f(src).Value) }
+func (st setting[T]) restore(dst, src *bucketRow, stamp hlc.Stamp) {
+	st.assign(dst, stamp, st(src).Value)
+}
 
-func (f setting[T]) assign(row *bucketRow, stamp hlc.Stamp, v T) {
-	*f(row) = crdt.LWW[T]{Stamp: stamp, Value: v}
+func (st setting[T]) assign(row *bucketRow, stamp hlc.Stamp, v T) {
+	*st(row) = crdt.LWW[T]{Stamp: stamp, Value: v}
 }
 
 // delta returns a row that changes only this setting when it is merged into row.
-func (f setting[T]) delta(row bucketRow, stamp hlc.Stamp, v T) bucketRow {
+func (st setting[T]) delta(row bucketRow, stamp hlc.Stamp, v T) bucketRow {
 	delta := bucketRow{Incarnation: row.Incarnation}
-	f.assign(&delta, stamp, v)
+	st.assign(&delta, stamp, v)
 	return delta
 }
 
 // set replaces the setting's value in a bucket. Concurrent updates are resolved by last writer wins. Cost:
 // two round trips.
-func (f setting[T]) set(ctx context.Context, s *Store, b Bucket, v T) error {
-	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) { f.assign(delta, stamp, v) })
+func (st setting[T]) set(ctx context.Context, s *Store, b Bucket, v T) error {
+	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) { st.assign(delta, stamp, v) })
 }

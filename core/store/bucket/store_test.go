@@ -42,46 +42,46 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 }
 
 // on runs f as a task of node i.
-func (w *testCluster) on(i int, f func(ctx context.Context, s *bucket.Store) error) (err error) {
-	w.t.Helper()
-	return w.runOnNodes([]int{i}, f)[0]
+func (tc *testCluster) on(i int, f func(ctx context.Context, s *bucket.Store) error) (err error) {
+	tc.t.Helper()
+	return tc.runOnNodes([]int{i}, f)[0]
 }
 
 // runOnNodes runs f on several nodes at once.
-func (w *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *bucket.Store) error) []error {
-	w.t.Helper()
+func (tc *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *bucket.Store) error) []error {
+	tc.t.Helper()
 	errs, left := make([]error, len(nodes)), len(nodes)
 	for i, n := range nodes {
-		m := w.Machines[n]
+		m := tc.Machines[n]
 		m.Env.Go("test", func() { errs[i] = f(m.Env.Background(), m.Node.Buckets()); left-- })
 	}
-	if err := w.Sched.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
-		w.t.Fatal(err)
+	if err := tc.Sched.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
+		tc.t.Fatal(err)
 	}
 	return errs
 }
 
-func (w *testCluster) create(i int, name string, owner identity.KeyID) (b bucket.Bucket, err error) {
-	w.t.Helper()
-	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
+func (tc *testCluster) create(i int, name string, owner identity.KeyID) (b bucket.Bucket, err error) {
+	tc.t.Helper()
+	err = tc.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		b, err = s.Create(ctx, name, owner)
 		return err
 	})
 	return b, err
 }
 
-func (w *testCluster) find(i int, name string) (b bucket.Bucket, err error) {
-	w.t.Helper()
-	err = w.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
+func (tc *testCluster) find(i int, name string) (b bucket.Bucket, err error) {
+	tc.t.Helper()
+	err = tc.on(i, func(ctx context.Context, s *bucket.Store) (err error) {
 		b, err = s.ByName(ctx, name)
 		return err
 	})
 	return b, err
 }
 
-func (w *testCluster) deleteBucket(i int, name string) error {
-	w.t.Helper()
-	return w.on(i, func(ctx context.Context, s *bucket.Store) error {
+func (tc *testCluster) deleteBucket(i int, name string) error {
+	tc.t.Helper()
+	return tc.on(i, func(ctx context.Context, s *bucket.Store) error {
 		b, err := s.ByName(ctx, name)
 		if err != nil {
 			return err
@@ -90,17 +90,17 @@ func (w *testCluster) deleteBucket(i int, name string) error {
 	})
 }
 
-func (w *testCluster) run(d time.Duration) {
-	w.t.Helper()
-	if err := w.Sched.Run(d); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) run(d time.Duration) {
+	tc.t.Helper()
+	if err := tc.Sched.Run(d); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-func (w *testCluster) isolate(i int) {
-	w.t.Helper()
-	if err := w.Net.Model().Isolate(w.Machines[i].Name); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) isolate(i int) {
+	tc.t.Helper()
+	if err := tc.Net.Model().Isolate(tc.Machines[i].Name); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 

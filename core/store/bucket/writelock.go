@@ -44,11 +44,11 @@ type writeLockRow struct {
 }
 
 // Join implements crdt.Lattice. The row with the higher change count wins.
-func (g writeLockRow) Join(o writeLockRow) writeLockRow {
-	if g.Count < o.Count || g.Count == o.Count && g.State < o.State {
+func (r writeLockRow) Join(o writeLockRow) writeLockRow {
+	if r.Count < o.Count || r.Count == o.Count && r.State < o.State {
 		return o
 	}
-	return g
+	return r
 }
 
 // ErrWriteLocked is returned by replicas when a bucket refuses writes because it is being deleted or has been
@@ -61,8 +61,8 @@ var errWriteLocked = &replica.Refusal{Code: "bucket-write-locked",
 
 // CheckWritable refuses a coordinator's write if the bucket is locked on this replica. reader must belong to the
 // transaction of the write.
-func (r *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
-	g, _, err := r.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
+func (t *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
+	g, _, err := t.writeLocks.Get(reader.ForPK(replica.GlobalPK()), b[:])
 	if err == nil && g.State != writesOpen {
 		return errWriteLocked
 	}
@@ -71,8 +71,8 @@ func (r *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
 
 // CheckObjectWritable is like CheckWritable, but for a new object version. It also refuses a write that
 // assumes a different versioning state than the bucket's; see RequiredVersioning.
-func (r *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) error {
-	g, found, err := r.writeLocks.Get(tx.ForPK(replica.GlobalPK()), b[:])
+func (t *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) error {
+	g, found, err := t.writeLocks.Get(tx.ForPK(replica.GlobalPK()), b[:])
 	switch {
 	case err != nil:
 		return err

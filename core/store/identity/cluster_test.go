@@ -42,28 +42,28 @@ func formTestCluster(t *testing.T, o world.Options) *testCluster {
 }
 
 // on runs f as a task of node i.
-func (w *testCluster) on(i int, f func(ctx context.Context, s *identity.Store) error) (err error) {
-	w.t.Helper()
-	return w.runOnNodes([]int{i}, f)[0]
+func (tc *testCluster) on(i int, f func(ctx context.Context, s *identity.Store) error) (err error) {
+	tc.t.Helper()
+	return tc.runOnNodes([]int{i}, f)[0]
 }
 
 // runOnNodes runs f on several nodes at once.
-func (w *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *identity.Store) error) []error {
-	w.t.Helper()
+func (tc *testCluster) runOnNodes(nodes []int, f func(ctx context.Context, s *identity.Store) error) []error {
+	tc.t.Helper()
 	errs, left := make([]error, len(nodes)), len(nodes)
 	for i, n := range nodes {
-		m := w.Machines[n]
+		m := tc.Machines[n]
 		m.Env.Go("test", func() { errs[i] = f(m.Env.Background(), m.Node.Identities()); left-- })
 	}
-	if err := w.Sched.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
-		w.t.Fatal(err)
+	if err := tc.Sched.RunUntil(10*time.Minute, func() bool { return left == 0 }); err != nil {
+		tc.t.Fatal(err)
 	}
 	return errs
 }
 
-func (w *testCluster) run(d time.Duration) {
-	w.t.Helper()
-	if err := w.Sched.Run(d); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) run(d time.Duration) {
+	tc.t.Helper()
+	if err := tc.Sched.Run(d); err != nil {
+		tc.t.Fatal(err)
 	}
 }

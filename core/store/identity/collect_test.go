@@ -49,23 +49,23 @@ func withCollection(t *testing.T, scenario func(*testCluster) error, mutants ...
 	}
 }
 
-func (w *testCluster) deleteKey(id identity.KeyID) {
-	w.t.Helper()
-	w.must(0, func(ctx context.Context, s *identity.Store) error { return s.DeleteKey(ctx, id) })
+func (tc *testCluster) deleteKey(id identity.KeyID) {
+	tc.t.Helper()
+	tc.must(0, func(ctx context.Context, s *identity.Store) error { return s.DeleteKey(ctx, id) })
 }
 
 // expectCopies checks in how many stores an ID occurs.
-func (w *testCluster) expectCopies(id identity.KeyID, want int) error {
+func (tc *testCluster) expectCopies(id identity.KeyID, want int) error {
 	lacks := func(m *world.Machine) bool { return !m.ContainsText(string(id)) }
-	if got := len(slices.DeleteFunc(slices.Clone(w.Machines), lacks)); got != want {
+	if got := len(slices.DeleteFunc(slices.Clone(tc.Machines), lacks)); got != want {
 		return fmt.Errorf("%s occurs in %d stores, want %d", id, got, want)
 	}
 	return nil
 }
 
-func (w *testCluster) birthOf(id identity.KeyID) (born hlc.Stamp) {
-	w.t.Helper()
-	w.must(0, func(ctx context.Context, s *identity.Store) (err error) {
+func (tc *testCluster) birthOf(id identity.KeyID) (born hlc.Stamp) {
+	tc.t.Helper()
+	tc.must(0, func(ctx context.Context, s *identity.Store) (err error) {
 		born, err = s.BirthOf(ctx, id)
 		return err
 	})

@@ -30,9 +30,9 @@ type accountTest struct {
 	env *sched.Env
 }
 
-func (w *testCluster) withAccount(node int, f func(accountTest)) {
-	w.on(node, func(ctx context.Context, s *identity.Store) error {
-		f(accountTest{s, w.t, ctx, w.Machines[node].Env})
+func (tc *testCluster) withAccount(node int, f func(accountTest)) {
+	tc.on(node, func(ctx context.Context, s *identity.Store) error {
+		f(accountTest{s, tc.t, ctx, tc.Machines[node].Env})
 		return nil
 	})
 }
@@ -81,12 +81,12 @@ func (a accountTest) signIn(secret string) (identity.Login, error) {
 // raceForInvitation accepts an invitation at the first nodes at once, each with its own password, and cuts the power of
 // node 0 after a delay. Safety: no password but the final one is acknowledged. Liveness: after one more attempt, the
 // same password works at every node.
-func (w *testCluster) raceForInvitation(rivals int, crashAfter time.Duration) error {
+func (tc *testCluster) raceForInvitation(rivals int, crashAfter time.Duration) error {
 	var token string
-	w.withAccount(1, func(a accountTest) { token = a.invite(identity.InviteOptions{}) })
+	tc.withAccount(1, func(a accountTest) { token = a.invite(identity.InviteOptions{}) })
 	var acknowledged []int
 	accept := func(node, n int) {
-		m := w.Machines[node]
+		m := tc.Machines[node]
 		m.Env.Go("accept", func() {
 			_, err := m.Node.Identities().AcceptInvitation(m.Env.Background(), token, fmt.Sprint(goodPassword, n))
 			if err == nil {
@@ -97,20 +97,20 @@ func (w *testCluster) raceForInvitation(rivals int, crashAfter time.Duration) er
 	for node := range rivals {
 		accept(node, node)
 	}
-	w.run(crashAfter)
+	tc.run(crashAfter)
 	if crashAfter >= 5*time.Second && len(acknowledged) == 0 {
 		return errors.New("nobody won a race without faults")
 	}
-	w.Crash(w.Machines[0])
-	w.run(5 * time.Second)
+	tc.Crash(tc.Machines[0])
+	tc.run(5 * time.Second)
 	accept(2, rivals)
-	w.run(time.Second)
-	w.Boot(w.Machines[0])
-	w.run(table.LeaseDuration)
+	tc.run(time.Second)
+	tc.Boot(tc.Machines[0])
+	tc.run(table.LeaseDuration)
 
 	var valid []int
-	for node := range w.Machines {
-		w.withAccount(node, func(a accountTest) {
+	for node := range tc.Machines {
+		tc.withAccount(node, func(a accountTest) {
 			for n := range rivals + 1 {
 				if _, err := a.signIn(fmt.Sprint(goodPassword, n)); err == nil {
 					valid = append(valid, n)
@@ -118,7 +118,7 @@ func (w *testCluster) raceForInvitation(rivals int, crashAfter time.Duration) er
 			}
 		})
 	}
-	if len(valid) != len(w.Machines) || len(slices.Compact(slices.Concat(valid, acknowledged))) != 1 {
+	if len(valid) != len(tc.Machines) || len(slices.Compact(slices.Concat(valid, acknowledged))) != 1 {
 		return fmt.Errorf("%d rivals, crash after %v: acknowledged %v, valid at the nodes %v", rivals, crashAfter,
 			acknowledged, valid)
 	}

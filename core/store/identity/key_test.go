@@ -12,9 +12,9 @@ import (
 )
 
 // secrets returns the secrets that may sign for a key at a node.
-func (w *testCluster) secrets(i int, id identity.KeyID) (valid []string, err error) {
-	w.t.Helper()
-	err = w.on(i, func(ctx context.Context, s *identity.Store) error {
+func (tc *testCluster) secrets(i int, id identity.KeyID) (valid []string, err error) {
+	tc.t.Helper()
+	err = tc.on(i, func(ctx context.Context, s *identity.Store) error {
 		signer, err := s.FindSigner(ctx, id, "")
 		valid = signer.Secrets
 		return err
@@ -23,12 +23,12 @@ func (w *testCluster) secrets(i int, id identity.KeyID) (valid []string, err err
 }
 
 // createKey creates an access key that is valid for a while.
-func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
-	w.t.Helper()
-	w.must(i, func(ctx context.Context, s *identity.Store) (err error) {
+func (tc *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
+	tc.t.Helper()
+	tc.must(i, func(ctx context.Context, s *identity.Store) (err error) {
 		k = identity.Key{}
 		if valid > 0 {
-			k.Expires = w.Machines[i].Env.Wall().Add(valid)
+			k.Expires = tc.Machines[i].Env.Wall().Add(valid)
 		}
 		k, err = s.PutKey(ctx, k)
 		return err
@@ -37,10 +37,10 @@ func (w *testCluster) createKey(i int, valid time.Duration) (k identity.Key) {
 }
 
 // must is on for what has to succeed.
-func (w *testCluster) must(i int, f func(ctx context.Context, s *identity.Store) error) {
-	w.t.Helper()
-	if err := w.on(i, f); err != nil {
-		w.t.Fatal(err)
+func (tc *testCluster) must(i int, f func(ctx context.Context, s *identity.Store) error) {
+	tc.t.Helper()
+	if err := tc.on(i, f); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 

@@ -75,23 +75,23 @@ func TestRestoreEndsSessionsAndInvitations(t *testing.T) {
 	}
 }
 
-func (w *testCluster) checkRestore(othersAreLost, wantEnded bool) (failure error) {
+func (tc *testCluster) checkRestore(othersAreLost, wantEnded bool) (failure error) {
 	var c credentials
-	w.withAccount(0, func(a accountTest) { c = a.issueCredentials() })
-	w.run(5 * time.Second)
-	snapshot, others := w.Machines[0].Backup(), w.Machines[1:]
+	tc.withAccount(0, func(a accountTest) { c = a.issueCredentials() })
+	tc.run(5 * time.Second)
+	snapshot, others := tc.Machines[0].Backup(), tc.Machines[1:]
 	if othersAreLost {
 		for _, m := range others {
-			w.Destroy(m)
+			tc.Destroy(m)
 		}
 	}
-	if err := w.RestoreSnapshot(w.Machines[0], snapshot); err != nil {
-		w.t.Fatal(err)
+	if err := tc.RestoreSnapshot(tc.Machines[0], snapshot); err != nil {
+		tc.t.Fatal(err)
 	}
 
-	w.withAccount(0, func(a accountTest) {
+	tc.withAccount(0, func(a accountTest) {
 		for i := 0; i < len(others) && othersAreLost; i++ {
-			a.expect(nil)(nil, w.Machines[0].Node.Cluster().MarkNodeLost(a.ctx, others[i].ID))
+			a.expect(nil)(nil, tc.Machines[0].Node.Cluster().MarkNodeLost(a.ctx, others[i].ID))
 		}
 		check := func(subject string, want error, request func() error) {
 			if err := a.awaitAnswer(request); !errors.Is(err, want) {

@@ -316,4 +316,4 @@ func (s *Store) prefetchFirstBlock(ctx context.Context, b bucket.BucketID, k Key
 	return &prefetchedBlock{owner: at.Owner, block: at.Block, future: future}
 }
 
-func (g *prefetchedBlock) release() { g.future.release() }
+func (b *prefetchedBlock) release() { b.future.release() }

@@ -63,14 +63,14 @@ type inventoryBuilder struct {
 	lists map[string][]byte
 }
 
-func (h *inventoryBuilder) addOrphan(format string, args ...any) {
-	h.Orphans = append(h.Orphans, fmt.Sprintf(format, args...))
+func (ib *inventoryBuilder) addOrphan(format string, args ...any) {
+	ib.Orphans = append(ib.Orphans, fmt.Sprintf(format, args...))
 }
 
 // addUsage adds u to the usage of the bucket that contains the row at the given address.
-func (h *inventoryBuilder) addUsage(at replica.Address, u Usage) {
+func (ib *inventoryBuilder) addUsage(at replica.Address, u Usage) {
 	b := model.BucketOf(at.PK)
-	h.Usage[b] = h.Usage[b].Add(u)
+	ib.Usage[b] = ib.Usage[b].Add(u)
 }
 
 // quotaBytesOf returns the metadata bytes that a decoded row counts toward quotas.
@@ -84,26 +84,27 @@ func quotaBytesOf[T any](t replica.Table[T], at replica.Address, v T) int64 {
 
 // addNeededBlocks records the block hashes in an owner's block list, and reports the owner if the list is
 // incomplete.
-func (h *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks int) {
+func (ib *inventoryBuilder) addNeededBlocks(key Key, owner block.Owner, blocks int) {
 	hashes := []block.Hash{}
 	for i := 0; i < blocks; i += model.SegmentBlocks {
-		raw := h.lists[string(model.ContentSortKey([]byte(key), owner, i/model.SegmentBlocks))]
+		raw := ib.lists[string(model.ContentSortKey([]byte(key), owner, i/model.SegmentBlocks))]
 		for ; len(raw) >= model.HashLen; raw = raw[model.HashLen:] {
 			hashes = append(hashes, block.Hash(raw))
 		}
 	}
 	if len(hashes) < blocks {
-		h.addOrphan("owner %x of key %s has %d blocks, but only %d are listed on this node", owner, model.QuoteKey(key),
+		ib.addOrphan("owner %x of key %s has %d blocks, but only %d are listed on this node", owner,
+			model.QuoteKey(key),
 			blocks, len(hashes))
 	}
-	h.Needs[owner] = hashes
+	ib.Needs[owner] = hashes
 }
 
-func (h *inventoryBuilder) scanUploads() error {
+func (ib *inventoryBuilder) scanUploads() error {
 	open := map[string]bool{}
-	err := model.ForEachRow(h.s.tables.Store, h.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
+	err := model.ForEachRow(ib.s.tables.Store, ib.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
 		if u.IsOpen() {
-			h.addUsage(at, Usage{Uploads: 1, Metadata: quotaBytesOf(h.s.rows.Uploads, at, u)})
+			ib.addUsage(at, Usage{Uploads: 1, Metadata: quotaBytesOf(ib.s.rows.Uploads, at, u)})
 			open[string(at.PK)+string(at.Sort)] = true
 		}
 	})
@@ -111,67 +112,67 @@ func (h *inventoryBuilder) scanUploads() error {
 		return err
 	}
 
-	return model.ForEachRow(h.s.tables.Store, h.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
+	return model.ForEachRow(ib.s.tables.Store, ib.s.rows.Uploads, func(at replica.Address, u model.UploadRow) {
 		if u.Part == nil || len(at.Sort) < model.PartSuffixLen {
 			return
 		}
 		n, owner := model.ParsePartSortKey(at.Sort)
 		if !open[string(at.PK)+string(model.UploadSortKeyOfPart(at.Sort))] {
-			h.addOrphan("attempt %x at part %d of an upload that is not open", owner, n)
+			ib.addOrphan("attempt %x at part %d of an upload that is not open", owner, n)
 			return
 		}
-		h.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartQuotaBytes(model.ObjectKeyOf(at.Sort))})
-		h.addNeededBlocks(model.ObjectKeyOf(at.Sort), owner, model.BlockCount(u.Part.Size, u.Part.BlockSize))
+		ib.addUsage(at, Usage{UploadBytes: u.Part.Size, Metadata: PartQuotaBytes(model.ObjectKeyOf(at.Sort))})
+		ib.addNeededBlocks(model.ObjectKeyOf(at.Sort), owner, model.BlockCount(u.Part.Size, u.Part.BlockSize))
 	})
 }
 
-func (h *inventoryBuilder) scanObjects() error {
+func (ib *inventoryBuilder) scanObjects() error {
 	return errors.Join(
-		model.ForEachRow(h.s.tables.Store, h.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
+		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
 			summary := InventoryObject{Bucket: model.BucketOf(at.PK), Key: Key(at.Sort), Head: o.Winner.Head()}
 			if v := o.Winner; v.Exists() {
 				summary.ETag, summary.Owners = v.ETag.String(), v.BlockOwners()
-				h.addUsage(at, Usage{Objects: 1})
+				ib.addUsage(at, Usage{Objects: 1})
 				if v.Versioning == bucket.Unversioned {
-					h.addUsage(at, Usage{Bytes: v.Size})
+					ib.addUsage(at, Usage{Bytes: v.Size})
 				}
 			}
 			if o.Winner.IsListable() {
-				h.addUsage(at, Usage{Metadata: quotaBytesOf(h.s.rows.Objects, at, o)})
+				ib.addUsage(at, Usage{Metadata: quotaBytesOf(ib.s.rows.Objects, at, o)})
 			}
-			h.addVersion(Key(at.Sort), o.Winner)
-			h.Objects = append(h.Objects, summary)
+			ib.addVersion(Key(at.Sort), o.Winner)
+			ib.Objects = append(ib.Objects, summary)
 		}),
-		model.ForEachRow(h.s.tables.Store, h.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
-			h.addVersion(model.ObjectKeyOf(at.Sort), o.Winner)
+		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
+			ib.addVersion(model.ObjectKeyOf(at.Sort), o.Winner)
 			if o.Winner.Exists() {
-				h.addUsage(at, Usage{Bytes: o.Winner.Size})
+				ib.addUsage(at, Usage{Bytes: o.Winner.Size})
 			}
 			if o.Winner.Pending {
-				h.addOrphan("pending change of version %v of key %s", o.Winner.ID,
+				ib.addOrphan("pending change of version %v of key %s", o.Winner.ID,
 					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
 			}
 			if o.Winner.IsListable() {
-				h.addUsage(at, Usage{Versions: 1, Metadata: quotaBytesOf(h.s.rows.Versions, at, o)})
+				ib.addUsage(at, Usage{Versions: 1, Metadata: quotaBytesOf(ib.s.rows.Versions, at, o)})
 			} else {
-				h.addOrphan("tombstone of version %v of key %s", o.Winner.ID,
+				ib.addOrphan("tombstone of version %v of key %s", o.Winner.ID,
 					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
 			}
 		}))
 }
 
-func (h *inventoryBuilder) addVersion(k Key, v model.Version) {
+func (ib *inventoryBuilder) addVersion(k Key, v model.Version) {
 	if !v.Exists() {
 		return
 	}
 	for _, p := range v.PartList() {
-		h.addNeededBlocks(k, p.Owner, model.BlockCount(p.Size, v.BlockSizeOf(p)))
+		ib.addNeededBlocks(k, p.Owner, model.BlockCount(p.Size, v.BlockSizeOf(p)))
 	}
 }
 
-func (h *inventoryBuilder) scanGarbage() error {
-	return model.ForEachRow(h.s.tables.Store, h.s.rows.Garbage, func(at replica.Address, g model.GarbageRow) {
+func (ib *inventoryBuilder) scanGarbage() error {
+	return model.ForEachRow(ib.s.tables.Store, ib.s.rows.Garbage, func(at replica.Address, g model.GarbageRow) {
 		k, id, _ := model.ParseGarbageSortKey(at.Sort)
-		h.addOrphan("garbage %x of key %s", id, model.QuoteKey(k))
+		ib.addOrphan("garbage %x of key %s", id, model.QuoteKey(k))
 	})
 }

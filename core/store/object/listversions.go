@@ -55,8 +55,8 @@ type listedVersion struct {
 	model.Version
 }
 
-func (a listedVersion) compare(b listedVersion) int {
-	return cmp.Or(strings.Compare(a.key, b.key), bytes.Compare(b.order[:], a.order[:]))
+func (v listedVersion) compare(b listedVersion) int {
+	return cmp.Or(strings.Compare(v.key, b.key), bytes.Compare(b.order[:], v.order[:]))
 }
 
 // versionsEnd is the position up to which a scan of versions is complete.

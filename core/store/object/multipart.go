@@ -226,15 +226,15 @@ func (s *Store) uploadForPart(ctx context.Context, ref block.Ref, key *ssec.Key,
 // PartChecksums returns the checksums to store for a part of an upload created with the given checksum
 // algorithm and type. A FULL_OBJECT checksum needs a checksum of every part, whether or not the client sent
 // one. An empty algo selects S3's default, CRC64NVME.
-func (s BodyDigests) PartChecksums(algo, typ string) []Checksum {
+func (d BodyDigests) PartChecksums(algo, typ string) []Checksum {
 	if algo == "" {
 		algo, typ = "CRC64NVME", "FULL_OBJECT"
 	}
-	i := slices.IndexFunc(s.Computed, func(c Checksum) bool { return c.Algo == algo })
+	i := slices.IndexFunc(d.Computed, func(c Checksum) bool { return c.Algo == algo })
 	if i < 0 || typ != "FULL_OBJECT" {
-		return s.Checksums
+		return d.Checksums
 	}
-	return append(slices.Clip(s.Checksums), s.Computed[i])
+	return append(slices.Clip(d.Checksums), d.Computed[i])
 }
 
 // savePart commits a part attempt. The batch also carries the upload's row, for replicas that missed its

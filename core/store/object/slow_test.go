@@ -21,25 +21,25 @@ type slowLine struct {
 	got bytes.Buffer
 }
 
-func (c *slowLine) wait(n int) error {
-	return c.env.Sleep(c.env.Background(), time.Duration(n)*time.Second/kib)
+func (l *slowLine) wait(n int) error {
+	return l.env.Sleep(l.env.Background(), time.Duration(n)*time.Second/kib)
 }
 
 // Read implements io.Reader.
-func (c *slowLine) Read(p []byte) (int, error) {
-	n, err := c.testBody.Read(p[:min(len(p), kib)])
-	if late := c.wait(n); late != nil {
+func (l *slowLine) Read(p []byte) (int, error) {
+	n, err := l.testBody.Read(p[:min(len(p), kib)])
+	if late := l.wait(n); late != nil {
 		return n, late
 	}
 	return n, err
 }
 
 // Write implements io.Writer.
-func (c *slowLine) Write(p []byte) (int, error) {
-	if err := c.wait(len(p)); err != nil {
+func (l *slowLine) Write(p []byte) (int, error) {
+	if err := l.wait(len(p)); err != nil {
 		return 0, err
 	}
-	return c.got.Write(p)
+	return l.got.Write(p)
 }
 
 // TestSlowClients: slow clients that far outnumber the buffers delay neither a fast client nor each other,

@@ -259,15 +259,15 @@ type disconnectingBody struct {
 	cancel func()
 }
 
-func (h *disconnectingBody) Read(p []byte) (int, error) {
-	if h.after--; h.after < 0 {
-		h.cancel()
+func (b *disconnectingBody) Read(p []byte) (int, error) {
+	if b.after--; b.after < 0 {
+		b.cancel()
 		return 0, context.Canceled
 	}
-	return h.Reader.Read(p[:min(len(p), 1000)])
+	return b.Reader.Read(p[:min(len(p), 1000)])
 }
 
-func (h *disconnectingBody) Sums() (BodyDigests, error) { return BodyDigests{}, nil }
+func (b *disconnectingBody) Sums() (BodyDigests, error) { return BodyDigests{}, nil }
 
 func (*disconnectingBody) SSEC() *ssec.Key { return nil }
 

@@ -37,11 +37,11 @@ func (s *Store) newBoundedTasks(ctx context.Context) boundedTasks {
 }
 
 // spawn runs f as a task of the group.
-func (e boundedTasks) spawn(name string, f func(context.Context) error) {
-	e.group.Go(name, func(ctx context.Context) error {
+func (t boundedTasks) spawn(name string, f func(context.Context) error) {
+	t.group.Go(name, func(ctx context.Context) error {
 		err := asDefiniteFailure(f(ctx))
 		if err != nil {
-			e.failed.Set(struct{}{}, err)
+			t.failed.Set(struct{}{}, err)
 		}
 		return err
 	})
@@ -49,28 +49,28 @@ func (e boundedTasks) spawn(name string, f func(context.Context) error) {
 
 // acquireSlot waits until another block transfer may start, and fails if a task of the group has failed. The
 // caller must call slots.Release(1) when the transfer ends.
-func (e boundedTasks) acquireSlot(ctx context.Context) error {
-	if err := e.slots.Acquire(ctx, 1); err != nil {
+func (t boundedTasks) acquireSlot(ctx context.Context) error {
+	if err := t.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	if !e.failed.Done() {
+	if !t.failed.Done() {
 		return nil
 	}
-	e.slots.Release(1)
-	_, err := e.failed.Get(ctx)
+	t.slots.Release(1)
+	_, err := t.failed.Get(ctx)
 	return err
 }
 
 // wait waits for all tasks, and returns the first error.
-func (e boundedTasks) wait() error { return e.group.Wait() }
+func (t boundedTasks) wait() error { return t.group.Wait() }
 
 // doneFuture returns a future that is set when all tasks have ended. The waiting task runs in the node's
 // group. No task may be spawned after this call. It ends wait together with the tasks.
-func (e boundedTasks) doneFuture(env rt.Env, node *rt.Group, wait timing.Wait) *rt.Future[struct{}] {
+func (t boundedTasks) doneFuture(env rt.Env, node *rt.Group, wait timing.Wait) *rt.Future[struct{}] {
 	ready := rt.NewFuture[struct{}](env)
 	node.Go("effort", func(context.Context) error {
 		defer wait.End()
-		ready.Set(struct{}{}, e.wait())
+		ready.Set(struct{}{}, t.wait())
 		return nil
 	})
 	return ready
@@ -79,27 +79,27 @@ func (e boundedTasks) doneFuture(env rt.Env, node *rt.Group, wait timing.Wait) *
 // cancelUnlessCommitted cancels the writes in progress, unless the object has been committed and they may
 // finish in the background. If no commit was ever sent, no row can list the upload's owners, so it also releases
 // their references. Any commit, even a speculative one that failed, may have been merged by some replica.
-func (g *uploadWriter) cancelUnlessCommitted() {
-	if !g.committed {
-		g.boundedTasks.cancelAndWait()
+func (uw *uploadWriter) cancelUnlessCommitted() {
+	if !uw.committed {
+		uw.boundedTasks.cancelAndWait()
 	}
-	if !g.commitSent {
-		g.s.failedUploads.releaseReferences(g.references)
+	if !uw.commitSent {
+		uw.s.failedUploads.releaseReferences(uw.references)
 	}
 }
 
 // recordReference notes that a reference to a block is about to be sent.
-func (g *uploadWriter) recordReference(owner block.Owner, h block.Hash) {
+func (uw *uploadWriter) recordReference(owner block.Owner, h block.Hash) {
 	// consecutive identical blocks share one reference
-	if n, ref := len(g.references), (block.RefID{Hash: h, Owner: owner}); n == 0 || g.references[n-1] != ref {
-		g.references = append(g.references, ref)
+	if n, ref := len(uw.references), (block.RefID{Hash: h, Owner: owner}); n == 0 || uw.references[n-1] != ref {
+		uw.references = append(uw.references, ref)
 	}
 }
 
 // cancelAndWait cancels all tasks and waits for them to end.
-func (e boundedTasks) cancelAndWait() {
-	e.group.Cancel()
-	e.group.Wait()
+func (t boundedTasks) cancelAndWait() {
+	t.group.Cancel()
+	t.group.Wait()
 }
 
 // asDefiniteFailure turns an unknown outcome into a definite failure. It is for writes of data that no row
@@ -141,21 +141,21 @@ type uploadWriter struct {
 type pendingWrite = rt.Future[*block.PendingBlock]
 
 // startWrite starts a write that the commit depends on.
-func (g *uploadWriter) startWrite(name string,
+func (uw *uploadWriter) startWrite(name string,
 	f func(ctx context.Context, pending func(block.PendingBlock)) error) {
-	write := rt.NewFuture[*block.PendingBlock](g.s.env)
-	g.lock.Lock()
-	n := g.started
-	g.started++
-	g.writes[n] = write
-	g.lock.Unlock()
-	g.spawn(name, func(ctx context.Context) error {
+	write := rt.NewFuture[*block.PendingBlock](uw.s.env)
+	uw.lock.Lock()
+	n := uw.started
+	uw.started++
+	uw.writes[n] = write
+	uw.lock.Unlock()
+	uw.spawn(name, func(ctx context.Context) error {
 		err := asDefiniteFailure(f(ctx, func(p block.PendingBlock) { write.Set(&p, nil) }))
 		write.Set(nil, err)
 		if err == nil {
-			g.lock.Lock()
-			defer g.lock.Unlock()
-			delete(g.writes, n)
+			uw.lock.Lock()
+			defer uw.lock.Unlock()
+			delete(uw.writes, n)
 		}
 		return err
 	})
@@ -163,15 +163,15 @@ func (g *uploadWriter) startWrite(name string,
 
 // awaitPendingBlocks waits until every write is durable or is a block one copy short of its quorum, and
 // returns the blocks that are still short.
-func (g *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.PendingBlock, err error) {
+func (uw *uploadWriter) awaitPendingBlocks(ctx context.Context) (blocks []block.PendingBlock, err error) {
 	defer timing.From(ctx).Begin(timing.Blocks).End()
-	g.lock.Lock()
-	order := slices.Sorted(maps.Keys(g.writes))
+	uw.lock.Lock()
+	order := slices.Sorted(maps.Keys(uw.writes))
 	writes := make([]*pendingWrite, len(order))
 	for i, n := range order {
-		writes[i] = g.writes[n]
+		writes[i] = uw.writes[n]
 	}
-	g.lock.Unlock()
+	uw.lock.Unlock()
 
 	for _, w := range writes {
 		p, err := w.Get(ctx)
@@ -206,10 +206,10 @@ func (s *Store) newUploadWriter(ctx context.Context, b bucket.BucketID, ref bloc
 
 // storeBody reads body and starts a write for each block, returning once the last write has started. first,
 // if not nil, holds the beginning of the body, and storeBody releases it.
-func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
+func (uw *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *block.Buffer, eof bool) (err error) {
 	for buf := first; ; buf = nil {
 		if buf == nil {
-			if buf, eof, err = g.s.blocks.Buffers.BufferUpload(ctx, body, g.blockCapacity); err != nil {
+			if buf, eof, err = uw.s.blocks.Buffers.BufferUpload(ctx, body, uw.blockCapacity); err != nil {
 				return err
 			}
 		}
@@ -217,22 +217,22 @@ func (g *uploadWriter) storeBody(ctx context.Context, body io.Reader, first *blo
 			buf.Release()
 			return nil
 		}
-		if err := g.storeBlock(ctx, buf); err != nil || eof {
+		if err := uw.storeBlock(ctx, buf); err != nil || eof {
 			return err
 		}
 	}
 }
 
 // acquireBlockSlot is acquireSlot, with the wait charged to the request's earlier blocks.
-func (g *uploadWriter) acquireBlockSlot(ctx context.Context) error {
+func (uw *uploadWriter) acquireBlockSlot(ctx context.Context) error {
 	defer timing.From(ctx).Begin(timing.Blocks).End()
-	return g.acquireSlot(ctx)
+	return uw.acquireSlot(ctx)
 }
 
 // storeBlock waits until the uplink admits one block, and starts to store it. It takes ownership of buf.
-func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error {
-	err := g.acquireBlockSlot(ctx)
-	if err == nil && g.size+int64(len(buf.Data)) > PutMax {
+func (uw *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error {
+	err := uw.acquireBlockSlot(ctx)
+	if err == nil && uw.size+int64(len(buf.Data)) > PutMax {
 		err = fmt.Errorf("body of more than %d bytes: %w: use a multipart upload", int64(PutMax), ErrTooLarge)
 	}
 	if err != nil {
@@ -240,50 +240,51 @@ func (g *uploadWriter) storeBlock(ctx context.Context, buf *block.Buffer) error 
 		return err
 	}
 
-	g.size += int64(len(buf.Data))
-	buf.Data = g.s.encryptMessage(g.key, model.CipherScope{Ref: g.ref, Size: g.scopeSize}, len(g.blockList), buf.Data)
+	uw.size += int64(len(buf.Data))
+	buf.Data = uw.s.encryptMessage(uw.key, model.CipherScope{Ref: uw.ref, Size: uw.scopeSize},
+		len(uw.blockList), buf.Data)
 	h := block.HashOf(buf.Data)
-	g.s.env.Charge(rt.BLAKE3, len(buf.Data))
-	admitted, err := g.upload.Admit(ctx, h, buf, g.ref)
+	uw.s.env.Charge(rt.BLAKE3, len(buf.Data))
+	admitted, err := uw.upload.Admit(ctx, h, buf, uw.ref)
 	if err != nil {
-		g.slots.Release(1)
+		uw.slots.Release(1)
 		buf.Release()
 		return err
 	}
 
-	g.recordReference(g.ref.Owner, h)
-	g.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
-		defer g.slots.Release(1)
+	uw.recordReference(uw.ref.Owner, h)
+	uw.startWrite("put block", func(ctx context.Context, pending func(block.PendingBlock)) error {
+		defer uw.slots.Release(1)
 		defer buf.Release()
 		return admitted.Put(ctx, pending)
 	})
-	return g.appendHash(h)
+	return uw.appendHash(h)
 }
 
 // addReference starts to add a reference to a block that is already stored.
-func (g *uploadWriter) addReference(ctx context.Context, h block.Hash, ref block.Ref) error {
-	if err := g.acquireBlockSlot(ctx); err != nil {
+func (uw *uploadWriter) addReference(ctx context.Context, h block.Hash, ref block.Ref) error {
+	if err := uw.acquireBlockSlot(ctx); err != nil {
 		return err
 	}
-	g.recordReference(ref.Owner, h)
-	g.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {
-		defer g.slots.Release(1)
-		return g.s.blocks.AddReference(ctx, h, ref, pending)
+	uw.recordReference(ref.Owner, h)
+	uw.startWrite("refer to block", func(ctx context.Context, pending func(block.PendingBlock)) error {
+		defer uw.slots.Release(1)
+		return uw.s.blocks.AddReference(ctx, h, ref, pending)
 	})
 	return nil
 }
 
 // appendHash adds a hash to the block list, and starts to store the current segment once it is full.
-func (g *uploadWriter) appendHash(h block.Hash) error {
-	g.hashes = append(g.hashes, h[:]...)
-	g.blockList = append(g.blockList, h)
-	if len(g.blockList)%model.SegmentBlocks != 0 {
+func (uw *uploadWriter) appendHash(h block.Hash) error {
+	uw.hashes = append(uw.hashes, h[:]...)
+	uw.blockList = append(uw.blockList, h)
+	if len(uw.blockList)%model.SegmentBlocks != 0 {
 		return nil
 	}
-	full, segment := model.ContentRow{Hashes: g.hashes, Began: g.began}, len(g.blockList)/model.SegmentBlocks-1
-	g.hashes = nil
-	g.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
-		return g.s.saveSegment(ctx, g.ref, segment, full)
+	full, segment := model.ContentRow{Hashes: uw.hashes, Began: uw.began}, len(uw.blockList)/model.SegmentBlocks-1
+	uw.hashes = nil
+	uw.startWrite("put block list", func(ctx context.Context, _ func(block.PendingBlock)) error {
+		return uw.s.saveSegment(ctx, uw.ref, segment, full)
 	})
 	return nil
 }
@@ -293,21 +294,21 @@ func (g *uploadWriter) appendHash(h block.Hash) error {
 // otherwise the commit is speculative. If a speculative commit times out, it is repeated once the blocks are
 // durable, unless a monotonic read may have observed the first commit. size is the declared content length,
 // or -1 if unknown.
-func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func([]replica.Row,
+func (uw *uploadWriter) commitUpload(ctx context.Context, size int64, write func([]replica.Row,
 	*table.SpeculativeCommit) error) error {
-	if err := checkContentLength(size, g.size); err != nil {
+	if err := checkContentLength(size, uw.size); err != nil {
 		return err
 	}
-	with, err := g.lastSegment()
+	with, err := uw.lastSegment()
 	if err != nil {
 		return err
 	}
 
-	blocks, err := g.awaitPendingBlocks(ctx)
+	blocks, err := uw.awaitPendingBlocks(ctx)
 	if err != nil {
 		return err
 	}
-	ready := g.doneFuture(g.s.env, g.s.group, timing.From(ctx).Begin(timing.Blocks))
+	ready := uw.doneFuture(uw.s.env, uw.s.group, timing.From(ctx).Begin(timing.Blocks))
 
 	var unknown error // error of a speculative commit that may have been merged
 	if len(blocks) > 0 {
@@ -316,14 +317,14 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 			return err
 		}
 
-		g.commitSent = true
+		uw.commitSent = true
 		err = write(with, &table.SpeculativeCommit{Preconditions: needs, Ready: ready})
-		g.committed = err == nil
+		uw.committed = err == nil
 		switch timedOut := errors.Is(err, quorum.ErrUnknown); {
-		case timedOut && !ready.Done() && g.s.options.Consistency != table.Monotonic:
+		case timedOut && !ready.Done() && uw.s.options.Consistency != table.Monotonic:
 			// The commit timed out while the blocks were still on their way, so the replicas were probably just
 			// waiting for them. Commit again once they are durable, but remember that this attempt may yet be merged.
-			g.s.env.Sometimes("a batch sent ahead ran out of time", true)
+			uw.s.env.Sometimes("a batch sent ahead ran out of time", true)
 			unknown = err
 		case timedOut || !errors.Is(err, table.ErrPrecondition):
 			// The outcome is final: committed if err is nil, unknown if a replica may have merged the rows, and
@@ -331,12 +332,12 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 			return err
 		default:
 			// No replica could confirm the blocks, so none has merged the rows, and it is safe to send them again.
-			g.s.env.Sometimes("a batch sent ahead was refused everywhere", true)
+			uw.s.env.Sometimes("a batch sent ahead was refused everywhere", true)
 		}
 	}
 
 	if _, err = ready.Get(ctx); err == nil {
-		g.commitSent = true
+		uw.commitSent = true
 		err = write(with, nil)
 	}
 
@@ -348,12 +349,12 @@ func (g *uploadWriter) commitUpload(ctx context.Context, size int64, write func(
 }
 
 // lastSegment returns the row of the final, partial block list segment, if there is one.
-func (g *uploadWriter) lastSegment() ([]replica.Row, error) {
-	if len(g.hashes) == 0 {
+func (uw *uploadWriter) lastSegment() ([]replica.Row, error) {
+	if len(uw.hashes) == 0 {
 		return nil, nil
 	}
-	sort := model.ContentSortKey([]byte(g.ref.Key), g.ref.Owner, (len(g.blockList)-1)/model.SegmentBlocks)
-	row, err := g.s.rows.Contents.EncodeRow(sort, model.ContentRow{Hashes: g.hashes})
+	sort := model.ContentSortKey([]byte(uw.ref.Key), uw.ref.Owner, (len(uw.blockList)-1)/model.SegmentBlocks)
+	row, err := uw.s.rows.Contents.EncodeRow(sort, model.ContentRow{Hashes: uw.hashes})
 	return []replica.Row{row}, err
 }
 

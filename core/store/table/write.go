@@ -78,11 +78,11 @@ type writeRequest struct {
 	VoteAgain bool `cbor:"8,keyasint,omitempty"`
 }
 
-func (q *writeRequest) origin() replica.Origin {
+func (r *writeRequest) origin() replica.Origin {
 	switch {
-	case q.ReadRepair:
+	case r.ReadRepair:
 		return replica.ReadRepair
-	case q.WriteBack:
+	case r.WriteBack:
 		return replica.WriteBack
 	}
 	return replica.Coordinator

@@ -50,12 +50,12 @@ func readSpareMemory(root fs.FS) int64 {
 }
 
 // capByGroup reduces spare to what the limits of the control group in dir leave for the page cache.
-func (v cgroupFiles) capByGroup(root fs.FS, dir string, spare int64) int64 {
-	for _, name := range v.limits {
+func (f cgroupFiles) capByGroup(root fs.FS, dir string, spare int64) int64 {
+	for _, name := range f.limits {
 		if limit, ok := readNumber(root, path.Join(dir, name), ""); ok && limit < 1<<60 {
-			used, _ := readNumber(root, path.Join(dir, v.usage), "")
-			active, _ := readNumber(root, path.Join(dir, "memory.stat"), v.statPrefix+"active_file ")
-			inactive, _ := readNumber(root, path.Join(dir, "memory.stat"), v.statPrefix+"inactive_file ")
+			used, _ := readNumber(root, path.Join(dir, f.usage), "")
+			active, _ := readNumber(root, path.Join(dir, "memory.stat"), f.statPrefix+"active_file ")
+			inactive, _ := readNumber(root, path.Join(dir, "memory.stat"), f.statPrefix+"inactive_file ")
 			spare = min(spare, limit-max(used-active-inactive, 0))
 		}
 	}

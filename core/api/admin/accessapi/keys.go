@@ -140,11 +140,11 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 }
 
 // parent returns the ID of the user that a new key belongs to, or "".
-func (in CreateKeyRequest) parent() identity.KeyID {
-	if in.User == "" {
+func (r CreateKeyRequest) parent() identity.KeyID {
+	if r.User == "" {
 		return ""
 	}
-	return identity.UserID(strings.TrimPrefix(in.User, "user/"))
+	return identity.UserID(strings.TrimPrefix(r.User, "user/"))
 }
 
 // checkKeyNameUnused rejects a name that would make commands ambiguous. It consults only this node's copy of the

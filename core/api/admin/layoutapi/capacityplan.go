@@ -27,16 +27,16 @@ func (h *Handler) PlanCapacity(r route.Request, in CapacityPlanRequest) (plan.Ex
 // the Roles, Params and Names of the input.
 //
 // Errors: *Error if the target is unreachable or a number is invalid.
-func (in CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
-	p := plan.ExpansionRequest{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: in.Target,
-		Prices: map[layout.ZoneName]float64{}, NewNodes: map[layout.ZoneName]int{}, AnyNodeMax: in.NodeMax,
-		Unit: in.Unit}
-	for zone, price := range in.Prices { //det:ok into another map
+func (r CapacityPlanRequest) ComputeOrder(cluster plan.ReportInput) (plan.ExpansionPlan, error) {
+	p := plan.ExpansionRequest{Roles: cluster.Roles, Params: cluster.Params, Names: cluster.Names, Target: r.Target,
+		Prices: map[layout.ZoneName]float64{}, NewNodes: map[layout.ZoneName]int{}, AnyNodeMax: r.NodeMax,
+		Unit: r.Unit}
+	for zone, price := range r.Prices { //det:ok into another map
 		p.Prices[layout.NormalizeZoneName(zone)] = price
 	}
 
 	total := 0
-	for zone, n := range in.NewNodes { //det:ok into another map
+	for zone, n := range r.NewNodes { //det:ok into another map
 		if n < 0 || n > newNodesMax {
 			return plan.ExpansionPlan{}, route.BadRequest("%d new nodes in %.80s: want 0 to %d", n, zone, newNodesMax)
 		}

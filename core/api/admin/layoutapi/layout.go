@@ -149,14 +149,14 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 // ApplyTo returns p with the parameters that are set in the request replaced.
 //
 // Errors: the erasure code is invalid, or does not match the number of replicas.
-func (in StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
-	for _, f := range []struct{ from, to *int }{{in.MinZones, &p.MinZones},
-		{in.MinRegions, &p.MinRegions}, {in.Partitions, &p.Partitions}, {in.Tolerance, &p.Tolerance}} {
+func (r StageParamsRequest) ApplyTo(p layout.Params) (layout.Params, error) {
+	for _, f := range []struct{ from, to *int }{{r.MinZones, &p.MinZones},
+		{r.MinRegions, &p.MinRegions}, {r.Partitions, &p.Partitions}, {r.Tolerance, &p.Tolerance}} {
 		if f.from != nil {
 			*f.to = *f.from
 		}
 	}
-	return WithCode(p, in.Code, in.Replicas)
+	return WithCode(p, r.Code, r.Replicas)
 }
 
 // StageRevert serves POST /v1/layout/revert.

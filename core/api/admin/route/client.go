@@ -35,8 +35,8 @@ func (o Operation[In, Out]) Call(ctx context.Context, c Client, in In, out *Out)
 	return err
 }
 
-func (o endpoint) call(ctx context.Context, c Client, in, out any) error {
-	body, err := o.open(ctx, c, in)
+func (e endpoint) call(ctx context.Context, c Client, in, out any) error {
+	body, err := e.open(ctx, c, in)
 	if err != nil {
 		return err
 	}
@@ -60,8 +60,8 @@ func (o Operation[In, Out]) Open(ctx context.Context, c Client, in In) (io.ReadC
 	return endpoint(o).open(ctx, c, in)
 }
 
-func (o endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, error) {
-	d, target := o.description, o.path
+func (e endpoint) open(ctx context.Context, c Client, in any) (io.ReadCloser, error) {
+	d, target := e.description, e.path
 	if query := d.encodeQuery(in); query != "" {
 		target += "?" + query
 	}

@@ -61,25 +61,26 @@ func sumTraffic(items []expiredItem) (bytes int64) {
 
 // expireItems deletes or transitions items concurrently, and returns their estimated traffic. It marks as skipped
 // the items that fail, and those that have changed since the rules were evaluated, which is not an error.
-func (x *Expirer) expireItems(ctx context.Context, b *bucket.Bucket, items []expiredItem) (traffic int64, err error) {
+func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
+	items []expiredItem) (traffic int64, err error) {
 	for i := range items {
 		items[i].skipped = true
 	}
 
 	size := int64(WindowBytes)
-	if rate := x.endpoint.Uplink().Rate; rate > 0 { // the requests of clients queue behind the window
+	if rate := expirer.endpoint.Uplink().Rate; rate > 0 { // the requests of clients queue behind the window
 		size = min(size, max(model.InlineMax, rate/expireWindowsPerSecond))
 	}
 
-	batches, window := batchExpiredItems(items), rt.NewSemaphore(x.env, size)
-	err = rt.Each(ctx, x.env, "expire", WindowBytes/TrafficMin, len(batches),
+	batches, window := batchExpiredItems(items), rt.NewSemaphore(expirer.env, size)
+	err = rt.Each(ctx, expirer.env, "expire", WindowBytes/TrafficMin, len(batches),
 		func(ctx context.Context, i int) (failed error) {
 			bytes := min(size, sumTraffic(batches[i]))
 			if err := window.Acquire(ctx, bytes); err != nil {
 				return err
 			}
 			defer window.Release(bytes)
-			for n, err := range x.expireBatch(ctx, b, batches[i]) {
+			for n, err := range expirer.expireBatch(ctx, b, batches[i]) {
 				if batches[i][n].skipped = err != nil; !hasItemChanged(err) {
 					failed = cmp.Or(failed, err)
 				}
@@ -99,27 +100,27 @@ func hasItemChanged(err error) bool {
 }
 
 // expireBatch carries out one batch, and returns an error or nil for each of its items.
-func (x *Expirer) expireBatch(ctx context.Context, b *bucket.Bucket, batch []expiredItem) []error {
+func (expirer *Expirer) expireBatch(ctx context.Context, b *bucket.Bucket, batch []expiredItem) []error {
 	e, timeout := &batch[0], replica.WriteTimeout
 	if e.class != "" { // a transition makes a few requests for each part
 		timeout *= time.Duration(2 + e.size/model.PartSizeMin/16)
 	}
-	ctx, cancel := x.env.WithTimeout(ctx, timeout)
+	ctx, cancel := expirer.env.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	switch {
 	case e.class != "":
-		return []error{x.objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},
+		return []error{expirer.objects.TransitionVersion(ctx, b, e.key, model.VersionRef{Name: e.name, Head: e.head},
 			e.class)}
 	case e.upload != nil:
-		return []error{x.objects.AbortUpload(ctx, b.ID, e.key, *e.upload)}
+		return []error{expirer.objects.AbortUpload(ctx, b.ID, e.key, *e.upload)}
 	case e.name == "":
-		return []error{x.objects.ExpireObject(ctx, b, e.key, e.head)}
+		return []error{expirer.objects.ExpireObject(ctx, b, e.key, e.head)}
 	}
 
 	versions := make([]model.VersionRef, len(batch))
 	for i, item := range batch {
 		versions[i] = model.VersionRef{Name: item.name, Head: item.head}
 	}
-	return x.objects.ExpireVersions(ctx, b, e.key, versions, e.loneMarker)
+	return expirer.objects.ExpireVersions(ctx, b, e.key, versions, e.loneMarker)
 }

@@ -116,8 +116,8 @@ func (s *Stats) addItems(due []expiredItem) {
 
 // readReplicasAndPlan returns the readable replicas of a bucket and the layout plan under which they must admit the
 // read.
-func (x *Expirer) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
-	view, err := x.topology.View(model.HashPrefixOf(b))
+func (expirer *Expirer) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, migration.Plan, error) {
+	view, err := expirer.topology.View(model.HashPrefixOf(b))
 	if err != nil {
 		return nil, migration.Plan{}, err
 	}
@@ -131,17 +131,17 @@ func (x *Expirer) readReplicasAndPlan(b bucket.BucketID) ([]rt.NodeID, migration
 //
 // Errors: migration.ErrOldLayout or migration.ErrSyncing if this node lacks some of the bucket's rows;
 // *quorum.Error, after which some items may already be deleted.
-func (x *Expirer) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats, error) {
-	_, plan, err := x.readReplicasAndPlan(b.ID)
+func (expirer *Expirer) ExpirePage(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats, error) {
+	_, plan, err := expirer.readReplicasAndPlan(b.ID)
 	if err != nil {
 		return Stats{}, err
 	}
-	page, err := x.scanLifecyclePage(b, now, from, plan)
+	page, err := expirer.scanLifecyclePage(b, now, from, plan)
 	if err != nil {
 		return Stats{}, err
 	}
 	done := Stats{Next: page.next}
-	done.Traffic, err = x.expireItems(rpc.WithPriority(ctx, rpc.Background), b, page.expired)
+	done.Traffic, err = expirer.expireItems(rpc.WithPriority(ctx, rpc.Background), b, page.expired)
 	done.addItems(page.expired)
 	return done, err
 }
@@ -159,7 +159,7 @@ type previewRequest struct {
 // expire.
 var methodPreviewExpiration = rpc.NewMethod[previewRequest, Stats]("object.lifecycle_preview", rpc.Meta)
 
-func (x *Expirer) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req *previewRequest) (*Stats,
+func (expirer *Expirer) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req *previewRequest) (*Stats,
 	error) {
 	b := &bucket.Bucket{ID: req.Bucket, Versioning: req.Versioning, Lifecycle: req.Rules}
 	resp := &Stats{Next: req.From}
@@ -167,7 +167,7 @@ func (x *Expirer) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req 
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		page, err := x.scanLifecyclePage(b, time.UnixMilli(req.Now).UTC(), resp.Next, req.Plan)
+		page, err := expirer.scanLifecyclePage(b, time.UnixMilli(req.Now).UTC(), resp.Next, req.Plan)
 		if err != nil {
 			return nil, err
 		}
@@ -183,21 +183,21 @@ func (x *Expirer) handlePreviewExpiration(ctx context.Context, _ rt.NodeID, req 
 // 100 pages starting at cursor from, as seen by one replica.
 //
 // Errors: *quorum.Error if no replica responds.
-func (x *Expirer) PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats,
+func (expirer *Expirer) PreviewExpiration(ctx context.Context, b *bucket.Bucket, now time.Time, from []byte) (Stats,
 	error) {
-	nodes, plan, err := x.readReplicasAndPlan(b.ID)
+	nodes, plan, err := expirer.readReplicasAndPlan(b.ID)
 	if err != nil {
 		return Stats{}, err
 	}
 	failed := &quorum.Error{Op: "preview", Subject: fmt.Sprintf("lifecycle of bucket %q", b.Name)}
 	req := &previewRequest{Bucket: b.ID, Versioning: b.Versioning, Rules: b.Lifecycle, Now: now.UnixMilli(),
 		From: from, Plan: plan}
-	for _, node := range x.topology.Nearest(nodes) {
-		resp, err := methodPreviewExpiration.Call(ctx, x.endpoint, node, req)
+	for _, node := range expirer.topology.Nearest(nodes) {
+		resp, err := methodPreviewExpiration.Call(ctx, expirer.endpoint, node, req)
 		if err == nil {
 			return *resp, nil
 		}
-		failed.Causes = append(failed.Causes, quorum.ReplicaCause{Node: x.topology.Describe(node), Err: err})
+		failed.Causes = append(failed.Causes, quorum.ReplicaCause{Node: expirer.topology.Describe(node), Err: err})
 	}
 	return Stats{}, failed
 }

@@ -50,11 +50,11 @@ const (
 // scanLifecyclePage evaluates lifecycle rules on the page of local rows that starts at cursor from.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
-func (x *Expirer) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
+func (expirer *Expirer) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
 	plan migration.Plan) (*lifecycleScan, error) {
-	s := &lifecycleScan{expirer: x, b: b, now: now}
-	return s, x.store.ViewLocal(model.PartitionKeyOf(b.ID), func(r *replica.Reader) error {
-		if err := migration.AdmitRead(x.env, r.Records(), plan); err != nil {
+	s := &lifecycleScan{expirer: expirer, b: b, now: now}
+	return s, expirer.store.ViewLocal(model.PartitionKeyOf(b.ID), func(r *replica.Reader) error {
+		if err := migration.AdmitRead(expirer.env, r.Records(), plan); err != nil {
 			return err
 		}
 

@@ -34,13 +34,13 @@ const checksumsIndex = 1<<32 - 1
 
 // AssociatedData returns the AEAD associated data for message n of the scope. All fields except the last have
 // a fixed length, so distinct messages never share associated data.
-func (a CipherScope) AssociatedData(n int) []byte {
-	b := make([]byte, 0, 64+len(a.Key))
-	b = append(append(append(b, a.Owner[:]...), a.Bucket[:]...), a.Upload[:]...)
-	b = binary.BigEndian.AppendUint32(b, uint32(a.Part))
-	b = binary.BigEndian.AppendUint64(b, uint64(a.Size))
+func (s CipherScope) AssociatedData(n int) []byte {
+	b := make([]byte, 0, 64+len(s.Key))
+	b = append(append(append(b, s.Owner[:]...), s.Bucket[:]...), s.Upload[:]...)
+	b = binary.BigEndian.AppendUint32(b, uint32(s.Part))
+	b = binary.BigEndian.AppendUint64(b, uint64(s.Size))
 	b = binary.BigEndian.AppendUint32(b, uint32(n))
-	return append(b, a.Key...)
+	return append(b, s.Key...)
 }
 
 // secretChecksums is the plaintext of an EncryptedSums field. The server lacks the key, so it can never migrate

@@ -19,7 +19,7 @@ type BlockPosition struct {
 }
 
 // BlockLen returns the plaintext length of the block that contains the position.
-func (at BlockPosition) BlockLen() int64 { return min(at.BlockSize, at.Offset+at.Remaining) }
+func (p BlockPosition) BlockLen() int64 { return min(p.BlockSize, p.Offset+p.Remaining) }
 
 // SegmentID identifies a segment of an owner's block list.
 type SegmentID struct {
@@ -28,7 +28,7 @@ type SegmentID struct {
 }
 
 // SegmentID returns the block list segment that holds the hash of the block at this position.
-func (at BlockPosition) SegmentID() SegmentID { return SegmentID{at.Owner, at.Block / SegmentBlocks} }
+func (p BlockPosition) SegmentID() SegmentID { return SegmentID{p.Owner, p.Block / SegmentBlocks} }
 
 // HashInSegment returns the hash of the block at position at; ok is false if the segment is too short.
 func HashInSegment(segment []byte, at BlockPosition) (h block.Hash, ok bool) {

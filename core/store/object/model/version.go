@@ -93,11 +93,11 @@ func VersionSortKey(k Key, name string) ([]byte, error) {
 func NullSortKey(k Key) []byte { return append(EscapeKey(k), sortNull) }
 
 // SortKey returns the sort key of the version row at this position.
-func (p VersionOrder) SortKey(k Key) []byte {
-	for i := range p {
-		p[i] ^= 0xff
+func (o VersionOrder) SortKey(k Key) []byte {
+	for i := range o {
+		o[i] ^= 0xff
 	}
-	return append(append(EscapeKey(k), sortOrder), p[:]...)
+	return append(append(EscapeKey(k), sortOrder), o[:]...)
 }
 
 // SortKey returns the sort key of the version's row.

@@ -22,19 +22,19 @@ type Env struct {
 }
 
 // Run prints the environment variables that point S3 clients at the node.
-func (c Env) Run(a *app.App) error {
+func (e Env) Run(a *app.App) error {
 	server, err := a.NewAdminClient()
 	if err != nil {
 		return err
 	}
-	key, err := c.findKey(a, server)
+	key, err := e.findKey(a, server)
 	if err != nil {
 		return err
 	}
 
 	var s statusapi.Status
 	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
-		if c.Key == "" && errors.Is(err, app.ErrNoServer) {
+		if e.Key == "" && errors.Is(err, app.ErrNoServer) {
 			err = fmt.Errorf("%w in %s: start it with granary server --dev", app.ErrNoServer, server.DataDir)
 		}
 		return err
@@ -55,7 +55,7 @@ func (c Env) Run(a *app.App) error {
 
 	shown := map[string]string{}
 	for _, v := range vars {
-		if c.ShowSecret || v.name != "AWS_SECRET_ACCESS_KEY" {
+		if e.ShowSecret || v.name != "AWS_SECRET_ACCESS_KEY" {
 			shown[v.name] = v.value
 		}
 	}
@@ -67,9 +67,9 @@ func (c Env) Run(a *app.App) error {
 }
 
 // findKey returns the selected access key with its secret.
-func (c Env) findKey(a *app.App, server *app.Client) (k accessapi.Key, err error) {
-	if c.Key != "" {
-		err = admin.GetKeySecret.For(c.Key).Call(a.Ctx, server, nil, &k)
+func (e Env) findKey(a *app.App, server *app.Client) (k accessapi.Key, err error) {
+	if e.Key != "" {
+		err = admin.GetKeySecret.For(e.Key).Call(a.Ctx, server, nil, &k)
 		return k, err
 	}
 	if server.DataDir == "" {

@@ -110,28 +110,28 @@ var DurationMapper = kong.TypeMapper(reflect.TypeFor[time.Duration](),
 type Duration struct{ d time.Duration }
 
 // UnmarshalText parses a duration, and rejects fractions of a second.
-func (f *Duration) UnmarshalText(text []byte) error {
+func (dur *Duration) UnmarshalText(text []byte) error {
 	d, err := parseDuration(string(text))
 	if err == nil && d%time.Second != 0 {
 		err = fmt.Errorf("%.40q: expected whole seconds", text)
 	}
-	f.d = d
+	dur.d = d
 	return err
 }
 
 // Seconds returns the duration in whole seconds.
-func (f Duration) Seconds() int64 { return int64(f.d / time.Second) }
+func (dur Duration) Seconds() int64 { return int64(dur.d / time.Second) }
 
 // Expiry is the time until an expiry. Zero means that there is no expiry.
 type Expiry struct{ Duration }
 
 // UnmarshalText parses a duration, or a point in the future.
-func (f *Expiry) UnmarshalText(text []byte) error {
+func (e *Expiry) UnmarshalText(text []byte) error {
 	now := time.Now()
 	at, ok := parsePointInTime(string(text), now)
 	if !ok {
-		err := f.Duration.UnmarshalText(text)
-		if err == nil && f.d == 0 { // it would read as "now", but mean "never"
+		err := e.Duration.UnmarshalText(text)
+		if err == nil && e.d == 0 { // it would read as "now", but mean "never"
 			err = fmt.Errorf("%.40q is not in the future", text)
 		}
 		return err
@@ -139,7 +139,7 @@ func (f *Expiry) UnmarshalText(text []byte) error {
 	if !at.After(now) {
 		return fmt.Errorf("%.40q is not in the future", text)
 	}
-	f.d = max(time.Second, at.Sub(now.Truncate(time.Second)))
+	e.d = max(time.Second, at.Sub(now.Truncate(time.Second)))
 	return nil
 }
 
@@ -147,9 +147,9 @@ func (f *Expiry) UnmarshalText(text []byte) error {
 type Days int
 
 // UnmarshalText parses a duration of whole days, or a number of days.
-func (f *Days) UnmarshalText(text []byte) error {
+func (days *Days) UnmarshalText(text []byte) error {
 	if n, err := strconv.ParseUint(string(text), 10, 31); err == nil {
-		*f = Days(n)
+		*days = Days(n)
 		return nil
 	}
 	d, err := parseDuration(string(text))
@@ -158,6 +158,6 @@ func (f *Days) UnmarshalText(text []byte) error {
 	} else if err != nil || d%oneDay != 0 {
 		return fmt.Errorf("%.40q: expected whole days, such as 30d, 2w or 1y", text)
 	}
-	*f = Days(d / oneDay)
+	*days = Days(d / oneDay)
 	return nil
 }

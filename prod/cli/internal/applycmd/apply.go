@@ -45,10 +45,10 @@ type applyManifest struct {
 const maxManifestSize = 1 << 20
 
 // Run lists the changes needed to match the manifest, and applies them if --yes is set.
-func (c Apply) Run(a *app.App) error {
-	d, err := readManifest(c.File)
+func (apply Apply) Run(a *app.App) error {
+	d, err := readManifest(apply.File)
 	if err != nil {
-		return app.UsageError(fmt.Errorf("file %s: %w", c.File, err))
+		return app.UsageError(fmt.Errorf("file %s: %w", apply.File, err))
 	}
 
 	var keys []accessapi.Key
@@ -58,7 +58,7 @@ func (c Apply) Run(a *app.App) error {
 		return err
 	}
 
-	p := &applyPlan{a: a, dir: filepath.Dir(c.File), ids: map[string]string{}, names: map[string]string{}}
+	p := &applyPlan{a: a, dir: filepath.Dir(apply.File), ids: map[string]string{}, names: map[string]string{}}
 	for _, k := range keys {
 		p.indexKey(k)
 	}
@@ -70,9 +70,9 @@ func (c Apply) Run(a *app.App) error {
 
 	p.planBuckets(d, buckets)
 	if len(p.problems) > 0 {
-		return app.UsageError(fmt.Errorf("file %s: %s", c.File, strings.Join(slices.Compact(p.problems), "\n")))
+		return app.UsageError(fmt.Errorf("file %s: %s", apply.File, strings.Join(slices.Compact(p.problems), "\n")))
 	}
-	return p.executeAndPrint(c)
+	return p.executeAndPrint(apply)
 }
 
 func readManifest(path string) (d applyManifest, err error) {

@@ -20,7 +20,7 @@ type Backup struct {
 }
 
 // Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
-func (c Backup) Run(a *app.App) error {
+func (backup Backup) Run(a *app.App) error {
 	var b backupapi.Backup
 	if err := app.Call(a, admin.CreateBackup, nil, &b); err != nil {
 		return err
@@ -38,7 +38,7 @@ func (c Backup) Run(a *app.App) error {
 	if raw, err = encryption.EncryptWithPassphrase(raw, passphrase); err != nil {
 		return app.UsageError(err)
 	}
-	if err := durable.WriteFile(c.File, raw, func(string) error { return nil }); err != nil {
+	if err := durable.WriteFile(backup.File, raw, func(string) error { return nil }); err != nil {
 		return err
 	}
 
@@ -46,7 +46,7 @@ func (c Backup) Run(a *app.App) error {
 	return a.PrintResult(counts, func() {
 		a.Printf("%s contains %v, including secrets and settings but no objects.\n"+
 			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
-			c.File, counts, display.ShellQuoteIfNeeded(c.File))
+			backup.File, counts, display.ShellQuoteIfNeeded(backup.File))
 	})
 }
 

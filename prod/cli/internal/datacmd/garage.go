@@ -17,11 +17,11 @@ import (
 
 // importGarageKeys imports the Garage access keys that have permissions on the imported buckets, together
 // with those permissions.
-func (c Import) importGarageKeys(a *app.App, moves []importer.BucketTask) error {
-	if c.GarageAdmin == "" {
+func (imp Import) importGarageKeys(a *app.App, moves []importer.BucketTask) error {
+	if imp.GarageAdmin == "" {
 		return nil
 	}
-	g := importer.GarageAdminClient{HTTP: outbound.NewHTTPClient(), URL: c.GarageAdmin,
+	g := importer.GarageAdminClient{HTTP: outbound.NewHTTPClient(), URL: imp.GarageAdmin,
 		Token: a.Getenv("GARAGE_ADMIN_TOKEN")}
 	if g.Token == "" {
 		return app.UsageError(errors.New("--garage-admin requires a Garage admin token in GARAGE_ADMIN_TOKEN"))
@@ -32,10 +32,10 @@ func (c Import) importGarageKeys(a *app.App, moves []importer.BucketTask) error 
 		return err
 	}
 
-	own := slices.IndexFunc(keys, func(k importer.GarageKey) bool { return k.ID == c.Key })
+	own := slices.IndexFunc(keys, func(k importer.GarageKey) bool { return k.ID == imp.Key })
 	if own < 0 {
 		return fmt.Errorf("the Garage cluster at %s has no key %s: --garage-admin must be the admin API of the source",
-			g.URL, c.Key)
+			g.URL, imp.Key)
 	}
 
 	bucketNames := map[string][]string{}

@@ -44,46 +44,46 @@ type Import struct {
 
 // Run imports buckets and prints a comparison with the source. It fails if any key differs, or if any
 // property was neither imported nor skipped.
-func (c Import) Run(a *app.App) error {
-	if c.AllowDotSegments && !c.ReadThrough {
+func (imp Import) Run(a *app.App) error {
+	if imp.AllowDotSegments && !imp.ReadThrough {
 		return app.UsageError(errors.New("--allow-dot-segments requires --read-through"))
 	}
-	for _, name := range c.Skip {
+	for _, name := range imp.Skip {
 		if !slices.Contains(importer.Properties(), name) {
 			return app.UsageError(fmt.Errorf("--skip %s: must be one of %s", name,
 				strings.Join(importer.Properties(), ", ")))
 		}
 	}
 	rate := config.Size(0)
-	if c.Rate != "" {
+	if imp.Rate != "" {
 		var err error
-		if rate, err = config.ParseSize(c.Rate); err != nil || rate < importer.RateMin {
-			return app.UsageError(errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", c.Rate,
+		if rate, err = config.ParseSize(imp.Rate); err != nil || rate < importer.RateMin {
+			return app.UsageError(errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", imp.Rate,
 				config.Size(importer.RateMin).FormatRounded())))
 		}
 	}
 
-	to, err := a.NewS3Client("", c.Owner)
+	to, err := a.NewS3Client("", imp.Owner)
 	if err != nil {
 		return err
 	}
 	to.NoReadThrough = true
-	moves, err := c.buildImportTasks(a, to)
+	moves, err := imp.buildImportTasks(a, to)
 	if err == nil {
-		err = c.addExtraKeys(a, moves)
+		err = imp.addExtraKeys(a, moves)
 	}
 	if err != nil {
 		return err
 	}
 
 	i := importer.New(to.Env, int64(rate))
-	i.Latest, i.Replace, i.Shared = c.Latest, c.Replace, c.ReadThrough
-	i.ApplyRules, i.SyncTags, i.Skip = c.ApplyRules, c.SyncTags, c.Skip
+	i.Latest, i.Replace, i.Shared = imp.Latest, imp.Replace, imp.ReadThrough
+	i.ApplyRules, i.SyncTags, i.Skip = imp.ApplyRules, imp.SyncTags, imp.Skip
 	i.Prepared = func() error {
-		if err := c.importGarageKeys(a, moves); err != nil {
+		if err := imp.importGarageKeys(a, moves); err != nil {
 			return err
 		}
-		return c.enableReadThrough(a, moves)
+		return imp.enableReadThrough(a, moves)
 	}
 
 	stop := a.ShowProgress(i.ProgressLine)
@@ -97,16 +97,16 @@ func (c Import) Run(a *app.App) error {
 	} else if err != nil {
 		return err
 	}
-	return errors.Join(a.PrintResult(receipts, func() { c.printImportReports(a, receipts) }),
-		c.disableCompletedReadThrough(a, moves, receipts), c.checkReceipts(receipts))
+	return errors.Join(a.PrintResult(receipts, func() { imp.printImportReports(a, receipts) }),
+		imp.disableCompletedReadThrough(a, moves, receipts), imp.checkReceipts(receipts))
 }
 
 // checkReceipts returns an error that summarizes the incomplete buckets, or nil if there are none.
-func (c Import) checkReceipts(receipts []importer.Report) error {
+func (imp Import) checkReceipts(receipts []importer.Report) error {
 	var different int64
 	var omitted, problems []string
 	for _, r := range receipts {
-		if different += r.Different; c.ReadThrough { // client writes during the import are expected
+		if different += r.Different; imp.ReadThrough { // client writes during the import are expected
 			different -= r.Newer
 		}
 		for _, o := range r.NotImported {
@@ -129,13 +129,13 @@ func (c Import) checkReceipts(receipts []importer.Report) error {
 
 // addExtraKeys tells the tasks about the keys that their sources may not list: those in the --keys file, and
 // those that read-through has found.
-func (c Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
+func (imp Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
 	var named []string
-	if c.Keys != "" {
+	if imp.Keys != "" {
 		if len(moves) != 1 {
 			return app.UsageError(errors.New("--keys requires exactly one bucket"))
 		}
-		text, err := os.ReadFile(c.Keys)
+		text, err := os.ReadFile(imp.Keys)
 		if err != nil {
 			return err
 		}
@@ -144,7 +144,7 @@ func (c Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
 
 	for n := range moves {
 		moves[n].ExtraKeys = func() (found []string, err error) {
-			if c.ReadThrough {
+			if imp.ReadThrough {
 				err = app.Call(a, admin.ListUnlistedKeys.For(moves[n].To.Name), nil, &found)
 			}
 			return append(found, named...), err
@@ -154,29 +154,29 @@ func (c Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
 }
 
 // buildImportTasks returns the source and destination of each bucket to import.
-func (c Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.BucketTask, error) {
+func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.BucketTask, error) {
 	bucket := func(of s3client.Bucket, name string) *importer.Bucket {
 		of.Name = name
 		return &importer.Bucket{Bucket: of}
 	}
-	if !strings.HasPrefix(c.Source, "http://") && !strings.HasPrefix(c.Source, "https://") {
-		if c.ReadThrough || c.GarageAdmin != "" || c.Keys != "" {
+	if !strings.HasPrefix(imp.Source, "http://") && !strings.HasPrefix(imp.Source, "https://") {
+		if imp.ReadThrough || imp.GarageAdmin != "" || imp.Keys != "" {
 			return nil, app.UsageError(
 				errors.New("--read-through, --garage-admin and --keys require an S3 endpoint as " +
 					"the source"))
 		}
-		if len(c.Buckets) != 1 {
+		if len(imp.Buckets) != 1 {
 			return nil, app.UsageError(fmt.Errorf("specify exactly one destination bucket for the files in %s",
-				c.Source))
+				imp.Source))
 		}
-		return []importer.BucketTask{{From: &importer.DirectorySource{Root: c.Source, Headers: contentHeaders},
-			To: bucket(*to, c.Buckets[0])}}, nil
+		return []importer.BucketTask{{From: &importer.DirectorySource{Root: imp.Source, Headers: contentHeaders},
+			To: bucket(*to, imp.Buckets[0])}}, nil
 	}
 
-	if _, err := outbound.ParseURL(c.Source); err != nil {
+	if _, err := outbound.ParseURL(imp.Source); err != nil {
 		return nil, app.UsageError(err)
 	}
-	if c.Key == "" {
+	if imp.Key == "" {
 		return nil, app.UsageError(errors.New("missing --key: specify an access key for the source"))
 	}
 	secret, err := a.ReadTrimmedSecret("secret")
@@ -184,8 +184,8 @@ func (c Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.Bu
 		return nil, err
 	}
 
-	from, names := *to, c.Buckets
-	from.Endpoint, from.Key, from.Secret, from.Region = c.Source, c.Key, secret, c.Region
+	from, names := *to, imp.Buckets
+	from.Endpoint, from.Key, from.Secret, from.Region = imp.Source, imp.Key, secret, imp.Region
 	from.HTTP, from.NoReadThrough = prodoutbound.NewHTTPClient(), false
 	if len(names) == 0 {
 		names, err = from.ListBuckets(a.Ctx)
@@ -201,7 +201,7 @@ func (c Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.Bu
 }
 
 // printImportReports prints how each imported bucket compares with its source.
-func (c Import) printImportReports(a *app.App, all []importer.Report) {
+func (imp Import) printImportReports(a *app.App, all []importer.Report) {
 	t := a.NewTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
 		equal := "all found, by checksum"
@@ -216,7 +216,7 @@ func (c Import) printImportReports(a *app.App, all []importer.Report) {
 		printReceiptDetails(a, r)
 	}
 
-	if len(all) > 0 && c.GarageAdmin == "" {
+	if len(all) > 0 && imp.GarageAdmin == "" {
 		a.Printf("\nPermissions are not imported. Grant them to each additional key with:\n")
 		for _, r := range all {
 			a.Printf("  granary bucket allow %s --key KEY --read --write\n", r.Bucket)
@@ -253,15 +253,15 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 
 // enableReadThrough enables read-through on the destination buckets if --read-through is set, so that they
 // serve missing objects from their sources.
-func (c Import) enableReadThrough(a *app.App, moves []importer.BucketTask) error {
-	if !c.ReadThrough {
+func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) error {
+	if !imp.ReadThrough {
 		return nil
 	}
 	for n, m := range moves {
 		from := m.From.(*importer.Bucket)
 		if err := app.Call(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{Endpoint: from.Endpoint,
 			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
-			AllowDotSegments: c.AllowDotSegments}, nil); err != nil {
+			AllowDotSegments: imp.AllowDotSegments}, nil); err != nil {
 			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
 		}
 
@@ -282,8 +282,9 @@ func (c Import) enableReadThrough(a *app.App, moves []importer.BucketTask) error
 }
 
 // disableCompletedReadThrough disables read-through on the buckets that were imported completely.
-func (c Import) disableCompletedReadThrough(a *app.App, moves []importer.BucketTask, receipts []importer.Report) error {
-	if !c.ReadThrough {
+func (imp Import) disableCompletedReadThrough(a *app.App, moves []importer.BucketTask,
+	receipts []importer.Report) error {
+	if !imp.ReadThrough {
 		return nil
 	}
 	for n, r := range receipts {

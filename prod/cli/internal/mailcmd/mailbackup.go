@@ -32,17 +32,17 @@ type mailArchiveArgs struct {
 	mailBucketFlags
 }
 
-func (c mailArchiveArgs) openArchive(a *app.App) (mail.Archive, error) {
-	if !strings.Contains(c.Location, "://") {
-		if c.Key != "" || c.Region != "" || c.Location == "" {
+func (aa mailArchiveArgs) openArchive(a *app.App) (mail.Archive, error) {
+	if !strings.Contains(aa.Location, "://") {
+		if aa.Key != "" || aa.Region != "" || aa.Location == "" {
 			return nil, app.UsageError(errors.New("expected a directory, or a URL with --key"))
 		}
-		return mailserver.DirArchive(c.Location), nil
+		return mailserver.DirArchive(aa.Location), nil
 	}
 
-	u, err := url.Parse(c.Location)
+	u, err := url.Parse(aa.Location)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil ||
-		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" || c.Key == "" {
+		u.RawQuery+u.Fragment != "" || strings.Trim(u.Path, "/") == "" || aa.Key == "" {
 		return nil, app.UsageError(
 			errors.New("a backup on an S3 endpoint needs https://HOST/BUCKET[/PREFIX] and --key"))
 	}
@@ -54,19 +54,19 @@ func (c mailArchiveArgs) openArchive(a *app.App) (mail.Archive, error) {
 
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/")+"/", "/")
 	return &mailserver.S3Archive{Prefix: prefix, Bucket: s3client.Bucket{Env: sched.New(rt.NodeID{}, sched.Options{}),
-		HTTP: outbound.NewHTTPClient(), Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: c.Region,
-		Key: c.Key, Secret: secret}}, nil
+		HTTP: outbound.NewHTTPClient(), Endpoint: u.Scheme + "://" + u.Host, Name: name, Region: aa.Region,
+		Key: aa.Key, Secret: secret}}, nil
 }
 
 // transferMail calls transfer with the store and the archive, and prints its results.
-func (c mailArchiveArgs) transferMail(a *app.App,
+func (aa mailArchiveArgs) transferMail(a *app.App,
 	transfer func(*mail.Store, mail.Archive) ([]mail.TransferResult, error)) error {
-	archive, err := c.openArchive(a)
+	archive, err := aa.openArchive(a)
 	if err != nil {
 		return err
 	}
 
-	store, err := c.openStore(a)
+	store, err := aa.openStore(a)
 	if err != nil {
 		return err
 	}

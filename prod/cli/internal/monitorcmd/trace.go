@@ -33,14 +33,14 @@ type Trace struct {
 
 // Run prints one line for each request that the cluster completes, until it is interrupted. Notices about missing
 // requests go to standard error, so that the output of --json contains only requests.
-func (c Trace) Run(a *app.App) error {
+func (t Trace) Run(a *app.App) error {
 	server, err := a.NewAdminClient()
 	if err != nil {
 		return err
 	}
-	query := monitorapi.TraceQuery{Node: c.Node, Bucket: c.Bucket, Prefix: c.Prefix, Key: c.Key, Operation: c.Operation,
-		Status: c.Status, MinDuration: c.MinDuration.String()}
-	if c.Errors {
+	query := monitorapi.TraceQuery{Node: t.Node, Bucket: t.Bucket, Prefix: t.Prefix, Key: t.Key, Operation: t.Operation,
+		Status: t.Status, MinDuration: t.MinDuration.String()}
+	if t.Errors {
 		query.Status = "errors"
 	}
 
@@ -65,7 +65,7 @@ func (c Trace) Run(a *app.App) error {
 			} else if err := json.NewEncoder(a.Out).Encode(r); err != nil {
 				return err
 			}
-			if shown++; shown == c.Count {
+			if shown++; shown == t.Count {
 				return nil
 			}
 		}

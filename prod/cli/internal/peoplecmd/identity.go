@@ -54,24 +54,24 @@ type Role struct {
 }
 
 // AfterApply selects the kind of identity for the subcommands that users, groups and roles share.
-func (c *User) AfterApply() error {
+func (u *User) AfterApply() error {
 	const kind = identity.KindUser
-	c.List.kind, c.Create.kind, c.Info.kind, c.SignOut.kind, c.Delete.kind = kind, kind, kind, kind, kind
-	c.Disable.kind, c.Enable.kind = kind, kind
+	u.List.kind, u.Create.kind, u.Info.kind, u.SignOut.kind, u.Delete.kind = kind, kind, kind, kind, kind
+	u.Disable.kind, u.Enable.kind = kind, kind
 	return nil
 }
 
 // AfterApply selects the kind of identity for the shared subcommands.
-func (c *Group) AfterApply() error {
+func (g *Group) AfterApply() error {
 	const kind = identity.KindGroup
-	c.List.kind, c.Create.kind, c.Info.kind, c.Delete.kind = kind, kind, kind, kind
+	g.List.kind, g.Create.kind, g.Info.kind, g.Delete.kind = kind, kind, kind, kind
 	return nil
 }
 
 // AfterApply selects the kind of identity for the shared subcommands.
-func (c *Role) AfterApply() error {
+func (r *Role) AfterApply() error {
 	const kind = identity.KindRole
-	c.List.kind, c.Create.kind, c.Info.kind, c.SignOut.kind, c.Delete.kind = kind, kind, kind, kind, kind
+	r.List.kind, r.Create.kind, r.Info.kind, r.SignOut.kind, r.Delete.kind = kind, kind, kind, kind, kind
 	return nil
 }
 
@@ -81,8 +81,8 @@ type identityArg struct {
 	kind identity.Kind
 }
 
-func (c identityArg) id() string {
-	return string(c.kind.ID(strings.TrimPrefix(c.Name, c.kind.String()+"/")))
+func (a identityArg) id() string {
+	return string(a.kind.ID(strings.TrimPrefix(a.Name, a.kind.String()+"/")))
 }
 
 // ReadIdentityPolicy reads and validates a policy file. An empty name yields an empty policy.
@@ -370,7 +370,7 @@ type EndSessions struct {
 }
 
 // Run gives every user, role and share link a new secret.
-func (c EndSessions) Run(a *app.App) error {
+func (s EndSessions) Run(a *app.App) error {
 	var all []peopleapi.Identity
 	for _, kind := range [...]string{"user", "role", "link"} {
 		var list []peopleapi.Identity
@@ -380,14 +380,14 @@ func (c EndSessions) Run(a *app.App) error {
 		all = append(all, list...)
 	}
 
-	for i := 0; i < len(all) && c.Yes; i++ {
+	for i := 0; i < len(all) && s.Yes; i++ {
 		if err := app.Call(a, admin.SignOutIdentity.For(all[i].ID), nil, nil); err != nil {
 			return fmt.Errorf("%s: %w\n%d of %d are done; run the command again", all[i].ID, err, i, len(all))
 		}
 	}
 
-	return a.PrintResult(map[string]any{"identities": len(all), "applied": c.Yes}, func() {
-		if c.Yes {
+	return a.PrintResult(map[string]any{"identities": len(all), "applied": s.Yes}, func() {
+		if s.Yes {
 			a.Printf("Gave %d users, roles and share links a new secret. The sessions of access keys that belong to "+
 				"no user end with granary key rotate.\n", len(all))
 		} else {

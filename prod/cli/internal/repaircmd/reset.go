@@ -14,12 +14,12 @@ type NodeReset struct {
 }
 
 // Run gives a stopped node an empty metadata store.
-func (c NodeReset) Run(a *app.App) error {
+func (r NodeReset) Run(a *app.App) error {
 	loaded, err := loadLocalConfig(a)
 	if err != nil {
 		return err
 	}
-	done, err := daemon.ResetNode(a.Ctx, loaded.Config, c.Yes)
+	done, err := daemon.ResetNode(a.Ctx, loaded.Config, r.Yes)
 	if err != nil {
 		return err
 	}

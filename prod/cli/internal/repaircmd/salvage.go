@@ -27,9 +27,9 @@ type Salvage struct {
 
 // Run writes the objects on the disks of stopped nodes as files, and fails if any may be missing. It reads no
 // configuration.
-func (c Salvage) Run(a *app.App) error {
-	opts := salvage.Options{To: c.To, Buckets: c.Bucket, Versions: c.Versions}
-	for _, path := range c.SSECKey {
+func (sal Salvage) Run(a *app.App) error {
+	opts := salvage.Options{To: sal.To, Buckets: sal.Bucket, Versions: sal.Versions}
+	for _, path := range sal.SSECKey {
 		secret, err := os.ReadFile(path)
 		if err == nil && len(secret) != ssec.KeySize {
 			err = fmt.Errorf("%s has %d bytes, but an SSE-C key has %d", path, len(secret), ssec.KeySize)
@@ -50,11 +50,11 @@ func (c Salvage) Run(a *app.App) error {
 		}
 	}
 
-	s, err := daemon.Salvage(a.Ctx, c.Dirs, c.KeyFile, opts)
+	s, err := daemon.Salvage(a.Ctx, sal.Dirs, sal.KeyFile, opts)
 	if err != nil {
 		return err
 	}
-	if err = a.PrintResult(s, func() { printSalvageSummary(a, s, c.To) }); err == nil && !s.Complete() {
+	if err = a.PrintResult(s, func() { printSalvageSummary(a, s, sal.To) }); err == nil && !s.Complete() {
 		err = errors.New("some objects may be missing: keep the disks, and see docs/how-to/salvage.md")
 	}
 	return err

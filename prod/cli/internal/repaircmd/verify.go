@@ -25,35 +25,35 @@ type Verify struct {
 }
 
 // Run verifies the replicas of objects and K2V items. It returns an error unless the verdict is intact.
-func (c Verify) Run(a *app.App) error {
+func (v Verify) Run(a *app.App) error {
 	switch {
-	case (c.Bucket != "" || c.Wait) && (c.Last || c.Cancel || c.Check != ""):
+	case (v.Bucket != "" || v.Wait) && (v.Last || v.Cancel || v.Check != ""):
 		return app.UsageError(errors.New("--last, --cancel and --check cannot be combined with a bucket or --wait"))
-	case c.Check != "":
-		return checkVerifyReportSignature(a, c.Check)
-	case c.Last:
+	case v.Check != "":
+		return checkVerifyReportSignature(a, v.Check)
+	case v.Last:
 		return printLastVerifications(a)
-	case c.Cancel:
+	case v.Cancel:
 		return app.CallAndPrintSuccess(a, admin.CancelVerification, nil, "cancelled all verifications on this node\n")
 	}
 
 	var r *verify.Report
-	in := repairapi.VerifyRequest{Bucket: c.Bucket, Full: c.Full}
+	in := repairapi.VerifyRequest{Bucket: v.Bucket, Full: v.Full}
 	if err := app.Call(a, admin.StartVerification, in, &r); err != nil {
 		return err
 	}
 
-	if c.Full && !c.Wait {
+	if v.Full && !v.Wait {
 		return a.PrintResult(r, func() {
 			a.Printf("started the verify job: see granary job list for progress, and granary verify --last for " +
 				"the result\n")
 		})
 	}
-	return c.awaitResult(a, r)
+	return v.awaitResult(a, r)
 }
 
 // awaitResult polls a running verification until it finishes, and prints its report.
-func (c Verify) awaitResult(a *app.App, started *verify.Report) error {
+func (v Verify) awaitResult(a *app.App, started *verify.Report) error {
 	if app.IsTerminal(a.Err) {
 		fmt.Fprintln(a.Err, "reading and comparing replicas…")
 	}
@@ -64,7 +64,7 @@ func (c Verify) awaitResult(a *app.App, started *verify.Report) error {
 		}
 
 		r := now.Spot
-		if c.Full {
+		if v.Full {
 			r = now.Full
 		}
 		if r == nil || !r.Started.Equal(started.Started) {

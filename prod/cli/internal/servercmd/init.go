@@ -32,15 +32,15 @@ import (
 )
 
 // convertDevStore turns a --dev store into the first node of a cluster, keeping its data.
-func (c Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
-	if c.Replicas != 1 && c.Replicas != 3 || c.MinZones != 0 || c.Zones != 0 || c.Gateway || c.From != "" {
+func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
+	if i.Replicas != 1 && i.Replicas != 3 || i.MinZones != 0 || i.Zones != 0 || i.Gateway || i.From != "" {
 		return app.UsageError(errors.New("the data directory holds a --dev store, which keeps its data and grows to " +
 			"three replicas: omit --replicas, --zones, --min-zones, --gateway and --from, or choose another " +
 			"directory with --data"))
 	}
 
 	a.FromDev = true
-	return initOrJoinCluster(a, c.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
 		s statusapi.Status, err error) {
 		if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 			return s, err
@@ -50,7 +50,7 @@ func (c Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 			return s, err
 		}
 
-		apply := layoutapi.ApplyRequest{Confirmation: layoutapi.Confirmation{Confirm: c.Confirm}}
+		apply := layoutapi.ApplyRequest{Confirmation: layoutapi.Confirmation{Confirm: i.Confirm}}
 		if err := admin.ApplyLayout.Call(a.Ctx, server, apply, nil); err != nil {
 			return s, errors.Join(err, admin.StageRevert.Call(a.Ctx, server, layoutapi.RevertRequest{}, nil))
 		}
@@ -63,7 +63,7 @@ func (c Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
 
 		s = awaitLayoutAndPrintMembership(a, server, s,
 			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
-		return s, printJoinCommands(a, server, s, c.Replicas-1)
+		return s, printJoinCommands(a, server, s, i.Replicas-1)
 	})
 }
 
@@ -85,64 +85,64 @@ type Init struct {
 // Run creates a cluster with this machine as its first node, or converts the --dev store in the data
 // directory into one. If no server is running there, the command starts the node and runs until it is
 // stopped.
-func (c Init) Run(a *app.App) error {
-	if c.Replicas < 1 {
+func (i Init) Run(a *app.App) error {
+	if i.Replicas < 1 {
 		return app.UsageError(fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
-			c.Replicas))
+			i.Replicas))
 	}
-	coded, err := layout.Params{Replicas: c.Replicas}.WithCode(c.Code)
+	coded, err := layout.Params{Replicas: i.Replicas}.WithCode(i.Code)
 	if err != nil {
 		return app.UsageError(fmt.Errorf("--code: %w", err))
 	}
 
-	loaded, err := a.LoadConfig(c.ConfigFlags)
+	loaded, err := a.LoadConfig(i.ConfigFlags)
 	if err != nil {
 		return err
 	}
 	isDevStore := daemon.IsDevDataDir(loaded.Config.Data.Dir)
-	if coded.HasCode() && (isDevStore || c.From != "" ||
-		c.Replicas != coded.Replicas && c.Replicas != layout.DefaultParams().Replicas) {
+	if coded.HasCode() && (isDevStore || i.From != "" ||
+		i.Replicas != coded.Replicas && i.Replicas != layout.DefaultParams().Replicas) {
 		return app.UsageError(
 			errors.New("--code cannot be combined with --replicas, --from or a --dev store; set the " +
 				"code later with granary layout params --code"))
 	}
-	if c.Replicas = coded.Replicas; isDevStore {
-		return c.convertDevStore(a, loaded)
+	if i.Replicas = coded.Replicas; isDevStore {
+		return i.convertDevStore(a, loaded)
 	}
 
-	zones, err := c.chooseMinZones(a, app.IsTerminal(a.In) && app.IsTerminal(a.Out) && !a.JSON)
+	zones, err := i.chooseMinZones(a, app.IsTerminal(a.In) && app.IsTerminal(a.Out) && !a.JSON)
 	if err != nil {
 		return err
 	}
-	params := layoutapi.Params{Replicas: c.Replicas, MinZones: zones, Code: coded.CodeName()}
+	params := layoutapi.Params{Replicas: i.Replicas, MinZones: zones, Code: coded.CodeName()}
 	var backup *backupapi.Backup
-	if c.From != "" {
-		if backup, err = backupcmd.ReadBackupFile(a, c.From); err != nil {
+	if i.From != "" {
+		if backup, err = backupcmd.ReadBackupFile(a, i.From); err != nil {
 			return err
 		}
 		params = backup.Layout.Params
-		if c.Replicas != params.Replicas && c.Replicas != layout.DefaultParams().Replicas ||
-			c.MinZones != params.MinZones && c.MinZones != 0 {
+		if i.Replicas != params.Replicas && i.Replicas != layout.DefaultParams().Replicas ||
+			i.MinZones != params.MinZones && i.MinZones != 0 {
 			return app.UsageError(errors.New("--from takes --replicas and --min-zones from the backup; change them " +
 				"afterwards with granary layout params"))
 		}
-		c.Replicas = params.Replicas
+		i.Replicas = params.Replicas
 		if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
-			c.Confirm = append(c.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
+			i.Confirm = append(i.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
 		}
 	}
 
 	createCluster := func(server *app.Client, o clusterapi.InitialRole) (s statusapi.Status, err error) {
-		o.Gateway, o.Confirm = c.Gateway, c.Confirm
+		o.Gateway, o.Confirm = i.Gateway, i.Confirm
 		in := clusterapi.InitRequest{Params: params, InitialRole: o}
 		if err = admin.InitCluster.Call(a.Ctx, server, in, &s); err != nil {
 			return s, err
 		}
 		s = awaitLayoutAndPrintMembership(a, server, s,
 			"Created a cluster with %s and this machine as its first node.\n",
-			display.Count(c.Replicas, "replica"))
-		missing := c.Replicas
-		if !c.Gateway {
+			display.Count(i.Replicas, "replica"))
+		missing := i.Replicas
+		if !i.Gateway {
 			missing--
 		}
 		return s, printJoinCommands(a, server, s, missing)
@@ -150,7 +150,7 @@ func (c Init) Run(a *app.App) error {
 	if backup != nil {
 		createCluster = withBackupRestore(a, backup, createCluster)
 	}
-	return initOrJoinCluster(a, c.ConfigFlags, nil, createCluster)
+	return initOrJoinCluster(a, i.ConfigFlags, nil, createCluster)
 }
 
 // printJoinCommands issues a join token and prints a join command for each node that the cluster still needs.
@@ -194,8 +194,8 @@ type Join struct {
 
 // Run adds this machine to the cluster that issued the join token. If no server is running in the data
 // directory, the command starts the node and runs until it is stopped.
-func (c Join) Run(a *app.App) error {
-	word := c.Token
+func (j Join) Run(a *app.App) error {
+	word := j.Token
 	if word == "" || word == "-" {
 		if word = a.Getenv("GRANARY_JOIN_TOKEN"); word == "" {
 			line, err := a.ReadTrimmedSecret("join token")
@@ -211,7 +211,7 @@ func (c Join) Run(a *app.App) error {
 		return app.UsageError(err)
 	}
 
-	return initOrJoinCluster(a, c.ConfigFlags, &token, func(server *app.Client, o clusterapi.InitialRole) (
+	return initOrJoinCluster(a, j.ConfigFlags, &token, func(server *app.Client, o clusterapi.InitialRole) (
 		s statusapi.Status, err error) {
 		if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
 			return s, err
@@ -222,7 +222,7 @@ func (c Join) Run(a *app.App) error {
 				"Then join again; the token was not used", own, advertiseHint)
 		}
 
-		o.Gateway, o.Confirm = c.Gateway, c.Confirm
+		o.Gateway, o.Confirm = j.Gateway, j.Confirm
 		err = admin.JoinCluster.Call(a.Ctx, server, clusterapi.JoinRequest{Token: word, InitialRole: o}, &s)
 		if err != nil && local && s.Cluster == nil {
 			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
@@ -450,12 +450,12 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 
 // chooseMinZones returns the minimum number of zones that a new cluster waits for. In an interactive session
 // it prompts for the number of zones unless a flag provides it.
-func (c Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
-	zones := c.Zones
-	if zones == 0 && c.MinZones == 0 && c.From == "" && c.Replicas > 1 && interactive {
-		fmt.Fprintf(a.Err, "How many zones (sites, homes or racks) will the nodes span? [%d] ", c.Replicas)
+func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
+	zones := i.Zones
+	if zones == 0 && i.MinZones == 0 && i.From == "" && i.Replicas > 1 && interactive {
+		fmt.Fprintf(a.Err, "How many zones (sites, homes or racks) will the nodes span? [%d] ", i.Replicas)
 		line, err := bufio.NewReader(a.In).ReadString('\n')
-		if zones, line = c.Replicas, strings.TrimSpace(line); line != "" {
+		if zones, line = i.Replicas, strings.TrimSpace(line); line != "" {
 			zones, err = strconv.Atoi(line)
 		}
 		if err != nil || zones < 1 {
@@ -466,11 +466,11 @@ func (c Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
 	switch {
 	case zones < 0:
 		return 0, app.UsageError(fmt.Errorf("--zones %d: must be at least 1", zones))
-	case zones >= c.Replicas:
-		return c.Replicas, nil
+	case zones >= i.Replicas:
+		return i.Replicas, nil
 	case zones == 1 || zones == 2:
 		fmt.Fprintf(a.Err, "With %s, a zone outage can make the cluster unavailable; surviving one requires three "+
 			"zones. You can add zones later.\n", display.Count(zones, "zone"))
 	}
-	return c.MinZones, nil // 0 also spreads replicas over zones that are added later
+	return i.MinZones, nil // 0 also spreads replicas over zones that are added later
 }

@@ -23,9 +23,9 @@ type Server struct {
 }
 
 // Run runs a node until it is stopped.
-func (c Server) Run(a *app.App) error {
-	a.Dev = c.Dev
-	loaded, err := a.LoadConfig(c.ConfigFlags)
+func (server Server) Run(a *app.App) error {
+	a.Dev = server.Dev
+	loaded, err := a.LoadConfig(server.ConfigFlags)
 	if err != nil && a.ConfigFile() != "" {
 		return refusal.New("config-invalid", err, "Correct the configuration. If "+a.ConfigFile()+" is damaged or "+
 			"unreadable, repair it or copy it back from a backup.")
@@ -35,16 +35,16 @@ func (c Server) Run(a *app.App) error {
 	}
 
 	release := a.TrapSignals()
-	next := newRelauncher(a, c.ConfigFlags, false)
+	next := newRelauncher(a, server.ConfigFlags, false)
 	next.warnOfOverriddenSettings(loaded)
-	d, err := startDaemon(a, loaded, c.Dev, next)
+	d, err := startDaemon(a, loaded, server.Dev, next)
 	if err != nil {
 		return err
 	}
 	if release() != nil { // /readyz may already have reported ready, so treat the signal as a normal shutdown
 		return d.StopWithShortTimeout()
 	}
-	if c.Dev {
+	if server.Dev {
 		printDevBanner(a, d, loaded.Config)
 		return d.Run(a.Ctx)
 	}

@@ -21,12 +21,12 @@ type Status struct {
 }
 
 // Run shows the status of the node and its cluster.
-func (c Status) Run(a *app.App) error {
+func (status Status) Run(a *app.App) error {
 	var s statusapi.Status
 	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &s); err != nil {
 		return err
 	}
-	if c.Ready && !s.Ready {
+	if status.Ready && !s.Ready {
 		return fmt.Errorf("S3 is not ready: %s", s.NotReadyReason)
 	}
 	return a.PrintResult(s, func() { printStatus(a, s) })

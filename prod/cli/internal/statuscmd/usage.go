@@ -17,7 +17,7 @@ type Usage struct {
 }
 
 // Run shows space usage by zone, node, bucket and access key.
-func (c Usage) Run(a *app.App) error {
+func (u Usage) Run(a *app.App) error {
 	return app.CallAndPrint(a, admin.GetUsage, nil, func(f statusapi.UsageReport) {
 		printFreeSpace(a, f.ClusterSpace)
 		t := a.NewTable("\nZONE", "NODE", "CAPACITY", "USED", "OTHER FILES", "FREE", "FULL", "DAYS LEFT")
@@ -30,8 +30,8 @@ func (c Usage) Run(a *app.App) error {
 			}
 		}
 		t.Flush("")
-		c.printUsageTable(a, "BUCKET", f.Buckets)
-		c.printUsageTable(a, "OWNER", f.Keys)
+		u.printUsageTable(a, "BUCKET", f.Buckets)
+		u.printUsageTable(a, "OWNER", f.Keys)
 		PrintWarnings(a, f.Warnings)
 	})
 }
@@ -78,9 +78,9 @@ func addUsageRow(t *app.Table, zone, node string, f health.SpaceUsage) {
 }
 
 // printUsageTable prints the space usage of buckets or access keys. Without --all it prints only the largest.
-func (c Usage) printUsageTable(a *app.App, head string, list []statusapi.UsageEntry) {
+func (u Usage) printUsageTable(a *app.App, head string, list []statusapi.UsageEntry) {
 	t, shown := a.NewTable("\n"+head, "OBJECTS", "SIZE", "QUOTA", "AVAILABLE"), len(list)
-	if !c.All {
+	if !u.All {
 		shown = min(shown, maxBucketsShown)
 	}
 	for _, s := range list[:shown] {

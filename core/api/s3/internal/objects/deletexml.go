@@ -77,20 +77,20 @@ func parseDeleteObjectsXML(b []byte) (deleteObjectsRequest, error) {
 type objectIdentifiers []objectIdentifier
 
 // UnmarshalXML adds one XML element to the list. It fails if the list would exceed its maximum length.
-func (l *objectIdentifiers) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+func (i *objectIdentifiers) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
 	var o struct {
 		Key       string                `xml:"Key"`
 		VersionID string                `xml:"VersionId"`
 		ETag      string                `xml:"ETag"`
 		Rest      s3xml.UnknownElements `xml:",any"`
 	}
-	if err := s3xml.DecodeListElement(d, start, len(*l), object.DeleteMax, &o); err != nil {
+	if err := s3xml.DecodeListElement(d, start, len(*i), object.DeleteMax, &o); err != nil {
 		return err
 	}
 	if o.Key == "" {
 		return errors.New("an Object element has no Key")
 	}
-	*l = append(*l, objectIdentifier{o.Key, strings.TrimSpace(o.VersionID), request.UnquoteETag(o.ETag)})
+	*i = append(*i, objectIdentifier{o.Key, strings.TrimSpace(o.VersionID), request.UnquoteETag(o.ETag)})
 	return s3xml.CheckUnknownElements(o.Rest, "Object")
 }
 

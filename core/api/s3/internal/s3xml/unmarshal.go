@@ -20,12 +20,12 @@ type UnknownElements []string
 const unrecognizedElementsMax = 100
 
 // UnmarshalXML adds one XML element to the list. It fails if the list would exceed its maximum length.
-func (l *UnknownElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
-	if !slices.Contains(*l, start.Name.Local) {
-		if len(*l) == unrecognizedElementsMax {
+func (e *UnknownElements) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+	if !slices.Contains(*e, start.Name.Local) {
+		if len(*e) == unrecognizedElementsMax {
 			return errors.New("too many distinct unknown elements")
 		}
-		*l = append(*l, start.Name.Local)
+		*e = append(*e, start.Name.Local)
 	}
 	return d.Skip()
 }
