@@ -14,13 +14,14 @@ func TestTargets(t *testing.T) {
 		target          target
 		result, verdict string
 	}{
-		{target{"rate", atLeast, 4, before}, "4", verdictMet},
-		{target{"rate", atMost, 3, before}, "4", verdictMissed},
-		{target{"rate", atLeast, 1, garage}, "0.5 (20 objects against 10)", verdictMissed},
-		{target{"rate", atMost, 400, ""}, "400", verdictMet},
-		{target{"syncs", atMost, 1, before}, "NaN", verdictMissed}, // a device that counts no flushes
-		{target{"syncs", atMost, 1, garage}, "", verdictUnknown},
-		{target{"errors", atMost, 0, ""}, "", verdictUnknown},
+		{target: target{"rate", atLeast, 4, before}, result: "4", verdict: verdictMet},
+		{target: target{"rate", atMost, 3, before}, result: "4", verdict: verdictMissed},
+		{target: target{"rate", atLeast, 1, garage}, result: "0.5 (20 objects against 10)", verdict: verdictMissed},
+		{target: target{"rate", atMost, 400, ""}, result: "400", verdict: verdictMet},
+		{target: target{"syncs", atMost, 1, before}, result: "NaN",
+			verdict: verdictMissed}, // a device that counts no flushes
+		{target: target{"syncs", atMost, 1, garage}, result: "", verdict: verdictUnknown},
+		{target: target{"errors", atMost, 0, ""}, result: "", verdict: verdictUnknown},
 	} {
 		if result, verdict := c.target.evaluate(rows); result != c.result || verdict != c.verdict {
 			t.Errorf("%v: got %q, %q, want %q, %q", c.target, result, verdict, c.result, c.verdict)

@@ -192,7 +192,11 @@ func TestIdleStoreIsCheckpointedHourly(t *testing.T) {
 		key  string
 		age  time.Duration
 		want uint64
-	}{{"\x01clock", 50 * time.Minute, 0}, {"\x01clock", time.Hour, 1}, {"\x80row", time.Minute, 1}} {
+	}{
+		{key: "\x01clock", age: 50 * time.Minute, want: 0},
+		{key: "\x01clock", age: time.Hour, want: 1},
+		{key: "\x80row", age: time.Minute, want: 1},
+	} {
 		s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 		err := put(s, c.key, "1")
 		s.oldestWrite -= c.age

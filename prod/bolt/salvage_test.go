@@ -140,16 +140,20 @@ func TestSalvageReader(t *testing.T) {
 		damage                              func([]byte)
 		lostMax, uncertainMin, uncertainMax int
 	}{
-		{"first meta page", "db", zero(0), 0, all, all},
-		{"both meta pages", "db", zero(0, 1), 0, all, all},
-		{"root", "db", zero(root), 0, all - 20, all - 1}, // the log remains certain
-		{"branch", "db", zero(tree.readNode(root).children[1]), 0, perLeaf, all / 2},
-		{"leaf", "db", zero(leaf), perLeaf, 1, 2 * perLeaf},
-		{"cycle", "db", func(b []byte) {
+		{name: "first meta page", file: "db", damage: zero(0), lostMax: 0, uncertainMin: all, uncertainMax: all},
+		{name: "both meta pages", file: "db", damage: zero(0, 1), lostMax: 0, uncertainMin: all, uncertainMax: all},
+		{name: "root", file: "db", damage: zero(root), lostMax: 0, uncertainMin: all - 20,
+			uncertainMax: all - 1}, // the log remains certain
+		{name: "branch", file: "db", damage: zero(tree.readNode(root).children[1]), lostMax: 0,
+			uncertainMin: perLeaf, uncertainMax: all / 2},
+		{name: "leaf", file: "db", damage: zero(leaf), lostMax: perLeaf, uncertainMin: 1, uncertainMax: 2 * perLeaf},
+		{name: "cycle", file: "db", damage: func(b []byte) {
 			native.PutUint64(b[root*size+pageHeaderSize+branchChildAt:], root)
-		}, 0, perLeaf, all / 2},
-		{"element count", "db", func(b []byte) { b[leaf*size+pageCountAt]-- }, 2, 1, 2 * perLeaf},
-		{"start of the log", "db-log1", func(b []byte) { clear(b[:100]) }, 0, all, all},
+		}, lostMax: 0, uncertainMin: perLeaf, uncertainMax: all / 2},
+		{name: "element count", file: "db", damage: func(b []byte) { b[leaf*size+pageCountAt]-- }, lostMax: 2,
+			uncertainMin: 1, uncertainMax: 2 * perLeaf},
+		{name: "start of the log", file: "db-log1", damage: func(b []byte) { clear(b[:100]) }, lostMax: 0,
+			uncertainMin: all, uncertainMax: all},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			lost, uncertain := c.compare(t, c.openDamaged(t, test.file, test.damage))

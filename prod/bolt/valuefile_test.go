@@ -33,10 +33,10 @@ func TestDamagedValueFile(t *testing.T) {
 		corrupt  func([]byte) []byte // nil removes the file
 		from, to int
 	}{
-		"value":     {func(b []byte) []byte { b[1500]++; return b }, 1, 2},
-		"length":    {func(b []byte) []byte { b[len(valueFileMagic)+6]++; return b }, 0, 1},
-		"truncated": {func(b []byte) []byte { return b[:len(b)-1500] }, 8, 10},
-		"missing":   {nil, 0, 10},
+		"value":     {corrupt: func(b []byte) []byte { b[1500]++; return b }, from: 1, to: 2},
+		"length":    {corrupt: func(b []byte) []byte { b[len(valueFileMagic)+6]++; return b }, from: 0, to: 1},
+		"truncated": {corrupt: func(b []byte) []byte { return b[:len(b)-1500] }, from: 8, to: 10},
+		"missing":   {corrupt: nil, from: 0, to: 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, file := withOneValueFile(t)

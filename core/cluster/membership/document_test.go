@@ -86,12 +86,12 @@ func TestMemberValidate(t *testing.T) {
 		m    MemberInfo
 		want []string
 	}{
-		{MemberInfo{Addr: "a:1", Name: "a"}, nil},
-		{MemberInfo{Addr: "a:1"}, nil},
-		{MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}, nil},
-		{MemberInfo{}, []string{"address \"\""}},
-		{MemberInfo{Addr: strings.Repeat("a", AddrMax+1), Name: strings.Repeat("b", NameMax+1)},
-			[]string{"aaa", "bbb"}},
+		{m: MemberInfo{Addr: "a:1", Name: "a"}, want: nil},
+		{m: MemberInfo{Addr: "a:1"}, want: nil},
+		{m: MemberInfo{Addr: strings.Repeat("a", AddrMax), Name: strings.Repeat("a", NameMax)}, want: nil},
+		{m: MemberInfo{}, want: []string{"address \"\""}},
+		{m: MemberInfo{Addr: strings.Repeat("a", AddrMax+1), Name: strings.Repeat("b", NameMax+1)},
+			want: []string{"aaa", "bbb"}},
 	}
 	for _, tt := range tests {
 		err := tt.m.Validate()

@@ -99,20 +99,22 @@ func TestDecide(t *testing.T) {
 		policy *policy.Policy
 		want   bucket.AccessDecision
 	}{
-		{"GK2", "s3:GetObject", nil, bucket.AccessDecision{Allowed: true, Rule: "the read permission of key GK2"}},
-		{"GK2", "s3:GetObject", denial,
-			bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
-		{"GK2", "s3:PutObject", nil,
-			bucket.AccessDecision{Rule: "no grant and no statement of the policy allows it"}},
-		{"GK1", "s3:DeleteBucket", denial,
-			bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
-		{"GK1", "s3:PutBucketPolicy", denial, bucket.AccessDecision{Allowed: true,
+		{key: "GK2", action: "s3:GetObject",
+			want: bucket.AccessDecision{Allowed: true, Rule: "the read permission of key GK2"}},
+		{key: "GK2", action: "s3:GetObject", policy: denial,
+			want: bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
+		{key: "GK2", action: "s3:PutObject",
+			want: bucket.AccessDecision{Rule: "no grant and no statement of the policy allows it"}},
+		{key: "GK1", action: "s3:DeleteBucket", policy: denial,
+			want: bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
+		{key: "GK1", action: "s3:PutBucketPolicy", policy: denial, want: bucket.AccessDecision{Allowed: true,
 			Rule: "the owner permission, which always allows managing the policy"}},
-		{"GK2", "s3:PutBucketPolicy", denial,
-			bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
-		{"GK1", "s3:CreateBucket", nil, bucket.AccessDecision{
+		{key: "GK2", action: "s3:PutBucketPolicy", policy: denial,
+			want: bucket.AccessDecision{ExplicitDeny: true, Rule: "statement 1 (none) of the policy denies it"}},
+		{key: "GK1", action: "s3:CreateBucket", want: bucket.AccessDecision{
 			Rule: "key GK1 lacks the create-buckets permission, and no identity policy allows it"}},
-		{"GK1", "s3:Unknown", nil, bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"}},
+		{key: "GK1", action: "s3:Unknown",
+			want: bucket.AccessDecision{Rule: "s3:Unknown is not a bucket or object action"}},
 	} {
 		b.Policy = tt.policy
 		if got := b.Decide(callerOf(tt.key), policy.Request{Action: tt.action, Object: "a"}); got != tt.want {
@@ -136,17 +138,17 @@ func TestWildcardPrincipal(t *testing.T) {
 		action         policy.Action
 		restrict, want bool
 	}{
-		{"stranger", "s3:GetObject", false, true},
-		{"stranger", "s3:GetObject", true, false},
-		{"", "s3:GetObject", true, false},
-		{"reader", "s3:GetObject", true, true},
-		{"reader", "s3:PutObject", true, false},
-		{"named", "s3:GetObject", true, true},
-		{"", "s3:PutBucketPolicy", false, false},
-		{"stranger", "s3:PutBucketPolicy", false, false},
-		{"stranger", "s3:BypassGovernanceRetention", false, false},
-		{"reader", "s3:DeleteBucket", false, false},
-		{"named", "s3:PutBucketPolicy", false, true},
+		{key: "stranger", action: "s3:GetObject", want: true},
+		{key: "stranger", action: "s3:GetObject", restrict: true, want: false},
+		{key: "", action: "s3:GetObject", restrict: true, want: false},
+		{key: "reader", action: "s3:GetObject", restrict: true, want: true},
+		{key: "reader", action: "s3:PutObject", restrict: true, want: false},
+		{key: "named", action: "s3:GetObject", restrict: true, want: true},
+		{key: "", action: "s3:PutBucketPolicy", want: false},
+		{key: "stranger", action: "s3:PutBucketPolicy", want: false},
+		{key: "stranger", action: "s3:BypassGovernanceRetention", want: false},
+		{key: "reader", action: "s3:DeleteBucket", want: false},
+		{key: "named", action: "s3:PutBucketPolicy", want: true},
 	} {
 		b := bucket.Bucket{Name: "b", Policy: p, Grants: []bucket.Grant{{Key: "reader", Read: true}},
 			PublicAccessBlock: &policy.PublicAccessBlock{RestrictPublicBuckets: tt.restrict}}

@@ -118,30 +118,30 @@ var identityScenarios = []struct {
 	mutant string
 	holds  func(o *identityFixture) bool
 }{
-	{"identity: a change rewrites every permission", concurrentChangesAllHold},
-	{"identity: a withheld claim lifts a restriction", withheldClaimsGainNothing},
-	{"identity: source key not checked", assumedRoleEndsWithItsKey},
-	{"identity: limit skipped", func(o *identityFixture) bool {
+	{mutant: "identity: a change rewrites every permission", holds: concurrentChangesAllHold},
+	{mutant: "identity: a withheld claim lifts a restriction", holds: withheldClaimsGainNothing},
+	{mutant: "identity: source key not checked", holds: assumedRoleEndsWithItsKey},
+	{mutant: "identity: limit skipped", holds: func(o *identityFixture) bool {
 		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:PutObject", "*")})
 		return o.decide(c, o.home, readHome).Rule == "the session policy does not allow it"
 	}},
-	{"identity: limit after the owner's exception", func(o *identityFixture) bool {
+	{mutant: "identity: limit after the owner's exception", holds: func(o *identityFixture) bool {
 		c := o.session(o.key, identity.Session{Use: identity.UseS3, Policy: statement("Allow", "s3:GetObject", "*")})
 		o.home.Grants = []bucket.Grant{{Key: anna, Owner: true}}
 		r := policy.Request{Action: policy.PutBucketPolicy}
 		return o.decide(permanent(o.key), o.home, r).Allowed && !o.decide(c, o.home, r).Allowed
 	}},
-	{"identity: parent not checked", func(o *identityFixture) bool {
+	{mutant: "identity: parent not checked", holds: func(o *identityFixture) bool {
 		o.change(anna, func(k *identity.Key) { k.Disabled = true })
 		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
 	}},
-	{"identity: rule not checked", func(o *identityFixture) bool {
+	{mutant: "identity: rule not checked", holds: func(o *identityFixture) bool {
 		c := o.session(o.user, identity.Session{Use: identity.UseS3, Rule: o.rule})
 		before := o.decide(c, o.home, readHome).Allowed
 		o.change(anna, func(k *identity.Key) { k.Trust = nil })
 		return before && !o.decide(c, o.home, readHome).Allowed
 	}},
-	{"identity: sign-out spares the sessions of keys", func(o *identityFixture) bool {
+	{mutant: "identity: sign-out spares the sessions of keys", holds: func(o *identityFixture) bool {
 		for range 2 { // the second session begins after a sign-out
 			c := o.assumeRole()
 			before := o.decide(c, o.home, readHome).Allowed
@@ -153,7 +153,7 @@ var identityScenarios = []struct {
 		}
 		return o.decide(permanent(o.key), o.home, readHome).Allowed
 	}},
-	{"identity: sign-in enables the user", func(o *identityFixture) bool {
+	{mutant: "identity: sign-in enables the user", holds: func(o *identityFixture) bool {
 		o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			if s == o.Machines[0].Node.Buckets() {
 				return update(ctx, s, anna, func(k *identity.Key) { k.Disabled = true })
@@ -165,7 +165,7 @@ var identityScenarios = []struct {
 		o.run(time.Second)
 		return o.decide(permanent(o.key), o.home, readHome).Rule == "user/anna is disabled"
 	}},
-	{"identity: unknown group skipped", func(o *identityFixture) bool {
+	{mutant: "identity: unknown group skipped", holds: func(o *identityFixture) bool {
 		// Node 2 has the membership and its lease, but neither the group nor a way to fetch it.
 		o.isolate(2)
 		o.must(0, func(ctx context.Context, s *bucket.Store) error {
@@ -179,7 +179,7 @@ var identityScenarios = []struct {
 		})
 		return !o.decide(permanent(o.key), o.home, readHome).Allowed
 	}},
-	{"identity: name without the register", func(o *identityFixture) bool {
+	{mutant: "identity: name without the register", holds: func(o *identityFixture) bool {
 		subjects := 1
 		errs := o.runOnNodes([]int{0, 1}, func(ctx context.Context, s *bucket.Store) error {
 			subjects++
@@ -196,7 +196,7 @@ var identityScenarios = []struct {
 		})
 		return (errs[0] == nil) != (errs[1] == nil) && errors.Is(late, identity.ErrDenied)
 	}},
-	{"identity: running request keeps its caller", func(o *identityFixture) bool {
+	{mutant: "identity: running request keeps its caller", holds: func(o *identityFixture) bool {
 		m, outcome := o.Machines[2], error(nil)
 		m.Env.Go("request", func() {
 			s, ctx := m.Node.Buckets(), m.Env.Background()
@@ -251,20 +251,22 @@ func TestDecideForUsersAndLinks(t *testing.T) {
 		allowed bool
 		rule    string
 	}{
-		{o.key, o.home, readHome, true, "statement 1 of the policy of group/staff"},
-		{o.key, o.home, get("ben/a"), false,
-			"no grant, no identity policy and no statement of the bucket policy allows it"},
-		{o.key, mail, readHome, false, "identity policies do not apply to the buckets of the mail server"},
-		{o.key, granted, get("ben/a"), true, "the read permission of group/staff"},
-		{o.key, granted, policy.Request{Action: policy.K2VRead}, true, "the read permission of group/staff"},
-		{o.key, withPolicy("Allow", "*"), policy.Request{Action: policy.K2VRead}, false,
-			"it lacks the read permission, and no identity policy allows it"},
-		{o.key, withPolicy("Deny", "arn:aws:iam::0:group/staff"), readHome, false,
-			"statement 1 of the policy denies it"},
-		{o.key, withPolicy("Allow", "arn:aws:iam::0:user/anna"), get("ben/a"), true, "statement 1 of the policy"},
-		{link, o.home, get("anna/*/a"), true, "statement 1 of the policy of group/staff"},
-		{link, withPolicy("Allow", "*"), get("anna/b/a"), false,
-			"the scope of share link " + string(link.ID) + " does not allow it"},
+		{who: o.key, b: o.home, r: readHome, allowed: true, rule: "statement 1 of the policy of group/staff"},
+		{who: o.key, b: o.home, r: get("ben/a"),
+			rule: "no grant, no identity policy and no statement of the bucket policy allows it"},
+		{who: o.key, b: mail, r: readHome, rule: "identity policies do not apply to the buckets of the mail server"},
+		{who: o.key, b: granted, r: get("ben/a"), allowed: true, rule: "the read permission of group/staff"},
+		{who: o.key, b: granted, r: policy.Request{Action: policy.K2VRead}, allowed: true,
+			rule: "the read permission of group/staff"},
+		{who: o.key, b: withPolicy("Allow", "*"), r: policy.Request{Action: policy.K2VRead},
+			rule: "it lacks the read permission, and no identity policy allows it"},
+		{who: o.key, b: withPolicy("Deny", "arn:aws:iam::0:group/staff"), r: readHome,
+			rule: "statement 1 of the policy denies it"},
+		{who: o.key, b: withPolicy("Allow", "arn:aws:iam::0:user/anna"), r: get("ben/a"), allowed: true,
+			rule: "statement 1 of the policy"},
+		{who: link, b: o.home, r: get("anna/*/a"), allowed: true, rule: "statement 1 of the policy of group/staff"},
+		{who: link, b: withPolicy("Allow", "*"), r: get("anna/b/a"),
+			rule: "the scope of share link " + string(link.ID) + " does not allow it"},
 	} {
 		if got := o.decide(permanent(c.who), c.b, c.r); got.Allowed != c.allowed || got.Rule != c.rule {
 			t.Errorf("case %d: got %+v, want %v, %q", i, got, c.allowed, c.rule)

@@ -157,9 +157,12 @@ func TestNotificationMatches(t *testing.T) {
 		event, key string
 		want       bool
 	}{
-		{bucket.EventPut, "in 1=/a.jpg", true}, {bucket.EventDeleted, "in+1%3D/a.jpg", true},
-		{bucket.EventMarker, "in 1=/a.jpg", false}, {bucket.EventExpired, "in 1=/a.jpg", false},
-		{bucket.EventPut, "a.jpg", false}, {bucket.EventPut, "in 1=/a.png", false},
+		{event: bucket.EventPut, key: "in 1=/a.jpg", want: true},
+		{event: bucket.EventDeleted, key: "in+1%3D/a.jpg", want: true},
+		{event: bucket.EventMarker, key: "in 1=/a.jpg", want: false},
+		{event: bucket.EventExpired, key: "in 1=/a.jpg", want: false},
+		{event: bucket.EventPut, key: "a.jpg", want: false},
+		{event: bucket.EventPut, key: "in 1=/a.png", want: false},
 	} {
 		if n.Matches(c.event, c.key) != c.want {
 			t.Errorf("%s of %s: %v", c.event, c.key, !c.want)

@@ -21,18 +21,18 @@ func TestInterruptedChanges(t *testing.T) {
 		visible func(context.Context, store, bucket.Bucket) bool
 	}{
 		"lock": {
-			func(ctx context.Context, s store, b bucket.Bucket) error {
+			apply: func(ctx context.Context, s store, b bucket.Bucket) error {
 				return s.SetObjectLock(ctx, b, bucket.ObjectLock{})
 			},
-			func(ctx context.Context, s store, b bucket.Bucket) bool {
+			visible: func(ctx context.Context, s store, b bucket.Bucket) bool {
 				return errors.Is(s.SetVersioning(ctx, b, bucket.Suspended), bucket.ErrVersioningRequired)
 			}},
 		"webhook": {
-			func(ctx context.Context, s store, b bucket.Bucket) error {
+			apply: func(ctx context.Context, s store, b bucket.Bucket) error {
 				_, err := s.SetPrivateWebhook(ctx, b, bucket.NotificationRule{URL: "https://example.com/"}, false)
 				return err
 			},
-			func(ctx context.Context, s store, b bucket.Bucket) bool {
+			visible: func(ctx context.Context, s store, b bucket.Bucket) bool {
 				now, _ := s.ByName(ctx, b.Name)
 				return len(now.PrivateWebhooks) > 0
 			}},

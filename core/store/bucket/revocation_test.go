@@ -35,22 +35,22 @@ var keyChanges = []keyChange{
 		func(k identity.Key) bool { return !k.SetDates }),
 	attributeChange("disable", func(k *identity.Key) { k.Disabled = true },
 		func(k identity.Key) bool { return k.Disabled }),
-	{"set a quota", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+	{name: "set a quota", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		_, err := s.SetKeyQuota(ctx, k.ID, 1)
 		return err
-	}, func(_, k identity.Key) bool { return k.QuotaBytes == 1 }},
-	{"import with an expiry", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+	}, holds: func(_, k identity.Key) bool { return k.QuotaBytes == 1 }},
+	{name: "import with an expiry", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		k.Expires = k.Created.Add(time.Hour)
 		_, err := s.Identities().PutKey(ctx, k)
 		return err
-	}, func(_, k identity.Key) bool { return !k.Expires.IsZero() }},
-	{"end sessions", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+	}, holds: func(_, k identity.Key) bool { return !k.Expires.IsZero() }},
+	{name: "end sessions", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		return s.Identities().EndSessions(ctx, k.ID)
-	}, func(old, k identity.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret }},
-	{"rotate with an overlap", func(ctx context.Context, s *bucket.Store, k identity.Key) error {
+	}, holds: func(old, k identity.Key) bool { return k.Secret != old.Secret && k.PreviousSecret != old.Secret }},
+	{name: "rotate with an overlap", apply: func(ctx context.Context, s *bucket.Store, k identity.Key) error {
 		_, err := s.Identities().RotateKey(ctx, k.ID, time.Hour)
 		return err
-	}, func(old, k identity.Key) bool { return k.Secret != old.Secret }},
+	}, holds: func(old, k identity.Key) bool { return k.Secret != old.Secret }},
 }
 
 // concurrentChangesAllHold makes every ordered pair of changes through two nodes, so that both read the row before
@@ -121,20 +121,20 @@ func withheldClaimsGainNothing(o *identityFixture) bool {
 		claims              claims
 		granted, restricted bool
 	}{
-		{byTeam, claims{"team": "x"}, true, true},
-		{byTeam, claims{"team": "y"}, false, false},
-		{byTeam, claims{"team": []any{}}, false, false},
-		{byTeam, claims{}, false, true},
-		{map[string]string{"team": "x", "org": "x"}, claims{"org": "y"}, false, false},
-		{byAddress, claims{"email": address, "email_verified": true}, true, true},
-		{byAddress, claims{"email": address, "email_verified": "true"}, true, true},
-		{byAddress, claims{"email": other, "email_verified": true}, false, false},
-		{byAddress, claims{"email": address, "email_verified": false}, false, true},
-		{byAddress, claims{"email": address}, false, true},
-		{byAddress, claims{"email": other, "email_verified": false}, false, true},
-		{map[string]string{"email": address, "email_verified": "true"},
-			claims{"email": other, "email_verified": false}, false, true},
-		{map[string]string{"phone_number": "1"}, claims{"phone_number": "1"}, false, true},
+		{rule: byTeam, claims: claims{"team": "x"}, granted: true, restricted: true},
+		{rule: byTeam, claims: claims{"team": "y"}},
+		{rule: byTeam, claims: claims{"team": []any{}}},
+		{rule: byTeam, claims: claims{}, restricted: true},
+		{rule: map[string]string{"team": "x", "org": "x"}, claims: claims{"org": "y"}},
+		{rule: byAddress, claims: claims{"email": address, "email_verified": true}, granted: true, restricted: true},
+		{rule: byAddress, claims: claims{"email": address, "email_verified": "true"}, granted: true, restricted: true},
+		{rule: byAddress, claims: claims{"email": other, "email_verified": true}},
+		{rule: byAddress, claims: claims{"email": address, "email_verified": false}, restricted: true},
+		{rule: byAddress, claims: claims{"email": address}, restricted: true},
+		{rule: byAddress, claims: claims{"email": other, "email_verified": false}, restricted: true},
+		{rule: map[string]string{"email": address, "email_verified": "true"},
+			claims: claims{"email": other, "email_verified": false}, restricted: true},
+		{rule: map[string]string{"phone_number": "1"}, claims: claims{"phone_number": "1"}, restricted: true},
 	} {
 		o.change(group, func(k *identity.Key) { k.Trust = []identity.TrustRule{{Issuer: issuer, Claims: c.rule}} })
 		name := fmt.Sprint("person", i)

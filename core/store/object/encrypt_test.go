@@ -158,8 +158,11 @@ func TestEncryptedKeys(t *testing.T) {
 		key  *ssec.Key
 		want error
 	}{
-		{"secret", aliceKey, nil}, {"secret", nil, ErrEncrypted}, {"secret", bobKey, ErrWrongKey},
-		{"plain", nil, nil}, {"plain", aliceKey, ErrNotEncrypted},
+		{k: "secret", key: aliceKey, want: nil},
+		{k: "secret", key: nil, want: ErrEncrypted},
+		{k: "secret", key: bobKey, want: ErrWrongKey},
+		{k: "plain", key: nil, want: nil},
+		{k: "plain", key: aliceKey, want: ErrNotEncrypted},
 	} {
 		for what, f := range map[string]func(context.Context, *Store) error{
 			"get": func(ctx context.Context, s *Store) error {
@@ -265,11 +268,11 @@ func TestEncryptedTampering(t *testing.T) {
 		change func(o *Object)
 		want   error
 	}{
-		"nothing":         {func(*Object) {}, nil},
-		"another block":   {func(o *Object) { swapBlocks(o) }, block.ErrCorrupt},
-		"cut off":         {func(o *Object) { o.version.Size = o.version.BlockSize }, ErrWrongKey},
-		"emptied":         {func(o *Object) { o.version.Size = 0 }, ErrWrongKey},
-		"another version": {func(o *Object) { o.version.ID[0]++ }, ErrWrongKey},
+		"nothing":         {change: func(*Object) {}, want: nil},
+		"another block":   {change: func(o *Object) { swapBlocks(o) }, want: block.ErrCorrupt},
+		"cut off":         {change: func(o *Object) { o.version.Size = o.version.BlockSize }, want: ErrWrongKey},
+		"emptied":         {change: func(o *Object) { o.version.Size = 0 }, want: ErrWrongKey},
+		"another version": {change: func(o *Object) { o.version.ID[0]++ }, want: ErrWrongKey},
 	} {
 		err := c.nodes[1].do(func(ctx context.Context, s *Store) error {
 			o, err := s.Get(ctx, testBucket, "k", GetOptions{SSEC: aliceKey})

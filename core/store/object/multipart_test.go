@@ -346,9 +346,14 @@ func TestCopyPart(t *testing.T) {
 	for _, r := range []struct {
 		start, end int64
 		want       error
-	}{{0, 0, nil}, {0, 1, nil}, {65000, 200_001, nil}, {10, 5, ErrInvalidRange}, {0, 1 << 30,
-		ErrInvalidRange},
-		{-1, 5, ErrInvalidRange}} {
+	}{
+		{start: 0, end: 0, want: nil},
+		{start: 0, end: 1, want: nil},
+		{start: 65000, end: 200_001, want: nil},
+		{start: 10, end: 5, want: ErrInvalidRange},
+		{start: 0, end: 1 << 30, want: ErrInvalidRange},
+		{start: -1, end: 5, want: ErrInvalidRange},
+	} {
 		end := r.end
 		if end == 0 {
 			end = int64(len(data))
@@ -398,12 +403,12 @@ func TestListUploads(t *testing.T) {
 	u := c.upload("gone")
 	c.nodes[0].must(func(ctx context.Context, s *Store) error { return s.AbortUpload(ctx, testBucket, u.k, u.id) })
 	for _, q := range []struct{ prefix, delimiter, want string }{
-		{"", "", "a a a\x00 a\x00\x00b a/ a/b a/b a/b/c ab b"},
-		{"a\x00", "", "a\x00 a\x00\x00b"},
-		{"", "/", "a a a\x00 a\x00\x00b P:a/ ab b"},
-		{"a/", "/", "a/ a/b a/b P:a/b/"},
-		{"", "\x00", "a a P:a\x00 a/ a/b a/b a/b/c ab b"},
-		{"", "\xff", "a a a\x00 a\x00\x00b a/ a/b a/b a/b/c ab b"},
+		{prefix: "", delimiter: "", want: "a a a\x00 a\x00\x00b a/ a/b a/b a/b/c ab b"},
+		{prefix: "a\x00", delimiter: "", want: "a\x00 a\x00\x00b"},
+		{prefix: "", delimiter: "/", want: "a a a\x00 a\x00\x00b P:a/ ab b"},
+		{prefix: "a/", delimiter: "/", want: "a/ a/b a/b P:a/b/"},
+		{prefix: "", delimiter: "\x00", want: "a a P:a\x00 a/ a/b a/b a/b/c ab b"},
+		{prefix: "", delimiter: "\xff", want: "a a a\x00 a\x00\x00b a/ a/b a/b a/b/c ab b"},
 	} {
 		for _, max := range []int{1, 2, 3, 100} {
 			c.nodes[1].must(func(ctx context.Context, s *Store) error {

@@ -55,12 +55,12 @@ func TestAssemble(t *testing.T) {
 		o    CompleteOptions
 		want error
 	}{
-		{CompleteOptions{Parts: refs("ab"), Size: -1}, nil},
-		{CompleteOptions{Parts: refs("ab"), Size: PartSizeMin + 5}, nil},
-		{CompleteOptions{Parts: refs("ab"), Size: 1}, ErrDeclaredSize},
-		{CompleteOptions{Parts: refs("d"), Size: -1}, ErrInvalidPart},
-		{CompleteOptions{Parts: bad, Size: -1}, ErrInvalidPart},
-		{CompleteOptions{Parts: refs("bc"), Size: -1}, ErrPartTooSmall},
+		{o: CompleteOptions{Parts: refs("ab"), Size: -1}, want: nil},
+		{o: CompleteOptions{Parts: refs("ab"), Size: PartSizeMin + 5}, want: nil},
+		{o: CompleteOptions{Parts: refs("ab"), Size: 1}, want: ErrDeclaredSize},
+		{o: CompleteOptions{Parts: refs("d"), Size: -1}, want: ErrInvalidPart},
+		{o: CompleteOptions{Parts: bad, Size: -1}, want: ErrInvalidPart},
+		{o: CompleteOptions{Parts: refs("bc"), Size: -1}, want: ErrPartTooSmall},
 	} {
 		v, infos, err := assembleParts(all, test.o)
 		if !errors.Is(err, test.want) || err == nil && (len(infos) != 2 || v.Size != PartSizeMin+5) {

@@ -25,19 +25,18 @@ type currentChange struct {
 }
 
 var currentChanges = []currentChange{
-	{"deletion",
-		func(ctx context.Context, s *Store, v string) error { return removing("k", v)(ctx, s) },
-		func(i Info) bool { return i.Size != int64(len("new")) }},
-	{"legal hold",
-		func(ctx context.Context, s *Store, v string) error {
+	{name: "deletion", apply: func(ctx context.Context, s *Store, v string) error { return removing("k", v)(ctx, s) },
+		visible: func(i Info) bool { return i.Size != int64(len("new")) }},
+	{name: "legal hold",
+		apply: func(ctx context.Context, s *Store, v string) error {
 			return s.SetLegalHold(ctx, testBucket, "k", v, true)
 		},
-		func(i Info) bool { return i.Lock.LegalHold }},
-	{"tags",
-		func(ctx context.Context, s *Store, _ string) error {
+		visible: func(i Info) bool { return i.Lock.LegalHold }},
+	{name: "tags",
+		apply: func(ctx context.Context, s *Store, _ string) error {
 			return setTags(ctx, s, "k", "", "a=b")
 		},
-		func(i Info) bool { return TaggingOf(i.Headers) != "" }},
+		visible: func(i Info) bool { return TaggingOf(i.Headers) != "" }},
 }
 
 // head describes the key "k" or one of its versions. It returns the zero Info if there is none.

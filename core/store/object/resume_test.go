@@ -110,9 +110,9 @@ func TestCompletionVerifiesPartChecksums(t *testing.T) {
 		sum  Checksum
 		want error
 	}{
-		{Checksum{Algo: "SHA256", Value: ref.ETag}, ErrInvalidPart},
-		{Checksum{Algo: "CRC32", Value: "other"}, ErrInvalidPart},
-		{Checksum{Algo: "CRC32", Value: ref.ETag}, nil},
+		{sum: Checksum{Algo: "SHA256", Value: ref.ETag}, want: ErrInvalidPart},
+		{sum: Checksum{Algo: "CRC32", Value: "other"}, want: ErrInvalidPart},
+		{sum: Checksum{Algo: "CRC32", Value: ref.ETag}, want: nil},
 	} {
 		ref.Checksums = []Checksum{tt.sum}
 		if _, _, err := u.timeCompletion(ref); !errors.Is(err, tt.want) {

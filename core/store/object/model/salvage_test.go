@@ -51,14 +51,17 @@ func TestSalvagerReconcilesVersions(t *testing.T) {
 		versions []Version
 		want     hlc.Stamp
 	}{
-		{"in agreement", newer, []Version{newer, older}, 2},
-		{"pending deletion", newer, []Version{at(2, StateRemoved), older}, 1},
-		{"pending deletion of the only version", newer, []Version{at(2, StateRemoved)}, 0},
-		{"pending deletion of a marker", at(2, StateMarker), []Version{at(2, StateRemoved), older}, 1},
-		{"missed write", older, []Version{newer, older}, 2},
-		{"lost object row", Version{}, []Version{newer, older}, 2},
-		{"lost object row of a marker", Version{}, []Version{at(2, StateMarker), older}, 0},
-		{"lost version row", newer, []Version{older}, 2},
+		{name: "in agreement", object: newer, versions: []Version{newer, older}, want: 2},
+		{name: "pending deletion", object: newer, versions: []Version{at(2, StateRemoved), older}, want: 1},
+		{name: "pending deletion of the only version", object: newer, versions: []Version{at(2, StateRemoved)},
+			want: 0},
+		{name: "pending deletion of a marker", object: at(2, StateMarker),
+			versions: []Version{at(2, StateRemoved), older}, want: 1},
+		{name: "missed write", object: older, versions: []Version{newer, older}, want: 2},
+		{name: "lost object row", object: Version{}, versions: []Version{newer, older}, want: 2},
+		{name: "lost object row of a marker", object: Version{},
+			versions: []Version{at(2, StateMarker), older}, want: 0},
+		{name: "lost version row", object: newer, versions: []Version{older}, want: 2},
 	} {
 		source := &listedRows{}
 		s := tables.NewSalvager(source, bucket.BucketID{1})
