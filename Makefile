@@ -17,7 +17,7 @@ PACKAGE := CGO_ENABLED=0 GOFLAGS=-buildvcs=true $(GO) run -trimpath ./prod/packa
 VERSION = $(shell prod/package/version.sh)
 NEXT_VERSION = $(firstword $(subst +, ,$(VERSION)))+next
 # These take a version, and return the flags for go build and for PACKAGE.
-link_flags = -ldflags '-X granary/prod/cli.version=$1 -X granary/prod/cli.commit=$(shell git rev-parse HEAD 2>/dev/null)'
+link_flags = -ldflags '-X granary/prod/internal/cli.version=$1 -X granary/prod/internal/cli.commit=$(shell git rev-parse HEAD 2>/dev/null)'
 package_flags = -version $1 -time $(or $(SOURCE_DATE_EPOCH),$(shell git log -1 --format=%ct))
 STAMP = $(call link_flags,$(VERSION))
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
@@ -44,7 +44,7 @@ test test-short test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 4
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
 GO_TEST := $(GO) test -vet=off -timeout 20m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-TEST_PACKAGES := ./sim/world ./prod/cli ./prod/daemon ./sim/campaign ./...
+TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/daemon ./sim/campaign ./...
 
 test: ## Run all Go tests
 	$(GO_TEST) $(TEST_PACKAGES)
@@ -59,10 +59,10 @@ test-short: ## Run the quick tests: no campaigns, real processes or long simulat
 schema: ## Record the stored and transmitted formats of an unreleased feature level
 	$(GO) test -vet=off $$(git grep -l --untracked 'golden[.]CheckEncodings(' -- '*_test.go' | sed 's,^,./,; s,/[^/]*$$,,') \
 		-run TestGoldenEncodings -update
-	$(GO) test -vet=off ./sim/tools/lint -run TestSchema -update
+	$(GO) test -vet=off ./sim/tools/internal/lint -run TestSchema -update
 
 schema-release: ## Freeze the formats of this build's feature level for good
-	$(GO) test -vet=off ./sim/tools/lint -run TestSchema -release
+	$(GO) test -vet=off ./sim/tools/internal/lint -run TestSchema -release
 
 check: ## Run gofmt, vet, the determinism analyzer, staticcheck and the vulnerability scan
 	@! gofmt -l $(filter-out $(BIN)/,$(wildcard */)) | grep . || { echo "run gofmt -w on these"; exit 1; }
@@ -119,7 +119,7 @@ next-level: ## Build bin/granary-next, which has a feature level that exists onl
 
 .PHONY: fixtures
 fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds must read
-	$(GO) build -ldflags '-X granary/prod/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
+	$(GO) build -ldflags '-X granary/prod/internal/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
 	$(GO) test -vet=off -count=1 ./prod/compat -run TestGenerate -release '$(RELEASE)' \
 		-granary '$(abspath $(BIN))/granary-fixtures'
 	$(GO) test -vet=off -count=1 ./prod/compat
@@ -130,7 +130,7 @@ e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 
 # TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
-# which can miss their deadlines under the race detector; bench/race has K2V in its load instead. TestGuides and
+# which can miss their deadlines under the race detector; bench/internal/race has K2V in its load instead. TestGuides and
 # TestStatusAdvice check documentation, and would start hundreds of instrumented processes. TestPages and
 # TestGolden only parse commands and format their output.
 race: ## Run the race detector on the tests of prod and on three nodes under load
@@ -214,7 +214,7 @@ latency: ## Measure S3 latency between three distant zones in the simulator
 	$(GO) run ./plots/cmd/plots experiments/latency
 
 test-failpoints: ## Test crashes between the durable steps of the real stores
-	$(GO) test -tags failpoints ./prod/bolt ./prod/diskfs ./prod/tcp ./prod/daemon
+	$(GO) test -tags failpoints ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/daemon
 
 crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
@@ -242,20 +242,20 @@ next-package: ## Build a Debian package of the test-only feature level in bin/ne
 	$(PUBLISH) $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/next/granary ./prod/cmd/granary
 	$(PACKAGE) $(call package_flags,$(NEXT_VERSION)) $(BIN)/next/granary
 
-$(BIN)/browser/node_modules: bench/console/package.json bench/console/package-lock.json
+$(BIN)/browser/node_modules: bench/internal/console/package.json bench/internal/console/package-lock.json
 	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
 
 check-console: $(BIN)/browser/node_modules ## Test the console in Chromium, with accessibility checks and screenshots
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
-	node bench/console/check.js $(ONLY)
+	node bench/internal/console/check.js $(ONLY)
 
 check-journey: $(BIN)/browser/node_modules ## Follow a new user and a guest in Chromium and Firefox, with screenshots
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary
-	node bench/console/journey.js $(ONLY)
+	node bench/internal/console/journey.js $(ONLY)
 
 console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulated nodes and 10,000 buckets
 	$(GO) build -o $(BIN)/ ./bench
-	node bench/console/speed.js
+	node bench/internal/console/speed.js
 
 check-package: next-package $(if $(ONLY),,$(BIN)/browser/node_modules)
 check-package: ## Run the installation guide, an upgrade and a rollback on disposable machines (needs root)
@@ -269,11 +269,11 @@ check-chart: ## Lint the Helm chart, and form a local cluster with its settings 
 set-home: ## Set the Go module path to MODULE, and the address of the download page to DOWNLOAD
 	prod/package/set-home.sh '$(MODULE)' '$(DOWNLOAD)'
 
-record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/cli/version.go)
-record-release: build ## Record the last commit as the release that prod/cli/version.go names
+record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/internal/cli/version.go)
+record-release: build ## Record the last commit as the release that prod/internal/cli/version.go names
 	@[ -z "$$(git status --porcelain)" ] || { echo "commit your changes first"; exit 1; }
 	@[ -d prod/compat/testdata/$(RELEASE) ] || { echo "run make fixtures RELEASE=$(RELEASE) first"; exit 1; }
-	@grep -qw "^$$($(BIN)/granary version | sed -n 's/^feature level: *//p')" sim/tools/lint/schema/released.txt || \
+	@grep -qw "^$$($(BIN)/granary version | sed -n 's/^feature level: *//p')" sim/tools/internal/lint/schema/released.txt || \
 		{ echo "run make schema-release first"; exit 1; }
 	{ git show HEAD:prod/package/releases.txt | awk '$$1 != "$(RELEASE)"'; \
 		echo $(RELEASE) $$(git rev-parse HEAD); } >prod/package/releases.txt

@@ -1,14 +1,14 @@
 package main
 
 import (
-	"granary/bench/clients"
-	"granary/bench/damage"
-	"granary/bench/harddisk"
-	"granary/bench/harness"
-	"granary/bench/mail"
-	"granary/bench/mail/compare"
-	"granary/bench/scale"
-	"granary/bench/soak"
+	"granary/bench/internal/clients"
+	"granary/bench/internal/damage"
+	"granary/bench/internal/harddisk"
+	"granary/bench/internal/harness"
+	"granary/bench/internal/mail"
+	"granary/bench/internal/mail/compare"
+	"granary/bench/internal/scale"
+	"granary/bench/internal/soak"
 )
 
 // These subcommands use network namespaces, /proc or Debian's Dovecot.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/bench/harness"
+	"granary/bench/internal/harness"
 	"granary/netsim"
 )
 

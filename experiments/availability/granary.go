@@ -8,7 +8,7 @@ import (
 
 	"granary/netsim"
 	"granary/sim/testbed"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

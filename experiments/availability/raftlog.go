@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 
-	"granary/experiments/baseline/raftlog"
+	"granary/experiments/internal/baseline/raftlog"
 	"granary/netsim"
 	"granary/sim/testbed"
 )

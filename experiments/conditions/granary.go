@@ -8,7 +8,7 @@ import (
 
 	"granary/core/store/identity"
 	"granary/netsim"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

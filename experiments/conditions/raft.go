@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"granary/experiments/baseline/raftlog"
+	"granary/experiments/internal/baseline/raftlog"
 	"granary/netsim"
 	"granary/sim/testbed"
 )

@@ -13,7 +13,7 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/netsim"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

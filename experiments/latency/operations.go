@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/bench/s3lat"
-	"granary/experiments/baseline"
+	"granary/experiments/internal/baseline"
 )
 
 // measureOperations writes data.csv and prints it as a table. It covers granary, the baseline stores on the

@@ -14,7 +14,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/identity"
 	"granary/netsim"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

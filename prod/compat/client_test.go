@@ -27,7 +27,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/s3/auth"
 	"granary/netsim/loopback"
-	"granary/prod/cli"
+	"granary/prod/internal/cli"
 )
 
 // Existing fixtures depend on these constants.

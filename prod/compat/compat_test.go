@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/config"
-	"granary/prod/daemon"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
 	"granary/sim/paniclog"
 	"granary/sim/testtier"
 )

@@ -85,7 +85,7 @@ block() {
 # uploads a file to a new bucket. It fails if the section has more than COMMANDS commands or took SECONDS or longer.
 browse() {
 	local typed=$SECONDS commands
-	nsenter -t "${pid[$1]}" --net node bench/console/first-bucket.js "$(grep -o 'http.*#sign-in.*' "$work/told")"
+	nsenter -t "${pid[$1]}" --net node bench/internal/console/first-bucket.js "$(grep -o 'http.*#sign-in.*' "$work/told")"
 	commands=$(for n in 1 2 3 4; do block "$2" $n || true; done | wc -l)
 	echo "== $2: $commands commands took $typed s; a bucket with a file was in the browser after $SECONDS s"
 	((commands <= $3 && SECONDS < $4)) || { echo "want at most $3 commands, and less than $4 s"; exit 1; }

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // service is a service of Compose.

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"granary/prod/cli"
+	"granary/prod/internal/cli"
 )
 
 //go:embed debian completion monitoring

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // TestPackage checks that dpkg can read the package and that the build is reproducible.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/prod/cli"
+	"granary/prod/internal/cli"
 )
 
 func readText(t *testing.T, path string) string {
@@ -89,27 +89,27 @@ func TestOnlyRecordedSourcesAreARelease(t *testing.T) {
 func TestSetHome(t *testing.T) {
 	wants := map[string]string{
 		"go.mod":                                     "module MODULE\n",
-		"Makefile":                                   "-X MODULE/prod/cli.version=",
+		"Makefile":                                   "-X MODULE/prod/internal/cli.version=",
 		"README.md":                                  "(https://MODULE/files)",
 		"CITATION.cff":                               "repository-artifact: https://MODULE/files\n",
 		"docs/how-to/install.md":                     "(https://MODULE/files)",
 		"docs/research.md":                           "-require MODULE@v0.0.0 -replace MODULE=../granary",
 		"core/lib/crdt/testdata/encodings.txt":       "[MODULE/core/rt.NodeID,MODULE/core/",
 		"core/lib/rpc/frame.go":                      `= "granary"`, // the protocol's magic must not change
-		"prod/cli/version.go":                        `"MODULE/prod/daemon"`,
+		"prod/internal/cli/version.go":               `"MODULE/prod/internal/daemon"`,
 		"prod/internal/openapi/comments_test.go":     `module = "MODULE"`,
 		"prod/package/helm/granary/Chart.yaml":       "home: https://MODULE/files\n",
-		"sim/tools/lint/tree.go":                     `Module = "MODULE"`,
+		"sim/tools/internal/lint/tree.go":            `Module = "MODULE"`,
 		"sim/mutants/k2v-the-last-writer-wins.patch": `"MODULE/core/`,
 	}
-	paths := []string{"prod/package/set-home.sh", "sim/tools/lint/testdata/src"}
+	paths := []string{"prod/package/set-home.sh", "sim/tools/internal/lint/testdata/src"}
 	for path := range wants {
 		paths = append(paths, path)
 	}
 	shell := enterScratchRepository(t, paths...)
 	for _, module := range []string{"first.example/granary", "second.example/a/b"} {
 		shell("prod/package/set-home.sh " + module + " https://" + module + "/files; commit")
-		shell("test -d sim/tools/lint/testdata/src/" + module + "/core/canary")
+		shell("test -d sim/tools/internal/lint/testdata/src/" + module + "/core/canary")
 		for path, want := range wants {
 			if want = strings.ReplaceAll(want, "MODULE", module); !strings.Contains(readText(t, path), want) {
 				t.Errorf("%s does not contain %q", path, want)

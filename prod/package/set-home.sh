@@ -19,7 +19,7 @@ git grep -lzIF "$OLD" -- . ':!prod/compat/testdata' | xargs -0 perl -pi -e '
 	s{^(module |const [Mm]odule = ")\Q$ENV{OLD}\E("?)$}{$1$ENV{NEW}$2}'
 
 # The analyzer's test packages are found by their import paths. One path may contain the other, hence the two moves.
-packages=sim/tools/lint/testdata/src
+packages=sim/tools/internal/lint/testdata/src
 git mv "$packages/$OLD" "$packages/moving"
 find "$packages" -type d -empty -delete
 mkdir -p "$(dirname "$packages/$NEW")"

@@ -10,7 +10,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/sim/check"
-	"granary/sim/workload"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 

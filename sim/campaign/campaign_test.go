@@ -150,7 +150,7 @@ func TestPlanPartsAreIndependent(t *testing.T) {
 // TestRareStatesExist checks that every required rare state is reported somewhere in the code.
 func TestRareStatesExist(t *testing.T) {
 	var code strings.Builder
-	for _, dir := range []string{"../../core", "../disk", "../world", "../campaign", "../workload"} {
+	for _, dir := range []string{"../../core", "../disk", "../world", "../campaign", "../internal/workload"} {
 		err := filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

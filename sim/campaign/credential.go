@@ -15,7 +15,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/sim/check"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 )
 
 // Credential describes a credential of the identity topic. Each has a principal and a group of its own, and gets

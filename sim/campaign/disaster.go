@@ -11,7 +11,7 @@ import (
 	"granary/core/cluster/membership"
 	"granary/core/rt"
 	"granary/sim/check"
-	"granary/sim/workload"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 

@@ -9,8 +9,8 @@ import (
 	"granary/core/store/table"
 	"granary/sim/check"
 	"granary/sim/fault"
-	"granary/sim/workload"
-	"granary/sim/workload/items"
+	"granary/sim/internal/workload"
+	"granary/sim/internal/workload/items"
 )
 
 // lateKinds are the operation kinds of Plan.Late, which must succeed after healing. They exclude operations

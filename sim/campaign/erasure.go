@@ -13,7 +13,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/sim/check"
 	"granary/sim/fault"
-	"granary/sim/workload"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 

@@ -10,8 +10,8 @@ import (
 	"granary/core/rt"
 	"granary/sim/check"
 	"granary/sim/fault"
-	"granary/sim/workload"
-	"granary/sim/workload/items"
+	"granary/sim/internal/workload"
+	"granary/sim/internal/workload/items"
 )
 
 const (

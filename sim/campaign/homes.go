@@ -13,7 +13,7 @@ import (
 	"granary/core/store/block/repair"
 	"granary/netsim"
 	"granary/sim/check"
-	"granary/sim/workload"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 

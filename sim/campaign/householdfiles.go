@@ -19,8 +19,8 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/object"
 	"granary/sim/check"
-	"granary/sim/workload"
-	"granary/sim/workload/wire"
+	"granary/sim/internal/workload"
+	"granary/sim/wire"
 )
 
 var errNoSuchFile = errors.New("no such file")

@@ -17,7 +17,7 @@ import (
 	"granary/core/store/table"
 	"granary/sim/check"
 	"granary/sim/fault"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 )
 
 const (

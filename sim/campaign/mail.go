@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/sim/fault"
-	"granary/sim/workload/messages"
+	"granary/sim/internal/workload/messages"
 )
 
 // mailSpan is the virtual duration of the phase with mail clients and faults, and mailSteps is the number of

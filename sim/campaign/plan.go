@@ -18,9 +18,9 @@ import (
 	"granary/sim/check"
 	"granary/sim/disk"
 	"granary/sim/fault"
-	"granary/sim/workload"
-	"granary/sim/workload/items"
-	"granary/sim/workload/messages"
+	"granary/sim/internal/workload"
+	"granary/sim/internal/workload/items"
+	"granary/sim/internal/workload/messages"
 	"granary/sim/world"
 )
 

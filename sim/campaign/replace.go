@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/sim/workload"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 

@@ -20,7 +20,7 @@ import (
 	"granary/core/store/object"
 	"granary/core/store/object/model"
 	"granary/sim/check"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

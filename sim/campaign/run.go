@@ -27,11 +27,11 @@ import (
 	"granary/core/store/table"
 	"granary/sim/check"
 	"granary/sim/fault"
+	"granary/sim/internal/workload"
+	"granary/sim/internal/workload/items"
 	"granary/sim/net"
 	"granary/sim/sched"
-	"granary/sim/workload"
-	"granary/sim/workload/items"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

@@ -7,9 +7,9 @@ import (
 	"granary/sim/check"
 	"granary/sim/explore"
 	"granary/sim/fault"
-	"granary/sim/workload"
-	"granary/sim/workload/items"
-	"granary/sim/workload/messages"
+	"granary/sim/internal/workload"
+	"granary/sim/internal/workload/items"
+	"granary/sim/internal/workload/messages"
 )
 
 type shrinker = explore.Shrinker[*Plan]

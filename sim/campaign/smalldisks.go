@@ -8,8 +8,8 @@ import (
 
 	"granary/core/store/identity"
 	"granary/sim/check"
-	"granary/sim/workload"
-	"granary/sim/workload/wire"
+	"granary/sim/internal/workload"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

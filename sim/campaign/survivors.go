@@ -13,7 +13,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/sim/check"
-	"granary/sim/workload"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 

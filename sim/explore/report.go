@@ -12,9 +12,9 @@ import (
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/fault"
+	"granary/sim/internal/trace"
 	"granary/sim/net"
 	"granary/sim/sched"
-	"granary/sim/trace"
 )
 
 // Limits of a report.

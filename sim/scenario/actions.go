@@ -11,7 +11,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/table/replica"
-	"granary/sim/enumerate"
+	"granary/sim/internal/enumerate"
 	"granary/sim/world"
 )
 

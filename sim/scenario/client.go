@@ -9,9 +9,9 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
 	"granary/sim/check"
-	"granary/sim/workload"
-	"granary/sim/workload/items"
-	"granary/sim/workload/wire"
+	"granary/sim/internal/workload"
+	"granary/sim/internal/workload/items"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

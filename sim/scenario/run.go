@@ -15,7 +15,7 @@ import (
 	"granary/core/store/table"
 	"granary/netsim"
 	"granary/sim/check"
-	"granary/sim/enumerate"
+	"granary/sim/internal/enumerate"
 	"granary/sim/inventory"
 	"granary/sim/machine"
 	"granary/sim/sched"

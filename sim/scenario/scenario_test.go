@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"granary/sim/check"
-	"granary/sim/enumerate"
+	"granary/sim/internal/enumerate"
 	"granary/sim/sched"
 	"granary/sim/testtier"
 )

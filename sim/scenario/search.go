@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"granary/sim/enumerate"
+	"granary/sim/internal/enumerate"
 )
 
 // The names of the searches.
@@ -207,7 +207,7 @@ func runRandomPlan(r *rand.Rand, replicas int, run enumerate.RunFunc) enumerate.
 	s := Setup{Replicas: replicas, Subject: pick(r, subjects), Monotonic: r.IntN(4) == 0}
 	s.State = pick(r, s.Subject.states())
 	// At the feature level of version 0.1, an even number of replicas cannot always recover from the loss of half, and
-	// a restore can bring back a deleted item; see rule 26 in core/store/table/conditional/DESIGN.md.
+	// a restore can bring back a deleted item; see rule 26 in core/store/table/internal/conditional/DESIGN.md.
 	s.Upgrading = replicas%2 == 1 && r.IntN(4) == 0 && s.Subject != Item
 
 	var actions []string

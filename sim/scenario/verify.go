@@ -14,7 +14,7 @@ import (
 	"granary/core/service/health"
 	"granary/core/store/bucket"
 	"granary/sim/check"
-	"granary/sim/enumerate"
+	"granary/sim/internal/enumerate"
 	"granary/sim/world"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"granary/core/store/identity"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

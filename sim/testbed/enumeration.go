@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"granary/netsim"
-	"granary/sim/enumerate"
 	"granary/sim/explore"
+	"granary/sim/internal/enumerate"
 )
 
 // Enumeration runs all small scenarios within given bounds, where a Campaign draws large plans at random. Only Open

@@ -13,8 +13,8 @@ import (
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/sim/disk"
+	"granary/sim/internal/trace"
 	"granary/sim/machine"
-	"granary/sim/trace"
 )
 
 // ErrNotFound is returned by Store.Get for a key that does not exist.

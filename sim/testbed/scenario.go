@@ -13,10 +13,10 @@ import (
 	"granary/core/rt"
 	"granary/netsim"
 	"granary/sim/check"
-	"granary/sim/enumerate"
 	"granary/sim/explore"
+	"granary/sim/internal/enumerate"
+	"granary/sim/internal/trace"
 	"granary/sim/machine"
-	"granary/sim/trace"
 )
 
 const (

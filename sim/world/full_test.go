@@ -17,7 +17,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/table"
 	"granary/sim/sched"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 )
 
 // smallCapacity is the capacity of each node in the tests of this file, in bytes.

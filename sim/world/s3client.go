@@ -5,7 +5,7 @@ import (
 
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 )
 
 // S3Client returns a client that signs with key and reaches each machine, by its index, without network

@@ -10,7 +10,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"granary/core/store/identity"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 )
 
 // UsedBytesMax returns the size of the block files and the metadata on the fullest machine. It measures the disks

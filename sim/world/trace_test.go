@@ -16,7 +16,7 @@ import (
 	"granary/core/api/tracing"
 	"granary/netsim"
 	"granary/sim/sched"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 )
 
 // slowLog collects the lines of the slow-request log.

@@ -3,8 +3,6 @@
 //
 // The disk transfers 150 MB/s. Moving the head costs 8 ms for a read and 4 ms for a cached write, and a flush costs
 // another 4 ms. Unlike a real disk, it does not reorder waiting reads, so concurrent reads are somewhat too slow.
-//
-// This package is not public API, and may change at any time.
 package diskmodel
 
 import (

@@ -4,8 +4,6 @@
 //
 // All listeners are on loopback, and mail is synced to disk as in granary. Dovecot runs as the calling user,
 // or as nobody if the caller is root, and is killed when the calling program exits.
-//
-// This package is not public API, and may change at any time.
 package dovecot
 
 import (

@@ -1,7 +1,5 @@
 // Package lights3 is a minimal S3 client for benchmarks. An SDK needs about as much CPU time per small request as
 // the store does, which would distort the rates on a machine that runs both.
-//
-// This package is not public API, and may change at any time.
 package lights3
 
 import (

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"granary/core/api/admin/bucketapi"
+	"granary/core/internal/service/assignment"
+	"granary/core/internal/service/notification"
 	"granary/core/rt"
-	"granary/core/service/assignment"
-	"granary/core/service/notification"
 	"granary/core/store/bucket"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
+	"granary/core/internal/service/assignment"
 	"granary/core/rt"
-	"granary/core/service/assignment"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
 )

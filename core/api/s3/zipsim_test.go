@@ -21,7 +21,7 @@ import (
 	"granary/core/store/identity"
 	"granary/sim/sched"
 	"granary/sim/testtier"
-	"granary/sim/workload/wire"
+	"granary/sim/wire"
 	"granary/sim/world"
 )
 

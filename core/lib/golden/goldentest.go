@@ -46,7 +46,7 @@ func Check(t testing.TB, path, got string) {
 // CheckEncodings compares samples of a package's hand-written encodings with its file testdata/encodings.hex. A
 // sample is named after the function that produces it, such as "Guard.encode", optionally followed by a space and
 // the name of a variant. The samples become part of the schema, so that -update cannot change released ones; see
-// sim/tools/lint/schema.
+// sim/tools/internal/lint/schema.
 func CheckEncodings(t testing.TB, samples map[string][]byte) {
 	t.Helper()
 	var text strings.Builder

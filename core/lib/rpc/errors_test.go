@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"granary/core/lib/errcode"
+	"granary/core/internal/lib/errcode"
 )
 
 var (

@@ -14,7 +14,7 @@
 //     non-ASCII bytes appear only in literals.
 //
 // Where the standards allow a choice or a message violates them, results match Dovecot 2.3, as verified by
-// bench/mail/compare. These differences are intentional:
+// bench/internal/mail/compare. These differences are intentional:
 //
 //   - Dovecot sends and counts a bare LF as CRLF.
 //   - A malformed Content-Type is treated as text/plain, as RFC 2045 recommends. Dovecot reports an empty

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/internal/store/object/changefeed"
 	"granary/core/rt"
 	"granary/core/store/object"
-	"granary/core/store/object/changefeed"
 	"granary/core/store/object/model"
 	"granary/sim/sched"
 )

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"granary/core/internal/store/object/inspect"
 	"granary/core/layout"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/object"
-	"granary/core/store/object/inspect"
 	"granary/core/store/object/model"
 )
 

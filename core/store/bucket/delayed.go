@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"granary/core/lib/codec"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 )
 
 // delayedRequestPrefix is the name prefix of the files that store delayed requests.

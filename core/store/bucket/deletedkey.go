@@ -8,8 +8,8 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
-	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt/outbound"
-	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 )
 
 // SetPrivateWebhook adds a private webhook to a bucket, or changes the events and filters of the one with the same

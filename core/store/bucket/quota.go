@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 )
 
 func (q Quota) validate() error {

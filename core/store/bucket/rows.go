@@ -13,8 +13,8 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
-	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )

@@ -8,8 +8,8 @@ import (
 
 	"granary/core/cluster/quorum"
 	"granary/core/rt"
-	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"granary/core/cluster/membership"
-	"granary/core/cluster/paxos"
 	"granary/core/cluster/quorum"
+	"granary/core/internal/cluster/paxos"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/s3/cors"
@@ -17,8 +17,8 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
-	"granary/core/store/global"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"granary/core/rt"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 )
 
 // fullSweepInterval is the time between sweeps that examine every bucket name. The first sweep after a start does

@@ -12,7 +12,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 

@@ -9,7 +9,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
 	"granary/core/s3/policy"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"granary/core/lib/hlc"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 

@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 
 	"granary/core/cluster/membership"
+	"granary/core/internal/lib/password"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/lib/password"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 )
 
 // PasswordLengthMin is the minimum number of characters in the password of a user.

@@ -7,7 +7,7 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 

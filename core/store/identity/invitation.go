@@ -12,10 +12,10 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
+	"granary/core/internal/lib/password"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
-	"granary/core/lib/password"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 )
 

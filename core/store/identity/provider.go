@@ -10,7 +10,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 

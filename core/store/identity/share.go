@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"granary/core/lib/password"
+	"granary/core/internal/lib/password"
 	"granary/core/s3/policy"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 )
 
 // operatorClaim is the value that operators propose for the register of a user name.

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
-	"granary/core/cluster/paxos"
+	"granary/core/internal/cluster/paxos"
+	"granary/core/internal/lib/password"
 	"granary/core/lib/hlc"
 	"granary/core/lib/passkey"
-	"granary/core/lib/password"
 	"granary/core/rt"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )

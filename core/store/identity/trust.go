@@ -14,7 +14,7 @@ import (
 
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/global"
+	"granary/core/store/internal/global"
 )
 
 // Limits on a trust rule.

@@ -8,10 +8,10 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
+	"granary/core/internal/lib/timing"
 	"granary/core/layout"
 	"granary/core/lib/crdt"
 	"granary/core/lib/rpc"
-	"granary/core/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"granary/core/lib/timing"
+	"granary/core/internal/lib/timing"
 	"granary/core/rt"
 	"granary/core/store/block"
 	"granary/core/store/block/transfer"

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/internal/store/object/expiry"
+	"granary/core/internal/store/object/reclaim"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
-	"granary/core/store/object/expiry"
 	"granary/core/store/object/model"
-	"granary/core/store/object/reclaim"
 	"granary/core/store/table/replica"
 )
 

@@ -9,7 +9,7 @@ import (
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/rt"
-	"granary/core/store/table/conditional"
+	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )

@@ -12,7 +12,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table/conditional"
+	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )

@@ -11,7 +11,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
-	"granary/core/store/table/conditional"
+	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
 	"granary/sim/testtier"
 )

@@ -14,8 +14,8 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
-	"granary/core/store/table/conditional"
 	"granary/core/store/table/gc"
+	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"granary/core/cluster/migration"
+	"granary/core/internal/lib/timing"
 	"granary/core/lib/rpc"
-	"granary/core/lib/timing"
 	"granary/core/rt"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"granary/plots"
+	"granary/plots/internal/plots"
 )
 
 func main() {

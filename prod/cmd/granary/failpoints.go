@@ -13,7 +13,7 @@ import (
 
 	"github.com/pingcap/failpoint"
 
-	"granary/prod/point"
+	"granary/prod/internal/point"
 )
 
 // In a build with failpoints, a control file can make the program kill itself. The file's path is
@@ -21,7 +21,7 @@ import (
 // SIGUSR1.
 //
 // For example, the line "diskfs/sync-after 3" sends SIGKILL when that failpoint is next reached for the third
-// time. bench/crash writes this file.
+// time. bench/internal/crash writes this file.
 //
 // A file with the suffix .slow-syncs is read in the same way. It contains a duration such as "5s", by which
 // every later sync is delayed; "0s" removes the delay. Each of the two files cancels the effect of the other.

@@ -7,7 +7,7 @@ import (
 
 	_ "golang.org/x/crypto/x509roots/fallback"
 
-	"granary/prod/cli"
+	"granary/prod/internal/cli"
 )
 
 func main() {

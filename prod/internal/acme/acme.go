@@ -5,8 +5,6 @@
 // Certificates and challenge responses are stored as files replicated to every node (bucket.ReplicatedFile), so the
 // authority and clients may contact any node. A cluster-wide lock ensures that one node orders a certificate
 // while the others wait.
-//
-// This package is not public API, and may change at any time.
 package acme
 
 import (

@@ -16,7 +16,7 @@ import (
 	"github.com/caddyserver/certmagic"
 
 	"granary/core/rt"
-	"granary/prod/sched"
+	"granary/prod/internal/sched"
 )
 
 // remoteConn is a connection of a client at an address.

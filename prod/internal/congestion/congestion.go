@@ -3,8 +3,6 @@
 // A long commit alone is no evidence against the disk, since a machine that is short of CPU time has those too. But
 // an SSD still completes many syncs quickly then, whereas a hard disk has to wait for a full revolution whenever a
 // sector is rewritten. A disk therefore counts as slow only if none of a series of such syncs is fast.
-//
-// This package is not public API, and may change at any time.
 package congestion
 
 import (

@@ -2,8 +2,6 @@
 //
 // Every sync of the program goes through this package, so that package powercut can observe it. A new call of
 // one of the Sync functions, or of Commit, needs a line in that package's syncs.txt.
-//
-// This package is not public API, and may change at any time.
 package durable
 
 import (

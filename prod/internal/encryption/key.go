@@ -11,8 +11,6 @@
 //
 // Each start chooses a random salt, from which HKDF derives a subkey. A subkey encrypts at most 2^32
 // messages, so that random nonces do not collide (NIST SP 800-38D); then a new salt is chosen.
-//
-// This package is not public API, and may change at any time.
 package encryption
 
 import (

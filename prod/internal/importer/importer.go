@@ -8,8 +8,6 @@
 //
 // An object that a client has written to the destination in the meantime is left unchanged. DESIGN.md lists the
 // invariants.
-//
-// This package is not public API, and may change at any time.
 package importer
 
 import (
@@ -24,7 +22,7 @@ import (
 	"granary/core/lib/job"
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"granary/core/rt"
 	s3client "granary/core/s3/client"
-	"granary/prod/sched"
+	"granary/prod/internal/sched"
 )
 
 // listKeys lists keys, some of them several times.

@@ -15,6 +15,4 @@
 // [RunHTTPServer] runs an HTTP server on a limited [Listener].
 //
 // [TrustedProxies] are trusted to report the client's address, in forwarding headers or with the PROXY protocol.
-//
-// This package is not public API, and may change at any time.
 package inbound

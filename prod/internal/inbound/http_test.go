@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"granary/core/rt"
-	"granary/prod/sched"
+	"granary/prod/internal/sched"
 )
 
 // TestPanicInHandshake checks that a panic during certificate lookup is reported and closes only that

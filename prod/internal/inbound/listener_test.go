@@ -14,7 +14,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"granary/core/rt"
-	"granary/prod/sched"
+	"granary/prod/internal/sched"
 )
 
 // serve serves HTTP at a listener with places. The answer to each request is the address of its client. A

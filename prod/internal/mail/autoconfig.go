@@ -10,7 +10,7 @@ import (
 	"strings"
 	"text/template"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // Endpoint is the host, port and transport security with which a mail client connects to a listener.

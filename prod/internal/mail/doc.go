@@ -15,6 +15,4 @@
 //     unless its own sender closes TLS cleanly in the middle of the last BDAT chunk.
 //  5. Users can send mail only from their own addresses.
 //  6. The memory used for messages in transit and for password hashing is bounded.
-//
-// This package is not public API, and may change at any time.
 package mail

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // Submission hides blind recipients and completes the header, and LMTP preserves stray CRs. Both accept either

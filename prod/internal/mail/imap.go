@@ -13,7 +13,7 @@ import (
 
 	"granary/core/mail"
 	"granary/core/mail/imap"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // handshakeTimeout is the time limit for a TLS handshake.

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/core/api/audit"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
 )
 

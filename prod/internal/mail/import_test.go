@@ -17,7 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	coremail "granary/core/mail"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // tryLogin logs in from an address, and expects a reply code of SMTP.

@@ -15,7 +15,7 @@ import (
 
 	"granary/core/lib/limit"
 	"granary/core/mail/mime"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // relayTimeout is the timeout for one command to the relay. It is well below the five minutes that submission

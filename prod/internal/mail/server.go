@@ -16,7 +16,7 @@ import (
 	"granary/core/mail"
 	"granary/core/mail/imap"
 	"granary/core/rt"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // acceptRetryDelay is the delay after a failed Accept, for example when file descriptors are exhausted.

@@ -16,7 +16,7 @@ import (
 	"github.com/emersion/go-smtp"
 	"github.com/google/go-cmp/cmp"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
 )
 

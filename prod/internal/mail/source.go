@@ -19,7 +19,7 @@ import (
 	"github.com/emersion/go-imap/v2/imapclient"
 
 	"granary/core/mail"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // ImportSource is an account on another IMAP server. Access is read-only and changes no flags there.

@@ -17,7 +17,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/mail"
 	coremime "granary/core/mail/mime"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // lineMax is the maximum length of a line on the submission port, in bytes. It also applies to

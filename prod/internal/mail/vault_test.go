@@ -17,7 +17,7 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/mail"
 	"granary/core/rt"
-	"granary/prod/sched"
+	"granary/prod/internal/sched"
 )
 
 // TestVault checks that unwrapping a key requires the right root key and info, and that keys derived from

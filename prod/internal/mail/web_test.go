@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"granary/prod/config"
+	"granary/prod/internal/config"
 	"granary/prod/internal/mail"
 )
 

@@ -3,8 +3,6 @@
 //
 // It never widens access. A group that cannot be converted is left out together with its members, because its
 // policy may deny them something, and a user that is left out takes their service accounts along.
-//
-// This package is not public API, and may change at any time.
 package minioiam
 
 import (

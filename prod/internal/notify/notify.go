@@ -2,8 +2,6 @@
 //
 // The first three use Shoutrrr and its URL syntax. Webhooks use the outbound HTTP client instead, because their
 // body lists the alerts as JSON, and because a redirect must count as a failure.
-//
-// This package is not public API, and may change at any time.
 package notify
 
 import (

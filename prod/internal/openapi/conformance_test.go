@@ -18,8 +18,8 @@ import (
 
 	"granary/core/api/admin"
 	"granary/core/api/admin/route"
-	"granary/prod/config"
-	"granary/prod/daemon"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
 	"granary/prod/internal/openapi"
 	"granary/sim/paniclog"
 )

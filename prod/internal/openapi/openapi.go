@@ -5,8 +5,6 @@
 // contain a schema library. To regenerate the document and the table in docs/reference/admin-api.md, run:
 //
 //	go test ./prod/internal/openapi -update
-//
-// This package is not public API, and may change at any time.
 package openapi
 
 import _ "embed" // for go:embed

@@ -1,6 +1,4 @@
 // Package outbound provides the production HTTP client for webhooks and bucket replication.
-//
-// This package is not public API, and may change at any time.
 package outbound
 
 import (

@@ -12,8 +12,8 @@
 //     make its entry durable, and entries do not persist in any particular order.
 //  3. A bbolt commit is atomic and syncs its file if, and only if, its syncs are enabled.
 //
-// Real file systems promise no more, but usually do more, so real power cuts (see bench/crash) hide most missing
-// syncs.
+// Real file systems promise no more, but usually do more, so real power cuts (see bench/internal/crash) hide most
+// missing syncs.
 //
 // The states that are tried are those in which all unsynced changes are lost or all are kept, and those that differ
 // from either in one file or one entry. The directory is observed only at syncs and promises, so a state that both
@@ -24,6 +24,4 @@
 // The file syncs.txt lists every sync under prod, with either the test that fails without it or the reason why no
 // test can. The running process cannot tell whether a sync took effect, so a mutant needs no new build or run: Verify
 // replays the recording without the syncs of one call site, and fails unless that breaks a promise.
-//
-// This package is not public API, and may change at any time.
 package powercut

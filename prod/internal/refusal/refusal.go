@@ -1,7 +1,5 @@
 // Package refusal defines the error with which a command declines to use a data directory. Its text states the fact,
 // then the remedy, and ends with a code on which scripts can act.
-//
-// This package is not public API, and may change at any time.
 package refusal
 
 import (

@@ -18,6 +18,4 @@
 //
 // A previous layout can be read from the JSON output of granary layout simulate. Only its "table" field is
 // required, which lists the node names for each partition.
-//
-// This package is not public API, and may change at any time.
 package roles

@@ -15,7 +15,7 @@ import (
 
 	"granary/core/layout"
 	"granary/core/rt"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 const (

@@ -10,8 +10,6 @@
 //  5. No object key causes a write outside the destination, or replaces the file of another key.
 //
 // Rows are merged while they are read, so there is no state for each object.
-//
-// This package is not public API, and may change at any time.
 package salvage
 
 import (

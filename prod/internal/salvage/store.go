@@ -13,7 +13,7 @@ import (
 	"granary/core/lib/kv"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
-	"granary/prod/bolt"
+	"granary/prod/internal/bolt"
 )
 
 // store is a node's metadata store, or a snapshot of it.

@@ -4,6 +4,4 @@
 // thread polls every 20 µs for a while. Non-blocking sockets never block, but sending 64 KiB takes longer
 // than 20 µs. This package therefore issues reads and writes as raw system calls, which bypass the scheduler.
 // Polling, deadlines and Close are still handled by package net.
-//
-// This package is not public API, and may change at any time.
 package socket

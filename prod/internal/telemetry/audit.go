@@ -12,7 +12,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"granary/core/api/audit"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // AuditLog writes one line of JSON per request. Unlike Log, it is not rate-limited. It is safe for concurrent

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"granary/core/api/audit"
-	"granary/prod/config"
+	"granary/prod/internal/config"
 )
 
 // TestAuditRotation checks that a full audit log file is rotated without losing a line.

@@ -3,6 +3,4 @@
 //
 // Logging and recording metrics never fail the caller. Misuse, such as one metric name with two types or two
 // sets of labels, is logged once and the sample is dropped.
-//
-// This package is not public API, and may change at any time.
 package telemetry

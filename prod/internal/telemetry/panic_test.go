@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"granary/core/rt"
-	"granary/prod/sched"
+	"granary/prod/internal/sched"
 	"granary/sim/paniclog"
 )
 

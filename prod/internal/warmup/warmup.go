@@ -7,8 +7,6 @@
 // whether the disk is the cause, and not a long scan or a lack of CPU time. An SSD passes this probe even if nothing
 // is cached. The file is read only if it fits into the memory that the machine and the container have to spare, which
 // is known only on Linux.
-//
-// This package is not public API, and may change at any time.
 package warmup
 
 import (

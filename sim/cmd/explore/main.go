@@ -20,8 +20,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"granary/sim/enumerate"
 	"granary/sim/explore"
+	"granary/sim/internal/enumerate"
 	"granary/sim/scenario"
 	"granary/sim/sched"
 )

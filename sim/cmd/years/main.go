@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"os"
 
+	"granary/sim/internal/years"
 	"granary/sim/sched"
-	"granary/sim/years"
 )
 
 func main() {

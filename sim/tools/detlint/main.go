@@ -1,4 +1,4 @@
-// Command detlint runs the determinism analyzer of sim/tools/lint as a vet tool, or lists overlong functions.
+// Command detlint runs the determinism analyzer of sim/tools/internal/lint as a vet tool, or lists overlong functions.
 //
 //	go vet -vettool=$(which detlint) ./...
 //	detlint -funcs
@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/tools/go/analysis/unitchecker"
 
-	"granary/sim/tools/lint"
+	"granary/sim/tools/internal/lint"
 )
 
 func main() {

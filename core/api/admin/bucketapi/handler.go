@@ -5,18 +5,18 @@ import (
 	"time"
 
 	"granary/core/api/admin/peer"
+	"granary/core/internal/service/notification"
+	"granary/core/internal/service/quota"
+	"granary/core/internal/store/object/expiry"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 	"granary/core/s3/lifecycle"
 	"granary/core/s3/policy"
 	"granary/core/s3/tagging"
 	"granary/core/s3/website"
-	"granary/core/service/notification"
-	"granary/core/service/quota"
 	"granary/core/service/replication"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
-	"granary/core/store/object/expiry"
 	"granary/core/store/table"
 )
 

@@ -9,10 +9,10 @@ import (
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
-	"granary/core/cluster/nat"
+	"granary/core/internal/cluster/nat"
+	"granary/core/internal/service/merge"
 	"granary/core/layout"
 	"granary/core/rt"
-	"granary/core/service/merge"
 	"granary/core/service/restart"
 )
 

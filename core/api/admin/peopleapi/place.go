@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"granary/core/api/admin/route"
+	"granary/core/internal/service/quota"
 	"granary/core/rt"
-	"granary/core/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"granary/core/internal/service/assignment"
 	"granary/core/rt"
-	"granary/core/service/assignment"
 	"granary/core/service/health"
 	"granary/core/store/bucket"
 )

@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"granary/core/cluster/membership"
+	"granary/core/internal/service/merge"
 	"granary/core/service/health"
-	"granary/core/service/merge"
 )
 
 // MergeLosses lists what a merge gives up.

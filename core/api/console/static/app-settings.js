@@ -1,4 +1,4 @@
-// The settings with which apps use a new key. bench/console/check-places.js runs them with the real programs.
+// The settings with which apps use a new key. bench/internal/console/check-places.js runs them with the real programs.
 
 import { loopbackWarning } from "./preview.js";
 import { button, command, dialog, h, setChildren } from "./ui.js";

@@ -1,7 +1,5 @@
 // Package signer looks up the access key that signed a request, and interrupts requests whose access has been
 // revoked.
-//
-// This package is not public API, and may change at any time.
 package signer
 
 import (

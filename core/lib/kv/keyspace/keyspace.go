@@ -1,8 +1,8 @@
 // Package keyspace assigns the keys and key prefixes of a node's metadata store, which all packages share. The
 // package that owns a record documents the rest of its key, and its value.
 //
-// No constant may be a prefix of another, and a released one never changes. TestSchema in sim/tools/lint checks
-// both rules.
+// No constant may be a prefix of another, and a released one never changes. TestSchema in sim/tools/internal/lint
+// checks both rules.
 //
 // This package is not public API, and may change at any time.
 package keyspace

@@ -17,7 +17,7 @@ import (
 
 // Acceptor is a replica's Paxos acceptor state for the successor of a row's current state. It is stored only
 // while a conditional write of the row is pending.
-// Source: ../conditional/DESIGN.md; CASPaxos (Rystsov, 2018).
+// Source: ../internal/conditional/DESIGN.md; CASPaxos (Rystsov, 2018).
 type Acceptor struct {
 	// Promised is the highest promised ballot. Proposals with a lower ballot are rejected.
 	Promised Ballot    `cbor:"1,keyasint"`
@@ -44,7 +44,7 @@ type Proposal struct {
 	Fast bool `cbor:"4,keyasint,omitempty"`
 	// Lasting is set if the rows that precede the voted row in Rows remain valid after a plain write has
 	// replaced the voted row.
-	// Source: ../conditional/DESIGN.md, "Lasting proposals".
+	// Source: ../internal/conditional/DESIGN.md, "Lasting proposals".
 	Lasting bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -528,7 +528,7 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 
 	// A replica that is not in sync only confirms that it has stored the decision, as for a plain write. It may hold
 	// a newer row that no other replica accepts from it, and that must not block the recovery for which it waits.
-	// Source: ../conditional/DESIGN.md, "Replicas that are not in sync".
+	// Source: ../internal/conditional/DESIGN.md, "Replicas that are not in sync".
 	if ps.tx.unsynced && ps.state.Head.Compare(head) > 0 {
 		return true, nil
 	}

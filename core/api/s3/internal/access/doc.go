@@ -7,6 +7,4 @@
 //
 // The objects of DeleteObjects, and the new tags or lock of an object, are in the request's body. If a policy may
 // depend on them, their handlers complete the authorization after reading it; see checkBucketAccess.
-//
-// This package is not public API, and may change at any time.
 package access

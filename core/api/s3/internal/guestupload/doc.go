@@ -5,6 +5,4 @@
 //
 // The form's key has a random folder between the link's folder and the name, which is dropped here. A node of
 // version 0.1 stores the file unconditionally under that key, so the form replaces no file at any node.
-//
-// This package is not public API, and may change at any time.
 package guestupload

@@ -14,7 +14,7 @@ import (
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
-	"granary/core/service/quota"
+	"granary/core/internal/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"

@@ -1,5 +1,3 @@
 // Package ingest has the steps that all writes of object data share: headers, tags and the ACL, object lock, the
 // source of a copy, and the reservation of quota.
-//
-// This package is not public API, and may change at any time.
 package ingest

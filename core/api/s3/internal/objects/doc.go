@@ -1,5 +1,3 @@
 // Package objects implements the S3 operations that read, write, copy, delete and list objects, and their tags
 // and locks.
-//
-// This package is not public API, and may change at any time.
 package objects

@@ -1,6 +1,4 @@
 // Package operation lists the S3 operations, and the headers, parameters and XML elements that each one accepts.
 //
 // The tables know no handlers. Routing, validation and the compatibility page are derived from them.
-//
-// This package is not public API, and may change at any time.
 package operation

@@ -6,6 +6,4 @@
 // A download is a client of S3. It makes a subrequest for each listing and each object, which inherits the verified
 // signature and the connection of the outer request, and is rate-limited, authorized, rechecked and audited as if the
 // client had sent it.
-//
-// This package is not public API, and may change at any time.
 package zipdownload

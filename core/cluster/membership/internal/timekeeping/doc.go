@@ -3,6 +3,4 @@
 //
 // It sends no messages and does not know the membership document: package membership passes in the readings from
 // gossip, and functions that name the voters.
-//
-// This package is not public API, and may change at any time.
 package timekeeping

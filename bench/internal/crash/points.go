@@ -1,0 +1,105 @@
+package crash
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/bench/cluster"
+)
+
+// Failpoint is a failpoint between two durable steps in granary. A binary built with failpoints can kill itself
+// there.
+type Failpoint struct {
+	Package string // package name, relative to granary/prod/internal
+	Name    string
+	Pass    int // the node dies the Pass-th time it reaches the failpoint, counting from 1
+}
+
+// Failpoints lists the failpoints. Each Pass is roughly the number of times a node under load reaches the
+// failpoint in one second.
+var Failpoints = []Failpoint{
+	{"wal", "append-before", 60}, {"wal", "written", 60}, {"wal", "synced", 60}, {"bolt", "published", 60},
+	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"bolt", "checkpoint-after", 1},
+	{"diskfs", "create-before", 20}, {"diskfs", "create-after", 20},
+	{"diskfs", "write-before", 20}, {"diskfs", "write-after", 20},
+	{"diskfs", "sync-before", 20}, {"diskfs", "sync-after", 20},
+	{"diskfs", "rename-before", 20}, {"diskfs", "rename-after", 20},
+	{"diskfs", "folder-before", 20}, {"diskfs", "folder-after", 20},
+	{"daemon", "snapshot-written", 1}, {"daemon", "snapshot-synced", 1}, {"daemon", "snapshot-renamed", 1},
+	{"daemon", "snapshot-linked", 1}, {"daemon", "snapshot-unlisted", 1},
+	{"tcp", "write", 200}, {"tcp", "write-after", 200}, {"tcp", "read", 200},
+}
+
+// compactionFailpoints lists the failpoints of value files and of both compactions of the metadata store.
+var compactionFailpoints = []Failpoint{
+	{"bolt", "merge-committed", 1}, {"bolt", "tree-renamed", 1}, {"bolt", "values-remove", 1},
+	{"bolt", "tree-synced", 1}, {"bolt", "merge-copied", 1}, {"bolt", "tree-copied", 1},
+	{"bolt", "values-synced", 1}, {"bolt", "values-written", 1},
+}
+
+// forceCompaction is the environment variable that makes a binary with failpoints rewrite all of its metadata in
+// every compaction. The stores of the tests would otherwise be too small to need one.
+const forceCompaction = `GO_FAILPOINTS=bolt/force-compaction=return("yes")`
+
+// StartupFailpoints lists the failpoints that a node reaches during startup.
+var StartupFailpoints = []Failpoint{
+	{"bolt", "commit-before", 1}, {"bolt", "commit-after", 1}, {"wal", "written", 4}, {"wal", "synced", 4},
+	{"diskfs", "folder-before", 200}, {"diskfs", "folder-after", 200},
+	{"tcp", "write", 3}, {"tcp", "read", 3},
+}
+
+// String returns the failpoint's package and name, and the number of times it must be reached.
+func (f Failpoint) String() string { return fmt.Sprintf("%s %s, pass %d", f.Package, f.Name, f.Pass) }
+
+// randomFailpoint picks one of the failpoints, and chooses at random how often the node must reach it before
+// dying, from 1 to its Pass.
+func randomFailpoint(r *rand.Rand, points []Failpoint) Failpoint {
+	p := points[r.IntN(len(points))]
+	p.Pass = 1 + r.IntN(p.Pass)
+	return p
+}
+
+// armSuffix is appended to the path of the data directory to name the file that arms a failpoint. granary's
+// main package reads the file when built with failpoints.
+const armSuffix = ".die-at"
+
+// arm enables the failpoint in the node's running process or, if running is false, in its next process.
+func (f Failpoint) arm(n *cluster.Node, running bool) error {
+	line := fmt.Sprintf("%s/%s %d\n", f.Package, f.Name, f.Pass)
+	if err := os.WriteFile(n.DataDir+armSuffix, []byte(line), 0o600); err != nil || !running {
+		return err
+	}
+	return n.Signal(syscall.SIGUSR1)
+}
+
+// delaySyncs adds a delay to every fsync of a running node, and waits until the node has applied the setting.
+// The binary must be built with failpoints.
+func delaySyncs(ctx context.Context, n *cluster.Node, delay time.Duration) error {
+	path := n.DataDir + ".slow-syncs"
+	if err := os.WriteFile(path, []byte(delay.String()), 0o600); err != nil {
+		return err
+	}
+	if err := n.Signal(syscall.SIGUSR1); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return cluster.Poll(ctx, operationPause, func() error {
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%s has not read %s", n.Name, path)
+		}
+		return nil
+	})
+}
+
+// HasFailpoints reports whether a node's binary was built with failpoints. The node must be running.
+func HasFailpoints(n *cluster.Node) bool {
+	raw, err := os.ReadFile(n.LogFile)
+	return err == nil && strings.Contains(string(raw), "failpoints are built in")
+}

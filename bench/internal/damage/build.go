@@ -1,0 +1,116 @@
+//go:build linux
+
+package damage
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+)
+
+// Setting one of these environment variables lowers a threshold of the test binary.
+const (
+	verifyThresholdVar   = "DAMAGE_ABOVE_VERIFY_SIZE"
+	snapshotThresholdVar = "DAMAGE_ABOVE_SNAPSHOT_SIZE"
+	diskSnapshotVar      = "DAMAGE_FREQUENT_DISK_SNAPSHOTS"
+)
+
+// constantEdits change only numbers, so the test binary makes the same decisions as a release, but sooner. Each
+// pattern must match in a Go file of its directory, and its first group is kept.
+var constantEdits = []struct{ dir, pattern, value string }{
+	{dir: "core/store/block/local", pattern: `(\bscrubGrace += ).*`, value: "time.Second"},
+	{dir: "core/store/block/repair", pattern: `(\bresyncBackoff = ).*`,
+		value: "rt.Backoff{Min: time.Second, Max: 4 * time.Second}"},
+	{dir: "core/store/object", pattern: `(\borphanStartDelay += ).*`, value: "time.Second"},
+	{dir: "prod/internal/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
+	{dir: "prod/internal/daemon", pattern: `(\bsnapshotRetry += ).*`, value: "time.Second"},
+	{dir: "prod/internal/daemon", pattern: `(\blargeSnapshotInterval += ).*`, value: "1500 * time.Millisecond"},
+	{dir: "prod/internal/daemon", pattern: `()const diskSnapshotInterval = .*`,
+		value: `var diskSnapshotInterval = lowerIfSet("` + diskSnapshotVar + `", 24*time.Hour, 3*time.Second)`},
+	{dir: "prod/internal/daemon", pattern: `(\brecheckInterval += ).*`, value: "2 * time.Second"},
+	{dir: "prod/internal/daemon", pattern: `(\bdiskReportInterval += ).*`, value: "time.Second"},
+	{dir: "prod/internal/daemon", pattern: `(\blargeBytes: )largeSnapshotBytes`,
+		value: `lowerIfSet[int64]("` + snapshotThresholdVar + `", largeSnapshotBytes, 4096)`},
+	{dir: "prod/internal/bolt", pattern: `(\bVerifyBytes: )64 << 20`,
+		value: `lowerIfSet[int64]("` + verifyThresholdVar + `", 64<<20, 4096)`},
+}
+
+// thresholdSource is added to the packages that have such a threshold.
+const thresholdSource = `package %s
+
+import "os"
+
+func lowerIfSet[T any](variable string, normal, low T) T {
+	if os.Getenv(variable) != "" {
+		return low
+	}
+	return normal
+}
+`
+
+// editSources returns the content of the files that the test binary adds to the repository in root, or
+// replaces.
+func editSources(root string) (map[string][]byte, error) {
+	edited := map[string][]byte{}
+	for _, name := range []string{"bolt", "daemon"} {
+		path := filepath.Join(root, "prod/internal", name, "damagethreshold.go")
+		edited[path] = fmt.Appendf(nil, thresholdSource, name)
+	}
+	for _, e := range constantEdits {
+		paths, err := filepath.Glob(filepath.Join(root, e.dir, "*.go"))
+		if err != nil {
+			return nil, err
+		}
+		pattern, matched := regexp.MustCompile(e.pattern), false
+		for _, path := range paths {
+			text, ok := edited[path]
+			if !ok {
+				if text, err = os.ReadFile(path); err != nil {
+					return nil, err
+				}
+			}
+			if pattern.Match(text) {
+				edited[path], matched = pattern.ReplaceAll(text, []byte("${1}"+e.value)), true
+			}
+		}
+		if !matched {
+			return nil, fmt.Errorf("%s no longer matches in %s: update constantEdits", e.pattern, e.dir)
+		}
+	}
+	return edited, nil
+}
+
+// buildGranary compiles the test binary from the repository in the current directory, with an overlay in
+// tempDir.
+func buildGranary(ctx context.Context, binary, tempDir string) error {
+	edited, err := editSources(".")
+	if err != nil {
+		return err
+	}
+	replace := map[string]string{}
+	for path, text := range edited {
+		replace[path] = filepath.Join(tempDir, fmt.Sprintf("overlay%d.go", len(replace)))
+		if err := os.WriteFile(replace[path], text, 0o600); err != nil {
+			return err
+		}
+	}
+	overlay := filepath.Join(tempDir, "overlay.json")
+	if err := writeJSON(overlay, map[string]any{"Replace": replace}); err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "go", "build", "-overlay", overlay, "-o", binary, "./prod/cmd/granary")
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	return cmd.Run()
+}
+
+func writeJSON(path string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, text, 0o600)
+}

@@ -1,0 +1,71 @@
+//go:build linux
+
+package damage
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A renamed constant must fail here, and not only when somebody next runs the matrix.
+func TestConstantEditsMatch(t *testing.T) {
+	if _, err := editSources("../../.."); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestTargetOf(t *testing.T) {
+	for _, c := range []struct {
+		path  string
+		isDir bool
+		want  string
+	}{
+		{path: "data/blocks", isDir: true, want: "disk/"},
+		{path: "disk2/blocks/0f", isDir: true, want: "disk/blocks/XX/"},
+		{path: "data/blocks/blocks/0f/" + strings.Repeat("0f", 32), want: "disk/blocks/XX/HASH"},
+		{path: "data/snapshots/2026-11-26T23-00-13.120Z.db-values/00000000000000a1",
+			want: "data/snapshots/TIME.db-values/ID"},
+		{path: "data/A-NEW-KIND", want: "data/A-NEW-KIND"},
+	} {
+		if got := targetOf(c.path, c.isDir); got != c.want {
+			t.Errorf("%s is %s, want %s", c.path, got, c.want)
+		}
+	}
+}
+
+func TestDrawnSettingsHaveEveryPair(t *testing.T) {
+	var cells []*cell
+	for _, target := range []string{"a", "b", "c"} {
+		for _, damage := range []string{"x", "y", "z"} {
+			for _, s := range []scope{singleNode, oneOfThree, allThree} {
+				cells = append(cells, &cell{Scope: s, Target: target, Damage: damage, candidates: allSettings()})
+			}
+		}
+	}
+	if covered, possible := drawSettings(cells, 1); covered != possible {
+		t.Errorf("the cells have %d of %d pairs", covered, possible)
+	}
+	for _, s := range allSettings() {
+		for d := range dimensionCount {
+			for other := range d {
+				hasPair := func(c *cell) bool { return c.Settings[d] == s[d] && c.Settings[other] == s[other] }
+				if !slices.ContainsFunc(cells, hasPair) {
+					t.Fatalf("no cell has the %s and %s of %s", dimensions[d].name, dimensions[other].name, s)
+				}
+			}
+		}
+	}
+}
+
+func TestFindCommand(t *testing.T) {
+	for _, c := range []struct{ text, name, want string }{
+		{text: "run granary disk adopt /mnt/a --yes, or --help", name: "disk adopt", want: "disk adopt /mnt/a --yes"},
+		{text: "run granary layout remove abcd1234 and wait", name: "layout remove", want: "layout remove abcd1234"},
+		{text: "check the disk", name: "scrub start", want: ""},
+	} {
+		if got := strings.Join(findCommand(c.text, c.name), " "); got != c.want {
+			t.Errorf("found %q in %q, want %q", got, c.text, c.want)
+		}
+	}
+}

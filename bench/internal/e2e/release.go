@@ -1,0 +1,106 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// runGit runs git in the working directory, which must be the root of the source tree.
+func runGit(ctx context.Context, args ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, "git", args...).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("git %s: %s", strings.Join(args, " "), strings.TrimSpace(string(exit.Stderr)))
+	}
+	return string(out), err
+}
+
+// sourcePaths lists the files and directories from which the granary binary is built.
+var sourcePaths = []string{"core", "prod", "go.mod", "go.sum"}
+
+// releasesFile has a line with the version and the commit of each release, oldest first.
+const releasesFile = "prod/package/releases.txt"
+
+type release struct{ version, commit string }
+
+// releasesToUpgradeFrom returns the oldest release and the newest one, which may be the same.
+func releasesToUpgradeFrom() ([]release, error) {
+	text, err := os.ReadFile(releasesFile)
+	if err != nil {
+		return nil, err
+	}
+	var all []release
+	for line := range strings.Lines(string(text)) {
+		switch fields := strings.Fields(line); {
+		case len(fields) == 0 || strings.HasPrefix(line, "#"):
+		case len(fields) == 2:
+			all = append(all, release{fields[0], fields[1]})
+		default:
+			return nil, fmt.Errorf("%s: %q: want VERSION COMMIT", releasesFile, line)
+		}
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%s lists no release", releasesFile)
+	}
+	return slices.Compact([]release{all[0], all[len(all)-1]}), nil
+}
+
+// buildCommit builds the granary binary of a commit in a directory. It overlays the commit's files on the
+// source tree (go build -overlay), so that unchanged packages come from the build cache.
+func buildCommit(ctx context.Context, commit, folder string) (binary string, err error) {
+	if _, err := runGit(ctx, "cat-file", "-e", commit+"^{commit}"); err != nil {
+		return "", fmt.Errorf("%w; in a shallow clone, run git fetch --unshallow", err)
+	}
+	// The module may have been renamed since the commit.
+	goMod, err := runGit(ctx, "show", commit+":go.mod")
+	if err != nil {
+		return "", err
+	}
+	module, _, _ := strings.Cut(strings.TrimPrefix(goMod, "module "), "\n")
+	replace, err := extractChangedFiles(ctx, commit, folder)
+	if err != nil {
+		return "", err
+	}
+	binary, overlay := filepath.Join(folder, "granary"), filepath.Join(folder, "overlay.json")
+	raw, err := json.Marshal(map[string]any{"Replace": replace})
+	if err = errors.Join(err, os.WriteFile(overlay, raw, 0o600)); err != nil {
+		return "", err
+	}
+
+	// Release 0.1.0 has the variable in another package. The linker ignores the name that does not exist.
+	stamp := fmt.Sprintf("-s -X %[1]s/prod/internal/cli.version=%[2]s -X %[1]s/prod/cli.version=%[2]s", module, commit)
+	out, err := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-overlay", overlay, "-ldflags", stamp,
+		"-o", binary, "./prod/cmd/granary").CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return binary, nil
+}
+
+// extractChangedFiles writes the files that differ between a commit and the working tree into a directory. It
+// returns a map from source path to extracted path, which is empty for files that the commit lacks.
+func extractChangedFiles(ctx context.Context, commit, folder string) (map[string]string, error) {
+	err := os.MkdirAll(folder, 0o700)
+	list := func(args ...string) []string {
+		out, failed := runGit(ctx, append(append(args, "-z", "--"), sourcePaths...)...)
+		err = errors.Join(err, failed)
+		return strings.FieldsFunc(out, func(r rune) bool { return r == 0 })
+	}
+	files := map[string]string{}
+	for _, path := range append(list("ls-files", "--others", "--exclude-standard"),
+		list("diff", commit, "--name-only", "--no-renames", "--diff-filter=A")...) {
+		files[path] = ""
+	}
+	for i, path := range list("diff", commit, "--name-only", "--no-renames", "--diff-filter=a") {
+		text, failed := runGit(ctx, "show", commit+":"+path)
+		files[path] = filepath.Join(folder, fmt.Sprint(i))
+		err = errors.Join(err, failed, os.WriteFile(files[path], []byte(text), 0o600))
+	}
+	return files, err
+}

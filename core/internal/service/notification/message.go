@@ -1,0 +1,155 @@
+package notification
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"granary/core/internal/store/object/changefeed"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/object/model"
+)
+
+// SignatureHeader carries "sha256=" followed by the hexadecimal HMAC-SHA256 of the request body, keyed by the
+// webhook's secret. Other webhook senders use the same header, so existing receivers can verify it.
+const SignatureHeader = "X-Hub-Signature-256"
+
+func signBody(secret string, body []byte) string {
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write(body)
+	return "sha256=" + hex.EncodeToString(mac.Sum(nil))
+}
+
+// messageSizeMax is the size in bytes at which no more events are added to a webhook request body. The events
+// of the last change may exceed it.
+const messageSizeMax = 64 << 10
+
+// eventRecord is one event in the S3 notification format. Some receivers require fields that granary leaves
+// empty.
+//
+// Source: "Event message structure" in the S3 user guide.
+type eventRecord struct {
+	Version string            `json:"eventVersion"`
+	Source  string            `json:"eventSource"`
+	Region  string            `json:"awsRegion"`
+	Time    string            `json:"eventTime"`
+	Name    string            `json:"eventName"`
+	User    principalIdentity `json:"userIdentity"`
+	Request struct {
+		SourceIP string `json:"sourceIPAddress"`
+	} `json:"requestParameters"`
+	Response struct {
+		RequestID string `json:"x-amz-request-id"`
+		HostID    string `json:"x-amz-id-2"`
+	} `json:"responseElements"`
+	S3 s3Entity `json:"s3"`
+}
+
+// servicePrincipal is the name that S3 reports in place of a client if it caused an event itself.
+const servicePrincipal = "s3.amazonaws.com"
+
+type principalIdentity struct {
+	Principal string `json:"principalId"`
+}
+
+type s3Entity struct {
+	Version       string `json:"s3SchemaVersion"`
+	Configuration string `json:"configurationId"`
+	Bucket        struct {
+		Name  string            `json:"name"`
+		Owner principalIdentity `json:"ownerIdentity"`
+		ARN   string            `json:"arn"`
+	} `json:"bucket"`
+	Object struct {
+		Key       string `json:"key"`
+		Size      *int64 `json:"size,omitempty"` // nil after a deletion
+		ETag      string `json:"eTag,omitempty"`
+		Version   string `json:"versionId,omitempty"`
+		Sequencer string `json:"sequencer"`
+	} `json:"object"`
+}
+
+// eventName returns the S3 event type of a change, or "" if S3 has none, as for a change of an object lock.
+func eventName(c *changefeed.Change) string {
+	switch {
+	case c.Cause == object.CauseForm:
+		return bucket.EventPost
+	case c.Cause == model.CauseCopy:
+		return bucket.EventCopy
+	case c.Cause == model.CauseExpiration && c.Kind == model.MarkerCreated:
+		return bucket.EventExpiredMarker
+	case c.Cause == model.CauseExpiration:
+		return bucket.EventExpired
+	case c.Cause == model.CauseTransition:
+		return bucket.EventTransition
+	case c.Cause == model.CauseTagging:
+		return bucket.EventTagging
+	case c.Cause == model.CauseUntagging:
+		return bucket.EventTagsDeleted
+	case c.Cause == model.CauseACL:
+		return bucket.EventACL
+	}
+	return eventNames[c.Kind]
+}
+
+// eventNames maps the kinds of changes without a cause to their S3 event types.
+var eventNames = map[model.ChangeKind]string{model.Created: bucket.EventPut,
+	model.CreatedMultipart: bucket.EventCompleted, model.Deleted: bucket.EventDeleted,
+	model.MarkerCreated: bucket.EventMarker, model.VersionDeleted: bucket.EventDeleted}
+
+func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r eventRecord) {
+	r = eventRecord{Version: "2.1", Source: "aws:s3", Region: region, Name: eventName(c),
+		Time: c.At.UTC().Format("2006-01-02T15:04:05.000Z")}
+	if c.Kind == model.MetadataChanged || c.Cause == model.CauseExpiration {
+		r.Version = "2.3" // as in S3
+	}
+	if c.Cause == model.CauseExpiration || c.Cause == model.CauseTransition {
+		r.User.Principal = servicePrincipal
+	}
+
+	r.Request.SourceIP = servicePrincipal // the client's address is not recorded, and parsers reject an empty one
+	r.S3.Version, r.S3.Configuration = "1.0", cmp.Or(ruleID, "granary")
+	r.S3.Bucket.Name, r.S3.Bucket.ARN = bucketName, "arn:aws:s3:::"+bucketName
+	o := &r.S3.Object
+	o.Key = strings.ReplaceAll(url.QueryEscape(string(c.Key)), "%2F", "/")
+	o.Version, o.ETag, o.Sequencer = c.Version, c.ETag, fmt.Sprintf("%X", c.Sequence)
+	if c.ETag != "" {
+		o.Size = &c.Size
+	}
+	return r
+}
+
+// buildMessage encodes the first n changes of page as one webhook request body, with a record for each rule that
+// matches a change. The body is nil if there are no such records.
+func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []changefeed.Change) (body []byte,
+	n int, err error) {
+	for ; n < len(page) && len(body) < messageSizeMax; n++ {
+		c := &page[n]
+		for _, rule := range rules {
+			if name := eventName(c); name == "" || !rule.Matches(name, string(c.Key)) {
+				continue
+			}
+			encoded, err := json.Marshal(newEventRecord(region, bucketName, rule.ID, c))
+			if err != nil {
+				return nil, 0, err
+			}
+			if body == nil {
+				body = []byte(`{"Records":[`)
+			} else {
+				body = append(body, ',')
+			}
+			body = append(body, encoded...)
+		}
+	}
+
+	if body != nil {
+		body = append(body, "]}"...)
+	}
+	return body, n, nil
+}

@@ -1,0 +1,15 @@
+// Package quota tracks the storage used by buckets and refuses writes that would exceed a quota.
+//
+// A bucket can have quotas for its bytes and its number of objects. An access key can have a quota for the
+// total bytes of the buckets it owns. Bytes include all versions, the parts of multipart uploads in progress,
+// and K2V values. Every row except a tombstone is also charged, so that rows without content, such as delete
+// markers, cannot fill the metadata store.
+//
+// Replicas update their usage totals in each transaction, so fetching them takes one round trip. A node
+// caches the result for ten seconds and adds the writes it has admitted since. A quota can therefore be
+// exceeded by at most the writes that other nodes admit within ten seconds, plus their requests in progress.
+//
+// Writes that do not grow a bucket are never refused. These are deletions that add no delete marker, and
+// overwrites with an object that is no larger. The S3 API also admits the delete marker of an existing object.
+// An overwrite may have to be retried if those in progress on its node add up to more than the quota.
+package quota

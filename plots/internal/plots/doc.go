@@ -1,0 +1,39 @@
+// Package plots renders SVG figures from CSV files. It imports no other package of the project. A figure
+// depends only on its CSV file and a description next to it, so it can be redrawn without rerunning the
+// experiment.
+//
+// Each experiment's directory has a file figures.toml with one table per figure:
+//
+//	[[figure]]
+//	file = "latency.svg"              # output file, in the same directory
+//	data = "data.csv"                 # input file, in the same directory
+//	kind = "lines"                    # or "bars"
+//	title = "Latency by distance"
+//	x = { column = "km", label = "distance", unit = "km" }
+//	y = { label = "latency", unit = "ms" }
+//
+//	[[figure.series]]
+//	label = "reads"                   # legend entry; optional
+//	where = { operation = "read" }    # selects the rows with these column values
+//	y = "mean"                        # the column to plot
+//	low = "min"                       # optional columns with the ends of the error bars
+//	high = "max"
+//
+// A line chart needs a numeric x column, without duplicates within a series. A bar chart needs categories
+// instead: x = { category = "{zone}, {disk}" } creates one category per distinct expansion, in order of
+// appearance, and the series' bars are grouped side by side in each. Adding only = ["north", "south"]
+// restricts the chart to the listed categories, in that order.
+//
+// A figure also accepts height and width, in points, and an axis accepts min and max. A line series accepts
+// style ("both", "points", "line" or "dashed") and spread ("bars" or "band"). Any series accepts color (1 to
+// 7, by default its position in the list) and optional = true, which omits it if no row matches. Unknown
+// settings are errors.
+//
+// The colors are from Okabe and Ito's palette, which color-blind readers can distinguish. Each series also
+// has its own marker.
+//
+// Determinism: the same input files produce the same bytes. The output depends on neither the clock nor map
+// iteration order.
+//
+// Errors: every data error includes the file name and line number.
+package plots

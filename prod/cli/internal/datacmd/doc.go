@@ -1,5 +1,0 @@
-// Package datacmd implements the commands that read and write data through S3 and K2V: object, website, import
-// and k2v.
-//
-// This package is not public API, and may change at any time.
-package datacmd

@@ -1,5 +1,0 @@
-// Package freespace keeps a node able to write metadata on a full disk, with a reserve while it runs and a
-// ballast file for its next start.
-//
-// This package is not public API, and may change at any time.
-package freespace

@@ -1,0 +1,525 @@
+package bolt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/bbolt"
+	berrors "go.etcd.io/bbolt/errors"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/group"
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/overlay"
+	"granary/core/rt"
+	"granary/core/store/table/rowkey"
+	"granary/prod/internal/congestion"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/encryption"
+	"granary/prod/internal/wal"
+	"granary/prod/internal/warmup"
+)
+
+// Options configures a Store. Start from DefaultOptions.
+type Options struct {
+	// Fsync syncs every commit to disk. Without it, a power failure can corrupt the whole store, not only the
+	// latest writes, so disable it only for tests and disposable data.
+	Fsync bool
+	// SlowDisk makes checkpoints write in order, paces commits, and enables Store.IsCongested. Set it for a hard
+	// disk; see congestion.ProbeDisk.
+	SlowDisk bool
+	// FillPercent is the fill level at which bbolt splits pages, from 10 to 100. High values suit sequential
+	// keys, and low values suit random keys.
+	FillPercent int
+	// CheckpointBytes is the size of the in-memory writes that triggers a checkpoint into the bbolt file. The
+	// same amount can accumulate again during the checkpoint. Larger values reduce write amplification.
+	CheckpointBytes int64
+	// FirstRowKey is the lowest key of a row, which is a record that can be repaired from other nodes. The
+	// values of lower keys always stay in the bbolt file, so that a node survives the loss of any value file.
+	FirstRowKey []byte
+	// LargeValueBytes is the size from which the value of a row is stored in a value file.
+	LargeValueBytes int
+	// FreeSpace, if not nil, returns the free space of the disk outside its reserve, and the part of the reserve
+	// that compaction may use temporarily, in bytes. It must not call the store.
+	FreeSpace func() (spare, borrowable int64)
+	// IsBookkeeping, if not nil, selects the keys whose changes do not advance Store.Revision.
+	IsBookkeeping func(key []byte) bool
+	// VerifyBytes is the file size up to which Open verifies all keys and pages. A larger file is verified
+	// only after a transaction has detected corruption in it.
+	VerifyBytes int64
+	// Encryption, if not nil, encrypts the values of the records, but not their keys. A file must always be
+	// opened with the setting that it was written with.
+	Encryption *encryption.Key
+	// LockTimeout is how long Open waits for another process to release the file. Zero means no timeout.
+	LockTimeout time.Duration
+	// Failed, if not nil, is called once when the store fails, on one of the store's goroutines. The process
+	// must then exit.
+	Failed func(error)
+	// LogAdvanced, if not nil, is called after a commit that may have changed Store.LogState. It must not block.
+	LogAdvanced func()
+
+	// ValueDirs, if not nil, lists the directories in which CheckFile looks for each value file, in this order.
+	ValueDirs []string
+	// Interrupt, if not nil, is called by CheckFile for every record that is scanned. An error ends the check.
+	Interrupt func() error
+}
+
+// DefaultOptions returns the options for production use.
+func DefaultOptions() Options {
+	return Options{Fsync: true, FillPercent: 80, CheckpointBytes: 6 << 20, VerifyBytes: 64 << 20,
+		FirstRowKey: []byte{rowkey.First}, LargeValueBytes: 2 << 10, LockTimeout: time.Second}
+}
+
+// mmapBytes is the minimum address space reserved for the file; a large file gets four times its size. The
+// reservation uses no memory. Small ARM machines have only 512 GiB of address space.
+const mmapBytes = 128 << 30
+
+// growthBytes is the step by which the bbolt file grows.
+const growthBytes = 4 << 20
+
+// Validate reports all invalid options at once.
+func (o Options) Validate() error {
+	var errs []error
+	if o.FillPercent < 10 || o.FillPercent > 100 {
+		errs = append(errs, fmt.Errorf("bolt: FillPercent %d, want 10 to 100", o.FillPercent))
+	}
+	if o.CheckpointBytes <= 0 {
+		errs = append(errs, fmt.Errorf("bolt: CheckpointBytes %d, want more than 0", o.CheckpointBytes))
+	}
+	if o.LargeValueBytes <= 0 {
+		errs = append(errs, fmt.Errorf("bolt: LargeValueBytes %d, want more than 0", o.LargeValueBytes))
+	}
+	return errors.Join(errs...)
+}
+
+func (o Options) freeSpace() (spare, borrowable int64) {
+	if o.FreeSpace == nil {
+		return math.MaxInt64, 0
+	}
+	return o.FreeSpace()
+}
+
+// valueKey returns the key that encrypts values, or nil if encryption is disabled.
+func (o Options) valueKey() *encryption.Key { return o.Encryption.DeriveSubkey("metadata") }
+
+// bucketName is the bbolt bucket that holds the records. Values are in the format of package keysum.
+var bucketName = []byte("records")
+
+// openBucket returns the bbolt bucket that holds the records.
+func openBucket(tx *bbolt.Tx) (*bbolt.Bucket, error) {
+	if bucket := tx.Bucket(bucketName); bucket != nil {
+		return bucket, nil
+	}
+	return nil, newDamageError("the bucket is missing")
+}
+
+// Store implements kv.Store with a bbolt file (the tree), value files and a write-ahead log. Committed writes stay
+// in the log and in memory until a checkpoint moves them into the other files.
+//
+// The mutexes are declared in the order in which they are acquired.
+type Store struct {
+	env     rt.Env
+	opts    Options
+	path    string
+	key     *encryption.Key // encrypts values; nil if encryption is disabled
+	values  *valueFileCache
+	commits *group.Committer
+	views   viewManager
+	warmer  *warmup.Warmer
+	monitor *congestion.Monitor // nil unless the disk is slow
+	pacer   *checkpointPacer
+
+	compactMu     sync.Mutex // held during Compact; guards the fields below
+	unmovable     liveBytes  // damaged value files, which compaction skips until their live size changes
+	postponements int        // consecutive calls of Compact that found a mass deletion in progress
+
+	commitMu       sync.Mutex // held during a commit and to start a checkpoint; guards the fields below
+	log            *wal.Log
+	position       logPosition
+	loggedSegment  uint64    // see LogState.Segment
+	checkpointTask *rt.Group // the most recent checkpoint
+	closed         bool
+	oldestWrite    time.Duration // lower bound on the time of the writes since the last checkpoint
+
+	treeMu         sync.Mutex // held during a checkpoint or a step of compaction; guards the fields below
+	db             *bbolt.DB
+	treeErr        error       // set if a change of the tree failed, which may have left it incomplete
+	applied        logPosition // the position that the tree records
+	usage          usageTable
+	copy           *treeCopy // nil unless the tree is being compacted
+	batchSize      int       // maximum number of writes in the next checkpoint transaction
+	peakDirtyBytes int64     // most page bytes written by one checkpoint since the last Compact
+	peakLiveBytes  int64     // highest liveValueBytes since the last Compact
+
+	// Sizes after the last change of the tree.
+	treeBytes, freePageBytes, valueBytes, liveValueBytes atomic.Int64
+
+	logged       atomic.Int64 // bytes appended to the log since the last checkpoint began
+	rowsLogged   atomic.Bool  // whether they include a row
+	revision     atomic.Uint64
+	removedFiles atomic.Uint64
+	damageFound  atomic.Bool
+	missingFiles atomic.Int64 // value files that the last snapshot found missing
+}
+
+// Open opens the store in the file at path and its write-ahead log. It creates missing files.
+//
+// Errors: ErrDamaged if a file is corrupt, or a lock timeout if another process has the store open.
+//
+// Cost: a few syncs, plus verification (see Options.VerifyBytes). After a crash, Open also replays at most
+// 12 MiB of writes, and reads the bbolt file once if more than 32 MiB of it were free.
+func Open(env rt.Env, path string, opts Options) (*Store, error) {
+	if err := opts.Validate(); err != nil {
+		return nil, err
+	}
+	s := &Store{env: env, opts: opts, key: opts.valueKey(), checkpointTask: rt.NewGroup(env, env.Background()),
+		path: path, values: newValueFileCache(path), unmovable: liveBytes{}, batchSize: batchInitial,
+		pacer: newCheckpointPacer()}
+	if opts.SlowDisk {
+		s.monitor = congestion.NewMonitor(env.Now)
+	}
+
+	if err := s.openFile(path); err != nil {
+		if s.warmer != nil {
+			s.warmer.Stop()
+		}
+		s.markIfDamaged(path, err)
+		return nil, fmt.Errorf("kv: open %s: %w", path, err)
+	}
+
+	s.commits = group.New(env, (*commitEngine)(s), func(err error) {
+		if s.markIfDamaged(path, err); opts.Failed != nil {
+			opts.Failed(err)
+		}
+	})
+	return s, nil
+}
+
+func (s *Store) openFile(path string) (err error) {
+	_, err = os.Stat(path + markerSuffix)
+	marked := err == nil
+	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
+		if err := s.createFile(); err != nil {
+			return err
+		}
+	}
+	size, err := fileSize(path)
+	if err == nil && size > 0 {
+		err = s.restoreFreelist()
+	}
+	if err == nil {
+		err = s.verifyFile(path, size, marked)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			err = newDamageError(v)
+		}
+	}()
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	if s.db, err = s.openBolt(path, size); err != nil {
+		return explainOpenError(err)
+	}
+	s.warmer = warmup.Start(path, func(bytes int64, took time.Duration) {
+		s.env.Info("read the metadata file into the page cache, because its disk is slow", "bytes", bytes, "took", took)
+	})
+
+	// Leftovers are removed before the replay, which may need their space.
+	err = os.RemoveAll(path + compactSuffix)
+	if err == nil && s.opts.Fsync {
+		// A killed process may have left its last transaction in the page cache only. It must be durable before the
+		// pages and value files that it freed are reused or removed.
+		err = durable.SyncWith(path, s.db.Sync)
+	}
+	if err == nil {
+		err = s.ensureRecordsBucket(path)
+	}
+	if err == nil && s.opts.Fsync {
+		err = durable.SyncDir(filepath.Dir(path)) // the file may be new, or just renamed by a killed process
+	}
+	var logged *overlay.Layer
+	if err == nil {
+		logged, err = readUnappliedWrites(s.db, path) // no value file is removed if the log is damaged
+	}
+	if err == nil {
+		err = s.loadUsage(marked)
+	}
+	if err == nil {
+		err = s.removeUnreferencedFiles()
+	}
+	if err == nil {
+		s.updateSizes()
+		err = (*commitEngine)(s).replayLog(path, logged)
+	}
+	if err == nil {
+		err = s.views.init(s.db)
+	}
+	if err != nil {
+		return errors.Join(err, s.closeFiles())
+	}
+	s.updateSizes()
+	s.runCleanups()
+	return nil
+}
+
+// createFile creates the bbolt file of an empty store. It uses a temporary name, because a file that a power failure
+// has left empty or torn could not be told from a damaged store.
+func (s *Store) createFile() (err error) {
+	temp := s.path + compactSuffix
+	if err := os.RemoveAll(temp); err != nil {
+		return err
+	}
+	if s.db, err = s.openBolt(temp, 0); err != nil {
+		return err
+	}
+	if err := errors.Join(s.ensureRecordsBucket(temp), s.db.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temp, s.path)
+}
+
+// openBolt opens a bbolt file for writing, with a memory map that suits the given size.
+func (s *Store) openBolt(path string, size int64) (*bbolt.DB, error) {
+	mapped := int(max(mmapBytes, 4*size))
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+		Timeout:         s.opts.LockTimeout,
+		NoSync:          !s.opts.Fsync,
+		FreelistType:    s.opts.freelistType(),
+		InitialMmapSize: mapped,
+		MaxSize:         mapped, // remapping would wait forever for the read transaction that viewManager holds
+	})
+	if err == nil {
+		db.AllocSize = growthBytes
+	}
+	return db, err
+}
+
+// ensureRecordsBucket creates the records bucket in a new file. For an existing store, it only checks
+// that the bucket is present. path is the current path of s.db.
+func (s *Store) ensureRecordsBucket(path string) error {
+	fresh := false
+	err := s.db.View(func(tx *bbolt.Tx) error {
+		first, _ := tx.Cursor().First()
+		if fresh = first == nil; fresh {
+			return nil
+		}
+		_, err := openBucket(tx)
+		return err
+	})
+	if err != nil || !fresh {
+		return err
+	}
+
+	ids, err := listValueFiles(s.values.dir)
+	if err == nil {
+		err = s.setAsideValueFiles(ids)
+	}
+	if err != nil {
+		return err
+	}
+
+	return commitTx(s.db, path, func(tx *bbolt.Tx) error {
+		_, err := tx.CreateBucket(bucketName)
+		return err
+	})
+}
+
+// commitTx runs f in a write transaction. path is the file's current path, which differs from db.Path after a rename.
+func commitTx(db *bbolt.DB, path string, f func(*bbolt.Tx) error) error {
+	return durable.Commit(path, !db.NoSync, func() error { return db.Update(f) })
+}
+
+// explainOpenError adds error kinds and explanations to the errors of bbolt.Open.
+func explainOpenError(err error) error {
+	switch {
+	case errors.Is(err, berrors.ErrTimeout):
+		return fmt.Errorf("the file is in use by another process: %w", err)
+	case errors.Is(err, berrors.ErrInvalid), errors.Is(err, berrors.ErrChecksum),
+		errors.Is(err, berrors.ErrVersionMismatch),
+		strings.HasPrefix(err.Error(), "file size too small"): // bbolt has no sentinel for a truncated file
+		return fmt.Errorf("%w, or is not a metadata store: %w", ErrDamaged, err)
+	}
+	return err
+}
+
+// ErrDamaged means that the file or its log is corrupt. It wraps kv.ErrFailed.
+var ErrDamaged = fmt.Errorf("%w: the file is damaged", kv.ErrFailed)
+
+// newDamageError converts evidence of corruption to an error. v is a panic value from bbolt or from reading the
+// mapped file, or the result of an integrity check.
+func newDamageError(v any) error {
+	if err, ok := v.(error); ok && errors.Is(err, keysum.ErrDamaged) {
+		return fmt.Errorf("%w: %w: a restart corrects single-bit errors", ErrDamaged, err)
+	}
+	return fmt.Errorf("%w: %v", ErrDamaged, v)
+}
+
+// View implements kv.Store.
+func (s *Store) View(f func(kv.Reader) error) error {
+	if err := s.commits.Err(); err != nil {
+		return err
+	}
+	return s.viewRecords(f)
+}
+
+// Update implements kv.Store.
+func (s *Store) Update(ctx context.Context, f func(kv.Writer) error) error {
+	return s.commits.Update(ctx, f)
+}
+
+// Stats implements kv.Store.
+func (s *Store) Stats() kv.Stats {
+	stats := s.commits.Stats()
+	tree, values := s.FileBytes()
+	stats.SizeBytes = tree + values + s.logged.Load()
+	stats.FreeBytes = s.FreePageBytes() + max(0, values-s.liveValueBytes.Load())
+	return stats
+}
+
+// IsCongested reports whether a slow disk has recently been unable to keep up with the updates.
+func (s *Store) IsCongested() bool { return s.monitor.State() >= congestion.Congested }
+
+// IsBottleneck reports whether that has lasted for minutes.
+func (s *Store) IsBottleneck() bool { return s.monitor.State() == congestion.Bottleneck }
+
+// ExceedsMemory reports whether reads of the bbolt file were slow when last measured, and it is too large to cache.
+func (s *Store) ExceedsMemory() bool { return s.warmer.IsTooLarge() }
+
+// FileBytes returns the sizes of the bbolt file and of all value files.
+func (s *Store) FileBytes() (tree, values int64) { return s.treeBytes.Load(), s.valueBytes.Load() }
+
+// FreePageBytes returns the part of kv.Stats.FreeBytes that can be reused without a compaction.
+func (s *Store) FreePageBytes() int64 { return s.freePageBytes.Load() }
+
+// Revision returns a number that increases when a new snapshot becomes useful: after a commit that is not mere
+// bookkeeping, and after a compaction, whose gain older snapshots withhold. It restarts at every Open.
+func (s *Store) Revision() uint64 { return s.revision.Load() }
+
+// TakeDamageReport reports whether the store has found a missing or damaged value file since the last call.
+func (s *Store) TakeDamageReport() bool { return s.damageFound.Swap(false) }
+
+// RemovedValueFiles returns the number of value files removed since Open.
+func (s *Store) RemovedValueFiles() uint64 { return s.removedFiles.Load() }
+
+// WriteSnapshot writes a consistent copy of the bbolt file. Commits and views continue meanwhile, and the store's
+// file grows because pages replaced by checkpoints cannot be reused.
+//
+// It first calls begin with the size of the copy and the paths of the value files that the copy references. begin
+// must link or copy these into the copy's own directory (see ValueDirSuffix), or abort by returning an error.
+//
+// Errors: ErrValueFileMissing, errors of w and begin, or the failure of the store.
+func (s *Store) WriteSnapshot(w io.Writer, begin func(bytes int64, valueFiles []string) error) error {
+	if err := s.commits.Err(); err != nil {
+		return err
+	}
+	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
+		return err
+	}
+
+	var files []string
+	var snap *sharedReadTx
+	s.treeMu.Lock() // the usage table must match the view
+	for id := range s.usage {
+		files = append(files, id.pathIn(s.values.dir))
+	}
+
+	err := s.treeErr
+	if err == nil {
+		snap, _, err = s.views.acquire()
+	}
+	s.treeMu.Unlock()
+	if err != nil {
+		return err
+	}
+	defer s.views.release(snap)
+
+	if err := s.checkValueFilesExist(files); err != nil {
+		return err
+	}
+	if err := begin(snap.tx.Size(), files); err != nil {
+		return err
+	}
+	if _, err := snap.tx.WriteTo(w); err != nil {
+		return fmt.Errorf("kv: snapshot: %w", err)
+	}
+	return nil
+}
+
+// Close implements kv.Store. It checkpoints and removes the log, and writes the freelist.
+func (s *Store) Close() error {
+	err := s.commits.Close()
+	s.compactMu.Lock() // a compaction stops after its current step
+	defer s.compactMu.Unlock()
+	s.commitMu.Lock()
+	defer s.commitMu.Unlock()
+
+	if s.closed {
+		return err
+	}
+	s.closed = true
+	if err = errors.Join(err, s.checkpointTask.Wait()); err == nil {
+		err = (*commitEngine)(s).runCheckpoint((*commitEngine)(s).sealSegment())
+	}
+	if err == nil && s.db.NoFreelistSync {
+		err = s.writeFreelist()
+	}
+
+	s.views.close()
+	s.runCleanups()
+	if err == nil {
+		err = s.finishValueFileRemovals()
+	}
+	if err == nil {
+		err = wal.RemoveFiles(s.path) // while the file lock is still held
+	}
+	return errors.Join(err, s.closeFiles())
+}
+
+func (s *Store) closeFiles() error {
+	s.warmer.Stop()
+	s.values.closeAll()
+	err := s.db.Close()
+	if s.log != nil {
+		err = errors.Join(err, s.log.Close())
+	}
+	return err
+}
+
+// updateSizes refreshes the sizes that Stats returns. The caller holds treeMu.
+func (s *Store) updateSizes() {
+	_ = s.db.View(func(tx *bbolt.Tx) error { // fails only if the file is closed
+		s.treeBytes.Store(tx.Size())
+		return nil
+	})
+	st := s.db.Stats()
+	s.freePageBytes.Store(int64(st.FreePageN+st.PendingPageN) * int64(s.db.Info().PageSize))
+
+	var size, live int64
+	for _, u := range s.usage {
+		size, live = size+u.size, live+u.live
+	}
+	s.valueBytes.Store(size)
+	s.liveValueBytes.Store(live)
+	s.peakLiveBytes = max(s.peakLiveBytes, live)
+}
+
+// runCleanups releases the files that no view needs any more. The next Open removes those for which this fails.
+func (s *Store) runCleanups() {
+	for _, c := range s.views.takeDueCleanups() {
+		if err := c.run(); err != nil {
+			s.env.Warn("cannot remove an obsolete file of the metadata store", "err", err)
+		}
+	}
+}

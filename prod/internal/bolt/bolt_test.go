@@ -1,0 +1,524 @@
+package bolt
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"go.etcd.io/bbolt"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/kvtest"
+	"granary/core/lib/kv/overlay"
+	"granary/core/rt"
+	"granary/prod/internal/encryption"
+	"granary/prod/internal/sched"
+	"granary/sim/testtier"
+)
+
+// place is a file that several stores open, one after the other.
+type place struct {
+	path string
+	opts Options
+}
+
+// Do implements kvtest.Harness.
+func (p place) Do(t kvtest.T, f func(env rt.Env, s kv.Store)) {
+	env := sched.New(rt.NodeID{1}, sched.Options{})
+	s, err := Open(env, p.path, p.opts)
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	f(env, s)
+	if err := s.Close(); err != nil {
+		t.Errorf("close: %v", err)
+	}
+	if report, err := CheckFile(p.path, Options{}, nil); err != nil {
+		t.Errorf("after close: %+v: %v", report, err)
+	}
+	if left, _ := filepath.Glob(p.path + "-log*"); left != nil {
+		t.Errorf("a closed store left %v", left)
+	}
+}
+
+// fast returns options for tests that do not crash.
+func fast() Options {
+	o := DefaultOptions()
+	o.Fsync = false
+	return o
+}
+
+func TestConformance(t *testing.T) {
+	testtier.SkipIfShort(t)
+	busy := fast()
+	busy.CheckpointBytes = 1 // a checkpoint for every commit
+	busy.FirstRowKey, busy.LargeValueBytes, busy.SlowDisk = nil, 2, true
+	encrypted := fast()
+	encrypted.Encryption = encryption.NewKey(make([]byte, encryption.SecretSize))
+	for name, opts := range map[string]Options{"default": fast(), "checkpoints": busy,
+		"encrypted": encrypted} {
+		t.Run(name, func(t *testing.T) {
+			dir, n := t.TempDir(), 0
+			kvtest.Run(t, func(kvtest.T) kvtest.Harness {
+				n++
+				return place{path: filepath.Join(dir, fmt.Sprint(n)), opts: opts}
+			})
+		})
+	}
+}
+
+// TestEncryptedLog checks that the log contains plaintext values only without encryption. It reads the log
+// before Close removes it.
+func TestEncryptedLog(t *testing.T) {
+	for _, key := range []*encryption.Key{nil, encryption.NewKey([]byte("a key of a test, of thirty-two b"))} {
+		opts, folder := fast(), t.TempDir()
+		opts.Encryption = key
+		s, _ := open(t, filepath.Join(folder, "kv"), opts)
+		if err := put(s, "a", "the first value"); err != nil {
+			t.Fatal(err)
+		}
+		logs, _ := filepath.Glob(filepath.Join(folder, "kv?*"))
+		shown := slices.ContainsFunc(logs, func(path string) bool {
+			raw, _ := os.ReadFile(path)
+			return bytes.Contains(raw, []byte("value"))
+		})
+		if shown != (key == nil) {
+			t.Errorf("encrypted: %v; %v show the value: %v", key != nil, logs, shown)
+		}
+	}
+}
+
+// TestEncryptedValues checks that the file contains no plaintext value, and that a modified or relocated
+// value reads as zeros of the same length without affecting other values.
+func TestEncryptedValues(t *testing.T) {
+	opts := fast()
+	opts.Encryption = encryption.NewKey([]byte("a key of a test, of thirty-two b"))
+	path := filepath.Join(t.TempDir(), "kv")
+	s, _ := open(t, path, opts)
+	want := map[string]string{"a": "the first value", "b": "another one", "c": "", "d": "a third value"}
+	err := s.Update(t.Context(), func(w kv.Writer) error {
+		for k, v := range want {
+			w.Put([]byte(k), []byte(v))
+		}
+		return nil
+	})
+	if err != nil || s.Close() != nil {
+		t.Fatal(err)
+	}
+	if raw, err := os.ReadFile(path); err != nil || bytes.Contains(raw, []byte("value")) {
+		t.Errorf("the file shows a value, %v", err)
+	}
+	plain, _ := open(t, path, fast())
+	err = plain.Update(t.Context(), func(w kv.Writer) error {
+		a, d := bytes.Clone(w.Get([]byte("a"))), bytes.Clone(w.Get([]byte("d")))
+		w.Put([]byte("b"), a)
+		d[len(d)-1] ^= 1
+		w.Put([]byte("d"), d)
+		return nil
+	})
+	if err != nil || plain.Close() != nil {
+		t.Fatal(err)
+	}
+	want["b"], want["d"] = strings.Repeat("\x00", len(want["a"])), strings.Repeat("\x00", len(want["d"]))
+	again, _ := open(t, path, opts)
+	err = again.View(func(r kv.Reader) error {
+		got := map[string]string{}
+		r.Ascend(nil, nil, func(k, v []byte) bool { got[string(k)] = string(v); return true })
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Error(diff)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func open(t testing.TB, path string, opts Options) (*Store, rt.Env) {
+	t.Helper()
+	env := sched.New(rt.NodeID{1}, sched.Options{})
+	s, err := Open(env, path, opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	return s, env
+}
+
+func put(s kv.Store, key, value string) error {
+	return s.Update(context.Background(), func(w kv.Writer) error {
+		w.Put([]byte(key), []byte(value))
+		return nil
+	})
+}
+
+func keys(s kv.Store) string {
+	var keys []string
+	err := s.View(func(r kv.Reader) error {
+		r.Ascend(nil, nil, func(k, _ []byte) bool {
+			keys = append(keys, string(k))
+			return true
+		})
+		return nil
+	})
+	if err != nil {
+		return err.Error()
+	}
+	return strings.Join(keys, " ")
+}
+
+func TestOptionsReportAllFaults(t *testing.T) {
+	err := Options{FillPercent: 5}.Validate()
+	for _, fault := range []string{"FillPercent 5", "CheckpointBytes 0"} {
+		if err == nil || !strings.Contains(err.Error(), fault) {
+			t.Errorf("Validate = %v, want %s in it", err, fault)
+		}
+	}
+	if err := DefaultOptions().Validate(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestFileIsLocked(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	open(t, path, DefaultOptions())
+	opts := DefaultOptions()
+	opts.LockTimeout = 1
+	_, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, opts)
+	if err == nil || !strings.Contains(err.Error(), "another process") {
+		t.Errorf("second open: %v", err)
+	}
+}
+
+// A snapshot taken during concurrent writes is a valid store with the state of one instant.
+func TestSnapshot(t *testing.T) {
+	s, env := open(t, filepath.Join(t.TempDir(), "kv"), fast())
+	g := rt.NewGroup(env, env.Background())
+	for i := range 4 {
+		g.Go("write", func(context.Context) error {
+			for n := range 50 {
+				err := s.Update(env.Background(), func(w kv.Writer) error {
+					for j := range 10 {
+						w.Put(fmt.Appendf(nil, "%d.%d.%d", i, n, j), make([]byte, 500))
+					}
+					return nil
+				})
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	for n := range 5 {
+		var buf bytes.Buffer
+		if err := s.WriteSnapshot(&buf, func(int64, []string) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		path := filepath.Join(t.TempDir(), fmt.Sprint("copy", n))
+		if err := os.WriteFile(path, buf.Bytes(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if report, err := CheckFile(path, Options{}, nil); err != nil || report.Keys%10 != 0 {
+			t.Errorf("copy: %+v: %v", report, err)
+		}
+		open(t, path, fast())
+	}
+	if err := g.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestCheckVisits(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	s, _ := open(t, path, fast())
+	put(s, "a", "12")
+	put(s, "b", "3")
+	s.Close()
+	refuse := errors.New("bad checksum")
+	report, err := CheckFile(path, Options{}, func(r kv.Reader) error {
+		if string(r.Get([]byte("a"))) != "12" {
+			t.Error("the content is not that of the store")
+		}
+		return refuse
+	})
+	if !errors.Is(err, refuse) || report.Keys != 2 || report.KeyBytes != 2 || report.ValueBytes != 3 {
+		t.Errorf("%+v: %v", report, err)
+	}
+	if _, err := CheckFile(path+"absent", Options{}, nil); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("absent file: %v", err)
+	}
+}
+
+// damage fills a store and closes it, then changes every page of rows with f. The meta pages, the root and
+// the list of free pages stay intact.
+func damage(t *testing.T, f func(r *rand.Rand, page []byte)) (path string) {
+	path = filepath.Join(t.TempDir(), "kv")
+	s, env := open(t, path, fast())
+	for i := range 5 {
+		err := s.Update(env.Background(), func(w kv.Writer) error {
+			for j := range 1000 {
+				w.Put(binary.BigEndian.AppendUint64(nil, uint64(j*5+i)), make([]byte, 100))
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Close()
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const flagsAt, countAt, leaf, root = 8, 10, 2, 3 // the root names three buckets
+	size, r := os.Getpagesize(), rand.New(rand.NewPCG(1, 2))
+	for at := 2 * size; at < len(raw); at += size {
+		page := raw[at : at+size]
+		if page[flagsAt] == leaf && binary.NativeEndian.Uint16(page[countAt:]) > root {
+			f(r, page)
+		}
+	}
+	path += ".damaged"
+	if err := os.WriteFile(path, raw, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+var damages = map[string]func(r *rand.Rand, page []byte){
+	"zeros": func(_ *rand.Rand, page []byte) { clear(page) },
+	"flags": func(_ *rand.Rand, page []byte) { page[8] = 0 },
+	"noise": func(r *rand.Rand, page []byte) {
+		for i := range page {
+			page[i] = byte(r.Uint32())
+		}
+	},
+	"body": func(r *rand.Rand, page []byte) {
+		for i := 16; i < len(page); i++ {
+			page[i] = byte(r.Uint32())
+		}
+	},
+}
+
+// Check reports corruption without crashing the process.
+func TestCheckFindsDamage(t *testing.T) {
+	testtier.SkipIfShort(t)
+	for name, f := range damages {
+		if _, err := CheckFile(damage(t, f), Options{}, nil); !errors.Is(err, kv.ErrFailed) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// Corruption encountered by a transaction fails the store, and is not mistaken for a caller's panic or a
+// missing key.
+func TestDamageFailsTheStore(t *testing.T) {
+	testtier.SkipIfShort(t)
+	uses := map[string]func(s *Store) error{
+		"get":     viewed(func(r kv.Reader) { r.Get([]byte{9}) }),
+		"ascend":  viewed(func(r kv.Reader) { r.Ascend(nil, nil, all) }),
+		"descend": viewed(func(r kv.Reader) { r.Descend(nil, nil, all) }),
+		"checkpoint": func(s *Store) error {
+			return errors.Join(put(s, "k", "v"), (*commitEngine)(s).checkpointAndWait())
+		},
+		"update": func(s *Store) error {
+			return s.Update(context.Background(), func(w kv.Writer) error { w.Get([]byte{9}); return nil })
+		},
+	}
+	for damageName, f := range damages {
+		for useName, use := range uses {
+			t.Run(damageName+" "+useName, func(t *testing.T) {
+				told := 0
+				opts := lazy()
+				opts.Failed = func(error) { told++ }
+				s, _ := open(t, damage(t, f), opts)
+				for range 2 {
+					if err := use(s); !errors.Is(err, kv.ErrFailed) {
+						t.Errorf("answered %v", err)
+					}
+				}
+				if told != 1 {
+					t.Errorf("told %d times", told)
+				}
+			})
+		}
+	}
+}
+
+func all(_, _ []byte) bool { return true }
+
+func viewed(f func(r kv.Reader)) func(s *Store) error {
+	return func(s *Store) error {
+		return s.View(func(r kv.Reader) error {
+			f(r)
+			return nil
+		})
+	}
+}
+
+// A caller's panic propagates through View and leaves the store intact.
+func TestPanicInView(t *testing.T) {
+	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
+	put(s, "k", "v")
+	func() {
+		defer func() {
+			if v := recover(); v != "mine" {
+				t.Errorf("recovered %v", v)
+			}
+		}()
+		s.View(func(r kv.Reader) error {
+			r.Ascend(nil, nil, func(_, _ []byte) bool { panic("mine") })
+			return nil
+		})
+	}()
+	if got := keys(s); got != "k" {
+		t.Errorf("after the panic: %q", got)
+	}
+}
+
+// A file whose creation was interrupted before the bucket existed opens as a new store.
+func TestHalfCreated(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	db, err := bbolt.Open(path, 0o600, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	db.Close()
+	s, _ := open(t, path, fast())
+	if err := put(s, "k", "v"); err != nil || keys(s) != "k" {
+		t.Errorf("put: %v, keys %q", err, keys(s))
+	}
+}
+
+func TestNotAStore(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	os.WriteFile(path, bytes.Repeat([]byte("text\n"), 10_000), 0o600)
+	_, err := Open(sched.New(rt.NodeID{1}, sched.Options{}), path, fast())
+	if !errors.Is(err, kv.ErrFailed) {
+		t.Errorf("open: %v", err)
+	}
+}
+
+// Repeatedly overwriting one key does not grow the log without bound.
+func TestLogIsBounded(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	opts := fast()
+	opts.CheckpointBytes = 1 << 20
+	s, _ := open(t, path, opts)
+	for range 40 {
+		if err := put(s, "hot", strings.Repeat("x", 400_000)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range FilePaths(path)[1:] {
+		if info, err := os.Stat(name); err != nil || info.Size() > 3<<20 {
+			t.Errorf("%v, %v", info, err)
+		}
+	}
+}
+
+// FuzzWrite: a record of the log is read as it was written, and no bytes make that panic.
+//
+//fuzz:others
+func FuzzWrite(f *testing.F) {
+	f.Add(appendEncodedWrite(appendEncodedWrite(nil, overlay.Write{Key: []byte("k"), Value: []byte("v")}),
+		overlay.Write{Key: []byte("gone")}))
+	f.Add([]byte{1, 'k', 1})
+	f.Fuzz(func(t *testing.T, record []byte) {
+		for rest := record; len(rest) > 0; {
+			w, left := decodeWrite(rest)
+			if w.Key == nil {
+				return
+			}
+			again, nothing := decodeWrite(appendEncodedWrite(nil, w))
+			if len(nothing) > 0 || !bytes.Equal(again.Key, w.Key) || !bytes.Equal(again.Value, w.Value) ||
+				(again.Value == nil) != (w.Value == nil) {
+				t.Fatalf("%+v came back as %+v", w, again)
+			}
+			rest = left
+		}
+	})
+}
+
+// A checkpoint modifies a bounded part of the file per transaction, even when each small row shares its page
+// with a large one.
+func TestCheckpointBatchesAreBounded(t *testing.T) {
+	testtier.SkipIfShort(t)
+	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
+	const size = 256 << 10
+	for _, value := range []string{strings.Repeat("x", size), ""} {
+		for i := range 300 {
+			if err := put(s, fmt.Sprintf("%03d%t", i, value == ""), value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := s.batchSize * size; got > 2*dirtyBytesMax {
+		t.Errorf("the next transaction may change %d MiB", got>>20)
+	}
+}
+
+// A checkpoint transaction stops at its budget even if the writes are tiny, when each touches a different
+// page.
+func TestScatteredWritesEndTransaction(t *testing.T) {
+	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
+	var scattered []overlay.Write
+	for i := range 500 {
+		if err := put(s, fmt.Sprintf("%03d", i), strings.Repeat("x", os.Getpagesize()/3)); err != nil {
+			t.Fatal(err)
+		}
+		scattered = append(scattered, overlay.Write{Key: fmt.Appendf(nil, "%03d+", i), Value: []byte{}})
+	}
+	if err := (*commitEngine)(s).checkpointAndWait(); err != nil {
+		t.Fatal(err)
+	}
+	s.batchSize = batchMax
+	budget := 20 * int64(os.Getpagesize())
+	n, changed, err := (*commitEngine)(s).commitCheckpointBatch(scattered, budget, s.position)
+	if err != nil || changed > 2*budget {
+		t.Errorf("%d writes changed %d bytes, want about %d: %v", n, changed, budget, err)
+	}
+}
+
+// A snapshot that races with Close does not touch the closed store.
+func TestFlushAfterClose(t *testing.T) {
+	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
+	if err := errors.Join(put(s, "k", "v"), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := (*commitEngine)(s).checkpointAndWait(); !errors.Is(err, kv.ErrClosed) {
+		t.Errorf("flush: %v", err)
+	}
+}
+
+// A file that outgrows its memory map fails the store. The next Open has a larger map and all acknowledged
+// writes.
+func TestFileOutgrowsMmap(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "kv")
+	s, _ := open(t, path, fast())
+	s.db.MaxSize = 8 << 20
+	answered := 0
+	for answered < 100 && put(s, fmt.Sprintf("%02d", answered), strings.Repeat("x", 1<<20)) == nil {
+		answered++
+	}
+	if err := s.Close(); !errors.Is(err, kv.ErrFailed) {
+		t.Errorf("close: %v", err)
+	}
+	s, _ = open(t, path, fast())
+	if got := len(strings.Fields(keys(s))); answered == 100 || got < answered {
+		t.Errorf("%d keys, %d were answered", got, answered)
+	}
+}

@@ -1,0 +1,245 @@
+package bolt
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"runtime/debug"
+	"slices"
+	"syscall"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"granary/core/lib/kv"
+	"granary/prod/internal/wal"
+	"granary/prod/internal/warmup"
+)
+
+// CheckReport holds the statistics that Check collects from an intact file.
+type CheckReport struct {
+	Keys       int64
+	KeyBytes   int64
+	ValueBytes int64
+	FileBytes  int64 // of the bbolt file and the value files
+	// DamagedValues counts the values that are corrupt or missing in their value files. They read as zeros.
+	DamagedValues int64
+}
+
+// CheckFile verifies a store that is not open, including any log left by a crash. The pages must form one tree
+// with ordered keys, and each page must be either used or free exactly once. If so, visit (unless nil) is
+// called with the content and may return an error. Check modifies nothing, and uses only the Encryption,
+// LockTimeout, ValueDirs and Interrupt options.
+//
+// Errors: up to faultsMax faults, joined. Each corruption error wraps kv.ErrFailed.
+func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckReport, error) {
+	var report CheckReport
+	size, err := fileSize(path)
+	if err == nil && size == 0 {
+		err = fs.ErrNotExist
+	}
+	if err != nil {
+		return report, fmt.Errorf("kv: check %s: %w", path, err)
+	}
+	report.FileBytes = size
+	err = withReadOnlyDB(path, opts.LockTimeout, func(db *bbolt.DB) error {
+		log, err := readUnappliedWrites(db, path)
+		if err != nil {
+			return err
+		}
+		return db.View(func(tx *bbolt.Tx) error {
+			bucket, err := openBucket(tx)
+			if err != nil {
+				return err
+			}
+			hasFreelist, err := checkPageLinks(tx)
+			if err != nil {
+				return err
+			}
+			var inaccessible error
+			var damaged int64
+			tree := interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt}
+			r := &decodingReader{base: log.ReaderOver(tree), files: newValueFileCache(path), onError: func(err error) {
+				if damaged++; !errors.Is(err, errValueDamaged) {
+					inaccessible = err
+				}
+			}}
+			defer r.files.closeAll()
+			if len(opts.ValueDirs) > 0 {
+				r.files.dir, r.files.fallbacks = opts.ValueDirs[0], opts.ValueDirs[1:]
+			}
+
+			// Scan the records first: the scan survives corruption that would crash bbolt's own check.
+			scanRecords(r, &report)
+			report.DamagedValues = damaged
+			err = errors.Join(inaccessible, checkUsage(tx, tree, &report), checkPages(tx, hasFreelist))
+			if err != nil || visit == nil {
+				return err
+			}
+			r.key = opts.valueKey()
+			return visit(r)
+		})
+	})
+	if err != nil {
+		return report, fmt.Errorf("kv: check %s: %w", path, err)
+	}
+	return report, nil
+}
+
+// interruptibleReader implements Options.Interrupt. A kv.Reader cannot return an error, and a scan that merely ended
+// early would look like missing rows, so it panics with an interruption, which withReadOnlyDB recovers.
+type interruptibleReader struct {
+	kv.Reader
+	interrupt func() error
+}
+
+type interruption struct{ cause error }
+
+// Ascend implements kv.Reader.
+func (r interruptibleReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	r.Reader.Ascend(start, end, func(key, value []byte) bool {
+		if r.interrupt != nil {
+			if err := r.interrupt(); err != nil {
+				panic(interruption{err})
+			}
+		}
+		return f(key, value)
+	})
+}
+
+// faultsMax is the maximum number of faults that Check reports.
+const faultsMax = 100
+
+// checkUsage verifies that the usage table covers all references, so that no value file is removed too early. An
+// unreadable table is not a fault, because Open recomputes it.
+func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
+	table, live := readUsageTable(tx), liveBytes{}
+	tree.Ascend(nil, nil, func(key, stored []byte) bool {
+		live.count(key, stored, 1)
+		return true
+	})
+	for id, n := range live {
+		if report.FileBytes += table[id].size; table != nil && table[id].live < n {
+			return newDamageError(fmt.Sprintf("value file %016x has %d live bytes, but %d are recorded", id, n,
+				table[id].live))
+		}
+	}
+	return nil
+}
+
+// checkPageLinks verifies that the pages form trees, and reports whether the file has a freelist.
+func checkPageLinks(tx *bbolt.Tx) (hasFreelist bool, err error) {
+	p, err := openPageFile(tx, os.O_RDONLY)
+	if err != nil {
+		return false, err
+	}
+	defer p.Close()
+	_, err = p.findFreePages()
+	return p.hasFreelist(), err
+}
+
+// checkPages verifies the structure of the file. It panics on some kinds of corruption.
+func checkPages(tx *bbolt.Tx, hasFreelist bool) error {
+	if !hasFreelist {
+		// bbolt's check would reconstruct the freelist, which is unsafe (see freelist.go). Looking up every key
+		// verifies the keys of the branch pages instead.
+		tree := &verifyingReader{bucket: tx.Bucket(bucketName)}
+		tree.AscendKeys(nil, nil, func(key []byte) bool { tree.Get(key); return true })
+		return nil
+	}
+
+	var faults []error
+	for err := range tx.Check() {
+		if len(faults) < faultsMax {
+			faults = append(faults, newDamageError(err))
+		}
+	}
+	return errors.Join(faults...)
+}
+
+func withReadOnlyDB(path string, lockTimeout time.Duration, f func(db *bbolt.DB) error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		switch v := recover().(type) {
+		case nil:
+		case interruption:
+			err = v.cause
+		default:
+			err = newDamageError(v)
+		}
+	}()
+
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
+	if err != nil {
+		return explainOpenError(err)
+	}
+	defer db.Close()
+	defer warmup.Start(path, nil).Stop() // most callers read all pages, in the order of their keys
+
+	if err := db.View(checkRootPage); err != nil {
+		return err
+	}
+	return f(db)
+}
+
+// checkRootPage verifies that the page which lists the buckets is a leaf. If a write of it was lost, it may still be a
+// page of another type, which bbolt's cursor would follow in circles until the memory is exhausted.
+func checkRootPage(tx *bbolt.Tx) error {
+	p, err := openPageFile(tx, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	header, root := make([]byte, pageHeaderSize), native.Uint64(p.meta[metaRootAt:])
+	if err := p.readPage(header, root); err != nil {
+		return err
+	}
+	if native.Uint16(header[pageFlagsAt:]) != leafPage {
+		return newDamageError(fmt.Sprintf("the root page %d is not a leaf", root))
+	}
+	return nil
+}
+
+// scanRecords reads every record and adds it to the report. The reader verifies the keys and their order, and
+// panics on corruption.
+func scanRecords(stored kv.Reader, report *CheckReport) {
+	var sum byte
+	stored.Ascend(nil, nil, func(k, v []byte) bool {
+		if len(v) > 0 {
+			sum += v[0] + v[len(v)-1] // faults unless both ends of the value lie inside the file
+		}
+		report.Keys++
+		report.KeyBytes += int64(len(k))
+		report.ValueBytes += int64(len(v))
+		return true
+	})
+	_ = sum
+}
+
+// FilePaths returns the paths of a store's mutable files: the bbolt file, followed by the log files.
+func FilePaths(path string) []string { return append([]string{path}, wal.FilePaths(path)...) }
+
+// RemoveFiles deletes the files of a store that is not open. It ignores missing files, and keeps the directory of the
+// value files if another program has left something in it.
+func RemoveFiles(path string) error {
+	values, err := ValueFilePaths(path)
+	for _, name := range slices.Concat([]string{path}, values, []string{path + ValueDirSuffix}) {
+		if e := os.Remove(name); !errors.Is(e, fs.ErrNotExist) && !errors.Is(e, syscall.ENOTEMPTY) {
+			err = errors.Join(err, e)
+		}
+	}
+	return errors.Join(err, wal.RemoveFiles(path))
+}
+
+// fileSize returns the size of a file, or 0 if it does not exist.
+func fileSize(path string) (int64, error) {
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), nil
+}

@@ -1,0 +1,190 @@
+package bolt
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+
+	"go.etcd.io/bbolt"
+
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+)
+
+const (
+	// compactSuffix names the copy that replaces the bbolt file at the end of a compaction.
+	compactSuffix = ".compact"
+	// freeBytesMin is the least space in free pages for which the bbolt file is compacted.
+	freeBytesMin = 2 << 20
+	// mirrorBatch is the number of a checkpoint's writes in one transaction of the copy.
+	mirrorBatch = 512
+)
+
+// treeCopy is a new bbolt file that is being filled in key order, because bbolt cannot shrink a file. Whenever
+// Store.treeMu is free, the copy has exactly the records of the tree whose keys are below next.
+type treeCopy struct {
+	db   *bbolt.DB
+	path string
+	fill float64
+	next []byte
+	err  error // the first failure, after which the copy is useless
+}
+
+// update runs f in a transaction of the copy. Only the last transaction is synced.
+func (t *treeCopy) update(f func(*bbolt.Tx) error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if v := recover(); v != nil {
+			t.err = fmt.Errorf("the copy is damaged: %v", v)
+		}
+	}()
+	if t.err == nil {
+		limitFreelistWrites(t.db)
+		t.err = commitTx(t.db, t.path, f)
+	}
+}
+
+func (t *treeCopy) putRecords(writes []overlay.Write) {
+	t.update(func(tx *bbolt.Tx) error {
+		bucket, err := tx.CreateBucketIfNotExists(bucketName)
+		for i := 0; err == nil && i < len(writes); i++ {
+			bucket.FillPercent = t.fill
+			err = putRecord(bucket, writes[i])
+		}
+		return err
+	})
+}
+
+// mirrorWrites applies those of a checkpoint's sorted writes that fall into the range already copied.
+func (t *treeCopy) mirrorWrites(writes []overlay.Write) {
+	n, _ := slices.BinarySearchFunc(writes, t.next, func(w overlay.Write, key []byte) int {
+		return bytes.Compare(w.Key, key)
+	})
+	for batch := range slices.Chunk(writes[:n], mirrorBatch) {
+		t.putRecords(batch)
+	}
+}
+
+// isTreeSparse reports whether at least half of the bbolt file is unused. Pages that a checkpoint frees become
+// reusable two checkpoints later, so a busy store needs some free pages, and would only grow again without them.
+func (c compaction) isTreeSparse() bool {
+	c.treeMu.Lock()
+	defer c.treeMu.Unlock()
+	size, free := c.treeBytes.Load(), c.FreePageBytes()
+	unused := free - 3*min(c.peakDirtyBytes, size-free)
+	c.peakDirtyBytes = 0
+	return c.forced || unused >= max(freeBytesMin, size/2)
+}
+
+// compactTree replaces the bbolt file with a copy that has no free pages. Steps alternate with checkpoints, and
+// no read transaction spans them, so the old file does not grow however long the compaction takes.
+func (c compaction) compactTree() (err error) {
+	before := c.treeBytes.Load()
+	used := before - c.FreePageBytes()
+	if err := c.checkRoom(used + used/4 + 2*dirtyBytesMax); err != nil {
+		return err
+	}
+	path := c.path + compactSuffix
+	if err := os.RemoveAll(path); err != nil {
+		return err
+	}
+	db, err := c.openBolt(path, before)
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(path))
+	}
+	db.NoSync = true
+	target := &treeCopy{db: db, path: path, fill: float64(c.opts.FillPercent) / 100}
+	defer func() {
+		c.treeMu.Lock()
+		c.copy = nil
+		installed := c.db == db
+		c.treeMu.Unlock()
+		if !installed {
+			err = errors.Join(err, db.Close(), os.RemoveAll(path))
+		}
+	}()
+
+	for done := false; !done; {
+		var copied int64
+		abandon := c.checkRoom(2 * dirtyBytesMax) // an error that leaves the store intact
+		if abandon != nil {
+			return abandon
+		}
+		err := c.changeTree(func() (err error) {
+			c.copy = target
+			if copied, done, err = c.copyNextRecords(target); err == nil && done {
+				err = c.installCopy(target)
+			}
+			abandon = target.err
+			return err
+		})
+
+		// Syncing every step keeps the last sync short, for which checkpoints have to wait.
+		if err = cmp.Or(err, abandon); err == nil && !done && c.opts.Fsync {
+			err = durable.SyncWith(path, db.Sync)
+		}
+		if err == nil {
+			err = c.finishStep("tree", copied)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	c.env.Info("compacted the metadata file", "before", before, "after", c.treeBytes.Load())
+	return nil
+}
+
+// copyNextRecords extends the copy by one step. The caller is in changeTree.
+func (c compaction) copyNextRecords(target *treeCopy) (size int64, done bool, err error) {
+	err = c.viewTree(func(tree *verifyingReader, _ pendingWrites) error {
+		var records []overlay.Write
+		done = true
+		tree.Ascend(target.next, nil, func(key, stored []byte) bool {
+			if size >= min(dirtyBytesMax, c.opts.CheckpointBytes) {
+				target.next, done = bytes.Clone(key), false
+				return false
+			}
+			records = append(records, overlay.Write{Key: key, Value: stored})
+			size += int64(len(key) + keysum.Size + len(stored))
+			return true
+		})
+		target.putRecords(records)
+		return nil
+	})
+	target.err = cmp.Or(target.err, point.Pass("bolt/tree-copied"))
+	return size, done, err
+}
+
+// installCopy makes a complete copy the store's file. The caller is in changeTree. Failures up to the rename are
+// left in target.err, since they do not affect the store.
+//
+// Both files have the same records and log position, so a crash may leave either. But the rename must be durable
+// before the next checkpoint, which updates only the new file and then lets the log be overwritten.
+func (c compaction) installCopy(target *treeCopy) error {
+	target.db.NoSync = !c.opts.Fsync
+	target.update(func(tx *bbolt.Tx) error {
+		return errors.Join(c.applied.put(tx), c.usage.putFiles(tx, c.usage.sortedIDs()))
+	})
+	if target.err = cmp.Or(target.err, point.Pass("bolt/tree-synced")); target.err == nil {
+		target.err = os.Rename(c.path+compactSuffix, c.path)
+	}
+	if target.err != nil {
+		return nil
+	}
+
+	c.views.deferCleanup(c.db.Close)
+	c.db, c.copy = target.db, nil
+	c.revision.Add(1)
+	err := point.Pass("bolt/tree-renamed")
+	if err == nil && c.opts.Fsync {
+		err = durable.SyncDir(filepath.Dir(c.path))
+	}
+	return cmp.Or(err, c.views.publishSnapshot(c.db, nil))
+}

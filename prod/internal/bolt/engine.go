@@ -1,0 +1,270 @@
+package bolt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+
+	"go.etcd.io/bbolt"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+	"granary/prod/internal/wal"
+)
+
+// commitEngine is a Store with the methods of group.Engine, which the group committer calls. It appends each
+// batch of updates to the write-ahead log, and runs the checkpoints that move them into the bbolt file.
+type commitEngine Store
+
+// View implements group.Engine. f runs the updates of one commit.
+func (e *commitEngine) View(f func(kv.Reader) error) error {
+	e.monitor.BeginStep()
+	defer e.monitor.EndStep()
+	return (*Store)(e).viewRecords(f)
+}
+
+// viewRecords calls f with a snapshot of the file, overlaid with the writes that are not yet checkpointed.
+// Corruption detected during a read fails the whole store.
+func (s *Store) viewRecords(f func(kv.Reader) error) error {
+	began := s.env.Now()
+	defer func() { s.warmer.ObserveRead(s.env.Now() - began) }()
+	return s.viewTree(func(tree *verifyingReader, recent pendingWrites) error {
+		r := decodingReader{base: recent.overlayOn(tree), key: s.key, files: s.values, onError: func(err error) {
+			if !errors.Is(err, errValueDamaged) {
+				tree.enterBolt()
+				tree.leaveBolt(fmt.Errorf("%w: %w", kv.ErrFailed, err)) // aborts f
+			}
+			s.env.Warn("a value in the metadata store is unreadable", "err", err)
+		}}
+		defer r.release()
+		return f(&r)
+	})
+}
+
+// viewTree calls f with the published state of the tree, whose values are in their stored form, and with the
+// writes that it lacks.
+func (s *Store) viewTree(f func(*verifyingReader, pendingWrites) error) (err error) {
+	snap, recent, err := s.views.acquire()
+	if err != nil {
+		return err
+	}
+
+	r := verifyingReader{bucket: snap.bucket}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if r.inBolt { // bbolt panicked, or reading the mapped file faulted
+			cause := recover() // nil if the committer has already recovered the panic
+			if r.damage != nil {
+				cause = r.damage
+			}
+			if err = r.damage; !errors.Is(err, kv.ErrFailed) {
+				err = newDamageError(cause)
+			}
+			s.commits.Fail(err)
+		}
+		r.bucket = nil
+		s.views.release(snap)
+	}()
+	return f(&r, recent)
+}
+
+// Commit implements group.Engine. It appends the writes to the write-ahead log as one record and then makes
+// them visible to new views. It first starts a checkpoint if one is due.
+func (e *commitEngine) Commit(_ context.Context, writes *overlay.Overlay) error {
+	began := e.env.Now()
+	e.monitor.BeginStep()
+	defer e.monitor.EndStep()
+	e.commitMu.Lock()
+	defer e.commitMu.Unlock()
+
+	if err := e.checkpointIfDue(); err != nil {
+		return err
+	}
+	stored := encodeWrites(writes, e.key)
+	err := e.log.Append(func(b []byte) []byte {
+		for _, w := range stored {
+			b = appendEncodedWrite(b, w)
+		}
+		return b
+	})
+	if err != nil {
+		return fmt.Errorf("kv: commit: %w", err)
+	}
+
+	e.views.addWrites(stored)
+	e.classifyWrites(stored)
+	if err := point.Pass("bolt/published"); err != nil {
+		return err
+	}
+
+	segment, used := e.log.CurrentSegment()
+	grown := e.logged.Swap(used)/wal.GrowthStep != used/wal.GrowthStep
+	if (grown || segment != e.loggedSegment) && e.opts.LogAdvanced != nil {
+		e.opts.LogAdvanced()
+	}
+
+	e.loggedSegment = segment
+	e.env.Observe("metadata_commit_seconds", (e.env.Now() - began).Seconds())
+	return nil
+}
+
+// classifyWrites records whether a commit's sorted writes call for a checkpoint soon, and for a new snapshot.
+func (e *commitEngine) classifyWrites(writes []overlay.Write) {
+	if (*Store)(e).isRow(writes[len(writes)-1].Key) {
+		e.rowsLogged.Store(true)
+	}
+	for _, w := range slices.Backward(writes) {
+		if e.opts.IsBookkeeping == nil || !e.opts.IsBookkeeping(w.Key) {
+			e.revision.Add(1)
+			return
+		}
+	}
+}
+
+// commitCheckpointBatch applies a prefix of writes in one durable bbolt transaction, and returns its length n. If the
+// prefix is all of writes, it also records the log position at. changed is the size of the pages written,
+// which should be close to budget.
+func (e *commitEngine) commitCheckpointBatch(writes []overlay.Write, budget int64, at logPosition) (n int,
+	changed int64, err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	limitFreelistWrites(e.db)
+	tx, err := e.db.Begin(true)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	defer func() {
+		if v := recover(); v != nil {
+			err = newDamageError(v)
+			abandonTx(tx)
+		}
+	}()
+
+	changes := liveBytes{}
+	n, err = e.putWithinBudget(tx, writes[:min(len(writes), e.batchSize)], budget, changes)
+	if err == nil && len(changes) > 0 {
+		err = (*Store)(e).updateUsage(tx, changes)
+	}
+	if err == nil && n == len(writes) {
+		err = at.put(tx)
+	}
+	if err == nil {
+		err = point.Pass("bolt/commit-before")
+	}
+	if err != nil {
+		tx.Rollback()
+		return 0, 0, err
+	}
+
+	if err := durable.Commit(e.path, !e.db.NoSync, tx.Commit); err != nil {
+		return 0, 0, err
+	}
+	stats := tx.Stats()
+	return n, stats.GetPageAlloc(), point.Pass("bolt/commit-after")
+}
+
+// putWithinBudget applies writes until their size plus that of the pages they touch reaches budget bytes. It
+// returns the number of writes applied, and adds their effect on value files to changes.
+func (e *commitEngine) putWithinBudget(tx *bbolt.Tx, writes []overlay.Write, budget int64,
+	changes liveBytes) (n int, err error) {
+	bucket, page := tx.Bucket(bucketName), int64(e.db.Info().PageSize)
+	bucket.FillPercent = float64(e.opts.FillPercent) / 100
+	cursor := bucket.Cursor()
+	for i, w := range writes {
+		// Verify the neighboring keys first. A corrupt key would misdirect the write, and the misplaced
+		// record would hide the corruption from reads.
+		old, err := keysum.Get(cursor, w.Key)
+		if err != nil {
+			return i, newDamageError(err)
+		}
+		changes.count(w.Key, old, -1)
+		changes.count(w.Key, w.Value, 1)
+		err = putRecord(bucket, w)
+		budget -= int64(len(w.Key) + len(w.Value))
+		if stats := tx.Stats(); err != nil || stats.GetNodeCount()*page >= budget {
+			return i + 1, err
+		}
+	}
+	return len(writes), nil
+}
+
+// putRecord applies a write, whose value is in its stored form, to the records bucket.
+func putRecord(bucket *bbolt.Bucket, w overlay.Write) error {
+	if w.Value == nil {
+		return bucket.Delete(w.Key)
+	}
+	return bucket.Put(w.Key, keysum.PrependChecksum(w.Key, w.Value))
+}
+
+// abandonTx releases the write lock of a transaction in which bbolt panicked. Otherwise Close would block on
+// it.
+func abandonTx(tx *bbolt.Tx) {
+	defer func() { recover() }() // the corruption has already been reported
+	tx.Rollback()
+}
+
+// verifyingReader reads stored values from a snapshot of the file and verifies their keys. inBolt is true while bbolt
+// code runs, so that its panics can be distinguished from the caller's. A corrupt key also aborts the
+// transaction's function with a panic.
+type verifyingReader struct {
+	bucket *bbolt.Bucket
+	inBolt bool
+	damage error // set if a key failed its checksum, or a value file is inaccessible
+}
+
+// Get implements kv.Reader.
+func (r *verifyingReader) Get(key []byte) []byte {
+	r.enterBolt()
+	v, err := keysum.Get(r.bucket.Cursor(), key)
+	r.leaveBolt(err)
+	return v
+}
+
+// Ascend implements kv.Reader.
+func (r *verifyingReader) Ascend(start, end []byte, f func(key, value []byte) bool) {
+	r.enterBolt()
+	r.leaveBolt(keysum.Ascend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.callVisitor(f, k, v) }))
+}
+
+// AscendKeys implements kv.Reader.
+func (r *verifyingReader) AscendKeys(start, end []byte, f func(key []byte) bool) {
+	r.Ascend(start, end, func(k, _ []byte) bool { return f(k) })
+}
+
+// Descend implements kv.Reader.
+func (r *verifyingReader) Descend(start, end []byte, f func(key, value []byte) bool) {
+	r.enterBolt()
+	r.leaveBolt(keysum.Descend(r.bucket.Cursor(), start, end, func(k, v []byte) bool { return r.callVisitor(f, k, v) }))
+}
+
+// callVisitor calls the scan's callback with inBolt cleared, so that a panic in it is not mistaken for
+// corruption.
+func (r *verifyingReader) callVisitor(f func(key, value []byte) bool, key, value []byte) bool {
+	r.inBolt = false
+	more := f(key, value)
+	r.enterBolt()
+	return more
+}
+
+func (r *verifyingReader) leaveBolt(damage error) {
+	if damage != nil {
+		r.damage = damage
+		panic(damage)
+	}
+	r.inBolt = false
+}
+
+func (r *verifyingReader) enterBolt() {
+	if r.bucket == nil {
+		panic("kv reader used after its transaction")
+	}
+	if r.inBolt {
+		panic("the transaction already encountered damaged data")
+	}
+	r.inBolt = true
+}

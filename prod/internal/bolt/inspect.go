@@ -1,0 +1,127 @@
+package bolt
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/bbolt"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/wal"
+)
+
+// ErrOutdated means that a store is readable, but lacks writes that it had committed.
+var ErrOutdated = errors.New("the metadata store lacks writes that it had committed")
+
+// LogState describes what the write-ahead log of an open store has made durable. The files alone cannot show that a
+// log is missing or truncated, so the caller keeps this state elsewhere and passes it to ViewFile after a crash.
+type LogState struct {
+	ID      uint64   // changes at every Open; 0 means no log
+	Segment uint64   // the last segment with a record
+	Sizes   [2]int64 // of the log files, in bytes
+}
+
+// LogState returns the current state of the log. Options.LogAdvanced announces its changes.
+func (s *Store) LogState() LogState {
+	s.commitMu.Lock() // so that the sizes are durable
+	defer s.commitMu.Unlock()
+	state := LogState{ID: s.position.log, Segment: s.loggedSegment}
+	for i, path := range wal.FilePaths(s.path) {
+		state.Sizes[i], _ = fileSize(path) // an unknown size is 0, which promises nothing
+	}
+	return state
+}
+
+// checkFiles returns ErrOutdated unless the store at path, whose tree is at the given position, has reached the state.
+func (s LogState) checkFiles(path string, at logPosition) error {
+	if s.ID == 0 || s.ID != at.log || s.Segment <= at.applied {
+		return nil
+	}
+	if s.Segment > at.applied+2 {
+		return fmt.Errorf("%w: it is older than its write-ahead log", ErrOutdated)
+	}
+	for n := at.applied + 1; n <= s.Segment; n++ {
+		file := wal.FilePaths(path)[n%2]
+		size, err := fileSize(file)
+		if err != nil {
+			return err
+		}
+		if size < s.Sizes[n%2] || n == s.Segment && !wal.HasSegment(path, at.log, n) {
+			return fmt.Errorf("%w: the write-ahead log %s is missing, truncated or old", ErrOutdated, file)
+		}
+	}
+	return nil
+}
+
+// ViewOptions configures ViewFile.
+type ViewOptions struct {
+	// Options provides Encryption, LockTimeout, Interrupt, ValueDirs and VerifyBytes. The links between the pages are
+	// verified in a file of up to VerifyBytes.
+	Options
+	// Log, unless zero, is a state that the store had reached.
+	Log LogState
+	// SkipValueFiles makes Ascend omit the records whose values are in value files. AscendKeys still lists them.
+	SkipValueFiles bool
+}
+
+// ViewFile calls visit with the content of a store that is not open, including any log left by a crash. Unlike
+// CheckFile, it reads no records by itself. It modifies nothing. A file whose creation was interrupted is empty, and
+// visit is not called for it. A damaged log is left out, which makes the store outdated.
+//
+// Errors: ErrDamaged, errors of visit and the file system; otherwise ErrOutdated, after visit has been called.
+func ViewFile(path string, opts ViewOptions, visit func(kv.Reader) error) error {
+	size, err := fileSize(path)
+	if err != nil || size == 0 {
+		return err
+	}
+	return withReadOnlyDB(path, opts.LockTimeout, func(db *bbolt.DB) error {
+		log, logErr := readUnappliedWrites(db, path)
+		if errors.Is(logErr, wal.ErrDamaged) {
+			log, logErr = overlay.NewLayer(), fmt.Errorf("%w: %v", ErrOutdated, logErr)
+		} else if logErr != nil {
+			return logErr
+		}
+		return db.View(func(tx *bbolt.Tx) error {
+			if size < tx.Size() {
+				return newDamageError(fmt.Sprintf("it has only %d of its %d bytes", size, tx.Size()))
+			}
+			if first, _ := tx.Cursor().First(); first == nil {
+				return nil
+			}
+			bucket, err := openBucket(tx)
+			if err == nil && size <= opts.VerifyBytes {
+				_, err = checkPageLinks(tx)
+			}
+			if err != nil {
+				return err
+			}
+
+			base := log.ReaderOver(interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt})
+			r := &decodingReader{base: base, key: opts.valueKey(), files: newValueFileCache(path),
+				onError: func(error) {}, skipReferences: opts.SkipValueFiles}
+			defer r.files.closeAll()
+			if len(opts.ValueDirs) > 0 {
+				r.files.dir, r.files.fallbacks = opts.ValueDirs[0], opts.ValueDirs[1:]
+			}
+			if err := cmp.Or(visit(r), logErr); err != nil {
+				return err
+			}
+			at, err := readPosition(tx)
+			if err != nil {
+				return err
+			}
+			return opts.Log.checkFiles(path, at)
+		})
+	})
+}
+
+// ValueFilePaths returns the paths of the value files beside the store at path, without the files of other programs.
+func ValueFilePaths(path string) (paths []string, err error) {
+	ids, err := listValueFiles(path + ValueDirSuffix)
+	for _, id := range ids {
+		paths = append(paths, id.pathIn(path+ValueDirSuffix))
+	}
+	return paths, err
+}

@@ -1,0 +1,102 @@
+package bolt
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/bbolt"
+
+	"granary/core/lib/kv/overlay"
+	"granary/prod/internal/wal"
+)
+
+// logPosition records how much of which write-ahead log has been applied to the file.
+type logPosition struct {
+	log     uint64 // ID of the log
+	applied uint64 // last segment applied to the file
+}
+
+// positionBucket is the name of both the bbolt bucket and the key that store the logPosition.
+var positionBucket = []byte("log")
+
+func (p logPosition) put(tx *bbolt.Tx) error {
+	bucket, err := tx.CreateBucketIfNotExists(positionBucket)
+	if err != nil {
+		return err
+	}
+	b := binary.BigEndian.AppendUint64(nil, p.log)
+	return bucket.Put(positionBucket, binary.BigEndian.AppendUint64(b, p.applied))
+}
+
+// readPosition returns the file's log position, which is zero if the file never had a log.
+func readPosition(tx *bbolt.Tx) (p logPosition, err error) {
+	bucket := tx.Bucket(positionBucket)
+	if bucket == nil {
+		return p, nil
+	}
+	b := bucket.Get(positionBucket)
+	if len(b) != 16 {
+		return p, newDamageError("the log position is missing")
+	}
+	return logPosition{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
+}
+
+// readUnappliedWrites returns the logged writes that have not been applied to the file.
+func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
+	var at logPosition
+	err := db.View(func(tx *bbolt.Tx) (err error) {
+		at, err = readPosition(tx)
+		return err
+	})
+
+	writes := overlay.NewLayer()
+	if err != nil || at.log == 0 {
+		return writes, err
+	}
+
+	err = wal.Replay(path, at.log, at.applied, func(record []byte) error {
+		for len(record) > 0 {
+			var w overlay.Write
+			if w, record = decodeWrite(record); w.Key == nil {
+				return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
+			}
+			writes.Set(w)
+		}
+		return nil
+	})
+	if errors.Is(err, wal.ErrDamaged) {
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return writes, err
+}
+
+// appendEncodedWrite encodes a write as the key's length, the key, the value's length plus 1 (or 0 for a deletion),
+// and the value. Lengths are uvarints.
+
+func appendEncodedWrite(b []byte, w overlay.Write) []byte {
+	b = append(binary.AppendUvarint(b, uint64(len(w.Key))), w.Key...)
+	if w.Value == nil {
+		return append(b, 0)
+	}
+	return append(binary.AppendUvarint(b, uint64(len(w.Value))+1), w.Value...)
+}
+
+// decodeWrite decodes the first write in b and returns the remaining bytes. If b is malformed, w.Key is nil.
+func decodeWrite(b []byte) (w overlay.Write, rest []byte) {
+	n, used := binary.Uvarint(b)
+	if used <= 0 || n == 0 || n > uint64(len(b)-used) {
+		return overlay.Write{}, b
+	}
+	b = b[used:]
+	key, b := b[:n:n], b[n:]
+	n, used = binary.Uvarint(b)
+	if used <= 0 || n > uint64(len(b)-used)+1 {
+		return overlay.Write{}, b
+	}
+	b = b[used:]
+	if n == 0 {
+		return overlay.Write{Key: key}, b
+	}
+	return overlay.Write{Key: key, Value: b[: n-1 : n-1]}, b[n-1:]
+}

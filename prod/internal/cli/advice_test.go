@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
+)
+
+var commandTree = sync.OnceValue(func() *kong.Node {
+	return new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard}).Model.Node
+})
+
+// suggestedCommands returns the granary commands in a sentence. The grammar tells where each of them ends, so a
+// command that lacks an argument takes the next word of the sentence, and then fails.
+func suggestedCommands(text string) (commands []string) {
+	for _, rest := range strings.Split(text, "granary ")[1:] {
+		words, node, n := strings.Fields(rest[:strings.IndexAny(rest+",", ",;:)")]), commandTree(), 0
+		for ; n < len(words); n++ {
+			i := slices.IndexFunc(node.Children, func(c *kong.Node) bool { return c.Name == words[n] })
+			if i < 0 {
+				break
+			}
+			node = node.Children[i]
+		}
+		if n == 0 { // the sentence is about granary itself
+			continue
+		}
+		for _, argument := range node.Positional {
+			if argument.Required {
+				n++
+			}
+		}
+		for ; n < len(words) && (words[n] == "_" || strings.HasPrefix(words[n], "--")); n++ {
+			takesValue := func(f *kong.Flag) bool { return "--"+f.Name == words[n] && !f.IsBool() }
+			if slices.ContainsFunc(node.Flags, takesValue) {
+				n++
+			}
+		}
+		commands = append(commands, "granary "+strings.Join(words[:min(n, len(words))], " "))
+	}
+	return commands
+}
+
+// variablePart matches formatting verbs and placeholders.
+var variablePart = regexp.MustCompile(`%[\[\]\d.]*[a-z]|\b[A-Z]{2,}\b`)
+
+// textOf returns the text of a concatenation of strings, with _ for each variable part.
+func textOf(n ast.Node) string {
+	switch n := n.(type) {
+	case *ast.BinaryExpr:
+		return textOf(n.X) + textOf(n.Y)
+	case *ast.BasicLit:
+		text, _ := strconv.Unquote(n.Value)
+		return variablePart.ReplaceAllString(text, "_")
+	}
+	return "_"
+}
+
+// adviceInSource returns the commands in all functions that produce the warnings and remedies of the status.
+func adviceInSource(t *testing.T) (commands []string) {
+	givesAdvice := regexp.MustCompile(`Warning|Remedy|Integrity|Verification`)
+	paths, _ := filepath.Glob("../../../core/*/*/*.go")
+	private, _ := filepath.Glob("../../../core/internal/*/*/*.go")
+	subjects, _ := filepath.Glob("../../../core/api/admin/*/*.go")
+	for _, path := range slices.Concat(paths, private, subjects) {
+		source, err := os.ReadFile(path)
+		if err == nil && (strings.HasSuffix(path, "_test.go") || !strings.Contains(string(source), "granary ")) {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.GenDecl:
+				return n.Tok == token.CONST
+			case *ast.FuncDecl:
+				return givesAdvice.Match(source[n.Pos()-1 : n.Type.End()-1])
+			case *ast.BinaryExpr, *ast.BasicLit:
+				commands = append(commands, suggestedCommands(textOf(n))...)
+				return false
+			}
+			return true
+		})
+	}
+	slices.Sort(commands)
+	return slices.Compact(commands)
+}
+
+// adviceFollower runs commands that the status has printed, and records them.
+type adviceFollower struct {
+	*sandbox
+	followed []string
+}
+
+// awaitAdvice waits for a kind of warning, and returns its commands.
+func (f *adviceFollower) awaitAdvice(kind string) []string {
+	f.t.Helper()
+	var i int
+	status := f.awaitStatus(func(s statusapi.Status) bool {
+		i = slices.IndexFunc(s.Warnings, func(w health.Warning) bool { return w.Kind == kind })
+		return i >= 0
+	})
+	return suggestedCommands(status.Warnings[i].Text)
+}
+
+func (f *adviceFollower) follow(commands ...string) {
+	f.t.Helper()
+	for _, command := range commands {
+		f.run(f.fill(command))
+	}
+	f.followed = append(f.followed, commands...)
+}
+
+// TestStatusAdvice runs every command that the status can suggest. It provokes the warnings whose commands depend on
+// the situation, and follows them as printed. It finds all other commands in the source code.
+func TestStatusAdvice(t *testing.T) {
+	t.Parallel()
+	f := &adviceFollower{sandbox: newSandbox(t)}
+	f.startCluster()
+	f.run(withBuckets("vault") + `granary bucket lock vault --governance 1d --yes
+		granary token create monitor --scope read --expires 2d
+		granary alert add phone http://` + startReceiver(f.sandbox))
+	f.follow(f.awaitAdvice("token-expiry")...)
+	requestDelayedOperation(f.sandbox)
+	f.follow(f.awaitAdvice("request-delayed")...)
+
+	// A new machine takes the name of the one that it replaces, after the advice has been printed.
+	f.stopNode("gamma")
+	advice := f.awaitAdvice("node-offline")
+	f.startNode("new", "granary join TOKEN --zone lille --name gamma")
+	f.follow(advice...)
+	f.awaitSettled()
+	f.follow(f.awaitAdvice("duplicate-name")...)
+	f.awaitStatus(func(s statusapi.Status) bool { return !strings.Contains(s.Warnings.String(), "gamma") })
+
+	f.follow("granary layout assign beta --capacity 2G")
+	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")
+	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
+		"granary verify", "granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
+	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
+		return strings.Contains(command, "merge") // see TestMergeAfterAllNodesWereRestored
+	})
+	needsStoppedNode := []string{"granary check", "granary salvage"}
+	for _, command := range all {
+		if !strings.Contains(command, "_") && !slices.Contains(slices.Concat(f.followed, needsStoppedNode), command) {
+			f.follow(command)
+		}
+	}
+
+	f.stopNode("beta")
+	f.stopNode("new")
+	f.awaitAdvice("no-quorum")
+	advice = f.awaitAdvice("node-offline")
+	f.define("ADDRESS", freePort(t))
+	f.find("cannot connect to node", "! "+f.fill(advice[0])) // the recovery guide's test has a node to connect to
+	f.followed = append(f.followed, advice[0])
+	f.follow(advice[1:]...)
+	f.stopNode("alpha")
+	f.run("rm alpha/blocks/DISK; ! granary check")
+	f.follow("granary disk adopt alpha/blocks --yes", "granary check")
+	f.define("granary salvage", "granary salvage alpha --to rescued")
+	f.follow("granary salvage")
+
+	for _, command := range all {
+		pattern := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(command), "_", `\S+`) + "$")
+		if !slices.ContainsFunc(f.followed, pattern.MatchString) {
+			t.Errorf("the status can suggest %q, which this test has not run", command)
+		}
+	}
+	if t.Logf("commands: %q", all); len(all) < 20 {
+		t.Errorf("found only %d commands", len(all))
+	}
+}

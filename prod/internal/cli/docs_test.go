@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"granary/core/s3/policy"
+	"granary/sim/testtier"
+)
+
+var (
+	codeOf     = regexp.MustCompile("(?ms)^ *```.*?```|^    [^\n]*|`[^`\n]+`")
+	commandsIn = regexp.MustCompile("(?m)\\bgranary ([a-z0-9][a-z0-9-]*(?: [^`#|>);\\\\\n]*)?)")
+	// incomplete are errors of commands that a page names without their arguments.
+	incomplete = regexp.MustCompile(`^expected |^missing flags|must be one of`)
+	// formatConstants are the strings of the on-disk format that resemble commands.
+	formatConstants = regexp.MustCompile(
+		`granary (data folder|disk 2)|"granary (values|data|data key 1|public test constant/SSE-C)"`)
+)
+
+// TestPages checks that every granary command in the documentation parses.
+func TestPages(t *testing.T) {
+	testtier.SkipIfShort(t)
+	pages, err := filepath.Glob("../../../docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen := map[string]bool{}
+	for _, path := range append(pages, "../../../README.md", "../../../SECURITY.md", "../../../CONTRIBUTING.md") {
+		page, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, code := range codeOf.FindAllString(string(page), -1) {
+			for _, m := range commandsIn.FindAllStringSubmatch(formatConstants.ReplaceAllString(code, ""), -1) {
+				command, _, _ := strings.Cut(strings.TrimPrefix(m[1], "granary "), ", ")
+				if seen[command] {
+					continue
+				}
+				seen[command] = true
+				// A parser remembers the flags of earlier commands, so it cannot be shared.
+				parser := new(commandGrammar).newParser(Invocation{Out: io.Discard, Err: io.Discard})
+				_, err := parser.Parse(strings.Fields(command))
+				if err != nil && !incomplete.MatchString(err.Error()) {
+					t.Errorf("%s: granary %s: %v", filepath.Base(path), command, err)
+				}
+			}
+		}
+	}
+	if len(seen) < 50 {
+		t.Errorf("%d commands in the documentation", len(seen))
+	}
+}
+
+// TestPolicies checks that the policies in docs/how-to/access-control.md are valid.
+func TestPolicies(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/how-to/access-control.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	policies := regexp.MustCompile(`(?s)--policy '(.*?)'`).FindAllSubmatch(page, -1)
+	for _, p := range policies {
+		if _, err := policy.Parse("photos", string(p[1])); err != nil {
+			t.Errorf("%s: %v", p[1], err)
+		}
+	}
+	if len(policies) == 0 {
+		t.Error("no policy on the page")
+	}
+}

@@ -1,0 +1,84 @@
+package accesscmd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
+)
+
+// Env is the command granary env.
+type Env struct {
+	Key        string `placeholder:"KEY" help:"Access key name or ID (default: the key of a --dev store)."`
+	ShowSecret bool   `help:"Include the secret in --json output."`
+}
+
+// Run prints the environment variables that point S3 clients at the node.
+func (e Env) Run(a *app.App) error {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	key, err := e.findKey(a, server)
+	if err != nil {
+		return err
+	}
+
+	var s statusapi.Status
+	if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{Brief: true}, &s); err != nil {
+		if e.Key == "" && errors.Is(err, app.ErrNoServer) {
+			err = fmt.Errorf("%w in %s: start it with granary server --dev", app.ErrNoServer, server.DataDir)
+		}
+		return err
+	}
+	if u, err := url.Parse(s.S3.Endpoint); err == nil && !s.Dev && config.IsLoopback(u.Host) {
+		fmt.Fprintf(a.Err, "note: %s works only on the node's machine; elsewhere, use an address at which s3.listen "+
+			"is reachable\n", s.S3.Endpoint)
+	}
+
+	type variable struct{ name, value string }
+	vars := []variable{
+		{"AWS_ENDPOINT_URL", s.S3.Endpoint}, {"AWS_ACCESS_KEY_ID", key.ID}, {"AWS_SECRET_ACCESS_KEY", key.Secret},
+		{"AWS_REGION", s.S3.Region}, {"AWS_DEFAULT_REGION", s.S3.Region},
+	}
+	if s.K2V != "" {
+		vars = append(vars, variable{"K2V_ENDPOINT", s.K2V})
+	}
+
+	shown := map[string]string{}
+	for _, v := range vars {
+		if e.ShowSecret || v.name != "AWS_SECRET_ACCESS_KEY" {
+			shown[v.name] = v.value
+		}
+	}
+	return a.PrintResult(shown, func() {
+		for _, v := range vars {
+			a.Printf("export %s=%s\n", v.name, display.ShellQuote(v.value))
+		}
+	})
+}
+
+// findKey returns the selected access key with its secret.
+func (e Env) findKey(a *app.App, server *app.Client) (k accessapi.Key, err error) {
+	if e.Key != "" {
+		err = admin.GetKeySecret.For(e.Key).Call(a.Ctx, server, nil, &k)
+		return k, err
+	}
+	if server.DataDir == "" {
+		return k, app.UsageError(errors.New("choose an access key with --key: see granary key list"))
+	}
+	dev, err := daemon.LoadDevCredentials(server.DataDir)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("no --dev store in %s: choose an access key of a cluster with --key, start a store with "+
+			"granary server --dev, or select its directory with --data", server.DataDir)
+	}
+	return accessapi.Key{ID: dev.KeyID, Secret: dev.Secret}, err
+}

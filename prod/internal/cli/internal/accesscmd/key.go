@@ -1,0 +1,218 @@
+package accesscmd
+
+import (
+	"cmp"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/peoplecmd"
+	"granary/prod/internal/config"
+)
+
+// FormatKey returns the name of an access key, or its ID if it has no name.
+func FormatKey(name, id string) string { return app.EscapeTerminalLine(cmp.Or(name, id)) }
+
+// FetchKeyNames returns the names of the access keys by ID, for display. It returns none if the request fails.
+func FetchKeyNames(a *app.App) map[string]string {
+	var keys []accessapi.Key
+	_ = app.Call(a, admin.ListKeys, nil, &keys)
+	names := map[string]string{}
+	for _, k := range keys {
+		names[k.ID] = k.Name
+	}
+	return names
+}
+
+type keyQuotaCmd struct {
+	ID   string `arg:"" help:"Access key ID or name."`
+	Size string `arg:"" help:"Maximum total size, such as 500G; 0 removes the limit."`
+}
+
+// Run limits the total size of the buckets that an access key owns.
+func (c keyQuotaCmd) Run(a *app.App) error {
+	size, err := config.ParseSize(c.Size)
+	if err != nil {
+		return app.UsageError(err)
+	}
+	return app.CallAndPrint(a, admin.SetKeyQuota.For(c.ID), accessapi.SetKeyQuotaRequest{Bytes: int64(size)},
+		func(k accessapi.Key) {
+			if k.QuotaBytes == 0 {
+				a.Printf("key %s has no quota\n", FormatKey(k.Name, k.ID))
+				return
+			}
+			a.Printf("the buckets owned by key %s are limited to %s in total\n", FormatKey(k.Name, k.ID),
+				display.Size(k.QuotaBytes))
+		})
+}
+
+type keyListCmd struct{}
+
+// Run lists access keys.
+func (keyListCmd) Run(a *app.App) error {
+	return app.CallAndPrint(a, admin.ListKeys, nil, func(list []accessapi.Key) {
+		t := a.NewTable("KEY", "NAME", "CREATED", "EXPIRES", "CAN CREATE BUCKETS")
+		for _, k := range list {
+			t.AddRow(k.ID, k.Name, display.Time(k.Created), display.FormatExpiry(k.Expires),
+				display.YesNo(k.CreateBuckets))
+		}
+		t.Flush("no access keys; create one with granary key create NAME")
+	})
+}
+
+type keyCreateCmd struct {
+	Name          string     `arg:"" optional:"" help:"Display name."`
+	CreateBuckets bool       `help:"Allow the key to create buckets."`
+	Expires       app.Expiry `placeholder:"TIME" help:"Lifetime or date, such as 90d (default: unlimited)."`
+	ShowSecret    bool       `help:"Include the secret in --json output."`
+	User          string     `placeholder:"NAME" help:"User that the key acts as."`
+	Limit         string     `placeholder:"FILE" help:"JSON policy that narrows the user's rights for this key."`
+
+	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
+	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
+}
+
+// Run creates an access key.
+func (c keyCreateCmd) Run(a *app.App) error {
+	limit, err := peoplecmd.ReadIdentityPolicy(c.Limit)
+	if err != nil {
+		return err
+	}
+
+	var k accessapi.Key
+	in := accessapi.CreateKeyRequest{Name: c.Name, CreateBuckets: c.CreateBuckets, ValidSeconds: c.Expires.Seconds(),
+		EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates, User: c.User, Limit: limit}
+	if err := app.Call(a, admin.CreateKey, in, &k); err != nil {
+		return err
+	}
+
+	shown := k
+	if !c.ShowSecret {
+		shown.Secret = ""
+	}
+
+	return a.PrintResult(shown, func() {
+		name := display.ShellQuoteIfNeeded(FormatKey(k.Name, k.ID))
+		if k.User != "" {
+			name = k.ID
+		}
+		a.Printf("key id   %s\nsecret   %s\n\nTo print the settings for an S3 client: granary env --key %s\n",
+			k.ID, k.Secret, name)
+		if !k.CreateBuckets && k.User == "" {
+			a.Printf("To grant access to a bucket: granary bucket allow BUCKET --key %s --read --write\n", name)
+		}
+	})
+}
+
+type keyImportCmd struct {
+	ID            string     `arg:"" help:"Access key ID. The secret is read from standard input."`
+	Name          string     `placeholder:"NAME" help:"Display name."`
+	CreateBuckets bool       `help:"Allow the key to create buckets."`
+	Expires       app.Expiry `placeholder:"TIME" help:"Lifetime or date, such as 90d (default: unchanged)."`
+
+	EnableObjectLock bool `help:"Allow the key to enable object lock on buckets."`
+	SetDates         bool `help:"Allow the key to set modification dates, as an import does."`
+}
+
+// Run stores an existing access key in the cluster, reading its secret from standard input.
+func (c keyImportCmd) Run(a *app.App) error {
+	secret, err := a.ReadTrimmedSecret("secret")
+	if err != nil {
+		return err
+	}
+	in := accessapi.CreateKeyRequest{ID: c.ID, Secret: secret, Name: c.Name, CreateBuckets: c.CreateBuckets,
+		ValidSeconds: c.Expires.Seconds(), EnableObjectLock: c.EnableObjectLock, SetDates: c.SetDates}
+	return app.CallAndPrint(a, admin.ImportKey, in, func(k accessapi.Key) {
+		a.Printf("imported key %s\n", FormatKey(k.Name, k.ID))
+	})
+}
+
+type keyRotateCmd struct {
+	ID         string       `arg:"" help:"Access key ID or name."`
+	Overlap    app.Duration `default:"24h" help:"How long the old secret remains valid (default: ${default})."`
+	ShowSecret bool         `help:"Include the new secret in --json output."`
+}
+
+// Run rotates an access key's secret.
+func (c keyRotateCmd) Run(a *app.App) error {
+	var k accessapi.Key
+	in := accessapi.RotateKeyRequest{OverlapSeconds: c.Overlap.Seconds()}
+	if err := app.Call(a, admin.RotateKey.For(c.ID), in, &k); err != nil {
+		return err
+	}
+
+	shown := k
+	if !c.ShowSecret {
+		shown.Secret = ""
+	}
+
+	return a.PrintResult(shown, func() {
+		a.Printf("key id   %s\nsecret   %s\n\n", k.ID, k.Secret)
+		if k.OldSecretExpires.IsZero() {
+			a.Printf("The old secret is no longer valid.\n")
+			return
+		}
+		a.Printf("The old secret expires at %s UTC. Update all clients before then.\n",
+			display.Time(k.OldSecretExpires))
+	})
+}
+
+type keyDeleteCmd struct {
+	ID string `arg:"" help:"Access key ID or name."`
+}
+
+// Run revokes an access key.
+func (c keyDeleteCmd) Run(a *app.App) error {
+	return app.CallAndPrintSuccess(a, admin.DeleteKey.For(c.ID), nil,
+		"revoked key %s and removed its permissions\n", c.ID)
+}
+
+type keyInfoCmd struct {
+	ID         string `arg:"" help:"Access key ID or name."`
+	ShowSecret bool   `help:"Print the secret."`
+}
+
+// Run shows an access key.
+func (c keyInfoCmd) Run(a *app.App) error {
+	op := admin.GetKey
+	if c.ShowSecret {
+		op = admin.GetKeySecret
+	}
+
+	return app.CallAndPrint(a, op.For(c.ID), nil, func(k accessapi.Key) {
+		a.Printf("key id          %s\nname            %s\ncreated         %s\nexpires         %s\n"+
+			"create buckets  %s\n", k.ID, k.Name, display.Time(k.Created), display.FormatExpiry(k.Expires),
+			display.YesNo(k.CreateBuckets))
+		if k.User != "" {
+			a.Printf("user            %s\nlimited         %s\n", k.User, display.YesNo(k.Limit != ""))
+		}
+		if k.Disabled {
+			a.Printf("status          disabled\n")
+		}
+		if k.EnableObjectLock {
+			a.Printf("object lock     can enable\n")
+		}
+
+		if k.SetDates {
+			a.Printf("dates           can set\n")
+		}
+		if !k.OldSecretExpires.IsZero() {
+			a.Printf("old secret      valid until %s\n", display.Time(k.OldSecretExpires))
+		}
+		if k.Secret != "" {
+			a.Printf("secret          %s\n", k.Secret)
+		}
+
+		buckets := "none"
+		if len(k.Buckets) > 0 {
+			buckets = strings.Join(k.Buckets, ", ")
+		}
+
+		a.Printf("buckets         %s\n", buckets)
+		if k.QuotaBytes > 0 {
+			a.Printf("quota           %s in total for the buckets it owns\n", display.Size(k.QuotaBytes))
+		}
+	})
+}

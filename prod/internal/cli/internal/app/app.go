@@ -1,0 +1,190 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"golang.org/x/term"
+
+	"granary/core/api/admin/route"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
+	"granary/prod/internal/refusal"
+)
+
+// Invocation holds the process state that a command runs with: arguments, environment and standard streams.
+// It has the fields of cli.Invocation, which callers outside this directory can name.
+type Invocation struct {
+	Args []string // excluding the program name
+	// Program is the path by which the program was invoked, for use in suggested commands. If it contains no
+	// slash, "granary" is used.
+	Program string
+	Env     []string // in the format of os.Environ
+	In      io.Reader
+	Out     io.Writer
+	Err     io.Writer
+}
+
+// App holds the state of one command invocation.
+type App struct {
+	Invocation
+	GlobalFlags
+	Version string // of this program
+	Ctx     context.Context
+	FromDev bool // init is converting a --dev store into a cluster node
+	Dev     bool // the command starts a --dev store, so the system service's configuration is ignored
+
+	Signals chan os.Signal // receives SIGINT and SIGTERM; set by TrapSignals
+	// ConfigSaved is set once saveConfig has written this process's flags to the file that the next one reads.
+	ConfigSaved atomic.Bool
+}
+
+// usageError marks an error in the command line or the configuration. It has its own exit code.
+type usageError struct{ error }
+
+// Unwrap returns the underlying error.
+func (u usageError) Unwrap() error { return u.error }
+
+// UsageError marks err as an error in the command line or the configuration.
+func UsageError(err error) error { return usageError{err} }
+
+// IsUsageError reports whether err, or an error that it wraps, was marked by UsageError.
+func IsUsageError(err error) bool {
+	_, ok := errors.AsType[usageError](err)
+	return ok
+}
+
+// PrintError writes a command's error to standard error, as JSON if --json is set.
+func (a *App) PrintError(err error) {
+	if !a.JSON {
+		fmt.Fprintf(a.Err, "granary: %s\n", EscapeTerminalText(err.Error()))
+		return
+	}
+	var apiErr *route.Error
+	if !errors.As(err, &apiErr) {
+		apiErr = &route.Error{Code: cmp.Or(string(refusal.CodeOf(err)), "failed"), Message: err.Error()}
+	}
+	json.NewEncoder(a.Err).Encode(apiErr)
+}
+
+// Getenv returns the value of an environment variable of the invocation, or "" if it is unset.
+func (a *App) Getenv(name string) string {
+	value := ""
+	for _, pair := range a.Env {
+		if v, ok := strings.CutPrefix(pair, name+"="); ok {
+			value = v
+		}
+	}
+	return value
+}
+
+// DataDir returns the data directory from --data or GRANARY_DATA_DIR, or else the default.
+func (a *App) DataDir() string {
+	if a.Data != "" {
+		return a.Data
+	}
+	if v := a.Getenv("GRANARY_DATA_DIR"); v != "" {
+		return v
+	}
+	return config.DefaultDir
+}
+
+// ConfigFile returns the path of the configuration file, or "" if there is none. It tries --config,
+// GRANARY_CONFIG and the data directory, in that order. The system service's file is the fallback, but only
+// if no data directory was specified and the default one does not exist.
+func (a *App) ConfigFile() string {
+	if a.Config != "" {
+		return a.Config
+	}
+	if v := a.Getenv("GRANARY_CONFIG"); v != "" {
+		return v
+	}
+	if path := filepath.Join(a.DataDir(), config.FileName); pathExists(path) {
+		return path
+	}
+	none := a.DataDir() == config.DefaultDir && !pathExists(config.DefaultDir)
+	if none && !a.Dev && pathExists(config.SystemFile) {
+		return config.SystemFile
+	}
+	return ""
+}
+
+// pathExists reports whether a file or directory exists at path.
+func pathExists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// LoadConfig loads the configuration. The flags in s override the environment and the configuration file.
+func (a *App) LoadConfig(s ConfigFlags) (*config.Loaded, error) {
+	flags, err := s.Overrides()
+	if err != nil {
+		return nil, UsageError(err)
+	}
+	loaded, err := config.Load(a.ConfigSources(flags))
+	if err != nil {
+		return nil, UsageError(err)
+	}
+	for _, f := range loaded.Ignored {
+		fmt.Fprintf(a.Err, "warning: %v (ignored)\n", f)
+	}
+	return loaded, nil
+}
+
+// ConfigSources returns the configuration file, the environment and the given flags, together with --data.
+func (a *App) ConfigSources(flags []config.FlagSetting) config.Sources {
+	file := a.ConfigFile()
+	if a.Data != "" || file == filepath.Join(a.DataDir(), config.FileName) {
+		flags = append(flags, config.FlagSetting{Key: "data.dir", Value: a.DataDir(), Flag: "--data"})
+	}
+	return config.Sources{File: file, Env: a.Env, Flags: flags}
+}
+
+// ProgramName returns the program's name, shell-quoted, for suggested commands that the user can paste.
+func (a *App) ProgramName() string {
+	if !strings.Contains(a.Program, "/") {
+		return "granary"
+	}
+	return display.ShellQuoteIfNeeded(a.Program)
+}
+
+// IsTerminal reports whether stream is an interactive terminal.
+func IsTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// Printf writes formatted text to standard output, escaping control characters.
+func (a *App) Printf(format string, args ...any) {
+	io.WriteString(a.Out, EscapeTerminalText(fmt.Sprintf(format, args...)))
+}
+
+// PrintResult writes v as JSON if --json is set, and calls printText otherwise.
+func (a *App) PrintResult(v any, printText func()) error {
+	if !a.JSON {
+		printText()
+		return nil
+	}
+	e := json.NewEncoder(a.Out)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+// FormatDataDirFlag returns the --config or --data flag with which a later command selects the same data directory.
+func (a *App) FormatDataDirFlag() string {
+	switch {
+	case a.Config != "":
+		return " --config " + display.ShellQuoteIfNeeded(a.Config)
+	case a.Data != "":
+		return " --data " + display.ShellQuoteIfNeeded(a.Data)
+	}
+	return ""
+}

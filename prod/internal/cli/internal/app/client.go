@@ -1,0 +1,166 @@
+package app
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/route"
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
+)
+
+// RequestTimeout is the timeout for one admin API request. It exceeds the server's own timeout.
+const RequestTimeout = 40 * time.Second
+
+// ErrNoServer means that no process is listening at the server's address.
+var ErrNoServer = errors.New("no server is running")
+
+// Client sends requests to one node's admin API.
+type Client struct {
+	HTTP     *http.Client
+	Base     string
+	Token    string
+	location string // "at URL" or "in DIR", for error messages
+	DataDir  string // empty unless the client uses the socket in that directory
+}
+
+// NewAdminClient returns a client for the URL in --admin or GRANARY_ADMIN_URL, or else for the admin socket
+// in the data directory.
+func (a *App) NewAdminClient() (*Client, error) {
+	url := a.Admin
+	if url == "" {
+		url = a.Getenv("GRANARY_ADMIN_URL")
+	}
+
+	if url != "" {
+		if !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {
+			return nil, UsageError(fmt.Errorf("--admin %s: expected http://host:port or https://host:port", url))
+		}
+		host := strings.TrimSuffix(strings.TrimPrefix(url, "http://"), "/")
+		token := a.Getenv("GRANARY_ADMIN_TOKEN")
+		if token != "" && host != url && !config.IsLoopback(host) {
+			return nil, UsageError(fmt.Errorf("--admin %s: refusing to send the token to a remote host without "+
+				"TLS: use https", url))
+		}
+		return &Client{HTTP: &http.Client{Timeout: RequestTimeout}, Base: strings.TrimSuffix(url, "/"),
+			Token: token, location: "at " + url}, nil
+	}
+
+	folder := a.DataDir()
+	if a.Data == "" {
+		loaded, err := a.LoadConfig(ConfigFlags{})
+		if err != nil {
+			return nil, err
+		}
+		folder = loaded.Config.Data.Dir
+	}
+	return NewSocketClient(folder), nil
+}
+
+// NewSocketClient returns a client for the admin socket in a data directory.
+func NewSocketClient(dataDir string) *Client {
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return daemon.DialAdmin(ctx, dataDir)
+	}}
+	return &Client{HTTP: &http.Client{Transport: transport, Timeout: RequestTimeout}, Base: "http://granary",
+		location: "in " + dataDir, DataDir: dataDir}
+}
+
+// String implements route.Client.
+func (c *Client) String() string { return "the server " + c.location }
+
+// Send implements route.Client. Its errors give the remedy for common connection failures.
+func (c *Client) Send(r *http.Request) (*http.Response, error) {
+	target, err := url.Parse(c.Base + r.URL.RequestURI())
+	if err != nil {
+		return nil, err
+	}
+
+	r.URL, r.Host = target, target.Host
+	if c.Token != "" {
+		r.Header.Set("Authorization", "Bearer "+c.Token)
+	}
+
+	resp, err := c.HTTP.Do(r)
+	if err == nil {
+		return resp, nil
+	}
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, fmt.Errorf("%w %s: start it with granary server, or with sudo systemctl start granary",
+			ErrNoServer, c.location)
+	}
+	if errors.Is(err, os.ErrPermission) {
+		return nil, fmt.Errorf("%s belongs to another user: run this command with sudo", c)
+	}
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return nil, fmt.Errorf("request to %s: %w\nto trust a self-signed certificate, set SSL_CERT_FILE to its path",
+			c, err)
+	}
+	return nil, fmt.Errorf("request to %s: %w", c, err)
+}
+
+// Call runs an operation on the node selected by the global flags, and stores the result in out unless that
+// is nil. An error response is returned as an *route.Error.
+func Call[In, Out any](a *App, op route.Operation[In, Out], in In, out *Out) error {
+	c, err := a.NewAdminClient()
+	if err != nil {
+		return err
+	}
+	return op.Call(a.Ctx, c, in, out)
+}
+
+// CallAndPrint runs an operation and prints the result: as JSON if --json is set, and with printText otherwise.
+func CallAndPrint[In, Out any](a *App, op route.Operation[In, Out], in In, printText func(Out)) error {
+	var out Out
+	if err := Call(a, op, in, &out); err != nil {
+		return err
+	}
+	return a.PrintResult(out, func() { printText(out) })
+}
+
+// CallAndShow is like [CallAndPrint] for a printing function that several commands share.
+func CallAndShow[In, Out any](a *App, op route.Operation[In, Out], in In, printText func(*App, Out)) error {
+	return CallAndPrint(a, op, in, func(out Out) { printText(a, out) })
+}
+
+// CallAndPrintSuccess runs an operation that returns no data, and prints a confirmation: an empty object if --json
+// is set, and the formatted message otherwise.
+func CallAndPrintSuccess[In any](a *App, op route.Operation[In, route.EmptyResponse], in In, format string,
+	args ...any) error {
+	if err := Call(a, op, in, nil); err != nil {
+		return err
+	}
+	return a.PrintResult(route.EmptyResponse{}, func() { a.Printf(format, args...) })
+}
+
+// LoadDevStore returns the credentials and status of the --dev store in the data directory. Commands fall
+// back to it when the environment does not configure a client. endpointEnv names the endpoint variable for
+// the error message.
+func (a *App) LoadDevStore(endpointEnv string) (dev daemon.DevCredentials, s statusapi.Status, err error) {
+	loaded, err := a.LoadConfig(ConfigFlags{})
+	if err != nil {
+		return dev, s, err
+	}
+	dev, err = daemon.LoadDevCredentials(loaded.Config.Data.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return dev, s, UsageError(fmt.Errorf("no endpoint or credentials: set %s, AWS_ACCESS_KEY_ID and "+
+			"AWS_SECRET_ACCESS_KEY (granary env --key KEY prints them), or select a --dev store with --data",
+			endpointEnv))
+	}
+	if err == nil {
+		err = admin.GetStatus.Call(a.Ctx, NewSocketClient(loaded.Config.Data.Dir), statusapi.StatusQuery{}, &s)
+	}
+	return dev, s, err
+}

@@ -1,0 +1,272 @@
+package applycmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/bucketcmd"
+)
+
+// Apply is the command granary apply.
+type Apply struct {
+	File string `short:"f" required:"" placeholder:"FILE" help:"TOML file of keys, buckets, settings and permissions."`
+	Yes  bool   `help:"Apply the changes instead of only listing them."`
+}
+
+// applyManifest is the TOML file of granary apply. It declares access keys, buckets, their settings and the keys'
+// permissions on them. Keys and buckets that it does not mention are left unchanged.
+type applyManifest struct {
+	Keys map[string]struct {
+		CreateBuckets    bool `toml:"create_buckets"`
+		EnableObjectLock bool `toml:"enable_object_lock"`
+	} `toml:"keys"`
+	Users   map[string]identityManifest `toml:"users"`
+	Groups  map[string]identityManifest `toml:"groups"`
+	Roles   map[string]identityManifest `toml:"roles"`
+	Buckets map[string]bucketManifest   `toml:"buckets"`
+}
+
+// maxManifestSize is the maximum size of a manifest file in bytes.
+const maxManifestSize = 1 << 20
+
+// Run lists the changes needed to match the manifest, and applies them if --yes is set.
+func (apply Apply) Run(a *app.App) error {
+	d, err := readManifest(apply.File)
+	if err != nil {
+		return app.UsageError(fmt.Errorf("file %s: %w", apply.File, err))
+	}
+
+	var keys []accessapi.Key
+	var buckets []bucketapi.Bucket
+	err = errors.Join(app.Call(a, admin.ListKeys, nil, &keys), app.Call(a, admin.ListBuckets, nil, &buckets))
+	if err != nil {
+		return err
+	}
+
+	p := &applyPlan{a: a, dir: filepath.Dir(apply.File), ids: map[string]string{}, names: map[string]string{}}
+	for _, k := range keys {
+		p.indexKey(k)
+	}
+
+	p.planKeys(d, keys)
+	if err := p.planIdentities(d); err != nil {
+		return err
+	}
+
+	p.planBuckets(d, buckets)
+	if len(p.problems) > 0 {
+		return app.UsageError(fmt.Errorf("file %s: %s", apply.File, strings.Join(slices.Compact(p.problems), "\n")))
+	}
+	return p.executeAndPrint(apply)
+}
+
+func readManifest(path string) (d applyManifest, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return d, err
+	}
+	defer f.Close()
+	err = toml.NewDecoder(io.LimitReader(f, maxManifestSize)).DisallowUnknownFields().Decode(&d)
+	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
+		line, _ := unknown.Errors[0].Position()
+		err = fmt.Errorf("line %d: unknown setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
+	} else if invalid, ok := errors.AsType[*toml.DecodeError](err); ok {
+		line, _ := invalid.Position()
+		err = fmt.Errorf("line %d: %w", line, err)
+	}
+	return d, err
+}
+
+// applyPlan collects the steps that bring a cluster in line with a manifest.
+type applyPlan struct {
+	a   *app.App
+	dir string // directory of the manifest
+	// ids maps the name and the ID of each access key to its ID. A key that has yet to be created maps to its
+	// name.
+	ids      map[string]string
+	names    map[string]string // access key names by ID
+	steps    []applyStep
+	problems []string
+}
+
+type applyStep struct {
+	description string
+	do          func() error
+}
+
+func (p *applyPlan) addStep(do func() error, format string, args ...any) {
+	p.steps = append(p.steps, applyStep{fmt.Sprintf(format, args...), do})
+}
+
+func (p *applyPlan) addProblem(format string, args ...any) {
+	p.problems = append(p.problems, fmt.Sprintf(format, args...))
+}
+
+// ambiguousID is the value in applyPlan.ids for a name that several access keys share.
+const ambiguousID = ""
+
+func (p *applyPlan) indexKey(k accessapi.Key) {
+	if k.User != "" { // people name their own keys, so only the ID counts
+		k.Name = ""
+	}
+	if _, taken := p.ids[k.Name]; taken {
+		p.ids[k.Name] = ambiguousID
+	} else if k.Name != "" {
+		p.ids[k.Name] = k.ID
+	}
+	p.ids[k.ID], p.names[k.ID] = k.ID, k.Name
+}
+
+// planKeys plans the creation of declared access keys that do not exist yet.
+func (p *applyPlan) planKeys(d applyManifest, existing []accessapi.Key) {
+	for _, name := range slices.Sorted(maps.Keys(d.Keys)) {
+		want := d.Keys[name]
+		id, exists := p.ids[name]
+		if !exists {
+			p.ids[name] = name
+			p.addStep(func() error {
+				var k accessapi.Key
+				in := accessapi.CreateKeyRequest{Name: name, CreateBuckets: want.CreateBuckets,
+					EnableObjectLock: want.EnableObjectLock}
+				err := app.Call(p.a, admin.CreateKey, in, &k)
+				p.ids[name] = k.ID
+				return err
+			}, "create key %s", name)
+			continue
+		}
+
+		for _, k := range existing {
+			if k.ID == id && k.CreateBuckets != want.CreateBuckets {
+				p.addProblem("keys.%s: create_buckets is %v and cannot be changed", name, k.CreateBuckets)
+			}
+			if k.ID == id && k.EnableObjectLock != want.EnableObjectLock {
+				p.addProblem("keys.%s: enable_object_lock is %v and cannot be changed", name, k.EnableObjectLock)
+			}
+		}
+	}
+}
+
+// planBuckets plans the creation of missing buckets, and the grants and settings of every declared
+// bucket.
+func (p *applyPlan) planBuckets(d applyManifest, existing []bucketapi.Bucket) {
+	for _, name := range slices.Sorted(maps.Keys(d.Buckets)) {
+		b := d.Buckets[name]
+		if err := bucket.CheckName(name); err != nil {
+			p.addProblem("buckets.%s: %v", name, err)
+		}
+
+		want := map[string]bucketapi.Grant{}
+		grant := func(key string, more bucketapi.Grant) {
+			id, ok := p.ids[key]
+			switch {
+			case !ok:
+				p.addProblem("buckets.%s: unknown key %q: declare it as [keys.%s]", name, key, key)
+			case id == ambiguousID:
+				p.addProblem("buckets.%s: several keys are named %q: use the key ID", name, key)
+			}
+			g := want[id]
+			want[id] = bucketapi.Grant{Read: g.Read || more.Read, Write: g.Write || more.Write,
+				Owner: g.Owner || more.Owner}
+		}
+
+		grant(b.Owner, bucketapi.Grant{Read: true, Write: true, Owner: true})
+		for _, key := range b.Read {
+			grant(key, bucketapi.Grant{Read: true})
+		}
+
+		for _, key := range b.Write {
+			grant(key, bucketapi.Grant{Write: true})
+		}
+		current := map[string]bucketapi.Grant{}
+		found := bucketapi.Bucket{Name: name, Versioning: bucketapi.VersioningOff,
+			Consistency: table.ReadAfterWrite.String()}
+		if i := slices.IndexFunc(existing, func(b bucketapi.Bucket) bool { return b.Name == name }); i >= 0 {
+			found = existing[i]
+			for _, g := range found.Grants {
+				current[g.Key] = g
+			}
+		} else {
+			current[p.ids[b.Owner]] = want[p.ids[b.Owner]]
+			p.addStep(func() error {
+				return app.Call(p.a, admin.CreateBucket, bucketapi.CreateBucketRequest{Name: name,
+					Owner: p.ids[b.Owner]}, nil)
+			}, "create bucket %s, owned by %s", name, b.Owner)
+		}
+		p.planGrants(name, current, want)
+		(&settingsPlan{p, found, b}).planAll()
+	}
+}
+
+// planGrants plans the changes from a bucket's current grants to the wanted ones. Both maps are keyed by
+// access key ID.
+func (p *applyPlan) planGrants(bucket string, current, want map[string]bucketapi.Grant) {
+	for _, id := range slices.Sorted(maps.Keys(want)) {
+		p.planGrantChange(admin.GrantPermissions, bucket, "grant key %s on %s: %s", id,
+			subtractGrant(want[id], current[id]))
+	}
+	for _, id := range slices.Sorted(maps.Keys(current)) {
+		p.planGrantChange(admin.RevokePermissions, bucket, "revoke from key %s on %s: %s", id,
+			subtractGrant(current[id], want[id]))
+	}
+}
+
+// planGrantChange plans one allow or deny request for an access key, unless g has no permissions.
+func (p *applyPlan) planGrantChange(op bucketcmd.GrantOperation, bucket, format, key string, g bucketapi.Grant) {
+	if !g.Read && !g.Write && !g.Owner {
+		return
+	}
+	p.addStep(func() error {
+		g.Key = cmp.Or(p.ids[key], key) // a revoked key is not in p.ids, so fall back to its ID
+		return app.Call(p.a, op.For(bucket), g, nil)
+	}, format, cmp.Or(p.names[key], key), bucket, bucketcmd.FormatPermissions(g))
+}
+
+// subtractGrant returns the permissions in g that are not in other.
+func subtractGrant(g, other bucketapi.Grant) bucketapi.Grant {
+	return bucketapi.Grant{Read: g.Read && !other.Read, Write: g.Write && !other.Write,
+		Owner: g.Owner && !other.Owner}
+}
+
+// executeAndPrint prints the planned steps, executing them first if --yes is set.
+func (p *applyPlan) executeAndPrint(c Apply) error {
+	list := []string{}
+	for _, s := range p.steps {
+		if c.Yes {
+			if err := s.do(); err != nil {
+				return fmt.Errorf("%s: %w\n%d of %d changes were applied; correct the cause, and run "+
+					"the command again to apply the rest",
+					s.description, err, len(list), len(p.steps))
+			}
+		}
+		list = append(list, s.description)
+	}
+
+	return p.a.PrintResult(map[string]any{"changes": list, "applied": c.Yes}, func() {
+		for _, description := range list {
+			p.a.Printf("%s\n", description)
+		}
+		switch {
+		case len(list) == 0:
+			p.a.Printf("No changes: the cluster already matches %s.\n", c.File)
+		case c.Yes:
+			p.a.Printf("\nChanges applied. To show a key's secret: granary key info KEY --show-secret\n")
+		default:
+			p.a.Printf("\nNo changes were made. Add --yes to apply them.\n")
+		}
+	})
+}

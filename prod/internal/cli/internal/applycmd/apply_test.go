@@ -1,0 +1,45 @@
+package applycmd
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"granary/core/api/admin/bucketapi"
+	"granary/prod/internal/cli/internal/bucketcmd"
+)
+
+// TestManifestRejectsDurationWithoutUnit checks that a bare number is not taken for nanoseconds, which would turn
+// the setting off.
+func TestManifestRejectsDurationWithoutUnit(t *testing.T) {
+	dir := t.TempDir()
+	for value, valid := range map[string]bool{`"1h"`: true, `3600`: false, `"3600"`: false} {
+		text := "[buckets.b]\noffline_reads = { max_age = " + value + " }"
+		if err := os.WriteFile(filepath.Join(dir, "f"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readManifest(filepath.Join(dir, "f")); (err == nil) != valid {
+			t.Errorf("max_age = %s: %v", value, err)
+		}
+	}
+}
+
+// TestApplyRevokesBeforeUnblocking checks that removing the public access block, even if apply is interrupted,
+// does not expose a prefix or a listing that the manifest revokes.
+func TestApplyRevokesBeforeUnblocking(t *testing.T) {
+	p := settingsPlan{applyPlan: &applyPlan{},
+		now: bucketapi.Bucket{Name: "b", ACLs: true, PublicAccessBlock: new(bucketcmd.FullPublicAccessBlock(true)),
+			PublicPrefixes: []bucketapi.PublicPrefix{{Prefix: "old/"}}},
+		want: bucketManifest{BlockPublic: new(false), ACLPublicList: new(false),
+			Public: &[]bucketapi.PublicPrefix{{Prefix: "new/"}}}}
+	p.planPublicAccess()
+	var steps string
+	for _, s := range p.steps {
+		steps += s.description + "\n"
+	}
+	const want = `without anonymous listings\n.*revoke .*old/.*\n.*remove the public access block\n.*allow .*new/`
+	if !regexp.MustCompile(want).MatchString(steps) {
+		t.Errorf("the steps are\n%s", steps)
+	}
+}

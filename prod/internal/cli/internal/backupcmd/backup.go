@@ -1,0 +1,113 @@
+package backupcmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/encryption"
+)
+
+// Backup is the command granary backup.
+type Backup struct {
+	File string `arg:"" help:"Backup file to create or overwrite."`
+}
+
+// Run writes an encrypted backup of the access keys, bucket settings and layout. Objects are not included.
+func (backup Backup) Run(a *app.App) error {
+	var b backupapi.Backup
+	if err := app.Call(a, admin.CreateBackup, nil, &b); err != nil {
+		return err
+	}
+
+	passphrase, err := a.ReadPassphrase(true)
+	if err != nil {
+		return err
+	}
+
+	raw, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	if raw, err = encryption.EncryptWithPassphrase(raw, passphrase); err != nil {
+		return app.UsageError(err)
+	}
+	if err := durable.WriteFile(backup.File, raw, func(string) error { return nil }); err != nil {
+		return err
+	}
+
+	counts := CountBackupEntries(b.Entries)
+	return a.PrintResult(counts, func() {
+		a.Printf("%s contains %v, including secrets and settings but no objects.\n"+
+			"Store it outside the cluster, separately from the passphrase. To restore: granary init --from %s\n",
+			backup.File, counts, display.ShellQuoteIfNeeded(backup.File))
+	})
+}
+
+// Counts counts the entries of a backup. It is the --json output of granary backup.
+type Counts struct {
+	Keys     int `json:"keys"`
+	Buckets  int `json:"buckets"`
+	Webhooks int `json:"webhooks,omitempty"`
+	Alerts   int `json:"alert_destinations,omitempty"`
+	// Identities counts users, groups, roles and identity providers.
+	Identities int `json:"identities,omitempty"`
+}
+
+// CountBackupEntries counts the entries of a backup by kind.
+func CountBackupEntries(all []backupapi.BackupEntry) (n Counts) {
+	for _, entry := range all {
+		switch {
+		case entry.Deleted, entry.Setting != "":
+		case entry.Provider != "" || strings.Contains(entry.Key, "/"):
+			n.Identities++
+		case entry.Key != "":
+			n.Keys++
+		case entry.Webhook != "":
+			n.Webhooks++
+		case entry.Alert != "":
+			n.Alerts++
+		default:
+			n.Buckets++
+		}
+	}
+	return n
+}
+
+// String formats the counts as text, such as "2 access keys and 1 bucket".
+func (c Counts) String() string {
+	text := display.Count(c.Keys, "access key")
+	if c.Identities > 0 {
+		text += ", " + display.Count(c.Identities, "identity record")
+	}
+	if c.Webhooks > 0 {
+		text += ", " + display.Count(c.Webhooks, "webhook")
+	}
+	if c.Alerts > 0 {
+		text += ", " + display.Count(c.Alerts, "alert destination")
+	}
+	return text + " and " + display.Count(c.Buckets, "bucket")
+}
+
+// ReadBackupFile reads and decrypts a backup file.
+func ReadBackupFile(a *app.App, path string) (*backupapi.Backup, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	passphrase, err := a.ReadPassphrase(false)
+	if err != nil {
+		return nil, err
+	}
+	if raw, err = encryption.DecryptWithPassphrase(raw, passphrase); err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	b := new(backupapi.Backup)
+	return b, json.Unmarshal(raw, b)
+}

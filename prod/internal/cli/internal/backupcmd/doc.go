@@ -1,0 +1,2 @@
+// Package backupcmd implements the command that backs up the configuration, and reads its files.
+package backupcmd

@@ -1,0 +1,45 @@
+package clustercmd
+
+import (
+	"fmt"
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/statuscmd"
+)
+
+type nodeMergeReplicasCmd struct {
+	Yes          bool `help:"Confirm the loss of recent writes, deletions, revocations and object locks."`
+	SkipSnapshot bool `help:"Merge without first taking a metadata snapshot on every node."`
+}
+
+// Run approves a merge of the replicas, once every node has taken a snapshot.
+func (c nodeMergeReplicasCmd) Run(a *app.App) error {
+	request := clusterapi.MergeRequest{Yes: c.Yes, SkipSnapshot: c.SkipSnapshot}
+	for { // the node paces this loop: it responds early only if the merge has started
+		var result clusterapi.MergeResult
+		if err := app.Call(a, admin.MergeReplicas, request, &result); err != nil {
+			return err
+		}
+		if result.Started {
+			return a.PrintResult(result, func() { a.Printf("%s%s", mergeStartedNotice, statuscmd.RollbackNotice) })
+		}
+		fmt.Fprintf(a.Err, "waiting for the snapshots of %s\n", strings.Join(result.WaitingFor, ", "))
+	}
+}
+
+const mergeStartedNotice = `The replicas are being merged. Keep all nodes running.
+granary status shows when they serve again.
+Recent writes, deletions, legal holds and extensions of retention may have been lost: repeat them.
+Lifecycle rules and bucket replication are paused until you run granary node confirm-merge.
+Find objects whose blocks did not survive with granary verify --full --wait.
+`
+
+type nodeConfirmMergeCmd struct{}
+
+// Run resumes the jobs that a merge has paused.
+func (nodeConfirmMergeCmd) Run(a *app.App) error {
+	return app.CallAndPrintSuccess(a, admin.ConfirmMerge, nil, "lifecycle rules and bucket replication are resumed\n")
+}

@@ -1,0 +1,75 @@
+package clustercmd
+
+import (
+	"strings"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/clusterapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/servercmd"
+	"granary/prod/internal/cli/internal/statuscmd"
+)
+
+type nodeInviteCmd struct{}
+
+// Run issues a single-use token with which a new node can join the cluster, and prints the join command.
+func (nodeInviteCmd) Run(a *app.App) error {
+	return app.CallAndPrint(a, admin.InviteNode, nil, func(t clusterapi.JoinToken) {
+		servercmd.WarnIfLoopback(a, t.Address)
+		a.Printf("The token can be used once, until %s. The new machine must be able to reach %s. On it, run:\n\n"+
+			"  granary join %s --zone ZONE\n", t.Expires.Format("15:04 MST"), t.Address, t.Token)
+	})
+}
+
+type nodeListCmd struct{}
+
+// Run lists the cluster's nodes.
+func (nodeListCmd) Run(a *app.App) error {
+	return app.CallAndShow(a, admin.ListNodes, nil, statuscmd.PrintNodes)
+}
+
+type nodeRemoveCmd struct {
+	Node string `arg:"" help:"Node name, ID or ID prefix."`
+	Now  bool   `help:"Evict a stolen node immediately, even if it stores data or is still running."`
+}
+
+// Run removes a node from the cluster.
+func (c nodeRemoveCmd) Run(a *app.App) error {
+	if c.Now {
+		return c.evictNode(a)
+	}
+	return app.CallAndPrintSuccess(a, admin.RemoveNode.For(c.Node), nil,
+		"removed node %s: stop it if it is still running; it can rejoin only with an empty data directory\n", c.Node)
+}
+
+// evictNode removes a stolen node immediately, without waiting for its data to migrate.
+func (c nodeRemoveCmd) evictNode(a *app.App) error {
+	return app.CallAndPrint(a, admin.RemoveNodeNow.For(c.Node), nil, func(r clusterapi.RemovalResult) {
+		a.Printf("evicted node %s: the other nodes reject its key, and its replicas are considered lost\n", c.Node)
+		if len(r.NotNotified) > 0 {
+			a.Printf("NOT NOTIFIED: %s; these nodes trust it until they reconnect to the cluster\n",
+				strings.Join(r.NotNotified, ", "))
+		}
+		if r.DelayReason == "" {
+			a.Printf("layout version %d re-replicates its data to other nodes: see granary status\n", r.Layout)
+		} else {
+			a.Printf("its data is not being re-replicated yet: %s\n", r.DelayReason)
+		}
+		a.Printf("The node's secrets are compromised: rotate the access keys and check for unknown nodes (granary " +
+			"key list, granary node list)\n")
+	})
+}
+
+type nodeAcceptLossCmd struct {
+	Node string `arg:"" help:"Node name, ID or ID prefix."`
+	Yes  bool   `help:"Confirm the loss. Recent writes, deletions and revocations may be undone."`
+}
+
+// Run declares a node's data permanently lost.
+func (c nodeAcceptLossCmd) Run(a *app.App) error {
+	return app.CallAndPrintSuccess(a, admin.AcceptNodeLoss.For(c.Node), clusterapi.AcceptLossRequest{Yes: c.Yes},
+		"node %s is marked as lost and is excluded from quorums\n"+
+			"Recent writes, deletions and revocations may be undone: check your access keys and users\n"+
+			"The other nodes accept this within two minutes. Never start the lost node again\n"+
+			"Replace its replicas with granary layout plan and granary layout apply\n", c.Node)
+}

@@ -1,0 +1,302 @@
+package datacmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/bucketapi"
+	"granary/core/rt/outbound"
+	s3client "granary/core/s3/client"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
+	"granary/prod/internal/importer"
+	prodoutbound "granary/prod/internal/outbound"
+)
+
+// Import is the command granary import.
+type Import struct {
+	Source  string   `arg:"" help:"Source S3 endpoint or local directory."`
+	Buckets []string `arg:"" name:"bucket" optional:"" help:"Buckets to import (default: all); OLD:NEW renames."`
+	Key     string   `placeholder:"KEY" help:"Source access key; its secret is read from standard input."`
+	Owner   string   `placeholder:"KEY" help:"Access key that owns new buckets (default: the only key)."`
+	Region  string   `placeholder:"REGION" help:"Source region (default: us-east-1)."`
+	Rate    string   `placeholder:"SIZE" help:"Bandwidth limit in bytes per second, such as 20M."`
+	Latest  bool     `help:"Import only the latest version of each object."`
+	Replace bool     `help:"Overwrite objects that are newer here than in the source, and settings that differ."`
+
+	ApplyRules bool     `help:"Apply lifecycle rules, public policies and website settings once all objects match."`
+	SyncTags   bool     `help:"Also compare and update the tags of objects that were imported earlier."`
+	Keys       string   `placeholder:"FILE" help:"Also import these keys, one per line, which the source may not list."`
+	Skip       []string `placeholder:"WHAT" help:"Do not import these properties, such as dates, locks or settings."`
+
+	ReadThrough bool   `help:"Serve objects from the source until they are imported."`
+	GarageAdmin string `placeholder:"URL" help:"Import keys and grants from Garage (set GARAGE_ADMIN_TOKEN)."`
+
+	AllowDotSegments bool `help:"With --read-through, also forward keys with . or .. segments."`
+}
+
+// Run imports buckets and prints a comparison with the source. It fails if any key differs, or if any
+// property was neither imported nor skipped.
+func (imp Import) Run(a *app.App) error {
+	if imp.AllowDotSegments && !imp.ReadThrough {
+		return app.UsageError(errors.New("--allow-dot-segments requires --read-through"))
+	}
+	for _, name := range imp.Skip {
+		if !slices.Contains(importer.Properties(), name) {
+			return app.UsageError(fmt.Errorf("--skip %s: must be one of %s", name,
+				strings.Join(importer.Properties(), ", ")))
+		}
+	}
+	rate := config.Size(0)
+	if imp.Rate != "" {
+		var err error
+		if rate, err = config.ParseSize(imp.Rate); err != nil || rate < importer.RateMin {
+			return app.UsageError(errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", imp.Rate,
+				config.Size(importer.RateMin).FormatRounded())))
+		}
+	}
+
+	to, err := a.NewS3Client("", imp.Owner)
+	if err != nil {
+		return err
+	}
+	to.NoReadThrough = true
+	moves, err := imp.buildImportTasks(a, to)
+	if err == nil {
+		err = imp.addExtraKeys(a, moves)
+	}
+	if err != nil {
+		return err
+	}
+
+	i := importer.New(to.Env, int64(rate))
+	i.Latest, i.Replace, i.Shared = imp.Latest, imp.Replace, imp.ReadThrough
+	i.ApplyRules, i.SyncTags, i.Skip = imp.ApplyRules, imp.SyncTags, imp.Skip
+	i.Prepared = func() error {
+		if err := imp.importGarageKeys(a, moves); err != nil {
+			return err
+		}
+		return imp.enableReadThrough(a, moves)
+	}
+
+	stop := a.ShowProgress(i.ProgressLine)
+	receipts, err := i.Run(a.Ctx, moves)
+	stop()
+	if errors.Is(err, importer.ErrVersionedSource) {
+		return app.UsageError(fmt.Errorf("%w: add --latest or omit --read-through", err))
+	}
+	if err != nil && !importer.IsPermanentError(err) {
+		return fmt.Errorf("%w\nRun the same command again to resume the import", err)
+	} else if err != nil {
+		return err
+	}
+	return errors.Join(a.PrintResult(receipts, func() { imp.printImportReports(a, receipts) }),
+		imp.disableCompletedReadThrough(a, moves, receipts), imp.checkReceipts(receipts))
+}
+
+// checkReceipts returns an error that summarizes the incomplete buckets, or nil if there are none.
+func (imp Import) checkReceipts(receipts []importer.Report) error {
+	var different int64
+	var omitted, problems []string
+	for _, r := range receipts {
+		if different += r.Different; imp.ReadThrough { // client writes during the import are expected
+			different -= r.Newer
+		}
+		for _, o := range r.NotImported {
+			omitted = append(omitted, o.Property)
+		}
+	}
+
+	if different > 0 {
+		problems = append(problems, "mismatch with the source in "+display.Count(int(different), "key"))
+	}
+	if slices.Sort(omitted); len(omitted) > 0 {
+		problems = append(problems, "the import is incomplete: resolve what the receipt lists as not imported, or "+
+			"accept it with --skip "+strings.Join(slices.Compact(omitted), ","))
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "\n"))
+}
+
+// addExtraKeys tells the tasks about the keys that their sources may not list: those in the --keys file, and
+// those that read-through has found.
+func (imp Import) addExtraKeys(a *app.App, moves []importer.BucketTask) error {
+	var named []string
+	if imp.Keys != "" {
+		if len(moves) != 1 {
+			return app.UsageError(errors.New("--keys requires exactly one bucket"))
+		}
+		text, err := os.ReadFile(imp.Keys)
+		if err != nil {
+			return err
+		}
+		named = strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' })
+	}
+
+	for n := range moves {
+		moves[n].ExtraKeys = func() (found []string, err error) {
+			if imp.ReadThrough {
+				err = app.Call(a, admin.ListUnlistedKeys.For(moves[n].To.Name), nil, &found)
+			}
+			return append(found, named...), err
+		}
+	}
+	return nil
+}
+
+// buildImportTasks returns the source and destination of each bucket to import.
+func (imp Import) buildImportTasks(a *app.App, to *s3client.Bucket) ([]importer.BucketTask, error) {
+	bucket := func(of s3client.Bucket, name string) *importer.Bucket {
+		of.Name = name
+		return &importer.Bucket{Bucket: of}
+	}
+	if !strings.HasPrefix(imp.Source, "http://") && !strings.HasPrefix(imp.Source, "https://") {
+		if imp.ReadThrough || imp.GarageAdmin != "" || imp.Keys != "" {
+			return nil, app.UsageError(
+				errors.New("--read-through, --garage-admin and --keys require an S3 endpoint as " +
+					"the source"))
+		}
+		if len(imp.Buckets) != 1 {
+			return nil, app.UsageError(fmt.Errorf("specify exactly one destination bucket for the files in %s",
+				imp.Source))
+		}
+		return []importer.BucketTask{{From: &importer.DirectorySource{Root: imp.Source, Headers: contentHeaders},
+			To: bucket(*to, imp.Buckets[0])}}, nil
+	}
+
+	if _, err := outbound.ParseURL(imp.Source); err != nil {
+		return nil, app.UsageError(err)
+	}
+	if imp.Key == "" {
+		return nil, app.UsageError(errors.New("missing --key: specify an access key for the source"))
+	}
+	secret, err := a.ReadTrimmedSecret("secret")
+	if err != nil {
+		return nil, err
+	}
+
+	from, names := *to, imp.Buckets
+	from.Endpoint, from.Key, from.Secret, from.Region = imp.Source, imp.Key, secret, imp.Region
+	from.HTTP, from.NoReadThrough = prodoutbound.NewHTTPClient(), false
+	if len(names) == 0 {
+		names, err = from.ListBuckets(a.Ctx)
+	}
+
+	var moves []importer.BucketTask
+	for _, name := range names {
+		sourceName, targetName, _ := strings.Cut(name, ":")
+		moves = append(moves, importer.BucketTask{From: bucket(from, sourceName),
+			To: bucket(*to, cmp.Or(targetName, sourceName))})
+	}
+	return moves, err
+}
+
+// printImportReports prints how each imported bucket compares with its source.
+func (imp Import) printImportReports(a *app.App, all []importer.Report) {
+	t := a.NewTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
+	for _, r := range all {
+		equal := "all found, by checksum"
+		if r.Different > 0 {
+			equal = fmt.Sprintf("all but %s", display.Count(int(r.Different), "key"))
+		}
+		t.AddRow(r.Bucket, r.Objects, config.Size(r.Bytes).FormatRounded(), equal, r.OnlyInDestination)
+	}
+
+	t.Flush("the access key cannot list any buckets in the source")
+	for _, r := range all {
+		printReceiptDetails(a, r)
+	}
+
+	if len(all) > 0 && imp.GarageAdmin == "" {
+		a.Printf("\nPermissions are not imported. Grant them to each additional key with:\n")
+		for _, r := range all {
+			a.Printf("  granary bucket allow %s --key KEY --read --write\n", r.Bucket)
+		}
+	}
+}
+
+// printReceiptDetails prints everything in a receipt but its totals.
+func printReceiptDetails(a *app.App, r importer.Report) {
+	line := func(format string, args ...any) {
+		a.Printf("%s: %s\n", r.Bucket, app.EscapeTerminalLine(fmt.Sprintf(format, args...)))
+	}
+	for _, d := range r.Listed {
+		a.Printf("%s/%s: %s\n", r.Bucket, app.EscapeTerminalLine(d.Key), app.EscapeTerminalLine(d.Reason))
+	}
+
+	if r.ExtraVersions > 0 {
+		line("kept %s that the source does not have", display.Count(int(r.ExtraVersions), "version"))
+	}
+	if len(r.Settings) > 0 {
+		line("imported settings: %s", strings.Join(r.Settings, ", "))
+	}
+	if len(r.Skipped) > 0 {
+		line("skipped on request: %s", strings.Join(r.Skipped, ", "))
+	}
+
+	for _, o := range r.NotImported {
+		line("not imported: %s: %s", o.Property, o.Reason)
+	}
+	for _, text := range r.Unverified {
+		line("not verified: %s", text)
+	}
+}
+
+// enableReadThrough enables read-through on the destination buckets if --read-through is set, so that they
+// serve missing objects from their sources.
+func (imp Import) enableReadThrough(a *app.App, moves []importer.BucketTask) error {
+	if !imp.ReadThrough {
+		return nil
+	}
+	for n, m := range moves {
+		from := m.From.(*importer.Bucket)
+		if err := app.Call(a, admin.SetReadThrough.For(m.To.Name), bucketapi.ImportSource{Endpoint: from.Endpoint,
+			Bucket: from.Name, Region: from.Region, Key: from.Key, Secret: from.Secret,
+			AllowDotSegments: imp.AllowDotSegments}, nil); err != nil {
+			return fmt.Errorf("enable read-through for %s: %w", m.To.Name, err)
+		}
+
+		var b bucketapi.Bucket
+		if err := app.Call(a, admin.GetBucket.For(m.To.Name), nil, &b); err != nil {
+			return err
+		} else if b.ReadThrough == nil {
+			return fmt.Errorf("read-through for %s was disabled concurrently", m.To.Name)
+		}
+		if m.ListsOutOfOrder() {
+			fmt.Fprintf(a.Err, "%s: the source does not list keys in byte order, so listings of more than one page "+
+				"can omit or repeat objects until the import is complete\n", m.To.Name)
+		}
+		moves[n].SharedSince = time.Unix(b.ReadThrough.Since, 0)
+	}
+	fmt.Fprintln(a.Err, "read-through is enabled: clients can now use this store")
+	return nil
+}
+
+// disableCompletedReadThrough disables read-through on the buckets that were imported completely.
+func (imp Import) disableCompletedReadThrough(a *app.App, moves []importer.BucketTask,
+	receipts []importer.Report) error {
+	if !imp.ReadThrough {
+		return nil
+	}
+	for n, r := range receipts {
+		if !r.Complete {
+			fmt.Fprintf(a.Err, "%s: read-through remains enabled: run the import again for bucket %s:%[1]s only, or "+
+				"run granary bucket read-through %[1]s --disable\n", r.Bucket, moves[n].From.(*importer.Bucket).Name)
+			continue
+		}
+		if err := app.Call(a, admin.DisableReadThrough.For(r.Bucket), nil, nil); err != nil {
+			return fmt.Errorf("disable read-through for %s: %w", r.Bucket, err)
+		}
+		fmt.Fprintf(a.Err, "%s: import complete, read-through is disabled\n", r.Bucket)
+	}
+	return nil
+}

@@ -1,0 +1,83 @@
+package display
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"granary/core/api/admin/bucketapi"
+	"granary/prod/internal/config"
+)
+
+// Choose returns one of two texts.
+func Choose(condition bool, ifTrue, ifFalse string) string {
+	if condition {
+		return ifTrue
+	}
+	return ifFalse
+}
+
+// TimestampLayout is the time format that object history prints and object restore accepts.
+const TimestampLayout = "2006-01-02T15:04:05Z"
+
+// Quota formats the limits of a quota, or returns "" if it has none.
+func Quota(q bucketapi.Quota) string {
+	var list []string
+	if q.Objects > 0 {
+		list = append(list, Count(int(q.Objects), "object"))
+	}
+	if q.Bytes > 0 {
+		list = append(list, Size(q.Bytes))
+	}
+	return strings.Join(list, ", ")
+}
+
+// JoinOrDash joins a list with commas, or returns a dash if it is empty.
+func JoinOrDash(list []string) string { return cmp.Or(strings.Join(list, ","), "-") }
+
+// ShellQuoteIfNeeded returns s as a single POSIX shell word, quoting it only if necessary.
+func ShellQuoteIfNeeded(s string) string {
+	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=+,@") == "" {
+		return s
+	}
+	return ShellQuote(s)
+}
+
+// ShellQuote returns s as a single-quoted POSIX shell word.
+func ShellQuote(s string) string {
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// Time formats a time in UTC, to the minute.
+func Time(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") }
+
+// YesNo returns "yes" or "no".
+func YesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+// Count formats a number with a noun in the singular or plural.
+func Count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// ShortID returns the first eight characters of an ID.
+func ShortID(id string) string { return id[:min(len(id), 8)] }
+
+// Size formats a rounded number of bytes with its unit.
+func Size[N int64 | uint64](n N) string { return config.Size(n).FormatRounded() }
+
+// FormatExpiry formats an expiry time. The zero time means "never".
+func FormatExpiry(t time.Time) string {
+	if t.IsZero() {
+		return "never"
+	}
+	return Time(t)
+}

@@ -1,0 +1,89 @@
+package layoutcmd
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/layout/plan"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/config"
+	"granary/prod/internal/roles"
+)
+
+type layoutCapacityCmd struct {
+	To              string             `required:"" placeholder:"SIZE" help:"Target usable capacity, such as 25T."`
+	Price           map[string]float64 `required:"" mapsep:"," placeholder:"ZONE=PRICE" help:"Price per TB in a zone."`
+	MaxNodeCapacity string             `placeholder:"SIZE" help:"Maximum capacity to which a node can grow."`
+	NewNode         map[string]int     `mapsep:"," placeholder:"ZONE=N" help:"Maximum number of new nodes in a zone."`
+	Unit            string             `placeholder:"SIZE" help:"Smallest capacity for sale (default: 1G)."`
+	Roles           string             `placeholder:"FILE" help:"Read node roles from a file, without a server."`
+	Staged          bool               `help:"Start from the staged changes instead of the live layout."`
+}
+
+// Run prints the cheapest combination of added capacity and new nodes that brings the cluster's usable
+// capacity to the target.
+func (c layoutCapacityCmd) Run(a *app.App) error {
+	in, err := c.buildRequest()
+	if err != nil {
+		return err
+	}
+	var order plan.ExpansionPlan
+	switch {
+	case c.Roles != "" && c.Staged:
+		return app.UsageError(errStagedWithRoles)
+	case c.Roles != "":
+		order, err = planCapacityOffline(c.Roles, in)
+	default:
+		err = app.Call(a, admin.PlanCapacity, in, &order)
+	}
+	if err != nil {
+		return err
+	}
+	return a.PrintResult(order, func() { a.Printf("%s", order.Text()) })
+}
+
+// errStagedWithRoles rejects the combination of --staged and --roles.
+var errStagedWithRoles = errors.New("--staged requires a running cluster and cannot be combined with --roles")
+
+// buildRequest validates the flags and converts them to an admin API request.
+func (c layoutCapacityCmd) buildRequest() (layoutapi.CapacityPlanRequest, error) {
+	in := layoutapi.CapacityPlanRequest{Prices: c.Price, NewNodes: c.NewNode, Staged: c.Staged}
+	for _, f := range []struct {
+		flag, text string
+		to         *uint64
+	}{{"--to", c.To, &in.Target}, {"--max-node-capacity", c.MaxNodeCapacity, &in.NodeMax},
+		{"--unit", c.Unit, &in.Unit}} {
+		if f.text == "" {
+			continue
+		}
+		size, err := config.ParseSize(f.text)
+		if err != nil {
+			return in, app.UsageError(fmt.Errorf("%s: %w", f.flag, err))
+		}
+		*f.to = uint64(size)
+	}
+
+	for zone, price := range c.Price {
+		if !(price > 0) || math.IsInf(price, 0) {
+			return in, app.UsageError(fmt.Errorf("--price %s=%g: must be greater than 0", zone, price))
+		}
+	}
+	return in, nil
+}
+
+// planCapacityOffline computes the purchase for the cluster described in a roles file, without a server.
+func planCapacityOffline(path string, in layoutapi.CapacityPlanRequest) (order plan.ExpansionPlan, err error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return order, app.UsageError(err)
+	}
+	f, err := roles.Parse(path, raw)
+	if err != nil {
+		return order, app.UsageError(err)
+	}
+	return in.ComputeOrder(plan.ReportInput{Roles: f.Roles(), Params: f.Params, Names: f.NodeNames()})
+}

@@ -1,0 +1,2 @@
+// Package mailcmd implements the commands for mail users and their mailboxes.
+package mailcmd

@@ -1,0 +1,264 @@
+package mailcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/mailapi"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/route"
+	"granary/core/mail"
+	"granary/core/rt"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/daemon"
+	mailserver "granary/prod/internal/mail"
+	"granary/prod/internal/sched"
+)
+
+// Mail groups the mail commands. They run a mail store in the CLI process, whose S3 and K2V requests are
+// tunnelled through the admin API.
+type Mail struct {
+	User struct {
+		Add    mailUserAddCmd    `cmd:"" help:"Add a user and print the recovery key."`
+		Attach mailAttachCmd     `cmd:"" help:"Add a user who has run mail init in their own bucket."`
+		List   mailUserListCmd   `cmd:"" help:"List users."`
+		Remove mailUserRemoveCmd `cmd:"" help:"Delete a user and all of their mail."`
+		Passwd mailPasswdCmd     `cmd:"" help:"Change a user's password, or generate a device password."`
+		Alias  mailAliasCmd      `cmd:"" help:"Add or remove an alias address."`
+		Quota  mailQuotaCmd      `cmd:"" help:"Limit the size of a user's mail."`
+		Rekey  mailRekeyCmd      `cmd:"" help:"Replace a user's encryption keys after a compromise."`
+	} `cmd:"" help:"Manage mail users."`
+	Settings mailSettingsCmd `cmd:"" help:"Print the settings for a mail client."`
+	Import   mailImportCmd   `cmd:"" help:"Import a user's mail from another IMAP server."`
+	Restore  mailRestoreCmd  `cmd:"" help:"Restore a user's deleted mail."`
+	Check    mailCheckCmd    `cmd:"" help:"Check a user's mail for missing or corrupt messages."`
+	Resync   mailResyncCmd   `cmd:"" help:"Force a user's clients to download all mail again."`
+	Backup   mailBackupCmd   `cmd:"" help:"Back up and restore all mail, without the users' keys."`
+	Promote  mailPromoteCmd  `cmd:"" help:"Make replicated mail usable after a failover."`
+	Init     mailInitCmd     `cmd:"" help:"Create an account in your own bucket, with keys from this machine."`
+	Serve    mailServeCmd    `cmd:"" help:"Serve one user's mail locally from a remote store."`
+}
+
+// FormatMailListeners formats a mail server's listen addresses as a comma-separated list of URLs.
+func FormatMailListeners(listen map[string]string) string {
+	var list []string
+	for _, protocol := range slices.Sorted(maps.Keys(listen)) {
+		list = append(list, protocol+"://"+listen[protocol])
+	}
+	return strings.Join(list, ", ")
+}
+
+// openMailStore returns a mail store that is backed by the server selected by the global flags.
+func openMailStore(a *app.App) (*mail.Store, error) {
+	server, err := a.NewAdminClient()
+	if err != nil {
+		return nil, err
+	}
+	var m nodeinfo.MailConfig
+	if err := admin.GetMailConfig.Call(a.Ctx, server, nil, &m); err != nil {
+		return nil, err
+	}
+	server.HTTP.Timeout = 0 // long polls exceed the default timeout; the store sets its own for each request
+	env := sched.New(rt.NodeID{}, sched.Options{})
+	c := mailserver.NewStoreConfig(env, mailGatewayClient{server})
+	c.MessageMax, c.KeepDeleted = m.MessageMax, time.Duration(m.KeepDeletedSeconds)*time.Second
+	return mail.New(env, c), nil
+}
+
+// mailGatewayClient sends a mail store's S3 and K2V requests through the admin API's mail gateway.
+type mailGatewayClient struct{ *app.Client }
+
+// Do implements outbound.Client. It rewrites the request to the admin API's mail gateway path and adds the
+// admin token. An error response from the admin API itself, as opposed to the S3 or K2V endpoint, is returned
+// as an *route.Error.
+func (c mailGatewayClient) Do(r *http.Request) (*http.Response, error) {
+	target, err := url.Parse(c.Base + mailapi.MailProxyPath + r.Host + r.URL.RequestURI())
+	if err != nil {
+		return nil, errors.Join(err, r.Body.Close())
+	}
+	r = r.Clone(r.Context())
+	r.URL, r.Host = target, target.Host
+	r.Header.Set("Authorization", "Bearer "+c.Token)
+	resp, err := c.HTTP.Do(r)
+	if err != nil || resp.Header.Get(mailapi.MailProxyHeader) != "" {
+		return resp, err
+	}
+	return nil, route.ReadError(c, resp)
+}
+
+// devMailPassword returns the password of the local --dev store's demo user if address is that user, and ""
+// otherwise.
+func devMailPassword(a *app.App, address string) string {
+	if address != daemon.DevMailAddress || a.Admin != "" {
+		return ""
+	}
+	dev, err := daemon.LoadDevCredentials(a.DataDir())
+	if err != nil {
+		return ""
+	}
+	return dev.MailPassword()
+}
+
+// mailUserArgs holds the argument that identifies a mail user.
+type mailUserArgs struct {
+	Address string `arg:"" help:"Email address of the user."`
+}
+
+// mailLoginArgs holds the arguments of mail commands that must log in as the user.
+type mailLoginArgs struct {
+	mailUserArgs
+	mailBucketFlags
+	PasswordFile string `placeholder:"FILE" help:"File with the password or recovery key (default: prompt)."`
+}
+
+// withAccount logs in as the user, calls f, and closes the account.
+func (l mailLoginArgs) withAccount(a *app.App, f func(*mail.Store, *mail.Account) error) error {
+	store, err := l.openStore(a)
+	if err != nil {
+		return err
+	}
+
+	account, err := (*mail.Account)(nil), mail.ErrPassword
+	if demo := devMailPassword(a, l.Address); demo != "" && l.PasswordFile == "" {
+		account, err = store.Login(a.Ctx, l.Address, demo)
+	}
+	if errors.Is(err, mail.ErrPassword) {
+		var password string
+		if password, err = a.ReadPassword(l.PasswordFile, "password or recovery key", false); err == nil {
+			account, err = store.Login(a.Ctx, l.Address, password)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	defer account.Close()
+	return f(store, account)
+}
+
+type mailRestoreCmd struct {
+	mailLoginArgs
+	Since string `required:"" placeholder:"TIME" help:"A time (2026-01-31, UTC) or a duration ago (2h)."`
+}
+
+// Run restores a user's deleted mail.
+func (c mailRestoreCmd) Run(a *app.App) error {
+	since, err := app.ParsePastTime(c.Since, time.Now())
+	if err != nil {
+		return app.UsageError(err)
+	}
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+		n, err := account.RestoreDeleted(a.Ctx, since)
+		if err != nil {
+			return err
+		}
+		return a.PrintResult(map[string]int{"restored": n}, func() {
+			a.Printf("Restored %s deleted since %s.\n", display.Count(n, "message"),
+				since.UTC().Format(display.TimestampLayout))
+		})
+	})
+}
+
+type mailCheckCmd struct{ mailLoginArgs }
+
+// Run reads all of a user's mail, and fails if any is missing or corrupt.
+func (c mailCheckCmd) Run(a *app.App) error {
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+		n, faults, err := account.VerifyMessages(a.Ctx)
+		if err != nil {
+			return err
+		}
+		err = a.PrintResult(map[string]any{"messages": n, "faults": append([]string{}, faults...)}, func() {
+			for _, line := range faults {
+				a.Printf("%s\n", line)
+			}
+			a.Printf("Checked %s: %s.\n", display.Count(n, "message"), display.Count(len(faults), "error"))
+		})
+		if err == nil && len(faults) > 0 {
+			err = errors.New("some mail is missing or corrupt: see granary block lost")
+		}
+		return err
+	})
+}
+
+type mailResyncCmd struct{ mailLoginArgs }
+
+// Run assigns a new UIDVALIDITY to all of a user's mailboxes, which forces clients to download them again.
+func (c mailResyncCmd) Run(a *app.App) error {
+	return c.withAccount(a, func(_ *mail.Store, account *mail.Account) error {
+		if err := account.ResetUIDValidity(a.Ctx); err != nil {
+			return err
+		}
+		return a.PrintResult(struct{}{}, func() {
+			a.Printf("The clients of %s will download all mail again.\n", c.Address)
+		})
+	})
+}
+
+type mailImportCmd struct {
+	mailLoginArgs
+	From             string `required:"" placeholder:"URL" help:"Source server: imaps://[USER@]HOST."`
+	FromPasswordFile string `placeholder:"FILE" help:"File with the source password (default: prompt)."`
+}
+
+// Run imports a user's mail from another IMAP server.
+func (c mailImportCmd) Run(a *app.App) error {
+	from, err := mailserver.ParseImportURL(c.From)
+	if err != nil {
+		return app.UsageError(fmt.Errorf("--from: %w", err))
+	}
+
+	return c.withAccount(a, func(store *mail.Store, account *mail.Account) error {
+		password, err := a.ReadPassword(c.FromPasswordFile, "password for "+from.Hostname(), false)
+		if err != nil {
+			return err
+		}
+
+		source, err := mailserver.OpenImportSource(a.Ctx, from, cmp.Or(from.User.Username(), c.Address), password)
+		if err != nil {
+			return err
+		}
+		defer source.Close()
+
+		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax()}
+		stop := a.ShowProgress(func() string { return "copied " + display.Count(int(im.Copied.Load()), "message") })
+		receipts, err := im.Run(a.Ctx)
+		if stop(); err != nil {
+			return err
+		}
+		return printMailImportResults(a, receipts)
+	})
+}
+
+// printMailImportResults prints the result of a mail import. It returns an error if any message was not imported.
+func printMailImportResults(a *app.App, all []mailserver.ImportResult) error {
+	err := a.PrintResult(all, func() {
+		t := a.NewTable("SOURCE", "MAILBOX", "MESSAGES", "ALREADY PRESENT", "COPIED", "SIZE")
+		for _, r := range all {
+			t.AddRow(r.Source, r.Mailbox, r.Messages, r.Present, r.Copied, display.Size(r.Bytes))
+		}
+		t.Flush("the source has no mailboxes")
+		for _, r := range all {
+			if len(r.DroppedKeywords) > 0 {
+				a.Printf("%s: these keywords exceed the limits and were not copied: %q\n", r.Source, r.DroppedKeywords)
+			}
+			for _, fault := range r.Errors {
+				a.Printf("%s: %s\n", r.Source, fault)
+			}
+		}
+	})
+
+	if slices.ContainsFunc(all, func(r mailserver.ImportResult) bool { return len(r.Errors) > 0 }) {
+		return errors.New("the import is incomplete: run the same command again to resume it")
+	}
+	a.PrintfUnlessJSON("All messages were imported.\n")
+	return err
+}

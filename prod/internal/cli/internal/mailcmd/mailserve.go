@@ -1,0 +1,121 @@
+package mailcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"granary/core/mail"
+	"granary/core/rt"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
+	"granary/prod/internal/inbound"
+	mailserver "granary/prod/internal/mail"
+	"granary/prod/internal/sched"
+	"granary/prod/internal/telemetry"
+)
+
+// maxLocalMailConns is the connection limit of each listener of granary mail serve.
+const maxLocalMailConns = 256
+
+type mailServeCmd struct {
+	mailBucketFlags
+	Listen           string `default:"127.0.0.1:1143" placeholder:"ADDR" help:"IMAP address (default: ${default})."`
+	SubmissionListen string `default:"127.0.0.1:1587" placeholder:"ADDR" help:"SMTP address (default: ${default})."`
+	WebListen        string `default:"127.0.0.1:1180" placeholder:"ADDR" help:"Account page (default: ${default})."`
+
+	Relay             string `placeholder:"URL" help:"Server for outgoing mail: smtps://[USER@]HOST:PORT."`
+	RelayPasswordFile string `placeholder:"FILE" help:"File with the password of the relay's user."`
+	// KeepDeleted is how long deleted mail stays recoverable. The flag exists because this local server, like
+	// a node, purges expired mail.
+	KeepDeleted time.Duration `default:"168h" placeholder:"TIME" help:"See mail.keep_deleted (default: ${default})."`
+}
+
+// loadRelay returns the relay that the flags name, or nil if there is none.
+func (c mailServeCmd) loadRelay(a *app.App) (*mailserver.Relay, error) {
+	u, err := (&config.Mail{Relay: c.Relay, RelayPasswordFile: c.RelayPasswordFile}).RelayURL()
+	if err != nil {
+		return nil, app.UsageError(fmt.Errorf("--relay: %w", err))
+	} else if u == nil {
+		return nil, nil
+	}
+	relay := &mailserver.Relay{URL: u}
+	if c.RelayPasswordFile != "" {
+		relay.Password, err = a.ReadPassword(c.RelayPasswordFile, "relay password", false)
+	}
+	return relay, err
+}
+
+// Run serves IMAP, submission and the account page on loopback addresses until it is stopped.
+func (c mailServeCmd) Run(a *app.App) error {
+	if !config.IsLoopback(c.Listen) || !config.IsLoopback(c.SubmissionListen) || !config.IsLoopback(c.WebListen) ||
+		c.KeepDeleted < time.Hour || c.KeepDeleted > 8784*time.Hour {
+		return app.UsageError(errors.New("all listen addresses must be loopback addresses, because there " +
+			"is no TLS, and --keep-deleted must be between 1h and 8784h"))
+	}
+	relay, err := c.loadRelay(a)
+	if err != nil {
+		return err
+	}
+	log, err := telemetry.NewLog(telemetry.LogOptions{Out: a.Err, Level: "warn"})
+	if err != nil {
+		return err
+	}
+
+	env := sched.New(rt.NodeID{}, sched.Options{Logger: log})
+	store, err := c.openBucketStore(a, env, c.KeepDeleted)
+	if err != nil {
+		return err
+	}
+	address, err := store.AccountAddress(a.Ctx, c.Bucket)
+	if errors.Is(err, mail.ErrNoUser) {
+		return fmt.Errorf("%w: create one with granary mail init", err)
+	} else if err != nil {
+		return err
+	}
+
+	imap, err := net.Listen("tcp", c.Listen)
+	if err != nil {
+		return fmt.Errorf("--listen: %w", err)
+	}
+	submission, err := net.Listen("tcp", c.SubmissionListen)
+	if err != nil {
+		return errors.Join(fmt.Errorf("--submission-listen: %w", err), imap.Close())
+	}
+	page, err := net.Listen("tcp", c.WebListen)
+	if err != nil {
+		return errors.Join(fmt.Errorf("--web-listen: %w", err), imap.Close(), submission.Close())
+	}
+
+	defer a.TrapSignals()()
+	server := mailserver.New(mailserver.Config{Env: env, Store: store, Host: "localhost", Version: a.Version,
+		Relay: relay})
+	for protocol, l := range map[string]net.Listener{config.IMAP: imap, config.Submission: submission} {
+		limiter := inbound.NewConnLimiter(inbound.LimiterOptions{Listener: protocol, Max: maxLocalMailConns, Log: log})
+		server.Serve(protocol, &inbound.Listener{Listener: l, Limiter: limiter})
+	}
+	pages := server.WebHandler(mailserver.WebConfig{})
+	web := &http.Server{ReadTimeout: app.RequestTimeout,
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			defer inbound.AbortOnPanic(env)
+			pages.ServeHTTP(w, r)
+		})}
+	defer web.Close()
+	go web.Serve(page)
+
+	a.Printf("Serving the mail of %q at smtp://%s and imap://%s. Passwords and keys stay on this machine.\n", address,
+		submission.Addr(), imap.Addr())
+	a.Printf("Passwords, rules and the vacation reply are at http://%s/\n", page.Addr())
+	if relay == nil {
+		a.Printf("Without --relay, mail can be sent only to this address.\n")
+	}
+
+	<-a.Ctx.Done()
+	ctx, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)
+	defer cancel()
+	return server.Stop(ctx)
+}

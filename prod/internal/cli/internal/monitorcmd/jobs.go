@@ -1,0 +1,94 @@
+package monitorcmd
+
+import (
+	"fmt"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/monitorapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/config"
+)
+
+type jobListCmd struct{}
+
+// Run lists the node's background jobs.
+func (jobListCmd) Run(a *app.App) error {
+	return app.CallAndShow(a, admin.ListJobs, nil, printJobs)
+}
+
+func printJobs(a *app.App, list []monitorapi.Job) {
+	t := a.NewTable("JOB", "PASS", "PROGRESS", "RATE", "ETA", "LIMIT", "STATE")
+	for _, j := range list {
+		state := "running"
+		switch {
+		case j.Paused:
+			state = "paused"
+		case j.Done == j.Total && j.Error == "":
+			state = "idle"
+		}
+
+		if j.Error != "" {
+			state += ": " + j.Error
+		}
+		rate, eta := "", ""
+		if j.Rate > 0 {
+			rate = fmt.Sprintf("%.1f/s", j.Rate)
+		}
+		if j.BytesRate > 0 {
+			rate += ", " + config.Size(j.BytesRate).FormatRounded() + "/s"
+		}
+
+		limit := ""
+		if j.Speed > 0 {
+			limit = config.Size(j.Speed).FormatRounded() + "/s"
+		}
+		if j.ETASeconds > 0 {
+			eta = (time.Duration(j.ETASeconds) * time.Second).String()
+		}
+		t.AddRow(j.Name, j.Passes+1, fmt.Sprintf("%d of %d %s", j.Done, j.Total, j.Unit), rate, eta, limit, state)
+	}
+	t.Flush("no background jobs on this node")
+}
+
+type jobPauseCmd struct {
+	Job  string `arg:"" help:"Job name, as shown by granary job list."`
+	Node string `placeholder:"NODE" help:"Node that runs the job (default: this node)."`
+}
+
+// Run pauses a background job.
+func (c jobPauseCmd) Run(a *app.App) error {
+	return app.CallAndShow(a, admin.PauseJob.For(c.Job), monitorapi.JobQuery{Node: c.Node}, printJob)
+}
+
+type jobResumeCmd jobPauseCmd
+
+// Run resumes a paused background job.
+func (c jobResumeCmd) Run(a *app.App) error {
+	return app.CallAndShow(a, admin.ResumeJob.For(c.Job), monitorapi.JobQuery{Node: c.Node}, printJob)
+}
+
+type jobThrottleCmd struct {
+	Job   string `arg:"" help:"Job name, as shown by granary job list."`
+	Speed string `arg:"" help:"Bytes per second, such as 100M; 0 removes the limit."`
+}
+
+// Run limits the throughput of a background job.
+func (c jobThrottleCmd) Run(a *app.App) error {
+	size, err := config.ParseSize(c.Speed)
+	if err != nil {
+		return err
+	}
+	in := monitorapi.ThrottleJobRequest{BytesPerSecond: int64(size)}
+	return app.CallAndShow(a, admin.ThrottleJob.For(c.Job), in, printJob)
+}
+
+func printJob(a *app.App, j monitorapi.Job) { printJobs(a, []monitorapi.Job{j}) }
+
+// Job holds the subcommands of granary job.
+type Job struct {
+	List     jobListCmd     `cmd:"" help:"List this node's background jobs and their progress."`
+	Pause    jobPauseCmd    `cmd:"" help:"Pause a job until it is resumed or the node restarts."`
+	Resume   jobResumeCmd   `cmd:"" help:"Resume a paused job."`
+	Throttle jobThrottleCmd `cmd:"" help:"Limit a job's throughput in bytes per second."`
+}

@@ -1,0 +1,67 @@
+package peoplecmd
+
+import (
+	"errors"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/peopleapi"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/config"
+)
+
+// Place holds the subcommands of granary place.
+type Place struct {
+	Create placeCreateCmd `cmd:"" help:"Create a private place for a user, or a shared one for a group."`
+}
+
+type placeCreateCmd struct {
+	Owner string `arg:"" help:"user/NAME or group/NAME."`
+	Quota string `placeholder:"SIZE" help:"Size limit, such as 500G. Default: the user's, or the default quota."`
+	Name  string `placeholder:"BUCKET" help:"Name of the bucket. Default: the name of the user or group."`
+}
+
+// Run creates a place, or changes the quota of one that exists.
+func (c placeCreateCmd) Run(a *app.App) error {
+	in := peopleapi.Place{Owner: c.Owner, Bucket: c.Name}
+	if c.Quota != "" {
+		size, err := config.ParseSize(c.Quota)
+		if err != nil {
+			return app.UsageError(err)
+		}
+		if size == 0 {
+			return app.UsageError(errors.New("--quota: a place needs a quota greater than zero"))
+		}
+		in.QuotaBytes = int64(size)
+	}
+	return app.CallAndPrint(a, admin.CreatePlace, in,
+		func(p peopleapi.Place) { a.Printf("%s can read and write in %s\n", p.Owner, formatPlace(p)) })
+}
+
+func formatPlace(p peopleapi.Place) string {
+	return "bucket " + p.Bucket + ", with " + describeQuota(p.QuotaBytes)
+}
+
+func describeQuota(bytes int64) string {
+	if bytes == 0 {
+		return "no quota"
+	}
+	return "a quota of " + display.Size(bytes)
+}
+
+type defaultQuotaCmd struct {
+	Size string `arg:"" optional:"" help:"New default, such as 50G; 0 means no quota."`
+}
+
+// Run shows or sets the default quota.
+func (c defaultQuotaCmd) Run(a *app.App) error {
+	show := func(q peopleapi.DefaultQuota) { a.Printf("new users get %s\n", describeQuota(q.QuotaBytes)) }
+	if c.Size == "" {
+		return app.CallAndPrint(a, admin.GetDefaultQuota, nil, show)
+	}
+	size, err := config.ParseSize(c.Size)
+	if err != nil {
+		return app.UsageError(err)
+	}
+	return app.CallAndPrint(a, admin.SetDefaultQuota, peopleapi.DefaultQuota{QuotaBytes: int64(size)}, show)
+}

@@ -1,0 +1,32 @@
+package repaircmd
+
+import (
+	"fmt"
+
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/daemon"
+)
+
+type diskAdoptCmd struct {
+	Path string `arg:"" help:"Block directory, as configured in data.disks or data.block_dir."`
+	Yes  bool   `help:"Confirm that the right disk is mounted there, and that no other node needs its blocks."`
+}
+
+// Run makes a configured directory a block disk of the stopped node.
+func (c diskAdoptCmd) Run(a *app.App) error {
+	loaded, err := loadLocalConfig(a)
+	if err != nil {
+		return err
+	}
+	warning := fmt.Sprintf("this node will store blocks in %s, even if no disk is mounted there, and will delete "+
+		"the blocks in it that none of its objects needs", c.Path)
+	if !c.Yes && !a.AskToContinue(warning) {
+		return fmt.Errorf("%s; nothing was changed: confirm with --yes", warning)
+	}
+	if err := daemon.AdoptDisk(loaded.Config, c.Path); err != nil {
+		return err
+	}
+	return a.PrintResult(map[string]string{"adopted": c.Path}, func() {
+		a.Printf("%s is a block disk of this node. Start the node; it then checks which blocks it lacks.\n", c.Path)
+	})
+}

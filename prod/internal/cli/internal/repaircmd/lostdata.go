@@ -1,0 +1,109 @@
+package repaircmd
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/repairapi"
+	"granary/core/service/loss"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/display"
+)
+
+type lostListCmd struct{}
+
+// Run prints each page of the lost data as it arrives, since the whole list may have millions of entries.
+func (lostListCmd) Run(a *app.App) error {
+	printed := 0
+	for query := (repairapi.LostDataQuery{}); ; {
+		var page loss.Page
+		if err := app.Call(a, admin.ListLostData, query, &page); err != nil {
+			return err
+		}
+		for _, e := range page.Entries {
+			if err := printLostEntry(a, e, printed == 0); err != nil {
+				return err
+			}
+			printed++
+		}
+		if query.Cursor = page.Next; query.Cursor == "" {
+			break
+		}
+	}
+
+	switch {
+	case a.JSON && printed == 0:
+		fmt.Fprintln(a.Out, "[]")
+	case a.JSON:
+		fmt.Fprintln(a.Out, "\n]")
+	case printed == 0:
+		a.Printf("no lost data\n")
+	}
+	return nil
+}
+
+func printLostEntry(a *app.App, e loss.Entry, first bool) error {
+	if a.JSON {
+		raw, err := json.Marshal(e)
+		if err != nil {
+			return err
+		}
+		separator := ","
+		if first {
+			separator = "["
+		}
+		_, err = fmt.Fprintf(a.Out, "%s\n  %s", separator, raw)
+		return err
+	}
+
+	const format = "%-11s  %-6s  %s\n"
+	if first {
+		a.Printf(format, "STATE", "KIND", "NAME")
+	}
+	name := fmt.Sprintf("%s %q", e.Bucket, e.Key)
+	switch {
+	case e.Kind == loss.KindItem:
+		name = fmt.Sprintf("%s %q %q", e.Bucket, e.PartitionKey, e.Key)
+	case e.Kind == loss.KindRecord:
+		name = fmt.Sprintf("%s %q", e.Detail, e.Key)
+	case e.Kind == loss.KindBucket:
+		name = fmt.Sprintf("%s cannot be listed, and may hold more lost objects: %s", e.Bucket, e.Detail)
+	case e.Version != "":
+		name += " version " + e.Version
+	}
+	a.Printf(format, e.State, e.Kind, app.EscapeTerminalLine(name))
+	return nil
+}
+
+type lostDiscardCmd struct {
+	Yes bool `help:"Confirm that the rows are given up, with any object locks in them."`
+}
+
+// Run discards the rows of the node that no replica can read.
+func (c lostDiscardCmd) Run(a *app.App) error {
+	var total loss.DiscardResult
+	for in := (repairapi.DiscardLostRequest{Yes: c.Yes}); ; {
+		var step loss.DiscardResult
+		if err := app.Call(a, admin.DiscardLostRows, in, &step); err != nil {
+			return err
+		}
+		total.Discarded, total.Kept = total.Discarded+step.Discarded, total.Kept+step.Kept
+		if in.Cursor = step.Next; in.Cursor == "" {
+			break
+		}
+	}
+
+	err := a.PrintResult(total, func() {
+		a.Printf("discarded %s\n", display.Count(total.Discarded, "lost row"))
+		if total.Discarded > 0 {
+			a.Printf("Objects that have lost only their content still exist: upload or delete those that granary " +
+				"lost list shows\nThen clear the warnings with granary scrub start and granary verify --full\n")
+		}
+	})
+	if err == nil && total.Kept > 0 {
+		err = fmt.Errorf("kept %s that may still be repaired: see granary status",
+			display.Count(total.Kept, "unreadable row"))
+	}
+	return err
+}

@@ -1,0 +1,63 @@
+package servercmd
+
+import (
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
+	"granary/prod/internal/encryption"
+)
+
+// Config holds the subcommands of granary config.
+type Config struct {
+	Check   configCheckCmd           `cmd:"" help:"Validate the configuration and report all errors."`
+	Show    configShowCmd            `cmd:"" help:"Show every setting with its value and origin."`
+	Example configExampleCmd         `cmd:"" help:"Print an annotated example configuration file."`
+	Keygen  generateEncryptionKeyCmd `cmd:"" help:"Generate a key for encryption at rest (encryption.key_file)."`
+}
+
+type configCheckCmd struct{ app.ConfigFlags }
+
+// Run loads and validates the node's configuration, and the files that it names, without starting the node.
+func (c configCheckCmd) Run(a *app.App) error {
+	loaded, err := a.LoadConfig(c.ConfigFlags)
+	if err != nil {
+		return err
+	}
+	if err := daemon.CheckConfigFiles(loaded.Config); err != nil {
+		return app.UsageError(err)
+	}
+	return a.PrintResult(map[string]any{"ok": true, "file": loaded.File}, func() {
+		if loaded.File == "" {
+			a.Printf("the configuration is valid (no file; from defaults, environment and flags)\n")
+			return
+		}
+		a.Printf("%s is valid\n", loaded.File)
+	})
+}
+
+type configShowCmd struct{ app.ConfigFlags }
+
+// Run prints the effective value of every configuration key, and the origin of the non-default values.
+func (c configShowCmd) Run(a *app.App) error {
+	loaded, err := a.LoadConfig(c.ConfigFlags)
+	if err != nil {
+		return err
+	}
+	return a.PrintResult(loaded.Values(), func() { a.Printf("%s", loaded.FormatWithOrigins()) })
+}
+
+type configExampleCmd struct{}
+
+// Run prints an annotated example configuration.
+func (configExampleCmd) Run(a *app.App) error {
+	return a.PrintResult(map[string]string{"toml": config.ExampleTOML()},
+		func() { a.Printf("%s", config.ExampleTOML()) })
+}
+
+type generateEncryptionKeyCmd struct{}
+
+// Run generates a key for encryption at rest.
+func (generateEncryptionKeyCmd) Run(a *app.App) error {
+	key := encryption.GenerateMasterKey()
+	return a.PrintResult(map[string]string{"key": key}, func() { a.Printf("%s\n", key) })
+}

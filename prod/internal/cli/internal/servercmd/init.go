@@ -1,0 +1,476 @@
+package servercmd
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/backupapi"
+	"granary/core/api/admin/clusterapi"
+	"granary/core/api/admin/layoutapi"
+	"granary/core/api/admin/statusapi"
+	"granary/core/cluster/membership"
+	"granary/core/layout"
+	"granary/core/layout/plan"
+	"granary/prod/internal/cli/internal/accesscmd"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/backupcmd"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/statuscmd"
+	"granary/prod/internal/config"
+	"granary/prod/internal/daemon"
+	"granary/prod/internal/durable"
+)
+
+// convertDevStore turns a --dev store into the first node of a cluster, keeping its data.
+func (i Init) convertDevStore(a *app.App, loaded *config.Loaded) error {
+	if i.Replicas != 1 && i.Replicas != 3 || i.MinZones != 0 || i.Zones != 0 || i.Gateway || i.From != "" {
+		return app.UsageError(errors.New("the data directory holds a --dev store, which keeps its data and grows to " +
+			"three replicas: omit --replicas, --zones, --min-zones, --gateway and --from, or choose another " +
+			"directory with --data"))
+	}
+
+	a.FromDev = true
+	return initOrJoinCluster(a, i.ConfigFlags, nil, func(server *app.Client, o clusterapi.InitialRole) (
+		s statusapi.Status, err error) {
+		if err := admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
+			return s, err
+		}
+		role := layoutapi.AssignRoleRequest{Node: s.Node.ID, Zone: o.Zone, Capacity: o.Capacity}
+		if err := admin.StageRole.Call(a.Ctx, server, role, nil); err != nil {
+			return s, err
+		}
+
+		apply := layoutapi.ApplyRequest{Confirmation: layoutapi.Confirmation{Confirm: i.Confirm}}
+		if err := admin.ApplyLayout.Call(a.Ctx, server, apply, nil); err != nil {
+			return s, errors.Join(err, admin.StageRevert.Call(a.Ctx, server, layoutapi.RevertRequest{}, nil))
+		}
+
+		err = errors.Join(saveConfig(a, loaded), daemon.ConvertDevDataDir(loaded.Config.Data.Dir),
+			admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s))
+		if err != nil {
+			return s, err
+		}
+
+		s = awaitLayoutAndPrintMembership(a, server, s,
+			"The --dev store is now the first node of a cluster. Its data and access key are kept.\n")
+		return s, printJoinCommands(a, server, s, i.Replicas-1)
+	})
+}
+
+// Init is the command granary init.
+type Init struct {
+	Replicas int  `default:"3" help:"Replicas of each object, on distinct nodes (default: ${default})."`
+	Zones    int  `xor:"zones,from" placeholder:"N" help:"Number of zones that the nodes will span."`
+	MinZones int  `xor:"zones" placeholder:"N" help:"Minimum zones per object (default: as many as possible)."`
+	Gateway  bool `help:"Make this node a gateway, which stores no data."`
+	// Code overrides Replicas.
+	Code string `placeholder:"K+M" help:"Erasure code, such as 2+1; sets the replicas to K+M."`
+	// From is a backup file to restore. If the cluster was already created from that backup, the restore
+	// resumes.
+	From    string   `xor:"from" placeholder:"FILE" help:"Restore keys, buckets and layout parameters from a backup."`
+	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
+	app.ConfigFlags
+}
+
+// Run creates a cluster with this machine as its first node, or converts the --dev store in the data
+// directory into one. If no server is running there, the command starts the node and runs until it is
+// stopped.
+func (i Init) Run(a *app.App) error {
+	if i.Replicas < 1 {
+		return app.UsageError(fmt.Errorf("--replicas %d: must be at least 1; use 3 to survive the loss of a node",
+			i.Replicas))
+	}
+	coded, err := layout.Params{Replicas: i.Replicas}.WithCode(i.Code)
+	if err != nil {
+		return app.UsageError(fmt.Errorf("--code: %w", err))
+	}
+
+	loaded, err := a.LoadConfig(i.ConfigFlags)
+	if err != nil {
+		return err
+	}
+	isDevStore := daemon.IsDevDataDir(loaded.Config.Data.Dir)
+	if coded.HasCode() && (isDevStore || i.From != "" ||
+		i.Replicas != coded.Replicas && i.Replicas != layout.DefaultParams().Replicas) {
+		return app.UsageError(
+			errors.New("--code cannot be combined with --replicas, --from or a --dev store; set the " +
+				"code later with granary layout params --code"))
+	}
+	if i.Replicas = coded.Replicas; isDevStore {
+		return i.convertDevStore(a, loaded)
+	}
+
+	zones, err := i.chooseMinZones(a, app.IsTerminal(a.In) && app.IsTerminal(a.Out) && !a.JSON)
+	if err != nil {
+		return err
+	}
+	params := layoutapi.Params{Replicas: i.Replicas, MinZones: zones, Code: coded.CodeName()}
+	var backup *backupapi.Backup
+	if i.From != "" {
+		if backup, err = backupcmd.ReadBackupFile(a, i.From); err != nil {
+			return err
+		}
+		params = backup.Layout.Params
+		if i.Replicas != params.Replicas && i.Replicas != layout.DefaultParams().Replicas ||
+			i.MinZones != params.MinZones && i.MinZones != 0 {
+			return app.UsageError(errors.New("--from takes --replicas and --min-zones from the backup; change them " +
+				"afterwards with granary layout params"))
+		}
+		i.Replicas = params.Replicas
+		if params.Code != "" { // the risks of the code were accepted in the cluster that was backed up
+			i.Confirm = append(i.Confirm, string(plan.NoSpareFragment), string(plan.ZoneLossDestroysData))
+		}
+	}
+
+	createCluster := func(server *app.Client, o clusterapi.InitialRole) (s statusapi.Status, err error) {
+		o.Gateway, o.Confirm = i.Gateway, i.Confirm
+		in := clusterapi.InitRequest{Params: params, InitialRole: o}
+		if err = admin.InitCluster.Call(a.Ctx, server, in, &s); err != nil {
+			return s, err
+		}
+		s = awaitLayoutAndPrintMembership(a, server, s,
+			"Created a cluster with %s and this machine as its first node.\n",
+			display.Count(i.Replicas, "replica"))
+		missing := i.Replicas
+		if !i.Gateway {
+			missing--
+		}
+		return s, printJoinCommands(a, server, s, missing)
+	}
+	if backup != nil {
+		createCluster = withBackupRestore(a, backup, createCluster)
+	}
+	return initOrJoinCluster(a, i.ConfigFlags, nil, createCluster)
+}
+
+// printJoinCommands issues a join token and prints a join command for each node that the cluster still needs.
+func printJoinCommands(a *app.App, server *app.Client, s statusapi.Status, missing int) error {
+	if missing < 1 || a.JSON {
+		return nil
+	}
+	WarnIfLoopback(a, s.Node.PeersAddress)
+	a.Printf("\n%s needed. On each, run one of these commands, replacing ZONE with its zone (a site, home or rack).\n"+
+		"Each token can be used once, within an hour:\n\n", display.Count(missing, "more machine"))
+	for range missing {
+		var t clusterapi.JoinToken
+		if err := admin.InviteNode.Call(a.Ctx, server, nil, &t); err != nil {
+			return err
+		}
+		a.Printf("  granary join %s --zone ZONE\n", t.Token)
+	}
+	a.Printf("\nNew nodes connect to %s. For more tokens, run: granary node invite\n", s.Node.PeersAddress)
+	return nil
+}
+
+// advertiseHint explains how to give a node an address that other machines can reach.
+const advertiseHint = `set advertise = "HOST", with the machine's name or address, under [peers] in the ` +
+	"configuration\n(granary.toml in /etc/granary, or in the data directory), and restart the node"
+
+// WarnIfLoopback warns that other machines cannot use join tokens that contain a loopback address.
+func WarnIfLoopback(a *app.App, address string) {
+	if config.IsLoopback(address) {
+		a.Printf("\nWarning: other machines cannot join, because this node's address is %s. To fix this,\n%s.\n"+
+			"Then issue new tokens with granary node invite.\n", address, advertiseHint)
+	}
+}
+
+// Join is the command granary join.
+type Join struct {
+	Token   string   `arg:"" optional:"" help:"Join token. If omitted or -: GRANARY_JOIN_TOKEN or standard input."`
+	Gateway bool     `help:"Make this node a gateway, which stores no data."`
+	Confirm []string `placeholder:"CODE" help:"Confirm the warnings with these codes."`
+	app.ConfigFlags
+}
+
+// Run adds this machine to the cluster that issued the join token. If no server is running in the data
+// directory, the command starts the node and runs until it is stopped.
+func (j Join) Run(a *app.App) error {
+	word := j.Token
+	if word == "" || word == "-" {
+		if word = a.Getenv("GRANARY_JOIN_TOKEN"); word == "" {
+			line, err := a.ReadTrimmedSecret("join token")
+			if err != nil {
+				return err
+			}
+			word = line
+		}
+	}
+
+	token, err := membership.ParseToken(word)
+	if err != nil {
+		return app.UsageError(err)
+	}
+
+	return initOrJoinCluster(a, j.ConfigFlags, &token, func(server *app.Client, o clusterapi.InitialRole) (
+		s statusapi.Status, err error) {
+		if err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &s); err != nil {
+			return s, err
+		}
+		own, local := s.Node.PeersAddress, config.IsLoopback(token.Addr)
+		if s.Cluster == nil && config.IsLoopback(own) && !local {
+			return s, fmt.Errorf("other nodes cannot reach this node at its address %s:\n%s.\n"+
+				"Then join again; the token was not used", own, advertiseHint)
+		}
+
+		o.Gateway, o.Confirm = j.Gateway, j.Confirm
+		err = admin.JoinCluster.Call(a.Ctx, server, clusterapi.JoinRequest{Token: word, InitialRole: o}, &s)
+		if err != nil && local && s.Cluster == nil {
+			err = fmt.Errorf("%w\nThe token points to %s, which is this machine. If another machine issued it, then "+
+				"on that machine\n%s", err, token.Addr, advertiseHint)
+		}
+		if err != nil {
+			return s, err
+		}
+
+		check := s.PortCheck
+		s = awaitLayoutAndPrintMembership(a, server, s, "Joined the cluster through %s; it now has %s.\n", token.Addr,
+			display.Count(len(s.Nodes), "node"))
+		s.PortCheck = check
+		printPortCheck(a, check)
+		return s, nil
+	})
+}
+
+// initOrJoinCluster runs action, which creates or joins a cluster, against the server in the data directory. If no
+// server is running, it starts one and runs it until it is stopped. token is the join token, or nil when
+// creating a cluster.
+func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToken,
+	action func(*app.Client, clusterapi.InitialRole) (statusapi.Status, error)) error {
+	loaded, err := a.LoadConfig(s)
+	if err != nil {
+		return err
+	}
+	if s.Zone != nil && *s.Zone == "ZONE" {
+		return app.UsageError(errors.New("--zone ZONE: replace ZONE with the name of this machine's zone"))
+	}
+
+	server := app.NewSocketClient(loaded.Config.Data.Dir)
+	var status statusapi.Status
+	err = admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &status)
+	if err == nil {
+		if err := s.CheckNoServerFlags(); err != nil {
+			return err
+		}
+		status, err = action(server, roleOfferFromConfig(loaded.Config))
+		if err != nil {
+			return err
+		}
+		if err := printNextStep(a, status); err != nil || a.JSON || status.Console.URL == "" {
+			return err
+		}
+		a.Printf("\n")
+		return accesscmd.PrintSignInLink(a, server, accesscmd.FirstSessionScope)
+	}
+
+	if !errors.Is(err, app.ErrNoServer) {
+		return err
+	}
+	if loaded.Config.Node.Zone == "" {
+		return app.UsageError(errors.New("missing --zone: specify this node's failure domain, such as a site, " +
+			"home or rack"))
+	}
+	if token != nil && loaded.Config.Peers == (config.Peers{}) {
+		if s.Advertise = detectAdvertiseAddr(a, token.Addr); s.Advertise != nil {
+			if loaded, err = a.LoadConfig(s); err != nil {
+				return err
+			}
+		}
+	}
+
+	// No server is running, so this process becomes the node.
+	release := a.TrapSignals()
+	next := newRelauncher(a, s, true)
+	d, err := startDaemon(a, loaded, false, next)
+	if err != nil {
+		return err
+	}
+	status, err = action(server, roleOfferFromConfig(loaded.Config))
+	isMember := err == nil
+	if isMember {
+		err = printNextStep(a, status)
+	}
+	if err == nil && !a.JSON && status.Console.URL != "" {
+		err = accesscmd.PrintConsoleOfOwnNode(a, server, status.Console.URL)
+	}
+
+	interrupted := release()
+	if interrupted != nil && !isMember {
+		err = interrupted
+	}
+	if err != nil || interrupted != nil {
+		return errors.Join(err, d.StopWithShortTimeout())
+	}
+	if !a.JSON {
+		a.Printf("This process is the node and runs until it is stopped. To start it again: %s server%s\n",
+			a.ProgramName(), a.FormatDataDirFlag())
+	}
+	return next.runDaemon(d)
+}
+
+// detectAdvertiseAddr returns this machine's address on the route to peer, with the default peer port. It
+// returns nil if peer is a loopback address or the route cannot be determined.
+func detectAdvertiseAddr(a *app.App, peer string) *string {
+	if config.IsLoopback(peer) {
+		return nil
+	}
+	c, err := net.Dial("udp", peer) // selects a route without sending a packet
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	host, _, err := net.SplitHostPort(c.LocalAddr().String())
+	if err != nil {
+		return nil
+	}
+	addr := net.JoinHostPort(host, config.PeersPort)
+	fmt.Fprintf(a.Err, "other nodes will connect to this node at %s; use --advertise HOST to override\n", addr)
+	return &addr
+}
+
+// roleOfferFromConfig returns the zone and capacity with which this node joins a cluster.
+func roleOfferFromConfig(c config.Config) clusterapi.InitialRole {
+	return clusterapi.InitialRole{Zone: c.Node.Zone, Capacity: uint64(c.Node.Capacity)}
+}
+
+// saveConfig writes the non-default settings to the data directory, unless a configuration file already
+// exists.
+func saveConfig(a *app.App, loaded *config.Loaded) error {
+	text := loaded.OverridesTOML("data.dir")
+	if loaded.File != "" || text == "" {
+		return nil
+	}
+	path := filepath.Join(loaded.Config.Data.Dir, config.FileName)
+	text = "# Written when the node joined its cluster. For all settings, run: granary config example\n\n" + text
+	if _, err := os.Lstat(path); err == nil {
+		return nil
+	}
+	if err := durable.WriteFile(path, []byte(text), func(string) error { return nil }); err != nil {
+		return fmt.Errorf("save the configuration: %w", err)
+	}
+	// If only data.dir names the directory, the next process does not find the file and still needs the flags.
+	found, _ := filepath.Abs(a.ConfigFile())
+	saved, _ := filepath.Abs(path)
+	a.ConfigSaved.Store(found == saved)
+	return nil
+}
+
+// awaitLayoutAndPrintMembership waits briefly for the cluster's first layout. Unless --json is set, it then
+// prints which failures the cluster survives, followed by the formatted message. It returns the latest
+// status.
+func awaitLayoutAndPrintMembership(a *app.App, server *app.Client, s statusapi.Status, format string,
+	args ...any) statusapi.Status {
+	if s = awaitLayout(a, server, s); !a.JSON {
+		statuscmd.PrintFaultTolerance(a, s.FaultTolerance)
+		a.Printf(format, args...)
+	}
+	return s
+}
+
+// awaitLayout polls briefly until the node is ready and has computed the cluster's fault tolerance. It
+// returns at once if there are too few storage nodes for a layout. The result is the latest status.
+func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.Status {
+	for range maxLayoutPolls {
+		storageNodes := 0
+		for _, n := range s.Nodes {
+			if *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && !n.Removed {
+				storageNodes++
+			}
+		}
+
+		known := s.FaultTolerance == nil || s.FaultTolerance.Survives != ""
+		if s.Ready && known || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
+			break
+		}
+
+		select {
+		case <-a.Ctx.Done():
+			return s
+		case <-time.After(layoutPollInterval):
+		}
+
+		var now statusapi.Status
+		if admin.GetStatus.Call(a.Ctx, server, statusapi.StatusQuery{}, &now) != nil {
+			break
+		}
+		s = now
+	}
+	return s
+}
+
+// init and join wait at most maxLayoutPolls × layoutPollInterval for the first layout.
+const (
+	maxLayoutPolls     = 20
+	layoutPollInterval = 100 * time.Millisecond
+)
+
+// printNextStep prints the state of the cluster after init or join, and the operator's next step.
+func printNextStep(a *app.App, s statusapi.Status) error {
+	return a.PrintResult(s, func() {
+		unassigned := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool {
+			return n.Self && *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && n.Partitions == 0
+		})
+		inUse := s.Stored != nil && s.Stored.Buckets > 0
+		statuscmd.PrintWarnings(a, statusapi.DuplicateNameWarnings(s.Nodes))
+		a.Printf("\n")
+		switch {
+		case s.Ready && a.FromDev:
+			a.Printf("S3 is available at %s. The data has one replica until two more nodes have joined.\n",
+				s.S3.Endpoint)
+			return
+		case s.Ready && isGrowingFromSingleNode(s):
+			a.Printf("S3 is available at %s. %s\n", s.S3.Endpoint, growthAdvice(s.Cluster))
+			return
+		case s.Ready && unassigned:
+			a.Printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
+				"its share, and granary layout apply assigns it\n", s.S3.Endpoint)
+			return
+		case slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Syncing }) && inUse:
+			a.Printf("This node is syncing its data from the other nodes. Next: granary status shows the progress\n")
+			return
+		case s.Ready && inUse:
+			a.Printf("S3 is available at %s\n", s.S3.Endpoint)
+			return
+		case s.Ready:
+			a.Printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", s.S3.Endpoint)
+			return
+		}
+		a.Printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)
+	})
+}
+
+// chooseMinZones returns the minimum number of zones that a new cluster waits for. In an interactive session
+// it prompts for the number of zones unless a flag provides it.
+func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
+	zones := i.Zones
+	if zones == 0 && i.MinZones == 0 && i.From == "" && i.Replicas > 1 && interactive {
+		fmt.Fprintf(a.Err, "How many zones (sites, homes or racks) will the nodes span? [%d] ", i.Replicas)
+		line, err := bufio.NewReader(a.In).ReadString('\n')
+		if zones, line = i.Replicas, strings.TrimSpace(line); line != "" {
+			zones, err = strconv.Atoi(line)
+		}
+		if err != nil || zones < 1 {
+			return 0, app.UsageError(fmt.Errorf("invalid number of zones %q: must be at least 1", line))
+		}
+	}
+
+	switch {
+	case zones < 0:
+		return 0, app.UsageError(fmt.Errorf("--zones %d: must be at least 1", zones))
+	case zones >= i.Replicas:
+		return i.Replicas, nil
+	case zones == 1 || zones == 2:
+		fmt.Fprintf(a.Err, "With %s, a zone outage can make the cluster unavailable; surviving one requires three "+
+			"zones. You can add zones later.\n", display.Count(zones, "zone"))
+	}
+	return i.MinZones, nil // 0 also spreads replicas over zones that are added later
+}

@@ -1,0 +1,23 @@
+package servercmd
+
+import (
+	"granary/core/api/admin/statusapi"
+	"granary/prod/internal/cli/internal/app"
+)
+
+// printPortCheck prints whether the inviting node could connect to this node after it joined.
+func printPortCheck(a *app.App, c *statusapi.PortCheck) {
+	switch {
+	case c == nil:
+	case c.Result == "open":
+		a.PrintfUnlessJSON("Port check: %s connected to this node at %s.\n", c.By, c.Address)
+	case c.Result == "closed":
+		a.PrintfUnlessJSON("Port check: %s cannot connect to this node at %s (%s).\n"+
+			"The node works without an open port: it opens all its connections itself, and reaches other such nodes\n"+
+			"through a member that has one. If the port should be open, check --advertise, the router and the "+
+			"firewall.\n", c.By, c.Address, app.EscapeTerminalLine(c.Reason))
+	default:
+		a.PrintfUnlessJSON("Port check: no result from %s (%s); see granary status.\n", c.By,
+			app.EscapeTerminalLine(c.Reason))
+	}
+}

@@ -1,0 +1,2 @@
+// Package statuscmd implements the commands status and usage.
+package statuscmd

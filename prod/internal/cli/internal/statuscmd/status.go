@@ -1,0 +1,206 @@
+package statuscmd
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/statusapi"
+	"granary/core/service/health"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/bucketcmd"
+	"granary/prod/internal/cli/internal/display"
+	"granary/prod/internal/cli/internal/mailcmd"
+)
+
+// Status is the command granary status.
+type Status struct {
+	Ready bool `help:"Exit with an error unless S3 is ready, for readiness probes."`
+}
+
+// Run shows the status of the node and its cluster.
+func (status Status) Run(a *app.App) error {
+	var s statusapi.Status
+	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &s); err != nil {
+		return err
+	}
+	if status.Ready && !s.Ready {
+		return fmt.Errorf("S3 is not ready: %s", s.NotReadyReason)
+	}
+	return a.PrintResult(s, func() { printStatus(a, s) })
+}
+
+// PrintFaultTolerance prints which zone or node failures the cluster can currently survive.
+func PrintFaultTolerance(a *app.App, s *statusapi.FaultTolerance) {
+	if s == nil {
+		return
+	}
+	a.Printf("survives the loss of: %s\n", s.Text)
+	if n := len(s.Buckets); n > 0 {
+		names := strings.Join(s.Buckets[:min(n, maxBucketsShown)], ", ")
+		if n > maxBucketsShown {
+			names += fmt.Sprintf(" and %d others", n-maxBucketsShown)
+		}
+		a.Printf("         unavailable in these buckets, and for some large objects in others: %s\n", names)
+	}
+}
+
+// maxBucketsShown is the number of buckets after which a list is truncated.
+const maxBucketsShown = 10
+
+// printHealth prints the cluster's health in one word, with the reasons.
+func printHealth(a *app.App, h statusapi.Health) {
+	if len(h.Reasons) > 0 {
+		a.Printf("health   %s: %s\n", h.State, strings.Join(h.Reasons, "; "))
+	} else if h.State != "" {
+		a.Printf("health   %s\n", h.State)
+	}
+}
+
+func printStatus(a *app.App, s statusapi.Status) {
+	printHealth(a, s.Health)
+	PrintFaultTolerance(a, s.FaultTolerance)
+	PrintIntegritySummary(a, s.Integrity)
+	printCopyBacklog(a, s.Backlog)
+	printCoding(a, s.Coding)
+	printFreeSpace(a, s.Space)
+
+	ready := "ready"
+	if !s.Ready {
+		ready = "NOT READY: " + s.NotReadyReason
+	}
+	dev := ""
+	if s.Dev {
+		dev = ", a --dev store"
+	}
+	up := (time.Duration(s.Node.UptimeSeconds) * time.Second).String()
+	a.Printf("node     %s (%s), granary %s, up %s%s\n", s.Node.Name, display.ShortID(s.Node.ID), s.Version, up, dev)
+	a.Printf("S3       %s, region %s: %s\n", s.S3.Endpoint, s.S3.Region, ready)
+	if s.K2V != "" {
+		a.Printf("K2V      %s\n", s.K2V)
+	}
+	if s.Web != "" {
+		a.Printf("web      %s\n", s.Web)
+	}
+	if len(s.Mail) > 0 {
+		a.Printf("mail     %s\n", mailcmd.FormatMailListeners(s.Mail))
+	}
+
+	encrypted := ""
+	if s.Storage.Encrypted {
+		encrypted = ", encrypted"
+	}
+	a.Printf("storage  metadata %s, disk %s free of %s%s\n", display.Size(s.Storage.MetadataBytes),
+		display.Size(s.Storage.DiskFree), display.Size(s.Storage.DiskTotal), encrypted)
+	if n := s.Storage.GarbageBytes; n > 0 {
+		a.Printf("         %s of overwritten and deleted objects will be freed\n", display.Size(n))
+	}
+	for _, d := range s.Storage.Disks {
+		printDisk(a, d)
+	}
+	printLinks(a, s)
+
+	if s.Stored != nil {
+		a.Printf("buckets  %d\n", s.Stored.Buckets)
+		bucketcmd.PrintSpaceUsage(a, s.Stored.Usage, s.Stored.Error)
+	}
+	if c := s.Cluster; c != nil {
+		a.Printf("cluster  %s, %s", display.ShortID(c.ID), display.Count(c.Replicas, "replica"))
+		if c.Layout > 0 {
+			a.Printf(", layout version %d", c.Layout)
+		}
+		a.Printf("\n")
+		printMigration(a, c.Migration)
+		a.Printf("\n")
+		PrintNodes(a, s.Nodes)
+	}
+	PrintWarnings(a, s.Warnings)
+}
+
+// PrintWarnings prints the warnings of a status.
+func PrintWarnings(a *app.App, list health.Warnings) {
+	if len(list) > 0 {
+		a.Printf("\nWarnings:\n")
+	}
+	for _, w := range list {
+		a.Printf("  ! %s\n", w.Text)
+	}
+}
+
+func printDisk(a *app.App, d nodeinfo.Disk) {
+	switch {
+	case d.Error != "":
+		a.Printf("  disk   %s: NOT IN USE: %s\n", d.Path, d.Error)
+	case d.ReadOnly:
+		a.Printf("  disk   %s: READ-ONLY\n", d.Path)
+	case d.Share == 0:
+		a.Printf("  disk   %s: %s free of %s, draining\n", d.Path, display.Size(d.Free), display.Size(d.Total))
+	default:
+		a.Printf("  disk   %s: %s free of %s\n", d.Path, display.Size(d.Free), display.Size(d.Total))
+	}
+}
+
+// printMigration prints the progress of a layout migration, if one is running.
+func printMigration(a *app.App, c *statusapi.MigrationProgress) {
+	if c == nil {
+		return
+	}
+	a.Printf("layout   migrating from version %d to %d: %d of %d parts on new replicas, %d retired from old replicas\n",
+		c.From, c.To, c.Readable, c.Parts, c.Retired)
+	for _, w := range []struct {
+		nodes []string
+		what  string
+	}{{c.Syncing, "to sync data"}, {c.Transferring, "to transfer Paxos registers"},
+		{c.Fencing, "to fence the previous layout"}} {
+		if len(w.nodes) > 0 {
+			a.Printf("         waiting for %s %s\n", strings.Join(w.nodes, ", "), w.what)
+		}
+	}
+}
+
+// PrintNodes prints a table of the members of the cluster.
+func PrintNodes(a *app.App, list []statusapi.Node) {
+	t := a.NewTable("NODE", "NAME", "ZONE", "CAPACITY", "PARTITIONS", "ADDRESS", "STATE", "RTT", "VERSION")
+	for _, n := range list {
+		capacity, state, rtt := formatNodeCapacity(n), "offline", ""
+		switch {
+		case n.Removed:
+			state, capacity = "removed", ""
+		case n.Lost:
+			state = "lost"
+		case n.Connecting:
+			state = "connecting"
+		case n.Syncing && n.Connected:
+			state = "syncing"
+		case n.Self:
+			state = "this node"
+		case n.Connected && n.Disks != "":
+			state = "disk " + n.Disks
+		case n.Connected:
+			state = "healthy"
+		}
+
+		if n.RTTMillis > 0 {
+			rtt = fmt.Sprintf("%.1f ms", n.RTTMillis)
+		}
+		if n.Relay != "" {
+			rtt = strings.TrimSpace(rtt + " via " + n.Relay)
+		}
+		if n.NoOpenPort {
+			n.Address += " (no open port)"
+		}
+		t.AddRow(display.ShortID(n.ID), n.Name, n.Zone, capacity, n.Partitions, n.Address, state, rtt, n.Version)
+	}
+	t.Flush("no nodes: this node is not in a cluster; see granary init and granary join")
+}
+
+// formatNodeCapacity returns a node's capacity in the live layout, followed by any staged change.
+func formatNodeCapacity(n statusapi.Node) string {
+	text := display.Choose(n.Capacity > 0, display.Size(n.Capacity), display.Choose(n.Draining, "draining", "gateway"))
+	if staged := n.StagedCapacity; staged != nil {
+		text += " (staged: " + display.Choose(*staged > 0, display.Size(*staged), "none") + ")"
+	}
+	return text
+}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/alecthomas/kong"
+
+	"granary/core/api/admin/route"
+	"granary/prod/internal/cli/internal/app"
+)
+
+// Exit codes.
+const (
+	ExitFailed = 1
+	ExitUsage  = 2
+)
+
+// Invocation holds the process state that a command runs with: arguments, environment and standard streams.
+type Invocation struct {
+	Args []string // excluding the program name
+	// Program is the path by which the program was invoked, for use in suggested commands. If it contains no
+	// slash, "granary" is used.
+	Program string
+	Env     []string // in the format of os.Environ
+	In      io.Reader
+	Out     io.Writer
+	Err     io.Writer
+}
+
+// exitPanic carries an exit code from kong's exit hook to Main, so that --help returns instead of terminating
+// the process.
+type exitPanic int
+
+// Main runs one command and returns its exit code. Cancelling ctx aborts the command.
+func Main(ctx context.Context, w Invocation) (code int) {
+	defer func() {
+		if v := recover(); v != nil {
+			e, ok := v.(exitPanic)
+			if !ok {
+				panic(v)
+			}
+			code = int(e)
+		}
+	}()
+
+	var g commandGrammar
+	command, err := g.newParser(w).Parse(expandHelpAndVersionArgs(w.Args))
+	if err != nil {
+		fmt.Fprintf(w.Err, "granary: %v\nSee granary --help.\n", err)
+		return ExitUsage
+	}
+
+	a := &app.App{Invocation: app.Invocation(w), GlobalFlags: g.GlobalFlags, Version: Version(), Ctx: ctx}
+	if err = command.Run(a); err == nil {
+		return 0
+	}
+
+	a.PrintError(err)
+	if app.IsUsageError(err) {
+		return ExitUsage
+	}
+	return ExitFailed
+}
+
+// newParser returns a kong parser that stores the parsed command line in g.
+func (g *commandGrammar) newParser(w Invocation) *kong.Kong {
+	return kong.Must(g, kong.Name("granary"),
+		kong.Description("granary is a geo-distributed, S3-compatible object store."),
+		kong.Vars{"scopes": strings.Join(route.Scopes, ",")}, app.DurationMapper,
+		kong.Writers(w.Out, w.Err), kong.Exit(func(code int) { panic(exitPanic(code)) }),
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.Help(printHelp))
+}

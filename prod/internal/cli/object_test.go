@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"encoding/xml"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	s3client "granary/core/s3/client"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/cli/internal/datacmd"
+)
+
+// TestRestoreObjects checks that a restore returns an object to an earlier state and keeps all its versions,
+// and that unversioned buckets are left unchanged.
+func TestRestoreObjects(t *testing.T) {
+	dir := t.TempDir()
+	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0")
+	server.awaitOutput(`eval "\$\(granary env\)"`)
+	granary := func(code int, want string, args ...string) {
+		t.Helper()
+		got, text := startGranary(t, dir, args...).awaitExit()
+		if got != code || !regexp.MustCompile(want).MatchString(text) {
+			t.Fatalf("%q: exit %d: %s; want %d, %s", args, got, text, code, want)
+		}
+	}
+	writeFiles(t, dir, map[string]string{"pages/index.html": "one"})
+	granary(0, "1 uploaded", "website", "publish", "pages", "blog")
+	granary(1, "versioning is not enabled", "object", "restore", "blog", "index.html", "--at", "1h")
+	b, ctx := devStoreClient(t, dir, "blog"), t.Context()
+	if err := b.EnableVersioning(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Put(ctx, "index.html", nil, strings.NewReader("two"), 3); err != nil {
+		t.Fatal(err)
+	}
+	granary(0, `(?s)TIME.* 3 ?B .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
+	granary(0, "0 restored, 0 deleted, 1 unchanged", "object", "restore", "blog", "index.html", "--at", "0s")
+	granary(0, "(?s)Dry run.*1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h", "--dry-run")
+	granary(0, "1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h")
+	granary(0, `(?s)deleted .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
+	before := datacmd.ObjectVersion{Key: "index.html", Version: "null"}
+	if err := datacmd.RestoreVersion(ctx, b, before); err != nil {
+		t.Fatal(err)
+	}
+	if h, _, err := b.Head(ctx, "index.html", ""); err != nil || h.Get("Etag") != etagOfOne {
+		t.Errorf("the object is %v, %v", h, err)
+	}
+}
+
+// TestRestoreFailures checks that failed copies are reported, including errors after status 200, while the
+// other objects are restored. Restoring a single object must not fetch further listing pages.
+func TestRestoreFailures(t *testing.T) {
+	changed := func(key string) string {
+		return "<Version><Key>" + key + "</Key><VersionId>2</VersionId>" +
+			"<LastModified>2026-01-03T00:00:00Z</LastModified></Version><Version><Key>" + key +
+			"</Key><VersionId>1</VersionId><LastModified>2026-01-01T00:00:00Z</LastModified></Version>"
+	}
+	var further atomic.Int32 // pages
+	s3 := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		switch {
+		case query.Has("versioning"):
+			io.WriteString(w, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+		case query.Has("key-marker"):
+			further.Add(1)
+			io.WriteString(w, "<ListVersionsResult>"+changed("a3")+"</ListVersionsResult>")
+		case query.Has("versions"):
+			io.WriteString(w, "<ListVersionsResult><IsTruncated>true</IsTruncated><NextKeyMarker>a2"+
+				"</NextKeyMarker>"+changed("a")+changed("a2")+"</ListVersionsResult>")
+		case r.URL.Path == "/vault/a":
+			w.WriteHeader(http.StatusBadRequest)
+			io.WriteString(w, "<Error><Code>InvalidRequest</Code></Error>")
+		case r.URL.Path == "/vault/a2":
+			io.WriteString(w, xml.Header+"  <Error><Code>InternalError</Code></Error>")
+		default:
+			io.WriteString(w, "<CopyObjectResult></CopyObjectResult>")
+		}
+	}))
+	defer s3.Close()
+	t.Setenv("AWS_ENDPOINT_URL", s3.URL)
+	t.Setenv("AWS_ACCESS_KEY_ID", "GK1")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	for _, c := range []struct {
+		flag, want string
+		further    int32
+	}{
+		{flag: "--prefix=false", want: `\n0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, further: 0},
+		{flag: "--prefix", want: `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`,
+			further: 1},
+	} {
+		code, text := startGranary(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
+			c.flag).awaitExit()
+		if code != 1 || !regexp.MustCompile(c.want).MatchString(text) || further.Load() != c.further {
+			t.Errorf("%s: exit %d, %d further pages: %s; want %s", c.flag, code, further.Load(), text, c.want)
+		}
+	}
+}
+
+// etagOfOne is the ETag of the text "one".
+const etagOfOne = `"f97c5d29941bfb1b2fdab0874906ab82"`
+
+// devStoreClient returns an S3 client for a bucket of the --dev store in dir.
+func devStoreClient(t *testing.T, dir, bucket string) *s3client.Bucket {
+	t.Helper()
+	_, text := startGranary(t, dir, "env").awaitExit()
+	var env []string
+	for _, m := range regexp.MustCompile(`(?m)^export (\w+)='?([^'\n]*)`).FindAllStringSubmatch(text, -1) {
+		env = append(env, m[1]+"="+m[2])
+	}
+	b, err := (&app.App{Invocation: app.Invocation{Env: env}}).NewS3Client(bucket, "")
+	if err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	return b
+}

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"runtime/debug"
+
+	"granary/core/cluster/membership"
+	"granary/core/lib/rpc"
+	"granary/prod/internal/cli/internal/app"
+	"granary/prod/internal/daemon"
+)
+
+// Release is the number of the latest release. See docs/internals/releasing.md.
+const Release = "0.1.0"
+
+// The Makefile sets these at link time. Only then can a binary report a plain release number, so a
+// development build is never mistaken for the release that it follows.
+var version, commit string
+
+// Version returns the program's version. That of a development build contains "+dev".
+func Version() string { return currentBuild().Version }
+
+// buildDescription is the output of the version command.
+type buildDescription struct {
+	Version      string `json:"version"`
+	Commit       string `json:"commit,omitempty"`
+	DataFormat   int    `json:"data_format"`
+	ProtocolMin  int    `json:"protocol_min"`
+	ProtocolMax  int    `json:"protocol_max"`
+	FeatureLevel int    `json:"feature_level"` // the highest that this build supports
+}
+
+func currentBuild() buildDescription {
+	b := buildDescription{Version: version, Commit: commit, DataFormat: daemon.DataFormat,
+		ProtocolMin: rpc.VersionLowest, ProtocolMax: rpc.VersionHighest, FeatureLevel: int(membership.LevelMax)}
+	if b.Version != "" {
+		return b
+	}
+
+	b.Version = Release + "+dev"
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			switch {
+			case s.Key == "vcs.revision":
+				b.Commit = s.Value
+				b.Version += "." + s.Value[:min(len(s.Value), 12)]
+			case s.Key == "vcs.modified" && s.Value == "true":
+				b.Version += ".modified"
+			}
+		}
+	}
+	return b
+}
+
+type versionCmd struct{}
+
+// Run prints the version, and the formats that it supports.
+func (versionCmd) Run(a *app.App) error {
+	b := currentBuild()
+	return a.PrintResult(b, func() {
+		a.Printf("granary %s\n", b.Version)
+		if b.Commit != "" {
+			a.Printf("commit:         %s\n", b.Commit)
+		}
+		a.Printf("data format:    %d\n", b.DataFormat)
+		a.Printf("node protocol:  %d", b.ProtocolMin)
+		if b.ProtocolMax != b.ProtocolMin {
+			a.Printf(" to %d", b.ProtocolMax)
+		}
+		a.Printf("\nfeature level:  %d\n", b.FeatureLevel)
+	})
+}

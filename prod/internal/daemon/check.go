@@ -1,0 +1,124 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keysum"
+	"granary/core/node"
+	"granary/core/store/block/local"
+	"granary/core/store/table/merkle"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/config"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/sched"
+)
+
+// CheckResult is the result of checking a data directory.
+type CheckResult struct {
+	node.CheckReport
+	Metadata bolt.CheckReport
+	// NoDisk is set if no block disk could be read. MissingDisks counts the unreadable disks of a node with
+	// several. Each is also reported as a fault.
+	NoDisk       bool
+	MissingDisks int
+	// Refusal, if not nil, explains why a node must not start with this directory, and names the remedy.
+	Refusal error
+}
+
+// CheckOptions selects the checks that Check performs in addition to the metadata. See the fields of the same
+// names in node.OfflineChecker.
+type CheckOptions struct{ Content, Leaks bool }
+
+// CheckDataDir verifies the data directory of a stopped node: its files, the page tree of the metadata store, and
+// everything that node.OfflineChecker.Check covers. It modifies only the lock file. Corruption is reported in
+// the CheckResult, not as an error.
+//
+// Errors: ErrInUse, ErrFormat, ErrNotDataDir, or a context or file system error if the check could not run.
+func CheckDataDir(ctx context.Context, c config.Config, opts CheckOptions) (*CheckResult, error) {
+	in, err := lockExistingDataDir(ctx, c)
+	if err != nil {
+		return nil, explainError(ctx, c, err)
+	}
+	defer in.close()
+	result := &CheckResult{Refusal: in.checkStart(true)}
+	for _, r := range in.listRepairs() {
+		result.AddFault("%s: %w; the next start rebuilds it from %s", in.filePath(r.name), r.cause, r.source)
+	}
+	if err := in.checkIntegrity(ctx, c.Data, opts, result); err != nil {
+		return nil, explainError(ctx, c, err)
+	}
+	if result.Refusal != nil && result.Faulty == 0 {
+		result.AddFault("%w", result.Refusal)
+	}
+	result.Refusal = explainError(ctx, c, result.Refusal)
+	return result, nil
+}
+
+// checkIntegrity adds the faults of the metadata store and of the block disks to result.
+func (dd *dataDir) checkIntegrity(ctx context.Context, c config.Data, depth CheckOptions, result *CheckResult) error {
+	env := sched.New([32]byte{}, sched.Options{})
+	defer env.Stop(taskTimeout)
+	stopped := node.OfflineChecker{Env: env, Content: depth.Content, Leaks: depth.Leaks}
+
+	// The metadata is checked even if the disks cannot be opened, unless a running node has them.
+	disk, err := dd.openDisksReadOnly(env, c)
+	switch {
+	case errors.Is(err, diskfs.ErrInUse):
+		return err
+	case err != nil:
+		result.NoDisk = true
+		result.AddFault("%w", err)
+	default:
+		defer disk.Close()
+		stopped.Disk = disk
+		for _, cause := range local.OfflineDiskErrors(disk.MemberDisks()) {
+			result.MissingDisks++
+			result.AddFault("%w", cause)
+		}
+	}
+
+	var checkErr error // set if the check could not complete
+	opts := bolt.Options{Encryption: dd.key}
+	result.Metadata, err = bolt.CheckFile(dd.filePath(metadataName), opts, func(r kv.Reader) error {
+		stopped.KV = r
+		report, err := stopped.Check(ctx)
+		checkErr = err
+		for _, fault := range result.Faults {
+			report.AddFault("%s", fault)
+		}
+		result.CheckReport = *report
+		return nil
+	})
+
+	switch {
+	case checkErr != nil:
+		return checkErr
+	case errors.Is(err, fs.ErrNotExist):
+		result.AddFault("the metadata store %s is missing or empty", dd.filePath(metadataName))
+	case err != nil:
+		result.AddFault("%w", err)
+	}
+
+	// A start does not read all of a large store, so it may not have found this damage yet.
+	switch {
+	case result.Refusal != nil:
+	case isMetadataDamage(err) && !errors.Is(err, keysum.ErrDamaged):
+		result.Refusal = err
+	case result.LocalStateDamaged && result.Unsupported == 0:
+		result.Refusal = fmt.Errorf("%s: %w", dd.filePath(metadataName), bolt.ErrDamaged)
+	case result.RowsMissing:
+		result.Refusal = fmt.Errorf("%s: %w", dd.filePath(metadataName), merkle.ErrRowsMissing)
+	case result.Inconsistent:
+		result.Refusal = fmt.Errorf("%s: %w", dd.filePath(metadataName), bolt.ErrDamaged)
+	}
+	return nil
+}
+
+// openDisksReadOnly opens the block disks without modifying them.
+func (dd *dataDir) openDisksReadOnly(env *sched.Env, c config.Data) (*blockDisks, error) {
+	return dd.openDisks(env, c, func(error) {}, true)
+}

@@ -1,0 +1,733 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/crypto/argon2"
+
+	"granary/core/api/admin"
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/admin/statusapi"
+	"granary/core/api/audit"
+	"granary/core/api/console"
+	"granary/core/cluster/quorum"
+	"granary/core/lib/kv/keysum"
+	"granary/core/lib/limit"
+	"granary/core/node"
+	"granary/core/rt"
+	"granary/core/s3/auth"
+	"granary/core/s3/lifecycle"
+	"granary/core/service/health"
+	"granary/core/store/bucket"
+	"granary/core/store/table"
+	"granary/prod/internal/acme"
+	"granary/prod/internal/bolt"
+	"granary/prod/internal/config"
+	"granary/prod/internal/congestion"
+	"granary/prod/internal/daemon/internal/formatfile"
+	"granary/prod/internal/daemon/internal/freespace"
+	"granary/prod/internal/daemon/internal/fscheck"
+	"granary/prod/internal/daemon/internal/profiling"
+	"granary/prod/internal/diskfs"
+	"granary/prod/internal/inbound"
+	"granary/prod/internal/notify"
+	"granary/prod/internal/openapi"
+	"granary/prod/internal/outbound"
+	"granary/prod/internal/refusal"
+	"granary/prod/internal/sched"
+	"granary/prod/internal/tcp"
+	"granary/prod/internal/telemetry"
+)
+
+// ExitFatal is the exit code after an invariant violation or a failed sync.
+const ExitFatal = 3
+
+// StopTimeout is how long a stopping node waits for requests and background writes to finish.
+const StopTimeout = 30 * time.Second
+
+// Options configures Start. Config must be valid.
+type Options struct {
+	Config config.Config
+	// Dev runs a single-node store for local experiments, with a ready-made access key and bucket.
+	Dev bool
+	// FromDev runs an existing --dev store as a cluster node. ConvertDevDataDir makes the conversion permanent.
+	FromDev bool
+	// Version is the program version shown in the status.
+	Version string
+	// Log receives the log. If nil, standard error is used.
+	Log io.Writer
+	// Exit terminates the process. If nil, os.Exit is used.
+	Exit func(code int)
+	// Joined, if not nil, is called to save the settings once the node has joined a cluster.
+	Joined func() error
+	// CheckRestart, if not nil, is called before a requested restart, and refuses it by returning an error. Otherwise
+	// it returns the configuration of the next process, or nil if that is unknown.
+	CheckRestart func(context.Context) (*config.Config, error)
+	// Signals, if not nil, holds the signals received before Run. Its capacity must be two.
+	Signals chan os.Signal
+	// MapPeerAddr is tcp.Config.MapAddr. It lets a test run a copy of a cluster on other ports.
+	MapPeerAddr func(advertised string) string
+
+	scan table.ScanLimits // lets tests get empty pages with few deleted keys
+}
+
+// Daemon is a running node, created by Start and shut down by Stop.
+type Daemon struct {
+	opts      Options
+	startTime time.Time
+	dev       DevCredentials
+
+	log       *telemetry.Log
+	meter     *telemetry.Meter
+	dir       *dataDir
+	listeners *listeners
+	acme      *acme.CertManager // nil if no listener uses ACME
+	env       *sched.Env
+	transport *tcp.Transport
+	kv        *bolt.Store
+	ballast   *freespace.Ballast
+	snapshots *snapshotSpace
+	space     freespace.MetadataChecker
+	disk      *blockDisks
+	dirProbe  *diskfs.Probe
+	node      *node.Node
+	servers   []*http.Server
+	mail      *mailService
+
+	takeSnapshot func(context.Context) (name string, err error) // nil if snapshots are disabled
+
+	snapshotFailure lastError
+	compactionError lastError
+
+	hold              *recoveryHold
+	holdNeedsOperator atomic.Bool
+	rowsMissing       atomic.Bool   // see countRows
+	storeChanged      chan struct{} // wakes watchStoreLoop
+	watchMu           sync.Mutex    // guards the next two fields
+	recorder          *runRecorder  // nil until the store is open
+	isDamaged         bool          // the last result of hasKnownDamage
+
+	audit          *telemetry.AuditLog // nil if disabled
+	recent         *audit.RecentRequests
+	keyWarnings    health.Warnings // about an unfinished key rotation; constant after Start
+	stopping       atomic.Bool
+	metadataFaults atomic.Int64 // faults found by the last check of the metadata store
+	failed         chan error
+	stopOnce       sync.Once
+}
+
+// Start opens the data directory and starts serving. On error, it releases everything that it opened.
+//
+// Errors: a refusal (see package refusal) for anything that is wrong with the data directory; an address in use.
+func Start(ctx context.Context, opts Options) (d *Daemon, err error) {
+	if opts.Exit == nil {
+		opts.Exit = os.Exit
+	}
+	if opts.Log == nil {
+		opts.Log = os.Stderr
+	}
+
+	d = &Daemon{opts: opts, startTime: time.Now(), failed: make(chan error, 4),
+		storeChanged: make(chan struct{}, 1)}
+	d.log, err = telemetry.NewLog(telemetry.LogOptions{Out: opts.Log, Level: opts.Config.Log.Level,
+		JSON: opts.Config.Log.Format == "json"})
+	if err != nil {
+		return nil, err
+	}
+
+	d.meter = telemetry.NewMeter(d.log)
+	if err := d.openComponents(ctx); err != nil {
+		if d.node != nil {
+			ended, cancel := context.WithCancel(ctx)
+			cancel()
+			d.node.Stop(ended)
+		}
+		d.close()
+		err = fscheck.ExplainError(err, opts.Config.Data.Dir, listBlockDirs(opts.Config.Data))
+		return nil, explainError(ctx, opts.Config, err)
+	}
+
+	d.startServers()
+	d.log.Info("ready", "version", opts.Version, "s3", d.S3URL(), "data", opts.Config.Data.Dir,
+		"node", d.env.Self().Short(), "took", time.Since(d.startTime).Round(time.Millisecond))
+	return d, nil
+}
+
+func (d *Daemon) openComponents(ctx context.Context) (err error) {
+	c, kind := d.opts.Config, formatfile.KindNode
+	if d.opts.Dev || d.opts.FromDev {
+		kind = formatfile.KindDev
+	}
+	if err := checkDevSettings(d.opts); err != nil {
+		return err
+	}
+
+	found, err := openDataDir(ctx, c, kind)
+	if err != nil {
+		return err
+	}
+
+	d.dir, d.hold = found.dataDir, loadHold(c.Data)
+	for _, r := range found.listRepairs() {
+		d.log.Warn("rebuilt a lost or damaged file; check the disk", "file", r.name, "from", r.source, "cause", r.cause)
+	}
+
+	d.ballast = freespace.NewBallast(d.dir.path, d.log)
+	d.ballast.ReleaseIfDiskFull()
+	rotating, err := d.dir.loadOrCreateDataKey(c.Encryption)
+	if err != nil {
+		return err
+	}
+
+	if err := d.openAuditLog(); err != nil {
+		return err
+	}
+	if d.listeners, err = openListeners(d.dir, c, d.log, d.meter); err != nil {
+		return err
+	}
+
+	// The data key comes before the node key, which it encrypts. The runtime and the transport need the node
+	// key.
+	identity, err := tcp.LoadOrCreateNodeKey(d.dir.filePath(keyName), d.dir.key)
+	if err != nil {
+		return err
+	}
+	if err := d.dir.saveSpareKey(); err != nil {
+		d.log.Warn("cannot keep a spare copy of the node key", "err", err)
+	}
+
+	d.env = sched.New(tcp.NodeIDOf(identity), sched.Options{Logger: d.log, Meter: d.meter, Fatal: d.onBrokenInvariant})
+	d.recent = audit.NewRecentRequests(d.env)
+
+	peers := tcp.Config{Identity: identity, Advertise: "none", MapAddr: d.opts.MapPeerAddr, Log: d.log, Meter: d.meter}
+	if !d.opts.Dev {
+		peers.Listen, peers.Advertise = c.PeerListenAddr(), c.Peers.Advertise
+	}
+	if d.transport, err = tcp.Listen(peers); err != nil {
+		return fmt.Errorf("%w; set peers.listen to choose another address", err)
+	}
+
+	if err := d.openStores(); err != nil {
+		return err
+	}
+	if err := d.dir.admitStore(d.kv); err != nil {
+		return err
+	}
+	if err := d.reportKeyRotation(rotating); err != nil {
+		return err
+	}
+	d.dirProbe = diskfs.NewProbe(d.dir.filePath(keyName))
+
+	// The snapshot must precede node.Open, which writes to the store.
+	if err := d.snapshotBeforeUpgrade(ctx); err != nil {
+		return err
+	}
+
+	sigV2, err := auth.ParseSigV2(c.S3.SignatureV2)
+	if err != nil {
+		return fmt.Errorf("s3.signature_v2: %w", err)
+	}
+	uploadLimit, downloadLimit, err := c.Peers.BandwidthLimits()
+	if err != nil {
+		return fmt.Errorf("bandwidth limits: %w", err)
+	}
+
+	gc := table.GCForRequestMax(c.GC.MaxRequestDuration)
+	n, err := node.Open(ctx, node.Config{Env: d.env, Transport: d.transport, KV: d.kv, Disk: d.disk,
+		Spool: d.disk.Spool, Identity: identity, Name: d.nodeName(), Addr: d.transport.Addr(), Scan: d.opts.scan,
+		Region: c.S3.Region, Domains: c.S3.Domains, SigV2: sigV2, WebsiteDomains: c.Web.Domains,
+		ReservedHosts: reservedHosts(c), WebsiteURL: d.WebURL(), ValueMax: int(c.K2V.MaxValueSize),
+		CheckFreeSpace: d.space.Check, CheckRepairSpace: d.space.CheckRepair, Compress: c.Data.Compress,
+		GC: gc, RemoveDelay: min(10*time.Minute, gc.Interval), KeepUnreferenced: d.hold.isActive,
+		Audit: d.recordAudit, Encrypted: d.dir.key != nil, UploadLimit: uploadLimit, DownloadLimit: downloadLimit,
+		Rates:      limit.NewClientRateLimiter(d.env, int64(c.S3.RequestRate), int64(c.S3.ByteRate)),
+		BucketsMax: c.S3.MaxBuckets, Outbound: outbound.NewHTTPClient(), Program: d.programInfo(),
+		IsCongested: d.kv.IsCongested,
+		AlertSender: notify.NewSender(), ProcessInfo: d.collectProcessInfo, PasswordKDF: argon2.IDKey,
+		Restart:      d.restartFunc(),
+		CheckRestart: d.checkRestart,
+		RecordLevel:  d.dir.raiseLevel,
+		SlowRequest:  c.Log.SlowRequest,
+		LifecycleDay: lifecycle.DayLength(c.Dev.LifecycleDay),
+		OnRollback:   func(err error) { d.failed <- err }})
+	if err != nil {
+		return err
+	}
+	d.node = n
+
+	if err := d.openACME(); err != nil {
+		return err
+	}
+	if err := d.openMail(); err != nil {
+		return err
+	}
+	if err := d.checkMetadataAtStart(ctx, found.isChecked); err != nil {
+		return err
+	}
+	return d.startComponents(ctx)
+}
+
+// startComponents starts the node and the daemon's background tasks, and bootstraps a --dev store.
+func (d *Daemon) startComponents(ctx context.Context) (err error) {
+	_ = d.watchStore() // a hold must precede the removal of blocks; the loop reports errors
+	rt.NewGroup(d.env, d.env.Background()).Keep("store state", d.watchStoreLoop)
+	d.node.Start()
+	d.startDiskSnapshots()
+	d.startSnapshots()
+	d.startCompaction()
+	d.ballast.CreateIfRoom()
+	rt.NewGroup(d.env, d.env.Background()).Keep("ballast", d.restoreBallastLoop)
+	rt.NewGroup(d.env, d.env.Background()).Keep("disk watch", d.watchDisksLoop)
+	rt.NewGroup(d.env, d.env.Background()).Keep("upgrade state", d.watchUpgradeLoop)
+	if err := applyJobSpeeds(d.node.Jobs(), d.opts.Config.Jobs); err != nil { // all jobs are registered by now
+		return err
+	}
+
+	if !d.opts.Dev {
+		rt.NewGroup(d.env, d.env.Background()).Keep("disk state", d.publishDiskHealthLoop)
+		return nil
+	}
+	if d.dev, err = loadOrCreateDevCredentials(d.dir); err != nil {
+		return err
+	}
+	defer d.wakeStoreWatcher()
+	return bootstrapDevStore(ctx, d.node, d.dev, d.collectProcessInfo(ctx).Capacity)
+}
+
+// diskReportInterval is how often a node publishes the health of its disks.
+const diskReportInterval = 5 * time.Second
+
+// publishDiskHealthLoop periodically probes this node's disks, and publishes their health to the cluster.
+func (d *Daemon) publishDiskHealthLoop(ctx context.Context) error {
+	for {
+		d.collectProcessInfo(ctx)
+		if d.env.Sleep(ctx, diskReportInterval) != nil {
+			return nil
+		}
+	}
+}
+
+// openStores opens the metadata store and the disks concurrently, because either may take long.
+func (d *Daemon) openStores() error {
+	c := d.opts.Config
+	d.snapshots = &snapshotSpace{env: d.env, dataDir: d.dir.path, hold: d.hold, free: func() (int64, error) {
+		return measureSpareSpace(findSnapshotDevice(d.dir.path), int64(c.Data.Reserve))
+	}}
+
+	if err := removeSnapshotLeftovers(d.dir.path); err != nil {
+		d.log.Warn("cannot remove the remains of an interrupted snapshot", "err", err)
+	}
+	d.space = freespace.MetadataChecker{Path: d.dir.path, Reserve: int64(c.Data.Reserve),
+		MakeRoom: d.snapshots.makeRoom}
+	var disk error
+	var wg sync.WaitGroup
+	wg.Go(func() { disk = d.openBlockDisks() })
+	opts := bolt.DefaultOptions()
+	opts.Encryption = d.dir.key
+	opts.Fsync, opts.Failed = c.Metadata.Fsync, d.onStoreFailure
+	opts.SlowDisk = opts.Fsync && congestion.ProbeDisk(d.dir.filePath(metadataName)+".probe")
+	opts.LogAdvanced = d.wakeStoreWatcher
+	opts.FreeSpace, opts.IsBookkeeping = d.space.MeasureFreeSpace, node.IsBookkeepingKey
+	kv, err := bolt.Open(d.env, d.dir.filePath(metadataName), opts)
+	if err == nil {
+		d.kv, d.space.FreePageBytes, d.snapshots.removedValueFiles = kv, kv.FreePageBytes, kv.RemovedValueFiles
+		d.recorder = &runRecorder{path: d.dir.filePath(lastRunName), store: kv}
+	}
+	wg.Wait()
+	return errors.Join(err, disk)
+}
+
+// openBlockDisks opens the block disks and verifies that they are the ones used at the last start.
+func (d *Daemon) openBlockDisks() (err error) {
+	disk, err := d.dir.openDisks(d.env, d.opts.Config.Data, d.onStoreFailure, false)
+	if err == nil {
+		d.disk = disk
+		disk.shareSpaceWith(d.snapshots)
+	}
+	return err
+}
+
+// singleDiskOptions returns the options for a node with a single block disk. The ID is the one recorded at the last
+// start, or zero on the first start.
+func (dd *dataDir) singleDiskOptions(c config.Data) (diskfs.Options, error) {
+	opts := diskfs.Options{Root: c.BlockDir, Reserve: int64(c.Reserve), NoSync: !c.Fsync}
+	opts.Root = cmp.Or(opts.Root, dd.filePath(blocksName))
+	raw, err := os.ReadFile(dd.filePath(diskName))
+	if errors.Is(err, os.ErrNotExist) {
+		return opts, nil
+	}
+	if err == nil {
+		opts.ID, err = diskfs.ParseID(strings.TrimSpace(string(raw)))
+	}
+	if err != nil {
+		return opts, fmt.Errorf("%w: file %s: %w", errDiskRecord, dd.filePath(diskName), err)
+	}
+	return opts, nil
+}
+
+func (d *Daemon) nodeName() string {
+	if n := d.opts.Config.Node.Name; n != "" {
+		return n
+	}
+	host, _ := os.Hostname()
+	return host
+}
+
+// startServers starts a server for each listener.
+func (d *Daemon) startServers() {
+	h := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady, OnJoin: d.opts.Joined,
+		Metrics: d.meter.Handler, Audit: d.recordAudit, Recent: d.recent, Console: d.consoleURLs(), Mail: d.mail,
+		ObjectLockDelay: d.opts.Config.Admin.ObjectLockDelay, S3: d.node.OperatorS3(), OpenAPI: openapi.Document,
+		TakeSnapshot: d.takeSnapshot, AllowHTTPPasswords: d.opts.Config.Admin.AllowHTTPPasswords})
+	d.registerGauges()
+	d.registerHealthGauges()
+	limits := d.opts.Config.S3
+	d.startHTTPServer(d.listeners.s3, d.newHTTPServer("S3", d.s3Handler(), limits))
+	if d.listeners.k2v != nil {
+		d.startHTTPServer(d.listeners.k2v, d.newHTTPServer("K2V", d.node.K2V(), limits))
+	}
+
+	d.serveMail()
+	d.serveWeb()
+	limits.MaxHeaderSize = 64 << 10
+	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", profiling.WithProfiles(asSecure(h.WithoutAuth())),
+		limits))
+	if d.listeners.admin != nil {
+		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(d.consoleURLs().S3,
+			h.WithTokenAuth()), limits))
+	}
+}
+
+// asSecure marks requests as having arrived over a secure transport, as the local socket is. Bucket policies
+// that require aws:SecureTransport then accept the operator's S3 requests.
+func asSecure(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.WithContext(r.Context())
+		r.TLS = &tls.ConnectionState{}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func (d *Daemon) startHTTPServer(l net.Listener, s *http.Server) {
+	d.servers = append(d.servers, s)
+	go func() {
+		if err := inbound.RunHTTPServer(d.env, s, l); !errors.Is(err, http.ErrServerClosed) {
+			d.failed <- fmt.Errorf("serve at %s: %w", l.Addr(), err)
+		}
+	}()
+}
+
+func (d *Daemon) openAuditLog() (err error) {
+	if d.opts.Config.Audit.File == "" {
+		return nil
+	}
+	d.audit, err = telemetry.OpenAuditLog(d.opts.Config.Audit, d.log)
+	return err
+}
+
+func (d *Daemon) checkReady() error {
+	if d.stopping.Load() {
+		return errors.New("the node is stopping")
+	}
+	err := d.node.CheckServing()
+	switch {
+	// ErrUnavailable is replaced below: it contains node names, and /readyz is unauthenticated
+	case !errors.Is(err, quorum.ErrUnavailable):
+		return err
+	case time.Since(d.startTime) < statusapi.ConnectGracePeriod:
+		return errors.New("still connecting to the other nodes")
+	}
+	return errors.New("too few storage nodes are reachable: see granary status")
+}
+
+// registerGauges registers the metrics that are computed on each scrape.
+func (d *Daemon) registerGauges() {
+	g := d.meter.RegisterGaugeFunc
+	g("ready", "1 if the node is ready to serve S3 requests, otherwise 0.", func() float64 {
+		if d.checkReady() != nil {
+			return 0
+		}
+		return 1
+	})
+
+	g("encrypted", "1 if encryption at rest is enabled, otherwise 0.", func() float64 {
+		if d.dir.key == nil {
+			return 0
+		}
+		return 1
+	})
+
+	g("k2v_polls", "Number of K2V poll requests that are waiting.",
+		func() float64 { return float64(d.node.K2VStore().WaitingPolls()) })
+	g("block_buffers", "Number of block buffers in use.",
+		func() float64 { return float64(d.node.Blocks().BuffersUsed()) })
+	g("metadata_bytes", "Size of the metadata store, in bytes.",
+		func() float64 { return float64(d.kv.Stats().SizeBytes) })
+	g("metadata_snapshot_bytes", "Total size of the metadata snapshots, in bytes.",
+		func() float64 { return float64(d.snapshots.totalBytes()) })
+	g("metadata_free_bytes", "Unused space inside the metadata store, in bytes.",
+		func() float64 { return float64(d.kv.Stats().FreeBytes) })
+	g("metadata_queued_updates", "Number of metadata updates waiting for the next commit.",
+		func() float64 { return float64(d.kv.Stats().Queued) })
+	d.meter.RegisterCounterFunc("metadata_commits_total", "Number of metadata commits since the node started.",
+		func() float64 { return float64(d.kv.Stats().Commits) })
+	d.meter.RegisterCounterFunc("metadata_updates_total", "Number of metadata updates since the node started.",
+		func() float64 { return float64(d.kv.Stats().Updates) })
+	g("disk_total_bytes", "Total size of the block disks, in bytes.",
+		func() float64 { return float64(d.collectProcessInfo(d.env.Background()).DiskTotal) })
+	g("disk_free_bytes", "Free space available for blocks, in bytes.",
+		func() float64 { return float64(d.collectProcessInfo(d.env.Background()).DiskFree) })
+	d.meter.RegisterGaugeTable("bucket", bucketColumns, d.yieldBucketMetrics)
+}
+
+// bucketColumns lists the per-bucket metrics, in the order in which yieldBucketMetrics yields their values.
+var bucketColumns = []telemetry.GaugeColumn{
+	{Name: "bucket_objects", Help: "Number of objects in a bucket stored on this node."},
+	{Name: "bucket_versions", Help: "Number of object versions and delete markers in a bucket stored on this node."},
+	{Name: "bucket_bytes", Help: "Size of the objects and their versions in a bucket stored on this node, in bytes."},
+	{Name: "bucket_uploads", Help: "Number of multipart uploads in progress in a bucket stored on this node."},
+	{Name: "bucket_upload_bytes", Help: "Size of the parts of multipart uploads in progress in a bucket stored " +
+		"on this node, in bytes."},
+}
+
+// yieldBucketMetrics yields the name and usage of each bucket stored on this node.
+func (d *Daemon) yieldBucketMetrics(yield func(string, []float64) bool) {
+	if err := d.scanBucketUsage(yield); err != nil {
+		d.log.Warn("cannot collect bucket usage metrics", "err", err)
+	}
+}
+
+// scanBucketUsage implements yieldBucketMetrics. It reads pages, because a scrape takes only the first buckets.
+func (d *Daemon) scanBucketUsage(yield func(string, []float64) bool) error {
+	for q := (bucket.SearchQuery{Limit: 100}); ; {
+		page, err := d.node.Buckets().Search(q)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		for _, b := range page {
+			u, here, err := d.node.Objects().LocalUsage(b.ID)
+			if err != nil || here && !yield(b.Name, []float64{float64(u.Objects), float64(u.Versions),
+				float64(u.Bytes), float64(u.Uploads), float64(u.UploadBytes)}) {
+				return err
+			}
+			q.From = b.Name + "\x00"
+		}
+	}
+}
+
+// collectProcessInfo returns the process-level details shown in the node's status. It also publishes the health of
+// the disks, so that the other parts of that status agree with them.
+func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
+	c := d.opts.Config
+	f := nodeinfo.Process{
+		Version: d.opts.Version, Dev: d.opts.Dev, Name: d.nodeName(), Uptime: time.Since(d.startTime),
+		S3Listen: dialAddress(d.listeners.s3.Addr()), S3TLS: c.S3.TLS(),
+		S3Plain:  d.allowsPlainHTTP(d.listeners.s3),
+		S3Region: c.S3.Region, S3Domains: c.S3.Domains,
+		PeersAdvertise: d.transport.Addr(), MetadataFsync: c.Metadata.Fsync, BlocksFsync: c.Data.Fsync,
+		Encrypted: d.dir.key != nil, MetadataBytes: d.kv.Stats().SizeBytes,
+		SnapshotBytes: d.snapshots.totalBytes(),
+		Zone:          c.Node.Zone, Capacity: uint64(c.Node.Capacity),
+	}
+
+	if d.listeners.k2v != nil {
+		f.K2VListen, f.K2VPlain = dialAddress(d.listeners.k2v.Addr()), d.allowsPlainHTTP(d.listeners.k2v)
+	}
+	f.Web, f.Mail, f.MetadataFaults = d.WebURL(), d.MailSettings(), d.countMetadataFaults()
+	f.Certificates = d.listeners.describeCertificates()
+	if !d.opts.Dev {
+		f.PeersListen = c.PeerListenAddr()
+	}
+	if err := d.space.Check(); err != nil {
+		f.MetadataFull = err.Error()
+	}
+
+	f.SnapshotsStarved = d.snapshots.starved.Load()
+	congested, slowState := d.checkCongestion()
+	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), congested, d.keyWarnings)
+	if d.describeDisks(ctx, &f); f.Capacity == 0 {
+		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
+		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
+	}
+	if !d.opts.Dev {
+		d.node.Cluster().SetDiskState(d.env.Self(), f.DiskState()|slowState)
+	}
+	return f
+}
+
+// dialAddress returns an address at which this machine can connect to a listener. A wildcard address becomes
+// 127.0.0.1.
+func dialAddress(a net.Addr) string {
+	ap, err := netip.ParseAddrPort(a.String())
+	if err != nil || !ap.Addr().IsUnspecified() {
+		return a.String()
+	}
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ap.Port()).String()
+}
+
+// allowsPlainHTTP reports whether remote clients may use an S3 or K2V listener without TLS.
+func (d *Daemon) allowsPlainHTTP(l net.Listener) bool {
+	c := d.opts.Config.S3
+	return c.AllowHTTP && !c.TLS() && !config.IsLoopback(l.Addr().String())
+}
+
+// onBrokenInvariant logs an invariant violation and terminates the process.
+func (d *Daemon) onBrokenInvariant(b rt.Broken) {
+	d.log.Error("invariant violated; stopping immediately to protect the data", "what", b.What)
+	d.exitFatal("granary stopped immediately: " + b.Error() +
+		"\nThis is a bug in granary; please report it with the log. All acknowledged data is on disk.")
+}
+
+// onStoreFailure terminates the process after a failed sync or a corrupt metadata key.
+func (d *Daemon) onStoreFailure(err error) {
+	d.log.Error("storage failure; stopping immediately to avoid acknowledging writes that are not durable", "err", err)
+	// Exit with 1 rather than ExitFatal, so that the supervisor restarts the node. The start repairs the
+	// corrupt key.
+	if errors.Is(err, keysum.ErrDamaged) {
+		d.log.ReportSuppressed()
+		d.opts.Exit(1)
+		return
+	}
+
+	advice := "The disk failed to store data, so later reads from it cannot be trusted. Check the disk before " +
+		"restarting the node."
+	if denied := explainPermissionError(d.opts.Config, err); denied != nil {
+		d.exitFatal("granary stopped immediately: " + denied.Error())
+		return
+	}
+	if isMetadataDamage(err) {
+		err = refusal.New(codeMetadataDamaged, err, "The metadata of this node is damaged, so check its disk. This "+
+			"names the way back, "+sameFlags+":", "granary check")
+		d.exitFatal("granary stopped immediately: " + err.Error())
+		return
+	}
+	if errors.Is(err, syscall.EROFS) {
+		advice = fscheck.ReadOnlyAdvice
+	} else if errors.Is(err, syscall.ENOSPC) {
+		advice = "The disk is full. Stop whatever is filling it, and start the node again: see " +
+			"docs/how-to/disk-space.md."
+	}
+	d.exitFatal("granary stopped immediately: " + err.Error() + "\n" + advice)
+}
+
+func (d *Daemon) exitFatal(text string) {
+	d.log.ReportSuppressed()
+	fmt.Fprintln(d.opts.Log, text)
+	d.opts.Exit(ExitFatal)
+}
+
+// S3URL returns the URL of the S3 endpoint.
+func (d *Daemon) S3URL() string { return d.s3Scheme() + dialAddress(d.listeners.s3.Addr()) }
+
+// K2VURL returns the URL of the K2V endpoint, empty if there is none.
+func (d *Daemon) K2VURL() string {
+	if d.listeners.k2v == nil {
+		return ""
+	}
+	return d.s3Scheme() + dialAddress(d.listeners.k2v.Addr())
+}
+
+func (d *Daemon) s3Scheme() string {
+	if d.opts.Config.S3.TLS() {
+		return "https://"
+	}
+	return "http://"
+}
+
+// AdminAddr returns the TCP address of the admin API, or "" if it has no TCP listener.
+func (d *Daemon) AdminAddr() string {
+	if d.listeners.admin == nil {
+		return ""
+	}
+	return d.listeners.admin.Addr().String()
+}
+
+// DataDir returns the absolute path of the data directory.
+func (d *Daemon) DataDir() string {
+	path, err := filepath.Abs(d.opts.Config.Data.Dir)
+	if err != nil {
+		return d.opts.Config.Data.Dir
+	}
+	return path
+}
+
+// DevCredentials returns the access key of a --dev store.
+func (d *Daemon) DevCredentials() DevCredentials { return d.dev }
+
+// Stop shuts the node down gracefully. The node reports that it is not ready and stops accepting requests.
+// Requests and background writes in progress may finish until ctx is done; then they are aborted, and Stop
+// returns an error.
+func (d *Daemon) Stop(ctx context.Context) (err error) {
+	d.stopOnce.Do(func() {
+		d.stopping.Store(true)
+		d.log.Info("stopping: waiting for requests and background writes to finish")
+		err = d.mail.stop(ctx)
+		for _, s := range d.servers { // S3 stops first, so that the admin API can still report the status
+			if e := s.Shutdown(ctx); e != nil {
+				err = fmt.Errorf("aborted requests that did not finish in time: %w", e)
+				s.Close()
+			}
+		}
+
+		d.node.Stop(ctx)
+		err = errors.Join(err, d.close())
+		if err != nil {
+			d.log.Warn("stopped with errors", "err", err)
+		} else {
+			d.log.Info("stopped")
+		}
+		d.log.ReportSuppressed()
+	})
+	return err
+}
+
+// taskTimeout is how long to wait for canceled tasks to exit.
+const taskTimeout = 5 * time.Second
+
+// close releases all open resources, listeners first.
+func (d *Daemon) close() error {
+	var errs []error
+	if d.listeners != nil {
+		d.listeners.close()
+	}
+	if d.acme != nil {
+		d.acme.Close()
+	}
+	if d.transport != nil {
+		errs = append(errs, d.transport.Close())
+	}
+	if d.env != nil && !d.env.Stop(taskTimeout) {
+		errs = append(errs, errors.New("some background tasks did not stop in time"))
+	}
+
+	// Closing the store deletes its log by name. In a directory that was mounted since, that is another store's log.
+	if d.kv != nil && !d.dir.isReplaced() {
+		errs = append(errs, d.kv.Close())
+	}
+	if d.disk != nil {
+		errs = append(errs, d.disk.Close())
+	}
+	if d.dir != nil {
+		errs = append(errs, d.dir.close())
+	}
+	if d.audit != nil {
+		errs = append(errs, d.audit.Close())
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,17 @@
+package daemon
+
+import (
+	"fmt"
+
+	"granary/prod/internal/config"
+)
+
+// checkDevSettings rejects a shortened lifecycle day outside a --dev store, where it would delete real data
+// early.
+func checkDevSettings(o Options) error {
+	if o.Dev || o.Config.Dev == config.Default().Dev {
+		return nil
+	}
+	return fmt.Errorf("dev.lifecycle_day is %v, which only granary server --dev accepts: remove the setting",
+		o.Config.Dev.LifecycleDay)
+}

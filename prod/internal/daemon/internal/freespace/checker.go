@@ -1,0 +1,85 @@
+package freespace
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+	"time"
+
+	"granary/core/store/table/replica"
+	"granary/prod/internal/diskfs"
+)
+
+// MetadataChecker checks whether the metadata store has free space for small objects and K2V items. They are
+// subject to the same reserve as blocks. Deletions and the metadata of larger objects may use the reserve.
+type MetadataChecker struct {
+	Path    string // the data directory
+	Reserve int64  // in bytes, as diskfs.UsableSpace takes it
+	// FreePageBytes returns the free space inside the metadata file.
+	FreePageBytes func() int64
+	// MakeRoom deletes expendable snapshots until that many bytes are free, and reports whether they are.
+	MakeRoom func(bytes int64) bool
+
+	mu        sync.Mutex
+	checkedAt time.Time
+	lastErr   error
+}
+
+const (
+	// spaceCheckInterval is how long the result of a free space query is cached.
+	spaceCheckInterval = 200 * time.Millisecond
+	// deletionReserve is the free space inside the metadata file that is reserved for deletions, in bytes.
+	deletionReserve = 32 << 20
+)
+
+// Check returns an error if the metadata store has no free space outside the reserve.
+func (c *MetadataChecker) Check() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now := time.Now(); now.Sub(c.checkedAt) >= spaceCheckInterval {
+		c.checkedAt, c.lastErr = now, c.checkUncached()
+	}
+	return c.lastErr
+}
+
+func (c *MetadataChecker) checkUncached() error {
+	_, free, err := diskfs.UsableSpace(c.Path, c.Reserve)
+	if err != nil {
+		return fmt.Errorf("cannot determine the free space of %s: %w", c.Path, err)
+	}
+	if err := diskfs.CheckInodes(c.Path, c.Reserve); err != nil { // the values of small objects need files too
+		return fmt.Errorf("%w: delete files or enlarge the file system", err)
+	}
+	// Free pages may be too scattered for large values. The file then grows, which must not use up the reserve.
+	inside := c.FreePageBytes() - deletionReserve
+	if free > 0 || inside > 0 && c.hasHalfOfReserve() || c.MakeRoom(1) {
+		return nil
+	}
+	return fmt.Errorf("%w: only the reserve is left: free up space on %s", replica.ErrFull, c.Path)
+}
+
+// CheckRepair is like check for rows of other replicas, which may use half of the reserve.
+func (c *MetadataChecker) CheckRepair() error {
+	full := c.Check()
+	if full == nil || c.hasHalfOfReserve() {
+		return nil
+	}
+	return full
+}
+
+func (c *MetadataChecker) hasHalfOfReserve() bool {
+	total, free, err := diskfs.UsableSpace(c.Path, -1)
+	return err == nil && free > cmp.Or(c.Reserve, diskfs.DefaultReserve(total))/2 &&
+		diskfs.CheckInodes(c.Path, -1) == nil
+}
+
+// MeasureFreeSpace implements bolt.Options.FreeSpace. Compaction may borrow three quarters of the reserve, so that
+// it can still free space after repairs have used their half.
+func (c *MetadataChecker) MeasureFreeSpace() (spare, borrowable int64) {
+	total, free, err := diskfs.UsableSpace(c.Path, -1)
+	if err != nil {
+		return 0, 0
+	}
+	reserve := max(0, cmp.Or(c.Reserve, diskfs.DefaultReserve(total)))
+	return max(0, free-reserve), max(0, min(free, reserve)-reserve/4)
+}

@@ -1,0 +1,2 @@
+// Package profiling serves Go's runtime profiles on the admin socket.
+package profiling

@@ -1,0 +1,24 @@
+package daemon
+
+import (
+	"fmt"
+
+	"granary/core/lib/job"
+	"granary/prod/internal/config"
+)
+
+// applyJobSpeeds replaces the default speed limits of a node's jobs with the configured ones.
+func applyJobSpeeds(jobs *job.Registry, c config.Jobs) error {
+	limits, err := c.SpeedLimits()
+	if err != nil {
+		return fmt.Errorf("jobs.speed_limits: %w", err)
+	}
+	for name, speed := range limits {
+		j := jobs.Find(name)
+		if j == nil {
+			return fmt.Errorf("jobs.speed_limits: this node has no job named %q", name)
+		}
+		j.SetSpeedLimit(speed)
+	}
+	return nil
+}

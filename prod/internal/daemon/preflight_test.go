@@ -1,0 +1,95 @@
+package daemon
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"granary/prod/internal/config"
+	"granary/sim/testtier"
+)
+
+// CheckConfigFiles rejects exactly the configurations with which the node fails to start, and one with which it would
+// wait for its only block disk.
+func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
+	testtier.SkipIfShort(t)
+	opts, dir := newPopulatedStore(t), t.TempDir()
+	missing, junk, key := filepath.Join(dir, "missing", "file"), filepath.Join(dir, "junk"), filepath.Join(dir, "key")
+	for path, text := range map[string]string{junk: "junk", key: strings.Repeat("ab", 32) + "\n"} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mistyped := opts.Config
+	mistyped.Data.BlockDir = missing
+	if err := CheckConfigFiles(mistyped); err == nil || !strings.Contains(err.Error(), "check that it is mounted") {
+		t.Errorf("without any block disk: %v", err)
+	}
+	blocks := filepath.Join(opts.Config.Data.Dir, blocksName)
+	for _, tt := range []struct {
+		want   string // in the error; empty for none
+		change func(*config.Config)
+	}{
+		{want: "s3.tls_cert", change: func(c *config.Config) { c.S3.TLSCert, c.S3.TLSKey = missing, missing }},
+		{want: "mail.tls_cert", change: func(c *config.Config) { c.Mail.TLSCert, c.Mail.TLSKey = junk, junk }},
+		{want: "audit.file", change: func(c *config.Config) { c.Audit.File = missing }},
+		{want: "encryption.key_file", change: func(c *config.Config) { c.Encryption.KeyFile = missing }},
+		{want: "is not encrypted", change: func(c *config.Config) { c.Encryption.KeyFile = key }},
+		{want: "mail.relay_password_file", change: func(c *config.Config) {
+			c.Mail.Relay, c.Mail.RelayPasswordFile = "smtps://me@mail.example.org:465", missing
+		}},
+		{want: "cannot write to /proc",
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, "/proc/disk"} }},
+		{want: "unrelated files", change: func(c *config.Config) { c.Data.Disks = []string{blocks, dir} }},
+		{want: "", change: func(c *config.Config) { c.Audit.File = filepath.Join(dir, "audit.log") }},
+		{want: "",
+			change: func(c *config.Config) { c.Data.Disks = []string{blocks, filepath.Join(dir, "new", "disk")} }},
+		{want: "data.disks is empty", change: func(*config.Config) {}},
+	} {
+		next := opts
+		tt.change(&next.Config)
+		checked := CheckConfigFiles(next.Config)
+		d, err := Start(t.Context(), next)
+		if err == nil {
+			d.StopWithShortTimeout()
+		}
+		if (checked == nil) != (tt.want == "") || (checked == nil) != (err == nil) ||
+			checked != nil && !strings.Contains(checked.Error(), tt.want) {
+			t.Errorf("check: %v\nstart: %v\nwant %q", checked, err, tt.want)
+		}
+	}
+}
+
+// A node refuses to restart with another data directory, or with an address that it could not listen at.
+func TestCheckRestart(t *testing.T) {
+	var ports [2]string // the first is held by the running configuration, and the second by another program
+	for i := range ports {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		ports[i] = l.Addr().String()
+	}
+	foreign := strings.Replace(ports[0], "127.0.0.1", "192.0.2.1", 1) // not an address of this machine
+	d := &Daemon{opts: options(t.TempDir()), listeners: &listeners{}}
+	d.dir, d.opts.Config.Peers.Listen = &dataDir{path: d.opts.Config.Data.Dir}, ports[0]
+	for want, change := range map[string]func(*config.Config){
+		"":             func(*config.Config) {},
+		"data.dir":     func(c *config.Config) { c.Data.Dir = t.TempDir() },
+		"s3.listen":    func(c *config.Config) { c.S3.Listen = ports[1] },
+		"k2v.listen":   func(c *config.Config) { c.K2V.Listen = ports[0] },
+		"peers.listen": func(c *config.Config) { c.Peers.Listen = foreign },
+	} {
+		next := d.opts.Config
+		change(&next)
+		d.opts.CheckRestart = func(context.Context) (*config.Config, error) { return &next, nil }
+		if err := d.checkRestart(t.Context()); (err == nil) != (want == "") ||
+			err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/store/block"
+	"granary/prod/internal/daemon/internal/freespace"
+	"granary/prod/internal/diskfs"
+)
+
+// diskWatchInterval is how often a node looks for disks that have appeared or disappeared.
+const diskWatchInterval = time.Second
+
+// watchDisksLoop takes block disks offline when they disappear, and back online when they appear. It asks for a
+// restart if a data directory appears in place of one that belongs to no cluster.
+func (d *Daemon) watchDisksLoop(ctx context.Context) error {
+	for d.env.Sleep(ctx, diskWatchInterval) == nil {
+		// A mount point whose file system is late looks like the directory of a first start.
+		if d.dir.isReplaced() && len(d.node.Cluster().Status().ID) == 0 && !d.opts.Dev {
+			d.log.Warn("the data directory has been mounted or replaced; restarting", "data", d.dir.path)
+			d.restartFunc()()
+			return nil
+		}
+		d.reopenAbsentDisks()
+	}
+	return nil
+}
+
+// isReplaced reports whether the path now leads to another directory than the locked one.
+func (dd *dataDir) isReplaced() bool {
+	held, heldErr := dd.lock.Stat()
+	_, dirErr := os.Stat(dd.path)
+	now, err := os.Stat(dd.filePath(lockName))
+	return heldErr == nil && dirErr == nil && (errors.Is(err, os.ErrNotExist) || err == nil && !os.SameFile(held, now))
+}
+
+// reopenAbsentDisks tries to open each disk that is or was absent. A disk that went offline because of I/O errors
+// stays offline, since opening it would succeed without proving anything.
+func (d *Daemon) reopenAbsentDisks() {
+	for _, s := range d.disk.slots {
+		cause := s.checkPresence()
+		if cause == nil {
+			continue
+		}
+		d.disk.TakeOffline(s.opts.ID.String(), cause)
+		if disk, weight, err := s.open(d.env); err == nil {
+			d.disk.BringOnline(s.opts.ID.String(), disk, weight)
+		}
+	}
+}
+
+// describeDisks fills in the state of the data directory and the block disks, which it probes so that an idle node
+// notices faults too.
+func (d *Daemon) describeDisks(ctx context.Context, f *nodeinfo.Process) {
+	addFault := func(path string, kind nodeinfo.DiskFaultKind, cause error) {
+		text := strings.TrimPrefix(cause.Error(), block.ErrDiskReadOnly.Error()+": ")
+		f.DiskFaults = append(f.DiskFaults, nodeinfo.DiskFault{Path: path, Kind: kind, Cause: text})
+	}
+	if err := d.dirProbe.Check(); err != nil {
+		addFault(d.dir.path, nodeinfo.DataDirLost, err)
+	} else if err := diskfs.CheckWritable(d.dir.path, d.dir.filePath(lockName)); errors.Is(err, syscall.EROFS) ||
+		errors.Is(err, os.ErrPermission) {
+		addFault(d.dir.path, nodeinfo.DataDirReadOnly, err)
+	}
+
+	usage, err := d.disk.Usage(ctx) // also notices read-only disks
+	if f.DiskTotal, f.DiskFree = usage.Total, usage.Free; err != nil {
+		f.DiskError = err.Error()
+	}
+	f.Disks, f.NoWritableDisk = d.disk.diskStatuses(ctx), true
+	for i, m := range d.disk.MemberDisks() {
+		switch absence := d.disk.slots[i].checkPresence(); {
+		case absence != nil:
+			addFault(m.Name, nodeinfo.DiskAbsent, absence)
+			if f.Disks != nil {
+				f.Disks[i] = nodeinfo.Disk{ID: m.ID, Path: m.Name, Share: m.Weight, Error: absence.Error()}
+			}
+		case m.Failed != nil:
+			addFault(m.Name, nodeinfo.DiskBroken, m.Failed)
+		case m.ReadOnly != nil:
+			addFault(m.Name, nodeinfo.DiskReadOnly, m.ReadOnly)
+		default:
+			if f.NoWritableDisk = false; lacksInodes(m) {
+				addFault(m.Name, nodeinfo.DiskOutOfInodes, diskfs.ErrNoInodes)
+			}
+		}
+		if disk, open := m.Disk.(*diskfs.Disk); open {
+			if err := disk.CheckReadPermission(); err != nil {
+				addFault(m.Name, nodeinfo.DiskFileUnreadable, err)
+			}
+		}
+	}
+}
+
+// restoreBallastLoop creates the ballast again once the disk has room for it.
+func (d *Daemon) restoreBallastLoop(ctx context.Context) error {
+	for d.env.Sleep(ctx, freespace.BallastInterval) == nil {
+		d.ballast.CreateIfRoom()
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"granary/prod/internal/daemon/internal/gctune"
+)
+
+// ErrRestart means that the node stopped because an operator requested a restart.
+var ErrRestart = errors.New("the node was asked to restart")
+
+// restartFunc returns a function that makes Run return ErrRestart. It returns nil for a --dev store, which
+// has no supervisor to start it again.
+func (d *Daemon) restartFunc() func() {
+	if d.opts.Dev {
+		return nil
+	}
+	return func() {
+		select {
+		case d.failed <- ErrRestart:
+		default: // the node is already stopping
+		}
+	}
+}
+
+// Run blocks until the process receives a stop signal or can no longer serve, and then stops the node. A
+// second signal terminates the process immediately with exit code 128 plus the signal number. SIGHUP reopens
+// the audit log for external rotation, except in a --dev store, where it means that the terminal was closed
+// and stops the node.
+//
+// Errors: ErrRestart, a listener's error, or the error of Stop if requests were aborted.
+func (d *Daemon) Run(ctx context.Context) error {
+	gctune.Start(d.env.Background())
+	signals := cmp.Or(d.opts.Signals, make(chan os.Signal, 2))
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	defer signal.Stop(signals)
+	defer signal.Stop(hangups)
+
+	if d.opts.Dev {
+		signal.Notify(signals, syscall.SIGHUP)
+	} else {
+		signal.Notify(hangups, syscall.SIGHUP)
+	}
+
+	cause := d.waitForStop(ctx, signals, hangups)
+	stopped := make(chan struct{})
+	defer close(stopped)
+	go func() {
+		select {
+		case s := <-signals:
+			number, _ := s.(syscall.Signal)
+			fmt.Fprintln(d.opts.Log, "second signal received, stopping immediately; all acknowledged data is on "+
+				"disk")
+			d.opts.Exit(128 + int(number))
+		case <-stopped:
+		}
+	}()
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
+	defer cancel()
+	if err := d.Stop(ctx); cause == nil {
+		return err
+	}
+	return cause
+}
+
+// waitForStop blocks until the node should stop. It returns the cause if the node can no longer serve.
+func (d *Daemon) waitForStop(ctx context.Context, signals, hangups <-chan os.Signal) error {
+	for {
+		select {
+		case <-hangups:
+			if d.audit != nil {
+				d.audit.Reopen()
+			}
+			d.log.Info("log files reopened", "signal", "SIGHUP")
+		case <-signals:
+			return nil
+		case <-ctx.Done():
+			return nil
+		case err := <-d.failed:
+			return err
+		}
+	}
+}
+
+// StopWithShortTimeout is like Stop with a deadline of taskTimeout. It suits a node that has no clients yet.
+func (d *Daemon) StopWithShortTimeout() error {
+	ctx, cancel := context.WithTimeout(context.Background(), taskTimeout)
+	defer cancel()
+	return d.Stop(ctx)
+}

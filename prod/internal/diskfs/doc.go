@@ -1,0 +1,35 @@
+// Package diskfs is the production [block.Disk]. It stores one file per block on a local file system.
+//
+//	root/
+//	  DISK            "granary disk 2" and the disk's ID, to distinguish it from an empty mount point;
+//	                  if encrypted, also a key check and the wrapped data key (see marker.go)
+//	  LOCK            locked by the process that uses the disk
+//	  tmp/            files being written; Open removes them, but no files of other programs
+//	  blocks/00..ff/  block files, named by their hash in hexadecimal and grouped by its first byte
+//	  snapshot/       a copy of the node's metadata, if package daemon keeps one here
+//
+// With Options.Encryption, a file consists of separately encrypted 64 KiB pieces (see package encryption).
+//
+// Write creates a temporary file, writes and syncs it, renames it into its directory, and syncs the
+// directory. Open creates all directories and syncs their parents, so Write never creates one.
+//
+// The tests cite these rules:
+//
+//  1. After a crash at any point, a block file has either its complete old content or its complete new
+//     content, and the new content if Write has returned.
+//  2. Every block visible on an open disk is durable. Open syncs all directories, because the previous
+//     process may have been killed between a rename and the directory sync.
+//  3. Writes to the same directory share a sync, but only a sync that started after their renames.
+//  4. A failed sync is never retried, because the kernel may have dropped the dirty pages and would then
+//     report success. The disk rejects all further writes, including concurrent ones whose own sync
+//     succeeded, and calls Options.Failed. The exception is a temporary file whose sync fails for lack of
+//     space: it is removed, and the disk is reported as full.
+//  5. Write fails if free space would fall below the reserve, so that metadata updates and removals keep
+//     working. The check ignores concurrent writes, which amount to at most WritesMax files. Inodes have a
+//     reserve too.
+//  6. A directory that does not contain the expected disk is rejected and left unmodified.
+//  7. A disk whose file system or permissions refuse a change serves reads, and rejects all changes until Usage
+//     finds every directory writable. If it is opened in that state, the syncs of rule 2 wait until then.
+//
+// Each durable step has a failpoint before and after it (see package point).
+package diskfs

@@ -1,0 +1,94 @@
+package diskfs
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+
+	"granary/core/store/block"
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+)
+
+// This file defines the durable steps. Each is one file system operation between two failpoints, named after
+// the step (create, write, sync, rename, folder or remove) with the suffixes -before and -after.
+
+// withFailpoints runs one file system operation between its two failpoints.
+func withFailpoints(name string, f func() error) error {
+	if err := point.Pass("diskfs/" + name + "-before"); err != nil {
+		return err
+	}
+	if err := f(); err != nil {
+		return err
+	}
+	return point.Pass("diskfs/" + name + "-after")
+}
+
+func createFile(path string) (f *os.File, err error) {
+	err = withFailpoints("create", func() error {
+		f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		return err
+	})
+	return f, err
+}
+
+func writeFile(f *os.File, content io.WriterTo) error {
+	return withFailpoints("write", func() error {
+		_, err := content.WriteTo(f)
+		return err
+	})
+}
+
+func syncFile(f *os.File) error {
+	return withFailpoints("sync", func() error { return durable.SyncFile(f) })
+}
+
+func renameFile(from, to string) error {
+	return withFailpoints("rename", func() error { return os.Rename(from, to) })
+}
+
+func syncDir(path string) error {
+	return withFailpoints("folder", func() error { return durable.SyncDir(path) })
+}
+
+func removeFile(path string) error {
+	return withFailpoints("remove", func() error {
+		err := os.Remove(path)
+		if errors.Is(err, os.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+}
+
+// isOutOfSpace reports whether err means that the file system is full or the user's quota is exceeded.
+func isOutOfSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// wrapDiskError wraps a file system error in block.ErrDiskFull or block.ErrDisk.
+func wrapDiskError(err error) error {
+	if isOutOfSpace(err) {
+		return fmt.Errorf("%w: %w", block.ErrDiskFull, err)
+	}
+	return fmt.Errorf("%w: %w", block.ErrDisk, err)
+}
+
+// statSpace returns the size of a file system and the space available to unprivileged users, in bytes.
+func statSpace(path string) (total, free int64, err error) {
+	s, err := statFileSystem(path)
+	unit := int64(s.Bsize)
+	return int64(s.Blocks) * unit, int64(s.Bavail) * unit, err
+}
+
+func statFileSystem(path string) (s syscall.Statfs_t, err error) {
+	for {
+		if err = syscall.Statfs(path, &s); err == nil {
+			return s, nil
+		} else if err != syscall.EINTR {
+			return syscall.Statfs_t{}, &os.PathError{Op: "statfs", Path: path, Err: err}
+		}
+	}
+}

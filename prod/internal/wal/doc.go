@@ -1,0 +1,18 @@
+// Package wal implements a write-ahead log. Append makes a record durable with a single sync.
+//
+// The log is a sequence of segments. The caller seals a segment and applies its records elsewhere while
+// appending to the next one. At most two segments are therefore live, and they alternate between two files.
+// Files are preallocated with zeros and reused, so that a sync writes only the record and no file metadata.
+//
+// The tests cite these rules:
+//
+//  1. Replay returns, in order, every record whose Append returned nil. It may also return the complete
+//     record of an Append that a crash interrupted.
+//  2. Only the last record may be torn. Any other corruption is an error, and never silently truncates the
+//     log.
+//  3. Records of another log, or of an earlier segment in the same file, are ignored.
+//
+// A record is a header followed by the payload, padded to 4 bytes. The header holds the payload's length, its
+// CRC-32C, and a CRC-32C over those two fields, the log ID, the segment number and the record's offset. All
+// numbers are little-endian. The first record of a segment holds the length of the previous segment.
+package wal

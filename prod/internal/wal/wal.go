@@ -1,0 +1,181 @@
+package wal
+
+import (
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+
+	"granary/prod/internal/durable"
+	"granary/prod/internal/point"
+)
+
+const (
+	headerSize = 12
+	// align is the alignment of records, in bytes.
+	align = 4
+	// GrowthStep is the increment by which files are preallocated, in bytes.
+	GrowthStep = 1 << 20
+	// zerosSize is the size of each preallocation write. It is small because Linux caches a file in units of
+	// the size of its first writes, and every later write and sync traverses a whole unit.
+	zerosSize = 16 << 10
+)
+
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	zeros      [zerosSize]byte
+)
+
+// segmentID identifies a segment by its log ID and its number. Numbers start at 1.
+type segmentID struct{ log, number uint64 }
+
+// headerChecksum returns the checksum of the record header at offset. Source: CRC-32C, RFC 3720.
+func (s segmentID) headerChecksum(offset int64, length, sum uint32) uint32 {
+	var b [32]byte
+	binary.LittleEndian.PutUint64(b[0:], s.log)
+	binary.LittleEndian.PutUint64(b[8:], s.number)
+	binary.LittleEndian.PutUint64(b[16:], uint64(offset))
+	binary.LittleEndian.PutUint32(b[24:], length)
+	binary.LittleEndian.PutUint32(b[28:], sum)
+	return crc32.Checksum(b[:], castagnoli)
+}
+
+// appendRecord appends a record to b, which will be written at offset base of the segment's file. The payload
+// function appends the record's content.
+func (s segmentID) appendRecord(b []byte, base int64, payload func([]byte) []byte) []byte {
+	start := len(b)
+	b = payload(append(b, zeros[:headerSize]...))
+	header, body := b[start:], b[start+headerSize:]
+	length, sum := uint32(len(body)), crc32.Checksum(body, castagnoli)
+	binary.LittleEndian.PutUint32(header[0:], length)
+	binary.LittleEndian.PutUint32(header[4:], sum)
+	binary.LittleEndian.PutUint32(header[8:], s.headerChecksum(base+int64(start), length, sum))
+	return append(b, zeros[:-len(b)&(align-1)]...)
+}
+
+// segmentPath returns the path of the file that holds a segment.
+func segmentPath(path string, number uint64) string {
+	return path + "-log" + string('0'+rune(number%2))
+}
+
+// FilePaths returns the paths of a log's files.
+func FilePaths(path string) []string { return []string{segmentPath(path, 0), segmentPath(path, 1)} }
+
+// Log is a write-ahead log that is open for appending. It is not safe for concurrent use.
+type Log struct {
+	segmentID
+	sync     bool
+	files    [2]*os.File // indexed by segment number modulo 2
+	sizes    [2]int64    // file sizes, in bytes
+	used     int64       // size of the current segment, in bytes; 0 if it has no records
+	prevSize int64       // size of the previous segment
+	buf      []byte
+}
+
+// bufferMax is the capacity of the largest record buffer that is kept for reuse, in bytes.
+const bufferMax = 1 << 20
+
+// Create starts an empty log with the given id, which must not have been used before. It replaces any
+// existing log files for path. If sync is false, Append does not wait for the disk.
+func Create(path string, id uint64, sync bool) (*Log, error) {
+	if err := RemoveFiles(path); err != nil {
+		return nil, err
+	}
+	l := &Log{segmentID: segmentID{id, 1}, sync: sync}
+	for i, name := range FilePaths(path) {
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+		l.files[i] = f
+	}
+
+	if !sync {
+		return l, nil
+	}
+	if err := durable.SyncDir(filepath.Dir(path)); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+// Append durably adds a record. payload must append the record's content to its argument and return the
+// result. The content must be at least one byte and less than 4 GiB.
+//
+// Errors: file system errors. The record may or may not be in the log afterwards, and the caller must not
+// append again.
+func (l *Log) Append(payload func([]byte) []byte) error {
+	b := l.buf[:0]
+	if l.used == 0 {
+		b = l.appendRecord(b, 0, func(b []byte) []byte {
+			return binary.LittleEndian.AppendUint64(b, uint64(l.prevSize))
+		})
+	}
+
+	b = l.appendRecord(b, l.used, payload)
+	if cap(b) <= bufferMax {
+		l.buf = b
+	}
+	if err := point.Pass("wal/append-before"); err != nil {
+		return err
+	}
+
+	f := l.files[l.number%2]
+	if err := l.preallocate(f, l.used+int64(len(b))); err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(b, l.used); err != nil {
+		return err
+	}
+	if err := point.Pass("wal/written"); err != nil {
+		return err
+	}
+	if l.sync {
+		if err := durable.SyncData(f); err != nil {
+			return err
+		}
+	}
+	l.used += int64(len(b))
+	return point.Pass("wal/synced")
+}
+
+// preallocate extends the current file with zeros to at least size bytes.
+func (l *Log) preallocate(f *os.File, size int64) error {
+	for at := &l.sizes[l.number%2]; *at < size || *at%GrowthStep != 0; *at += zerosSize {
+		if _, err := f.WriteAt(zeros[:], *at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Rotate seals the current segment and starts the next. The new segment overwrites the predecessor of the
+// sealed one, whose records the caller must already have applied.
+func (l *Log) Rotate() {
+	l.number++
+	l.prevSize, l.used = l.used, 0
+}
+
+// CurrentSegment returns the number of the current segment, and its size in bytes.
+func (l *Log) CurrentSegment() (number uint64, size int64) { return l.number, l.used }
+
+// Close closes the log files without removing them.
+func (l *Log) Close() (err error) {
+	for _, f := range l.files {
+		if f != nil {
+			err = errors.Join(err, f.Close())
+		}
+	}
+	return err
+}
+
+// RemoveFiles deletes the files of a log. It ignores missing files.
+func RemoveFiles(path string) (err error) {
+	for _, name := range FilePaths(path) {
+		if e := os.Remove(name); e != nil && !errors.Is(e, os.ErrNotExist) {
+			err = errors.Join(err, e)
+		}
+	}
+	return err
+}

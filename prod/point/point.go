@@ -1,5 +1,0 @@
-// Package point provides failpoints between durable steps, at which tests inject errors or kill the node.
-// They are active only with the build tag failpoints; other builds do not link package failpoint.
-//
-// This package is not public API, and may change at any time.
-package point

@@ -1,0 +1,19 @@
+// Package lint enforces the repository's source rules as tests: allowed imports, determinism, doc comments
+// and size limits.
+//
+//  1. Imports. lattice.txt lists which package may import which, with reasons. [ImportRules] parses it and checks
+//     the output of go list against it.
+//  2. Determinism. [Analyzer] reports code in core, netsim and sim that could make two runs of the same seed
+//     differ: goroutines, channels, clocks, global randomness, locks and map iteration order. A `//det:ok
+//     reason` comment at the end of a line, or on the line above, suppresses a false positive. A suppression
+//     that has no reason or matches no finding is itself reported. Test files are not checked.
+//  3. Documentation. Every package and every exported name needs a doc comment; see [CheckDocComments].
+//  4. Sizes. [CheckSizeLimits] limits the length of files and lines, and [LongFuncs] lists long functions.
+//  5. Formats. Nothing that a released version stores or sends may change; see the subpackage schema.
+//
+// go test ./sim/tools/internal/lint applies all rules to the whole module. The analyzer also runs as a vet tool:
+//
+//	go build -o detlint ./sim/tools/detlint && go vet -vettool=./detlint ./...
+//
+// The canary packages under testdata violate every rule once, and the analyzer must report each violation.
+package lint
