@@ -25,7 +25,7 @@ var constantEdits = []struct{ dir, pattern, value string }{
 	{dir: "core/store/block/local", pattern: `(\bscrubGrace += ).*`, value: "time.Second"},
 	{dir: "core/store/block/repair", pattern: `(\bresyncBackoff = ).*`,
 		value: "rt.Backoff{Min: time.Second, Max: 4 * time.Second}"},
-	{dir: "core/store/object", pattern: `(\borphanStartDelay += ).*`, value: "time.Second"},
+	{dir: "core/internal/store/object/reclaim", pattern: `(\bOrphanStartDelay += ).*`, value: "time.Second"},
 	{dir: "prod/internal/config", pattern: `(\brequestTimeMin += ).*`, value: "time.Second"},
 	{dir: "prod/internal/daemon", pattern: `(\bsnapshotRetry += ).*`, value: "time.Second"},
 	{dir: "prod/internal/daemon", pattern: `(\blargeSnapshotInterval += ).*`, value: "1500 * time.Millisecond"},
