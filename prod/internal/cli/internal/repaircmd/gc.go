@@ -15,5 +15,5 @@ type GC struct {
 // Run asks the cluster to free the space of overwritten and deleted data early.
 func (c GC) Run(a *app.App) error {
 	return app.CallAndPrintSuccess(a, admin.ExpediteGC, repairapi.ExpediteGCRequest{Yes: c.Yes},
-		"the space will be freed in about five minutes: see granary status\n")
+		"the space will be freed in about five minutes, unless a node has a recovery hold: see granary status\n")
 }
