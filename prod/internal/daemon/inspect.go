@@ -258,9 +258,6 @@ func (in *inspection) inspectStore(ctx context.Context) {
 		return // a new directory, or an error that opening the store will report
 	}
 	opts.Log, in.isChecked = in.lastRun.log, in.isHeld || info.Size() <= opts.VerifyBytes
-	if in.isChecked {
-		opts.VerifyBytes = info.Size() // damaged pages can hide rows too, but need another remedy
-	}
 
 	var rowsErr error
 	err = bolt.ViewFile(path, opts, func(r kv.Reader) error {

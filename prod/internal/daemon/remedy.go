@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"strings"
 
 	"granary/core/lib/codec"
+	"granary/core/lib/kv"
 	"granary/core/node"
 	"granary/core/store/table/merkle"
 	"granary/prod/internal/bolt"
@@ -99,7 +101,13 @@ func explainError(ctx context.Context, c config.Config, err error) error {
 		return refusal.New(code, err, "If no other version has used this directory, its "+formatName+" file is "+
 			"damaged. Delete that file, and the node rebuilds it from the metadata store.")
 	default:
-		return refusal.New(code, err, newAdvisor(ctx, c).adviseOn(code)...)
+		// Damaged pages can hide rows too, and a start does not verify those of a large file. Such a store cannot
+		// be accepted as it is.
+		a := newAdvisor(ctx, c)
+		if (code == codeRowsMissing || code == codeMetadataOutdated) && a.hasDamagedPages() {
+			code = codeMetadataDamaged
+		}
+		return refusal.New(code, err, a.adviseOn(code)...)
 	}
 }
 
@@ -216,6 +224,14 @@ func (in *inspection) isRestorable(ctx context.Context, path string) bool {
 	defer env.Stop(taskTimeout)
 	_, err := in.verifySnapshot(ctx, env, path)
 	return err == nil
+}
+
+// hasDamagedPages verifies the links between the pages of the store, whatever its size.
+func (in *inspection) hasDamagedPages() bool {
+	opts := viewOptions(in.key)
+	opts.VerifyBytes = math.MaxInt64
+	err := bolt.ViewFile(in.filePath(metadataName), opts, func(kv.Reader) error { return nil })
+	return errors.Is(err, bolt.ErrDamaged)
 }
 
 const sameFlags = "with the same --data or --config as the server"

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
@@ -63,6 +65,33 @@ func TestSingleNodeStopsWhenRowsAreMissing(t *testing.T) {
 	}
 	if !d.hold.isActive() {
 		t.Error("no recovery hold has begun")
+	}
+}
+
+// A store whose rows are hidden by a damaged page cannot be accepted as it is, so the refusal must not advise that,
+// even if the file is too large for the start to verify its pages.
+func TestEmptiedLeafInLargeFile(t *testing.T) {
+	opts := options(t.TempDir())
+	d := start(t, opts)
+	for i := range 60 {
+		putKeys(t, d, fmt.Sprintf("%0100d", i))
+	}
+	mustSucceed(t, d.StopWithShortTimeout())
+
+	// A page starts with its number, followed by its type and the number of its elements.
+	const typeAt, countAt, leaf = 8, 10, 2
+	path := filepath.Join(opts.Config.Data.Dir, metadataName)
+	raw, err := os.ReadFile(path)
+	for page := range slices.Chunk(raw, os.Getpagesize()) {
+		if page[typeAt] == leaf && bytes.Contains(page, fmt.Appendf(nil, "%0100d", 30)) {
+			page[countAt] = 0
+		}
+	}
+	mustSucceed(t, err, os.WriteFile(path, raw, 0o600), os.Truncate(path, bolt.DefaultOptions().VerifyBytes+1<<20))
+
+	err = explainError(t.Context(), opts.Config, merkle.ErrRowsMissing)
+	if refusal.CodeOf(err) != codeMetadataDamaged || strings.Contains(err.Error(), "restore "+metadataName) {
+		t.Errorf("got %v", err)
 	}
 }
 
