@@ -14,8 +14,6 @@ import (
 	"granary/core/store/table"
 )
 
-var keyLetters = rapid.StringOfN(rapid.SampledFrom([]rune{0, 'a', 'b', '/', 0x10ffff}), 0, 5, -1)
-
 // TestAssemble compares findAttempt with an exhaustive search, and covers every error of assembleParts.
 func TestAssemble(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
