@@ -67,10 +67,11 @@ func awaitOutput(ctx context.Context, n *cluster.Node, text string, args ...stri
 type populatedCluster struct {
 	*cluster.Cluster
 	objects []content.Content
+	buckets uint64 // they are named stock0, stock1 and so on
 }
 
-// writeAndVerify creates a bucket with a small and a large object through each running node, and then reads
-// all objects written so far through each of them.
+// writeAndVerify creates a bucket with a small, a large and a compressible object through each running node, and
+// then reads all objects written so far through each of them.
 func (c *populatedCluster) writeAndVerify(ctx context.Context) error {
 	clients, err := allClients(c.Cluster)
 	var up []*minio.Core
@@ -80,7 +81,8 @@ func (c *populatedCluster) writeAndVerify(ctx context.Context) error {
 		}
 	}
 	for _, client := range up {
-		id := uint64(len(c.objects))
+		id := c.buckets
+		c.buckets++
 		bucket := fmt.Sprint("stock", id)
 		err = errors.Join(err, client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{}))
 		for _, v := range []content.Content{{ID: id, Size: 100}, {ID: id, Size: 100_000},

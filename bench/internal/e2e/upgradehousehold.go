@@ -53,7 +53,7 @@ func (h *householdUpgrade) createOldLink(ctx context.Context) error {
 func (h *householdUpgrade) gatedCommands() []string {
 	return []string{"user invite anna", "place create user/anna", "user default-quota 1G",
 		"trust add role/archivist --key user/anna", "share max-lifetime 36400d",
-		"share create stock2 --expires 1d --password-file " + filepath.Join(h.folder, "password")}
+		"share create stock1 --expires 1d --password-file " + filepath.Join(h.folder, "password")}
 }
 
 // checkGates checks that the new features are refused. It also runs the old commands whose records gain a field at
@@ -65,7 +65,7 @@ func (h *householdUpgrade) checkGates(ctx context.Context) error {
 		}
 	}
 	return errors.Join(h.checkOldLink(ctx), h.runCommands(ctx, "user create ben",
-		"share create stock4 --expires 36000d", "bucket block-public stock4 --enable"))
+		"share create stock2 --expires 36000d", "bucket block-public stock2 --enable"))
 }
 
 // useFeatures checks that the new features work, and that a password set at one node is valid at the others.
