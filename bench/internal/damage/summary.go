@@ -89,7 +89,8 @@ func (s summary) markdown(machineInfo string) string {
 		remedyRows = append(remedyRows, []string{"`" + code + "`", fmt.Sprint(remedies[code])})
 	}
 
-	text := "# Damage matrix\n\nWritten by `make damage`; see [the rules](../internal/damage/doc.go). " + machineInfo + ".\n\n" +
+	text := "# Damage matrix\n\nWritten by `make damage`; see [the rules](../internal/damage/doc.go). " +
+		machineInfo + ".\n\n" +
 		s.headline() + "\n\nEach entry has three letters: for a single node, one node of three, and all three. With " +
 		"`u`, every object was served unaided,\nand with `r` after a remedy. `L` means that the damage destroyed " +
 		"objects, and that all those which salvage found were recovered.\n`F` is a failure.\n\n" +
