@@ -118,6 +118,7 @@ func TestOperatorHostsAreReserved(t *testing.T) {
 	c := &opts.Config
 	c.S3.Domains, c.Mail.Host, c.Admin.URL = []string{"s3.example"}, "mx.example", "https://ops.example:3903"
 	c.Web.ReservedHosts = []string{"*.corp.example"}
+	c.Admin.Listen = "127.0.0.1:0" // admin.url would select the default port, which another store may be using
 	d := start(t, opts)
 	for _, host := range []string{"s3.example", "a.s3.example", "mx.example", "ops.example", "localhost",
 		"www.corp.example", "tenant.example"} {
