@@ -43,8 +43,8 @@ type Operation struct {
 	CopySource bool   // the request has the header x-amz-copy-source
 	AlsoPost   bool   // a read that also accepts POST, for arguments that do not fit in a URL
 
-	// Action is what grants and policies must allow; see core/s3/policy/action.go. It is empty if the operation is
-	// not implemented.
+	// Action is the permission that the operation requires; see core/s3/policy/action.go. It is empty if the
+	// operation is not implemented.
 	Action    policy.Action
 	Body      Body
 	Versioned bool // the parameter versionId applies
