@@ -198,6 +198,24 @@ func TestMoveKeepsMetadataAndOtherObjects(t *testing.T) {
 	}
 }
 
+// Policies rely on If-None-Match to make objects write-once, so it also protects a target that equals the source.
+func TestMoveNeverRewritesUnderIfNoneMatch(t *testing.T) {
+	w, c := newBucket(t, 5)
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	const a, b = "/photos/a", "/photos/b"
+	c.expect(200, "PUT", a, []byte("cat"))
+	c.expectStep(200, moveOf(a, b, "If-None-Match", "*"))
+	version := c.expect(200, "HEAD", b, nil).Header().Get("X-Amz-Version-Id")
+
+	c.expect(200, "PUT", a, []byte("cat"))
+	c.expectStep(412, moveOf(a, b, "If-None-Match", "*"))
+	if got := c.expect(200, "HEAD", b, nil).Header().Get("X-Amz-Version-Id"); got != version {
+		t.Errorf("the target has version %s, want %s", got, version)
+	}
+	c.expect(200, "HEAD", a, nil)
+	c.expectStep(200, moveOf(a, b))
+}
+
 // A bucket at its quota allows moves. One above its quota allows only those that remove a duplicate.
 func TestMoveInFullBucket(t *testing.T) {
 	w, c := newBucket(t, 5)

@@ -25,15 +25,16 @@ type MoveRequest struct {
 	// Prepare is called with the source before anything is written. It returns the headers of the copy, or an
 	// error that cancels the move.
 	Prepare func(source Info) ([]Header, error)
-	// Replace is the ETag of the object to replace at To, or "*" for any. If it is empty, To must be free. An
-	// object that is equal to the copy satisfies either condition.
-	Replace string
+	// Condition applies to the object at To. If it is not set, To must be free. Unless Condition.Absent is set, an
+	// object that is equal to the copy is also accepted, and is written again.
+	Condition Condition
 	// Lock is the retention and legal hold of the copy, as in WriteOptions.
 	Lock LockState
 }
 
 // Move copies an object of any size to bucket b by reference, and then deletes the source if it is still in the
-// state that was copied. It is not atomic: a failure may leave both objects, and repeating the call finishes it.
+// state that was copied. It is not atomic: a failure may leave both objects, and repeating the call without
+// Condition.Absent finishes it.
 //
 // Errors: as Copy; ErrLocked, ErrOldNullVersion, ErrSourceChanged. ErrNoSuchKey always refers to the source, and
 // ErrPrecondition to the target.
@@ -89,18 +90,19 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 //
 // A target that equals the copy, as after an interrupted move, is written again. If the move relied on it instead,
 // a concurrent move in the opposite direction could rely on the source, and together they would delete both.
+// Condition.Absent forbids that write, since policies rely on it for write-once objects, so such a move fails.
 func (s *Store) chooseTargetCondition(ctx context.Context, b bucket.BucketID, m MoveRequest,
 	copied model.Version) (Condition, error) {
 	target, f, err := s.readExistingVersion(ctx, b, m.To, "", model.FetchObjectArgs{})
 	if err == nil {
 		f.Close()
-		if target.IsDuplicateOf(copied) {
+		if !m.Condition.Absent && target.IsDuplicateOf(copied) {
 			return Condition{ETag: "*", expectedHead: target.Head()}, nil
 		}
 	} else if !errors.Is(err, ErrNoSuchKey) {
 		return Condition{}, err
 	}
-	requested := Condition{Absent: m.Replace == "", ETag: m.Replace}
+	requested := Condition{Absent: m.Condition.ETag == "", ETag: m.Condition.ETag}
 	if requested.Check(m.To, target.ETag.String()) != nil {
 		return Condition{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrPrecondition)
 	}

@@ -44,6 +44,8 @@ type PresignQuery struct {
 	SourceBucket string `query:"source_bucket" json:"-"`
 	// Replace is the ETag of the object that a move or an upload may replace. If it is empty, Object must be free.
 	Replace string `query:"replace" json:"-"`
+	// Resume also lets a move replace an object that is equal to its source, as an interrupted move leaves it.
+	Resume bool `query:"resume" json:"-"`
 	// Seconds is how long the URL stays valid, at most seven days, or 15 minutes for a ZIP file.
 	// 0 means one minute.
 	Seconds uint32 `query:"seconds" json:"-"`
@@ -151,7 +153,9 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		source := auth.EscapePath("/" + cmp.Or(q.SourceBucket, name) + "/" + q.Source)
 		r.Method, r.Header = http.MethodPut, http.Header{headerCopySource: {source}}
-		params = writeCondition(q)
+		if params = writeCondition(q); q.Resume {
+			params.Del("If-None-Match") // without it, a move still refuses any other object
+		}
 		params.Set("x-amz-metadata-directive", "MOVE")
 	case "upload":
 		if q.Version != "" {

@@ -100,7 +100,7 @@ export class Mover {
     const files = isFolderMarker(move) ? 0 : 1;
     try {
       const source = { source: move.key, source_bucket: this.from.bucket };
-      await this.to.send("move", move.target, { ...source, replace: move.existing?.etag });
+      await this.to.send("move", move.target, { ...source, replace: move.existing?.etag, resume: move.resume });
       this.moved += files;
     } catch (error) {
       if (error.code === "NoSuchKey") {
@@ -109,6 +109,8 @@ export class Mover {
         else this.missing += files;
       } else if (error.code === "PreconditionFailed") {
         const existing = await this.to.find(move.target);
+        // An interrupted move may have left this copy. The server also compares the metadata and the tags.
+        if (existing?.etag === move.etag && !move.resume) return this.#moveObject({ ...move, resume: true });
         // There is nothing to ask if the target has vanished, or if both only mark a folder.
         const harmless = !existing || (isFolderMarker(move) && isFolderMarker(existing));
         if (harmless && existing?.etag !== move.existing?.etag) return this.#moveObject({ ...move, existing });

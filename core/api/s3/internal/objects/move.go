@@ -47,7 +47,7 @@ func (h *Handlers) moveObject(w *response.Writer, r *request.Request, a *access.
 
 	reservation := h.Ingester.NewReservation(r, a)
 	defer reservation.Release()
-	move := object.MoveRequest{FromBucket: from, From: src.Key, To: r.Key, Replace: r.Condition.ETag,
+	move := object.MoveRequest{FromBucket: from, From: src.Key, To: r.Key, Condition: r.Condition,
 		Lock: lock, Prepare: func(source object.Info) ([]object.Header, error) {
 			if err := src.Check(source); err != nil {
 				return nil, err
