@@ -33,6 +33,14 @@ export async function open(url, options) {
 export const drawn = page => page.locator("#page[aria-busy=false]").waitFor();
 export const press = (within, name) => within.getByRole("button", { name, exact: true }).last().click();
 
+// choose opens a menu by the name of its button, and activates an item.
+export async function choose(page, menu, item) {
+  await press(page, menu);
+  await page.getByRole("menuitem", { name: item, exact: true }).click();
+}
+export const rowAction = (page, name, item) => choose(page, "Actions for " + name, item);
+export const folderAction = (page, item) => choose(page, "Folder actions", item);
+
 // scene runs f with a page that is signed in to a simulated cluster.
 export async function scene(name, f) {
   const { child, line } = await start("bench", "console", "-scene", name),
@@ -54,4 +62,5 @@ export async function firstBucket(page) {
   await press(page, "a.txt");
   await page.getByText("Hello").waitFor();
   await page.keyboard.press("Escape");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
 }

@@ -1,7 +1,7 @@
 // Tests of bucket settings, versions and folders against real nodes.
 
 import assert from "node:assert/strict";
-import { drawn, press } from "./browser.js";
+import { drawn, folderAction, press, rowAction } from "./browser.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
 
 const dialog = page => page.getByRole("dialog").last();
@@ -43,7 +43,7 @@ async function upload(page, files) {
 }
 
 async function fillFolder(page, name, files) {
-  await press(page, "New folder");
+  await folderAction(page, "New folder");
   await submit(page, "Create", { Name: name });
   await followLink(page, name + "/");
   await expectText(page, "No objects");
@@ -126,15 +126,15 @@ async function checkUndeletion(page) {
   await checkScreen(page, "delete-folders");
   await submit(page, "Delete");
   await row(page, "taxes/").waitFor({ state: "detached" });
-  await followLink(page, "Show deleted");
+  await folderAction(page, "Show deleted");
   await row(page, "taxes/").getByText("deleted", { exact: true }).waitFor();
   assert.equal(await row(page, "shared/").getByText("deleted", { exact: true }).count(), 0);
   await checkScreen(page, "deleted");
-  await press(row(page, "taxes/"), "Undelete");
+  await rowAction(page, "taxes/", "Undelete");
   await expectText(dialog(page), "3 objects");
   await checkScreen(page, "undelete");
   await submit(page, "Undelete");
-  await followLink(page, "Hide deleted");
+  await folderAction(page, "Hide deleted");
   await row(page, "shared-drafts/").waitFor({ state: "detached" });
   await followLink(page, "taxes/");
   await expectContent(page, "R&D <1>+é %41.txt", "awkward");
@@ -150,7 +150,7 @@ async function checkVersions(page) {
   await upload(page, { "2025.txt": "newer" });
   await submit(page, "Overwrite");
   await row(page, "2025.txt").getByText("5 B").waitFor();
-  await press(row(page, "2025.txt"), "Versions");
+  await rowAction(page, "2025.txt", "Versions");
   await expectText(dialog(page), "current");
   await checkScreen(page, "versions");
   await press(dialog(page), "Delete…");
@@ -158,7 +158,7 @@ async function checkVersions(page) {
   await press(dialog(page), "Delete permanently");
   await expectText(dialog(page).getByRole("alert"), /lock/i);
   await press(page, "Cancel");
-  await press(row(page, "2025.txt"), "Versions");
+  await rowAction(page, "2025.txt", "Versions");
   await press(dialog(page), "Restore");
   await expectText(dialog(page), "All other versions are kept");
   await submit(page, "Restore");
@@ -176,12 +176,13 @@ async function checkSuspended(page) {
   await followLink(page, "Settings");
   await change(page, "Versioning", "Suspend", "Suspend", {}, "Suspended");
   await followLink(page, "Objects");
-  await followLink(page, "Show deleted");
-  await expectText(page, "Hide deleted");
-  await press(row(page, "kept.txt"), "Delete");
+  await folderAction(page, "Show deleted");
+  await page.locator("a[href*=deleted]").first().waitFor();
+  await rowAction(page, "kept.txt", "Delete");
   await expectText(dialog(page), "This may be permanent");
   await submit(page, "Delete");
-  await press(row(page, "kept.txt"), "Undelete");
+  await row(page, "kept.txt").getByText("deleted", { exact: true }).waitFor();
+  await rowAction(page, "kept.txt", "Undelete");
   await submit(page, "Undelete");
   await row(page, "kept.txt").getByText("4 B").waitFor();
   await expectContent(page, "kept.txt", "kept");

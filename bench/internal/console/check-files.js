@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { drawn, firstBucket, open, press } from "./browser.js";
+import { drawn, firstBucket, folderAction, open, press } from "./browser.js";
 import { checkScreen, expectText, followLink } from "./screens.js";
 
 const dialog = page => page.getByRole("dialog").last();
@@ -28,7 +28,7 @@ async function connect(page, granary) {
 }
 
 async function uploadFolder(page, folder) {
-  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(page, "Upload folder")]);
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), folderAction(page, "Upload folder")]);
   await chooser.setFiles(folder);
 }
 
@@ -58,7 +58,7 @@ async function checkViewer(page) {
   await expectImage("11.png");
   await checkScreen(page, "viewer");
 
-  // The last files are on the second page of the folder. One is an SVG image under another name.
+  // The last file is an SVG image under another name.
   await page.keyboard.press("End");
   await expectText(page, "28 of 28");
   await expectText(page, "cannot be shown here");
@@ -82,13 +82,16 @@ async function checkViewer(page) {
     return player.src !== expired && player.currentTime > 900.1;
   }, expired);
   await page.keyboard.press("Escape");
+  await dialog(page).waitFor({ state: "detached" });
   assert.equal(await page.locator(":focus").innerText(), "10.png");
 }
 
 // rename uses only the keyboard.
 async function rename(page, from, to) {
   await drawn(page);
-  await row(page, from).getByRole("button", { name: "Rename" }).press("Enter");
+  await page.getByRole("button", { name: "Actions for " + from }).press("Enter");
+  while ((await page.locator(":focus").innerText()) !== "Rename") await page.keyboard.press("ArrowDown");
+  await page.keyboard.press("Enter");
   await expectText(dialog(page), "Old versions, locked files and share links stay behind");
   await page.keyboard.type(to);
   await page.keyboard.press("Enter");

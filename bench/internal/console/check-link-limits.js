@@ -1,7 +1,7 @@
 // Tests the maximum lifetime of share links, for the operator and for a person who shares a folder.
 
 import assert from "node:assert/strict";
-import { open, press } from "./browser.js";
+import { folderAction, open, press } from "./browser.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
 
 export async function checkLinkLimits({ child, granary, link }) {
@@ -24,7 +24,7 @@ export async function checkLinkLimits({ child, granary, link }) {
   const anna = await open(granary("user", "invite", "anna").match(/http\S+/)[0]);
   await anna.getByLabel("New password").fill("a long password");
   await press(anna, "Set password");
-  await press(anna, "Share all files");
+  await folderAction(anna, "Share all files");
   await press(anna, "Create link");
   await expectText(anna, "blocks public access");
   assert.deepEqual(await anna.locator("[name=days] option").allTextContents(), ["1 day", "3 days"]);

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { pathToFileURL } from "node:url";
-import { drawn, open, press } from "./browser.js";
+import { drawn, folderAction, open, press } from "./browser.js";
 import { bin, require } from "./processes.js";
 import { checkScreen, expectText, followLink, visitPage } from "./screens.js";
 
@@ -67,7 +67,7 @@ async function takeSecret(page) {
 }
 
 async function shareFolder(page, access, password = "") {
-  await press(page, "Share this folder");
+  await folderAction(page, "Share this folder");
   await page.getByLabel("Anyone with the link can").selectOption(access);
   await page.getByLabel("Password (optional)").fill(password);
   if (password) await checkScreen(page, "new-link");
@@ -139,7 +139,7 @@ export async function checkPeople({ child, folder, granary, link }) {
   const menu = await anna.locator("header nav a:visible").allInnerTexts();
   assert.deepEqual(menu, ["Files", "Connect an app", "Links", "My account"]);
   await chooseFile(anna, "diary.txt", "Dear diary");
-  await anna.getByRole("button", { name: "diary.txt" }).waitFor();
+  await anna.getByRole("button", { name: "diary.txt", exact: true }).waitFor();
   await checkScreen(anna, "my-files");
   const ben = await signIn(origin, "ben");
   await ben.goto(origin + "/#files?name=home&prefix=anna/");

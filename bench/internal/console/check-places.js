@@ -111,9 +111,9 @@ async function checkMoveToSharedPlace(page) {
     await checkScreen(page, "move-to-place");
     await press(page, "Move here");
   };
-  await move("Documents/", "");
+  await move("Documents", "");
   await expectText(page, "Moved 2 files.");
-  await page.getByLabel("Select Documents/").waitFor({ state: "detached" });
+  await page.getByLabel("Select Documents").waitFor({ state: "detached" });
   await page.locator("[type=file]").setInputFiles({ name: "a.txt", mimeType: "", buffer: Buffer.from("second") });
   await move("a.txt", "Documents ");
   await expectText(page, "there: 5 B");
@@ -121,8 +121,8 @@ async function checkMoveToSharedPlace(page) {
   await expectText(page, "Moved 1 file.");
   await visitPage(page, "Files");
   await followLink(page, "family");
-  await followLink(page, "Documents/");
-  await page.getByRole("row", { name: /a.txt.*6 B/ }).waitFor();
+  await followLink(page, "Documents");
+  await page.getByRole("row", { name: /a.txt.*1 KB/ }).waitFor();
 }
 
 export async function checkPlaces({ child, folder, granary, link }) {

@@ -21,10 +21,11 @@ async function writeAlbum(page, folder) {
   const photos = await page.evaluate(() =>
     Array.from({ length: 7 }, (_, i) => {
       const context = document.createElement("canvas").getContext("2d");
+      context.canvas.height = 300; // large enough for a thumbnail of the full size
       context.fillStyle = `hsl(${50 * i} 50% 65%)`;
-      context.fillRect(0, 0, 300, 150);
+      context.fillRect(0, 0, 300, 300);
       context.fillStyle = "white";
-      context.arc(150, 60, 30, 0, 7);
+      context.arc(150, 120, 60, 0, 7);
       context.fill();
       return context.canvas.toDataURL("image/jpeg").split(",")[1];
     }),
@@ -72,7 +73,7 @@ async function checkViewing(page) {
 }
 
 async function checkLargeFolder(page) {
-  await press(page, "party/");
+  await press(page, "party");
   await thumbnailOf(page, "100.jpg").waitFor();
   for (let i = 11; i < 300; i += 12) {
     assert.ok((await page.locator("canvas").count()) < i + 60, "thumbnails are loaded only near the viewport");
@@ -81,7 +82,7 @@ async function checkLargeFolder(page) {
     await tile.locator("canvas").waitFor();
   }
   const kept = await page.locator("canvas").count();
-  assert.ok(kept > 240 && kept <= 258, `${kept} thumbnails are in memory`);
+  assert.ok(kept > 200 && kept <= 256, `${kept} thumbnails are in memory`);
   await page.goBack();
   await thumbnailOf(page, "photo 6.jpg").waitFor();
 }

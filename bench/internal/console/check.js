@@ -4,8 +4,9 @@
 
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { browser, firstBucket, open, press, scene } from "./browser.js";
+import { browser, firstBucket, open, press, rowAction, scene } from "./browser.js";
 import { checkBackupBucket, checkOtherSettings, checkStorageClasses } from "./check-bucket.js";
+import { checkBrowsing } from "./check-browsing.js";
 import { checkPasskeys } from "./check-passkeys.js";
 import { checkFiles } from "./check-files.js";
 import { checkPeople } from "./check-people.js";
@@ -13,6 +14,7 @@ import { checkShare } from "./check-share.js";
 import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
+import { checkThumbnails } from "./check-thumbnails.js";
 import { checkZip } from "./check-zip.js";
 import { linkIn, startNode } from "./processes.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
@@ -175,7 +177,7 @@ async function checkObjectBrowser(page, folder) {
   assert.equal(readFileSync(await download.path(), "utf8"), markup);
   await press(page, "Close");
   const row = page.getByRole("row").filter({ hasText: awkwardName });
-  await press(row, "Share");
+  await rowAction(page, awkwardName, "Share");
   await press(page, "Create link");
   const url = await page.locator("dialog pre").innerText();
   await expectText(page, "works only on this computer");
@@ -183,16 +185,12 @@ async function checkObjectBrowser(page, folder) {
   assert.equal(await (await fetch(url)).text(), markup);
   assert.equal((await fetch(url, { method: "DELETE" })).status, 403);
   await press(page, "Close");
-  await press(row, "Delete");
+  await rowAction(page, awkwardName, "Delete");
   await expectText(page, "This cannot be undone");
   await checkScreen(page, "delete");
   await press(page.getByRole("dialog"), "Delete");
   await row.waitFor({ state: "detached" });
   assert.equal((await fetch(url)).status, 404);
-  await followLink(page, "Next page");
-  await expectText(page, "zebra.txt");
-
-  // Sorting covers the whole folder: the largest object is on the second page in name order.
   await followLink(page, "Size");
   await page.getByRole("row").nth(1).getByText("zebra.txt").waitFor();
   await followLink(page, "Size");
@@ -334,6 +332,8 @@ const real = {
   zip: () => startNode("attic").then(checkZip),
   real: checkRealNode,
   files: () => startNode("attic").then(checkFiles),
+  browsing: () => startNode("attic").then(checkBrowsing),
+  thumbnails: () => startNode("attic").then(checkThumbnails),
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
   passkeys: () => checkPasskeys(startNode),

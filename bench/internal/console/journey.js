@@ -17,7 +17,7 @@ const photoCount = 200,
 async function inviteUser(operator) {
   await operator.expectText("0 B stored");
   await operator.checkScreen("overview");
-  await operator.press("People");
+  await operator.visitPage("People");
   await operator.press("New user");
   await operator.fill("Name", "anna");
   await operator.checkScreen("new-user");
@@ -36,11 +36,11 @@ async function acceptInvitation(user) {
 }
 
 async function uploadPhotos(user, folder) {
-  await user.chooseFolder("Upload folder", folder);
+  await user.chooseFolder(folder);
   await user.expectText(` of ${photoCount}`);
   await user.checkScreen("uploading");
   await user.expectText(`Uploaded ${photoCount} of ${photoCount} files`);
-  await user.find("Camera/");
+  await user.find("Camera");
   await user.checkScreen("uploaded");
 }
 
@@ -53,6 +53,10 @@ const expectThumbnails = visitor =>
     );
     return entries.length > 0 && entries.every(e => e.querySelector("canvas"));
   });
+
+// scrollTo scrolls down until a long folder shows a name.
+const scrollTo = (visitor, name) =>
+  visitor.waitFor(name, name => (scrollBy(0, 2000), document.body.innerText.includes(name)), name);
 
 function expectPhoto(visitor, number) {
   const isShown = (position, [width, height]) => {
@@ -85,19 +89,18 @@ async function viewPhotos(visitor, count) {
 
 async function renameFolder(user) {
   await user.press("All files");
-  await user.find("Camera/");
-  await user.press("Rename");
+  await user.rowAction("Camera", "Rename");
   await user.fill("New name", albumName);
   await user.checkScreen("rename");
   await user.press("Rename");
   await user.expectText(`Moved ${photoCount} files`);
-  await user.find(albumName + "/");
+  await user.find(albumName);
   await user.checkScreen("renamed");
   assert.doesNotMatch(await user.page.evaluate(() => document.body.innerText), /Camera/);
 }
 
 async function shareFolder(user) {
-  await user.press("Share");
+  await user.rowAction(albumName, "Share");
   await user.fill("Password (optional)", linkPassword);
   await user.checkScreen("share");
   await user.press("Create link");
@@ -169,7 +172,7 @@ async function runJourney(name) {
     const link = await visit("user", invitation, async user => {
       await acceptInvitation(user);
       await uploadPhotos(user, photos);
-      await user.press("Camera/");
+      await user.press("Camera");
       await viewPhotos(user, photoCount);
       await renameFolder(user);
       return shareFolder(user);
@@ -177,7 +180,7 @@ async function runJourney(name) {
     await visit("guest", link, async guest => {
       await unlockLink(guest);
       await viewPhotos(guest, 5);
-      await (await guest.find(photoName(photoCount))).scrollIntoView();
+      await scrollTo(guest, photoName(photoCount));
       await expectThumbnails(guest);
       await guest.checkScreen("last-thumbnails");
       await downloadAll(guest, photos);

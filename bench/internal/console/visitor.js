@@ -1,4 +1,4 @@
-// Drives Chromium and Firefox through WebDriver BiDi, and finds controls by their visible text.
+// Drives Chromium and Firefox through WebDriver BiDi, and finds controls by their label or visible text.
 
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync } from "node:fs";
@@ -23,7 +23,7 @@ export const launch = name =>
 function findByText(selector, text) {
   const scope = [...document.querySelectorAll("dialog[open]")].at(-1) ?? document;
   const found = [...scope.querySelectorAll(selector)].find(
-    e => e.checkVisibility() && e.innerText.split("\n").some(line => line.trim() === text),
+    e => e.checkVisibility() && (e.ariaLabel ?? e.innerText).split("\n").some(line => line.trim() === text),
   );
   return found?.control ?? found;
 }
@@ -86,17 +86,33 @@ export class Visitor {
     return control;
   }
 
+  // visitPage follows a link of the navigation, which is folded away on a phone.
+  async visitPage(name) {
+    if (this.page.viewport().hasTouch) await this.press("Menu");
+    await this.press(name);
+  }
+
+  async rowAction(name, item) {
+    await this.press("Actions for " + name);
+    await this.press(item);
+  }
+
+  async folderAction(item) {
+    await this.press("Folder actions");
+    await this.press(item);
+  }
+
   async fill(label, text) {
     const input = await this.press(label, "label");
     await input.evaluate(input => input.select());
     await this.page.keyboard.type(text);
   }
 
-  // chooseFolder presses a button, and answers the dialog that it opens with a folder that contains only files.
-  async chooseFolder(button, folder) {
+  // chooseFolder chooses Upload folder, and answers the dialog with a folder that contains only files.
+  async chooseFolder(folder) {
     const isFirefox = /firefox/i.test(await this.page.browser().version());
     if (isFirefox) await this.page.evaluate(emulateFolderChoice, basename(folder));
-    const [chooser] = await Promise.all([this.page.waitForFileChooser(), this.press(button)]);
+    const [chooser] = await Promise.all([this.page.waitForFileChooser(), this.folderAction("Upload folder")]);
     await chooser.accept(isFirefox ? readdirSync(folder).map(name => `${folder}/${name}`) : [folder]);
   }
 

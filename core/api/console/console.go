@@ -67,7 +67,7 @@ func loadFiles() map[string]staticFile {
 // s3 is the origin at which browsers reach the S3 endpoint.
 func NewHandler(s3 string, api http.Handler) http.Handler {
 	all := loadFiles()
-	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' " + s3 +
+	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob: " + s3 +
 		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action " + s3 + "; frame-ancestors 'none'; " +
 		"require-trusted-types-for 'script'; trusted-types 'none'; media-src " + s3
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

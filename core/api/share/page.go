@@ -16,8 +16,6 @@ var (
 	pageStyle string
 	//go:embed page.js
 	pageScript string
-	//go:embed thumbnails.js
-	thumbnailScript string
 )
 
 var page, contentPolicy = buildPage()
@@ -25,8 +23,8 @@ var page, contentPolicy = buildPage()
 // buildPage returns the guest's page as one document, and its content security policy. The origin also serves
 // objects, so the policy names the script and the style by hash, and not by 'self'.
 func buildPage() (document, policy string) {
-	viewerScript, viewerStyle := console.Viewer()
-	script, style := viewerScript+thumbnailScript+pageScript, pageStyle+viewerStyle
+	sharedScript, sharedStyle := console.SharedFiles()
+	script, style := sharedScript+pageScript, pageStyle+sharedStyle
 	document = strings.NewReplacer("</script>", script+"</script>", "</style>", style+"</style>").Replace(pageMarkup)
 	return document, "default-src 'none'; script-src " + hashSource(script) + "; style-src " + hashSource(style) +
 		"; connect-src 'self'; img-src 'self' blob:; media-src 'self'; base-uri 'none'; form-action 'none'; " +

@@ -1,4 +1,4 @@
-// The guest's page. It runs in one module with the console's viewer and with thumbnails.js; see page.go.
+// The guest's page. It runs in one module with the scripts that it shares with the console; see page.go.
 
 const $ = selector => document.querySelector(selector);
 
@@ -88,26 +88,27 @@ async function downloadFolder(folder) {
 
 // Browsing
 
-// listFolder returns one page of a folder below the link's prefix, and the token of the next.
-async function listFolder(folder, next) {
-  let xml;
+// listFolder yields the folders and files in a folder below the link's prefix.
+async function* listFolder(folder) {
+  let next;
   do {
-    xml = (await send("GET", await signURL("list", folder, next))).responseXML;
+    const xml = (await send("GET", await signURL("list", folder, next))).responseXML;
     next = textOf(xml, "NextContinuationToken");
-  } while (next && !xml.querySelector("Contents, CommonPrefixes")); // a page of deleted keys is empty
-
-  const readEntries = (selector, tag) =>
-    [...xml.querySelectorAll(selector)].map(entry => {
-      const path = decodeURIComponent(textOf(entry, tag)).slice(link.prefix.length);
-      return { path, name: path.slice(folder.length), size: Number(textOf(entry, "Size")) };
-    });
-  const files = readEntries("Contents", "Key").filter(file => file.name); // without the folder's own marker
-  return { folders: readEntries("CommonPrefixes", "Prefix"), files, next };
+    for (const entry of xml.querySelectorAll("Contents, CommonPrefixes")) {
+      const isFolder = entry.tagName === "CommonPrefixes",
+        path = decodeURIComponent(textOf(entry, isFolder ? "Prefix" : "Key")).slice(link.prefix.length),
+        name = path.slice(folder.length, isFolder ? -1 : undefined);
+      if (path === folder) continue; // the folder's own marker
+      yield { path, name: name || "/", isFolder, size: Number(textOf(entry, "Size")), etag: textOf(entry, "ETag") };
+    }
+    yield null;
+  } while (next);
 }
 
 const folderName = folder => (link.prefix + folder).split("/").at(-2) || link.bucket;
 
-let view; // the open folder, and its files that the viewer can show
+let view; // the open folder and its listing
+let shownEntries = [];
 
 // enterFolder adds a history entry, so that a phone's back button returns to the previous folder.
 async function enterFolder(folder) {
@@ -116,46 +117,63 @@ async function enterFolder(folder) {
 }
 
 async function showFolder(folder) {
-  const opened = (view = { folder, media: [] }),
-    page = await listFolder(folder),
-    isEmpty = !page.folders.length && !page.files.length && !page.next;
-  if (view !== opened) return;
-
-  clearThumbnails();
-  $("#rows").replaceChildren();
-  $("#tiles").replaceChildren();
+  view?.listing.stop();
+  const listing = new Listing(listFolder(folder), () => view.listing === listing && showListing(listing));
+  view = { folder, listing };
+  showEntries([]);
+  entryList.count = entriesPerScroll;
   document.title = $("h1").textContent = folderName(folder);
-  $("#status").textContent = isEmpty ? "This folder is empty." : "";
+  $("h1").focus();
   $("#parent").hidden = !folder;
   $("#parent").onclick = reporting(() => enterFolder(folder.replace(/[^/]*\/$/, "")));
-  $("#download-all").hidden = isEmpty;
   $("#download-all").onclick = reporting(() => downloadFolder(folder));
-  appendPage(opened, page);
-  $("h1").focus();
+  $("#load-more").onclick = () => listing.load();
+  listing.load();
 }
 
-function appendPage(opened, { folders, files, next }) {
-  if (view !== opened) return;
-  const addRow = (name, detail, action) =>
-    $("#rows").append(element("li", {}, button(action, name), element("small", {}, detail)));
-  for (const { name, path } of folders) addRow(name, "Folder", () => enterFolder(path));
-  for (const file of files) {
-    if (mediaKind(file.name)) addTile(file, opened.media);
-    else addRow(file.name, formatSize(file.size), () => downloadFile(file));
-  }
-  $("#more").hidden = !next;
-  $("#more").onclick = reporting(async () => appendPage(opened, await listFolder(opened.folder, next)));
+function showListing({ entries, state, error }) {
+  if (entries.length > shownEntries.length) showEntries(entries);
+  const isEmpty = state === "complete" && !entries.length;
+  $("#status").textContent = isEmpty ? "This folder is empty." : state === "loading" ? "Loading…" : "";
+  $("#download-all").hidden = !entries.length;
+  $("#load-more").hidden = state !== "paused";
+  if (error) $("#error").textContent = error.message;
 }
 
-function addTile(file, media) {
-  const kind = mediaKind(file.name),
-    index = media.push(file) - 1,
-    frame = element("span", { ariaHidden: true }, { image: "Photo", video: "Video", audio: "Audio" }[kind]);
-  const url = item => signURL(mediaKind(item.name) === "image" ? "image" : "download", item.path),
-    show = async () => openViewer({ items: media, index, url, download: downloadFile });
-  $("#tiles").append(element("li", {}, button(show, frame, element("small", {}, file.name))));
-  if (kind !== "image") return;
-  addThumbnail(frame, file.size, async () => (await send("GET", await url(file), { responseType: "blob" })).response);
+const isTile = entry => !entry.isFolder && ["image", "video"].includes(mediaKind(entry.name));
+
+const entryList = new ScrollingList({
+  render: renderEntry,
+  parentOf: entry => $(isTile(entry) ? "#tiles" : "#rows"),
+  more: $("#more"),
+});
+
+// showEntries shows {path, name, isFolder, size, etag} entries: first folders, then documents, then pictures.
+function showEntries(entries) {
+  const group = entry => (entry.isFolder ? 0 : isTile(entry) ? 2 : 1);
+  shownEntries = entries.toSorted((a, b) => group(a) - group(b) || compareNames(a.name, b.name));
+  entryList.show(shownEntries);
+}
+
+const mediaURL = file => signURL(mediaKind(file.name) === "image" ? "image" : "download", file.path);
+
+async function openEntry(entry) {
+  if (entry.isFolder) return enterFolder(entry.path);
+  if (!mediaKind(entry.name)) return downloadFile(entry);
+  const items = shownEntries.filter(e => !e.isFolder && mediaKind(e.name));
+  openViewer({ items, index: items.indexOf(entry), url: mediaURL, download: downloadFile });
+}
+
+function renderEntry(entry) {
+  const { path, name, isFolder, size, etag } = entry,
+    frame = fileIcon(name, isFolder),
+    opener = button(() => openEntry(entry), frame, element(isTile(entry) ? "small" : "span", {}, name));
+  if (!isTile(entry)) return element("li", {}, opener, element("small", {}, isFolder ? "" : formatFileSize(size)));
+
+  const read = async headers => (await send("GET", await mediaURL(entry), { headers, responseType: "blob" })).response;
+  addThumbnail(frame, { id: `${path} ${etag}`, name, size, read });
+  opener.className = "tile";
+  return element("li", {}, opener);
 }
 
 // Uploading
@@ -218,7 +236,6 @@ async function openLink(password) {
 
 async function followHistory() {
   const folder = history.state?.folder ?? "";
-  $("dialog")?.close();
   if (folder !== view?.folder) await showFolder(folder);
 }
 

@@ -11,11 +11,13 @@ const parentPages = new Map([
   ["key", "keys"],
 ]);
 const view = document.getElementById("page"),
-  menu = document.querySelector("nav");
+  menu = document.querySelector("nav"),
+  menuToggle = document.getElementById("menu-toggle");
 const focusableElements = () => [...view.querySelectorAll("h1, a, button, input, summary")];
 let latestLoad = 0,
   timer,
-  renderedHash;
+  renderedHash,
+  renderedSecret = session()?.secret;
 
 async function loadPage() {
   let [name, query] = location.hash.slice(1).split("?");
@@ -52,6 +54,9 @@ async function showPage() {
   view.ariaBusy = true;
   const { content, live, error } = await loadPage();
   if (thisLoad !== latestLoad) return;
+  // Modules that keep a person's data in memory discard it on this event.
+  if (renderedSecret && renderedSecret !== session()?.secret) dispatchEvent(new Event("sessionchange"));
+  renderedSecret = session()?.secret;
   clearTimeout(timer);
   if (content || renderedHash !== location.hash) {
     render(content ?? [pageHeader("Failed to load this page")], live);
@@ -80,7 +85,7 @@ function autoRefresh() {
 function render(content, live) {
   const samePage = renderedHash === location.hash,
     focus = focusableElements().indexOf(document.activeElement);
-  const parts = flattenChildren(content),
+  const parts = flattenChildren([content]),
     old = [...view.children];
   if (live && samePage && parts.length === old.length)
     parts.forEach((p, i) => p.isEqualNode(old[i]) || old[i].replaceWith(p));
@@ -90,14 +95,14 @@ function render(content, live) {
     setChildren(
       document.getElementById("session"),
       current && [
-        h("small.zone", "Times in " + timeZone),
+        current.scope && h("small.zone", "Times in " + timeZone),
         current.user && h("small", current.user.replace("user/", "")),
         current.scope && h("small", "Scope: " + current.scope),
         button("Sign out", () => signOut().finally(refresh), "link"),
       ],
     );
   }
-  menu.hidden = !current;
+  menu.hidden = menuToggle.hidden = !current;
   renderedHash = location.hash;
   document.title = view.querySelector("h1").textContent + " · granary";
   focusableElements()[samePage ? focus : 0]?.focus({ preventScroll: true });
@@ -107,6 +112,10 @@ function render(content, live) {
 // These pages are loaded on demand, because most visits already have a session.
 const signInForm = async () => (await import("./sign-in.js")).signInPage();
 const invitationForm = async token => (await import("./sign-in.js")).invitationPage(token);
+
+// On a phone, the navigation is folded away.
+menuToggle.onclick = () => (menuToggle.ariaExpanded = menuToggle.ariaExpanded !== "true");
+menu.onclick = document.getElementById("session").onclick = () => (menuToggle.ariaExpanded = false);
 
 addEventListener("refresh", showPage);
 addEventListener("click", () => showStatus(""));

@@ -1,11 +1,11 @@
 // The files of the person who has signed in, starting at the folders that their policies name.
 
 import { get, path } from "./api.js";
-import { createLink } from "./links.js";
+import { icon } from "./icons.js";
 import { loadUsage, usageCard, usageMeter } from "./my-usage.js";
 import { objectBrowser } from "./objects.js";
 import { PersonalClient } from "./s3.js";
-import { button, h, link, pageHeader, table } from "./ui.js";
+import { h, link, pageHeader, table } from "./ui.js";
 
 export default async function (params) {
   const [buckets, usage] = await Promise.all([get("my/buckets"), loadUsage()]),
@@ -25,23 +25,29 @@ export default async function (params) {
         ),
     ];
   }
-  const prefix = params.prefix ?? "",
-    folder = prefix.slice(0, prefix.lastIndexOf("/") + 1);
+  return objectBrowser(bucket, null, params, {
+    s3: new PersonalClient(bucket),
+    places: buckets.map(b => describePlace(b, usage)),
+    title: placeTitle(bucket, usage, folders.length > 1),
+    usage: usage.filter(u => u.bucket === bucket.name || folders.length === 1).map(usageMeter),
+    extras: [],
+  });
+}
+
+const ownerOf = (bucket, usage) => usage.find(u => u.bucket === bucket.name)?.owner.split("/") ?? [];
+
+function placeTitle(bucket, usage, hasOthers) {
+  const [kind, owner] = ownerOf(bucket, usage),
+    audience = { user: "Your private place", group: "Shared with everybody in " + owner }[kind];
   return [
-    pageHeader(
-      "Files",
-      h("small", `${bucket.name}/${folder}`),
-      // At the top, "this folder" would be mistaken for one in the list, and publish the whole place.
-      button(folder ? "Share this folder" : "Share all files", () => createLink(bucket.name, folder)),
-    ),
-    usage.filter(u => u.bucket === bucket.name || folders.length === 1).map(usageMeter),
-    await objectBrowser(bucket, null, params, new PersonalClient(bucket), buckets.map(b => describePlace(b, usage))),
+    hasOthers && h("a.quiet", { href: "#files", "aria-label": "All places", title: "All places" }, icon("back")),
+    h("div", h("h1", { tabindex: -1 }, bucket.name), audience && h("small", audience)),
   ];
 }
 
 // describePlace returns a bucket as the destination of a move, with a label that names the group that shares it.
 function describePlace(bucket, usage) {
-  const [kind, owner] = usage.find(u => u.bucket === bucket.name)?.owner.split("/") ?? [],
+  const [kind, owner] = ownerOf(bucket, usage),
     audience = { user: " (private)", group: ` (shared with ${owner})` }[kind] ?? "";
   return { s3: new PersonalClient(bucket), roots: bucket.folders, label: bucket.name + audience };
 }

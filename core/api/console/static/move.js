@@ -1,5 +1,6 @@
 // The dialogs for renaming and moving files and folders.
 
+import { icon } from "./icons.js";
 import { Mover, checkMoves, isFolderMarker, listMoves } from "./mover.js";
 import { take } from "./s3.js";
 import {
@@ -79,7 +80,7 @@ export function moveEntries(browser, entries) {
     destination.control.value = prefix;
     const found = await take(s3.list(prefix), searchedMax);
     if (destination.control.value !== prefix || chosenPlace().s3 !== s3) return;
-    const choice = (text, key) => button([h("span.icon.folder"), text], () => open(key));
+    const choice = (text, key) => button([icon("folder"), text], () => open(key));
     if (choices.contains(document.activeElement)) choices.focus();
     setChildren(
       choices,

@@ -2,6 +2,9 @@
 // run scripts.
 
 import { session } from "./api.js";
+import { fileIcon } from "./icons.js";
+import { formatFileSize } from "./listing.js";
+import { addThumbnail, forgetThumbnails } from "./thumbnails.js";
 import {
   badge,
   button,
@@ -16,46 +19,26 @@ import {
   link,
   timeZone,
 } from "./ui.js";
-import { drawThumbnail, mediaKind, openViewer } from "./viewer.js";
+import { closeOnBack, mediaKind, openViewer } from "./viewer.js";
 
-// Size limits for text previews, image previews and the sources of thumbnails, in bytes.
+// Size limits for the previews of text and of images, in bytes.
 const textMax = 64_000,
-  imageMax = 50e6,
-  thumbnailSourceMax = 8e6;
+  imageMax = 50e6;
 
 const mediaSeconds = 600; // the lifetime of the URL of a video or an audio file
 
-const thumbnailPixels = 160,
-  thumbnailsCached = 250;
-
-const thumbnails = new Map(); // canvases, or null for unusable images, by bucket, key and ETag
-let thumbnailQueue = Promise.resolve();
+addEventListener("sessionchange", forgetThumbnails);
 
 // thumbnail returns an object's icon. For a raster image, it becomes a thumbnail once it is scrolled into view.
 export function thumbnail(s3, o) {
-  const icon = h("span.icon.file");
-  const wanted = /\.(avif|gif|jpe?g|png|webp)$/i.test(o.key) && o.size > 0 && o.size <= thumbnailSourceMax;
-  if (!wanted || navigator.connection?.saveData) return icon;
-  const observer = new IntersectionObserver(changes => {
-    if (!changes.some(change => change.isIntersecting)) return;
-    observer.disconnect();
-    // One image is loaded at a time, and none after the user has left the page.
-    thumbnailQueue = thumbnailQueue.then(async () => {
-      if (!icon.isConnected) return;
-      const id = `${s3.uri(o.key)} ${o.etag}`;
-      if (thumbnails.size >= thumbnailsCached) thumbnails.clear();
-      if (!thumbnails.has(id)) thumbnails.set(id, await loadThumbnail(s3, o).catch(() => null));
-      if (thumbnails.get(id)) icon.replaceWith(thumbnails.get(id));
-    });
-  });
-  observer.observe(icon);
-  return icon;
-}
-
-async function loadThumbnail(s3, o) {
-  const canvas = await drawThumbnail((await s3.sign("image", o.key)).url, thumbnailPixels);
-  canvas?.classList.add("icon");
-  return canvas;
+  const frame = fileIcon(o.key);
+  const read = async headers => {
+    const response = await fetch((await s3.sign("image", o.key)).url, { headers, cache: "no-store" });
+    if (!response.ok) throw new Error(`The download failed with status ${response.status}.`);
+    return response.blob();
+  };
+  addThumbnail(frame, { id: `${s3.uri(o.key)} ${o.etag}`, name: o.key, size: o.size, read });
+  return frame;
 }
 
 export const download = async (s3, key, version) => link((await s3.sign("download", key, { version })).url).click();
@@ -74,16 +57,17 @@ export function viewMedia(s3, entries, current) {
 }
 
 export async function previewObject(s3, o) {
-  dialog(
-    o.key,
+  const form = dialog(
+    s3.key ? o.key : o.key.split("/").at(-1),
     [
-      h("small", `${formatSize(o.size)} · ${formatTime(o.time)}`),
+      h("small", s3.key ? `${formatSize(o.size)} · ${formatTime(o.time)}` : formatFileSize(o.size)),
       o.size && (await previewContent(s3, o)),
       s3.key && command`aws s3 cp ${s3.uri(o.key)} .`,
     ],
     "Close",
     button("Download", () => download(s3, o.key), "primary"),
   );
+  closeOnBack(form.parentElement);
 }
 
 async function previewContent(s3, o) {
@@ -91,10 +75,12 @@ async function previewContent(s3, o) {
   if (start.getResponseHeader("Content-Type").startsWith("image/") && o.size <= imageMax) {
     return h("img", { src: (await s3.sign("get", o.key)).url, alt: "Preview of " + o.key });
   }
-  if (/[\0-\x08]/.test(start.responseText)) return h("p.empty", `No preview is available for this ${s3.noun}.`);
+  if (/^%PDF-|[\0-\x08]/.test(start.responseText)) {
+    return h("div.blank", fileIcon(o.key), h("small", `Download this ${s3.noun} to open it with an app.`));
+  }
   return [
     h("pre", { tabindex: 0 }, start.responseText),
-    o.size > textMax && h("small", `Showing the first ${formatSize(textMax)}.`),
+    o.size > textMax && h("small", "Only the beginning is shown."),
   ];
 }
 

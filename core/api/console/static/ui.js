@@ -43,6 +43,12 @@ export function timeLabel(t, options) {
   return h("time", { datetime: utc, title: utc }, formatTime(t, options));
 }
 
+// formatDate returns a day as the browser's language writes it, such as 31 Jan 2026.
+export const formatDate = t => new Date(t).toLocaleDateString(undefined, { dateStyle: "medium" });
+
+// dateLabel renders a day, with the local time as its tooltip.
+export const dateLabel = t => h("time", { datetime: new Date(t).toISOString(), title: formatTime(t) }, formatDate(t));
+
 export function formatSize(bytes) {
   const power = Math.min(5, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
   return power ? `${(bytes / 1000 ** power).toFixed(1)} ${" KMGTP"[power]}B` : `${Math.round(bytes)} B`;
@@ -178,6 +184,16 @@ export const tabs = (label, ...views) =>
 
 export const scopeNotice = (scope, subject) =>
   h("div", h("small", `${subject} requires scope ${scope}.`), command`granary console --scope ${scope}`);
+
+// whenVisible calls an action once, when an element first comes onto the screen.
+export function whenVisible(element, action) {
+  const observer = new IntersectionObserver(changes => {
+    if (!changes.some(change => change.isIntersecting)) return;
+    observer.disconnect();
+    action();
+  });
+  observer.observe(element);
+}
 
 // Actions and dialogs
 

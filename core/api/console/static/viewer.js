@@ -1,5 +1,5 @@
-// A full-screen viewer for images, video and audio. The page of a share link embeds this module too, so it has no
-// imports. Files are loaded only into img, video and audio elements, never as documents, so they cannot run scripts.
+// A full-screen viewer for images, video and audio. Files are loaded only into img, video and audio elements, never
+// as documents, so they cannot run scripts.
 
 // mediaKind returns "image", "video" or "audio" for the name of a file that the viewer can show.
 export function mediaKind(name) {
@@ -8,19 +8,25 @@ export function mediaKind(name) {
   if (/\.(aac|flac|m4a|mp3|oga|ogg|opus|wav)$/i.test(name)) return "audio";
 }
 
-// drawThumbnail returns a canvas with the central square of an image, or null if the image has too many pixels.
-// A small file can describe a huge image, but browsers know the dimensions of a loaded image before they decode it.
-export async function drawThumbnail(url, pixels) {
-  const pixelsMax = 50e6,
-    image = new Image();
-  await new Promise((onload, onerror) => Object.assign(image, { onload, onerror, src: url }));
-  const { naturalWidth: width, naturalHeight: height } = image,
-    side = Math.min(width, height);
-  if (width * height > pixelsMax) return null;
-  const canvas = Object.assign(document.createElement("canvas"), { width: pixels, height: pixels, ariaHidden: true });
-  const context = Object.assign(canvas.getContext("2d"), { imageSmoothingQuality: "high" });
-  context.drawImage(image, (width - side) / 2, (height - side) / 2, side, side, 0, 0, pixels, pixels);
-  return canvas;
+// closeOnBack gives an open dialog an entry in the history, so that the browser's Back button closes it and stays on
+// the page. Every other way of closing it goes back too, or the entry would be left over.
+export function closeOnBack(modal) {
+  const close = modal.close.bind(modal);
+  let leaving = false;
+  modal.close = () => {
+    if (!leaving) history.back();
+    leaving = true;
+  };
+  modal.addEventListener("cancel", event => {
+    event.preventDefault();
+    modal.close();
+  });
+  const onPopState = () => {
+    leaving = true;
+    close();
+  };
+  addEventListener("popstate", onPopState, { once: true });
+  history.pushState(history.state, "");
 }
 
 // openViewer shows items[index], and lets the user step through the other items. Each item has a name for which
@@ -53,6 +59,7 @@ class Viewer {
     };
     this.listenForSwipes();
     modal.showModal();
+    closeOnBack(modal);
   }
 
   handleKey(event) {

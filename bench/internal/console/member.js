@@ -1,0 +1,21 @@
+// Sets up a member with a private place, for the checks of the file browser.
+
+import { open, press } from "./browser.js";
+
+// openPlace imports a local folder into Anna's place, and returns a page on which she has signed in.
+export async function openPlace(granary, files, options) {
+  granary("user", "create", "anna");
+  granary("place", "create", "user/anna", "--quota=10G");
+  granary("import", files, "anna");
+  const page = await open(granary("user", "invite", "anna").match(/http\S+/)[0], options);
+  await page.getByLabel("New password").fill(password);
+  await press(page, "Set password");
+  await page.getByRole("heading", { name: "anna", level: 1 }).waitFor();
+  return page;
+}
+
+export const password = "three green bicycles";
+
+// loadModule returns a handle to the exports of one of the console's scripts.
+export const loadModule = (page, name) =>
+  page.evaluateHandle(name => import(new URL(name, document.querySelector("script[src]").src)), name);
