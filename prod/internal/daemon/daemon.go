@@ -202,6 +202,10 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 
+	if err := d.dir.restrictKeyFiles(d.log); err != nil {
+		return err
+	}
+
 	// The data key comes before the node key, which it encrypts. The runtime and the transport need the node
 	// key.
 	identity, err := tcp.LoadOrCreateNodeKey(d.dir.filePath(keyName), d.dir.key)

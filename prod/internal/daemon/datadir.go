@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -255,12 +253,10 @@ func checkOwner(path string) error {
 	if !ok || owner.Uid == 0 {
 		return nil
 	}
-	name := strconv.Itoa(int(owner.Uid))
-	if u, err := user.LookupId(name); err == nil {
-		name = u.Username
-	}
+	name := lookUpUserName(int(owner.Uid))
 	return fmt.Errorf("%w: its owner is %s, but this process runs as root: start the node as a service "+
-		"(systemctl start granary), or run this command as that user (sudo -u %s)", ErrWrongOwner, name, name)
+		"(systemctl start granary), or run this command as that user (sudo -u %s); %s", ErrWrongOwner, name, name,
+		adviseContainerUser(owner))
 }
 
 func (dd *dataDir) filePath(name string) string { return filepath.Join(dd.path, name) }

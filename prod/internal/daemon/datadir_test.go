@@ -122,3 +122,23 @@ func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 		t.Errorf("the folder holds %v (%v), want nothing", entries, err)
 	}
 }
+
+// Kubernetes gives a group access to every file of a volume when it applies fsGroup.
+func TestNodeRestrictsItsKey(t *testing.T) {
+	opts := options(t.TempDir())
+	first := start(t, opts)
+	mustSucceed(t, first.StopWithShortTimeout())
+	runCommand(t, "chmod", "-R", "g+rwX", opts.Config.Data.Dir)
+	mustSucceed(t, CheckConfigFiles(opts.Config))
+
+	d := start(t, opts)
+	if d.env.Self() != first.env.Self() {
+		t.Error("the node has another identity")
+	}
+	for _, name := range []string{keyName, spareKeyName} {
+		info, err := os.Stat(d.dir.filePath(name))
+		if mustSucceed(t, err); info.Mode().Perm() != 0o600 {
+			t.Errorf("%s has mode %v", name, info.Mode())
+		}
+	}
+}

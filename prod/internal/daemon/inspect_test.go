@@ -309,3 +309,17 @@ func TestPermissionAdvice(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The advice for a volume that belongs to another user names that user, even if the data directory is still missing.
+func TestPermissionAdviceForContainers(t *testing.T) {
+	volume, want := "/", `user: "0:0"`
+	if os.Geteuid() == 0 {
+		volume, want = t.TempDir(), `user: "1000:1001"`
+		mustSucceed(t, os.Chown(volume, 1000, 1001))
+	}
+	c := options(filepath.Join(volume, "missing-data-directory")).Config
+	err := explainError(t.Context(), c, &fs.PathError{Op: "mkdir", Path: c.Data.Dir, Err: fs.ErrPermission})
+	if !strings.Contains(err.Error(), want) {
+		t.Errorf("%v\nwant %s", err, want)
+	}
+}

@@ -13,10 +13,8 @@ import (
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/tcp"
+	"granary/prod/internal/telemetry"
 )
-
-// errKeyExposed is the case of fs.ErrPermission in which a file allows too much.
-var errKeyExposed = fmt.Errorf("other users can access it (%w)", fs.ErrPermission)
 
 // nodeKeyCopy is a file with a valid node key.
 type nodeKeyCopy struct {
@@ -36,9 +34,6 @@ func (in *inspection) listNodeKeyPaths() []string {
 func (in *inspection) findNodeKeys() {
 	for i, path := range in.listNodeKeyPaths() {
 		identity, err := tcp.LoadNodeKey(path, in.key)
-		if info, statErr := os.Stat(path); statErr == nil && info.Mode().Perm()&0o077 != 0 {
-			err = &fs.PathError{Op: "node key", Path: path, Err: errKeyExposed}
-		}
 		text, readErr := os.ReadFile(path)
 		if err = cmp.Or(err, readErr); err == nil {
 			in.nodeKeys = append(in.nodeKeys, nodeKeyCopy{path, string(text), tcp.NodeIDOf(identity)})
@@ -60,6 +55,22 @@ func (in *inspection) matchNodeKey() error {
 		return fmt.Errorf("%w: %w", errNodeKeyLost, in.keyErr)
 	}
 	return fmt.Errorf("%s: %w", in.path, errAnotherNode)
+}
+
+// restrictKeyFiles removes the access of other users to the node key. Kubernetes grants it whenever it applies fsGroup
+// to a volume, so a refusal would only return with the next pod.
+func (dd *dataDir) restrictKeyFiles(log *telemetry.Log) error {
+	for _, path := range []string{dd.filePath(keyName), dd.filePath(spareKeyName)} {
+		info, err := os.Stat(path)
+		if err != nil || info.Mode().Perm()&0o077 == 0 {
+			continue
+		}
+		if err := os.Chmod(path, 0o600); err != nil {
+			return fmt.Errorf("other users can access the node key, and its permissions cannot be changed: %w", err)
+		}
+		log.Warn("restricted the node key to its owner", "file", path, "was", info.Mode().Perm().String())
+	}
+	return nil
 }
 
 // saveSpareKey keeps a second copy of the node key. Without its key, a single node could not use its intact store.

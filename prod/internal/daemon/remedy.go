@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"granary/core/lib/codec"
 	"granary/core/lib/kv"
@@ -151,10 +152,6 @@ func explainPermissionError(c config.Config, err error) error {
 	if !ok || !errors.Is(denied, fs.ErrPermission) {
 		return nil
 	}
-	if errors.Is(err, errKeyExposed) {
-		return refusal.New(codePermission, err, "Restrict the key to its owner:",
-			"sudo chmod 600 "+quoteForShell(denied.Path))
-	}
 
 	// Files are usually copied back together, so the advice covers the whole directory.
 	path := denied.Path
@@ -163,13 +160,40 @@ func explainPermissionError(c config.Config, err error) error {
 			path = root
 		}
 	}
-	name := strconv.Itoa(os.Geteuid())
-	if u, err := user.LookupId(name); err == nil {
-		name = u.Username
+	name, container := lookUpUserName(os.Geteuid()), ""
+	if owner := findOwner(path); owner != nil && int(owner.Uid) != os.Geteuid() {
+		container = "; " + adviseContainerUser(owner)
 	}
-	return refusal.New(codePermission, err, fmt.Sprintf("This process runs as %s. If that is not the node's user, "+
-		"run it as that user. Otherwise give the files back to it, as is necessary after root has copied them:", name),
+	return refusal.New(codePermission, err,
+		fmt.Sprintf("This process runs as %s. If that is not the node's user, run it as that user%s.", name, container),
+		"Otherwise give the files back to it, as is necessary after root has copied them:",
 		"sudo chown -R "+name+" "+quoteForShell(path), "sudo chmod -R u+rwX "+quoteForShell(path))
+}
+
+// findOwner returns the owner of a path or, if it is missing or out of reach, of its nearest ancestor that is not.
+func findOwner(path string) *syscall.Stat_t {
+	var owner syscall.Stat_t
+	if syscall.Stat(path, &owner) == nil {
+		return &owner
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return findOwner(parent)
+	}
+	return nil
+}
+
+// adviseContainerUser names the settings that run a container as the owner of its volume.
+func adviseContainerUser(owner *syscall.Stat_t) string {
+	return fmt.Sprintf(`in a container, set user: "%d:%d" (docker run --user, or runAsUser in Kubernetes)`, owner.Uid,
+		owner.Gid)
+}
+
+// lookUpUserName returns the name of a user, or the number if it has none.
+func lookUpUserName(uid int) string {
+	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
+		return u.Username
+	}
+	return strconv.Itoa(uid)
 }
 
 var shellWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)

@@ -28,6 +28,9 @@ const (
 // with it, and a plaintext key file supplied by the operator is rewritten in encrypted form.
 func LoadOrCreateNodeKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
 	id, plain, err := loadKey(path, dataKey)
+	if err == nil {
+		err = checkPrivate(path)
+	}
 	switch {
 	case err == nil && (!plain || dataKey == nil):
 		// The previous run may have crashed between the rename and the directory sync.
@@ -40,11 +43,26 @@ func LoadOrCreateNodeKey(path string, dataKey *encryption.Key) (rpc.Identity, er
 	if err := storeKey(path, id, dataKey); err != nil {
 		return rpc.Identity{}, fmt.Errorf("tcp: store node key: %w", err)
 	}
+	if err := checkPrivate(path); err != nil { // the file system may ignore permissions
+		return rpc.Identity{}, err
+	}
 	return LoadNodeKey(path, dataKey)
 }
 
-// LoadNodeKey reads the node's key from path, decrypting it with dataKey if necessary. It rejects a file that
-// other users can access.
+// checkPrivate returns an error if other users can access the key file.
+func checkPrivate(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return fmt.Errorf("tcp: node key: %w", err)
+	}
+	if mode := info.Mode().Perm(); mode&0o077 != 0 {
+		return fmt.Errorf("tcp: node key %s is accessible to other users (mode %04o): run chmod 600 on it", path, mode)
+	}
+	return nil
+}
+
+// LoadNodeKey reads the node's key from path, decrypting it with dataKey if necessary. It ignores the file's
+// permissions.
 func LoadNodeKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
 	id, _, err := loadKey(path, dataKey)
 	return id, err
@@ -52,15 +70,6 @@ func LoadNodeKey(path string, dataKey *encryption.Key) (rpc.Identity, error) {
 
 // loadKey is like LoadNodeKey, but also reports whether the file is unencrypted.
 func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool, err error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return id, false, fmt.Errorf("tcp: node key: %w", err)
-	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return id, false, fmt.Errorf("tcp: node key %s is accessible to other users (mode %04o): run chmod 600 "+
-			"on it", path, mode)
-	}
-
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return id, false, fmt.Errorf("tcp: node key: %w", err)
