@@ -41,7 +41,9 @@ type Loaded struct {
 	File string
 	// Ignored lists the GRANARY_ environment variables that match no configuration key.
 	Ignored ValidationErrors
-	origin  map[string]string // by key; absent for defaults
+	// Init describes the store that granary server is asked to create, if any.
+	Init   Init
+	origin map[string]string // by key; absent for defaults
 }
 
 // ValidationError describes one problem in a configuration.
@@ -87,6 +89,7 @@ func Load(src Sources) (*Loaded, error) {
 	}
 
 	l.loadEnv(src.Env)
+	l.loadInit(src.Env)
 	for _, s := range src.Flags {
 		where := cmp.Or(s.Flag, "--set "+s.Key)
 		l.setFromText(where, s.Key, s.Value)
@@ -274,8 +277,11 @@ func dottedKey(p *unstable.Parser, it unstable.Iterator) (name string, line int)
 }
 
 // reservedEnv lists the GRANARY_ variables that the CLI reads and that are not configuration keys.
-var reservedEnv = []string{"GRANARY_CONFIG", "GRANARY_JOIN_TOKEN", "GRANARY_ADMIN_URL", "GRANARY_ADMIN_TOKEN",
-	"GRANARY_PASSPHRASE"}
+var reservedEnv = append([]string{"GRANARY_CONFIG", "GRANARY_JOIN_TOKEN", "GRANARY_ADMIN_URL", "GRANARY_ADMIN_TOKEN",
+	"GRANARY_PASSPHRASE", ImageVariable}, initEnv...)
+
+// ImageVariable is the environment variable that the container image sets, so that commands can give suitable advice.
+const ImageVariable = "GRANARY_IN_CONTAINER"
 
 // loadEnv applies the settings in environment variables. It skips the variables that Kubernetes sets for a
 // service named granary.

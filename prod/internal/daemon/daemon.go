@@ -44,6 +44,7 @@ import (
 	"granary/prod/internal/daemon/internal/freespace"
 	"granary/prod/internal/daemon/internal/fscheck"
 	"granary/prod/internal/daemon/internal/profiling"
+	"granary/prod/internal/daemon/internal/provision"
 	"granary/prod/internal/diskfs"
 	"granary/prod/internal/inbound"
 	"granary/prod/internal/notify"
@@ -68,6 +69,8 @@ type Options struct {
 	Dev bool
 	// FromDev runs an existing --dev store as a cluster node. ConvertDevDataDir makes the conversion permanent.
 	FromDev bool
+	// Init describes the store to create if the data directory is empty. It cannot be combined with Dev.
+	Init config.Init
 	// Version is the program version shown in the status.
 	Version string
 	// Log receives the log. If nil, standard error is used.
@@ -178,7 +181,7 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 		return err
 	}
 
-	found, err := openDataDir(ctx, c, kind)
+	found, err := openDataDir(ctx, c, kind, d.opts.Init)
 	if err != nil {
 		return err
 	}
@@ -287,11 +290,16 @@ func (d *Daemon) openComponents(ctx context.Context) (err error) {
 	return d.startComponents(ctx)
 }
 
-// startComponents starts the node and the daemon's background tasks, and bootstraps a --dev store.
+// startComponents starts the node and the daemon's background tasks, and creates a --dev store or a
+// requested one.
 func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	_ = d.watchStore() // a hold must precede the removal of blocks; the loop reports errors
 	rt.NewGroup(d.env, d.env.Background()).Keep("store state", d.watchStoreLoop)
 	d.node.Start()
+	// This precedes the snapshots, because the one on a block disk includes the FORMAT file.
+	if err := d.finishCreation(ctx); err != nil {
+		return err
+	}
 	d.startDiskSnapshots()
 	d.startSnapshots()
 	d.startCompaction()
@@ -312,6 +320,14 @@ func (d *Daemon) startComponents(ctx context.Context) (err error) {
 	}
 	defer d.wakeStoreWatcher()
 	return bootstrapDevStore(ctx, d.node, d.dev, d.collectProcessInfo(ctx).Capacity)
+}
+
+// finishCreation completes the store that Options.Init describes, or abandons one that is no longer requested.
+func (d *Daemon) finishCreation(ctx context.Context) error {
+	defer d.wakeStoreWatcher()
+	return provision.Request{Init: d.opts.Init, Config: d.opts.Config}.Finish(ctx, provision.Node{Env: d.env,
+		Cluster: d.node.Cluster(), Identities: d.node.Identities(), Buckets: d.node.Buckets(),
+		Process: d.collectProcessInfo, IsRecovering: d.hold.isActive()})
 }
 
 // diskReportInterval is how often a node publishes the health of its disks.

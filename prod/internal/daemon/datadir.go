@@ -16,6 +16,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/adminsock"
 	"granary/prod/internal/daemon/internal/formatfile"
+	"granary/prod/internal/daemon/internal/provision"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/point"
@@ -65,11 +66,19 @@ type dataDir struct {
 // openDataDir locks the data directory for a node of the given kind, if the inspection allows a start. Only then does
 // it initialize a new directory, or rebuild the small files of an existing one.
 //
-// Errors: ErrInUse, ErrWrongDataDirKind, ErrWrongOwner, those of inspectFiles, and inspection.problem.
-func openDataDir(ctx context.Context, c config.Config, kind string) (*inspection, error) {
+// Errors: ErrInUse, ErrWrongDataDirKind, ErrWrongOwner, those of inspectFiles, inspection.problem, and a refusal to
+// create the store that create describes.
+func openDataDir(ctx context.Context, c config.Config, kind string, create config.Init) (*inspection, error) {
+	check := func(in *inspection) error {
+		if err := in.checkStart(true); err != nil || in.kind != "" || !create.Requested {
+			return err
+		}
+		return provision.Request{Init: create, Config: c}.CheckCanBegin(listBlockDirs(c.Data))
+	}
+
 	in, err := inspectFiles(c)
 	if err == nil && in.kind == "" { // a refusal must not even create the directory, which may be a mount point
-		err = in.checkStart(true)
+		err = check(in)
 	}
 	if err == nil {
 		in, err = lockAndInspect(ctx, c, createDataDir)
@@ -83,10 +92,10 @@ func openDataDir(ctx context.Context, c config.Config, kind string) (*inspection
 		}
 	}
 
-	if err := in.checkStart(true); err != nil {
+	if err := check(in); err != nil {
 		return nil, errors.Join(err, in.close())
 	}
-	if err := errors.Join(in.initialize(kind), in.rebuildFiles()); err != nil {
+	if err := errors.Join(in.initialize(kind, create.Requested), in.rebuildFiles()); err != nil {
 		return nil, errors.Join(err, in.close())
 	}
 	return in, nil
@@ -105,13 +114,13 @@ func (in *inspection) checkStart(mayBeLate bool) error {
 	return dir.checkDisksUsable(in.config.Data, mayBeLate)
 }
 
-// initialize writes the FORMAT file of a new directory.
-func (in *inspection) initialize(kind string) error {
+// initialize writes the FORMAT file of a new directory. creating is formatfile.File.Creating.
+func (in *inspection) initialize(kind string, creating bool) error {
 	if in.kind != "" {
 		return nil
 	}
 	in.kind = kind
-	return formatfile.File{StoreFormat: node.InitialFormat(), Kind: kind}.Write(in.path)
+	return formatfile.File{StoreFormat: node.InitialFormat(), Kind: kind, Creating: creating}.Write(in.path)
 }
 
 // lockAndInspect calls prepare with the directory's path, locks the directory, and inspects it completely. The caller

@@ -63,7 +63,7 @@ func TestDataDirValidation(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			f, err := openDataDir(t.Context(), options(path).Config, c.kind)
+			f, err := openDataDir(t.Context(), options(path).Config, c.kind, noInit)
 			if !errors.Is(err, c.want) || (err == nil) != (c.want == nil) {
 				t.Fatalf("openFolder: %v, want %v", err, c.want)
 			}
@@ -91,15 +91,16 @@ func TestDataDirValidation(t *testing.T) {
 // process ID.
 func TestDataDirIsLocked(t *testing.T) {
 	path := t.TempDir()
-	first, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode)
+	first, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode, noInit)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode); !errors.Is(err, ErrInUse) {
+	_, err = openDataDir(t.Context(), options(path).Config, formatfile.KindNode, noInit)
+	if !errors.Is(err, ErrInUse) {
 		t.Errorf("a second user: %v, want %v", err, ErrInUse)
 	}
 	first.close()
-	second, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode)
+	second, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode, noInit)
 	if err != nil {
 		t.Fatalf("after the first let go: %v", err)
 	}
@@ -115,7 +116,8 @@ func TestRootRejectsOtherUsersDataDir(t *testing.T) {
 	if err := os.Chown(path, 65534, 65534); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode); !errors.Is(err, ErrWrongOwner) {
+	_, err := openDataDir(t.Context(), options(path).Config, formatfile.KindNode, noInit)
+	if !errors.Is(err, ErrWrongOwner) {
 		t.Errorf("openFolder: %v, want %v", err, ErrWrongOwner)
 	}
 	if entries, err := os.ReadDir(path); err != nil || len(entries) > 0 {

@@ -17,6 +17,7 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/prod/internal/daemon/internal/formatfile"
+	"granary/prod/internal/daemon/internal/provision"
 )
 
 // DevBucket is the bucket created in a new --dev store.
@@ -86,17 +87,9 @@ func loadOrCreateDevCredentials(f *dataDir) (DevCredentials, error) {
 // bootstrapDevStore creates a single-node cluster, an access key and a bucket, unless they already exist.
 func bootstrapDevStore(ctx context.Context, n *node.Node, c DevCredentials, capacity uint64) error {
 	// Each step checks whether it has been done, so the next start completes an interrupted one.
-	if n.Ready() != nil {
-		if len(n.Cluster().Status().ID) == 0 {
-			params := layout.Params{Replicas: 1, Partitions: layout.DefaultParams().Partitions}
-			if err := n.Cluster().Bootstrap(ctx, params,
-				layout.Role{Zone: "dev", Capacity: max(capacity, 1<<30)}); err != nil {
-				return fmt.Errorf("create a single-node cluster: %w", err)
-			}
-		}
-		if _, err := n.Cluster().ApplyStaged(ctx); err != nil {
-			return fmt.Errorf("create a single-node cluster: %w", err)
-		}
+	role := layout.Role{Zone: "dev", Capacity: max(capacity, 1<<30)}
+	if err := provision.CreateCluster(ctx, n.Cluster(), role); err != nil {
+		return err
 	}
 
 	n.Clock().Confirm(n.Clock().Corrected()) // a --dev store is off most of the time, and has no operator to ask

@@ -7,8 +7,11 @@ import (
 )
 
 // checkDevSettings rejects a shortened lifecycle day outside a --dev store, where it would delete real data
-// early.
+// early, and a request for another store beside --dev.
 func checkDevSettings(o Options) error {
+	if o.Dev && o.Init.Requested {
+		return fmt.Errorf("%s cannot be combined with --dev, which creates its own key and bucket", config.InitVariable)
+	}
 	if o.Dev || o.Config.Dev == config.Default().Dev {
 		return nil
 	}

@@ -78,7 +78,7 @@ func ResetNode(ctx context.Context, c config.Config, confirmed bool) (result Res
 
 // prepareReset completes the small files of the directory, and begins the hold.
 func (in *inspection) prepareReset() error {
-	if err := errors.Join(in.initialize(formatfile.KindNode), in.rebuildFiles(),
+	if err := errors.Join(in.initialize(formatfile.KindNode, false), in.rebuildFiles(),
 		in.recordConfiguredDisks()); err != nil {
 		return err
 	}

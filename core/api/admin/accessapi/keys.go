@@ -53,8 +53,8 @@ const (
 	keyNameMax = 128
 )
 
-// validateNewKey validates the name, ID and secret of a new access key.
-func validateNewKey(in CreateKeyRequest) error {
+// ValidateNewKey validates the name, ID and secret of a new access key.
+func ValidateNewKey(in CreateKeyRequest) error {
 	if len(in.Name) > keyNameMax {
 		return route.BadRequest("the name is %d bytes long; the maximum is %d", len(in.Name), keyNameMax)
 	}
@@ -119,7 +119,7 @@ func (h *Handler) CreateKey(r route.Request, in CreateKeyRequest) (Key, error) {
 		return Key{}, route.BadRequest(
 			"the node generates the ID and secret of a new key; use import to supply your own")
 	}
-	if err := validateNewKey(in); err != nil {
+	if err := ValidateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	if err := h.checkKeyNameUnused(in.Name); err != nil && in.User == "" {
@@ -164,7 +164,7 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	if in.ID == "" || in.Secret == "" {
 		return Key{}, route.BadRequest("importing a key requires an ID and a secret")
 	}
-	if err := validateNewKey(in); err != nil {
+	if err := ValidateNewKey(in); err != nil {
 		return Key{}, err
 	}
 	expires, err := h.ExpiryAfter(in.ValidSeconds)

@@ -287,7 +287,8 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 		}
 	}
 
-	// No server is running, so this process becomes the node.
+	// No server is running, so this process becomes the node. The operator's command decides on its cluster.
+	loaded.Init = config.Init{}
 	release := a.TrapSignals()
 	next := newRelauncher(a, s, true)
 	d, err := startDaemon(a, loaded, false, next)

@@ -108,8 +108,8 @@ func startDaemon(a *app.App, loaded *config.Loaded, dev bool, next *relauncher) 
 	}
 
 	return daemon.Start(a.Ctx, daemon.Options{Config: c, Dev: dev, Version: a.Version, Log: a.Err,
-		FromDev: a.FromDev, Signals: a.Signals, Joined: func() error { return saveConfig(a, loaded) },
-		CheckRestart: next.checkRestart})
+		Init: loaded.Init, FromDev: a.FromDev, Signals: a.Signals,
+		Joined: func() error { return saveConfig(a, loaded) }, CheckRestart: next.checkRestart})
 }
 
 // freePortOrZero returns port if it is free on loopback, and "0" otherwise, so that a busy mail port does not

@@ -36,9 +36,13 @@ var ErrCorrupt = fmt.Errorf("%w", node.ErrFormat)
 // snapshot, because it covers the block disks too.
 type File struct {
 	node.StoreFormat
-	Kind    string
-	unknown string // the lines that a later version has added, which are preserved
+	Kind string
+	// Creating is set, as the line "state creating", while package provision has not finished with the directory.
+	Creating bool
+	unknown  string // the lines that a later version has added, which are preserved
 }
+
+const creatingLine = "state creating\n"
 
 // parse decodes a FORMAT file, and returns node.ErrFormat unless this version can use the directory.
 func parse(text string) (f File, err error) {
@@ -54,7 +58,11 @@ func parse(text string) (f File, err error) {
 			_, repeated := values[name]
 			values[name], wellFormed = value, wellFormed && !repeated
 		default:
-			f.unknown += line
+			if line == creatingLine {
+				f.Creating = true
+			} else {
+				f.unknown += line
+			}
 		}
 	}
 	format, formatErr := strconv.ParseUint(values["format"], 10, 32)
@@ -73,7 +81,11 @@ func parse(text string) (f File, err error) {
 
 // Encode returns the text of the file.
 func (f File) Encode() string {
-	return fmt.Sprintf("%sformat %d\nkind %s\nlevel %d\n%s", Header, f.Format, f.Kind, f.Level, f.unknown)
+	text := fmt.Sprintf("%sformat %d\nkind %s\nlevel %d\n%s", Header, f.Format, f.Kind, f.Level, f.unknown)
+	if f.Creating {
+		text += creatingLine
+	}
+	return text
 }
 
 // Write durably replaces the file in a data directory.
