@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"os"
+	_ "time/tzdata" // lets TZ select the local time of timetables in the container image, which has no zone files
 
 	_ "golang.org/x/crypto/x509roots/fallback"
 

@@ -177,10 +177,11 @@ func TestGolden(t *testing.T) {
 		answers map[string]string
 		in      string
 	}{
-		"status":           {args: "status", answers: map[string]string{"GET /v1/status": statusJSON}},
-		"status-dev":       {args: "status", answers: map[string]string{"GET /v1/status": aloneJSON}},
-		"status-not-ready": {args: "status --ready", answers: map[string]string{"GET /v1/status": statusJSON}},
-		"status-json":      {args: "status --json", answers: map[string]string{"GET /v1/status": aloneJSON}},
+		"status":     {args: "status", answers: map[string]string{"GET /v1/status": statusJSON}},
+		"status-dev": {args: "status", answers: map[string]string{"GET /v1/status": aloneJSON}},
+		"status-not-ready": {args: "status --ready",
+			answers: map[string]string{"GET /v1/status?brief=true": statusJSON}},
+		"status-json": {args: "status --json", answers: map[string]string{"GET /v1/status": aloneJSON}},
 		"bucket-list": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[" + bucketJSON +
 			"]"}},
 		"bucket-empty": {args: "bucket list", answers: map[string]string{"GET /v1/buckets": "[]"}},

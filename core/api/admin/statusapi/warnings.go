@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/api/admin/internal/members"
@@ -59,12 +60,15 @@ func processWarnings(f nodeinfo.Process, c membership.Status) (list health.Warni
 		"metadata of this node, may be lost when power fails; turn it on and restart the node")
 	list.AddIf(!f.BlocksFsync, "fsync-off", "data",
 		"data.fsync is off: acknowledged objects may be lost when power fails; turn it on and restart the node")
-	const plain = "%s is served to other machines without TLS (%s): data and client identities are visible in " +
-		"transit; set s3.tls_cert and s3.tls_key, or replace s3.allow_http with s3.trusted_proxies"
-	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", f.K2VListen)
-	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", f.S3Listen)
+	const plain = "%s is served to other machines without TLS (port %s): data and client identities are " +
+		"visible in transit; set s3.tls_cert and s3.tls_key, or replace s3.allow_http with s3.trusted_proxies"
+	list.AddIf(f.K2VPlain, "plain-http", "k2v", plain, "K2V", portOf(f.K2VListen))
+	list.AddIf(f.S3Plain, "plain-http", "s3", plain, "S3", portOf(f.S3Listen))
 	return slices.Concat(list, diskWarnings(f, c), f.Warnings)
 }
+
+// portOf returns the port of a listener. The host would mislead, because a wildcard address is reported as loopback.
+func portOf(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
 // panicWarnings returns a warning if a node has recovered from any panic.
 func panicWarnings(node string, count int64) (list health.Warnings) {

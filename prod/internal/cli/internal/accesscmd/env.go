@@ -39,14 +39,15 @@ func (e Env) Run(a *app.App) error {
 		}
 		return err
 	}
-	if u, err := url.Parse(s.S3.Endpoint); err == nil && !s.Dev && config.IsLoopback(u.Host) {
+	endpoint := app.PublicS3URL(s)
+	if u, err := url.Parse(endpoint); err == nil && !s.Dev && config.IsLoopback(u.Host) {
 		fmt.Fprintf(a.Err, "note: %s works only on the node's machine; elsewhere, use an address at which s3.listen "+
-			"is reachable\n", s.S3.Endpoint)
+			"is reachable, or set admin.s3_url to it\n", endpoint)
 	}
 
 	type variable struct{ name, value string }
 	vars := []variable{
-		{"AWS_ENDPOINT_URL", s.S3.Endpoint}, {"AWS_ACCESS_KEY_ID", key.ID}, {"AWS_SECRET_ACCESS_KEY", key.Secret},
+		{"AWS_ENDPOINT_URL", endpoint}, {"AWS_ACCESS_KEY_ID", key.ID}, {"AWS_SECRET_ACCESS_KEY", key.Secret},
 		{"AWS_REGION", s.S3.Region}, {"AWS_DEFAULT_REGION", s.S3.Region},
 	}
 	if s.K2V != "" {

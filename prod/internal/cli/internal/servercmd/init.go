@@ -253,6 +253,7 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 	if s.Zone != nil && *s.Zone == "ZONE" {
 		return app.UsageError(errors.New("--zone ZONE: replace ZONE with the name of this machine's zone"))
 	}
+	warnIfUnreachableInContainer(a, loaded.Config)
 
 	server := app.NewSocketClient(loaded.Config.Data.Dir)
 	var status statusapi.Status
@@ -371,10 +372,25 @@ func saveConfig(a *app.App, loaded *config.Loaded) error {
 func awaitLayoutAndPrintMembership(a *app.App, server *app.Client, s statusapi.Status, format string,
 	args ...any) statusapi.Status {
 	if s = awaitLayout(a, server, s); !a.JSON {
-		statuscmd.PrintFaultTolerance(a, s.FaultTolerance)
+		statuscmd.PrintFaultTolerance(a, faultToleranceAfterJoin(s))
 		a.Printf(format, args...)
 	}
 	return s
+}
+
+// faultToleranceAfterJoin returns the fault tolerance of a cluster that this node has just entered. A node that has
+// been running for a while counts the members to which it has no connection as offline, although they are new to it.
+func faultToleranceAfterJoin(s statusapi.Status) *statusapi.FaultTolerance {
+	var names []string
+	for _, n := range s.Nodes {
+		if n.Partitions > 0 && !n.Connected && !n.Lost && !n.Removed {
+			names = append(names, n.Name)
+		}
+	}
+	if len(names) == 0 {
+		return s.FaultTolerance
+	}
+	return &statusapi.FaultTolerance{Text: "not known yet; still connecting to " + strings.Join(names, ", ")}
 }
 
 // awaitLayout polls briefly until the node is ready and has computed the cluster's fault tolerance. It
@@ -388,7 +404,8 @@ func awaitLayout(a *app.App, server *app.Client, s statusapi.Status) statusapi.S
 			}
 		}
 
-		known := s.FaultTolerance == nil || s.FaultTolerance.Survives != ""
+		tolerance := faultToleranceAfterJoin(s)
+		known := tolerance == nil || tolerance.Survives != ""
 		if s.Ready && known || s.Cluster == nil || storageNodes < s.Cluster.Replicas {
 			break
 		}
@@ -420,29 +437,30 @@ func printNextStep(a *app.App, s statusapi.Status) error {
 		unassigned := slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool {
 			return n.Self && *cmp.Or(n.StagedCapacity, &n.Capacity) > 0 && n.Partitions == 0
 		})
+		endpoint := app.PublicS3URL(s)
 		inUse := s.Stored != nil && s.Stored.Buckets > 0
 		statuscmd.PrintWarnings(a, statusapi.DuplicateNameWarnings(s.Nodes))
 		a.Printf("\n")
 		switch {
 		case s.Ready && a.FromDev:
 			a.Printf("S3 is available at %s. The data has one replica until two more nodes have joined.\n",
-				s.S3.Endpoint)
+				endpoint)
 			return
 		case s.Ready && isGrowingFromSingleNode(s):
-			a.Printf("S3 is available at %s. %s\n", s.S3.Endpoint, growthAdvice(s.Cluster))
+			a.Printf("S3 is available at %s. %s\n", endpoint, growthAdvice(s.Cluster))
 			return
 		case s.Ready && unassigned:
 			a.Printf("S3 is available at %s. This node stores no data yet. Next: granary layout plan previews "+
-				"its share, and granary layout apply assigns it\n", s.S3.Endpoint)
+				"its share, and granary layout apply assigns it\n", endpoint)
 			return
 		case slices.ContainsFunc(s.Nodes, func(n statusapi.Node) bool { return n.Self && n.Syncing }) && inUse:
 			a.Printf("This node is syncing its data from the other nodes. Next: granary status shows the progress\n")
 			return
 		case s.Ready && inUse:
-			a.Printf("S3 is available at %s\n", s.S3.Endpoint)
+			a.Printf("S3 is available at %s\n", endpoint)
 			return
 		case s.Ready:
-			a.Printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", s.S3.Endpoint)
+			a.Printf("The cluster is complete: S3 is available at %s. Next: granary key create NAME\n", endpoint)
 			return
 		}
 		a.Printf("The cluster starts automatically once enough nodes have joined. Status: %s\n", s.NotReadyReason)

@@ -39,3 +39,15 @@ func TestNextStepAfterJoin(t *testing.T) {
 		}
 	}
 }
+
+// A node that has just joined must not report the members that it has yet to dial as a lack of fault tolerance.
+func TestFaultToleranceAfterJoin(t *testing.T) {
+	for connected, want := range map[bool]string{true: "reported", false: "not known yet; still connecting to lyon"} {
+		s := statusapi.Status{FaultTolerance: &statusapi.FaultTolerance{Text: "reported"}, Nodes: []statusapi.Node{
+			{Name: "lille", Partitions: 1, Connected: true}, {Name: "lyon", Partitions: 1, Connected: connected},
+			{Name: "gateway"}}}
+		if got := faultToleranceAfterJoin(s).Text; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -46,6 +46,7 @@ func (server Server) Run(a *app.App) error {
 	}
 	if server.Dev {
 		printDevBanner(a, d, loaded.Config)
+		warnIfUnreachableInContainer(a, loaded.Config)
 		return d.Run(a.Ctx)
 	}
 
@@ -53,7 +54,8 @@ func (server Server) Run(a *app.App) error {
 	if err := admin.GetStatus.Call(a.Ctx, app.NewSocketClient(d.DataDir()), statusapi.StatusQuery{}, &s); err != nil {
 		return errors.Join(err, d.StopWithShortTimeout())
 	}
-	a.Printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), s.S3.Endpoint)
+	a.Printf("granary %s is running in %s: S3 at %s\n", s.Version, d.DataDir(), app.PublicS3URL(s))
+	warnIfUnreachableInContainer(a, loaded.Config)
 	if !s.Ready {
 		a.Printf("S3 is not ready yet: %s\n", s.NotReadyReason)
 	}
@@ -61,6 +63,16 @@ func (server Server) Run(a *app.App) error {
 		return errors.Join(err, d.StopWithShortTimeout())
 	}
 	return next.runDaemon(d)
+}
+
+// warnIfUnreachableInContainer warns that a port which is published from a container does not lead to the container's
+// loopback address.
+func warnIfUnreachableInContainer(a *app.App, c config.Config) {
+	if a.Getenv(config.ImageVariable) != "" && config.IsLoopback(c.S3.Listen) {
+		fmt.Fprintf(a.Err, "warning: S3 listens at %s inside the container, which a published port does not reach; "+
+			"unless the container uses the host's network, set GRANARY_S3_LISTEN=0.0.0.0:3900: see "+
+			"docs/how-to/containers.md\n", c.S3.Listen)
+	}
 }
 
 // notifySystemd sends READY=1 to systemd if the node runs as a Type=notify service. It is called once CLI

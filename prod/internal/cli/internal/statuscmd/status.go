@@ -23,7 +23,8 @@ type Status struct {
 // Run shows the status of the node and its cluster.
 func (status Status) Run(a *app.App) error {
 	var s statusapi.Status
-	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{}, &s); err != nil {
+	// A probe runs every few seconds, so it must not ask the replicas of every bucket for their usage.
+	if err := app.Call(a, admin.GetStatus, statusapi.StatusQuery{Brief: status.Ready}, &s); err != nil {
 		return err
 	}
 	if status.Ready && !s.Ready {
