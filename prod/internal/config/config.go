@@ -167,6 +167,8 @@ type Admin struct {
 	S3URL   string // public S3 URL that the console uses; empty: derived from S3.Listen
 	TLSCert string
 	TLSKey  string
+	// AllowHTTP allows the listener without TLS on a non-loopback address.
+	AllowHTTP bool
 	// AllowHTTPPasswords accepts passwords that a proxy has received without TLS.
 	AllowHTTPPasswords bool
 	// ObjectLockDelay is the waiting period before a token may add a node or reduce the replica count while a

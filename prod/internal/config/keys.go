@@ -173,7 +173,8 @@ func (c *Config) keySpecs() []keySpec {
 		{"admin.listen", &c.Admin.Listen,
 			"Listen address for the console, the admin API, /livez, /readyz and /metrics.\n\"auto\": 127.0.0.1:3903, " +
 				"or a free port if that is in use or S3 has an unusual port.\nEmpty: Unix socket only. A " +
-				"non-loopback address requires a certificate. API\nclients need a token: see granary token create."},
+				"non-loopback address requires a certificate,\ns3.trusted_proxies or allow_http. API clients need a " +
+				"token: see granary token create."},
 		{"admin.console_url", &c.Admin.URL,
 			"Public URL of the console, such as \"https://paris.example.org:3903\". Empty: derived\nfrom " +
 				"admin.listen."},
@@ -184,6 +185,9 @@ func (c *Config) keySpecs() []keySpec {
 			"Certificate chain in PEM."},
 		{"admin.tls_key", &c.Admin.TLSKey,
 			"Private key of the certificate, in PEM."},
+		{"admin.allow_http", &c.Admin.AllowHTTP,
+			"Allow plain HTTP on a non-loopback address, such as a container's port that is\npublished on loopback " +
+				"only. Anyone on the network path can read tokens and secrets."},
 		{"admin.allow_http_passwords", &c.Admin.AllowHTTPPasswords,
 			"Accept passwords and invitations that a proxy has received over plain HTTP.\nUse it only on an " +
 				"encrypted network, such as a VPN."},

@@ -234,9 +234,10 @@ func (l *loader) validateAdmin(a Admin) {
 	}
 
 	l.recordKeyError("admin.listen", checkListenAddr(a.Listen, true))
-	if a.Listen != "" && !a.TLS() && !IsLoopback(a.Listen) {
+	if a.Listen != "" && !a.TLS() && !a.AllowHTTP && len(l.out.S3.TrustedProxies) == 0 && !IsLoopback(a.Listen) {
 		l.addError(l.originOf("admin.listen"), "admin.listen: %s is not a loopback address and requires "+
-			"admin.tls_cert and admin.tls_key", a.Listen)
+			"admin.tls_cert and admin.tls_key, your reverse proxy in s3.trusted_proxies, or admin.allow_http = true",
+			a.Listen)
 	}
 }
 

@@ -429,6 +429,7 @@ func (d *Daemon) startServers() {
 	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", profiling.WithProfiles(asSecure(h.WithoutAuth())),
 		limits))
 	if d.listeners.admin != nil {
+		limits.AllowHTTP = d.opts.Config.Admin.AllowHTTP // s3.allow_http must not expose tokens and secrets
 		d.startHTTPServer(d.listeners.admin, d.newHTTPServer("admin", console.NewHandler(d.consoleURLs().S3,
 			h.WithTokenAuth()), limits))
 	}

@@ -1,6 +1,7 @@
 package peopleapi
 
 import (
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -23,5 +24,24 @@ func TestNewPasswordRestartsSignInLimit(t *testing.T) {
 	})
 	if err := s.Run(time.Second); err != nil || errOld == nil || errNew != nil {
 		t.Errorf("run: %v; the old password: %v; the new one: %v", err, errOld, errNew)
+	}
+}
+
+func TestPasswordsOverPlainHTTP(t *testing.T) {
+	for _, c := range []struct {
+		name, url, origin string
+		want              bool
+	}{
+		{name: "published port", url: "http://localhost:3903", origin: "http://localhost:3903", want: true},
+		{name: "IPv6 loopback", url: "http://[::1]:3903", want: true},
+		{name: "home network", url: "http://192.168.1.5:3903"},
+		{name: "proxy that rewrites the host", url: "http://localhost:3903", origin: "http://attic.example.org"},
+	} {
+		r := httptest.NewRequest("POST", c.url, nil)
+		r.RemoteAddr = "172.18.0.1:40000"
+		r.Header.Set("Origin", c.origin)
+		if got := new(Handler).isSecure(r); got != c.want {
+			t.Errorf("%s: accepted is %v, want %v", c.name, got, c.want)
+		}
 	}
 }

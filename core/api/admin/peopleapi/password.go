@@ -43,7 +43,7 @@ func (h *Handler) isSecure(r *http.Request) bool {
 		r = r.Clone(r.Context())
 		r.Header.Del("Origin")
 	}
-	return route.IsLocalRequest(r)
+	return route.IsAddressedToLoopback(r)
 }
 
 // admitPassword checks that a request may carry a password or an invitation. The returned context names the

@@ -128,11 +128,15 @@ var forwardingHeaders = []string{"Origin", "Forwarded", "Via", "X-Forwarded-For"
 // port through its own domain name.
 func IsLocalRequest(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if err != nil || !from.Addr().Unmap().IsLoopback() ||
-		slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
-		return false
-	}
-	return IsLoopbackHost(r.Host)
+	return err == nil && from.Addr().Unmap().IsLoopback() && IsAddressedToLoopback(r)
+}
+
+// IsAddressedToLoopback reports whether a request claims to have been sent to a loopback address, without a proxy.
+// Its connection may come from elsewhere, as it does through the published port of a container. Any client can make
+// this claim, so it must grant no access.
+func IsAddressedToLoopback(r *http.Request) bool {
+	return IsLoopbackHost(r.Host) &&
+		!slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" })
 }
 
 // IsLoopbackHost reports whether a host, with an optional port, is localhost or a loopback address.

@@ -55,7 +55,7 @@ func (h *Handler) admitRequest(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.TLS == nil && !h.AllowPlainHTTP && !h.Proxies.IsLocalOrTrusted(r):
 		http.Error(w, "This port accepts plain HTTP only from trusted proxies. Connect through a proxy. "+
-			"Operators: see s3.trusted_proxies and s3.allow_http.", http.StatusForbidden)
+			"Operators: see s3.trusted_proxies, s3.allow_http and admin.allow_http.", http.StatusForbidden)
 	case len(r.Header) > inbound.HeaderFieldsMax:
 		w.Header().Set("Connection", "close")
 		http.Error(w, "The request has too many header fields.", http.StatusRequestHeaderFieldsTooLarge)
