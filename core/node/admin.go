@@ -62,7 +62,7 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,
 		Items: n.items, Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
 	c.CheckPort, c.Alerts, c.MailKey = n.transport.CheckPort, n.alerts, mailReservation.Owner
-	c.Tracer, c.Accounts, c.OIDC = n.tracer, n.identities, n.oidc
+	c.Tracer, c.Accounts, c.OIDC, c.Passwords = n.tracer, n.identities, n.oidc, n.passwords
 	c.Lifecycle, c.CodeEnabled, c.Merger = n.expirer, n.blocks.CodeEnabled, n.merger
 	return admin.New(c)
 }

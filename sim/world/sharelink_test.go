@@ -197,6 +197,7 @@ func TestLinkCreationAtLevelOne(t *testing.T) {
 	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
 	newLinkGuest(c, `,"check_folder":true`).sign(200, "list", "")
 	expectRefusal(`,"password":"short"`, "at least 8")
+	expectRefusal(`,"password":"12345678"`, "easy to guess")
 	expectRefusal(`,"password":"open sesame"`, "upgrade")
 }
 

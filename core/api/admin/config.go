@@ -23,6 +23,7 @@ import (
 	"granary/core/api/tracing"
 	"granary/core/internal/cluster/nat"
 	"granary/core/internal/lib/oidc"
+	"granary/core/internal/lib/password"
 	"granary/core/internal/service/merge"
 	"granary/core/lib/job"
 	"granary/core/rt"
@@ -86,6 +87,8 @@ type Config struct {
 	Permits *restart.Coordinator
 	// Merger merges the replicas of a rolled-back cluster. It may be nil.
 	Merger *merge.Merger
+	// Passwords counts failed attempts. It may be nil.
+	Passwords *password.Hasher
 	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space. If nil, the
 	// size is 0.
 	GarbageBytes func() int64

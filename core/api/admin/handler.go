@@ -32,7 +32,8 @@ func New(c Config) *Handler {
 		c.Recent = audit.NewRecentRequests(c.Env)
 	}
 
-	auth := &route.Authenticator{Tokens: c.Keys, Sessions: route.NewSessions(c.Env), AwaitLease: c.Buckets.AwaitLease}
+	auth := &route.Authenticator{Tokens: c.Keys, Sessions: route.NewSessions(c.Env), AwaitLease: c.Buckets.AwaitLease,
+		Origins: []string{c.Console.URL}}
 	if c.Accounts != nil { // an interface that holds a nil pointer is not nil
 		auth.People = c.Accounts
 	}

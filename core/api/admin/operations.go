@@ -238,7 +238,8 @@ var (
 	// SetDefaultQuota replaces the quota of new users and places. Existing ones keep theirs.
 	SetDefaultQuota = route.JSON(route.ScopeKeys, "PUT /v1/default-quota", (*peopleapi.Handler).SetDefaultQuota)
 	// SignOutIdentity ends the sessions of a user or role, or gives a share link a new URL. For a user, that
-	// includes the temporary credentials that were obtained with its access keys.
+	// includes the temporary credentials that were obtained with its access keys. The keys, share links and admin
+	// tokens that GetIdentity lists stay valid.
 	SignOutIdentity = route.Resource(route.ScopeKeys, "POST /v1/identities/{id}/sign-out",
 		(*peopleapi.Handler).SignOutIdentity)
 )

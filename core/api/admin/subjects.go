@@ -57,6 +57,7 @@ func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subje
 		Ready: c.Ready, Blocks: c.Blocks, Rows: c.Rows, Usage: c.Usage, Webhooks: c.Webhooks,
 		Replicator: c.Replicator, Health: c.Health, Verifier: c.Verifier, Alerts: c.Alerts, Merger: c.Merger,
 		GarbageBytes: c.GarbageBytes, Jobs: c.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
+		Passwords: c.Passwords,
 	}
 
 	s.cluster = &clusterapi.Handler{

@@ -12,6 +12,7 @@ import (
 	"granary/core/internal/lib/password"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
+	"granary/core/lib/weakpassword"
 	"granary/core/store/internal/global"
 )
 
@@ -184,9 +185,11 @@ func (s *Store) ChangePassword(ctx context.Context, c *Caller, secret string) (L
 }
 
 func (s *Store) hashNewPassword(ctx context.Context, id KeyID, secret string) (password.Hash, error) {
-	if utf8.RuneCountInString(secret) < PasswordLengthMin || strings.EqualFold(secret, id.Name()) {
-		return "", fmt.Errorf("%w: it must have at least %d characters, and differ from the user name",
-			password.ErrInvalid, PasswordLengthMin)
+	if utf8.RuneCountInString(secret) < PasswordLengthMin {
+		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, PasswordLengthMin)
+	}
+	if err := weakpassword.Check(secret, id.Name()); err != nil {
+		return "", fmt.Errorf("%w: %w", password.ErrInvalid, err)
 	}
 	return s.passwords.Hash(ctx, secret)
 }

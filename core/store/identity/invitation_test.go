@@ -166,6 +166,7 @@ func TestInvitationEnds(t *testing.T) {
 			t.Helper()
 			token := a.invite(identity.InviteOptions{})
 			a.expect(password.ErrInvalid)(a.AcceptInvitation(a.ctx, token, "too short"))
+			a.expect(password.ErrInvalid)(a.AcceptInvitation(a.ctx, token, "Password123"))
 			event()
 			a.expect(want)(a.AcceptInvitation(a.ctx, token, goodPassword))
 		}

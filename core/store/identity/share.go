@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/internal/lib/password"
+	"granary/core/lib/weakpassword"
 	"granary/core/s3/policy"
 )
 
@@ -35,6 +36,9 @@ type Share struct {
 func (s *Store) HashSharePassword(ctx context.Context, text string) (password.Hash, error) {
 	if utf8.RuneCountInString(text) < sharePasswordMin {
 		return "", fmt.Errorf("%w: it must have at least %d characters", password.ErrInvalid, sharePasswordMin)
+	}
+	if err := weakpassword.Check(text); err != nil {
+		return "", fmt.Errorf("%w: %w", password.ErrInvalid, err)
 	}
 	return s.passwords.Hash(ctx, text)
 }

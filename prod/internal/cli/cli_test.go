@@ -348,6 +348,10 @@ func TestGolden(t *testing.T) {
 		"key-info-rotated": {args: "key info GKA", answers: map[string]string{"GET /v1/keys/GKA": rotatedJSON}},
 		"console": {args: "console",
 			answers: map[string]string{"POST /v1/sign-in-links": `{"url":"http://127.0.0.1:3903/#sign-in?code=C"}`}},
+		"user-info": {args: "user info anna",
+			answers: map[string]string{"GET /v1/identities/user%2Fanna": userWithToken}},
+		"user-sign-out": {args: "user sign-out anna", answers: map[string]string{
+			"POST /v1/identities/user%2Fanna/sign-out": "{}", "GET /v1/identities/user%2Fanna": userWithToken}},
 		"console-sign-out": {args: "console --sign-out", answers: map[string]string{"DELETE /v1/sessions": "{}"}},
 		"traffic": {args: "traffic",
 			answers: map[string]string{"GET /v1/traffic": `[{"requests":3,"denied":1,"sent_bytes":2000},{}]`}},
@@ -558,3 +562,5 @@ func TestShellQuote(t *testing.T) {
 		}
 	}
 }
+
+const userWithToken = `{"id":"user/anna","created":"2026-01-02T03:04:05Z","keys":["GK1"],"tokens":["backdoor"]}`

@@ -99,7 +99,8 @@ func TestValidationErrors(t *testing.T) {
 		}},
 		{name: "admin beyond loopback", env: []string{"GRANARY_ADMIN_LISTEN=0.0.0.0:3902"}, want: []string{
 			"GRANARY_ADMIN_LISTEN: admin.listen: 0.0.0.0:3902 is not a loopback address and requires " +
-				"admin.tls_cert and admin.tls_key",
+				"admin.tls_cert and admin.tls_key, your reverse proxy in s3.trusted_proxies, " +
+				"or admin.allow_http = true",
 		}},
 		{name: "plain HTTP beyond loopback", env: []string{"GRANARY_S3_LISTEN=0.0.0.0:3900",
 			"GRANARY_K2V_LISTEN=127.0.0.1:3904", "GRANARY_WEB_LISTEN=:80"}, want: []string{

@@ -2,11 +2,13 @@ package daemon
 
 import (
 	"encoding/json"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"granary/core/lib/limit"
 	"granary/core/store/identity"
 	"granary/sim/testtier"
 )
@@ -43,18 +45,18 @@ func TestPasswordSignIn(t *testing.T) {
 	post(400, invite, operator, `{"valid_seconds":9999999}`)
 	_, token, _ := strings.Cut(post(200, invite, operator, `{}`).URL, "#invitation?token=")
 	accept, login := `{"token":"`+token+`","password":"walnut tree"}`, `{"name":"Anna","password":"walnut tree"}`
-	for _, proxied := range []string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Proto: http",
-		"Origin: http://attic.example.org"} {
+	for _, proxied := range []string{"X-Forwarded-For: 192.0.2.7", "X-Forwarded-Proto: http"} {
 		post(403, "invitation/accept", proxied, accept)
 		if got := post(403, "login/password", proxied, login); got.Code != "https_required" {
 			t.Errorf("with %s: %+v", proxied, got)
 		}
 	}
-	first := bearer + post(200, "invitation/accept", "Origin: http://localhost:3903", accept).Secret
+	first := bearer + post(200, "invitation/accept", "Origin: http://"+d.AdminAddr(), accept).Secret
 	post(409, "invitation/accept", "", accept)
 
 	post(200, "login/password", "X-Forwarded-Proto: https", login)
-	post(400, "login/password", "Sec-Fetch-Site: cross-site", login)
+	post(403, "login/password", "Sec-Fetch-Site: cross-site", login)
+	post(403, "login/password", "Origin: http://attic.example.org", login)
 	wrong := post(403, "login/password", "", `{"name":"anna","password":"walnut"}`)
 	if unknown := post(403, "login/password", "", `{"name":"walnut","password":"x"}`); unknown != wrong {
 		t.Errorf("an unknown user gets %+v, and a wrong password %+v", unknown, wrong)
@@ -80,6 +82,25 @@ func TestPasswordSignIn(t *testing.T) {
 	sendExpecting(t, 401, "GET", api+"my/account", second, "")
 	third := bearer + post(200, "invitation/accept", "", strings.Replace(accept, token, reset, 1)).Secret
 	post(200, "tokens", third, newToken)
+	post(200, "identities/user%2Fanna/sign-out", bearer+secret, "")
+	details := sendExpecting(t, 200, "GET", api+"identities/user%2Fanna", operator, "")
+	if !strings.Contains(details, `"tokens":["script"]`) {
+		t.Errorf("the user's details lack the token that survives a sign-out: %s", details)
+	}
+
+	isWarned := func() bool {
+		return strings.Contains(sendExpecting(t, 200, "GET", api+"status", operator, ""), "password-guessing")
+	}
+	if isWarned() {
+		t.Error("a few wrong passwords cause a warning")
+	}
+	for range 100 { // all but the first ten are refused without a hash
+		r := httptest.NewRequest("POST", "/", nil)
+		s.Identities().SignInWithPassword(limit.ContextForRequest(r), "ben", "a guess", "")
+	}
+	if !isWarned() {
+		t.Error("sustained guessing causes no warning")
+	}
 
 	if err := d.StopWithShortTimeout(); err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"unicode/utf8"
 
 	"granary/core/api/audit"
+	"granary/core/lib/weakpassword"
 	"granary/core/mail"
 	"granary/core/rt"
 )
@@ -232,6 +233,10 @@ func applyAction(ctx context.Context, a *mail.Account, s *webSession, form url.V
 				passwordLenMin)
 		} else if form.Get("current") != s.Password {
 			return fmt.Errorf("%w: enter the password with which you signed in", mail.ErrPassword)
+		}
+		user, _, _ := strings.Cut(a.Address(), "@")
+		if err := weakpassword.Check(next, a.Address(), user); err != nil {
+			return fmt.Errorf("%w password: %w", mail.ErrInvalid, err)
 		}
 		if err = a.ChangePassword(ctx, s.Password, next); err == nil {
 			s.Password, notice = next, "Your password has been changed. Device passwords remain valid."

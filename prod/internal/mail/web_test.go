@@ -64,6 +64,7 @@ func TestAccountPage(t *testing.T) {
 	}
 	const change = "action=ChangePassword&new=a-long-password&again=a-long-password&current="
 	post(site, 400, "action=ChangePassword&new=short&again=short&current="+password)
+	post(site, 400, "action=ChangePassword&new=password1234&again=password1234&current="+password)
 	post(site, 403, change+"wrong")
 	before := session
 	post(site, 200, change+password)

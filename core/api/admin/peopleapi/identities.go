@@ -25,6 +25,8 @@ type Directory interface {
 	UpdateIdentity(ctx context.Context, id identity.KeyID, change func(*identity.Key) error) (identity.Key, error)
 	// EndSessions ends the sessions of a role, or of a user and its access keys. A share link gets a new URL.
 	EndSessions(context.Context, identity.KeyID) error
+	// Tokens lists the admin tokens.
+	Tokens() ([]identity.AdminToken, error)
 	// Providers lists the identity providers.
 	Providers() ([]identity.Provider, error)
 }
@@ -69,6 +71,8 @@ type Identity struct {
 	Places []Place `json:"places,omitempty"`
 	// Keys lists the IDs of a user's access keys and share links. Only GetIdentity reports it.
 	Keys []string `json:"keys,omitempty"`
+	// Tokens lists the names of the admin tokens that a user has created. Only GetIdentity reports it.
+	Tokens []string `json:"tokens,omitempty"`
 	// Members lists the IDs of a group's members. Only GetIdentity reports it.
 	Members []string `json:"members,omitempty"`
 	// Names maps the IDs in keys, members and trust to display names: the name of an access key, if it has one,
@@ -205,6 +209,10 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 	}
 	for _, b := range places {
 		out.Places = append(out.Places, placeOf(b))
+	}
+
+	if out.Tokens, err = h.tokensOf(k.ID); err != nil {
+		return out, err
 	}
 
 	out.Names = map[string]string{}

@@ -2,7 +2,9 @@ package peopleapi
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
+	"slices"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -98,27 +100,37 @@ func (h *Handler) countIssued(user identity.KeyID) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	count := len(children)
-	tokens, err := h.Accounts.Tokens()
-	for _, t := range tokens {
-		if t.Owner.User == user {
-			count++
-		}
-	}
-	return count, err
+	tokens, err := h.tokensOf(user)
+	return len(children) + len(tokens), err
 }
 
-// admitInvitation is admitPassword with a limit per address, because even a used token causes quorum reads.
-func (h *Handler) admitInvitation(r route.Request) (_ route.Request, err error) {
+// tokensOf returns the sorted names of the admin tokens that a user has created, directly or through other tokens.
+func (h *Handler) tokensOf(user identity.KeyID) (names []string, err error) {
+	tokens, err := h.Directory.Tokens()
+	for _, t := range tokens {
+		if t.Owner.User == user {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	return names, err
+}
+
+// admitInvitation is admitPassword with a limit per address and token, because even a used token causes quorum reads.
+// The store limits the reads for unknown tokens.
+//
+// Invitations must not share a limit with each other or with sign-ins: any page can send its visitor to the URL of a
+// made-up invitation, which the console then checks.
+func (h *Handler) admitInvitation(r route.Request, token string) (_ route.Request, err error) {
 	if r.Ctx, err = h.admitPassword(r); err != nil {
 		return r, err
 	}
-	return r, h.admitLogin(r)
+	return r, h.admitLogin(r, fmt.Sprintf("invitation %x", sha256.Sum256([]byte(token))))
 }
 
 // CheckInvitation serves POST /v1/invitation/check.
 func (h *Handler) CheckInvitation(r route.Request, in CheckInvitationRequest) (InvitedUser, error) {
-	r, err := h.admitInvitation(r)
+	r, err := h.admitInvitation(r, in.Token)
 	if err != nil {
 		return InvitedUser{}, err
 	}
@@ -128,7 +140,7 @@ func (h *Handler) CheckInvitation(r route.Request, in CheckInvitationRequest) (I
 
 // AcceptInvitation serves POST /v1/invitation/accept.
 func (h *Handler) AcceptInvitation(r route.Request, in AcceptInvitationRequest) (LoginSession, error) {
-	r, err := h.admitInvitation(r)
+	r, err := h.admitInvitation(r, in.Token)
 	if err != nil {
 		return LoginSession{}, err
 	}

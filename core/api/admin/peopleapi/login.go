@@ -131,9 +131,10 @@ func (h *Handler) hideProviderError(err error) error {
 	return fmt.Errorf("%w: the node's log has the reason", oidc.ErrProvider)
 }
 
-// admitLogin counts an unauthenticated request against the rate limit of its address.
-func (h *Handler) admitLogin(r route.Request) error {
-	if _, ok := h.Limits.logins.Reserve(limit.ClientFrom(limit.ContextForRequest(r.HTTP)).Address, 1, 0); !ok {
+// admitLogin counts an unauthenticated request against the rate limit of its address for one way of signing in.
+func (h *Handler) admitLogin(r route.Request, method string) error {
+	budget := method + " from " + limit.ClientFrom(limit.ContextForRequest(r.HTTP)).Address
+	if _, ok := h.Limits.logins.Reserve(budget, 1, 0); !ok {
 		return &route.Error{Status: http.StatusTooManyRequests, Code: "slow_down",
 			Message: "too many sign-ins from this address", Hint: "try again in a minute"}
 	}
@@ -142,7 +143,7 @@ func (h *Handler) admitLogin(r route.Request) error {
 
 // FinishLogin serves POST /v1/login/finish.
 func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out LoginSession, err error) {
-	if err := h.admitLogin(r); err != nil {
+	if err := h.admitLogin(r, "provider"); err != nil {
 		return out, err
 	}
 	app, usernameClaim, err := h.loginApplication(r)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/route"
 	"granary/core/rt"
 	"granary/core/store/identity"
 	"granary/sim/sched"
@@ -43,5 +44,28 @@ func TestPasswordsOverPlainHTTP(t *testing.T) {
 		if got := new(Handler).isSecure(r); got != c.want {
 			t.Errorf("%s: accepted is %v, want %v", c.name, got, c.want)
 		}
+	}
+}
+
+// TestMadeUpInvitations checks that visits to the URL of a made-up invitation, which any page can cause, leave the
+// visitor's other attempts untouched.
+func TestMadeUpInvitations(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	defer s.Stop()
+	env := s.NewEnv(rt.NodeID{1}, "node")
+	h := &Handler{Limits: NewLimits(env), Accounts: new(identity.Store)}
+	r := route.Request{Ctx: t.Context(), HTTP: httptest.NewRequest("POST", "https://home.example/", nil)}
+
+	var errMadeUp, errReal, errPasskey error
+	env.Go("visit", func() {
+		for range 2 * loginBurst {
+			_, errMadeUp = h.admitInvitation(r, "made up")
+		}
+		_, errReal = h.admitInvitation(r, "real")
+		errPasskey = h.admitLogin(r, "passkey")
+	})
+	if err := s.Run(time.Second); err != nil || errMadeUp == nil || errReal != nil || errPasskey != nil {
+		t.Errorf("run: %v; the made-up invitation: %v; a real one: %v; a passkey: %v", err, errMadeUp, errReal,
+			errPasskey)
 	}
 }

@@ -98,7 +98,7 @@ func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (L
 	if err != nil {
 		return LoginSession{}, err
 	}
-	if err := h.admitLogin(r); err != nil {
+	if err := h.admitLogin(r, "passkey"); err != nil {
 		return LoginSession{}, err
 	}
 	login, err := h.Accounts.SignInWithPasskey(r.Ctx, p, passkey.Assertion(in))

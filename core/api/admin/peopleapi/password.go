@@ -56,9 +56,6 @@ func (h *Handler) admitPassword(r route.Request) (context.Context, error) {
 		return nil, &route.Error{Status: http.StatusForbidden, Code: "https_required",
 			Message: "passwords are accepted only over HTTPS",
 			Hint:    "the operator must set admin.tls_cert, or list the HTTPS proxy in s3.trusted_proxies"}
-	case strings.HasSuffix(r.HTTP.Header.Get("Sec-Fetch-Site"), "-site"):
-		// Otherwise any page that a person visits could use up the attempts of their network.
-		return nil, route.BadRequest("pages of other origins cannot send passwords")
 	}
 	return limit.WithClient(r.Ctx, limit.ClientFrom(limit.ContextForRequest(r.HTTP))), nil
 }

@@ -21,6 +21,8 @@ type Authenticator struct {
 	Sessions *Sessions
 	// People verifies the sessions of people. If nil, nobody can sign in with an account.
 	People PersonStore
+	// Origins lists the configured origins of the console.
+	Origins []string
 	// AwaitLease blocks until this node has seen all revocations that are older than a few seconds.
 	AwaitLease func(context.Context) error
 }
@@ -76,7 +78,10 @@ func BearerSecret(r *http.Request) string {
 // authorize looks up the token of a request and checks that it has the required scope.
 func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.AdminToken, err error) {
 	secret := BearerSecret(r)
-	if needed == ScopeNone || needed == ScopeMetrics && secret == "" && IsLocalRequest(r) {
+	if needed == ScopeNone {
+		return t, a.checkOrigin(r)
+	}
+	if needed == ScopeMetrics && secret == "" && IsLocalRequest(r) {
 		return t, nil
 	}
 	if secret == "" {

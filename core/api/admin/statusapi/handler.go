@@ -7,6 +7,7 @@ import (
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/nodeinfo"
 	"granary/core/cluster/membership"
+	"granary/core/internal/lib/password"
 	"granary/core/internal/service/assignment"
 	"granary/core/internal/service/merge"
 	"granary/core/internal/service/quota"
@@ -51,6 +52,8 @@ type Handler struct {
 	Alerts *alert.Worker
 	// Merger merges the replicas of a rolled-back cluster. It may be nil.
 	Merger *merge.Merger
+	// Passwords counts failed attempts. It may be nil.
+	Passwords *password.Hasher
 	// GarbageBytes returns the size of overwritten and deleted objects that still occupy space.
 	GarbageBytes func() int64
 	// Jobs is the registry of the node's background jobs. It may be nil.

@@ -41,6 +41,9 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 		c.ClockOffset.Round(time.Millisecond))
 	list = append(list, panicWarnings("this node", h.Env.PanicCount())...)
 	list = append(list, dateWarnings(c.Date)...)
+	if h.Passwords != nil {
+		list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
+	}
 	var err error
 	if h.Blocks != nil {
 		var lost int64

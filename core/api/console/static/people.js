@@ -114,6 +114,7 @@ async function showIdentity({ id }, kind) {
     list("Trust rules", i.trust?.map(r => (r.key ? displayID(r.key, i.names?.[r.key]) : describeRule(r)))),
     list("Members", i.members?.map(id => displayID(id, i.names?.[id]))),
     list("Access keys and share links", i.keys?.map(id => i.names?.[id] ?? id)),
+    list("Admin tokens", i.tokens),
     h("h3", "Policy"),
     i.policy ? h("pre", { tabindex: 0 }, JSON.stringify(JSON.parse(i.policy), null, 2)) : h("p", "None of its own."),
     command`granary ${kind} info ${nameOf(i)}`,

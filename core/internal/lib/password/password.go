@@ -73,6 +73,7 @@ type Hasher struct {
 	env      rt.Env
 	kdf      KDF
 	attempts *attemptLimiter
+	failures *failureCounter
 	running  *limit.Semaphore
 	// Known clients have a queue of their own, which strangers cannot fill.
 	knownQueue, strangerQueue *limit.Semaphore
@@ -81,7 +82,8 @@ type Hasher struct {
 // NewHasher returns a Hasher that computes Argon2id with kdf.
 func NewHasher(env rt.Env, kdf KDF) *Hasher {
 	return &Hasher{env: env, kdf: kdf, attempts: newAttemptLimiter(env), running: limit.NewSemaphore(env, runningMax),
-		knownQueue: limit.NewSemaphore(env, queueMax), strangerQueue: limit.NewSemaphore(env, queueMax)}
+		knownQueue: limit.NewSemaphore(env, queueMax), strangerQueue: limit.NewSemaphore(env, queueMax),
+		failures: &failureCounter{env: env, lock: env.NewLock()}}
 }
 
 // Hash hashes a new password with a random salt. The caller must have authenticated the client.
@@ -118,6 +120,7 @@ func (h *Hasher) Verify(ctx context.Context, a Attempt) error {
 	network := clientNetwork(ctx)
 	budgets, known := h.attempts.selectBudgets(a, network)
 	if err := budgets.charge(); err != nil {
+		h.failures.record(network)
 		return err
 	}
 	successes := budgetList{{h.attempts.successes, a.budgetName(network)}}
@@ -135,6 +138,7 @@ func (h *Hasher) Verify(ctx context.Context, a Attempt) error {
 	computed, err := h.computeHash(ctx, queue, client, a.Password, a.Hash.salt())
 	if err == nil && subtle.ConstantTimeCompare([]byte(computed), []byte(a.Hash)) != 1 {
 		successes.refund()
+		h.failures.record(network)
 		return ErrWrong
 	}
 

@@ -46,7 +46,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		test(f)
 		done = true
 	})
-	if err := s.RunUntil(time.Hour, func() bool { return done }); err != nil {
+	if err := s.RunUntil(100*time.Hour, func() bool { return done }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -185,5 +185,24 @@ func TestRightPasswordsAreLimited(t *testing.T) {
 		if later := f.try("a", "link", rightPassword, ""); accepted != 60 || others != nil || later != nil {
 			t.Errorf("%d accepted, want 60; other clients: %v; a second later: %v", accepted, others, later)
 		}
+	})
+}
+
+// TestRecentFailures checks that wrong and refused attempts count for a day, and right ones not at all.
+func TestRecentFailures(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		expectAfter := func(wait time.Duration, count int) {
+			f.env.Sleep(f.env.Background(), wait)
+			if got, want := f.RecentFailures(), (Failures{Count: count, LastNetwork: "abroad"}); got != want {
+				t.Errorf("at %v: %+v, want %+v", f.env.Now(), got, want)
+			}
+		}
+
+		f.countGuesses(func(n string) error { return f.try("abroad", "anna", n, "") })
+		f.try("home", "anna", rightPassword, "")
+		expectAfter(22*time.Hour, 200)
+		f.try("abroad", "ben", "a guess", "")
+		expectAfter(3*time.Hour, 1)
+		expectAfter(50*time.Hour, 0)
 	})
 }

@@ -203,6 +203,7 @@ func (c identityInfoCmd) Run(a *app.App) error {
 		show(!i.InvitedUntil.IsZero(), "invited until", display.Time(i.InvitedUntil))
 		show(!i.SignedIn.IsZero(), "signed in", display.Time(i.SignedIn))
 		show(len(i.Keys) > 0, "keys and links", display.JoinOrDash(i.Keys))
+		show(len(i.Tokens) > 0, "admin tokens", display.JoinOrDash(i.Tokens))
 		show(len(i.Members) > 0, "members", display.JoinOrDash(i.Members))
 		for _, rule := range i.Trust {
 			show(true, "trust", FormatTrustRule(rule))
@@ -239,9 +240,30 @@ func (c userEnableCmd) Run(a *app.App) error {
 
 type signOutCmd struct{ identityArg }
 
-// Run ends the sessions of a user or role.
+// Run ends the sessions of a user or role, and lists the credentials that survive, which a thief may have created.
 func (c signOutCmd) Run(a *app.App) error {
-	return app.CallAndPrintSuccess(a, admin.SignOutIdentity.For(c.id()), nil, "ended the sessions of %s\n", c.id())
+	if err := app.Call(a, admin.SignOutIdentity.For(c.id()), nil, nil); err != nil {
+		return err
+	}
+
+	err := app.CallAndPrint(a, admin.GetIdentity.For(c.id()), nil, func(i peopleapi.Identity) {
+		a.Printf("ended the sessions of %s\n", i.ID)
+		if len(i.Keys) > 0 {
+			a.Printf("These access keys and share links were not revoked: %s\n", display.JoinOrDash(i.Keys))
+		}
+		if len(i.Tokens) > 0 {
+			a.Printf("These admin tokens were not revoked: %s\nTo revoke one, run granary token delete NAME.\n",
+				app.EscapeTerminalLine(display.JoinOrDash(i.Tokens)))
+		}
+		if c.kind == identity.KindUser {
+			a.Printf("Other nodes accept the sessions for up to 10 seconds. If one was stolen, then review granary "+
+				"user info %s.\n", identity.KeyID(i.ID).Name())
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("ended the sessions of %s, but cannot list its keys and tokens: %w", c.id(), err)
+	}
+	return nil
 }
 
 type identityDeleteCmd struct{ identityArg }
