@@ -100,7 +100,7 @@ async function checkCache(page, downloads, replacePhoto) {
   assert.deepEqual(await revisit(), [1, 2]);
 
   await press(page, "Sign out");
-  await page.getByLabel("Name", { exact: true }).fill("anna");
+  await page.getByLabel("User name").fill("anna");
   await page.getByLabel("Password", { exact: true }).fill(password);
   await page.keyboard.press("Enter");
   await readCorners(page, "camera 1");

@@ -115,7 +115,9 @@ const invitationForm = async token => (await import("./sign-in.js")).invitationP
 
 // On a phone, the navigation is folded away.
 menuToggle.onclick = () => (menuToggle.ariaExpanded = menuToggle.ariaExpanded !== "true");
-menu.onclick = document.getElementById("session").onclick = () => (menuToggle.ariaExpanded = false);
+for (const part of [menu, document.getElementById("session")]) {
+  part.addEventListener("click", () => (menuToggle.ariaExpanded = false));
+}
 
 addEventListener("refresh", showPage);
 addEventListener("click", () => showStatus(""));
