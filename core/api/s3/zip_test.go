@@ -2,6 +2,7 @@ package s3
 
 import (
 	"archive/zip"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"net/url"
@@ -83,6 +84,40 @@ func TestZipContent(t *testing.T) {
 		files := len(r.File) - strings.Count(want, "/=")
 		if _, summary := w.must(200, a); summary != fmt.Sprintf(`{"files":%d,"bytes":%d}`, files, len(body)) {
 			t.Errorf("the summary of %q is %s", want, summary)
+		}
+	}
+}
+
+// TestZipHasFileDates checks both ways of sending a file: a small one is read ahead, and a large one is streamed.
+func TestZipHasFileDates(t *testing.T) {
+	w := newZipWorld(t)
+	files := []struct {
+		name, mtime string
+		size        int
+		want        int64
+	}{
+		{name: "empty", mtime: "1560600001", want: 1560600001},
+		{name: "invalid", mtime: "yesterday", size: 1, want: epoch.Unix()},
+		{name: "large", mtime: "1560600003.999", size: 600 << 10, want: 1560600003},
+		{name: "small", mtime: "1560600005.5", size: 1, want: 1560600005},
+	}
+	for _, f := range files {
+		w.put("d/dated/"+f.name, strings.Repeat("x", f.size), object.Header{Name: "x-amz-meta-mtime", Value: f.mtime})
+	}
+	_, body := w.must(200, askZip("dated/"))
+	r, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
+	if err != nil || len(r.File) != len(files) {
+		t.Fatalf("the archive is invalid or incomplete: %v", err)
+	}
+	for i, f := range r.File {
+		// Extractors prefer the time in the local header, whose extra field ends with it.
+		offset, err := f.DataOffset()
+		if err != nil {
+			t.Fatal(err)
+		}
+		local := int64(binary.LittleEndian.Uint32([]byte(body[offset-4 : offset])))
+		if want := files[i].want; f.Modified.Unix() != want || local != want {
+			t.Errorf("%s has the times %d and %d, want %d", f.Name, f.Modified.Unix(), local, want)
 		}
 	}
 }

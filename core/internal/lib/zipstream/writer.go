@@ -57,7 +57,8 @@ type Writer struct {
 	err       error
 }
 
-// NewWriter returns a Writer of the entries, which must not change afterwards.
+// NewWriter returns a Writer of the entries. They must not change afterwards, except for the Modified of an entry
+// that has not begun, which does not affect the archive's length.
 func NewWriter(w io.Writer, entries []Entry) *Writer {
 	return &Writer{out: bufio.NewWriter(w), entries: entries, checksums: make([]uint32, 0, len(entries))}
 }

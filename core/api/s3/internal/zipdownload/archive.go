@@ -74,17 +74,18 @@ func (d *download) sendEntry(ctx context.Context, archive *zipstream.Writer, i i
 
 	// A large object is opened only in its turn, so that it holds no block buffers while it waits.
 	if e.Size > prefetchSizeMax || !prefetches.TryAcquireShare(d.client, e.Size) {
-		if err := beginEntry(ctx); err != nil {
+		if err := turn.Park(ctx); err != nil {
 			return err
 		}
-		return d.copyObject(ctx, i, archive, func(context.Context) error { return nil })
+		// An error of Next is also returned by all later calls of the archive's methods.
+		return d.copyObject(ctx, i, archive, func() { archive.Next() }, func(context.Context) error { return nil })
 	}
 
 	// Small objects are read early, or each would add its round trips to the download. The subrequest lasts
 	// until the content is sent, so that a revocation still applies to it.
 	defer prefetches.Release(d.client, e.Size)
 	content := bytes.NewBuffer(make([]byte, 0, e.Size))
-	return d.copyObject(ctx, i, content, func(ctx context.Context) error {
+	return d.copyObject(ctx, i, content, func() {}, func(ctx context.Context) error {
 		if err := beginEntry(ctx); err != nil {
 			return err
 		}

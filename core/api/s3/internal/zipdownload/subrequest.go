@@ -7,12 +7,14 @@ import (
 	"maps"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/operation"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
 	"granary/core/api/s3/internal/s3err"
+	"granary/core/internal/lib/mtime"
 	"granary/core/internal/lib/zipstream"
 	"granary/core/store/object"
 )
@@ -59,10 +61,20 @@ func (d *download) finishSubrequest(w *response.Writer, r *request.Request, err 
 	return err
 }
 
-// copyObject writes the content of entry i to out with a GetObject subrequest, and then calls finish while the
-// subrequest is still subject to revocation. The object must still have the size in the index.
-func (d *download) copyObject(ctx context.Context, i int, out io.Writer, finish func(context.Context) error) error {
+// copyObject writes the content of entry i to out with a GetObject subrequest. The object must still have the size in
+// the index.
+//
+// Listings lack the file's own date, so copyObject first updates the entry from the response's header, and then calls
+// begin. After the content, it calls finish while the subrequest is still subject to revocation.
+func (d *download) copyObject(ctx context.Context, i int, out io.Writer, begin func(),
+	finish func(context.Context) error) error {
 	received := &subresponse{header: http.Header{}, body: out, size: d.entries[i].Size}
+	received.onHeader = func() {
+		if modified, ok := mtime.Parse(strings.Join(received.header[mtime.Header], ",")); ok {
+			d.entries[i].Modified = modified.Unix()
+		}
+		begin()
+	}
 	w, r := d.newSubrequest(ctx, operation.GetObject, d.keys[i], received)
 	return d.serveSubrequest(w, r, func(w *response.Writer, r *request.Request, a *access.Authorization) error {
 		err := access.CallHandler(w, r, a)
@@ -85,6 +97,7 @@ type subresponse struct {
 	body      io.Writer
 	size      int64 // the expected length of the body
 	wrongSize bool
+	onHeader  func() // called when the header is complete and has the expected length; may be nil
 }
 
 // Header implements http.ResponseWriter.
@@ -93,6 +106,9 @@ func (s *subresponse) Header() http.Header { return s.header }
 // WriteHeader implements http.ResponseWriter.
 func (s *subresponse) WriteHeader(int) {
 	s.wrongSize = s.header.Get("Content-Length") != strconv.FormatInt(s.size, 10)
+	if !s.wrongSize && s.onHeader != nil {
+		s.onHeader()
+	}
 }
 
 // Write passes on a body of the expected length, and refuses any other.
