@@ -92,6 +92,7 @@ var scenarios = []struct {
 	{"grow", runGrowthScenario},
 	{"erasure", runErasureScenario},
 	{"upgrade", runUpgradeScenario},
+	{"household", runHouseholdScenario},
 	{"mail", runMailScenario},
 	{"mailbackup", runMailBackupScenario},
 	{"mailown", runOwnMailScenario},

@@ -140,6 +140,7 @@ var guides = map[string]guide{
 			},
 		},
 	},
+	"household": {skip: map[string]string{"rclone ": "make e2e runs it, with a person's key"}},
 	"places": {before: hooks{"user delete": func(s *sandbox) {
 		s.find(`quota +20.0 GB.*\nplace +bucket anna, with a quota of 200`, "granary user info anna")
 		s.find(`quota +50.0 GB`, "granary user create ben; granary user info ben")
