@@ -32,6 +32,7 @@ type linkGuest struct {
 	*client
 	link                     peopleapi.ShareLink
 	address, password, proof string
+	mtime                    string // of the files to upload
 }
 
 // guestSignature is the response of the share endpoint.
@@ -84,7 +85,8 @@ func (g linkGuest) expectStatus(status int, r *http.Request) (response *httptest
 
 func (g linkGuest) sign(status int, op, path string) (out guestSignature) {
 	g.t.Helper()
-	body, _ := json.Marshal(map[string]string{"op": op, "path": path, "password": g.password, "proof": g.proof})
+	body, _ := json.Marshal(map[string]string{"op": op, "path": path, "password": g.password, "proof": g.proof,
+		"mtime": g.mtime})
 	r := httptest.NewRequest("POST", "/.share", bytes.NewReader(body))
 	_, code, _ := strings.Cut(g.link.URL, "#")
 	r.Header.Set("Authorization", "Bearer "+code)
@@ -199,6 +201,21 @@ func TestLinkCreationAtLevelOne(t *testing.T) {
 	expectRefusal(`,"password":"short"`, "at least 8")
 	expectRefusal(`,"password":"12345678"`, "easy to guess")
 	expectRefusal(`,"password":"open sesame"`, "upgrade")
+}
+
+func TestGuestUploadKeepsDate(t *testing.T) {
+	_, c := withBucket(t, threeSites(1))
+	inbox := newLinkGuest(c, `,"upload":true`)
+	inbox.mtime = "1560600000.25"
+	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
+	if got := c.expect(200, "HEAD", "/photos/trip/a", nil).Header; !strings.Contains(fmt.Sprint(got), inbox.mtime) {
+		t.Errorf("the file has the headers %v", got)
+	}
+
+	// The field cannot be used to store anything else.
+	for _, inbox.mtime = range []string{"<script>", "1." + strings.Repeat("1", 100)} {
+		inbox.sign(400, "upload", "b")
+	}
 }
 
 func TestGuestUploadHidesCollisions(t *testing.T) {

@@ -174,21 +174,22 @@ async function checkUploadRaces(page, s3) {
     const interfere = route => s3.send("put", "race.txt", rival).then(() => route.continue());
     await page.route("**/presign?op=upload*", interfere, { times: 1 });
     if (rival === "created") await page.locator("[type=file]").setInputFiles(file("race.txt", large));
-    else await press(page, "Overwrite");
-    await page.getByRole("dialog", { name: "Overwrite 1 object?" }).waitFor();
+    else await press(page, "Overwrite 1 file");
+    await expectText(page, "Uploaded 0 of 1 file");
     assert.equal(await s3.send("get", "race.txt"), rival);
   }
   await s3.send("delete", "race.txt");
-  await press(page, "Overwrite");
+  await press(page, "Overwrite 1 file");
   await expectText(page, "Uploaded 1 of 1 file");
   assert.ok((await s3.send("get", "race.txt")) === large);
 
   // Files from different folders of a device can have the same name.
   await page.locator("[type=file]").setInputFiles([file("twin.txt", "first"), file("twin.txt", "second")]);
-  await expectText(dialog(page), "twin.txt");
-  assert.equal(await s3.send("get", "twin.txt"), "first");
-  await press(page, "Overwrite");
-  await row(page, "twin.txt").getByText("6 B").waitFor();
+  await expectText(page, "Uploaded 1 of 2 files");
+  const winner = await s3.send("get", "twin.txt");
+  await press(page, "Overwrite 1 file");
+  await expectText(page, "Uploaded 2 of 2 files");
+  assert.deepEqual([winner, await s3.send("get", "twin.txt")].sort(), ["first", "second"]);
 }
 
 export async function checkFiles({ child, folder, granary, link }) {

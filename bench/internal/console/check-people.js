@@ -88,7 +88,7 @@ async function checkShareLinks(anna) {
   const inbox = await shareFolder(anna, "upload", "open sesame"),
     name = "<b>photo ü+%41.txt"; // a guest's file name must stay text
   await chooseFile(inbox, name, "From a guest");
-  await expectText(inbox, /^Uploaded$/);
+  await expectText(inbox, "Uploaded 1 of 1 file");
   await checkScreen(inbox, "share-upload");
   await inbox.close();
   const guest = await shareFolder(anna, "read");

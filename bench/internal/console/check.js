@@ -15,6 +15,7 @@ import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkThumbnails } from "./check-thumbnails.js";
+import { checkUploads } from "./check-uploads.js";
 import { checkZip } from "./check-zip.js";
 import { linkIn, startNode } from "./processes.js";
 import { checkScreen, expectText, followLink, screens, visitPage } from "./screens.js";
@@ -334,6 +335,7 @@ const real = {
   files: () => startNode("attic").then(checkFiles),
   browsing: () => startNode("attic").then(checkBrowsing),
   thumbnails: () => startNode("attic").then(checkThumbnails),
+  uploads: () => startNode("attic", { restartable: true }).then(checkUploads),
   "new-user": checkNewUser,
   "sign-in": () => startNode("attic").then(checkSignIn),
   passkeys: () => checkPasskeys(startNode),

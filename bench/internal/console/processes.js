@@ -1,8 +1,10 @@
 // Starts nodes and other processes that end with the script.
 
 import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -27,19 +29,31 @@ export async function start(name, ...args) {
 
 export const linkIn = text => text.match(/http\S*#sign-in\S*/)[0];
 
-// startNode starts and initializes a node without any setting for the console, and returns the link that init prints.
-export async function startNode(name) {
+// freeAddresses returns loopback addresses on which nothing listens.
+async function freeAddresses(count) {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map(server => once(server, "listening")));
+  const addresses = servers.map(server => "127.0.0.1:" + server.address().port);
+  await Promise.all(servers.map(server => once(server.close(), "close")));
+  return addresses;
+}
+
+// startNode starts and initializes a node, and returns the link that init prints. A restartable node keeps its
+// addresses after kill and restart. Any other has no setting for the console.
+export async function startNode(name, { restartable } = {}) {
   const folder = mkdtempSync(tmpdir() + "/console-"),
-    data = ["--data", folder + "/data"];
-  const granary = (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" });
-  const { child } = await start(
-    "granary",
-    "server",
-    ...data,
-    "--name=" + name,
-    "--log-level=error",
-    ...["s3", "peers"].map(name => `--${name}-listen=127.0.0.1:0`),
-  );
+    data = ["--data", folder + "/data"],
+    [s3, peers, admin] = restartable ? await freeAddresses(3) : ["127.0.0.1:0", "127.0.0.1:0"],
+    options = ["--name=" + name, "--log-level=error", "--s3-listen=" + s3, "--peers-listen=" + peers];
+  if (admin) options.push("--admin-listen=" + admin);
+  const node = {
+    folder,
+    s3URL: restartable && "http://" + s3,
+    granary: (...args) => execFileSync(bin + "granary", [...args, ...data], { encoding: "utf8" }),
+    kill: () => node.child.kill("SIGKILL") && once(node.child, "exit"),
+    restart: async () => (node.child = (await start("granary", "server", ...data, ...options)).child),
+  };
+  await node.restart();
   process.on("exit", () => rmSync(folder, { recursive: true, maxRetries: 5 }));
-  return { child, folder, granary, link: linkIn(granary("init", "--replicas=1", "--zone=home")) };
+  return Object.assign(node, { link: linkIn(node.granary("init", "--replicas=1", "--zone=home")) });
 }

@@ -23,6 +23,7 @@ import (
 	"path"
 	"strings"
 
+	"granary/core/internal/lib/mtime"
 	"granary/core/rt"
 	"granary/core/s3/cors"
 )
@@ -95,14 +96,21 @@ func NewHandler(s3 string, api http.Handler) http.Handler {
 // of the bucket's CORS rules. The endpoint still checks signatures and permissions.
 func AllowOrigin(origin string, s3 http.Handler) http.Handler {
 	alias := strings.Replace(origin, "//127.0.0.1:", "//localhost:", 1)
-	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "PUT", "POST", "DELETE"},
-		Headers: []string{"content-type", "range", "x-amz-checksum-sha256", "x-amz-copy-source"}}}
+	rules := cors.Rules{{Origins: []string{origin, alias}, Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},
+		Headers: []string{"content-type", "range", "x-amz-checksum-sha256", "x-amz-copy-source"},
+		Expose:  []string{"etag", mtime.Header}}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if cors.HasOrigin(r.Header) && r.URL.Query().Has("X-Amz-Signature") {
 			if r.Method == http.MethodOptions && rules.SetPreflightHeaders(w.Header(), r.Header) == nil {
 				return
 			}
 			rules.SetResponseHeaders(w.Header(), r.Header, r.Method)
+
+			// A rule of the bucket that also matches would replace the list of exposed headers.
+			if w.Header().Get("Access-Control-Allow-Origin") != "" {
+				r = r.Clone(r.Context())
+				r.Header.Del("Origin")
+			}
 		}
 		s3.ServeHTTP(w, r)
 	})

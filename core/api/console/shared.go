@@ -6,11 +6,13 @@ import (
 	"granary/core/rt"
 )
 
-// SharedFiles returns the viewer, the thumbnails, the icons and the long lists, for use in a page that must be a
-// single document. The script is one ES module without imports, so its parts share their top-level names.
+// SharedFiles returns the viewer, the thumbnails, the icons, the long lists and the upload queue, for use in a page
+// that must be a single document. The script is one ES module without imports, so its parts share their
+// top-level names.
 func SharedFiles() (script, style string) {
-	script = concatenate("viewer.js", "icons.js", "exif.js", "thumbnails.js", "listing.js")
-	return regexp.MustCompile(`(?m)^import .*;\n`).ReplaceAllString(script, ""), concatenate("viewer.css", "tiles.css")
+	script = concatenate("viewer.js", "icons.js", "exif.js", "thumbnails.js", "listing.js", "upload-queue.js")
+	style = concatenate("viewer.css", "tiles.css", "upload-queue.css")
+	return regexp.MustCompile(`(?m)^import .*;\n`).ReplaceAllString(script, ""), style
 }
 
 func concatenate(names ...string) (text string) {

@@ -38,12 +38,14 @@ const guestMessages = {
 
 // send returns a successful XMLHttpRequest, which unlike fetch reports upload progress and parses XML. It waits
 // for a busy node, for example if the guest has reached a rate limit.
-async function send(method, url, { headers = {}, body, onprogress, responseType = "" } = {}) {
+async function send(method, url, { headers = {}, body, onprogress, signal, responseType = "" } = {}) {
   for (let delay = 1000; ; delay *= 2) {
     const request = Object.assign(new XMLHttpRequest(), { responseType });
     request.open(method, url);
     for (const header of Object.entries(headers)) request.setRequestHeader(...header);
     if (onprogress) request.upload.onprogress = onprogress;
+    signal?.throwIfAborted();
+    signal?.addEventListener("abort", () => request.abort());
     await new Promise(done => {
       request.onloadend = done;
       request.send(body);
@@ -51,13 +53,12 @@ async function send(method, url, { headers = {}, body, onprogress, responseType 
     const { status } = request;
     if (status >= 200 && status < 300) return request;
 
-    // A failed upload may have been stored, unless a limit has refused it.
+    // The upload queue has its own retries.
     const xml = responseType ? null : request.responseXML,
-      code = textOf(xml, "Code"),
-      repeatable = !(body instanceof FormData) || code === "SlowDown";
-    if (status !== 503 || !repeatable || delay > 8000) {
+      code = textOf(xml, "Code");
+    if (status !== 503 || body instanceof FormData || delay > 8000) {
       const message = guestMessages[code] ?? textOf(xml, "Message") ?? request.response?.message;
-      throw Object.assign(new Error(message ?? "The connection to the server failed."), { status });
+      throw Object.assign(new Error(message ?? "The connection to the server failed."), { status, code });
     }
     await new Promise(done => setTimeout(done, delay));
   }
@@ -178,37 +179,39 @@ function renderEntry(entry) {
 
 // Uploading
 
-async function uploadFile(file, status) {
+// uploadFile is the one step of a guest's upload. A guest cannot see whether an attempt without a response has stored
+// the file, so a retry may store it twice.
+async function uploadFile(file, { signal, progress }) {
   if (file.size > link.max_file_bytes) throw new Error(`Larger than ${formatSize(link.max_file_bytes)}.`);
-  const { url, fields } = await sign("upload", { path: file.name }),
+  const { url, fields } = await sign("upload", { path: file.name, mtime: mtimeOf(file) }),
     body = new FormData(),
-    onprogress = e => (status.textContent = `${Math.floor((100 * e.loaded) / (e.total || 1))} %`);
+    onprogress = e => progress((file.size * e.loaded) / (e.total || 1));
   for (const field of fields) body.append(...field);
   body.append("file", file);
-  await send("POST", url, { body, onprogress });
-}
-
-async function uploadFiles(files) {
-  const statuses = files.map(() => element("small", {}, "Waiting")),
-    preventUnload = event => event.preventDefault();
-  $("#uploads").append(...files.map((file, i) => element("li", {}, file.name, statuses[i])));
-  $("#picker").value = "";
-  addEventListener("beforeunload", preventUnload);
-  for (const [i, file] of files.entries()) {
-    statuses[i].textContent = await uploadFile(file, statuses[i]).then(() => "Uploaded", e => "Failed: " + e.message);
-  }
-  removeEventListener("beforeunload", preventUnload);
+  await send("POST", url, { body, onprogress, signal }).catch(error => {
+    // Retries are limited unless the server has refused the file, which also limits the number of duplicates.
+    if (error.status === 0) throw brokenOff();
+    if ([502, 503, 504].includes(error.status) && !["ServiceUnavailable", "SlowDown"].includes(error.code)) {
+      error.retries = fewRetries;
+    }
+    throw error;
+  });
 }
 
 function showUploadForm() {
   document.title = $("h1").textContent = "Upload to " + folderName("");
   $("#about").append(` Each file can have up to ${formatSize(link.max_file_bytes)}. The link does not show any files.`);
   $("#drop").hidden = false;
-  $("#picker").onchange = event => uploadFiles([...event.target.files]);
+  const queue = new UploadQueue(),
+    toUpload = file => ({ name: file.name, file, send: retry => retry(attempt => uploadFile(file, attempt)) });
+  $("#picker").onchange = event => {
+    queue.add([...event.target.files].map(toUpload));
+    event.target.value = "";
+  };
   document.ondragover = event => event.preventDefault();
   document.ondrop = event => {
     event.preventDefault();
-    uploadFiles([...event.dataTransfer.files]);
+    queue.add([...event.dataTransfer.files].map(toUpload));
   };
 }
 

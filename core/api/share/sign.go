@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode"
 
+	"granary/core/internal/lib/mtime"
 	"granary/core/s3/auth"
 	"granary/core/store/identity"
 )
@@ -29,6 +30,8 @@ type signingRequest struct {
 	Op   string `json:"op"`   // describe, list, download, image, zip or upload
 	Path string `json:"path"` // a folder or an object below the link's prefix, or the name of a file to upload
 	From string `json:"from"` // the continuation token of a listing
+	// Mtime is the optional modification time of a file to upload, in the format of package mtime.
+	Mtime string `json:"mtime"`
 
 	// A link with a password requires either the password, or the proof from an earlier response.
 	Password string `json:"password"`
@@ -62,7 +65,7 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 		return out, nil
 	case in.Op == "upload" && s.Upload:
 		out.URL = r.Path
-		out.Fields, err = h.signUpload(&signer, s, in.Path)
+		out.Fields, err = h.signUpload(&signer, s, in.Path, in.Mtime)
 		return out, err
 	case in.Op == "list" && !s.Upload:
 		r.Query = "list-type=2&encoding-type=url&delimiter=%2F&prefix=" + auth.EscapeQuery(s.Prefix+in.Path)
@@ -98,7 +101,8 @@ func isDotSegment(name string) bool { return name == "." || name == ".." }
 //
 // The S3 endpoint drops the random folder from the key, and writes conditionally. The folder is for nodes of
 // version 0.1, which do neither, and to which a guest could take the form.
-func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name string) (fields [][2]string, err error) {
+func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name, modified string) (fields [][2]string,
+	err error) {
 	if name == "" || len(name) > identity.ShareFileNameMax || isDotSegment(name) || strings.ContainsAny(name, `/\`) ||
 		strings.ContainsFunc(name, unicode.IsControl) || strings.Contains(name, "${filename}") {
 		return nil, badRequest("The file name %.80q is not allowed.", name)
@@ -107,6 +111,12 @@ func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name string
 	now := h.Env.Wall()
 	fields = [][2]string{{"content-disposition", "attachment"}, {"content-type", "application/octet-stream"},
 		{"key", fmt.Sprintf("%s%s-%x/%s", s.Prefix, now.Format("20060102T150405Z"), h.Env.Secret(8), name)}}
+	if modified != "" {
+		if _, ok := mtime.Parse(modified); !ok {
+			return nil, badRequest("The file's date %.40q is not a number of Unix seconds.", modified)
+		}
+		fields = append(fields, [2]string{mtime.Header, modified})
+	}
 
 	// The policy fixes the value of every field, so that a guest can change none.
 	conditions := []any{[]any{"content-length-range", 0, cmp.Or(s.FileBytesMax, FileBytesMax)},

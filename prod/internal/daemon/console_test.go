@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/xml"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
 	"granary/core/api/audit"
+	"granary/core/s3/cors"
 	"granary/core/store/bucket"
 	"granary/prod/internal/config"
 )
@@ -150,14 +152,11 @@ func TestAutomaticAdminAddress(t *testing.T) {
 	}
 }
 
-// TestConsoleVersions sends the presigned requests for versions and batches to the S3 endpoint.
-func TestConsoleVersions(t *testing.T) {
+// startPresigning starts a node. send has it presign a request, sends that from the console's origin, and checks the
+// status.
+func startPresigning(t *testing.T) (_ *Daemon, send func(status int, query, body string) (http.Header, string)) {
 	d, get := startConsole(t)
-	b, err := d.node.Buckets().ByName(t.Context(), DevBucket)
-	if err != nil || d.node.Buckets().SetVersioning(t.Context(), b, bucket.Versioned) != nil {
-		t.Fatal("cannot enable versioning", err)
-	}
-	send := func(status int, query, body string) (http.Header, string) {
+	return d, func(status int, query, body string) (http.Header, string) {
 		t.Helper()
 		var signed accessapi.PresignedRequest
 		get("buckets/demo/presign?key="+d.DevCredentials().KeyID+"&"+query, &signed)
@@ -165,6 +164,7 @@ func TestConsoleVersions(t *testing.T) {
 		for name, value := range signed.Headers {
 			r.Header.Set(name, value)
 		}
+		r.Header.Set("Origin", "http://"+d.AdminAddr())
 		resp, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
@@ -175,6 +175,61 @@ func TestConsoleVersions(t *testing.T) {
 			t.Fatalf("%s: %s %s, want %d", query, resp.Status, text, status)
 		}
 		return resp.Header, string(text)
+	}
+}
+
+// TestConsoleUploads checks what the console's upload queue relies on: conditions, the repetition of a completion,
+// the headers that its scripts may read, and the file's date, which also survives a move.
+func TestConsoleUploads(t *testing.T) {
+	d, send := startPresigning(t)
+	b, err := d.node.Buckets().ByName(t.Context(), DevBucket)
+	rules := cors.Rules{{Origins: []string{"*"}, Methods: []string{"HEAD"}, Expose: []string{"x-other"}}}
+	if err != nil || d.node.Buckets().SetCORS(t.Context(), b, rules) != nil {
+		t.Fatal("cannot set the CORS rules", err)
+	}
+	expectDate := func(object, want string) {
+		t.Helper()
+		header, _ := send(200, "op=head&object="+object, "")
+		exposed := header.Get("Access-Control-Expose-Headers")
+		if header.Get("X-Amz-Meta-Mtime") != want || exposed != "etag, x-amz-meta-mtime" {
+			t.Errorf("%s: %v, want the date %s", object, header, want)
+		}
+	}
+	startUpload := func() (query, completion string) {
+		_, text := send(200, "op=start-upload&object=a&mtime=1560600000.25", "")
+		var started struct{ UploadId string }
+		if err := xml.Unmarshal([]byte(text), &started); err != nil {
+			t.Fatal(err)
+		}
+		query = "&object=a&upload_id=" + url.QueryEscape(started.UploadId)
+		header, _ := send(200, "op=upload-part&part=1"+query, "in parts")
+		return query, "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + header.Get("Etag") +
+			"</ETag></Part></CompleteMultipartUpload>"
+	}
+
+	first, _ := send(200, "op=upload&object=a&mtime=-1.5", "whole")
+	expectDate("a", "-1.5")
+
+	upload, completion := startUpload()
+	send(412, "op=complete-upload"+upload, completion)
+	for range 2 {
+		send(200, "op=complete-upload&replace="+url.QueryEscape(first.Get("Etag"))+upload, completion)
+	}
+
+	upload, _ = startUpload()
+	send(204, "op=abort-upload"+upload, "")
+	send(404, "op=upload-part&part=2"+upload, "late")
+
+	send(200, "op=move&object=b&source=a", "")
+	expectDate("b", "1560600000.25")
+}
+
+// TestConsoleVersions sends the presigned requests for versions and batches to the S3 endpoint.
+func TestConsoleVersions(t *testing.T) {
+	d, send := startPresigning(t)
+	b, err := d.node.Buckets().ByName(t.Context(), DevBucket)
+	if err != nil || d.node.Buckets().SetVersioning(t.Context(), b, bucket.Versioned) != nil {
+		t.Fatal("cannot enable versioning", err)
 	}
 	const object = "object=f/a%2B%20%3Fb"
 	header, _ := send(200, "op=put&"+object, "first")

@@ -23,10 +23,11 @@ const listingMax = 1000
 
 // PresignQuery describes an S3 request to presign.
 type PresignQuery struct {
-	// Op is list or versions for a listing; get, download, image, put or delete for an object; restore to copy a
-	// version over its object; or delete-many for DeleteObjects. zip downloads the folder in Object as a ZIP file,
+	// Op is list or versions for a listing; get, head, download, image, put or delete for an object; restore to copy
+	// a version over its object; or delete-many for DeleteObjects. zip downloads the folder in Object as a ZIP file,
 	// and zip-selection the parts of it that the request body names. move moves Source to Object. upload is a put
-	// that overwrites only the object named by Replace.
+	// that overwrites only the object named by Replace. start-upload, upload-part, complete-upload and abort-upload
+	// are the steps of a multipart upload, whose completion has the same condition.
 	Op     string `query:"op" json:"-"`
 	Object string `query:"object" json:"-"` // object key, or the prefix of a listing
 	Key    string `query:"key" json:"-"`    // ID of the access key that signs the request
@@ -46,6 +47,11 @@ type PresignQuery struct {
 	Replace string `query:"replace" json:"-"`
 	// Resume also lets a move replace an object that is equal to its source, as an interrupted move leaves it.
 	Resume bool `query:"resume" json:"-"`
+	// Mtime is the modification time of the file that upload or start-upload stores, in Unix seconds with an optional
+	// fraction. It becomes the metadata x-amz-meta-mtime.
+	Mtime    string `query:"mtime" json:"-"`
+	UploadID string `query:"upload_id" json:"-"` // ID of a multipart upload, from the response to start-upload
+	Part     uint32 `query:"part" json:"-"`      // part number of upload-part, from 1
 	// Seconds is how long the URL stays valid, at most seven days, or 15 minutes for a ZIP file.
 	// 0 means one minute.
 	Seconds uint32 `query:"seconds" json:"-"`
@@ -147,6 +153,9 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		params.Set("response-content-type", "image/png")
 	case "get", "delete":
 		r.Method = strings.ToUpper(q.Op)
+	case "head":
+		r.Method = http.MethodHead
+		params.Set("response-cache-control", "no-store")
 	case "move":
 		if q.Source == "" || q.Version != "" {
 			return r, route.BadRequest("op=move requires a source, and does not take a version")
@@ -157,11 +166,11 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 			params.Del("If-None-Match") // without it, a move still refuses any other object
 		}
 		params.Set("x-amz-metadata-directive", "MOVE")
-	case "upload":
-		if q.Version != "" {
-			return r, route.BadRequest("op=upload does not take a version")
+	case "upload", "start-upload", "upload-part", "complete-upload", "abort-upload":
+		var err error
+		if r.Method, params, err = uploadRequest(q); err != nil {
+			return r, err
 		}
-		r.Method, params = http.MethodPut, writeCondition(q)
 	case "put", "restore":
 		if restores := q.Op == "restore"; restores != (q.Version != "") {
 			return r, route.BadRequest("op=restore requires a version, and op=put does not take one")
@@ -170,12 +179,16 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		r.Method, params = http.MethodPut, nil
 	default:
-		return r, route.BadRequest("op=%.40q: want list, versions, get, download, image, put, upload, restore, move, "+
-			"delete, delete-many, zip or zip-selection", q.Op)
+		return r, route.BadRequest("op=%.40q: want list, versions, get, head, download, image, put, upload, "+
+			"start-upload, upload-part, complete-upload, abort-upload, restore, move, delete, delete-many, zip or "+
+			"zip-selection", q.Op)
 	}
 
 	// Browsers resolve dot segments, so such a URL would address another object, or the bucket itself.
 	r.Path, r.Query = r.Path+auth.EscapePath(q.Object), encodeQuery(params)
+	if q.Op == "start-upload" { // encodeQuery omits parameters without a value
+		r.Query = strings.TrimSuffix("uploads&"+r.Query, "&")
+	}
 	if q.Object == "" || strings.Contains(r.Path+"/", "/./") || strings.Contains(r.Path+"/", "/../") {
 		return r, route.BadRequest("object %.80q: browsers cannot request this key; use an S3 client", q.Object)
 	}

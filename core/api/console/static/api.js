@@ -20,13 +20,14 @@ export async function callAPI(method, target, body, token = secret()) {
     cache: "no-store",
     signal: AbortSignal.timeout(40_000),
   }).catch(() => {
-    throw new Error("The node is not responding.");
+    throw Object.assign(new Error("The node is not responding."), { status: 0 });
   });
   const result = await response.json().catch(() => null);
   if (response.ok && result) return result;
   if (response.status === 401 && token === secret()) clearSession();
   const text = [result?.message ?? `The request failed with status ${response.status}.`, result?.hint];
-  throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status: response.status, code: result?.code });
+  const status = response.ok ? 0 : response.status; // a response that has broken off counts as none
+  throw Object.assign(new Error(text.filter(Boolean).join("\n")), { status, code: result?.code });
 }
 
 export const get = target => callAPI("GET", target);

@@ -98,7 +98,7 @@ function render(content, live) {
         current.scope && h("small.zone", "Times in " + timeZone),
         current.user && h("small", current.user.replace("user/", "")),
         current.scope && h("small", "Scope: " + current.scope),
-        button("Sign out", () => signOut().finally(refresh), "link"),
+        button("Sign out", requestSignOut, "link"),
       ],
     );
   }
@@ -108,6 +108,10 @@ function render(content, live) {
   focusableElements()[samePage ? focus : 0]?.focus({ preventScroll: true });
   if (!samePage) scrollTo(0, 0);
 }
+
+// Any module can prevent signing out, as it can prevent leaving the page.
+const requestSignOut = () =>
+  dispatchEvent(new Event("beforesignout", { cancelable: true })) && signOut().finally(refresh);
 
 // These pages are loaded on demand, because most visits already have a session.
 const signInForm = async () => (await import("./sign-in.js")).signInPage();

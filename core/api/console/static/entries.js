@@ -1,11 +1,23 @@
 // The rows and tiles of the file browser, and the selection among them.
 
 import { entryActions, parentOf, selectionActions } from "./actions.js";
+import { fileDate } from "./dates.js";
 import { fileIcon, icon } from "./icons.js";
 import { ScrollingList, formatFileSize } from "./listing.js";
 import { menuButton } from "./menu.js";
 import { thumbnail } from "./preview.js";
-import { badge, button, dateLabel, formatNumber, formatSize, h, link, setChildren, timeLabel } from "./ui.js";
+import {
+  badge,
+  button,
+  dateLabel,
+  formatNumber,
+  formatSize,
+  h,
+  link,
+  setChildren,
+  timeLabel,
+  whenVisible,
+} from "./ui.js";
 import { mediaKind } from "./viewer.js";
 
 // entryName is the last part of the key. Only operators see the slash that ends a folder's key.
@@ -25,7 +37,14 @@ function entryMarks({ bucket, folder }, e) {
   return [isPublic(e.key) && !isPublic(folder) && badge("warn", "public")];
 }
 
-const entryDate = ({ s3 }, e) => (s3.key ? timeLabel(e.time) : dateLabel(e.time));
+// entryDate shows members the file's own date, which takes a request once the row is on the screen.
+function entryDate({ s3 }, e) {
+  if (s3.key) return timeLabel(e.time);
+  if (e.deleted) return dateLabel(e.time);
+  const placeholder = h("span", "…");
+  whenVisible(placeholder, async () => placeholder.replaceWith(dateLabel(await fileDate(s3, e))));
+  return placeholder;
+}
 
 // EntryList shows entries as a table. With grid set, photos and videos are tiles below the table instead.
 export class EntryList {

@@ -4,6 +4,14 @@ import { get, path } from "./api.js";
 
 const batchSize = 1000; // the most keys that S3 lists or deletes in one request
 
+// These operations can fail after their status was sent, so only the document shows their success.
+const resultTags = {
+  restore: "CopyObjectResult",
+  move: "CopyObjectResult",
+  "start-upload": "InitiateMultipartUploadResult",
+  "complete-upload": "CompleteMultipartUploadResult",
+};
+
 // BucketClient accesses one bucket with the permissions of one access key.
 export class BucketClient {
   constructor(bucket, key) {
@@ -34,27 +42,28 @@ export class BucketClient {
     return get(this.presignPath + new URLSearchParams(query));
   }
 
-  // send uses XMLHttpRequest instead of fetch, because it reports upload progress and parses XML.
-  async send(op, object, { body, range, progress, ...options } = {}) {
+  // send uses XMLHttpRequest instead of fetch, because it reports upload progress and parses XML. Its errors have
+  // the HTTP status, which is 0 if there was no response, and the S3 error code.
+  async send(op, object, { body, range, progress, signal, ...options } = {}) {
     const { method, url, headers } = await this.sign(op, object, options),
       request = new XMLHttpRequest();
     request.open(method, url);
     for (const header of Object.entries(headers ?? {})) request.setRequestHeader(...header);
     if (range) request.setRequestHeader("Range", range);
     if (progress) request.upload.onprogress = event => progress(event.loaded / (event.total || 1));
+    signal?.throwIfAborted();
+    signal?.addEventListener("abort", () => request.abort());
     await new Promise(done => {
       request.onloadend = done;
       request.send(body);
     });
     if (request.status === 0) {
-      throw new Error(
+      const message =
         `The browser cannot reach S3 at ${new URL(url).origin}. Check admin.s3_url and its ` +
-          `certificate, and that admin.console_url is ${location.origin}.`,
-      );
+        `certificate, and that admin.console_url is ${location.origin}.`;
+      throw Object.assign(new Error(message), { status: 0 });
     }
-    // A copy can fail after its status was sent.
-    const copies = op === "restore" || op === "move",
-      failedLate = copies && request.responseXML?.documentElement.tagName !== "CopyObjectResult";
+    const failedLate = op in resultTags && request.responseXML?.documentElement.tagName !== resultTags[op];
     if (request.status < 300 && !failedLate) return request;
     const error = new Error(elementText(request.responseXML, "Message") ?? `S3 returned status ${request.status}.`);
     throw Object.assign(error, { status: request.status, code: elementText(request.responseXML, "Code") });

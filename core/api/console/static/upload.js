@@ -1,11 +1,23 @@
 // Uploads from the object browser.
 
+import { FileUpload } from "./file-upload.js";
+import { compareKeys, take } from "./s3.js";
 import { button, dialog, h, pluralize, refresh, showError, showStatus } from "./ui.js";
+import { UploadQueue } from "./upload-queue.js";
 
-const uploadMax = 5 * 2 ** 30; // bytes
+const searchTimeout = 20_000; // ms
+
+// The queue outlives the pages. When it has finished, only a page that lists files is refreshed.
+const queue = new UploadQueue(() => document.querySelector("[data-drop-zone]") && refresh());
+addEventListener("click", () => queue.dismissIfSuccessful());
+addEventListener("beforesignout", event => {
+  if (queue.isUnfinished && !confirm("Some files have not been uploaded. Sign out anyway?")) event.preventDefault();
+  else queue.clear();
+});
 
 // dropZone calls onFiles with the files that are dropped on an element, and returns the element.
 export function dropZone(onFiles, zone) {
+  zone.dataset.dropZone = "";
   zone.ondragover =
     zone.ondragleave =
     zone.ondrop =
@@ -48,76 +60,55 @@ async function collectFiles(entries, found = []) {
   return found;
 }
 
-// confirmAndUpload uploads files under a folder prefix, asking for confirmation before it overwrites objects.
+// confirmAndUpload queues [path, File] pairs for a folder prefix, asking for confirmation before it overwrites objects.
 export async function confirmAndUpload(s3, folder, files) {
-  const [tooLarge] = files.find(([, file]) => file.size > uploadMax) ?? [];
-  if (tooLarge) throw new Error(`${tooLarge} is larger than 5 GiB: use an S3 client.`);
-  const existing = await findExisting(s3, folder, files).finally(() => showStatus(""));
-  if (!existing.size) return uploadFiles(s3, folder, files, existing);
+  if (!files.length) return;
+
+  // The search only serves to ask early. If it fails, the queue waits for the server and reports any conflicts.
+  showStatus("Preparing the upload…");
+  const search = findExisting(s3, folder, files.map(([name]) => name)).catch(() => {}),
+    timeout = new Promise(resolve => setTimeout(resolve, searchTimeout)),
+    existing = (await Promise.race([search, timeout])) ?? new Map();
+  showStatus("");
+
+  const enqueue = chosen =>
+    queue.add(chosen.map(([name, file]) => new FileUpload(s3, folder + name, file, existing.get(name))));
+  if (!existing.size) return enqueue(files);
+
   const others = files.filter(([name]) => !existing.has(name));
-  const upload = chosen => () => {
-    form.parentElement.close();
-    return uploadFiles(s3, folder, chosen, existing);
+  const choose = chosen => () => {
+    form.parentElement.close("chosen");
+    enqueue(chosen);
   };
   const form = dialog(
     `Overwrite ${pluralize(existing.size, s3.noun)}?`,
     h("pre", { tabindex: 0 }, [...existing.keys()].join("\n")),
     "Cancel",
-    others.length && button("Skip these", upload(others)),
-    button("Overwrite", upload(files), "danger"),
+    others.length && button("Skip these", choose(others)),
+    button("Overwrite", choose(files), "danger"),
   );
+  form.parentElement.addEventListener("close", event => {
+    if (!event.target.returnValue) showStatus("Nothing was uploaded.");
+  });
 }
 
-// findExisting maps the names that are taken to their ETags. One request suffices for all the files of a new folder.
-async function findExisting(s3, folder, files) {
-  const existing = new Map(),
-    isNew = new Map();
-  for (const [i, [name]] of files.entries()) {
-    showStatus(`Preparing the upload (${i + 1} of ${files.length})`);
-    const parent = folder + name.slice(0, name.indexOf("/") + 1);
-    if (!isNew.has(parent)) isNew.set(parent, !(await s3.first(parent)));
-    const found = !isNew.get(parent) && (await s3.find(folder + name));
-    if (found) existing.set(name, found.etag);
+// findExisting maps the names that are taken to their ETags. It lists the keys that begin like all of the names. If
+// those are far more than the names, it looks up the remaining names one by one.
+async function findExisting(s3, folder, names) {
+  const sorted = names.toSorted(compareKeys),
+    [first, last] = [[...sorted[0]], [...sorted.at(-1)]],
+    difference = first.findIndex((character, i) => character !== last[i]),
+    prefix = folder + first.slice(0, difference < 0 ? first.length : difference).join("");
+
+  const listedMax = 1000 * Math.ceil(names.length / 10),
+    listed = await take(s3.list(prefix, { recursive: names.some(name => name.includes("/")) }), listedMax),
+    etags = new Map(listed.map(e => [e.key, e.etag])),
+    existing = new Map();
+  for (const name of sorted) {
+    const key = folder + name,
+      isCovered = listed.length < listedMax || compareKeys(key, listed.at(-1).key) <= 0,
+      etag = isCovered ? etags.get(key) : (await s3.find(key))?.etag;
+    if (etag) existing.set(name, etag);
   }
   return existing;
-}
-
-// uploadFile returns false if the key no longer has the ETag in options.replace or, without one, is no longer free.
-async function uploadFile(s3, key, options) {
-  try {
-    await s3.send("upload", key, options);
-    return true;
-  } catch (error) {
-    // The server refuses a large file before it has been sent, which a browser may report as a network error.
-    const mayHaveChanged = !error.status || [404, 409, 412].includes(error.status);
-    if (mayHaveChanged && (await s3.find(key))?.etag !== options.replace) return false;
-    throw error;
-  }
-}
-
-// uploadFiles overwrites only the objects in existing. It asks again about those that have appeared or changed since.
-async function uploadFiles(s3, folder, files, existing) {
-  const preventUnload = event => event.preventDefault(),
-    changed = [];
-  const totalBytes = files.reduce((sum, [, file]) => sum + file.size, 0);
-  let done = 0,
-    doneBytes = 0;
-  addEventListener("beforeunload", preventUnload);
-  try {
-    for (const [name, body] of files) {
-      const progress = share => {
-        const percent = Math.floor((100 * (doneBytes + share * body.size)) / (totalBytes || 1));
-        showStatus(`Uploading file ${done + 1} of ${files.length} (${percent} %). Keep this page open.`);
-      };
-      progress(0);
-      if (await uploadFile(s3, folder + name, { body, progress, replace: existing.get(name) })) done++;
-      else changed.push([name, body]);
-      doneBytes += body.size;
-    }
-  } finally {
-    removeEventListener("beforeunload", preventUnload);
-    showStatus(`Uploaded ${done} of ${pluralize(files.length, "file")}.`);
-    refresh();
-  }
-  if (changed.length) await confirmAndUpload(s3, folder, changed);
 }
