@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"golang.org/x/text/cases"
 	"golang.org/x/text/unicode/norm"
@@ -55,15 +56,28 @@ func (n *Namer) NameEntry(original string, size int64) string {
 	return name.String()
 }
 
+// CountNewFolders returns the number of folders in a path that are not in the preceding one. NameEntry makes up a name
+// for each, so the sum over all paths bounds its work, together with their number and length.
+func CountNewFolders(previous, current string) int {
+	common := 0
+	for common < min(len(previous), len(current)) && previous[common] == current[common] {
+		common++
+	}
+	return strings.Count(current[common:], "/")
+}
+
 // claimName returns a safe name that no other file or subfolder of f has.
 func (f *folder) claimName(segment string) string {
 	if f.taken == nil {
-		f.taken, f.numbered = map[string]bool{}, map[string]int{}
+		f.taken = map[string]bool{}
 	}
 	name := CleanName(segment)
 	stem, extension := splitName(name, segmentMax-numberMax)
 	folded := foldName(name)
 	for f.taken[folded] {
+		if f.numbered == nil {
+			f.numbered = map[string]int{}
+		}
 		series := foldName(stem + extension)
 		f.numbered[series]++
 		name = stem + " (" + strconv.Itoa(f.numbered[series]+1) + ")" + extension
@@ -78,17 +92,21 @@ var (
 	deviceName = regexp.MustCompile(`^(?i) *(con|prn|aux|nul|com\d|lpt\d|conin\$|conout\$|clock\$) *(\.|$)`)
 	// shortAlias matches names such as HOLIDA~1.JPG, which on Windows may refer to a file with a longer name.
 	shortAlias = regexp.MustCompile(`^[^. ]{1,6}~\d{1,6}(\.[^.]{1,3})?$`)
-	// strippedEnding matches what extraction removes from a name: Windows drops dots and spaces, and unzip drops
-	// VMS version numbers. It also matches "", "." and "..".
-	strippedEnding = regexp.MustCompile(`(^|[. ]|;\d*)$`)
 )
+
+// hasStrippedEnding reports whether extraction would remove the end of a name: Windows drops dots and spaces, and
+// unzip drops VMS version numbers. It is also true for "", "." and "..".
+func hasStrippedEnding(name string) bool {
+	return name == "" || strings.HasSuffix(name, ".") || strings.HasSuffix(name, " ") ||
+		strings.HasSuffix(strings.TrimRight(name, "0123456789"), ";")
+}
 
 // CleanName returns a single file name that is valid on all common systems. It returns most names unchanged.
 //
 // Source: "Naming Files, Paths, and Namespaces" in the Win32 documentation.
 func CleanName(name string) string {
 	name = strings.Map(replaceUnsafeRune, name)
-	if shortAlias.MatchString(name) {
+	if strings.Contains(name, "~") && shortAlias.MatchString(name) {
 		name = strings.ReplaceAll(name, "~", "_")
 	}
 
@@ -107,7 +125,7 @@ func repairName(name string) string {
 	if deviceName.MatchString(plain) {
 		name = "_" + name
 	}
-	if strippedEnding.MatchString(plain) {
+	if hasStrippedEnding(plain) {
 		name += "_"
 	}
 	return name
@@ -116,16 +134,18 @@ func repairName(name string) string {
 func replaceUnsafeRune(r rune) rune {
 	// Conversion to a Windows code page turns the look-alikes into slashes, backslashes and colons.
 	const forbidden, lookAlikes = `/\:*?"<>|`, "\u2044\u2215\u2216\u2236\uff0f\uff1a\uff3c"
-	if r == unicode.ReplacementChar || strings.ContainsRune(forbidden+lookAlikes, r) ||
-		unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control, unicode.Noncharacter_Code_Point) {
+	if r == unicode.ReplacementChar || strings.ContainsRune(forbidden+lookAlikes, r) || unicode.IsControl(r) ||
+		!isASCII(r) && unicode.In(r, unicode.Zl, unicode.Zp, unicode.Bidi_Control, unicode.Noncharacter_Code_Point) {
 		return '_'
 	}
 	return r
 }
 
+func isASCII(r rune) bool { return r < utf8.RuneSelf }
+
 // dropInvisibleRune removes characters such as the zero-width joiner, which HFS+ ignores in names.
 func dropInvisibleRune(r rune) rune {
-	if unicode.Is(unicode.Cf, r) {
+	if !isASCII(r) && unicode.Is(unicode.Cf, r) {
 		return -1
 	}
 	return r
@@ -135,6 +155,9 @@ func dropInvisibleRune(r rune) rune {
 // upper case, and APFS after case folding and normalization.
 func foldName(name string) string {
 	name = strings.TrimLeft(strings.Map(dropInvisibleRune, name), " ")
+	if !strings.ContainsFunc(name, func(r rune) bool { return !isASCII(r) }) {
+		return strings.ToLower(name) // the same result at a fraction of the cost
+	}
 	return norm.NFD.String(cases.Fold().String(strings.ToUpper(norm.NFD.String(name))))
 }
 

@@ -33,6 +33,9 @@ const (
 	entriesMax        = 50_000
 	indexBytesMax     = 24 << 20
 	nodeIndexBytesMax = 128 << 20
+	// foldersMax limits the folders that the keys of a download imply. One key can have a thousand, and naming a
+	// folder costs as much as naming a file.
+	foldersMax = 50_000
 	// guestIndexBytesMax limits the indexes of one key at one address. A key or an address can get half of the
 	// node's memory, so this leaves space for the largest download of another guest of the same link or proxy.
 	guestIndexBytesMax = nodeIndexBytesMax / 4

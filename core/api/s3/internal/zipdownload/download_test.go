@@ -1,6 +1,9 @@
 package zipdownload
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -24,6 +27,37 @@ func TestZipIndexIsBounded(t *testing.T) {
 		}
 		if added != want {
 			t.Errorf("the index took %d keys of %d bytes, want %d", added, length, want)
+		}
+	}
+}
+
+func TestZipNamingIsBounded(t *testing.T) {
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	const depth = 1000
+	for _, c := range []struct {
+		name     string
+		ctx      context.Context
+		trees    int // each has depth folders, and two files at the bottom
+		accepted func(error) bool
+	}{
+		{name: "at the limit", ctx: t.Context(), trees: foldersMax / depth,
+			accepted: func(err error) bool { return err == nil }},
+		{name: "above the limit", ctx: t.Context(), trees: foldersMax/depth + 1,
+			accepted: func(err error) bool { return strings.Contains(fmt.Sprint(err), "too many folders") }},
+		{name: "client has left", ctx: canceled, trees: 1,
+			accepted: func(err error) bool { return errors.Is(err, context.Canceled) }},
+	} {
+		env := lockEnv{}
+		d := &download{Handlers: &Handlers{Memory: NewMemory(env)}, lock: env.NewLock(), prefix: "top/"}
+		for i := range 2 * c.trees {
+			key := fmt.Sprintf("top/%d%s%d", i/2, strings.Repeat("/", depth), i)
+			if err := d.addEntry(object.Key(key), 1, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := d.nameEntries(c.ctx); !c.accepted(err) {
+			t.Errorf("%s: unexpected result %v", c.name, err)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (d *download) buildIndex(names []string) error {
 		return err
 	}
 
-	if err := d.nameEntries(); err != nil {
+	if err := d.nameEntries(d.r.Context); err != nil {
 		return err
 	}
 	if len(d.entries) == 0 {
@@ -121,12 +121,20 @@ func (d *download) addEntry(key object.Key, size, modified int64) error {
 }
 
 // nameEntries sorts the index, removes objects that were selected twice, and replaces keys with safe names.
-func (d *download) nameEntries() error {
+func (d *download) nameEntries(ctx context.Context) error {
 	slices.SortFunc(d.entries, func(a, b zipstream.Entry) int { return strings.Compare(a.Name, b.Name) })
 	d.entries = slices.CompactFunc(d.entries, func(a, b zipstream.Entry) bool { return a.Name == b.Name })
+	if d.countFolders() > foldersMax {
+		return s3err.New("InvalidRequest", "There are too many folders for one ZIP file. It can hold "+
+			strconv.Itoa(foldersMax)+". Download one subfolder at a time.")
+	}
+
 	d.keys = make([]object.Key, len(d.entries))
 	var namer zipstream.Namer
 	for i := range d.entries {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		e := &d.entries[i]
 		d.keys[i], e.Name = object.Key(e.Name), namer.NameEntry(strings.TrimPrefix(e.Name, d.prefix), e.Size)
 		if err := d.reserveMemory(2 * len(e.Name)); err != nil { // the Namer keeps a folded copy
@@ -134,6 +142,15 @@ func (d *download) nameEntries() error {
 		}
 	}
 	return nil
+}
+
+// countFolders returns the number of distinct folders below the prefix. The index must be sorted, and hold keys.
+func (d *download) countFolders() (n int) {
+	previous := d.prefix
+	for _, e := range d.entries {
+		n, previous = n+zipstream.CountNewFolders(previous, e.Name), e.Name
+	}
+	return n
 }
 
 // reserveMemory charges n more bytes of the index to the download, its guest and the node.
