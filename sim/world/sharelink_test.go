@@ -98,6 +98,12 @@ func (g linkGuest) sign(status int, op, path string) (out guestSignature) {
 	return out
 }
 
+// signGet returns a signed GET request.
+func (g linkGuest) signGet(op, path string) *http.Request {
+	g.t.Helper()
+	return httptest.NewRequest("GET", g.sign(200, op, path).URL, nil)
+}
+
 func (s guestSignature) uploadRequest(content []byte) *http.Request {
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
@@ -353,6 +359,92 @@ func TestGuestUploadKeepsNullVersion(t *testing.T) {
 	}
 	if files := c.readTripFolder(); len(files) != 3 || files["marker"] == "" || files["new"] == "" {
 		t.Errorf("the folder has %q", files)
+	}
+}
+
+// pausingBody calls pause in the task of the request once it has delivered a number of bytes.
+type pausingBody struct {
+	io.ReadCloser
+	before int
+	pause  func()
+}
+
+func (b *pausingBody) Read(p []byte) (n int, err error) {
+	if b.before > 0 {
+		p = p[:min(len(p), b.before)]
+	} else if b.pause != nil {
+		b.pause()
+		b.pause = nil
+	}
+	n, err = b.ReadCloser.Read(p)
+	b.before -= n
+	return n, err
+}
+
+// A guest who pauses holds only the quota for what has arrived, and the rest must still fit afterwards.
+func TestGuestUploadReservesBytesAsTheyArrive(t *testing.T) {
+	const mebibyte, pause = 1 << 20, 5 * time.Second
+	w, c := withBucket(t, threeSites(1))
+	answerOf[bucketapi.Bucket](c, "PUT", "/v1/buckets/photos/quota", fmt.Sprintf(`{"quota_bytes":%d}`, 3*mebibyte))
+	inbox := newLinkGuest(c, `,"upload":true`)
+	for _, test := range []struct {
+		name                     string
+		sentFirst, ownerBytes    int
+		ownerStatus, guestStatus int
+	}{
+		{name: "a step does not fit", sentFirst: 10_000, ownerBytes: 2 * mebibyte, ownerStatus: 200, guestStatus: 403},
+		{name: "the end does not fit", sentFirst: 10_000, ownerBytes: mebibyte * 3 / 4, ownerStatus: 200,
+			guestStatus: 403},
+		{name: "arrived bytes count", sentFirst: mebibyte * 3 / 2, ownerBytes: mebibyte * 9 / 4, ownerStatus: 403,
+			guestStatus: 204},
+	} {
+		w.mustRun(t, 2*time.Second)
+		r, guestStatus := inbox.sign(200, "upload", "a").uploadRequest(make([]byte, mebibyte*5/2)), 0
+		r.Body = &pausingBody{ReadCloser: r.Body, before: test.sentFirst, pause: func() {
+			env := w.Machines[0].Env
+			_ = env.Sleep(env.Background(), pause)
+		}}
+		w.Env.Go("guest", func() { guestStatus = inbox.serve(w.Env.Background(), r).Code })
+		w.mustRun(t, time.Second)
+		ownerStatus := c.do("PUT", "/photos/own", make([]byte, test.ownerBytes)).Code
+		w.mustRun(t, 2*pause)
+		stored := len(c.readTripFolder()) > 0
+		if ownerStatus != test.ownerStatus || guestStatus != test.guestStatus || stored != (guestStatus == 204) {
+			t.Errorf("%s: the owner got %d and the guest %d; stored: %v", test.name, ownerStatus, guestStatus, stored)
+		}
+		c.expect(204, "DELETE", "/photos/own", nil)
+	}
+}
+
+func TestGuestErrorsRevealNoPolicy(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	c.expect(200, "PUT", "/photos/trip/a", []byte("photo"))
+	c.expect(204, "PUT", "/photos?policy", []byte(`{"Version": "2012-10-17", "Statement": [{"Sid": "Confidential",
+		"Effect": "Deny", "Principal": "*", "Action": ["s3:GetObject", "s3:PutObject"],
+		"Resource": "arn:aws:s3:::photos/trip/a"}]}`))
+	w.mustRun(t, time.Second)
+	if text := c.expect(403, "GET", "/photos/trip/a", nil).Body.String(); !strings.Contains(text, "Confidential") {
+		t.Errorf("the owner is not told the statement: %s", text)
+	}
+
+	guest, inbox := newLinkGuest(c, ""), newLinkGuest(c, `,"upload":true`)
+	for _, r := range []*http.Request{guest.signGet("download", "a"), guest.signGet("zip", ""),
+		inbox.sign(200, "upload", "a").uploadRequest(nil)} {
+		if text := guest.expectStatus(403, r).Body.String(); strings.Contains(text, "Confidential") {
+			t.Errorf("a guest is told %s", text)
+		}
+	}
+	if text := guest.expectStatus(404, guest.signGet("zip", "b/")).Body.String(); !strings.Contains(text, "is empty") {
+		t.Errorf("a guest is not told why there is no ZIP file: %s", text)
+	}
+}
+
+func TestGuestUploadReplacesDirectionOverrides(t *testing.T) {
+	_, c := withBucket(t, threeSites(1))
+	inbox := newLinkGuest(c, `,"upload":true`)
+	inbox.expectStatus(204, inbox.sign(200, "upload", "\u2067שלום\u202egpj.exe").uploadRequest([]byte("x")))
+	if files := c.readTripFolder(); files["_שלום_gpj.exe"] != "x" {
+		t.Errorf("the folder has %+q", files)
 	}
 }
 

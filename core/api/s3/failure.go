@@ -45,6 +45,9 @@ func (exc *exchange) sendError(err error) error {
 		exc.w.SetHeader("Retry-After", strconv.Itoa(f.RetryAfter))
 	}
 
+	if exc.r.Signer.Key.Share != nil {
+		f = forGuest(f)
+	}
 	d := s3xml.Writer{Buf: make([]byte, 0, 1024)}
 	if exc.wrapsErrors {
 		exc.writeErrorResponse(&d, f)
@@ -52,6 +55,16 @@ func (exc *exchange) sendError(err error) error {
 		exc.writeErrorDocument(&d, f)
 	}
 	return exc.w.SendXML(f.Status, &d)
+}
+
+// forGuest returns an error as the holder of a share link may see it, who may be a stranger to the link's owner. Most
+// messages can name users, groups, policy statements or nodes, or state how much the owner has stored. The exceptions
+// describe only the request, such as a folder that is too large for a ZIP file.
+func forGuest(f *s3err.Error) *s3err.Error {
+	if f.Name == "InvalidRequest" || f.Name == "NoSuchKey" {
+		return f
+	}
+	return &s3err.Error{Code: f.Code, Details: f.Details}
 }
 
 // writeErrorDocument builds an S3 error document, which has no XML namespace.

@@ -108,6 +108,15 @@ func (h *Handler) signUpload(signer *auth.Signer, s *identity.Share, name, modif
 		return nil, badRequest("The file name %.80q is not allowed.", name)
 	}
 
+	// With a right-to-left override, the owner would see "gpj.exe" as "exe.jpg". The characters are not refused,
+	// because some programs put them into the names of ordinary files.
+	name = strings.Map(func(r rune) rune {
+		if unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
+			return '_'
+		}
+		return r
+	}, name)
+
 	now := h.Env.Wall()
 	fields = [][2]string{{"content-disposition", "attachment"}, {"content-type", "application/octet-stream"},
 		{"key", fmt.Sprintf("%s%s-%x/%s", s.Prefix, now.Format("20060102T150405Z"), h.Env.Secret(8), name)}}

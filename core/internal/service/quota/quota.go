@@ -115,7 +115,9 @@ type WriteRequest struct {
 	Replaces object.Key
 	// Move means that Replaces is deleted after the write, instead of being overwritten by it; see checkMove.
 	Move bool
-	Size Size
+	// DryRun only checks that the write would be admitted, and reserves nothing.
+	DryRun bool
+	Size   Size
 }
 
 // Admit refuses a write that would exceed a quota of the bucket or of its owner. An admitted write counts in
@@ -209,7 +211,7 @@ func (e *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 		}
 	}
 
-	if len(counted) == 0 {
+	if len(counted) == 0 || w.DryRun {
 		return func() {}, nil
 	}
 

@@ -13,7 +13,6 @@ import (
 	"granary/core/api/s3/internal/readthrough"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
-	"granary/core/api/s3/internal/s3err"
 	"granary/core/internal/service/quota"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
@@ -55,18 +54,19 @@ func (h *Handlers) storeUpload(w *response.Writer, r *request.Request, a *access
 	// The upload replaces nothing, so an object with the same name earns it no credit.
 	reservation := h.Ingester.NewReservation(r, a)
 	defer reservation.Release()
-	size := form.MaxSize + quota.ObjectMetadataBytes(&a.Bucket, keyWithSuffix, form.Headers)
-	if err := reservation.Reserve("", 1, size); err != nil {
-		return withoutMessage(err)
+	metadata := quota.ObjectMetadataBytes(&a.Bucket, keyWithSuffix, form.Headers)
+	if err := reservation.CheckGrowth(quota.Size{Objects: 1, Bytes: form.MaxSize + metadata}); err != nil {
+		return err
 	}
+	body := &reservingBody{Body: form.Body, reservation: reservation, metadataBytes: metadata}
 
 	keys := []object.Key{r.Key, keyWithSuffix}
 	if h.mayHoldHiddenObject(r, a) {
 		keys = keys[1:]
 	}
-	info, err := a.Objects.PutAtFreeKey(r.Context, &a.Bucket, keys, form.Headers, -1, form.Body, form.Options)
+	info, err := a.Objects.PutAtFreeKey(r.Context, &a.Bucket, keys, form.Headers, -1, body, form.Options)
 	if err != nil {
-		return withoutMessage(form.Body.PreferReadError(err))
+		return form.Body.PreferReadError(err)
 	}
 	w.StoredKey = info.Key
 	return w.SendEmpty(http.StatusNoContent)
@@ -81,14 +81,6 @@ func insertSuffix(name, suffix string) string {
 	}
 	stem := name[:min(len(name), space)-len(extension)]
 	return strings.ToValidUTF8(stem, "") + suffix + extension
-}
-
-// withoutMessage returns the error of an upload for a guest. Its own message may name the key, or state how much
-// the owner has stored.
-func withoutMessage(err error) error {
-	failure := s3err.From(err, true)
-	failure.Message = ""
-	return failure
 }
 
 // mayHoldHiddenObject reports whether a write to the request's key could displace an object that the write's

@@ -12,12 +12,12 @@ import (
 )
 
 // Reservation holds the quota that one request has reserved for a write. Each call replaces the amount that was
-// reserved before. The handler must call Release when the write has ended.
+// reserved before, except for Grow. The handler must call Release when the write has ended.
 type Reservation struct {
-	quotas  backend.Quotas
-	request *request.Request
-	bucket  *bucket.Bucket
-	release func() // nil if nothing is reserved
+	quotas   backend.Quotas
+	request  *request.Request
+	bucket   *bucket.Bucket
+	releases []func() // one for each admitted amount
 }
 
 // NewReservation returns an empty reservation in the request's bucket.
@@ -27,24 +27,39 @@ func (in *Ingester) NewReservation(r *request.Request, a *access.Authorization) 
 
 // Release returns the reserved quota, if any.
 func (res *Reservation) Release() {
-	if res.release != nil {
-		res.release()
+	for _, release := range res.releases {
+		release()
 	}
-	res.release = nil
+	res.releases = nil
 }
 
-// admit checks a write against the quotas, and reserves its size.
+// admit checks a write against the quotas, and replaces the reservation with its size.
 func (res *Reservation) admit(w quota.WriteRequest) error {
+	res.Release()
+	return res.admitMore(w)
+}
+
+// admitMore is like admit, but keeps the earlier reservation.
+func (res *Reservation) admitMore(w quota.WriteRequest) error {
 	if res.quotas == nil {
 		return nil
 	}
-	res.Release()
 	w.Bucket = res.bucket
 	release, err := res.quotas.Admit(res.request.Context, w)
 	if err == nil {
-		res.release = release
+		res.releases = append(res.releases, release)
 	}
 	return err
+}
+
+// Grow adds to the reservation of a write that replaces nothing.
+func (res *Reservation) Grow(size quota.Size) error {
+	return res.admitMore(quota.WriteRequest{Size: size})
+}
+
+// CheckGrowth returns the error that Grow would return now, and reserves nothing.
+func (res *Reservation) CheckGrowth(size quota.Size) error {
+	return res.admitMore(quota.WriteRequest{Size: size, DryRun: true})
 }
 
 // Reserve reserves a number of objects and bytes. replaces is the key that the write may overwrite, or empty.
