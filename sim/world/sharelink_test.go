@@ -20,9 +20,11 @@ import (
 	"granary/core/api/admin/peopleapi"
 	"granary/core/api/admin/route"
 	"granary/core/cluster/membership"
+	"granary/core/lib/hlc"
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/table"
 	"granary/sim/sched"
 )
@@ -98,6 +100,16 @@ func (g linkGuest) sign(status int, op, path string) (out guestSignature) {
 	return out
 }
 
+// readRow returns the stored link, with the secret that guests never get.
+func (g linkGuest) readRow() (k identity.Key) {
+	g.t.Helper()
+	g.ok(g.w.WithBucket("photos", func(ctx context.Context, s *bucket.Store, _ bucket.Bucket) (err error) {
+		k, err = s.Identities().Key(ctx, identity.KeyID(g.link.ID))
+		return err
+	}))
+	return k
+}
+
 // signGet returns a signed GET request.
 func (g linkGuest) signGet(op, path string) *http.Request {
 	g.t.Helper()
@@ -127,6 +139,101 @@ func (c *client) readTripFolder() map[string]string {
 	return files
 }
 
+// restoreIntoNewCluster restores a backup of the configuration in a cluster whose clocks are a minute ahead.
+func restoreIntoNewCluster(c *client) *client {
+	c.t.Helper()
+	restored := &client{t: c.t, w: newUnjoinedMachines(c.t, 1, 3, membership.BuildInfo{Level: membership.LevelMax})}
+	restored.ok(restored.w.FormCluster())
+	restored.w.mustRun(c.t, c.w.Sched.Now()+time.Minute)
+	for _, entry := range answerOf[backupapi.Backup](c, "GET", "/v1/backup", "").Entries {
+		body, _ := json.Marshal(entry)
+		answerOf[json.RawMessage](restored, "POST", "/v1/backup/restore", string(body))
+	}
+	return restored
+}
+
+func TestLinkEndsWithItsBucket(t *testing.T) {
+	for _, level := range []membership.FeatureLevel{membership.LevelInitial, membership.LevelMax} {
+		w := newUnjoinedMachines(t, 1, 3, membership.BuildInfo{Level: level})
+		c := &client{t: t, w: w}
+		c.ok(w.FormCluster())
+
+		// Clocks that are ahead of the date, as after a restart, stay in one millisecond throughout.
+		for _, m := range w.Machines {
+			m.Node.Clock().Merge(hlc.At(w.Env.Wall().Add(30 * time.Second)))
+		}
+		key, err := w.MakeBucket("photos")
+		c.ok(err)
+		c.key = key
+		guest, inbox := newLinkGuest(c, ""), newLinkGuest(c, `,"upload":true`)
+		signedBefore := []*http.Request{guest.signGet("list", ""), guest.signGet("download", "a"),
+			guest.signGet("zip", ""), inbox.sign(200, "upload", "b").uploadRequest(nil)}
+		guest.expectStatus(200, guest.signGet("list", ""))
+		if stored := guest.readRow().Share; (stored.BucketCreated == 0) != (level == membership.LevelInitial) {
+			t.Errorf("level %d: the link is stored as %+v", level, stored)
+		}
+
+		c.expect(204, "DELETE", "/photos", nil)
+		guest.sign(403, "describe", "")
+		c.expect(200, "PUT", "/photos", nil)
+		c.expect(200, "PUT", "/photos/trip/a", []byte("private"))
+		for _, r := range signedBefore {
+			guest.expectStatus(403, r)
+		}
+		later := newLinkGuest(c, "")
+		later.expectStatus(200, later.signGet("download", "a"))
+		for _, link := range answerOf[[]peopleapi.ShareLink](c, "GET", "/v1/share-links", "") {
+			if link.BucketDeleted != (link.ID != later.link.ID) {
+				t.Errorf("level %d: the list has %+v", level, link)
+			}
+		}
+
+		// A restore neither ends the new link nor revives the old one.
+		w.mustRun(t, time.Second)
+		for _, at := range []*client{c.from(1), c.from(2), restoreIntoNewCluster(c)} {
+			guest.client, later.client = at, at
+			guest.sign(403, "describe", "")
+			later.expectStatus(200, later.signGet("list", ""))
+		}
+	}
+}
+
+func TestFileLinkOpensOneKey(t *testing.T) {
+	w, c := withBucket(t, threeSites(1))
+	c.ok(w.SetVersioning("photos", bucket.Versioned))
+	old := c.expect(200, "PUT", "/photos/trip/a*", []byte("old")).Header().Get("X-Amz-Version-Id")
+	for _, name := range []string{"a*", "a*2", "a*/b", "ab"} {
+		c.expect(200, "PUT", "/photos/trip/"+name, []byte(name))
+	}
+	guest := newLinkGuest(c, `,"file":true,"prefix":"trip/a*"`)
+	if got := guest.expectStatus(200, guest.signGet("download", "")).Body.String(); got != "a*" {
+		t.Errorf("the file has the content %q", got)
+	}
+	guest.expectStatus(200, httptest.NewRequest("HEAD", guest.sign(200, "head", "").URL, nil))
+	for _, op := range []string{"list", "zip", "upload"} {
+		guest.sign(403, op, "")
+	}
+	guest.sign(403, "download", "2")
+
+	// The S3 endpoint confines the link by itself, whatever is signed with its secret.
+	signer := *c
+	signer.key = guest.readRow()
+	signer.expect(200, "GET", "/photos/trip/a*", nil)
+	for _, target := range []string{"/trip/a*2", "/trip/a*/b", "/trip/ab", "/trip/a*?versionId=" + old,
+		"?prefix=trip/a*", "?versions&prefix=trip/a*", "?x-granary-zip&prefix=trip/a*/"} {
+		signer.expect(403, "GET", "/photos"+target, nil)
+	}
+	signer.expect(403, "PUT", "/photos/trip/a*", nil)
+
+	for fields, want := range map[string]int{`"trip/a"`: 404, `"trip/"`: 400, `""`: 400, `"trip/../a"`: 400,
+		`"trip/ab","upload":true`: 400} {
+		request := tripLinkRequest(`,"file":true,"prefix":` + fields)
+		if status, text := sendAdminRequest(t, w, 0, "POST", "/v1/share-links", request, nil); status != want {
+			t.Errorf("%s: %d %s, want %d", request, status, text, want)
+		}
+	}
+}
+
 func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 	w, c := withBucket(t, threeSites(1))
 	c.expect(200, "PUT", "/photos/trip/a.jpg", []byte("photo"))
@@ -135,7 +242,7 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 	inbox.sign(401, "upload", "a.jpg")
 	inbox.password = "open sesame"
 	for _, guest.proof = range []string{"", inbox.sign(200, "describe", "").Proof} {
-		for _, op := range []string{"describe", "list", "download", "image", "zip"} {
+		for _, op := range []string{"describe", "list", "head", "download", "image", "zip"} {
 			guest.sign(401, op, "a.jpg")
 		}
 	}
@@ -157,13 +264,7 @@ func TestLinkPasswordGuardsEveryOperation(t *testing.T) {
 	guest.password, guest.proof = "", guest.sign(200, "describe", "").Proof
 
 	// The password survives a backup.
-	_, restored := withBucket(t, threeSites(2))
-	for _, entry := range answerOf[backupapi.Backup](c, "GET", "/v1/backup", "").Entries {
-		if body, _ := json.Marshal(entry); entry.Key != "" {
-			sendAdminRequest(t, restored.w, 0, "POST", "/v1/backup/restore", string(body), nil)
-		}
-	}
-	inbox.client = restored
+	inbox.client = restoreIntoNewCluster(c)
 	inbox.sign(200, "describe", "")
 	inbox.password = ""
 	inbox.sign(401, "describe", "")
@@ -204,6 +305,7 @@ func TestLinkCreationAtLevelOne(t *testing.T) {
 	inbox := newLinkGuest(c, `,"upload":true`)
 	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
 	newLinkGuest(c, `,"check_folder":true`).sign(200, "list", "")
+	expectRefusal(`,"file":true,"prefix":"trip/a"`, "upgrade")
 	expectRefusal(`,"password":"short"`, "at least 8")
 	expectRefusal(`,"password":"12345678"`, "easy to guess")
 	expectRefusal(`,"password":"open sesame"`, "upgrade")

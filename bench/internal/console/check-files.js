@@ -92,7 +92,7 @@ async function rename(page, from, to) {
   await page.getByRole("button", { name: "Actions for " + from }).press("Enter");
   while ((await page.locator(":focus").innerText()) !== "Rename") await page.keyboard.press("ArrowDown");
   await page.keyboard.press("Enter");
-  await expectText(dialog(page), "Old versions, locked files and share links stay behind");
+  await expectText(dialog(page), "Old versions and locked files stay behind");
   await page.keyboard.type(to);
   await page.keyboard.press("Enter");
 }

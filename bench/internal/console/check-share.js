@@ -1,9 +1,10 @@
-// Tests the guest's page of a share link with a password.
+// Tests the guest's page of a share link with a password, links to single files, and the end of links.
 
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { browser, press } from "./browser.js";
-import { checkScreen, expectText } from "./screens.js";
+import { dirname } from "node:path";
+import { browser, open, press, rowAction } from "./browser.js";
+import { checkScreen, expectText, followLink } from "./screens.js";
 
 const password = "open sesame",
   drawing = '<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><rect width="9" height="9"/></svg>';
@@ -124,5 +125,80 @@ export async function checkShare({ child, folder, granary }) {
   await press(page, "Download all");
   await expectText(page, "was revoked");
   await page.close();
+  child.kill();
+}
+
+const row = (page, name) => page.getByRole("row").filter({ has: page.getByText(name, { exact: true }) });
+
+async function shareEntry(page, name) {
+  await rowAction(page, name, "Share");
+  await press(page, "Create link");
+  const url = await page.locator("dialog pre").innerText();
+  await press(page, "Close");
+  await row(page, name).getByText("Shared by link").waitFor();
+  return url;
+}
+
+async function checkFileLinks(anna, granary) {
+  const guest = await browser.newPage();
+  guest.on("pageerror", assert.fail);
+  await guest.goto(await shareEntry(anna, "list.txt"));
+  await guest.getByRole("heading", { name: "list.txt" }).waitFor();
+  assert.deepEqual(await downloadWith(guest, "Download"), ["list.txt", "list.txt"]);
+  assert.equal(await guest.getByRole("listitem").count(), 1);
+  await checkScreen(guest, "guest-file");
+
+  await rowAction(anna, "list.txt", "Delete");
+  await expectText(anna, "This ends 1 share link");
+  await press(anna, "Delete");
+  await row(anna, "list.txt").waitFor({ state: "detached" });
+  await press(guest, "Download");
+  await expectText(guest, "was revoked");
+
+  const options = ["--file", "--owner=user/ben", "--expires=1d", "--json"];
+  await guest.goto(JSON.parse(granary("share", "create", "family/Trip/sea.png", ...options)).url);
+  await thumbnailOf(guest, "sea.png").waitFor();
+  await checkScreen(guest, "guest-photo");
+  await press(guest, "sea.png");
+  await guest.waitForFunction(() => document.querySelector("dialog img")?.naturalWidth);
+  return guest;
+}
+
+export async function checkLinkEndings({ child, folder, granary }) {
+  granary("group", "create", "family");
+  granary("place", "create", "group/family");
+  for (const user of ["anna", "ben"]) granary("user", "create", user, "--group=family");
+  const anna = await open(granary("user", "invite", "anna").match(/http\S+/)[0]);
+  for (const name of ["Trip/day/a.txt", "Trip 2/b.txt", "list.txt", "list.txt.old"]) {
+    mkdirSync(dirname(`${folder}/files/${name}`), { recursive: true });
+    writeFileSync(`${folder}/files/${name}`, name);
+  }
+  writeFileSync(folder + "/files/Trip/sea.png", await anna.screenshot({ caret: "initial" }));
+  granary("key", "create", "importer", "--user=anna");
+  granary("import", folder + "/files", "family");
+  await anna.getByLabel("New password").fill("a long password");
+  await press(anna, "Set password");
+
+  const guest = await checkFileLinks(anna, granary);
+  for (const name of ["Trip", "Trip 2"]) await shareEntry(anna, name);
+  granary("share", "create", "family/Trip/day", "--owner=user/anna", "--expires=1d");
+  await checkScreen(anna, "shared-marks");
+  await followLink(anna, "Trip");
+  await expectText(anna.getByRole("navigation", { name: "Path" }), "Shared by link");
+  await checkScreen(anna, "shared-folder");
+  await anna.goBack();
+
+  await rowAction(anna, "Trip", "Rename");
+  await expectText(anna, "This ends 2 share links");
+  await expectText(anna, "Trip/sea.png (by ben)");
+  await checkScreen(anna, "rename-shared");
+  await anna.getByLabel("New name").fill("Summer");
+  await press(anna, "Rename");
+  await expectText(anna, "Moved 2 files");
+  const remaining = JSON.parse(granary("share", "list", "--json")).map(l => l.prefix);
+  assert.deepEqual(remaining.sort(), ["Trip 2/", "Trip/sea.png"]);
+  await guest.reload();
+  await expectText(guest, "has been moved or deleted");
+  for (const page of [anna, guest]) await page.close();
   child.kill();
 }

@@ -10,7 +10,7 @@ import { checkBrowsing } from "./check-browsing.js";
 import { checkPasskeys } from "./check-passkeys.js";
 import { checkFiles } from "./check-files.js";
 import { checkPeople } from "./check-people.js";
-import { checkShare } from "./check-share.js";
+import { checkLinkEndings, checkShare } from "./check-share.js";
 import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
@@ -343,6 +343,7 @@ const real = {
   places: () => startNode("attic").then(checkPlaces),
   settings: checkSettings,
   share: () => startNode("attic").then(checkShare),
+  "link-endings": () => startNode("attic").then(checkLinkEndings),
   people: () => startNode("attic").then(checkPeople),
 };
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys({ ...real, ...scenes })) {

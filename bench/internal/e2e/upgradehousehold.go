@@ -53,6 +53,7 @@ func (h *householdUpgrade) createOldLink(ctx context.Context) error {
 func (h *householdUpgrade) gatedCommands() []string {
 	return []string{"user invite anna", "place create user/anna", "user default-quota 1G",
 		"trust add role/archivist --key user/anna", "share max-lifetime 36400d",
+		"share create stock0/100 --file --expires 1d",
 		"share create stock1 --expires 1d --password-file " + filepath.Join(h.folder, "password")}
 }
 

@@ -435,7 +435,7 @@ var (
 		peopleapi.AsPerson((*peopleapi.Handler).RemoveMyPasskey))
 )
 
-// Sharing: links that let anybody read a folder, or upload to it.
+// Sharing: links that let anybody read a file or a folder, or upload to a folder.
 var (
 	// ListShareLinks lists all share links, without their URLs.
 	ListShareLinks = route.JSON(route.ScopeRead, "GET /v1/share-links", (*peopleapi.Handler).ListShareLinks)
@@ -479,7 +479,11 @@ var (
 	// ListMyShareLinks lists the person's share links with their URLs.
 	ListMyShareLinks = route.JSON(route.ScopeUser, "GET /v1/my/share-links",
 		peopleapi.AsPerson((*peopleapi.Handler).ListMyShareLinks))
-	// CreateMyShareLink creates a share link for a folder that the person has access to.
+	// ListMyBucketLinks lists everybody's unexpired links to the folders and files that the person can read in a
+	// bucket, without their URLs.
+	ListMyBucketLinks = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/share-links",
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyBucketLinks))
+	// CreateMyShareLink creates a share link for a folder or file that the person has access to.
 	CreateMyShareLink = route.JSON(route.ScopeUser, "POST /v1/my/share-links",
 		peopleapi.AsPerson((*peopleapi.Handler).CreateMyShareLink))
 	// DeleteMyShareLink revokes one of the person's share links.

@@ -177,6 +177,28 @@ function renderEntry(entry) {
   return element("li", {}, opener);
 }
 
+// A link to one file
+
+// describeFile returns the entry of the link's file. A download shows no errors, so it also precedes each of those.
+async function describeFile() {
+  const response = await send("HEAD", await signURL("head", "")).catch(error => {
+    const message = { 403: guestMessages.AccessDenied, 404: "This file has been moved or deleted." }[error.status];
+    throw message ? new Error(message) : error;
+  });
+  const size = Number(response.getResponseHeader("Content-Length"));
+  return { path: "", name: link.prefix.split("/").at(-1), size, etag: response.getResponseHeader("ETag") };
+}
+
+async function showSingleFile() {
+  document.title = $("h1").textContent = link.prefix.split("/").at(-1);
+  showEntries([await describeFile()]);
+  Object.assign($("#download-all"), {
+    textContent: "Download",
+    hidden: false,
+    onclick: reporting(() => describeFile().then(downloadFile)),
+  });
+}
+
 // Uploading
 
 // uploadFile is the one step of a guest's upload. A guest cannot see whether an attempt without a response has stored
@@ -233,6 +255,7 @@ async function openLink(password) {
   const until = new Date(link.expires).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
   $("#about").textContent = `This link is valid until ${until}.`;
   if (link.upload) return showUploadForm();
+  if (link.file) return showSingleFile();
   addEventListener("popstate", () => reporting(followHistory)());
   await followHistory();
 }

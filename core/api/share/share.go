@@ -1,4 +1,4 @@
-// Package share serves the page behind share links, which let anybody read a folder or upload to it.
+// Package share serves the page behind share links, which let anybody read a file or a folder, or upload to one.
 //
 // A link has the form S3_URL/.share#ID.CODE, where CODE derives from the secret of the link's row. Browsers do not
 // send the fragment, so it appears in no log. The page presents it as a bearer token to POST /.share, which signs
@@ -45,8 +45,11 @@ func URL(endpoint string, link identity.Key) string {
 
 // linkCode returns the part of a link's URL that proves its possession.
 func linkCode(link identity.Key) string {
-	if link.Share.Password != "" {
-		// Version 0.1 knows no passwords. It rejects this code, even if it gets the row from a backup.
+	// Version 0.1 knows neither files nor passwords. It rejects their codes, even if it gets the row from a backup.
+	switch {
+	case link.Share.File:
+		return deriveCode(link, "granary share link to a file 1")
+	case link.Share.Password != "":
 		return deriveCode(link, "granary share link with password 1")
 	}
 	return deriveCode(link, "granary share link 1")
@@ -200,13 +203,13 @@ func (h *Handler) authenticate(ctx context.Context, authorization string) (link 
 		return link, errInvalidLink
 	}
 
-	// The S3 endpoint enforces the block. Without this check, guests would still see the folder's name and an
+	// The S3 endpoint enforces these rules. Without this check, guests would still see the folder's name and an
 	// upload form, and could try passwords.
-	b, err := h.Buckets.ByNameLocal(ctx, c.Key.Share.Bucket)
+	b, err := h.Buckets.ByName(ctx, c.Key.Share.Bucket)
 	switch {
 	case err != nil && !errors.Is(err, bucket.ErrNoSuchBucket):
 		return link, err
-	case b.BlocksShareLinks():
+	case err != nil, !c.Key.OpensBucket(b.Created), b.BlocksShareLinks():
 		return link, errInvalidLink
 	}
 	return c.Key, nil

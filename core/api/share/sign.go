@@ -27,7 +27,7 @@ const (
 
 // signingRequest asks for a signed S3 request.
 type signingRequest struct {
-	Op   string `json:"op"`   // describe, list, download, image, zip or upload
+	Op   string `json:"op"`   // describe, list, head, download, image, zip or upload
 	Path string `json:"path"` // a folder or an object below the link's prefix, or the name of a file to upload
 	From string `json:"from"` // the continuation token of a listing
 	// Mtime is the optional modification time of a file to upload, in the format of package mtime.
@@ -43,6 +43,7 @@ type signingResponse struct {
 	Bucket       string    `json:"bucket"`
 	Prefix       string    `json:"prefix"`
 	Upload       bool      `json:"upload"`
+	File         bool      `json:"file,omitempty"` // Prefix is the key of the only file, whose path is empty
 	FileBytesMax int64     `json:"max_file_bytes"`
 	Expires      time.Time `json:"expires"`
 	Proof        string    `json:"proof,omitempty"` // see checkPassword
@@ -55,11 +56,13 @@ type signingResponse struct {
 // signRequest signs an S3 request to the given host with a link's secret.
 func (h *Handler) signRequest(link identity.Key, host string, in signingRequest) (out signingResponse, err error) {
 	s := link.Share
-	out = signingResponse{Bucket: s.Bucket, Prefix: s.Prefix, Upload: s.Upload, Expires: link.Expires,
+	out = signingResponse{Bucket: s.Bucket, Prefix: s.Prefix, Upload: s.Upload, File: s.File, Expires: link.Expires,
 		FileBytesMax: cmp.Or(s.FileBytesMax, FileBytesMax)}
 
 	signer := auth.Signer{Key: auth.KeyID(link.ID), Secret: auth.Secret(link.Secret), Region: h.Region, Service: "s3"}
 	r := auth.Request{Method: http.MethodGet, Host: host, Path: "/" + s.Bucket + "/"}
+	readsFolder := !s.Upload && !s.File
+	readsPath := readsFolder || s.File && in.Path == ""
 	switch {
 	case in.Op == "describe":
 		return out, nil
@@ -67,15 +70,15 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 		out.URL = r.Path
 		out.Fields, err = h.signUpload(&signer, s, in.Path, in.Mtime)
 		return out, err
-	case in.Op == "list" && !s.Upload:
+	case in.Op == "list" && readsFolder:
 		r.Query = "list-type=2&encoding-type=url&delimiter=%2F&prefix=" + auth.EscapeQuery(s.Prefix+in.Path)
 		if in.From != "" {
 			r.Query += "&continuation-token=" + auth.EscapeQuery(in.From)
 		}
-	case in.Op == "zip" && !s.Upload:
+	case in.Op == "zip" && readsFolder:
 		r.Query = "x-granary-zip=&prefix=" + auth.EscapeQuery(s.Prefix+in.Path)
-	case (in.Op == "download" || in.Op == "image") && !s.Upload:
-		if key := s.Prefix + in.Path; key == "" || slices.ContainsFunc(strings.Split(key, "/"), isDotSegment) {
+	case (in.Op == "head" || in.Op == "download" || in.Op == "image") && readsPath:
+		if !IsDownloadable(s.Prefix + in.Path) {
 			return out, badRequest("Browsers cannot download a file named %.80q.", in.Path)
 		}
 		// As an attachment, an HTML file cannot run scripts in the origin of the page.
@@ -84,6 +87,8 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 		r.Query += "&response-cache-control=private"
 		if in.Op == "image" { // under this type, browsers decode every raster format, but never SVG
 			r.Query += "&response-content-type=image%2Fpng"
+		} else if in.Op == "head" {
+			r.Method = http.MethodHead
 		}
 	default:
 		return out, &refusal{http.StatusForbidden, "AccessDenied", fmt.Sprintf("This link cannot %.20q.", in.Op)}
@@ -92,6 +97,11 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 	query, err := signer.Presign(&r, h.Env.Wall(), signatureLifetime)
 	out.URL = r.Path + "?" + query
 	return out, err
+}
+
+// IsDownloadable reports whether a browser can request an object key. It would resolve the segments "." and "..".
+func IsDownloadable(key string) bool {
+	return key != "" && !slices.ContainsFunc(strings.Split(key, "/"), isDotSegment)
 }
 
 func isDotSegment(name string) bool { return name == "." || name == ".." }

@@ -63,6 +63,10 @@ const (
 	FeatureKeyTrust Feature = 2
 	// FeatureLinkPasswords protects share links with passwords.
 	FeatureLinkPasswords Feature = 2
+	// FeatureLinkBinding records in a share link which bucket of its name it was created for.
+	FeatureLinkBinding Feature = 2
+	// FeatureFileLinks lets a share link open a single file.
+	FeatureFileLinks Feature = 2
 	// FeatureLinkPolicies lets identity policies name the action that creates share links.
 	FeatureLinkPolicies Feature = 2
 	// FeatureLinkBlocking lets the public access block of a bucket disable share links.

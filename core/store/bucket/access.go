@@ -20,7 +20,8 @@ type AccessDecision struct {
 // For CreateBucket only the name of b is used, and for ListAllMyBuckets b is empty. The first rule that applies wins:
 //
 //  1. Each limit of the caller (of its key, its share link and its session) must allow the request.
-//  2. A Deny of an identity policy refuses. So does the public access block, for a share link.
+//  2. A Deny of an identity policy refuses. So does the public access block for a share link, which also opens
+//     only the bucket that it was created for.
 //  3. The owner permission allows reading, replacing and deleting the bucket policy.
 //  4. A Deny of the bucket policy refuses.
 //  5. A grant allows. So does an identity policy, except in the buckets of a Reservation.
@@ -35,6 +36,8 @@ func (b *Bucket) Decide(c *identity.Caller, r policy.Request) AccessDecision {
 		return AccessDecision{ExplicitDeny: explicit, Rule: refusedBy}
 	case c != nil && c.Key.Share != nil && b.BlocksShareLinks():
 		return AccessDecision{ExplicitDeny: true, Rule: "the public access block disables share links"}
+	case c != nil && c.Key.Share != nil && !c.Key.OpensBucket(b.Created):
+		return AccessDecision{ExplicitDeny: true, Rule: "the share link is for another bucket of this name"}
 	case r.Action.IsServiceAction():
 		return decideServiceAction(c, r.Action, allowedBy)
 	case r.Action.GrantedBy() == 0:

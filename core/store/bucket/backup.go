@@ -98,7 +98,8 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, err
 	}
 
-	b, err := s.createBucket(ctx, entry.Bucket, row.Incarnation.Value.Owner, row.Incarnation.Value.PlaceBytes)
+	// The bucket keeps its creation time, by which the restored share links recognize it.
+	b, err := s.createBucket(ctx, entry.Bucket, row.Incarnation.Value)
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ type Bucket struct {
 	ID      BucketID
 	Name    string
 	Owner   identity.KeyID
-	Created time.Time // UTC, with millisecond precision
+	Created time.Time // UTC, in milliseconds; differs from that of every earlier bucket of the name, unless restored
 	Grants  []Grant   // sorted by Key
 	// ReservedFor is the application of the Reservation that protects the owner's buckets, or empty.
 	ReservedFor string

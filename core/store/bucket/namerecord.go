@@ -125,7 +125,9 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 
 	decided = published
 	for refused := false; ; {
-		stamp, err := s.clock.NowAfter(ctx, decided.Stamp)
+		// Share links tell the buckets of one name apart by their creation times, so each change gets a millisecond of
+		// its own. A clock that is ahead of the date may stay in one for seconds.
+		stamp, err := s.clock.NowAfter(ctx, decided.Stamp.Add(time.Millisecond))
 		if err != nil {
 			return nameRecord{}, err
 		}
@@ -145,13 +147,13 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 				return nil, err
 			case next.equal(now):
 				return value, nil
-			case now.Stamp >= stamp:
+			case now.Stamp.Add(time.Millisecond) >= stamp:
 				// Published rows are merged by timestamp, so their order must match the register's. Start
 				// again with a higher one.
 				return nil, errStampTooOld
 			}
 			next.Stamp = stamp
-			if incarnation.Live {
+			if incarnation.Live && incarnation.Created == 0 {
 				next.Incarnation.Created = stamp.Time().UnixMilli()
 			}
 			decided = next

@@ -58,7 +58,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	}
 
 	name = cmp.Or(name, defaultPlaceName(owner, s.reservations))
-	b, err := s.createBucket(ctx, name, owner, size)
+	b, err := s.createBucket(ctx, name, bucketIncarnation{Owner: owner, PlaceBytes: size})
 	if !errors.Is(err, ErrBucketOwned) {
 		return b, err
 	}

@@ -162,12 +162,13 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 // Errors: ErrInvalidName; ErrBucketOwned, returned together with the bucket; ErrBucketExists; *quorum.Error,
 // which matches quorum.ErrUnknown if the bucket may have been created.
 func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (Bucket, error) {
-	return s.createBucket(ctx, name, owner, 0)
+	return s.createBucket(ctx, name, bucketIncarnation{Owner: owner})
 }
 
-// createBucket implements Create. If placeBytes is not 0, it creates a place with that quota, and the caller must
-// have checked the feature level.
-func (s *Store) createBucket(ctx context.Context, name string, owner identity.KeyID, placeBytes int64) (Bucket, error) {
+// createBucket implements Create. with holds the owner and, for a restored bucket, the creation time. If its PlaceBytes
+// is not 0, the bucket is a place with that quota, and the caller must have checked the feature level.
+func (s *Store) createBucket(ctx context.Context, name string, with bucketIncarnation) (Bucket, error) {
+	owner := with.Owner
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
@@ -178,6 +179,7 @@ func (s *Store) createBucket(ctx context.Context, name string, owner identity.Ke
 	// The ID is drawn once, outside the callback. Paxos may call that again after another node has completed
 	// this call's proposal, and the ID is how it recognizes its own bucket.
 	id := s.env.Secret(len(BucketID{}))
+	with.Live, with.ID = true, id
 	n, err := s.changeNameRecord(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
 		now := n.Incarnation
 		switch {
@@ -188,7 +190,7 @@ func (s *Store) createBucket(ctx context.Context, name string, owner identity.Ke
 		case now.Live:
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
 		}
-		return bucketIncarnation{Live: true, ID: id, Owner: owner, PlaceBytes: placeBytes}, nil
+		return with, nil
 	})
 	b, _ := s.toBucket(n.toBucketRow(), name)
 	return b, err

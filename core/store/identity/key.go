@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/codec"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
@@ -305,10 +304,13 @@ func NewSecret(env rt.Env) string { return base64.RawURLEncoding.EncodeToString(
 // Errors: ErrInvalidKey, also if the key exists with another Parent, Limit or Share; ErrKeyExists if k is a copy of the
 // key from before a rotation; those of CreateIdentity.
 func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
-	if k.Share != nil && k.Share.Password != "" {
-		if err := s.requireFeature(membership.FeatureLinkPasswords); err != nil {
-			return k, fmt.Errorf("share link with a password: %w", err)
+	var createdMin int64 // a link must not seem older than its bucket, even if this node's clock is behind
+	if k.Share != nil {
+		share, err := s.shareToStore(*k.Share)
+		if err != nil {
+			return k, err
 		}
+		createdMin, k.Share = k.Share.BucketCreated, share
 	}
 
 	generated := k.ID == ""
@@ -356,7 +358,7 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	}
 
 	if k.Created.IsZero() {
-		k.Created = stamp.Time()
+		k.Created = fromMillis(max(stamp.Time().UnixMilli(), createdMin))
 	}
 	if !generated {
 		return s.writeKey(ctx, k, row, stamp)

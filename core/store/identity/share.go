@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 	"unicode/utf8"
 
+	"granary/core/cluster/membership"
 	"granary/core/internal/lib/password"
 	"granary/core/lib/weakpassword"
 	"granary/core/s3/policy"
@@ -17,7 +19,7 @@ const ShareFileNameMax = 255
 // sharePasswordMin is the minimum length of a share link's password, in characters.
 const sharePasswordMin = 8
 
-// Share describes the folder that a share link opens.
+// Share describes the folder or file that a share link opens.
 type Share struct {
 	Bucket string `cbor:"1,keyasint"`
 	Prefix string `cbor:"2,keyasint,omitempty"`
@@ -28,6 +30,50 @@ type Share struct {
 	// Password is the hash of the password that guests must enter, or empty. It needs
 	// membership.FeatureLinkPasswords.
 	Password password.Hash `cbor:"5,keyasint,omitempty"`
+	// BucketCreated is the creation time of the bucket in Unix milliseconds. It distinguishes the buckets that have
+	// had one name and, unlike a bucket's ID, survives the restore of a backup. It is stored only with
+	// membership.FeatureLinkBinding, and is zero otherwise.
+	BucketCreated int64 `cbor:"6,keyasint,omitempty"`
+	// File makes Prefix the key of the only object that the link can read. It needs membership.FeatureFileLinks.
+	File bool `cbor:"7,keyasint,omitempty"`
+}
+
+// OpensBucket reports whether share link k is for the bucket that has its bucket's name and the given creation time.
+// A link that has not recorded that time opens no bucket that is newer than itself.
+func (k Key) OpensBucket(created time.Time) bool {
+	if k.Share.BucketCreated != 0 {
+		return created.UnixMilli() == k.Share.BucketCreated
+	}
+	return !created.After(k.Created)
+}
+
+// shareToStore returns a Share as the cluster's feature level allows it to be stored.
+//
+// Errors: membership.ErrUpgradeUnfinished.
+func (s *Store) shareToStore(share Share) (*Share, error) {
+	if err := s.requireFeature(membership.FeatureLinkPasswords); err != nil && share.Password != "" {
+		return nil, fmt.Errorf("share link with a password: %w", err)
+	}
+	if err := s.requireFeature(membership.FeatureFileLinks); err != nil && share.File {
+		return nil, fmt.Errorf("share link to a single file: %w", err)
+	}
+	if s.requireFeature(membership.FeatureLinkBinding) != nil {
+		share.BucketCreated = 0
+	}
+	return &share, nil
+}
+
+// LinksTo returns the share links in this node's copy that name a bucket, sorted by ID. Some may be for an earlier
+// bucket of that name; see OpensBucket.
+func (s *Store) LinksTo(bucket string) (links []Key, err error) {
+	rows, err := s.scanKeys(KindAccessKey, bucket)
+	for _, row := range rows {
+		k, _ := row.toKey(row.id)
+		if k.Share != nil && k.Share.Bucket == bucket && !s.isDeleted(k.Parent, row.State.Value.ParentReference) {
+			links = append(links, k)
+		}
+	}
+	return links, err
 }
 
 // HashSharePassword returns the Share.Password for a password.
@@ -43,7 +89,7 @@ func (s *Store) HashSharePassword(ctx context.Context, text string) (password.Ha
 	return s.passwords.Hash(ctx, text)
 }
 
-// limit returns the policy that confines the link to its folder, or "" for a nil Share.
+// limit returns the policy that confines the link to its folder or file, or "" for a nil Share.
 func (s *Share) limit() string {
 	if s == nil {
 		return ""
@@ -56,7 +102,10 @@ func (s *Share) limit() string {
 
 	below := policy.EscapeLiteral(s.Prefix) + "*"
 	statements := `{"Effect":"Allow","Action":"s3:PutObject","Resource":` + quote(bucket+"/"+below) + `}`
-	if !s.Upload {
+	if s.File {
+		statements = `{"Effect":"Allow","Action":"s3:GetObject","Resource":` +
+			quote(bucket+"/"+policy.EscapeLiteral(s.Prefix)) + `}`
+	} else if !s.Upload {
 		statements = `{"Effect":"Allow","Action":"s3:GetObject","Resource":` + quote(bucket+"/"+below) + `},` +
 			`{"Effect":"Allow","Action":"s3:ListBucket","Resource":` + quote(bucket)
 		if s.Prefix != "" {

@@ -73,6 +73,7 @@ func (k Key) validateIdentity() error {
 	if k.Share != nil {
 		refuse(k.Parent == "" || k.Expires.IsZero(), "a share link needs a parent and an expiry time")
 		refuse(k.Share.FileBytesMax < 0, "the maximum size of a file must not be negative")
+		refuse(k.Share.File && (k.Share.Upload || k.Share.Prefix == ""), "a link to a file needs a key, and only reads")
 		documents = append(documents, k.Share.limit())
 	}
 

@@ -45,7 +45,7 @@ type commandGrammar struct {
 	Policy   peoplecmd.Policy   `cmd:"" help:"Manage the policies of users, groups, roles and keys."`
 	Trust    peoplecmd.Trust    `cmd:"" help:"Choose who signs in, joins a group or assumes a role."`
 	Provider peoplecmd.Provider `cmd:"" help:"Manage the OpenID providers for sign-in and roles."`
-	Share    peoplecmd.Share    `cmd:"" help:"Share a folder by link, to read or to upload."`
+	Share    peoplecmd.Share    `cmd:"" help:"Share a file or a folder by link."`
 	Token    accesscmd.Token    `cmd:"" help:"Manage admin API tokens."`
 	Access   accesscmd.Access   `cmd:"" help:"Explain why a request is allowed or denied."`
 	Apply    applycmd.Apply     `cmd:"" help:"Apply keys, buckets and settings from a TOML file."`

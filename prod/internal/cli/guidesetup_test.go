@@ -282,7 +282,7 @@ var guides = map[string]guide{
 	"share-links": {
 		files: map[string]string{"no-publishing.json": "granary:CreateShareLink"},
 		setup: withBuckets("photos") + "mv files/documents files/2026/wedding; echo 'open sesame' > password.txt\n" +
-			withObjects,
+			"echo cake > files/2026/cake.jpg\n" + withObjects,
 		before: hooks{"share delete": func(s *sandbox) {
 			s.define("ID", s.find(`"id": "(.*)"`, "granary share list --json"))
 		}},

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -55,4 +56,28 @@ func TestWhoMayPublish(t *testing.T) {
 	sendExpecting(t, 403, "POST", page, "Authorization: Bearer "+code, `{"op":"describe"}`)
 	callExpecting(t, 200, h.operator, admin.SetPublicAccessBlock.For(DevBucket), policy.PublicAccessBlock{})
 	sendExpecting(t, 200, "POST", page, "Authorization: Bearer "+code, `{"op":"describe"}`)
+}
+
+// People learn of the links to what they can read, but never get the URL of somebody else's.
+func TestPeopleSeeLinksToTheirFolders(t *testing.T) {
+	h := startHousehold(t)
+	anna, ben := h.signIn(t, 200, "1", "anna", "family"), h.signIn(t, 200, "2", "ben", "family")
+	allow := `{"Statement":[{"Effect":"Allow","Action":"s3:ListBucket","Resource":"*"},` +
+		`{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::` + DevBucket + `/%s*"}]}`
+	h.changeIdentity(t, "user/anna", peopleapi.IdentityChange{Policy: new(fmt.Sprintf(allow, ""))})
+	h.changeIdentity(t, "user/ben", peopleapi.IdentityChange{Policy: new(fmt.Sprintf(allow, "trip/"))})
+	for _, prefix := range []string{"diary/", "trip/"} {
+		callExpecting(t, 200, anna, admin.CreateMyShareLink, peopleapi.CreateMyShareLinkRequest{
+			ShareSettings: peopleapi.ShareSettings{Bucket: DevBucket, Prefix: prefix}, ValidSeconds: 3600})
+	}
+
+	if links := callExpecting(t, 200, anna, admin.ListMyBucketLinks.For(DevBucket), nil); len(links) != 2 {
+		t.Errorf("anna got %+v, want both links", links)
+	}
+	links := callExpecting(t, 200, ben, admin.ListMyBucketLinks.For(DevBucket), nil)
+	if len(links) != 1 || links[0].Prefix != "trip/" || links[0].Owner != "user/anna" || links[0].URL != "" {
+		t.Fatalf("ben got %+v, want anna's link to trip/ without its URL", links)
+	}
+	callExpecting(t, 404, ben, admin.DeleteMyShareLink.For(links[0].ID), nil)
+	callExpecting(t, 200, ben, admin.ListMyBucketLinks.For("missing"), nil)
 }

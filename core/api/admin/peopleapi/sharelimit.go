@@ -85,18 +85,27 @@ func (h *Handler) checkPublishing(r route.Request, owner *identity.Caller, b *bu
 	return err
 }
 
-// applyLinkLimits updates the descriptions of links with the effects of the maximum lifetime and of public access
-// blocks.
-func (h *Handler) applyLinkLimits(links []ShareLink) error {
+// describeLink describes a link, with the effects of the maximum lifetime and of its bucket's state. b is the bucket
+// that has the name in the link, or nil.
+func (h *Handler) describeLink(k identity.Key, b *bucket.Bucket) (link ShareLink, err error) {
+	link = shareLinkOf(k)
+	link.BucketDeleted = b == nil || !k.OpensBucket(b.Created)
+	link.Blocked = !link.BucketDeleted && b.BlocksShareLinks()
+	link.Expires, err = h.Accounts.LinkExpiry(k)
+	return link, err
+}
+
+// describeLinks calls describeLink for links to any buckets.
+func (h *Handler) describeLinks(links []identity.Key) (out []ShareLink, err error) {
 	buckets, err := h.Buckets.LocalBuckets()
-	blocked := map[string]bool{}
+	byName := map[string]*bucket.Bucket{}
 	for i := range buckets {
-		blocked[buckets[i].Name] = buckets[i].BlocksShareLinks()
+		byName[buckets[i].Name] = &buckets[i]
 	}
 	for i := 0; i < len(links) && err == nil; i++ {
-		l := &links[i]
-		l.Blocked = blocked[l.Bucket]
-		l.Expires, err = h.Accounts.LinkExpiry(identity.Key{Created: l.Created, Expires: l.Expires})
+		var link ShareLink
+		link, err = h.describeLink(links[i], byName[links[i].Share.Bucket])
+		out = append(out, link)
 	}
-	return err
+	return out, err
 }

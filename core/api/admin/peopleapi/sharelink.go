@@ -22,13 +22,15 @@ import (
 type ShareSettings struct {
 	Bucket string `json:"bucket"`
 	Prefix string `json:"prefix,omitempty"` // a folder, which ends with a slash; absent for the whole bucket
+	// File makes a link that only downloads the current version of the object whose key is in prefix.
+	File bool `json:"file,omitempty"`
 	// Upload makes a link that only uploads new files. Other links only list and download.
 	Upload bool `json:"upload,omitempty"`
 	// FileBytesMax limits the size of each uploaded file. 0 means 5 GiB.
 	FileBytesMax int64 `json:"max_file_bytes,omitempty"`
 }
 
-// ShareLink is a URL that gives everybody who has it access to a folder.
+// ShareLink is a URL that gives everybody who has it access to a folder or a file.
 type ShareLink struct {
 	ID string `json:"id"`
 	ShareSettings
@@ -38,11 +40,13 @@ type ShareLink struct {
 	Owner   string    `json:"owner"`
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
-	URL     string    `json:"url,omitempty"` // the secret link; absent from the operators' list
+	URL     string    `json:"url,omitempty"` // the secret link; absent from the operators' list, and from a bucket's
 	// HasPassword is set if guests must also enter a password.
 	HasPassword bool `json:"has_password,omitempty"`
 	// Blocked is set if the link does not work because its bucket blocks public access.
 	Blocked bool `json:"blocked,omitempty"`
+	// BucketDeleted is set if the link has ended with its bucket. A new bucket of the same name does not revive it.
+	BucketDeleted bool `json:"bucket_deleted,omitempty"`
 }
 
 // CreateMyShareLinkRequest is a request for a share link of the person who has signed in.
@@ -51,7 +55,7 @@ type CreateMyShareLinkRequest struct {
 	ValidSeconds int64 `json:"valid_seconds"` // must be positive
 	// Password, if set, must be entered by guests. It has at least 8 characters, and cannot be changed.
 	Password string `json:"password,omitempty"`
-	// CheckFolder refuses a folder without any objects, whose name is probably misspelt.
+	// CheckFolder refuses a folder without any objects, whose name is probably misspelt. A file is always checked.
 	CheckFolder bool `json:"check_folder,omitempty"`
 }
 
@@ -64,23 +68,23 @@ type CreateShareLinkRequest struct {
 
 func shareLinkOf(k identity.Key) ShareLink {
 	return ShareLink{ID: string(k.ID), Owner: string(k.Parent), Created: k.Created, Expires: k.Expires,
-		HasPassword:   k.Share.Password != "",
-		ShareSettings: ShareSettings{k.Share.Bucket, k.Share.Prefix, k.Share.Upload, k.Share.FileBytesMax}}
-}
-
-func (h *Handler) shareLinkWithURL(k identity.Key) ShareLink {
-	out := shareLinkOf(k)
-	out.URL = share.URL(h.Console.S3, k)
-	return out
+		HasPassword: k.Share.Password != "",
+		ShareSettings: ShareSettings{Bucket: k.Share.Bucket, Prefix: k.Share.Prefix, File: k.Share.File,
+			Upload: k.Share.Upload, FileBytesMax: k.Share.FileBytesMax}}
 }
 
 func (in CreateMyShareLinkRequest) validate() error {
 	switch {
 	case in.ValidSeconds <= 0:
 		return route.BadRequest("a share link must expire: set valid_seconds")
-	case in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") || strings.ContainsFunc(in.Prefix, unicode.IsControl):
-		return route.BadRequest("prefix %.80q: want a folder that ends with a slash, without control characters",
-			in.Prefix)
+	case strings.ContainsFunc(in.Prefix, unicode.IsControl):
+		return route.BadRequest("prefix %.80q: want no control characters", in.Prefix)
+	case !in.File && in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/"):
+		return route.BadRequest("prefix %.80q: want a folder that ends with a slash, or set file", in.Prefix)
+	case in.File && (strings.HasSuffix(in.Prefix, "/") || !share.IsDownloadable(in.Prefix)):
+		return route.BadRequest(`%.80q: want the key of a file, without the segments "." and ".."`, in.Prefix)
+	case in.File && in.Upload:
+		return route.BadRequest("a link to a file cannot upload")
 	case in.FileBytesMax != 0 && !in.Upload:
 		return route.BadRequest("only a link for uploads can limit the size of files")
 	case in.FileBytesMax < 0 || in.FileBytesMax > share.FileBytesMax:
@@ -93,13 +97,15 @@ func (in CreateMyShareLinkRequest) validate() error {
 // courtesy: every use of the link is authorized again.
 func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *bucket.Bucket, s ShareSettings) error {
 	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
-	actions := []policy.Action{"s3:ListBucket", "s3:GetObject"}
+	actions, key := []policy.Action{"s3:ListBucket", "s3:GetObject"}, s.Prefix+"file"
 	if s.Upload {
 		actions = []policy.Action{"s3:PutObject"}
+	} else if s.File {
+		actions, key = []policy.Action{"s3:GetObject"}, s.Prefix
 	}
 
 	for _, action := range actions {
-		probe := policy.Request{Action: action, Object: s.Prefix + "file", Peer: from.Addr(), Time: h.Env.Wall(),
+		probe := policy.Request{Action: action, Object: key, Peer: from.Addr(), Time: h.Env.Wall(),
 			TLS: strings.HasPrefix(h.Console.S3, "https:")}
 		if action == "s3:ListBucket" {
 			probe.Object, probe.Param = "", func(name string) (string, bool) {
@@ -115,8 +121,9 @@ func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *buc
 	return nil
 }
 
-// checkFolderExists refuses a link to a folder without objects.
-func (h *Handler) checkFolderExists(r route.Request, owner *identity.Caller, b *bucket.Bucket, prefix string) error {
+// checkTargetExists refuses a link to a missing file, or to a folder without objects.
+func (h *Handler) checkTargetExists(r route.Request, owner *identity.Caller, b *bucket.Bucket, s ShareSettings) error {
+	prefix := s.Prefix
 	if prefix == "" || h.Objects == nil || b.Source != nil { // an import may not have reached the folder yet
 		return nil
 	}
@@ -124,15 +131,29 @@ func (h *Handler) checkFolderExists(r route.Request, owner *identity.Caller, b *
 		return nil // an owner who may only upload must not learn which folders exist
 	}
 
+	switch first, err := h.findFirstKey(r, b, prefix); {
+	case err != nil:
+		return err
+	case s.File && first != prefix:
+		return &route.Error{Status: http.StatusNotFound, Code: "no_such_file", Hint: "check the spelling",
+			Message: fmt.Sprintf("bucket %s has no file %.200q", b.Name, prefix)}
+	case first == "":
+		return &route.Error{Status: http.StatusNotFound, Code: "no_such_folder",
+			Message: fmt.Sprintf("the folder %.200q of bucket %s has no files", prefix, b.Name),
+			Hint:    "check the spelling, or add a file first"}
+	}
+	return nil
+}
+
+// findFirstKey returns the first object key with a prefix, or "" if there is none.
+func (h *Handler) findFirstKey(r route.Request, b *bucket.Bucket, prefix string) (string, error) {
 	for query := (object.ListQuery{Prefix: prefix, Max: object.PageMax}); ; {
 		page, err := h.Objects.List(r.Ctx, b.ID, query)
-		if err != nil || len(page.Entries) > 0 {
-			return err
+		if len(page.Entries) > 0 {
+			return string(page.Entries[0].Key), err
 		}
-		if query.Token = page.NextToken; !page.Truncated { // a page of deleted keys is empty
-			return &route.Error{Status: http.StatusNotFound, Code: "no_such_folder",
-				Message: fmt.Sprintf("the folder %.200q of bucket %s has no files", prefix, b.Name),
-				Hint:    "check the spelling, or add a file first"}
+		if query.Token = page.NextToken; err != nil || !page.Truncated { // a page of deleted keys is empty
+			return "", err
 		}
 	}
 }
@@ -152,11 +173,12 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 	if err == nil {
 		err = h.checkPublishing(r, owner, &b, in.ValidSeconds)
 	}
-	if err == nil && in.CheckFolder {
-		err = h.checkFolderExists(r, owner, &b, in.Prefix)
+	if err == nil && (in.CheckFolder || in.File) {
+		err = h.checkTargetExists(r, owner, &b, in.ShareSettings)
 	}
 
-	s := &identity.Share{Bucket: in.Bucket, Prefix: in.Prefix, Upload: in.Upload, FileBytesMax: in.FileBytesMax}
+	s := &identity.Share{Bucket: in.Bucket, BucketCreated: b.Created.UnixMilli(), Prefix: in.Prefix, File: in.File,
+		Upload: in.Upload, FileBytesMax: in.FileBytesMax}
 	if err == nil && in.Password != "" {
 		s.Password, err = h.Accounts.HashSharePassword(r.Ctx, in.Password)
 	}
@@ -168,7 +190,9 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 	if err != nil {
 		return ShareLink{}, err
 	}
-	return h.shareLinkWithURL(k), nil
+	link := shareLinkOf(k)
+	link.URL = share.URL(h.Console.S3, k)
+	return link, nil
 }
 
 // CreateShareLink serves POST /v1/share-links.
@@ -193,7 +217,7 @@ func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (S
 
 	link, err := h.putShareLink(r, owner, in.CreateMyShareLinkRequest)
 	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == "no_such_folder" {
-		e.Hint = "check the spelling, or add --new-folder if its files will come later"
+		e.Hint = "check the spelling, add --file to share a file, or --new-folder if the files will come later"
 	}
 	return link, err
 }
@@ -204,12 +228,13 @@ func (h *Handler) ListShareLinks(route.Request, route.NoBody) (out []ShareLink, 
 		return nil, errNoAccounts()
 	}
 	all, err := h.Accounts.Identities(identity.KindShareLink)
-	for _, k := range all {
-		link := shareLinkOf(k)
-		link.OwnerName = h.Keys.KeyName(k.Parent)
-		out = append(out, link)
+	if err == nil {
+		out, err = h.describeLinks(all)
 	}
-	return out, cmp.Or(err, h.applyLinkLimits(out))
+	for i := range out {
+		out[i].OwnerName = h.Keys.KeyName(all[i].Parent)
+	}
+	return out, err
 }
 
 // DeleteShareLink serves DELETE /v1/share-links/{id}.
@@ -241,10 +266,39 @@ func (h *Handler) CreateMyShareLink(r route.Request, c *identity.Caller, in Crea
 // ListMyShareLinks serves GET /v1/my/share-links.
 func (h *Handler) ListMyShareLinks(_ route.Request, c *identity.Caller, _ route.NoBody) (out []ShareLink, err error) {
 	all, err := h.childrenOf(c, identity.KindShareLink)
-	for _, k := range all {
-		out = append(out, h.shareLinkWithURL(k))
+	if err == nil {
+		out, err = h.describeLinks(all)
 	}
-	return out, cmp.Or(err, h.applyLinkLimits(out))
+	for i := range out {
+		out[i].URL = share.URL(h.Console.S3, all[i])
+	}
+	return out, err
+}
+
+// ListMyBucketLinks serves GET /v1/my/buckets/{name}/share-links. A missing bucket has no links, like one that the
+// person cannot read.
+func (h *Handler) ListMyBucketLinks(r route.Request, c *identity.Caller, _ route.NoBody) (out []ShareLink, err error) {
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	if errors.Is(err, bucket.ErrNoSuchBucket) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+
+	all, err := h.Accounts.LinksTo(b.Name)
+	for i := 0; i < len(all) && err == nil; i++ {
+		k := all[i]
+		if !k.OpensBucket(b.Created) || !h.Env.Wall().Before(k.Expires) {
+			continue
+		}
+		// The name of a file is revealed only to those who could also find it in a listing.
+		if k.Parent == c.Principal.ID || h.checkShareable(r, c, &b, ShareSettings{Prefix: k.Share.Prefix}) == nil {
+			var link ShareLink
+			link, err = h.describeLink(k, &b)
+			out = append(out, link)
+		}
+	}
+	return out, err
 }
 
 // DeleteMyShareLink serves DELETE /v1/my/share-links/{id}.

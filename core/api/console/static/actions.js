@@ -20,7 +20,8 @@ export function entryActions(pageBrowser, e) {
   return [
     ["Download", () => (e.folder ? downloadEntries({ s3, folder: e.key }, []) : download(s3, e.key))],
     !e.folder && s3.key && ["Share", () => shareObject(s3, e)],
-    e.folder && !s3.key && ["Share", () => createLink(s3.bucket, e.key)],
+    // A file whose key ends in a slash would be taken for the folder of that name.
+    !s3.key && (e.folder || !e.key.endsWith("/")) && ["Share", () => createLink(s3.bucket, e.key)],
     ["Rename", () => renameEntry(browser, e)],
     ["Move", () => moveEntries(browser, [e])],
     versions,

@@ -2,6 +2,7 @@
 
 import { download } from "./preview.js";
 import { take } from "./s3.js";
+import { affectedLinks } from "./shared.js";
 import {
   badge,
   button,
@@ -88,8 +89,9 @@ function describeReversibility(bucket, objects) {
 // confirmDeletion deletes objects and the contents of folders. Objects that appear after the dialog has listed
 // the keys are not deleted.
 export async function confirmDeletion(s3, entries) {
-  const [bucket, objects] = await Promise.all([
+  const [bucket, links, objects] = await Promise.all([
     s3.settings(), // the settings may have changed since the page was loaded
+    affectedLinks(s3, entries),
     collect(entries, e => (e.folder ? s3.list(e.key, { recursive: true }) : [e])),
   ]);
   const single = entries.length === 1 && !entries[0].folder,
@@ -98,6 +100,7 @@ export async function confirmDeletion(s3, entries) {
     `Delete ${describeSelection(s3, entries)}?`,
     [
       describeReversibility(bucket, objects),
+      links.notice,
       !single && [
         h("p", `${pluralize(objects.length, s3.noun)}, ${formatSize(bytes)}:`),
         keyList(objects.map(o => o.key)),
@@ -109,6 +112,7 @@ export async function confirmDeletion(s3, entries) {
       cliCommand: () =>
         s3.key && entries.length === 1 && command`aws s3 rm ${s3.uri(entries[0].key)} ${!single && "--recursive"}`,
       async run() {
+        await links.end();
         const failures = await s3
           .deleteAll(
             objects.map(({ key }) => ({ key })), // naming a version would remove it permanently

@@ -6,6 +6,7 @@ import { fileIcon, icon } from "./icons.js";
 import { ScrollingList, formatFileSize } from "./listing.js";
 import { menuButton } from "./menu.js";
 import { thumbnail } from "./preview.js";
+import { isShared } from "./shared.js";
 import {
   badge,
   button,
@@ -32,9 +33,12 @@ export const isPicture = e => !e.folder && !e.deleted && ["image", "video"].incl
 // mark renders a short note after a name.
 export const mark = (iconName, text) => h("small.mark", icon(iconName), text);
 
-function entryMarks({ bucket, folder }, e) {
+function entryMarks({ bucket, folder, links }, e) {
   const isPublic = key => bucket.public_prefixes?.some(p => key.startsWith(p.prefix ?? ""));
-  return [isPublic(e.key) && !isPublic(folder) && badge("warn", "public")];
+  return [
+    isPublic(e.key) && !isPublic(folder) && badge("warn", "public"),
+    isShared(links, e.key) && mark("link", "Shared by link"),
+  ];
 }
 
 // entryDate shows members the file's own date, which takes a request once the row is on the screen.

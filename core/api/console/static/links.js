@@ -21,9 +21,9 @@ import {
 export default async function () {
   const links = await get("my/share-links");
   return [
-    pageHeader("Links", h("small", "To create a link, open a folder in Files and choose Share this folder.")),
+    pageHeader("Links", h("small", "To create a link, choose Share in the menu of a file or a folder.")),
     table(
-      ["Folder", "Access", "Expires", ""],
+      ["File or folder", "Access", "Expires", ""],
       links.map(l => [
         ...describeLink(l),
         h(
@@ -37,13 +37,13 @@ export default async function () {
   ];
 }
 
-const folderOf = l => `${l.bucket}/${l.prefix ?? ""}`;
+const pathOf = l => `${l.bucket}/${l.prefix ?? ""}`;
 
-// describeLink returns the table cells for a link's folder, access and expiry.
+// describeLink returns the table cells for a link's path, access and expiry.
 export const describeLink = l => [
-  folderOf(l),
-  l.blocked
-    ? badge("warn", "blocked")
+  pathOf(l),
+  l.blocked || l.bucket_deleted
+    ? badge("warn", l.blocked ? "blocked" : "place deleted")
     : (l.upload ? "upload only" : "read") + (l.has_password ? ", with password" : ""),
   new Date(l.expires) < Date.now() ? badge("plain", "expired") : timeLabel(l.expires),
 ];
@@ -52,19 +52,21 @@ const showLink = l =>
   copyDialog(
     "Share link",
     `Anyone with this link ${l.has_password ? "and its password " : ""}can ` +
-      `${l.upload ? "upload to" : "read"} ${folderOf(l)} until ${formatTime(l.expires)}.`,
+      `${l.upload ? "upload to" : "read"} ${pathOf(l)} until ${formatTime(l.expires)}.`,
     l.url,
     loopbackWarning(l.url),
   );
 
 export const revokeLink = (l, collection) =>
-  formDialog(`Revoke the link to ${folderOf(l)}?`, h("p", "It stops working within 10 seconds."), {
+  formDialog(`Revoke the link to ${pathOf(l)}?`, h("p", "It stops working within 10 seconds."), {
     submitLabel: "Revoke",
     kind: "danger",
     run: () => callAPI("DELETE", collection + path`/${l.id}`),
   });
 
+// createLink shares a folder, whose prefix is empty or ends in a slash, or else the one file with that key.
 export async function createLink(bucket, prefix) {
+  const file = /[^/]$/.test(prefix);
   const accessField = dropdown("Anyone with the link can", "access", [
     ["read", "View and download files"],
     ["upload", "Only upload new files"],
@@ -74,9 +76,9 @@ export async function createLink(bucket, prefix) {
   accessField.onchange = event => (sizeField.hidden = event.target.value !== "upload");
 
   formDialog(
-    "Share " + folderOf({ bucket, prefix }),
+    "Share " + pathOf({ bucket, prefix }),
     [
-      accessField,
+      file ? h("p", "The link opens only this file. If you replace the file, it opens the new one.") : accessField,
       await lifetimeField(),
       sizeField,
       // The password is visible, since it must be passed on, and browsers would fill in the person's own.
@@ -89,6 +91,7 @@ export async function createLink(bucket, prefix) {
         const upload = access === "upload",
           max_file_bytes = upload && size ? parseSize(size) : 0;
         const settings = { bucket, prefix, upload, max_file_bytes, valid_seconds: Math.round(days * 86400) };
+        if (file) settings.file = true;
         if (password) settings.password = password.trimEnd() || password; // phones append a space
         if (!upload) settings.check_folder = true; // a folder for uploads may still be empty
         return callAPI("POST", "my/share-links", settings).then(showLink);

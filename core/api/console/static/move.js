@@ -3,6 +3,7 @@
 import { icon } from "./icons.js";
 import { Mover, checkMoves, isFolderMarker, listMoves } from "./mover.js";
 import { take } from "./s3.js";
+import { affectedLinks } from "./shared.js";
 import {
   button,
   dialog,
@@ -30,8 +31,7 @@ const nameOf = key => key.slice(parentOf(key).length).replace(/\/$/, "");
 const describeLimits = ({ versioned }) =>
   h(
     "small",
-    "Old versions, locked files and share links stay behind: a link to the old name will no longer show what you " +
-      "move. Whoever can see the new place will see the files.",
+    "Old versions and locked files stay behind. Whoever can see the new place will see the files.",
     versioned && " This place keeps old versions, so the old names still count toward its quota.",
   );
 
@@ -51,25 +51,27 @@ function ask(heading, content, submit, prepareNextStep, cancel = "Cancel") {
   return form;
 }
 
-export function renameEntry(browser, entry) {
-  const name = nameOf(entry.key);
+export async function renameEntry(browser, entry) {
+  const name = nameOf(entry.key),
+    links = await affectedLinks(browser.s3, [entry]);
   const form = ask(
     `Rename ${name}`,
-    [field("New name", "newName", { value: name }), describeLimits(browser)],
+    [field("New name", "newName", { value: name }), links.notice, describeLimits(browser)],
     h("button.primary", "Rename"),
     ({ newName }) => {
       const value = newName.value.trim();
       if (!value || value.includes("/")) throw new Error("A name cannot be empty or contain a slash.");
       const target = parentOf(entry.key) + value + (entry.folder ? "/" : "");
-      return prepareMoves({ from: browser.s3, to: browser.s3 }, [{ ...entry, target }]);
+      return prepareMoves({ from: browser.s3, to: browser.s3 }, [{ ...entry, target }], links);
     },
   );
   const extension = entry.folder ? -1 : name.lastIndexOf(".");
   form.elements.newName.setSelectionRange(0, extension > 0 ? extension : name.length);
 }
 
-export function moveEntries(browser, entries) {
+export async function moveEntries(browser, entries) {
   const { s3: from, folder, places } = browser,
+    links = await affectedLinks(from, entries),
     placeField = dropdown("To place", "place", places.map(p => [p.s3.bucket, p.label]), from.bucket),
     chosenPlace = () => places[placeField.control.selectedIndex] ?? browser,
     destination = field("To folder", "destination", { required: false, placeholder: "The top folder" }),
@@ -98,13 +100,13 @@ export function moveEntries(browser, entries) {
   };
   ask(
     `Move ${entries.length === 1 ? nameOf(entries[0].key) : pluralize(entries.length, "item")}`,
-    [places.length > 1 && placeField, destination, choices, describeLimits(browser)],
+    [places.length > 1 && placeField, destination, choices, links.notice, describeLimits(browser)],
     h("button.primary", "Move here"),
     () => {
       // The keyboard of a phone adds a space after a suggested word.
       const prefix = destination.control.value.trimEnd().replace(/^\/+/, "").replace(/[^/]$/, "$&/"),
         route = { from, to: chosenPlace().s3 };
-      return prepareMoves(route, entries.map(e => ({ ...e, target: prefix + e.key.slice(folder.length) })));
+      return prepareMoves(route, entries.map(e => ({ ...e, target: prefix + e.key.slice(folder.length) })), links);
     },
   );
   open(folder).catch(showError);
@@ -112,10 +114,10 @@ export function moveEntries(browser, entries) {
 
 // prepareMoves validates moves, and returns the function that starts them. Merging two folders cannot be undone, so
 // that function asks first.
-async function prepareMoves(route, moves) {
+async function prepareMoves(route, moves, links) {
   checkMoves(route, moves);
   const merged = [],
-    start = () => runMoves(route, moves);
+    start = () => links.end().then(() => runMoves(route, moves));
   for (const { folder, target } of moves) if (folder && (await route.to.first(target))) merged.push(target);
   if (!merged.length) return start;
   const content = [

@@ -3,13 +3,14 @@
 import { folderActions } from "./actions.js";
 import { path } from "./api.js";
 import { showVersions } from "./deletion.js";
-import { EntryList, entryName, isPicture } from "./entries.js";
+import { EntryList, entryName, isPicture, mark } from "./entries.js";
 import { icon } from "./icons.js";
 import { Listing, compareNames } from "./listing.js";
 import { menuButton } from "./menu.js";
 import { previewObject, viewMedia } from "./preview.js";
 import { BucketClient, compareKeys } from "./s3.js";
 import { searchNames } from "./search.js";
+import { isInShared, loadLinks } from "./shared.js";
 import {
   button,
   command,
@@ -62,6 +63,7 @@ export async function objectBrowser(bucket, key, params, options = {}) {
   const browser = {
     ...{ s3, bucket, places, prefix, folder, sort, view, url },
     query: q,
+    links: await loadLinks(s3),
     roots: bucket.folders,
     versioned: bucket.versioning !== "off",
     showsDeleted: Boolean(deleted),
@@ -125,7 +127,7 @@ function searchField({ s3, prefix, folder, query, url }) {
 }
 
 // breadcrumbs links to the folder's parents, but not to those above the prefixes in roots.
-function breadcrumbs({ s3, folder, query, url, roots = [""] }) {
+function breadcrumbs({ s3, folder, query, url, links, roots = [""] }) {
   const segments = query ? [] : folder.split("/").slice(0, -1),
     crumbs = [["", `All ${s3.noun}s`], ...segments.map((name, i) => [segments.slice(0, i + 1).join("/") + "/", name])];
   if (query) crumbs.push([null, "Search results"]);
@@ -135,7 +137,8 @@ function breadcrumbs({ s3, folder, query, url, roots = [""] }) {
     return roots.some(root => prefix.startsWith(root)) ? link(url({ prefix, q: "" }), text) : h("span", text);
   };
   const parts = crumbs.map((crumb, i) => [i && h("span", { "aria-hidden": true }, "›"), render(crumb, i)]);
-  return h("nav.path", { "aria-label": "Path" }, parts);
+  const shared = !query && isInShared(links, folder) && mark("link", "Shared by link");
+  return h("nav.path", { "aria-label": "Path" }, parts, shared);
 }
 
 // renderContents returns the list, which goes on filling itself for as long as it is on the page.

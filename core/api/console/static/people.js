@@ -97,7 +97,7 @@ const identityTable = (list, kind) =>
 
 const linkTable = list =>
   table(
-    ["Folder", "Access", "Expires", "Owner", ""],
+    ["File or folder", "Access", "Expires", "Owner", ""],
     list.map(l => [
       ...describeLink(l),
       displayID(l.owner, l.owner_name),

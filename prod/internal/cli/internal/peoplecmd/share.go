@@ -1,6 +1,7 @@
 package peoplecmd
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -13,7 +14,7 @@ import (
 
 // Share holds the subcommands of granary share.
 type Share struct {
-	Create shareCreateCmd `cmd:"" help:"Create a link that lets anybody read a folder, or upload to it."`
+	Create shareCreateCmd `cmd:"" help:"Create a link to read a file or folder, or to upload files."`
 	List   shareListCmd   `cmd:"" help:"List the share links."`
 	Delete shareDeleteCmd `cmd:"" help:"Revoke a share link."`
 
@@ -21,12 +22,13 @@ type Share struct {
 }
 
 type shareCreateCmd struct {
-	Folder      string     `arg:"" help:"The folder to share: BUCKET or BUCKET/FOLDER."`
+	Path        string     `arg:"" help:"BUCKET, BUCKET/FOLDER or, with --file, BUCKET/KEY."`
 	Expires     app.Expiry `required:"" placeholder:"TIME" help:"Lifetime or date, such as 7d."`
-	Upload      bool       `help:"Only upload new files, instead of listing and downloading."`
+	File        bool       `xor:"upload,new" help:"Share a single file."`
+	Upload      bool       `xor:"upload" help:"Only upload new files, instead of listing and downloading."`
 	MaxFileSize string     `placeholder:"SIZE" help:"Size limit of each uploaded file (default: 5GiB)."`
 	Owner       string     `placeholder:"WHO" help:"User or key whose rights apply (default: the bucket's owner)."`
-	NewFolder   bool       `help:"Allow a folder that has no files yet."`
+	NewFolder   bool       `xor:"new" help:"Allow a folder that has no files yet."`
 
 	Password     bool   `xor:"password" help:"Prompt for a password that guests must enter."`
 	PasswordFile string `xor:"password" placeholder:"FILE" help:"File with a password that guests must enter."`
@@ -35,8 +37,8 @@ type shareCreateCmd struct {
 // Run creates a share link.
 func (c shareCreateCmd) Run(a *app.App) (err error) {
 	in := peopleapi.CreateShareLinkRequest{Owner: c.Owner}
-	in.Bucket, in.Prefix, _ = strings.Cut(strings.TrimPrefix(c.Folder, "s3://"), "/")
-	if in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
+	in.Bucket, in.Prefix, _ = strings.Cut(strings.TrimPrefix(c.Path, "s3://"), "/")
+	if in.File = c.File; !in.File && in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
 	}
 	in.Upload, in.ValidSeconds, in.CheckFolder = c.Upload, c.Expires.Seconds(), !c.NewFolder
@@ -57,6 +59,9 @@ func (c shareCreateCmd) Run(a *app.App) (err error) {
 
 	var l peopleapi.ShareLink
 	err = app.Call(a, admin.CreateShareLink, in, &l)
+	if err != nil && strings.Contains(err.Error(), `unknown field "file"`) {
+		return errors.New("this node runs version 0.1, which cannot share a single file: finish the upgrade first")
+	}
 	if err != nil && strings.Contains(err.Error(), `unknown field "check_folder"`) {
 		// A node runs version 0.1 until its restart, even if this program has already been upgraded.
 		in.CheckFolder = false
@@ -77,11 +82,13 @@ type shareListCmd struct{}
 // Run lists the share links.
 func (shareListCmd) Run(a *app.App) error {
 	return app.CallAndPrint(a, admin.ListShareLinks, nil, func(all []peopleapi.ShareLink) {
-		t := a.NewTable("ID", "FOLDER", "ACCESS", "OWNER", "EXPIRES", "PASSWORD")
+		t := a.NewTable("ID", "PATH", "ACCESS", "OWNER", "EXPIRES", "PASSWORD")
 		for _, l := range all {
 			access := map[bool]string{false: "read", true: "upload"}[l.Upload]
 			if l.Blocked {
 				access += " (blocked)"
+			} else if l.BucketDeleted {
+				access = "none (bucket deleted)"
 			}
 			t.AddRow(l.ID, l.Bucket+"/"+l.Prefix, access, l.Owner,
 				display.Time(l.Expires), map[bool]string{false: "no", true: "yes"}[l.HasPassword])
