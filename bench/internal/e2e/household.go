@@ -54,8 +54,8 @@ func runHouseholdScenario(ctx context.Context, s *testEnv) {
 	}
 
 	const step = "rclone: mount the place"
-	if err := m.whileMounted(ctx, "rclone mount . Place", "Documents", func() error { return nil }); err != nil {
-		s.skipStep(step, "this machine cannot mount a local folder with FUSE either")
+	if err := m.whileMounted(ctx, "rclone mount Documents Place", "kept", func() error { return nil }); err != nil {
+		s.skipStep(step, "this machine cannot mount a local folder either: "+err.Error())
 		return
 	}
 	s.runStep(step, func() error {
