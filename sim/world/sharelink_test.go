@@ -316,7 +316,7 @@ func TestGuestUploadKeepsDate(t *testing.T) {
 	inbox := newLinkGuest(c, `,"upload":true`)
 	inbox.mtime = "1560600000.25"
 	inbox.expectStatus(204, inbox.sign(200, "upload", "a").uploadRequest(nil))
-	if got := c.expect(200, "HEAD", "/photos/trip/a", nil).Header; !strings.Contains(fmt.Sprint(got), inbox.mtime) {
+	if got := c.expect(200, "HEAD", "/photos/trip/a", nil).Header(); !strings.Contains(fmt.Sprint(got), inbox.mtime) {
 		t.Errorf("the file has the headers %v", got)
 	}
 
