@@ -222,6 +222,29 @@ async function checkRowDates(page) {
   assert.ok(requests > 0 && requests < 50, `${requests} dates were requested`);
 }
 
+// checkLongOutage advances the page's clock through a connection that dies silently, and then through many minutes
+// in which the node refuses all requests.
+async function checkLongOutage(page, files) {
+  const path = files.create("slow.bin"),
+    held = newPromise(),
+    stop = await interceptResponses(page, request => isPut(request, "slow") && (held.resolve(), "hold"));
+  await page.clock.install();
+  await choose(page, path);
+  await held.promise;
+
+  let refusals = 0;
+  const isLookup = url => url.pathname.endsWith("/presign") && url.search.includes("slow");
+  await page.route(isLookup, route => (refusals++, route.fulfill({ status: 503 })));
+  for (let ticks = 0; refusals < 20; ticks++) {
+    assert.ok(ticks < 5000, `the queue has given up after ${refusals} refusals`);
+    await page.clock.fastForward(30_000);
+  }
+  await page.unroute(isLookup);
+  await expectText(panel(page), "Uploaded 1 of 1 file");
+  await stop();
+  files.expectStored("slow*", [path]);
+}
+
 // checkSignOut checks that the next person at the browser inherits no upload.
 async function checkSignOut(page, files) {
   await page.route(/anna\/private/, route => route.abort());
@@ -276,6 +299,7 @@ export async function checkUploads(node) {
   await checkOutage(page, files, node);
   await checkRowDates(page);
   await checkCancellation(page, files);
+  await checkLongOutage(page, files);
   await checkSignOut(page, files);
   await page.close();
   await checkGuest(files, node);
