@@ -259,7 +259,7 @@ func appendCanonicalHeaders(dst []byte, r *Request, signed []string) ([]byte, er
 		values, ok := r.signedValues(name, &one)
 		if !ok {
 			return dst, verifyError(ErrSignature, "signed header "+name+" is not in the request",
-				"send every header listed in SignedHeaders")
+				"send every header listed in SignedHeaders; if you did, a proxy has probably removed it")
 		}
 		dst = append(dst, name...)
 		for i, v := range values {

@@ -97,7 +97,7 @@ func (v *Verifier) Verify(r *Request, now time.Time, lookup SecretLookup) (Verif
 		return Verified{}, err
 	}
 	if secret == "" {
-		e := verifyError(ErrSignature, "", "compare the canonical request and the string to sign with your own")
+		e := verifyError(ErrSignature, "", explainMismatch(r, c.signedHeaders))
 		e.Mechanism, e.CanonicalRequest, e.StringToSign = c.mechanism, string(canonical), string(toSign)
 		return Verified{}, e
 	}
