@@ -27,7 +27,7 @@
 // The contract with the caller:
 //
 //  1. [Handler.WithoutAuth] serves every request without a token. It is meant for the socket in the data
-//     directory, which only its owner can open. [Handler.WithTokenAuth] is for all other listeners. It requires a
+//     directory, which only its owner can open. [Handler.WithTokenAuth] is for the admin listener. It requires a
 //     bearer token with the [route.Scope] of the route, except for /livez and /readyz, and for /metrics from local
 //     programs. Requests that need more than the read scope check the token like an access key, so a node
 //     without a quorum rejects them. A console session is a token stored only on this node, and works without
@@ -43,6 +43,7 @@
 //     redundancy or raise the cluster's maximum retention. They fail with the code waiting_period, and the
 //     request appears in the status of every node. The same token can repeat the request once after
 //     [Config.ObjectLockDelay].
+//  7. [Handler.ForMembers] serves only the operations that operations.go marks for it, and grants no scope.
 //
 // This package is not public API, and may change at any time.
 package admin

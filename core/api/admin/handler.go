@@ -33,7 +33,7 @@ func New(c Config) *Handler {
 	}
 
 	auth := &route.Authenticator{Tokens: c.Keys, Sessions: route.NewSessions(c.Env), AwaitLease: c.Buckets.AwaitLease,
-		Origins: []string{c.Console.URL}}
+		Origins: []string{c.Console.URL, c.Console.Members}}
 	if c.Accounts != nil { // an interface that holds a nil pointer is not nil
 		auth.People = c.Accounts
 	}
@@ -58,6 +58,9 @@ func (h *Handler) WithoutAuth() http.Handler { return h.router.WithoutAuth() }
 // WithTokenAuth returns a handler that requires a bearer token with the scope of the route. Programs on the same
 // machine can read the metrics that name no bucket without a token.
 func (h *Handler) WithTokenAuth() http.Handler { return h.router.WithTokenAuth() }
+
+// ForMembers returns a handler for a listener that faces the Internet; see [route.Router.ForMembers].
+func (h *Handler) ForMembers() http.Handler { return h.router.ForMembers() }
 
 // LocalWarnings returns the warnings of the status that rest on this node's own observation. It sends no
 // messages. After an error, the list is incomplete.

@@ -18,7 +18,8 @@ import (
 // This file is the description of the admin API. The router, the Go client and the OpenAPI document are all
 // derived from it. In the document, the name of a variable is the operation's ID, its doc comment is the summary
 // and description, and the comment of its group is the tag. The handler's signature gives the input and output,
-// and its receiver selects the subject that serves the operation.
+// and its receiver selects the subject that serves the operation. ForMembers exposes an operation on the listener
+// for members, which may face the Internet.
 
 // Cluster: creating, joining, inspecting and upgrading a cluster.
 var (
@@ -390,11 +391,11 @@ var (
 	RemoveProvider = route.Resource(route.ScopeAdmin, "DELETE /v1/providers/{name}",
 		(*peopleapi.Handler).RemoveProvider)
 	// GetLoginOptions returns the name of the provider that people sign in with.
-	GetLoginOptions = route.JSON(route.ScopeNone, "GET /v1/login", (*peopleapi.Handler).GetLoginOptions)
+	GetLoginOptions = route.JSON(route.ScopeNone, "GET /v1/login", (*peopleapi.Handler).GetLoginOptions).ForMembers()
 	// StartLogin returns the provider's URL at which a person signs in.
-	StartLogin = route.JSON(route.ScopeNone, "POST /v1/login", (*peopleapi.Handler).StartLogin)
+	StartLogin = route.JSON(route.ScopeNone, "POST /v1/login", (*peopleapi.Handler).StartLogin).ForMembers()
 	// FinishLogin exchanges the provider's authorization code for a session of 12 hours.
-	FinishLogin = route.JSON(route.ScopeNone, "POST /v1/login/finish", (*peopleapi.Handler).FinishLogin)
+	FinishLogin = route.JSON(route.ScopeNone, "POST /v1/login/finish", (*peopleapi.Handler).FinishLogin).ForMembers()
 )
 
 // Passwords: invitations and the built-in sign-in. Passwords and invitation tokens need HTTPS or loopback.
@@ -403,36 +404,40 @@ var (
 	// passkeys, and ends the user's sessions. If a group of the user has a scope, it requires the scope admin.
 	InviteUser = route.Resource(route.ScopeKeys, "POST /v1/identities/{id}/invitation", (*peopleapi.Handler).InviteUser)
 	// CheckInvitation returns the user of an invitation, without using it up.
-	CheckInvitation = route.JSON(route.ScopeNone, "POST /v1/invitation/check", (*peopleapi.Handler).CheckInvitation)
+	CheckInvitation = route.JSON(route.ScopeNone, "POST /v1/invitation/check",
+		(*peopleapi.Handler).CheckInvitation).ForMembers()
 	// AcceptInvitation sets the password, and returns a session. If a retry fails with invitation_used, sign in with
 	// the password of the first attempt.
-	AcceptInvitation = route.JSON(route.ScopeNone, "POST /v1/invitation/accept", (*peopleapi.Handler).AcceptInvitation)
+	AcceptInvitation = route.JSON(route.ScopeNone, "POST /v1/invitation/accept",
+		(*peopleapi.Handler).AcceptInvitation).ForMembers()
 	// LoginWithPassword exchanges a name and a password for a session of 12 hours.
-	LoginWithPassword = route.JSON(route.ScopeNone, "POST /v1/login/password", (*peopleapi.Handler).LoginWithPassword)
+	LoginWithPassword = route.JSON(route.ScopeNone, "POST /v1/login/password",
+		(*peopleapi.Handler).LoginWithPassword).ForMembers()
 	// ChangeMyPassword changes the person's password, which ends their sessions, and returns a new session.
 	ChangeMyPassword = route.JSON(route.ScopeUser, "POST /v1/my/password",
-		peopleapi.AsPerson((*peopleapi.Handler).ChangeMyPassword))
+		peopleapi.AsPerson((*peopleapi.Handler).ChangeMyPassword)).ForMembers()
 )
 
 // Passkeys: sign-in with WebAuthn. A challenge works once, at any node whose console has the same host name.
 var (
 	// StartPasskeyLogin returns a challenge for a passkey to sign.
 	StartPasskeyLogin = route.JSON(route.ScopeNone, "POST /v1/login/passkey/start",
-		(*peopleapi.Handler).StartPasskeyLogin)
+		(*peopleapi.Handler).StartPasskeyLogin).ForMembers()
 	// FinishPasskeyLogin exchanges a signed challenge for a session of 12 hours.
-	FinishPasskeyLogin = route.JSON(route.ScopeNone, "POST /v1/login/passkey", (*peopleapi.Handler).FinishPasskeyLogin)
+	FinishPasskeyLogin = route.JSON(route.ScopeNone, "POST /v1/login/passkey",
+		(*peopleapi.Handler).FinishPasskeyLogin).ForMembers()
 	// ListMyPasskeys lists the person's passkeys, oldest first.
 	ListMyPasskeys = route.JSON(route.ScopeUser, "GET /v1/my/passkeys",
-		peopleapi.AsPerson((*peopleapi.Handler).ListMyPasskeys))
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyPasskeys)).ForMembers()
 	// StartMyPasskey verifies the person's password, and returns a challenge with which this session can add a passkey.
 	StartMyPasskey = route.JSON(route.ScopeUser, "POST /v1/my/passkeys/start",
-		peopleapi.AsPerson((*peopleapi.Handler).StartMyPasskey))
+		peopleapi.AsPerson((*peopleapi.Handler).StartMyPasskey)).ForMembers()
 	// AddMyPasskey stores the passkey that a device has created.
 	AddMyPasskey = route.JSON(route.ScopeUser, "POST /v1/my/passkeys",
-		peopleapi.AsPerson((*peopleapi.Handler).AddMyPasskey))
+		peopleapi.AsPerson((*peopleapi.Handler).AddMyPasskey)).ForMembers()
 	// RemoveMyPasskey removes one of the person's passkeys. It ends no session.
 	RemoveMyPasskey = route.Resource(route.ScopeUser, "DELETE /v1/my/passkeys/{id}",
-		peopleapi.AsPerson((*peopleapi.Handler).RemoveMyPasskey))
+		peopleapi.AsPerson((*peopleapi.Handler).RemoveMyPasskey)).ForMembers()
 )
 
 // Sharing: links that let anybody read a file or a folder, or upload to a folder.
@@ -454,41 +459,44 @@ var (
 var (
 	// GetMyAccount returns the person's user, groups and scope.
 	GetMyAccount = route.JSON(route.ScopeUser, "GET /v1/my/account",
-		peopleapi.AsPerson((*peopleapi.Handler).GetMyAccount))
+		peopleapi.AsPerson((*peopleapi.Handler).GetMyAccount)).ForMembers()
 	// EndMySessions signs the person out in all browsers. Their access keys and share links stay valid.
 	EndMySessions = route.JSON(route.ScopeUser, "POST /v1/my/sign-out",
-		peopleapi.AsPerson((*peopleapi.Handler).EndMySessions))
+		peopleapi.AsPerson((*peopleapi.Handler).EndMySessions)).ForMembers()
 	// ListMyBuckets lists the buckets and folders that the person has access to.
 	ListMyBuckets = route.JSON(route.ScopeUser, "GET /v1/my/buckets",
-		peopleapi.AsPerson((*peopleapi.Handler).ListMyBuckets))
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyBuckets)).ForMembers()
 	// ListMyUsage lists the usage of the person's private places, shared places and other buckets, in that order.
-	ListMyUsage = route.JSON(route.ScopeUser, "GET /v1/my/usage", peopleapi.AsPerson((*peopleapi.Handler).ListMyUsage))
+	ListMyUsage = route.JSON(route.ScopeUser, "GET /v1/my/usage",
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyUsage)).ForMembers()
 	// PresignMyURL returns a presigned URL with the person's permissions. It expires with the session at the latest.
 	PresignMyURL = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/presign",
-		peopleapi.AsPerson((*peopleapi.Handler).PresignMyURL))
+		peopleapi.AsPerson((*peopleapi.Handler).PresignMyURL)).ForMembers()
 	// ListMyKeys lists the person's access keys, without their secrets.
-	ListMyKeys = route.JSON(route.ScopeUser, "GET /v1/my/keys", peopleapi.AsPerson((*peopleapi.Handler).ListMyKeys))
+	ListMyKeys = route.JSON(route.ScopeUser, "GET /v1/my/keys",
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyKeys)).ForMembers()
 	// CreateMyKey creates an access key that acts as the person, and returns it with its secret.
-	CreateMyKey = route.JSON(route.ScopeUser, "POST /v1/my/keys", peopleapi.AsPerson((*peopleapi.Handler).CreateMyKey))
+	CreateMyKey = route.JSON(route.ScopeUser, "POST /v1/my/keys",
+		peopleapi.AsPerson((*peopleapi.Handler).CreateMyKey)).ForMembers()
 	// DeleteMyKey revokes one of the person's access keys.
 	DeleteMyKey = route.Resource(route.ScopeUser, "DELETE /v1/my/keys/{id}",
-		peopleapi.AsPerson((*peopleapi.Handler).DeleteMyKey))
+		peopleapi.AsPerson((*peopleapi.Handler).DeleteMyKey)).ForMembers()
 	// GetMyShareLimits returns the maximum lifetime of the person's share links.
 	GetMyShareLimits = route.JSON(route.ScopeUser, "GET /v1/my/share-limits",
-		peopleapi.AsPerson((*peopleapi.Handler).GetMyShareLimits))
+		peopleapi.AsPerson((*peopleapi.Handler).GetMyShareLimits)).ForMembers()
 	// ListMyShareLinks lists the person's share links with their URLs.
 	ListMyShareLinks = route.JSON(route.ScopeUser, "GET /v1/my/share-links",
-		peopleapi.AsPerson((*peopleapi.Handler).ListMyShareLinks))
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyShareLinks)).ForMembers()
 	// ListMyBucketLinks lists everybody's unexpired links to the folders and files that the person can read in a
 	// bucket, without their URLs.
 	ListMyBucketLinks = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/share-links",
-		peopleapi.AsPerson((*peopleapi.Handler).ListMyBucketLinks))
+		peopleapi.AsPerson((*peopleapi.Handler).ListMyBucketLinks)).ForMembers()
 	// CreateMyShareLink creates a share link for a folder or file that the person has access to.
 	CreateMyShareLink = route.JSON(route.ScopeUser, "POST /v1/my/share-links",
-		peopleapi.AsPerson((*peopleapi.Handler).CreateMyShareLink))
+		peopleapi.AsPerson((*peopleapi.Handler).CreateMyShareLink)).ForMembers()
 	// DeleteMyShareLink revokes one of the person's share links.
 	DeleteMyShareLink = route.Resource(route.ScopeUser, "DELETE /v1/my/share-links/{id}",
-		peopleapi.AsPerson((*peopleapi.Handler).DeleteMyShareLink))
+		peopleapi.AsPerson((*peopleapi.Handler).DeleteMyShareLink)).ForMembers()
 )
 
 // Monitoring: health probes, metrics and recent requests.

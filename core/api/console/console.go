@@ -64,10 +64,22 @@ func loadFiles() map[string]staticFile {
 	return byPath
 }
 
+// policySource returns the narrowest expression by which a content security policy allows an origin. A policy cannot
+// name an IPv6 address, so for one of those it allows the same scheme and port at any host.
+func policySource(origin string) string {
+	scheme, rest, isIPv6 := strings.Cut(origin, "[")
+	if !isIPv6 {
+		return origin
+	}
+	_, port, _ := strings.Cut(rest, "]")
+	return scheme + "*" + port
+}
+
 // NewHandler returns a handler that serves the console at / and passes all other requests to the admin API.
 // s3 is the origin at which browsers reach the S3 endpoint.
 func NewHandler(s3 string, api http.Handler) http.Handler {
 	all := loadFiles()
+	s3 = policySource(s3)
 	policy := "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob: " + s3 +
 		"; connect-src 'self' " + s3 + "; base-uri 'none'; form-action " + s3 + "; frame-ancestors 'none'; " +
 		"require-trusted-types-for 'script'; trusted-types 'none'; media-src " + s3

@@ -167,6 +167,10 @@ type Admin struct {
 	S3URL   string // public S3 URL that the console uses; empty: derived from S3.Listen
 	TLSCert string
 	TLSKey  string
+	// MembersListen is the address of the listener for members, and MembersURL its public URL. It shares the
+	// certificate and the connection limits of S3. Empty disables it.
+	MembersListen string
+	MembersURL    string
 	// AllowHTTP allows the listener without TLS on a non-loopback address.
 	AllowHTTP bool
 	// AllowHTTPPasswords accepts passwords that a proxy has received without TLS.

@@ -109,7 +109,7 @@ func (c *Config) keySpecs() []keySpec {
 				"boto3 signs this way by default. all: every request. none: nowhere."},
 		{"s3.tls_cert", &c.S3.TLSCert,
 			"Certificate chain in PEM. Empty: plain HTTP, on loopback only. \"acme\": obtained from\n[acme] for " +
-				"s3.domains. A renewed file is reloaded without a restart."},
+				"s3.domains, admin.s3_url and admin.members_url.\nA renewed file is reloaded without a restart."},
 		{"s3.tls_key", &c.S3.TLSKey,
 			"Private key of the certificate, in PEM. It must not be world-readable."},
 		{"s3.allow_http", &c.S3.AllowHTTP,
@@ -181,8 +181,13 @@ func (c *Config) keySpecs() []keySpec {
 		{"admin.s3_url", &c.Admin.S3URL,
 			"URL at which the console reaches this node's S3 endpoint from the browser.\nEmpty: derived from " +
 				"s3.listen."},
+		{"admin.members_listen", &c.Admin.MembersListen,
+			"Listen address for the pages of members, without any administration. It can face\nthe Internet, and has " +
+				"the certificate and limits of [s3]. Empty: disabled."},
+		{"admin.members_url", &c.Admin.MembersURL,
+			"Public URL of members_listen, such as \"https://files.example.org\". Invitations use it."},
 		{"admin.tls_cert", &c.Admin.TLSCert,
-			"Certificate chain in PEM."},
+			"Certificate chain in PEM for admin.listen. \"acme\": obtained from [acme] for\nconsole_url."},
 		{"admin.tls_key", &c.Admin.TLSKey,
 			"Private key of the certificate, in PEM."},
 		{"admin.allow_http", &c.Admin.AllowHTTP,

@@ -10,7 +10,7 @@ import (
 // setting cannot be left out of resolvePaths.
 func TestEveryPathIsResolved(t *testing.T) {
 	notPaths := strings.Fields(`node.name node.zone peers.advertise s3.region s3.signature_v2 acme.email
-		acme.directory admin.console_url admin.s3_url log.level log.format mail.host mail.relay
+		acme.directory admin.console_url admin.members_url admin.s3_url log.level log.format mail.host mail.relay
 		peers.upload_limit peers.download_limit`)
 	for _, value := range []string{"relative", ACME, Syslog} {
 		l := &loader{out: &Loaded{File: "/etc/granary/granary.toml", origin: map[string]string{}}}

@@ -206,23 +206,66 @@ func (l *loader) validateAudit(a Audit) {
 	}
 }
 
-// originPattern matches a URL origin or the empty string.
-var originPattern = regexp.MustCompile(`^(https?://[a-z0-9.-]+(:[0-9]{1,5})?)?$`)
+// originPattern matches a URL origin or the empty string. Its second group is an IPv6 address.
+var originPattern = regexp.MustCompile(`^(https?://(?:[a-z0-9.-]+|\[([0-9a-f:]+)\])(:[0-9]{1,5})?)?$`)
 
 func checkURLOrigin(url string) error {
-	if !originPattern.MatchString(url) {
+	match := originPattern.FindStringSubmatch(url)
+	if match == nil {
 		return fmt.Errorf("%.80q: expected https://host or https://host:port, in lowercase and without a path", url)
+	}
+
+	// Browsers shorten an address before they send it, and the result must equal what the node has signed.
+	if ip, err := netip.ParseAddr(match[2]); match[2] != "" && (err != nil || ip.String() != match[2]) {
+		return fmt.Errorf("%.80q: expected an IPv6 address in its shortest form, such as [2001:db8::1]", url)
 	}
 	return nil
 }
 
-func (l *loader) validateAdmin(a Admin) {
-	l.recordKeyError("admin.console_url", checkURLOrigin(a.URL))
-	l.recordKeyError("admin.s3_url", checkURLOrigin(a.S3URL))
-	if a.URL != "" && strings.TrimSuffix(a.URL, ":443") == strings.TrimSuffix(a.S3URL, ":443") {
-		l.addError(l.originOf("admin.console_url"), "admin.console_url: %s is also admin.s3_url; the console "+
-			"needs its own host name or port, at which no objects are served", a.URL)
+// NormalizeOrigin formats a URL as browsers do, without the default port.
+func NormalizeOrigin(url string) string {
+	if strings.HasPrefix(url, "https:") {
+		return strings.TrimSuffix(url, ":443")
 	}
+	return strings.TrimSuffix(url, ":80")
+}
+
+// validateOrigins checks the public URLs. They must all differ, because browsers isolate only origins.
+func (l *loader) validateOrigins(a Admin) {
+	keyOf := map[string]string{}
+	for _, o := range []struct{ key, url string }{
+		{"admin.s3_url", a.S3URL}, {"admin.console_url", a.URL}, {"admin.members_url", a.MembersURL},
+	} {
+		l.recordKeyError(o.key, checkURLOrigin(o.url))
+		if other := keyOf[NormalizeOrigin(o.url)]; other != "" && o.url != "" {
+			l.addError(l.originOf(o.key), "%s: %s is also %s; the console needs its own host name or port, at which "+
+				"no objects are served", o.key, o.url, other)
+		}
+		keyOf[NormalizeOrigin(o.url)] = o.key
+	}
+
+	if a.TLSCert == ACME && !strings.HasPrefix(a.URL, "https://") {
+		l.addError(l.originOf("admin.tls_cert"), "admin.tls_cert: %s requires an https:// URL in admin.console_url",
+			ACME)
+	}
+}
+
+func (l *loader) validateMembersListener(a Admin) {
+	const listen, url = "admin.members_listen", "admin.members_url"
+	l.recordKeyError(listen, checkListenAddr(a.MembersListen, true))
+	l.checkPlainHTTP(listen, a.MembersListen, l.out.S3.TLS())
+	switch {
+	case a.MembersListen != "" && (a.MembersURL == "" || a.S3URL == ""):
+		l.addError(l.originOf(listen), "%s: requires %s and admin.s3_url, at which the browsers of members reach "+
+			"this listener and S3", listen, url)
+	case a.MembersListen == "" && a.MembersURL != "":
+		l.addError(l.originOf(url), "%s: requires %s", url, listen)
+	}
+}
+
+func (l *loader) validateAdmin(a Admin) {
+	l.validateOrigins(a)
+	l.validateMembersListener(a)
 	if d, longest := a.ObjectLockDelay, 365*24*time.Hour; d < time.Second || d > longest {
 		l.addError(l.originOf("admin.object_lock_delay"), "admin.object_lock_delay: %v: must be between 1s and %v",
 			d, longest)
@@ -244,9 +287,6 @@ func (l *loader) validateAdmin(a Admin) {
 // checkTLSPair checks that a section sets its certificate and private key together.
 func (l *loader) checkTLSPair(section, cert, key string) {
 	switch {
-	case cert == ACME && section == "admin":
-		l.addError(l.originOf("admin.tls_cert"), "admin.tls_cert: %s is not supported for the admin API: "+
-			"use a certificate file", ACME)
 	case cert == ACME:
 		if l.out.ACME.Email == "" {
 			l.addError(l.originOf(section+".tls_cert"), "%s.tls_cert: %s requires acme.email", section, ACME)

@@ -48,8 +48,9 @@ func newACMEServer(t *testing.T) *acmeServer {
 	return a
 }
 
-// check makes the authority resolve every name to one node, and returns a pool that trusts its certificates.
-func (a *acmeServer) check(t *testing.T, d *Daemon) *x509.CertPool {
+// check makes the authority validate every name at the listeners that stand for ports 80 and 443, and returns a pool
+// that trusts its certificates.
+func (a *acmeServer) check(t *testing.T, port80, port443 net.Listener) *x509.CertPool {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -68,7 +69,7 @@ func (a *acmeServer) check(t *testing.T, d *Daemon) *x509.CertPool {
 	port := func(l net.Listener) int { return l.Addr().(*net.TCPAddr).Port }
 	quiet, store := log.New(io.Discard, "", 0), db.NewMemoryStore()
 	issuer := ca.New(quiet, store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {}})
-	checker := va.New(quiet, port(d.listeners.http), port(d.listeners.web), false, l.Addr().String(), store)
+	checker := va.New(quiet, port(port80), port(port443), false, l.Addr().String(), store)
 	front := wfe.New(quiet, store, checker, issuer, []string{"test"}, false, false, 1, 1)
 	a.serve = front.Handler()
 	trust := x509.NewCertPool()
@@ -89,7 +90,7 @@ func TestACME(t *testing.T) {
 		c.S3.Domains = []string{"s3.example"}
 		c.Mail.Host, c.Mail.IMAPSListen, c.Mail.TLSCert = "mail.example", "127.0.0.1:0", config.ACME
 	})
-	trust := a.check(t, ds[2])
+	trust := a.check(t, ds[2].listeners.http, ds[2].listeners.web)
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
 	for _, name := range []string{"blog", "shop", "private"} {

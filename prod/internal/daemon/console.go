@@ -47,7 +47,8 @@ func adminAddresses(c config.Config) []string {
 // there is no TCP admin listener.
 func (d *Daemon) consoleURLs() nodeinfo.ConsoleOrigins {
 	c := d.opts.Config.Admin
-	at := nodeinfo.ConsoleOrigins{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL()))}
+	at := nodeinfo.ConsoleOrigins{S3: normalizeOrigin(cmp.Or(c.S3URL, d.S3URL())),
+		Members: normalizeOrigin(c.MembersURL)}
 	if d.listeners.admin != nil {
 		scheme := "http://"
 		if c.TLS() {
@@ -61,19 +62,19 @@ func (d *Daemon) consoleURLs() nodeinfo.ConsoleOrigins {
 // normalizeOrigin formats a URL as browsers do, without the default port. It replaces [::1] with localhost,
 // because a content security policy cannot contain an IPv6 literal.
 func normalizeOrigin(url string) string {
-	url = strings.Replace(url, "//[::1]", "//localhost", 1)
-	if strings.HasPrefix(url, "https:") {
-		return strings.TrimSuffix(url, ":443")
-	}
-	return strings.TrimSuffix(url, ":80")
+	return config.NormalizeOrigin(strings.Replace(url, "//[::1]", "//localhost", 1))
 }
 
-// s3Handler returns the S3 handler. If the console is enabled, the handler accepts its cross-origin requests.
+// s3Handler returns the S3 handler, which accepts the cross-origin requests of the console at each of its listeners.
 func (d *Daemon) s3Handler() http.Handler {
-	if d.listeners.admin == nil {
-		return d.node.S3()
+	var h http.Handler = d.node.S3()
+	at := d.consoleURLs()
+	for _, origin := range []string{at.URL, at.Members} {
+		if origin != "" {
+			h = console.AllowOrigin(origin, h)
+		}
 	}
-	return console.AllowOrigin(d.consoleURLs().URL, d.node.S3())
+	return h
 }
 
 // recordAudit adds a request from any endpoint to the in-memory record of recent requests and, if it is

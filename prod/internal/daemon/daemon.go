@@ -425,6 +425,11 @@ func (d *Daemon) startServers() {
 
 	d.serveMail()
 	d.serveWeb()
+	if d.listeners.members != nil {
+		d.startHTTPServer(d.listeners.members, d.newHTTPServer("members", console.NewHandler(d.consoleURLs().S3,
+			h.ForMembers()), limits))
+	}
+
 	limits.MaxHeaderSize = 64 << 10
 	d.startHTTPServer(d.listeners.socket, d.newHTTPServer("admin", profiling.WithProfiles(asSecure(h.WithoutAuth())),
 		limits))

@@ -36,13 +36,14 @@ type listeners struct {
 	meter   *telemetry.Meter
 	proxies inbound.TrustedProxies
 
-	s3     net.Listener
-	k2v    net.Listener // nil if disabled
-	web    net.Listener // nil if disabled
-	http   net.Listener // redirects plain HTTP to the websites; nil if disabled
-	socket net.Listener
-	admin  net.Listener            // nil if disabled
-	mail   map[string]net.Listener // by protocol
+	s3      net.Listener
+	k2v     net.Listener // nil if disabled
+	web     net.Listener // nil if disabled
+	http    net.Listener // redirects plain HTTP to the websites; nil if disabled
+	socket  net.Listener
+	admin   net.Listener            // nil if disabled
+	members net.Listener            // nil if disabled
+	mail    map[string]net.Listener // by protocol
 
 	// The node's alerts read these two fields while the daemon is still starting.
 	acmeManager  atomic.Pointer[acme.CertManager]
@@ -54,7 +55,7 @@ type listeners struct {
 }
 
 func (l *listeners) close() {
-	for _, listener := range []net.Listener{l.s3, l.k2v, l.web, l.http, l.socket, l.admin} {
+	for _, listener := range []net.Listener{l.s3, l.k2v, l.web, l.http, l.socket, l.admin, l.members} {
 		if listener != nil {
 			listener.Close()
 		}
@@ -97,6 +98,12 @@ func openListeners(f *dataDir, c config.Config, log *telemetry.Log, meter *telem
 	}
 	if err := l.listenMail(c); err != nil {
 		return l, err
+	}
+	if c.Admin.MembersListen != "" {
+		if l.members, err = l.listenTCP("members", "admin.members_listen", c.Admin.MembersListen, c.S3.TLSCert,
+			c.S3.TLSKey, http1, l.newConnLimiter("members", c.S3.MaxConnections)); err != nil {
+			return l, err
+		}
 	}
 	if err := l.listenAdmin(c); err != nil {
 		return l, err

@@ -167,7 +167,7 @@ type listenAddress struct{ key, addr string }
 // listenAddresses returns the fixed TCP addresses that a node with the given configuration listens at.
 func listenAddresses(c config.Config) []listenAddress {
 	list := []listenAddress{{"peers.listen", c.PeerListenAddr()}, {"s3.listen", c.S3.Listen},
-		{"k2v.listen", c.K2V.Listen}, {"admin.listen", c.Admin.Listen}}
+		{"k2v.listen", c.K2V.Listen}, {"admin.listen", c.Admin.Listen}, {"admin.members_listen", c.Admin.MembersListen}}
 	if c.Web.Listen != "" {
 		list = append(list, listenAddress{"web.listen", c.Web.Listen},
 			listenAddress{"web.http_listen", c.Web.HTTPListen})

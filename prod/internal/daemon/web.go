@@ -27,7 +27,7 @@ func reservedHosts(c config.Config) []string {
 	for _, domain := range c.S3.Domains {
 		hosts = append(hosts, domain, "*."+domain)
 	}
-	for _, origin := range []string{c.Admin.URL, c.Admin.S3URL} {
+	for _, origin := range []string{c.Admin.URL, c.Admin.S3URL, c.Admin.MembersURL} {
 		if u, err := url.Parse(origin); err == nil {
 			hosts = append(hosts, u.Host)
 		}
@@ -121,6 +121,9 @@ func (d *Daemon) openACME() (err error) {
 	if tlsListener == nil && c.S3.TLSCert == config.ACME {
 		tlsListener = d.listeners.s3
 	}
+	if tlsListener == nil && c.Admin.TLSCert == config.ACME {
+		tlsListener = d.listeners.admin
+	}
 	if tlsListener == nil {
 		return nil
 	}
@@ -155,12 +158,24 @@ func (d *Daemon) openACME() (err error) {
 	return nil
 }
 
+// consoleACMEHosts returns the host names in the public URLs of those listeners of the console that use ACME.
+func consoleACMEHosts(c config.Config) (hosts []string) {
+	for _, l := range []struct{ cert, origin string }{
+		{c.S3.TLSCert, c.Admin.S3URL}, {c.S3.TLSCert, c.Admin.MembersURL}, {c.Admin.TLSCert, c.Admin.URL},
+	} {
+		if u, err := url.Parse(l.origin); err == nil && l.cert == config.ACME {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
+}
+
 // findHostOwner returns the owner of the bucket that a website or virtual-hosted S3 host name refers to. It
-// returns "" for the S3 endpoint itself and for the mail server, and an error for a host that is not served.
+// returns "" for the S3 endpoint itself, the console and the mail server, and an error for a host that is not served.
 func (d *Daemon) findHostOwner(ctx context.Context, host string) (string, error) {
 	c := d.opts.Config
 	isHost := func(name string) bool { return name != "" && strings.EqualFold(host, name) }
-	if slices.ContainsFunc(c.Mail.WebHosts(), isHost) || slices.ContainsFunc(c.S3.Domains, isHost) {
+	if slices.ContainsFunc(slices.Concat(c.Mail.WebHosts(), c.S3.Domains, consoleACMEHosts(c)), isHost) {
 		return "", nil
 	}
 	b, err := d.node.WebsiteHandler().BucketForHost(ctx, host)

@@ -168,7 +168,11 @@ func (c *sourceComments) operationGroups() (groups []operationGroup) {
 		for _, s := range vars.Specs {
 			spec := s.(*ast.ValueSpec)
 			op := operationComment{name: spec.Names[0].Name}
-			pattern, ok := spec.Values[0].(*ast.CallExpr).Args[1].(*ast.BasicLit)
+			call := spec.Values[0].(*ast.CallExpr)
+			if len(call.Args) == 0 { // the declaration is followed by .ForMembers()
+				call = call.Fun.(*ast.SelectorExpr).X.(*ast.CallExpr)
+			}
+			pattern, ok := call.Args[1].(*ast.BasicLit)
 			if !ok {
 				c.t.Fatalf("the pattern of %s must be a string literal", op.name)
 			}

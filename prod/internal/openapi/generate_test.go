@@ -131,6 +131,9 @@ func (set *schemaSet) describeOperation(d *route.Description, op operationCommen
 		out["security"] = []object{{"token": []string{d.Scope.String()}}}
 		details += " Requires the scope " + d.Scope.String() + "."
 	}
+	if d.ForMembers {
+		details += " Also served by the listener for members."
+	}
 	out["description"] = strings.TrimSpace(details)
 	var params []object
 	if m := pathParam.FindStringSubmatch(d.Path); m != nil {

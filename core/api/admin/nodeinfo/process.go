@@ -10,6 +10,8 @@ import (
 type ConsoleOrigins struct {
 	URL string `json:"url"`
 	S3  string `json:"s3_url"`
+	// Members is the origin of the listener for members. It is absent if there is none.
+	Members string `json:"members_url,omitempty"`
 }
 
 // Certificate describes a TLS certificate that a node presents to clients.

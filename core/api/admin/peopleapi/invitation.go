@@ -53,13 +53,16 @@ type AcceptInvitationRequest struct {
 	Password string `json:"password"` // at least 10 characters
 }
 
+// invitationOrigin prefers the listener for members, because the invited person may be unable to reach the other.
+func (h *Handler) invitationOrigin() string { return cmp.Or(h.Console.Members, h.Console.URL) }
+
 func (h *Handler) checkInviteRequest(r route.Request, in InviteUserRequest) error {
 	switch {
 	case h.Accounts == nil:
 		return route.ErrMissingComponent("has no users")
 	case in.ValidSeconds < 0 || in.ValidSeconds > invitationSecondsMax:
 		return route.BadRequest("an invitation cannot be valid for %d seconds: want at most 30 days", in.ValidSeconds)
-	case h.Console.URL == "":
+	case h.invitationOrigin() == "":
 		return route.ErrNoConsole()
 	case in.ReplaceOpenID:
 		return requireAdminScope(r, "replacing a sign-in through an OpenID provider")
@@ -84,7 +87,7 @@ func (h *Handler) InviteUser(r route.Request, in InviteUserRequest) (out UserInv
 	if err != nil {
 		return out, err
 	}
-	out.URL = h.Console.URL + "/#invitation?token=" + token // browsers do not send the fragment to the server
+	out.URL = h.invitationOrigin() + "/#invitation?token=" + token // browsers do not send the fragment
 
 	if !in.Revoke {
 		out.Kept, err = h.countIssued(user.ID)

@@ -38,6 +38,8 @@ type LoginOptions struct {
 	Provider string `json:"provider,omitempty"` // name of the provider; absent if single sign-on is not set up
 	// ConsoleURL is the origin to which the provider sends people back, and at which they must start.
 	ConsoleURL string `json:"console_url,omitempty"`
+	// MembersOnly is set at the listener for members, which accepts neither admin tokens nor sign-in links.
+	MembersOnly bool `json:"members_only,omitempty"`
 	// HTTPPasswords is set if the node accepts passwords from other machines without HTTPS.
 	HTTPPasswords bool `json:"http_passwords,omitempty"`
 	// PasskeyURL is the origin at which the node accepts passkeys. It is absent if there is none.
@@ -74,6 +76,14 @@ type LoginSession struct {
 	Device string `json:"device,omitempty"`
 }
 
+// listenerURL returns the configured origin of the listener that has received a request, or "" if there is none.
+func (h *Handler) listenerURL(r route.Request) string {
+	if route.IsMembersListener(r.Ctx) {
+		return h.Console.Members
+	}
+	return h.Console.URL
+}
+
 // findLoginProvider returns the provider with a client ID. ok is false if there is none.
 func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
 	if i := slices.IndexFunc(all, func(p identity.Provider) bool { return p.ClientID != "" }); i >= 0 {
@@ -83,14 +93,15 @@ func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
 }
 
 // GetLoginOptions reads only this node's copy, so that the sign-in page also loads without a quorum.
-func (h *Handler) GetLoginOptions(route.Request, route.NoBody) (LoginOptions, error) {
+func (h *Handler) GetLoginOptions(r route.Request, _ route.NoBody) (LoginOptions, error) {
 	if h.Accounts == nil {
 		return LoginOptions{}, nil
 	}
-	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords, PasskeyURL: h.passkeyURL()}
+	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords, PasskeyURL: h.passkeyURL(r),
+		MembersOnly: route.IsMembersListener(r.Ctx)}
 	all, err := h.Accounts.Providers()
 	if p, ok := findLoginProvider(all); ok {
-		out.Provider, out.ConsoleURL = p.Name, h.Console.URL
+		out.Provider, out.ConsoleURL = p.Name, h.listenerURL(r)
 	}
 	return out, err
 }
@@ -103,12 +114,12 @@ func (h *Handler) loginApplication(r route.Request) (app oidc.Application, usern
 		return app, "", err
 	}
 	p, ok := findLoginProvider(all)
-	if !ok || h.Console.URL == "" {
+	if !ok || h.listenerURL(r) == "" {
 		return app, "", &route.Error{Status: http.StatusConflict, Code: "sign_in_not_configured",
 			Message: "single sign-on is not set up", Hint: "see granary provider add --help"}
 	}
 	return oidc.Application{Provider: oidc.Provider{Issuer: p.Issuer, JWKS: p.JWKS}, ClientID: p.ClientID,
-			ClientSecret: p.ClientSecret, Scopes: p.Scopes, RedirectURL: h.Console.URL + "/"},
+			ClientSecret: p.ClientSecret, Scopes: p.Scopes, RedirectURL: h.listenerURL(r) + "/"},
 		cmp.Or(p.UsernameClaim, "preferred_username"), nil
 }
 

@@ -64,27 +64,27 @@ func passkeyChallengeOf(p passkey.RelyingParty, challenge []byte) PasskeyChallen
 }
 
 // relyingParty returns the console's identity in WebAuthn. It comes from the configuration, never from the request.
-func (h *Handler) relyingParty() (passkey.RelyingParty, error) {
-	p, ok := passkey.NewRelyingParty(h.Console.URL)
+func (h *Handler) relyingParty(r route.Request) (passkey.RelyingParty, error) {
+	p, ok := passkey.NewRelyingParty(h.listenerURL(r))
 	if !ok || h.Accounts == nil {
 		return p, &route.Error{Status: http.StatusConflict, Code: "passkeys_not_configured",
 			Message: "passkeys require a console with HTTPS and a host name",
-			Hint:    "set admin.console_url to a URL such as https://files.example.org"}
+			Hint:    "set admin.console_url or admin.members_url to a URL such as https://files.example.org"}
 	}
 	return p, nil
 }
 
 // passkeyURL returns the origin at which this node accepts passkeys, or "" if there is none.
-func (h *Handler) passkeyURL() string {
-	if p, err := h.relyingParty(); err == nil && h.Accounts.CheckPasskeysEnabled() == nil {
+func (h *Handler) passkeyURL(r route.Request) string {
+	if p, err := h.relyingParty(r); err == nil && h.Accounts.CheckPasskeysEnabled() == nil {
 		return p.Origin
 	}
 	return ""
 }
 
 // StartPasskeyLogin serves POST /v1/login/passkey/start.
-func (h *Handler) StartPasskeyLogin(route.Request, route.NoBody) (PasskeyChallenge, error) {
-	p, err := h.relyingParty()
+func (h *Handler) StartPasskeyLogin(r route.Request, _ route.NoBody) (PasskeyChallenge, error) {
+	p, err := h.relyingParty(r)
 	if err != nil {
 		return PasskeyChallenge{}, err
 	}
@@ -94,7 +94,7 @@ func (h *Handler) StartPasskeyLogin(route.Request, route.NoBody) (PasskeyChallen
 
 // FinishPasskeyLogin serves POST /v1/login/passkey.
 func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (LoginSession, error) {
-	p, err := h.relyingParty()
+	p, err := h.relyingParty(r)
 	if err != nil {
 		return LoginSession{}, err
 	}
@@ -119,7 +119,7 @@ func (h *Handler) ListMyPasskeys(r route.Request, c *identity.Caller, _ route.No
 
 // StartMyPasskey serves POST /v1/my/passkeys/start.
 func (h *Handler) StartMyPasskey(r route.Request, c *identity.Caller, in StartPasskeyRequest) (PasskeyOptions, error) {
-	p, err := h.relyingParty()
+	p, err := h.relyingParty(r)
 	if err != nil {
 		return PasskeyOptions{}, err
 	}
@@ -142,7 +142,7 @@ func (h *Handler) StartMyPasskey(r route.Request, c *identity.Caller, in StartPa
 
 // AddMyPasskey serves POST /v1/my/passkeys.
 func (h *Handler) AddMyPasskey(r route.Request, c *identity.Caller, in AddPasskeyRequest) (Passkey, error) {
-	p, err := h.relyingParty()
+	p, err := h.relyingParty(r)
 	if err != nil {
 		return Passkey{}, err
 	}

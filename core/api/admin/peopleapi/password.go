@@ -55,7 +55,7 @@ func (h *Handler) admitPassword(r route.Request) (context.Context, error) {
 	case !h.isSecure(r.HTTP):
 		return nil, &route.Error{Status: http.StatusForbidden, Code: "https_required",
 			Message: "passwords are accepted only over HTTPS",
-			Hint:    "the operator must set admin.tls_cert, or list the HTTPS proxy in s3.trusted_proxies"}
+			Hint:    "the operator must configure a certificate, or list the HTTPS proxy in s3.trusted_proxies"}
 	}
 	return limit.WithClient(r.Ctx, limit.ClientFrom(limit.ContextForRequest(r.HTTP))), nil
 }

@@ -29,7 +29,7 @@ type Account struct {
 	User   string   `json:"user"` // the user's ID, such as user/anna
 	Groups []string `json:"groups,omitempty"`
 	// Scope is the highest scope of the user's groups, up to that of the inviter. It is absent if the user is not
-	// an operator.
+	// an operator, and at the members' listener.
 	Scope    string `json:"scope,omitempty"`
 	S3URL    string `json:"s3_url"`
 	S3Region string `json:"s3_region"`
@@ -65,7 +65,7 @@ func AsPerson[In, Out any](
 }
 
 func (h *Handler) accountOf(ctx context.Context, c *identity.Caller) Account {
-	out := Account{User: string(c.Principal.ID), Scope: route.SessionScope(c), S3URL: h.Console.S3,
+	out := Account{User: string(c.Principal.ID), Scope: route.SessionScope(ctx, c), S3URL: h.Console.S3,
 		S3Region: h.ProcessInfo(ctx).S3Region, Password: c.HasPassword()}
 	for _, g := range c.Groups {
 		out.Groups = append(out.Groups, string(g.ID))

@@ -32,6 +32,8 @@ type Provider struct {
 	ProviderSettings
 	// RedirectURL is the responding node's redirect URI, which must be registered at the provider for sign-in.
 	RedirectURL string `json:"redirect_url,omitempty"`
+	// MembersRedirectURL is the same for its listener for members.
+	MembersRedirectURL string `json:"members_redirect_url,omitempty"`
 }
 
 // SetProviderRequest is a request to add an OpenID provider, or to replace all of its settings.
@@ -47,6 +49,9 @@ func (h *Handler) providerOf(p identity.Provider) Provider {
 		ClientID: p.ClientID, Scopes: p.Scopes, UsernameClaim: p.UsernameClaim, JWKS: p.JWKS}}
 	if p.ClientID != "" && h.Console.URL != "" {
 		out.RedirectURL = h.Console.URL + "/"
+	}
+	if p.ClientID != "" && h.Console.Members != "" {
+		out.MembersRedirectURL = h.Console.Members + "/"
 	}
 	return out
 }

@@ -84,11 +84,15 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 	if needed == ScopeMetrics && secret == "" && IsLocalRequest(r) {
 		return t, nil
 	}
-	if secret == "" {
+	if secret == "" && !IsMembersListener(r.Context()) {
 		return t, errUnauthorized()
 	}
 	if a.People != nil && identity.IsConsoleBearer(secret) {
 		return a.authorizePerson(r, needed)
+	}
+	if IsMembersListener(r.Context()) {
+		return t, &Error{Status: http.StatusUnauthorized, Code: "unauthorized",
+			Message: "this address accepts only the sessions of people", Hint: "sign in with your account"}
 	}
 
 	t, isSession := a.Sessions.Find(secret, false)
@@ -187,7 +191,7 @@ func (a *Authenticator) authorizePerson(r *http.Request, needed Scope) (t identi
 	if err != nil {
 		return t, err
 	}
-	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: SessionScope(c), Owner: c.TokenOwner(),
+	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: SessionScope(r.Context(), c), Owner: c.TokenOwner(),
 		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
 		if t.Scope != groupScope(c) {

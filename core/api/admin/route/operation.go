@@ -29,6 +29,8 @@ type Description struct {
 	// Path has at most one {parameter}. A final slash also matches every path below it.
 	Path  string
 	Scope Scope
+	// ForMembers is set if the members' listener serves the operation too.
+	ForMembers bool
 	// Query lists the query parameters. Requests with any other parameter are rejected, unless Unparsed is set.
 	Query []QueryParam
 	// Body is the type of the JSON request body, or nil if there is none. BodyOptional allows an empty body.

@@ -20,17 +20,21 @@ type Router struct {
 	audit  audit.Sink // nil if there is no audit log
 	mux    *http.ServeMux
 	scopes map[string]Scope // required scope by route pattern
+
+	forMembers map[string]bool // by route pattern
 }
 
 // NewRouter returns a Router for the operations. Each operation is served by the handler whose type is the
 // receiver of its method, and NewRouter panics if there is none. The audit log may be nil.
 func NewRouter(env rt.Env, auth *Authenticator, log audit.Sink, operations []*Description, handlers ...any) *Router {
-	router := &Router{env: env, auth: auth, audit: log, mux: http.NewServeMux(), scopes: map[string]Scope{}}
+	router := &Router{env: env, auth: auth, audit: log, mux: http.NewServeMux(), scopes: map[string]Scope{},
+		forMembers: map[string]bool{}}
 	for _, d := range operations {
 		i := slices.IndexFunc(handlers, func(h any) bool { return reflect.TypeOf(h) == d.handlerType })
 		if i < 0 {
 			rt.Break("admin: %s needs a handler of type %s", d.Pattern(), d.handlerType)
 		}
+		router.forMembers[d.Pattern()] = d.ForMembers
 		router.addRoute(d.Scope, d.Pattern(), func(w http.ResponseWriter, r *http.Request) {
 			d.serve(router, handlers[i], w, r)
 		})

@@ -75,8 +75,12 @@ func groupScope(c *identity.Caller) string {
 	return Scopes[highest]
 }
 
-// SessionScope is groupScope, limited to the scope of the operator who invited the person.
-func SessionScope(c *identity.Caller) string {
+// SessionScope is groupScope, limited to the scope of the operator who invited the person. ctx is that of the
+// request: at the members' listener, nobody has a scope.
+func SessionScope(ctx context.Context, c *identity.Caller) string {
+	if IsMembersListener(ctx) {
+		return ""
+	}
 	scope := groupScope(c)
 	if scope == identity.AdminScope && !c.MayHaveAdminScope() {
 		return ScopeKeys.String()

@@ -16,7 +16,7 @@ export async function signInPage() {
       passkeyButton(options),
       passwordForm(options),
     ),
-    h("details.narrow", h("summary", "For operators"), h("div.stack", operatorForms())),
+    !options.members_only && h("details.narrow", h("summary", "For operators"), h("div.stack", operatorForms())),
   ];
 }
 

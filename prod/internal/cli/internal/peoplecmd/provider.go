@@ -60,6 +60,9 @@ func (c providerAddCmd) Run(a *app.App) (err error) {
 		} else if p.ClientID != "" {
 			a.Printf("The redirect URI is admin.console_url of a node with a console, followed by a slash.\n")
 		}
+		if p.MembersRedirectURL != "" {
+			a.Printf("Register this redirect URI for members: %s\n", p.MembersRedirectURL)
+		}
 		a.Printf("Next, choose whom to trust: granary trust add --help\n")
 	})
 }
