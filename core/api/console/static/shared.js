@@ -25,7 +25,7 @@ export const isInShared = (links, folder) =>
 function linkList(links) {
   const describe = l => (isOwn(l) ? l.prefix : `${l.prefix} (by ${l.owner_name ?? l.owner.replace(/^user\//, "")})`),
     rest = links.length > shownMax ? [`and ${formatNumber(links.length - shownMax)} more`] : [];
-  return h("pre.keys", { tabindex: 0 }, [...links.slice(0, shownMax).map(describe), ...rest].join("\n"));
+  return h("pre.keys", { tabindex: 0 }, [...links.map(describe).sort().slice(0, shownMax), ...rest].join("\n"));
 }
 
 // affectedLinks prepares the deletion or the move of entries. notice names the links to them and their contents, and
@@ -42,7 +42,7 @@ export async function affectedLinks(s3, entries) {
     staying.length && [
       h(
         "div.verdict",
-        badge("warn", `${pluralize(staying.length, "share link")} of other people will stay.`),
+        badge("warn", `${pluralize(staying.length, "share link")} that others created will stay.`),
         h("p", "Such a link opens whatever gets the old name later. Ask its owner to revoke it."),
       ),
       linkList(staying),
