@@ -288,6 +288,10 @@ func (g *generator) writeHousehold() {
 		probe{request: request{API: "admin", Line: "POST /v1/login/password",
 			Body: fmt.Sprintf(`{"name":"cleo","password":%q}`, password)}, Status: 200})
 	g.addProbe(200, request{API: "admin", Line: "GET /v1/default-quota"})
+
+	link = g.matchOutput("share create --file --expires "+lifetime+" objects/"+g.Objects[0].Key, `#(\S+)`)[1]
+	g.Probes = append(g.Probes, probe{request: visit(`{"op":"download"}`), Status: 200},
+		probe{request: visit(`{"op":"list"}`), Status: 403})
 }
 
 // writeSettings configures a bucket that stays empty, so that nothing expires and no event is sent.
