@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +27,7 @@ import (
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/config"
+	"granary/sim/outside"
 	"granary/sim/testtier"
 )
 
@@ -309,5 +311,31 @@ func TestIPv6URLs(t *testing.T) {
 	resp, text := fromPage(t, client, origin, "GET", signed.URL)
 	if resp.StatusCode != 200 || resp.Header.Get("Access-Control-Allow-Origin") != origin {
 		t.Errorf("%s: %d %v %s", signed.URL, resp.StatusCode, resp.Header, text)
+	}
+}
+
+// TestProviderReturnsToSameListener checks that single sign-on does not send a member to the private address.
+func TestProviderReturnsToSameListener(t *testing.T) {
+	d := start(t, optionsFromGuide(t, "trusted_proxies"))
+	p := &outside.Provider{Now: time.Now, ClientID: "console"}
+	server := httptest.NewUnstartedServer(p)
+	p.Issuer = "http://" + server.Listener.Addr().String()
+	server.Start()
+	t.Cleanup(server.Close)
+	added := callExpecting(t, 200, bearerClient{overSocket(d), "http://admin", ""}, admin.SetProvider.For("home"),
+		peopleapi.SetProviderRequest{ProviderSettings: peopleapi.ProviderSettings{Issuer: p.Issuer,
+			ClientID: p.ClientID}})
+
+	if added.MembersRedirectURL != "https://files.example.org/" {
+		t.Errorf("the redirect URI for members is %q", added.MembersRedirectURL)
+	}
+	for listener, want := range map[net.Listener]string{
+		d.listeners.admin: added.RedirectURL, d.listeners.members: added.MembersRedirectURL,
+	} {
+		got := callExpecting(t, 200, bearerClient{http.DefaultClient, "http://" + listener.Addr().String(), ""},
+			admin.StartLogin, peopleapi.StartLoginRequest{Verifier: strings.Repeat("v", 43)})
+		if !strings.Contains(got.URL, "redirect_uri="+url.QueryEscape(want)) {
+			t.Errorf("%s does not return to %s", got.URL, want)
+		}
 	}
 }
