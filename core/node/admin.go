@@ -57,6 +57,7 @@ func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
 	c.Keys, c.Directory, c.Places = n.identities, n.identities, n.buckets
 	c.Blocks, c.Rows = n.repair, rowMaintainer{n.tables.Repairer, n.tables}
 	c.Objects, c.GarbageBytes, c.Previews = n.objects, n.reclaimer.GarbageBytes, n.lifecycle
+	c.Versions = n.objects
 	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
 	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
 	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,

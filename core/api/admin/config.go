@@ -25,6 +25,7 @@ import (
 	"granary/core/internal/lib/oidc"
 	"granary/core/internal/lib/password"
 	"granary/core/internal/service/merge"
+	"granary/core/internal/service/trash"
 	"granary/core/lib/job"
 	"granary/core/rt"
 	"granary/core/service/alert"
@@ -62,6 +63,8 @@ type Config struct {
 	Usage UsageSource
 	// Objects is the cluster's object store. If nil, lifecycle previews are empty and objects count as private.
 	Objects ObjectReader
+	// Versions holds the versions in the trash of places. If nil, the operations on a trash fail.
+	Versions trash.Objects
 	// Previews counts the effect of lifecycle rules. If nil, previews are empty.
 	Previews bucketapi.LifecyclePreviewer
 	// Lifecycle applies lifecycle rules on demand. If nil, such requests fail.

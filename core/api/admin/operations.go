@@ -13,6 +13,7 @@ import (
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/api/admin/trashapi"
 )
 
 // This file is the description of the admin API. The router, the Go client and the OpenAPI document are all
@@ -542,4 +543,29 @@ var (
 	ProxyMailS3 = route.Raw[[]byte](route.ScopeAdmin, "/v1/mail/s3/", route.MediaAny, (*mailapi.Handler).ProxyMailS3)
 	// ProxyMailK2V forwards a K2V request to the mail buckets, signed with the mail access key.
 	ProxyMailK2V = route.Raw[[]byte](route.ScopeAdmin, "/v1/mail/k2v/", route.MediaAny, (*mailapi.Handler).ProxyMailK2V)
+)
+
+// Trash: the deleted and replaced files of a place.
+var (
+	// SetTrash enables or disables the trash of a place.
+	SetTrash = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/trash", (*bucketapi.Handler).SetTrash)
+	// SetTrashEmptier grants or revokes the permission of a user or group to empty the trash.
+	SetTrashEmptier = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/emptiers",
+		(*bucketapi.Handler).SetTrashEmptier)
+	// ListTrash returns one page of the deleted and replaced files of a place.
+	ListTrash = route.Resource(route.ScopeKeys, "GET /v1/buckets/{name}/trash", (*trashapi.Handler).ListTrash)
+	// RestoreFromTrash makes deleted or replaced files current again. It needs no free quota.
+	RestoreFromTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/restore",
+		(*trashapi.Handler).RestoreFromTrash)
+	// EmptyTrash permanently deletes one page of the trash, except for files under object lock.
+	EmptyTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/empty", (*trashapi.Handler).EmptyTrash)
+
+	// ListMyTrash lists a trash for a person who may list the versions in the place.
+	ListMyTrash = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/trash", (*trashapi.Handler).ListMyTrash)
+	// RestoreFromMyTrash restores the files that the person may read and write.
+	RestoreFromMyTrash = route.Resource(route.ScopeUser, "POST /v1/my/buckets/{name}/trash/restore",
+		(*trashapi.Handler).RestoreFromMyTrash)
+	// EmptyMyTrash empties a trash for the owner of a private place, or for a member whom an operator has named.
+	EmptyMyTrash = route.Resource(route.ScopeUser, "POST /v1/my/buckets/{name}/trash/empty",
+		(*trashapi.Handler).EmptyMyTrash)
 )

@@ -14,6 +14,7 @@ import (
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/admin/statusapi"
+	"granary/core/api/admin/trashapi"
 )
 
 // subjects holds the handler of each subject of the API.
@@ -25,6 +26,7 @@ type subjects struct {
 	status  *statusapi.Handler
 	cluster *clusterapi.Handler
 	people  *peopleapi.Handler
+	trash   *trashapi.Handler
 	repair  *repairapi.Handler
 	monitor *monitorapi.Handler
 	backup  *backupapi.Handler
@@ -72,6 +74,8 @@ func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subje
 		Limits: peopleapi.NewLimits(c.Env), Access: s.access,
 	}
 
+	s.trash = &trashapi.Handler{Env: c.Env, Buckets: c.Buckets, Objects: c.Versions, Auth: auth}
+
 	s.repair = &repairapi.Handler{
 		Env: c.Env, Cluster: c.Cluster, Buckets: c.Buckets, Blocks: c.Blocks, Rows: c.Rows, Verifier: c.Verifier,
 		Losses: c.Losses, TakeSnapshot: c.TakeSnapshot, Peers: peers, Delays: s.lock,
@@ -95,5 +99,5 @@ func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subje
 // handlers returns the handlers for the router.
 func (s *subjects) handlers() []any {
 	return []any{s.access, s.lock, s.buckets, s.layout, s.status, s.cluster, s.people, s.repair, s.monitor, s.backup,
-		s.mail}
+		s.mail, s.trash}
 }

@@ -52,15 +52,15 @@ type Entry struct {
 	Scope string `json:"scope,omitempty"`
 	// Grantee is the ID of the access key that gains or loses Permissions.
 	Grantee string `json:"grantee,omitempty"`
-	// Permissions is a comma-separated list of read, write, owner, create-buckets, enable-object-lock and
-	// set-dates.
+	// Permissions is a comma-separated list of read, write, owner, create-buckets, enable-object-lock,
+	// set-dates and empty-trash.
 	Permissions string `json:"permissions,omitempty"`
 	// MaxRetentionDays is the maximum retention that the request sets; 0 means the default.
 	MaxRetentionDays int `json:"max_retention_days,omitempty"`
 	// Policy is the bucket policy that the request stored. It is never truncated, since that could hide a
 	// statement.
 	Policy string `json:"policy,omitempty"`
-	// Change is the requested change to a user, group or role, as JSON. It is never truncated either.
+	// Change is the requested change to a user, group, role or trash, as JSON. It is never truncated either.
 	Change string `json:"change,omitempty"`
 }
 

@@ -66,6 +66,7 @@ type operatorBuckets struct{ Buckets }
 // withOperatorGrant returns a copy of b on which the operator has all permissions.
 func withOperatorGrant(b bucket.Bucket, as signer.Operator) bucket.Bucket {
 	b.Grants = slices.Concat([]bucket.Grant{{Key: as.ID, Read: true, Write: true, Owner: true}}, b.Grants)
+	b.BypassTrash = true
 	return b
 }
 

@@ -73,6 +73,8 @@ const (
 	FeatureLinkBlocking Feature = 2
 	// FeaturePlaces creates a bucket and its quota in one step.
 	FeaturePlaces Feature = 2
+	// FeatureTrash gives places a trash, and marks the delete markers that renames leave in them.
+	FeatureTrash Feature = 2
 	// FeatureClusterSettings applies the default quota and the maximum lifetime of share links.
 	FeatureClusterSettings Feature = 2
 )

@@ -10,6 +10,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"time"
 
 	"granary/core/s3/tagging"
@@ -25,6 +26,8 @@ type Version struct {
 	Size     int64
 	Tags     tagging.Set
 	Modified time.Time
+	// Written, if not zero, replaces Modified as the time at which the next older version became noncurrent.
+	Written time.Time
 }
 
 // ExpirationTime returns the earliest time at which a rule expires the current version of an object, and that rule's
@@ -81,7 +84,7 @@ func (r Rules) NewEvaluator(day DayLength, now time.Time, key string) *Evaluator
 // Add adds the next older version, and reports whether it is an expired noncurrent version that must
 // be deleted permanently.
 func (e *Evaluator) Add(v Version) (expired bool) {
-	e.last, e.lastReplaced = v, e.last.Modified
+	e.last, e.lastReplaced = v, cmp.Or(e.last.Written, e.last.Modified)
 	if e.count == 0 {
 		e.current = v
 	} else {

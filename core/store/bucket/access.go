@@ -21,7 +21,7 @@ type AccessDecision struct {
 //
 //  1. Each limit of the caller (of its key, its share link and its session) must allow the request.
 //  2. A Deny of an identity policy refuses. So does the public access block for a share link, which also opens
-//     only the bucket that it was created for.
+//     only the bucket that it was created for. A trash refuses the actions that could destroy its contents.
 //  3. The owner permission allows reading, replacing and deleting the bucket policy.
 //  4. A Deny of the bucket policy refuses.
 //  5. A grant allows. So does an identity policy, except in the buckets of a Reservation.
@@ -38,6 +38,8 @@ func (b *Bucket) Decide(c *identity.Caller, r policy.Request) AccessDecision {
 		return AccessDecision{ExplicitDeny: true, Rule: "the public access block disables share links"}
 	case c != nil && c.Key.Share != nil && !c.Key.OpensBucket(b.Created):
 		return AccessDecision{ExplicitDeny: true, Rule: "the share link is for another bucket of this name"}
+	case b.Trash && !b.BypassTrash && slices.Contains(actionsAgainstTrash, r.Action):
+		return AccessDecision{ExplicitDeny: true, Rule: "the place has a trash, so only operators may do that"}
 	case r.Action.IsServiceAction():
 		return decideServiceAction(c, r.Action, allowedBy)
 	case r.Action.GrantedBy() == 0:

@@ -98,10 +98,19 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 		return nil, err
 	}
 
+	saved, _ := s.toBucket(row, entry.Bucket)
 	// The bucket keeps its creation time, by which the restored share links recognize it.
 	b, err := s.createBucket(ctx, entry.Bucket, row.Incarnation.Value)
+	if errors.Is(err, ErrBucketOwned) && b.Place { // its record does not show whether it has a trash by now
+		b, err = s.ByNameFromQuorum(ctx, entry.Bucket)
+	}
 	if err != nil && !errors.Is(err, ErrBucketOwned) {
 		return nil, err
+	}
+	if b.Trash && !saved.Trash {
+		if b, err = s.SetTrash(ctx, b, false); err != nil {
+			return nil, err
+		}
 	}
 	if v := row.Versioning.Value; v != Unversioned && v != b.Versioning {
 		if err := s.SetVersioning(ctx, b, v); err != nil {
@@ -115,6 +124,12 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 	}
 	if err := s.restoreSettings(ctx, b, row); err != nil {
 		return nil, err
+	}
+	if saved.Trash && !b.Trash {
+		b.Lifecycle = saved.Lifecycle
+		if _, err := s.SetTrash(ctx, b, true); err != nil {
+			return nil, err
+		}
 	}
 	return row.Replication.Value, s.SyncNotificationFeeds(ctx, b)
 }

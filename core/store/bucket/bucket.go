@@ -65,6 +65,11 @@ type Bucket struct {
 	ReservedFor string
 	// Place is set if CreatePlace created the bucket. A place does not count toward the quota of its owner.
 	Place bool
+	// Trash is set if the place keeps deleted and replaced objects for lifecycle.TrashDays; see Store.SetTrash.
+	Trash bool
+	// BypassTrash is never stored. An endpoint sets it in its own copy to authorize an operator's request, or the
+	// emptying of the trash.
+	BypassTrash bool
 	// Consistency is the default consistency level of requests for the bucket's objects.
 	Consistency table.Consistency
 	// CORS holds the cross-origin resource sharing rules, or nil.
@@ -123,6 +128,8 @@ type Grant struct {
 	Read  bool // get, head, list
 	Write bool // put, delete, multipart
 	Owner bool // delete the bucket and change its grants; does not imply Read or Write
+	// EmptyTrash lets a member empty the trash of a shared place after signing in. It allows no S3 request.
+	EmptyTrash bool
 }
 
 // Sentinel errors, for use with errors.Is.

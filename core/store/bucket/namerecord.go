@@ -84,6 +84,9 @@ func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
 		return n, err
 	}
 	lock, err := global.ReadLocal(s.global, s.rows.writeLocks, string(b.ID[:]))
+	if n.Incarnation.Trash { // the row may not have reached this node
+		lock = lock.Join(writeLockRow{Count: firstTrashWriteLock, Versioning: Versioned})
+	}
 	n.WriteLock, n.Locked = lock.Count, lock.State != writesOpen
 	n.Versioning, n.Consumers, n.ObjectLock = lock.Versioning, lock.Consumers, b.ObjectLock != nil
 	return n, err
@@ -155,6 +158,9 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 			next.Stamp = stamp
 			if incarnation.Live && incarnation.Created == 0 {
 				next.Incarnation.Created = stamp.Time().UnixMilli()
+			}
+			if incarnation.Trash {
+				next.WriteLock, next.Versioning = firstTrashWriteLock, Versioned
 			}
 			decided = next
 			return codec.Seal(kindNameRecord, 1, next)

@@ -9,11 +9,25 @@ import (
 	"strings"
 
 	"granary/core/cluster/membership"
+	"granary/core/s3/policy"
 	"granary/core/store/identity"
+	"granary/core/store/table/replica"
 )
 
-// ErrInvalidPlace means that a place was requested without a quota, or for somebody who is not a user or group.
+// ErrInvalidPlace means that a place was requested without a quota or for somebody who is not a user or group, or
+// that a bucket is not a place.
 var ErrInvalidPlace = errors.New("invalid place")
+
+// ErrTrashNeedsVersioning means that versioning cannot be suspended, because the place has a trash.
+var ErrTrashNeedsVersioning = errors.New("the trash of a place requires versioning")
+
+// actionsAgainstTrash lists the actions that could destroy the contents of a trash, or remove its protection. No
+// grant or policy allows them in a place that has one.
+var actionsAgainstTrash = []policy.Action{"s3:DeleteObjectVersion", "s3:PutBucketVersioning",
+	"s3:PutLifecycleConfiguration", "s3:DeleteBucket"}
+
+// firstTrashWriteLock is the initial version of the write lock row of a place that is created with a trash.
+const firstTrashWriteLock = 1
 
 // defaultPlaceName returns the default bucket name for the place of a user or group. That is the owner's name,
 // unless a bucket cannot have it.
@@ -25,15 +39,16 @@ func defaultPlaceName(owner identity.KeyID, reservations []Reservation) string {
 	return fmt.Sprintf("%.57s-files", strings.NewReplacer("_", "-", "@", "-", ".", "-").Replace(name))
 }
 
-// CreatePlace creates a place: a bucket with a quota, in which a user or group can read and write. They do not get
-// the owner permission, with which they could publish the bucket, or delete it and recreate it without the quota.
+// CreatePlace creates a place: a bucket with a quota and a trash, in which a user or group can read and write. They do
+// not get the owner permission, with which they could publish the bucket, or delete it and recreate it without the
+// quota.
 //
-// The quota is part of the name's Paxos record, from which every node derives both the grant and the quota setting.
-// Creation is therefore a single durable step, and no node ever sees the grant without the quota.
+// The quota and the trash are part of the name's Paxos record, from which every node derives both the grant and these
+// settings. Creation is therefore a single durable step, and no node ever sees the grant without them.
 //
 // If quotaBytes is 0, a new place gets the quota of its user, or else the default quota. If the owner already has
 // this place, CreatePlace changes only its quota, and only if one is given. It never grants access to an existing
-// bucket. If name is empty, it is derived from the owner's name. Cost: two round trips for a new place.
+// bucket. If name is empty, it is derived from the owner's name. Cost of a new place: as SetVersioning.
 //
 // Errors: ErrInvalidPlace, ErrInvalidName, ErrBucketExists, identity.ErrNoSuchKey,
 // membership.ErrUpgradeUnfinished; *quorum.Error, after which the call can be repeated.
@@ -41,7 +56,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	if owner.Kind() != identity.KindUser && owner.Kind() != identity.KindGroup {
 		return Bucket{}, fmt.Errorf("%w: the owner is %.80q; want user/NAME or group/NAME", ErrInvalidPlace, owner)
 	}
-	if err := s.requireFeature(membership.FeaturePlaces); err != nil {
+	if err := s.requireFeature(max(membership.FeaturePlaces, membership.FeatureTrash)); err != nil {
 		return Bucket{}, err
 	}
 	k, err := s.identities.Key(ctx, owner)
@@ -58,7 +73,7 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	}
 
 	name = cmp.Or(name, defaultPlaceName(owner, s.reservations))
-	b, err := s.createBucket(ctx, name, bucketIncarnation{Owner: owner, PlaceBytes: size})
+	b, err := s.createBucket(ctx, name, bucketIncarnation{Owner: owner, PlaceBytes: size, Trash: true})
 	if !errors.Is(err, ErrBucketOwned) {
 		return b, err
 	}
@@ -91,4 +106,53 @@ func (b *Bucket) isActivePlace() bool {
 func (s *Store) Places(owner identity.KeyID) ([]Bucket, error) {
 	all, err := s.Search(SearchQuery{In: OwnedBy(owner)})
 	return slices.DeleteFunc(all, func(b Bucket) bool { return !b.isActivePlace() }), err
+}
+
+// enableVersioningAhead writes the write lock row of a bucket that is about to be created with the given ID. The
+// replicas then insist on versioning from the bucket's first write on, and an interruption leaves only an unused row.
+// It writes nothing and returns false if the name is taken.
+func (s *Store) enableVersioningAhead(ctx context.Context, name string, id []byte) (bool, error) {
+	if n, err := s.readNameRecord(ctx, name); err != nil || n.Incarnation.Live {
+		return false, err
+	}
+	row, err := s.rows.writeLocks.EncodeRow(id, writeLockRow{Count: firstTrashWriteLock, Name: name,
+		Versioning: Versioned})
+	if err != nil {
+		return false, err
+	}
+	return true, s.tables.WriteToAll(ctx, fmt.Sprintf("settings of bucket %q", name), []replica.Row{row})
+}
+
+// SetTrash enables or disables the trash of a place, and returns the updated bucket.
+//
+// A place with a trash is versioned, its noncurrent versions expire as lifecycle.Rules.WithTrash describes, and Decide
+// refuses everything that would remove them sooner. Disabling the trash keeps versioning and all versions.
+//
+// Errors: ErrInvalidPlace; lifecycle.ErrInvalid if a rule expires noncurrent versions; membership.ErrUpgradeUnfinished;
+// those of SetVersioning, after which the call can be repeated.
+func (s *Store) SetTrash(ctx context.Context, b Bucket, enabled bool) (Bucket, error) {
+	if err := s.requireFeature(membership.FeatureTrash); err != nil {
+		return b, err
+	}
+	if !b.Place {
+		return b, fmt.Errorf("%w: bucket %q is not a place, so it cannot have a trash", ErrInvalidPlace, b.Name)
+	}
+	if enabled {
+		if err := b.Lifecycle.CheckCompatibleWithTrash(); err != nil {
+			return b, err
+		}
+		if err := s.SetVersioning(ctx, b, Versioned); err != nil {
+			return b, err
+		}
+		b.Versioning = Versioned
+	}
+	b.Trash = enabled
+	return b, trashSetting.set(ctx, s, b, enabled)
+}
+
+// MayEmptyTrash reports whether a person is the owner of a private place, or has the grant to empty the trash of a
+// shared one. The caller must have verified that they have signed in.
+func (b *Bucket) MayEmptyTrash(c *identity.Caller) bool {
+	return b.Owner == c.Principal.ID && b.isActivePlace() ||
+		slices.ContainsFunc(b.Grants, func(g Grant) bool { return g.EmptyTrash && c.ActsAs(g.Key) })
 }

@@ -51,7 +51,8 @@ func TestPlaceAllowsOnlyFiles(t *testing.T) {
 			t.Errorf("got %+v, want the default quota and no ACLs", b)
 		}
 		for action, want := range map[policy.Action]bool{"s3:PutObject": true, "s3:ListBucket": true,
-			"s3:DeleteBucket": false, "s3:PutBucketPolicy": false, "s3:PutBucketWebsite": false,
+			"s3:DeleteObjectVersion": false,
+			"s3:DeleteBucket":        false, "s3:PutBucketPolicy": false, "s3:PutBucketWebsite": false,
 			"s3:PutBucketOwnershipControls": false, "s3:PutBucketPublicAccessBlock": false} {
 			r := policy.Request{Action: action}
 			if d := o.decide(permanent(o.key), b, r); d.Allowed != want || b.Decide(callerOf("user/ben"), r).Allowed {
@@ -104,7 +105,7 @@ func TestPlaceIsNotInherited(t *testing.T) {
 }
 
 // TestInterruptedPlaceCreation cuts off the coordinator at successive moments. No node may see the place without its
-// quota, or with the owner permission, and a repetition at another node must succeed.
+// quota or trash, or with the owner permission, and a repetition at another node must succeed.
 func TestInterruptedPlaceCreation(t *testing.T) {
 	w := newTestCluster(t, 1)
 	w.must(0, createAnna)
@@ -114,7 +115,8 @@ func TestInterruptedPlaceCreation(t *testing.T) {
 			for _, m := range w.Machines {
 				all, _ := m.Node.Buckets().LocalBuckets()
 				for _, b := range all {
-					if g, _ := b.Grant(anna); b.Quota.Bytes != 5 || g.Owner || !g.Write {
+					if g, _ := b.Grant(anna); b.Quota.Bytes != 5 || g.Owner || !g.Write || !b.Trash ||
+						b.Versioning != bucket.Versioned {
 						t.Fatalf("%s sees %+v", m.Name, b)
 					}
 					copies++
@@ -159,7 +161,7 @@ func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 		places, _ := s.Places(anna)
 		size, _ := s.DefaultQuota()
 		user, _ := s.Identities().Key(ctx, anna)
-		if len(places) != 1 || places[0].Quota.Bytes != 9 || size != 9 || user.QuotaBytes != 0 {
+		if len(places) != 1 || places[0].Quota.Bytes != 9 || !places[0].Trash || size != 9 || user.QuotaBytes != 0 {
 			t.Errorf("restored the places %+v, the default %d and the user's quota %d", places, size, user.QuotaBytes)
 		}
 		_, err := s.RestoreEntry(ctx, bucket.BackupEntry{Setting: "other/file", Row: saved[0].Row})

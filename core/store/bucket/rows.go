@@ -29,11 +29,13 @@ type bucketIncarnation struct {
 	Created int64          `cbor:"4,keyasint,omitempty"` // Unix milliseconds
 	// PlaceBytes is the initial quota of a place, and 0 for other buckets; see Store.CreatePlace.
 	PlaceBytes int64 `cbor:"5,keyasint,omitempty"`
+	// Trash is set if the place was created with a trash, and therefore with versioning.
+	Trash bool `cbor:"6,keyasint,omitempty"`
 }
 
 func (i bucketIncarnation) equal(o bucketIncarnation) bool {
 	return i.Live == o.Live && bytes.Equal(i.ID, o.ID) && i.Owner == o.Owner && i.Created == o.Created &&
-		i.PlaceBytes == o.PlaceBytes
+		i.PlaceBytes == o.PlaceBytes && i.Trash == o.Trash
 }
 
 // Permission bits of a grant.
@@ -41,6 +43,8 @@ const (
 	grantRead  = uint8(policy.Read)
 	grantWrite = uint8(policy.Write)
 	grantOwner = uint8(policy.Owner)
+	// grantEmptyTrash is outside policy.Any, so no policy action depends on it.
+	grantEmptyTrash = grantOwner << 1
 )
 
 // grantEntry is the latest change of one key's grant on a bucket.
@@ -98,6 +102,8 @@ type bucketRow struct {
 	PublicRead        crdt.LWW[bool]       `cbor:"21,keyasint,omitzero"`
 	Encryption        crdt.LWW[Encryption] `cbor:"22,keyasint,omitzero"`
 	MFADeleteDisabled crdt.LWW[bool]       `cbor:"23,keyasint,omitzero"`
+	// Trash overrides bucketIncarnation.Trash once it has a timestamp.
+	Trash crdt.LWW[bool] `cbor:"24,keyasint,omitzero"`
 }
 
 // Join implements crdt.Lattice.
@@ -144,6 +150,10 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	if b.Quota.Stamp == 0 { // a later grant can reach this node before the row that the creation has published
 		out.Quota.Bytes = incarnation.PlaceBytes
 	}
+	out.Trash = b.Trash.Value || b.Trash.Stamp == 0 && incarnation.Trash
+	if out.Trash || b.Versioning.Stamp == 0 && incarnation.Trash {
+		out.Versioning = Versioned
+	}
 
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value
@@ -154,7 +164,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		}
 		out.Grants = append(out.Grants, Grant{Key: key, Read: g.Value&grantRead != 0,
 			Write: g.Value&grantWrite != 0,
-			Owner: g.Value&grantOwner != 0})
+			Owner: g.Value&grantOwner != 0, EmptyTrash: g.Value&grantEmptyTrash != 0})
 	}
 	return out, true
 }
@@ -180,6 +190,9 @@ func (g Grant) permissionBits() (b uint8) {
 	}
 	if g.Owner {
 		b |= grantOwner
+	}
+	if g.EmptyTrash {
+		b |= grantEmptyTrash
 	}
 	return b
 }

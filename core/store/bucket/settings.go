@@ -40,8 +40,9 @@ var (
 	privateWebhooksSetting   = restoredSetting(func(r *bucketRow) *crdt.LWW[ruleList] { return &r.PrivateWebhooks })
 	notificationRulesSetting = restoredSetting(func(r *bucketRow) *crdt.LWW[ruleList] { return &r.NotificationRules })
 
-	// Object lock also changes the settings that replicas check on every write, so RestoreEntry calls its
-	// setter. Replication and read-through are never restored.
+	// Object lock and the trash also change the settings that replicas check on every write, so RestoreEntry calls
+	// their setters. Replication and read-through are never restored.
+	trashSetting       = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[bool] { return &r.Trash })
 	objectLockSetting  = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ObjectLock] { return &r.ObjectLock })
 	replicationSetting = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ReplicationTarget] { return &r.Replication })
 	sourceSetting      = nonRestoredSetting(func(r *bucketRow) *crdt.LWW[*ImportSource] { return &r.Source })

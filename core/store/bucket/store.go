@@ -166,7 +166,7 @@ func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (
 }
 
 // createBucket implements Create. with holds the owner and, for a restored bucket, the creation time. If its PlaceBytes
-// is not 0, the bucket is a place with that quota, and the caller must have checked the feature level.
+// is not 0, the bucket is a place with that quota and with.Trash, and the caller must have checked the feature level.
 func (s *Store) createBucket(ctx context.Context, name string, with bucketIncarnation) (Bucket, error) {
 	owner := with.Owner
 	if err := CheckName(name); err != nil {
@@ -180,6 +180,13 @@ func (s *Store) createBucket(ctx context.Context, name string, with bucketIncarn
 	// this call's proposal, and the ID is how it recognizes its own bucket.
 	id := s.env.Secret(len(BucketID{}))
 	with.Live, with.ID = true, id
+	versioned := false
+	if with.Trash {
+		var err error
+		if versioned, err = s.enableVersioningAhead(ctx, name, id); err != nil {
+			return Bucket{}, err
+		}
+	}
 	n, err := s.changeNameRecord(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
 		now := n.Incarnation
 		switch {
@@ -189,6 +196,8 @@ func (s *Store) createBucket(ctx context.Context, name string, with bucketIncarn
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketOwned)
 		case now.Live:
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
+		case with.Trash && !versioned: // the name has become free in the meantime
+			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errLockChanged)
 		}
 		return with, nil
 	})
@@ -335,6 +344,11 @@ func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
 func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rules) error {
 	if len(rules) > 0 {
 		if err := rules.CheckAndAssignIDs(); err != nil {
+			return err
+		}
+	}
+	if b.Trash {
+		if err := rules.CheckCompatibleWithTrash(); err != nil {
 			return err
 		}
 	}

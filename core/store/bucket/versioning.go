@@ -36,12 +36,16 @@ func (v Versioning) String() string { return versionings[min(int(v), len(version
 // SetVersioning enables or suspends versioning on a bucket. No write that starts after it returns is
 // acknowledged under the previous state.
 //
-// Errors: ErrNoSuchBucket; ErrVersioningRequired if the bucket has object lock; quorum.ErrUnavailable while
-// the bucket is being deleted; *quorum.Error, after which some writes may already use the new state.
+// Errors: ErrNoSuchBucket; ErrVersioningRequired if the bucket has object lock; ErrTrashNeedsVersioning;
+// quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error, after which some writes may already use
+// the new state.
 // Cost: the same as deleting the bucket: almost all nodes must answer.
 func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error {
 	if v != Versioned && v != Suspended {
 		return fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
+	}
+	if b.Trash && v != Versioned {
+		return fmt.Errorf("bucket %q: %w", b.Name, ErrTrashNeedsVersioning)
 	}
 	n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
 		if now.ObjectLock && v != Versioned {

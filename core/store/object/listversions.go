@@ -25,6 +25,8 @@ type VersionEntry struct {
 	Marker  bool   // this is a delete marker, which has no size or ETag
 	// Written is the time of the write, which differs from Modified if the version has an explicit date.
 	Written time.Time
+	// Renamed is set for the delete marker of a rename in a place with a trash.
+	Renamed bool
 }
 
 // VersionsQuery requests one page of a bucket's versions. The markers come from the previous page and are
@@ -208,7 +210,7 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 		}
 		latest := v.key != prevKey && (!q.mayHaveListed(v.key) || v.S3VersionID() == current)
 		page.Versions = append(page.Versions, VersionEntry{ListEntry: model.ListEntryOf(v.Version, Key(v.key)),
-			ID:      v.ID,
+			ID: v.ID, Renamed: v.Renamed,
 			Version: v.S3VersionID(), Latest: latest, Marker: v.State == model.StateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
 	}

@@ -35,6 +35,7 @@ type MoveRequest struct {
 // Move copies an object of any size to bucket b by reference, and then deletes the source if it is still in the
 // state that was copied. It is not atomic: a failure may leave both objects, and repeating the call without
 // Condition.Absent finishes it.
+// Within a place with a trash, it also removes the version that it has copied.
 //
 // Errors: as Copy; ErrLocked, ErrOldNullVersion, ErrSourceChanged. ErrNoSuchKey always refers to the source, and
 // ErrPrecondition to the target.
@@ -76,7 +77,12 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
-	switch err := s.removeIf(ctx, m.FromBucket, RemoveRequest{Key: m.From, Condition: unchanged}).Err; {
+	renames := b.Trash && b.ID == m.FromBucket.ID
+	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}
+	switch err := s.removeIf(ctx, m.FromBucket, removal).Err; {
+	case err == nil && renames:
+		dropCopiedVersion(ctx, s, b, m.From, source.version)
+		return info, nil
 	case err == nil, errors.Is(err, ErrNoSuchKey):
 		return info, nil
 	case errors.Is(err, model.ErrStateChanged):
@@ -84,6 +90,53 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	default:
 		return Info{}, quorum.WrapPartialFailure("move of object "+model.QuoteKey(m.From), err)
 	}
+}
+
+// dropCopiedVersion removes a noncurrent version of which the caller has just stored a copy in the same place. A
+// failure is harmless, because the version then stays in the trash until it expires.
+func dropCopiedVersion(ctx context.Context, s *Store, b *bucket.Bucket, k Key, v model.Version) {
+	r := NoncurrentRemoval(k, v.RowVersionID())
+	r.onlyDuplicateOf = &v
+	if err := s.Remove(ctx, b, []RemoveRequest{r})[0].Err; err != nil {
+		s.env.Debug("failed to remove a version that was moved; it stays in the trash", "err", err)
+	}
+}
+
+// MoveToFront makes a noncurrent version in a place with a trash current. It stores a copy and removes the original,
+// so that it needs no quota. Unless replace is set, the key must have no current object. It does nothing if the
+// current object equals the version.
+//
+// Errors: as Copy; ErrPrecondition; ErrLocked if the original could not be removed.
+func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, version string, replace bool) error {
+	s = s.atLevel(table.Monotonic)
+	current, err := s.readCurrentVersion(ctx, b.ID, k)
+	if err != nil {
+		return err
+	}
+	source, err := s.get(ctx, b.ID, k, GetOptions{Version: version}, false)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	condition := Condition{Absent: true}
+	if current.Exists() && current.IsDuplicateOf(source.version) {
+		return nil
+	} else if current.Exists() && replace {
+		condition = Condition{ETag: "*", expectedHead: current.Head()}
+	}
+	if err := source.version.Lock.CheckDelete(s.retention.readClocks(), false); err != nil {
+		return fmt.Errorf("object %s: %w", model.QuoteKey(k), err)
+	}
+
+	w := s.newObjectWrite(b, k, WriteOptions{Condition: condition, Cause: model.CauseCopy})
+	_, err = s.copyByReference(ctx, w, source, source.version)
+	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
+		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrConflict)
+	} else if err == nil {
+		dropCopiedVersion(ctx, s, b, k, source.version)
+	}
+	return err
 }
 
 // chooseTargetCondition returns the condition under which a move may store its copy.

@@ -69,6 +69,7 @@ type objectWrite struct {
 	bucket     bucket.BucketID
 	key        Key
 	versioning bucket.Versioning
+	trash      bool
 	nextKeys   []Key // tried in order if key is taken; see PutAtFreeKey
 }
 
@@ -77,5 +78,5 @@ func (s *Store) newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWr
 	if d := b.ObjectLock; d != nil && d.Mode != bucket.NoRetention && o.Lock.Mode == bucket.NoRetention {
 		o.Lock.Mode, o.Lock.Until = d.Mode, d.DefaultRetainUntil(s.clock.Estimate()).UnixMilli()
 	}
-	return objectWrite{WriteOptions: o, bucket: b.ID, key: k, versioning: b.Versioning}
+	return objectWrite{WriteOptions: o, bucket: b.ID, key: k, versioning: b.Versioning, trash: b.Trash}
 }

@@ -32,6 +32,15 @@ type RemoveRequest struct {
 	// agree on onlyNoncurrent.
 	expectedHead   replica.Head
 	onlyNoncurrent bool
+	// onlyDuplicateOf, if not nil, makes it fail likewise unless the row holds this version with the same metadata.
+	onlyDuplicateOf *model.Version
+	renamed         bool // see model.Version.Renamed
+}
+
+// NoncurrentRemoval returns a request to delete a version permanently, which fails with model.ErrStateChanged if it
+// is the key's current version.
+func NoncurrentRemoval(k Key, version string) RemoveRequest {
+	return RemoveRequest{Key: k, Version: version, onlyNoncurrent: true}
 }
 
 // RemoveResult is the outcome of one RemoveRequest.
@@ -189,10 +198,10 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 // removeIf deletes an object if it satisfies the request's condition.
 func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest) (r RemoveResult) {
 	var v model.Version
-	r.Err = retryOnVersioningChange(b.Versioning, true, func(versioning bucket.Versioning) (err error) {
+	r.Err = retryOnVersioningChange(b.Versioning, b.Trash, true, func(versioning bucket.Versioning) (err error) {
 		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
 			model.Version{ID: model.NewID(s.env), State: model.StateMarker, Versioning: versioning, Cause: q.cause,
-				Modified: s.chooseExplicitDate(q.Modified)},
+				Modified: s.chooseExplicitDate(q.Modified), Renamed: q.renamed},
 			func(v model.Version) ([]replica.Row, error) { return s.rows.BuildRows(q.Key, v) })
 		return err
 	})
@@ -222,7 +231,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		}
 	}
 
-	_ = retryOnVersioningChange(b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
+	_ = retryOnVersioningChange(b.Versioning, b.Trash, false, func(versioning bucket.Versioning) (refused error) {
 		w := table.Write{PK: model.PartitionKeyOf(b.ID),
 			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
 			Consistency: s.options.Consistency}
@@ -270,6 +279,9 @@ func (s *Store) removeVersion(ctx context.Context, e *versionEdit, r RemoveReque
 	isMarker := false
 	err := s.decideVersionEdit(ctx, e, func(v *model.Version) error {
 		if r.expectedHead != (replica.Head{}) && v.Head() != r.expectedHead {
+			return model.ErrStateChanged
+		}
+		if d := r.onlyDuplicateOf; d != nil && (v.ID != d.ID || !v.IsDuplicateOf(*d)) {
 			return model.ErrStateChanged
 		}
 		isMarker = v.State == model.StateMarker

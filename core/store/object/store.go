@@ -171,7 +171,8 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 		v.StampHistory = &model.AttemptStamps{}
 	}
 
-	err = retryOnVersioningChange(w.versioning, w.Condition.IsSet(), func(versioning bucket.Versioning) (err error) {
+	conditional := w.Condition.IsSet()
+	err = retryOnVersioningChange(w.versioning, w.trash, conditional, func(versioning bucket.Versioning) (err error) {
 		if v.Lock != (LockState{}) {
 			versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it
 		}
@@ -259,7 +260,10 @@ func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c m
 // retryOnVersioningChange calls write with the bucket's expected versioning state, and again if replicas
 // report a different state. Some replicas may have stored a plain write that others rejected, so the outcome
 // of a failed retry is unknown. The rejection of a conditional write is final.
-func retryOnVersioningChange(versioning bucket.Versioning, conditional bool,
+//
+// A place with a trash is always versioned. A replica that reports another state is out of date, and obeying it could
+// overwrite a null version, so the write is repeated unchanged.
+func retryOnVersioningChange(versioning bucket.Versioning, trash, conditional bool,
 	write func(bucket.Versioning) error) error {
 	const triesMax = 4 // exceeded only while the versioning state keeps changing
 	for try := 1; ; try++ {
@@ -271,6 +275,8 @@ func retryOnVersioningChange(versioning bucket.Versioning, conditional bool,
 		if !ok || try == triesMax {
 			return err
 		}
-		versioning = actual
+		if !trash {
+			versioning = actual
+		}
 	}
 }

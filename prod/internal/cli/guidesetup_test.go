@@ -147,6 +147,7 @@ var guides = map[string]guide{
 		s.expectAccess("allowed", "user/anna s3:PutObject family/a")
 		s.expectAccess("denied", "user/anna s3:PutBucketPolicy anna")
 		s.expectAccess("denied", "user/ben s3:GetObject anna/a")
+		s.expectAccess("denied", "user/anna s3:DeleteObjectVersion family/a")
 	}}},
 	"backup-bucket": {before: hooks{
 		"key create": defines("--compliance 30d", "--compliance 30d --yes"), // there is no terminal

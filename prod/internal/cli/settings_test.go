@@ -122,6 +122,8 @@ var settingCases = []settingCase{
 			`secret_env = "S", deletions = true }`},
 	{name: "read-through", fields: []string{"Source"}, path: "read-through",
 		exempt: "granary import sets it and removes it again, which TestImportReadThrough covers"},
+	{name: "trash", fields: []string{"Trash"}, path: "trash", consoleExempt: "every new place has it",
+		exempt: "only places have it, and manifests declare none; TestTrashCommands covers its commands"},
 	{name: "quota", fields: []string{"Quota"}, path: "quota", info: `quota +7 objects, 5(\.0+)? ?G`,
 		commands: []string{"bucket quota B --size 5G --objects 7"}, manifest: `quota = { size = "5G", objects = 7 }`},
 	{name: "consistency", fields: []string{"Consistency"}, path: "consistency", info: `consistency +monotonic`,
@@ -145,6 +147,7 @@ var blockPublicCase = settingCase{name: "public-access-block", fields: []string{
 // notSettings gives the reason why each remaining field of bucket.Bucket has no settingCase.
 var notSettings = map[string]string{"ID": "fixed", "Name": "fixed", "Owner": "fixed", "Created": "fixed",
 	"Place":             "fixed",
+	"BypassTrash":       "never stored",
 	"ReservedFor":       "derived from the owner",
 	"Grants":            "permissions, which have their own commands and tests",
 	"MFADeleteDisabled": "it has no effect, and only records how an S3 client wrote the versioning configuration"}

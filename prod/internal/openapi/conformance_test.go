@@ -257,7 +257,8 @@ func (n *checkedNode) awaitReady() {
 // readEverything sends every GET request that does not return a stream.
 func (n *checkedNode) readEverything(mustSucceed bool) {
 	n.t.Helper()
-	names := strings.NewReplacer("buckets/{name}", "buckets/photos", "{id}", "GKTEST", "{node}", "alpha",
+	names := strings.NewReplacer("buckets/{name}/trash", "buckets/family/trash",
+		"buckets/{name}", "buckets/photos", "{id}", "GKTEST", "{node}", "alpha",
 		"/presign", "/presign?op=list&key=GKTEST")
 	for _, d := range admin.Operations() {
 		if d.Method != http.MethodGet || d.MediaType != route.MediaJSON && d.MediaType != route.MediaText {
@@ -319,6 +320,10 @@ func TestRealResponses(t *testing.T) {
 		POST /v1/sign-in-links {"scope":"read"}
 		PUT /v1/providers/home {"issuer":"https://id.example","client_id":"console","skip_check":true}
 		POST /v1/share-links {"bucket":"photos","prefix":"web/","valid_seconds":60}
+		POST /v1/identities {"id":"group/family"}
+		POST /v1/places {"owner":"group/family"}
+		POST /v1/buckets/family/trash/restore {"files":[{"key":"a","version":"null"}]}
+		POST /v1/buckets/family/trash/empty {"before":"2026-01-01T00:00:00Z"}
 		POST /v1/nodes
 		POST /v1/verify
 		POST /v1/scrub

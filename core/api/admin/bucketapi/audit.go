@@ -2,6 +2,7 @@ package bucketapi
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"granary/core/api/admin/lockapi"
@@ -21,6 +22,10 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 		if in.Prefix != "" {
 			e.Policy = string(b.Policy)
 		}
+	case SetTrashRequest:
+		e.Change = fmt.Sprintf(`{"enabled":%t}`, in.Enabled != nil && *in.Enabled)
+	case SetTrashEmptierRequest:
+		e.Grantee, e.Permissions, e.Change = in.ID, "empty-trash", fmt.Sprintf(`{"allowed":%t}`, in.Allowed)
 	case PublicPrefix, MakePrivateRequest:
 		e.Policy = string(b.Policy)
 	case SetPolicyRequest:

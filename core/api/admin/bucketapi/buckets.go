@@ -29,9 +29,15 @@ func (h *Handler) bucketOf(b bucket.Bucket) Bucket {
 		out.Replication = &to
 	}
 
+	out.TrashDays = TrashDaysOf(&b)
 	for _, g := range b.Grants {
-		out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Keys.KeyName(g.Key), Read: g.Read,
-			Write: g.Write, Owner: g.Owner})
+		if g.EmptyTrash {
+			out.TrashEmptiers = append(out.TrashEmptiers, string(g.Key))
+		}
+		if g.Read || g.Write || g.Owner {
+			out.Grants = append(out.Grants, Grant{Key: string(g.Key), KeyName: h.Keys.KeyName(g.Key), Read: g.Read,
+				Write: g.Write, Owner: g.Owner})
+		}
 	}
 	return out
 }

@@ -56,6 +56,8 @@ type Buckets interface {
 	ByNameFromQuorum(context.Context, string) (bucket.Bucket, error)
 	// SetVersioning enables or suspends versioning.
 	SetVersioning(context.Context, bucket.Bucket, bucket.Versioning) error
+	// SetTrash enables or disables the trash of a place.
+	SetTrash(ctx context.Context, b bucket.Bucket, enabled bool) (bucket.Bucket, error)
 	// SetObjectLock enables object lock on a versioned bucket, and replaces its default retention.
 	SetObjectLock(context.Context, bucket.Bucket, bucket.ObjectLock) error
 	// CheckRetention rejects a retention that ends later than the bucket's or the cluster's maximum allows.

@@ -22,6 +22,11 @@ type Bucket struct {
 	PrefixGrants []Grant `json:"prefix_grants,omitempty"`
 	// Versioning is off, enabled or suspended.
 	Versioning string `json:"versioning"`
+	// TrashDays is the number of days for which a place keeps deleted and replaced objects. It is absent if the
+	// bucket has no trash.
+	TrashDays int `json:"trash_days,omitempty"`
+	// TrashEmptiers lists the users and groups that an operator has allowed to empty the trash.
+	TrashEmptiers []string `json:"trash_emptiers,omitempty"`
 	// Consistency is the default consistency level of requests: read-after-write, monotonic or eventual.
 	Consistency string `json:"consistency"`
 	// StorageClass is the class of new objects whose request names none, or STANDARD.

@@ -43,6 +43,10 @@ type MyBucket struct {
 	Versioning string `json:"versioning"` // off, enabled or suspended
 	// Folders lists the prefixes that the person's policies name. The empty prefix is the whole bucket.
 	Folders []string `json:"folders"`
+	// TrashDays is the number of days for which the trash keeps files. It is absent if there is no trash.
+	TrashDays int `json:"trash_days,omitempty"`
+	// Shared is set if the bucket is the place of a group.
+	Shared bool `json:"shared,omitempty"`
 }
 
 // CreateMyKeyRequest is a request for an access key that acts as the person who has signed in.
@@ -93,7 +97,8 @@ func (h *Handler) ListMyBuckets(r route.Request, c *identity.Caller, _ route.NoB
 		if len(folders) == 0 { // access comes from a grant
 			folders = []string{""}
 		}
-		out = append(out, MyBucket{b.Name, bucketapi.VersioningNames[b.Versioning], folders})
+		out = append(out, MyBucket{Name: b.Name, Versioning: bucketapi.VersioningNames[b.Versioning], Folders: folders,
+			TrashDays: bucketapi.TrashDaysOf(&b), Shared: b.Place && b.Owner.Kind() == identity.KindGroup})
 	}
 	return out, err
 }

@@ -3,6 +3,7 @@ package peopleapi
 import (
 	"context"
 
+	"granary/core/api/admin/bucketapi"
 	"granary/core/api/admin/route"
 	"granary/core/internal/service/quota"
 	"granary/core/rt"
@@ -21,6 +22,8 @@ type Place struct {
 	// QuotaBytes is the size limit. If a request omits it, an existing place keeps its quota, and a new one gets the
 	// quota of its user, or else the default quota.
 	QuotaBytes int64 `json:"quota_bytes,omitempty"`
+	// TrashDays is set only in responses, and only if the place has a trash, as every new place does.
+	TrashDays int `json:"trash_days,omitempty"`
 }
 
 // DefaultQuota is the quota that new users and places get.
@@ -35,16 +38,22 @@ type MyUsage struct {
 	Bucket     string `json:"bucket,omitempty"`
 	Bytes      int64  `json:"bytes"`                 // the size that counts toward the quota
 	QuotaBytes int64  `json:"quota_bytes,omitempty"` // absent if an operator has removed the limit
+	// TrashDays is absent unless the place has a trash, whose files count toward Bytes.
+	TrashDays int `json:"trash_days,omitempty"`
 }
 
 func placeOf(b bucket.Bucket) Place {
-	return Place{Owner: string(b.Owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes}
+	return Place{Owner: string(b.Owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes,
+		TrashDays: bucketapi.TrashDaysOf(&b)}
 }
 
 // CreatePlace serves POST /v1/places.
 func (h *Handler) CreatePlace(r route.Request, in Place) (Place, error) {
 	if h.Directory == nil {
 		return Place{}, route.ErrMissingComponent("has no users")
+	}
+	if in.TrashDays != 0 {
+		return Place{}, route.BadRequest("trash_days cannot be chosen")
 	}
 	owner := identity.KeyID(in.Owner)
 	b, err := h.Places.CreatePlace(r.Ctx, in.Bucket, owner, in.QuotaBytes)
@@ -85,7 +94,8 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 			return nil, err
 		}
 		for _, b := range places {
-			out = append(out, MyUsage{Owner: string(owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes})
+			out = append(out, MyUsage{Owner: string(owner), Bucket: b.Name, QuotaBytes: b.Quota.Bytes,
+				TrashDays: bucketapi.TrashDaysOf(&b)})
 			counted = append(counted, []bucket.BucketID{b.ID})
 		}
 	}

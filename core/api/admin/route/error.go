@@ -47,6 +47,8 @@ var errorKinds = []struct {
 	{bucket.ErrPublicBlocked, http.StatusForbidden, "public_blocked",
 		"remove the public access block first: granary bucket block-public NAME --disable"},
 	{bucket.ErrVersioningRequired, http.StatusConflict, "versioning_required", ""},
+	{bucket.ErrTrashNeedsVersioning, http.StatusConflict, "versioning_required",
+		"disable the trash first: granary place trash disable NAME"},
 	{lifecycle.ErrInvalid, http.StatusBadRequest, "invalid_lifecycle_rule", ""},
 	{tagging.ErrInvalid, http.StatusBadRequest, "invalid_tag", ""},
 	{identity.ErrNoSuchIdentity, http.StatusNotFound, "no_such_identity",

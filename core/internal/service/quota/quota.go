@@ -136,7 +136,7 @@ func (e *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err 
 	if w.Replaces != "" {
 		old, err := e.Objects.Head(ctx, w.Bucket.ID, w.Replaces, "")
 		if err == nil {
-			growth = growth.minus(Size{1, bytesFreedByOverwrite(w.Bucket, w.Replaces, old)})
+			growth = growth.minus(Size{1, bytesFreedByOverwrite(&w, old)})
 		} else if !errors.Is(err, object.ErrNoSuchKey) {
 			return nil, err
 		}
@@ -148,10 +148,11 @@ func (e *Enforcer) Admit(ctx context.Context, w WriteRequest) (done func(), err 
 }
 
 // bytesFreedByOverwrite returns the bytes freed by overwriting object old. If it is kept as a noncurrent
-// version, only its object row is freed.
-func bytesFreedByOverwrite(b *bucket.Bucket, k object.Key, old object.Info) int64 {
+// version, only its object row is freed. A move in a place with a trash does not keep it.
+func bytesFreedByOverwrite(w *WriteRequest, old object.Info) int64 {
+	b, k := w.Bucket, w.Replaces
 	hasID := old.VersionName != "" && old.VersionName != object.NullVersion
-	if hasID || b.Versioning == bucket.Versioned {
+	if (hasID || b.Versioning == bucket.Versioned) && !(w.Move && b.Trash) {
 		return object.EstimateQuotaBytes(k, old.Headers)
 	}
 	return old.Size + ObjectMetadataBytes(b, k, old.Headers)
@@ -202,6 +203,8 @@ func (e *Enforcer) tryAdmit(ctx context.Context, w *WriteRequest, growth Size, m
 		if err := checkQuota(quota, subject, a.chargedSize(), growth); err != nil {
 			if checkQuota(quota, subject, a.chargedSize().minus(a.replaced), growth) == nil {
 				err = errOverwritesPending
+			} else if b.Trash {
+				err = fmt.Errorf("%w; deleted files count until they leave the trash", err)
 			}
 			return nil, err
 		}

@@ -39,7 +39,7 @@ func (h *Handlers) reserveDeleteMarkerQuota(ctx context.Context, a *access.Autho
 	if !errors.Is(err, object.ErrNoSuchKey) {
 		return func() {}, err
 	}
-	if errors.Is(refusal, quota.ErrExceeded) {
+	if errors.Is(refusal, quota.ErrExceeded) && !a.Bucket.Trash {
 		refusal = fmt.Errorf("%w for a delete marker; to free up space, delete versions by their IDs", refusal)
 	}
 	return nil, refusal

@@ -98,6 +98,7 @@ var errorKinds = []struct {
 	{kind: bucket.ErrInvalidName, code: "InvalidBucketName", exposed: true},
 	{kind: policy.ErrMalformed, code: "MalformedPolicy", exposed: true},
 	{kind: bucket.ErrVersioningRequired, code: "InvalidBucketState", exposed: true},
+	{kind: bucket.ErrTrashNeedsVersioning, code: "InvalidBucketState", exposed: true},
 	{kind: bucket.ErrPublicBlocked, code: "AccessDenied", exposed: true},
 	{kind: identity.ErrNoSuchKey, code: "InvalidAccessKeyId"},
 	{kind: identity.ErrDenied, code: "AccessDenied", exposed: true},

@@ -52,6 +52,11 @@ const (
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
 func (expirer *Expirer) scanLifecyclePage(b *bucket.Bucket, now time.Time, from []byte,
 	plan migration.Plan) (*lifecycleScan, error) {
+	if b.Trash {
+		withTrash := *b
+		withTrash.Lifecycle = b.Lifecycle.WithTrash()
+		b = &withTrash
+	}
 	s := &lifecycleScan{expirer: expirer, b: b, now: now}
 	return s, expirer.store.ViewLocal(model.PartitionKeyOf(b.ID), func(r *replica.Reader) error {
 		if err := migration.AdmitRead(expirer.env, r.Records(), plan); err != nil {
@@ -141,17 +146,21 @@ func (s *lifecycleScan) evaluateObject(r *replica.Reader, k model.Key, current m
 }
 
 // lifecycleVersionOf returns the properties of the version that lifecycle rules depend on.
-func lifecycleVersionOf(v model.Version) lifecycle.Version {
+func (s *lifecycleScan) lifecycleVersionOf(v model.Version) lifecycle.Version {
 	tags, _ := tagging.Parse(model.HeaderValue(v.Headers, model.HeaderTagging))
-	return lifecycle.Version{Marker: v.State == model.StateMarker, Size: v.Size, Tags: tags,
+	out := lifecycle.Version{Marker: v.State == model.StateMarker, Size: v.Size, Tags: tags,
 		Modified: model.ModifiedTime(v.Modified, v.Stamp)}
+	if s.b.Trash { // a client that may set dates could otherwise backdate a deletion
+		out.Written = v.Stamp.Time()
+	}
+	return out
 }
 
 // evaluateVersion adds the next older version of a key to its evaluator, and collects it if it has expired as a
 // noncurrent version or is due for a transition.
 func (s *lifecycleScan) evaluateVersion(evaluator *lifecycle.Evaluator, k model.Key, v model.Version) {
 	class := ""
-	if !evaluator.Add(lifecycleVersionOf(v)) || v.Lock.CheckDelete(s.expirer.rows.ReadClocks(), false) != nil {
+	if !evaluator.Add(s.lifecycleVersionOf(v)) || v.Lock.CheckDelete(s.expirer.rows.ReadClocks(), false) != nil {
 		if class = evaluator.TargetClass(); class == "" || !s.expirer.objects.NeedsTransition(v, class) {
 			return
 		}
@@ -188,7 +197,7 @@ func (s *lifecycleScan) resumeVersions(r *replica.Reader, after []byte) error {
 
 	evaluator := s.b.Lifecycle.NewEvaluator(s.expirer.day, s.now, string(k))
 	for _, v := range slices.Backward(newer) {
-		evaluator.Add(lifecycleVersionOf(v))
+		evaluator.Add(s.lifecycleVersionOf(v))
 	}
 	return s.forEachVersion(r, after, func(v model.Version) { s.evaluateVersion(evaluator, k, v) })
 }

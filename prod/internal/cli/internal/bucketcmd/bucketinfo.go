@@ -38,7 +38,8 @@ var (
 	notificationView = settingView{"notifications", describeNotifications}
 
 	// allSettingViews is in the order of granary bucket info.
-	allSettingViews = []settingView{versioningView, objectLockView, {"max retention", DescribeMaxRetention},
+	allSettingViews = []settingView{versioningView, {"trash", display.Trash}, objectLockView,
+		{"max retention", DescribeMaxRetention},
 		lifecycleView, {"policy", describePolicy}, publicView, blockPublicView, aclsView, websiteView,
 		{"CORS", describeCORS}, notificationView, {"replication", describeReplication},
 		{"read-through", describeReadThrough},

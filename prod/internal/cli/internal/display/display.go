@@ -3,6 +3,7 @@ package display
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -80,4 +81,17 @@ func FormatExpiry(t time.Time) string {
 		return "never"
 	}
 	return Time(t)
+}
+
+// Trash returns one line about the trash of a place, or none if the bucket has no trash.
+func Trash(b bucketapi.Bucket) []string {
+	if b.TrashDays == 0 {
+		return nil
+	}
+	emptiers := append([]string{"operators"}, b.TrashEmptiers...)
+	if strings.HasPrefix(b.Owner, "user/") && !slices.Contains(emptiers, b.Owner) {
+		emptiers = append(emptiers, b.Owner)
+	}
+	return []string{fmt.Sprintf("keeps files for %d days; can be emptied by %s", b.TrashDays,
+		strings.Join(emptiers, ", "))}
 }

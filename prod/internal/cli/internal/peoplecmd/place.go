@@ -13,6 +13,7 @@ import (
 // Place holds the subcommands of granary place.
 type Place struct {
 	Create placeCreateCmd `cmd:"" help:"Create a private place for a user, or a shared one for a group."`
+	Trash  placeTrash     `cmd:"" help:"Manage the trash, which keeps deleted and replaced files for 30 days."`
 }
 
 type placeCreateCmd struct {
@@ -39,7 +40,11 @@ func (c placeCreateCmd) Run(a *app.App) error {
 }
 
 func formatPlace(p peopleapi.Place) string {
-	return "bucket " + p.Bucket + ", with " + describeQuota(p.QuotaBytes)
+	text := "bucket " + p.Bucket + ", with " + describeQuota(p.QuotaBytes)
+	if p.TrashDays == 0 {
+		return text + " and no trash (to add one: granary place trash enable " + p.Bucket + ")"
+	}
+	return text + " and a trash"
 }
 
 func describeQuota(bytes int64) string {

@@ -1,0 +1,267 @@
+package trashapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"granary/core/api/admin/route"
+	"granary/core/api/audit"
+	"granary/core/internal/service/trash"
+	"granary/core/rt"
+	"granary/core/s3/policy"
+	"granary/core/store/bucket"
+	"granary/core/store/identity"
+	"granary/core/store/object"
+)
+
+const (
+	// restoreMax is the number of files in one request, and restoreConcurrency the number that is restored at a time.
+	restoreMax, restoreConcurrency = 100, 16
+	// restoreTimeout limits the time spent on one file.
+	restoreTimeout = 10 * time.Minute
+)
+
+// Handler serves the operations on a trash. Its fields must not change once it is in use. It is safe for concurrent
+// use.
+type Handler struct {
+	Env     rt.Env
+	Buckets Buckets
+	// Objects is the cluster's object store. If nil, all operations fail.
+	Objects trash.Objects
+	// Auth verifies the sessions of people.
+	Auth *route.Authenticator
+}
+
+// Buckets holds the methods of *bucket.Store that this package uses.
+type Buckets interface {
+	// ByName looks up a bucket by name.
+	ByName(context.Context, string) (bucket.Bucket, error)
+}
+
+// access is the trash in a request's path, together with the caller.
+type access struct {
+	trash.Trash
+	person     *identity.Caller // nil for an operator's request
+	connection policy.Request
+}
+
+// openTrash looks up the trash in a request's path. person is nil for an operator's request.
+func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, error) {
+	if h.Objects == nil {
+		return access{}, route.ErrMissingComponent("has no objects")
+	}
+	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
+	switch {
+	case err != nil:
+		return access{}, err
+	case person != nil && !b.IsVisibleTo(person):
+		return access{}, errForbidden("you have no access to %s", b.Name)
+	case !b.Trash:
+		return access{}, &route.Error{Status: http.StatusConflict, Code: "no_trash", Message: b.Name + " has no trash",
+			Hint: "an operator can give a place one: granary place trash enable " + b.Name}
+	}
+
+	b.BypassTrash = true // canEmpty takes its place, and the policies still apply
+	from, _ := netip.ParseAddrPort(r.HTTP.RemoteAddr)
+	return access{Trash: trash.Trash{Env: h.Env, Objects: h.Objects, Bucket: &b}, person: person,
+		connection: policy.Request{Peer: from.Addr().Unmap().WithZone(""), TLS: r.HTTP.TLS != nil,
+			Time: h.Env.Wall()}}, nil
+}
+
+// openMyTrash is openTrash for the person who has signed in.
+func (h *Handler) openMyTrash(r route.Request) (access, error) {
+	person, err := h.Auth.FindPerson(r.Ctx, r.HTTP)
+	if err != nil {
+		return access{}, err
+	}
+	return h.openTrash(r, person)
+}
+
+func errForbidden(format string, args ...any) error {
+	return &route.Error{Status: http.StatusForbidden, Code: "forbidden", Message: fmt.Sprintf(format, args...)}
+}
+
+// allows reports whether the caller may perform an S3 action on an object.
+func (a access) allows(action policy.Action, k object.Key) bool {
+	a.connection.Action, a.connection.Object = action, string(k)
+	return a.person == nil || a.Bucket.Decide(a.person, a.connection).Allowed
+}
+
+// canEmpty reports whether the caller is an operator, the owner of a private place, or was named by an operator.
+func (a access) canEmpty(ctx context.Context) bool {
+	if a.person == nil {
+		return true
+	}
+	scope, _ := route.ParseScope(route.SessionScope(ctx, a.person))
+	return scope >= route.ScopeKeys || a.Bucket.MayEmptyTrash(a.person)
+}
+
+// checkCanList checks that the caller may list the versions under a prefix.
+func (a access) checkCanList(prefix string) error {
+	a.connection.Param = func(name string) (string, bool) { return prefix, name == "prefix" }
+	if !a.allows("s3:ListBucketVersions", "") {
+		return errForbidden("you may not see the trash of %s", a.Bucket.Name)
+	}
+	return nil
+}
+
+// ListTrash serves GET /v1/buckets/{name}/trash.
+func (h *Handler) ListTrash(r route.Request, q TrashQuery) (TrashPage, error) {
+	a, err := h.openTrash(r, nil)
+	if err != nil {
+		return TrashPage{}, err
+	}
+	return a.listFiles(r.Ctx, q)
+}
+
+// ListMyTrash serves GET /v1/my/buckets/{name}/trash.
+func (h *Handler) ListMyTrash(r route.Request, q TrashQuery) (TrashPage, error) {
+	a, err := h.openMyTrash(r)
+	if err != nil {
+		return TrashPage{}, err
+	}
+	return a.listFiles(r.Ctx, q)
+}
+
+func (a access) listFiles(ctx context.Context, q TrashQuery) (TrashPage, error) {
+	if err := a.checkCanList(q.Prefix); err != nil {
+		return TrashPage{}, err
+	}
+	files, next, err := a.List(ctx, q.Prefix, q.From)
+	page := TrashPage{Files: []TrashedFile{}, Next: next, CanEmpty: a.canEmpty(ctx)}
+	for _, f := range files {
+		page.Files = append(page.Files, TrashedFile{FileVersion: FileVersion{Key: string(f.Key), Version: f.Version},
+			Size: f.Size, Time: f.Since, Deleted: f.Deleted})
+	}
+	return page, mapCursorError(err)
+}
+
+func mapCursorError(err error) error {
+	if errors.Is(err, trash.ErrBadCursor) {
+		return route.BadRequest("from: want the field next of the previous response")
+	}
+	return err
+}
+
+// RestoreFromTrash serves POST /v1/buckets/{name}/trash/restore.
+func (h *Handler) RestoreFromTrash(r route.Request, in RestoreFilesRequest) (RestoredFiles, error) {
+	a, err := h.openTrash(r, nil)
+	if err != nil {
+		return RestoredFiles{}, err
+	}
+	return a.restoreFiles(r.Ctx, in)
+}
+
+// RestoreFromMyTrash serves POST /v1/my/buckets/{name}/trash/restore.
+func (h *Handler) RestoreFromMyTrash(r route.Request, in RestoreFilesRequest) (RestoredFiles, error) {
+	a, err := h.openMyTrash(r)
+	if err != nil {
+		return RestoredFiles{}, err
+	}
+	return a.restoreFiles(r.Ctx, in)
+}
+
+func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out RestoredFiles, err error) {
+	if n := len(in.Files); n == 0 || n > restoreMax {
+		return out, route.BadRequest("%d files: want 1 to %d", n, restoreMax)
+	}
+	failures := make([]error, len(in.Files))
+	err = rt.Each(ctx, a.Env, "restore", restoreConcurrency, len(in.Files), func(ctx context.Context, i int) error {
+		if failures[i] = ctx.Err(); failures[i] == nil {
+			failures[i] = a.restoreFile(in.Files[i], in.Replace)
+		}
+		return nil
+	})
+	for i, failure := range failures {
+		if failure != nil {
+			out.Failures = append(out.Failures, RestoreFailure{Key: in.Files[i].Key, Message: describeFailure(failure)})
+		}
+	}
+	return out, err
+}
+
+// restoreFile restores one file. It does not end with the request: since it needs no quota, a client could otherwise
+// exceed that by disconnecting between the copy of a version and the removal of the original.
+func (a access) restoreFile(f FileVersion, replace bool) error {
+	k := object.Key(f.Key)
+	if !a.allows("s3:GetObjectVersion", k) || !a.allows("s3:PutObject", k) {
+		return errors.New("you may not restore it")
+	}
+	ctx, cancel := a.Env.WithTimeout(a.Env.Background(), restoreTimeout)
+	defer cancel()
+	return a.Restore(ctx, k, f.Version, replace)
+}
+
+// describeFailure explains why a file was not restored, for people who do not know the terms of S3.
+func describeFailure(err error) string {
+	switch {
+	case errors.Is(err, object.ErrPrecondition):
+		return "another file has its name now"
+	case errors.Is(err, object.ErrNoSuchVersion), errors.Is(err, object.ErrNoSuchKey):
+		return "it is no longer in the trash"
+	case errors.Is(err, object.ErrLocked):
+		return "it is locked: download it, and upload it again"
+	case errors.Is(err, object.ErrEncrypted):
+		return "an app has encrypted it with its own key: restore it with that app"
+	}
+	return err.Error()
+}
+
+// EmptyTrash serves POST /v1/buckets/{name}/trash/empty.
+func (h *Handler) EmptyTrash(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
+	a, err := h.openTrash(r, nil)
+	if err != nil {
+		return EmptiedTrash{}, err
+	}
+	return a.emptyPage(r.Ctx, in)
+}
+
+// EmptyMyTrash serves POST /v1/my/buckets/{name}/trash/empty.
+func (h *Handler) EmptyMyTrash(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
+	a, err := h.openMyTrash(r)
+	if err != nil {
+		return EmptiedTrash{}, err
+	}
+	return a.emptyPage(r.Ctx, in)
+}
+
+func (a access) emptyPage(ctx context.Context, in EmptyTrashRequest) (EmptiedTrash, error) {
+	if !a.canEmpty(ctx) {
+		return EmptiedTrash{}, errForbidden("you may not empty the trash of %s: ask an administrator", a.Bucket.Name)
+	}
+	if err := a.checkCanList(""); err != nil { // the cursor contains a key
+		return EmptiedTrash{}, err
+	}
+	if in.Before.IsZero() {
+		return EmptiedTrash{}, route.BadRequest("specify before: the time up to which files are deleted")
+	}
+	done, err := a.Empty(ctx, in.Before, in.From, func(k object.Key) bool {
+		return a.allows("s3:DeleteObject", k) && a.allows("s3:DeleteObjectVersion", k)
+	})
+	return EmptiedTrash(done), mapCursorError(err)
+}
+
+// AnnotateAudit adds the files that were restored, or the amount that was deleted, to an operation's audit log entry.
+func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
+	var change map[string]any
+	switch in := o.In.(type) {
+	case RestoreFilesRequest:
+		out, ok := o.Out.(RestoredFiles)
+		if !ok || o.Err != nil {
+			break // the request may be large, and has not been authorized
+		}
+		change = map[string]any{"files": in.Files, "failures": out.Failures}
+	case EmptyTrashRequest:
+		out, _ := o.Out.(EmptiedTrash)
+		change = map[string]any{"before": in.Before, "files": out.Files, "bytes": out.Bytes}
+	}
+	if e.Bucket = o.HTTP.PathValue("name"); change != nil {
+		text, _ := json.Marshal(change) // all values were decoded from JSON, or are integers
+		e.Change = string(text)
+	}
+}

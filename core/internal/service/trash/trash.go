@@ -1,0 +1,232 @@
+// Package trash lists, restores and empties the trash of a place.
+//
+// The trash has no storage of its own: it consists of the bucket's noncurrent versions. Package bucket refuses the
+// requests that would remove them, package lifecycle expires them, and package object keeps renames out of the trash.
+// This package does not authorize anything.
+package trash
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"granary/core/rt"
+	"granary/core/store/bucket"
+	"granary/core/store/object"
+	"granary/core/store/object/model"
+)
+
+const (
+	// listPagesMax is the number of pages of versions that one call of List scans to find a file.
+	listPagesMax = 10
+	// emptyPageSize is the number of versions that one call of Empty examines.
+	emptyPageSize = 200
+	// markersMax is the number of delete markers that Restore removes from one key. Beyond it, a copy is cheaper.
+	markersMax = 100
+	// concurrency is the number of keys whose delete markers Empty removes at a time.
+	concurrency = 16
+)
+
+// ErrBadCursor means that a cursor is not the result of an earlier call.
+var ErrBadCursor = errors.New("invalid cursor")
+
+// Objects holds the methods of *object.Store that this package uses.
+type Objects interface {
+	// ListVersions returns one page of a bucket's versions and delete markers.
+	ListVersions(context.Context, bucket.BucketID, object.VersionsQuery) (object.VersionsPage, error)
+	// Head returns the metadata of an object or a version.
+	Head(ctx context.Context, b bucket.BucketID, k object.Key, version string) (object.Info, error)
+	// Remove deletes objects and versions.
+	Remove(context.Context, *bucket.Bucket, []object.RemoveRequest) []object.RemoveResult
+	// MoveToFront makes a noncurrent version current.
+	MoveToFront(ctx context.Context, b *bucket.Bucket, k object.Key, version string, replace bool) error
+}
+
+// Trash is the trash of one place. It is safe for concurrent use.
+type Trash struct {
+	Env     rt.Env
+	Objects Objects
+	Bucket  *bucket.Bucket
+}
+
+// File is a version in the trash.
+type File struct {
+	object.VersionEntry
+	// Since is the time at which the version was deleted or replaced.
+	Since time.Time
+	// Deleted is set for the last version of a deleted file. All other versions were replaced.
+	Deleted bool
+}
+
+// cursor is the position of a scan, with the facts about the previous version that the next one depends on.
+type cursor struct {
+	KeyMarker, VersionMarker []byte
+
+	Key         []byte
+	Written     time.Time
+	OnlyMarkers bool // the key's versions so far are all delete markers
+	Renamed     bool
+}
+
+// scanPage returns the versions on the page that starts at from, and the start of the next page or "". Since is zero
+// for the current versions.
+func (t Trash) scanPage(ctx context.Context, prefix, from string, size int) (all []File, next string, err error) {
+	var c cursor
+	raw, err := base64.RawURLEncoding.DecodeString(from)
+	if from != "" && (err != nil || json.Unmarshal(raw, &c) != nil) {
+		return nil, "", ErrBadCursor
+	}
+	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID, object.VersionsQuery{Prefix: prefix, Max: size,
+		KeyMarker: string(c.KeyMarker), VersionMarker: string(c.VersionMarker)})
+	if errors.Is(err, object.ErrBadVersion) {
+		return nil, "", ErrBadCursor
+	} else if err != nil {
+		return nil, "", err
+	}
+
+	for _, v := range page.Versions {
+		f := File{VersionEntry: v}
+		if v.Latest || string(v.Key) != string(c.Key) {
+			c.OnlyMarkers = true
+		} else {
+			f.Since, f.Deleted = c.Written, c.OnlyMarkers && !c.Renamed
+		}
+		c.Key, c.Written, c.OnlyMarkers, c.Renamed = []byte(v.Key), v.Written, c.OnlyMarkers && v.Marker, v.Renamed
+		all = append(all, f)
+	}
+	if !page.Truncated {
+		return all, "", nil
+	}
+	c.KeyMarker, c.VersionMarker = []byte(page.NextKey), []byte(page.NextVersion)
+	raw, err = json.Marshal(c)
+	return all, base64.RawURLEncoding.EncodeToString(raw), err
+}
+
+// List returns a page of the files in the trash whose keys start with prefix, ordered by key and then newest first.
+// from is "" for the first page, and next is "" after the last. A page may be empty although more follow.
+//
+// Errors: ErrBadCursor, *quorum.Error. Cost: all pages together list every version of the place.
+func (t Trash) List(ctx context.Context, prefix, from string) (files []File, next string, err error) {
+	for range listPagesMax {
+		files, from, err = t.scanPage(ctx, prefix, from, object.PageMax)
+		files = slices.DeleteFunc(files, func(f File) bool { return f.Marker || f.Since.IsZero() })
+		if err != nil || from == "" || len(files) > 0 {
+			break
+		}
+	}
+	return files, from, err
+}
+
+// Restore makes a version current again, without adding to the usage of the place. If another file has its key, and
+// replace is set, that file goes to the trash. Restoring the current version does nothing.
+//
+// Errors: object.ErrPrecondition if replace would be needed; object.ErrNoSuchVersion; those of
+// object.Store.MoveToFront for a version that was replaced.
+func (t Trash) Restore(ctx context.Context, k object.Key, version string, replace bool) error {
+	if err := object.CheckKey(k); err != nil || version == "" {
+		return cmp.Or(err, object.ErrBadVersion)
+	}
+	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
+		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: markersMax})
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(page.Versions, func(v object.VersionEntry) bool { return !v.Marker })
+	if i < 0 || page.Versions[i].Version != version {
+		return t.Objects.MoveToFront(ctx, t.Bucket, k, version, replace)
+	}
+
+	// Only delete markers hide the version. Removing them destroys nothing, whatever is written meanwhile, and keeps
+	// the version's date, ID and lock.
+	var markers []object.RemoveRequest
+	for _, m := range page.Versions[:i] {
+		markers = append(markers, object.RemoveRequest{Key: k, Version: m.Version})
+	}
+	for _, result := range t.Objects.Remove(ctx, t.Bucket, markers) {
+		err = cmp.Or(err, result.Err)
+	}
+	if err == nil { // the version may have expired or been emptied since the listing
+		_, err = t.Objects.Head(ctx, t.Bucket.ID, k, version)
+	}
+	return err
+}
+
+// Emptied is the result of one call of Empty.
+type Emptied struct {
+	Files, Bytes int64
+	// Kept is the number of files that object lock protects, or that the caller may not delete.
+	Kept int64
+	// Next continues the work. It is empty at the end.
+	Next string
+}
+
+// Empty permanently deletes those files on one page that entered the trash no later than before, and for whose keys
+// allowed returns true. It also removes the delete markers that hide nothing. from is "" for the first page.
+//
+// Errors: ErrBadCursor; *quorum.Error, after which the result counts the deletions that are known to have succeeded.
+func (t Trash) Empty(ctx context.Context, before time.Time, from string, allowed func(object.Key) bool) (Emptied,
+	error) {
+	all, next, err := t.scanPage(ctx, "", from, emptyPageSize)
+	if err != nil {
+		return Emptied{}, err
+	}
+
+	out := Emptied{Next: next}
+	var due []File
+	var removals []object.RemoveRequest
+	var keys []object.Key // that may be left with only a delete marker
+	for _, f := range all {
+		switch {
+		case f.Since.After(before), f.Since.IsZero() && !f.Marker:
+		case !allowed(f.Key):
+			out.Kept += countFile(f)
+		case f.Since.IsZero():
+			keys = append(keys, f.Key)
+		default:
+			due, removals = append(due, f), append(removals, object.NoncurrentRemoval(f.Key, f.Version))
+			if f.Key == all[0].Key { // its current version may be on an earlier page
+				keys = append(keys, f.Key)
+			}
+		}
+	}
+
+	for i, result := range t.Objects.Remove(ctx, t.Bucket, removals) {
+		switch {
+		case result.Err == nil:
+			out.Files, out.Bytes = out.Files+countFile(due[i]), out.Bytes+due[i].Size
+		case errors.Is(result.Err, object.ErrLocked):
+			out.Kept++
+		case !errors.Is(result.Err, model.ErrStateChanged): // otherwise it has just been restored
+			err = cmp.Or(err, result.Err)
+		}
+	}
+	if err != nil {
+		return out, err
+	}
+
+	keys = slices.Compact(keys)
+	return out, rt.Each(ctx, t.Env, "remove delete marker", concurrency, len(keys),
+		func(ctx context.Context, i int) error { return t.removeLoneMarker(ctx, keys[i]) })
+}
+
+// countFile returns 1 for a file, and 0 for a delete marker.
+func countFile(f File) int64 {
+	if f.Marker {
+		return 0
+	}
+	return 1
+}
+
+// removeLoneMarker removes a key's delete marker if the key has no other version.
+func (t Trash) removeLoneMarker(ctx context.Context, k object.Key) error {
+	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
+		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: 2})
+	if err != nil || page.Truncated || len(page.Versions) != 1 || !page.Versions[0].Marker {
+		return err
+	}
+	return t.Objects.Remove(ctx, t.Bucket, []object.RemoveRequest{{Key: k, Version: page.Versions[0].Version}})[0].Err
+}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+)
+
+// TestTrashCommands follows a file through the trash of a place on a real node.
+func TestTrashCommands(t *testing.T) {
+	s := startTestStore(t)
+	s.run(0, "", "group create family")
+	s.run(0, "", "user create ben --group family")
+	s.run(0, "and a trash", "place create group/family")
+	s.run(0, "", "bucket allow family --key anna --read --write --owner")
+
+	member, ctx := s.client("family"), t.Context()
+	s.env = []string{"AWS_ACCESS_KEY_ID=" + member.Key, "AWS_SECRET_ACCESS_KEY=" + member.Secret}
+	writeFiles(t, s.dir, map[string]string{"files/tax.pdf": "tax"})
+	s.run(0, "", "import DIR/files family --skip dates")
+	s.env = nil
+	deleteFile := func() {
+		t.Helper()
+		if err := member.Delete(ctx, "tax.pdf", ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	deleteFile()
+	s.run(0, `deleted +3 B  tax.pdf\n1 file \(3 B\) in the trash`, "place trash list family")
+
+	var files []struct{ Version string }
+	if err := json.Unmarshal([]byte(s.run(0, "", "place trash list family --json")), &files); err != nil {
+		t.Fatal(err)
+	}
+	if err := member.Delete(ctx, "tax.pdf", files[0].Version); err == nil || !strings.Contains(err.Error(), "trash") {
+		t.Fatalf("deleting a version with the owner permission: %v", err)
+	}
+	s.run(1, "trash disable", "bucket versioning family --suspend")
+	s.run(1, "cannot have both", "bucket lifecycle family --expire-noncurrent 1d --yes")
+	s.run(0, "1 object undeleted", "object undelete family tax.pdf")
+	s.run(0, "^0 files", "place trash list family")
+
+	s.run(0, "emptied by operators, user/ben", "place trash allow family user/ben")
+	s.run(0, "", "user delete ben")
+	s.run(0, "trash +keeps files for 30 days; can be emptied by operators\n", "bucket info family")
+	s.run(1, "no permission for user/ben", "place trash deny family user/ben")
+
+	s.run(0, "has no trash", "place trash disable family")
+	s.run(0, "granary place trash enable family", "group info family")
+	s.run(1, "more than 30 days ago", "place trash enable family")
+	s.run(0, "keeps files for 30 days", "place trash enable family --yes")
+
+	deleteFile()
+	s.run(1, "--yes", "place trash empty family")
+	s.run(0, `Deleted 1 file \(3 B\)`, "place trash empty family --yes")
+	s.run(0, "", "bucket delete family")
+}
