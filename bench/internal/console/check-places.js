@@ -22,7 +22,8 @@ async function createGroup(operator, granary) {
   await press(operator, "Create");
   await operator.getByRole("dialog").waitFor({ state: "detached" });
   const { members, places } = JSON.parse(granary("group", "info", "kids", "--json"));
-  assert.deepEqual([members, places], [["user/ben"], [{ owner: "group/kids", bucket: "homework", quota_bytes: 2e9 }]]);
+  assert.deepEqual(members, ["user/ben"]);
+  assert.deepEqual(places, [{ owner: "group/kids", bucket: "homework", quota_bytes: 2e9, trash_days: 30 }]);
   granary(...addMember.split(" ").slice(1));
 }
 

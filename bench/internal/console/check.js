@@ -15,6 +15,7 @@ import { checkLinkLimits } from "./check-link-limits.js";
 import { checkPlaces } from "./check-places.js";
 import { checkSignIn } from "./check-sign-in.js";
 import { checkThumbnails } from "./check-thumbnails.js";
+import { checkTrash } from "./check-trash.js";
 import { checkUploads } from "./check-uploads.js";
 import { checkZip } from "./check-zip.js";
 import { linkIn, startNode } from "./processes.js";
@@ -341,6 +342,7 @@ const real = {
   passkeys: () => checkPasskeys(startNode),
   "link-limits": () => startNode("porch").then(checkLinkLimits),
   places: () => startNode("attic").then(checkPlaces),
+  trash: () => startNode("attic").then(checkTrash),
   settings: checkSettings,
   share: () => startNode("attic").then(checkShare),
   "link-endings": () => startNode("attic").then(checkLinkEndings),

@@ -31,6 +31,7 @@ export function entryActions(pageBrowser, e) {
 
 export function folderActions(browser) {
   const { s3, folder, showsDeleted } = browser,
+    hasTrashPage = !s3.key && browser.bucket.trash_days,
     toggleDeleted = () => (location.hash = browser.url({ deleted: showsDeleted ? "" : 1 }));
   return [
     ["New folder", () => createFolder(browser)],
@@ -38,7 +39,7 @@ export function folderActions(browser) {
     ["Download folder", () => downloadEntries(browser, [])],
     // At the top, "this folder" would be mistaken for one in the list, and publish the whole place.
     !s3.key && [folder ? "Share this folder" : "Share all files", () => createLink(s3.bucket, folder)],
-    browser.versioned && [showsDeleted ? "Hide deleted" : "Show deleted", toggleDeleted, "apart"],
+    browser.versioned && !hasTrashPage && [showsDeleted ? "Hide deleted" : "Show deleted", toggleDeleted, "apart"],
   ];
 }
 

@@ -9,6 +9,7 @@ const refreshInterval = 5000; // ms
 const parentPages = new Map([
   ["bucket", "buckets"],
   ["key", "keys"],
+  ["trash", "files"],
 ]);
 const view = document.getElementById("page"),
   menu = document.querySelector("nav"),

@@ -1,11 +1,14 @@
 // Deleting and undeleting objects and folders, and the versions of an object.
 
+import { formatFileSize } from "./listing.js";
 import { download } from "./preview.js";
 import { take } from "./s3.js";
 import { affectedLinks } from "./shared.js";
+import { restoreFiles } from "./trash-api.js";
 import {
   badge,
   button,
+  capitalize,
   command,
   dialog,
   dropdown,
@@ -25,15 +28,18 @@ import {
 const objectsMax = 100_000,
   shownMax = 100;
 
+// Operators get exact sizes, and the commands that do the same.
+const describeSize = (s3, bytes) => (s3.key ? formatSize(bytes) : formatFileSize(bytes));
+
 // collect returns the values that find yields for each entry, and fails if there are too many for a browser.
 async function collect(entries, find, condition) {
   let found = [];
-  showStatus("Listing the objects…");
+  showStatus("Listing the files…");
   try {
     for (const entry of entries) {
       found = found.concat(await take(await find(entry), objectsMax + 1, condition));
       if (found.length > objectsMax) {
-        throw new Error(`More than ${formatNumber(objectsMax)} objects are affected: select fewer, or use the CLI.`);
+        throw new Error(`More than ${formatNumber(objectsMax)} files are affected: select fewer, or use an app.`);
       }
     }
   } finally {
@@ -43,7 +49,7 @@ async function collect(entries, find, condition) {
 }
 
 function describeSelection(s3, entries) {
-  if (entries.length === 1) return entries[0].key;
+  if (entries.length === 1) return s3.key ? entries[0].key : entries[0].key.match(/([^/]*)\/?$/)[1];
   const folders = entries.filter(e => e.folder).length,
     objects = entries.length - folders;
   return joinNames([folders && pluralize(folders, "folder"), objects && pluralize(objects, s3.noun)].filter(Boolean));
@@ -54,14 +60,19 @@ function keyList(keys) {
   return h("pre.keys", { tabindex: 0 }, [...keys.slice(0, shownMax), ...rest].join("\n"));
 }
 
-function throwFailures(failures, verb) {
+export function throwFailures(failures, verb) {
   if (!failures.length) return;
   const lines = failures.slice(0, 5).map(f => `${f.key}: ${f.message}`);
-  throw new Error([`${pluralize(failures.length, "object")} could not be ${verb}.`, ...lines].join("\n"));
+  throw new Error([`${pluralize(failures.length, "file")} could not be ${verb}.`, ...lines].join("\n"));
 }
 
 // describeReversibility states whether deleting the given objects from a bucket can be undone.
-function describeReversibility(bucket, objects) {
+function describeReversibility(s3, bucket, objects) {
+  if (bucket.trash_days) {
+    const who = bucket.shared ? "Everybody who shares this place" : "You";
+    return h("p", `${who} can restore deleted files from the trash for ${bucket.trash_days} days.`);
+  }
+  const holder = s3.key ? "The bucket" : "This place";
   const expiries = (bucket.lifecycle ?? [])
     .filter(rule => !rule.disabled && rule.noncurrent_days && objects.some(o => o.key.startsWith(rule.prefix ?? "")))
     .map(rule => rule.noncurrent_days);
@@ -73,16 +84,18 @@ function describeReversibility(bucket, objects) {
     enabled: [
       "good",
       "This can be undone.",
-      "The bucket keeps the deleted versions, which still use space.",
+      holder + " keeps the deleted versions, which still use space.",
       expiry || (bucket.object_lock && " Object lock protects them until their retention ends."),
     ],
     suspended: [
       "warn",
       "This may be permanent.",
-      "Versioning is suspended. Only versions that were written while it was enabled are kept.",
+      s3.key
+        ? "Versioning is suspended. Only versions that were written while it was enabled are kept."
+        : "This place has stopped keeping versions.",
       expiry,
     ],
-  }[bucket.versioning] ?? ["bad", "This cannot be undone.", "The bucket does not keep versions."];
+  }[bucket.versioning] ?? ["bad", "This cannot be undone.", holder + " does not keep versions."];
   return h("div.verdict", badge(tone, headline), h("p", details));
 }
 
@@ -95,16 +108,18 @@ export async function confirmDeletion(s3, entries) {
     collect(entries, e => (e.folder ? s3.list(e.key, { recursive: true }) : [e])),
   ]);
   const single = entries.length === 1 && !entries[0].folder,
+    files = s3.key ? objects : objects.filter(o => !o.key.endsWith("/")), // without the markers of folders
     bytes = objects.reduce((sum, o) => sum + o.size, 0);
   formDialog(
     `Delete ${describeSelection(s3, entries)}?`,
     [
-      describeReversibility(bucket, objects),
+      describeReversibility(s3, bucket, objects),
       links.notice,
-      !single && [
-        h("p", `${pluralize(objects.length, s3.noun)}, ${formatSize(bytes)}:`),
-        keyList(objects.map(o => o.key)),
-      ],
+      !single &&
+        files.length && [
+          h("p", `${pluralize(files.length, s3.noun)}, ${describeSize(s3, bytes)}:`),
+          keyList(files.map(o => o.key)),
+        ],
     ],
     {
       submitLabel: "Delete",
@@ -120,8 +135,9 @@ export async function confirmDeletion(s3, entries) {
           )
           .finally(() => showStatus(""));
         throwFailures(failures, "deleted");
-        const undo = bucket.versioning === "enabled" ? " To undo this, choose Show deleted." : "";
-        showStatus(`Deleted ${pluralize(objects.length, s3.noun)}.${undo}`);
+        const choice = bucket.trash_days && !s3.key ? "Trash" : "Show deleted",
+          undo = bucket.versioning === "enabled" ? ` To undo this, choose ${choice}.` : "";
+        showStatus(`Deleted ${files.length ? pluralize(files.length, s3.noun) : "the folder"}.${undo}`);
       },
     },
   );
@@ -136,7 +152,7 @@ export async function confirmUndeletion(s3, entries) {
   );
   const restorable = histories.filter(history => history.some(v => !v.deleted)),
     expired = histories.length - restorable.length;
-  if (!restorable.length) throw new Error("There is nothing to undelete: no deleted object has a version left.");
+  if (!restorable.length) throw new Error(`There is nothing to undelete: no deleted ${s3.noun} has a version left.`);
   const deletedAt = history => Date.parse(history[0].time),
     since = time => restorable.filter(history => deletedAt(history) >= time);
   const choices = deletionBursts(restorable.map(deletedAt)),
@@ -146,13 +162,13 @@ export async function confirmUndeletion(s3, entries) {
     [
       choices.length > 1
         ? dropdown(
-            "Objects that were deleted",
+            `${capitalize(s3.noun)}s that were deleted`,
             "since",
-            choices.map(t => [t, `since ${formatTime(t)} (${pluralize(since(t).length, "object")})`]),
+            choices.map(t => [t, `since ${formatTime(t)} (${pluralize(since(t).length, s3.noun)})`]),
           )
-        : h("p", `${pluralize(restorable.length, "object")}, deleted on ${formatTime(choices[0])}:`),
+        : h("p", `${pluralize(restorable.length, s3.noun)}, deleted on ${formatTime(choices[0])}:`),
       list,
-      expired && h("small", `${pluralize(expired, "other deleted object")} cannot be undeleted: no version is left.`),
+      expired && h("small", `No version is left of ${pluralize(expired, "other deleted " + s3.noun)}.`),
     ],
     {
       submitLabel: "Undelete",
@@ -164,12 +180,12 @@ export async function confirmUndeletion(s3, entries) {
           folder && "--prefix",
           chosen.length < restorable.length && ["--since", new Date(Number(v.since)).toISOString()],
         ];
-        return entries.length === 1 && command`granary object undelete ${s3.bucket} ${key} ${flags}`;
+        return s3.key && entries.length === 1 && command`granary object undelete ${s3.bucket} ${key} ${flags}`;
       },
       async run(v) {
         const chosen = since(Number(v.since ?? 0));
         throwFailures(await undelete(s3, chosen).finally(() => showStatus("")), "undeleted");
-        showStatus(`Undeleted ${pluralize(chosen.length, "object")}.`);
+        showStatus(`Undeleted ${pluralize(chosen.length, s3.noun)}.`);
       },
     },
   );
@@ -177,7 +193,7 @@ export async function confirmUndeletion(s3, entries) {
 
 // deletionBursts groups deletion times that are less than ten minutes apart, and returns the start of each group,
 // newest first. This separates a recent accident from earlier, intended deletions. The last group includes all.
-function deletionBursts(times) {
+export function deletionBursts(times) {
   const sorted = times.toSorted((a, b) => b - a),
     starts = sorted.filter((t, i) => !(t - sorted[i + 1] < 600_000));
   return starts.length > 10 ? [...starts.slice(0, 9), starts.at(-1)] : starts;
@@ -185,6 +201,8 @@ function deletionBursts(times) {
 
 // undelete removes the delete markers above each object's newest version, and returns the failures.
 async function undelete(s3, histories) {
+  // In a place with a trash, only the server may remove them.
+  if ((await s3.settings()).trash_days) return restoreFiles(s3, histories.map(all => all.find(v => !v.deleted)));
   const markers = [],
     failures = [];
   for (const history of histories) {
@@ -207,19 +225,19 @@ export async function showVersions(s3, key) {
   };
   const row = (v, i) => [
     h("div", timeLabel(v.time, { seconds: true }), i === 0 && !v.deleted && h("small", "current")),
-    v.deleted ? badge("plain", "deleted") : formatSize(v.size),
+    v.deleted ? badge("plain", "deleted") : describeSize(s3, v.size),
     !v.deleted &&
       h(
         "div.row",
         button("Download", () => download(s3, key, v.version), "link"),
         i > 0 && button("Restore", thenClose(() => confirmRestore(s3, bucket, v)), "link"),
-        button("Delete…", thenClose(() => confirmVersionDeletion(s3, bucket, v)), "delete"),
+        !bucket.trash_days && button("Delete…", thenClose(() => confirmVersionDeletion(s3, bucket, v)), "delete"),
       ),
   ];
   const form = dialog("Versions of " + key, [
-    table(["Time", "Size", ""], history.slice(0, shownMax).map(row), "The object has no versions."),
+    table(["Time", "Size", ""], history.slice(0, shownMax).map(row), `The ${s3.noun} has no versions.`),
     history.length > shownMax && h("small", `Showing the newest ${shownMax} of ${formatNumber(history.length)}.`),
-    command`granary object history ${s3.bucket} ${key}`,
+    s3.key && command`granary object history ${s3.bucket} ${key}`,
   ]);
 }
 
@@ -227,15 +245,18 @@ const confirmRestore = (s3, bucket, v) =>
   formDialog(
     `Restore ${v.key}?`,
     [
-      h("p", `A copy of the version of ${formatTime(v.time, { seconds: true })} becomes the current version.`),
+      h("p", `The version of ${formatTime(v.time, { seconds: true })} becomes the current version.`),
       bucket.versioning === "enabled"
         ? h("p", "All other versions are kept.")
-        : badge("warn", "Versioning is suspended, so this may permanently replace the current version."),
+        : badge("warn", "New versions are not being kept, so this may permanently replace the current version."),
     ],
     {
       submitLabel: "Restore",
-      cliCommand: () => command`granary object restore ${s3.bucket} ${v.key} --at ${v.time}`,
-      run: () => s3.send("restore", v.key, { version: v.version }),
+      cliCommand: () => s3.key && command`granary object restore ${s3.bucket} ${v.key} --at ${v.time}`,
+      async run() {
+        if (bucket.trash_days) throwFailures(await restoreFiles(s3, [v], true), "restored");
+        else await s3.send("restore", v.key, { version: v.version });
+      },
     },
   );
 
@@ -254,7 +275,8 @@ const confirmVersionDeletion = (s3, bucket, v) =>
     {
       submitLabel: "Delete permanently",
       kind: "danger",
-      cliCommand: () => command`aws s3api delete-object --bucket ${s3.bucket} --key ${v.key} --version-id ${v.version}`,
+      cliCommand: () =>
+        s3.key && command`aws s3api delete-object --bucket ${s3.bucket} --key ${v.key} --version-id ${v.version}`,
       run: () => s3.send("delete", v.key, { version: v.version }),
     },
   );

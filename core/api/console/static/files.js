@@ -30,7 +30,7 @@ export default async function (params) {
     places: buckets.map(b => describePlace(b, usage)),
     title: placeTitle(bucket, usage, folders.length > 1),
     usage: usage.filter(u => u.bucket === bucket.name || folders.length === 1).map(usageMeter),
-    extras: [],
+    extras: [bucket.trash_days && h("a.quiet", { href: path`#trash?name=${bucket.name}` }, icon("trash"), "Trash")],
   });
 }
 

@@ -28,12 +28,17 @@ const countedMax = 10_000,
 const parentOf = key => key.replace(/[^/]*\/?$/, "");
 const nameOf = key => key.slice(parentOf(key).length).replace(/\/$/, "");
 
-const describeLimits = ({ versioned }) =>
+const describeLimits = ({ versioned, bucket }) =>
   h(
     "small",
     "Old versions and locked files stay behind. Whoever can see the new place will see the files.",
-    versioned && " This place keeps old versions, so the old names still count toward its quota.",
+    versioned && !bucket.trash_days && " This place keeps old versions, so the old names still use space.",
   );
+
+// describeLeaving explains what stays behind when files are moved out of a place with a trash.
+const describeLeaving = ({ name, shared, trash_days }) =>
+  `The files will also stay in the trash of ${name} for ${trash_days} days.` +
+  (shared ? " Until then, everybody who shares it can still open and restore them." : "");
 
 // ask opens a dialog that closes when its action has succeeded. Unlike formDialog it does not refresh the page, so
 // the keyboard focus can return to the control that opened it.
@@ -73,6 +78,7 @@ export async function moveEntries(browser, entries) {
   const { s3: from, folder, places } = browser,
     links = await affectedLinks(from, entries),
     placeField = dropdown("To place", "place", places.map(p => [p.s3.bucket, p.label]), from.bucket),
+    leaving = h("p", { hidden: true }, h("strong", describeLeaving(browser.bucket))),
     chosenPlace = () => places[placeField.control.selectedIndex] ?? browser,
     destination = field("To folder", "destination", { required: false, placeholder: "The top folder" }),
     choices = h("div.folders", { tabindex: -1, autofocus: true, role: "group", "aria-label": "Folders" });
@@ -95,12 +101,13 @@ export async function moveEntries(browser, entries) {
   };
   placeField.onchange = () => {
     setChildren(choices);
+    leaving.hidden = !browser.bucket.trash_days || chosenPlace().s3.bucket === from.bucket;
     showError(null);
     open(chosenPlace().roots[0]).catch(showError);
   };
   ask(
     `Move ${entries.length === 1 ? nameOf(entries[0].key) : pluralize(entries.length, "item")}`,
-    [places.length > 1 && placeField, destination, choices, links.notice, describeLimits(browser)],
+    [places.length > 1 && placeField, leaving, destination, choices, links.notice, describeLimits(browser)],
     h("button.primary", "Move here"),
     () => {
       // The keyboard of a phone adds a space after a suggested word.
@@ -174,7 +181,7 @@ function reportResult(route, moves, { moved, missing, conflicts, failures, stopR
     stopReason && h("p", stopReason, " Repeat the move to finish it."),
     list("These files could not be moved:", failures.map(f => `${f.key}: ${f.message}`)),
     list(
-      "Other files already have these names. Replacing them discards their content:",
+      "Other files already have these names. Replacing them deletes them:",
       conflicts.map(c => `${c.target}\n  there: ${describe(c.existing)}\n  yours: ${describe(c)}`),
     ),
   ];

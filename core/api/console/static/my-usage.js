@@ -1,6 +1,7 @@
 // Shows the person who has signed in how much of their quotas they use.
 
 import { get, path } from "./api.js";
+import { trashSize } from "./trash-api.js";
 import { bar, formatSize, h, link } from "./ui.js";
 
 const nearlyFull = 0.9;
@@ -8,7 +9,24 @@ const nearlyFull = 0.9;
 // loadUsage returns no entries if the usage is unavailable, because the files may still be readable.
 export const loadUsage = () => get("my/usage").catch(() => []);
 
-export function usageMeter({ bytes, quota_bytes }) {
+// Measuring a trash lists its whole place, so the last result for each place is kept while its usage stays the same.
+const trashSizes = new Map();
+addEventListener("sessionchange", () => trashSizes.clear());
+
+// adviseOnSpace returns the advice for a nearly full place, and adds the size of its trash once that is known.
+function adviseOnSpace({ bucket, bytes, trash_days }) {
+  if (!trash_days) return ". To add more, delete some files or ask an administrator for more space.";
+  if (trashSizes.get(bucket)?.bytes !== bytes) trashSizes.set(bucket, { bytes, size: trashSize({ bucket }) });
+  const amount = h("span", ", including the trash");
+  trashSizes.get(bucket).size.then(
+    size => (amount.textContent = size ? `, of which ${formatSize(size)} is in the trash` : ""),
+    () => trashSizes.delete(bucket),
+  );
+  return [amount, ". Deleted files use space until the trash is emptied. An administrator can give you more."];
+}
+
+export function usageMeter(usage) {
+  const { bytes, quota_bytes } = usage;
   if (!quota_bytes) return h("small", formatSize(bytes) + " used");
   const share = Math.min(1, bytes / quota_bytes);
   return h(
@@ -17,7 +35,7 @@ export function usageMeter({ bytes, quota_bytes }) {
     h(
       "small",
       `${formatSize(bytes)} of ${formatSize(quota_bytes)} used`,
-      share >= nearlyFull && ". To add more, delete some files or ask an administrator for more space.",
+      share >= nearlyFull && adviseOnSpace(usage),
     ),
   );
 }

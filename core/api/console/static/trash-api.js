@@ -1,0 +1,51 @@
+// Requests for the trash of a place. s3 is the BucketClient of an operator, or the PersonalClient of a member.
+
+import { callAPI, get, path } from "./api.js";
+import { formatNumber, showStatus } from "./ui.js";
+
+const restoreBatchSize = 100;
+
+const trashPath = ({ bucket, key }) => (key ? "" : "my/") + path`buckets/${bucket}/trash`;
+
+// listTrash yields the pages of the trash under a prefix.
+export async function* listTrash(s3, prefix = "") {
+  let page;
+  do {
+    const query = Object.entries({ prefix, from: page?.next }).filter(([, value]) => value);
+    yield (page = await get(`${trashPath(s3)}?${new URLSearchParams(query)}`));
+  } while (page.next);
+}
+
+// trashSize returns the number of bytes in a trash.
+export async function trashSize(s3) {
+  let bytes = 0;
+  for await (const page of listTrash(s3)) for (const file of page.files) bytes += file.size;
+  return bytes;
+}
+
+// restoreFiles restores a list of {key, version}, and returns a {key, message} for each failure. With replace, a
+// current file of the same name goes to the trash.
+export async function restoreFiles(s3, all, replace) {
+  const failures = [];
+  try {
+    for (let first = 0; first < all.length; first += restoreBatchSize) {
+      if (first) showStatus(`Restoring: ${formatNumber(first)} of ${formatNumber(all.length)}`);
+      const files = all.slice(first, first + restoreBatchSize).map(({ key, version }) => ({ key, version }));
+      failures.push(...((await callAPI("POST", trashPath(s3) + "/restore", { files, replace })).failures ?? []));
+    }
+  } finally {
+    showStatus("");
+  }
+  return failures;
+}
+
+// emptyTrash deletes the files that entered the trash up to a time, and returns the number of protected ones.
+export async function emptyTrash(s3, before) {
+  let kept = 0,
+    page;
+  do {
+    page = await callAPI("POST", trashPath(s3) + "/empty", { before, from: page?.next });
+    kept += page.kept;
+  } while (page.next);
+  return kept;
+}
