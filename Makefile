@@ -1,4 +1,4 @@
-# "make help" lists the targets, and CONTRIBUTING.md describes them in detail.
+# "make help" lists the targets under the "##@" headings, and CONTRIBUTING.md describes them in detail.
 SHELL := /bin/bash
 GO ?= go
 BIN := bin
@@ -28,8 +28,11 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 	check-console check-journey console-speed check-chart bench-erasure bench-scale bench-harddisk
 
 .DEFAULT_GOAL := help
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help:
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } \
+		/^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Build and run
 
 .PHONY: build
 build: ## Build bin/granary
@@ -37,6 +40,8 @@ build: ## Build bin/granary
 
 run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
 	$(BIN)/granary server --dev
+
+##@ Tests and static checks
 
 # Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
 test test-short test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 400
@@ -83,6 +88,8 @@ vulnerabilities:
 		$(BIN)/govulncheck $(DB) -mode binary $(BIN)/granary; \
 	else echo "not checked for known vulnerabilities: the database is out of reach; GOVULNDB may name a copy"; fi
 
+##@ Simulation and fuzzing
+
 SIM := $(GO) run ./sim/cmd/sim -out $(BIN)/failures
 MAIL_SIM := $(GO) run ./sim/cmd/sim -mail -out $(BIN)/failures/mail
 TOPIC_SIM = $(GO) run ./sim/cmd/sim -focus $$topic -out $(BIN)/failures/$$topic
@@ -111,18 +118,25 @@ explore: ## Run all small scenarios of one key; SHARD=i/n and FLAGS select some
 explore-sample: ## Run a fixed sample of the small scenarios, in two CPU minutes
 	$(GO) run ./sim/cmd/explore -cases 500
 
+.PHONY: years
+years: export GOGC ?= 400
+years: ## Simulate five years for N seeds (default 1), from a random seed or from FIRST, and check that nothing grows
+	$(GO) run ./sim/cmd/years -first $(FIRST) -seeds $(or $(N),1) $(FLAGS)
+
+mutants: ## Check that the tests detect deliberately broken protocol steps
+	$(GO) run ./sim/cmd/mutants
+
+fuzz: ## Run the fuzz targets until each has used its time budget (ONLY selects some)
+	$(GO) build -o $(BIN)/fuzz ./sim/tools/fuzz
+	$(BIN)/fuzz $(if $(ONLY),-only $(ONLY))
+
+##@ Tests of real processes
+
 NEXT_LEVEL := -overlay $(BIN)/_nextlevel/overlay.json
 
 next-level: ## Build bin/granary-next, which has a feature level that exists only for upgrade tests
 	$(GO) run ./sim/cmd/nextlevel
 	$(GO) build $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/granary-next ./prod/cmd/granary
-
-.PHONY: fixtures
-fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds must read
-	$(GO) build -ldflags '-X granary/prod/internal/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
-	$(GO) test -vet=off -count=1 ./prod/compat -run TestGenerate -release '$(RELEASE)' \
-		-granary '$(abspath $(BIN))/granary-fixtures'
-	$(GO) test -vet=off -count=1 ./prod/compat
 
 e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) test -vet=off $(NEXT_LEVEL) -run '^TestNextLevel$$' ./sim/world
@@ -139,12 +153,44 @@ race: ## Run the race detector on the tests of prod and on three nodes under loa
 		-skip '^(TestQuestions|TestK2VStory|TestGuides|TestStatusAdvice|TestPages|TestGolden)$$' ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
-mutants: ## Check that the tests detect deliberately broken protocol steps
-	$(GO) run ./sim/cmd/mutants
-
 clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./netsim/cmd/wan
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
+
+test-failpoints: ## Test crashes between the durable steps of the real stores
+	$(GO) test -tags failpoints ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/daemon
+
+crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
+	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
+	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
+	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) -cuts $(KILLS) \
+		$(if $(ONLY),-only $(ONLY))
+
+.PHONY: damage damage-sample
+damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)
+	$(GO) run ./bench damage $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
+
+damage-sample: ## Run the fixed sample of the damage matrix
+	$(GO) run ./bench damage -sample
+
+.PHONY: soak
+soak: ## Run three real nodes under churn, kills and restarts for TIME (default 1h), and plot their resource usage
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench ./plots/cmd/plots
+	@status=0; $(BIN)/bench soak -granary $(BIN)/granary $(if $(TIME),-time $(TIME)) || status=$$?; \
+		$(BIN)/plots bench/results/soak && exit $$status
+
+$(BIN)/browser/node_modules: bench/internal/console/package.json bench/internal/console/package-lock.json
+	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
+
+check-console: $(BIN)/browser/node_modules ## Test the console in Chromium, with accessibility checks and screenshots
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
+	node bench/internal/console/check.js $(ONLY)
+
+check-journey: $(BIN)/browser/node_modules ## Follow a new user and a guest in Chromium and Firefox, with screenshots
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary
+	node bench/internal/console/journey.js $(ONLY)
+
+##@ Benchmarks
 
 bench: ## Measure throughput, CPU and memory of real processes and the simulator
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
@@ -166,20 +212,15 @@ bench-harddisk: ## Measure on an emulated hard disk; BEFORE=FILE, GARAGE=FILE an
 	unshare --mount $(BIN)/bench harddisk -granary $(BIN)/granary -before '$(BEFORE)' -garage '$(GARAGE)' \
 		-minio '$(MINIO)' $(if $(ONLY),-only $(ONLY)) $(FLAGS)
 
-.PHONY: years
-years: export GOGC ?= 400
-years: ## Simulate five years for N seeds (default 1), from a random seed or from FIRST, and check that nothing grows
-	$(GO) run ./sim/cmd/years -first $(FIRST) -seeds $(or $(N),1) $(FLAGS)
-
-.PHONY: soak
-soak: ## Run three real nodes under churn, kills and restarts for TIME (default 1h), and plot their resource usage
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench ./plots/cmd/plots
-	@status=0; $(BIN)/bench soak -granary $(BIN)/granary $(if $(TIME),-time $(TIME)) || status=$$?; \
-		$(BIN)/plots bench/results/soak && exit $$status
-
 hostile: ## Measure normal clients and a restart among 10,000 hostile connections
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench hostile -granary $(BIN)/granary
+
+console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulated nodes and 10,000 buckets
+	$(GO) build -o $(BIN)/ ./bench
+	node bench/internal/console/speed.js
+
+##@ Experiments
 
 latency-real: ## Measure the latency of real processes in three zones 100 ms apart (needs root)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
@@ -213,21 +254,7 @@ latency: ## Measure S3 latency between three distant zones in the simulator
 	$(GO) run ./experiments/latency
 	$(GO) run ./plots/cmd/plots experiments/latency
 
-test-failpoints: ## Test crashes between the durable steps of the real stores
-	$(GO) test -tags failpoints ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/daemon
-
-crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
-	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
-	$(GO) build -tags failpoints -o $(BIN)/granary-failpoints ./prod/cmd/granary
-	$(GO) run ./bench crash -granary $(BIN)/granary-failpoints -wan $(BIN)/wan -kills $(KILLS) -cuts $(KILLS) \
-		$(if $(ONLY),-only $(ONLY))
-
-.PHONY: damage damage-sample
-damage: ## Start real nodes after every kind of damage to every kind of file (ONLY selects cells by a regexp)
-	$(GO) run ./bench damage $(if $(ONLY),-only '$(value ONLY)') $(FLAGS)
-
-damage-sample: ## Run the fixed sample of the damage matrix
-	$(GO) run ./bench damage -sample
+##@ Packages and releases
 
 package: ## Build release binaries and Debian packages for ARCHS
 	rm -rf $(BIN)/release
@@ -242,21 +269,6 @@ next-package: ## Build a Debian package of the test-only feature level in bin/ne
 	$(PUBLISH) $(NEXT_LEVEL) $(call link_flags,$(NEXT_VERSION)) -o $(BIN)/next/granary ./prod/cmd/granary
 	$(PACKAGE) $(call package_flags,$(NEXT_VERSION)) $(BIN)/next/granary
 
-$(BIN)/browser/node_modules: bench/internal/console/package.json bench/internal/console/package-lock.json
-	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
-
-check-console: $(BIN)/browser/node_modules ## Test the console in Chromium, with accessibility checks and screenshots
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench
-	node bench/internal/console/check.js $(ONLY)
-
-check-journey: $(BIN)/browser/node_modules ## Follow a new user and a guest in Chromium and Firefox, with screenshots
-	$(GO) build -o $(BIN)/ ./prod/cmd/granary
-	node bench/internal/console/journey.js $(ONLY)
-
-console-speed: $(BIN)/browser/node_modules ## Time the console with 100 simulated nodes and 10,000 buckets
-	$(GO) build -o $(BIN)/ ./bench
-	node bench/internal/console/speed.js
-
 check-package: next-package $(if $(ONLY),,$(BIN)/browser/node_modules)
 check-package: ## Run the installation guide, an upgrade and a rollback on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
@@ -268,6 +280,13 @@ check-chart: ## Lint the Helm chart, and form a local cluster with its settings 
 
 set-home: ## Set the Go module path to MODULE, and the address of the download page to DOWNLOAD
 	prod/package/set-home.sh '$(MODULE)' '$(DOWNLOAD)'
+
+.PHONY: fixtures
+fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds must read
+	$(GO) build -ldflags '-X granary/prod/internal/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
+	$(GO) test -vet=off -count=1 ./prod/compat -run TestGenerate -release '$(RELEASE)' \
+		-granary '$(abspath $(BIN))/granary-fixtures'
+	$(GO) test -vet=off -count=1 ./prod/compat
 
 record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/internal/cli/version.go)
 record-release: build ## Record the last commit as the release that prod/internal/cli/version.go names
@@ -299,7 +318,3 @@ reproducible: ## Check that two independent builds of the last commit are identi
 		$(PUBLISH) $(STAMP) -o $$tmp/2/granary ./prod/cmd/granary && \
 		$(PACKAGE) $(call package_flags,$(VERSION)) $$tmp/2/granary); \
 	diff -r $$tmp/1 $$tmp/2; cd $$tmp/1; sha256sum *
-
-fuzz: ## Run the fuzz targets until each has used its time budget (ONLY selects some)
-	$(GO) build -o $(BIN)/fuzz ./sim/tools/fuzz
-	$(BIN)/fuzz $(if $(ONLY),-only $(ONLY))
