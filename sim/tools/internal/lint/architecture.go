@@ -29,8 +29,9 @@ func (ir *ImportRules) PackageTable(files []*File) string {
 	var packages []string
 	for dir := range docs {
 		_, inside := docs[path.Dir(dir)]
-		_, private := docs[path.Dir(withoutInternal(dir))]
-		if !inside && !private {
+		_, private := docs[strings.TrimSuffix(path.Dir(dir), "/internal")]
+		_, privateToCore := docs[path.Dir(withoutInternal(dir))]
+		if !inside && !private && !privateToCore {
 			packages = append(packages, dir)
 		}
 	}

@@ -1,7 +1,6 @@
 package lint
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,27 +8,27 @@ import (
 	"granary/core/lib/golden"
 )
 
-// TestArchitecture compares the tables of packages and of calls in docs/internals/architecture.md with the code.
+// TestArchitecture compares the tables of packages and of calls between nodes with the code.
 func TestArchitecture(t *testing.T) {
 	files := filesOf(t)
 	calls, faults := RPCTable(files)
 	for _, fault := range faults {
 		t.Error(fault)
 	}
-	path := rootOf(t) + "/docs/internals/architecture.md"
-	doc, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
+	checkGeneratedTable(t, "docs/internals/architecture.md", "packages", granaryLattice(t).PackageTable(files))
+	checkGeneratedTable(t, "core/lib/rpc/METHODS.md", "calls", calls)
+}
+
+// checkGeneratedTable compares table with the part of a page that follows the comment with the given name.
+func checkGeneratedTable(t *testing.T, page, name, table string) {
+	t.Helper()
+	path := rootOf(t) + "/" + page
+	text := readText(t, path)
+	printed := regexp.MustCompile(`(?s)(<!-- ` + name + `: [^>]*-->\n).*?(<!-- end -->)`)
+	if !printed.MatchString(text) {
+		t.Fatalf("%s has no place for %s", page, name)
 	}
-	text := string(doc)
-	for name, table := range map[string]string{"packages": granaryLattice(t).PackageTable(files), "calls": calls} {
-		printed := regexp.MustCompile(`(?s)(<!-- ` + name + `: [^>]*-->\n).*?(<!-- end -->)`)
-		if !printed.MatchString(text) {
-			t.Fatalf("%s has no place for %s", path, name)
-		}
-		text = printed.ReplaceAllString(text, "${1}\n"+strings.ReplaceAll(table, "$", "$$")+"\n${2}")
-	}
-	golden.Check(t, path, text)
+	golden.Check(t, path, printed.ReplaceAllString(text, "${1}\n"+strings.ReplaceAll(table, "$", "$$")+"\n${2}"))
 }
 
 func TestRPCTableReportsUndocumentedMethods(t *testing.T) {
