@@ -28,8 +28,8 @@ func compatibilityPage() string {
 	p.line("")
 	p.line("This page is generated from the server's routing tables. A request for an unsupported feature")
 	p.line("fails with an error that names the feature. granary aims never to ignore an option that changes")
-	p.line("the stored data, its visibility or its expiration; the exceptions are listed under")
-	p.line("[Known limitations](known-limitations.md#s3-compatibility). See also the [tested clients](clients.md).")
+	p.line("the stored data, its visibility or its expiration; the exceptions are listed below.")
+	p.line("See also the [tested clients](clients.md).")
 	p.line("")
 	p.line("A test sends every operation, header, query parameter and XML element in the S3 model of " +
 		modelVersion() + ",")
