@@ -561,11 +561,12 @@ var (
 	EmptyTrash = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/trash/empty", (*trashapi.Handler).EmptyTrash)
 
 	// ListMyTrash lists a trash for a person who may list the versions in the place.
-	ListMyTrash = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/trash", (*trashapi.Handler).ListMyTrash)
+	ListMyTrash = route.Resource(route.ScopeUser, "GET /v1/my/buckets/{name}/trash",
+		(*trashapi.Handler).ListMyTrash).ForMembers()
 	// RestoreFromMyTrash restores the files that the person may read and write.
 	RestoreFromMyTrash = route.Resource(route.ScopeUser, "POST /v1/my/buckets/{name}/trash/restore",
-		(*trashapi.Handler).RestoreFromMyTrash)
+		(*trashapi.Handler).RestoreFromMyTrash).ForMembers()
 	// EmptyMyTrash empties a trash for the owner of a private place, or for a member whom an operator has named.
 	EmptyMyTrash = route.Resource(route.ScopeUser, "POST /v1/my/buckets/{name}/trash/empty",
-		(*trashapi.Handler).EmptyMyTrash)
+		(*trashapi.Handler).EmptyMyTrash).ForMembers()
 )
