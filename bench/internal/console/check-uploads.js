@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { browser, drawn, open, press } from "./browser.js";
-import { password } from "./member.js";
+import { loadModule, password } from "./member.js";
 import { checkScreen, expectText, visitPage } from "./screens.js";
 
 const partSize = 8 * 2 ** 20;
@@ -212,6 +212,15 @@ async function checkFailures(page, files, granary) {
   await press(panel(page), "Dismiss");
 }
 
+// checkMissingDate asks for the date of a file that was deleted after it had been listed.
+async function checkMissingDate(page) {
+  const modules = [await loadModule(page, "dates.js"), await loadModule(page, "s3.js")],
+    time = "2026-01-31T12:00:00Z";
+  const ask = ([{ fileDate }, { PersonalClient }, time]) =>
+    fileDate(new PersonalClient({ name: "anna" }), { key: "deleted.bin", time });
+  assert.equal(await page.evaluate(ask, [...modules, time]), Date.parse(time));
+}
+
 // checkRowDates runs in a folder of more than 200 files.
 async function checkRowDates(page) {
   let requests = 0;
@@ -294,6 +303,7 @@ export async function checkUploads(node) {
   await press(page, "Set password");
 
   await checkLostResponses(page, files);
+  await checkMissingDate(page);
   await checkExpiry(page, files, granary);
   await checkFailures(page, files, granary);
   await checkOutage(page, files, node);

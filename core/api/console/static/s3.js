@@ -65,8 +65,11 @@ export class BucketClient {
     }
     const failedLate = op in resultTags && request.responseXML?.documentElement.tagName !== resultTags[op];
     if (request.status < 300 && !failedLate) return request;
-    const error = new Error(elementText(request.responseXML, "Message") ?? `S3 returned status ${request.status}.`);
-    throw Object.assign(error, { status: request.status, code: elementText(request.responseXML, "Code") });
+
+    // The error of a HEAD request has the type of XML but no body, and Chromium would log its attempt to parse that.
+    const xml = request.responseText ? request.responseXML : null,
+      error = new Error(elementText(xml, "Message") ?? `S3 returned status ${request.status}.`);
+    throw Object.assign(error, { status: request.status, code: elementText(xml, "Code") });
   }
 
   // list yields the objects and folders under a prefix that sort after a key, in key order. With versions, it
