@@ -24,6 +24,7 @@ import (
 	"granary/core/s3/policy"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
+	"granary/core/store/object"
 	"granary/sim/sched"
 	"granary/sim/testtier"
 	"granary/sim/world"
@@ -419,5 +420,24 @@ func TestEmptyTrash(t *testing.T) {
 		}) {
 			t.Errorf("the audit log lacks the emptying: %+v", c.audit[len(c.audit)-3:])
 		}
+	})
+}
+
+// A file from before the trash has no version row until the rename's delete marker makes it the null version.
+func TestRenameOfUnversionedFile(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		c.callAdmin(200, byOperator, "POST", "/v1/buckets", `{"name":"old","owner":"user/anna"}`, nil)
+		c.expect(200, placeRequest{method: "PUT", target: "/old/a", body: "a"})
+		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/old/versioning", `{"enabled":true}`, nil)
+		c.onNode(func(ctx context.Context, m *world.Machine) error {
+			b, err := m.Node.Buckets().ByName(ctx, "old")
+			if b.Trash = true; err == nil { // no new place is unversioned
+				_, err = m.Node.Objects().Move(ctx, &b, object.MoveRequest{FromBucket: &b, From: "a", To: "b",
+					Prepare: func(source object.Info) ([]object.Header, error) { return source.Headers, nil }})
+			}
+			return err
+		})
+		c.expect(404, placeRequest{method: "GET", target: "/old/a?versionId=null"})
+		c.expect(200, placeRequest{method: "GET", target: "/old/b"})
 	})
 }
