@@ -42,11 +42,24 @@ func TestRefusedCompletion(t *testing.T) {
 // TestReplannedWrite: some replicas refuse a write because the versioning has changed, and others may store
 // it. If the second attempt fails, even before it sends anything, the outcome is unknown.
 func TestReplannedWrite(t *testing.T) {
-	err := retryOnVersioningChange(bucket.Unversioned, false, func(as bucket.Versioning) error {
+	err := retryOnVersioningChange(bucket.Unversioned, false, false, func(as bucket.Versioning) error {
 		if as == bucket.Unversioned {
 			return &replica.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
 		}
 		return &quorum.Error{Op: "write"}
+	})
+	if !errors.Is(err, quorum.ErrUnknown) {
+		t.Errorf("%v, want %v", err, quorum.ErrUnknown)
+	}
+}
+
+// A replica that has missed the enabling of a trash cannot make a write unversioned.
+func TestWriteToTrashPlaceStaysVersioned(t *testing.T) {
+	err := retryOnVersioningChange(bucket.Versioned, true, false, func(as bucket.Versioning) error {
+		if as != bucket.Versioned {
+			return nil
+		}
+		return &replica.Refusal{Code: "bucket-versioning-" + bucket.Unversioned.String()}
 	})
 	if !errors.Is(err, quorum.ErrUnknown) {
 		t.Errorf("%v, want %v", err, quorum.ErrUnknown)
