@@ -86,7 +86,10 @@ func (t *Tables) fetchLocal(req *fetchRequest, offline bool) (*replica.FetchResp
 		}
 		at := replica.NewReader(r, req.PK)
 		resp.Rows, err = t.runQuery(at, replica.Query{Name: req.Name, Args: req.Args})
-		if err == nil && len(resp.Rows) == 0 {
+
+		// A conditional write may build on this reply. It needs the mark even if there is a row, which may hold no
+		// write but only a ballot or the marker of an upload.
+		if err == nil {
 			resp.Purged, err = at.PurgeMark()
 		}
 		if err == nil && req.Table != 0 {

@@ -220,7 +220,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
 
 		// A pending proposal may be an acknowledged write that the pages do not show yet. One repetition is
-		// enough: a proposal that only the second listing finds was not acknowledged before the first.
+		// enough: a write that was acknowledged before the first listing is among its rows or its proposals.
 		if err == nil && len(open) > 0 && opts.Consistency != Eventual {
 			t.env.Sometimes("a listing had conditional writes finished", true)
 			rows := make([]replica.RowQuery, 0, len(open))
@@ -229,7 +229,14 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 			}
 			// the decided rows are now on a write quorum
 			if err = t.coordinator.Resolve(ctx, rows, func() {}); err == nil {
-				answers, _, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
+				first := answers
+				answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
+
+				// Other replicas may have answered this time, and have only the proposal of a write that the first had
+				// learned.
+				if len(open) > 0 {
+					answers = append(answers, first...)
+				}
 			}
 		}
 		return fails, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,6 +30,9 @@ func TestConditionalRules(t *testing.T) {
 			"conditional: its own proposal is forgotten"}},
 		{play: playOverwrittenFastProposal, mutants: []string{"conditional: silence counts as a rejection"}},
 		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one"}},
+		{play: playCreationFromBeforeDeletion, mutants: []string{"conditional: a new chain follows any deletion"}},
+		{play: playCreationOnBallot, mutants: []string{"conditional: a ballot hides the purge mark"}},
+		{play: playListingOfOtherReplicas, mutants: []string{"conditional: a repeated listing forgets the first"}},
 		{play: playSilentReplica, mutants: []string{"conditional: a rejected ballot waits for all"}},
 		{play: playRecoveryDuringWithdrawal, mutants: []string{"conditional: a refusal precedes the withdrawal",
 			"conditional: a withdrawal ignores higher promises"}},
@@ -202,9 +206,6 @@ func playNewChain(c *paxosCluster) error {
 
 	mark := c.stamp().Add(-time.Hour)
 	c.raisePurgeMark(mark, c.nodes...)
-	for _, n := range c.nodes {
-		c.promise(n) // a fast proposal would not see the mark
-	}
 	c.require(c.take(c.b, 2, 0).err)
 	if root := c.read(c.b, Monotonic).Head.RootStamp(); root != mark {
 		c.T.Errorf("the chain starts at %v, want the purge mark %v", root, mark)
@@ -212,6 +213,70 @@ func playNewChain(c *paxosCluster) error {
 
 	c.heal()
 	return first.err
+}
+
+// A creation that follows the purge mark is delayed. Meanwhile, replicas without that mark create and delete the row.
+func playCreationFromBeforeDeletion(c *paxosCluster) error {
+	c.raisePurgeMark(c.stamp().Add(-time.Hour), c.a)
+	c.set(lost, c.a, "abc", allPhases...)
+	delayed := c.take(c.a, 1, 0)
+
+	c.set(replyLost, c.b, "abc", replica.FastAccept)
+	c.set(lost, c.b, "abc", replica.Prepare)
+	overtaken := c.take(c.b, 2, 0)
+	c.require(c.take(c.c, 0, 2).err)
+
+	c.set(delivered, c.a, "abc", allPhases...)
+	c.Run(2 * time.Second)
+	c.require(delayed.err)
+	c.heal()
+	return overtaken.err
+}
+
+// Two replicas have purged a tombstone, and have since stored a ballot in its place. The third still has the tombstone
+// when it learns of the next creation.
+func playCreationOnBallot(c *paxosCluster) error {
+	c.mergeLock(c.c, 0)
+	c.Run(time.Minute)
+	c.raisePurgeMark(c.stamp().Add(-time.Second), c.a, c.b)
+	c.set(lost, c.a, "c", replica.Prepare, replica.Learn)
+	c.require(c.resolve(c.a))
+
+	c.set(delivered, c.a, "c", allPhases...)
+	c.require(c.take(c.a, 1, 0).err)
+	return brokenIf(c.read(c.c, Monotonic).Holder != 1, "the tombstone has replaced an acknowledged write")
+}
+
+// A listing is repeated because of another row's proposal. An acknowledged write is in the table of a replica that
+// answers the first time, and only in the acceptor of one that answers the second time.
+func playListingOfOtherReplicas(c *paxosCluster) error {
+	other := c.a.lockWrite(2, 0, 2)
+	other.Row.Sort, other.Row.Query.Args = []byte("other"), []byte("other")
+	other.Build = func(h replica.Head) ([]replica.Row, error) {
+		row, err := c.a.locks.EncodeRow(other.Row.Sort, lock{Head: h, Holder: 2})
+		return []replica.Row{row}, err
+	}
+	c.set(lost, c.a, "bc", allPhases...)
+	c.start(c.a, other, false)
+	c.Run(replica.WriteTimeout)
+
+	c.set(lost, c.c, "a", allPhases...)
+	c.set(lost, c.c, "c", replica.Learn)
+	c.require(c.take(c.c, 1, 0).err)
+
+	var page ListResult[lock]
+	err := errRunning
+	c.require(c.Model.Cut(c.a.Name, c.c.Name))
+	c.set(held, c.a, "abc", replica.Prepare)
+	c.a.Env.Go("list", func() {
+		page, err = ListRows(c.a.Env.Background(), c.a.tables, c.a.locks, ListRequest{PK: markPK}, ReadOptions{})
+	})
+	c.Run(2 * roundTrip)
+	c.require(errors.Join(c.Model.Heal(c.a.Name, c.c.Name), c.Model.Cut(c.a.Name, c.b.Name)))
+	c.heal()
+	c.require(err)
+	listed := slices.ContainsFunc(page.Items, func(it ListItem[lock]) bool { return it.Value.Holder == 1 })
+	return brokenIf(!listed, "the listing lacks an acknowledged write")
 }
 
 // One replica rejects a ballot and another is silent. A higher ballot does not need the silent one.

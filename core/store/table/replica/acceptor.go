@@ -177,7 +177,14 @@ func (s PaxosState) NextHead(purged, stamp hlc.Stamp, id [16]byte) Head {
 // exactly this state of the row.
 func (s PaxosState) IsDirectSuccessor(next Head) bool {
 	base := next.Replaced()
-	return base.Compare(s.Head) == 0 || base.ID == maxID && s.Absent && s.Head.Compare(base) < 0
+	if base.Compare(s.Head) == 0 {
+		return true
+	}
+
+	// A new chain follows any deletion up to its purge mark, but a later one only if it lists that deletion. Otherwise
+	// it would erase the evidence of the writes since the mark.
+	follows := s.Head.Stamp <= base.Stamp || next.Ancestors[0] == [8]byte(s.Head.ID[:8])
+	return base.ID == maxID && s.Absent && s.Head.Compare(base) < 0 && follows
 }
 
 // HasResolved reports whether a proposal is no longer pending: it was decided and is stored in the row, has

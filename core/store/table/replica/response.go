@@ -5,8 +5,8 @@ import "granary/core/lib/hlc"
 // FetchResponse is a replica's response to a read or to a PaxosRequest: its rows, and its Paxos state for them.
 type FetchResponse struct {
 	Rows []Row `cbor:"1,keyasint,omitempty"`
-	// Purged is the replica's purge mark, up to which tombstones may have been removed. A read sets it only
-	// if Rows is empty.
+	// Purged is the replica's purge mark, up to which tombstones may have been removed. In a read, version 0.1
+	// sets it only if Rows is empty.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
 	// PaxosReply answers a PaxosRequest. A plain read sets only its Accepted field.
 	PaxosReply `cbor:"3,keyasint,omitzero"`
