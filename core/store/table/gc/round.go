@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/table/repair"
@@ -52,7 +53,7 @@ var errRoundSuperseded = errors.New("GC round superseded by another round on the
 
 // handleCloseTimestamp raises this replica's closed timestamp and records the GC round that closed it.
 //
-// Errors: migration.ErrOldLayout, migration.ErrSyncing, hlc.ErrAhead.
+// Errors: migration.ErrOldLayout, migration.ErrSyncing, hlc.ErrAhead, errOldProposal.
 func (c *Collector) handleCloseTimestamp(ctx context.Context, _ rt.NodeID, req *roundRequest) (*roundResponse, error) {
 	if err := req.validate(); err != nil {
 		return nil, err
@@ -60,11 +61,38 @@ func (c *Collector) handleCloseTimestamp(ctx context.Context, _ rt.NodeID, req *
 	if req.At > c.Clock.Present() {
 		return nil, fmt.Errorf("GC round up to %v: %w", req.At, hlc.ErrAhead)
 	}
-	return &roundResponse{}, c.Rows.ChangeGCStates(ctx, req.Version, req.Prefixes,
-		func(s *replica.GCState) error {
-			s.Closed, s.Round = max(s.Closed, req.At), req.Round
-			return nil
-		})
+	err := c.Rows.ChangeGCStates(ctx, req.Version, req.Prefixes, func(s *replica.GCState) error {
+		s.Closed, s.Round = max(s.Closed, req.At), req.Round
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &roundResponse{}, c.checkNoOldProposals(req)
+}
+
+// errOldProposal means that a GC round must wait until a conditional write has been recovered.
+var errOldProposal = errors.New("an old conditional write is still pending")
+
+// checkNoOldProposals returns an error if a value up to the round's timestamp may yet be added to an unvoted row, such
+// as a K2V item. A value keeps its time when its proposal is recovered, and readers take the watermark as proof that
+// they have seen all older values. A voted row needs no check, because its age includes the recovery's ballot.
+func (c *Collector) checkNoOldProposals(req *roundRequest) error {
+	registry := c.Rows.Registry()
+	var found error
+	visit := func(row replica.RowQuery, a replica.Acceptor) bool {
+		if a.Accepted != nil && a.Accepted.Head.Stamp <= req.At &&
+			slices.Contains(req.Prefixes, layout.PrefixOf(row.PK)) {
+			if schema, err := registry.Schema(row.Table); err != nil || !schema.Voted() {
+				found = errOldProposal
+			}
+		}
+		return found == nil
+	}
+	err := c.Rows.KV().View(func(r kv.Reader) error {
+		return registry.EachPending(r, rowkey.RangeOfPrefixes(0, 0xffff), visit)
+	})
+	return errors.Join(err, found)
 }
 
 // handleRaiseWatermark raises this replica's GC watermark.
