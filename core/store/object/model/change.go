@@ -142,9 +142,12 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		}
 	}
 
-	// A Paxos round that writes nothing merges the row again, to store its ballot. If the change has been delivered and
-	// collected since, a new entry would be too old for the other replicas to accept, and would stay here forever.
-	if tx.Origin() == replica.Learned && old != nil && old.Winner.Head() == head {
+	// A Paxos round that writes nothing merges the row again, to store its ballot. It can also bring back a tombstone
+	// that this replica has purged. If the change has been delivered and collected since, a new entry would be too old
+	// for the other replicas to accept, and would stay here forever.
+	repeated := old != nil && old.Winner.Head() == head
+	revived := (old == nil || old.Winner.State == 0) && !now.IsListable()
+	if tx.Origin() == replica.Learned && (repeated || revived) {
 		if collected, err := tx.WasCollected(head.Stamp); err != nil || collected {
 			return err
 		}
