@@ -116,7 +116,7 @@ explore: ## Run all small scenarios of one key; SHARD=i/n and FLAGS select some
 	$(GO) run ./sim/cmd/explore -shard $(SHARD) $(FLAGS)
 
 explore-sample: ## Run a fixed sample of the small scenarios, in two CPU minutes
-	$(GO) run ./sim/cmd/explore -cases 500
+	$(GO) run ./sim/cmd/explore -cases 240
 
 .PHONY: years
 years: export GOGC ?= 400

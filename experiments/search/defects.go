@@ -28,22 +28,35 @@ var pastDefects = []string{
 	"conditional: a newer row blocks recovery",
 }
 
+// firstBlindMutants were written by somebody who had not read the generator. It was improved with them afterwards.
+var firstBlindMutants = []string{
+	"blind: recovery takes the first proposal",
+	"blind: prepare joins unsynced rows",
+	"blind: spreading the state closes the ballot",
+	"blind: only the read set learns",
+	"blind: an overwritten accept counts as undecided",
+}
+
 // caseFunc runs the case with the given number under the mutants. It returns the kind of its failure, or "".
 type caseFunc func(number int, mutants []string) string
 
-// method is a way to generate cases.
+// method is a way to generate cases, and the mutants on which it is measured.
 type method struct {
-	name  string
-	limit time.Duration // CPU time
+	name    string
+	mutants []string
+	limit   time.Duration // CPU time
 	// prepare returns the function that runs the cases. Its time counts too.
 	prepare func() (caseFunc, error)
 }
 
+var makeExplore = smallCases(scenario.DefaultSearches...)
+
 var methods = []method{
-	{name: "explore", limit: 10 * time.Minute, prepare: smallCases(scenario.DefaultSearches...)},
-	{name: "random-plans", limit: 2 * time.Minute, prepare: smallCases(scenario.Random)},
-	{name: broad, limit: 2 * time.Minute, prepare: campaignSeeds(false)},
-	{name: swarm, limit: 2 * time.Minute, prepare: campaignSeeds(true)},
+	{name: "explore", mutants: pastDefects, limit: 10 * time.Minute, prepare: makeExplore},
+	{name: "first-blind", mutants: firstBlindMutants, limit: 10 * time.Minute, prepare: makeExplore},
+	{name: "random-plans", mutants: pastDefects, limit: 2 * time.Minute, prepare: smallCases(scenario.Random)},
+	{name: broad, mutants: pastDefects, limit: 2 * time.Minute, prepare: campaignSeeds(false)},
+	{name: swarm, mutants: pastDefects, limit: 2 * time.Minute, prepare: campaignSeeds(true)},
 }
 
 func smallCases(searches ...string) func() (caseFunc, error) {
@@ -84,14 +97,14 @@ func compareOnDefects(dir, only string) error {
 		if !strings.HasPrefix(m.name, only) {
 			continue
 		}
-		found, err := m.findAll(pastDefects, processCPUTime)
+		found, err := m.findAll(m.mutants, processCPUTime)
 		if err != nil {
 			return err
 		}
 
 		rows := [][]string{{"number", "mutant", "cpu_s", "cases", "failure"}}
 		for i, r := range found {
-			rows = append(rows, []string{fmt.Sprint(i + 1), pastDefects[i], fmt.Sprintf("%.1f", r.cpu.Seconds()),
+			rows = append(rows, []string{fmt.Sprint(i + 1), m.mutants[i], fmt.Sprintf("%.1f", r.cpu.Seconds()),
 				fmt.Sprint(r.seeds), r.failure})
 		}
 		if err := os.WriteFile(filepath.Join(dir, "defects-"+m.name+".csv"), formatCSV(rows), 0o644); err != nil {

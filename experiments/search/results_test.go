@@ -4,6 +4,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +25,11 @@ func TestMutantsExist(t *testing.T) {
 			patches.Write(text)
 		}
 	}
-	for _, name := range mutants {
+	names := slices.Clone(mutants[:])
+	for _, m := range methods {
+		names = append(names, m.mutants...)
+	}
+	for _, name := range names {
 		if !strings.Contains(patches.String(), `Mutant("`+name+`")`) {
 			t.Errorf("no patch defines the mutant %q", name)
 		}

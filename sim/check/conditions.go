@@ -21,6 +21,16 @@ const WasAbsent = "absent"
 // ConditionalWrites returns the violations and the number of keys on which the budget ran out. The budget is in
 // model steps per key; 0 means BudgetDefault.
 func ConditionalWrites(h *History, budget int) (all []Violation, unknown int) {
+	return checkConditions(h, budget, false)
+}
+
+// MixedWrites is like [ConditionalWrites], but also checks the keys that have plain writes. Those are linearizable only
+// if all operations have the level [Monotonic].
+func MixedWrites(h *History, budget int) (all []Violation, unknown int) {
+	return checkConditions(h, budget, true)
+}
+
+func checkConditions(h *History, budget int, mixed bool) (all []Violation, unknown int) {
 	if budget <= 0 {
 		budget = BudgetDefault
 	}
@@ -40,7 +50,7 @@ func ConditionalWrites(h *History, budget int) (all []Violation, unknown int) {
 			Return: ret})
 	}
 	for key, ops := range of { //det:ok sorted below
-		if plain[key] || !slices.ContainsFunc(ops,
+		if plain[key] && !mixed || !slices.ContainsFunc(ops,
 			func(o porcupine.Operation) bool { return o.Input.(*Op).Condition != "" }) {
 			continue
 		}
@@ -95,7 +105,7 @@ func stepConditionalModel(now string, op *Op) (ok bool, next string) {
 	if op.Kind == Delete {
 		next = ""
 	}
-	holds := op.Condition == now || op.Condition == WasAbsent && now == ""
+	holds := op.Condition == "" || op.Condition == now || op.Condition == WasAbsent && now == ""
 	switch {
 	case op.ConditionFailed:
 		return !holds, now

@@ -2,6 +2,28 @@ package check
 
 import "testing"
 
+// A condition must take a plain write into account.
+func TestMixedWrites(t *testing.T) {
+	for _, tc := range []struct {
+		condition string
+		good      bool
+	}{
+		{condition: "plain", good: true},
+		{condition: "first", good: false},
+		{condition: WasAbsent, good: false},
+	} {
+		h := &History{}
+		for _, op := range []Op{{ETag: "first", Condition: WasAbsent}, {ETag: "plain"},
+			{ETag: "last", Condition: tc.condition}} {
+			op.Kind, op.Key = Put, "k"
+			h.End(0, h.Begin(0, op), OK)
+		}
+		if got, left := MixedWrites(h, 0); (len(got) == 0) != tc.good || left > 0 {
+			t.Errorf("condition %q: %v, %d without a verdict", tc.condition, got, left)
+		}
+	}
+}
+
 // TestConditions has legal and illegal histories of a compare-and-swap register.
 func TestConditions(t *testing.T) {
 	create := func(etag string) Op { return Op{Kind: Put, ETag: etag, Condition: WasAbsent, Outcome: OK} }

@@ -32,9 +32,12 @@ const (
 
 // The actions without nodes.
 const (
-	heal      = "heal"
-	rollBack  = "roll back"
-	waitPurge = "wait purge"
+	heal         = "heal"
+	calm         = "calm"
+	clearKeys    = "clear"
+	refuseEvents = "refuse events"
+	rollBack     = "roll back"
+	waitPurge    = "wait purge"
 )
 
 // parseAction returns the function that performs an action. It may be called before the world exists.
@@ -42,6 +45,12 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 	switch action {
 	case heal:
 		return func(ctx context.Context) { r.healFaults(); r.sleep(ctx, 2*time.Second) }, nil
+	case calm:
+		return func(context.Context) { r.noise.rules = nil }, nil
+	case refuseEvents:
+		return func(context.Context) { r.refusesEvents, r.lasting = true, true }, nil
+	case clearKeys:
+		return r.clearKeys, nil
 	case rollBack:
 		return r.rollBackCluster, nil
 	case waitPurge:
@@ -56,8 +65,16 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 		}
 		return func(ctx context.Context) { r.sleep(ctx, d) }, nil
 	}
-	if slices.Contains(r.requests(), verb) {
-		node := strings.Index(r.replicaNames()+r.spareName(), names)
+	if verb == "lose" || verb == "delay" {
+		rule, err := r.parseNoiseRule(action)
+		return func(context.Context) { r.noise.rules, r.lasting = append(r.noise.rules, rule), true }, err
+	}
+	if verb == "load" {
+		l, err := r.parseLoad(action)
+		return func(ctx context.Context) { r.startLoad(ctx, l) }, err
+	}
+	if slices.Contains(r.allRequests(), verb) {
+		node := strings.Index(r.allNames(), names)
 		if len(names) != 1 || node < 0 {
 			return nil, fmt.Errorf("want one of the nodes a to %s", r.spareName())
 		}
@@ -66,7 +83,7 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 
 	inject := map[string]func(context.Context, []*world.Machine){"restart": r.restart, "crash": r.crash,
 		"isolate": r.isolate, "stall": r.stall, "lag": r.lag, "wipe": r.wipe, "image": r.takeImages,
-		"restore": r.restore, "drain": r.drain, "shrink": r.shrink, "grow": r.grow}[verb]
+		"restore": r.restore, "reload": r.reload, "drain": r.drain, "shrink": r.shrink, "grow": r.grow}[verb]
 	switch {
 	case inject == nil:
 		return nil, fmt.Errorf("unknown action for the subject %s", r.Subject)
@@ -103,7 +120,7 @@ func (r *run) validateSteps() (all error) {
 func (r *run) hasFaults() bool {
 	return slices.ContainsFunc(r.Scenario.Steps, func(s enumerate.Step) bool {
 		verb, _, _ := strings.Cut(s.Action, " ")
-		return !slices.Contains(r.requests(), verb)
+		return !slices.Contains(r.allRequests(), verb)
 	})
 }
 
@@ -245,6 +262,12 @@ func (r *run) restore(ctx context.Context, machines []*world.Machine) {
 	r.awaitLeases(ctx, machines)
 }
 
+func (r *run) reload(ctx context.Context, machines []*world.Machine) {
+	r.writesLost = r.writesLost || !r.toleratesLoss(machines)
+	r.replaceStores(ctx, machines, func(m *world.Machine) { r.w.RollBackToSnapshot(m, r.images[m]) })
+	r.awaitLeases(ctx, machines)
+}
+
 func (r *run) rollBackCluster(ctx context.Context) {
 	r.writesLost = true
 	r.replaceStores(ctx, r.w.Machines[:r.Replicas], func(m *world.Machine) { r.w.RollBackToSnapshot(m, r.images[m]) })
@@ -284,9 +307,10 @@ func (r *run) resize(ctx context.Context, m *world.Machine, capacity uint64) {
 	})
 }
 
-// healFaults starts all nodes, reconnects them and releases the held messages.
+// healFaults starts all nodes, reconnects them, releases the held messages and ends the noise.
 func (r *run) healFaults() {
 	r.player.Release()
+	r.noise.rules, r.refusesEvents = nil, false
 	if !r.lasting {
 		return
 	}

@@ -15,19 +15,38 @@ import (
 	"granary/sim/world"
 )
 
-// The steps operate on the main key. The setup leaves a tombstone under the other one.
+// The steps operate on the main key. The setup leaves a tombstone under the other one. The further keys follow.
 const (
 	mainKey = iota
 	otherKey
 )
 
-// objectKeys have the prefix of the keys whose ETags package workload remembers.
-var objectKeys = []string{mainKey: "if/key", otherKey: "if/other"}
+// keys returns the main key and the further ones.
+func (s Setup) keys() []int {
+	keys := []int{mainKey}
+	for i := range s.MoreKeys {
+		keys = append(keys, otherKey+1+i)
+	}
+	return keys
+}
+
+// objectKey returns the name of a key, which has the prefix of the keys whose ETags package workload remembers.
+func objectKey(key int) string {
+	switch key {
+	case mainKey:
+		return "if/key"
+	case otherKey:
+		return "if/other"
+	}
+	return fmt.Sprint("if/key", key)
+}
 
 // client sends the requests of one Subject and checks their history. Its methods run in tasks outside the cluster.
 type client interface {
 	// send sends a request for a key through a node, and waits for its outcome.
 	send(request string, node, key int)
+	// adapt replaces a conditional write whose condition is probably false by one whose condition is probably true.
+	adapt(request string, key int) string
 	// failedSince describes the first operation that did not succeed, starting at an index of the history. It returns
 	// "" if there is none.
 	failedSince(index int) string
@@ -42,10 +61,10 @@ type client interface {
 func (r *run) newClient(key identity.Key) client {
 	id, secret, link := auth.KeyID(key.ID), auth.Secret(key.Secret), wire.Link{Delay: time.Millisecond}
 	if r.Subject == Item {
-		c := &itemClient{}
+		c := &itemClient{run: r}
 		c.session = items.StartSession(items.Config{Sched: r.w.Sched, Env: r.w.Env, Serve: r.w.ServeK2V,
 			Nodes: len(r.w.Machines), Bucket: bucketName, Region: world.Region, Key: id, Secret: secret, Link: link,
-			History: &c.history}, len(objectKeys))
+			History: &c.history}, otherKey+1+r.MoreKeys)
 		return c
 	}
 
@@ -83,7 +102,7 @@ type s3Client struct {
 // sendOp completes an operation and executes it.
 func (c *s3Client) sendOp(op workload.Op, key int) {
 	c.lastID++
-	op.ID, op.Client, op.Key = c.lastID, int(c.lastID), objectKeys[key]
+	op.ID, op.Client, op.Key = c.lastID, int(c.lastID), objectKey(key)
 	op.Size, op.Signed, op.Max = 16, "hash", 1000
 	c.execute(op)
 }
@@ -106,15 +125,38 @@ func (c *s3Client) checkMirror(h *check.VersionHistory, uncertain map[string]boo
 	return slices.Concat(wrong, check.DuplicateVersions(contents), undelivered(contents, events)), nil
 }
 
+// conditionsBudget limits the search for a linearization of one key's history, in steps. Only a load can exhaust it.
+const conditionsBudget = 50_000
+
 // objectClient is the client of the subjects Object and Versioned.
 type objectClient struct {
 	s3Client
 	history *check.History
 }
 
-// send relies on the requests having the names of their workload.Kind.
 func (c *objectClient) send(request string, node, key int) {
-	c.sendOp(workload.Op{Kind: workload.Kind(request), Node: node}, key)
+	kind := workload.Kind(request) // the requests have the names of their kinds
+	if request == inspect {
+		kind = workload.List
+	}
+	c.sendOp(workload.Op{Kind: kind, Node: node}, key)
+}
+
+func (c *objectClient) adapt(request string, key int) string {
+	name, absent := objectKey(key), true
+	for _, op := range slices.Backward(c.history.Ops) {
+		if op.Key == name && op.Outcome == check.OK {
+			absent = op.Kind == check.Delete || op.Absent
+			break
+		}
+	}
+	switch {
+	case absent && (request == replace || request == remove):
+		return create
+	case !absent && request == create:
+		return replace
+	}
+	return request
 }
 
 func (c *objectClient) failedSince(index int) string {
@@ -139,10 +181,10 @@ func (c *objectClient) writesWithEvents() *check.History {
 	ops := slices.Clone(c.history.Ops)
 	for i, op := range ops {
 		overwrites := func(w check.Op) bool {
-			return isPlainWrite(w) && w.Outcome != check.Failed && (w.Outcome == check.Unknown || w.Return > op.Call)
+			return w.Key == op.Key && isPlainWrite(w) && w.Outcome != check.Failed &&
+				(w.Outcome == check.Unknown || w.Return > op.Call)
 		}
-		if c.run.Subject == Object && op.Condition != "" && op.Key == objectKeys[mainKey] &&
-			slices.ContainsFunc(c.history.Ops, overwrites) {
+		if c.run.Subject == Object && op.Condition != "" && slices.ContainsFunc(c.history.Ops, overwrites) {
 			ops[i].Outcome = check.Unknown
 		}
 	}
@@ -181,12 +223,21 @@ func (c *objectClient) verify() ([]check.Violation, error) {
 
 	verdict, crossErr := check.CrossCheck(h, 0)
 	monotonic, _, monotonicErr := check.MonotonicReads(h, 0)
-	conditional, _ := check.ConditionalWrites(h, 0) // the history is far too short to exhaust a budget
+	checkConditions := check.ConditionalWrites
+	if c.run.Monotonic {
+		checkConditions = check.MixedWrites
+	}
+	conditional, _ := checkConditions(h, conditionsBudget)
 	return slices.Concat(verdict.Violations, monotonic, conditional, durable, c.checkDefiniteOutcomes(),
 		requireSuccess(c, first)), errors.Join(crossErr, monotonicErr)
 }
 
-func (c *objectClient) describeHistory() []string { return c.history.FormatKeyOps(objectKeys[mainKey]) }
+func (c *objectClient) describeHistory() (lines []string) {
+	for _, key := range c.run.keys() {
+		lines = append(lines, c.history.FormatKeyOps(objectKey(key))...)
+	}
+	return lines
+}
 
 // versionClient is the client of the subjects Version and Locked.
 type versionClient struct {
@@ -201,13 +252,18 @@ func (c *versionClient) send(request string, node, key int) {
 		op.Kind = workload.RemoveNewest
 	case get:
 		op.Kind = workload.List
+	case inspect:
+		op.Kind = workload.CompareVersion
 	case put, create:
-		if c.run.Subject == Locked && key == mainKey {
+		if c.run.Subject == Locked && key != otherKey {
 			op.Retain = retentionPeriod
 		}
 	}
 	c.sendOp(op, key)
 }
+
+// adapt changes nothing, because whether a key has a current version depends on all its earlier ones.
+func (c *versionClient) adapt(request string, _ int) string { return request }
 
 func (c *versionClient) failedSince(index int) string {
 	for _, op := range c.history.Ops[index:] {
@@ -243,6 +299,7 @@ func (c *versionClient) describeHistory() (lines []string) {
 
 // itemClient is the client of the subject Item.
 type itemClient struct {
+	run     *run
 	session *items.Session
 	history check.ItemHistory
 	values  int
@@ -261,6 +318,14 @@ func (c *itemClient) send(request string, node, key int) {
 	c.session.Write(node, key, w)
 }
 
+// adapt relies on a replacement being a creation while there is no token.
+func (c *itemClient) adapt(request string, _ int) string {
+	if request == create {
+		return replace
+	}
+	return request
+}
+
 func (c *itemClient) failedSince(index int) string {
 	for _, op := range c.history.Ops[index:] {
 		if op.Outcome != check.OK {
@@ -277,7 +342,28 @@ func (c *itemClient) verify() ([]check.Violation, error) {
 	c.send(get, 1, mainKey)
 	c.send(replace, 0, mainKey)
 	index, err := c.session.Verify()
-	return slices.Concat(check.K2VItems(&c.history), index, requireSuccess(c, first)), err
+	return slices.Concat(c.checkHistory(first), index, requireSuccess(c, first)), err
+}
+
+// checkHistory checks the operations on the items. Those from the index healed on follow the recovery.
+//
+// Noise makes granary retry plain writes. A second copy of a value can then outlive the write that supersedes it, until
+// the replicas meet; see the known limits in core/store/k2v/DESIGN.md.
+func (c *itemClient) checkHistory(healed int) []check.Violation {
+	all := check.K2VItems(&c.history)
+	if !c.run.noise.struck {
+		return all
+	}
+
+	late := check.ItemHistory{Ops: slices.Clone(c.history.Ops)}
+	for i, op := range late.Ops[:healed] {
+		if !op.Write {
+			late.Ops[i].Outcome = check.Failed
+		}
+	}
+	superseded := func(v check.Violation) bool { return v.Kind == check.ItemSuperseded }
+	others := func(v check.Violation) bool { return !superseded(v) }
+	return append(slices.DeleteFunc(all, superseded), slices.DeleteFunc(check.K2VItems(&late), others)...)
 }
 
 func (c *itemClient) describeHistory() (lines []string) {

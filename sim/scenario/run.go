@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/check"
 	"granary/sim/internal/enumerate"
@@ -71,6 +73,7 @@ func (o Options) Run(s enumerate.Scenario) enumerate.Result {
 		return r.Result
 	}
 	defer r.w.Close()
+	r.noise = noise{sched: r.w.Sched, seed: r.Seed, rand: rand.New(rand.NewPCG(r.Seed, 0))}
 	r.player = enumerate.NewPlayer(r.w.Cluster, s.Steps, r.perform)
 	r.Err = r.runPhases()
 	r.Messages = r.player.Messages()
@@ -86,6 +89,7 @@ type run struct {
 	enumerate.Result
 	w      *world.World
 	player *enumerate.Player
+	noise  noise
 	client client
 	events check.EventLog
 
@@ -94,7 +98,9 @@ type run struct {
 	drained *world.Machine
 	// writesLost is set once so many stores were lost that acknowledged writes may be gone.
 	writesLost bool
-	// lasting is set while a node is crashed, isolated or stalled.
+	// refusesEvents is set while the webhook fails.
+	refusesEvents bool
+	// lasting is set while a fault lasts that only healing ends.
 	lasting bool
 	// lastFaultAt is the virtual time of the latest fault or repair.
 	lastFaultAt time.Duration
@@ -108,12 +114,16 @@ func (r *run) worldOptions(o Options) world.Options {
 		topology.Nodes[i].Name, topology.Zones[i].Name = nodeNames[i:i+1], "zone-"+nodeNames[i:i+1]
 		topology.Nodes[i].Zone = topology.Zones[i].Name
 	}
-	options := world.DefaultOptions(1, topology)
+	options := world.DefaultOptions(1+r.Seed, topology)
 	options.Sched.Mutants, options.Sched.Log = o.Mutants, o.Log
 	options.Replicas, options.Capacities = r.Replicas, map[string]uint64{r.spareName(): spareCapacity}
 	options.Capacity = replicaCapacity
 	options.Partitions = 4 // the cost of a layout change grows with their number
 	options.CommitLatency, options.GC = time.Millisecond, gcConfig
+	if r.Subject == Item && r.MoreKeys > 0 {
+		// Noise can delay a conditional write until its deadline, and the watermark must not pass its value.
+		options.GC.WriteMax = replica.WriteTimeout + time.Second
+	}
 	options.PingInterval = 1500 * time.Millisecond // the longest allowed, because pings dominate the cost of waiting
 	options.Intercept = r.interceptCall
 	return options
@@ -121,11 +131,19 @@ func (r *run) worldOptions(o Options) world.Options {
 
 func (r *run) interceptCall(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
 	handle func(context.Context) error) error {
-	if !slices.Contains(faultMethods, method) {
+	placeable := slices.Contains(faultMethods, method)
+	i := slices.IndexFunc(r.w.Machines, func(m *world.Machine) bool { return m.ID == from })
+	if !placeable && len(r.noise.rules) == 0 || i < 0 { // a node that joins calls with the identity of its token
 		return handle(ctx)
 	}
-	caller := r.w.Machines[slices.IndexFunc(r.w.Machines, func(m *world.Machine) bool { return m.ID == from })]
-	return r.player.Intercept(ctx, caller.Machine, to.Machine, method, handle)
+	caller := r.w.Machines[i]
+	call := enumerate.Call{Method: method, From: caller.Name, To: to.Name}
+	return r.noise.intercept(ctx, call, to.Env, func(ctx context.Context) error {
+		if !placeable {
+			return handle(ctx)
+		}
+		return r.player.Intercept(ctx, caller.Machine, to.Machine, method, handle)
+	})
 }
 
 func (r *run) runPhases() error {
@@ -181,21 +199,23 @@ func holdsPartition(m *world.Machine) (holds bool) {
 	return holds
 }
 
-// writeInitialState brings the key into the state of the setup, and takes the first images.
+// writeInitialState brings the keys into the state of the setup, and takes the first images.
 func (r *run) writeInitialState(ctx context.Context) error {
-	send := func(request string, key int) {
-		r.client.send(request, 0, key)
+	send := func(request string, keys ...int) {
+		for _, key := range keys {
+			r.client.send(r.writeFor(request, key), 0, key)
+		}
 		r.sleep(ctx, deliveryPause) // until all replicas have the write
 	}
 	if r.State != Missing {
-		send(create, mainKey)
+		send(create, r.keys()...)
 	}
 	r.takeImages(ctx, r.w.Machines[:r.Replicas])
 	if r.State == Expired {
 		r.sleep(ctx, retentionPeriod+time.Second) // the compliance clocks agree only to within a round trip
 	}
 	if r.State == Purging || r.State == Purged {
-		send(remove, mainKey)
+		send(remove, r.keys()...)
 		replicas := r.w.Machines[:r.Replicas]
 		somePurged := func() bool { return slices.ContainsFunc(replicas, r.hasNoTombstones) }
 		if !r.await(ctx, purgeTime, 200*time.Millisecond, somePurged) || r.State == Purged && !r.awaitPurge(ctx) {

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -66,6 +67,11 @@ func TestPastDefects(t *testing.T) {
 				"lag b at request 2 of table.paxos a>b"},
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
+		{mutant: "revert: a purged tombstone repeats its change", want: check.Diverged,
+			scenario: "replicas=2 subject=version state=purging more-keys=15 seed=1; load create,get over 40ms"},
+		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
+			scenario: "replicas=2 subject=item state=live more-keys=15; load replace over 40ms; wait 30ms; " +
+				"lose 100% of requests of table.paxos abc>abc; wait 40s"},
 		{mutant: "revert: a purge mark hides the outcome", want: check.NeedlessUnknown,
 			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>c"},
 	} {
@@ -102,7 +108,7 @@ func hasViolation(r enumerate.Result, kind check.ViolationKind) bool {
 func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	var events []string
 	log := func(line sched.LogLine) {
-		if strings.HasPrefix(line.Msg, "event: ") && strings.Contains(line.Msg, objectKeys[mainKey]) {
+		if strings.HasPrefix(line.Msg, "event: ") && strings.Contains(line.Msg, objectKey(mainKey)) {
 			events = append(events, line.Msg)
 		}
 	}
@@ -158,6 +164,43 @@ func TestSampleOfSearches(t *testing.T) {
 	}
 }
 
+// Each drawn case must be valid, and mean the same when it is replayed from its text.
+func TestStressCasesReplay(t *testing.T) {
+	for n := range 300 {
+		drawn := drawStressCase(uint64(n), DefaultReplicas[n%len(DefaultReplicas)])
+		s, err := enumerate.Parse(drawn.String())
+		setup, setupErr := parseSetup(s.Setup)
+		r := &run{Setup: setup, Result: enumerate.Result{Scenario: s}}
+		if err = errors.Join(err, setupErr, r.validateSteps()); err != nil || !slices.Equal(s.Steps, drawn.Steps) ||
+			setup.String() != drawn.Setup {
+			t.Fatalf("%v\nerror %v", drawn, err)
+		}
+	}
+}
+
+// With two replicas a write needs both, so its outcome shows whether noise has hit its message.
+func TestNoiseHitsOnlyItsMessages(t *testing.T) {
+	for _, c := range []struct{ noise, want string }{
+		{noise: "lose 100% of replies of table.write a>b", want: "unknown"},
+		{noise: "lose 100% of requests of k2v.,table.wr abc>b per link and 1s", want: "unknown"},
+		{noise: "lose 100% of messages of table.write b>a", want: "ok"},
+		{noise: "lose 100% of messages of table.paxos a>b", want: "ok"},
+		{noise: "lose 100% of messages of table.write a>b; calm", want: "ok"},
+		{noise: "delay 100% of messages of table.write a>b by 1s", want: "ok"},
+	} {
+		var first string
+		log := func(line sched.LogLine) {
+			if first == "" && strings.HasPrefix(line.Msg, "history: ") {
+				first = line.Msg
+			}
+		}
+		result := play(t, Options{Log: log}, "replicas=2 subject=object state=missing; "+c.noise+"; put a; heal")
+		if result.Failed() || !strings.Contains(first, "bytes "+c.want) {
+			t.Errorf("%s: %s, want %s; violations %v, error %v", c.noise, first, c.want, result.Violations, result.Err)
+		}
+	}
+}
+
 func TestInvalidScenariosAreRefused(t *testing.T) {
 	const setup = "replicas=2 subject=version state=live; "
 	for _, c := range []struct{ text, want string }{
@@ -168,6 +211,13 @@ func TestInvalidScenariosAreRefused(t *testing.T) {
 		{text: setup + "put d", want: "nodes a to c"},
 		{text: setup + "wipe c", want: "replicas from a to b"},
 		{text: setup + "wait long", want: "a duration"},
+		{text: "replicas=2 subject=item state=live more-keys=many", want: "more-keys must be"},
+		{text: setup + "load put,replace over 1s", want: "with requests from"},
+		{text: setup + "lose 30% of packets of table. a>b", want: "lose N% of KIND"},
+		{text: setup + "delay 30% of replies of table. a>b", want: "lose N% of KIND"},
+		{text: setup + "lose 130% of replies of table. a>b", want: "1% to 100%"},
+		{text: setup + "lose 30% of replies of table. a>d", want: "nodes from a to c"},
+		{text: setup + "lose 30% of replies of table. a>b per zone and 1s", want: "a spell per one of"},
 		{text: setup + "hold at request 1 of table.list a>b", want: "one of the methods"},
 	} {
 		s, err := enumerate.Parse(c.text)

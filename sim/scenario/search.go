@@ -20,11 +20,13 @@ const (
 	LongOrders = "long-orders"
 	// Random draws up to three requests and four faults, of which two are placed at messages.
 	Random = "random"
+	// Stress draws races on many keys at once, under random losses and delays of messages, and several faults.
+	Stress = "stress"
 )
 
 // The searches and the numbers of replicas of "make explore".
 var (
-	DefaultSearches = []string{Messages, MoreMessages, Orders, Random}
+	DefaultSearches = []string{Messages, MoreMessages, Orders, Random, Stress}
 	DefaultReplicas = []int{2, 3, 4}
 )
 
@@ -66,6 +68,13 @@ func newNamedSearch(name string, replicas int, run enumerate.RunFunc) (enumerate
 			Bounds: "random plans of up to 3 requests and 4 faults, 2 of them at messages",
 			Case: func(number int, run enumerate.RunFunc) enumerate.Result {
 				return runRandomPlan(rand.New(rand.NewPCG(uint64(number), uint64(replicas))), replicas, run)
+			}}, nil
+	case Stress:
+		return enumerate.Search{Size: stressCases,
+			Bounds: fmt.Sprintf("up to %d random races on each of up to %d keys, with noise and faults", noiseRounds,
+				stressKeys),
+			Case: func(number int, run enumerate.RunFunc) enumerate.Result {
+				return run(drawStressCase(uint64(number), replicas))
 			}}, nil
 	}
 	return enumerate.Search{}, fmt.Errorf("unknown search %q: want %s or %s", name, strings.Join(DefaultSearches, ", "),

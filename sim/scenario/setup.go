@@ -16,7 +16,9 @@
 //	create           a conditional write that requires the key to be absent
 //	replace, remove  a conditional write or deletion that requires the last ETag or token;
 //	                 of a version, remove deletes the newest by its ID, and there is no replace
+//	follow           of an object, a replace that requires the ETag of the latest write, even if it has not ended
 //	get              a read; of a version, a listing
+//	inspect          the other kind of read: a listing of objects, or a read of the version that was last written
 //
 // These are the faults and repairs, besides enumerate.Hold, Drop and Release:
 //
@@ -28,6 +30,7 @@
 //	wipe NODES       lose the stores, and rejoin with empty ones
 //	image NODES      take images of the stores; the setup takes the first, before it deletes the key
 //	restore NODES    restart from the latest images
+//	reload NODES     the same, but as from snapshots, so that the nodes know it
 //	roll back        restore all replicas from their latest images, as from snapshots
 //	drain NODE       apply a layout in which the spare takes the node's place
 //	shrink NODE      the same, but the node remains a storage node
@@ -36,8 +39,21 @@
 //	wait purge       wait until garbage collection has purged all tombstones
 //	heal             start all nodes, reconnect them, and release the held messages
 //
-// A restore is skipped if the cluster might not detect it, because granary then promises nothing. The checks
-// that follow the last step are listed in sim/DESIGN.md.
+// The search [Stress] adds further keys and a seed to the setup, and these steps, which take no time:
+//
+//	load REQUESTS over DURATION   start a race of a few requests, such as create,get, on each key within that time
+//	lose N% of KIND of METHODS FROM>TO
+//	                              lose requests, replies or all messages of the RPCs whose methods have these
+//	                              prefixes, as in "lose 30% of replies of table.paxos,k2v. ab>c"
+//	... after DURATION            notice each loss only after up to that time
+//	delay N% of KIND of METHODS FROM>TO by DURATION
+//	                              delay them by up to that time
+//	... per SCOPE and DURATION    decide once in that time for each link, caller or callee, and not for each message
+//	refuse events                 let the webhook fail until the faults are healed
+//	calm                          end these losses and delays, as heal does too
+//
+// The step "clear" deletes all keys. A restore is skipped if the cluster might not detect it, because granary then
+// promises nothing. The checks that follow the last step are listed in sim/DESIGN.md.
 //
 // This package is not public API, and may change at any time.
 package scenario
@@ -107,7 +123,14 @@ type Setup struct {
 	Monotonic bool
 	// Upgrading keeps the cluster at the feature level of version 0.1.
 	Upgrading bool
+	// MoreKeys is the number of further keys in the same state, on which only loads operate.
+	MoreKeys int
+	// Seed determines the schedule, the loads and the noise.
+	Seed uint64
 }
+
+// moreKeysMax limits Setup.MoreKeys.
+const moreKeysMax = 100
 
 // String returns the first line of a scenario.
 func (s Setup) String() string {
@@ -117,6 +140,12 @@ func (s Setup) String() string {
 	}
 	if s.Upgrading {
 		text += " upgrading"
+	}
+	if s.MoreKeys > 0 {
+		text += fmt.Sprint(" more-keys=", s.MoreKeys)
+	}
+	if s.Seed > 0 {
+		text += fmt.Sprint(" seed=", s.Seed)
 	}
 	return text
 }
@@ -130,6 +159,14 @@ func parseSetup(text string) (s Setup, err error) {
 			s.Subject = Subject(value)
 		case name == "state":
 			s.State = State(value)
+		case name == "more-keys":
+			n, malformed := strconv.Atoi(value)
+			if s.MoreKeys = n; malformed != nil || n < 0 || n > moreKeysMax {
+				err = errors.Join(err, fmt.Errorf("more-keys must be 0 to %d", moreKeysMax))
+			}
+		case name == "seed":
+			seed, malformed := strconv.ParseUint(value, 10, 64)
+			s.Seed, err = seed, errors.Join(err, malformed)
 		case word == "monotonic":
 			s.Monotonic = true
 		case word == "upgrading":
@@ -154,6 +191,7 @@ func parseSetup(text string) (s Setup, err error) {
 const nodeNames = "abcde"
 
 func (s Setup) replicaNames() string { return nodeNames[:s.Replicas] }
+func (s Setup) allNames() string     { return nodeNames[:s.Replicas+1] }
 func (s Setup) lastReplica() string  { return nodeNames[s.Replicas-1 : s.Replicas] }
 func (s Setup) spareName() string    { return nodeNames[s.Replicas : s.Replicas+1] }
 
@@ -168,12 +206,25 @@ const (
 	replace = "replace"
 	remove  = "remove"
 	get     = "get"
+	inspect = "inspect"
+	follow  = "follow"
 )
 
 // listsVersions reports whether the requests concern single versions of the key, and not its current state.
 func (s Setup) listsVersions() bool { return s.Subject == Version || s.Subject == Locked }
 
-// requests returns the requests that the subject supports.
+// allRequests returns the requests that the subject supports.
+func (s Setup) allRequests() []string {
+	switch {
+	case s.Subject == Item:
+		return s.requests()
+	case s.listsVersions():
+		return append(s.requests(), inspect)
+	}
+	return append(s.requests(), inspect, follow)
+}
+
+// requests returns the writes that the subject supports, and its usual read.
 func (s Setup) requests() []string {
 	if s.listsVersions() {
 		return []string{put, del, create, remove, get}

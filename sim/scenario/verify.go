@@ -26,6 +26,8 @@ const (
 	reconnectTime = 7 * time.Second
 	// livenessLimit is the virtual time allowed for each kind of background work after healing.
 	livenessLimit = 5 * time.Minute
+	// lateDropTime is how long a former replica keeps a write that arrives just after it has dropped its partitions.
+	lateDropTime = 10 * time.Minute
 
 	webhookHost = "webhook"
 )
@@ -80,6 +82,7 @@ func (r *run) checkRecovered() (all []check.Violation, _ error) {
 		all = append(all, check.Violation{Kind: kind, Op: -1, By: -1, Text: fmt.Sprintf(format, args...)})
 	}
 	quiet := r.lastFaultAt == 0 || r.w.Sched.Now() >= r.lastFaultAt+reconnectTime
+	quiet = quiet && r.w.Sched.Now() >= r.noise.lastDueAt
 	withoutLease := func(m *world.Machine) bool { return !m.HoldsLease() }
 	if !quiet || r.backgroundTasks > 0 || !r.w.LayoutSettled() || slices.ContainsFunc(r.w.Machines, withoutLease) {
 		report(check.NotInSync, "the nodes report:%s", r.w.DescribeMigration())
@@ -100,8 +103,13 @@ func (r *run) checkRecovered() (all []check.Violation, _ error) {
 // pollUntilClean repeats a check until it finds no violation. After livenessLimit it records the remaining ones.
 func (r *run) pollUntilClean(ctx context.Context, interval time.Duration,
 	find func() ([]check.Violation, error)) (err error) {
+	limit := livenessLimit
+	if r.drained != nil && r.MoreKeys > 0 {
+		limit += lateDropTime
+	}
+
 	var left []check.Violation
-	r.await(ctx, livenessLimit, interval, func() bool {
+	r.await(ctx, limit, interval, func() bool {
 		left, err = find()
 		return len(left) == 0 || err != nil
 	})
@@ -138,7 +146,11 @@ func (r *run) verify(ctx context.Context) error {
 
 // addWebhook sends the events of the bucket to r.events.
 func (r *run) addWebhook() error {
-	r.w.Outside[webhookHost] = http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
+	r.w.Outside[webhookHost] = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if r.refusesEvents {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
 		r.w.Sched.Fail(r.events.Record(req.Body))
 	})
 	return r.w.WithBucket(bucketName, func(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {

@@ -1,7 +1,7 @@
 // Command explore runs all small scenarios of one key on a simulated cluster; see package scenario.
 //
 //	explore                            run the default searches for 2, 3 and 4 replicas, taking turns
-//	explore -search orders -replicas 2 select from messages, more-messages, orders, long-orders and random
+//	explore -search orders -replicas 2 select from messages, more-messages, orders, long-orders, random, stress
 //	explore -cases 100 …               run a sample
 //	explore -shard 2/8 …               run the second of eight shards
 //	explore -from 5000 …               resume at the case that the last progress line names
