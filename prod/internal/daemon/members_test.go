@@ -78,11 +78,13 @@ func clientWithHosts(t *testing.T, conf *tls.Config, addresses map[string]string
 	return &http.Client{Transport: transport}
 }
 
+const memberPassword = "walnut tree"
+
 // followMember invites an operator, who then does at the members' URL what the browser of a member does. It returns a
 // client with the session.
 func followMember(t *testing.T, d *Daemon, phone *http.Client) bearerClient {
 	t.Helper()
-	const origin, password = "https://files.example.org", "walnut tree"
+	const origin, password = "https://files.example.org", memberPassword
 	operator, visitor := bearerClient{overSocket(d), "http://admin", ""}, bearerClient{phone, origin, ""}
 	callExpecting(t, 200, operator, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: "group/admins",
 		IdentityChange: peopleapi.IdentityChange{Scope: new("admin")}})
@@ -138,8 +140,18 @@ func TestHostNameToMember(t *testing.T) {
 		"s3.example.org:3900": d.listeners.s3.Addr().String(), "ops.example.org:3903": d.AdminAddr()})
 	anna := followMember(t, d, client)
 
+	// Only a sign-in at the private listener grants an operator's rights, and only there.
 	anna.base = c.Admin.URL
-	callExpecting(t, 200, anna, admin.ListTokens, nil)
+	callExpecting(t, 200, anna, admin.GetMyAccount, nil)
+	callExpecting(t, 403, anna, admin.ListTokens, nil)
+	session := callExpecting(t, 200, anna, admin.LoginWithPassword,
+		peopleapi.PasswordLoginRequest{Name: "anna", Password: memberPassword})
+	callExpecting(t, 200, bearerClient{client, c.Admin.URL, session.Secret}, admin.ListTokens, nil)
+	atMembers := bearerClient{client, c.Admin.MembersURL, session.Secret}
+	if scope := callExpecting(t, 200, atMembers, admin.GetMyAccount, nil).Scope; scope != "" {
+		t.Errorf("the members' listener grants the scope %q to a session from the private one", scope)
+	}
+
 	if resp, err := client.Get("https://other.example.org/"); err == nil {
 		resp.Body.Close()
 		t.Error("the node has obtained a certificate for a name that is not configured")

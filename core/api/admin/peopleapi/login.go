@@ -199,7 +199,7 @@ func (h *Handler) openSession(r route.Request, login identity.Login) (out LoginS
 		return out, err
 	}
 	credentials, err := h.Accounts.IssueSession(login.User, identity.Session{Use: identity.UseConsole,
-		Expires: h.Env.Wall().Add(route.SessionLifetime), Rule: login.Rule})
+		Expires: h.Env.Wall().Add(route.SessionLifetime), Rule: login.Rule, Name: route.SessionName(r.Ctx)})
 	if err != nil {
 		return out, err
 	}

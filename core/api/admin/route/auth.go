@@ -194,6 +194,11 @@ func (a *Authenticator) authorizePerson(r *http.Request, needed Scope) (t identi
 	t = identity.AdminToken{Name: string(c.Principal.ID), Scope: SessionScope(r.Context(), c), Owner: c.TokenOwner(),
 		Created: c.Session.Expires.Add(-SessionLifetime), Expires: c.Session.Expires}
 	if has, _ := ParseScope(t.Scope); needed != ScopeUser && has < needed {
+		if isMembersSession(c) {
+			return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
+				Message: "this session began at the address for members, so it has no scope",
+				Hint:    "sign in again at this address"}
+		}
 		if t.Scope != groupScope(c) {
 			return t, &Error{Status: http.StatusForbidden, Code: "forbidden",
 				Message: "this request requires the scope admin, but " + t.Name + " was invited with the scope keys",

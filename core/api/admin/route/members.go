@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"granary/core/rt"
+	"granary/core/store/identity"
 )
 
 // ForMembers marks an operation for the members' listener, and returns it. It panics unless the operation has
@@ -32,6 +33,25 @@ type membersContextKey struct{}
 
 // IsMembersListener reports whether a context is that of a request to [Router.ForMembers].
 func IsMembersListener(ctx context.Context) bool { return ctx.Value(membersContextKey{}) != nil }
+
+// membersSessionName is the identity.Session.Name of the sessions that began at the members' listener.
+const membersSessionName = "members"
+
+// SessionName returns the identity.Session.Name for a sign-in. ctx is that of the request.
+//
+// A session from the members' listener has no scope at any listener. Otherwise somebody on the Internet who has an
+// operator's password could sign in there, and reach the private listener through the operator's browser by DNS
+// rebinding, which checkOrigin prevents only for a sign-in.
+func SessionName(ctx context.Context) string {
+	if IsMembersListener(ctx) {
+		return membersSessionName
+	}
+	return ""
+}
+
+func isMembersSession(c *identity.Caller) bool {
+	return c.Session != nil && c.Session.Name == membersSessionName
+}
 
 // ForMembers returns a handler that can face the Internet. It serves only the operations that are marked for it,
 // accepts no admin token, and gives the session of an operator no scope.

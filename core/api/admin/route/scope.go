@@ -76,9 +76,9 @@ func groupScope(c *identity.Caller) string {
 }
 
 // SessionScope is groupScope, limited to the scope of the operator who invited the person. ctx is that of the
-// request: at the members' listener, nobody has a scope.
+// request: nobody has a scope at the members' listener, or with a session that began there.
 func SessionScope(ctx context.Context, c *identity.Caller) string {
-	if IsMembersListener(ctx) {
+	if IsMembersListener(ctx) || isMembersSession(c) {
 		return ""
 	}
 	scope := groupScope(c)
