@@ -233,7 +233,16 @@ function showUploadForm() {
   document.ondragover = event => event.preventDefault();
   document.ondrop = event => {
     event.preventDefault();
-    queue.add([...event.dataTransfer.files].map(toUpload));
+
+    // A dropped folder appears as a file, often an empty one, which must not be stored and reported as uploaded.
+    const refuse = () => Promise.reject(new Error("Folders cannot be uploaded. Choose the files in them.")),
+      uploads = [];
+    for (const item of event.dataTransfer.items) {
+      const file = item.getAsFile();
+      if (!file) continue;
+      uploads.push(item.webkitGetAsEntry()?.isDirectory ? { name: file.name, file, send: refuse } : toUpload(file));
+    }
+    queue.add(uploads);
   };
 }
 
