@@ -178,7 +178,9 @@ func (e *commitEngine) putWithinBudget(tx *bbolt.Tx, writes []overlay.Write, bud
 	for i, w := range writes {
 		// Verify the neighboring keys first. A corrupt key would misdirect the write, and the misplaced
 		// record would hide the corruption from reads.
+		began := e.env.Now()
 		old, err := keysum.Get(cursor, w.Key)
+		e.warmer.ObserveRead(e.env.Now() - began)
 		if err != nil {
 			return i, newDamageError(err)
 		}

@@ -7,6 +7,9 @@
 // whether the disk is the cause, and not a long scan or a lack of CPU time. An SSD passes this probe even if nothing
 // is cached. The file is read only if it fits into the memory that the machine and the container have to spare, which
 // is known only on Linux.
+//
+// The kernel may evict pages again at any time. A pass is repeated only once the readers have waited as long as the
+// previous pass took, so the passes never cost more time than the problem that they solve.
 package warmup
 
 import (
@@ -22,13 +25,14 @@ import (
 const slowRead = 2 * time.Millisecond
 
 const (
-	// A file is cold if slowProbesMin of probeCount reads are slow.
-	probeCount, slowProbesMin = 32, 4
+	// A file is cold if slowProbesMin of probeCount reads are slow. That is about one page in a hundred, which already
+	// halves the rate of small writes.
+	probeCount, slowProbesMin = 512, 4
+	// A read that takes uncachedRead or longer has reached the disk. After fastMissesMax of those that were not slow,
+	// the probe ends, because the disk needs no help.
+	uncachedRead, fastMissesMax = 30 * time.Microsecond, 32
 	// probeInterval is the least time between two probes.
 	probeInterval = time.Second
-	// pauseFactor is the length of the pause after a pass, as a multiple of its duration. It limits the harm if the
-	// kernel keeps evicting the file.
-	pauseFactor = 9
 
 	// A pass requests one window at a time. Other reads wait behind it, so it is normally small. But it also waits
 	// behind them, so it grows as far as needed to reach passBytesPerSecond.
@@ -49,6 +53,7 @@ type Warmer struct {
 	path     string
 	onPass   func(bytes int64, took time.Duration)
 	tooLarge atomic.Bool
+	credit   atomic.Int64 // nanoseconds of the last pass that slow reads have yet to match
 	wake     chan struct{}
 	cancel   context.CancelFunc
 	task     sync.WaitGroup
@@ -65,7 +70,7 @@ func Start(path string, onPass func(bytes int64, took time.Duration)) *Warmer {
 
 // ObserveRead reports how long some reads of the file took. It does not block.
 func (w *Warmer) ObserveRead(took time.Duration) {
-	if took >= slowRead {
+	if took >= slowRead && w.credit.Add(-int64(took)) <= 0 {
 		select {
 		case w.wake <- struct{}{}:
 		default:
@@ -84,16 +89,15 @@ func (w *Warmer) Stop() {
 
 func (w *Warmer) run(ctx context.Context) {
 	for {
-		var took time.Duration
 		if f, err := os.Open(w.path); err == nil {
 			if info, err := f.Stat(); err == nil {
-				took = w.warmIfCold(ctx, osFile{f}, info.Size(), spareMemory)
+				w.warmIfCold(ctx, osFile{f}, info.Size(), spareMemory)
 			}
 			f.Close()
 		}
 
 		select {
-		case <-time.After(max(probeInterval, pauseFactor*took)):
+		case <-time.After(probeInterval):
 		case <-ctx.Done():
 			return
 		}
@@ -106,33 +110,42 @@ func (w *Warmer) run(ctx context.Context) {
 	}
 }
 
-// warmIfCold probes a file and reads it if that helps. It returns the duration of the pass, or 0 if there was none.
-func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory func() int64) (took time.Duration) {
+// warmIfCold probes a file and reads it if that helps.
+func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory func() int64) {
 	cold := isCold(f, size)
 	tooLarge := cold && size > spareMemory()/4*3 // the rest is for other files, and for the process to grow
 	if w.tooLarge.Store(tooLarge); !cold || tooLarge {
-		return 0
+		return
 	}
 
+	var took time.Duration
 	for offset, window := int64(0), int64(windowBytesMin); offset < size; {
 		if ctx.Err() != nil {
-			return took
+			return
 		}
 		step := f.load(offset, min(window, size-offset))
 		offset, took = offset+window, took+step
 		window = min(max(int64(step.Seconds()*passBytesPerSecond), windowBytesMin), windowBytesMax)
 	}
+
+	// Reads that were slow during the pass are no reason for another one.
+	w.credit.Store(int64(took))
+	select {
+	case <-w.wake:
+	default:
+	}
 	if w.onPass != nil {
 		w.onPass(size, took)
 	}
-	return took
 }
 
 func isCold(f file, size int64) bool {
-	slow := 0
-	for i := 0; i < probeCount && slow < slowProbesMin && size > 0; i++ {
-		if f.timeRead(rand.Int64N(size)) >= slowRead {
+	slow, fastMisses := 0, 0
+	for i := 0; i < probeCount && slow < slowProbesMin && fastMisses < fastMissesMax && size > 0; i++ {
+		if took := f.timeRead(rand.Int64N(size)); took >= slowRead {
 			slow++
+		} else if took >= uncachedRead {
+			fastMisses++
 		}
 	}
 	return slow == slowProbesMin

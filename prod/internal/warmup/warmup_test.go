@@ -77,6 +77,29 @@ func TestOnlySlowFilesThatFitAreRead(t *testing.T) {
 	}
 }
 
+func TestSmallColdFractionIsNoticed(t *testing.T) {
+	// The chance that a probe misses one page in ten is below one in a billion billion.
+	if !isCold(&fakeFile{cached: 900, seek: 8 * time.Millisecond}, 1000) {
+		t.Error("a file of which a tenth has been evicted counts as warm")
+	}
+}
+
+func TestPassIsRepeatedOnceReadersHaveWaitedAsLong(t *testing.T) {
+	const size, seek, pass = 300e6, 10 * time.Millisecond, 2 * time.Second
+	w := Warmer{wake: make(chan struct{}, 1)}
+	f := &fakeFile{t: t, seek: seek, onLoad: func() { w.ObserveRead(seek) }}
+	w.warmIfCold(t.Context(), f, size, func() int64 { return 1e9 })
+
+	var waited time.Duration
+	for ; len(w.wake) == 0 && waited < 2*pass; waited += seek {
+		w.ObserveRead(slowRead - 1)
+		w.ObserveRead(seek)
+	}
+	if waited != pass {
+		t.Errorf("the next probe came after slow reads of %v, want %v", waited, pass)
+	}
+}
+
 func TestSpareMemory(t *testing.T) {
 	const meminfo = "MemTotal:  8000 kB\nMemAvailable:    4000 kB\n"
 	for _, tt := range []struct {
