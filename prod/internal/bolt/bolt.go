@@ -388,8 +388,11 @@ func (s *Store) Stats() kv.Stats {
 	return stats
 }
 
-// IsCongested reports whether a slow disk has recently been unable to keep up with the updates.
-func (s *Store) IsCongested() bool { return s.monitor.State() >= congestion.Congested }
+// IsCongested reports whether a slow disk has recently been unable to keep up with the updates, or would be unable
+// to keep up with a burst of them because it must read the pages first.
+func (s *Store) IsCongested() bool {
+	return s.monitor.State() >= congestion.Congested || s.opts.SlowDisk && s.warmer.IsCold()
+}
 
 // IsBottleneck reports whether that has lasted for minutes.
 func (s *Store) IsBottleneck() bool { return s.monitor.State() == congestion.Bottleneck }

@@ -52,6 +52,7 @@ type file interface {
 type Warmer struct {
 	path     string
 	onPass   func(bytes int64, took time.Duration)
+	cold     atomic.Bool
 	tooLarge atomic.Bool
 	credit   atomic.Int64 // nanoseconds of the last pass that slow reads have yet to match
 	wake     chan struct{}
@@ -77,6 +78,9 @@ func (w *Warmer) ObserveRead(took time.Duration) {
 		}
 	}
 }
+
+// IsCold reports whether the latest probe found the file cold, and it has not been read since.
+func (w *Warmer) IsCold() bool { return w.cold.Load() }
 
 // IsTooLarge reports whether the latest probe found the file cold, and too large for the memory.
 func (w *Warmer) IsTooLarge() bool { return w.tooLarge.Load() }
@@ -113,6 +117,7 @@ func (w *Warmer) run(ctx context.Context) {
 // warmIfCold probes a file and reads it if that helps.
 func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory func() int64) {
 	cold := isCold(f, size)
+	w.cold.Store(cold)
 	tooLarge := cold && size > spareMemory()/4*3 // the rest is for other files, and for the process to grow
 	if w.tooLarge.Store(tooLarge); !cold || tooLarge {
 		return
@@ -127,6 +132,8 @@ func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory
 		offset, took = offset+window, took+step
 		window = min(max(int64(step.Seconds()*passBytesPerSecond), windowBytesMin), windowBytesMax)
 	}
+
+	w.cold.Store(false)
 
 	// Reads that were slow during the pass are no reason for another one.
 	w.credit.Store(int64(took))

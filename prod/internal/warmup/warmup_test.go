@@ -73,6 +73,9 @@ func TestOnlySlowFilesThatFitAreRead(t *testing.T) {
 				t.Errorf("%d bytes cached in windows of up to %d, too large: %v; want %d, %d and %v", f.cached,
 					f.largest, w.IsTooLarge(), tt.wantCached, tt.wantWindow, tt.wantTooLarge)
 			}
+			if want := tt.stop || tt.wantTooLarge; w.IsCold() != want {
+				t.Errorf("cold afterwards: %v, want %v", w.IsCold(), want)
+			}
 		})
 	}
 }
