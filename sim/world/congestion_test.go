@@ -13,6 +13,7 @@ import (
 
 	"granary/core/cluster/membership"
 	"granary/core/lib/kv"
+	"granary/core/rt"
 	"granary/core/store/table/rowkey"
 	"granary/netsim"
 	"granary/sim/sched"
@@ -80,8 +81,10 @@ func TestCongestedQuorumSlowsClientsDown(t *testing.T) {
 		nodes     int
 		congested []int
 		lastDown  bool
+		cold      bool // 64 writes take far longer than their timeout
 	}{
 		{name: "single node", nodes: 1, congested: []int{0}},
+		{name: "several seeks for each record", nodes: 1, congested: []int{0}, cold: true},
 		{name: "both other replicas", nodes: 3, congested: []int{1, 2}},
 		{name: "the only other replica that is up", nodes: 3, congested: []int{1}, lastDown: true},
 	} {
@@ -94,8 +97,12 @@ func TestCongestedQuorumSlowsClientsDown(t *testing.T) {
 				w.mustRun(t, 30*time.Second)
 			}
 			const clients = 360
+			writes := clients
+			if tt.cold {
+				w.Machines[0].WriteDelay, writes = 80*time.Millisecond, 40
+			}
 			accepted, rejected, unknown := map[string]bool{}, 0, 0
-			w.measureLatenciesUntil(t, clients, func() bool { return len(accepted)+unknown >= clients },
+			w.measureLatenciesUntil(t, clients, func() bool { return len(accepted)+unknown >= writes },
 				func(ctx context.Context, task, round int) error {
 					name := fmt.Sprintf("(name%d-%d)", task, round)
 					switch err := c.writeByKind(ctx, task, name); {
@@ -133,6 +140,73 @@ func TestCongestedQuorumSlowsClientsDown(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A request that writes several times is not rejected halfway, which would make its outcome unknown.
+func TestThrottleLetsRequestsFinish(t *testing.T) {
+	const tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
+	for _, tt := range []struct {
+		name, versioning          string
+		method, path, query, body string // the ID of the version of /photos/old is appended to a query
+		header                    []string
+	}{
+		{name: "deletion of a version", versioning: "Enabled", method: "DELETE", path: "/photos/old",
+			query: "versionId="},
+		{name: "tags of a version", versioning: "Enabled", method: "PUT", path: "/photos/old",
+			query: "tagging&versionId=", body: tags},
+		{name: "conditional write of a null version", versioning: "Suspended", method: "PUT", path: "/photos/new",
+			header: []string{"If-None-Match", "*"}},
+		{name: "move", versioning: "Enabled", method: "PUT", path: "/photos/new",
+			header: moveOf("/photos/old", "/photos/new").header},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, c := congestCluster(t, "", 1)
+			c.expect(200, "PUT", "/photos?versioning",
+				[]byte("<VersioningConfiguration><Status>"+tt.versioning+"</Status></VersioningConfiguration>"))
+			version := c.expect(200, "PUT", "/photos/old", nil).Header().Get("X-Amz-Version-Id")
+			target := &url.URL{Path: tt.path}
+			if tt.query != "" {
+				target.RawQuery = tt.query + version
+			}
+			w.Machines[0].WriteDelay, w.Machines[0].Congested = 40*time.Millisecond, true
+
+			// While the request's first write is being committed, a batch takes all the room, and never ends.
+			c.ok(w.Do(time.Minute, func(ctx context.Context) error {
+				return rt.Each(ctx, w.Env, "client", 2, 2, func(ctx context.Context, task int) error {
+					if task == 0 {
+						a := &answer{ResponseRecorder: httptest.NewRecorder(), env: w.Sched}
+						err := c.ask(ctx, a, tt.method, target, []byte(tt.body), tt.header)
+						if err == nil && strings.Contains(a.Body.String(), "<Error>") { // a slow copy has status 200
+							err = fmt.Errorf("status %d: %s", a.Code, a.Body)
+						}
+						return err
+					}
+					if err := w.Env.Sleep(ctx, 20*time.Millisecond); err != nil {
+						return err
+					}
+					_, err := w.Machines[0].Node.Tables().Throttle().Admit(ctx, 1000,
+						func(int) []byte { return make([]byte, 32) })
+					return err
+				})
+			}))
+			c.expect(http.StatusServiceUnavailable, "PUT", "/photos/later", nil)
+		})
+	}
+}
+
+// A disk that commits many writes together is not held to the initial limit.
+func TestThrottleWidensForFastCommits(t *testing.T) {
+	const clients, rounds, commit = 64, 12, 100 * time.Millisecond
+	w, c := congestCluster(t, "", 1)
+	w.Machines[0].SyncDelay, w.Machines[0].Congested = commit, true
+	end := w.Sched.Now() + 2*rounds*commit // a write may wait for the previous commit too
+	puts := len(w.measureLatenciesUntil(t, clients, func() bool { return w.Sched.Now() >= end },
+		func(ctx context.Context, task, round int) error {
+			return c.writeByKind(ctx, 0, fmt.Sprintf("(name%d-%d)", task, round))
+		}))
+	if puts < clients*rounds/2 {
+		t.Errorf("%d PUTs in %d rounds of %d clients", puts, rounds, clients)
 	}
 }
 

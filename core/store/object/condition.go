@@ -142,6 +142,7 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 	if err != nil || v.Versioning == bucket.Unversioned || durable && v.Versioning == bucket.Versioned && !v.Multipart {
 		return v, err
 	}
+	ctx = table.WithoutThrottle(ctx)
 	err = s.saveRows(ctx, b, "version of object "+model.QuoteKey(k), batch[:len(batch)-1]...)
 	return v, quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
 }

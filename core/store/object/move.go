@@ -79,6 +79,7 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
 	renames := b.Trash && b.ID == m.FromBucket.ID
 	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}
+	ctx = table.WithoutThrottle(ctx)
 	switch err := s.removeIf(ctx, m.FromBucket, removal).Err; {
 	case err == nil && renames:
 		dropCopiedVersion(ctx, s, b, m.From, source.version)
@@ -134,7 +135,7 @@ func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, versio
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrConflict)
 	} else if err == nil {
-		dropCopiedVersion(ctx, s, b, k, source.version)
+		dropCopiedVersion(table.WithoutThrottle(ctx), s, b, k, source.version)
 	}
 	return err
 }

@@ -119,6 +119,8 @@ func (s *Store) replaceObjectRow(ctx context.Context, b bucket.BucketID, k Key, 
 		return err
 	}
 
+	// The change of the version has taken effect, and readers of the key depend on this write.
+	ctx = table.WithoutThrottle(ctx)
 	id := model.NewID(s.env)
 	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: "object " + model.QuoteKey(k), Row: row, ID: id,
 		Check: func(f *table.FetchResult) error {

@@ -199,7 +199,7 @@ func (s *Store) saveLockedVersion(ctx context.Context, e *versionEdit) error {
 		return err
 	}
 	rows := append(slices.Clone(e.result.content), row)
-	return s.saveRows(ctx, e.bucket, "lock of object "+model.QuoteKey(e.key), rows...)
+	return s.saveRows(table.WithoutThrottle(ctx), e.bucket, "lock of object "+model.QuoteKey(e.key), rows...)
 }
 
 // clearPending clears the Pending mark in the version rows of edits that have been applied.

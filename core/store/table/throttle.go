@@ -14,9 +14,13 @@ import (
 )
 
 const (
-	// throttledItemsMax is the number of items that a coordinator writes concurrently to quorums that need a congested
-	// replica. A hard disk commits that many in a second or two, even if it has to read every page first.
-	throttledItemsMax = 64
+	// The number of items that a coordinator writes concurrently to quorums that need a congested replica varies
+	// between these limits. A hard disk commits the maximum in a few revolutions if the pages are cached, but needs
+	// about five seconds if none is, and longer if it has other work.
+	throttledItemsMin, throttledItemsMax = 4, 64
+	// throttledWriteTarget is the duration of a write above which that number falls. It leaves room for the number to
+	// double once more before writes reach their timeout.
+	throttledWriteTarget = 2 * time.Second
 	// throttleWaitMax is how long a write waits for its turn.
 	throttleWaitMax = 5 * time.Second
 )
@@ -35,13 +39,13 @@ type Throttle struct {
 	viewOf          func(pk []byte) (migration.View, error)
 	isConnected     func(rt.NodeID) bool
 	isSelfCongested func() bool
-	items           *rt.Semaphore
+	window          *itemWindow
 	congestedPeers  atomic.Pointer[[]rt.NodeID] // replaced, never modified
 }
 
 func newThrottle(c Config, viewOf func(pk []byte) (migration.View, error)) *Throttle {
 	t := &Throttle{env: c.Env, viewOf: viewOf, isConnected: c.Endpoint.Connected, isSelfCongested: c.IsCongested,
-		items: rt.NewSemaphore(c.Env, throttledItemsMax)}
+		window: newItemWindow(c.Env)}
 	t.congestedPeers.Store(new([]rt.NodeID))
 	if t.isSelfCongested == nil {
 		t.isSelfCongested = func() bool { return false }
@@ -67,6 +71,14 @@ func (t *Throttle) SetPeerCongested(peer rt.NodeID, congested bool) {
 	}
 }
 
+type unthrottledKey struct{}
+
+// WithoutThrottle returns a context whose writes do not wait for their turn. It is meant for the steps that finish a
+// change that has already taken effect. Rejecting those would leave the change half done, with an unknown outcome.
+func WithoutThrottle(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unthrottledKey{}, true)
+}
+
 // Admit waits until a write of the given number of items may be sent. pkOf returns the partition key of each item. The
 // caller must call release once the write has succeeded or failed.
 //
@@ -76,8 +88,10 @@ func (t *Throttle) Admit(ctx context.Context, items int, pkOf func(item int) []b
 	if weight == 0 {
 		return func() {}, nil
 	}
-	release = func() { t.items.Release(weight) }
-	if t.items.TryAcquire(weight) {
+	if ctx.Value(unthrottledKey{}) != nil {
+		return func() {}, nil
+	}
+	if release = t.window.tryAcquire(weight); release != nil {
 		return release, nil
 	}
 
@@ -88,7 +102,7 @@ func (t *Throttle) Admit(ctx context.Context, items int, pkOf func(item int) []b
 	}
 	waiting, cancel := t.env.WithTimeout(ctx, limit)
 	defer cancel()
-	switch err := t.items.Acquire(waiting, weight); {
+	switch release, err := t.window.acquire(waiting, weight); {
 	case err == nil:
 		t.env.Count("throttled_writes_total", 1, "result", "delayed")
 		return release, nil
@@ -132,4 +146,68 @@ func (t *Throttle) needsAnyOf(view migration.View, nodes []rt.NodeID) bool {
 		}
 	}
 	return false
+}
+
+// itemWindow limits the number of items that are being written. An item that takes throttledWriteTarget or longer
+// narrows it by one. Any other widens it by one, but only if it had to wait: a light load is no evidence that the disks
+// can handle more.
+//
+// A batch starts as soon as there is room for one item. Later writes then wait for its other items too.
+type itemWindow struct {
+	env   rt.Env
+	turn  *rt.Semaphore // held by the first waiting write, so that only one at a time can exceed the size
+	slots *rt.Semaphore // of which the window itself holds throttledItemsMax - size
+	lock  rt.Locker
+	size  int64
+}
+
+func newItemWindow(env rt.Env) *itemWindow {
+	w := &itemWindow{env: env, turn: rt.NewSemaphore(env, 1), slots: rt.NewSemaphore(env, throttledItemsMax),
+		lock: env.NewLock(), size: throttledItemsMin}
+	w.slots.Overdraw(throttledItemsMax - w.size)
+	return w
+}
+
+// tryAcquire is like acquire, but returns nil if the write would have to wait, or would exceed the size.
+func (w *itemWindow) tryAcquire(items int64) (release func()) {
+	if !w.turn.TryAcquire(1) {
+		return nil
+	}
+	defer w.turn.Release(1)
+	if !w.slots.TryAcquire(items) {
+		return nil
+	}
+	return w.beginWrite(items, 0)
+}
+
+// acquire waits, in the order of the calls, until a write may start. The caller must call release when it has ended.
+func (w *itemWindow) acquire(ctx context.Context, items int64) (release func(), err error) {
+	if err := w.turn.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer w.turn.Release(1)
+	if err := w.slots.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	w.slots.Overdraw(min(items, throttledItemsMax) - 1)
+	return w.beginWrite(items, items), nil
+}
+
+// beginWrite returns the function that frees the slots of a write, and widens the window by growth if it was fast.
+func (w *itemWindow) beginWrite(items, growth int64) (release func()) {
+	began := w.env.Now()
+	return func() {
+		w.lock.Lock()
+		defer w.lock.Unlock()
+		size := min(w.size+growth, throttledItemsMax)
+		if w.env.Now()-began >= throttledWriteTarget {
+			size = max(w.size-items, throttledItemsMin)
+		}
+
+		// The slots that the window gives up must be taken first, or a waiting write would get them.
+		w.slots.Overdraw(max(w.size-size, 0))
+		w.slots.Release(items)
+		w.slots.Release(max(size-w.size, 0))
+		w.size = size
+	}
 }
