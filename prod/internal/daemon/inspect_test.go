@@ -3,6 +3,7 @@ package daemon
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -301,25 +302,36 @@ func TestAdviceForReplica(t *testing.T) {
 }
 
 func TestPermissionAdvice(t *testing.T) {
-	c := options("/srv/my data").Config
-	err := explainError(t.Context(), c, &fs.PathError{Op: "open", Path: "/srv/my data/metadata.db-values/1",
+	c := options(filepath.Join(t.TempDir(), "my data")).Config
+	mustSucceed(t, os.Mkdir(c.Data.Dir, 0o700))
+	err := explainError(t.Context(), c, &fs.PathError{Op: "open", Path: c.Data.Dir + "/metadata.db-values/1",
 		Err: fs.ErrPermission})
-	if !regexp.MustCompile(`\n  sudo chown -R \S+ '/srv/my data'\n`).MatchString(err.Error()) ||
+	if !regexp.MustCompile(`\n  sudo chown -R \S+ '/.*/my data'\n`).MatchString(err.Error()) ||
 		refusal.CodeOf(err) != codePermission {
 		t.Error(err)
 	}
 }
 
-// The advice for a volume that belongs to another user names that user, even if the data directory is still missing.
+// A first start on a volume that belongs to another user names that user, and advises no change to the volume itself.
 func TestPermissionAdviceForContainers(t *testing.T) {
-	volume, want := "/", `user: "0:0"`
-	if os.Geteuid() == 0 {
-		volume, want = t.TempDir(), `user: "1000:1001"`
-		mustSucceed(t, os.Chown(volume, 1000, 1001))
+	const volume = "/sys" // it belongs to root, and not even root can create a directory in it
+	if err := os.Mkdir(volume+"/granary", 0o700); !errors.Is(err, fs.ErrPermission) {
+		t.Skipf("%s is missing or mounted read-only: %v", volume, err)
 	}
-	c := options(filepath.Join(volume, "missing-data-directory")).Config
-	err := explainError(t.Context(), c, &fs.PathError{Op: "mkdir", Path: c.Data.Dir, Err: fs.ErrPermission})
-	if !strings.Contains(err.Error(), want) {
-		t.Errorf("%v\nwant %s", err, want)
+	_, err := Start(t.Context(), options(volume+"/granary"))
+	text := fmt.Sprint(err)
+	if refusal.CodeOf(err) != codePermission || !strings.Contains(text, "sudo install -d") ||
+		strings.Contains(text, "chown") || os.Geteuid() != 0 && !strings.Contains(text, `user: "`) {
+		t.Error(err)
+	}
+
+	if os.Geteuid() == 0 {
+		volume := t.TempDir()
+		mustSucceed(t, os.Chown(volume, 1000, 1001))
+		c := options(volume + "/granary").Config
+		err := explainError(t.Context(), c, &fs.PathError{Op: "create", Path: c.Data.Dir, Err: fs.ErrPermission})
+		if !strings.Contains(err.Error(), `user: "1000:1001"`) {
+			t.Error(err)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -87,10 +88,14 @@ func checkWritableFile(path, dataDir string) error {
 func checkWritableDir(path string) error {
 	err := syscall.Access(path, accessWrite)
 	if parent := filepath.Dir(path); errors.Is(err, os.ErrNotExist) && parent != path {
-		return checkCreatableDir(parent)
+		if err := checkCreatableDir(parent); err != nil {
+			// The error names this directory, because a remedy must not touch the rest of its parent.
+			return &fs.PathError{Op: "create", Path: path, Err: err}
+		}
+		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cannot write to %s: %w", path, err)
+		return &fs.PathError{Op: "cannot write to", Path: path, Err: err}
 	}
 	return nil
 }

@@ -164,8 +164,13 @@ func explainPermissionError(c config.Config, err error) error {
 	if owner := findOwner(path); owner != nil && int(owner.Uid) != os.Geteuid() {
 		container = "; " + adviseContainerUser(owner)
 	}
-	return refusal.New(codePermission, err,
-		fmt.Sprintf("This process runs as %s. If that is not the node's user, run it as that user%s.", name, container),
+	runAsOwner := fmt.Sprintf("This process runs as %s. If that is not the node's user, run it as that user%s.", name,
+		container)
+	if _, statErr := os.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
+		return refusal.New(codePermission, err, runAsOwner, "Otherwise check that its disk is mounted, and create the "+
+			"directory:", "sudo install -d -o "+name+" "+quoteForShell(path))
+	}
+	return refusal.New(codePermission, err, runAsOwner,
 		"Otherwise give the files back to it, as is necessary after root has copied them:",
 		"sudo chown -R "+name+" "+quoteForShell(path), "sudo chmod -R u+rwX "+quoteForShell(path))
 }
