@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,76 +20,60 @@ type service struct {
 	Environment map[string]string
 	Ports       []string
 	Volumes     []string
+	Restart     string
 }
 
-// TestCompose checks that the nodes in compose.yaml have valid settings, persistent volumes, and listen at
-// the published port.
-func TestCompose(t *testing.T) {
+// readServices returns the services of a compose file, after checking what all of them have in common: valid settings,
+// a persistent volume, a start after a reboot, and S3 and the console at the loopback URLs that they announce.
+func readServices(t *testing.T, path string) map[string]*config.Loaded {
+	t.Helper()
 	var compose struct {
 		Services map[string]service
 		Volumes  map[string]any
 	}
-	documents(t, "container/compose.yaml", func(d *yaml.Decoder) error { return d.Decode(&compose) })
-	if len(compose.Services) != 3 {
-		t.Errorf("%d nodes, want 3", len(compose.Services))
-	}
+	documents(t, path, func(d *yaml.Decoder) error { return d.Decode(&compose) })
+
+	settings := map[string]*config.Loaded{}
 	for name, s := range compose.Services {
 		c := settingsOf(t, s.Environment)
+		settings[name] = c
+
+		publish := func(url, listen string) string {
+			return strings.TrimPrefix(url, "http://") + strings.TrimPrefix(listen, "0.0.0.0")
+		}
+		want := []string{publish(c.Admin.S3URL, c.S3.Listen), publish(c.Admin.URL, c.Admin.Listen)}
+		isExposed := func(port string) bool { return !strings.HasPrefix(port, "127.0.0.1:") }
+		if !slices.Equal(s.Ports, want) || slices.ContainsFunc(s.Ports, isExposed) {
+			t.Errorf("%s publishes %v, want %v on loopback", name, s.Ports, want)
+		}
+
+		volume, isData := strings.CutSuffix(strings.Join(s.Volumes, ","), ":/data")
+		if _, isNamed := compose.Volumes[volume]; !isData || !isNamed {
+			t.Errorf("%s keeps its data in %v", name, s.Volumes)
+		}
+		if s.Restart != "unless-stopped" {
+			t.Errorf("%s has the restart policy %q, and would stay down after a reboot", name, s.Restart)
+		}
+	}
+	return settings
+}
+
+func TestComposeSingleNode(t *testing.T) {
+	c := readServices(t, "container/compose.yaml")["granary"]
+	if !c.Init.Requested || c.Init.Secret.Text != "${GRANARY_INIT_SECRET:-}" {
+		t.Errorf("got %+v, want a store without a default secret", c.Init)
+	}
+}
+
+func TestComposeCluster(t *testing.T) {
+	nodes := readServices(t, "container/compose-cluster.yaml")
+	if len(nodes) != 3 {
+		t.Errorf("%d nodes, want 3", len(nodes))
+	}
+	for name, c := range nodes {
 		if c.Peers.Advertise != net.JoinHostPort(name, config.PeersPort) || c.Node.Zone != name {
 			t.Errorf("%s is reached at %s, in zone %s", name, c.Peers.Advertise, c.Node.Zone)
 		}
-		_, port, _ := net.SplitHostPort(c.S3.Listen)
-		if len(s.Ports) != 1 || !strings.HasPrefix(s.Ports[0], "127.0.0.1:") ||
-			!strings.HasSuffix(s.Ports[0], ":"+port) {
-			t.Errorf("%s publishes %v, and S3 is at %s", name, s.Ports, c.S3.Listen)
-		}
-		if _, ok := compose.Volumes[name]; !ok || len(s.Volumes) != 1 || s.Volumes[0] != name+":/data" {
-			t.Errorf("%s keeps its data in %v", name, s.Volumes)
-		}
-	}
-}
-
-// object is what kubernetes.yaml has in it, as far as this test looks.
-type object struct {
-	Kind     string
-	Metadata struct{ Name string }
-	Spec     struct {
-		ServiceName string `yaml:"serviceName"`
-		Template    struct {
-			Spec struct {
-				Containers []struct {
-					Env []struct{ Name, Value string }
-				}
-			}
-		}
-	}
-}
-
-// TestKubernetes checks that the nodes in kubernetes.yaml have valid settings and a Service that resolves
-// their names.
-func TestKubernetes(t *testing.T) {
-	names, nodes := map[string]bool{}, object{}
-	documents(t, "container/kubernetes.yaml", func(d *yaml.Decoder) error {
-		var o object
-		err := d.Decode(&o)
-		names[o.Kind+" "+o.Metadata.Name] = true
-		if o.Kind == "StatefulSet" {
-			nodes = o
-		}
-		return err
-	})
-	if !names["Service "+nodes.Spec.ServiceName] {
-		t.Errorf("no service %q among %v", nodes.Spec.ServiceName, names)
-	}
-	env := map[string]string{}
-	for _, c := range nodes.Spec.Template.Spec.Containers {
-		for _, v := range c.Env {
-			env[v.Name] = strings.ReplaceAll(v.Value, "$(GRANARY_NODE_NAME)", "granary-0")
-		}
-	}
-	c := settingsOf(t, env)
-	if want := "granary-0." + nodes.Spec.ServiceName + ":" + config.PeersPort; c.Peers.Advertise != want {
-		t.Errorf("the first node is reached at %q, want %q", c.Peers.Advertise, want)
 	}
 }
 

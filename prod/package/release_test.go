@@ -28,13 +28,14 @@ func TestVersionsAgree(t *testing.T) {
 		t.Fatalf("the latest release in the changelog is %q, want %s", heading, v)
 	}
 	for path, want := range map[string]string{
-		"README.md":                              "Version " + v + " ",
-		"SECURITY.md":                            "release, " + v + ",",
-		"CITATION.cff":                           "\nversion: " + v + "\ndate-released: " + heading[2] + "\n",
-		"prod/package/helm/granary/Chart.yaml":   "\nversion: " + v + "\nappVersion: \"" + v + "\"\n",
-		"prod/package/container/Dockerfile":      "-t granary:" + v + " ",
-		"prod/package/container/compose.yaml":    "image: granary:" + v + "\n",
-		"prod/package/container/kubernetes.yaml": "image: granary:" + v + "\n",
+		"README.md":                                   "Version " + v + " ",
+		"SECURITY.md":                                 "release, " + v + ",",
+		"CITATION.cff":                                "\nversion: " + v + "\ndate-released: " + heading[2] + "\n",
+		"prod/package/helm/granary/Chart.yaml":        "\nversion: " + v + "\nappVersion: \"" + v + "\"\n",
+		"prod/package/container/Dockerfile":           "-t granary:" + v + " ",
+		"prod/package/container/compose.yaml":         "image: granary:" + v + "\n",
+		"prod/package/container/compose-cluster.yaml": "image: granary:" + v + "\n",
+		"docs/how-to/containers.md":                   "-t granary:" + v + " ",
 	} {
 		if !strings.Contains(readText(t, path), want) {
 			t.Errorf("%s does not contain %q", path, want)

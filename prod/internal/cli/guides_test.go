@@ -35,8 +35,8 @@ var (
 	transcriptCommand = regexp.MustCompile(`(?m)^\$ (.*)\n(granary: )?`)
 	sudoPrefix        = regexp.MustCompile(`^sudo (-u granary )?(granary |curl )`)
 	// outsideCommand matches the commands that change the system, or belong to other software.
-	outsideCommand = regexp.MustCompile(`\bsudo |^(cd /etc|go|make|ssh|journalctl|helm|kubectl|mc|git|juicefs|kopia|` +
-		`proxmox-backup-manager|swaks)\b`)
+	outsideCommand = regexp.MustCompile(`\b(sudo|docker) |^(cd /etc|go|make|ssh|journalctl|helm|kubectl|mc|git|` +
+		`juicefs|kopia|proxmox-backup-manager|swaks)\b`)
 	optionalClient = regexp.MustCompile(`^(aws|curl|rclone|restic)\b`)
 	assignment     = regexp.MustCompile(`^(export \w+=|\w+=\S*$|eval "[^"]*"$)`)
 	nodeCommand    = regexp.MustCompile(`^(\w+=\S+ )?granary (init|join|server)\b`)

@@ -197,6 +197,8 @@ var guides = map[string]guide{
 		before: hooks{"granary import": defines("/mnt/drive1/photos", "drive", "/srv/", "./")},
 		skip:   map[string]string{"--garage-admin": "it needs Garage", "user import": "it needs MinIO"},
 	},
+	"containers": {skip: map[string]string{"cd prod": "make check-containers runs it",
+		"curl": "make check-containers runs it", "COMPOSE_FILE": "make check-containers runs it"}},
 	"install":   {start: noNodes, before: hooks{"--replicas 3 --zone": func(s *sandbox) { s.at = "" }}},
 	"lifecycle": {setup: withBuckets("photos logs")},
 	"mail": {

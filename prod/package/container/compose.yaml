@@ -1,34 +1,33 @@
-# A three-node test cluster on one machine. Build the granary image first; see the Dockerfile.
-#   docker compose up -d
-#   docker compose exec paris granary init --replicas 3     # prints two tokens
-#   docker compose exec lyon granary join TOKEN1
-#   docker compose exec lille granary join TOKEN2
-x-node: &node
-  image: granary:0.1.0
-  restart: on-failure
-  stop_grace_period: 45s
-  read_only: true
-  cap_drop: [ALL]
-  security_opt: ["no-new-privileges:true"]
-x-s3: &s3
-  GRANARY_S3_LISTEN: 0.0.0.0:3900
-  GRANARY_S3_ALLOW_HTTP: "true" # local use only: the ports below are published on loopback
-
+# A single node with S3, the console, an access key and a bucket; see docs/how-to/containers.md.
+#   GRANARY_INIT_SECRET=SECRET docker compose up --wait     # choose a secret of at least 16 characters
+#   docker compose exec granary granary console             # prints a sign-in link
 services:
-  paris:
-    <<: *node
-    environment: {<<: *s3, GRANARY_NODE_NAME: paris, GRANARY_NODE_ZONE: paris, GRANARY_PEERS_ADVERTISE: "paris:3901"}
-    ports: ["127.0.0.1:3900:3900"]
-    volumes: ["paris:/data"]
-  lyon:
-    <<: *node
-    environment: {<<: *s3, GRANARY_NODE_NAME: lyon, GRANARY_NODE_ZONE: lyon, GRANARY_PEERS_ADVERTISE: "lyon:3901"}
-    ports: ["127.0.0.1:3910:3900"]
-    volumes: ["lyon:/data"]
-  lille:
-    <<: *node
-    environment: {<<: *s3, GRANARY_NODE_NAME: lille, GRANARY_NODE_ZONE: lille, GRANARY_PEERS_ADVERTISE: "lille:3901"}
-    ports: ["127.0.0.1:3920:3900"]
-    volumes: ["lille:/data"]
+  granary:
+    image: granary:0.1.0
+    hostname: granary
+    environment:
+      # These apply only while the store is being created. Afterwards, remove GRANARY_INIT, so that a volume that has
+      # failed to mount does not become a new, empty store.
+      GRANARY_INIT: single-node
+      GRANARY_INIT_KEY_ID: ${GRANARY_INIT_KEY_ID:-app}
+      GRANARY_INIT_SECRET: ${GRANARY_INIT_SECRET:-}
+      GRANARY_INIT_BUCKET: ${GRANARY_INIT_BUCKET:-files}
 
-volumes: {paris: {}, lyon: {}, lille: {}}
+      # Plain HTTP is safe only because the ports are published on loopback. For other machines, see docs/how-to/tls.md.
+      GRANARY_S3_LISTEN: 0.0.0.0:3900
+      GRANARY_S3_ALLOW_HTTP: "true"
+      GRANARY_ADMIN_LISTEN: 0.0.0.0:3903
+      GRANARY_ADMIN_ALLOW_HTTP: "true"
+
+      # The published addresses, for links and clients. Change them together with the ports.
+      GRANARY_ADMIN_S3_URL: http://127.0.0.1:3900
+      GRANARY_ADMIN_CONSOLE_URL: http://127.0.0.1:3903
+    ports: ["127.0.0.1:3900:3900", "127.0.0.1:3903:3903"]
+    volumes: ["data:/data"]
+    restart: unless-stopped
+    stop_grace_period: 45s
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+
+volumes: {data: {}}

@@ -23,7 +23,7 @@ pod() {
 node() {
 	local peers=127.0.0.1:$((port + 2 * $1)) s3=127.0.0.1:$((port + 2 * $1 + 1))
 	pod "$1" GRANARY_PEERS_LISTEN="$peers" GRANARY_PEERS_ADVERTISE="$peers" GRANARY_S3_LISTEN="$s3" \
-		"$granary" "${@:2}"
+		GRANARY_ADMIN_LISTEN=127.0.0.1:0 "$granary" "${@:2}"
 }
 await() {
 	for _ in $(seq 60); do if (node "$@") >/dev/null 2>&1; then return; fi; sleep 1; done

@@ -10,11 +10,13 @@ image:
 nodes: 3
 
 # Each pod is a granary zone, so no two pods may share a value of this label of Kubernetes nodes. Use
-# topology.kubernetes.io/zone to survive the loss of an availability zone.
+# topology.kubernetes.io/zone to survive the loss of an availability zone. Kubernetes nodes without the label get no
+# pod. Empty lets pods share a machine, for tests only: granary still counts them as separate zones.
 topologyKey: kubernetes.io/hostname
 
 persistence:
-  # The size of each node's volume, and the capacity with which the node joins.
+  # The size of each node's volume, and the capacity with which the node joins. Kubernetes refuses to change it
+  # later. To grow a node, edit its PersistentVolumeClaim, and assign the new capacity with granary layout.
   size: 100Gi
   # Empty selects the default class.
   storageClass: ""
@@ -23,6 +25,11 @@ persistence:
 service:
   type: ClusterIP
   port: 3900
+
+admin:
+  # Serve the console, the admin API and /metrics without TLS at port 3903 of each pod, for Prometheus or an ingress.
+  # They require a session or a token. Set it to false for an image of version 0.1.0.
+  allowHTTP: true
 
 # Further settings by their names in granary.toml, such as "s3.region: eu-west-1". Write lists with commas.
 settings: {}

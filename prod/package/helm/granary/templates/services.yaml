@@ -17,4 +17,4 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true # nodes must resolve each other before they become ready
   selector: {{- include "granary.labels" . | nindent 4 }}
-  ports: [{name: nodes, port: 3901}]
+  ports: [{name: nodes, port: 3901}, {name: admin, port: 3903}]

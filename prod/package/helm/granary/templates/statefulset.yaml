@@ -28,12 +28,17 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch # otherwise every start changes the mode of every block and key
         seccompProfile: {type: RuntimeDefault}
+      {{- if .Values.topologyKey }}
       affinity:
+        nodeAffinity: # anti-affinity has no effect on machines that lack the label
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms: [{matchExpressions: [{key: {{ quote .Values.topologyKey }}, operator: Exists}]}]
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: {{ .Values.topologyKey }}
               labelSelector:
                 matchLabels: {{- include "granary.labels" . | nindent 18 }}
+      {{- end }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
@@ -49,6 +54,10 @@ spec:
             - {name: GRANARY_PEERS_ADVERTISE, value: "$(GRANARY_NODE_NAME).{{ $name }}-nodes:3901"}
             - {name: GRANARY_S3_LISTEN, value: "0.0.0.0:3900"}
             - {name: GRANARY_S3_ALLOW_HTTP, value: "true"}
+            {{- if .Values.admin.allowHTTP }}
+            - {name: GRANARY_ADMIN_LISTEN, value: "0.0.0.0:3903"}
+            - {name: GRANARY_ADMIN_ALLOW_HTTP, value: "true"}
+            {{- end }}
             {{- range $key, $value := .Values.settings }}
             {{- /* toJson keeps a large number from being written with an exponent. */}}
             {{- $text := ternary $value (toJson $value) (kindIs "string" $value) }}
@@ -57,7 +66,10 @@ spec:
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
-          ports: [{name: s3, containerPort: 3900}, {name: nodes, containerPort: 3901}]
+          ports:
+            - {name: s3, containerPort: 3900}
+            - {name: nodes, containerPort: 3901}
+            - {name: admin, containerPort: 3903}
           readinessProbe: {exec: {command: [granary, status, --ready]}, periodSeconds: 10, timeoutSeconds: 5}
           resources: {{ toJson .Values.resources }}
           securityContext:
