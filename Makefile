@@ -25,7 +25,7 @@ OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
 .PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants next-level e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
-	check-console check-journey console-speed check-chart bench-erasure bench-scale bench-harddisk
+	check-console check-journey console-speed check-chart check-containers bench-erasure bench-scale bench-harddisk
 
 .DEFAULT_GOAL := help
 help:
@@ -273,6 +273,10 @@ check-package: next-package $(if $(ONLY),,$(BIN)/browser/node_modules)
 check-package: ## Run the installation guide, an upgrade and a rollback on disposable machines (needs root)
 	@$(MAKE) --no-print-directory package ARCHS=$$($(GO) env GOARCH)
 	prod/package/check.sh
+
+check-containers: $(BIN)/browser/node_modules ## Follow the container guide with a real Docker engine and kubelet (needs root)
+	@$(MAKE) --no-print-directory package ARCHS=amd64
+	prod/package/container/check/run.sh
 
 check-chart: ## Lint the Helm chart, and form a local cluster with its settings (needs helm)
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary

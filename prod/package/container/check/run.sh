@@ -1,0 +1,65 @@
+#!/usr/bin/env bash
+# Follows docs/how-to/containers.md with a real Docker engine and a real kubelet, without an image registry. Run it with
+# make check-containers, which builds bin/release first. ONLY=NAME selects scenarios of scenarios.sh, separated by commas.
+#
+# It needs root, Debian 12 on amd64 with cgroup v1, micromamba and Chromium. The engine and Kubernetes are unpacked in
+# bin/containers, and run in namespaces that end with this script, so nothing is installed or left running.
+set -euo pipefail
+here=$(dirname "$(realpath "$0")")
+repo=$(realpath "$here/../../../..")
+cache=$repo/bin/containers
+source "$here/sandbox.sh"
+
+# fetch_tools unpacks the engine, Kubernetes and their helpers.
+fetch_tools() {
+	[ ! -e "$cache/complete" ] || return 0
+	rm -rf "$cache"/{debs,debian,conda}
+	mkdir -p "$cache/debs"
+	(cd "$cache/debs" && apt-get -qq download docker.io containerd runc iptables libip4tc2 libip6tc2 \
+		libnetfilter-conntrack3 libnfnetlink0 containernetworking-plugins busybox-static dnsmasq-base \
+		libnftables1 libnftnl11 libjansson4)
+	for deb in "$cache"/debs/*.deb; do dpkg -x "$deb" "$cache/debian"; done
+	for suffix in "" -save -restore; do ln -s xtables-legacy-multi "$cache/debian/usr/sbin/iptables$suffix"; done
+	micromamba create -qy -p "$cache/conda" -c conda-forge docker-compose etcd kubernetes-helm \
+		kubernetes-{server,node,client}=1.34
+	touch "$cache/complete"
+}
+
+# build_first_release prepares the build context of the 0.1.0 image, from that release's commit.
+build_first_release() {
+	[ ! -e "$cache/0.1.0/granary-amd64" ] || return 0
+	mkdir -p "$work/source" "$cache/0.1.0"
+	git -C "$repo" archive "$(awk '$1 == "0.1.0" { print $2 }' "$repo/prod/package/releases.txt")" | tar -xC "$work/source"
+	cp "$work/source/prod/package/container/Dockerfile" "$cache/0.1.0"
+	CGO_ENABLED=0 go build -C "$work/source" -trimpath -o "$cache/0.1.0/granary-amd64" ./prod/cmd/granary
+}
+
+if [ "${1:-}" != inside ]; then
+	for tool in unshare ip curl openssl apt-get micromamba node chromium; do
+		command -v $tool >/dev/null || { echo "not checked: $tool is missing"; exit 0; }
+	done
+	[ "$(id -u)" = 0 ] || { echo "not checked: this needs root"; exit 0; }
+	[ -d /sys/fs/cgroup/memory ] || { echo "not checked: this needs cgroup v1"; exit 0; }
+
+	work=$(mktemp -d)
+	trap 'remove_cgroups; rm -rf "$work"' EXIT
+	fetch_tools
+	build_first_release
+	run_in_namespaces "$here/run.sh" inside "$work"
+	exit
+fi
+
+work=$2
+source "$here/scenarios.sh"
+trap '[ $? = 0 ] || show_logs' EXIT
+isolate_machine
+start_containerd
+start_docker
+build_images
+
+only=${ONLY:-one_node,secret_file,volume_owners,upgrade,three_nodes,kubernetes}
+for scenario in ${only//,/ }; do
+	echo "== $scenario"
+	"scenario_$scenario"
+done
+echo "== all scenarios passed"
