@@ -1,16 +1,17 @@
-// Follows an operator, a new user and her guest through a real node's pages: node journey.js [BROWSER-SCREEN...]
+// Follows an operator, a new user and her guests through a real node's pages: node journey.js [BROWSER-SCREEN...]
 // Without arguments it runs all combinations, such as firefox-phone. Screenshots are saved in bin/screenshots/journey.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdirSync, readdirSync, statSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, statSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { photoName, photoSize, writePhotos } from "./photos.js";
+import { photoDate, photoName, photoSize, writePhotos } from "./photos.js";
 import { bin, startNode } from "./processes.js";
 import { Visitor, browsers, launch, timeout } from "./visitor.js";
 
 const viewports = { phone: { width: 390, height: 750, hasTouch: true }, desktop: { width: 1280, height: 800 } };
 const photoCount = 200,
+  sharedPhoto = 137,
   albumName = "Summer in Málaga",
   linkPassword = "sand and sea";
 
@@ -35,10 +36,14 @@ async function acceptInvitation(user) {
   await user.checkScreen("empty");
 }
 
-async function uploadPhotos(user, folder) {
+// uploadPhotos kills the node during the upload. The user does nothing about it.
+async function uploadPhotos(user, folder, node) {
   await user.chooseFolder(folder);
-  await user.expectText(` of ${photoCount}`);
-  await user.checkScreen("uploading");
+  await user.waitFor("progress", () => document.body.innerText.match(/Uploading file (\d+)/)?.[1] >= 20);
+  await node.kill();
+  await user.expectText("No connection");
+  await user.checkScreen("outage");
+  await node.restart();
   await user.expectText(`Uploaded ${photoCount} of ${photoCount} files`);
   await user.find("Camera");
   await user.checkScreen("uploaded");
@@ -84,7 +89,9 @@ async function viewPhotos(visitor, count) {
     await expectPhoto(visitor, number);
     if (number === 3) await visitor.checkScreen("large-photo");
   }
-  await visitor.press("Close");
+  await visitor.page.evaluate(() => history.back());
+  await visitor.waitFor("the folder again", () => !document.querySelector("dialog"));
+  await expectThumbnails(visitor);
 }
 
 async function renameFolder(user) {
@@ -99,6 +106,28 @@ async function renameFolder(user) {
   assert.doesNotMatch(await user.page.evaluate(() => document.body.innerText), /Camera/);
 }
 
+async function deleteAndRestore(user) {
+  await user.press("Actions for " + albumName);
+  await user.checkScreen("menu");
+  await user.press("Delete");
+  await user.expectText("from the trash");
+  await user.checkScreen("delete");
+  await user.press("Delete");
+  await user.expectText("No files");
+  await user.checkScreen("deleted");
+
+  // The rename has left nothing in the trash.
+  await user.press("Trash");
+  await user.find("Restore " + albumName);
+  await user.checkScreen("trash");
+  assert.doesNotMatch(await user.page.evaluate(() => document.body.innerText), /Camera/);
+  await user.press("Restore " + albumName);
+  await user.expectText(`Restored ${photoCount} files`);
+  await user.expectText("The trash is empty");
+  await user.checkScreen("restored");
+  await user.press("Back");
+}
+
 async function shareFolder(user) {
   await user.rowAction(albumName, "Share");
   await user.fill("Password (optional)", linkPassword);
@@ -106,7 +135,35 @@ async function shareFolder(user) {
   await user.press("Create link");
   const link = await user.readLink();
   await user.checkScreen("link");
+  await user.press("Close");
+  await user.expectText("Shared");
+  await user.checkScreen("shared");
   return link;
+}
+
+async function findAndShareFile(user) {
+  await user.pressElement(await user.page.$("[type=search]"));
+  await user.page.keyboard.type(`g_0${sharedPhoto}\n`);
+  await user.expectText("1 result");
+  const hasDate = date => document.querySelector("tbody time")?.dateTime === date;
+  await user.waitFor("the photo's own date", hasDate, photoDate(sharedPhoto).toISOString());
+  await expectThumbnails(user);
+  await user.checkScreen("search");
+  await user.rowAction(photoName(sharedPhoto), "Share");
+  await user.find("Create link");
+  await user.checkScreen("share-file");
+  await user.press("Create link");
+  return user.readLink();
+}
+
+async function downloadSharedFile(friend, originals) {
+  const name = photoName(sharedPhoto);
+  await friend.expectText(name);
+  await friend.waitFor("the photo", () => document.querySelector("canvas"));
+  await friend.checkScreen("file");
+  await friend.press("Download");
+  const file = await waitForDownload(friend, name);
+  assert.ok(readFileSync(file).equals(readFileSync(`${originals}/${name}`)));
 }
 
 async function unlockLink(guest) {
@@ -120,30 +177,38 @@ async function unlockLink(guest) {
   await guest.expectText(albumName);
 }
 
+// waitForDownload returns the path of a finished download. Browsers write to a temporary name, and Firefox reserves
+// the final one with an empty file.
+async function waitForDownload({ downloads }, name) {
+  const deadline = Date.now() + timeout;
+  while (!statSync(`${downloads}/${name}`, { throwIfNoEntry: false })?.size) {
+    assert.ok(Date.now() < deadline, `${name} is not among the downloads: ${readdirSync(downloads)}`);
+    await setTimeout(100);
+  }
+  return `${downloads}/${name}`;
+}
+
 // downloadAll compares the archive with the original photos, using Info-ZIP's unzip and diff.
 async function downloadAll(guest, originals) {
   await guest.press("Download all");
   await guest.expectText(`Downloading ${photoCount} files`);
   await guest.checkScreen("download");
 
-  // Browsers write to a temporary name. Firefox reserves the final one with an empty file.
-  const cwd = guest.downloads,
-    archive = albumName + ".zip",
-    deadline = Date.now() + timeout;
-  while (!statSync(`${cwd}/${archive}`, { throwIfNoEntry: false })?.size) {
-    assert.ok(Date.now() < deadline, `${archive} is not among the downloads: ${readdirSync(cwd)}`);
-    await setTimeout(100);
+  const archive = await waitForDownload(guest, albumName + ".zip"),
+    unpacked = guest.downloads + "/unpacked";
+  execFileSync("unzip", ["-q", archive, "-d", unpacked], { stdio: "inherit" });
+  execFileSync("diff", ["-r", originals, unpacked], { stdio: "inherit" });
+  for (let number = 1; number <= photoCount; number++) {
+    assert.deepEqual(statSync(`${unpacked}/${photoName(number)}`).mtime, photoDate(number), photoName(number));
   }
-  execFileSync("unzip", ["-q", archive, "-d", "unpacked"], { cwd, stdio: "inherit" });
-  execFileSync("diff", ["-r", originals, "unpacked"], { cwd, stdio: "inherit" });
-  console.log(`${archive} has ${statSync(`${cwd}/${archive}`).size} bytes, and its content equals the upload`);
+  console.log(`The archive has ${statSync(archive).size} bytes, and its contents and dates equal the upload`);
 }
 
 let photos; // the folder, which the first journey generates
 
 async function runJourney(name) {
   const [browserName, screen] = name.split("-"),
-    node = await startNode("attic"),
+    node = await startNode("attic", { restartable: true }),
     browser = await launch(browserName);
   console.log("==", name, await browser.version());
 
@@ -169,15 +234,17 @@ async function runJourney(name) {
   try {
     if (!photos) await writePhotos(await browser.newPage(), (photos = node.folder + "/Camera"), photoCount);
     const invitation = await visit("operator", node.link, inviteUser);
-    const link = await visit("user", invitation, async user => {
+    const links = await visit("user", invitation, async user => {
       await acceptInvitation(user);
-      await uploadPhotos(user, photos);
+      await uploadPhotos(user, photos, node);
       await user.press("Camera");
       await viewPhotos(user, photoCount);
       await renameFolder(user);
-      return shareFolder(user);
+      await deleteAndRestore(user);
+      return { folder: await shareFolder(user), file: await findAndShareFile(user) };
     });
-    await visit("guest", link, async guest => {
+    await visit("friend", links.file, friend => downloadSharedFile(friend, photos));
+    await visit("guest", links.folder, async guest => {
       await unlockLink(guest);
       await viewPhotos(guest, 5);
       await scrollTo(guest, photoName(photoCount));
