@@ -117,7 +117,7 @@ async function checkMoveToSharedPlace(page) {
   await page.getByLabel("Select Documents").waitFor({ state: "detached" });
   await page.locator("[type=file]").setInputFiles({ name: "a.txt", mimeType: "", buffer: Buffer.from("second") });
   await move("a.txt", "Documents ");
-  await expectText(page, "there: 5 B");
+  await expectText(page, "there: 1 KB");
   await press(page, "Replace 1 file");
   await expectText(page, "Moved 1 file.");
   await visitPage(page, "Files");

@@ -20,11 +20,6 @@ const reporting = action => async event => {
 };
 const button = (action, ...content) => element("button", { onclick: reporting(action) }, ...content);
 
-function formatSize(bytes) {
-  const power = Math.floor(Math.log10(Math.max(1, bytes)) / 3);
-  return power ? `${(bytes / 1000 ** power).toFixed(1)} ${" KMGTP"[power]}B` : `${bytes} B`;
-}
-
 // Requests
 
 const textOf = (parent, tag) => parent?.querySelector(tag)?.textContent;
@@ -84,7 +79,7 @@ async function downloadFolder(folder) {
   const summary = await send("GET", await signURL("zip", folder), { headers: { Accept: "application/json" } }),
     { files, bytes } = JSON.parse(summary.responseText);
   saveURL(await signURL("zip", folder));
-  $("#status").textContent = `Downloading ${files} ${files === 1 ? "file" : "files"} (${formatSize(bytes)}).`;
+  $("#status").textContent = `Downloading ${files} ${files === 1 ? "file" : "files"} (${formatFileSize(bytes)}).`;
 }
 
 // Browsing
@@ -204,7 +199,7 @@ async function showSingleFile() {
 // uploadFile is the one step of a guest's upload. A guest cannot see whether an attempt without a response has stored
 // the file, so a retry may store it twice.
 async function uploadFile(file, { signal, progress }) {
-  if (file.size > link.max_file_bytes) throw new Error(`Larger than ${formatSize(link.max_file_bytes)}.`);
+  if (file.size > link.max_file_bytes) throw new Error(`Larger than ${formatFileSize(link.max_file_bytes)}.`);
   const { url, fields } = await sign("upload", { path: file.name, mtime: mtimeOf(file) }),
     body = new FormData(),
     onprogress = e => progress((file.size * e.loaded) / (e.total || 1));
@@ -222,7 +217,8 @@ async function uploadFile(file, { signal, progress }) {
 
 function showUploadForm() {
   document.title = $("h1").textContent = "Upload to " + folderName("");
-  $("#about").append(` Each file can have up to ${formatSize(link.max_file_bytes)}. The link does not show any files.`);
+  const limit = formatFileSize(link.max_file_bytes);
+  $("#about").append(` Each file can have up to ${limit}. The link does not show any files.`);
   $("#drop").hidden = false;
   const queue = new UploadQueue(),
     toUpload = file => ({ name: file.name, file, send: retry => retry(attempt => uploadFile(file, attempt)) });

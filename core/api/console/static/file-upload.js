@@ -12,12 +12,6 @@ const partSizeMin = 8 * 2 ** 20, // bytes
 // A person's credentials expire with the URL, and must outlast the transfer of a part over a slow connection.
 const urlLifetime = 3600; // seconds
 
-// S3 words these errors for operators.
-const memberMessages = {
-  AccessDenied: "You may not store files here.",
-  QuotaExceeded: "This place does not have enough free space. Files in its trash also count.",
-};
-
 export class FileUpload {
   #user = session()?.user;
   #mayBeStored = false; // a PutObject has ended without a definite answer
@@ -67,7 +61,6 @@ export class FileUpload {
         this.discard();
         error.message = "The server has discarded the unfinished upload.";
       }
-      if (!this.s3.key) error.message = memberMessages[error.code] ?? error.message;
       throw error;
     }
   }
@@ -136,7 +129,7 @@ export class FileUpload {
       asNetworkError = error => Promise.reject(Object.assign(new Error(error.message), { status: 0 })),
       response = await fetch(url, { signal, cache: "no-store" }).catch(asNetworkError),
       { status } = response;
-    if (status >= 500) throw Object.assign(new Error(`S3 returned status ${status}.`), { status });
+    if (status >= 500) throw Object.assign(new Error(`The server returned status ${status}.`), { status });
     if (!response.ok || (response.headers.get("x-amz-meta-mtime") ?? undefined) !== mtimeOf(this.file)) return false;
 
     const expected = new Uint8Array(await this.file.arrayBuffer().catch(asNetworkError)),

@@ -71,7 +71,7 @@ export async function createLink(bucket, prefix) {
     ["read", "View and download files"],
     ["upload", "Only upload new files"],
   ]);
-  const sizeField = field("Size limit of each uploaded file", "size", { required: false, placeholder: "5GiB" });
+  const sizeField = field("Size limit of each uploaded file", "size", { required: false, placeholder: "5 GB" });
   sizeField.hidden = true;
   accessField.onchange = event => (sizeField.hidden = event.target.value !== "upload");
 

@@ -1,6 +1,7 @@
 // The dialogs for renaming and moving files and folders.
 
 import { icon } from "./icons.js";
+import { formatFileSize } from "./listing.js";
 import { Mover, checkMoves, isFolderMarker, listMoves } from "./mover.js";
 import { take } from "./s3.js";
 import { affectedLinks } from "./shared.js";
@@ -173,7 +174,7 @@ function reportResult(route, moves, { moved, missing, conflicts, failures, stopR
     (missing ? ` ${pluralize(missing, "file")} had been moved or deleted in the meantime.` : "");
   if (!stopReason && !conflicts.length && !failures.length) return showStatus(summary);
 
-  const describe = o => `${formatSize(o.size)}, ${formatTime(o.time)}`;
+  const describe = o => `${(route.from.key ? formatSize : formatFileSize)(o.size)}, ${formatTime(o.time)}`;
   const list = (text, lines) => lines.length && [h("p", text), h("pre.keys", { tabindex: 0 }, lines.join("\n"))];
   const heading = "Not everything was moved";
   const content = [

@@ -96,7 +96,7 @@ export function loopbackWarning(url) {
       session()?.scope
         ? "For other people, set admin.s3_url in the node's granary.toml to the public address of its S3 endpoint, " +
             "and restart the node."
-        : "To use it elsewhere, ask an administrator to set the server's public address (admin.s3_url).",
+        : "To use it elsewhere, ask an administrator to set the server's public address.",
     ),
   );
 }

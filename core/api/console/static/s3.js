@@ -1,6 +1,6 @@
 // An S3 client that uses URLs presigned by the admin API, so the admin token never reaches the S3 endpoint.
 
-import { get, path } from "./api.js";
+import { get, path, session } from "./api.js";
 
 const batchSize = 1000; // the most keys that S3 lists or deletes in one request
 
@@ -10,6 +10,16 @@ const resultTags = {
   move: "CopyObjectResult",
   "start-upload": "InitiateMultipartUploadResult",
   "complete-upload": "CompleteMultipartUploadResult",
+};
+
+// S3 words these errors for operators.
+const memberMessages = {
+  AccessDenied: "You do not have the permission for this, or the file is locked.",
+  NoSuchBucket: "This place no longer exists.",
+  NoSuchKey: "This file has been moved or deleted.",
+  QuotaExceeded: "This place does not have enough free space. Files in its trash also count.",
+  ServiceUnavailable: "The server is not ready. Try again later.",
+  SlowDown: "The server is busy. Try again later.",
 };
 
 // BucketClient accesses one bucket with the permissions of one access key.
@@ -58,9 +68,11 @@ export class BucketClient {
       request.send(body);
     });
     if (request.status === 0) {
-      const message =
-        `The browser cannot reach S3 at ${new URL(url).origin}. Check admin.s3_url and its ` +
-        `certificate, and that admin.console_url is ${location.origin}.`;
+      const { origin } = new URL(url);
+      const message = session()?.scope
+        ? `The browser cannot reach S3 at ${origin}. Check admin.s3_url and its certificate, and that ` +
+          `admin.console_url is ${location.origin}.`
+        : `The browser cannot reach the files at ${origin}. Check your connection, or tell an administrator.`;
       throw Object.assign(new Error(message), { status: 0 });
     }
     const failedLate = op in resultTags && request.responseXML?.documentElement.tagName !== resultTags[op];
@@ -68,8 +80,12 @@ export class BucketClient {
 
     // The error of a HEAD request has the type of XML but no body, and Chromium would log its attempt to parse that.
     const xml = request.responseText ? request.responseXML : null,
-      error = new Error(elementText(xml, "Message") ?? `S3 returned status ${request.status}.`);
+      error = new Error(this.#describeError(xml) ?? `The server returned status ${request.status}.`);
     throw Object.assign(error, { status: request.status, code: elementText(xml, "Code") });
+  }
+
+  #describeError(element) {
+    return (!this.key && memberMessages[elementText(element, "Code")]) || elementText(element, "Message");
   }
 
   // list yields the objects and folders under a prefix that sort after a key, in key order. With versions, it
@@ -143,11 +159,11 @@ export class BucketClient {
     const sha256 = btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", body))));
     const { responseXML: xml } = await this.send("delete-many", "", { body, sha256 });
     if (xml?.documentElement.tagName !== "DeleteResult") {
-      throw new Error(elementText(xml, "Message") ?? "S3 did not confirm the deletion.");
+      throw new Error(elementText(xml, "Message") ?? "The server did not confirm the deletion.");
     }
     return [...xml.querySelectorAll("Error")].map(e => ({
       key: elementText(e, "Key"),
-      message: elementText(e, "Message"),
+      message: this.#describeError(e),
     }));
   }
 }
