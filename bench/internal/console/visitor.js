@@ -51,7 +51,8 @@ export class Visitor {
       page = await (await browser.createBrowserContext({ downloadBehavior })).newPage(),
       visitor = Object.assign(new Visitor(), { page, screenshots, downloads });
     page.setDefaultTimeout(timeout);
-    page.on("pageerror", error => visitor.errors.push(error.message));
+    // Firefox also reports a broken connection to another origin in this way, although the page handles it.
+    page.on("pageerror", ({ message }) => /CORS request did not succeed/.test(message) || visitor.errors.push(message));
     await page.setViewport(viewport);
     await page.evaluateOnNewDocument(() =>
       addEventListener("securitypolicyviolation", e => {
