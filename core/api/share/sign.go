@@ -5,7 +5,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"mime"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -81,8 +83,11 @@ func (h *Handler) signRequest(link identity.Key, host string, in signingRequest)
 		if !IsDownloadable(s.Prefix + in.Path) {
 			return out, badRequest("Browsers cannot download a file named %.80q.", in.Path)
 		}
-		// As an attachment, an HTML file cannot run scripts in the origin of the page.
-		r.Path, r.Query = r.Path+auth.EscapePath(s.Prefix+in.Path), "response-content-disposition=attachment"
+		// As an attachment, an HTML file cannot run scripts in the origin of the page. Without a name, Firefox
+		// replaces the extension with the usual one for the content type.
+		disposition := mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(s.Prefix + in.Path)})
+		r.Path += auth.EscapePath(s.Prefix + in.Path)
+		r.Query = "response-content-disposition=" + auth.EscapeQuery(disposition)
 		// Under the object's own Cache-Control, a proxy might keep serving it after the link has ended.
 		r.Query += "&response-cache-control=private"
 		if in.Op == "image" { // under this type, browsers decode every raster format, but never SVG

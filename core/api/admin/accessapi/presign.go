@@ -5,8 +5,10 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"maps"
+	"mime"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -147,8 +149,9 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		return r, nil
 
 	// The remaining operations address one object.
-	case "download":
-		params.Set("response-content-disposition", "attachment")
+	case "download": // without a name, Firefox replaces the extension with the usual one for the content type
+		params.Set("response-content-disposition",
+			mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(q.Object)}))
 	case "image": // with this type, browsers accept any raster format, but not SVG
 		params.Set("response-content-type", "image/png")
 	case "get", "delete":
