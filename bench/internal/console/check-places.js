@@ -132,7 +132,7 @@ export async function checkPlaces({ child, folder, granary, link }) {
   await operator.close();
   await anna.getByLabel("New password").fill("a long password");
   await press(anna, "Set password");
-  await expectText(anna, "0 B of 1.0 MB used");
+  await expectText(anna, "0 KB of 1.0 MB used");
   await checkApps(anna, folder + "/home");
   await visitPage(anna, "Files");
   await expectText(anna, "Shared with everybody in family");

@@ -159,7 +159,7 @@ async function findAndShareFile(user) {
 async function downloadSharedFile(friend, originals) {
   const name = photoName(sharedPhoto);
   await friend.expectText(name);
-  await friend.waitFor("the photo", () => document.querySelector("canvas"));
+  await friend.waitFor("the photo", () => document.querySelector("img"));
   await friend.checkScreen("file");
   await friend.press("Download");
   const file = await waitForDownload(friend, name);

@@ -186,7 +186,13 @@ async function describeFile() {
 
 async function showSingleFile() {
   document.title = $("h1").textContent = link.prefix.split("/").at(-1);
-  showEntries([await describeFile()]);
+  const file = await describeFile();
+  showEntries([file]);
+  $("#tiles").classList.add("single");
+  if (mediaKind(file.name) === "image" && mayLoadWhole(file)) {
+    const photo = element("img", { alt: "", src: await mediaURL(file) });
+    photo.onload = () => $(".frame").append(photo);
+  }
   Object.assign($("#download-all"), {
     textContent: "Download",
     hidden: false,

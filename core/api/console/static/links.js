@@ -76,7 +76,7 @@ export async function createLink(bucket, prefix) {
   accessField.onchange = event => (sizeField.hidden = event.target.value !== "upload");
 
   formDialog(
-    "Share " + pathOf({ bucket, prefix }),
+    "Share " + (prefix.match(/([^/]+)\/?$/)?.[1] ?? "all files in " + bucket),
     [
       file ? h("p", "The link opens only this file. If you replace the file, it opens the new one.") : accessField,
       await lifetimeField(),

@@ -29,10 +29,11 @@ const countedMax = 10_000,
 const parentOf = key => key.replace(/[^/]*\/?$/, "");
 const nameOf = key => key.slice(parentOf(key).length).replace(/\/$/, "");
 
-const describeLimits = ({ versioned, bucket }) =>
+const describeLimits = ({ versioned, bucket }, isMove) =>
   h(
     "small",
-    "Old versions and locked files stay behind. Whoever can see the new place will see the files.",
+    "Old versions and locked files stay behind.",
+    isMove && " Whoever can see the new place will see the files.",
     versioned && !bucket.trash_days && " This place keeps old versions, so the old names still use space.",
   );
 
@@ -108,7 +109,7 @@ export async function moveEntries(browser, entries) {
   };
   ask(
     `Move ${entries.length === 1 ? nameOf(entries[0].key) : pluralize(entries.length, "item")}`,
-    [places.length > 1 && placeField, leaving, destination, choices, links.notice, describeLimits(browser)],
+    [places.length > 1 && placeField, leaving, destination, choices, links.notice, describeLimits(browser, true)],
     h("button.primary", "Move here"),
     () => {
       // The keyboard of a phone adds a space after a suggested word.

@@ -1,8 +1,10 @@
 // Shows the person who has signed in how much of their quotas they use.
 
 import { get, path } from "./api.js";
+import { icon } from "./icons.js";
+import { formatFileSize } from "./listing.js";
 import { trashSize } from "./trash-api.js";
-import { bar, formatSize, h, link } from "./ui.js";
+import { bar, h, link } from "./ui.js";
 
 const nearlyFull = 0.9;
 
@@ -19,7 +21,7 @@ function adviseOnSpace({ bucket, bytes, trash_days }) {
   if (trashSizes.get(bucket)?.bytes !== bytes) trashSizes.set(bucket, { bytes, size: trashSize({ bucket }) });
   const amount = h("span", ", including the trash");
   trashSizes.get(bucket).size.then(
-    size => (amount.textContent = size ? `, of which ${formatSize(size)} is in the trash` : ""),
+    size => (amount.textContent = size ? `, of which ${formatFileSize(size)} is in the trash` : ""),
     () => trashSizes.delete(bucket),
   );
   return [amount, ". Deleted files use space until the trash is emptied. An administrator can give you more."];
@@ -27,25 +29,25 @@ function adviseOnSpace({ bucket, bytes, trash_days }) {
 
 export function usageMeter(usage) {
   const { bytes, quota_bytes } = usage;
-  if (!quota_bytes) return h("small", formatSize(bytes) + " used");
+  if (!quota_bytes) return h("small", formatFileSize(bytes) + " used");
   const share = Math.min(1, bytes / quota_bytes);
   return h(
     "div",
     bar([share < nearlyFull ? "good" : "warn", share]),
     h(
       "small",
-      `${formatSize(bytes)} of ${formatSize(quota_bytes)} used`,
+      `${formatFileSize(bytes)} of ${formatFileSize(quota_bytes)} used`,
       share >= nearlyFull && adviseOnSpace(usage),
     ),
   );
 }
 
 export function usageCard(usage) {
-  if (!usage.bucket) return h("div.card", h("h2", "Buckets that you own"), usageMeter(usage));
+  if (!usage.bucket) return h("div.card", h("h2", "Your other storage"), usageMeter(usage));
   const [kind, name] = usage.owner.split("/");
   return h(
     "div.card.place",
-    h("h2", link(path`#files?name=${usage.bucket}`, usage.bucket)),
+    h("h2", icon("folder"), link(path`#files?name=${usage.bucket}`, usage.bucket)),
     h("p", kind === "user" ? "Your private place" : "Shared with everybody in " + name),
     usageMeter(usage),
   );

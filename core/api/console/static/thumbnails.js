@@ -58,7 +58,7 @@ function fillFrames() {
 }
 
 const isHEIC = file => /\.hei[cf]$/i.test(file.name);
-const mayLoadWhole = file =>
+export const mayLoadWhole = file =>
   file.size <= wholeImageBytesMax && !navigator.connection?.saveData && (decodesHEIC || !isHEIC(file));
 
 function evictThumbnails() {
