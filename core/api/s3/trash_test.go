@@ -339,6 +339,21 @@ func TestTrashListsAndRestores(t *testing.T) {
 	})
 }
 
+// A move cannot put a file out of the other members' reach by giving it a key that browsers cannot open.
+func TestTrashKeepsFilesMovedToUnusableKeys(t *testing.T) {
+	withPlaces(t, 1, "", func(c *placeCluster) {
+		for i, key := range []string{"folder/", "x/../y", "x/./y", "x/..", ".", "x//y", "/x"} {
+			c.put(fmt.Sprint(i), "content")
+			c.expect(200, moveRequest(fmt.Sprint("/family/", i), "/family/"+key))
+		}
+		c.put("a/", "")
+		c.expect(200, moveRequest("/family/a/", "/family/b/"))
+		c.put("c", "content")
+		c.expect(200, moveRequest("/family/c", "/family/.d/...e"))
+		c.expectTrash("0 1 2 3 4 5 6")
+	})
+}
+
 // A full place evicts nothing, and still allows renaming, deleting and restoring.
 func TestTrashInFullPlace(t *testing.T) {
 	withPlaces(t, 1, "", func(c *placeCluster) {
@@ -351,6 +366,7 @@ func TestTrashInFullPlace(t *testing.T) {
 			c.sleep(11 * time.Second) // until the cached usage has expired
 		}
 		setQuota(90_000)
+		c.expect(403, moveRequest("/family/a", "/family/b/")) // it would keep its source
 		c.expect(200, moveRequest("/family/a", "/family/b"))
 		c.sleep(time.Second)
 		c.expect(200, moveRequest("/family/b", "/family/a"))

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
@@ -32,10 +34,24 @@ type MoveRequest struct {
 	Lock LockState
 }
 
+// IsRename reports whether a move of size bytes to bucket b stays within a place with a trash, and leaves nothing in
+// that trash.
+//
+// The target must be a path that members can open. Browsers and file systems resolve the segments "", "." and "..",
+// and take a key that ends in a slash for a folder, so a move to such a key would be as good as a permanent deletion.
+func (m MoveRequest) IsRename(b *bucket.Bucket, size int64) bool {
+	path := string(m.To)
+	if size == 0 {
+		path = strings.TrimSuffix(path, "/")
+	}
+	isUnusable := func(segment string) bool { return segment == "" || segment == "." || segment == ".." }
+	return b.Trash && b.ID == m.FromBucket.ID && !slices.ContainsFunc(strings.Split(path, "/"), isUnusable)
+}
+
 // Move copies an object of any size to bucket b by reference, and then deletes the source if it is still in the
 // state that was copied. It is not atomic: a failure may leave both objects, and repeating the call without
 // Condition.Absent finishes it.
-// Within a place with a trash, it also removes the version that it has copied.
+// If IsRename holds, it also removes the version that it has copied.
 //
 // Errors: as Copy; ErrLocked, ErrOldNullVersion, ErrSourceChanged. ErrNoSuchKey always refers to the source, and
 // ErrPrecondition to the target.
@@ -77,7 +93,7 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
-	renames := b.Trash && b.ID == m.FromBucket.ID
+	renames := m.IsRename(b, copied.Size)
 	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}
 	ctx = table.WithoutThrottle(ctx)
 	switch err := s.removeIf(ctx, m.FromBucket, removal).Err; {

@@ -47,24 +47,25 @@ func (h *Handlers) moveObject(w *response.Writer, r *request.Request, a *access.
 
 	reservation := h.Ingester.NewReservation(r, a)
 	defer reservation.Release()
-	move := object.MoveRequest{FromBucket: from, From: src.Key, To: r.Key, Condition: r.Condition,
-		Lock: lock, Prepare: func(source object.Info) ([]object.Header, error) {
-			if err := src.Check(source); err != nil {
-				return nil, err
-			}
-			if err := a.RecheckIfTagsChanged(from, "s3:DeleteObject", &source, tags); err != nil {
-				return nil, err
-			}
-			headers, err := movedHeaders(r, a, from, &source)
-			if err != nil {
-				return nil, err
-			}
-			if from.ID != a.Bucket.ID {
-				headers = ingest.WithDefaultClass(a, headers)
-				return headers, reservation.ReserveObject(headers, source.Size)
-			}
+	move := object.MoveRequest{FromBucket: from, From: src.Key, To: r.Key, Condition: r.Condition, Lock: lock}
+	move.Prepare = func(source object.Info) ([]object.Header, error) {
+		if err := src.Check(source); err != nil {
+			return nil, err
+		}
+		if err := a.RecheckIfTagsChanged(from, "s3:DeleteObject", &source, tags); err != nil {
+			return nil, err
+		}
+		headers, err := movedHeaders(r, a, from, &source)
+		if err != nil {
+			return nil, err
+		}
+		if from.ID != a.Bucket.ID {
+			headers = ingest.WithDefaultClass(a, headers)
+		} else if !from.Trash || move.IsRename(from, source.Size) {
 			return headers, reservation.ReserveMove(&source, headers)
-		}}
+		}
+		return headers, reservation.ReserveObject(headers, source.Size)
+	}
 
 	var info object.Info
 	err := ingest.RunCopy(w, a, use, func(ctx context.Context) (err error) {
