@@ -23,18 +23,19 @@ import (
 
 // testStore runs commands in this process against a server in another.
 type testStore struct {
-	t   *testing.T
-	dir string
-	env []string
-	in  string // standard input of every command
+	t      *testing.T
+	dir    string
+	server *process
+	env    []string
+	in     string // standard input of every command
 }
 
 // startTestStore starts a --dev store with the access key anna.
 func startTestStore(t *testing.T, flags ...string) *testStore {
 	testtier.SkipIfShort(t)
 	s := &testStore{t: t, dir: t.TempDir()}
-	startGranary(t, s.dir, append([]string{"server", "--dev", "--s3-listen", "127.0.0.1:0"}, flags...)...).
-		awaitOutput(`eval "\$\(granary env\)"`)
+	s.server = startGranary(t, s.dir, append([]string{"server", "--dev", "--s3-listen", "127.0.0.1:0"}, flags...)...)
+	s.server.awaitOutput(`eval "\$\(granary env\)"`)
 	s.run(0, "", "key create anna")
 	return s
 }

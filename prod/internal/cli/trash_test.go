@@ -53,5 +53,6 @@ func TestTrashCommands(t *testing.T) {
 	deleteFile()
 	s.run(1, "--yes", "place trash empty family")
 	s.run(0, `Deleted 1 file \(3 B\)`, "place trash empty family --yes")
+	s.server.awaitOutput(`trash emptied.*bucket=family.*by=operator.*files=1`) // although there is no audit log
 	s.run(0, "", "bucket delete family")
 }

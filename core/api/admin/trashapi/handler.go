@@ -1,6 +1,7 @@
 package trashapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -218,7 +219,7 @@ func (h *Handler) EmptyTrash(r route.Request, in EmptyTrashRequest) (EmptiedTras
 	if err != nil {
 		return EmptiedTrash{}, err
 	}
-	return a.emptyPage(r.Ctx, in)
+	return a.emptyPage(r, in)
 }
 
 // EmptyMyTrash serves POST /v1/my/buckets/{name}/trash/empty.
@@ -227,11 +228,11 @@ func (h *Handler) EmptyMyTrash(r route.Request, in EmptyTrashRequest) (EmptiedTr
 	if err != nil {
 		return EmptiedTrash{}, err
 	}
-	return a.emptyPage(r.Ctx, in)
+	return a.emptyPage(r, in)
 }
 
-func (a access) emptyPage(ctx context.Context, in EmptyTrashRequest) (EmptiedTrash, error) {
-	if !a.canEmpty(ctx) {
+func (a access) emptyPage(r route.Request, in EmptyTrashRequest) (EmptiedTrash, error) {
+	if !a.canEmpty(r.Ctx) {
 		return EmptiedTrash{}, errForbidden("you may not empty the trash of %s: ask an administrator", a.Bucket.Name)
 	}
 	if err := a.checkCanList(""); err != nil { // the cursor contains a key
@@ -240,9 +241,15 @@ func (a access) emptyPage(ctx context.Context, in EmptyTrashRequest) (EmptiedTra
 	if in.Before.IsZero() {
 		return EmptiedTrash{}, route.BadRequest("specify before: the time up to which files are deleted")
 	}
-	done, err := a.Empty(ctx, in.Before, in.From, func(k object.Key) bool {
+	done, err := a.Empty(r.Ctx, in.Before, in.From, func(k object.Key) bool {
 		return a.allows("s3:DeleteObject", k) && a.allows("s3:DeleteObjectVersion", k)
 	})
+
+	// The audit log is off by default. After an error, more files may have been deleted than were counted.
+	if done.Files > 0 || err != nil && !errors.Is(err, trash.ErrBadCursor) {
+		a.Env.Warn("trash emptied", "bucket", a.Bucket.Name, "by", cmp.Or(route.TokenOf(r.HTTP).Name, "operator"),
+			"files", done.Files, "bytes", done.Bytes, "interrupted", err != nil)
+	}
 	return EmptiedTrash(done), mapCursorError(err)
 }
 
