@@ -74,6 +74,10 @@ const HeaderReadThrough = "X-Granary-Read-Through"
 // format. Responses have it for the objects and delete markers that were written that way.
 const HeaderModified = "X-Granary-Last-Modified"
 
+// HeaderTrash is "true" in a granary endpoint's response to GetBucketVersioning if the bucket is a place with a trash.
+// Renames leave no version there, so its versions are not a complete history.
+const HeaderTrash = "X-Granary-Trash"
+
 // Error is an error response from the remote endpoint.
 type Error struct {
 	Op      string      `xml:"-"` // HTTP method and object key or bucket

@@ -11,11 +11,15 @@ import (
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/cluster/quorum"
+	s3client "granary/core/s3/client"
 	"granary/core/store/bucket"
 )
 
 // getVersioning handles the S3 GetBucketVersioning operation.
 func getVersioning(w *response.Writer, _ *request.Request, a *access.Authorization) error {
+	if a.Bucket.Trash {
+		w.SetHeader(s3client.HeaderTrash, "true")
+	}
 	return w.SendXMLResult(func(d *s3xml.Writer) {
 		d.OpenRoot("VersioningConfiguration")
 		if a.Bucket.Versioning != bucket.Unversioned {

@@ -90,6 +90,7 @@ type objectRestoreCounts struct {
 	Restored  int               `json:"restored"`
 	Deleted   int               `json:"deleted"`
 	Unchanged int               `json:"unchanged"`
+	Kept      int               `json:"kept,omitempty"`   // newer objects in a place with a trash
 	Failed    map[string]string `json:"failed,omitempty"` // error messages by object key
 }
 
@@ -107,6 +108,9 @@ func (c objectRestoreCmd) Run(a *app.App) error {
 
 	targets, unchanged := selectRestoreTargets(all, at)
 	done := objectRestoreCounts{Unchanged: unchanged}
+	if done.Kept, err = keepRenamedObjects(a.Ctx, b, targets); err != nil {
+		return err
+	}
 	if !c.DryRun {
 		if done.Failed, err = restoreVersions(a.Ctx, b, targets); err != nil {
 			return err
@@ -128,6 +132,10 @@ func (c objectRestoreCmd) Run(a *app.App) error {
 			a.Printf("Dry run, no objects were changed:\n")
 		}
 		a.Printf("%d restored, %d deleted, %d unchanged\n", done.Restored, done.Deleted, done.Unchanged)
+		if done.Kept > 0 {
+			a.Printf("%s kept: a place does not record renames, so a newer name may belong to an older file\n",
+				display.Count(done.Kept, "newer object"))
+		}
 		for _, key := range slices.Sorted(maps.Keys(done.Failed)) {
 			a.Printf("failed: %q: %s\n", key, done.Failed[key])
 		}
@@ -137,6 +145,18 @@ func (c objectRestoreCmd) Run(a *app.App) error {
 			display.Count(len(done.Failed), "object"))
 	}
 	return err
+}
+
+// keepRenamedObjects removes the deletions from targets if the bucket is a place with a trash, and returns their
+// number. A renamed file looks new there, and has no version at its old key from which it could be restored.
+func keepRenamedObjects(ctx context.Context, b *s3client.Bucket, targets map[string]ObjectVersion) (int, error) {
+	_, h, err := b.GetSubresource(ctx, "versioning")
+	if err != nil || h.Get(s3client.HeaderTrash) == "" {
+		return 0, err
+	}
+	before := len(targets)
+	maps.DeleteFunc(targets, func(_ string, v ObjectVersion) bool { return v.Deleted })
+	return before - len(targets), nil
 }
 
 // listRestorableVersions returns a client for a bucket, and the result of listVersions. It fails if versioning is
