@@ -37,6 +37,15 @@ var firstBlindMutants = []string{
 	"blind: an overwritten accept counts as undecided",
 }
 
+// blindMutants were written in the same way, after the generator had been frozen again.
+var blindMutants = []string{
+	"blind 3: a replica that is behind records the ballot",
+	"blind 3: a merge drops a promise without a proposal",
+	"blind 3: a purged row accepts old ballots",
+	"blind 3: a read adds up acceptances of different ballots",
+	"blind 3: the read set alone makes a read monotonic",
+}
+
 // caseFunc runs the case with the given number under the mutants. It returns the kind of its failure, or "".
 type caseFunc func(number int, mutants []string) string
 
@@ -53,6 +62,7 @@ var makeExplore = smallCases(scenario.DefaultSearches...)
 
 var methods = []method{
 	{name: "explore", mutants: pastDefects, limit: 10 * time.Minute, prepare: makeExplore},
+	{name: "blind", mutants: blindMutants, limit: 10 * time.Minute, prepare: makeExplore},
 	{name: "first-blind", mutants: firstBlindMutants, limit: 10 * time.Minute, prepare: makeExplore},
 	{name: "random-plans", mutants: pastDefects, limit: 2 * time.Minute, prepare: smallCases(scenario.Random)},
 	{name: broad, mutants: pastDefects, limit: 2 * time.Minute, prepare: campaignSeeds(false)},

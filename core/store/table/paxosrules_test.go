@@ -60,6 +60,12 @@ func TestConditionalRules(t *testing.T) {
 		{play: playWriteOnSpreadState, mutants: []string{"blind: spreading the state closes the ballot"}},
 		{play: playWriteToNewReplicas, mutants: []string{"blind: only the read set learns"}},
 		{play: playOverwrittenAccept, mutants: []string{"blind: an overwritten accept counts as undecided"}},
+		{play: playLearnWithoutRows, mutants: []string{"blind 3: a replica that is behind records the ballot"}},
+		{play: playMergeAfterPromise, mutants: []string{"blind 3: a merge drops a promise without a proposal"}},
+		{play: playBallotFromBeforePurge, mutants: []string{"blind 3: a purged row accepts old ballots"}},
+		{play: playProposalOfTwoKinds, mutants: []string{"blind 3: a read adds up acceptances of different ballots"}},
+		{play: playMonotonicReadDuringMigration,
+			mutants: []string{"blind 3: the read set alone makes a read monotonic"}},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
 			t.Run(strings.TrimPrefix(tc.mutants[0], "conditional: "), func(t *testing.T) {
