@@ -1,5 +1,6 @@
 // Follows an operator, a new user and her guests through a real node's pages: node journey.js [BROWSER-SCREEN...]
 // Without arguments it runs all combinations, such as firefox-phone. Screenshots are saved in bin/screenshots/journey.
+// QUICK=1 opens only the first photos in the viewer.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -238,7 +239,7 @@ async function runJourney(name) {
       await acceptInvitation(user);
       await uploadPhotos(user, photos, node);
       await user.press("Camera");
-      await viewPhotos(user, photoCount);
+      await viewPhotos(user, process.env.QUICK ? 5 : photoCount);
       await renameFolder(user);
       await deleteAndRestore(user);
       return { folder: await shareFolder(user), file: await findAndShareFile(user) };
@@ -248,6 +249,7 @@ async function runJourney(name) {
       await unlockLink(guest);
       await viewPhotos(guest, 5);
       await scrollTo(guest, photoName(photoCount));
+      await (await guest.find(photoName(photoCount))).scrollIntoView();
       await expectThumbnails(guest);
       await guest.checkScreen("last-thumbnails");
       await downloadAll(guest, photos);
