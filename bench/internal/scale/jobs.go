@@ -149,7 +149,7 @@ func (t *trial) measureFreeing(ctx context.Context) error {
 		return err
 	}
 	replicas := int64(len(t.cluster.Nodes))
-	_, copyRate, err := t.followJob(ctx, "block-gc", t.sumOverNodes("granary_block_removed_total"), replicas*released)
+	_, copyRate, err := t.followJob(ctx, "removal", t.sumOverNodes("granary_block_removed_total"), replicas*released)
 	if err != nil {
 		return err
 	}
