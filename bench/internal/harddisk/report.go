@@ -52,7 +52,7 @@ func (b *benchmark) formatReport() (page string, missed error) {
 		fmt.Fprintf(&s, " -%s=%s", name, b.harness.Flags.Lookup(name).Value)
 	}
 	fmt.Fprintf(&s, "`. %s\n\n", b.harness.MachineInfo)
-	s.WriteString("The disk is [a model](../diskmodel/model.go) of a 7,200 rpm desktop disk, with ext4.\n" +
+	s.WriteString("The disk is [a model](../internal/diskmodel/model.go) of a 7,200 rpm desktop disk, with ext4.\n" +
 		"granary syncs every write before it acknowledges it. Garage is configured to do so too, which is not its\n" +
 		"default. MinIO runs with its defaults: it syncs the files of an object, but not their directories.\n\n")
 

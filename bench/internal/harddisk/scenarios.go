@@ -119,7 +119,24 @@ func (t *trial) measureTransfers(ctx context.Context) error {
 	if !t.system.isGranary() {
 		return nil
 	}
-	return t.measureScrub(ctx)
+	if err := t.measureScrub(ctx); err != nil {
+		return err
+	}
+	return t.measureCrashRecovery(ctx)
+}
+
+// measureCrashRecovery kills the node after a series of small writes, and measures its start.
+func (t *trial) measureCrashRecovery(ctx context.Context) error {
+	_, err := t.runFlawlessLoad(ctx, load{method: "PUT", size: tinyObjectBytes, clients: t.clients, count: unlimited,
+		duration: t.phaseTime})
+	if err != nil {
+		return err
+	}
+	took, err := t.restartCold(ctx)
+	if err == nil {
+		t.record("start after a kill, s", took.Seconds())
+	}
+	return err
 }
 
 // measureScrub measures one pass over the blocks of all sizes, without the speed limit.
