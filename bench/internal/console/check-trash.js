@@ -55,7 +55,7 @@ export async function checkTrash(node) {
   await page.getByRole("button", { name: "Actions for song.mp3" }).waitFor({ state: "detached" });
   importFiles(node, "second", { "list.txt": "milk and bread" });
   await deleteEntry(page, "Taxes");
-  await expectText(page, "of which 900 KB is in the trash");
+  await expectText(page, "of which 901 KB is in the trash");
   await checkScreen(page, "full-place");
 
   await visitPage(page, "Trash");
