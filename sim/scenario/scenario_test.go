@@ -70,7 +70,7 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: a purged tombstone repeats its change", want: check.Diverged,
 			scenario: "replicas=2 subject=version state=purging more-keys=15 seed=1; load create,get over 40ms"},
 		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
-			scenario: "replicas=2 subject=item state=live more-keys=15; load replace over 40ms; wait 30ms; " +
+			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},
 		{mutant: "revert: a purge mark hides the outcome", want: check.NeedlessUnknown,
 			scenario: "replicas=3 subject=object state=purging; create a; create b at request 1 of table.paxos a>c"},
