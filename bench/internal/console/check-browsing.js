@@ -37,6 +37,7 @@ async function checkLayout(page) {
   await page.setViewportSize({ width: 360, height: 640 });
   const { y } = await page.locator("tbody").boundingBox();
   assert.ok(y < 640 / 3, `on a phone, the list starts at ${y} pixels`);
+  await page.setViewportSize({ width: 1280, height: 800 });
   await press(page, "Actions for notes.txt");
   await checkScreen(page, "member-menu");
   await page.keyboard.press("Escape");
