@@ -60,6 +60,7 @@ async function checkLongFolder(page) {
   // A change keeps the position and the selection.
   await page.getByLabel("Select day 1040.txt").check();
   await rowAction(page, "day 1041.txt", "Rename");
+  await page.getByLabel("New name").waitFor();
   await page.keyboard.type("day 1041 again\n");
   await expectText(page, "day 1041 again.txt");
   const { y } = await page.getByLabel("Select day 1040.txt").boundingBox();
