@@ -14,6 +14,7 @@ import (
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
+	"granary/sim/testcluster"
 )
 
 // currentChange is a change of the current version of the key "k", whose content is "new", after "older".
@@ -271,6 +272,34 @@ func TestConditionalVersionIsStoredWhenAcknowledged(t *testing.T) {
 			t.Errorf("mutant %q: the second replica stores %d versions", mutant, versions)
 		}
 		c.Sched.Stop()
+	}
+}
+
+// With two replicas, any one answers a read. A reader that has missed a version may therefore believe its second
+// attempt only if both replicas have the row by then, and not just the one that has learned the decision.
+func TestResolvedVersionIsOnWriteQuorum(t *testing.T) {
+	c := newClusterOf(t, 66, 0, testcluster.FlatTopology(2, roundTrip), table.GCConfig{})
+	c.setVersioning(bucket.Versioned)
+	a, b := c.nodes[0], c.nodes[1]
+	a.writes("other", "opens the connection")
+	a.must(func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, versionedBucket, "k", []byte("first"),
+			WriteOptions{Condition: Condition{Absent: true}})
+		c.isolate(a)
+		return err
+	})
+	c.Run(roundTrip)
+
+	resolve := func(ctx context.Context, s *Store) error { return s.resolvePendingWrites(ctx, testBucket, "k") }
+	if err := a.do(resolve); err == nil {
+		t.Error("the write counts as resolved, although the second replica has only its proposal")
+	}
+
+	c.heal()
+	a.must(resolve)
+	c.isolate(a)
+	if got := b.versions(VersionsQuery{Prefix: "k", Max: PageMax}); got != "k:5*" {
+		t.Errorf("the second replica lists %q", got)
 	}
 }
 
