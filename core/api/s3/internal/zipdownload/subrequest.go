@@ -70,6 +70,7 @@ func (d *download) copyObject(ctx context.Context, i int, out io.Writer, begin f
 	finish func(context.Context) error) error {
 	received := &subresponse{header: http.Header{}, body: out, size: d.entries[i].Size}
 	received.onHeader = func() {
+		//lint:ignore SA1008 GetObject sets user metadata under lowercase names, as S3 does
 		if modified, ok := mtime.Parse(strings.Join(received.header[mtime.Header], ",")); ok {
 			d.entries[i].Modified = modified.Unix()
 		}
