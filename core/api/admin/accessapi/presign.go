@@ -122,7 +122,6 @@ const (
 // request that changes the bucket or accesses its settings.
 func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 	r := auth.Request{Method: http.MethodGet, Path: "/" + name + "/"}
-	params := url.Values{"versionId": {q.Version}}
 	switch q.Op {
 	case "list", "versions":
 		if q.Limit > listingMax {
@@ -147,8 +146,15 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		}
 		r.Method, r.Query, r.Header = http.MethodPost, "delete", http.Header{headerChecksum: {q.SHA256}}
 		return r, nil
+	}
+	return buildObjectRequest(name, q)
+}
 
-	// The remaining operations address one object.
+// buildObjectRequest is the part of buildS3Request for operations that address one object.
+func buildObjectRequest(name string, q PresignQuery) (auth.Request, error) {
+	r := auth.Request{Method: http.MethodGet, Path: "/" + name + "/"}
+	params := url.Values{"versionId": {q.Version}}
+	switch q.Op {
 	case "download": // without a name, Firefox replaces the extension with the usual one for the content type
 		params.Set("response-content-disposition",
 			mime.FormatMediaType("attachment", map[string]string{"filename": path.Base(q.Object)}))
