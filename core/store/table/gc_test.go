@@ -401,6 +401,11 @@ func TestVotesOnOldRows(t *testing.T) {
 			t.Errorf("a row that is not here, %+v: %v, holds %d", how, v, c.storedWrite(b))
 		}
 	}
+
+	// The read needs only one more replica, so leave it no choice.
+	if err := c.Model.Isolate(c.nodes[2].Name); err != nil {
+		t.Fatal(err)
+	}
 	c.do(a, func(ctx context.Context) {
 		if id, err := a.get(ctx, Monotonic); err != nil || id != 1 {
 			t.Errorf("read %d, %v", id, err)
