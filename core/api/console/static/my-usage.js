@@ -12,8 +12,9 @@ const nearlyFull = 0.9;
 export const loadUsage = () => get("my/usage").catch(() => []);
 
 // Measuring a trash lists its whole place, so the last result for each place is kept while its usage stays the same.
+// Deleting or restoring a file changes the trash but not the usage, so the refresh after an action discards it too.
 const trashSizes = new Map();
-addEventListener("sessionchange", () => trashSizes.clear());
+for (const event of ["sessionchange", "refresh"]) addEventListener(event, () => trashSizes.clear());
 
 // adviseOnSpace returns the advice for a nearly full place, and adds the size of its trash once that is known.
 function adviseOnSpace({ bucket, bytes, trash_days }) {
