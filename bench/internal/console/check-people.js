@@ -143,7 +143,7 @@ export async function checkPeople({ child, folder, granary, link }) {
   await checkScreen(anna, "my-files");
   const ben = await signIn(origin, "ben");
   await ben.goto(origin + "/#files?name=home&prefix=anna/");
-  await expectText(ben, /not allowed/);
+  await expectText(ben, "You do not have the permission");
   await press(ben, "Sign out");
   await expectText(ben, "With your account");
   await ben.close();
