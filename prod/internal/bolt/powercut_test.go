@@ -158,6 +158,10 @@ func TestPowerCutsInFreelistRecovery(t *testing.T) {
 	path := createNamedKeys(t)
 	dropFreelist(t, path)
 	s := newRecordedStore(t, path, namedKeyContent())
+
+	// The hash map picks a free page at random. If that still holds an old freelist, losing the write can be harmless,
+	// and the sync would seem unnecessary. The array always picks the same page.
+	s.opts.SlowDisk = true
 	s.open()
 	s.must(s.store.writeFreelist()) // as Close does in a much larger store
 	s.abandon()
