@@ -8,8 +8,8 @@
 // is cached. The file is read only if it fits into the memory that the machine and the container have to spare, which
 // is known only on Linux.
 //
-// The kernel may evict pages again at any time. A pass is repeated only once the readers have waited as long as the
-// previous pass took, so the passes never cost more time than the problem that they solve.
+// The kernel may evict pages again at any time. A pass is repeated only once the readers together have waited as long
+// as the previous pass took, so a file that is seldom read causes few passes.
 package warmup
 
 import (
@@ -25,8 +25,8 @@ import (
 const slowRead = 2 * time.Millisecond
 
 const (
-	// A file is cold if slowProbesMin of probeCount reads are slow. That is about one page in a hundred, which already
-	// halves the rate of small writes.
+	// A file is cold if slowProbesMin of probeCount reads are slow. That is about one page in a hundred, which matters
+	// because one seek takes as long as several small writes.
 	probeCount, slowProbesMin = 512, 4
 	// A read that takes uncachedRead or longer has reached the disk. After fastMissesMax of those that were not slow,
 	// the probe ends, because the disk needs no help.

@@ -44,7 +44,7 @@ type Request struct {
 	Config config.Config
 }
 
-// content is what a new store holds.
+// content describes the zone, the access key and the bucket of a new store.
 type content struct {
 	zone   layout.ZoneName
 	key    identity.Key
