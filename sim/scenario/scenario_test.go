@@ -67,8 +67,15 @@ func TestPastDefects(t *testing.T) {
 				"lag b at request 2 of table.paxos a>b"},
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
-		{mutant: "revert: a purged tombstone repeats its change", want: check.Diverged,
+		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=2 subject=version state=purging more-keys=15 seed=1; load create,get over 40ms"},
+		{mutant: "revert: a new replica repeats an old change", want: check.Diverged,
+			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=103; " +
+				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
+				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
+				"heal; clear; wait purge; lose 40% of requests of table.paxos,table.write,table.fetch,table.list,k2v. " +
+				"abc>abc per link and 39ms; grow b; " +
+				"load put,delete,get,inspect,follow,create,create,remove,delete over 52ms"},
 		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
 			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},

@@ -134,23 +134,8 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	}
 
 	head := now.Head()
-	if o := tx.Origin(); o != replica.Coordinator && o != replica.Learned {
-		// The replica that sent the row has recorded the change, unless the row is a conditional write that a
-		// reader found decided before any replica learned of the decision.
-		if accepted, err := hasAccepted(tx, at.Sort, key, head); err != nil || !accepted {
-			return err
-		}
-	}
-
-	// A Paxos round that writes nothing merges the row again, to store its ballot. It can also bring back a tombstone
-	// that this replica has purged. If the change has been delivered and collected since, a new entry would be too old
-	// for the other replicas to accept, and would stay here forever.
-	repeated := old != nil && old.Winner.Head() == head
-	revived := (old == nil || old.Winner.State == 0) && !now.IsListable()
-	if tx.Origin() == replica.Learned && (repeated || revived) {
-		if collected, err := tx.WasCollected(head.Stamp); err != nil || collected {
-			return err
-		}
+	if isNew, err := isNewChange(tx, at.Sort, key, head); err != nil || !isNew {
+		return err
 	}
 
 	consumers, err := t.writeLocks.Consumers(&tx.Reader, BucketOf(at.PK))
@@ -178,6 +163,26 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 		}
 	}
 	return nil
+}
+
+// isNewChange reports whether this replica must record the write with the given head. Otherwise another replica has
+// recorded it, and repair delivers that entry if it is still needed.
+func isNewChange(tx *replica.Tx, versionSort, key []byte, head replica.Head) (bool, error) {
+	switch tx.Origin() {
+	case replica.Coordinator:
+		return true, nil
+	case replica.Learned:
+		// A Paxos round also sends old states, to store its ballot or to update a replica that lacks the row. Such a
+		// change may have been delivered and collected. A new entry would then be too old for the other replicas to
+		// accept, and would stay here forever.
+		if closed, err := tx.IsClosed(head.Stamp); err != nil || !closed {
+			return err == nil, err
+		}
+	}
+
+	// A reader or a recovery can find a conditional write decided before any replica has learned of the decision. Its
+	// acceptors therefore record it, however late and by whichever path the row arrives.
+	return hasAccepted(tx, versionSort, key, head)
 }
 
 // hasAccepted reports whether this replica holds head as the accepted proposal of a conditional write, either

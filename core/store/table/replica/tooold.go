@@ -130,11 +130,19 @@ func (tx *Tx) checkUploadAge() error {
 	if tx.origin != Coordinator {
 		return nil
 	}
-	late, err := tx.atOrBelowMark(tx.began, func(g GCState) hlc.Stamp { return g.Closed })
+	late, err := tx.IsClosed(tx.began)
 	if late {
 		return errLate
 	}
 	return err
+}
+
+// IsClosed reports whether a timestamp is at or below the closed timestamp of the transaction's hash prefix. It
+// returns false for a zero timestamp.
+//
+// Errors: migration.ErrSyncing if this replica is not in sync and cannot decide.
+func (tx *Tx) IsClosed(at hlc.Stamp) (bool, error) {
+	return tx.atOrBelowMark(at, func(g GCState) hlc.Stamp { return g.Closed })
 }
 
 // WasCollected reports whether a row that was created at the given timestamp and is missing locally has been
