@@ -16,8 +16,12 @@ import (
 	"granary/sim/sched"
 )
 
-// delayMax is the longest delay of a message. It exceeds the timeouts of reads and writes.
-const delayMax = 15 * time.Second
+const (
+	// delayMax is the longest ordinary delay of a message. It exceeds the timeouts of reads and writes.
+	delayMax = 15 * time.Second
+	// lateDelayMax is the longest delay of all. In that time, a row can be deleted and its tombstone purged.
+	lateDelayMax = 2 * time.Minute
+)
 
 // errLost fails a call as a broken connection would: the caller cannot tell whether the handler has run.
 var errLost = errors.New("the message was lost")
@@ -70,8 +74,8 @@ func (s Setup) parseNoiseRule(action string) (n noiseRule, err error) {
 	switch {
 	case n.String() != action || !slices.Contains([]string{"requests", "replies", "messages"}, n.kind):
 		return n, errors.New(`want "lose N% of KIND of METHODS FROM>TO", or the same with "delay" and "by DURATION"`)
-	case n.percent < 1 || n.percent > 100 || n.delay < 0 || n.delay > delayMax:
-		return n, fmt.Errorf("want 1%% to 100%%, and a delay of up to %v", delayMax)
+	case n.percent < 1 || n.percent > 100 || n.delay < 0 || n.delay > lateDelayMax:
+		return n, fmt.Errorf("want 1%% to 100%%, and a delay of up to %v", lateDelayMax)
 	case n.spell < 0 || n.spell > 0 && !slices.Contains(spellScopes, n.per):
 		return n, fmt.Errorf("want a spell per one of %v, and a positive duration", spellScopes)
 	case n.from == "" || n.to == "" || strings.Trim(n.from+n.to, s.allNames()) != "":

@@ -17,6 +17,8 @@ const (
 	// A case has either a few rounds with all kinds of faults, or many short ones with little else than noise.
 	faultRounds = 3
 	noiseRounds = 8
+	// One in so many cases instead has requests that arrive after their rows have been purged.
+	lateCaseInterval = 10
 )
 
 // The methods of the RPCs that noise affects together.
@@ -60,10 +62,12 @@ func drawStressCase(number uint64, replicas int) enumerate.Scenario {
 		p.add("lag " + p.drawNodes(s.replicaNames(), 1))
 	}
 
-	// With two replicas every write needs both, so noise alone seldom makes them differ.
-	if replicas > 2 && r.IntN(2) == 0 {
+	switch {
+	case number%lateCaseInterval == lateCaseInterval-1:
+		p.drawLateRequests()
+	case replicas > 2 && r.IntN(2) == 0: // with two, every write needs both, so noise alone seldom makes them differ
 		p.drawNoiseRounds()
-	} else {
+	default:
 		p.drawFaultRounds()
 	}
 	if r.IntN(4) > 0 {
@@ -115,6 +119,24 @@ func (p *stressPlan) drawNoiseRounds() {
 		p.wait(l.span + requestPause)
 		p.add(calm)
 		p.add(base...)
+	}
+}
+
+// drawLateRequests adds a load whose requests are in part delayed until all keys have been deleted and purged.
+func (p *stressPlan) drawLateRequests() {
+	late := noiseRule{percent: pick(p.rand, []int{20, 50}), kind: "requests", delay: lateDelayMax,
+		methods: pick(p.rand, []string{paxosMethods, paxosMethods + "," + writeMethods, "table.,k2v."}),
+		from:    p.allNames(), to: p.drawNodes(p.replicaNames(), 1+p.rand.IntN(2))}
+	l := p.drawLoad(200*time.Millisecond, time.Second)
+	p.add(late.String(), p.drawRequestNoise(false).String(), l.String())
+
+	// The noise continues while the replicas recover the pending writes, so that their requests are delayed too.
+	p.wait(l.span + logUniform(p.rand, requestPause, delayMax))
+	p.add(heal, clearKeys, waitPurge)
+
+	// The late requests find the rows missing, or created again.
+	if p.rand.IntN(2) == 0 {
+		p.add(p.drawLoad(time.Second, lateDelayMax).String())
 	}
 }
 
