@@ -76,6 +76,9 @@ func TestPastDefects(t *testing.T) {
 				"heal; clear; wait purge; lose 40% of requests of table.paxos,table.write,table.fetch,table.list,k2v. " +
 				"abc>abc per link and 39ms; grow b; " +
 				"load put,delete,get,inspect,follow,create,create,remove,delete over 52ms"},
+		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
+			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
+				"remove b; wait purge"},
 		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
 			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},

@@ -403,13 +403,6 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 		return err
 	}
 
-	// A decision is a fact, so it is merged whatever this replica has promised since.
-	if ps.Phase == Learn {
-		p.Promised = ps.acceptor.Promised.Max(ps.state.Decided)
-		p.OK, err = ps.applyDecision()
-		return err
-	}
-
 	// The effective promise outlives the acceptor: it is kept by the row once the acceptor is deleted, and by
 	// the closed timestamp once the row is purged.
 	gc, err := ps.tx.GCState()
@@ -421,6 +414,16 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 		closed = Ballot{}
 	}
 	p.Promised = closed.Max(ps.acceptor.Promised).Max(ps.state.Decided)
+
+	// A decision is a fact, so it is merged whatever this replica has promised since. But if its ballot is closed, its
+	// rows may have been deleted and purged by now, unless they are still pending here.
+	if ps.Phase == Learn {
+		if ps.Ballot.Compare(closed) > 0 || ps.hasAcceptedProposal() {
+			p.OK, err = ps.applyDecision()
+		}
+		return err
+	}
+
 	if p.OK = ps.admitsBallot(p); !p.OK {
 		p.Accepted = ps.acceptor.Accepted
 		return nil
@@ -502,13 +505,18 @@ func (ps *paxosStep) acceptProposal() error {
 	return nil
 }
 
+// hasAcceptedProposal reports whether the request's proposal is the one that is pending on this replica.
+func (ps *paxosStep) hasAcceptedProposal() bool {
+	return ps.acceptor.Accepted != nil && ps.acceptor.Accepted.Head == ps.Proposal.Head
+}
+
 // applyDecision merges the decided rows and reports whether the local row now reflects the decision. The
 // request may omit the rows if this replica has accepted them or already stores the decided state.
 func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	// A decision about a missing row has an empty list, which only encoding turns into nil. A request from this
 	// node is not encoded.
 	rows, head := ps.Proposal.Rows, ps.Proposal.Head
-	if len(rows) == 0 && ps.acceptor.Accepted != nil && ps.acceptor.Accepted.Head == head {
+	if len(rows) == 0 && ps.hasAcceptedProposal() {
 		rows = ps.acceptor.Accepted.Rows
 	}
 	if len(rows) == 0 {
