@@ -76,6 +76,10 @@ func TestPastDefects(t *testing.T) {
 				"heal; clear; wait purge; lose 40% of requests of table.paxos,table.write,table.fetch,table.list,k2v. " +
 				"abc>abc per link and 39ms; grow b; " +
 				"load put,delete,get,inspect,follow,create,create,remove,delete over 52ms"},
+		{mutant: "revert: a late write repeats its change", want: check.Diverged,
+			scenario: "replicas=3 subject=locked state=live more-keys=15 seed=30; " +
+				"delay 50% of requests of table.paxos,table.write,k2v. abcd>b by 2m0s; " +
+				"load put,create,remove,inspect,create,create,remove,put over 394ms"},
 		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
 			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
 				"remove b; wait purge"},

@@ -124,8 +124,10 @@ func (p *stressPlan) drawNoiseRounds() {
 
 // drawLateRequests adds a load whose requests are in part delayed until all keys have been deleted and purged.
 func (p *stressPlan) drawLateRequests() {
+	// The method k2v.write is exempt, because a copy that is this late counts as another write; see the known limits in
+	// core/store/k2v/DESIGN.md.
 	late := noiseRule{percent: pick(p.rand, []int{20, 50}), kind: "requests", delay: lateDelayMax,
-		methods: pick(p.rand, []string{paxosMethods, paxosMethods + "," + writeMethods, "table.,k2v."}),
+		methods: pick(p.rand, []string{paxosMethods, paxosMethods + ",table.write,k2v.merge", "table.,k2v.merge"}),
 		from:    p.allNames(), to: p.drawNodes(p.replicaNames(), 1+p.rand.IntN(2))}
 	l := p.drawLoad(200*time.Millisecond, time.Second)
 	p.add(late.String(), p.drawRequestNoise(false).String(), l.String())

@@ -130,19 +130,22 @@ func (tx *Tx) checkUploadAge() error {
 	if tx.origin != Coordinator {
 		return nil
 	}
-	late, err := tx.IsClosed(tx.began)
+	late, err := tx.atOrBelowMark(tx.began, func(g GCState) hlc.Stamp { return g.Closed })
 	if late {
 		return errLate
 	}
 	return err
 }
 
-// IsClosed reports whether a timestamp is at or below the closed timestamp of the transaction's hash prefix. It
-// returns false for a zero timestamp.
-//
-// Errors: migration.ErrSyncing if this replica is not in sync and cannot decide.
+// IsClosed reports whether this replica has closed a timestamp for the transaction's hash prefix. A replica that is
+// copying the prefix adopts the closed timestamp of its source before the first row. It returns false for a zero
+// timestamp.
 func (tx *Tx) IsClosed(at hlc.Stamp) (bool, error) {
-	return tx.atOrBelowMark(at, func(g GCState) hlc.Stamp { return g.Closed })
+	if at == 0 || tx.closed == nil || at > tx.closed.upperBound() {
+		return false, nil
+	}
+	g, err := tx.GCState()
+	return err == nil && at <= g.Closed, err
 }
 
 // WasCollected reports whether a row that was created at the given timestamp and is missing locally has been
