@@ -127,8 +127,9 @@ func (p *stressPlan) drawLateRequests() {
 	// The method k2v.write is exempt, because a copy that is this late counts as another write; see the known limits in
 	// core/store/k2v/DESIGN.md.
 	late := noiseRule{percent: pick(p.rand, []int{20, 50}), kind: "requests", delay: lateDelayMax,
-		methods: pick(p.rand, []string{paxosMethods, paxosMethods + ",table.write,k2v.merge", "table.,k2v.merge"}),
-		from:    p.allNames(), to: p.drawNodes(p.replicaNames(), 1+p.rand.IntN(2))}
+		methods: pick(p.rand, []string{paxosMethods, paxosMethods + ",table.write,k2v.merge",
+			"table.,k2v.merge,cluster.gossip"}),
+		from: p.allNames(), to: p.drawNodes(p.replicaNames(), 1+p.rand.IntN(2))}
 	l := p.drawLoad(200*time.Millisecond, time.Second)
 	p.add(late.String(), p.drawRequestNoise(false).String(), l.String())
 
@@ -136,7 +137,10 @@ func (p *stressPlan) drawLateRequests() {
 	p.wait(l.span + logUniform(p.rand, requestPause, delayMax))
 	p.add(heal, clearKeys, waitPurge)
 
-	// The late requests find the rows missing, or created again.
+	// The late requests find the rows missing or created again, and perhaps another store or layout.
+	for range p.rand.IntN(3) {
+		p.drawFault()
+	}
 	if p.rand.IntN(2) == 0 {
 		p.add(p.drawLoad(time.Second, lateDelayMax).String())
 	}
