@@ -68,18 +68,23 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
-			scenario: "replicas=2 subject=version state=purging more-keys=15 seed=1; load create,get over 40ms"},
+			scenario: "replicas=2 subject=version state=purging more-keys=15 seed=6; load create,get over 40ms"},
 		{mutant: "revert: a new replica repeats an old change", want: check.Diverged,
 			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=103; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
 				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
-				"heal; clear; wait purge; lose 40% of requests of table.paxos,table.write,table.fetch,table.list,k2v. " +
-				"abc>abc per link and 39ms; grow b; " +
+				"heal; clear; wait purge; lose 40% of requests of " +
+				"table.paxos,table.write,table.fetch,table.list,k2v. abc>abc per link and 39ms; grow b; " +
 				"load put,delete,get,inspect,follow,create,create,remove,delete over 52ms"},
 		{mutant: "revert: a late write repeats its change", want: check.Diverged,
 			scenario: "replicas=3 subject=locked state=live more-keys=15 seed=30; " +
 				"delay 50% of requests of table.paxos,table.write,k2v. abcd>b by 2m0s; " +
 				"load put,create,remove,inspect,create,create,remove,put over 394ms"},
+		{mutant: "conditional: listings ignore additional rows", want: check.ListMissing,
+			scenario: "replicas=2 subject=locked state=live more-keys=15 seed=690; " +
+				"delay 50% of requests of table.,k2v.merge,cluster.gossip abc>a by 2m0s; " +
+				"lose 26% of messages of table.paxos,table.write,table.fetch,table.list,k2v. abc>abc " +
+				"per callee and 116ms; load put,delete,create,get,inspect,create,create,remove,delete over 997ms"},
 		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
 			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
 				"remove b; wait purge"},

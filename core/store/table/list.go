@@ -284,7 +284,7 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		if reply.Err == nil {
 			answers, size = append(answers, got), max(size, reply.Value.size())
 			for _, row := range reply.Value.Pending {
-				open[string(row.Sort)] = row
+				open[string(rune(row.Table))+string(row.Sort)] = row
 			}
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))

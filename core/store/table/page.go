@@ -65,7 +65,7 @@ type pageResponse struct {
 	Answers []pageAnswer `cbor:"1,keyasint"`
 	// Purged is the replica's purge mark, up to which tombstones may have been removed.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// Pending lists up to conditional.PendingMax rows in the requested ranges that have a pending conditional write.
+	// Pending lists up to conditional.PendingMax rows whose pending conditional writes affect the requested ranges.
 	Pending []replica.RowQuery `cbor:"3,keyasint,omitempty"`
 }
 
@@ -127,24 +127,19 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 	return resp, nil
 }
 
-// pendingRows returns the rows in the request's ranges that have an accepted but unresolved proposal.
+// pendingRows returns the rows with an accepted but unresolved proposal that would change the request's ranges.
 func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.RowQuery, err error) {
 	if !s.SupportsConditional() {
 		return nil, nil
 	}
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Queries {
-			lo, hi := replica.NewReader(r, req.PK).KeyBounds(req.Table, ask.Start, ask.End)
-			err := t.Store.Registry().EachPending(r, rowkey.Range{Lo: lo, Hi: hi}, func(row replica.RowQuery,
-				a replica.Acceptor) bool {
-				if a.Accepted != nil {
-					all = append(all, row)
-				}
-				return len(all) < conditional.PendingMax
-			})
+			rows, err := t.Store.Registry().RowsWithProposals(r, req.Table, req.PK, ask.Start, ask.End,
+				conditional.PendingMax-len(all))
 			if err != nil {
 				return err
 			}
+			all = append(all, rows...)
 		}
 		return nil
 	})

@@ -168,9 +168,9 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 // isNewChange reports whether this replica must record the write with the given head. Otherwise another replica has
 // recorded it, and repair delivers that entry if it is still needed.
 func isNewChange(tx *replica.Tx, versionSort, key []byte, head replica.Head) (bool, error) {
-	// Coordinators also send old states: a write can be delayed, and a Paxos round repeats the state to store its ballot
-	// or to update a replica that lacks the row. Such a change may have been delivered and collected. A new entry would
-	// then be too old for the other replicas to accept, and would stay here forever.
+	// Coordinators also send old states: a write can be delayed, and a Paxos round repeats the state to store its
+	// ballot or to update a replica that lacks the row. Such a change may have been delivered and collected. A new
+	// entry would then be too old for the other replicas to accept, and would stay here forever.
 	if o := tx.Origin(); o == replica.Coordinator || o == replica.Learned {
 		if closed, err := tx.IsClosed(head.Stamp); err != nil || !closed {
 			return err == nil, err

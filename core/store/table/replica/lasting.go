@@ -3,6 +3,10 @@ package replica
 import (
 	"bytes"
 	"cmp"
+	"slices"
+
+	"granary/core/lib/kv"
+	"granary/core/store/table/rowkey"
 )
 
 // ChainPosition is a compact identifier of a conditional write: the plain write that started its chain, and
@@ -40,6 +44,36 @@ func (s PaxosState) PlainWriteOvertook(p *Proposal) bool {
 // no effect.
 func (s PaxosState) supersedes(p *Proposal) bool {
 	return s.ConfirmsLasting(p) || p.Head.Replaced().Compare(s.Head) < 0 && !s.PlainWriteOvertook(p)
+}
+
+// RowsWithProposals returns up to limit rows whose accepted proposals would change the sort keys [start, end) of a
+// table, in the partition key pk. A nil end means no upper bound. The result includes rows of other tables, if their
+// lasting proposals have additional rows in the range.
+func (r *Registry) RowsWithProposals(at kv.Reader, table TableID, pk, start, end []byte, limit int) (all []RowQuery,
+	err error) {
+	inRange := func(row Row) bool {
+		return row.Table == table && bytes.Compare(row.Sort, start) >= 0 &&
+			(end == nil || bytes.Compare(row.Sort, end) < 0)
+	}
+	scan := func(id TableID, start, end []byte) error {
+		lo, hi := NewReader(at, pk).KeyBounds(id, start, end)
+		return r.EachPending(at, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery, a Acceptor) bool {
+			p := a.Accepted
+			if len(all) < limit && p != nil && (id == table || p.Lasting && slices.ContainsFunc(p.Rows, inRange)) {
+				all = append(all, row)
+			}
+			return len(all) < limit
+		})
+	}
+
+	// Acceptors exist only while a write is pending, so there are few even in a whole partition key.
+	err = scan(table, start, end)
+	for _, id := range r.lasting {
+		if err == nil && id != table {
+			err = scan(id, nil, nil)
+		}
+	}
+	return all, err
 }
 
 // mergeLastingRows merges the unvoted rows of a decided lasting proposal that are not yet stored locally. Read

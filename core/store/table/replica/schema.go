@@ -119,6 +119,8 @@ type Schema interface {
 type Registry struct {
 	tables [256]Schema
 	global []rowkey.Range // key ranges of the global tables, sorted
+	// lasting lists the tables whose proposals can carry rows that outlive the proposed state.
+	lasting []TableID
 
 	rangeTombstones Table[rangeTombstoneRow]
 }
@@ -136,6 +138,9 @@ func Register[T any](r *Registry, def TableDef[T]) Table[T] {
 		panic(fmt.Sprintf("table %d registered twice", def.ID))
 	}
 	r.tables[def.ID] = t
+	if def.Lasted != nil {
+		r.lasting = append(r.lasting, def.ID)
+	}
 	if def.Global {
 		r.global = append(r.global, globalRange(def.ID))
 		slices.SortFunc(r.global, compareRanges)
