@@ -25,9 +25,11 @@ import (
 	"github.com/emersion/go-smtp"
 
 	"granary/core/api/admin/statusapi"
+	"granary/core/lib/passkey"
 	"granary/core/s3/auth"
 	"granary/netsim/loopback"
 	"granary/prod/internal/cli"
+	"granary/sim/securitykey"
 )
 
 // Existing fixtures depend on these constants.
@@ -36,6 +38,8 @@ const (
 	mainKeyID   = "GKFIXTURE"
 	anonymous   = "-" // in place of an access key ID
 	mailAddress = "alice@example.org"
+	consoleHost = "files.example.org"
+	consoleURL  = "https://" + consoleHost
 )
 
 // testTimeout limits every wait. A passing run never reaches it.
@@ -191,7 +195,7 @@ func (c *cluster) send(q request) response {
 		r.Header.Set("Content-MD5", base64MD5([]byte(q.Body)))
 	}
 	if api == "admin" {
-		r.Header.Set("Authorization", "Bearer "+c.AdminToken)
+		r.Header.Set("Authorization", cmp.Or(r.Header.Get("Authorization"), "Bearer "+c.AdminToken))
 	} else if id != anonymous {
 		signer := auth.Signer{Key: auth.KeyID(id), Secret: auth.Secret(c.Secrets[id]), Region: "us-east-1",
 			Service: api}
@@ -217,6 +221,23 @@ func (c *cluster) sendOK(q request) response {
 		c.t.Fatalf("%s: status %d: %s", q.Line, r.status, r.body)
 	}
 	return r
+}
+
+// callAdmin posts in to the admin API with a bearer token, and decodes the response into out. An empty token stands for
+// that of the manifest.
+func (c *cluster) callAdmin(token, path string, in, out any) {
+	c.t.Helper()
+	body, err := json.Marshal(in)
+	check(c.t, err)
+	check(c.t, json.Unmarshal(c.sendOK(request{API: "admin", Line: "POST " + path, Body: string(body),
+		Header: bearerHeader(cmp.Or(token, c.AdminToken))}).body, out))
+}
+
+func bearerHeader(token string) []string { return []string{"Authorization: Bearer " + token} }
+
+// newAuthenticator returns the device that holds a user's passkey.
+func newAuthenticator(user string) *securitykey.Authenticator {
+	return securitykey.New(passkey.RelyingParty{ID: consoleHost, Origin: consoleURL}, user, publicSeed)
 }
 
 func base64MD5(b []byte) string {

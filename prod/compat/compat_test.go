@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin/peopleapi"
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon"
 	"granary/sim/paniclog"
@@ -154,6 +155,22 @@ func (c *cluster) checkContent(withLog bool) {
 		Body:   fmt.Sprintf(`{"op":"download","path":%q}`, c.Objects[0].Key)})
 	c.checkDownload(request{KeyID: anonymous, Line: "GET " + jsonField(c.t, signed.body, "url")}, c.Objects[0])
 
+	if c.PasskeyUser != "" {
+		var start peopleapi.PasskeyChallenge
+		c.callAdmin("", "/v1/login/passkey/start", struct{}{}, &start)
+		assertion := peopleapi.PasskeyLoginRequest(newAuthenticator(c.PasskeyUser).Assert(start.Challenge))
+		c.callAdmin("", "/v1/login/passkey", assertion, &peopleapi.LoginSession{})
+	}
+	for _, kind := range c.Warnings {
+		c.await(func() error {
+			status, _ := c.tryCommand(0, "status --json", "") // the exit code reflects the warnings
+			if !bytes.Contains(status, []byte(`"`+kind+`"`)) {
+				return fmt.Errorf("the status lacks the warning %s: %s", kind, status)
+			}
+			return nil
+		})
+	}
+
 	if c.Mail != nil {
 		if got := c.listMail(); !slices.Equal(got, c.Mail) {
 			c.t.Errorf("mail: got %q, want %q", got, c.Mail)
@@ -168,6 +185,11 @@ func (c *cluster) checkProbes(probes []probe) {
 		missing := slices.DeleteFunc(slices.Clone(p.Fields), func(f string) bool { return slices.Contains(got, f) })
 		if r.status != p.Status || len(missing) > 0 {
 			c.t.Errorf("%s: status %d, want %d; missing %q in %q", p.Line, r.status, p.Status, missing, got)
+		}
+		for _, field := range p.Absent {
+			if slices.Contains(got, field) {
+				c.t.Errorf("%s: the response has %q", p.Line, field)
+			}
 		}
 	}
 }

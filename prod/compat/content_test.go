@@ -112,12 +112,20 @@ func (g *generator) newProbe(status int, q request) probe {
 	if r.status != status {
 		g.t.Errorf("%s: status %d, want %d: %.500s", q.Line, r.status, status, r.body)
 	}
-	return probe{q, status, responseFields(g.t, r)}
+	return probe{request: q, Status: status, Fields: responseFields(g.t, r)}
 }
 
 func (g *generator) addProbe(status int, q request) {
 	g.t.Helper()
 	g.Probes = append(g.Probes, g.newProbe(status, q))
+}
+
+// addStatusProbe records only the status, for a response that contains new secrets.
+func (g *generator) addStatusProbe(status int, q request) {
+	g.t.Helper()
+	p := g.newProbe(status, q)
+	p.Fields = nil
+	g.Probes = append(g.Probes, p)
 }
 
 func (g *generator) writeContent() {
@@ -133,9 +141,11 @@ func (g *generator) writeContent() {
 	g.writeIdentities()
 	g.writeSettings()
 	g.writeItems()
-	if !g.coded && !g.encrypted { // each login costs a slow hash
+	if g.isPlain() { // each login costs a slow hash
 		g.writeMail()
-		g.writeHousehold()
+		g.writeAccount()
+		g.writeTrash()
+		g.writeLinks()
 	}
 	g.putObject(logBucket+"/overwritten", "before the snapshot")
 	g.putObject(logBucket+"/deleted", "before the snapshot")
@@ -262,36 +272,6 @@ func (g *generator) writeIdentities() {
 
 	g.AdminToken = g.matchOutput("token create test --scope admin", `granary-admin-\S+`)[0]
 	g.ShareLink = g.matchOutput("share create objects --expires "+lifetime, `#(\S+)`)[1]
-}
-
-// writeHousehold uses the features of level 2.
-func (g *generator) writeHousehold() {
-	g.runCommands("user default-quota 20G", "user create cleo", "place create user/cleo --quota 1G",
-		"trust add role/deploy --key user/anna", "bucket block-public versions --enable")
-
-	password := derivePassword("household")
-	token := g.matchOutput("user invite cleo", `token=(\S+)`)[1]
-	g.sendOK(request{API: "admin", Line: "POST /v1/invitation/accept",
-		Body: fmt.Sprintf(`{"token":%q,"password":%q}`, token, password)})
-
-	file := filepath.Join(g.t.TempDir(), "password")
-	writeFile(g.t, file, []byte(password))
-	link := g.matchOutput("share create objects --expires "+lifetime+" --password-file "+file, `#(\S+)`)[1]
-	visit := func(body string) request {
-		return request{KeyID: anonymous, Line: "POST /.share", Body: body,
-			Header: []string{"Authorization: Bearer " + link, "Content-Type: application/json"}}
-	}
-
-	// Only the status is recorded, because the responses contain new secrets.
-	g.Probes = append(g.Probes, probe{request: visit(`{"op":"describe"}`), Status: 401},
-		probe{request: visit(fmt.Sprintf(`{"op":"describe","password":%q}`, password)), Status: 200},
-		probe{request: request{API: "admin", Line: "POST /v1/login/password",
-			Body: fmt.Sprintf(`{"name":"cleo","password":%q}`, password)}, Status: 200})
-	g.addProbe(200, request{API: "admin", Line: "GET /v1/default-quota"})
-
-	link = g.matchOutput("share create --file --expires "+lifetime+" objects/"+g.Objects[0].Key, `#(\S+)`)[1]
-	g.Probes = append(g.Probes, probe{request: visit(`{"op":"download"}`), Status: 200},
-		probe{request: visit(`{"op":"list"}`), Status: 403})
 }
 
 // writeSettings configures a bucket that stays empty, so that nothing expires and no event is sent.

@@ -3,7 +3,8 @@
 // Each directory testdata/RELEASE holds fixtures that the release's own binary wrote. A fixture is an archive of
 // data directories, NAME.tar.zst, and a manifest of their content, NAME.json:
 //
-//   - plain is a single node without encryption.
+//   - plain is a single node without encryption. It alone has mail and, from 0.2.0, passwords, a passkey, a trash
+//     and a recovery hold.
 //   - encrypted is a single node with encryption at rest and two block disks, of which one holds a snapshot.
 //   - coded is three nodes with the erasure code 2+1. Encrypted fragments would make the archive too large.
 //
@@ -19,9 +20,10 @@
 //   - The configuration has only relative paths, and the archives record no owners.
 //   - The test confirms the date, as an operator must after a long downtime.
 //   - Retentions, credentials and open uploads last 99 years, and lifecycle rules match no object.
+//   - The files in a trash have legal holds, which keep them from expiring.
 //
-// Nothing in a fixture is secret. Master keys, data keys, node keys, the main access key, the SSE-C key and the mail
-// password derive from a public constant. The other secrets are random, because only the server can choose them.
+// Nothing in a fixture is secret. Master keys, data keys, node keys, the main access key, the SSE-C key, passwords
+// and the passkey derive from a public constant. The other secrets are random, because only the server can choose them.
 //
 // This package is not public API, and may change at any time.
 package compat

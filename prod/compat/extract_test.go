@@ -24,10 +24,14 @@ func TestExtractProgram(t *testing.T) {
 		}
 		check(t, err)
 	}
-	c := openFixture(t, "testdata/0.1.0/plain")
-	checkExtraction(c, "")
+	archives, err := filepath.Glob("testdata/*/plain" + archiveSuffix)
+	check(t, err)
+	for _, archive := range archives {
+		checkExtraction(openFixture(t, strings.TrimSuffix(archive, archiveSuffix)), "")
+	}
 
-	// The release writes no compressed blocks, so compress them here. Also damage the block of one object.
+	// The first release writes no compressed blocks, so compress them here. Also damage the block of one object.
+	c := openFixture(t, "testdata/0.1.0/plain")
 	var damaged string
 	for _, o := range c.Objects {
 		if o.Key == "plain-block" {

@@ -55,6 +55,8 @@ type generator struct {
 	processes []*exec.Cmd
 }
 
+func (g *generator) isPlain() bool { return !g.coded && !g.encrypted }
+
 func (g *generator) writeFixture(t *testing.T, fixture string) {
 	nodes := []nodeEntry{{Dir: "node"}}
 	if g.coded {
@@ -71,6 +73,9 @@ func (g *generator) writeFixture(t *testing.T, fixture string) {
 	}
 	g.startProcesses()
 	g.formCluster()
+	if g.isPlain() {
+		g.startRecoveryHold()
+	}
 	g.writeContent()
 
 	// A clean stop moves the log into the bbolt file and the value files.
@@ -120,6 +125,9 @@ func (g *generator) prepareDataDir(node int) {
 			encryption.NewKey(deriveKey("data key "+name)))
 		writeFile(g.t, filepath.Join(dir, "ENCRYPTION"), fmt.Appendf(nil, "granary data key 1\n%x\n", wrapped))
 	}
+	if g.isPlain() {
+		text += "[admin]\nconsole_url = '" + consoleURL + "'\n"
+	}
 	text += "[mail]\nhost = 'mail.example.org'\ndomains = ['example.org']\n"
 	writeFile(g.t, g.configFile(node), []byte(text))
 }
@@ -161,6 +169,16 @@ func (g *generator) formCluster() {
 	g.awaitReady()
 }
 
+// startRecoveryHold restores a snapshot of the still empty store, which a single node records until it is released.
+func (g *generator) startRecoveryHold() {
+	snapshot := jsonField(g.t, g.runCommand(0, "snapshot create --json", ""), "name")
+	g.stopProcesses(syscall.SIGTERM)
+	g.runCommand(0, "snapshot restore "+snapshot, "")
+	g.startProcesses()
+	g.awaitReady()
+	g.Warnings = append(g.Warnings, "recovery-hold")
+}
+
 // checkCoverage checks that the files have the forms that the content is meant to produce. Otherwise a changed
 // threshold could silently leave a format untested.
 func (g *generator) checkCoverage() {
@@ -184,7 +202,12 @@ func (g *generator) checkCoverage() {
 	require("an unfinished log", count("*/metadata.db-log?", hasLateKey) >= len(g.Nodes) &&
 		count("*/metadata.db", hasLateKey) == 0)
 	require("value files", count("*/metadata.db-values/*", hasValue) >= len(g.Nodes))
+	for _, name := range []string{"LASTRUN", "node.key.spare"} {
+		require(name, count("*/"+name, func(s string) bool { return s != "" }) == len(g.Nodes))
+	}
 	if g.encrypted {
+		require("a block that was compressed before its encryption",
+			count("disk?/blocks/*/*", func(s string) bool { return len(s) < blockSize/2 }) > 0)
 		require("a snapshot on a block disk", count("disk2/snapshot/metadata.db", hasValue) == 1)
 		require("a block of several encrypted pieces",
 			count("disk?/blocks/*/*", func(s string) bool { return len(s) > 64<<10+encryption.Overhead }) > 0)

@@ -29,6 +29,10 @@ type manifest struct {
 	Snapshot   string            `json:"snapshot"` // of the first node
 	// SnapshotOnDisk is set if a block disk has a snapshot too, which can replace the whole data directory.
 	SnapshotOnDisk bool `json:"snapshot_on_block_disk,omitempty"`
+	// PasskeyUser is a user who can sign in with the passkey of newAuthenticator.
+	PasskeyUser string `json:"passkey_user,omitempty"`
+	// Warnings are the kinds of warnings that the first node's status must have.
+	Warnings []string `json:"warnings,omitempty"`
 
 	// Probes always hold. SnapshotProbes describe logBucket in the snapshot, and LogProbes its final state.
 	Probes         []probe `json:"probes"`
@@ -63,12 +67,14 @@ type probe struct {
 	request
 	Status int      `json:"status"`
 	Fields []string `json:"fields"`
+	// Absent lists fields that the response must not have, because their omission has a meaning.
+	Absent []string `json:"absent,omitempty"`
 }
 
-// volatileFields are the headers and fields that do not describe stored data.
+// volatileFields are the headers and fields that do not describe stored data, or that the test itself changes.
 var volatileFields = []string{"Date", "Server", "Connection", "Content-Length", "Accept-Ranges", "Vary",
 	"X-Amz-Request-Id", "X-Amz-Id-2", "X-Content-Type-Options", "Content-Security-Policy", "RequestId", "HostId",
-	"usage", "usage_error", "state"}
+	"usage", "usage_error", "state", "signed_in"}
 
 // responseFields flattens a response to sorted lines of the form PATH=VALUE. Of an error, it keeps only the code.
 func responseFields(t *testing.T, r response) (fields []string) {
