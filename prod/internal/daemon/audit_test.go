@@ -3,10 +3,12 @@ package daemon
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,14 +56,10 @@ func TestAudit(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []audit.Entry
-	banned := 0
 	for line := range bytes.Lines(raw) {
 		var e audit.Entry
 		if err := json.Unmarshal(line, &e); err != nil {
 			t.Fatalf("%s: %v", line, err)
-		}
-		if wrongKey.Match(line) {
-			banned++
 		}
 		if e.API == "s3" && !strings.HasPrefix(e.From, "127.0.0.1:") {
 			t.Errorf("from %q", e.From)
@@ -83,11 +81,63 @@ func TestAudit(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got)\n%s", diff)
 	}
-	if banned != 1 {
-		t.Errorf("the filter of docs/how-to/audit-log.md finds %d lines, want 1", banned)
+}
+
+// TestFail2banFilter checks that the filter in the guide matches wrong credentials, and nothing that an ordinary
+// visitor of the sign-in page sends.
+func TestFail2banFilter(t *testing.T) {
+	opts := options(t.TempDir())
+	opts.Config.Audit.File = filepath.Join(t.TempDir(), "audit")
+	opts.Config.Admin.Listen = "127.0.0.1:0"
+	d := start(t, opts)
+
+	for _, path := range []string{"/v1/login", "/v1/status"} { // only the second needs a token
+		get(t, http.DefaultClient, "http://"+d.AdminAddr()+path)
+	}
+	for _, secret := range []string{d.DevCredentials().Secret, "guessed"} {
+		c, err := minio.New(strings.TrimPrefix(d.S3URL(), "http://"), &minio.Options{
+			Creds: credentials.NewStaticV4(d.DevCredentials().KeyID, secret, ""), Region: "us-east-1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.ListBuckets(t.Context()); (err != nil) != (secret == "guessed") {
+			t.Fatalf("ListBuckets: %v", err)
+		}
+	}
+	if err := d.StopWithShortTimeout(); err != nil {
+		t.Fatal(err)
+	}
+
+	raw, err := os.ReadFile(opts.Config.Audit.File)
+	if err != nil {
+		t.Fatal(err)
+	}
+	filter := readFail2banFilter(t)
+	var matched []string
+	for line := range bytes.Lines(raw) {
+		var e audit.Entry
+		if err := json.Unmarshal(line, &e); err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		if filter.Match(line) {
+			matched = append(matched, fmt.Sprint(e.Operation, " ", e.Status))
+		}
+	}
+	slices.Sort(matched)
+	if diff := cmp.Diff([]string{"GET /v1/status 401", "ListBuckets 403"}, matched); diff != "" {
+		t.Errorf("matched requests (-want +got)\n%s", diff)
 	}
 }
 
-// wrongKey is the filter for fail2ban in docs/how-to/audit-log.md, with an address for <HOST>.
-var wrongKey = regexp.MustCompile(
-	`"client_address":"\[?127\.0\.0\.1\]?:\d+","key":"[^"]+","verified":false,.*"status":403`)
+// readFail2banFilter returns the guide's expressions as one, with the loopback address for <HOST>.
+func readFail2banFilter(t *testing.T) *regexp.Regexp {
+	t.Helper()
+	page, err := os.ReadFile("../../../docs/how-to/audit-log.md")
+	_, rest, found := strings.Cut(string(page), "failregex = ")
+	if !found {
+		t.Fatalf("the guide has no filter: %v", err)
+	}
+	block, _, _ := strings.Cut(rest, "```")
+	alternatives := strings.Join(strings.Fields(block), "|")
+	return regexp.MustCompile(strings.ReplaceAll(alternatives, "<HOST>", `127\.0\.0\.1`))
+}
