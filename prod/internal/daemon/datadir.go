@@ -17,6 +17,7 @@ import (
 	"granary/prod/internal/daemon/internal/adminsock"
 	"granary/prod/internal/daemon/internal/formatfile"
 	"granary/prod/internal/daemon/internal/provision"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/durable"
 	"granary/prod/internal/encryption"
 	"granary/prod/internal/point"
@@ -184,8 +185,11 @@ func checkNoUnrelatedFiles(path string) error {
 		return err
 	}
 	for _, e := range entries {
+		if diskfs.IsIgnorable(e.Name()) {
+			continue
+		}
 		switch e.Name() {
-		case lockName, configName, formatName + ".tmp", configName + ".tmp", "lost+found":
+		case lockName, configName, formatName + ".tmp", configName + ".tmp":
 		case keyName, spareKeyName, dataKeyName: // a node that lost its disk may keep its identity
 		default:
 			return fmt.Errorf("%w: it contains %q but no %s file: choose an empty directory", ErrNotDataDir, e.Name(),

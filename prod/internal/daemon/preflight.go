@@ -103,7 +103,7 @@ func checkWritableDir(path string) error {
 // checkCreatableDir creates and removes a directory in the nearest existing ancestor of parent. Permissions alone
 // are no proof, because root has them even where a file system cannot create directories.
 func checkCreatableDir(parent string) error {
-	probe, err := os.MkdirTemp(parent, ".granary-check-")
+	probe, err := os.MkdirTemp(parent, diskfs.ScratchPrefix)
 	if err == nil {
 		return os.Remove(probe)
 	}

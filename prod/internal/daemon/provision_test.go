@@ -13,6 +13,7 @@ import (
 	"granary/prod/internal/config"
 	"granary/prod/internal/daemon/internal/formatfile"
 	"granary/prod/internal/daemon/internal/provision"
+	"granary/prod/internal/diskfs"
 	"granary/prod/internal/powercut"
 	"granary/prod/internal/refusal"
 )
@@ -84,6 +85,18 @@ func TestPowerCutsInUnattendedCreation(t *testing.T) {
 	r.Promise("other variables change nothing", func() error { return checkAfterStart(t, changed, isComplete) })
 	mustSucceed(t, first.StopWithShortTimeout())
 	r.Verify()
+}
+
+// A start that is killed while it tests a file system leaves a scratch directory behind. The test above does not reach
+// that state, because no sync falls between the creation and the removal of the directory.
+func TestCreationAfterKillDuringFileSystemTest(t *testing.T) {
+	opts := initOptions(t.TempDir())
+	opts.Config.Data.BlockDir = t.TempDir()
+	for _, dir := range []string{opts.Config.Data.Dir, opts.Config.Data.BlockDir} {
+		_, err := os.MkdirTemp(dir, diskfs.ScratchPrefix)
+		mustSucceed(t, err)
+	}
+	mustSucceed(t, checkContent(start(t, opts), "app:"+firstSecret, "app/files"))
 }
 
 func TestLaterStartsRecreateNothing(t *testing.T) {

@@ -149,10 +149,19 @@ func (d *Disk) verifyMarker(m diskMarker) error {
 	return nil
 }
 
+// ScratchPrefix begins the names of the temporary directories with which a start tests a file system.
+const ScratchPrefix = ".granary-check-"
+
+// IsIgnorable reports whether a directory counts as empty in spite of an entry with the given name. That is so for
+// lost+found, and for a scratch directory, which a process leaves behind if it is killed during a test.
+func IsIgnorable(name string) bool {
+	return name == "lost+found" || strings.HasPrefix(name, ScratchPrefix)
+}
+
 // checkNoUnrelatedFiles rejects a directory without a DISK file, unless it contains only files from an interrupted
 // Open.
 func (d *Disk) checkNoUnrelatedFiles() error {
-	ours := map[string]bool{"blocks": true, "tmp": true, lockName: true, "lost+found": true}
+	ours := map[string]bool{"blocks": true, "tmp": true, lockName: true}
 	entries, err := os.ReadDir(d.opts.Root)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -162,7 +171,7 @@ func (d *Disk) checkNoUnrelatedFiles() error {
 	}
 
 	for _, e := range entries {
-		if !ours[e.Name()] {
+		if !ours[e.Name()] && !IsIgnorable(e.Name()) {
 			return fmt.Errorf("%w: found %q but no %s file: choose an empty directory", ErrNotEmpty, e.Name(),
 				markerName)
 		}

@@ -81,7 +81,7 @@ var (
 // findMissingFeatures returns the names of the features that do not work in dir. It returns nil if not even an
 // ordinary file can be written there.
 func findMissingFeatures(dir string, features []fileSystemFeature) (missing []string) {
-	temp, err := os.MkdirTemp(dir, ".granary-check-")
+	temp, err := os.MkdirTemp(dir, diskfs.ScratchPrefix)
 	if err != nil {
 		return nil
 	}

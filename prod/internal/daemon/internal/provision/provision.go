@@ -113,8 +113,8 @@ func findTrace(dataDir string, blockDirs []string) (string, error) {
 		return "", err
 	}
 	for _, e := range entries {
-		if !slices.Contains([]string{"lost+found", "LOCK", formatfile.Name + ".tmp"}, e.Name()) {
-			return filepath.Join(dataDir, e.Name()), nil
+		if name := e.Name(); name != "LOCK" && name != formatfile.Name+".tmp" && !diskfs.IsIgnorable(name) {
+			return filepath.Join(dataDir, name), nil
 		}
 	}
 
