@@ -280,7 +280,7 @@ func dottedKey(p *unstable.Parser, it unstable.Iterator) (name string, line int)
 var reservedEnv = append([]string{"GRANARY_CONFIG", "GRANARY_JOIN_TOKEN", "GRANARY_ADMIN_URL", "GRANARY_ADMIN_TOKEN",
 	"GRANARY_PASSPHRASE", ImageVariable}, initEnv...)
 
-// ImageVariable is the environment variable that the container image sets, so that commands can give suitable advice.
+// ImageVariable is the environment variable that the container image sets, so that commands can adapt to a container.
 const ImageVariable = "GRANARY_IN_CONTAINER"
 
 // loadEnv applies the settings in environment variables. It skips the variables that Kubernetes sets for a

@@ -347,7 +347,18 @@ func roleOfferFromConfig(c config.Config) clusterapi.InitialRole {
 // saveConfig writes the non-default settings to the data directory, unless a configuration file already
 // exists.
 func saveConfig(a *app.App, loaded *config.Loaded) error {
-	text := loaded.OverridesTOML("data.dir")
+	omit := []string{"data.dir"}
+	// A container gets its variables at every start, and has no editor. A saved copy would keep a setting such as
+	// admin.allow_http in force after its variable has been removed.
+	if a.Getenv(config.ImageVariable) != "" {
+		for _, v := range loaded.Values() {
+			if strings.HasPrefix(v.Origin, "GRANARY_") {
+				omit = append(omit, v.Key)
+			}
+		}
+	}
+
+	text := loaded.OverridesTOML(omit...)
 	if loaded.File != "" || text == "" {
 		return nil
 	}
