@@ -20,7 +20,7 @@ async function showInvitation(name, options = {}) {
       `It works once, until ${formatTime(expires)}, and is not shown again.`,
     url,
     /^(localhost|127\.[\d.]+)$/.test(new URL(url).hostname) &&
-      h("small", "It opens only on this computer. For others, give the console HTTPS and set admin.console_url."),
+      h("small", "It opens only on this computer. For others, set up HTTPS and admin.members_url."),
   );
 }
 

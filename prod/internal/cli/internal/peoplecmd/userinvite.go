@@ -40,8 +40,8 @@ func (c userInviteCmd) Run(a *app.App) error {
 					"  granary user invite %s --revoke\n", i.Kept, name)
 			}
 			if u, err := url.Parse(i.URL); err == nil && config.IsLoopback(net.JoinHostPort(u.Hostname(), "0")) {
-				a.Printf("The link opens only on the node's own machine. For other devices, give the console HTTPS\n" +
-					"and set admin.console_url.\n")
+				a.Printf("The link opens only on the node's own machine. For other devices, set up HTTPS and\n" +
+					"admin.members_url: see docs/how-to/tls.md.\n")
 			}
 		})
 }
