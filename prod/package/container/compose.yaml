@@ -13,7 +13,7 @@ services:
       GRANARY_INIT_SECRET: ${GRANARY_INIT_SECRET:-}
       GRANARY_INIT_BUCKET: ${GRANARY_INIT_BUCKET:-files}
 
-      # Plain HTTP is safe only because the ports are published on loopback. For other machines, see docs/how-to/tls.md.
+      # Plain HTTP is safe only because the ports are published on loopback. For other machines, see the guide.
       GRANARY_S3_LISTEN: 0.0.0.0:3900
       GRANARY_S3_ALLOW_HTTP: "true"
       GRANARY_ADMIN_LISTEN: 0.0.0.0:3903

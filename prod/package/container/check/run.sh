@@ -45,6 +45,7 @@ if [ "${1:-}" != inside ]; then
 	trap 'remove_cgroups; rm -rf "$work"' EXIT
 	fetch_tools
 	build_first_release
+	go build -C "$repo" -o "$cache/pebble" github.com/letsencrypt/pebble/v2/cmd/pebble # Let's Encrypt's test authority
 	run_in_namespaces "$here/run.sh" inside "$work"
 	exit
 fi
@@ -57,7 +58,7 @@ start_containerd
 start_docker
 build_images
 
-only=${ONLY:-one_node,secret_file,volume_owners,upgrade,three_nodes,kubernetes}
+only=${ONLY:-one_node,https,secret_file,volume_owners,upgrade,three_nodes,kubernetes}
 for scenario in ${only//,/ }; do
 	echo "== $scenario"
 	"scenario_$scenario"

@@ -121,6 +121,46 @@ check_large_import() {
 	docker rm --force import
 }
 
+# start_authority starts an ACME authority for the guide's host names, and makes Compose point the node at it.
+start_authority() {
+	echo 10.99.0.1 files.example.org s3.example.org >>/etc/hosts
+	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=authority \
+		-addext subjectAltName=IP:10.99.0.1 -keyout authority.key -out authority.pem 2>/dev/null
+	cat >authority.json <<-END
+		{"pebble": {"listenAddress": "10.99.0.1:14000", "managementListenAddress": "10.99.0.1:15000",
+		"certificate": "authority.pem", "privateKey": "authority.key", "httpPort": 80, "tlsPort": 443}}
+	END
+	PATH=$cache:$PATH PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 start_daemon pebble -config authority.json
+	await curl --fail --cacert authority.pem --output root.pem https://10.99.0.1:15000/roots/0
+
+	cat >authority.yaml <<-END
+		services: {granary: {volumes: ["./authority.pem:/authority.pem"], environment:
+		  {GRANARY_ACME_DIRECTORY: "https://10.99.0.1:14000/dir", GRANARY_ACME_CA_FILE: /authority.pem}}}
+	END
+	export COMPOSE_FILE=compose.yaml:compose.override.yaml:authority.yaml
+}
+
+scenario_https() {
+	local node=(docker compose exec -T granary granary) token password='"password": "three green bicycles"'
+	local https=(curl -sS --fail-with-body --cacert root.pem) members=https://files.example.org
+	enter_project https
+	block HTTPS yaml >compose.override.yaml
+	start_authority
+	GRANARY_INIT_SECRET=$secret docker compose up --wait
+
+	"${node[@]}" user create anna
+	token=$("${node[@]}" user invite anna | sed -n "s,^$members/#invitation?token=,,p")
+	expect '"secret"' "${https[@]}" $members/v1/invitation/accept --json "{\"token\": \"$token\", $password}"
+	expect '"secret"' "${https[@]}" $members/v1/login/password --json "{\"name\": \"anna\", $password}"
+	expect_failure AccessDenied "${https[@]}" https://s3.example.org:3900/
+
+	echo "-- administration is private"
+	expect_failure 'only the pages for members' "${https[@]}" $members/metrics
+	expect_failure 'Failed to connect' "${https[@]}" http://files.example.org:3903/readyz
+	"${https[@]}" http://127.0.0.1:3903/readyz
+	docker compose down --volumes
+}
+
 scenario_secret_file() {
 	enter_project secret
 	block 'One node' yaml >compose.override.yaml
@@ -196,6 +236,8 @@ scenario_three_nodes() {
 	create_key_and_bucket 127.0.0.1:3900 docker compose exec -T paris
 	put_object 127.0.0.1:3900 first
 	expect "AWS_ENDPOINT_URL='http://127.0.0.1:3910'" docker compose exec -T lyon granary env --key app
+
+	[ ! -e "$work/docker/volumes/three_lyon/_data/granary/granary.toml" ] || fail "the variables were saved in the volume"
 
 	echo "-- a restart as process 1, another image at one node, and a restart of the engine"
 	docker compose exec -T lille granary node restart
