@@ -199,6 +199,11 @@ var errNotReady = errors.New("not ready")
 // Setenv adds a KEY=value pair to the environment of subsequent commands and starts.
 func (n *Node) Setenv(keyValue string) { n.env = append(n.env, keyValue) }
 
+// Unsetenv undoes the calls of Setenv for a key.
+func (n *Node) Unsetenv(key string) {
+	n.env = slices.DeleteFunc(n.env, func(kv string) bool { return strings.HasPrefix(kv, key+"=") })
+}
+
 // CheckReady requests /readyz once over the admin socket in the data directory, and returns nil if the node is
 // ready.
 func (n *Node) CheckReady(ctx context.Context) error {

@@ -74,9 +74,9 @@ func (c *populatedCluster) killDuringMigration(ctx context.Context, n *cluster.N
 	return nil
 }
 
-// checkOldBinaryRefuses kills all nodes, so that their logs await replay, and runs an older binary on their
+// checkOldBinariesRefuse kills all nodes, so that their logs await replay, and runs older binaries on their
 // directories.
-func (c *populatedCluster) checkOldBinaryRefuses(ctx context.Context, old string) error {
+func (c *populatedCluster) checkOldBinariesRefuse(ctx context.Context, binaries ...string) error {
 	for _, n := range c.Nodes {
 		if err := errors.Join(n.Kill(ctx), checkDataDir(ctx, n)); err != nil {
 			return err
@@ -86,12 +86,14 @@ func (c *populatedCluster) checkOldBinaryRefuses(ctx context.Context, old string
 		if err != nil || len(snapshots) == 0 {
 			return errors.Join(err, fmt.Errorf("%s has %d upgrade snapshots", n.Name, len(snapshots)))
 		}
-		n.SetBinary(old)
 		snapshot := strings.TrimSuffix(filepath.Base(snapshots[0]), ".db")
-		for _, args := range [][]string{{"server"}, {"check"}, {"snapshot", "restore", snapshot}} {
-			_, err := n.RunCommand(ctx, args...)
-			if err := expectErrorText(err, "too old"); err != nil {
-				return fmt.Errorf("granary %s: %w", args[0], err)
+		for _, binary := range binaries {
+			n.SetBinary(binary)
+			for _, args := range [][]string{{"server"}, {"check"}, {"snapshot", "restore", snapshot}} {
+				_, err := n.RunCommand(ctx, args...)
+				if err := expectErrorText(err, "too old"); err != nil {
+					return fmt.Errorf("%s %s: %w", binary, args[0], err)
+				}
 			}
 		}
 		if after, err := checksumDataDir(n); err != nil || !maps.Equal(before, after) {

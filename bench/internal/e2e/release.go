@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -27,10 +26,14 @@ var sourcePaths = []string{"core", "prod", "go.mod", "go.sum"}
 // releasesFile has a line with the version and the commit of each release, oldest first.
 const releasesFile = "prod/package/releases.txt"
 
+// schemaFile lists every format that the program stores or sends.
+const schemaFile = "sim/tools/internal/lint/schema/schema.txt"
+
 type release struct{ version, commit string }
 
-// releasesToUpgradeFrom returns the oldest release and the newest one, which may be the same.
-func releasesToUpgradeFrom() ([]release, error) {
+// releasesToUpgradeFrom returns the oldest release, and also the newest one if this build has formats that it lacks.
+// Otherwise this build can write nothing that the newest release would refuse, which is not worth building it.
+func releasesToUpgradeFrom(ctx context.Context) ([]release, error) {
 	text, err := os.ReadFile(releasesFile)
 	if err != nil {
 		return nil, err
@@ -48,14 +51,32 @@ func releasesToUpgradeFrom() ([]release, error) {
 	if len(all) == 0 {
 		return nil, fmt.Errorf("%s lists no release", releasesFile)
 	}
-	return slices.Compact([]release{all[0], all[len(all)-1]}), nil
+
+	oldest, newest := all[0], all[len(all)-1]
+	if err := checkInHistory(ctx, newest.commit); err != nil {
+		return nil, err
+	}
+	changes, err := runGit(ctx, "diff", "--name-only", newest.commit, "--", schemaFile)
+	if newest == oldest || changes == "" {
+		return []release{oldest}, err
+	}
+	return []release{oldest, newest}, err
+}
+
+// checkInHistory checks that every full clone has a commit. After a rebase, only the local repository may have it.
+func checkInHistory(ctx context.Context, commit string) error {
+	if _, err := runGit(ctx, "merge-base", "--is-ancestor", commit, "HEAD"); err != nil {
+		return fmt.Errorf("%s names a commit that is not in the history; in a shallow clone, run git fetch "+
+			"--unshallow: %w", releasesFile, err)
+	}
+	return nil
 }
 
 // buildCommit builds the granary binary of a commit in a directory. It overlays the commit's files on the
 // source tree (go build -overlay), so that unchanged packages come from the build cache.
 func buildCommit(ctx context.Context, commit, folder string) (binary string, err error) {
-	if _, err := runGit(ctx, "cat-file", "-e", commit+"^{commit}"); err != nil {
-		return "", fmt.Errorf("%w; in a shallow clone, run git fetch --unshallow", err)
+	if err := checkInHistory(ctx, commit); err != nil {
+		return "", err
 	}
 	// The module may have been renamed since the commit.
 	goMod, err := runGit(ctx, "show", commit+":go.mod")

@@ -27,7 +27,7 @@ func runUpgradeScenario(ctx context.Context, s *testEnv) {
 		if err != nil {
 			return fmt.Errorf("%w: run make next-level", err)
 		}
-		releases, err = releasesToUpgradeFrom()
+		releases, err = releasesToUpgradeFrom(ctx)
 		return err
 	}) {
 		return
@@ -86,11 +86,15 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"one node is upgraded to this build under load", install(s.binary, 0)},
 		{"status reports the mixed versions",
 			func() error { return awaitStatusText(ctx, first, "different versions") }},
+		{"the other nodes are upgraded under load", install(s.binary, 1, 2)},
 		{"the features of level 2 are refused", fromLevel1(household.checkGates)},
-		{"the node is rolled back", install(opts.Binary, 0)},
-		{"all nodes are upgraded", func() error {
+		{"all nodes are rolled back under load, and hold nothing new", install(opts.Binary, 0, 1, 2)},
+		{"all nodes are upgraded again", func() error {
+			// The test signs in over the admin socket. Version 0.1 rejects the setting, so only this start has it.
+			const setting = "GRANARY_ADMIN_ALLOW_HTTP_PASSWORDS"
 			for _, n := range c.Nodes {
-				n.Setenv("GRANARY_ADMIN_ALLOW_HTTP_PASSWORDS=true") // the test signs in over the admin socket
+				n.Setenv(setting + "=true")
+				defer n.Unsetenv(setting)
 			}
 			return install(s.binary, 0, 1, 2)()
 		}},
@@ -119,8 +123,8 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 				return c.killDuringMigration(ctx, n)
 			})
 		}},
-		{"the stores are intact, and the old version refuses them without a change",
-			func() error { return c.checkOldBinaryRefuses(ctx, s.binary) }},
+		{"the stores are intact, and both older versions refuse them without a change",
+			func() error { return c.checkOldBinariesRefuse(ctx, s.binary, opts.Binary) }},
 	} {
 		if step.run != nil && !s.runStep(step.name, step.run) {
 			return
@@ -144,7 +148,8 @@ func (c *populatedCluster) underLoad(ctx context.Context, node int, disturb func
 
 	var written []content.Content
 	for tick := time.Tick(100 * time.Millisecond); err == nil && len(done) == 0; <-tick {
-		v := content.Content{ID: uint64(len(written)), Size: []int64{100, 50_000}[len(written)%2]}
+		v := []content.Content{{Size: 100}, {Size: 50_000}, {Size: 50_000, Compressible: true}}[len(written)%3]
+		v.ID = uint64(len(written))
 		_, err = client.PutObject(ctx, bucket, fmt.Sprint(v.ID), v.Reader(), v.Size, "", "", minio.PutObjectOptions{})
 		if written = append(written, v); err == nil {
 			err = expectObject(ctx, client, bucket, fmt.Sprint(v.ID), v)
