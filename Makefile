@@ -23,7 +23,7 @@ STAMP = $(call link_flags,$(VERSION))
 PROGRAMS := $(ARCHS:%=$(BIN)/release/granary-%)
 OTHER_PLATFORMS ?= darwin-amd64 darwin-arm64 freebsd-amd64 freebsd-arm64
 
-.PHONY: help run test test-short test-long check vulnerabilities sim sim-fixed sim-cover mutants next-level e2e bench hostile clients \
+.PHONY: help run test test-long check vulnerabilities sim sim-fixed sim-cover mutants next-level e2e bench hostile clients \
 	figures latency latency-real uplink test-failpoints race crash fuzz release reproducible package check-package \
 	check-console check-journey console-speed check-chart check-containers bench-erasure bench-scale bench-harddisk
 
@@ -44,21 +44,20 @@ run: build ## Start a single-node store, with S3 on 127.0.0.1:3900
 ##@ Tests and static checks
 
 # Simulations, the compiler and the linker allocate heavily but retain little, so a high GOGC speeds them up.
-test test-short test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 400
+test test-long mutants race sim sim-fixed sim-cover: export GOGC ?= 400
 
 # Tests of real processes often wait, so more packages run at once than there are cores. The slowest packages start
 # first, or they would end up running alone. "make check" runs vet.
 GO_TEST := $(GO) test -vet=off -timeout 20m -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 TEST_PACKAGES := ./sim/world ./prod/internal/cli ./prod/internal/daemon ./sim/campaign ./...
 
-test: ## Run all Go tests
-	$(GO_TEST) $(TEST_PACKAGES)
+# A slow test runs only if -run selects it; see sim/testtier.
+test: ## Run the quick Go tests of every package; ALL=1 adds the slow ones
+	$(GO_TEST) $(if $(ALL),-run .) $(TEST_PACKAGES)
+	$(if $(ALL),,@echo 'The slow tests were skipped. "make test ALL=1" runs them too.')
 
 test-long: ## Run all Go tests with more seeds and random cases
-	LONG_TESTS=1 $(GO_TEST) -count=1 $(TEST_PACKAGES)
-
-test-short: ## Run the quick tests: no campaigns, real processes or long simulations
-	$(GO) test -short -vet=off ./...
+	LONG_TESTS=1 $(GO_TEST) -count=1 -run . $(TEST_PACKAGES)
 
 .PHONY: schema schema-release
 schema: ## Record the stored and transmitted formats of an unreleased feature level
@@ -149,7 +148,7 @@ e2e: next-level ## Test real processes with real clients while nodes are killed
 # TestGolden only parse commands and format their output.
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race \
+	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -run . \
 		-skip '^(TestQuestions|TestK2VStory|TestGuides|TestStatusAdvice|TestPages|TestGolden)$$' ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
@@ -158,7 +157,7 @@ clients: ## Run third-party clients and test suites (ONLY selects some)
 	$(GO) run ./bench clients -granary $(BIN)/granary -wan $(BIN)/wan $(if $(ONLY),-only $(ONLY))
 
 test-failpoints: ## Test crashes between the durable steps of the real stores
-	$(GO) test -tags failpoints ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/daemon
+	$(GO) test -tags failpoints -run . ./prod/internal/bolt ./prod/internal/diskfs ./prod/internal/tcp ./prod/internal/daemon
 
 crash: ## Kill real processes and cut their power N times, freeze one, fill a disk, drop packets, use NAT
 	$(GO) build -o $(BIN)/wan ./netsim/cmd/wan
@@ -290,7 +289,7 @@ fixtures: ## Write the data directories of RELEASE=X.Y.Z that all later builds m
 	$(GO) build -ldflags '-X granary/prod/internal/cli.version=$(RELEASE)' -o $(BIN)/granary-fixtures ./prod/cmd/granary
 	$(GO) test -vet=off -count=1 ./prod/compat -run TestGenerate -release '$(RELEASE)' \
 		-granary '$(abspath $(BIN))/granary-fixtures'
-	$(GO) test -vet=off -count=1 ./prod/compat
+	$(GO) test -vet=off -count=1 -run . ./prod/compat
 
 record-release: RELEASE = $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' prod/internal/cli/version.go)
 record-release: build ## Record the last commit as the release that prod/internal/cli/version.go names

@@ -20,7 +20,7 @@ import (
 
 // The bound equals the mean of simulated draws of the jitters.
 func TestBoundIsTheMeanOfDraws(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	three, err := netsim.Preset("3dc-100ms")
 	if err != nil {
 		t.Fatal(err)

@@ -54,7 +54,7 @@ func TestRegions(t *testing.T) {
 // TestPairsAreBounded checks that a layout that would take minutes and gigabytes to compute is rejected with
 // a remedy.
 func TestPairsAreBounded(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	var roles []Role
 	for i := range 65 {
 		roles = append(roles, role(i, fmt.Sprintf("z%d", i), terabyte))

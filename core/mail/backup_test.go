@@ -47,7 +47,7 @@ func (m memoryArchive) Delete(_ context.Context, name string) error {
 
 // playWithMutants runs a story that fails through check. It must pass as it is, and fail with each mutant.
 func playWithMutants(t *testing.T, story func(*scene), mutants ...string) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, mutant := range sched.MutantsToTest(mutants...) {
 		o := world.ThreeZoneOptions(1, 2*time.Millisecond)
 		if mutant != "" {

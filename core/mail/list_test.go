@@ -34,7 +34,7 @@ func mustEqual(t *rapid.T, what string, want, got any) {
 // TestListAgreesWithAMap compares a MessageList with a map after random changes, and checks that earlier
 // lists are unmodified.
 func TestListAgreesWithAMap(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	rapid.Check(t, func(t *rapid.T) {
 		list, model, edge := MessageList{}, map[UID]Message{}, rapid.SampledFrom(edges)
 		for range 6 {

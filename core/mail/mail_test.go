@@ -51,7 +51,7 @@ func second[A, B any](_ A, b B, err error) B { return must(b, err) }
 // play runs a story. In a build with mutants, the story must fail with each of the given ones.
 func play(t *testing.T, story func(*scene), mutants ...string) {
 	t.Helper()
-	testtier.SkipIfShort(t, "TestChangesVisibleAcrossZones", "TestLateMessageGetsNewUID")
+	testtier.SkipSlow(t, "TestChangesVisibleAcrossZones", "TestLateMessageGetsNewUID")
 	t.Parallel()
 	for _, mutant := range sched.MutantsToTest(mutants...) {
 		if mutant == "" {

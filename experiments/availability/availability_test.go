@@ -31,7 +31,7 @@ func run(t *testing.T, p params) [][]requestSample {
 }
 
 func TestOutputIsDeterministic(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	a, b := run(t, reduced()), run(t, reduced())
 	for i := range a {
 		if d := cmp.Diff(string(samplesCSV(a[i])), string(samplesCSV(b[i]))); d != "" {

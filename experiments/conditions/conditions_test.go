@@ -16,7 +16,7 @@ import (
 
 // The output of a run depends only on its seed.
 func TestOutputIsDeterministic(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	tables := func() string {
 		var cells [][]*run
 		for _, system := range []string{granary, raftTry, raftQueue} {
@@ -58,7 +58,7 @@ func TestDetectsLockHeldTwice(t *testing.T) {
 // TestContendedLockMakesProgress checks that clients polling a taken lock do not keep its holder from releasing
 // it. Each refused attempt reads the row, and may try to complete the holder's pending write.
 func TestContendedLockMakesProgress(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	r := &run{runConfig: runConfig{system: granary, seed: 1, clients: 32, shared: true, failedZone: noFailure,
 		window: time.Second}}
 	if err := r.measure(); err != nil {

@@ -14,7 +14,7 @@ import (
 
 // The output of a run depends only on its seed.
 func TestOutputIsDeterministic(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	p := params{seed: 3, trials: 8, writerDelays: []time.Duration{400 * time.Millisecond}}
 	var runs [2][]byte
 	for i := range runs {
@@ -40,9 +40,6 @@ func TestMonotonicReadsThroughS3(t *testing.T) {
 		{level: table.Monotonic, back: false},
 		{level: table.Eventual, back: true},
 	} {
-		if testing.Short() && tc.level == table.Eventual {
-			continue
-		}
 		c := levelResult{level: tc.level, writerDelay: 400 * time.Millisecond, trials: 60}
 		if err := c.measure(1); err != nil {
 			t.Fatal(err)

@@ -34,7 +34,7 @@ func TestPublishedTablesAreCurrent(t *testing.T) {
 
 // TestFullUplinkDoesNotCauseFallback checks that an upload over a saturated uplink still sends fragments.
 func TestFullUplinkDoesNotCauseFallback(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	r, err := measureTransfers(1, netsim.HomeTopology(1, 5*mbit, 5*mbit, 5*mbit), "STANDARD_IA", 8<<20)
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ func TestK2VNeedsTokensToReplaceValues(t *testing.T) {
 }
 
 func TestOutputIsDeterministic(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	p := params{seed: 1, clients: []int{3}, writes: 4}
 	one, err := measureAll(p)
 	if err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -48,37 +49,37 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 			s3lat.GetFirstByte: quorum * 110 / 100, s3lat.PutLastByte: 125 * ms},
 	}
 	for _, plan := range latencyPlans(s3lat.BaseOperations) {
-		if testing.Short() && (plan.Size != smallSize || plan.Idle > 0) {
-			continue
-		}
-		plan.Count = 30
-		if plan.Size != smallSize {
-			plan.Count = testtier.Repetitions(12, 30)
-		}
-		rows, err := p.measurePlan(0, plan)
-		if err != nil {
-			t.Fatal(err)
-		}
-		held := 0
-		for _, r := range rows {
-			if most, ok := limits[plan.Size][r.Operation]; ok {
-				held++
-				if r.Mean > most {
-					t.Errorf("%s of %d bytes after %v of rest: %v on the mean, want %v at most", r.Operation,
-						r.Size, r.Idle, r.Mean, most)
+		t.Run(fmt.Sprintf("size=%d,idle=%v", plan.Size, plan.Idle), func(t *testing.T) {
+			plan.Count = 30
+			if plan.Size != smallSize {
+				testtier.SkipSlow(t)
+				plan.Count = testtier.Repetitions(12, 30)
+			}
+			rows, err := p.measurePlan(0, plan)
+			if err != nil {
+				t.Fatal(err)
+			}
+			held := 0
+			for _, r := range rows {
+				if most, ok := limits[plan.Size][r.Operation]; ok {
+					held++
+					if r.Mean > most {
+						t.Errorf("%s of %d bytes after %v of rest: %v on the mean, want %v at most", r.Operation,
+							r.Size, r.Idle, r.Mean, most)
+					}
 				}
 			}
-		}
-		if held != len(limits[plan.Size]) {
-			t.Errorf("%d operations of %d were measured", held, len(limits[plan.Size]))
-		}
+			if held != len(limits[plan.Size]) {
+				t.Errorf("%d operations of %d were measured", held, len(limits[plan.Size]))
+			}
+		})
 	}
 }
 
 // A large object achieves 80 % of the bandwidth between two zones. It is written in a storage zone and read
 // through a gateway in a fourth zone.
 func TestLargeObjectThroughputBudget(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, jitter := range []time.Duration{0, 10 * ms} {
 		topology := mustLoad(t, gatewayTopology)
 		topology.Between.Jitter = jitter

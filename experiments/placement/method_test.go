@@ -78,7 +78,7 @@ func TestNoMovesWithoutChange(t *testing.T) {
 // gains. The same holds for straws with as many zones as replicas, because each zone then has exactly one
 // replica.
 func TestNoRipple(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	calm := map[string]int{"consistent hashing": 10, "try 1": 10, "rendezvous": 10, "straw": replicas}
 	for _, m := range allAlgorithms() {
 		zonesMax, calm := calm[m.name]

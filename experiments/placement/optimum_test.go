@@ -35,7 +35,7 @@ func TestVersionOf(t *testing.T) {
 
 // The minimum number of moves lies between the nodes' total load increase and the method's actual moves.
 func TestMinimumMoves(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(4) {
 		r := source(seed)
 		c := randomCluster(r, seed, 15, 5)

@@ -129,7 +129,7 @@ func replaceTable(readme []byte, table string) []byte {
 // The committed data comes from the current layout algorithm: the test repeats the optimum of the talk's
 // cluster.
 func TestDataIsCurrent(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	committed, err := os.ReadFile("events.csv")
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 // Each study produces identical output on every run.
 func TestOutputIsDeterministic(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	small := []scenario{randomScenario(8, 4)}
 	fewNodes, fewChanges := []partitionSetting{{9, 3, true}}, []driftSetting{{8, 4, 6}}
 	for name, run := range map[string]func(seeds int) ([]byte, error){

@@ -25,7 +25,7 @@ func reduced() params {
 }
 
 func TestOutputIsDeterministic(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	p := reduced()
 	p.reads = 100
 	var tables [2][]byte

@@ -17,10 +17,7 @@ import (
 // immediately, or if a gateway uses an outdated layout indefinitely. Steps can be disabled only in a build
 // with mutants.
 func TestReadAfterWriteDuringLayoutChangeUnderLoad(t *testing.T) {
-	clients := 4
-	if testing.Short() {
-		clients = 1
-	}
+	const clients = 4
 	for _, v := range variants {
 		if !sched.MutantRunsInThisBuild(strings.Join(v.mutants, "")) {
 			continue

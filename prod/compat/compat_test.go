@@ -21,7 +21,6 @@ import (
 
 // TestFixtures starts this build on copies of the data directories of every release.
 func TestFixtures(t *testing.T) {
-	testtier.SkipIfShort(t)
 	archives, err := filepath.Glob("testdata/*/*" + archiveSuffix)
 	check(t, err)
 	for _, archive := range archives {
@@ -46,6 +45,7 @@ func TestFixtures(t *testing.T) {
 			c.checkDataDirs()
 		})
 		t.Run(name+"/restore", func(t *testing.T) {
+			testtier.SkipSlow(t)
 			t.Parallel()
 			c := openFixture(t, fixture)
 			if c.SnapshotOnDisk {

@@ -16,7 +16,7 @@ import (
 
 // TestExtractProgram checks the description of the on-disk format, by running the reader that was written from it.
 func TestExtractProgram(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, program := range []string{"python3", "zstd"} {
 		_, err := exec.LookPath(program)
 		if err != nil && os.Getenv("CI") != "true" {

@@ -19,9 +19,8 @@ import (
 var seeds = testtier.Repetitions(3, 10)
 
 // TestSeeds runs whole clusters under faults. No checker may find a violation, and a seed that is run again
-// must have the same hash.
+// must have the same hash. It takes ten seconds, but is not marked as slow, because it checks the main promises.
 func TestSeeds(t *testing.T) {
-	testtier.SkipIfShort(t)
 	results := make(chan *Result, seeds)
 	t.Run("seed", func(t *testing.T) {
 		for seed := range uint64(seeds) {
@@ -101,7 +100,7 @@ func quickOptions() Options { return Options{Ops: 40, Span: 15 * time.Second} }
 
 // TestPlanRoundTrips checks that a plan can be written and parsed back, and then runs exactly like its seed.
 func TestPlanRoundTrips(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(5) {
 		p := DrawPlan(seed, quickOptions())
 		q, err := ReadPlan([]byte("# a comment\n\n" + p.String()))

@@ -36,7 +36,7 @@ func TestErasurePlansDrawEveryCodeAndFault(t *testing.T) {
 
 // A plan with a code passes after a round trip through its text, and ends with blocks stored as fragments.
 func TestErasurePlanPasses(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	for seed := uint64(0); ; seed++ {
 		drawn := DrawPlan(seed, Options{Focus: "erasure"})

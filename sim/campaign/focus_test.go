@@ -39,7 +39,7 @@ func TestSwarmDrawsEveryFaultKind(t *testing.T) {
 
 // A focused plan passes, and replays identically from its text, with or without the checks of liveness.
 func TestFocusedPlansReplay(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	pending := map[bool]bool{true: true, false: true} // by Config.SafetyOnly
 	for seed := uint64(0); len(pending) > 0; seed++ {

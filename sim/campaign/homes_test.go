@@ -37,7 +37,7 @@ func calmHomes() Options {
 }
 
 func TestCalmHomesSendEachBlockOnce(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	for seed := range uint64(8) {
 		r := RunSeed(seed, calmHomes())

@@ -17,7 +17,7 @@ func migrationOptions(resting bool) Options {
 // TestLayoutChanges: no checker finds a violation while layouts change and stores are lost, with anti-entropy
 // and without, and every change completes.
 func TestLayoutChanges(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	seeds := testtier.Repetitions(2, 6)
 	total := NewSummary()

@@ -14,7 +14,7 @@ import (
 // TestMailSeeds runs mail servers under faults. The first seed also has later days. Its plan is text, and
 // has the same hash when it runs again.
 func TestMailSeeds(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	for seed := uint64(1); seed <= uint64(testtier.Repetitions(1, 4)); seed++ {
 		p := DrawPlan(seed, Options{Mail: true})

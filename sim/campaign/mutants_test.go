@@ -157,7 +157,7 @@ func (m mutant) plan(t *testing.T) *Plan {
 // TestMutants enables mutants that break protocol steps. The expected checker must detect each within a few
 // seeds or in a hand-written plan. The remaining mutants are covered by tests of other packages.
 func TestMutants(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
@@ -178,7 +178,7 @@ func TestMutants(t *testing.T) {
 // TestShrink shrinks a plan that fails because of three of its operations. The result must fail in the same
 // way, with a fraction of the lines.
 func TestShrink(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	p := mutant{name: "quorum of one"}.plan(t)
 	p.Mutants = []string{"quorum of one"}
@@ -209,7 +209,7 @@ func TestShrink(t *testing.T) {
 
 // TestReportFiles checks that a failure report contains all its files.
 func TestReportFiles(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	o := quickOptions()
 	o.Mutants = []string{"quorum of one"}

@@ -8,7 +8,7 @@ import (
 
 // Rollback plans pass, and replay exactly from their text.
 func TestRollbackPlansPass(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	t.Parallel()
 	var r *Result
 	for seed := range uint64(testtier.Repetitions(1, 20)) {

@@ -228,7 +228,7 @@ func TestDurable(t *testing.T) {
 
 // TestHTMLOfLongHistory checks that only the operations around the violation are rendered.
 func TestHTMLOfLongHistory(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	h := regular(rand.New(rand.NewPCG(3, 2)), 6, 700, 1)
 	i := h.Begin(0, Op{Kind: Get, Key: "a", Value: 1, Size: -1})
 	h.End(0, i, OK)

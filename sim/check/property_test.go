@@ -120,7 +120,7 @@ func slowPasses(h *History, read *Op) bool {
 }
 
 func TestCheckersAgreeWithBruteForce(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	legal, illegal := 0, 0
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 1))

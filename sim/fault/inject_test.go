@@ -16,7 +16,7 @@ import (
 // formed returns a cluster of three machines a1, b1, c1 in three zones.
 func formed(t *testing.T) *world.World {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	w, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("three", 3, 1,
 		netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // The transport conformance suite passes on every kind of network and under every task order.
 func TestConformance(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	lossy, err := netsim.Preset("3dc-100ms")
 	if err != nil {
 		t.Fatal(err)

@@ -158,7 +158,7 @@ func (st *storm) fault() {
 }
 
 func runStorm(t *testing.T, seed uint64) *storm {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	topo := netsim.UniformTopology("storm", 2, 2, netsim.Path{Delay: 50 * ms, Jitter: 10 * ms, Loss: 1000},
 		netsim.Path{Delay: 250 * time.Microsecond, Bandwidth: 1e9})
 	topo.Zones[0].Up = 50e6

@@ -15,7 +15,7 @@ import (
 // play runs a scenario, and requires that all its steps happen.
 func play(t *testing.T, o Options, text string) enumerate.Result {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t, "TestNewReplicaTakesNoPurgedRow", "TestRetriedWriteLeavesOneVersion")
 	s, err := enumerate.Parse(text)
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestOperatorMergesWhenStatusAdvises(t *testing.T) {
 
 // The search of messages is left out, because discovering its messages takes several seconds.
 func TestSampleOfSearches(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	search, err := NewSearch([]string{Orders, Random}, DefaultReplicas, Options{}.Run)
 	if err != nil {
 		t.Fatal(err)

@@ -40,7 +40,7 @@ type alertChecker struct {
 // newAlertChecker returns a checker of three nodes in three zones, which are ordered by ID.
 func newAlertChecker(t *testing.T, seed uint64, mutant string) (*alertChecker, []*Machine) {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	topology := presetTopology(t, "3dc-100ms-flat")
 	topology.Nodes = oneOfEachZone(topology.Nodes)
 	o := DefaultOptions(seed, topology)

@@ -21,7 +21,10 @@ func presetTopology(t *testing.T, name string) netsim.Topology {
 // formed, which mutants may cause. The world is closed at the end of the test.
 func newFormedCluster(t *testing.T, o Options, mutants ...string) (*World, error) {
 	t.Helper()
-	testtier.SkipIfShort(t, "TestK2VStory")
+	testtier.SkipSlow(t, "TestAcknowledgedWritesSurvivePowerCut", "TestCatchUpWithoutReads",
+		"TestEveryReadKeepsItsLevel", "TestZoneLossBarelyAffectsLatency", "TestCheckFindsInjectedDamage",
+		"TestTooFewFragments", "TestK2VConditions", "TestObjectLockResponses", "TestRevocationReachesCutOffNode",
+		"TestAddAndDrain", "TestRoundTripBudgets")
 	o.Sched.Mutants = mutants
 	w, err := New(o)
 	if err != nil {

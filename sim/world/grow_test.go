@@ -16,7 +16,7 @@ import (
 // newUnjoinedMachines returns machines in as many zones, which run a program and are in no cluster.
 func newUnjoinedMachines(t *testing.T, seed uint64, machines int, p membership.BuildInfo) *World {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	w, err := New(DefaultOptions(seed,
 		netsim.UniformTopology("sites", machines, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})))
 	if err != nil {

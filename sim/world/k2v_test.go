@@ -163,7 +163,7 @@ func TestK2VRoundTripBudgets(t *testing.T) {
 // second write must get a later timestamp, so that a poll with a marker after the first write returns it.
 // Without the durable clock the poll misses it.
 func TestK2VClockSurvivesRestart(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, mutant := range sched.MutantsToTest("k2v: clock not restored") {
 		topology, err := netsim.Preset("3dc-100ms-flat")
 		if err != nil {

@@ -33,7 +33,7 @@ func sendAdminRequest(t *testing.T, w *World, at int, method, path, body string,
 // TestLayoutByAdmin: a layout change is staged at one node, planned at another and applied at a third, and
 // then appears in the history. That also works in a cluster with data.
 func TestLayoutByAdmin(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(3) {
 		topology, err := netsim.Preset("3dc-100ms-flat")
 		if err != nil {

@@ -180,7 +180,7 @@ func TestMergePausesExpirationAndReplication(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("merge: nothing is paused") {
 		o := threeSites(1)
 		o.LifecycleDay, o.Sched.Mutants = lifecycle.DayLength(time.Minute), []string{mutant}
-		testtier.SkipIfShort(t)
+		testtier.SkipSlow(t)
 		w, err := New(o)
 		if err != nil {
 			t.Fatal(err)

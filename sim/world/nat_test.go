@@ -106,7 +106,7 @@ func TestStopCheckSeesACutBetweenOtherNodes(t *testing.T) {
 // A join reports whether the new node's port is open. A node behind NAT has its invitations issued by a member
 // with an open port; if there is none, the join fails with an error that says so.
 func TestJoinBehindNAT(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	w, err := New(natOptions("onnon"))
 	if err != nil {
 		t.Fatal(err)

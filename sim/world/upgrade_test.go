@@ -113,7 +113,7 @@ func knowsVersions(t *testing.T, w *World) {
 // The upgrade is not finished. recordLevel stands for the FORMAT file of the last node.
 func newUpgradedWorld(t *testing.T, mutant string, recordLevel func(membership.FeatureLevel) error) *World {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	o := ThreeZoneOptions(1, 20*time.Millisecond)
 	if mutant != "" {
 		o.Sched.Mutants = []string{mutant}

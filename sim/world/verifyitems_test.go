@@ -92,7 +92,7 @@ func TestVerifyItems(t *testing.T) {
 
 // A full verification counts each K2V item once across batches and a crash, and is not misled by writes in progress.
 func TestVerifyManyItems(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	w, c := withBucket(t, threeSites(6))
 	var sorts []string
 	for i := range 600 {

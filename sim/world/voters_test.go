@@ -22,7 +22,7 @@ import (
 // nothing yet. It has a bucket, and a client of the third machine.
 func unevenWorld(t *testing.T, mutants ...string) (*World, *client) {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	topology := netsim.UniformTopology("uneven", 4, 2, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	n := topology.Nodes
 	topology.Nodes = []netsim.Node{n[0], n[1], n[2], n[4], n[6], n[7]}

@@ -63,7 +63,7 @@ func TestDefaultChecksum(t *testing.T) {
 // TestCopiedChecksum checks that a copy gets a full-object checksum even if its source has a composite
 // checksum.
 func TestCopiedChecksum(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	w := newWorld(t)
 	parts := []string{strings.Repeat("x", object.PartSizeMin), "end"}
 	for a := range auth.Algorithms {

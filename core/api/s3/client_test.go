@@ -96,7 +96,7 @@ func TestClientObjects(t *testing.T) {
 
 // TestClientChecksums has minio-go compute and compare the checksums of S3.
 func TestClientChecksums(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	c := newClient(t, minio.Options{TrailingHeaders: true})
 	data := strings.Repeat("0123456789abcdef", 11<<20/16)
 	for _, sum := range []minio.ChecksumType{minio.ChecksumCRC32, minio.ChecksumCRC32C,
@@ -147,7 +147,7 @@ func TestClientCopies(t *testing.T) {
 
 // TestClientLists pages through listings of both versions and deletes everything.
 func TestClientLists(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	c := newClient(t, minio.Options{})
 	for i := range 1500 {
 		c.w.put(fmt.Sprintf("dir %d/%04d", i%3, i), "x")

@@ -51,7 +51,7 @@ type placeCluster struct {
 
 // withPlaces runs a test in a task outside a new cluster. The test must not call t.Fatal.
 func withPlaces(t *testing.T, seed uint64, mutant string, test func(c *placeCluster)) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	o := world.ThreeZoneOptions(seed, placeRoundTrip)
 	o.Sched.Mutants, o.LifecycleDay = []string{mutant}, lifecycle.DayLength(placeDay)
 	w, err := world.New(o)

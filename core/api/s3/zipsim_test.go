@@ -36,7 +36,7 @@ type zipCluster struct {
 
 // newZipCluster stores count files, of which the first is too large to be prefetched.
 func newZipCluster(t *testing.T, count int, mutants ...string) *zipCluster {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	o := world.ThreeZoneOptions(1, 50*time.Millisecond)
 	o.Sched.Mutants = mutants
 	w, err := world.New(o)

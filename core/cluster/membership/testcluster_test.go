@@ -88,7 +88,8 @@ type machine struct {
 // newTestCluster starts n machines that belong to no cluster, each in its own zone, 20 ms apart.
 func newTestCluster(t *testing.T, seed uint64, n int, mutants ...string) *testCluster {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t, "TestConvergence", "TestApply", "TestConcurrentApplies", "TestFirstLayout",
+		"TestRemovedNodeIsRejected")
 	topology := netsim.UniformTopology("town", n, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
 	model, err := netsim.NewModel(topology)
 	if err != nil {

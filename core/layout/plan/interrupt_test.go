@@ -13,7 +13,7 @@ import (
 // TestInterrupt checks that BuildReport polls between variants, whose number grows with the cluster, and
 // fails at the first poll after the deadline.
 func TestInterrupt(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	const nodes = 20
 	in := ReportInput{Params: layout.Params{Replicas: 3, Partitions: 64}}
 	for i := range nodes {

@@ -93,7 +93,7 @@ func leastMoves(t testing.TB, prev, next *layout.Version, group bool) float64 {
 // TestMinimalMovesOfReferenceCluster checks that changes to the reference cluster move as few replicas as a
 // linear program over groups of partitions.
 func TestMinimalMovesOfReferenceCluster(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	first := make1(t, ReportInput{Roles: talk(), Params: layout.DefaultParams()}).Next
 	moves := map[string]int{"neptune-grows": 64, "io-doubled": 0, "fourth-zone": 113, "io-leaves": 256}
 	for _, e := range events() {
@@ -111,7 +111,7 @@ func TestMinimalMovesOfReferenceCluster(t *testing.T) {
 // TestMovesAreMinimal compares the number of moves with the full linear program, which has one variable per
 // partition and node.
 func TestMovesAreMinimal(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	cases, largest := testtier.Repetitions(60, 300), 4
 	for seed := range cases {
 		rng := rand.New(rand.NewPCG(uint64(seed), 7))

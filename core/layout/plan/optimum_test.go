@@ -233,7 +233,7 @@ func randomCluster(nodes, zones int) []layout.Role {
 // TestLargeClusters checks that the cut program is used when there are too many node classes, and that a few
 // disk sizes yield few classes.
 func TestLargeClusters(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	sizes := make([]layout.Role, 1000)
 	for i := range sizes {
 		sizes[i] = role(i+1, fmt.Sprintf("z%d", i%10), uint64(1+i/10%4)*4*terabyte)

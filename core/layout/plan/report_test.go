@@ -15,7 +15,7 @@ import (
 // TestReport runs random changes through BuildReport and checks that each report is consistent with itself
 // and with package layout.
 func TestReport(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	rapid.Check(t, func(t *rapid.T) {
 		c := genCluster().Draw(t, "before")
 		in := ReportInput{Roles: c.roles, Params: c.params}

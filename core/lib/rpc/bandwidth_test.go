@@ -11,7 +11,7 @@ import (
 // TestBandwidth checks that a link saturated for several seconds is measured to within 10%, and that an
 // unsaturated link has no estimate.
 func TestBandwidth(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	w := newTown(t, nil)
 	const rate = 5 << 20
 	path := netsim.Path{Delay: 50 * time.Millisecond, Bandwidth: netsim.BitRate(rate * 8)}

@@ -79,7 +79,7 @@ func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 // newHomes starts the named nodes, connects them, and lets them exchange pings for a few seconds.
 func newHomes(t *testing.T, spec homesSpec, names ...string) *homes {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	topology := netsim.UniformTopology("homes", 3, 3, spec.path, netsim.Path{})
 	for i := range topology.Zones {
 		topology.Zones[i].Up, topology.Zones[i].Queue = netsim.BitRate(8*spec.up), spec.queue

@@ -31,7 +31,7 @@ func newCluster(t testing.TB) *cluster {
 }
 
 func openCluster(t testing.TB) *cluster {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t, "TestStories")
 	w, err := world.NewMailWorld(world.ThreeZoneOptions(1, roundTrip))
 	if err != nil {
 		t.Fatal(err)

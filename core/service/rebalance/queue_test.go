@@ -155,7 +155,7 @@ func (f *fleet) left() (n int) {
 // TestConcurrentTransferLimit: no node exceeds its limit of concurrent incoming or outgoing transfers. All
 // data is copied although one node is dead and some transfers fail.
 func TestConcurrentTransferLimit(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(testtier.Repetitions(8, 40)) {
 		f := newFleet(t, seed)
 		steps := 0

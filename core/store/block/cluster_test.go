@@ -99,7 +99,8 @@ func (o topologyOf) FetchDocument(ctx context.Context, _ rt.NodeID) error {
 // newTestCluster starts n nodes; the mutants are on in all of them.
 func newTestCluster(t testing.TB, n int, o sched.Options) *testCluster {
 	t.Helper()
-	testtier.SkipIfShort(t, "TestReaderFindsDamage")
+	testtier.SkipSlow(t, "TestReaderFindsDamage", "TestScrubHeals", "TestResyncAfterAbsence",
+		"TestCodedBlockSurvivesAnyNode", "TestStoryRemovalAndUpload")
 	return newClusterOn(t, testcluster.FlatTopology(n, roundTrip), o)
 }
 

@@ -50,7 +50,7 @@ func (c *testCluster) timeUntil(done func() bool) time.Duration {
 
 // startCatchUp returns a node that has missed the given blocks, at the moment when its first reference arrives.
 func startCatchUp(t *testing.T, topo netsim.Topology, blocks [][]byte) (c *testCluster, late *testNode) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	c = newClusterOn(t, topo, sched.Options{Seed: 1})
 	c.paced, late = true, c.nodes[2]
 	for _, n := range c.nodes {

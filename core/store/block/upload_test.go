@@ -17,7 +17,7 @@ import (
 
 // newHomeCluster returns three connected nodes behind uplinks of the given rates.
 func newHomeCluster(t *testing.T, mutant string, uplinks ...netsim.BitRate) *testCluster {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	c := newClusterOn(t, netsim.HomeTopology(1, uplinks...), sched.Options{Seed: 1, Mutants: []string{mutant}})
 	for i, h := range c.nodes {
 		if err := h.release(9, block.Hash{byte(i)}); err != nil { // opens the connections

@@ -31,7 +31,7 @@ const (
 // succeed, and must fail with each of the mutants.
 func withCollection(t *testing.T, scenario func(*testCluster) error, mutants ...string) {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, mutant := range sched.MutantsToTest(mutants...) {
 		o := world.DefaultOptions(1, netsim.UniformTopology("town", 4, 1, netsim.Path{Delay: time.Millisecond},
 			netsim.Path{}))

@@ -48,7 +48,7 @@ func (a accountTest) awaitAnswer(request func() error) (err error) {
 // After a restore, the very first answers of the node refuse the sessions and invitations of the snapshot, unless
 // other replicas know better. Access keys and passwords work in either case.
 func TestRestoreEndsSessionsAndInvitations(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, test := range []struct {
 		name          string
 		nodes         int

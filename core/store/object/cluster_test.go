@@ -89,7 +89,8 @@ func flat() netsim.Topology { return testcluster.FlatTopology(3, roundTrip) }
 func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topology, gc table.GCConfig,
 	mutants ...string) *testCluster {
 	t.Helper()
-	testtier.SkipIfShort(t, "TestSizes")
+	testtier.SkipSlow(t, "TestSizes", "TestRemove", "TestNoQuorum", "TestDiskFaults", "TestVersions",
+		"TestMultipart", "TestConditions", "TestRetention")
 	o := simnet.DefaultOptions()
 	o.TCP.InitialWindow, o.TCP.KeepWindow = 1<<16, true
 	c := &testCluster{blockSize: blockSize, gc: gc,

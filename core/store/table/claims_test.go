@@ -16,14 +16,6 @@ import (
 // This file holds the smallest demonstrations of the claims in experiments/README.md. Each is followed by its
 // counter-example: the same scenario without the mechanism.
 
-// seedCount returns the number of seeds to try: all, or a fifth under -short.
-func seedCount(all int) int {
-	if testing.Short() {
-		return all / 5
-	}
-	return all
-}
-
 func (c *testCluster) isolate(n *testNode) {
 	c.T.Helper()
 	if err := c.Model.Isolate(n.Name); err != nil {

@@ -226,7 +226,7 @@ func (c *testCluster) openConnections() {
 }
 
 func TestListRowsOverANetwork(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(3) {
 		c := newTestCluster(t, seed, false)
 		c.openConnections()

@@ -221,7 +221,7 @@ func (c *testCluster) injectNetworkFaults(random func(int) int) {
 // A row that receives only conditional writes is a linearizable register, even for reads at the default
 // level. With concurrent plain writes, this holds for monotonic reads.
 func TestLinearizableConditionalWrites(t *testing.T) {
-	seeds := seedCount(testtier.Repetitions(25, 60))
+	seeds := testtier.Repetitions(25, 60)
 	for _, tc := range []struct {
 		level Consistency
 		plain bool
@@ -254,7 +254,7 @@ func TestLinearizableConditionalWrites(t *testing.T) {
 // TestConditionalAcrossPurgeMarks checks linearizability while each replica raises its purge mark at times of
 // its own, so that concurrent writes after a deletion begin different chains.
 func TestConditionalAcrossPurgeMarks(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed, false)
 		random, mark := c.Sched.Rand("purge marks"), c.stamp().Add(-time.Hour)

@@ -297,7 +297,7 @@ func (c *testCluster) runRegisterWorkload(level Consistency) (history []porcupin
 // At the monotonic level, a row is a linearizable register despite wrong clocks and partitions. porcupine
 // compares writes by their id, so a write that is retried with a higher stamp is the same write.
 func TestLinearizableAtMonotonicLevel(t *testing.T) {
-	ops, seeds := 0, seedCount(40)
+	ops, seeds := 0, 40
 	for seed := range uint64(seeds) {
 		c := newTestCluster(t, seed, false)
 		history := c.runRegisterWorkload(Monotonic)

@@ -78,7 +78,7 @@ func (n *testNode) sendPaxosRequest(ctx context.Context, to *testNode, req repli
 // still write the same keys, plainly and conditionally, both while the member answers and after it is
 // removed.
 func TestFutureTimestampsCannotBlockWrites(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, way := range ways {
 		for name, at := range map[string]func(*hlc.Clock) hlc.Stamp{
 			"greatest":           func(*hlc.Clock) hlc.Stamp { return math.MaxUint64 },

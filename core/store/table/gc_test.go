@@ -29,7 +29,7 @@ const (
 
 // newGCCluster has three nodes that collect what is older than testKeep when they are told to.
 func newGCCluster(t *testing.T, mutants ...string) *testCluster {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	c := newTestCluster(t, 2, false, mutants...)
 	c.openConnections()
 	return c

@@ -322,7 +322,7 @@ func pickAllReplicas(n int) func() []int {
 
 // For arbitrarily diverged replicas, the concatenated pages equal the folded listing of the joined rows.
 func TestListingIsTheFoldOfTheJoin(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		w := randomWorld(r, 1+r.IntN(3))
@@ -344,7 +344,7 @@ func TestListingIsTheFoldOfTheJoin(t *testing.T) {
 
 // Few rows of each group are live in the join, but many are live on individual replicas.
 func TestListingOfDivergentReplicas(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(1_500) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		w := randomWorld(r, 2+r.IntN(2))
@@ -372,7 +372,7 @@ func TestListingOfDivergentReplicas(t *testing.T) {
 // Each row's newest state is on two of three replicas. No row is missed, whichever two replicas answer a
 // round.
 func TestAnyReadQuorumListsAcknowledgedRows(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(10_000) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		w := randomWorld(r, 3)

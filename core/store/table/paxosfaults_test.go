@@ -45,7 +45,7 @@ const (
 var allPhases = []replica.Phase{replica.Prepare, replica.Accept, replica.FastAccept, replica.Learn}
 
 func newPaxosCluster(t *testing.T, mutant string) *paxosCluster {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	c := &paxosCluster{testCluster: newTestCluster(t, 0, false, mutant), faults: map[paxosLink]messageFate{}}
 	c.a, c.b, c.c, c.upgraded = c.nodes[0], c.nodes[1], c.nodes[2], true
 	c.openConnections()

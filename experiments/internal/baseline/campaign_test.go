@@ -31,7 +31,7 @@ func campaignFor(open testbed.OpenFunc) testbed.Campaign {
 // TestLinearizable runs each baseline under all faults that destroy no data, once also with values that are too
 // large to be sent with their rows.
 func TestLinearizable(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, s := range stores {
 		c, answered, all := campaignFor(s.open), 0, 0
 		results := slices.Collect(c.Results(1, 8))

@@ -58,7 +58,7 @@ func fast() Options {
 }
 
 func TestConformance(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	busy := fast()
 	busy.CheckpointBytes = 1 // a checkpoint for every commit
 	busy.FirstRowKey, busy.LargeValueBytes, busy.SlowDisk = nil, 2, true
@@ -312,7 +312,7 @@ var damages = map[string]func(r *rand.Rand, page []byte){
 
 // Check reports corruption without crashing the process.
 func TestCheckFindsDamage(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for name, f := range damages {
 		if _, err := CheckFile(damage(t, f), Options{}, nil); !errors.Is(err, kv.ErrFailed) {
 			t.Errorf("%s: %v", name, err)
@@ -323,7 +323,7 @@ func TestCheckFindsDamage(t *testing.T) {
 // Corruption encountered by a transaction fails the store, and is not mistaken for a caller's panic or a
 // missing key.
 func TestDamageFailsTheStore(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	uses := map[string]func(s *Store) error{
 		"get":     viewed(func(r kv.Reader) { r.Get([]byte{9}) }),
 		"ascend":  viewed(func(r kv.Reader) { r.Ascend(nil, nil, all) }),
@@ -453,7 +453,7 @@ func FuzzWrite(f *testing.F) {
 // A checkpoint modifies a bounded part of the file per transaction, even when each small row shares its page
 // with a large one.
 func TestCheckpointBatchesAreBounded(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), fast())
 	const size = 256 << 10
 	for _, value := range []string{strings.Repeat("x", size), ""} {

@@ -97,7 +97,7 @@ func TestCompactionWithLittleRoom(t *testing.T) {
 // After a mass deletion from the tree, checkpoints omit the freelist, a crash loses no free page, and compaction
 // returns the space.
 func TestMassDeletionFromTree(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	spare, opts := int64(1<<30), fast()
 	opts.FreeSpace = func() (int64, int64) { return spare, 0 }
 	m := newModel(t, 1, opts)

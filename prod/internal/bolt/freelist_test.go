@@ -86,7 +86,7 @@ func countSeeks(t testing.TB, s *Store, writes []overlay.Write, nearBytes int) (
 
 // TestCheckpointWritesInOrder checks that a checkpoint on a slow disk takes the first free pages of the file.
 func TestCheckpointWritesInOrder(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	opts := fast()
 	opts.SlowDisk = true
 	s, _ := open(t, filepath.Join(t.TempDir(), "kv"), opts)

@@ -218,7 +218,7 @@ func (m *model) withReaders(f func()) {
 // TestRandomOperations mixes commits, checkpoints, compactions, snapshots, readers and crashes. In the end, every
 // snapshot and every crash image must still have the content of its time.
 func TestRandomOperations(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, key := range []*encryption.Key{nil, encryption.NewKey(make([]byte, encryption.SecretSize))} {
 		seed, opts := rand.Uint64(), separating()
 		t.Log("seed", seed)

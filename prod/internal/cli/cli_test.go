@@ -171,7 +171,7 @@ func TestConfigKey(t *testing.T) {
 // TestGolden runs commands against a fake admin API, and compares their output and requests with the golden
 // files in testdata. The -update flag rewrites those files.
 func TestGolden(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for name, c := range map[string]struct {
 		args    string
 		answers map[string]string

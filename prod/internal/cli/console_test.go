@@ -14,7 +14,7 @@ import (
 // TestConsoleCommands checks that every command shown in the console parses, up to its first interpolated
 // value.
 func TestConsoleCommands(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	files, _ := filepath.Glob("../../../core/api/console/static/*.js")
 	valueFlag := regexp.MustCompile(`--(scope|code) $`) // its value is interpolated
 	shown, seen := regexp.MustCompile("command`granary ([^`$]*)"), 0

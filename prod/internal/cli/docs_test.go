@@ -24,7 +24,7 @@ var (
 
 // TestPages checks that every granary command in the documentation parses.
 func TestPages(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	pages, err := filepath.Glob("../../../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)

@@ -79,7 +79,7 @@ func startGranary(t *testing.T, dir string, args ...string) *process {
 // startGranaryWithInput is like startGranary, with in as standard input.
 func startGranaryWithInput(t *testing.T, dir, in string, args ...string) *process {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t, "TestDevServer", "TestInitAndJoinThreeZones")
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.Dir, cmd.Stdin = dir, strings.NewReader(in)
 	for _, pair := range os.Environ() {

@@ -33,7 +33,7 @@ type simCluster struct {
 }
 
 func newSimCluster(t *testing.T) *simCluster {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	topology := netsim.UniformTopology("three", 3, 1, netsim.Path{Delay: 5 * time.Millisecond}, netsim.Path{})
 	topology.Nodes = append(topology.Nodes, netsim.Node{Name: "a2", Zone: "a"})
 	o := world.DefaultOptions(1, topology)

@@ -90,7 +90,7 @@ func TestRollingRestart(t *testing.T) {
 
 // TestCapacityAboveDisks checks that init and layout apply need a confirmation for a capacity far above the disks.
 func TestCapacityAboveDisks(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	dir := t.TempDir()
 	run := func(wantCode int, want string, args ...string) {
 		t.Helper()

@@ -34,7 +34,7 @@ type sandbox struct {
 }
 
 func newSandbox(t *testing.T) *sandbox {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	s := &sandbox{t: t, dir: t.TempDir(), nodes: map[string]*process{}, secret: "correct horse battery staple"}
 	program, err := os.Executable()
 	if err == nil {

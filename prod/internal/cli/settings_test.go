@@ -32,7 +32,7 @@ type testStore struct {
 
 // startTestStore starts a --dev store with the access key anna.
 func startTestStore(t *testing.T, flags ...string) *testStore {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	s := &testStore{t: t, dir: t.TempDir()}
 	s.server = startGranary(t, s.dir, append([]string{"server", "--dev", "--s3-listen", "127.0.0.1:0"}, flags...)...)
 	s.server.awaitOutput(`eval "\$\(granary env\)"`)

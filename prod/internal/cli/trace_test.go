@@ -16,7 +16,7 @@ import (
 // TestTraceAndSlowRequestLog checks that a real server reports a request under the same ID in the live trace, the
 // slow-request log and the audit log. Its threshold makes every request slow.
 func TestTraceAndSlowRequestLog(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	dir := t.TempDir()
 	server := startGranary(t, dir, "server", "--dev", "--s3-listen", "127.0.0.1:0", "--set", "log.slow_request=1ns",
 		"--set", "audit.file=audit")

@@ -18,7 +18,7 @@ import (
 
 // After damage to any file that identifies the disks, adopting them brings back every block.
 func TestAdoptDisk(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	base := t.TempDir()
 	data, a, b, key := filepath.Join(base, "data"), filepath.Join(base, "a"), filepath.Join(base, "b"), base+"/key"
 	mustSucceed(t, os.WriteFile(key, []byte(strings.Repeat("ab", 32)+"\n"), 0o600))

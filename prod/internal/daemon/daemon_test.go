@@ -60,7 +60,8 @@ func options(folder string) Options {
 // start starts a daemon that the end of the test stops.
 func start(t testing.TB, opts Options) *Daemon {
 	t.Helper()
-	testtier.SkipIfShort(t, "TestDisksContainNoPlaintextMail")
+	testtier.SkipSlow(t, "TestDev", "TestDataDirIsPrivate", "TestStopFinishesRequests", "TestSeveralDisks",
+		"TestEncryption", "TestSnapshots", "TestDisksContainNoPlaintextMail")
 	d, err := Start(context.Background(), opts)
 	if err != nil {
 		t.Fatalf("%v\n%v", err, opts.Log)

@@ -99,7 +99,7 @@ func countFiles(t *testing.T, disk string) int {
 // A node grows from one disk to three, loses one and gets it back, and drains another. It never writes to the
 // wrong disk.
 func TestSeveralDisks(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	base := t.TempDir()
 	a, b, c := filepath.Join(base, "data", "blocks"), filepath.Join(base, "b"), filepath.Join(base, "c")
 	s := &multiDiskStore{t: t, opts: options(filepath.Join(base, "data")), data: make([]byte, 12<<20)}

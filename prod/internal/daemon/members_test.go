@@ -56,7 +56,7 @@ func writeTempFile(t *testing.T, content string) string {
 // optionsFromGuide returns the options of a node with the guide's configuration, but on free loopback ports.
 func optionsFromGuide(t *testing.T, text string) Options {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	loaded, err := config.Load(config.Sources{File: writeTempFile(t, guideBlock(t, text))})
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 )
 
 func TestPasskeySignIn(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	const origin, password = "https://home.example", "walnut tree"
 	opts := options(t.TempDir())
 	opts.Config.Admin.Listen, opts.Config.Admin.URL = "127.0.0.1:0", origin

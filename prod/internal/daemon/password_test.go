@@ -14,7 +14,7 @@ import (
 )
 
 func TestPasswordSignIn(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	opts := options(t.TempDir())
 	opts.Config.Admin.Listen, opts.Config.S3.TrustedProxies = "127.0.0.1:0", []string{"127.0.0.1"}
 	opts.Config.Audit.File = filepath.Join(t.TempDir(), "audit")

@@ -15,7 +15,7 @@ import (
 // CheckConfigFiles rejects exactly the configurations with which the node fails to start, and one with which it would
 // wait for its only block disk.
 func TestCheckConfigFilesAgreesWithStart(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	opts, dir := newPopulatedStore(t), t.TempDir()
 	missing, junk, key := filepath.Join(dir, "missing", "file"), filepath.Join(dir, "junk"), filepath.Join(dir, "key")
 	for path, text := range map[string]string{junk: "junk", key: strings.Repeat("ab", 32) + "\n"} {

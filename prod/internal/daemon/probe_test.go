@@ -107,7 +107,7 @@ func TestOnlyDiskIsLateReadOnlyAndOutOfInodes(t *testing.T) {
 
 // A node without a cluster restarts when a data directory appears at its path, and changes none of its files.
 func TestLateDataDir(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	base := t.TempDir()
 	path, late := filepath.Join(base, "data"), filepath.Join(base, "late")
 	opts := options(path)

@@ -84,7 +84,7 @@ type signInFixture struct {
 }
 
 func startHousehold(t *testing.T) signInFixture {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	d, _ := startConsole(t)
 	p := &outside.Provider{Now: time.Now, ClientID: "console", ClientSecret: "secret"}
 	server := httptest.NewUnstartedServer(p)

@@ -26,7 +26,7 @@ func onSmallDisk(t *testing.T, f func(dir string)) {
 		f(dir)
 		return
 	}
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	dir := t.TempDir()
 	mount := fmt.Sprintf(`mount -t tmpfs -o size=%d none "$0" && exec "$@"`, smallDiskSize)
 	if out, err := exec.Command("unshare", "-rm", "sh", "-c", mount, dir, "true").CombinedOutput(); err != nil {

@@ -15,7 +15,7 @@ import (
 
 // An array of several disks passes the conformance tests of a single disk.
 func TestArrayConformance(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	disktest.Run(t, func(t *testing.T) disktest.DiskHarness {
 		var machines []*machine
 		for range 3 {

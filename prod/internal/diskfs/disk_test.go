@@ -65,7 +65,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestConformance(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for name, key := range map[string]*encryption.Key{"plain": nil,
 		"encrypted": encryption.NewKey(make([]byte, encryption.SecretSize))} {
 		t.Run(name, func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestEncryptedFiles(t *testing.T) {
 }
 
 func TestNoSync(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	m := newMachine(t)
 	m.opts.NoSync = true
 	h := block.Hash{1}

@@ -18,7 +18,7 @@ import (
 
 // TestPowerCutsOnBlockDisk checks rules 1 and 2.
 func TestPowerCutsOnBlockDisk(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	m, h := newMachine(t), block.Hash{1}
 	m.opts.Root = filepath.Join(powercut.TempDir(t), "disk")
 	env := sched.New(rt.NodeID{1}, sched.Options{})

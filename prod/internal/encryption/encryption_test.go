@@ -134,7 +134,7 @@ func BenchmarkKey(b *testing.B) {
 // TestSeal checks that only the right passphrase decrypts a sealed message, and that any modification is
 // detected.
 func TestSeal(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	const word = "correct horse"
 	text, err := EncryptWithPassphrase([]byte("secret"), word)
 	if err != nil || bytes.Contains(text, []byte("secret")) {

@@ -90,7 +90,7 @@ func importMailKey(t *testing.T, d *daemon.Daemon) daemon.DevCredentials {
 
 func newRig(t *testing.T, change func(*mail.Config)) *rig {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t, "TestLMTP", "TestSubmissionRequiresOwnAddress")
 	c := config.Default()
 	c.Data.Dir, c.S3.Listen, c.K2V.Listen = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0"
 	c.Data.Fsync, c.Metadata.Fsync = false, false

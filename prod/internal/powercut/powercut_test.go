@@ -29,7 +29,7 @@ func TestEverySyncIsListed(t *testing.T) {
 		if s.verdict == "" {
 			t.Errorf("prod/%s:%d: %s lacks a line for: %s", s.file, s.line, tableName, s.name)
 		} else if !strings.HasPrefix(s.verdict, "none: ") && !slices.Contains(tests, s.verdict) {
-			t.Errorf("%s: %q is neither a reason nor a test of make test that calls Record", s.name, s.verdict)
+			t.Errorf("%s: %q is neither a reason nor a test without build tags that calls Record", s.name, s.verdict)
 		}
 	}
 	for name := range unused {

@@ -33,7 +33,7 @@ func node(t testing.TB, n byte) rpctest.Node {
 }
 
 func TestConformance(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	rpctest.Run(t, func(t *testing.T) rpctest.World {
 		return rpctest.World{
 			Nodes: [2]rpctest.Node{node(t, 10), node(t, 20)},

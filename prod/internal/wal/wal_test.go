@@ -205,7 +205,7 @@ func TestModel(t *testing.T) {
 // TestPowerCut checks that earlier records survive, whichever subset of an interrupted Append's pages reaches
 // the disk.
 func TestPowerCut(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		path, l := create(t, seed+1)

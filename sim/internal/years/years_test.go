@@ -9,7 +9,7 @@ import (
 
 func growthOf(t *testing.T, o Options) string {
 	t.Helper()
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t, "TestYearsFailWithoutGC")
 	report, err := Run(o)
 	if err != nil {
 		t.Fatal(err)

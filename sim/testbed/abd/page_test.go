@@ -21,7 +21,7 @@ var generatedBlock = regexp.MustCompile("(?s)(<!-- (file|output): (\\S+) -->\n``
 // TestPage compares the listings, the outputs and the diagram of the tutorial with this package. After -update,
 // check that the text of the page still describes them.
 func TestPage(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	steps := map[string]func(*testing.T){"TestLinearizable": TestLinearizable, "TestLatency": TestLatency,
 		"TestEnumerateBug": TestEnumerateBug, "TestEnumerateFixed": TestEnumerateFixed,
 		"TestWithoutWriteBack": func(t *testing.T) {

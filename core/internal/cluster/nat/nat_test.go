@@ -69,7 +69,7 @@ func TestOpenPortsUseNoTunnels(t *testing.T) {
 // Liveness: within 15 seconds of any sequence of faults, all running hosts can call each other, provided that one
 // with an open port is among them. No tunnels are left over.
 func TestConnectionsRecoverFromFaults(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(12) {
 		c := newCluster(t, seed, "oonnn", 1)
 		random := c.sched.Rand("test")

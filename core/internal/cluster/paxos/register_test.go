@@ -232,7 +232,7 @@ func (c *testCluster) check(err error) {
 
 // TestLinearizable checks that a register's history is linearizable under crashes and network partitions.
 func TestLinearizable(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	swaps, unknown := 0, 0
 	for seed := range uint64(60) {
 		c := newTestCluster(t, seed)

@@ -62,7 +62,7 @@ func options(seed uint64) sched.Options {
 
 // TestStorm runs the stress test under many schedules.
 func TestStorm(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(20) {
 		s := sched.New(options(seed))
 		rpctest.RunStressTest(t, world(t, s))

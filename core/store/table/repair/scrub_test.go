@@ -11,7 +11,7 @@ import (
 
 // The scrub finds a corrupt row that no request reads, and the row is repaired. Readable rows are unchanged.
 func TestScrubFindsCorruptionInUnreadRows(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(3) {
 		c, rows := newPopulatedCluster(t, seed, 3000)
 		a := c.nodes[0]

@@ -35,7 +35,7 @@ func randomMarks(r *rand.Rand, seed uint64, n int) marks {
 
 // One sync session makes two replicas identical in every table, whatever their initial rows.
 func TestSyncIsAJoin(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(6) {
 		c := newCluster(t, seed)
 		a, b := c.nodes[0], c.nodes[1]
@@ -74,7 +74,7 @@ func TestSyncIsAJoin(t *testing.T) {
 
 // Two stores that differ in 10 of a bucket's 100,000 rows converge with few round trips and little traffic.
 func TestSyncOfFewDifferences(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	const rows = 100_000
 	c := newCluster(t, 2)
 	a, b := c.nodes[0], c.nodes[1]
@@ -189,7 +189,7 @@ func TestFullReplicaStillMergesDeletions(t *testing.T) {
 
 // Rows that are spread over many hash prefixes, as block references are, move by the hundred in each round trip.
 func TestSyncOfScatteredRows(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	const rows = 2048
 	c := newCluster(t, 0)
 	a, b := c.nodes[0], c.nodes[1]

@@ -46,7 +46,7 @@ func newPopulatedCluster(t *testing.T, seed uint64, n int, mutants ...string) (c
 // An unreadable row is neither voted on nor overwritten. After repair it matches the other replicas and the
 // digests are correct, for any number of neighboring rows. A row that no other replica has is removed.
 func TestRowRepair(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(3) {
 		c, rows := newPopulatedCluster(t, seed, 2000)
 		a := c.nodes[0]

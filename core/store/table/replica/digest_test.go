@@ -77,7 +77,7 @@ func digestKeys() (keys [][]byte) {
 // The incrementally maintained digests match a recomputation after any sequence of inserts, updates,
 // removals, rollbacks, and lost or restored parts.
 func TestDigestsEqualARecount(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 21))
 		d, w := newDigestFixture(), newWriter()
@@ -110,7 +110,7 @@ func TestDigestsEqualARecount(t *testing.T) {
 // Some rows are corrupted while neighboring rows are inserted, updated and removed, splitting their ranges.
 // Once every unreadable row is repaired or removed, the digests match a recomputation.
 func TestDigestsAfterCorruption(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for seed := range uint64(8) {
 		r := rand.New(rand.NewPCG(seed, 24))
 		d, w := newDigestFixture(), newWriter()

@@ -23,7 +23,7 @@ func startCluster(t *testing.T, seed uint64, mutant string) *testbed.Cluster {
 // A partitioned leader is unaware that a new leader has been elected. The ReadIndex heartbeats detect this;
 // without them its clients would read overwritten values.
 func TestPartitionedLeaderServesNoStaleReads(t *testing.T) {
-	testtier.SkipIfShort(t)
+	testtier.SkipSlow(t)
 	for _, mutant := range sched.MutantsToTest("raftlog/read without index") {
 		stale := 0
 		for seed := range uint64(60) { // different phases of the leader's clock

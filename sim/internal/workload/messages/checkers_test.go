@@ -11,14 +11,12 @@ import (
 	"granary/core/mail"
 	"granary/core/mail/mime"
 	"granary/sim/check"
-	"granary/sim/testtier"
 	"granary/sim/world"
 )
 
 // TestCheckersDetectDamage checks the checkers that examine the store instead of the history. It changes the
 // store behind the workload's back, as a defect would, and expects each of them to report that.
 func TestCheckersDetectDamage(t *testing.T) {
-	testtier.SkipIfShort(t)
 	w, err := world.New(world.ThreeZoneOptions(1, 2*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func checkClaim(tree fs.FS, text string) (problems []string) {
 		switch {
 		case !found:
 			problems = append(problems, link[2]+" has no "+name)
-		case strings.Contains(body, ".Skip"):
+		case strings.Contains(body, "t.Skip"): // not testtier.SkipSlow, which skips nothing under -run
 			problems = append(problems, name+" skips itself")
 		case !commandRuns(fields["Command"], name, path.Dir(file)):
 			problems = append(problems, "the command does not run "+name)

@@ -10,15 +10,15 @@ import (
 	"golang.org/x/tools/go/analysis/analysistest"
 	"golang.org/x/tools/go/analysis/checker"
 	"golang.org/x/tools/go/packages"
+
+	"granary/sim/testtier"
 )
 
 // TestCanary runs the analyzer over packages that break every rule, each marked by a want comment, and over
 // clean ones. It fails if a fault is missed, if something else is reported, or if the canary does not try a
 // ban of the table.
 func TestCanary(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
+	testtier.SkipSlow(t)
 	results := analysistest.Run(t, analysistest.TestData(), Analyzer,
 		"granary/core/canary", "granary/core/rt", "granary/netsim/canary", "granary/netsim/wan",
 		"granary/sim/canary", "granary/sim/sched", "granary/prod/free")
@@ -114,9 +114,6 @@ func typedPackages(t *testing.T) []*packages.Package {
 
 // TestDeterminism runs the analyzer over the repository and logs every suppression.
 func TestDeterminism(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
 	root := rootOf(t)
 	var sound []*packages.Package
 	for _, p := range typedPackages(t) {

@@ -18,9 +18,6 @@ var release = flag.Bool("release", false, "mark the feature levels of this build
 
 // TestSchema checks that schema.txt lists every format of the program, and that no released one has changed.
 func TestSchema(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
 	const schemaPath, releasedPath = "schema/schema.txt", "schema/released.txt"
 	check := func(err error) {
 		t.Helper()

@@ -13,9 +13,6 @@ import (
 
 // TestPublicSignatures checks that another module can name every type that a public package asks for or returns.
 func TestPublicSignatures(t *testing.T) {
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
 	public := 0
 	for _, p := range typedPackages(t) {
 		if !slices.ContainsFunc(p.Syntax, func(f *ast.File) bool { return strings.Contains(f.Doc.Text(), isAPI) }) {
