@@ -21,6 +21,9 @@ func findMutantTests(mutants []string) (tests, packages []string, err error) {
 	named := map[string]bool{}
 	byDir := map[string][]*ast.File{}
 	err = filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if path == "bin" {
+			return fs.SkipDir // other make targets may be writing their overlays there
+		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
