@@ -50,9 +50,11 @@ func TestLatencyBudgetAcrossZones(t *testing.T) {
 	}
 	for _, plan := range latencyPlans(s3lat.BaseOperations) {
 		t.Run(fmt.Sprintf("size=%d,idle=%v", plan.Size, plan.Idle), func(t *testing.T) {
+			if plan.Size != smallSize || plan.Idle > 0 {
+				testtier.SkipSlow(t)
+			}
 			plan.Count = 30
 			if plan.Size != smallSize {
-				testtier.SkipSlow(t)
 				plan.Count = testtier.Repetitions(12, 30)
 			}
 			rows, err := p.measurePlan(0, plan)

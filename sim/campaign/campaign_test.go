@@ -19,12 +19,15 @@ import (
 var seeds = testtier.Repetitions(3, 10)
 
 // TestSeeds runs whole clusters under faults. No checker may find a violation, and a seed that is run again
-// must have the same hash. It takes ten seconds, but is not marked as slow, because it checks the main promises.
+// must have the same hash. The first seed is among the quick tests, because it checks the main promises.
 func TestSeeds(t *testing.T) {
 	results := make(chan *Result, seeds)
 	t.Run("seed", func(t *testing.T) {
 		for seed := range uint64(seeds) {
 			t.Run("", func(t *testing.T) {
+				if seed > 0 {
+					testtier.SkipSlow(t)
+				}
 				t.Parallel()
 				r := RunSeed(seed, Options{})
 				results <- r
@@ -40,7 +43,7 @@ func TestSeeds(t *testing.T) {
 		}
 	})
 	close(results)
-	total := NewSummary()
+	total, runs := NewSummary(), len(results)
 	for r := range results {
 		total.Add(r)
 		if r.Ops < 300 {
@@ -48,8 +51,8 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	t.Log(total)
-	if len(total.Hashes) != seeds {
-		t.Errorf("%d distinct hashes of %d seeds", len(total.Hashes), seeds)
+	if len(total.Hashes) != runs {
+		t.Errorf("%d distinct hashes of %d seeds", len(total.Hashes), runs)
 	}
 }
 

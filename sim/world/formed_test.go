@@ -22,9 +22,8 @@ func presetTopology(t *testing.T, name string) netsim.Topology {
 func newFormedCluster(t *testing.T, o Options, mutants ...string) (*World, error) {
 	t.Helper()
 	testtier.SkipSlow(t, "TestAcknowledgedWritesSurvivePowerCut", "TestCatchUpWithoutReads",
-		"TestEveryReadKeepsItsLevel", "TestZoneLossBarelyAffectsLatency", "TestCheckFindsInjectedDamage",
-		"TestTooFewFragments", "TestK2VConditions", "TestObjectLockResponses", "TestRevocationReachesCutOffNode",
-		"TestAddAndDrain", "TestRoundTripBudgets")
+		"TestEveryReadKeepsItsLevel", "TestCheckFindsInjectedDamage", "TestTooFewFragments", "TestK2VConditions",
+		"TestObjectLockResponses", "TestRevocationReachesCutOffNode", "TestRoundTripBudgets")
 	o.Sched.Mutants = mutants
 	w, err := New(o)
 	if err != nil {

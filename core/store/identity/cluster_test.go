@@ -20,7 +20,7 @@ type testCluster struct {
 
 func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 	t.Helper()
-	testtier.SkipSlow(t, "TestTokens", "TestRotation", "TestKeysExpire", "TestInvitationWorksOnce")
+	testtier.SkipSlow(t, "TestTokens", "TestRotation", "TestKeysExpire")
 	o := world.DefaultOptions(seed, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50

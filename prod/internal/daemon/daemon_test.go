@@ -61,7 +61,7 @@ func options(folder string) Options {
 func start(t testing.TB, opts Options) *Daemon {
 	t.Helper()
 	testtier.SkipSlow(t, "TestDev", "TestDataDirIsPrivate", "TestStopFinishesRequests", "TestSeveralDisks",
-		"TestEncryption", "TestSnapshots", "TestDisksContainNoPlaintextMail")
+		"TestEncryption", "TestSnapshots")
 	d, err := Start(context.Background(), opts)
 	if err != nil {
 		t.Fatalf("%v\n%v", err, opts.Log)

@@ -32,7 +32,7 @@ type result struct {
 // simulate runs a plan against a store of three nodes. If crash is set, the nodes crash and restart.
 func simulate(t *testing.T, seed uint64, s *store, crash bool, tweak func(*Options)) result {
 	t.Helper()
-	testtier.SkipSlow(t, "TestCorrectStorePasses", "TestBrokenStores")
+	testtier.SkipSlow(t, "TestCorrectStorePasses")
 	const nodes = 3
 	sim := sched.New(sched.Options{Seed: seed, Shuffle: true, YieldPerMille: 20})
 	defer sim.Stop()

@@ -92,6 +92,7 @@ var typedPackagesCache []*packages.Package
 // typedPackages type-checks the deterministic packages and those of prod, once for all tests.
 func typedPackages(t *testing.T) []*packages.Package {
 	t.Helper()
+	testtier.SkipSlow(t)
 	if typedPackagesCache != nil {
 		return typedPackagesCache
 	}

@@ -11,7 +11,7 @@
 //  4. Sizes. [CheckSizeLimits] limits the length of files and lines, and [LongFuncs] lists long functions.
 //  5. Formats. Nothing that a released version stores or sends may change; see the subpackage schema.
 //
-// go test ./sim/tools/internal/lint applies all rules to the whole module. The analyzer also runs as a vet tool:
+// go test -run . ./sim/tools/internal/lint applies all rules to the whole module. The analyzer is also a vet tool:
 //
 //	go build -o detlint ./sim/tools/detlint && go vet -vettool=./detlint ./...
 //
