@@ -42,6 +42,7 @@ func compatibilityPage() string {
 	p.rules("Headers", "Header", operation.HeaderRules, []string{
 		"Headers that are not in this table are ignored, because clients send telemetry, versions and hints.",
 		"The table also applies to form fields, and to query parameters, with which presigned URLs carry headers.",
+		"PostObject takes these values only from the fields before its file, because its policy covers nothing else.",
 		"A parameter named `x-amz-*` is always a header. Others, such as `If-None-Match`, are headers in writes and",
 		"presigned reads, except with Signature Version 2. A parameter with the checksum of an empty body is",
 		"ignored, because SDKs add one when they presign a URL.",
