@@ -118,6 +118,14 @@ func TestNewReplicaTakesNoPurgedRow(t *testing.T) {
 	}
 }
 
+// A store that is lost while a snapshot is being restored starts empty. The restoration does not go on in it.
+func TestStoreIsLostDuringRestoration(t *testing.T) {
+	result := play(t, Options{}, "replicas=2 subject=object state=live; stall a; reload a; wipe a")
+	if result.Failed() {
+		t.Errorf("violations %v, error %v", result.Violations, result.Err)
+	}
+}
+
 func hasViolation(r enumerate.Result, kind check.ViolationKind) bool {
 	return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Kind == kind })
 }

@@ -10,7 +10,7 @@ import (
 // snapshot restore".
 func (w *World) RollBackToSnapshot(m *Machine, b machine.Backup) {
 	w.RollBack(m, b)
-	m.needsNewIdentity = true
+	m.restoredSnapshot = m.KV
 }
 
 // RestoreSnapshot stops a machine, calls RollBackToSnapshot, and runs the simulation until the node has started again.

@@ -119,8 +119,9 @@ type Machine struct {
 
 	extraDisks []*disk.Image
 	destroyed  bool
-	// needsNewIdentity is set from RollBackToSnapshot until the next start.
-	needsNewIdentity bool
+	// restoredSnapshot is the store that RollBackToSnapshot installed, until it has been given a new identity. A fault
+	// may replace the store before that.
+	restoredSnapshot *memkv.DiskImage
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -215,11 +216,11 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	if w.opts.wrapStore != nil {
 		store = w.opts.wrapStore(env, store)
 	}
-	if m.needsNewIdentity {
+	if m.restoredSnapshot == m.KV {
 		if _, err := node.RenewStoreIdentity(env.Background(), env, store, d); err != nil {
 			return nil, err
 		}
-		m.needsNewIdentity = false
+		m.restoredSnapshot = nil
 	}
 	cfg := rpc.DefaultConfig()
 	cfg.EncodeSelf = w.opts.EncodeSelf
