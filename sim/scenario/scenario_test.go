@@ -88,6 +88,9 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
 			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
 				"remove b; wait purge"},
+		{mutant: "revert: an object row arrives alone", want: check.Stale,
+			scenario: "replicas=2 subject=version state=purged more-keys=15 seed=347; wait 874ms; wait 1.252s; heal; " +
+				"isolate a; load create,remove,get,inspect,create,create,remove,put over 48ms; shrink a"},
 		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
 			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},

@@ -372,3 +372,47 @@ func TestVersionWithoutObjectRow(t *testing.T) {
 		c.checkContentRows()
 	}
 }
+
+// TestObjectRowWithoutVersion: the object row of an unacknowledged write has spread, and the only replica with its
+// version row is lost. Reads return the version, so it is also listed, and it stays when it is overwritten.
+func TestObjectRowWithoutVersion(t *testing.T) {
+	for _, test := range []struct {
+		name       string
+		versioning bucket.Versioning
+		restored   bool // the object row was written because a newer version had been deleted
+		want       string
+	}{
+		{name: "written", versioning: bucket.Versioned, want: "k:3* k:2 k:1"},
+		{name: "restored", versioning: bucket.Versioned, restored: true, want: "k:3* k:2 k:1"},
+		{name: "null", versioning: bucket.Suspended, want: "k:3* k:20"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			c := newTestCluster(t, 67, 0)
+			a := c.nodes[0]
+			c.setVersioning(test.versioning)
+			a.writes("k", "1")
+			c.Run(time.Second)
+
+			v := model.Version{ID: VersionID{9}, Stamp: a.now(), State: model.StateComplete, Size: 2, Inline: true,
+				ETag: model.NewETag("etag"), Versioning: test.versioning}
+			if test.restored {
+				v.Amended = replica.Head{Stamp: v.Stamp + 1, ID: VersionID{10}}
+			}
+			a.must(func(ctx context.Context, s *Store) error {
+				object, err := s.rows.Objects.EncodeRow([]byte("k"), model.ObjectRow{Winner: v})
+				payload, _ := s.rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),
+					model.ContentRow{Data: []byte("22")})
+				return errors.Join(err, a.tables.Apply(ctx, model.PartitionKeyOf(testBucket),
+					[]replica.Row{payload, object}))
+			})
+			c.Run(time.Second)
+			a.expect("k", "", "22")
+
+			c.setVersioning(bucket.Versioned)
+			a.writes("k", "333")
+			a.lists(test.want)
+			a.expect("k", v.S3VersionID(), "22")
+			c.checkContentRows()
+		})
+	}
+}

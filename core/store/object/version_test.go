@@ -325,7 +325,7 @@ func TestConcurrentVersionChanges(t *testing.T) {
 }
 
 // TestRetriedWriteLeavesOneVersion: a write that is retried because its first timestamp was too old leaves
-// exactly one version.
+// exactly one version, above the delete marker that caused the retry.
 func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 	c := newTestCluster(t, 24, 16*kib)
 	c.setVersioning(bucket.Versioned)
@@ -341,12 +341,12 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 		name := a.writes(k, data)
 		c.Run(time.Second)
 		a.expect(k, "", data, name, data)
-		if got, want := a.versions(VersionsQuery{Prefix: string(k), Max: 9}), fmt.Sprintf("%s:%d*", k,
-			size); got != want {
+		want := fmt.Sprintf("%s:%d* %s:marker", k, size, k)
+		if got := a.versions(VersionsQuery{Prefix: string(k), Max: 9}); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 		a.removes(k, name)
-		a.expect(k, "", "-")
+		a.expect(k, "", "marker")
 	}
 	c.checkContentRows()
 }

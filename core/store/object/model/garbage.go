@@ -64,9 +64,14 @@ func ParseGarbageSortKey(sort []byte) (k Key, id [16]byte, ok bool) {
 	return Key(UnescapePrefix(sort[:n-2])), [16]byte(sort[n:]), true
 }
 
-// onObjectMerge is the merge hook of the object table. It keeps the overwritten version as a noncurrent
-// version or discards its content, and records the write in the change feed.
+// onObjectMerge is the merge hook of the object table. It makes sure that the new version has a version row, keeps the
+// overwritten version as a noncurrent version or discards its content, and records the write in the change feed.
 func (t *Tables) onObjectMerge(tx *replica.Tx, at replica.Address, old *ObjectRow, in, joined ObjectRow) error {
+	if old == nil || old.Winner.Head() != joined.Winner.Head() {
+		if err := t.ensureVersionRow(tx, Key(at.Sort), joined.Winner); err != nil {
+			return err
+		}
+	}
 	if old != nil {
 		if err := t.retireVersion(tx, at.Sort, old.Winner, joined.Winner); err != nil {
 			return err

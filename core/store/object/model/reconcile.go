@@ -79,6 +79,26 @@ func (t *Tables) IsObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 	return hides, errors.Join(nullErr, err)
 }
 
+// ensureVersionRow stores the version row of v, which has just become the state of the object row, if this replica
+// lacks it. A write sends both rows together, but reads, Paxos rounds and anti-entropy copy one row at a time. If the
+// write was never acknowledged, the only replica with the version row may then be lost.
+//
+// This cannot revive a deleted version, because its tombstone is kept until every replica has replaced the object row.
+func (t *Tables) ensureVersionRow(tx *replica.Tx, k Key, v Version) error {
+	// A quorum has decided each amendment, so an amended version has its row on other replicas.
+	if v.Versioning == bucket.Unversioned || !v.IsListable() || v.SourceAmended != 0 {
+		return nil
+	}
+	v.Amended = replica.Head{} // if set, it is the head of the write that restored the object row
+
+	// A corrupt row must not fail the merge of another row. It is repaired from another replica.
+	row, found, err := t.Versions.Get(&tx.Reader, v.SortKey(k))
+	if err != nil || found && row.Winner.Head().Compare(v.Head()) >= 0 {
+		return nil
+	}
+	return t.Versions.Merge(tx, v.SortKey(k), ObjectRow{Winner: v})
+}
+
 // onRowLoss runs after an object row or a version row was removed because no replica can read it. The object row of a
 // versioned key is a copy of its newest version row, so either one can be rebuilt from the other.
 func (t *Tables) onRowLoss(tx *replica.Tx, k Key) error {
