@@ -416,3 +416,35 @@ func TestObjectRowWithoutVersion(t *testing.T) {
 		})
 	}
 }
+
+// TestVersionsOfOneWriteShareContent: a write was retried, and the record that its first version has moved is lost with
+// the only replica that had it. Either version stays readable when the other is deleted, and the last frees the content.
+func TestVersionsOfOneWriteShareContent(t *testing.T) {
+	for _, size := range []int{10, 50 * kib} { // in a row, and in blocks
+		for deleted := range 2 {
+			c := reclaimCluster(t, 68)
+			c.setVersioning(bucket.Versioned)
+			a, data := c.nodes[0], string(content(1, size))
+			names := []string{a.writes("k", data)}
+			c.Run(time.Second)
+			a.must(func(ctx context.Context, s *Store) error {
+				first, err := s.readVersion(ctx, testBucket, "k", names[0])
+				retry := first.WithHead(replica.Head{Stamp: first.Stamp + 1})
+				names = append(names, retry.S3VersionID())
+				rows, _ := s.rows.BuildRows("k", retry)
+				return errors.Join(err, a.tables.Apply(ctx, model.PartitionKeyOf(testBucket), rows))
+			})
+			c.Run(time.Minute)
+			a.writes("k", "newer")
+
+			a.removes("k", names[deleted])
+			c.Run(30 * time.Minute)
+			a.expect("k", names[1-deleted], data)
+
+			a.removes("k", names[1-deleted])
+			c.Run(30 * time.Minute)
+			a.lists("k:5*")
+			c.checkContentRows()
+		}
+	}
+}

@@ -22,11 +22,11 @@ type GarbageRow struct {
 	At     hlc.Stamp `cbor:"1,keyasint"`
 	Owners []byte    `cbor:"2,keyasint"`           // owner IDs, sorted and concatenated
 	Size   int64     `cbor:"3,keyasint,omitempty"` // content size in bytes, where known
-	// Unreferenced is set if no local row was known to reference the owners. A version or another garbage row
-	// may reference them by the time this row is collected.
+	// Unreferenced is set if no local row was known to reference the owners. Another garbage row may list them by
+	// the time this row is collected.
 	Unreferenced bool `cbor:"4,keyasint,omitempty"`
-	// OfUpload is set if the ID in the sort key is that of an upload. Concurrent completions may have created
-	// several versions from it, which share the owners.
+	// OfUpload is set if the ID in the sort key is that of an upload. Only version 0.1 reads it: without it, that
+	// version does not look for other versions that share the owners.
 	OfUpload bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -98,12 +98,15 @@ func (t *Tables) onObjectCollect(tx *replica.Tx, at replica.Address, old ObjectR
 
 // discardContent releases the content of a version that was overwritten or deleted at timestamp at. An inline
 // payload is dropped immediately, since this replica has the complete replacement. Blocks are recorded as
-// garbage and kept until all reads have ended and every replica has the replacement. unreferenced sets
-// GarbageRow.Unreferenced.
+// garbage and kept until all reads have ended and every replica has the replacement. Either is kept while another
+// version references it. unreferenced sets GarbageRow.Unreferenced.
 func (t *Tables) discardContent(tx *replica.Tx, key []byte, loser Version, at hlc.Stamp, unreferenced bool) error {
 	switch {
 	case loser.Inline:
-		t.Contents.Drop(tx, ContentSortKey(key, block.Owner(loser.ID), 0))
+		// A corrupt version row counts as a reference. Its repair records all content of the key as possible garbage.
+		if other, err := t.findVersionByOwner(&tx.Reader, key, block.Owner(loser.ID)); other == nil && err == nil {
+			t.Contents.Drop(tx, ContentSortKey(key, block.Owner(loser.ID), 0))
+		}
 		return nil
 	case !loser.HasBlocks():
 		return nil
@@ -194,8 +197,8 @@ func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) e
 		// recorded the completion was lost.
 		referenced := needed[owner] || t.findAttemptByOwner(&tx.Reader, key, owner) != nil
 
-		// Another completion of the same upload may share the owner.
-		if !referenced && g.OfUpload {
+		// Another completion of the same upload, or another attempt of the same write, may share the owner.
+		if !referenced {
 			other, err := t.findVersionByOwner(&tx.Reader, key, owner)
 			if err != nil {
 				return err
@@ -203,7 +206,7 @@ func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) e
 			referenced = other != nil
 		}
 		if !referenced && g.Unreferenced {
-			if referenced, err = t.hasOtherReference(&tx.Reader, key, owner); err != nil {
+			if referenced, err = t.isListedAsGarbage(&tx.Reader, key, owner); err != nil {
 				return err
 			}
 		}
@@ -238,14 +241,6 @@ func (t *Tables) currentOwners(reader *replica.Reader, key []byte) (map[block.Ow
 func (t *Tables) HasContent(reader *replica.Reader, key []byte, owner block.Owner) bool {
 	start := GarbageSortKey(key, owner)
 	return t.Contents.HasRowInRange(reader, start, PrefixEnd(start))
-}
-
-// hasOtherReference reports whether a version row or a garbage row of the key references owner.
-func (t *Tables) hasOtherReference(reader *replica.Reader, key []byte, owner block.Owner) (bool, error) {
-	if of, err := t.findVersionByOwner(reader, key, owner); of != nil || err != nil {
-		return true, err
-	}
-	return t.isListedAsGarbage(reader, key, owner)
 }
 
 // freeOwnerContent drops an owner's content rows and schedules the release of its block references. References
