@@ -16,6 +16,7 @@ import (
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
+	"granary/sim/sched"
 )
 
 // changes returns what a consumer has not taken, in words, and takes it.
@@ -105,6 +106,39 @@ func TestChangeFeedHasConditionalWriteSpreadByReader(t *testing.T) {
 		}
 		if got := c.nodes[1].changes(bucket.Notifier); !strings.HasPrefix(got, "put k") {
 			t.Errorf("versioning %v: the feed has %q, want the creation of k", b.Versioning, got)
+		}
+	}
+}
+
+// TestChangeFeedHasVersionDeletionSpreadByReader checks that the deletion of a version is in the feed even if its
+// coordinator restarts before announcing the decision, and a reader finds it first.
+func TestChangeFeedHasVersionDeletionSpreadByReader(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("blind 4: a repaired change of a version has no event") {
+		c := newClusterOf(t, 3, 1<<20, flat(), table.GCConfig{}, mutant)
+		c.setBucket(bucket.Versioned, bucket.Notifier)
+		coordinator, reader := c.nodes[0], c.nodes[1]
+		version := coordinator.writes("k", "1")
+		coordinator.changes(bucket.Notifier)
+
+		coordinator.Env.Go("delete", func() {
+			request := []RemoveRequest{{Key: "k", Version: version}}
+			coordinator.store.Remove(coordinator.Env.Background(), versionedBucket, request)
+		})
+		c.Run(roundTrip * 7 / 4) // all replicas have accepted, and their replies are under way
+		coordinator.crash()
+		coordinator.boot()
+		c.Run(time.Second)
+		if reader.version("k", version) == "1" {
+			t.Fatal("the deletion was not decided")
+		}
+
+		for _, n := range c.nodes {
+			n.start()
+		}
+		c.Run(5 * time.Minute)
+		got := reader.changes(bucket.Notifier)
+		if reported := strings.Contains(got, "gone k"+version); reported != (mutant == "") {
+			t.Errorf("mutant %q: the version is deleted, and the feed has %q", mutant, got)
 		}
 	}
 }

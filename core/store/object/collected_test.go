@@ -7,11 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/migration"
 	"granary/core/lib/hlc"
 	"granary/core/lib/kv"
 	"granary/core/lib/kv/keyspace"
 	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
+	"granary/sim/sched"
 )
 
 // remove deletes an object.
@@ -174,6 +177,65 @@ func TestLateRowDoesNotResurrectObject(t *testing.T) {
 		c.checkContentRows()
 		a.startPut("k", content(2, 50*kib))
 	}
+}
+
+// TestBallotDoesNotResurrectObject: a store is restored from before an object was deleted and collected. The recovery
+// that precedes its copy stores a new ballot in the object's old row. The object must stay deleted.
+func TestBallotDoesNotResurrectObject(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("blind 4: a ballot keeps a purged row alive") {
+		c := reclaimCluster(t, 45, mutant)
+		a, restored := c.nodes[0], c.nodes[2]
+		a.writes("k", "old")
+		c.Run(time.Second)
+		image := restored.copyOf("k")
+		a.remove("k")
+		c.awaitCollection("k")
+
+		c.isolate(a) // so that its proposal stays pending, and is never decided
+		if a.do(func(ctx context.Context, s *Store) error {
+			_, err := putWith(ctx, s, plainBucket, "k", []byte("new"), WriteOptions{Condition: Condition{Absent: true}})
+			return err
+		}) == nil {
+			t.Fatal("a write was acknowledged without a quorum")
+		}
+
+		restored.must(func(ctx context.Context, _ *Store) error {
+			return restored.local.Update(ctx, func(w kv.Writer) error {
+				kv.DeleteRange(w, []byte(keyspace.GCState), kv.PrefixEnd([]byte(keyspace.GCState)))
+				migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(w)
+				return nil
+			})
+		})
+		restored.deliverRows(replica.Bootstrap, image)
+		c.heal()
+		c.Run(time.Minute)
+		restored.resync()
+
+		if got := restored.version("k", ""); (got == "old") != (mutant != "") {
+			t.Errorf("mutant %q: a read of the deleted object returns %q", mutant, got)
+		}
+	}
+}
+
+// resync has a replacement store copy the other replicas, after which it is in sync.
+func (n *testNode) resync() {
+	n.c.T.Helper()
+	n.must(func(ctx context.Context, _ *Store) error {
+		for _, source := range n.c.nodes {
+			if source == n {
+				continue
+			}
+			_, err := n.tables.TakeOver(ctx, source.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+				migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
+			if err != nil {
+				return err
+			}
+		}
+		return n.local.Update(ctx, func(w kv.Writer) error {
+			migration.Guard{Newest: 1, ReadFence: 1, Synced: 1}.Put(w)
+			return nil
+		})
+	})
 }
 
 // TestReadRepairSkipsCollectedContent: read repair reaches replicas that have since collected the object's

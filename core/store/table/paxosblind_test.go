@@ -5,7 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"granary/core/cluster/migration"
+	"granary/core/layout"
 	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
 // A proposal is a regular one on one replica, a fast one on another, and missing on the third. It is not decided, so a
@@ -66,4 +69,76 @@ func playBallotFromBeforePurge(c *paxosCluster) error {
 	c.raisePurgeMark(c.stamp().Add(-time.Hour), c.c)
 	late := replica.PaxosRequest{Phase: replica.Prepare, Ballot: replica.Ballot{Stamp: c.stamp().Add(-2 * time.Hour)}}
 	return brokenIf(c.performs(c.c, late), "a replica has admitted a ballot below its purge mark")
+}
+
+// prepareOnly starts a write of the free lock that misses the fast path, and whose Prepare message does not reach one
+// replica. Its Accept messages are held.
+func (c *paxosCluster) prepareOnly(n *testNode, holder byte, missed string) *writeOutcome {
+	c.set(lost, n, "abc", replica.FastAccept)
+	c.set(lost, n, missed, replica.Prepare)
+	c.set(held, n, "abc", replica.Accept)
+
+	// take would wait so long that the backoff of a preempted write outlasts its deadline.
+	o := &writeOutcome{err: errRunning}
+	n.Env.Go("write", func() { _, o.err = n.takeLock(n.Env.Background(), holder, 0, uint16(holder)) })
+	c.Run(3 * roundTrip)
+	return o
+}
+
+// checkOneWinner reports a broken promise unless exactly one of two writes of the free lock has succeeded.
+func checkOneWinner(first, second *writeOutcome) error {
+	return brokenIf((first.err == nil) == (second.err == nil), "two writes of the free lock returned %v and %v",
+		first.err, second.err)
+}
+
+// A replica promises two ballots and loses its store. Its replacement then receives both proposals, the lower first.
+func playPromiseOfLostStore(c *paxosCluster) error {
+	first := c.prepareOnly(c.a, 1, "b")
+	second := c.prepareOnly(c.b, 2, "a")
+	c.set(delivered, c.a, "b", replica.Prepare)
+	c.set(delivered, c.b, "a", replica.Prepare)
+	c.replaceStore(c.c)
+	c.resync(c.c)
+
+	c.set(delivered, c.a, "ac", replica.Accept)
+	c.Run(time.Second)
+	c.heal()
+	return checkOneWinner(first, second)
+}
+
+// A replica accepts a proposal whose Prepare message it has missed, and then receives one with a lower ballot.
+func playAcceptWithoutPrepare(c *paxosCluster) error {
+	first := c.prepareOnly(c.a, 1, "")
+	second := c.prepareOnly(c.b, 2, "c")
+	c.set(lost, c.b, "a", replica.Accept)
+	c.set(lost, c.b, "abc", replica.Learn)
+	c.set(delivered, c.b, "bc", replica.Accept)
+	c.Run(time.Second)
+	c.require(second.err)
+
+	c.set(lost, c.a, "b", replica.Prepare)
+	c.set(delivered, c.a, "abc", replica.Accept)
+	c.Run(replica.WriteTimeout)
+	return checkOneWinner(first, second)
+}
+
+// A fast proposal is delayed until the layout has changed, and the new replicas have copied the old one.
+func playFastProposalAfterCopy(c *paxosCluster) error {
+	c.View.Live = []layout.QuorumSet{layout.MajorityQuorumSet(1, c.View.Live[0].Nodes[:1])}
+	c.set(held, c.b, "a", replica.FastAccept)
+	write := c.take(c.b, 1, 0)
+
+	c.changeLayout("bc")
+	for _, n := range []*testNode{c.b, c.c} {
+		c.do(n, func(ctx context.Context) {
+			_, err := n.tables.TakeOver(ctx, c.a.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
+				migration.SourceRequirement{Fenced: 2, Synced: 1}, func(context.Context, int) error { return nil })
+			c.require(err)
+		})
+	}
+	c.heal()
+	c.require(write.err)
+
+	c.retireLayout()
+	return brokenIf(c.read(c.b, Monotonic).Holder != 1, "a read misses the acknowledged write")
 }

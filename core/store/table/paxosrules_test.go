@@ -66,6 +66,9 @@ func TestConditionalRules(t *testing.T) {
 		{play: playProposalOfTwoKinds, mutants: []string{"blind 3: a read adds up acceptances of different ballots"}},
 		{play: playMonotonicReadDuringMigration,
 			mutants: []string{"blind 3: the read set alone makes a read monotonic"}},
+		{play: playPromiseOfLostStore, mutants: []string{"blind 4: a copy ignores a promise without a proposal"}},
+		{play: playAcceptWithoutPrepare, mutants: []string{"blind 4: an accept makes no promise"}},
+		{play: playFastProposalAfterCopy, mutants: []string{"blind 4: only prepare checks the write fence"}},
 	} {
 		for _, mutant := range sched.MutantsToTest(tc.mutants...) {
 			t.Run(strings.TrimPrefix(tc.mutants[0], "conditional: "), func(t *testing.T) {
