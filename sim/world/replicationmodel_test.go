@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"granary/core/node"
 	"granary/core/s3/auth"
@@ -72,6 +73,32 @@ func (e *externalStore) expectEqual(t *testing.T) {
 	e.settle(t)
 	if diff := cmp.Diff(e.w.describeVersions(t, "photos"), e.w.describeVersions(t, "there")); diff != "" {
 		t.Errorf("(-source +destination)\n%s", diff)
+	}
+}
+
+// expectEqualObjects is like expectEqual for a destination without versioning, which has only the current versions.
+func (e *externalStore) expectEqualObjects(t *testing.T) {
+	t.Helper()
+	e.settle(t)
+	var current []string
+	described := e.w.describeVersions(t, "photos")
+	for i, v := range e.w.versions(t, "photos") {
+		if v.Latest && !v.Marker {
+			current = append(current, described[i])
+		}
+	}
+	if diff := cmp.Diff(current, e.w.describeVersions(t, "there"), cmpopts.EquateEmpty()); diff != "" {
+		t.Errorf("(-source +destination)\n%s", diff)
+	}
+}
+
+// withSourceVersions returns a setup that enables versioning on the source only.
+func withSourceVersions(t *testing.T) func(*World) {
+	return func(w *World) {
+		if err := w.SetVersioning("photos", bucket.Versioned); err != nil {
+			t.Fatal(err)
+		}
+		w.mustRun(t, 5*time.Second)
 	}
 }
 
@@ -203,12 +230,15 @@ func (c randomChanges) run(e *externalStore, steps int) {
 // TestReplicationModel applies random changes under faults, and checks that an empty backlog means that both buckets
 // have the same state.
 func TestReplicationModel(t *testing.T) {
-	for seed := range uint64(testtier.Repetitions(4, 8)) {
-		mode := []string{"unversioned", "versioned", "suspended", "locked"}[seed%4]
+	for seed := range uint64(testtier.Repetitions(5, 10)) {
+		mode := []string{"unversioned", "versioned", "suspended", "locked", "versioned source"}[seed%5]
 		t.Run(fmt.Sprint(mode, seed), func(t *testing.T) {
-			setup := func(*World) {}
-			if mode != "unversioned" {
-				setup = withVersions(t, mode == "locked")
+			setup, expectEqual := withVersions(t, mode == "locked"), (*externalStore).expectEqual
+			switch mode {
+			case "unversioned":
+				setup = func(*World) {}
+			case "versioned source":
+				setup, expectEqual = withSourceVersions(t), (*externalStore).expectEqualObjects
 			}
 			w, c, e := newReplicatedBucket(t, seed, true, setup)
 			m := randomChanges{c, w.Sched.Rand("replication model"), mode == "locked"}
@@ -217,7 +247,40 @@ func TestReplicationModel(t *testing.T) {
 					c.ok(w.SetVersioning("photos", bucket.Suspended))
 				}
 				m.run(e, 30)
-				e.expectEqual(t)
+				expectEqual(e, t)
+			}
+		})
+	}
+}
+
+// TestReplicationFollowsInterruptedChange: a change to the current version is in the feed before the object row
+// reflects it. A destination without versioning receives its outcome, wherever its coordinator crashes.
+func TestReplicationFollowsInterruptedChange(t *testing.T) {
+	const tags = "<Tagging><TagSet><Tag><Key>n</Key><Value>1</Value></Tag></TagSet></Tagging>"
+	for name, change := range map[string]func(c *client, version string){
+		"deletion": func(c *client, version string) { c.do("DELETE", "/photos/k?versionId="+version, nil) },
+		"tags": func(c *client, _ string) {
+			c.do("PUT", "/photos/k?tagging", []byte(tags), "Content-Md5", contentMD5(tags))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, c, e := newReplicatedBucket(t, 1, true, withSourceVersions(t))
+			for c.at = range w.Machines {
+				for delay := 150 * time.Millisecond; delay < 400*time.Millisecond; delay += 100 * time.Millisecond {
+					c.hangUp = 0
+					if c.at > 0 { // the first node deletes a key's only version
+						c.expect(200, "PUT", "/photos/k", []byte("older"))
+					}
+					written := c.do("PUT", "/photos/k", []byte(fmt.Sprint(c.at, delay)))
+					e.settle(t)
+
+					c.hangUp = delay
+					change(c, written.Header().Get("X-Amz-Version-Id"))
+					w.Crash(w.Machines[c.at])
+					w.mustRun(t, time.Second)
+					w.BootIfDown(w.Machines[c.at])
+					e.expectEqualObjects(t)
+				}
 			}
 		})
 	}

@@ -8,13 +8,16 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
+	"granary/core/internal/store/object/changefeed"
 	"granary/core/lib/rpc"
 	s3client "granary/core/s3/client"
 	"granary/core/s3/transfer"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/core/store/object/model"
 )
 
 // syncKey brings the destination to the current state of one key: it copies what the destination lacks, and
@@ -30,10 +33,22 @@ func (br *bucketReplicator) syncKey(ctx context.Context, it keyChanges) error {
 	case dest.versions:
 		return br.syncVersions(ctx, dest, it)
 	}
+
+	// No later change announces that the current version has caught up with these.
+	if slices.ContainsFunc(it.changes, editsVersion) {
+		if err := br.w.Objects.FinishVersionChanges(ctx, br.id, it.key); err != nil {
+			return err
+		}
+	}
 	if err = br.syncCurrent(ctx, dest, it.key); errors.Is(err, s3client.ErrDotSegment) {
 		return br.unlessDeleted(ctx, dest, it.key, err)
 	}
 	return err
+}
+
+// editsVersion reports whether a change deletes or amends an existing version.
+func editsVersion(c changefeed.Change) bool {
+	return c.Version != "" && (c.Kind == model.VersionDeleted || c.Kind == model.MetadataChanged)
 }
 
 // unlessDeleted returns the reason for which a key could not be sent, unless that reason is permanent and the key

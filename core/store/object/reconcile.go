@@ -81,6 +81,14 @@ func (s *Store) reconcileObjectRow(ctx context.Context, b bucket.BucketID, k Key
 	}
 }
 
+// FinishVersionChanges makes reads of a key reflect every deletion and amendment of its versions that was decided
+// before the call. A consumer of the change feed can learn of such a change earlier than readers do.
+//
+// Errors: ErrConflict, *quorum.Error, bucket.ErrWriteLocked. Cost: 2 round trips if no change is unfinished.
+func (s *Store) FinishVersionChanges(ctx context.Context, b bucket.BucketID, k Key) error {
+	return s.reconcileObjectRow(ctx, b, k, model.Version{})
+}
+
 // reconcileForRead brings a key's object row up to date with its version rows, for a reader that has seen an
 // unfinished amendment or deletion of a version. Eventually consistent reads skip this step.
 func (s *Store) reconcileForRead(ctx context.Context, b bucket.BucketID, k Key, seen model.Version) error {

@@ -418,7 +418,7 @@ func TestObjectRowWithoutVersion(t *testing.T) {
 }
 
 // TestVersionsOfOneWriteShareContent: a write was retried, and the record that its first version has moved is lost with
-// the only replica that had it. Either version stays readable when the other is deleted, and the last frees the content.
+// the only replica that had it. Either version stays readable when the other is deleted. The last frees the content.
 func TestVersionsOfOneWriteShareContent(t *testing.T) {
 	for _, size := range []int{10, 50 * kib} { // in a row, and in blocks
 		for deleted := range 2 {

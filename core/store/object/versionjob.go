@@ -118,7 +118,7 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 		return err
 	}
 
-	if err := j.s.reconcileObjectRow(ctx, b, k, model.Version{}); err != nil {
+	if err := j.s.FinishVersionChanges(ctx, b, k); err != nil {
 		return err
 	}
 	now, err := j.s.readCurrentVersion(ctx, b, k)
