@@ -143,6 +143,21 @@ func TestChangeFeedHasVersionDeletionSpreadByReader(t *testing.T) {
 	}
 }
 
+// TestDeletionOfLastVersionIsOneChange: the tombstone that then replaces the object row is no change of its own.
+func TestDeletionOfLastVersionIsOneChange(t *testing.T) {
+	c := newTestCluster(t, 4, 1<<20)
+	c.setBucket(bucket.Versioned, bucket.Notifier)
+	a := c.nodes[0]
+	version := a.writes("k", "1")
+	a.changes(bucket.Notifier)
+
+	a.removes("k", version)
+	c.Run(time.Second)
+	if got, want := a.changes(bucket.Notifier), "gone k"+version+" 0"; got != want {
+		t.Errorf("the feed has %q, want %q", got, want)
+	}
+}
+
 // TestChangeFeedNamesVersions: a change carries the ID of the version that it created, amended or deleted.
 func TestChangeFeedNamesVersions(t *testing.T) {
 	c := newTestCluster(t, 4, 1<<20)
