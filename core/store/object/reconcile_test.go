@@ -174,6 +174,33 @@ func TestLateVersion(t *testing.T) {
 	c.checkContentRows()
 }
 
+// TestLateVersionArrivesInCopy is like TestLateVersion, but every replica receives the version while it copies the
+// partition from another, as in a layout change.
+func TestLateVersionArrivesInCopy(t *testing.T) {
+	c := newTestCluster(t, 63, 0)
+	c.setVersioning(bucket.Versioned)
+	a := c.nodes[0]
+	a.writes("k", "1")
+	late := model.Version{ID: VersionID{9}, Stamp: a.now(), State: model.StateMarker, Versioning: bucket.Versioned}
+	a.removes("k", a.writes("k", "333"))
+	c.Run(time.Second)
+	a.expect("k", "", "1")
+
+	for _, n := range c.nodes {
+		n.must(func(ctx context.Context, s *Store) error {
+			rows, err := s.rows.BuildRows("k", late)
+			return errors.Join(err, s.tables.Store.UpdateLocal(ctx, func(txOf func([]byte) *replica.Tx) error {
+				_, err := txOf(model.PartitionKeyOf(testBucket)).MergeFrom(replica.Bootstrap, rows)
+				return err
+			}))
+		})
+	}
+	c.startAll()
+	c.Run(time.Minute)
+	a.expect("k", "", "marker")
+	a.lists("k:marker* k:1")
+}
+
 // TestDeletionOfUnacknowledged: a version that one replica has is deleted through the others. The object row
 // of that replica does not bring it back.
 func TestDeletionOfUnacknowledged(t *testing.T) {

@@ -54,10 +54,8 @@ func (v Version) MissedWriteOf(newest Version) bool {
 // rows, and clears the flag otherwise. This catches unacknowledged writes that arrive after a version change
 // has finished. A corrupt row must not fail the merge of another row, so a read error only sets the flag.
 func (t *Tables) flagObjectRowIfStale(tx *replica.Tx, key []byte) {
-	if tx.Origin() != replica.Bootstrap { // during bootstrap, version rows arrive long after the object row
-		differs, err := t.IsObjectRowStale(&tx.Reader, Key(key))
-		t.Objects.SetFlag(tx, key, differs || err != nil)
-	}
+	differs, err := t.IsObjectRowStale(&tx.Reader, Key(key))
+	t.Objects.SetFlag(tx, key, differs || err != nil)
 }
 
 // IsObjectRowStale reports whether the local object row of a key is outdated or hides a newer version.
