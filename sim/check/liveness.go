@@ -19,6 +19,9 @@ const (
 	NotInSync ViolationKind = "node does not catch up"
 	// StillPending means that a replica still has the acceptor of a conditional write.
 	StillPending ViolationKind = "conditional write stays pending"
+	// StillFlagged means that a replica's object row still disagrees with its version rows, or that the change of a
+	// version has not been finished.
+	StillFlagged ViolationKind = "row stays flagged for repair"
 )
 
 // BucketContents is the state of a bucket according to its listings.

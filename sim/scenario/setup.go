@@ -26,7 +26,7 @@
 //	crash NODES      cut the power until the faults are healed
 //	isolate NODES    cut the nodes off from the others until the faults are healed
 //	stall NODES      delay each commit of the stores beyond the timeout of a write, until the faults are healed
-//	lag NODES        set the wall clocks back by 30s, which granary tolerates
+//	lag NODES        set the wall clocks back by 30s, which granary tolerates, until the final requests
 //	wipe NODES       lose the stores, and rejoin with empty ones
 //	image NODES      take images of the stores; the setup takes the first, before it deletes the key
 //	restore NODES    restart from the latest images

@@ -122,17 +122,19 @@ func (r *run) verify(ctx context.Context) error {
 	r.sleep(ctx, deliveryPause) // a message may have been held until now
 
 	// The replicas come first, because reads would repair them.
-	err := r.pollUntilClean(ctx, 5*time.Second, func() ([]check.Violation, error) {
-		replicas, err := r.w.ReplicaSnapshots()
-		return check.ReplicasConverged(replicas), err
-	})
-	if err != nil {
+	if err := r.pollUntilClean(ctx, 5*time.Second, r.checkReplicas); err != nil {
 		return fmt.Errorf("compare the replicas: %w", err)
 	}
 	if !r.writesLost {
 		if err := r.pollUntilClean(ctx, 2*time.Second, r.client.checkEvents); err != nil {
 			return fmt.Errorf("check the events: %w", err)
 		}
+	}
+
+	// The lag exceeds the age at which these runs close a timestamp, so a replica could refuse a final write. In
+	// production that age is the larger one.
+	for _, m := range r.w.Machines {
+		m.SetWallOffset(0)
 	}
 	found, err := r.client.verify()
 	if r.writesLost {
@@ -142,6 +144,19 @@ func (r *run) verify(ctx context.Context) error {
 		return fmt.Errorf("check the history: %w", err)
 	}
 	return nil
+}
+
+// checkReplicas checks that the replicas have the same rows, and that none of these awaits a repair.
+func (r *run) checkReplicas() ([]check.Violation, error) {
+	replicas, err := r.w.ReplicaSnapshots()
+	all := check.ReplicasConverged(replicas)
+	for _, m := range r.w.Machines {
+		if n := m.FlaggedRows(); n > 0 {
+			all = append(all, check.Violation{Kind: check.StillFlagged, Op: -1, By: -1,
+				Text: fmt.Sprintf("%s has %d flagged rows", m.Name, n)})
+		}
+	}
+	return all, err
 }
 
 // addWebhook sends the events of the bucket to r.events.

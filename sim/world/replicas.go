@@ -7,6 +7,8 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/keyspace"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	"granary/sim/check"
@@ -39,6 +41,16 @@ func (m *Machine) PendingWrites() (n int, err error) {
 	err = m.Node.Tables().Store.Registry().EachPending(m.KV.Reader(), rowkey.RangeOfPrefixes(0, 0xffff),
 		func(replica.RowQuery, replica.Acceptor) bool { n++; return true })
 	return n, err
+}
+
+// FlaggedRows returns the number of object rows and version rows that the machine has flagged for the job that makes
+// them agree.
+func (m *Machine) FlaggedRows() (n int) {
+	for _, table := range []replica.TableID{replica.Object, replica.Version} {
+		prefix := append([]byte(keyspace.RowFlag), byte(table))
+		m.KV.Reader().AscendKeys(prefix, kv.PrefixEnd(prefix), func([]byte) bool { n++; return true })
+	}
+	return n
 }
 
 func (m *Machine) snapshotReplicas() ([]check.ReplicaSnapshot, error) {
