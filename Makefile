@@ -142,14 +142,21 @@ e2e: next-level ## Test real processes with real clients while nodes are killed
 	$(GO) build -o $(BIN)/granary ./prod/cmd/granary
 	$(GO) run ./bench e2e -granary $(BIN)/granary -next $(BIN)/granary-next
 
-# TestQuestions runs in the simulator, one task at a time. TestK2VStory sends requests of the largest sizes,
-# which can miss their deadlines under the race detector; bench/internal/race has K2V in its load instead. TestGuides and
-# TestStatusAdvice check documentation, and would start hundreds of instrumented processes. TestPages and
-# TestGolden only parse commands and format their output.
+# These tests do not run under the race detector:
+# - TestQuestions runs in the simulator, one task at a time.
+# - TestK2VStory sends requests of the largest sizes, which can miss their deadlines. bench/internal/race has K2V in
+#   its load instead.
+# - TestGuides and TestStatusAdvice check documentation, and would start hundreds of instrumented processes.
+# - TestPages and TestGolden only parse commands and format their output.
+# - The others repeat one start or one checkpoint for each possible crash or damage, or for thousands of pages. The
+#   remaining tests run the same goroutines.
+NO_RACE := Questions|K2VStory|Guides|StatusAdvice|Pages|Golden|PowerCuts.*|DamagedDataDir|InterruptedFirstStart
+NO_RACE := $(NO_RACE)|DamageFailsTheStore|MassDeletionFromTree|CheckpointBatchesAreBounded
+
 race: ## Run the race detector on the tests of prod and on three nodes under load
 	$(GO) build -race -o $(BIN)/granary-race ./prod/cmd/granary
-	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -run . \
-		-skip '^(TestQuestions|TestK2VStory|TestGuides|TestStatusAdvice|TestPages|TestGolden)$$' ./prod/...
+	GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -run . -skip '^Test($(NO_RACE))$$' \
+		./prod/internal/cli ./prod/internal/daemon ./prod/...
 	$(GO) run ./bench race -granary $(BIN)/granary-race
 
 clients: ## Run third-party clients and test suites (ONLY selects some)
