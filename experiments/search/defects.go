@@ -37,13 +37,22 @@ var firstBlindMutants = []string{
 	"blind: an overwritten accept counts as undecided",
 }
 
-// blindMutants were written in the same way, after the generator had been frozen again.
-var blindMutants = []string{
+// secondBlindMutants were written in the same way, and led to one more improvement.
+var secondBlindMutants = []string{
 	"blind 3: a replica that is behind records the ballot",
 	"blind 3: a merge drops a promise without a proposal",
 	"blind 3: a purged row accepts old ballots",
 	"blind 3: a read adds up acceptances of different ballots",
 	"blind 3: the read set alone makes a read monotonic",
+}
+
+// blindMutants were written in the same way, after the last change to the generator.
+var blindMutants = []string{
+	"blind 4: a copy ignores a promise without a proposal",
+	"blind 4: an accept makes no promise",
+	"blind 4: only prepare checks the write fence",
+	"blind 4: a ballot keeps a purged row alive",
+	"blind 4: a repaired change of a version has no event",
 }
 
 // caseFunc runs the case with the given number under the mutants. It returns the kind of its failure, or "".
@@ -64,6 +73,7 @@ var methods = []method{
 	{name: "explore", mutants: pastDefects, limit: 10 * time.Minute, prepare: makeExplore},
 	{name: "blind", mutants: blindMutants, limit: 10 * time.Minute, prepare: makeExplore},
 	{name: "first-blind", mutants: firstBlindMutants, limit: 10 * time.Minute, prepare: makeExplore},
+	{name: "second-blind", mutants: secondBlindMutants, limit: 10 * time.Minute, prepare: makeExplore},
 	{name: "random-plans", mutants: pastDefects, limit: 2 * time.Minute, prepare: smallCases(scenario.Random)},
 	{name: broad, mutants: pastDefects, limit: 2 * time.Minute, prepare: campaignSeeds(false)},
 	{name: swarm, mutants: pastDefects, limit: 2 * time.Minute, prepare: campaignSeeds(true)},
