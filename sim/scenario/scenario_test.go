@@ -121,6 +121,15 @@ func TestNewReplicaTakesNoPurgedRow(t *testing.T) {
 	}
 }
 
+// A layout change finishes if a replica loses its store just after the leaving node has stopped serving reads.
+func TestStoreIsLostAfterFirstReadFence(t *testing.T) {
+	result := play(t, Options{}, "replicas=2 subject=object state=missing more-keys=15 seed=887; drain b; grow b; "+
+		"wait 48ms; wipe a")
+	if result.Failed() {
+		t.Errorf("violations %v, error %v", result.Violations, result.Err)
+	}
+}
+
 // A store that is lost while a snapshot is being restored starts empty. The restoration does not go on in it.
 func TestStoreIsLostDuringRestoration(t *testing.T) {
 	result := play(t, Options{}, "replicas=2 subject=object state=live; stall a; reload a; wipe a")

@@ -103,6 +103,9 @@ func (p NodeProgress) isSynced(version uint64, step int) bool {
 	return p.Synced >= version || p.SyncedSteps.coversStep(version, step)
 }
 
+// isReplacement reports whether the store replaces a lost one, and is not yet in sync with any version.
+func (p NodeProgress) isReplacement() bool { return p.Generation > 1 && p.Synced == 0 }
+
 // isReadFenced reports whether the node rejects requests served by replica sets older than version, for the
 // partitions in a migration step.
 func (p NodeProgress) isReadFenced(version uint64, step int) bool {

@@ -28,10 +28,17 @@ func (s *RoutingState) highestFencedSteps() (one, two int) {
 
 // isReadFenced reports whether some node has read-fenced the previous version for the partitions in a step,
 // which implies that it found their set in the newest version readable. A single node might be lying, so its
-// fence counts only while that set really is readable. It also counts if the set has lost nodes, which may be the
-// ones that made it readable.
+// fence counts only if that set can really have been readable.
 func (s *RoutingState) isReadFenced(newest layout.QuorumSet, step int) bool {
-	return step <= s.fencedByTwo || step <= s.fencedByOne && (s.isReadable(newest, step) || s.hasLostNodes(newest))
+	return step <= s.fencedByTwo || step <= s.fencedByOne && s.mayHaveBeenReadable(newest, step)
+}
+
+// mayHaveBeenReadable is like isReadable, but allows for nodes and stores that have been lost since. A fenced node is no
+// source in its old set, so ignoring its fence could leave their replacements without enough sources for good.
+func (s *RoutingState) mayHaveBeenReadable(newest layout.QuorumSet, step int) bool {
+	return s.hasLostNodes(newest) || newest.HasWriteQuorum(s.progressMatches(func(n NodeProgress) bool {
+		return n.isSynced(s.NewestNumber(), step) || n.isReplacement()
+	}))
 }
 
 // isReadable reports whether a write quorum of a replica set of the newest version is in sync.

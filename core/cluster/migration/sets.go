@@ -71,7 +71,7 @@ func (s *RoutingState) stepsOf(prev partitionSteps) partitionSteps {
 // migration, and afterwards until the last straggler is in sync. A replacement store does not use steps; it
 // copies all of its data at once.
 func (s *RoutingState) usesSteps() bool {
-	isReplacement := s.progressMatches(func(n NodeProgress) bool { return n.Generation > 1 && n.Synced == 0 })
+	isReplacement := s.progressMatches(NodeProgress.isReplacement)
 	return s.Migrating() || s.Before != nil && len(slices.DeleteFunc(s.UnsyncedNodes(), isReplacement)) > 0
 }
 

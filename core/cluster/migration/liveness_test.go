@@ -1,0 +1,171 @@
+package migration
+
+import (
+	"slices"
+	"testing"
+
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/sim/testtier"
+)
+
+// modelState is a state of a migration from version 1 to version 2, in a cluster whose nodes all know the same facts.
+type modelState struct {
+	nodes      [5]modelNode
+	stable     uint64
+	lostStores int
+}
+
+// modelNode is the comparable part of a NodeProgress.
+type modelNode struct{ generation, since, synced, transferred, fenced uint64 }
+
+// modelLayout describes a layout of the nodes first to last, each in a zone of its own.
+type modelLayout struct{ first, last, replicas int }
+
+func modelNodeID(i int) rt.NodeID { return rt.NodeID{byte(i), 1} }
+
+func (l modelLayout) assign(t *testing.T, before *layout.Version) *layout.Version {
+	var roles []layout.Role
+	for i := l.first; i <= l.last; i++ {
+		zone := layout.ZoneName(rune('a' + i))
+		roles = append(roles, layout.Role{Node: modelNodeID(i), Zone: zone, Capacity: 1 << 30})
+	}
+	v, err := layout.Assign(roles, layout.Params{Replicas: l.replicas, Partitions: 4}, before)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// migrationModel applies the rules of this package as packages membership and rebalance do.
+type migrationModel struct {
+	before, after        *layout.Version
+	nodes, lostStoresMax int
+}
+
+func (m migrationModel) routing(s modelState) *RoutingState {
+	layouts := Layouts{Layout: m.after, Before: m.before, Stable: s.stable}
+	return NewRoutingState(layouts, func(id rt.NodeID) NodeProgress {
+		n := s.nodes[id[0]]
+		return NodeProgress{Generation: n.generation, Since: n.since, Synced: n.synced,
+			RegistersTransferred: n.transferred, ReadFenced: n.fenced}
+	}, nil)
+}
+
+// canSync reports whether enough sources admit a node for each of its partitions.
+func canSync(r *RoutingState, self rt.NodeID, work PendingWork) bool {
+	for view := range r.allViews() {
+		target, needed := work.SyncTargetFor(self, view)
+		plan := Plan{Newest: work.Newest, Anchor: target.Set.Version, Step: view.Step}
+		admits := func(id rt.NodeID) bool {
+			return r.Guard(id, nil).checkReadFence(plan) == nil && r.Node(id).holdsData(plan.Anchor, plan.Step)
+		}
+		if needed && !target.HasEnoughSources(admits) {
+			return false
+		}
+	}
+	return true
+}
+
+// successors returns the states that follow s without a fault, and those that follow after a fault: a node loses its
+// store, or raises its read fence while the stragglers are away.
+func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
+	r, always := m.routing(s), func(rt.NodeID) bool { return true }
+	if s.stable == 1 && r.PreviousRetired() {
+		s.stable = 2
+		return []modelState{s}, nil
+	}
+
+	for i := range m.nodes {
+		self := modelNodeID(i)
+		with := func(change func(*modelNode)) modelState {
+			next := s
+			change(&next.nodes[i])
+			return next
+		}
+		work, _ := r.PendingWorkOf(self, nil)
+		if work.Sync && canSync(r, self, work) {
+			p := r.Node(self).WithSynced(work.Version)
+			steps = append(steps, with(func(n *modelNode) { n.since, n.synced = p.Since, p.Synced }))
+		}
+		if work.TransferRegisters {
+			steps = append(steps, with(func(n *modelNode) { n.transferred = 2 }))
+		}
+
+		fenced := with(func(n *modelNode) { n.fenced = 2 })
+		waits := func(rt.NodeID) bool { return !r.ReadsBlocked(always) }
+		if r.FenceableStep(self, always, waits) == layout.LastStep {
+			steps = append(steps, fenced)
+		} else if r.FenceableStep(self, always, func(rt.NodeID) bool { return false }) == layout.LastStep {
+			faults = append(faults, fenced)
+		}
+
+		if s.lostStores < m.lostStoresMax {
+			lost := with(func(n *modelNode) { n.generation, n.since, n.synced = 2, 0, 0 })
+			lost.lostStores++
+			faults = append(faults, lost)
+		}
+	}
+	return steps, faults
+}
+
+// finalStates returns the reachable states in which no step is possible without a fault.
+func (m migrationModel) finalStates() (final []modelState) {
+	first := modelState{stable: 1}
+	for i := range m.nodes {
+		if first.nodes[i].generation = 1; m.before.IsStorageNode(modelNodeID(i)) {
+			first.nodes[i].since, first.nodes[i].synced = 1, 1
+		}
+	}
+
+	seen := map[modelState]bool{first: true}
+	for queue := []modelState{first}; len(queue) > 0; queue = queue[1:] {
+		steps, faults := m.successors(queue[0])
+		if len(steps) == 0 {
+			final = append(final, queue[0])
+		}
+		for _, next := range slices.Concat(steps, faults) {
+			if !seen[next] {
+				seen[next], queue = true, append(queue, next)
+			}
+		}
+	}
+	return final
+}
+
+// TestEveryMigrationEnds visits every order of the steps of a migration and of lost stores. The migration finishes
+// unless a write quorum of stores was lost. Otherwise the new replicas have their data and wait only for former ones,
+// which an operator can declare lost, or the nodes report a deadlock, so that the operator is told to merge them.
+func TestEveryMigrationEnds(t *testing.T) {
+	for name, change := range map[string][2]modelLayout{
+		"replace one of 2": {{0, 1, 2}, {1, 2, 2}},
+		"replace one of 3": {{0, 2, 3}, {1, 3, 3}},
+		"replace one of 4": {{0, 3, 4}, {1, 4, 4}},
+		"replace two of 3": {{0, 2, 3}, {2, 4, 3}},
+		"add to 2":         {{0, 1, 2}, {0, 2, 2}},
+		"add to 3":         {{0, 2, 3}, {0, 3, 3}},
+		"remove from 3":    {{0, 2, 2}, {1, 2, 2}},
+		"remove from 4":    {{0, 3, 3}, {1, 3, 3}},
+		"1 to 3 replicas":  {{0, 0, 1}, {0, 2, 3}},
+		"2 to 3 replicas":  {{0, 1, 2}, {0, 2, 3}},
+		"3 to 2 replicas":  {{0, 2, 3}, {1, 2, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if change[0].last >= 3 {
+				testtier.SkipSlow(t)
+			}
+			m := migrationModel{before: change[0].assign(t, nil), nodes: max(change[0].last, change[1].last) + 1,
+				lostStoresMax: testtier.Repetitions(2, 3)}
+			m.after = change[1].assign(t, m.before)
+			tolerated := min(m.before.QuorumSet(0).Write, m.after.QuorumSet(0).Write) - 1
+			for _, s := range m.finalStates() {
+				r := m.routing(s)
+				synced := len(r.UnsyncedNodes()) == 0
+				if s.lostStores <= tolerated && (!synced || r.Migrating()) || !synced && !r.HasDeadlock() {
+					t.Fatalf("stuck after %d lost stores (deadlock reported: %v): %+v", s.lostStores, r.HasDeadlock(),
+						s.nodes[:m.nodes])
+				}
+			}
+		})
+	}
+}
