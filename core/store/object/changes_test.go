@@ -143,18 +143,29 @@ func TestChangeFeedHasVersionDeletionSpreadByReader(t *testing.T) {
 	}
 }
 
-// TestDeletionOfLastVersionIsOneChange: the tombstone that then replaces the object row is no change of its own.
+// TestDeletionOfLastVersionIsOneChange: the tombstone that then replaces the object row is no change of its own, even
+// if the key is written again while a replica has only accepted that tombstone.
 func TestDeletionOfLastVersionIsOneChange(t *testing.T) {
-	c := newTestCluster(t, 4, 1<<20)
-	c.setBucket(bucket.Versioned, bucket.Notifier)
-	a := c.nodes[0]
-	version := a.writes("k", "1")
-	a.changes(bucket.Notifier)
+	for delay := 2 * roundTrip; delay < 6*roundTrip; delay += roundTrip / 2 {
+		c := newTestCluster(t, 4, 1<<20)
+		c.setBucket(bucket.Versioned, bucket.Notifier)
+		a := c.nodes[0]
+		first := a.writes("k", "1")
+		a.changes(bucket.Notifier)
 
-	a.removes("k", version)
-	c.Run(time.Second)
-	if got, want := a.changes(bucket.Notifier), "gone k"+version+" 0"; got != want {
-		t.Errorf("the feed has %q, want %q", got, want)
+		a.Env.Go("delete", func() {
+			a.store.Remove(a.Env.Background(), versionedBucket, []RemoveRequest{{Key: "k", Version: first}})
+		})
+		c.Run(delay)
+		c.isolate(c.nodes[1])
+		second := c.nodes[2].writes("k", "22")
+		c.Run(10 * time.Second)
+		c.heal()
+		c.startAll()
+		c.Run(time.Minute)
+		if got, want := a.changes(bucket.Notifier), fmt.Sprintf("gone k%s 0 put k%s 2", first, second); got != want {
+			t.Errorf("second write after %v: the feed has %q, want %q", delay, got, want)
+		}
 	}
 }
 

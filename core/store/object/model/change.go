@@ -132,6 +132,9 @@ func (t *Tables) recordChange(tx *replica.Tx, at replica.Address, key []byte, ol
 	if now.State == 0 {
 		return nil // the row carries only the ballot of a Paxos round that decided to write nothing
 	}
+	if now.replacesLastVersion() {
+		return nil // the deletion of that version is the change
+	}
 
 	head := now.Head()
 	if isNew, err := isNewChange(tx, at.Sort, key, head); err != nil || !isNew {

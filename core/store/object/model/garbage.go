@@ -84,11 +84,8 @@ func (t *Tables) onObjectMerge(tx *replica.Tx, at replica.Address, old *ObjectRo
 	if tx.Origin() != replica.Coordinator { // a new write cannot make the object row disagree with the version rows
 		t.flagObjectRowIfStale(tx, at.Sort)
 	}
-	if in.Winner.Versioning != bucket.Unversioned || in.Winner.isRestored() {
-		return nil // the version row records the change
-	}
-	if in.Winner.Head() != joined.Winner.Head() {
-		return nil // the write lost, and will be retried with a later timestamp
+	if in.Winner.Versioning != bucket.Unversioned || in.Winner.Head() != joined.Winner.Head() {
+		return nil // the version row records the change, or the write lost and will be retried with a later timestamp
 	}
 	return t.recordChange(tx, at, at.Sort, old, in.Winner)
 }
