@@ -229,6 +229,6 @@ func TestImportDirectory(t *testing.T) {
 		t.Errorf("%v, %d bytes, %v", h, size, err)
 	}
 	granary(2, "one destination bucket", "import", "f")
-	granary(2, "at least 1.0 MB", "import", "f", "files", "--rate", "1K")
+	granary(2, "at least 1Mi", "import", "f", "files", "--rate", "1M")
 	granary(1, "no such file", "import", filepath.Join("f", "none"), "files")
 }

@@ -59,7 +59,7 @@ func (imp Import) Run(a *app.App) error {
 		var err error
 		if rate, err = config.ParseSize(imp.Rate); err != nil || rate < importer.RateMin {
 			return app.UsageError(errors.Join(err, fmt.Errorf("--rate %s: must be at least %s", imp.Rate,
-				config.Size(importer.RateMin).FormatRounded())))
+				config.Size(importer.RateMin))))
 		}
 	}
 
