@@ -229,10 +229,13 @@ func (r *run) replaceStores(ctx context.Context, machines []*world.Machine, chan
 
 func (r *run) wipe(ctx context.Context, machines []*world.Machine) {
 	r.writesLost = r.writesLost || !r.toleratesLoss(machines)
+	r.rejoining = append(r.rejoining, machines...)
 	r.replaceStores(ctx, machines, func(m *world.Machine) { r.w.LoseStore(m) })
 	for _, m := range machines {
 		r.runInBackground(ctx, 0, func(ctx context.Context) {
 			r.w.Sched.Fail(r.w.Rejoin(ctx, m))
+			i := slices.Index(r.rejoining, m)
+			r.rejoining = slices.Delete(r.rejoining, i, i+1)
 		})
 	}
 	r.awaitLeases(ctx, machines)
@@ -240,6 +243,11 @@ func (r *run) wipe(ctx context.Context, machines []*world.Machine) {
 
 func (r *run) takeImages(_ context.Context, machines []*world.Machine) {
 	for _, m := range machines {
+		// Restoring such an image would be another loss of the store, after which an operator must join the node again.
+		if slices.Contains(r.rejoining, m) {
+			r.w.Env.Info("step skipped: the node has not rejoined yet", "node", m.Name)
+			continue
+		}
 		r.images[m] = m.Backup()
 	}
 }

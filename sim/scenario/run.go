@@ -100,6 +100,8 @@ type run struct {
 	writesLost bool
 	// refusesEvents is set while the webhook fails.
 	refusesEvents bool
+	// rejoining lists a machine once for each loss of its store after which it has not yet joined the cluster again.
+	rejoining []*world.Machine
 	// lasting is set while a fault lasts that only healing ends.
 	lasting bool
 	// lastFaultAt is the virtual time of the latest fault or repair.

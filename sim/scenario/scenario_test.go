@@ -121,6 +121,15 @@ func TestNewReplicaTakesNoPurgedRow(t *testing.T) {
 	}
 }
 
+// No image is taken of the empty store of a node that is rejoining, since nobody would join it again after a rollback.
+func TestImageOfRejoiningNodeIsSkipped(t *testing.T) {
+	result := play(t, Options{}, "replicas=3 subject=item state=missing; drain c; wipe a; "+
+		"image abc at request 2 of table.resolve_pending d>b; roll back")
+	if result.Failed() {
+		t.Errorf("violations %v, error %v", result.Violations, result.Err)
+	}
+}
+
 // A layout change finishes if a replica loses its store just after the leaving node has stopped serving reads.
 func TestStoreIsLostAfterFirstReadFence(t *testing.T) {
 	result := play(t, Options{}, "replicas=2 subject=object state=missing more-keys=15 seed=887; drain b; grow b; "+

@@ -28,7 +28,8 @@
 //	stall NODES      delay each commit of the stores beyond the timeout of a write, until the faults are healed
 //	lag NODES        set the wall clocks back by 30s, which granary tolerates, until the final requests
 //	wipe NODES       lose the stores, and rejoin with empty ones
-//	image NODES      take images of the stores; the setup takes the first, before it deletes the key
+//	image NODES      take images of the stores; the setup takes the first, before it deletes the key.
+//	                 A node that is still rejoining after a wipe keeps its previous image
 //	restore NODES    restart from the latest images
 //	reload NODES     the same, but as from snapshots, so that the nodes know it
 //	roll back        restore all replicas from their latest images, as from snapshots

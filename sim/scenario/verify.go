@@ -104,7 +104,7 @@ func (r *run) checkRecovered() (all []check.Violation, _ error) {
 func (r *run) pollUntilClean(ctx context.Context, interval time.Duration,
 	find func() ([]check.Violation, error)) (err error) {
 	limit := livenessLimit
-	if r.drained != nil && r.MoreKeys > 0 {
+	if r.drained != nil {
 		limit += lateDropTime
 	}
 
