@@ -33,8 +33,8 @@ func (s *RoutingState) isReadFenced(newest layout.QuorumSet, step int) bool {
 	return step <= s.fencedByTwo || step <= s.fencedByOne && s.mayHaveBeenReadable(newest, step)
 }
 
-// mayHaveBeenReadable is like isReadable, but allows for nodes and stores that have been lost since. A fenced node is no
-// source in its old set, so ignoring its fence could leave their replacements without enough sources for good.
+// mayHaveBeenReadable is like isReadable, but allows for nodes and stores that have been lost since. A fenced node is
+// no source in its old set, so ignoring its fence could leave their replacements without enough sources for good.
 func (s *RoutingState) mayHaveBeenReadable(newest layout.QuorumSet, step int) bool {
 	return s.hasLostNodes(newest) || newest.HasWriteQuorum(s.progressMatches(func(n NodeProgress) bool {
 		return n.isSynced(s.NewestNumber(), step) || n.isReplacement()

@@ -33,8 +33,8 @@ func (v Version) isRestored() bool {
 	return v.Amended != (replica.Head{}) && (v.Versioning != bucket.Unversioned || v.State == StateMarker)
 }
 
-// replacesLastVersion reports whether v is the tombstone that replaceObjectRow writes when a key has no version left, or
-// the null version that a later write has made of it. No other conditional amendment has the ID of the state it amends.
+// replacesLastVersion reports whether v is the tombstone that replaceObjectRow writes when a key has no version left,
+// or the null version that a later write has made of it. No other conditional amendment has the ID of its state.
 func (v Version) replacesLastVersion() bool { return v.Amended.IsConditional() && v.Amended.ID == v.ID }
 
 // HidesNewerVersion reports whether object row state v was restored from an older version although the more
