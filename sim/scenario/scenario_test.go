@@ -91,6 +91,11 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: an object row arrives alone", want: check.Stale,
 			scenario: "replicas=2 subject=version state=purged more-keys=15 seed=347; wait 874ms; wait 1.252s; heal; " +
 				"isolate a; load create,remove,get,inspect,create,create,remove,put over 48ms; shrink a"},
+		{mutant: "revert: a former replica brings old rows", want: check.Resurrected,
+			scenario: "replicas=3 subject=object state=live; lose 100% of messages of table.,cluster.gossip b>abcd; " +
+				"lose 100% of messages of table.,cluster.gossip abcd>b; drain b; wait 20s; remove a; wait purge; " +
+				"calm; lose 100% of messages of cluster.gossip b>abcd; " +
+				"lose 100% of messages of cluster.gossip abcd>b; wait 90s"},
 		{mutant: "gc: a round passes a pending value", want: check.PollMissed,
 			scenario: "replicas=2 subject=item state=live more-keys=15 seed=1; load replace over 40ms; wait 30ms; " +
 				"lose 100% of requests of table.paxos abc>abc; wait 40s"},

@@ -168,6 +168,12 @@ func (t Topology) View(layout.Prefix) (migration.View, error) { return t.cluster
 // GlobalView returns Cluster.View, since global tables have the same replicas as all partitions.
 func (t Topology) GlobalView() (migration.View, error) { return t.cluster.View, nil }
 
+// IsInSyncReplica implements table.Topology. It does not know which nodes are in sync, so it checks only the placement.
+func (t Topology) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
+	view, err := t.View(prefix)
+	return err == nil && slices.Contains(view.Targets(), id)
+}
+
 // EachView calls f once, for all partitions.
 func (t Topology) EachView(f func(first, last layout.Prefix, v migration.View)) {
 	f(0, 0xffff, t.cluster.View)

@@ -115,6 +115,13 @@ func (c *Cluster) View(prefix layout.Prefix) (migration.View, error) {
 	return cache.Parts[layout.PartitionOf(prefix, len(cache.Parts))], nil
 }
 
+// IsInSyncReplica reports whether, as far as this node knows, a node is a replica of the partition that contains prefix
+// and holds all of its acknowledged data.
+func (c *Cluster) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
+	_, cache := c.snapshot()
+	return cache.IsInSyncReplica(id, prefix)
+}
+
 // FirstInSyncReplica picks the replica responsible for work that only one replica of a partition should do:
 // the first one that is reachable from this node and holds all acknowledged data. Nodes with different views
 // of reachability may pick different replicas.

@@ -65,6 +65,18 @@ func (s *RoutingState) FirstInSyncReplica(prefix layout.Prefix, reachable func(r
 	return first, false
 }
 
+// IsInSyncReplica reports whether a node belongs to a live replica set of a partition, and holds all data that the set
+// has acknowledged.
+func (s *RoutingState) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
+	if len(s.Parts) == 0 {
+		return false
+	}
+	v := s.Parts[layout.PartitionOf(prefix, len(s.Parts))]
+	return slices.ContainsFunc(v.Live, func(set layout.QuorumSet) bool {
+		return slices.Contains(set.Nodes, id) && s.Node(id).holdsData(set.Version, v.Step)
+	})
+}
+
 // ReplicaHistogram returns a histogram of replica availability: entry i is the number of partitions with i replicas
 // that are reachable and hold all acknowledged data.
 func (s *RoutingState) ReplicaHistogram(reachable func(rt.NodeID) bool) (counts []int) {

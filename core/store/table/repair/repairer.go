@@ -20,6 +20,8 @@ type Topology interface {
 	// EachView calls f for every partition, in order, with its first and last prefix and its live replica
 	// sets.
 	EachView(f func(first, last layout.Prefix, v migration.View))
+	// IsInSyncReplica reports whether, as far as this node knows, a node is an in-sync replica of a partition.
+	IsInSyncReplica(rt.NodeID, layout.Prefix) bool
 	// GlobalView returns the voters and learners of the global tables.
 	GlobalView() (migration.View, error)
 	// Nearest returns the nodes sorted by measured latency, with this node first.

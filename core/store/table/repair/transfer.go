@@ -125,6 +125,7 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 			return p, fmt.Errorf("%d batches for %d keys: %w", len(got.Batches), len(keys), replica.ErrMalformedRow)
 		}
 
+		s.distrustFormerReplica(got)
 		p.Purged, err = s.r.mergePulledRows(ctx, got, s.originOf, closings)
 		if errors.Is(err, errClosedDuringPull) {
 			s.r.env.Sometimes("a pull began before a timestamp was closed", true)
@@ -148,6 +149,20 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		p.Size = got.size()
 		p.Whole, p.Next, err = got.countProgress(skip)
 		return p, err
+	}
+}
+
+// distrustFormerReplica marks the batches of partitions in which this node does not know the peer to be in sync. A peer
+// that has missed a layout change still believes that it is, although GC rounds have since gone on without it. Sessions
+// with a source requirement need no such check, because the peer has then shown that it knows the layout.
+func (s *syncSession) distrustFormerReplica(got *pullResponse) {
+	if s.source != (migration.SourceRequirement{}) {
+		return
+	}
+	for i, b := range got.Batches {
+		if !s.r.topology.IsInSyncReplica(s.peer, layout.PrefixOf(b.PK)) {
+			got.Batches[i].Syncing = true
+		}
 	}
 }
 
