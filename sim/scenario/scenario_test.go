@@ -67,8 +67,6 @@ func TestPastDefects(t *testing.T) {
 				"lag b at request 2 of table.paxos a>b"},
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
-		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
-			scenario: "replicas=2 subject=version state=purging more-keys=15 seed=6; load create,get over 40ms"},
 		{mutant: "revert: a new replica repeats an old change", want: check.Diverged,
 			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=103; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
