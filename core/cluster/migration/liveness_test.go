@@ -17,7 +17,10 @@ type modelState struct {
 }
 
 // modelNode is the comparable part of a NodeProgress.
-type modelNode struct{ generation, since, synced, transferred, fenced uint64 }
+type modelNode struct {
+	generation, since, synced, transferred, fenced uint64
+	lost                                           bool
+}
 
 // modelLayout describes a layout of the nodes first to last, each in a zone of its own.
 type modelLayout struct{ first, last, replicas int }
@@ -48,7 +51,7 @@ func (m migrationModel) routing(s modelState) *RoutingState {
 	return NewRoutingState(layouts, func(id rt.NodeID) NodeProgress {
 		n := s.nodes[id[0]]
 		return NodeProgress{Generation: n.generation, Since: n.since, Synced: n.synced,
-			RegistersTransferred: n.transferred, ReadFenced: n.fenced}
+			RegistersTransferred: n.transferred, ReadFenced: n.fenced, Lost: n.lost}
 	}, nil)
 }
 
@@ -77,6 +80,9 @@ func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 	}
 
 	for i := range m.nodes {
+		if s.nodes[i].lost {
+			continue
+		}
 		self := modelNodeID(i)
 		with := func(change func(*modelNode)) modelState {
 			next := s
@@ -133,6 +139,18 @@ func (m migrationModel) finalStates() (final []modelState) {
 	return final
 }
 
+// withLeavingStoresDeclaredLost plays the operator who gives up the leaving nodes that have lost their stores, and then
+// takes steps until none is left.
+func (m migrationModel) withLeavingStoresDeclaredLost(s modelState) modelState {
+	for i := range m.nodes {
+		s.nodes[i].lost = s.nodes[i].generation > 1 && !m.after.IsStorageNode(modelNodeID(i))
+	}
+	for steps, _ := m.successors(s); len(steps) > 0; steps, _ = m.successors(s) {
+		s = steps[0]
+	}
+	return s
+}
+
 // TestEveryMigrationEnds visits every order of the steps of a migration and of lost stores. The migration finishes
 // unless a write quorum of stores was lost. Otherwise the new replicas have their data and wait only for former ones,
 // which an operator can declare lost, or the nodes report a deadlock, so that the operator is told to merge them.
@@ -160,12 +178,38 @@ func TestEveryMigrationEnds(t *testing.T) {
 			tolerated := min(m.before.QuorumSet(0).Write, m.after.QuorumSet(0).Write) - 1
 			for _, s := range m.finalStates() {
 				r := m.routing(s)
-				synced := len(r.UnsyncedNodes()) == 0
-				if s.lostStores <= tolerated && (!synced || r.Migrating()) || !synced && !r.HasDeadlock() {
-					t.Fatalf("stuck after %d lost stores (deadlock reported: %v): %+v", s.lostStores, r.HasDeadlock(),
-						s.nodes[:m.nodes])
+				if s.lostStores > tolerated {
+					if r.HasDeadlock() {
+						continue
+					}
+					r = m.routing(m.withLeavingStoresDeclaredLost(s))
+				}
+				if r.Migrating() || len(r.UnsyncedNodes()) > 0 {
+					t.Fatalf("stuck after %d lost stores: %+v", s.lostStores, s.nodes[:m.nodes])
 				}
 			}
 		})
+	}
+}
+
+// TestInSyncReplicas: a node counts only while it is in a live set and holds that set's data. One that is given a
+// partition may still have old rows of it, so it does not count before it has copied.
+func TestInSyncReplicas(t *testing.T) {
+	m := migrationModel{before: modelLayout{0, 1, 2}.assign(t, nil)}
+	m.after = modelLayout{1, 2, 2}.assign(t, m.before)
+	old, copied := modelNode{generation: 1, since: 1, synced: 1}, modelNode{generation: 1, since: 1, synced: 2}
+	for name, c := range map[string]struct {
+		state modelState
+		want  [3]bool
+	}{
+		"migrating": {modelState{stable: 1, nodes: [5]modelNode{old, old, old}}, [3]bool{true, true, false}},
+		"straggler": {modelState{stable: 2, nodes: [5]modelNode{old, copied, old}}, [3]bool{1: true}},
+		"finished":  {modelState{stable: 2, nodes: [5]modelNode{old, copied, copied}}, [3]bool{1: true, true}},
+	} {
+		for i, want := range c.want {
+			if got := m.routing(c.state).IsInSyncReplica(modelNodeID(i), 0); got != want {
+				t.Errorf("%s: node %d: got %v, want %v", name, i, got, want)
+			}
+		}
 	}
 }
