@@ -28,10 +28,12 @@ const (
 	LevelInitial FeatureLevel = 1
 	// Level2 adds the formats and rules of every Feature whose value is 2.
 	Level2 FeatureLevel = 2
+	// Level3 adds the formats and rules of every Feature whose value is 3. It is not released yet.
+	Level3 FeatureLevel = 3
 )
 
 // LevelMax is the highest level that this build supports.
-const LevelMax = Level2
+const LevelMax = Level3
 
 // Feature names one behavior that must wait until no member runs an older program. Its value is the feature level
 // that enables it.
