@@ -29,6 +29,8 @@ func TestConditionalRules(t *testing.T) {
 		{play: playOvertakenWrite, mutants: []string{"conditional: a state forgets its ancestors",
 			"conditional: its own proposal is forgotten"}},
 		{play: playOverwrittenFastProposal, mutants: []string{"conditional: silence counts as a rejection"}},
+		{play: playRecoveryAfterPrepare, mutants: []string{"conditional: a rejected fast proposal is never recovered"}},
+		{play: playWriteAroundDeletion, mutants: []string{"conditional: a rejected fast proposal is never recovered"}},
 		{play: playNewChain, mutants: []string{"conditional: a new chain forgets the old one"}},
 		{play: playCreationFromBeforeDeletion, mutants: []string{"conditional: a new chain follows any deletion"}},
 		{play: playCreationOnBallot, mutants: []string{"conditional: a ballot hides the purge mark"}},
@@ -205,6 +207,38 @@ func (c *paxosCluster) readAndOverwrite(first *writeOutcome) error {
 
 	c.heal()
 	return brokenIf(first.failed(), "the write returned %v, but a read has seen it", first.err)
+}
+
+// A write that a reader has recovered must not be refused because a plain write has since taken the lock.
+func playRecoveryAfterPrepare(c *paxosCluster) error {
+	write, _ := c.recoverAfterPrepare(2)
+	return brokenIf(write.failed(), "the write returned %v, but a read has seen it", write.err)
+}
+
+// As above, but the plain write frees the lock, as a deletion would. The write must not take effect a second time.
+func playWriteAroundDeletion(c *paxosCluster) error {
+	_, last := c.recoverAfterPrepare(0)
+	return brokenIf(last.Holder == 1, "the write took effect both before and after the plain write")
+}
+
+// recoverAfterPrepare lets a and b accept a fast proposal, which c rejects because a plain write has reached it first.
+// The coordinator's Prepare finds the plain write. Before it has spread that, a reader recovers the proposal from a and
+// b. It returns the outcome of the conditional write, and the final state.
+func (c *paxosCluster) recoverAfterPrepare(plainHolder byte) (*writeOutcome, lock) {
+	c.mergeLock(c.c, plainHolder)
+	c.set(lost, c.a, "b", allPhases...)
+	c.set(replyLost, c.a, "b", replica.FastAccept)
+	c.set(held, c.a, "abc", replica.Learn)
+	write := c.take(c.a, 1, 0)
+
+	c.require(c.Model.Cut(c.b.Name, c.c.Name))
+	if holder := c.read(c.b, Monotonic).Holder; holder != 1 {
+		c.T.Errorf("the holder is %d, so the proposal was not recovered", holder)
+	}
+
+	c.Model.ClearFaults()
+	c.heal()
+	return write, c.read(c.b, Monotonic)
 }
 
 // A decided write is deleted, and the row is created again from a higher purge mark, before the first coordinator looks

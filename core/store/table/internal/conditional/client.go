@@ -32,10 +32,6 @@ type client struct {
 
 	maxStampSeen hlc.Stamp               // highest ballot timestamp in any reply
 	causes       []quorum.ReplicaFailure // failures of the last unsuccessful round
-	// promised holds each replica's promise as of the last fast proposal. sawHigherPromise is set if the last Prepare
-	// found a higher one on some replica, which shows that another ballot has run since.
-	promised         map[rt.NodeID]replica.Ballot
-	sawHigherPromise bool
 }
 
 func (c *client) currentView() (migration.View, error) {

@@ -74,10 +74,9 @@ func (p *proposer) sendFastProposal(ctx context.Context, view migration.View, b 
 		Began: p.write.Began})
 	defer round.FinishInBackground(p.proposal.Size())
 	seen = p.Replicas.NewRead(view, p.row, p.subject, nil)
-	votes := p.gatherFastVotes(ctx, view.Live[0], b, round, seen)
+	votes := p.gatherFastVotes(ctx, view.Live[0], round, seen)
 
 	accepted := votes.accepted
-	p.fastRejected = len(votes.rejected) > 0
 	switch {
 	case !votes.mayBeDecided():
 		return seen, errPreempted
@@ -123,15 +122,9 @@ func (v fastVotes) isSettled() bool {
 	return !v.mayBeDecided() || v.hasWriteQuorum() && len(v.rejected) > 0
 }
 
-// gatherFastVotes collects the answers to a fast proposal with ballot b until they are settled or the rest are overdue.
-// It joins the replicas' rows into seen.
-func (p *proposer) gatherFastVotes(ctx context.Context, set layout.QuorumSet, b replica.Ballot, round *Round,
-	seen Read) fastVotes {
-	p.promised = map[rt.NodeID]replica.Ballot{}
-	for _, n := range set.Nodes {
-		p.promised[n] = b // a silent replica may have accepted, which is a promise too
-	}
-
+// gatherFastVotes collects the answers to a fast proposal until they are settled or the rest are overdue. It joins the
+// replicas' rows into seen.
+func (p *proposer) gatherFastVotes(ctx context.Context, set layout.QuorumSet, round *Round, seen Read) fastVotes {
 	votes := fastVotes{set: set, accepted: map[rt.NodeID]bool{}, rejected: map[rt.NodeID]bool{}}
 	var replied []rt.NodeID
 	hasReplied := func(n rt.NodeID) bool { return slices.Contains(replied, n) }
@@ -164,11 +157,8 @@ func (p *proposer) gatherFastVotes(ctx context.Context, set layout.QuorumSet, b 
 			}
 		}
 
-		if reply.Err == nil {
-			p.promised[reply.Node] = b.Max(reply.Value.Promised)
-			if reply.Value.InSync {
-				seen.AddReply(reply)
-			}
+		if reply.Err == nil && reply.Value.InSync {
+			seen.AddReply(reply)
 		}
 	}
 	return votes

@@ -20,9 +20,7 @@ func (c *client) runPrepare(ctx context.Context, view migration.View, b replica.
 	// The proposals of all replicas are considered, but only the rows of those that are in sync. Any other store may
 	// be an old image, with rows that have been deleted and purged since.
 	var promises []Reply
-	c.sawHigherPromise = false
 	err = c.awaitQuorum(ctx, view, round, func(reply Reply) {
-		c.sawHigherPromise = c.sawHigherPromise || reply.Value.Promised.Compare(c.promised[reply.Node]) > 0
 		promises = append(promises, reply)
 		if reply.Value.InSync {
 			read.AddReply(reply)

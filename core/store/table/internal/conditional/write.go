@@ -66,9 +66,6 @@ type proposer struct {
 	proposal *replica.Proposal
 	// usedSlowPath is set once the proposal has been sent in a regular Accept phase.
 	usedSlowPath bool
-	// fastRejected is set if a replica has rejected the proposal as a fast one. A replica that did not answer may
-	// have accepted it.
-	fastRejected bool
 	// refusal is the error with which a replica refused the proposal, or nil.
 	refusal error
 	// unanimous is set if all replicas accepted the proposal in one round.
@@ -169,7 +166,7 @@ func (p *proposer) buildProposal(b replica.Ballot, read Read) error {
 	head := state.NextHead(purgeMark(read), b.Stamp, p.write.ID)
 	rows, err := p.write.Build(head)
 	p.proposal = &replica.Proposal{Ballot: b, Head: head, Rows: rows, Lasting: p.write.Lasting}
-	p.usedSlowPath, p.fastRejected = false, false
+	p.usedSlowPath = false
 	return err
 }
 
@@ -285,12 +282,9 @@ func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, er
 	case known:
 		p.proposal = nil // a competing proposal was decided instead
 		return false, nil
-	case p.fastRejected && !p.usedSlowPath && !p.sawHigherPromise && !p.write.Lasting:
-		// Not all replicas accepted the fast proposal, so it can only have been decided by another node's
-		// recovery, and a replica of this quorum would then have promised that node's ballot. This does not
-		// hold for a lasting proposal, which can still be recovered after a plain write.
-		p.proposal = nil
-		return false, nil
 	}
+
+	// Even a fast proposal that a replica has rejected may have been decided. Another node could recover it at any
+	// time until the plain write was on a write quorum, which may have been after this attempt's Prepare.
 	return false, quorum.CoordinatorError("write", p.subject, ErrOverwritten, true)
 }
