@@ -144,6 +144,8 @@ var commands = []struct {
 	// replicas are equal. It ends when the GC watermark rises, and tombstones below it are removed.
 	{form: "gc", run: func(s *story, _ []string) { s.failed(s.collect(s.nodes[0], s.stamp()-1)) }},
 	{form: "gc begins", run: func(s *story, _ []string) { s.beginRound() }},
+	{form: "gc closes", run: func(s *story, _ []string) { s.failed(s.closeTimestamp()) }},
+	{form: "gc syncs", run: func(s *story, _ []string) { s.failed(s.syncReplicas()) }},
 	{form: "gc ends", run: func(s *story, _ []string) { s.endRound(s.nodes...) }},
 	{form: "gc ends at _", run: func(s *story, a []string) { s.endRound(s.node(a[0])) }},
 
@@ -258,13 +260,19 @@ func (s *story) late(a []string, how writeRequest) {
 	s.say("%s", outcomes[s.deliverLate(s.node(a[1]), s.sent[a[0]], how) == quorum.Newest])
 }
 
-func (s *story) beginRound() {
+func (s *story) beginRound() { s.failed(errors.Join(s.closeTimestamp(), s.syncReplicas())) }
+
+func (s *story) closeTimestamp() (err error) {
 	s.round, s.upTo = s.round+1, s.stamp()-1
 	s.do(s.nodes[0], func(ctx context.Context) {
-		c, group := s.nodes[0].tables.collector, s.group()
-		err := c.CloseTimestamp(ctx, group, s.round, s.upTo)
-		s.failed(errors.Join(err, c.SyncReplicas(ctx, group)))
+		err = s.nodes[0].tables.collector.CloseTimestamp(ctx, s.group(), s.round, s.upTo)
 	})
+	return err
+}
+
+func (s *story) syncReplicas() (err error) {
+	s.do(s.nodes[0], func(ctx context.Context) { err = s.nodes[0].tables.collector.SyncReplicas(ctx, s.group()) })
+	return err
 }
 
 func (s *story) endRound(at ...*testNode) {

@@ -155,27 +155,28 @@ func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int
 	return b, size, nil
 }
 
-// errClosedDuringPull means that this replica closed a timestamp while a pull was in flight, so the pull must
+// errGCDuringPull means that this replica took a step of a GC round while a pull was in flight, so the pull must
 // be repeated.
-var errClosedDuringPull = errors.New("a timestamp was closed during the pull")
+var errGCDuringPull = errors.New("garbage collection advanced during the pull")
 
 // mergePulledRows merges pulled rows in one transaction, without validation. The replica votes on each row as if
 // it came from its coordinator. A batch is skipped if there is no free space for it or its timestamps are
-// beyond the horizon; the other batches, such as deletions, are still merged. closeCount is the value of
-// Store.CloseCount before the pull. purged lists the purge marks that caused old tombstones to be skipped.
+// beyond the horizon; the other batches, such as deletions, are still merged. gcSteps is the value of
+// Store.GCStepCount before the pull. purged lists the purge marks that caused old tombstones to be skipped.
 // A batch that involves an unreadable or unsupported row is marked as Skipped, which is not an error.
 //
 // Errors: replica.ErrFull or hlc.ErrAhead if a batch was skipped. After any other error, including
-// errClosedDuringPull, no rows were merged.
+// errGCDuringPull, no rows were merged.
 func (r *Repairer) mergePulledRows(ctx context.Context, in *pullResponse,
-	originOf func(*replica.Tx) (replica.Origin, error), closeCount uint64) (purged []purgeMark, err error) {
+	originOf func(*replica.Tx) (replica.Origin, error), gcSteps uint64) (purged []purgeMark, err error) {
 	var skipped error
 	err = r.rows.UpdateLocal(ctx, func(rows func(pk []byte) *replica.Tx) error {
 		skipped, purged = nil, nil
 
-		// The peer may have read these rows before a GC round that has since collected their tombstones.
-		if r.rows.CloseCount() != closeCount {
-			return errClosedDuringPull
+		// The peer may have read these rows before the sync step of a GC round, and their tombstones may since have
+		// been purged. The pull's timeout does not rule that out, because it can exceed the purge delay.
+		if r.rows.GCStepCount() != gcSteps {
+			return errGCDuringPull
 		}
 
 		for i, b := range in.Batches {

@@ -109,12 +109,11 @@ func (s *syncSession) pullRows(ctx context.Context, keys [][]byte) error {
 }
 
 // pullOnce fetches and merges as many rows as fit into one message. It repeats the fetch if this replica
-// closes a timestamp in the meantime.
+// closes a timestamp or raises a watermark in the meantime.
 func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p offerResponse, err error) {
 	for {
-		// Read the count before the call, so that the merge notices a timestamp that was closed at any time
-		// during the pull.
-		closings := s.r.rows.CloseCount()
+		// Read the count before the call, so that the merge notices a step at any time during the pull.
+		gcSteps := s.r.rows.GCStepCount()
 		cctx, cancel := s.r.syncContext(ctx, s.peer)
 		got, err := methodPull.Call(cctx, s.r.endpoint, s.peer, &pullRequest{keys, skip, s.source})
 		cancel()
@@ -126,9 +125,9 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 		}
 
 		s.distrustFormerReplica(got)
-		p.Purged, err = s.r.mergePulledRows(ctx, got, s.originOf, closings)
-		if errors.Is(err, errClosedDuringPull) {
-			s.r.env.Sometimes("a pull began before a timestamp was closed", true)
+		p.Purged, err = s.r.mergePulledRows(ctx, got, s.originOf, gcSteps)
+		if errors.Is(err, errGCDuringPull) {
+			s.r.env.Sometimes("a pull began before a step of a GC round", true)
 			continue
 		}
 

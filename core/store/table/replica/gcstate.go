@@ -154,6 +154,9 @@ func (s *Store) changeGCState(w kv.Writer, p layout.Prefix, f func(*GCState) err
 	if updated.Closed > old.Closed || updated.Round != old.Round {
 		s.closed.recordClose(updated.Closed)
 	}
+	if updated.Watermark > old.Watermark {
+		s.closed.steps.Add(1)
+	}
 
 	sealed, err := codec.Seal(kindGCState, 1, updated)
 	if err == nil {
@@ -250,8 +253,8 @@ type closedStampSummary struct {
 	// max is an upper bound of all closed timestamps. Newer rows, the common case, are merged without reading
 	// a GC state.
 	max atomic.Uint64
-	// count is the number of times that a timestamp has been closed.
-	count atomic.Uint64
+	// steps is the number of times that a timestamp has been closed or a watermark raised.
+	steps atomic.Uint64
 	// slack is added to the minimum timestamp that an unsynced replica reports, so that the coordinator's
 	// retry is safely above the limit.
 	slack hlc.Stamp
@@ -272,7 +275,7 @@ func (c *closedStampSummary) upperBound() hlc.Stamp { return hlc.Stamp(c.max.Loa
 // recordClose records a newly closed timestamp. It must be called inside the transaction that closes the
 // timestamp.
 func (c *closedStampSummary) recordClose(at hlc.Stamp) {
-	c.count.Add(1)
+	c.steps.Add(1)
 	for now := c.max.Load(); now < uint64(at) && !c.max.CompareAndSwap(now, uint64(at)); now = c.max.Load() {
 	}
 }
@@ -297,6 +300,6 @@ func (c *closedStampSummary) loadUpperBound(store kv.Store) error {
 // refuses new writes because of garbage collection.
 func (s *Store) MaxClosedStamp() hlc.Stamp { return s.closed.upperBound() }
 
-// CloseCount returns how many times garbage collection has closed a timestamp on this replica since the
-// process started. A pull of rows compares it before and after to detect a concurrent close.
-func (s *Store) CloseCount() uint64 { return s.closed.count.Load() }
+// GCStepCount returns how many times garbage collection has closed a timestamp or raised a watermark on this replica
+// since the process started. A pull of rows compares it before and after to detect a concurrent step.
+func (s *Store) GCStepCount() uint64 { return s.closed.steps.Load() }
