@@ -48,8 +48,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	return info, err
 }
 
-// completion is one call of CompleteUpload. Its writes share a nonce and a timestamp history, so that a
-// second write is a retry of the first, and not a second version.
+// completion is one call of CompleteUpload. Its writes share a nonce, which identifies them in the upload's row.
 type completion struct {
 	s         *Store
 	w         objectWrite
@@ -57,7 +56,6 @@ type completion struct {
 	options   CompleteOptions
 	versionID VersionID
 	nonce     uint64 // see UploadRow.CompletionNonce
-	stamps    model.AttemptStamps
 }
 
 // completeSpeculatively completes the upload in one round trip, based on the nearest replica's rows. If
@@ -109,15 +107,36 @@ func (c *completion) completeAfterQuorumRead(ctx context.Context) (Info, error) 
 	if err := decryptPartSums(b, k, c.id, up, attempts, c.options.SSEC); err != nil {
 		return Info{}, err
 	}
-	// This call's own speculative write still needs a quorum's votes that its timestamp is the newest.
-	if up.State >= model.UploadCompleted && up.CompletionNonce != c.nonce {
+
+	final, err := c.isCompletionFinal(ctx, up)
+	if err != nil {
+		return Info{}, err
+	}
+	if final {
 		return c.s.repeatCompletion(ctx, b, k, c.id, up, c.versionID)
 	}
+
 	v, err := c.buildVersion(up, attempts)
 	if err != nil {
 		return Info{}, err
 	}
 	return c.commit(ctx, up, attempts, v, nil)
+}
+
+// isCompletionFinal reports whether the upload has a completion that this call must not write again with a later
+// timestamp.
+//
+// This call's own speculative write may have a lower timestamp than an earlier write of the key, and the votes that
+// would have shown that were lost. A quorum read takes their place, because writing again leaves a duplicate version.
+func (c *completion) isCompletionFinal(ctx context.Context, up model.UploadRow) (bool, error) {
+	if up.State < model.UploadCompleted {
+		return false, nil
+	}
+	if up.CompletionNonce != c.nonce {
+		return true, nil
+	}
+	current, err := c.s.readCurrentVersion(ctx, c.w.bucket, c.w.key)
+	return current.Head() == up.Completion.Head(), err
 }
 
 // buildVersion checks the listed parts against the upload's attempts, and returns the version that they form.
@@ -148,7 +167,7 @@ func (c *completion) buildVersion(up model.UploadRow, attempts []partAttempt) (m
 		scope := v.ObjectScope(c.w.bucket, c.w.key)
 		v.EncryptedSums, err = model.EncryptChecksums(o.SSEC, scope, v.Checksums, v.ExtractPartSums()...)
 	}
-	v.StampHistory, v.Coded = &c.stamps, id.IsCoded()
+	v.Coded = id.IsCoded()
 	return v, err
 }
 

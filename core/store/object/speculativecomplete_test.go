@@ -10,6 +10,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/table"
+	"granary/sim/sched"
 )
 
 // newSpeculatingCluster returns a cluster whose first node has measured its round-trip times, so that it reads
@@ -152,8 +153,7 @@ func TestCompletionAfterMissedPartUsesIt(t *testing.T) {
 	}
 }
 
-// A confirmer merges the completion, but its reply is lost. The coordinator's second write must replace the
-// first, and not add a second version.
+// A confirmer merges the completion, but its reply is lost. The coordinator must not add a second version.
 func TestCompletionWithLostConfirmation(t *testing.T) {
 	c := newSpeculatingCluster(t)
 	u := c.upload("k")
@@ -181,6 +181,51 @@ func TestCompletionWithLostConfirmation(t *testing.T) {
 		return err
 	})
 	c.nodes[2].expectContent("k", []byte("one"))
+}
+
+// The replicas store a completion, but their replies are lost. Another node acknowledges the client's retry, and the
+// object is overwritten. The first call then writes again, which must not withdraw the acknowledged version ID.
+func TestAcknowledgedCompletionKeepsItsVersionID(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a completion moves") {
+		c := newSpeculatingCluster(t, mutant)
+		u := c.upload("k")
+		refs := u.parts([]byte("one"))
+		c.setVersioning(bucket.Versioned)
+		c.Run(time.Second)
+		complete := func(ctx context.Context, s *Store) (Info, error) {
+			return s.CompleteUpload(ctx, versionedBucket, u.k, u.id, CompleteOptions{Parts: refs, Size: -1,
+				Combine: func(UploadInfo, []PartInfo) (BodyDigests, error) { return BodyDigests{ETag: "whole"}, nil }})
+		}
+
+		if err := errors.Join(c.Model.CutOneWay("b", "a"), c.Model.CutOneWay("c", "a")); err != nil {
+			t.Fatal(err)
+		}
+		c.Sched.After(2100*time.Millisecond, c.Model.ClearFaults)
+		var first, retry Info
+		a, b := c.nodes[0], c.nodes[1]
+		a.Env.Go("first call", func() { first, _ = complete(a.Env.Background(), a.store) })
+		c.Run(500 * time.Millisecond)
+		b.must(func(ctx context.Context, s *Store) (err error) {
+			retry, err = complete(ctx, s)
+			return err
+		})
+		later := b.writes("k", "later")
+		c.Run(time.Minute)
+
+		if first.Stamp <= retry.Stamp {
+			t.Fatalf("the first call did not write again: it has timestamp %v, the retry %v", first.Stamp, retry.Stamp)
+		}
+		if got := b.version("k", retry.VersionName); (got == "one") != (mutant == "") {
+			t.Errorf("mutant %q: the acknowledged version has: %s", mutant, got)
+		}
+
+		// The two versions share their parts.
+		if mutant == "" {
+			b.removes("k", first.VersionName)
+			b.removes("k", later)
+			b.expect("k", "", "one", retry.VersionName, "one")
+		}
+	}
 }
 
 // A copy reads the source and commits, however many parts the source has.

@@ -131,8 +131,11 @@ type AttemptStamps struct{ Stamps []hlc.Stamp }
 
 // BuildAttemptRows returns the rows for an attempt that has just been given a timestamp. They include a
 // StateMoved record under the version ID of each earlier attempt.
+//
+// The completion of a multipart upload is an exception. A repeated request may have found any of its attempts and
+// acknowledged that version ID, so each attempt that was stored remains a version.
 func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []replica.Row, err error) {
-	if v.Versioning == bucket.Versioned {
+	if v.Versioning == bucket.Versioned && len(v.Upload) == 0 {
 		earlier := a.Stamps
 		a.Stamps = append(a.Stamps, v.Stamp)
 		for _, stamp := range earlier {
