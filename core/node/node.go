@@ -339,6 +339,9 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Group: n.group, Jobs: n.jobs, BlockSize: int64(c.BlockSize),
+		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
+			return n.buckets.ByNameLocal(ctx, name)
+		},
 		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
 		IsBlockLost:  func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
 		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {

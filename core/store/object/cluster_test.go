@@ -46,6 +46,7 @@ type testCluster struct {
 	gc             table.GCConfig
 	orphanPageRefs int
 	cost           storeCost
+	settings       bucket.Bucket // returned by every lookup of a bucket
 }
 
 // testNode is a machine and the store that runs on it.
@@ -124,7 +125,8 @@ func (n *testNode) compose() {
 	n.reclaimer = reclaim.New(reclaim.Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, PageRefs: n.c.orphanPageRefs})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
-		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize})
+		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize,
+		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil }})
 	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
 		ListKeys: n.store.ListVersionedKeys})
 	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store,

@@ -25,7 +25,7 @@ func (s *Store) CompleteUpload(ctx context.Context, in *bucket.Bucket, k Key, id
 	if err := checkPartOrder(o.Parts); err != nil {
 		return Info{}, err
 	}
-	c := &completion{s: s, w: s.newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id: id, options: o,
+	c := &completion{s: s, w: newObjectWrite(in, k, WriteOptions{Condition: o.Condition}), id: id, options: o,
 		versionID: model.CompletedVersionID(id, o.Parts)}
 	for c.nonce == 0 {
 		c.nonce = s.env.Rand("object/id").Uint64()

@@ -23,7 +23,7 @@ import (
 func (s *Store) Copy(ctx context.Context, b *bucket.Bucket, k Key, src CopySource, headers *[]Header,
 	opts WriteOptions) (Info, error) {
 	opts.Cause = model.CauseCopy
-	w := s.newObjectWrite(b, k, opts)
+	w := newObjectWrite(b, k, opts)
 	if err := cmp.Or(CheckKey(k), s.checkRowFits(model.PartitionKeyOf(b.ID))); err != nil {
 		return Info{}, err
 	}

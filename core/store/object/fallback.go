@@ -31,7 +31,7 @@ func (s *Store) PutAtFreeKey(ctx context.Context, b *bucket.Bucket, keys []Key, 
 	}
 
 	opts.Condition = Condition{Absent: true}
-	w := s.newObjectWrite(b, keys[0], opts)
+	w := newObjectWrite(b, keys[0], opts)
 	w.nextKeys = keys[1:]
 	return s.putBody(ctx, w, headers, size, body)
 }

@@ -1,7 +1,9 @@
 package object
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"granary/core/cluster/quorum"
@@ -18,6 +20,33 @@ type retentionClock struct {
 
 func (c retentionClock) readClocks() model.ClockReading {
 	return model.ClockReading{Wall: c.clock.Confirmed(), Compliance: c.topology.RetentionTime()}
+}
+
+// applyDefaultRetention returns the lock that a write requests. If that has no retention, the bucket's default retention
+// applies, and starts now. The default is looked up again, because an upload may have begun hours ago.
+//
+// Errors: those of Config.LookUpBucket, other than bucket.ErrNoSuchBucket.
+func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockState, error) {
+	l := w.Lock
+	if l.Mode != bucket.NoRetention {
+		return l, nil
+	}
+
+	// This node's copy of a new bucket may lack what the request has read from a quorum. Object lock is never
+	// disabled, so a missing configuration is the older one.
+	config := w.objectLock
+	current, err := s.lookUpBucket(ctx, w.bucketName)
+	if err != nil && !errors.Is(err, bucket.ErrNoSuchBucket) {
+		return l, err
+	}
+	if current.ID == w.bucket {
+		config = cmp.Or(current.ObjectLock, config)
+	}
+
+	if config != nil && config.Mode != bucket.NoRetention {
+		l.Mode, l.Until = config.Mode, config.DefaultRetainUntil(s.clock.Estimate()).UnixMilli()
+	}
+	return l, nil
 }
 
 // buildVersionLock returns the lock of a new version: l, plus the requested legal hold, and the requested retention

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"testing"
 	"time"
@@ -320,5 +321,61 @@ func TestLegalHoldRacesWithDelete(t *testing.T) {
 	}
 	if held == 0 || held == 12 {
 		t.Errorf("the hold was first in %d of 12 races: they test nothing", held)
+	}
+}
+
+// interruptedBody calls a function just before it reports the end of its content.
+type interruptedBody struct {
+	*testBody
+	atEnd func()
+}
+
+func (b interruptedBody) Read(p []byte) (int, error) {
+	n, err := b.testBody.Read(p)
+	if err == io.EOF {
+		b.atEnd()
+	}
+	return n, err
+}
+
+// A write gets the default retention that the bucket has after the last byte, and the period starts then.
+func TestDefaultRetentionAppliesAtCommit(t *testing.T) {
+	day := &bucket.ObjectLock{Mode: bucket.Compliance, Days: 1}
+	week := &bucket.ObjectLock{Mode: bucket.Compliance, Days: 7}
+	for _, mutant := range sched.MutantsToTest("lock: the default retention is that of the first byte") {
+		c := newClusterOf(t, 1, 16*kib, flat(), table.GCConfig{}, mutant)
+		c.setVersioning(bucket.Versioned)
+		for _, tc := range []struct {
+			name          string
+			size          int
+			before, after *bucket.ObjectLock
+			wantDays      int
+		}{
+			{name: "enabled", size: 10, after: day, wantDays: 1},
+			{name: "enabled, with blocks", size: 50 * kib, after: day, wantDays: 1},
+			{name: "extended", size: 10, before: day, after: week, wantDays: 7},
+			{name: "removed", size: 10, before: day, after: &bucket.ObjectLock{}},
+		} {
+			b := bucket.Bucket{ID: testBucket, Versioning: bucket.Versioned, ObjectLock: tc.before}
+			c.settings = b
+			n := c.nodes[0]
+			var info Info
+			n.must(func(ctx context.Context, s *Store) (err error) {
+				body := interruptedBody{newBody(content(1, tc.size)), func() {
+					_ = n.Env.Sleep(ctx, time.Minute)
+					c.settings.ObjectLock = tc.after
+				}}
+				info, err = s.Put(ctx, &b, "k", nil, int64(tc.size), body, WriteOptions{})
+				return err
+			})
+
+			var period time.Duration
+			if info.Lock.Mode != bucket.NoRetention {
+				period = info.Lock.RetainUntil().Sub(info.Stamp.Time()).Round(time.Second)
+			}
+			if want := time.Duration(tc.wantDays) * 24 * time.Hour; (period == want) != (mutant == "") {
+				t.Errorf("%s, mutant %q: retained for %v, want %v", tc.name, mutant, period, want)
+			}
+		}
 	}
 }

@@ -83,7 +83,7 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	if err != nil {
 		return Info{}, err
 	}
-	w := s.newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: model.CauseCopy})
+	w := newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: model.CauseCopy})
 	info, err := s.copyByReference(ctx, w, source, copied)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrConflict)
@@ -146,7 +146,7 @@ func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, versio
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), err)
 	}
 
-	w := s.newObjectWrite(b, k, WriteOptions{Condition: condition, Cause: model.CauseCopy})
+	w := newObjectWrite(b, k, WriteOptions{Condition: condition, Cause: model.CauseCopy})
 	_, err = s.copyByReference(ctx, w, source, source.version)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrConflict)

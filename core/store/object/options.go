@@ -67,16 +67,16 @@ type PartOptions struct {
 type objectWrite struct {
 	WriteOptions
 	bucket     bucket.BucketID
+	bucketName string
+	objectLock *bucket.ObjectLock // the bucket's configuration when the request began, or nil
 	key        Key
 	versioning bucket.Versioning
 	trash      bool
 	nextKeys   []Key // tried in order if key is taken; see PutAtFreeKey
 }
 
-// newObjectWrite combines a request's options with the bucket's settings. A default retention starts now.
-func (s *Store) newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
-	if d := b.ObjectLock; d != nil && d.Mode != bucket.NoRetention && o.Lock.Mode == bucket.NoRetention {
-		o.Lock.Mode, o.Lock.Until = d.Mode, d.DefaultRetainUntil(s.clock.Estimate()).UnixMilli()
-	}
-	return objectWrite{WriteOptions: o, bucket: b.ID, key: k, versioning: b.Versioning, trash: b.Trash}
+// newObjectWrite combines a request's options with the bucket's settings.
+func newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
+	return objectWrite{WriteOptions: o, bucket: b.ID, bucketName: b.Name, objectLock: b.ObjectLock, key: k,
+		versioning: b.Versioning, trash: b.Trash}
 }

@@ -13,8 +13,8 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// Put stores an object once body has returned io.EOF and its Sums are valid. size is -1 if unknown. The
-// versioning state and the default retention are taken from b.
+// Put stores an object once body has returned io.EOF and its Sums are valid. size is -1 if unknown. The version
+// gets the default retention that the bucket has at that time.
 //
 // Round trips after the last byte: 1 for up to InlineMax bytes, else 2, or about 1 with a speculative commit;
 // one more if the versioning state in b is out of date.
@@ -23,7 +23,7 @@ import (
 // unless the error is quorum.ErrUnknown.
 func (s *Store) Put(ctx context.Context, b *bucket.Bucket, k Key, headers []Header, size int64, body Body,
 	opts WriteOptions) (Info, error) {
-	return s.putBody(ctx, s.newObjectWrite(b, k, opts), headers, size, body)
+	return s.putBody(ctx, newObjectWrite(b, k, opts), headers, size, body)
 }
 
 // putBody stores a body inline or in blocks, depending on its size.

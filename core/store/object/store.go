@@ -42,6 +42,8 @@ type Config struct {
 	Topology Topology
 	Group    *rt.Group // the node's task group, which runs background work
 	Jobs     *job.Registry
+	// LookUpBucket returns a bucket's current settings without a round trip, or bucket.ErrNoSuchBucket.
+	LookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
 	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
@@ -79,6 +81,7 @@ type sharedState struct {
 	failedUploads *failedUploadReleaser
 	versions      *versionRepairJob
 
+	lookUpBucket    func(ctx context.Context, name string) (bucket.Bucket, error)
 	checkUploadFits func(ctx context.Context, size int64, coded bool) error
 	checkRowFits    func(pk []byte) error
 
@@ -94,7 +97,7 @@ const copiesMax = 8
 // New returns a node's object store and registers its fetch handlers.
 func New(c Config) *Store {
 	s := &Store{sharedState: &sharedState{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock,
-		group: c.Group, topology: c.Topology,
+		group: c.Group, topology: c.Topology, lookUpBucket: c.LookUpBucket,
 		copies:    limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention: retentionClock{clock: c.Clock, topology: c.Topology},
 		fetcher:   &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},
@@ -164,7 +167,11 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	speculative *table.SpeculativeCommit, extraRows func(model.Version) ([]replica.Row, error)) (info Info, err error) {
 	v.Modified = s.chooseExplicitDate(w.Modified)
 	v.Class, v.Cause = model.HeaderValue(v.Headers, HeaderClass), w.Cause
-	if v.Lock, err = s.retention.buildVersionLock(v.Lock, w.Lock); err != nil {
+	requested, err := s.applyDefaultRetention(ctx, w)
+	if err != nil {
+		return Info{}, err
+	}
+	if v.Lock, err = s.retention.buildVersionLock(v.Lock, requested); err != nil {
 		return Info{}, err
 	}
 	if v.StampHistory == nil {
