@@ -32,7 +32,7 @@ func tinyScanWorld(t *testing.T, delay time.Duration, mutants ...string) (*World
 
 // hasNoItems runs the K2V step of a bucket deletion once, and reports whether it found the bucket empty.
 func hasNoItems(ctx context.Context, n *node.Node, b bucket.BucketID) (bool, error) {
-	next, err := n.K2VStore().CheckNoItems(ctx, b, nil)
+	next, err := n.K2VStore().CheckNoItems(ctx, b, nil, nil)
 	if errors.Is(err, bucket.ErrBucketNotEmpty) {
 		return false, nil
 	}

@@ -18,7 +18,7 @@
 //
 //  1. The name's register decides to lock the bucket.
 //  2. The lock is written to a write quorum of every partition.
-//  3. The bucket is verified to be empty.
+//  3. The bucket is verified to be empty, by a read quorum of replicas that have stored the lock.
 //  4. The register decides the deletion, unless the lock has changed since step 1.
 //
 // A write and a concurrent deletion therefore cannot both succeed. If a deletion is interrupted, any node

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/store/table"
 )
 
 // DeletionStep checks or cleans up one kind of content in a bucket that is locked for deletion. One call does a
@@ -13,8 +14,11 @@ import (
 // at which any node can continue, or nil if the step is complete. It reads from a quorum at every
 // consistency level, which finds all rows that were acknowledged or that a monotonic read has returned.
 //
+// Each replica of that quorum must be read behind the barrier lock. One that lacks the write lock could store a write
+// after it has answered, and so complete that write's quorum.
+//
 // Errors: ErrBucketNotEmpty, *quorum.Error.
-type DeletionStep func(ctx context.Context, b BucketID, from []byte) (next []byte, err error)
+type DeletionStep func(ctx context.Context, b BucketID, lock *table.Barrier, from []byte) (next []byte, err error)
 
 // deletionProgress is the position of a bucket deletion in its steps. It is valid only as long as the bucket stays
 // locked, because a write could otherwise land behind the cursor. It is therefore stored with the lock.
@@ -28,9 +32,10 @@ const deletionTimeMax = 10 * time.Second
 
 // runDeletionSteps continues a deletion until all steps are complete or its time is up, and returns the new
 // position.
-func (s *Store) runDeletionSteps(ctx context.Context, b Bucket, p deletionProgress) (_ deletionProgress, err error) {
+func (s *Store) runDeletionSteps(ctx context.Context, b Bucket, lock *table.Barrier,
+	p deletionProgress) (_ deletionProgress, err error) {
 	for start := s.env.Now(); int(p.Step) < len(s.deletion); {
-		if p.Cursor, err = s.deletion[p.Step](ctx, b.ID, p.Cursor); err != nil {
+		if p.Cursor, err = s.deletion[p.Step](ctx, b.ID, lock, p.Cursor); err != nil {
 			return p, fmt.Errorf("bucket %q: %w", b.Name, err)
 		}
 		if p.Cursor == nil {

@@ -39,7 +39,7 @@ func TestUpgradeEndsNoLink(t *testing.T) {
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
-	o := &identityFixture{testCluster: &testCluster{t, w}}
+	o := &identityFixture{testCluster: &testCluster{t: t, World: w}}
 	o.must(0, func(ctx context.Context, s *bucket.Store) error {
 		_, errUser := s.Identities().CreateIdentity(ctx, identity.Key{ID: anna,
 			Policy: policyOf(`"Effect":"Deny","NotAction":["s3:Get*","s3:List*"],"Resource":"*"`)})

@@ -120,7 +120,8 @@ func (s *Store) enableVersioningAhead(ctx context.Context, name string, id []byt
 	if err != nil {
 		return false, err
 	}
-	return true, s.tables.WriteToAll(ctx, fmt.Sprintf("settings of bucket %q", name), []replica.Row{row})
+	_, err = s.tables.WriteToAll(ctx, fmt.Sprintf("settings of bucket %q", name), []replica.Row{row})
+	return true, err
 }
 
 // SetTrash enables or disables the trash of a place, and returns the updated bucket.

@@ -182,7 +182,7 @@ func TestPlaceBackupAndFeatureLevel(t *testing.T) {
 	if err := old.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
-	w = &testCluster{t, old}
+	w = &testCluster{t: t, World: old}
 	w.must(0, func(ctx context.Context, s *bucket.Store) error {
 		for _, entry := range saved {
 			_, err := s.RestoreEntry(ctx, entry)

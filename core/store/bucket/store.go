@@ -220,12 +220,13 @@ func fullGrant(stamp hlc.Stamp) grantEntry {
 // error matches quorum.ErrUnknown, the bucket may have been deleted.
 func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	// Lock first. Otherwise a write could be acknowledged behind the check, and vanish with the bucket.
-	count, progress, err := s.lockWrites(ctx, b)
+	locked, barrier, err := s.lockWrites(ctx, b)
+	count, progress := locked.WriteLock, locked.Deletion
 	if errors.Is(err, ErrNoSuchBucket) {
 		return err
 	}
 	if err == nil {
-		progress, err = s.runDeletionSteps(ctx, b, progress)
+		progress, err = s.runDeletionSteps(ctx, b, barrier, progress)
 	}
 	if err == nil && int(progress.Step) < len(s.deletion) {
 		return s.suspendDeletion(ctx, b, count, progress)

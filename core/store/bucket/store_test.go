@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"granary/core/cluster/quorum"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/netsim"
@@ -21,6 +22,8 @@ import (
 type testCluster struct {
 	t *testing.T
 	*world.World
+	// onRequest, if not nil, runs on a node before it handles an RPC, and can delay or fail it.
+	onRequest func(ctx context.Context, from, to int, method string) error
 }
 
 func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
@@ -30,15 +33,29 @@ func newTestCluster(t *testing.T, seed uint64, mutants ...string) *testCluster {
 		netsim.Path{}))
 	o.Sched.Shuffle, o.Sched.YieldPerMille = seed%2 == 1, int(seed%3)*50
 	o.Sched.Mutants = slices.DeleteFunc(mutants, func(name string) bool { return name == "" })
+	tc := &testCluster{t: t}
+	o.Intercept = tc.intercept
 	w, err := world.New(o)
 	if err != nil {
 		t.Fatal(err)
 	}
+	tc.World = w
 	t.Cleanup(w.Close)
 	if err := w.FormCluster(); err != nil {
 		t.Fatal(err)
 	}
-	return &testCluster{t, w}
+	return tc
+}
+
+func (tc *testCluster) intercept(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
+	handle func(context.Context) error) error {
+	if tc.onRequest != nil {
+		caller := slices.IndexFunc(tc.Machines, func(m *world.Machine) bool { return m.ID == from })
+		if err := tc.onRequest(ctx, caller, slices.Index(tc.Machines, to), method); err != nil {
+			return err
+		}
+	}
+	return handle(ctx)
 }
 
 // on runs f as a task of node i.

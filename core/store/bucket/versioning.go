@@ -75,7 +75,7 @@ func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) e
 	}
 	rows := []replica.Row{lock, setting}
 	subject := fmt.Sprintf("settings of bucket %q", b.Name)
-	if err = s.tables.WriteToAll(ctx, subject, rows); err == nil {
+	if _, err = s.tables.WriteToAll(ctx, subject, rows); err == nil {
 		err = s.tables.Apply(ctx, replica.GlobalPK(), rows)
 	}
 	return quorum.WrapPartialFailure(subject, err)

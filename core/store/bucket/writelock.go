@@ -13,6 +13,7 @@ import (
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
 	"granary/core/store/internal/global"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
 
@@ -153,22 +154,23 @@ func (s *Store) changeWriteRulesIfUnlocked(ctx context.Context, b Bucket, f func
 	})
 }
 
-// lockWrites locks a bucket against writes on a write quorum of every partition, and returns the version of
-// the lock. If the bucket was already locked, it also returns the progress of the earlier deletion.
-func (s *Store) lockWrites(ctx context.Context, b Bucket) (uint64, deletionProgress, error) {
+// lockWrites locks a bucket against writes on a write quorum of every partition. It returns the record with the
+// lock, which is zero unless the lock is known to be decided, and the barrier for reads that rely on the lock. If the
+// bucket was already locked, the record has the progress of the earlier deletion.
+func (s *Store) lockWrites(ctx context.Context, b Bucket) (nameRecord, *table.Barrier, error) {
 	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		now.Locked = true
 		return nil
 	})
 	if err != nil {
-		return 0, deletionProgress{}, err
+		return nameRecord{}, nil, err
 	}
 	row, err := s.rows.writeLocks.EncodeRow(b.ID[:], n.toWriteLockRow(b.Name))
 	if err != nil {
-		return 0, deletionProgress{}, err
+		return nameRecord{}, nil, err
 	}
-	err = s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name), []replica.Row{row})
-	return n.WriteLock, n.Deletion, err
+	lock, err := s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name), []replica.Row{row})
+	return n, lock, err
 }
 
 // unlockWrites releases a bucket's write lock if the lock still has the version count.

@@ -86,9 +86,10 @@ const (
 // Errors: bucket.ErrBucketNotEmpty, *quorum.Error.
 // Cost: one round trip to all nodes, each of which scans its items of the bucket; a few round trips if the
 // bucket is not empty.
-func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
+func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
+	from []byte) (next []byte, err error) {
 	for attempt := 1; ; attempt++ {
-		next, err = s.checkEmpty(ctx, b, from)
+		next, err = s.checkEmpty(ctx, b, lock, from)
 		if !errors.Is(err, bucket.ErrBucketNotEmpty) || attempt == emptyAttempts {
 			return next, err
 		}
@@ -98,17 +99,18 @@ func (s *Store) CheckNoItems(ctx context.Context, b bucket.BucketID, from []byte
 	}
 }
 
-func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
+func (s *Store) checkEmpty(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
+	from []byte) (next []byte, err error) {
 	err = quorum.RetryOnOldLayout(ctx, s.env, s.topology, s.topology.GlobalView,
 		func(migration.View) (fails []quorum.ReplicaFailure, err error) {
-			next, fails, err = s.checkEmptyOnce(ctx, b, from)
+			next, fails, err = s.checkEmptyOnce(ctx, b, lock, from)
 			return fails, err
 		})
 	return next, err
 }
 
 // checkEmptyOnce makes one attempt of checkEmpty with the current layout. fails lists the nodes that failed.
-func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, from []byte) (next []byte,
+func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, lock *table.Barrier, from []byte) (next []byte,
 	fails []quorum.ReplicaFailure, err error) {
 	// A bucket's items may be in any partition, so every replica set needs a quorum. Each node is asked only
 	// once, and its reply counts in all of its sets.
@@ -130,6 +132,9 @@ func (s *Store) checkEmptyOnce(ctx context.Context, b bucket.BucketID, from []by
 
 	round := quorum.StartRound(s.quorum, s.topology.Nearest(nodes), 0, replica.ReadTimeout,
 		func(ctx context.Context, to rt.NodeID) (*hasItemsResponse, error) {
+			if err := lock.Await(ctx, to); err != nil {
+				return nil, err
+			}
 			return methodHasItems.Call(ctx, s.endpoint, to, &hasItemsRequest{b, plans[to], from})
 		})
 	defer round.Close()

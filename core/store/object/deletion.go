@@ -20,24 +20,27 @@ type BucketDeleter struct {
 
 // CheckNoObjects is a bucket.DeletionStep that fails if a read quorum has an object in the bucket. It must
 // precede CheckNoVersions, because it completes conditional writes whose version rows are not stored yet.
-func (d BucketDeleter) CheckNoObjects(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
-	next, err = d.checkNoLiveRows(ctx, d.Rows.Objects, b, from)
+func (d BucketDeleter) CheckNoObjects(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
+	from []byte) (next []byte, err error) {
+	next, err = d.checkNoLiveRows(ctx, d.Rows.Objects, b, lock, from)
 	if err == nil && from == nil && next != nil {
 		// If the dead rows are delete markers, there is no need to keep the bucket locked while scanning them all.
-		_, err = d.CheckNoVersions(ctx, b, nil)
+		_, err = d.CheckNoVersions(ctx, b, lock, nil)
 	}
 	return next, err
 }
 
 // CheckNoVersions is a bucket.DeletionStep that fails if a read quorum has a version or a delete marker in the
 // bucket.
-func (d BucketDeleter) CheckNoVersions(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
-	return d.checkNoLiveRows(ctx, d.Rows.Versions, b, from)
+func (d BucketDeleter) CheckNoVersions(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
+	from []byte) (next []byte, err error) {
+	return d.checkNoLiveRows(ctx, d.Rows.Versions, b, lock, from)
 }
 
 func (d BucketDeleter) checkNoLiveRows(ctx context.Context, of replica.Table[model.ObjectRow], b bucket.BucketID,
-	from []byte) (next []byte, err error) {
-	q := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Max: 1, Budget: d.Tables.NewScanBudget()}
+	lock *table.Barrier, from []byte) (next []byte, err error) {
+	q := table.ListRequest{Subject: "objects", PK: model.PartitionKeyOf(b), Max: 1, Budget: d.Tables.NewScanBudget(),
+		After: lock}
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}
@@ -56,9 +59,10 @@ const abortBatchMax = 100
 //
 // Errors: *quorum.Error, after which some uploads may have been aborted.
 // Cost: 2 round trips, or 1 if there are no uploads.
-func (d BucketDeleter) AbortUploads(ctx context.Context, b bucket.BucketID, from []byte) (next []byte, err error) {
+func (d BucketDeleter) AbortUploads(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
+	from []byte) (next []byte, err error) {
 	q := table.ListRequest{Subject: "uploads", PK: model.PartitionKeyOf(b), Max: abortBatchMax,
-		Budget: d.Tables.NewScanBudget()}
+		Budget: d.Tables.NewScanBudget(), After: lock}
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}

@@ -184,9 +184,9 @@ func TestReclaim(t *testing.T) {
 				return err
 			}
 		}
-		next, err := nodeOf(s).deleter.AbortUploads(ctx, testBucket, nil)
+		next, err := nodeOf(s).deleter.AbortUploads(ctx, testBucket, nil, nil)
 		for next != nil && err == nil {
-			next, err = nodeOf(s).deleter.AbortUploads(ctx, testBucket, next)
+			next, err = nodeOf(s).deleter.AbortUploads(ctx, testBucket, nil, next)
 		}
 		return err
 	})

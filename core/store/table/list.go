@@ -47,6 +47,8 @@ type ListRequest struct {
 	Budget *ScanBudget
 	// RoundsMax, if not zero, likewise truncates the page after this many round trips.
 	RoundsMax int
+	// After, if not nil, restricts the read quorum to replicas that have stored the barrier's rows.
+	After *Barrier
 }
 
 // ListItem is an entry of a listing: a row, or the common prefix of a group of rows.
@@ -143,7 +145,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 		completed, err := q.Budget.RunRound(ctx, l.rounds > 0, func(ctx context.Context) (err error) {
 			ctx, cancel := t.env.WithTimeout(ctx, replica.ReadTimeout)
 			defer cancel()
-			answers, err = t.fetchPages(ctx, req, q.Subject, opts)
+			answers, err = t.fetchPages(ctx, req, q.Subject, q.After, opts)
 			return err
 		})
 
@@ -211,13 +213,13 @@ func decodePage[T any](l *listMerger, decode func([]byte) (T, error)) (page List
 // fetchPages sends req to the read set and returns the unpacked answers of a read quorum. A monotonic listing
 // waits for a write quorum instead, so that rows on which the answers agree are known to be on a write
 // quorum. An eventual listing uses only the nearest replica.
-func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string,
+func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject string, after *Barrier,
 	opts ReadOptions) (answers [][]replicaPage, err error) {
 	view := func() (migration.View, error) { return t.topology.View(layout.PrefixOf(req.PK)) }
 	err = t.withLayoutRetry(ctx, view, func(v migration.View) (fails []quorum.ReplicaFailure, err error) {
 		req.Plan = v.Plan()
 		var open map[string]replica.RowQuery
-		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
+		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
 
 		// A pending proposal may be an acknowledged write that the pages do not show yet. One repetition is
 		// enough: a write that was acknowledged before the first listing is among its rows or its proposals.
@@ -230,7 +232,7 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 			// the decided rows are now on a write quorum
 			if err = t.coordinator.Resolve(ctx, rows, func() {}); err == nil {
 				first := answers
-				answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, opts)
+				answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
 
 				// Other replicas may have answered this time, and have only the proposal of a write that the first had
 				// learned.
@@ -245,8 +247,8 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 }
 
 func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pageRequest, subject string,
-	opts ReadOptions) (answers [][]replicaPage, open map[string]replica.RowQuery, fails []quorum.ReplicaFailure,
-	err error) {
+	after *Barrier, opts ReadOptions) (answers [][]replicaPage, open map[string]replica.RowQuery,
+	fails []quorum.ReplicaFailure, err error) {
 	open = map[string]replica.RowQuery{}
 	set, first, hedgeDelay := view.ReadSet(), 0, time.Duration(0)
 	if opts.Offline {
@@ -271,6 +273,9 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		func(ctx context.Context, to rt.NodeID) (*pageResponse, error) {
 			if opts.Offline {
 				return t.listLocalPage(ctx, &req, true)
+			}
+			if err := after.Await(ctx, to); err != nil {
+				return nil, err
 			}
 			return methodListPage.Call(ctx, t.endpoint, to, &req)
 		})

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -11,20 +12,74 @@ import (
 	"granary/core/store/table/replica"
 )
 
+// Barrier orders reads after a WriteToAll. That write has reached only a quorum, so an ordinary read may count a
+// replica that still acts without the rows. A read behind the barrier asks a replica only once it has stored them.
+//
+// A nil Barrier imposes no order. A Barrier is safe for concurrent use.
+type Barrier struct {
+	tables *Tables
+	rows   []replica.Row
+
+	lock   rt.Locker
+	stored map[rt.NodeID]bool
+}
+
+// Await returns once a node has stored the barrier's rows, and sends them again unless it has confirmed that.
+//
+// Cost: no round trip for a write quorum of every replica set, and otherwise one.
+func (b *Barrier) Await(ctx context.Context, node rt.NodeID) error {
+	if b == nil || b.isStoredOn(node) {
+		return nil
+	}
+	global, err := b.tables.topology.GlobalView()
+	if err != nil {
+		return err
+	}
+	resp, err := methodWrite.Call(ctx, b.tables.endpoint, node, b.newRequest(global))
+	answer := b.recordReply(quorum.Reply[*writeResponse]{Node: node, Value: resp, Err: err})
+	if answer.Vote < quorum.Stored {
+		return cmp.Or(answer.Err, quorum.ErrSilent)
+	}
+	return nil
+}
+
+func (b *Barrier) newRequest(global migration.View) *writeRequest {
+	return &writeRequest{PK: replica.GlobalPK(), Items: [][]replica.Row{b.rows}, Plan: global.Plan()}
+}
+
+func (b *Barrier) isStoredOn(node rt.NodeID) bool {
+	b.lock.Lock()
+	defer b.lock.Unlock()
+	return b.stored[node]
+}
+
+// recordReply notes whether a node has stored the rows, and returns its vote.
+func (b *Barrier) recordReply(reply quorum.Reply[*writeResponse]) quorum.WriteAnswer {
+	answer := writeVoteOf(reply, 0)
+	if answer.Vote >= quorum.Stored {
+		b.lock.Lock()
+		defer b.lock.Unlock()
+		b.stored[reply.Node] = true
+	}
+	return answer
+}
+
 // WriteToAll writes rows of global tables to a write quorum of the voters, and also to a write quorum of
 // every live replica set of every partition. It is meant for rows that must be visible to the replicas of any
 // partition before they accept further writes. It waits for almost all nodes, so it should be used sparingly.
 //
 // Errors: *quorum.Error for the first partition that misses its quorum. Any node may then have stored the
 // rows.
-func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []replica.Row) error {
-	return t.withLayoutRetry(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.ReplicaFailure, error) {
-		return t.writeToAllOnce(ctx, global, subject, rows)
+func (t *Tables) WriteToAll(ctx context.Context, subject string, rows []replica.Row) (*Barrier, error) {
+	b := &Barrier{tables: t, rows: rows, lock: t.env.NewLock(), stored: map[rt.NodeID]bool{}}
+	err := t.withLayoutRetry(ctx, t.topology.GlobalView, func(global migration.View) ([]quorum.ReplicaFailure, error) {
+		return t.writeToAllOnce(ctx, global, subject, b)
 	})
+	return b, err
 }
 
 // writeToAllOnce makes one attempt of WriteToAll with the current layout. It returns the replicas that failed.
-func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subject string, rows []replica.Row) (
+func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subject string, b *Barrier) (
 	[]quorum.ReplicaFailure, error) {
 	tallies := []*quorum.Tally{quorum.NewTally(global, false)}
 	names := []string{subject}
@@ -33,7 +88,7 @@ func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subj
 		names = append(names, fmt.Sprintf("%s in partition %04x to %04x", subject, first, last))
 	})
 
-	req := &writeRequest{PK: replica.GlobalPK(), Items: [][]replica.Row{rows}, Plan: global.Plan()}
+	req := b.newRequest(global)
 	round := quorum.StartRound(t.quorum, t.topology.Nearest(global.Targets()), 0, replica.WriteTimeout,
 		func(ctx context.Context, to rt.NodeID) (*writeResponse, error) {
 			return methodWrite.Call(ctx, t.endpoint, to, req)
@@ -42,8 +97,9 @@ func (t *Tables) writeToAllOnce(ctx context.Context, global migration.View, subj
 	ctx, cancel := t.env.WithTimeout(ctx, replica.WriteTimeout)
 	defer cancel()
 	for reply := range round.Gather(ctx, 0, tallies...) {
+		answer := b.recordReply(reply)
 		for _, tally := range tallies {
-			tally.Add(reply.Node, writeVoteOf(reply, 0))
+			tally.Add(reply.Node, answer)
 		}
 	}
 
