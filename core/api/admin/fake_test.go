@@ -95,6 +95,8 @@ type fakeBuckets struct {
 	err     error // returned by all other methods
 }
 
+func (f *fakeBuckets) Recoveries() []bucket.Recovery { return nil }
+
 func (f *fakeBuckets) DelayedRequests() ([]bucket.DelayedRequest, error) { return nil, nil }
 
 func (f *fakeBuckets) ClusterMaxRetention() (int, error) { return bucket.DefaultMaxRetentionDays, nil }

@@ -13,6 +13,14 @@
 // A Paxos register per bucket name decides who owns the name, so only one of two concurrent creations
 // succeeds. The decision is then published to the bucket's row.
 //
+// The register is also the authority on the settings that govern writes: versioning, whether object lock is enabled,
+// the change feeds and the write lock. Replicas enforce a copy in the write lock row, and clients see a copy in the
+// bucket's row. Every change is decided first, and then published to both rows in one write.
+//
+// If its coordinator fails in between, a voter ends the change after a few minutes. The change could be of any age,
+// because earlier versions left it unfinished, so the voter chooses the outcome that discards no data: it withdraws a
+// suspension of versioning, and completes the other settings. Until then, no other request publishes the suspension.
+//
 // Deleting a bucket uses its write lock, a row that every replica checks in the transaction of each object or
 // K2V write:
 //

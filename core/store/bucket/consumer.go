@@ -43,17 +43,14 @@ func (c ChangeConsumers) firstAfter(last ChangeConsumers) ChangeConsumers {
 // after it returns is recorded for them. Changes that a removed consumer has not acknowledged are deleted
 // within days.
 //
-// Errors: ErrNoSuchBucket; quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error.
+// Errors: ErrNoSuchBucket; quorum.ErrUnavailable while the bucket is being deleted or its versioning is being
+// suspended; *quorum.Error.
 // Cost: the same as SetVersioning.
 func (s *Store) SetConsumers(ctx context.Context, b Bucket, change func(ChangeConsumers) ChangeConsumers) error {
-	n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
+	return s.setWriteRules(ctx, b, func(now *nameRecord) error {
 		now.Consumers = change(now.Consumers)
-		return nil
+		return s.checkNoPendingSuspension(ctx, b.Name, *now)
 	})
-	if err != nil {
-		return err
-	}
-	return s.publishWriteRules(ctx, b, n)
 }
 
 // ConsumersOf returns the consumers of a bucket's object changes, according to this node's copy.

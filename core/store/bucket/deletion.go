@@ -58,11 +58,11 @@ func (s *Store) suspendDeletion(ctx context.Context, b Bucket, count uint64, p d
 		return nil
 	})
 	if err == nil {
-		err = s.setWriteLock(ctx, b.ID, n.toWriteLockRow(b.Name))
+		_, err = s.publishWriteRules(ctx, b.Name, n)
 	}
 	if err != nil {
 		return err
 	}
 	return fmt.Errorf("bucket %q: %w: it has too many recently deleted keys to check in one request; "+
-		"repeat the deletion within %.0f minutes to continue", b.Name, quorum.ErrUnavailable, deletionTimeout.Minutes())
+		"repeat the deletion within %.0f minutes to continue", b.Name, quorum.ErrUnavailable, changeTimeout.Minutes())
 }

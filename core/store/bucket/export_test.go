@@ -2,10 +2,13 @@ package bucket
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"granary/core/lib/codec"
 	"granary/core/store/identity"
+	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 
@@ -48,4 +51,37 @@ func (s *Store) CheckIndex(fault func(string, ...any)) error {
 		s.rows.CheckIndex(r.Records(), fault)
 		return nil
 	})
+}
+
+// CheckAtRest returns an error if the register of a name has a lock, or differs from one of this node's rows. It
+// publishes nothing.
+func (s *Store) CheckAtRest(ctx context.Context, name string) error {
+	value, errRead := s.registers.Read(ctx, namePrefix+name)
+	n, errDecode := decodeNameRecord(value)
+	row, errRow := global.ReadLocal(s.global, s.rows.buckets, name)
+	b, live := s.toBucket(row, name)
+	lock, errLock := global.ReadLocal(s.global, s.rows.writeLocks, string(b.ID[:]))
+	if err := errors.Join(errRead, errDecode, errRow, errLock); err != nil {
+		return err
+	}
+
+	if live != n.Incarnation.Live || n.Locked || lock.State != writesOpen || lock.Consumers != n.Consumers ||
+		lock.Versioning != n.Versioning || b.Versioning != n.Versioning || n.ObjectLock != (b.ObjectLock != nil) {
+		return fmt.Errorf("the register has %+v, the write lock row %+v, and the bucket row live=%v, versioning %v, "+
+			"object lock %v", n, lock, live, b.Versioning, b.ObjectLock)
+	}
+	return nil
+}
+
+// DecideVersioning changes versioning in the register only, as an interrupted request does. If enforce is set, it
+// also writes the write lock row, as a refused deletion did afterwards in versions 0.1 and 0.2.
+func (s *Store) DecideVersioning(ctx context.Context, b Bucket, v Versioning, enforce bool) error {
+	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
+		now.Versioning = v
+		return nil
+	})
+	if err != nil || !enforce {
+		return err
+	}
+	return global.Write(ctx, s.global, s.rows.writeLocks, string(b.ID[:]), n.toWriteLockRow(b.Name))
 }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -20,7 +21,7 @@ import (
 const (
 	// namePrefix is the key prefix of the Paxos registers for bucket names.
 	namePrefix = "bucket/"
-	// sweepInterval is the mean time between sweeps for unpublished bucket names and abandoned write locks.
+	// sweepInterval is the mean time between sweeps for interrupted changes of buckets.
 	sweepInterval = time.Minute
 	// sweepMax limits the number of bucket names or write locks that one sweep handles.
 	sweepMax = 100
@@ -49,6 +50,9 @@ type nameRecord struct {
 
 // toBucketRow converts the name record into a bucket row. For a live bucket, the row grants the owner all
 // permissions. The row of a place has its quota instead of the owner permission.
+//
+// The row has only the parts of the record that are permanent, so any node may publish it at any time. These include
+// object lock, and the versioning that it implies.
 func (n nameRecord) toBucketRow() bucketRow {
 	row := bucketRow{Incarnation: crdt.LWW[bucketIncarnation]{Stamp: n.Stamp, Value: n.Incarnation}}
 	switch {
@@ -58,7 +62,17 @@ func (n nameRecord) toBucketRow() bucketRow {
 	case n.Incarnation.Live:
 		row.Grants = row.Grants.JoinKey(n.Incarnation.Owner, fullGrant(n.Stamp))
 	}
+	if n.ObjectLock {
+		// Every configuration that SetObjectLock writes has a later timestamp.
+		objectLockSetting.assign(&row, n.Stamp, &ObjectLock{})
+		row.Versioning = n.versioningSetting()
+	}
 	return row
+}
+
+// isBucket reports whether the name belongs to the bucket with an ID.
+func (n nameRecord) isBucket(id BucketID) bool {
+	return n.Incarnation.Live && bytes.Equal(n.Incarnation.ID, id[:])
 }
 
 func (n nameRecord) equal(o nameRecord) bool {
@@ -218,9 +232,8 @@ func (s *Store) publishName(ctx context.Context, name string, n nameRecord) erro
 	return nil
 }
 
-// Start starts the background work: publishing bucket names whose coordinator failed before doing so,
-// releasing write locks left by interrupted deletions, deleting expired share links, and aborting running
-// requests that are no longer authorized.
+// Start starts the background work: recovering from interrupted changes of buckets, deleting expired share links,
+// and aborting running requests that are no longer authorized.
 func (s *Store) Start() {
 	s.group.Keep("check running requests", s.abortRevokedRequests)
 	s.group.Keep("delete expired links", s.deleteExpiredLinksDaily)
@@ -229,11 +242,11 @@ func (s *Store) Start() {
 			if s.env.Sleep(ctx, rt.Jitter(s.env.Rand("bucket/sweep"), sweepInterval)) != nil {
 				return nil
 			}
-			if err := s.publishAcceptedNames(ctx); err != nil && ctx.Err() == nil {
-				s.env.Warn("failed to publish bucket names", "err", err)
+			if err := s.sweepWriteLocks(ctx); err != nil && ctx.Err() == nil {
+				s.env.Warn("failed to examine the write locks of buckets", "err", err)
 			}
-			if err := s.releaseAbandonedWriteLocks(ctx); err != nil && ctx.Err() == nil {
-				s.env.Warn("failed to release the write lock left by an interrupted bucket deletion", "err", err)
+			if err := s.sweepNames(ctx); err != nil && ctx.Err() == nil {
+				s.env.Warn("failed to recover from an interrupted change of a bucket", "err", err)
 			}
 		}
 	})

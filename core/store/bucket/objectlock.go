@@ -69,16 +69,13 @@ func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error
 		return err
 	}
 	if b.ObjectLock == nil {
-		n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
+		err := s.setWriteRules(ctx, b, func(now *nameRecord) error {
 			if now.Versioning != Versioned {
 				return fmt.Errorf("bucket %q: %w: enable versioning first", b.Name, ErrVersioningRequired)
 			}
 			now.ObjectLock = true
 			return nil
 		})
-		if err == nil { // the call that enabled versioning may have been interrupted
-			err = s.publishWriteRules(ctx, b, n)
-		}
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
 	"granary/core/store/table/replica"
@@ -138,17 +139,26 @@ func (s *Store) SetTrash(ctx context.Context, b Bucket, enabled bool) (Bucket, e
 	if !b.Place {
 		return b, fmt.Errorf("%w: bucket %q is not a place, so it cannot have a trash", ErrInvalidPlace, b.Name)
 	}
-	if enabled {
-		if err := b.Lifecycle.CheckCompatibleWithTrash(); err != nil {
-			return b, err
-		}
-		if err := s.SetVersioning(ctx, b, Versioned); err != nil {
-			return b, err
-		}
-		b.Versioning = Versioned
+	if !enabled {
+		b.Trash = false
+		return b, trashSetting.set(ctx, s, b, false)
 	}
-	b.Trash = enabled
-	return b, trashSetting.set(ctx, s, b, enabled)
+
+	if err := b.Lifecycle.CheckCompatibleWithTrash(); err != nil {
+		return b, err
+	}
+	if err := s.SetVersioning(ctx, b, Versioned); err != nil {
+		return b, err
+	}
+	b.Versioning, b.Trash = Versioned, true
+	if err := trashSetting.set(ctx, s, b, true); err != nil {
+		return b, err
+	}
+
+	// Versioning may have been suspended between the two steps. A suspension that the register decides after this
+	// third step finds the trash.
+	err := s.SetVersioning(ctx, b, Versioned)
+	return b, quorum.WrapPartialFailure(fmt.Sprintf("trash of bucket %q", b.Name), err)
 }
 
 // MayEmptyTrash reports whether a person is the owner of a private place, or has the grant to empty the trash of a

@@ -132,6 +132,18 @@ func (b bucketRow) MaxStamp() hlc.Stamp {
 	return newest
 }
 
+func (b *bucketRow) hasTrash() bool {
+	return b.Trash.Value || b.Trash.Stamp == 0 && b.Incarnation.Value.Trash
+}
+
+// versioning returns the versioning state that the bucket reports.
+func (b *bucketRow) versioning() Versioning {
+	if b.hasTrash() || b.Versioning.Stamp == 0 && b.Incarnation.Value.Trash {
+		return Versioned
+	}
+	return b.Versioning.Value
+}
+
 func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, bool) {
 	incarnation := b.Incarnation.Value
 	if !incarnation.Live || len(incarnation.ID) != len(BucketID{}) {
@@ -142,7 +154,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 		Created: time.UnixMilli(incarnation.Created).UTC(), CORS: b.CORS.Value,
 		Consistency: b.Consistency.Value, Policy: cache.Load(name, b.Policy.Value),
 		PublicAccessBlock: b.PublicAccessBlock.Value, OfflineReads: b.OfflineReads.Value,
-		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.Versioning.Value, Tags: b.Tags.Value,
+		Website: b.Website.Value, Quota: b.Quota.Value, Versioning: b.versioning(), Tags: b.Tags.Value,
 		Lifecycle: b.Lifecycle.Value, ObjectLock: b.ObjectLock.Value, MaxRetentionDays: b.MaxRetention.Value,
 		PrivateWebhooks: b.PrivateWebhooks.Value.Rules, NotificationRules: b.NotificationRules.Value.Rules,
 		Replication: b.Replication.Value, Source: b.Source.Value}
@@ -150,10 +162,7 @@ func (b bucketRow) toBucket(name string, cache *global.PolicyCache) (Bucket, boo
 	if b.Quota.Stamp == 0 { // a later grant can reach this node before the row that the creation has published
 		out.Quota.Bytes = incarnation.PlaceBytes
 	}
-	out.Trash = b.Trash.Value || b.Trash.Stamp == 0 && incarnation.Trash
-	if out.Trash || b.Versioning.Stamp == 0 && incarnation.Trash {
-		out.Versioning = Versioned
-	}
+	out.Trash = b.hasTrash()
 
 	out.StorageClass = b.StorageClass.Value
 	out.Ownership, out.PublicRead = b.Ownership.Value, b.PublicRead.Value

@@ -20,7 +20,6 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/internal/global"
 	"granary/core/store/table"
-	"granary/core/store/table/merkle"
 )
 
 // Config holds the dependencies of a Store. All fields except Reservations are required.
@@ -57,11 +56,10 @@ type Store struct {
 
 	buckets    *global.RowCache[bucketRow]
 	policies   *global.PolicyCache
-	writeLocks map[BucketID]lockedBucket // locked buckets found by the last sweep
-	// writeLocksDigest is the SettingsDigest at which writeLocks was collected.
-	writeLocksDigest merkle.Digest
-	running          runningRequests
-	accepted         acceptedNames
+	running    runningRequests
+	accepted   acceptedNames
+	sweep      sweepState
+	recoveries recoveryLog
 }
 
 // New returns the node's bucket store.
@@ -70,8 +68,10 @@ func New(c Config) *Store {
 		identities: c.Identities, requireFeature: c.RequireFeature, reservations: c.Reservations,
 		deletion: c.DeletionSteps, global: global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
-		running:  runningRequests{lock: c.Env.NewLock()},
-		accepted: acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}}}
+		running:    runningRequests{lock: c.Env.NewLock()},
+		accepted:   acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
+		sweep:      sweepState{unfinished: map[string]unfinishedChange{}},
+		recoveries: recoveryLog{lock: c.Env.NewLock(), byName: map[string]Recovery{}}}
 
 	c.Registers.OnAccept(s.accepted.addRegister)
 	global.RegisterFetch(s.global, c.Rows.buckets, "bucket")
@@ -213,7 +213,7 @@ func fullGrant(stamp hlc.Stamp) grantEntry {
 // checking that it is empty, and unlocks it if it is not.
 //
 // If the check takes too long because of tombstones, Delete fails with quorum.ErrUnavailable and leaves the bucket
-// locked. A retry within deletionTimeout, at any node, continues the check.
+// locked. A retry within changeTimeout, at any node, continues the check.
 //
 // Errors: ErrBucketNotEmpty; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error. After a
 // *quorum.Error the bucket may refuse writes for a few minutes and its uploads may have been aborted; if the
@@ -242,7 +242,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	// This change of the name's register is the deletion.
 	_, err = s.changeNameRecord(ctx, b.Name, func(now nameRecord) (bucketIncarnation, error) {
 		switch {
-		case !now.Incarnation.Live || !bytes.Equal(now.Incarnation.ID, b.ID[:]):
+		case !now.isBucket(b.ID):
 			return now.Incarnation, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 		case !now.Locked || now.WriteLock != count:
 			// The lock may have been released since the check, so the bucket is no longer known to be empty.
@@ -257,8 +257,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 
 	// The lock already refuses writes, so the client need not wait for this record.
 	s.group.Go("record deleted bucket", func(ctx context.Context) error {
-		if err := s.setWriteLock(ctx, b.ID, writeLockRow{Count: count, State: bucketDeleted,
-			Name: b.Name}); err != nil {
+		if err := s.recordDeletion(ctx, b.Name, b.ID, count); err != nil {
 			s.env.Debug("failed to record a bucket deletion; the sweep will retry", "bucket", b.Name, "err", err)
 		}
 		return nil
@@ -269,7 +268,7 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 // tryUnlockWrites releases the write lock after a failed bucket deletion. If that fails too, it logs a
 // warning and leaves the lock to the sweep.
 func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
-	if err := s.unlockWrites(ctx, b.Name, b.ID, count); err != nil {
+	if err := s.unlockWrites(ctx, b, count); err != nil {
 		s.env.Warn("failed to unlock a bucket after a failed deletion; it will refuse writes for a few minutes",
 			"bucket", b.Name, "err", err)
 	}

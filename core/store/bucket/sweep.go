@@ -10,16 +10,24 @@ import (
 
 	"granary/core/rt"
 	"granary/core/store/internal/global"
+	"granary/core/store/table/merkle"
 )
 
 // fullSweepInterval is the time between sweeps that examine every bucket name. The first sweep after a start does
 // so to find the work of the previous process, and later ones restore a row that no replica could repair.
 const fullSweepInterval = 24 * time.Hour
 
-// acceptedNames holds the bucket names for which this node has accepted a record that may be unpublished.
-type acceptedNames struct {
-	fullSweepAt time.Duration // used only by the sweep
+// sweepState is the state that one sweep leaves to the next.
+type sweepState struct {
+	fullSweepAt time.Duration
+	// writeLocksDigest is the SettingsDigest at which all write locks were last examined.
+	writeLocksDigest merkle.Digest
+	unfinished       map[string]unfinishedChange // by bucket name
+}
 
+// acceptedNames holds the bucket names that the next sweep examines: those for which this node has accepted a record
+// that may be unpublished, and those of locked buckets.
+type acceptedNames struct {
 	lock  rt.Locker
 	names map[string]bool
 }
@@ -42,10 +50,61 @@ func (a *acceptedNames) takeAll() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// publishAcceptedNames publishes the name records that this node accepted as a Paxos voter but that are missing from
-// its bucket rows.
-func (s *Store) publishAcceptedNames(ctx context.Context) (err error) {
-	if now := s.env.Now(); now >= s.accepted.fullSweepAt {
+// sweepWriteLocks passes the names of locked buckets to sweepNames. If a locked bucket has in fact been deleted, it
+// records the deletion instead.
+func (s *Store) sweepWriteLocks(ctx context.Context) error {
+	// The rows of buckets with change feeds are flagged too, so an idle node must not read them in every sweep.
+	digest, err := s.SettingsDigest()
+	if err != nil || digest == s.sweep.writeLocksDigest {
+		return err
+	}
+	active, err := s.rows.writeLocks.FlaggedRows(s.tables.Store)
+	if err != nil {
+		return err
+	}
+
+	locked := 0
+	for _, at := range active {
+		row, err := global.ReadLocal(s.global, s.rows.writeLocks, string(at.Sort))
+		if err != nil {
+			return err
+		}
+		if row.State != writesLocked {
+			continue
+		}
+		if locked++; locked > sweepMax {
+			return nil
+		}
+		if err := s.sweepWriteLock(ctx, BucketID(at.Sort), row); err != nil {
+			return fmt.Errorf("bucket %q: %w", row.Name, err)
+		}
+	}
+	s.sweep.writeLocksDigest = digest
+	return nil
+}
+
+func (s *Store) sweepWriteLock(ctx context.Context, id BucketID, row writeLockRow) error {
+	n, err := s.readPublishedRecord(row.Name)
+	if err != nil {
+		return err
+	}
+	if !n.isBucket(id) { // the bucket's row may only be late
+		decided, err := s.readNameRecord(ctx, row.Name)
+		if err != nil {
+			return err
+		}
+		if !decided.orNewer(n).isBucket(id) {
+			return s.recordDeletion(ctx, row.Name, id, row.Count)
+		}
+	}
+	s.accepted.addRegister(namePrefix + row.Name)
+	return nil
+}
+
+// sweepNames brings the rows of buckets into agreement with the records that this node accepted as a Paxos voter, and
+// releases abandoned write locks.
+func (s *Store) sweepNames(ctx context.Context) (err error) {
+	if now := s.env.Now(); now >= s.sweep.fullSweepAt {
 		err := s.registers.ScanAccepted(namePrefix, func(key string, _ []byte) bool {
 			s.accepted.addRegister(key)
 			return true
@@ -53,20 +112,19 @@ func (s *Store) publishAcceptedNames(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		s.accepted.fullSweepAt = now + fullSweepInterval
+		s.sweep.fullSweepAt = now + fullSweepInterval
 	}
 
-	// A name is put back unless its row is seen to be current, so the next sweep continues after an error.
+	// A name is put back unless it is seen to be at rest, so the next sweep continues after an error.
 	attempts := 0
 	for _, name := range s.accepted.takeAll() {
 		if err == nil && attempts < sweepMax {
-			var published bool
-			if published, err = s.isPublished(name); published {
+			var atRest bool
+			if atRest, err = s.sweepName(ctx, name); atRest {
+				delete(s.sweep.unfinished, name)
 				continue
 			}
-			if attempts++; err == nil {
-				_, err = s.readNameRecord(ctx, name)
-			}
+			attempts++
 			if err != nil {
 				err = fmt.Errorf("bucket %q: %w", name, err)
 			}
@@ -76,20 +134,47 @@ func (s *Store) publishAcceptedNames(ctx context.Context) (err error) {
 	return err
 }
 
-// isPublished reports whether this node's row of a bucket includes the last name record that the node accepted.
-func (s *Store) isPublished(name string) (bool, error) {
-	var accepted nameRecord
-	err := s.registers.ScanAccepted(namePrefix+name, func(key string, value []byte) bool {
+// sweepName reports whether a bucket name is at rest: its bucket is not locked, and both of this node's rows agree
+// with the latest record that the node knows. Otherwise it takes the next step toward that state.
+func (s *Store) sweepName(ctx context.Context, name string) (atRest bool, err error) {
+	accepted, err := s.readAcceptedRecord(name)
+	if err != nil {
+		return false, err
+	}
+	published, err := s.readPublishedRecord(name)
+	if err != nil {
+		return false, err
+	}
+	if published.Stamp < accepted.Stamp { // a creation or deletion
+		_, err = s.readNameRecord(ctx, name)
+		return false, err
+	}
+
+	latest := accepted.orNewer(published)
+	if !latest.Incarnation.Live {
+		return true, nil
+	}
+	row, err := global.ReadLocal(s.global, s.rows.buckets, name)
+	if err != nil {
+		return false, err
+	}
+	agree := published.WriteLock == latest.WriteLock && row.versioning() == latest.Versioning &&
+		(published.ObjectLock || !latest.ObjectLock)
+	if agree && !latest.Locked {
+		return true, nil
+	}
+	return false, s.recoverIfAbandoned(ctx, name, latest)
+}
+
+// readAcceptedRecord returns the last record of a name that this node accepted, which may not have been decided.
+func (s *Store) readAcceptedRecord(name string) (accepted nameRecord, err error) {
+	err = s.registers.ScanAccepted(namePrefix+name, func(key string, value []byte) bool {
 		if n, err := decodeNameRecord(value); err == nil && key == namePrefix+name {
 			accepted = n
 		}
 		return false
 	})
-	if err != nil {
-		return false, err
-	}
-	known, err := global.ReadLocal(s.global, s.rows.buckets, name)
-	return err == nil && known.Incarnation.Stamp >= accepted.Stamp, err
+	return accepted, err
 }
 
 // deleteExpiredLinksDaily deletes old share links until the node stops. The first pass comes early, for the sake of

@@ -7,7 +7,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
-	"granary/core/store/table/replica"
+	"granary/core/store/internal/global"
 )
 
 // Versioning is the S3 versioning state of a bucket. It determines whether overwritten and deleted objects
@@ -44,41 +44,57 @@ func (s *Store) SetVersioning(ctx context.Context, b Bucket, v Versioning) error
 	if v != Versioned && v != Suspended {
 		return fmt.Errorf("bucket %q: %w: versioning cannot become %v", b.Name, ErrInvalidVersioning, v)
 	}
-	if b.Trash && v != Versioned {
-		return fmt.Errorf("bucket %q: %w", b.Name, ErrTrashNeedsVersioning)
-	}
-	n, err := s.changeWriteRulesIfUnlocked(ctx, b, func(now *nameRecord) error {
-		if now.ObjectLock && v != Versioned {
-			return fmt.Errorf("bucket %q: %w: versioning cannot be suspended", b.Name, ErrVersioningRequired)
+	return s.setWriteRules(ctx, b, func(now *nameRecord) error {
+		if v == Suspended {
+			if err := s.checkMaySuspend(ctx, b.Name, *now); err != nil {
+				return err
+			}
 		}
 		now.Versioning = v
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return s.publishWriteRules(ctx, b, n)
 }
 
-// publishWriteRules writes the decided write lock, versioning state and consumers of a bucket to a write
-// quorum of every partition, and to this node.
-func (s *Store) publishWriteRules(ctx context.Context, b Bucket, n nameRecord) error {
-	lock, err := s.rows.writeLocks.EncodeRow(b.ID[:], n.toWriteLockRow(b.Name))
-	if err != nil {
+// checkMaySuspend returns an error if a bucket needs versioning. The caller's copy of the bucket may predate its
+// trash, so the row is read from a quorum; see SetTrash.
+func (s *Store) checkMaySuspend(ctx context.Context, name string, now nameRecord) error {
+	row, err := s.readReportedRow(ctx, name, now)
+	switch {
+	case err != nil:
 		return err
+	case row.hasTrash():
+		return fmt.Errorf("bucket %q: %w", name, ErrTrashNeedsVersioning)
+	case now.ObjectLock:
+		return fmt.Errorf("bucket %q: %w: versioning cannot be suspended", name, ErrVersioningRequired)
 	}
-	row := n.toBucketRow()
-	row.Versioning = crdt.LWW[Versioning]{Stamp: hlc.Stamp(n.WriteLock), Value: n.Versioning}
-	setting, err := s.rows.buckets.EncodeRow([]byte(b.Name), row)
-	if err != nil {
-		return err
+	return nil
+}
+
+// checkNoPendingSuspension returns quorum.ErrUnavailable if a record suspends the versioning of a bucket that still
+// reports it as enabled. Only SetVersioning may publish such a record. Its request may have failed long ago, and the
+// owner may rely on what the bucket reports.
+func (s *Store) checkNoPendingSuspension(ctx context.Context, name string, now nameRecord) error {
+	if now.Versioning != Suspended {
+		return nil
 	}
-	rows := []replica.Row{lock, setting}
-	subject := fmt.Sprintf("settings of bucket %q", b.Name)
-	if _, err = s.tables.WriteToAll(ctx, subject, rows); err == nil {
-		err = s.tables.Apply(ctx, replica.GlobalPK(), rows)
+	row, err := s.readReportedRow(ctx, name, now)
+	if err == nil && row.versioning() == Versioned {
+		return fmt.Errorf("bucket %q: %w: a request to suspend its versioning has not finished: "+
+			"set the versioning state again, or retry in a few minutes", name, quorum.ErrUnavailable)
 	}
-	return quorum.WrapPartialFailure(subject, err)
+	return err
+}
+
+// readReportedRow reads the row of a record's bucket from a quorum. The row includes every change that was
+// acknowledged, and none that only the register knows.
+func (s *Store) readReportedRow(ctx context.Context, name string, n nameRecord) (bucketRow, error) {
+	row, err := global.ReadQuorum(ctx, s.global, s.rows.buckets, "bucket", name)
+	return row.Join(bucketRow{Incarnation: n.toBucketRow().Incarnation}), err
+}
+
+// versioningSetting returns the record's versioning state in the form of the bucket's row.
+func (n nameRecord) versioningSetting() crdt.LWW[Versioning] {
+	return crdt.LWW[Versioning]{Stamp: hlc.Stamp(n.WriteLock), Value: n.Versioning}
 }
 
 // SetMFADeleteDisabled sets Bucket.MFADeleteDisabled. Cost: two round trips.

@@ -1,18 +1,15 @@
 package bucket
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/codec"
 	"granary/core/lib/rpc"
-	"granary/core/store/internal/global"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 )
@@ -111,7 +108,10 @@ var errLockChanged = errors.New("another node is changing the bucket")
 
 // changeWriteRules atomically applies f to the register of a bucket's name, to change the write lock or
 // another setting that governs writes, and returns the decided record. f can reject the change by returning
-// an error.
+// an error. The caller must pass the record to publishWriteRules.
+//
+// f runs between the two phases of Paxos. If it reads rows from a quorum, its change therefore precedes every change
+// that was begun after writing a row that f has missed.
 //
 // Errors: the error from f; ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
 func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
@@ -127,7 +127,7 @@ func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 			return nil, err
 		}
 		now = now.orNewer(published)
-		if !now.Incarnation.Live || !bytes.Equal(now.Incarnation.ID, id[:]) {
+		if !now.isBucket(id) {
 			return nil, fmt.Errorf("bucket %q: %w", name, ErrNoSuchBucket)
 		}
 		if err = f(&now); err != nil {
@@ -140,18 +140,45 @@ func (s *Store) changeWriteRules(ctx context.Context, name string, id BucketID,
 	return decided, err
 }
 
-// changeWriteRulesIfUnlocked atomically changes the settings that govern writes to a bucket, such as its
-// versioning state, unless the bucket is locked for deletion.
+// publishWriteRules writes a decided record to both rows of its bucket, on this node and on a write quorum of every
+// partition. Every change of the record is published here, so that the replicas enforce what the bucket reports.
 //
-// Errors: quorum.ErrUnavailable if it is locked.
-func (s *Store) changeWriteRulesIfUnlocked(ctx context.Context, b Bucket, f func(*nameRecord) error) (nameRecord,
-	error) {
-	return s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
+// Errors: *quorum.Error, which matches quorum.ErrUnknown.
+func (s *Store) publishWriteRules(ctx context.Context, name string, n nameRecord) (*table.Barrier, error) {
+	lock, err := s.rows.writeLocks.EncodeRow(n.Incarnation.ID, n.toWriteLockRow(name))
+	if err != nil {
+		return nil, err
+	}
+	row := n.toBucketRow()
+	row.Versioning = n.versioningSetting()
+	settings, err := s.rows.buckets.EncodeRow([]byte(name), row)
+	if err != nil {
+		return nil, err
+	}
+
+	rows := []replica.Row{lock, settings}
+	subject := fmt.Sprintf("settings of bucket %q", name)
+	barrier, err := s.tables.WriteToAll(ctx, subject, rows)
+	if err == nil {
+		err = s.tables.Apply(ctx, replica.GlobalPK(), rows)
+	}
+	return barrier, quorum.WrapPartialFailure(subject, err)
+}
+
+// setWriteRules changes the settings that govern writes to a bucket, as changeWriteRules does, and publishes them.
+//
+// Errors: quorum.ErrUnavailable if the bucket is locked for deletion; those of changeWriteRules.
+func (s *Store) setWriteRules(ctx context.Context, b Bucket, f func(*nameRecord) error) error {
+	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		if now.Locked {
 			return fmt.Errorf("bucket %q: %w: it is being deleted", b.Name, quorum.ErrUnavailable)
 		}
 		return f(now)
 	})
+	if err == nil {
+		_, err = s.publishWriteRules(ctx, b.Name, n)
+	}
+	return err
 }
 
 // lockWrites locks a bucket against writes on a write quorum of every partition. It returns the record with the
@@ -160,40 +187,36 @@ func (s *Store) changeWriteRulesIfUnlocked(ctx context.Context, b Bucket, f func
 func (s *Store) lockWrites(ctx context.Context, b Bucket) (nameRecord, *table.Barrier, error) {
 	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		now.Locked = true
-		return nil
+		return s.checkNoPendingSuspension(ctx, b.Name, *now)
 	})
 	if err != nil {
 		return nameRecord{}, nil, err
 	}
-	row, err := s.rows.writeLocks.EncodeRow(b.ID[:], n.toWriteLockRow(b.Name))
-	if err != nil {
-		return nameRecord{}, nil, err
-	}
-	lock, err := s.tables.WriteToAll(ctx, fmt.Sprintf("write lock of bucket %q", b.Name), []replica.Row{row})
-	return n, lock, err
+	barrier, err := s.publishWriteRules(ctx, b.Name, n)
+	return n, barrier, err
 }
 
-// unlockWrites releases a bucket's write lock if the lock still has the version count.
-func (s *Store) unlockWrites(ctx context.Context, name string, id BucketID, count uint64) error {
-	n, err := s.changeWriteRules(ctx, name, id, func(now *nameRecord) error {
+// unlockWrites releases a bucket's write lock if the lock still has the version count. Otherwise the lock belongs to
+// another deletion, or has been released.
+func (s *Store) unlockWrites(ctx context.Context, b Bucket, count uint64) error {
+	n, err := s.changeWriteRules(ctx, b.Name, b.ID, func(now *nameRecord) error {
 		if !now.Locked || now.WriteLock != count {
 			return errLockChanged
 		}
-		now.Locked, now.Deletion = false, deletionProgress{}
+		now.unlock()
 		return nil
 	})
 	if errors.Is(err, errLockChanged) {
-		// The node that changed the lock may have failed before it wrote the row. Sweeps would then try the row's
-		// outdated version forever, so publish the current one.
-		if n, err = s.readNameRecord(ctx, name); err == nil && !bytes.Equal(n.Incarnation.ID, id[:]) {
-			return nil
-		}
+		return nil
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = s.publishWriteRules(ctx, b.Name, n)
 	}
-	return s.setWriteLock(ctx, id, n.toWriteLockRow(name))
+	return err
 }
+
+// unlock releases the write lock, and with it the progress of the deletion.
+func (n *nameRecord) unlock() { n.Locked, n.Deletion = false, deletionProgress{} }
 
 // toWriteLockRow returns the row through which replicas learn the bucket's lock state, versioning state and
 // change consumers.
@@ -206,72 +229,13 @@ func (n nameRecord) toWriteLockRow(name string) writeLockRow {
 	return row
 }
 
-func (s *Store) setWriteLock(ctx context.Context, id BucketID, g writeLockRow) error {
-	row, err := s.rows.writeLocks.EncodeRow(id[:], g)
+// recordDeletion turns the write lock of a deleted bucket, which has the version count, into a permanent one.
+func (s *Store) recordDeletion(ctx context.Context, name string, id BucketID, count uint64) error {
+	row, err := s.rows.writeLocks.EncodeRow(id[:], writeLockRow{Count: count, State: bucketDeleted, Name: name})
 	if err != nil {
 		return err
 	}
-	return s.global.WriteEncoded(ctx, "write lock of bucket "+g.Name, row)
-}
-
-// deletionTimeout is how long a bucket deletion may hold the write lock before other nodes release it.
-const deletionTimeout = 2 * time.Minute
-
-// lockedBucket records the version of a write lock that a sweep found, and when it was first seen.
-type lockedBucket struct {
-	count uint64
-	since time.Duration
-}
-
-// releaseAbandonedWriteLocks releases write locks left by interrupted bucket deletions. If the bucket was in fact
-// deleted, it records the deletion instead.
-func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
-	// The rows of buckets with change feeds are flagged too, so an idle node must not read them in every sweep.
-	digest, err := s.SettingsDigest()
-	if err != nil || digest == s.writeLocksDigest && len(s.writeLocks) == 0 {
-		return err
-	}
-	var ids []BucketID
-	var rows []writeLockRow
-	active, err := s.rows.writeLocks.FlaggedRows(s.tables.Store)
-	for i := 0; i < len(active) && len(ids) < sweepMax && err == nil; i++ {
-		var g writeLockRow
-		if g, err = global.ReadLocal(s.global, s.rows.writeLocks, string(active[i].Sort)); g.State == writesLocked {
-			ids, rows = append(ids, BucketID(active[i].Sort)), append(rows, g)
-		}
-	}
-	if err != nil {
-		return err
-	}
-
-	// A lock's age is the time for which this node has seen it unchanged, so no wrong wall clock can cut it
-	// short.
-	before := s.writeLocks
-	s.writeLocks, s.writeLocksDigest = map[BucketID]lockedBucket{}, digest
-	for i, id := range ids {
-		seen := before[id]
-		if seen.count != rows[i].Count {
-			seen = lockedBucket{rows[i].Count, s.env.Now()}
-		}
-		s.writeLocks[id] = seen
-		if s.env.Now()-seen.since < deletionTimeout {
-			continue
-		}
-
-		// Unlocking goes through the name's register. A deletion that is merely slow either wins there, or
-		// finds that its lock has changed.
-		err := s.unlockWrites(ctx, rows[i].Name, id, rows[i].Count)
-		if errors.Is(err, ErrNoSuchBucket) {
-			g := rows[i]
-			g.State = bucketDeleted
-			err = s.setWriteLock(ctx, id, g)
-		}
-		if err != nil {
-			return fmt.Errorf("write lock of bucket %q: %w", rows[i].Name, err)
-		}
-		s.env.Sometimes("a gate that was left shut was opened", true)
-	}
-	return nil
+	return s.global.WriteEncoded(ctx, "write lock of bucket "+name, row)
 }
 
 // ConfirmExists checks with a quorum that a bucket's name still refers to b. Call it after a write was refused
@@ -280,7 +244,7 @@ func (s *Store) releaseAbandonedWriteLocks(ctx context.Context) error {
 // Errors: ErrNoSuchBucket if the name no longer belongs to the bucket; *quorum.Error.
 func (s *Store) ConfirmExists(ctx context.Context, b Bucket) error {
 	n, err := s.readNameRecord(ctx, b.Name)
-	if err == nil && (!n.Incarnation.Live || !bytes.Equal(n.Incarnation.ID, b.ID[:])) {
+	if err == nil && !n.isBucket(b.ID) {
 		err = fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 	}
 	return err

@@ -81,6 +81,8 @@ type Buckets interface {
 	CountBuckets(bucket.Set) (int, error)
 	// Search lists the buckets that match a query.
 	Search(bucket.SearchQuery) ([]bucket.Bucket, error)
+	// Recoveries lists the interrupted changes of buckets that this node has ended.
+	Recoveries() []bucket.Recovery
 }
 
 // KeyStore holds the methods of *identity.Store that this package uses.

@@ -52,7 +52,7 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 			"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
 			"lost lists", lost)
 	}
-	list = slices.Concat(list, h.scrubWarnings(), h.garbageWarnings(f, c),
+	list = slices.Concat(list, h.scrubWarnings(), h.garbageWarnings(f, c), recoveryWarnings(h.Buckets.Recoveries()),
 		certificateWarnings(f.Certificates, h.Env.Wall()))
 	return list.ObservedBy(h.Env.Self().String()), err
 }
