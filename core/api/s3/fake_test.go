@@ -96,6 +96,16 @@ func (s *fakeStore) Create(_ context.Context, name string, owner identity.KeyID)
 	return b, nil
 }
 
+func (s *fakeStore) CreateWithObjectLock(ctx context.Context, name string, owner identity.KeyID) (bucket.Bucket,
+	error) {
+	b, err := s.Create(ctx, name, owner)
+	if err != nil {
+		return b, err
+	}
+	b.Versioning, b.ObjectLock = bucket.Versioned, &bucket.ObjectLock{}
+	return b, s.SetObjectLock(ctx, b, *b.ObjectLock)
+}
+
 func (s *fakeStore) Delete_(_ context.Context, b bucket.Bucket) error {
 	defer s.lock()()
 	if len(s.objects[b.ID]) > 0 {

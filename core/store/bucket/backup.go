@@ -100,7 +100,7 @@ func (s *Store) RestoreEntry(ctx context.Context, entry BackupEntry) (target *Re
 
 	saved, _ := s.toBucket(row, entry.Bucket)
 	// The bucket keeps its creation time, by which the restored share links recognize it.
-	b, err := s.createBucket(ctx, entry.Bucket, row.Incarnation.Value)
+	b, err := s.createBucket(ctx, entry.Bucket, nameRecord{Incarnation: row.Incarnation.Value})
 	if errors.Is(err, ErrBucketOwned) && b.Place { // its record does not show whether it has a trash by now
 		b, err = s.ByNameFromQuorum(ctx, entry.Bucket)
 	}

@@ -75,10 +75,6 @@ func (n nameRecord) isBucket(id BucketID) bool {
 	return n.Incarnation.Live && bytes.Equal(n.Incarnation.ID, id[:])
 }
 
-func (n nameRecord) equal(o nameRecord) bool {
-	return n.Stamp == o.Stamp && n.Incarnation.equal(o.Incarnation)
-}
-
 // orNewer returns the later of a register's record and a record that was published before the register was read. The
 // register is behind only if the voters that decided the published record are lost: rows reach the other nodes by
 // anti-entropy, but votes do not. Trusting the register would then let CreateBucket replace an existing bucket.
@@ -99,7 +95,7 @@ func (s *Store) readPublishedRecord(name string) (nameRecord, error) {
 	}
 	lock, err := global.ReadLocal(s.global, s.rows.writeLocks, string(b.ID[:]))
 	if n.Incarnation.Trash { // the row may not have reached this node
-		lock = lock.Join(writeLockRow{Count: firstTrashWriteLock, Versioning: Versioned})
+		lock = lock.Join(writeLockRow{Count: firstWriteLock, Versioning: Versioned})
 	}
 	n.WriteLock, n.Locked = lock.Count, lock.State != writesOpen
 	n.Versioning, n.Consumers, n.ObjectLock = lock.Versioning, lock.Consumers, b.ObjectLock != nil
@@ -130,11 +126,11 @@ func RegisterStamp(key string, value []byte) hlc.Stamp {
 // retried with a newer timestamp.
 var errStampTooOld = errors.New("timestamp too early")
 
-// changeNameRecord atomically updates the register of a bucket name and publishes the result. f returns the next
-// incarnation, which may equal the current one, or an error to reject the change. decided is the record in
+// changeNameRecord atomically updates the register of a bucket name and publishes the result. f returns the first
+// record of the next incarnation, the current record, or an error to reject the change. decided is the record in
 // the register, even if f rejects the change.
 func (s *Store) changeNameRecord(ctx context.Context, name string,
-	f func(now nameRecord) (bucketIncarnation, error)) (decided nameRecord, err error) {
+	f func(now nameRecord) (nameRecord, error)) (decided nameRecord, err error) {
 	published, err := s.readPublishedRecord(name)
 	if err != nil {
 		return nameRecord{}, err
@@ -156,13 +152,12 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 				return nil, err
 			}
 
-			incarnation, err := f(now)
-			next := nameRecord{Stamp: now.Stamp, Incarnation: incarnation}
+			next, err := f(now)
 			refused = err != nil
 			switch {
 			case refused:
 				return nil, err
-			case next.equal(now):
+			case next.Incarnation.equal(now.Incarnation):
 				return value, nil
 			case now.Stamp.Add(time.Millisecond) >= stamp:
 				// Published rows are merged by timestamp, so their order must match the register's. Start
@@ -170,11 +165,8 @@ func (s *Store) changeNameRecord(ctx context.Context, name string,
 				return nil, errStampTooOld
 			}
 			next.Stamp = stamp
-			if incarnation.Live && incarnation.Created == 0 {
+			if next.Incarnation.Live && next.Incarnation.Created == 0 {
 				next.Incarnation.Created = stamp.Time().UnixMilli()
-			}
-			if incarnation.Trash {
-				next.WriteLock, next.Versioning = firstTrashWriteLock, Versioned
 			}
 			decided = next
 			return codec.Seal(kindNameRecord, 1, next)

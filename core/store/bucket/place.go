@@ -12,7 +12,6 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/s3/policy"
 	"granary/core/store/identity"
-	"granary/core/store/table/replica"
 )
 
 // ErrInvalidPlace means that a place was requested without a quota or for somebody who is not a user or group, or
@@ -26,9 +25,6 @@ var ErrTrashNeedsVersioning = errors.New("the trash of a place requires versioni
 // grant or policy allows them in a place that has one.
 var actionsAgainstTrash = []policy.Action{"s3:DeleteObjectVersion", "s3:PutBucketVersioning",
 	"s3:PutLifecycleConfiguration", "s3:DeleteBucket"}
-
-// firstTrashWriteLock is the initial version of the write lock row of a place that is created with a trash.
-const firstTrashWriteLock = 1
 
 // defaultPlaceName returns the default bucket name for the place of a user or group. That is the owner's name,
 // unless a bucket cannot have it.
@@ -74,7 +70,8 @@ func (s *Store) CreatePlace(ctx context.Context, name string, owner identity.Key
 	}
 
 	name = cmp.Or(name, defaultPlaceName(owner, s.reservations))
-	b, err := s.createBucket(ctx, name, bucketIncarnation{Owner: owner, PlaceBytes: size, Trash: true})
+	place := bucketIncarnation{Owner: owner, PlaceBytes: size, Trash: true}
+	b, err := s.createBucket(ctx, name, nameRecord{Incarnation: place})
 	if !errors.Is(err, ErrBucketOwned) {
 		return b, err
 	}
@@ -107,22 +104,6 @@ func (b *Bucket) isActivePlace() bool {
 func (s *Store) Places(owner identity.KeyID) ([]Bucket, error) {
 	all, err := s.Search(SearchQuery{In: OwnedBy(owner)})
 	return slices.DeleteFunc(all, func(b Bucket) bool { return !b.isActivePlace() }), err
-}
-
-// enableVersioningAhead writes the write lock row of a bucket that is about to be created with the given ID. The
-// replicas then insist on versioning from the bucket's first write on, and an interruption leaves only an unused row.
-// It writes nothing and returns false if the name is taken.
-func (s *Store) enableVersioningAhead(ctx context.Context, name string, id []byte) (bool, error) {
-	if n, err := s.readNameRecord(ctx, name); err != nil || n.Incarnation.Live {
-		return false, err
-	}
-	row, err := s.rows.writeLocks.EncodeRow(id, writeLockRow{Count: firstTrashWriteLock, Name: name,
-		Versioning: Versioned})
-	if err != nil {
-		return false, err
-	}
-	_, err = s.tables.WriteToAll(ctx, fmt.Sprintf("settings of bucket %q", name), []replica.Row{row})
-	return true, err
 }
 
 // SetTrash enables or disables the trash of a place, and returns the updated bucket.

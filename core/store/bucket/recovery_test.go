@@ -27,6 +27,11 @@ func createPlain(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 	return err
 }
 
+func createLocked(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
+	_, err := s.CreateWithObjectLock(ctx, b.Name, "me")
+	return err
+}
+
 func createPlace(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 	_, err := s.CreatePlace(ctx, b.Name, anna, 1e9)
 	return err
@@ -126,9 +131,10 @@ func (tc *testCluster) crashAtRequest(n int, step bucketStep, b bucket.Bucket) b
 }
 
 // The coordinator of each bucket operation crashes at each of its requests. Afterwards the register and the rows
-// agree, no bucket is locked, and none with an object is gone.
+// agree, no bucket is locked, none with an object is gone, and none lacks the object lock that it was created with.
 func TestCoordinatorCrashes(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("bucket: the sweep sees only published changes") {
+	for _, mutant := range sched.MutantsToTest("bucket: the sweep sees only published changes",
+		"bucket: object lock follows the creation") {
 		faults := crashAtEveryRequest(newTestCluster(t, 0, mutant))
 		if (faults != nil) != (mutant != "") {
 			t.Errorf("mutant %q: %v", mutant, faults)
@@ -148,6 +154,8 @@ func crashAtEveryRequest(w *testCluster) (faults error) {
 		holds     func(b bucket.Bucket, exists bool) bool
 	}{
 		{"create", nil, createPlain, always},
+		{"create-locked", nil, createLocked,
+			func(b bucket.Bucket, exists bool) bool { return !exists || b.ObjectLock != nil }},
 		{"create-place", nil, createPlace, func(b bucket.Bucket, exists bool) bool { return !exists || b.Trash }},
 		{"enable", []bucketStep{createPlain}, enable, exists},
 		{"suspend", []bucketStep{createPlain, enable}, suspend, exists},

@@ -162,13 +162,20 @@ func (s *Store) findBucket(ctx context.Context, name string, beforeConfirm func(
 // Errors: ErrInvalidName; ErrBucketOwned, returned together with the bucket; ErrBucketExists; *quorum.Error,
 // which matches quorum.ErrUnknown if the bucket may have been created.
 func (s *Store) Create(ctx context.Context, name string, owner identity.KeyID) (Bucket, error) {
-	return s.createBucket(ctx, name, bucketIncarnation{Owner: owner})
+	return s.createBucket(ctx, name, nameRecord{Incarnation: bucketIncarnation{Owner: owner}})
 }
 
-// createBucket implements Create. with holds the owner and, for a restored bucket, the creation time. If its PlaceBytes
-// is not 0, the bucket is a place with that quota and with.Trash, and the caller must have checked the feature level.
-func (s *Store) createBucket(ctx context.Context, name string, with bucketIncarnation) (Bucket, error) {
-	owner := with.Owner
+// CreateWithObjectLock is like Create, but the bucket has versioning and object lock. They are part of the decision
+// that creates it, so no interruption leaves a bucket without them. Cost: as SetVersioning, and two more round trips.
+func (s *Store) CreateWithObjectLock(ctx context.Context, name string, owner identity.KeyID) (Bucket, error) {
+	return s.createBucket(ctx, name, nameRecord{Incarnation: bucketIncarnation{Owner: owner}, ObjectLock: true})
+}
+
+// createBucket implements Create. with holds ObjectLock, and an incarnation with the owner and, for a restored bucket,
+// the creation time. If its PlaceBytes is not 0, the bucket is a place with that quota and possibly a trash, and the
+// caller must have checked the feature level.
+func (s *Store) createBucket(ctx context.Context, name string, with nameRecord) (Bucket, error) {
+	owner := with.Incarnation.Owner
 	if err := CheckName(name); err != nil {
 		return Bucket{}, err
 	}
@@ -179,28 +186,33 @@ func (s *Store) createBucket(ctx context.Context, name string, with bucketIncarn
 	// The ID is drawn once, outside the callback. Paxos may call that again after another node has completed
 	// this call's proposal, and the ID is how it recognizes its own bucket.
 	id := s.env.Secret(len(BucketID{}))
-	with.Live, with.ID = true, id
-	versioned := false
-	if with.Trash {
+	with.Incarnation.Live, with.Incarnation.ID = true, id
+	ready := true
+	if with.Incarnation.Trash || with.ObjectLock {
+		with.WriteLock, with.Versioning = firstWriteLock, Versioned
 		var err error
-		if versioned, err = s.enableVersioningAhead(ctx, name, id); err != nil {
+		if ready, err = s.enableVersioningAhead(ctx, name, with); err != nil {
 			return Bucket{}, err
 		}
 	}
-	n, err := s.changeNameRecord(ctx, name, func(n nameRecord) (bucketIncarnation, error) {
-		now := n.Incarnation
-		switch {
-		case now.Live && bytes.Equal(now.ID, id):
+
+	n, err := s.changeNameRecord(ctx, name, func(now nameRecord) (nameRecord, error) {
+		switch live := now.Incarnation.Live; {
+		case now.isBucket(BucketID(id)):
 			return now, nil // an interrupted attempt succeeded
-		case now.Live && now.Owner == owner:
+		case live && now.Incarnation.Owner == owner:
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketOwned)
-		case now.Live:
+		case live:
 			return now, fmt.Errorf("bucket %q: %w", name, ErrBucketExists)
-		case with.Trash && !versioned: // the name has become free in the meantime
+		case !ready: // the name has become free in the meantime
 			return now, fmt.Errorf("bucket %q: %w: %w", name, quorum.ErrUnavailable, errLockChanged)
 		}
 		return with, nil
 	})
+	if err == nil && with.ObjectLock {
+		// Versions 0.1 and 0.2 do not derive object lock from the record, so they need the row.
+		_, err = s.publishWriteRules(ctx, name, n)
+	}
 	b, _ := s.toBucket(n.toBucketRow(), name)
 	return b, err
 }
@@ -240,15 +252,15 @@ func (s *Store) Delete(ctx context.Context, b Bucket) error {
 	}
 
 	// This change of the name's register is the deletion.
-	_, err = s.changeNameRecord(ctx, b.Name, func(now nameRecord) (bucketIncarnation, error) {
+	_, err = s.changeNameRecord(ctx, b.Name, func(now nameRecord) (nameRecord, error) {
 		switch {
 		case !now.isBucket(b.ID):
-			return now.Incarnation, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
+			return now, fmt.Errorf("bucket %q: %w", b.Name, ErrNoSuchBucket)
 		case !now.Locked || now.WriteLock != count:
 			// The lock may have been released since the check, so the bucket is no longer known to be empty.
-			return now.Incarnation, fmt.Errorf("bucket %q: %w: %w", b.Name, quorum.ErrUnavailable, errLockChanged)
+			return now, fmt.Errorf("bucket %q: %w: %w", b.Name, quorum.ErrUnavailable, errLockChanged)
 		}
-		return bucketIncarnation{}, nil
+		return nameRecord{}, nil
 	})
 	if err != nil {
 		// Keep the lock, because the deletion may have been decided. The sweep finds out.

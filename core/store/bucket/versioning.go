@@ -8,6 +8,7 @@ import (
 	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/store/internal/global"
+	"granary/core/store/table/replica"
 )
 
 // Versioning is the S3 versioning state of a bucket. It determines whether overwritten and deleted objects
@@ -95,6 +96,24 @@ func (s *Store) readReportedRow(ctx context.Context, name string, n nameRecord) 
 // versioningSetting returns the record's versioning state in the form of the bucket's row.
 func (n nameRecord) versioningSetting() crdt.LWW[Versioning] {
 	return crdt.LWW[Versioning]{Stamp: hlc.Stamp(n.WriteLock), Value: n.Versioning}
+}
+
+// firstWriteLock is the initial version of the record of a bucket that is created with versioning.
+const firstWriteLock = 1
+
+// enableVersioningAhead writes the write lock row of a bucket that is about to be created with the record n. The
+// replicas then insist on versioning from the bucket's first write on, and an interruption leaves only an unused row.
+// It writes nothing and returns false if the name is taken.
+func (s *Store) enableVersioningAhead(ctx context.Context, name string, n nameRecord) (bool, error) {
+	if now, err := s.readNameRecord(ctx, name); err != nil || now.Incarnation.Live {
+		return false, err
+	}
+	row, err := s.rows.writeLocks.EncodeRow(n.Incarnation.ID, n.toWriteLockRow(name))
+	if err != nil {
+		return false, err
+	}
+	_, err = s.tables.WriteToAll(ctx, fmt.Sprintf("settings of bucket %q", name), []replica.Row{row})
+	return true, err
 }
 
 // SetMFADeleteDisabled sets Bucket.MFADeleteDisabled. Cost: two round trips.

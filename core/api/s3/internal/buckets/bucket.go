@@ -135,13 +135,15 @@ func (h *Handlers) createBucket(w *response.Writer, r *request.Request, a *acces
 	if err := h.checkBucketLimit(r, a, int(h.Creating.UnitsHeldBy(owner)-1)); err != nil {
 		return err
 	}
+	create := h.Buckets.Create
 	if settings.objectLock {
 		if err := a.CheckCanEnableObjectLock(); err != nil {
 			return err
 		}
+		create = h.Buckets.CreateWithObjectLock
 	}
 
-	created, err := h.Buckets.Create(r.Context, r.BucketName, a.Caller.ID())
+	created, err := create(r.Context, r.BucketName, a.Caller.ID())
 	if err == nil {
 		err = h.configureNewBucket(r, created, &settings)
 	}
@@ -217,15 +219,10 @@ func authorizeInitialSettings(r *request.Request, a *access.Authorization, s *in
 	return nil
 }
 
-// configureNewBucket applies the initial settings to a newly created bucket. On failure it deletes the bucket,
-// because the owner might otherwise rely on a setting, such as object lock, that is not there.
+// configureNewBucket applies the initial settings other than object lock to a newly created bucket. On failure it
+// deletes the bucket, because the owner might otherwise rely on a setting that is not there.
 func (h *Handlers) configureNewBucket(r *request.Request, b bucket.Bucket, s *initialSettings) (err error) {
-	if s.objectLock {
-		if err = h.Buckets.SetVersioning(r.Context, b, bucket.Versioned); err == nil {
-			err = h.Buckets.SetObjectLock(r.Context, b, bucket.ObjectLock{})
-		}
-	}
-	if err == nil && len(s.tags) > 0 {
+	if len(s.tags) > 0 {
 		err = h.Buckets.SetTags(r.Context, b, s.tags)
 	}
 	if err == nil && s.ownership != bucket.OwnerEnforced {

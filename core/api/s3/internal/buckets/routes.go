@@ -19,6 +19,8 @@ import (
 type Store interface {
 	// Create creates a bucket and grants its owner all permissions.
 	Create(ctx context.Context, name string, owner identity.KeyID) (bucket.Bucket, error)
+	// CreateWithObjectLock is like Create, but atomically enables versioning and object lock too.
+	CreateWithObjectLock(ctx context.Context, name string, owner identity.KeyID) (bucket.Bucket, error)
 	// Delete removes an empty bucket.
 	Delete(ctx context.Context, b bucket.Bucket) error
 	// SetCORS replaces a bucket's CORS rules; an empty list removes them.
