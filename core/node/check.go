@@ -23,6 +23,7 @@ import (
 	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
+	"granary/core/store/object"
 	"granary/core/store/table"
 	"granary/core/store/table/merkle"
 	"granary/core/store/table/repair"
@@ -159,7 +160,7 @@ func (c OfflineChecker) checkRecords(report *CheckReport) {
 			migration.CheckRecord, paxos.CheckRecord, k2v.CheckRecord, blockrepair.CheckRecord,
 			repair.CheckRecord, replica.CheckRecord, expiration.CheckRecord, replication.CheckRecord,
 			table.CheckRecord, health.CheckRecord, verify.CheckRecord, alert.CheckRecord, reclaim.CheckRecord,
-			bucket.CheckRecord} {
+			bucket.CheckRecord, object.CheckRecord} {
 			known, err := check(key, value)
 			if err != nil {
 				report.AddFault("record %.160q: %w", key, err)

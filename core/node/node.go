@@ -342,6 +342,7 @@ func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
 			return n.buckets.ByNameLocal(ctx, name)
 		},
+		HasFeature:   func(f membership.Feature) bool { return n.cluster.RequireFeature(f) == nil },
 		CheckRowFits: func(pk []byte) error { return n.health.CheckRowFits(pk) },
 		IsBlockLost:  func(ctx context.Context, h block.Hash) bool { return n.repair.IsLost(ctx, h) },
 		CheckUploadFits: func(ctx context.Context, size int64, coded bool) error {

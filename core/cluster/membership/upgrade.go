@@ -52,6 +52,9 @@ const (
 	FeatureCongestion Feature = 2
 )
 
+// FeatureNullVersionOrder orders the row of a null version like its key's object row, and reconciles the two.
+const FeatureNullVersionOrder Feature = 3
+
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.
 const FeatureCompressionSaving Feature = 2
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/internal/store/object/changefeed"
 	"granary/core/internal/store/object/expiry"
 	"granary/core/internal/store/object/reclaim"
@@ -46,7 +47,8 @@ type testCluster struct {
 	gc             table.GCConfig
 	orphanPageRefs int
 	cost           storeCost
-	settings       bucket.Bucket // returned by every lookup of a bucket
+	settings       bucket.Bucket           // returned by every lookup of a bucket
+	level          membership.FeatureLevel // of the object store
 }
 
 // testNode is a machine and the store that runs on it.
@@ -94,7 +96,7 @@ func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topolo
 		"TestMultipart", "TestConditions", "TestRetention")
 	o := simnet.DefaultOptions()
 	o.TCP.InitialWindow, o.TCP.KeepWindow = 1<<16, true
-	c := &testCluster{blockSize: blockSize, gc: gc,
+	c := &testCluster{blockSize: blockSize, gc: gc, level: membership.LevelMax,
 		Cluster: testcluster.New(t, topo, roundTrip, testcluster.SchedOptions(seed, mutants...), o)}
 	for _, h := range c.Hosts {
 		n := &testNode{Host: h, c: c, kv: memkv.NewDiskImage(), disk: disk.NewImage()}
@@ -126,7 +128,8 @@ func (n *testNode) compose() {
 		Topology: topology, Endpoint: n.Endpoint, Jobs: n.Jobs, PageRefs: n.c.orphanPageRefs})
 	n.store = New(Config{Env: n.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks, Clock: n.Clock,
 		Topology: topology, Group: n.Group, Jobs: n.Jobs, BlockSize: n.c.blockSize,
-		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil }})
+		LookUpBucket: func(context.Context, string) (bucket.Bucket, error) { return n.c.settings, nil },
+		HasFeature:   func(f membership.Feature) bool { return membership.FeatureLevel(f) <= n.c.level }})
 	n.changeFeed = changefeed.New(changefeed.Config{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock,
 		ListKeys: n.store.ListVersionedKeys})
 	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store,

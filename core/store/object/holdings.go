@@ -3,6 +3,8 @@ package object
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -16,7 +18,8 @@ import (
 type Inventory struct {
 	// Needs maps each owner of a local object or open upload to its block hashes.
 	Needs map[block.Owner][]block.Hash
-	// Orphans describes the local rows that belong to no object or open upload.
+	// Orphans describes the local rows that belong to no object or open upload, and the object rows that are not a
+	// copy of their key's newest version.
 	Orphans []string
 	// Usage is the usage of each bucket, recomputed from its local rows.
 	Usage map[bucket.BucketID]Usage
@@ -44,7 +47,7 @@ func (s *Store) Inventory() (Inventory, error) {
 	err := model.ForEachRow(s.tables.Store, s.rows.Contents, func(at replica.Address, c model.ContentRow) {
 		h.lists[string(at.Sort)] = append([]byte(nil), c.Hashes...)
 	})
-	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage} {
+	for _, f := range []func() error{h.scanUploads, h.scanObjects, h.scanGarbage, h.checkCurrentVersions} {
 		if err == nil {
 			err = f()
 		}
@@ -159,6 +162,37 @@ func (ib *inventoryBuilder) scanObjects() error {
 					model.QuoteKey(model.ObjectKeyOf(at.Sort)))
 			}
 		}))
+}
+
+// checkCurrentVersions reports each key whose object row and newest version differ in their IDs. It does not use the
+// rules by which replicas merge and repair these rows, so that it can find their mistakes.
+func (ib *inventoryBuilder) checkCurrentVersions() error {
+	current, newest := map[string]model.Version{}, map[string]model.Version{} // by partition key and object key
+	err := errors.Join(
+		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Objects, func(at replica.Address, o model.ObjectRow) {
+			k := string(at.PK) + string(at.Sort)
+			if v := o.Winner; v.IsListable() {
+				current[k] = v
+				if v.Versioning == bucket.Unversioned { // it is its own null version
+					newest[k] = v
+				}
+			}
+		}),
+		model.ForEachRow(ib.s.tables.Store, ib.s.rows.Versions, func(at replica.Address, o model.ObjectRow) {
+			k := string(at.PK) + string(model.ObjectKeyOf(at.Sort))
+			if v := o.Winner; v.IsListable() && v.NewerThan(newest[k]) {
+				newest[k] = v
+			}
+		}))
+
+	keys := slices.Concat(slices.Sorted(maps.Keys(current)), slices.Sorted(maps.Keys(newest)))
+	slices.Sort(keys)
+	for _, k := range slices.Compact(keys) {
+		if current[k].ID != newest[k].ID {
+			ib.addOrphan("object row %.200q with version %v, although the newest is %v", k, current[k].ID, newest[k].ID)
+		}
+	}
+	return err
 }
 
 func (ib *inventoryBuilder) addVersion(k Key, v model.Version) {

@@ -274,6 +274,8 @@ func TestDeletionRefusedByOneReplicaHasUnknownOutcome(t *testing.T) {
 // TestLateWriteCannotReplaceLockedVersion: neither a write that predates the lock nor a StateMoved record
 // replaces a locked version.
 func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
+	registry := &replica.Registry{}
+	rows := model.RegisterTables(registry, bucket.RegisterTables(registry))
 	held := model.Version{ID: VersionID{1}, Stamp: 10, State: model.StateComplete, Versioning: bucket.Suspended,
 		LockChanged: true,
 		Lock:        LockState{LegalHold: true}, Amended: replica.Head{Stamp: 20, ID: VersionID{9},
@@ -283,7 +285,7 @@ func TestLateWriteCannotReplaceLockedVersion(t *testing.T) {
 		{ID: VersionID{1}, Stamp: 10, State: model.StateMoved, Amended: replica.Head{Stamp: 30, ID: VersionID{1}}},
 	} {
 		a, b := model.ObjectRow{Winner: held}, model.ObjectRow{Winner: late}
-		if !a.JoinVersion(b).Winner.Lock.LegalHold || !b.JoinVersion(a).Winner.Lock.LegalHold {
+		if !rows.JoinVersions(a, b).Winner.Lock.LegalHold || !rows.JoinVersions(b, a).Winner.Lock.LegalHold {
 			t.Errorf("a late row replaces a version on hold: %+v", late)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/migration"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -44,6 +45,8 @@ type Config struct {
 	Jobs     *job.Registry
 	// LookUpBucket returns a bucket's current settings without a round trip, or bucket.ErrNoSuchBucket.
 	LookUpBucket func(ctx context.Context, name string) (bucket.Bucket, error)
+	// HasFeature reports whether the cluster's feature level enables a behavior. It is called inside transactions.
+	HasFeature func(membership.Feature) bool
 	// BlockSize is the block size for new objects, in bytes, at most block.SizeMax. Zero means block.SizeMax.
 	BlockSize int64
 	// CheckUploadFits returns an error that wraps block.ErrDiskFull if the cluster has no room for size bytes of
@@ -112,7 +115,7 @@ func New(c Config) *Store {
 	if s.checkRowFits = c.CheckRowFits; s.checkRowFits == nil {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
-	s.rows.ReadClocks = s.retention.readClocks
+	s.rows.ReadClocks, s.rows.HasFeature = s.retention.readClocks, c.HasFeature
 
 	server := model.NewQueryServer(c.Rows, c.Tables.Store)
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)

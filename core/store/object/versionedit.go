@@ -128,8 +128,7 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 		return model.ErrStateChanged
 	case e.onlyNoncurrent && !(now.IsListable() && now.NewerThan(found.Version)):
 		return model.ErrStateChanged
-	case found.Versioning != bucket.Versioned || found.Amended != (replica.Head{}) ||
-		now.Head().Compare(found.Head()) >= 0:
+	case !now.MissedWriteOf(found.Version), found.Versioning != bucket.Versioned && !s.rows.OrdersByWrite():
 		return nil
 	}
 
@@ -141,6 +140,11 @@ func (s *Store) prepareObjectRowForEdit(ctx context.Context, e *versionEdit, fou
 	_, err = s.tables.WriteOne(ctx, table.Write{Subject: "object " + model.QuoteKey(e.key),
 		PK:     model.PartitionKeyOf(e.bucket),
 		Origin: replica.WriteBack, Items: []table.WriteItem{{With: slices.Concat(found.content, rows)}}})
+
+	// An old null version never gets its missing object row (see CanRestoreObjectRow), but must remain deletable.
+	if replica.IsTooOld(err) && now.State == 0 && found.Versioning != bucket.Versioned {
+		return nil
+	}
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"granary/core/lib/job"
 	"granary/core/rt"
+	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
 )
@@ -29,10 +30,12 @@ type versionRepairJob struct {
 	s           *Store
 	job         *job.Job
 	lastFlagged map[string]bool // rows that were flagged in the previous pass
+	scan        nullVersionScan
 }
 
 func newVersionRepairJob(s *Store, jobs *job.Registry) *versionRepairJob {
-	return &versionRepairJob{s: s, job: jobs.NewJob(VersionJob, "version changes finished")}
+	return &versionRepairJob{s: s, job: jobs.NewJob(VersionJob, "version changes finished"),
+		scan: nullVersionScan{s: s}}
 }
 
 func (j *versionRepairJob) nextInterval() time.Duration {
@@ -40,6 +43,11 @@ func (j *versionRepairJob) nextInterval() time.Duration {
 }
 
 func (j *versionRepairJob) runPass(ctx context.Context) error {
+	scanErr := j.scan.advance(ctx)
+	return errors.Join(j.repairFlaggedRows(ctx), scanErr)
+}
+
+func (j *versionRepairJob) repairFlaggedRows(ctx context.Context) error {
 	seen := map[string]bool{}
 	var due []func(context.Context) error
 	for _, kind := range []struct {
@@ -102,8 +110,8 @@ func (j *versionRepairJob) finishPendingVersionEdit(ctx context.Context, at repl
 	return j.s.clearPending(ctx, e.bucket, []*versionEdit{e})
 }
 
-// repairObjectRow resets an object row to a copy of its key's newest version. The row stays flagged until this
-// replica's object and version rows agree.
+// repairObjectRow makes an object row and its key's newest version row agree, by copying the newer of the two. The row
+// stays flagged until they do so on this replica.
 func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Address) error {
 	b, k := model.BucketOf(at.PK), Key(at.Sort)
 	differs := false
@@ -126,9 +134,18 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 		return err
 	}
 
+	if now.Versioning == bucket.Suspended {
+		err := j.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+			return j.s.rows.RestoreNullVersion(rows(at.PK), k, now)
+		})
+		if err != nil {
+			return err
+		}
+	}
+
 	newest, err := j.s.newestVersion(ctx, b, k, model.NullSortKey(k))
 	if err == nil && now.MissedWriteOf(newest.Version) {
-		return j.restoreMissingObjectRow(ctx, at, newest.Version)
+		return j.restoreMissingObjectRow(ctx, at, now, newest.Version)
 	}
 	if err != nil || !now.HidesNewerVersion(newest.Version) {
 		return err
@@ -142,12 +159,17 @@ func (j *versionRepairJob) repairObjectRow(ctx context.Context, at replica.Addre
 // restoreMissingObjectRow stores locally the object row that was originally written together with version v. The row
 // must keep its original head, because later conditional writes are ordered after it. Other replicas might
 // refuse such an old row, so each replica does this itself or receives the row through anti-entropy.
-func (j *versionRepairJob) restoreMissingObjectRow(ctx context.Context, at replica.Address, v model.Version) error {
+func (j *versionRepairJob) restoreMissingObjectRow(ctx context.Context, at replica.Address,
+	now, v model.Version) error {
 	return j.s.tables.Store.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
 		tx := rows(at.PK)
 		local, _, err := j.s.rows.Versions.Get(&tx.Reader, v.SortKey(Key(at.Sort)))
 		// without the version row, its content is not on this replica
 		if err != nil || local.Winner.Head() != v.Head() {
+			return err
+		}
+		allowed, err := j.s.rows.CanRestoreObjectRow(&tx.Reader, now, v)
+		if !allowed {
 			return err
 		}
 		return j.s.rows.Objects.Merge(tx, at.Sort, model.ObjectRow{Winner: v})

@@ -23,6 +23,7 @@ const (
 	CommitCount     = "\x01node/commits"
 	StoreFormat     = "\x01node/format"
 	StoreIdentity   = "\x01node/store"
+	NullVersionScan = "\x01object/null-version-scan"
 	OrphanScan      = "\x01object/orphan-scan"
 	LeaseAge        = "\x01table/lease-age"
 	TableScrub      = "\x01table/scrub"

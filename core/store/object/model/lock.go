@@ -91,16 +91,3 @@ func (t *Tables) CheckLockAllowsChange(k Key, old, next Version) error {
 	}
 	return err
 }
-
-// JoinVersion merges two states of a version row. A state whose lock was changed wins over any state without
-// a lock change, so that neither a late write of the null version nor a late StateMoved record can replace a
-// locked version.
-func (o ObjectRow) JoinVersion(p ObjectRow) ObjectRow {
-	j := o.Join(p)
-	if o.Winner.LockChanged != p.Winner.LockChanged {
-		if j.Winner = o.Winner; p.Winner.LockChanged {
-			j.Winner = p.Winner
-		}
-	}
-	return j
-}

@@ -41,8 +41,7 @@ func (v Version) replacesLastVersion() bool { return v.Amended.IsConditional() &
 // recent version newest exists. This happens if the write of newest was never acknowledged and propagated
 // only later.
 func (v Version) HidesNewerVersion(newest Version) bool {
-	written := replica.Head{Stamp: newest.Stamp, ID: newest.ID, Chain: newest.Chain}
-	return v.isRestored() && newest.IsListable() && written.Compare(v.Head()) < 0 &&
+	return v.isRestored() && newest.IsListable() && newest.writtenHead().Compare(v.Head()) < 0 &&
 		(!v.IsListable() || newest.NewerThan(v))
 }
 
@@ -50,8 +49,27 @@ func (v Version) HidesNewerVersion(newest Version) bool {
 // if the write was never acknowledged and only its version row propagated before the replica holding both
 // rows was lost.
 func (v Version) MissedWriteOf(newest Version) bool {
-	return newest.IsListable() && newest.Versioning == bucket.Versioned && newest.Amended == (replica.Head{}) &&
-		v.Head().Compare(newest.Head()) < 0
+	return newest.IsListable() && newest.Amended == (replica.Head{}) && v.Head().Compare(newest.Head()) < 0
+}
+
+// CanRestoreObjectRow reports whether object row state now has missed the write of version v, and this replica may
+// rebuild the row from v.
+func (t *Tables) CanRestoreObjectRow(reader *replica.Reader, now, v Version) (bool, error) {
+	switch {
+	case !now.MissedWriteOf(v):
+		return false, nil
+	case v.Versioning == bucket.Versioned:
+		return true, nil
+	case !t.OrdersByWrite():
+		return false, nil
+	case now.State != 0:
+		return true, nil
+	}
+
+	// Reads of version 0.2 could store an unversioned object as a null version, which outlived the object's
+	// deletion. A missing object row therefore proves nothing once such a deletion may have been purged.
+	purged, err := reader.PurgeMark()
+	return err == nil && v.Stamp > purged, err
 }
 
 // flagObjectRowIfStale flags an object row for background repair if it disagrees with the key's local version
@@ -62,7 +80,7 @@ func (t *Tables) flagObjectRowIfStale(tx *replica.Tx, key []byte) {
 	t.Objects.SetFlag(tx, key, differs || err != nil)
 }
 
-// IsObjectRowStale reports whether the local object row of a key is outdated or hides a newer version.
+// IsObjectRowStale reports whether the local object row of a key disagrees with its local version rows.
 func (t *Tables) IsObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 	object, _, err := t.Objects.Get(reader, []byte(k))
 	now := object.Winner
@@ -77,8 +95,33 @@ func (t *Tables) IsObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 	}
 	null, _, nullErr := t.Versions.Get(reader, NullSortKey(k))
 	newest, err := t.nextLiveVersion(reader, NullSortKey(k))
-	hides := now.HidesNewerVersion(null.Winner) || now.HidesNewerVersion(newest) || now.MissedWriteOf(newest)
-	return hides, errors.Join(nullErr, err)
+	if err := errors.Join(nullErr, err); err != nil {
+		return false, err
+	}
+
+	hides := now.HidesNewerVersion(null.Winner) || now.HidesNewerVersion(newest)
+	if hides || now.MissedWriteOf(newest) || t.isAheadOfNullRow(now, null.Winner) {
+		return true, nil
+	}
+	return t.CanRestoreObjectRow(reader, now, null.Winner)
+}
+
+// isAheadOfNullRow reports whether object row state now is a null version that ensureVersionRow would store in place of
+// null. Only a merge before OrdersByWrite can have left the rows in this state.
+func (t *Tables) isAheadOfNullRow(now, null Version) bool {
+	return now.Versioning == bucket.Suspended && now.IsListable() && now.SourceAmended == 0 && !null.LockChanged &&
+		null.writtenHead().Compare(now.writtenHead()) < 0 && t.OrdersByWrite()
+}
+
+// RestoreNullVersion stores the null version that the local object row holds in its version row, if that has an older
+// write or is missing. current is the state of the object row at a quorum. A store that was rolled back may hold
+// another one, which has been deleted and purged since.
+func (t *Tables) RestoreNullVersion(tx *replica.Tx, k Key, current Version) error {
+	object, _, err := t.Objects.Get(&tx.Reader, []byte(k))
+	if err != nil || object.Winner.Head() != current.Head() {
+		return err
+	}
+	return t.ensureVersionRow(tx, k, object.Winner)
 }
 
 // ensureVersionRow stores the version row of v, which has just become the state of the object row, if this replica
@@ -95,7 +138,7 @@ func (t *Tables) ensureVersionRow(tx *replica.Tx, k Key, v Version) error {
 
 	// A corrupt row must not fail the merge of another row. It is repaired from another replica.
 	row, found, err := t.Versions.Get(&tx.Reader, v.SortKey(k))
-	if err != nil || found && row.Winner.Head().Compare(v.Head()) >= 0 {
+	if err != nil || found && t.compareStates(row.Winner, v) >= 0 {
 		return nil
 	}
 	return t.Versions.Merge(tx, v.SortKey(k), ObjectRow{Winner: v})

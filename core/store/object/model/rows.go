@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
@@ -85,7 +86,7 @@ type Version struct {
 	SourceAmended hlc.Stamp `cbor:"21,keyasint,omitempty"`
 	// Lock is the version's retention and legal hold.
 	Lock LockState `cbor:"22,keyasint,omitzero"`
-	// LockChanged is set if the lock was changed after the version was written; see JoinVersion.
+	// LockChanged is set if the lock was changed after the version was written; see JoinVersions.
 	LockChanged bool `cbor:"23,keyasint,omitempty"`
 	// Bypass is set if the change that produced this state overrode a retention in governance mode.
 	Bypass bool `cbor:"24,keyasint,omitempty"`
@@ -134,7 +135,7 @@ func (v Version) Head() replica.Head {
 	if v.Amended != (replica.Head{}) {
 		return v.Amended
 	}
-	return replica.Head{Stamp: v.Stamp, ID: v.ID, Chain: v.Chain}
+	return v.writtenHead()
 }
 
 // Exists reports whether v is an object, and not a record of deletion.
@@ -226,7 +227,10 @@ type ObjectRow struct {
 // Join implements crdt.Lattice. It keeps the newer Winner and joins each remaining field independently.
 func (o ObjectRow) Join(p ObjectRow) ObjectRow {
 	j := ObjectRow{Winner: o.Winner}
-	if order := o.Winner.Head().Compare(p.Winner.Head()); order < 0 || order == 0 && o.Winner.Pending {
+
+	// An object row that was rebuilt from a null version has the head of the original, which wins if it is unversioned.
+	order := cmp.Or(o.Winner.Head().Compare(p.Winner.Head()), cmp.Compare(p.Winner.Versioning, o.Winner.Versioning))
+	if order < 0 || order == 0 && o.Winner.Pending {
 		j.Winner = p.Winner
 	}
 	j.Decided, j.Lasted = o.Decided.Max(p.Decided), o.Lasted.Max(p.Lasted)
@@ -361,6 +365,9 @@ type Tables struct {
 	OnChange func(bucket.BucketID)
 	// ReadClocks reads this node's wall and compliance clocks. object.New sets it.
 	ReadClocks func() ClockReading
+	// HasFeature reports whether the cluster's feature level enables a rule. object.New sets it. Tools that only read
+	// the rows of stopped nodes use all rules.
+	HasFeature func(membership.Feature) bool
 }
 
 // pkLen is the length of the partition key of all tables of this package:
@@ -379,7 +386,7 @@ func BucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 // RegisterTables adds this package's tables to a node's registry. Replicas check every write to a bucket
 // against that bucket's write lock in writeLocks.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
-	rows := &Tables{writeLocks: writeLocks}
+	rows := &Tables{writeLocks: writeLocks, HasFeature: func(membership.Feature) bool { return true }}
 	rows.Garbage = replica.Register(r, replica.TableDef[GarbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: GarbageRow.Join, Index: indexGarbage,
 		GCHooks: replica.GCHooks[GarbageRow]{

@@ -155,9 +155,10 @@ func (a *AttemptStamps) BuildAttemptRows(t *Tables, k Key, v Version) (rows []re
 // do not vote on timestamps: a version is written once and changed only by conditional writes.
 func (t *Tables) registerVersions(to *replica.Registry) {
 	t.Versions = replica.Register(to, replica.TableDef[ObjectRow]{ID: replica.Version, Name: "version",
-		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: ObjectRow.JoinVersion, Index: indexVersion,
+		Kind: kindVersion, Version: 1, PKLen: pkLen, Join: t.JoinVersions, Index: indexVersion,
 		VoteHooks: replica.VoteHooks[ObjectRow]{
 			Last:    func(o ObjectRow) replica.Head { return o.Winner.Head() },
+			Amends:  ObjectRow.amendedNullVersion,
 			Decided: func(o ObjectRow) replica.Ballot { return o.Decided },
 			Decide:  ObjectRow.withDecided,
 		},
@@ -220,7 +221,7 @@ const RefusedVersionChange = "version-change"
 // admitVersion validates a coordinator's write of a version row against the version's object lock and the
 // bucket's write lock.
 func (t *Tables) admitVersion(tx *replica.Tx, at replica.Address, old *ObjectRow, in ObjectRow) error {
-	if old != nil && old.Winner.Head().Compare(in.Winner.Head()) < 0 {
+	if old != nil && t.compareStates(old.Winner, in.Winner) < 0 {
 		if err := t.CheckLockAllowsChange(Key(ObjectKeyOf(at.Sort)), old.Winner, in.Winner); err != nil {
 			return &replica.Refusal{Code: RefusedVersionChange, Msg: err.Error()}
 		}
@@ -320,7 +321,7 @@ func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectR
 		t.flagObjectRowIfStale(tx, []byte(ObjectKeyOf(at.Sort)))
 	}
 
-	if in.Applied != 0 && old != nil && old.Winner.Head().Compare(in.Winner.Head()) >= 0 {
+	if in.Applied != 0 && old != nil && t.compareStates(old.Winner, in.Winner) >= 0 {
 		return nil // clearing Pending is not a client-visible change
 	}
 	return t.recordChange(tx, at, []byte(ObjectKeyOf(at.Sort)), old, in.Winner)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -148,11 +149,26 @@ func checkAcceptorRecord(key, value []byte) (known bool, err error) {
 // PaxosState is the part of a row that the conditional write protocol uses. A missing row has only Absent set.
 type PaxosState struct {
 	Head    Head
-	Absent  bool   // tombstone, missing row or unvoted table: the successor may start from the purge mark
+	Absent  bool   // some or all values may have been purged, so the successor may start from the purge mark
 	Decided Ballot // highest resolved ballot; see VoteHooks.Decided
 	// Lasted identifies the newest decided write of table.Tables.WriteLasting; see VoteHooks.Lasted.
 	Lasted ChainPosition
+	// Amends is the head of the value that Head amends, or zero; see VoteHooks.Amends.
+	Amends Head
 }
+
+// follows reports whether the state is known to be later than the one with head h.
+func (s PaxosState) follows(h Head) bool {
+	if h.Compare(s.Head) >= 0 {
+		return false
+	}
+
+	// A head between a value and its amendment may belong to a newer value, which has yet to arrive here.
+	return s.Amends == (Head{}) || h.Compare(s.Amends) < 0 || slices.Contains(s.Head.ancestorIDs(), [8]byte(h.ID[:8]))
+}
+
+// hasReached reports whether the state is the one with head h, or is known to be later.
+func (s PaxosState) hasReached(h Head) bool { return h.Compare(s.Head) == 0 || s.follows(h) }
 
 // NextHead returns the head of a conditional write that replaces the state, like [Head.Next].
 //
@@ -209,11 +225,17 @@ func (t *typedTable[T]) State(row []byte) (PaxosState, error) {
 }
 
 func (t *typedTable[T]) stateOf(v T) PaxosState {
-	if !t.Voted() {
-		return PaxosState{Head: t.def.Last(v), Absent: true, Decided: t.def.Decided(v)}
+	// A row that keeps concurrent values can have lost some of them to a purge, even if it is live.
+	s := PaxosState{Absent: t.splitsByAge || t.def.Tombstone != nil && t.def.Tombstone(v), Decided: t.def.Decided(v)}
+	if t.Voted() {
+		s.Head = t.def.Head(v)
+	} else {
+		s.Head = t.def.Last(v)
 	}
-	s := PaxosState{Head: t.def.Head(v), Absent: t.def.Tombstone != nil && t.def.Tombstone(v),
-		Decided: t.def.Decided(v)}
+
+	if t.def.Amends != nil {
+		s.Amends = t.def.Amends(v)
+	}
 	if t.def.Lasted != nil {
 		s.Lasted = t.def.Lasted(v)
 	}
@@ -522,7 +544,7 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	if len(rows) == 0 {
 		// Without the rows, a replica that is behind must not record the ballot, which would claim that its
 		// row reflects the decision. One that has the decided state, or a later one, lacks only the ballot.
-		if ps.state.Head.Compare(head) < 0 {
+		if !ps.state.hasReached(head) {
 			return false, nil
 		}
 		rows = []Row{ps.row}

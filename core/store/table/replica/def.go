@@ -51,6 +51,10 @@ type VoteHooks[T any] struct {
 	// Last returns the head of the last conditional write, in a table without Head. In such a table a plain
 	// write does not replace the conditional one: both are kept.
 	Last func(T) Head
+	// Amends is for a table with Last in which the conditional writes of a row amend a value, and another value can
+	// replace that one with all its amendments. It returns the head of the amended value, or zero if Last orders the
+	// row's state among all others.
+	Amends func(T) Head
 	// Decided returns the highest completed ballot: any state that it or a lower ballot decided is in the
 	// row, or older than the row. Decide returns the row with that ballot raised.
 	Decided func(T) Ballot

@@ -43,7 +43,7 @@ func (s PaxosState) PlainWriteOvertook(p *Proposal) bool {
 // supersedes reports whether the state has moved past a proposal, so that accepting the proposal would have
 // no effect.
 func (s PaxosState) supersedes(p *Proposal) bool {
-	return s.ConfirmsLasting(p) || p.Head.Replaced().Compare(s.Head) < 0 && !s.PlainWriteOvertook(p)
+	return s.ConfirmsLasting(p) || s.follows(p.Head.Replaced()) && !s.PlainWriteOvertook(p)
 }
 
 // RowsWithProposals returns up to limit rows whose accepted proposals would change the sort keys [start, end) of a

@@ -1,0 +1,328 @@
+package object
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table/replica"
+	"granary/sim/sched"
+)
+
+var suspendedBucket = &bucket.Bucket{ID: testBucket, Versioning: bucket.Suspended}
+
+// newSuspendedCluster returns a cluster at a feature level whose bucket has suspended versioning. No job runs yet.
+func newSuspendedCluster(t *testing.T, level membership.FeatureLevel, mutant string) *testCluster {
+	t.Helper()
+	c := newClusterOf(t, 70, 0, flat(), quick(), mutant)
+	c.level = level
+	c.setVersioning(bucket.Suspended)
+	return c
+}
+
+// expectDetected fails the test unless there are problems exactly if a mutant is enabled.
+func expectDetected(t *testing.T, mutant string, problems []string) {
+	t.Helper()
+	if (len(problems) > 0) != (mutant != "") {
+		t.Errorf("mutant %q: problems: %q", mutant, problems)
+	}
+}
+
+// replacing returns a request that replaces an existing object conditionally.
+func replacing(k Key, data string) func(context.Context, *Store) error {
+	return func(ctx context.Context, s *Store) error {
+		_, err := putWith(ctx, s, suspendedBucket, k, []byte(data), WriteOptions{Condition: Condition{ETag: "*"}})
+		return err
+	}
+}
+
+// taggingNull returns a request that tags the null version.
+func taggingNull(k Key) func(context.Context, *Store) error {
+	return func(ctx context.Context, s *Store) error {
+		_, err := s.SetTags(ctx, suspendedBucket, k, NullVersion, "a=b")
+		return err
+	}
+}
+
+// raceWithEdit writes "older" to a key, and then replaces it conditionally with data. Another node starts to edit the
+// null version after a delay.
+func (c *testCluster) raceWithEdit(k Key, data string, delay time.Duration, edit func(context.Context, *Store) error) {
+	c.T.Helper()
+	c.nodes[0].writes(k, "older")
+	c.Run(time.Second)
+	c.runConcurrently(replacing(k, data), func(ctx context.Context, s *Store) error {
+		if err := s.env.Sleep(ctx, delay); err != nil {
+			return err
+		}
+		return edit(ctx, s)
+	})
+	c.Run(time.Second)
+}
+
+// loseToEdit repeats raceWithEdit at feature level 2 until the edit has displaced the write from the version row.
+func (c *testCluster) loseToEdit(k Key, data string, edit func(context.Context, *Store) error) {
+	c.T.Helper()
+	for delay := time.Duration(0); delay < 3*roundTrip; delay += roundTrip / 8 {
+		c.raceWithEdit(k, data, delay, edit)
+		if c.nodes[0].version(k, "") == data && c.nodes[0].version(k, NullVersion) != data {
+			return
+		}
+	}
+	c.T.Fatalf("no edit of %s has displaced the write", k)
+}
+
+// compareNullVersion describes the reads of a key and of its null version that do not return want.
+func (n *testNode) compareNullVersion(k Key, want string) (problems []string) {
+	n.c.T.Helper()
+	for _, name := range []string{"", NullVersion} {
+		if got := n.version(k, name); got != want {
+			problems = append(problems, fmt.Sprintf("version %q of %s: %.20q, want %.20q", name, k, got, want))
+		}
+	}
+	return problems
+}
+
+// mismatchedObjectRows describes the object rows of all replicas that are not their key's newest version.
+func (c *testCluster) mismatchedObjectRows() (all []string) {
+	c.T.Helper()
+	for _, n := range c.nodes {
+		n.must(func(_ context.Context, s *Store) error {
+			inventory, err := s.Inventory()
+			all = append(all, inventory.Orphans...)
+			return err
+		})
+	}
+	return slices.DeleteFunc(all, func(text string) bool { return !strings.HasPrefix(text, "object row") })
+}
+
+// advancePurgeMark returns once all replicas have purged a deletion that follows all earlier writes.
+func (c *testCluster) advancePurgeMark() {
+	c.T.Helper()
+	c.nodes[0].writes("purged", "x")
+	c.nodes[0].removes("purged", NullVersion)
+	c.awaitCollection("purged")
+}
+
+// TestEditOfOldNullVersion: a conditional write replaces a null version that was tagged when it was already older than
+// the purge mark. That needs no feature level.
+func TestEditOfOldNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: an amendment follows the purge mark") {
+		c := newSuspendedCluster(t, membership.Level2, mutant)
+		c.startAll()
+		a := c.nodes[0]
+		a.writes("k", "older")
+		c.advancePurgeMark()
+		a.must(taggingNull("k"))
+		a.must(replacing("k", "new"))
+		expectDetected(t, mutant, a.compareNullVersion("k", "new"))
+	}
+}
+
+// TestEditRacesWithNullVersion: when a null version is tagged or deleted during a conditional write, reads by key and
+// by version ID agree afterwards, and the next version does not discard the write.
+func TestEditRacesWithNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: an amendment outranks a later write") {
+		c := newSuspendedCluster(t, membership.Level3, mutant)
+		a := c.nodes[0]
+		var problems []string
+		var kept []Key
+		for delay := time.Duration(0); delay < 2*roundTrip; delay += roundTrip / 4 {
+			tagged, deleted := Key(fmt.Sprint("tagged ", delay)), Key(fmt.Sprint("deleted ", delay))
+			c.raceWithEdit(tagged, "new", delay, taggingNull(tagged))
+			problems = append(problems, a.compareNullVersion(tagged, "new")...)
+			kept = append(kept, tagged)
+
+			c.raceWithEdit(deleted, "new", delay, removing(deleted, NullVersion))
+			if a.version(deleted, "") == "new" {
+				kept = append(kept, deleted)
+			} else {
+				problems = append(problems, a.compareNullVersion(deleted, "-")...)
+			}
+		}
+
+		c.setVersioning(bucket.Versioned)
+		for _, k := range kept {
+			a.writes(k, "next")
+			if got := a.version(k, NullVersion); got != "new" {
+				problems = append(problems, fmt.Sprintf("the null version of %s is %q", k, got))
+			}
+		}
+		expectDetected(t, mutant, append(problems, c.mismatchedObjectRows()...))
+	}
+}
+
+// TestProposalOnNewerNullVersion: a replica that has missed a write records a proposal that amends it, although its own
+// amendment of the previous write has a higher head than that write.
+func TestProposalOnNewerNullVersion(t *testing.T) {
+	first := replica.Head{Stamp: 10, ID: VersionID{1}}
+	second := first.Next(20, VersionID{2})
+	nullRow := func(s *Store, written, amended replica.Head) (replica.Row, error) {
+		v := model.Version{ID: written.ID, State: model.StateMarker, Versioning: bucket.Suspended}.WithHead(written)
+		v.Amended = amended
+		return s.rows.Versions.EncodeRow(model.NullSortKey("k"), model.ObjectRow{Winner: v})
+	}
+
+	for _, mutant := range sched.MutantsToTest("versions: amendments of different writes are compared") {
+		var problems []string
+		newSuspendedCluster(t, membership.Level3, mutant).nodes[0].must(func(ctx context.Context, s *Store) error {
+			stale, err1 := nullRow(s, first, first.Next(30, VersionID{3}))
+			proposal := &replica.Proposal{Head: second.Next(40, VersionID{4})}
+			proposed, err2 := nullRow(s, second, proposal.Head)
+			proposal.Rows = []replica.Row{proposed}
+			row, err3 := model.RowQuery(testBucket, "k", NullVersion, model.FetchObjectArgs{})
+			if err := errors.Join(err1, err2, err3, s.tables.Apply(ctx, row.PK, []replica.Row{stale})); err != nil {
+				return err
+			}
+
+			request := &replica.PaxosRequest{Phase: replica.Accept, Row: row, Ballot: replica.Ballot{Stamp: 40},
+				Proposal: proposal}
+			readNothing := func(*replica.Reader) error { return nil }
+			reply, err := s.tables.Store.HandlePaxosRequest(ctx, request, 50, readNothing)
+			if reply.OK && reply.Accepted == nil {
+				problems = append(problems, "the replica has acknowledged the proposal without recording it")
+			}
+			return err
+		})
+		expectDetected(t, mutant, problems)
+	}
+}
+
+// suspects returns those of the keys whose null version may have displaced a write, according to a replica.
+func (n *testNode) suspects(keys ...Key) (found []Key) {
+	n.c.T.Helper()
+	for _, k := range keys {
+		n.must(func(_ context.Context, s *Store) error {
+			return s.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
+				suspect, err := s.rows.MayHaveLostNullVersion(r, k)
+				if suspect {
+					found = append(found, k)
+				}
+				return err
+			})
+		})
+	}
+	return found
+}
+
+// TestUpgradeRepairsNullVersions: the races of feature level 2 are repaired at level 3 if the object row still holds
+// the write, and are reported if a later version has discarded it.
+func TestUpgradeRepairsNullVersions(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: null versions are not scanned") {
+		c := newSuspendedCluster(t, membership.Level2, mutant)
+		c.startAll()
+		a, large := c.nodes[0], string(content(1, 2*InlineMax))
+		c.loseToEdit("tagged", "new", taggingNull("tagged"))
+		c.loseToEdit("large", large, taggingNull("large"))
+		c.loseToEdit("deleted", "new", removing("deleted", NullVersion))
+		c.loseToEdit("lost", "new", taggingNull("lost"))
+		a.writes("sound", "older")
+		c.advancePurgeMark()
+
+		c.setVersioning(bucket.Versioned)
+		a.writes("lost", "next")
+		a.must(replacing("sound", "next"))
+		a.must(taggingNull("sound"))
+		c.Run(time.Minute)
+		a.expect("tagged", "", "new", NullVersion, "older")
+		a.expect("large", "", large, NullVersion, "older")
+		a.expect("deleted", "", "new", NullVersion, "-")
+		if got, want := len(c.mismatchedObjectRows()), 3*len(c.nodes); got != want {
+			t.Errorf("%d object rows differ from their newest version before the upgrade, want %d", got, want)
+		}
+
+		c.level = membership.Level3
+		c.Run(time.Minute)
+		problems := slices.Concat(c.mismatchedObjectRows(), a.compareNullVersion("tagged", "new"),
+			a.compareNullVersion("large", large), a.compareNullVersion("deleted", "new"))
+		expectDetected(t, mutant, problems)
+		if mutant != "" {
+			continue
+		}
+
+		if got := a.suspects("tagged", "large", "deleted", "lost", "sound"); !slices.Equal(got, []Key{"lost"}) {
+			t.Errorf("suspects: %q, want only the key whose write was discarded", got)
+		}
+		a.writes("large", "next")
+		c.Run(5 * time.Minute)
+		a.expect("large", NullVersion, large)
+		c.checkContentRows()
+	}
+}
+
+// storeNullRowOnly stores a null version of "k" on all replicas, without its object row.
+func (c *testCluster) storeNullRowOnly(v model.Version, data string) {
+	c.T.Helper()
+	v.State, v.Versioning, v.Inline, v.Size = model.StateComplete, bucket.Suspended, true, int64(len(data))
+	rows := c.nodes[0].store.rows
+	version, err1 := rows.Versions.EncodeRow(model.NullSortKey("k"), model.ObjectRow{Winner: v})
+	payload, err2 := rows.Contents.EncodeRow(model.ContentSortKey([]byte("k"), v.BlockOwners()[0], 0),
+		model.ContentRow{Data: []byte(data)})
+	if err := errors.Join(err1, err2); err != nil {
+		c.T.Fatal(err)
+	}
+	for _, n := range c.nodes {
+		n.deliverRows(replica.AntiEntropy, []replica.Row{payload, version})
+	}
+}
+
+// TestNullVersionWithoutObjectRow: the row of an unacknowledged null version has spread, and the only replica with its
+// object row is lost. The version becomes the object, also if it is edited before the job has noticed.
+func TestNullVersionWithoutObjectRow(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a null version gets no object row",
+		"versions: a null version is edited without its object row") {
+		var problems []string
+		for _, test := range []struct {
+			before, want string
+			edit         func(context.Context, *Store) error
+		}{
+			{want: "new"},
+			{before: "older", want: "new"},
+			{before: "older", want: "new", edit: taggingNull("k")},
+			{before: "older", want: "-", edit: removing("k", NullVersion)},
+		} {
+			c := newSuspendedCluster(t, membership.Level3, mutant)
+			a := c.nodes[0]
+			if test.before != "" {
+				a.writes("k", test.before)
+			}
+			c.storeNullRowOnly(model.Version{ID: VersionID{9}, Stamp: a.now()}, "new")
+			if test.edit != nil {
+				a.must(test.edit)
+			}
+
+			c.startAll()
+			c.Run(30 * time.Second)
+			problems = slices.Concat(problems, a.compareNullVersion("k", test.want), c.mismatchedObjectRows())
+			c.Sched.Stop()
+		}
+		expectDetected(t, mutant, problems)
+	}
+}
+
+// TestOldNullVersionDoesNotResurrectObject: a null version that is older than the purge mark may be the copy of an
+// object whose deletion has been purged. It gets no object row, and a client can delete it.
+func TestOldNullVersionDoesNotResurrectObject(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a purged null version gets an object row") {
+		c := newSuspendedCluster(t, membership.Level3, mutant)
+		c.startAll()
+		a := c.nodes[0]
+		old := model.Version{ID: VersionID{9}, Stamp: a.now()}
+		c.advancePurgeMark()
+		c.storeNullRowOnly(old, "deleted")
+		c.Run(30 * time.Second)
+
+		var problems []string
+		if got := a.version("k", ""); got != "-" {
+			problems = append(problems, "the object is "+got)
+		}
+		a.removes("k", NullVersion)
+		expectDetected(t, mutant, append(problems, a.compareNullVersion("k", "-")...))
+	}
+}
