@@ -326,3 +326,30 @@ func TestOldNullVersionDoesNotResurrectObject(t *testing.T) {
 		expectDetected(t, mutant, append(problems, a.compareNullVersion("k", "-")...))
 	}
 }
+
+// TestLateClearPendingDoesNotResurrectVersion: a coordinator stalls before the last step of an edit, until the version
+// has been deleted and purged.
+func TestLateClearPendingDoesNotResurrectVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a purged version is written again") {
+		c := reclaimCluster(t, 71, mutant)
+		c.setVersioning(bucket.Versioned)
+		a := c.nodes[0]
+		name := a.writes("k", "deleted")
+		var edit *versionEdit
+		a.must(func(ctx context.Context, s *Store) error {
+			edit = s.startVersionEdit(ctx, testBucket, "k", name)
+			return s.editVersion(ctx, edit, func(v *model.Version) { v.Headers = WithTagging(v.Headers, "a=b") })
+		})
+		a.removes("k", name)
+		c.awaitCollection("k")
+
+		_ = a.do(func(ctx context.Context, s *Store) error {
+			return s.clearPending(ctx, testBucket, []*versionEdit{edit})
+		})
+		var problems []string
+		if got := a.version("k", name); got != "-" {
+			problems = append(problems, "the deleted version is "+got)
+		}
+		expectDetected(t, mutant, problems)
+	}
+}

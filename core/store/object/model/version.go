@@ -229,7 +229,23 @@ func (t *Tables) admitVersion(tx *replica.Tx, at replica.Address, old *ObjectRow
 	if in.isTombstone() && in.Applied != 0 { // clearing a pending deletion is allowed even after the bucket is deleted
 		return nil
 	}
+	if err := checkNotCollected(tx, old, in); err != nil {
+		return err
+	}
 	return t.writeLocks.CheckWritable(&tx.Reader, BucketOf(at.PK))
+}
+
+// checkNotCollected refuses to clear Pending in a version that has been deleted and purged since its coordinator read
+// it. That write repeats the whole version under a new timestamp, so the closed timestamp does not stop it.
+func checkNotCollected(tx *replica.Tx, old *ObjectRow, in ObjectRow) error {
+	if in.Applied == 0 || old != nil && old.Winner.State != 0 {
+		return nil
+	}
+	collected, err := tx.WasCollected(in.Winner.Head().Stamp)
+	if collected {
+		return &replica.Refusal{Code: RefusedVersionChange, Msg: "the version has been deleted"}
+	}
+	return err
 }
 
 // asNullVersion converts an unversioned object into the null version, for when a versioned write overwrites
