@@ -208,6 +208,12 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 		return model.Version{}, nil, err
 	}
 
+	// Replicas answer for an unversioned object with a null version that they do not store. If read repair stored it,
+	// no later write or deletion in an unversioned bucket would remove it.
+	if name == NullVersion {
+		f.SkipReadRepair()
+	}
+
 	rowTable := s.rows.Objects
 	if name != "" {
 		rowTable = s.rows.Versions

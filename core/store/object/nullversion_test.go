@@ -327,6 +327,25 @@ func TestOldNullVersionDoesNotResurrectObject(t *testing.T) {
 	}
 }
 
+// TestReadStoresNoNullVersion: a verification reads an unversioned object as the null version while a replica lags.
+// The object leaves no version behind when it is deleted.
+func TestReadStoresNoNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: read repair stores a null version") {
+		c := newClusterOf(t, 72, 0, flat(), quick(), mutant)
+		a, lagging := c.nodes[0], c.nodes[2]
+		c.isolate(lagging)
+		a.writes("k", "deleted")
+		c.Run(time.Minute)
+		c.heal()
+		lagging.expect("k", NullVersion, "deleted")
+		c.Run(time.Second)
+
+		a.remove("k")
+		c.Run(time.Second)
+		expectDetected(t, mutant, c.mismatchedObjectRows())
+	}
+}
+
 // TestLateClearPendingDoesNotResurrectVersion: a coordinator stalls before the last step of an edit, until the version
 // has been deleted and purged.
 func TestLateClearPendingDoesNotResurrectVersion(t *testing.T) {

@@ -138,6 +138,8 @@ type FetchResult struct {
 	purged  hlc.Stamp // highest purge mark in any reply
 	closed  bool
 	decided bool // the rows reflect a decided conditional write, which no later read can miss
+	// skipRepair is set by SkipReadRepair.
+	skipRepair bool
 	// hedgeDelay is the delay before the read is hedged to another replica. It is 0 if all replicas were
 	// queried at once.
 	hedgeDelay time.Duration
@@ -393,6 +395,9 @@ func (f *FetchResult) sortedRows() []replica.Row {
 	return rows
 }
 
+// SkipReadRepair keeps Close from sending the joined rows to any replica.
+func (f *FetchResult) SkipReadRepair() { f.skipRepair = true }
+
 // Close ends the read. In the background it collects the outstanding replies and sends each stale replica the
 // joined rows that it lacks (read repair; source: Dynamo).
 func (f *FetchResult) Close() {
@@ -401,7 +406,7 @@ func (f *FetchResult) Close() {
 	}
 	f.closed = true
 	t := f.tables
-	if f.round.Outstanding() == 0 && f.repliesAgree() {
+	if f.skipRepair || f.round.Outstanding() == 0 && f.repliesAgree() {
 		f.round.Close()
 		return
 	}
