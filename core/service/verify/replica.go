@@ -67,6 +67,8 @@ type copyResult struct {
 	// Data and Position identify an intact fragment, as in local.Holding. Both are 0 for a full copy.
 	Data     int `cbor:"3,keyasint,omitempty"`
 	Position int `cbor:"4,keyasint,omitempty"`
+	// Outdated is set for an intact null version that may have displaced a later write.
+	Outdated bool `cbor:"5,keyasint,omitempty"`
 
 	node rt.NodeID
 }
@@ -83,7 +85,11 @@ func (v *Verifier) handleInspect(ctx context.Context, _ rt.NodeID, req *inspectR
 	for _, q := range req.Objects {
 		q.Max = min(q.Max, roundBlocksMax)
 		content, err := v.Inspector.InspectVersion(req.Bucket, q)
-		resp.Copies = append(resp.Copies, copyResult{State: copyStateFromError(err), Content: content})
+		result := copyResult{State: copyStateFromError(err), Content: content}
+		if err == nil && q.Version == object.NullVersion {
+			result.Outdated = v.Inspector.MayHaveLostNullVersion(req.Bucket, q.Key)
+		}
+		resp.Copies = append(resp.Copies, result)
 	}
 	for _, h := range req.Blocks {
 		resp.Copies = append(resp.Copies, v.inspectBlock(ctx, h))

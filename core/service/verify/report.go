@@ -58,6 +58,10 @@ type Report struct {
 	Nodes []NodeFaults `json:"nodes,omitempty"`
 	// Worst lists some of the objects that lack copies, fewest copies first.
 	Worst []ObjectRedundancy `json:"worst,omitempty"`
+	// Outdated counts the null versions that may have displaced a later conditional write before feature level 3, and
+	// OutdatedKeys lists some of them. They do not affect the verdict.
+	Outdated     int64        `json:"outdated,omitempty"`
+	OutdatedKeys []ObjectName `json:"outdated_keys,omitempty"`
 	// Unlisted counts the buckets that could not be listed, and Errors holds some of the causes.
 	Unlisted int      `json:"unlisted,omitempty"`
 	Errors   []string `json:"errors,omitempty"`
@@ -108,6 +112,12 @@ type ObjectRedundancy struct {
 	Redundancy
 }
 
+// ObjectName identifies an object.
+type ObjectName struct {
+	Bucket string `json:"bucket"`
+	Key    string `json:"key"`
+}
+
 // Running reports whether the verification has started and not yet ended. r may be nil.
 func (r *Report) Running() bool { return r != nil && r.Ended.IsZero() }
 
@@ -145,6 +155,12 @@ func (r *Report) addObject(o ObjectRedundancy) {
 	}
 }
 
+func (r *Report) addOutdated(o ObjectName) {
+	if r.Outdated++; r.Outdated <= reportExamplesMax {
+		r.OutdatedKeys = append(r.OutdatedKeys, o)
+	}
+}
+
 // faultsEntryFor returns a node's entry in Nodes, adding it if necessary.
 func (r *Report) faultsEntryFor(node string) *NodeFaults {
 	i, found := slices.BinarySearchFunc(r.Nodes, node, func(f NodeFaults, node string) int {
@@ -172,6 +188,7 @@ func (r *Report) clone() *Report {
 	c := *r
 	c.Classes, c.Nodes = slices.Clone(r.Classes), slices.Clone(r.Nodes)
 	c.Worst, c.Errors = slices.Clone(r.Worst), slices.Clone(r.Errors)
+	c.OutdatedKeys = slices.Clone(r.OutdatedKeys)
 	return &c
 }
 

@@ -27,6 +27,7 @@ type pendingObject struct {
 	bytes      int64      // bytes verified so far
 	redundancy Redundancy // minimum over the rows and blocks verified so far
 	changed    bool       // overwritten or deleted since it was listed
+	outdated   bool       // a null version that may have displaced a later write
 	done       bool
 	// firstLoss describes the first row or block of which no copy was found, if there is one.
 	firstLoss *UnreadableObject
@@ -82,6 +83,12 @@ func (vf *verification) tallyRows(ctx context.Context, o *pendingObject, copies 
 	}
 	vf.tallyCopies(o, copies)
 	vf.noteLoss(o, nil, copies)
+
+	// A replica that lags may lack the row of the later version, so all must agree.
+	o.outdated = found && !slices.ContainsFunc(copies, func(c copyResult) bool {
+		return c.State == copyIntact && !c.Outdated
+	})
+
 	hashes := content.Hashes[:min(len(content.Hashes), o.Max)]
 	o.From, o.blocks = o.From+len(hashes), content.Blocks
 	o.done = o.From >= o.blocks || len(hashes) < o.Max

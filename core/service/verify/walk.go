@@ -237,6 +237,9 @@ func (vf *verification) addObjectToReport(o *pendingObject) {
 		found.Version = o.Version
 	}
 	vf.Report.addObject(found)
+	if o.outdated {
+		vf.Report.addOutdated(ObjectName{Bucket: found.Bucket, Key: found.Key})
+	}
 }
 
 // collectRemainingBuckets collects the buckets that remain to be verified. A spot check starts at a random one.

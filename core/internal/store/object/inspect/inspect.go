@@ -88,6 +88,16 @@ func (in *Inspector) InspectVersion(b bucket.BucketID, q Request) (out Result, e
 	return out, err
 }
 
+// MayHaveLostNullVersion reports whether this node's rows suggest that a key's null version has displaced a later
+// write; see model.Tables.MayHaveLostNullVersion. It returns false if they are unreadable.
+func (in *Inspector) MayHaveLostNullVersion(b bucket.BucketID, k model.Key) (suspect bool) {
+	_ = in.store.ViewLocal(model.PartitionKeyOf(b), func(r *replica.Reader) (err error) {
+		suspect, err = in.rows.MayHaveLostNullVersion(r, k)
+		return err
+	})
+	return suspect
+}
+
 func (in *Inspector) inspectContent(r *replica.Reader, v model.Version, q Request) (out Result, err error) {
 	if v.Inline {
 		c, _, err := in.rows.Contents.Get(r, model.ContentSortKey([]byte(q.Key), block.Owner(v.ID), 0))

@@ -180,6 +180,22 @@ func printVerifyReport(a *app.App, r *verify.Report) {
 		a.Printf("signed   by %s, id %s\n", r.Node, r.Signer())
 	}
 	printMissingReplicas(a, r)
+	printOutdatedVersions(a, r)
+}
+
+// printOutdatedVersions prints the keys whose null version may have displaced a later write.
+func printOutdatedVersions(a *app.App, r *verify.Report) {
+	if r.Outdated == 0 {
+		return
+	}
+	a.Printf("\nThe null version of %s may be outdated: granary 0.1 and 0.2 could lose a conditional write that\n"+
+		"replaced it. Compare it with your own copy. Deleting the version removes this notice.\n",
+		display.Count(int(r.Outdated), "object"))
+	t := a.NewTable("BUCKET", "KEY")
+	for _, o := range r.OutdatedKeys {
+		t.AddRow(o.Bucket, fmt.Sprintf("%q", o.Key))
+	}
+	t.Flush("")
 }
 
 // printMissingReplicas prints the nodes and objects for which a verification found missing or corrupt
