@@ -14,6 +14,7 @@ import (
 	"granary/core/lib/kv/keyspace"
 	"granary/core/rt"
 	"granary/core/store/table"
+	"granary/core/store/table/repair"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
@@ -210,6 +211,31 @@ func TestK2VPollMarkerExpiresAfterGC(t *testing.T) {
 			_, err = f.clients[2].PollRange(ctx, k2v.Search{PK: "pk"}, seen.Marker, 10*time.Second)
 			if errors.Is(err, k2v.ErrMarkerExpired) != (mutant == "") {
 				t.Errorf("mutant %q: a poll with an old marker: %v", mutant, err)
+			}
+			return nil
+		})
+	}
+}
+
+// One replica still has a tombstone that the others have purged. They would refuse it, so a poll must not try to
+// write it back.
+func TestK2VPollSkipsPurgedTombstone(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("k2v: a poll writes back purged items") {
+		f := newK2VGCCluster(t, mutant)
+		for _, job := range []string{"gc", repair.AntiEntropyJob} {
+			f.Machines[0].Node.Jobs().Find(job).Pause()
+		}
+		f.insert(0, "sk", f.insert(0, "sk", "", k2v.Value("x")), nil)
+		for range 60 {
+			if f.mustRun(t, 10*time.Second); len(f.Machines[1].items())+len(f.Machines[2].items()) == 0 {
+				break
+			}
+		}
+
+		f.do("poll", func(ctx context.Context) error {
+			news, err := f.clients[0].PollRange(ctx, k2v.Search{PK: "pk"}, "", 0)
+			if (err == nil && len(news.Items) == 1) != (mutant == "") {
+				t.Errorf("mutant %q: the poll returned %d items, %v", mutant, len(news.Items), err)
 			}
 			return nil
 		})

@@ -3,6 +3,7 @@ package k2v
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -106,7 +107,7 @@ func TestMarkerMissesNoChange(t *testing.T) {
 			var next pollMarker
 			for _, n := range asked {
 				page := newChangesPage(uint64(n+1), m, limit) // each row has one byte
-				for _, sk := range sortedKeys(nodes[n]) {
+				for _, sk := range slices.Sorted(maps.Keys(nodes[n])) {
 					if c := nodes[n][sk].Context(); m.hasUnseenWrites(sk, c) {
 						page.addRow(replica.Row{Sort: []byte(sk)}, c)
 					}

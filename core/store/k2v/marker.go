@@ -3,7 +3,6 @@ package k2v
 import (
 	"cmp"
 	"encoding/base64"
-	"maps"
 	"slices"
 
 	"granary/core/lib/codec"
@@ -154,8 +153,4 @@ func (m pollMarker) isCanonical() bool {
 		}
 	}
 	return sorted(m.Clock) && len(m.Cursors) <= cursorsMax
-}
-
-func sortedKeys(m map[string]crdt.DVVS) []string {
-	return slices.Sorted(maps.Keys(m))
 }

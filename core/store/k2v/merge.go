@@ -22,7 +22,7 @@ type mergeRequest struct {
 type partitionRows struct {
 	PK   []byte         `cbor:"1,keyasint"`
 	Rows []replica.Row  `cbor:"2,keyasint"`
-	plan migration.Plan // plan under which this node accepted its own writes of the rows
+	plan migration.Plan // plan under which this node has stored the rows, or zero if it has not
 }
 
 // mergeResponse acknowledges that the items are stored.
@@ -35,7 +35,7 @@ type mergeResponse struct {
 // methodMerge sends newly written items from one replica to another, which merges them.
 var methodMerge = rpc.NewMethod[mergeRequest, mergeResponse]("k2v.merge", rpc.Meta)
 
-// replicateItems sends items that this node has written to a write quorum of each of their live replica sets.
+// replicateItems sends items to a write quorum of each of their live replica sets.
 func (s *Store) replicateItems(ctx context.Context, parts []partitionRows, subject string) error {
 	merges, err := s.batchMerges(parts)
 	if err != nil {
@@ -131,8 +131,8 @@ func (s *Store) learnNewerLayout(ctx context.Context, m *mergeCall, tally *quoru
 }
 
 // broadcastMerge sends items to the replicas and tallies their answers. Success requires W in-sync replicas
-// of the planned set, and W replicas of every other live set. If this node wrote some of the items under a
-// different plan, it also sends the request to itself, to confirm them under the current plan.
+// of the planned set, and W replicas of every other live set. Unless this node has stored all of the items
+// under the current plan, it also sends the request to itself, if it is a replica.
 func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *mergeRequest) *quorum.Tally {
 	tally := quorum.NewTally(view, true)
 	to := slices.Clone(s.topology.Nearest(view.Targets()))
@@ -157,7 +157,7 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 	return tally
 }
 
-// handleMerge merges items that another replica has written.
+// handleMerge merges items that another replica has written, or that a poll has found.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
 	resp := &mergeResponse{}
 	err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) error {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -165,14 +167,14 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 
 // PollRange waits until items in a range have changed since the marker seen, and returns them with a new
 // marker. Without a marker it immediately returns all items. limit is the timeout; 0 means PollDefault. With
-// PollNow it makes a single round trip and returns the changes so far, if any.
+// PollNow it checks once and returns the changes so far, if any.
 //
 // Delivery is at least once, and a slow client receives only the current state of each item. A client whose
 // marker is older than purged tombstones must start over without a marker.
 //
 // Errors: the same as PollItem, and ErrMarkerExpired.
-// Cost: the same as PollItem. Replicas scan the range for the first request, and afterwards read only the
-// changed items.
+// Cost: the same as PollItem, and up to two more round trips if the replicas differ on the changed items.
+// Replicas scan the range for the first request, and afterwards read only the changed items.
 func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r KeyRange, seen string,
 	limit time.Duration) (changes PollResult, err error) {
 	var m pollMarker
@@ -216,6 +218,43 @@ func (s *Store) PollRange(ctx context.Context, b bucket.BucketID, pk string, r K
 	return changes, err
 }
 
+// polledChanges holds the answers of the replicas to one poll request.
+type polledChanges struct {
+	answers []changesAnswer
+	items   map[string]*polledItem // by sort key
+}
+
+// changesAnswer is the answer of one replica, with the causal context of each of its rows.
+type changesAnswer struct {
+	*changesResponse
+	node rt.NodeID
+	seen []seenItem
+}
+
+// sortedItems returns the items in the order of their sort keys.
+func (c *polledChanges) sortedItems() (items []*polledItem) {
+	for _, sk := range slices.Sorted(maps.Keys(c.items)) {
+		items = append(items, c.items[sk])
+	}
+	return items
+}
+
+// highestWatermark returns the highest GC watermark in the answers. All replicas had identical items up to it,
+// including replicas that have not raised theirs yet.
+func (c *polledChanges) highestWatermark() (watermark hlc.Stamp) {
+	for _, a := range c.answers {
+		watermark = max(watermark, a.Floor)
+	}
+	return watermark
+}
+
+// hasWriteQuorum reports whether a write quorum of in-sync replicas of the set has answered.
+func (c *polledChanges) hasWriteQuorum(set layout.QuorumSet) bool {
+	return !set.Salvage && set.HasWriteQuorum(func(n rt.NodeID) bool {
+		return slices.ContainsFunc(c.answers, func(a changesAnswer) bool { return a.node == n })
+	})
+}
+
 // fetchChanges asks the replicas for the items that have changed since a marker, and returns them with the
 // next marker.
 func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollMarker) (items []Item,
@@ -226,38 +265,88 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 	}
 
 	req := &changesRequest{PK: pk, Prefix: r.Prefix, Start: r.Start, End: r.End, Marker: m, Plan: view.Plan()}
-	found, expired, floor := map[string]crdt.DVVS{}, false, hlc.Stamp(0)
-	cursors := m.Cursors
-	anyNew := func() bool { return len(found) > 0 }
-	err = callReadQuorum(ctx, s, view, anyNew, fmt.Sprintf("changes of partition %x", pk),
+	changes, err := s.gatherChanges(ctx, view, req)
+	if err != nil {
+		return nil, m, false, err
+	}
+	if slices.ContainsFunc(changes.answers, func(a changesAnswer) bool { return a.Expired }) {
+		return nil, m, false, ErrMarkerExpired
+	}
+
+	if err := s.reconcileItems(ctx, pk, view, changes); err != nil {
+		return nil, m, false, err
+	}
+
+	for _, item := range changes.sortedItems() {
+		if !item.deferred {
+			items = append(items, itemOf(item.row.Sort, item.value.State))
+		}
+	}
+	next, more = changes.advanceMarker(m)
+	return items, next, more, nil
+}
+
+// gatherChanges sends a poll request to the replicas, and returns the answers of at least a read quorum.
+func (s *Store) gatherChanges(ctx context.Context, view migration.View, req *changesRequest) (*polledChanges, error) {
+	c, set := &polledChanges{items: map[string]*polledItem{}}, view.ReadSet()
+	grace := func() time.Duration {
+		switch {
+		case len(c.items) == 0:
+			return 0
+		case c.hasWriteQuorum(set):
+			return pollGrace
+		}
+		// With an even number of replicas, a read quorum cannot show that a write quorum has the items.
+		return pollGrace + s.topology.HedgeDelay(set.Nodes)
+	}
+
+	err := callReadQuorum(ctx, s, view, grace, fmt.Sprintf("changes of partition %x", req.PK),
 		func(ctx context.Context, to rt.NodeID) (*changesResponse, error) {
 			return methodChanges.Call(ctx, s.endpoint, to, req)
-		}, func(_ rt.NodeID, resp *changesResponse) error {
-			// All replicas had identical items up to the highest GC watermark, including replicas that have
-			// not raised theirs yet.
-			expired, floor = expired || resp.Expired, max(floor, resp.Floor)
-			fresh := make([]seenItem, 0, len(resp.Rows))
+		}, func(from rt.NodeID, resp *changesResponse) error {
+			answer := changesAnswer{changesResponse: resp, node: from}
 			for _, row := range resp.Rows {
-				state, err := decodeItemState(row)
+				value, err := s.addPolledRow(c.items, from, row)
 				if err != nil {
 					return err
 				}
-				fresh = append(fresh, seenItemOf(string(row.Sort), state.Context()))
-				found[string(row.Sort)] = found[string(row.Sort)].Join(state)
+				answer.seen = append(answer.seen, seenItemOf(string(row.Sort), value.State.Context()))
 			}
-
-			if !resp.Truncated {
-				resp.Upto = math.MaxUint64
-			}
-			next = next.join(m.afterReplicaAnswer(resp.Actor, fresh, resp.Upto))
-			more, cursors = more || resp.Truncated, withCursor(cursors, resp.Cursor)
+			c.answers = append(c.answers, answer)
 			return nil
 		})
-	if expired && err == nil {
-		err = ErrMarkerExpired
-	}
-	if err != nil {
-		return nil, m, false, err
+	return c, err
+}
+
+// advanceMarker returns the marker that follows m once the client has the items that are not deferred. more
+// reports whether further items are available.
+func (c *polledChanges) advanceMarker(m pollMarker) (next pollMarker, more bool) {
+	cursors, floor := m.Cursors, c.highestWatermark()
+	for _, a := range c.answers {
+		complete, upto := !a.Truncated, a.Upto
+		if complete {
+			upto = math.MaxUint64
+		}
+
+		// A deferred item counts like one that the replica has left out of a truncated answer.
+		returned := make([]seenItem, 0, len(a.seen))
+		for _, item := range a.seen {
+			if !c.items[item.SK].deferred {
+				returned = append(returned, item)
+				continue
+			}
+			complete = false
+			if own := item.Seen.TimeOf(a.Actor); own > m.Clock.TimeOf(a.Actor) {
+				upto = min(upto, own-1)
+			}
+		}
+
+		next = next.join(m.afterReplicaAnswer(a.Actor, returned, upto))
+		if complete {
+			cursors = withCursor(cursors, a.Cursor)
+		} else {
+			more = true
+		}
 	}
 
 	if m.isInitial() || !more { // otherwise the remaining items may include older deletions
@@ -266,10 +355,6 @@ func (s *Store) fetchChanges(ctx context.Context, pk []byte, r KeyRange, m pollM
 	if !more && len(next.Items) > 0 { // every replica has all writes up to the GC watermark
 		next = next.join(pollMarker{Clock: crdt.Context{{Node: crdt.AllNodes, Time: stampToDotTime(floor)}}})
 	}
-
 	next.Cursors = cursors
-	for _, sk := range sortedKeys(found) {
-		items = append(items, itemOf([]byte(sk), found[sk]))
-	}
-	return items, next, more, nil
+	return next, more
 }

@@ -297,10 +297,10 @@ func (s *Store) renewSubscriptions(ctx context.Context, pk []byte, at *partition
 	return err
 }
 
-// callReadQuorum calls every replica of the read set and passes the replies of a read quorum to onReply. While
-// more returns true, it also waits up to pollGrace for each further reply. A reply for which onReply returns
-// an error does not count toward the quorum.
-func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, more func() bool,
+// callReadQuorum calls every replica of the read set and passes the replies of a read quorum to onReply. It then
+// waits for each further reply for as long as grace returns, until that is 0; grace may be nil. A reply for which
+// onReply returns an error does not count toward the quorum.
+func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, grace func() time.Duration,
 	subject string, call func(context.Context, rt.NodeID) (R, error), onReply func(rt.NodeID, R) error) error {
 	ctx, cancel := s.env.WithTimeout(ctx, replica.ReadTimeout)
 	defer cancel()
@@ -327,8 +327,8 @@ func callReadQuorum[R any](ctx context.Context, s *Store, view migration.View, m
 		return tally.QuorumError(subject, s.topology.Describe, false)
 	}
 
-	for more != nil && more() {
-		reply, err := round.Next(ctx, pollGrace)
+	for grace != nil && grace() > 0 {
+		reply, err := round.Next(ctx, grace())
 		if err != nil {
 			break
 		}

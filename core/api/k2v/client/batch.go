@@ -144,8 +144,7 @@ type RangeChanges struct {
 
 // PollRange waits up to wait for items in a range of sort keys to change after marker. It uses only the PK,
 // Prefix, Start and End fields of s. With an empty marker it returns the current items immediately. On
-// timeout it may return a newer marker without items. With a wait of 0 it returns the changes so far after
-// one round trip.
+// timeout it may return a newer marker without items. With a wait of 0 it returns the changes so far.
 //
 // Errors: ErrNotModified on timeout; ErrMarkerExpired; *Error.
 func (c *Client) PollRange(ctx context.Context, s Search, marker string, wait time.Duration) (RangeChanges, error) {
