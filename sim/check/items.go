@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/lib/crdt"
 	"granary/core/store/k2v"
 )
 
@@ -75,8 +74,8 @@ func (o ItemOp) String() string {
 // ItemHistory is the history of the K2V clients.
 type ItemHistory struct {
 	Ops []ItemOp
-	// Polled holds, for each item, the latest causal context returned by a range poll.
-	Polled map[string]crdt.Context
+	// Polled holds, for each item, the last state that a range poll has returned.
+	Polled map[string]CausalContext
 	last   int64
 }
 
@@ -130,7 +129,7 @@ type itemChecker struct {
 //   - ItemUnseen: a conditional write succeeded without an earlier acknowledged w in its causal past, or two
 //     succeeded and neither is in the causal past of the other.
 //   - PollMissed: a poll timed out although it had not seen w, which was acknowledged at least pollSlack
-//     earlier.
+//     earlier; or the last state that a range poll returned differs from the final read.
 //
 // The rules are lenient where a history is ambiguous. With tombstone collection, any read may have included a
 // collected deletion, and the token disappears with the last value. Deletions have no identity, so a deletion
@@ -322,16 +321,20 @@ func (ic *itemChecker) checkFinalReads() {
 	}
 }
 
-// checkRangePolls checks that range polls have returned the final state of every item.
+// checkRangePolls checks that the last state of every item that a range poll has returned is its final state.
+// Tombstones are not compared, because they may have been collected since.
 func (h *ItemHistory) checkRangePolls() (all []Violation) {
 	for _, op := range h.Ops {
 		if op.Node == 0 || op.Outcome != OK {
 			continue
 		}
-		last, _ := k2v.ParseToken(op.Got.Token)
-		if told := h.Polled[op.Key]; last.WithoutAllNodes().HasWritesNotIn(told) {
+		polled := h.Polled[op.Key]
+		finalContext, _ := k2v.ParseToken(op.Got.Token)
+		polledContext, _ := k2v.ParseToken(polled.Token)
+		if !slices.Equal(polled.Values, op.Got.Values) || finalContext.WithoutAllNodes().HasWritesNotIn(polledContext) {
 			all = append(all, Violation{Kind: PollMissed, Key: op.Key, Op: -1, By: -1,
-				Text: fmt.Sprintf("polls of its range returned context %v, the item has %v", told, last)})
+				Text: fmt.Sprintf("the last poll of its range returned %q with context %v, the item has %q with %v",
+					polled.Values, polledContext, op.Got.Values, finalContext)})
 		}
 	}
 	return all

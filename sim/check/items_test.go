@@ -146,19 +146,26 @@ func TestItems(t *testing.T) {
 		"nodes differ": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
 			s.write("b", CausalContext{})
-			s.h.Polled = map[string]crdt.Context{"k": {{Node: 1, Time: 9}}}
+			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"a", "b"}, Token: token(1, 9)}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
 			s.add(ItemOp{Node: 2, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 8)}})
 		}, want: ItemsDiffer},
 		"a poll returned the tombstone before it was collected": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
-			s.h.Polled = map[string]crdt.Context{"k": {{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}}}
+			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"a"},
+				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 3}, {Node: 1, Time: 9}})}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"},
 				Token: k2v.EncodeToken(crdt.Context{{Node: crdt.AllNodes, Time: 5}, {Node: 1, Time: 9}})}})
 		}, want: ""},
+		"a poll lacks a value that its token covers": {tell: func(s *itemStory) {
+			s.write("a", CausalContext{})
+			s.write("b", CausalContext{})
+			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"b"}, Token: token(1, 9)}}
+			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a", "b"}, Token: token(1, 9)}})
+		}, want: PollMissed},
 		"a poll missed a change": {tell: func(s *itemStory) {
 			s.write("a", CausalContext{})
-			s.h.Polled = map[string]crdt.Context{"k": {{Node: 1, Time: 8}}}
+			s.h.Polled = map[string]CausalContext{"k": {Values: []string{"a"}, Token: token(1, 8)}}
 			s.add(ItemOp{Node: 1, Got: CausalContext{Values: []string{"a"}, Token: token(1, 9)}})
 		}, want: PollMissed},
 	} {

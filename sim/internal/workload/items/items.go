@@ -16,10 +16,8 @@ import (
 	"time"
 
 	"granary/core/api/k2v/client"
-	"granary/core/lib/crdt"
 	"granary/core/rt"
 	"granary/core/s3/auth"
-	"granary/core/store/k2v"
 	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/wire"
@@ -153,7 +151,7 @@ func Start(c Config) *Workload { return newRunner(c).startPollers() }
 func (r *runner) startPollers() *Workload {
 	c := r.Config
 	run := &Workload{r, rt.NewGroup(c.Env, c.Env.Background())}
-	c.History.Polled = map[string]crdt.Context{}
+	c.History.Polled = map[string]check.CausalContext{}
 	for pk := range r.partitionKeys {
 		run.pollers.Go("follower", func(context.Context) error { r.pollRangeUntilDone(pk); return nil })
 	}
@@ -244,7 +242,17 @@ func (r *runner) recordRead(i int, item client.Item, err error) (s check.CausalC
 		r.History.End(r.Sched.Now(), i, check.Unknown)
 		return s
 	}
-	s.Token = string(item.Token)
+	s = stateOf(item)
+	r.History.End(r.Sched.Now(), i, check.OK)
+	s.At = r.History.Ops[i].Return
+	r.History.Ops[i].Got = s
+	r.Sched.AddToTrace("item read", uint64(i), uint64(len(s.Values)), 0)
+	return s
+}
+
+// stateOf returns an item's token and sorted values.
+func stateOf(item client.Item) check.CausalContext {
+	s := check.CausalContext{Token: string(item.Token)}
 	for _, v := range item.Values {
 		if v == nil {
 			s.Deleted = true
@@ -253,23 +261,23 @@ func (r *runner) recordRead(i int, item client.Item, err error) (s check.CausalC
 		}
 	}
 	slices.Sort(s.Values)
-	r.History.End(r.Sched.Now(), i, check.OK)
-	s.At = r.History.Ops[i].Return
-	r.History.Ops[i].Got = s
-	r.Sched.AddToTrace("item read", uint64(i), uint64(len(s.Values)), 0)
 	return s
 }
 
 // pollRangeUntilDone polls a partition key until the run has finished and no changes remain.
 func (r *runner) pollRangeUntilDone(pk int) {
-	polled, marker := r.History.Polled, ""
+	polled, marker, prefix := r.History.Polled, "", fmt.Sprintf("pk%d/", pk)
 	for n, over := pk, false; !over; n++ {
 		last := r.finishedAt > 0
 		news, err := r.clientFor(n).PollRange(r.Env.Background(), client.Search{PK: fmt.Sprint("pk", pk)},
 			marker, pollTimeout/2)
 		switch {
 		case errors.Is(err, client.ErrMarkerExpired):
-			marker = "" // the next poll returns all items again
+			// The next poll returns all items again, and those that it lacks count as deleted.
+			marker = ""
+			for sk := range r.sortKeys {
+				delete(polled, historyKey(pk, sk))
+			}
 			continue
 		case err != nil && !errors.Is(err, client.ErrNotModified):
 			r.Env.Sleep(r.Env.Background(), time.Second)
@@ -280,12 +288,7 @@ func (r *runner) pollRangeUntilDone(pk int) {
 			continue
 		}
 		for _, item := range news.Items {
-			key := fmt.Sprintf("pk%d/%s", pk, item.SortKey)
-			c, err := k2v.ParseToken(string(item.Token))
-			if err != nil {
-				rt.Break("token of %s: %v", key, err)
-			}
-			polled[key] = polled[key].Join(c)
+			polled[prefix+item.SortKey] = stateOf(item)
 		}
 		marker = news.Marker
 	}
