@@ -149,25 +149,47 @@ func derefString(s *string) string {
 	return *s
 }
 
+// toKeyRange validates the bounds of a range in a JSON request, and converts them to the store's type.
+//
+// The store takes an empty string for an absent bound. In a request it is a bound below every key, so nothing
+// lies in a range whose upper bound is empty.
+func toKeyRange(prefix, start, end *string, reverse bool) (k2v.KeyRange, error) {
+	keys := k2v.KeyRange{Prefix: derefString(prefix), Start: derefString(start), End: derefString(end),
+		Reverse: reverse}
+	if err := keys.Validate(); err != nil {
+		return keys, err
+	}
+
+	upper := end
+	if reverse {
+		upper = start
+	}
+	if upper != nil && *upper == "" {
+		return k2v.KeyRange{End: "\x00"}, nil // the lowest possible key
+	}
+	return keys, nil
+}
+
 // toStoreSearch validates a ReadBatch query and converts it to the store's type.
-func (q readBatchQuery) toStoreSearch() (k2v.Search, error) {
-	search := k2v.Search{PK: q.PartitionKey, Single: q.SingleItem, ConflictsOnly: q.ConflictsOnly,
-		Tombstones: q.Tombstones, Nearest: q.Nearest,
-		KeyRange: k2v.KeyRange{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End),
-			Reverse: q.Reverse}}
+func (q readBatchQuery) toStoreSearch() (search k2v.Search, err error) {
+	search = k2v.Search{PK: q.PartitionKey, Single: q.SingleItem, ConflictsOnly: q.ConflictsOnly,
+		Tombstones: q.Tombstones, Nearest: q.Nearest}
 	if err := k2v.CheckKey("partitionKey", search.PK); err != nil {
 		return search, badRequest("%v", err)
 	}
-	if q.Limit != nil {
-		if search.Limit = *q.Limit; search.Limit < 1 {
-			return search, badRequest("limit: %d; want a positive integer", search.Limit)
-		}
+	if q.Limit != nil && *q.Limit < 1 {
+		return search, badRequest("limit: %d; want a positive integer", *q.Limit)
 	}
 	if search.Single && (q.Prefix != nil || q.End != nil || q.Limit != nil || q.Reverse || q.Start == nil) {
 		return search, badRequest("singleItem: start must be the sort key; " +
 			"prefix, end, limit and reverse must be absent")
 	}
-	return search, search.Validate()
+
+	search.KeyRange, err = toKeyRange(q.Prefix, q.Start, q.End, q.Reverse)
+	if q.Limit != nil {
+		search.Limit = *q.Limit
+	}
+	return search, err
 }
 
 // readBatchResult is one element of a ReadBatch response.
@@ -281,9 +303,12 @@ func (r *request) pollRange() error {
 		return err
 	}
 
-	changes, err := r.Items.PollRange(r.ctx, r.bucket.ID, r.pk,
-		k2v.KeyRange{Prefix: derefString(q.Prefix), Start: derefString(q.Start), End: derefString(q.End)},
-		derefString(q.SeenMarker), limit)
+	keys, err := toKeyRange(q.Prefix, q.Start, q.End, false)
+	if err != nil {
+		return err
+	}
+
+	changes, err := r.Items.PollRange(r.ctx, r.bucket.ID, r.pk, keys, derefString(q.SeenMarker), limit)
 	if err != nil {
 		return err
 	}

@@ -75,11 +75,13 @@ func (c *Client) ReadBatch(ctx context.Context, list []Search) ([]SearchResult, 
 
 // DeleteRange selects a range of items of one partition key for DeleteBatch.
 type DeleteRange struct {
-	PK         string `json:"partitionKey"`
-	Prefix     string `json:"prefix,omitempty"`
-	Start      string `json:"start,omitempty"`
-	End        string `json:"end,omitempty"`
-	SingleItem bool   `json:"singleItem,omitempty"`
+	PK     string `json:"partitionKey"`
+	Prefix string `json:"prefix,omitempty"`
+	Start  string `json:"start,omitempty"` // inclusive
+	// End is exclusive, and nil for no bound. It is a pointer so that a computed bound which happens to be empty
+	// deletes nothing instead of everything.
+	End        *string `json:"end,omitempty"`
+	SingleItem bool    `json:"singleItem,omitempty"`
 }
 
 // DeleteBatch deletes the selected items and returns the number deleted for each range. Values written
