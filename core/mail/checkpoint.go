@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -22,7 +23,9 @@ const (
 	idleCheckpointWeight = 100
 	// claimMaxAge is the age at which a checkpoint deletes a UID claim that is still pending.
 	claimMaxAge = 24 * time.Hour
-	statePrefix = "state/"
+	// recentChangesMax limits the number of deleted changes that a checkpoint continues to list.
+	recentChangesMax = 10_000
+	statePrefix      = "state/"
 	// firstModSeq is the HighestModSeq of a newly created mailbox.
 	firstModSeq = 1
 )
@@ -55,7 +58,7 @@ type checkpointHeader struct {
 type checkpointedRow struct {
 	_     struct{} `cbor:",toarray"`
 	Key   string
-	Token client.CausalityToken // empty if the row must be kept; see canDeleteRow
+	Token client.CausalityToken // empty if the row must be kept (see canDeleteRow), or is deleted already
 	Stamp uint64
 }
 
@@ -66,6 +69,24 @@ func newCheckpoint(id uint64, v *View, rows []checkpointedRow) *checkpoint {
 	}
 	c.Folded = rows
 	return c
+}
+
+// incorporates reports whether the checkpoint already includes the effect of a committed row. A deleted row can
+// reappear after the checkpoints have stopped listing it, so a claim is also recognized by its messages.
+func (c *checkpoint) incorporates(r *logRow) bool {
+	if c.folded[r.key] == r.Stamp {
+		return true
+	}
+	for i, e := range r.record.Entries {
+		uid := r.First + UID(i)
+		if uid >= c.view.UIDNext {
+			break
+		}
+		if c.view.retainsMessage(Message{UID: uid, Blob: e.Blob}, 0) {
+			return true
+		}
+	}
+	return false
 }
 
 func checkpointObjectKey(box MailboxID, id uint64) string {
@@ -184,13 +205,7 @@ func (m *Mailbox) buildCheckpoint() *checkpoint {
 		return m.isPastRetention(expunged)
 	}))
 
-	var list []checkpointedRow
-	for _, f := range m.base.Folded {
-		if r := m.rows[f.Key]; !m.pointer.Clean && (r == nil || r.Stamp != f.Stamp) {
-			list = append(list, f) // a replica may still hold the row
-		}
-	}
-
+	list := m.carryOverRows()
 	for _, key := range slices.Sorted(maps.Keys(m.rows)) {
 		switch r := m.rows[key]; {
 		case r.isPending() && m.env.Wall().Sub(time.Unix(r.Since, 0).UTC()) < claimMaxAge:
@@ -200,7 +215,40 @@ func (m *Mailbox) buildCheckpoint() *checkpoint {
 			list = append(list, checkpointedRow{Key: key, Stamp: r.Stamp})
 		}
 	}
+
+	// A claim can be listed as both pending and committed. Readers use the last entry of a key.
+	slices.SortStableFunc(list, func(a, b checkpointedRow) int {
+		return cmp.Or(strings.Compare(a.Key, b.Key), cmp.Compare(a.Stamp, b.Stamp))
+	})
 	return newCheckpoint(m.env.Rand("mail").Uint64()|1, &v, list)
+}
+
+// carryOverRows returns the rows of the current checkpoint that the next one must list too, because they may
+// reappear although this server does not see them. The caller must hold m.mutex.
+func (m *Mailbox) carryOverRows() []checkpointedRow {
+	var list, recent []checkpointedRow
+	recentFrom := stampAt(m.config.ConfirmedDate().Add(-clockSkewMax))
+	for _, f := range m.base.Folded {
+		if r := m.rows[f.Key]; r != nil && r.Stamp == f.Stamp {
+			continue
+		}
+		isChange := strings.HasPrefix(f.Key, changePrefix)
+		switch {
+		case f.Token != "" && !m.pointer.Clean:
+			// The row's deletion may not have reached a quorum.
+			list = append(list, f)
+		case f.Token == "" && !isChange:
+			// The row was kept on purpose, and may be on a single replica that is offline.
+			list = append(list, f)
+		case isChange && f.Stamp >= recentFrom:
+			// A proxy can repeat the request that wrote the row for as long as its signature is valid. Unlike a
+			// claim, a change cannot be recognized by its effect.
+			recent = append(recent, checkpointedRow{Key: f.Key, Stamp: f.Stamp})
+		}
+	}
+
+	// The keys of changes are ordered by timestamp, so this keeps the newest.
+	return append(list, recent[max(0, len(recent)-recentChangesMax):]...)
 }
 
 // canDeleteRow reports whether a log row may be deleted once a checkpoint incorporates it. The highest claim

@@ -25,3 +25,6 @@ func (s *Store) EmptyBucket(ctx context.Context, name string) error {
 func (a *Account) RaiseFormat(ctx context.Context) error {
 	return a.updateProfile(ctx, func(p *profile) error { p.Format = formatMax + 1; return nil })
 }
+
+// CheckpointedRows returns the number of rows that the loaded checkpoint lists.
+func (m *Mailbox) CheckpointedRows() int { return len(m.base.Folded) }

@@ -97,8 +97,8 @@ func (t logTail) overtakingStamps(base *checkpoint) []uint64 {
 
 // buildModSeqRepair returns a log record that assigns a new MODSEQ to the messages changed by late rows,
 // which appeared after clients may have seen a higher MODSEQ. Its Repeats field is empty if no row needs
-// repair.
-func (t logTail) buildModSeqRepair(base *checkpoint) logRecord {
+// repair. v is the view after replaying t.
+func (t logTail) buildModSeqRepair(base *checkpoint, v *View) logRecord {
 	by, repeated := t.overtakingStamps(base), map[uint64]uint64{}
 	for i, r := range t {
 		if by[i] == 0 && r.record.Base == base.id {
@@ -109,23 +109,30 @@ func (t logTail) buildModSeqRepair(base *checkpoint) logRecord {
 	}
 
 	rec, high := logRecord{Base: base.id}, base.view.HighestModSeq
-	floor, touched := high, []UIDRange(nil)
+	floor := high
+	var changed, expunged []UIDRange
 	for i, r := range t {
 		if by[i] != 0 && repeated[r.Stamp] <= by[i] && (r.seenUpTo() < high || len(r.affectedRanges()) > 0) {
-			rec.Repeats, touched = append(rec.Repeats, r.Stamp), append(touched, r.affectedRanges()...)
+			rec.Repeats = append(rec.Repeats, r.Stamp)
+			changed, expunged = append(changed, r.affectedRanges()...), append(expunged, r.record.Expunged...)
 			floor = min(floor, r.seenUpTo())
 		}
 	}
 
 	if floor < high { // a late row predates part of the checkpoint
-		rec.Forgotten = floor < base.view.expungeHorizon
-		for _, m := range base.view.storedMessages() {
+		rec.Forgotten = floor < base.view.expungeHorizon || len(base.view.Vanished(floor)) > 0
+		for _, m := range base.view.Messages.All() {
 			if m.ModSeq > floor {
-				touched = append(touched, UIDRange{First: m.UID, Last: m.UID})
+				changed = append(changed, UIDRange{First: m.UID, Last: m.UID})
 			}
 		}
 	}
-	rec.Touched = widenToFitRow(UnionRanges(touched))
+
+	// The MODSEQ of an expunged message is also the time of its deletion, which decides how long it is retained
+	// and whether a restore selects it. Only a late expunge raises it, because that takes effect only now.
+	touched := UnionRanges(changed)
+	touched = subtractUIDs(touched, uidsOf(v.expunged.copyMessages(touched)))
+	rec.Touched = widenToFitRow(UnionRanges(append(expunged, touched...)))
 	return rec
 }
 

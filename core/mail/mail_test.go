@@ -51,23 +51,28 @@ func second[A, B any](_ A, b B, err error) B { return must(b, err) }
 // play runs a story. In a build with mutants, the story must fail with each of the given ones.
 func play(t *testing.T, story func(*scene), mutants ...string) {
 	t.Helper()
+	playIn(t, world.ThreeZoneOptions(1, roundTrip), story, mutants...)
+}
+
+// playIn is like play, but for a cluster with the given options.
+func playIn(t *testing.T, o world.Options, story func(*scene), mutants ...string) {
+	t.Helper()
 	testtier.SkipSlow(t, "TestChangesVisibleAcrossZones", "TestLateMessageGetsNewUID")
 	t.Parallel()
 	for _, mutant := range sched.MutantsToTest(mutants...) {
 		if mutant == "" {
-			playOnce(t, story, t.Errorf)
+			playOnce(t, o, story, t.Errorf)
 			continue
 		}
 		detected := false
-		if playOnce(t, story, func(string, ...any) { detected = true }, mutant); !detected {
+		if playOnce(t, o, story, func(string, ...any) { detected = true }, mutant); !detected {
 			t.Errorf("the mutant %q was not detected", mutant)
 		}
 	}
 }
 
-func playOnce(t *testing.T, story func(*scene), errorf func(string, ...any), mutants ...string) {
+func playOnce(t *testing.T, o world.Options, story func(*scene), errorf func(string, ...any), mutants ...string) {
 	t.Helper()
-	o := world.ThreeZoneOptions(1, roundTrip)
 	o.Sched.Mutants = mutants
 	o.PauseAntiEntropy = true
 	w, err := world.NewMailWorld(o)

@@ -16,7 +16,7 @@ type logTail []*logRow
 func tailOf(base *checkpoint, rows map[string]*logRow) logTail {
 	return slices.DeleteFunc(slices.SortedFunc(maps.Values(rows), func(a, b *logRow) int {
 		return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), strings.Compare(a.key, b.key))
-	}), func(r *logRow) bool { return r.Stamp == 0 || base.folded[r.key] == r.Stamp })
+	}), func(r *logRow) bool { return r.Stamp == 0 || base.incorporates(r) })
 }
 
 // highestStamp returns the highest timestamp in the checkpoint and the tail.

@@ -70,7 +70,7 @@ type logRecord struct {
 	Repeats []uint64 `cbor:"8,keyasint,omitempty"`
 	Touched UIDSet   `cbor:"9,keyasint,omitempty"`
 	Base    uint64   `cbor:"10,keyasint,omitempty"`
-	// Forgotten is true if a late row predates expunges that the checkpoint no longer lists.
+	// Forgotten is true if a late row predates expunges in the checkpoint, which Touched does not list.
 	Forgotten bool `cbor:"11,keyasint,omitempty"`
 }
 

@@ -96,7 +96,9 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	}
 
 	if m.consistent = !news.More && p.ID == m.pointer.ID; !m.consistent && news.Marker == listingMarker {
-		m.rows, m.published = map[string]*logRow{}, false // a listing does not report deletions
+		// A listing does not report deletions. Its own rows were read before the new pointer, so they may have
+		// been deleted too, and only the next listing counts.
+		m.rows, m.published, rows = map[string]*logRow{}, false, nil
 	}
 	m.marker, m.pointer, m.pointerToken = news.Marker, p, token
 
@@ -201,12 +203,12 @@ func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
 		return m.logChange(ctx, logRecord{Skipped: gaps, Missing: missing})
 	}
 
-	if rec := t.buildModSeqRepair(m.base); len(rec.Repeats) > 0 {
+	v := m.replayTail(t)
+	if rec := t.buildModSeqRepair(m.base, v); len(rec.Repeats) > 0 {
 		m.env.Sometimes("mail late change repeated", true)
 		return m.logChange(ctx, rec)
 	}
 
-	v := m.replayTail(t)
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
 		return m.renumberLateMessages(ctx, min(len(late), claimBatchMax))

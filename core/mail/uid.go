@@ -68,9 +68,15 @@ func (s UIDSet) String() string {
 func subtractUIDs(set, other UIDSet) (rest UIDSet) {
 	for _, r := range set {
 		from := uint64(r.First)
+		for len(other) > 0 && other[0].Last < r.First {
+			other = other[1:]
+		}
 		for _, o := range other {
-			if uint64(o.First) > from && from <= uint64(r.Last) {
-				rest = append(rest, UIDRange{First: UID(from), Last: min(o.First-1, r.Last)})
+			if o.First > r.Last {
+				break
+			}
+			if uint64(o.First) > from {
+				rest = append(rest, UIDRange{First: UID(from), Last: o.First - 1})
 			}
 			from = max(from, uint64(o.Last)+1)
 		}
