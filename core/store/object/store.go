@@ -115,7 +115,8 @@ func New(c Config) *Store {
 	if s.checkRowFits = c.CheckRowFits; s.checkRowFits == nil {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
-	s.rows.ReadClocks, s.rows.HasFeature = s.retention.readClocks, c.HasFeature
+	s.rows.ReadClocks = s.retention.readClocks
+	s.rows.OrdersByWrite = func() bool { return c.HasFeature(membership.FeatureNullVersionOrder) }
 
 	server := model.NewQueryServer(c.Rows, c.Tables.Store)
 	c.Tables.RegisterFetch(model.QueryObject, server.FetchObject)

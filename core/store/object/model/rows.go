@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"granary/core/cluster/membership"
 	"granary/core/layout"
 	"granary/core/lib/codec"
 	"granary/core/lib/hlc"
@@ -365,9 +364,9 @@ type Tables struct {
 	OnChange func(bucket.BucketID)
 	// ReadClocks reads this node's wall and compliance clocks. object.New sets it.
 	ReadClocks func() ClockReading
-	// HasFeature reports whether the cluster's feature level enables a rule. object.New sets it. Tools that only read
-	// the rows of stopped nodes use all rules.
-	HasFeature func(membership.Feature) bool
+	// OrdersByWrite reports whether the cluster's feature level orders the row of a null version like the object row;
+	// see ../DESIGN.md, "The null version". object.New sets it. It is always true for offline tools.
+	OrdersByWrite func() bool
 }
 
 // pkLen is the length of the partition key of all tables of this package:
@@ -386,7 +385,7 @@ func BucketOf(pk []byte) bucket.BucketID { return bucket.BucketID(pk[:len(bucket
 // RegisterTables adds this package's tables to a node's registry. Replicas check every write to a bucket
 // against that bucket's write lock in writeLocks.
 func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
-	rows := &Tables{writeLocks: writeLocks, HasFeature: func(membership.Feature) bool { return true }}
+	rows := &Tables{writeLocks: writeLocks, OrdersByWrite: func() bool { return true }}
 	rows.Garbage = replica.Register(r, replica.TableDef[GarbageRow]{ID: replica.Garbage, Name: "garbage",
 		Kind: kindGarbage, Version: 1, Derived: true, PKLen: pkLen, Join: GarbageRow.Join, Index: indexGarbage,
 		GCHooks: replica.GCHooks[GarbageRow]{

@@ -3,15 +3,9 @@ package model
 import (
 	"time"
 
-	"granary/core/cluster/membership"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
-
-// OrdersByWrite reports whether the cluster's feature level orders the row of a null version like the object row.
-//
-// Source: ../DESIGN.md, "The null version".
-func (t *Tables) OrdersByWrite() bool { return t.HasFeature(membership.FeatureNullVersionOrder) }
 
 // writtenHead returns the head of the write that created v, regardless of any later amendment.
 func (v Version) writtenHead() replica.Head {

@@ -6,7 +6,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"granary/core/cluster/membership"
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
@@ -34,7 +33,7 @@ func genNullRow(t *rapid.T) ObjectRow {
 func TestJoinVersions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		upgraded := rapid.Bool().Draw(t, "upgraded")
-		join := (&Tables{HasFeature: func(membership.Feature) bool { return upgraded }}).JoinVersions
+		join := (&Tables{OrdersByWrite: func() bool { return upgraded }}).JoinVersions
 		a, b, c := genNullRow(t), genNullRow(t), genNullRow(t)
 		if !reflect.DeepEqual(join(a, a), a) || !reflect.DeepEqual(join(a, b), join(b, a)) ||
 			!reflect.DeepEqual(join(join(a, b), c), join(a, join(b, c))) {
