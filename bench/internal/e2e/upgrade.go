@@ -70,6 +70,7 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 	}
 	first := c.Nodes[0]
 	finish := func() error { _, err := first.RunCommand(ctx, "upgrade", "finish"); return err }
+	exerciseBuckets := func() error { return c.exerciseBuckets(ctx) }
 	household := householdUpgrade{c: &c, folder: opts.Folder}
 	fromLevel1 := func(step func(context.Context) error) func() error {
 		if !strings.HasPrefix(r.version, "0.1.") {
@@ -86,7 +87,9 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"one node is upgraded to this build under load", install(s.binary, 0)},
 		{"status reports the mixed versions",
 			func() error { return awaitStatusText(ctx, first, "different versions") }},
+		{"buckets can be changed and deleted through both versions", exerciseBuckets},
 		{"the other nodes are upgraded under load", install(s.binary, 1, 2)},
+		{"buckets can be changed and deleted at the old level", exerciseBuckets},
 		{"the features of level 2 are refused", fromLevel1(household.checkGates)},
 		{"all nodes are rolled back under load, and hold nothing new", install(opts.Binary, 0, 1, 2)},
 		{"all nodes are upgraded again", func() error {
@@ -101,6 +104,7 @@ func upgradeFromRelease(ctx context.Context, s *testEnv, r release) {
 		{"each took a snapshot before, and status has its version",
 			func() error { return checkUpgraded(ctx, c.Cluster) }},
 		{"the upgrade is finished", finish},
+		{"buckets can be changed and deleted at the new level", exerciseBuckets},
 		{"status shows the saving of new compressed blocks", func() error {
 			return errors.Join(c.writeAndVerify(ctx), awaitStatusText(ctx, first, "compression saves"))
 		}},

@@ -1,0 +1,81 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/tags"
+
+	"granary/bench/content"
+)
+
+// exerciseBuckets takes a new bucket through the operations whose rules change at feature level 3: changes of its
+// settings, a conditional write of a tagged null version, and its deletion. Consecutive requests go to different
+// nodes, and each node begins once. Before the upgrade is finished, an older node or a later rollback would notice
+// anything of that level that was sent or stored too early.
+func (c *populatedCluster) exerciseBuckets(ctx context.Context) error {
+	clients, err := allClients(c.Cluster)
+	if err != nil {
+		return err
+	}
+	for first, n := range c.Nodes {
+		bucket, turn := fmt.Sprintf("settings%d-%d", c.buckets, first), first
+		next := func() *minio.Core {
+			turn++
+			return clients[turn%len(clients)]
+		}
+
+		if err := next().MakeBucket(ctx, bucket, minio.MakeBucketOptions{}); err != nil {
+			return err
+		}
+		_, err := n.RunCommand(ctx, "bucket", "public", bucket, "--prefix", "web/")
+		err = errors.Join(err, next().EnableVersioning(ctx, bucket), next().SuspendVersioning(ctx, bucket))
+		if err == nil {
+			err = replaceNullVersion(ctx, next, bucket)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", bucket, err)
+		}
+
+		err = next().RemoveBucket(ctx, bucket)
+		if minio.ToErrorResponse(err).Code != "BucketNotEmpty" {
+			return fmt.Errorf("deletion of %s with an object: %v, want BucketNotEmpty", bucket, err)
+		}
+		err = next().RemoveObject(ctx, bucket, "key", minio.RemoveObjectOptions{VersionID: "null"})
+		if err = errors.Join(err, next().RemoveBucket(ctx, bucket)); err != nil {
+			return fmt.Errorf("deletion of %s: %w", bucket, err)
+		}
+	}
+	return nil
+}
+
+// replaceNullVersion stores and tags an object, replaces it conditionally, and checks that the null version is the
+// replacement.
+func replaceNullVersion(ctx context.Context, next func() *minio.Core, bucket string) error {
+	old, replacement := content.Content{ID: 1, Size: 100}, content.Content{ID: 2, Size: 200}
+	stored, err := next().PutObject(ctx, bucket, "key", old.Reader(), old.Size, "", "", minio.PutObjectOptions{})
+	if err != nil {
+		return err
+	}
+	tagSet, err := tags.NewTags(map[string]string{"color": "red"}, true)
+	if err != nil {
+		return err
+	}
+	if err := next().PutObjectTagging(ctx, bucket, "key", tagSet, minio.PutObjectTaggingOptions{}); err != nil {
+		return err
+	}
+
+	var ifUnchanged minio.PutObjectOptions
+	ifUnchanged.SetMatchETag(stored.ETag)
+	_, err = next().PutObject(ctx, bucket, "key", replacement.Reader(), replacement.Size, "", "", ifUnchanged)
+	if err != nil {
+		return err
+	}
+	null, err := next().StatObject(ctx, bucket, "key", minio.StatObjectOptions{VersionID: "null"})
+	if err == nil && null.Size != replacement.Size {
+		return fmt.Errorf("the null version has %d bytes, and its replacement had %d", null.Size, replacement.Size)
+	}
+	return err
+}
