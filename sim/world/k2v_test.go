@@ -499,7 +499,7 @@ func TestK2VClockFarAhead(t *testing.T) {
 						binary.BigEndian.AppendUint64(nil, ahead))
 					return nil
 				})
-				wrote = insertPlain(ctx, n, b.ID)
+				wrote = insertPlain(ctx, n, b)
 				return err
 			})
 		})
@@ -519,7 +519,7 @@ func TestK2VSearchReservesMemory(t *testing.T) {
 	var searched error
 	w.runAsClient(t, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
-			err := insertPlain(ctx, n, b.ID)
+			err := insertPlain(ctx, n, b)
 			ctx = items.WithMemoryReservation(ctx, func(bytes int) error { held = bytes; return intake.ErrFull })
 			_, searched = n.K2VStore().ReadBatch(ctx, b.ID, []items.Search{{PK: "pk"}})
 			_, deleted := n.K2VStore().DeleteBatch(ctx, b.ID, []items.Search{{PK: "pk"}})

@@ -85,7 +85,7 @@ func TestNoTimestampsBeforeRollbackCheck(t *testing.T) {
 	w.mustRun(t, time.Second)
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, b, func(ctx context.Context, n *node.Node) error {
-			return insertPlain(ctx, n, items.ID)
+			return insertPlain(ctx, n, items)
 		})
 	})
 	if !errors.Is(err, quorum.ErrUnavailable) || errors.Is(err, quorum.ErrUnknown) {

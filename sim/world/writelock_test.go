@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ import (
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
+	"granary/netsim"
+	"granary/sim/sched"
 )
 
 // plainBody is a body without checksums.
@@ -26,15 +29,15 @@ func (plainBody) Sums() (object.BodyDigests, error) { return object.BodyDigests{
 
 func (plainBody) SSEC() *ssec.Key { return nil }
 
-func putPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
+func putPlain(ctx context.Context, n *node.Node, b bucket.Bucket) error {
 	data := []byte("content")
-	_, err := n.Objects().Put(ctx, &bucket.Bucket{ID: b}, "key", nil, int64(len(data)),
+	_, err := n.Objects().Put(ctx, &b, "key", nil, int64(len(data)),
 		plainBody{bytes.NewReader(data)}, object.WriteOptions{})
 	return err
 }
 
-func insertPlain(ctx context.Context, n *node.Node, b bucket.BucketID) error {
-	_, err := n.K2VStore().Insert(ctx, k2v.Write{Key: k2v.Key{Bucket: b, PK: "pk", SK: "sk"},
+func insertPlain(ctx context.Context, n *node.Node, b bucket.Bucket) error {
+	_, err := n.K2VStore().Insert(ctx, k2v.Write{Key: k2v.Key{Bucket: b.ID, PK: "pk", SK: "sk"},
 		Value: k2v.Value{Bytes: []byte("content")}})
 	return err
 }
@@ -73,7 +76,7 @@ func (w *World) bucketOf(t *testing.T, name string) (b bucket.Bucket) {
 // deletionRace deletes a bucket at one node, and writes into it at another one that much later. It returns
 // how both ended.
 func deletionRace(t *testing.T, w *World, b bucket.Bucket, later time.Duration,
-	write func(context.Context, *node.Node, bucket.BucketID) error) (deleted, put error) {
+	write func(context.Context, *node.Node, bucket.Bucket) error) (deleted, put error) {
 	t.Helper()
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		g := rt.NewGroup(w.Env, ctx)
@@ -88,7 +91,7 @@ func deletionRace(t *testing.T, w *World, b bucket.Bucket, later time.Duration,
 				return err
 			}
 			put = w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
-				return write(ctx, n, b.ID)
+				return write(ctx, n, b)
 			})
 			return nil
 		})
@@ -101,12 +104,12 @@ func deletionRace(t *testing.T, w *World, b bucket.Bucket, later time.Duration,
 }
 
 // bucketWrites are the ways to write into a bucket.
-var bucketWrites = map[string]func(context.Context, *node.Node, bucket.BucketID) error{
+var bucketWrites = map[string]func(context.Context, *node.Node, bucket.Bucket) error{
 	"object": putPlain, "item": insertPlain}
 
 // deletionRaces starts writes at all moments of a deletion, and returns the delays at which both succeeded.
 func deletionRaces(t *testing.T, w *World, what string, write func(context.Context, *node.Node,
-	bucket.BucketID) error) (both []time.Duration, refused, full int) {
+	bucket.Bucket) error) (both []time.Duration, refused, full int) {
 	t.Helper()
 	for later := time.Duration(0); later < 700*time.Millisecond; later += 35 * time.Millisecond {
 		b := w.makeBucket(t, fmt.Sprintf("race-%s-%d", what, later.Milliseconds()))
@@ -147,7 +150,7 @@ func TestPutRacesWithBucketDeletion(t *testing.T) {
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[2], func(ctx context.Context, n *node.Node) error {
-			return putPlain(ctx, n, b.ID)
+			return putPlain(ctx, n, b)
 		})
 	})
 	if err != nil {
@@ -229,7 +232,7 @@ func TestWriteLockIsReleasedAfterCrash(t *testing.T) {
 	try := func() error {
 		return w.Do(time.Minute, func(ctx context.Context) error {
 			return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
-				return putPlain(ctx, n, b.ID)
+				return putPlain(ctx, n, b)
 			})
 		})
 	}
@@ -241,5 +244,50 @@ func TestWriteLockIsReleasedAfterCrash(t *testing.T) {
 	}
 	if err := try(); err != nil {
 		t.Errorf("put after some minutes: %v", err)
+	}
+}
+
+// A write is stored on node 0 before the lock, and on node 2, which misses the lock, after the check for emptiness.
+// That check must not rely on nodes 1 and 2.
+func TestDeletionReadsOnlyLockedReplicas(t *testing.T) {
+	for _, c := range []struct {
+		mutant, writeMethod, checkMethod string
+		write                            func(context.Context, *node.Node, bucket.Bucket) error
+	}{
+		{"bucket: objects are checked on replicas without the lock", "table.write", "table.list", putPlain},
+		{"bucket: items are checked on replicas without the lock", "k2v.merge", "k2v.has_items", insertPlain},
+	} {
+		for _, mutant := range sched.MutantsToTest(c.mutant) {
+			var racing []*Machine // nil until the race begins
+			o := DefaultOptions(0, netsim.UniformTopology("town", 3, 1, netsim.Path{Delay: 10 * time.Millisecond},
+				netsim.Path{}))
+			o.Intercept = func(ctx context.Context, caller rt.NodeID, callee *Machine, method string,
+				handle func(context.Context) error) error {
+				from := slices.IndexFunc(racing, func(m *Machine) bool { return m.ID == caller })
+				switch to := slices.Index(racing, callee); {
+				case from == 0 && to == 2 && method == c.writeMethod:
+					_ = callee.Env.Sleep(ctx, 300*time.Millisecond)
+				case from == 0 && to == 1 && method == c.writeMethod,
+					from == 1 && to == 2 && method == "table.write",
+					from == 1 && to == 0 && method == c.checkMethod:
+					return errors.New("the test has dropped the request")
+				}
+				return handle(ctx)
+			}
+			w, err := newFormedCluster(t, o, mutant)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b := w.makeBucket(t, "photos")
+			if err := w.Sched.Run(time.Second); err != nil {
+				t.Fatal(err)
+			}
+
+			racing = w.Machines
+			deleted, wrote := deletionRace(t, w, b, 0, c.write)
+			if lost := wrote == nil && deleted == nil; lost != (mutant != "") {
+				t.Errorf("%s, mutant %q: write: %v; deletion: %v", c.checkMethod, mutant, wrote, deleted)
+			}
+		}
 	}
 }

@@ -22,8 +22,8 @@ func (c retentionClock) readClocks() model.ClockReading {
 	return model.ClockReading{Wall: c.clock.Confirmed(), Compliance: c.topology.RetentionTime()}
 }
 
-// applyDefaultRetention returns the lock that a write requests. If that has no retention, the bucket's default retention
-// applies, and starts now. The default is looked up again, because an upload may have begun hours ago.
+// applyDefaultRetention returns the lock that a write requests. If that has no retention, the bucket's default
+// retention applies, and starts now. The default is looked up again, because an upload may have begun hours ago.
 //
 // Errors: those of Config.LookUpBucket, other than bucket.ErrNoSuchBucket.
 func (s *Store) applyDefaultRetention(ctx context.Context, w objectWrite) (LockState, error) {
