@@ -554,6 +554,13 @@ func (sim *simulation) checkIntegrity() error {
 	}
 	left, err := awaitNoLeaks(sim.w)
 	sim.Violations = append(sim.Violations, left...)
+
+	// The row scrub repairs what both checks look for. It has work only if a node regains a partition between two
+	// batches of dropping it, and a campaign's partitions are too small for that.
+	if n := sim.w.Sched.Counter("table_part_mismatches_total"); n > 0 {
+		sim.Violations = append(sim.Violations, check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "rows",
+			Text: fmt.Sprintf("the scrub found %v rows without their content, or content without a row", n)})
+	}
 	return err
 }
 

@@ -89,6 +89,7 @@ type Migrator struct {
 	reportAt     time.Duration                        // earliest time of the next progress report
 	dropped      unassignedPartitions                 // the partitions whose rows were deleted last
 	dropAt       time.Duration                        // when to check those partitions for late rows
+	dropAborted  bool                                 // whether a deletion may have left parts without their rows
 	signedOut    bool                                 // whether EndSessions has succeeded
 	mayMerge     bool                                 // whether the current attempt may merge deadlocked partitions
 	merged       bool                                 // whether an attempt has done so since the node was last in sync
@@ -224,7 +225,17 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 	if err := m.endSessionsIfUncorrectable(ctx); err != nil {
 		return err
 	}
-	return m.Cluster.SetSynced(ctx, version)
+	if err := m.Cluster.SetSynced(ctx, version); err != nil {
+		return err
+	}
+
+	// The copy has not brought back the rows that were deleted meanwhile, so their content needs to be found. If the
+	// node has restarted since it stopped dropping them, that is left to the regular scrub.
+	if m.dropAborted {
+		m.dropAborted = false
+		m.Tables.Repairer.StartScrub()
+	}
+	return nil
 }
 
 // endSessionsIfUncorrectable ends all sessions once if no replica can tell this store which of them it has revived.
@@ -258,10 +269,16 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 	total := 0
 	for _, r := range ranges {
 		n, err := m.dropRange(ctx, version, r)
+		total += n
+		if err != nil && total > 0 {
+			m.dropAborted = true
+		}
+		if errors.Is(err, migration.ErrOldLayout) {
+			return nil // the newer layout wakes the job
+		}
 		if err != nil {
 			return err
 		}
-		total += n
 	}
 
 	m.Env.Sometimes("surplus rows dropped", total > 0)

@@ -187,6 +187,9 @@ func TestReplicaLearnsNewerLayout(t *testing.T) {
 		c.mustWrite(codedRef(1))
 		late.must(func(ctx context.Context, _ *testStore) error {
 			_, err := late.rows.Store.DropMovedRows(ctx, 0, 0xffff, stale.Layout, 100)
+			if errors.Is(err, migration.ErrOldLayout) {
+				return nil
+			}
 			return err
 		})
 		c.check(late.refers(c.hash) == 1, "the node dropped a reference that it had acknowledged")

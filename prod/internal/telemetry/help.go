@@ -108,6 +108,7 @@ var helpTexts = map[string]string{
 	"slow_requests_total":     "Number of S3 and K2V requests that exceeded log.slow_request, by cause.",
 
 	"table_read_repairs_total":       "Number of rows sent by read repair.",
+	"table_part_mismatches_total":    "Number of rows that the scrub found without their content, or the reverse.",
 	"table_discarded_rows_total":     "Number of rows that were given up because no replica could repair them.",
 	"table_repaired_rows_total":      "Number of unreadable rows that were replaced from other replicas.",
 	"table_tombstones_removed_total": "Number of tombstones removed by garbage collection.",

@@ -167,6 +167,33 @@ func (t *Tables) MarkKeyContentAsGarbage(tx *replica.Tx, key []byte) error {
 	return nil
 }
 
+// isContentAbandoned reports whether a content row is neither referenced nor listed as garbage.
+func (t *Tables) isContentAbandoned(reader *replica.Reader, at replica.Address) (bool, error) {
+	owner, ok := OwnerOfSortKey(at.Sort)
+	if !ok {
+		return false, nil
+	}
+	key := []byte(ObjectKeyOf(at.Sort))
+
+	object, _, err := t.Objects.GetRow(reader, key)
+	if err != nil || referencesOwner(object, owner) {
+		return false, err
+	}
+	version, err := t.findVersionByOwner(reader, key, owner)
+	if err != nil || version != nil || t.findAttemptByOwner(reader, key, owner) != nil {
+		return false, err
+	}
+	listed, err := t.isListedAsGarbage(reader, key, owner)
+	return !listed && err == nil, err
+}
+
+// onContentAbandoned records abandoned content as garbage. It is not dropped at once, because this replica may merely
+// lack the row that references it. The GC round that precedes the collection brings any such row.
+func (t *Tables) onContentAbandoned(tx *replica.Tx, at replica.Address) error {
+	owner, _ := OwnerOfSortKey(at.Sort)
+	return t.MarkUnreferenced(tx, []byte(ObjectKeyOf(at.Sort)), owner, tx.Now())
+}
+
 // retainGarbage keeps a garbage row until all replicas are known to have the overwriting version. It also
 // keeps the row while the key has an undecided conditional write, which may reference the owners.
 func (t *Tables) retainGarbage(reader *replica.Reader, at replica.Address, _ GarbageRow) (bool, error) {

@@ -93,13 +93,17 @@ func findByOwner[T any](t replica.Table[T], reader *replica.Reader, key []byte, 
 	return found, err
 }
 
+// referencesOwner reports whether an object or version row holds an existing version that references owner. It does not
+// decode the version, which may have 10,000 parts: a random ID cannot occur in it by accident.
+func referencesOwner(row replica.Row, owner block.Owner) bool {
+	return bytes.Contains(row.Value, owner[:]) && versionState(replica.PickUint(row.Value, 1, 3)) == StateComplete
+}
+
 // findVersionByOwner returns the sort key of an existing version that references owner, or nil if there is none.
-// It does not decode the version, which may have 10,000 parts: a random ID cannot occur in it by accident.
 func (t *Tables) findVersionByOwner(reader *replica.Reader, key []byte, owner block.Owner) ([]byte, error) {
 	return findByOwner(t.Versions, reader, key, owner, func(sort []byte) (bool, error) {
-		row, ok, err := t.Versions.GetRow(reader, sort)
-		exists := ok && versionState(replica.PickUint(row.Value, 1, 3)) == StateComplete
-		return exists && bytes.Contains(row.Value, owner[:]), err
+		row, _, err := t.Versions.GetRow(reader, sort)
+		return referencesOwner(row, owner), err
 	})
 }
 

@@ -405,6 +405,8 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		PartHooks: replica.PartHooks[ContentRow]{
 			PartOf:    rows.FindContentParents,
 			Immutable: func(c ContentRow) bool { return len(c.Data) > 0 },
+
+			IsAbandoned: rows.isContentAbandoned, OnAbandoned: rows.onContentAbandoned,
 		},
 		TxHooks:    replica.TxHooks[ContentRow]{OnMerge: rows.onContentMerge, Verify: verifyContent},
 		SpaceHooks: replica.SpaceHooks[ContentRow]{Data: func(c ContentRow) bool { return len(c.Data) > 0 }},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"granary/core/lib/codec"
@@ -16,7 +17,7 @@ import (
 )
 
 // ScrubJob is the name of the job that verifies the checksums of all local rows, to find corruption in rows
-// that no request reads.
+// that no request reads. It also checks that rows have their parts, and that parts have a row.
 const ScrubJob = "row-scrub"
 
 const (
@@ -29,6 +30,8 @@ const (
 	// scrubPageBytes is the number of bytes that the scrub reads per transaction. It may be exceeded by one
 	// row.
 	scrubPageBytes = 1 << 20
+	// scrubCorrectionsMax is the number of rows that the scrub corrects per transaction.
+	scrubCorrectionsMax = 256
 	// scrubRetry is how long the scrub waits when the repair queue is full.
 	scrubRetry = 10 * time.Second
 	// prefixCount is the number of hash prefixes, the unit in which the scrub reports progress.
@@ -176,6 +179,9 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 	if err != nil {
 		return 0, err
 	}
+	if err := rs.correctPartMismatches(ctx, state.Next, next); err != nil {
+		return 0, err
+	}
 
 	for _, key := range bad {
 		rs.r.env.Sometimes("scrub found an unreadable row", true)
@@ -221,6 +227,57 @@ func (rs *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, ba
 		return nil
 	})
 	return next, size, bad, err
+}
+
+// correctPartMismatches finds and corrects the rows of a page that disagree with their parts. next is the end of the
+// page, or nil for the last one.
+func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []byte) error {
+	if next == nil {
+		next = []byte{rowkey.First + 1}
+	}
+	var keys [][]byte
+	err := rs.r.store.View(func(snap kv.Reader) error {
+		snap.Ascend(from, next, func(key, stored []byte) bool {
+			if rs.hasPartMismatch(snap, key, stored) {
+				keys = append(keys, bytes.Clone(key))
+			}
+			return true
+		})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	missing := 0
+	for batch := range slices.Chunk(keys, scrubCorrectionsMax) {
+		incomplete, abandoned, err := rs.r.rows.CorrectPartMismatches(ctx, batch)
+		if err != nil {
+			return err
+		}
+		missing += incomplete
+		rs.r.env.Count("table_part_mismatches_total", float64(incomplete+abandoned))
+	}
+	if missing > 0 {
+		rs.r.env.Warn("rows lack their content, which is fetched if another replica has it: "+
+			"run granary verify --full after the row scrub", "rows", missing)
+	}
+	return nil
+}
+
+// hasPartMismatch reports whether a row needs a correction. It returns false if that depends on an unreadable row,
+// which the scrub finds by itself.
+func (rs *rowScrubber) hasPartMismatch(snap kv.Reader, key, stored []byte) bool {
+	s, at, err := rs.r.rows.Registry().ParseKey(key)
+	if err != nil {
+		return false
+	}
+	found, err := s.HasPartMismatch(replica.NewReader(snap, at.PK), at, stored)
+	if !found || err != nil {
+		return false
+	}
+	// While a partition is copied or dropped, many of its parts lack their row for a while.
+	return !s.Derived() || rs.r.inSync(snap, rowkey.Prefix(key))
 }
 
 // isUnreadable reports whether a row fails its checksum. It reports an unsupported row to the operator.

@@ -100,6 +100,10 @@ type PartHooks[T any] struct {
 	// Immutable reports whether a part is the only value that its address can ever have, so that a single copy
 	// suffices to repair it. It is optional, and is set on the table of the parts.
 	Immutable func(T) bool
+	// IsAbandoned reports whether no row needs a part, and nothing would ever remove it. The row scrub then calls
+	// OnAbandoned. Both are optional, and are set together on the table of the parts.
+	IsAbandoned func(r *Reader, at Address) (bool, error)
+	OnAbandoned func(tx *Tx, at Address) error
 }
 
 // GCHooks enable the garbage collection of tombstones. Newest and Tombstone must be set together; without them

@@ -85,6 +85,8 @@ type Schema interface {
 	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
 	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
 	PartOf(r *Reader, addressOf Address) (keys [][]byte, err error)
+	// HasPartMismatch reports whether a row counts as complete although it lacks parts, or is an abandoned part.
+	HasPartMismatch(r *Reader, at Address, stored []byte) (bool, error)
 	// Unseal verifies the checksum and the format of a stored record, and returns the encoded row, which aliases
 	// stored. Errors: codec.ErrCorrupt, ErrUnsupportedRow.
 	Unseal(stored []byte) ([]byte, error)
@@ -106,6 +108,7 @@ type Schema interface {
 	checkProposed(tx *Tx, addressOf Address, in []byte) error
 	// checkStamp rejects a row from another node if its timestamps are beyond the clock's horizon.
 	checkStamp(clock *hlc.Clock, row []byte) error
+	correctPartMismatch(tx *Tx, key, stored []byte) error
 	dropMoved(tx *Tx, key, stored []byte) error
 	collectRow(tx *Tx, key []byte) error
 	removeRow(tx *Tx, key, stored []byte)

@@ -16,7 +16,7 @@ type storedRow struct {
 	// ForgottenUpTo is the newest timestamp that was dropped from Votes. The replica's votes on heads up to
 	// this timestamp are unknown.
 	ForgottenUpTo hlc.Stamp `cbor:"3,keyasint,omitempty"`
-	// Incomplete is set if parts of the row were missing locally when the row was last merged.
+	// Incomplete is set if parts of the row were missing locally when the row was last merged or scrubbed.
 	Incomplete bool `cbor:"4,keyasint,omitempty"`
 }
 
