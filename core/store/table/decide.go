@@ -15,6 +15,10 @@ var methodPaxos = rpc.NewMethod[replica.PaxosRequest, replica.FetchResponse]("ta
 
 func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*replica.FetchResponse,
 	error) {
+	if err := t.Repairer.CheckUploadAge(ctx, req.Row.PK, req.Began, req.Plan); err != nil {
+		return nil, err
+	}
+
 	resp := &replica.FetchResponse{}
 	read := func(r *replica.Reader) (err error) {
 		*resp = replica.FetchResponse{}

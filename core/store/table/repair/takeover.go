@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -89,6 +90,68 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 		}
 	}
 	return all, nil
+}
+
+// CheckUploadAge returns an error if this node is not in sync for a partition key, and cannot rule out that garbage
+// collection has freed the data of an upload that began at the given time. The replicas that are in sync refuse such a
+// write, but this node would store it, and spread it after its copy.
+//
+// Refusing every upload that may be too old would fail slow uploads throughout a migration, which needs the
+// acknowledgement of the new replicas. This node therefore asks for the closed timestamp. One replica is enough,
+// because data is freed only after all have closed it.
+//
+// Errors: migration.ErrSyncing; kv store errors.
+// Cost: one round trip if the upload took more than a minute, and this node is not in sync.
+func (r *Repairer) CheckUploadAge(ctx context.Context, pk []byte, began hlc.Stamp, plan migration.Plan) error {
+	if !r.rows.MayBeClosed(began) {
+		return nil
+	}
+	prefix, inSync := layout.PrefixOf(pk), false
+	err := r.store.View(func(snap kv.Reader) error {
+		inSync = r.inSync(snap, prefix)
+		return nil
+	})
+	if err != nil || inSync {
+		return err
+	}
+
+	closed, err := r.fetchClosedStamp(ctx, prefix, plan.Newest)
+	if err != nil {
+		return fmt.Errorf("%w: the closed timestamp of prefix %04x is unknown: %v", migration.ErrSyncing, prefix, err)
+	}
+	if began <= closed {
+		return fmt.Errorf("%w: the upload began before the closed timestamp %v", migration.ErrSyncing, closed)
+	}
+	return nil
+}
+
+// fetchClosedStamp returns the closed timestamp of a hash prefix at the nearest replica that is in sync. The replica
+// must know the layout version newest, so that it cannot close a later timestamp during the migration.
+func (r *Repairer) fetchClosedStamp(ctx context.Context, p layout.Prefix, newest uint64) (hlc.Stamp, error) {
+	view, err := r.topology.View(p)
+	if err != nil {
+		return 0, err
+	}
+	plan := view.Plan()
+	source := migration.SourceRequirement{Fenced: max(plan.Newest, newest), Synced: plan.Anchor, Step: plan.Step,
+		Salvage: plan.Salvage}
+
+	failed := errors.New("no replica is connected")
+	for _, peer := range r.topology.Nearest(view.ReadSet().Nodes) {
+		if peer != r.env.Self() && !r.endpoint.Connected(peer) {
+			continue
+		}
+		states, err := r.fetchGCStates(ctx, peer, []rowkey.Range{rowkey.RangeOfPrefixes(p, p)}, source)
+		switch {
+		case err != nil:
+			failed = err
+		case len(states) == 0:
+			return 0, nil
+		default:
+			return states[0].Closed, nil
+		}
+	}
+	return 0, failed
 }
 
 // TakeOver makes this node a replica of the given key ranges by copying them from a peer in the migration

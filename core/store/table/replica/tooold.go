@@ -182,11 +182,21 @@ func (s *Store) unsyncedFloor(r kv.Reader) hlc.Stamp {
 	return s.closed.now().Add(-keep)
 }
 
+// MayBeClosed reports whether garbage collection may have closed a timestamp on any replica, even if it was expedited.
+// It returns false for a zero timestamp.
+func (s *Store) MayBeClosed(at hlc.Stamp) bool { return at != 0 && at <= s.closedLimit() }
+
+// closedLimit returns the highest timestamp that any replica may have closed, or 0 without garbage collection.
+func (s *Store) closedLimit() hlc.Stamp {
+	if s.minAge == 0 {
+		return 0
+	}
+	return s.closed.now().Add(-min(s.minAge, ExpeditedRequestMax))
+}
+
 // AssumeClosed makes tx refuse every row that garbage collection may have closed on any replica, even if it was
 // expedited. It is for a node that does not know the closed timestamp of tx's hash prefix, because it has yet to
 // copy the prefix.
 func (s *Store) AssumeClosed(tx *Tx) {
-	if s.minAge > 0 {
-		tx.unsyncedFloor = s.closed.now().Add(-min(s.minAge, ExpeditedRequestMax))
-	}
+	tx.unsyncedFloor = s.closedLimit()
 }
