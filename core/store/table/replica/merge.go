@@ -239,7 +239,7 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 		}
 	}
 
-	above, in, err := t.checkAge(tx, rec.Row, incoming, in)
+	above, in, err := t.checkAge(tx, at, rec.Row, incoming, in)
 	if err != nil {
 		return quorum.WriteAnswer{}, err
 	}

@@ -34,7 +34,7 @@ func IsTooOld(err error) bool { return errors.Is(err, quorum.ErrTooOld) }
 //
 // A row at or below the closed timestamp is accepted only if it was pulled from an in-sync replica or would
 // not change the local row. Tombstones that this replica has already purged are never accepted.
-func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, []byte, error) {
+func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in []byte) (T, []byte, error) {
 	// Almost all rows are newer than every closed timestamp of this node, and need no lookup of the GC state.
 	check := checksByOrigin[tx.origin]
 	if t.def.Newest == nil || tx.closed == nil || !check.closed && !check.purged && !check.collected ||
@@ -63,6 +63,13 @@ func (t *typedTable[T]) checkAge(tx *Tx, old []byte, incoming T, in []byte) (T, 
 	// The remaining origins may deliver old rows. If a local row exists, the join applies its deletions.
 	if old != nil {
 		return incoming, in, nil
+	}
+
+	// A tombstone that this replica would retain, such as a part of an open upload, was lost and not purged.
+	if t.def.Retain != nil && check.purged {
+		if retained, err := t.def.Retain(&tx.Reader, at, incoming); retained || err != nil {
+			return incoming, in, err
+		}
 	}
 
 	// Storing a purged tombstone again would make the replicas pass it back and forth. The sender is told the
