@@ -46,7 +46,7 @@ type Blocks interface {
 	// CountRecoverable returns the number of referenced blocks in a range of hash prefixes that are missing on
 	// this node and that another replica may hold.
 	CountRecoverable(first, last layout.Prefix) (int64, error)
-	// CountUnconfirmed returns the number of missing blocks that only an unresponsive node may hold.
+	// CountUnconfirmed returns the number of missing blocks that only an offline node or disk may hold.
 	CountUnconfirmed() (int64, error)
 	// ReviewHoldings makes CountRecoverable reflect the newest layout.
 	ReviewHoldings(context.Context) error
@@ -489,11 +489,16 @@ func (m *Migrator) checkBlocksArrived() error {
 		}
 	}
 
-	if n, err := m.Blocks.CountUnconfirmed(); err == nil && n > 0 && len(offline) > 0 {
+	switch n, err := m.Blocks.CountUnconfirmed(); {
+	case err != nil || n == 0:
+		return fmt.Errorf("%d blocks have not been copied yet", missing)
+	case len(offline) > 0:
 		return fmt.Errorf("%d blocks have not been copied yet, and %d may be only on %s: bring the node back online "+
 			"or, if it is permanently lost, run granary node accept-loss", missing, n, strings.Join(offline, " or "))
+	default:
+		return fmt.Errorf("%d blocks have not been copied yet, and no node can supply %d of them: if granary status "+
+			"reports a failed disk, mount or replace it", missing, n)
 	}
-	return fmt.Errorf("%d blocks have not been copied yet", missing)
 }
 
 // countMissingBlocks returns the number of a partition's blocks that this node is missing and another replica

@@ -48,8 +48,8 @@ func (s *Service) CountUnavailable() (int64, error) {
 	return gone + silent, err
 }
 
-// CountUnconfirmed returns the number of unavailable blocks that a node which does not respond may hold. A migration
-// waits for them until that node responds or is marked lost.
+// CountUnconfirmed returns the number of unavailable blocks that an unresponsive node or an offline disk may hold. A
+// migration waits for them until that node or disk returns, or is given up.
 func (s *Service) CountUnconfirmed() (int64, error) {
 	return s.index.Repairs.CountRank(local.RankUnavailable)
 }
@@ -191,7 +191,7 @@ func (s *Service) searchAllMembers(ctx context.Context, hashes []local.Hash) ([]
 }
 
 // methodSearchDisks is sent to every member before blocks are marked lost, to ask which of them are on its disks,
-// regardless of its presence records.
+// regardless of its presence records. A migration sends it to the replicas before it stops waiting for a block.
 var methodSearchDisks = rpc.NewMethod[transfer.PresenceQuery, transfer.PresenceResponse]("block.search_disks", rpc.Meta)
 
 // handleSearchDisks searches this node's disks for blocks, ignoring presence records. It fails if any disk is

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"granary/core/cluster/migration"
 	"granary/core/rt"
 	"granary/core/store/block/local"
 	"granary/core/store/block/transfer"
@@ -35,7 +36,7 @@ func markInTransit(results []local.SurveyResult, b transfer.ReplicaBatch, a tran
 // surveyBlocks asks the replicas which of the blocks they hold, and which are in transit to this node. It also
 // asks the coordinators that the replicas name.
 func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.SurveyResult, error) {
-	replicas, _, err := s.blocks.GroupByReplica(page)
+	replicas, views, err := s.blocks.GroupByReplica(page)
 	if err != nil {
 		return nil, err
 	}
@@ -47,6 +48,7 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 
 	replicas = slices.DeleteFunc(replicas, func(b transfer.ReplicaBatch) bool { return b.Node == s.env.Self() })
 	answers, err := s.fetcher.QueryPresence(ctx, page, replicas, false)
+	replicaAnswers := answers
 	var coordinators []transfer.ReplicaBatch
 	for i, a := range answers {
 		indexes := replicas[i].Indexes
@@ -73,6 +75,7 @@ func (s *Service) surveyBlocks(ctx context.Context, page []local.Hash) ([]local.
 	}
 	if err == nil {
 		s.findUnused(ctx, page, results)
+		err = s.confirmAbsence(ctx, page, listDenials(results, views, replicas, replicaAnswers), results)
 	}
 	return results, errors.Join(err, ctx.Err())
 }
@@ -106,6 +109,57 @@ func (s *Service) surveyAllMembers(ctx context.Context, page []local.Hash, resul
 		}
 	}
 	s.resync.silent.Store(&silent)
+	return err
+}
+
+// listDenials returns, for each replica, the blocks that it has no record of and that a migration would stop waiting
+// for. views has an element for each result, and answers for each replica.
+func listDenials(results []local.SurveyResult, views []migration.View, replicas []transfer.ReplicaBatch,
+	answers []transfer.PresenceResponse) (denials []transfer.ReplicaBatch) {
+	for i, replica := range replicas {
+		for n, at := range replica.Indexes {
+			r := results[at]
+			if len(views[at].Live) == 1 || r.InTransit || r.Unanswered || r.Unused || local.Redundancy(r.Holdings) > 0 {
+				continue
+			}
+			if _, held := answers[i].Holding(n); !held {
+				denials = addToBatch(denials, replica.Node, at)
+			}
+		}
+	}
+	return denials
+}
+
+// confirmAbsence has replicas search their disks for the blocks that they have no record of. The records omit the
+// files of a disk that is offline or has only just returned, and the end of a migration would make those files
+// unreferenced. A block therefore counts as unanswered unless the search succeeds and finds nothing.
+func (s *Service) confirmAbsence(ctx context.Context, page []local.Hash, denials []transfer.ReplicaBatch,
+	results []local.SurveyResult) error {
+	if len(denials) == 0 {
+		return nil
+	}
+	found := make([]*transfer.PresenceResponse, len(denials))
+	err := rt.Each(ctx, s.env, "confirm absence", len(denials), len(denials), func(ctx context.Context, i int) error {
+		req := &transfer.PresenceQuery{}
+		for _, at := range denials[i].Indexes {
+			req.Hashes = append(req.Hashes, page[at][:])
+		}
+		ctx, cancel := s.env.WithTimeout(ctx, searchTimeout)
+		defer cancel()
+		resp, err := methodSearchDisks.Call(ctx, s.endpoint, denials[i].Node, req)
+		if err == nil && len(resp.Have) == len(req.Hashes) {
+			found[i] = resp
+		}
+		return nil
+	})
+
+	for i, denial := range denials {
+		for n, at := range denial.Indexes {
+			if found[i] == nil || found[i].Have[n] != 0 {
+				results[at].Unanswered = true
+			}
+		}
+	}
 	return err
 }
 
