@@ -299,7 +299,10 @@ func (n *Node) createComponents(c Config) error {
 		Rows: rows.blocks, Layout: n.cluster, Jobs: repair.RegisterJobs(n.jobs), RemoveDelay: c.RemoveDelay,
 		Compress: c.Compress, CheckSpace: n.freeSpaceCheck((*health.Monitor).CheckCapacity, nil),
 		MayRecordSaving: func() bool { return n.cluster.RequireFeature(membership.FeatureCompressionSaving) == nil },
-		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay, KeepUnreferenced: c.KeepUnreferenced})
+		CodedSizeMin:    c.CodedSizeMin, TrimDelay: c.TrimDelay,
+		KeepUnreferenced: func() bool {
+			return c.KeepUnreferenced != nil && c.KeepUnreferenced() || n.reclaimer.IsRestoringReferences()
+		}})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
@@ -320,7 +323,7 @@ func (n *Node) createComponents(c Config) error {
 		EndSessions: n.identities.EndSessionsAfterRollback, Endpoint: n.endpoint, Group: n.group})
 	n.rebalancer = rebalance.New(rebalance.Config{Env: c.Env, Cluster: n.cluster, Tables: n.tables, Merger: n.merger,
 		Registers: n.registers, Blocks: n.repair, Endpoint: n.endpoint, Group: n.group, Jobs: n.jobs,
-		EndSessions: n.identities.EndSessionsAfterRollback})
+		EndSessions: n.identities.EndSessionsAfterRollback, RestoreReferences: n.RestoreReferences})
 	n.quotas = quota.New(quota.Config{Env: c.Env, Objects: n.objects, Items: n.items, Buckets: n.buckets})
 	n.expirer = expiration.New(expiration.Config{Env: wallClockEnv{c.Env, n.clock.Confirmed}, KV: c.KV,
 		Objects: n.lifecycle, Buckets: n.buckets, Topology: n.cluster, Jobs: n.jobs, Day: c.LifecycleDay,
@@ -336,7 +339,7 @@ func (n *Node) createComponents(c Config) error {
 // createObjectComponents creates the object store, and the other components that work on its rows.
 func (n *Node) createObjectComponents(c Config, rows *model.Tables) {
 	n.reclaimer = reclaim.New(reclaim.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
-		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs})
+		Clock: n.clock, Topology: n.cluster, Endpoint: n.endpoint, Jobs: n.jobs, ListBuckets: n.listBucketIDs})
 	n.objects = object.New(object.Config{Env: c.Env, Tables: n.tables, Rows: rows, Blocks: n.blocks,
 		Clock: n.clock, Topology: n.cluster, Group: n.group, Jobs: n.jobs, BlockSize: int64(c.BlockSize),
 		LookUpBucket: func(ctx context.Context, name string) (bucket.Bucket, error) {
@@ -397,6 +400,27 @@ func (n *Node) createFeedConsumers(c Config, rows *tableSet) {
 		Objects: n.objects, Buckets: n.buckets, Topology: n.cluster, Endpoint: n.endpoint, HTTP: c.Outbound,
 		Jobs: n.jobs, Items: n.items, DialItems: remoteItemsDialer(env), DepartedNodes: n.cluster.DepartedNodes,
 		Changes: n.changes, Watcher: signals, CheckResumed: n.merger.CheckConfirmed})
+}
+
+// RestoreReferences starts a search for block references that this node has lost although other nodes still have their
+// objects. No block is removed until the search has finished or the node restarts. A single node loses both together,
+// and needs no search.
+func (n *Node) RestoreReferences() {
+	if len(n.cluster.DataHolders()) > 1 {
+		n.reclaimer.RestoreReferences()
+	}
+}
+
+// listBucketIDs returns the IDs of all buckets, once this node's copy of them is current.
+func (n *Node) listBucketIDs(ctx context.Context) (ids []bucket.BucketID, err error) {
+	if err := n.buckets.AwaitLease(ctx); err != nil {
+		return nil, err
+	}
+	all, err := n.buckets.LocalBuckets()
+	for _, b := range all {
+		ids = append(ids, b.ID)
+	}
+	return ids, err
 }
 
 // storedBytes returns the total size of the objects and multipart uploads that this node holds.

@@ -113,6 +113,8 @@ type Machine struct {
 	WriteDelay time.Duration
 	// Congested is whether the machine's metadata store reports that its disk cannot keep up.
 	Congested bool
+	// RecoveryHold stands for the daemon's recovery hold; see node.Config.KeepUnreferenced.
+	RecoveryHold bool
 
 	// Snapshots counts the metadata snapshots that the machine's nodes were asked to take.
 	Snapshots int
@@ -238,7 +240,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		Name: m.Name, Region: Region, Compress: w.opts.Compress, RPC: &cfg, Scan: w.opts.Scan,
 		LifecycleDay: w.opts.LifecycleDay, UploadLimit: w.opts.UploadLimit, DownloadLimit: w.opts.DownloadLimit,
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
-		Outbound:  w.Outside.Client(env),
+		Outbound: w.Outside.Client(env), KeepUnreferenced: func() bool { return m.RecoveryHold },
 		BlockSize: w.opts.BlockSize, CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
 		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF,
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},

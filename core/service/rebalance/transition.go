@@ -73,6 +73,8 @@ type Config struct {
 	Jobs      *job.Registry
 	// EndSessions is identity.Store.EndSessionsAfterRollback.
 	EndSessions func(context.Context) error
+	// RestoreReferences is node.Node.RestoreReferences.
+	RestoreReferences func()
 }
 
 // Migrator copies the data that a new layout assigns to one node, and deletes the rows that it assigns
@@ -212,7 +214,6 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	}
 
 	m.Env.Sometimes("deadlocked replicas were merged", m.merged)
-	m.merged = false
 	m.Env.Info("this node holds all data that the layout assigns to it", "version", pending.Version)
 	m.Env.Sometimes("a lost store synced while a layout changed",
 		pending.Lost && m.Cluster.Status().Before != nil)
@@ -225,8 +226,13 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 	if err := m.endSessionsIfUncorrectable(ctx); err != nil {
 		return err
 	}
+	mayLackReferences := m.merged || m.pending.Lost && slices.ContainsFunc(m.partitionsToCopy(), m.lacksFullSource)
 	if err := m.Cluster.SetSynced(ctx, version); err != nil {
 		return err
+	}
+	m.merged = false
+	if mayLackReferences {
+		m.RestoreReferences()
 	}
 
 	// The copy has not brought back the rows that were deleted meanwhile, so their content needs to be found. If the
@@ -236,6 +242,11 @@ func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 		m.Tables.Repairer.StartScrub()
 	}
 	return nil
+}
+
+// lacksFullSource reports whether no other node is certain to have all acknowledged rows of a partition.
+func (m *Migrator) lacksFullSource(p partitionToCopy) bool {
+	return !p.global && (p.Set.Salvage || slices.Equal(p.Set.Nodes, []rt.NodeID{m.Env.Self()}))
 }
 
 // endSessionsIfUncorrectable ends all sessions once if no replica can tell this store which of them it has revived.

@@ -191,6 +191,26 @@ func TestKeepUnreferenced(t *testing.T) {
 	}
 }
 
+// A refused write does not take along a file that was there before, and that the restored metadata does not know.
+func TestRefusedWriteKeepsUnreferencedFile(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("block: a refused write ignores the hold") {
+		c := newTestCluster(t, 1, sched.Options{Seed: 4, Mutants: []string{mutant}})
+		a, data := c.nodes[0], some(1, 4000)[0]
+		h := block.HashOf(data)
+		a.keepUnreferenced = true
+		if err := errors.Join(a.put(data, 1), a.release(1, h)); err != nil {
+			t.Fatal(err)
+		}
+		a.must(func(ctx context.Context, s *testStore) error { return s.deletePresence(ctx, h) })
+		if err := a.put(data, 1); err == nil {
+			t.Error("a write with a deleted reference succeeded")
+		}
+		if kept := a.disk.Peek(h) != nil; kept != (mutant == "") {
+			t.Errorf("mutant %q: the file is kept: %v", mutant, kept)
+		}
+	}
+}
+
 // Dates that were stored while the clock was years ahead stop neither the scrub nor the removal of unknown files.
 func TestScrubAfterClockWasAhead(t *testing.T) {
 	c := newTestCluster(t, 1, sched.Options{Seed: 4})

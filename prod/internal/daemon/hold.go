@@ -215,7 +215,13 @@ func (d *Daemon) updateHold(s node.StoreSummary) error {
 		d.log.Info("the node is in sync with the other replicas; old snapshots and unreferenced blocks may be deleted")
 		err = d.hold.release()
 	}
-	d.holdNeedsOperator.Store(d.hold.isActive() && !endsByItself && len(s.Cluster) > 0)
+
+	// The node searches for lost references when it gets in sync, but only the hold outlasts a restart.
+	needsOperator := d.hold.isActive() && !endsByItself && len(s.Cluster) > 0
+	neededOperator := d.holdNeedsOperator.Swap(needsOperator)
+	if needsOperator && !neededOperator && d.mayHaveOnlyCopy(s) {
+		d.node.RestoreReferences()
+	}
 	return err
 }
 

@@ -99,6 +99,9 @@ func (q *DeleteQueue) timeSaved() time.Duration {
 	return 0
 }
 
+// KeepsUnreferenced reports whether the removal of unreferenced blocks is suspended; see Config.KeepUnreferenced.
+func (s *Store) KeepsUnreferenced() bool { return s.Index.Deletions.isSuspended() }
+
 // Remove removes a block unless it has a live reference, and returns the bytes freed. It takes the hash
 // lock and deletes the presence record before the file.
 func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {

@@ -51,7 +51,7 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 		}
 
 		if !keep {
-			return s.disk.Remove(ctx, h)
+			return s.removeUnrecorded(ctx, h)
 		}
 		if why == reasonLost {
 			healed()
@@ -74,6 +74,40 @@ func (s *Store) AdoptFile(ctx context.Context, h Hash, buf *Buffer, healed func(
 	default:
 		return err
 	}
+}
+
+// RestoreReference stores a reference that this node has lost, and reports whether it did. It does nothing if the node
+// has the reference, even a deleted one, or has no intact file of the block. The repair that the new reference queues
+// adopts an unrecorded file. Ref.Coded is derived from the file.
+//
+// Errors: a disk is offline or fails, and so may have the file; errors of the metadata store.
+func (s *Store) RestoreReference(ctx context.Context, h Hash, ref Ref) (restored bool, err error) {
+	var known bool
+	err = s.tables.ViewLocal(h[:], func(r *replica.Reader) (err error) {
+		_, known, err = s.rows.refs.GetRow(r, ref.Owner[:])
+		return err
+	})
+	if err != nil || known {
+		return false, err
+	}
+
+	held, intact, err := s.FindIntactFile(ctx, h)
+	if err != nil {
+		return false, err
+	}
+	if !intact {
+		return false, errors.Join(OfflineDiskErrors(s.MemberDisks())...)
+	}
+
+	ref.Coded = !held.IsCopy()
+	row, err := s.Index.NewRefRow(ctx, ref)
+	if err != nil {
+		return false, err
+	}
+	err = s.tables.UpdateLocal(ctx, func(rows func([]byte) *replica.Tx) error {
+		return rows(h[:]).ApplyRows([]replica.Row{row})
+	})
+	return err == nil, err
 }
 
 // CancelRepair removes a block from the repair queue, unless it still needs repair.

@@ -78,9 +78,13 @@ func (s *Store) Put(ctx context.Context, h Hash, stored []byte, release func(), 
 	return held, err
 }
 
-// removeUnrecorded removes a block's file from disk unless the block has a presence record. The caller must
-// hold the hash lock.
+// removeUnrecorded removes a file that has just been written, unless the block has a presence record. While
+// unreferenced blocks are kept, the file stays, because it may have replaced one that the metadata has forgotten. The
+// caller must hold the hash lock.
 func (s *Store) removeUnrecorded(ctx context.Context, h Hash) error {
+	if s.KeepsUnreferenced() {
+		return nil
+	}
 	if here, err := s.Index.isPresent(h); err != nil || here {
 		return err
 	}

@@ -91,6 +91,11 @@ func (r *Reclaimer) handleFindOrphans(ctx context.Context, _ rt.NodeID, req *fin
 	}
 	resp := &findOrphansResponse{Orphaned: make([]bool, len(req.Owners))}
 
+	// This node may have lost the rows of the owners. Salvage can recover them only if all nodes keep their blocks.
+	if r.config.Blocks.Local.KeepsUnreferenced() {
+		return resp, nil
+	}
+
 	// Nearly all owners are in use. That answer is always safe, so it need not wait for the writes of clients, or
 	// hold them up.
 	var suspects []int

@@ -19,7 +19,7 @@ import (
 	"granary/core/store/table/replica"
 )
 
-// RefGCJob is the name of the background job that finds and releases orphaned block references.
+// RefGCJob is the name of the background job that releases orphaned block references, and restores lost ones.
 const RefGCJob = "ref-gc"
 
 const (
@@ -58,6 +58,7 @@ type OrphanScanner struct {
 	config          Config
 	gc              table.GCConfig
 	job             *job.Job
+	restorer        *referenceRestorer
 	pageRefs        int
 	started, loaded bool
 	cursor          orphanCursor
@@ -67,7 +68,7 @@ type OrphanScanner struct {
 
 func newOrphanScanner(c Config) *OrphanScanner {
 	s := &OrphanScanner{config: c, gc: c.Tables.GC(), job: c.Jobs.NewJob(RefGCJob, "block references checked"),
-		pageRefs: cmp.Or(c.PageRefs, orphanPageRefs)}
+		restorer: &referenceRestorer{config: c}, pageRefs: cmp.Or(c.PageRefs, orphanPageRefs)}
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	s.job.SetSpeedLimit(orphanScanSpeed)
 	return s
@@ -86,6 +87,9 @@ func (s *OrphanScanner) Passes() int { return s.cursor.Passes }
 
 // runPassIfDue is the job's step. Only the first pass after a start is scheduled by the wall clock.
 func (s *OrphanScanner) runPassIfDue(ctx context.Context) (rest time.Duration, err error) {
+	if s.restorer.isPending() {
+		return 0, s.restorer.continuePass(ctx, s.job)
+	}
 	if !s.started {
 		s.started = true
 		return min(OrphanStartDelay, s.gc.ReadMax), nil

@@ -2,6 +2,7 @@ package reclaim
 
 import (
 	"bytes"
+	"context"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -11,6 +12,7 @@ import (
 	"granary/core/lib/rpc"
 	"granary/core/rt"
 	"granary/core/store/block"
+	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
@@ -32,6 +34,8 @@ type Config struct {
 	Topology Topology
 	Endpoint *rpc.Endpoint
 	Jobs     *job.Registry
+	// ListBuckets returns the IDs of all buckets. Only RestoreReferences needs it.
+	ListBuckets func(context.Context) ([]bucket.BucketID, error)
 	// PageRefs is the number of references in a page of the orphan scan. Only tests set it.
 	PageRefs int
 }
