@@ -114,6 +114,17 @@ func (f *fakeBuckets) ByNameFromQuorum(ctx context.Context, name string) (bucket
 	return f.ByName(ctx, name)
 }
 
+func (f *fakeBuckets) EditSettings(ctx context.Context, name string,
+	edit func(context.Context, bucket.Bucket) error) error {
+	b, err := f.ByName(ctx, name)
+	if err != nil {
+		return err
+	}
+	return edit(ctx, b)
+}
+
+func (f *fakeBuckets) StaleStatements() ([]bucket.StaleStatement, error) { return nil, nil }
+
 func (f *fakeBuckets) KeyName(id identity.KeyID) string {
 	for _, k := range f.keys {
 		if k.ID == id {
@@ -228,6 +239,13 @@ func (f *fakeBuckets) PutKey(_ context.Context, k identity.Key) (identity.Key, e
 	k.Created = epoch
 	f.keys = append(f.keys, k)
 	return k, f.err
+}
+
+func (f *fakeBuckets) UpdateIdentity(_ context.Context, id identity.KeyID, change func(*identity.Key) error) (
+	identity.Key, error) {
+	k := &f.keys[slices.IndexFunc(f.keys, func(k identity.Key) bool { return k.ID == id })]
+	err := change(k)
+	return *k, err
 }
 
 func (f *fakeBuckets) RotateKey(ctx context.Context, id identity.KeyID, overlap time.Duration) (identity.Key, error) {

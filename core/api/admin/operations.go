@@ -135,6 +135,9 @@ var (
 	// followed by a space and the prefix if there is one.
 	PutLifecycleRule = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/lifecycle/rules",
 		(*bucketapi.Handler).PutLifecycleRule)
+	// EditLifecycleRule adds or replaces a lifecycle rule, unless it has changed since the client read it.
+	EditLifecycleRule = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/lifecycle/edit",
+		(*bucketapi.Handler).EditLifecycleRule)
 	// RemoveLifecycleRule removes one lifecycle rule.
 	RemoveLifecycleRule = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/lifecycle/remove",
 		(*bucketapi.Handler).RemoveLifecycleRule)
@@ -161,6 +164,9 @@ var (
 	SetQuota = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/quota", (*bucketapi.Handler).SetQuota)
 	// SetWebsite enables static website hosting for a bucket.
 	SetWebsite = route.Resource(route.ScopeKeys, "PUT /v1/buckets/{name}/website", (*bucketapi.Handler).SetWebsite)
+	// EditWebsite enables or changes website hosting, unless it has changed since the client read it.
+	EditWebsite = route.Resource(route.ScopeKeys, "POST /v1/buckets/{name}/website/edit",
+		(*bucketapi.Handler).EditWebsite)
 	// DisableWebsite deletes a bucket's website configuration. Public objects stay public.
 	DisableWebsite = route.Resource(route.ScopeKeys, "DELETE /v1/buckets/{name}/website",
 		(*bucketapi.Handler).DisableWebsite)

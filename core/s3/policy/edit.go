@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -101,19 +102,62 @@ func (p *Policy) WithoutPublicAccess(bucket string) (*Policy, error) {
 	return p.editStatements(bucket, nil, func(s *statement) bool { return len(s.publicSourceNetworks()) > 0 })
 }
 
-// WithoutAccessKey returns the policy without the statements whose only principal is the given access key, or
-// nil if no statement remains. It returns p itself if there are no such statements.
+// WithoutAccessKey returns the policy without the statements whose only principal is the given access key, and with
+// the key removed from the principals of other Allow statements. It returns nil if no statement remains, and p itself
+// if there is no change.
 //
 // Errors: ErrMalformed.
 func (p *Policy) WithoutAccessKey(bucket, key string) (*Policy, error) {
 	alone := func(s *statement) bool {
 		of := s.principals
-		return !of.negated && !of.everyone && len(of.keys) == 1 && of.keys[0] == key
+		return !of.negated && !of.everyone && slices.Equal(slices.Compact(slices.Clone(of.keys)), []string{key})
 	}
-	if p == nil || !slices.ContainsFunc(p.statements, func(s statement) bool { return alone(&s) }) {
+	allows := func(s *statement) bool {
+		return !s.deny && !s.principals.negated && slices.Contains(s.principals.keys, key)
+	}
+	if p == nil || !slices.ContainsFunc(p.statements, func(s statement) bool { return alone(&s) || allows(&s) }) {
 		return p, nil
 	}
-	return p.editStatements(bucket, nil, alone)
+	return p.rewriteStatements(bucket, nil, func(s *statement, raw json.RawMessage) (json.RawMessage, error) {
+		switch {
+		case alone(s):
+			return nil, nil
+		case allows(s):
+			return removePrincipal(raw, key)
+		}
+		return raw, nil
+	})
+}
+
+// removePrincipal returns a statement without one of its several principals.
+func removePrincipal(raw json.RawMessage, key string) (json.RawMessage, error) {
+	var elements map[string]json.RawMessage
+	if err := json.Unmarshal(raw, &elements); err != nil {
+		return nil, err
+	}
+	var byType map[string]any
+	if err := json.Unmarshal(elements["Principal"], &byType); err != nil {
+		return nil, err
+	}
+
+	for _, kind := range slices.Sorted(maps.Keys(byType)) {
+		names, isList := byType[kind].([]any)
+		if !isList {
+			names = []any{byType[kind]}
+		}
+		names = slices.DeleteFunc(names, func(name any) bool { return principalKeyID(fmt.Sprint(name)) == key })
+		byType[kind] = names
+		if len(names) == 0 {
+			delete(byType, kind)
+		}
+	}
+
+	principal, err := json.Marshal(byType)
+	if err != nil {
+		return nil, err
+	}
+	elements["Principal"] = principal
+	return json.Marshal(elements)
 }
 
 // rawDocument is the JSON form of a policy, with each statement preserved as written.
@@ -138,6 +182,18 @@ func (s *rawStatements) UnmarshalJSON(b []byte) error {
 
 // editStatements returns a new policy without the statements selected by drop and with the statements in add.
 func (p *Policy) editStatements(bucket string, add []Statement, drop func(*statement) bool) (*Policy, error) {
+	return p.rewriteStatements(bucket, add, func(s *statement, raw json.RawMessage) (json.RawMessage, error) {
+		if drop(s) {
+			return nil, nil
+		}
+		return raw, nil
+	})
+}
+
+// rewriteStatements is like editStatements, but replaces each statement with the result of rewrite, or drops it if
+// that is nil.
+func (p *Policy) rewriteStatements(bucket string, add []Statement,
+	rewrite func(*statement, json.RawMessage) (json.RawMessage, error)) (*Policy, error) {
 	d := rawDocument{Version: "2012-10-17"}
 	if p != nil {
 		if err := json.Unmarshal([]byte(p.document), &d); err != nil ||
@@ -148,7 +204,11 @@ func (p *Policy) editStatements(bucket string, add []Statement, drop func(*state
 
 	kept := d.Statement[:0]
 	for i, raw := range d.Statement {
-		if !drop(&p.statements[i]) {
+		raw, err := rewrite(&p.statements[i], raw)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+		if raw != nil {
 			kept = append(kept, raw)
 		}
 	}

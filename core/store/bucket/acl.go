@@ -78,8 +78,7 @@ func (b *Bucket) authorizeByACL(r *policy.Request, refusal AccessDecision) Acces
 }
 
 // SetOwnership replaces a bucket's ownership controls. Disabling ACLs also makes the bucket's own ACL private.
-// The ACLs of objects are kept, and take effect again if ACLs are enabled later. Concurrent updates are
-// resolved by last writer wins. Cost: two round trips.
+// The ACLs of objects are kept, and take effect again if ACLs are enabled later.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetOwnership(ctx context.Context, b Bucket, o Ownership) error {
@@ -91,8 +90,7 @@ func (s *Store) SetOwnership(ctx context.Context, b Bucket, o Ownership) error {
 	})
 }
 
-// SetPublicRead sets a bucket's canned ACL to public-read or private. Concurrent updates are resolved by last
-// writer wins. Cost: two round trips.
+// SetPublicRead sets a bucket's canned ACL to public-read or private.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPublicRead(ctx context.Context, b Bucket, public bool) error {

@@ -21,6 +21,9 @@
 // because earlier versions left it unfinished, so the voter chooses the outcome that discards no data: it withdraws a
 // suspension of versioning, and completes the other settings. Until then, no other request publishes the suspension.
 //
+// Changes to the settings and grants of a bucket are serialized across the cluster, so that none undoes another; see
+// [Store.EditSettings]. Each takes about ten round trips.
+//
 // Deleting a bucket uses its write lock, a row that every replica checks in the transaction of each object or
 // K2V write:
 //

@@ -22,7 +22,7 @@ func CheckStorageClass(class string) error {
 }
 
 // SetStorageClass sets the storage class of new objects whose request names no class, or STANDARD. Existing objects
-// keep their class. Concurrent updates are resolved by last writer wins. Cost: two round trips.
+// keep their class.
 //
 // Errors: ErrInvalidStorageClass; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetStorageClass(ctx context.Context, b Bucket, class string) error {

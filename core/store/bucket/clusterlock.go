@@ -25,7 +25,7 @@ var kindLock = codec.Register(0x55, 1, "cluster lock")
 // clusterLockState is the value of a cluster lock's Paxos register.
 type clusterLockState struct {
 	Holder  []byte `cbor:"1,keyasint,omitempty"` // random ID of the Lock call; empty if the lock is free
-	Version uint64 `cbor:"2,keyasint"`           // incremented on every change, including renewals
+	Version uint64 `cbor:"2,keyasint"`           // grows with every change, including renewals
 }
 
 // errLockHeld means that another node holds a cluster lock.
@@ -88,22 +88,35 @@ func (s *Store) renewClusterLock(name string, id []byte) (release func()) {
 	return cancel
 }
 
-// changeClusterLock atomically applies f to the Paxos register of a cluster lock.
+func decodeClusterLock(raw []byte) (clusterLockState, error) {
+	if raw == nil {
+		return clusterLockState{}, nil
+	}
+	return codec.Load[clusterLockState](raw, kindLock)
+}
+
+// readClusterLock returns the state of a cluster lock. Cost: one round trip.
+func (s *Store) readClusterLock(ctx context.Context, name string) (clusterLockState, error) {
+	raw, err := s.registers.Read(ctx, lockPrefix+name)
+	if err != nil {
+		return clusterLockState{}, err
+	}
+	return decodeClusterLock(raw)
+}
+
+// changeClusterLock atomically applies f to the Paxos register of a cluster lock. It raises the version, unless f has.
 func (s *Store) changeClusterLock(ctx context.Context, name string,
 	f func(now clusterLockState, raw []byte) (clusterLockState, error)) error {
 	_, err := s.registers.Change(ctx, lockPrefix+name, func(raw []byte) ([]byte, error) {
-		var now clusterLockState
-		var err error
-		if raw != nil {
-			if now, err = codec.Load[clusterLockState](raw, kindLock); err != nil {
-				return nil, err
-			}
+		now, err := decodeClusterLock(raw)
+		if err != nil {
+			return nil, err
 		}
 		to, err := f(now, raw)
 		if err != nil {
 			return nil, err
 		}
-		to.Version = now.Version + 1
+		to.Version = max(to.Version, now.Version+1)
 		return codec.Seal(kindLock, 1, to)
 	})
 	return err

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"slices"
 
-	"granary/core/lib/crdt"
 	"granary/core/lib/hlc"
 	"granary/core/rt"
 	"granary/core/store/identity"
-	"granary/core/store/internal/global"
 	"granary/core/store/table/replica"
 )
 
@@ -19,6 +17,11 @@ const keyCleanupConcurrency = 8
 
 // RemovePrincipal implements identity.Config.RemoveFromBuckets.
 func (s *Store) RemovePrincipal(ctx context.Context, id identity.KeyID, names []string) error {
+	// The index is local, and must include the access that was granted a moment ago through another node.
+	if err := s.tables.CatchUp(ctx); err != nil {
+		return err
+	}
+
 	ranges := []nameRange{{set: withPrincipal(string(id))}}
 	for _, name := range names {
 		ranges = append(ranges, nameRange{set: withPrincipal(name)})
@@ -37,30 +40,62 @@ func (s *Store) RemovePrincipal(ctx context.Context, id identity.KeyID, names []
 // removeKeyAccess removes from a bucket the grant of id and the policy statements for the principals in names,
 // based on a quorum read of the bucket's row.
 func (s *Store) removeKeyAccess(ctx context.Context, name string, id identity.KeyID, names []string) error {
-	row, stamp, err := s.readBucketForChange(ctx, name)
+	_, err := s.editRow(ctx, name, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) (err error) {
+		b, _ := s.toBucket(row, name)
+		p := b.Policy
+		for _, principal := range names {
+			if p, err = p.WithoutAccessKey(name, principal); err != nil {
+				return err
+			}
+		}
+
+		if g, _ := row.Grants.Get(id); g.Value != 0 {
+			delta.Grants = delta.Grants.JoinKey(id, grantEntry{Stamp: stamp, KeyBorn: g.KeyBorn})
+		}
+		if p != b.Policy {
+			policySetting.assign(delta, stamp, p.Document())
+		}
+		return nil
+	})
 	if errors.Is(err, ErrNoSuchBucket) {
 		return nil // the bucket was deleted concurrently
 	}
-	if err != nil {
-		return err
-	}
+	return err
+}
 
-	b, _ := s.toBucket(row, name)
-	p := b.Policy
-	for _, principal := range names {
-		if p, err = p.WithoutAccessKey(name, principal); err != nil {
-			return err
+// StaleStatement is a bucket whose policy allows access to a principal that was deleted.
+type StaleStatement struct {
+	Bucket    string
+	Principal identity.KeyID
+	// Inherited is set if the name has been taken again since, so that the new principal has the access.
+	Inherited bool
+}
+
+// StaleStatements returns the stale statements in this node's copy. It recognizes an inherited statement only while
+// the policy is older than the new principal. Cost: a scan of the access keys, and no round trip.
+func (s *Store) StaleStatements() (stale []StaleStatement, err error) {
+	deleted, err := s.identities.DeletedNames()
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range deleted {
+		buckets, err := s.readRanges([]nameRange{{set: withPrincipal(string(d.ID))}}, SearchQuery{},
+			func(b *Bucket) bool { return slices.ContainsFunc(d.Principals, b.Policy.NamesAccessKey) })
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range buckets {
+			row, err := s.buckets.ReadLocal(s.global, s.rows.buckets, b.Name)
+			if err != nil {
+				return nil, err
+			}
+			inherited := !d.Recreated.IsZero()
+			if !inherited || row.Policy.Stamp.Time().Before(d.Recreated) {
+				stale = append(stale, StaleStatement{Bucket: b.Name, Principal: d.ID, Inherited: inherited})
+			}
 		}
 	}
-
-	delta := bucketRow{Incarnation: row.Incarnation}
-	if g, _ := row.Grants.Get(id); g.Value != 0 {
-		delta.Grants = delta.Grants.JoinKey(id, grantEntry{Stamp: stamp, KeyBorn: g.KeyBorn})
-	}
-	if p != b.Policy {
-		delta.Policy = crdt.LWW[string]{Stamp: stamp, Value: p.Document()}
-	}
-	return global.Write(ctx, s.global, s.rows.buckets, name, delta)
+	return stale, nil
 }
 
 // grantBirthHooks returns the hooks that drop the grants of collected keys. Without them, a bucket's row would grow

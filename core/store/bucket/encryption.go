@@ -15,8 +15,7 @@ type Encryption struct {
 	Blocked string `cbor:"2,keyasint,omitempty"`
 }
 
-// SetEncryption replaces a bucket's encryption configuration. Concurrent updates are resolved by last writer
-// wins. Cost: two round trips.
+// SetEncryption replaces a bucket's encryption configuration.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetEncryption(ctx context.Context, b Bucket, e Encryption) error {

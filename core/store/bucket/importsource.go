@@ -37,13 +37,14 @@ func (s *Store) SetImportSource(ctx context.Context, b Bucket, from *ImportSourc
 		}
 	}
 
-	err := s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) {
-		if from != nil && b.Source != nil {
-			from.Since = b.Source.Since
+	err := s.editSameRow(ctx, b, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
+		if from != nil && row.Source.Value != nil {
+			from.Since = row.Source.Value.Since
 		} else if from != nil {
 			from.Since = stamp.Time().Unix()
 		}
 		sourceSetting.assign(delta, stamp, from)
+		return nil
 	})
 	if err != nil || from != nil {
 		return err

@@ -2,8 +2,8 @@ package bucket
 
 import "context"
 
-// ByNameFromQuorum is like ByName, but includes every change that completed before the call. Use it to edit a
-// part of a setting: the local copy may lack a rule that was just added through another node.
+// ByNameFromQuorum is like ByName, but includes every change that completed before the call. To change the
+// bucket based on the result, use EditSettings instead.
 //
 // Errors: ErrInvalidName; ErrNoSuchBucket; *quorum.Error. Cost: one round trip.
 func (s *Store) ByNameFromQuorum(ctx context.Context, name string) (Bucket, error) {

@@ -85,7 +85,6 @@ func CheckMaxRetention(days int, buckets ...Bucket) error {
 }
 
 // SetMaxRetention sets the maximum retention of a bucket; 0 removes it. Existing retentions are unaffected.
-// Concurrent updates are resolved by last writer wins. Cost: two round trips.
 //
 // Errors: errors from CheckMaxRetention; ErrNoSuchBucket; *quorum.Error.
 func (s *Store) SetMaxRetention(ctx context.Context, b Bucket, days int) error {

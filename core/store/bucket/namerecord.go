@@ -110,8 +110,13 @@ func decodeNameRecord(value []byte) (nameRecord, error) {
 }
 
 // RegisterStamp returns the greater of the timestamp and the change count in the Paxos register of a bucket
-// name, which any later value must exceed. It returns 0 for other registers. See paxos.Config.Stamp.
+// name, which any later value must exceed. For an edit lock it returns the version, and for other registers 0. See
+// paxos.Config.Stamp.
 func RegisterStamp(key string, value []byte) hlc.Stamp {
+	if strings.HasPrefix(key, lockPrefix+editLockPrefix) {
+		lock, _ := decodeClusterLock(value) // an invalid value has no version
+		return hlc.Stamp(lock.Version)
+	}
 	if !strings.HasPrefix(key, namePrefix) {
 		return 0
 	}

@@ -7,17 +7,16 @@ import (
 	"slices"
 
 	"granary/core/cluster/quorum"
+	"granary/core/lib/hlc"
 	"granary/core/rt/outbound"
 	"granary/core/store/identity"
-	"granary/core/store/internal/global"
 )
 
 // SetPrivateWebhook adds a private webhook to a bucket, or changes the events and filters of the one with the same
 // URL, and returns it with its secret. An existing webhook keeps its secret unless newSecret is set. Without
 // events, it receives those that create or remove objects. S3 clients can neither see nor remove it.
 //
-// Every write that starts after SetPrivateWebhook returns produces its events. Concurrent updates of a bucket's
-// private webhooks are resolved by last writer wins.
+// Every write that starts after SetPrivateWebhook returns produces its events.
 //
 // Errors: ErrInvalidNotification; ErrNoSuchBucket, including when the bucket was recreated;
 // quorum.ErrUnavailable while the bucket is being deleted; *quorum.Error. After either of the last two, the
@@ -102,19 +101,24 @@ func (s *Store) RemoveNotifications(ctx context.Context, b Bucket, destination s
 // and updates the bucket's change feeds.
 func (s *Store) changeRules(ctx context.Context, b Bucket, list setting[ruleList], pool ChangeConsumers,
 	change func([]NotificationRule) []NotificationRule) error {
-	row, stamp, err := s.readSameBucketForChange(ctx, b)
-	if err != nil {
-		return err
-	}
-	now := list(&row).Value
-	next, err := now.replace(change(slices.Clone(now.Rules)), pool)
-	if err != nil || len(now.Rules)+len(next.Rules) == 0 {
-		return err
-	}
-	if err := global.Write(ctx, s.global, s.rows.buckets, b.Name, list.delta(row, stamp, next)); err != nil {
-		return err
-	}
-	return quorum.WrapPartialFailure(fmt.Sprintf("notifications of bucket %q", b.Name), s.SyncNotificationFeeds(ctx, b))
+	// The lock also covers the feeds, because concurrent changes of the name's register can fail each other.
+	return s.withSettingsLock(ctx, b.Name, func(ctx context.Context, _ *editLock) error {
+		empty := false
+		err := s.editSameRow(ctx, b, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
+			now := list(&row).Value
+			next, err := now.replace(change(slices.Clone(now.Rules)), pool)
+			empty = len(now.Rules)+len(next.Rules) == 0
+			if !empty {
+				list.assign(delta, stamp, next)
+			}
+			return err
+		})
+		if err != nil || empty {
+			return err
+		}
+		err = s.SyncNotificationFeeds(ctx, b)
+		return quorum.WrapPartialFailure(fmt.Sprintf("notifications of bucket %q", b.Name), err)
+	})
 }
 
 // SyncNotificationFeeds enables the change feeds of a bucket's notification destinations, and disables the feeds

@@ -58,12 +58,11 @@ func (l ObjectLock) DefaultRetainUntil(now time.Time) time.Time {
 // ErrVersioningRequired means that an operation would leave a bucket with object lock but without versioning.
 var ErrVersioningRequired = errors.New("object lock requires versioning")
 
-// SetObjectLock permanently enables object lock on a bucket and replaces its default retention. Concurrent
-// updates of the default retention are resolved by last writer wins.
+// SetObjectLock permanently enables object lock on a bucket and replaces its default retention.
 //
 // Errors: ErrVersioningRequired if versioning is not enabled; ErrRetentionTooLong; ErrNoSuchBucket;
 // *quorum.Error.
-// Cost: two round trips. Enabling object lock costs as much as SetVersioning.
+// Cost: as any setting. Enabling object lock costs as much as SetVersioning.
 func (s *Store) SetObjectLock(ctx context.Context, b Bucket, l ObjectLock) error {
 	if err := s.checkRetentionDays(&b, l.retentionDays()); err != nil {
 		return err

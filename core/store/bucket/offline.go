@@ -31,7 +31,7 @@ type OfflineReads struct {
 }
 
 // SetOfflineReads replaces a bucket's setting for offline reads. A node that is already cut off keeps the
-// previous setting. Concurrent updates are resolved by last writer wins. Cost: two round trips.
+// previous setting.
 //
 // Errors: ErrInvalidOfflineReads; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetOfflineReads(ctx context.Context, b Bucket, o OfflineReads) error {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"granary/core/lib/hlc"
 	"granary/core/store/identity"
-	"granary/core/store/internal/global"
 )
 
 func (q Quota) validate() error {
@@ -17,19 +17,21 @@ func (q Quota) validate() error {
 }
 
 // SetQuota applies change to a bucket's quota, as read from a quorum, and returns the result. A zero Quota
-// means no limits. Concurrent updates are resolved by last writer wins. Cost: two round trips.
+// means no limits.
 //
 // Errors: ErrInvalidQuota; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetQuota(ctx context.Context, b Bucket, change func(*Quota)) (Quota, error) {
-	row, stamp, err := s.readSameBucketForChange(ctx, b)
+	var q Quota
+	err := s.editSameRow(ctx, b, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
+		q = row.Quota.Value
+		change(&q)
+		quotaSetting.assign(delta, stamp, q)
+		return q.validate()
+	})
 	if err != nil {
 		return Quota{}, err
 	}
-	q := row.Quota.Value
-	if change(&q); q.validate() != nil {
-		return Quota{}, q.validate()
-	}
-	return q, global.Write(ctx, s.global, s.rows.buckets, b.Name, quotaSetting.delta(row, stamp, q))
+	return q, nil
 }
 
 // SetKeyQuota sets the limit on the total size of all buckets that an access key owns; 0 removes it.

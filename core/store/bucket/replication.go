@@ -68,8 +68,7 @@ func (t *ReplicationTarget) Validate(bucket string) error {
 	return nil
 }
 
-// SetReplication sets the destination of bucket replication; nil disables it. Concurrent updates are resolved
-// by last writer wins. Cost: two round trips.
+// SetReplication sets the destination of bucket replication; nil disables it.
 //
 // Errors: ErrInvalidReplication; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetReplication(ctx context.Context, b Bucket, to *ReplicationTarget) error {

@@ -87,15 +87,7 @@ func (st setting[T]) assign(row *bucketRow, stamp hlc.Stamp, v T) {
 	*st(row) = crdt.LWW[T]{Stamp: stamp, Value: v}
 }
 
-// delta returns a row that changes only this setting when it is merged into row.
-func (st setting[T]) delta(row bucketRow, stamp hlc.Stamp, v T) bucketRow {
-	delta := bucketRow{Incarnation: row.Incarnation}
-	st.assign(&delta, stamp, v)
-	return delta
-}
-
-// set replaces the setting's value in a bucket. Concurrent updates are resolved by last writer wins. Cost:
-// two round trips.
+// set replaces the setting's value in a bucket.
 func (st setting[T]) set(ctx context.Context, s *Store, b Bucket, v T) error {
 	return s.changeSettings(ctx, b, func(delta *bucketRow, stamp hlc.Stamp) { st.assign(delta, stamp, v) })
 }

@@ -60,6 +60,7 @@ type Store struct {
 	accepted   acceptedNames
 	sweep      sweepState
 	recoveries recoveryLog
+	editQueues editQueues
 }
 
 // New returns the node's bucket store.
@@ -68,6 +69,7 @@ func New(c Config) *Store {
 		identities: c.Identities, requireFeature: c.RequireFeature, reservations: c.Reservations,
 		deletion: c.DeletionSteps, global: global.NewClient(c.Env, c.Tables, c.Clock),
 		buckets: global.NewRowCache[bucketRow](c.Env), policies: global.NewPolicyCache(c.Env),
+		editQueues: editQueues{lock: c.Env.NewLock(), byName: map[string]*editQueue{}},
 		running:    runningRequests{lock: c.Env.NewLock()},
 		accepted:   acceptedNames{lock: c.Env.NewLock(), names: map[string]bool{}},
 		sweep:      sweepState{unfinished: map[string]unfinishedChange{}},
@@ -287,33 +289,24 @@ func (s *Store) tryUnlockWrites(ctx context.Context, b Bucket, count uint64) {
 }
 
 // ChangeGrant applies change to an access key's grant on a bucket, as read from a quorum, and returns the
-// updated bucket. A grant without permissions is removed. Concurrent updates for the same key are resolved by
-// last writer wins. Cost: up to three round trips.
+// updated bucket. A grant without permissions is removed.
 func (s *Store) ChangeGrant(ctx context.Context, name string, key identity.KeyID, change func(*Grant)) (Bucket, error) {
-	row, stamp, err := s.readBucketForChange(ctx, name)
+	row, err := s.editRow(ctx, name, func(row bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
+		b, _ := s.toBucket(row, name)
+		g, _ := b.Grant(key)
+		change(&g)
+		born, err := s.birthForGrant(ctx, row, key)
+		delta.Grants = delta.Grants.JoinKey(key, grantEntry{Stamp: stamp, Value: g.permissionBits(), KeyBorn: born})
+		return err
+	})
 	if err != nil {
 		return Bucket{}, err
 	}
-
 	b, _ := s.toBucket(row, name)
-	g, _ := b.Grant(key)
-	change(&g)
-	entry := grantEntry{Stamp: stamp, Value: g.permissionBits()}
-	if entry.KeyBorn, err = s.birthForGrant(ctx, row, key); err != nil {
-		return Bucket{}, err
-	}
-
-	delta := bucketRow{Incarnation: row.Incarnation}
-	delta.Grants = delta.Grants.JoinKey(key, entry)
-	if err := global.Write(ctx, s.global, s.rows.buckets, name, delta); err != nil {
-		return Bucket{}, err
-	}
-	b, _ = s.toBucket(row.Join(delta), name)
 	return b, nil
 }
 
-// SetCORS replaces a bucket's CORS rules; an empty list removes them. Concurrent updates are resolved by last
-// writer wins. Cost: two round trips.
+// SetCORS replaces a bucket's CORS rules; an empty list removes them.
 //
 // Errors: cors.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetCORS(ctx context.Context, b Bucket, rules cors.Rules) error {
@@ -325,8 +318,7 @@ func (s *Store) SetCORS(ctx context.Context, b Bucket, rules cors.Rules) error {
 	return corsSetting.set(ctx, s, b, rules)
 }
 
-// SetWebsite replaces a bucket's static website hosting configuration; nil disables hosting. Concurrent
-// updates are resolved by last writer wins. Cost: two round trips.
+// SetWebsite replaces a bucket's static website hosting configuration; nil disables hosting.
 //
 // Errors: website.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetWebsite(ctx context.Context, b Bucket, site *website.Config) error {
@@ -338,8 +330,7 @@ func (s *Store) SetWebsite(ctx context.Context, b Bucket, site *website.Config) 
 	return websiteSetting.set(ctx, s, b, site)
 }
 
-// SetTags replaces a bucket's tags; an empty set removes them. Concurrent updates are resolved by last writer
-// wins. Cost: two round trips.
+// SetTags replaces a bucket's tags; an empty set removes them.
 //
 // Errors: tagging.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
@@ -349,8 +340,7 @@ func (s *Store) SetTags(ctx context.Context, b Bucket, tags tagging.Set) error {
 	return tagsSetting.set(ctx, s, b, tags)
 }
 
-// SetLifecycle replaces a bucket's lifecycle rules; an empty list removes them. Concurrent updates are
-// resolved by last writer wins. Cost: two round trips.
+// SetLifecycle replaces a bucket's lifecycle rules; an empty list removes them.
 //
 // Errors: lifecycle.ErrInvalid; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rules) error {
@@ -367,16 +357,14 @@ func (s *Store) SetLifecycle(ctx context.Context, b Bucket, rules lifecycle.Rule
 	return lifecycleSetting.set(ctx, s, b, rules)
 }
 
-// SetConsistency sets the default consistency level of requests for a bucket's objects. Concurrent updates
-// are resolved by last writer wins. Cost: two round trips.
+// SetConsistency sets the default consistency level of requests for a bucket's objects.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetConsistency(ctx context.Context, b Bucket, level table.Consistency) error {
 	return consistencySetting.set(ctx, s, b, level)
 }
 
-// SetPolicy replaces a bucket's policy; nil removes it. Concurrent updates are resolved by last writer wins.
-// Cost: two round trips.
+// SetPolicy replaces a bucket's policy; nil removes it.
 //
 // Errors: ErrPublicBlocked; policy.ErrMalformed if the policy adds a principal that does not
 // exist; ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
@@ -405,7 +393,7 @@ func (s *Store) SetPolicy(ctx context.Context, b Bucket, p *policy.Policy) error
 }
 
 // SetPublicAccessBlock replaces a bucket's Block Public Access configuration; nil removes it. It sets
-// block.BlockShareLinks. Concurrent updates are resolved by last writer wins. Cost: two round trips.
+// block.BlockShareLinks.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetPublicAccessBlock(ctx context.Context, b Bucket, block *policy.PublicAccessBlock) error {
@@ -428,13 +416,10 @@ func (s *Store) readSameBucketForChange(ctx context.Context, b Bucket) (bucketRo
 // changeSettings updates a bucket's settings. It calls set with an empty row and a timestamp that exceeds the
 // current row's, and writes the result.
 func (s *Store) changeSettings(ctx context.Context, b Bucket, set func(*bucketRow, hlc.Stamp)) error {
-	row, stamp, err := s.readSameBucketForChange(ctx, b)
-	if err != nil {
-		return err
-	}
-	delta := bucketRow{Incarnation: row.Incarnation}
-	set(&delta, stamp)
-	return global.Write(ctx, s.global, s.rows.buckets, b.Name, delta)
+	return s.editSameRow(ctx, b, func(_ bucketRow, delta *bucketRow, stamp hlc.Stamp) error {
+		set(delta, stamp)
+		return nil
+	})
 }
 
 // AwaitLease blocks until this node's copy includes every change to buckets, keys and tokens that is older

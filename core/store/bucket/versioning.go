@@ -116,7 +116,7 @@ func (s *Store) enableVersioningAhead(ctx context.Context, name string, n nameRe
 	return true, err
 }
 
-// SetMFADeleteDisabled sets Bucket.MFADeleteDisabled. Cost: two round trips.
+// SetMFADeleteDisabled sets Bucket.MFADeleteDisabled.
 //
 // Errors: ErrNoSuchBucket, including when the bucket was recreated; *quorum.Error.
 func (s *Store) SetMFADeleteDisabled(ctx context.Context, b Bucket) error {

@@ -107,17 +107,35 @@ func (s *Store) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webh
 	if err := w.validate(); err != nil {
 		return w, err
 	}
-	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.webhooks, "webhook", w.Name)
-	if err != nil {
-		return w, err
-	}
-	if now := row.State.Value; w.Secret == "" && now.URL == w.URL && !newSecret {
-		w.Secret = now.Secret
-	} else if w.Secret == "" {
-		w.Secret = identity.NewSecret(s.env)
-	}
-	return w, global.Write(ctx, s.global, s.rows.webhooks, w.Name,
-		webhookRow{crdt.LWW[Webhook]{Stamp: stamp, Value: w}})
+	err := s.editWebhook(ctx, w.Name, func(now Webhook) (Webhook, error) {
+		if w.Secret == "" && now.URL == w.URL && !newSecret {
+			w.Secret = now.Secret
+		} else if w.Secret == "" {
+			w.Secret = identity.NewSecret(s.env)
+		}
+		return w, nil
+	})
+	return w, err
+}
+
+// editWebhook replaces a shared webhook with the result of edit, under its edit lock. A missing one is the zero value.
+func (s *Store) editWebhook(ctx context.Context, name string, edit func(Webhook) (Webhook, error)) error {
+	return s.withEditLock(ctx, "webhook "+name, func(ctx context.Context, l *editLock) error {
+		row, err := global.ReadQuorum(ctx, s.global, s.rows.webhooks, "webhook", name)
+		if err != nil {
+			return err
+		}
+		next, err := edit(row.State.Value)
+		if err != nil {
+			return err
+		}
+		stamp, err := l.stampAfter(ctx, row.MaxStamp())
+		if err != nil {
+			return err
+		}
+		row.State = crdt.LWW[Webhook]{Stamp: stamp, Value: next}
+		return global.Write(ctx, s.global, s.rows.webhooks, name, row)
+	})
 }
 
 // DeleteWebhook deletes a shared webhook. Rules that name it remain, and their events wait for a new webhook of
@@ -125,14 +143,16 @@ func (s *Store) SetWebhook(ctx context.Context, w Webhook, newSecret bool) (Webh
 //
 // Errors: ErrNoSuchWebhook; *quorum.Error.
 func (s *Store) DeleteWebhook(ctx context.Context, name string) error {
-	row, stamp, err := global.ReadForChange(ctx, s.global, s.rows.webhooks, "webhook", name)
-	if err != nil {
-		return err
+	missing := fmt.Errorf("%w: %.90q", ErrNoSuchWebhook, name)
+	if CheckWebhookName(name) != nil {
+		return missing
 	}
-	if row.State.Value.URL == "" {
-		return fmt.Errorf("%w: %.90q", ErrNoSuchWebhook, name)
-	}
-	return global.Write(ctx, s.global, s.rows.webhooks, name, webhookRow{crdt.LWW[Webhook]{Stamp: stamp}})
+	return s.editWebhook(ctx, name, func(now Webhook) (Webhook, error) {
+		if now.URL == "" {
+			return now, missing
+		}
+		return Webhook{}, nil
+	})
 }
 
 // WebhookFor looks up a shared webhook on behalf of a bucket. The result is at most a few seconds old, and a

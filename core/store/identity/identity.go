@@ -148,11 +148,8 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 		return k, fmt.Errorf("%s: %w", k.ID, ErrIdentityExists)
 	}
 
-	// An interrupted deletion may have left grants, which would open the place of an earlier user to this one.
-	if row.Generation > 0 {
-		if err := s.removeFromBuckets(ctx, k.ID, nil); err != nil {
-			return k, err
-		}
+	if err := s.removeInheritedAccess(ctx, k.ID, row); err != nil {
+		return k, err
 	}
 	if err := s.checkIdentityCount(k.Kind()); err != nil {
 		return k, err
@@ -176,9 +173,9 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 	return s.writeKey(ctx, k, row, stamp)
 }
 
-// UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Policy, Groups, Trust,
-// Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields, groups
-// and rules that changed get a new timestamp, so an update never undoes a concurrent revocation.
+// UpdateIdentity applies change to a row of any kind, as read from a quorum. It stores Name, Expires, Policy,
+// Groups, Trust, Scope, Disabled, the permissions and the quota, and ignores changes to other fields. Only the fields,
+// groups and rules that changed get a new timestamp, so an update never undoes a concurrent revocation.
 //
 // Errors: the error from change; otherwise those of CreateIdentity, and ErrNoSuchKey.
 func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) error) (Key, error) {
@@ -200,7 +197,7 @@ func (s *Store) UpdateIdentity(ctx context.Context, id KeyID, change func(*Key) 
 	k := old
 	k.Policy, k.Groups, k.Trust, k.Scope, k.Disabled = want.Policy, want.Groups, want.Trust, want.Scope, want.Disabled
 	k.CreateBuckets, k.EnableObjectLock, k.SetDates = want.CreateBuckets, want.EnableObjectLock, want.SetDates
-	k.QuotaBytes = want.QuotaBytes
+	k.Name, k.Expires, k.QuotaBytes = want.Name, want.Expires, want.QuotaBytes
 	if err := k.validateIdentity(); err != nil {
 		return Key{}, err
 	}

@@ -336,11 +336,8 @@ func (s *Store) PutKey(ctx context.Context, k Key) (Key, error) {
 	}
 
 	if old, exists := row.toKey(k.ID); !exists {
-		// Grants that an interrupted deletion has left would work for the new key, but be collected with the old one.
-		if row.Born != 0 {
-			if err := s.removeFromBuckets(ctx, k.ID, nil); err != nil {
-				return k, err
-			}
+		if err := s.removeInheritedAccess(ctx, k.ID, row); err != nil {
+			return k, err
 		}
 		if !generated {
 			row.Generation, row.Born = max(row.Generation, generationImported), 0
@@ -460,8 +457,8 @@ func (s *Store) replaceSecret(ctx context.Context, id KeyID, overlap time.Durati
 }
 
 // DeleteKey revokes a row of any kind. It also deletes the row's access keys, share links, admin tokens and grants,
-// and the statements of bucket policies that apply only to it. Every node stops accepting the row and its children
-// within table.LeaseDuration.
+// and removes it from bucket policies. Every node stops accepting the row and its children within
+// table.LeaseDuration.
 //
 // Errors: ErrNoSuchKey, after cleaning up anything left by an interrupted call; *quorum.Error, in which case
 // the row may be revoked while some grants remain, and the call should be repeated.
@@ -519,26 +516,6 @@ func (s *Store) deleteChildren(ctx context.Context, parent KeyID, generation uin
 		}
 	}
 	return err
-}
-
-// removeAccess removes the grants and policy statements of a deleted row. In a policy, a bare name stands for
-// an access key and a user alike, so its statements stay while either exists.
-func (s *Store) removeAccess(ctx context.Context, id KeyID) error {
-	if err := s.tables.AwaitLease(ctx); err != nil {
-		return err
-	}
-	names, namesake := []string{string(id)}, UserID(string(id))
-	if id.Kind() == KindUser {
-		names, namesake = append(names, id.Name()), KeyID(id.Name())
-	}
-	if CheckIdentityName(namesake.Name()) == nil {
-		if row, err := global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(namesake)); err != nil {
-			return err
-		} else if row.State.Value.Live {
-			names = names[:len(names)-1]
-		}
-	}
-	return s.removeFromBuckets(ctx, id, names)
 }
 
 // Keys returns the access keys in this node's copy, sorted by ID.

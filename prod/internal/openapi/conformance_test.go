@@ -304,11 +304,13 @@ func TestRealResponses(t *testing.T) {
 		PUT /v1/buckets/photos/cors {"CORSRules":[{"AllowedOrigins":["*"],"AllowedMethods":["GET"]}]}
 		PUT /v1/buckets/photos/quota {"quota_bytes":5000000000}
 		PUT /v1/buckets/photos/website {"index":"index.html"}
+		POST /v1/buckets/photos/website/edit {"index":"a.html","previous":{"index":"index.html"}}
 		PUT /v1/buckets/photos/offline-reads {"max_age_seconds":60}
 		PUT /v1/buckets/photos/max-retention {"max_retention_days":7}
 		PUT /v1/buckets/photos/notifications {"url":"http://127.0.0.1:9/"}
 		PUT /v1/buckets/photos/versioning {"enabled":true}
 		POST /v1/buckets/photos/lifecycle/rules {"noncurrent_days":30}
+		POST /v1/buckets/photos/lifecycle/edit {"id":"uploads","abort_upload_days":7}
 		POST /v1/buckets/photos/lifecycle/run
 		PUT /v1/buckets/photos/storage-class {"class":"STANDARD_IA"}
 		POST /v1/buckets/photos/public {"prefix":"web/"}

@@ -62,6 +62,8 @@ type KeyStore interface {
 	CallerFor(ctx context.Context, id identity.KeyID, sessionPolicy string) (*identity.Caller, error)
 	// PutKey stores an access key as given. A key without an ID gets a random ID and secret.
 	PutKey(context.Context, identity.Key) (identity.Key, error)
+	// UpdateIdentity changes some settings of an access key, and keeps concurrent changes of the others.
+	UpdateIdentity(ctx context.Context, id identity.KeyID, change func(*identity.Key) error) (identity.Key, error)
 	// RotateKey gives an access key a new secret. The previous secret stays valid for the overlap.
 	RotateKey(ctx context.Context, id identity.KeyID, overlap time.Duration) (identity.Key, error)
 	// DeleteKey revokes an access key, and removes its grants.

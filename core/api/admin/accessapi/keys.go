@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -173,31 +173,42 @@ func (h *Handler) ImportKey(r route.Request, in CreateKeyRequest) (Key, error) {
 	}
 
 	old, err := h.findKey(r.Ctx, in.ID)
-	if err == nil && old.Secret != in.Secret {
-		return Key{}, &route.Error{Status: http.StatusConflict, Code: "key_exists",
-			Message: "key " + in.ID + " already exists with a different secret",
-			Hint:    "delete it first: granary key delete"}
+	if err == nil {
+		// This node's copy may be outdated, so writing it back could undo a change of the quota or the expiry.
+		update := func(k *identity.Key) error { return h.reimportKey(k, in, expires) }
+		old, err = h.Keys.UpdateIdentity(r.Ctx, old.ID, update)
 	}
-	if err != nil && route.ToError(err).Code != "no_such_key" {
-		return Key{}, err
+	if err == nil || route.ToError(err).Code != "no_such_key" {
+		return h.DescribeKey(old), err
 	}
 
-	k := old // a repeated import keeps the expiry, previous secret and quota
-	k.ID, k.Secret, k.Name, k.CreateBuckets = identity.KeyID(in.ID), in.Secret, in.Name, in.CreateBuckets
-	k.EnableObjectLock, k.SetDates = in.EnableObjectLock, in.SetDates
-	k.Parent, k.Limit, k.Disabled = in.parent(), in.Limit, k.Disabled || in.Disabled
-	if !expires.IsZero() {
+	k, err := h.Keys.PutKey(r.Ctx, identity.Key{ID: identity.KeyID(in.ID), Secret: in.Secret, Name: in.Name,
+		CreateBuckets: in.CreateBuckets, EnableObjectLock: in.EnableObjectLock, SetDates: in.SetDates,
+		Parent: in.parent(), Limit: in.Limit, Disabled: in.Disabled, Expires: expires})
+	return h.DescribeKey(k), err
+}
+
+// reimportKey applies a repeated import to an existing key. It keeps the key's status, previous secret and quota,
+// and its expiry if expires is zero.
+func (h *Handler) reimportKey(k *identity.Key, in CreateKeyRequest, expires time.Time) error {
+	switch {
+	case k.Secret != in.Secret:
+		return &route.Error{Status: http.StatusConflict, Code: "key_exists",
+			Message: "key " + in.ID + " already exists with a different secret",
+			Hint:    "delete it first: granary key delete"}
+	case k.Parent != in.parent() || k.Limit != in.Limit:
+		return fmt.Errorf("%w: %s exists with another user or limit, which cannot change: delete it first",
+			identity.ErrInvalidKey, k.Describe())
+	case !expires.IsZero():
 		k.Expires = expires
-	} else if !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires) {
-		return Key{}, &route.Error{Status: http.StatusConflict, Code: "key_expired",
+	case !k.Expires.IsZero() && !h.Env.Wall().Before(k.Expires):
+		return &route.Error{Status: http.StatusConflict, Code: "key_expired",
 			Message: "key " + in.ID + " already exists and has expired",
 			Hint:    "set a new expiry with --expires"}
 	}
-
-	if !reflect.DeepEqual(k, old) { // a redundant write could undo a concurrent rotation
-		k, err = h.Keys.PutKey(r.Ctx, k)
-	}
-	return h.DescribeKey(k), err
+	k.Name = in.Name
+	k.CreateBuckets, k.EnableObjectLock, k.SetDates = in.CreateBuckets, in.EnableObjectLock, in.SetDates
+	return nil
 }
 
 // ResolveKeyID returns the ID of the access key that text identifies, either by ID or by a unique name. The

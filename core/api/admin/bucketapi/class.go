@@ -19,7 +19,7 @@ type SetStorageClassRequest struct {
 
 // SetStorageClass serves PUT /v1/buckets/{name}/storage-class.
 func (h *Handler) SetStorageClass(r route.Request, in SetStorageClassRequest) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		b.StorageClass = in.Class
 		return h.Buckets.SetStorageClass(r.Ctx, *b, in.Class)
 	})

@@ -54,6 +54,8 @@ type Buckets interface {
 	ByName(context.Context, string) (bucket.Bucket, error)
 	// ByNameFromQuorum looks up a bucket, including every change that completed before the call.
 	ByNameFromQuorum(context.Context, string) (bucket.Bucket, error)
+	// EditSettings calls edit with the current bucket, and keeps other changes of its settings waiting meanwhile.
+	EditSettings(ctx context.Context, name string, edit func(context.Context, bucket.Bucket) error) error
 	// SetVersioning enables or suspends versioning.
 	SetVersioning(context.Context, bucket.Bucket, bucket.Versioning) error
 	// SetTrash enables or disables the trash of a place.

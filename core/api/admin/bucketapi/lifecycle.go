@@ -126,14 +126,36 @@ func (e LifecycleRuleEffect) describe(versioned bool) string {
 // DefaultLifecycleRuleID returns the ID of a lifecycle rule for a prefix that is added without an ID.
 func DefaultLifecycleRuleID(prefix string) string { return strings.TrimSpace("expire " + prefix) }
 
+// EditLifecycleRuleRequest is a request to add or replace one lifecycle rule, unless it has changed.
+type EditLifecycleRuleRequest struct {
+	lifecycle.Rule
+	Precondition
+}
+
+// FindLifecycleRule returns the rule with an ID, or nil.
+func FindLifecycleRule(rules lifecycle.Rules, id string) *lifecycle.Rule {
+	if i := slices.IndexFunc(rules, func(r lifecycle.Rule) bool { return r.ID == id }); i >= 0 {
+		return &rules[i]
+	}
+	return nil
+}
+
 // PutLifecycleRule adds a lifecycle rule, or replaces the one with the same ID.
 func (h *Handler) PutLifecycleRule(r route.Request, in lifecycle.Rule) (Bucket, error) {
+	return h.EditLifecycleRule(r, EditLifecycleRuleRequest{Rule: in})
+}
+
+// EditLifecycleRule is PutLifecycleRule with a precondition.
+func (h *Handler) EditLifecycleRule(r route.Request, in EditLifecycleRuleRequest) (Bucket, error) {
 	in.ID = cmp.Or(in.ID, DefaultLifecycleRuleID(in.Prefix))
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
+		if err := in.check(b, "lifecycle rule", FindLifecycleRule(b.Lifecycle, in.ID)); err != nil {
+			return err
+		}
 		if len(b.Lifecycle) > 0 {
 			in.MinimumVariesByClass = b.Lifecycle[0].MinimumVariesByClass
 		}
-		b.Lifecycle = replaceOrAppend(b.Lifecycle, in, func(o lifecycle.Rule) bool { return o.ID == in.ID })
+		b.Lifecycle = replaceOrAppend(b.Lifecycle, in.Rule, func(o lifecycle.Rule) bool { return o.ID == in.ID })
 		return h.Buckets.SetLifecycle(r.Ctx, *b, b.Lifecycle)
 	})
 }
@@ -141,11 +163,15 @@ func (h *Handler) PutLifecycleRule(r route.Request, in lifecycle.Rule) (Bucket, 
 // RemoveLifecycleRuleRequest is a request to remove one lifecycle rule.
 type RemoveLifecycleRuleRequest struct {
 	ID string `json:"id"`
+	Precondition
 }
 
 // RemoveLifecycleRule serves POST /v1/buckets/{name}/lifecycle/remove.
 func (h *Handler) RemoveLifecycleRule(r route.Request, in RemoveLifecycleRuleRequest) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
+		if err := in.check(b, "lifecycle rule", FindLifecycleRule(b.Lifecycle, in.ID)); err != nil {
+			return err
+		}
 		kept := slices.DeleteFunc(slices.Clone(b.Lifecycle), func(o lifecycle.Rule) bool { return o.ID == in.ID })
 		if len(kept) == len(b.Lifecycle) {
 			return errNoSuchRule(b, "lifecycle rule %.260q", in.ID)

@@ -143,7 +143,7 @@ func (h *Handler) SubscribeWebhook(r route.Request, in SubscribeWebhookRequest) 
 	if len(in.Events) == 0 {
 		in.Events = bucket.DefaultEvents()
 	}
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		w, err := h.Buckets.WebhookFor(r.Ctx, b.Name, in.Webhook)
 		if err != nil {
 			return err

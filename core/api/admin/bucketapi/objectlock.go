@@ -109,7 +109,7 @@ func (h *Handler) SetObjectLock(r route.Request, in SetObjectLockRequest) (Bucke
 		return Bucket{}, err
 	}
 	mode, _ := bucket.ParseRetentionMode(strings.ToUpper(in.Mode))
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if err := h.Buckets.CheckRetention(b, h.Env.Wall().UTC().AddDate(0, 0, in.TotalDays())); err != nil {
 			return err
 		}

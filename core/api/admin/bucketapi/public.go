@@ -131,7 +131,7 @@ func (h *Handler) MakePublic(r route.Request, in PublicPrefix) (Bucket, error) {
 	if in.List {
 		add = append(add, policy.AccessList)
 	}
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if b.PublicAccessBlock != nil && b.PublicAccessBlock.RestrictPublicBuckets {
 			return errPublicBlocked(b, "RestrictPublicBuckets")
 		}
@@ -148,7 +148,7 @@ func errPublicBlocked(b *bucket.Bucket, option string) *route.Error {
 
 // MakePrivate serves POST /v1/buckets/{name}/private.
 func (h *Handler) MakePrivate(r route.Request, in MakePrivateRequest) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if !in.All {
 			grants, _ := prefixGrantsOf(b)
 			if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Key == "" && g.Prefix == in.Prefix }) {
@@ -186,7 +186,7 @@ func (h *Handler) changePrefixGrant(r route.Request, id identity.KeyID, in Grant
 				"be combined with the owner permission")
 	}
 
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if allow {
 			return h.replaceFolderStatements(r, b, in.Prefix, string(id), nil, kinds)
 		}
@@ -209,7 +209,7 @@ func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in G
 		return Bucket{}, err
 	}
 
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if !allow && slices.ContainsFunc(b.Grants, func(g bucket.Grant) bool { return g.Key == id && g.Owner }) {
 			return route.BadRequest("the key %.140q has the owner permission, so it could lift this restriction: use "+
 				"another key", in.Key)
@@ -229,7 +229,7 @@ func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in G
 
 // SetPublicAccessBlock replaces a bucket's public access block, or removes it if no option is set.
 func (h *Handler) SetPublicAccessBlock(r route.Request, in policy.PublicAccessBlock) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if b.PublicAccessBlock = &in; in == (policy.PublicAccessBlock{}) {
 			b.PublicAccessBlock = nil
 		}
@@ -244,7 +244,7 @@ func (h *Handler) SetACLs(r route.Request, in SetACLsRequest) (Bucket, error) {
 		return Bucket{}, route.BadRequest("public listing is an ACL, and requires that ACLs are enabled")
 	}
 
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		block := cmp.Or(b.PublicAccessBlock, &policy.PublicAccessBlock{})
 		if publicList && (block.BlockPublicAcls || block.IgnorePublicAcls) {
 			return errPublicBlocked(b, "BlockPublicAcls or IgnorePublicAcls")
@@ -264,19 +264,23 @@ func (h *Handler) SetACLs(r route.Request, in SetACLsRequest) (Bucket, error) {
 
 // SetPolicy serves PUT /v1/buckets/{name}/policy.
 func (h *Handler) SetPolicy(r route.Request, in SetPolicyRequest) (Bucket, error) {
-	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil {
-		return Bucket{}, err
-	}
-	var p *policy.Policy
-	if len(in.Policy) > 0 {
-		if p, err = policy.Parse(b.Name, string(in.Policy)); err != nil {
-			return Bucket{}, err
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) (err error) {
+		var current json.RawMessage
+		if b.Policy != nil {
+			current = json.RawMessage(b.Policy.Document())
 		}
-	}
-	if err := h.Buckets.SetPolicy(r.Ctx, b, p); err != nil {
-		return Bucket{}, err
-	}
-	b.Policy = p
-	return h.bucketOf(b), nil
+		if err := in.check(b, "policy", current); err != nil {
+			return err
+		}
+
+		var p *policy.Policy
+		if len(in.Policy) > 0 {
+			if p, err = policy.Parse(b.Name, string(in.Policy)); err != nil {
+				return err
+			}
+		}
+		err = h.Buckets.SetPolicy(r.Ctx, *b, p)
+		b.Policy = p
+		return err
+	})
 }

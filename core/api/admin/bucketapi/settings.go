@@ -1,6 +1,7 @@
 package bucketapi
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -24,16 +25,17 @@ var VersioningNames = map[bucket.Versioning]string{bucket.Unversioned: Versionin
 	bucket.Versioned: VersioningEnabled, bucket.Suspended: VersioningSuspended}
 
 // changeBucket calls change with the bucket in the request's path, and returns the bucket as change leaves it.
-// The bucket is read from a quorum, so that an edit of one rule keeps the rules that were set through other nodes.
-func (h *Handler) changeBucket(r route.Request, change func(*bucket.Bucket) error) (Bucket, error) {
-	b, err := h.Buckets.ByNameFromQuorum(r.Ctx, r.HTTP.PathValue("name"))
-	if err == nil {
-		err = change(&b)
-	}
+// No other change of the bucket's settings runs in between. change must use the request that it receives.
+func (h *Handler) changeBucket(r route.Request, change func(route.Request, *bucket.Bucket) error) (Bucket, error) {
+	var changed bucket.Bucket
+	err := h.Buckets.EditSettings(r.Ctx, r.HTTP.PathValue("name"), func(ctx context.Context, b bucket.Bucket) error {
+		r.Ctx, changed = ctx, b
+		return change(r, &changed)
+	})
 	if err != nil {
 		return Bucket{}, err
 	}
-	return h.bucketOf(b), nil
+	return h.bucketOf(changed), nil
 }
 
 // errNoSuchRule returns the error for a request to remove a part of a setting that the bucket does not have.
@@ -54,7 +56,7 @@ func (h *Handler) SetVersioning(r route.Request, in SetVersioningRequest) (Bucke
 	if in.Enabled == nil {
 		return Bucket{}, route.BadRequest("specify enabled: true or false")
 	}
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		switch {
 		case *in.Enabled:
 			b.Versioning = bucket.Versioned
@@ -86,7 +88,7 @@ func tagsOf(set tagging.Set) map[string]string {
 
 // ChangeTags serves POST /v1/buckets/{name}/tags.
 func (h *Handler) ChangeTags(r route.Request, in ChangeTagsRequest) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		for _, key := range in.Remove {
 			if _, ok := b.Tags.Get(key); !ok {
 				return errNoSuchRule(b, "tag %.140q", key)
@@ -116,7 +118,7 @@ type SetEncryptionRequest struct {
 
 // SetEncryption serves PUT /v1/buckets/{name}/encryption.
 func (h *Handler) SetEncryption(r route.Request, in SetEncryptionRequest) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		if in.BlockSSEC {
 			b.Encryption.Blocked = bucket.BlockedSSEC
 		} else if b.Encryption.Blocked == bucket.BlockedSSEC {
@@ -128,7 +130,7 @@ func (h *Handler) SetEncryption(r route.Request, in SetEncryptionRequest) (Bucke
 
 // PutCORSRule adds a CORS rule, or replaces the first one with the same origins.
 func (h *Handler) PutCORSRule(r route.Request, in cors.Rule) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		b.CORS = replaceOrAppend(b.CORS, in, func(o cors.Rule) bool { return slices.Equal(o.Origins, in.Origins) })
 		return h.Buckets.SetCORS(r.Ctx, *b, b.CORS)
 	})
@@ -142,7 +144,7 @@ type RemoveCORSOriginRequest struct {
 
 // RemoveCORSOrigin serves POST /v1/buckets/{name}/cors/remove.
 func (h *Handler) RemoveCORSOrigin(r route.Request, in RemoveCORSOriginRequest) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		var kept cors.Rules
 		found := false
 		for _, rule := range b.CORS {

@@ -29,7 +29,7 @@ func (h *Handler) SetTrash(r route.Request, in SetTrashRequest) (Bucket, error) 
 	if in.Enabled == nil {
 		return Bucket{}, route.BadRequest("specify enabled: true or false")
 	}
-	return h.changeBucket(r, func(b *bucket.Bucket) (err error) {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) (err error) {
 		*b, err = h.Buckets.SetTrash(r.Ctx, *b, *in.Enabled)
 		return err
 	})
@@ -48,7 +48,7 @@ func (h *Handler) SetTrashEmptier(r route.Request, in SetTrashEmptierRequest) (B
 	if id.Kind() != identity.KindUser && id.Kind() != identity.KindGroup {
 		return Bucket{}, route.BadRequest("id=%.80q: want user/NAME or group/NAME", in.ID)
 	}
-	return h.changeBucket(r, func(b *bucket.Bucket) (err error) {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) (err error) {
 		switch {
 		case in.Allowed && !b.Trash:
 			return route.BadRequest("bucket %s has no trash", b.Name)

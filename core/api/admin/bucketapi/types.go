@@ -80,6 +80,7 @@ type Bucket struct {
 // SetPolicyRequest is a request to set a bucket policy. An empty policy removes the current one.
 type SetPolicyRequest struct {
 	Policy json.RawMessage `json:"policy,omitempty"`
+	Precondition
 }
 
 // SetACLsRequest is a request to enable or disable the ACLs of a bucket and its objects.

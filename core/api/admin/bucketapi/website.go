@@ -27,9 +27,23 @@ func websiteOf(s *website.Config) *Website {
 	return out
 }
 
+// EditWebsiteRequest is a request to enable or change static website hosting, unless it has changed.
+type EditWebsiteRequest struct {
+	Website
+	Precondition
+}
+
 // SetWebsite enables static website hosting for a bucket. It preserves existing routing rules.
 func (h *Handler) SetWebsite(r route.Request, in Website) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.EditWebsite(r, EditWebsiteRequest{Website: in})
+}
+
+// EditWebsite is SetWebsite with a precondition.
+func (h *Handler) EditWebsite(r route.Request, in EditWebsiteRequest) (Bucket, error) {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
+		if err := in.check(b, "website", websiteOf(b.Website)); err != nil {
+			return err
+		}
 		site := &website.Config{Index: in.Index, Error: in.Error}
 		if b.Website != nil {
 			if b.Website.All != nil {
@@ -50,7 +64,7 @@ func (h *Handler) SetWebsite(r route.Request, in Website) (Bucket, error) {
 
 // DisableWebsite serves DELETE /v1/buckets/{name}/website.
 func (h *Handler) DisableWebsite(r route.Request, _ route.NoBody) (Bucket, error) {
-	return h.changeBucket(r, func(b *bucket.Bucket) error {
+	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
 		b.Website = nil
 		return h.Buckets.SetWebsite(r.Ctx, *b, nil)
 	})

@@ -218,6 +218,9 @@ func ErrNoConsole() *Error {
 // CodeConfirmationRequired is the error code of an irreversible request that was not confirmed.
 const CodeConfirmationRequired = "confirmation_required"
 
+// CodeSettingChanged is the error code of a request that was based on an outdated value of a setting.
+const CodeSettingChanged = "setting_changed"
+
 // Error is the response body of a failed request.
 type Error struct {
 	Status  int    `json:"-"`

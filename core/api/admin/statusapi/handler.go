@@ -83,6 +83,8 @@ type Buckets interface {
 	Search(bucket.SearchQuery) ([]bucket.Bucket, error)
 	// Recoveries lists the interrupted changes of buckets that this node has ended.
 	Recoveries() []bucket.Recovery
+	// StaleStatements lists the bucket policies that allow access to a deleted principal.
+	StaleStatements() ([]bucket.StaleStatement, error)
 }
 
 // KeyStore holds the methods of *identity.Store that this package uses.

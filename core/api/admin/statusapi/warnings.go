@@ -23,7 +23,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	local, err := h.localWarnings(f, c)
 	list := slices.Concat(local, mergeWarnings(h.Merger, c), layoutWarnings(f, c), h.peerWarnings(c),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
-		peerCorruptionWarnings(s.Nodes))
+		peerCorruptionWarnings(s.Nodes), h.policyWarnings())
 	if h.Alerts != nil {
 		list = append(list, h.Alerts.Warnings()...)
 	}

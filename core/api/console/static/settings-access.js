@@ -147,7 +147,11 @@ function policy(b) {
       {
         submitLabel: "Save",
         cliCommand: v => command`granary bucket policy ${b.name} ${v.text.trim() ? ["--set", "FILE"] : "--delete"}`,
-        run: v => updateBucket(b, "PUT", "/policy", v.text.trim() ? { policy: parse(v.text) } : {}),
+        run: v =>
+          updateBucket(b, "PUT", "/policy", {
+            policy: v.text.trim() ? parse(v.text) : undefined,
+            previous: b.policy ?? null,
+          }),
       },
     );
   return setting(
@@ -232,7 +236,8 @@ function website(b, status) {
         cliCommand: v =>
           command`granary bucket website ${b.name} --enable ${[flag("index", v.index), flag("error", v.error)]}`,
         async run(v) {
-          await updateBucket(b, "PUT", "/website", { index: v.index, error: v.error });
+          const previous = b.website ?? null;
+          await updateBucket(b, "POST", "/website/edit", { index: v.index, error: v.error, previous });
           if (v.public) await updateBucket(b, "POST", "/public", { prefix: "" });
         },
       },

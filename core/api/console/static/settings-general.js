@@ -56,12 +56,13 @@ function quota(b) {
             flag("size", v.size.replace(" ", "") || "0"),
             flag("objects", v.objects || "0"),
           ]}`,
-        run: v =>
-          updateBucket(b, "PUT", "/quota", {
-            // The size is shown rounded, so it is sent only if it was edited.
-            quota_bytes: v.size === size ? undefined : parseSize(v.size || "0"),
-            quota_objects: Number(v.objects),
-          }),
+        async run(v) {
+          // Only edited limits are sent: the size is shown rounded, and somebody else may have changed the other.
+          const edited = {};
+          if (v.size !== size) edited.quota_bytes = parseSize(v.size || "0");
+          if (Number(v.objects) !== (b.quota_objects ?? 0)) edited.quota_objects = Number(v.objects);
+          if (Object.keys(edited).length) await updateBucket(b, "PUT", "/quota", edited);
+        },
       },
     );
   return setting(

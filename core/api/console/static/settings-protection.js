@@ -187,7 +187,8 @@ function describeRule(r) {
 
 // saveRule stores a rule, but first asks for confirmation if it would delete existing objects.
 async function saveRule(b, rule) {
-  const run = () => updateBucket(b, "POST", "/lifecycle/rules", rule);
+  const previous = b.lifecycle?.find(r => r.id === rule.id) ?? null;
+  const run = () => updateBucket(b, "POST", "/lifecycle/edit", { ...rule, previous });
   const { warning } = await updateBucket(b, "POST", "/lifecycle/preview", rule);
   if (!warning) return run();
   formDialog(`Delete existing objects in ${b.name}?`, [h("p", describeRule(rule)), h("p", capitalize(warning) + ".")], {

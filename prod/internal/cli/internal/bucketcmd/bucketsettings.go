@@ -115,14 +115,12 @@ func (c bucketWebsiteCmd) Run(a *app.App) error {
 	case !enable:
 		return showSettings(a, c.Name, websiteView, publicView)
 	}
-	var b bucketapi.Bucket
-	if err := app.Call(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
-		return err
-	}
-	now := cmp.Or(b.Website, &bucketapi.Website{})
-	in := bucketapi.Website{Index: cmp.Or(c.Index, now.Index, DefaultIndexDocument),
-		Error: *cmp.Or(c.Error, &now.Error)}
-	return changeSettings(a, admin.SetWebsite.For(c.Name), in, websiteView, publicView)
+	return editBucket(a, c.Name, func(b bucketapi.Bucket) error {
+		now := cmp.Or(b.Website, &bucketapi.Website{})
+		in := bucketapi.EditWebsiteRequest{Precondition: bucketapi.IfUnchanged(b.Website)}
+		in.Index, in.Error = cmp.Or(c.Index, now.Index, DefaultIndexDocument), *cmp.Or(c.Error, &now.Error)
+		return changeSettings(a, admin.EditWebsite.For(c.Name), in, websiteView, publicView)
+	})
 }
 
 type bucketTagsCmd struct {

@@ -115,14 +115,18 @@ func (c bucketLifecycleCmd) changeRule(a *app.App) (changed bucketapi.Bucket, er
 		return changed, app.UsageError(err)
 	}
 
-	var b bucketapi.Bucket
-	if err := app.Call(a, admin.GetBucket.For(c.Name), nil, &b); err != nil {
-		return changed, err
-	}
+	err = editBucket(a, c.Name, func(b bucketapi.Bucket) (err error) {
+		changed, err = c.replaceRule(a, bucketapi.FindLifecycleRule(b.Lifecycle, c.ruleID()))
+		return err
+	})
+	return changed, err
+}
 
+// replaceRule implements changeRule, given the existing rule or nil.
+func (c bucketLifecycleCmd) replaceRule(a *app.App, existing *lifecycle.Rule) (changed bucketapi.Bucket, err error) {
 	var old lifecycle.Rule
-	if i := slices.IndexFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.ID == c.ruleID() }); i >= 0 {
-		old = b.Lifecycle[i]
+	if existing != nil {
+		old = *existing
 		if c.ID == "" && old.Filter.String() != (lifecycle.Filter{Prefix: c.prefix()}).String() {
 			return changed, fmt.Errorf("the rule %q already exists, and applies to %s: choose a rule with --id", old.ID,
 				old.Filter.String())
@@ -132,12 +136,14 @@ func (c bucketLifecycleCmd) changeRule(a *app.App) (changed bucketapi.Bucket, er
 			"for all objects", c.Name, c.ID)
 	}
 
+	unchanged := bucketapi.IfUnchanged(existing)
 	rule := c.ApplyTo(old)
 	if old.ID != "" && rule.String() == "" {
-		in := bucketapi.RemoveLifecycleRuleRequest{ID: old.ID}
+		in := bucketapi.RemoveLifecycleRuleRequest{ID: old.ID, Precondition: unchanged}
 		err = app.Call(a, admin.RemoveLifecycleRule.For(c.Name), in, &changed)
 	} else if err = c.confirmDeletions(a, rule); err == nil {
-		err = app.Call(a, admin.PutLifecycleRule.For(c.Name), rule, &changed)
+		in := bucketapi.EditLifecycleRuleRequest{Rule: rule, Precondition: unchanged}
+		err = app.Call(a, admin.EditLifecycleRule.For(c.Name), in, &changed)
 	}
 	return changed, err
 }

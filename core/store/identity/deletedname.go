@@ -1,0 +1,96 @@
+package identity
+
+import (
+	"context"
+	"time"
+
+	"granary/core/store/internal/global"
+	"granary/core/store/table/replica"
+)
+
+// namesake returns the access key that has the name of a user, or the user who has the name of an access key. In a
+// policy, a bare name stands for both. ok is false if there can be none.
+func (k KeyID) namesake() (other KeyID, ok bool) {
+	if k.Kind() == KindUser {
+		return KeyID(k.Name()), k.reservesUserName()
+	}
+	return UserID(string(k)), k.reservesUserName()
+}
+
+// policyPrincipals returns the names by which bucket policies refer to a row, and to no other live row.
+func policyPrincipals(id KeyID, namesake keyRow) (names []string) {
+	if id.Kind() != KindAccessKey {
+		names = append(names, string(id))
+	}
+	if (id.Kind() == KindAccessKey || id.Kind() == KindUser) && !namesake.State.Value.Live {
+		names = append(names, id.Name())
+	}
+	return names
+}
+
+// readNamesake reads the namesake of a row from a quorum. It returns the zero row if there is none.
+func (s *Store) readNamesake(ctx context.Context, id KeyID) (keyRow, error) {
+	other, ok := id.namesake()
+	if !ok {
+		return keyRow{}, nil
+	}
+	return global.ReadQuorum(ctx, s.global, s.rows.keys, "key", string(other))
+}
+
+// removeAccess removes the grants and policy statements of a deleted row.
+func (s *Store) removeAccess(ctx context.Context, id KeyID) error {
+	namesake, err := s.readNamesake(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
+}
+
+// removeInheritedAccess is called before a row is created, with its tombstone or the zero row. It removes the grants
+// and policy statements of a deleted row with the same name. They remain if the deletion was interrupted, or if
+// access was granted at the same time.
+func (s *Store) removeInheritedAccess(ctx context.Context, id KeyID, row keyRow) error {
+	namesake, err := s.readNamesake(ctx, id)
+	if err != nil {
+		return err
+	}
+	if !row.isTombstone() && !namesake.isTombstone() {
+		return nil
+	}
+	return s.removeFromBuckets(ctx, id, policyPrincipals(id, namesake))
+}
+
+func (k keyRow) isTombstone() bool { return k.Generation > 0 && !k.State.Value.Live }
+
+// DeletedName is the ID of a row that has been deleted at least once.
+type DeletedName struct {
+	ID KeyID
+	// Principals holds the names by which bucket policies refer to the row.
+	Principals []string
+	// Recreated is the creation time of the user, group or role that has the ID now, or zero if there is none.
+	Recreated time.Time
+}
+
+// DeletedNames returns the deleted names in this node's copy, sorted by ID. It omits access keys that were imported
+// again, because their rows do not show that.
+func (s *Store) DeletedNames() (deleted []DeletedName, err error) {
+	err = s.tables.Store.ViewLocal(replica.GlobalPK(), func(r *replica.Reader) error {
+		err := s.rows.keys.Scan(r, nil, nil, func(sort []byte, row keyRow) bool {
+			id := KeyID(sort)
+			if row.isTombstone() || row.Generation > 0 && id.Kind() != KindAccessKey {
+				deleted = append(deleted, DeletedName{ID: id, Recreated: fromMillis(row.State.Value.Created)})
+			}
+			return true
+		})
+
+		for i := 0; i < len(deleted) && err == nil; i++ {
+			var namesake keyRow
+			if other, ok := deleted[i].ID.namesake(); ok {
+				namesake, _, err = s.rows.keys.Get(r, []byte(other))
+			}
+			deleted[i].Principals = policyPrincipals(deleted[i].ID, namesake)
+		}
+		return err
+	})
+	return deleted, err
+}

@@ -1,0 +1,60 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"granary/core/rt"
+)
+
+// CatchUp blocks until this node's copy of the global tables includes every write that was acknowledged before the
+// call. Use it before a search of that copy which must not miss a row.
+//
+// Errors: quorum.ErrUnavailable if no read quorum of voters is reachable; context errors.
+// Cost: a sync session with each voter, of which a read quorum must finish.
+func (t *Tables) CatchUp(ctx context.Context) error {
+	view, err := t.topology.GlobalView()
+	if err != nil {
+		return err
+	}
+	start, voters := t.env.Now(), view.ReadSet()
+	_ = t.CheckLease(0) // renews the lease if this node is a read quorum by itself
+	for _, voter := range voters.Nodes {
+		if voter == t.env.Self() {
+			continue
+		}
+		t.group.Go("catch up with a voter", func(ctx context.Context) error {
+			_ = t.lease.syncWithVoter(ctx, voter) // after a failure, the voter's next heartbeat has the same effect
+			return nil
+		})
+	}
+
+	wait, cancel := t.env.WithTimeout(ctx, LeaseDuration)
+	defer cancel()
+	for {
+		renewed := t.lease.pendingRenewalAfter(start)
+		if renewed == nil {
+			return nil
+		}
+		if _, err := renewed.Get(wait); err != nil {
+			t.lease.lock.Lock()
+			defer t.lease.lock.Unlock()
+			return errors.Join(ctx.Err(), t.lease.leaseError(voters))
+		}
+	}
+}
+
+// pendingRenewalAfter returns the future of the lease's next renewal, or nil if this node already has the rows that a
+// read quorum of voters had at the given time.
+func (l *globalLease) pendingRenewalAfter(since time.Duration) *rt.Future[struct{}] {
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	if l.until >= since+LeaseDuration {
+		return nil
+	}
+	if l.renewed == nil {
+		l.renewed = rt.NewFuture[struct{}](l.t.env)
+	}
+	return l.renewed
+}
