@@ -151,5 +151,5 @@ func (h *Handler) AcceptInvitation(r route.Request, in AcceptInvitationRequest) 
 	if err != nil {
 		return LoginSession{}, err
 	}
-	return h.openSession(r, login)
+	return h.openSession(r, login, nil)
 }

@@ -176,7 +176,7 @@ func (h *Handler) FinishLogin(r route.Request, in FinishLoginRequest) (out Login
 		return out, err
 	}
 
-	out, err = h.openSession(r, identity.Login{User: user, Rule: rule})
+	out, err = h.openSession(r, identity.Login{User: user, Rule: rule}, nil)
 	out.Subject = claims.Text("sub")
 	return out, err
 }
@@ -193,13 +193,15 @@ func (h *Handler) admitSession(login identity.Login) error {
 	return nil
 }
 
-// openSession returns a console session for a person who has authenticated.
-func (h *Handler) openSession(r route.Request, login identity.Login) (out LoginSession, err error) {
+// openSession returns a console session for a person who has authenticated. previous is the caller if the request
+// was authorized by a session, and otherwise nil.
+func (h *Handler) openSession(r route.Request, login identity.Login, previous *identity.Caller) (out LoginSession,
+	err error) {
 	if err := h.admitSession(login); err != nil {
 		return out, err
 	}
 	credentials, err := h.Accounts.IssueSession(login.User, identity.Session{Use: identity.UseConsole,
-		Expires: h.Env.Wall().Add(route.SessionLifetime), Rule: login.Rule, Name: route.SessionName(r.Ctx)})
+		Expires: h.Env.Wall().Add(route.SessionLifetime), Rule: login.Rule, Name: route.SessionName(r.Ctx, previous)})
 	if err != nil {
 		return out, err
 	}

@@ -105,7 +105,7 @@ func (h *Handler) FinishPasskeyLogin(r route.Request, in PasskeyLoginRequest) (L
 	if err != nil {
 		return LoginSession{}, err
 	}
-	return h.openSession(r, login)
+	return h.openSession(r, login, nil)
 }
 
 // ListMyPasskeys serves GET /v1/my/passkeys.

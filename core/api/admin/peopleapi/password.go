@@ -77,7 +77,7 @@ func (h *Handler) LoginWithPassword(r route.Request, in PasswordLoginRequest) (L
 	} else if err != nil {
 		return LoginSession{}, err
 	}
-	return h.openSession(r, login)
+	return h.openSession(r, login, nil)
 }
 
 // auditedUser returns the user whom a sign-in names. An unknown name is omitted, because it may be a password that
@@ -114,5 +114,5 @@ func (h *Handler) ChangeMyPassword(r route.Request, c *identity.Caller, in Chang
 	if err != nil {
 		return LoginSession{}, err
 	}
-	return h.openSession(r, login)
+	return h.openSession(r, login, c)
 }

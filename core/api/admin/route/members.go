@@ -37,13 +37,14 @@ func IsMembersListener(ctx context.Context) bool { return ctx.Value(membersConte
 // membersSessionName is the identity.Session.Name of the sessions that began at the members' listener.
 const membersSessionName = "members"
 
-// SessionName returns the identity.Session.Name for a sign-in. ctx is that of the request.
+// SessionName returns the identity.Session.Name for a sign-in. ctx is that of the request. previous is the caller
+// whose session the new one replaces, or nil.
 //
 // A session from the members' listener has no scope at any listener. Otherwise somebody on the Internet who has an
 // operator's password could sign in there, and reach the private listener through the operator's browser by DNS
-// rebinding, which checkOrigin prevents only for a sign-in.
-func SessionName(ctx context.Context) string {
-	if IsMembersListener(ctx) {
+// rebinding, which checkOrigin prevents only for a sign-in. The same must hold for the successors of that session.
+func SessionName(ctx context.Context, previous *identity.Caller) string {
+	if IsMembersListener(ctx) || previous != nil && isMembersSession(previous) {
 		return membersSessionName
 	}
 	return ""
