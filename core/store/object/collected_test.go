@@ -209,7 +209,7 @@ func TestBallotDoesNotResurrectObject(t *testing.T) {
 		restored.deliverRows(replica.Bootstrap, image)
 		c.heal()
 		c.Run(time.Minute)
-		restored.resync()
+		restored.resync(0)
 
 		if got := restored.version("k", ""); (got == "old") != (mutant != "") {
 			t.Errorf("mutant %q: a read of the deleted object returns %q", mutant, got)
@@ -217,8 +217,8 @@ func TestBallotDoesNotResurrectObject(t *testing.T) {
 	}
 }
 
-// resync has a replacement store copy the other replicas, after which it is in sync.
-func (n *testNode) resync() {
+// resync has a replacement store copy the other replicas, after which it is in sync. It pauses after each message.
+func (n *testNode) resync(pause time.Duration) {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, _ *Store) error {
 		for _, source := range n.c.nodes {
@@ -226,7 +226,8 @@ func (n *testNode) resync() {
 				continue
 			}
 			_, err := n.tables.TakeOver(ctx, source.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
-				migration.SourceRequirement{Fenced: 1, Synced: 1}, func(context.Context, int) error { return nil })
+				migration.SourceRequirement{Fenced: 1, Synced: 1},
+				func(ctx context.Context, _ int) error { return n.Env.Sleep(ctx, pause) })
 			if err != nil {
 				return err
 			}

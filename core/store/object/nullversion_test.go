@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/lib/kv"
+	"granary/core/lib/kv/memkv"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table/replica"
@@ -324,6 +327,41 @@ func TestOldNullVersionDoesNotResurrectObject(t *testing.T) {
 		}
 		a.removes("k", NullVersion)
 		expectDetected(t, mutant, append(problems, a.compareNullVersion("k", "-")...))
+	}
+}
+
+// TestCopyDoesNotResurrectObject: an empty store copies the null version of a deleted and purged object, and its
+// version job runs before the copy is complete. The object stays deleted.
+func TestCopyDoesNotResurrectObject(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a copying replica trusts its purge mark") {
+		c := newSuspendedCluster(t, membership.Level3, mutant)
+		c.startAll()
+		a, replaced := c.nodes[0], c.nodes[2]
+		old := model.Version{ID: VersionID{9}, Stamp: a.now()}
+		c.advancePurgeMark()
+		c.storeNullRowOnly(old, "deleted")
+
+		replaced.crash()
+		replaced.kv = memkv.NewDiskImage()
+		replaced.boot()
+		replaced.must(func(ctx context.Context, _ *Store) error {
+			return replaced.local.Update(ctx, func(w kv.Writer) error {
+				migration.Guard{Newest: 1, ReadFence: 1, Replacement: true}.Put(w)
+				return nil
+			})
+		})
+		replaced.start()
+		c.Run(10 * time.Second)
+		replaced.resync(5 * versionJobInterval)
+		c.Run(5 * time.Minute)
+
+		var problems []string
+		for _, n := range c.nodes {
+			if got := n.version("k", ""); got != "-" {
+				problems = append(problems, fmt.Sprintf("%s reads the object as %q", n.Name, got))
+			}
+		}
+		expectDetected(t, mutant, problems)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
 	"granary/core/store/table/replica"
 )
@@ -68,7 +69,11 @@ func (t *Tables) CanRestoreObjectRow(reader *replica.Reader, now, v Version) (bo
 
 	// Reads of version 0.2 could store an unversioned object as a null version, which outlived the object's
 	// deletion. A missing object row therefore proves nothing once such a deletion may have been purged.
-	purged, err := reader.PurgeMark()
+	gc, err := reader.GCState()
+	purged := gc.Purged
+	if gc.CopiedWatermark == hlc.StampMax { // a copy adopts the purge mark last, but the closed timestamp first
+		purged = gc.Closed
+	}
 	return err == nil && v.Stamp > purged, err
 }
 
