@@ -11,6 +11,7 @@ import (
 
 	k2v "granary/core/api/k2v/client"
 	"granary/core/rt"
+	"granary/core/store/table/replica"
 	"granary/netsim"
 	"granary/sim/sched"
 )
@@ -23,6 +24,7 @@ type pollCluster struct {
 	ctx     context.Context
 	clients []*k2v.Client
 	cutOff  *Machine       // loses its K2V and table requests to and from other nodes
+	full    []*Machine     // refuse the items of other replicas
 	calls   map[string]int // number of handled RPCs, by method
 
 	marker string
@@ -40,6 +42,9 @@ func runPollCluster(t *testing.T, replicas int, roundTrip time.Duration, mutant 
 		crosses := c.cutOff != nil && (from == c.cutOff.ID) != (to == c.cutOff)
 		if crosses && (strings.HasPrefix(method, "k2v.") || strings.HasPrefix(method, "table.")) {
 			return errors.New("lost")
+		}
+		if method == "k2v.merge" && slices.Contains(c.full, to) {
+			return replica.ErrFull
 		}
 		c.calls[method]++
 		return handle(ctx)
@@ -244,6 +249,25 @@ func TestK2VPollWithoutWriteQuorum(t *testing.T) {
 			t.Errorf("the poll returned %q", got)
 		}
 	})
+}
+
+// Only one replica has a value, and the others have no space for it. Polls must go on, or a mailbox could not be
+// opened to delete messages.
+func TestK2VPollWithFullReplicas(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("k2v: a poll needs free space") {
+		runPollCluster(t, 3, 20*time.Millisecond, mutant, func(c *pollCluster) {
+			c.write(0, "", k2v.Value("x"), "stored")
+			c.cutOff = c.Machines[0]
+			c.write(0, "", k2v.Value("y"), "failed")
+			c.cutOff, c.full = nil, c.Machines[1:]
+
+			news, err := c.clients[0].PollRange(c.ctx, k2v.Search{PK: "p"}, "", 0)
+			c.record(news)
+			if got := c.polled["stored"]; (got == "[x]") != (mutant == "") {
+				t.Errorf("mutant %q: the poll returned %q, %v", mutant, got, err)
+			}
+		})
+	}
 }
 
 // A lagging replica returns small copies of items that are large on the others. The joined items must be

@@ -3,6 +3,7 @@ package k2v
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 
 	"granary/core/cluster/migration"
@@ -62,7 +63,7 @@ func (p *polledItem) isHeldBy(set layout.QuorumSet) bool {
 
 // reconcileItems ensures that each item includes everything that earlier polls have returned, and that later
 // polls will find it. Items on which the replicas agree need no request. If too few replicas have answered for a
-// write, only the first guarantee is given.
+// write, or have space for it, only the first guarantee is given.
 //
 // A replica answers a poll only with the items that are new to the marker. Its silence about an item thus does
 // not mean that it agrees: it may have a newer state, which the client has received before.
@@ -117,8 +118,14 @@ func (c *polledChanges) rowsToWriteBack(view migration.View, items []*polledItem
 	return rows
 }
 
+// writeBackRows stores rows on a write quorum, unless replicas are full. Those stay full until something is deleted,
+// and a client may have to poll before it can delete.
 func (s *Store) writeBackRows(ctx context.Context, pk []byte, rows []replica.Row) error {
-	return s.replicateItems(ctx, []partitionRows{{PK: pk, Rows: rows}}, polledItemsSubject)
+	err := s.replicateItems(ctx, []partitionRows{{PK: pk, Rows: rows}}, polledItemsSubject)
+	if errors.Is(err, replica.ErrFull) {
+		return nil
+	}
+	return err
 }
 
 // polledItemsSubject describes the reads and writes of a poll in error messages.
