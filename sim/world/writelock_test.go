@@ -1,11 +1,9 @@
 package world
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -14,27 +12,12 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/node"
 	"granary/core/rt"
-	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
 	"granary/core/store/k2v"
 	"granary/core/store/object"
 	"granary/netsim"
 	"granary/sim/sched"
 )
-
-// plainBody is a body without checksums.
-type plainBody struct{ io.Reader }
-
-func (plainBody) Sums() (object.BodyDigests, error) { return object.BodyDigests{ETag: "etag"}, nil }
-
-func (plainBody) SSEC() *ssec.Key { return nil }
-
-func putPlain(ctx context.Context, n *node.Node, b bucket.Bucket) error {
-	data := []byte("content")
-	_, err := n.Objects().Put(ctx, &b, "key", nil, int64(len(data)),
-		plainBody{bytes.NewReader(data)}, object.WriteOptions{})
-	return err
-}
 
 func insertPlain(ctx context.Context, n *node.Node, b bucket.Bucket) error {
 	_, err := n.K2VStore().Insert(ctx, k2v.Write{Key: k2v.Key{Bucket: b.ID, PK: "pk", SK: "sk"},
@@ -105,7 +88,7 @@ func deletionRace(t *testing.T, w *World, b bucket.Bucket, later time.Duration,
 
 // bucketWrites are the ways to write into a bucket.
 var bucketWrites = map[string]func(context.Context, *node.Node, bucket.Bucket) error{
-	"object": putPlain, "item": insertPlain}
+	"object": PutPlain, "item": insertPlain}
 
 // deletionRaces starts writes at all moments of a deletion, and returns the delays at which both succeeded.
 func deletionRaces(t *testing.T, w *World, what string, write func(context.Context, *node.Node,
@@ -144,20 +127,20 @@ func TestPutRacesWithBucketDeletion(t *testing.T) {
 		}
 	}
 	b := w.makeBucket(t, "kept")
-	deleted, put := deletionRace(t, w, b, 0, putPlain)
+	deleted, put := deletionRace(t, w, b, 0, PutPlain)
 	if !errors.Is(deleted, bucket.ErrBucketNotEmpty) || put != nil {
 		t.Fatalf("deletion %v, put %v", deleted, put)
 	}
 	err := w.Do(time.Minute, func(ctx context.Context) error {
 		return w.RunOn(ctx, w.Machines[2], func(ctx context.Context, n *node.Node) error {
-			return putPlain(ctx, n, b)
+			return PutPlain(ctx, n, b)
 		})
 	})
 	if err != nil {
 		t.Errorf("put after the lock was released: %v", err)
 	}
 	gone := w.makeBucket(t, "again")
-	deleted, put = deletionRace(t, w, gone, time.Second, putPlain)
+	deleted, put = deletionRace(t, w, gone, time.Second, PutPlain)
 	if deleted != nil || !errors.Is(put, bucket.ErrWriteLocked) {
 		t.Errorf("deletion %v, put into a deleted bucket: %v", deleted, put)
 	}
@@ -232,7 +215,7 @@ func TestWriteLockIsReleasedAfterCrash(t *testing.T) {
 	try := func() error {
 		return w.Do(time.Minute, func(ctx context.Context) error {
 			return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
-				return putPlain(ctx, n, b)
+				return PutPlain(ctx, n, b)
 			})
 		})
 	}
@@ -254,7 +237,7 @@ func TestDeletionReadsOnlyLockedReplicas(t *testing.T) {
 		mutant, writeMethod, checkMethod string
 		write                            func(context.Context, *node.Node, bucket.Bucket) error
 	}{
-		{"bucket: objects are checked on replicas without the lock", "table.write", "table.list", putPlain},
+		{"bucket: objects are checked on replicas without the lock", "table.write", "table.list", PutPlain},
 		{"bucket: items are checked on replicas without the lock", "k2v.merge", "k2v.has_items", insertPlain},
 	} {
 		for _, mutant := range sched.MutantsToTest(c.mutant) {

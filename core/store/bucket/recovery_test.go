@@ -14,6 +14,7 @@ import (
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/sim/sched"
+	"granary/sim/world"
 )
 
 // recoveryTime is enough for the sweeps to end any interrupted change.
@@ -65,7 +66,7 @@ func tryDeletion(ctx context.Context, s *bucket.Store, b bucket.Bucket) error {
 
 // putObjectStep returns a step of prepareBucket that writes an object.
 func (tc *testCluster) putObjectStep(ctx context.Context, _ *bucket.Store, b bucket.Bucket) error {
-	return putObject(ctx, tc.Machines[1].Node, b)
+	return world.PutPlain(ctx, tc.Machines[1].Node, b)
 }
 
 // prepareBucket runs steps on node 1, and returns the resulting bucket.
