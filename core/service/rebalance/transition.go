@@ -368,9 +368,19 @@ func (m *Migrator) runTransfers(ctx context.Context, queue *transferQueue) error
 
 		m.lock.Lock()
 		done := queue.endTransfer(m.Env.Now(), peer, batch, err)
+		hasVotes := m.pending.Lost && slices.ContainsFunc(batch, m.completesVotes)
 		m.lock.Unlock()
 		m.job.AddDone(int64(done))
+		if hasVotes {
+			m.Registers.FinishVoteCopy()
+		}
 	}
+}
+
+// completesVotes reports whether p holds the Paxos votes, and has been copied from enough sources. The caller must hold
+// m.lock.
+func (m *Migrator) completesVotes(p partitionToCopy) bool {
+	return p.global && p.HasEnoughSources(func(peer rt.NodeID) bool { return m.copied[p.sourceKey(peer)] })
 }
 
 // copyFromPeer copies a batch of partitions from one peer. Their replica sets must all belong to the same

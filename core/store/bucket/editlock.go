@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/cluster/quorum"
@@ -51,6 +52,9 @@ type editLock struct {
 	reserved hlc.Stamp // the version that this holder has stored, or 0 once a write has used it
 	written  bool      // a timestamp has been handed out
 }
+
+// IsEditLock reports whether a Paxos register is an edit lock. See paxos.Config.IsUrgent.
+func IsEditLock(register string) bool { return strings.HasPrefix(register, lockPrefix+editLockPrefix) }
 
 // editLockKey is the context key of the held editLock with this name.
 type editLockKey string

@@ -113,7 +113,7 @@ func decodeNameRecord(value []byte) (nameRecord, error) {
 // name, which any later value must exceed. For an edit lock it returns the version, and for other registers 0. See
 // paxos.Config.Stamp.
 func RegisterStamp(key string, value []byte) hlc.Stamp {
-	if strings.HasPrefix(key, lockPrefix+editLockPrefix) {
+	if IsEditLock(key) {
 		lock, _ := decodeClusterLock(value) // an invalid value has no version
 		return hlc.Stamp(lock.Version)
 	}

@@ -106,7 +106,7 @@ func (r *Registers) handlePrepare(ctx context.Context, _ rt.NodeID, req *prepare
 
 	if req.Ballot == (ballot{}) {
 		err := r.store.View(func(w kv.Reader) (err error) {
-			if err = r.admitVote(w, req.Plan); err == nil {
+			if err = r.admitVote(w, req.Key, req.Plan); err == nil {
 				before, err = loadAcceptorState(w, req.Key)
 			}
 			return err
@@ -147,15 +147,20 @@ func (r *Registers) handleAccept(ctx context.Context, _ rt.NodeID, req *acceptRe
 // forgotten earlier votes, unless too few voters that remember theirs have survived.
 //
 // Errors: migration.ErrOldLayout, migration.ErrSyncing.
-func (r *Registers) admitVote(w kv.Reader, p migration.Plan) error {
+func (r *Registers) admitVote(w kv.Reader, key string, p migration.Plan) error {
 	if _, err := migration.AdmitWrite(r.env, w, p); err != nil {
 		return err
 	}
 	g, _ := migration.ReadGuard(w)
-	if g.Replacement && !p.Salvage || g.Unverified {
+	if g.Replacement && !p.Salvage && !r.mayVoteEarly(key) || g.Unverified {
 		return migration.ErrSyncing
 	}
 	return nil
+}
+
+// mayVoteEarly reports whether a replacement store votes on a register although it is not in sync yet.
+func (r *Registers) mayVoteEarly(key string) bool {
+	return r.hasCopiedVotes.Load() && r.isUrgent != nil && r.isUrgent(key)
 }
 
 // updateAcceptorState durably replaces a register's acceptor state with the result of f, if f returns true. It
@@ -164,7 +169,7 @@ func (r *Registers) updateAcceptorState(ctx context.Context, key string, p migra
 	f func(acceptorState) (acceptorState, bool)) (
 	before acceptorState, err error) {
 	err = r.store.Update(ctx, func(w kv.Writer) (err error) {
-		if err = r.admitVote(w, p); err != nil {
+		if err = r.admitVote(w, key, p); err != nil {
 			return err
 		}
 		if before, err = loadAcceptorState(w, key); err != nil {

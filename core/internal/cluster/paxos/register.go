@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"granary/core/cluster/migration"
@@ -33,14 +34,17 @@ type Topology interface {
 	FetchDocument(context.Context, rt.NodeID) error
 }
 
-// Config holds the dependencies of Registers. All fields except Stamp are required.
+// Config holds the dependencies of Registers. All fields except Stamp and IsUrgent are required.
 type Config struct {
 	Env   rt.Env
 	Store kv.Store
 	Clock *hlc.Clock
 	// Stamp returns the newest HLC timestamp in a value, which the next value must exceed. It is nil if
 	// values contain no timestamps.
-	Stamp    func(key string, value []byte) hlc.Stamp
+	Stamp func(key string, value []byte) hlc.Stamp
+	// IsUrgent selects the registers on which a replacement store votes from FinishVoteCopy on, instead of waiting until
+	// it has all rows and blocks.
+	IsUrgent func(key string) bool
 	Topology Topology
 	Quorum   *quorum.RoundRunner
 	Endpoint *rpc.Endpoint
@@ -58,12 +62,15 @@ type Registers struct {
 	endpoint      *rpc.Endpoint
 	expectedDelay quorum.ExpectedDelay
 	onAccept      func(key string)
+
+	isUrgent       func(key string) bool
+	hasCopiedVotes atomic.Bool
 }
 
 // New returns a node's Registers and installs the acceptor's RPC handlers on the endpoint.
 func New(c Config) *Registers {
 	r := &Registers{env: c.Env, store: c.Store, clock: c.Clock, stamp: c.Stamp, topology: c.Topology,
-		quorum: c.Quorum, endpoint: c.Endpoint, onAccept: func(string) {},
+		quorum: c.Quorum, endpoint: c.Endpoint, onAccept: func(string) {}, isUrgent: c.IsUrgent,
 		expectedDelay: quorum.NewExpectedDelay(c.Env.Self(), c.Endpoint.Connected, c.Topology.HedgeDelay)}
 	rpc.Handle(c.Endpoint, methodPrepare, r.handlePrepare)
 	rpc.Handle(c.Endpoint, methodAccept, r.handleAccept)

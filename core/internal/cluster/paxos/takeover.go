@@ -99,6 +99,10 @@ func (r *Registers) CopyVotesFrom(ctx context.Context, peer rt.NodeID, source mi
 	}
 }
 
+// FinishVoteCopy records that CopyVotesFrom has succeeded for a read quorum of other voters. It lasts until the node
+// stops.
+func (r *Registers) FinishVoteCopy() { r.hasCopiedVotes.Store(true) }
+
 // mergeAcceptorStates raises this voter's promised and accepted ballots to those in states.
 func mergeAcceptorStates(w kv.Writer, states []keyedAcceptorState) error {
 	for _, k := range states {
