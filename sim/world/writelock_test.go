@@ -252,6 +252,7 @@ func TestDeletionReadsOnlyLockedReplicas(t *testing.T) {
 					_ = callee.Env.Sleep(ctx, 300*time.Millisecond)
 				case from == 0 && to == 1 && method == c.writeMethod,
 					from == 1 && to == 2 && method == "table.write",
+					from == 2 && method == "table.pull", // a sync would bring the lock
 					from == 1 && to == 0 && method == c.checkMethod:
 					return errors.New("the test has dropped the request")
 				}
