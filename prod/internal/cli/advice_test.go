@@ -153,7 +153,7 @@ func TestStatusAdvice(t *testing.T) {
 	f.follow("granary layout assign beta --capacity 2G")
 	f.find(`beta +lyon +1.0 GB \(staged: 2.0 GB\)`, "granary status")
 	f.follow("granary alert test phone", "granary bucket notify vault", "granary bucket replicate vault",
-		"granary bucket versioning vault --enable", "granary verify",
+		"granary bucket versioning vault --enable", "granary bucket policy vault", "granary verify",
 		"granary clock confirm "+time.Now().UTC().Format(time.DateOnly))
 	all := slices.DeleteFunc(adviceInSource(t), func(command string) bool {
 		return strings.Contains(command, "merge") // see TestMergeAfterAllNodesWereRestored
