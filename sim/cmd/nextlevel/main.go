@@ -39,7 +39,8 @@ var edits = []struct{ files, pattern, replacement string }{
 	// The new field.
 	{"core/store/bucket/rows.go", `type bucketIncarnation struct {`,
 		"$0 Origin string `cbor:\"999,keyasint,omitempty\"`;"},
-	{"core/store/bucket/store.go", `with\.Live, with\.ID = true, id`, "$0; with.Origin = s.originOfNewBucket(name)"},
+	{"core/store/bucket/store.go", `with\.Incarnation\.ID = true, id`,
+		"$0; with.Incarnation.Origin = s.originOfNewBucket(name)"},
 
 	// The new key layout.
 	{"core/store/bucket/search.go", `r\.Records\(\)`, "(indexReader{$0})"},
