@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -152,12 +153,12 @@ func removePrincipal(raw json.RawMessage, key string) (json.RawMessage, error) {
 		}
 	}
 
-	principal, err := json.Marshal(byType)
+	principal, err := marshalCompact(byType)
 	if err != nil {
 		return nil, err
 	}
 	elements["Principal"] = principal
-	return json.Marshal(elements)
+	return marshalCompact(elements)
 }
 
 // rawDocument is the JSON form of a policy, with each statement preserved as written.
@@ -214,7 +215,7 @@ func (p *Policy) rewriteStatements(bucket string, add []Statement,
 	}
 
 	for _, s := range add {
-		raw, err := json.Marshal(s)
+		raw, err := marshalCompact(s)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
@@ -224,9 +225,19 @@ func (p *Policy) rewriteStatements(bucket string, add []Statement,
 	if d.Statement = kept; len(kept) == 0 {
 		return nil, nil
 	}
-	text, err := json.Marshal(d)
+	text, err := marshalCompact(d)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	return Parse(bucket, string(text))
+}
+
+// marshalCompact is like json.Marshal, but does not escape &, < and >. That would make each of them six times as long,
+// and could push a stored policy over the size limit, so that no statement could be removed from it.
+func marshalCompact(v any) ([]byte, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(v)
+	return bytes.TrimSpace(text.Bytes()), err
 }

@@ -58,3 +58,17 @@ func TestEdit(t *testing.T) {
 		t.Error("a policy that is not understood was edited")
 	}
 }
+
+// Removing a principal never makes a policy longer, so it also works on one that is near the size limit.
+func TestRemovalDoesNotLengthenPolicy(t *testing.T) {
+	p, err := Parse("photos", `{"Version":"2012-10-17","Statement":[{"Effect":"Allow",`+
+		`"Principal":{"AWS":["user/anna","user/ben"]},"Action":"s3:GetObject",`+
+		`"Resource":"arn:aws:s3:::photos/`+strings.Repeat("R&D<>", 100)+`"}]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rest, err := p.WithoutAccessKey("photos", "user/ben")
+	if err != nil || len(rest.Document()) >= len(p.Document()) {
+		t.Errorf("%s became %s, %v", p.Document(), rest.Document(), err)
+	}
+}
