@@ -176,13 +176,15 @@ func TestRetriedWriteLeavesOneVersion(t *testing.T) {
 
 // This is a known limit; see core/store/k2v/DESIGN.md. The first put leaves a copy of its value on each replica, and
 // the second supersedes only the copy that its token covers. The other copy must vanish once the replicas meet.
+// The held messages are those with which a poll and a read would reconcile the copies earlier.
 func TestRetriedItemValueIsSupersededLate(t *testing.T) {
 	const steps = "replicas=2 subject=item state=missing; put c; drop at request 1 of k2v.merge a>b; " +
-		"drop at request 1 of k2v.merge b>a; get a; hold at request 1 of table.fetch a>b; put b"
+		"drop at request 1 of k2v.merge b>a; hold at request 2 of k2v.merge b>a; get b; " +
+		"hold at request 1 of table.fetch b>a; put a"
 	if result := play(t, Options{}, steps); result.Failed() {
 		t.Errorf("after healing: violations %v, error %v", result.Violations, result.Err)
 	}
-	if result := play(t, Options{}, steps+"; get b"); !hasViolation(result, check.ItemSuperseded) {
+	if result := play(t, Options{}, steps+"; get a"); !hasViolation(result, check.ItemSuperseded) {
 		t.Errorf("the documented limit no longer shows: violations %v, error %v", result.Violations, result.Err)
 	}
 }
