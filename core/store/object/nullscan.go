@@ -73,7 +73,7 @@ func (n *nullVersionScan) advance(ctx context.Context) error {
 		return nil
 	})
 	if err == nil && cursor.Tables == len(tables) {
-		n.s.env.Info("finished checking the null versions of this store")
+		n.s.env.Info("finished checking the null versions of this store; any repairs follow")
 	}
 	return err
 }

@@ -189,7 +189,8 @@ func printOutdatedVersions(a *app.App, r *verify.Report) {
 		return
 	}
 	a.Printf("\nThe null version of %s may be outdated: granary 0.1 and 0.2 could lose a conditional write that\n"+
-		"replaced it. Compare it with your own copy. Deleting the version removes this notice.\n",
+		"replaced it. If a read without a version ID returns other content, save that before the key is written\n"+
+		"again. Otherwise compare the version with your own copy. Deleting it removes this notice.\n",
 		display.Count(int(r.Outdated), "object"))
 	t := a.NewTable("BUCKET", "KEY")
 	for _, o := range r.OutdatedKeys {
