@@ -197,7 +197,10 @@ func TestBackupDuringMove(t *testing.T) {
 // checkpoint that it is reading.
 func TestBackupDuringCheckpoints(t *testing.T) {
 	playWithMutants(t, func(s *scene) {
-		a := s.login(0)
+		// Checkpoints go on listing recent changes, which would make stale rows harmless. To this server, all are old.
+		config := s.MailConfig(s.Env, 0, s.Key)
+		config.ConfirmedDate = func() time.Time { return s.Env.Wall().Add(2 * time.Hour) }
+		a := must(mail.New(s.Env, config).Login(s.ctx, world.MailAddress, world.MailPassword))
 		s.add(a, mail.Inbox, "one")
 		inbox := s.open(a, mail.Inbox)
 		inbox.Close()
