@@ -419,7 +419,7 @@ func RegisterTables(r *replica.Registry, writeLocks *bucket.Tables) *Tables {
 		GCHooks: replica.GCHooks[UploadRow]{
 			Newest:    UploadRow.newestStamp,
 			Tombstone: func(u UploadRow) bool { return !u.IsOpen() },
-			Retain:    rows.retainUpload, OnCollect: rows.onAttemptCollect,
+			Retain:    rows.retainUpload, AcceptRetained: true, OnCollect: rows.onAttemptCollect,
 		},
 		TxHooks: replica.TxHooks[UploadRow]{
 			Validate: rows.admitUpload,

@@ -121,6 +121,9 @@ type GCHooks[T any] struct {
 	Above func(T, hlc.Stamp) (above T, left bool)
 	// Retain reports whether other rows of this replica still need a tombstone, which postpones its removal.
 	Retain func(r *Reader, at Address, v T) (bool, error)
+	// AcceptRetained lets anti-entropy restore a missing tombstone below the purge mark if Retain would keep it. Set it
+	// only if Retain's answer shows that this replica cannot have purged the row in a later state.
+	AcceptRetained bool
 	// OnCollect runs in the transaction that removes a collected row. It may merge a part of the row again,
 	// which the next transaction then removes.
 	OnCollect func(tx *Tx, at Address, old T) error

@@ -66,7 +66,7 @@ func (t *typedTable[T]) checkAge(tx *Tx, at Address, old []byte, incoming T, in 
 	}
 
 	// A tombstone that this replica would retain, such as a part of an open upload, was lost and not purged.
-	if t.def.Retain != nil && check.purged {
+	if t.def.AcceptRetained && check.purged {
 		if retained, err := t.def.Retain(&tx.Reader, at, incoming); retained || err != nil {
 			return incoming, in, err
 		}
