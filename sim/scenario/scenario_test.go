@@ -35,7 +35,8 @@ func TestPastDefects(t *testing.T) {
 		want             check.ViolationKind // empty for a panic
 	}{
 		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Lost,
-			scenario: "replicas=3" + missing + "create a; get d; drain a at request 2 of table.paxos a>a"},
+			scenario: "replicas=3 subject=object state=missing seed=3; create a; get d; " +
+				"drain a at request 2 of table.paxos a>a"},
 		{mutant: "conditional: a new replica rules out a fast proposal", want: check.Resurrected,
 			scenario: "replicas=3 subject=object state=live; hold at request 1 of table.resolve_pending d>a; " +
 				"hold at request 1 of table.resolve_pending d>b; shrink c; wait 1s; crash c; release; wait 10s; " +
@@ -79,7 +80,7 @@ func TestPastDefects(t *testing.T) {
 				"delay 50% of requests of table.paxos,table.write,k2v. abcd>b by 2m0s; " +
 				"load put,create,remove,inspect,create,create,remove,put over 394ms"},
 		{mutant: "conditional: listings ignore additional rows", want: check.ListMissing,
-			scenario: "replicas=2 subject=locked state=live more-keys=15 seed=690; " +
+			scenario: "replicas=2 subject=locked state=live more-keys=15 seed=84; " +
 				"delay 50% of requests of table.,k2v.merge,cluster.gossip abc>a by 2m0s; " +
 				"lose 26% of messages of table.paxos,table.write,table.fetch,table.list,k2v. abc>abc " +
 				"per callee and 116ms; load put,delete,create,get,inspect,create,create,remove,delete over 997ms"},
