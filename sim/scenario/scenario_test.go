@@ -69,7 +69,7 @@ func TestPastDefects(t *testing.T) {
 		{mutant: "revert: a ballot repeats an old change", want: check.Diverged,
 			scenario: "replicas=4 subject=locked state=expired; restore b; stall d; remove b"},
 		{mutant: "revert: a new replica repeats an old change", want: check.Diverged,
-			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=103; " +
+			scenario: "replicas=2 subject=object state=purging more-keys=15 seed=3; " +
 				"delay 80% of replies of table.,k2v. c>abc by 1s; shrink b; " +
 				"load delete,replace,follow,create,create,remove,put over 5.193s; wait 20ms; stall b; wait 5.868s; " +
 				"heal; clear; wait purge; lose 40% of requests of " +
