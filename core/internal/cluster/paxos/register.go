@@ -42,8 +42,8 @@ type Config struct {
 	// Stamp returns the newest HLC timestamp in a value, which the next value must exceed. It is nil if
 	// values contain no timestamps.
 	Stamp func(key string, value []byte) hlc.Stamp
-	// IsUrgent selects the registers on which a replacement store votes from FinishVoteCopy on, instead of waiting until
-	// it has all rows and blocks.
+	// IsUrgent selects the registers on which a replacement store votes from FinishVoteCopy on, instead of waiting
+	// until it has all rows and blocks.
 	IsUrgent func(key string) bool
 	Topology Topology
 	Quorum   *quorum.RoundRunner
