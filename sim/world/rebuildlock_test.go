@@ -15,7 +15,8 @@ import (
 // must be revocable meanwhile.
 func TestRevocationDuringRebuild(t *testing.T) {
 	for _, mutant := range sched.MutantsToTest("edit lock: a rebuild blocks revocations") {
-		o := DefaultOptions(1, netsim.UniformTopology("pair", 2, 1, netsim.Path{Delay: time.Millisecond}, netsim.Path{}))
+		link := netsim.Path{Delay: time.Millisecond}
+		o := DefaultOptions(1, netsim.UniformTopology("pair", 2, 1, link, netsim.Path{}))
 		o.Replicas, o.Partitions = 2, 4
 		w, c := withBucket(t, o, mutant)
 		c.putBlockObjects(3)
