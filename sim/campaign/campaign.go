@@ -65,7 +65,7 @@ func (s *Summary) Add(r *Result) {
 // String returns the summary on one line.
 func (s *Summary) String() string {
 	var faults []string
-	for _, f := range fault.Kinds() {
+	for _, f := range append(fault.Kinds(), fault.OperatorSteps()...) {
 		if n := s.Faults[f.Kind]; n > 0 {
 			faults = append(faults, fmt.Sprintf("%d %s", n, f.Kind))
 		}

@@ -33,6 +33,9 @@ const firstVersionsOpID = 1 << 22
 // and a sixth of those have no faults. With Options.Swarm, most seeds yield a focused plan instead.
 func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
+	if o.Operators {
+		return p
+	}
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
 	return p
@@ -46,6 +49,10 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 	if o.Focus != "" {
 		p.Config.Topic = o.Focus
 		findTopic(o.Focus).draw(p, stream)
+		return p
+	}
+	if o.Operators {
+		p.drawOperatorPlan(stream)
 		return p
 	}
 	if o.Mail {
@@ -138,6 +145,7 @@ func (o *Options) commandFlags() (s string) {
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}, {o.Clocks, " -clocks"},
 		{o.SmallDisks, " -small-disks"}, {o.Replicas > 0, fmt.Sprint(" -replicas ", o.Replicas)},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
+		{o.Operators, " -operators"},
 		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {
 			s += f.text

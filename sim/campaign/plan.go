@@ -118,6 +118,8 @@ type Config struct {
 	Disaster Disaster `json:"disaster,omitzero"`
 	// SmallDisks is the zero value unless the nodes run out of space.
 	SmallDisks SmallDisks `json:"smalldisks,omitzero"`
+	// Operators is the zero value unless the plan's operator steps need a particular cluster.
+	Operators Operators `json:"operators,omitzero"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
@@ -163,6 +165,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 		w.LifecycleDay = shortDay
 	}
 	c.Erasure.applyTo(&w)
+	c.Operators.applyTo(&w)
 	w.Capacity = cmp.Or(uint64(c.SmallDisks.Capacity), w.Capacity)
 	if c.SSD {
 		w.Disk = disk.SSDTiming()

@@ -72,6 +72,9 @@ type Options struct {
 	// Focus, if not empty, is one of Topics. Every plan then exercises that feature, and the other options that
 	// shape plans are ignored.
 	Focus string
+	// Operators selects focused plans with operator steps, on one to five nodes. The other options that shape plans
+	// are ignored.
+	Operators bool
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
 	// mail, identities, households and rollbacks have none.
 	Disaster bool
@@ -533,8 +536,10 @@ func (sim *simulation) awaitConvergence() (left []check.Violation, err error) {
 }
 
 // staysConsistent is the set of destructive faults after which the integrity check must still pass: a lost
-// store is empty, corrupt rows are repaired, and an old image contains all data that was synced.
-var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true}
+// store is empty, corrupt rows are repaired, an old image contains all data that was synced, and a restore compares
+// its snapshot with the disks.
+var staysConsistent = map[fault.Kind]bool{fault.LostStore: true, fault.RowRot: true, fault.Rollback: true,
+	fault.RestoreSnapshot: true}
 
 // checkIntegrity runs "granary check" on every node and then checks for leaked rows and blocks. It ignores
 // the findings on nodes whose blocks a fault has damaged, because those blocks may not have been repaired

@@ -35,7 +35,7 @@ func (e Event) schedule(s *sched.Sched, t netsim.Topology, begin func(Event)) {
 func (e Event) aimedAt(t netsim.Topology, name string) Event {
 	f, _ := e.Kind.lookupInfo()
 	switch own := t.ZoneOf(name).Name; {
-	case f.Destructive || e.Kind == LayoutChange:
+	case f.Destructive || e.Kind == LayoutChange || e.Kind == RevertLayout:
 	case f.target == node:
 		e.On = name
 	case f.target == zone, f.target == zonePair && e.To != own:

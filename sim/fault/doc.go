@@ -7,7 +7,8 @@
 //	AFTER KIND ON[>TO] [AMOUNT] for HOW-LONG
 //
 // for example "1.5s latency a>b 200ms for 4s". A permanent fault is written "for good" and lasts until
-// [Injector.HealAll]. [Kinds] lists the fault kinds and the meaning of their amounts.
+// [Injector.HealAll]. [Kinds] lists the fault kinds and the meaning of their amounts, and [OperatorSteps]
+// lists the commands of operators, which are written in the same way.
 //
 // Most kinds apply to any system. An [Extension] implements the others, and limits data loss to what its
 // system claims to survive; package world has the extension for granary.

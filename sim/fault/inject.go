@@ -65,6 +65,11 @@ func Start(c *machine.Cluster, plan []Event, x Extension) *Injector {
 // Counts returns the number of faults of each kind that have happened.
 func (in *Injector) Counts() map[Kind]int { return in.counts }
 
+// IsActive reports whether a fault of the given kind and target has begun and not yet ended.
+func (in *Injector) IsActive(k Kind, on string) bool {
+	return slices.ContainsFunc(in.active, func(a *activeFault) bool { return a.Kind == k && a.On == on })
+}
+
 // beginFault starts a fault. The fault is skipped if healing has begun, if its target does not exist, or if
 // too many stores would be lost at once.
 func (in *Injector) beginFault(e Event) {

@@ -155,11 +155,12 @@ func (k Kind) CutsPower() bool {
 
 // lookupInfo returns the description of a fault kind, and false if the kind is unknown.
 func (k Kind) lookupInfo() (KindInfo, bool) {
-	i := slices.IndexFunc(kinds, func(f KindInfo) bool { return f.Kind == k })
-	if i < 0 {
-		return KindInfo{}, false
+	for _, list := range [][]KindInfo{kinds, operatorSteps} {
+		if i := slices.IndexFunc(list, func(f KindInfo) bool { return f.Kind == k }); i >= 0 {
+			return list[i], true
+		}
 	}
-	return kinds[i], true
+	return KindInfo{}, false
 }
 
 // ValueFlipsMax is the number of bit flips of a RowRot fault that affect values; further flips affect keys. A

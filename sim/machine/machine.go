@@ -201,8 +201,14 @@ func (m *Machine) Backup() Backup { return Backup{m.KV.Copy(), m.Disk.CopyDurabl
 
 // RollBack restores a machine's metadata store and disk from b. The process must be down or stopping.
 func (c *Cluster) RollBack(h Host, b Backup) {
+	c.RollBackMetadata(h, b.KV)
+	h.machine().Disk.Restore(b.Disk)
+}
+
+// RollBackMetadata restores a machine's metadata store from a copy, and leaves its disk as it is. The process must be
+// down or stopping.
+func (c *Cluster) RollBackMetadata(h Host, store *memkv.DiskImage) {
 	m := h.machine()
 	m.finishStop()
-	m.KV = b.KV.Copy()
-	m.Disk.Restore(b.Disk)
+	m.KV = store.Copy()
 }

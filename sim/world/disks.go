@@ -3,6 +3,7 @@ package world
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"granary/core/rt"
 	"granary/core/store/block"
@@ -38,11 +39,66 @@ func (m *Machine) openDisks(env rt.Env, open func(*disk.Image) (block.Disk, erro
 	var members []local.MemberDisk
 	for i, image := range m.Disks() {
 		d, err := open(image)
-		if err != nil {
+		member := local.MemberDisk{ID: m.diskID(i), Name: m.diskID(i), Disk: d, Weight: diskWeight}
+		if err != nil && image == m.Disk {
 			return nil, err
 		}
-		name := fmt.Sprintf("%s-%d", m.Name, i)
-		members = append(members, local.MemberDisk{ID: name, Name: name, Disk: d, Weight: 1 << 40})
+		if err != nil {
+			member.Disk, member.Failed = nil, err
+		}
+		members = append(members, member)
 	}
 	return array.New(env, members)
+}
+
+const (
+	// diskWeight is the weight of every disk in a machine's array.
+	diskWeight = 1 << 40
+	// diskProbeInterval is the time between two checks of whether a disk is connected.
+	diskProbeInterval = time.Second
+)
+
+// diskID returns the ID and name of the disk with index i in Disks.
+func (m *Machine) diskID(i int) string { return fmt.Sprintf("%s-%d", m.Name, i) }
+
+// lastDisk returns the disk that disconnectLastDisk affects.
+func (m *Machine) lastDisk() *disk.Image { return m.Disks()[len(m.extraDisks)] }
+
+// usesLastDisk reports whether the machine's node is up and has its last disk online.
+func (m *Machine) usesLastDisk() bool {
+	return !m.Down() && m.diskArray.MemberDisks()[len(m.extraDisks)].Failed == nil
+}
+
+// disconnectLastDisk makes all I/O on the last of the machine's disks fail, until its Dead field is cleared. It does
+// nothing if the machine has only one disk, or during a restore, which refuses to run without all disks.
+func (m *Machine) disconnectLastDisk() {
+	if len(m.extraDisks) == 0 || m.restoredSnapshot == m.KV {
+		return
+	}
+	m.lastDisk().Dead = true
+	if !m.probesDisk && !m.Down() {
+		m.startDiskProbe()
+	}
+	m.probesDisk = true
+}
+
+// startDiskProbe starts a task of the running node that takes the last disk offline when it is disconnected, and
+// reopens it when it returns, as the daemon does.
+func (m *Machine) startDiskProbe() {
+	env, disks, image, id := m.Env, m.diskArray, m.lastDisk(), m.diskID(len(m.extraDisks))
+	env.Go("probe disk", func() {
+		for env.Sleep(env.Background(), diskProbeInterval) == nil {
+			if image.Dead {
+				disks.TakeOffline(id, block.ErrDisk)
+				continue
+			}
+			if m.usesLastDisk() {
+				continue
+			}
+			if d, err := disk.Open(env, image); err == nil {
+				disks.BringOnline(id, d, diskWeight)
+				env.Sometimes("an offline disk returned", true)
+			}
+		}
+	})
 }

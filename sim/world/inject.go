@@ -14,18 +14,21 @@ import (
 )
 
 // Faults executes a fault plan on a World. It is granary's fault.Extension: it corrupts rows, changes the
-// layout, rejoins machines that lost their store, and lets only one store be lost at a time.
+// layout, runs the steps of operators, rejoins machines that lost their store, and lets only one store be lost at a
+// time.
 type Faults struct {
 	*fault.Injector
 	w *World
 	// the machine that most recently lost or rolled back its store; it may still be catching up
 	recovering    *Machine
 	operatorTasks int // number of simulated operator tasks in progress
+	// snapshots holds the snapshot of each restore step that has begun.
+	snapshots map[fault.Event]metadataSnapshot
 }
 
 // InjectFaults schedules the events of a plan, relative to the current virtual time.
 func (w *World) InjectFaults(plan []fault.Event) *Faults {
-	f := &Faults{w: w}
+	f := &Faults{w: w, snapshots: map[fault.Event]metadataSnapshot{}}
 	f.Injector = fault.Start(w.Cluster, plan, f)
 	return f
 }
@@ -63,6 +66,8 @@ func (f *Faults) Begin(e fault.Event, host *machine.Machine, r *rand.Rand) {
 			return c.StageRole(ctx, layout.Role{Node: m.ID, Zone: layout.ZoneName(m.Zone),
 				Capacity: uint64(e.Amount) << 30})
 		})
+	default:
+		f.beginOperatorStep(e, m, r)
 	}
 }
 
@@ -87,6 +92,8 @@ func (f *Faults) End(e fault.Event, host *machine.Machine) {
 			f.w.Env.Sometimes("a layout was applied under faults", err == nil && after > before)
 			return err
 		})
+	default:
+		f.endOperatorStep(e, m)
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"granary/core/s3/lifecycle"
 	"granary/core/service/alert"
 	"granary/core/store/block"
+	"granary/core/store/block/array"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/table"
@@ -81,6 +82,9 @@ type Options struct {
 	TrimDelay               time.Duration
 	// Partitions is the number of partitions; 0 means that of layout.DefaultParams.
 	Partitions int
+	// PreviousLevel makes FormCluster create the cluster at the feature level before membership.LevelMax, as after a
+	// rolling upgrade that has not been finished.
+	PreviousLevel bool
 	// Capacities overrides Capacity for single machines, by name.
 	Capacities map[string]uint64
 	// Intercept, if not nil, is the rpc.Config.Intercept of all nodes. It runs in a task of the machine to.
@@ -120,10 +124,14 @@ type Machine struct {
 	Snapshots int
 
 	extraDisks []*disk.Image
+	diskArray  *array.Array // of the latest incarnation, if the machine has several disks
+	probesDisk bool         // set by disconnectLastDisk
 	destroyed  bool
 	// restoredSnapshot is the store that RollBackToSnapshot installed, until it has been given a new identity. A fault
 	// may replace the store before that.
 	restoredSnapshot *memkv.DiskImage
+	// awaitsRelease is set while the recovery hold of a restore step does not end by itself.
+	awaitsRelease bool
 }
 
 // Region is the region of the S3 endpoints of every world.
@@ -154,6 +162,9 @@ func New(o Options) (*World, error) {
 	for _, host := range c.Machines {
 		m := &Machine{Machine: host}
 		m.Program.Level = membership.LevelMax
+		if o.PreviousLevel && len(w.Machines) == 0 {
+			m.Program.Level-- // a cluster starts at the level of its founder
+		}
 		for range o.ExtraDisks {
 			image := disk.NewImage()
 			image.Timing, image.NoSync = o.Disk, o.NoSync
@@ -186,6 +197,12 @@ func (w *World) startNode(m *Machine, env *sched.Env) error {
 	n.Merger().EnableSnapshots(m.takeSnapshot)
 	n.Start()
 	m.Node = n
+	if m.probesDisk {
+		m.startDiskProbe()
+	}
+	if m.awaitsRelease {
+		n.RestoreReferences() // as the daemon does while a hold needs an operator
+	}
 	return nil
 }
 
@@ -207,6 +224,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.diskArray, _ = d.(*array.Array)
 	var store kv.Store = memkv.Open(env, m.KV, memkv.Options{
 		Latency: func(writes int, _ int64) time.Duration {
 			return w.opts.CommitLatency + m.SyncDelay + time.Duration(writes)*m.WriteDelay
@@ -420,9 +438,19 @@ func (w *World) addMember(ctx context.Context, i int, m *Machine) error {
 	if params.Replicas = w.opts.Replicas; len(w.Machines) < layout.ReplicasMax {
 		params.Replicas = len(w.Machines) + 1
 	}
-	return w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) error {
+	err := w.WithCluster(ctx, m, func(ctx context.Context, c *membership.Cluster) error {
 		return c.Bootstrap(ctx, params, role)
 	})
+	if err != nil || !w.opts.PreviousLevel {
+		return err
+	}
+
+	m.Program.Level = membership.LevelMax
+	w.Restart(m, m.Env)
+	for m.Down() && err == nil {
+		err = w.Env.Sleep(ctx, time.Second)
+	}
+	return err
 }
 
 // initialRole returns a machine's role in the first layout.

@@ -306,6 +306,7 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 		}
 		n, err := m.Tables.Store.DropMovedRows(ctx, r.First, r.Last, version, dropRowsMax)
 		m.Env.Count("rebalance_dropped_rows_total", float64(n))
+		m.Env.Sometimes("a newer layout interrupted a drop", total > 0 && errors.Is(err, migration.ErrOldLayout))
 		if total += n; err != nil || n < dropRowsMax {
 			return total, err
 		}
