@@ -70,6 +70,12 @@ func (i *Image) BreakSector(h block.Hash) bool {
 	return true
 }
 
+// HasBadSector reports whether BreakSector has made the file under h unreadable.
+func (i *Image) HasBadSector(h block.Hash) bool {
+	n := i.lookupInode(h)
+	return n != nil && n.badSector
+}
+
 // misdirectPage simulates a misdirected write: one page of the new inode n lands in a random existing file
 // and is zeroed in n. It returns false if there is no other file.
 func (i *Image) misdirectPage(r *rand.Rand, n *inode) bool {

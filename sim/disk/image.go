@@ -35,6 +35,9 @@ type Image struct {
 	// OnChange, if not nil, is called whenever a Write or Remove has become visible, and when a Write is
 	// misdirected. It must not block.
 	OnChange func(block.Hash)
+	// OnDiscard, if not nil, is called after a Write has replaced a file, or a Remove has deleted one, with the
+	// previous content. It is not called for a file with a bad sector. It must not block.
+	OnDiscard func(h block.Hash, old []byte)
 
 	files    *btree.BTreeG[*dirEntry]
 	dirty    [256][]*dirEntry // files with unsynced changes, by directory, oldest change first
@@ -121,11 +124,15 @@ func (i *Image) setCachedInode(h block.Hash, to *inode) {
 	if f.cached != nil {
 		i.used -= allocatedBytes(len(f.cached.data))
 	}
+	old := f.cached
 	i.changes++
 	f.cached = to
 	f.pending = append(f.pending, dirChange{i.changes, to})
 	if i.OnChange != nil {
 		i.OnChange(h)
+	}
+	if i.OnDiscard != nil && old != nil && !old.badSector {
+		i.OnDiscard(h, old.data)
 	}
 }
 

@@ -53,7 +53,9 @@ type snapshot struct {
 type DiskImage struct {
 	durable  snapshot
 	inFlight snapshot // result of the commit in progress, if its tree is non-nil
-	owner    *Store
+	// inFlightKeys lists the keys that the commit in progress writes or deletes, if Options.OnDurable is set.
+	inFlightKeys [][]byte
+	owner        *Store
 	// flippedKeys maps records to their corrupted keys; see FlipKeyBitFrom.
 	flippedKeys map[*record][]byte
 }
@@ -131,6 +133,10 @@ type Options struct {
 	// OnCommit, if not nil, is called for each key that a commit has written or deleted, once the whole commit is
 	// durable. It must not block or use the store.
 	OnCommit func(key []byte)
+	// OnDurable, if not nil, is called once for each commit that has become durable, with the previous content of the
+	// image and the keys that the commit has written or deleted. Unlike OnCommit, it is also called by an Open that
+	// recovers the commit in flight. It must not block, use the store or retain keys.
+	OnDurable func(before kv.Reader, keys [][]byte)
 }
 
 // Store implements kv.Store over a DiskImage.
@@ -150,7 +156,7 @@ type Store struct {
 func Open(env rt.Env, image *DiskImage, opts Options) *Store {
 	if image.inFlight.tree != nil {
 		if survives := env.Buggify("kv: the commit in flight survives the crash", 0.5); survives {
-			image.durable = image.inFlight
+			image.finishCommit(opts.OnDurable)
 		}
 		image.inFlight = snapshot{}
 	}
@@ -160,6 +166,15 @@ func Open(env rt.Env, image *DiskImage, opts Options) *Store {
 	s.size.Store(s.visible.bytes)
 	s.committer = group.New(env, (*engine)(s), opts.OnFailure)
 	return s
+}
+
+// finishCommit makes the commit in progress durable.
+func (i *DiskImage) finishCommit(onDurable func(before kv.Reader, keys [][]byte)) {
+	before := i.Reader()
+	i.durable, i.inFlight = i.inFlight, snapshot{}
+	if onDurable != nil {
+		onDurable(before, i.inFlightKeys)
+	}
 }
 
 // View implements kv.Store.
@@ -222,7 +237,10 @@ func (e *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 		rt.Break("kv image opened again while a store still commits to it")
 	}
 	next := e.applyWrites(writes)
-	e.image.inFlight = next
+	e.image.inFlight, e.image.inFlightKeys = next, e.image.inFlightKeys[:0]
+	if e.opts.OnDurable != nil {
+		writes.Each(func(w overlay.Write) { e.image.inFlightKeys = append(e.image.inFlightKeys, w.Key) })
+	}
 	if e.opts.Latency != nil {
 		if d := e.opts.Latency(writes.Len(), writes.Bytes()); d > 0 {
 			if err := e.env.Sleep(ctx, d); err != nil {
@@ -237,7 +255,7 @@ func (e *engine) Commit(ctx context.Context, writes *overlay.Overlay) error {
 		}
 	}
 
-	e.image.durable, e.image.inFlight = next, snapshot{}
+	e.image.finishCommit(e.opts.OnDurable)
 	if e.opts.OnCommit != nil {
 		writes.Each(func(w overlay.Write) { e.opts.OnCommit(w.Key) })
 	}
