@@ -5,29 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"granary/sim/check"
 	"granary/sim/sched"
 	"granary/sim/world"
 )
-
-const (
-	// leakCheckInterval is the interval between leak checks. Garbage that remains after leakChecksMax checks
-	// counts as leaked, which allows for several GC rounds and all reference lookups.
-	leakCheckInterval = 20 * time.Second
-	leakChecksMax     = 60
-	// checksPerScrub is the number of leak checks between two scrubs of all disks.
-	checksPerScrub = 15
-)
-
-// startScrubs starts a scrub of blocks and rows on every running node, to detect corruption caused by faults.
-func startScrubs(w *world.World) {
-	for _, m := range w.Machines {
-		if !m.Down() {
-			m.Node.BlockRepair().StartScrub()
-			m.Node.Tables().Repairer.StartScrub()
-		}
-	}
-}
 
 // scrubRoundsMax bounds the rounds of scrubAndSettle. One restart corrects all damaged keys of a node.
 const scrubRoundsMax = 3
@@ -37,7 +17,7 @@ const scrubRoundsMax = 3
 func scrubAndSettle(w *world.World, duration time.Duration) error {
 	for range scrubRoundsMax {
 		before := machineEnvs(w)
-		startScrubs(w)
+		w.StartScrubs()
 		if err := w.Sched.Run(duration); err != nil {
 			return err
 		}
@@ -54,25 +34,4 @@ func machineEnvs(w *world.World) (envs []*sched.Env) {
 		envs = append(envs, m.Env)
 	}
 	return envs
-}
-
-// awaitNoLeaks runs a healed, idle cluster until its garbage is collected, and returns any remaining leaks or
-// missing data.
-func awaitNoLeaks(w *world.World) ([]check.Violation, error) {
-	for attempt := 0; ; attempt++ {
-		if attempt%checksPerScrub == 0 {
-			startScrubs(w)
-		}
-		all, err := w.Inventories()
-		if err != nil {
-			return nil, fmt.Errorf("take the inventory after healing: %w", err)
-		}
-		left := check.Leaks(all)
-		if len(left) == 0 || attempt == leakChecksMax {
-			return left, nil
-		}
-		if err := w.Sched.Run(leakCheckInterval); err != nil {
-			return nil, err
-		}
-	}
 }

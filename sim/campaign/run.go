@@ -557,7 +557,7 @@ func (sim *simulation) checkIntegrity() error {
 	if err != nil {
 		return err
 	}
-	left, err := awaitNoLeaks(sim.w)
+	left, err := sim.w.AwaitNoLeaks()
 	sim.Violations = append(sim.Violations, left...)
 
 	// The row scrub repairs what both checks look for. It has work only if a node regains a partition between two

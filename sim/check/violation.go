@@ -48,6 +48,12 @@ const (
 	Inconsistent ViolationKind = "unsound store"
 	// Leaked means that garbage remains, or needed data is missing, at the end of the run.
 	Leaked ViolationKind = "leak"
+	// Destroyed means that a node dropped the last row, content or block file from which a version was recoverable.
+	Destroyed ViolationKind = "data destroyed"
+	// Incomplete means that a replica of an idle cluster lacks something that the layout assigns to it.
+	Incomplete ViolationKind = "replica is incomplete"
+	// Contradictory means that two records of the same fact disagree in an idle cluster.
+	Contradictory ViolationKind = "records contradict each other"
 	// DuplicateBlock means that a replica received a block twice in a run without faults.
 	DuplicateBlock ViolationKind = "block received twice"
 	// FalseAlarm means that a node reported a missing block in a run without faults.
@@ -72,7 +78,7 @@ func (v Violation) String() string {
 func (v Violation) isPerKeyReadViolation() bool {
 	switch v.Kind {
 	case NonMonotonic, WrongBytes, LockViolated, ListMalformed, Unreadable, Diverged, Inconsistent,
-		FailedAfterHealing, Leaked, NotLinearizable:
+		FailedAfterHealing, Leaked, NotLinearizable, Destroyed, Incomplete, Contradictory:
 		return false
 	}
 	return v.Key != ""

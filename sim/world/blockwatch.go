@@ -12,9 +12,6 @@ import (
 	"granary/sim/disk"
 )
 
-// blockViolationsMax bounds the violations that a BlockWatcher records, since one defect affects many blocks.
-const blockViolationsMax = 10
-
 // BlockWatcher checks the redundancy of each block whenever any machine changes its file, its presence record or
 // one of its references. It reads the disks and stores directly, including those of machines that are down.
 //
@@ -144,7 +141,7 @@ func (b *BlockWatcher) checkBlock(h block.Hash) {
 	if domains := b.failureDomains(h); needed {
 		found = append(found, check.BlockRedundant(state, domains, standard)...)
 	}
-	if len(found) > 0 && !watched.reported && len(b.Violations) < blockViolationsMax {
+	if len(found) > 0 && !watched.reported && len(b.Violations) < violationsMax {
 		watched.reported = true
 		found[0].Text = "at " + b.w.Sched.Now().String() + ", " + found[0].Text
 		b.Violations = append(b.Violations, found[0])
@@ -230,5 +227,5 @@ func (b *BlockWatcher) CheckPlacement() (all []check.Violation, coded int) {
 			coded++
 		}
 	}
-	return all[:min(len(all), blockViolationsMax)], coded
+	return all[:min(len(all), violationsMax)], coded
 }

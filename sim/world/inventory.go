@@ -25,7 +25,7 @@ func (w *World) Inventories() ([]check.NodeInventory, error) {
 			continue
 		}
 		h, err := m.takeInventory(m.Node)
-		if w.opts.GC.WriteMax > 0 && err == nil {
+		if w.collectsGarbage() && err == nil {
 			err = inventory.ForEachRow(m.Node.Tables().Store, func(s inventory.RowSummary) {
 				if s.Tombstone {
 					h.Orphans = append(h.Orphans, fmt.Sprintf("tombstone %.80x", s.Key))

@@ -48,6 +48,7 @@ func TestUpgradeRepairsOrReportsNullVersions(t *testing.T) {
 	c.putVersioning("Suspended")
 	c.loseWriteToTagging("/photos/kept")
 	c.loseWriteToTagging("/photos/lost")
+	c.expectAtRest(nil, "the object row has")
 	c.putVersioning("Enabled")
 	c.expect(200, "PUT", "/photos/lost", []byte("next"))
 
@@ -64,7 +65,5 @@ func TestUpgradeRepairsOrReportsNullVersions(t *testing.T) {
 	if want := []verify.ObjectName{{Bucket: "photos", Key: "lost"}}; !slices.Equal(r.OutdatedKeys, want) {
 		t.Errorf("outdated null versions: %v, want %v", r.OutdatedKeys, want)
 	}
-	if found := findReplicaDifferences(t, w); len(found) > 0 {
-		t.Errorf("the replicas differ: %v", found)
-	}
+	c.expectAtRest(nil, "")
 }

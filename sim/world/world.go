@@ -149,6 +149,8 @@ type World struct {
 	LostDisks map[string][]nodeinfo.DiskFault
 	opts      Options
 	watcher   *BlockWatcher // nil until WatchBlocks is called
+
+	destruction *DestructionWatcher // nil until WatchDestruction is called
 }
 
 // New creates the machines and boots their nodes, without forming a cluster. The caller must close the world.
@@ -219,6 +221,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 	}
 	d, err := m.openDisks(env, func(image *disk.Image) (block.Disk, error) {
 		image.OnChange = func(h block.Hash) { w.watcher.onFileChange(h) }
+		image.OnDiscard = func(h block.Hash, old []byte) { w.destruction.onDiscard(m, image, h, old) }
 		return disk.Open(env, image)
 	})
 	if err != nil {
@@ -231,6 +234,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		},
 		Sync:      m.SyncError,
 		OnCommit:  func(key []byte) { w.watcher.onCommit(m, key) },
+		OnDurable: func(before kv.Reader, keys [][]byte) { w.destruction.onCommit(m, before, keys) },
 		OnFailure: func(err error) { w.onStoreFailure(m, env, err) },
 	})
 	if w.opts.wrapStore != nil {
