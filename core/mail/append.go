@@ -127,7 +127,7 @@ func (a *appender) addEntries(ctx context.Context, entries []messageEntry, prepa
 		return err
 	})
 
-	for part := range slices.Chunk(entries, claimBatchMax) {
+	for part := range slices.Chunk(entries, claimBatchLimit(a.env)) {
 		var first UID
 		if first, err = a.enqueueRequest(part, ready).Get(ctx); errors.Is(err, errConflict) {
 			if _, err = ready.Get(ctx); err == nil {
@@ -188,12 +188,17 @@ func (a *appender) startWorker() {
 	})
 }
 
+// claimBatchLimit returns the maximum number of messages in one UID claim.
+func claimBatchLimit(env rt.Env) int {
+	return env.BatchLimit("mail: messages per claim", claimBatchMax)
+}
+
 // nextBatch dequeues a batch of append requests and returns it with its total number of entries. If the queue
 // is empty, it returns nil and the worker must exit.
 func (a *appender) nextBatch() (batch []*appendRequest, n int) {
 	a.lock.Lock()
 	defer a.lock.Unlock()
-	for len(a.waiting) > 0 && n+len(a.waiting[0].entries) <= claimBatchMax {
+	for len(a.waiting) > 0 && n+len(a.waiting[0].entries) <= claimBatchLimit(a.env) {
 		n += len(a.waiting[0].entries)
 		batch, a.waiting = append(batch, a.waiting[0]), a.waiting[1:]
 	}

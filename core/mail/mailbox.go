@@ -320,7 +320,7 @@ func (m *Mailbox) logChanges(ctx context.Context, pick func(*View) UIDSet, newRe
 		return nil, err
 	}
 	defer m.mutex.Unlock()
-	for part := range slices.Chunk(pick(m.View()), rangesMax) {
+	for part := range slices.Chunk(pick(m.View()), m.env.BatchLimit("mail: UID ranges per log row", rangesMax)) {
 		if err := m.logChange(ctx, newRecord(part)); err != nil {
 			return nil, err
 		}

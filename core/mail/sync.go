@@ -211,7 +211,7 @@ func (m *Mailbox) repairOrPublish(ctx context.Context, t logTail) error {
 
 	if late := t.lateMessages(m.base, v); len(late) > 0 {
 		m.env.Sometimes("mail late message filed again", true)
-		return m.renumberLateMessages(ctx, min(len(late), claimBatchMax))
+		return m.renumberLateMessages(ctx, min(len(late), claimBatchLimit(m.env)))
 	}
 
 	m.lastReplay = replayResult{m.base, t, v}

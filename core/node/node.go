@@ -378,7 +378,7 @@ func (n *Node) createIdentitiesAndBuckets(rows *tableSet) {
 			return n.buckets.RemovePrincipal(ctx, id, principals)
 		}})
 
-	objects := object.BucketDeleter{Tables: n.tables, Rows: rows.objects, Clock: n.clock}
+	objects := object.BucketDeleter{Env: env, Tables: n.tables, Rows: rows.objects, Clock: n.clock}
 	n.buckets = bucket.New(bucket.Config{Env: env, Tables: n.tables, Rows: rows.buckets, Registers: n.registers,
 		Clock: n.clock, Group: n.group, Identities: n.identities, RequireFeature: n.cluster.RequireFeature,
 		Reservations: []bucket.Reservation{mailReservation},

@@ -101,6 +101,13 @@ type Env interface {
 	//
 	// Source: FoundationDB.
 	Buggify(name string, p float64) bool
+	// BatchLimit returns the value of the named batch, page or message limit. In production that is always
+	// production. A simulation may lower it to as little as 1, so that a few rows take several batches. The value is
+	// the same on all nodes, and throughout a run. It is not for limits that clients can observe as errors, and the
+	// receiver of a message must still accept the production value. It never blocks or yields.
+	//
+	// Source: FoundationDB's knobs.
+	BatchLimit(name string, production int) int
 	// Sometimes records that the named rare state was reached, if cond is true. It is a no-op in production.
 	Sometimes(name string, cond bool)
 	// Always asserts that cond holds. In production a violation is logged and counted; in the simulator it

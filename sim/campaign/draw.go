@@ -38,6 +38,7 @@ func DrawPlan(seed uint64, o Options) *Plan {
 	}
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
+	p.Config.TinyLimits = p.Config.TinyLimits || o.TinyLimits
 	return p
 }
 
@@ -146,7 +147,8 @@ func (o *Options) commandFlags() (s string) {
 		{o.SmallDisks, " -small-disks"}, {o.Replicas > 0, fmt.Sprint(" -replicas ", o.Replicas)},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
 		{o.Operators, " -operators"},
-		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.Focus != "", " -focus " + o.Focus}} {
+		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.TinyLimits, " -tiny-limits"},
+		{o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {
 			s += f.text
 		}

@@ -106,6 +106,8 @@ type Config struct {
 	StartTime time.Duration `json:"starttime,omitempty"`
 	// Scan sizes the work of listings; the zero value selects the limits of production.
 	Scan table.ScanLimits `json:"scan,omitzero"`
+	// TinyLimits lowers the batch, page and message limits of the nodes; see sched.Options.
+	TinyLimits bool `json:"tinylimits,omitempty"`
 	// Webhook sends the event notifications of all buckets to two webhooks.
 	Webhook bool `json:"webhook,omitempty"`
 	// Replication replicates all buckets to an external store.
@@ -153,7 +155,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 	w := world.DefaultOptions(p.Seed, t)
 	w.Sched.Shuffle, w.Sched.YieldPerMille, w.Sched.Buggify = c.Shuffle, c.Yield, c.Buggify
 	w.Sched.Mutants, w.Sched.Log, w.Sched.Window = p.Mutants, o.Log, o.Window
-	w.Sched.Sites = []string{"mail early checkpoint"}
+	w.Sched.Sites, w.Sched.TinyLimits = []string{"mail early checkpoint"}, c.TinyLimits
 	w.Net.Observe = o.Observe
 	w.Replicas = cmp.Or(c.Replicas, w.Replicas)
 	w.CommitLatency, w.NoSync, w.Compress, w.EncodeSelf = c.CommitLatency, c.NoSync, c.Compress, c.EncodeSelf

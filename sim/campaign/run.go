@@ -78,6 +78,8 @@ type Options struct {
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
 	// mail, identities, households and rollbacks have none.
 	Disaster bool
+	// TinyLimits sets Config.TinyLimits in every plan. It can be combined with all other options.
+	TinyLimits bool
 
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
 	Span             time.Duration // duration of the phase with clients and faults; 0 means a minute
@@ -559,14 +561,28 @@ func (sim *simulation) checkIntegrity() error {
 	}
 	left, err := sim.w.AwaitNoLeaks()
 	sim.Violations = append(sim.Violations, left...)
-
-	// The row scrub repairs what both checks look for. It has work only if a node regains a partition between two
-	// batches of dropping it, and a campaign's partitions are too small for that.
-	if n := sim.w.Sched.Counter("table_part_mismatches_total"); n > 0 {
-		sim.Violations = append(sim.Violations, check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "rows",
-			Text: fmt.Sprintf("the scrub found %v rows without their content, or content without a row", n)})
-	}
+	sim.checkScrubFindings()
 	return err
+}
+
+// checkScrubFindings reports the mismatches that the row scrub has repaired, which the other checks no longer see.
+// Content may lose its row if a node regains a partition between two batches of dropping it, but a campaign's
+// partitions take several batches only with tiny limits. No row may ever lose its content.
+func (sim *simulation) checkScrubFindings() {
+	s := sim.w.Sched
+	mismatches := s.Counter("table_part_mismatches_total")
+	mayLeak := sim.plan.Config.TinyLimits && s.Counter("rebalance_dropped_rows_total") > 0
+
+	v := check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "rows"}
+	switch {
+	case s.RareStateCounts()["scrub found a row without its content"] > 0:
+		v.Text = "the scrub found rows without their content"
+	case mismatches > 0 && !mayLeak:
+		v.Text = fmt.Sprintf("the scrub found %v pieces of content without a row", mismatches)
+	default:
+		return
+	}
+	sim.Violations = append(sim.Violations, v)
 }
 
 func (sim *simulation) checkHistory() error {

@@ -26,6 +26,8 @@ type Options struct {
 	Buggify bool
 	// Sites lists Buggify sites that are enabled for every seed, provided Buggify is set.
 	Sites []string
+	// TinyLimits makes env.BatchLimit lower about three quarters of the limits, depending on the seed.
+	TinyLimits bool
 	// Mutants lists the names for which env.Mutant returns true. Empty names are ignored; any other name
 	// requires a mutant build.
 	Mutants []string
@@ -65,6 +67,7 @@ type Sched struct {
 	stopped        bool
 	sometimes      map[string]int
 	sites          map[string]bool
+	limits         map[batchLimit]int // the values drawn for Options.TinyLimits
 	rareStateHooks []func(node string, occurrences int) bool
 	mutants        []string
 	counters       map[string]float64
@@ -80,7 +83,7 @@ func New(opts Options) *Sched {
 		opts.Epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
 	s := &Sched{opts: opts, mutants: opts.Mutants, incarnations: map[string]int{},
-		sometimes: map[string]int{}, sites: map[string]bool{},
+		sometimes: map[string]int{}, sites: map[string]bool{}, limits: map[batchLimit]int{},
 		counters: map[string]float64{}}
 	s.order = s.deriveRand("sched/order")
 	s.yields = s.deriveRand("sched/yield")

@@ -63,6 +63,7 @@ type transferQueue struct {
 	self      rt.NodeID
 	remaining []partitionToCopy // in transfer order
 	sources   []rt.NodeID       // nearest first
+	batchMax  int               // partitions per transfer
 	// copied records the finished copies. done reports whether a partition has been copied from enough
 	// sources.
 	copied   map[partitionSource]bool
@@ -88,7 +89,7 @@ func newTransferQueue(self rt.NodeID, assignments []partitionToCopy, sources []r
 	copied map[partitionSource]bool) *transferQueue {
 	q := &transferQueue{self: self, sources: sources, copied: copied, inFlight: map[partition]bool{},
 		busy:   map[rt.NodeID]bool{},
-		failed: map[rt.NodeID]sourceFailure{}}
+		failed: map[rt.NodeID]sourceFailure{}, batchMax: transferPartitionsMax}
 	q.done = func(s partitionToCopy) bool {
 		return s.HasEnoughSources(func(peer rt.NodeID) bool { return copied[s.sourceKey(peer)] })
 	}
@@ -117,7 +118,7 @@ func (q *transferQueue) beginTransfer(now time.Duration) (peer rt.NodeID, batch 
 			continue
 		}
 		peer, batch = from, append(batch, s)
-		if len(batch) == transferPartitionsMax {
+		if len(batch) == q.batchMax {
 			break
 		}
 	}

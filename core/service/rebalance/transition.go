@@ -300,14 +300,15 @@ func (m *Migrator) dropUnassignedRows(ctx context.Context) error {
 
 // dropRange drops the rows of a prefix range in small transactions, pausing between them.
 func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.PrefixRange) (total int, err error) {
+	limit := m.Env.BatchLimit("rebalance: rows per drop", dropRowsMax)
 	for {
 		if err := m.job.WaitWhilePaused(ctx); err != nil {
 			return total, err
 		}
-		n, err := m.Tables.Store.DropMovedRows(ctx, r.First, r.Last, version, dropRowsMax)
+		n, err := m.Tables.Store.DropMovedRows(ctx, r.First, r.Last, version, limit)
 		m.Env.Count("rebalance_dropped_rows_total", float64(n))
 		m.Env.Sometimes("a newer layout interrupted a drop", total > 0 && errors.Is(err, migration.ErrOldLayout))
-		if total += n; err != nil || n < dropRowsMax {
+		if total += n; err != nil || n < limit {
 			return total, err
 		}
 		if err := m.Env.Sleep(ctx, dropPause); err != nil {
@@ -324,6 +325,7 @@ func (m *Migrator) copyRows(ctx context.Context) error {
 	m.job.BeginPass(int64(len(assigned)))
 	queue := newTransferQueue(m.Env.Self(), assigned, m.Cluster.Nearest(sourceNodesOf(assigned, m.Env.Self())),
 		m.copied)
+	queue.batchMax = m.Env.BatchLimit("rebalance: partitions per transfer", transferPartitionsMax)
 	m.job.AddDone(int64(len(assigned) - len(queue.remaining)))
 	err := m.copyWithProgress(ctx, func(ctx context.Context) error {
 		return rt.Each(ctx, m.Env, "layout transfer", layout.TransfersPerNode, layout.TransfersPerNode,

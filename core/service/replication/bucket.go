@@ -384,7 +384,7 @@ func (br *bucketReplicator) ackCompleted(ctx context.Context) error {
 	br.done = nil
 	br.lock.Unlock()
 
-	for page := range slices.Chunk(done, 1000) {
+	for page := range slices.Chunk(done, br.w.Env.BatchLimit("replication: changes per acknowledgement", 1000)) {
 		if err := br.w.Changes.AckChanges(ctx, br.id, bucket.Replicator, page); err != nil {
 			br.lock.Lock()
 			br.done = append(br.done, done...)

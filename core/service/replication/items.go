@@ -193,9 +193,10 @@ func (br *bucketReplicator) syncPartition(ctx context.Context, dest RemoteItems,
 
 // comparePartition sends all live items of a partition key, and then deletes the destination's other items.
 func (br *bucketReplicator) comparePartition(ctx context.Context, dest RemoteItems, pk string) error {
+	limit := br.w.Env.BatchLimit("replication: items per page", itemPageSize)
 	for page := (k2v.SearchResult{More: true}); page.More; {
 		found, err := br.w.Items.ReadBatch(ctx, br.id,
-			[]k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: page.Next, Limit: itemPageSize}}})
+			[]k2v.Search{{PK: pk, KeyRange: k2v.KeyRange{Start: page.Next, Limit: limit}}})
 		if err != nil {
 			return err
 		}

@@ -98,7 +98,8 @@ func (vf *verification) verifyNextItems(ctx context.Context) error {
 // readNextItems lists the next partition keys in the index, and has their replicas read up to roundObjectsMax items.
 // next is the position after these items, or nil at the end of the bucket.
 func (vf *verification) readNextItems(ctx context.Context) (items []*inspectedItem, next *itemMarker, err error) {
-	keys := k2v.KeyRange{Start: vf.NextItem.PK, Limit: roundPartitionKeysMax}
+	limit := vf.Env.BatchLimit("verify: partition keys per batch", roundPartitionKeysMax)
+	keys := k2v.KeyRange{Start: vf.NextItem.PK, Limit: limit}
 	if vf.NextItem.SK != "" {
 		keys.Limit = 1 // a large partition key would use up the batch, and the others would be read in vain
 	}

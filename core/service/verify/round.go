@@ -62,7 +62,7 @@ func (vf *verification) verifyNextBatch(ctx context.Context) error {
 
 // nextBatch selects the objects to verify next, and how many blocks of each, up to roundBlocksMax in total.
 func (vf *verification) nextBatch() (batch []*pendingObject) {
-	left := roundBlocksMax
+	left := vf.Env.BatchLimit("verify: blocks per batch", roundBlocksMax)
 	for _, o := range vf.page {
 		if !o.done && left > 0 {
 			o.Max = min(left, o.blocks-o.From)

@@ -51,7 +51,7 @@ type RefID struct {
 // Errors: *quorum.Error for the first block that missed its quorum; other blocks may have been released.
 // Cost: 1 round trip per ReleaseBatchMax references.
 func (s *Store) DeleteReferences(ctx context.Context, refs []RefID) error {
-	for batch := range slices.Chunk(refs, ReleaseBatchMax) {
+	for batch := range slices.Chunk(refs, s.env.BatchLimit("block: releases per message", ReleaseBatchMax)) {
 		if err := s.releaseBatch(ctx, batch); err != nil {
 			return err
 		}
@@ -172,7 +172,7 @@ var methodMarkCoded = rpc.NewMethod[markCodedRequest, markCodedResponse]("block.
 // migration.ErrSyncing if a replica has not received the references yet.
 // Cost: 1 round trip per 256 hashes.
 func (s *Store) MarkCoded(ctx context.Context, owner Owner, hashes []Hash) error {
-	for page := range slices.Chunk(hashes, ReleaseBatchMax) {
+	for page := range slices.Chunk(hashes, s.env.BatchLimit("block: coded marks per message", ReleaseBatchMax)) {
 		err := s.UpdateReferences(ctx, page, func(ctx context.Context, to transfer.ReplicaBatch) error {
 			req := &markCodedRequest{Owner: owner, Plan: to.Plan}
 			for _, at := range to.Indexes {

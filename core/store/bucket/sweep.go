@@ -72,7 +72,7 @@ func (s *Store) sweepWriteLocks(ctx context.Context) error {
 		if row.State != writesLocked {
 			continue
 		}
-		if locked++; locked > sweepMax {
+		if locked++; locked > s.env.BatchLimit("bucket: write locks per sweep", sweepMax) {
 			return nil
 		}
 		if err := s.sweepWriteLock(ctx, BucketID(at.Sort), row); err != nil {
@@ -118,7 +118,7 @@ func (s *Store) sweepNames(ctx context.Context) (err error) {
 	// A name is put back unless it is seen to be at rest, so the next sweep continues after an error.
 	attempts := 0
 	for _, name := range s.accepted.takeAll() {
-		if err == nil && attempts < sweepMax {
+		if err == nil && attempts < s.env.BatchLimit("bucket: names per sweep", sweepMax) {
 			var atRest bool
 			if atRest, err = s.sweepName(ctx, name); atRest {
 				delete(s.sweep.unfinished, name)

@@ -42,7 +42,7 @@ func (s *Store) EndSessionsAfterRollback(ctx context.Context) error {
 		return fmt.Errorf("list the users: %w", err)
 	}
 
-	for batch := range slices.Chunk(users, signOutBatchSize) {
+	for batch := range slices.Chunk(users, s.env.BatchLimit("identity: sign-outs per batch", signOutBatchSize)) {
 		if err := s.signOutLocally(ctx, batch); err != nil {
 			return fmt.Errorf("end the sessions of %s and other users: %w", batch[0].id, err)
 		}

@@ -349,12 +349,13 @@ type dirtyCount struct {
 // flushIndexPage sends one page of dirty counts, starting at the key from, in one batch per bucket. next is
 // the start of the following page, or nil. Counts that could not be sent stay dirty.
 func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, err error) {
+	pageSize := s.env.BatchLimit("k2v: counts per flush", indexPageSize)
 	var dirty []dirtyCount
 	err = s.store.View(func(r kv.Reader) (err error) {
 		var pks [][]byte
 		r.Ascend(from, kv.PrefixEnd(prefixDirty), func(k, _ []byte) bool {
 			pks = append(pks, append([]byte(nil), k[len(prefixDirty):]...))
-			return len(pks) < indexPageSize
+			return len(pks) < pageSize
 		})
 		for _, pk := range pks {
 			local, err := codec.Load[localCount](r.Get(prefixedKey(prefixCount, pk)), kindCount)
@@ -369,8 +370,8 @@ func (s *Store) flushIndexPage(ctx context.Context, from []byte) (next []byte, e
 		return nil, err
 	}
 
-	if len(dirty) == indexPageSize {
-		next = append(prefixedKey(prefixDirty, dirty[indexPageSize-1].pk), 0)
+	if len(dirty) == pageSize {
+		next = append(prefixedKey(prefixDirty, dirty[pageSize-1].pk), 0)
 	}
 	var failed []error
 	for rest := dirty; len(rest) > 0; {

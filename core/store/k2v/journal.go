@@ -23,6 +23,7 @@ type changeJournal struct {
 	epoch    uint64 // random per process, because versions from before a restart may have been rolled back
 	new, old map[journalKey]journalEntry
 	size     int // size of the new generation in bytes
+	sizeMax  int
 }
 
 type journalKey struct {
@@ -49,7 +50,7 @@ const cursorsMax = 8
 
 func newChangeJournal(env rt.Env) *changeJournal {
 	return &changeJournal{lock: env.NewLock(), epoch: env.Rand("k2v journal").Uint64(),
-		new: map[journalKey]journalEntry{}}
+		new: map[journalKey]journalEntry{}, sizeMax: env.BatchLimit("k2v: journal bytes", journalMax)}
 }
 
 // recordChange adds a journal entry from within the change's transaction. If the transaction fails, no stored
@@ -57,7 +58,7 @@ func newChangeJournal(env rt.Env) *changeJournal {
 func (j *changeJournal) recordChange(at replica.Address, before, after uint64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	if j.size += 2*itemPKLen + len(at.Sort); j.size > journalMax {
+	if j.size += 2*itemPKLen + len(at.Sort); j.size > j.sizeMax {
 		j.new, j.old, j.size = map[journalKey]journalEntry{}, j.new, 0
 	}
 	j.new[journalKey{[itemPKLen]byte(at.PK), after}] = journalEntry{string(at.Sort), before}

@@ -238,7 +238,7 @@ func TestSplitIntoMessages(t *testing.T) {
 			parts = append(parts, part)
 		}
 		var got []string
-		for _, c := range splitIntoMessages(parts) {
+		for _, c := range splitIntoMessages(parts, chunkMax) {
 			n := 0
 			for _, p := range c.Parts {
 				for _, row := range p.Rows {
@@ -293,7 +293,7 @@ func FuzzMarker(f *testing.F) {
 // The journal returns the changes between two versions, skips failed transactions, and reports intervals that
 // it does not cover.
 func TestJournal(t *testing.T) {
-	j := &changeJournal{lock: new(sync.Mutex), new: map[journalKey]journalEntry{}}
+	j := &changeJournal{lock: new(sync.Mutex), new: map[journalKey]journalEntry{}, sizeMax: journalMax}
 	pk, other := itemPK(bucket.BucketID{}, "a"), itemPK(bucket.BucketID{}, "b")
 	add := func(pk []byte, sk string, before, after uint64) {
 		j.recordChange(replica.Address{PK: pk, Sort: []byte(sk)}, before, after)

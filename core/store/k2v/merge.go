@@ -68,8 +68,9 @@ func (s *Store) batchMerges(parts []partitionRows) (all []*mergeCall, err error)
 		byPlace[name] = append(byPlace[name], p)
 	}
 
+	sizeMax := s.env.BatchLimit("k2v: bytes per merge request", chunkMax)
 	for _, name := range order {
-		for _, req := range splitIntoMessages(byPlace[name]) {
+		for _, req := range splitIntoMessages(byPlace[name], sizeMax) {
 			req.Plan = views[name].Plan()
 			all = append(all, &mergeCall{req, views[name]})
 		}
@@ -77,14 +78,14 @@ func (s *Store) batchMerges(parts []partitionRows) (all []*mergeCall, err error)
 	return all, nil
 }
 
-// splitIntoMessages distributes rows over merge requests of at most chunkMax bytes.
-func splitIntoMessages(parts []partitionRows) (chunks []mergeRequest) {
-	size := chunkMax + 1
+// splitIntoMessages distributes rows over merge requests of at most sizeMax bytes.
+func splitIntoMessages(parts []partitionRows, sizeMax int) (chunks []mergeRequest) {
+	size := sizeMax + 1
 	for _, p := range parts {
 		open := false
 		for _, row := range p.Rows {
 			n := len(row.Value) + len(row.Sort) + len(p.PK)
-			if size+n > chunkMax {
+			if size+n > sizeMax {
 				chunks, size, open = append(chunks, mergeRequest{}), 0, false
 			}
 			c := &chunks[len(chunks)-1]

@@ -132,7 +132,8 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 	if len(req.PK) != itemPKLen {
 		return nil, fmt.Errorf("partition key of %d bytes: %w", len(req.PK), rpc.ErrMalformed)
 	}
-	resp, page := &changesResponse{Actor: s.actor}, newChangesPage(s.actor, req.Marker, changesBytesMax)
+	pageBytes := s.env.BatchLimit("k2v: bytes per poll response", changesBytesMax)
+	resp, page := &changesResponse{Actor: s.actor}, newChangesPage(s.actor, req.Marker, pageBytes)
 	var failed error
 	err := s.tables.Store.ViewLocal(req.PK, func(r *replica.Reader) error {
 		if err := migration.AdmitRead(s.env, r.Records(), req.Plan); err != nil {

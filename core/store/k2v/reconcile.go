@@ -135,7 +135,8 @@ const polledItemsSubject = "polled items"
 // changed. These copies can be far larger than the polled ones, so it defers the remaining items once the changed
 // rows reach AnswerMax.
 func (s *Store) rereadItems(ctx context.Context, pk []byte, items []*polledItem) (extended []*polledItem, err error) {
-	for size := 0; len(items) > 0 && size < AnswerMax; {
+	sizeMax := s.env.BatchLimit("k2v: bytes reread per poll", AnswerMax)
+	for size := 0; len(items) > 0 && size < sizeMax; {
 		ranges := make([]table.RangeRequest, len(items))
 		for i, item := range items {
 			ranges[i] = table.RangeRequest{Subject: polledItemsSubject, PK: pk, Start: item.row.Sort,

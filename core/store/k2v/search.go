@@ -142,7 +142,8 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 		return nil, invalidf("%d searches; at most %d", len(searches), BatchMax)
 	}
 
-	found, left := make([]SearchResult, len(searches)), AnswerMax
+	answerMax := s.env.BatchLimit("k2v: bytes per batch of searches", AnswerMax)
+	found, left := make([]SearchResult, len(searches)), answerMax
 	var open []*searchState
 	for i, q := range searches {
 		if err := q.validate(); err != nil {
@@ -171,11 +172,11 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 		if parts == nil || budget.Exhausted() {
 			rest = slices.DeleteFunc(rest, (*searchState).truncate)
 		}
-		if open = rest; left < AnswerMax-AnswerLimit {
+		if open = rest; left < answerMax-AnswerLimit {
 			return nil, invalidf("searches: the results exceed %d bytes; send fewer searches per request", AnswerLimit)
 		}
 		if reserve, ok := ctx.Value(reserveKey{}).(func(int) error); ok {
-			if err := reserve(AnswerMax - left); err != nil {
+			if err := reserve(answerMax - left); err != nil {
 				return nil, err
 			}
 		}
@@ -210,7 +211,7 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		}
 
 		for len(writes) > 0 && err == nil {
-			n := min(len(writes), BatchMax)
+			n := min(len(writes), s.env.BatchLimit("k2v: deletions per batch", BatchMax))
 			wrote, err = true, s.InsertBatch(ctx, writes[:n])
 			writes = writes[n:]
 		}

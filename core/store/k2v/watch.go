@@ -155,7 +155,7 @@ func (s *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle 
 
 	switch {
 	case n.All || box.seen[pk][sort]:
-	case len(n.Sorts) == notifyMax:
+	case len(n.Sorts) == s.env.BatchLimit("k2v: keys per notification", notifyMax):
 		n.All, n.Sorts, box.seen[pk] = true, nil, nil
 	default:
 		n.Sorts, box.seen[pk][sort] = append(n.Sorts, []byte(sort)), true

@@ -201,7 +201,7 @@ func (s *Store) validateWrites(writes []Write) error {
 // groupByReplicas splits the writes at the given indexes into groups with the same replicas, each of at most
 // chunkMax bytes.
 func (s *Store) groupByReplicas(b *writeBatch, index []int) (groups []*writeGroup, err error) {
-	open := map[string]*writeGroup{}
+	open, sizeMax := map[string]*writeGroup{}, s.env.BatchLimit("k2v: bytes per write request", chunkMax)
 	for _, i := range index {
 		w := &b.writes[i]
 		view, err := s.viewOf(itemPK(w.Bucket, w.PK))
@@ -210,7 +210,7 @@ func (s *Store) groupByReplicas(b *writeBatch, index []int) (groups []*writeGrou
 		}
 		name := replicaSetKey(view)
 		g := open[name]
-		if g == nil || g.size+w.size() > chunkMax {
+		if g == nil || g.size+w.size() > sizeMax {
 			g = &writeGroup{writeBatch: b, view: view}
 			open[name], groups = g, append(groups, g)
 		}

@@ -134,7 +134,7 @@ func (n *testNode) compose() {
 		ListKeys: n.store.ListVersionedKeys})
 	n.expirer = expiry.New(expiry.Config{Env: n.Env, Store: n.tables.Store, Rows: rows, Objects: n.store,
 		Topology: topology, Endpoint: n.Endpoint})
-	n.deleter = BucketDeleter{Tables: n.tables, Rows: rows, Clock: n.Clock}
+	n.deleter = BucketDeleter{Env: n.Env, Tables: n.tables, Rows: rows, Clock: n.Clock}
 	n.repair = repair.New(repair.Config{Env: n.Env, Blocks: n.blocks, KV: n.local, Topology: topology,
 		Endpoint: n.Endpoint, Group: n.Group, CheckOwners: n.reclaimer.FindUnusedOwners})
 	n.Endpoint.Start()

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
 	"granary/core/store/table"
@@ -13,6 +14,7 @@ import (
 // BucketDeleter provides the steps that precede the deletion of a bucket. They read and write rows only, and work while
 // the bucket is locked against writes.
 type BucketDeleter struct {
+	Env    rt.Env
 	Tables *table.Tables
 	Rows   *model.Tables
 	Clock  *hlc.Clock
@@ -61,8 +63,8 @@ const abortBatchMax = 100
 // Cost: 2 round trips, or 1 if there are no uploads.
 func (d BucketDeleter) AbortUploads(ctx context.Context, b bucket.BucketID, lock *table.Barrier,
 	from []byte) (next []byte, err error) {
-	q := table.ListRequest{Subject: "uploads", PK: model.PartitionKeyOf(b), Max: abortBatchMax,
-		Budget: d.Tables.NewScanBudget(), After: lock}
+	q := table.ListRequest{Subject: "uploads", PK: model.PartitionKeyOf(b), Budget: d.Tables.NewScanBudget(),
+		After: lock, Max: d.Env.BatchLimit("bucket deletion: uploads per step", abortBatchMax)}
 	if q.From, err = table.ParseListPosition(from); err != nil {
 		return nil, err
 	}

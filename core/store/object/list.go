@@ -97,7 +97,7 @@ const writeBackBatch = 64
 // writeBackWithinBudget writes back the leading keys, at least one batch of them, and returns these keys.
 func (s *Store) writeBackWithinBudget(ctx context.Context, b bucket.BucketID, keys [][]byte,
 	budget *table.ScanBudget) (written [][]byte, err error) {
-	for batch := range slices.Chunk(keys, writeBackBatch) {
+	for batch := range slices.Chunk(keys, s.env.BatchLimit("listing: rows per write-back", writeBackBatch)) {
 		completed, err := budget.RunRound(ctx, written != nil, func(ctx context.Context) error {
 			return s.writeBackKeys(ctx, b, batch)
 		})

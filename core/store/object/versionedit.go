@@ -230,7 +230,7 @@ func (s *Store) clearPending(ctx context.Context, b bucket.BucketID, edits []*ve
 // marks instead.
 func (s *Store) clearPendingLater(b bucket.BucketID, edits []*versionEdit) {
 	s.group.Go("clear pending versions", func(ctx context.Context) error {
-		for batch := range slices.Chunk(edits, versionDeletesMax) {
+		for batch := range slices.Chunk(edits, s.env.BatchLimit("object: pending marks per write", versionDeletesMax)) {
 			if err := s.clearPending(rpc.WithPriority(ctx, rpc.Background), b, batch); err != nil {
 				s.env.Debug("failed to clear pending version changes", "err", err)
 				break

@@ -125,7 +125,7 @@ func (t *Tables) readLocalRanges(req *rangesRequest) (*rangesResponse, error) {
 		if err := migration.AdmitRead(t.env, r, req.Plan); err != nil {
 			return err
 		}
-		room := clampLimit(req.Bytes, pageBytesMax)
+		room := clampLimit(req.Bytes, t.env.BatchLimit("range read: bytes per response", pageBytesMax))
 		for i := range req.Ranges {
 			part, err := t.readLocalRange(r, &req.Ranges[i], &room, i == 0)
 			if err != nil {
@@ -316,8 +316,8 @@ func (t *Tables) batchRanges(id replica.TableID, qs []RangeRequest) (asks []*ran
 			req.Runs = newRunPolicy(t.scan.RunRows, q.disputed)
 		}
 
-		a := open[string(set)]
-		if a == nil || a.size+req.size() > rangesBytesMax || len(a.index) == rangesMax {
+		a, limit := open[string(set)], t.env.BatchLimit("range read: ranges per request", rangesMax)
+		if a == nil || a.size+req.size() > rangesBytesMax || len(a.index) == limit {
 			a = &rangesBatch{view: view, nearest: q.Nearest, subject: q.Subject}
 			open[string(set)], asks = a, append(asks, a)
 		}

@@ -178,6 +178,9 @@ func (e *Env) NewPool() rt.Pool { return new(sync.Pool) }
 // Buggify implements rt.Env. It always returns false: faults are injected only in simulation.
 func (e *Env) Buggify(string, float64) bool { return false }
 
+// BatchLimit implements rt.Env. It always returns production: limits are lowered only in simulation.
+func (e *Env) BatchLimit(_ string, production int) int { return production }
+
 // Sometimes implements rt.Env. It is a no-op: only the simulator records which rare states were reached.
 func (e *Env) Sometimes(string, bool) {}
 

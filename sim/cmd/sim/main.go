@@ -63,6 +63,7 @@ type flags struct {
 	clocks      bool
 	collect     bool
 	smallDisks  bool
+	tinyLimits  bool
 	replicas    int
 	background  bool
 	replication bool
@@ -99,6 +100,7 @@ func parseFlags() (f flags) {
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
 	flag.IntVar(&f.replicas, "replicas", 0, "run conditional writes with this many replicas while stores are lost")
 	flag.BoolVar(&f.smallDisks, "small-disks", false, "make the nodes run out of space in every seed")
+	flag.BoolVar(&f.tinyLimits, "tiny-limits", false, "lower the batch, page and message limits in every seed")
 	flag.BoolVar(&f.locks, "locks", false, "enable bucket versioning and object lock in every seed")
 	flag.BoolVar(&f.clocks, "clocks", false, "make clocks wrong by years in every seed, except with -mail or -focus")
 	flag.BoolVar(&f.background, "background", false, "add a webhook and a bucket with lifecycle rules to every seed")
@@ -115,7 +117,7 @@ func parseFlags() (f flags) {
 
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
-		Clocks: f.clocks, Operators: f.operators, Replicas: f.replicas,
+		Clocks: f.clocks, Operators: f.operators, Replicas: f.replicas, TinyLimits: f.tinyLimits,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
 		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster, SmallDisks: f.smallDisks}
 	if f.mutant != "" {

@@ -136,6 +136,7 @@ func checkDeterminism(f flags, seed uint64) error {
 		fmt.Sprintf("-swarm=%v", f.swarm), "-focus", f.focus, fmt.Sprintf("-operators=%v", f.operators),
 		fmt.Sprintf("-calm=%v", f.calm), fmt.Sprintf("-items=%v", f.items),
 		fmt.Sprintf("-small-disks=%v", f.smallDisks), fmt.Sprintf("-replicas=%d", f.replicas),
+		fmt.Sprintf("-tiny-limits=%v", f.tinyLimits),
 		fmt.Sprintf("-resting=%v", f.resting), fmt.Sprintf("-collect=%v", f.collect),
 		fmt.Sprintf("-versions=%v", f.versions), fmt.Sprintf("-locks=%v", f.locks),
 		fmt.Sprintf("-mail=%v", f.mail), fmt.Sprintf("-background=%v", f.background),

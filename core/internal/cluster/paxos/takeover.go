@@ -39,7 +39,7 @@ var methodListStates = rpc.NewMethod[listStatesRequest, listStatesResponse]("pax
 // handleListAcceptorStates returns a page of this voter's acceptor states, starting after the requested key.
 func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
 	req *listStatesRequest) (*listStatesResponse, error) {
-	resp := &listStatesResponse{}
+	resp, limit := &listStatesResponse{}, r.env.BatchLimit("paxos: registers per message", statesMax)
 	start := append([]byte(keyPrefix+req.After), 0)
 	end := append([]byte(keyPrefix), 0xff)
 	err := r.store.View(func(w kv.Reader) error {
@@ -56,7 +56,7 @@ func (r *Registers) handleListAcceptorStates(_ context.Context, _ rt.NodeID,
 			s.Value = slices.Clone(s.Value)
 			resp.States = append(resp.States, keyedAcceptorState{string(k[len(keyPrefix):]), s})
 			size += len(k) + len(s.Value)
-			return size < statesBytesMax && len(resp.States) < statesMax
+			return size < statesBytesMax && len(resp.States) < limit
 		})
 		return failed
 	})

@@ -136,7 +136,7 @@ func (s *Signals) sendSignals(ctx context.Context, peer rt.NodeID) error {
 		if s.Endpoint.Connected(peer) {
 			connectedAt = s.Env.Now()
 		}
-		for batch := range slices.Chunk(all, signalBucketsMax) {
+		for batch := range slices.Chunk(all, s.Env.BatchLimit("signals: buckets per message", signalBucketsMax)) {
 			call, cancel := s.Env.WithTimeout(ctx, signalTimeout)
 			_, err := methodSignal.Call(call, s.Endpoint, peer, &signalRequest{batch})
 			if cancel(); err != nil && s.Env.Now()-connectedAt < signalRetryPeriod {

@@ -127,9 +127,9 @@ func newEventRecord(region, bucketName, ruleID string, c *changefeed.Change) (r 
 
 // buildMessage encodes the first n changes of page as one webhook request body, with a record for each rule that
 // matches a change. The body is nil if there are no such records.
-func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []changefeed.Change) (body []byte,
-	n int, err error) {
-	for ; n < len(page) && len(body) < messageSizeMax; n++ {
+func buildMessage(region, bucketName string, rules []bucket.NotificationRule, page []changefeed.Change,
+	sizeMax int) (body []byte, n int, err error) {
+	for ; n < len(page) && len(body) < sizeMax; n++ {
 		c := &page[n]
 		for _, rule := range rules {
 			if name := eventName(c); name == "" || !rule.Matches(name, string(c.Key)) {

@@ -23,7 +23,7 @@ func TestMessage(t *testing.T) {
 			Sequence: bytes.Repeat([]byte{10}, 32)},
 		{Key: "a b/ü", Kind: model.MarkerCreated, Version: "v2", At: at,
 			Sequence: bytes.Repeat([]byte{11}, 32)},
-	})
+	}, messageSizeMax)
 	if err != nil || n != 2 {
 		t.Fatal(n, err)
 	}
@@ -47,7 +47,7 @@ func TestLongMessageIsSplit(t *testing.T) {
 		page[i] = changefeed.Change{Key: object.Key(strings.Repeat("ü", 512)), Kind: model.Created}
 	}
 	for told := 0; told < len(page); {
-		body, n, err := buildMessage("north", "photos", rules, page[told:])
+		body, n, err := buildMessage("north", "photos", rules, page[told:], messageSizeMax)
 		if err != nil || n == 0 || len(body) > messageSizeMax+8<<10 || !json.Valid(body) {
 			t.Fatalf("%d bytes about %d changes: %v", len(body), n, err)
 		}
@@ -61,7 +61,8 @@ func TestRecordPerRule(t *testing.T) {
 	rules := []bucket.NotificationRule{{ID: "all", Events: []string{"*"}},
 		{ID: "jpg", Events: []string{"*"}, Suffix: ".jpg"}}
 	body, _, err := buildMessage("north", "photos", rules, []changefeed.Change{{Key: "a.txt", Kind: model.Created},
-		{Key: "b.jpg", Kind: model.Deleted, Cause: model.CauseExpiration}, {Key: "c", Kind: model.MetadataChanged}})
+		{Key: "b.jpg", Kind: model.Deleted, Cause: model.CauseExpiration}, {Key: "c", Kind: model.MetadataChanged}},
+		messageSizeMax)
 	var m struct{ Records []eventRecord }
 	if err != nil || json.Unmarshal(body, &m) != nil {
 		t.Fatalf("%s: %v", body, err)

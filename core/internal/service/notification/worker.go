@@ -239,7 +239,7 @@ func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliver
 	}
 
 	delivered, more := 0, true
-	for more && delivered < pagesPerPoll {
+	for more && delivered < w.Env.BatchLimit("notification: pages per poll", pagesPerPoll) {
 		var page []changefeed.Change
 		if page, more, err = w.readStableChanges(ctx, h, p.cursor); err != nil {
 			return err
@@ -346,11 +346,12 @@ func (w *Worker) deliverPage(ctx context.Context, h *webhookState, page []change
 		return err
 	}
 
+	sizeMax := w.Env.BatchLimit("notification: bytes per message", messageSizeMax)
 	for len(page) > 0 {
 		if err := w.job.WaitWhilePaused(ctx); err != nil {
 			return err
 		}
-		body, n, err := buildMessage(w.Region, h.name, rules, page)
+		body, n, err := buildMessage(w.Region, h.name, rules, page, sizeMax)
 		if err == nil && body != nil {
 			err = w.postMessage(ctx, to, body)
 		}

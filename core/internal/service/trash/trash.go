@@ -112,7 +112,7 @@ func (t Trash) scanPage(ctx context.Context, prefix, from string, size int) (all
 // Errors: ErrBadCursor, *quorum.Error. Cost: all pages together list every version of the place.
 func (t Trash) List(ctx context.Context, prefix, from string) (files []File, next string, err error) {
 	for range listPagesMax {
-		files, from, err = t.scanPage(ctx, prefix, from, object.PageMax)
+		files, from, err = t.scanPage(ctx, prefix, from, t.Env.BatchLimit("trash: versions per page", object.PageMax))
 		files = slices.DeleteFunc(files, func(f File) bool { return f.Marker || f.Since.IsZero() })
 		if err != nil || from == "" || len(files) > 0 {
 			break
@@ -131,7 +131,7 @@ func (t Trash) Restore(ctx context.Context, k object.Key, version string, replac
 		return cmp.Or(err, object.ErrBadVersion)
 	}
 	page, err := t.Objects.ListVersions(ctx, t.Bucket.ID,
-		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: markersMax})
+		object.VersionsQuery{Prefix: string(k), ExactKey: true, Max: t.Env.BatchLimit("trash: markers", markersMax)})
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ type Emptied struct {
 // Errors: ErrBadCursor; *quorum.Error, after which the result counts the deletions that are known to have succeeded.
 func (t Trash) Empty(ctx context.Context, before time.Time, from string, allowed func(object.Key) bool) (Emptied,
 	error) {
-	all, next, err := t.scanPage(ctx, "", from, emptyPageSize)
+	all, next, err := t.scanPage(ctx, "", from, t.Env.BatchLimit("trash: versions per purge", emptyPageSize))
 	if err != nil {
 		return Emptied{}, err
 	}

@@ -49,10 +49,11 @@ func (ix *Index) ReviewHoldings(ctx context.Context) error {
 // are missing from the trim queue. next is nil after the last page.
 func (ix *Index) listStaleHoldings(r kv.Reader, from []byte) (stale []Hash, next []byte) {
 	hasCode := ix.Placement.CodeEnabled()
+	pageSize := ix.env.BatchLimit("block: holdings per review", reviewPage)
 	var hashes []Hash
 	var records []presence
 	r.Ascend(from, kv.PrefixEnd(keyPresent), func(k, record []byte) bool {
-		if len(hashes) == reviewPage {
+		if len(hashes) == pageSize {
 			next = slices.Clone(k)
 			return false
 		}

@@ -31,7 +31,7 @@ type removalJob struct {
 // removeDue removes one batch of blocks that are due. If none is due, it returns the time until the next
 // removal.
 func (j *removalJob) removeDue(ctx context.Context) (rest time.Duration, err error) {
-	page, next, err := j.queue.ListDue(removalBatch)
+	page, next, err := j.queue.ListDue(j.env.BatchLimit("block: removals per batch", removalBatch))
 	if err != nil {
 		return 0, err
 	}

@@ -119,7 +119,8 @@ func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	if busy, err = j.surveyDue(ctx); err != nil {
 		return busy, err
 	}
-	page, err := j.queue.ListByFewestCopies(resyncPage)
+	pageSize := j.s.env.BatchLimit("resync: blocks per page", resyncPage)
+	page, err := j.queue.ListByFewestCopies(pageSize)
 	if err != nil || len(page) == 0 {
 		return busy, err
 	}
@@ -144,7 +145,7 @@ func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 			}
 		}
 		surveyNow()
-		page, err = j.queue.ListByFewestCopies(resyncPage + fetches.Live())
+		page, err = j.queue.ListByFewestCopies(pageSize + fetches.Live())
 		page = slices.DeleteFunc(page, func(h local.Hash) bool { return started[h] })
 	}
 	return true, err
@@ -178,6 +179,11 @@ func (j *resyncJob) startFetch(ctx context.Context, fetches *rt.Group, h local.H
 	return nil
 }
 
+// surveyPageSize returns the number of blocks that are surveyed at a time.
+func (j *resyncJob) surveyPageSize() int {
+	return j.s.env.BatchLimit("resync: blocks per survey", transfer.PresenceQueryMax)
+}
+
 // surveyDue surveys the blocks in transit if that is due, and some unranked blocks. It reports whether there
 // were unranked blocks.
 func (j *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
@@ -185,7 +191,7 @@ func (j *resyncJob) surveyDue(ctx context.Context) (busy bool, err error) {
 		return false, err
 	}
 	for range surveyPages {
-		page, err := j.queue.ListByRank(local.RankUnknown, local.RankUnknown, transfer.PresenceQueryMax)
+		page, err := j.queue.ListByRank(local.RankUnknown, local.RankUnknown, j.surveyPageSize())
 		if err != nil {
 			return false, err
 		}
@@ -238,7 +244,7 @@ func resyncStalledError(lost, noSpace, markedLost int64) error {
 // surveyed again.
 func (j *resyncJob) resetStalledRanks(ctx context.Context) error {
 	for {
-		page, err := j.queue.ListByRank(local.RankNoSpace, local.RankUnavailable, transfer.PresenceQueryMax)
+		page, err := j.queue.ListByRank(local.RankNoSpace, local.RankUnavailable, j.surveyPageSize())
 		if err != nil || len(page) == 0 {
 			return err
 		}
@@ -352,7 +358,7 @@ func (j *resyncJob) recheckTransit(ctx context.Context) error {
 	}
 	j.recheckAt = j.s.env.Now() + local.TransitCheckInterval
 	for after := (local.Hash{}); ; {
-		page, err := j.queue.ListRankAfter(local.RankInTransit, after, transfer.PresenceQueryMax)
+		page, err := j.queue.ListRankAfter(local.RankInTransit, after, j.surveyPageSize())
 		if err != nil || len(page) == 0 {
 			return err
 		}

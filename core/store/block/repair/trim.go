@@ -61,7 +61,7 @@ func (j *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 		j.cursor, j.nextAt = []byte{}, 0
 	}
 
-	due, next, err := j.queue.ListDue(j.cursor, trimPage)
+	due, next, err := j.queue.ListDue(j.cursor, j.s.env.BatchLimit("block: trims per page", trimPage))
 	if err != nil {
 		return 0, err
 	}

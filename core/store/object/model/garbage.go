@@ -155,7 +155,7 @@ func (t *Tables) MarkKeyContentAsGarbage(tx *replica.Tx, key []byte) error {
 
 	// The rows are numbered, and small enough that collecting one does not have to rewrite it.
 	number := uint64(0)
-	for chunk := range slices.Chunk(packOwners(owners), freeOwnersMax*OwnerLen) {
+	for chunk := range slices.Chunk(packOwners(owners), tx.BatchLimit("gc: owners per row", freeOwnersMax)*OwnerLen) {
 		var id [16]byte
 		binary.BigEndian.PutUint64(id[8:], number)
 		number++
@@ -217,7 +217,7 @@ func (t *Tables) freeGarbage(tx *replica.Tx, at replica.Address, g GarbageRow) e
 		return err
 	}
 
-	n := min(len(g.Owners), freeOwnersMax*OwnerLen)
+	n := min(len(g.Owners), tx.BatchLimit("gc: owners per transaction", freeOwnersMax)*OwnerLen)
 	for raw := range slices.Chunk(g.Owners[:n], OwnerLen) {
 		owner := block.Owner(raw)
 		// An upload can still be open after its object was stored here and overwritten, if the only replica that

@@ -120,7 +120,7 @@ func (c *Collector) CollectOnce(ctx context.Context) error {
 	c.job.BeginPass(int64(len(due)))
 	var fails []error
 	// A failed round does not end the pass, because an unreachable replica affects only its own prefixes.
-	for page := range slices.Chunk(due, prefixesMax) {
+	for page := range slices.Chunk(due, c.Env.BatchLimit("gc: prefixes per round", prefixesMax)) {
 		if err := c.RunRound(ctx, c.groupByReplicaSet(page), at); err != nil {
 			fails = append(fails, err)
 		}

@@ -82,7 +82,7 @@ func (c *Collector) collectGlobalRows(ctx context.Context, at hlc.Stamp) error {
 			return nil
 		}
 
-		ranges, more, err := c.Rows.PlanRanges(at, globalBatchMax)
+		ranges, more, err := c.Rows.PlanRanges(at, c.Env.BatchLimit("gc: global rows per round", globalBatchMax))
 		if err != nil || len(ranges) == 0 {
 			return err
 		}

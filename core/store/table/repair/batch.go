@@ -72,10 +72,10 @@ func (r *Repairer) readRowsForPull(keys [][]byte, skip int, source migration.Sou
 			return err
 		}
 		for _, key := range keys {
-			if size >= answerBytesMax {
+			if size >= r.limits.answerBytes {
 				return nil
 			}
-			b, n, err := r.readRowWithParts(snap, key, skip, answerBytesMax-size)
+			b, n, err := r.readRowWithParts(snap, key, skip, r.limits.answerBytes-size)
 			if !errors.Is(err, replica.ErrUnknownTable) && r.rows.ReportRowError(err) {
 				b = rowBatch{Skipped: true}
 			} else if err != nil {

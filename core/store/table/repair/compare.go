@@ -72,11 +72,11 @@ func (r *Repairer) handleCompare(_ context.Context, _ rt.NodeID, req *compareReq
 			return err
 		}
 		for i, ask := range req.Queries {
-			if size > compareBytesMax {
+			if size > r.limits.compareBytes {
 				resp.Answers[i].Deferred = true
 				continue
 			}
-			resp.Answers[i] = compareRange(r.rows.MerkleView(snap), ask)
+			resp.Answers[i] = compareRange(r.rows.MerkleView(snap), ask, r.limits.listPage)
 			size += resp.Answers[i].size()
 		}
 		return nil
@@ -94,8 +94,8 @@ func (a *rangeAnswer) size() (n int) {
 	return n
 }
 
-// compareRange compares a peer's digest of a key range with the local rows.
-func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
+// compareRange compares a peer's digest of a key range with the local rows. The answer lists at most pageRows rows.
+func compareRange(v merkle.View, ask rangeQuery, pageRows int) (a rangeAnswer) {
 	mine := v.Digest(ask.Range)
 	if mine.Fingerprint() == ask.Digest {
 		return rangeAnswer{Same: true}
@@ -109,7 +109,7 @@ func compareRange(v merkle.View, ask rangeQuery) (a rangeAnswer) {
 		return a
 	}
 
-	rows, next := v.ListLeaves(ask.Range, listPageMax)
+	rows, next := v.ListLeaves(ask.Range, pageRows)
 	a.Next = next
 	if len(rows) > 0 {
 		a.Prefix = commonPrefix(rows[0].Key, rows[len(rows)-1].Key)

@@ -229,8 +229,8 @@ func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, discard bool
 		if next, _, keys, err = r.scrub.findCorruptRows(next); err != nil {
 			return nil, nil, err
 		}
-		if len(keys) > scanRowsMax {
-			keys, next = keys[:scanRowsMax], keys[scanRowsMax]
+		if limit := r.env.BatchLimit("unreadable rows per page", scanRowsMax); len(keys) > limit {
+			keys, next = keys[:limit], keys[limit]
 		}
 		for _, key := range keys {
 			rows = append(rows, UnreadableRow{Key: key})

@@ -55,6 +55,7 @@ type Repairer struct {
 	endpoint         *rpc.Endpoint
 	group            *rt.Group
 	isConfirmedBy    func(rt.NodeID) bool
+	limits           syncLimits
 	antiEntropy      *antiEntropy
 	hints            *rt.Semaphore // limits the hint RPCs in flight
 	unreadable       *UnreadableQueue
@@ -66,7 +67,7 @@ type Repairer struct {
 func New(c Config) *Repairer {
 	r := &Repairer{env: c.Env, rows: c.Rows, store: c.Rows.KV(), topology: c.Topology, quorum: c.Quorum,
 		endpoint: c.Endpoint, group: c.Group, hints: rt.NewSemaphore(c.Env, hintsMax),
-		unreadable: c.Unreadable, isConfirmedBy: c.IsConfirmedBy}
+		unreadable: c.Unreadable, isConfirmedBy: c.IsConfirmedBy, limits: newSyncLimits(c.Env)}
 	r.antiEntropy, r.scrub = newAntiEntropy(r, c.Jobs), newRowScrubber(r, c.Jobs)
 	c.Unreadable.onFound = r.scrub.job.Wake
 	rpc.Handle(c.Endpoint, methodCompare, r.handleCompare)

@@ -212,9 +212,10 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 // findCorruptRows reads a page of rows and returns in bad the keys of rows that fail their checksum. next is nil
 // after the last page.
 func (rs *rowScrubber) findCorruptRows(from []byte) (next []byte, size int64, bad [][]byte, err error) {
+	pageBytes := int64(rs.r.env.BatchLimit("row scrub: bytes per page", scrubPageBytes))
 	err = rs.r.store.View(func(snap kv.Reader) error {
 		snap.Ascend(from, []byte{rowkey.First + 1}, func(key, stored []byte) bool {
-			if size >= scrubPageBytes {
+			if size >= pageBytes {
 				next = bytes.Clone(key)
 				return false
 			}
@@ -250,7 +251,7 @@ func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []b
 	}
 
 	missing := 0
-	for batch := range slices.Chunk(keys, scrubCorrectionsMax) {
+	for batch := range slices.Chunk(keys, rs.r.env.BatchLimit("row scrub: corrections per batch", scrubCorrectionsMax)) {
 		incomplete, abandoned, err := rs.r.rows.CorrectPartMismatches(ctx, batch)
 		if err != nil {
 			return err
@@ -258,6 +259,7 @@ func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []b
 		missing += incomplete
 		rs.r.env.Count("table_part_mismatches_total", float64(incomplete+abandoned))
 	}
+	rs.r.env.Sometimes("scrub found a row without its content", missing > 0)
 	if missing > 0 {
 		rs.r.env.Warn("rows lack their content, which is fetched if another replica has it: "+
 			"run granary verify --full after the row scrub", "rows", missing)

@@ -38,6 +38,21 @@ const (
 	listPageMax = 512
 )
 
+// syncLimits holds the limits of a sync session that are in effect; see rt.Env.BatchLimit.
+type syncLimits struct {
+	queries, compareBytes, answerBytes, flushRows, listPage int
+}
+
+func newSyncLimits(env rt.Env) syncLimits {
+	return syncLimits{
+		queries:      env.BatchLimit("sync: ranges per comparison", queriesMax),
+		compareBytes: env.BatchLimit("sync: bytes per comparison", compareBytesMax),
+		answerBytes:  env.BatchLimit("sync: bytes per pull", answerBytesMax),
+		flushRows:    env.BatchLimit("sync: rows per transfer", flushRows),
+		listPage:     env.BatchLimit("sync: rows per listed range", listPageMax),
+	}
+}
+
 // syncSession syncs a set of key ranges between this node and a peer. It is not safe for concurrent use.
 type syncSession struct {
 	r      *Repairer
@@ -114,7 +129,7 @@ func (s *syncSession) recordAndThrottle(ctx context.Context, bytes int) error {
 func (s *syncSession) compareNextRanges(ctx context.Context) error {
 	var asks []rangeQuery
 	size := 0
-	for len(s.stack) > 0 && len(asks) < queriesMax && size < compareBytesMax {
+	for len(s.stack) > 0 && len(asks) < s.r.limits.queries && size < s.r.limits.compareBytes {
 		ask := s.stack[len(s.stack)-1]
 		asks, s.stack = append(asks, ask), s.stack[:len(s.stack)-1]
 		size += len(ask.Lo) + len(ask.Hi) + 32
@@ -213,7 +228,7 @@ func (s *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 		var mine []merkle.Leaf
 		var next []byte
 		err := s.r.store.View(func(snap kv.Reader) error {
-			mine, next = s.r.rows.MerkleView(snap).ListLeaves(at, listPageMax)
+			mine, next = s.r.rows.MerkleView(snap).ListLeaves(at, s.r.limits.listPage)
 			return nil
 		})
 		if err != nil {
@@ -228,7 +243,7 @@ func (s *syncSession) compareRows(ctx context.Context, at rowkey.Range, theirs [
 		}
 
 		s.queueDifferences(mine, theirs[:n])
-		if len(s.toPull)+len(s.toOffer) >= flushRows || s.keyBytes >= flushKeyBytes {
+		if len(s.toPull)+len(s.toOffer) >= s.r.limits.flushRows || s.keyBytes >= flushKeyBytes {
 			if err := s.transferRows(ctx); err != nil {
 				return err
 			}

@@ -38,7 +38,7 @@ type gcStateResponse struct {
 var methodGCState = rpc.NewMethod[gcStateRequest, gcStateResponse]("table.gc_state", rpc.Meta)
 
 func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateRequest) (*gcStateResponse, error) {
-	resp := &gcStateResponse{}
+	resp, limit := &gcStateResponse{}, r.env.BatchLimit("sync: GC states per message", gcStatesMax)
 	err := r.store.View(func(snap kv.Reader) error {
 		if err := migration.AdmitSyncSource(r.env, snap, req.Source); err != nil {
 			return err
@@ -46,7 +46,7 @@ func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateReq
 		for _, keys := range req.Ranges {
 			first, last := keys.Prefixes()
 			err := replica.EachGCState(snap, max(first, req.From), last, func(s replica.GCState) bool {
-				if resp.More = len(resp.States) == gcStatesMax; !resp.More {
+				if resp.More = len(resp.States) == limit; !resp.More {
 					resp.States = append(resp.States, s)
 				}
 				return !resp.More
@@ -236,7 +236,7 @@ func (s *syncSession) catchUpRangeTombstones(ctx context.Context, copied []rowke
 
 // adoptGCStates adopts a peer's closed timestamps and, if the copy is complete, its watermarks.
 func (r *Repairer) adoptGCStates(ctx context.Context, states []replica.GCState, copied bool) error {
-	for page := range slices.Chunk(states, gcStatesMax) {
+	for page := range slices.Chunk(states, r.env.BatchLimit("sync: GC states per transaction", gcStatesMax)) {
 		if err := r.rows.AdoptGCStates(ctx, page, copied); err != nil {
 			return err
 		}

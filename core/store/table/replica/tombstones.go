@@ -198,6 +198,7 @@ const tombstonePrefixesMax = 256
 // further prefixes follow.
 func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones, more bool, err error) {
 	now := s.complianceClock()
+	limit := s.env.BatchLimit("gc: prefixes per summary", tombstonePrefixesMax)
 	err = s.kv.View(func(r kv.Reader) error {
 		// first seeks to the next tombstone from lo. Within a prefix they are ordered by age, so two seeks
 		// replace a scan of its tombstones.
@@ -211,7 +212,7 @@ func (s *Store) SummarizeTombstones(from layout.Prefix) (all []PrefixTombstones,
 		}
 
 		p, oldest, ok := first(tombstoneKey(from, 0, nil))
-		for ; ok && len(all) < tombstonePrefixesMax; p, oldest,
+		for ; ok && len(all) < limit; p, oldest,
 			ok = first(tombstoneKey(p, hlc.StampMax, []byte{0xff})) {
 			g, err := ReadGCState(r, p)
 			if err != nil {
@@ -300,14 +301,15 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 	if from == nil {
 		from = tombstoneKey(p, 1, nil)
 	}
+	limit := s.env.BatchLimit("gc: tombstones per purge", purgeMax)
 	var entries [][]byte
 	b.Ascend(from, tombstoneKey(p, g.Purged+1, nil), func(k, _ []byte) bool {
 		entries = append(entries, bytes.Clone(k))
-		return b.examined+len(entries) <= purgeMax // one entry more, at which the next batch begins
+		return b.examined+len(entries) <= limit // one entry more, at which the next batch begins
 	})
 
 	for _, entry := range entries {
-		if b.examined == purgeMax || b.written >= purgeBytesMax {
+		if b.examined == limit || b.written >= purgeBytesMax {
 			return entry, nil
 		}
 		b.examined++

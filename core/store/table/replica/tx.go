@@ -73,6 +73,14 @@ type Tx struct {
 // IsBeyondRepair is Store.IsBeyondRepair, for hooks.
 func (tx *Tx) IsBeyondRepair(err error) bool { return tx.store != nil && tx.store.IsBeyondRepair(err) }
 
+// BatchLimit is rt.Env.BatchLimit, for hooks.
+func (tx *Tx) BatchLimit(name string, production int) int {
+	if tx.store == nil {
+		return production
+	}
+	return tx.store.env.BatchLimit(name, production)
+}
+
 // Unsynced reports whether this is a coordinator's write at a replica that is not in sync. Such a replica may
 // lack any row, including those of global tables, and its vote does not count.
 func (tx *Tx) Unsynced() bool { return tx.unsynced }

@@ -29,6 +29,8 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 		key = append([]byte{rowkey.First, 0, 0, byte(t.def.ID)}, pkPrefix...)
 	}
 
+	max = s.env.BatchLimit("table: rows per walk", max)
+	seeksMax := s.env.BatchLimit("table: prefixes per walk", WalkPrefixesMax)
 	end := []byte{rowkey.First + 1}
 	err = s.kv.View(func(r kv.Reader) (failed error) {
 		if failed = admit(r); failed != nil {
@@ -37,7 +39,7 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 
 		// Each iteration reads one run. key is where to continue, and stays nil if the scan reaches the end
 		// of all rows.
-		for seeks := 0; key != nil && seeks < WalkPrefixesMax && max > 0; seeks++ {
+		for seeks := 0; key != nil && seeks < seeksMax && max > 0; seeks++ {
 			at := key
 			key = nil
 			r.Ascend(at, end, func(k, stored []byte) bool {

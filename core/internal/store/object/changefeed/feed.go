@@ -74,7 +74,7 @@ const changesPageMax = 1000
 func (f *Feed) ListChanges(ctx context.Context, b bucket.BucketID, c bucket.ChangeConsumers, from []byte) (
 	page []Change, next []byte, err error) {
 	q := table.ListRequest{Subject: "changes", PK: model.PartitionKeyOf(b), Prefix: []byte{model.FeedPrefix(c)},
-		Max: changesPageMax}
+		Max: f.env.BatchLimit("change feed: changes per page", changesPageMax)}
 	if from != nil {
 		q.From = table.AfterKey(append(q.Prefix[:1:1], from...))
 	}

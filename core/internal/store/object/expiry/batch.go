@@ -39,11 +39,12 @@ func estimateTraffic(size int64) int64 {
 // isNoncurrent reports whether the item is the deletion of a noncurrent version.
 func (e *expiredItem) isNoncurrent() bool { return e.name != "" && e.class == "" && !e.loneMarker }
 
-// batchExpiredItems splits items into runs of noncurrent versions of one key, and single other items.
-func batchExpiredItems(items []expiredItem) (batches [][]expiredItem) {
+// batchExpiredItems splits items into runs of noncurrent versions of one key, and single other items. A run
+// has at most limit items.
+func batchExpiredItems(items []expiredItem, limit int) (batches [][]expiredItem) {
 	for len(items) > 0 {
 		n := 1
-		for n < min(len(items), expireBatchMax) && items[n].key == items[0].key &&
+		for n < min(len(items), limit) && items[n].key == items[0].key &&
 			items[0].isNoncurrent() && items[n].isNoncurrent() {
 			n++
 		}
@@ -72,7 +73,8 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 		size = min(size, max(model.InlineMax, rate/expireWindowsPerSecond))
 	}
 
-	batches, window := batchExpiredItems(items), rt.NewSemaphore(expirer.env, size)
+	batches := batchExpiredItems(items, expirer.env.BatchLimit("lifecycle: versions per batch", expireBatchMax))
+	window := rt.NewSemaphore(expirer.env, size)
 	err = rt.Each(ctx, expirer.env, "expire", WindowBytes/TrafficMin, len(batches),
 		func(ctx context.Context, i int) (failed error) {
 			bytes := min(size, sumTraffic(batches[i]))

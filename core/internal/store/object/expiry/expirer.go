@@ -69,8 +69,8 @@ type Expirer struct {
 
 // New returns a node's Expirer and registers its RPC handler.
 func New(c Config) *Expirer {
-	x := &Expirer{PageRows: 1000, env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, topology: c.Topology,
-		endpoint: c.Endpoint, day: c.Day}
+	x := &Expirer{env: c.Env, store: c.Store, rows: c.Rows, objects: c.Objects, topology: c.Topology,
+		endpoint: c.Endpoint, day: c.Day, PageRows: c.Env.BatchLimit("lifecycle: rows per page", 1000)}
 	rpc.Handle(c.Endpoint, methodPreviewExpiration, x.handlePreviewExpiration)
 	return x
 }

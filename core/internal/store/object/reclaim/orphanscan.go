@@ -68,7 +68,8 @@ type OrphanScanner struct {
 
 func newOrphanScanner(c Config) *OrphanScanner {
 	s := &OrphanScanner{config: c, gc: c.Tables.GC(), job: c.Jobs.NewJob(RefGCJob, "block references checked"),
-		restorer: &referenceRestorer{config: c}, pageRefs: cmp.Or(c.PageRefs, orphanPageRefs)}
+		restorer: &referenceRestorer{config: c},
+		pageRefs: cmp.Or(c.PageRefs, c.Env.BatchLimit("orphan scan: references per page", orphanPageRefs))}
 	s.gc.ReadMax = cmp.Or(s.gc.ReadMax, table.RequestMax)
 	s.job.SetSpeedLimit(orphanScanSpeed)
 	return s
@@ -207,6 +208,7 @@ type ownerBatch struct {
 // references recent enough to belong to a running request.
 func (s *OrphanScanner) groupByOwner(page []local.BlockRef) (batches []*ownerBatch) {
 	open, known := map[bucket.BucketID]*ownerBatch{}, map[block.Owner]*ownerRefs{}
+	ownersMax := s.config.Env.BatchLimit("orphan scan: owners per request", findOrphansOwnersMax)
 	cutoff := s.config.Clock.Present().Add(-s.gc.WriteMax)
 	if s.expedited {
 		cutoff = max(cutoff, s.config.Clock.Present().Add(-replica.ExpeditedRequestMax))
@@ -220,7 +222,7 @@ func (s *OrphanScanner) groupByOwner(page []local.BlockRef) (batches []*ownerBat
 		o := known[r.Owner]
 		if o == nil {
 			b := open[r.Bucket]
-			if b == nil || len(b.owners) == findOrphansOwnersMax {
+			if b == nil || len(b.owners) == ownersMax {
 				b = &ownerBatch{bucket: r.Bucket}
 				open[r.Bucket], batches = b, append(batches, b)
 			}

@@ -90,8 +90,8 @@ func (q *ReleaseQueue) add(tx *replica.Tx, owner block.Owner, hashes []byte) err
 		return err
 	}
 
-	number := uint32(0)
-	for chunk := range slices.Chunk(hashes, block.ReleaseBatchMax*model.HashLen) {
+	number, entryRefs := uint32(0), q.config.Env.BatchLimit("release: references per entry", block.ReleaseBatchMax)
+	for chunk := range slices.Chunk(hashes, entryRefs*model.HashLen) {
 		value, err := codec.Seal(kindRelease, 1, releaseEntry{chunk})
 		if err != nil {
 			return err
@@ -130,9 +130,10 @@ type releasePage struct {
 }
 
 func (q *ReleaseQueue) readPage() (page releasePage, err error) {
+	pageRefs := q.config.Env.BatchLimit("release: references per page", ReleasePageRefs)
 	err = q.config.Tables.Store.KV().View(func(r kv.Reader) error {
 		r.Ascend(q.next, kv.PrefixEnd(keyRelease), func(k, value []byte) bool {
-			if len(page.refs) >= ReleasePageRefs {
+			if len(page.refs) >= pageRefs {
 				page.next = bytes.Clone(k)
 				return false
 			}

@@ -48,8 +48,9 @@ func (r *Reclaimer) FindUnusedOwners(ctx context.Context, refs []block.Ref) []bo
 		}
 	}
 
+	ownersMax := r.config.Env.BatchLimit("unused blocks: owners per request", findOrphansOwnersMax)
 	for _, b := range buckets {
-		for batch := range slices.Chunk(owners[b], findOrphansOwnersMax) {
+		for batch := range slices.Chunk(owners[b], ownersMax) {
 			for i, is := range r.askWhetherUnused(ctx, b, batch) {
 				unused[batch[i].Owner] = is
 			}
