@@ -17,6 +17,7 @@ import (
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 	simnet "granary/sim/net"
+	"granary/sim/sched"
 	"granary/sim/testcluster"
 	"granary/sim/testtier"
 )
@@ -74,8 +75,13 @@ func (o topologyOf) FetchDocument(context.Context, rt.NodeID) error {
 
 func newTestCluster(t *testing.T, seed uint64, full bool, mutants ...string) *testCluster {
 	t.Helper()
-	c := &testCluster{Cluster: testcluster.New(t, testcluster.FlatTopology(3, roundTrip), roundTrip,
-		testcluster.SchedOptions(seed, mutants...), simnet.DefaultOptions())}
+	return newTestClusterWith(t, testcluster.SchedOptions(seed, mutants...), full)
+}
+
+func newTestClusterWith(t *testing.T, o sched.Options, full bool) *testCluster {
+	t.Helper()
+	c := &testCluster{Cluster: testcluster.New(t, testcluster.FlatTopology(3, roundTrip), roundTrip, o,
+		simnet.DefaultOptions())}
 	for _, h := range c.Hosts {
 		c.nodes = append(c.nodes, c.boot(h, full))
 	}

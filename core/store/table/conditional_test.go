@@ -355,16 +355,21 @@ func (c *testCluster) accept(holder byte, at ...*testNode) {
 
 func (c *testCluster) acceptInPhase(phase replica.Phase, holder byte, at ...*testNode) {
 	c.T.Helper()
+	c.acceptRow(phase, lockRow, holder, at...)
+}
+
+// acceptRow has nodes accept a proposal that creates the given lock.
+func (c *testCluster) acceptRow(phase replica.Phase, q replica.RowQuery, holder byte, at ...*testNode) {
+	c.T.Helper()
 	b := replica.Ballot{Stamp: c.stamp(), ID: [16]byte{holder}}
 	head := replica.PaxosState{Absent: true}.NextHead(0, b.Stamp, b.ID)
 	for _, n := range at {
 		c.do(n, func(ctx context.Context) {
-			row, err := n.locks.EncodeRow(lockRow.Sort, lock{Head: head, Holder: holder})
+			row, err := n.locks.EncodeRow(q.Sort, lock{Head: head, Holder: holder})
 			if err != nil {
 				c.T.Error(err)
 			}
-			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: phase,
-				Row:    lockRow,
+			resp, err := n.tables.handlePaxos(ctx, n.Env.Self(), &replica.PaxosRequest{Phase: phase, Row: q,
 				Ballot: b, Proposal: &replica.Proposal{Head: head, Rows: []replica.Row{row}}, Plan: c.View.Plan()})
 			if err != nil || !resp.OK {
 				c.T.Errorf("not accepted: %+v, %v", resp, err)

@@ -14,6 +14,7 @@ import (
 	"granary/core/layout"
 	"granary/core/lib/kv"
 	"granary/core/rt"
+	"granary/core/store/table/internal/conditional"
 	"granary/core/store/table/replica"
 )
 
@@ -222,8 +223,10 @@ func (t *Tables) fetchPages(ctx context.Context, req *pageRequest, subject strin
 		answers, open, fails, err = t.fetchPagesOnce(ctx, v, *req, subject, after, opts)
 
 		// A pending proposal may be an acknowledged write that the pages do not show yet. One repetition is
-		// enough: a write that was acknowledged before the first listing is among its rows or its proposals.
-		if err == nil && len(open) > 0 && opts.Consistency != Eventual {
+		// enough: a write that was acknowledged before the first listing is among its rows or its proposals,
+		// unless a replica had too many proposals to name them all.
+		for truncated := true; truncated && err == nil && len(open) > 0 && opts.Consistency != Eventual; {
+			truncated = len(open) > conditional.PendingLimit(t.env)
 			t.env.Sometimes("a listing had conditional writes finished", true)
 			rows := make([]replica.RowQuery, 0, len(open))
 			for _, key := range slices.Sorted(maps.Keys(open)) {
@@ -289,7 +292,7 @@ func (t *Tables) fetchPagesOnce(ctx context.Context, view migration.View, req pa
 		if reply.Err == nil {
 			answers, size = append(answers, got), max(size, reply.Value.size())
 			for _, row := range reply.Value.Pending {
-				open[string(rune(row.Table))+string(row.Sort)] = row
+				open[pendingKey(row)] = row
 			}
 		}
 		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))

@@ -65,7 +65,8 @@ type pageResponse struct {
 	Answers []pageAnswer `cbor:"1,keyasint"`
 	// Purged is the replica's purge mark, up to which tombstones may have been removed.
 	Purged hlc.Stamp `cbor:"2,keyasint,omitempty"`
-	// Pending lists up to conditional.PendingMax rows whose pending conditional writes affect the requested ranges.
+	// Pending lists the rows whose pending conditional writes affect the requested ranges. If it is longer than
+	// conditional.PendingLimit, it may be incomplete.
 	Pending []replica.RowQuery `cbor:"3,keyasint,omitempty"`
 }
 
@@ -118,7 +119,9 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 		})
 	}
 
-	limits := pageLimits{bytes: clampLimit(cmp.Or(req.Bytes, pageBytesMax), pageBytesMax), rowsPerTx: pageRowsPerTx}
+	bytesMax := t.env.BatchLimit("listing: bytes per response", pageBytesMax)
+	limits := pageLimits{bytes: clampLimit(cmp.Or(req.Bytes, bytesMax), bytesMax),
+		rowsPerTx: t.env.BatchLimit("listing: rows per transaction", pageRowsPerTx)}
 	resp, err := scanLocalPage(ctx, view, s, req, limits)
 	if err != nil {
 		return nil, err
@@ -127,24 +130,32 @@ func (t *Tables) listLocalPage(ctx context.Context, req *pageRequest, offline bo
 	return resp, nil
 }
 
-// pendingRows returns the rows with an accepted but unresolved proposal that would change the request's ranges.
+// pendingRows returns the rows with an accepted but unresolved proposal that would change the request's ranges. It
+// stops at one more than conditional.PendingLimit.
 func (t *Tables) pendingRows(s replica.Schema, req *pageRequest) (all []replica.RowQuery, err error) {
 	if !s.SupportsConditional() {
 		return nil, nil
 	}
+	limit, listed := conditional.PendingLimit(t.env), map[string]bool{}
 	err = t.store.View(func(r kv.Reader) error {
 		for _, ask := range req.Queries {
-			rows, err := t.Store.Registry().RowsWithProposals(r, req.Table, req.PK, ask.Start, ask.End,
-				conditional.PendingMax-len(all))
+			rows, err := t.Store.Registry().RowsWithProposals(r, req.Table, req.PK, ask.Start, ask.End, limit+1)
 			if err != nil {
 				return err
 			}
-			all = append(all, rows...)
+			for _, row := range rows {
+				if key := pendingKey(row); !listed[key] && len(all) <= limit {
+					all, listed[key] = append(all, row), true
+				}
+			}
 		}
 		return nil
 	})
 	return all, err
 }
+
+// pendingKey identifies a pending row within its partition key.
+func pendingKey(row replica.RowQuery) string { return string(rune(row.Table)) + string(row.Sort) }
 
 // readTxFunc runs a function in a read transaction, like kv.Store.View.
 type readTxFunc func(func(kv.Reader) error) error

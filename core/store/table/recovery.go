@@ -31,6 +31,7 @@ var errMorePending = errors.New("more conditional writes are pending: retry the 
 
 func (t *Tables) handleResolvePending(ctx context.Context, _ rt.NodeID,
 	req *resolvePendingRequest) (*resolvePendingResponse, error) {
+	limit := conditional.PendingLimit(t.env)
 	var rows []replica.RowQuery
 	err := t.store.View(func(r kv.Reader) error {
 		if err := migration.AdmitSyncSource(t.env, r, req.Source); err != nil {
@@ -39,7 +40,7 @@ func (t *Tables) handleResolvePending(ctx context.Context, _ rt.NodeID,
 		for _, in := range req.Ranges {
 			if err := t.Store.Registry().EachPending(r, in, func(row replica.RowQuery, _ replica.Acceptor) bool {
 				rows = append(rows, row)
-				return len(rows) <= conditional.PendingMax
+				return len(rows) <= limit
 			}); err != nil {
 				return err
 			}
@@ -47,9 +48,9 @@ func (t *Tables) handleResolvePending(ctx context.Context, _ rt.NodeID,
 		return nil
 	})
 	if err == nil {
-		err = t.coordinator.Resolve(ctx, rows[:min(len(rows), conditional.PendingMax)], func() {})
+		err = t.coordinator.Resolve(ctx, rows[:min(len(rows), limit)], func() {})
 	}
-	if err == nil && len(rows) > conditional.PendingMax {
+	if err == nil && len(rows) > limit {
 		err = errMorePending
 	}
 	return &resolvePendingResponse{}, err

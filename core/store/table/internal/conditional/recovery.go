@@ -18,8 +18,8 @@ import (
 // JobName is the name of the RecoveryJob.
 const JobName = "conditional-writes"
 
-// PendingMax limits the number of pending writes that one scan or request handles.
-const PendingMax = 1024
+// PendingLimit returns the number of pending writes that one scan or request handles.
+func PendingLimit(env rt.Env) int { return env.BatchLimit("conditional writes: rows per scan", 1024) }
 
 const (
 	// recoveryInterval is the mean time between scans for pending writes.
@@ -132,7 +132,7 @@ func (j *RecoveryJob) resolveAbandonedWrites(ctx context.Context) error {
 			abandoned = append(abandoned, row)
 		}
 		pending[key] = a.Promised
-		return len(pending) < PendingMax
+		return len(pending) < PendingLimit(config.Env)
 	}
 	err := j.store.View(func(r kv.Reader) error {
 		return config.Registry.EachPending(r, rowkey.RangeOfPrefixes(0, 0xffff), visit)

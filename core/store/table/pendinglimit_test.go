@@ -1,0 +1,36 @@
+package table
+
+import (
+	"context"
+	"testing"
+
+	"granary/core/store/table/internal/conditional"
+	"granary/core/store/table/replica"
+	"granary/sim/sched"
+)
+
+// A listing includes all decided writes that the replicas have not learned, even if one response cannot name them all.
+func TestListingWithManyPendingWrites(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("conditional: listings resolve only one batch") {
+		c := newTestClusterWith(t, sched.Options{Seed: 2, TinyLimits: true, Mutants: []string{mutant}}, false)
+		c.openConnections()
+		n := c.nodes[1]
+		writes := 2*conditional.PendingLimit(n.Env) + 3
+		if writes > 100 {
+			t.Fatal("the seed does not lower the limit: choose another")
+		}
+		for i := range writes {
+			row := lockRow
+			row.Sort = []byte{'k', byte(i)}
+			c.acceptRow(replica.Accept, row, 1, c.nodes[0], c.nodes[2])
+		}
+
+		c.do(n, func(ctx context.Context) {
+			page, err := ListRows(ctx, n.tables, n.locks, ListRequest{PK: markPK}, ReadOptions{})
+			if missed := len(page.Items) != writes; err != nil || missed != (mutant != "") {
+				t.Errorf("with mutant %q the listing has %d of %d rows: %v", mutant, len(page.Items), writes, err)
+			}
+		})
+		c.Sched.Stop()
+	}
+}
