@@ -185,15 +185,28 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 	if b.Versioning != bucket.Suspended {
 		return nil
 	}
-	null, err := s.Head(ctx, b.ID, k, NullVersion)
-	if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrNoSuchVersion) || errors.Is(err, ErrDeleteMarker) {
-		return nil
-	} else if err != nil {
+	null, err := s.identifyVersion(ctx, b, k, NullVersion)
+	if err != nil || null == (VersionID{}) {
 		return err
 	}
-	current, err := s.Head(ctx, b.ID, k, "")
-	if errors.Is(err, ErrNoSuchKey) || err == nil && current.Version != null.Version {
-		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrOldNullVersion)
+	current, err := s.identifyVersion(ctx, b, k, "")
+	if err != nil || current == null {
+		return err
 	}
-	return err
+
+	// The two also differ if a concurrent request has replaced a current null version between the reads.
+	again, err := s.identifyVersion(ctx, b, k, NullVersion)
+	if err != nil || again != null {
+		return err
+	}
+	return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrOldNullVersion)
+}
+
+// identifyVersion returns the internal ID of the version that Head finds, or the zero ID if there is no such object.
+func (s *Store) identifyVersion(ctx context.Context, b *bucket.Bucket, k Key, version string) (VersionID, error) {
+	info, err := s.Head(ctx, b.ID, k, version)
+	if errors.Is(err, ErrNoSuchKey) || errors.Is(err, ErrNoSuchVersion) || errors.Is(err, ErrDeleteMarker) {
+		return VersionID{}, nil
+	}
+	return info.Version, err
 }
