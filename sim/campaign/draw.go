@@ -49,7 +49,11 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 	p.Config.drawScanLimits(stream(scanStream))
 	if o.Focus != "" {
 		p.Config.Topic = o.Focus
-		findTopic(o.Focus).draw(p, stream)
+		if o.Focus == modelTopic && o.NoFaults {
+			p.drawCalmModel(stream)
+		} else {
+			findTopic(o.Focus).draw(p, stream)
+		}
 		return p
 	}
 	if o.Operators {

@@ -41,7 +41,19 @@ func (x Operators) applyTo(o *world.Options) {
 // drawOperatorPlan fills in a plan of Options.Operators: the workloads of a focused plan and the result of
 // drawDisturbances, on one to five nodes.
 func (p *Plan) drawOperatorPlan(stream func(uint64) *rand.Rand) {
-	c, r := &p.Config, stream(operatorsStream)
+	r := stream(operatorsStream)
+	p.drawSmallCluster(r, stream)
+	p.Config.Webhook = r.IntN(3) == 0
+
+	w := drawWorkloadSet(r, 60)
+	w.blocks = w.objects && r.IntN(4) > 0
+	p.drawFocusedOps(stream(4), w)
+	p.drawDisturbances(stream(disturbanceStream))
+}
+
+// drawSmallCluster draws one to three replicas on one to five nodes, and the timings of a short run.
+func (p *Plan) drawSmallCluster(r *rand.Rand, stream func(uint64) *rand.Rand) {
+	c := &p.Config
 	c.Focused = true
 	c.drawNodes(stream(1), false)
 	c.Replicas = pick(r, []int{1, 1, 2, 3, 3})
@@ -61,12 +73,6 @@ func (p *Plan) drawOperatorPlan(stream func(uint64) *rand.Rand) {
 	}
 	c.GCAge, c.Settle = time.Duration(5+r.IntN(5))*time.Second, reconnectTime
 	c.ClientTimeout = pick(r, []time.Duration{0, 3 * time.Second})
-	c.Webhook = r.IntN(3) == 0
-
-	w := drawWorkloadSet(r, 60)
-	w.blocks = w.objects && r.IntN(4) > 0
-	p.drawFocusedOps(stream(4), w)
-	p.drawDisturbances(stream(disturbanceStream))
 }
 
 // drawDisturbances draws Faults for the cluster and the Span of p.Config, which must be set. As in other focused plans,

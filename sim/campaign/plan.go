@@ -21,6 +21,7 @@ import (
 	"granary/sim/internal/workload"
 	"granary/sim/internal/workload/items"
 	"granary/sim/internal/workload/messages"
+	"granary/sim/model/generator"
 	"granary/sim/world"
 )
 
@@ -46,6 +47,8 @@ type Plan struct {
 	Archive []workload.Op
 	// Mail are the steps of mail clients. A plan with Config.Mail has no other clients.
 	Mail []messages.Step
+	// Steps are the requests of the model topic, whose plans have no other clients.
+	Steps []generator.Step
 }
 
 // Config describes the cluster and its environment.
@@ -67,7 +70,7 @@ type Config struct {
 
 	// Focused marks a plan of swarm testing; see Options.Swarm. It has K2V pollers only if it has K2V steps.
 	Focused bool `json:"focused,omitempty"`
-	// Topic is the value of Options.Focus with which the plan was drawn. It does not affect the run.
+	// Topic is the value of Options.Focus with which the plan was drawn. Only the model topic depends on it.
 	Topic string `json:"topic,omitempty"`
 	// Credentials is not empty in plans of the identity topic, which have no other clients.
 	Credentials []Credential `json:"credentials,omitempty"`
@@ -167,6 +170,7 @@ func (p *Plan) worldOptions(o Options) (world.Options, error) {
 		w.LifecycleDay = shortDay
 	}
 	c.Erasure.applyTo(&w)
+	p.applyModelTo(&w)
 	c.Operators.applyTo(&w)
 	w.Capacity = cmp.Or(uint64(c.SmallDisks.Capacity), w.Capacity)
 	if c.SSD {
@@ -239,6 +243,9 @@ func (p *Plan) Write(w io.Writer) error {
 	for _, s := range p.Mail {
 		line("mail", s)
 	}
+	for _, s := range p.Steps {
+		line("step", s)
+	}
 	for _, s := range p.Items {
 		fmt.Fprintf(b, "item %d %d %v\n", s.Client, s.Number, s.Pause)
 	}
@@ -305,6 +312,10 @@ func (p *Plan) parseLine(word, rest string) (err error) {
 		var s messages.Step
 		err = decodeStrict(rest, &s)
 		p.Mail = append(p.Mail, s)
+	case "step":
+		var s generator.Step
+		err = decodeStrict(rest, &s)
+		p.Steps = append(p.Steps, s)
 	case "item":
 		var s items.Step
 		var pause string
@@ -341,7 +352,7 @@ func (p *Plan) clone() *Plan {
 	q.Versions, q.Expiring, q.Mail = slices.Clone(p.Versions), slices.Clone(p.Expiring), slices.Clone(p.Mail)
 	q.Items, q.Config.Nodes = slices.Clone(p.Items), slices.Clone(p.Config.Nodes)
 	q.Config.Victims, q.Config.Gateways = slices.Clone(p.Config.Victims), slices.Clone(p.Config.Gateways)
-	q.Config.Homes = slices.Clone(p.Config.Homes)
+	q.Config.Homes, q.Steps = slices.Clone(p.Config.Homes), slices.Clone(p.Steps)
 	q.Archive, q.Config.Erasure.Changes = slices.Clone(p.Archive), slices.Clone(p.Config.Erasure.Changes)
 	return &q
 }

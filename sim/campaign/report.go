@@ -8,12 +8,18 @@ import (
 	"strings"
 
 	"granary/sim/explore"
+	"granary/sim/model/checker"
 )
 
 func (r *Result) report() *explore.Report {
 	return &explore.Report{Seed: r.Seed, Nodes: len(r.Plan.Config.Nodes), Ops: r.Ops, Faults: r.Plan.Faults,
 		Start: r.startedAt, End: r.Virtual, Err: r.Err, Violations: r.Violations, History: r.History,
 		KeyOps: func(key string) []string {
+			for _, v := range r.Violations {
+				if v.Key == key && (v.Kind == checker.Disagrees || v.Kind == checker.Unavailable) {
+					return r.Model.Describe(v)
+				}
+			}
 			return slices.Concat(r.History.FormatKeyOps(key), r.Items.FormatKeyOps(key), r.Mail.FormatMailboxOps(key))
 		}}
 }

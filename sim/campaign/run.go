@@ -29,6 +29,7 @@ import (
 	"granary/sim/fault"
 	"granary/sim/internal/workload"
 	"granary/sim/internal/workload/items"
+	"granary/sim/model/checker"
 	"granary/sim/net"
 	"granary/sim/sched"
 	"granary/sim/wire"
@@ -128,6 +129,7 @@ type Result struct {
 	Items            *check.ItemHistory
 	Versions         *check.VersionHistory
 	Mail             *check.MailHistory
+	Model            *checker.History
 	Trace            []string      // the events of Options.Window
 	Checkpoints      []uint64      // hash checkpoints
 	startedAt        time.Duration // virtual time at which the clients and the faults started
@@ -151,7 +153,7 @@ func RunSeed(seed uint64, o Options) *Result { return Run(DrawPlan(seed, o), o) 
 //
 // The result is a pure function of the plan. Only the recording options in o are used.
 func Run(p *Plan, o Options) *Result {
-	r := &Result{Seed: p.Seed, Plan: p, History: &check.History{},
+	r := &Result{Seed: p.Seed, Plan: p, History: &check.History{}, Model: &checker.History{},
 		Items: &check.ItemHistory{}, Versions: &check.VersionHistory{}, Mail: &check.MailHistory{}}
 	options, err := p.worldOptions(o)
 	if err != nil {
@@ -171,7 +173,8 @@ func Run(p *Plan, o Options) *Result {
 	}
 	r.Hash, r.Events, r.Virtual = w.Sched.TraceHash(), w.Sched.EventCount(), w.Sched.Now()
 	r.Sometimes, r.Trace, r.Checkpoints = w.Sched.RareStateCounts(), w.Sched.RecordedEvents(), w.Sched.HashCheckpoints()
-	r.Ops += len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops) + len(run.archive.Ops)
+	r.Ops += len(r.History.Ops) + len(r.Items.Ops) + len(r.Versions.Ops) + len(r.Mail.Ops) + len(run.archive.Ops) +
+		len(r.Model.Ops)
 	return r
 }
 
@@ -202,6 +205,9 @@ type simulation struct {
 func (sim *simulation) runPhases() error {
 	if err := sim.w.FormCluster(); err != nil {
 		return fmt.Errorf("form the cluster: %w", err)
+	}
+	if sim.plan.Config.Topic == modelTopic {
+		return sim.runModel()
 	}
 	if sim.plan.Config.Mail {
 		return sim.runMail()

@@ -10,6 +10,7 @@ import (
 	"granary/sim/internal/workload"
 	"granary/sim/internal/workload/items"
 	"granary/sim/internal/workload/messages"
+	"granary/sim/model/generator"
 )
 
 type shrinker = explore.Shrinker[*Plan]
@@ -45,7 +46,8 @@ func Shrink(p *Plan, runs int, report func(string)) (*Plan, error) {
 
 // operationCount returns the number of operations of all clients.
 func (p *Plan) operationCount() int {
-	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail) + len(p.Archive)
+	return len(p.Ops) + len(p.Late) + len(p.Items) + len(p.Versions) + len(p.Expiring) + len(p.Mail) +
+		len(p.Archive) + len(p.Steps)
 }
 
 // dropOperations removes as many client operations as it can. The pause before a removed operation is added to
@@ -61,6 +63,13 @@ func dropOperations(s *shrinker) {
 	explore.MinimizeList(s, "operations under lifecycle rules",
 		func(p *Plan) *[]workload.Op { return &p.Expiring }, nil)
 	explore.MinimizeList(s, "operations on the archive", func(p *Plan) *[]workload.Op { return &p.Archive }, nil)
+	explore.MinimizeList(s, "steps", func(p *Plan) *[]generator.Step { return &p.Steps },
+		func(removed generator.Step, later []generator.Step) {
+			if i := slices.IndexFunc(later, func(s generator.Step) bool { return s.Lane == removed.Lane }); i >= 0 {
+				later[i].Pause += removed.Pause
+				later[i].Races = later[i].Races && removed.Races
+			}
+		})
 	explore.MinimizeList(s, "mail steps", func(p *Plan) *[]messages.Step { return &p.Mail }, nil)
 	explore.MinimizeList(s, "late operations", func(p *Plan) *[]workload.Op { return &p.Late }, nil)
 	explore.MinimizeList(s, "operations", func(p *Plan) *[]workload.Op { return &p.Ops },

@@ -21,6 +21,7 @@ var topics = []topic{
 	{"erasure", (*Plan).drawErasure, erasureRareStates},
 	{"household", (*Plan).drawHousehold, householdRareStates},
 	{"rollback", (*Plan).drawRollback, rollbackRareStates},
+	{modelTopic, (*Plan).drawModel, modelRareStates},
 }
 
 // Topics returns the valid values of Options.Focus.

@@ -147,7 +147,7 @@ func main() {
 	case f.operators && (f.swarm || f.focus != "" || f.replicas != 0 || f.clocks || f.smallDisks || f.disaster):
 		err = errors.New("-operators cannot be combined with -swarm, -focus, -replicas, -clocks, -small-disks or " +
 			"-disaster")
-	case (f.swarm || f.focus != "" || f.replicas != 0 || f.operators) && (f.calm || f.items || f.resting || f.collect ||
+	case (f.swarm || f.focus != "" || f.replicas != 0 || f.operators) && (f.calm && f.focus != "model" || f.items || f.resting || f.collect ||
 		f.versions || f.locks || f.mail || f.background || f.replication || f.homes || f.always != ""):
 		err = errors.New("-swarm, -focus, -replicas and -operators draw the features of each seed, so they cannot " +
 			"be combined with flags that select them")

@@ -1,0 +1,183 @@
+package campaign
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"granary/core/node"
+	"granary/core/store/identity"
+	"granary/sim/check"
+	"granary/sim/fault"
+	"granary/sim/model/checker"
+	"granary/sim/model/driver"
+	"granary/sim/model/generator"
+	"granary/sim/world"
+)
+
+const (
+	// modelTopic is the name of the topic whose requests are checked against the reference model.
+	modelTopic = "model"
+	// modelStream is the random stream of its cluster.
+	modelStream = 62
+	// modelBlockSize is the size of a block in its plans. It is small, so that objects with several blocks are cheap.
+	modelBlockSize = 16 << 10
+)
+
+// modelRareStates lists the rare states that the fixed seeds of the model topic must reach.
+var modelRareStates = []string{}
+
+// drawModel fills in a plan in which generated requests meet faults and the steps of operators.
+func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
+	p.drawModelCluster(stream)
+	p.drawDisturbances(stream(disturbanceStream))
+	p.drawSteps(stream(4), 160, false)
+}
+
+// drawCalmModel fills in a plan of the model topic that has many requests and no faults. In half of these plans the
+// requests run one at a time.
+func (p *Plan) drawCalmModel(stream func(uint64) *rand.Rand) {
+	p.drawModelCluster(stream)
+	p.Config.Buggify = false
+	r := stream(4)
+	p.drawSteps(r, 1000, r.IntN(2) == 0)
+}
+
+func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
+	c, r := &p.Config, stream(modelStream)
+	p.drawSmallCluster(r, stream)
+	c.TinyLimits, c.SafetyOnly = r.IntN(3) > 0, r.IntN(4) > 0
+	if r.IntN(3) == 0 {
+		c.Level = check.Monotonic
+	}
+}
+
+func (p *Plan) drawSteps(r *rand.Rand, n int, sequential bool) {
+	c := &p.Config
+	p.Steps = generator.Draw(r, generator.Options{Steps: n, Span: c.Span, RoundTrip: 2*c.Delay + c.CommitLatency,
+		Sequential: sequential, BlockSize: modelBlockSize})
+}
+
+// applyModelTo sets the options of a world that runs generated steps.
+func (p *Plan) applyModelTo(o *world.Options) {
+	if p.Config.Topic == modelTopic {
+		o.BlockSize, o.LifecycleDay = modelBlockSize, shortDay
+	}
+}
+
+// runModel runs a plan of the model topic.
+func (sim *simulation) runModel() error {
+	c := &sim.plan.Config
+	owner, err := sim.createOwner()
+	if err != nil {
+		return fmt.Errorf("create an access key: %w", err)
+	}
+	*sim.Model = checker.History{Monotonic: c.Level != "", Day: shortDay.Duration(),
+		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify}
+	clients := sim.w.NewClients()
+	d := driver.New(clients, owner, sim.Model)
+	runPhase := func(phase func()) error {
+		return sim.w.Do(2*phaseTimeout, func(context.Context) error { phase(); return nil })
+	}
+	if err := runPhase(func() { d.SetUp(sim.plan.Steps) }); err != nil {
+		return fmt.Errorf("set up the buckets: %w", err)
+	}
+
+	held := sim.heldVersions()
+	watcher := sim.w.WatchDestruction(held)
+	defer func() { sim.Violations = append(watcher.Violations, sim.Violations...) }() // usually the cause of others
+	sim.startedAt, sim.faults = sim.w.Sched.Now(), sim.w.InjectFaults(sim.plan.Faults)
+	sim.w.Sched.After(c.Span, sim.faults.HealTemporary)
+	timeout, limit := clients.Timeout, c.Span+workloadGrace
+	if sim.Model.Faultless {
+		limit = phaseTimeout
+	} else if c.ClientTimeout > 0 {
+		clients.Timeout = c.ClientTimeout
+	}
+	clients.Silent = c.Silent > 0
+	err = runPhase(func() { d.Run(sim.plan.Steps, limit) })
+	sim.Faults, clients.Timeout = sim.faults.Counts(), timeout
+	if err != nil {
+		return fmt.Errorf("workload: %w", err)
+	}
+
+	// The history is checked even if the cluster gets stuck, because a wrong response is the better clue.
+	defer sim.checkAgainstModel()
+	if err := sim.settleModel(held); err != nil {
+		return err
+	}
+	var unanswered error
+	err = runPhase(func() { unanswered = d.Verify() })
+	if err != nil || unanswered != nil || c.SafetyOnly {
+		return errors.Join(err, unanswered)
+	}
+	return sim.checkIntegrity()
+}
+
+// heldVersions returns a function that lists the versions which the model must hold at the time of the call.
+func (sim *simulation) heldVersions() func() []world.HeldVersion {
+	var held []world.HeldVersion
+	revision := 0
+	return func() []world.HeldVersion {
+		if revision != sim.Model.Revision {
+			held, revision = nil, sim.Model.Revision
+			for _, v := range sim.Model.Held() {
+				held = append(held, world.HeldVersion(v))
+			}
+		}
+		return held
+	}
+}
+
+// workloadGrace is the time after the faults have healed in which lanes that were held up may still start steps.
+const workloadGrace = 10 * time.Second
+
+// createOwner creates the access key that owns all buckets.
+func (sim *simulation) createOwner() (owner driver.Credentials, err error) {
+	err = sim.w.Do(time.Minute, func(ctx context.Context) error {
+		return sim.w.RunOn(ctx, sim.w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			key, err := n.Identities().PutKey(ctx, identity.Key{Name: "owner", CreateBuckets: true, EnableObjectLock: true})
+			owner = driver.Credentials{ID: string(key.ID), Secret: string(key.Secret)}
+			return err
+		})
+	})
+	return owner, err
+}
+
+// clockErrorMax returns the largest error that the plan's faults give any clock, plus the ten seconds by which a node's
+// timestamps may run ahead after a crash.
+func (p *Plan) clockErrorMax() (worst time.Duration) {
+	if len(p.Faults) == 0 {
+		return time.Second // dates have no fractions
+	}
+	for _, e := range p.Faults {
+		if e.Kind == fault.ClockSkew || e.Kind == fault.ClockJumps {
+			worst = max(worst, time.Duration(e.Amount).Abs())
+		}
+	}
+	return worst + 10*time.Second
+}
+
+// settleModel ends the faults, and checks the replicas before any read can repair them.
+func (sim *simulation) settleModel(held func() []world.HeldVersion) error {
+	if err := sim.healAll(); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(sim.plan.Faults, func(e fault.Event) bool { return e.Kind.Destructive() }) {
+		if err := scrubAndSettle(sim.w, sim.settleDuration()); err != nil {
+			return err
+		}
+	}
+	left, err := sim.w.AwaitReplicas(held)
+	sim.Violations = append(sim.Violations, left...)
+	return err
+}
+
+func (sim *simulation) checkAgainstModel() {
+	result := checker.Check(sim.Model)
+	sim.Violations = append(sim.Violations, result.Violations...)
+	sim.Unknown += result.Undecided
+}

@@ -1,0 +1,159 @@
+// Package checker decides whether a history of requests agrees with the reference model.
+//
+// A history is legal if the atomic steps of its requests have an order in which each lies between the call and the
+// return of its request, and in which the model gives the recorded responses. A request with an unknown outcome never
+// returns, and may stop after any step. porcupine searches for that order, separately for the settings of each bucket
+// and for each folder of its keys.
+//
+// The guide allows a cluster more than that. Each allowance is stated once, with its source:
+//
+//   - settings.go: a node may use a bucket's previous settings for ten seconds.
+//   - relax.go: reads at the default level, internal retries, late writes and listings that are not snapshots.
+//   - expiration.go: lifecycle rules act at a time of their own choosing.
+//
+// None of them applies to the state at rest, which must be exactly one that the model can reach.
+package checker
+
+import (
+	"fmt"
+	"slices"
+
+	"granary/sim/check"
+	"granary/sim/model"
+)
+
+// Violation kinds.
+const (
+	// Disagrees means that no order of steps lets the model give the recorded responses.
+	Disagrees check.ViolationKind = "disagrees with the model"
+	// Unavailable means that a request got no answer although no fault was active, and no other request competed.
+	Unavailable check.ViolationKind = "unavailable without a fault"
+)
+
+// Result is the verdict on a history.
+type Result struct {
+	// Violations has at most one entry for each search. Its Key names a bucket, or a bucket and a folder.
+	Violations []check.Violation
+	Searches   int // the number of buckets, folders and other parts that were searched
+	Undecided  int // those for which the budget ran out
+}
+
+// Check compares a history with the model. All of its operations must have ended. The result is a pure function of
+// the history.
+func Check(h *History) Result {
+	var r Result
+	for _, ops := range groupBy(h.Ops, func(op *Operation) string { return op.Bucket }) {
+		b := &bucketHistory{History: h, result: &r, name: ops[0].Bucket, all: ops}
+		b.ops = filter(ops, func(op *Operation) bool { return op.Outcome != Refused })
+		b.bucketOps = filter(b.ops, isBucketRequest)
+		b.checkAvailability()
+		b.checkSettings()
+		b.checkFolders()
+	}
+	return r
+}
+
+// bucketHistory is the part of a history that concerns one bucket name.
+type bucketHistory struct {
+	*History
+	result    *Result
+	name      string
+	all       []*Operation
+	ops       []*Operation // all but the refused ones
+	bucketOps []*Operation // those of ops that create or delete the bucket, or concern its Settings
+}
+
+// record adds the verdict of a search to the result. subject is the Key of the violation.
+func (b *bucketHistory) record(subject string, v verdict) {
+	b.result.Searches++
+	if v.undecided {
+		b.result.Undecided++
+	}
+	if v.illegal {
+		b.report(Disagrees, subject, v.culprit)
+	}
+}
+
+func (b *bucketHistory) report(kind check.ViolationKind, subject string, op *Operation) {
+	b.result.Violations = append(b.result.Violations,
+		check.Violation{Kind: kind, Key: subject, Op: slices.Index(b.Ops, op), By: -1, Text: fmt.Sprint(op)})
+}
+
+// subjectOf returns the Key of a violation that concerns op.
+func (b *bucketHistory) subjectOf(op *Operation) string {
+	if op.Key == "" {
+		return b.name
+	}
+	return b.name + "/" + Folder(op.Key)
+}
+
+// checkAvailability reports the first request that got no answer without a reason. The only reason in a run without
+// faults is a competing request: one for the same folder or for the whole bucket.
+func (b *bucketHistory) checkAvailability() {
+	if !b.Faultless {
+		return
+	}
+	for _, op := range b.all {
+		competes := func(o *Operation) bool {
+			related := op.Key == "" || o.Key == "" || Folder(o.Key) == Folder(op.Key)
+			return related && op.overlaps(o)
+		}
+		if op.Outcome != Answered && !slices.ContainsFunc(b.all, competes) && !b.mayBeAbsent(op) {
+			b.report(Unavailable, b.subjectOf(op), op)
+			return
+		}
+	}
+}
+
+// checkFolders checks the requests for objects.
+func (b *bucketHistory) checkFolders() {
+	var folders []*folderHistory
+	for _, ops := range groupBy(filter(b.ops, isObjectRequest), b.subjectOf) {
+		f := newFolderHistory(b, ops)
+		folders = append(folders, f)
+		b.record(b.subjectOf(ops[0]), f.check(nil))
+	}
+
+	// Each folder has confirmed that it was empty at every deletion of the bucket. A refusal needs only one folder that
+	// was not. A write that is in progress or was interrupted is reason enough.
+	for _, op := range b.bucketOps {
+		if op.Kind != model.DeleteBucket || op.Response.Error != model.BucketNotEmpty {
+			continue
+		}
+		writes := func(o *Operation) bool { return o.changesVersions(o.Key) && op.overlaps(o) }
+		explains := func(f *folderHistory) bool { return f.ops[0].Call <= op.Return && !f.check(op).illegal }
+		if !slices.ContainsFunc(b.ops, writes) && !slices.ContainsFunc(folders, explains) {
+			b.report(Disagrees, b.name, op)
+		}
+	}
+}
+
+func isBucketRequest(op *Operation) bool {
+	switch op.Kind {
+	case model.CreateBucket, model.DeleteBucket, model.PutVersioning, model.PutObjectLock, model.PutLifecycle:
+		return true
+	}
+	return isSettingRead(op)
+}
+
+func isSettingRead(op *Operation) bool {
+	return op.Kind == model.GetVersioning || op.Kind == model.GetObjectLock || op.Kind == model.GetLifecycle
+}
+
+func isObjectRequest(op *Operation) bool {
+	switch op.Kind {
+	case model.PutObject, model.DeleteObject, model.CopyObject, model.MoveObject, model.PutTagging,
+		model.PutRetention, model.PutLegalHold, model.CreateUpload, model.UploadPart, model.UploadPartCopy,
+		model.CompleteUpload, model.AbortUpload:
+		return true
+	}
+	return isObjectRead(op)
+}
+
+func isObjectRead(op *Operation) bool {
+	switch op.Kind {
+	case model.GetObject, model.GetTagging, model.ListObjects, model.ListVersions, model.ListParts:
+		return true
+	}
+	return false
+}

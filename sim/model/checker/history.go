@@ -1,0 +1,158 @@
+package checker
+
+import (
+	"fmt"
+	"math"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"granary/sim/check"
+	"granary/sim/model"
+)
+
+// never is the time at which an operation with an unknown outcome ends.
+const never = time.Duration(math.MaxInt64 / 2)
+
+// Outcome is what a client knows about a request.
+type Outcome string
+
+// The outcomes of a request.
+const (
+	// Unknown means that any of the request's steps may have been executed, or may still be.
+	Unknown Outcome = "unknown"
+	// Refused means that the store was unavailable or busy, and has done nothing.
+	Refused Outcome = "refused"
+	// Answered means that the store has sent a response that the model must explain. It may be an error.
+	Answered Outcome = "answered"
+)
+
+// Operation is one attempt of a request, with its result. Times count from the start of the run.
+type Operation struct {
+	model.Request
+	// Invocation is the same in all attempts of a request, whether a client or a proxy has repeated it.
+	Invocation int
+	Node       int
+	Call       time.Duration
+	Sent       time.Duration // when the client sent the end of the body
+	Return     time.Duration // when the client had the response or gave up
+	Outcome    Outcome
+	Response   model.Response // Error also gives the reason for the outcomes Unknown and Refused
+	// AtRest is set if all faults had ended, and the cluster had finished all earlier work.
+	AtRest bool
+}
+
+// History is the record of a run. It is not safe for concurrent use.
+type History struct {
+	// Ops are in the order of their calls. An operation in progress has the outcome Unknown.
+	Ops []*Operation
+	// Revision counts the changes of Ops, so that a caller can cache the result of Held.
+	Revision int
+	// Monotonic is set if all requests used the consistency level monotonic.
+	Monotonic bool
+	// Day is the length of a day for lifecycle rules.
+	Day time.Duration
+	// ClockError bounds the error of the nodes' clocks.
+	ClockError time.Duration
+	// Faultless is set if no fault was injected. The store may then refuse a request only because of another one.
+	Faultless bool
+}
+
+// end returns the time by which the operation has had all of its effects.
+func (op *Operation) end() time.Duration {
+	if op.Outcome == Unknown {
+		return never
+	}
+	return op.Return
+}
+
+func (op *Operation) overlaps(o *Operation) bool {
+	return op != o && op.Call <= o.end() && o.Call <= op.end()
+}
+
+// Succeeded reports whether the store has answered without an error.
+func (op *Operation) Succeeded() bool { return op.Outcome == Answered && op.Response.Error == "" }
+
+// mayHaveEffect reports whether the request has succeeded, or may have.
+func (op *Operation) mayHaveEffect() bool { return op.Outcome == Unknown || op.Succeeded() }
+
+// createsVersion reports whether the request adds a version or a delete marker to its key if it succeeds.
+func (op *Operation) createsVersion() bool {
+	switch op.Kind {
+	case model.PutObject, model.CopyObject, model.MoveObject, model.CompleteUpload:
+		return true
+	}
+	return op.Kind == model.DeleteObject && op.VersionID == ""
+}
+
+// changesVersions reports whether the operation may have added a version to the key, or removed one.
+func (op *Operation) changesVersions(key string) bool {
+	if op.Kind == model.MoveObject && op.Source == key {
+		return op.mayHaveEffect()
+	}
+	return op.Key == key && op.mayHaveEffect() && (op.createsVersion() || op.Kind == model.DeleteObject)
+}
+
+func (op *Operation) isConditional() bool {
+	return op.IfMatch != "" || op.IfNoneMatch || op.Kind == model.MoveObject
+}
+
+// Folder returns the part of a key before its last slash. Copies and moves must stay within a folder, so that each
+// folder can be checked on its own.
+func Folder(key string) string { return path.Dir(key) }
+
+// String describes the operation in one line.
+func (op *Operation) String() string {
+	result := describe(op.Response)
+	if op.Outcome != Answered {
+		result = string(op.Outcome) + " " + result
+	}
+	return fmt.Sprintf("%.3f-%.3f s, step %d at node %d: %s => %s", op.Call.Seconds(), op.Return.Seconds(),
+		op.Invocation, op.Node, describe(op.Request), result)
+}
+
+// Describe returns the operations that led to one of Check's violations, one per line.
+func (h *History) Describe(v check.Violation) (lines []string) {
+	bucket, folder, _ := strings.Cut(v.Key, "/")
+	culprit := h.Ops[v.Op]
+	for i, op := range h.Ops {
+		related := op.Key == "" && (folder == "" || !isSettingRead(op)) || folder != "" && Folder(op.Key) == folder
+		if op.Bucket == bucket && related && op.Call <= culprit.Return && (op.Outcome != Refused || op == culprit) {
+			lines = append(lines, fmt.Sprintf("#%d %v", i, op))
+		}
+	}
+	return lines
+}
+
+// filter returns the operations that keep accepts, in a new slice.
+func filter(ops []*Operation, keep func(*Operation) bool) (kept []*Operation) {
+	for _, op := range ops {
+		if keep(op) {
+			kept = append(kept, op)
+		}
+	}
+	return kept
+}
+
+// groupBy divides operations by a name. The groups are in the order of their first operations.
+func groupBy(ops []*Operation, name func(*Operation) string) (groups [][]*Operation) {
+	index := map[string]int{}
+	for _, op := range ops {
+		i, ok := index[name(op)]
+		if !ok {
+			i = len(groups)
+			index[name(op)], groups = i, append(groups, nil)
+		}
+		groups[i] = append(groups[i], op)
+	}
+	return groups
+}
+
+// addOnce appends v unless the list has it.
+func addOnce[T comparable](list []T, v T) []T {
+	if slices.Contains(list, v) {
+		return list
+	}
+	return append(list, v)
+}

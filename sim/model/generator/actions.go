@@ -1,0 +1,262 @@
+package generator
+
+import (
+	"fmt"
+	"time"
+
+	"granary/sim/model"
+)
+
+// action adds one or a few steps to a lane.
+type action func(*lane)
+
+// feature is a group of actions that a lane uses or omits as a whole.
+type feature struct {
+	percent    int // of the lanes that use it
+	needsLocks bool
+	actions    []action
+}
+
+var features = []feature{
+	{percent: 100, actions: []action{put, put, get}},
+	{percent: 60, actions: []action{deleteByKey}},
+	{percent: 50, actions: []action{list, listVersions}},
+	{percent: 50, actions: []action{getVersion, deleteVersion}},
+	{percent: 50, actions: []action{putIf, putIf, deleteIf}},
+	{percent: 40, actions: []action{tag, tag, getTags}},
+	{percent: 30, actions: []action{copyObject}},
+	{percent: 25, actions: []action{move}},
+	{percent: 20, actions: []action{deleteBoth}},
+	{percent: 30, actions: []action{upload, upload, changeUpload}},
+	{percent: 10, actions: []action{putSlowly}},
+	{percent: 80, needsLocks: true, actions: []action{lock, lock, deleteVersion}},
+	{percent: 40, needsLocks: true, actions: []action{configureObjectLock}},
+	{percent: 20, actions: []action{changeVersioning}},
+	{percent: 5, actions: []action{changeLifecycle}},
+	{percent: 15, actions: []action{replaceBucket}},
+}
+
+// expiringPrefix begins the keys to which lifecycle rules apply.
+const expiringPrefix = "tmp"
+
+// inlineSizeMax is a size in bytes up to which the store keeps content with the metadata.
+const inlineSizeMax = 200
+
+func (l *lane) drawSize() int {
+	switch {
+	case l.blocks && !l.oneIn(4):
+		return l.BlockSize/2 + l.IntN(2*l.BlockSize)
+	case l.oneIn(30):
+		return 0
+	}
+	return 16 + l.IntN(inlineSizeMax)
+}
+
+// drawRank selects one of the versions, ETags or uploads that have been seen, most often the latest.
+func (l *lane) drawRank() int { return pick(l.generator, 1, 1, 1, 1, 2, 2, 3) }
+
+func (l *lane) drawVersion() int {
+	if l.oneIn(5) {
+		return NullVersion
+	}
+	return l.drawRank()
+}
+
+// maybeVersion selects the current version, or in one case of three a version by its ID.
+func (l *lane) maybeVersion() int {
+	if l.oneIn(3) {
+		return l.drawVersion()
+	}
+	return 0
+}
+
+func (l *lane) drawCondition() int { return pick(l.generator, IfAbsent, 1, 1, 1, 2) }
+
+// drawTags returns no tags, or tags that identify the step and may match a lifecycle rule.
+func (l *lane) drawTags(percent int) string {
+	if l.IntN(100) >= percent {
+		return ""
+	}
+	return fmt.Sprint(pick(l.generator, "", "kind=old&"), "step=", len(l.steps)+1)
+}
+
+func (l *lane) drawRetention() model.Lock {
+	return model.Lock{Mode: pick(l.generator, model.Governance, model.Compliance),
+		Until: pick(l.generator, 10*time.Second, model.Day, 2*model.Day)}
+}
+
+// newObject returns a step that creates an object.
+func (l *lane) newObject(kind model.Kind) Step {
+	s := Step{Kind: kind, Key: l.key(), Size: l.drawSize(), Tags: l.drawTags(20)}
+	if l.bucket.locks && l.oneIn(4) || l.oneIn(100) {
+		s.Lock = pick(l.generator, l.drawRetention(), l.drawRetention(), model.Lock{Hold: true})
+	}
+	return s
+}
+
+func put(l *lane) { l.emit(l.newObject(model.PutObject)) }
+
+func putIf(l *lane) {
+	s := l.newObject(model.PutObject)
+	s.Match = l.drawCondition()
+	l.emit(s)
+}
+
+// putSlowly starts an upload that lasts long enough for settings to change, and for garbage to be collected.
+func putSlowly(l *lane) {
+	if !l.oneIn(4) {
+		put(l)
+		return
+	}
+	s := l.newObject(model.PutObject)
+	s.Size, s.Stall = 3*l.BlockSize, time.Duration(l.Int64N(int64(l.Span/2+1)))
+	l.emit(s)
+}
+
+func get(l *lane)          { l.emit(Step{Kind: model.GetObject, Key: l.key()}) }
+func getVersion(l *lane)   { l.emit(Step{Kind: model.GetObject, Key: l.key(), Version: l.drawVersion()}) }
+func getTags(l *lane)      { l.emit(Step{Kind: model.GetTagging, Key: l.key(), Version: l.maybeVersion()}) }
+func list(l *lane)         { l.emit(Step{Kind: model.ListObjects, Key: l.key(), Page: l.IntN(2)}) }
+func listVersions(l *lane) { l.emit(Step{Kind: model.ListVersions, Key: l.key(), Page: l.IntN(4)}) }
+func deleteByKey(l *lane)  { l.emit(Step{Kind: model.DeleteObject, Key: l.key()}) }
+func deleteIf(l *lane)     { l.emit(Step{Kind: model.DeleteObject, Key: l.key(), Match: l.drawRank()}) }
+
+func deleteVersion(l *lane) {
+	l.emit(Step{Kind: model.DeleteObject, Key: l.key(), Version: l.drawVersion(), Bypass: l.oneIn(3)})
+}
+
+func deleteBoth(l *lane) {
+	key, other := l.keys()
+	l.emit(Step{Kind: DeleteObjects, Key: key, Source: other, Version: l.maybeVersion(), Bypass: l.oneIn(3)})
+}
+
+func tag(l *lane) {
+	l.emit(Step{Kind: model.PutTagging, Key: l.key(), Version: l.maybeVersion(), Tags: l.drawTags(80)})
+}
+
+func lock(l *lane) {
+	s := Step{Kind: model.PutRetention, Key: l.key(), Version: l.maybeVersion(), Lock: l.drawRetention(),
+		Bypass: l.oneIn(3)}
+	if l.oneIn(3) {
+		s.Kind, s.Lock, s.Bypass = model.PutLegalHold, model.Lock{Hold: l.oneIn(2)}, false
+	}
+	l.emit(s)
+}
+
+func copyObject(l *lane) {
+	s := l.newObject(model.CopyObject)
+	s.Size, s.Version = 0, l.maybeVersion()
+	if s.Source, s.Key = l.keys(); s.Version != 0 && l.oneIn(2) {
+		s.Key = s.Source // restores an old version
+		s.Tags = l.drawTags(100)
+	}
+	if l.oneIn(4) {
+		s.Match = l.drawCondition()
+	}
+	l.emit(s)
+}
+
+func move(l *lane) {
+	s := Step{Kind: model.MoveObject, Match: pick(l.generator, 0, 0, 1, IfAbsent)}
+	s.Source, s.Key = l.keys()
+	l.emit(s)
+}
+
+// upload runs a multipart upload. Most have one part, because all others would need 5 MiB.
+func upload(l *lane) {
+	create := l.newObject(model.CreateUpload)
+	create.Size = 0
+	l.emit(create)
+
+	parts := 1
+	if l.oneIn(10) {
+		parts = 2
+	}
+	for number := 1; number <= parts; number++ {
+		s := l.newPart(create.Key, number)
+		if number < parts && l.oneIn(4) {
+			s.Kind, s.Size, s.Source, s.Version = model.UploadPart, model.PartSizeMin, "", 0
+		}
+		l.emit(s)
+	}
+	if !l.oneIn(6) {
+		l.emit(Step{Kind: model.CompleteUpload, Key: create.Key, Upload: 1, Part: parts,
+			Match: pick(l.generator, 0, 0, 0, l.drawCondition())})
+	}
+}
+
+func (l *lane) newPart(key string, number int) Step {
+	if l.oneIn(5) {
+		return Step{Kind: model.UploadPartCopy, Key: key, Upload: 1, Part: number, Source: l.key(),
+			Version: l.maybeVersion()}
+	}
+	return Step{Kind: model.UploadPart, Key: key, Upload: 1, Part: number, Size: max(1, l.drawSize())}
+}
+
+// changeUpload sends a request for an upload that may be open, completed or aborted.
+func changeUpload(l *lane) {
+	s := Step{Kind: pick(l.generator, model.CompleteUpload, model.AbortUpload, model.ListParts), Key: l.key(), Part: 1}
+	if l.oneIn(4) {
+		s = l.newPart(s.Key, 1)
+	}
+	s.Upload = l.drawRank()
+	l.emit(s)
+}
+
+// changeSetting changes a setting of the bucket or, more often, reads it. Each change makes the responses of the next
+// ten seconds less predictable.
+func (l *lane) changeSetting(put, get model.Kind, s model.Settings) {
+	if l.oneIn(3) {
+		l.emit(Step{Kind: put, Settings: s})
+	} else {
+		l.emit(Step{Kind: get})
+	}
+}
+
+func changeVersioning(l *lane) {
+	l.changeSetting(model.PutVersioning, model.GetVersioning,
+		model.Settings{Versioning: pick(l.generator, model.Enabled, model.Suspended)})
+}
+
+func configureObjectLock(l *lane) {
+	config := model.ObjectLock{Enabled: true}
+	if !l.oneIn(4) {
+		config.Mode, config.Days = pick(l.generator, model.Governance, model.Compliance), 3+l.IntN(100)
+	}
+	if l.oneIn(4) {
+		l.emit(Step{Kind: model.PutVersioning, Settings: model.Settings{Versioning: model.Enabled}})
+	}
+	l.changeSetting(model.PutObjectLock, model.GetObjectLock, model.Settings{ObjectLock: config})
+}
+
+func changeLifecycle(l *lane) {
+	l.changeSetting(model.PutLifecycle, model.GetLifecycle,
+		model.Settings{Lifecycle: pick(l.generator, nil, l.drawRules(), l.drawRules())})
+}
+
+func (g *generator) drawRules() (rules []model.Rule) {
+	for range 1 + g.IntN(2) {
+		rule := pick(g, model.Rule{Days: 1}, model.Rule{Days: 1, Tag: "kind=old"}, model.Rule{Days: 2, NoncurrentDays: 1},
+			model.Rule{NoncurrentDays: 1, Markers: true}, model.Rule{NoncurrentDays: 1, KeepNoncurrent: 1},
+			model.Rule{UploadDays: 1})
+		rule.Prefix = expiringPrefix
+		rules = append(rules, rule)
+	}
+	return rules
+}
+
+// replaceBucket empties the bucket, deletes it while it is in use, and creates it again.
+func replaceBucket(l *lane) {
+	l.emit(Step{Kind: EmptyBucket})
+	deletion := func(l *lane) { l.emit(Step{Kind: model.DeleteBucket}) }
+	if l.oneIn(2) {
+		put(l)
+		l.race(deletion)
+	} else {
+		deletion(l)
+		l.race(put)
+	}
+	l.emit(Step{Kind: model.CreateBucket,
+		Settings: model.Settings{ObjectLock: model.ObjectLock{Enabled: l.bucket.locks && l.oneIn(2)}}})
+	l.stepsLeft = 0
+}
