@@ -199,7 +199,7 @@ func (b *bucketClient) updateItem(ctx context.Context, pk, sk string, change fun
 
 // insertAll writes K2V items in batches. It is not atomic.
 func (b *bucketClient) insertAll(ctx context.Context, list []client.BatchWrite) error {
-	for part := range slices.Chunk(list, 1000) {
+	for part := range slices.Chunk(list, b.env.BatchLimit("mail: writes per request", 1000)) {
 		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 		err := b.k2v.InsertBatch(request, part)
 		if cancel(); err != nil {

@@ -182,7 +182,7 @@ func (a *Account) fetchContentKeys(ctx context.Context, values ...[]byte) error 
 	}
 	a.lock.Unlock()
 
-	for part := range slices.Chunk(searches, 1000) {
+	for part := range slices.Chunk(searches, a.env.BatchLimit("mail: keys per request", 1000)) {
 		found, err := a.bucket.readBatch(ctx, part...)
 		if err != nil {
 			return err

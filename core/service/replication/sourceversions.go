@@ -34,7 +34,8 @@ func (br *bucketReplicator) newSourceVersionList(key object.Key) *sourceVersionL
 
 // readPage appends the next page of the key's versions, which may be empty.
 func (l *sourceVersionList) readPage(ctx context.Context) error {
-	l.next.Prefix, l.next.ExactKey, l.next.Max = string(l.key), true, object.PageMax
+	l.next.Prefix, l.next.ExactKey = string(l.key), true
+	l.next.Max = l.c.w.Env.BatchLimit("replication: versions per page", object.PageMax)
 	page, err := l.c.w.Objects.ListVersions(ctx, l.c.id, l.next)
 	if err != nil {
 		return err

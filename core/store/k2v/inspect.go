@@ -75,18 +75,19 @@ func HashPrefixOf(b bucket.BucketID, pk string) layout.Prefix { return layout.Pr
 // Errors: errors of the metadata store.
 func (s *Store) Inspect(b bucket.BucketID, ranges []InspectRange) ([]InspectPage, error) {
 	pages := make([]InspectPage, len(ranges))
+	itemsMax := s.env.BatchLimit("verify: items per response", inspectItemsMax)
 	items, dots, bytes := 0, 0, int64(0)
 	for i, q := range ranges {
 		pk, sorts := itemPK(b, q.PK), []string{q.Start}
 		if !q.Single {
 			var err error
-			if sorts, err = s.listLocalSortKeys(pk, q.Start, max(0, inspectItemsMax-items)+1); err != nil {
+			if sorts, err = s.listLocalSortKeys(pk, q.Start, max(0, itemsMax-items)+1); err != nil {
 				return nil, err
 			}
 		}
 
 		for _, sk := range sorts {
-			if !q.Single && (items >= inspectItemsMax || dots >= inspectDotsMax || bytes >= inspectBytesMax) {
+			if !q.Single && (items >= itemsMax || dots >= inspectDotsMax || bytes >= inspectBytesMax) {
 				pages[i].More = true
 				break
 			}

@@ -63,11 +63,11 @@ type completion struct {
 // that was sent, if any.
 func (c *completion) completeSpeculatively(ctx context.Context) (info Info, confirmed bool, err error) {
 	s, k, parts := c.s, c.w.key, c.options.Parts
-	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+model.PartsPerFetch {
+	if c.w.Condition.IsSet() || parts[len(parts)-1].Number >= parts[0].Number+s.partsPerFetch() {
 		return Info{}, false, nil
 	}
 
-	args, err := fetchPartsArgsFrom(k, c.id, parts[0].Number)
+	args, err := s.fetchPartsArgsFrom(k, c.id, parts[0].Number)
 	if err != nil {
 		return Info{}, false, nil
 	}

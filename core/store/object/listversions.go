@@ -409,7 +409,8 @@ func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, 
 // Errors: *quorum.Error.
 func (s *Store) ListVersionedKeys(ctx context.Context, b bucket.BucketID, after Key) (keys []Key, more bool,
 	err error) {
-	versions, more, err := s.listVersionsAtLeast(ctx, b, VersionsQuery{KeyMarker: string(after), Max: PageMax}, 1)
+	q := VersionsQuery{KeyMarker: string(after), Max: s.env.BatchLimit("object: versioned keys per page", PageMax)}
+	versions, more, err := s.listVersionsAtLeast(ctx, b, q, 1)
 	for _, v := range versions {
 		keys = append(keys, v.Key)
 	}

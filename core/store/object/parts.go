@@ -27,10 +27,15 @@ func newPartAttempt(sort []byte, row model.PartRow) partAttempt {
 		encryptedSums: row.EncryptedSums}
 }
 
-// fetchPartsArgsFrom encodes the arguments that fetch PartsPerFetch part numbers, starting at first.
-func fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
+// partsPerFetch returns the number of part numbers that one fetch covers.
+func (s *Store) partsPerFetch() int {
+	return s.env.BatchLimit("object: parts per fetch", model.PartsPerFetch)
+}
+
+// fetchPartsArgsFrom encodes the arguments that fetch partsPerFetch part numbers, starting at first.
+func (s *Store) fetchPartsArgsFrom(k Key, id UploadID, first int) ([]byte, error) {
 	return codec.Marshal(model.FetchPartsArgs{Sort: model.UploadSortKey(k, id), First: first,
-		Last: min(first+model.PartsPerFetch-1, PartMax)})
+		Last: min(first+s.partsPerFetch()-1, PartMax)})
 }
 
 // readListedParts reads an upload's row and the attempts for the parts in refs, ordered by part number.
@@ -38,7 +43,7 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 	refs []PartRef) (up model.UploadRow, all []partAttempt, err error) {
 	var firsts []int
 	for _, ref := range refs {
-		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+model.PartsPerFetch {
+		if len(firsts) == 0 || ref.Number >= firsts[len(firsts)-1]+s.partsPerFetch() {
 			firsts = append(firsts, ref.Number)
 		}
 	}
@@ -66,12 +71,12 @@ func (s *Store) readListedParts(ctx context.Context, b bucket.BucketID, k Key, i
 	return up, all, nil
 }
 
-// fetchAttempts reads, at a quorum, an upload's row and the attempts for PartsPerFetch part numbers starting
+// fetchAttempts reads, at a quorum, an upload's row and the attempts for partsPerFetch part numbers starting
 // at first.
 func (s *Store) fetchAttempts(ctx context.Context, b bucket.BucketID, k Key, id UploadID,
 	first int) (up model.UploadRow,
 	all []partAttempt, err error) {
-	args, err := fetchPartsArgsFrom(k, id, first)
+	args, err := s.fetchPartsArgsFrom(k, id, first)
 	if err != nil {
 		return up, nil, err
 	}

@@ -139,6 +139,8 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 	}
 	id, _, _ := tab.Describe()
 	l := newListMerger(tab, q, all, t.scan.RunRows)
+	l.queriesMax = t.env.BatchLimit("listing: ranges per request", l.queriesMax)
+	l.divergedMax = t.env.BatchLimit("listing: diverged rows per page", l.divergedMax)
 
 	for queries := l.nextQueries(); queries != nil; queries = l.nextQueries() {
 		req := &pageRequest{Table: id, PK: q.PK, All: all, Queries: queries, Bytes: RoundBytes(l.rounds)}
@@ -164,7 +166,7 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 		if opts.Consistency == Monotonic {
 			repairs += len(l.diverged)
 		}
-		if !l.done && (!completed || l.rounds == q.RoundsMax || q.Budget != nil && repairs >= divergedMax) {
+		if !l.done && (!completed || l.rounds == q.RoundsMax || q.Budget != nil && repairs >= l.divergedMax) {
 			l.truncate()
 		}
 	}
@@ -176,7 +178,8 @@ func listRows[T any](ctx context.Context, t *Tables, tab replica.Schema, q ListR
 
 func newListMerger(s replica.ListSchema, q ListRequest, all bool, runRows int) *listMerger {
 	l := &listMerger{schema: s, lo: q.Prefix, hi: kv.PrefixEnd(q.Prefix), prefixLen: len(q.Prefix),
-		delim: q.Delimiter, all: all, max: q.Max, runRows: runRows, deadLimit: pageRunsInitial * runRows}
+		delim: q.Delimiter, all: all, max: q.Max, runRows: runRows, deadLimit: pageRunsInitial * runRows,
+		queriesMax: pageQueriesMax, divergedMax: divergedRowsMax}
 	if q.End != nil && (l.hi == nil || string(q.End) < string(l.hi)) {
 		l.hi = q.End
 	}

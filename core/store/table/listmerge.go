@@ -17,8 +17,8 @@ const (
 	groupLiveInitial = 8
 	groupLiveGrowth  = 8
 	groupLiveMax     = 512
-	// divergedMax limits the length of ListResult.Diverged.
-	divergedMax = 256
+	// divergedRowsMax limits the length of ListResult.Diverged.
+	divergedRowsMax = 256
 )
 
 // listMerger merges the pages of several replicas into one page. It is a state machine without I/O: nextQueries
@@ -43,6 +43,8 @@ type listMerger struct {
 	all       bool
 	max       int
 	runRows   int // see ScanLimits
+	// queriesMax and divergedMax are the values in effect of pageQueriesMax and divergedRowsMax.
+	queriesMax, divergedMax int
 
 	// disputed is set if the answers of the last round had different runs. rangeDisputed is its value after the
 	// last round that queried the whole range.
@@ -91,7 +93,7 @@ func (l *listMerger) nextQueries() []pageQuery {
 	}
 	l.queried = l.queried[:0]
 	for i := range l.items {
-		if l.items[i].unresolved && len(l.queried) < pageQueriesMax {
+		if l.items[i].unresolved && len(l.queried) < l.queriesMax {
 			l.queried = append(l.queried, i)
 		}
 	}
@@ -317,10 +319,10 @@ func (l *listMerger) joinRowsAt(k []byte, heads []pageCursor) (row []byte, live 
 	return row, live, err
 }
 
-// recordDiverged keeps the lowest divergedMax keys in order. Follow-up queries find them out of order.
+// recordDiverged keeps the lowest l.divergedMax keys in order. Follow-up queries find them out of order.
 func (l *listMerger) recordDiverged(k []byte) {
-	if i, _ := slices.BinarySearchFunc(l.diverged, k, bytes.Compare); i < divergedMax {
-		l.diverged = slices.Insert(l.diverged[:min(len(l.diverged), divergedMax-1)], i, k)
+	if i, _ := slices.BinarySearchFunc(l.diverged, k, bytes.Compare); i < l.divergedMax {
+		l.diverged = slices.Insert(l.diverged[:min(len(l.diverged), l.divergedMax-1)], i, k)
 	}
 }
 

@@ -122,7 +122,7 @@ func (s *Service) MarkLost(ctx context.Context, hashes []local.Hash) ([]error, e
 
 	// A copy may have appeared since the search. Its replica then refuses the mark, or clears it later.
 	for len(rowHashes) > 0 {
-		n := min(len(rowHashes), block.ReleaseBatchMax)
+		n := min(len(rowHashes), s.env.BatchLimit("block: lost marks per message", block.ReleaseBatchMax))
 		if err := s.sendLostMarks(ctx, rowHashes[:n], rows[:n]); err != nil {
 			return nil, err
 		}
