@@ -33,12 +33,12 @@ const firstVersionsOpID = 1 << 22
 // and a sixth of those have no faults. With Options.Swarm, most seeds yield a focused plan instead.
 func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
+	p.Config.drawTinyLimits(rand.New(rand.NewPCG(seed, tinyLimitsStream)), o)
 	if o.Operators {
 		return p
 	}
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
-	p.Config.TinyLimits = p.Config.TinyLimits || o.TinyLimits
 	return p
 }
 
@@ -222,6 +222,16 @@ const scanStream = 36
 func (c *Config) drawScanLimits(r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		c.Scan = table.ScanLimits{Rounds: []int{1, 1, 2, 5}[r.IntN(4)], RunRows: []int{1, 1, 2, 3}[r.IntN(4)]}
+	}
+}
+
+// tinyLimitsStream is the random stream of drawTinyLimits.
+const tinyLimitsStream = 37
+
+// drawTinyLimits gives a third of the plans of swarm testing tiny limits. A topic decides for itself.
+func (c *Config) drawTinyLimits(r *rand.Rand, o Options) {
+	if o.TinyLimits || o.Swarm && o.Focus == "" && r.IntN(3) == 0 {
+		c.TinyLimits = true
 	}
 }
 

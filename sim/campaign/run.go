@@ -79,7 +79,7 @@ type Options struct {
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
 	// mail, identities, households and rollbacks have none.
 	Disaster bool
-	// TinyLimits sets Config.TinyLimits in every plan. It can be combined with all other options.
+	// TinyLimits sets Config.TinyLimits in every plan, not just some. It can be combined with all other options.
 	TinyLimits bool
 
 	Ops              int           // operations on objects; 0: 300 to 450, and a third fewer on homes
@@ -572,18 +572,18 @@ func (sim *simulation) checkIntegrity() error {
 }
 
 // checkScrubFindings reports the mismatches that the row scrub has repaired, which the other checks no longer see.
-// Content may lose its row if a node regains a partition between two batches of dropping it, but a campaign's
-// partitions take several batches only with tiny limits. No row may ever lose its content.
+// Content may be left without a row if a node regains a partition between two batches of dropping it, or if a transfer
+// is interrupted between the content and the row. A campaign's data takes several batches or messages only with tiny
+// limits. No row may ever lose its content.
 func (sim *simulation) checkScrubFindings() {
 	s := sim.w.Sched
 	mismatches := s.Counter("table_part_mismatches_total")
-	mayLeak := sim.plan.Config.TinyLimits && s.Counter("rebalance_dropped_rows_total") > 0
 
 	v := check.Violation{Kind: check.Inconsistent, Op: -1, By: -1, Key: "rows"}
 	switch {
 	case s.RareStateCounts()["scrub found a row without its content"] > 0:
 		v.Text = "the scrub found rows without their content"
-	case mismatches > 0 && !mayLeak:
+	case mismatches > 0 && !sim.plan.Config.TinyLimits:
 		v.Text = fmt.Sprintf("the scrub found %v pieces of content without a row", mismatches)
 	default:
 		return

@@ -10,7 +10,8 @@ func TestBatchLimit(t *testing.T) {
 	const production = 256
 	seen := map[int]bool{}
 	for seed := range uint64(400) {
-		if got := New(Options{Seed: seed}).NewEnv(rt.NodeID{'a'}, "a").BatchLimit("rows", production); got != production {
+		plain := New(Options{Seed: seed}).NewEnv(rt.NodeID{'a'}, "a")
+		if got := plain.BatchLimit("rows", production); got != production {
 			t.Fatalf("seed %d: the limit is %d without TinyLimits", seed, got)
 		}
 
