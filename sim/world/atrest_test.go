@@ -1,10 +1,12 @@
 package world
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
 
@@ -78,6 +80,41 @@ func TestAwaitRestWaitsForGarbageCollection(t *testing.T) {
 	found, err := w.AwaitRest(held.list)
 	c.ok(err)
 	expectViolation(t, found, "")
+}
+
+// Each fact that a bucket stores twice is compared. The records are those of a real bucket, with one field changed.
+func TestAtRestComparesBucketRecords(t *testing.T) {
+	w, _ := withBucket(t, replicaOptions(1))
+	audit, store := newReplicaAudit(w), w.Machines[0].KV.Reader()
+	registers, registersErr := audit.readBucketRegisters()
+	rows, rowsErr := readGlobalTable[storedBucket](audit.storageReader, store, replica.Bucket)
+	if err := errors.Join(registersErr, rowsErr); err != nil {
+		t.Fatal(err)
+	}
+
+	var register storedName
+	var row storedBucket
+	var lock storedWriteLock
+	for _, test := range []struct {
+		want   string
+		change func()
+	}{
+		{"", func() {}},
+		{"its existence", func() { register = storedName{} }},
+		{"its ID or owner", func() { row.Incarnation.Value.ID = []byte("other") }},
+		{"versioning", func() { lock.Versioning = bucket.Suspended }},
+		{"object lock", func() { row.ObjectLock.Value = &bucket.ObjectLock{} }},
+		{"the versioning that its object lock or trash needs", func() { row.Trash = storedSetting[bool]{1, true} }},
+		{"the consumers of its changes", func() { register.Consumers = bucket.Notifier }},
+		{"the consumers of its changes", func() { row.Replication.Value = &bucket.ReplicationTarget{} }},
+		{"its write lock", func() { register.Locked = true }},
+	} {
+		register, row, lock = registers["photos"], rows["photos"], storedWriteLock{}
+		test.change()
+		if got := findContradiction(register, row, lock); got != test.want {
+			t.Errorf("the records disagree about %q, want %q", got, test.want)
+		}
+	}
 }
 
 // The coordinator of a change of versioning crashes when only the register has it. The rows catch up without a request.

@@ -2,14 +2,18 @@ package world
 
 import (
 	"context"
+	"crypto/md5"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"granary/core/lib/kv"
+	"granary/core/node"
 	"granary/core/store/block"
 	blockrepair "granary/core/store/block/repair"
 	"granary/core/store/bucket"
+	"granary/core/store/table/replica"
 	"granary/sim/check"
 	"granary/sim/disk"
 	"granary/sim/sched"
@@ -75,6 +79,38 @@ func TestDestructionOfLastRow(t *testing.T) {
 	w.Boot(w.Machines[2])
 	w.mustRun(t, 30*time.Second)
 	expectViolation(t, watcher.Violations, "a commit of "+w.Machines[2].Name+" destroyed version null")
+}
+
+// The objects of a bucket are destroyed with its row, even if their own rows stay.
+func TestDestructionOfBucket(t *testing.T) {
+	w, c := withBucket(t, replicaOptions(1))
+	var held heldVersions
+	watcher, m := w.WatchDestruction(held.list), w.Machines[0]
+	held.put(c, "key", 100)
+	c.onNode(m, func(ctx context.Context, n *node.Node) error {
+		return n.Tables().Store.KV().Update(ctx, func(w kv.Writer) error {
+			w.Delete(m.rowKeys(replica.Bucket)[0])
+			return nil
+		})
+	})
+	expectViolation(t, watcher.Violations, "no machine has its bucket")
+}
+
+// A conditional write is recoverable while only a proposal holds it, but the cluster is not at rest then.
+func TestProposalIsRecoverableButNotAtRest(t *testing.T) {
+	w, c := withBucket(t, replicaOptions(3))
+	version := HeldVersion{Bucket: "photos", Key: "key", ETag: fmt.Sprintf("%x", md5.Sum([]byte("body")))}
+	watcher, m := w.WatchDestruction(func() []HeldVersion { return []HeldVersion{version} }), w.Machines[0]
+	c.startCreation("/photos/key", "body")
+	c.ok(w.Sched.RunUntil(time.Minute, func() bool { return watcher.currentState().findMissing(version) == "" }))
+	if len(m.rowKeys(replica.Object)) > 0 {
+		t.Error("the write was not recoverable before it was stored as a row")
+	}
+	c.expectAtRest(nil, "undecided proposal")
+
+	w.mustRun(t, time.Second)
+	c.expectAtRest([]HeldVersion{version}, "")
+	expectViolation(t, watcher.Violations, "")
 }
 
 // A block with the code 2+1 survives the loss of one fragment. The loss of another is a violation only if a node

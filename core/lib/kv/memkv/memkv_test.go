@@ -118,6 +118,32 @@ func TestCommitInFlight(t *testing.T) {
 	}
 }
 
+// OnDurable reports each commit that has become durable exactly once, even if that happens only in the next Open.
+func TestOnDurable(t *testing.T) {
+	found := map[string]bool{}
+	for seed := range uint64(20) {
+		p, reports := newPlace(seed), ""
+		opts := memkv.Options{Latency: slow, OnDurable: func(before kv.Reader, changed [][]byte) {
+			reports += fmt.Sprintf("[%s] + %s; ", keys(before), changed)
+		}}
+		p.life(t, func(env *sched.Env, _ *memkv.Store) {
+			s := memkv.Open(env, p.image, opts)
+			put(env.Background(), s, "a")
+			p.sched.After(50*time.Microsecond, env.Kill)
+			put(env.Background(), s, "b")
+		})
+		env := p.sched.NewEnv(rt.NodeID{9}, "node")
+		env.Go("reopen", func() { memkv.Open(env, p.image, opts) })
+		if err := p.sched.Run(time.Second); err != nil {
+			t.Fatal(err)
+		}
+		found[reports+keys(p.image.Reader())] = true
+	}
+	if len(found) != 2 || !found["[] + [a]; a"] || !found["[] + [a]; [a] + [b]; a b"] {
+		t.Errorf("reports and contents: %v", found)
+	}
+}
+
 // A failed sync fails all waiting and all later calls, and is reported once.
 func TestFailedSyncFailsStore(t *testing.T) {
 	p := newPlace(1)
