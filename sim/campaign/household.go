@@ -106,7 +106,7 @@ func (sim *simulation) runHousehold() (err error) {
 	if err := errors.Join(sim.healAll(), scrubAndSettle(sim.w, sim.settleDuration())); err != nil {
 		return err
 	}
-	differ, err := sim.awaitConvergence()
+	differ, err := sim.w.AwaitReplicas(nil)
 	sim.Violations = append(sim.Violations, differ...)
 	return errors.Join(err, sim.checkIntegrity(), runPhase(householdWorkload.verify))
 }

@@ -492,7 +492,7 @@ func (sim *simulation) verifyAfterHealing() error {
 	if err := sim.checkNoFutureStamps(); err != nil {
 		return err
 	}
-	differ, err := sim.awaitConvergence() // first, because the verification triggers read repair
+	differ, err := sim.w.AwaitReplicas(nil) // first, because the verification triggers read repair
 	if err != nil {
 		return err
 	}
@@ -525,8 +525,9 @@ func (sim *simulation) verifyAfterHealing() error {
 	return nil
 }
 
-// awaitConvergence compares the replicas. Because garbage collection is still running, a difference counts
-// only if it persists for several rounds of anti-entropy.
+// awaitConvergence compares the rows of the replicas. It takes the place of World.AwaitReplicas after a loss that
+// exceeds the redundancy. Because garbage collection is still running, a difference counts only if it persists for
+// several rounds of anti-entropy.
 func (sim *simulation) awaitConvergence() (left []check.Violation, err error) {
 	for attempt := 0; ; attempt++ {
 		replicas, err := sim.w.ReplicaSnapshots()
