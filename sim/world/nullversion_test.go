@@ -3,11 +3,13 @@ package world
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"granary/core/cluster/membership"
 	"granary/core/service/verify"
+	"granary/sim/sched"
 )
 
 func (c *client) putVersioning(status string) {
@@ -66,4 +68,21 @@ func TestUpgradeRepairsOrReportsNullVersions(t *testing.T) {
 		t.Errorf("outdated null versions: %v, want %v", r.OutdatedKeys, want)
 	}
 	c.expectAtRest(nil, "")
+}
+
+// TestMonotonicReadStoresNoNullVersion: with two replicas, every monotonic read writes its result back. That must not
+// create a version row for an unversioned object, which would outlive the object.
+func TestMonotonicReadStoresNoNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a monotonic read stores a null version") {
+		_, c := withBucket(t, replicaOptions(2), mutant)
+		c.expect(200, "PUT", "/photos/k", []byte("deleted"))
+		c.do("GET", "/photos?versions&key-marker=k&version-id-marker=null", nil, "X-Granary-Consistency", "monotonic")
+		c.expect(204, "DELETE", "/photos/k", nil)
+
+		listing := c.from(1).expect(200, "GET", "/photos?versions", nil).Body.String() +
+			c.expect(200, "GET", "/photos?versions", nil).Body.String()
+		if strings.Contains(listing, "<Key>") != (mutant != "") {
+			t.Errorf("mutant %q: after the deletion, the nodes list %s", mutant, listing)
+		}
+	}
 }

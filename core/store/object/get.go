@@ -195,6 +195,19 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 		return model.Version{}, nil, err
 	}
 
+	// Replicas answer for an unversioned object with a null version that they do not store, so a monotonic read must
+	// not write that back. It reads the object row instead, unless a version has replaced the object on a quorum.
+	if name == NullVersion && s.options.Consistency == table.Monotonic {
+		v, f, err := s.readRowState(ctx, b, k, "", args)
+		if err != nil || v.State == 0 {
+			return v, f, err
+		}
+		if v.Versioning == bucket.Unversioned {
+			return v.AsNullVersion(), f, nil
+		}
+		f.Close()
+	}
+
 	// A monotonic read may have to write the row back to more replicas, and a row is never sent without its
 	// content.
 	args.WithContent = args.WithContent || s.options.Consistency == table.Monotonic
@@ -208,8 +221,7 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 		return model.Version{}, nil, err
 	}
 
-	// Replicas answer for an unversioned object with a null version that they do not store. If read repair stored it,
-	// no later write or deletion in an unversioned bucket would remove it.
+	// Nor may read repair store it: no later write or deletion in an unversioned bucket would remove it.
 	if name == NullVersion {
 		f.SkipReadRepair()
 	}

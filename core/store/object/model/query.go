@@ -91,7 +91,7 @@ func (s QueryServer) FetchVersion(r *replica.Reader, raw []byte) ([]replica.Row,
 		var now ObjectRow
 		now, _, err = s.rows.Objects.Get(r, args.Key)
 		if now.Winner.State != 0 && now.Winner.Versioning == bucket.Unversioned {
-			o, ok = s.rows.JoinVersions(o, ObjectRow{Winner: now.Winner.asNullVersion()}), true
+			o, ok = s.rows.JoinVersions(o, ObjectRow{Winner: now.Winner.AsNullVersion()}), true
 		}
 	}
 	if !ok || err != nil {

@@ -248,9 +248,9 @@ func checkNotCollected(tx *replica.Tx, old *ObjectRow, in ObjectRow) error {
 	return err
 }
 
-// asNullVersion converts an unversioned object into the null version, for when a versioned write overwrites
+// AsNullVersion converts an unversioned object into the null version, for when a versioned write overwrites
 // it. A deleted object becomes a tombstone, so that replicas that missed the deletion cannot resurrect it.
-func (v Version) asNullVersion() Version {
+func (v Version) AsNullVersion() Version {
 	if !v.Exists() {
 		v.State = StateRemoved
 	}
@@ -269,7 +269,7 @@ func (t *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner Version
 		if winner.Versioning == bucket.Unversioned || tx.Origin() == replica.Bootstrap {
 			return t.discardContent(tx, key, loser, winner.Head().Stamp, false)
 		}
-		null := loser.asNullVersion()
+		null := loser.AsNullVersion()
 		return t.Versions.Merge(tx, null.SortKey(Key(key)), ObjectRow{Winner: null})
 	}
 
@@ -296,7 +296,7 @@ func (t *Tables) retireIncomingVersion(tx *replica.Tx, key []byte, loser, winner
 		return err
 	}
 	if loser.Head().Stamp <= gc.Watermark {
-		loser = loser.asNullVersion() // its content is kept only if the row of the null version has it
+		loser = loser.AsNullVersion() // its content is kept only if the row of the null version has it
 	}
 	return t.retireVersion(tx, key, loser, winner)
 }

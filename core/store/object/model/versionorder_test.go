@@ -57,7 +57,7 @@ func TestJoinVersions(t *testing.T) {
 // TestRebuiltObjectRowLosesToOriginal: replicas agree if one has rebuilt an unversioned object from its null version.
 func TestRebuiltObjectRowLosesToOriginal(t *testing.T) {
 	original := ObjectRow{Winner: Version{ID: VersionID{1}, Stamp: 10, State: StateComplete}}
-	rebuilt := ObjectRow{Winner: original.Winner.asNullVersion()}
+	rebuilt := ObjectRow{Winner: original.Winner.AsNullVersion()}
 	for _, joined := range []ObjectRow{original.Join(rebuilt), rebuilt.Join(original)} {
 		if !reflect.DeepEqual(joined, original) {
 			t.Errorf("got %+v, want the original", joined)
