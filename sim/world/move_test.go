@@ -283,6 +283,22 @@ func TestMoveKeepsOldNullVersions(t *testing.T) {
 	}
 }
 
+// A null version that is overwritten during a move is not mistaken for an old one.
+func TestMoveDuringOverwriteOfNullVersion(t *testing.T) {
+	w, c := withBucket(t, replicaOptions(3))
+	c.ok(w.SetVersioning("photos", bucket.Suspended))
+	w.mustRun(t, 15*time.Second)
+	for delay := time.Duration(0); delay < 3*replicaRoundTrip; delay += replicaRoundTrip / 2 {
+		source := fmt.Sprint("/photos/", delay.Milliseconds())
+		c.expect(200, "PUT", source, []byte("old"))
+		statuses := c.raceSteps(func(n int) time.Duration { return time.Duration(n) * delay },
+			moveOf(source, source+"-moved"), moveStep{source, "new", nil})
+		if statuses[0] == 400 {
+			t.Errorf("the move was refused because of a write %v later", delay)
+		}
+	}
+}
+
 // A tag that forbids deleting an object also stops a move that was authorized just before the tag was set.
 func TestMoveObeysConcurrentProtectiveTag(t *testing.T) {
 	_, c := withBucket(t, zoneOptions(3, moveRoundTrip))
