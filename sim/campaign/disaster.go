@@ -52,7 +52,8 @@ func (d *Disaster) isEnabled() bool { return len(d.Lost) > 0 }
 // drawDisaster adds a Disaster to a quarter of the plans that run to their end and have no other ending.
 func (c *Config) drawDisaster(r *rand.Rand, o Options) {
 	skip := r.IntN(4) > 0 || c.SafetyOnly || c.Erasure.Replacement.Lost != "" || o.NoFaults || o.Ops > 0
-	if skip && !o.Disaster || c.Mail || len(c.Credentials) > 0 || c.Household.isEnabled() || c.Rollback.isEnabled() {
+	if skip && !o.Disaster || c.Mail || len(c.Credentials) > 0 || c.Household.isEnabled() || c.Rollback.isEnabled() ||
+		c.Topic == modelTopic {
 		return
 	}
 	c.SafetyOnly, c.Erasure.Replacement = false, Replacement{}

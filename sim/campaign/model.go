@@ -41,7 +41,7 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 // requests run one at a time.
 func (p *Plan) drawCalmModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
-	p.Config.Buggify = false
+	p.Config.Buggify, p.Config.SafetyOnly = false, false
 	r := stream(4)
 	p.drawSteps(r, 1000, r.IntN(2) == 0)
 }
@@ -49,7 +49,7 @@ func (p *Plan) drawCalmModel(stream func(uint64) *rand.Rand) {
 func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
 	c, r := &p.Config, stream(modelStream)
 	p.drawSmallCluster(r, stream)
-	c.TinyLimits, c.SafetyOnly = r.IntN(3) > 0, r.IntN(4) > 0
+	c.TinyLimits, c.SafetyOnly = r.IntN(3) > 0, r.IntN(2) == 0
 	if r.IntN(3) == 0 {
 		c.Level = check.Monotonic
 	}
@@ -106,12 +106,16 @@ func (sim *simulation) runModel() error {
 
 	// The history is checked even if the cluster gets stuck, because a wrong response is the better clue.
 	defer sim.checkAgainstModel()
+	if c.SafetyOnly {
+		sim.faults.HealAll()
+		return runPhase(func() { clients.Sleep(restartTime); d.ReadBack() })
+	}
 	if err := sim.settleModel(held); err != nil {
 		return err
 	}
 	var unanswered error
 	err = runPhase(func() { unanswered = d.Verify() })
-	if err != nil || unanswered != nil || c.SafetyOnly {
+	if err != nil || unanswered != nil {
 		return errors.Join(err, unanswered)
 	}
 	return sim.checkIntegrity()

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"granary/sim/explore"
-	"granary/sim/model/checker"
 )
 
 func (r *Result) report() *explore.Report {
@@ -16,7 +15,7 @@ func (r *Result) report() *explore.Report {
 		Start: r.startedAt, End: r.Virtual, Err: r.Err, Violations: r.Violations, History: r.History,
 		KeyOps: func(key string) []string {
 			for _, v := range r.Violations {
-				if v.Key == key && (v.Kind == checker.Disagrees || v.Kind == checker.Unavailable) {
+				if v.Key == key && len(r.Model.Ops) > 0 {
 					return r.Model.Describe(v)
 				}
 			}

@@ -112,10 +112,22 @@ func (op *Operation) String() string {
 		op.Invocation, op.Node, describe(op.Request), result)
 }
 
-// Describe returns the operations that led to one of Check's violations, one per line.
+// Describe returns the operations that led to a violation, one per line. For one that Check has not found, v.Key is
+// taken to be the key of an object.
 func (h *History) Describe(v check.Violation) (lines []string) {
 	bucket, folder, _ := strings.Cut(v.Key, "/")
-	culprit := h.Ops[v.Op]
+	var culprit *Operation
+	if v.Op >= 0 {
+		culprit = h.Ops[v.Op]
+	} else {
+		writes := filter(h.Ops, func(op *Operation) bool { return op.Key == v.Key && !isObjectRead(op) })
+		if len(writes) == 0 {
+			return nil
+		}
+		culprit = writes[len(writes)-1]
+		bucket, folder = culprit.Bucket, Folder(v.Key)
+	}
+
 	for i, op := range h.Ops {
 		related := op.Key == "" && (folder == "" || !isSettingRead(op)) || folder != "" && Folder(op.Key) == folder
 		if op.Bucket == bucket && related && op.Call <= culprit.Return && (op.Outcome != Refused || op == culprit) {

@@ -17,6 +17,9 @@ type relaxation struct {
 	// missesDeletion is set for a conditional write that overlaps a deletion of the null version, because both may
 	// succeed. Source: docs/how-to/versioning.md.
 	missesDeletion bool
+	// endsLate is set for a conditional completion, whose upload may stay open after the response. Source:
+	// docs/reference/consistency.md.
+	endsLate bool
 }
 
 // relax sets the request's relaxation, and returns its additional events.
@@ -39,6 +42,14 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		}
 	}
 	r.arrivesLate = op.Outcome == Unknown && op.createsVersion()
+
+	if r.endsLate = op.Kind == model.CompleteUpload && op.isConditional() && op.Succeeded(); r.endsLate {
+		last := model.Progress{Step: op.Kind.Steps() - 1, Written: op.Response.Version}
+		events = append(events, event[folderState]{nil, op.Return, never, func(s folderState) []folderState {
+			s.Bucket = execute(s.Bucket, &op.Request, last, model.Settings{}, model.Env{}).bucket
+			return []folderState{s}
+		}})
+	}
 
 	// A node repeats a write that meets a newer one, at the default level, or a replica with other settings.
 	versioningChanges := len(f.possibleVersioning(op.Call, op.end())) > 1
@@ -100,6 +111,10 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 		for depth := 1; depth < len(versions); depth++ {
 			all = append(all, transition{first.bucket.With(versions[0], depth), first.progress, first.response})
 		}
+	}
+
+	if r.endsLate && first.response != nil {
+		all = append(all, transition{s.Bucket, first.progress, first.response})
 	}
 
 	if r.missesDeletion {
