@@ -260,7 +260,7 @@ func (f *folderHistory) possibleEnvs(op *Operation) (envs []model.Env) {
 	}
 
 	ids, markerIDs := []string{op.Response.Version.ID}, []string{""}
-	if op.createsVersion() && !op.Succeeded() {
+	if op.createsVersion() && (!op.Succeeded() || ids[0] == model.Null) {
 		ids = f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
 	}
 	if op.Kind == model.MoveObject {
