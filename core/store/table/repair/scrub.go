@@ -251,7 +251,8 @@ func (rs *rowScrubber) correctPartMismatches(ctx context.Context, from, next []b
 	}
 
 	missing := 0
-	for batch := range slices.Chunk(keys, rs.r.env.BatchLimit("row scrub: corrections per batch", scrubCorrectionsMax)) {
+	limit := rs.r.env.BatchLimit("row scrub: corrections per batch", scrubCorrectionsMax)
+	for batch := range slices.Chunk(keys, limit) {
 		incomplete, abandoned, err := rs.r.rows.CorrectPartMismatches(ctx, batch)
 		if err != nil {
 			return err
