@@ -6,6 +6,9 @@
 // The others are listed by [Kind.Steps], and in docs/reference/consistency.md; other requests may run between their
 // steps, and an interruption may end them after any step. States are values: a step returns a new one.
 //
+// Who may access the bucket, and its settings that do not affect objects, are a separate state: a [Config].
+// [Request.Refusal] decides whether a request for it succeeds, and [Config.With] applies it.
+//
 // Three packages compare a cluster with the model:
 //
 //   - generator draws requests;

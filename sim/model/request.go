@@ -77,6 +77,7 @@ type Request struct {
 	Parts  []Part // those that a completion names
 
 	Settings Settings // only the setting that the request changes
+	Access   Access
 }
 
 // Response is the part of a response that the model determines.
@@ -87,6 +88,7 @@ type Response struct {
 	Latest   string    // the version ID that a listing marks as the latest
 	Parts    []Part
 	Settings Settings // only the setting that was requested
+	Config   Config   // without the guests, if the response shows it
 }
 
 // Equal reports whether two responses are the same.

@@ -8,6 +8,7 @@
 // The guide allows a cluster more than that. Each allowance is stated once, with its source:
 //
 //   - settings.go: a node may use a bucket's previous settings for ten seconds.
+//   - access.go: the same holds for each grant and guest, and an interrupted change may come and go.
 //   - relax.go: reads at the default level, internal retries, late writes and listings that are not snapshots.
 //   - expiration.go: lifecycle rules act at a time of their own choosing.
 //
@@ -48,6 +49,7 @@ func Check(h *History) Result {
 		b.bucketOps = filter(b.ops, isBucketRequest)
 		b.checkAvailability()
 		b.checkSettings()
+		b.checkConfig()
 		b.checkFolders()
 	}
 	return r
@@ -95,7 +97,7 @@ func (b *bucketHistory) checkAvailability() {
 	}
 	for _, op := range b.all {
 		competes := func(o *Operation) bool {
-			related := op.Key == "" || o.Key == "" || Folder(o.Key) == Folder(op.Key)
+			related := op.Key == "" || o.Key == "" && !o.Kind.ConcernsConfig() || Folder(o.Key) == Folder(op.Key)
 			return related && op.overlaps(o)
 		}
 		if op.Outcome != Answered && !slices.ContainsFunc(b.all, competes) && !b.mayBeAbsent(op) {

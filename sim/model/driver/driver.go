@@ -168,6 +168,10 @@ func (d *Driver) sendWithRetries(send attempt, node, retries int) (answered bool
 // returns nil if the step needs one that nobody has seen.
 func (d *Driver) prepare(s generator.Step) attempt {
 	b := d.bucket(s.Bucket)
+	if s.Kind.ConcernsConfig() {
+		r := model.Request{Kind: s.Kind, Bucket: s.Bucket, Access: s.Access}
+		return func(node int) bool { return d.sendConfigRequest(s.ID, node, r) }
+	}
 	switch s.Kind {
 	case generator.DeleteObjects:
 		first, second := s, s

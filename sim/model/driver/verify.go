@@ -43,7 +43,7 @@ func (d *Driver) Verify() error {
 	d.atRest = true
 	defer func() { d.atRest = false }()
 	return d.forEachBucket(func(b *bucket) error {
-		if !d.readBucket(b, d.insist) {
+		if !d.readBucket(b, d.insist) || !d.probeAll(b) {
 			return d.unanswered(b)
 		}
 		return nil

@@ -34,6 +34,8 @@ var features = []feature{
 	{percent: 20, actions: []action{changeVersioning}},
 	{percent: 5, actions: []action{changeLifecycle}},
 	{percent: 15, actions: []action{replaceBucket}},
+	{percent: 15, actions: []action{changeAccess, changeAccess, replaceGuest, probe}},
+	{percent: 8, actions: []action{changeOtherSettings}},
 }
 
 // expiringPrefix begins the keys to which lifecycle rules apply.

@@ -60,6 +60,7 @@ type bucket struct {
 	name    string
 	locks   bool // it has object lock, or will get it
 	folders []string
+	guests  []string
 }
 
 func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }

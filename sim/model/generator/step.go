@@ -57,6 +57,7 @@ type Step struct {
 	Part     int            `json:"part,omitempty"` // a part number, or the number of parts that a completion names
 	Page     int            `json:"page,omitempty"` // entries per page of a listing; 0 means the default
 	Settings model.Settings `json:"settings,omitzero"`
+	Access   model.Access   `json:"access,omitzero"`
 
 	// Stall is the time for which the client pauses in the middle of the body.
 	Stall time.Duration `json:"stall,omitempty"`
