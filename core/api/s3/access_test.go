@@ -1,6 +1,7 @@
-package s3
+package s3_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,9 +19,7 @@ func (w *world) setPolicy(statements ...string) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	b := w.store.buckets["bucket"]
-	b.Policy = p
-	w.store.buckets["bucket"] = b
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error { return w.buckets.SetPolicy(ctx, b, p) })
 }
 
 // allowed returns a statement.
@@ -87,13 +86,13 @@ func TestAnonymousConcurrencyLimit(t *testing.T) {
 	get := ask{method: "GET", target: "/bucket/a", key: "-"}
 	others := limit.Client{}
 	for range 1024 {
-		if !w.h.unsigned.TryAcquire(others) {
+		if !w.h.AnonymousRequests().TryAcquire(others) {
 			t.Fatal("the share is not 1024")
 		}
 	}
 	w.refused(503, "SlowDown", get)
 	w.must(200, ask{method: "GET", target: "/bucket/a"})
-	w.h.unsigned.Release(others, 1)
+	w.h.AnonymousRequests().Release(others, 1)
 	w.must(200, get)
 	w.must(200, get) // the first has given its place back
 }

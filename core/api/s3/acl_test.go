@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"regexp"
@@ -7,6 +7,7 @@ import (
 
 	"granary/core/api/s3/internal/request"
 	"granary/core/store/bucket"
+	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -152,10 +153,7 @@ func TestPrivateObjectsLookMissing(t *testing.T) {
 // between the authorization and the read.
 func TestObjectReplacedAfterACLCheck(t *testing.T) {
 	w := newACLWorld(t)
-	w.store.headed = func() {
-		objects := w.store.objects[bucketID("bucket")]
-		objects["public"] = objects["private"]
-	}
+	w.objects.afterHead = func() { w.put("public", "private") }
 	w.refused(403, "AccessDenied", ask{method: "GET", target: "/bucket/public", key: "-"})
 }
 
@@ -171,9 +169,9 @@ func TestRevokeACLs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newACLWorld(t)
 			w.must(200, ask{method: "GET", target: "/bucket/public", key: "-"})
-			running, before := w.store.use, w.store.buckets["bucket"]
+			running, before := w.buckets.last, w.bucket()
 			w.must(200+4*oneIf(name == "policy"), revoke)
-			if after := w.store.buckets["bucket"]; !running.Allowed(running.Caller, &before) ||
+			if after := w.bucket(); !running.Allowed(running.Caller, &before) ||
 				running.Allowed(running.Caller, &after) {
 				t.Error("the running request must be allowed before the change, and denied after it")
 			}
@@ -274,9 +272,9 @@ func TestCreateBucketObeysIdentityPolicy(t *testing.T) {
 			"<Key>a</Key><Value>b</Value></Tag></Tags></CreateBucketConfiguration>"},
 	} {
 		w := newWorld(t)
-		k := w.store.keys[adminKey]
-		k.Policy = `{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"` + action + `","Resource":"*"}}`
-		w.store.keys[adminKey] = k
+		w.updateKey(adminKey, func(k *identity.Key) {
+			k.Policy = `{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"` + action + `","Resource":"*"}}`
+		})
 		if body := w.refused(403, "AccessDenied", create); !strings.Contains(body, action) {
 			t.Errorf("the refusal does not name %s: %s", action, body)
 		}

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"net/http"

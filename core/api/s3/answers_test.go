@@ -1,9 +1,8 @@
-package s3
+package s3_test
 
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,15 +16,32 @@ import (
 
 // transcript writes what was asked and answered: status, headers in order, body.
 type transcript struct {
-	w *world
-	b strings.Builder
+	w       *world
+	b       strings.Builder
+	uploads []string // IDs, in the order of creation
 }
 
 // comment adds a line of prose.
 func (t *transcript) comment(text string) { fmt.Fprintf(&t.b, "# %s\n\n", text) }
 
-// ask sends a request and writes it down.
-func (t *transcript) ask(a ask) *http.Response {
+// createUpload starts a multipart upload, and returns its ID.
+func (t *transcript) createUpload(target string, headers ...string) string {
+	body := t.ask(ask{method: "POST", target: target + "?uploads", headers: headers})
+	t.uploads = append(t.uploads, uploadElement.FindStringSubmatch(body)[1])
+	return t.uploads[len(t.uploads)-1]
+}
+
+// String returns the transcript, with serial numbers in place of the random upload IDs.
+func (t *transcript) String() string {
+	all := t.b.String()
+	for i, id := range t.uploads {
+		all = strings.ReplaceAll(all, id, object.UploadID{15: byte(i + 1)}.String())
+	}
+	return all
+}
+
+// ask sends a request, writes it down, and returns the body of the response.
+func (t *transcript) ask(a ask) string {
 	fmt.Fprintf(&t.b, "> %s %s\n", a.method, a.target)
 	for _, h := range a.headers {
 		fmt.Fprintf(&t.b, "> %s\n", h)
@@ -54,7 +70,7 @@ func (t *transcript) ask(a ask) *http.Response {
 		fmt.Fprintf(&t.b, "\n%s\n", body)
 	}
 	t.b.WriteString("\n")
-	return resp
+	return body
 }
 
 var emptyElement = regexp.MustCompile(`<(\w+)>\n</`)
@@ -69,7 +85,7 @@ func TestAnswers(t *testing.T) {
 	} {
 		chapter(s)
 	}
-	golden.Check(t, "testdata/answers.txt", s.b.String())
+	golden.Check(t, "testdata/answers.txt", s.String())
 }
 
 func answersBuckets(s *transcript) {
@@ -143,7 +159,7 @@ func answersLists(s *transcript) {
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&prefix=dir2/&encoding-type=url&fetch-owner=true"})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&max-keys=1&start-after=dir/1"})
 	s.ask(ask{method: "GET",
-		target: "/bucket?list-type=2&max-keys=1&continuation-token=6469722f32&delimiter=%20"})
+		target: "/bucket?list-type=2&max-keys=1&continuation-token=AQFkaXIvMg&delimiter=%20"})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&max-keys=0"})
 	s.ask(ask{method: "GET", target: "/bucket?list-type=2&continuation-token=x"})
 }
@@ -161,9 +177,8 @@ func answersCopies(s *transcript) {
 
 func answersUploads(s *transcript) {
 	s.comment("Multipart.")
-	s.ask(ask{method: "POST", target: "/bucket/big?uploads", headers: []string{"Content-Type: a/b",
-		"X-Amz-Checksum-Algorithm: CRC64NVME"}})
-	u := "/bucket/big?uploadId=" + object.UploadID{15: 1}.String()
+	u := "/bucket/big?uploadId=" + s.createUpload("/bucket/big", "Content-Type: a/b",
+		"X-Amz-Checksum-Algorithm: CRC64NVME")
 	first, second := strings.Repeat("x", object.PartSizeMin), "the end"
 	sum := func(data string) []string {
 		return []string{"X-Amz-Checksum-Crc64nvme: " + checksum(auth.CRC64NVME, data)}
@@ -175,10 +190,10 @@ func answersUploads(s *transcript) {
 			"X-Amz-Copy-Source-Range: bytes=2-5"}})
 	s.ask(ask{method: "GET", target: u + "&max-parts=2"})
 	s.ask(ask{method: "GET", target: u + "&max-parts=2&part-number-marker=2"})
-	s.ask(ask{method: "POST", target: "/bucket/dir/x?uploads"})
+	other := s.createUpload("/bucket/dir/x")
 	s.ask(ask{method: "GET", target: "/bucket?uploads&delimiter=/&max-uploads=1"})
 	s.ask(ask{method: "GET", target: "/bucket?uploads&delimiter=/&key-marker=big&encoding-type=url"})
-	s.ask(ask{method: "DELETE", target: "/bucket/dir/x?uploadId=" + object.UploadID{15: 2}.String()})
+	s.ask(ask{method: "DELETE", target: "/bucket/dir/x?uploadId=" + other})
 	part := func(n int, data string) string {
 		return fmt.Sprintf(`<Part><PartNumber>%d</PartNumber><ETag>"%s"</ETag></Part>`, n, md5Of(data))
 	}

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"granary/core/api/audit"
+	"granary/core/store/identity"
 )
 
 // TestAuditRecordsAllObjects checks that the audit log records the source of a copy, each object of
@@ -23,9 +24,8 @@ func TestAuditRecordsAllObjects(t *testing.T) {
 	w.do(ask{method: "PUT", target: "/bucket/b", headers: []string{"X-Amz-Copy-Source: bucket/a"}})
 	w.do(ask{method: "POST", target: "/bucket?delete",
 		body: "<Delete><Object><Key>a</Key></Object><Object><Key>b</Key></Object></Delete>"})
-	form, k := w.form(formAsk{fields: []string{"key=up/a"}}), w.store.keys[adminKey]
-	k.Secret = "another"
-	w.store.keys[adminKey] = k
+	form := w.form(formAsk{fields: []string{"key=up/a"}})
+	w.putKey(identity.Key{ID: adminKey, Secret: "another"})
 	w.serve(form)
 	want := []string{
 		"GKADMIN true CopyObject b bucket/a false 200\n",

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"context"
@@ -34,7 +34,7 @@ func askFor(op *operation.Operation) ask {
 
 // watchedBuckets counts the requests whose handlers are started. Every handler runs inside RunRevocable.
 type watchedBuckets struct {
-	fakeBuckets
+	*bucket.Store
 	started *int
 }
 
@@ -56,7 +56,7 @@ func TestNoHandlerRunsWithoutAuthorization(t *testing.T) {
 		{name: "wrong secret", key: adminKey, secret: "wrong"},
 	} {
 		w, started := newWorld(t), 0
-		w.config.Buckets = watchedBuckets{fakeBuckets{w.store}, &started}
+		w.config.Buckets = watchedBuckets{w.host.Node.Buckets(), &started}
 		w.restart()
 
 		for _, op := range operation.Implemented() {

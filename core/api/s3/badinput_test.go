@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,10 +21,13 @@ import (
 	"granary/core/store/object"
 )
 
+// absentVersion is a well-formed version ID that no object has.
+const absentVersion = "AAAAAAAAAAAAAAAAAAAAAA"
+
 // TestBadInput checks that invalid requests are rejected with a clear error code and cause no data loss.
 func TestBadInput(t *testing.T) {
 	long := strings.Repeat("k", 1025)
-	upload := "uploadId=" + object.UploadID{15: 1}.String()
+	upload := lastUpload
 	doc := func(parts string) string {
 		return "<CompleteMultipartUpload>" + parts +
 			"</CompleteMultipartUpload>"
@@ -77,8 +81,7 @@ func TestBadInput(t *testing.T) {
 			ask: ask{method: "DELETE", target: "/bucket/a", headers: []string{"If-Match: x"}}},
 		{name: "condition on complete", status: 412, code: "PreconditionFailed",
 			ask: ask{method: "POST", target: "/bucket/a?" + upload, headers: []string{"If-None-Match: *"},
-				body: "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>x</ETag></Part>" +
-					"</CompleteMultipartUpload>"}},
+				body: doc("<Part><PartNumber>2</PartNumber><ETag>" + md5Of("x") + "</ETag></Part>")}},
 		{name: "encryption", status: 501, code: "NotImplemented", ask: put("/bucket/a",
 			"X-Amz-Server-Side-Encryption: aws:kms")},
 		{name: "object lock", status: 400, code: "InvalidRequest", ask: put("/bucket/a",
@@ -92,9 +95,11 @@ func TestBadInput(t *testing.T) {
 			"X-Amz-Storage-Class: OUTPOSTS")},
 		{name: "session token", status: 400, code: "InvalidToken", ask: put("/bucket/a", "X-Amz-Security-Token: x")},
 		{name: "version of a get", status: 404, code: "NoSuchVersion", ask: ask{method: "GET",
+			target: "/bucket/a?versionId=" + absentVersion}},
+		{name: "malformed version of a get", status: 400, code: "InvalidArgument", ask: ask{method: "GET",
 			target: "/bucket/a?versionId=x"}},
 		{name: "version of a put", status: 400, code: "InvalidArgument", ask: put("/bucket/a?versionId=null")},
-		{name: "version of a delete", status: 404, code: "NoSuchVersion",
+		{name: "malformed version of a delete", status: 400, code: "InvalidArgument",
 			ask: ask{method: "DELETE", target: "/bucket/a?versionId=1"}},
 		{name: "unknown sub-resource of a delete", status: 501, code: "NotImplemented",
 			ask: ask{method: "DELETE", target: "/bucket/a?annotations"}},
@@ -106,7 +111,7 @@ func TestBadInput(t *testing.T) {
 		{name: "tags of no object", status: 404, code: "NoSuchKey", ask: ask{method: "GET",
 			target: "/bucket/b?tagging"}},
 		{name: "tags of no version", status: 404, code: "NoSuchVersion",
-			ask: ask{method: "DELETE", target: "/bucket/a?tagging&versionId=1"}},
+			ask: ask{method: "DELETE", target: "/bucket/a?tagging&versionId=" + absentVersion}},
 		{name: "two settings", status: 400, code: "InvalidArgument", ask: ask{method: "GET",
 			target: "/bucket?versioning&logging"}},
 		{name: "setting with a strange parameter", status: 501, code: "NotImplemented",
@@ -236,7 +241,7 @@ func TestBadInput(t *testing.T) {
 		{name: "copy source without key", status: 400, code: "InvalidArgument", ask: put("/bucket/a",
 			"X-Amz-Copy-Source: bucket")},
 		{name: "copy of a version", status: 404, code: "NoSuchVersion",
-			ask: put("/bucket/a", "X-Amz-Copy-Source: bucket/a?versionId=1")},
+			ask: put("/bucket/a", "X-Amz-Copy-Source: bucket/a?versionId="+absentVersion)},
 		{name: "copy with a bare question mark", status: 400, code: "InvalidArgument",
 			ask: put("/bucket/a", "X-Amz-Copy-Source: bucket/a?b")},
 		{name: "copy from an access point", status: 400, code: "InvalidArgument",
@@ -290,16 +295,18 @@ func TestBadInput(t *testing.T) {
 		{name: "chunked body cut off", status: 400, code: "IncompleteBody", ask: ask{method: "PUT",
 			target: "/bucket/a", body: "data", chunks: auth.UnsignedTrailer, wire: strings.NewReader("4\r\nda")}},
 	}
+	worlds := &reusedWorld{setUp: func(w *world) {
+		w.put("a", "precious")
+		w.createUpload("a")
+		w.must(200, ask{method: "PUT", target: "/bucket/a?partNumber=2&" + upload, body: "x"})
+	}}
+	defer worlds.discard()
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld(t)
-			w.put("a", "precious")
-			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil,
-				object.UploadOptions{})
+			w := worlds.get(t)
 			w.refused(tt.status, tt.code, tt.ask)
-			o, err := w.store.find(bucketID("bucket"), "a", "")
-			if err != nil || string(o.data) != "precious" {
-				t.Errorf("the object is gone or changed: %v, %v", o, err)
+			if got := w.content("a"); got != "precious" {
+				t.Errorf("the object has changed: %q", got)
 			}
 			want := 1
 			if tt.status == 404 { // an answer, and no failure
@@ -381,7 +388,7 @@ func TestErrorMapping(t *testing.T) {
 	}
 	for _, tt := range tests {
 		w := newWorld(t)
-		w.store.fail = fmt.Errorf("put: %w", tt.err)
+		w.objects.fail = fmt.Errorf("put: %w", tt.err)
 		body := w.refused(tt.put, tt.code, ask{method: "PUT", target: "/bucket/a", body: "x"})
 		w.refused(tt.get, tt.getTo, ask{method: "GET", target: "/bucket/a"})
 		resp := w.do(ask{method: "GET", target: "/bucket/a"})
@@ -398,15 +405,18 @@ func TestErrorMapping(t *testing.T) {
 // of the bucket's name.
 func TestClosedBucket(t *testing.T) {
 	w := newWorld(t)
-	w.store.fail = fmt.Errorf("put: %w", bucket.ErrWriteLocked)
+	w.objects.fail = fmt.Errorf("put: %w", bucket.ErrWriteLocked)
 	w.refused(503, "OutcomeUnknown", ask{method: "PUT", target: "/bucket/a", body: "x"})
-	w.store.again = fmt.Errorf("bucket: %w", bucket.ErrNoSuchBucket)
-	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/bucket/a", body: "x"})
+
+	w.objects.fail = nil
+	deleteBucket := sync.OnceFunc(func() { w.withBucket(w.buckets.Delete) })
+	w.refused(404, "NoSuchBucket", ask{method: "PUT", target: "/bucket/a", body: "x",
+		wire: late{strings.NewReader("x"), deleteBucket}})
 }
 
 // TestGrants checks which operations each permission allows.
 func TestGrants(t *testing.T) {
-	u := "?uploadId=" + object.UploadID{15: 1}.String()
+	u := "?" + lastUpload
 	asks := []struct {
 		name             string
 		ask              ask
@@ -451,6 +461,11 @@ func TestGrants(t *testing.T) {
 			write: 403, own: 200},
 		{name: "delete site", ask: ask{method: "DELETE", target: "/bucket?website"}, read: 403, write: 403, own: 204},
 	}
+	worlds := &reusedWorld{setUp: func(w *world) {
+		w.put("a", "x")
+		w.createUpload("a")
+	}}
+	defer worlds.discard()
 	for _, tt := range asks {
 		tt.ask.key = guestKey
 		for grant, want := range map[bucket.Grant]int{{Read: true}: tt.read, {Write: true}: tt.write,
@@ -459,14 +474,12 @@ func TestGrants(t *testing.T) {
 			if (grant == bucket.Grant{}) && tt.ask.target == "/" {
 				want = 200
 			}
-			w := newWorld(t)
-			w.put("a", "x")
-			w.store.CreateUpload(context.Background(), bucketID("bucket"), "a", nil, "", "", nil,
-				object.UploadOptions{})
-			w.grant(grant)
-			if resp := w.do(tt.ask); resp.StatusCode != want {
-				t.Errorf("%s with %+v: status %d, want %d: %s", tt.name, grant, resp.StatusCode, want, text(resp))
-			}
+			worlds.get(t).grant(grant)
+			worlds.serve(t, tt.ask.build, func(_ *world, resp *http.Response) {
+				if resp.StatusCode != want {
+					t.Errorf("%s with %+v: status %d, want %d: %s", tt.name, grant, resp.StatusCode, want, text(resp))
+				}
+			})
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"io"
@@ -28,7 +28,7 @@ func benchmark(b *testing.B, key string, size int, a ask) {
 	b.SetBytes(int64(max(size, 1)))
 	for b.Loop() {
 		r.Body = io.NopCloser(strings.NewReader(a.body))
-		w.h.ServeHTTP(&sink{http.Header{}}, r)
+		w.ServeHTTP(&sink{http.Header{}}, r)
 	}
 }
 

@@ -1,8 +1,9 @@
-package s3
+package s3_test
 
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"granary/core/store/identity"
 	"granary/core/store/object"
@@ -48,7 +49,7 @@ func TestActiveContentIsSandboxed(t *testing.T) {
 // distinguishes the two.
 func TestExpiredKey(t *testing.T) {
 	w := newWorld(t)
-	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret", Expires: epoch}
+	w.updateKey(guestKey, func(k *identity.Key) { k.Expires = epoch.Add(-time.Second) })
 	resp := w.do(ask{method: "GET", target: "/bucket", key: guestKey})
 	text := text(resp)
 	if resp.StatusCode != 403 || errorCode(text) != "InvalidAccessKeyId" ||

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"bytes"
@@ -28,7 +28,7 @@ type client struct {
 func newClient(t *testing.T, o minio.Options) *client {
 	w := newWorld(t)
 	w.env.wall = time.Now()
-	server := httptest.NewServer(w.h)
+	server := httptest.NewServer(w)
 	t.Cleanup(server.Close)
 	o.Creds = credentials.NewStaticV4(adminKey, "admin-secret", "")
 	o.Region = region
@@ -247,7 +247,7 @@ func TestClientKeepsConnection(t *testing.T) {
 		}
 	}
 	c.w.put("cut", strings.Repeat("x", 4*bufferSize))
-	c.w.store.failAt = 3 * bufferSize
+	c.w.objects.failAt = 3 * bufferSize
 	r, err := c.GetObject(c.ctx, "bucket", "cut", minio.GetObjectOptions{})
 	c.ok(err)
 	if b, err := io.ReadAll(r); err == nil {

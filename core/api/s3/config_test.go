@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"regexp"
@@ -84,6 +84,9 @@ func TestConfigurations(t *testing.T) {
 			w := newWorld(t)
 			w.config.Encrypted = func() bool { return true }
 			w.restart()
+			if c.param == "object-lock" {
+				w.enableVersioning()
+			}
 			target := "/bucket?" + c.param
 			w.must(200+4*oneIf(c.param == "tagging"), ask{method: "PUT", target: target, body: c.document})
 			for _, at := range regexp.MustCompile("</").FindAllStringIndex(c.document, -1) {

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 )
 
 // cutOffBuckets ends every running request, as a node does that has lost its lease.
-type cutOffBuckets struct{ fakeBuckets }
+type cutOffBuckets struct{ *bucket.Store }
 
 func (cutOffBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthorization,
 	_ func(context.Context) error) error {
@@ -28,11 +28,11 @@ func (cutOffBuckets) RunRevocable(ctx context.Context, u bucket.RequestAuthoriza
 // not reused.
 func TestCancelledRequestGets503(t *testing.T) {
 	w := newWorld(t)
-	w.config.Buckets = cutOffBuckets{fakeBuckets{w.store}}
+	w.config.Buckets = cutOffBuckets{w.host.Node.Buckets()}
 	w.restart()
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body) // the request waits for a quorum, not for its body
-		w.h.ServeHTTP(rw, r)
+		w.ServeHTTP(rw, r)
 	}))
 	defer server.Close()
 	for _, a := range []ask{{method: "GET"}, {method: "PUT", body: "hello"}, {method: "GET"}} {

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"context"
@@ -18,14 +18,14 @@ func TestDocumentMemory(t *testing.T) {
 	w := newWorld(t)
 	large := ask{method: "POST", target: "/bucket?delete",
 		body: "<Delete>" + strings.Repeat("<Object><Key>a</Key></Object>", 1000) + "</Delete>"}
-	others := w.h.config.Documents.NewBodyReader(context.Background(), zeros{})
+	others := w.config.Documents.NewBodyReader(context.Background(), zeros{})
 	most, _ := io.Copy(io.Discard, others)
 	w.refused(503, "SlowDown", large)
 	others.Release()
 	if resp := w.do(large); resp.StatusCode != 200 {
 		t.Errorf("with free memory: %d %s", resp.StatusCode, text(resp))
 	}
-	if again, _ := io.Copy(io.Discard, w.h.config.Documents.NewBodyReader(context.Background(),
+	if again, _ := io.Copy(io.Discard, w.config.Documents.NewBodyReader(context.Background(),
 		zeros{})); again != most {
 		t.Errorf("%d bytes are free after the requests, %d before", again, most)
 	}

@@ -2,24 +2,27 @@ package s3
 
 import (
 	"net/http"
-	"testing"
-	"time"
+	"net/http/httptest"
 
-	"granary/core/api/s3/internal/operation"
+	"granary/core/api/s3/internal/request"
+	"granary/core/api/s3/internal/zipdownload"
+	"granary/core/lib/limit"
 )
 
-// The credentials and the region with which RequestsOfAllOperations signs.
-const TestKeyID, TestSecret, TestRegion = adminKey, "admin-secret", region
-
-// RequestsOfAllOperations returns a request for each implemented operation, by the operation's name. The requests
-// address the bucket "bucket" and pass routing and authorization, but need not be valid otherwise.
-func RequestsOfAllOperations(t *testing.T, now time.Time) map[string]*http.Request {
-	w := newWorld(t)
-	w.env.wall = now
-	requests := map[string]*http.Request{}
-	for _, op := range operation.Implemented() {
-		requests[op.Name] = w.request(askFor(op))
+// Route parses a request and selects its operation, as the endpoint does before it authenticates the request.
+func (h *Handler) Route(in *http.Request) (*request.Request, error) {
+	r := h.newExchange(httptest.NewRecorder(), in).r
+	if err := r.ParseTarget(); err != nil {
+		return r, err
 	}
-	requests["PostObject"] = w.form(formAsk{fields: []string{"key=up/key"}})
-	return requests
+	return r, r.SelectOperation()
 }
+
+// AnonymousRequests returns the semaphore that enforces Config.UnsignedMax.
+func (h *Handler) AnonymousRequests() *limit.Semaphore { return h.unsigned }
+
+// ZipMemory returns the memory budgets of ZIP downloads.
+func (h *Handler) ZipMemory() *zipdownload.Memory { return h.zipMemory }
+
+// BucketCreations returns the semaphore that counts the running CreateBucket requests.
+func (h *Handler) BucketCreations() *limit.Semaphore { return h.creating }

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"bytes"
@@ -125,13 +125,13 @@ func TestForms(t *testing.T) {
 				!strings.HasSuffix(resp.Header.Get("Location"), c.want) {
 				t.Fatalf("%d %v %s", resp.StatusCode, resp.Header, got)
 			}
-			o := w.store.objects[bucketID("bucket")]["up/a ü.txt"]
-			if (o != nil) != (c.status < 400) || o != nil && string(o.data) != "hello" {
+			o := w.head("up/a ü.txt")
+			if (o != nil) != (c.status < 400) || o != nil && w.content(o.Key) != "hello" {
 				t.Errorf("stored: %+v", o)
 			}
-			if c.name == "class" && object.StorageClassOf(o.info.Headers) != "GLACIER" ||
-				c.name == "headers" && len(o.info.Headers)+len(o.info.Checksums) != 3 {
-				t.Errorf("%+v", o.info)
+			if c.name == "class" && object.StorageClassOf(o.Headers) != "GLACIER" ||
+				c.name == "headers" && len(o.Headers)+len(o.Checksums) != 3 {
+				t.Errorf("%+v", o)
 			}
 		})
 	}
@@ -148,7 +148,7 @@ func TestUnsignedForms(t *testing.T) {
 			t.Errorf("%s: %d, want %d: %s", key, resp.StatusCode, status, text(resp))
 		}
 	}
-	if o := w.store.objects[bucketID("bucket")]; len(o) != 1 || string(o["up/a ü.txt"].data) != "hello" {
-		t.Errorf("stored: %v", o)
+	if keys := w.keys(); len(keys) != 1 || w.content("up/a ü.txt") != "hello" {
+		t.Errorf("stored: %v", keys)
 	}
 }

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"crypto/tls"
@@ -13,7 +13,6 @@ import (
 	"granary/core/api/s3/internal/operation"
 	"granary/core/api/s3/internal/request"
 	"granary/core/store/bucket"
-	"granary/core/store/object"
 )
 
 // smallDocuments are the XML documents that have no target of their own, each with a request that takes it.
@@ -25,10 +24,9 @@ var smallDocuments = []struct {
 	{target: "/bucket?acl", seed: "<AccessControlPolicy><AccessControlList><Grant><Grantee><ID>" + adminKey +
 		"</ID></Grantee><Permission>READ</Permission></Grant></AccessControlList></AccessControlPolicy>",
 		status: 200, read: true},
-	// The fake store refuses every change of a lock, after the document is parsed.
 	{target: "/bucket/a?retention", seed: "<Retention><Mode>GOVERNANCE</Mode>" +
-		"<RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>", status: 403},
-	{target: "/bucket/a?legal-hold", seed: "<LegalHold><Status>ON</Status></LegalHold>", status: 403},
+		"<RetainUntilDate>2030-01-01T00:00:00Z</RetainUntilDate></Retention>", status: 200},
+	{target: "/bucket/a?legal-hold", seed: "<LegalHold><Status>ON</Status></LegalHold>", status: 200},
 	{target: "/bucket?object-lock",
 		seed: "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>" +
 			"<DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule>" +
@@ -49,38 +47,45 @@ var smallDocuments = []struct {
 //
 //fuzz:strangers
 func FuzzDocuments(f *testing.F) {
-	w := newWorld(f)
-	w.put("a", "hello")
-	fresh := w.store.buckets["bucket"]
-	fresh.ObjectLock = &bucket.ObjectLock{}
-	put := func(target, body string) *http.Response {
-		w.store.buckets = map[string]bucket.Bucket{"bucket": fresh}
-		return w.do(ask{method: "PUT", target: target, body: body})
+	worlds := &reusedWorld{setUp: func(w *world) {
+		w.enableObjectLock()
+		w.put("a", "hello")
+	}}
+	f.Cleanup(worlds.discard)
+	put := func(target, body string) func(*world) *http.Request {
+		return func(w *world) *http.Request { return w.request(ask{method: "PUT", target: target, body: body}) }
 	}
 	x := strings.Repeat("x", 5000) // the fuzzer seldom makes a text that long
-	long := strings.NewReplacer(adminKey, x, "READ", x, region, x, "2100", x, "Enabled<", x+"<", "true", x)
+	long := strings.NewReplacer(adminKey, x, "READ", x, region, x, "2030", x, "Enabled<", x+"<", "true", x)
 	for i, d := range smallDocuments {
-		if resp := put(d.target, d.seed); resp.StatusCode != d.status {
-			f.Fatalf("%s: %d %s", d.target, resp.StatusCode, text(resp))
-		}
+		worlds.serve(f, put(d.target, d.seed), func(_ *world, resp *http.Response) {
+			if resp.StatusCode != d.status {
+				f.Fatalf("%s: %d %s", d.target, resp.StatusCode, text(resp))
+			}
+		})
 		f.Add(uint8(i), d.seed)
 		f.Add(uint8(i), long.Replace(d.seed))
 	}
 	f.Fuzz(func(t *testing.T, kind uint8, body string) {
 		d := smallDocuments[int(kind)%len(smallDocuments)]
-		resp := put(d.target, body)
-		status, said := resp.StatusCode, text(resp)
-		if broke(resp) || len(said) > 4096 {
-			t.Fatalf("%s with %q: %d %s", d.target, body, status, said)
-		}
-		if status != http.StatusOK || !d.read {
+		var kept bucket.Bucket
+		written := ""
+		worlds.serve(t, put(d.target, body), func(w *world, resp *http.Response) {
+			if said := text(resp); broke(resp) || len(said) > 4096 {
+				t.Fatalf("%s with %q: %d %s", d.target, body, resp.StatusCode, said)
+			}
+			if resp.StatusCode == http.StatusOK && d.read {
+				kept, written = w.bucket(), text(w.do(ask{method: "GET", target: d.target}))
+			}
+		})
+		if written == "" {
 			return
 		}
-		kept, written := w.store.buckets["bucket"], text(w.do(ask{method: "GET", target: d.target}))
-		resp = put(d.target, written)
-		if again := w.store.buckets["bucket"]; resp.StatusCode != status || !reflect.DeepEqual(kept, again) {
-			t.Fatalf("%q is read as %q, which gives %+v: %s", body, written, again, text(resp))
-		}
+		worlds.serve(t, put(d.target, written), func(w *world, resp *http.Response) {
+			if again := w.bucket(); resp.StatusCode != http.StatusOK || !reflect.DeepEqual(kept, again) {
+				t.Fatalf("%q is read as %q, which gives %+v: %s", body, written, again, text(resp))
+			}
+		})
 	})
 }
 
@@ -92,13 +97,14 @@ func FuzzRoute(f *testing.F) {
 	f.Add("POST", "*", "", "")
 	w := newWorld(f)
 	f.Fuzz(func(t *testing.T, method, target, host, header string) {
+		w.t = t
 		r := httptest.NewRequest("GET", "http://x/", nil)
 		r.Method, r.RequestURI, r.Host = method, target, host
 		r.Body = io.NopCloser(strings.NewReader(""))
 		if header != "" {
 			r.Header.Set(header, "1")
 		}
-		if routed, err := w.route(r); err == nil && method != "OPTIONS" {
+		if routed, err := w.h.Route(r); err == nil && method != "OPTIONS" {
 			op := routed.Op
 			if op == nil || op.Method != method && !(op.AlsoPost && method == "POST") || op.Level != routed.Level {
 				t.Fatalf("%s %s: %+v", method, target, op)
@@ -133,18 +139,23 @@ func FuzzForm(f *testing.F) {
 		_, boundary, _ := strings.Cut(r.Header.Get("Content-Type"), "boundary=")
 		f.Add("multipart/form-data; boundary=x", strings.ReplaceAll(all(f, r.Body), boundary, "x"))
 	}
+	worlds := &reusedWorld{setUp: func(*world) {}}
+	f.Cleanup(worlds.discard)
 	f.Fuzz(func(t *testing.T, contentType, body string) {
-		w := newWorld(t)
-		r := w.request(ask{method: "POST", target: "/bucket", key: "-", body: body})
-		r.Header.Set("Content-Type", contentType)
-		if resp := w.serve(r); broke(resp) {
-			t.Errorf("%q: %d %s", body, resp.StatusCode, text(resp))
-		}
-		for key := range w.store.objects[bucketID("bucket")] {
-			if !strings.HasPrefix(string(key), "up/") {
-				t.Errorf("%q stores %q", body, key)
+		worlds.serve(t, func(w *world) *http.Request {
+			r := w.request(ask{method: "POST", target: "/bucket", key: "-", body: body})
+			r.Header.Set("Content-Type", contentType)
+			return r
+		}, func(w *world, resp *http.Response) {
+			if broke(resp) {
+				t.Errorf("%q: %d %s", body, resp.StatusCode, text(resp))
 			}
-		}
+			for _, key := range w.keys() {
+				if !strings.HasPrefix(key, "up/") {
+					t.Errorf("%q stores %q", body, key)
+				}
+			}
+		})
 	})
 }
 
@@ -194,27 +205,25 @@ var publicSeeds = []struct {
 //
 //fuzz:strangers
 func FuzzPublic(f *testing.F) {
-	first := newWorld(f)
-	first.setPolicy(everything, `{"Effect":"Deny","Principal":"*","Action":"s3:ListBucket","Resource":"*",
-		"Condition":{"NumericGreaterThan":{"s3:max-keys":"5000"},"StringLike":{"aws:Referer":"*no*"}}}`,
-		`{"Effect":"Deny","Principal":"*","Action":"s3:PutObject","Resource":"*","Condition":{
-		"StringLike":{"s3:x-amz-copy-source":"no/*"},"StringEquals":{"s3:RequestObjectTag/k":"no"}}}`)
-	send := func(t testing.TB, method, target, headers, body string) *http.Response {
-		w := newWorld(t)
-		b := w.store.buckets["bucket"]
-		b.Policy, b.ObjectLock = first.store.buckets["bucket"].Policy, &bucket.ObjectLock{}
-		w.store.buckets["bucket"] = b
+	worlds := &reusedWorld{setUp: func(w *world) {
+		w.setPolicy(everything, `{"Effect":"Deny","Principal":"*","Action":"s3:ListBucket","Resource":"*",
+			"Condition":{"NumericGreaterThan":{"s3:max-keys":"5000"},"StringLike":{"aws:Referer":"*no*"}}}`,
+			`{"Effect":"Deny","Principal":"*","Action":"s3:PutObject","Resource":"*","Condition":{
+			"StringLike":{"s3:x-amz-copy-source":"no/*"},"StringEquals":{"s3:RequestObjectTag/k":"no"}}}`)
+		w.enableObjectLock()
 		w.put("a", "hello")
-		if strings.Contains(target, "=ID") {
-			id, _ := w.store.CreateUpload(t.Context(), b.ID, "a", nil, "", "", nil, object.UploadOptions{})
-			w.must(200, ask{method: "PUT", target: "/bucket/a?partNumber=1&uploadId=" + id.String(),
-				body: "hello"})
-			target = strings.Replace(target, "=ID", "="+id.String(), 1)
-		}
-		r := w.request(ask{method: "GET", target: target, key: "-", body: body,
-			headers: strings.Split(headers, "\n")})
-		r.Method, r.ContentLength, r.TLS = method, int64(len(body)), &tls.ConnectionState{}
-		return w.serve(r)
+		w.createUpload("a")
+		w.must(200, ask{method: "PUT", target: "/bucket/a?partNumber=1&" + lastUpload, body: "hello"})
+	}}
+	f.Cleanup(worlds.discard)
+	send := func(t testing.TB, method, target, headers, body string) (resp *http.Response) {
+		worlds.serve(t, func(w *world) *http.Request {
+			r := w.request(ask{method: "GET", target: strings.Replace(target, "uploadId=ID", lastUpload, 1), key: "-",
+				body: body, headers: strings.Split(headers, "\n")})
+			r.Method, r.ContentLength, r.TLS = method, int64(len(body)), &tls.ConnectionState{}
+			return r
+		}, func(_ *world, got *http.Response) { resp = got })
+		return resp
 	}
 	for _, s := range publicSeeds {
 		if resp := send(f, s.method, s.target, s.headers, s.body); resp.StatusCode != s.status {

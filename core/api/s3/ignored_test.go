@@ -1,16 +1,14 @@
-package s3
+package s3_test
 
 import (
 	"strings"
 	"testing"
-
-	"granary/core/store/object"
 )
 
 // TestIgnoredHeadersAndParams checks that known and invented headers and parameters that have no effect in S3
 // do not change a request's result.
 func TestIgnoredHeadersAndParams(t *testing.T) {
-	upload := "uploadId=" + object.UploadID{15: 1}.String()
+	upload := lastUpload
 	headers := []string{"X-Amz-Api-Version: 2006-03-01", "X-Amz-Te: append-md5", "Content-Type: text/plain",
 		"Amz-Sdk-Invocation-Id: 1", "X-Amz-Request-Payer: requester", "X-Amz-Metadata-Directive: REPLACE",
 		"X-Amz-Tagging-Directive: REPLACE", "X-Amz-Bypass-Governance-Retention: true",
@@ -43,7 +41,7 @@ func TestIgnoredHeadersAndParams(t *testing.T) {
 		t.Run(tt.ask.method+" "+tt.ask.target, func(t *testing.T) {
 			w := newWorld(t)
 			w.put("a", "precious")
-			w.store.CreateUpload(t.Context(), bucketID("bucket"), "u", nil, "", "", nil, object.UploadOptions{})
+			w.createUpload("u")
 			tt.ask.headers = append(tt.ask.headers, headers...)
 			if _, body := w.must(tt.status, tt.ask); !strings.Contains(body, tt.holds) {
 				t.Errorf("%s is not in %s", tt.holds, body)

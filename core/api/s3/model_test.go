@@ -1,8 +1,10 @@
-package s3
+package s3_test
 
 import (
 	"cmp"
+	"context"
 	_ "embed"
+	"errors"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -16,6 +18,7 @@ import (
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
 	"granary/core/store/object"
+	"granary/sim/testtier"
 )
 
 // The tests in this file send every request that the AWS SDKs can make, so that a new feature of S3 cannot be
@@ -36,6 +39,7 @@ type modelOperation struct {
 	headers, params   []string
 	requiredParams    []string
 	elements          []string // paths from the root, such as Tagging/TagSet/Tag/Key
+	baseline          *outcome // of the smallest request; nil until it is needed
 }
 
 func parseModel(t *testing.T) (all []*modelOperation) {
@@ -112,7 +116,7 @@ var modelBodies = map[string]string{
 		md5Of(modelContent) + "</ETag></Part></CompleteMultipartUpload>",
 }
 
-// request returns the smallest request for the operation, on the resources of newModelWorld.
+// request returns the smallest request for the operation, on the resources of modelWorld.
 func (o *modelOperation) request() ask {
 	bucketName := "bucket"
 	if o.name == "CreateBucket" {
@@ -123,7 +127,7 @@ func (o *modelOperation) request() ask {
 	for _, name := range o.requiredParams {
 		value := "1"
 		if name == "uploadId" {
-			value = object.UploadID{15: 1}.String()
+			value = strings.TrimPrefix(lastUpload, "uploadId=")
 		}
 		a = withParam(a, name, value)
 	}
@@ -159,21 +163,15 @@ func withHeader(a ask, name, value string) ask {
 	return a
 }
 
-// newModelWorld returns a bucket with object lock, the objects "key" and "source", and an upload of "key" with one
-// part.
-func newModelWorld(t *testing.T) *world {
-	w := newWorld(t)
+// modelWorld has a bucket with object lock, the objects "key" and "source", and an upload of "key" with one part.
+var modelWorld = reusedWorld{setUp: func(w *world) {
 	w.must(200, ask{method: "PUT", target: "/bucket/key", body: modelContent})
 	w.must(200, ask{method: "PUT", target: "/bucket/source", body: "source",
 		headers: []string{"X-Amz-Storage-Class: GLACIER"}})
-	w.must(200, ask{method: "POST", target: "/bucket/key?uploads"})
-	w.must(200, ask{method: "PUT", target: "/bucket/key?partNumber=1&uploadId=" + object.UploadID{15: 1}.String(),
-		body: modelContent})
-	b := w.store.buckets["bucket"]
-	b.Versioning, b.ObjectLock = bucket.Versioned, &bucket.ObjectLock{}
-	w.store.buckets["bucket"] = b
-	return w
-}
+	w.createUpload("key")
+	w.must(200, ask{method: "PUT", target: "/bucket/key?partNumber=1&" + lastUpload, body: modelContent})
+	w.enableObjectLock()
+}}
 
 // outcome is the response to a request, and the content of the store afterwards.
 type outcome struct {
@@ -182,21 +180,57 @@ type outcome struct {
 	header    http.Header
 	body      string
 	stored    []any
+	changed   bool // the request has changed the store
 }
 
-// outcomeOf sends one request to a new model world.
+// outcomeOf sends one request to an unchanged model world.
 func outcomeOf(t *testing.T, build func(*world) *http.Request) (o outcome) {
-	w := newModelWorld(t)
-	w.config.Audit = func(e audit.Entry) { o.operation = e.Operation }
-	w.restart()
-	resp := w.serve(build(w))
-	o.status, o.header, o.body, o.stored = resp.StatusCode, resp.Header, text(resp), w.stored()
+	t.Cleanup(modelWorld.discard)
+	isReused := modelWorld.w != nil
+	var before []any
+	modelWorld.serve(t, func(w *world) *http.Request {
+		w.config.Audit = func(e audit.Entry) { o.operation = cmp.Or(o.operation, e.Operation) }
+		w.restart()
+		before = w.stored()
+		return build(w)
+	}, func(w *world, resp *http.Response) {
+		o.status, o.header, o.body = resp.StatusCode, resp.Header, text(resp)
+		if o.operation == "CreateMultipartUpload" && o.status == 200 { // only the object shows the upload's headers
+			target := "/bucket/key?uploadId=" + uploadElement.FindStringSubmatch(o.body)[1]
+			w.do(ask{method: "PUT", target: target + "&partNumber=1", body: modelContent})
+			w.do(ask{method: "POST", target: target, body: modelBodies["CompleteMultipartUpload"]})
+		}
+		o.stored = w.stored()
+		o.changed = !reflect.DeepEqual(o.stored, before)
+	})
+
+	// The IDs and timestamps of a write depend on all earlier requests, so only those of a new world are comparable.
+	if isReused && modelWorld.w == nil {
+		return outcomeOf(t, build)
+	}
 	return o
 }
 
-func (w *world) stored() []any { return []any{w.store.buckets, w.store.objects, w.store.uploads} }
-
-func (a ask) build(w *world) *http.Request { return w.request(a) }
+// stored returns the settings of all buckets, and the metadata of the versions, uploads and parts in "bucket".
+func (w *world) stored() (all []any) {
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		objects := w.host.Node.Objects()
+		buckets, bucketsErr := w.buckets.LocalBuckets()
+		versions, versionsErr := objects.ListVersions(ctx, b.ID, object.VersionsQuery{Max: 100})
+		uploads, uploadsErr := objects.ListUploads(ctx, b.ID, "", "", "", "", 100)
+		all = []any{buckets, versions, uploads}
+		for _, v := range versions.Versions {
+			info, err := objects.Head(ctx, b.ID, v.Key, v.Version) // fails for a delete marker
+			all = append(all, info, err != nil)
+		}
+		for _, u := range uploads.Uploads {
+			parts, _, _, err := objects.ListParts(ctx, b.ID, u.Key, u.ID, 0, 100)
+			all, uploadsErr = append(all, parts), errors.Join(uploadsErr, err)
+		}
+		return errors.Join(bucketsErr, versionsErr, uploadsErr)
+	})
+	return all
+}
 
 // expectRefusal checks that a request has failed with a code and a message that names the cause, and has changed
 // nothing.
@@ -206,7 +240,7 @@ func (o outcome) expectRefusal(t *testing.T, code, cause string) {
 	if o.status != s3err.CodeByName[code].Status || !isNamed && o.body != "" { // a response to HEAD has no body
 		t.Errorf("%s with %s: status %d, want %s: %s", o.operation, cause, o.status, code, o.body)
 	}
-	if !reflect.DeepEqual(o.stored, newModelWorld(t).stored()) {
+	if o.changed {
 		t.Errorf("%s with %s has changed the store", o.operation, cause)
 	}
 }
@@ -256,7 +290,7 @@ var sampleValues = map[string]string{
 // effectsTestedElsewhere lists the implemented names that make no difference to a single request in a model world.
 var effectsTestedElsewhere = map[string]string{
 	"Content-Length":                    "package net/http consumes it",
-	"x-amz-bypass-governance-retention": "the fake store has no locks; see the lock tests in sim/world",
+	"x-amz-bypass-governance-retention": "no object is locked; see the lock tests in sim/world",
 	"id":                                "no configuration exists, so all IDs are alike; see TestBadInput",
 }
 
@@ -272,7 +306,10 @@ func checkRule(t *testing.T, o *modelOperation, name string, rule *operation.Rul
 		value = "invalid"
 	}
 	got := outcomeOf(t, with(o.request(), name, value).build)
-	hasEffect := !reflect.DeepEqual(got, outcomeOf(t, o.request().build))
+	if o.baseline == nil {
+		o.baseline = new(outcomeOf(t, o.request().build))
+	}
+	hasEffect := !reflect.DeepEqual(got, *o.baseline)
 	switch rule.Handling {
 	case operation.Rejected, operation.Fixed:
 		got.expectRefusal(t, cmp.Or(rule.Code, "NotImplemented"), name)
@@ -290,6 +327,7 @@ func checkRule(t *testing.T, o *modelOperation, name string, rule *operation.Rul
 
 // Each header and parameter of an implemented operation has an effect, is refused, or is ignored for a reason.
 func TestModelHeadersAndParams(t *testing.T) {
+	testtier.SkipSlow(t)
 	for _, o := range parseModel(t) {
 		op := o.find()
 		if op == nil {

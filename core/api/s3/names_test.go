@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"fmt"
@@ -91,8 +91,8 @@ func TestStorageClass(t *testing.T) {
 // compare.
 func TestListAndHeadTimesMatch(t *testing.T) {
 	w := newWorld(t)
-	for ms := range 3 {
-		w.env.wall = epoch.Truncate(time.Second).Add(time.Duration(ms) * 499 * time.Millisecond)
+	for range 3 {
+		w.check(w.sim.Sched.Run(300 * time.Millisecond))
 		w.put("a", "x")
 		resp, _ := w.must(200, ask{method: "HEAD", target: "/bucket/a"})
 		at, err := time.Parse(time.RFC1123, resp.Header.Get("Last-Modified"))

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"context"
@@ -8,21 +8,6 @@ import (
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/store/bucket"
 )
-
-// WebhookFor finds the webhooks whose names start with "hook".
-func (s *fakeStore) WebhookFor(_ context.Context, _, name string) (bucket.Webhook, error) {
-	if !strings.HasPrefix(name, "hook") {
-		return bucket.Webhook{}, bucket.ErrNoSuchWebhook
-	}
-	return bucket.Webhook{Name: name}, nil
-}
-
-func (s *fakeStore) SetNotificationRules(_ context.Context, b bucket.Bucket, rules []bucket.NotificationRule) error {
-	defer s.lock()()
-	b.NotificationRules = rules
-	s.buckets[b.Name] = b
-	return nil
-}
 
 func queueRule(arn, rest string) string {
 	return "<QueueConfiguration><Id>q</Id><Queue>" + arn + "</Queue><Event>s3:ObjectCreated:*</Event>" + rest +
@@ -50,7 +35,12 @@ const (
 // leaves the previous configuration in place.
 func TestNotificationConfiguration(t *testing.T) {
 	w := newWorld(t)
-	w.do(ask{method: "PUT", target: "/bucket"})
+	for _, name := range []string{"hook", "hook2"} {
+		w.run(func(ctx context.Context) error {
+			_, err := w.buckets.SetWebhook(ctx, bucket.Webhook{Name: name, URL: "http://hooks.example.org"}, true)
+			return err
+		})
+	}
 	filtered := queueRule(hookARN, keyFilter("Prefix", "in/", "Suffix", " .jpg"))
 	stored := ""
 	for _, c := range []struct {

@@ -26,7 +26,7 @@ import (
 	"granary/core/store/identity"
 	"granary/core/store/object"
 	"granary/sim/testtier"
-	"granary/sim/world"
+	simworld "granary/sim/world"
 )
 
 const (
@@ -41,7 +41,7 @@ const (
 // placeCluster has three zones, the shared place "family", and the private place of its member anna. Its methods
 // must be called from a task outside the cluster.
 type placeCluster struct {
-	*world.World
+	*simworld.World
 	t       *testing.T
 	ctx     context.Context
 	key     auth.Signer // anna's access key
@@ -52,9 +52,9 @@ type placeCluster struct {
 // withPlaces runs a test in a task outside a new cluster. The test must not call t.Fatal.
 func withPlaces(t *testing.T, seed uint64, mutant string, test func(c *placeCluster)) {
 	testtier.SkipSlow(t)
-	o := world.ThreeZoneOptions(seed, placeRoundTrip)
+	o := simworld.ThreeZoneOptions(seed, placeRoundTrip)
 	o.Sched.Mutants, o.LifecycleDay = []string{mutant}, lifecycle.DayLength(placeDay)
-	w, err := world.New(o)
+	w, err := simworld.New(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func withPlaces(t *testing.T, seed uint64, mutant string, test func(c *placeClus
 	if err := w.Do(time.Hour, func(ctx context.Context) error {
 		c.ctx = ctx
 		c.callAdmin(200, byOperator, "POST", "/v1/identities", `{"id":"group/family"}`, nil)
-		c.onNode(func(ctx context.Context, m *world.Machine) error {
+		c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 			_, err := m.Node.Identities().CreateIdentity(ctx, identity.Key{ID: "user/anna", SetDates: true})
 			if err != nil {
 				return err
@@ -92,12 +92,12 @@ func withPlaces(t *testing.T, seed uint64, mutant string, test func(c *placeClus
 func (c *placeCluster) sleep(d time.Duration) { _ = c.Env.Sleep(c.ctx, d) }
 
 // runOn calls f in a task of a node. It fails if the node is down or crashes.
-func (c *placeCluster) runOn(at int, f func(context.Context, *world.Machine) error) error {
+func (c *placeCluster) runOn(at int, f func(context.Context, *simworld.Machine) error) error {
 	m := c.Machines[at]
 	return c.WithBucketStore(c.ctx, m, func(ctx context.Context, _ *bucket.Store) error { return f(ctx, m) })
 }
 
-func (c *placeCluster) onNode(f func(context.Context, *world.Machine) error) {
+func (c *placeCluster) onNode(f func(context.Context, *simworld.Machine) error) {
 	c.t.Helper()
 	if err := c.runOn(0, f); err != nil {
 		c.t.Error(err)
@@ -105,9 +105,9 @@ func (c *placeCluster) onNode(f func(context.Context, *world.Machine) error) {
 }
 
 // onPlace calls f with the shared place.
-func (c *placeCluster) onPlace(f func(context.Context, *world.Machine, bucket.Bucket) error) {
+func (c *placeCluster) onPlace(f func(context.Context, *simworld.Machine, bucket.Bucket) error) {
 	c.t.Helper()
-	c.onNode(func(ctx context.Context, m *world.Machine) error {
+	c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 		b, err := m.Node.Buckets().ByName(ctx, "family")
 		if err != nil {
 			return err
@@ -118,7 +118,7 @@ func (c *placeCluster) onPlace(f func(context.Context, *world.Machine, bucket.Bu
 
 // signIn returns the bearer token of a new console session.
 func (c *placeCluster) signIn(user identity.KeyID) (bearer string) {
-	c.onNode(func(ctx context.Context, m *world.Machine) error {
+	c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 		token, err := m.Node.Identities().Invite(ctx, user,
 			identity.InviteOptions{Expires: c.Env.Wall().Add(time.Hour)})
 		if err != nil {
@@ -147,7 +147,7 @@ func (c *placeCluster) serveAdmin(at int, bearer, method, path string, body any)
 	r.Header.Set("Authorization", "Bearer "+bearer)
 	config := admin.Config{ProcessInfo: func(context.Context) nodeinfo.Process { return nodeinfo.Process{} },
 		Audit: func(e audit.Entry) { c.audit = append(c.audit, e) }}
-	if c.runOn(at, func(ctx context.Context, m *world.Machine) error {
+	if c.runOn(at, func(ctx context.Context, m *simworld.Machine) error {
 		if h := m.Node.Admin(config); bearer == byOperator {
 			r.Header.Del("Authorization")
 			h.WithoutAuth().ServeHTTP(rec, r.WithContext(ctx))
@@ -195,7 +195,7 @@ func (c *placeCluster) serveS3(at int, s auth.Signer, presigned bool, q placeReq
 	}
 
 	var err error
-	if s.Region, s.Service = world.Region, "s3"; presigned {
+	if s.Region, s.Service = simworld.Region, "s3"; presigned {
 		u.RawQuery, err = s.Presign(signed, c.Env.Wall(), time.Minute)
 	} else if s.Key != "" {
 		_, err = s.Sign(signed, c.Env.Wall(), auth.PayloadHash(auth.Unsigned, [32]byte{}))
@@ -206,7 +206,7 @@ func (c *placeCluster) serveS3(at int, s auth.Signer, presigned bool, q placeReq
 
 	rec, r := httptest.NewRecorder(), httptest.NewRequest(q.method, u.RequestURI(), strings.NewReader(q.body))
 	r.Host, r.Header = "sim", header
-	if c.runOn(at, func(ctx context.Context, _ *world.Machine) error {
+	if c.runOn(at, func(ctx context.Context, _ *simworld.Machine) error {
 		_, handler, _ := c.ServeS3(at)
 		handler.ServeHTTP(rec, r.WithContext(ctx))
 		return nil
@@ -248,7 +248,7 @@ func (c *placeCluster) expectContent(key, content string) {
 
 // listVersions returns all versions and delete markers of the shared place.
 func (c *placeCluster) listVersions() (all []object.VersionEntry) {
-	c.onPlace(func(ctx context.Context, m *world.Machine, b bucket.Bucket) error {
+	c.onPlace(func(ctx context.Context, m *simworld.Machine, b bucket.Bucket) error {
 		for q := (object.VersionsQuery{Max: object.PageMax}); ; {
 			page, err := m.Node.Objects().ListVersions(ctx, b.ID, q)
 			if all = append(all, page.Versions...); err != nil || !page.Truncated {

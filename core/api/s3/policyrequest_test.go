@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"crypto/tls"
@@ -7,21 +7,12 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"granary/core/store/bucket"
 )
 
 // denyIf returns a statement that denies an action on all objects under a condition.
 func denyIf(action, condition string) string {
 	return `{"Effect":"Deny","Principal":"*","Action":"` + action + `","Resource":"arn:aws:s3:::bucket/*",` +
 		`"Condition":{` + condition + `}}`
-}
-
-// enableObjectLock gives the bucket object lock without a default retention.
-func (w *world) enableObjectLock() {
-	b := w.store.buckets["bucket"]
-	b.ObjectLock = &bucket.ObjectLock{}
-	w.store.buckets["bucket"] = b
 }
 
 // beginUpload creates an upload of the key k, and returns the requests for its only part and its completion.
@@ -117,8 +108,7 @@ func TestPolicyOnSignatureAndConnection(t *testing.T) {
 	}
 }
 
-// The object lock keys refer to the lock in the body of a request, whatever its headers claim. The fake store
-// refuses every change of a lock, with a message that differs from a policy's.
+// The object lock keys refer to the lock in the body of a request, whatever its headers claim.
 func TestPolicyOnLockInBody(t *testing.T) {
 	retention := func(mode string) ask {
 		return ask{method: "PUT", target: "/bucket/k?retention",
@@ -147,7 +137,9 @@ func TestPolicyOnLockInBody(t *testing.T) {
 		w := newWorld(t)
 		w.enableObjectLock()
 		w.setPolicy(denyIf("s3:PutObject*", tt.condition))
-		if _, body := w.must(403, tt.ask); strings.Contains(body, "of the policy denies it") != tt.denied {
+		w.put("k", "x")
+		_, body := w.must(200+203*oneIf(tt.denied), tt.ask)
+		if strings.Contains(body, "of the policy denies it") != tt.denied {
 			t.Errorf("%s, %s: want denied = %v: %s", tt.condition, tt.ask.body, tt.denied, body)
 		}
 	}

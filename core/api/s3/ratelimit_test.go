@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"net/http"
@@ -47,9 +47,9 @@ func TestBucketsMax(t *testing.T) {
 	w.refused(400, "TooManyBuckets", create("third"))
 	w.must(204, ask{method: "DELETE", target: "/second"})
 	another := limit.Client{Credential: adminKey} // a creation that is under way
-	w.h.creating.TryAcquire(another)
+	w.h.BucketCreations().TryAcquire(another)
 	w.refused(503, "SlowDown", create("third"))
-	w.h.creating.Release(another, 1)
+	w.h.BucketCreations().Release(another, 1)
 	w.must(200, create("third"))
 }
 
@@ -61,7 +61,7 @@ func TestResponseMemory(t *testing.T) {
 		w.put(strconv.Itoa(i), "x")
 	}
 	for range 2 {
-		others := w.h.config.Documents.NewResponseReservation(t.Context())
+		others := w.config.Documents.NewResponseReservation(t.Context())
 		if err := others.Reserve(192 << 20); err != nil {
 			t.Fatal(err)
 		}

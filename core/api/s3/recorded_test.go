@@ -1,6 +1,7 @@
-package s3
+package s3_test
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"granary/core/api/s3/internal/request"
 	"granary/core/s3/auth"
 	"granary/core/s3/lifecycle"
+	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
 
@@ -68,10 +70,10 @@ func TestCopyDoesNotInheritRedirect(t *testing.T) {
 
 func TestAbortHeaders(t *testing.T) {
 	w := newWorld(t)
-	b := w.store.buckets["bucket"]
-	b.Lifecycle = lifecycle.Rules{{ID: "slow", UploadDays: 9}, {ID: "fast", UploadDays: 2},
-		{ID: "disabled", UploadDays: 1, Disabled: true}}
-	w.store.buckets["bucket"] = b
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		return w.buckets.SetLifecycle(ctx, b, lifecycle.Rules{{ID: "slow", UploadDays: 9}, {ID: "fast", UploadDays: 2},
+			{ID: "disabled", UploadDays: 1, Disabled: true}})
+	})
 	created, _ := w.must(200, ask{method: "POST", target: "/bucket/other?uploads"})
 	_, complete := w.beginUpload()
 	w.env.wall = epoch.Add(24 * time.Hour)

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"context"
@@ -58,7 +58,7 @@ func TestCreateExistingBucket(t *testing.T) {
 	w.config.Region = "us-east-1"
 	w.restart()
 	w.must(200, ask{method: "PUT", target: "/bucket"})
-	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret", CreateBuckets: true}
+	w.updateKey(guestKey, func(k *identity.Key) { k.CreateBuckets = true })
 	w.refused(409, "BucketAlreadyExists", ask{method: "PUT", target: "/bucket", key: guestKey})
 }
 
@@ -154,9 +154,10 @@ func TestPresignedV2(t *testing.T) {
 // holder of the owner's presigned URL may not.
 func TestPresignedURLCannotDisableReadThrough(t *testing.T) {
 	w := newWorld(t)
-	b := w.store.buckets["bucket"]
-	b.Source = &bucket.ImportSource{}
-	w.store.buckets["bucket"] = b
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		return w.buckets.SetImportSource(ctx, b, &bucket.ImportSource{Endpoint: "http://old.example.org", Bucket: "old",
+			Region: region, Key: "key", Secret: "secret"})
+	})
 	a := ask{method: "PUT", target: "/bucket/a", headers: []string{"X-Granary-Read-Through: off"}}
 	if resp := w.do(a); resp.StatusCode != 200 {
 		t.Errorf("the owner: %s", text(resp))
@@ -184,9 +185,9 @@ func presign(t *testing.T, s auth.Signer, at time.Time) string {
 func TestStatusWaitsForFirstBlock(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", strings.Repeat("x", 3*bufferSize))
-	w.store.failAll = true
+	w.objects.failAll = true
 	w.refused(503, "ServiceUnavailable", ask{method: "GET", target: "/bucket/a"})
-	w.store.failAll, w.store.failAt = false, 2*bufferSize
+	w.objects.failAll, w.objects.failAt = false, 2*bufferSize
 	resp := w.do(ask{method: "GET", target: "/bucket/a"})
 	if resp.StatusCode != -1 {
 		t.Errorf("a cut-off answer ended with %d as if it were whole", resp.StatusCode)
@@ -197,8 +198,8 @@ func TestStatusWaitsForFirstBlock(t *testing.T) {
 	}
 	w.must(206, ask{method: "GET", target: "/bucket/a", headers: []string{"Range: bytes=0-99"}})
 	want := []object.GetOptions{{}, {}, {}}
-	if len(w.store.gets) != len(want) {
-		t.Errorf("gets: %v", w.store.gets)
+	if len(w.objects.gets) != len(want) {
+		t.Errorf("gets: %v", w.objects.gets)
 	}
 }
 
@@ -206,16 +207,16 @@ func TestStatusWaitsForFirstBlock(t *testing.T) {
 func TestClientGone(t *testing.T) {
 	w := newWorld(t)
 	w.put("a", strings.Repeat("x", 3*bufferSize))
-	gone, leave := context.WithCancel(context.Background())
-	leave()
 	for _, c := range []struct {
 		when  string
 		cause func()
 	}{
-		{when: "before the answer", cause: func() { w.store.failAll = true }},
-		{when: "in the middle of it", cause: func() { w.store.failAll, w.store.failAt = false, 2*bufferSize }},
+		{when: "before the answer", cause: func() { w.objects.failAll = true }},
+		{when: "in the middle of it", cause: func() { w.objects.failAll, w.objects.failAt = false, 2*bufferSize }},
 	} {
 		c.cause()
+		gone, leave := w.env.WithCancel(w.env.Background())
+		w.objects.beforeFail = leave
 		resp := w.serve(w.request(ask{method: "GET", target: "/bucket/a"}).WithContext(gone))
 		last := w.env.lines[len(w.env.lines)-1]
 		if resp.StatusCode != -1 || !strings.HasPrefix(last, "info") ||
@@ -235,7 +236,7 @@ func TestGetOptions(t *testing.T) {
 		w := newWorld(t)
 		w.put("a", "0123456789")
 		w.do(ask{method: "GET", target: "/bucket/a", headers: []string{"Range: " + value}})
-		if got := w.store.gets[0].Offset; got != want {
+		if got := w.objects.gets[0].Offset; got != want {
 			t.Errorf("%s: offset %d, want %d", value, got, want)
 		}
 	}
@@ -280,20 +281,20 @@ func TestFailedCondition(t *testing.T) {
 func TestCopyUnreadable(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "x")
-	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.UploadOptions{})
-	w.store.failAll = true
+	w.createUpload("dst")
+	w.objects.failAll = true
 	copied := []string{"X-Amz-Copy-Source: bucket/src", "X-Amz-Checksum-Algorithm: SHA256"}
 	w.refused(503, "ServiceUnavailable", ask{method: "PUT", target: "/bucket/dst", headers: copied})
 	w.refused(503, "ServiceUnavailable", ask{method: "PUT", headers: copied[:1],
-		target: "/bucket/dst?partNumber=1&uploadId=" + object.UploadID{15: 1}.String()})
+		target: "/bucket/dst?partNumber=1&" + lastUpload})
 }
 
 // TestCopyRange checks that the range of a part copy must lie within the source.
 func TestCopyRange(t *testing.T) {
 	w := newWorld(t)
 	w.put("src", "0123456789")
-	w.store.CreateUpload(context.Background(), bucketID("bucket"), "dst", nil, "", "", nil, object.UploadOptions{})
-	target := "/bucket/dst?partNumber=1&uploadId=" + object.UploadID{15: 1}.String()
+	w.createUpload("dst")
+	target := "/bucket/dst?partNumber=1&" + lastUpload
 	copyRange := func(value string) ask {
 		return ask{method: "PUT", target: target, headers: []string{"X-Amz-Copy-Source: bucket/src",
 			"X-Amz-Copy-Source-Range: " + value}}
@@ -348,10 +349,10 @@ func sentAsIs(h http.Header, name string) bool { return h[name] != nil }
 // whole object.
 func TestPartsWithoutChecksum(t *testing.T) {
 	w := newWorld(t)
-	for n, a := range []auth.Algorithm{auth.CRC32, auth.CRC32C, auth.CRC64NVME} {
-		w.must(200, ask{method: "POST", target: "/bucket/k?uploads", headers: []string{
+	for _, a := range []auth.Algorithm{auth.CRC32, auth.CRC32C, auth.CRC64NVME} {
+		_, created := w.must(200, ask{method: "POST", target: "/bucket/k?uploads", headers: []string{
 			"X-Amz-Checksum-Algorithm: " + a.String(), "X-Amz-Checksum-Type: FULL_OBJECT"}})
-		target := "/bucket/k?uploadId=" + object.UploadID{15: byte(n + 1)}.String()
+		target := "/bucket/k?uploadId=" + uploadElement.FindStringSubmatch(created)[1]
 		parts, whole := "", ""
 		for i, data := range []string{strings.Repeat("x", object.PartSizeMin), "the end"} {
 			number := strconv.Itoa(i + 1)

@@ -1,10 +1,10 @@
-package s3
+package s3_test
 
 import (
 	"strings"
 	"testing"
 
-	"granary/core/store/bucket"
+	"granary/core/store/identity"
 )
 
 // TestRequiredActions checks that a Deny of any action that AWS requires for a request refuses it, and that no other
@@ -61,11 +61,11 @@ func TestRequiredActions(t *testing.T) {
 		statusUnderDeny := func(element string, actions ...string) int {
 			w := newWorld(t)
 			w.put("k", "x")
-			b, k := w.store.buckets["bucket"], w.store.keys[adminKey]
-			b.Versioning, b.ObjectLock = bucket.Versioned, &bucket.ObjectLock{}
-			k.Policy = `{"Statement":{"Effect":"Deny","Resource":"*","` + element + `":["s3:` +
-				strings.Join(actions, `","s3:`) + `"]}}`
-			w.store.buckets["bucket"], w.store.keys[adminKey] = b, k
+			w.enableObjectLock()
+			w.updateKey(adminKey, func(k *identity.Key) {
+				k.Policy = `{"Statement":{"Effect":"Deny","Resource":"*","` + element + `":["s3:` +
+					strings.Join(actions, `","s3:`) + `"]}}`
+			})
 
 			method, target, _ := strings.Cut(c.request, " ")
 			return w.do(ask{method: method, target: target, body: c.body,

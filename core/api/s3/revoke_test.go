@@ -1,9 +1,10 @@
-package s3
+package s3_test
 
 import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 
 	"granary/core/api/s3/internal/backend"
@@ -42,8 +43,8 @@ func TestBodyIsAuthorizedAfterReading(t *testing.T) {
 			w.setPolicy(allowed("Allow", "*", "s3:GetObject", "/public/*"))
 			a.key, a.wire = guestKey, late{strings.NewReader(a.body), func() { revoke(w) }}
 			said := text(w.do(a))
-			o := w.store.objects[bucketID("bucket")]["a"]
-			changed := o == nil || len(backend.TagsOf(&o.info)) > 0
+			o := w.head("a")
+			changed := o == nil || len(backend.TagsOf(o)) > 0
 			if want := name == "nothing"; changed != want || strings.Contains(said, "AccessDenied") == want {
 				t.Errorf("%s, %s revoked: changed %v: %s", a.target, name, changed, said)
 			}
@@ -64,15 +65,13 @@ func TestRevokingAnyActionCancelsUpload(t *testing.T) {
 	} {
 		w := newWorld(t)
 		w.put("a", "hello")
-		b := w.store.buckets["bucket"]
-		b.ObjectLock = &bucket.ObjectLock{}
-		w.store.buckets["bucket"] = b
+		w.enableObjectLock()
 		if resp := w.do(ask{method: "PUT", target: "/bucket/a", headers: headers}); resp.StatusCode != 200 {
 			t.Fatalf("%s: %s", action, text(resp))
 		}
 		for _, denied := range []string{action, "s3:DeleteObject"} {
 			w.setPolicy(allowed("Deny", adminKey, denied, "/*"))
-			if b = w.store.buckets["bucket"]; w.store.use.Allowed(w.store.use.Caller, &b) != (denied != action) {
+			if w.isLastRequestAllowed() != (denied != action) {
 				t.Errorf("an upload that needs %s, after %s is denied: allowed %v", action, denied, denied == action)
 			}
 		}
@@ -84,20 +83,20 @@ func TestCreateBucketCanBeRevoked(t *testing.T) {
 	const createXML = "<CreateBucketConfiguration></CreateBucketConfiguration>"
 	w := newWorld(t)
 	resp := w.do(ask{method: "PUT", target: "/another"})
-	if u := w.store.use; resp.StatusCode != http.StatusOK || u.Caller.ID() != adminKey || !u.Writes {
+	if u := w.buckets.last; resp.StatusCode != http.StatusOK || u.Caller.ID() != adminKey || !u.Writes {
 		t.Errorf("%d, ran with the key %q", resp.StatusCode, u.Caller.ID())
 	}
-	k := w.store.keys[adminKey]
-	for name, revoke := range map[string]func(){
-		"its right": func() { w.store.keys[adminKey] = identity.Key{ID: k.ID, Secret: k.Secret} },
-		"the key":   func() { delete(w.store.keys, adminKey) },
+	for name, revoke := range map[string]func(*world){
+		"its right": func(w *world) { w.updateKey(adminKey, func(k *identity.Key) { k.CreateBuckets = false }) },
+		"the key":   func(w *world) { w.deleteKey(adminKey) },
 	} {
-		w.store.keys[adminKey] = k
+		w := newWorld(t)
 		resp = w.do(ask{method: "PUT", target: "/late", body: createXML,
-			wire: late{strings.NewReader(createXML), revoke}})
-		if _, made := w.store.buckets["late"]; made || resp.StatusCode != http.StatusForbidden {
-			t.Errorf("without %s: created %v: %s", name, made, text(resp))
+			wire: late{strings.NewReader(createXML), sync.OnceFunc(func() { revoke(w) })}})
+		if resp.StatusCode != http.StatusForbidden {
+			t.Errorf("without %s: status %d: %s", name, resp.StatusCode, text(resp))
 		}
+		w.refused(404, "NoSuchBucket", ask{method: "GET", target: "/late", key: guestKey})
 	}
 }
 
@@ -116,7 +115,7 @@ func TestCopyKeepsItsTags(t *testing.T) {
 		headers: []string{"X-Amz-Copy-Source: bucket/a"}})
 	for value, want := range map[string]bool{"yes": true, "no": false} {
 		allow(value)
-		if b := w.store.buckets["bucket"]; w.store.use.Allowed(w.store.use.Caller, &b) != want {
+		if w.isLastRequestAllowed() != want {
 			t.Errorf("the policy wants public=%s: allowed %v", value, !want)
 		}
 	}

@@ -10,12 +10,9 @@ import (
 	"time"
 
 	"granary/core/api/audit"
-	"granary/core/api/s3"
+	"granary/core/api/s3/internal/operation"
 	"granary/core/rt"
 	"granary/core/store/bucket"
-	"granary/core/store/identity"
-	"granary/netsim"
-	"granary/sim/world"
 )
 
 // stallingBuckets keeps every authorized request running until it is aborted.
@@ -32,45 +29,29 @@ func (b stallingBuckets) RunRevocable(ctx context.Context, u bucket.RequestAutho
 // Every operation survives the periodic revocation check while it is allowed, and is aborted by it once its key is
 // deleted.
 func TestEveryOperationIsRechecked(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	w, err := world.New(world.DefaultOptions(1, netsim.UniformTopology("flat", 3, 1, netsim.Path{}, netsim.Path{})))
-	must(err)
-	defer w.Close()
-	must(w.FormCluster())
-	env, node := w.Machines[0].Env, w.Machines[0].Node
-	runOnNode := func(f func(context.Context) error) {
-		env.Go("operator", func() { w.Sched.Fail(f(env.Background())) })
-		must(w.Sched.Run(5 * time.Second))
-	}
-	runOnNode(func(ctx context.Context) error {
-		_, err := node.Identities().PutKey(ctx,
-			identity.Key{ID: s3.TestKeyID, Secret: s3.TestSecret, CreateBuckets: true})
-		if err == nil {
-			_, err = node.Buckets().Create(ctx, "bucket", s3.TestKeyID)
-		}
-		return err
-	})
-
+	w := newWorld(t)
 	ended := map[string]int{} // status, by operation
-	h := s3.New(s3.Config{Env: env, Objects: s3.AdaptObjectStore(node.Objects()),
-		Buckets: stallingBuckets{node.Buckets(), env}, Keys: node.Identities(),
-		Region: s3.TestRegion, Audit: func(e audit.Entry) { ended[e.Operation] = e.Status }})
-	requests := s3.RequestsOfAllOperations(t, env.Wall())
+	w.config.Buckets = stallingBuckets{w.host.Node.Buckets(), w.env}
+	w.config.Audit = func(e audit.Entry) { ended[e.Operation] = e.Status }
+	w.restart()
+
+	// These requests pass routing and authorization, but need not be valid otherwise.
+	requests := map[string]*http.Request{}
+	for _, op := range operation.Implemented() {
+		requests[op.Name] = w.request(askFor(op))
+	}
+	requests["PostObject"] = w.form(formAsk{fields: []string{"key=up/key"}})
 	names := slices.Sorted(maps.Keys(requests))
 	for _, name := range names {
-		env.Go(name, func() { h.ServeHTTP(httptest.NewRecorder(), requests[name].WithContext(env.Background())) })
+		w.env.Spawn(name, func() { w.h.ServeHTTP(httptest.NewRecorder(), requests[name]) })
 	}
-	must(w.Sched.Run(3 * time.Second))
+	w.check(w.sim.Sched.Run(3 * time.Second))
 	if len(ended) > 0 {
 		t.Errorf("allowed requests have ended: %v", ended)
 	}
 
-	runOnNode(func(ctx context.Context) error { return node.Identities().DeleteKey(ctx, s3.TestKeyID) })
+	w.deleteKey(adminKey)
+	w.check(w.sim.Sched.Run(5 * time.Second))
 	for _, name := range names {
 		// An aborted write may have taken effect, so it is not reported as denied.
 		if status := ended[name]; status != http.StatusForbidden && status != http.StatusServiceUnavailable {

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"net/http"
@@ -82,7 +82,7 @@ func (r *replay) send(record string) {
 		r.presign(&a)
 	}
 	req := r.request(a)
-	routed, err := r.route(req)
+	routed, err := r.h.Route(req)
 	if err != nil {
 		r.t.Fatal(lines[0], err)
 	}
@@ -104,16 +104,15 @@ func (r *replay) send(record string) {
 
 // stored returns the right answer to a GetObject or HeadObject.
 func (r *replay) stored(routed *request.Request) (status int, holds string) {
-	o, err := r.store.find(bucketID("bucket"), routed.Key, "")
 	switch {
-	case err != nil:
+	case r.head(routed.Key) == nil:
 		return 404, ""
 	case routed.Op == operation.HeadObject:
 		return 200, ""
 	case routed.Headers["Range"] != nil:
-		return 206, string(o.data)
+		return 206, r.content(routed.Key)
 	}
-	return 200, string(o.data)
+	return 200, r.content(routed.Key)
 }
 
 var uploadElement = regexp.MustCompile(`<UploadId>(.*)</UploadId>`)

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"crypto/md5"
@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"granary/core/api/s3/internal/request"
-	"granary/core/store/object"
 )
 
 // customer returns the three headers of a customer's key, which begin with prefix.
@@ -145,9 +144,9 @@ func TestCustomerKey(t *testing.T) {
 	}
 	w.must(200, ask{method: "PUT", target: "/bucket/k", tamper: local, headers: append(
 		customer(sourcePrefix, alice), "x-amz-copy-source: bucket/k")}) // onto itself, decrypted
-	o := w.store.objects[bucketID("bucket")][object.Key("k")]
-	if o.info.Encrypted || o.info.ETag != md5Of(data) || o.info.Checksums[0].Value != sum {
-		t.Errorf("the decrypted copy is %+v", o.info)
+	o := w.head("k")
+	if o.Encrypted || o.ETag != md5Of(data) || o.Checksums[0].Value != sum {
+		t.Errorf("the decrypted copy is %+v", o)
 	}
 }
 
@@ -190,8 +189,8 @@ func TestCustomerKeyForm(t *testing.T) {
 	if resp := w.serve(r); resp.StatusCode != 204 {
 		t.Fatalf("%d %s", resp.StatusCode, text(resp))
 	}
-	o := w.store.objects[bucketID("bucket")]["up/k"]
-	if !o.info.Encrypted || o.info.ETag == md5Of("hello") {
-		t.Errorf("stored: %+v", o.info)
+	o := w.head("up/k")
+	if !o.Encrypted || o.ETag == md5Of("hello") {
+		t.Errorf("stored: %+v", o)
 	}
 }

@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"fmt"
@@ -9,7 +9,6 @@ import (
 	"granary/core/api/s3/internal/s3err"
 	"granary/core/api/s3/internal/s3xml"
 	"granary/core/s3/tagging"
-	"granary/core/store/bucket"
 	"granary/core/store/object"
 )
 
@@ -94,11 +93,11 @@ func TestBadTags(t *testing.T) {
 
 // tags returns the stored tags of an object.
 func (w *world) tags(key object.Key) string {
-	o := w.store.objects[bucketID("bucket")][key]
+	o := w.head(key)
 	if o == nil {
 		return "no object"
 	}
-	return object.TaggingOf(o.info.Headers)
+	return object.TaggingOf(o.Headers)
 }
 
 // TestCopiedTags checks that a copy gets the source's or the request's tags, independently of the metadata
@@ -121,7 +120,7 @@ func TestCopiedTags(t *testing.T) {
 			object.Header{Name: "x-amz-meta-m", Value: "old"})
 		w.must(200, ask{method: "PUT", target: "/bucket/b",
 			headers: append([]string{"X-Amz-Copy-Source: bucket/a"}, tt.headers...)})
-		headers := w.store.objects[bucketID("bucket")]["b"].info.Headers
+		headers := w.head("b").Headers
 		if got := w.tags("b"); got != tt.tags ||
 			!slices.Contains(headers, object.Header{Name: "x-amz-meta-m", Value: tt.meta}) {
 			t.Errorf("%q: %q, %v", tt.headers, got, headers)
@@ -141,11 +140,11 @@ func TestCopiedTags(t *testing.T) {
 // TestTagsOfNewObjects checks that uploads and forms store their tags.
 func TestTagsOfNewObjects(t *testing.T) {
 	w := newWorld(t)
-	w.must(200, ask{method: "POST", target: "/bucket/u?uploads", headers: []string{"X-Amz-Tagging: a=1"}})
-	for _, up := range w.store.uploads {
-		if got := object.TaggingOf(up.headers); got != "a=1" {
-			t.Errorf("upload with %q", got)
-		}
+	part, complete := w.beginUpload("X-Amz-Tagging: a=1")
+	w.must(200, part)
+	w.must(200, complete)
+	if got := w.tags("k"); got != "a=1" {
+		t.Errorf("upload with %q", got)
 	}
 	fields := []string{"key=up/a", "tagging=" + strings.ReplaceAll(taggingXML("a", "1"), "><", ">\n<")}
 	if resp := w.serve(w.form(formAsk{fields: fields, file: "x"})); resp.StatusCode != 204 {
@@ -192,8 +191,7 @@ func TestPolicyOnTags(t *testing.T) {
 	w.must(200, guest("PUT", "/bucket/new", "", append(copied, "X-Amz-Tagging-Directive: REPLACE")...))
 
 	// The object is replaced after its tags were judged.
-	all := w.store.objects[bucketID("bucket")]
-	w.store.headed = func() { all["open"] = all["shut"] }
+	w.objects.afterHead = func() { w.put("open", "x", object.Header{Name: object.HeaderTagging, Value: "public=no"}) }
 	w.refused(403, "AccessDenied", guest("GET", "/bucket/open", ""))
 }
 
@@ -201,19 +199,17 @@ func TestPolicyOnTags(t *testing.T) {
 // current version's.
 func TestTagsOfVersions(t *testing.T) {
 	w := newWorld(t)
+	w.enableVersioning()
+	older := w.put("a", "x").VersionName
+	old := w.put("a", "x", object.Header{Name: object.HeaderTagging, Value: "keep=yes"}).VersionName
 	w.put("a", "x")
-	w.store.versions = map[string]*fakeObject{"old": {info: object.Info{
-		Headers: []object.Header{{Name: object.HeaderTagging, Value: "keep=yes"}}}}, "older": {}}
-	b := w.store.buckets["bucket"]
-	b.Versioning = bucket.Versioned
-	w.store.buckets["bucket"] = b
 	rule := `"Principal":{"AWS":"` + guestKey + `"},"Action":"s3:DeleteObjectVersion",` +
 		`"Resource":"arn:aws:s3:::bucket/*"`
 	w.setPolicy(`{"Effect":"Allow",`+rule+`}`,
 		`{"Effect":"Deny",`+rule+`,"Condition":{"StringEquals":{"s3:ExistingObjectTag/keep":"yes"}}}`)
 	_, body := w.must(200, ask{method: "POST", target: "/bucket?delete", key: guestKey,
-		body: "<Delete><Object><Key>a</Key><VersionId>old</VersionId></Object>" +
-			"<Object><Key>a</Key><VersionId>older</VersionId></Object></Delete>"})
+		body: "<Delete><Object><Key>a</Key><VersionId>" + old + "</VersionId></Object>" +
+			"<Object><Key>a</Key><VersionId>" + older + "</VersionId></Object></Delete>"})
 	if n := strings.Count(body, "AccessDenied"); n != 1 {
 		t.Errorf("%d versions were refused, want 1: %s", n, body)
 	}

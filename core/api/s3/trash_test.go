@@ -27,7 +27,7 @@ import (
 	"granary/core/store/object"
 	"granary/sim/sched"
 	"granary/sim/testtier"
-	"granary/sim/world"
+	simworld "granary/sim/world"
 )
 
 const allowEverything = `{"Version":"2012-10-17","Statement":{"Effect":"Allow",` +
@@ -95,7 +95,7 @@ func (c *placeCluster) formRequest(s auth.Signer, key string) placeRequest {
 		`["starts-with","$x-amz-credential",""],["starts-with","$x-amz-date",""]]}`
 	var body bytes.Buffer
 	form := multipart.NewWriter(&body)
-	s.Region, s.Service = world.Region, "s3"
+	s.Region, s.Service = simworld.Region, "s3"
 	for _, f := range s.SignPolicy(base64.StdEncoding.EncodeToString([]byte(document)), c.Env.Wall()) {
 		form.WriteField(f.Name, f.Value)
 	}
@@ -116,7 +116,7 @@ func (c *placeCluster) attackers() []auth.Signer {
 		peopleapi.CreateIdentityRequest{ID: "role/admin", IdentityChange: change}, nil)
 
 	signers := []auth.Signer{c.key, {}} // the second is anonymous
-	c.onNode(func(ctx context.Context, m *world.Machine) error {
+	c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 		ids, session := m.Node.Identities(), identity.Session{Use: identity.UseS3, Name: "attack",
 			Expires: c.Env.Wall().Add(time.Hour)}
 		byKey, err := ids.CallerFor(ctx, identity.KeyID(c.key.Key), "")
@@ -161,7 +161,7 @@ func (c *placeCluster) attackPlace(withTrash bool) (lost []string) {
 	c.put("null", "null version")
 	c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/versioning", `{"enabled":true}`, nil)
 	c.callAdmin(200, byOperator, "PUT", "/v1/buckets/family/trash", fmt.Sprintf(`{"enabled":%t}`, withTrash), nil)
-	c.onPlace(func(ctx context.Context, m *world.Machine, b bucket.Bucket) error {
+	c.onPlace(func(ctx context.Context, m *simworld.Machine, b bucket.Bucket) error {
 		b.Trash = false // as if the rule had been added while the trash was being enabled
 		return m.Node.Buckets().SetLifecycle(ctx, b, lifecycle.Rules{{NoncurrentDays: 1}})
 	})
@@ -445,7 +445,7 @@ func TestRenameOfUnversionedFile(t *testing.T) {
 		c.callAdmin(200, byOperator, "POST", "/v1/buckets", `{"name":"old","owner":"user/anna"}`, nil)
 		c.expect(200, placeRequest{method: "PUT", target: "/old/a", body: "a"})
 		c.callAdmin(200, byOperator, "PUT", "/v1/buckets/old/versioning", `{"enabled":true}`, nil)
-		c.onNode(func(ctx context.Context, m *world.Machine) error {
+		c.onNode(func(ctx context.Context, m *simworld.Machine) error {
 			b, err := m.Node.Buckets().ByName(ctx, "old")
 			if b.Trash = true; err == nil { // no new place is unversioned
 				_, err = m.Node.Objects().Move(ctx, &b, object.MoveRequest{FromBucket: &b, From: "a", To: "b",

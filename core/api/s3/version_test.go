@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"fmt"
@@ -27,6 +27,7 @@ func TestVersions(t *testing.T) {
 	s.ask(ask{method: "GET", target: "/bucket?versions&encoding-type=url&prefix=z&key-marker=dir/"})
 	s.ask(ask{method: "GET", target: "/bucket/a?versionId=null"})
 	s.ask(ask{method: "HEAD", target: "/bucket/a?versionId=null"})
+	s.ask(ask{method: "GET", target: "/bucket/a?versionId=" + absentVersion})
 	s.ask(ask{method: "GET", target: "/bucket/a?versionId=4711"})
 	s.ask(ask{method: "PUT", target: "/bucket/b",
 		headers: []string{"X-Amz-Copy-Source: bucket/a?versionId=null"}})
@@ -50,7 +51,7 @@ func TestVersions(t *testing.T) {
 		s.ask(ask{method: "HEAD", target: fmt.Sprintf("/bucket/parts?partNumber=%d", n),
 			headers: []string{"X-Amz-Checksum-Mode: ENABLED"}})
 	}
-	golden.Check(t, "testdata/versions.txt", s.b.String())
+	golden.Check(t, "testdata/versions.txt", s.String())
 }
 
 // composite makes an object of the parts 2, 5 and 6, with a checksum of their checksums.

@@ -1,130 +1,30 @@
-package s3
+package s3_test
 
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"granary/core/api/s3/internal/request"
+	"granary/core/api/intake"
+	"granary/core/api/s3"
+	"granary/core/layout"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/core/s3/ssec"
 	"granary/core/store/bucket"
 	"granary/core/store/identity"
 	"granary/core/store/object"
+	"granary/netsim"
+	simworld "granary/sim/world"
 )
-
-// testEnv is as much of an rt.Env as the endpoint needs, for ordinary goroutines.
-type testEnv struct {
-	rt.Env
-	mu     sync.Mutex
-	wall   time.Time
-	lines  []string
-	counts map[string]float64
-}
-
-var epoch = time.Date(2026, 3, 4, 5, 6, 7, 89e6, time.UTC)
-
-func newTestEnv() *testEnv { return &testEnv{wall: epoch, counts: map[string]float64{}} }
-
-func (e *testEnv) Self() rt.NodeID { return rt.NodeID{1, 2, 3} }
-
-func (e *testEnv) Now() time.Duration { return time.Second }
-
-func (e *testEnv) Wall() time.Time { return e.wall }
-
-func (e *testEnv) Background() context.Context { return context.Background() }
-
-func (e *testEnv) Charge(rt.Work, int) {}
-
-func (e *testEnv) NewLock() rt.Locker { return new(sync.Mutex) }
-
-func (e *testEnv) Rand(string) *rand.Rand { return rand.New(&lockedPCG{src: rand.NewPCG(1, 2)}) }
-
-func (e *testEnv) Info(m string, kv ...any) { e.log("info", m, kv) }
-
-func (e *testEnv) Warn(m string, kv ...any) { e.log("warn", m, kv) }
-
-func (e *testEnv) Secret(n int) []byte { return bytes.Repeat([]byte{0xa5}, n) }
-
-func (e *testEnv) Error(m string, kv ...any) {
-	e.log("error", m, kv)
-}
-
-func (e *testEnv) RecordPanic(p *rt.PanicError) {
-	if _, injected := p.Value.(rt.InjectedPanic); !injected {
-		panic(p)
-	}
-}
-
-func (e *testEnv) Observe(string, float64, ...string) {}
-
-func (e *testEnv) Spawn(_ string, f func()) { go f() }
-
-func (e *testEnv) NewWaiter() rt.Waiter { return make(testWaiter, 1) }
-
-func (e *testEnv) WithCancel(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithCancel(ctx)
-}
-
-// testWaiter is a Waiter that ignores timeouts.
-type testWaiter chan struct{}
-
-func (w testWaiter) Park(ctx context.Context) error {
-	if ctx == rt.Forever {
-		ctx = context.Background()
-	}
-	select {
-	case <-w:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (w testWaiter) ParkFor(context.Context, time.Duration) error { <-w; return nil }
-
-func (w testWaiter) Unpark() {
-	select {
-	case w <- struct{}{}:
-	default:
-	}
-}
-
-func (e *testEnv) log(level, msg string, kv []any) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.lines = append(e.lines, fmt.Sprint(level, " ", msg, " ", kv))
-}
-
-func (e *testEnv) Count(name string, delta float64, labels ...string) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.counts[name+" "+strings.Join(labels, " ")] += delta
-}
-
-type lockedPCG struct {
-	mu  sync.Mutex
-	src rand.Source
-}
-
-func (l *lockedPCG) Uint64() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.src.Uint64()
-}
 
 // Keys of the tests: the admin may do everything, the guest nothing unless granted.
 const (
@@ -133,67 +33,286 @@ const (
 	region   = "test-1"
 )
 
-// world is an endpoint over a fake store with one bucket.
+// epoch is the time at which a test begins. The node's disks have no latency, so requests do not advance it.
+var epoch = time.Date(2026, 3, 4, 5, 6, 7, 89e6, time.UTC)
+
+// world is an endpoint over the stores of a single simulated node, which has one bucket. Its methods run the
+// simulation until they are done, so tests need not know about tasks.
 type world struct {
-	t      testing.TB
-	env    *testEnv
-	store  *fakeStore
-	config Config
-	h      *Handler
-	ready  error
+	t       testing.TB
+	sim     *simworld.World
+	host    *simworld.Machine
+	env     *testEnv
+	objects *objectProbe
+	buckets *bucketProbe
+	config  s3.Config
+	h       *s3.Handler
+	ready   error
+
+	secrets  map[string]string // by access key
+	uploadID object.UploadID   // see lastUpload
+
+	running sync.Mutex // held while the simulation runs
+	inTask  bool       // run is waiting for a task
 }
 
+// newWorld returns a world that ends with the test.
 func newWorld(t testing.TB) *world {
-	w := &world{t: t, env: newTestEnv()}
-	w.store = newFakeStore(func() time.Time { return w.env.wall })
-	w.store.keys[adminKey] = identity.Key{ID: adminKey, Secret: "admin-secret", CreateBuckets: true,
-		EnableObjectLock: true}
-	w.store.keys[guestKey] = identity.Key{ID: guestKey, Secret: "guest-secret"}
-	w.config = Config{Env: w.env, Objects: w.store, Buckets: fakeBuckets{w.store}, Keys: fakeBuckets{w.store},
-		Region: region, SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"},
-		Ready: func() error { return w.ready }}
-	w.restart()
-	if _, err := w.store.Create(context.Background(), "bucket", adminKey); err != nil {
-		t.Fatal(err)
-	}
+	w := startWorld(t)
+	t.Cleanup(w.sim.Close)
 	return w
 }
 
-// restart replaces the endpoint with one that has the current config.
-func (w *world) restart() { w.h = New(w.config) }
+// startWorld returns a world whose simulation the caller must close.
+func startWorld(t testing.TB) *world {
+	const startTime = time.Second
+	o := simworld.DefaultOptions(1, netsim.UniformTopology("single", 1, 1, netsim.Path{}, netsim.Path{}))
+	o.Sched.Epoch = epoch.Add(-startTime)
+	sim, err := simworld.New(o)
+	w := &world{t: t, sim: sim, secrets: map[string]string{adminKey: "admin-secret", guestKey: "guest-secret"}}
+	w.check(err)
 
-// route parses a request and selects its operation, as the endpoint does before it authenticates the request.
-func (w *world) route(in *http.Request) (*request.Request, error) {
-	r := w.h.newExchange(httptest.NewRecorder(), in).r
-	if err := r.ParseTarget(); err != nil {
-		return r, err
-	}
-	return r, r.SelectOperation()
+	m := sim.Machines[0]
+	w.check(sim.Sched.RunUntil(startTime, func() bool { return !m.Down() }))
+	w.host, w.env = m, &testEnv{Env: m.Env, wall: epoch, counts: map[string]float64{}}
+	w.run(func(ctx context.Context) error {
+		params := layout.DefaultParams()
+		params.Replicas, params.Partitions = 1, 1
+		return w.host.Node.Cluster().Bootstrap(ctx, params, layout.Role{Node: m.ID, Zone: "a", Capacity: o.Capacity})
+	})
+	w.check(sim.Sched.Run(startTime - sim.Sched.Now()))
+
+	w.putKey(identity.Key{ID: adminKey, CreateBuckets: true, EnableObjectLock: true})
+	w.putKey(identity.Key{ID: guestKey})
+	w.run(func(ctx context.Context) error {
+		_, err := w.host.Node.Buckets().Create(ctx, "bucket", adminKey)
+		return err
+	})
+
+	w.objects = &objectProbe{Objects: s3.AdaptObjectStore(w.host.Node.Objects())}
+	w.buckets = &bucketProbe{Store: w.host.Node.Buckets()}
+	w.config = s3.Config{Env: w.env, Objects: w.objects, Buckets: w.buckets, Keys: w.host.Node.Identities(),
+		Region: region, SigV2: auth.SigV2Links, Domain: []string{"s3.example.org"},
+		Documents: intake.NewMemoryBudget(w.env), Ready: func() error { return w.ready }}
+	w.restart()
+	return w
 }
 
-// oneIf returns 1 if the condition holds, and 0 otherwise.
-func oneIf(condition bool) int {
-	if condition {
-		return 1
+// reusedWorld keeps a world for as long as no request has written to it. It serves tests that send hundreds of
+// requests, of which most are refused, and for which starting a node each time would be too slow.
+type reusedWorld struct {
+	setUp func(*world)
+	w     *world // nil if the next request needs a new one
+}
+
+// get returns the world, with an empty log.
+func (r *reusedWorld) get(t testing.TB) *world {
+	if r.w == nil {
+		r.w = startWorld(t)
+		r.setUp(r.w)
 	}
-	return 0
+	r.w.t, r.w.env.lines, r.w.objects.gets = t, nil, nil
+	return r.w
+}
+
+// serve sends a request to the world and passes the response to check. It then discards a world that may have changed.
+func (r *reusedWorld) serve(t testing.TB, build func(*world) *http.Request, check func(*world, *http.Response)) {
+	in := build(r.get(t))
+	resp := r.w.serve(in)
+	if in.Method != "GET" && in.Method != "HEAD" && resp.StatusCode < 400 {
+		defer r.discard()
+	}
+	check(r.w, resp)
+}
+
+func (r *reusedWorld) discard() {
+	if r.w != nil {
+		r.w.sim.Close()
+		r.w = nil
+	}
+}
+
+// restart replaces the endpoint with one that has the current config.
+func (w *world) restart() { w.h = s3.New(w.config) }
+
+func (w *world) check(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// run calls f in a task of the node, and fails the test if f fails. A callback of a running request may call it too.
+func (w *world) run(f func(context.Context) error) {
+	w.t.Helper()
+	ctx := w.env.Background()
+	if w.inTask {
+		w.sim.Sched.Fail(f(ctx))
+		return
+	}
+
+	var err error
+	w.inTask = true
+	simErr := w.simulate(func() { err = f(ctx) })
+	w.inTask = false
+	w.check(errors.Join(err, simErr))
+}
+
+// simulate runs the simulation until a new task of the node has called f. Any goroutine may call it.
+func (w *world) simulate(f func()) error {
+	w.running.Lock()
+	defer w.running.Unlock()
+	done := false
+	w.env.Spawn("test", func() {
+		f()
+		done = true
+	})
+	return w.sim.Sched.RunUntil(time.Minute, func() bool { return done })
+}
+
+// ServeHTTP serves the requests of a real HTTP server, one at a time.
+func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
+	aborted := false
+	err := w.simulate(func() { aborted = w.serveInTask(out, r) })
+	if err != nil {
+		w.t.Error(err)
+	}
+	if aborted {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// serveInTask calls the endpoint, and reports whether it has aborted the response.
+func (w *world) serveInTask(out http.ResponseWriter, r *http.Request) (aborted bool) {
+	defer func() {
+		v := recover()
+		if aborted = v == http.ErrAbortHandler; v != nil && !aborted {
+			panic(v)
+		}
+	}()
+	w.h.ServeHTTP(out, r)
+	return false
+}
+
+// testEnv is the node's environment as the endpoint sees it. It records the endpoint's logs and counters, has a clock
+// that tests can set, and makes the IDs in responses independent of the simulation.
+type testEnv struct {
+	rt.Env
+	wall   time.Time
+	lines  []string
+	counts map[string]float64
+}
+
+func (e *testEnv) Self() rt.NodeID { return rt.NodeID{1, 2, 3} }
+
+func (e *testEnv) Wall() time.Time { return e.wall }
+
+func (e *testEnv) Rand(string) *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }
+
+func (e *testEnv) Secret(n int) []byte { return bytes.Repeat([]byte{0xa5}, n) }
+
+func (e *testEnv) Info(m string, kv ...any) { e.log("info", m, kv) }
+
+func (e *testEnv) Warn(m string, kv ...any) { e.log("warn", m, kv) }
+
+func (e *testEnv) Error(m string, kv ...any) { e.log("error", m, kv) }
+
+func (e *testEnv) log(level, msg string, kv []any) {
+	e.lines = append(e.lines, fmt.Sprint(level, " ", msg, " ", kv))
+}
+
+func (e *testEnv) Count(name string, delta float64, labels ...string) {
+	e.counts[name+" "+strings.Join(labels, " ")] += delta
+}
+
+// The remaining methods use the stores directly, as an operator or another node would.
+
+// putKey creates or replaces an access key. Without a secret, it gets the one that requests are signed with.
+func (w *world) putKey(k identity.Key) {
+	w.t.Helper()
+	if k.Secret == "" {
+		k.Secret = w.secrets[string(k.ID)]
+	}
+	w.run(func(ctx context.Context) error {
+		_, err := w.host.Node.Identities().PutKey(ctx, k)
+		return err
+	})
+}
+
+func (w *world) updateKey(id identity.KeyID, change func(*identity.Key)) {
+	w.t.Helper()
+	w.run(func(ctx context.Context) error {
+		_, err := w.host.Node.Identities().UpdateIdentity(ctx, id, func(k *identity.Key) error {
+			change(k)
+			return nil
+		})
+		return err
+	})
+}
+
+func (w *world) deleteKey(id identity.KeyID) {
+	w.t.Helper()
+	w.run(func(ctx context.Context) error { return w.host.Node.Identities().DeleteKey(ctx, id) })
+}
+
+// withBucket calls f with the current state of the bucket.
+func (w *world) withBucket(f func(context.Context, bucket.Bucket) error) {
+	w.t.Helper()
+	w.run(func(ctx context.Context) error {
+		b, err := w.buckets.ByName(ctx, "bucket")
+		if err != nil {
+			return err
+		}
+		return f(ctx, b)
+	})
+}
+
+// bucket returns the current state of the bucket.
+func (w *world) bucket() (found bucket.Bucket) {
+	w.withBucket(func(_ context.Context, b bucket.Bucket) error {
+		found = b
+		return nil
+	})
+	return found
 }
 
 // grant sets what the guest may do in the bucket.
-func (w *world) grant(g bucket.Grant) {
-	g.Key = guestKey
-	b := w.store.buckets["bucket"]
-	b.Grants = []bucket.Grant{b.Grants[0], g}
-	w.store.buckets["bucket"] = b
+func (w *world) grant(to bucket.Grant) {
+	w.t.Helper()
+	w.run(func(ctx context.Context) error {
+		_, err := w.buckets.ChangeGrant(ctx, "bucket", guestKey, func(g *bucket.Grant) {
+			g.Read, g.Write, g.Owner = to.Read, to.Write, to.Owner
+		})
+		return err
+	})
 }
 
-// put stores an object behind the endpoint's back.
-func (w *world) put(key, data string, headers ...object.Header) {
+func (w *world) enableVersioning() {
+	w.t.Helper()
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		return w.buckets.SetVersioning(ctx, b, bucket.Versioned)
+	})
+}
+
+// enableObjectLock gives the bucket versioning, and object lock without a default retention.
+func (w *world) enableObjectLock() {
+	w.t.Helper()
+	w.enableVersioning()
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		return w.buckets.SetObjectLock(ctx, b, bucket.ObjectLock{})
+	})
+}
+
+// put stores an object without checksums.
+func (w *world) put(key, data string, headers ...object.Header) (info object.Info) {
+	w.t.Helper()
 	body := plainBody{strings.NewReader(data), md5Of(data)}
-	if _, err := w.store.Put(context.Background(), &bucket.Bucket{ID: bucketID("bucket")}, object.Key(key), headers, -1,
-		body, object.WriteOptions{}); err != nil {
-		w.t.Fatal(err)
-	}
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) (err error) {
+		info, err = w.host.Node.Objects().Put(ctx, &b, object.Key(key), headers, int64(len(data)), body,
+			object.WriteOptions{})
+		return err
+	})
+	return info
 }
 
 // plainBody is content without checksums or encryption.
@@ -205,157 +324,68 @@ type plainBody struct {
 func (b plainBody) Sums() (object.BodyDigests, error) { return object.BodyDigests{ETag: b.etag}, nil }
 func (plainBody) SSEC() *ssec.Key                     { return nil }
 
-// ask is a request in the making. Headers are "Name: value".
-type ask struct {
-	method, target string
-	body           string
-	headers        []string
-	host           string
-	key            string // admin unless set; "-" for none
-	chunks         auth.PayloadMode
-	trailer        string // "name:value"
-	tamper         func(*http.Request)
-	noSum          bool // sign as UNSIGNED-PAYLOAD
-	wire           io.Reader
-	secret         string
-}
-
-// request builds the signed request.
-func (w *world) request(a ask) *http.Request {
-	if a.host == "" {
-		a.host = "s3.example.org"
-	}
-	r := httptest.NewRequest(a.method, "http://"+a.host+"/", nil)
-	r.RequestURI = a.target
-	r.Header = http.Header{}
-	for _, h := range a.headers {
-		name, value, _ := strings.Cut(h, ": ")
-		r.Header.Add(name, value)
-	}
-	wire := w.sign(r, &a)
-	r.Body = io.NopCloser(strings.NewReader(wire))
-	if a.wire != nil {
-		r.Body = io.NopCloser(a.wire)
-	}
-	if a.tamper != nil {
-		a.tamper(r)
-	}
-	return r
-}
-
-// sign signs the request and returns its body as it goes over the wire.
-func (w *world) sign(r *http.Request, a *ask) string {
-	if a.key == "" {
-		a.key = adminKey
-	}
-	mode, sum := auth.Hashed, sha256.Sum256([]byte(a.body))
-	r.ContentLength = int64(len(a.body))
-	if a.noSum {
-		mode = auth.Unsigned
-	}
-	if a.chunks.Chunked() {
-		mode = a.chunks
-		r.Header.Set("X-Amz-Decoded-Content-Length", fmt.Sprint(len(a.body)))
-		if a.trailer != "" {
-			name, _, _ := strings.Cut(a.trailer, ":")
-			r.Header.Set("X-Amz-Trailer", name)
-		}
-		r.ContentLength = -1
-	}
-	if a.key == "-" {
-		return a.body
-	}
-	if a.secret == "" {
-		a.secret = w.store.keys[identity.KeyID(a.key)].Secret
-	}
-	s := auth.Signer{Key: auth.KeyID(a.key), Secret: auth.Secret(a.secret), Region: w.config.Region, Service: "s3"}
-	path, query, _ := strings.Cut(a.target, "?")
-	ar := &auth.Request{Method: r.Method, Path: path, Query: query, Host: r.Host, Header: r.Header,
-		ContentLength: r.ContentLength}
-	chunker, err := s.Sign(ar, w.env.wall, auth.PayloadHash(mode, sum))
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	if !a.chunks.Chunked() {
-		return a.body
-	}
-	var wire []byte
-	for rest := a.body; rest != ""; {
-		n := min(len(rest), 8192)
-		wire = chunker.AppendChunk(wire, []byte(rest[:n]))
-		rest = rest[n:]
-	}
-	var fields []auth.TrailerField
-	if a.trailer != "" {
-		name, value, _ := strings.Cut(a.trailer, ":")
-		fields = []auth.TrailerField{{Name: name, Value: value}}
-	}
-	return string(chunker.AppendEnd(wire, a.chunks != auth.SignedChunks, fields))
-}
-
-// do sends a request. A cut-off answer has the status -1.
-func (w *world) do(a ask) *http.Response { return w.serve(w.request(a)) }
-
-func (w *world) serve(r *http.Request) (resp *http.Response) {
-	rec := httptest.NewRecorder()
-	defer func() {
-		v := recover()
-		if v == nil {
-			return
-		}
-		if err, ok := v.(error); !ok || !errors.Is(err, http.ErrAbortHandler) {
-			panic(v)
-		}
-		resp = rec.Result()
-		resp.StatusCode = -1
-	}()
-	w.h.ServeHTTP(rec, r)
-	return rec.Result()
-}
-
-// text reads an answer's body.
-func text(r *http.Response) string {
-	b, _ := io.ReadAll(r.Body)
-	return string(b)
-}
-
-var codeElement = regexp.MustCompile(`<Code>([^<]*)</Code>`)
-
-// errorCode returns the code of an error document.
-func errorCode(body string) string {
-	if m := codeElement.FindStringSubmatch(body); m != nil {
-		return m[1]
-	}
-	return ""
-}
-
-// must sends a request that has to succeed with a status.
-func (w *world) must(status int, a ask) (*http.Response, string) {
+func (w *world) remove(key object.Key) {
 	w.t.Helper()
-	resp := w.do(a)
-	body := text(resp)
-	if resp.StatusCode != status {
-		w.t.Fatalf("%s %s: status %d, want %d: %s", a.method, a.target, resp.StatusCode, status, body)
-	}
-	return resp, body
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		return w.host.Node.Objects().Remove(ctx, &b, []object.RemoveRequest{{Key: key}})[0].Err
+	})
 }
 
-// refused sends a request that has to fail with a status and code.
-func (w *world) refused(status int, code string, a ask) string {
+// head returns the metadata of an object, or nil if there is none.
+func (w *world) head(key object.Key) (found *object.Info) {
 	w.t.Helper()
-	resp := w.do(a)
-	body := text(resp)
-	if resp.StatusCode != status || errorCode(body) != code {
-		w.t.Errorf("%s %s: %d %s, want %d %s: %s", a.method, a.target, resp.StatusCode, errorCode(body),
-			status, code, body)
-	}
-	return body
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		info, err := w.host.Node.Objects().Head(ctx, b.ID, key, "")
+		if errors.Is(err, object.ErrNoSuchKey) {
+			return nil
+		}
+		found = &info
+		return err
+	})
+	return found
 }
 
-// md5Of returns an ETag.
-func md5Of(s string) string {
-	h := auth.NewHasher(auth.HasherOptions{})
-	h.Write([]byte(s))
-	sum := h.Sums().MD5
-	return hex.EncodeToString(sum[:])
+// content returns the content of an object, which must exist.
+func (w *world) content(key object.Key) string {
+	w.t.Helper()
+	var data strings.Builder
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		o, err := w.host.Node.Objects().Get(ctx, b.ID, key, object.GetOptions{})
+		if err != nil {
+			return err
+		}
+		defer o.Close()
+		r, err := o.Open(ctx, 0, o.Info().Size)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		_, err = io.Copy(&data, r)
+		return err
+	})
+	return data.String()
+}
+
+// keys returns the keys of the first thousand objects.
+func (w *world) keys() (keys []string) {
+	w.t.Helper()
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) error {
+		page, err := w.host.Node.Objects().List(ctx, b.ID, object.ListQuery{Max: 1000})
+		for _, e := range page.Entries {
+			keys = append(keys, string(e.Key))
+		}
+		return err
+	})
+	return keys
+}
+
+// lastUpload in the target of a request stands for the upload that createUpload has created last.
+const lastUpload = "uploadId=LAST"
+
+func (w *world) createUpload(key object.Key) {
+	w.t.Helper()
+	w.withBucket(func(ctx context.Context, b bucket.Bucket) (err error) {
+		w.uploadID, err = w.host.Node.Objects().CreateUpload(ctx, b.ID, key, nil, "", "", nil, object.UploadOptions{})
+		return err
+	})
 }

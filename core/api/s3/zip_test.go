@@ -1,4 +1,4 @@
-package s3
+package s3_test
 
 import (
 	"archive/zip"
@@ -14,7 +14,6 @@ import (
 	"granary/core/lib/limit"
 	"granary/core/s3/auth"
 	"granary/core/store/bucket"
-	"granary/core/store/identity"
 	"granary/core/store/object"
 )
 
@@ -43,7 +42,7 @@ func newZipWorld(t *testing.T) *world {
 		w.put(key, data)
 	}
 	t.Cleanup(func() {
-		m := w.h.zipMemory
+		m := w.h.ZipMemory()
 		if n := m.Indexes.UnitsInUse() + m.Guests.UnitsInUse() + m.Prefetches.UnitsInUse(); n != 0 {
 			t.Errorf("%d bytes are still reserved", n)
 		}
@@ -131,10 +130,10 @@ func TestZipRefusals(t *testing.T) {
 	w.refused(400, "InvalidRequest", askZip(slices.Repeat([]string{"a"}, zipNamesMax+1)...))
 
 	guest := limit.Client{Credential: guestKey}
-	w.h.zipMemory.Indexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
+	w.h.ZipMemory().Indexes.TryAcquireShare(guest, zipNodeIndexBytesMax/2)
 	w.refused(503, "SlowDown", askZip())
 	w.must(200, ask{method: "GET", target: askZip().target})
-	w.h.zipMemory.Indexes.Release(guest, zipNodeIndexBytesMax/2)
+	w.h.ZipMemory().Indexes.Release(guest, zipNodeIndexBytesMax/2)
 
 	w.setPolicy(everything)
 	w.refused(403, "AccessDenied", ask{method: "GET", target: askZip().target, key: "-"})
@@ -150,10 +149,10 @@ func TestZipGuestLeavesMemoryForOthers(t *testing.T) {
 		}
 		refused = true
 		other := limit.Client{Address: "elsewhere", Credential: guestKey}
-		if !w.h.zipMemory.ReserveIndex(other, zipIndexBytesMax) {
+		if !w.h.ZipMemory().ReserveIndex(other, zipIndexBytesMax) {
 			t.Fatal("another guest of the link gets no memory")
 		}
-		w.h.zipMemory.ReleaseIndex(other, zipIndexBytesMax)
+		w.h.ZipMemory().ReleaseIndex(other, zipIndexBytesMax)
 	}
 	w.restart()
 	if w.must(200, askZip()); !refused {
@@ -199,7 +198,6 @@ func TestZipAudit(t *testing.T) {
 	w := newZipWorld(t)
 	var got []string
 	w.config.Audit = func(e audit.Entry) {
-		defer w.store.lock()()
 		got = append(got, fmt.Sprintf("%s %s %s %d %v", e.Operation, e.Object, e.Key, e.Status, e.Batch))
 	}
 	w.restart()
@@ -214,12 +212,12 @@ func TestZipAudit(t *testing.T) {
 // A change after the listing aborts the connection, and the archive has no end.
 func TestZipAborts(t *testing.T) {
 	for name, change := range map[string]func(*world){
-		"deleted":    func(w *world) { delete(w.store.objects[bucketID("bucket")], "d/s/z") },
+		"deleted":    func(w *world) { w.remove("d/s/z") },
 		"longer":     func(w *world) { w.put("d/s/z", "more") },
 		"emptied":    func(w *world) { w.put("d/s/c", "") },
-		"unreadable": func(w *world) { w.store.failAt = 4 },
+		"unreadable": func(w *world) { w.objects.failAt = 4 },
 		"denied":     func(w *world) { w.setPolicy(allowed("Deny", guestKey, "s3:GetObject", "/d/s/c")) },
-		"revoked":    func(w *world) { delete(w.store.keys, identity.KeyID(guestKey)) },
+		"revoked":    func(w *world) { w.deleteKey(guestKey) },
 	} {
 		w := newZipWorld(t)
 		w.config.Audit = func(e audit.Entry) {

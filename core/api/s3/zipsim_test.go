@@ -22,12 +22,12 @@ import (
 	"granary/sim/sched"
 	"granary/sim/testtier"
 	"granary/sim/wire"
-	"granary/sim/world"
+	simworld "granary/sim/world"
 )
 
 // zipCluster has three zones that are 50 ms apart, and a bucket whose files are downloaded from the second.
 type zipCluster struct {
-	*world.World
+	*simworld.World
 	t     *testing.T
 	owner identity.Key
 	files [][]byte // by name, which is the index
@@ -37,9 +37,9 @@ type zipCluster struct {
 // newZipCluster stores count files, of which the first is too large to be prefetched.
 func newZipCluster(t *testing.T, count int, mutants ...string) *zipCluster {
 	testtier.SkipSlow(t)
-	o := world.ThreeZoneOptions(1, 50*time.Millisecond)
+	o := simworld.ThreeZoneOptions(1, 50*time.Millisecond)
 	o.Sched.Mutants = mutants
-	w, err := world.New(o)
+	w, err := simworld.New(o)
 	c := &zipCluster{World: w, t: t, files: make([][]byte, count)}
 	c.must(err)
 	t.Cleanup(func() { w.Close() })
@@ -93,13 +93,13 @@ func (c *zipClient) Write(p []byte) (int, error) {
 
 func (c *zipCluster) startDownload(signer auth.Signer, stalled bool) *zipClient {
 	m := c.Machines[1]
-	signer.Region, signer.Service = world.Region, "s3"
+	signer.Region, signer.Service = simworld.Region, "s3"
 	query, err := signer.Presign(&auth.Request{Method: "GET", Host: "sim", Path: "/photos", Query: "x-granary-zip"},
 		c.Env.Wall(), 2*time.Second)
 	c.must(err)
 	d := &zipClient{ResponseRecorder: httptest.NewRecorder(), env: m.Env, stalled: stalled}
 	h := s3.New(s3.Config{Env: m.Env, Objects: s3.AdaptObjectStore(m.Node.Objects()), Buckets: m.Node.Buckets(),
-		Keys: m.Node.Identities(), Region: world.Region, Rates: c.rates})
+		Keys: m.Node.Identities(), Region: simworld.Region, Rates: c.rates})
 	m.Env.Go("download", func() {
 		defer func() {
 			v := recover()
