@@ -17,6 +17,10 @@ const (
 	mailSteps = 80
 )
 
+// mailAccessStream is the random stream that decides how mail servers reach the replicas: through a gateway, or
+// through a proxy that repeats requests.
+const mailAccessStream = 12
+
 // drawMail draws a plan with three zones, a mail server on every node, and mail clients.
 func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	c, span := &p.Config, cmp.Or(o.Span, mailSpan)
@@ -28,6 +32,11 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 	if r.IntN(6) == 0 {
 		c.Nodes = append(c.Nodes, "a2")
 	}
+	// Unlike a storage node, a gateway survives the replica to which it has sent a write, and then tries another.
+	access := stream(mailAccessStream)
+	if access.IntN(3) == 0 {
+		c.Nodes, c.Gateways = append(c.Nodes, "b2"), []string{"b2"}
+	}
 	c.Buggify, c.NoSync, c.PauseAntiEntropy = r.IntN(3) > 0, false, o.PauseAntiEntropy
 	p.Mail = messages.DrawSteps(stream(11), cmp.Or(o.Ops, mailSteps), len(c.Nodes), span)
 	if o.NoFaults {
@@ -38,6 +47,7 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 		panic(err) // unreachable: the values are drawn within bounds
 	}
 	c.MailFaults = []int{0, 5, 15, 40}[r.IntN(4)]
+	c.MailRepeats = []int{0, 0, 50, 300}[access.IntN(4)]
 	scope := fault.Constraints{Topology: t, Length: span, Always: o.Always}
 	p.Faults = fault.DrawPlan(r, scope, scope.DrawVictims(r))
 }
@@ -46,7 +56,7 @@ func (p *Plan) drawMail(stream func(uint64) *rand.Rand, o Options) {
 // mailboxes. The plan's faults occur on the first day.
 func (sim *simulation) runMail() error {
 	clients, err := messages.Start(messages.Config{World: sim.w, Steps: sim.plan.Mail,
-		Faults: sim.plan.Config.MailFaults, History: sim.Mail})
+		Faults: sim.plan.Config.MailFaults, Repeats: sim.plan.Config.MailRepeats, History: sim.Mail})
 	if err != nil {
 		return fmt.Errorf("add the user: %w", err)
 	}

@@ -127,6 +127,8 @@ type Config struct {
 	Operators Operators `json:"operators,omitzero"`
 	// MailFaults is the rate of faults in the requests of mail servers; see messages.Config.
 	MailFaults int `json:"mailfaults,omitempty"`
+	// MailRepeats is the rate at which a proxy repeats the requests of mail servers; see messages.Config.
+	MailRepeats int `json:"mailrepeats,omitempty"`
 	// Victims are the nodes that may lose data or fail permanently. While they are still down, the late
 	// operations and a first verification are sent to the other nodes.
 	Victims []string `json:"victims,omitempty"`

@@ -83,6 +83,7 @@ var MailRareStates = []string{
 	"a mail server crashed at a request",
 	"a poll of a mail server was refused",
 	"a poll showed deletions without their checkpoint",
+	"a request of a mail server was executed again",
 	"mail UIDs skipped",
 	"mail blob not ready for its claim",
 	"mail blob swept",

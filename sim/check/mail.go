@@ -56,6 +56,7 @@ func Mail(h *MailHistory) []Violation {
 	for i, op := range j.ops {
 		if op.Kind == MailView {
 			j.checkNoUnexpectedMessages(i)
+			j.checkCopies(i)
 		}
 		if op.Kind == MailView && op.Fresh {
 			j.checkViewHasAckedMessages(i)

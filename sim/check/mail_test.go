@@ -14,8 +14,8 @@ import (
 //	+seen, -seen    a flag that is set or cleared
 //	?               no acknowledgement
 //	overlaps        it is called before the previous operation returns
-//	stale, final, if, session
-//	next/4, validity/2, box/2, modseq/5, topic/club
+//	stale, final, if, session, slow
+//	next/4, validity/2, box/2, modseq/5, topic/club, to/B
 //
 // The mailboxes INBOX, Junk and Archive are written in full, and a delivery that rules file has the mailbox "-".
 func mailStory(t *testing.T, story string) *MailHistory {
@@ -51,6 +51,10 @@ func (op *MailOp) readWord(word string) (err error) {
 		_, err = fmt.Sscan(value, numbers[name])
 	case name == "topic":
 		op.Topic = value
+	case name == "to":
+		op.To = value
+	case word == "slow":
+		op.Duration = mailOnTime
 	case word == "?":
 		op.Return = Never
 	case word == "overlaps":
@@ -94,8 +98,8 @@ func TestMail(t *testing.T) {
 		{want: MailLost, story: "add A 1=7; add A 2=7; expunge A 1=7; expunge A 1=7; view A final"},
 		{want: "", story: "add A 1=7; move A 1=7 ?; add B 0=7 ?; view A final; view B 1=7 final"},
 		{want: MailLost, story: "add A 1=7; move A 1=7 ?; add B 0=7 ?; view A final; view B final"},
-		{want: "", story: "add A 1=7; empty A; view A final; view B 1=7 final"},
-		{want: MailLost, story: "empty A; add A 1=7; view A final; view B 1=7 final"},
+		{want: "", story: "add A 1=7; empty A to/B; view A final; view B 1=7 final"},
+		{want: MailLost, story: "empty A to/B; add A 1=7; view A final; view B 1=7 final"},
 		{want: "", story: "add A 1=7; delete A"},
 		{want: MailLost, story: "add A 1=7; add B 1=8; delete A; view B final"},
 		{want: MailLost, story: "add A; add B; delete A"},
@@ -106,6 +110,21 @@ func TestMail(t *testing.T) {
 		{want: MailGhost, story: "view A 1=7 final"},
 		{want: MailGhost, story: "add A 1=7; expunge A 1=7; view A 1=7 final"},
 		{want: "", story: "add A 1=7; expunge A 1=7; view A 1=7 stale; view A final"},
+
+		{want: MailDuplicated, story: "add A 1=7; view A 1=7 2=7 final"},
+		{want: MailDuplicated, story: "add A 1=7; view A 1=7; view A 2=7 3=7 stale final"},
+		{want: MailDuplicated, story: "add A 1=7; view A 1=7 final; view B 1=7 final"},
+		{want: "", story: "add A 1=7; add A 2=7; view A 1=7 2=7 final"},
+		{want: MailDuplicated, story: "add A 1=7; view A 1=7 2=7; add A 0=7; view A 1=7 2=7 final"},
+		{want: MailDuplicated, story: "add A 1=7; expunge A 1=7; view A next/2; view A 2=7 final"},
+		{want: MailDuplicated, story: "add A 1=7; add B 1=7; move A 1=7; view A 2=7 final; view B 1=7 final"},
+		{want: "", story: "add A 1=7; expunge A 1=7 ?; view A 2=7 final"},
+		{want: "", story: "add A 1=7; expunge A 1=7; view A 2=7 stale; view A final"},
+		{want: "", story: "add A 1=7; add A 2=7; expunge A 1=7; expunge A 1=7; view A 2=7 final"},
+		{want: MailDuplicated, story: "add A 1=7; restore -; expunge A 1=7; view A 2=7 final"},
+		{want: MailDuplicated, story: "add A 1=7; expunge A 1=7; restore -; view A 2=7 3=7 final"},
+		{want: "", story: "add A 1=7 slow; expunge A 1=7; view A 2=7 final"},                 // late
+		{want: "", story: "add A 1=7; view A next/3 stale; expunge A 1=7; view A 3=7 final"}, // late
 
 		{want: MailUIDReused, story: "add A 1=7 ?; add A 0=8 ?; view A 1=8 final"},
 		{want: "", story: "add A 1=7; add B 1=8; view A 1=7 final; view B 1=8 final"},

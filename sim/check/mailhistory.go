@@ -14,7 +14,7 @@ const (
 	MailAdd     MailKind = "add"     // a delivery, an append or a copy
 	MailExpunge MailKind = "expunge" // Messages are expunged
 	MailMove    MailKind = "move"    // Messages are moved out of the mailbox
-	MailEmpty   MailKind = "empty"   // INBOX is renamed, which moves all its messages to another mailbox
+	MailEmpty   MailKind = "empty"   // INBOX is renamed, which moves all its messages to the mailbox To
 	MailStore   MailKind = "store"   // the flags in Set are added to Messages, and the flags in Clear removed
 	MailView    MailKind = "view"    // a server returns all Messages of a mailbox
 	MailCache   MailKind = "cache"   // the final cache of a client that only fetched incremental changes
@@ -40,6 +40,7 @@ type MailOp struct {
 	// Call and Return are event numbers. Return is Never for an unacknowledged operation, which may take
 	// effect at any later time or not at all.
 	Call, Return int64
+	Duration     time.Duration // from At to the acknowledgement
 
 	Name     string // mailbox name
 	Box      uint64 // mailbox ID; 0 if unknown
@@ -47,6 +48,7 @@ type MailOp struct {
 	Messages []MailMessage
 	// Topic is the match key of a MailRule. A MailAdd with a topic is a delivery whose mailbox the rules choose.
 	Topic string
+	To    string // for MailEmpty, the name of the new mailbox
 
 	// Fresh is set if the server synchronized after Call, and so had seen every operation acknowledged before
 	// it.

@@ -165,7 +165,7 @@ func (w *Workload) beginOp(op check.MailOp, list ...mail.Message) *check.MailOp 
 // endOp marks an operation as acknowledged if err is nil. It returns err.
 func (s *session) endOp(op *check.MailOp, err error) error {
 	if err == nil {
-		op.Return = s.History.Tick()
+		op.Return, op.Duration = s.History.Tick(), s.World.Sched.Now()-op.At
 	}
 	return err
 }

@@ -22,6 +22,7 @@ import (
 //  4. No disk may contain the user's data in plaintext.
 func (w *Workload) Verify() ([]check.Violation, error) {
 	w.healed = true
+	w.flushRepeats()
 	if err := w.World.Do(phaseTimeout, w.verifyFinalState); err != nil {
 		return w.violations, err
 	}

@@ -19,6 +19,8 @@ type faultyLink struct {
 	run  *Workload
 	from *server
 	to   outbound.Client
+	// proxy reaches the same node from outside the cluster, so its requests survive a crash of the server.
+	proxy outbound.Client
 }
 
 // errLink is the error of a request that a faultyLink has failed.
@@ -26,6 +28,10 @@ var errLink = errors.New("the request failed on purpose")
 
 // delayMax bounds the injected delay of a request. It exceeds the time that servers wait for each other.
 const delayMax = 8 * time.Second
+
+// repeatDelayLimits are the bounds of the time after which a proxy repeats a request. The copy races with the
+// original, follows the next few requests, or arrives after several checkpoints, while its signature is still valid.
+var repeatDelayLimits = []time.Duration{300 * time.Millisecond, 10 * time.Second, 2 * time.Minute}
 
 // requestFault is a fault injected into a single request.
 type requestFault int
@@ -66,8 +72,32 @@ func (l faultyLink) drawFault(r *http.Request) (requestFault, time.Duration) {
 	return none, 0
 }
 
+// maybeRepeat sometimes sends a copy of a request later, as a proxy may, and discards the response.
+func (l faultyLink) maybeRepeat(r *http.Request, body []byte) {
+	query := r.URL.Query()
+	isRead := r.Method == http.MethodGet || query.Has("poll_range") || query.Has("search")
+	if l.run.healed || l.run.Repeats == 0 || isRead {
+		return
+	}
+	random := l.from.env.Rand("mail proxy")
+	if random.IntN(1000) >= l.run.Repeats {
+		return
+	}
+
+	limit := repeatDelayLimits[random.IntN(len(repeatDelayLimits))]
+	delay := time.Duration(random.Int64N(int64(limit)))
+	env := l.run.World.Env
+	repeated := r.Clone(env.Background())
+	repeated.Body = io.NopCloser(bytes.NewReader(body))
+	env.Go("repeated request", func() {
+		_ = env.Sleep(l.run.holdRepeats, delay) // Verify ends the wait
+		answer, err := l.proxy.Do(repeated)
+		env.Sometimes("a request of a mail server was executed again", err == nil && answer.StatusCode < 300)
+	})
+}
+
 // Do forwards the request to the node, unless a randomly drawn fault delays it, loses it or its response,
-// alters a poll response, or crashes the mail server.
+// alters a poll response, or crashes the mail server. It may also repeat the request.
 func (l faultyLink) Do(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err = errors.Join(err, r.Body.Close(), l.from.ctx.Err()); err != nil {
@@ -99,6 +129,7 @@ func (l faultyLink) Do(r *http.Request) (*http.Response, error) {
 	case delayRequest:
 		_ = env.Sleep(r.Context(), delay) // the request fails if its context has ended
 	}
+	l.maybeRepeat(r, body)
 	answer, err := send(r.Context())
 	switch {
 	case err != nil || l.run.healed: // a poll may have begun long before the healing

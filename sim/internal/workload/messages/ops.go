@@ -238,7 +238,8 @@ func (s *session) executeMailboxStep(step Step) (err error) {
 		op = s.beginOp(s.newOp(check.MailDelete, box))
 		err = s.account.DeleteMailbox(s.ctx, step.Box)
 	case step.Kind == Restore && s.lastDay > 0:
-		// not recorded, because mail deleted on earlier days can no longer be restored
+		// Mail that was deleted on earlier days can no longer be restored, so this is recorded as unacknowledged.
+		s.beginOp(s.newOp(check.MailRestore, box))
 		_, err = s.account.RestoreDeleted(s.ctx, time.Time{})
 		return err
 	case step.Kind == Restore:
@@ -246,6 +247,7 @@ func (s *session) executeMailboxStep(step Step) (err error) {
 		_, err = s.account.RestoreDeleted(s.ctx, time.Time{})
 	case step.Box == mail.Inbox:
 		op = s.beginOp(s.newOp(check.MailEmpty, s.inbox))
+		op.To = step.To
 		err = s.account.RenameMailbox(s.ctx, step.Box, step.To)
 	default:
 		op = s.beginOp(s.newOp(check.MailRename, box))

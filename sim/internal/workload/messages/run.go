@@ -22,6 +22,7 @@ type Config struct {
 	World   *world.World // the cluster must already be formed
 	Steps   []Step
 	Faults  int // per mille of the servers' reads that are delayed, lost or crash the server; higher for writes
+	Repeats int // per mille of the servers' requests that a proxy sends a second time
 	History *check.MailHistory
 }
 
@@ -38,6 +39,10 @@ type Workload struct {
 	lastDay    int
 	healed     bool // disables request faults
 	violations []check.Violation
+
+	// The proxy holds repeated requests back only until flushRepeats cancels holdRepeats.
+	holdRepeats  context.Context
+	flushRepeats context.CancelFunc
 }
 
 const (
@@ -54,6 +59,7 @@ const (
 // Start creates the mail user and returns the workload, ready for RunDay.
 func Start(c Config) (r *Workload, err error) {
 	r = &Workload{Config: c, servers: make([]*server, len(c.World.Machines)), healed: true}
+	r.holdRepeats, r.flushRepeats = c.World.Env.WithCancel(c.World.Env.Background())
 	for _, s := range c.Steps {
 		for len(r.clients) <= s.Client {
 			r.clients = append(r.clients, newClient(fmt.Sprint("client ", len(r.clients))))

@@ -34,7 +34,9 @@ func (w *Workload) startServer(node int) *server {
 	s := &server{env: w.World.Machines[node].Env}
 	s.ctx, s.crash = s.env.WithCancel(s.env.Background())
 	c := w.World.MailConfig(s.env, node, w.key)
-	c.K2V.HTTP, c.S3.HTTP = faultyLink{w, s, c.K2V.HTTP}, faultyLink{w, s, c.S3.HTTP}
+	proxy := w.World.MailConfig(w.World.Env, node, w.key)
+	c.K2V.HTTP = faultyLink{run: w, from: s, to: c.K2V.HTTP, proxy: proxy.K2V.HTTP}
+	c.S3.HTTP = faultyLink{run: w, from: s, to: c.S3.HTTP, proxy: proxy.S3.HTTP}
 	s.Store = mail.New(s.env, c)
 	s.env.Go("mail", func() {
 		if err := s.Run(s.ctx); s.ctx.Err() == nil {
