@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"granary/core/node"
-	"granary/core/store/identity"
 	"granary/sim/check"
 	"granary/sim/fault"
 	"granary/sim/model/checker"
@@ -71,7 +69,7 @@ func (p *Plan) applyModelTo(o *world.Options) {
 // runModel runs a plan of the model topic.
 func (sim *simulation) runModel() error {
 	c := &sim.plan.Config
-	owner, err := sim.createOwner()
+	owner, err := sim.w.CreateOwner()
 	if err != nil {
 		return fmt.Errorf("create an access key: %w", err)
 	}
@@ -138,18 +136,6 @@ func (sim *simulation) heldVersions() func() []world.HeldVersion {
 
 // workloadGrace is the time after the faults have healed in which lanes that were held up may still start steps.
 const workloadGrace = 10 * time.Second
-
-// createOwner creates the access key that owns all buckets.
-func (sim *simulation) createOwner() (owner driver.Credentials, err error) {
-	err = sim.w.Do(time.Minute, func(ctx context.Context) error {
-		return sim.w.RunOn(ctx, sim.w.Machines[0], func(ctx context.Context, n *node.Node) error {
-			key, err := n.Identities().PutKey(ctx, identity.Key{Name: "owner", CreateBuckets: true, EnableObjectLock: true})
-			owner = driver.Credentials{ID: string(key.ID), Secret: string(key.Secret)}
-			return err
-		})
-	})
-	return owner, err
-}
 
 // clockErrorMax returns the largest error that the plan's faults give any clock, plus the ten seconds by which a node's
 // timestamps may run ahead after a crash.

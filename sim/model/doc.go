@@ -19,5 +19,5 @@
 // The method follows Bornholt et al., "Using Lightweight Formal Methods to Validate a Key-Value Storage Node in Amazon
 // S3", SOSP 2021.
 //
-// These packages are not public API, and may change at any time.
+// This package is not public API, and may change at any time.
 package model

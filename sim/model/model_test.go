@@ -57,7 +57,8 @@ func TestExamples(t *testing.T) {
 		{"default retention", []Request{enable, lock, put("a"), remove("v2")}, "v2:a", AccessDenied},
 		{"bypass", []Request{enable, lock, put("a"), bypass}, "", ""},
 		{"suspension under lock", []Request{enable, lock, suspend}, "", InvalidBucketState},
-		{"create once", []Request{put("a"), {Kind: PutObject, Key: "k", IfNoneMatch: true}}, "null:a", PreconditionFailed},
+		{"create once", []Request{put("a"), {Kind: PutObject, Key: "k", IfNoneMatch: true}}, "null:a",
+			PreconditionFailed},
 	} {
 		b, code := run(c.requests...)
 		if got := describeVersions(b, "k"); got != c.versions || code != c.code {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"granary/core/api/admin"
+	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/auth"
 	"granary/sim/model/driver"
@@ -29,6 +30,19 @@ type Clients struct {
 // NewClients returns clients whose run starts now.
 func (w *World) NewClients() *Clients {
 	return &Clients{w: w, started: w.Sched.Now(), Timeout: 30 * time.Second}
+}
+
+// CreateOwner creates the access key with which a driver creates and uses its buckets. It runs the simulation until the
+// key exists.
+func (w *World) CreateOwner() (owner driver.Credentials, err error) {
+	err = w.Do(time.Minute, func(ctx context.Context) error {
+		return w.RunOn(ctx, w.Machines[0], func(ctx context.Context, n *node.Node) error {
+			key, err := n.Identities().PutKey(ctx, keyWithAllRights("owner"))
+			owner = driver.Credentials{ID: string(key.ID), Secret: string(key.Secret)}
+			return err
+		})
+	})
+	return owner, err
 }
 
 // Nodes implements driver.Cluster.

@@ -8,6 +8,7 @@
 //	sim -shard 2/8 …         run the second of eight shards of a campaign
 //	sim -swarm …             use swarm testing, which finds most bugs sooner
 //	sim -focus TOPIC …       run only short plans that exercise one feature, such as erasure
+//	sim -focus model …       check requests of all kinds against the reference model; with -calm, without faults
 //	sim -operators …         add the steps of operators, such as reverting a layout, on 1 to 5 nodes
 //	sim -items …             run only K2V clients
 //	sim -mail …              run mail servers and their clients
@@ -147,8 +148,9 @@ func main() {
 	case f.operators && (f.swarm || f.focus != "" || f.replicas != 0 || f.clocks || f.smallDisks || f.disaster):
 		err = errors.New("-operators cannot be combined with -swarm, -focus, -replicas, -clocks, -small-disks or " +
 			"-disaster")
-	case (f.swarm || f.focus != "" || f.replicas != 0 || f.operators) && (f.calm && f.focus != "model" || f.items || f.resting || f.collect ||
-		f.versions || f.locks || f.mail || f.background || f.replication || f.homes || f.always != ""):
+	case (f.swarm || f.focus != "" || f.replicas != 0 || f.operators) && (f.calm && f.focus != "model" || f.items ||
+		f.resting || f.collect || f.versions || f.locks || f.mail || f.background || f.replication || f.homes ||
+		f.always != ""):
 		err = errors.New("-swarm, -focus, -replicas and -operators draw the features of each seed, so they cannot " +
 			"be combined with flags that select them")
 	case f.plan != "":

@@ -13,6 +13,8 @@
 //   - expiration.go: lifecycle rules act at a time of their own choosing.
 //
 // None of them applies to the state at rest, which must be exactly one that the model can reach.
+//
+// This package is not public API, and may change at any time.
 package checker
 
 import (

@@ -200,7 +200,8 @@ func (r *request) step(s folderState, index int) (next []folderState) {
 	// An SDK that retries a conditional write receives the outcome of its first attempt.
 	for _, d := range s.decided {
 		if d.invocation == r.op.Invocation && r.op.Succeeded() && d.version == r.op.Response.Version {
-			next = append(next, s.withProgress(running{op: r.op, Progress: model.Progress{Step: index + 1}, ended: true}))
+			replayed := running{op: r.op, Progress: model.Progress{Step: index + 1}, ended: true}
+			next = append(next, s.withProgress(replayed))
 		}
 	}
 
@@ -289,7 +290,8 @@ func (f *folderHistory) possibleIDs(key string, marker bool, writer *Operation) 
 			continue
 		}
 		taken := slices.ContainsFunc(f.ops, func(o *Operation) bool {
-			sameWrite := writer != nil && (o.Invocation == writer.Invocation || o.Upload != "" && o.Upload == writer.Upload)
+			sameWrite := writer != nil &&
+				(o.Invocation == writer.Invocation || o.Upload != "" && o.Upload == writer.Upload)
 			return o.createsVersion() && o.Succeeded() && o.Response.Version.ID == v.ID && !sameWrite
 		})
 		if !taken {

@@ -52,8 +52,8 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 	}
 
 	// A node repeats a write that meets a newer one, at the default level, or a replica with other settings.
-	versioningChanges := len(f.possibleVersioning(op.Call, op.end())) > 1
-	if (competes && !f.Monotonic || versioningChanges) && op.createsVersion() && !op.isConditional() && op.mayHaveEffect() {
+	mayRepeat := competes && !f.Monotonic || len(f.possibleVersioning(op.Call, op.end())) > 1
+	if mayRepeat && op.createsVersion() && !op.isConditional() && op.mayHaveEffect() {
 		ids := f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
 		ids[0] += " attempt"
 		events = append(events, event[folderState]{nil, op.Call, op.end(),

@@ -136,7 +136,9 @@ func (d *Driver) deleteObjects(id, node int, requests []model.Request) (answered
 
 	answered = true
 	for _, op := range ops {
-		i := slices.IndexFunc(doc.Results, func(r result) bool { return r.Key == op.Key && r.VersionID == op.VersionID })
+		i := slices.IndexFunc(doc.Results, func(r result) bool {
+			return r.Key == op.Key && r.VersionID == op.VersionID
+		})
 		switch {
 		case code != "":
 			d.end(op, outcome, model.Response{Error: code})
@@ -148,7 +150,8 @@ func (d *Driver) deleteObjects(id, node int, requests []model.Request) (answered
 		case op.VersionID != "":
 			d.end(op, outcome, model.Response{})
 		default:
-			marker := model.Version{ID: cmp.Or(doc.Results[i].MarkerID, model.Null), Marker: doc.Results[i].DeleteMarker}
+			r := doc.Results[i]
+			marker := model.Version{ID: cmp.Or(r.MarkerID, model.Null), Marker: r.DeleteMarker}
 			d.end(op, outcome, model.Response{Version: marker})
 		}
 		d.learn(op)
@@ -164,7 +167,8 @@ func (d *Driver) emptyBucket(id, node int, b *bucket) (answered bool) {
 	for _, op := range listed {
 		for _, v := range op.Response.Versions {
 			r := model.Request{Kind: model.DeleteObject, Bucket: b.name, Key: op.Key, VersionID: v.ID, Bypass: true}
-			if !slices.ContainsFunc(deletions, func(o model.Request) bool { return o.Key == r.Key && o.VersionID == v.ID }) {
+			same := func(o model.Request) bool { return o.Key == r.Key && o.VersionID == v.ID }
+			if !slices.ContainsFunc(deletions, same) {
 				deletions = append(deletions, r)
 			}
 		}

@@ -151,7 +151,8 @@ func (d *Driver) decode(r *model.Request, reply Reply, code string) (response mo
 }
 
 func (d *Driver) decodeLock(h http.Header) (model.Lock, error) {
-	l := model.Lock{Mode: model.Mode(h.Get("x-amz-object-lock-mode")), Hold: h.Get("x-amz-object-lock-legal-hold") == "ON"}
+	l := model.Lock{Mode: model.Mode(h.Get("x-amz-object-lock-mode")),
+		Hold: h.Get("x-amz-object-lock-legal-hold") == "ON"}
 	if l.Mode == "" {
 		return l, nil
 	}
@@ -170,8 +171,8 @@ func (doc *document) settings() (s model.Settings) {
 			s.ObjectLock.Mode, s.ObjectLock.Days = r.Mode, r.RetainedDays
 			continue
 		}
-		s.Lifecycle = append(s.Lifecycle, model.Rule{Prefix: r.Prefix + r.TagPrefix, Tag: joinTags(r.Tags), Days: r.Days,
-			Markers: r.Markers, NoncurrentDays: r.NoncurrentDays, KeepNoncurrent: r.KeepNoncurrent,
+		s.Lifecycle = append(s.Lifecycle, model.Rule{Prefix: r.Prefix + r.TagPrefix, Tag: joinTags(r.Tags),
+			Days: r.Days, Markers: r.Markers, NoncurrentDays: r.NoncurrentDays, KeepNoncurrent: r.KeepNoncurrent,
 			UploadDays: r.UploadDays})
 	}
 	return s

@@ -1,5 +1,7 @@
 // Package driver sends generated steps to a cluster as HTTP requests, and records them in the terms of the reference
 // model. It runs in the simulator and in real time; a [Cluster] supplies the difference.
+//
+// This package is not public API, and may change at any time.
 package driver
 
 import (

@@ -176,7 +176,8 @@ func (d *Driver) rewriteSettings(b *bucket) error {
 	if reported.Settings.Versioning == model.Suspended {
 		versioning = model.Suspended
 	}
-	requests = append(requests, model.Request{Kind: model.PutVersioning, Settings: model.Settings{Versioning: versioning}})
+	requests = append(requests,
+		model.Request{Kind: model.PutVersioning, Settings: model.Settings{Versioning: versioning}})
 	for _, r := range requests {
 		r.Bucket = b.name
 		if _, ok := d.ask(d.insist, r); !ok {

@@ -238,9 +238,9 @@ func changeLifecycle(l *lane) {
 
 func (g *generator) drawRules() (rules []model.Rule) {
 	for range 1 + g.IntN(2) {
-		rule := pick(g, model.Rule{Days: 1}, model.Rule{Days: 1, Tag: "kind=old"}, model.Rule{Days: 2, NoncurrentDays: 1},
-			model.Rule{NoncurrentDays: 1, Markers: true}, model.Rule{NoncurrentDays: 1, KeepNoncurrent: 1},
-			model.Rule{UploadDays: 1})
+		rule := pick(g, model.Rule{Days: 1}, model.Rule{Days: 1, Tag: "kind=old"}, model.Rule{UploadDays: 1},
+			model.Rule{Days: 2, NoncurrentDays: 1}, model.Rule{NoncurrentDays: 1, Markers: true},
+			model.Rule{NoncurrentDays: 1, KeepNoncurrent: 1})
 		rule.Prefix = expiringPrefix
 		rules = append(rules, rule)
 	}

@@ -3,6 +3,8 @@
 //
 // A step is plain data, and does not depend on the others, so that a failing list can be shrunk. It therefore names a
 // version, an ETag or an upload only by its rank among those that the clients have seen when the step runs.
+//
+// This package is not public API, and may change at any time.
 package generator
 
 import (
