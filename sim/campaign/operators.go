@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"granary/sim/fault"
+	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 
@@ -21,6 +22,8 @@ const (
 	expeditedGCAge = 3 * time.Minute
 	// dropWaitMax is the time for which an operator waits for a drained node to drop its rows.
 	dropWaitMax = 20 * time.Second
+	// firstRoundTime is the time after which a GC round has usually closed the timestamps of a plan's first requests.
+	firstRoundTime = 15 * time.Second
 )
 
 // Operators holds the settings of a cluster that operator steps need.
@@ -43,12 +46,16 @@ func (x Operators) applyTo(o *world.Options) {
 func (p *Plan) drawOperatorPlan(stream func(uint64) *rand.Rand) {
 	r := stream(operatorsStream)
 	p.drawSmallCluster(r, stream)
-	p.Config.Webhook = r.IntN(3) == 0
+	p.Config.Webhook, p.Config.TinyLimits = r.IntN(3) == 0, r.IntN(4) > 0
 
 	w := drawWorkloadSet(r, 60)
 	w.blocks = w.objects && r.IntN(4) > 0
+	if p.Config.Replicas == 1 && r.IntN(2) == 0 { // K2V items would be on every node, so that none could be restored
+		w.objects, w.blocks, w.items = true, true, false
+	}
 	p.drawFocusedOps(stream(4), w)
 	p.drawDisturbances(stream(disturbanceStream))
+	p.drawStalledUpload(r)
 }
 
 // drawSmallCluster draws one to three replicas on one to five nodes, and the timings of a short run.
@@ -75,6 +82,19 @@ func (p *Plan) drawSmallCluster(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	c.ClientTimeout = pick(r, []time.Duration{0, 3 * time.Second})
 }
 
+// drawStalledUpload adds an upload of two blocks if the plan pauses a migration. It begins with the plan, so that
+// garbage collection can overtake it, and ends during the pause.
+func (p *Plan) drawStalledUpload(r *rand.Rand) {
+	i := slices.IndexFunc(p.Faults, func(e fault.Event) bool { return e.Kind == fault.PauseRebalance })
+	if i < 0 {
+		return
+	}
+	end := p.Faults[i].At + p.Faults[i].For*3/4
+	p.Ops = append(p.Ops, workload.Op{ID: largeOpID, Client: newWorkloadPlan(p.Ops).Clients,
+		Node: r.IntN(len(p.Config.Nodes)), Kind: workload.Put, Key: "stalled", Size: 1<<20 + 1<<10, Signed: "none",
+		Stall: end})
+}
+
 // drawDisturbances draws Faults for the cluster and the Span of p.Config, which must be set. As in other focused plans,
 // it uses only a few kinds of fault and of operator step.
 //
@@ -93,13 +113,15 @@ func (p *Plan) drawDisturbances(r *rand.Rand) {
 	if r.IntN(4) > 0 {
 		d.drawFaults()
 	}
-	if r.IntN(3) == 0 && len(d.c.Nodes) > 1 {
+	restores := r.IntN(3) == 0 && len(d.storage) > 1
+	if restores {
 		d.drawRestores()
 	}
 	if r.IntN(3) == 0 {
 		d.drawOfflineDisks()
 	}
-	if r.IntN(3) > 0 && len(d.c.Nodes) > d.replicas {
+	// A layout change would usually prevent the restore of a single replica.
+	if r.IntN(4) > 0 && len(d.c.Nodes) > d.replicas && !(restores && d.replicas == 1) {
 		d.drawLayoutChanges()
 	}
 	if r.IntN(2) == 0 {
@@ -188,12 +210,15 @@ func (d *disturbanceDrawer) drawOfflineDisks() {
 
 // drawLayoutChanges draws one or two layout changes, and reverts most of them.
 func (d *disturbanceDrawer) drawLayoutChanges() {
-	at := d.c.Span/8 + d.drawUpTo(d.c.Span/2)
+	at := d.c.Span/8 + d.drawUpTo(d.c.Span*5/8)
 	for n := 0; n < 2 && at < d.c.Span; n++ {
 		before, staging := slices.Clone(d.storage), 200*time.Millisecond+d.drawUpTo(time.Second)
 		shrunk := d.drawLayoutChange(at, staging)
 		if d.c.Operators.SecondDisk && d.r.IntN(2) == 0 {
 			d.add(fault.Event{At: at, Kind: fault.OfflineDisk, On: shrunk, For: d.drawUpTo(d.c.Span)})
+		}
+		if d.r.IntN(8) == 0 || at > firstRoundTime && d.r.IntN(2) == 0 {
+			d.drawMigrationPause(at, shrunk)
 		}
 
 		// The reversal comes while the change is staged, at any time of the migration or after it, or in the drop.
@@ -239,6 +264,17 @@ func (d *disturbanceDrawer) drawLayoutChange(at, staging time.Duration) (shrunk 
 		assign(shrunk, smallGiB)
 	}
 	return shrunk
+}
+
+// drawMigrationPause keeps the nodes that gain partitions from copying them for a while, as if they had many others to
+// copy first.
+func (d *disturbanceDrawer) drawMigrationPause(at time.Duration, shrunk string) {
+	length := 2*time.Second + d.drawUpTo(d.c.Span-at)
+	for _, node := range d.storage {
+		if node != shrunk {
+			d.add(fault.Event{At: at, Kind: fault.PauseRebalance, On: node, For: length})
+		}
+	}
 }
 
 // drawRepairPauses pauses anti-entropy on one node or on all, in half of the plans until they heal.

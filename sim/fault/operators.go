@@ -10,6 +10,7 @@ const (
 	RestoreSnapshot Kind = "restore"
 	OfflineDisk     Kind = "offline-disk"
 	PauseRepair     Kind = "pause-repair"
+	PauseRebalance  Kind = "pause-rebalance"
 	FinishUpgrade   Kind = "finish-upgrade"
 )
 
@@ -24,6 +25,8 @@ var operatorSteps = []KindInfo{
 	{Kind: OfflineDisk, Description: "one of a machine's several disks is offline, and returns intact without a " +
 		"restart", NeedsExtension: true},
 	{Kind: PauseRepair, Description: "an operator pauses a node's anti-entropy", NeedsExtension: true},
+	{Kind: PauseRebalance, Description: "an operator pauses the job that copies and drops a node's partitions",
+		NeedsExtension: true},
 	{Kind: FinishUpgrade, Description: "an operator raises the cluster's feature level", target: wholeCluster,
 		NeedsExtension: true},
 }

@@ -38,9 +38,10 @@ func (f *Faults) beginOperatorStep(e fault.Event, m *Machine, r *rand.Rand) {
 		f.snapshots[e] = snapshotOf(m)
 	case fault.OfflineDisk:
 		m.disconnectLastDisk()
-	case fault.PauseRepair:
+	case fault.PauseRepair, fault.PauseRebalance:
+		job := map[fault.Kind]string{fault.PauseRepair: repair.AntiEntropyJob, fault.PauseRebalance: rebalance.JobName}
 		f.startOperatorTask(func(ctx context.Context) {
-			f.pauseJobWhile(ctx, m, repair.AntiEntropyJob, func() bool { return f.IsActive(e.Kind, e.On) })
+			f.pauseJobWhile(ctx, m, job[e.Kind], func() bool { return f.IsActive(e.Kind, e.On) })
 		})
 	case fault.FinishUpgrade:
 		f.startOperatorTask(func(ctx context.Context) { f.finishUpgrade(ctx, e, r) })

@@ -120,6 +120,7 @@ func (r *Repairer) CheckUploadAge(ctx context.Context, pk []byte, began hlc.Stam
 		return fmt.Errorf("%w: the closed timestamp of prefix %04x is unknown: %v", migration.ErrSyncing, prefix, err)
 	}
 	if began <= closed {
+		r.env.Sometimes("a new replica refused a late upload", true)
 		return fmt.Errorf("%w: the upload began before the closed timestamp %v", migration.ErrSyncing, closed)
 	}
 	return nil
