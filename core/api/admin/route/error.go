@@ -182,6 +182,9 @@ func ToError(err error) *Error {
 		return &Error{Status: http.StatusTooManyRequests, Code: "slow_down", Message: err.Error()}
 	}
 	for _, k := range errorKinds {
+		if k.kind == rpc.ErrIdentity && errors.Is(err, quorum.ErrUnavailable) {
+			continue // another node answers at the address of a replica, which has nothing to do with a join token
+		}
 		if errors.Is(err, k.kind) {
 			return &Error{Status: k.status, Code: k.code, Message: err.Error(), Hint: k.hint}
 		}
