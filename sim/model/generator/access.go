@@ -33,7 +33,7 @@ func (l *lane) createGuest(guest string) {
 	l.emit(Step{Kind: model.ImportKey, Access: model.Access{Guest: guest}})
 }
 
-// replaceGuest deletes a guest while its access changes, and usually creates another with the same name.
+// replaceGuest deletes a guest while it is granted access, and usually creates another with the same name.
 func replaceGuest(l *lane) {
 	l.inviteGuests()
 	guest := l.guest()
@@ -42,9 +42,8 @@ func replaceGuest(l *lane) {
 		deletion.Kind = model.DeleteUser
 	}
 
-	for range 1 + l.IntN(2) {
-		l.changeGrant(guest)
-	}
+	l.changeGrant(guest)
+	l.emit(Step{Kind: model.Allow, Access: model.Access{Add: l.drawGrant(guest)}})
 	l.race(func(l *lane) { l.emit(deletion) })
 	if l.oneIn(3) {
 		l.race(func(l *lane) { l.changeGrant(l.guest()) })
@@ -67,7 +66,14 @@ func changeAccess(l *lane) {
 
 // changeGrant allows or denies a guest the bucket, a prefix, or the deletion of versions.
 func (l *lane) changeGrant(guest string) {
-	var entries []model.Entry
+	if l.oneIn(3) {
+		l.addOrRemove(model.Deny, model.Allow, model.Entry{Section: model.Bans, Guest: guest})
+	} else {
+		l.addOrRemove(model.Allow, model.Deny, l.drawGrant(guest)...)
+	}
+}
+
+func (l *lane) drawGrant(guest string) (entries []model.Entry) {
 	e := model.Entry{Section: model.Grants, Guest: guest}
 	if !l.oneIn(3) {
 		e.Section, e.Name = model.PrefixGrants, l.prefix()
@@ -76,12 +82,7 @@ func (l *lane) changeGrant(guest string) {
 		[]model.Action{model.Read, model.Write}) {
 		entries = append(entries, e)
 	}
-
-	add, remove := model.Allow, model.Deny
-	if l.oneIn(4) {
-		entries, add, remove = []model.Entry{{Section: model.Bans, Guest: guest}}, model.Deny, model.Allow
-	}
-	l.addOrRemove(add, remove, entries...)
+	return entries
 }
 
 func (l *lane) addOrRemove(add, remove model.Kind, entries ...model.Entry) {
