@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -19,8 +20,10 @@ func (r *Request) Refusal(has Query) (code string) {
 		return codeIf(GuestEntry(a.Guest).Section == Users && !has(GuestEntry(a.Guest).is), NoSuchGuest)
 	case DeleteKey, DeleteUser:
 		return codeIf(!has(GuestEntry(a.Guest).is), NoSuchGuest)
+	case SetPolicy, PutPolicy:
+		return cmp.Or(r.checkPublicBlock(has), r.checkNames(has))
 	}
-	return r.checkEdit(has)
+	return cmp.Or(r.checkNames(has), r.checkPublicBlock(has))
 }
 
 func codeIf(refused bool, code string) string {
@@ -30,9 +33,9 @@ func codeIf(refused bool, code string) string {
 	return ""
 }
 
-func (r *Request) checkEdit(has Query) (code string) {
-	entries := slices.Concat(r.Access.Add, r.Access.Remove)
-	for _, named := range entries {
+// checkNames requires that the guests and the rules that a request names exist.
+func (r *Request) checkNames(has Query) (code string) {
+	for _, named := range slices.Concat(r.Access.Add, r.Access.Remove) {
 		removed := slices.Contains(r.Access.Remove, named)
 		sameRule := func(e Entry) bool {
 			return e.Section == named.Section && e.Guest == named.Guest && e.Name == named.Name
@@ -50,8 +53,12 @@ func (r *Request) checkEdit(has Query) (code string) {
 			return NoSuchGuest
 		}
 	}
+	return ""
+}
 
-	// Most commands edit the policy, which must not be public afterwards if the block forbids that.
+// checkPublicBlock refuses any edit of the policy that leaves it public, if the block forbids that.
+func (r *Request) checkPublicBlock(has Query) (code string) {
+	entries := slices.Concat(r.Access.Add, r.Access.Remove)
 	editsPolicy := r.Kind == SetPolicy || r.Kind == PutPolicy || slices.ContainsFunc(entries, Entry.inPolicy)
 	staysPublic := func(e Entry) bool { return e.isPublic() && !r.Removes(e) }
 	blocks := func(e Entry) bool {
