@@ -51,6 +51,10 @@ func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
 	if r.IntN(3) == 0 {
 		c.Level = check.Monotonic
 	}
+	if r.IntN(4) == 0 { // on a LAN, a client's next request can overtake the replication of a write
+		c.Delay = time.Duration(100+r.IntN(400)) * time.Microsecond
+		c.Jitter = time.Duration(r.Int64N(int64(c.Delay)))
+	}
 }
 
 func (p *Plan) drawSteps(r *rand.Rand, n int, sequential bool) {
@@ -73,9 +77,10 @@ func (sim *simulation) runModel() error {
 	if err != nil {
 		return fmt.Errorf("create an access key: %w", err)
 	}
-	*sim.Model = checker.History{Monotonic: c.Level != "", Day: shortDay.Duration(),
+	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
 		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify}
 	clients := sim.w.NewClients()
+	clients.Delay = min(clients.Delay, c.Delay)
 	d := driver.New(clients, owner, sim.Model)
 	runPhase := func(phase func()) error {
 		return sim.w.Do(2*phaseTimeout, func(context.Context) error { phase(); return nil })

@@ -5,6 +5,7 @@
 // The state is a [Bucket], and [Bucket.Step] executes one atomic step of a [Request]. Most requests have a single step.
 // The others are listed by [Kind.Steps], and in docs/reference/consistency.md; other requests may run between their
 // steps, and an interruption may end them after any step. States are values: a step returns a new one.
+// The K2V items of a bucket do not depend on its objects or on each other, so each is an [Item] of its own.
 //
 // Who may access the bucket, and its settings that do not affect objects, are a separate state: a [Config].
 // [Request.Refusal] decides whether a request for it succeeds, and [Config.With] applies it.

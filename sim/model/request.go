@@ -78,6 +78,9 @@ type Request struct {
 
 	Settings Settings // only the setting that the request changes
 	Access   Access
+
+	Value string // the data that is written to an item
+	Token string // a causality token, unless it is sent as IfMatch
 }
 
 // Response is the part of a response that the model determines.
@@ -89,12 +92,17 @@ type Response struct {
 	Parts    []Part
 	Settings Settings // only the setting that was requested
 	Config   Config   // without the guests, if the response shows it
+
+	Values []string // the data of an item's values, sorted
+	Token  string   // is opaque, and not compared
+	Index  []IndexEntry
 }
 
 // Equal reports whether two responses are the same.
 func (r *Response) Equal(o *Response) bool {
 	return r.Error == o.Error && r.Version == o.Version && slices.Equal(r.Versions, o.Versions) &&
-		r.Latest == o.Latest && slices.Equal(r.Parts, o.Parts) && r.Settings.Equal(o.Settings)
+		r.Latest == o.Latest && slices.Equal(r.Parts, o.Parts) && r.Settings.Equal(o.Settings) &&
+		slices.Equal(r.Values, o.Values) && slices.Equal(r.Index, o.Index)
 }
 
 // Error codes.

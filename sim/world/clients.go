@@ -23,13 +23,15 @@ type Clients struct {
 	started time.Duration
 	// Timeout is the time after which a client abandons a request.
 	Timeout time.Duration
+	// Delay is the one-way latency between a client and a node.
+	Delay time.Duration
 	// Silent makes a client wait for its timeout, instead of seeing a reset, when its node is killed.
 	Silent bool
 }
 
 // NewClients returns clients whose run starts now.
 func (w *World) NewClients() *Clients {
-	return &Clients{w: w, started: w.Sched.Now(), Timeout: 30 * time.Second}
+	return &Clients{w: w, started: w.Sched.Now(), Timeout: 30 * time.Second, Delay: time.Millisecond}
 }
 
 // CreateOwner creates the access key with which a driver creates and uses its buckets. It runs the simulation until the
@@ -73,7 +75,7 @@ func (c *Clients) Send(m driver.Message) (driver.Reply, error) {
 		return driver.Reply{}, driver.ErrNotSent
 	}
 	client := wire.S3Client{Host: "sim",
-		Client: wire.Client{Sched: c.w.Sched, Env: c.w.Env, Link: wire.Link{Delay: time.Millisecond, Silent: c.Silent}},
+		Client: wire.Client{Sched: c.w.Sched, Env: c.w.Env, Link: wire.Link{Delay: c.Delay, Silent: c.Silent}},
 		Signer: auth.Signer{Key: auth.KeyID(m.Key.ID), Secret: auth.Secret(m.Key.Secret), Region: Region,
 			Service: string(m.API), PathTwice: m.API == driver.K2V}}
 

@@ -11,6 +11,7 @@
 //   - access.go: the same holds for each grant and guest, and an interrupted change may come and go.
 //   - relax.go: reads at the default level, internal retries, late writes and listings that are not snapshots.
 //   - expiration.go: lifecycle rules act at a time of their own choosing.
+//   - itembounds.go: K2V items, whose plain writes need no order, and their retried values and polls.
 //
 // None of them applies to the state at rest, which must be exactly one that the model can reach.
 //
@@ -52,6 +53,7 @@ func Check(h *History) Result {
 		b.checkAvailability()
 		b.checkSettings()
 		b.checkConfig()
+		b.checkItems()
 		b.checkFolders()
 	}
 	return r
@@ -65,6 +67,7 @@ type bucketHistory struct {
 	all       []*Operation
 	ops       []*Operation // all but the refused ones
 	bucketOps []*Operation // those of ops that create or delete the bucket, or concern its Settings
+	items     []*itemHistory
 }
 
 // record adds the verdict of a search to the result. subject is the Key of the violation.
@@ -126,7 +129,7 @@ func (b *bucketHistory) checkFolders() {
 		}
 		writes := func(o *Operation) bool { return o.changesVersions(o.Key) && op.overlaps(o) }
 		explains := func(f *folderHistory) bool { return f.ops[0].Call <= op.Return && !f.check(op).illegal }
-		if !slices.ContainsFunc(b.ops, writes) && !slices.ContainsFunc(folders, explains) {
+		if !slices.ContainsFunc(b.ops, writes) && !b.mayHaveItems(op) && !slices.ContainsFunc(folders, explains) {
 			b.report(Disagrees, b.name, op)
 		}
 	}

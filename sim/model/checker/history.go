@@ -41,6 +41,9 @@ type Operation struct {
 	Response   model.Response // Error also gives the reason for the outcomes Unknown and Refused
 	// AtRest is set if all faults had ended, and the cluster had finished all earlier work.
 	AtRest bool
+	// Basis is the operation on the same item that returned the request's causality token or, in a PollRange, the
+	// client's previous poll.
+	Basis *Operation
 }
 
 // History is the record of a run. It is not safe for concurrent use.
@@ -51,6 +54,8 @@ type History struct {
 	Revision int
 	// Monotonic is set if all requests used the consistency level monotonic.
 	Monotonic bool
+	// Replicas is the replication factor.
+	Replicas int
 	// Day is the length of a day for lifecycle rules.
 	Day time.Duration
 	// ClockError bounds the error of the nodes' clocks.

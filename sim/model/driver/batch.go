@@ -160,9 +160,10 @@ func (d *Driver) deleteObjects(id, node int, requests []model.Request) (answered
 	return answered
 }
 
-// emptyBucket deletes all versions that a listing shows, as "aws s3 rb --force" would.
+// emptyBucket deletes all items, and all versions that a listing shows, as "aws s3 rb --force" would.
 func (d *Driver) emptyBucket(id, node int, b *bucket) (answered bool) {
 	listed, answered := d.list(id, node, b, model.ListVersions, "", 0)
+	answered = d.deleteAllItems(id, node, b) && answered
 	var deletions []model.Request
 	for _, op := range listed {
 		for _, v := range op.Response.Versions {

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"cmp"
+	"encoding/json"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ func (d *Driver) exchange(id, node int, m Message) (reply Reply, outcome checker
 	}
 	if m.Method != http.MethodGet || reply.Status >= 300 {
 		if xml.Unmarshal(reply.Body, &document) == nil && document.XMLName.Local == "Error" {
+			code = document.Code
+		} else if m.API == K2V && reply.Status >= 400 && json.Unmarshal(reply.Body, &document) == nil {
 			code = document.Code
 		} else if reply.Status >= 400 {
 			code = http.StatusText(reply.Status)

@@ -129,7 +129,7 @@ func (d *Driver) runLane(steps []generator.Step, lane int, stop func() bool) {
 			continue
 		}
 		task := d.cluster.Go(func() { d.sendWithRetries(send, s.Node, s.Retries) })
-		if s.Stall > 0 {
+		if s.Stall > 0 || s.Wait > 0 {
 			background = append(background, task)
 		} else {
 			burst = append(burst, task)
@@ -173,6 +173,9 @@ func (d *Driver) prepare(s generator.Step) attempt {
 	if s.Kind.ConcernsConfig() {
 		r := model.Request{Kind: s.Kind, Bucket: s.Bucket, Access: s.Access}
 		return func(node int) bool { return d.sendConfigRequest(s.ID, node, r) }
+	}
+	if checker.IsItemRequest(s.Kind) {
+		return d.prepareItems(b, s)
 	}
 	switch s.Kind {
 	case generator.DeleteObjects:

@@ -18,6 +18,8 @@ import (
 type bucket struct {
 	name string
 	keys []*key // in the order of their first use
+
+	partitions []*partition // of K2V
 }
 
 // key is what the clients have seen of a key. The lists end with the latest.

@@ -114,8 +114,8 @@ func (d *Driver) askForListing(p persistence, b *bucket, kind model.Kind) (ops [
 	return ops, answered
 }
 
-// readBucket reads the settings, the listings, every key, every version with its tags, and every upload. It stops at
-// the first request that is not answered.
+// readBucket reads the settings, the listings, every key, every version with its tags, every upload and every item.
+// It stops at the first request that is not answered.
 func (d *Driver) readBucket(b *bucket, p persistence) (answered bool) {
 	var listed []*checker.Operation
 	for _, kind := range []model.Kind{model.ListObjects, model.ListVersions} {
@@ -152,7 +152,7 @@ func (d *Driver) readBucket(b *bucket, p persistence) (answered bool) {
 		}))
 	}
 	waitAll(tasks)
-	return answered
+	return answered && d.readItems(b, p)
 }
 
 // rewriteSettings creates the bucket if it is missing, writes a key twice to show whether versions are kept as the

@@ -19,6 +19,10 @@ type feature struct {
 
 var features = []feature{
 	{percent: 100, actions: []action{put, put, get}},
+	{percent: 25, actions: []action{insertItem, writeItemTwice, mergeItem, deleteItem, readItem}},
+	{percent: 15, actions: []action{writeItemIf, writeItemIf, writeItemIf, insertItem}},
+	{percent: 15, actions: []action{insertBatch, insertBatch, readBatch, deleteBatch}},
+	{percent: 20, actions: []action{pollRange, pollRange, pollItem, writeItemTwice, writeItemTwice, mergeItem}},
 	{percent: 60, actions: []action{deleteByKey}},
 	{percent: 50, actions: []action{list, listVersions}},
 	{percent: 50, actions: []action{getVersion, deleteVersion}},
@@ -251,12 +255,13 @@ func (g *generator) drawRules() (rules []model.Rule) {
 func replaceBucket(l *lane) {
 	l.emit(Step{Kind: EmptyBucket})
 	deletion := func(l *lane) { l.emit(Step{Kind: model.DeleteBucket}) }
+	write := pick[action](l.generator, put, put, insertItem)
 	if l.oneIn(2) {
-		put(l)
+		write(l)
 		l.race(deletion)
 	} else {
 		deletion(l)
-		l.race(put)
+		l.race(write)
 	}
 	l.emit(Step{Kind: model.CreateBucket,
 		Settings: model.Settings{ObjectLock: model.ObjectLock{Enabled: l.bucket.locks && l.oneIn(2)}}})

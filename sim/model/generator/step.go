@@ -17,7 +17,7 @@ import (
 const (
 	// DeleteObjects deletes Key and Source in one request.
 	DeleteObjects model.Kind = "DeleteObjects"
-	// EmptyBucket lists all versions in the bucket, and deletes them.
+	// EmptyBucket lists all versions in the bucket, and deletes them and all items.
 	EmptyBucket model.Kind = "EmptyBucket"
 )
 
@@ -60,6 +60,13 @@ type Step struct {
 	Page     int            `json:"page,omitempty"` // entries per page of a listing; 0 means the default
 	Settings model.Settings `json:"settings,omitzero"`
 	Access   model.Access   `json:"access,omitzero"`
+
+	// Token selects a causality token of an item by its rank. Match selects one for If-Match.
+	Token int `json:"token,omitempty"`
+	// Reverse makes a search run from Key down to the first item. Other ranges run from Key to the last.
+	Reverse bool `json:"reverse,omitempty"`
+	// Wait is the time for which a client polls, while its lane goes on.
+	Wait time.Duration `json:"wait,omitempty"`
 
 	// Stall is the time for which the client pauses in the middle of the body.
 	Stall time.Duration `json:"stall,omitempty"`
