@@ -82,6 +82,7 @@ func (sim *simulation) runModel() error {
 	clients := sim.w.NewClients()
 	clients.Delay = min(clients.Delay, c.Delay)
 	d := driver.New(clients, owner, sim.Model)
+	d.WebhookURL = sim.serveModelWebhook()
 	runPhase := func(phase func()) error {
 		return sim.w.Do(2*phaseTimeout, func(context.Context) error { phase(); return nil })
 	}
@@ -139,6 +140,17 @@ func (sim *simulation) heldVersions() func() []world.HeldVersion {
 	}
 }
 
+// serveModelWebhook starts a flaky webhook that records events in the history, and returns its URL.
+func (sim *simulation) serveModelWebhook() string {
+	sim.Model.Events = check.EventLog{}
+	sim.Model.LosesReplicas = slices.ContainsFunc(sim.plan.Faults, func(e fault.Event) bool {
+		return destroysRows[e.Kind] || e.Kind == fault.RestoreSnapshot || e.Kind == fault.LayoutChange
+	})
+	sim.webhook = flakyWebhook{random: sim.w.Sched.Rand("webhook"), events: sim.Model.Events}
+	sim.w.Outside[privateWebhookHost] = &sim.webhook
+	return "http://" + privateWebhookHost + "/"
+}
+
 // workloadGrace is the time after the faults have healed in which lanes that were held up may still start steps.
 const workloadGrace = 10 * time.Second
 
@@ -158,6 +170,7 @@ func (p *Plan) clockErrorMax() (worst time.Duration) {
 
 // settleModel ends the faults, and checks the replicas before any read can repair them.
 func (sim *simulation) settleModel(held func() []world.HeldVersion) error {
+	sim.webhook.healed = true
 	if err := sim.healAll(); err != nil {
 		return err
 	}

@@ -32,11 +32,15 @@ type Settings struct {
 	Versioning Versioning `json:"versioning,omitempty"`
 	ObjectLock ObjectLock `json:"lock,omitzero"`
 	Lifecycle  []Rule     `json:"lifecycle,omitempty"`
+	// Place is set for a bucket that an operator has created as a place. Only a place can have a Trash.
+	Place bool `json:"place,omitempty"`
+	Trash bool `json:"trash,omitempty"`
 }
 
 // Equal reports whether all settings are the same.
 func (s Settings) Equal(o Settings) bool {
-	return s.Versioning == o.Versioning && s.ObjectLock == o.ObjectLock && slices.Equal(s.Lifecycle, o.Lifecycle)
+	return s.Versioning == o.Versioning && s.ObjectLock == o.ObjectLock && slices.Equal(s.Lifecycle, o.Lifecycle) &&
+		s.Place == o.Place && s.Trash == o.Trash
 }
 
 // ObjectLock is the object lock configuration of a bucket.
@@ -48,12 +52,18 @@ type ObjectLock struct {
 }
 
 func (x *execution) createBucket() *Response {
+	if x.Place {
+		return fail(BucketTaken)
+	}
 	if x.Exists {
 		return fail(BucketExists)
 	}
 	x.Bucket = Bucket{Exists: true}
 	if x.r.Settings.ObjectLock.Enabled {
 		x.Versioning, x.ObjectLock.Enabled = Enabled, true
+	}
+	if x.r.Settings.Place {
+		x.Versioning, x.Place, x.Trash = Enabled, true, true
 	}
 	return &Response{}
 }
@@ -89,7 +99,7 @@ func (x *execution) getSetting() *Response {
 	var s Settings
 	switch x.r.Kind {
 	case GetVersioning:
-		s.Versioning = x.Versioning
+		s.Versioning, s.Trash = x.Versioning, x.Trash
 	case GetObjectLock:
 		s.ObjectLock = x.ObjectLock
 	case GetLifecycle:

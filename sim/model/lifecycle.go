@@ -37,7 +37,7 @@ type Expiration struct {
 // day is the length of a day. The guide rounds these times up to midnight, which only makes them later.
 func (b Bucket) Expirations(key string, day time.Duration) (all []Expiration) {
 	versions := b.VersionsOf(key)
-	for _, rule := range b.Lifecycle {
+	for _, rule := range b.Rules() {
 		for i, v := range versions {
 			e := Expiration{Version: v}
 			switch {

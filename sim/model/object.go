@@ -114,6 +114,9 @@ func (x *execution) moveObject() *Response {
 		return nil
 	case 1:
 		return x.writeMoveTarget()
+	case 3:
+		x.dropMovedVersion()
+		return writeResponse(x.p.Written, "")
 	}
 
 	// Tags and locks that were set meanwhile stay with the version, if the bucket keeps it.
@@ -127,6 +130,9 @@ func (x *execution) moveObject() *Response {
 	}
 	x.env.NewID = x.env.MarkerID
 	x.hide(source.Key)
+	if x.Trash {
+		return nil
+	}
 	return writeResponse(x.p.Written, "")
 }
 

@@ -41,15 +41,19 @@ const (
 	ListParts      Kind = "ListParts"
 )
 
-// Steps returns the number of atomic steps in a successful request.
+// Steps returns the greatest number of atomic steps in a request.
 func (k Kind) Steps() int {
 	switch k {
 	case CopyObject, UploadPartCopy: // read the source; write the target
 		return 2
 	case PutTagging, PutRetention, PutLegalHold: // find the version; change it
 		return 2
-	case MoveObject: // read the source; write the target; delete the source
+	case MoveObject: // read the source; write the target; delete the source; with a trash, delete its version
+		return 4
+	case RestoreFromTrash: // delete the markers above the version, or else read it; write a copy; delete the version
 		return 3
+	case EmptyTrash: // delete the noncurrent versions; delete a marker that hides nothing
+		return 2
 	case CompleteUpload: // read the parts; write the object; end the upload
 		return 3
 	}
@@ -67,7 +71,7 @@ type Request struct {
 
 	Content     Content // of the new object or part
 	IfMatch     string  // an ETag
-	IfNoneMatch bool    // If-None-Match: *
+	IfNoneMatch bool    // If-None-Match: *, or a restore that must not replace a file
 	Tags        string  // as in the header x-amz-tagging; a copy without tags keeps those of its source
 	Lock        Lock
 	Bypass      bool // x-amz-bypass-governance-retention
@@ -110,6 +114,7 @@ const (
 	AccessDenied       = "AccessDenied"
 	BucketExists       = "BucketAlreadyOwnedByYou"
 	BucketNotEmpty     = "BucketNotEmpty"
+	BucketTaken        = "BucketAlreadyExists"
 	Conflict           = "ConditionalRequestConflict"
 	EntityTooSmall     = "EntityTooSmall"
 	InvalidArgument    = "InvalidArgument"
@@ -131,6 +136,8 @@ type Env struct {
 	NewID   string        // the ID of a new version or upload
 	// MarkerID is the ID of the delete marker that a move leaves at its source.
 	MarkerID string
+	// RestoresByCopy makes RestoreFromTrash treat a deleted file like a replaced one, as it does below many markers.
+	RestoresByCopy bool
 }
 
 // Progress is what a request remembers between two of its steps. The zero value precedes the first.
@@ -175,6 +182,9 @@ func (x *execution) step() *Response {
 	if !x.Exists {
 		return fail(NoSuchBucket)
 	}
+	if x.Trash && x.r.isAgainstTrash() {
+		return fail(AccessDenied)
+	}
 
 	switch x.r.Kind {
 	case DeleteBucket:
@@ -211,6 +221,14 @@ func (x *execution) step() *Response {
 		return x.abortUpload()
 	case ListParts:
 		return x.listParts()
+	case SetTrash:
+		return x.setTrash()
+	case RestoreFromTrash:
+		return x.restoreFromTrash()
+	case EmptyTrash:
+		return x.emptyTrash()
+	case SetNotification:
+		return &Response{}
 	}
 	panic("model: unknown kind of request: " + x.r.Kind)
 }

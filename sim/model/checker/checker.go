@@ -12,6 +12,8 @@
 //   - relax.go: reads at the default level, internal retries, late writes and listings that are not snapshots.
 //   - expiration.go: lifecycle rules act at a time of their own choosing.
 //   - itembounds.go: K2V items, whose plain writes need no order, and their retried values and polls.
+//   - trash.go: the requests for a trash delete one version at a time.
+//   - events.go: the cases in which an event may be missing, or out of order.
 //
 // None of them applies to the state at rest, which must be exactly one that the model can reach.
 //
@@ -19,8 +21,10 @@
 package checker
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"granary/sim/check"
 	"granary/sim/model"
@@ -47,14 +51,13 @@ type Result struct {
 func Check(h *History) Result {
 	var r Result
 	for _, ops := range groupBy(h.Ops, func(op *Operation) string { return op.Bucket }) {
-		b := &bucketHistory{History: h, result: &r, name: ops[0].Bucket, all: ops}
-		b.ops = filter(ops, func(op *Operation) bool { return op.Outcome != Refused })
-		b.bucketOps = filter(b.ops, isBucketRequest)
+		b := newBucketHistory(h, &r, ops)
 		b.checkAvailability()
 		b.checkSettings()
 		b.checkConfig()
 		b.checkItems()
 		b.checkFolders()
+		b.checkEvents()
 	}
 	return r
 }
@@ -68,6 +71,18 @@ type bucketHistory struct {
 	ops       []*Operation // all but the refused ones
 	bucketOps []*Operation // those of ops that create or delete the bucket, or concern its Settings
 	items     []*itemHistory
+	// lastReturn is the time of the last response, after which nobody can observe a change.
+	lastReturn time.Duration
+}
+
+func newBucketHistory(h *History, r *Result, ops []*Operation) *bucketHistory {
+	b := &bucketHistory{History: h, result: r, name: ops[0].Bucket, all: ops}
+	b.ops = splitByKey(filter(ops, func(op *Operation) bool { return op.Outcome != Refused }))
+	b.bucketOps = filter(b.ops, isBucketRequest)
+	for _, op := range ops {
+		b.lastReturn = max(b.lastReturn, op.Return)
+	}
+	return b
 }
 
 // record adds the verdict of a search to the result. subject is the Key of the violation.
@@ -83,7 +98,8 @@ func (b *bucketHistory) record(subject string, v verdict) {
 
 func (b *bucketHistory) report(kind check.ViolationKind, subject string, op *Operation) {
 	b.result.Violations = append(b.result.Violations,
-		check.Violation{Kind: kind, Key: subject, Op: slices.Index(b.Ops, op), By: -1, Text: fmt.Sprint(op)})
+		check.Violation{Kind: kind, Key: subject, Op: slices.Index(b.Ops, cmp.Or(op.whole, op)), By: -1,
+			Text: fmt.Sprint(op)})
 }
 
 // subjectOf returns the Key of a violation that concerns op.
@@ -137,7 +153,8 @@ func (b *bucketHistory) checkFolders() {
 
 func isBucketRequest(op *Operation) bool {
 	switch op.Kind {
-	case model.CreateBucket, model.DeleteBucket, model.PutVersioning, model.PutObjectLock, model.PutLifecycle:
+	case model.CreateBucket, model.DeleteBucket, model.PutVersioning, model.PutObjectLock, model.PutLifecycle,
+		model.SetTrash:
 		return true
 	}
 	return isSettingRead(op)
@@ -151,7 +168,7 @@ func isObjectRequest(op *Operation) bool {
 	switch op.Kind {
 	case model.PutObject, model.DeleteObject, model.CopyObject, model.MoveObject, model.PutTagging,
 		model.PutRetention, model.PutLegalHold, model.CreateUpload, model.UploadPart, model.UploadPartCopy,
-		model.CompleteUpload, model.AbortUpload:
+		model.CompleteUpload, model.AbortUpload, model.RestoreFromTrash, model.EmptyTrash:
 		return true
 	}
 	return isObjectRead(op)

@@ -71,11 +71,14 @@ func (f *folderHistory) expirationEventsOf(key string) (events []event[folderSta
 func (f *folderHistory) expire(s folderState, key string, markerIDs []string) (next []folderState) {
 	done := strings.SplitAfter(s.expired+key+"\n", "\n")
 	slices.Sort(done)
-	for _, rules := range f.possibleLifecycles(f.ops[0].Call, never) {
+	for _, rules := range f.lifecycles {
 		b := s.Bucket
 		b.Lifecycle = rules
 		for _, e := range b.Expirations(key, f.Day) {
 			due := e.Due - f.ClockError
+			if due > f.lastReturn {
+				continue
+			}
 			inForce := slices.ContainsFunc(f.possibleLifecycles(due, never),
 				func(o []model.Rule) bool { return slices.Equal(o, rules) })
 			if !inForce || !e.Hides && f.survives(e.Version) {

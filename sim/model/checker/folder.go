@@ -3,6 +3,7 @@ package checker
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/sim/model"
@@ -14,10 +15,14 @@ type folderHistory struct {
 	ops []*Operation
 	// seen has the version IDs that responses have shown, with what they have shown about them.
 	seen []model.Version
+	// lifecycles has the lists of rules that may apply from the first request on.
+	lifecycles [][]model.Rule
+	// allows, if not nil, must accept each step of the search. op is nil for the work of the store itself.
+	allows func(op *Operation, before, after folderState) bool
 }
 
 func newFolderHistory(b *bucketHistory, ops []*Operation) *folderHistory {
-	f := &folderHistory{bucketHistory: b, ops: ops}
+	f := &folderHistory{bucketHistory: b, ops: ops, lifecycles: b.possibleLifecycles(ops[0].Call, never)}
 	for _, op := range filter(ops, (*Operation).Succeeded) {
 		for _, v := range shownVersions(op) {
 			f.seen = addOnce(f.seen, v)
@@ -116,7 +121,7 @@ func (f *folderHistory) check(extra *Operation) (v verdict) {
 		for _, op := range tier.ops {
 			events = append(events, f.requestEvents(op, tier.relaxed)...)
 		}
-		if v = search(initial, append(events, f.expirationEvents()...)); v.legal() {
+		if v = search(initial, f.restrict(append(events, f.expirationEvents()...))); v.legal() {
 			break
 		}
 	}
@@ -125,6 +130,9 @@ func (f *folderHistory) check(extra *Operation) (v verdict) {
 
 // hasLeftTrace guesses whether a request with an unknown outcome was executed.
 func (f *folderHistory) hasLeftTrace(op *Operation) bool {
+	if op.Kind == model.EmptyTrash || op.Kind == model.RestoreFromTrash {
+		return f.hasChangedTrash(op)
+	}
 	if op.Kind != model.PutObject && op.Kind != model.CompleteUpload {
 		return true
 	}
@@ -167,7 +175,7 @@ func (f *folderHistory) requestEvents(op *Operation, relaxed bool) (events []eve
 		return o != op && o.Invocation == op.Invocation && o.Key == op.Key
 	})
 	if relaxed {
-		events = f.relax(r)
+		events = append(f.relax(r), f.relaxTrash(r)...)
 	}
 	for step := range op.Kind.Steps() {
 		events = append(events, event[folderState]{op, op.Call, op.end(),
@@ -261,7 +269,7 @@ func (f *folderHistory) possibleEnvs(op *Operation) (envs []model.Env) {
 	}
 
 	ids, markerIDs := []string{op.Response.Version.ID}, []string{""}
-	if op.createsVersion() && (!op.Succeeded() || ids[0] == model.Null) {
+	if op.createsVersion() && (!op.Succeeded() || ids[0] == model.Null || ids[0] == "") {
 		ids = f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
 	}
 	if op.Kind == model.MoveObject {
@@ -292,6 +300,10 @@ func (f *folderHistory) possibleIDs(key string, marker bool, writer *Operation) 
 		taken := slices.ContainsFunc(f.ops, func(o *Operation) bool {
 			sameWrite := writer != nil &&
 				(o.Invocation == writer.Invocation || o.Upload != "" && o.Upload == writer.Upload)
+			if writer != nil && writer.Succeeded() && writer.isConditional() && o.Return < writer.Call &&
+				slices.Contains(shownVersions(o), v) {
+				return !sameWrite // the version is older than the request
+			}
 			return o.createsVersion() && o.Succeeded() && o.Response.Version.ID == v.ID && !sameWrite
 		})
 		if !taken {
@@ -300,6 +312,8 @@ func (f *folderHistory) possibleIDs(key string, marker bool, writer *Operation) 
 	}
 	return ids
 }
+
+func isUnseen(id string) bool { return strings.HasPrefix(id, unseenID(nil)) }
 
 func unseenID(writer *Operation) string {
 	if writer == nil {

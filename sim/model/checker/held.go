@@ -15,13 +15,14 @@ type HeldVersion struct{ Bucket, Key, VersionID, ETag string }
 func (h *History) Held() (held []HeldVersion) {
 	for _, ops := range groupBy(h.Ops, func(op *Operation) string { return op.Bucket }) {
 		bucketOps := filter(ops, func(op *Operation) bool { return op.Key == "" && op.mayHaveEffect() })
+		inPlace := slices.ContainsFunc(bucketOps, func(op *Operation) bool { return op.Settings.Place })
 		for _, folder := range groupBy(ops, func(op *Operation) string { return Folder(op.Key) }) {
 			for _, op := range folder {
 				v := op.Response.Version
-				if !op.Succeeded() || !op.createsVersion() || op.Kind == model.DeleteObject {
+				if !op.Succeeded() || !op.createsVersion() || op.Kind == model.DeleteObject || v.ID == "" {
 					continue
 				}
-				destroys := func(o *Operation) bool { return o.mayDestroy(op) }
+				destroys := func(o *Operation) bool { return o.mayDestroy(op, inPlace) }
 				if !slices.ContainsFunc(folder, destroys) && !slices.ContainsFunc(bucketOps, destroys) {
 					held = append(held, HeldVersion{op.Bucket, op.Key, v.ID, v.ETag})
 				}
@@ -31,8 +32,9 @@ func (h *History) Held() (held []HeldVersion) {
 	return held
 }
 
-// mayDestroy reports whether op may destroy the version that write has created.
-func (op *Operation) mayDestroy(write *Operation) bool {
+// mayDestroy reports whether op may destroy the version that write has created. In a place, it is enough to make
+// the version noncurrent, because the trash may then be emptied or expire.
+func (op *Operation) mayDestroy(write *Operation, inPlace bool) bool {
 	id := write.Response.Version.ID
 	switch {
 	case op.Kind == model.PutLifecycle:
@@ -40,7 +42,7 @@ func (op *Operation) mayDestroy(write *Operation) bool {
 			func(r model.Rule) bool { return strings.HasPrefix(write.Key, r.Prefix) })
 	case op == write || !op.changesVersions(write.Key):
 		return false
-	case id == model.Null:
+	case id == model.Null || inPlace:
 		// A repeated request may acknowledge a version that has been replaced since its first attempt.
 		return op.end() >= write.Call || write.isConditional() || write.Kind == model.CompleteUpload
 	}

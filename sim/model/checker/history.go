@@ -44,6 +44,8 @@ type Operation struct {
 	// Basis is the operation on the same item that returned the request's causality token or, in a PollRange, the
 	// client's previous poll.
 	Basis *Operation
+
+	whole *Operation // the recorded operation, if this is its part for one key
 }
 
 // History is the record of a run. It is not safe for concurrent use.
@@ -62,6 +64,10 @@ type History struct {
 	ClockError time.Duration
 	// Faultless is set if no fault was injected. The store may then refuse a request only because of another one.
 	Faultless bool
+	// Events has what the buckets' webhook has received.
+	Events check.EventLog
+	// LosesReplicas is set if a node may have lost its data, or its partitions in a layout change.
+	LosesReplicas bool
 }
 
 // end returns the time by which the operation has had all of its effects.
@@ -85,7 +91,7 @@ func (op *Operation) mayHaveEffect() bool { return op.Outcome == Unknown || op.S
 // createsVersion reports whether the request adds a version or a delete marker to its key if it succeeds.
 func (op *Operation) createsVersion() bool {
 	switch op.Kind {
-	case model.PutObject, model.CopyObject, model.MoveObject, model.CompleteUpload:
+	case model.PutObject, model.CopyObject, model.MoveObject, model.CompleteUpload, model.RestoreFromTrash:
 		return true
 	}
 	return op.Kind == model.DeleteObject && op.VersionID == ""
@@ -96,11 +102,12 @@ func (op *Operation) changesVersions(key string) bool {
 	if op.Kind == model.MoveObject && op.Source == key {
 		return op.mayHaveEffect()
 	}
-	return op.Key == key && op.mayHaveEffect() && (op.createsVersion() || op.Kind == model.DeleteObject)
+	deletes := op.Kind == model.DeleteObject || op.Kind == model.EmptyTrash
+	return op.Key == key && op.mayHaveEffect() && (op.createsVersion() || deletes)
 }
 
 func (op *Operation) isConditional() bool {
-	return op.IfMatch != "" || op.IfNoneMatch || op.Kind == model.MoveObject
+	return op.IfMatch != "" || op.IfNoneMatch || op.Kind == model.MoveObject || op.Kind == model.RestoreFromTrash
 }
 
 // Folder returns the part of a key before its last slash. Copies and moves must stay within a folder, so that each

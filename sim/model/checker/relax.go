@@ -20,6 +20,10 @@ type relaxation struct {
 	// endsLate is set for a conditional completion, whose upload may stay open after the response. Source:
 	// docs/reference/consistency.md.
 	endsLate bool
+	// keepsMovedVersion is set for a rename or a restore that may fail to delete the version that it has copied.
+	keepsMovedVersion bool
+	// missesVersions is set for a request that may act on an outdated listing of the trash, and leave work undone.
+	missesVersions bool
 }
 
 // relax sets the request's relaxation, and returns its additional events.
@@ -87,7 +91,7 @@ func (r *request) writeAttempt(s folderState, ids []string) (next []folderState)
 func (r *request) transitions(s folderState, p running, settings model.Settings, env model.Env) []transition {
 	req := &r.op.Request
 	first := execute(s.Bucket, req, p.Progress, settings, env)
-	all := []transition{first}
+	all := append([]transition{first}, r.trashTransitions(s, p, first)...)
 
 	// The repeated write withdraws its earlier attempt, except in the cases that docs/how-to/versioning.md lists.
 	if p.attempt != "" && p.Written.ID == "" {
@@ -163,7 +167,7 @@ func (f *folderHistory) isExempt(op *Operation) bool {
 // the change are compared.
 func (f *folderHistory) matcher(op *Operation) func(*model.Response) bool {
 	changes := func(o *Operation) bool { return o.changesVersions(op.Key) && op.overlaps(o) }
-	expires := f.mayExpire(op.Key, op.Return)
+	expires := f.mayPurge(op)
 	if op.Response.Error != "" {
 		// S3 does not say which error takes precedence if a request is both invalid and refused by the state.
 		return func(r *model.Response) bool {

@@ -20,7 +20,7 @@ func (s settingsState) hash() uint64               { return mix(0, string(s.Vers
 // checkSettings checks the creations and deletions of the bucket, and the changes and reads of its settings. Changes
 // are linearizable. A request that changes nothing may have seen the state of SettingsDelay before.
 func (b *bucketHistory) checkSettings() {
-	var events []event[settingsState]
+	events := b.enablingEvents()
 	for _, op := range b.bucketOps {
 		reads := isSettingRead(op)
 		if op.Response.Error == model.BucketNotEmpty || reads && op.Outcome == Unknown {
@@ -32,9 +32,12 @@ func (b *bucketHistory) checkSettings() {
 			e.call -= SettingsDelay
 		}
 		e.next = func(s settingsState) []settingsState {
+			if s.refusesSuspension(op) {
+				return []settingsState{s}
+			}
 			next, response := s.Apply(&op.Request, model.Env{})
 			if op.Outcome == Unknown && next.Equal(s.Bucket) || op.Outcome != Unknown && !response.Equal(&op.Response) {
-				return nil
+				return b.applyWithStaleTrash(s, op)
 			}
 			return []settingsState{{next}}
 		}
@@ -94,11 +97,17 @@ func setting[T any](put, get model.Kind, field func(model.Settings) T) func(*Ope
 }
 
 func (b *bucketHistory) possibleVersioning(from, to time.Duration) []model.Versioning {
-	return distinct(possibleValues(b.bucketOps, from, to, setting(model.PutVersioning, model.GetVersioning,
-		func(s model.Settings) model.Versioning { return s.Versioning })))
+	valueOf := setting(model.PutVersioning, model.GetVersioning,
+		func(s model.Settings) model.Versioning { return s.Versioning })
+	return distinct(possibleValues(b.bucketOps, from, to, func(op *Operation) (model.Versioning, bool) {
+		if op.enablesTrash() {
+			return model.Enabled, op.mayHaveEffect()
+		}
+		return valueOf(op)
+	}))
 }
 
-func (b *bucketHistory) possibleLifecycles(from, to time.Duration) [][]model.Rule {
+func (b *bucketHistory) possibleConfiguredRules(from, to time.Duration) [][]model.Rule {
 	return possibleValues(b.bucketOps, from, to, setting(model.PutLifecycle, model.GetLifecycle,
 		func(s model.Settings) []model.Rule { return s.Lifecycle }))
 }
@@ -115,8 +124,10 @@ func (b *bucketHistory) possibleSettings(op *Operation) (all []model.Settings) {
 
 	for _, versioning := range b.possibleVersioning(op.Call, op.end()) {
 		for _, lock := range locks {
-			if !lock.Enabled || versioning == model.Enabled {
-				all = append(all, model.Settings{Versioning: versioning, ObjectLock: lock})
+			for _, trash := range b.possibleTrash(op.Call, op.end()) {
+				if !lock.Enabled && !trash || versioning == model.Enabled {
+					all = append(all, model.Settings{Versioning: versioning, ObjectLock: lock, Trash: trash})
+				}
 			}
 		}
 	}

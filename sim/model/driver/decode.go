@@ -149,6 +149,7 @@ func (d *Driver) decode(r *model.Request, reply Reply, code string) (response mo
 		}
 	case model.GetVersioning, model.GetObjectLock, model.GetLifecycle:
 		response.Settings = doc.settings()
+		response.Settings.Trash = reply.Header.Get("X-Granary-Trash") == "true"
 	}
 	return response
 }

@@ -70,6 +70,9 @@ type Reply struct {
 
 // Driver runs steps, and remembers what the clients have seen.
 type Driver struct {
+	// WebhookURL is the address of a server that records events in the history. Without one, no bucket gets a webhook.
+	WebhookURL string
+
 	cluster Cluster
 	owner   Credentials
 	history *checker.History
@@ -191,6 +194,8 @@ func (d *Driver) prepare(s generator.Step) attempt {
 		return func(node int) bool { return d.deleteObjects(s.ID, node, requests) }
 	case generator.EmptyBucket:
 		return func(node int) bool { return d.emptyBucket(s.ID, node, b) }
+	case generator.CreatePlace, model.SetTrash, model.RestoreFromTrash, model.EmptyTrash, model.SetNotification:
+		return d.prepareAsOperator(s)
 	case model.ListObjects, model.ListVersions:
 		b.key(s.Key)
 		return func(node int) bool {

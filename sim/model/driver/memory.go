@@ -20,6 +20,8 @@ type bucket struct {
 	keys []*key // in the order of their first use
 
 	partitions []*partition // of K2V
+	// place is set if the bucket was first created as a place, and awaitsTrash if Verify waits for its trash to expire.
+	place, awaitsTrash bool
 }
 
 // key is what the clients have seen of a key. The lists end with the latest.

@@ -1,7 +1,10 @@
 package driver
 
 import (
+	"encoding/xml"
 	"fmt"
+	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -35,6 +38,9 @@ func (d *Driver) Verify() error {
 	if err := d.forEachBucket(d.rewriteSettings); err != nil {
 		return err
 	}
+	if err := d.forEachBucket(d.settleTrash); err != nil {
+		return err
+	}
 	d.cluster.Sleep(checker.SettingsDelay + time.Second)
 	if err := d.forEachBucket(d.awaitExpiration); err != nil {
 		return err
@@ -42,12 +48,16 @@ func (d *Driver) Verify() error {
 
 	d.atRest = true
 	defer func() { d.atRest = false }()
-	return d.forEachBucket(func(b *bucket) error {
+	err := d.forEachBucket(func(b *bucket) error {
 		if !d.readBucket(b, d.insist) || !d.probeAll(b) {
 			return d.unanswered(b)
 		}
 		return nil
 	})
+	if err == nil {
+		d.awaitEvents()
+	}
+	return err
 }
 
 // forEachBucket runs f for all buckets at once, and returns one of its errors.
@@ -81,7 +91,7 @@ func (d *Driver) unanswered(b *bucket) error {
 			return fmt.Errorf("no answer for %v after all faults had ended: %v", patience, op)
 		}
 	}
-	return nil
+	return fmt.Errorf("no answer about %s for %v after all faults had ended", b.name, patience)
 }
 
 // newID returns the invocation of a request that is not a step.
@@ -195,7 +205,11 @@ func (d *Driver) awaitExpiration(b *bucket) error {
 	}
 	scratch := *d
 	scratch.history = &checker.History{}
-	for deadline := d.now() + patience; ; d.cluster.Sleep(2 * patiencePause) {
+	limit := patience
+	if b.awaitsTrash {
+		limit += model.TrashDays * d.history.Day
+	}
+	for deadline := d.now() + limit; ; d.cluster.Sleep(2 * patiencePause) {
 		pending, ok := scratch.findExpiration(b)
 		switch {
 		case !ok:
@@ -203,7 +217,7 @@ func (d *Driver) awaitExpiration(b *bucket) error {
 		case pending == nil:
 			return nil
 		case d.now() > deadline:
-			return fmt.Errorf("the lifecycle rules of %s have not acted for %v: %+v", b.name, patience, *pending)
+			return fmt.Errorf("the lifecycle rules of %s have not acted for %v: %+v", b.name, limit, *pending)
 		}
 	}
 }
@@ -211,9 +225,18 @@ func (d *Driver) awaitExpiration(b *bucket) error {
 // findExpiration reads the bucket, and returns a step that its rules have yet to take, if there is one.
 func (d *Driver) findExpiration(b *bucket) (pending *model.Expiration, answered bool) {
 	config, answered := d.ask(d.insist, model.Request{Kind: model.GetLifecycle, Bucket: b.name})
-	if len(config.Settings.Lifecycle) == 0 {
+	if b.awaitsTrash && answered {
+		var versioning model.Response
+		versioning, answered = d.ask(d.insist, model.Request{Kind: model.GetVersioning, Bucket: b.name})
+		config.Settings.Trash = versioning.Settings.Trash
+	}
+	if len(config.Settings.Rules()) == 0 || !answered {
 		return nil, answered
 	}
+	if pending, answered = d.findExpiringUpload(b, config.Settings); pending != nil || !answered {
+		return pending, answered
+	}
+
 	listed, answered := d.askForListing(d.insist, b, model.ListVersions)
 	for _, op := range listed {
 		state := model.Bucket{Exists: true, Settings: config.Settings}
@@ -222,7 +245,7 @@ func (d *Driver) findExpiration(b *bucket) (pending *model.Expiration, answered 
 			state.Versions = append(state.Versions, v)
 		}
 		selects := func(r model.Rule) bool { return model.Rule{Prefix: r.Prefix}.Selects(model.Version{Key: op.Key}) }
-		if !slices.ContainsFunc(state.Lifecycle, selects) {
+		if !slices.ContainsFunc(state.Rules(), selects) {
 			continue
 		}
 
@@ -240,4 +263,35 @@ func (d *Driver) findExpiration(b *bucket) (pending *model.Expiration, answered 
 		}
 	}
 	return nil, answered
+}
+
+// findExpiringUpload returns an upload that a rule has yet to abort. The default period counts only if Verify waits for
+// the trash anyway, so that most runs also check the parts of open uploads.
+func (d *Driver) findExpiringUpload(b *bucket, s model.Settings) (pending *model.Expiration, answered bool) {
+	for position := ""; ; {
+		var page struct {
+			IsTruncated        bool
+			NextKeyMarker      string
+			NextUploadIDMarker string `xml:"NextUploadIdMarker"`
+			Uploads            []struct {
+				Key string
+				ID  string `xml:"UploadId"`
+			} `xml:"Upload"`
+		}
+		id, m := d.newID(), d.newMessage(http.MethodGet, "/"+b.name+"?uploads"+position)
+		answered = d.insist(func(node int) bool {
+			reply, _, code := d.exchange(id, node, m)
+			return code == "" && xml.Unmarshal(reply.Body, &page) == nil
+		})
+		for _, u := range page.Uploads {
+			if s.Trash || s.UploadDays(u.Key) < model.UploadDaysDefault {
+				return &model.Expiration{Version: model.Version{Key: u.Key, ID: u.ID}}, answered
+			}
+		}
+		if !page.IsTruncated {
+			return nil, answered
+		}
+		position = "&key-marker=" + url.QueryEscape(page.NextKeyMarker) +
+			"&upload-id-marker=" + url.QueryEscape(page.NextUploadIDMarker)
+	}
 }

@@ -14,7 +14,9 @@ type action func(*lane)
 type feature struct {
 	percent    int // of the lanes that use it
 	needsLocks bool
-	actions    []action
+	// notInPlaces is set if the model does not know the grants and the quota that a place starts with.
+	notInPlaces bool
+	actions     []action
 }
 
 var features = []feature{
@@ -38,8 +40,8 @@ var features = []feature{
 	{percent: 20, actions: []action{changeVersioning}},
 	{percent: 5, actions: []action{changeLifecycle}},
 	{percent: 15, actions: []action{replaceBucket}},
-	{percent: 15, actions: []action{changeAccess, changeAccess, replaceGuest, probe}},
-	{percent: 8, actions: []action{changeOtherSettings}},
+	{percent: 15, notInPlaces: true, actions: []action{changeAccess, changeAccess, replaceGuest, probe}},
+	{percent: 8, notInPlaces: true, actions: []action{changeOtherSettings}},
 }
 
 // expiringPrefix begins the keys to which lifecycle rules apply.
@@ -265,5 +267,8 @@ func replaceBucket(l *lane) {
 	}
 	l.emit(Step{Kind: model.CreateBucket,
 		Settings: model.Settings{ObjectLock: model.ObjectLock{Enabled: l.bucket.locks && l.oneIn(2)}}})
+	if l.webhooks {
+		l.emit(Step{Kind: model.SetNotification})
+	}
 	l.stepsLeft = 0
 }

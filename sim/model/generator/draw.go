@@ -27,7 +27,7 @@ type Options struct {
 // Each lane uses only a few kinds of request, on the two keys of one folder at a time. Requests that interfere thus
 // meet often, as in swarm testing (Groce et al., ISSTA 2012), and the history of each folder stays short.
 func Draw(r *rand.Rand, o Options) []Step {
-	g := &generator{Rand: r, Options: o}
+	g := &generator{Rand: r, Options: o, webhooks: r.IntN(2) == 0}
 	var buckets []*bucket
 	for i := range 1 + r.IntN(3) {
 		buckets = append(buckets, g.setUpBucket(fmt.Sprintf("%sbucket%d", o.Prefix, i)))
@@ -52,13 +52,15 @@ func Draw(r *rand.Rand, o Options) []Step {
 type generator struct {
 	*rand.Rand
 	Options
-	steps []Step
+	steps    []Step
+	webhooks bool // every bucket gets one
 }
 
 // bucket is what the generator remembers about a bucket.
 type bucket struct {
 	name    string
 	locks   bool // it has object lock, or will get it
+	place   bool
 	folders []string
 	guests  []string
 }
@@ -74,9 +76,21 @@ func (g *generator) add(s Step) {
 
 // setUpBucket adds the steps that create a bucket with its first settings.
 func (g *generator) setUpBucket(name string) *bucket {
-	b := &bucket{name: name, locks: g.oneIn(4)}
+	b := &bucket{name: name, locks: g.oneIn(4), place: g.oneIn(5)}
+	if b.place {
+		g.setUpPlace(b)
+	} else {
+		g.setUpOrdinaryBucket(b)
+	}
+	if g.webhooks {
+		g.add(Step{Lane: SetupLane, Kind: model.SetNotification, Bucket: name, Retries: 3})
+	}
+	return b
+}
+
+func (g *generator) setUpOrdinaryBucket(b *bucket) {
 	add := func(kind model.Kind, s model.Settings) {
-		g.add(Step{Lane: SetupLane, Kind: kind, Bucket: name, Settings: s, Retries: 3})
+		g.add(Step{Lane: SetupLane, Kind: kind, Bucket: b.name, Settings: s, Retries: 3})
 	}
 	add(model.CreateBucket, model.Settings{ObjectLock: model.ObjectLock{Enabled: b.locks && !g.oneIn(4)}})
 	if versioning := pick(g, model.Unversioned, model.Enabled, model.Suspended); versioning != "" && !b.locks {
@@ -85,7 +99,6 @@ func (g *generator) setUpBucket(name string) *bucket {
 	if g.oneIn(5) {
 		add(model.PutLifecycle, model.Settings{Lifecycle: g.drawRules()})
 	}
-	return b
 }
 
 // lane draws the steps of one lane.
@@ -108,12 +121,15 @@ func (g *generator) newLane(index int, b *bucket) *lane {
 	l := &lane{generator: g, index: index, bucket: b, racePercent: pick(g, 10, 30, 50), retries: g.oneIn(2),
 		blocks: g.oneIn(3)}
 	for _, f := range features {
-		if g.IntN(100) >= f.percent || f.needsLocks && !b.locks {
+		if g.IntN(100) >= f.percent || f.needsLocks && !b.locks || f.notInPlaces && b.place {
 			continue
 		}
 		for range pick(g, 1, 1, 2, 4) {
 			l.actions = append(l.actions, f.actions...)
 		}
+	}
+	if b.place {
+		l.actions = append(l.actions, placeActions...)
 	}
 	return l
 }

@@ -60,6 +60,8 @@ type Step struct {
 	Page     int            `json:"page,omitempty"` // entries per page of a listing; 0 means the default
 	Settings model.Settings `json:"settings,omitzero"`
 	Access   model.Access   `json:"access,omitzero"`
+	// AwaitsTrash makes the end of the run wait until the trash of a new place has expired.
+	AwaitsTrash bool `json:"awaits_trash,omitempty"`
 
 	// Token selects a causality token of an item by its rank. Match selects one for If-Match.
 	Token int `json:"token,omitempty"`
