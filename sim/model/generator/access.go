@@ -42,12 +42,11 @@ func replaceGuest(l *lane) {
 		deletion.Kind = model.DeleteUser
 	}
 
+	// The change of another setting makes the grant wait, so that it may take effect before or after the deletion.
 	l.changeGrant(guest)
-	l.emit(Step{Kind: model.Allow, Access: model.Access{Add: l.drawGrant(guest)}})
+	changeOtherSetting(l)
+	l.race(func(l *lane) { l.emit(Step{Kind: model.Allow, Access: model.Access{Add: l.drawGrant(guest)}}) })
 	l.race(func(l *lane) { l.emit(deletion) })
-	if l.oneIn(3) {
-		l.race(func(l *lane) { l.changeGrant(l.guest()) })
-	}
 	if !l.oneIn(6) {
 		l.createGuest(guest)
 	}
