@@ -179,6 +179,11 @@ damage: ## Start real nodes after every kind of damage to every kind of file (ON
 damage-sample: ## Run the fixed sample of the damage matrix
 	$(GO) run ./bench damage -sample
 
+.PHONY: model
+model: ## Check generated requests to three real nodes against the reference model for TIME (default 10m)
+	$(GO) build -o $(BIN)/ ./prod/cmd/granary
+	$(GO) run ./bench model -granary $(BIN)/granary $(if $(TIME),-time $(TIME)) $(FLAGS)
+
 .PHONY: soak
 soak: ## Run three real nodes under churn, kills and restarts for TIME (default 1h), and plot their resource usage
 	$(GO) build -o $(BIN)/ ./prod/cmd/granary ./bench ./plots/cmd/plots

@@ -24,6 +24,7 @@ import (
 	"granary/bench/internal/importer"
 	"granary/bench/internal/k2v"
 	"granary/bench/internal/load"
+	"granary/bench/internal/model"
 	"granary/bench/internal/race"
 	"granary/bench/internal/record"
 	"granary/bench/internal/zip"
@@ -41,6 +42,7 @@ var commands = []harness.Command{
 	{Name: "import", Main: importer.Main, Summary: "test an import from granary or Garage that is killed twice"},
 	{Name: "k2v", Main: k2v.Main, Summary: "measure K2V inserts, reads, batches, listings and polls"},
 	{Name: "load", Main: load.Main, Summary: "measure S3 throughput, latency, CPU time and memory"},
+	{Name: "model", Main: model.Main, Summary: "compare three nodes with the reference model"},
 	{Name: "race", Main: race.Main, Summary: "run three nodes under load with the race detector"},
 	{Name: "record", Main: record.Main, Summary: "proxy an S3 client and print its requests for replay in tests"},
 	{Name: "s3lat", Main: s3lat.Main, Summary: "measure the request latency of any S3 endpoint"},

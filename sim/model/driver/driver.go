@@ -30,6 +30,10 @@ type Cluster interface {
 	Go(f func()) (wait func())
 }
 
+// Region is the region that the nodes must have. In us-east-1, as in Amazon S3, the creation of a bucket that exists
+// would succeed.
+const Region = "sim"
+
 // ErrNotSent reports that a node has certainly not received a request.
 var ErrNotSent = errors.New("the request was not sent")
 
