@@ -90,7 +90,7 @@ func (sim *simulation) runModel() error {
 		return fmt.Errorf("set up the buckets: %w", err)
 	}
 
-	held := sim.heldVersions()
+	held := world.HeldBy(sim.Model)
 	watcher := sim.w.WatchDestruction(held)
 	defer func() { sim.Violations = append(watcher.Violations, sim.Violations...) }() // usually the cause of others
 	sim.startedAt, sim.faults = sim.w.Sched.Now(), sim.w.InjectFaults(sim.plan.Faults)
@@ -123,21 +123,6 @@ func (sim *simulation) runModel() error {
 		return errors.Join(err, unanswered)
 	}
 	return sim.checkIntegrity()
-}
-
-// heldVersions returns a function that lists the versions which the model must hold at the time of the call.
-func (sim *simulation) heldVersions() func() []world.HeldVersion {
-	var held []world.HeldVersion
-	revision := 0
-	return func() []world.HeldVersion {
-		if revision != sim.Model.Revision {
-			held, revision = nil, sim.Model.Revision
-			for _, v := range sim.Model.Held() {
-				held = append(held, world.HeldVersion(v))
-			}
-		}
-		return held
-	}
 }
 
 // serveModelWebhook starts a flaky webhook that records events in the history, and returns its URL.

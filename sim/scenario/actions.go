@@ -50,6 +50,9 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 	case refuseEvents:
 		return func(context.Context) { r.refusesEvents, r.lasting = true, true }, nil
 	case clearKeys:
+		if r.Subject == Model {
+			return nil, fmt.Errorf("the subject %s has no keys to clear", Model)
+		}
 		return r.clearKeys, nil
 	case rollBack:
 		return r.rollBackCluster, nil
@@ -58,6 +61,9 @@ func (r *run) parseAction(action string) (func(context.Context), error) {
 	}
 
 	verb, names, _ := strings.Cut(action, " ")
+	if verb == sendSteps && r.Subject == Model {
+		return r.parseSend(names)
+	}
 	if verb == "wait" {
 		d, err := time.ParseDuration(names)
 		if err != nil || d <= 0 || d > livenessLimit {
@@ -106,7 +112,7 @@ func (r *run) validateSteps() (all error) {
 		if !slices.Contains([]string{enumerate.Hold, enumerate.Drop, enumerate.Release}, step.Action) {
 			_, err = r.parseAction(step.Action)
 		}
-		if step.IsPlaced() && !slices.Contains(faultMethods, step.At.Method) {
+		if step.IsPlaced() && !r.isPlaceable(step.At.Method) {
 			err = fmt.Errorf("want one of the methods %v", faultMethods)
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/core/cluster/membership"
@@ -20,6 +21,8 @@ import (
 	"granary/sim/internal/enumerate"
 	"granary/sim/inventory"
 	"granary/sim/machine"
+	"granary/sim/model/checker"
+	"granary/sim/model/driver"
 	"granary/sim/sched"
 	"granary/sim/world"
 )
@@ -50,6 +53,12 @@ const readMethod = "table.fetch"
 var faultMethods = []string{readMethod, "table.write", "table.paxos", "table.resolve_pending", "table.gc_state",
 	"table.offer", "table.pull", "table.gc_close", "table.gc_watermark", "k2v.write", "k2v.merge"}
 
+// isPlaceable reports whether faults can be placed at the messages of an RPC method. Generated requests also use blocks
+// and registers, so only the membership protocol is exempt for them.
+func (s Setup) isPlaceable(method string) bool {
+	return slices.Contains(faultMethods, method) || s.Subject == Model && !strings.HasPrefix(method, "cluster.")
+}
+
 // Options configure a run. They do not occur in the text of a scenario.
 type Options struct {
 	Mutants []string // see sched.Options.Mutants
@@ -77,7 +86,7 @@ func (o Options) Run(s enumerate.Scenario) enumerate.Result {
 	r.player = enumerate.NewPlayer(r.w.Cluster, s.Steps, r.perform)
 	r.Err = r.runPhases()
 	r.Messages = r.player.Messages()
-	if o.Log != nil && r.client != nil {
+	if o.Log != nil {
 		r.logOutcome()
 	}
 	return r.Result
@@ -92,6 +101,9 @@ type run struct {
 	noise  noise
 	client client
 	events check.EventLog
+	// driver and history replace the client for the subject Model.
+	driver  *driver.Driver
+	history *checker.History
 
 	images  map[*world.Machine]machine.Backup
 	damaged []*world.Machine // machines that have ever lost or rolled back their store
@@ -126,6 +138,9 @@ func (r *run) worldOptions(o Options) world.Options {
 		// Noise can delay a conditional write until its deadline, and the watermark must not pass its value.
 		options.GC.WriteMax = replica.WriteTimeout + time.Second
 	}
+	if r.Subject == Model {
+		options.BlockSize, options.LifecycleDay = generatedBlockSize, generatedDay
+	}
 	options.PingInterval = 1500 * time.Millisecond // the longest allowed, because pings dominate the cost of waiting
 	options.Intercept = r.interceptCall
 	return options
@@ -133,7 +148,7 @@ func (r *run) worldOptions(o Options) world.Options {
 
 func (r *run) interceptCall(ctx context.Context, from rt.NodeID, to *world.Machine, method string,
 	handle func(context.Context) error) error {
-	placeable := slices.Contains(faultMethods, method)
+	placeable := r.isPlaceable(method)
 	i := slices.IndexFunc(r.w.Machines, func(m *world.Machine) bool { return m.ID == from })
 	if !placeable && len(r.noise.rules) == 0 || i < 0 { // a node that joins calls with the identity of its token
 		return handle(ctx)
@@ -149,6 +164,9 @@ func (r *run) interceptCall(ctx context.Context, from rt.NodeID, to *world.Machi
 }
 
 func (r *run) runPhases() error {
+	if r.Subject == Model {
+		return r.runModelPhases()
+	}
 	if err := r.createBucket(); err != nil {
 		return fmt.Errorf("set up the cluster: %w", err)
 	}
@@ -265,8 +283,15 @@ func (r *run) await(ctx context.Context, limit, interval time.Duration, holds fu
 }
 
 func (r *run) logOutcome() {
-	for _, line := range r.client.describeHistory() {
-		r.w.Env.Info("history: " + line)
+	if r.client != nil {
+		for _, line := range r.client.describeHistory() {
+			r.w.Env.Info("history: " + line)
+		}
+	}
+	if r.history != nil {
+		for i, op := range r.history.Ops {
+			r.w.Env.Info(fmt.Sprintf("history: #%d %v", i, op))
+		}
 	}
 	for _, e := range r.events[bucketName] {
 		r.w.Env.Info(fmt.Sprintf("event: %+v", e))

@@ -22,6 +22,8 @@ const (
 	Random = "random"
 	// Stress draws races on many keys at once, under random losses and delays of messages, and several faults.
 	Stress = "stress"
+	// Generated places one fault at every message of a request, in a short list from the reference model's generator.
+	Generated = "generated"
 )
 
 // The searches and the numbers of replicas of "make explore".
@@ -69,6 +71,8 @@ func newNamedSearch(name string, replicas int, run enumerate.RunFunc) (enumerate
 			Case: func(number int, run enumerate.RunFunc) enumerate.Result {
 				return runRandomPlan(rand.New(rand.NewPCG(uint64(number), uint64(replicas))), replicas, run)
 			}}, nil
+	case Generated:
+		return searchGenerated(replicas), nil
 	case Stress:
 		return enumerate.Search{Size: stressCases,
 			Bounds: fmt.Sprintf("up to %d random races on each of up to %d keys, with noise and faults", noiseRounds,
@@ -77,8 +81,8 @@ func newNamedSearch(name string, replicas int, run enumerate.RunFunc) (enumerate
 				return run(drawStressCase(uint64(number), replicas))
 			}}, nil
 	}
-	return enumerate.Search{}, fmt.Errorf("unknown search %q: want %s or %s", name, strings.Join(DefaultSearches, ", "),
-		LongOrders)
+	return enumerate.Search{}, fmt.Errorf("unknown search %q: want %s, %s or %s", name,
+		strings.Join(DefaultSearches, ", "), LongOrders, Generated)
 }
 
 func (s Setup) scenario(actions ...string) enumerate.Scenario {

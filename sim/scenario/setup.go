@@ -53,6 +53,11 @@
 //	refuse events                 let the webhook fail until the faults are healed
 //	calm                          end these losses and delays, as heal does too
 //
+// The subject "model" has no such key and none of the requests above. Its history is checked against the reference
+// model, and its only request is:
+//
+//	send STEP...     run steps of sim/model/generator, given in JSON, and wait for their end
+//
 // The step "clear" deletes all keys. A restore is skipped if the cluster might not detect it, because granary then
 // promises nothing. The checks that follow the last step are listed in sim/DESIGN.md.
 //
@@ -79,6 +84,8 @@ const (
 	// Locked is like Version, but each new version is retained by object lock for three seconds.
 	Locked Subject = "locked"
 	Item   Subject = "item" // a K2V item
+	// Model stands for all that generated steps use. It is always missing at first.
+	Model Subject = "model"
 )
 
 // State is the state of the key before the first step.
@@ -105,6 +112,8 @@ func (s Subject) states() []State {
 		return []State{Missing, Live, Purged}
 	case Locked:
 		return []State{Live, Expired}
+	case Model:
+		return []State{Missing}
 	}
 	return []State{Missing, Live, Purging, Purged}
 }
@@ -179,8 +188,8 @@ func parseSetup(text string) (s Setup, err error) {
 	if s.Replicas < ReplicasMin || s.Replicas > ReplicasMax {
 		err = errors.Join(err, fmt.Errorf("replicas must be %d to %d", ReplicasMin, ReplicasMax))
 	}
-	if !slices.Contains(subjects, s.Subject) {
-		err = errors.Join(err, fmt.Errorf("subject must be one of %v", subjects))
+	if !slices.Contains(subjects, s.Subject) && s.Subject != Model {
+		err = errors.Join(err, fmt.Errorf("subject must be %s or one of %v", Model, subjects))
 	}
 	if states := s.Subject.states(); !slices.Contains(states, s.State) {
 		err = errors.Join(err, fmt.Errorf("state must be one of %v", states))
@@ -217,6 +226,8 @@ func (s Setup) listsVersions() bool { return s.Subject == Version || s.Subject =
 // allRequests returns the requests that the subject supports.
 func (s Setup) allRequests() []string {
 	switch {
+	case s.Subject == Model:
+		return nil
 	case s.Subject == Item:
 		return s.requests()
 	case s.listsVersions():

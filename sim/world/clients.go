@@ -12,6 +12,7 @@ import (
 	"granary/core/node"
 	"granary/core/rt"
 	"granary/core/s3/auth"
+	"granary/sim/model/checker"
 	"granary/sim/model/driver"
 	"granary/sim/sched"
 	"granary/sim/wire"
@@ -45,6 +46,21 @@ func (w *World) CreateOwner() (owner driver.Credentials, err error) {
 		})
 	})
 	return owner, err
+}
+
+// HeldBy returns a function that lists the versions which the model must hold at the time of the call.
+func HeldBy(h *checker.History) func() []HeldVersion {
+	var held []HeldVersion
+	revision := 0
+	return func() []HeldVersion {
+		if revision != h.Revision {
+			held, revision = nil, h.Revision
+			for _, v := range h.Held() {
+				held = append(held, HeldVersion(v))
+			}
+		}
+		return held
+	}
 }
 
 // Nodes implements driver.Cluster.

@@ -2,6 +2,7 @@
 //
 //	explore                            run the default searches for 2, 3 and 4 replicas, taking turns
 //	explore -search orders -replicas 2 select from messages, more-messages, orders, long-orders, random, stress
+//	explore -search generated          interrupt the generated requests of the reference model, at each message
 //	explore -cases 100 …               run a sample
 //	explore -shard 2/8 …               run the second of eight shards
 //	explore -from 5000 …               resume at the case that the last progress line names
