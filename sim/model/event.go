@@ -8,6 +8,7 @@ const SetNotification Kind = "SetNotification"
 // Names of events. Source: docs/how-to/event-notifications.md.
 const (
 	EventPut           = "ObjectCreated:Put"
+	EventPost          = "ObjectCreated:Post"
 	EventCopy          = "ObjectCreated:Copy"
 	EventCompleted     = "ObjectCreated:CompleteMultipartUpload"
 	EventDeleted       = "ObjectRemoved:Delete"
@@ -28,6 +29,9 @@ type Event struct {
 func (r *Request) WriteEvent() string {
 	switch r.Kind {
 	case PutObject:
+		if r.Form {
+			return EventPost
+		}
 		return EventPut
 	case CopyObject, MoveObject, RestoreFromTrash:
 		return EventCopy

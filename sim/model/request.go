@@ -75,6 +75,7 @@ type Request struct {
 	Tags        string  // as in the header x-amz-tagging; a copy without tags keeps those of its source
 	Lock        Lock
 	Bypass      bool // x-amz-bypass-governance-retention
+	Form        bool // a PutObject is sent as a PostObject
 
 	Upload string // the upload ID
 	Part   int    // the part number

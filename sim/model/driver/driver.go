@@ -214,6 +214,9 @@ func (d *Driver) prepare(s generator.Step) attempt {
 	}
 	m := d.encode(&r)
 	m.Stall = s.Stall
+	if s.ID%formInterval == 0 && fitsForm(&r, m) {
+		r.Form, m = true, d.asForm(&r, m)
+	}
 	return func(node int) bool { return d.send(s.ID, node, r, m).Outcome == checker.Answered }
 }
 
