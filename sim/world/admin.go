@@ -20,7 +20,8 @@ func (w *World) ServeAdmin(m *Machine, resp http.ResponseWriter, r *http.Request
 func (w *World) serveAdminInTask(ctx context.Context, m *Machine, resp http.ResponseWriter, r *http.Request) error {
 	facts := w.processInfoOf(m)
 	return w.RunOn(ctx, m, func(ctx context.Context, n *node.Node) error {
-		n.Admin(admin.Config{ProcessInfo: facts, Ready: n.Ready}).WithoutAuth().ServeHTTP(resp, r.WithContext(ctx))
+		config := admin.Config{ProcessInfo: facts, Ready: n.Ready, Audit: w.opts.Audit}
+		n.Admin(config).WithoutAuth().ServeHTTP(resp, r.WithContext(ctx))
 		return nil
 	})
 }

@@ -128,7 +128,7 @@ func (c *Clients) endpoint(m driver.Message) (*sched.Env, http.Handler, bool) {
 	case m.API == driver.K2V:
 		return c.w.ServeK2V(m.Node)
 	}
-	config := admin.Config{ProcessInfo: c.w.processInfoOf(machine), Ready: machine.Node.Ready}
+	config := admin.Config{ProcessInfo: c.w.processInfoOf(machine), Ready: machine.Node.Ready, Audit: c.w.opts.Audit}
 	return machine.Env, machine.Node.Admin(config).WithoutAuth(), true
 }
 

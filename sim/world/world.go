@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"granary/core/api/admin/nodeinfo"
+	"granary/core/api/audit"
 	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/layout"
@@ -90,6 +91,8 @@ type Options struct {
 	// Intercept, if not nil, is the rpc.Config.Intercept of all nodes. It runs in a task of the machine to.
 	Intercept func(ctx context.Context, from rt.NodeID, to *Machine, method string,
 		handle func(context.Context) error) error
+	// Audit, if not nil, receives the audit log of all nodes.
+	Audit audit.Sink
 
 	wrapStore func(*sched.Env, kv.Store) kv.Store // lets a test intercept a node's metadata store
 }
@@ -264,7 +267,7 @@ func (w *World) openNode(m *Machine, env *sched.Env) (*node.Node, error) {
 		GC: w.opts.GC, RemoveDelay: min(10*time.Minute, w.opts.GC.Interval),
 		Outbound: w.Outside.Client(env), KeepUnreferenced: func() bool { return m.RecoveryHold },
 		BlockSize: w.opts.BlockSize, CodedSizeMin: w.opts.CodedSizeMin, TrimDelay: w.opts.TrimDelay,
-		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF,
+		AlertSender: alertSender{w, m}, ProcessInfo: w.processInfoOf(m), PasswordKDF: FastKDF, Audit: w.opts.Audit,
 		SlowRequest: w.opts.SlowRequest, Instruments: passiveInstruments{w.Sched},
 		OnRollback: func(error) { w.Restart(m, env) }, Restart: func() { w.Restart(m, env) }})
 }
