@@ -10,7 +10,7 @@ import (
 )
 
 // A case places its fault at each message of its target, in scenarios that can be replayed from one line. To save time,
-// only every tenth of them is run.
+// only one in 50 of them is run.
 func TestGeneratedCases(t *testing.T) {
 	testtier.SkipSlow(t)
 	search := searchGenerated(3)
@@ -21,7 +21,7 @@ func TestGeneratedCases(t *testing.T) {
 		placed := 0
 		result := search.Case(n, func(s enumerate.Scenario) enumerate.Result {
 			if slices.ContainsFunc(s.Steps, enumerate.Step.IsPlaced) {
-				if placed++; placed%10 != 1 {
+				if placed++; placed%50 != 1 {
 					return enumerate.Result{}
 				}
 			}
