@@ -221,7 +221,7 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 		return model.Version{}, nil, err
 	}
 
-	// Nor may read repair store it: no later write or deletion in an unversioned bucket would remove it.
+	// If read repair stored a synthesized null version, no later write in an unversioned bucket would remove it.
 	if name == NullVersion {
 		f.SkipReadRepair()
 	}
