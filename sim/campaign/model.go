@@ -10,6 +10,7 @@ import (
 
 	"granary/sim/check"
 	"granary/sim/fault"
+	"granary/sim/model"
 	"granary/sim/model/checker"
 	"granary/sim/model/driver"
 	"granary/sim/model/generator"
@@ -33,6 +34,13 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
 	p.drawDisturbances(stream(disturbanceStream))
 	p.drawSteps(stream(4), 160, false)
+
+	// The guide warns that the null version can be wrong before the upgrade to level 3, if versioning is suspended.
+	for i := range p.Steps {
+		if s := &p.Steps[i].Settings; p.Config.Operators.PreviousLevel && s.Versioning == model.Suspended {
+			s.Versioning = model.Enabled
+		}
+	}
 }
 
 // drawCalmModel fills in a plan of the model topic that has many requests and no faults. In half of these plans the
