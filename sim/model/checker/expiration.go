@@ -48,35 +48,86 @@ func (f *folderHistory) expirationEvents() (events []event[folderState]) {
 	return events
 }
 
-// expirationEventsOf returns a chain of events for the rules' steps on one key. Each may execute any step that is due.
-// They are interchangeable, so the search may use them in only one order.
+// expirationEventsOf returns three optional events for each write of a key: a rule hides its version, deletes that
+// version, and deletes the marker that hides it.
 func (f *folderHistory) expirationEventsOf(key string) (events []event[folderState]) {
-	// Each version can be hidden by a marker, and then both can be removed.
-	writes := filter(f.ops, func(op *Operation) bool { return op.changesVersions(key) })
-	markerIDs := f.possibleIDs(key, true, nil)
-	for i := range 3 * len(writes) {
-		markerIDs := slices.Clone(markerIDs)
+	writes := filter(f.ops, func(op *Operation) bool {
+		return op.changesVersions(key) && (op.createsVersion() || op.Key != key)
+	})
+	var created []time.Duration
+	for _, w := range writes {
+		created = append(created, f.creationTime(w))
+	}
+
+	for i, w := range writes {
+		markerIDs := f.possibleIDs(key, true, nil)
 		markerIDs[0] += fmt.Sprint(i)
-		events = append(events, event[folderState]{nil, writes[0].Call, never, func(s folderState) []folderState {
-			if strings.Count(s.expired, key+"\n") != i {
-				return nil
-			}
-			return f.expire(s, key, markerIDs)
-		}})
+		add := func(call time.Duration, selects func(model.Expiration) bool) {
+			events = append(events, event[folderState]{nil, call, never,
+				func(s folderState) []folderState { return f.expire(s, key, selects, markerIDs) }})
+		}
+
+		// Starting each event as late as the responses allow keeps the search from trying it in vain.
+		add(f.lastShown(w, key, true),
+			func(e model.Expiration) bool { return e.Hides && e.Version.Created == created[i] })
+		add(f.lastShown(w, key, false),
+			func(e model.Expiration) bool { return !e.Hides && e.Version.Created == created[i] })
+		add(w.Call, func(e model.Expiration) bool {
+			ownMarker := slices.Contains(markerIDs, e.Version.ID) || e.Version.ID == model.Null
+			return !e.Hides && ownMarker && !slices.Contains(created, e.Version.Created)
+		})
 	}
 	return events
 }
 
-// expire returns the states after each step that a rule may take on a key.
-func (f *folderHistory) expire(s folderState, key string, markerIDs []string) (next []folderState) {
-	done := strings.SplitAfter(s.expired+key+"\n", "\n")
-	slices.Sort(done)
+// creationTime returns the field Created of the version that w writes.
+func (f *folderHistory) creationTime(w *Operation) time.Duration {
+	for _, op := range f.ops {
+		if op.Kind == model.CreateUpload && w.Upload != "" && op.Response.Version.ID == w.Upload {
+			w = op
+		}
+	}
+	return w.Call - f.ClockError
+}
+
+// lastShown returns the call of the last request that has seen the version of the key that w has written, or has seen
+// it as the current one. If that version cannot be told from others, it returns the call of w.
+func (f *folderHistory) lastShown(w *Operation, key string, current bool) time.Duration {
+	written, last := w.Response.Version, w.Call
+	ambiguous := slices.ContainsFunc(f.ops, func(o *Operation) bool {
+		return o != w && o.changesVersions(key) && o.createsVersion() && o.Response.Version.ID == written.ID &&
+			o.Response.Version.ETag == written.ETag || o.Outcome == Unknown && o.changesVersions(key)
+	})
+	if !w.Succeeded() || w.Key != key || ambiguous {
+		return last
+	}
+	for _, op := range f.ops {
+		if op.Key != key || !op.Succeeded() || !isObjectRead(op) || op.Kind == model.ListVersions && !op.AtRest {
+			continue
+		}
+		shown := shownVersions(op)
+		if current {
+			if op.VersionID != "" {
+				continue
+			}
+			shown = shown[:min(1, len(shown))]
+		}
+		if slices.Contains(shown, shownVersions(w)[0]) {
+			last = max(last, op.Call)
+		}
+	}
+	return last
+}
+
+// expire returns the states after the step that selects accepts, if a rule may take it.
+func (f *folderHistory) expire(s folderState, key string, selects func(model.Expiration) bool,
+	markerIDs []string) (next []folderState) {
 	for _, rules := range f.lifecycles {
 		b := s.Bucket
 		b.Lifecycle = rules
 		for _, e := range b.Expirations(key, f.Day) {
 			due := e.Due - f.ClockError
-			if due > f.lastReturn {
+			if due > f.lastReturn || !selects(e) {
 				continue
 			}
 			inForce := slices.ContainsFunc(f.possibleLifecycles(due, never),
@@ -86,7 +137,7 @@ func (f *folderHistory) expire(s folderState, key string, markerIDs []string) (n
 			}
 			for _, after := range f.applyExpiration(s.Bucket, e, markerIDs) {
 				next = append(next, folderState{Bucket: after, running: s.running, decided: s.decided,
-					notBefore: max(s.notBefore, due), expired: strings.Join(done, "")})
+					notBefore: max(s.notBefore, due), expired: s.expired + 1})
 			}
 		}
 	}
@@ -99,6 +150,9 @@ func (f *folderHistory) applyExpiration(b model.Bucket, e model.Expiration, mark
 	}
 	for _, b.Versioning = range f.possibleVersioning(e.Due-f.ClockError, never) {
 		for _, id := range markerIDs {
+			if slices.ContainsFunc(b.Versions, func(v model.Version) bool { return v.ID == id }) {
+				continue
+			}
 			after := b.Expire(e, id)
 			after.Settings = model.Settings{}
 			all = append(all, after)

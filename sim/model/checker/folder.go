@@ -50,8 +50,7 @@ type folderState struct {
 	running      []running // in the order of their calls
 	// notBefore is a time that must have been reached, because a lifecycle rule has acted.
 	notBefore time.Duration
-	// expired has one line with the key for each step that a lifecycle rule has taken, in sorted order.
-	expired string
+	expired   int // the number of steps that rules have taken
 	// decided has the results of the conditional writes that are repeated, by invocation.
 	decided []decision
 }
@@ -74,9 +73,10 @@ func (s folderState) equal(o folderState) bool {
 		s.expired == o.expired && slices.Equal(s.decided, o.decided)
 }
 
-func (s folderState) hash() (h uint64) {
+func (s folderState) hash() uint64 {
+	h := uint64(s.notBefore) + uint64(len(s.Uploads)+len(s.Parts)+len(s.decided))
 	for _, v := range s.Versions {
-		h = mix(h, v.ID, v.ETag, v.Tags)
+		h = mix(h+uint64(v.Created)+uint64(v.Lock.Until), v.ID[len(v.ID)/2:], v.Tags)
 	}
 	for _, r := range s.running {
 		h = mix(h+uint64(r.Step), r.Read.ETag, r.Written.ID, r.attempt)

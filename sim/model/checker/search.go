@@ -1,6 +1,7 @@
 package checker
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -35,43 +36,80 @@ type verdict struct {
 func (v verdict) legal() bool { return !v.illegal && !v.undecided }
 
 // search asks porcupine for an order of the events that leads from one of the initial states to the end.
+//
+// porcupine sees the set of all states that the events so far can lead to. Its own type for nondeterministic models
+// does the same, but compares each pair of states, which no budget of steps would bound.
 func search[S state[S]](initial []S, events []event[S]) verdict {
-	// The optional events that have not happened are placed behind a last one, where they do nothing.
-	type finished struct{}
-	ops := []porcupine.Operation{{Input: -1, Call: int64(never) - 1, Return: int64(never) - 1}}
+	// The optional events that have not happened are placed behind a last one, after which the set is empty.
+	const last = -1
+	ops := []porcupine.Operation{{Input: last, Call: int64(never) - 1, Return: int64(never) - 1}}
 	for i, e := range events {
 		ops = append(ops, porcupine.Operation{Input: i, Call: int64(e.call), Return: int64(e.until)})
 	}
 
 	budget, placed := stepBudget, make([]bool, len(events))
-	m := porcupine.NondeterministicModel{
-		Init: func() []any { return boxed(initial) },
-		Step: func(current, input, _ any) []any {
-			s, running := current.(S)
-			if budget--; !running || input == -1 || budget < 0 {
-				return []any{finished{}}
+	step := func(current, input, _ any) (bool, any) {
+		i, states := input.(int), current.(stateSet[S])
+		if len(states) == 0 || i == last || budget < 0 {
+			return true, stateSet[S]{}
+		}
+		var next []S
+		for _, s := range states {
+			if budget--; len(next) > budget {
+				budget = -1
+				return true, stateSet[S]{}
 			}
-			next := events[input.(int)].next(s)
-			placed[input.(int)] = placed[input.(int)] || len(next) > 0
-			return boxed(next)
-		},
-		Equal: func(a, b any) bool {
-			x, xRuns := a.(S)
-			y, yRuns := b.(S)
-			return xRuns == yRuns && (!xRuns || x.equal(y))
-		},
-		Hash: func(a any) uint64 {
-			if s, running := a.(S); running {
-				return s.hash()
-			}
-			return 0
-		},
+			next = append(next, events[i].next(s.state)...)
+		}
+		budget -= len(next)
+		placed[i] = placed[i] || len(next) > 0
+		return len(next) > 0, newStateSet(next)
 	}
-	legal := porcupine.CheckOperations(m.ToModel(), ops)
+
+	legal := porcupine.CheckOperations(porcupine.Model{
+		Init:  func() any { return newStateSet(initial) },
+		Step:  step,
+		Equal: func(a, b any) bool { return a.(stateSet[S]).equal(b.(stateSet[S])) },
+		Hash:  func(a any) uint64 { return a.(stateSet[S]).hash() },
+	}, ops)
 	if legal {
 		return verdict{undecided: budget < 0}
 	}
 	return verdict{illegal: true, culprit: findCulprit(events, placed)}
+}
+
+// stateSet holds distinct states, in the order of their hashes.
+type stateSet[S state[S]] []hashedState[S]
+
+type hashedState[S state[S]] struct {
+	hash  uint64
+	state S
+}
+
+func (a hashedState[S]) equal(b hashedState[S]) bool {
+	return a.hash == b.hash && a.state.equal(b.state)
+}
+
+func newStateSet[S state[S]](states []S) stateSet[S] {
+	set := make(stateSet[S], 0, len(states))
+	for _, s := range states {
+		set = append(set, hashedState[S]{s.hash(), s})
+	}
+	slices.SortStableFunc(set, func(a, b hashedState[S]) int { return cmp.Compare(a.hash, b.hash) })
+
+	// Different states with one hash can keep equal ones apart. That costs time, but changes no verdict.
+	return slices.CompactFunc(set, hashedState[S].equal)
+}
+
+func (set stateSet[S]) equal(o stateSet[S]) bool {
+	return slices.EqualFunc(set, o, hashedState[S].equal)
+}
+
+func (set stateSet[S]) hash() (h uint64) {
+	for _, s := range set {
+		h += s.hash
+	}
+	return h
 }
 
 // findCulprit returns the first operation to end among those that the search could never place. If it could place
@@ -90,14 +128,6 @@ func findCulprit[S any](events []event[S], placed []bool) (culprit *Operation) {
 		return last
 	}
 	return culprit
-}
-
-func boxed[S any](states []S) (all []any) {
-	all = slices.Grow(all, len(states))
-	for _, s := range states {
-		all = append(all, s)
-	}
-	return all
 }
 
 // mix adds strings to a hash, as in FNV-1a.
