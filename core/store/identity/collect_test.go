@@ -254,3 +254,20 @@ func TestDamagedRangeTombstoneIsReplaced(t *testing.T) {
 		return w.expectCopies(k.ID, 0)
 	})
 }
+
+// A new user completes the interrupted deletion of the previous one, so that the IDs of its keys can be used again.
+func TestKeyOfHalfDeletedUserCanBeImported(t *testing.T) {
+	user := identity.Key{ID: identity.UserID("annabel")}
+	newTestCluster(t, 1).must(0, func(ctx context.Context, s *identity.Store) error {
+		_, err := s.CreateIdentity(ctx, user)
+		key, errKey := s.PutKey(ctx, identity.Key{Parent: user.ID})
+		if err := errors.Join(err, errKey, s.DeleteLocally(ctx, user.ID)); err != nil {
+			return err
+		}
+
+		_, err = s.CreateIdentity(ctx, user)
+		_, errKey = s.PutKey(ctx, identity.Key{ID: key.ID, Secret: key.Secret, Parent: user.ID})
+		_, errUse := s.CallerFor(ctx, key.ID, "")
+		return errors.Join(err, errKey, errUse)
+	})
+}

@@ -148,6 +148,12 @@ func (s *Store) CreateIdentity(ctx context.Context, k Key) (Key, error) {
 		return k, fmt.Errorf("%s: %w", k.ID, ErrIdentityExists)
 	}
 
+	if row.isTombstone() {
+		// An interrupted deletion leaves access keys that no longer work, but still occupy their IDs.
+		if err := s.deleteChildren(ctx, k.ID, row.Generation); err != nil {
+			return k, err
+		}
+	}
 	if err := s.removeInheritedAccess(ctx, k.ID, row); err != nil {
 		return k, err
 	}
