@@ -39,13 +39,31 @@ func (f *folderHistory) expirationEvents() (events []event[folderState]) {
 		for _, rules := range f.possibleLifecycles(op.Call, never) {
 			days = min(days, model.Settings{Lifecycle: rules}.UploadDays(op.Key))
 		}
-		due := op.Call + time.Duration(days)*f.Day - 2*f.ClockError
+		id, due := op.Response.Version.ID, op.Call+time.Duration(days)*f.Day-2*f.ClockError
 		events = append(events, event[folderState]{nil, due, never, func(s folderState) []folderState {
-			s.Bucket = s.WithoutUpload(op.Response.Version.ID)
+			s.Bucket = s.WithoutUpload(id)
 			return []folderState{s}
 		}})
+		events = append(events, f.forgettingEvents(id)...)
 	}
 	return events
+}
+
+// forgettingEvents returns an optional event in which garbage collection removes a completed upload, if a repeated
+// completion can depend on that. Source: docs/reference/consistency.md.
+func (f *folderHistory) forgettingEvents(id string) []event[folderState] {
+	completions := filter(f.ops, func(op *Operation) bool { return op.Kind == model.CompleteUpload && op.Upload == id })
+	if len(completions) < 2 {
+		return nil
+	}
+	return []event[folderState]{{nil, completions[0].Call + f.GCDelay - f.ClockError, never,
+		func(s folderState) []folderState {
+			if !slices.ContainsFunc(s.Uploads, func(u model.Upload) bool { return u.ID == id && u.Result.ID != "" }) {
+				return nil
+			}
+			s.Bucket = s.WithoutUpload(id)
+			return []folderState{s}
+		}}}
 }
 
 // expirationEventsOf returns three optional events for each write of a key: a rule hides its version, deletes that

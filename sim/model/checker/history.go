@@ -60,6 +60,8 @@ type History struct {
 	Replicas int
 	// Day is the length of a day for lifecycle rules.
 	Day time.Duration
+	// GCDelay is the time for which garbage collection keeps a tombstone at least.
+	GCDelay time.Duration
 	// ClockError bounds the error of the nodes' clocks.
 	ClockError time.Duration
 	// Faultless is set if no fault was injected. The store may then refuse a request only because of another one.

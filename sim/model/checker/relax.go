@@ -20,6 +20,9 @@ type relaxation struct {
 	// endsLate is set for a conditional completion, whose upload may stay open after the response. Source:
 	// docs/reference/consistency.md.
 	endsLate bool
+	// missesEqualTarget is set for a move whose target may be written between its check and its own write, which
+	// then fails even if that target is equal.
+	missesEqualTarget bool
 	// keepsMovedVersion is set for a rename or a restore that may fail to delete the version that it has copied.
 	keepsMovedVersion bool
 	// missesVersions is set for a request that may act on an outdated listing of the trash, and leave work undone.
@@ -45,6 +48,7 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 			r.missesDeletion = slices.Contains(f.possibleVersioning(op.Call, op.end()), model.Suspended)
 		}
 	}
+	r.missesEqualTarget = op.Kind == model.MoveObject && competes && op.Response.Error == model.PreconditionFailed
 	r.arrivesLate = op.Outcome == Unknown && op.createsVersion()
 
 	if r.endsLate = op.Kind == model.CompleteUpload && op.isConditional() && op.Succeeded(); r.endsLate {
@@ -119,6 +123,12 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 
 	if r.endsLate && first.response != nil {
 		all = append(all, transition{s.Bucket, first.progress, first.response})
+	}
+
+	if r.missesEqualTarget {
+		strict := *req
+		strict.IfNoneMatch = true
+		all = append(all, execute(s.Bucket, &strict, p.Progress, settings, env))
 	}
 
 	if r.missesDeletion {
