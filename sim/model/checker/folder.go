@@ -118,10 +118,13 @@ func (f *folderHistory) check(extra *Operation) (v verdict) {
 		relaxed bool
 	}{{traceable, false}, {traceable, true}, {f.ops, false}, {f.ops, true}} {
 		initial, events := f.existenceEvents(extra)
+		costs := map[*Operation]int{}
 		for _, op := range tier.ops {
-			events = append(events, f.requestEvents(op, tier.relaxed)...)
+			steps, cost := f.requestEvents(op, tier.relaxed)
+			events, costs[op] = append(events, steps...), cost
 		}
-		if v = search(initial, f.restrict(append(events, f.expirationEvents()...))); v.legal() {
+		events = f.restrict(append(events, f.expirationEvents()...))
+		if v = searchWithCosts(initial, events, costs); v.legal() {
 			break
 		}
 	}
@@ -165,10 +168,10 @@ func (f *folderHistory) existenceEvents(extra *Operation) (initial []folderState
 	return append(initial, folderState{}), events
 }
 
-// requestEvents returns one event for each step of a request.
-func (f *folderHistory) requestEvents(op *Operation, relaxed bool) (events []event[folderState]) {
+// requestEvents returns one event for each step of a request, and the number of transitions that each may try.
+func (f *folderHistory) requestEvents(op *Operation, relaxed bool) (events []event[folderState], cost int) {
 	if op.Outcome == Unknown && (isObjectRead(op) || op.Kind == model.CreateUpload) || f.isExempt(op) {
-		return nil
+		return nil, 0
 	}
 	r := &request{op: op, settings: f.possibleSettings(op), envs: f.possibleEnvs(op), matches: f.matcher(op)}
 	r.repeated = op.isConditional() && slices.ContainsFunc(f.ops, func(o *Operation) bool {
@@ -181,7 +184,12 @@ func (f *folderHistory) requestEvents(op *Operation, relaxed bool) (events []eve
 		events = append(events, event[folderState]{op, op.Call, op.end(),
 			func(s folderState) []folderState { return r.step(s, step) }})
 	}
-	return events
+
+	cost = 1
+	for _, w := range r.early {
+		cost += len(w.settings) * len(w.envs)
+	}
+	return events, cost * len(r.settings) * len(r.envs)
 }
 
 // request is an operation, with all that the store was free to choose when it served it.

@@ -9,7 +9,7 @@ import (
 )
 
 // stepBudget bounds one search, in transitions of the model.
-const stepBudget = 150_000
+const stepBudget = 300_000
 
 // event is one atomic step that a search must place between two times.
 type event[S any] struct {
@@ -40,6 +40,11 @@ func (v verdict) legal() bool { return !v.illegal && !v.undecided }
 // porcupine sees the set of all states that the events so far can lead to. Its own type for nondeterministic models
 // does the same, but compares each pair of states, which no budget of steps would bound.
 func search[S state[S]](initial []S, events []event[S]) verdict {
+	return searchWithCosts(initial, events, nil)
+}
+
+// searchWithCosts is like search. costs has the number of additional transitions that each event of an operation tries.
+func searchWithCosts[S state[S]](initial []S, events []event[S], costs map[*Operation]int) verdict {
 	// The optional events that have not happened are placed behind a last one, after which the set is empty.
 	const last = -1
 	ops := []porcupine.Operation{{Input: last, Call: int64(never) - 1, Return: int64(never) - 1}}
@@ -55,7 +60,7 @@ func search[S state[S]](initial []S, events []event[S]) verdict {
 		}
 		var next []S
 		for _, s := range states {
-			if budget--; len(next) > budget {
+			if budget -= 1 + costs[events[i].op]; len(next) > budget {
 				budget = -1
 				return true, stateSet[S]{}
 			}

@@ -240,6 +240,10 @@ func (d *Driver) end(op *checker.Operation, outcome checker.Outcome, response mo
 	d.history.Revision++
 }
 
+// earlyResponseDelay is the time after which a slow copy or completion sends the status 200. Its response then lacks
+// the version ID. Source: docs/how-to/versioning.md.
+const earlyResponseDelay = 5 * time.Second
+
 // send sends one request of the model, and records it.
 func (d *Driver) send(id, node int, r model.Request, m Message) *checker.Operation {
 	op := d.begin(id, node, r)
@@ -247,6 +251,9 @@ func (d *Driver) send(id, node int, r model.Request, m Message) *checker.Operati
 	reply, outcome, code := d.exchange(id, node, m)
 	response := model.Response{Error: code}
 	switch {
+	case outcome == checker.Answered && code == "" && d.now()-op.Sent >= earlyResponseDelay &&
+		r.Kind.Steps() > 1 && reply.Header.Get("x-amz-version-id") == "":
+		outcome, response.Error = checker.Unknown, "the response began before the version ID was known"
 	case outcome == checker.Answered:
 		response = d.decode(&r, reply, code)
 	case r.Kind == model.MoveObject && reply.Status != 0:
