@@ -33,7 +33,11 @@ var modelRareStates = []string{}
 func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
 	p.drawDisturbances(stream(disturbanceStream))
-	p.drawSteps(stream(4), 160, false)
+	r := stream(4)
+	p.drawSteps(r, 160, false)
+	if r.IntN(3) == 0 {
+		p.Config.SlowNode, p.Config.SlowCommit = pick(r, p.Config.Nodes), time.Duration(1+r.IntN(300))*time.Millisecond
+	}
 
 	// The guide warns that the null version can be wrong before the upgrade to level 3, if versioning is suspended.
 	for i := range p.Steps {
@@ -88,7 +92,7 @@ func (sim *simulation) runModel() error {
 	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
 		GCDelay: min(c.GCAge, time.Minute), // "gc --now" waits for a minute
 
-		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify}
+		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == ""}
 	clients := sim.w.NewClients()
 	clients.Delay = min(clients.Delay, c.Delay)
 	d := driver.New(clients, owner, sim.Model)
@@ -112,7 +116,9 @@ func (sim *simulation) runModel() error {
 		clients.Timeout = c.ClientTimeout
 	}
 	clients.Silent = c.Silent > 0
+	sim.slowDownCommits(c.SlowCommit)
 	err = runPhase(func() { d.Run(sim.plan.Steps, limit) })
+	sim.slowDownCommits(0)
 	sim.Faults, clients.Timeout = sim.faults.Counts(), timeout
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)
@@ -148,6 +154,14 @@ func (sim *simulation) serveModelWebhook() string {
 
 // workloadGrace is the time after the faults have healed in which lanes that were held up may still start steps.
 const workloadGrace = 10 * time.Second
+
+func (sim *simulation) slowDownCommits(delay time.Duration) {
+	for _, m := range sim.w.Machines {
+		if m.Name == sim.plan.Config.SlowNode {
+			m.SyncDelay = delay
+		}
+	}
+}
 
 // clockErrorMax returns the largest error that the plan's faults give any clock, plus the ten seconds by which a node's
 // timestamps may run ahead after a crash.

@@ -109,6 +109,9 @@ type Config struct {
 	StartTime time.Duration `json:"starttime,omitempty"`
 	// Scan sizes the work of listings; the zero value selects the limits of production.
 	Scan table.ScanLimits `json:"scan,omitzero"`
+	// SlowNode, if not empty, is a node of the model topic whose commits take SlowCommit longer while clients run.
+	SlowNode   string        `json:"slownode,omitempty"`
+	SlowCommit time.Duration `json:"slowcommit,omitempty"`
 	// TinyLimits lowers the batch, page and message limits of the nodes; see sched.Options.
 	TinyLimits bool `json:"tinylimits,omitempty"`
 	// Webhook sends the event notifications of all buckets to two webhooks.

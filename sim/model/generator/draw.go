@@ -35,7 +35,12 @@ func Draw(r *rand.Rand, o Options) []Step {
 
 	lanes := max(len(buckets), 2+r.IntN(4))
 	for i := range lanes {
-		l := g.newLane(i, buckets[i%len(buckets)])
+		var l *lane
+		if i >= len(buckets) && g.oneIn(4) {
+			l = g.newReplacingLane(i)
+		} else {
+			l = g.newLane(i, buckets[i%len(buckets)])
+		}
 		first := len(g.steps)
 		for len(g.steps)-first < o.Steps/lanes {
 			l.drawBurst()
@@ -132,6 +137,14 @@ func (g *generator) newLane(index int, b *bucket) *lane {
 		l.actions = append(l.actions, placeActions...)
 	}
 	return l
+}
+
+// newReplacingLane returns a lane that keeps deleting a bucket of its own. A shared bucket is seldom empty.
+func (g *generator) newReplacingLane(index int) *lane {
+	b := &bucket{name: fmt.Sprintf("%sscratch%d", g.Prefix, index), locks: g.oneIn(4)}
+	g.setUpOrdinaryBucket(b)
+	return &lane{generator: g, index: index, bucket: b, retries: g.oneIn(2),
+		actions: []action{replaceBucket, replaceBucket, replaceBucket, get, changeVersioning}}
 }
 
 // drawBurst adds an action, and any that race with it.
