@@ -26,7 +26,6 @@ const (
 // Household describes the clients of the household topic. They draw their steps from the plan's seed.
 type Household struct {
 	Accounts  int  `json:"accounts"` // users who are invited and reset
-	Folders   int  `json:"folders"`  // folders in which moves race
 	Versioned bool `json:"versioned,omitempty"`
 }
 
@@ -35,10 +34,9 @@ func (h Household) isEnabled() bool { return h != Household{} }
 // householdRareStates lists the rare states that the fixed seeds of the household topic must reach.
 var householdRareStates = []string{"an acceptance lost the race for an invitation", "a reset was retried",
 	"the password of an interrupted acceptance worked", "a session still worked after a reset",
-	"a password was changed during a reset", "a passkey was used and removed", "two racing moves succeeded",
-	"an interrupted move left both keys", "racing guests were all acknowledged"}
+	"a password was changed during a reset", "a passkey was used and removed", "racing guests were all acknowledged"}
 
-// drawHousehold fills in a plan in which people are invited and reset, move files, and upload through a link.
+// drawHousehold fills in a plan in which people are invited and reset, and upload through a link.
 func (p *Plan) drawHousehold(stream func(uint64) *rand.Rand) {
 	c, r := &p.Config, stream(householdStream)
 	kinds := drawFaultKinds(r, false)
@@ -54,7 +52,7 @@ func (p *Plan) drawHousehold(stream func(uint64) *rand.Rand) {
 	if c.Settle = reconnectTime; slices.Contains(kinds, fault.RowRot) {
 		c.Settle = 2 * time.Minute // as in drawFocused
 	}
-	c.Household = Household{Accounts: 3, Folders: 2, Versioned: r.IntN(3) == 0}
+	c.Household = Household{Accounts: 3, Versioned: r.IntN(3) == 0}
 
 	t, err := c.buildTopology()
 	if err != nil {
@@ -113,13 +111,9 @@ func (sim *simulation) runHousehold() (err error) {
 
 func (sim *simulation) newHouseholdWorkloads() []householdWorkload {
 	named := func(name string) householdClient { return householdClient{sim, name, sim.w.Sched.Rand(name)} }
-	all := []householdWorkload{&guestUploads{householdClient: named("inbox")},
-		&repeatedMoves{householdClient: named("renamed")}}
+	all := []householdWorkload{&guestUploads{householdClient: named("inbox")}}
 	for i := range sim.plan.Config.Household.Accounts {
 		all = append(all, &account{householdClient: named(fmt.Sprint("person", i))})
-	}
-	for i := range sim.plan.Config.Household.Folders {
-		all = append(all, &racingMoves{named(fmt.Sprint("folder", i))})
 	}
 	return all
 }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"mime/multipart"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -56,19 +55,6 @@ func (c householdClient) send(node int, r wire.Request, timeout time.Duration) (
 	return readResponse(c.w.S3Client(c.key, timeout).Do(node, r))
 }
 
-func (c householdClient) putFile(name string, file int) error {
-	content := c.fileContent(file)
-	_, err := c.send(c.anyNode(), wire.Request{Method: http.MethodPut, Target: c.pathOf(name),
-		Body: strings.NewReader(content), Length: int64(len(content))}, householdTimeout)
-	return err
-}
-
-func (c householdClient) moveFile(node int, from, to string, timeout time.Duration) error {
-	_, err := c.send(node, wire.Request{Method: http.MethodPut, Target: c.pathOf(to),
-		Header: http.Header{"X-Amz-Copy-Source": {c.pathOf(from)}, "X-Amz-Metadata-Directive": {"MOVE"}}}, timeout)
-	return err
-}
-
 // readFile returns the content of a file in a healed cluster, or "" if there is none.
 func (c householdClient) readFile(name string) string {
 	content, err := c.send(c.anyNode(), wire.Request{Method: http.MethodGet, Target: c.pathOf(name)}, time.Minute)
@@ -76,92 +62,6 @@ func (c householdClient) readFile(name string) string {
 		c.report(check.Unreadable, "%s: %v", name, err)
 	}
 	return content
-}
-
-// racingMoves is a workload that moves two files among a few names, and onto a third file. No request deletes or
-// replaces a file, so all three must remain whatever the responses are.
-type racingMoves struct{ householdClient }
-
-// moveNames are the names in a folder of racingMoves. The first is never the source of a move.
-var moveNames = []string{"fixed", "a", "b", "c", "d"}
-
-const racingFiles = 3
-
-func (m *racingMoves) prepare(ctx context.Context) (err error) {
-	for file := 0; file < racingFiles && err == nil; file++ {
-		err = m.retrySetup(ctx, func() error { return m.putFile(moveNames[file], file) })
-	}
-	return err
-}
-
-func (m *racingMoves) run(ctx context.Context) error {
-	for names := slices.Clone(moveNames[1:]); m.pause(ctx, time.Second); {
-		m.rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-		a, b, c := names[0], names[1], names[2]
-		rivals := [][2]string{{b, a}, {b, a}, {b, a}, {c, b}, {c, b}, {a, b}, {a, c}, {b, c}, {a, moveNames[0]}}
-		moves := [][2]string{{a, b}, pick(m.rand, rivals)}
-		succeeded := m.race(ctx, len(moves), func(i, node int) error {
-			return m.moveFile(node, moves[i][0], moves[i][1], m.drawTimeout())
-		})
-		m.w.Env.Sometimes("two racing moves succeeded", succeeded == len(moves))
-	}
-	return nil
-}
-
-func (m *racingMoves) verify(context.Context) error {
-	var contents []string
-	for _, name := range moveNames {
-		contents = append(contents, m.readFile(name))
-	}
-	for file := range racingFiles {
-		if !slices.Contains(contents, m.fileContent(file)) {
-			m.report(check.Lost, "file %d is gone: %v hold %.16q", file, moveNames, contents)
-		}
-	}
-	return nil
-}
-
-// repeatedMoves is a workload that uploads files and moves each once. Failed moves are repeated after healing.
-type repeatedMoves struct {
-	householdClient
-	moves []recordedMove
-}
-
-type recordedMove struct {
-	file     int
-	from, to string
-	err      error
-}
-
-func (m *repeatedMoves) prepare(context.Context) error { return nil }
-
-func (m *repeatedMoves) run(ctx context.Context) error {
-	for file := 0; m.pause(ctx, 2*time.Second); file++ {
-		if from, to := fmt.Sprint("old", file), fmt.Sprint("new", file); m.putFile(from, file) == nil {
-			m.moves = append(m.moves, recordedMove{file, from, to, m.moveFile(m.anyNode(), from, to, m.drawTimeout())})
-		}
-	}
-	return nil
-}
-
-func (m *repeatedMoves) verify(context.Context) error {
-	for _, move := range m.moves {
-		if move.err != nil {
-			wasCopied := m.readFile(move.to) != ""
-			err := m.moveFile(m.anyNode(), move.from, move.to, time.Minute)
-			if err != nil && !errors.Is(err, errNoSuchFile) {
-				m.report(check.FailedAfterHealing, "repeat the move of %s: %v", move.from, err)
-			}
-			m.w.Env.Sometimes("an interrupted move left both keys", wasCopied && err == nil)
-		}
-		if got := m.readFile(move.to); got != m.fileContent(move.file) {
-			m.report(check.Lost, "%s holds %.20q; the first move returned %v", move.to, got, move.err)
-		}
-		if m.readFile(move.from) != "" {
-			m.report(check.Resurrected, "%s still exists; the first move returned %v", move.from, move.err)
-		}
-	}
-	return nil
 }
 
 // guestUploads is a workload in which the guests of one share link upload different files with the same name.

@@ -90,8 +90,7 @@ func (sim *simulation) runModel() error {
 		return fmt.Errorf("create an access key: %w", err)
 	}
 	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
-		GCDelay: min(c.GCAge, time.Minute), // "gc --now" waits for a minute
-
+		GCDelay:    min(c.GCAge, time.Minute), // "gc --now" waits for a minute
 		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == ""}
 	clients := sim.w.NewClients()
 	clients.Delay = min(clients.Delay, c.Delay)

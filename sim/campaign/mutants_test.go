@@ -67,8 +67,6 @@ var mutants = []mutant{
 	householdMutant("global lease: endless", check.LateRevocation),
 	householdMutant("passkey: a challenge can be redeemed twice", check.UsedTwice),
 	householdMutant("passkey: the local copy decides", check.LateRevocation),
-	householdMutant("move: the source is deleted by its ETag", check.Lost),
-	householdMutant("move: the target is written unconditionally", check.Lost),
 	householdMutant("object: fallback without references", check.Lost),
 	rollbackMutant("merge: one source is enough", check.Undone),
 	rollbackMutant("merge: no approval is needed", check.MergedUnsafely),

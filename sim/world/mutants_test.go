@@ -23,13 +23,14 @@ func TestMigrationMutants(t *testing.T) {
 	goesWrong(t, "migration: in sync without a copy", replaceBehind)
 }
 
-// TestMoveMutant checks that a move loses data if it identifies its source by the ETag.
-func TestMoveMutant(t *testing.T) {
-	wrong := raceMoves(t, bucket.Unversioned, "move: the source is deleted by its ETag")
-	if len(wrong) == 0 {
-		t.Fatal("nothing was lost")
+// TestMoveMutants checks that a move loses data without the condition on its source or on its target.
+func TestMoveMutants(t *testing.T) {
+	for _, mutant := range []string{"move: the source is deleted by its ETag",
+		"move: the target is written unconditionally"} {
+		if wrong := raceMoves(t, bucket.Unversioned, mutant); len(wrong) == 0 {
+			t.Errorf("%s: nothing was lost", mutant)
+		}
 	}
-	t.Logf("found: %s", wrong[0])
 }
 
 // goesWrong runs a layout change with a mutant, under several seeds, until a client finds a fault.
