@@ -34,9 +34,6 @@ const firstVersionsOpID = 1 << 22
 func DrawPlan(seed uint64, o Options) *Plan {
 	p := drawMainPhases(seed, o)
 	p.Config.drawTinyLimits(rand.New(rand.NewPCG(seed, tinyLimitsStream)), o)
-	if o.Operators {
-		return p
-	}
 	p.Config.drawDisaster(rand.New(rand.NewPCG(seed, disasterStream)), o)
 	p.Config.drawAddressChange(rand.New(rand.NewPCG(seed, addressStream)))
 	return p
@@ -54,10 +51,6 @@ func drawMainPhases(seed uint64, o Options) *Plan {
 		} else {
 			findTopic(o.Focus).draw(p, stream)
 		}
-		return p
-	}
-	if o.Operators {
-		p.drawOperatorPlan(stream)
 		return p
 	}
 	if o.Mail {
@@ -150,7 +143,6 @@ func (o *Options) commandFlags() (s string) {
 		{o.Versions, " -versions"}, {o.Locks, " -locks"}, {o.Mail, " -mail"}, {o.Clocks, " -clocks"},
 		{o.SmallDisks, " -small-disks"}, {o.Replicas > 0, fmt.Sprint(" -replicas ", o.Replicas)},
 		{o.Background, " -background"}, {o.Replication, " -replication"}, {o.Homes, " -homes"},
-		{o.Operators, " -operators"},
 		{o.Swarm, " -swarm"}, {o.Disaster, " -disaster"}, {o.TinyLimits, " -tiny-limits"},
 		{o.Focus != "", " -focus " + o.Focus}} {
 		if f.on {

@@ -35,6 +35,7 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	p.drawDisturbances(stream(disturbanceStream))
 	r := stream(4)
 	p.drawSteps(r, 160, false)
+	p.drawStalledUpload(r)
 	if r.IntN(3) == 0 {
 		p.Config.SlowNode, p.Config.SlowCommit = pick(r, p.Config.Nodes), time.Duration(1+r.IntN(300))*time.Millisecond
 	}
@@ -45,6 +46,19 @@ func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 			s.Versioning = model.Enabled
 		}
 	}
+}
+
+// drawStalledUpload adds an upload if the plan pauses a migration. It begins with the plan, so that garbage collection
+// can overtake it, and ends during the pause.
+func (p *Plan) drawStalledUpload(r *rand.Rand) {
+	i := slices.IndexFunc(p.Faults, func(e fault.Event) bool { return e.Kind == fault.PauseRebalance })
+	if i < 0 {
+		return
+	}
+	id := len(p.Steps) + 1
+	p.Steps = append(p.Steps, generator.Step{ID: id, Lane: id, Node: r.IntN(len(p.Config.Nodes)), Kind: model.PutObject,
+		Bucket: p.Steps[0].Bucket, Key: "stalled/a", Size: 3 * modelBlockSize,
+		Stall: p.Faults[i].At + p.Faults[i].For*3/4})
 }
 
 // drawCalmModel fills in a plan of the model topic that has many requests and no faults. In half of these plans the

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"granary/sim/fault"
-	"granary/sim/internal/workload"
 	"granary/sim/world"
 )
 
 const (
-	// operatorsStream is the random stream of drawOperatorPlan, and disturbanceStream that of its faults and steps.
-	operatorsStream, disturbanceStream = 60, 61
+	// disturbanceStream is the random stream of drawDisturbances.
+	disturbanceStream = 61
 
 	// expeditedSpanMin is the shortest span within which "gc --now" frees data that would otherwise stay, because it
 	// still waits for the requests of the last minute.
@@ -41,23 +40,6 @@ func (x Operators) applyTo(o *world.Options) {
 	o.PreviousLevel = x.PreviousLevel
 }
 
-// drawOperatorPlan fills in a plan of Options.Operators: the workloads of a focused plan and the result of
-// drawDisturbances, on one to five nodes.
-func (p *Plan) drawOperatorPlan(stream func(uint64) *rand.Rand) {
-	r := stream(operatorsStream)
-	p.drawSmallCluster(r, stream)
-	p.Config.Webhook, p.Config.TinyLimits = r.IntN(3) == 0, r.IntN(4) > 0
-
-	w := drawWorkloadSet(r, 60)
-	w.blocks = w.objects && r.IntN(4) > 0
-	if p.Config.Replicas == 1 && r.IntN(2) == 0 { // K2V items would be on every node, so that none could be restored
-		w.objects, w.blocks, w.items = true, true, false
-	}
-	p.drawFocusedOps(stream(4), w)
-	p.drawDisturbances(stream(disturbanceStream))
-	p.drawStalledUpload(r)
-}
-
 // drawSmallCluster draws one to three replicas on one to five nodes, and the timings of a short run.
 func (p *Plan) drawSmallCluster(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	c := &p.Config
@@ -80,19 +62,6 @@ func (p *Plan) drawSmallCluster(r *rand.Rand, stream func(uint64) *rand.Rand) {
 	}
 	c.GCAge, c.Settle = time.Duration(5+r.IntN(5))*time.Second, reconnectTime
 	c.ClientTimeout = pick(r, []time.Duration{0, 3 * time.Second})
-}
-
-// drawStalledUpload adds an upload of two blocks if the plan pauses a migration. It begins with the plan, so that
-// garbage collection can overtake it, and ends during the pause.
-func (p *Plan) drawStalledUpload(r *rand.Rand) {
-	i := slices.IndexFunc(p.Faults, func(e fault.Event) bool { return e.Kind == fault.PauseRebalance })
-	if i < 0 {
-		return
-	}
-	end := p.Faults[i].At + p.Faults[i].For*3/4
-	p.Ops = append(p.Ops, workload.Op{ID: largeOpID, Client: newWorkloadPlan(p.Ops).Clients,
-		Node: r.IntN(len(p.Config.Nodes)), Kind: workload.Put, Key: "stalled", Size: 1<<20 + 1<<10, Signed: "none",
-		Stall: end})
 }
 
 // drawDisturbances draws Faults for the cluster and the Span of p.Config, which must be set. As in other focused plans,

@@ -12,8 +12,7 @@ import (
 func TestOperatorPlans(t *testing.T) {
 	drawn := map[fault.Kind]bool{}
 	for seed := range uint64(40) {
-		p := DrawPlan(seed, Options{Operators: true})
-		p.Ops, p.Late, p.Versions, p.Items = nil, nil, nil, nil
+		p := DrawPlan(seed, Options{Focus: modelTopic})
 		read, err := ReadPlan([]byte(p.String()))
 		if err != nil || !slices.Equal(read.Faults, p.Faults) || read.Config.Operators != p.Config.Operators {
 			t.Fatalf("seed %d is read back as %v: %v", seed, read, err)

@@ -73,9 +73,6 @@ type Options struct {
 	// Focus, if not empty, is one of Topics. Every plan then exercises that feature, and the other options that
 	// shape plans are ignored.
 	Focus string
-	// Operators selects focused plans with operator steps, on one to five nodes. The other options that shape plans
-	// are ignored.
-	Operators bool
 	// Disaster ends every plan with a Disaster, not just some. It can be combined with Swarm and Focus, but plans of
 	// mail, identities, households and rollbacks have none.
 	Disaster bool

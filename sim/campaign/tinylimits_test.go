@@ -22,7 +22,7 @@ func TestDrawTinyLimits(t *testing.T) {
 	if n := count(Options{Swarm: true}); n == 0 || n == seeds {
 		t.Errorf("%d of %d swarm plans have tiny limits, want some", n, seeds)
 	}
-	for _, o := range []Options{{}, {Mail: true}, {Operators: true}, {Focus: "erasure"}} {
+	for _, o := range []Options{{}, {Mail: true}, {Focus: "erasure"}} {
 		if n := count(o); n != 0 {
 			t.Errorf("sim%s: %d plans have tiny limits, want none", o.commandFlags(), n)
 		}
@@ -39,7 +39,7 @@ func TestTinyLimitsWithSingleReplica(t *testing.T) {
 	for gateways := range 2 {
 		var p *Plan
 		for seed := uint64(0); p == nil; seed++ {
-			drawn := DrawPlan(seed, Options{Operators: true, TinyLimits: true})
+			drawn := DrawPlan(seed, Options{Focus: modelTopic, TinyLimits: true})
 			if c := &drawn.Config; c.Replicas == 1 && len(c.Gateways) == gateways && len(c.Nodes) == 2+gateways {
 				p = drawn
 			}

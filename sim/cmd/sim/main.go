@@ -9,7 +9,6 @@
 //	sim -swarm …             use swarm testing, which finds most bugs sooner
 //	sim -focus TOPIC …       run only short plans that exercise one feature, such as erasure
 //	sim -focus model …       check requests of all kinds against the reference model; with -calm, without faults
-//	sim -operators …         add the steps of operators, such as reverting a layout, on 1 to 5 nodes
 //	sim -items …             run only K2V clients
 //	sim -mail …              run mail servers and their clients
 //	sim -homes …             put every seed on home connections, not just a third
@@ -71,7 +70,6 @@ type flags struct {
 	homes       bool
 	swarm       bool
 	disaster    bool
-	operators   bool
 	always      string
 	focus       string
 }
@@ -95,7 +93,6 @@ func parseFlags() (f flags) {
 	flag.IntVar(&f.workers, "workers", runtime.NumCPU(), "number of seeds to run in parallel")
 	flag.BoolVar(&f.swarm, "swarm", false, "make most seeds short, with a few workloads and kinds of fault")
 	flag.StringVar(&f.focus, "focus", "", "run only the plans of one topic: "+strings.Join(campaign.Topics(), ", "))
-	flag.BoolVar(&f.operators, "operators", false, "run short plans with the steps of operators, on 1 to 5 nodes")
 	flag.BoolVar(&f.calm, "calm", false, "inject no faults")
 	flag.BoolVar(&f.items, "items", false, "run only K2V clients, with more operations")
 	flag.BoolVar(&f.versions, "versions", false, "enable bucket versioning in every seed")
@@ -118,7 +115,7 @@ func parseFlags() (f flags) {
 
 func (f *flags) campaignOptions() campaign.Options {
 	o := campaign.Options{NoFaults: f.calm, Items: f.items, PauseAntiEntropy: f.resting, FastGC: f.collect,
-		Clocks: f.clocks, Operators: f.operators, Replicas: f.replicas, TinyLimits: f.tinyLimits,
+		Clocks: f.clocks, Replicas: f.replicas, TinyLimits: f.tinyLimits,
 		Versions: f.versions, Locks: f.locks, Mail: f.mail, Background: f.background, Replication: f.replication,
 		Homes: f.homes, Swarm: f.swarm, Focus: f.focus, Disaster: f.disaster, SmallDisks: f.smallDisks}
 	if f.mutant != "" {
@@ -145,13 +142,10 @@ func main() {
 		err = fmt.Errorf("-replicas %d: want 2 to %d", f.replicas, layout.ReplicasMax)
 	case f.replicas != 0 && (f.swarm || f.focus != "" || f.clocks || f.smallDisks):
 		err = errors.New("-replicas cannot be combined with -swarm, -focus, -clocks or -small-disks")
-	case f.operators && (f.swarm || f.focus != "" || f.replicas != 0 || f.clocks || f.smallDisks || f.disaster):
-		err = errors.New("-operators cannot be combined with -swarm, -focus, -replicas, -clocks, -small-disks or " +
-			"-disaster")
-	case (f.swarm || f.focus != "" || f.replicas != 0 || f.operators) && (f.calm && f.focus != "model" || f.items ||
+	case (f.swarm || f.focus != "" || f.replicas != 0) && (f.calm && f.focus != "model" || f.items ||
 		f.resting || f.collect || f.versions || f.locks || f.mail || f.background || f.replication || f.homes ||
 		f.always != ""):
-		err = errors.New("-swarm, -focus, -replicas and -operators draw the features of each seed, so they cannot " +
+		err = errors.New("-swarm, -focus and -replicas draw the features of each seed, so they cannot " +
 			"be combined with flags that select them")
 	case f.plan != "":
 		var p *campaign.Plan

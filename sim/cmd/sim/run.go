@@ -133,7 +133,7 @@ func checkDeterminism(f flags, seed uint64) error {
 		return err
 	}
 	cmd := exec.Command(self, "-seed", fmt.Sprint(seed), "-mutant", f.mutant,
-		fmt.Sprintf("-swarm=%v", f.swarm), "-focus", f.focus, fmt.Sprintf("-operators=%v", f.operators),
+		fmt.Sprintf("-swarm=%v", f.swarm), "-focus", f.focus,
 		fmt.Sprintf("-calm=%v", f.calm), fmt.Sprintf("-items=%v", f.items),
 		fmt.Sprintf("-small-disks=%v", f.smallDisks), fmt.Sprintf("-replicas=%d", f.replicas),
 		fmt.Sprintf("-tiny-limits=%v", f.tinyLimits),

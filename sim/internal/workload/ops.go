@@ -9,9 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
-	"granary/core/rt"
 	"granary/sim/check"
 )
 
@@ -59,11 +57,6 @@ func (r *runner) putObject(op *Op) {
 	if op.Kind == Abandon {
 		a.body = func() io.Reader { return &contentReader{v: v, end: op.Offset, endErr: errAbandoned} }
 	}
-	if op.Stall > 0 {
-		a.body = func() io.Reader {
-			return io.MultiReader(v.reader(0, v.size-1), stallReader{r.c.Env, op.Stall}, v.reader(v.size-1, v.size))
-		}
-	}
 	i := r.beginOp(op, rec)
 	ans := r.roundTrip(op, a)
 	r.h.Ops[i].ConditionFailed = conditionFailed(ans)
@@ -71,16 +64,6 @@ func (r *runner) putObject(op *Op) {
 	if rec.Condition != "" && ans.outcome == check.OK {
 		r.etags[op.Key] = rec.ETag
 	}
-}
-
-// stallReader is an empty reader that takes a while to report its end.
-type stallReader struct {
-	env   rt.Env
-	stall time.Duration
-}
-
-func (r stallReader) Read([]byte) (int, error) {
-	return 0, cmp.Or(r.env.Sleep(r.env.Background(), r.stall), io.EOF)
 }
 
 // setCondition adds the operation's precondition to the request headers and returns it. If no ETag has been

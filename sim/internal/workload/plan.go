@@ -54,8 +54,6 @@ type Op struct {
 	Level  check.ConsistencyLevel `json:"level,omitempty"`  // for reads; empty means the bucket's level
 	// Class is the storage class of the object that the operation writes; empty means none is named.
 	Class string `json:"class,omitempty"`
-	// Stall is the time for which a Put pauses before the last byte of its body. It extends the client's timeout.
-	Stall time.Duration `json:"stall,omitempty"`
 	// Retain is the retention period for the version that the operation writes or locks. A negative value
 	// requests a legal hold.
 	Retain time.Duration `json:"retain,omitempty"`

@@ -62,7 +62,7 @@ func (r *runner) sendRequest(op *Op, a request) response {
 		if !ok {
 			continue
 		}
-		resp, err := client.Do(env, h, req, r.c.Timeout+op.Stall)
+		resp, err := client.Do(env, h, req, r.c.Timeout)
 		if err != nil {
 			return transportErrorResponse(err)
 		}
