@@ -154,8 +154,14 @@ func (l *lane) drawBurst() {
 	}
 	first := len(l.steps)
 	pick(l.generator, l.actions...)(l)
-	for n := 0; n < 2 && l.IntN(100) < l.racePercent; n++ {
+	rivals := 0
+	for ; rivals < 2 && l.IntN(100) < l.racePercent; rivals++ {
 		l.race(pick(l.generator, l.actions...))
+	}
+
+	// The next write would hide what a race has done to the null version.
+	if rivals > 0 && l.oneIn(2) {
+		listVersions(l)
 	}
 	l.stepsLeft -= len(l.steps) - first
 }
