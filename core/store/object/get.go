@@ -195,17 +195,11 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 		return model.Version{}, nil, err
 	}
 
-	// Replicas answer for an unversioned object with a null version that they do not store, so a monotonic read must
-	// not write that back. It reads the object row instead, unless a version has replaced the object on a quorum.
 	if name == NullVersion && s.options.Consistency == table.Monotonic {
-		v, f, err := s.readRowState(ctx, b, k, "", args)
-		if err != nil || v.State == 0 {
+		v, f, err := s.readUnversionedAsNull(ctx, b, k, args)
+		if f != nil || err != nil {
 			return v, f, err
 		}
-		if v.Versioning == bucket.Unversioned {
-			return v.AsNullVersion(), f, nil
-		}
-		f.Close()
 	}
 
 	// A monotonic read may have to write the row back to more replicas, and a row is never sent without its
@@ -239,6 +233,34 @@ func (s *Store) readRowState(ctx context.Context, b bucket.BucketID, k Key, name
 	return row.Winner, f, nil
 }
 
+// readUnversionedAsNull is the part of a monotonic read of the null version that concerns unversioned objects. Replicas
+// answer for those with a row that they do not store, which must not be written back, so it reads the object row
+// instead. It returns no fetch result if a quorum has a versioned write of the key, because all rows are then real.
+func (s *Store) readUnversionedAsNull(ctx context.Context, b bucket.BucketID, k Key,
+	args model.FetchObjectArgs) (model.Version, *table.FetchResult, error) {
+	for repeated := false; ; repeated = true {
+		v, f, err := s.readRowState(ctx, b, k, "", args)
+		if err != nil {
+			return v, nil, err
+		}
+		if v.State != 0 && v.Versioning == bucket.Unversioned {
+			return v.AsNullVersion(), f, nil
+		}
+		f.Close()
+		if v.State != 0 {
+			return model.Version{}, nil, nil
+		}
+
+		// A null version without an object row is either a write that has just arrived, which the repetition finds, or
+		// one that has lost its object row.
+		v, f, err = s.atLevel(table.ReadAfterWrite).readRowState(ctx, b, k, NullVersion, args)
+		if err != nil || v.State == 0 || repeated {
+			return v, f, err
+		}
+		f.Close()
+	}
+}
+
 // awaitFirstContent loads the first content row of the read from the replies. If no reply so far contains it,
 // it waits for the remaining replicas.
 func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, opts GetOptions) error {
@@ -248,7 +270,7 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 			return err
 		}
 		if !f.AwaitReply(ctx) {
-			if f.AllReplied() && o.isWinnerOf(f, opts) {
+			if f.AllReplied() && o.isWinnerOf(f) {
 				return fmt.Errorf("content of object %s: %w", model.QuoteKey(o.key), replica.ErrLost)
 			}
 			return &quorum.Error{Op: "read", Subject: "content of object " + model.QuoteKey(o.key), Need: 1, Got: 0,

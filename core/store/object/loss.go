@@ -13,12 +13,11 @@ import (
 
 // isWinnerOf reports whether the object's version is still the newest in a read. Otherwise the later replies lack its
 // content because it has been overwritten.
-func (o *Object) isWinnerOf(f *table.FetchResult, opts GetOptions) bool {
-	rowTable := o.s.rows.Objects
-	if opts.Version != "" {
-		rowTable = o.s.rows.Versions
+func (o *Object) isWinnerOf(f *table.FetchResult) bool {
+	_, rows, err := table.DecodeRows(f, o.s.rows.Versions)
+	if err == nil && len(rows) == 0 { // the read was by key, or has taken an unversioned object for the null version
+		_, rows, err = table.DecodeRows(f, o.s.rows.Objects)
 	}
-	_, rows, err := table.DecodeRows(f, rowTable)
 	return err == nil && len(rows) == 1 && rows[0].Winner.ID == o.version.ID && rows[0].Winner.Exists()
 }
 
