@@ -106,6 +106,8 @@ func (sim *simulation) runModel() error {
 	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
 		GCDelay:    min(c.GCAge, time.Minute), // "gc --now" waits for a minute
 		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == ""}
+	sim.Model.Destructive = slices.ContainsFunc(sim.plan.Faults,
+		func(e fault.Event) bool { return e.Kind.Destructive() })
 	clients := sim.w.NewClients()
 	clients.Delay = min(clients.Delay, c.Delay)
 	d := driver.New(clients, owner, sim.Model)
@@ -196,7 +198,7 @@ func (sim *simulation) settleModel(held func() []world.HeldVersion) error {
 	if err := sim.healAll(); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(sim.plan.Faults, func(e fault.Event) bool { return e.Kind.Destructive() }) {
+	if sim.Model.Destructive {
 		if err := scrubAndSettle(sim.w, sim.settleDuration()); err != nil {
 			return err
 		}

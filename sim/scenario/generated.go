@@ -174,7 +174,7 @@ func (r *run) runModelPhases() error {
 	}
 	// After a crash, a node's timestamps may run ahead by ten seconds.
 	r.history = &checker.History{Monotonic: r.Monotonic, Replicas: r.Replicas, Day: generatedDay.Duration(),
-		ClockError: 10 * time.Second}
+		ClockError: 10 * time.Second, Destructive: true}
 	r.driver = driver.New(r.w.NewClients(), owner, r.history)
 
 	err = r.w.Do(phaseTimeout, func(ctx context.Context) error {
@@ -196,8 +196,13 @@ func (r *run) verifyAgainstModel() (err error) {
 	}
 	var unanswered error
 	err = r.w.Do(2*phaseTimeout, func(context.Context) error { unanswered = r.driver.Verify(); return nil })
-	if err == nil {
-		r.Violations = append(r.Violations, checker.Check(r.history).Violations...)
+	if err != nil {
+		return err
+	}
+	result := checker.Check(r.history)
+	r.Violations = append(r.Violations, result.Violations...)
+	if result.Undecided > 0 {
+		err = errors.New("the comparison with the model ran out of its budget")
 	}
 	return errors.Join(err, unanswered)
 }

@@ -24,6 +24,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"granary/sim/check"
@@ -53,6 +54,7 @@ func Check(h *History) Result {
 	for _, ops := range groupBy(h.Ops, func(op *Operation) string { return op.Bucket }) {
 		b := newBucketHistory(h, &r, ops)
 		b.checkAvailability()
+		b.checkReportedLosses()
 		b.checkSettings()
 		b.checkConfig()
 		b.checkItems()
@@ -119,10 +121,23 @@ func (b *bucketHistory) checkAvailability() {
 	for _, op := range b.all {
 		competes := func(o *Operation) bool {
 			related := op.Key == "" || o.Key == "" && !o.Kind.ConcernsConfig() || Folder(o.Key) == Folder(op.Key)
-			return related && op.overlaps(o)
+			return related && o != op && o.Call <= op.Return && op.Call <= o.end()
 		}
-		if op.Outcome != Answered && !slices.ContainsFunc(b.all, competes) && !b.mayBeAbsent(op) {
+		if op.Outcome != Answered && op.Response.Error != EarlyResponse && !slices.ContainsFunc(b.all, competes) &&
+			!b.mayBeAbsent(op) {
 			b.report(Unavailable, b.subjectOf(op), op)
+			return
+		}
+	}
+}
+
+// checkReportedLosses reports the first response which says that data is lost, unless a fault may have destroyed the
+// only copy of an unacknowledged write.
+func (b *bucketHistory) checkReportedLosses() {
+	for _, op := range b.all {
+		code, _, _ := strings.Cut(op.Response.Error, ":")
+		if (code == "DataLost" || code == "BlockLost") && !b.Destructive {
+			b.report(check.Unreadable, b.subjectOf(op), op)
 			return
 		}
 	}

@@ -106,9 +106,22 @@ func TestCheck(t *testing.T) {
 
 func TestUnavailableWithoutFault(t *testing.T) {
 	h := &History{Faultless: true, Ops: []*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
-		interrupted(writeOf(50, 51, model.Null, "a"))}}
+		interrupted(writeOf(50, 51, model.Null, "a")), readOf(60, "", "")}}
 	if r := Check(h); len(r.Violations) != 1 || r.Violations[0].Kind != Unavailable {
 		t.Errorf("violations: %v, want %q", r.Violations, Unavailable)
+	}
+}
+
+// An interrupted deletion of the bucket, which cannot have succeeded, does not excuse a missing object at rest.
+func TestLossAtRest(t *testing.T) {
+	missing, lost := readOf(90, "", ""), interrupted(readOf(90, "", ""))
+	missing.AtRest, lost.Response.Error = true, "DataLost: a message"
+	for _, read := range []*Operation{missing, lost} {
+		h := &History{Ops: []*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
+			writeOf(50, 51, model.Null, "a"), interrupted(requestOf(60, 61, model.DeleteBucket, model.Settings{})), read}}
+		if r := Check(h); len(r.Violations) != 1 {
+			t.Errorf("after %v, the violations are %v", read, r.Violations)
+		}
 	}
 }
 

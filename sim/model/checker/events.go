@@ -172,6 +172,10 @@ func (f *folderEvents) isExcused(op *Operation, e model.Event) bool {
 		return false
 	}
 
+	if op.Kind == model.DeleteObject && op.VersionID == model.Null && f.mayReorderNullVersion(e.Key) {
+		return true
+	}
+
 	// An unconditional write may replace the null version before the replicas learn the outcome of another change.
 	return slices.ContainsFunc(f.ops, func(o *Operation) bool {
 		replacesNull := o.createsVersion() && cmp.Or(o.Response.Version.ID, model.Null) == model.Null ||
@@ -248,7 +252,8 @@ func (f *folderEvents) checkMirror(listing *Operation) {
 }
 
 // mayReorderNullVersion reports whether the null version of a key was deleted during a conditional write, while
-// versioning was suspended. The write's event may then have the lower sequencer. Source: docs/how-to/versioning.md.
+// versioning was suspended. The write's event may then have the lower sequencer, and the deletion no event.
+// Source: docs/how-to/versioning.md.
 func (f *folderEvents) mayReorderNullVersion(key string) bool {
 	for _, write := range f.ops {
 		deletes := func(o *Operation) bool {

@@ -3,6 +3,7 @@ package checker
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"granary/sim/model"
 )
@@ -22,7 +23,11 @@ func (h *History) Held() (held []HeldVersion) {
 				if !op.Succeeded() || !op.createsVersion() || op.Kind == model.DeleteObject || v.ID == "" {
 					continue
 				}
-				destroys := func(o *Operation) bool { return o.mayDestroy(op, inPlace) }
+				// A repeated request may acknowledge a version that has been replaced since its first attempt.
+				first := folder[slices.IndexFunc(folder, func(o *Operation) bool {
+					return o.Invocation == op.Invocation || op.Upload != "" && o.Upload == op.Upload
+				})]
+				destroys := func(o *Operation) bool { return o.mayDestroy(op, first.Call, inPlace) }
 				if !slices.ContainsFunc(folder, destroys) && !slices.ContainsFunc(bucketOps, destroys) {
 					held = append(held, HeldVersion{op.Bucket, op.Key, v.ID, v.ETag})
 				}
@@ -32,9 +37,9 @@ func (h *History) Held() (held []HeldVersion) {
 	return held
 }
 
-// mayDestroy reports whether op may destroy the version that write has created. In a place, it is enough to make
-// the version noncurrent, because the trash may then be emptied or expire.
-func (op *Operation) mayDestroy(write *Operation, inPlace bool) bool {
+// mayDestroy reports whether op may destroy the version that write has created no earlier than since. In a place, it is
+// enough to make the version noncurrent, because the trash may then be emptied or expire.
+func (op *Operation) mayDestroy(write *Operation, since time.Duration, inPlace bool) bool {
 	id := write.Response.Version.ID
 	switch {
 	case op.Kind == model.PutLifecycle:
@@ -43,8 +48,7 @@ func (op *Operation) mayDestroy(write *Operation, inPlace bool) bool {
 	case op == write || !op.changesVersions(write.Key):
 		return false
 	case id == model.Null || inPlace:
-		// A repeated request may acknowledge a version that has been replaced since its first attempt.
-		return op.end() >= write.Call || write.isConditional() || write.Kind == model.CompleteUpload
+		return op.end() >= since
 	}
 	return op.Kind == model.DeleteObject && op.VersionID == id
 }

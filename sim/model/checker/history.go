@@ -28,6 +28,9 @@ const (
 	Answered Outcome = "answered"
 )
 
+// EarlyResponse is the reason for the outcome Unknown of a slow copy or completion whose response has no version ID.
+const EarlyResponse = "the response began before the version ID was known"
+
 // Operation is one attempt of a request, with its result. Times count from the start of the run.
 type Operation struct {
 	model.Request
@@ -68,6 +71,8 @@ type History struct {
 	Faultless bool
 	// Events has what the buckets' webhook has received.
 	Events check.EventLog
+	// Destructive is set if a fault may have destroyed data on some node.
+	Destructive bool
 	// LosesReplicas is set if a node may have lost its data, or its partitions in a layout change.
 	LosesReplicas bool
 }

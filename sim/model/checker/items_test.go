@@ -99,7 +99,7 @@ func TestItemHistories(t *testing.T) {
 		{"retried value", needsFaults, []itemStep{first, write("b", 1, "token"), read("a b")}},
 		{"retried value at rest", illegal, []itemStep{first, write("b", 1, "token"), with(read("a b"), "rest", "")}},
 		{"token despite a sibling", needsFaults, []itemStep{first, write("b", 0, "token")}},
-		{"unknown write comes and goes", legal, []itemStep{x, read("x"), absent}},
+		{"unknown write comes and goes", needsFaults, []itemStep{x, read("x"), absent}},
 		{"unknown write goes at rest", illegal, []itemStep{x, with(read("x"), "rest", ""),
 			with(absent, "rest", model.NoSuchKey)}},
 
@@ -127,7 +127,7 @@ func TestItemHistories(t *testing.T) {
 
 		{"poll times out", legal, []itemStep{first, timeout}},
 		{"poll misses a write", illegal, []itemStep{first, write("b", 0, ""), timeout}},
-		{"range grows", legal, []itemStep{x, y, poll("x", 0), poll("x y", 3)}},
+		{"range grows", needsFaults, []itemStep{x, y, poll("x", 0), poll("x y", 3)}},
 		{"range goes back", illegal, []itemStep{x, y, poll("x", 0), poll("y", 3)}},
 		{"range incomplete at rest", illegal, []itemStep{x, y, poll("x", 0), with(read("x y"), "rest", ""),
 			with(poll("x", 3), "rest", "")}},

@@ -69,6 +69,9 @@ func possibleValues[T any](ops []*Operation, from, to time.Duration, valueOf fun
 
 // mayBeAbsent reports whether the node that served op may have known no bucket of this name, or a deleted one.
 func (b *bucketHistory) mayBeAbsent(op *Operation) bool {
+	if op.AtRest {
+		return false // the driver has created it long enough before
+	}
 	created := func(o *Operation) bool {
 		known := o.Kind == model.CreateBucket && o.Succeeded() || o.AtRest && o.Succeeded()
 		return known && o.Return < op.Call-SettingsDelay

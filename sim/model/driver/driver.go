@@ -253,7 +253,7 @@ func (d *Driver) send(id, node int, r model.Request, m Message) *checker.Operati
 	switch {
 	case outcome == checker.Answered && code == "" && d.now()-op.Sent >= earlyResponseDelay &&
 		r.Kind.Steps() > 1 && reply.Header.Get("x-amz-version-id") == "":
-		outcome, response.Error = checker.Unknown, "the response began before the version ID was known"
+		outcome, response.Error = checker.Unknown, checker.EarlyResponse
 	case outcome == checker.Answered:
 		response = d.decode(&r, reply, code)
 	case r.Kind == model.MoveObject && reply.Status != 0:

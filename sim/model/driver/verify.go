@@ -24,7 +24,10 @@ const (
 // before repairs can hide a missing copy. The requests may fail.
 func (d *Driver) ReadBack() {
 	d.forEachBucket(func(b *bucket) error {
-		d.readBucket(b, func(send attempt) bool { return send(-d.lastID) })
+		d.readBucket(b, func(send attempt) bool {
+			d.sendWithRetries(send, -d.lastID, 1)
+			return true // one failure is no reason to skip the other requests
+		})
 		return nil
 	})
 }
