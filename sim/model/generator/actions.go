@@ -34,7 +34,7 @@ var features = []feature{
 	{percent: 25, actions: []action{move}},
 	{percent: 20, actions: []action{deleteBoth}},
 	{percent: 30, actions: []action{upload, upload, changeUpload}},
-	{percent: 10, actions: []action{putSlowly}},
+	{percent: 15, actions: []action{putSlowly}},
 	{percent: 80, needsLocks: true, actions: []action{lock, lock, deleteVersion}},
 	{percent: 40, needsLocks: true, actions: []action{configureObjectLock}},
 	{percent: 20, actions: []action{changeVersioning}},
@@ -110,15 +110,34 @@ func putIf(l *lane) {
 	l.emit(s)
 }
 
-// putSlowly starts an upload that lasts long enough for settings to change, and for garbage to be collected.
+// racePair writes a key, changes it with two requests at once, and looks at the result. A lane that does nothing else
+// soon covers all pairs.
+func racePair(l *lane) {
+	changes := []action{put, putIf, putIf, tag, tag, deleteByKey, deleteIf, deleteVersion, move}
+	if l.bucket.locks {
+		changes = append(changes, lock, lock)
+	}
+	l.oneKey = true
+	put(l)
+	pick(l.generator, changes...)(l)
+	l.race(pick(l.generator, changes...))
+	pick[action](l.generator, listVersions, listVersions, getVersion, getTags)(l)
+}
+
+// putSlowly starts an upload that lasts long enough for garbage to be collected, and may change a setting meanwhile.
 func putSlowly(l *lane) {
 	if !l.oneIn(4) {
 		put(l)
 		return
 	}
 	s := l.newObject(model.PutObject)
-	s.Size, s.Stall = 3*l.BlockSize, time.Duration(l.Int64N(int64(l.Span/2+1)))
+	s.Size, s.Stall = 3*l.BlockSize, time.Duration(l.Int64N(int64(l.Span+1)))
 	l.emit(s)
+	if l.bucket.locks {
+		configureObjectLock(l)
+	} else if l.oneIn(2) {
+		changeVersioning(l)
+	}
 }
 
 func get(l *lane)          { l.emit(Step{Kind: model.GetObject, Key: l.key()}) }

@@ -118,6 +118,7 @@ type lane struct {
 	stepsLeft int // until the lane moves to another folder
 	// racePercent is the share of the actions that start together with the previous one.
 	racePercent int
+	oneKey      bool // all requests are for the folder's first key
 	retries     bool // the client retries, and a proxy repeats requests
 	blocks      bool // objects are too large to be stored with their metadata
 }
@@ -125,6 +126,10 @@ type lane struct {
 func (g *generator) newLane(index int, b *bucket) *lane {
 	l := &lane{generator: g, index: index, bucket: b, racePercent: pick(g, 10, 30, 50), retries: g.oneIn(2),
 		blocks: g.oneIn(3)}
+	if g.oneIn(4) {
+		l.racePercent, l.actions = 0, []action{racePair}
+		return l
+	}
 	for _, f := range features {
 		if g.IntN(100) >= f.percent || f.needsLocks && !b.locks || f.notInPlaces && b.place {
 			continue
@@ -226,7 +231,7 @@ func (l *lane) emit(s Step) {
 
 // keys returns the two keys of the lane's folder. Most requests are for the first.
 func (l *lane) keys() (key, other string) {
-	if l.oneIn(4) {
+	if !l.oneKey && l.oneIn(4) {
 		return l.folder + "/b", l.folder + "/a"
 	}
 	return l.folder + "/a", l.folder + "/b"
