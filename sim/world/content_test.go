@@ -146,9 +146,14 @@ func TestRegainedPartitionLeaksNoContent(t *testing.T) {
 			c.expect(200, "PUT", target, []byte(target))
 		}
 		c.interruptDrop(a, 1, func() {
-			for _, target := range slices.Sorted(maps.Keys(deleted)) {
+			targets := slices.Sorted(maps.Keys(deleted))
+			for _, target := range targets[1:] {
 				c.expect(204, "DELETE", target, nil)
 			}
+
+			// The row of a conditional write names the object that it has replaced.
+			kept[targets[0]] = "new"
+			c.expectStep(200, moveStep{targets[0], "new", []string{"If-Match", "*"}})
 		})
 
 		err := w.pollUntil(15*time.Minute, func() bool { return w.countBlockFiles() == 0 })

@@ -176,8 +176,19 @@ func (t *Tables) isContentAbandoned(reader *replica.Reader, at replica.Address) 
 	key := []byte(ObjectKeyOf(at.Sort))
 
 	object, _, err := t.Objects.GetRow(reader, key)
-	if err != nil || referencesOwner(object, owner) {
+	if err != nil {
 		return false, err
+	}
+	if referencesOwner(object, owner) {
+		// The chain of a conditional write also names the write that it has replaced. Only then is the row decoded,
+		// because it may have 10,000 parts.
+		if !bytes.Contains(replica.PickAt(object.Value, 1, 16), owner[:]) { // Version.Chain and the later fields
+			return false, nil
+		}
+		current, err := t.currentOwners(reader, key)
+		if err != nil || current[owner] {
+			return false, err
+		}
 	}
 	version, err := t.findVersionByOwner(reader, key, owner)
 	if err != nil || version != nil || t.findAttemptByOwner(reader, key, owner) != nil {
