@@ -54,6 +54,8 @@ func (k Kind) Steps() int {
 		return 3
 	case EmptyTrash: // delete the noncurrent versions; delete a marker that hides nothing
 		return 2
+	case AbortUpload: // find the upload; end it
+		return 2
 	case CompleteUpload: // read the parts; write the object; end the upload
 		return 3
 	}

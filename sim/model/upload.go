@@ -117,10 +117,14 @@ func (x *execution) readParts() *Response {
 }
 
 func (x *execution) abortUpload() *Response {
-	if !x.uploadIsOpen() {
+	switch open := x.uploadIsOpen(); {
+	case x.p.Step == 0 && !open:
 		return fail(NoSuchUpload)
+	case x.p.Step == 0:
+		return nil
+	case open:
+		x.Bucket = x.WithoutUpload(x.r.Upload)
 	}
-	x.Bucket = x.WithoutUpload(x.r.Upload)
 	return &Response{}
 }
 

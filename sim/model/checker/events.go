@@ -172,7 +172,7 @@ func (f *folderEvents) isExcused(op *Operation, e model.Event) bool {
 		return false
 	}
 
-	if op.Kind == model.DeleteObject && op.VersionID == model.Null && f.mayReorderNullVersion(e.Key) {
+	if op.changesNullVersion() && f.mayReorderNullVersion(e.Key) {
 		return true
 	}
 
@@ -251,15 +251,21 @@ func (f *folderEvents) checkMirror(listing *Operation) {
 	}
 }
 
-// mayReorderNullVersion reports whether the null version of a key was deleted during a conditional write, while
-// versioning was suspended. The write's event may then have the lower sequencer, and the deletion no event.
+// changesNullVersion reports whether the request may delete or tag the null version itself.
+func (op *Operation) changesNullVersion() bool {
+	return op.Kind == model.DeleteObject && op.VersionID == model.Null ||
+		op.Kind == model.PutTagging && cmp.Or(op.VersionID, model.Null) == model.Null
+}
+
+// mayReorderNullVersion reports whether the null version of a key was changed during a conditional write, while
+// versioning was suspended. The write's event may then have the lower sequencer, and the other change no event.
 // Source: docs/how-to/versioning.md.
 func (f *folderEvents) mayReorderNullVersion(key string) bool {
 	for _, write := range f.ops {
-		deletes := func(o *Operation) bool {
-			return o.Kind == model.DeleteObject && o.Key == key && o.VersionID == model.Null && write.overlaps(o)
+		changes := func(o *Operation) bool {
+			return o.changesNullVersion() && o.Key == key && write.overlaps(o)
 		}
-		if write.changesVersions(key) && write.isConditional() && slices.ContainsFunc(f.ops, deletes) &&
+		if write.changesVersions(key) && write.isConditional() && slices.ContainsFunc(f.ops, changes) &&
 			slices.Contains(f.possibleVersioning(write.Call, write.end()), model.Suspended) {
 			return true
 		}

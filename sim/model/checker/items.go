@@ -31,10 +31,24 @@ func (b *bucketHistory) checkItems() {
 	}
 
 	for _, op := range b.ops {
-		if op.Kind == model.ReadIndex && op.AtRest && op.Outcome == Answered && !op.Response.Equal(b.countItems()) {
+		if op.Kind != model.ReadIndex || !op.AtRest || op.Outcome != Answered {
+			continue
+		}
+		got, want := op.Response, b.countItems()
+		got.Index = slices.DeleteFunc(slices.Clone(got.Index), b.mayBeCountedByLostStore)
+		want.Index = slices.DeleteFunc(want.Index, b.mayBeCountedByLostStore)
+		if !got.Equal(want) {
 			b.report(Disagrees, b.name, op)
 		}
 	}
+}
+
+// mayBeCountedByLostStore reports whether the index may count an unacknowledged write that was lost with its only
+// replica. Source: "Limits" in docs/reference/k2v.md.
+func (b *bucketHistory) mayBeCountedByLostStore(e model.IndexEntry) bool {
+	return b.Destructive && slices.ContainsFunc(b.ops, func(op *Operation) bool {
+		return op.Outcome == Unknown && op.Value != "" && Folder(op.Key) == e.PartitionKey
+	})
 }
 
 // countItems returns the index of the items at rest.

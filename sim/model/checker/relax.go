@@ -23,8 +23,9 @@ type relaxation struct {
 	// missesEqualTarget is set for a move whose target may be written between its check and its own write, which
 	// then fails even if that target is equal.
 	missesEqualTarget bool
-	// keepsMovedVersion is set for a rename or a restore that may fail to delete the version that it has copied.
-	keepsMovedVersion bool
+	// skipsLastStep is set for a rename or a restore that may fail to delete the version that it has copied, and for
+	// a request to empty the trash.
+	skipsLastStep bool
 	// missesVersions is set for a request that may act on an outdated listing of the trash, and leave work undone.
 	missesVersions bool
 }

@@ -23,7 +23,8 @@ func (b *bucketHistory) checkSettings() {
 	events := b.enablingEvents()
 	for _, op := range b.bucketOps {
 		reads := isSettingRead(op)
-		if op.Response.Error == model.BucketNotEmpty || reads && op.Outcome == Unknown {
+		if op.Response.Error == model.BucketNotEmpty || reads && op.Outcome == Unknown ||
+			op.Response.Error == model.AccessDenied && b.mayBeAbsent(op) { // a place is granted after its creation
 			continue
 		}
 
@@ -42,8 +43,19 @@ func (b *bucketHistory) checkSettings() {
 			return []settingsState{{next}}
 		}
 		events = append(events, e)
+		if op.Kind == model.PutObjectLock && op.mayHaveEffect() {
+			events = append(events, event[settingsState]{nil, op.Call, op.end(), settingsState.mayEnableObjectLock})
+		}
 	}
 	b.record(b.name, search([]settingsState{{}}, events))
+}
+
+// mayEnableObjectLock is the first step of a request that sets a default retention. Source:
+// docs/reference/consistency.md.
+func (s settingsState) mayEnableObjectLock() []settingsState {
+	enabled := s
+	enabled.ObjectLock.Enabled = s.Versioning == model.Enabled
+	return []settingsState{s, enabled}
 }
 
 // possibleValues returns the values that a node may use for one setting at some time between from and to. valueOf
@@ -124,6 +136,10 @@ func (b *bucketHistory) possibleSettings(op *Operation) (all []model.Settings) {
 	}
 	locks := distinct(possibleValues(b.bucketOps, from, op.end(), setting(model.PutObjectLock, model.GetObjectLock,
 		func(s model.Settings) model.ObjectLock { return s.ObjectLock })))
+
+	if len(locks) > 1 && slices.Contains(locks, model.ObjectLock{}) {
+		locks = addOnce(locks, model.ObjectLock{Enabled: true}) // it is enabled before it gets its default retention
+	}
 
 	for _, versioning := range b.possibleVersioning(op.Call, op.end()) {
 		for _, lock := range locks {

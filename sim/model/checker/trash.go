@@ -127,12 +127,15 @@ func (f *folderHistory) relaxTrash(r *request) (events []event[folderState]) {
 			op.overlaps(o)
 	})
 	if op.Kind == model.MoveObject || op.Kind == model.RestoreFromTrash {
-		r.keepsMovedVersion = contended || !f.Faultless
+		r.skipsLastStep = contended || !f.Faultless
 	}
 	if op.Kind != model.EmptyTrash && op.Kind != model.RestoreFromTrash {
 		return nil
 	}
 
+	if op.Kind == model.EmptyTrash {
+		r.skipsLastStep = true // the guide leaves a marker that hides nothing to the rule of the trash
+	}
 	if op.Kind == model.RestoreFromTrash {
 		for _, env := range r.envs {
 			env.RestoresByCopy = true
@@ -195,7 +198,7 @@ func (r *request) deleteAhead(s folderState, id string) (next []folderState) {
 
 // trashTransitions returns the results of a step beyond first, which is that of the model.
 func (r *request) trashTransitions(s folderState, p running, first transition) (all []transition) {
-	if r.keepsMovedVersion && p.Step == r.op.Kind.Steps()-1 {
+	if r.skipsLastStep && p.Step == r.op.Kind.Steps()-1 {
 		all = append(all, transition{s.Bucket, first.progress, first.response})
 	}
 	if r.missesVersions && r.op.Outcome != Unknown && r.op.Response.Error != model.NoTrash {
