@@ -269,6 +269,12 @@ func (o *Object) awaitFirstContent(ctx context.Context, f *table.FetchResult, op
 		if found || err != nil {
 			return err
 		}
+
+		// The row of a conditional completion may come from a Paxos proposal, which does not carry the block lists of
+		// the parts. The first list is then fetched like the later ones.
+		if o.version.Multipart && o.version.Chain != (replica.Chain{}) {
+			return nil
+		}
 		if !f.AwaitReply(ctx) {
 			if f.AllReplied() && o.isWinnerOf(f) {
 				return fmt.Errorf("content of object %s: %w", model.QuoteKey(o.key), replica.ErrLost)
