@@ -119,13 +119,13 @@ func (x *execution) moveObject() *Response {
 		return writeResponse(x.p.Written, "")
 	}
 
-	// Tags and locks that were set meanwhile stay with the version, if the bucket keeps it.
+	// Tags and locks that were set meanwhile apply only to the version at the source.
 	source := x.p.Read
 	current, missing := x.find(source.Key, "")
 	if missing != "" {
 		return writeResponse(x.p.Written, "")
 	}
-	if current.ID != source.ID || current.Created != source.Created || current.ID == Null && current != source {
+	if current.ID != source.ID || current.Created != source.Created || x.Versioning == Unversioned && current != source {
 		return fail(Conflict)
 	}
 	x.env.NewID = x.env.MarkerID

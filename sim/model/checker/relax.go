@@ -20,6 +20,9 @@ type relaxation struct {
 	// endsLate is set for a conditional completion, whose upload may stay open after the response. Source:
 	// docs/reference/consistency.md.
 	endsLate bool
+	// repeatsCompletion is set for a completion that overlaps an identical one. Each may create a version, even under a
+	// condition. Source: docs/reference/s3-compatibility.md.
+	repeatsCompletion bool
 	// missesEqualTarget is set for a move whose target may be written between its check and its own write, which
 	// then fails even if that target is equal.
 	missesEqualTarget bool
@@ -42,6 +45,9 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 			continue
 		}
 		competes = competes || o.Key == op.Key
+		if o.Kind == model.CompleteUpload && op.Kind == o.Kind && o.Content == op.Content {
+			r.repeatsCompletion = true
+		}
 		if !f.Monotonic || op.Upload != "" {
 			r.early = append(r.early, &request{op: o, settings: f.possibleSettings(o), envs: f.possibleEnvs(o)})
 		}
@@ -132,9 +138,10 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 		all = append(all, execute(s.Bucket, &strict, p.Progress, settings, env))
 	}
 
-	if r.missesDeletion {
+	current := s.VersionsOf(req.Key)
+	if r.missesDeletion || r.repeatsCompletion && len(current) > 0 && current[0].Content == req.Content {
 		unconditional := *req
-		unconditional.IfMatch = ""
+		unconditional.IfMatch, unconditional.IfNoneMatch = "", false
 		all = append(all, execute(s.Bucket, &unconditional, p.Progress, settings, env))
 	}
 	return all
