@@ -225,7 +225,7 @@ func (f *folderEvents) mayCause(op *Operation, e model.Event) bool {
 		return named || retried && e.VersionID != model.Null || op.Kind == model.EmptyTrash ||
 			op.Kind == model.RestoreFromTrash
 	case model.EventMarker:
-		return op.Kind == model.DeleteObject && op.VersionID == "" && sameID
+		return op.Kind == model.DeleteObject && op.VersionID == "" && sameID || f.mayMistakeNullVersion(op)
 	case model.EventTagging, model.EventTagsDeleted:
 		return e.Name == op.WriteEvent() && cmp.Or(op.VersionID, e.VersionID) == e.VersionID
 	}

@@ -23,6 +23,9 @@ type relaxation struct {
 	// repeatsCompletion is set for a completion that overlaps an identical one. Each may create a version, even under a
 	// condition. Source: docs/reference/s3-compatibility.md.
 	repeatsCompletion bool
+	// markerIDs is set for a deletion of the null version that a node may take for one by key, because it does not know
+	// of versioning yet. Source: docs/how-to/versioning.md.
+	markerIDs []string
 	// missesEqualTarget is set for a move whose target may be written between its check and its own write, which
 	// then fails even if that target is equal.
 	missesEqualTarget bool
@@ -56,6 +59,9 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		}
 	}
 	r.missesEqualTarget = op.Kind == model.MoveObject && competes && op.Response.Error == model.PreconditionFailed
+	if f.mayMistakeNullVersion(op) {
+		r.markerIDs = f.possibleIDs(op.Key, true, op)
+	}
 	r.arrivesLate = op.Outcome == Unknown && op.createsVersion()
 
 	if r.endsLate = op.Kind == model.CompleteUpload && op.isConditional() && op.Succeeded(); r.endsLate {
@@ -75,6 +81,11 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 			func(s folderState) []folderState { return r.writeAttempt(s, ids) }})
 	}
 	return events
+}
+
+func (b *bucketHistory) mayMistakeNullVersion(op *Operation) bool {
+	return op.Kind == model.DeleteObject && op.VersionID == model.Null &&
+		slices.Contains(b.possibleVersioning(op.Call, op.end()), model.Unversioned)
 }
 
 // writeAttempt may execute the step that writes a version, and leaves the request before that step.
@@ -130,6 +141,13 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 
 	if r.endsLate && first.response != nil {
 		all = append(all, transition{s.Bucket, first.progress, first.response})
+	}
+
+	for _, env.NewID = range r.markerIDs {
+		byKey := *req
+		byKey.VersionID = ""
+		t := execute(s.Bucket, &byKey, p.Progress, settings, env)
+		all = append(all, transition{t.bucket, t.progress, first.response})
 	}
 
 	if r.missesEqualTarget {

@@ -27,6 +27,9 @@ func (b *bucketHistory) checkSettings() {
 			op.Response.Error == model.AccessDenied && b.mayBeAbsent(op) { // a place is granted after its creation
 			continue
 		}
+		if reads && !op.AtRest && b.mayBeHalfDeleted(op) {
+			continue
+		}
 
 		e := event[settingsState]{op: op, call: op.Call, until: op.end()}
 		if reads || !op.mayHaveEffect() {
@@ -48,6 +51,14 @@ func (b *bucketHistory) checkSettings() {
 		}
 	}
 	b.record(b.name, search([]settingsState{{}}, events))
+}
+
+// mayBeHalfDeleted reports whether op follows an interrupted deletion, after which nodes can show the bucket for
+// minutes. Source: docs/reference/consistency.md.
+func (b *bucketHistory) mayBeHalfDeleted(op *Operation) bool {
+	return slices.ContainsFunc(b.bucketOps, func(o *Operation) bool {
+		return o.Kind == model.DeleteBucket && o.Outcome == Unknown && o.Call <= op.Return
+	})
 }
 
 // mayEnableObjectLock is the first step of a request that sets a default retention. Source:
@@ -141,7 +152,12 @@ func (b *bucketHistory) possibleSettings(op *Operation) (all []model.Settings) {
 		locks = addOnce(locks, model.ObjectLock{Enabled: true}) // it is enabled before it gets its default retention
 	}
 
-	for _, versioning := range b.possibleVersioning(op.Call, op.end()) {
+	states := b.possibleVersioning(op.Call, op.end())
+	if op.Outcome == Unknown && slices.Contains(b.possibleVersioning(0, op.Return), model.Enabled) {
+		states = addOnce(states, model.Enabled) // a replica that has missed a suspension keeps a version
+	}
+
+	for _, versioning := range states {
 		for _, lock := range locks {
 			for _, trash := range b.possibleTrash(op.Call, op.end()) {
 				if !lock.Enabled && !trash || versioning == model.Enabled {
