@@ -65,7 +65,7 @@ func (p *Plan) drawStalledUpload(r *rand.Rand) {
 // requests run one at a time.
 func (p *Plan) drawCalmModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
-	p.Config.Buggify, p.Config.SafetyOnly = false, false
+	p.Config.Buggify, p.Config.TinyLimits = false, false // with tiny limits, this many keys take too long
 	r := stream(4)
 	p.drawSteps(r, 1000, r.IntN(2) == 0)
 }

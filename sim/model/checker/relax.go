@@ -54,7 +54,7 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		if !f.Monotonic || op.Upload != "" {
 			r.early = append(r.early, &request{op: o, settings: f.possibleSettings(o), envs: f.possibleEnvs(o)})
 		}
-		if o.Kind == model.DeleteObject && o.VersionID == model.Null && o.Key == op.Key && op.IfMatch != "" {
+		if o.Kind == model.DeleteObject && o.VersionID == model.Null && o.Key == op.Key && op.isConditional() {
 			r.missesDeletion = slices.Contains(f.possibleVersioning(op.Call, op.end()), model.Suspended)
 		}
 	}
@@ -73,7 +73,8 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 	}
 
 	// A node repeats a write that meets a newer one, at the default level, or a replica with other settings.
-	mayRepeat := competes && !f.Monotonic || len(f.possibleVersioning(op.Call, op.end())) > 1
+	differs := func(s model.Settings) bool { return s.Versioning != r.settings[0].Versioning }
+	mayRepeat := competes && !f.Monotonic || slices.ContainsFunc(r.settings, differs)
 	if mayRepeat && op.createsVersion() && !op.isConditional() && op.mayHaveEffect() {
 		ids := f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
 		ids[0] += " attempt"
