@@ -189,12 +189,14 @@ func (s *Store) checkNullVersion(ctx context.Context, b *bucket.Bucket, k Key) e
 	if err != nil || null == (VersionID{}) {
 		return err
 	}
-	current, err := s.identifyVersion(ctx, b, k, "")
-	if err != nil || current == null {
+
+	// A concurrent write may have replaced the null version since, so the current version is judged by its name.
+	current, err := s.readCurrentVersion(ctx, b.ID, k)
+	if err != nil || current.Versioning != bucket.Versioned {
 		return err
 	}
 
-	// The two also differ if a concurrent request has replaced a current null version between the reads.
+	// An older version also becomes current when a concurrent request deletes the null version.
 	again, err := s.identifyVersion(ctx, b, k, NullVersion)
 	if err != nil || again != null {
 		return err
