@@ -14,6 +14,7 @@ import (
 	"granary/sim/check"
 	"granary/sim/explore"
 	"granary/sim/fault"
+	"granary/sim/model/checker"
 	"granary/sim/testtier"
 )
 
@@ -52,6 +53,7 @@ var mutants = []mutant{
 	{"loss: unsynced survivors do not serve", 0, Options{}, []check.ViolationKind{check.NotSalvaged}, ""},
 	{"k2v: the nearest replica judges", 6, Options{Items: true}, []check.ViolationKind{check.ItemUnseen}, ""},
 	{"k2v: token ignored", 6, Options{Items: true}, []check.ViolationKind{check.ItemSuperseded}, ""},
+	{"k2v: token ignored", 20, Options{Focus: modelTopic}, []check.ViolationKind{checker.Disagrees}, ""},
 	{"k2v: the last writer wins", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
 	{"k2v: token covers siblings", 6, Options{Items: true}, []check.ViolationKind{check.ItemLost}, ""},
 	{"lock: the end of a retention overflows", 8, Options{Locks: true},
