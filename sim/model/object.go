@@ -125,7 +125,8 @@ func (x *execution) moveObject() *Response {
 	if missing != "" {
 		return writeResponse(x.p.Written, "")
 	}
-	if current.ID != source.ID || current.Created != source.Created || x.Versioning == Unversioned && current != source {
+	replaced := current.ID != source.ID || current.Created != source.Created
+	if replaced || x.Versioning == Unversioned && current != source {
 		return fail(Conflict)
 	}
 	x.env.NewID = x.env.MarkerID

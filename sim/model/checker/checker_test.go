@@ -118,7 +118,8 @@ func TestLossAtRest(t *testing.T) {
 	missing.AtRest, lost.Response.Error = true, "DataLost: a message"
 	for _, read := range []*Operation{missing, lost} {
 		h := &History{Ops: []*Operation{requestOf(0, 1, model.CreateBucket, model.Settings{}),
-			writeOf(50, 51, model.Null, "a"), interrupted(requestOf(60, 61, model.DeleteBucket, model.Settings{})), read}}
+			writeOf(50, 51, model.Null, "a"), interrupted(requestOf(60, 61, model.DeleteBucket, model.Settings{})),
+			read}}
 		if r := Check(h); len(r.Violations) != 1 {
 			t.Errorf("after %v, the violations are %v", read, r.Violations)
 		}
