@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"granary/core/cluster/quorum"
 	"granary/core/lib/hlc"
@@ -109,9 +110,14 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 		return cmp.Or(s.reconcileForRead(ctx, e.bucket, e.key, e.result.Version), err)
 	}
 
-	// Replicas check the lock against their own clocks, and may refuse what this node's clocks allowed.
+	// Replicas check the lock against their own clocks, and may refuse what this node's clocks allowed. They use the
+	// same code if they lack the version, which only the message tells, also in released versions.
 	if r := (*replica.Refusal)(nil); errors.As(err, &r) && r.Code == model.RefusedVersionChange {
-		err = fmt.Errorf("%w: refused by replicas: %s", ErrLocked, r.Msg)
+		kind := ErrLocked
+		if strings.HasSuffix(r.Msg, ErrNoSuchVersion.Error()) {
+			kind = ErrConflict
+		}
+		err = fmt.Errorf("%w: refused by replicas: %s", kind, r.Msg)
 	}
 	return err
 }
