@@ -123,8 +123,10 @@ func (b *bucketHistory) checkAvailability() {
 			related := op.Key == "" || o.Key == "" && !o.Kind.ConcernsConfig() || Folder(o.Key) == Folder(op.Key)
 			return related && o != op && o.Call <= op.Return && op.Call <= o.end()
 		}
-		if op.Outcome != Answered && op.Response.Error != EarlyResponse && !slices.ContainsFunc(b.all, competes) &&
-			!b.mayBeAbsent(op) {
+		// An upload may not outlast gc.max_request_duration, which simulations shorten to seconds.
+		tooSlow := op.Content.Size > 0 && b.GCDelay > 0 && op.Return-op.Call > b.GCDelay
+		excused := op.Outcome == Answered || op.Response.Error == EarlyResponse || tooSlow
+		if !excused && !slices.ContainsFunc(b.all, competes) && !b.mayBeAbsent(op) {
 			b.report(Unavailable, b.subjectOf(op), op)
 			return
 		}
