@@ -15,7 +15,7 @@ import (
 // never is the time at which an operation with an unknown outcome ends.
 const never = time.Duration(math.MaxInt64 / 2)
 
-// Outcome is what a client knows about a request.
+// Outcome classifies the result of a request, from the point of view of its client.
 type Outcome string
 
 // The outcomes of a request.
@@ -69,7 +69,7 @@ type History struct {
 	ClockError time.Duration
 	// Faultless is set if no fault was injected. The store may then refuse a request only because of another one.
 	Faultless bool
-	// Events has what the buckets' webhook has received.
+	// Events holds the notifications that the webhook has received, by bucket.
 	Events check.EventLog
 	// Destructive is set if a fault may have destroyed data on some node.
 	Destructive bool

@@ -20,7 +20,7 @@ type event[S any] struct {
 	next func(s S) []S
 }
 
-// state is what a search needs to know about the states of a model.
+// state is a model state that a search can compare and hash.
 type state[S any] interface {
 	equal(S) bool
 	hash() uint64
