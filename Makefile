@@ -117,6 +117,10 @@ explore: ## Run all small scenarios of one key; SHARD=i/n and FLAGS select some
 explore-sample: ## Run a fixed sample of the small scenarios, in two CPU minutes
 	$(GO) run ./sim/cmd/explore -cases 240
 
+.PHONY: spec
+spec: ## Search the models of the protocols with Spin; ALL=1 adds the large searches
+	$(GO) run ./sim/cmd/spec $(if $(ALL),-all) $(FLAGS)
+
 .PHONY: years
 years: export GOGC ?= 400
 years: ## Simulate five years for N seeds (default 1), from a random seed or from FIRST, and check that nothing grows
