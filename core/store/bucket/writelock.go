@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"granary/core/cluster/quorum"
@@ -68,7 +67,7 @@ func (t *Tables) CheckWritable(reader *replica.Reader, b BucketID) error {
 }
 
 // CheckObjectWritable is like CheckWritable, but for a new object version. It also refuses a write that
-// assumes a different versioning state than the bucket's; see RequiredVersioning.
+// assumes a different versioning state than the bucket's; see IsVersioningRefusal.
 func (t *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) error {
 	g, found, err := t.writeLocks.Get(tx.ForPK(replica.GlobalPK()), b[:])
 	switch {
@@ -88,19 +87,26 @@ func (t *Tables) CheckObjectWritable(tx *replica.Tx, b BucketID, as Versioning) 
 }
 
 // refusedVersioning is the prefix of the refusal code for a write that assumed the wrong versioning state.
-// The name of the correct state follows.
+// The name of the replica's state follows, which coordinators of versions 0.1 and 0.2 adopt.
 const refusedVersioning = "bucket-versioning-"
 
-// RequiredVersioning returns the versioning state with which a write refused by CheckObjectWritable must be retried.
-// ok is false for any other error.
-func RequiredVersioning(err error) (as Versioning, ok bool) {
-	var r *replica.Refusal
-	if !errors.As(err, &r) {
-		return 0, false
+// ReadVersioning returns the versioning state that a quorum enforces for a bucket. Every change of that state reaches
+// a write quorum of all partitions, so the read quorum of any one will do.
+//
+// Errors: *quorum.Error. Cost: one round trip.
+func (t *Tables) ReadVersioning(ctx context.Context, tables *table.Tables, b BucketID) (Versioning, error) {
+	result, err := table.ReadRange(ctx, tables, t.writeLocks, table.RangeRequest{Subject: "versioning state",
+		PK: replica.GlobalPK(), Start: b[:], End: append(b[:], 0), Max: 1})
+	if err != nil || len(result.Rows) == 0 {
+		return Unversioned, err
 	}
-	name, ok := strings.CutPrefix(r.Code, refusedVersioning)
-	as = Versioning(slices.Index(versionings[:], name))
-	return as, ok && int(as) < len(versionings)
+	return result.Rows[0].Versioning, nil
+}
+
+// IsVersioningRefusal reports whether CheckObjectWritable has refused a write because of its versioning state.
+func IsVersioningRefusal(err error) bool {
+	var r *replica.Refusal
+	return errors.As(err, &r) && strings.HasPrefix(r.Code, refusedVersioning)
 }
 
 // errLockChanged means that another node has concurrently changed the bucket's write lock.

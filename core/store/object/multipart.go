@@ -274,7 +274,7 @@ func mapUploadRefusal(err error) error {
 	if !errors.As(err, &r) || errors.Is(err, bucket.ErrWriteLocked) {
 		return err
 	}
-	if _, changing := bucket.RequiredVersioning(err); changing {
+	if bucket.IsVersioningRefusal(err) {
 		return asUnknownOutcome("object", err)
 	}
 	switch r.Code {

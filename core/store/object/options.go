@@ -71,12 +71,11 @@ type objectWrite struct {
 	objectLock *bucket.ObjectLock // the bucket's configuration when the request began, or nil
 	key        Key
 	versioning bucket.Versioning
-	trash      bool
 	nextKeys   []Key // tried in order if key is taken; see PutAtFreeKey
 }
 
 // newObjectWrite combines a request's options with the bucket's settings.
 func newObjectWrite(b *bucket.Bucket, k Key, o WriteOptions) objectWrite {
 	return objectWrite{WriteOptions: o, bucket: b.ID, bucketName: b.Name, objectLock: b.ObjectLock, key: k,
-		versioning: b.Versioning, trash: b.Trash}
+		versioning: b.Versioning}
 }

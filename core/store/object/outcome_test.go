@@ -11,6 +11,7 @@ import (
 	"granary/core/store/object/model"
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
+	"granary/sim/sched"
 )
 
 // TestRefusedCompletion: an abort overtakes a completion at two replicas, while the third stores the object.
@@ -42,26 +43,48 @@ func TestRefusedCompletion(t *testing.T) {
 // TestReplannedWrite: some replicas refuse a write because the versioning has changed, and others may store
 // it. If the second attempt fails, even before it sends anything, the outcome is unknown.
 func TestReplannedWrite(t *testing.T) {
-	err := retryOnVersioningChange(bucket.Unversioned, false, false, func(as bucket.Versioning) error {
+	c := newSpeculatingCluster(t, "")
+	c.setVersioning(bucket.Versioned)
+	write := func(as bucket.Versioning) error {
 		if as == bucket.Unversioned {
 			return &replica.Refusal{Code: "bucket-versioning-" + bucket.Versioned.String()}
 		}
 		return &quorum.Error{Op: "write"}
+	}
+	err := c.nodes[0].do(func(ctx context.Context, s *Store) error {
+		return s.retryOnVersioningChange(ctx, testBucket, bucket.Unversioned, false, write)
 	})
 	if !errors.Is(err, quorum.ErrUnknown) {
 		t.Errorf("%v, want %v", err, quorum.ErrUnknown)
 	}
 }
 
-// A replica that has missed the enabling of a trash cannot make a write unversioned.
-func TestWriteToTrashPlaceStaysVersioned(t *testing.T) {
-	err := retryOnVersioningChange(bucket.Versioned, true, false, func(as bucket.Versioning) error {
-		if as != bucket.Versioned {
-			return nil
+// One replica has missed the enabling of versioning, and another is unreachable. The first must not talk the
+// coordinator into a write without a version, which would later replace the object from before versioning.
+func TestOutdatedReplicaDoesNotChooseVersioning(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("versions: a write adopts the state of a replica") {
+		c := newSpeculatingCluster(t, mutant)
+		a := c.nodes[0]
+		a.writes("k", "before versioning")
+		c.Run(time.Second)
+		c.setBucketAt(c.nodes[:2], bucket.Versioned, 0)
+
+		c.nodes[1].crash()
+		err := a.do(func(ctx context.Context, s *Store) error {
+			_, err := putWith(ctx, s, versionedBucket, "k", []byte("later"), WriteOptions{})
+			return err
+		})
+		if err != nil && mutant == "" {
+			t.Errorf("the write returned %v", err)
 		}
-		return &replica.Refusal{Code: "bucket-versioning-" + bucket.Unversioned.String()}
-	})
-	if !errors.Is(err, quorum.ErrUnknown) {
-		t.Errorf("%v, want %v", err, quorum.ErrUnknown)
+		c.nodes[1].boot()
+		c.setVersioning(bucket.Versioned)
+		c.startAll()
+		c.Run(time.Minute)
+		a.writes("k", "last")
+
+		if got := a.version("k", NullVersion); (got == "before versioning") != (mutant == "") {
+			t.Errorf("mutant %q: the null version has: %s", mutant, got)
+		}
 	}
 }

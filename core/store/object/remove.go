@@ -198,7 +198,7 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 // removeIf deletes an object if it satisfies the request's condition.
 func (s *Store) removeIf(ctx context.Context, b *bucket.Bucket, q RemoveRequest) (r RemoveResult) {
 	var v model.Version
-	r.Err = retryOnVersioningChange(b.Versioning, b.Trash, true, func(versioning bucket.Versioning) (err error) {
+	r.Err = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, true, func(versioning bucket.Versioning) (err error) {
 		v, err = s.writeIf(ctx, b.ID, q.Key, q.Condition,
 			model.Version{ID: model.NewID(s.env), State: model.StateMarker, Versioning: versioning, Cause: q.cause,
 				Modified: s.chooseExplicitDate(q.Modified), Renamed: q.renamed},
@@ -231,7 +231,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 		}
 	}
 
-	_ = retryOnVersioningChange(b.Versioning, b.Trash, false, func(versioning bucket.Versioning) (refused error) {
+	_ = s.retryOnVersioningChange(ctx, b.ID, b.Versioning, false, func(versioning bucket.Versioning) (refused error) {
 		w := table.Write{PK: model.PartitionKeyOf(b.ID),
 			Subject:     fmt.Sprintf("deletion of %s", model.QuoteKey(keys[0])),
 			Consistency: s.options.Consistency}
@@ -257,7 +257,7 @@ func (s *Store) writeDeletions(ctx context.Context, b *bucket.Bucket, removals [
 				result.Err = quorum.WrapPartialFailure(w.Subject, result.Err)
 			}
 			results[first[k]] = removeResultOf(v, result.Err)
-			if _, ok := bucket.RequiredVersioning(result.Err); ok {
+			if bucket.IsVersioningRefusal(result.Err) {
 				retry, refused = append(retry, k), result.Err
 			}
 		}

@@ -183,11 +183,11 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	}
 
 	conditional := w.Condition.IsSet()
-	err = retryOnVersioningChange(w.versioning, w.trash, conditional, func(versioning bucket.Versioning) (err error) {
+	err = s.retryOnVersioningChange(ctx, w.bucket, w.versioning, conditional, func(as bucket.Versioning) (err error) {
+		v.Versioning = as
 		if v.Lock != (LockState{}) {
-			versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it
+			v.Versioning = bucket.Versioned // a locked version needs a version row, or the next write would replace it
 		}
-		v.Versioning = versioning
 		info, err = s.commitWithVersioning(ctx, w, v, with, speculative, extraRows)
 		return err
 	})
@@ -242,8 +242,7 @@ func (s *Store) commitWithVersioning(ctx context.Context, w objectWrite, v model
 // or because the bucket's versioning is changing, since other replicas may have stored it.
 func asUnknownOutcome(subject string, err error) error {
 	var r *replica.Refusal
-	_, changing := bucket.RequiredVersioning(err)
-	if errors.As(err, &r) && (r.Code == replica.RefusedLate || changing) {
+	if errors.As(err, &r) && (r.Code == replica.RefusedLate || bucket.IsVersioningRefusal(err)) {
 		return &quorum.Error{Op: "write", Subject: subject, Unknown: true,
 			Causes: []quorum.ReplicaCause{{Node: "a replica", Err: r}}}
 	}
@@ -268,26 +267,29 @@ func (s *Store) saveSegment(ctx context.Context, ref block.Ref, segment int, c m
 	return err
 }
 
-// retryOnVersioningChange calls write with the bucket's expected versioning state, and again if replicas
-// report a different state. Some replicas may have stored a plain write that others rejected, so the outcome
-// of a failed retry is unknown. The rejection of a conditional write is final.
-//
-// A place with a trash is always versioned. A replica that reports another state is out of date, and obeying it could
-// overwrite a null version, so the write is repeated unchanged.
-func retryOnVersioningChange(versioning bucket.Versioning, trash, conditional bool,
-	write func(bucket.Versioning) error) error {
-	const triesMax = 4 // exceeded only while the versioning state keeps changing
+// retryOnVersioningChange calls write with the bucket's expected versioning state, and again if a replica refuses that
+// state. Some replicas may have stored a plain write that others rejected, so the outcome of a failed retry is unknown.
+// The rejection of a conditional write is final.
+func (s *Store) retryOnVersioningChange(ctx context.Context, b bucket.BucketID, versioning bucket.Versioning,
+	conditional bool, write func(bucket.Versioning) error) error {
+	const triesMax = 4 // exceeded only while the replicas disagree
 	for try := 1; ; try++ {
 		err := write(versioning)
-		actual, ok := bucket.RequiredVersioning(err)
+		refused := bucket.IsVersioningRefusal(err)
 		if try > 1 && !conditional {
 			err = quorum.WrapPartialFailure("object", err)
 		}
-		if !ok || try == triesMax {
+		if !refused || try == triesMax {
 			return err
 		}
-		if !trash {
-			versioning = actual
+
+		// The replica may be the one that is out of date, after an outage or a restore. A write under its state would
+		// spread from there, and could replace the null version of a bucket that has long had versioning. The read
+		// also repairs such a replica.
+		current, readErr := s.rows.WriteLocks().ReadVersioning(ctx, s.tables, b)
+		if readErr != nil {
+			return err
 		}
+		versioning = current
 	}
 }

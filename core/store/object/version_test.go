@@ -23,6 +23,12 @@ func (c *testCluster) setVersioning(as bucket.Versioning) { c.T.Helper(); c.setB
 // setBucket is setVersioning that also says who takes the changes.
 func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.ChangeConsumers) {
 	c.T.Helper()
+	c.setBucketAt(c.nodes, as, consumers)
+}
+
+// setBucketAt is like setBucket, but the other nodes miss the change.
+func (c *testCluster) setBucketAt(nodes []*testNode, as bucket.Versioning, consumers bucket.ChangeConsumers) {
+	c.T.Helper()
 	value, err := codec.Marshal(struct {
 		Count      uint64                 `cbor:"1,keyasint"`
 		Versioning bucket.Versioning      `cbor:"4,keyasint"`
@@ -31,7 +37,7 @@ func (c *testCluster) setBucket(as bucket.Versioning, consumers bucket.ChangeCon
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	for _, n := range c.nodes {
+	for _, n := range nodes {
 		n.must(func(ctx context.Context, _ *Store) error {
 			return n.tables.Apply(ctx, replica.GlobalPK(),
 				[]replica.Row{{Table: replica.WriteLock, Sort: testBucket[:], Value: value}})

@@ -152,12 +152,7 @@ func (b *bucketHistory) possibleSettings(op *Operation) (all []model.Settings) {
 		locks = addOnce(locks, model.ObjectLock{Enabled: true}) // it is enabled before it gets its default retention
 	}
 
-	states := b.possibleVersioning(op.Call, op.end())
-	if op.Outcome == Unknown && slices.Contains(b.possibleVersioning(0, op.Return), model.Enabled) {
-		states = addOnce(states, model.Enabled) // a replica that has missed a suspension keeps a version
-	}
-
-	for _, versioning := range states {
+	for _, versioning := range b.possibleVersioning(op.Call, op.end()) {
 		for _, lock := range locks {
 			for _, trash := range b.possibleTrash(op.Call, op.end()) {
 				if !lock.Enabled && !trash || versioning == model.Enabled {

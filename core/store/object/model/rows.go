@@ -369,6 +369,9 @@ type Tables struct {
 	OrdersByWrite func() bool
 }
 
+// WriteLocks returns the tables with the rows that govern the writes to each bucket.
+func (t *Tables) WriteLocks() *bucket.Tables { return t.writeLocks }
+
 // pkLen is the length of the partition key of all tables of this package:
 //
 //	bucket id, 16 bytes | shard, 2 bytes
