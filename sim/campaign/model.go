@@ -35,12 +35,18 @@ var modelRareStates = []string{"a newer layout interrupted a drop", "an offline 
 func (p *Plan) drawModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
 	p.drawDisturbances(stream(disturbanceStream))
-	r := stream(4)
-	p.drawSteps(r, 160, false)
-	p.drawStalledUpload(r)
-	if r.IntN(3) == 0 {
+	r, scale := stream(4), 1
+	switch r.IntN(6) {
+	case 0, 1, 2:
+		// Late calls make a race between two requests likely to go wrong, so it pays to have more races. A step costs
+		// much less than starting a cluster and letting it settle.
+		p.Config.drawLateCalls(r)
+		scale = 2
+	case 3:
 		p.Config.SlowNode, p.Config.SlowCommit = pick(r, p.Config.Nodes), time.Duration(1+r.IntN(300))*time.Millisecond
 	}
+	p.drawSteps(r, generator.Options{Steps: 160 * scale, Scale: scale})
+	p.drawStalledUpload(r)
 
 	// The guide warns that the null version can be wrong before the upgrade to level 3, if versioning is suspended.
 	for i := range p.Steps {
@@ -69,7 +75,7 @@ func (p *Plan) drawCalmModel(stream func(uint64) *rand.Rand) {
 	p.drawModelCluster(stream)
 	p.Config.Buggify, p.Config.TinyLimits = false, false // with tiny limits, this many keys take too long
 	r := stream(4)
-	p.drawSteps(r, 1000, r.IntN(2) == 0)
+	p.drawSteps(r, generator.Options{Steps: 1000, Sequential: r.IntN(2) == 0})
 }
 
 func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
@@ -83,12 +89,16 @@ func (p *Plan) drawModelCluster(stream func(uint64) *rand.Rand) {
 		c.Delay = time.Duration(100+r.IntN(400)) * time.Microsecond
 		c.Jitter = time.Duration(r.Int64N(int64(c.Delay)))
 	}
+	if r.IntN(4) == 0 { // otherwise no upload may last as long as a change of a bucket's settings takes to spread
+		c.GCAge = time.Minute
+	}
 }
 
-func (p *Plan) drawSteps(r *rand.Rand, n int, sequential bool) {
+// drawSteps draws the plan's steps, after it has added the cluster's timings to the options.
+func (p *Plan) drawSteps(r *rand.Rand, o generator.Options) {
 	c := &p.Config
-	p.Steps = generator.Draw(r, generator.Options{Steps: n, Span: c.Span, RoundTrip: 2*c.Delay + c.CommitLatency,
-		Sequential: sequential, BlockSize: modelBlockSize})
+	o.Span, o.RoundTrip, o.BlockSize = c.Span, 2*c.Delay+c.CommitLatency, modelBlockSize
+	p.Steps = generator.Draw(r, o)
 }
 
 // applyModelTo sets the options of a world that runs generated steps.
@@ -107,7 +117,8 @@ func (sim *simulation) runModel() error {
 	}
 	*sim.Model = checker.History{Monotonic: c.Level != "", Replicas: c.Replicas, Day: shortDay.Duration(),
 		GCDelay:    min(c.GCAge, time.Minute), // "gc --now" waits for a minute
-		ClockError: sim.plan.clockErrorMax(), Faultless: len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == ""}
+		ClockError: sim.plan.clockErrorMax(),
+		Faultless:  len(sim.plan.Faults) == 0 && !c.Buggify && c.SlowNode == "" && c.LateCalls == LateCalls{}}
 	sim.Model.Destructive = slices.ContainsFunc(sim.plan.Faults,
 		func(e fault.Event) bool { return e.Kind.Destructive() })
 	clients := sim.w.NewClients()
@@ -134,8 +145,10 @@ func (sim *simulation) runModel() error {
 	}
 	clients.Silent = c.Silent > 0
 	sim.slowDownCommits(c.SlowCommit)
+	sim.calls.random = sim.w.Sched.Rand("late calls")
 	err = runPhase(func() { d.Run(sim.plan.Steps, limit) })
 	sim.slowDownCommits(0)
+	sim.calls.random = nil
 	sim.Faults, clients.Timeout = sim.faults.Counts(), timeout
 	if err != nil {
 		return fmt.Errorf("workload: %w", err)

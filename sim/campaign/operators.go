@@ -184,7 +184,8 @@ func (d *disturbanceDrawer) drawLayoutChanges() {
 		before, staging := slices.Clone(d.storage), 200*time.Millisecond+d.drawUpTo(time.Second)
 		shrunk := d.drawLayoutChange(at, staging)
 		if d.c.Operators.SecondDisk && d.r.IntN(2) == 0 {
-			d.add(fault.Event{At: at, Kind: fault.OfflineDisk, On: shrunk, For: d.drawUpTo(d.c.Span)})
+			d.add(fault.Event{At: at, Kind: fault.OfflineDisk, On: shrunk,
+				For: pick(d.r, []time.Duration{d.c.Span, d.drawUpTo(d.c.Span)})})
 		}
 		if d.r.IntN(8) == 0 || at > firstRoundTime && d.r.IntN(2) == 0 {
 			d.drawMigrationPause(at, shrunk)
@@ -192,7 +193,7 @@ func (d *disturbanceDrawer) drawLayoutChanges() {
 
 		// The reversal comes while the change is staged, at any time of the migration or after it, or in the drop.
 		revert := fault.Event{At: at + staging, Kind: fault.RevertLayout, On: shrunk, For: time.Second}
-		switch choice := d.r.IntN(8); {
+		switch choice := d.r.IntN(10); {
 		case choice == 0:
 			revert.At = at + d.drawUpTo(staging)
 		case choice < 3:

@@ -112,6 +112,8 @@ type Config struct {
 	// SlowNode, if not empty, is a node of the model topic whose commits take SlowCommit longer while clients run.
 	SlowNode   string        `json:"slownode,omitempty"`
 	SlowCommit time.Duration `json:"slowcommit,omitempty"`
+	// LateCalls is the zero value outside the model topic.
+	LateCalls LateCalls `json:"latecalls,omitzero"`
 	// TinyLimits lowers the batch, page and message limits of the nodes; see sched.Options.
 	TinyLimits bool `json:"tinylimits,omitempty"`
 	// Webhook sends the event notifications of all buckets to two webhooks.

@@ -157,13 +157,17 @@ func Run(p *Plan, o Options) *Result {
 		r.Err = err
 		return r
 	}
+	run := &simulation{Result: r, plan: p, calls: callDelayer{LateCalls: p.Config.LateCalls}}
+	if p.Config.LateCalls != (LateCalls{}) {
+		options.Intercept = run.calls.intercept
+	}
 	w, err := world.New(options)
 	if err != nil {
 		r.Err = err
 		return r
 	}
 	defer w.Close()
-	run := &simulation{Result: r, w: w, plan: p}
+	run.w = w
 	r.Err = run.runPhases()
 	if run.blocks != nil { // first, because they are usually the cause of the others
 		r.Violations = append(run.blocks.Violations, r.Violations...)
@@ -181,6 +185,7 @@ type simulation struct {
 	w      *world.World
 	plan   *Plan
 	faults *world.Faults
+	calls  callDelayer
 	items  *items.Workload
 	key    identity.Key
 	since  int64 // event number at the start of the last phase

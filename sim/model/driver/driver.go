@@ -83,6 +83,8 @@ type Driver struct {
 
 	buckets  []*bucket
 	contents map[string]seed // by MD5
+	// durations has the time that the latest answered step of each kind took.
+	durations map[model.Kind]time.Duration
 	// atRest is copied to the operations, and lastID is the invocation of the latest request that is not a step.
 	atRest bool
 	lastID int
@@ -90,7 +92,8 @@ type Driver struct {
 
 // New returns a driver that appends to h. owner must be allowed to create buckets and to enable object lock.
 func New(c Cluster, owner Credentials, h *checker.History) *Driver {
-	return &Driver{cluster: c, owner: owner, history: h, contents: map[string]seed{}}
+	return &Driver{cluster: c, owner: owner, history: h, contents: map[string]seed{},
+		durations: map[model.Kind]time.Duration{}}
 }
 
 // SetUp runs the steps of generator.SetupLane, and waits until their settings have reached all nodes.
@@ -117,6 +120,7 @@ func (d *Driver) Run(steps []generator.Step, limit time.Duration) {
 
 func (d *Driver) runLane(steps []generator.Step, lane int, stop func() bool) {
 	var burst, background []func()
+	var previous model.Kind
 	for _, s := range steps {
 		if s.Lane != lane {
 			continue
@@ -126,7 +130,8 @@ func (d *Driver) runLane(steps []generator.Step, lane int, stop func() bool) {
 			burst = nil
 		}
 		// The minimum keeps the times of consecutive requests apart.
-		d.cluster.Sleep(max(s.Pause, time.Microsecond))
+		d.cluster.Sleep(max(s.Pause+d.durations[previous]*time.Duration(s.Progress)/100, time.Microsecond))
+		previous = s.Kind
 		if stop() {
 			break
 		}
@@ -135,7 +140,13 @@ func (d *Driver) runLane(steps []generator.Step, lane int, stop func() bool) {
 		if send == nil {
 			continue
 		}
-		task := d.cluster.Go(func() { d.sendWithRetries(send, s.Node, s.Retries) })
+		task := d.cluster.Go(func() {
+			start := d.now()
+			answered := d.sendWithRetries(send, s.Node, s.Retries)
+			if answered && s.Stall == 0 && s.Wait == 0 {
+				d.durations[s.Kind] = d.now() - start
+			}
+		})
 		if s.Stall > 0 || s.Wait > 0 {
 			background = append(background, task)
 		} else {

@@ -126,7 +126,7 @@ func racePair(l *lane) {
 
 // putSlowly starts an upload that lasts long enough for garbage to be collected, and may change a setting meanwhile.
 func putSlowly(l *lane) {
-	if !l.oneIn(4) {
+	if !l.oneIn(3) {
 		put(l)
 		return
 	}
@@ -134,7 +134,7 @@ func putSlowly(l *lane) {
 	s.Size, s.Stall = 3*l.BlockSize, time.Duration(l.Int64N(int64(l.Span+1)))
 	l.emit(s)
 	if l.bucket.locks {
-		configureObjectLock(l)
+		l.emit(Step{Kind: model.PutObjectLock, Settings: model.Settings{ObjectLock: l.drawObjectLock()}})
 	} else if l.oneIn(2) {
 		changeVersioning(l)
 	}
@@ -245,15 +245,19 @@ func changeVersioning(l *lane) {
 		model.Settings{Versioning: pick(l.generator, model.Enabled, model.Suspended)})
 }
 
-func configureObjectLock(l *lane) {
+func (l *lane) drawObjectLock() model.ObjectLock {
 	config := model.ObjectLock{Enabled: true}
 	if !l.oneIn(4) {
 		config.Mode, config.Days = pick(l.generator, model.Governance, model.Compliance), 3+l.IntN(100)
 	}
+	return config
+}
+
+func configureObjectLock(l *lane) {
 	if l.oneIn(4) {
 		l.emit(Step{Kind: model.PutVersioning, Settings: model.Settings{Versioning: model.Enabled}})
 	}
-	l.changeSetting(model.PutObjectLock, model.GetObjectLock, model.Settings{ObjectLock: config})
+	l.changeSetting(model.PutObjectLock, model.GetObjectLock, model.Settings{ObjectLock: l.drawObjectLock()})
 }
 
 func changeLifecycle(l *lane) {
@@ -277,7 +281,7 @@ func replaceBucket(l *lane) {
 	l.emit(Step{Kind: EmptyBucket})
 	deletion := func(l *lane) { l.emit(Step{Kind: model.DeleteBucket}) }
 	write := pick[action](l.generator, put, put, insertItem)
-	if l.oneIn(2) {
+	if l.oneIn(4) { // a deletion has many more steps that the other request can fall between
 		write(l)
 		l.race(deletion)
 	} else {

@@ -12,6 +12,8 @@ import (
 type Options struct {
 	Steps int           // their approximate number
 	Span  time.Duration // the sum of the pauses in each lane
+	// Scale multiplies the number of buckets, which is one to three, and of lanes, which is two to five. 0 means 1.
+	Scale int
 	// RoundTrip is the typical time of a round trip between nodes. Racing steps start within a few of them.
 	RoundTrip time.Duration
 	// Sequential makes each step wait for the previous one, so that the model determines nearly every response.
@@ -29,11 +31,12 @@ type Options struct {
 func Draw(r *rand.Rand, o Options) []Step {
 	g := &generator{Rand: r, Options: o, webhooks: r.IntN(2) == 0}
 	var buckets []*bucket
-	for i := range 1 + r.IntN(3) {
+	scale := max(1, o.Scale)
+	for i := range scale * (1 + r.IntN(3)) {
 		buckets = append(buckets, g.setUpBucket(fmt.Sprintf("%sbucket%d", o.Prefix, i)))
 	}
 
-	lanes := max(len(buckets), 2+r.IntN(4))
+	lanes := max(len(buckets), scale*(2+r.IntN(4)))
 	for i := range lanes {
 		var l *lane
 		if i >= len(buckets) && g.oneIn(4) {
@@ -175,8 +178,17 @@ func (l *lane) drawBurst() {
 func (l *lane) race(a action) {
 	first := len(l.steps)
 	a(l)
-	if !l.Sequential {
-		l.steps[first].Races, l.steps[first].Pause = true, l.drawOffset()
+	if l.Sequential {
+		return
+	}
+
+	// A request that takes many round trips can be disturbed in each of them.
+	s := &l.steps[first]
+	s.Races = true
+	if l.oneIn(3) {
+		s.Pause = l.drawOffset()
+	} else {
+		s.Progress = 1 + l.IntN(99)
 	}
 }
 

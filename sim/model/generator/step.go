@@ -39,7 +39,10 @@ type Step struct {
 	// start of the previous step instead, so that both run at once.
 	Pause time.Duration `json:"pause,omitempty"`
 	Races bool          `json:"races,omitempty"`
-	Node  int           `json:"node,omitempty"` // taken modulo the number of nodes
+	// Progress lengthens the pause of a racing step by a percentage of the time that the latest request of the previous
+	// step's kind has taken.
+	Progress int `json:"progress,omitempty"`
+	Node     int `json:"node,omitempty"` // taken modulo the number of nodes
 
 	Kind   model.Kind `json:"kind"`
 	Bucket string     `json:"bucket"`

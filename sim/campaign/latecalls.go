@@ -1,0 +1,55 @@
+package campaign
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"granary/core/rt"
+	"granary/sim/world"
+)
+
+// LateCalls delays single calls between nodes while the clients of the model topic run.
+//
+// The network delivers the messages of a connection in order, and its faults affect whole links for a while. A real node
+// also runs each handler in a goroutine of its own, so that calls overtake each other. Most races between two requests
+// need that: one replica must see them in one order, and another in the opposite order.
+type LateCalls struct {
+	// Percent is the share of the requests, and of the replies, that are delayed by up to DelayMax.
+	Percent  int           `json:"percent,omitempty"`
+	DelayMax time.Duration `json:"delaymax,omitempty"`
+}
+
+// drawLateCalls enables late calls, and often a slow node. It shortens the link delay, because requests with many late
+// calls would otherwise time out, and the clients would run only a few of their steps.
+func (c *Config) drawLateCalls(r *rand.Rand) {
+	c.Delay = min(c.Delay, time.Duration(1+r.IntN(5))*time.Millisecond)
+	c.Jitter = min(c.Jitter, c.Delay/2)
+	roundTrip := 2*c.Delay + c.CommitLatency
+	c.LateCalls = pick(r, []LateCalls{{20, 8 * roundTrip}, {35, 3 * roundTrip}, {35, 8 * roundTrip}, {2, 8 * time.Second}})
+	if r.IntN(2) == 0 {
+		c.SlowNode, c.SlowCommit = pick(r, c.Nodes), time.Duration(2+r.IntN(10))*roundTrip
+	}
+}
+
+// callDelayer applies LateCalls to a world.
+type callDelayer struct {
+	LateCalls
+	random *rand.Rand // nil while calls pass unchanged
+}
+
+// intercept implements world.Options.Intercept.
+func (d *callDelayer) intercept(ctx context.Context, _ rt.NodeID, to *world.Machine, _ string,
+	handle func(context.Context) error) error {
+	d.delay(to)
+	err := handle(ctx)
+	d.delay(to)
+	return err
+}
+
+// delay may block a task of m. It does not end early if the caller gives up, because a slow node would not notice that.
+func (d *callDelayer) delay(m *world.Machine) {
+	if d.random != nil && d.random.IntN(100) < d.Percent {
+		m.Env.Sleep(m.Env.Background(), time.Duration(d.random.Int64N(int64(d.DelayMax)+1))) // ends only with m
+	}
+}
