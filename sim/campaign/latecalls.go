@@ -11,9 +11,9 @@ import (
 
 // LateCalls delays single calls between nodes while the clients of the model topic run.
 //
-// The network delivers the messages of a connection in order, and its faults affect whole links for a while. A real node
-// also runs each handler in a goroutine of its own, so that calls overtake each other. Most races between two requests
-// need that: one replica must see them in one order, and another in the opposite order.
+// The network delivers the messages of a connection in order, and its faults affect whole links for a while. A real
+// node also runs each handler in a goroutine of its own, so that calls overtake each other. Most races between two
+// requests need that: one replica must see them in one order, and another in the opposite order.
 type LateCalls struct {
 	// Percent is the share of the requests, and of the replies, that are delayed by up to DelayMax.
 	Percent  int           `json:"percent,omitempty"`
@@ -26,7 +26,8 @@ func (c *Config) drawLateCalls(r *rand.Rand) {
 	c.Delay = min(c.Delay, time.Duration(1+r.IntN(5))*time.Millisecond)
 	c.Jitter = min(c.Jitter, c.Delay/2)
 	roundTrip := 2*c.Delay + c.CommitLatency
-	c.LateCalls = pick(r, []LateCalls{{20, 8 * roundTrip}, {35, 3 * roundTrip}, {35, 8 * roundTrip}, {2, 8 * time.Second}})
+	c.LateCalls = pick(r, []LateCalls{{20, 8 * roundTrip}, {35, 3 * roundTrip}, {35, 8 * roundTrip},
+		{2, 8 * time.Second}})
 	if r.IntN(2) == 0 {
 		c.SlowNode, c.SlowCommit = pick(r, c.Nodes), time.Duration(2+r.IntN(10))*roundTrip
 	}
