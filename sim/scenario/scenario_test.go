@@ -79,11 +79,6 @@ func TestPastDefects(t *testing.T) {
 			scenario: "replicas=3 subject=locked state=live more-keys=15 seed=30; " +
 				"delay 50% of requests of table.paxos,table.write,k2v. abcd>b by 2m0s; " +
 				"load put,create,remove,inspect,create,create,remove,put over 394ms"},
-		{mutant: "conditional: listings ignore additional rows", want: check.ListMissing,
-			scenario: "replicas=2 subject=locked state=live more-keys=15 seed=84; " +
-				"delay 50% of requests of table.,k2v.merge,cluster.gossip abc>a by 2m0s; " +
-				"lose 26% of messages of table.paxos,table.write,table.fetch,table.list,k2v. abc>abc " +
-				"per callee and 116ms; load put,delete,create,get,inspect,create,create,remove,delete over 997ms"},
 		{mutant: "conditional: a late decision is merged", want: check.Resurrected,
 			scenario: "replicas=3" + missing + "delay 100% of requests of table.paxos a>c by 2m0s; create a; calm; " +
 				"remove b; wait purge"},

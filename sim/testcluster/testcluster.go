@@ -91,6 +91,8 @@ func (c *Cluster) hostIDs() (ids []rt.NodeID) {
 type Host struct {
 	Name string
 	ID   rt.NodeID
+	// Intercept, if not nil, is called in place of the host's RPC handlers; see rpc.Config. It must be set before Boot.
+	Intercept func(ctx context.Context, from rt.NodeID, method string, handle func(context.Context) error) error
 
 	// Boot replaces these fields.
 	Env      *sched.Env
@@ -118,7 +120,7 @@ func (h *Host) Boot(start func()) {
 	h.runTask("boot", func(ctx context.Context) {
 		h.Clock = hlc.New(h.Env, 0, func(context.Context, hlc.Stamp) error { return nil })
 		config := rpc.DefaultConfig()
-		config.Clock = h.Clock
+		config.Clock, config.Intercept = h.Clock, h.Intercept
 		h.Endpoint = rpc.New(h.Env, tr, config)
 		h.Endpoint.SetHooks(rpc.Hooks{Route: h.Route})
 		h.Group = rt.NewGroup(h.Env, ctx)

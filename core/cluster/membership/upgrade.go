@@ -55,6 +55,10 @@ const (
 // FeatureNullVersionOrder orders the row of a null version like its key's object row, and reconciles the two.
 const FeatureNullVersionOrder Feature = 3
 
+// FeatureUnmarkedProposals stops marking the proposals of versions as lasting. Versions 0.1 and 0.2 mark theirs, and
+// could let a marked proposal succeed beside an unmarked one.
+const FeatureUnmarkedProposals Feature = 3
+
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.
 const FeatureCompressionSaving Feature = 2
 

@@ -49,6 +49,7 @@ type testCluster struct {
 	cost           storeCost
 	settings       bucket.Bucket           // returned by every lookup of a bucket
 	level          membership.FeatureLevel // of the object store
+	faults         []*requestFault
 }
 
 // testNode is a machine and the store that runs on it.
@@ -100,7 +101,7 @@ func newClusterOf(t testing.TB, seed uint64, blockSize int64, topo netsim.Topolo
 		Cluster: testcluster.New(t, topo, roundTrip, testcluster.SchedOptions(seed, mutants...), o)}
 	for _, h := range c.Hosts {
 		n := &testNode{Host: h, c: c, kv: memkv.NewDiskImage(), disk: disk.NewImage()}
-		c.nodes = append(c.nodes, n)
+		c.nodes, h.Intercept = append(c.nodes, n), n.intercept
 		n.boot()
 	}
 	c.Run(time.Second)

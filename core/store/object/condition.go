@@ -115,34 +115,84 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 			return batch, err
 		}}
 
-	// A later plain write replaces the object row, but not a version row, so that proposal must be lasting.
 	var head replica.Head
-	durable := false
+	stored := true
 	if v.Versioning == bucket.Unversioned {
 		head, err = s.tables.WriteIf(ctx, write)
 	} else {
-		head, durable, err = s.tables.WriteLasting(ctx, write)
+		s.markLasting(&write)
+		head, stored, err = s.tables.WriteVersionIf(ctx, write)
 	}
 
-	// The earlier attempt may have stopped between its decision and the write below, so a retry repeats that
-	// write.
+	// The steps below follow a decision, so they are not throttled, and their failure leaves the outcome unknown.
+	ctx = table.WithoutThrottle(ctx)
 	if applied, ok := errors.AsType[alreadyAppliedError](err); ok {
 		s.env.Sometimes("a conditional write was repeated", true)
-		// the version has been amended, so its row is already stored
-		if v = applied.Version; v.Amended != (replica.Head{}) {
-			return v, nil
-		}
-		batch, err = s.rows.BuildRows(k, v)
-	} else {
-		v = v.WithHead(head)
+		err = s.storeRepeatedVersion(ctx, b, k, applied.Version)
+		return applied.Version, failureAfterDecision(write.Subject, err)
 	}
-
-	// A reader looks for an in-flight write only when a version with an ID is missing. A reader that finds an
-	// older null version or a still open upload does not, so those rows must reach a quorum before we return.
-	if err != nil || v.Versioning == bucket.Unversioned || durable && v.Versioning == bucket.Versioned && !v.Multipart {
+	if v = v.WithHead(head); err != nil || stored {
 		return v, err
 	}
-	ctx = table.WithoutThrottle(ctx)
-	err = s.saveRows(ctx, b, "version of object "+model.QuoteKey(k), batch[:len(batch)-1]...)
-	return v, quorum.WrapPartialFailure("object "+model.QuoteKey(k), err)
+	err = s.storeReplacedVersion(ctx, b, k, v, batch[:len(batch)-1])
+	return v, failureAfterDecision(write.Subject, err)
+}
+
+// failureAfterDecision reports an unknown outcome for a decided write whose next step has failed with err, or returns
+// nil if err is nil. Only the text of err is kept, because callers take a refusal or a conflict anywhere in the error
+// chain as proof that the write had no effect.
+func failureAfterDecision(subject string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return quorum.WrapPartialFailure(subject, errors.New(err.Error()))
+}
+
+// storeRepeatedVersion writes the row of a version that a retry has found in the object row to a write quorum. The
+// earlier attempt may have stopped after its decision, and replicas of version 0.1 do not derive that row themselves.
+func (s *Store) storeRepeatedVersion(ctx context.Context, b bucket.BucketID, k Key, v model.Version) error {
+	// An amended version has its row already.
+	if v.Versioning == bucket.Unversioned || v.Amended != (replica.Head{}) {
+		return nil
+	}
+	rows, err := s.rows.BuildRows(k, v)
+	if err != nil {
+		return err
+	}
+	return s.saveRows(ctx, b, "version of object "+model.QuoteKey(k), rows[:len(rows)-1]...)
+}
+
+// storeReplacedVersion completes a decided write of version v that a newer write may have replaced before the replicas
+// merged it. rows are the rows of the write, without the object row.
+//
+// The newer version may even have been deleted meanwhile, by a request that did not find v and restored an older one.
+// Source: DESIGN.md, "Versions".
+func (s *Store) storeReplacedVersion(ctx context.Context, b bucket.BucketID, k Key, v model.Version,
+	rows []replica.Row) error {
+	s.env.Sometimes("a decided version was replaced before it was stored", true)
+	s = s.atLevel(table.ReadAfterWrite)
+	if err := s.saveRows(ctx, b, "version of object "+model.QuoteKey(k), rows...); err != nil {
+		return err
+	}
+
+	for {
+		// A deletion that is decided from now on finds v. An earlier one must not end after the check below.
+		if err := s.FinishVersionChanges(ctx, b, k); err != nil {
+			return err
+		}
+		current, err := s.readCurrentVersion(ctx, b, k)
+		if err != nil || !current.HidesNewerVersion(v) {
+			return err
+		}
+
+		// A client may have deleted v too, so it is not simply copied.
+		newest, err := s.newestVersion(ctx, b, k, model.NullSortKey(k))
+		if err != nil || !current.HidesNewerVersion(newest.Version) {
+			return err
+		}
+		err = s.replaceObjectRow(ctx, b, k, current, newest)
+		if err != nil && !errors.Is(err, model.ErrStateChanged) {
+			return err
+		}
+	}
 }

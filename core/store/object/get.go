@@ -147,8 +147,7 @@ func (m *DeleteMarkerError) Unwrap() error {
 func (s *Store) readExistingVersion(ctx context.Context, b bucket.BucketID, k Key, name string,
 	args model.FetchObjectArgs) (model.Version, *table.FetchResult, error) {
 	v, f, err := s.readRowState(ctx, b, k, name, args)
-	if err == nil && v.State == 0 && model.IsConditionalVersionID(name) {
-		// The version may be acknowledged and yet exist only in a proposal for the object row.
+	if err == nil && mayBeInLastingProposal(name, v) {
 		f.Close()
 		if err = s.resolvePendingWrites(ctx, b, k); err == nil {
 			v, f, err = s.readRowState(ctx, b, k, name, args)

@@ -14,7 +14,6 @@ import (
 	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
-	"granary/sim/testcluster"
 )
 
 // currentChange is a change of the current version of the key "k", whose content is "new", after "older".
@@ -216,118 +215,6 @@ func TestDeletionOfUnacknowledged(t *testing.T) {
 	a.removes("k", name)
 	c.heal()
 	late.expect("k", "", "1")
-}
-
-// TestConditionalVersionSurvives: a conditional write is acknowledged after one round trip, and its
-// coordinator stops before any replica has learned the decision. The version can be read, listed and deleted,
-// also after a plain write has replaced the object.
-func TestConditionalVersionSurvives(t *testing.T) {
-	steps := map[string]func(b *testNode, v string) (got, want string){
-		"read": func(b *testNode, v string) (string, string) { return b.version("k", v), "first" },
-		"list": func(b *testNode, _ string) (string, string) {
-			return b.versions(VersionsQuery{Max: PageMax}), "k:6* k:5"
-		},
-		"delete": func(b *testNode, v string) (string, string) {
-			b.removes("k", v)
-			return b.versions(VersionsQuery{Max: PageMax}), "k:6*"
-		},
-		"restore": func(b *testNode, _ string) (string, string) {
-			b.removes("k", b.head("").VersionName)
-			return b.version("k", ""), "first"
-		},
-		"write": func(b *testNode, v string) (string, string) {
-			b.must(func(ctx context.Context, s *Store) error {
-				_, err := putWith(ctx, s, plainBucket, "k", []byte("third"),
-					WriteOptions{Condition: Condition{ETag: "*"}})
-				return err
-			})
-			return b.version("k", v), "first"
-		},
-	}
-	for _, mutant := range sched.MutantsToTest("versions: a decided version is not stored") {
-		for step, f := range steps {
-			c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
-			c.setVersioning(bucket.Versioned)
-			a, b := c.nodes[0], c.nodes[1]
-			a.head("") // opens the connections
-			c.Run(time.Second)
-			var v string
-			a.must(func(ctx context.Context, s *Store) error {
-				i, err := putWith(ctx, s, versionedBucket, "k", []byte("first"),
-					WriteOptions{Condition: Condition{Absent: true}})
-				v = i.VersionName
-				c.isolate(a)
-				return err
-			})
-			b.writes("k", "second")
-			if got, want := f(b, v); (got != want) != (mutant != "") && (mutant == "" || step != "delete") {
-				t.Errorf("mutant %q: %s: %q, want %q", mutant, step, got, want)
-			}
-			c.Sched.Stop()
-		}
-	}
-}
-
-// If a replica has missed a conditional write, the proposal does not protect the row of its version. A write quorum
-// must store that row before the write is acknowledged.
-func TestConditionalVersionIsStoredWhenAcknowledged(t *testing.T) {
-	for _, mutant := range sched.MutantsToTest("conditional: a version is acknowledged before it is stored") {
-		c := newClusterOf(t, 66, 0, flat(), table.GCConfig{}, mutant)
-		a, b := c.nodes[0], c.nodes[1]
-
-		// Without a measured round trip, the coordinator would wait so long that a replica recovers the proposal.
-		a.must(func(ctx context.Context, s *Store) error {
-			_, err := put(ctx, s, "other", []byte("unversioned"))
-			return err
-		})
-		c.Run(5 * time.Second)
-		c.setVersioning(bucket.Versioned)
-		c.isolate(c.nodes[2])
-		versions := 0
-		a.must(func(ctx context.Context, s *Store) error {
-			absent := WriteOptions{Condition: Condition{Absent: true}}
-			if _, err := putWith(ctx, s, versionedBucket, "k", []byte("first"), absent); err != nil {
-				return err
-			}
-
-			// Look at once, because Learn is on its way and carries the row too.
-			return b.tables.Store.ViewLocal(model.PartitionKeyOf(testBucket), func(r *replica.Reader) error {
-				return s.rows.Versions.Scan(r, nil, nil, func([]byte, model.ObjectRow) bool { versions++; return true })
-			})
-		})
-		if (versions == 0) != (mutant != "") {
-			t.Errorf("mutant %q: the second replica stores %d versions", mutant, versions)
-		}
-		c.Sched.Stop()
-	}
-}
-
-// With two replicas, any one answers a read. A reader that has missed a version may therefore believe its second
-// attempt only if both replicas have the row by then, and not just the one that has learned the decision.
-func TestResolvedVersionIsOnWriteQuorum(t *testing.T) {
-	c := newClusterOf(t, 66, 0, testcluster.FlatTopology(2, roundTrip), table.GCConfig{})
-	c.setVersioning(bucket.Versioned)
-	a, b := c.nodes[0], c.nodes[1]
-	a.writes("other", "opens the connection")
-	a.must(func(ctx context.Context, s *Store) error {
-		_, err := putWith(ctx, s, versionedBucket, "k", []byte("first"),
-			WriteOptions{Condition: Condition{Absent: true}})
-		c.isolate(a)
-		return err
-	})
-	c.Run(roundTrip)
-
-	resolve := func(ctx context.Context, s *Store) error { return s.resolvePendingWrites(ctx, testBucket, "k") }
-	if err := a.do(resolve); err == nil {
-		t.Error("the write counts as resolved, although the second replica has only its proposal")
-	}
-
-	c.heal()
-	a.must(resolve)
-	c.isolate(a)
-	if got := b.versions(VersionsQuery{Prefix: "k", Max: PageMax}); got != "k:5*" {
-		t.Errorf("the second replica lists %q", got)
-	}
 }
 
 // TestCopyNamesItsVersion: the id that a copy returns is that of the new version, also if the source was

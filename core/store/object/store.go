@@ -85,6 +85,7 @@ type sharedState struct {
 	versions      *versionRepairJob
 
 	lookUpBucket    func(ctx context.Context, name string) (bucket.Bucket, error)
+	hasFeature      func(membership.Feature) bool
 	checkUploadFits func(ctx context.Context, size int64, coded bool) error
 	checkRowFits    func(pk []byte) error
 
@@ -100,7 +101,7 @@ const copiesMax = 8
 // New returns a node's object store and registers its fetch handlers.
 func New(c Config) *Store {
 	s := &Store{sharedState: &sharedState{env: c.Env, tables: c.Tables, rows: c.Rows, blocks: c.Blocks, clock: c.Clock,
-		group: c.Group, topology: c.Topology, lookUpBucket: c.LookUpBucket,
+		group: c.Group, topology: c.Topology, lookUpBucket: c.LookUpBucket, hasFeature: c.HasFeature,
 		copies:    limit.NewSemaphore(c.Env, copiesMax).WithReserve(1),
 		retention: retentionClock{clock: c.Clock, topology: c.Topology},
 		fetcher:   &blockFetcher{env: c.Env, group: c.Group, blocks: c.Blocks, isBlockLost: c.IsBlockLost},

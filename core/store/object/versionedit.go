@@ -97,10 +97,8 @@ func (s *Store) decideVersionEdit(ctx context.Context, e *versionEdit, change fu
 		return err
 	}
 
-	// A version that a conditional write created may exist only in a proposal for the object row. A missing
-	// row is therefore believed only after such proposals are resolved.
 	err := decide()
-	if errors.Is(err, ErrNoSuchVersion) && e.result.State == 0 && model.IsConditionalVersionID(e.name) {
+	if errors.Is(err, ErrNoSuchVersion) && mayBeInLastingProposal(e.name, e.result.Version) {
 		if err = s.resolvePendingWrites(ctx, e.bucket, e.key); err == nil {
 			err = decide()
 		}

@@ -30,6 +30,8 @@ type ConditionalWrite struct {
 	// Build returns the rows to write, given the version (head) assigned to the new state. The row that Row
 	// identifies must come last.
 	Build func(replica.Head) ([]replica.Row, error)
+	// Lasting sets replica.Proposal.Lasting. The row must then record its position; see replica.VoteHooks.Lasted.
+	Lasting bool
 }
 
 // ErrConflict means that a conditional write lost against concurrent conditional writes of the same row until
@@ -61,22 +63,21 @@ func (t *Tables) WriteIf(ctx context.Context, c ConditionalWrite) (replica.Head,
 	return head, err
 }
 
-// WriteLasting is like WriteIf, but for a batch whose additional rows must survive even if a plain write
-// replaces the conditionally written row, such as the row of an object version. The conditionally written row
-// must record the position of its head; see replica.PaxosState.Lasted.
+// WriteVersionIf is like WriteIf, but for a state that remains as a version after it has been replaced; see
+// replica.VoteHooks.Versioned.
 //
-// durable is true if all replicas accepted the write in one round, so that the additional rows cannot be
-// lost. They may not be in their tables yet: a reader that misses them lists the conditionally written row,
-// which completes the write, and then reads again. If durable is false, the caller must write the additional
-// rows to a quorum before it acknowledges the request.
+// stored is true if a write quorum has merged all rows before any newer state, as for a plain write. Otherwise the
+// write has succeeded too, but a later one may have erased its rows. The caller must then write the version to a quorum
+// before it acknowledges the request.
 //
-// Source: conditional/DESIGN.md, "Lasting proposals".
-func (t *Tables) WriteLasting(ctx context.Context, c ConditionalWrite) (head replica.Head, durable bool, err error) {
+// Cost: one round trip more than WriteIf.
+// Source: conditional/DESIGN.md, "Versions".
+func (t *Tables) WriteVersionIf(ctx context.Context, c ConditionalWrite) (head replica.Head, stored bool, err error) {
 	return t.writeIf(ctx, c, true)
 }
 
-// writeIf implements WriteIf and WriteLasting.
-func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, lasting bool) (_ replica.Head, unanimous bool,
+// writeIf implements WriteIf and WriteVersionIf.
+func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, versioned bool) (_ replica.Head, stored bool,
 	_ error) {
 	release, err := t.throttle.Admit(ctx, 1, func(int) []byte { return c.Row.PK })
 	if err != nil {
@@ -85,31 +86,32 @@ func (t *Tables) writeIf(ctx context.Context, c ConditionalWrite, lasting bool) 
 	defer release()
 	c, revoke := c.withRevocableCallbacks(t.env)
 	defer revoke()
-	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Lasting: lasting,
-		Check: func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) }, Build: c.Build}
+	write := conditional.Write{Subject: c.Subject, Row: c.Row, ID: c.ID, Began: c.Began, Build: c.Build,
+		Check:     func(read conditional.Read) error { return c.Check(read.(rowRead).FetchResult) },
+		Versioned: versioned, Lasting: c.Lasting}
 
 	type result struct {
-		head      replica.Head
-		unanimous bool
-		err       error
+		head   replica.Head
+		stored bool
+		err    error
 	}
 	r, sent, err := runDetached(ctx, t, func(ctx context.Context) (r result) {
-		r.head, r.unanimous, r.err = t.coordinator.Write(ctx, write)
+		r.head, r.stored, r.err = t.coordinator.Write(ctx, write)
 		return r
 	})
 	if err != nil {
 		return r.head, false, quorum.CoordinatorError("write", c.Subject, err, sent)
 	}
-	return r.head, r.unanimous, r.err
+	return r.head, r.stored, r.err
 }
 
 // withDecidedWrites returns a function that calls fetch, and completes its result with the decided conditional writes
 // of a row.
-func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, subject string,
+func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, subject string, level Consistency,
 	fetch func() (*FetchResult, error)) func() (*FetchResult, error) {
-	reader := t.coordinator.NewReader(row, subject)
+	reader := t.coordinator.NewReader(row, subject, level == Monotonic)
 	return func() (*FetchResult, error) {
-		read, decided, err := reader.Read(ctx, func() (conditional.Read, error) {
+		read, settled, err := reader.Read(ctx, func() (conditional.Read, error) {
 			f, err := fetch()
 			return rowRead{f, row}, err
 		})
@@ -117,7 +119,7 @@ func (t *Tables) withDecidedWrites(ctx context.Context, row replica.RowQuery, su
 			return nil, err
 		}
 		f := read.(rowRead).FetchResult
-		f.decided = decided
+		f.decided = settled
 		return f, nil
 	}
 }

@@ -179,7 +179,7 @@ func (t *Tables) FetchRow(ctx context.Context, row replica.RowQuery, subject str
 	}
 	req := fetchRequest{Name: row.Query.Name, PK: row.PK, Args: row.Query.Args, Table: row.Table, Sort: row.Sort}
 	view := func() (migration.View, error) { return t.viewOfPK(row.PK) }
-	read := t.withDecidedWrites(ctx, row, subject,
+	read := t.withDecidedWrites(ctx, row, subject, level,
 		func() (*FetchResult, error) { return t.fetch(ctx, view, opts, req, subject) })
 
 	// The newest row in a read quorum may be on a single replica, where the next read could miss it. Only the

@@ -102,8 +102,7 @@ func (r faultyReplicas) Call(ctx context.Context, to rt.NodeID, req *replica.Pax
 
 // writeOutcome is the result of a conditional write that runs in the background.
 type writeOutcome struct {
-	err     error // errRunning until the write returns
-	durable bool
+	err error // errRunning until the write returns
 }
 
 var errRunning = errors.New("the write has not returned")
@@ -115,9 +114,9 @@ func (o *writeOutcome) failed() bool {
 
 // start begins a write, and runs the cluster until the write's messages have arrived, or a fault has blocked it for two
 // seconds.
-func (c *paxosCluster) start(n *testNode, w ConditionalWrite, lasting bool) *writeOutcome {
+func (c *paxosCluster) start(n *testNode, w ConditionalWrite) *writeOutcome {
 	o := &writeOutcome{err: errRunning}
-	n.Env.Go("write", func() { _, o.durable, o.err = n.tables.writeIf(n.Env.Background(), w, lasting) })
+	n.Env.Go("write", func() { _, o.err = n.tables.WriteIf(n.Env.Background(), w) })
 	for waited := time.Duration(0); o.err == errRunning && waited < 2*time.Second; waited += roundTrip {
 		c.Run(roundTrip)
 	}
@@ -127,26 +126,7 @@ func (c *paxosCluster) start(n *testNode, w ConditionalWrite, lasting bool) *wri
 
 // take starts a write that gives the lock to holder if expect has it.
 func (c *paxosCluster) take(n *testNode, holder, expect byte) *writeOutcome {
-	return c.start(n, n.lockWrite(holder, expect, uint16(holder)<<8|uint16(expect)), false)
-}
-
-// takeLasting starts a lasting write that gives the free lock to holder 1, and adds a row to another table.
-func (c *paxosCluster) takeLasting(n *testNode) *writeOutcome {
-	w := n.lockWrite(1, 0, 1)
-	w.Build = func(h replica.Head) ([]replica.Row, error) {
-		additional, err1 := n.lists.EncodeRow([]byte("additional"), mark{Stamp: 1})
-		row, err2 := n.locks.EncodeRow(lockRow.Sort, lock{Head: h, Holder: 1, Lasted: h.Position()})
-		return []replica.Row{additional, row}, errors.Join(err1, err2)
-	}
-	return c.start(n, w, true)
-}
-
-// additionalRowCopies returns the number of replicas that store the additional row of takeLasting.
-func (c *paxosCluster) additionalRowCopies() (copies int) {
-	for _, n := range c.nodes {
-		copies += len(c.localRows(n, n.lists, markPK))
-	}
-	return copies
+	return c.start(n, n.lockWrite(holder, expect, uint16(holder)<<8|uint16(expect)))
 }
 
 // resolve has a node recover the pending write of the lock, as its job would.

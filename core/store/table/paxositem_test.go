@@ -67,7 +67,7 @@ func playItemWithMissedValue(c *paxosCluster) error {
 		Build: func(h replica.Head) ([]replica.Row, error) {
 			row, err := c.b.items.EncodeRow(itemRow.Sort, item{Written: h.Stamp, Last: h})
 			return []replica.Row{row}, err
-		}}, false)
+		}})
 	return brokenIf(!errors.Is(write.err, errHeld), "the creation of an existing item returned %v", write.err)
 }
 

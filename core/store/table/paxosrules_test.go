@@ -54,7 +54,8 @@ func TestConditionalRules(t *testing.T) {
 		{play: playReadOfOvertakenLasting, mutants: []string{"conditional: a read leaves a lasting proposal pending"}},
 		{play: playRepairOfLasting, mutants: []string{"conditional: repair drops the lasting rows"}},
 		{play: playSuccessorOfLasting, mutants: []string{"conditional: a successor drops the lasting rows"}},
-		{play: playLastingOnQuorum, mutants: []string{"conditional: a quorum makes lasting rows durable"}},
+		{play: playMixedProposals, mutants: []string{"conditional: a beaten lasting proposal is recovered"}},
+		{play: playUnrecordedCompetitor, mutants: []string{"conditional: a lasting proposal outlives its competitor"}},
 
 		// These mutants were written as a blind test of "make explore"; see experiments/search.
 		{play: playTwoPendingProposals, mutants: []string{"blind: recovery takes the first proposal"}},
@@ -91,8 +92,9 @@ func TestFastProposalWaitsForSlowCommits(t *testing.T) {
 	for _, n := range c.nodes {
 		n.commit = 3 * roundTrip
 	}
-	if write := c.takeLasting(c.a); write.err != nil || !write.durable {
-		t.Errorf("the write returned %v; decided in one round: %v", write.err, write.durable)
+	c.set(lost, c.a, "abc", replica.Prepare, replica.Accept)
+	if write := c.take(c.a, 1, 0); write.err != nil {
+		t.Errorf("without the slow path, the write returned %v", write.err)
 	}
 }
 
@@ -300,7 +302,7 @@ func playListingOfOtherReplicas(c *paxosCluster) error {
 		return []replica.Row{row}, err
 	}
 	c.set(lost, c.a, "bc", allPhases...)
-	c.start(c.a, other, false)
+	c.start(c.a, other)
 	c.Run(replica.WriteTimeout)
 
 	c.set(lost, c.c, "a", allPhases...)
@@ -344,7 +346,7 @@ func (c *paxosCluster) refuseAfterProposal() *writeOutcome {
 		}
 		return nil
 	}
-	return c.start(c.b, w, false)
+	return c.start(c.b, w)
 }
 
 // Another node decides a proposal while the messages that would withdraw it are in flight.
@@ -521,69 +523,4 @@ func playReadDuringMigration(c *paxosCluster) error {
 
 	c.retireLayout()
 	return brokenIf(seen == 1 && c.take(c.b, 2, 0).err == nil, "a read returned a write that never took effect")
-}
-
-// decideLasting has all replicas accept a lasting write, and only the named ones learn it.
-func (c *paxosCluster) decideLasting(learners string) {
-	c.set(lost, c.a, "abc", replica.Learn)
-	c.set(delivered, c.a, learners, replica.Learn)
-	write := c.takeLasting(c.a)
-	c.require(write.err)
-	c.require(brokenIf(!write.durable, "the write is not durable"))
-	c.heal()
-}
-
-// A monotonic read finds a decided lasting proposal, and a newer plain write on one replica, which then fails.
-func playReadOfOvertakenLasting(c *paxosCluster) error {
-	c.decideLasting("")
-	c.mergeLock(c.a, 2)
-	first := c.read(c.a, Monotonic).Holder
-
-	c.cut(c.a.Name)
-	second := c.read(c.b, Monotonic).Holder
-	return brokenIf(second != first, "monotonic reads returned holder %d, and then %d", first, second)
-}
-
-// Repair delivers the voted row of a lasting proposal without its additional row.
-func playRepairOfLasting(c *paxosCluster) error {
-	c.decideLasting("a")
-	row := c.read(c.a, Eventual)
-	for _, n := range []*testNode{c.b, c.c} {
-		c.transact(n, func(tx *replica.Tx) error { return mergeUnchecked(tx, n.locks, "k", row) })
-	}
-	return c.checkAdditionalRow()
-}
-
-// The replicas agree on a plain write, but two of them have not learned the lasting proposal before it. The next
-// proposal takes its place in their acceptors.
-func playSuccessorOfLasting(c *paxosCluster) error {
-	c.decideLasting("a")
-	c.do(c.b, func(ctx context.Context) { c.require(c.b.forceLock(ctx, ReadAfterWrite, 2, 2)) })
-
-	c.set(lost, c.b, "c", replica.Prepare)
-	c.require(c.take(c.b, 3, 2).err)
-	return c.checkAdditionalRow()
-}
-
-// Only a write quorum accepts a lasting proposal, and one replica learns it. The next Prepare misses the replica on
-// which it is still pending, but the next Accept reaches it.
-func playLastingOnQuorum(c *paxosCluster) error {
-	c.set(lost, c.a, "c", allPhases...)
-	c.set(lost, c.a, "b", replica.Learn)
-	write := c.takeLasting(c.a)
-	c.require(write.err)
-
-	c.set(lost, c.c, "b", replica.Prepare, replica.Learn)
-	c.require(c.take(c.c, 2, 1).err)
-	c.heal()
-	c.require(c.resolve(c.b))
-	if !write.durable { // the caller writes the row itself
-		return nil
-	}
-	return c.checkAdditionalRow()
-}
-
-func (c *paxosCluster) checkAdditionalRow() error {
-	copies := c.additionalRowCopies()
-	return brokenIf(copies < 2, "the additional row of an acknowledged write has %d copies", copies)
 }

@@ -215,8 +215,8 @@ type ObjectRow struct {
 	Winner Version `cbor:"1,keyasint"`
 	// Decided is the highest Paxos ballot that has been resolved for the row; see replica.VoteHooks.
 	Decided replica.Ballot `cbor:"3,keyasint,omitzero"`
-	// Lasted is used in object rows. It identifies the newest conditional write that created a version, and
-	// survives later unconditional writes; see replica.VoteHooks.
+	// Lasted is used in object rows. It identifies the newest conditional write that created a version below feature
+	// level 3, and survives later writes; see replica.VoteHooks.
 	Lasted replica.ChainPosition `cbor:"4,keyasint,omitzero"`
 	// Applied is used in version rows. It is when Pending was last cleared, and makes that write newer than
 	// the closed timestamp regardless of the age of the change.
@@ -447,7 +447,11 @@ func (t *Tables) registerObjects(to *replica.Registry) {
 			Head:    func(o ObjectRow) replica.Head { return o.Winner.Head() },
 			Decided: func(o ObjectRow) replica.Ballot { return o.Decided },
 			Decide:  ObjectRow.withDecided,
-			Lasted:  func(o ObjectRow) replica.ChainPosition { return o.Lasted },
+			// An amended or restored state is a copy of a version row that exists already.
+			Versioned: func(o ObjectRow) bool {
+				return o.Winner.Versioning != bucket.Unversioned && o.Winner.Amended == (replica.Head{})
+			},
+			Lasted: func(o ObjectRow) replica.ChainPosition { return o.Lasted },
 		},
 		ListHooks: replica.ListHooks[ObjectRow]{
 			Live:    func(o ObjectRow) bool { return o.Winner.Exists() },

@@ -59,11 +59,6 @@ func (v Version) S3VersionID() string {
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-// IsConditionalVersionID reports whether a version ID belongs to a conditionally written version.
-func IsConditionalVersionID(name string) bool {
-	return len(name) == base64.RawURLEncoding.EncodedLen(len(VersionOrder{}))
-}
-
 // Sort keys of version rows:
 //
 //	escaped key | 0                  the most recently written null version
@@ -117,9 +112,7 @@ func (t *Tables) BuildRows(k Key, v Version) (rows []replica.Row, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if rows = append(rows, row); v.Head().IsConditional() {
-			object.Lasted = v.Head().Position()
-		}
+		rows = append(rows, row)
 	}
 	row, err := t.Objects.EncodeRow([]byte(k), object)
 	return append(rows, row), err
@@ -333,7 +326,9 @@ func (t *Tables) onVersionMerge(tx *replica.Tx, at replica.Address, old *ObjectR
 	if old != nil && old.Winner.Pending || joined.Winner.Pending {
 		t.Versions.SetFlag(tx, at.Sort, joined.Winner.Pending)
 	}
-	if tx.Origin() != replica.Coordinator || in.Winner.Amended != (replica.Head{}) {
+
+	// A coordinator sends the version of a plain write with its object row, but that of a conditional write alone.
+	if tx.Origin() != replica.Coordinator || in.Winner.Amended != (replica.Head{}) || in.Winner.Head().IsConditional() {
 		t.flagObjectRowIfStale(tx, []byte(ObjectKeyOf(at.Sort)))
 	}
 

@@ -58,9 +58,9 @@ const raceMax = time.Minute
 // MayHaveLostNullVersion reports whether a key's null version appears to have displaced a later conditional write, as
 // was possible before OrdersByWrite. It reports nothing until then.
 //
-// The object row remembers the last conditional write that created a version. That write is suspect if only an
-// amendment outranks it, and it has no row of its own. But it may also have been another version, which a client has
-// deleted since, so this is no proof.
+// The object row remembers the last conditional write that created a version before then. That write is suspect if
+// only an amendment outranks it, and it has no row of its own. But it may also have been another version, which a
+// client has deleted since, so this is no proof.
 func (t *Tables) MayHaveLostNullVersion(reader *replica.Reader, k Key) (bool, error) {
 	null, _, err := t.Versions.Get(reader, NullSortKey(k))
 	if err != nil || null.amendedNullVersion() == (replica.Head{}) || !t.OrdersByWrite() {

@@ -44,8 +44,7 @@ type Proposal struct {
 	// Source: Fast Paxos (Lamport, 2006), with all replicas as the fast quorum.
 	Fast bool `cbor:"4,keyasint,omitempty"`
 	// Lasting is set if the rows that precede the voted row in Rows remain valid after a plain write has
-	// replaced the voted row.
-	// Source: ../internal/conditional/DESIGN.md, "Lasting proposals".
+	// replaced the voted row. It is set only below feature level 3; see lasting.go.
 	Lasting bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -118,6 +117,32 @@ func (r *Registry) EachPending(at kv.Reader, in rowkey.Range, f func(RowQuery, A
 	return failed
 }
 
+// RowsWithProposals returns up to limit rows whose accepted proposals would change the sort keys [start, end) of a
+// table, in the partition key pk. A nil end means no upper bound. The result includes rows of other tables, if their
+// lasting proposals have additional rows in the range.
+func (r *Registry) RowsWithProposals(at kv.Reader, table TableID, pk, start, end []byte, limit int) ([]RowQuery,
+	error) {
+	rows, err := r.findProposals(at, table, pk, start, end, limit, func(*Proposal) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	others, err := r.rowsWithLastingProposals(at, table, pk, start, end, limit-len(rows))
+	return append(rows, others...), err
+}
+
+// findProposals returns up to limit rows among the sort keys [start, end) of a table whose accepted proposals match.
+func (r *Registry) findProposals(at kv.Reader, table TableID, pk, start, end []byte, limit int,
+	match func(*Proposal) bool) (rows []RowQuery, err error) {
+	lo, hi := NewReader(at, pk).KeyBounds(table, start, end)
+	err = r.EachPending(at, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery, a Acceptor) bool {
+		if len(rows) < limit && a.Accepted != nil && match(a.Accepted) {
+			rows = append(rows, row)
+		}
+		return len(rows) < limit
+	})
+	return rows, err
+}
+
 // DeleteAllAcceptors deletes the Paxos acceptors of a store that was restored from a copy. Their proposals may have
 // been decided, deleted and purged since, and a recovery would then decide them again. The store must get a new
 // identity in the same transaction, so that it does not vote before it has synced.
@@ -151,7 +176,9 @@ type PaxosState struct {
 	Head    Head
 	Absent  bool   // some or all values may have been purged, so the successor may start from the purge mark
 	Decided Ballot // highest resolved ballot; see VoteHooks.Decided
-	// Lasted identifies the newest decided write of table.Tables.WriteLasting; see VoteHooks.Lasted.
+	// Versioned is set if the state remains as a version after it has been replaced; see VoteHooks.Versioned.
+	Versioned bool
+	// Lasted identifies the newest decided lasting proposal; see VoteHooks.Lasted.
 	Lasted ChainPosition
 	// Amends is the head of the value that Head amends, or zero; see VoteHooks.Amends.
 	Amends Head
@@ -203,6 +230,12 @@ func (s PaxosState) IsDirectSuccessor(next Head) bool {
 	return base.ID == maxID && s.Absent && s.Head.Compare(base) < 0 && follows
 }
 
+// supersedes reports whether the state has moved past a proposal, so that accepting the proposal would have
+// no effect.
+func (s PaxosState) supersedes(p *Proposal) bool {
+	return s.ConfirmsLasting(p) || s.follows(p.Head.Replaced()) && !s.PlainWriteOvertook(p)
+}
+
 // HasResolved reports whether a proposal is no longer pending: it was decided and is stored in the row, has
 // since been replaced, or can never be decided.
 func (s PaxosState) HasResolved(p *Proposal) bool {
@@ -236,6 +269,7 @@ func (t *typedTable[T]) stateOf(v T) PaxosState {
 	if t.def.Amends != nil {
 		s.Amends = t.def.Amends(v)
 	}
+	s.Versioned = t.def.Versioned != nil && t.def.Versioned(v)
 	if t.def.Lasted != nil {
 		s.Lasted = t.def.Lasted(v)
 	}
@@ -300,13 +334,9 @@ func (t *typedTable[T]) pruneAcceptor(tx *Tx, key []byte, joined T) error {
 		return err
 	}
 
-	// Repair may have delivered the voted row of a lasting proposal alone. Merge its other rows before the
-	// proposal, which holds this replica's only copy of them, is dropped.
 	state, accepted := t.stateOf(joined), a.Accepted
-	if accepted != nil && state.ConfirmsLasting(accepted) {
-		if err := tx.mergeLastingRows(accepted); err != nil {
-			return err
-		}
+	if err := tx.mergeLastingRows(state, accepted); err != nil {
+		return err
 	}
 	if a.Accepted != nil && state.HasResolved(a.Accepted) {
 		a.Accepted = nil
@@ -496,6 +526,7 @@ func (ps *paxosStep) acceptProposal() error {
 	p := *ps.Proposal
 	p.Ballot, p.Fast = ps.Ballot, ps.Phase == FastAccept
 	if ps.state.supersedes(&p) {
+		ps.dropOvertakenProposal()
 		return nil
 	}
 

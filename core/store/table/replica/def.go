@@ -59,6 +59,9 @@ type VoteHooks[T any] struct {
 	// row, or older than the row. Decide returns the row with that ballot raised.
 	Decided func(T) Ballot
 	Decide  func(T, Ballot) T
+	// Versioned reports whether the state remains as a version, in a row of its own, after a later write has replaced
+	// it. A replica must store that row when the state becomes its newest. Versioned is nil if there are no versions.
+	Versioned func(T) bool
 	// Lasted returns the position of the newest lasting proposal that was decided. Join must preserve it,
 	// like Decided, when a plain write replaces the state. It is nil in a table without lasting proposals.
 	Lasted func(T) ChainPosition

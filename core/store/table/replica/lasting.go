@@ -6,8 +6,11 @@ import (
 	"slices"
 
 	"granary/core/lib/kv"
-	"granary/core/store/table/rowkey"
 )
+
+// This file supports lasting proposals, which only clusters below feature level 3 make. A stored one must be honored at
+// any level, because versions 0.1 and 0.2 acknowledge it before its additional rows are in any table.
+// Source: ../internal/conditional/DESIGN.md, "Lasting proposals".
 
 // ChainPosition is a compact identifier of a conditional write: the plain write that started its chain, and
 // its own timestamp and ID. Positions are ordered like the writes' heads, and the zero ChainPosition is the
@@ -40,45 +43,45 @@ func (s PaxosState) PlainWriteOvertook(p *Proposal) bool {
 	return p.Lasting && p.Head.Root.Compare(s.Head.rootBallot()) < 0
 }
 
-// supersedes reports whether the state has moved past a proposal, so that accepting the proposal would have
-// no effect.
-func (s PaxosState) supersedes(p *Proposal) bool {
-	return s.ConfirmsLasting(p) || s.follows(p.Head.Replaced()) && !s.PlainWriteOvertook(p)
+// dropOvertakenProposal discards a lasting proposal that a plain write has overtaken, when the replica accepts another
+// proposal without recording it. If the lasting one stayed, a recovery could decide it beside the other.
+func (ps *paxosStep) dropOvertakenProposal() {
+	if p := ps.acceptor.Accepted; p != nil && ps.state.PlainWriteOvertook(p) {
+		ps.acceptor.Accepted = nil
+	}
 }
 
-// RowsWithProposals returns up to limit rows whose accepted proposals would change the sort keys [start, end) of a
-// table, in the partition key pk. A nil end means no upper bound. The result includes rows of other tables, if their
-// lasting proposals have additional rows in the range.
-func (r *Registry) RowsWithProposals(at kv.Reader, table TableID, pk, start, end []byte, limit int) (all []RowQuery,
-	err error) {
+// rowsWithLastingProposals returns up to limit rows of other tables whose lasting proposals have additional rows among
+// the sort keys [start, end) of a table. A nil end means no upper bound.
+func (r *Registry) rowsWithLastingProposals(at kv.Reader, table TableID, pk, start, end []byte,
+	limit int) (all []RowQuery, err error) {
 	inRange := func(row Row) bool {
 		return row.Table == table && bytes.Compare(row.Sort, start) >= 0 &&
 			(end == nil || bytes.Compare(row.Sort, end) < 0)
 	}
-	scan := func(id TableID, start, end []byte) error {
-		lo, hi := NewReader(at, pk).KeyBounds(id, start, end)
-		return r.EachPending(at, rowkey.Range{Lo: lo, Hi: hi}, func(row RowQuery, a Acceptor) bool {
-			p := a.Accepted
-			if len(all) < limit && p != nil && (id == table || p.Lasting && slices.ContainsFunc(p.Rows, inRange)) {
-				all = append(all, row)
-			}
-			return len(all) < limit
-		})
-	}
+	reachesRange := func(p *Proposal) bool { return p.Lasting && slices.ContainsFunc(p.Rows, inRange) }
 
 	// Acceptors exist only while a write is pending, so there are few even in a whole partition key.
-	err = scan(table, start, end)
 	for _, id := range r.lasting {
-		if err == nil && id != table {
-			err = scan(id, nil, nil)
+		if id == table {
+			continue
 		}
+		rows, err := r.findProposals(at, id, pk, nil, nil, limit-len(all), reachesRange)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, rows...)
 	}
-	return all, err
+	return all, nil
 }
 
-// mergeLastingRows merges the unvoted rows of a decided lasting proposal that are not yet stored locally. Read
-// repair and anti-entropy can deliver the voted row without them.
-func (tx *Tx) mergeLastingRows(p *Proposal) error {
+// mergeLastingRows merges the additional rows of an accepted proposal if state shows that it was a lasting one, and was
+// decided. Repair can deliver the voted row alone, and the proposal then holds this replica's only copy of the others.
+func (tx *Tx) mergeLastingRows(state PaxosState, p *Proposal) error {
+	if p == nil || !state.ConfirmsLasting(p) {
+		return nil
+	}
+
 	var missing []Row
 	for _, row := range p.Rows[:len(p.Rows)-1] {
 		s, err := tx.registry.Schema(row.Table)
@@ -93,15 +96,4 @@ func (tx *Tx) mergeLastingRows(p *Proposal) error {
 	learned.began = 0
 	_, err := learned.MergeFrom(Learned, missing)
 	return err
-}
-
-// hasExactRow reports whether the local row at sort has exactly the given encoded value.
-func (tx *Tx) hasExactRow(s Schema, sort, value []byte) bool {
-	id, _, _ := s.Describe()
-	stored := tx.storedRecord(id, sort)
-	if stored == nil {
-		return false
-	}
-	row, err := s.Unseal(stored)
-	return err == nil && bytes.Equal(row, value)
 }

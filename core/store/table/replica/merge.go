@@ -195,6 +195,17 @@ func (t *typedTable[T]) checkSpaceForRow(tx *Tx, at Address, row T, encoded []by
 	return full
 }
 
+// hasExactRow reports whether the local row at sort has exactly the given encoded value.
+func (tx *Tx) hasExactRow(s Schema, sort, value []byte) bool {
+	id, _, _ := s.Describe()
+	stored := tx.storedRecord(id, sort)
+	if stored == nil {
+		return false
+	}
+	row, err := s.Unseal(stored)
+	return err == nil && bytes.Equal(row, value)
+}
+
 // applyRow checks the encoded row in, merges it into the local row, and returns this replica's vote.
 func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteAnswer, err error) {
 	// Whatever its origin, a row loses against a range tombstone as it would against its own tombstone.

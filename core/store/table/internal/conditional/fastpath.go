@@ -40,7 +40,6 @@ func (p *proposer) tryFastPath(ctx context.Context, current Read) (replica.Head,
 
 		seen, err := p.sendFastProposal(ctx, view, b)
 		if err == nil {
-			p.unanimous = !p.usedSlowPath
 			return p.proposal.Head, nil
 		}
 		if seen == nil {

@@ -60,6 +60,9 @@ func (c *client) recoverProposal(ctx context.Context, view migration.View, b rep
 		if p == nil || state.HasResolved(p) || p.Fast && rulesOutFastProposal(promises, p) {
 			continue
 		}
+		if rulesOutLastingProposal(state, promises, p) {
+			continue
+		}
 
 		// A store that has not noticed its rollback yet may hold the proposal of a row that has been purged since.
 		// Any proposal that must be completed is also on a replica that is in sync.
@@ -87,29 +90,6 @@ func rulesOutFastProposal(promises []Reply, p *replica.Proposal) bool {
 	return slices.ContainsFunc(promises, func(r Reply) bool {
 		return r.Value.InSync && (r.Value.Accepted == nil || r.Value.Accepted.Head != p.Head)
 	})
-}
-
-// storeLastingRows writes the rows of a decided lasting proposal to a write quorum if a reply to Prepare shows the
-// proposal as still pending, because the next ballot makes replicas discard it.
-func (c *client) storeLastingRows(ctx context.Context, view migration.View, read Read, promises []Reply) error {
-	state, err := c.stateOf(read)
-	if err != nil {
-		return err
-	}
-
-	var decided *replica.Proposal
-	for _, reply := range promises {
-		if p := reply.Value.Accepted; p != nil && state.ConfirmsLasting(p) {
-			decided = p
-		}
-	}
-	if decided == nil {
-		return nil
-	}
-
-	round := c.sendLearn(view, decided.Ballot, decided, nil)
-	defer round.FinishInBackground(decided.Size())
-	return c.awaitQuorum(ctx, view, round, nil)
 }
 
 // replicateState ensures that a write quorum holds the state in read before a successor is proposed or a condition is

@@ -11,51 +11,54 @@ import (
 
 // Reader makes the reads of one request reflect the decided writes of a row. A write is acknowledged before the
 // replicas merge it, so its rows may exist only in their acceptors. A Reader is used by one task.
-type Reader struct{ client *client }
+type Reader struct {
+	client    *client
+	monotonic bool
+}
 
 // NewReader returns a Reader for a row. subject describes the row in error messages. If row.Table is 0, there are no
-// proposals to look for, and reads are returned as they are.
-func (c *Coordinator) NewReader(row replica.RowQuery, subject string) Reader {
-	return Reader{client: c.newClient(row, subject)}
+// proposals to look for, and reads are returned as they are. monotonic is set if the caller writes back every state
+// that is neither settled nor on a write quorum.
+func (c *Coordinator) NewReader(row replica.RowQuery, subject string, monotonic bool) Reader {
+	return Reader{client: c.newClient(row, subject), monotonic: monotonic}
 }
 
 // Read returns the result of fetch, completed so that it includes every decided write and no undecided one. fetch must
-// read a quorum, and ask for the replicas' pending proposals. It may be called several times. decided reports whether
-// the state was established by consensus, so that no later read can miss it.
+// read a quorum, and ask for the replicas' pending proposals. It may be called several times. settled reports whether
+// the state was established by consensus, so that no later read can miss it, or its version if it has one.
 //
 // Errors: from fetch; *quorum.Error; context errors.
-// Cost: nothing beyond fetch, unless its replies leave a proposal in doubt.
+// Cost: nothing beyond fetch, unless its replies leave a proposal in doubt, or show that of a version.
 // Source: DESIGN.md, "Reads and recovery".
-func (r Reader) Read(ctx context.Context, fetch func() (Read, error)) (read Read, decided bool, err error) {
+func (r Reader) Read(ctx context.Context, fetch func() (Read, error)) (read Read, settled bool, err error) {
 	// A preempted read starts over without a ballot, because the competitor has usually resolved the row by then.
 	err = r.client.retryPreempted(ctx, func() (err error) {
 		if read, err = fetch(); err == nil && r.client.row.Table != 0 {
-			read, decided, err = r.client.completeRead(ctx, read)
+			read, settled, err = r.client.completeRead(ctx, read, r.monotonic)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, false, err
 	}
-	return read, decided, nil
+	return read, settled, nil
 }
 
 // completeRead ensures that a read reflects every decided write. If the replies are inconclusive, it waits for more
 // replies, and as a last resort runs Paxos on the row and returns a different Read.
-func (c *client) completeRead(ctx context.Context, read Read) (_ Read, decided bool, _ error) {
+func (c *client) completeRead(ctx context.Context, read Read, monotonic bool) (_ Read, settled bool, _ error) {
 	for more := true; more; more = c.awaitExpectedReply(ctx, read) {
 		p, sure, err := c.findDecidedProposal(read, replica.Head{})
 		switch {
 		case err != nil:
 			read.Abandon()
 			return nil, false, err
-		case p != nil:
-			c.Env.Sometimes("a read found what was decided", true)
-			return read, true, c.joinDecided(read, p, p.Ballot)
 		case sure:
-			// A replica merges a conditional write only once it is decided.
-			state, err := c.stateOf(read)
-			return read, state.Head.IsConditional(), err
+			settled, err := c.settleRead(ctx, read, p, monotonic)
+			if err != nil {
+				read.Abandon()
+			}
+			return read, settled, err
 		}
 	}
 
@@ -63,6 +66,33 @@ func (c *client) completeRead(ctx context.Context, read Read) (_ Read, decided b
 	c.Env.Sometimes("a read had a conditional write finished", true)
 	read, err := c.resolvePending(ctx)
 	return read, true, err
+}
+
+// settleRead finishes a read whose replies are conclusive. decided is the proposal that they prove, or nil. For
+// settled, see Reader.Read.
+func (c *client) settleRead(ctx context.Context, read Read, decided *replica.Proposal, monotonic bool) (settled bool,
+	err error) {
+	if decided != nil {
+		c.Env.Sometimes("a read found what was decided", true)
+		if err := c.joinDecided(read, decided, decided.Ballot); err != nil {
+			return false, err
+		}
+	}
+	state, err := c.stateOf(read)
+	if err != nil {
+		return false, err
+	}
+
+	// A replica merges a conditional write only once it is decided.
+	if !state.Versioned || !state.Head.IsConditional() {
+		return decided != nil || state.Head.IsConditional(), nil
+	}
+
+	stored, err := c.storeReadVersion(ctx, read, state.Head)
+	if err != nil || stored || !monotonic {
+		return stored, err
+	}
+	return false, c.awaitHolders(ctx, read)
 }
 
 // awaitExpectedReply joins one more reply into a read. It returns false if the remaining replicas are overdue.

@@ -20,7 +20,9 @@ type Write struct {
 	Row     replica.RowQuery
 	ID      [16]byte  // uniquely identifies the new state
 	Began   hlc.Stamp // see replica.Batch
-	// Lasting is set if the rows that precede the row itself must survive a later plain write of it.
+	// Versioned is set if the new state remains as a version after it has been replaced; see replica.VoteHooks.
+	Versioned bool
+	// Lasting sets replica.Proposal.Lasting.
 	Lasting bool
 	// Check evaluates the condition on a Read that Replicas has returned, and returns an error if it is false. It may
 	// be called several times, and on stale states.
@@ -44,17 +46,22 @@ var errUndecided = errors.New("not decided yet")
 // conflictBackoff is the mean delay before a write that lost to a concurrent one is retried.
 var conflictBackoff = rt.Backoff{Min: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
-// Write writes a row if w.Check accepts its current state, and returns the head of the new state. unanimous reports
-// whether all replicas accepted the write in one round. It keeps trying until the deadline of ctx, which must be at
-// most replica.WriteTimeout away.
+// Write writes a row if w.Check accepts its current state, and returns the head of the new state. It keeps trying until
+// the deadline of ctx, which must be at most replica.WriteTimeout away.
+//
+// If w.Versioned is set, Write then sends the rows to the replicas once more. stored reports whether a write quorum has
+// merged them before any newer state. The write is decided either way.
 //
 // Errors: the error from Check or Build; *replica.Refusal; ErrConflict; *quorum.Error, which matches quorum.ErrUnknown
 // if the write may have taken effect or still may.
 // Source: DESIGN.md, "A write".
-func (c *Coordinator) Write(ctx context.Context, w Write) (head replica.Head, unanimous bool, err error) {
+func (c *Coordinator) Write(ctx context.Context, w Write) (head replica.Head, stored bool, err error) {
 	p := &proposer{client: c.newClient(w.Row, w.Subject), write: w}
 	head, err = p.run(ctx)
-	return head, p.unanimous, err
+	if err != nil || !w.Versioned {
+		return head, false, err
+	}
+	return head, p.storeVersion(ctx, p.proposal) == nil, nil
 }
 
 // proposer is the Paxos proposer of one write in progress.
@@ -68,8 +75,6 @@ type proposer struct {
 	usedSlowPath bool
 	// refusal is the error with which a replica refused the proposal, or nil.
 	refusal error
-	// unanimous is set if all replicas accepted the proposal in one round.
-	unanimous bool
 }
 
 func (p *proposer) run(ctx context.Context) (replica.Head, error) {

@@ -1,0 +1,61 @@
+package object
+
+import (
+	"context"
+	"encoding/base64"
+
+	"granary/core/cluster/membership"
+	"granary/core/store/bucket"
+	"granary/core/store/object/model"
+	"granary/core/store/table"
+	"granary/core/store/table/replica"
+)
+
+// This file supports the lasting proposals of versions 0.1 and 0.2, which acknowledge a conditional write before any
+// replica has stored its version row. Such a proposal can still be pending when the feature level rises, so readers
+// look for one at every level.
+// Source: ../table/internal/conditional/DESIGN.md, "Lasting proposals".
+
+// markLasting makes the proposals of a write that creates a version lasting, for as long as other nodes may do so.
+func (s *Store) markLasting(write *table.ConditionalWrite) {
+	if s.hasFeature(membership.FeatureUnmarkedProposals) {
+		return
+	}
+
+	build := write.Build
+	write.Lasting = true
+	write.Build = func(h replica.Head) ([]replica.Row, error) {
+		rows, err := build(h)
+		if err != nil {
+			return nil, err
+		}
+		last := &rows[len(rows)-1]
+		object, err := s.rows.Objects.Decode(last.Value)
+		if err != nil {
+			return nil, err
+		}
+		object.Lasted = h.Position()
+		*last, err = s.rows.Objects.EncodeRow(last.Sort, object)
+		return rows, err
+	}
+}
+
+// mayBeInLastingProposal reports whether a version that a read has not found may exist in a lasting proposal for its
+// object row. name is the version ID, which is longer for a conditional write, and found the state of the version row.
+func mayBeInLastingProposal(name string, found model.Version) bool {
+	return found.State == 0 && len(name) == base64.RawURLEncoding.EncodedLen(len(model.VersionOrder{}))
+}
+
+// resolvePendingWrites completes an object's undecided conditional writes by listing its key. That stores the
+// version row of a lasting proposal.
+func (s *Store) resolvePendingWrites(ctx context.Context, b bucket.BucketID, k Key) error {
+	// A replica that has stored the version row no longer reports the proposal. With two or four replicas, the
+	// caller's next read can avoid a whole read quorum of those, so the listing has to hear from a write quorum.
+	options := s.options
+	if options.Consistency == table.ReadAfterWrite {
+		options.Consistency = table.Monotonic
+	}
+	_, err := table.ListRows(ctx, s.tables, s.rows.Objects, table.ListRequest{Subject: "object " + model.QuoteKey(k),
+		PK: model.PartitionKeyOf(b), Prefix: []byte(k), End: append([]byte(k), 0), Max: 1}, options)
+	return err
+}
