@@ -169,7 +169,7 @@ func (t *Tables) registerVersions(to *replica.Registry) {
 		},
 		GCHooks: replica.GCHooks[ObjectRow]{
 			Newest: ObjectRow.newestStamp, Oldest: ObjectRow.oldestStamp, Tombstone: ObjectRow.isTombstone,
-			OnCollect: t.onVersionCollect,
+			OnCollect: t.onVersionCollect, ConvertedFrom: originalOfVersionRow,
 		},
 		TxHooks: replica.TxHooks[ObjectRow]{
 			Validate: t.admitVersion, OnMerge: t.onVersionMerge,
@@ -251,6 +251,14 @@ func (v Version) AsNullVersion() Version {
 	return v
 }
 
+// originalOfVersionRow implements replica.GCHooks.ConvertedFrom: a null version may still be an unversioned object.
+func originalOfVersionRow(sort []byte) (replica.TableID, []byte) {
+	if VersionIDOf(sort) != NullVersion {
+		return 0, nil
+	}
+	return replica.Object, []byte(ObjectKeyOf(sort))
+}
+
 // retireVersion handles the replacement of loser by winner in an object row. It keeps loser as a noncurrent
 // version if versioning requires that, and otherwise discards its content.
 func (t *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner Version) error {
@@ -258,8 +266,7 @@ func (t *Tables) retireVersion(tx *replica.Tx, key []byte, loser, winner Version
 		return nil
 	}
 	if loser.Versioning == bucket.Unversioned {
-		// A bootstrapping replica receives the null version, if it still exists, as a separate row.
-		if winner.Versioning == bucket.Unversioned || tx.Origin() == replica.Bootstrap {
+		if winner.Versioning == bucket.Unversioned {
 			return t.discardContent(tx, key, loser, winner.Head().Stamp, false)
 		}
 		null := loser.AsNullVersion()
@@ -284,11 +291,11 @@ func (t *Tables) retireIncomingVersion(tx *replica.Tx, key []byte, loser, winner
 	if loser.State == 0 || loser.Versioning != bucket.Unversioned || winner.Versioning == bucket.Unversioned {
 		return t.retireVersion(tx, key, loser, winner)
 	}
-	gc, err := tx.GCState()
+	tooOld, err := tx.MayBeDeleted(loser.Head().Stamp)
 	if err != nil {
 		return err
 	}
-	if loser.Head().Stamp <= gc.Watermark {
+	if tooOld {
 		loser = loser.AsNullVersion() // its content is kept only if the row of the null version has it
 	}
 	return t.retireVersion(tx, key, loser, winner)

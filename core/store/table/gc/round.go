@@ -209,7 +209,7 @@ func (c *Collector) otherReplicas(g ReplicaGroup) []rt.NodeID {
 // SyncReplicas is the second step of a GC round: it makes the rows identical on all replicas. This node syncs with
 // each peer, and then again with every peer except the last, which has already received all rows.
 //
-// Errors: those of Repairer.Sync. A *repair.SkippedRowsError covers all sessions.
+// Errors: those of Repairer.SyncCompletely. A *repair.SkippedRowsError covers all sessions.
 func (c *Collector) SyncReplicas(ctx context.Context, g ReplicaGroup) error {
 	ranges, source := keyRangesOf(g.Prefixes), migration.SourceRequirement{Fenced: g.Set.Version, Synced: g.Set.Version}
 	peers := c.otherReplicas(g)
@@ -218,7 +218,7 @@ func (c *Collector) SyncReplicas(ctx context.Context, g ReplicaGroup) error {
 	}
 	var skipped repair.SkippedRowsError
 	for _, peer := range append(slices.Clone(peers), peers[:len(peers)-1]...) {
-		_, err := c.Repair.Sync(ctx, peer, ranges, source, c.Repair.Throttle(c.job))
+		_, err := c.Repair.SyncCompletely(ctx, peer, ranges, source, c.Repair.Throttle(c.job))
 		if some, ok := errors.AsType[*repair.SkippedRowsError](err); ok {
 			skipped.Add(some.Prefixes)
 		} else if err != nil {

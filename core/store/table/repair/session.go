@@ -70,6 +70,10 @@ type syncSession struct {
 	undecoded  SkippedRowsError // rows that either side could not read
 	// readableOnly is set if such rows do not fail the session; see TakeOverReadable.
 	readableOnly bool
+	// comparesTwice is set if the session must not miss a converted row; see SyncCompletely.
+	comparesTwice bool
+	differed      bool                 // some range has differed
+	pulled        map[string]pulledRow // by local key; nil except during pullConvertibleRows
 }
 
 // SyncStats counts the work done by sync sessions.
@@ -96,7 +100,39 @@ func (r *Repairer) Sync(ctx context.Context, peer rt.NodeID, ranges []rowkey.Ran
 	return (&syncSession{r: r, peer: peer, source: source, pace: pace}).run(ctx, ranges)
 }
 
+// SyncCompletely is like Sync, but also transfers the old states that move to another row meanwhile; see
+// replica.GCHooks.ConvertedFrom. Sync misses one if its new row is compared before the move, and its original row is
+// transferred after it.
+//
+// Errors: as Sync. Cost: a second comparison, if the first has found a difference.
+func (r *Repairer) SyncCompletely(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
+	source migration.SourceRequirement, pace ThrottleFunc) (SyncStats, error) {
+	return (&syncSession{r: r, peer: peer, source: source, pace: pace, comparesTwice: true}).run(ctx, ranges)
+}
+
 func (s *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats, error) {
+	err := s.syncRanges(ctx, ranges)
+
+	// A state moves at most once. If the first pass has missed it, it has moved by now, and the second pass finds it.
+	if err == nil && s.comparesTwice && s.differed {
+		err = s.syncRanges(ctx, partitionedRanges(ranges))
+	}
+
+	if s.readableOnly && s.undecoded.OrNil() != nil {
+		s.r.env.Warn("damaged rows were left out of a merge", "peer", s.r.topology.Describe(s.peer),
+			"hash_prefixes", len(s.undecoded.Prefixes))
+		return s.stats, cmp.Or(err, s.skipped)
+	}
+	return s.stats, cmp.Or(err, s.skipped, s.undecoded.OrNil())
+}
+
+// partitionedRanges returns the key ranges that consist of hash prefixes, without those of global tables.
+func partitionedRanges(ranges []rowkey.Range) []rowkey.Range {
+	return slices.DeleteFunc(slices.Clone(ranges), func(at rowkey.Range) bool { return len(at.Lo) >= rowkey.GroupLen })
+}
+
+// syncRanges compares key ranges once, and transfers the rows that differ.
+func (s *syncSession) syncRanges(ctx context.Context, ranges []rowkey.Range) error {
 	err := s.r.store.View(func(snap kv.Reader) error {
 		for _, at := range slices.Backward(ranges) {
 			s.stack = append(s.stack, rangeQuery{at, s.r.rows.MerkleView(snap).Digest(at).Fingerprint()})
@@ -110,12 +146,7 @@ func (s *syncSession) run(ctx context.Context, ranges []rowkey.Range) (SyncStats
 	if err == nil {
 		err = s.transferRows(ctx)
 	}
-	if s.readableOnly && s.undecoded.OrNil() != nil {
-		s.r.env.Warn("damaged rows were left out of a merge", "peer", s.r.topology.Describe(s.peer),
-			"hash_prefixes", len(s.undecoded.Prefixes))
-		return s.stats, cmp.Or(err, s.skipped)
-	}
-	return s.stats, cmp.Or(err, s.skipped, s.undecoded.OrNil())
+	return err
 }
 
 // recordAndThrottle adds a round trip of the given size to the statistics, and throttles the session.
@@ -162,6 +193,7 @@ func (s *syncSession) compareNextRanges(ctx context.Context) error {
 
 // handleRangeAnswer queues the comparisons and row transfers that the peer's answer for a range calls for.
 func (s *syncSession) handleRangeAnswer(ctx context.Context, ask rangeQuery, a rangeAnswer) error {
+	s.differed = s.differed || !a.Same && !a.Deferred
 	switch {
 	case a.Same:
 		return nil

@@ -69,13 +69,7 @@ func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateReq
 // Cost: one RPC per 4,096 hash prefixes.
 func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []rowkey.Range,
 	source migration.SourceRequirement) (all []replica.GCState, err error) {
-	req := &gcStateRequest{Source: source}
-	for _, keys := range ranges {
-		if len(keys.Lo) < rowkey.GroupLen { // longer keys denote global tables, which have no GC states
-			req.Ranges = append(req.Ranges, keys)
-		}
-	}
-
+	req := &gcStateRequest{Ranges: partitionedRanges(ranges), Source: source} // global tables have no GC states
 	slices.SortFunc(req.Ranges, func(a, b rowkey.Range) int { return bytes.Compare(a.Lo, b.Lo) })
 	for more := len(req.Ranges) > 0; more; {
 		cctx, cancel := r.env.WithTimeout(ctx, syncTimeout)
@@ -185,12 +179,11 @@ func (r *Repairer) takeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		}
 		x := &syncSession{r: r, peer: peer, source: source, pace: pace, watermarks: watermarksOf(states),
 			readableOnly: readableOnly}
+
+		// Besides missing a state that the peer converts, a single pass could keep a deleted one that this node
+		// converts before the pass reaches it.
+		x.comparesTwice = true
 		some, failed := x.run(ctx, ranges)
-		if failed == nil && x.isSalvage() && some.Received > 0 {
-			// A merge hook may have turned an old local row into another one, such as the null version of an
-			// object, after that part of the range was compared. It may be deleted too.
-			some, failed = x.run(ctx, ranges)
-		}
 		if done = done.add(some); failed != nil {
 			return done, failed
 		}

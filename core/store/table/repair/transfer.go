@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -74,13 +73,7 @@ func (s *syncSession) transferRows(ctx context.Context) error {
 	// While this store copies a source, an old row that the source lacks was deleted there, and its tombstone
 	// purged. Such rows are removed here instead of being offered.
 	if err == nil && s.watermarks != nil {
-		// A row that did not arrive still differs, and must not be mistaken for a deletion.
-		s.toOffer = append(s.toOffer[:onlyHere], slices.DeleteFunc(s.toOffer[onlyHere:],
-			func(key []byte) bool { return s.undecoded.Contains(rowkey.Prefix(key)) })...)
-		missing, differ := s.toOffer[:onlyHere], s.toOffer[onlyHere:]
-		if s.toOffer, err = s.r.rows.MirrorDeletions(ctx, missing, differ, s.watermarks); err == nil {
-			err = s.pullRows(ctx, differ) // fetch values that the removed rows had masked
-		}
+		s.toOffer, err = s.mirrorDeletions(ctx, s.toOffer[:onlyHere], s.toOffer[onlyHere:])
 	}
 
 	// The source of a salvage need not be a replica. If it is one, it copies from this node in turn.
@@ -145,6 +138,7 @@ func (s *syncSession) pullOnce(ctx context.Context, keys [][]byte, skip int) (p 
 				p.Skipped = append(p.Skipped, rowkey.Prefix(keys[i]))
 			}
 		}
+		s.recordPulledRows(keys, got)
 		p.Size = got.size()
 		p.Whole, p.Next, err = got.countProgress(skip)
 		return p, err
@@ -181,7 +175,7 @@ func (s *syncSession) originOf(tx *replica.Tx) (replica.Origin, error) {
 		s.r.env.Sometimes("rows were salvaged from before a GC round", true)
 		return replica.Outdated, err
 	}
-	return replica.Salvaged, err
+	return replica.Bootstrap, err
 }
 
 // offerRows asks the peer to pull rows. Rows are never pushed, because a replica may accept old rows only

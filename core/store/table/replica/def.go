@@ -130,6 +130,10 @@ type GCHooks[T any] struct {
 	// OnCollect runs in the transaction that removes a collected row. It may merge a part of the row again,
 	// which the next transaction then removes.
 	OnCollect func(tx *Tx, at Address, old T) error
+	// ConvertedFrom is for rows that the OnMerge hook of another table creates from an overwritten state, with the head
+	// of that state. It returns the row that holds the state until then, or a nil sort key for any other row. Both
+	// tables must support conditional writes.
+	ConvertedFrom func(sort []byte) (table TableID, original []byte)
 }
 
 // TxHooks enforce a table's constraints and keep dependent rows up to date. Each is optional, and runs in the

@@ -213,7 +213,7 @@ func TestMirrorDeletions(t *testing.T) {
 		v := &voter{t: t, tab: registerTyped(&Registry{}, def), w: newWriter()}
 		v.apply(mark{Stamp: uint64(tt.head)}, false)
 		tx := &Tx{Reader: *NewReader(v.w, markPK), w: v.w}
-		left, err := v.tab.mirrorDeletion(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false)
+		left, err := v.tab.mirrorDeletion(tx, tx.KeyOf(def.ID, []byte("k")), watermark, false, nil)
 		_, there, e := v.tab.Get(&tx.Reader, []byte("k"))
 		if err != nil || e != nil || left != tt.left || there != left {
 			t.Errorf("%s: left %v, there %v; %v, %v", name, left, there, err, e)

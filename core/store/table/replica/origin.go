@@ -16,14 +16,10 @@ const (
 	AntiEntropy
 	// Unsynced marks a row that this replica pulled from a replica that is not in sync.
 	Unsynced
-	// Bootstrap marks a row from the in-sync replica that this node is copying. The source is authoritative
-	// about deletions.
+	// Bootstrap marks a row from the replica that this node is copying. The source is authoritative about deletions.
 	Bootstrap
-	// Salvaged marks a row from a replica that this node is copying although it may not be in sync, because too few
-	// replicas are.
-	Salvaged
-	// Outdated is like Salvaged, but the source's GC watermark is below this replica's. The source may therefore
-	// still have rows whose tombstones were purged here.
+	// Outdated is like Bootstrap, but the source may not be in sync, and its GC watermark is below this replica's. It
+	// may therefore still have rows whose tombstones were purged here.
 	Outdated
 	// Learned marks a row of a decided conditional write.
 	Learned
@@ -47,7 +43,6 @@ var checksByOrigin = [...]struct{ valid, closed, purged, collected, whole bool }
 	AntiEntropy: {purged: true},
 	Unsynced:    {closed: true},
 	Bootstrap:   {},
-	Salvaged:    {},
 	Outdated:    {collected: true},
 	Learned:     {purged: true},
 	Local:       {},

@@ -83,6 +83,8 @@ type Schema interface {
 	NewestStamp(row []byte) (newest hlc.Stamp, tombstone bool, err error)
 	// RetainsTombstone reports whether the tombstone at a local key must be kept regardless of its age.
 	RetainsTombstone(r kv.Reader, key []byte) (bool, error)
+	// ConvertedFrom returns the local key of the row that may be converted into the row at a local key, or nil.
+	ConvertedFrom(key []byte) []byte
 	Parts(r *Reader, addressOf Address, row []byte, f func(Row)) (whole bool, err error)
 	PartOf(r *Reader, addressOf Address) (keys [][]byte, err error)
 	// HasPartMismatch reports whether a row counts as complete although it lacks parts, or is an abandoned part.
@@ -113,7 +115,7 @@ type Schema interface {
 	collectRow(tx *Tx, key []byte) error
 	removeRow(tx *Tx, key, stored []byte)
 	removeCollected(tx *Tx, key []byte) error
-	mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error)
+	mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool, held []Head) (left bool, err error)
 	digestOf(key, stored []byte) merkle.Digest
 	verifyStored(r *Reader, addressOf Address, stored []byte) error
 }

@@ -107,11 +107,25 @@ func (t *typedTable[T]) collectRow(tx *Tx, key []byte) error {
 	return t.def.OnCollect(tx, t.addressOf(key), v)
 }
 
+// ConvertedFrom implements Schema.
+func (t *typedTable[T]) ConvertedFrom(key []byte) []byte {
+	if t.def.ConvertedFrom == nil {
+		return nil
+	}
+	at := t.addressOf(key)
+	table, sort := t.def.ConvertedFrom(at.Sort)
+	if sort == nil {
+		return nil
+	}
+	return rowkey.Append(nil, rowkey.Prefix(key), byte(table), at.PK, sort)
+}
+
 // mirrorDeletion implements Schema. While this node copies another replica, it removes the portion of a local
 // row at or below the source's GC watermark, and reports whether anything remains. atSource is true if the
 // source has a different row under the same key, which has already been merged locally, and false if the
-// source has no such row.
-func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool) (left bool, err error) {
+// source has no such row. held lists states of the row that the source is known to hold.
+func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSource bool, held []Head) (left bool,
+	err error) {
 	v, err := t.decodeStored(tx.w.Get(key))
 	if err != nil {
 		return true, WrapUnreadable(key, err)
@@ -131,6 +145,8 @@ func (t *typedTable[T]) mirrorDeletion(tx *Tx, key []byte, mark hlc.Stamp, atSou
 		return true, nil
 	case t.changedAfter(v, mark):
 		return true, nil // a recent change of an old row, which the source has not received yet
+	case len(held) > 0 && slices.Contains(held, t.stateOf(v).Head):
+		return true, nil // the source had not converted the row when it was compared
 	}
 
 	above, left := t.def.Above(v, mark)
@@ -152,8 +168,11 @@ func (t *typedTable[T]) changedAfter(v T, mark hlc.Stamp) bool {
 // MirrorDeletions removes local rows that were deleted and purged on the replica that this node is copying,
 // according to that replica's GC watermarks. missing lists the keys that the source lacks, and differing the
 // keys for which it has a different row. The result lists the keys of the rows that remain.
-func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte,
-	marks map[layout.Prefix]hlc.Stamp) (left [][]byte, err error) {
+//
+// held maps the key of each converted row (see GCHooks.ConvertedFrom) to the heads that the source has in that row and
+// in its original. A local row with one of them is kept.
+func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte, marks map[layout.Prefix]hlc.Stamp,
+	held map[string][]Head) (left [][]byte, err error) {
 	keys := slices.Concat(missing, differing)
 	if len(keys) == 0 {
 		return nil, nil
@@ -168,7 +187,7 @@ func (s *Store) MirrorDeletions(ctx context.Context, missing, differing [][]byte
 			}
 			tx, more := rows(at.PK), true
 			if mark := marks[rowkey.Prefix(key)]; mark > 0 && tab.Collectable() && tx.w.Get(key) != nil {
-				if more, err = tab.mirrorDeletion(tx, key, mark, i >= len(missing)); err != nil {
+				if more, err = tab.mirrorDeletion(tx, key, mark, i >= len(missing), held[string(key)]); err != nil {
 					return err
 				}
 				s.env.Sometimes("a row went that is gone elsewhere", !more)

@@ -155,6 +155,19 @@ func (tx *Tx) IsClosed(at hlc.Stamp) (bool, error) {
 	return err == nil && at <= g.Closed, err
 }
 
+// MayBeDeleted reports whether an incoming state with the given timestamp may have been deleted and purged, and so
+// must not become a new row. A hook needs to ask, because an old state that loses its join is never refused.
+func (tx *Tx) MayBeDeleted(at hlc.Stamp) (bool, error) {
+	g, err := tx.GCState()
+	limit := g.Watermark
+
+	// A replica that is copying has adopted the closed timestamp, but not yet the watermark.
+	if checksByOrigin[tx.origin].closed {
+		limit = g.Closed
+	}
+	return err == nil && at <= limit, err
+}
+
 // WasCollected reports whether a row that was created at the given timestamp and is missing locally has been
 // garbage collected. It returns false for a zero timestamp.
 //
