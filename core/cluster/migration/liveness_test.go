@@ -204,7 +204,9 @@ func TestInSyncReplicas(t *testing.T) {
 	}{
 		"migrating": {modelState{stable: 1, nodes: [5]modelNode{old, old, old}}, [3]bool{true, true, false}},
 		"straggler": {modelState{stable: 2, nodes: [5]modelNode{old, copied, old}}, [3]bool{1: true}},
-		"finished":  {modelState{stable: 2, nodes: [5]modelNode{old, copied, copied}}, [3]bool{1: true, true}},
+		"reads have moved": {modelState{stable: 1, nodes: [5]modelNode{old, copied, copied}},
+			[3]bool{1: true, true}},
+		"finished": {modelState{stable: 2, nodes: [5]modelNode{old, copied, copied}}, [3]bool{1: true, true}},
 	} {
 		for i, want := range c.want {
 			if got := m.routing(c.state).IsInSyncReplica(modelNodeID(i), 0); got != want {

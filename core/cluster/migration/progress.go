@@ -65,14 +65,15 @@ func (s *RoutingState) FirstInSyncReplica(prefix layout.Prefix, reachable func(r
 	return first, false
 }
 
-// IsInSyncReplica reports whether a node belongs to a live replica set of a partition, and holds all data that the set
-// has acknowledged.
+// IsInSyncReplica reports whether a node belongs to the replica set that serves a partition's reads, or to a newer one,
+// and holds all data that the set has acknowledged. An older set does not count although it is live: other nodes may
+// know that it is retired, and have collected tombstones without it.
 func (s *RoutingState) IsInSyncReplica(id rt.NodeID, prefix layout.Prefix) bool {
 	if len(s.Parts) == 0 {
 		return false
 	}
 	v := s.Parts[layout.PartitionOf(prefix, len(s.Parts))]
-	return slices.ContainsFunc(v.Live, func(set layout.QuorumSet) bool {
+	return slices.ContainsFunc(v.Live[v.Read:], func(set layout.QuorumSet) bool {
 		return slices.Contains(set.Nodes, id) && s.Node(id).holdsData(set.Version, v.Step)
 	})
 }
