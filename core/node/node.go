@@ -305,8 +305,9 @@ func (n *Node) createComponents(c Config) error {
 		}})
 	n.blocks = block.New(block.Config{Env: c.Env, Local: localBlocks, Clock: n.clock, Tables: n.tables,
 		Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint, Group: n.group, Spool: c.Spool})
+	isUrgent := func(key string) bool { return bucket.IsEditLock(key) || membership.IsLayoutRegister(key) }
 	n.registers = paxos.New(paxos.Config{Env: c.Env, Store: n.kv, Clock: n.clock, Stamp: bucket.RegisterStamp,
-		IsUrgent: bucket.IsEditLock, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
+		IsUrgent: isUrgent, Topology: n.cluster, Quorum: n.quorum, Endpoint: n.endpoint})
 
 	n.createObjectComponents(c, rows.objects)
 	n.repair = repair.New(repair.Config{Env: c.Env, Blocks: n.blocks, KV: n.kv, Topology: n.cluster,

@@ -1,12 +1,15 @@
 package world
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"granary/core/cluster/membership"
 	"granary/core/store/block/repair"
+	"granary/netsim"
 	"granary/sim/sched"
 )
 
@@ -103,5 +106,53 @@ func TestCatchUpWithReadVersion(t *testing.T) {
 					fmt.Sprint(m.wrong), w.DescribeMigration())
 			}
 		}
+	}
+}
+
+// A store is lost just after a layout was chosen, which no other node has heard of. Other nodes may have copied the
+// store behind its write fence, so the replacement must have that fence before it serves. With two voters, it has to
+// vote on the layout itself.
+func TestReplacementLearnsChosenLayout(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: a replacement forgets the write fence") {
+		topology := netsim.UniformTopology("pair", 3, 1, netsim.Path{Delay: 10 * time.Millisecond}, netsim.Path{})
+		o := DefaultOptions(1, topology)
+		o.Replicas, o.Partitions, o.Gateways = 2, 4, []string{topology.Nodes[2].Name}
+		w, err := newFormedCluster(t, o, mutant)
+		if err != nil {
+			t.Fatal(err)
+		}
+		other, lost, added := w.Machines[0], w.Machines[1], w.Machines[2]
+		before := other.Node.Cluster().LayoutNumber()
+		if err := w.stage(lost, added, 1<<40); err != nil {
+			t.Fatal(err)
+		}
+
+		w.Env.Go("apply", func() {
+			_ = w.WithCluster(w.Env.Background(), lost, func(ctx context.Context, c *membership.Cluster) error {
+				_, err := c.ApplyStaged(ctx)
+				return err
+			})
+		})
+		isChosen := func() bool { return lost.Node.Cluster().LayoutNumber() > before }
+		if err := w.Sched.RunUntil(time.Minute, isChosen); err != nil {
+			t.Fatal(err)
+		}
+		w.Sched.Fail(w.Net.Model().Isolate(lost.Name))
+		w.Crash(lost)
+		w.mustRun(t, time.Second)
+		w.Net.Model().ClearFaults()
+		w.loseStoreAndRejoin(t, lost, other)
+		if other.Node.Cluster().LayoutNumber() > before {
+			t.Fatal("another node already knows the layout")
+		}
+
+		serves := func() bool { return lost.Node.Cluster().Routing().Node(lost.ID).Synced > 0 }
+		if err := w.Sched.RunUntil(time.Minute, serves); err != nil {
+			t.Fatal(w.DescribeMigration())
+		}
+		if isFenced := lost.Node.Cluster().LayoutNumber() > before; isFenced != (mutant == "") {
+			t.Errorf("mutant %q: the replacement has the write fence: %v", mutant, isFenced)
+		}
+		w.mustSettle(t, before)
 	}
 }

@@ -1,12 +1,14 @@
 package membership
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
 	"granary/core/lib/hlc"
+	"granary/core/rt"
 )
 
 // updateMigrationProgress records in the cluster document that this node has a new store, and that it rejects
@@ -35,11 +37,42 @@ func (c *Cluster) updateMigrationProgress(ctx context.Context) {
 	}
 }
 
-// mergeOwnProgress merges s into this node's migration progress in the document.
+// ownProgress returns this node's migration progress in a document, or that of a new generation if the document
+// lists another store.
+func (c *Cluster) ownProgress(doc document) migration.NodeProgress {
+	s := doc.progressOf(c.env.Self())
+	if renewed := s.WithStore(c.storeID); renewed.Generation > 0 {
+		return renewed
+	}
+	return s
+}
+
+// mergeOwnProgress merges s into the migration progress of this node's store.
 func (c *Cluster) mergeOwnProgress(ctx context.Context, s migration.NodeProgress) error {
-	return c.updateDocument(ctx, func(document, hlc.Stamp) (document, error) {
-		return progressDelta(c.env.Self(), s), nil
+	return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
+		own := c.ownProgress(now)
+		s.Generation, s.Store = own.Generation, own.Store
+		return progressDelta(c.env.Self(), own.Join(s)), nil
 	})
+}
+
+// AnnounceStore makes sure that a peer's document lists this node's store. A replacement store calls it before it
+// copies from the peer. Whoever later learns of the peer's read fence then learns of the replacement too, and does
+// not count a fence of the lost store.
+//
+// Errors: ErrChanged if the store is not in the document yet; RPC and store errors.
+func (c *Cluster) AnnounceStore(ctx context.Context, peer rt.NodeID) error {
+	before := c.currentDocument().progressOf(c.env.Self())
+	if err := c.gossipWith(ctx, peer, false); err != nil {
+		return fmt.Errorf("announce this node's new store: %w", err)
+	}
+
+	// The peer may know a store of this node with a higher generation, which this one has yet to exceed.
+	after := c.currentDocument().progressOf(c.env.Self())
+	if after.Generation != before.Generation || !bytes.Equal(after.Store, c.storeID) {
+		return fmt.Errorf("the cluster document does not list this node's new store yet: %w", ErrChanged)
+	}
+	return nil
 }
 
 // SetSynced records that this node's store holds all data that a layout version assigns to it. The version
@@ -53,11 +86,8 @@ func (c *Cluster) SetSynced(ctx context.Context, version uint64) error {
 			return now, fmt.Errorf("in sync with version %d, and the newest is %d: %w", version, now.NewestNumber(),
 				ErrChanged)
 		}
-		s := now.progressOf(self)
-		if renewed := s.WithStore(c.storeID); renewed.Generation > 0 {
-			s = renewed
-		}
-		return progressDelta(self, s.WithSynced(version)), nil
+		own := c.ownProgress(now)
+		return progressDelta(self, own.Join(own.WithSynced(version))), nil
 	})
 }
 

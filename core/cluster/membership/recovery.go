@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 
 	"granary/core/layout"
 )
@@ -12,8 +13,14 @@ import (
 // completes the decision itself. A live proposer announces the result sooner.
 const abandonedChoiceTimeout = 2 * decideTimeout
 
+const layoutRegisterPrefix = "layout/"
+
 // layoutRegisterKey returns the key of the Paxos register that decides a layout version.
-func layoutRegisterKey(version uint64) string { return fmt.Sprintf("layout/%d", version) }
+func layoutRegisterKey(version uint64) string { return fmt.Sprint(layoutRegisterPrefix, version) }
+
+// IsLayoutRegister reports whether a Paxos register decides a layout version. A replacement store must vote on those
+// before it is in sync, because LearnChosenLayout may need its vote. See paxos.Config.IsUrgent.
+func IsLayoutRegister(key string) bool { return strings.HasPrefix(key, layoutRegisterPrefix) }
 
 // finishAbandonedLayoutDecision completes the decision on the next version in the background, if this voter accepted
 // a proposal long ago and never learned the outcome. If the proposer crashed after the version was chosen, no
@@ -40,12 +47,35 @@ func (c *Cluster) finishAbandonedLayoutDecision(doc document) {
 	}
 }
 
+// LearnChosenLayout installs the successor of the newest version if this voter has accepted a proposal for it. A
+// replacement store calls it once it has copied the votes of a read quorum, which include any version that the lost
+// store knew. It then has the write fence on which other nodes may have relied when they copied the lost store.
+//
+// Errors: ErrChanged; errors from Consensus and the store.
+func (c *Cluster) LearnChosenLayout(ctx context.Context) error {
+	accepted, err := c.readAcceptedVersion(c.currentDocument())
+	if err != nil || accepted == nil {
+		return err
+	}
+	_, err = c.decideAndInstall(ctx, accepted)
+	return err
+}
+
 // acceptedVersion returns the last proposal for the next version that this node accepted. It returns nil if
 // there is none or a migration is still running.
-func (c *Cluster) acceptedVersion(doc document) (v *layout.Version) {
+func (c *Cluster) acceptedVersion(doc document) *layout.Version {
 	if doc.Layout == nil || doc.Migrating() {
 		return nil
 	}
+	v, err := c.readAcceptedVersion(doc)
+	if err != nil {
+		c.env.Warn("the layout version that this node accepted cannot be read", "err", err)
+	}
+	return v
+}
+
+// readAcceptedVersion returns the last proposal for the next version that this node accepted, or nil.
+func (c *Cluster) readAcceptedVersion(doc document) (*layout.Version, error) {
 	var raw []byte
 	register := layoutRegisterKey(doc.NewestNumber() + 1)
 	err := c.agreement.ScanAccepted(register, func(key string, value []byte) bool {
@@ -54,11 +84,8 @@ func (c *Cluster) acceptedVersion(doc document) (v *layout.Version) {
 		}
 		return key < register
 	})
-	if err == nil && raw != nil {
-		v, err = layout.OpenVersion(raw)
+	if err != nil || raw == nil {
+		return nil, err
 	}
-	if err != nil {
-		c.env.Warn("the layout version that this node accepted cannot be read", "err", err)
-	}
-	return v
+	return layout.OpenVersion(raw)
 }

@@ -71,7 +71,7 @@ func canSync(r *RoutingState, self rt.NodeID, work PendingWork) bool {
 }
 
 // successors returns the states that follow s without a fault, and those that follow after a fault: a node loses its
-// store, or raises its read fence while the stragglers are away.
+// store, with or without the record of its read fence, or raises that fence while the stragglers are away.
 func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 	r, always := m.routing(s), func(rt.NodeID) bool { return true }
 	if s.stable == 1 && r.PreviousRetired() {
@@ -110,6 +110,10 @@ func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 			lost := with(func(n *modelNode) { n.generation, n.since, n.synced = 2, 0, 0 })
 			lost.lostStores++
 			faults = append(faults, lost)
+			if s.lostStores == 0 { // doing so for every loss takes twice as long
+				lost.nodes[i].transferred, lost.nodes[i].fenced = 0, 0
+				faults = append(faults, lost)
+			}
 		}
 	}
 	return steps, faults
@@ -213,5 +217,21 @@ func TestInSyncReplicas(t *testing.T) {
 				t.Errorf("%s: node %d: got %v, want %v", name, i, got, want)
 			}
 		}
+	}
+}
+
+// TestRetirementIsProvedAgain: a node that learned of the end of a migration before it raised its read fence records
+// the fence once another is lost with its store. A node that has missed the end could otherwise never derive it.
+func TestRetirementIsProvedAgain(t *testing.T) {
+	m := migrationModel{before: modelLayout{0, 2, 3}.assign(t, nil)}
+	m.after = modelLayout{1, 3, 3}.assign(t, m.before)
+	copied, fenced := modelNode{generation: 1, synced: 2}, modelNode{generation: 1, synced: 2, fenced: 2}
+	s := modelState{stable: 2, nodes: [5]modelNode{fenced, fenced, copied, copied}}
+	if step := m.routing(s).FenceableStep(modelNodeID(2), nil, nil); step != 0 {
+		t.Errorf("without a lost store, the node fences step %d", step)
+	}
+	s.nodes[0] = modelNode{generation: 2}
+	if step := m.routing(s).FenceableStep(modelNodeID(2), nil, nil); step != layout.LastStep {
+		t.Errorf("after a lost store, the node fences step %d", step)
 	}
 }

@@ -58,21 +58,27 @@ func (s StepsDone) coversStep(version uint64, step int) bool {
 }
 
 // Join returns the least upper bound of p and o. The result keeps a proof only if the node signed exactly
-// those claims. A new store does not inherit the old store's sync progress. It does inherit the read fence,
-// which a replacement store applies before it serves any request.
+// those claims.
+//
+// The progress of a newer store replaces that of an older one as a whole. In particular, the older store's read
+// fence stops counting, because the newer store may never have heard of it.
 func (p NodeProgress) Join(o NodeProgress) NodeProgress {
 	j := p
-	if cmp.Or(cmp.Compare(p.Generation, o.Generation), bytes.Compare(p.Store, o.Store),
-		cmp.Compare(p.Synced, o.Synced), cmp.Compare(p.Since, o.Since), p.SyncedSteps.compare(o.SyncedSteps)) < 0 {
-		j.Generation, j.Store, j.Synced, j.Since, j.SyncedSteps = o.Generation, o.Store, o.Synced, o.Since,
-			o.SyncedSteps
-	}
-	if o.ReadFencing.compare(p.ReadFencing) > 0 {
-		j.ReadFencing = o.ReadFencing
+	switch order := cmp.Or(cmp.Compare(p.Generation, o.Generation), bytes.Compare(p.Store, o.Store)); {
+	case order < 0:
+		j = o
+	case order == 0:
+		if cmp.Or(cmp.Compare(p.Synced, o.Synced), cmp.Compare(p.Since, o.Since),
+			p.SyncedSteps.compare(o.SyncedSteps)) < 0 {
+			j.Synced, j.Since, j.SyncedSteps = o.Synced, o.Since, o.SyncedSteps
+		}
+		if o.ReadFencing.compare(p.ReadFencing) > 0 {
+			j.ReadFencing = o.ReadFencing
+		}
+		j.RegistersTransferred = max(p.RegistersTransferred, o.RegistersTransferred)
+		j.ReadFenced = max(p.ReadFenced, o.ReadFenced)
 	}
 
-	j.RegistersTransferred, j.ReadFenced = max(p.RegistersTransferred, o.RegistersTransferred),
-		max(p.ReadFenced, o.ReadFenced)
 	j.Lost, j.Proof = p.Lost || o.Lost, nil
 	for _, part := range []NodeProgress{p, o} {
 		if bytes.Compare(part.Proof, j.Proof) > 0 && reflect.DeepEqual(part.SignedFields(), j.SignedFields()) {
@@ -113,10 +119,12 @@ func (p NodeProgress) isReadFenced(version uint64, step int) bool {
 }
 
 // WithStore returns the progress delta that starts a new generation with the store id. It returns the zero
-// value if that store is already current.
+// value if that store is already current. The new store is in sync with nothing, but takes over the read fence and
+// the transfer of registers, as far as p knows of them.
 func (p NodeProgress) WithStore(id []byte) NodeProgress {
 	if p.Generation > 0 && bytes.Equal(p.Store, id) {
 		return NodeProgress{}
 	}
-	return NodeProgress{Generation: p.Generation + 1, Store: id}
+	return NodeProgress{Generation: p.Generation + 1, Store: id, RegistersTransferred: p.RegistersTransferred,
+		ReadFenced: p.ReadFenced, ReadFencing: p.ReadFencing}
 }

@@ -23,6 +23,8 @@ type PendingWork struct {
 	Uncorrectable bool
 	// Step is the last step of the migration to Newest for which the store holds all data.
 	Step int
+	// FencedStep is the last step of that migration for which the store has read-fenced the previous version.
+	FencedStep int
 	// TransferRegisters is true if the node, as a voter of the previous version, must transfer its Paxos
 	// registers to the voters of Newest.
 	TransferRegisters bool
@@ -36,10 +38,14 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWor
 	}
 	guard, progress := s.Guard(self, store), s.Node(self)
 	p = PendingWork{Newest: s.NewestNumber(), Synced: guard.Synced, Lost: guard.Replacement,
-		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep}
+		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep, FencedStep: guard.ReadFenceStep}
+	if guard.ReadFence >= p.Newest {
+		p.FencedStep = layout.LastStep
+	}
+
 	wanted := s.Layout
 	if s.Migrating() && guard.Synced < s.Before.Number && s.readsUseVersion(s.Before.Number) &&
-		s.Before.IsStorageNode(self) {
+		s.Before.IsStorageNode(self) && s.canSyncWithPrevious(self, p) {
 		wanted = s.Before
 	}
 	p.Version = wanted.Number
@@ -48,6 +54,31 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWor
 	p.TransferRegisters = (!guard.Replacement || s.Global.Live[0].Salvage) &&
 		progress.RegistersTransferred < p.Newest && slices.Contains(s.outgoing, self)
 	return p, p.Sync || p.TransferRegisters
+}
+
+// canSyncWithPrevious reports whether a node can get in sync with the previous version. A replacement store cannot if
+// it needs the old set of a partition whose reads have moved on (see SyncTargetFor), and that set has too few sources.
+// Waiting for the set's retirement is no way out, because the migration may in turn be waiting for this node.
+func (s *RoutingState) canSyncWithPrevious(self rt.NodeID, work PendingWork) bool {
+	if !work.Lost {
+		return true
+	}
+	work.Version = s.Before.Number
+	for view := range s.allViews() {
+		target, needed := work.SyncTargetFor(self, view)
+		if !needed || target.Set.Version == view.ReadSet().Version || target.Set.Salvage {
+			continue
+		}
+
+		isAboutToFence := s.isReadFenced(view.ReadSet(), view.Step) && s.hasTransferredRegisters()
+		isSource := s.progressMatches(func(n NodeProgress) bool {
+			return n.holdsData(work.Version, view.Step) && !n.isReadFenced(work.Newest, view.Step)
+		})
+		if !isAboutToFence && !target.HasEnoughSources(isSource) {
+			return false
+		}
+	}
+	return true
 }
 
 // hasGlobalSourceFor reports whether a node other than self holds the global tables of a live version.

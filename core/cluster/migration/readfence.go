@@ -55,11 +55,12 @@ func (s *RoutingState) isReadable(newest layout.QuorumSet, step int) bool {
 // may have been decided without the new voters has been transferred to them, and no straggler is still being
 // waited for.
 func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt.NodeID) bool) (step int) {
-	if !s.Migrating() || s.Node(self).ReadFenced >= s.NewestNumber() {
+	switch {
+	case s.Node(self).ReadFenced >= s.NewestNumber():
 		return 0
-	}
-	transferred := s.progressMatches(func(n NodeProgress) bool { return n.RegistersTransferred >= s.NewestNumber() })
-	if !slices.Contains(s.outgoing, self) || !s.outgoingVoters.HasReadQuorum(transferred) {
+	case s.mustProveRetirement(self):
+		return layout.LastStep
+	case !slices.Contains(s.outgoing, self) || !s.hasTransferredRegisters():
 		return 0
 	}
 
@@ -75,6 +76,26 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 		return 0
 	}
 	return step
+}
+
+// hasTransferredRegisters reports whether a read quorum of the previous version's voters has transferred its
+// registers. A migration must be running.
+func (s *RoutingState) hasTransferredRegisters() bool {
+	return s.outgoingVoters.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool {
+		return n.RegistersTransferred >= s.NewestNumber()
+	}))
+}
+
+// mustProveRetirement reports whether a node should record its read fence although the migration has ended. Every
+// node derives the end from the fences in its document. If one of them may have been lost with its store, those who
+// have yet to do so need another.
+func (s *RoutingState) mustProveRetirement(self rt.NodeID) bool {
+	if s.Before == nil || s.Migrating() || !s.Before.IsStorageNode(self) {
+		return false
+	}
+	return slices.ContainsFunc(s.Before.StorageNodes(), s.progressMatches(func(n NodeProgress) bool {
+		return n.Generation > 1 && n.ReadFenced < s.NewestNumber()
+	}))
 }
 
 // canReadFence reports whether a node may be the first to read-fence a partition's old replica set. A write

@@ -27,8 +27,15 @@ type SyncTarget struct {
 //   - In the replica set of w.Version or a later version, each member has stored everything that it
 //     acknowledged since that version was chosen, unless its store was replaced.
 //   - Data acknowledged earlier is complete on each member that is in sync.
+//
+// A replacement store that is going to serve the old set copies from that set, even if reads have moved on. Those
+// sources then know of the new store, so nobody counts their read fences together with that of the lost one.
 func (w PendingWork) SyncTargetFor(self rt.NodeID, v View) (s SyncTarget, ok bool) {
 	set := v.ReadSet()
+	if w.Lost && v.Live[0].Version == w.Version && v.Step > w.FencedStep {
+		set = v.Live[0]
+	}
+
 	held := w.Version == w.Newest && StepsDone{w.Newest, w.Step}.coversStep(v.Layout, v.Step)
 	s = SyncTarget{Set: set, self: self, complete: held}
 	member := slices.Contains(set.Nodes, self)

@@ -28,6 +28,7 @@ const (
 	defaultSpeed = 64 << 20
 	// replacementDelay is how long a replacement store waits before it starts copying: 1.5 times the longest
 	// request deadline. By then every operation that counted a response from the lost store has been decided.
+	// That includes the close step of a GC round, so the store finds the closed timestamp on its sources.
 	replacementDelay = replica.WriteTimeout * 3 / 2
 	// dropRowsMax is the number of rows deleted per transaction from partitions that moved to other nodes,
 	// and dropPause the pause between transactions.
@@ -199,6 +200,11 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	if m.merged {
 		if err := m.Merger.BeforeServing(ctx); err != nil {
 			return err
+		}
+	}
+	if pending.Lost && !m.merged {
+		if err := m.Cluster.LearnChosenLayout(ctx); err != nil {
+			return fmt.Errorf("find out whether the lost store knew a newer layout: %w", err)
 		}
 	}
 	if err := errors.Join(m.reportCompletedSteps(ctx), m.dropUnassignedRows(ctx)); err != nil {
@@ -394,6 +400,12 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 		return err
 	}
 	defer lease.releaseAsync()
+
+	if m.pending.Lost {
+		if err := m.Cluster.AnnounceStore(ctx, peer); err != nil {
+			return err
+		}
+	}
 
 	source := batch[0].sourceRequirement()
 	source.Fenced = m.pending.Newest
