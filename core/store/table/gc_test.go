@@ -438,6 +438,36 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	}
 }
 
+// A drop deletes the GC state along with the rows, and deletes nothing once a newer layout may have given the rows back.
+func TestDropOfMovedRows(t *testing.T) {
+	const keepsState, ignoresLayout = "gc: dropped rows leave their watermark", "migration: a drop outlives its layout"
+	for _, mutant := range sched.MutantsToTest(keepsState, ignoresLayout) {
+		c := newGCCluster(t, mutant)
+		n := c.nodes[0]
+		old := c.write(n, 1)
+		c.Run(time.Minute)
+		c.mustCollect(n, old+1)
+		c.setGuard(n, migration.Guard{Newest: 3, Synced: 2})
+		drop := func(version uint64) {
+			c.do(n, func(ctx context.Context) {
+				_, err := n.tables.Store.DropMovedRows(ctx, 0, 0xffff, version, 100)
+				if err != nil && !errors.Is(err, migration.ErrOldLayout) {
+					t.Error(err)
+				}
+			})
+		}
+
+		drop(2)
+		if isKept := c.storedWrite(n) == 1; isKept == (mutant == ignoresLayout) {
+			t.Errorf("mutant %q: a drop for an older layout keeps the row: %v", mutant, isKept)
+		}
+		drop(3)
+		if state := c.gcState(n); (state.Watermark > 0) != (mutant == keepsState) {
+			t.Errorf("mutant %q: GC state %+v after a drop", mutant, state)
+		}
+	}
+}
+
 // Copying the global tables copies no objects, so the node must not treat missing objects as deleted.
 func TestGlobalCopyAdoptsNoGCState(t *testing.T) {
 	c := newTestCluster(t, 2, true)

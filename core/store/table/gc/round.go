@@ -190,6 +190,8 @@ func (c *Collector) callAllReplicas(ctx context.Context, method rpc.Method[round
 	round uint64, at hlc.Stamp) error {
 	req := &roundRequest{Version: g.Set.Version, Round: round, At: at, Prefixes: g.Prefixes}
 	call := func(ctx context.Context, i int) error {
+		// A store that replaces a lost one waits for longer than this before it copies the closed timestamps. With
+		// a longer timeout, the round could count the lost store's answer although its replacement has closed nothing.
 		ctx, cancel := c.Env.WithTimeout(ctx, replica.WriteTimeout)
 		defer cancel()
 		if _, err := method.Call(ctx, c.Endpoint, g.Set.Nodes[i], req); err != nil {
