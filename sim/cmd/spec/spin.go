@@ -88,8 +88,9 @@ func (v *verifier) compile(ctx context.Context, shorten bool) error {
 	}
 
 	// The models check assertions only, and their steps share all variables, which defeats partial order reduction.
-	// States are stored whole, so a complete search has missed none through a hash collision.
-	gccArgs := []string{optimization, "-w", "-DSAFETY", "-DNOFAIR", "-DNOREDUCE", "-DNOBOUNDCHECK",
+	// States are stored whole, so a complete search has missed none through a hash collision. Not removing their
+	// padding either saves a quarter of the time.
+	gccArgs := []string{optimization, "-w", "-DSAFETY", "-DNOFAIR", "-DNOREDUCE", "-DNOCOMP", "-DNOBOUNDCHECK",
 		fmt.Sprint("-DMEMLIM=", memoryLimitMiB), "-o", "pan", "pan.c"}
 	if shorten {
 		gccArgs = append(gccArgs, "-DREACH")
