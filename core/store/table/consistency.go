@@ -259,7 +259,10 @@ func (f *FetchResult) tallyHolders(voted bool) (*quorum.Tally, []rt.NodeID, erro
 		if err != nil {
 			return nil, nil, err
 		}
-		if all {
+
+		// A replica with a newer layout may have received the rows after the new replicas had copied it. It is sent the
+		// write-back like one that lacks them, and its rejection makes this node fetch the layout.
+		if all && !reply.Value.NewerLayout {
 			holds[reply.Node] = true
 			tally.Add(reply.Node, quorum.WriteAnswer{Vote: quorum.Newest})
 		}

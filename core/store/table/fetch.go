@@ -84,6 +84,9 @@ func (t *Tables) fetchLocal(req *fetchRequest, offline bool) (*replica.FetchResp
 		if err := t.admitRead(r, req.Plan, offline); err != nil {
 			return err
 		}
+		guard, _ := migration.ReadGuard(r)
+		resp.NewerLayout = req.Plan.Newest < guard.Newest
+
 		at := replica.NewReader(r, req.PK)
 		resp.Rows, err = t.runQuery(at, replica.Query{Name: req.Name, Args: req.Args})
 

@@ -57,6 +57,16 @@ func TestConditionalRules(t *testing.T) {
 		{play: playMixedProposals, mutants: []string{"conditional: a beaten lasting proposal is recovered"}},
 		{play: playUnrecordedCompetitor, mutants: []string{"conditional: a lasting proposal outlives its competitor"}},
 
+		// These scenarios come from the model checker; see sim/spec.
+		{play: playFastProposalOnStaleState, mutants: []string{"conditional: a fast proposal follows any state"}},
+		{play: playTwoFastProposals, mutants: []string{"conditional: a fast proposal replaces a pending one"}},
+		{play: playAbandonedFastProposal, mutants: []string{"conditional: a fast proposal is never ruled out"}},
+		{play: playPrepareOnFormerReplica,
+			mutants: []string{"conditional: a former replica rules out a fast proposal"}},
+		{play: playReadWithOldLayout, mutants: []string{"conditional: an outdated layout proves a decision"}},
+		{play: playMonotonicReadWithOldLayout, mutants: []string{"monotonic: an outdated layout needs no write-back"}},
+		{play: playOldBallotAtReplacement, mutants: []string{"conditional: a replacement accepts an old ballot"}},
+
 		// These mutants were written as a blind test of "make explore"; see experiments/search.
 		{play: playTwoPendingProposals, mutants: []string{"blind: recovery takes the first proposal"}},
 		{play: playRowInOldImage, mutants: []string{"blind: prepare joins unsynced rows"}},

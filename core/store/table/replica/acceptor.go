@@ -428,6 +428,9 @@ func (s *Store) HandlePaxosRequest(ctx context.Context, q *PaxosRequest, stampMa
 		tx := s.newTx(w, q.Row.PK, &after)
 		tx.origin, tx.stampMax, tx.began, tx.unsynced = Coordinator, stampMax, q.Began, !p.InSync
 		d := &paxosStep{PaxosRequest: q, Schema: schema, tx: tx, key: tx.KeyOf(q.Row.Table, q.Row.Sort)}
+		if !p.InSync {
+			d.unsyncedFloor = s.unsyncedFloor(w)
+		}
 		if err = d.run(&p); err != nil {
 			return err
 		}
@@ -445,6 +448,8 @@ type paxosStep struct {
 	acceptor Acceptor
 	row      Row        // local row; Value is nil if the row is missing
 	state    PaxosState // state of the local row
+	// unsyncedFloor is the highest timestamp that other replicas may have closed, or 0 if this one is in sync.
+	unsyncedFloor hlc.Stamp
 }
 
 func (ps *paxosStep) run(p *PaxosReply) (err error) {
@@ -474,6 +479,12 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 			p.OK, err = ps.applyDecision()
 		}
 		return err
+	}
+
+	// A store that is not in sync has yet to copy the closed timestamp, and its copy would not remove an old proposal.
+	// The floor advances with the clock, so the coordinator is told to exceed the current time.
+	if ps.unsyncedFloor != 0 && ps.Ballot.Stamp <= ps.unsyncedFloor {
+		p.Promised = p.Promised.Max(Ballot{Stamp: ps.tx.closed.now()})
 	}
 
 	if p.OK = ps.admitsBallot(p); !p.OK {

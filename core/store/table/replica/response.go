@@ -13,4 +13,8 @@ type FetchResponse struct {
 
 	Code string `cbor:"4,keyasint,omitempty"` // Refusal.Code if the request was refused
 	Msg  string `cbor:"5,keyasint,omitempty"`
+
+	// NewerLayout is set in the response to a read whose plan lacks the replica's newest layout. The rows are complete,
+	// but may include writes that have yet to reach the new replicas. Versions 0.1 and 0.2 never set it.
+	NewerLayout bool `cbor:"6,keyasint,omitempty"`
 }

@@ -54,13 +54,19 @@ func (c *client) recoverProposal(ctx context.Context, view migration.View, b rep
 		return false, err
 	}
 
+	// Only the read set can prove that a replica lacks a proposal. Other coordinators may already know that the old set
+	// is retired, and send their proposals to the new one alone.
+	witnesses := slices.DeleteFunc(slices.Clone(promises), func(r Reply) bool {
+		return !slices.Contains(view.ReadSet().Nodes, r.Node)
+	})
+
 	var found *replica.Proposal
 	for _, reply := range promises {
 		p := reply.Value.Accepted
-		if p == nil || state.HasResolved(p) || p.Fast && rulesOutFastProposal(promises, p) {
+		if p == nil || state.HasResolved(p) || p.Fast && rulesOutFastProposal(witnesses, p) {
 			continue
 		}
-		if rulesOutLastingProposal(state, promises, p) {
+		if rulesOutLastingProposal(state, witnesses, p) {
 			continue
 		}
 

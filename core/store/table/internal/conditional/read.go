@@ -148,12 +148,14 @@ func (c *client) findDecidedProposal(read Read, abandoned replica.Head) (decided
 // that is at least possible.
 func weighProposal(set layout.QuorumSet, replies []Reply, p *replica.Proposal) (proven, possible bool) {
 	// A replica that has not replied is in neither map: it proves nothing, but may have accepted the proposal.
-	// Acceptances under different ballots do not add up to a decision.
+	// Acceptances under different ballots do not add up to a decision. A replica with a newer layout may have
+	// accepted for a coordinator that also needs a quorum of the new set.
 	same, lacks := map[rt.NodeID]bool{}, map[rt.NodeID]bool{}
 	for _, reply := range replies {
 		q := reply.Value.Accepted
 		lacks[reply.Node] = q == nil || q.Head != p.Head
-		same[reply.Node] = !lacks[reply.Node] && q.Ballot == p.Ballot && q.Fast == p.Fast
+		same[reply.Node] = !lacks[reply.Node] && q.Ballot == p.Ballot && q.Fast == p.Fast &&
+			!reply.Value.NewerLayout
 	}
 
 	decides := set.HasWriteQuorum
