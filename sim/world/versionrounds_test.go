@@ -11,14 +11,14 @@ func TestVersioningRoundTripBudgets(t *testing.T) {
 	w, c := flatWorld(t, 5)
 	c.do("PUT", "/bucket", nil, "X-Amz-Bucket-Object-Lock-Enabled", "true")
 	w.Sched.Run(5 * time.Second)
-	put := func(header ...string) (version, etag string) {
+	put := func(rounds float64, header ...string) (version, etag string) {
 		t.Helper()
-		h := c.must(200, 1, "PUT", "/bucket/k", content(1024), header...).Header()
+		h := c.must(200, rounds, "PUT", "/bucket/k", content(1024), header...).Header()
 		return "versionId=" + h.Get("X-Amz-Version-Id"), h.Get("ETag")
 	}
-	first, etag := put("If-None-Match", "*")
-	second, _ := put("If-Match", etag)
-	third, _ := put()
+	first, etag := put(2, "If-None-Match", "*")
+	second, _ := put(2, "If-Match", etag)
+	third, _ := put(1)
 	until := w.Env.Wall().Add(time.Hour).UTC().Format(time.RFC3339)
 	for _, change := range [][2]string{
 		{"tagging", "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"},
