@@ -52,8 +52,8 @@ const (
 	RestrictPublicBuckets = "RestrictPublicBuckets"
 )
 
-// Config says who may access a bucket, and has the settings that do not affect its objects. It is a sorted set. Each
-// guest uses only one bucket, so it includes the guests themselves.
+// Config is a sorted set of a bucket's access rules and of the settings that do not affect its objects. Each guest uses
+// only one bucket, so the set includes the guests themselves.
 type Config []Entry
 
 // Entry is the smallest part of a Config that a request can change. Its section determines which fields it has.

@@ -162,7 +162,7 @@ func (h *itemHistory) freshAsOf(op *Operation) time.Duration {
 	return 0
 }
 
-// lowerBound returns the writes that op has certainly seen. It is empty for nil.
+// lowerBound returns the writes that must be visible to op. The result is empty if op is nil.
 func (h *itemHistory) lowerBound(op *Operation) model.Item {
 	if item, ok := h.lower[op]; ok || op == nil || h.isUnreliable(op) {
 		return item

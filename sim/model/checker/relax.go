@@ -14,9 +14,9 @@ type relaxation struct {
 	// arrivesLate is set for an interrupted write, which may have reached only one replica. When it spreads, it keeps
 	// its place among the versions, which may be below newer ones.
 	arrivesLate bool
-	// missesDeletion is set for a conditional write that overlaps a deletion of the null version, because both may
-	// succeed. Source: docs/how-to/versioning.md.
-	missesDeletion bool
+	// missesDeletionOf has the keys whose null version is deleted during a conditional write or a move, because both
+	// requests may succeed. Source: docs/how-to/versioning.md.
+	missesDeletionOf []string
 	// endsLate is set for a conditional completion, whose upload may stay open after the response. Source:
 	// docs/reference/consistency.md.
 	endsLate bool
@@ -54,8 +54,9 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		if !f.Monotonic || op.Upload != "" {
 			r.early = append(r.early, &request{op: o, settings: f.possibleSettings(o), envs: f.possibleEnvs(o)})
 		}
-		if o.Kind == model.DeleteObject && o.VersionID == model.Null && o.Key == op.Key && op.isConditional() {
-			r.missesDeletion = slices.Contains(f.possibleVersioning(op.Call, op.end()), model.Suspended)
+		if o.Kind == model.DeleteObject && o.VersionID == model.Null && op.isConditional() &&
+			slices.Contains(f.possibleVersioning(op.Call, op.end()), model.Suspended) {
+			r.missesDeletionOf = append(r.missesDeletionOf, o.Key)
 		}
 	}
 	r.missesEqualTarget = op.Kind == model.MoveObject && competes && op.Response.Error == model.PreconditionFailed
@@ -157,8 +158,15 @@ func (r *request) transitions(s folderState, p running, settings model.Settings,
 		all = append(all, execute(s.Bucket, &strict, p.Progress, settings, env))
 	}
 
+	// The third step of a move is a conditional deletion of its source.
+	if req.Kind == model.MoveObject && p.Step == 2 && slices.Contains(r.missesDeletionOf, req.Source) &&
+		!slices.ContainsFunc(s.VersionsOf(req.Source), func(v model.Version) bool { return v.ID == model.Null }) {
+		all = append(all, execute(s.Bucket.With(p.Read, 0), req, p.Progress, settings, env))
+	}
+
 	current := s.VersionsOf(req.Key)
-	if r.missesDeletion || r.repeatsCompletion && len(current) > 0 && current[0].Content == req.Content {
+	repeats := r.repeatsCompletion && len(current) > 0 && current[0].Content == req.Content
+	if repeats || slices.Contains(r.missesDeletionOf, req.Key) {
 		unconditional := *req
 		unconditional.IfMatch, unconditional.IfNoneMatch = "", false
 		all = append(all, execute(s.Bucket, &unconditional, p.Progress, settings, env))
