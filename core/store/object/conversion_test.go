@@ -94,9 +94,8 @@ func TestUnversionedObjectIsNullVersion(t *testing.T) {
 	}
 }
 
-// copyWithEvent has a node copy another as a replacement store, and runs event after the given number of round trips
-// of the session. It reports whether the copy had that many.
-func (n *testNode) copyWithEvent(source *testNode, salvage bool, roundTrips int, event func()) (happened bool) {
+// becomeReplacement marks a node's store as one that is not in sync.
+func (n *testNode) becomeReplacement() {
 	n.c.T.Helper()
 	n.must(func(ctx context.Context, _ *Store) error {
 		return n.local.Update(ctx, func(w kv.Writer) error {
@@ -104,14 +103,19 @@ func (n *testNode) copyWithEvent(source *testNode, salvage bool, roundTrips int,
 			return nil
 		})
 	})
+}
 
+// copyWithEvent has a node copy another, and runs event after the given number of round trips of the session. It
+// reports whether the copy had that many.
+func (n *testNode) copyWithEvent(source *testNode, salvage bool, roundTrips int, event func()) (happened bool) {
+	n.c.T.Helper()
 	done := false
 	pause := func(ctx context.Context, _ int) error {
 		if roundTrips--; roundTrips != 0 {
 			return nil
 		}
 		happened = true
-		return n.Env.Sleep(ctx, time.Second)
+		return n.Env.Sleep(ctx, 5*time.Second)
 	}
 	n.Env.Go("copy", func() {
 		_, err := n.tables.TakeOver(n.Env.Background(), source.ID, []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)},
@@ -192,6 +196,7 @@ func TestConversionDuringCopy(t *testing.T) {
 				source, copier, h := c.nodes[0], c.nodes[1], c.newKeyHistory()
 				source.receive(source.batch("other", h.written, []byte("any"))) // so that the copy has a row to pull
 				race.setup(source, copier, h)
+				copier.becomeReplacement()
 
 				event := func() { race.event(source, copier, h) }
 				happened = copier.copyWithEvent(source, race.salvage, roundTrips, event)
@@ -203,6 +208,31 @@ func TestConversionDuringCopy(t *testing.T) {
 				}
 				c.Sched.Stop()
 			}
+		}
+		expectDetected(t, mutant, problems)
+	}
+}
+
+// A replica that has missed the last step of a GC round copies another for a new layout. A stale store may copy it
+// meanwhile, and needs either the tombstone or the watermark to learn of the deletion.
+func TestReplicaInSyncKeepsTombstoneDuringCopy(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("gc: a replica in sync removes rows in a copy") {
+		var problems []string
+		for roundTrips, happened := 1, true; happened; roundTrips++ {
+			c := newClusterOf(t, 84, 0, flat(), quick(), mutant)
+			source, copier, stale, h := c.nodes[0], c.nodes[1], c.nodes[2], c.newKeyHistory()
+			source.purgeAlone()
+			copier.receive(h.tombstone)
+			stale.receive(h.object)
+			stale.becomeReplacement()
+
+			happened = copier.copyWithEvent(source, false, roundTrips, func() {
+				stale.copyWithEvent(copier, false, 0, nil)
+			})
+			if happened && stale.holdsOldObject(h) {
+				problems = append(problems, fmt.Sprintf("the object survives after %d round trips", roundTrips))
+			}
+			c.Sched.Stop()
 		}
 		expectDetected(t, mutant, problems)
 	}

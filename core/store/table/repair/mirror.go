@@ -4,6 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv"
 	"granary/core/store/table/replica"
 	"granary/core/store/table/rowkey"
 )
@@ -14,18 +17,50 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 	// A row that did not arrive still differs, and must not be mistaken for a deletion.
 	differing = slices.DeleteFunc(differing, func(key []byte) bool { return s.undecoded.Contains(rowkey.Prefix(key)) })
 
-	held, unknown, err := s.pullConvertibleRows(ctx, slices.Concat(missing, differing))
+	keys := slices.Concat(missing, differing)
+	marks, err := s.watermarksToMirror(keys)
+	if err != nil {
+		return nil, err
+	}
+	held, unknown, err := s.pullConvertibleRows(ctx, keys, marks)
 	if err != nil {
 		return nil, err
 	}
 	isUnknown := func(key []byte) bool { return unknown[string(key)] }
 	missing, differing = slices.DeleteFunc(missing, isUnknown), slices.DeleteFunc(differing, isUnknown)
 
-	left, err = s.r.rows.MirrorDeletions(ctx, missing, differing, s.watermarks, held)
+	left, err = s.r.rows.MirrorDeletions(ctx, missing, differing, marks, held)
 	if err != nil {
 		return nil, err
 	}
 	return left, s.pullRows(ctx, differing) // fetch values that the removed rows had masked
+}
+
+// watermarksToMirror returns the source's watermarks for the hash prefixes of the given keys, or 0 where this node is
+// in sync. It has seen all deletions there, even if it has missed the last step of a GC round. It may also be the
+// source of another copy, which must find either its tombstones or a watermark above them.
+func (s *syncSession) watermarksToMirror(keys [][]byte) (map[layout.Prefix]hlc.Stamp, error) {
+	marks := map[layout.Prefix]hlc.Stamp{}
+	err := s.r.store.View(func(snap kv.Reader) error {
+		for _, key := range keys {
+			p := rowkey.Prefix(key)
+			if _, done := marks[p]; done || s.watermarks[p] == 0 {
+				continue
+			}
+			marks[p] = s.watermarks[p]
+			if s.r.inSync(snap, p) && !s.r.mayBeStandIn(p) {
+				marks[p] = 0
+			}
+		}
+		return nil
+	})
+	return marks, err
+}
+
+// mayBeStandIn reports whether a hash prefix has a salvage set, whose members need not have been replicas.
+func (r *Repairer) mayBeStandIn(p layout.Prefix) bool {
+	view, err := r.topology.View(p)
+	return err != nil || slices.ContainsFunc(view.Live, func(set layout.QuorumSet) bool { return set.Salvage })
 }
 
 // pullConvertibleRows looks at the source for those of the given rows that may be the result of a conversion; see
@@ -34,8 +69,8 @@ func (s *syncSession) mirrorDeletions(ctx context.Context, missing, differing []
 // converted one. unknown has the keys for which one of the two could not be transferred.
 //
 // Cost: one pull, if there is such a row under a hash prefix with a watermark.
-func (s *syncSession) pullConvertibleRows(ctx context.Context, keys [][]byte) (held map[string][]replica.Head,
-	unknown map[string]bool, err error) {
+func (s *syncSession) pullConvertibleRows(ctx context.Context, keys [][]byte,
+	marks map[layout.Prefix]hlc.Stamp) (held map[string][]replica.Head, unknown map[string]bool, err error) {
 	// A state moves only from the original to the converted row, so reading them in this order cannot miss it.
 	var pairs [][]byte
 	for _, key := range keys {
@@ -43,7 +78,7 @@ func (s *syncSession) pullConvertibleRows(ctx context.Context, keys [][]byte) (h
 		if err != nil {
 			return nil, nil, err
 		}
-		if original := schema.ConvertedFrom(key); original != nil && s.watermarks[rowkey.Prefix(key)] > 0 {
+		if original := schema.ConvertedFrom(key); original != nil && marks[rowkey.Prefix(key)] > 0 {
 			pairs = append(pairs, original, key)
 		}
 	}
