@@ -52,7 +52,8 @@ func lockDef() replica.TableDef[lock] {
 			Decide:  func(l lock, b replica.Ballot) lock { l.Decided = b; return l },
 			Lasted:  func(l lock) replica.ChainPosition { return l.Lasted },
 		},
-		GCHooks: replica.GCHooks[lock]{Newest: lock.newest, Tombstone: func(l lock) bool { return l.Holder == 0 }},
+		GCHooks:    replica.GCHooks[lock]{Newest: lock.newest, Tombstone: func(l lock) bool { return l.Holder == 0 }},
+		SpaceHooks: replica.SpaceHooks[lock]{Data: func(l lock) bool { return l.Holder != 0 }},
 	}
 }
 

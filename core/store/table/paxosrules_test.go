@@ -534,3 +534,16 @@ func playReadDuringMigration(c *paxosCluster) error {
 	c.retireLayout()
 	return brokenIf(seen == 1 && c.take(c.b, 2, 0).err == nil, "a read returned a write that never took effect")
 }
+
+// Replicas that have filled up since they accepted a proposal still store its decision.
+func TestFullReplicasStoreAcceptedProposal(t *testing.T) {
+	c := newPaxosCluster(t, "")
+	c.accept(1, c.a, c.b, c.c)
+	c.a.full, c.b.full, c.c.full = replica.ErrFull, replica.ErrFull, replica.ErrFull
+	if err := c.resolve(c.a); err != nil {
+		t.Fatalf("the recovery failed: %v", err)
+	}
+	if got := c.read(c.a, Eventual).Holder; got != 1 {
+		t.Errorf("the replica stores holder %d, want 1", got)
+	}
+}

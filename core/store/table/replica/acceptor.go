@@ -598,6 +598,12 @@ func (ps *paxosStep) applyDecision() (ok bool, err error) {
 	if last.Value, err = ps.RaiseDecidedBallot(last.Value, ps.Ballot); err != nil {
 		return false, err
 	}
+
+	// Accepted rows only move from the acceptor to their tables. A full replica must allow that, or reads that have to
+	// store the decision first would fail.
+	if ps.hasAcceptedProposal() {
+		ps.tx.checkSpace = nil
+	}
 	if _, err := ps.tx.MergeFrom(Learned, rows); err != nil {
 		return false, err
 	}
