@@ -285,8 +285,7 @@ func (s *Store) retryOnVersioningChange(ctx context.Context, b bucket.BucketID, 
 		}
 
 		// The replica may be the one that is out of date, after an outage or a restore. A write under its state would
-		// spread from there, and could replace the null version of a bucket that has long had versioning. The read
-		// also repairs such a replica.
+		// spread from there, and could replace the null version of a bucket that has long had versioning.
 		current, readErr := s.rows.WriteLocks().ReadVersioning(ctx, s.tables, b)
 		if readErr != nil {
 			return err
