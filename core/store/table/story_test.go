@@ -118,6 +118,15 @@ var commands = []struct {
 	{form: "_ begins to copy from _", run: func(s *story, a []string) {
 		s.takeOver(s.node(a[0]), s.node(a[1]), []rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)})
 	}},
+	{form: "_ copies from _ in the background", run: func(s *story, a []string) {
+		n, from := s.node(a[0]), s.node(a[1])
+		n.Env.Go("copy", func() {
+			_, err := n.tables.TakeOver(n.Env.Background(), from.Env.Self(),
+				[]rowkey.Range{rowkey.RangeOfPrefixes(0, 0xffff)}, migration.SourceRequirement{Fenced: 1, Synced: 1},
+				func(context.Context, int) error { return nil })
+			s.failed(err)
+		})
+	}},
 	{form: "the row of _ is corrupted", run: func(s *story, a []string) {
 		s.repairRows()
 		s.node(a[0]).corruptRow(s.T, keyOf(s.nodes[0].cells, "k"))

@@ -199,6 +199,12 @@ func (s *Store) AdoptGCStates(ctx context.Context, all []GCState, copied bool) e
 	return s.kv.Update(ctx, func(w kv.Writer) error {
 		for _, theirs := range all {
 			_, err := s.changeGCState(w, theirs.Prefix, func(g *GCState) error {
+				// The copy removes tombstones up to the source's watermark before it adopts that watermark. For a
+				// pull that is in flight, this is the same as a purge.
+				if theirs.Watermark > g.Watermark {
+					s.closed.steps.Add(1)
+				}
+
 				g.Closed, g.Round, g.CopiedWatermark = max(g.Closed, theirs.Closed), 0, hlc.StampMax
 				if copied {
 					g.Watermark, g.Purged = max(g.Watermark, theirs.Watermark), max(g.Purged, theirs.Purged)
@@ -253,7 +259,7 @@ type closedStampSummary struct {
 	// max is an upper bound of all closed timestamps. Newer rows, the common case, are merged without reading
 	// a GC state.
 	max atomic.Uint64
-	// steps is the number of times that a timestamp has been closed or a watermark raised.
+	// steps is the number of times that a timestamp has been closed or a watermark raised or copied.
 	steps atomic.Uint64
 	// slack is added to the minimum timestamp that an unsynced replica reports, so that the coordinator's
 	// retry is safely above the limit.
