@@ -182,3 +182,28 @@ func TestCopiesAreRepeatedForNextLayout(t *testing.T) {
 		}
 	}
 }
+
+// A node is gaining a partition, but has not heard of the layout. It must not count for a write and then drop the row,
+// because it later counts itself as one of its sources.
+func TestGainingNodeDropsNoWrite(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: a write is stored under an unknown layout") {
+		result := playScript(t, []string{mutant}, func(s script) {
+			s.do("lose 100% of requests of cluster.gossip abc>d", "lose 100% of requests of cluster.gossip d>abc")
+			s.resizeThrough(s.b, s.a, 0)
+			s.do("wait 5s")
+
+			// c misses the write. After its restart, d looks for rows that belong to other nodes.
+			s.do("lose 100% of requests of table. ab>c", "lose 100% of requests of table. c>ab", "put a")
+			s.restart(s.ctx, []*world.Machine{s.d})
+
+			// The migration ends without d, which then copies c alone.
+			s.isolate(s.ctx, []*world.Machine{s.d})
+			s.do("wait 150s", "crash b", "calm")
+			s.w.Net.Model().HealAllCuts()
+			s.do("wait 10s")
+			s.awaitCopy(s.d)
+			s.do("get d")
+		})
+		expectViolation(t, mutant, result, check.Stale)
+	}
+}

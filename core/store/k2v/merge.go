@@ -160,6 +160,12 @@ func (s *Store) broadcastMerge(ctx context.Context, view migration.View, req *me
 
 // handleMerge merges items that another replica has written, or that a poll has found.
 func (s *Store) handleMerge(ctx context.Context, from rt.NodeID, req *mergeRequest) (*mergeResponse, error) {
+	for _, p := range req.Parts {
+		if err := s.tables.LearnLayout(ctx, from, p.PK, req.Plan); err != nil {
+			return nil, err
+		}
+	}
+
 	resp := &mergeResponse{}
 	err := s.updateItems(ctx, func(rows func([]byte) *replica.Tx) error {
 		for _, p := range req.Parts {

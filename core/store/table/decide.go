@@ -15,6 +15,9 @@ var methodPaxos = rpc.NewMethod[replica.PaxosRequest, replica.FetchResponse]("ta
 
 func (t *Tables) handlePaxos(ctx context.Context, from rt.NodeID, req *replica.PaxosRequest) (*replica.FetchResponse,
 	error) {
+	if err := t.LearnLayout(ctx, from, req.Row.PK, req.Plan); err != nil {
+		return nil, err
+	}
 	if err := t.Repairer.CheckUploadAge(ctx, req.Row.PK, req.Began, req.Plan); err != nil {
 		return nil, err
 	}

@@ -128,6 +128,9 @@ func (t *Tables) handleWrite(ctx context.Context, from rt.NodeID, req *writeRequ
 	if req.origin() == replica.Coordinator { // any other write repairs what a read has found
 		t.noteRequest(ctx)
 	}
+	if err := t.LearnLayout(ctx, from, req.PK, req.Plan); err != nil {
+		return nil, err
+	}
 	if err := t.Repairer.CheckUploadAge(ctx, req.PK, req.Began, req.Plan); err != nil {
 		return nil, err
 	}
