@@ -9,6 +9,7 @@ import (
 	"granary/core/api/admin/statusapi"
 	"granary/core/cluster/membership"
 	"granary/core/layout"
+	"granary/core/store/table/repair"
 	"granary/netsim"
 	"granary/sim/testtier"
 )
@@ -63,8 +64,8 @@ func hasWarning(t *testing.T, w *World, at int, text string) bool {
 	return strings.Contains(s.Warnings.String(), text)
 }
 
-// growToThreeNodes lets a store of one node with objects take two more, the last one with a capacity.
-func growToThreeNodes(t *testing.T, seed, capacity uint64) (*World, *bucketProbe) {
+// newSingleNode returns three machines, the first of which is a cluster of its own with some objects.
+func newSingleNode(t *testing.T, seed uint64) (*World, *bucketProbe) {
 	t.Helper()
 	w := newUnjoinedMachines(t, seed, 3, membership.BuildInfo{Level: membership.LevelMax})
 	first, params := w.Machines[0], layout.DefaultParams()
@@ -75,7 +76,13 @@ func growToThreeNodes(t *testing.T, seed, capacity uint64) (*World, *bucketProbe
 		})
 	})
 	w.mustRun(t, 5*time.Second)
-	m := newPopulatedBucket(t, w)
+	return w, newPopulatedBucket(t, w)
+}
+
+// growToThreeNodes lets a store of one node with objects take two more, the last one with a capacity.
+func growToThreeNodes(t *testing.T, seed, capacity uint64) (*World, *bucketProbe) {
+	t.Helper()
+	w, m := newSingleNode(t, seed)
 	for i, want := range []string{"two more nodes", "one more node"} {
 		if w.mustRun(t, 5*time.Second); !hasWarning(t, w, i, want) {
 			t.Errorf("the status does not ask for %s", want)
@@ -165,4 +172,34 @@ func TestNoGrowthWithoutCapacity(t *testing.T) {
 	}
 	m.ok(w.stage(w.Machines[0], w.Machines[2], 1<<30))
 	w.mustSettle(t, 1)
+}
+
+// The first node is restored from a snapshot that it took before the cluster grew. Its read fence, which alone retired
+// the first layout, is lost with its store. It must still copy from the other nodes, and not from its own old set.
+func TestFirstNodeIsRestoredToBeforeGrowth(t *testing.T) {
+	w, m := newSingleNode(t, 1)
+	first, second := w.Machines[0], w.Machines[1]
+	join := func(joining *Machine) {
+		w.runAsClient(t, func(ctx context.Context) error {
+			return w.joinVia(ctx, joining, first, w.initialRole(joining))
+		})
+		w.mustRun(t, 5*time.Second)
+	}
+	hasGrown := func() bool { return first.Node.Cluster().LayoutNumber() > 1 && w.LayoutSettled() }
+
+	join(second)
+	snapshot := first.Backup()
+	join(w.Machines[2])
+	m.ok(w.Sched.RunUntil(time.Minute, hasGrown))
+	m.put(filledObjects, 0)
+	w.mustRun(t, time.Second)
+
+	m.ok(w.RestoreSnapshot(first, snapshot))
+	for _, machine := range w.Machines {
+		machine.Node.Jobs().Find(repair.AntiEntropyJob).Pause()
+	}
+	m.ok(w.Sched.RunUntil(2*time.Minute, hasGrown))
+	if got, want := first.countBucketRows(), second.countBucketRows(); got != want {
+		t.Errorf("the restored node is in sync with %d of %d rows", got, want)
+	}
 }

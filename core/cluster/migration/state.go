@@ -109,12 +109,19 @@ func (s *RoutingState) buildView(before, newest []layout.QuorumSet, step int) Vi
 
 	// Reads and votes move to the new set as soon as it holds the data, or a read fence leaves no choice.
 	old := s.salvageIfNeeded(before[0], step)
-	if fenced || s.allSynced(newest[0], step) {
+	if fenced || s.allSynced(newest[0], step) || s.isSoleStoreReplaced(before[0]) && s.isReadable(newest[0], step) {
 		view.Live, view.Read = []layout.QuorumSet{old, view.Live[0]}, 1
 	} else {
 		view.Live = []layout.QuorumSet{old, newest[0]} // the new replicas are not expected to be in sync yet
 	}
 	return view
+}
+
+// isSoleStoreReplaced reports whether a set consists of one node, which has lost a store. That store may have retired
+// the set, and no other node has a read fence to show it. Its replacement counts as in sync without having copied
+// anything, so it may lack all that the new set has acknowledged since.
+func (s *RoutingState) isSoleStoreReplaced(set layout.QuorumSet) bool {
+	return len(set.Nodes) == 1 && s.Node(set.Nodes[0]).Generation > 1
 }
 
 // allViews yields the view of each partition, followed by the view of the global tables.
