@@ -121,7 +121,13 @@ func (b *bucketHistory) checkAvailability() {
 	for _, op := range b.all {
 		competes := func(o *Operation) bool {
 			related := op.Key == "" || o.Key == "" && !o.Kind.ConcernsConfig() || Folder(o.Key) == Folder(op.Key)
-			return related && o != op && o.Call <= op.Return && op.Call <= o.end()
+
+			// A conditional write also competes with a plain one that is acknowledged, but has yet to reach a replica.
+			call := op.Call
+			if op.isConditional() && !o.isConditional() && o.changesVersions(op.Key) {
+				call -= spreadTime
+			}
+			return related && o != op && o.Call <= op.Return && call <= o.end()
 		}
 		// An upload may not outlast gc.max_request_duration, which simulations shorten to seconds.
 		tooSlow := op.Content.Size > 0 && b.GCDelay > 0 && op.Return-op.Call > b.GCDelay
