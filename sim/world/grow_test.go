@@ -176,20 +176,30 @@ func TestNoGrowthWithoutCapacity(t *testing.T) {
 
 // The first node is restored from a snapshot that it took before the cluster grew. Its read fence, which alone retired
 // the first layout, is lost with its store. It must still copy from the other nodes, and not from its own old set.
-func TestFirstNodeIsRestoredToBeforeGrowth(t *testing.T) {
+func TestFirstNodeIsRestoredToBeforeGrowth(t *testing.T) { testFirstNodeIsRestored(t, false) }
+
+// A snapshot from the start of the growth has both layouts. The node must not take itself for the source of the second
+// before it has heard from the others.
+func TestFirstNodeIsRestoredToStartOfGrowth(t *testing.T) { testFirstNodeIsRestored(t, true) }
+
+func testFirstNodeIsRestored(t *testing.T, isSnapshotDuringGrowth bool) {
 	w, m := newSingleNode(t, 1)
 	first, second := w.Machines[0], w.Machines[1]
 	join := func(joining *Machine) {
 		w.runAsClient(t, func(ctx context.Context) error {
 			return w.joinVia(ctx, joining, first, w.initialRole(joining))
 		})
-		w.mustRun(t, 5*time.Second)
 	}
 	hasGrown := func() bool { return first.Node.Cluster().LayoutNumber() > 1 && w.LayoutSettled() }
 
 	join(second)
+	w.mustRun(t, 5*time.Second)
 	snapshot := first.Backup()
 	join(w.Machines[2])
+	if isSnapshotDuringGrowth {
+		m.ok(w.Sched.RunUntil(time.Minute, func() bool { return first.Node.Cluster().Layouts().Migrating() }))
+		snapshot = first.Backup()
+	}
 	m.ok(w.Sched.RunUntil(time.Minute, hasGrown))
 	m.put(filledObjects, 0)
 	w.mustRun(t, time.Second)

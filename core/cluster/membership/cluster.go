@@ -330,11 +330,13 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 		}
 	}
 
+	claimedStable := theirs.Stable // filterGossip removes it
 	c.resendConsentRequests(from, doc, theirs)
 	if theirs = c.filterGossip(from, doc, theirs); theirs.NewerThan(doc.Layouts) {
 		c.recomputeAndCompareLayout(theirs.Layout, doc.Layout)
 	}
-	return c.commitDocument(doc.Join(theirs))
+	merged := doc.withoutUnsignedFences(theirs).Join(theirs)
+	return c.commitDocument(c.withRestoredFence(merged, claimedStable))
 }
 
 // recomputeAndCompareLayout recomputes a peer's layout if it directly follows this node's version. A mismatch

@@ -93,7 +93,8 @@ func (c *Cluster) PendingMigration() (p migration.PendingWork, pending bool) {
 	if !doc.isMember(c.env.Self()) {
 		return p, false
 	}
-	return cache.PendingWorkOf(c.env.Self(), c.storeID)
+	isAway := func(id rt.NodeID) bool { return c.unreachableFor(id, stragglerTimeout) }
+	return cache.PendingWorkOf(c.env.Self(), c.storeID, isAway)
 }
 
 // DroppableRanges returns the newest layout version number, the hash prefix ranges whose data this node may drop, and

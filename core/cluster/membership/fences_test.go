@@ -8,6 +8,8 @@ import (
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
+	"granary/core/lib/hlc"
+	"granary/core/lib/kv/memkv"
 	"granary/core/rt"
 	"granary/sim/sched"
 )
@@ -92,4 +94,81 @@ func TestSourcesOfReplacementStore(t *testing.T) {
 			t.Errorf("mutant %q: one source is enough: %v", mutant, enough)
 		}
 	}
+}
+
+// beginGrowing returns a cluster that has applied the layout with which it grows from one node to three, and an earlier
+// image of the first node. No machine does its part in the migration.
+func beginGrowing(t *testing.T, mutant string) (*testCluster, *memkv.DiskImage) {
+	w := newTestCluster(t, 48, 3, mutant)
+	w.form(1)
+	w.stay = true
+	w.join(w.machines[1], w.machines[1].role())
+	image := w.machines[0].image.Copy()
+	w.join(w.machines[2], w.machines[2].role())
+	w.within(time.Minute, func() bool { return w.agree(3) && w.machines[0].c.LayoutNumber() == 2 })
+	return w, image
+}
+
+// restore restarts a machine from an image, with a new store ID.
+func (tc *testCluster) restore(m *machine, image *memkv.DiskImage) {
+	m.env.Kill()
+	m.image, m.store = image, []byte("restored")
+	tc.boot(m)
+}
+
+// Once the only store of the old set has been replaced, reads use the new set as soon as it is readable.
+func TestReadsLeaveReplacedSoleStore(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("migration: reads stay on a sole store that was replaced") {
+		w, image := beginGrowing(t, mutant)
+		w.restore(w.machines[0], image)
+		for _, m := range w.machines[1:] {
+			w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 2) })
+		}
+		w.run(10 * time.Second)
+
+		version := w.machines[0].c.Routing().Parts[0].ReadSet().Version
+		if (version == 1) != (mutant != "") {
+			t.Errorf("mutant %q: reads use version %d", mutant, version)
+		}
+	}
+}
+
+// The first node ends the growth while the third is away, and is then restored. Only the second knows of the end. The
+// other two must learn of it, although the new set is no longer readable.
+func TestRestoredNodeLearnsOfRetirement(t *testing.T) {
+	w, image := beginGrowing(t, "")
+	first, second, third := w.machines[0], w.machines[1], w.machines[2]
+	third.env.Kill()
+	for _, m := range w.machines[:2] {
+		w.must(m, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 2) })
+	}
+	w.must(first, func(ctx context.Context, c *Cluster) error { return c.SetRegistersTransferred(ctx, 2) })
+	w.within(2*stragglerTimeout, func() bool { return !second.c.Layouts().Migrating() })
+
+	second.env.Kill()
+	w.restore(first, image)
+	w.must(first, func(ctx context.Context, c *Cluster) error { return c.SetSynced(ctx, 1) })
+	w.boot(second)
+	w.run(10 * time.Second)
+	w.boot(third)
+	w.within(time.Minute, func() bool { return w.agree(3) && !third.c.Layouts().Migrating() })
+}
+
+// A member that has attributed the lost store's fence to its replacement, as version 0.2 does, drops that record for
+// the one that the replacement has signed.
+func TestUnsignedFenceIsDropped(t *testing.T) {
+	w := beginReplacingFirstNode(t, "")
+	restored, member := w.machines[1], w.machines[2]
+	w.restore(restored, restored.image)
+	id := restored.env.Self()
+	w.within(time.Minute, func() bool { return w.agree(4) && member.c.doc.progressOf(id).Generation == 2 })
+
+	w.must(member, func(ctx context.Context, c *Cluster) error {
+		return c.updateDocument(ctx, func(now document, _ hlc.Stamp) (document, error) {
+			inherited := now.progressOf(id)
+			inherited.ReadFenced, inherited.RegistersTransferred = 2, 2
+			return progressDelta(id, inherited), nil
+		})
+	})
+	w.within(time.Minute, func() bool { return w.agree(4) && member.c.doc.progressOf(id).ReadFenced == 0 })
 }

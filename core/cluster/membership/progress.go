@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"granary/core/cluster/migration"
 	"granary/core/layout"
@@ -54,6 +55,57 @@ func (c *Cluster) mergeOwnProgress(ctx context.Context, s migration.NodeProgress
 		s.Generation, s.Store = own.Generation, own.Store
 		return progressDelta(c.env.Self(), own.Join(s)), nil
 	})
+}
+
+// withRestoredFence returns doc with this node's read fence raised, if the node has lost a store and a peer claims that
+// the running migration has ended. The peer may have derived that from the lost store's fence. Without a new one,
+// neither this node nor any other that missed the end could derive it.
+func (c *Cluster) withRestoredFence(doc document, claimedStable uint64) document {
+	self := c.env.Self()
+	if !doc.Migrating() || claimedStable != doc.NewestNumber() || !doc.Before.IsStorageNode(self) {
+		return doc
+	}
+
+	// A store that another has replaced must not start a new generation, which would hide that from checkForRollback.
+	isReplaced := c.incarnations.inDocument && !bytes.Equal(doc.progressOf(self).Store, c.storeID)
+	own := c.ownProgress(doc)
+	if isReplaced || own.Generation <= 1 {
+		return doc
+	}
+
+	own.ReadFenced = doc.NewestNumber()
+	fenced := doc.Join(progressDelta(self, own))
+	if !migration.NewRoutingState(fenced.Layouts, fenced.progressOf, nil).MayHaveEnded() {
+		return doc
+	}
+	return fenced
+}
+
+// withoutUnsignedFences returns d without the fences that it attributes to a replacement store on behalf of the lost
+// one, wherever theirs has that store's own signed progress. Versions 0.1 and 0.2 make such records, and so does a
+// member that admits the store. No peer accepts them, so the documents would otherwise differ for good.
+func (d document) withoutUnsignedFences(theirs document) document {
+	d.Members = d.Members.FilterMap(func(id rt.NodeID, m memberEntry) (memberEntry, bool) {
+		p := &m.Progress
+		if p.Generation <= 1 || p.Proof != nil {
+			return m, true
+		}
+		signed := theirs.progressOf(id)
+		if signed.Proof != nil && signed.Generation == p.Generation && bytes.Equal(signed.Store, p.Store) {
+			p.ReadFenced, p.ReadFencing, p.RegistersTransferred = 0, migration.StepsDone{}, 0
+		}
+		return m, true
+	})
+	return d
+}
+
+// UnheardStorageNodes returns the other storage nodes of the live versions, except lost ones, whose documents this node
+// has not fetched since it started.
+func (c *Cluster) UnheardStorageNodes() []rt.NodeID {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	return slices.DeleteFunc(c.doc.rollbackWitnesses(c.env.Self()),
+		func(id rt.NodeID) bool { return c.incarnations.compared[id] })
 }
 
 // AnnounceStore makes sure that a peer's document lists this node's store. A replacement store calls it before it

@@ -17,7 +17,7 @@ func (s *RoutingState) IsDeadlocked(v View) bool {
 		return false
 	}
 	return !slices.ContainsFunc(set.Nodes, func(id rt.NodeID) bool {
-		work, _ := s.PendingWorkOf(id, s.Node(id).Store)
+		work, _ := s.PendingWorkOf(id, s.Node(id).Store, func(rt.NodeID) bool { return false })
 		work.Version = max(work.Version, set.Version) // only a copy from this set can end the wait
 		target, _ := work.SyncTargetFor(id, v)
 		return !inSync(id) && work.Synced < set.Version && target.HasEnoughSources(inSync)

@@ -27,6 +27,8 @@ type modelLayout struct{ first, last, replicas int }
 
 func modelNodeID(i int) rt.NodeID { return rt.NodeID{byte(i), 1} }
 
+func isNeverAway(rt.NodeID) bool { return false }
+
 func (l modelLayout) assign(t *testing.T, before *layout.Version) *layout.Version {
 	var roles []layout.Role
 	for i := l.first; i <= l.last; i++ {
@@ -71,7 +73,8 @@ func canSync(r *RoutingState, self rt.NodeID, work PendingWork) bool {
 }
 
 // successors returns the states that follow s without a fault, and those that follow after a fault: a node loses its
-// store, with or without the record of its read fence, or raises that fence while the stragglers are away.
+// store, with or without the record of its read fence, or raises that fence while the stragglers are away. A store
+// without that record may also have a document in which the migration has not ended.
 func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 	r, always := m.routing(s), func(rt.NodeID) bool { return true }
 	if s.stable == 1 && r.PreviousRetired() {
@@ -89,7 +92,7 @@ func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 			change(&next.nodes[i])
 			return next
 		}
-		work, _ := r.PendingWorkOf(self, nil)
+		work, _ := r.PendingWorkOf(self, nil, isNeverAway)
 		if work.Sync && canSync(r, self, work) {
 			p := r.Node(self).WithSynced(work.Version)
 			steps = append(steps, with(func(n *modelNode) { n.since, n.synced = p.Since, p.Synced }))
@@ -112,6 +115,8 @@ func (m migrationModel) successors(s modelState) (steps, faults []modelState) {
 			faults = append(faults, lost)
 			if s.lostStores == 0 { // doing so for every loss takes twice as long
 				lost.nodes[i].transferred, lost.nodes[i].fenced = 0, 0
+				faults = append(faults, lost)
+				lost.stable = 1
 				faults = append(faults, lost)
 			}
 		}
@@ -156,10 +161,11 @@ func (m migrationModel) withLeavingStoresDeclaredLost(s modelState) modelState {
 }
 
 // TestEveryMigrationEnds visits every order of the steps of a migration and of lost stores. The migration finishes
-// unless a write quorum of stores was lost. Otherwise the new replicas have their data and wait only for former ones,
-// which an operator can declare lost, or the nodes report a deadlock, so that the operator is told to merge them.
+// unless several stores were lost that form a write quorum. Then the new replicas have their data and wait only for
+// former ones, which an operator can declare lost, or the nodes report a deadlock, so that the operator merges them.
 func TestEveryMigrationEnds(t *testing.T) {
 	for name, change := range map[string][2]modelLayout{
+		"replace one of 1": {{0, 0, 1}, {1, 1, 1}},
 		"replace one of 2": {{0, 1, 2}, {1, 2, 2}},
 		"replace one of 3": {{0, 2, 3}, {1, 3, 3}},
 		"replace one of 4": {{0, 3, 4}, {1, 4, 4}},
@@ -179,7 +185,7 @@ func TestEveryMigrationEnds(t *testing.T) {
 			m := migrationModel{before: change[0].assign(t, nil), nodes: max(change[0].last, change[1].last) + 1,
 				lostStoresMax: testtier.Repetitions(2, 3)}
 			m.after = change[1].assign(t, m.before)
-			tolerated := min(m.before.QuorumSet(0).Write, m.after.QuorumSet(0).Write) - 1
+			tolerated := max(1, min(m.before.QuorumSet(0).Write, m.after.QuorumSet(0).Write)-1)
 			for _, s := range m.finalStates() {
 				r := m.routing(s)
 				if s.lostStores > tolerated {
@@ -233,5 +239,65 @@ func TestRetirementIsProvedAgain(t *testing.T) {
 	s.nodes[0] = modelNode{generation: 2}
 	if step := m.routing(s).FenceableStep(modelNodeID(2), nil, nil); step != layout.LastStep {
 		t.Errorf("after a lost store, the node fences step %d", step)
+	}
+}
+
+// A leaving node has lost the record of its transfer with its store, and another old voter is dead. The fence of the
+// third proves the transfer, so the replacement can raise the second fence.
+func TestReadFenceProvesTransfer(t *testing.T) {
+	m := migrationModel{before: modelLayout{0, 2, 3}.assign(t, nil)}
+	m.after = modelLayout{1, 3, 3}.assign(t, m.before)
+	copied := modelNode{generation: 1, synced: 2}
+	s := modelState{stable: 1, nodes: [5]modelNode{{generation: 2}, copied, copied, copied}}
+	s.nodes[1].transferred = 2
+	if step := m.routing(s).FenceableStep(modelNodeID(0), isNeverAway, nil); step != 0 {
+		t.Errorf("without a proof of the transfer, the node fences step %d", step)
+	}
+	s.nodes[1].fenced = 2
+	if step := m.routing(s).FenceableStep(modelNodeID(0), nil, nil); step != layout.LastStep {
+		t.Errorf("after another node, the node fences step %d", step)
+	}
+}
+
+// A replacement store skips the old version if it would have to wait for a dead node of a set whose reads have moved.
+func TestReplacementDoesNotWaitForDeadSource(t *testing.T) {
+	m := migrationModel{before: modelLayout{0, 2, 3}.assign(t, nil)}
+	m.after = modelLayout{1, 3, 3}.assign(t, m.before)
+	self, dead, steps := modelNodeID(1), modelNodeID(0), StepsDone{2, layout.GlobalStep}
+	r := NewRoutingState(Layouts{Layout: m.after, Before: m.before, Stable: 1}, func(id rt.NodeID) NodeProgress {
+		switch id {
+		case self:
+			return NodeProgress{Generation: 2}
+		case dead:
+			return NodeProgress{Generation: 1, Since: 1, Synced: 1}
+		case modelNodeID(3):
+			return NodeProgress{Generation: 1, SyncedSteps: steps}
+		}
+		return NodeProgress{Generation: 1, Since: 1, Synced: 1, SyncedSteps: steps}
+	}, nil)
+	r.Global.Read = 1 // reads of the global tables have moved, and those of the partitions have not
+
+	if work, _ := r.PendingWorkOf(self, nil, isNeverAway); work.Version != 1 {
+		t.Errorf("with all sources, the store syncs with version %d", work.Version)
+	}
+	if work, _ := r.PendingWorkOf(self, nil, func(id rt.NodeID) bool { return id == dead }); work.Version != 2 {
+		t.Errorf("with a dead source, the store syncs with version %d", work.Version)
+	}
+}
+
+// The generation of a store's work changes as soon as the document lists a rival store, and not again when the store
+// has overtaken it. The migrator starts its copies over when it changes.
+func TestGenerationOfPendingWork(t *testing.T) {
+	layouts := Layouts{Layout: modelLayout{0, 2, 3}.assign(t, nil), Stable: 1}
+	for _, c := range []struct {
+		listed           string
+		generation, want uint64
+	}{{"lost", 1, 2}, {"own", 2, 2}, {"rival", 2, 3}, {"own", 3, 3}} {
+		r := NewRoutingState(layouts, func(rt.NodeID) NodeProgress {
+			return NodeProgress{Generation: c.generation, Store: []byte(c.listed)}
+		}, nil)
+		if work, _ := r.PendingWorkOf(modelNodeID(0), []byte("own"), isNeverAway); work.Generation != c.want {
+			t.Errorf("%+v: got generation %d", c, work.Generation)
+		}
 	}
 }

@@ -18,6 +18,8 @@ type PendingWork struct {
 	Sync           bool
 	Synced         uint64
 	Lost, Replaced bool
+	// Generation is the generation under which the store is listed in the document, or is about to be.
+	Generation uint64
 	// Uncorrectable is true if the store replaces a lost one, and no store that is in sync is left to give it the
 	// later state of the global tables. Whatever it has forgotten, such as a revocation, stays forgotten.
 	Uncorrectable bool
@@ -31,21 +33,23 @@ type PendingWork struct {
 }
 
 // PendingWorkOf returns the outstanding migration work of a node with the given store. pending is false if there is
-// none.
-func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWork, pending bool) {
+// none. isAway reports whether a node has been unreachable for too long to wait for it.
+func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte, isAway func(rt.NodeID) bool) (p PendingWork,
+	pending bool) {
 	if s.Layout == nil {
 		return p, false
 	}
 	guard, progress := s.Guard(self, store), s.Node(self)
 	p = PendingWork{Newest: s.NewestNumber(), Synced: guard.Synced, Lost: guard.Replacement,
 		Replaced: guard.Replacement || progress.Generation > 1, Step: guard.SyncedStep, FencedStep: guard.ReadFenceStep}
+	p.Generation = max(progress.Generation, progress.WithStore(store).Generation)
 	if guard.ReadFence >= p.Newest {
 		p.FencedStep = layout.LastStep
 	}
 
 	wanted := s.Layout
-	if s.Migrating() && guard.Synced < s.Before.Number && s.readsUseVersion(s.Before.Number) &&
-		s.Before.IsStorageNode(self) && s.canSyncWithPrevious(self, p) {
+	if s.Migrating() && guard.Synced < s.Before.Number && s.Before.IsStorageNode(self) &&
+		s.isNeededInPrevious(self, p) && s.canSyncWithPrevious(self, p, isAway) {
 		wanted = s.Before
 	}
 	p.Version = wanted.Number
@@ -56,10 +60,18 @@ func (s *RoutingState) PendingWorkOf(self rt.NodeID, store []byte) (p PendingWor
 	return p, p.Sync || p.TransferRegisters
 }
 
+// isNeededInPrevious reports whether a node has a reason to get in sync with the previous version. Reads are one. The
+// other is the transfer of the registers: a replacement store takes part in it only once it is in sync with some
+// version, and a leaving node has no other.
+func (s *RoutingState) isNeededInPrevious(self rt.NodeID, work PendingWork) bool {
+	return s.readsUseVersion(s.Before.Number) ||
+		work.Lost && !s.Layout.IsStorageNode(self) && !s.hasTransferredRegisters()
+}
+
 // canSyncWithPrevious reports whether a node can get in sync with the previous version. A replacement store cannot if
 // it needs the old set of a partition whose reads have moved on (see SyncTargetFor), and that set has too few sources.
 // Waiting for the set's retirement is no way out, because the migration may in turn be waiting for this node.
-func (s *RoutingState) canSyncWithPrevious(self rt.NodeID, work PendingWork) bool {
+func (s *RoutingState) canSyncWithPrevious(self rt.NodeID, work PendingWork, isAway func(rt.NodeID) bool) bool {
 	if !work.Lost {
 		return true
 	}
@@ -71,9 +83,10 @@ func (s *RoutingState) canSyncWithPrevious(self rt.NodeID, work PendingWork) boo
 		}
 
 		isAboutToFence := s.isReadFenced(view.ReadSet(), view.Step) && s.hasTransferredRegisters()
-		isSource := s.progressMatches(func(n NodeProgress) bool {
-			return n.holdsData(work.Version, view.Step) && !n.isReadFenced(work.Newest, view.Step)
-		})
+		isSource := func(id rt.NodeID) bool {
+			n := s.Node(id)
+			return n.holdsData(work.Version, view.Step) && !n.isReadFenced(work.Newest, view.Step) && !isAway(id)
+		}
 		if !isAboutToFence && !target.HasEnoughSources(isSource) {
 			return false
 		}

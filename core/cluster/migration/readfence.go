@@ -36,9 +36,22 @@ func (s *RoutingState) isReadFenced(newest layout.QuorumSet, step int) bool {
 // mayHaveBeenReadable is like isReadable, but allows for nodes and stores that have been lost since. A fenced node is
 // no source in its old set, so ignoring its fence could leave their replacements without enough sources for good.
 func (s *RoutingState) mayHaveBeenReadable(newest layout.QuorumSet, step int) bool {
-	return s.hasLostNodes(newest) || newest.HasWriteQuorum(s.progressMatches(func(n NodeProgress) bool {
-		return n.isSynced(s.NewestNumber(), step) || n.isReplacement()
-	}))
+	return s.hasLostNodes(newest) || newest.HasWriteQuorum(func(id rt.NodeID) bool {
+		// The only node of a version needs no source to get in sync with it, so it is soon no replacement any more.
+		n, isOnlyNode := s.Node(id), len(s.outgoing) == 1 && s.outgoing[0] == id
+		return n.isSynced(s.NewestNumber(), step) || n.isReplacement() || isOnlyNode && n.Generation > 1
+	})
+}
+
+// MayHaveEnded reports whether a peer's claim that the running migration has ended is credible: all sets of the newest
+// version can have been readable.
+func (s *RoutingState) MayHaveEnded() bool {
+	for view := range s.allViews() {
+		if len(view.Live) > 1 && !s.mayHaveBeenReadable(view.Live[1], view.Step) {
+			return false
+		}
+	}
+	return true
 }
 
 // isReadable reports whether a write quorum of a replica set of the newest version is in sync.
@@ -79,8 +92,13 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 }
 
 // hasTransferredRegisters reports whether a read quorum of the previous version's voters has transferred its
-// registers. A migration must be running.
+// registers. A migration must be running. If a report may have been lost with its store, a read fence serves as proof,
+// since none is raised before the transfer.
 func (s *RoutingState) hasTransferredRegisters() bool {
+	hasLostStore := s.progressMatches(func(n NodeProgress) bool { return n.Generation > 1 })
+	if s.fencedByOne > 0 && slices.ContainsFunc(s.outgoing, hasLostStore) {
+		return true
+	}
 	return s.outgoingVoters.HasReadQuorum(s.progressMatches(func(n NodeProgress) bool {
 		return n.RegistersTransferred >= s.NewestNumber()
 	}))

@@ -149,6 +149,10 @@ func (m *Migrator) advanceMigration(ctx context.Context, pending migration.Pendi
 		clear(m.copied)
 		m.begun, m.reportAt = m.Env.Now(), 0
 	}
+	// the sources of earlier copies know this store under an older generation
+	if pending.Generation != m.pending.Generation {
+		clear(m.copied)
+	}
 	m.pending = pending
 	if pending.TransferRegisters {
 		err = m.transferRegisters(ctx, pending.Newest)
@@ -172,7 +176,7 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 
 	// this node is the only replica, so no data needs copying
 	if s := m.partitionsToCopy(); len(s) > 0 && len(sourceNodesOf(s, m.Env.Self())) == 0 {
-		return m.markSynced(ctx, pending.Version)
+		return m.markOnlyReplicaSynced(ctx, pending)
 	}
 
 	// A write in progress may count an acknowledgement of the lost store, and reach the other replicas only
@@ -226,11 +230,34 @@ func (m *Migrator) syncWithLayout(ctx context.Context, pending migration.Pending
 	return m.markSynced(ctx, pending.Version)
 }
 
+// markOnlyReplicaSynced is markSynced for a node that has no source to copy from. The document of a replacement store
+// may be as old as its snapshot. If it shows a migration, any other storage node may know that the data has moved on.
+func (m *Migrator) markOnlyReplicaSynced(ctx context.Context, pending migration.PendingWork) error {
+	if !pending.Lost {
+		return m.markSynced(ctx, pending.Version)
+	}
+
+	unheard := m.Cluster.UnheardStorageNodes()
+	if len(unheard) > 0 && m.Cluster.Layouts().Migrating() {
+		return fmt.Errorf("this store was restored during a layout change, and %s may have newer data: bring the "+
+			"node online or, if it is permanently lost, run granary node accept-loss", m.Cluster.Describe(unheard[0]))
+	}
+	if len(sourceNodesOf(m.partitionsToCopy(), m.Env.Self())) > 0 { // an answer has arrived since the caller looked
+		return fmt.Errorf("the data has moved to other nodes: %w", membership.ErrChanged)
+	}
+	return m.markSynced(ctx, pending.Version)
+}
+
 // markSynced records that the store is in sync with a version. After that, nothing shows that the store was restored,
 // so any sessions must have ended before. Its sources may have been declared lost since the copy began.
 func (m *Migrator) markSynced(ctx context.Context, version uint64) error {
 	if err := m.endSessionsIfUncorrectable(ctx); err != nil {
 		return err
+	}
+	if m.pending.Lost {
+		if now, _ := m.Cluster.PendingMigration(); now.Generation != m.pending.Generation {
+			return fmt.Errorf("the sources must learn of this store's new generation: %w", membership.ErrChanged)
+		}
 	}
 	mayLackReferences := m.merged || m.pending.Lost && slices.ContainsFunc(m.partitionsToCopy(), m.lacksFullSource)
 	if err := m.Cluster.SetSynced(ctx, version); err != nil {
