@@ -142,6 +142,7 @@ var commands = []struct {
 	// A layout change: a alone has a replica at first, and other nodes have them later.
 	{form: "the layout changes from a to _", run: func(s *story, a []string) { s.changeLayout(a[0]) }},
 	{form: "_ reads with the old layout", run: func(s *story, a []string) {
+		s.setGuard(s.nodes[0], inSync) // a replica that knew the new layout would tell the reader
 		view := s.View
 		s.View = migration.View{Layout: 1, Live: view.Live[:1]}
 		s.read(s.node(a[0]))
