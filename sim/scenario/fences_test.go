@@ -98,7 +98,8 @@ func TestReplacementKeepsWriteFence(t *testing.T) {
 			s.awaitCopy(s.c)
 			s.awaitCopy(s.d)
 
-			s.do("calm", "lose 100% of requests of cluster.gossip ab>cd", "lose 100% of requests of cluster.gossip cd>ab")
+			s.do("calm")
+			s.do("lose 100% of requests of cluster.gossip ab>cd", "lose 100% of requests of cluster.gossip cd>ab")
 			s.w.Net.Model().HealAllCuts()
 			s.do("wipe b")
 			s.awaitCopy(s.b)
@@ -119,7 +120,7 @@ func TestReadFenceEndsWithItsStore(t *testing.T) {
 	} {
 		mutant = sched.MutantsToTest(mutant)[0]
 		result := playScript(t, []string{mutant}, func(s script) {
-			// d takes the partitions of a. It copies c, and then b, which raises its fence in a split between bd and ac.
+			// d takes the partitions of a. It copies c and then b, which raises its fence while bd is split from ac.
 			s.w.Sched.Fail(errors.Join(s.w.Net.Model().Cut("d", "a"), s.w.Net.Model().Cut("d", "b")))
 			s.resizeThrough(s.c, s.a, spareCapacity>>10)
 			s.do("wait 20s")

@@ -438,7 +438,7 @@ func TestSurplusForgetsGCState(t *testing.T) {
 	}
 }
 
-// A drop deletes the GC state along with the rows, and deletes nothing once a newer layout may have given the rows back.
+// A drop deletes the GC state along with the rows, and nothing once a newer layout may have given the rows back.
 func TestDropOfMovedRows(t *testing.T) {
 	const keepsState, ignoresLayout = "gc: dropped rows leave their watermark", "migration: a drop outlives its layout"
 	for _, mutant := range sched.MutantsToTest(keepsState, ignoresLayout) {
