@@ -13,14 +13,12 @@ import (
 // completes the decision itself. A live proposer announces the result sooner.
 const abandonedChoiceTimeout = 2 * decideTimeout
 
-const layoutRegisterPrefix = "layout/"
-
 // layoutRegisterKey returns the key of the Paxos register that decides a layout version.
-func layoutRegisterKey(version uint64) string { return fmt.Sprint(layoutRegisterPrefix, version) }
+func layoutRegisterKey(version uint64) string { return fmt.Sprintf("layout/%d", version) }
 
 // IsLayoutRegister reports whether a Paxos register decides a layout version. A replacement store must vote on those
 // before it is in sync, because LearnChosenLayout may need its vote. See paxos.Config.IsUrgent.
-func IsLayoutRegister(key string) bool { return strings.HasPrefix(key, layoutRegisterPrefix) }
+func IsLayoutRegister(key string) bool { return strings.HasPrefix(key, "layout/") }
 
 // finishAbandonedLayoutDecision completes the decision on the next version in the background, if this voter accepted
 // a proposal long ago and never learned the outcome. If the proposer crashed after the version was chosen, no
