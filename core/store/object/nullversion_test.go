@@ -15,6 +15,7 @@ import (
 	"granary/core/lib/kv/memkv"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
+	"granary/core/store/table"
 	"granary/core/store/table/replica"
 	"granary/sim/sched"
 )
@@ -408,5 +409,40 @@ func TestLateClearPendingDoesNotResurrectVersion(t *testing.T) {
 			problems = append(problems, "the deleted version is "+got)
 		}
 		expectDetected(t, mutant, problems)
+	}
+}
+
+// One replica accepts new tags for the null version, and the coordinator's other requests are lost. Another node
+// recovers the tags, reads them and deletes the version. The first request must not report that it found no version.
+func TestOutcomeOfAmendmentOfDeletedNullVersion(t *testing.T) {
+	for _, mutant := range sched.MutantsToTest("conditional: a replaced value rules out its amendment") {
+		c := newSuspendedCluster(t, membership.Level3, mutant)
+		a, b := c.nodes[0], c.nodes[1]
+		a.writes("k", "data")
+		c.Run(time.Second)
+
+		// The first request to each replica is the Prepare, and the second the proposal.
+		ends := []func(){c.inject(requestFault{from: a, to: "ac", method: paxosMethod, first: 2}),
+			c.inject(requestFault{from: a, to: "b", method: paxosMethod, first: 3}),
+			c.inject(requestFault{from: b, to: "c"})}
+		result := errRunning
+		a.Env.Go("tag", func() { result = taggingNull("k")(a.Env.Background(), a.store) })
+		c.Run(5 * roundTrip)
+		b.must(func(ctx context.Context, s *Store) error {
+			info, err := s.Head(ctx, testBucket, "k", NullVersion)
+			if tags := TaggingOf(info.Headers); err == nil && tags != "a=b" {
+				t.Fatalf("the version has the tags %q, and the tagging returned %v", tags, result)
+			}
+			return err
+		})
+		b.must(removing("k", NullVersion))
+		for _, end := range ends {
+			end()
+		}
+		c.Run(time.Minute)
+
+		if errors.Is(result, table.ErrOverwritten) != (mutant == "") {
+			t.Errorf("mutant %q: the tagging returned %v", mutant, result)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package conditional
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -279,6 +280,9 @@ func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, er
 
 	proposed := p.proposal.Head
 	happened, known := state.Head.ProposalOutcome(proposed)
+	if p.amendsReplacedValue(state) {
+		known = false // the ancestors of state were decided elsewhere, and would not include the proposal
+	}
 	switch {
 	case state.IsDirectSuccessor(proposed): // still undecided, and only this write can decide the proposal
 		return false, nil
@@ -292,4 +296,18 @@ func (p *proposer) checkProposalOutcome(state replica.PaxosState) (done bool, er
 	// Even a fast proposal that a replica has rejected may have been decided. Another node could recover it at any
 	// time until the plain write was on a write quorum, which may have been after this attempt's Prepare.
 	return false, quorum.CoordinatorError("write", p.subject, ErrOverwritten, true)
+}
+
+// amendsReplacedValue reports whether the outstanding proposal amends a value that a newer one has replaced in state.
+// See replica.VoteHooks.Amends.
+func (p *proposer) amendsReplacedValue(state replica.PaxosState) bool {
+	schema, err := p.Registry.Schema(p.row.Table)
+	if err != nil {
+		return false
+	}
+	proposed, err := schema.State(p.proposal.Rows[len(p.proposal.Rows)-1].Value)
+	if err != nil || proposed.Amends == (replica.Head{}) {
+		return false
+	}
+	return cmp.Or(state.Amends, state.Head).Compare(proposed.Amends) > 0
 }
