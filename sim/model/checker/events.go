@@ -201,7 +201,12 @@ func (f *folderEvents) checkCauses() {
 
 // mayCause reports whether a request can be the cause of an event.
 func (f *folderEvents) mayCause(op *Operation, e model.Event) bool {
-	if !op.mayHaveEffect() {
+	// A write that one replica has stored fails with NoSuchBucket if the bucket is deleted without it.
+	deletesBucket := func(o *Operation) bool {
+		return o.Kind == model.DeleteBucket && o.mayHaveEffect() && op.overlaps(o)
+	}
+	lostWithBucket := op.Response.Error == model.NoSuchBucket && slices.ContainsFunc(f.bucketOps, deletesBucket)
+	if !op.mayHaveEffect() && !lostWithBucket {
 		return false
 	}
 	if op.Kind == model.MoveObject && op.Source == e.Key {

@@ -73,9 +73,11 @@ func (f *folderHistory) relax(r *request) (events []event[folderState]) {
 		}})
 	}
 
-	// A node repeats a write that meets a newer one, at the default level, or a replica with other settings.
+	// A node repeats a write that meets a newer one, or a replica with other settings. At the level monotonic, only a
+	// completion leaves a trace of that, because it never withdraws its first attempt.
 	differs := func(s model.Settings) bool { return s.Versioning != r.settings[0].Versioning }
-	mayRepeat := competes && !f.Monotonic || slices.ContainsFunc(r.settings, differs)
+	mayRepeat := competes && (!f.Monotonic || op.Kind == model.CompleteUpload) ||
+		slices.ContainsFunc(r.settings, differs)
 	if mayRepeat && op.createsVersion() && !op.isConditional() && op.mayHaveEffect() {
 		ids := f.possibleIDs(op.Key, op.Kind == model.DeleteObject, op)
 		ids[0] += " attempt"
