@@ -168,9 +168,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	err := rt.Guard(h.Env, "k2v request", c.serve)
 
-	// Writes are locked while a bucket is being deleted. If the deletion has finished, the client is told so.
+	// Writes are locked while a bucket is being deleted. If the deletion has finished, the client is told so. The
+	// failure of that lookup must not be reported instead, because other replicas may have stored the write.
 	if errors.Is(err, bucket.ErrWriteLocked) {
-		if changed := h.Buckets.ConfirmExists(c.ctx, c.bucket); changed != nil {
+		changed := h.Buckets.ConfirmExists(c.ctx, c.bucket)
+		if errors.Is(changed, bucket.ErrNoSuchBucket) {
 			err = changed
 		}
 	}

@@ -414,6 +414,20 @@ func TestClosedBucket(t *testing.T) {
 		wire: late{strings.NewReader("x"), deleteBucket}})
 }
 
+// unconfirmedBuckets cannot reach a quorum to look up a bucket's name again.
+type unconfirmedBuckets struct{ *bucket.Store }
+
+func (unconfirmedBuckets) ConfirmExists(context.Context, bucket.Bucket) error { return quorum.ErrUnavailable }
+
+// Other replicas may have stored a write that a closed bucket has rejected, even if its name cannot be looked up.
+func TestClosedBucketWithoutQuorum(t *testing.T) {
+	w := newWorld(t)
+	w.config.Buckets = unconfirmedBuckets{w.host.Node.Buckets()}
+	w.restart()
+	w.objects.fail = fmt.Errorf("put: %w", bucket.ErrWriteLocked)
+	w.refused(503, "OutcomeUnknown", ask{method: "PUT", target: "/bucket/a", body: "x"})
+}
+
 // TestGrants checks which operations each permission allows.
 func TestGrants(t *testing.T) {
 	u := "?" + lastUpload

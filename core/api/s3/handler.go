@@ -164,9 +164,11 @@ func (h *Handler) ServeSubrequest(w http.ResponseWriter, r *http.Request, offlin
 	x := h.newExchange(w, r)
 	err := rt.Guard(h.config.Env, "s3 request", func() error { return x.serve(offline) })
 
-	// Writes are locked while a bucket is being deleted. If the deletion has finished, the client is told so.
+	// Writes are locked while a bucket is being deleted. If the deletion has finished, the client is told so. The
+	// failure of that lookup must not be reported instead, because other replicas may have stored the write.
 	if errors.Is(err, bucket.ErrWriteLocked) {
-		if changed := h.config.Buckets.ConfirmExists(x.r.Context, *x.bucket()); changed != nil {
+		changed := h.config.Buckets.ConfirmExists(x.r.Context, *x.bucket())
+		if errors.Is(changed, bucket.ErrNoSuchBucket) {
 			err = changed
 		}
 	}
