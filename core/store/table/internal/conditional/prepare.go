@@ -119,10 +119,23 @@ func (c *client) replicateState(ctx context.Context, view migration.View, b repl
 	if rows := c.absentRows(read); rows != nil {
 		p.Rows, has = rows, nil // no replica has this row yet
 	}
+	if c.mayBeDerived() {
+		has = nil // a replica that has only the original row cannot confirm this one without receiving it
+	}
 
 	// Learn closes its ballot, and b must stay open for the proposal that follows.
 	below := replica.Ballot{Stamp: b.Stamp - 1, ID: b.ID}
 	round := c.sendLearn(view, below, p, has)
 	defer round.FinishInBackground(p.Size())
 	return c.awaitQuorum(ctx, view, round, nil)
+}
+
+// mayBeDerived reports whether a replica's reply can show the row although the replica stores only the row from which
+// it would be converted; see replica.GCHooks.ConvertedFrom.
+func (c *client) mayBeDerived() bool {
+	schema, err := c.Registry.Schema(c.row.Table)
+	if err != nil {
+		return false
+	}
+	return schema.ConvertedFrom(replica.NewReader(nil, c.row.PK).KeyOf(c.row.Table, c.row.Sort)) != nil
 }
