@@ -417,7 +417,9 @@ func TestClosedBucket(t *testing.T) {
 // unconfirmedBuckets cannot reach a quorum to look up a bucket's name again.
 type unconfirmedBuckets struct{ *bucket.Store }
 
-func (unconfirmedBuckets) ConfirmExists(context.Context, bucket.Bucket) error { return quorum.ErrUnavailable }
+func (unconfirmedBuckets) ConfirmExists(context.Context, bucket.Bucket) error {
+	return quorum.ErrUnavailable
+}
 
 // Other replicas may have stored a write that a closed bucket has rejected, even if its name cannot be looked up.
 func TestClosedBucketWithoutQuorum(t *testing.T) {
