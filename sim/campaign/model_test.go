@@ -28,7 +28,7 @@ func TestModel(t *testing.T) {
 				r.WriteReport(&b)
 				t.Error(b.String())
 			}
-			if r.Ops < 100 || r.Unknown > 0 && i < 4 {
+			if r.Ops < 100 || r.Unknown > 0 {
 				t.Errorf("%d operations and %d undecided searches, want at least 100 and none", r.Ops, r.Unknown)
 			}
 		})
