@@ -236,7 +236,8 @@ func (b *CapacityBound) Headroom(node rt.NodeID) *big.Rat {
 			// The two bounds intersect where S* + slope·x = at + line.slope·x.
 			if fall := new(big.Rat).Sub(slope, line.slope); fall.Sign() > 0 {
 				x := new(big.Rat).Sub(line.at, b.Usable)
-				if x.Quo(x, fall); until == nil || x.Cmp(until) < 0 {
+				x.Quo(x, fall)
+				if until == nil || x.Cmp(until) < 0 {
 					until = x
 				}
 			}

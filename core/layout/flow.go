@@ -185,7 +185,8 @@ func (n *flowNetwork) pushFlow(v, sink, limit int32) int32 {
 		got := n.pushFlow(w, sink, min(limit-sent, n.residual[arc]))
 		n.residual[arc] -= got
 		n.residual[arc^1] += got
-		if sent += got; sent == limit {
+		sent += got
+		if sent == limit {
 			return sent
 		}
 	}

@@ -209,7 +209,8 @@ func (g *placementFlowGraph) extractRows(explicit []bool) [][]int {
 	for z, partitions := range wanted {
 		seed := splitmix(z)
 		seed.shuffle(partitions)
-		if d.members = g.zones[z]; !d.assignReplicas(partitions) {
+		d.members = g.zones[z]
+		if !d.assignReplicas(partitions) {
 			explicit[z], complete = true, false
 		}
 	}
@@ -283,7 +284,8 @@ func (a *zoneAssigner) assignByExchange(p int) bool {
 	end := reach(p, none)
 	for i := 0; i < len(queue) && end == none; i++ {
 		for _, q := range a.assigned[queue[i]] {
-			if end = reach(q, queue[i]); end != none {
+			end = reach(q, queue[i])
+			if end != none {
 				break
 			}
 		}

@@ -46,7 +46,8 @@ func Rebalance(prev *Version, budget int) (*Version, error) {
 	left := budget
 	if prev.Split > 0 { // apply the moves that the partition split deferred
 		rows = c.reassignRows(previous, c.optimalSize())
-		if left -= countMoves(rows, previous); left < 0 {
+		left -= countMoves(rows, previous)
+		if left < 0 {
 			return nil, fmt.Errorf("layout: rebalance with a budget of %d moves: %d are needed to make use of "+
 				"the doubled partitions: %w", budget, budget-left, ErrParams)
 		}

@@ -164,12 +164,14 @@ func (s QuorumSet) WithoutLostNodes(lost func(rt.NodeID) bool) QuorumSet {
 		if n >= z.Read {
 			complete = append(complete, z)
 		}
-		if z.Write, z.Read = min(z.Write, n), min(z.Read, n); n > 0 {
+		z.Write, z.Read = min(z.Write, n), min(z.Read, n)
+		if n > 0 {
 			nonEmpty = append(nonEmpty, z)
 		}
 	}
 
-	if s.Zones = nonEmpty; len(complete) > 0 {
+	s.Zones = nonEmpty
+	if len(complete) > 0 {
 		s.Zones = complete
 	}
 	s.Nodes = nil

@@ -172,7 +172,8 @@ func (a *Account) ListWithViews(ctx context.Context, pick func([]MailboxInfo) []
 	a.lock.Unlock()
 	waitPrefetch := a.runAsync(ctx, func(ctx context.Context) error { return read(ctx, cached) })
 	names, err := a.Mailboxes(ctx)
-	if _ = waitPrefetch(); err == nil { // a failed prefetch is retried if the mailbox still exists
+	_ = waitPrefetch()
+	if err == nil { // a failed prefetch is retried if the mailbox still exists
 		err = read(ctx, names)
 	}
 	return names, views, err

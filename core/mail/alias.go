@@ -21,7 +21,8 @@ func (a addressEntry) buckets() []string { return append([]string{a.Bucket}, a.O
 // removeBucket removes one user from an alias. The entry becomes absent with its last user.
 func (a *addressEntry) removeBucket(name string) {
 	rest := slices.DeleteFunc(a.buckets(), func(b string) bool { return b == name })
-	if a.Bucket, a.Others = "", nil; len(rest) > 0 {
+	a.Bucket, a.Others = "", nil
+	if len(rest) > 0 {
 		a.Bucket, a.Others = rest[0], rest[1:]
 	}
 }

@@ -202,7 +202,8 @@ func (a *appender) nextBatch() (batch []*appendRequest, n int) {
 		n += len(a.waiting[0].entries)
 		batch, a.waiting = append(batch, a.waiting[0]), a.waiting[1:]
 	}
-	if a.running = batch != nil; !a.running {
+	a.running = batch != nil
+	if !a.running {
 		a.waiting = nil
 	}
 	return batch, n
@@ -255,7 +256,8 @@ func (a *appender) mailboxIfOpen() *Mailbox {
 // finishClaim rewrites the log row of a pending UID reservation in its final state: committed with its
 // messages, or abandoned if it has none.
 func (a *appender) finishClaim(ctx context.Context, r *logRow, prev uint64) error {
-	if r.Since = 0; len(r.record.Entries) > 0 {
+	r.Since = 0
+	if len(r.record.Entries) > 0 {
 		a.assignStamp(r, prev)
 	}
 	for _, e := range r.record.Entries {
@@ -310,7 +312,8 @@ func (a *appender) tryClaim(ctx context.Context, n int, skip uint64) (r *logRow,
 	}
 
 	writeErr := a.writeRow(ctx, a.id, r)
-	if err = waitEarlyCheck(); writeErr != nil {
+	err = waitEarlyCheck()
+	if writeErr != nil {
 		return nil, 0, writeErr
 	} else if err == nil {
 		prev, err = a.checkClaimConflict(ctx, r)
@@ -352,7 +355,8 @@ func (a *appender) checkClaimConflict(ctx context.Context, claim *logRow) (prev 
 		exclusive = exclusive && (r.key == claim.key || r.last < claim.First)
 	}
 
-	if a.observeUID(top); !exclusive {
+	a.observeUID(top)
+	if !exclusive {
 		return 0, errConflict
 	}
 	return prev, nil

@@ -92,7 +92,8 @@ func (a *Account) Summaries(ctx context.Context, blobs []BlobID) ([]*Summary, er
 	var missing []int
 	a.lock.Lock()
 	for i, id := range blobs {
-		if list[i] = a.summaries[id]; list[i] == nil {
+		list[i] = a.summaries[id]
+		if list[i] == nil {
 			missing = append(missing, i)
 		}
 	}
@@ -150,7 +151,8 @@ func (a *Account) cacheSummary(s *Summary, size int) {
 	}
 	a.summaries[s.blob] = s
 	a.summaryBytes += size
-	if a.cachedBytes += size; a.cachedBytes <= summaryCacheMax {
+	a.cachedBytes += size
+	if a.cachedBytes <= summaryCacheMax {
 		return
 	}
 	largest := a

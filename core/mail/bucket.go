@@ -83,7 +83,8 @@ func (b *bucketClient) readImmutable(ctx context.Context, searches []client.Sear
 		var missing []client.Search
 		var indexes []int
 		for i, s := range searches {
-			if s.Nearest = nearest; values[i] == nil {
+			s.Nearest = nearest
+			if values[i] == nil {
 				missing, indexes = append(missing, s), append(indexes, i)
 			}
 		}
@@ -202,7 +203,8 @@ func (b *bucketClient) insertAll(ctx context.Context, list []client.BatchWrite) 
 	for part := range slices.Chunk(list, b.env.BatchLimit("mail: writes per request", 1000)) {
 		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 		err := b.k2v.InsertBatch(request, part)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return err
 		}
 	}
@@ -246,7 +248,8 @@ func (b *bucketClient) eachObjectOlderThan(ctx context.Context, prefix string, b
 				}
 				return nil
 			})
-		if marker = page.NextKey; err != nil || marker == "" {
+		marker = page.NextKey
+		if err != nil || marker == "" {
 			return err
 		}
 	}

@@ -141,7 +141,8 @@ func decodeCheckpoint(id uint64, data []byte) (*checkpoint, error) {
 		var f [5]int64
 		data = data[copy(m.Blob[:], data):]
 		for j := range f {
-			if f[j], n = binary.Varint(data); n <= 0 {
+			f[j], n = binary.Varint(data)
+			if n <= 0 {
 				return nil, errBadCheckpoint
 			}
 			data = data[n:]
@@ -299,7 +300,8 @@ func (m *Mailbox) writeCheckpoint(ctx context.Context) error {
 	}
 
 	// The pointer is marked as clean only after all the rows that the checkpoint lists have been deleted.
-	if p.Clean = true; err == nil && token != "" {
+	p.Clean = true
+	if err == nil && token != "" {
 		if _, err = m.swapCheckpointPointer(ctx, token, p); errors.Is(err, errConflict) {
 			err = nil // the next checkpoint lists these rows again
 		}

@@ -139,7 +139,8 @@ func (r *Recipient) deliverCopies(ctx context.Context, message []byte, copies us
 			return err
 		}
 	}
-	if u := r.users[0]; len(r.users) == 1 {
+	if len(r.users) == 1 {
+		u := r.users[0]
 		return copies.deliverOnce(u, func() error { return u.fileMessage(ctx, message) })
 	}
 	return r.deliverShared(ctx, message, copies)
@@ -205,7 +206,9 @@ func (u *user) fileMessage(ctx context.Context, message []byte) error {
 		f, err := u.readFilingTable(ctx)
 		if err != nil {
 			return err
-		} else if current = f.chooseMailbox(message); current != guess {
+		}
+		current = f.chooseMailbox(message)
+		if current != guess {
 			return errStaleMailboxID
 		}
 		return nil

@@ -64,7 +64,8 @@ func canonicalAddress(text string) (string, error) {
 		return "", fmt.Errorf("%w address %.100q: expected name@domain", ErrInvalid, text)
 	}
 	text = NormalizeAddress(text)
-	if _, domain, _ = strings.Cut(text, "@"); !mime.IsASCII(domain) {
+	_, domain, _ = strings.Cut(text, "@")
+	if !mime.IsASCII(domain) {
 		return "", fmt.Errorf("%w address %.100q: the domain is not a valid internationalized name", ErrInvalid, text)
 	}
 	return text, nil
@@ -259,7 +260,8 @@ func (s *Store) Users(ctx context.Context) (users []User, err error) {
 	return users, rt.Each(ctx, s.env, "mail users", requestConcurrency, len(users),
 		func(ctx context.Context, i int) error {
 			u := &users[i]
-			if u.Aliases = aliases[u.Bucket]; rows[u.Address].Removing {
+			u.Aliases = aliases[u.Bucket]
+			if rows[u.Address].Removing {
 				return nil
 			}
 			p, err := s.userByBucket(u.Bucket).readProfile(ctx)
@@ -302,7 +304,8 @@ func (s *Store) RemoveUser(ctx context.Context, text string) error {
 		}
 	}
 
-	if setEntries(addressEntry{Bucket: row.Bucket, Removing: true}); err == nil && !row.Attached {
+	setEntries(addressEntry{Bucket: row.Bucket, Removing: true})
+	if err == nil && !row.Attached {
 		err = s.userByBucket(row.Bucket).destroyBucket(ctx)
 	}
 	setEntries(addressEntry{})

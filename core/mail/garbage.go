@@ -81,7 +81,8 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 
 	return a.bucket.eachObjectOlderThan(ctx, "", before, func(ctx context.Context, key string) error {
 		blob, isRaw := strings.CutPrefix(key, rawPrefix)
-		if isRaw = isRaw && len(blob) == 2*len(BlobID{}); referenced[key] ||
+		isRaw = isRaw && len(blob) == 2*len(BlobID{})
+		if referenced[key] ||
 			!isRaw && !strings.HasPrefix(key, statePrefix) && !strings.HasPrefix(key, indexPrefix) {
 			return nil
 		}
@@ -93,7 +94,8 @@ func (a *Account) collectGarbage(ctx context.Context) error {
 
 		// The summary goes first. Only the object leads to it, so an interruption would otherwise leave it
 		// behind for good.
-		if a.env.Sometimes("mail blob swept", isRaw); isRaw {
+		a.env.Sometimes("mail blob swept", isRaw)
+		if isRaw {
 			summary := client.DeleteRange{PK: summaryPartition(blob), Start: blob, SingleItem: true}
 			if _, err := a.bucket.k2v.DeleteBatch(ctx, []client.DeleteRange{summary}); err != nil {
 				return err
@@ -160,7 +162,8 @@ func (a *Account) purgeMailboxes(ctx context.Context, before time.Time) (*mailbo
 
 	purged := map[MailboxID]bool{}
 	for _, d := range t.Deleted {
-		if purged[d.Info.ID] = old(d); old(d) {
+		purged[d.Info.ID] = old(d)
+		if old(d) {
 			if _, err := a.bucket.k2v.DeleteBatch(ctx,
 				[]client.DeleteRange{{PK: mailboxPartition(d.Info.ID)}}); err != nil {
 				return nil, err
@@ -205,7 +208,8 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 	live, last := map[BlobID]bool{}, map[BlobID]location{} // a moved message is restored to its most recent mailbox
 	for i, v := range views {
 		for _, m := range v.Messages.All() {
-			if live[m.Blob] = true; undeleted[boxes[i].ID] {
+			live[m.Blob] = true
+			if undeleted[boxes[i].ID] {
 				n++
 			}
 		}
@@ -225,7 +229,8 @@ func (a *Account) RestoreDeleted(ctx context.Context, since time.Time) (n int, e
 			}
 		}
 		uids, err := a.appenderFor(boxes[i].ID).addEntries(ctx, entriesOf(list), noop)
-		if n += len(uids); err != nil {
+		n += len(uids)
+		if err != nil {
 			return n, err
 		}
 	}

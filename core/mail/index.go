@@ -100,7 +100,8 @@ func (si *SearchIndex) readPage(ctx context.Context, p *indexPage) error {
 	if s3client.IsNotFound(err) || errors.Is(err, ErrDamaged) || errors.Is(err, s3client.ErrLength) {
 		stored, err = storedIndexPage{}, nil
 	}
-	if p.readable = err == nil; p.readable && stored.Version == mime.FilterVersion {
+	p.readable = err == nil
+	if p.readable && stored.Version == mime.FilterVersion {
 		for _, f := range stored.Filters {
 			p.filters[f.Blob] = f.Filter
 		}

@@ -79,9 +79,10 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	}
 	defer u.keyMutex.Unlock()
 
-	if k := u.ownKey; public == nil {
+	if public == nil {
 		return nil, errUserRemoved
-	} else if k != nil && u.env.Now() < k.expiry && bytes.Equal(k.public, public) {
+	}
+	if k := u.ownKey; k != nil && u.env.Now() < k.expiry && bytes.Equal(k.public, public) {
 		return k, nil
 	}
 
@@ -96,7 +97,8 @@ func (u *user) currentContentKey(ctx context.Context) (*contentKey, error) {
 	}
 
 	u.lock.Lock()
-	if u.ownKey = k; u.account != nil {
+	u.ownKey = k
+	if u.account != nil {
 		u.account.ciphers[k.id] = k.cipher
 	}
 	u.lock.Unlock()

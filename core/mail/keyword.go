@@ -30,7 +30,8 @@ func LimitKeywords(existing []string, list []MessageToAppend) (kept, dropped []s
 			} else if _, known := fits[key]; known {
 				return !fits[key]
 			}
-			if fits[key] = len(kept) < KeywordsMax && len(name) <= keywordLenMax; fits[key] {
+			fits[key] = len(kept) < KeywordsMax && len(name) <= keywordLenMax
+			if fits[key] {
 				kept = append(kept, name)
 			} else {
 				dropped = append(dropped, name)

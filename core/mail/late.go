@@ -87,7 +87,8 @@ func (t logTail) overtakingStamps(base *checkpoint) []uint64 {
 			by[i] = max(r.Stamp, base.view.HighestModSeq)
 		}
 		for j := i - 1; j >= 0 && t[j].Stamp > r.seenUpTo(); j-- {
-			if by[j] = max(by[j], r.Stamp); t[j].Stamp == r.Stamp {
+			by[j] = max(by[j], r.Stamp)
+			if t[j].Stamp == r.Stamp {
 				by[i] = max(by[i], r.Stamp)
 			}
 		}

@@ -30,14 +30,17 @@ func newMessagePage(messages []Message) messagePage {
 	seen, last, isSeen := map[Flags]bool{"": false}, Flags(""), false
 	for i := range messages {
 		m := &messages[i]
-		if known := false; m.Flags != last {
+		if m.Flags != last {
 			last = m.Flags
-			if isSeen, known = seen[last]; !known {
+			var known bool
+			isSeen, known = seen[last]
+			if !known {
 				isSeen, p.flags = last.Has(Seen), append(p.flags, last)
 				seen[last] = isSeen
 			}
 		}
-		if p.bytes += int64(m.Size); !isSeen {
+		p.bytes += int64(m.Size)
+		if !isSeen {
 			p.unseen++
 		}
 	}
@@ -74,7 +77,8 @@ func NewMessageList(messages []Message) (l MessageList) {
 
 // appendPage appends a page to a list under construction. An empty page is ignored.
 func (l *MessageList) appendPage(p messagePage) {
-	if p.start = l.Len(); len(p.messages) > 0 {
+	p.start = l.Len()
+	if len(p.messages) > 0 {
 		l.pages = append(l.pages, p)
 	}
 }

@@ -62,7 +62,8 @@ func newMailbox(a *Account, id MailboxID) *Mailbox {
 func (m *Mailbox) addSession() {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	if m.openCount++; m.openCount == 1 && !m.deleted {
+	m.openCount++
+	if m.openCount == 1 && !m.deleted {
 		watcher := rt.NewGroup(m.env, m.env.Background())
 		m.stopWatcher = watcher.Cancel
 		watcher.Keep("mail watcher", m.watchLog)
@@ -73,7 +74,8 @@ func (m *Mailbox) addSession() {
 func (m *Mailbox) Close() {
 	m.lock.Lock()
 	defer m.lock.Unlock()
-	if m.openCount, m.lastUsed = m.openCount-1, m.env.Now(); m.openCount == 0 && m.stopWatcher != nil {
+	m.openCount, m.lastUsed = m.openCount-1, m.env.Now()
+	if m.openCount == 0 && m.stopWatcher != nil {
 		m.stopWatcher()
 	}
 }
@@ -82,7 +84,8 @@ func (m *Mailbox) Close() {
 // server.lock.
 func (m *Mailbox) markDeleted() {
 	m.deleted, m.owner.usageStale = true, true
-	if m.changed.Set(struct{}{}, nil); m.stopWatcher != nil {
+	m.changed.Set(struct{}{}, nil)
+	if m.stopWatcher != nil {
 		m.stopWatcher()
 	}
 }
@@ -94,7 +97,8 @@ var watchBackoff = rt.Backoff{Min: time.Second / 2, Max: 30 * time.Second}
 func (m *Mailbox) watchLog(ctx context.Context) error {
 	for pause := time.Duration(0); m.env.Sleep(ctx, pause) == nil; {
 		err := m.awaitChanges(ctx)
-		if pause = watchBackoff.Next(pause); err == nil {
+		pause = watchBackoff.Next(pause)
+		if err == nil {
 			pause = 0
 		} else if ctx.Err() == nil && pause > 10*time.Second {
 			m.logFailure("follow a mailbox", err)
@@ -109,7 +113,8 @@ func (m *Mailbox) awaitChanges(ctx context.Context) error {
 		return err
 	}
 	marker, began := m.marker, m.env.Now()
-	if m.mutex.Unlock(); marker == listingMarker {
+	m.mutex.Unlock()
+	if marker == listingMarker {
 		err := m.env.Sleep(ctx, listingInterval)
 		if err == nil {
 			_, err = m.Sync(ctx)
@@ -208,7 +213,8 @@ func (m *Mailbox) lockAndRefresh(ctx context.Context, fresh bool) error {
 
 	m.lock.Lock()
 	deleted := m.deleted
-	if fresh = fresh && m.syncsDone <= before; fresh { // otherwise a concurrent caller's read covers this call
+	fresh = fresh && m.syncsDone <= before
+	if fresh { // otherwise a concurrent caller's read covers this call
 		m.syncsStarted++
 	}
 	m.lock.Unlock()
@@ -364,14 +370,16 @@ func (m *Mailbox) StoreFlagsIfUnchanged(ctx context.Context, uids UIDSet, op Fla
 
 		var changed UIDSet
 		var err error
-		if changed, modified = m.View().affectedUIDs(uids, op, flags, unchangedSince); len(changed) > rangesMax {
+		changed, modified = m.View().affectedUIDs(uids, op, flags, unchangedSince)
+		if len(changed) > rangesMax {
 			return fmt.Errorf("%w: a conditional STORE can affect at most %d UID ranges", ErrLimit, rangesMax)
 		} else if len(changed) > 0 {
 			key := fmt.Sprintf("%s%014x", conditionalPrefix, m.View().lastConditional)
 			err = m.logChangeAt(ctx, key, logRecord{Changed: changed, Op: op, Flags: flags})
 		}
 
-		if m.env.Sometimes("mail conditional changes collided", errors.Is(err, errConflict)); err == nil {
+		m.env.Sometimes("mail conditional changes collided", errors.Is(err, errConflict))
+		if err == nil {
 			err = m.updateView(ctx)
 		}
 		v = m.View()

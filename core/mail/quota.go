@@ -32,7 +32,8 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 	defer func() {
 		a.lock.Lock()
 		defer a.lock.Unlock()
-		if a.usageStale = a.usageStale || err != nil; err == nil {
+		a.usageStale = a.usageStale || err != nil
+		if err == nil {
 			a.usage, a.usageExpiry = used, a.env.Now()+usageTTL
 		}
 	}()
@@ -52,7 +53,8 @@ func (a *Account) Usage(ctx context.Context) (used, quota int64, err error) {
 
 	row := usageRow{Next: map[MailboxID]UID{}}
 	for i, v := range views {
-		if row.Bytes += v.Bytes; boxes[i].ID == inboxID {
+		row.Bytes += v.Bytes
+		if boxes[i].ID == inboxID {
 			row.InboxNext = v.UIDNext
 		} else {
 			row.Next[boxes[i].ID] = v.UIDNext
@@ -148,7 +150,8 @@ func (u *user) checkQuota(ctx context.Context, more int64) error {
 func (u *user) addUsage(bytes int64) {
 	u.lock.Lock()
 	defer u.lock.Unlock()
-	if u.usage += bytes; u.account != nil {
+	u.usage += bytes
+	if u.account != nil {
 		u.account.usageStale = true
 	}
 }

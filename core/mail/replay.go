@@ -45,7 +45,8 @@ func (t logTail) applyTo(before *View) *View {
 	var ranges []UIDRange
 	for _, r := range t {
 		ranges = append(append(ranges, r.affectedRanges()...), r.record.Touched...)
-		if v.UIDNext = max(v.UIDNext, r.last+1); r.record.Forgotten {
+		v.UIDNext = max(v.UIDNext, r.last+1)
+		if r.record.Forgotten {
 			v.expungeHorizon = max(v.expungeHorizon, r.Stamp)
 		}
 		if strings.HasPrefix(r.key, conditionalPrefix) {

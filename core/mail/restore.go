@@ -37,7 +37,8 @@ func (s *Store) Restore(ctx context.Context, archive Archive, o RestoreOptions) 
 		}
 	}
 	for i := range users {
-		if r := &users[i]; lacksAccount[i] {
+		if lacksAccount[i] {
+			r := &users[i]
 			r.addProblem(s.newBucket(r.Bucket).restoreUser(ctx, archive, o.At, r))
 		}
 	}
@@ -92,7 +93,8 @@ func (b *bucketClient) restoreUser(ctx context.Context, archive Archive, limit t
 	}
 
 	p, err := decodeProfile(f.items[i].Values[0])
-	if f.items = slices.Delete(f.items, i, i+1); err != nil {
+	f.items = slices.Delete(f.items, i, i+1)
+	if err != nil {
 		return err
 	}
 
@@ -142,7 +144,8 @@ func (b *bucketClient) restoreMessages(ctx context.Context, archive Archive, blo
 	}
 
 	for _, err := range damage {
-		if r.addProblem(err); err == nil {
+		r.addProblem(err)
+		if err == nil {
 			r.Copied++
 		}
 	}
@@ -172,7 +175,8 @@ func (b *bucketClient) restoreMailboxItems(ctx context.Context, f *archiveFile, 
 	for part := range slices.Chunk(leftovers, requestConcurrency) {
 		request, cancel := b.env.WithTimeout(ctx, requestTimeout)
 		_, err := b.k2v.DeleteBatch(request, part)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return err
 		}
 	}
@@ -184,7 +188,8 @@ func (b *bucketClient) storeArchiveFile(ctx context.Context, f *archiveFile) err
 	for part := range slices.Chunk(f.items, 500) {
 		request, cancel := b.env.WithTimeout(ctx, 4*requestTimeout)
 		err := b.k2v.Replace(request, part)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return err
 		}
 	}

@@ -115,7 +115,8 @@ func (d *directory) restoreAddresses(ctx context.Context, saved savedDirectory, 
 	var p profile
 	err = d.retryTransfer(ctx, func() (err error) {
 		p, _, err = d.newBucket(r.Bucket).readStoredProfile(ctx)
-		if lacksAccount = errors.Is(err, ErrNoUser) || isNoSuchBucket(err); lacksAccount {
+		lacksAccount = errors.Is(err, ErrNoUser) || isNoSuchBucket(err)
+		if lacksAccount {
 			return nil
 		}
 		return err

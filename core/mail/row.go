@@ -117,12 +117,14 @@ func decodeRow(item client.Item) (*logRow, error) {
 	for _, value := range item.Values { // a retried write leaves concurrent values
 		if value != nil && r.Stamp == 0 && (r.First == 0 || r.isPending()) {
 			decoded, err := decodeUnencrypted[logRow](value, kindRow)
-			if r = &decoded; err != nil {
+			r = &decoded
+			if err != nil {
 				return nil, fmt.Errorf("row %s: %w", item.SortKey, err)
 			}
 		}
 	}
-	if r.key, r.token = item.SortKey, item.Token; r.isClaim() {
+	r.key, r.token = item.SortKey, item.Token
+	if r.isClaim() {
 		if _, err := fmt.Sscanf(r.key, claimPrefix+"%8x", &r.last); err != nil || r.First > r.last {
 			return nil, fmt.Errorf("row %s is %w", r.key, ErrDamaged)
 		}
@@ -155,7 +157,8 @@ func (u *user) writeRow(ctx context.Context, id MailboxID, r *logRow) (err error
 	}
 
 	value, err := codec.Seal(kindRow, 1, r)
-	if r.Sealed = nil; err != nil {
+	r.Sealed = nil
+	if err != nil {
 		return err
 	}
 

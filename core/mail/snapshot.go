@@ -90,7 +90,8 @@ func (b *bucketClient) copyMailboxes(ctx context.Context, f *archiveFile, partit
 		for first := 0; first < len(boxes); first += requestConcurrency {
 			part := boxes[first:min(first+requestConcurrency, len(boxes))]
 			ok, err := b.readMailboxRound(ctx, MailboxID(first+1), part)
-			if settled = settled && ok; err != nil {
+			settled = settled && ok
+			if err != nil {
 				return err
 			}
 		}

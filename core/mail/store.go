@@ -117,7 +117,8 @@ func (s *server) evictIdleUsers() (accounts []*Account) {
 // runInBackground runs f as a task owned by the Store, and logs its error.
 func (s *server) runInBackground(name string, f func(context.Context) error) {
 	s.tasks.Go("mail "+name, func(ctx context.Context) error {
-		if err := f(ctx); ctx.Err() == nil {
+		err := f(ctx)
+		if ctx.Err() == nil {
 			s.logFailure(name, err)
 		}
 		return nil

@@ -95,7 +95,8 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 		}
 	}
 
-	if m.consistent = !news.More && p.ID == m.pointer.ID; !m.consistent && news.Marker == listingMarker {
+	m.consistent = !news.More && p.ID == m.pointer.ID
+	if !m.consistent && news.Marker == listingMarker {
 		// A listing does not report deletions. Its own rows were read before the new pointer, so they may have
 		// been deleted too, and only the next listing counts.
 		m.rows, m.published, rows = map[string]*logRow{}, false, nil
@@ -113,7 +114,8 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 	for _, r := range rows {
 		old := m.rows[r.key]
 		m.published = m.published && (r.Stamp == 0 || old != nil && old.Stamp == r.Stamp)
-		if top = max(top, r.last); old == nil || r.Stamp != 0 || old.isPending() && !r.isPending() {
+		top = max(top, r.last)
+		if old == nil || r.Stamp != 0 || old.isPending() && !r.isPending() {
 			m.rows[r.key] = r
 		}
 	}
@@ -123,7 +125,8 @@ func (m *Mailbox) mergePollResult(ctx context.Context, news client.RangeChanges)
 
 // decryptRow decrypts a log row's record and notes when the row was read.
 func (m *Mailbox) decryptRow(ctx context.Context, r *logRow) (err error) {
-	if r.readAt = m.env.Now(); r.Stamp != 0 {
+	r.readAt = m.env.Now()
+	if r.Stamp != 0 {
 		err = m.owner.decryptValue(ctx, r.associatedData(m.id), r.Sealed, &r.record)
 	}
 	r.Sealed = nil
@@ -273,7 +276,8 @@ func (m *Mailbox) logChange(ctx context.Context, rec logRecord) error {
 // of an unconditional change.
 func (m *Mailbox) logChangeAt(ctx context.Context, key string, rec logRecord) error {
 	r := &logRow{key: key, record: rec}
-	if m.assignStamp(r, tailOf(m.base, m.rows).highestStamp(m.base)); key == "" {
+	m.assignStamp(r, tailOf(m.base, m.rows).highestStamp(m.base))
+	if key == "" {
 		r.key = fmt.Sprintf("%s%014x%s", changePrefix, r.Stamp, m.randomSuffix())
 	}
 	if err := m.writeRow(ctx, m.id, r); err != nil {

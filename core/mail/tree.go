@@ -232,7 +232,8 @@ func (a *Account) updateTree(ctx context.Context, change func(*mailboxTree) erro
 			return nil, err
 		}
 		t.Names = slices.DeleteFunc(t.Names, func(i MailboxInfo) bool { return i.ID == 0 && !i.Subscribed })
-		if value, err = a.sealTree(ctx, t); len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
+		value, err = a.sealTree(ctx, t)
+		if len(t.Names) > mailboxesMax || len(value) > treeSizeMax {
 			err = fmt.Errorf("%w: too many mailboxes, or their names are too long", ErrLimit)
 		} else if err == nil {
 			err = a.reserveMailboxIDs(ctx, t.LastID)
@@ -268,7 +269,8 @@ func (a *Account) CreateMailbox(ctx context.Context, name, use string) (info Mai
 
 // DeleteMailbox deletes a mailbox and its messages, but not its children. Errors: ErrNoMailbox, ErrInvalid.
 func (a *Account) DeleteMailbox(ctx context.Context, name string) error {
-	if name = normalizeName(name); name == Inbox {
+	name = normalizeName(name)
+	if name == Inbox {
 		return fmt.Errorf("%w: INBOX cannot be deleted", ErrInvalid)
 	}
 	return a.updateTree(ctx, func(t *mailboxTree) error {

@@ -57,7 +57,8 @@ func UnionRanges(ranges []UIDRange) (set UIDSet) {
 func (s UIDSet) String() string {
 	texts := make([]string, len(s))
 	for i, r := range s {
-		if texts[i] = strconv.FormatUint(uint64(r.First), 10); r.Last > r.First {
+		texts[i] = strconv.FormatUint(uint64(r.First), 10)
+		if r.Last > r.First {
 			texts[i] += ":" + strconv.FormatUint(uint64(r.Last), 10)
 		}
 	}

@@ -98,7 +98,8 @@ func (u *user) cacheProfile(value []byte) (*profile, error) {
 			return nil, err
 		}
 	}
-	if u.profile, u.profileExpiry = &p, u.env.Now()+cacheTTL; value == nil {
+	u.profile, u.profileExpiry = &p, u.env.Now()+cacheTTL
+	if value == nil {
 		u.profileExpiry = 0
 		return nil, errUserRemoved
 	}

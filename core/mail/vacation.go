@@ -102,7 +102,8 @@ func (r *Recipient) ClaimVacationReply(ctx context.Context, sender string, messa
 	key, due := "vacation/"+hex.EncodeToString(h.Sum(nil)), false
 	err = u.bucket.updateItem(ctx, receiptPartition, key, func(old []byte) ([]byte, error) {
 		last, err := decodeUnencrypted[int64](old, kindReceipt)
-		if due = err == nil && now-last >= int64(vacationInterval/time.Second); !due {
+		due = err == nil && now-last >= int64(vacationInterval/time.Second)
+		if !due {
 			return old, err
 		}
 		return codec.Seal(kindReceipt, 1, now)

@@ -79,7 +79,8 @@ func (r *CheckReport) AddFault(format string, args ...any) {
 		errors.Is(err, codec.ErrVersion) {
 		r.Unsupported++
 	}
-	if r.Faulty++; r.Faulty <= FaultsMax {
+	r.Faulty++
+	if r.Faulty <= FaultsMax {
 		r.Faults = append(r.Faults, err.Error())
 	}
 }

@@ -22,7 +22,8 @@ func (r *request) parseCondition(v k2v.Value) (condition *k2v.Condition, token s
 	case len(absent) == 1 && absent[0] != "*":
 		return nil, "", badRequest("If-None-Match: want *")
 	case len(match) == 1:
-		if token = strings.Trim(match[0], `"`); token == "" || token == "*" {
+		token = strings.Trim(match[0], `"`)
+		if token == "" || token == "*" {
 			return nil, "", badRequest("If-Match: want a causality token")
 		}
 	}

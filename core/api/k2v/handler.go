@@ -335,7 +335,8 @@ func (r *request) sendBody(status int, contentType string, body []byte) error {
 		return nil
 	}
 	n, err := r.w.Write(body)
-	if r.sent += n; err != nil {
+	r.sent += n
+	if err != nil {
 		return errAborted
 	}
 	return nil

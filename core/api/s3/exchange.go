@@ -150,7 +150,8 @@ func (exc *exchange) bucket() *bucket.Bucket {
 func (exc *exchange) recordRequest() {
 	entry := exc.w.AuditEntry()
 	if r := exc.stsResponse; r != nil {
-		if entry.Subject = r.Subject; r.Issued != "" {
+		entry.Subject = r.Subject
+		if r.Issued != "" {
 			entry.Key, entry.Verified = string(r.Key), true
 			entry.Session, entry.SessionName = string(r.Issued), r.SessionName
 		}

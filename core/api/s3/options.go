@@ -35,7 +35,8 @@ func (exc *exchange) readSSECKeys() (err error) {
 		return err
 	}
 	names := request.ObjectSSECHeaders
-	if exc.r.SSEC, err = exc.r.ParseSSECKey(names); exc.r.SSEC != nil {
+	exc.r.SSEC, err = exc.r.ParseSSECKey(names)
+	if exc.r.SSEC != nil {
 		exc.w.SetHeader(names.Algorithm, "AES256")
 		exc.w.SetHeader(names.KeyMD5, exc.r.Headers.Get(names.KeyMD5))
 	}
@@ -82,7 +83,8 @@ func (exc *exchange) applyWriteCondition() error {
 	// Comparing an ETag reveals it, so it requires the permission to read the object.
 	k := object.Condition{Absent: absent}
 	if !absent {
-		if k.ETag = request.UnquoteETag(match[0]); k.ETag == "" {
+		k.ETag = request.UnquoteETag(match[0])
+		if k.ETag == "" {
 			return s3err.InvalidArgument("If-Match", s3err.Sanitize(match[0]), "The value must be an ETag or *.")
 		}
 		if err := exc.a.Require("s3:GetObject"); err != nil {

@@ -33,7 +33,8 @@ func (exc *exchange) serveSTS() error {
 		}
 	}()
 	admit := func(who *identity.Caller, v auth.Verified) (err error) {
-		if exc.r.Signature = v; who != nil {
+		exc.r.Signature = v
+		if who != nil {
 			exc.r.Signer = identity.Signer{Key: who.Key, Session: who.Session}
 		}
 		if err = exc.applyClientRateLimit(who); err == nil && who == nil {
@@ -48,7 +49,8 @@ func (exc *exchange) serveSTS() error {
 
 	result, err := exc.h.sts.Handle(exc.r.Context, &sts.Request{Request: exc.r.SignedParts(), Form: form, ID: exc.r.ID,
 		Admit: admit, Describe: describe})
-	if exc.stsResponse = &result; result.Action != "" {
+	exc.stsResponse = &result
+	if result.Action != "" {
 		exc.r.OpName = result.Action
 	}
 

@@ -86,7 +86,8 @@ func New(c Config) *Handler { return &Handler{c} }
 func (h *Handler) namesBucket(host string) bool {
 	host, names := strings.TrimSuffix(strings.ToLower((&url.URL{Host: host}).Hostname()), "."), false
 	for _, domain := range h.Domains {
-		if domain = strings.ToLower(strings.Trim(domain, ".")); host == domain {
+		domain = strings.ToLower(strings.Trim(domain, "."))
+		if host == domain {
 			return false
 		}
 		names = names || strings.HasSuffix(host, "."+domain)

@@ -92,7 +92,8 @@ type page struct {
 func (r *ring) read(from position, f *Filter) (p page) {
 	r.lock.Lock()
 	defer r.lock.Unlock()
-	if r.lastRead = r.env.Now(); !r.recording.Swap(true) {
+	r.lastRead = r.env.Now()
+	if !r.recording.Swap(true) {
 		r.end = position{Recording: max(r.env.Wall().UnixNano(), r.end.Recording+1)}
 	}
 

@@ -160,7 +160,8 @@ func (h *Handler) isReservedHost(host string) bool {
 	host = normalizeHost(host)
 	matched := 0 // length of the longest website domain that contains the host
 	for _, domain := range h.Domains {
-		if domain = normalizeHost(domain); host == domain {
+		domain = normalizeHost(domain)
+		if host == domain {
 			return true
 		} else if strings.HasSuffix(host, "."+domain) {
 			matched = max(matched, len(domain))
@@ -189,7 +190,8 @@ func (p *pageRequest) resolveWebsite() pageError {
 
 	name := p.h.bucketNameForHost(p.http.Host)
 	ctx, byName := p.http.Context(), p.h.Buckets.ByNameLocal
-	if p.offline = p.h.Buckets.AdmitOfflineRead(ctx, name); p.offline != nil {
+	p.offline = p.h.Buckets.AdmitOfflineRead(ctx, name)
+	if p.offline != nil {
 		byName = p.offline.ByNameLocal
 		// Redirects and error pages, which do not come from S3, are marked too.
 		p.w.Header()["X-Granary-Offline"] = []string{strconv.Itoa(int(p.offline.Age() / time.Second))}
@@ -271,7 +273,8 @@ func (p *pageRequest) sendErrorPage(r pageError) {
 		a := &responseInterceptor{pageRequest: p, status: r.Status}
 		request := p.newS3Request(p.http.Method, p.site.Error)
 		request.Header = http.Header{} // fetch the whole document, without ranges or conditions
-		if p.callS3(a, request); a.succeeded() {
+		p.callS3(a, request)
+		if a.succeeded() {
 			return
 		}
 	}

@@ -31,7 +31,8 @@ func (p *pageRequest) serveObject(key string) pageError {
 		if original := p.headObject(key, true); original.succeeded() && original.redirectLocation() == "" {
 			a := &responseInterceptor{pageRequest: p, vary: true, coding: contentCodings[coding].name,
 				original: original.header}
-			if p.fetchObject(a, key+contentCodings[coding].extension); a.succeeded() {
+			p.fetchObject(a, key+contentCodings[coding].extension)
+			if a.succeeded() {
 				return pageError{}
 			}
 		}
@@ -80,7 +81,8 @@ func (p *pageRequest) choosePrecompressedVariant(key string) (coding int, vary b
 			if string(e.Key) != key+c.extension {
 				continue
 			}
-			if vary = true; wanted[c.name] > best {
+			vary = true
+			if wanted[c.name] > best {
 				coding, best = i, wanted[c.name]
 			}
 		}

@@ -332,7 +332,8 @@ func (c *Cluster) mergeDocument(ctx context.Context, from rt.NodeID, theirs docu
 
 	claimedStable := theirs.Stable // filterGossip removes it
 	c.resendConsentRequests(from, doc, theirs)
-	if theirs = c.filterGossip(from, doc, theirs); theirs.NewerThan(doc.Layouts) {
+	theirs = c.filterGossip(from, doc, theirs)
+	if theirs.NewerThan(doc.Layouts) {
 		c.recomputeAndCompareLayout(theirs.Layout, doc.Layout)
 	}
 	merged := doc.withoutUnsignedFences(theirs).Join(theirs)

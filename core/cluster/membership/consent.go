@@ -198,7 +198,8 @@ func (c *Cluster) grantRemovalRequest(r removalRequest) bool {
 		storing, total := 0, len(voters)
 		for _, k := range known {
 			if k.Stores {
-				if storing++; !slices.Contains(voters, k.Node) {
+				storing++
+				if !slices.Contains(voters, k.Node) {
 					total++ // count former voters too
 				}
 			}

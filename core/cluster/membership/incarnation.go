@@ -81,7 +81,8 @@ func MarkUnverified(w kv.Writer, self rt.NodeID) (trusted bool, err error) {
 	if err != nil {
 		return trusted, fmt.Errorf("cluster document: %w", err)
 	}
-	if g.Unverified = len(doc.rollbackWitnesses(self)) > 0 && doc.witnessesNeeded(self) > 0; g.Unverified {
+	g.Unverified = len(doc.rollbackWitnesses(self)) > 0 && doc.witnessesNeeded(self) > 0
+	if g.Unverified {
 		g.Put(w)
 	}
 	return trusted, nil

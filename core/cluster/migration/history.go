@@ -43,7 +43,8 @@ func joinHistory(a, b History) History {
 	}
 	var newest History
 	for number, made := range all.All() {
-		if excess--; excess < 0 {
+		excess--
+		if excess < 0 {
 			newest = newest.JoinKey(number, made)
 		}
 	}
@@ -111,7 +112,8 @@ func (l Layouts) RolesAt(number uint64) ([]layout.Role, layout.Params, error) {
 			return slices.SortedFunc(maps.Values(roles), byNode), made.Value.Params, nil
 		}
 		for _, c := range made.Value.Changes {
-			if delete(roles, c.Node); c.From != nil {
+			delete(roles, c.Node)
+			if c.From != nil {
 				roles[c.Node] = *c.From
 			}
 		}

@@ -85,7 +85,8 @@ func (s *RoutingState) FenceableStep(self rt.NodeID, reachable, waitsFor func(rt
 		}
 	}
 
-	if step = first - 1; s.Node(self).isReadFenced(s.NewestNumber(), step) {
+	step = first - 1
+	if s.Node(self).isReadFenced(s.NewestNumber(), step) {
 		return 0
 	}
 	return step

@@ -24,7 +24,8 @@ func (s *RoutingState) replicaSets(v *layout.Version, prev replicaSets) replicaS
 	p := replicaSets{v, lost, make([]layout.QuorumSet, v.Params.Partitions)}
 	for i := range p.sets {
 		first, _ := layout.Partition(i).Range(len(p.sets))
-		if p.sets[i] = v.QuorumSet(first); lost > 0 {
+		p.sets[i] = v.QuorumSet(first)
+		if lost > 0 {
 			p.sets[i] = p.sets[i].WithoutLostNodes(s.isLostFunc())
 		}
 	}

@@ -56,7 +56,8 @@ func (s SyncTarget) HasEnoughSources(copied func(rt.NodeID) bool) bool {
 		if id == s.self {
 			continue
 		}
-		if others++; copied(id) {
+		others++
+		if copied(id) {
 			from++
 		}
 	}

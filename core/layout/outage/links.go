@@ -18,7 +18,8 @@ type IndirectLink struct {
 // WithLinks returns c with the given indirect links; all other pairs of reachable nodes count as directly
 // connected. zone returns the zone of a node, and is needed because a gateway can be a relay.
 func (c ClusterQuorums) WithLinks(links []IndirectLink, zone func(rt.NodeID) layout.ZoneName) ClusterQuorums {
-	if c.Links = links; len(links) == 0 {
+	c.Links = links
+	if len(links) == 0 {
 		return c
 	}
 	zones := map[rt.NodeID]layout.ZoneName{}

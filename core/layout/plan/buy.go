@@ -87,7 +87,8 @@ func CheapestExpansion(in ExpansionRequest) (*ExpansionPlan, error) {
 
 	order := &ExpansionPlan{Target: in.Target, Before: optimalUsable(in.Roles, in.Params), Items: []NodeExpansion{},
 		Roles: s.ExpansionRequest.Roles}
-	if order.Usable = order.Before; order.Before >= in.Target {
+	order.Usable = order.Before
+	if order.Before >= in.Target {
 		return order, nil
 	}
 
@@ -106,7 +107,8 @@ func CheapestExpansion(in ExpansionRequest) (*ExpansionPlan, error) {
 	}
 
 	order.Bound = bound
-	if s.fillExpansionPlan(order, slots); order.Usable < in.Target {
+	s.fillExpansionPlan(order, slots)
+	if order.Usable < in.Target {
 		return nil, fmt.Errorf("plan: %s usable: %w in units of %s; give a smaller unit",
 			formatBytes(in.Target), ErrUnreachable, formatBytes(s.Unit))
 	}

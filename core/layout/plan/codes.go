@@ -90,7 +90,8 @@ func (rb *reportBuilder) fillCodes() {
 func (rb *reportBuilder) zonesByUplink() []zoneResources {
 	byName := map[layout.ZoneName]zoneResources{}
 	for _, r := range rb.in.Roles {
-		if z := byName[r.Zone]; r.IsStorageNode() {
+		if r.IsStorageNode() {
+			z := byName[r.Zone]
 			uplink := cmp.Or(rb.in.ZoneBandwidth[r.Zone], max(z.uplink, rb.in.bandwidthOf(r.Node)))
 			byName[r.Zone] = zoneResources{max(z.largestNode, r.Capacity), uplink}
 		}

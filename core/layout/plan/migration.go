@@ -68,7 +68,8 @@ func (rb *reportBuilder) listMoves() []replicaCopy {
 // other fragments.
 func (rb *reportBuilder) withFragmentSources(mv replicaCopy, p layout.Partition) replicaCopy {
 	prev := rb.in.Previous
-	if mv.needed = max(1, prev.Params.Data); mv.needed == 1 || prev.Params.Data != rb.Next.Params.Data {
+	mv.needed = max(1, prev.Params.Data)
+	if mv.needed == 1 || prev.Params.Data != rb.Next.Params.Data {
 		return mv
 	}
 	first, _ := p.Range(rb.Next.Params.Partitions)

@@ -133,7 +133,8 @@ func (c *shapeChecker) checkPairs(s *shape, at, n, depth int) int {
 
 // findField reads a key of a struct, and returns the shape and the offset of its value.
 func (c *shapeChecker) findField(s *shape, at, depth int) (field *shape, next int) {
-	if next = c.checkItem(anyShape, at, depth); next < 0 {
+	next = c.checkItem(anyShape, at, depth)
+	if next < 0 {
 		return nil, next
 	}
 	major, key, size := parseItemHead(c.data[at:])

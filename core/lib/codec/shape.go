@@ -88,7 +88,8 @@ func (set shapeSet) build(t reflect.Type) *shape {
 
 	// The fields of a type with its own decoder say nothing about its encoding.
 	value := reflect.New(t)
-	if _, s.custom = value.Interface().(cbor.Unmarshaler); s.custom {
+	_, s.custom = value.Interface().(cbor.Unmarshaler)
+	if s.custom {
 		if w, ok := value.Interface().(Wrapper); ok {
 			s.elem = set.build(reflect.TypeOf(w.EncodedAs()))
 		}
@@ -105,7 +106,8 @@ func (set shapeSet) build(t reflect.Type) *shape {
 	case kind == reflect.String:
 		s.majors = 1 << majorText
 	case kind == reflect.Slice || kind == reflect.Array:
-		if s.majors, s.elem = 1<<majorArray, set.build(t.Elem()); t.Elem().Kind() == reflect.Uint8 {
+		s.majors, s.elem = 1<<majorArray, set.build(t.Elem())
+		if t.Elem().Kind() == reflect.Uint8 {
 			s.majors = 1 << majorBytes
 		}
 		if kind == reflect.Array {

@@ -169,7 +169,8 @@ func (d DVVS) DistinctValues() (values []DVVSValue) {
 	ids, contents := map[WriteID]bool{}, map[string]bool{}
 	for _, v := range d.AllValues {
 		content := string(v.Bytes)
-		if content += "v"; v.Deleted {
+		content += "v"
+		if v.Deleted {
 			content = "d"
 		}
 		if !ids[v.ID] && !contents[content] {

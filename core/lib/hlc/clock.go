@@ -212,7 +212,8 @@ func (c *Clock) Reached() Stamp {
 func (c *Clock) advanceReached(now time.Duration) Stamp {
 	wall := At(c.calendar.accepted.Add(now))
 	if elapsed := now - c.reachedAt; elapsed >= time.Second {
-		if c.reachedAt = now; c.reached > wall.Add(FarAhead) {
+		c.reachedAt = now
+		if c.reached > wall.Add(FarAhead) {
 			c.reached = c.reached.Add(min(elapsed, CeilingStep) / 2)
 		}
 	}

@@ -60,7 +60,8 @@ func earlier(a, b time.Time) time.Time {
 
 // observeWall records a reading of the local wall clock, and accepts it if it needs no outside evidence.
 func (c *calendar) observeWall(origin time.Time) {
-	if c.shown = origin; !c.Corrected.IsZero() {
+	c.shown = origin
+	if !c.Corrected.IsZero() {
 		c.shown = c.Corrected
 	}
 	if !c.guarded || isWithin(SkewMax, c.shown, c.accepted) || c.hasQuorum() && !c.hasLeaped() {
@@ -83,7 +84,8 @@ func (c *calendar) acceptShown() {
 
 // confirmUpTo advances the confirmed date, but not beyond the accepted date.
 func (c *calendar) confirmUpTo(origin time.Time) {
-	if origin = earlier(origin, c.accepted); origin.After(c.confirmed) {
+	origin = earlier(origin, c.accepted)
+	if origin.After(c.confirmed) {
 		c.confirmed = origin
 	}
 }
@@ -165,7 +167,8 @@ func (c *Clock) ObserveClient(signed time.Time) {
 	if k.confirmed.Sub(k.shown) > LeapMax {
 		return
 	}
-	if k.acceptShown(); client.Sub(k.confirmed) <= UnconfirmedMax {
+	k.acceptShown()
+	if client.Sub(k.confirmed) <= UnconfirmedMax {
 		k.confirmUpTo(client)
 	}
 }

@@ -153,7 +153,8 @@ func (j *Job) AddDone(units int64) {
 // hold j.lock.
 func (j *Job) addDoneLocked(units int64) {
 	j.done += units
-	if j.total = max(j.total, j.done); j.done == j.total {
+	j.total = max(j.total, j.done)
+	if j.done == j.total {
 		j.passEnd = j.env.Now()
 	}
 	j.publishMetrics()

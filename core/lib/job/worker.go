@@ -28,12 +28,14 @@ func (j *Job) Start(g *rt.Group, step func(context.Context) (idle time.Duration,
 			if ctx.Err() != nil {
 				break
 			}
-			if j.SetError(err); err != nil && idle == 0 {
+			j.SetError(err)
+			if err != nil && idle == 0 {
 				_ = j.env.Sleep(ctx, backoff)
 				backoff = errorBackoff.Next(backoff)
 				continue
 			}
-			if backoff = errorBackoff.Min; idle == Idle {
+			backoff = errorBackoff.Min
+			if idle == Idle {
 				_ = j.wakeup.Park(ctx)
 			} else if idle > 0 {
 				_ = j.wakeup.ParkFor(ctx, idle)

@@ -40,10 +40,12 @@ func (l *Limiter) Reserve(name string, n int, maxWait time.Duration) (wait time.
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	full := max(l.fullAt[name], now) + time.Duration(int64(n)*int64(time.Second)/l.rate)
-	if wait = max(0, full-now-l.burst); wait > maxWait {
+	wait = max(0, full-now-l.burst)
+	if wait > maxWait {
 		return wait, false
 	}
-	if l.fullAt[name] = full; len(l.fullAt) >= l.sweepThreshold {
+	l.fullAt[name] = full
+	if len(l.fullAt) >= l.sweepThreshold {
 		maps.DeleteFunc(l.fullAt, func(_ string, full time.Duration) bool { return full <= now })
 		l.sweepThreshold = max(sweepThresholdMin, 2*len(l.fullAt))
 	}

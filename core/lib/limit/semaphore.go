@@ -154,14 +154,16 @@ func (s *Semaphore) acquireLocked(c Client, n int64) {
 }
 
 func (s *Semaphore) releaseLocked(c Client, n int64) {
-	if s.free += n; s.free > s.size {
+	s.free += n
+	if s.free > s.size {
 		rt.Break("semaphore released above its size: %d of %d", s.free, s.size)
 	}
 	for _, name := range [...]string{c.Address, c.Credential} {
 		if name == "" {
 			continue
 		}
-		if s.held[name] -= n; s.held[name] == 0 {
+		s.held[name] -= n
+		if s.held[name] == 0 {
 			delete(s.held, name)
 		}
 	}

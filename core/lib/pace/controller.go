@@ -215,7 +215,8 @@ func (c *Controller) steer(s Sample, elapsed time.Duration) {
 	}
 
 	// A queue that stays almost empty gives no hint of the spare capacity, so the increase accelerates.
-	if c.emptyFor = extendIf(s.Limited && settled && s.Delay < target/4, c.emptyFor, elapsed); c.emptyFor > response/2 {
+	c.emptyFor = extendIf(s.Limited && settled && s.Delay < target/4, c.emptyFor, elapsed)
+	if c.emptyFor > response/2 {
 		c.steady += scale(scale(c.steady, min(c.emptyFor, 2*response), 4*response), elapsed, response)
 	}
 

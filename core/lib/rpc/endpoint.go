@@ -254,7 +254,8 @@ func (ep *Endpoint) acceptedConnToEvict(p *peer, class Class) *conn {
 	n := 0
 	for _, c := range ep.conns {
 		if c.peer == p && c.class == class && !c.dialled {
-			if n++; oldest == nil {
+			n++
+			if oldest == nil {
 				oldest = c
 			}
 		}

@@ -51,7 +51,8 @@ type parallelCall struct {
 // sendRequests sends every request, using msg to encode each.
 func (c *parallelCall) sendRequests(ctx context.Context, to rt.NodeID, msg func(i int) ([]byte, error)) error {
 	var lanes []*conn
-	if c.peer, lanes = c.ep.parallelConnsByLoad(to); len(lanes) == 0 {
+	c.peer, lanes = c.ep.parallelConnsByLoad(to)
+	if len(lanes) == 0 {
 		return c.abortWithError(errNoParallel)
 	}
 

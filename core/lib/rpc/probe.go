@@ -67,7 +67,8 @@ func encodeWordsFrame(kind frameKind, words ...int64) []byte {
 // parseWords decodes a probe or a report, whose length has been validated.
 func parseWords(b []byte) (words [reportSize / 8]int64, err error) {
 	for i := range len(b) / 8 {
-		if words[i] = int64(binary.BigEndian.Uint64(b[8*i:])); words[i] < 0 {
+		words[i] = int64(binary.BigEndian.Uint64(b[8*i:]))
+		if words[i] < 0 {
 			return words, fmt.Errorf("%w: negative number in a probe or report", errFrame)
 		}
 	}
@@ -290,7 +291,8 @@ func (ep *Endpoint) addReferences(active, idle []*conn) []*conn {
 		if i >= len(active) {
 			active = append(active, c)
 		}
-		if first = zone; i > 0 {
+		first = zone
+		if i > 0 {
 			break
 		}
 	}

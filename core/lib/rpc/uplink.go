@@ -216,7 +216,8 @@ func (ep *Endpoint) maintainUplink(conns []*conn) {
 		if c.class != Meta {
 			continue
 		}
-		if ep.classifyLink(c.peer); c.peer.isPaced() {
+		ep.classifyLink(c.peer)
+		if c.peer.isPaced() {
 			status, name := ep.Link(c.peer.id), c.peer.id.Short()
 			ep.env.Gauge("rpc_link_rate_bytes_per_second", float64(status.Rate), "peer", name)
 			ep.env.Gauge("rpc_link_queue_delay_seconds", status.QueueDelay.Seconds(), "peer", name)

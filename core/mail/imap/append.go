@@ -21,7 +21,8 @@ func (p *parser) readAppendMessage() (m mail.MessageToAppend) {
 
 	wrapped := p.expectSpace().accept("UTF8 (") // RFC 6855
 	binary := p.accept("~")
-	if m.Bytes = p.readLiteral(); wrapped {
+	m.Bytes = p.readLiteral()
+	if wrapped {
 		p.expect(")")
 	}
 
@@ -56,7 +57,8 @@ func parseAppend(p *parser) commandFunc {
 	name := p.expectSpace().readMailboxName()
 	list := []mail.MessageToAppend{p.readAppendMessage()}
 	for len(p.rest) > 1 {
-		if list = append(list, p.readAppendMessage()); len(list) > appendMax {
+		list = append(list, p.readAppendMessage())
+		if len(list) > appendMax {
 			p.fail(statusNo("LIMIT", fmt.Sprintf("APPEND accepts at most %d messages.", appendMax)))
 		}
 	}
@@ -155,7 +157,8 @@ func parseCopy(move bool) func(*parser) commandFunc {
 			if err != nil {
 				return withTryCreate(err)
 			}
-			if code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, uidSetOf(to)); move {
+			code := fmt.Sprintf("COPYUID %d %v %v", info.UIDValidity, from, uidSetOf(to))
+			if move {
 				s.out.writeLine("* OK [%s] Moved.", code) // must precede the EXPUNGE responses
 			} else {
 				s.command.code = code

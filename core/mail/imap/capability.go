@@ -89,7 +89,8 @@ func (s *session) enableExtensions(set extensionSet) {
 func parseID(p *parser) commandFunc {
 	if !p.expectSpace().accept("NIL") {
 		p.readList(func() {
-			if p.readString(); !p.expectSpace().accept("NIL") {
+			p.readString()
+			if !p.expectSpace().accept("NIL") {
 				p.readString()
 			}
 		})

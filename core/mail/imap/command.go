@@ -133,7 +133,8 @@ func parseCommand(r *rawCommand, in stateSet, enabled extensionSet) *command {
 	case c.states&in != 0 && r.rejection != nil:
 		p.fail(r.rejection)
 	case c.states&in != 0:
-		if c.run = c.parse(p); strings.TrimLeft(string(p.rest), " ") != "" {
+		c.run = c.parse(p)
+		if strings.TrimLeft(string(p.rest), " ") != "" {
 			p.failExpected("the end of the command")
 		}
 	case in == notAuthenticated:

@@ -179,7 +179,8 @@ func (f *fetchCommand) sendMessage(s *session, c *messageContent) error {
 
 	for _, it := range f.items {
 		if marked && needsSummary(it) {
-			if marked = false; !f.hasItem("FLAGS") {
+			marked = false
+			if !f.hasItem("FLAGS") {
 				r.writeFlags(m)
 			}
 			if s.enabled.hasAny(condStore) && !f.hasItem("MODSEQ") {

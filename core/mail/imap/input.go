@@ -79,7 +79,8 @@ func readRequest(in *bufio.Reader, limit int, admit admitLiteralFunc) (*rawComma
 			return r, err
 		}
 
-		if total += n + literalOverhead; r.rejection == nil {
+		total += n + literalOverhead
+		if r.rejection == nil {
 			err := admit(r, n, total, wait)
 			if refusal, ok := errors.AsType[*statusResponse](err); ok && refusal.kind == "NO" {
 				r.rejection = refusal
@@ -108,7 +109,8 @@ func readRequest(in *bufio.Reader, limit int, admit admitLiteralFunc) (*rawComma
 func readLine(in *bufio.Reader, limit int) (line []byte, err error) {
 	for {
 		piece, err := in.ReadSlice('\n')
-		if line = append(line, piece...); len(line) > limit {
+		line = append(line, piece...)
+		if len(line) > limit {
 			return line, errTooLong
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {

@@ -65,7 +65,8 @@ func (p *parser) readFetchItems() (items []fetchItem) {
 				items = append(items, it)
 			}
 		}
-		if count++; count > itemsMax {
+		count++
+		if count > itemsMax {
 			p.fail(statusNo("LIMIT", fmt.Sprintf("FETCH accepts at most %d items.", itemsMax)))
 		}
 	}
@@ -151,7 +152,8 @@ func (p *parser) readSectionItem(name string) fetchItem {
 	if c.form != formBinarySize && p.accept("<") {
 		c.offset = int64(p.readNumber(63))
 		p.expect(".")
-		if c.n = int64(p.readNumber(63)); c.n == 0 {
+		c.n = int64(p.readNumber(63))
+		if c.n == 0 {
 			p.fail(statusBad("Expected a length greater than 0."))
 		}
 		p.expect(">")
@@ -171,7 +173,8 @@ func (p *parser) readSpecifier(c *messageSection) string {
 	case word == "MIME" && len(c.path) > 0:
 		c.specifier = mime.SectionMIME
 	case word == "HEADER.FIELDS" || word == "HEADER.FIELDS.NOT":
-		if c.form = formFields; word != "HEADER.FIELDS" {
+		c.form = formFields
+		if word != "HEADER.FIELDS" {
 			c.form = formFieldsNot
 		}
 		var names []string

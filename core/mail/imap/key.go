@@ -67,7 +67,8 @@ type searchKeyParser struct {
 // readSearchString parses a search string and returns it in case-folded form.
 func (p *searchKeyParser) readSearchString() string {
 	text, _ := mime.DecodeCharset(p.expectSpace().readAstring(), p.charset) // parseSearch rejects an unknown charset
-	if text = mime.FoldForSearch(text); len(text) > mime.NeedleMax {
+	text = mime.FoldForSearch(text)
+	if len(text) > mime.NeedleMax {
 		p.fail(statusNo("LIMIT", fmt.Sprintf("A search string can be at most %d bytes long.", mime.NeedleMax)))
 	}
 	return text
@@ -90,7 +91,8 @@ func (p *searchKeyParser) readSearchKeys() searchKey {
 
 func (p *searchKeyParser) readSearchKey() searchKey {
 	// Keys nest, so this limit also bounds the depth of the recursion.
-	if p.count++; p.count > keysMax {
+	p.count++
+	if p.count > keysMax {
 		p.fail(statusNo("LIMIT", fmt.Sprintf("SEARCH accepts at most %d keys.", keysMax)))
 	}
 

@@ -77,7 +77,8 @@ func (p *parser) readPatterns() (patterns []string) {
 		} else {
 			text = p.readWhile("a pattern", func(c byte) bool { return isAstringChar(c) || c == '*' || c == '%' })
 		}
-		if size += len(reference) + len(text) + 1; size > patternsMax {
+		size += len(reference) + len(text) + 1
+		if size > patternsMax {
 			p.fail(statusNo("LIMIT", "The patterns are too long."))
 		} else if text != "" {
 			patterns = append(patterns, normalizeInbox(reference+text))
@@ -115,7 +116,8 @@ func matchPattern(pattern, name string) bool {
 		for i := len(name); i > 0; i-- {
 			fits[i] = fits[i-1] && name[i-1] == c
 		}
-		if fits[0] = false; !slices.Contains(fits, true) {
+		fits[0] = false
+		if !slices.Contains(fits, true) {
 			return false
 		}
 	}

@@ -26,7 +26,8 @@ func (s *session) startTLS() error {
 // readCredentials parses the rest of a command that contains a password. A syntax error describes the
 // expected form and never quotes the input.
 func (p *parser) readCredentials(form string, read func()) {
-	if read(); p.err != nil || len(p.rest) > 0 {
+	read()
+	if p.err != nil || len(p.rest) > 0 {
 		p.err = statusBad("Expected %s.", form)
 	}
 }
@@ -48,7 +49,8 @@ func parseLogin(p *parser) commandFunc {
 func parseAuthenticate(p *parser) commandFunc {
 	var mechanism, response string
 	p.readCredentials("a mechanism and an optional base64 initial response", func() {
-		if mechanism = p.expectSpace().readWord(); p.accept(" ") {
+		mechanism = p.expectSpace().readWord()
+		if p.accept(" ") {
 			response = p.readAstring()
 		}
 	})
@@ -105,7 +107,8 @@ func (s *session) logIn(address, password string) error {
 	case err != nil: // hide the cause from an unauthenticated client; Options.Login logs it
 		return statusNo("UNAVAILABLE", "Login is temporarily unavailable. Try again later.")
 	}
-	if s.userState = s.addSession(account.Address()); s.userState == nil {
+	s.userState = s.addSession(account.Address())
+	if s.userState == nil {
 		account.Close()
 		return statusBye("LIMIT", "Too many connections for this user. Close one and try again.")
 	}

@@ -26,7 +26,8 @@ func encodeUTF7(name string) string {
 		if len(units) > 0 {
 			out, units = append(utf7Base64.AppendEncode(append(out, '&'), units), '-'), units[:0]
 		}
-		if out = append(out, byte(r)); r == '&' {
+		out = append(out, byte(r))
+		if r == '&' {
 			out = append(out, '-')
 		}
 	}
@@ -40,7 +41,8 @@ func decodeUTF7(text string) (string, bool) {
 	for rest := text; rest != ""; {
 		plain, run, found := strings.Cut(rest, "&")
 		name.WriteString(plain)
-		if run, rest, _ = strings.Cut(run, "-"); found && run == "" {
+		run, rest, _ = strings.Cut(run, "-")
+		if found && run == "" {
 			name.WriteByte('&')
 		}
 		raw, err := utf7Base64.DecodeString(run)

@@ -41,7 +41,8 @@ func writeData[T string | []byte](o *responseWriter, p T) {
 			o.buffer = rt.Reuse[outputBuffer](o.pool)
 		}
 		n := copy(o.buffer.bytes[o.buffer.n:], p)
-		if p, o.buffer.n = p[n:], o.buffer.n+n; o.buffer.n == bufferSize {
+		p, o.buffer.n = p[n:], o.buffer.n+n
+		if o.buffer.n == bufferSize {
 			o.err = o.flush()
 		}
 	}

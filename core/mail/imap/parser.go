@@ -131,7 +131,8 @@ func (p *parser) readLiteral() []byte {
 	p.expect("{")
 	p.readNumber(63)
 	p.accept("+")
-	if p.expect("}\n"); p.err != nil {
+	p.expect("}\n")
+	if p.err != nil {
 		return nil
 	}
 	literal := p.literals[0]
@@ -146,7 +147,8 @@ func (p *parser) readString() string {
 		text = p.readLiteral()
 	} else {
 		for p.expect(`"`); p.err == nil && !p.accept(`"`); {
-			if p.accept(`\`); len(p.rest) == 0 || p.hasPrefix("\n") || p.hasPrefix("\r") {
+			p.accept(`\`)
+			if len(p.rest) == 0 || p.hasPrefix("\n") || p.hasPrefix("\r") {
 				p.failExpected("the end of a string")
 				break
 			}
@@ -169,7 +171,8 @@ func (p *parser) readAstring() string {
 
 // readList parses a parenthesized list, calling item to parse each element.
 func (p *parser) readList(item func()) {
-	if p.expect("("); p.err != nil || p.accept(")") {
+	p.expect("(")
+	if p.err != nil || p.accept(")") {
 		return
 	}
 	for item(); p.accept(" "); {
@@ -204,7 +207,8 @@ func (p *parser) readFlags() mail.Flags {
 		if p.accept(`\`) {
 			name = `\`
 		}
-		if name += p.readWhile("a flag", isAtomChar); name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
+		name += p.readWhile("a flag", isAtomChar)
+		if name[:min(1, len(name))] == `\` && !systemFlags.Has(name) {
 			p.failUnknown("flag", name)
 		}
 		names = append(names, name)

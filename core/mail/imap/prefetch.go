@@ -44,7 +44,8 @@ func (s *session) loadSummaries(indexes []int) ([]messageContent, error) {
 	}
 	list := make([]messageContent, len(indexes))
 	for k, i := range indexes {
-		if list[k] = (messageContent{index: i, blob: blobs[k], summary: summaries[k]}); summaries[k] == nil {
+		list[k] = (messageContent{index: i, blob: blobs[k], summary: summaries[k]})
+		if summaries[k] == nil {
 			list[k].err = errExpunged
 		}
 	}
@@ -81,7 +82,8 @@ func (f *fetchCommand) prefetchContent(s *session, list []messageContent) (n int
 		if c.err != nil || c.bytes != nil {
 			continue
 		}
-		if c.prefetched = f.coveringRange(c.summary); 0 < c.prefetched.n && c.prefetched.n <= prefetchMessageMax {
+		c.prefetched = f.coveringRange(c.summary)
+		if 0 < c.prefetched.n && c.prefetched.n <= prefetchMessageMax {
 			reads, bytes = append(reads, c), bytes+c.prefetched.n
 		}
 	}
@@ -143,7 +145,8 @@ func (s *session) peekPipelinedFetches() (indexes []int) {
 		uid := p.accept(" UID")
 		p.expect(" FETCH ")
 		set := p.readSequenceSet(uid)
-		if p.expectSpace(); p.err != nil || !set.isSingle() || len(indexes) == summaryBatchSize-1 {
+		p.expectSpace()
+		if p.err != nil || !set.isSingle() || len(indexes) == summaryBatchSize-1 {
 			break
 		}
 		resolved, _ := s.box.resolveSet(set) // the error is reported when the command runs

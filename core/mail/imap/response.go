@@ -133,7 +133,8 @@ func (r *fetchResponse) writeSection(it fetchItem, c *messageContent) (err error
 func writeLiteralData(out *responseWriter, data []byte) {
 	for {
 		before, after, found := bytes.Cut(data, []byte{0})
-		if writeData(out, before); !found {
+		writeData(out, before)
+		if !found {
 			return
 		}
 		writeData(out, "\x80")

@@ -112,7 +112,8 @@ func (c *searchCommand) highestModSeq(s *session, indexes []int) (highest uint64
 func (c *searchCommand) sendSearchResult(s *session, found []int) error {
 	returned := c.returnedIndexes(found)
 	c.saveResult(s, returned)
-	if highest := c.highestModSeq(s, returned); !c.extended {
+	highest := c.highestModSeq(s, returned)
+	if !c.extended {
 		sendMessageNumbers(s, "SEARCH", found, highest)
 	} else if c.wantsResponse() {
 		c.sendESearch(s, found, highest)
@@ -192,7 +193,8 @@ func (c *searchCommand) matchWithIndex(s *session, indexes []int, enough int64) 
 		if err != nil {
 			return nil, err
 		}
-		if found = append(found, more...); int64(len(found)) >= enough {
+		found = append(found, more...)
+		if int64(len(found)) >= enough {
 			break
 		}
 	}
@@ -228,7 +230,8 @@ func (c *searchCommand) matchByContent(s *session, indexes []int, index *mail.Se
 		if index != nil {
 			candidate.filter = index.Filter(candidate.message())
 		}
-		if verdicts[k] = c.key(candidate); verdicts[k] == undecided {
+		verdicts[k] = c.key(candidate)
+		if verdicts[k] == undecided {
 			pending = append(pending, k)
 		}
 	}
@@ -268,7 +271,8 @@ func (c *searchCommand) matchFullText(ctx context.Context, s *session, m *messag
 	}
 
 	err := s.searchMemory.Acquire(ctx, memory)
-	if s.userState.searchMutex.Unlock(); err != nil {
+	s.userState.searchMutex.Unlock()
+	if err != nil {
 		return noMatch, err
 	}
 	defer s.searchMemory.Release(memory)
@@ -309,7 +313,8 @@ func sendMessageNumbers(s *session, name string, found []int, modSeq uint64) {
 
 func (c *searchCommand) sendESearch(s *session, found []int, modSeq uint64) {
 	out, uid, nonEmpty := &s.out, s.command.uid, len(found) > 0
-	if out.writeText("* ESEARCH (TAG ", formatString(s.command.tag, false), ")"); uid {
+	out.writeText("* ESEARCH (TAG ", formatString(s.command.tag, false), ")")
+	if uid {
 		out.writeText(" UID")
 	}
 	if c.min && nonEmpty {

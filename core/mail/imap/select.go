@@ -22,7 +22,8 @@ func parseSelect(readOnly bool) func(*parser) commandFunc {
 		var enable extensionSet
 		var since qresyncParams
 		p.readOptionsIfAny(func(option string) bool {
-			if enable = condStore; option == "QRESYNC" {
+			enable = condStore
+			if option == "QRESYNC" {
 				since = p.expectSpace().readQResyncParams()
 			}
 			return option == "QRESYNC" || option == "CONDSTORE"
@@ -103,7 +104,8 @@ func (s *session) selectMailbox(name string, readOnly bool, since qresyncParams)
 		}
 	}
 
-	if s.command.code = "READ-WRITE"; readOnly {
+	s.command.code = "READ-WRITE"
+	if readOnly {
 		s.command.code = "READ-ONLY"
 	}
 	return nil

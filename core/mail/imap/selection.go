@@ -56,7 +56,8 @@ func (m *selectedMailbox) resolveSet(s sequenceSet) (indexes []int, err error) {
 		if s.uid || s.saved {
 			var found bool
 			from, _ = m.messages.Find(r.First)
-			if to, found = m.messages.Find(r.Last); found {
+			to, found = m.messages.Find(r.Last)
+			if found {
 				to++
 			}
 		} else if r.First == 0 || r.Last > m.starValue(false) {

@@ -113,7 +113,8 @@ func (s *Server) addSession(user string) *userState {
 func (s *Server) removeSession(user string) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if s.users[user].sessions--; s.users[user].sessions == 0 {
+	s.users[user].sessions--
+	if s.users[user].sessions == 0 {
 		delete(s.users, user)
 	}
 }

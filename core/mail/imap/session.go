@@ -159,7 +159,8 @@ func (s *session) completeCommand(result error) error {
 	s.out.writeLine("%s %v", c.tag, answer)
 
 	// Only consecutive invalid commands count towards the limit.
-	if s.badCommands++; answer.kind != "BAD" {
+	s.badCommands++
+	if answer.kind != "BAD" {
 		s.badCommands = 0
 	}
 	switch err := s.out.flush(); {

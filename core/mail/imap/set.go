@@ -20,7 +20,8 @@ type sequenceSet struct {
 // readSequenceSet parses a sequence set, whose numbers are UIDs if uid is true.
 func (p *parser) readSequenceSet(uid bool) sequenceSet {
 	s := sequenceSet{uid: uid, low: math.MaxUint32}
-	if s.saved = p.accept("$"); s.saved {
+	s.saved = p.accept("$")
+	if s.saved {
 		return s
 	}
 
@@ -112,7 +113,8 @@ func (p *parser) readPartialRange() (g partialRange) {
 	start := p.rest
 	g.backwards = p.accept("-")
 	a := int64(p.readNonZero())
-	if p.expect(":"); g.backwards {
+	p.expect(":")
+	if g.backwards {
 		p.expect("-")
 	}
 	b := int64(p.readNonZero())

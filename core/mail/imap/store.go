@@ -21,7 +21,8 @@ type storeCommand struct {
 func parseStore(p *parser) commandFunc {
 	c := &storeCommand{set: p.expectSpace().readSequenceSet(p.uid), op: mail.ReplaceFlags}
 	p.readOptionsIfAny(func(name string) bool {
-		if c.conditional = name == "UNCHANGEDSINCE"; c.conditional {
+		c.conditional = name == "UNCHANGEDSINCE"
+		if c.conditional {
 			c.unchangedSince = p.expectSpace().readNumber(63)
 		}
 		return c.conditional
@@ -35,7 +36,8 @@ func parseStore(p *parser) commandFunc {
 
 	p.expect("FLAGS")
 	c.silent = p.accept(".SILENT")
-	if c.flags = p.expectSpace().readFlags(); len(c.flags.List()) > mail.KeywordsMax+len(systemFlags.List()) {
+	c.flags = p.expectSpace().readFlags()
+	if len(c.flags.List()) > mail.KeywordsMax+len(systemFlags.List()) {
 		p.fail(statusNo("LIMIT", "The command has too many flags."))
 	}
 	return c.run

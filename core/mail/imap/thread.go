@@ -46,7 +46,8 @@ func parseThread(p *parser) commandFunc {
 		if visit == nil {
 			threads = threadBySubject(items)
 		}
-		if s.out.writeText("* THREAD"); len(threads) > 0 {
+		s.out.writeText("* THREAD")
+		if len(threads) > 0 {
 			s.out.writeText(" ")
 		}
 
@@ -62,7 +63,8 @@ func (s *session) writeThreads(threads []*threadNode) {
 	for _, n := range threads {
 		s.out.writeText("(")
 		for ; n.item != nil; n = n.children[0] {
-			if s.out.writeNumber(s.messageNumber(n.item.index)); len(n.children) > 0 {
+			s.out.writeNumber(s.messageNumber(n.item.index))
+			if len(n.children) > 0 {
 				s.out.writeText(" ")
 			}
 			if len(n.children) != 1 {
@@ -146,7 +148,8 @@ func (l *threadLinker) linkMessage(item *sortItem, header []byte) error {
 		parent = next
 	}
 
-	if l.setParent(n, parent); len(l.nodes) > threadNodesMax || l.steps > threadStepsMax {
+	l.setParent(n, parent)
+	if len(l.nodes) > threadNodesMax || l.steps > threadStepsMax {
 		return statusNo("LIMIT", "The messages have too many references. Thread fewer messages.")
 	}
 	return nil
@@ -159,13 +162,15 @@ func (l *threadLinker) setParent(n, parent *threadNode) {
 		n.parent = nil
 	}
 	for p := parent; p != nil; p = p.parent {
-		if l.steps++; p == n {
+		l.steps++
+		if p == n {
 			return
 		} else if n.childCount == 0 {
 			break
 		}
 	}
-	if n.parent = parent; parent != nil {
+	n.parent = parent
+	if parent != nil {
 		parent.childCount++
 	}
 }
@@ -182,7 +187,8 @@ func (l *threadLinker) buildThreads() (threads []*threadNode) {
 	}
 
 	for _, n := range roots {
-		if n.children = appendPruned(nil, n.children); n.item != nil || len(n.children) > 1 {
+		n.children = appendPruned(nil, n.children)
+		if n.item != nil || len(n.children) > 1 {
 			threads = append(threads, n)
 		} else {
 			threads = append(threads, n.children...)

@@ -35,7 +35,8 @@ func appendAddresses(list []envelopeAddress, value []byte) []envelopeAddress {
 		}
 		list = append(list, envelopeAddress{mailbox: cmp.Or(name, missingMailbox)})
 		for s.rest != "" && !s.nextIs(';') && len(list) < addressesMax {
-			if list = s.appendMailbox(list); !s.accept(',') {
+			list = s.appendMailbox(list)
+			if !s.accept(',') {
 				break
 			}
 		}
@@ -56,7 +57,8 @@ func (s *scanner) appendMailbox(list []envelopeAddress) []envelopeAddress {
 	nameOnly := (s.rest == "" || s.nextIs(',')) && (start.nextIs('"') || strings.Contains(a.name, " "))
 	if s.accept('<') {
 		a.route = s.readSourceRoute()
-		if a.mailbox, a.domain = s.readAddrSpec(); !s.accept('>') {
+		a.mailbox, a.domain = s.readAddrSpec()
+		if !s.accept('>') {
 			a.domain = syntaxError
 		}
 	} else if !nameOnly {
@@ -98,7 +100,8 @@ func (s *scanner) readSourceRoute() string {
 }
 
 func (s *scanner) readAddrSpec() (local, domain string) {
-	if local = s.readDottedWords(); s.accept('@') {
+	local = s.readDottedWords()
+	if s.accept('@') {
 		domain = s.readDomain()
 	}
 	return local, domain

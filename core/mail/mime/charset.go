@@ -29,7 +29,8 @@ func DecodeCharset(text, charset string) (string, bool) {
 // lookupCharset returns the encoding with the given name, or nil. It prefers the meaning that web browsers
 // give to a name, which is often a superset of the registered charset.
 func lookupCharset(name string) encoding.Encoding {
-	if name = strings.ToLower(name); name == "" {
+	name = strings.ToLower(name)
+	if name == "" {
 		return nil
 	}
 	name = cmp.Or(charsetAliases[name], name)
@@ -80,7 +81,8 @@ func decodeUTF7(text []byte) string {
 	decoder := unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewDecoder()
 	for {
 		plain, rest, found := bytes.Cut(text, []byte("+"))
-		if out.WriteString(toUTF8(plain, "utf-8")); !found {
+		out.WriteString(toUTF8(plain, "utf-8"))
+		if !found {
 			return out.String()
 		}
 		text = bytes.TrimLeftFunc(rest, func(r rune) bool { return keepBase64Rune(r) >= 0 })

@@ -19,7 +19,8 @@ var ErrUnknownEncoding = errors.New("unknown transfer encoding")
 //
 // Errors: ErrUnknownEncoding.
 func (p *Part) DecodeBinary(path []int, section []byte) ([]byte, error) {
-	if p = p.FindPart(path); p == nil || len(path) == 0 || p.kind == kindMultipart {
+	p = p.FindPart(path)
+	if p == nil || len(path) == 0 || p.kind == kindMultipart {
 		return section, nil
 	}
 	return p.decodeBody(section)
@@ -68,7 +69,8 @@ func decodeQuotedPrintable(text []byte) []byte {
 		content := trimLineEnd(line)
 		end := line[len(content):]
 		content, soft := bytes.CutSuffix(bytes.TrimRight(content, " \t"), []byte("="))
-		if out = appendUnescaped(out, content); !soft {
+		out = appendUnescaped(out, content)
+		if !soft {
 			out = append(out, end...)
 		}
 	}

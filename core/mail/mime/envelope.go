@@ -34,7 +34,8 @@ func AppendEnvelope(dst, header []byte) []byte {
 		if i < 0 || len(f.Raw) > budget {
 			continue
 		}
-		if budget -= len(f.Raw); i >= fromField && i <= bccField {
+		budget -= len(f.Raw)
+		if i >= fromField && i <= bccField {
 			lists[i] = appendAddresses(lists[i], f.Value)
 		} else {
 			texts[i] = f.Value

@@ -61,7 +61,8 @@ func Fields(header []byte) iter.Seq[Field] {
 				}
 			}
 
-			if rest = rest[n:]; !yield(f) {
+			rest = rest[n:]
+			if !yield(f) {
 				return
 			}
 		}
@@ -103,7 +104,8 @@ func lookupField(header []byte, name string) []byte {
 func AppendMatchingFields(dst, header []byte, names []string, exclude bool) []byte {
 	size := 0
 	for f := range Fields(header) {
-		if size += len(f.Raw); slices.ContainsFunc(names, f.HasName) != exclude {
+		size += len(f.Raw)
+		if slices.ContainsFunc(names, f.HasName) != exclude {
 			dst = append(dst, f.Raw...)
 		}
 	}

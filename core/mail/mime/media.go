@@ -138,7 +138,8 @@ func appendJoinedParam(list paramList, pieces []paramSegment) paramList {
 
 	name, value := pieces[0].base, []byte(nil)
 	if extended {
-		if name += "*"; !pieces[0].extended {
+		name += "*"
+		if !pieces[0].extended {
 			value = []byte("''")
 		}
 	}

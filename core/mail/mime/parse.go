@@ -131,7 +131,8 @@ func (p *parser) headerEnd(offset int) int {
 			break
 		}
 		line := firstLine(p.message[offset:])
-		if offset += len(line); isEmptyLine(line) {
+		offset += len(line)
+		if isEmptyLine(line) {
 			break
 		}
 	}
@@ -168,7 +169,8 @@ func (p *parser) nextDelimiter(offset int) delimiter {
 		if dash < 0 {
 			break
 		}
-		if offset += dash; dash == 0 || p.message[offset-1] != '\n' {
+		offset += dash
+		if dash == 0 || p.message[offset-1] != '\n' {
 			offset += len(firstLine(p.message[offset:]))
 		}
 	}

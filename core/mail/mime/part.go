@@ -70,7 +70,8 @@ func (p *Part) UnmarshalCBOR(data []byte) error {
 		if s.Depth < min(i, 1) || s.Depth > min(len(path), depthMax) {
 			return fmt.Errorf("%w: MIME part %d has depth %d", codec.ErrMalformed, i, s.Depth)
 		}
-		if path = path[:s.Depth]; i > 0 {
+		path = path[:s.Depth]
+		if i > 0 {
 			path[s.Depth-1].Parts = append(path[s.Depth-1].Parts, &parts[i])
 		}
 		path = append(path, &parts[i])
@@ -135,7 +136,8 @@ const (
 // SectionRange returns the byte range of an IMAP section of message p. ok is false if the section does not exist,
 // in which case Dovecot responds with an empty string.
 func (p *Part) SectionRange(path []int, s Specifier) (offset, n int64, ok bool) {
-	if p = p.FindPart(path); p == nil {
+	p = p.FindPart(path)
+	if p == nil {
 		return 0, 0, false
 	}
 	if len(path) > 0 && (s == SectionHeader || s == SectionText) {

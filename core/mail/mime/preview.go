@@ -119,7 +119,8 @@ func stripTags(document string) string {
 
 		name, closing := tagName(rest)
 		if name == "" {
-			if document = rest; found && depth == 0 {
+			document = rest
+			if found && depth == 0 {
 				out.WriteByte('<')
 			}
 			continue

@@ -82,7 +82,8 @@ func cutQuotedOrComment(text string, closing byte) (content, rest string) {
 		case c == '\\' && i+1 < len(text):
 			i++
 		case c == closing:
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return string(out), text[i+1:]
 			}
 		case c == text[0]:

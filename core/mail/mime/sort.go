@@ -50,7 +50,8 @@ func addressSortKeys(value []byte) (mailbox, display string) {
 	a := list[0]
 	mailbox, display = toUTF8([]byte(a.mailbox), ""), decodeEncodedWords([]byte(a.name))
 	if display == "" {
-		if display = mailbox; a.domain != "" && a.domain != missingDomain {
+		display = mailbox
+		if a.domain != "" && a.domain != missingDomain {
 			display += "@" + toUTF8([]byte(a.domain), "")
 		}
 	}
@@ -89,7 +90,8 @@ func ParseReferences(header []byte) (id string, references []string) {
 	if ids := parseMessageIDs(lookupField(header, "Message-ID")); len(ids) > 0 {
 		id = ids[0]
 	}
-	if references = parseMessageIDs(lookupField(header, "References")); len(references) == 0 {
+	references = parseMessageIDs(lookupField(header, "References"))
+	if len(references) == 0 {
 		references = parseMessageIDs(lookupField(header, "In-Reply-To"))
 		return id, references[:min(len(references), 1)]
 	}

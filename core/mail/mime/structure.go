@@ -10,7 +10,8 @@ type StructureOptions struct {
 
 // AppendStructure appends the part's IMAP BODY or BODYSTRUCTURE, including the outer parentheses.
 func (p *Part) AppendStructure(dst []byte, f StructureOptions) []byte {
-	if dst = append(dst, '('); p.kind == kindMultipart {
+	dst = append(dst, '(')
+	if p.kind == kindMultipart {
 		dst = p.appendMultipart(dst, f)
 	} else {
 		dst = p.appendSinglePart(dst, f)
@@ -31,7 +32,8 @@ func (p *Part) appendMultipart(dst []byte, f StructureOptions) []byte {
 		dst = new(Part).AppendStructure(dst, f)
 	}
 	m := p.contentType()
-	if dst = appendIMAPString(append(dst, ' '), m.sub); f.Extended {
+	dst = appendIMAPString(append(dst, ' '), m.sub)
+	if f.Extended {
 		dst = appendParams(append(dst, ' '), m.params)
 	}
 	return dst
@@ -116,7 +118,8 @@ func (p *Part) appendLanguages(dst []byte) []byte {
 		return append(dst, "NIL"...)
 	}
 	for dst = append(dst, '('); language != ""; language = s.readWord(atomSpecials) {
-		if dst = append(appendIMAPString(dst, language), ' '); !s.accept(',') {
+		dst = append(appendIMAPString(dst, language), ' ')
+		if !s.accept(',') {
 			break
 		}
 	}

@@ -250,7 +250,8 @@ func testSemaphoreLosesNoUnits(t *testing.T, env rt.Env) {
 	}
 
 	s.Overdraw(2)
-	if s.Release(2); s.InUse() != 3 || s.TryAcquire(1) {
+	s.Release(2)
+	if s.InUse() != 3 || s.TryAcquire(1) {
 		t.Errorf("%d units in use after an overdraft was paid back, want 3", s.InUse())
 	}
 }
@@ -386,7 +387,8 @@ func testKeepRestarts(t *testing.T, env rt.Env) {
 	runs, done := 0, errors.New("done")
 	began := env.Now()
 	g.Keep("worker", func(context.Context) error {
-		if runs++; runs < 3 {
+		runs++
+		if runs < 3 {
 			panic(rt.InjectedPanic("boom"))
 		}
 		return done

@@ -36,7 +36,8 @@ func NewBodySpec(r *Request, p Payload) (BodySpec, error) {
 		return BodySpec{}, err
 	}
 	if value, n := r.firstHeader("Content-Md5"); n > 0 {
-		if s.HasMD5 = true; n > 1 || !decodeBase64(s.MD5[:], value) {
+		s.HasMD5 = true
+		if n > 1 || !decodeBase64(s.MD5[:], value) {
 			return BodySpec{}, checksumError(ErrMalformedMD5, "Content-MD5", "must be sent once, as 16 bytes in base64")
 		}
 	}
@@ -153,7 +154,8 @@ func (b *BodyVerifier) Read(p []byte) (int, error) {
 		if n == 0 {
 			empty++
 		}
-		if n, b.err = b.decodeAndHash(p[:n]); b.err != nil {
+		n, b.err = b.decodeAndHash(p[:n])
+		if b.err != nil {
 			return 0, b.err
 		}
 		if err != nil {
@@ -252,7 +254,8 @@ func (b *BodyVerifier) verifyDigests(sums *Sums) error {
 func StripChunkedEncoding(encoding string) string {
 	var kept []string
 	for piece := range strings.SplitSeq(encoding, ",") {
-		if piece = strings.TrimSpace(piece); piece != "" && !strings.EqualFold(piece, "aws-chunked") {
+		piece = strings.TrimSpace(piece)
+		if piece != "" && !strings.EqualFold(piece, "aws-chunked") {
 			kept = append(kept, piece)
 		}
 	}

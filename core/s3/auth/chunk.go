@@ -294,7 +294,8 @@ func appendTrailer(dst []byte, fields []TrailerField) []byte {
 // handleBlankTrailerLine handles an empty line in the trailer.
 func (c *ChunkParser) handleBlankTrailerLine() error {
 	if c.chain != nil && !c.trailerSigned {
-		if c.blankLines++; c.blankLines > 1 {
+		c.blankLines++
+		if c.blankLines > 1 {
 			return bodyError(ErrTrailerSignature, "x-amz-trailer-signature", "the line is missing")
 		}
 		return nil

@@ -168,7 +168,8 @@ func (c *authClaimV2) setKeyAndSignature(key, signature string) error {
 	if key == "" || len(key) > keyIDMax || !isPrintable(key) {
 		return c.malformedError("AWSAccessKeyId", "the access key id is empty, too long or not printable")
 	}
-	if c.key = KeyID(key); !decodeBase64(c.signature[:], signature) {
+	c.key = KeyID(key)
+	if !decodeBase64(c.signature[:], signature) {
 		return c.malformedError("Signature", "must be 20 bytes in base64")
 	}
 	return nil
@@ -344,7 +345,8 @@ func appendSubresourcesV2(dst []byte, params []queryParam) ([]byte, error) {
 			}
 		}
 		dst = append(append(dst, separator), p.name...)
-		if separator = '&'; value != "" {
+		separator = '&'
+		if value != "" {
 			dst = append(append(dst, '='), value...)
 		}
 	}

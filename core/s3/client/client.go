@@ -200,13 +200,15 @@ func (b *Bucket) newSignedRequest(ctx context.Context, q request) (r *http.Reque
 	if err != nil {
 		return nil, nil, err
 	}
-	if r.URL.RawQuery = strings.ReplaceAll(q.query.Encode(), "+", "%20"); q.header != nil {
+	r.URL.RawQuery = strings.ReplaceAll(q.query.Encode(), "+", "%20")
+	if q.header != nil {
 		r.Header = q.header.Clone()
 	}
 	if b.NoReadThrough {
 		r.Header.Set(HeaderReadThrough, "off")
 	}
-	if r.ContentLength = q.size; q.size == 0 {
+	r.ContentLength = q.size
+	if q.size == 0 {
 		r.Body = http.NoBody
 		body.Close()
 	}

@@ -124,7 +124,8 @@ func (b *Bucket) GetSubresource(ctx context.Context, name string) (doc []byte, h
 	q := request{method: http.MethodGet, query: url.Values{name: {""}}}
 	err = b.doRequest(ctx, q, func(resp *http.Response) error {
 		raw, err := readBody(resp)
-		if h = resp.Header; err != nil || len(bytes.TrimSpace(raw)) == 0 {
+		h = resp.Header
+		if err != nil || len(bytes.TrimSpace(raw)) == 0 {
 			return err
 		}
 		if name != "policy" || !json.Valid(raw) {

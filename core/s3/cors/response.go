@@ -55,7 +55,8 @@ func (rs Rules) SetPreflightHeaders(out, in http.Header) error {
 
 	var names []string
 	for name := range strings.SplitSeq(strings.Join(in.Values(headerHeaders), ","), ",") {
-		if name = strings.ToLower(strings.TrimSpace(name)); name != "" {
+		name = strings.ToLower(strings.TrimSpace(name))
+		if name != "" {
 			names = append(names, name)
 		}
 	}

@@ -60,7 +60,8 @@ func (rs Rules) Check() error {
 		f.checkRule(r)
 		size += r.totalStringBytes()
 	}
-	if f.prefix = ""; size > SizeMax {
+	f.prefix = ""
+	if size > SizeMax {
 		f.addProblem("%d bytes; at most %d", size, SizeMax)
 	}
 	return f.err()
@@ -84,7 +85,8 @@ type validator struct {
 }
 
 func (v *validator) addProblem(format string, args ...any) {
-	if v.count++; v.count <= problemsMax {
+	v.count++
+	if v.count <= problemsMax {
 		v.problems = append(v.problems, v.prefix+fmt.Sprintf(format, args...))
 	}
 }
@@ -116,7 +118,8 @@ func (v *validator) checkRule(r Rule) {
 	}
 
 	for _, o := range r.Origins {
-		if v.checkWildcards("AllowedOrigin", o); o == "" || !isVisibleASCII(o) {
+		v.checkWildcards("AllowedOrigin", o)
+		if o == "" || !isVisibleASCII(o) {
 			v.addProblem("AllowedOrigin %.80q: want visible ASCII characters, as in https://example.org", o)
 		}
 	}
@@ -128,7 +131,8 @@ func (v *validator) checkRule(r Rule) {
 	}
 
 	for _, h := range r.Headers {
-		if v.checkWildcards("AllowedHeader", h); !isToken(h) {
+		v.checkWildcards("AllowedHeader", h)
+		if !isToken(h) {
 			v.addProblem("AllowedHeader %.80q: want the name of a header, or a pattern with *", h)
 		}
 	}

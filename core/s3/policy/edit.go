@@ -222,7 +222,8 @@ func (p *Policy) rewriteStatements(bucket string, add []Statement,
 		kept = append(kept, raw)
 	}
 
-	if d.Statement = kept; len(kept) == 0 {
+	d.Statement = kept
+	if len(kept) == 0 {
 		return nil, nil
 	}
 	text, err := marshalCompact(d)

@@ -80,7 +80,8 @@ func (ps *parser) parseConditions(v any) (list []condition) {
 // parseCondition parses one condition key and its values into c. It returns false if the key is unsupported
 // or does not suit the operator.
 func (ps *parser) parseCondition(c *condition, m jsonMember) bool {
-	if c.key = findConditionKey(m.name); c.key == nil {
+	c.key = findConditionKey(m.name)
+	if c.key == nil {
 		ps.addProblem("Condition: the key %.80q is not supported", m.name)
 		return false
 	}

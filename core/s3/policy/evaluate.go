@@ -103,7 +103,8 @@ func (p *Policy) Evaluate(r *Request) (effect Effect, decidedBy string) {
 			continue
 		}
 		if (s.deny || effect == None) && s.appliesTo(r, action, resource) {
-			if effect, decidedBy = Allow, s.displayName(i); s.deny {
+			effect, decidedBy = Allow, s.displayName(i)
+			if s.deny {
 				return Deny, decidedBy
 			}
 		}

@@ -119,7 +119,8 @@ func (p *Policy) Folders(r *Request) (prefixes []string, named bool) {
 			if !ok || !r.matcher.match(bucket, arnPrefix+r.Bucket) {
 				continue
 			}
-			if named = true; hasKey || strings.HasSuffix(bucket, "*") {
+			named = true
+			if hasKey || strings.HasSuffix(bucket, "*") {
 				key = key[:strings.IndexAny(key+"*", "*?")]
 				prefixes = append(prefixes, wildcardShower.Replace(key[:strings.LastIndex(key, "/")+1]))
 			}

@@ -25,7 +25,8 @@ func (m *wildcardMatcher) match(pattern, s string) bool {
 	s = s[len(head):]
 	for {
 		var piece string
-		if piece, rest, wild = strings.Cut(rest, "*"); !wild {
+		piece, rest, wild = strings.Cut(rest, "*")
+		if !wild {
 			return len(piece) <= len(s) && m.matchPrefix(piece, s[len(s)-len(piece):])
 		}
 		// The leftmost match is always best, because it leaves the most text for the rest of the pattern.
@@ -45,7 +46,8 @@ func (m *wildcardMatcher) matchPrefix(pattern, s string) bool {
 		return false
 	}
 	for i := range len(pattern) {
-		if m.steps++; pattern[i] != '?' && showWildcard(pattern[i]) != s[i] {
+		m.steps++
+		if pattern[i] != '?' && showWildcard(pattern[i]) != s[i] {
 			return false
 		}
 	}

@@ -83,7 +83,8 @@ func exceedsPublicThreshold(networks []netip.Prefix) bool {
 		if bits < 0 {
 			return true
 		}
-		if *units += 1 << max(0, unitBits-bits); *units > 1<<unitBits {
+		*units += 1 << max(0, unitBits-bits)
+		if *units > 1<<unitBits {
 			return true
 		}
 	}

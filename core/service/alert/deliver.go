@@ -138,7 +138,8 @@ func (w *Worker) Status(d Destination) (s DeliveryStatus) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	pending := w.ledger.FilterMap(func(_ crdt.StringKey, r record) (record, bool) { return r, r.isPendingFor(d) })
-	if s.Pending = pending.Len(); s.Pending == 0 {
+	s.Pending = pending.Len()
+	if s.Pending == 0 {
 		return s
 	}
 	s.Age = max(0, hlc.At(w.Env.Wall()).Sub(max(oldestChange(pending), d.Added)))

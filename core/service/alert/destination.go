@@ -108,7 +108,8 @@ func (w *Worker) SetDestination(ctx context.Context, name, url string) (Destinat
 	old, err := w.ReadDestination(ctx, name)
 	if errors.Is(err, ErrNoSuchDestination) {
 		var names []string
-		if names, err = w.Files.ListFiles(filePrefix); len(names) >= destinationsMax {
+		names, err = w.Files.ListFiles(filePrefix)
+		if len(names) >= destinationsMax {
 			err = fmt.Errorf("%w: at most %d are allowed", ErrInvalidDestination, destinationsMax)
 		}
 	}

@@ -143,7 +143,8 @@ func (w *Worker) loadLedger() {
 // CheckRecord checks that the stored ledger can be decoded, during an offline check of the metadata store. known is
 // false for any other key.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	if known = bytes.Equal(key, keyLedger); known {
+	known = bytes.Equal(key, keyLedger)
+	if known {
 		_, err = codec.Load[ledger](value, kindLedger)
 	}
 	return known, err

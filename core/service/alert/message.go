@@ -79,7 +79,8 @@ func summarizeKinds(alerts []Alert) string {
 			return r
 		}, fmt.Sprintf("%.30s", a.Kind)))
 	}
-	if kinds = slices.Compact(kinds); len(kinds) > 3 {
+	kinds = slices.Compact(kinds)
+	if len(kinds) > 3 {
 		return fmt.Sprintf("%s and %d more", strings.Join(kinds[:3], ", "), len(kinds)-3)
 	}
 	return strings.Join(kinds, ", ")

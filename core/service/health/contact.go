@@ -14,7 +14,8 @@ func (m *Monitor) recordContacts(v *layout.Version) {
 	}
 	now, contacts := m.Env.Wall().UTC(), make(map[rt.NodeID]time.Time, len(v.Roles))
 	for _, r := range v.Roles {
-		if contacts[r.Node] = m.LastContact(r.Node); m.Endpoint.Connected(r.Node) {
+		contacts[r.Node] = m.LastContact(r.Node)
+		if m.Endpoint.Connected(r.Node) {
 			contacts[r.Node] = now
 		}
 	}

@@ -67,7 +67,8 @@ func (s ClusterSurvey) Status() membership.Status {
 
 		// If the serving replicas are not known to have every block, the rest may be on a replica that does not
 		// serve. It may only appear offline, as on a congested uplink, and must stay until the blocks are fetched.
-		if needs := &c.Needs.Partitions[p]; len(partial) > 0 && len(complete) < max(1, code.Data) {
+		if len(partial) > 0 && len(complete) < max(1, code.Data) {
+			needs := &c.Needs.Partitions[p]
 			others := slices.DeleteFunc(slices.Clone(needs.Read.Set.Nodes), needs.Read.Eligible)
 			needs.Partial = append(needs.Partial, others...)
 		}

@@ -95,7 +95,8 @@ func (m *Monitor) recordUsageSample(ctx context.Context, h usageHistory) (usageH
 // CheckRecord checks that the saved usage history can be decoded, during an offline check of the metadata
 // store. known is false for any other key.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	if known = bytes.Equal(key, keyHistory); known {
+	known = bytes.Equal(key, keyHistory)
+	if known {
 		_, err = codec.Load[usageHistory](value, kindHistory)
 	}
 	return known, err

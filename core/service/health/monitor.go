@@ -126,8 +126,11 @@ func (m *Monitor) runCapacityUpdater(ctx context.Context) error {
 		stats, layouts, limit := m.KV.Stats(), m.Cluster.Layouts(), int64(0)
 		if m.isMigrating() {
 			migrated = m.Env.Now()
-		} else if limit = m.capacityIn(layouts.Layout); m.Env.Now()-migrated < shrinkDelay {
-			limit = max(limit, m.capacityIn(layouts.Before))
+		} else {
+			limit = m.capacityIn(layouts.Layout)
+			if m.Env.Now()-migrated < shrinkDelay {
+				limit = max(limit, m.capacityIn(layouts.Before))
+			}
 		}
 
 		m.metadata.Store(stats.SizeBytes - stats.FreeBytes)
@@ -188,7 +191,8 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 
 	m.Cluster.EachView(func(first, last layout.Prefix, _ migration.View) {
 		lacks, awaits, failed := m.Blocks.Local.Index.Repairs.HasMissing(first, last)
-		if err = cmp.Or(err, failed); lacks {
+		err = cmp.Or(err, failed)
+		if lacks {
 			r.Missing = append(r.Missing, first)
 		}
 		if awaits {
@@ -196,7 +200,8 @@ func (m *Monitor) handleReport(ctx context.Context, _ rt.NodeID, _ *struct{}) (_
 			return
 		}
 		expects, failed := m.Blocks.Local.Index.Repairs.HasInTransit(first, last)
-		if err = cmp.Or(err, failed); expects {
+		err = cmp.Or(err, failed)
+		if expects {
 			r.InTransit = append(r.InTransit, first)
 		}
 	})

@@ -184,7 +184,8 @@ func (s ClusterSurvey) Space() *ClusterSpace {
 
 	out.Free = min(out.Free, out.Usable)
 	out.CompressionPercent = int(mulDiv(out.CompressionSaved, 100, max(1, uncompressed)))
-	if k := int64(v.Params.Data); v.Params.HasCode() {
+	if v.Params.HasCode() {
+		k := int64(v.Params.Data)
 		out.CodedFree, out.CodedUsable = mulDiv(out.Free, k, 1), mulDiv(out.Usable, k, 1)
 	}
 
@@ -237,7 +238,8 @@ func (s ClusterSurvey) EstimatePartitionBytes() (size int64) {
 			continue
 		}
 		estimate := s.reports[n.ID].Blocks / int64(held)
-		if size = max(size, estimate); s.isFullySynced(n) {
+		size = max(size, estimate)
+		if s.isFullySynced(n) {
 			settled = append(settled, estimate)
 		}
 	}

@@ -341,7 +341,8 @@ func (m *Migrator) dropRange(ctx context.Context, version uint64, r migration.Pr
 		n, err := m.Tables.Store.DropMovedRows(ctx, r.First, r.Last, version, limit)
 		m.Env.Count("rebalance_dropped_rows_total", float64(n))
 		m.Env.Sometimes("a newer layout interrupted a drop", total > 0 && errors.Is(err, migration.ErrOldLayout))
-		if total += n; err != nil || n < limit {
+		total += n
+		if err != nil || n < limit {
 			return total, err
 		}
 		if err := m.Env.Sleep(ctx, dropPause); err != nil {
@@ -439,7 +440,8 @@ func (m *Migrator) copyFromPeer(ctx context.Context, peer rt.NodeID, batch []par
 	var ranges []rowkey.Range
 	global := false
 	for _, s := range batch {
-		if global = global || s.global; s.global {
+		global = global || s.global
+		if s.global {
 			ranges = append(ranges, m.Tables.Store.GlobalRanges()...)
 		} else {
 			ranges = append(ranges, rowkey.RangeOfPrefixes(s.first, s.last))

@@ -116,7 +116,8 @@ func (br *bucketReplicator) run(ctx context.Context) {
 			from, idle, err = br.processChangePage(ctx, tasks, from)
 		}
 
-		if br.setError(err); err != nil && ctx.Err() == nil {
+		br.setError(err)
+		if err != nil && ctx.Err() == nil {
 			br.w.Env.Warn("bucket replication has stopped", "bucket", br.name, "err", err)
 		}
 		if err != nil {
@@ -124,8 +125,11 @@ func (br *bucketReplicator) run(ctx context.Context) {
 			br.refreshLag(ctx)
 			_ = br.w.Env.Sleep(ctx, min(retryBackoff.Delay(tries), rescanInterval))
 			tries++
-		} else if tries = 0; idle && from == nil {
-			br.awaitChanges(ctx)
+		} else {
+			tries = 0
+			if idle && from == nil {
+				br.awaitChanges(ctx)
+			}
 		}
 	}
 }

@@ -68,7 +68,8 @@ func (br *bucketReplicator) replicateItems(ctx context.Context) error {
 		}
 		br.lock.Unlock()
 
-		if pause = pollInterval; to == nil || to.K2VEndpoint == "" {
+		pause = pollInterval
+		if to == nil || to.K2VEndpoint == "" {
 			failures = 0
 			br.finishItemPass()
 			continue
@@ -209,7 +210,8 @@ func (br *bucketReplicator) comparePartition(ctx context.Context, dest RemoteIte
 	// Deletions are found from the destination's keys, because this side may have purged their tombstones.
 	for start, more := "", true; more; more = start != "" {
 		keys, next, err := dest.ListSortKeys(ctx, pk, start)
-		if start = next; err != nil {
+		start = next
+		if err != nil {
 			return err
 		}
 		searches := make([]k2v.Search, len(keys))

@@ -72,7 +72,8 @@ func (d *destination) storesLiterally(ctx context.Context, key string) (literal 
 	if err == nil && literal { // some stores repeat the requested prefix in their listings
 		_, _, err = d.Head(ctx, strings.TrimPrefix(path.Clean(key), "/"), "")
 		// A key that is restricted to the prefix is denied the other name, which it then cannot have written.
-		if literal = s3client.IsPermanentError(err); literal {
+		literal = s3client.IsPermanentError(err)
+		if literal {
 			err = nil
 		}
 	}

@@ -144,7 +144,8 @@ func (br *bucketReplicator) putObject(ctx context.Context, dest *destination, o 
 	if err != nil {
 		return err
 	}
-	if br.w.job.AddDone(1); simple {
+	br.w.job.AddDone(1)
+	if simple {
 		return nil
 	}
 	return br.confirmObject(ctx, dest, &info)

@@ -81,7 +81,8 @@ func (l *sourceVersionList) findVersion(ctx context.Context, sourceID string) (i
 			return i, nil
 		}
 		// Only the end of the list would show that a null version, which has no rank, is gone.
-		if from = len(l.versions); from > 0 && strings.HasPrefix(sourceID, object.NullVersion+".") {
+		from = len(l.versions)
+		if from > 0 && strings.HasPrefix(sourceID, object.NullVersion+".") {
 			if _, found, err := l.readVersion(ctx, sourceID); !found {
 				return -1, err
 			}

@@ -69,8 +69,10 @@ func (br *bucketReplicator) syncVersions(ctx context.Context, dest *destination,
 		// Every write of the null version replaces the previous one.
 		removes := change.Kind == model.VersionDeleted ||
 			name == object.NullVersion && change.Kind != model.MetadataChanged
-		if removes = removes && dest.target.Deletions; removes || change.Kind == model.MetadataChanged {
-			if s.changed[name] = true; name != object.NullVersion {
+		removes = removes && dest.target.Deletions
+		if removes || change.Kind == model.MetadataChanged {
+			s.changed[name] = true
+			if name != object.NullVersion {
 				s.targets = append(s.targets, name)
 			}
 		}
@@ -113,7 +115,8 @@ func (r *versionReconciler) scanDestination(ctx context.Context) error {
 		if err := r.scanPage(ctx, slices.DeleteFunc(page.Versions, isLongerKey)); err != nil || r.isScanComplete() {
 			return err
 		}
-		if after, id = page.NextKey, page.NextVersion; after != r.key {
+		after, id = page.NextKey, page.NextVersion
+		if after != r.key {
 			break
 		}
 	}
@@ -281,7 +284,8 @@ func (r *versionReconciler) matchAnonymous(ctx context.Context, at int) error {
 		switch {
 		case err != nil:
 		case i >= 0:
-			if between = between[:i]; info != nil && (r.fullScan || len(r.changed) > 0) {
+			between = between[:i]
+			if info != nil && (r.fullScan || len(r.changed) > 0) {
 				err = r.c.syncMetadata(ctx, r.dest, info, v.id, v.header)
 			}
 		case r.deleted || v.header == nil && r.dest.target.Deletions:

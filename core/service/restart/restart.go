@@ -103,7 +103,8 @@ func (co *Coordinator) RequestStop(ctx context.Context, nodes []rt.NodeID, reser
 				return nil, err
 			}
 		}
-		if d, held = co.decideStop(c, held, nodes); !reserve || !d.Stops.IsZero() {
+		d, held = co.decideStop(c, held, nodes)
+		if !reserve || !d.Stops.IsZero() {
 			return nil, errUnchanged
 		}
 		return codec.Seal(kindPermits, 1, held)

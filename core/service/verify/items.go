@@ -71,7 +71,8 @@ type inspectedItem struct {
 func (vf *verification) verifyNextItems(ctx context.Context) error {
 	items, next, err := vf.readNextItems(ctx)
 	if err != nil {
-		if vf.items.tries++; !vf.isLastTry(vf.items.tries) || ctx.Err() != nil {
+		vf.items.tries++
+		if !vf.isLastTry(vf.items.tries) || ctx.Err() != nil {
 			return vf.Env.Sleep(ctx, listRetryDelay)
 		}
 		vf.reportUnlisted(err)
@@ -86,7 +87,8 @@ func (vf *verification) verifyNextItems(ctx context.Context) error {
 		vf.tallyItem(item)
 	}
 
-	if vf.items.tries, vf.items.pending = 0, next != nil; next != nil {
+	vf.items.tries, vf.items.pending = 0, next != nil
+	if next != nil {
 		vf.NextItem = *next
 	} else if len(items) > 0 {
 		last := items[len(items)-1]
@@ -111,7 +113,8 @@ func (vf *verification) readNextItems(ctx context.Context) (items []*inspectedIt
 
 	wanted := make([]k2v.InspectRange, len(index.Partitions))
 	for i, p := range index.Partitions {
-		if wanted[i].PK = p.PK; p.PK == vf.NextItem.PK {
+		wanted[i].PK = p.PK
+		if p.PK == vf.NextItem.PK {
 			wanted[i].Start = vf.NextItem.SK
 		}
 	}

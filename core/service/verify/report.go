@@ -156,7 +156,8 @@ func (r *Report) addObject(o ObjectRedundancy) {
 }
 
 func (r *Report) addOutdated(o ObjectName) {
-	if r.Outdated++; r.Outdated <= reportExamplesMax {
+	r.Outdated++
+	if r.Outdated <= reportExamplesMax {
 		r.OutdatedKeys = append(r.OutdatedKeys, o)
 	}
 }

@@ -156,7 +156,8 @@ func (r *verificationRunner) publishAndEnd(ctx context.Context, w *verification)
 
 // saveProgress persists the progress of a full verification. The caller must hold r.mu.
 func (r *verificationRunner) saveProgress(ctx context.Context, w *verification) error {
-	if r.saved = r.Env.Now(); w.spot {
+	r.saved = r.Env.Now()
+	if w.spot {
 		return nil
 	}
 	text, err := json.Marshal(w.savedProgress)
@@ -186,7 +187,8 @@ func (r *verificationRunner) resumeSaved() error {
 		return err
 	}
 
-	if after := w.After; w.At.Name != "" {
+	if w.At.Name != "" {
+		after := w.After
 		w.next, w.items.pending = &after, true
 	}
 	w.Report.Bytes, r.resumeAt = w.Counted, r.Env.Now()+resumeDelay
@@ -205,7 +207,8 @@ func decodeProgress(raw []byte) (p savedProgress, err error) {
 // CheckRecord validates this package's record in the metadata store during an offline check. known is false
 // for records of other packages.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	if known = bytes.Equal(key, keyProgress); known {
+	known = bytes.Equal(key, keyProgress)
+	if known {
 		_, err = decodeProgress(value)
 	}
 	return known, err

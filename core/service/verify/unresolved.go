@@ -46,7 +46,8 @@ func (v *Verifier) readUnreadableReports() (reports []*Report, err error) {
 	names, err := v.Buckets.ListFiles(unreadableDir)
 	for _, name := range names {
 		r, failed := v.readReport(name)
-		if err = errors.Join(err, failed); r != nil {
+		err = errors.Join(err, failed)
+		if r != nil {
 			reports = append(reports, r)
 		}
 	}

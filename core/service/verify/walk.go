@@ -188,7 +188,8 @@ func (vf *verification) listNextPage(ctx context.Context) error {
 // handleListError waits before the next listing attempt or, after the last attempt, reports the bucket as
 // unlisted.
 func (vf *verification) handleListError(ctx context.Context, cause error) error {
-	if vf.tries++; !vf.isLastTry(vf.tries) && !errors.Is(cause, replica.ErrLost) || ctx.Err() != nil {
+	vf.tries++
+	if !vf.isLastTry(vf.tries) && !errors.Is(cause, replica.ErrLost) || ctx.Err() != nil {
 		return vf.Env.Sleep(ctx, listRetryDelay)
 	}
 	vf.reportUnlisted(cause)
@@ -207,10 +208,12 @@ func (vf *verification) reportUnlisted(cause error) {
 	if vf.unlisted {
 		return
 	}
-	if vf.unlisted = true; vf.result != nil {
+	vf.unlisted = true
+	if vf.result != nil {
 		vf.result.Unlisted = append(vf.result.Unlisted, UnlistedBucket{vf.At.Name, cause})
 	}
-	if vf.Report.Unlisted++; vf.Report.Unlisted <= reportExamplesMax {
+	vf.Report.Unlisted++
+	if vf.Report.Unlisted <= reportExamplesMax {
 		text := fmt.Sprintf("bucket %s: %.500v", vf.At.Name, cause)
 		vf.Report.Errors = append(vf.Report.Errors, strings.ToValidUTF8(text, "?"))
 	}
@@ -228,7 +231,8 @@ func (vf *verification) addObjectToReport(o *pendingObject) {
 	if vf.result != nil && o.firstLoss != nil && !o.changed {
 		vf.result.Objects = append(vf.result.Objects, *o.firstLoss)
 	}
-	if vf.After = (listMarker{string(o.Key), o.Version}); o.changed {
+	vf.After = (listMarker{string(o.Key), o.Version})
+	if o.changed {
 		vf.Report.Changed++
 		return
 	}

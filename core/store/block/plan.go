@@ -51,7 +51,8 @@ func planWrite(view migration.View, links writeLinks) writePlan {
 
 	// Each replica gets a different fragment, so none can be forwarded, and the quorum may need all of them.
 	if links.acceptsFragments != nil {
-		if plan.k, plan.n = fragmentCode(view, links.acceptsFragments); plan.k > 0 {
+		plan.k, plan.n = fragmentCode(view, links.acceptsFragments)
+		if plan.k > 0 {
 			return plan
 		}
 	}

@@ -90,7 +90,8 @@ func (b *AdmittedBlock) Put(ctx context.Context, pending func(PendingBlock)) err
 
 	if c.Coded && !b.upload.opts.SingleBlock { // a single block is sent as copies, which saves a round trip
 		var done bool
-		if c.Stored, done, err = b.putFragments(ctx, c); done {
+		c.Stored, done, err = b.putFragments(ctx, c)
+		if done {
 			return err
 		}
 	}
@@ -162,7 +163,8 @@ func (b *AdmittedBlock) putFragments(ctx context.Context, c replicatedWrite) (st
 	}
 
 	// Copies need fewer replicas, so they may succeed. They cannot help an upload that was cancelled or aborted.
-	if done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted); !done {
+	done = err == nil || ctx.Err() != nil || errors.Is(err, ErrReferenceDeleted)
+	if !done {
 		s.env.Sometimes("a write of fragments fell back to copies", true)
 		s.env.Count("block_coded_fallbacks_total", 1)
 		s.env.Debug("failed to store fragments; sending copies", "block", b.hash, "err", err)

@@ -129,7 +129,8 @@ func (b *Bucket) decidePublicAccess(r *policy.Request, by string) AccessDecision
 	if restriction != "" {
 		r.NamedOnly = true
 		var effect policy.Effect
-		if effect, by = b.Policy.Evaluate(r); effect != policy.Allow {
+		effect, by = b.Policy.Evaluate(r)
+		if effect != policy.Allow {
 			return b.authorizeByACL(r, AccessDecision{Rule: restriction})
 		}
 	}

@@ -42,7 +42,8 @@ func (s *Store) AcquireClusterLock(ctx context.Context, name string) (release fu
 		stale := last != nil && s.env.Now()-since >= lockTimeout
 		err := s.changeClusterLock(ctx, name, func(now clusterLockState, raw []byte) (clusterLockState, error) {
 			free := len(now.Holder) == 0 || bytes.Equal(now.Holder, id) || stale && bytes.Equal(raw, last)
-			if seen = raw; !free {
+			seen = raw
+			if !free {
 				return now, errLockHeld
 			}
 			return clusterLockState{Holder: id}, nil

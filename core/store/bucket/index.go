@@ -230,7 +230,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 		_, err = codec.Load[int](value, kindCount)
 		return true, err
 	}
-	if known = bytes.HasPrefix(key, []byte(keyIndex)); known && len(key) < len(keyIndex)+setSize {
+	known = bytes.HasPrefix(key, []byte(keyIndex))
+	if known && len(key) < len(keyIndex)+setSize {
 		err = errors.New("truncated entry of the bucket index")
 	}
 	return known, err
@@ -242,7 +243,8 @@ func (t *Tables) CheckIndex(store kv.Reader, fault func(format string, args ...a
 	t.buckets.Each(store, func(at replica.Address, row bucketRow) bool {
 		for _, s := range row.indexedSets(string(at.Sort)) {
 			key := s.entryKey(string(at.Sort))
-			if expected[string(key)] = true; store.Get(key) == nil {
+			expected[string(key)] = true
+			if store.Get(key) == nil {
 				fault("bucket %q is missing from set %x of the bucket index", at.Sort, s.encode())
 			}
 		}

@@ -107,7 +107,8 @@ func (l ruleList) replace(rules []NotificationRule, pool ChangeConsumers) (ruleL
 			next.LastFeed = (pool &^ feedsOf(known)).firstAfter(next.LastFeed)
 			n.Feed = next.LastFeed
 		}
-		if next.Rules = append(next.Rules, n); len(feedsOf(next.Rules).Split()) > DestinationsMax {
+		next.Rules = append(next.Rules, n)
+		if len(feedsOf(next.Rules).Split()) > DestinationsMax {
 			return l, fmt.Errorf("%w: at most %d destinations are allowed", ErrInvalidNotification, DestinationsMax)
 		}
 	}

@@ -117,7 +117,8 @@ func (s *Store) readRanges(ranges []nameRange, q SearchQuery, keep func(*Bucket)
 					ranges[i].seek(r.Records(), from, &q)
 				}
 			}
-			if ranges = slices.DeleteFunc(ranges, func(n nameRange) bool { return n.name == "" }); len(ranges) == 0 {
+			ranges = slices.DeleteFunc(ranges, func(n nameRange) bool { return n.name == "" })
+			if len(ranges) == 0 {
 				break
 			}
 

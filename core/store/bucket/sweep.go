@@ -72,7 +72,8 @@ func (s *Store) sweepWriteLocks(ctx context.Context) error {
 		if row.State != writesLocked {
 			continue
 		}
-		if locked++; locked > s.env.BatchLimit("bucket: write locks per sweep", sweepMax) {
+		locked++
+		if locked > s.env.BatchLimit("bucket: write locks per sweep", sweepMax) {
 			return nil
 		}
 		if err := s.sweepWriteLock(ctx, BucketID(at.Sort), row); err != nil {
@@ -120,7 +121,8 @@ func (s *Store) sweepNames(ctx context.Context) (err error) {
 	for _, name := range s.accepted.takeAll() {
 		if err == nil && attempts < s.env.BatchLimit("bucket: names per sweep", sweepMax) {
 			var atRest bool
-			if atRest, err = s.sweepName(ctx, name); atRest {
+			atRest, err = s.sweepName(ctx, name)
+			if atRest {
 				delete(s.sweep.unfinished, name)
 				continue
 			}

@@ -46,7 +46,8 @@ func (s *Store) UnlistedKeys(ctx context.Context, b BucketID) (keys []string, er
 	names, err := s.ListFiles(unlistedPrefix(b))
 	for i := 0; i < len(names) && err == nil; i++ {
 		var key []byte
-		if key, err = s.LocalFile(names[i]); key != nil { // nil if the file was just deleted
+		key, err = s.LocalFile(names[i])
+		if key != nil { // nil if the file was just deleted
 			keys = append(keys, string(key))
 		}
 	}

@@ -63,7 +63,8 @@ func (s *Store) AssumeRole(ctx context.Context, c *Caller, id KeyID, r policy.Re
 	if err != nil && !errors.Is(err, ErrNoSuchKey) {
 		return Credentials{}, err
 	}
-	if session.Rule = (TrustRule{Key: c.Key.ID}).ID(); !c.matchesRule(row.findRule(session.Rule)) {
+	session.Rule = (TrustRule{Key: c.Key.ID}).ID()
+	if !c.matchesRule(row.findRule(session.Rule)) {
 		session.Rule = TrustRule{Key: c.ID()}.ID()
 	}
 	if !c.matchesRule(row.findRule(session.Rule)) {

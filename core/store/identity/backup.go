@@ -87,7 +87,8 @@ func (s *Store) keysInRestoreOrder() ([]namedRow, error) {
 			claimed := &row.Claimed.Value.Groups
 			*claimed = slices.DeleteFunc(*claimed,
 				func(c claimedGroup) bool { return s.isDeleted(c.Group, c.Reference) })
-			if state := row.State.Value; trustsKeys {
+			state := row.State.Value
+			if trustsKeys {
 				trusting = append(trusting, row)
 			} else if state.Parent == "" {
 				all = append(all, row)

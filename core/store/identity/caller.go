@@ -176,7 +176,8 @@ func (r *resolver) resolve(row namedRow, session *Session, secret string) (*Call
 			return nil, err
 		}
 	}
-	if c.Principal = c.Key; c.Key.Parent != "" {
+	c.Principal = c.Key
+	if c.Key.Parent != "" {
 		if row, err = r.follow(c.Key.Parent, row.State.Value.ParentReference); err != nil {
 			return nil, err
 		}

@@ -312,7 +312,8 @@ func (s *Store) scanKeys(kind Kind, text string) (rows []namedRow, err error) {
 				return true
 			}
 			row := namedRow{id: KeyID(raw.Sort)}
-			if row.keyRow, failed = s.rows.keys.Decode(raw.Value); row.State.Value.Live {
+			row.keyRow, failed = s.rows.keys.Decode(raw.Value)
+			if row.State.Value.Live {
 				rows = append(rows, row)
 			}
 			return failed == nil

@@ -389,7 +389,8 @@ func (s *Store) writeKey(ctx context.Context, k Key, row keyRow, stamp hlc.Stamp
 	}
 
 	if k.Secret != state.Secret {
-		if state.PreviousStamp = 0; k.PreviousSecret != "" && k.PreviousSecret == state.Secret {
+		state.PreviousStamp = 0
+		if k.PreviousSecret != "" && k.PreviousSecret == state.Secret {
 			state.PreviousStamp = row.State.Stamp
 		}
 		state.Secret, state.PreviousSecret = k.Secret, k.PreviousSecret

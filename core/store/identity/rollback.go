@@ -73,7 +73,8 @@ func (k keyRow) signedOut(stamp hlc.Stamp, secret string) keyRow {
 	k.SignedOut = max(stamp.Time().UnixMilli(), k.SignedOut+1)
 
 	// The invitation keeps its generation, so that a password survives if another replica has seen it accepted.
-	if terms := k.Credential.Invitation.Value; !k.Credential.invitedUntil().IsZero() {
+	if !k.Credential.invitedUntil().IsZero() {
+		terms := k.Credential.Invitation.Value
 		terms.Expires = min(terms.Expires, stamp.Time().Add(-invitationBackdating).UnixMilli())
 		k.Credential.Invitation = k.Credential.Invitation.Set(stamp, terms)
 	}

@@ -172,7 +172,8 @@ func compactSessionPolicy(document string) (string, error) {
 	}
 	var compact bytes.Buffer
 	if json.Compact(&compact, []byte(document)) == nil {
-		if document = compact.String(); len(document) > SessionPolicyMax {
+		document = compact.String()
+		if len(document) > SessionPolicyMax {
 			return "", fmt.Errorf("%w: %d bytes without white space; at most %d", ErrSessionPolicyTooLarge,
 				len(document), SessionPolicyMax)
 		}
@@ -267,7 +268,8 @@ func (s *Store) findSigner(ctx context.Context, id KeyID, session *Session, toke
 	}
 
 	signer := Signer{Key: k, Session: session, row: row, offline: offline, rowSecrets: k.validSecrets(now)}
-	if signer.Secrets = signer.rowSecrets; session != nil {
+	signer.Secrets = signer.rowSecrets
+	if session != nil {
 		signer.Secrets = make([]string, len(signer.rowSecrets))
 		for i, secret := range signer.rowSecrets {
 			signer.Secrets[i] = sessionSecret(secret, token)

@@ -115,11 +115,15 @@ func (s *Store) matchGroups(issuer string, claims map[string]any) ([]claimedGrou
 	rows, err := s.scanKeys(KindGroup, issuer)
 	for _, row := range rows {
 		g := claimedGroup{Group: row.id, Reference: row.reference()}
-		if g.Rule = row.matchRule(issuer, claims, ruleSatisfied); g.Rule != "" {
+		g.Rule = row.matchRule(issuer, claims, ruleSatisfied)
+		if g.Rule != "" {
 			matched = append(matched, g)
-		} else if g.Rule = row.matchRule(issuer, claims, ruleUndecided); g.Rule != "" {
-			g.Undecided = true
-			undecided = append(undecided, g)
+		} else {
+			g.Rule = row.matchRule(issuer, claims, ruleUndecided)
+			if g.Rule != "" {
+				g.Undecided = true
+				undecided = append(undecided, g)
+			}
 		}
 	}
 

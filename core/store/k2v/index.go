@@ -333,7 +333,8 @@ func (s *Store) runIndexFlusher(ctx context.Context) error {
 func (s *Store) FlushIndex(ctx context.Context) (failed error) {
 	for from := prefixDirty; from != nil; {
 		next, err := s.flushIndexPage(ctx, from)
-		if failed = cmp.Or(failed, err); ctx.Err() != nil {
+		failed = cmp.Or(failed, err)
+		if ctx.Err() != nil {
 			return cmp.Or(failed, ctx.Err())
 		}
 		from = next
@@ -465,7 +466,8 @@ func (s *Store) ReadIndex(ctx context.Context, b bucket.BucketID, r KeyRange) (p
 			if c.Entries <= 0 {
 				return true, nil
 			}
-			if left -= itemOverhead + len(sort); left < 0 || r.limitReached(len(page.Partitions)) {
+			left -= itemOverhead + len(sort)
+			if left < 0 || r.limitReached(len(page.Partitions)) {
 				page.More, page.Next = true, string(sort)
 				return false, nil
 			}

@@ -58,7 +58,8 @@ func newChangeJournal(env rt.Env) *changeJournal {
 func (j *changeJournal) recordChange(at replica.Address, before, after uint64) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	if j.size += 2*itemPKLen + len(at.Sort); j.size > j.sizeMax {
+	j.size += 2*itemPKLen + len(at.Sort)
+	if j.size > j.sizeMax {
 		j.new, j.old, j.size = map[journalKey]journalEntry{}, j.new, 0
 	}
 	j.new[journalKey{[itemPKLen]byte(at.PK), after}] = journalEntry{string(at.Sort), before}

@@ -224,7 +224,8 @@ func (l *localWriter) writeOne(item *itemWrite, w *wireWrite) (out writeResult, 
 // writeResultOf returns the result of the write with the given ID, based on the item's state after the write.
 func writeResultOf(state crdt.DVVS, id crdt.WriteID) (out writeResult) {
 	for _, v := range state.AllValues {
-		if out.Only = v.ID == id; !out.Only {
+		out.Only = v.ID == id
+		if !out.Only {
 			return writeResult{}
 		}
 	}
@@ -245,7 +246,8 @@ func checkToken(token, item crdt.Context, latest uint64) error {
 	for _, d := range token {
 		known := slices.ContainsFunc(item, func(o crdt.Dot) bool { return o.Node == d.Node })
 		if !known && d.Time > item.TimeOf(d.Node) {
-			if nodes++; nodes > nodesMax {
+			nodes++
+			if nodes > nodesMax {
 				return invalidf("causality token: it would give the item more than %d writer nodes", nodesMax)
 			}
 		}

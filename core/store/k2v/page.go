@@ -51,7 +51,8 @@ func (p *changesPage) addRow(row replica.Row, context crdt.Context) {
 		return
 	}
 	r.Sort, r.Value = slices.Clone(r.Sort), slices.Clone(r.Value)
-	if p.rows, p.size = append(p.rows, r), p.size+r.size(); p.size > 2*p.max {
+	p.rows, p.size = append(p.rows, r), p.size+r.size()
+	if p.size > 2*p.max {
 		p.trimToLimit()
 	}
 }
@@ -60,7 +61,8 @@ func (r pageRow) size() int { return len(r.Sort) + len(r.Value) }
 
 // omitRow records that a row is left out of the page, and lowers the page's bounds accordingly.
 func (p *changesPage) omitRow(r pageRow) {
-	if p.truncated, p.omitFrom = true, min(p.omitFrom, r.newest); r.own > p.seen {
+	p.truncated, p.omitFrom = true, min(p.omitFrom, r.newest)
+	if r.own > p.seen {
 		p.upto = min(p.upto, r.own-1)
 	}
 }

@@ -145,14 +145,16 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 		}
 
 		resp.Floor = gc.Watermark
-		if resp.Expired = !req.Marker.isInitial() && gc.Purged > req.Marker.Floor; resp.Expired {
+		resp.Expired = !req.Marker.isInitial() && gc.Purged > req.Marker.Floor
+		if resp.Expired {
 			return nil
 		}
 
 		resp.Cursor = s.currentCursor(r, req)
 		return s.eachPossiblyChangedRow(r, req, resp.Cursor, func(row replica.Row) bool {
 			var state crdt.DVVS
-			if state, failed = decodeItemState(row); failed == nil &&
+			state, failed = decodeItemState(row)
+			if failed == nil &&
 				req.Marker.hasUnseenWrites(string(row.Sort), state.Context()) {
 				page.addRow(row, state.Context())
 			}
@@ -160,7 +162,8 @@ func (s *Store) handleChanges(_ context.Context, _ rt.NodeID, req *changesReques
 		})
 	})
 
-	if resp.Rows, resp.Truncated = page.sortedRows(), page.truncated; resp.Truncated {
+	resp.Rows, resp.Truncated = page.sortedRows(), page.truncated
+	if resp.Truncated {
 		resp.Upto, resp.Cursor = page.upto, journalCursor{}
 	}
 	return resp, errors.Join(err, failed)

@@ -93,7 +93,8 @@ func (r *rangeScan) hasAdvanced() bool { return r.last != "" && r.last != r.star
 // advance records a round that did not complete the result. Filters or a stale replica may have used up its
 // row limit, so the next round requests more rows.
 func (r *rangeScan) advance(rest table.RangeRequest, last []byte) {
-	if r.rest = rest; last != nil {
+	r.rest = rest
+	if last != nil {
 		r.last, r.rest.Max = string(last), min(4*rest.Max, table.RangeMax)
 	}
 }
@@ -108,7 +109,8 @@ func (s *Store) walkIndex(ctx context.Context, b bucket.BucketID, r KeyRange, sk
 	}
 	q := table.RangeRequest{Subject: "k2v index of bucket " + b.String(), PK: b[:], Reverse: r.Reverse,
 		Max: r.readLimit(), SkipDead: skipEmpty}
-	if q.Start, q.End = r.keyBounds(); q.End != nil && string(q.Start) >= string(q.End) {
+	q.Start, q.End = r.keyBounds()
+	if q.End != nil && string(q.Start) >= string(q.End) {
 		return "", nil
 	}
 

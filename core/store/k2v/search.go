@@ -109,7 +109,8 @@ func (s *Store) readSearchRound(ctx context.Context, open []*searchState, budget
 	parts []table.RangeResult[itemRow], err error) {
 	asks, optional, exhausted := make([]table.RangeRequest, len(open)), true, budget.Exhausted()
 	for i, q := range open {
-		if asks[i], optional = q.rest, optional && q.hasAdvanced(); !q.Single {
+		asks[i], optional = q.rest, optional && q.hasAdvanced()
+		if !q.Single {
 			asks[i].Bytes = table.RoundBytes(rounds)
 		}
 		if exhausted { // the search only has to get past its start key
@@ -172,7 +173,8 @@ func (s *Store) ReadBatch(ctx context.Context, b bucket.BucketID, searches []Sea
 		if parts == nil || budget.Exhausted() {
 			rest = slices.DeleteFunc(rest, (*searchState).truncate)
 		}
-		if open = rest; left < answerMax-AnswerLimit {
+		open = rest
+		if left < answerMax-AnswerLimit {
 			return nil, invalidf("searches: the results exceed %d bytes; send fewer searches per request", AnswerLimit)
 		}
 		if reserve, ok := ctx.Value(reserveKey{}).(func(int) error); ok {
@@ -227,7 +229,8 @@ func (s *Store) DeleteBatch(ctx context.Context, b bucket.BucketID, searches []S
 		var rest []Search
 		var at []int
 		for i, f := range found {
-			if deleted[index[i]] += len(f.Items); f.More {
+			deleted[index[i]] += len(f.Items)
+			if f.More {
 				q := open[i]
 				q.Start = f.Next
 				rest, at = append(rest, q), append(at, index[i])

@@ -94,7 +94,8 @@ func (s *Store) handleWatch(_ context.Context, from rt.NodeID, req *watchRequest
 	leases := slices.DeleteFunc(had,
 		func(l subscriptionLease) bool { return l.node == from || l.expires < now })
 	if !known && len(w.pks) >= w.limit {
-		if w.dropExpired(now); len(w.pks) >= w.limit {
+		w.dropExpired(now)
+		if len(w.pks) >= w.limit {
 			return nil, errTooManyWatches
 		}
 	}
@@ -140,7 +141,8 @@ func (s *Store) notifySubscribers(at replica.Address) {
 // the outbox.
 func (s *subscriptions) enqueueChange(node rt.NodeID, at replica.Address) (idle bool) {
 	box := s.out[node]
-	if idle = box == nil; idle {
+	idle = box == nil
+	if idle {
 		box = &notificationOutbox{pending: map[string]*notifyRequest{}, seen: map[string]map[string]bool{}}
 		s.out[node] = box
 	}

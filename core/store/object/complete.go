@@ -191,7 +191,8 @@ func (c *completion) commit(ctx context.Context, up model.UploadRow, attempts []
 
 	// A competing completion is often the client's own retry. If it listed the same parts, its result is this
 	// one's.
-	if err = mapUploadRefusal(err); r.Code == model.RefusedCompleted || r.Code == model.RefusedOverwritten {
+	err = mapUploadRefusal(err)
+	if r.Code == model.RefusedCompleted || r.Code == model.RefusedOverwritten {
 		s.env.Sometimes("two completions of one upload met", true)
 		info, err = s.resolveCompletionRace(ctx, c.w.bucket, k, c.id, c.versionID)
 	}

@@ -75,7 +75,8 @@ func (s *Store) CheckCondition(ctx context.Context, b bucket.BucketID, k Key, c 
 		if err == nil {
 			f.Close()
 		}
-		if failed = c.Check(k, v.ETag.String()); failed == nil || len(c.RequestID) > 0 &&
+		failed = c.Check(k, v.ETag.String())
+		if failed == nil || len(c.RequestID) > 0 &&
 			string(c.RequestID) == string(v.RequestID) {
 			return nil
 		}
@@ -131,7 +132,8 @@ func (s *Store) writeIf(ctx context.Context, b bucket.BucketID, k Key, c Conditi
 		err = s.storeRepeatedVersion(ctx, b, k, applied.Version)
 		return applied.Version, failureAfterDecision(write.Subject, err)
 	}
-	if v = v.WithHead(head); err != nil || stored {
+	v = v.WithHead(head)
+	if err != nil || stored {
 		return v, err
 	}
 	err = s.storeReplacedVersion(ctx, b, k, v, batch[:len(batch)-1])

@@ -150,7 +150,8 @@ func (c *blockCopier) copyPart(ctx context.Context, p model.Part, ref block.Ref)
 		if err := c.addReference(ctx, h, ref); err != nil {
 			return err
 		}
-		if hashes = append(hashes, h[:]...); (i+1)%model.SegmentBlocks != 0 && i < blocks-1 {
+		hashes = append(hashes, h[:]...)
+		if (i+1)%model.SegmentBlocks != 0 && i < blocks-1 {
 			continue
 		}
 		if err := c.addSegment(ref, i/model.SegmentBlocks, hashes); err != nil {

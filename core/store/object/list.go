@@ -57,7 +57,8 @@ func (s *Store) List(ctx context.Context, b bucket.BucketID, q ListQuery) (ListP
 	}
 	if res.More && len(res.Items) == 0 {
 		key, prefix := res.Next.After()
-		if page.NextKey = string(key); !prefix {
+		page.NextKey = string(key)
+		if !prefix {
 			page.NextKey = markerAtDeadKey(page.NextKey, q.Prefix, q.Delimiter)
 		}
 	}

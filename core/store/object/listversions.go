@@ -132,7 +132,8 @@ func (s *Store) ListVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 		if !completed {
 			return page, err
 		}
-		if page = next; !page.Truncated || len(page.Versions)+len(page.Prefixes) > 0 {
+		page = next
+		if !page.Truncated || len(page.Versions)+len(page.Prefixes) > 0 {
 			return page, nil
 		}
 		q.KeyMarker, q.VersionMarker = page.NextKey, page.NextVersion
@@ -145,7 +146,8 @@ func (s *Store) listVersionsAtLeast(ctx context.Context, b bucket.BucketID, q Ve
 	all []VersionEntry, truncated bool, err error) {
 	for {
 		page, err := s.ListVersions(ctx, b, q)
-		if all = append(all, page.Versions...); err != nil || !page.Truncated || len(all) >= n {
+		all = append(all, page.Versions...)
+		if err != nil || !page.Truncated || len(all) >= n {
 			return all, page.Truncated, err
 		}
 		q.KeyMarker, q.VersionMarker = page.NextKey, page.NextVersion
@@ -184,7 +186,8 @@ func (s *Store) scanVersions(ctx context.Context, b bucket.BucketID, q VersionsQ
 	all := slices.Concat(start.null, stored, unversioned)
 	slices.SortFunc(all, listedVersion.compare)
 	all = slices.CompactFunc(all, func(a, b listedVersion) bool { return a.compare(b) == 0 })
-	if end = cmp.Or(storedEnd, end); end != nil {
+	end = cmp.Or(storedEnd, end)
+	if end != nil {
 		all = slices.DeleteFunc(all, func(v listedVersion) bool { return !end.covers(v) })
 	}
 	return q.buildPage(all, end, start.current), nil
@@ -260,7 +263,8 @@ func (s *Store) findVersionsStart(ctx context.Context, b bucket.BucketID, q Vers
 				return err
 			}
 			f.Close()
-			if *into = v; v.Pending {
+			*into = v
+			if v.Pending {
 				return s.reconcileForRead(ctx, b, k, v)
 			}
 			return nil
@@ -339,7 +343,8 @@ func (s *Store) listVersionRows(ctx context.Context, b bucket.BucketID, q table.
 	for _, sort := range res.Unfinished {
 		keys = append(keys, model.ObjectKeyOf(sort))
 	}
-	if keys = slices.Compact(keys); err != nil || len(keys) == 0 {
+	keys = slices.Compact(keys)
+	if err != nil || len(keys) == 0 {
 		return res, err
 	}
 	return res, rt.Each(ctx, s.env, "finish deletion", versionDeletesMax, len(keys),
@@ -397,7 +402,8 @@ func (s *Store) VersionDeletedAt(ctx context.Context, b bucket.BucketID, k Key, 
 	if err != nil {
 		return at, err
 	}
-	if f.Close(); v.State == model.StateRemoved {
+	f.Close()
+	if v.State == model.StateRemoved {
 		at = v.Head().Stamp.Time()
 	}
 	return at, nil

@@ -29,7 +29,8 @@ func (s *Store) removeLostVersions(ctx context.Context, b *bucket.Bucket, remova
 		if !errors.Is(results[i].Err, replica.ErrLost) {
 			continue
 		}
-		if results[i].Err = s.discardLostRows(ctx, b, removals[i]); results[i].Err == nil {
+		results[i].Err = s.discardLostRows(ctx, b, removals[i])
+		if results[i].Err == nil {
 			again = append(again, i)
 		}
 	}

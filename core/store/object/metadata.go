@@ -109,7 +109,8 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 	_, err = s.tables.WriteIf(ctx, table.ConditionalWrite{Subject: subject, Row: row, ID: model.NewID(s.env),
 		Check: func(f *table.FetchResult) error {
 			now, _, err := table.DecodeRow(f, rowTable, row.Sort)
-			if found = (versionWithContent{Version: now.Winner}); err == nil {
+			found = (versionWithContent{Version: now.Winner})
+			if err == nil {
 				found.content, err = s.fetchedContent(f, found.Version)
 			}
 			if err != nil {
@@ -117,7 +118,8 @@ func (s *Store) updateRowConditionally(ctx context.Context, b bucket.BucketID, k
 			}
 			next = found
 			next.Cause = 0
-			if changeErr = change(&next.Version); !next.Exists() {
+			changeErr = change(&next.Version)
+			if !next.Exists() {
 				next.content = nil
 			}
 			return changeErr

@@ -193,7 +193,8 @@ func (s *Store) findUploadOfPart(tasks boundedTasks, w *uploadWriter) *rt.Future
 		if err == nil {
 			err = up.CheckSSECKey(b, k, id, w.key)
 		}
-		if found.Set(up, err); err != nil {
+		found.Set(up, err)
+		if err != nil {
 			w.failed.Set(struct{}{}, err)
 		}
 		return nil

@@ -45,7 +45,8 @@ func (n *nullVersionScan) advance(ctx context.Context) error {
 	}
 	tables := []replica.Table[model.ObjectRow]{n.s.rows.Objects, n.s.rows.Versions}
 	cursor, err := n.loadCursor()
-	if n.done = cursor.Tables >= len(tables); n.done || err != nil {
+	n.done = cursor.Tables >= len(tables)
+	if n.done || err != nil {
 		return err
 	}
 

@@ -314,7 +314,8 @@ func (r *blockReader) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		if r.current != nil {
 			n, err := io.Copy(w, r.current)
-			if total += n; err != nil {
+			total += n
+			if err != nil {
 				return total, err
 			}
 		}

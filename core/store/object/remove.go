@@ -113,7 +113,8 @@ func (s *Store) selectNeededDeletions(ctx context.Context, b bucket.BucketID, re
 	}
 
 	for n, i := range indexes {
-		if results[i].Err = err; err == nil && !needless[n] {
+		results[i].Err = err
+		if err == nil && !needless[n] {
 			needed = append(needed, i)
 		}
 	}
@@ -165,8 +166,10 @@ func (s *Store) removeVersions(ctx context.Context, b bucket.BucketID, removals 
 	var keys []Key
 	pending := map[Key][]int{}
 	for _, i := range indexes {
-		if k := removals[i].Key; edits[i] != nil {
-			if pending[k] = append(pending[k], i); len(pending[k]) == 1 {
+		if edits[i] != nil {
+			k := removals[i].Key
+			pending[k] = append(pending[k], i)
+			if len(pending[k]) == 1 {
 				keys = append(keys, k)
 			}
 		}

@@ -110,10 +110,12 @@ func New(c Config) *Store {
 		blockSize: cmp.Or(c.BlockSize, block.SizeMax),
 		readMax:   cmp.Or(c.Tables.GC().ReadMax, table.RequestMax)}}
 	s.versions = newVersionRepairJob(s, c.Jobs)
-	if s.checkUploadFits = c.CheckUploadFits; s.checkUploadFits == nil {
+	s.checkUploadFits = c.CheckUploadFits
+	if s.checkUploadFits == nil {
 		s.checkUploadFits = func(context.Context, int64, bool) error { return nil }
 	}
-	if s.checkRowFits = c.CheckRowFits; s.checkRowFits == nil {
+	s.checkRowFits = c.CheckRowFits
+	if s.checkRowFits == nil {
 		s.checkRowFits = func([]byte) error { return nil }
 	}
 	s.rows.ReadClocks = s.retention.readClocks

@@ -60,13 +60,15 @@ func (j *versionRepairJob) repairFlaggedRows(ctx context.Context) error {
 		}
 		for _, at := range flagged {
 			name := fmt.Sprintf("%d/%x/%x", kind.table.ID(), at.PK, at.Sort)
-			if seen[name] = true; j.lastFlagged[name] {
+			seen[name] = true
+			if j.lastFlagged[name] {
 				due = append(due, func(ctx context.Context) error { return kind.repair(ctx, at) })
 			}
 		}
 	}
 
-	if j.lastFlagged = seen; len(due) == 0 {
+	j.lastFlagged = seen
+	if len(due) == 0 {
 		return nil
 	}
 	j.job.BeginPass(int64(len(due)))

@@ -56,7 +56,8 @@ func (b *ScanBudget) Exhausted() bool {
 // abandoned if it takes too long. RunRound then returns false and no error.
 func (b *ScanBudget) RunRound(ctx context.Context, optional bool, round func(context.Context) error) (
 	completed bool, err error) {
-	if optional = optional && b != nil; optional {
+	optional = optional && b != nil
+	if optional {
 		if b.Exhausted() {
 			return false, nil
 		}

@@ -138,7 +138,8 @@ func EachProposedRow[T any](t *Tables, of replica.Table[T], f func(at replica.Ad
 			return true
 		}
 		var v T
-		if v, failed = of.Decode(a.Accepted.Rows[len(a.Accepted.Rows)-1].Value); failed == nil {
+		v, failed = of.Decode(a.Accepted.Rows[len(a.Accepted.Rows)-1].Value)
+		if failed == nil {
 			f(replica.Address{PK: row.PK, Sort: row.Sort}, v)
 		}
 		return failed == nil

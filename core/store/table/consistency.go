@@ -150,7 +150,8 @@ func (f *FetchResult) writeBack(ctx context.Context) (held bool, err error) {
 			}
 		}
 
-		if tally.Add(reply.Node, answer); tally.Verdict(true) == quorum.RetryNewer {
+		tally.Add(reply.Node, answer)
+		if tally.Verdict(true) == quorum.RetryNewer {
 			return false, nil
 		}
 	}

@@ -68,7 +68,8 @@ func (b *runBuilder) absorbRow(previous, sort, row []byte, dead bool) bool {
 	}
 	b.buf = packRow(b.buf[:0], sort, row, false)
 	_, _ = b.hash.Write(b.buf) // cannot fail
-	if b.open++; b.open == b.policy.Rows {
+	b.open++
+	if b.open == b.policy.Rows {
 		b.endRun()
 	}
 	return true

@@ -68,7 +68,8 @@ func (t *Tables) isRowAbsent(ctx, lastReplies context.Context, d Deletion) (bool
 	// One replica can prove that the row exists, which saves ordinary deletions a round trip between zones.
 	if f, err := t.FetchRow(ctx, d.Row, subject, ReadOptions{Consistency: Eventual}); err == nil {
 		found := len(f.rows) > 0
-		if f.Close(); found {
+		f.Close()
+		if found {
 			return false, nil
 		}
 	}

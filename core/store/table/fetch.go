@@ -340,7 +340,8 @@ func (f *FetchResult) joinRow(row replica.Row) error {
 func (t *Tables) readQuorumError(op, subject string, tally *quorum.Tally, localErr error) error {
 	t.quorum.CountFailure(op)
 	e := tally.QuorumError(subject, t.topology.Describe, false)
-	if e.Op = op; localErr != nil {
+	e.Op = op
+	if localErr != nil {
 		e.Causes = append(e.Causes, quorum.ReplicaCause{Node: "this node", Err: localErr})
 	}
 	return e

@@ -283,7 +283,8 @@ func (l *globalLease) pendingRenewal(now time.Duration, retried bool) (renewed *
 	if now < l.until { // this node is a voter and forms a read quorum by itself
 		return nil, 0, nil
 	}
-	if left = max(l.until, l.started) + leaseWait - now; left <= 0 {
+	left = max(l.until, l.started) + leaseWait - now
+	if left <= 0 {
 		if retried {
 			return nil, 0, l.leaseError(view.ReadSet())
 		}

@@ -110,7 +110,8 @@ func (l *globalLease) persistAgeLoop(ctx context.Context) error {
 // CheckRecord validates this package's record during an offline check of a store. known is false if the record
 // belongs to another package.
 func CheckRecord(key, value []byte) (known bool, err error) {
-	if known = bytes.Equal(key, keyLeaseAge); known && len(value) != 16 {
+	known = bytes.Equal(key, keyLeaseAge)
+	if known && len(value) != 16 {
 		err = fmt.Errorf("lease age of %d bytes, want 16", len(value))
 	}
 	return known, err

@@ -332,7 +332,8 @@ func (l *listMerger) finishRound() {
 	l.items = slices.DeleteFunc(l.items, func(it listEntry) bool { return it.absent })
 
 	// Scan further ahead as long as the replicas agree. The rows behind a disputed run were read in vain.
-	if l.deadLimit = min(4*l.deadLimit, pageRunsMax*l.runRows); l.disputed {
+	l.deadLimit = min(4*l.deadLimit, pageRunsMax*l.runRows)
+	if l.disputed {
 		l.deadLimit = pageRunsInitial * l.runRows
 	}
 

@@ -256,7 +256,8 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 	}
 
 	var live bool
-	if p.row, live, p.err = p.schema.ProjectForListing(p.row[:0], stored); p.err != nil {
+	p.row, live, p.err = p.schema.ProjectForListing(p.row[:0], stored)
+	if p.err != nil {
 		p.err = replica.WrapUnreadable(k, p.err)
 		return false
 	}
@@ -273,7 +274,8 @@ func (p *pageScan) visitRow(k, stored []byte) bool {
 	}
 
 	p.answer.Rows = packRow(p.answer.Rows, sort, p.row, live)
-	if p.answer.Count++; p.answer.Count == pageSampleRows {
+	p.answer.Count++
+	if p.answer.Count == pageSampleRows {
 		p.preallocate()
 	}
 	if live {

@@ -156,7 +156,8 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		return part, fmt.Errorf("table %s: range of partition key %x: %w", name, req.PK, replica.ErrMalformedRow)
 	}
 
-	if *budget -= rangeOverhead; *budget < 0 && !first {
+	*budget -= rangeOverhead
+	if *budget < 0 && !first {
 		return part, nil
 	}
 
@@ -201,10 +202,12 @@ func (t *Tables) readLocalRange(r kv.Reader, req *rangeRequest, budget *int, fir
 		r.Ascend(lo, hi, visit)
 	}
 
-	if part.Runs = runs.finish(); part.Runs != nil {
+	part.Runs = runs.finish()
+	if part.Runs != nil {
 		part.End, *budget = last, *budget-runs.size-len(last)
 	}
-	if part.Whole = !full; err == nil && s.Collectable() {
+	part.Whole = !full
+	if err == nil && s.Collectable() {
 		part.Purged, err = replica.NewReader(r, req.PK).PurgeMark()
 	}
 	return part, err
@@ -463,7 +466,8 @@ func joinRange[T any](f *FetchResult, tab replica.Table[T], c *rangeCutoff, q Ra
 		slices.Reverse(out.Sorts)
 		slices.Reverse(out.Rows)
 	}
-	if out.Whole = !c.cut; c.cut && q.Reverse {
+	out.Whole = !c.cut
+	if c.cut && q.Reverse {
 		out.Rest.End = c.edge
 	} else if c.cut {
 		out.Rest.Start = append(bytes.Clone(c.edge), 0)

@@ -147,7 +147,8 @@ func New(c Config) *Tables {
 		t.hasFeature = func(membership.Feature) bool { return false }
 	}
 
-	if t.uncountedStore = c.UncountedStore; t.uncountedStore == nil {
+	t.uncountedStore = c.UncountedStore
+	if t.uncountedStore == nil {
 		t.uncountedStore = c.Store
 	}
 	rpc.Handle(c.Endpoint, methodWrite, t.handleWrite)

@@ -91,7 +91,8 @@ func (t *Throttle) Admit(ctx context.Context, items int, pkOf func(item int) []b
 	if ctx.Value(unthrottledKey{}) != nil {
 		return func() {}, nil
 	}
-	if release = t.window.tryAcquire(weight); release != nil {
+	release = t.window.tryAcquire(weight)
+	if release != nil {
 		return release, nil
 	}
 

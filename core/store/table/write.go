@@ -431,7 +431,8 @@ func (t *Tables) replanAttempt(ctx context.Context, a *writeAttempt, fails []quo
 
 	// Calls of the previous round may still read the request, so change a copy.
 	again := *a.req
-	if again.Plan = view.Plan(); again.Plan.Anchor != a.req.Plan.Anchor {
+	again.Plan = view.Plan()
+	if again.Plan.Anchor != a.req.Plan.Anchor {
 		// Another replica set now decides the vote. Its members may have voted while they were still syncing,
 		// and lacked a newer write, so they must not repeat that vote.
 		again.VoteAgain = true

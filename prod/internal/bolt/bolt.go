@@ -198,7 +198,8 @@ func Open(env rt.Env, path string, opts Options) (*Store, error) {
 	}
 
 	s.commits = group.New(env, (*commitEngine)(s), func(err error) {
-		if s.markIfDamaged(path, err); opts.Failed != nil {
+		s.markIfDamaged(path, err)
+		if opts.Failed != nil {
 			opts.Failed(err)
 		}
 	})
@@ -312,7 +313,8 @@ func (s *Store) ensureRecordsBucket(path string) error {
 	fresh := false
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		first, _ := tx.Cursor().First()
-		if fresh = first == nil; fresh {
+		fresh = first == nil
+		if fresh {
 			return nil
 		}
 		_, err := openBucket(tx)

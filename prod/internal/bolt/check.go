@@ -61,7 +61,8 @@ func CheckFile(path string, opts Options, visit func(kv.Reader) error) (CheckRep
 			var damaged int64
 			tree := interruptibleReader{&verifyingReader{bucket: bucket}, opts.Interrupt}
 			r := &decodingReader{base: log.ReaderOver(tree), files: newValueFileCache(path), onError: func(err error) {
-				if damaged++; !errors.Is(err, errValueDamaged) {
+				damaged++
+				if !errors.Is(err, errValueDamaged) {
 					inaccessible = err
 				}
 			}}
@@ -120,7 +121,8 @@ func checkUsage(tx *bbolt.Tx, tree kv.Reader, report *CheckReport) error {
 		return true
 	})
 	for id, n := range live {
-		if report.FileBytes += table[id].size; table != nil && table[id].live < n {
+		report.FileBytes += table[id].size
+		if table != nil && table[id].live < n {
 			return newDamageError(fmt.Sprintf("value file %016x has %d live bytes, but %d are recorded", id, n,
 				table[id].live))
 		}

@@ -64,7 +64,8 @@ func (e *commitEngine) applyWrites(writes []overlay.Write, at logPosition) error
 			return err
 		}
 		dirty += changed
-		if writes = writes[n:]; len(writes) == 0 {
+		writes = writes[n:]
+		if len(writes) == 0 {
 			e.applied, e.peakDirtyBytes = at, max(e.peakDirtyBytes, dirty)
 			return nil
 		}
@@ -137,7 +138,8 @@ func (s *Store) changeTree(f func() error) error {
 	if s.treeErr != nil {
 		return s.treeErr
 	}
-	if s.treeErr = rt.Guard(s.env, "kv tree", f); s.treeErr != nil {
+	s.treeErr = rt.Guard(s.env, "kv tree", f)
+	if s.treeErr != nil {
 		s.commits.Fail(s.treeErr)
 		return s.treeErr
 	}

@@ -172,7 +172,8 @@ func (c compaction) installCopy(target *treeCopy) error {
 	target.update(func(tx *bbolt.Tx) error {
 		return errors.Join(c.applied.put(tx), c.usage.putFiles(tx, c.usage.sortedIDs()))
 	})
-	if target.err = cmp.Or(target.err, point.Pass("bolt/tree-synced")); target.err == nil {
+	target.err = cmp.Or(target.err, point.Pass("bolt/tree-synced"))
+	if target.err == nil {
 		target.err = os.Rename(c.path+compactSuffix, c.path)
 	}
 	if target.err != nil {

@@ -53,7 +53,8 @@ func (c *valueFileCache) readValue(buf, key []byte, ref valueRef) ([]byte, error
 		case errors.Is(err, fs.ErrClosed): // evicted by another reader
 			continue
 		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-			if waited += pause; waited > descriptorWait {
+			waited += pause
+			if waited > descriptorWait {
 				return nil, err
 			}
 			c.closeAll()

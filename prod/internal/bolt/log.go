@@ -58,7 +58,8 @@ func readUnappliedWrites(db *bbolt.DB, path string) (*overlay.Layer, error) {
 	err = wal.Replay(path, at.log, at.applied, func(record []byte) error {
 		for len(record) > 0 {
 			var w overlay.Write
-			if w, record = decodeWrite(record); w.Key == nil {
+			w, record = decodeWrite(record)
+			if w.Key == nil {
 				return fmt.Errorf("%w: a record has %d malformed trailing bytes", wal.ErrDamaged, len(record))
 			}
 			writes.Set(w)

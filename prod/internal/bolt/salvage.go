@@ -93,7 +93,8 @@ func (r *SalvageReader) readLog(path string) {
 	collect := func(record []byte) error {
 		for len(record) > 0 {
 			var w overlay.Write
-			if w, record = decodeWrite(record); w.Key == nil {
+			w, record = decodeWrite(record)
+			if w.Key == nil {
 				return fmt.Errorf("%w: malformed record", wal.ErrDamaged)
 			}
 			writes = append(writes, w)
@@ -192,12 +193,14 @@ func (r *SalvageReader) Get(key []byte) (values [][]byte, certain bool, err erro
 		if !bytes.Equal(w.Key, key) {
 			break
 		}
-		if add(w); r.LogErr == nil {
+		add(w)
+		if r.LogErr == nil {
 			return values, true, err
 		}
 	}
 
-	if add(r.tree.seekIntact(key)); !r.tree.overlapsGap(key, key) {
+	add(r.tree.seekIntact(key))
+	if !r.tree.overlapsGap(key, key) {
 		return values, r.LogErr == nil, err
 	}
 	r.tree.seekOrphans(r.tree.orphans, key, add)

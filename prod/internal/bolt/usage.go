@@ -88,14 +88,16 @@ func (t usageTable) sortedIDs() []fileID { return slices.Sorted(maps.Keys(t)) }
 func (s *Store) updateUsage(tx *bbolt.Tx, changes liveBytes) error {
 	for id, change := range changes {
 		u, known := s.usage[id]
-		if u.live += change; u.live < 0 {
+		u.live += change
+		if u.live < 0 {
 			return newDamageError(fmt.Sprintf("value file %016x has more references than recorded", id))
 		}
 		if !known {
 			size, _ := fileSize(id.pathIn(s.values.dir)) // only guides compaction
 			u.size = max(size-int64(len(valueFileMagic)), u.live)
 		}
-		if s.usage[id] = u; u.live == 0 {
+		s.usage[id] = u
+		if u.live == 0 {
 			delete(s.usage, id)
 			s.retireValueFile(id)
 		}

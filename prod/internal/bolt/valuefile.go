@@ -135,7 +135,8 @@ func decodeEntry(b []byte) (e overlay.Write, size int, intact bool) {
 		return e, 0, false
 	}
 	keyEnd := entryHeaderSize + int(binary.BigEndian.Uint16(b[4:]))
-	if size = keyEnd + int(binary.BigEndian.Uint32(b[6:])); size > len(b) {
+	size = keyEnd + int(binary.BigEndian.Uint32(b[6:]))
+	if size > len(b) {
 		return e, 0, false
 	}
 	e = overlay.Write{Key: b[entryHeaderSize:keyEnd:keyEnd], Value: b[keyEnd:size:size]}

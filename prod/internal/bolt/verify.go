@@ -96,7 +96,8 @@ func forEachCorrectedRecord(tx *bbolt.Tx, f func(key, value []byte) error) (corr
 		if bytes.Compare(previous, key) >= 0 {
 			return corrected, newDamageError(fmt.Sprintf("key %.80x comes after %.80x", key, previous))
 		}
-		if previous = key; flipped {
+		previous = key
+		if flipped {
 			corrected++
 		}
 		if err := f(key, stored[keysum.Size:]); err != nil {
@@ -154,7 +155,8 @@ func (s *Store) copyCorrected(from *bbolt.Tx, to *bbolt.DB) error {
 
 	_, err = forEachCorrectedRecord(from, func(key, value []byte) error {
 		keys, values = append(keys, key), append(values, value)
-		if size += len(key) + len(value); size < repairBatchBytes {
+		size += len(key) + len(value)
+		if size < repairBatchBytes {
 			return nil
 		}
 		return commitTx(to, to.Path(), flush)

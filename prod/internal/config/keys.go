@@ -283,7 +283,8 @@ func (k keySpec) setFromText(text string) error {
 		}
 		*t = nil
 		for _, item := range strings.Split(text, ",") {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				*t = append(*t, item)
 			}
 		}

@@ -13,7 +13,8 @@ func (d *Daemon) checkCongestion() (list health.Warnings, state membership.DiskS
 		return nil, 0
 	}
 	remedy := "move the data directory to an SSD, and keep the blocks on the hard disk with data.block_dir"
-	if size, _ := d.kv.FileBytes(); d.kv.ExceedsMemory() {
+	if d.kv.ExceedsMemory() {
+		size, _ := d.kv.FileBytes()
 		remedy += ", or add memory, because " + metadataName + " (" + config.Size(size).FormatRounded() +
 			") does not fit into the page cache"
 	}

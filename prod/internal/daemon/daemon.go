@@ -587,7 +587,8 @@ func (d *Daemon) collectProcessInfo(ctx context.Context) nodeinfo.Process {
 	f.SnapshotsStarved = d.snapshots.starved.Load()
 	congested, slowState := d.checkCongestion()
 	f.Warnings = slices.Concat(d.snapshotWarnings(), d.holdWarnings(), d.compactionWarnings(), congested, d.keyWarnings)
-	if d.describeDisks(ctx, &f); f.Capacity == 0 {
+	d.describeDisks(ctx, &f)
+	if f.Capacity == 0 {
 		reserve := cmp.Or(int64(c.Data.Reserve), diskfs.DefaultReserve(f.DiskTotal))
 		f.Capacity = uint64(max(f.DiskTotal-reserve, 0))
 	}

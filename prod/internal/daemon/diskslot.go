@@ -46,7 +46,8 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 	if s.probe != nil {
 		err = s.probe.CheckDevice()
 	}
-	if weight = s.capacity; err == nil {
+	weight = s.capacity
+	if err == nil {
 		disk, err = diskfs.Open(env, s.opts)
 	}
 	if err == nil && weight < 0 {
@@ -57,7 +58,8 @@ func (s *diskSlot) open(env *sched.Env) (disk *diskfs.Disk, weight int64, err er
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.absence = err; err != nil {
+	s.absence = err
+	if err != nil {
 		return nil, 0, err
 	}
 	s.disk, s.probe = disk, disk.Probe()

@@ -82,7 +82,8 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		case disk.Weight == 0 || sameDevice:
 			err = errors.Join(err, place.remove())
 		case len(cluster) > 0:
-			if places = append(places, place); place.exists() {
+			places = append(places, place)
+			if place.exists() {
 				err = errors.Join(err, place.saveNodeFiles(s.dir))
 			}
 		}
@@ -92,7 +93,8 @@ func (s *diskSnapshotter) reconcileDisks() (places []diskSnapshot, err error) {
 		known := s.due
 		s.due = map[diskSnapshot]time.Duration{}
 		for _, place := range places {
-			if s.due[place] = known[place]; known[place] == 0 {
+			s.due[place] = known[place]
+			if known[place] == 0 {
 				s.due[place] = s.env.Now() + place.untilDue()
 			}
 		}
@@ -140,7 +142,8 @@ func (s *diskSnapshotter) update(ctx context.Context, requested bool) error {
 	case s.hold.protects(diskSnapshotEntry) && slices.ContainsFunc(places, diskSnapshot.exists):
 		s.attemptErr = nil // the hold has its own warning
 	case requested || !early:
-		if s.attemptErr = s.replaceSnapshot(ctx, places); s.attemptErr != nil {
+		s.attemptErr = s.replaceSnapshot(ctx, places)
+		if s.attemptErr != nil {
 			s.attemptErr = cmp.Or(context.Cause(ctx), s.attemptErr)
 		}
 	case s.attemptErr == nil && !slices.ContainsFunc(places, diskSnapshot.exists):

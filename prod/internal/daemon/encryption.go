@@ -70,7 +70,8 @@ func (d *Daemon) reportKeyRotation(rotating bool) error {
 			member.Name, cause)
 	}
 
-	if d.keyWarnings = list; !rotating || len(list) > 0 {
+	d.keyWarnings = list
+	if !rotating || len(list) > 0 {
 		return nil
 	}
 	for _, k := range former {

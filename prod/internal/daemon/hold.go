@@ -74,7 +74,8 @@ func (h *recoveryHold) addSnapshots(withDiskSnapshot bool) {
 func (h *recoveryHold) begin(cluster []byte, withDiskSnapshot bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if id := hex.EncodeToString(cluster); !h.active {
+	id := hex.EncodeToString(cluster)
+	if !h.active {
 		h.cluster = id
 	} else if h.cluster != id {
 		h.cluster = "" // the replicas of neither cluster have all of the data
@@ -90,7 +91,8 @@ func (h *recoveryHold) save() error {
 		text += "snapshot " + name + "\n"
 	}
 	err := writeChecksummedFile(h.path(), text)
-	if h.unsaved = err != nil; h.unsaved {
+	h.unsaved = err != nil
+	if h.unsaved {
 		// An empty file needs no space, and holds everything.
 		if f, err := os.OpenFile(h.path(), os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
 			f.Close()
@@ -202,7 +204,8 @@ func (d *Daemon) mayHaveOnlyCopy(s node.StoreSummary) bool {
 // an operator's release, the same damage begins no other hold until the next start. The caller holds d.watchMu.
 func (d *Daemon) updateHold(s node.StoreSummary) error {
 	err, wasDamaged := d.hold.refresh(), d.isDamaged
-	if d.isDamaged = d.hasKnownDamage(s); d.isDamaged && !wasDamaged && !d.hold.isActive() {
+	d.isDamaged = d.hasKnownDamage(s)
+	if d.isDamaged && !wasDamaged && !d.hold.isActive() {
 		d.log.Warn("the metadata is damaged; keeping the present snapshots and all unreferenced blocks")
 		err = d.hold.begin(s.Cluster, false) // only a snapshot without faults replaces that on a block disk
 	}

@@ -186,7 +186,8 @@ func listBlockDirs(c config.Data) (dirs []string) {
 func (in *inspection) findRemains() {
 	r, store := &in.remains, in.filePath(metadataName)
 	found := func(place *string, path string, isData bool) {
-		if *place = cmp.Or(*place, path); isData {
+		*place = cmp.Or(*place, path)
+		if isData {
 			r.data = cmp.Or(r.data, path)
 		}
 	}
@@ -273,7 +274,8 @@ func (in *inspection) inspectStore(ctx context.Context) {
 	case errors.Is(err, bolt.ErrOutdated) && in.store == nil:
 		in.problem = fmt.Errorf("%w: %v", errMetadataLost, err) // nothing had reached the bbolt file yet
 	case err != nil && !errors.Is(err, bolt.ErrOutdated):
-		if in.store = nil; in.problem == nil { // without its keys, an intact store may look damaged
+		in.store = nil
+		if in.problem == nil { // without its keys, an intact store may look damaged
 			in.problem = fmt.Errorf("%s: %w", path, err)
 		}
 	case in.store == nil:

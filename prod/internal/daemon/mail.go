@@ -86,7 +86,8 @@ func (d *Daemon) openMail() (err error) {
 	g.S3, g.K2V = d.node.InternalEndpoints()
 	m := &mailService{Gateway: g, demoLock: rt.NewMutex(env), config: mail.Config{Env: env,
 		Host: d.mailHost(), Version: d.opts.Version, Audit: d.recordAudit}}
-	if d.mail = m; d.opts.Dev {
+	d.mail = m
+	if d.opts.Dev {
 		m.config.Prepare = m.addDemoUser
 	}
 	if m.config.TLS, err = d.mailTLS(); err != nil {

@@ -49,7 +49,8 @@ func CheckConfigFiles(c config.Config) error {
 
 	if c.Audit.File == config.Syslog {
 		log, err := telemetry.OpenAuditLog(c.Audit, nil)
-		if add("audit.file", err); err == nil {
+		add("audit.file", err)
+		if err == nil {
 			add("audit.file", log.Close())
 		}
 	} else if c.Audit.File != "" {

@@ -70,7 +70,8 @@ func (d *Daemon) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 	}
 
 	usage, err := d.disk.Usage(ctx) // also notices read-only disks
-	if f.DiskTotal, f.DiskFree = usage.Total, usage.Free; err != nil {
+	f.DiskTotal, f.DiskFree = usage.Total, usage.Free
+	if err != nil {
 		f.DiskError = err.Error()
 	}
 	f.Disks, f.NoWritableDisk = d.disk.diskStatuses(ctx), true
@@ -86,7 +87,8 @@ func (d *Daemon) describeDisks(ctx context.Context, f *nodeinfo.Process) {
 		case m.ReadOnly != nil:
 			addFault(m.Name, nodeinfo.DiskReadOnly, m.ReadOnly)
 		default:
-			if f.NoWritableDisk = false; lacksInodes(m) {
+			f.NoWritableDisk = false
+			if lacksInodes(m) {
 				addFault(m.Name, nodeinfo.DiskOutOfInodes, diskfs.ErrNoInodes)
 			}
 		}

@@ -82,7 +82,8 @@ func (in *inspection) prepareReset() error {
 		in.recordConfiguredDisks()); err != nil {
 		return err
 	}
-	if path := in.filePath(keyName); len(in.nodeKeys) == 0 {
+	if len(in.nodeKeys) == 0 {
+		path := in.filePath(keyName)
 		if err := os.Rename(path, path+damagedSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}

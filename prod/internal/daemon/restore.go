@@ -309,7 +309,8 @@ func (dd *dataDir) preserveCurrentStore(kept string) error {
 	for i, from := range slices.Backward(bolt.FilePaths(dd.filePath(metadataName))) {
 		err := linkOrCopyFile(to[i], from)
 		if errors.Is(err, os.ErrNotExist) {
-			if err = nil; i == 0 {
+			err = nil
+			if i == 0 {
 				err = os.WriteFile(kept, nil, 0o600)
 			}
 		}

@@ -65,7 +65,8 @@ func (d *Daemon) Run(ctx context.Context) error {
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopTimeout)
 	defer cancel()
-	if err := d.Stop(ctx); cause == nil {
+	err := d.Stop(ctx)
+	if cause == nil {
 		return err
 	}
 	return cause

@@ -72,7 +72,8 @@ func (f *sourceFinder) findSources(paths, keyFiles []string, destination string)
 		return from, err
 	}
 
-	if from.Nodes = f.groupStores(); len(from.Nodes) == 0 {
+	from.Nodes = f.groupStores()
+	if len(from.Nodes) == 0 {
 		return from, fmt.Errorf("%w: found no metadata, without which blocks have no names and no order: add the "+
 			"data directory or the other disks of any node", ErrNotDataDir)
 	}
@@ -324,7 +325,8 @@ func (f *sourceFinder) addKeysAndDisks(from *salvage.Sources, keyFiles []string)
 		i := slices.IndexFunc(keys, func(key *encryption.Key) bool {
 			return diskfs.Check(diskfs.Options{Root: root, ReadOnly: true, Encryption: key}) == nil
 		})
-		if _, err := diskfs.ReadDataKey(root, masters); i >= 0 {
+		_, err := diskfs.ReadDataKey(root, masters)
+		if i >= 0 {
 			keys = keys[i : i+1]
 		} else if errors.Is(err, encryption.ErrDecrypt) {
 			return errNoKey(root)

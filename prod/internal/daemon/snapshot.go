@@ -178,7 +178,8 @@ func (s *snapshotter) nextName() (string, error) {
 	list, err := s.listSnapshots()
 	if len(list) > 0 {
 		newest := list[len(list)-1]
-		if next.epoch = newest.epoch; !next.Time.After(newest.Time) {
+		next.epoch = newest.epoch
+		if !next.Time.After(newest.Time) {
 			next.epoch++
 		}
 	}
@@ -329,7 +330,8 @@ func (p *pacedSnapshotWriter) Write(b []byte) (int, error) {
 	}
 	n, err := p.file.Write(b)
 	p.job.AddDone(int64(n))
-	if p.unsynced += int64(n); err != nil || p.unsynced < snapshotStep {
+	p.unsynced += int64(n)
+	if err != nil || p.unsynced < snapshotStep {
 		return n, err
 	}
 	p.unsynced = 0

@@ -54,7 +54,8 @@ func (s *snapshotter) takeRequestedSnapshot(ctx context.Context, tasks *rt.Group
 		defer s.mu.Unlock()
 		err := s.takeSnapshot(s.env.Background())
 		name := s.lastName
-		if s.job.SetError(err); err != nil {
+		s.job.SetError(err)
+		if err != nil {
 			return "", err
 		}
 		if err := disk.update(s.env.Background(), true); err != nil {

@@ -222,7 +222,8 @@ func (s *snapshotSpace) admitSnapshot(f *os.File, bytes int64, required bool) er
 	if err != nil {
 		return err
 	}
-	if s.starved.Store(free < bytes); free < bytes {
+	s.starved.Store(free < bytes)
+	if free < bytes {
 		return fmt.Errorf("%w: a snapshot needs %d bytes, but only %d are free outside the reserve", block.ErrDiskFull,
 			bytes, max(0, free))
 	}

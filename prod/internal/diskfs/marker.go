@@ -107,7 +107,8 @@ func (d *Disk) updateWrappedKey(m diskMarker) error {
 	if d.opts.WrappedKey == nil || bytes.Equal(m.wrappedKey, d.opts.WrappedKey) {
 		return nil
 	}
-	if d.wrappedKeyErr = d.readOnlyErr(); d.wrappedKeyErr != nil {
+	d.wrappedKeyErr = d.readOnlyErr()
+	if d.wrappedKeyErr != nil {
 		return nil
 	}
 	m.wrappedKey = d.opts.WrappedKey

@@ -18,7 +18,8 @@ func fdatasync(f *os.File) error {
 	var failed error
 	err = conn.Control(func(fd uintptr) {
 		for {
-			if failed = syscall.Fdatasync(int(fd)); failed != syscall.EINTR {
+			failed = syscall.Fdatasync(int(fd))
+			if failed != syscall.EINTR {
 				return
 			}
 		}

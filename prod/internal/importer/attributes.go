@@ -37,7 +37,8 @@ func (t *BucketTask) addDate(h http.Header, v *s3client.Version) http.Header {
 // exists without them. It removes a storage class that cannot be kept.
 func (i *Importer) addAttributes(ctx context.Context, m *BucketTask, v *s3client.Version, h http.Header) error {
 	m.addDate(h, v)
-	if class := h.Get(headerClass); i.skips(propertyClass) {
+	class := h.Get(headerClass)
+	if i.skips(propertyClass) {
 		h.Del(headerClass)
 	} else if class != "" && !slices.Contains(storageClasses, class) {
 		h.Del(headerClass)

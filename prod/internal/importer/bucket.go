@@ -16,7 +16,8 @@ var ErrVersionedSource = errors.New("clients would read old versions while they 
 
 // inspectSource reads the source's software, versioning state and object lock state.
 func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
-	if m.remote, _ = m.From.(*Bucket); m.remote == nil {
+	m.remote, _ = m.From.(*Bucket)
+	if m.remote == nil {
 		return nil
 	}
 	h, err := m.remote.HeadBucket(ctx, nil)
@@ -37,7 +38,8 @@ func (i *Importer) inspectSource(ctx context.Context, m *BucketTask) error {
 		m.report.addOmission(propertyVersioning, "could not be read: %v", err)
 	}
 
-	if m.versions = !i.Latest; m.versions && i.Shared {
+	m.versions = !i.Latest
+	if m.versions && i.Shared {
 		return ErrVersionedSource
 	}
 	if i.skips(propertyLocks) {
@@ -59,7 +61,8 @@ func (i *Importer) prepareBucket(ctx context.Context, m *BucketTask) error {
 	if s3client.IsNotFound(err) {
 		err = m.To.CreateBucket(ctx)
 	}
-	if m.dates = !i.skips(propertyDates); err == nil && m.dates {
+	m.dates = !i.skips(propertyDates)
+	if err == nil && m.dates {
 		err = i.checkDatesCanBeKept(ctx, m)
 	}
 	if err == nil && (m.versions || m.locks) && current != s3client.VersioningEnabled {

@@ -86,7 +86,8 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		plan.copies[last] = current
 		return plan, err
 	}
-	if plan.newer, err = k.keepsCurrent(ctx); plan.newer {
+	plan.newer, err = k.keepsCurrent(ctx)
+	if plan.newer {
 		plan.missing = nil
 	} else if len(plan.missing) == 0 { // the source has deleted its current version, and so restored an older one
 		plan.missing = p.from[last:]
@@ -165,7 +166,8 @@ func (k *keyMatcher) hasSameContent(ctx context.Context, from, to *s3client.Vers
 }
 
 func (k *keyMatcher) hashContent(ctx context.Context, in Source, v *s3client.Version) (sum string, err error) {
-	if sum = k.sums[v]; sum == "" {
+	sum = k.sums[v]
+	if sum == "" {
 		if sum, err = md5Range(ctx, k.m.job, in, v, 0, v.Size); err == nil {
 			k.sums[v] = sum
 		}
@@ -215,7 +217,8 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 	if cause := i.errorsByKey[m.To.Name+"/"+p.key]; cause != "" && cause != reason && !plan.newer {
 		reason += ": " + cause
 	}
-	if r.Different++; len(r.Listed) < listedMax {
+	r.Different++
+	if len(r.Listed) < listedMax {
 		r.Listed = append(r.Listed, Difference{p.key, reason})
 	}
 	return nil
@@ -231,7 +234,8 @@ func (i *Importer) tallyKey(m *BucketTask, p keyVersions, plan keyPlan) {
 	}
 
 	r, t := &m.report, &m.tally
-	if t.keys++; p.unlisted {
+	t.keys++
+	if p.unlisted {
 		t.unlistedKeys++
 	}
 	if m.versions {

@@ -32,10 +32,12 @@ func orderHistory(ctx context.Context, from Source, listed []s3client.Version) (
 		all[n], all[n+1] = all[n+1], all[n]
 	}
 
-	isCurrent := func(v s3client.Version) bool { return v.IsLatest }
-	if first := slices.IndexFunc(all, isCurrent); len(all) == 1 {
+	if len(all) == 1 {
 		return all, nil
-	} else if first < 0 || slices.ContainsFunc(all[first+1:], isCurrent) {
+	}
+	isCurrent := func(v s3client.Version) bool { return v.IsLatest }
+	first := slices.IndexFunc(all, isCurrent)
+	if first < 0 || slices.ContainsFunc(all[first+1:], isCurrent) {
 		head, err := from.Current(ctx, all[0].Key)
 		if err != nil {
 			return all, err

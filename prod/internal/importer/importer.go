@@ -195,7 +195,8 @@ func (i *Importer) recordFailure(m *BucketTask, key string, cause error) error {
 	if IsPermanentError(cause) {
 		return nil
 	}
-	if i.failures++; i.failures > failuresMax {
+	i.failures++
+	if i.failures > failuresMax {
 		return fmt.Errorf("%w; last error: %w", errTooManyFailures, cause)
 	}
 	return nil

@@ -123,7 +123,8 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 		r.addOmission(propertyDates, "objects that have another modification date here: %d. --replace copies them "+
 			"again, unless old versions are imported", t.otherDates)
 	}
-	if slices.Sort(t.lostClasses); len(t.lostClasses) > 0 {
+	slices.Sort(t.lostClasses)
+	if len(t.lostClasses) > 0 {
 		r.addOmission(propertyClass, "objects of the classes %q have another class here", t.lostClasses)
 	}
 

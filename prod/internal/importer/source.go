@@ -78,7 +78,8 @@ func (b *Bucket) list(ctx context.Context, prefix string, versions bool) iter.Se
 				}
 			}
 
-			if key, id = page.NextKey, page.NextVersion; key == "" {
+			key, id = page.NextKey, page.NextVersion
+			if key == "" {
 				return
 			}
 		}

@@ -93,7 +93,8 @@ func (i *Importer) checkKeyCount(ctx context.Context, m *BucketTask) error {
 	}
 
 	found, err := m.countSourceKeys(ctx)
-	if when := at.UTC().Format(time.RFC3339); counted > found && !i.skips(propertyCount) {
+	when := at.UTC().Format(time.RFC3339)
+	if counted > found && !i.skips(propertyCount) {
 		r.addOmission(propertyCount, "MinIO counted %d keys at %s, but only %d were found. Unless keys were deleted "+
 			"since, it has objects that it does not list, such as docs/a beside docs: name them with --keys",
 			counted, when, found)

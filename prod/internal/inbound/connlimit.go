@@ -132,7 +132,8 @@ func (l *ConnLimiter) admitSlot(slot *ConnSlot, network netip.Prefix) (evicted *
 		held = h.open
 	}
 	if held >= thresholdFactor*(l.opts.Max-l.open) {
-		if evicted = l.pickIdleSlotToEvict(network, held); evicted == nil {
+		evicted = l.pickIdleSlotToEvict(network, held)
+		if evicted == nil {
 			l.reportLimitReached("connections_refused_total")
 			return nil, false
 		}

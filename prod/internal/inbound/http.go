@@ -26,7 +26,8 @@ var errTooManyFields = errors.New("too many header fields")
 func RunHTTPServer(env rt.Env, s *http.Server, l net.Listener) error {
 	hook := s.ConnState
 	s.ConnState = func(c net.Conn, state http.ConnState) {
-		if trackConnState(c, state); hook != nil {
+		trackConnState(c, state)
+		if hook != nil {
 			hook(c, state)
 		}
 	}

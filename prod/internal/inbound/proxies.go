@@ -56,7 +56,8 @@ func (p TrustedProxies) forwardedClient(hops string) (client netip.Addr) {
 		if err != nil {
 			return client
 		}
-		if client = hop; !p.isTrusted(client) {
+		client = hop
+		if !p.isTrusted(client) {
 			return client
 		}
 	}

@@ -44,7 +44,8 @@ func (u *unreadLimiter) beforeRead(now func() time.Time) {
 }
 
 func (u *unreadLimiter) afterRead(n int, now func() time.Time) {
-	if u.steady += int64(n); u.started && !u.unsupported {
+	u.steady += int64(n)
+	if u.started && !u.unsupported {
 		u.readEnded = now()
 	}
 }

@@ -153,7 +153,8 @@ func (h *webHandler) serveAutoconfig(w http.ResponseWriter, r *http.Request) boo
 	name, kind, address := "", "application/xml", r.URL.Query().Get("emailaddress")
 	switch strings.ToLower(r.URL.Path) { // Outlook varies the case
 	case "/mail/config-v1.1.xml", "/.well-known/autoconfig/mail/config-v1.1.xml":
-		if name = "mozilla"; address == "" { // Thunderbird omits the address without TLS
+		name = "mozilla"
+		if address == "" { // Thunderbird omits the address without TLS
 			host, _, _ := strings.Cut(r.Host, ":")
 			address = "@" + strings.TrimPrefix(host, "autoconfig.")
 		}

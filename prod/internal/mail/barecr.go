@@ -35,7 +35,8 @@ type strictCRReader struct {
 func (r *strictCRReader) Read(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		var read int
-		if read, err = r.in.Read(p[n : n+1]); read == 0 {
+		read, err = r.in.Read(p[n : n+1])
+		if read == 0 {
 			break
 		}
 		if r.afterCR && p[n] != '\n' {

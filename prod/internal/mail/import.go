@@ -100,7 +100,8 @@ func (im *Importer) importMailbox(ctx context.Context, box sourceMailbox, r *Imp
 	if err != nil {
 		return err
 	}
-	if r.Messages = max(count, len(list)); len(list) < count {
+	r.Messages = max(count, len(list))
+	if len(list) < count {
 		r.Errors = append(r.Errors, fmt.Sprintf("the source listed only %d of its %d messages", len(list), count))
 	}
 

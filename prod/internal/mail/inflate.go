@@ -46,7 +46,8 @@ func (i *inflater) Read(p []byte) (n int, err error) {
 			b = i.readBits(8)
 			i.stored--
 		case i.literals != nil:
-			if b = i.readSymbol(i.literals); b > 255 {
+			b = i.readSymbol(i.literals)
+			if b > 255 {
 				i.readBackReference(b)
 				continue
 			}
@@ -101,7 +102,8 @@ func (i *inflater) beginBlock() {
 	switch i.readBits(2) {
 	case blockStored:
 		i.readBits(i.numBits) // skip to the next byte boundary
-		if i.stored = i.readBits(16); i.stored^i.readBits(16) != 0xffff {
+		i.stored = i.readBits(16)
+		if i.stored^i.readBits(16) != 0xffff {
 			i.fail(errDeflate)
 		}
 	case blockFixed:

@@ -35,7 +35,8 @@ type lmtpConn struct {
 func (c *lmtpConn) Read(p []byte) (int, error) {
 	if len(c.pending) == 0 && c.err == nil {
 		var err error
-		if c.pending, err = c.in.ReadSlice('\n'); len(c.pending) == 0 {
+		c.pending, err = c.in.ReadSlice('\n')
+		if len(c.pending) == 0 {
 			return 0, err
 		}
 	}
@@ -96,7 +97,8 @@ func (r *dataReader) readLine() {
 	case !r.midLine && string(line) == endOfData:
 		r.err = io.EOF
 	default:
-		if r.line = line; !r.midLine {
+		r.line = line
+		if !r.midLine {
 			r.line = bytes.TrimPrefix(line, []byte("."))
 		}
 		r.midLine = !bytes.HasSuffix(line, []byte("\r\n")) && !(r.afterCR && string(line) == "\n")

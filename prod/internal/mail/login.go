@@ -202,7 +202,8 @@ func (l *failedLoginLimiter) adjustLoginCount(client string, logins int) *concur
 		t = &concurrentLoginSlots{running: make(chan struct{}, failuresMax)}
 		l.clients[client] = t
 	}
-	if t.logins += logins; t.logins == 0 {
+	t.logins += logins
+	if t.logins == 0 {
 		delete(l.clients, client)
 	}
 	return t

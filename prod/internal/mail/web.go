@@ -117,7 +117,8 @@ func (h *webHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		"default-src 'none'; style-src 'unsafe-inline'; form-action 'self'; frame-ancestors 'none'")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	if r.Body = http.MaxBytesReader(w, r.Body, formSizeMax); h.serveAutoconfig(w, r) {
+	r.Body = http.MaxBytesReader(w, r.Body, formSizeMax)
+	if h.serveAutoconfig(w, r) {
 		return
 	}
 
@@ -288,7 +289,8 @@ func (p *accountPage) loadSettings(ctx context.Context, a *mail.Account) (err er
 	if p.Mailboxes, err = a.Mailboxes(ctx); err != nil {
 		return err
 	}
-	if p.Vacation, err = a.Vacation(ctx); p.Vacation.Start != 0 {
+	p.Vacation, err = a.Vacation(ctx)
+	if p.Vacation.Start != 0 {
 		p.FirstDay = time.Unix(p.Vacation.Start, 0).UTC().Format(time.DateOnly)
 	}
 	if p.Vacation.End != 0 {

@@ -156,7 +156,8 @@ func (e *export) convertIdentity(id identity.KeyID, name, policies, status strin
 		return k, nil
 	}
 	document, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": statements})
-	if k.Policy = string(document); err == nil {
+	k.Policy = string(document)
+	if err == nil {
 		_, err = policy.ParseIdentity(k.Policy)
 	}
 	return k, err
@@ -167,7 +168,8 @@ func (a serviceAccount) convert(id string, now time.Time) (k identity.Key, err e
 	k = identity.Key{ID: identity.KeyID(id), Secret: a.SecretKey, Parent: identity.UserID(a.Parent),
 		Name: a.Name, Disabled: a.Status != "on"}
 	if a.Expiration.Unix() > 0 {
-		if k.Expires = a.Expiration; !now.Before(k.Expires) {
+		k.Expires = a.Expiration
+		if !now.Before(k.Expires) {
 			return k, errors.New("it has expired")
 		}
 	}

@@ -103,7 +103,8 @@ func (s *Sender) countCalls(rawURL string, delta int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.calls[rawURL] + delta
-	if s.calls[rawURL] = n; n == 0 {
+	s.calls[rawURL] = n
+	if n == 0 {
 		delete(s.calls, rawURL)
 	}
 	return n

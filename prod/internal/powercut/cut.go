@@ -86,7 +86,8 @@ func (h history) listUncertainties(n *node, path string, seen map[*node]bool) (l
 			u.outcomes = append(u.outcomes, outcome{child: v.entries[name]})
 			list = append(list, h.listUncertainties(v.entries[name], u.path, seen)...)
 		}
-		if u.outcomes = slices.Compact(u.outcomes); len(u.outcomes) > 1 {
+		u.outcomes = slices.Compact(u.outcomes)
+		if len(u.outcomes) > 1 {
 			own = append(own, u)
 		}
 	}
@@ -227,7 +228,8 @@ func (im image) hash() uint64 {
 func (im image) writeTo(root string) error {
 	err := os.RemoveAll(root)
 	for _, f := range im.files {
-		if path := filepath.Join(root, f.path); f.content == nil {
+		path := filepath.Join(root, f.path)
+		if f.content == nil {
 			err = errors.Join(err, os.Mkdir(path, 0o700))
 		} else {
 			err = errors.Join(err, os.WriteFile(path, f.content.data, 0o600), os.Truncate(path, int64(f.content.size)))

@@ -156,13 +156,15 @@ func (r *Recording) intercept(op durable.Op, perform func() error) error {
 
 	var err error
 	if op.Kind == durable.AtomicCommit {
-		if err = perform(); s.target != nil {
+		err = perform()
+		if s.target != nil {
 			s.committed = r.readFile(s.target)
 			s.target.latest = s.committed
 		}
 	}
 	if r.killed {
-		if err = errKilled; s.committed != nil { // only the commit's last sync is missing
+		err = errKilled
+		if s.committed != nil { // only the commit's last sync is missing
 			s.committed.atomic = true
 			r.changes = append(r.changes, change{s.target, s.committed})
 		}
@@ -267,7 +269,8 @@ func (r *Recording) readDir(path string, seen map[*node]bool) *version {
 		if ignored || !e.IsDir() && !e.Type().IsRegular() {
 			continue
 		}
-		if v.entries[e.Name()] = r.observe(child, seen); v.entries[e.Name()] == nil {
+		v.entries[e.Name()] = r.observe(child, seen)
+		if v.entries[e.Name()] == nil {
 			return r.readDir(path, seen) // another goroutine has renamed or removed the file
 		}
 	}
@@ -285,7 +288,8 @@ func (r *Recording) readFile(n *node) *version {
 			v.data = append(v.data, make([]byte, v.size-len(v.data))...)
 			v.data = append(v.data, bytes.TrimRight(chunk[:count], "\x00")...)
 		}
-		if v.size += count; err != nil {
+		v.size += count
+		if err != nil {
 			if err != io.EOF {
 				r.t.Error(err)
 			}

@@ -134,7 +134,8 @@ func (f *siteFinder) addIfSite(scope string, call *ast.CallExpr) bool {
 	at := f.files.Position(call.Lparen)
 	s := site{name: fmt.Sprintf("%s %s(%s)", scope, callee, types.ExprString(call.Args[0])), file: at.Filename,
 		line: at.Line}
-	if f.counts[s.name]++; f.counts[s.name] > 1 {
+	f.counts[s.name]++
+	if f.counts[s.name] > 1 {
 		s.name += fmt.Sprint(" ", f.counts[s.name])
 	}
 	if slices.ContainsFunc(f.sites, func(other site) bool { return other.file == s.file && other.line == s.line }) {

@@ -41,7 +41,8 @@ func (e *codedError) Error() string {
 		if isCommand != inCommands {
 			b.WriteString("\n")
 		}
-		if inCommands = isCommand; isCommand {
+		inCommands = isCommand
+		if isCommand {
 			step = "  " + step
 		}
 		b.WriteString("\n" + step)

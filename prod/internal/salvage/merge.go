@@ -153,7 +153,8 @@ func (m *mergedSource) ReadRow(key []byte) (result model.SalvagedRow) {
 			} else if len(rows) > 0 || !intact {
 				result.Value, result.Stale = join(result.Value, rows...), cmp.Or(result.Stale, reason)
 			}
-			if inGap = inGap || !certain; certain {
+			inGap = inGap || !certain
+			if certain {
 				result.Err = cmp.Or(result.Err, err)
 			}
 			if intact && s.coverage.InSync() {
@@ -199,7 +200,8 @@ func (m *mergedSource) RowCopies(key []byte) iter.Seq2[[]byte, error] {
 		for age, more := 0, true; more; age++ {
 			more = false
 			for _, stores := range m.nodes {
-				if more = more || age < len(stores); age >= len(stores) || !m.isUsable(stores[age]) {
+				more = more || age < len(stores)
+				if age >= len(stores) || !m.isUsable(stores[age]) {
 					continue
 				}
 				rows, _, err := stores[age].readCopies(schema, key)

@@ -59,7 +59,8 @@ func (c *peerConn) writeCorked(p []byte) (int, error) {
 	}
 	c.raw.cork()
 	n, err := c.tls.Write(p)
-	if flushErr := c.raw.flush(); err == nil {
+	flushErr := c.raw.flush()
+	if err == nil {
 		err = flushErr
 	}
 	return n, err

@@ -80,7 +80,8 @@ func loadKey(path string, dataKey *encryption.Key) (id rpc.Identity, plain bool,
 	}
 
 	der := block.Bytes
-	if plain = block.Type == keyType; !plain {
+	plain = block.Type == keyType
+	if !plain {
 		if dataKey == nil {
 			return id, false, fmt.Errorf("tcp: node key %s is encrypted, but the data directory has no "+
 				"ENCRYPTION file: restore that file", path)

@@ -122,7 +122,8 @@ func (l *Log) allowLine(k messageKey) (suppressed int, ok bool) {
 		if len(l.kinds) >= kindsMax {
 			k = messageKey{}
 		}
-		if a = l.kinds[k]; a == nil {
+		a = l.kinds[k]
+		if a == nil {
 			a = &tokenBucket{}
 			l.kinds[k] = a
 		}

@@ -144,7 +144,8 @@ func (t tableCollector) Describe(to chan<- *prometheus.Desc) {
 func (t tableCollector) Collect(to chan<- prometheus.Metric) {
 	n := 0
 	for value, numbers := range t.rows {
-		if n++; n > seriesMax {
+		n++
+		if n > seriesMax {
 			t.m.reportMisuse(t.name, fmt.Sprintf("exceeds the limit of %d rows; further rows are dropped", seriesMax))
 			break
 		}
@@ -185,7 +186,8 @@ func (m *Meter) findOrCreateSeries(name string, kind metricKind, labels []string
 	x := m.metrics[name]
 	m.mu.RUnlock()
 	if x == nil {
-		if x = m.createMetric(name, kind, labels); x == nil {
+		x = m.createMetric(name, kind, labels)
+		if x == nil {
 			return nil
 		}
 	}

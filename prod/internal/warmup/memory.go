@@ -40,7 +40,8 @@ func readSpareMemory(root fs.FS) int64 {
 			}
 			// A container may have its own group at the mount point, and none of the directories of its path.
 			for group := path.Join("/", fields[2]); ; group = path.Dir(group) {
-				if spare = v.capByGroup(root, path.Join(v.mountPoint, group), spare); group == "/" {
+				spare = v.capByGroup(root, path.Join(v.mountPoint, group), spare)
+				if group == "/" {
 					break
 				}
 			}

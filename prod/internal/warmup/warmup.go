@@ -119,7 +119,8 @@ func (w *Warmer) warmIfCold(ctx context.Context, f file, size int64, spareMemory
 	cold := isCold(f, size)
 	w.cold.Store(cold)
 	tooLarge := cold && size > spareMemory()/4*3 // the rest is for other files, and for the process to grow
-	if w.tooLarge.Store(tooLarge); !cold || tooLarge {
+	w.tooLarge.Store(tooLarge)
+	if !cold || tooLarge {
 		return
 	}
 

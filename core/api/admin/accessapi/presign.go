@@ -136,7 +136,8 @@ func buildS3Request(name string, q PresignQuery) (auth.Request, error) {
 		if most := uint32(auth.SkewMax / time.Second); q.Seconds > most {
 			return r, route.BadRequest("the URL of a ZIP download lasts at most %d seconds: create a share link", most)
 		}
-		if r.Query = "x-granary-zip&prefix=" + auth.EscapeQuery(q.Object); q.Op == "zip-selection" {
+		r.Query = "x-granary-zip&prefix=" + auth.EscapeQuery(q.Object)
+		if q.Op == "zip-selection" {
 			r.Method = http.MethodPost
 		}
 		return r, nil
@@ -171,7 +172,8 @@ func buildObjectRequest(name string, q PresignQuery) (auth.Request, error) {
 		}
 		source := auth.EscapePath("/" + cmp.Or(q.SourceBucket, name) + "/" + q.Source)
 		r.Method, r.Header = http.MethodPut, http.Header{headerCopySource: {source}}
-		if params = writeCondition(q); q.Resume {
+		params = writeCondition(q)
+		if q.Resume {
 			params.Del("If-None-Match") // without it, a move still refuses any other object
 		}
 		params.Set("x-amz-metadata-directive", "MOVE")

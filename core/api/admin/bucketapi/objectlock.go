@@ -127,7 +127,8 @@ func (h *Handler) SetObjectLock(r route.Request, in SetObjectLockRequest) (Bucke
 		}
 		lock := bucket.ObjectLock{Mode: mode, Days: in.Days, Years: in.Years}
 		err := h.Buckets.SetObjectLock(r.Ctx, *b, lock)
-		if b.ObjectLock = &lock; enablesVersioning {
+		b.ObjectLock = &lock
+		if enablesVersioning {
 			return quorum.WrapPartialFailure("object lock of bucket "+b.Name, err)
 		}
 		return err

@@ -70,7 +70,8 @@ func parseFolderStatement(name string, raw json.RawMessage) (key string, access 
 	ok bool) {
 	var s policy.Statement
 	d := json.NewDecoder(bytes.NewReader(raw))
-	if d.DisallowUnknownFields(); d.Decode(&s) != nil {
+	d.DisallowUnknownFields()
+	if d.Decode(&s) != nil {
 		return "", "", "", false
 	}
 	key, rest, _ := strings.Cut(s.Sid, " ")
@@ -230,7 +231,8 @@ func (h *Handler) changeVersionDeletion(r route.Request, id identity.KeyID, in G
 // SetPublicAccessBlock replaces a bucket's public access block, or removes it if no option is set.
 func (h *Handler) SetPublicAccessBlock(r route.Request, in policy.PublicAccessBlock) (Bucket, error) {
 	return h.changeBucket(r, func(r route.Request, b *bucket.Bucket) error {
-		if b.PublicAccessBlock = &in; in == (policy.PublicAccessBlock{}) {
+		b.PublicAccessBlock = &in
+		if in == (policy.PublicAccessBlock{}) {
 			b.PublicAccessBlock = nil
 		}
 		return h.Buckets.SetPublicAccessBlock(r.Ctx, *b, b.PublicAccessBlock)

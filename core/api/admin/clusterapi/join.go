@@ -53,7 +53,8 @@ func (h *Handler) initialRole(r route.Request, o InitialRole) (layout.Role, erro
 	}
 
 	if !o.Gateway && o.Capacity == 0 {
-		if o.Capacity = f.Capacity; o.Capacity == 0 {
+		o.Capacity = f.Capacity
+		if o.Capacity == 0 {
 			e := route.BadRequest("no capacity specified, and the disk size is unknown: %s", f.DiskError)
 			e.Hint = "set this node's capacity with --capacity 500G, or with node.capacity in the configuration"
 			return layout.Role{}, e

@@ -131,7 +131,8 @@ func (h *Handler) StageParams(r route.Request, in StageParamsRequest) (Layout, e
 	err = h.Cluster.StageParams(r.Ctx, func(p *layout.Params) {
 		var next layout.Params
 		// The first layout is applied automatically, so nobody could confirm the risks of its code.
-		if next, invalid = in.ApplyTo(*p); invalid == nil && c.Layout == nil && next.HasCode() &&
+		next, invalid = in.ApplyTo(*p)
+		if invalid == nil && c.Layout == nil && next.HasCode() &&
 			(next.CodeName() != p.CodeName() || next.MinZones < p.MinZones) {
 			invalid = route.BadRequest("an erasure code can be set only by granary init, or after the first layout")
 		}

@@ -190,7 +190,8 @@ func (h *Handler) findIdentity(r route.Request) (k identity.Key, providers []ide
 	if err != nil {
 		return k, nil, err
 	}
-	if k, err = h.Keys.Key(r.Ctx, id); k.ID != "" { // an expired key is returned with an error
+	k, err = h.Keys.Key(r.Ctx, id)
+	if k.ID != "" { // an expired key is returned with an error
 		err = nil
 	}
 	return k, providers, err

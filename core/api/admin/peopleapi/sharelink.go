@@ -152,7 +152,8 @@ func (h *Handler) findFirstKey(r route.Request, b *bucket.Bucket, prefix string)
 		if len(page.Entries) > 0 {
 			return string(page.Entries[0].Key), err
 		}
-		if query.Token = page.NextToken; err != nil || !page.Truncated { // a page of deleted keys is empty
+		query.Token = page.NextToken
+		if err != nil || !page.Truncated { // a page of deleted keys is empty
 			return "", err
 		}
 	}

@@ -146,7 +146,8 @@ func (h *Handler) LocalLostBlocks(start []string) (out LostBlocks, err error) {
 			b.Objects = append(b.Objects, LostObject{Bucket: name, Key: ref.Key, Part: ref.Part})
 			size += len(name) + len(ref.Key)
 		}
-		if out.Blocks = append(out.Blocks, b); size > lostPageBytesMax || len(out.Blocks) == repair.LostMax {
+		out.Blocks = append(out.Blocks, b)
+		if size > lostPageBytesMax || len(out.Blocks) == repair.LostMax {
 			out.Next = b.Block
 			break
 		}

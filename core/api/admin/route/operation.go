@@ -158,7 +158,8 @@ func describe(in, out reflect.Type, scope Scope, pattern, mediaType string, path
 		d.Unparsed = true
 	default:
 		var hasBody bool
-		if d.Query, hasBody = queryParamsOf(in); hasBody {
+		d.Query, hasBody = queryParamsOf(in)
+		if hasBody {
 			d.Body, d.BodyOptional = in, in.Implements(reflect.TypeFor[OptionalBody]())
 		}
 	}

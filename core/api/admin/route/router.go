@@ -70,7 +70,8 @@ func (router *Router) WithTokenAuth() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, needed := router.Match(r)
 		token, err := router.auth.authorize(r, needed)
-		if r = WithToken(r, token); err != nil {
+		r = WithToken(r, token)
+		if err != nil {
 			router.denyRequest(w, r, ToError(err))
 			return
 		}

@@ -203,7 +203,8 @@ func (e UsageEntry) addUsage(o UsageEntry) UsageEntry {
 
 // withFreeBytes returns e with FreeBytes set to the available space, capped by the remaining quota of e.
 func (e UsageEntry) withFreeBytes(available int64) UsageEntry {
-	if e.FreeBytes = available; e.Quota.Bytes > 0 {
+	e.FreeBytes = available
+	if e.Quota.Bytes > 0 {
 		e.FreeBytes = max(0, min(available, e.Quota.Bytes-e.Bytes))
 	}
 	if e.Quota.Objects > 0 && e.Objects >= e.Quota.Objects {

@@ -106,7 +106,8 @@ func (node *Node) setLiveCapacity(c membership.Status, n membership.NodeStatus) 
 		return
 	}
 	live, _ := c.Layout.Role(n.ID)
-	if node.Capacity = live.Capacity; n.Capacity != live.Capacity {
+	node.Capacity = live.Capacity
+	if n.Capacity != live.Capacity {
 		node.StagedCapacity = &n.Capacity
 	}
 	if c.Before != nil && !live.IsStorageNode() {

@@ -28,7 +28,8 @@ func (h *Handler) EvaluateStop(r route.Request, c membership.Status, nodes []rt.
 	}
 
 	effect := c.Needs.FailuresWithout(stopping)
-	if out.OKToStop = effect.IsZero(); !out.OKToStop {
+	out.OKToStop = effect.IsZero()
+	if !out.OKToStop {
 		out.Impact, out.Until = effect.Text(len(c.Needs.Partitions)), stopPrecondition(c, stopping)
 		if c.Needs.QuorumFailuresWithout(stopping).IsZero() {
 			out.Until, out.Remedy = relayPrecondition(c, stopping)
@@ -40,7 +41,8 @@ func (h *Handler) EvaluateStop(r route.Request, c membership.Status, nodes []rt.
 // WithPermitDecision updates a successful check with the outcome of the request for stop permits, which keep
 // other nodes from stopping at the same time. OKToStop becomes false if they were denied.
 func (s StopCheck) WithPermitDecision(c membership.Status, d restart.StopDecision) StopCheck {
-	if s.OKToStop = d.Stops.IsZero(); s.OKToStop {
+	s.OKToStop = d.Stops.IsZero()
+	if s.OKToStop {
 		return s
 	}
 	s.Impact, s.Until = d.Stops.Text(len(c.Needs.Partitions)), allConnected

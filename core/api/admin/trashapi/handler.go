@@ -173,7 +173,8 @@ func (a access) restoreFiles(ctx context.Context, in RestoreFilesRequest) (out R
 	}
 	failures := make([]error, len(in.Files))
 	err = rt.Each(ctx, a.Env, "restore", restoreConcurrency, len(in.Files), func(ctx context.Context, i int) error {
-		if failures[i] = ctx.Err(); failures[i] == nil {
+		failures[i] = ctx.Err()
+		if failures[i] == nil {
 			failures[i] = a.restoreFile(in.Files[i], in.Replace)
 		}
 		return nil
@@ -267,7 +268,8 @@ func (h *Handler) AnnotateAudit(e *audit.Entry, o route.Outcome) {
 		out, _ := o.Out.(EmptiedTrash)
 		change = map[string]any{"before": in.Before, "files": out.Files, "bytes": out.Bytes}
 	}
-	if e.Bucket = o.HTTP.PathValue("name"); change != nil {
+	e.Bucket = o.HTTP.PathValue("name")
+	if change != nil {
 		text, _ := json.Marshal(change) // all values were decoded from JSON, or are integers
 		e.Change = string(text)
 	}

@@ -101,7 +101,8 @@ func ReadExport(r io.Reader, f func(Entry) error) error {
 		case complete || in.More():
 			err = errors.New("unexpected data after the end")
 		case line.Items != nil && line.Entry == nil:
-			if complete = true; *line.Items != n {
+			complete = true
+			if *line.Items != n {
 				err = fmt.Errorf("the export should have %d items, but has %d", *line.Items, n)
 			}
 		case line.Items != nil || line.Entry == nil || line.PK == "" || line.SK == "" ||

@@ -92,7 +92,8 @@ func Run(t *testing.T, w Fixture) string {
 	var transcript []string
 	for block := range strings.SplitSeq(strings.TrimSpace(script), "\n\n") {
 		got := s.runBlock(block)
-		if transcript = append(transcript, got); got != block {
+		transcript = append(transcript, got)
+		if got != block {
 			t.Errorf("%s\n\ndiffers from the script, which has\n\n%s\n\nRun the test in sim/world with -update "+
 				"to rewrite it.", got, block)
 		}

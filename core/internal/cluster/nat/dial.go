@@ -118,7 +118,8 @@ func (t *Transport) setUndiallable(peer rt.NodeID, undiallable bool) {
 	t.lock.Lock()
 	defer t.lock.Unlock()
 	p := t.peerOf(peer)
-	if p.undiallable = undiallable; !undiallable {
+	p.undiallable = undiallable
+	if !undiallable {
 		p.probes, p.probeAt = 0, 0
 	}
 }

@@ -32,7 +32,8 @@ func (t *Transport) sweep() (open bool) {
 	now := t.env.Now()
 	var callees []rt.NodeID
 	expired := t.tunnelsWhere(func(tun *tunnel) bool {
-		if open = true; !tun.callee.IsZero() {
+		open = true
+		if !tun.callee.IsZero() {
 			callees = append(callees, tun.callee)
 		}
 		return tun.deadline != 0 && now >= tun.deadline
@@ -71,7 +72,8 @@ func (t *Transport) improvePath(peer rt.NodeID, now time.Duration) {
 		now := t.env.Now()
 		t.lock.Lock()
 		defer t.lock.Unlock()
-		if p.probing = false; failed {
+		p.probing = false
+		if failed {
 			p.probeAt = now + probeBackoff.Delay(p.probes)
 			p.probes++
 		}

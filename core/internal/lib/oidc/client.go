@@ -122,7 +122,8 @@ func (c *Client) cachedMetadata(ctx context.Context, p Provider, sufficient func
 	c.refresh(p, e)
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if m = e.metadata; m == nil || c.env.Now()-m.fetched >= staleMax || e.err != nil && !sufficient(m) {
+	m = e.metadata
+	if m == nil || c.env.Now()-m.fetched >= staleMax || e.err != nil && !sufficient(m) {
 		return nil, e.err
 	}
 	return m, nil
@@ -149,7 +150,8 @@ func (c *Client) refresh(p Provider, e *cacheEntry) {
 
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if e.err = err; err == nil {
+	e.err = err
+	if err == nil {
 		e.metadata = m
 	} else if e.metadata == nil || c.env.Now()+refetchDelay-e.metadata.fetched >= staleMax {
 		e.nextFetch = c.env.Now() + retryDelay

@@ -61,7 +61,8 @@ func (c *Client) StartSignIn(ctx context.Context, app Application, verifier stri
 
 	scopes := slices.DeleteFunc(slices.Clone(app.Scopes), func(s string) bool { return s == "openid" })
 	if len(app.Scopes) == 0 {
-		if scopes = []string{"profile", "email"}; slices.Contains(m.Scopes, "groups") {
+		scopes = []string{"profile", "email"}
+		if slices.Contains(m.Scopes, "groups") {
 			scopes = append(scopes, "groups")
 		}
 	}

@@ -163,7 +163,8 @@ func foldName(name string) string {
 
 // splitName separates a name's extension, and shortens the stem so that both fit in bytesMax bytes.
 func splitName(name string, bytesMax int) (stem, extension string) {
-	if extension = path.Ext(name); len(extension) > extensionMax || extension == name {
+	extension = path.Ext(name)
+	if len(extension) > extensionMax || extension == name {
 		extension = ""
 	}
 	return strings.ToValidUTF8(name[:min(len(name), bytesMax)-len(extension)], ""), extension

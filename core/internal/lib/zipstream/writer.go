@@ -81,7 +81,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 	i := len(w.checksums) - 1
 	w.checksums[i] = crc32.Update(w.checksums[i], crc32.IEEETable, p)
 	w.emit(p)
-	if w.remaining -= int64(len(p)); w.remaining == 0 {
+	w.remaining -= int64(len(p))
+	if w.remaining == 0 {
 		w.emit(w.entries[i].dataDescriptor(w.checksums[i]))
 	}
 	if w.err != nil {

@@ -107,7 +107,8 @@ func (s *Signals) Signal(b bucket.BucketID) {
 func (s *Signals) enqueue(peer rt.NodeID, buckets ...bucket.BucketID) (first bool) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if first = s.unsent[peer] == nil; first {
+	first = s.unsent[peer] == nil
+	if first {
 		s.unsent[peer] = map[bucket.BucketID]bool{}
 	}
 	for _, b := range buckets {
@@ -123,7 +124,8 @@ func (s *Signals) dequeue(peer rt.NodeID) []bucket.BucketID {
 	all := slices.SortedFunc(maps.Keys(s.unsent[peer]), func(a, b bucket.BucketID) int {
 		return bytes.Compare(a[:], b[:])
 	})
-	if clear(s.unsent[peer]); len(all) == 0 {
+	clear(s.unsent[peer])
+	if len(all) == 0 {
 		delete(s.unsent, peer)
 	}
 	return all
@@ -139,7 +141,8 @@ func (s *Signals) sendSignals(ctx context.Context, peer rt.NodeID) error {
 		for batch := range slices.Chunk(all, s.Env.BatchLimit("signals: buckets per message", signalBucketsMax)) {
 			call, cancel := s.Env.WithTimeout(ctx, signalTimeout)
 			_, err := methodSignal.Call(call, s.Endpoint, peer, &signalRequest{batch})
-			if cancel(); err != nil && s.Env.Now()-connectedAt < signalRetryPeriod {
+			cancel()
+			if err != nil && s.Env.Now()-connectedAt < signalRetryPeriod {
 				s.enqueue(peer, batch...)
 			}
 		}

@@ -168,7 +168,8 @@ func (w *Worker) expireNextPage(ctx context.Context) (rest time.Duration, err er
 	w.bucketName = b.Name
 	began := w.Env.Now()
 	page, err := w.Objects.ExpirePage(ctx, b, now, w.cursor.Next)
-	if w.cursor.Next = page.Next; err != nil { // continue after the failed page, so that it does not block the rest
+	w.cursor.Next = page.Next
+	if err != nil { // continue after the failed page, so that it does not block the rest
 		w.lastErr, w.bucketFailed = fmt.Errorf("bucket %q: %w", b.Name, err), true
 	}
 

@@ -172,7 +172,8 @@ func (w *Worker) activateBucket(b bucket.BucketID) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	for _, h := range w.byBucket[b] {
-		if h.signaled = true; !h.active {
+		h.signaled = true
+		if !h.active {
 			h.active, w.active = true, append(w.active, h)
 		}
 	}
@@ -233,7 +234,8 @@ func (w *Worker) runDelivery(ctx context.Context, h *webhookState) {
 // backlog limits.
 func (w *Worker) deliverBacklog(ctx context.Context, h *webhookState, p *deliveryProgress) error {
 	backlog, err := w.Changes.ChangeBacklog(ctx, h.id, h.feed)
-	if p.drained = err == nil && backlog == 0; err != nil || p.drained {
+	p.drained = err == nil && backlog == 0
+	if err != nil || p.drained {
 		p.oldest = time.Time{}
 		return err
 	}
@@ -378,7 +380,8 @@ func (w *Worker) readRules(ctx context.Context, h *webhookState) (rules []bucket
 	if err != nil {
 		return nil, to, err
 	}
-	if rules = b.RulesOfFeed(h.feed); b.ID != h.id || len(rules) == 0 || rules[0].Destination() != h.destination {
+	rules = b.RulesOfFeed(h.feed)
+	if b.ID != h.id || len(rules) == 0 || rules[0].Destination() != h.destination {
 		return nil, to, errRulesRemoved
 	}
 	if rules[0].Webhook == "" {

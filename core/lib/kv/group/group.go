@@ -109,7 +109,8 @@ func (c *Committer) Update(ctx context.Context, f func(kv.Writer) error) error {
 	err = u.err
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	if u.f = nil; len(c.free) < UpdatesMax {
+	u.f = nil
+	if len(c.free) < UpdatesMax {
 		c.free = append(c.free, u)
 	}
 	return err

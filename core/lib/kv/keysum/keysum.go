@@ -147,7 +147,8 @@ func Ascend(c Cursor, start, end []byte, f func(key, value []byte) bool) error {
 	k, stored, err := seekVerified(c, start)
 	if err == nil && !bytes.Equal(k, start) {
 		var before []byte
-		if before, _, err = prevVerified(c, start, k); before == nil {
+		before, _, err = prevVerified(c, start, k)
+		if before == nil {
 			c.Seek(start)
 		} else if k != nil {
 			c.Next()

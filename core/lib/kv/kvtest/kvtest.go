@@ -336,7 +336,8 @@ func testFailedUpdateIsolation(t *testing.T, env rt.Env, s kv.Store) {
 			}
 		}
 		var last int
-		if fmt.Sscan(string(r.Get([]byte("last"))), &last); last%3 != 0 {
+		fmt.Sscan(string(r.Get([]byte("last"))), &last)
+		if last%3 != 0 {
 			t.Errorf("last is %d, from an update that failed", last)
 		}
 	})

@@ -76,7 +76,8 @@ type mergeScan struct {
 
 func (m *mergeScan) run(scan func(visit func(key, value []byte) bool)) {
 	scan(func(key, value []byte) bool {
-		if m.emitBefore(key); m.stopped {
+		m.emitBefore(key)
+		if m.stopped {
 			return false
 		}
 		if m.valid && bytes.Equal(m.it.Item().Key, key) {

@@ -88,7 +88,8 @@ func log2(x uint64) uint64 {
 	log := whole
 	for range logBits {
 		hi, lo := bits.Mul64(y, y) // in [1, 4), with 126 fractional bits
-		if log <<= 1; hi>>63 == 1 {
+		log <<= 1
+		if hi>>63 == 1 {
 			log, y = log|1, hi
 		} else {
 			y = hi<<1 | lo>>63

@@ -19,7 +19,8 @@ func newBacklog(env rt.Env, j *job.Job) *QueueBacklog {
 
 // setInitialLength sets the queue length found at startup. It must be called before any other method.
 func (b *QueueBacklog) setInitialLength(n int64) {
-	if b.length = n; n > 0 {
+	b.length = n
+	if n > 0 {
 		b.job.BeginPass(n)
 	}
 }
@@ -27,7 +28,8 @@ func (b *QueueBacklog) setInitialLength(n int64) {
 // countEnqueued records that a block entered the queue.
 func (b *QueueBacklog) countEnqueued() {
 	b.lock.Lock()
-	if b.length++; b.length == 1 {
+	b.length++
+	if b.length == 1 {
 		b.job.BeginPass(1)
 	} else {
 		b.job.AddToTotal(1)

@@ -53,7 +53,8 @@ func (s *Store) removeWaiter(h Hash) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
 	a := s.waiters[h]
-	if a.users--; a.users == 0 {
+	a.users--
+	if a.users == 0 {
 		delete(s.waiters, h)
 	}
 }
@@ -91,7 +92,8 @@ func (ix *Index) IsDurable(h Hash, owner Owner, p migration.Plan) (held bool, er
 			err = fmt.Errorf("block %v: %w", h, ErrReferenceDeleted)
 		}
 		record, present := readPresence(r, h)
-		if held = ok && present; held && !record.IsCopy() {
+		held = ok && present
+		if held && !record.IsCopy() {
 			held, err = false, cmp.Or(err, ErrFragment)
 		}
 		return err

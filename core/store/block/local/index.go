@@ -94,7 +94,8 @@ type RepairNeed struct {
 // a copy is present.
 func (ix *Index) assessRepair(rows *replica.Reader, h Hash) (n RepairNeed, err error) {
 	p, present := readPresence(rows.Records(), h)
-	if n.Present, n.held = present, p.Holding; present && p.IsCopy() {
+	n.Present, n.held = present, p.Holding
+	if present && p.IsCopy() {
 		return n, nil
 	}
 
@@ -145,7 +146,8 @@ func (ix *Index) recordPresent(tx *replica.Tx, h Hash, p presence) (why repairCa
 	if was {
 		tx.AfterCommit(ix.Repairs.countDequeued)
 	}
-	if ix.Trims.queueTrimIfCoded(tx, h); why != reasonMarkedLost {
+	ix.Trims.queueTrimIfCoded(tx, h)
+	if why != reasonMarkedLost {
 		return why, nil
 	}
 

@@ -65,7 +65,8 @@ func (q *RepairQueue) ListUsedByRank(rank Rank, after Hash, limit int) (page []H
 func (q *RepairQueue) CountUsedByRank(rank Rank) (n int64, err error) {
 	for after := (Hash{}); ; {
 		page, err := q.ListUsedByRank(rank, after, countMax)
-		if n += int64(len(page)); err != nil || len(page) < countMax {
+		n += int64(len(page))
+		if err != nil || len(page) < countMax {
 			return n, err
 		}
 		after = page[len(page)-1]

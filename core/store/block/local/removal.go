@@ -137,7 +137,8 @@ func (s *Store) Remove(ctx context.Context, h Hash) (freed int64, err error) {
 		return 0, err
 	}
 
-	if freed = removed.size; freed > 0 {
+	freed = removed.size
+	if freed > 0 {
 		s.env.Count("block_removed_total", 1)
 		s.env.Count("block_removed_bytes_total", float64(freed))
 		s.env.Sometimes("block removed", true)

@@ -39,7 +39,8 @@ func (s *Store) Restore(ctx context.Context, h Hash, stored []byte, healed func(
 			if keep, err = s.rows.hasLiveRef(&tx.Reader); err != nil {
 				return err
 			}
-			if keep = keep || need.Present; keep { // a recorded file is left to the removal job
+			keep = keep || need.Present
+			if keep { // a recorded file is left to the removal job
 				why, err = s.Index.recordPresent(tx, h, written)
 			} else if was, _ := unqueueRepair(tx.Records(), h); was {
 				tx.AfterCommit(s.Index.Repairs.countDequeued)

@@ -241,7 +241,8 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		// not keep the disk from passing a scrub.
 		why, _ := repairReason(w, h)
 		awaitsRepair = live && !intact && why != reasonUnused && why != reasonMarkedLost
-		if adopted = live && intact; adopted {
+		adopted = live && intact
+		if adopted {
 			w.Delete(unrecordedFileKey(h))
 			_, err := s.Index.recordPresent(tx, h, s.Index.presenceOf(stored))
 			return err
@@ -252,8 +253,11 @@ func (fs *FileScrubber) handleUnrecordedFile(ctx context.Context, part int, d Di
 		// back.
 		if seen := w.Get(unrecordedFileKey(h)); seen == nil || decodeStoredSize(seen) > now {
 			w.Put(unrecordedFileKey(h), binary.BigEndian.AppendUint64(nil, uint64(now)))
-		} else if old = !live && !keep && now-decodeStoredSize(seen) > scrubGrace.Milliseconds(); old {
-			w.Delete(unrecordedFileKey(h))
+		} else {
+			old = !live && !keep && now-decodeStoredSize(seen) > scrubGrace.Milliseconds()
+			if old {
+				w.Delete(unrecordedFileKey(h))
+			}
 		}
 		return nil
 	})

@@ -136,7 +136,8 @@ func (s *Store) withHashLock(ctx context.Context, h Hash, f func() error) error 
 	defer func() {
 		s.lock.Lock()
 		defer s.lock.Unlock()
-		if l.users--; l.users == 0 {
+		l.users--
+		if l.users == 0 {
 			delete(s.hashes, h)
 		}
 	}()

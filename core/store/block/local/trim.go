@@ -42,7 +42,8 @@ func (s *Store) trimBlock(ctx context.Context, c TrimCandidate) (read int, err e
 
 	// Cut only from verified content. If the file is not the recorded copy, correct the record instead.
 	stored, err := s.disk.Read(ctx, h, buf.mem[:0])
-	if read = len(stored); err == nil {
+	read = len(stored)
+	if err == nil {
 		buf.Data, err = s.Codec.DecodeStored(ctx, stored, h, buf.mem)
 	}
 	if isDamage(err) || errors.Is(err, ErrFragment) {

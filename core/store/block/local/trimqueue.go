@@ -96,7 +96,8 @@ func (r *RefTable) codedRefsDigest(rows *replica.Reader) ([]byte, error) {
 	var owners []byte
 	scanned, eligible := 0, true
 	err := r.refs.Scan(rows, nil, nil, func(owner []byte, v refRow) bool {
-		if scanned++; v.isLive() {
+		scanned++
+		if v.isLive() {
 			owners = append(owners, owner...)
 		}
 		eligible = scanned <= digestRowsMax && (v.Coded || !v.isLive())
@@ -180,7 +181,8 @@ func (q *TrimQueue) ListDue(from []byte, limit int) (due []Hash, next []byte, er
 	now, delay, seen := wallMillis(q.env, 0), q.trimDelay.Milliseconds(), 0
 	err = q.kv.View(func(r kv.Reader) error {
 		r.Ascend(from, kv.PrefixEnd(keyTrim), func(k, entry []byte) bool {
-			if seen++; seen > limit {
+			seen++
+			if seen > limit {
 				next = slices.Clone(k)
 				return false
 			}

@@ -138,7 +138,8 @@ func (j *resyncJob) surveyAndFetch(ctx context.Context) (busy bool, err error) {
 	for len(page) > 0 && err == nil {
 		for _, h := range page {
 			started[h] = true
-			if err := j.startFetch(starting, fetches, h, stopStarting); starting.Err() != nil {
+			err := j.startFetch(starting, fetches, h, stopStarting)
+			if starting.Err() != nil {
 				return true, nil
 			} else if err != nil {
 				return true, err
@@ -215,7 +216,8 @@ func (j *resyncJob) startSurveys(ctx context.Context) (wake func(), stop func() 
 	group, wakeup := rt.NewGroup(j.s.env, ctx), j.s.env.NewWaiter()
 	group.Go("survey", func(ctx context.Context) error {
 		for {
-			if _ = wakeup.ParkFor(running, surveyInterval); running.Err() != nil {
+			_ = wakeup.ParkFor(running, surveyInterval)
+			if running.Err() != nil {
 				return nil
 			}
 			if _, err := j.surveyDue(ctx); err != nil {

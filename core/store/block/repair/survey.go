@@ -104,7 +104,8 @@ func (s *Service) surveyAllMembers(ctx context.Context, page []local.Hash, resul
 	answers, err := s.fetcher.QueryPresence(ctx, page, members, false)
 	var silent []string
 	for i, a := range answers {
-		if addAnswer(results, members[i], a); a.Have == nil {
+		addAnswer(results, members[i], a)
+		if a.Have == nil {
 			silent = append(silent, s.topology.Describe(members[i].Node))
 		}
 	}
@@ -188,7 +189,8 @@ func (s *Service) findUnused(ctx context.Context, page []local.Hash, results []l
 			continue
 		}
 		live, err := s.index.LiveRefs(h) // a corrupt row may hide an owner that is in use
-		if results[i].Unused = err == nil && len(live) > 0 && len(live) < local.LiveRefsMax; results[i].Unused {
+		results[i].Unused = err == nil && len(live) > 0 && len(live) < local.LiveRefsMax
+		if results[i].Unused {
 			refs, indexes = append(refs, live...), append(indexes, slices.Repeat([]int{i}, len(live))...)
 		}
 	}

@@ -49,13 +49,15 @@ func (j *trimJob) postpone(reason string) { j.reason.Store(&reason) }
 
 // runStep handles one page of the queue, or returns the time until the next pass.
 func (j *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
-	if now := j.s.env.Now(); j.cursor == nil {
+	now := j.s.env.Now()
+	if j.cursor == nil {
 		if j.queue.Len() <= 0 {
 			j.nextAt = 0
 			j.queue.SetWaiting(nil)
 			return job.Idle, nil
 		}
-		if j.nextAt = cmp.Or(j.nextAt, now+j.queue.Delay()); now < j.nextAt {
+		j.nextAt = cmp.Or(j.nextAt, now+j.queue.Delay())
+		if now < j.nextAt {
 			return j.nextAt - now, nil
 		}
 		j.cursor, j.nextAt = []byte{}, 0
@@ -70,7 +72,8 @@ func (j *trimJob) runStep(ctx context.Context) (rest time.Duration, err error) {
 	if err != nil {
 		j.postpone("failing: " + err.Error())
 	}
-	if j.cursor = next; next == nil {
+	j.cursor = next
+	if next == nil {
 		j.queue.SetWaiting(j.reason.Swap(nil))
 	}
 	return 0, err
@@ -90,7 +93,8 @@ func (j *trimJob) trimBlocks(ctx context.Context, due []local.Hash) (err error) 
 			candidates, hashes = append(candidates, c), append(hashes, h)
 		}
 	}
-	if err = cmp.Or(j.queue.DropObsolete(ctx, obsolete), err); len(candidates) == 0 {
+	err = cmp.Or(j.queue.DropObsolete(ctx, obsolete), err)
+	if len(candidates) == 0 {
 		return err
 	}
 
@@ -122,7 +126,8 @@ func (j *trimJob) examine(ctx context.Context, h local.Hash) (c local.TrimCandid
 	if err != nil {
 		return c, false, err
 	}
-	if c.Hash = h; len(view.Live) == 1 {
+	c.Hash = h
+	if len(view.Live) == 1 {
 		c.Set = view.Live[0]
 	}
 	c.Digest, err = j.queue.Digest(h)

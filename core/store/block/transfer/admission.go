@@ -112,7 +112,8 @@ func (l *Links) dropSlowReplicas(replicas []rt.NodeID, explore bool) (usable []r
 	}
 	rates := make([]int64, len(healthy))
 	for i, id := range healthy {
-		if rates[i] = l.endpoint.Estimate(id).WriteRate; explore {
+		rates[i] = l.endpoint.Estimate(id).WriteRate
+		if explore {
 			rates[i] = cmp.Or(rates[i], slowRate)
 		}
 	}

@@ -41,7 +41,8 @@ type PresenceResponse struct {
 
 // SetHolding records that the responding node holds a copy or a fragment of block i.
 func (r *PresenceResponse) SetHolding(i int, held local.Holding) {
-	if r.Have[i] = byte(max(1, held.Data)); held.IsCopy() {
+	r.Have[i] = byte(max(1, held.Data))
+	if held.IsCopy() {
 		return
 	}
 	if r.Positions == nil {

@@ -53,7 +53,8 @@ func (f *Fetcher) rebuild(ctx context.Context, view migration.View, h local.Hash
 	if err := a.run(ctx, view, f.withOtherMembers(nodes)); err != nil {
 		return nil, err
 	}
-	if f.env.Sometimes("a fragment moved to the new holder of its position", a.accepted); a.accepted {
+	f.env.Sometimes("a fragment moved to the new holder of its position", a.accepted)
+	if a.accepted {
 		return buf.Data, nil
 	}
 	if a.mismatch {

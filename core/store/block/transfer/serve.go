@@ -52,7 +52,8 @@ func (s *server) learnLayout(ctx context.Context, from rt.NodeID, p migration.Pl
 		return nil
 	}
 	s.env.Sometimes("a replica learned the layout of a block write", true)
-	if err := s.topology.FetchDocument(ctx, from); !isCurrent() {
+	err := s.topology.FetchDocument(ctx, from)
+	if !isCurrent() {
 		return errors.Join(fmt.Errorf("%w: it lacks layout version %d", migration.ErrSyncing, p.Newest), err)
 	}
 	return nil
@@ -118,7 +119,8 @@ func (s *server) handleGet(ctx context.Context, _ rt.NodeID, req *getRequest, _ 
 	}
 	if err != nil {
 		buf.Release()
-		if s.local.ReportUnreadable(req.Hash, err); req.Resync && errors.Is(err, local.ErrNotFound) {
+		s.local.ReportUnreadable(req.Hash, err)
+		if req.Resync && errors.Is(err, local.ErrNotFound) {
 			s.local.ReportCorruption(req.Hash) // a survey told the caller that this node has the block
 		}
 		return nil, rpc.Body{}, err

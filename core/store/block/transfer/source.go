@@ -36,7 +36,8 @@ func (l *Links) watchFetch(c *fetchCall) {
 // bytes may belong to this block or to an earlier one.
 func (l *Links) isStalled(c *fetchCall) bool {
 	seen := c.bytesSeen
-	if c.bytesSeen = c.source.received.Load(); c.bytesSeen == seen {
+	c.bytesSeen = c.source.received.Load()
+	if c.bytesSeen == seen {
 		return true
 	}
 

@@ -166,7 +166,8 @@ func readFull(r io.Reader, p []byte) (n int, eof bool, err error) {
 	for n < len(p) && !eof {
 		more, err := r.Read(p[n:])
 		n += more
-		if eof = err == io.EOF; err != nil && !eof {
+		eof = err == io.EOF
+		if err != nil && !eof {
 			return n, false, err
 		}
 	}
@@ -298,7 +299,8 @@ func (r *uploadReader) isSlow() bool {
 func (r *uploadReader) moveToSpool() bool {
 	whole := len(r.buffered) / spoolChunk * spoolChunk
 	f, err := r.buffers.spoolAll("write", r.buffered[:whole])
-	if r.spoolFailed = err != nil; r.spoolFailed {
+	r.spoolFailed = err != nil
+	if r.spoolFailed {
 		return false
 	}
 	r.env.Sometimes("a slow upload left the memory", true)

@@ -105,7 +105,8 @@ func (s *server) handleWriteStripe(ctx context.Context, from rt.NodeID, req *wri
 	case !last:
 		// The sender takes any response as the outcome for the whole block, so this call must not send one. It waits
 		// only to keep the buffer alive.
-		if _, err = t.result.Get(ctx); t.result.Done() {
+		_, err = t.result.Get(ctx)
+		if t.result.Done() {
 			err = rpc.ErrUnanswered
 		}
 		return nil, err
@@ -134,7 +135,8 @@ func (r *writeStripeRequest) validate() error {
 func (s *server) joinTransfer(id transferID, req *writeStripeRequest) (t *stripedWrite, first bool) {
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if t = s.transfers[id]; t == nil {
+	t = s.transfers[id]
+	if t == nil {
 		first = true
 		t = &stripedWrite{hash: req.Hash, size: req.Size, remaining: req.Size,
 			seen: make([]bool, stripeCount(req.Size)),
@@ -163,7 +165,8 @@ func (s *server) addStripe(t *stripedWrite, buf *local.Buffer, req *writeStripeR
 	copy(buf.Data[req.Offset:t.size], req.Data)
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	if t.remaining -= len(req.Data); req.Ref != nil {
+	t.remaining -= len(req.Data)
+	if req.Ref != nil {
 		t.ref, t.forward = *req.Ref, req.Forward
 	}
 	return t.remaining == 0, nil

@@ -34,7 +34,8 @@ func (l *Links) allUnresponsive(targets []rt.NodeID, ended []atomic.Bool) bool {
 	for i, to := range targets {
 		if !ended[i].Load() {
 			l.endpoint.ProbeLiveness(to)
-			if open++; l.isUnresponsive(to, 0) {
+			open++
+			if l.isUnresponsive(to, 0) {
 				silent++
 			}
 		}

@@ -119,7 +119,8 @@ func (w *uplinkWindow) acquire(ctx context.Context, size int64) (*Slot, error) {
 			return slot, nil
 		}
 		err := w.released.ParkFor(ctx, wait)
-		if stalled = errors.Is(err, rt.ErrTimeout); err != nil && !stalled {
+		stalled = errors.Is(err, rt.ErrTimeout)
+		if err != nil && !stalled {
 			return nil, err
 		}
 	}
@@ -148,7 +149,8 @@ func (w *uplinkWindow) tryAdmit(slot *Slot, size int64, force bool) (wait time.D
 		return windowStallMax
 	case w.meter.InFlight() > 0 && rate > 0:
 		transfer := time.Duration(min(w.lastSize, w.meter.InFlight()) * int64(time.Second) / rate)
-		if wait = w.admittedAt + transfer/2 - now; wait > 0 {
+		wait = w.admittedAt + transfer/2 - now
+		if wait > 0 {
 			return min(wait, windowStallMax)
 		}
 	}

@@ -49,7 +49,8 @@ func (rc *RowCache[T]) ReadLocal(c *Client, t replica.Table[T], sort string) (v 
 				return err
 			}
 			size := len(row.Value) + cacheEntryBytes
-			if rc.bytes += size; rc.bytes > rowCacheBytesMax {
+			rc.bytes += size
+			if rc.bytes > rowCacheBytesMax {
 				clear(rc.rows)
 				rc.bytes = size
 			}

@@ -46,7 +46,8 @@ func (c *PolicyCache) Load(bucket, document string) *policy.Policy {
 	p := c.parsed[text]
 	if p == nil {
 		size := len(document) + cacheEntryBytes
-		if c.bytes += size; c.bytes > policyCacheBytesMax {
+		c.bytes += size
+		if c.bytes > policyCacheBytesMax {
 			clear(c.parsed)
 			c.bytes = size
 		}

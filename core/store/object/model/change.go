@@ -215,7 +215,8 @@ func (v Version) changeSequence() []byte {
 
 // onChangeMerged is the merge hook of the change table.
 func (t *Tables) onChangeMerged(tx *replica.Tx, at replica.Address, old *ChangeRow, _, c ChangeRow) error {
-	if b := BucketOf(at.PK); old == nil && c.Acked == 0 && t.OnChange != nil {
+	if old == nil && c.Acked == 0 && t.OnChange != nil {
+		b := BucketOf(at.PK)
 		tx.AfterCommit(func() { t.OnChange(b) })
 	}
 	return t.reportRetractedVersion(tx, at, old, c)

@@ -146,7 +146,8 @@ func (v *Version) DecryptChecksums(b bucket.BucketID, k Key, key *ssec.Key) erro
 	}
 
 	sums, err := DecryptChecksumList(key, v.ObjectScope(b, k), v.EncryptedSums, v.Checksums)
-	if v.Checksums = sums.Checksums; err != nil || len(sums.PartSums) == 0 {
+	v.Checksums = sums.Checksums
+	if err != nil || len(sums.PartSums) == 0 {
 		return err
 	}
 	if len(sums.PartSums) != len(v.Parts) {

@@ -85,7 +85,8 @@ func findByOwner[T any](t replica.Table[T], reader *replica.Reader, key []byte, 
 	t.ScanIndex(reader, prefix, PrefixEnd(prefix), false, func(entry []byte) bool {
 		sort := slices.Concat(escaped, entry[len(prefix):])
 		var ok bool
-		if ok, err = confirm(sort); ok {
+		ok, err = confirm(sort)
+		if ok {
 			found = sort
 		}
 		return !ok && err == nil

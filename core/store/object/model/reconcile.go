@@ -91,7 +91,8 @@ func (t *Tables) IsObjectRowStale(reader *replica.Reader, k Key) (bool, error) {
 	now := object.Winner
 	if err == nil && now.IsListable() {
 		var row ObjectRow
-		if row, _, err = t.Versions.Get(reader, now.SortKey(k)); now.OutdatedBy(row.Winner) {
+		row, _, err = t.Versions.Get(reader, now.SortKey(k))
+		if now.OutdatedBy(row.Winner) {
 			return true, nil
 		}
 	}

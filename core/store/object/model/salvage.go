@@ -131,7 +131,10 @@ func (s *Salvager) readVersion(k Key, localKey []byte) SalvagedVersion {
 	o, err := s.rows.Objects.Decode(row.Value)
 	if err != nil {
 		v.Err = err
-	} else if v.version = o.Winner; v.version.Exists() {
+		return v
+	}
+	v.version = o.Winner
+	if v.version.Exists() {
 		v.Info, v.Err = v.version.ObjectInfo(k), nil
 	}
 	return v
@@ -223,7 +226,8 @@ func (s *Salvager) Extents(v SalvagedVersion, keys []*ssec.Key) (iter.Seq[Salvag
 				if e.Err == nil && int64(len(e.Data)) != e.Size {
 					e.Err = fmt.Errorf("found %d bytes at offset %d, expected %d", len(e.Data), offset, e.Size)
 				}
-				if offset += e.Size; !yield(e) {
+				offset += e.Size
+				if !yield(e) {
 					return
 				}
 			}
@@ -241,7 +245,10 @@ func (s *Salvager) readContent(sort []byte, blocks int) (content ContentRow, fai
 		}
 		if err != nil {
 			failed = cmp.Or(failed, err)
-		} else if content = content.Join(c); len(content.Data) > 0 || len(content.Hashes) >= blocks*HashLen {
+			continue
+		}
+		content = content.Join(c)
+		if len(content.Data) > 0 || len(content.Hashes) >= blocks*HashLen {
 			return content, nil
 		}
 	}

@@ -263,7 +263,8 @@ func (t *Tables) admitRecompletion(tx *replica.Tx, at replica.Address, done Vers
 func PrefixEnd(p []byte) []byte {
 	end := bytes.Clone(p)
 	for i := len(end) - 1; i >= 0; i-- {
-		if end[i]++; end[i] != 0 {
+		end[i]++
+		if end[i] != 0 {
 			return end[:i+1]
 		}
 	}
@@ -280,7 +281,8 @@ const (
 func EscapePrefix(p string) []byte {
 	out := make([]byte, 0, len(p)+2)
 	for i := range len(p) {
-		if out = append(out, p[i]); p[i] == 0 {
+		out = append(out, p[i])
+		if p[i] == 0 {
 			out = append(out, 0xff)
 		}
 	}
@@ -369,7 +371,8 @@ func ParsePartSortKey(sort []byte) (number int, owner block.Owner) {
 // watermark, which supersedes all versions up to that timestamp.
 func assumedHeadOfMissingRow(reader *replica.Reader) (h replica.Head, err error) {
 	gc, err := reader.GCState()
-	if h.Stamp = gc.Watermark; h.Stamp > 0 {
+	h.Stamp = gc.Watermark
+	if h.Stamp > 0 {
 		h.ID = maxVersionID
 	}
 	return h, err

@@ -79,7 +79,8 @@ func (c *Collector) nextInterval() time.Duration {
 // runPass runs one collection pass and updates the count of consecutive failures.
 func (c *Collector) runPass(ctx context.Context) error {
 	err := c.CollectOnce(ctx)
-	if c.failures++; err == nil {
+	c.failures++
+	if err == nil {
 		c.failures = 0
 	}
 	return err

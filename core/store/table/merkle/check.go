@@ -80,7 +80,8 @@ func (b *digestBuilder) addRows(r kv.Reader, from []byte, max int) []byte {
 			next = b.addRow(k, stored)
 			return next == nil
 		})
-		if from = next; n == max {
+		from = next
+		if n == max {
 			return from
 		}
 	}
@@ -98,7 +99,8 @@ func Check(r kv.Reader, hash RowHashFunc) error {
 	var faults []string
 	n := 0
 	fault := func(format string, args ...any) {
-		if n++; n <= faultsMax {
+		n++
+		if n <= faultsMax {
 			faults = append(faults, fmt.Sprintf(format, args...))
 		}
 	}

@@ -171,7 +171,8 @@ func (t Tree) mergeRange(level int, key []byte, row Digest) {
 // Cost: a scan of one range. For a row before the first range, also a scan of the digests of all broad ranges
 // in the group.
 func (t Tree) RecountCorruptRow(key, stored []byte) (was Digest) {
-	if was = t.Hash(key, stored); was != (Digest{}) {
+	was = t.Hash(key, stored)
+	if was != (Digest{}) {
 		t.recountRange(key, was)
 	}
 	return was

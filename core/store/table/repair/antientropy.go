@@ -204,7 +204,8 @@ func sortedNodes[V any](m map[rt.NodeID]V) []rt.NodeID {
 func (e *antiEntropy) recordResult(peer rt.NodeID, err error) error {
 	e.lock.Lock()
 	defer e.lock.Unlock()
-	if e.lastErr = err; err == nil {
+	e.lastErr = err
+	if err == nil {
 		delete(e.failed, peer)
 		return nil
 	}

@@ -134,7 +134,8 @@ func (r *Repairer) readRowWithParts(snap kv.Reader, key []byte, skip, budget int
 
 	i := 0
 	take := func(row replica.Row) {
-		if i++; i <= skip || b.Next != 0 {
+		i++
+		if i <= skip || b.Next != 0 {
 			return
 		}
 		if n := len(row.Value) + len(row.Sort); size == 0 || size+n <= budget {
@@ -217,7 +218,10 @@ func (r *pullResponse) countProgress(skip int) (whole, next int, err error) {
 	for _, one := range r.Batches {
 		if one.Next == 0 {
 			whole++
-		} else if next = one.Next; next <= skip {
+			continue
+		}
+		next = one.Next
+		if next <= skip {
 			return 0, 0, fmt.Errorf("part %d after part %d: %w", next, skip, replica.ErrMalformedRow)
 		}
 	}

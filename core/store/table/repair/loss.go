@@ -221,7 +221,8 @@ type UnreadableRow struct {
 // Errors: errors of the store and of ctx. Some rows may have been discarded, and the call can be repeated.
 func (r *Repairer) ScanUnreadable(ctx context.Context, from []byte, discard bool) (rows []UnreadableRow, next []byte,
 	err error) {
-	if next = from; bytes.Compare(next, []byte{rowkey.First}) < 0 {
+	next = from
+	if bytes.Compare(next, []byte{rowkey.First}) < 0 {
 		next = []byte{rowkey.First}
 	}
 	for end := r.env.Now() + scanTimeMax; next != nil && len(rows) == 0 && r.env.Now() < end; {

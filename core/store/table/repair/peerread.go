@@ -74,7 +74,8 @@ func (r *Repairer) readRowFromPeers(ctx context.Context, s replica.Schema, view 
 		if reply.Err == nil || errors.Is(reply.Err, replica.ErrUnreadable) {
 			answered++
 		}
-		if tally.Add(reply.Node, reply.ToAnswer(quorum.Stored)); reply.Err == nil && reply.Value.Value != nil {
+		tally.Add(reply.Node, reply.ToAnswer(quorum.Stored))
+		if reply.Err == nil && reply.Value.Value != nil {
 			rows.copies = append(rows.copies, reply.Value)
 		}
 	}

@@ -200,7 +200,8 @@ func (rs *rowScrubber) scrubNextPage(ctx context.Context, state scrubState) (res
 		return 0, err
 	}
 	before := prefixesBefore(state.Next)
-	if state.Next = next; next == nil {
+	state.Next = next
+	if next == nil {
 		rs.job.AddDone(prefixCount - before)
 		state.CorruptBefore = 0
 	} else {

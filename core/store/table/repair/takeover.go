@@ -46,7 +46,8 @@ func (r *Repairer) handleGCState(_ context.Context, _ rt.NodeID, req *gcStateReq
 		for _, keys := range req.Ranges {
 			first, last := keys.Prefixes()
 			err := replica.EachGCState(snap, max(first, req.From), last, func(s replica.GCState) bool {
-				if resp.More = len(resp.States) == limit; !resp.More {
+				resp.More = len(resp.States) == limit
+				if !resp.More {
 					resp.States = append(resp.States, s)
 				}
 				return !resp.More
@@ -79,7 +80,8 @@ func (r *Repairer) fetchGCStates(ctx context.Context, peer rt.NodeID, ranges []r
 			return nil, err
 		}
 		all = append(all, got.States...)
-		if more = got.More && len(got.States) > 0; more {
+		more = got.More && len(got.States) > 0
+		if more {
 			req.From = got.States[len(got.States)-1].Prefix + 1
 		}
 	}
@@ -184,7 +186,8 @@ func (r *Repairer) takeOver(ctx context.Context, peer rt.NodeID, ranges []rowkey
 		// converts before the pass reaches it.
 		x.comparesTwice = true
 		some, failed := x.run(ctx, ranges)
-		if done = done.add(some); failed != nil {
+		done = done.add(some)
+		if failed != nil {
 			return done, failed
 		}
 

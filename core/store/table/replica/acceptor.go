@@ -487,7 +487,8 @@ func (ps *paxosStep) run(p *PaxosReply) (err error) {
 		p.Promised = p.Promised.Max(Ballot{Stamp: ps.tx.closed.now()})
 	}
 
-	if p.OK = ps.admitsBallot(p); !p.OK {
+	p.OK = ps.admitsBallot(p)
+	if !p.OK {
 		p.Accepted = ps.acceptor.Accepted
 		return nil
 	}

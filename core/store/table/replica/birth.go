@@ -163,7 +163,8 @@ func (s *Store) PlanRanges(last hlc.Stamp, limit int) (ranges []BirthRange, more
 				gap.First, hasGarbage = b.At+1, false
 			case b.At >= gap.First: // otherwise a live row has the same birth
 				hasGarbage = true
-				if limit--; limit == 0 {
+				limit--
+				if limit == 0 {
 					gap.Last, more = b.At, true
 				}
 			}

@@ -195,7 +195,8 @@ func CheckRecord(key, value []byte) (known bool, err error) {
 	checks := []func(_, _ []byte) (bool, error){checkGCStateRecord, checkTombstoneRecord, checkAcceptorRecord,
 		checkFlagRecord, checkIndexRecord}
 	for _, check := range checks {
-		if known, err = check(key, value); known {
+		known, err = check(key, value)
+		if known {
 			return known, err
 		}
 	}

@@ -58,7 +58,8 @@ func (t *typedTable[T]) ScanIndex(r *Reader, start, end []byte, descending bool,
 
 // checkIndexRecord validates a record of a secondary index. known is false for any other kind of record.
 func checkIndexRecord(key, value []byte) (known bool, err error) {
-	if known = bytes.HasPrefix(key, keyIndex); known && len(value) > 0 {
+	known = bytes.HasPrefix(key, keyIndex)
+	if known && len(value) > 0 {
 		err = errors.New("index record with a value")
 	}
 	return known, err

@@ -213,7 +213,8 @@ func (t *typedTable[T]) applyRow(tx *Tx, at Address, in []byte) (_ quorum.WriteA
 		if err := t.checkBirth(tx, at, in); err != nil {
 			return quorum.WriteAnswer{}, err
 		}
-		if in, err = t.filterCollected(tx, in); in == nil {
+		in, err = t.filterCollected(tx, in)
+		if in == nil {
 			return quorum.WriteAnswer{Vote: quorum.Stored}, err
 		}
 	}
@@ -311,7 +312,8 @@ func (t *typedTable[T]) joinAndStore(tx *Tx, at Address, rec storedRow, old *T, 
 		if err != nil && !tx.IsBeyondRepair(err) {
 			return quorum.WriteAnswer{}, err
 		}
-		if rec.Incomplete = !whole; rec.Incomplete && checksByOrigin[tx.origin].whole {
+		rec.Incomplete = !whole
+		if rec.Incomplete && checksByOrigin[tx.origin].whole {
 			return quorum.WriteAnswer{}, errMissingParts
 		}
 	}

@@ -339,7 +339,8 @@ func (s *Store) purgePrefix(b *purgeBatch, p layout.Prefix, from []byte) (next [
 		if !gone {
 			continue
 		}
-		if b.purged++; b.Get(entry) != nil { // OnCollect merged part of the row back in
+		b.purged++
+		if b.Get(entry) != nil { // OnCollect merged part of the row back in
 			return entry, nil
 		}
 	}

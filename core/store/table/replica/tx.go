@@ -149,7 +149,8 @@ func (t *typedTable[T]) ScanReadable(r *Reader, start, end []byte, f func(sort [
 		if errors.Is(err, codec.ErrCorrupt) {
 			return true
 		}
-		if failed = WrapUnreadable(k, err); failed != nil {
+		failed = WrapUnreadable(k, err)
+		if failed != nil {
 			return false
 		}
 		return f(t.addressOf(k).Sort, v)

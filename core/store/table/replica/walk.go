@@ -33,7 +33,8 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 	seeksMax := s.env.BatchLimit("table: prefixes per walk", WalkPrefixesMax)
 	end := []byte{rowkey.First + 1}
 	err = s.kv.View(func(r kv.Reader) (failed error) {
-		if failed = admit(r); failed != nil {
+		failed = admit(r)
+		if failed != nil {
 			return failed
 		}
 
@@ -60,8 +61,10 @@ func (t *typedTable[T]) WalkUnder(s *Store, pkPrefix, from []byte, max int, admi
 				// A row in a newer format stays undecodable for this version, so give the caller the key
 				// after it. Appending a zero byte yields the smallest greater key.
 				var v T
-				if v, failed = t.decodeStored(stored); failed != nil {
-					if failed = WrapUnreadable(k, failed); errors.Is(failed, ErrUnsupportedRow) {
+				v, failed = t.decodeStored(stored)
+				if failed != nil {
+					failed = WrapUnreadable(k, failed)
+					if errors.Is(failed, ErrUnsupportedRow) {
 						key = append(bytes.Clone(k), 0)
 					}
 					return false
@@ -94,7 +97,8 @@ func (t *typedTable[T]) decodeStored(stored []byte) (v T, err error) {
 func NextTableKey(k []byte, id byte, pkPrefix []byte) []byte {
 	prefix := k[:rowkey.GroupLen-1]
 	if bytes.Compare(k[rowkey.GroupLen-1:], append([]byte{id}, pkPrefix...)) > 0 {
-		if prefix = kv.PrefixEnd(prefix); len(prefix) < rowkey.GroupLen-1 {
+		prefix = kv.PrefixEnd(prefix)
+		if len(prefix) < rowkey.GroupLen-1 {
 			prefix = append(prefix, make([]byte, rowkey.GroupLen-1-len(prefix))...)
 		}
 		if prefix[0] != rowkey.First {

@@ -60,7 +60,8 @@ func (r Range) Prefixes() (first, last layout.Prefix) {
 	pad := func(key []byte) []byte { return append(bytes.Clone(key), 0, 0) }
 	first, last = Prefix(pad(r.Lo)), math.MaxUint16
 	if len(r.Hi) > 0 && r.Hi[0] == First {
-		if last = Prefix(pad(r.Hi)); len(r.Hi) < GroupLen && last > first {
+		last = Prefix(pad(r.Hi))
+		if len(r.Hi) < GroupLen && last > first {
 			last--
 		}
 	}

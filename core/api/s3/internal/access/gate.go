@@ -86,7 +86,8 @@ func (g *Gate) Authenticate(r *request.Request) (*identity.Caller, error) {
 	if err != nil {
 		return nil, s3err.HideLookupFailure(err)
 	}
-	if r.Signature = v; r.IsAnonymous() {
+	r.Signature = v
+	if r.IsAnonymous() {
 		return nil, nil
 	}
 

@@ -33,7 +33,8 @@ func (t *ObjectTags) get() tagging.Set {
 	if t.read != nil {
 		var info object.Info
 		var marker *object.DeleteMarkerError
-		if info, t.err = t.read(); errors.Is(t.err, object.ErrNoSuchKey) || errors.As(t.err, &marker) ||
+		info, t.err = t.read()
+		if errors.Is(t.err, object.ErrNoSuchKey) || errors.As(t.err, &marker) ||
 			errors.Is(t.err, object.ErrNoSuchVersion) || errors.Is(t.err, object.ErrBadVersion) {
 			t.err = nil // treat as untagged and private, so as not to reveal that the object is missing
 		}

@@ -175,7 +175,8 @@ func (h *Handlers) parseInitialSettings(r *request.Request, a *access.Authorizat
 	}
 
 	value := r.Headers.Get("X-Amz-Bucket-Object-Lock-Enabled")
-	if s.objectLock = strings.EqualFold(value, "true"); value != "" && !s.objectLock &&
+	s.objectLock = strings.EqualFold(value, "true")
+	if value != "" && !s.objectLock &&
 		!strings.EqualFold(value, "false") {
 		return s, s3err.InvalidArgument("x-amz-bucket-object-lock-enabled", s3err.Sanitize(value),
 			"The value must be true or false.")

@@ -110,7 +110,8 @@ func parseObjectLock(b []byte) (l bucket.ObjectLock, err error) {
 	if d.Years != nil {
 		n, maxValue, given = &l.Years, lockYearsMax, d.Years
 	}
-	if *n = *given; *n < 1 {
+	*n = *given
+	if *n < 1 {
 		return l, s3err.New("InvalidRetentionPeriod",
 			"Default retention period must be a positive integer value.")
 	} else if *n > maxValue {

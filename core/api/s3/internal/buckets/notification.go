@@ -69,7 +69,8 @@ func (h *Handlers) checkDestinations(r *request.Request, rules []bucket.Notifica
 		if slices.Contains(checked, n.Webhook) {
 			continue
 		}
-		if checked = append(checked, n.Webhook); len(checked) > bucket.DestinationsMax {
+		checked = append(checked, n.Webhook)
+		if len(checked) > bucket.DestinationsMax {
 			break // SetNotificationRules refuses the rules
 		}
 		if _, err := h.Buckets.WebhookFor(r.Context, r.BucketName, n.Webhook); errors.Is(err, bucket.ErrNoSuchWebhook) {

@@ -98,7 +98,8 @@ func parseWebsite(b []byte) (*website.Config, error) {
 
 	site := &website.Config{Index: x.Index}
 	if x.Error != nil {
-		if site.Error = x.Error.Key; site.Error == "" {
+		site.Error = x.Error.Key
+		if site.Error == "" {
 			return nil, s3err.InvalidArgument("ErrorDocument", "", "An ErrorDocument needs a Key.")
 		}
 	}

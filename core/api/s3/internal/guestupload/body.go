@@ -21,7 +21,8 @@ type reservingBody struct {
 // Read implements io.Reader. It fails once the file no longer fits in the quota.
 func (b *reservingBody) Read(p []byte) (int, error) {
 	n, err := b.Body.Read(p)
-	if b.unreserved += int64(n); err == nil && b.unreserved >= reservationStep {
+	b.unreserved += int64(n)
+	if err == nil && b.unreserved >= reservationStep {
 		err = b.reservation.Grow(quota.Size{Bytes: b.unreserved})
 		b.unreserved = 0
 	}

@@ -69,7 +69,8 @@ func (in *Ingester) ParseLockHeaders(r *request.Request, a *access.Authorization
 		}
 	}
 
-	if l.LegalHold = hold == "ON"; hold != "" {
+	l.LegalHold = hold == "ON"
+	if hold != "" {
 		if err := a.Require("s3:PutObjectLegalHold"); err != nil {
 			return l, err
 		}

@@ -246,7 +246,8 @@ func deleteIfETagMatches(r *request.Request, a *access.Authorization, list *dele
 		n int) error {
 		o := list.objects[indexes[n]]
 		result := a.Objects.Remove(ctx, &a.Bucket, []object.RemoveRequest{toRemoval(a, o)})[0]
-		if results[indexes[n]].RemoveResult = result; result.Err != nil {
+		results[indexes[n]].RemoveResult = result
+		if result.Err != nil {
 			results[indexes[n]].failure = s3err.From(result.Err, true)
 		}
 		return nil

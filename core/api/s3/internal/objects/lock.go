@@ -109,7 +109,8 @@ func (h *Handlers) putRetention(w *response.Writer, r *request.Request, a *acces
 func (h *Handlers) authorizeRetention(r *request.Request, a *access.Authorization, l object.LockState) error {
 	fields := maps.Clone(r.Headers)
 	delete(fields, ingest.HeaderLockMode)
-	if delete(fields, ingest.HeaderLockUntil); l.Mode != bucket.NoRetention {
+	delete(fields, ingest.HeaderLockUntil)
+	if l.Mode != bucket.NoRetention {
 		fields.Set(ingest.HeaderLockMode, l.Mode.String())
 		fields.Set(ingest.HeaderLockUntil, l.RetainUntil().Format(ingest.LockTimeFormat))
 	}

@@ -86,7 +86,8 @@ func (f *Form) expandFilename() error {
 	name = name[strings.LastIndexAny(name, `/\`)+1:]
 	added := 0
 	for i, field := range f.Fields {
-		if added += strings.Count(field.Value, variable) * len(name); added > formFieldBytesMax {
+		added += strings.Count(field.Value, variable) * len(name)
+		if added > formFieldBytesMax {
 			return s3err.New("MaxPostPreDataLengthExceededError", "").AddDetail("MaxSizeAllowed",
 				strconv.Itoa(formFieldBytesMax))
 		}

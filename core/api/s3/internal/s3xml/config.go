@@ -73,7 +73,8 @@ func (s *elementSchema) addFields(t reflect.Type) {
 			content = content.Elem()
 		}
 
-		if element.text = content.Kind() != reflect.Struct; !element.text {
+		element.text = content.Kind() != reflect.Struct
+		if !element.text {
 			element.addFields(content)
 		}
 	}

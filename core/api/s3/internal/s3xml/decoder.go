@@ -34,7 +34,8 @@ type limitedTokenReader struct {
 // ReadByte returns the next input byte, or errXMLLimits if the current tag or text node is longer than
 // xmlTokenSizeMax.
 func (r *limitedTokenReader) ReadByte() (byte, error) {
-	if r.tokenBytes++; r.tokenBytes > xmlTokenSizeMax {
+	r.tokenBytes++
+	if r.tokenBytes > xmlTokenSizeMax {
 		return 0, errXMLLimits
 	}
 	return r.Reader.ReadByte()
@@ -47,7 +48,8 @@ func (r *limitedTokenReader) Token() (xml.Token, error) {
 	token, err := r.raw.RawToken()
 	switch e := token.(type) {
 	case xml.StartElement:
-		if r.depth++; r.depth > xmlDepthMax || len(e.Attr) > xmlAttributesMax {
+		r.depth++
+		if r.depth > xmlDepthMax || len(e.Attr) > xmlAttributesMax {
 			return nil, errXMLLimits
 		}
 	case xml.EndElement:

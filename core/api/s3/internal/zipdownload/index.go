@@ -160,7 +160,8 @@ func (d *download) reserveMemory(n int) error {
 	}
 	d.lock.Lock()
 	defer d.lock.Unlock()
-	if d.reserved += int64(n); d.reserved > indexBytesMax {
+	d.reserved += int64(n)
+	if d.reserved > indexBytesMax {
 		return errTooLarge()
 	}
 	return nil

@@ -83,7 +83,8 @@ func (expirer *Expirer) expireItems(ctx context.Context, b *bucket.Bucket,
 			}
 			defer window.Release(bytes)
 			for n, err := range expirer.expireBatch(ctx, b, batches[i]) {
-				if batches[i][n].skipped = err != nil; !hasItemChanged(err) {
+				batches[i][n].skipped = err != nil
+				if !hasItemChanged(err) {
 					failed = cmp.Or(failed, err)
 				}
 			}

@@ -172,7 +172,8 @@ func (expirer *Expirer) handlePreviewExpiration(ctx context.Context, _ rt.NodeID
 			return nil, err
 		}
 		resp.addItems(page.expired)
-		if resp.Next = page.next; page.next == nil {
+		resp.Next = page.next
+		if page.next == nil {
 			break
 		}
 	}

@@ -161,7 +161,8 @@ func (s *lifecycleScan) lifecycleVersionOf(v model.Version) lifecycle.Version {
 func (s *lifecycleScan) evaluateVersion(evaluator *lifecycle.Evaluator, k model.Key, v model.Version) {
 	class := ""
 	if !evaluator.Add(s.lifecycleVersionOf(v)) || v.Lock.CheckDelete(s.expirer.rows.ReadClocks(), false) != nil {
-		if class = evaluator.TargetClass(); class == "" || !s.expirer.objects.NeedsTransition(v, class) {
+		class = evaluator.TargetClass()
+		if class == "" || !s.expirer.objects.NeedsTransition(v, class) {
 			return
 		}
 	}
@@ -246,7 +247,8 @@ func (s *lifecycleScan) scanUploads(r *replica.Reader, from []byte) error {
 
 	err := s.expirer.rows.Uploads.Scan(r, from, nil, func(sort []byte, u model.UploadRow) bool {
 		if k, id, ok := model.ParseUploadSortKey(sort); ok {
-			if end(); s.endPageIfFull(scanPhaseUploads, sort) {
+			end()
+			if s.endPageIfFull(scanPhaseUploads, sort) {
 				return false
 			}
 			if u.IsOpen() {

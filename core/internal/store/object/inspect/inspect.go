@@ -146,7 +146,8 @@ func (in *Inspector) KeyAtRank(b bucket.BucketID, rank uint64) (key model.Key, e
 	for bit, found := 0, rank == 0; bit < 8*model.KeyMax && !found && err == nil; bit++ {
 		start[bit/8] ^= 0x80 >> (bit % 8)
 		n := countBefore(start[:bit/8+1])
-		if found = n == rank; n > rank {
+		found = n == rank
+		if n > rank {
 			start[bit/8] ^= 0x80 >> (bit % 8)
 		}
 	}

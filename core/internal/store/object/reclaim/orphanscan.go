@@ -162,7 +162,8 @@ func (s *OrphanScanner) runPass(ctx context.Context) (failed error) {
 		failed = cmp.Or(failed, err, s.releaseOrphans(ctx, s.groupByOwner(page)))
 		s.job.AddDone(int64(len(page)))
 
-		if s.cursor.Next = next; next == nil {
+		s.cursor.Next = next
+		if next == nil {
 			s.cursor = orphanCursor{Passes: s.cursor.Passes + 1, Ended: s.config.Env.Wall().UnixMilli()}
 		}
 		// This fails during a shutdown, so that the interrupted page is repeated.
@@ -184,7 +185,8 @@ func (s *OrphanScanner) readPage() (page []local.BlockRef, next []byte, err erro
 			min(model.ScanPageRows, s.pageRefs)); err != nil {
 			return page, nil, err
 		}
-		if page = append(page, refs...); next == nil || len(page) >= s.pageRefs {
+		page = append(page, refs...)
+		if next == nil || len(page) >= s.pageRefs {
 			return page, next, nil
 		}
 	}

@@ -110,7 +110,8 @@ func (q *ReleaseQueue) countEntries() (n int64, err error) {
 			from := next
 			next = nil
 			r.Ascend(from, kv.PrefixEnd(keyRelease), func(k, _ []byte) bool {
-				if n++; n%model.ScanPageRows == 0 {
+				n++
+				if n%model.ScanPageRows == 0 {
 					next = append(bytes.Clone(k), 0)
 				}
 				return next == nil
@@ -172,7 +173,8 @@ func (q *ReleaseQueue) ReleaseNextPage(ctx context.Context) (rest time.Duration,
 	if err == nil {
 		err = q.releaseAndRemove(ctx, page)
 	}
-	if q.next, q.err = page.next, cmp.Or(err, q.err); q.next != nil {
+	q.next, q.err = page.next, cmp.Or(err, q.err)
+	if q.next != nil {
 		return 0, nil
 	}
 	err, q.err = q.err, nil

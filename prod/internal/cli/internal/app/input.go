@@ -59,7 +59,8 @@ func (a *App) ReadPassword(file, prompt string, isNew bool) (string, error) {
 	}
 	text, err := os.ReadFile(file)
 	line, _, _ := strings.Cut(string(text), "\n")
-	if line = strings.TrimSuffix(line, "\r"); err == nil && line == "" {
+	line = strings.TrimSuffix(line, "\r")
+	if err == nil && line == "" {
 		err = fmt.Errorf("the first line of %s is empty", file)
 	}
 	if err != nil {
@@ -90,7 +91,8 @@ func (a *App) readSecretLine(prompt string) (string, error) {
 		}
 	}
 
-	if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) == "" {
+	line = strings.TrimRight(line, "\r\n")
+	if strings.TrimSpace(line) == "" {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = errors.New("the input is empty")
 		}

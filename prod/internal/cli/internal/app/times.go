@@ -50,7 +50,8 @@ func parseDuration(text string) (sum time.Duration, err error) {
 			return 0, fmt.Errorf("%.40q: %w", text, errDurationTooLong)
 		}
 		sum += time.Duration(millis) * time.Millisecond
-		if rest = rest[len(term[0]):]; rest == "" {
+		rest = rest[len(term[0]):]
+		if rest == "" {
 			return sum, nil
 		}
 	}

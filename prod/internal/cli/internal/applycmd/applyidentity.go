@@ -59,7 +59,8 @@ func (p *applyPlan) planIdentities(d applyManifest) error {
 			}
 			have, exists := current[id]
 			in, changed := p.diffIdentity(kind.String()+"s."+name, have, declared[name])
-			if p.ids[id] = id; !exists {
+			p.ids[id] = id
+			if !exists {
 				p.addStep(func() error {
 					return app.Call(p.a, admin.CreateIdentity, peopleapi.CreateIdentityRequest{ID: id,
 						IdentityChange: in}, nil)
@@ -107,7 +108,8 @@ func (p *applyPlan) diffIdentity(section string, have peopleapi.Identity, want i
 	}
 
 	in.AddGroups = subtractList(want.Groups, have.Groups, strings.Clone)
-	if in.RemoveGroups = subtractList(have.Groups, want.Groups, strings.Clone); len(in.AddGroups) > 0 ||
+	in.RemoveGroups = subtractList(have.Groups, want.Groups, strings.Clone)
+	if len(in.AddGroups) > 0 ||
 		len(in.RemoveGroups) > 0 {
 		changed = append(changed, "groups")
 	}
@@ -121,7 +123,8 @@ func (p *applyPlan) diffIdentity(section string, have peopleapi.Identity, want i
 		}
 	}
 	in.AddTrust = subtractList(want.Trust, have.Trust, peoplecmd.FormatTrustRule)
-	if in.RemoveTrust = subtractList(have.Trust, want.Trust, peoplecmd.FormatTrustRule); len(in.AddTrust) > 0 ||
+	in.RemoveTrust = subtractList(have.Trust, want.Trust, peoplecmd.FormatTrustRule)
+	if len(in.AddTrust) > 0 ||
 		len(in.RemoveTrust) > 0 {
 		changed = append(changed, "trust")
 	}

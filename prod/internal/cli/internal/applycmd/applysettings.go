@@ -247,7 +247,8 @@ func (p *settingsPlan) planPublicAccess() {
 		unblock = sync.OnceFunc(func() {
 			addChange(p, admin.SetPublicAccessBlock, block, "remove the public access block")
 		})
-		if editable := now; now.BlockPublicPolicy { // it would reject a revocation that leaves other public access
+		if now.BlockPublicPolicy { // it would reject a revocation that leaves other public access
+			editable := now
 			editable.BlockPublicPolicy = false
 			addChange(p, admin.SetPublicAccessBlock, editable, "turn off BlockPublicPolicy")
 		}
@@ -435,7 +436,8 @@ func (p *settingsPlan) planReplication() {
 	if now != nil && *now == want {
 		return
 	}
-	if want.Secret = p.a.Getenv(spec.SecretEnv); spec.URL == "" || spec.Key == "" || want.Secret == "" {
+	want.Secret = p.a.Getenv(spec.SecretEnv)
+	if spec.URL == "" || spec.Key == "" || want.Secret == "" {
 		p.isValid("replicate", fmt.Errorf("it needs a url, a key, and a secret in the environment variable that "+
 			"secret_env names (%q)", spec.SecretEnv))
 	}

@@ -64,7 +64,8 @@ func (c bucketLockCmd) Run(a *app.App) error {
 
 	err := changeSettings(a, admin.SetObjectLock.For(c.Name), in, versioningView, objectLockView)
 	if e, ok := errors.AsType[*route.Error](err); ok && e.Code == route.CodeConfirmationRequired {
-		if in.Confirm = a.AskToContinue(e.Message); !in.Confirm {
+		in.Confirm = a.AskToContinue(e.Message)
+		if !in.Confirm {
 			e.Hint = "nothing was changed: confirm with --yes"
 			return e
 		}

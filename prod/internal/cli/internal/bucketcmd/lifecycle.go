@@ -201,7 +201,8 @@ func (c bucketLifecycleCmd) previewExpiration(a *app.App) error {
 		all.Uploads, all.Bytes = all.Uploads+part.Uploads, all.Bytes+part.Bytes
 		all.Transitions += part.Transitions
 		all.TransitionBytes += part.TransitionBytes
-		if from = part.Next; from == "" {
+		from = part.Next
+		if from == "" {
 			break
 		}
 	}

@@ -61,7 +61,8 @@ func importGarageKey(a *app.App, k importer.GarageKey, bucketNames map[string][]
 	in := accessapi.CreateKeyRequest{ID: k.ID, Secret: k.Secret, Name: k.Name,
 		CreateBuckets: k.Permissions.CreateBucket}
 	if !k.Expiration.IsZero() {
-		if in.ValidSeconds = int64(time.Until(k.Expiration).Seconds()); in.ValidSeconds <= 0 {
+		in.ValidSeconds = int64(time.Until(k.Expiration).Seconds())
+		if in.ValidSeconds <= 0 {
 			report("skipped: expired")
 			return nil
 		}

@@ -106,7 +106,8 @@ func (imp Import) checkReceipts(receipts []importer.Report) error {
 	var different int64
 	var omitted, problems []string
 	for _, r := range receipts {
-		if different += r.Different; imp.ReadThrough { // client writes during the import are expected
+		different += r.Different
+		if imp.ReadThrough { // client writes during the import are expected
 			different -= r.Newer
 		}
 		for _, o := range r.NotImported {
@@ -117,7 +118,8 @@ func (imp Import) checkReceipts(receipts []importer.Report) error {
 	if different > 0 {
 		problems = append(problems, "mismatch with the source in "+display.Count(int(different), "key"))
 	}
-	if slices.Sort(omitted); len(omitted) > 0 {
+	slices.Sort(omitted)
+	if len(omitted) > 0 {
 		problems = append(problems, "the import is incomplete: resolve what the receipt lists as not imported, or "+
 			"accept it with --skip "+strings.Join(slices.Compact(omitted), ","))
 	}

@@ -71,7 +71,8 @@ func listVersions(ctx context.Context, b *s3client.Bucket, key string, prefix bo
 			all = append(all, ObjectVersion{v.Key, v.VersionId, v.LastModified, v.Size, v.IsLatest,
 				v.IsDeleteMarker()})
 		}
-		if last, version = page.NextKey, page.NextVersion; last == "" {
+		last, version = page.NextKey, page.NextVersion
+		if last == "" {
 			return all, nil
 		}
 	}

@@ -69,7 +69,8 @@ func selectHidingMarkers(all []ObjectVersion, since time.Time) map[string][]stri
 		latest, found := all[i], false
 		var ids []string
 		for ; i < len(all) && all[i].Key == latest.Key; i++ {
-			if found = found || !all[i].Deleted; !found {
+			found = found || !all[i].Deleted
+			if !found {
 				ids = append(ids, all[i].Version)
 			}
 		}

@@ -208,7 +208,8 @@ func (p *websitePublisher) loadETags(ctx context.Context) error {
 		for _, o := range page.Versions {
 			p.etags[o.Key] = o.ETag
 		}
-		if marker = page.NextKey; marker == "" {
+		marker = page.NextKey
+		if marker == "" {
 			return nil
 		}
 	}

@@ -231,7 +231,8 @@ func (c mailImportCmd) Run(a *app.App) error {
 		im := &mailserver.Importer{From: source, To: account, MessageMax: store.MessageMax()}
 		stop := a.ShowProgress(func() string { return "copied " + display.Count(int(im.Copied.Load()), "message") })
 		receipts, err := im.Run(a.Ctx)
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			return err
 		}
 		return printMailImportResults(a, receipts)

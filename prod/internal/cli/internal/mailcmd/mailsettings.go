@@ -35,7 +35,8 @@ func (c mailSettingsCmd) Run(a *app.App) error {
 	}
 	s := mailSettings{Address: cmp.Or(c.Address, daemon.DevMailAddress)}
 	s.IMAP, s.SMTP = mailserver.PickEndpoints(m.Host, m.Listen)
-	if s.Password = devMailPassword(a, s.Address); c.Address == "" && s.Password == "" {
+	s.Password = devMailPassword(a, s.Address)
+	if c.Address == "" && s.Password == "" {
 		return app.UsageError(errors.New("missing address: granary mail settings " + c.Client + " ADDRESS"))
 	}
 	if s.IMAP == nil {
@@ -52,7 +53,8 @@ func (s mailSettings) printThunderbird(a *app.App) {
 	row := func(name string, at *mailserver.Endpoint) {
 		t.AddRow(name, at.Host, at.Port, security[at.Security], "Normal password", s.Address)
 	}
-	if row("incoming, IMAP", s.IMAP); s.SMTP != nil {
+	row("incoming, IMAP", s.IMAP)
+	if s.SMTP != nil {
 		row("outgoing, SMTP", s.SMTP)
 	}
 	t.Flush("")

@@ -47,7 +47,8 @@ func (t Trace) Run(a *app.App) error {
 	var failing []string
 	for shown := uint(0); ; {
 		var batch tracing.TraceBatch
-		if err := admin.TraceRequests.Call(a.Ctx, server, query, &batch); a.Ctx.Err() != nil {
+		err := admin.TraceRequests.Call(a.Ctx, server, query, &batch)
+		if a.Ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
@@ -65,7 +66,8 @@ func (t Trace) Run(a *app.App) error {
 			} else if err := json.NewEncoder(a.Out).Encode(r); err != nil {
 				return err
 			}
-			if shown++; shown == t.Count {
+			shown++
+			if shown == t.Count {
 				return nil
 			}
 		}
@@ -87,7 +89,8 @@ func printTraceGaps(a *app.App, gaps []tracing.TraceGap, failedBefore []string) 
 			notice("requests of %s may be missing: it restarted or was not read for a while", g.Node)
 		}
 		if g.Error != "" {
-			if failing = append(failing, g.Node); !slices.Contains(failedBefore, g.Node) {
+			failing = append(failing, g.Node)
+			if !slices.Contains(failedBefore, g.Node) {
 				notice("cannot trace %s: %s", g.Node, g.Error)
 			}
 		}

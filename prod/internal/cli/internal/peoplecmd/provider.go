@@ -42,7 +42,8 @@ func (c providerAddCmd) Run(a *app.App) (err error) {
 		if err != nil {
 			return err
 		}
-		if in.JWKS = string(raw); in.JWKS == "" {
+		in.JWKS = string(raw)
+		if in.JWKS == "" {
 			return errors.New(c.JWKS + " is empty")
 		}
 	}

@@ -38,7 +38,8 @@ type shareCreateCmd struct {
 func (c shareCreateCmd) Run(a *app.App) (err error) {
 	in := peopleapi.CreateShareLinkRequest{Owner: c.Owner}
 	in.Bucket, in.Prefix, _ = strings.Cut(strings.TrimPrefix(c.Path, "s3://"), "/")
-	if in.File = c.File; !in.File && in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
+	in.File = c.File
+	if !in.File && in.Prefix != "" && !strings.HasSuffix(in.Prefix, "/") {
 		in.Prefix += "/"
 	}
 	in.Upload, in.ValidSeconds, in.CheckFolder = c.Upload, c.Expires.Seconds(), !c.NewFolder

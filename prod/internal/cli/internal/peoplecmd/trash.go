@@ -37,7 +37,8 @@ func forEachTrashedFile(a *app.App, place, prefix string, f func(trashapi.Trashe
 		for _, file := range page.Files {
 			f(file)
 		}
-		if q.From = page.Next; q.From == "" {
+		q.From = page.Next
+		if q.From == "" {
 			return nil
 		}
 	}
@@ -83,7 +84,8 @@ func (c trashEmptyCmd) Run(a *app.App) error {
 	var files, bytes int64
 	in := trashapi.EmptyTrashRequest{Before: time.Unix(0, 0)} // an empty trash may still have delete markers
 	if err := forEachTrashedFile(a, c.Place, "", func(f trashapi.TrashedFile) {
-		if files, bytes = files+1, bytes+f.Size; f.Time.After(in.Before) {
+		files, bytes = files+1, bytes+f.Size
+		if f.Time.After(in.Before) {
 			in.Before = f.Time
 		}
 	}); err != nil {

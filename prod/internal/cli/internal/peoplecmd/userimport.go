@@ -52,7 +52,8 @@ func (c userImportCmd) Run(a *app.App) error {
 				return fmt.Errorf("import %s: %w; repeat the command to continue", k.ID, err)
 			}
 		}
-		if imported[k.ID] = refusal == nil; refusal == nil {
+		imported[k.ID] = refusal == nil
+		if refusal == nil {
 			result.Imported = append(result.Imported, string(k.ID))
 		} else {
 			result.Omitted = append(result.Omitted, minioiam.Omission{Name: string(k.ID), Reason: refusal.Error()})

@@ -54,7 +54,8 @@ func listLostBlocks(a *app.App) ([]repairapi.LostBlock, error) {
 			warned[n.ID] = true
 		}
 		list = append(list, page.Blocks...)
-		if query.Cursor = page.Next; query.Cursor == "" {
+		query.Cursor = page.Next
+		if query.Cursor == "" {
 			return list, nil
 		}
 	}

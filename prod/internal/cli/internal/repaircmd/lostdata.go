@@ -27,7 +27,8 @@ func (lostListCmd) Run(a *app.App) error {
 			}
 			printed++
 		}
-		if query.Cursor = page.Next; query.Cursor == "" {
+		query.Cursor = page.Next
+		if query.Cursor == "" {
 			break
 		}
 	}
@@ -89,7 +90,8 @@ func (c lostDiscardCmd) Run(a *app.App) error {
 			return err
 		}
 		total.Discarded, total.Kept = total.Discarded+step.Discarded, total.Kept+step.Kept
-		if in.Cursor = step.Next; in.Cursor == "" {
+		in.Cursor = step.Next
+		if in.Cursor == "" {
 			break
 		}
 	}

@@ -106,7 +106,8 @@ func (i Init) Run(a *app.App) error {
 			errors.New("--code cannot be combined with --replicas, --from or a --dev store; set the " +
 				"code later with granary layout params --code"))
 	}
-	if i.Replicas = coded.Replicas; isDevStore {
+	i.Replicas = coded.Replicas
+	if isDevStore {
 		return i.convertDevStore(a, loaded)
 	}
 
@@ -197,7 +198,8 @@ type Join struct {
 func (j Join) Run(a *app.App) error {
 	word := j.Token
 	if word == "" || word == "-" {
-		if word = a.Getenv("GRANARY_JOIN_TOKEN"); word == "" {
+		word = a.Getenv("GRANARY_JOIN_TOKEN")
+		if word == "" {
 			line, err := a.ReadTrimmedSecret("join token")
 			if err != nil {
 				return err
@@ -281,7 +283,8 @@ func initOrJoinCluster(a *app.App, s app.ConfigFlags, token *membership.JoinToke
 			"home or rack"))
 	}
 	if token != nil && loaded.Config.Peers == (config.Peers{}) {
-		if s.Advertise = detectAdvertiseAddr(a, token.Addr); s.Advertise != nil {
+		s.Advertise = detectAdvertiseAddr(a, token.Addr)
+		if s.Advertise != nil {
 			if loaded, err = a.LoadConfig(s); err != nil {
 				return err
 			}
@@ -382,7 +385,8 @@ func saveConfig(a *app.App, loaded *config.Loaded) error {
 // status.
 func awaitLayoutAndPrintMembership(a *app.App, server *app.Client, s statusapi.Status, format string,
 	args ...any) statusapi.Status {
-	if s = awaitLayout(a, server, s); !a.JSON {
+	s = awaitLayout(a, server, s)
+	if !a.JSON {
 		statuscmd.PrintFaultTolerance(a, faultToleranceAfterJoin(s))
 		a.Printf(format, args...)
 	}
@@ -485,7 +489,8 @@ func (i Init) chooseMinZones(a *app.App, interactive bool) (int, error) {
 	if zones == 0 && i.MinZones == 0 && i.From == "" && i.Replicas > 1 && interactive {
 		fmt.Fprintf(a.Err, "How many zones (sites, homes or racks) will the nodes span? [%d] ", i.Replicas)
 		line, err := bufio.NewReader(a.In).ReadString('\n')
-		if zones, line = i.Replicas, strings.TrimSpace(line); line != "" {
+		zones, line = i.Replicas, strings.TrimSpace(line)
+		if line != "" {
 			zones, err = strconv.Atoi(line)
 		}
 		if err != nil || zones < 1 {
