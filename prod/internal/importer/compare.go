@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	s3client "granary/core/s3/client"
@@ -25,6 +26,11 @@ type keyPlan struct {
 	missing []s3client.Version
 	// gaps counts the source versions that have no copy although a later one has. S3 cannot insert them.
 	gaps int
+	// lost marks the source versions whose only copy has lost its content.
+	lost []bool
+	// repeated is the number of versions at the start of missing that are appended only to fill a gap in the
+	// destination's history, or to follow a version that does.
+	repeated int
 	// newer is set if nothing is copied because a client has written the key in the destination.
 	newer bool
 }
@@ -35,6 +41,7 @@ type keyMatcher struct {
 	m        *BucketTask
 	replace  bool
 	imported map[int]bool // by index in the destination
+	lost     map[int]bool // the destination versions that would be copies if they were readable
 	sums     map[*s3client.Version]string
 	headers  map[*s3client.Version]map[string]string
 
@@ -44,7 +51,7 @@ type keyMatcher struct {
 // planKey finds the source's history as a subsequence of the destination's, which may also have versions that
 // the source has deleted since. replace is as in Importer.
 func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (plan keyPlan, err error) {
-	plan.copies = slices.Repeat([]int{-1}, len(p.from))
+	plan.copies, plan.lost = slices.Repeat([]int{-1}, len(p.from)), make([]bool, len(p.from))
 	if p.err != nil {
 		return plan, p.err
 	} else if len(p.from) == 0 || len(p.to) == 0 {
@@ -52,29 +59,32 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 		return plan, nil
 	}
 
-	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{},
+	k := keyMatcher{keyVersions: p, m: m, replace: replace, imported: map[int]bool{}, lost: map[int]bool{},
 		sums: map[*s3client.Version]string{}, headers: map[*s3client.Version]map[string]string{},
 		sourceTwins: countTwins(p.from), destinationTwins: countTwins(p.to)}
 	sourceEnd, destinationEnd := 0, 0 // just after the last pair
 	// Match greedily and in order. The destination's versions cannot be reordered, so a copy counts only if
 	// it follows the previous one.
 	for s := range p.from {
-		for d := destinationEnd; d < len(p.to) && plan.copies[s] < 0; d++ {
-			if same, err := k.isCopy(ctx, s, d); err != nil {
-				return plan, err
-			} else if same {
-				plan.gaps += s - sourceEnd
-				plan.copies[s], sourceEnd, destinationEnd = d, s+1, d+1
-			}
+		plan.copies[s], plan.lost[s], err = k.findCopy(ctx, s, destinationEnd)
+		if err != nil {
+			return plan, err
+		}
+		if plan.copies[s] >= 0 {
+			plan.gaps += s - sourceEnd
+			sourceEnd, destinationEnd = s+1, plan.copies[s]+1
 		}
 	}
 
 	// Versions can only be appended. A gap can therefore be filled only by copying everything from there on
 	// again.
-	plan.missing = p.from[sourceEnd:]
+	start := sourceEnd
 	if plan.gaps > 0 && replace {
-		plan.missing = p.from[slices.Index(plan.copies, -1):]
+		start = slices.Index(plan.copies, -1)
+	} else if first := slices.Index(plan.lost, true); first >= 0 {
+		start = min(start, first)
 	}
+	plan.missing, plan.repeated = p.from[start:], sourceEnd-start
 	if destinationEnd == len(p.to) {
 		return plan, nil
 	}
@@ -82,22 +92,54 @@ func planKey(ctx context.Context, m *BucketTask, p keyVersions, replace bool) (p
 	// The destination has further versions after the last match, so its current version may not be the
 	// source's.
 	last, current := len(p.from)-1, len(p.to)-1
-	if same, err := k.isCopy(ctx, last, current); err != nil || same {
-		plan.copies[last] = current
+	if d, _, err := k.findCopy(ctx, last, current); err != nil || d >= 0 {
+		plan.copies[last], plan.lost[last] = d, false
 		return plan, err
 	}
 	plan.newer, err = k.keepsCurrent(ctx)
 	if plan.newer {
-		plan.missing = nil
-	} else if len(plan.missing) == 0 { // the source has deleted its current version, and so restored an older one
-		plan.missing = p.from[last:]
+		plan.missing, plan.repeated = nil, 0
+	} else if sourceEnd > last { // the source has deleted its current version, and so restored an older one
+		start = min(start, last)
+		plan.missing, plan.repeated = p.from[start:], last-start
 	}
 	return plan, err
+}
+
+// findCopy returns the first destination version, from the index start on, that is a readable copy of source version
+// s, or -1. lost is set if there are only copies that have lost their content.
+func (k *keyMatcher) findCopy(ctx context.Context, s, start int) (index int, lost bool, err error) {
+	for d := start; d < len(k.to); d++ {
+		same, err := k.isCopy(ctx, s, d)
+		// An old version that cannot be compared counts as missing, so that it does not hold back the newer ones.
+		if err != nil && !isDataLost(err) && (s == len(k.from)-1 || !IsPermanentError(err)) {
+			return -1, false, err
+		}
+		// If a loss has prevented the comparison, the kept date still identifies the copy.
+		suspected := isDataLost(err) && keptDate(&k.from[s]).Equal(keptDate(&k.to[d]))
+		if !same && !suspected {
+			continue
+		}
+
+		readable, err := k.isReadable(ctx, &k.to[d])
+		switch {
+		case err != nil:
+			return -1, false, err
+		case !readable:
+			k.lost[d], lost = true, true
+		case same:
+			return d, false, nil
+		}
+	}
+	return -1, lost, nil
 }
 
 // keepsCurrent reports whether the destination's current version must stay current because a client may have
 // written it.
 func (k *keyMatcher) keepsCurrent(ctx context.Context) (bool, error) {
+	if k.lost[len(k.to)-1] { // whoever wrote it, the source has its content
+		return false, nil
+	}
 	current := &k.to[len(k.to)-1]
 	imported, err := k.isImported(ctx, len(k.to)-1)
 	newer := !current.LastModified.Before(keptDate(&k.from[len(k.from)-1]))
@@ -120,8 +162,11 @@ func (k *keyMatcher) isImported(ctx context.Context, d int) (bool, error) {
 		return imported, nil
 	}
 	h, _, err := k.m.To.Head(ctx, v.Key, v.VersionId)
+	if !IsPermanentError(err) {
+		err = k.m.To.explainHeadError(ctx, v, err)
+	}
 	if e := new(s3client.Error); errors.As(err, &e) && IsPermanentError(err) && e.Status != http.StatusForbidden {
-		h, err = e.Header, nil // a delete marker, an SSE-C object, or a version that was just deleted
+		h, err = e.Header, nil // a delete marker, an SSE-C object, or a version that is lost or was just deleted
 	}
 	k.imported[d] = h.Get(s3client.HeaderModified) != ""
 	return k.imported[d], err
@@ -201,20 +246,23 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 		r.OnlyInDestination++
 	case len(p.to) == 0:
 		reason = "missing in the destination"
+	case plan.newer && slices.Contains(plan.lost, true):
+		reason = "newer in the destination, where an old version is lost. --replace appends the source's history again"
 	case plan.newer:
 		reason = "newer in the destination"
 		r.Newer++
+	case slices.Contains(plan.lost, true):
+		reason = "lost in the destination"
 	case len(plan.missing) > 0:
-		reason = "changed in the source"
+		reason = "outdated in the destination"
 	case plan.gaps > 0:
-		reason = fmt.Sprintf("old versions missing in the destination: %d. --replace appends the history again "+
-			"from the first of them", plan.gaps)
+		reason = describeGaps(p, plan)
 	}
 
 	if reason == "" {
 		return nil
 	}
-	if cause := i.errorsByKey[m.To.Name+"/"+p.key]; cause != "" && cause != reason && !plan.newer {
+	if cause := i.errorsByKey[m.To.Name+"/"+p.key]; cause != "" && !strings.HasSuffix(reason, cause) && !plan.newer {
 		reason += ": " + cause
 	}
 	r.Different++
@@ -222,6 +270,13 @@ func (i *Importer) compareKey(ctx context.Context, m *BucketTask, p keyVersions)
 		r.Listed = append(r.Listed, Difference{p.key, reason})
 	}
 	return nil
+}
+
+// describeGaps names the old versions of a key that have no copy.
+func describeGaps(p keyVersions, plan keyPlan) string {
+	first := p.from[slices.Index(plan.copies, -1)].VersionId
+	return fmt.Sprintf("old versions missing in the destination: %d, starting with %s (if the source can read them, "+
+		"--replace appends the history again from there)", plan.gaps, first)
 }
 
 // tallyKey counts a key's versions and the properties that their copies lack. The caller holds i.mu.

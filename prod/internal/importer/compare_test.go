@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -58,6 +59,16 @@ func newHistoryBucket(t *testing.T) *Bucket {
 	})
 }
 
+// newHistoryTask returns a task that imports all versions with their dates. The destination's versions with the given
+// IDs are lost.
+func newHistoryTask(from, to *Bucket, lost ...string) *BucketTask {
+	m := &BucketTask{From: from, To: to, dates: true, versions: true, unreadable: new(sync.Map)}
+	for _, id := range lost {
+		m.unreadable.Store(versionName{"k", id}, &s3client.Error{Code: "BlockLost"})
+	}
+	return m
+}
+
 // TestPlanKey checks that an import continues the destination's history without repeating it, replaces its own
 // stale copies, and keeps the writes of clients.
 func TestPlanKey(t *testing.T) {
@@ -65,6 +76,7 @@ func TestPlanKey(t *testing.T) {
 	for _, tt := range []struct {
 		name, from, to string
 		sharedSince    int64
+		lost           string
 		want, replace  string
 	}{
 		{name: "first run", from: "a1 b2", sharedSince: 0, want: "a1 b2", replace: "a1 b2"},
@@ -95,9 +107,14 @@ func TestPlanKey(t *testing.T) {
 		{name: "latest twin imported earlier", from: "a1 a1+", to: "a1+", sharedSince: 0, want: "gaps",
 			replace: "a1 a1+"},
 		{name: "twin without dates deleted", from: "a1", to: "a8* a9+*", sharedSince: 0, want: "newer", replace: "a1"},
+		{name: "current version lost", from: "a1 b2", to: "a1 b2", lost: "b2", want: "b2", replace: "b2"},
+		{name: "old version lost", from: "a1 b2 c3", to: "a1 b2 c3", lost: "b2", want: "b2 c3", replace: "b2 c3"},
+		{name: "lost version copied again", from: "a1 b2", to: "a8* b2 a1 b2", lost: "a8*", want: ""},
+		{name: "client's equal write lost", from: "a1", to: "a9*", lost: "a9*", want: "a1", replace: "a1"},
+		{name: "client's other write lost", from: "a1", to: "x9*", lost: "x9*", want: "newer", replace: "a1"},
 	} {
 		for replace, want := range map[bool]string{false: tt.want, true: tt.replace} {
-			m := &BucketTask{From: bucket, To: bucket, dates: true, versions: true}
+			m := newHistoryTask(bucket, bucket, tt.lost)
 			if tt.sharedSince > 0 {
 				m.SharedSince = time.Unix(tt.sharedSince, 0)
 			}
@@ -119,7 +136,7 @@ func TestPlanKey(t *testing.T) {
 // TestPlanWithoutTwins checks that versions that differ in their date or size are matched without requests.
 func TestPlanWithoutTwins(t *testing.T) {
 	b := newTestBucket(t, func(_ http.ResponseWriter, r *http.Request) { t.Errorf("requested %s", r.URL) })
-	m := &BucketTask{From: b, To: b, dates: true, versions: true}
+	m := newHistoryTask(b, b)
 	history := parseHistory("a1 a2 b2 -2 -2 a3")
 	plan, err := planKey(t.Context(), m, keyVersions{from: history, to: history}, false)
 	if err != nil || len(plan.missing)+plan.gaps > 0 {
@@ -141,7 +158,7 @@ func TestNormalizeHeaders(t *testing.T) {
 // TestPlanConverges applies random writes and deletions of versions to a source, and imports after each few.
 // Afterwards the current versions are equal, and a further run copies nothing.
 func TestPlanConverges(t *testing.T) {
-	m := &BucketTask{From: newHistoryBucket(t), To: newHistoryBucket(t), dates: true, versions: true}
+	m := newHistoryTask(newHistoryBucket(t), newHistoryBucket(t))
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 20 {
 		var p keyVersions

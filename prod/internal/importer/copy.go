@@ -23,6 +23,10 @@ const followMax = 3
 // syncKey copies the missing versions of a key, and updates the attributes of its existing copies.
 func (i *Importer) syncKey(ctx context.Context, m *BucketTask, p keyVersions) error {
 	defer i.uploads.Delete(m.To.Name + "/" + p.key)
+	if !i.skips(propertyReadback) {
+		p.readBack = map[string]bool{}
+	}
+
 	var err error
 	for follows := 0; ; follows++ {
 		var attempted bool
@@ -65,9 +69,9 @@ func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *ke
 		}
 		stale = true // a failed request may have taken effect
 		plan, err := planKey(ctx, m, *p, i.Replace)
-		for n := 0; n < len(plan.missing) && err == nil; n++ {
+		if err == nil && len(plan.missing) > 0 {
 			attempted = true
-			err = i.copyVersion(ctx, m, p, &plan.missing[n])
+			err = i.appendVersions(ctx, m, p, plan)
 		}
 		if err == nil {
 			_, err = i.syncAttributes(ctx, m, *p, plan, true)
@@ -75,6 +79,41 @@ func (i *Importer) copyMissingVersions(ctx context.Context, m *BucketTask, p *ke
 		return err
 	})
 	return attempted, err
+}
+
+// appendVersions copies the versions that a plan lists as missing. It passes over an old version that can never be
+// copied, because the destination would otherwise serve outdated content for good.
+func (i *Importer) appendVersions(ctx context.Context, m *BucketTask, p *keyVersions, plan keyPlan) error {
+	appended := false
+	for n := range plan.missing {
+		v, s := &plan.missing[n], len(p.from)-len(plan.missing)+n
+		if !appended && n < plan.repeated && plan.copies[s] >= 0 {
+			continue // no gap could be filled, so this version's copy is still in its place
+		}
+
+		err := i.copyVersion(ctx, m, p, v)
+		switch {
+		case err == nil:
+			appended = true
+			m.unreadable.Delete(versionName{key: p.key}) // a copy without an ID has been replaced
+			if plan.lost[s] {
+				i.updateTally(m, func(*tally) { m.report.Recovered++ })
+			}
+		case s == len(p.from)-1:
+			return err
+		case IsPermanentError(err) && !isQuotaExceeded(err):
+			i.recordError(m, p.key, fmt.Errorf("version %s: %w", v.VersionId, err))
+		default:
+			return fmt.Errorf("version %s, for which the newer ones wait: %w", v.VersionId, err)
+		}
+	}
+	return nil
+}
+
+// isQuotaExceeded reports whether the destination has refused a write that may succeed once it has room.
+func isQuotaExceeded(err error) bool {
+	e, ok := errors.AsType[*s3client.Error](err)
+	return ok && e.Code == "QuotaExceeded"
 }
 
 // preconditions returns the conditional headers that make a copy replace only the destination version that

@@ -61,6 +61,8 @@ type BucketTask struct {
 	locks      bool    // keep retentions and legal holds
 	extraKeys  map[string]struct{}
 	job        *job.Job
+	// unreadable maps the versionName of each copy that could not be read back to the error.
+	unreadable *sync.Map
 
 	// Importer.mu guards these fields during a pass over the keys.
 	compared map[string]bool // the extra keys that have been compared
@@ -110,6 +112,7 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 	for n := range tasks {
 		m := &tasks[n]
 		m.job, m.compared, m.tally, m.report = i.job, map[string]bool{}, tally{}, Report{Bucket: m.To.Name}
+		m.unreadable = new(sync.Map)
 		if err := i.prepareBucket(ctx, m); err != nil {
 			return nil, fmt.Errorf("bucket %s: %w", m.To.Name, err)
 		}
@@ -128,6 +131,11 @@ func (i *Importer) Run(ctx context.Context, tasks []BucketTask) ([]Report, error
 		plan, _ := planKey(ctx, m, p, i.Replace) // an error recurs when the key is copied or compared
 		for _, v := range plan.missing {
 			cost.Add(v.Size + objectOverhead)
+		}
+		for s, d := range plan.copies {
+			if d >= 0 && !p.from[s].IsDeleteMarker() && !i.skips(propertyReadback) {
+				cost.Add(p.from[s].Size + objectOverhead)
+			}
 		}
 		objects.Add(int64(len(p.from)))
 		i.job.AddDone(int64(len(p.from)))
@@ -187,19 +195,27 @@ var errTooManyFailures = errors.New("too many objects failed to copy")
 
 // recordFailure records why a key could not be copied. It returns an error only if too many keys have failed.
 func (i *Importer) recordFailure(m *BucketTask, key string, cause error) error {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if len(i.errorsByKey) < listedMax {
-		i.errorsByKey[m.To.Name+"/"+key] = cause.Error()
-	}
+	i.recordError(m, key, cause)
 	if IsPermanentError(cause) {
 		return nil
 	}
+
+	i.mu.Lock()
+	defer i.mu.Unlock()
 	i.failures++
 	if i.failures > failuresMax {
 		return fmt.Errorf("%w; last error: %w", errTooManyFailures, cause)
 	}
 	return nil
+}
+
+// recordError keeps the reason why a version of a key was not copied, for the report.
+func (i *Importer) recordError(m *BucketTask, key string, cause error) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if len(i.errorsByKey) < listedMax {
+		i.errorsByKey[m.To.Name+"/"+key] = cause.Error()
+	}
 }
 
 // permanentError marks an error that a retry would not resolve.
@@ -211,7 +227,7 @@ func (p permanentError) Unwrap() error { return p.error }
 func IsPermanentError(err error) bool {
 	return s3client.IsPermanentError(err) || s3client.IsUnsupported(err) || errors.Is(err, s3client.ErrNoMarker) ||
 		errors.Is(err, s3client.ErrUnexpectedDocument) || errors.As(err, new(*fs.PathError)) ||
-		errors.As(err, new(permanentError))
+		errors.As(err, new(permanentError)) || isDataLost(err)
 }
 
 // partialProgressError wraps an error that occurred after some progress, which resets the retry backoff.

@@ -13,6 +13,8 @@ const (
 	propertyTags  = "tags"
 	// propertyCount is the comparison with the source's own count of keys.
 	propertyCount = "count"
+	// propertyReadback is the check that the copies of earlier runs are still readable.
+	propertyReadback = "readback"
 	// propertySettings stands for versioning and all other bucket settings.
 	propertySettings   = "settings"
 	propertyVersioning = "versioning"
@@ -20,8 +22,8 @@ const (
 
 // Properties returns the valid elements of Importer.Skip.
 func Properties() []string {
-	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertySettings,
-		propertyVersioning}
+	names := []string{propertyDates, propertyLocks, propertyClass, propertyTags, propertyCount, propertyReadback,
+		propertySettings, propertyVersioning}
 	for _, s := range settings {
 		names = append(names, s.name)
 	}
@@ -51,6 +53,8 @@ type Report struct {
 	OnlyInDestination int64 `json:"only_in_destination"`
 	// ExtraVersions counts the versions of the source's keys that only the destination has.
 	ExtraVersions int64 `json:"extra_versions,omitempty"`
+	// Recovered counts the versions that this run has copied again, because the destination had lost their content.
+	Recovered int64 `json:"recovered,omitempty"`
 	// Settings names the bucket settings of the source that the destination has too.
 	Settings []string `json:"settings,omitempty"`
 	// NotImported lists the properties that were not carried over, except those in Skipped.
@@ -136,16 +140,21 @@ func (i *Importer) summarizeTally(m *BucketTask) {
 		r.addOmission(propertyTags, "the source denies reading object tags. Allow it, and add --sync-tags")
 	}
 
-	if earlier := t.stored - t.copied; earlier > 0 && m.remote != nil {
+	earlier := t.stored - t.copied
+	if earlier > 0 && m.remote != nil {
 		what := "headers and metadata"
 		if !i.SyncTags && !i.skips(propertyTags) {
 			what = "headers, metadata and tags (see --sync-tags)"
 		}
 		r.addUnverified("the %s of objects that this run did not copy: %d", what, earlier)
 	}
+	if earlier > 0 && i.skips(propertyReadback) {
+		r.addUnverified("that the objects which this run did not copy are readable: %d", earlier)
+	}
 
 	if m.remote != nil {
-		r.addUnverified("object ACLs, and settings outside the S3 API such as quotas, which are never imported")
+		r.addUnverified("object ACLs, additional checksums, version IDs, incomplete uploads, K2V items, and settings " +
+			"outside the S3 API such as quotas, which are never imported")
 	}
 	if t.unlistedKeys > 0 && m.versions {
 		r.addUnverified("old versions of the keys that the source does not list: %d", t.unlistedKeys)

@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/hex"
@@ -150,15 +149,12 @@ func (b *Bucket) CopyParams(ctx context.Context, v *s3client.Version) (http.Head
 func (b *Bucket) headForCopy(ctx context.Context, v *s3client.Version, multipart bool) (h http.Header, size int64,
 	err error) {
 	if multipart {
-		if h, size, err = b.HeadFirstPart(ctx, v.Key, v.VersionId); !s3client.IsPermanentError(err) {
+		if h, size, err = b.HeadFirstPart(ctx, v.Key, v.VersionId); !needsExplanation(err) {
 			return h, size, err
 		}
 	}
-	if h, size, err = b.Head(ctx, v.Key, v.VersionId); s3client.IsPermanentError(err) {
-		// A response to HEAD has no body, so only a GET reveals the reason.
-		err = cmp.Or(b.GetRange(ctx, v, 0, min(v.Size, 1), func(io.Reader) error { return nil }), err)
-	}
-	return h, size, err
+	h, size, err = b.Head(ctx, v.Key, v.VersionId)
+	return h, size, b.explainHeadError(ctx, v, err)
 }
 
 // partSizeFor returns the part size for an object of the given size.

@@ -20,6 +20,8 @@ type keyVersions struct {
 	unlisted bool   // the source has the key, but does not list it
 	err      error  // the reason why the state in the source is unknown, or nil
 	ownETag  string // of the copy that this run has written, if any
+	// readBack holds the IDs of the destination versions that have been read. It is nil in a pass that reads none.
+	readBack map[string]bool
 }
 
 // keyWork is a key of a task.

@@ -207,6 +207,9 @@ func (imp Import) printImportReports(a *app.App, all []importer.Report) {
 	t := a.NewTable("BUCKET", "OBJECTS", "SIZE", "MATCHING", "NOT IN SOURCE")
 	for _, r := range all {
 		equal := "all found, by checksum"
+		if slices.Contains(r.Skipped, "readback") {
+			equal = "all found, by ETag"
+		}
 		if r.Different > 0 {
 			equal = fmt.Sprintf("all but %s", display.Count(int(r.Different), "key"))
 		}
@@ -235,6 +238,9 @@ func printReceiptDetails(a *app.App, r importer.Report) {
 		a.Printf("%s/%s: %s\n", r.Bucket, app.EscapeTerminalLine(d.Key), app.EscapeTerminalLine(d.Reason))
 	}
 
+	if r.Recovered > 0 {
+		line("copied %s again", display.Count(int(r.Recovered), "lost object"))
+	}
 	if r.ExtraVersions > 0 {
 		line("kept %s that the source does not have", display.Count(int(r.ExtraVersions), "version"))
 	}
