@@ -59,6 +59,9 @@ const FeatureNullVersionOrder Feature = 3
 // could let a marked proposal succeed beside an unmarked one.
 const FeatureUnmarkedProposals Feature = 3
 
+// FeatureFormerVersions records in a renamed or restored file of a place which versions it has replaced.
+const FeatureFormerVersions Feature = 3
+
 // FeatureCompressionSaving adds the saving to the presence record of a compressed block.
 const FeatureCompressionSaving Feature = 2
 

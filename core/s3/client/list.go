@@ -21,6 +21,37 @@ type Version struct {
 	ETag         string // without quotes
 	Size         int64
 	StorageClass string // may be empty
+
+	// IsRenamed is set by granary for the delete marker of a rename in a place with a trash.
+	IsRenamed bool
+	// FormerVersions is set by granary for a file that such a place has renamed or restored, if the listing has no
+	// prefix. Otherwise it is nil.
+	FormerVersions *FormerVersions
+}
+
+// FormerVersions lists the removed versions of which a version is a copy, oldest first.
+type FormerVersions struct {
+	All []FormerVersion `xml:"FormerVersion"`
+}
+
+// FormerVersion describes a removed version as it used to be listed.
+type FormerVersion struct {
+	Key          string    `xml:"FormerKey"`
+	VersionId    string    `xml:"FormerVersionId"`
+	LastModified time.Time `xml:"FormerLastModified"`
+}
+
+// unescapeKeys decodes the key and the former keys of a listed version.
+func (v *Version) unescapeKeys(unescape func(string) (string, error)) (err error) {
+	if v.Key, err = unescape(v.Key); err != nil || v.FormerVersions == nil {
+		return err
+	}
+	for i, former := range v.FormerVersions.All {
+		if v.FormerVersions.All[i].Key, err = unescape(former.Key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // IsDeleteMarker reports whether v is a delete marker.
@@ -112,7 +143,7 @@ func (b *Bucket) listPage(ctx context.Context, q url.Values, root string) (page 
 		if kind := v.XMLName.Local; kind != "Version" && kind != "Contents" && !v.IsDeleteMarker() {
 			continue
 		}
-		if v.Key, err = unescape(v.Key); err != nil {
+		if err := v.unescapeKeys(unescape); err != nil {
 			return page, err
 		}
 		v.ETag = strings.Trim(v.ETag, `"`)

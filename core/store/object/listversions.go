@@ -27,6 +27,8 @@ type VersionEntry struct {
 	Written time.Time
 	// Renamed is set for the delete marker of a rename in a place with a trash.
 	Renamed bool
+	// Former lists the removed versions of which this one is a copy, oldest first.
+	Former []model.FormerVersion
 }
 
 // VersionsQuery requests one page of a bucket's versions. The markers come from the previous page and are
@@ -213,7 +215,7 @@ func (q VersionsQuery) buildPage(all []listedVersion, end *versionsEnd, current 
 		}
 		latest := v.key != prevKey && (!q.mayHaveListed(v.key) || v.S3VersionID() == current)
 		page.Versions = append(page.Versions, VersionEntry{ListEntry: model.ListEntryOf(v.Version, Key(v.key)),
-			ID: v.ID, Renamed: v.Renamed,
+			ID: v.ID, Renamed: v.Renamed, Former: v.Former,
 			Version: v.S3VersionID(), Latest: latest, Marker: v.State == model.StateMarker, Written: v.Stamp.Time()})
 		prevKey = v.key
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/store/bucket"
 	"granary/core/store/object/model"
@@ -84,6 +85,10 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 		return Info{}, err
 	}
 	w := newObjectWrite(b, m.To, WriteOptions{Condition: condition, Lock: m.Lock, Cause: model.CauseCopy})
+	renames := m.IsRename(b, copied.Size)
+	if renames {
+		w.former = s.formerVersionsOfCopy(m.From, source.version)
+	}
 	info, err := s.copyByReference(ctx, w, source, copied)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return Info{}, fmt.Errorf("object %s: %w", model.QuoteKey(m.To), ErrConflict)
@@ -93,7 +98,6 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 
 	// The ETag would not do as the condition: it survives a change of the tags, and a rewrite of the same bytes.
 	unchanged := Condition{ETag: "*", expectedHead: source.version.Head()}
-	renames := m.IsRename(b, copied.Size)
 	removal := RemoveRequest{Key: m.From, Condition: unchanged, renamed: renames}
 	ctx = table.WithoutThrottle(ctx)
 	switch err := s.removeIf(ctx, m.FromBucket, removal).Err; {
@@ -107,6 +111,15 @@ func (s *Store) Move(ctx context.Context, b *bucket.Bucket, m MoveRequest) (Info
 	default:
 		return Info{}, quorum.WrapPartialFailure("move of object "+model.QuoteKey(m.From), err)
 	}
+}
+
+// formerVersionsOfCopy returns the record that a copy keeps of version v of key k, which is about to be dropped. It
+// returns nil until the feature level allows such records.
+func (s *Store) formerVersionsOfCopy(k Key, v model.Version) []model.FormerVersion {
+	if !s.hasFeature(membership.FeatureFormerVersions) {
+		return nil
+	}
+	return v.FormerVersionsOfCopy(k)
 }
 
 // dropCopiedVersion removes a noncurrent version of which the caller has just stored a copy in the same place. A
@@ -147,6 +160,7 @@ func (s *Store) MoveToFront(ctx context.Context, b *bucket.Bucket, k Key, versio
 	}
 
 	w := newObjectWrite(b, k, WriteOptions{Condition: condition, Cause: model.CauseCopy})
+	w.former = s.formerVersionsOfCopy(k, source.version)
 	_, err = s.copyByReference(ctx, w, source, source.version)
 	if errors.Is(err, model.ErrStateChanged) || errors.Is(err, ErrNoSuchKey) {
 		return fmt.Errorf("object %s: %w", model.QuoteKey(k), ErrConflict)

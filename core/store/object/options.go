@@ -5,6 +5,7 @@ import (
 
 	"granary/core/lib/hlc"
 	"granary/core/store/bucket"
+	"granary/core/store/object/model"
 	"granary/core/store/table"
 )
 
@@ -71,7 +72,8 @@ type objectWrite struct {
 	objectLock *bucket.ObjectLock // the bucket's configuration when the request began, or nil
 	key        Key
 	versioning bucket.Versioning
-	nextKeys   []Key // tried in order if key is taken; see PutAtFreeKey
+	nextKeys   []Key                 // tried in order if key is taken; see PutAtFreeKey
+	former     []model.FormerVersion // the versions that the object replaces in a place with a trash
 }
 
 // newObjectWrite combines a request's options with the bucket's settings.

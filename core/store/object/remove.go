@@ -289,7 +289,7 @@ func (s *Store) removeVersion(ctx context.Context, e *versionEdit, r RemoveReque
 		}
 		isMarker = v.State == model.StateMarker
 		v.State, v.Headers, v.Checksums, v.Lock, v.Bypass = model.StateRemoved, nil, nil, LockState{}, r.Bypass
-		v.Cause = r.cause
+		v.Cause, v.Former = r.cause, nil
 		return nil
 	})
 	switch {

@@ -174,6 +174,7 @@ func (s *Store) commitWithRows(ctx context.Context, w objectWrite, v model.Versi
 	speculative *table.SpeculativeCommit, extraRows func(model.Version) ([]replica.Row, error)) (info Info, err error) {
 	v.Modified = s.chooseExplicitDate(w.Modified)
 	v.Class, v.Cause = model.HeaderValue(v.Headers, HeaderClass), w.Cause
+	v.Former = w.former
 	requested, err := s.applyDefaultRetention(ctx, w)
 	if err != nil {
 		return Info{}, err

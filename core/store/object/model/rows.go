@@ -99,6 +99,8 @@ type Version struct {
 	Coded bool `cbor:"27,keyasint,omitempty"`
 	// Renamed is set in a delete marker that a move within a place with a trash has left at its source.
 	Renamed bool `cbor:"28,keyasint,omitempty"`
+	// Former lists the removed versions of which this one is a copy, oldest first; see FormerVersionsOfCopy.
+	Former []FormerVersion `cbor:"29,keyasint,omitempty"`
 	// Cause is the request that produced this state. Every write and amendment replaces it.
 	Cause Cause `cbor:"10,keyasint,omitempty"`
 
@@ -272,13 +274,13 @@ func (o ObjectRow) projectForListing() ObjectRow {
 	v := o.Winner
 	return ObjectRow{Winner: Version{ID: v.ID, Stamp: v.Stamp, State: v.State, Size: v.Size, ETag: v.ETag,
 		Checksums: v.Checksums, Class: v.Class, Chain: v.Chain, Amended: v.Amended, Versioning: v.Versioning,
-		LockChanged: v.LockChanged, Pending: v.Pending, Modified: v.Modified, Renamed: v.Renamed}}
+		LockChanged: v.LockChanged, Pending: v.Pending, Modified: v.Modified, Renamed: v.Renamed, Former: v.Former}}
 }
 
 // listingFields are the CBOR keys of the fields that projectForListing keeps.
 var listingFields = []replica.FieldSelector{{Key: 1, In: []replica.FieldSelector{
 	{Key: 1}, {Key: 2}, {Key: 3}, {Key: 4}, {Key: 5}, {Key: 7}, {Key: 15}, {Key: 16}, {Key: 19}, {Key: 20},
-	{Key: 23}, {Key: 25}, {Key: 26}, {Key: 28},
+	{Key: 23}, {Key: 25}, {Key: 26}, {Key: 28}, {Key: 29},
 }}}
 
 // projectEncodedObject applies projectForListing to an encoded row without decoding it, and reports whether the

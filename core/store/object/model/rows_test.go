@@ -30,6 +30,7 @@ func genVersion(t *rapid.T) Version {
 		v.State = StateMarker
 	case 1:
 		v.Inline, v.Size, v.ETag = true, int64(v.ID[0]), NewETag("e")
+		v.Former = []FormerVersion{{Key: "old", Name: NullVersion, Modified: 1}}
 	default:
 		v.Size, v.BlockSize = 3, 2
 		v.Headers, v.Class = []Header{{"Content-Type", "text/plain"}}, "GLACIER"

@@ -1,6 +1,8 @@
 package objects
 
 import (
+	"time"
+
 	"granary/core/api/s3/internal/access"
 	"granary/core/api/s3/internal/request"
 	"granary/core/api/s3/internal/response"
@@ -198,5 +200,26 @@ func writeVersion(d *s3xml.Writer, v *object.VersionEntry, l *listParams) {
 	} else {
 		writeEntryFields(d, &v.ListEntry, l)
 	}
+	writeRenameFields(d, v, l)
 	d.Close(name)
+}
+
+// writeRenameFields appends granary's own elements, which describe the renames in a place with a trash. Former keys
+// appear only in a listing of the whole bucket, because the client of any other may not be allowed to see them.
+func writeRenameFields(d *s3xml.Writer, v *object.VersionEntry, l *listParams) {
+	if v.Renamed {
+		d.WriteBool("IsRenamed", true)
+	}
+	if len(v.Former) == 0 || l.query.Prefix != "" || l.query.Delimiter != "" {
+		return
+	}
+	d.Open("FormerVersions")
+	for _, former := range v.Former {
+		d.Open("FormerVersion")
+		d.WriteKey("FormerKey", string(former.Key))
+		d.WriteText("FormerVersionId", former.Name)
+		d.WriteTime("FormerLastModified", time.Unix(former.Modified, 0))
+		d.Close("FormerVersion")
+	}
+	d.Close("FormerVersions")
 }
