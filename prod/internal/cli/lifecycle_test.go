@@ -17,6 +17,18 @@ func writeTestFile(t *testing.T, path, text string) {
 	}
 }
 
+func TestLifecycleExplainsExpiration(t *testing.T) {
+	s := startTestStore(t)
+	s.run(0, `last part\.\n$`, "bucket lifecycle demo --expire 1d")
+	s.run(0, "", "bucket versioning demo --enable")
+	s.run(0, "stay as versions", "bucket lifecycle demo")
+	s.run(0, "", "bucket versioning demo --suspend")
+	s.run(0, `last part\.\nVersioning is suspended, so expiration permanently deletes.*\n$`, "bucket lifecycle demo")
+	s.run(0, "", "group create family")
+	s.run(0, "", "place create group/family")
+	s.run(0, `last part\.\nExpired objects stay in the trash.*\n$`, "bucket lifecycle family --expire 1d")
+}
+
 func TestLifecycleRulesThatDeleteNeedConfirmation(t *testing.T) {
 	s := startTestStore(t)
 	for _, key := range []string{"a", "log/1", "log/2", "z"} {

@@ -42,7 +42,7 @@ function versioning(b) {
     confirmChange(
       `${verb} versioning in ${b.name}?`,
       enabled
-        ? "Existing versions are kept. Objects that are written from now on can be lost by overwriting or deleting."
+        ? "Versions that were written while it was enabled are kept. Any other is lost when its key is next written."
         : "Old versions use space until a lifecycle rule removes them. Versioning can later only be suspended.",
       verb,
       command`granary bucket versioning ${b.name} ${enabled ? "--suspend" : "--enable"}`,
@@ -227,7 +227,7 @@ function editRule(b, rule) {
         numberField("Delete objects after (days)", "days", r.days),
         numberField("Abort uploads after (days)", "abort_upload_days", r.abort_upload_days),
         numberField("Delete old versions after (days)", "noncurrent_days", r.noncurrent_days),
-        numberField("Old versions to keep anyway", "keep_noncurrent", r.keep_noncurrent),
+        numberField("Old versions and delete markers to keep anyway", "keep_noncurrent", r.keep_noncurrent),
         transitionField("Erasure-code objects after (days)", "transitions"),
         transitionField("Erasure-code old versions after (days)", "noncurrent_transitions"),
       ),

@@ -26,7 +26,7 @@ func changeSettings[In any](a *app.App, op route.Operation[In, bucketapi.Bucket]
 type bucketVersioningCmd struct {
 	Name    string `arg:"" help:"Bucket name."`
 	Enable  bool   `xor:"change" help:"Keep overwritten and deleted objects as versions."`
-	Suspend bool   `xor:"change" help:"Stop creating versions. Existing versions are kept."`
+	Suspend bool   `xor:"change" help:"Stop creating versions. Writes and deletions then destroy a key's null version."`
 }
 
 // Run shows, enables or suspends a bucket's versioning.

@@ -25,7 +25,7 @@ type LifecycleRuleSpec struct {
 	Expire *app.Days `toml:"expire" placeholder:"DAYS" help:"Delete objects at this age, such as 90d; 0 never does."`
 
 	ExpireNoncurrent *app.Days `toml:"expire_noncurrent" placeholder:"DAYS" help:"Delete old versions after this time."`
-	KeepNoncurrent   *int      `toml:"keep_noncurrent" placeholder:"N" help:"But keep this many of each object."`
+	KeepNoncurrent   *int      `toml:"keep_noncurrent" placeholder:"N" help:"But keep this many, counting delete markers."`
 	AbortUploads     *app.Days `toml:"abort_uploads" placeholder:"DAYS" help:"Abort incomplete uploads at this age."`
 
 	ExpireDeleteMarkers *bool `toml:"expire_delete_markers" help:"Remove delete markers that hide no version."`
@@ -180,9 +180,21 @@ func printLifecycleRules(a *app.App, b bucketapi.Bucket) {
 		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
 		a.Printf("There are no noncurrent versions until you run: granary bucket versioning %s --enable\n", b.Name)
 	}
-	if b.Versioning != bucketapi.VersioningOff &&
-		slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.Days > 0 }) &&
-		!slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 }) {
+	if slices.ContainsFunc(b.Lifecycle, func(r lifecycle.Rule) bool { return r.Days > 0 || r.Date != 0 }) {
+		printExpirationEffect(a, b)
+	}
+}
+
+// printExpirationEffect explains what becomes of an expired object in a bucket that has versions.
+func printExpirationEffect(a *app.App, b bucketapi.Bucket) {
+	expiresVersions := func(r lifecycle.Rule) bool { return r.NoncurrentDays > 0 && !r.Disabled }
+	switch {
+	case b.TrashDays > 0:
+		a.Printf("Expired objects stay in the trash for %d days, and free no space until then.\n", b.TrashDays)
+	case b.Versioning == bucketapi.VersioningSuspended:
+		a.Printf("Versioning is suspended, so expiration permanently deletes a key's null version. Only versions " +
+			"that were written while it was enabled remain.\n")
+	case b.Versioning == bucketapi.VersioningEnabled && !slices.ContainsFunc(b.Lifecycle, expiresVersions):
 		a.Printf("Expired objects stay as versions, and free no space until you add --expire-noncurrent.\n")
 	}
 }
