@@ -75,7 +75,7 @@ const HeaderReadThrough = "X-Granary-Read-Through"
 const HeaderModified = "X-Granary-Last-Modified"
 
 // HeaderTrash is "true" in a granary endpoint's response to GetBucketVersioning if the bucket is a place with a trash.
-// Renames leave no version there, so its versions are not a complete history.
+// Renames leave no version there, so the history of a key also consists of the FormerVersions of other keys.
 const HeaderTrash = "X-Granary-Trash"
 
 // Error is an error response from the remote endpoint.

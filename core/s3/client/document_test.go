@@ -36,7 +36,7 @@ func TestOnlyTheRequestedDocumentIsAccepted(t *testing.T) {
 		{root: "InitiateMultipartUpload", call: func() error { return errorOf(b.CreateUpload(ctx, "k", nil)) }},
 		{root: "CompleteMultipartUploadResult",
 			call: func() error { return b.CompleteUpload(ctx, "k", "u", nil, nil) }},
-		{root: "CopyObjectResult", call: func() error { return b.RestoreVersion(ctx, "k", "v") }},
+		{root: "CopyObjectResult", call: func() error { return b.CopyVersion(ctx, "k", "k", "v", nil) }},
 		{root: "VersioningConfiguration", call: func() error { return errorOf(b.VersioningStatus(ctx)) }},
 		{root: "ObjectLockConfiguration", call: func() error { return errorOf(b.ObjectLockEnabled(ctx)) }},
 		{root: "Tagging", call: func() error { return errorOf(b.Tags(ctx, "k", "")) }},

@@ -126,10 +126,15 @@ func (b *Bucket) GetRange(ctx context.Context, v *Version, off, n int64, use fun
 	})
 }
 
-// RestoreVersion makes an earlier version of an object current by copying it onto the same key.
-func (b *Bucket) RestoreVersion(ctx context.Context, key, id string) error {
-	from := auth.EscapePath(b.Name+"/"+key) + "?versionId=" + url.QueryEscape(id)
+// CopyVersion copies the object source, or its version id if that is not empty, to a key in the same bucket. h holds
+// further headers, and may be nil.
+func (b *Bucket) CopyVersion(ctx context.Context, key, source, id string, h http.Header) error {
+	from := auth.EscapePath(b.Name + "/" + source)
+	if id != "" {
+		from += "?versionId=" + url.QueryEscape(id)
+	}
 	q := request{method: http.MethodPut, key: key, header: http.Header{"X-Amz-Copy-Source": {from}}}
+	maps.Copy(q.header, h)
 	return b.requestDocument(ctx, q, &struct{}{}, "CopyObjectResult")
 }
 

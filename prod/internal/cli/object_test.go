@@ -2,7 +2,9 @@ package cli
 
 import (
 	"encoding/xml"
+	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -12,7 +14,6 @@ import (
 
 	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
-	"granary/prod/internal/cli/internal/datacmd"
 )
 
 // TestRestoreObjects checks that a restore returns an object to an earlier state and keeps all its versions,
@@ -40,16 +41,77 @@ func TestRestoreObjects(t *testing.T) {
 	}
 	granary(0, `(?s)TIME.* 3 ?B .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
 	granary(0, "0 restored, 0 deleted, 1 unchanged", "object", "restore", "blog", "index.html", "--at", "0s")
-	granary(0, "(?s)Dry run.*1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h", "--dry-run")
-	granary(0, "1 deleted", "object", "restore", "blog", "", "--prefix", "--at", "1h")
+
+	// The listing cannot show whether the object is newer, or whether its version of that time has expired.
+	restore := []string{"object", "restore", "blog", "", "--prefix", "--at", "1h"}
+	granary(0, `0 deleted, 0 unchanged\nkept: "index.html"\n.*expired.*--delete-newer`, restore...)
+	granary(0, "(?s)Dry run.*1 deleted", append(restore, "--delete-newer", "--dry-run")...)
+	granary(0, "1 deleted", append(restore, "--delete-newer")...)
 	granary(0, `(?s)deleted .*latest.* 3 ?B +null`, "object", "history", "blog", "index.html")
-	before := datacmd.ObjectVersion{Key: "index.html", Version: "null"}
-	if err := datacmd.RestoreVersion(ctx, b, before); err != nil {
+}
+
+// TestRestoreFollowsRenames checks that files in a place get back their names and contents after they were renamed
+// and overwritten, and that undelete does not take a rename for a deletion.
+func TestRestoreFollowsRenames(t *testing.T) {
+	s := startTestStore(t)
+	s.run(0, "", "group create family")
+	s.run(0, "", "place create group/family")
+	s.run(0, "", "bucket allow family --key anna --read --write")
+	member, ctx := s.client("family"), t.Context()
+	operator, err := (&app.App{Ctx: ctx, Invocation: app.Invocation{Env: []string{
+		"GRANARY_DATA_DIR=" + s.dir + "/granary-data"}}}).NewS3Client("family", "")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if h, _, err := b.Head(ctx, "index.html", ""); err != nil || h.Get("Etag") != etagOfOne {
-		t.Errorf("the object is %v, %v", h, err)
+	put := func(b *s3client.Bucket, key, content string, h http.Header) {
+		t.Helper()
+		if _, err := b.Put(ctx, key, h, strings.NewReader(content), int64(len(content))); err != nil {
+			t.Fatal(err)
+		}
 	}
+	rename := func(keys ...string) {
+		t.Helper()
+		for i, key := range keys[1:] {
+			move := http.Header{"X-Amz-Metadata-Directive": {"MOVE"}}
+			if err := member.CopyVersion(ctx, key, keys[i], "", move); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	expectFiles := func(want map[string]string) {
+		t.Helper()
+		page, err := member.List(ctx, "", "")
+		got := map[string]string{}
+		for _, v := range page.Versions {
+			content, getErr := member.Get(ctx, v.Key, 100)
+			got[v.Key], err = string(content), errors.Join(err, getErr)
+		}
+		if err != nil || !maps.Equal(got, want) {
+			t.Fatalf("the place has %v, %v; want %v", got, err, want)
+		}
+	}
+
+	longAgo := http.Header{s3client.HeaderModified: {"Wed, 01 Jan 2020 00:00:00 GMT"}}
+	put(operator, "docs/a +%", "draft", longAgo)
+	for _, key := range []string{"docs/a +%", "docs/b", "docs/c", "d"} {
+		put(operator, key, "final "+key, longAgo)
+	}
+	rename("docs/a +%", "docs/1")
+	put(member, "docs/1", "junk", nil)
+	rename("docs/b", "2", "3", "4", "5", "6", "7", "8")
+	rename("docs/c", "docs/9")
+	rename("d", "docs/d")
+	if page, err := member.ListVersions(ctx, "8", "", ""); err != nil || page.Versions[0].FormerVersions != nil {
+		t.Errorf("a listing with a prefix reveals former keys: %+v, %v", page, err)
+	}
+
+	s.run(0, "renamed .*latest", "object history family docs/b")
+	s.run(0, `^0 objects undeleted\nskipped, because it was renamed.*"docs/a \+%"`,
+		"object undelete family docs/ --prefix")
+	s.run(0, `3 restored, 2 deleted, 0 unchanged\nkept: "docs/d"`,
+		"object restore family docs/ --prefix --at 2021-01-01 --delete-newer")
+	expectFiles(map[string]string{"docs/a +%": "final docs/a +%", "docs/b": "final docs/b", "docs/c": "final docs/c",
+		"docs/d": "final d", "8": "final docs/b"})
 }
 
 // TestRestoreFailures checks that failed copies are reported, including errors after status 200, while the
@@ -90,7 +152,7 @@ func TestRestoreFailures(t *testing.T) {
 		further    int32
 	}{
 		{flag: "--prefix=false", want: `\n0 restored, .*\nfailed: "a": .*\n.* 1 object not restored`, further: 0},
-		{flag: "--prefix", want: `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.* 2 objects not restored`,
+		{flag: "--prefix", want: `\n1 restored, .*\nfailed: "a": .*\nfailed: "a2": .*\n.*\n.* 2 objects not restored`,
 			further: 1},
 	} {
 		code, text := startGranary(t, t.TempDir(), "object", "restore", "vault", "a", "--at", "2026-01-02T00:00:00Z",
@@ -100,9 +162,6 @@ func TestRestoreFailures(t *testing.T) {
 		}
 	}
 }
-
-// etagOfOne is the ETag of the text "one".
-const etagOfOne = `"f97c5d29941bfb1b2fdab0874906ab82"`
 
 // devStoreClient returns an S3 client for a bucket of the --dev store in dir.
 func devStoreClient(t *testing.T, dir, bucket string) *s3client.Bucket {

@@ -40,8 +40,7 @@ func TestTrashCommands(t *testing.T) {
 	s.run(0, "1 object undeleted", "object undelete family tax.pdf")
 	s.run(0, "^0 files", "place trash list family")
 
-	// A file that is newer than the restored state may be the only copy of one that was renamed.
-	s.run(0, "0 deleted, 0 unchanged\n1 newer object kept", "object restore family tax.pdf --at 1h")
+	s.run(0, "0 deleted, 0 unchanged\nkept: .tax.pdf", "object restore family tax.pdf --at 1h")
 	s.run(0, "^0 files", "place trash list family")
 
 	s.run(0, "emptied by operators, user/ben", "place trash allow family user/ben")

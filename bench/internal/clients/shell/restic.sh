@@ -17,6 +17,6 @@ delete() {
 	"$SOURCE/shell/main.sh" rclone delete "$1" # the empty repository
 }
 recover() {
-	"$GRANARY" object restore "$BUCKET" --prefix "$2/" --at "$1"
+	"$GRANARY" object restore "$BUCKET" --prefix "$2/" --at "$1" --delete-newer
 	get "$2" "$3"
 }

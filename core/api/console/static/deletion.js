@@ -143,12 +143,15 @@ export async function confirmDeletion(s3, entries) {
   );
 }
 
+// wasRenamed reports whether the newest version of a key has moved to another name. Any that is left is outdated.
+const wasRenamed = history => history.find((v, i) => !history[i + 1]?.deleted).renamed;
+
 // confirmUndeletion brings back the newest version of each deleted object among the entries and in their folders.
 export async function confirmUndeletion(s3, entries) {
   const histories = await collect(
     entries,
     async e => (e.folder ? s3.histories(e.key) : [await s3.history(e.key)]),
-    history => history[0]?.deleted,
+    history => history[0]?.deleted && !wasRenamed(history),
   );
   const restorable = histories.filter(history => history.some(v => !v.deleted)),
     expired = histories.length - restorable.length;
@@ -225,7 +228,7 @@ export async function showVersions(s3, key) {
   };
   const row = (v, i) => [
     h("div", timeLabel(v.time, { seconds: true }), i === 0 && !v.deleted && h("small", "current")),
-    v.deleted ? badge("plain", "deleted") : describeSize(s3, v.size),
+    v.deleted ? badge("plain", v.renamed ? "renamed" : "deleted") : describeSize(s3, v.size),
     !v.deleted &&
       h(
         "div.row",

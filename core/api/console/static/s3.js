@@ -197,6 +197,7 @@ const parseEntry = e =>
         version: elementText(e, "VersionId"),
         noncurrent: elementText(e, "IsLatest") === "false",
         deleted: e.tagName === "DeleteMarker",
+        renamed: elementText(e, "IsRenamed") === "true",
       };
 
 // compareKeys orders keys by code point as S3 does. The operator < would compare UTF-16 code units.

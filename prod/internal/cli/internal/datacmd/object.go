@@ -3,9 +3,8 @@ package datacmd
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"sync"
+	"iter"
+	"strings"
 	"time"
 
 	s3client "granary/core/s3/client"
@@ -21,6 +20,7 @@ type ObjectVersion struct {
 	Size    int64     `json:"size"`
 	Latest  bool      `json:"latest,omitempty"`
 	Deleted bool      `json:"deleted,omitempty"` // the version is a delete marker
+	Renamed bool      `json:"renamed,omitempty"` // a rename in a place with a trash has left the delete marker
 }
 
 type objectHistoryCmd struct {
@@ -35,16 +35,23 @@ func (c objectHistoryCmd) Run(a *app.App) error {
 		return err
 	}
 
-	all, err := listVersions(a.Ctx, b, c.Key, false)
+	listed, err := listVersions(a.Ctx, b, keyScope{key: c.Key})
 	if err != nil {
 		return err
+	}
+	var all []ObjectVersion
+	for _, v := range listed {
+		all = append(all, ObjectVersion{Key: v.Key, Version: v.VersionId, Time: v.LastModified, Size: v.Size,
+			Latest: v.IsLatest, Deleted: v.IsDeleteMarker(), Renamed: v.IsRenamed})
 	}
 
 	return a.PrintResult(all, func() {
 		t := a.NewTable("TIME (UTC)", "SIZE", "VERSION", "")
 		for _, v := range all {
 			size, note := display.Size(v.Size), ""
-			if v.Deleted {
+			if v.Renamed {
+				size = "renamed"
+			} else if v.Deleted {
 				size = "deleted"
 			}
 			if v.Latest {
@@ -56,175 +63,87 @@ func (c objectHistoryCmd) Run(a *app.App) error {
 	})
 }
 
-// listVersions lists an object's versions, newest first. If prefix is set, it lists the versions of all
-// objects whose keys start with key.
-func listVersions(ctx context.Context, b *s3client.Bucket, key string, prefix bool) (all []ObjectVersion, err error) {
+// keyScope selects the objects to which a command applies: one key, or all keys that start with it.
+type keyScope struct {
+	key      string
+	isPrefix bool
+}
+
+func (s keyScope) contains(key string) bool {
+	return key == s.key || s.isPrefix && strings.HasPrefix(key, s.key)
+}
+
+// noVersionsError returns the error for a scope that selects no object.
+func (s keyScope) noVersionsError(bucket string) error {
+	if s.isPrefix {
+		return fmt.Errorf("bucket %s has no versions under the prefix %q", bucket, s.key)
+	}
+	return fmt.Errorf("bucket %s has no versions of the object %q: for a folder, add --prefix", bucket, s.key)
+}
+
+// listVersions lists the versions of the objects in a scope, by key and then newest first.
+func listVersions(ctx context.Context, b *s3client.Bucket, scope keyScope) (all []s3client.Version, err error) {
+	err = visitVersions(ctx, b, scope, func(v s3client.Version) { all = append(all, v) })
+	return all, err
+}
+
+// visitVersions is like listVersions, but passes each version to visit.
+func visitVersions(ctx context.Context, b *s3client.Bucket, scope keyScope, visit func(s3client.Version)) error {
 	for last, version := "", ""; ; {
-		page, err := b.ListVersions(ctx, key, last, version)
+		page, err := b.ListVersions(ctx, scope.key, last, version)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, v := range page.Versions {
-			if !prefix && v.Key != key { // the exact key sorts first, so its versions are complete
-				return all, nil
+			if !scope.contains(v.Key) { // the exact key sorts first, so its versions are complete
+				return nil
 			}
-			all = append(all, ObjectVersion{v.Key, v.VersionId, v.LastModified, v.Size, v.IsLatest,
-				v.IsDeleteMarker()})
+			visit(v)
 		}
 		last, version = page.NextKey, page.NextVersion
 		if last == "" {
-			return all, nil
+			return nil
 		}
 	}
 }
 
-type objectRestoreCmd struct {
-	Bucket string `arg:"" help:"Bucket with versioning enabled."`
-	Key    string `arg:"" help:"Object key, or a key prefix with --prefix."`
-	At     string `required:"" placeholder:"TIME" help:"A time (2026-01-31 12:00, UTC) or a duration ago (90m, 1d)."`
-	Prefix bool   `help:"Treat <key> as a prefix and restore all matching objects."`
-	DryRun bool   `help:"Show the result without changing any objects."`
-}
-
-// objectRestoreCounts counts the objects affected by granary object restore. It is the --json output.
-type objectRestoreCounts struct {
-	Restored  int               `json:"restored"`
-	Deleted   int               `json:"deleted"`
-	Unchanged int               `json:"unchanged"`
-	Kept      int               `json:"kept,omitempty"`   // newer objects in a place with a trash
-	Failed    map[string]string `json:"failed,omitempty"` // error messages by object key
-}
-
-// Run restores objects to their state at a point in time. It only adds versions and never removes any.
-func (c objectRestoreCmd) Run(a *app.App) error {
-	at, err := app.ParsePastTime(c.At, time.Now())
-	if err != nil {
-		return app.UsageError(err)
-	}
-	// Without versioning, a restore would permanently overwrite or delete current objects.
-	b, all, err := listRestorableVersions(a, c.Bucket, c.Key, c.Prefix)
-	if err != nil {
-		return err
-	}
-
-	targets, unchanged := selectRestoreTargets(all, at)
-	done := objectRestoreCounts{Unchanged: unchanged}
-	if done.Kept, err = keepRenamedObjects(a.Ctx, b, targets); err != nil {
-		return err
-	}
-	if !c.DryRun {
-		if done.Failed, err = restoreVersions(a.Ctx, b, targets); err != nil {
-			return err
-		}
-	}
-	for key, v := range targets {
-		switch {
-		case done.Failed[key] != "":
-		case v.Deleted:
-			done.Deleted++
-		default:
-			done.Restored++
-		}
-	}
-
-	err = a.PrintResult(done, func() {
-		a.Printf("State as of %s UTC:\n", at.UTC().Format(time.DateTime))
-		if c.DryRun {
-			a.Printf("Dry run, no objects were changed:\n")
-		}
-		a.Printf("%d restored, %d deleted, %d unchanged\n", done.Restored, done.Deleted, done.Unchanged)
-		if done.Kept > 0 {
-			a.Printf("%s kept: a place does not record renames, so a newer name may belong to an older file\n",
-				display.Count(done.Kept, "newer object"))
-		}
-		for _, key := range slices.Sorted(maps.Keys(done.Failed)) {
-			a.Printf("failed: %q: %s\n", key, done.Failed[key])
-		}
-	})
-	if err == nil && len(done.Failed) > 0 {
-		err = fmt.Errorf("%s not restored: see docs/how-to/versioning.md",
-			display.Count(len(done.Failed), "object"))
-	}
-	return err
-}
-
-// keepRenamedObjects removes the deletions from targets if the bucket is a place with a trash, and returns their
-// number. A renamed file looks new there, and has no version at its old key from which it could be restored.
-func keepRenamedObjects(ctx context.Context, b *s3client.Bucket, targets map[string]ObjectVersion) (int, error) {
-	_, h, err := b.GetSubresource(ctx, "versioning")
-	if err != nil || h.Get(s3client.HeaderTrash) == "" {
-		return 0, err
-	}
-	before := len(targets)
-	maps.DeleteFunc(targets, func(_ string, v ObjectVersion) bool { return v.Deleted })
-	return before - len(targets), nil
-}
-
-// listRestorableVersions returns a client for a bucket, and the result of listVersions. It fails if versioning is
-// not enabled, or if no object matches.
-func listRestorableVersions(a *app.App, bucket, key string, prefix bool) (*s3client.Bucket, []ObjectVersion, error) {
-	b, err := a.NewS3Client(bucket, "")
-	if err != nil {
-		return nil, nil, err
-	}
-	if status, err := b.VersioningStatus(a.Ctx); err != nil {
-		return nil, nil, err
-	} else if status != s3client.VersioningEnabled {
-		return nil, nil, fmt.Errorf("versioning is not enabled on bucket %s, so this command could destroy objects: "+
-			"enable it first with granary bucket versioning %[1]s --enable", bucket)
-	}
-	all, err := listVersions(a.Ctx, b, key, prefix)
-	if err == nil && len(all) == 0 && prefix {
-		err = fmt.Errorf("bucket %s has no versions under the prefix %q", bucket, key)
-	} else if err == nil && len(all) == 0 {
-		err = fmt.Errorf("bucket %s has no versions of the object %q: for a folder, add --prefix", bucket, key)
-	}
-	return b, all, err
-}
-
-// selectRestoreTargets returns, for each object that has changed since at, the version that was current then, and
-// counts the unchanged objects. An object that did not exist yet is returned as deleted. all must be grouped
-// by key, newest version first.
-func selectRestoreTargets(all []ObjectVersion, at time.Time) (targets map[string]ObjectVersion, unchanged int) {
-	targets = map[string]ObjectVersion{}
-	for i := 0; i < len(all); {
-		latest, target := all[i], ObjectVersion{Key: all[i].Key, Deleted: true}
-		for found := false; i < len(all) && all[i].Key == latest.Key; i++ {
-			if !found && !all[i].Time.Truncate(time.Second).After(at) {
-				target, found = all[i], true
+// groupByKey yields each key of a version listing with its versions.
+func groupByKey(all []s3client.Version) iter.Seq2[string, []s3client.Version] {
+	return func(yield func(string, []s3client.Version) bool) {
+		for start, end := 0, 0; start < len(all); start = end {
+			for end < len(all) && all[end].Key == all[start].Key {
+				end++
+			}
+			if !yield(all[start].Key, all[start:end]) {
+				return
 			}
 		}
-		if target.Version == latest.Version || target.Deleted && latest.Deleted {
-			unchanged++
-			continue
-		}
-		targets[latest.Key] = target
 	}
-	return targets, unchanged
 }
 
-// restoreVersions restores the given version of each object concurrently. It returns the error messages of
-// failed restores by object key.
-func restoreVersions(ctx context.Context, b *s3client.Bucket, targets map[string]ObjectVersion) (
-	map[string]string, error) {
-	var mu sync.Mutex
-	failed := map[string]string{}
-	err := forEachKeyConcurrently(ctx, slices.Sorted(maps.Keys(targets)), func(ctx context.Context, key string) error {
-		if err := RestoreVersion(ctx, b, targets[key]); err != nil {
-			mu.Lock()
-			defer mu.Unlock()
-			failed[key] = err.Error()
-		}
-		return nil
-	})
-	return failed, err
+// openVersionedBucket returns a client for a bucket. It fails unless versioning is enabled.
+func openVersionedBucket(a *app.App, bucket string) (*s3client.Bucket, error) {
+	b, err := a.NewS3Client(bucket, "")
+	if err != nil {
+		return nil, err
+	}
+	status, err := b.VersioningStatus(a.Ctx)
+	if err == nil && status != s3client.VersioningEnabled {
+		err = fmt.Errorf("versioning is not enabled on bucket %s, so this command could destroy objects: "+
+			"enable it first with granary bucket versioning %[1]s --enable", bucket)
+	}
+	return b, err
 }
 
-// RestoreVersion makes v the current version by copying it. If v represents a deletion, it deletes the
-// object.
-func RestoreVersion(ctx context.Context, b *s3client.Bucket, v ObjectVersion) error {
-	if v.Deleted {
-		return b.Delete(ctx, v.Key, "")
+// printedKeysMax is the number of keys that printKeys shows.
+const printedKeysMax = 20
+
+// printKeys prints the first few keys, each after a label.
+func printKeys(a *app.App, label string, keys []string) {
+	for _, key := range keys[:min(len(keys), printedKeysMax)] {
+		a.Printf("%s: %q\n", label, key)
 	}
-	return b.RestoreVersion(ctx, v.Key, v.Version)
+	if len(keys) > printedKeysMax {
+		a.Printf("and %d more, which --json lists\n", len(keys)-printedKeysMax)
+	}
 }

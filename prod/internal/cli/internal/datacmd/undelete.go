@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	s3client "granary/core/s3/client"
 	"granary/prod/internal/cli/internal/app"
 	"granary/prod/internal/cli/internal/display"
 )
@@ -19,6 +20,18 @@ type objectUndeleteCmd struct {
 	DryRun bool   `help:"List the objects without changing them."`
 }
 
+// undeleteResult is the --json output of granary object undelete.
+type undeleteResult struct {
+	Undeleted []string `json:"undeleted"`
+	skippedKeys
+}
+
+// skippedKeys lists the keys whose current version is a delete marker, but that cannot be undeleted.
+type skippedKeys struct {
+	Renamed   []string `json:"renamed,omitempty"`
+	NoVersion []string `json:"no_version,omitempty"`
+}
+
 // Run removes the delete markers that hide objects. It never removes a version that has content.
 func (c objectUndeleteCmd) Run(a *app.App) error {
 	var since time.Time
@@ -29,12 +42,19 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 		}
 	}
 	// With suspended versioning, a concurrent write could replace the null marker before it is deleted by its ID.
-	b, all, err := listRestorableVersions(a, c.Bucket, c.Key, c.Prefix)
+	b, err := openVersionedBucket(a, c.Bucket)
 	if err != nil {
 		return err
 	}
+	scope := keyScope{c.Key, c.Prefix}
+	all, err := listVersions(a.Ctx, b, scope)
+	if err != nil {
+		return err
+	} else if len(all) == 0 {
+		return scope.noVersionsError(c.Bucket)
+	}
 
-	markers := selectHidingMarkers(all, since.Truncate(time.Second))
+	markers, skipped := selectHidingMarkers(all, since.Truncate(time.Second))
 	keys := slices.Sorted(maps.Keys(markers))
 	if !c.DryRun {
 		err = forEachKeyConcurrently(a.Ctx, keys, func(ctx context.Context, key string) error {
@@ -50,7 +70,7 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 		return fmt.Errorf("%w\nRun the same command again to undelete the remaining objects", err)
 	}
 
-	return a.PrintResult(map[string]any{"undeleted": append([]string{}, keys...)}, func() {
+	return a.PrintResult(undeleteResult{append([]string{}, keys...), skipped}, func() {
 		if c.DryRun {
 			for _, key := range keys {
 				a.Printf("%s\n", app.EscapeTerminalLine(key))
@@ -58,25 +78,33 @@ func (c objectUndeleteCmd) Run(a *app.App) error {
 			a.Printf("Dry run, no objects were changed: ")
 		}
 		a.Printf("%s undeleted\n", display.Count(len(keys), "object"))
+		printKeys(a, "skipped, because it was renamed (see granary object restore)", skipped.Renamed)
+		printKeys(a, "skipped, because no version is left", skipped.NoVersion)
 	})
 }
 
 // selectHidingMarkers returns, for each object that was deleted at or after since and still has a version, the IDs
 // of the delete markers above that version, newest first. all must be grouped by key, newest version first.
-func selectHidingMarkers(all []ObjectVersion, since time.Time) map[string][]string {
-	markers := map[string][]string{}
-	for i := 0; i < len(all); {
-		latest, found := all[i], false
+func selectHidingMarkers(all []s3client.Version, since time.Time) (markers map[string][]string, skipped skippedKeys) {
+	markers = map[string][]string{}
+	for key, history := range groupByKey(all) {
 		var ids []string
-		for ; i < len(all) && all[i].Key == latest.Key; i++ {
-			found = found || !all[i].Deleted
-			if !found {
-				ids = append(ids, all[i].Version)
+		for _, v := range history {
+			if !v.IsDeleteMarker() {
+				break
 			}
+			ids = append(ids, v.VersionId)
 		}
-		if found && latest.Deleted && !latest.Time.Before(since) {
-			markers[latest.Key] = ids
+
+		switch {
+		case len(ids) == 0 || history[0].LastModified.Before(since):
+		case history[len(ids)-1].IsRenamed: // the newest version has moved away, and any that is left is outdated
+			skipped.Renamed = append(skipped.Renamed, key)
+		case len(ids) == len(history):
+			skipped.NoVersion = append(skipped.NoVersion, key)
+		default:
+			markers[key] = ids
 		}
 	}
-	return markers
+	return markers, skipped
 }
