@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"granary/core/api/admin"
 	"granary/core/api/admin/peer"
 	"granary/core/api/s3"
@@ -10,8 +9,6 @@ import (
 	"granary/core/service/loss"
 	"granary/core/service/restart"
 	"granary/core/service/verify"
-	"granary/core/store/table"
-	"granary/core/store/table/repair"
 )
 
 // createAdminComponents creates the components behind the admin API: the alert worker, the health monitor, the
@@ -41,45 +38,25 @@ func (n *Node) freeSpaceCheck(capacity func(*health.Monitor) error, disk func() 
 	}
 }
 
-// Admin returns the node's admin API. The caller sets the process-level fields of c, and Admin fills in the
-// node's components. The handler that was created last also answers the admin APIs of other nodes.
+// Admin returns the node's admin API. The handler that was created last also answers the admin APIs of other nodes.
 func (n *Node) Admin(c admin.Config) *admin.Handler {
-	c.Peers = n.adminPeers
 	if c.TakeSnapshot != nil {
 		n.merger.EnableSnapshots(c.TakeSnapshot)
 	}
-	return n.newAdminHandler(c)
+	h := admin.New(n.adminComponents(), c)
+	h.ServePeers()
+	return h
 }
 
-// newAdminHandler is like Admin, but the handler has no part in the reports of the whole cluster.
-func (n *Node) newAdminHandler(c admin.Config) *admin.Handler {
-	c.Env, c.Cluster, c.Buckets, c.Jobs = n.Env(), n.cluster, n.buckets, n.jobs
-	c.Keys, c.Directory, c.Places = n.identities, n.identities, n.buckets
-	c.Blocks, c.Rows = n.repair, rowMaintainer{n.tables.Repairer, n.tables}
-	c.Objects, c.GarbageBytes, c.Previews = n.objects, n.reclaimer.GarbageBytes, n.lifecycle
-	c.Versions = n.objects
-	c.Usage, c.Webhooks, c.Replicator = n.quotas, n.notifier, n.replicator
-	c.Health, c.Verifier, c.Permits = n.health, n.verifier, n.permits
-	c.Losses = &loss.Inventory{Env: c.Env, Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,
+func (n *Node) adminComponents() admin.Components {
+	losses := &loss.Inventory{Env: n.Env(), Tables: n.tables, Buckets: n.buckets, Inspector: n.inspector,
 		Items: n.items, Verifier: n.verifier, IsBlockLost: n.repair.IsLost}
-	c.CheckPort, c.Alerts, c.MailKey = n.transport.CheckPort, n.alerts, mailReservation.Owner
-	c.Tracer, c.Accounts, c.OIDC, c.Passwords = n.tracer, n.identities, n.oidc, n.passwords
-	c.Lifecycle, c.CodeEnabled, c.Merger = n.expirer, n.blocks.CodeEnabled, n.merger
-	return admin.New(c)
-}
-
-// rowMaintainer combines the parts of the tables that operators can see and control.
-type rowMaintainer struct {
-	*repair.Repairer
-	tables *table.Tables
-}
-
-// UnsupportedRowError implements admin.TableMaintainer.
-func (m rowMaintainer) UnsupportedRowError() error { return m.tables.Store.UnsupportedRowError() }
-
-// ExpediteClusterGC implements admin.TableMaintainer.
-func (m rowMaintainer) ExpediteClusterGC(ctx context.Context) error {
-	return m.tables.ExpediteClusterGC(ctx)
+	return admin.Components{Env: n.Env(), Cluster: n.cluster, Tables: n.tables, Blocks: n.repair, Keys: n.identities,
+		Buckets: n.buckets, Objects: n.objects, Usage: n.quotas, Previews: n.lifecycle, Lifecycle: n.expirer,
+		Webhooks: n.notifier, Replicator: n.replicator, Health: n.health, Verifier: n.verifier, Losses: losses,
+		Alerts: n.alerts, Permits: n.permits, Merger: n.merger, Passwords: n.passwords, OIDC: n.oidc, Jobs: n.jobs,
+		Tracer: n.tracer, Peers: n.adminPeers, CodeEnabled: n.blocks.CodeEnabled,
+		GarbageBytes: n.reclaimer.GarbageBytes, CheckPort: n.transport.CheckPort, MailKey: mailReservation.Owner}
 }
 
 // OperatorS3 returns a new endpoint for the S3 requests of operators, for admin.Config.S3.

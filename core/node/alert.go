@@ -14,7 +14,9 @@ func (n *Node) createAlertWorker(c Config) {
 	var once sync.Once
 	var handler *admin.Handler
 	status := func() *admin.Handler {
-		once.Do(func() { handler = n.newAdminHandler(admin.Config{ProcessInfo: c.ProcessInfo}) })
+		once.Do(func() {
+			handler = admin.New(n.adminComponents(), admin.Config{ProcessInfo: c.ProcessInfo, Ready: n.Ready})
+		})
 		return handler
 	}
 	env := wallClockEnv{n.env, n.clock.Estimate}

@@ -43,13 +43,10 @@ func (h tokenHolder) request(status int, text, method, path, body string) {
 	h.t.Helper()
 	rec, r := httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("Authorization", "Bearer "+h.secret)
-	config := admin.Config{ProcessInfo: func(
-		context.Context) nodeinfo.Process {
-		return nodeinfo.Process{Uptime: time.Hour}
-	}}
-	config.ObjectLockDelay = lockDelay
+	process := func(context.Context) nodeinfo.Process { return nodeinfo.Process{Uptime: time.Hour} }
 	h.ok(h.w.Do(time.Minute, func(ctx context.Context) error {
 		return h.w.RunOn(ctx, h.w.Machines[h.at], func(ctx context.Context, n *node.Node) error {
+			config := admin.Config{ProcessInfo: process, Ready: n.Ready, ObjectLockDelay: lockDelay}
 			n.Admin(config).WithTokenAuth().ServeHTTP(rec, r.WithContext(ctx))
 			return nil
 		})
@@ -139,10 +136,7 @@ func TestWaitingPeriodIsUsedOnce(t *testing.T) {
 			return w.RunOn(ctx, w.Machines[i%3], func(ctx context.Context, n *node.Node) error {
 				rec, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "POST", "/v1/nodes", nil)
 				r.Header.Set("Authorization", "Bearer "+thief.secret)
-				n.Admin(admin.Config{ProcessInfo: func(
-					context.Context) nodeinfo.Process {
-					return nodeinfo.Process{}
-				},
+				n.Admin(admin.Config{ProcessInfo: w.processInfoOf(w.Machines[i%3]), Ready: n.Ready,
 					ObjectLockDelay: lockDelay}).WithTokenAuth().ServeHTTP(rec, r)
 				codes[rec.Code]++
 				return nil

@@ -1,16 +1,17 @@
-package admin
+package admin_test
 
 import (
 	"testing"
 
+	"granary/core/api/admin"
 	"granary/core/api/audit"
 )
 
 // TestAuditNamesGrants checks that the audit log records the granted or revoked permissions and the grantee.
 func TestAuditNamesGrants(t *testing.T) {
-	w := newWorld()
+	w := newCluster(t)
 	var got audit.Entry
-	w.reconfigure(func(c *Config) { c.Audit = func(e audit.Entry) { got = e } })
+	w.reconfigure(func(c *admin.Config) { c.Audit = func(e audit.Entry) { got = e } })
 	const document = `{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:ListBucket",` +
 		`"Resource":"arn:aws:s3:::photos"}}`
 	for _, tt := range []struct {
@@ -26,14 +27,18 @@ func TestAuditNamesGrants(t *testing.T) {
 		{method: "POST", path: "/v1/buckets/photos/deny", body: `{"key":"GKA","write":true}`,
 			want: audit.Entry{Grantee: "GKA", Permissions: "write"}},
 		{method: "POST", path: "/v1/keys", body: `{"name":"b","create_buckets":true}`,
-			want: audit.Entry{Name: "b", Grantee: "GKNEW", Permissions: "create-buckets"}},
+			want: audit.Entry{Name: "b", Permissions: "create-buckets"}},
 		{method: "POST", path: "/v1/keys", body: `{"name":"c","create_buckets":true,"enable_object_lock":true}`,
-			want: audit.Entry{Name: "c", Grantee: "GKNEW", Permissions: "create-buckets,enable-object-lock"}},
+			want: audit.Entry{Name: "c", Permissions: "create-buckets,enable-object-lock"}},
 		{method: "PUT", path: "/v1/buckets/photos/policy", body: `{"policy":` + document + `}`,
 			want: audit.Entry{Policy: document}},
 	} {
-		w.must(t, tt.method, tt.path, tt.body, nil)
+		var created struct{ ID string }
+		w.must(tt.method, tt.path, tt.body, &created)
 		want := tt.want
+		if tt.path == "/v1/keys" {
+			want.Grantee = created.ID
+		}
 		want.API, want.From, want.Verified, want.Status = "admin", got.From, true, 200
 		if want.Operation = tt.method + " " + tt.path; got != want {
 			t.Errorf("got  %+v\nwant %+v", got, want)

@@ -1,20 +1,18 @@
-package admin
+package admin_test
 
 import (
-	"net/http"
+	"errors"
+	"strings"
 	"testing"
 
-	"granary/core/api/admin/route"
 	"granary/core/store/bucket"
 )
 
 // A console session ends before a waiting period does, so object lock leaves it no way to invite a machine.
 func TestSessionCannotInviteWithObjectLock(t *testing.T) {
-	w := newWorld()
-	w.buckets.buckets[0].ObjectLock = &bucket.ObjectLock{}
-	w.reconfigure(func(c *Config) { c.Env = &sessionEnv{} })
-	_, secret := w.api.subjects.access.Sessions.Add("admin", false, route.SessionLifetime)
-	if code := w.ask("POST", "/v1/nodes", secret); code != http.StatusConflict {
-		t.Errorf("status %d, want 409", code)
+	w := newConsoleCluster(t)
+	w.check(errors.Join(w.SetVersioning("photos", bucket.Versioned), w.EnableObjectLock("photos")))
+	if rec := w.ask("POST", "/v1/nodes", w.signIn(w.link("admin"))); !strings.Contains(rec.Body.String(), "not_local") {
+		t.Errorf("%d %s, want not_local", rec.Code, rec.Body)
 	}
 }

@@ -7,8 +7,8 @@
 //	var b bucketapi.Bucket
 //	err := admin.GetBucket.For("photos").Call(ctx, client, nil, &b)
 //
-// This package only holds that table and connects the subjects, each of which has a package with its handlers, its
-// request and response types, and interfaces for the components that it needs:
+// This package only holds that table and connects the subjects, each of which has a package with its handlers and
+// its request and response types:
 //
 //	clusterapi   creating, joining and changing the members of a cluster
 //	layoutapi    staging, planning and applying layouts
@@ -22,7 +22,8 @@
 //	peopleapi    users, their sign-in and share links
 //	mailapi      the mail server
 //
-// All of them build on package route, which dispatches and authenticates requests and defines the errors.
+// All of them build on package route, which dispatches and authenticates requests and defines the errors. They
+// use the node's [Components] directly, and [New] panics if one is missing. The tests run on simulated nodes.
 //
 // The contract with the caller:
 //

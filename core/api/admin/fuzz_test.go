@@ -1,4 +1,4 @@
-package admin
+package admin_test
 
 import (
 	"net"
@@ -21,21 +21,24 @@ func FuzzGuard(f *testing.F) {
 	f.Add("DELETE", "/v1/buckets/a%2fb?c", "127.0.0.1:3903", "Bearer for", "", uint8(0), true)
 	f.Add("POST", "/v1/session", "node.example", "Bearer code", "", uint8(0), false)
 	f.Add("GET", "/readyz", "node.example", "", "", uint8(0), false)
-	w := newWorld()
-	w.buckets.tokens = nil // the fuzzer could guess them
+	w, routes := newCluster(f), http.NewServeMux()
+	for _, d := range allRoutes() {
+		routes.Handle(d.Pattern(), http.NotFoundHandler())
+	}
 	f.Fuzz(func(t *testing.T, method, target, host, authorization, via string, header uint8, near bool) {
 		u, err := url.ParseRequestURI(target)
 		if err != nil {
 			return
 		}
-		r, rec := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+		w.t = t
+		r := httptest.NewRequest("GET", "/", nil)
 		r.Method, r.URL, r.RequestURI, r.Host = method, u, target, host
 		if near {
 			r.RemoteAddr = "127.0.0.1:9"
 		}
 		r.Header.Set("Authorization", authorization)
 		r.Header.Set(forwardingHeaders[int(header)%len(forwardingHeaders)], via)
-		w.api.WithTokenAuth().ServeHTTP(rec, r)
+		rec := w.serve(w.api().WithTokenAuth(), r)
 		if rec.Code == http.StatusUnauthorized {
 			return
 		}
@@ -43,7 +46,7 @@ func FuzzGuard(f *testing.F) {
 		if near && via == "" && namesThisMachine(host) {
 			open = append(open, "GET /metrics", "/") // the last one says that there is no such path
 		}
-		if pattern, _ := w.api.router.Match(r); rec.Code >= 500 || !slices.Contains(open, pattern) {
+		if _, pattern := routes.Handler(r); rec.Code >= 500 || !slices.Contains(open, pattern) {
 			t.Fatalf("%s %q at %q: %d %s", method, target, host, rec.Code, rec.Body)
 		}
 	})

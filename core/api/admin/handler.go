@@ -7,7 +7,6 @@ import (
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
-	"granary/core/rt"
 	"granary/core/service/health"
 )
 
@@ -15,38 +14,31 @@ import (
 type Handler struct {
 	router   *route.Router
 	subjects *subjects
+	peers    *peer.Client
 }
 
-// New returns a Handler. It panics if a required field of the Config is not set.
-func New(c Config) *Handler {
-	if c.Env == nil || c.Cluster == nil || c.Buckets == nil || c.Keys == nil || c.ProcessInfo == nil {
-		rt.Break("admin: Env, Cluster, Buckets, Keys and ProcessInfo must be set")
-	}
-	if c.Ready == nil {
-		c.Ready = func() error { return nil }
-	}
-	if c.GarbageBytes == nil {
-		c.GarbageBytes = func() int64 { return 0 }
-	}
+// New returns a Handler. It panics if a component, or a required field of the Config, is missing.
+func New(n Components, c Config) *Handler {
+	requireFields(&n)
 	if c.Recent == nil {
-		c.Recent = audit.NewRecentRequests(c.Env)
+		c.Recent = audit.NewRecentRequests(n.Env)
 	}
+	requireFields(&c)
 
-	auth := &route.Authenticator{Tokens: c.Keys, Sessions: route.NewSessions(c.Env), AwaitLease: c.Buckets.AwaitLease,
-		Origins: []string{c.Console.URL, c.Console.Members}}
-	if c.Accounts != nil { // an interface that holds a nil pointer is not nil
-		auth.People = c.Accounts
-	}
+	auth := &route.Authenticator{Identities: n.Keys, Sessions: route.NewSessions(n.Env),
+		AwaitLease: n.Buckets.AwaitLease, Origins: []string{c.Console.URL, c.Console.Members}}
 
-	// The subjects send requests to the members, and also serve them. Other nodes can reach this one only once both
-	// directions are connected.
-	peers := &peer.Client{Env: c.Env, Endpoint: c.Peers, Members: c.Cluster.Status}
-	s := newSubjects(c, auth, peers)
+	// The subjects send requests to the members, and also serve them.
+	peers := &peer.Client{Env: n.Env, Endpoint: n.Peers, Members: n.Cluster.Status}
+	s := newSubjects(n, c, auth, peers)
 	peers.Local = s.servePeer
-	peers.Listen()
 
-	return &Handler{router: route.NewRouter(c.Env, auth, c.Audit, Operations(), s.handlers()...), subjects: s}
+	router := route.NewRouter(n.Env, auth, c.Audit, Operations(), s.handlers()...)
+	return &Handler{router: router, subjects: s, peers: peers}
 }
+
+// ServePeers makes h answer the admin APIs of the other nodes, in place of any earlier Handler of the same node.
+func (h *Handler) ServePeers() { h.peers.Listen() }
 
 // Operations returns all operations of the API, ordered by path and method. The caller must not modify them.
 func Operations() []*route.Description { return route.Declared() }

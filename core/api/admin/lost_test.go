@@ -1,62 +1,84 @@
-package admin
+package admin_test
 
 import (
-	"errors"
-	"net/http"
+	"encoding/xml"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
 
 	"granary/core/api/admin/repairapi"
 	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
 	"granary/core/store/block"
-	"granary/core/store/block/repair"
 )
 
+// storeCorrupt uploads content to an S3 target, and corrupts all replicas of its block.
+func (w *cluster) storeCorrupt(target, fill string) block.Hash {
+	content := strings.Repeat(fill, 100_000)
+	w.must("PUT", s3Path(target), content, nil)
+	w.wait(time.Second)
+	hash := block.HashOf([]byte(content))
+	for _, m := range w.Machines {
+		m.Disk.FlipBit(hash, 999)
+	}
+	return hash
+}
+
 func TestLostBlocks(t *testing.T) {
-	w := newWorld()
-	h, other := block.Hash{1}, block.Hash{2}
-	w.blocks.lost = []repair.LostBlock{
-		{Hash: h, Refs: []block.Ref{{Bucket: bucketID("photos"), Key: "a.jpg"},
-			{Bucket: [16]byte{9}, Key: "of a bucket that is gone", Part: 3}}},
-		{Hash: other, MarkedLost: true}}
-	var got repairapi.LostBlocks
-	w.must(t, "GET", "/v1/blocks/lost", "", &got)
-	if len(got.Blocks) != 2 || got.Blocks[0].Block != h.String() || got.Blocks[0].MarkedLost ||
-		got.Blocks[0].Objects[0] != (repairapi.LostObject{Bucket: "photos", Key: "a.jpg"}) ||
-		got.Blocks[0].Objects[1].Part != 3 || !got.Blocks[1].MarkedLost || got.Next != "" {
-		t.Errorf("%+v", got)
+	w := newCluster(t)
+	var upload struct{ UploadId string }
+	w.check(xml.Unmarshal([]byte(w.must("POST", s3Path("/photos/b.jpg?uploads"), "", nil)), &upload))
+	a := w.storeCorrupt("/photos/a.jpg", "a").String()
+	b := w.storeCorrupt("/photos/b.jpg?partNumber=3&uploadId="+upload.UploadId, "b").String()
+	for w.at = range w.Machines {
+		w.must("POST", "/v1/scrub", "", nil)
 	}
-	w.must(t, "GET", "/v1/blocks/lost?cursor="+h.String(), "", &got)
-	if w.blocks.after != h {
-		t.Errorf("asked behind %v", w.blocks.after)
+	w.wait(time.Minute)
+	w.at = 0
+
+	lost := map[string]repairapi.LostBlock{
+		a: {Block: a, Objects: []repairapi.LostObject{{Bucket: "photos", Key: "a.jpg"}}},
+		b: {Block: b, Objects: []repairapi.LostObject{{Bucket: "photos", Key: "b.jpg", Part: 3}}}}
+	expectList := func(query string, want ...repairapi.LostBlock) {
+		t.Helper()
+		var got repairapi.LostBlocks
+		w.must("GET", "/v1/blocks/lost"+query, "", &got)
+		if d := cmp.Diff(repairapi.LostBlocks{Blocks: want}, got); d != "" {
+			t.Errorf("lost blocks%s (-want +got):\n%s", query, d)
+		}
 	}
-	var status statusapi.Status
-	w.must(t, "GET", "/v1/status", "", &status)
-	if !strings.Contains(status.Warnings.String(), "1 blocks that objects need") {
-		t.Errorf("warnings %q", status.Warnings)
+	first, second := lost[min(a, b)], lost[max(a, b)]
+	expectList("?cursor="+first.Block, second)
+	if s := w.status(); !strings.Contains(s.Warnings.String(), "2 blocks that objects need") {
+		t.Errorf("warnings %q", s.Warnings)
 	}
-	for _, bad := range []string{`{"blocks":["` + h.String() + `"]}`, `{"blocks":[],"yes":true}`,
-		`{"blocks":["` + h.String() + `00"],"yes":true}`, `{"blocks":["x"],"yes":true}`} {
-		code, text := w.do(t, "POST", "/v1/blocks/mark-lost", bad, nil)
-		if code != 400 || w.blocks.gone != nil {
+	for _, bad := range []string{`{"blocks":["` + a + `"]}`, `{"blocks":[],"yes":true}`,
+		`{"blocks":["` + a + `00"],"yes":true}`, `{"blocks":["x"],"yes":true}`} {
+		if code, text := w.do("POST", "/v1/blocks/mark-lost", bad, nil); code != 400 {
 			t.Errorf("%s: %d %s", bad, code, text)
 		}
 	}
-	both := `{"blocks":["` + h.String() + `","` + other.String() + `"],"yes":true}`
-	w.blocks.why = []error{nil, errors.New("beta has it")}
+	expectList("", first, second)
+
+	content := strings.Repeat("c", 100_000)
+	w.must("PUT", s3Path("/photos/c.jpg"), content, nil)
+	intact := block.HashOf([]byte(content)).String()
+	both := `{"blocks":["` + first.Block + `","` + intact + `"],"yes":true}`
 	var done repairapi.MarkLostResult
-	w.must(t, "POST", "/v1/blocks/mark-lost", both, &done)
-	if len(done.Marked) != 1 || done.Marked[0] != h.String() || len(done.Refused) != 1 ||
-		done.Refused[0] != (repairapi.RefusedBlock{Block: other.String(), Reason: "beta has it"}) ||
-		!w.env.logged(h.String()) {
-		t.Errorf("%+v, log %q", done, w.env.lines)
+	w.must("POST", "/v1/blocks/mark-lost", both, &done)
+	if !slices.Equal(done.Marked, []string{first.Block}) || len(done.Refused) != 1 || done.Refused[0].Block != intact ||
+		done.Refused[0].Reason == "" || !strings.Contains(w.log.String(), "block marked lost") {
+		t.Errorf("%+v, log:\n%s", done, &w.log)
 	}
-	w.blocks.err = errors.New("beta did not report which blocks it holds")
+	w.wait(time.Second)
+	first.MarkedLost = true
+	expectList("", first, second)
+
 	var refused route.Error
-	code, _ := w.do(t, "POST", "/v1/blocks/mark-lost", both, &refused)
-	if code != http.StatusServiceUnavailable || refused.Code != "not_marked_lost" ||
-		!strings.Contains(refused.Message, "beta") {
-		t.Errorf("%d %+v", code, refused)
+	code, _ := w.stopOthers().do("POST", "/v1/blocks/mark-lost", both, &refused)
+	if code != 503 || refused.Code != "not_marked_lost" || !strings.Contains(refused.Message, "there") {
+		t.Errorf("with a node offline: %d %+v", code, refused)
 	}
 }

@@ -1,4 +1,4 @@
-package admin
+package admin_test
 
 import (
 	"net/http"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin"
 	"granary/core/api/admin/route"
 )
 
@@ -14,25 +15,24 @@ import (
 // highest token. It also requires a decision for each operation that members could use.
 func TestMembersListener(t *testing.T) {
 	private := []string{"POST /v1/session", "GET /livez", "GET /readyz"}
-	w := newWorld()
+	w := newCluster(t)
 	send := func(method, path, token string) (int, string) {
 		r := httptest.NewRequest(method, "http://localhost"+path, strings.NewReader("{}"))
 		r.RemoteAddr = "127.0.0.1:9"
 		r.Header.Set("Authorization", "Bearer "+token)
-		rec := httptest.NewRecorder()
-		w.api.ForMembers().ServeHTTP(rec, r)
+		rec := w.serve(w.api().ForMembers(), r)
 		return rec.Code, rec.Body.String()
 	}
 
 	unknown := []*route.Description{{Path: "/debug/pprof/"}, {Path: "/v1/my/../tokens"}}
-	for _, d := range slices.Concat(Operations(), unknown) {
+	for _, d := range slices.Concat(admin.Operations(), unknown) {
 		isUsable := d.Scope == route.ScopeUser || d.Scope == route.ScopeNone
 		if isUsable && d.ForMembers == slices.Contains(private, d.Pattern()) {
 			t.Errorf("%s: either declare it with ForMembers, or list it as private in this test", d.Pattern())
 		}
 
-		path := strings.NewReplacer("{", "", "}", "").Replace(d.Path)
-		status, body := send(d.Method, path, "for admin")
+		path := placeholders.Replace(d.Path)
+		status, body := send(d.Method, path, w.tokens["admin"])
 		switch {
 		case d.ForMembers == strings.Contains(body, "only the pages for members"):
 			t.Errorf("%s, for members %v: %d %s", d.Pattern(), d.ForMembers, status, body)

@@ -1,4 +1,4 @@
-package admin
+package admin_test
 
 import (
 	"errors"
@@ -12,18 +12,17 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/route"
 )
 
 // Send implements Client.
-func (w *world) Send(r *http.Request) (*http.Response, error) {
-	rec := httptest.NewRecorder()
-	w.api.WithoutAuth().ServeHTTP(rec, httptest.NewRequest(r.Method, r.URL.String(), r.Body))
-	return rec.Result(), nil
+func (w *cluster) Send(r *http.Request) (*http.Response, error) {
+	return w.serve(w.api().WithoutAuth(), httptest.NewRequest(r.Method, r.URL.String(), r.Body)).Result(), nil
 }
 
-func (w *world) String() string { return "the test node" }
+func (w *cluster) String() string { return "the test node" }
 
 // TestEveryHandlerHasOperation checks that no handler is left out of the table. The converse is a compile error.
 func TestEveryHandlerHasOperation(t *testing.T) {
@@ -55,7 +54,7 @@ func TestEveryHandlerHasOperation(t *testing.T) {
 			}
 		}
 	}
-	if len(handlers) < len(Operations())/2 {
+	if len(handlers) < len(admin.Operations())/2 {
 		t.Fatalf("found only %d handlers", len(handlers))
 	}
 	for _, name := range handlers {
@@ -67,13 +66,13 @@ func TestEveryHandlerHasOperation(t *testing.T) {
 
 // TestUnknownQueryParameters checks that no operation ignores a query parameter.
 func TestUnknownQueryParameters(t *testing.T) {
-	w := newWorld()
-	for _, d := range Operations() {
+	w := newCluster(t)
+	for _, d := range admin.Operations() {
 		if d.Unparsed {
 			continue
 		}
-		path := strings.NewReplacer("{", "", "}", "").Replace(d.Path)
-		status, text := w.do(t, d.Method, path+"?dry_rnu=true", "{}", nil)
+		path := placeholders.Replace(d.Path)
+		status, text := w.do(d.Method, path+"?dry_rnu=true", "{}", nil)
 		if status != http.StatusBadRequest || !strings.Contains(text, "dry_rnu") {
 			t.Errorf("%s: %d %s, want an error that names the parameter", d.Pattern(), status, text)
 		}
@@ -82,13 +81,14 @@ func TestUnknownQueryParameters(t *testing.T) {
 
 // TestCall checks that a result replaces the whole output, and that no resource name selects another operation.
 func TestCall(t *testing.T) {
-	w := newWorld()
+	w := newCluster(t)
 	key := accessapi.Key{Secret: "from an earlier call"}
-	if err := GetKey.For("GKA").Call(t.Context(), w, nil, &key); err != nil || key.ID != "GKA" || key.Secret != "" {
+	err := admin.GetKey.For("GKA").Call(t.Context(), w, nil, &key)
+	if err != nil || key.ID != "GKA" || key.Secret != "" {
 		t.Errorf("got %+v, %v", key, err)
 	}
 	for _, name := range []string{"GKA/secret", "GKA?x", "GKA#", ".", "..", "%"} {
-		err := GetKey.For(name).Call(t.Context(), w, nil, nil)
+		err := admin.GetKey.For(name).Call(t.Context(), w, nil, nil)
 		if e, ok := errors.AsType[*route.Error](err); !ok || e.Status != http.StatusNotFound ||
 			e.Code != "no_such_key" {
 			t.Errorf("key %q: %v, want no_such_key", name, err)

@@ -1,4 +1,4 @@
-package admin
+package admin_test
 
 import (
 	"net/http/httptest"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"granary/core/api/admin"
 	"granary/core/api/admin/route"
 )
 
@@ -27,10 +28,10 @@ func TestOtherPagesCannotSignIn(t *testing.T) {
 		{name: "form without a referrer", host: "attic.vpn", origin: "null", refused: true},
 		{name: "DNS rebinding", host: "evil.example:3903", origin: "http://evil.example:3903", refused: true},
 	}
-	w := newWorld()
-	w.reconfigure(func(c *Config) { c.Console.URL = "http://attic.vpn" })
+	w := newCluster(t)
+	w.reconfigure(func(c *admin.Config) { c.Console.URL = "http://attic.vpn" })
 
-	for _, d := range Operations() {
+	for _, d := range admin.Operations() {
 		if d.Scope != route.ScopeNone {
 			continue
 		}
@@ -42,11 +43,11 @@ func TestOtherPagesCannotSignIn(t *testing.T) {
 		}
 
 		for _, page := range pages {
-			r, rec := httptest.NewRequest(d.Method, d.Path, strings.NewReader("{}")), httptest.NewRecorder()
+			r := httptest.NewRequest(d.Method, d.Path, strings.NewReader("{}"))
 			r.Host = page.host
 			r.Header.Set("Origin", page.origin)
 			r.Header.Set("Sec-Fetch-Site", page.site)
-			w.api.WithTokenAuth().ServeHTTP(rec, r)
+			rec := w.serve(w.api().WithTokenAuth(), r)
 			if refused := strings.Contains(rec.Body.String(), "own pages"); refused != page.refused {
 				t.Errorf("%s from %s: %d %s", d.Pattern(), page.name, rec.Code, rec.Body)
 			}

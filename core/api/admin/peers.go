@@ -32,7 +32,8 @@ func (s *subjects) servePeer(ctx context.Context, req *peer.Request) (out any, e
 	case peer.ActionResumeJob:
 		out, err = s.monitor.UpdateJob(req.Job, (*job.Job).Resume)
 	case peer.ActionRunLifecycle:
-		out, err = self, s.buckets.RequestLifecycleScan(req.Job)
+		s.buckets.Lifecycle.RequestScan(req.Job)
+		out = self
 	case peer.ActionLostBlocks:
 		out, err = s.repair.LocalLostBlocks(req.Blocks)
 	case peer.ActionMarkLost:

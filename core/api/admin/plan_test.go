@@ -1,4 +1,4 @@
-package admin
+package admin_test
 
 import (
 	"encoding/json"
@@ -6,39 +6,30 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"granary/core/api/admin/layoutapi"
 	"granary/core/api/admin/route"
-	"granary/core/cluster/membership"
-	"granary/core/layout"
 	"granary/core/layout/plan"
 )
 
-// halved is a world whose live layout would be halved by what is staged.
-func halved() *world {
-	w := newWorld()
-	w.cluster.live()
-	w.cluster.want(func(r *layout.Role) { r.Capacity /= 2 })
-	return w
-}
-
 // TestPlan checks that the plan for staged changes uses node names and applies no layout.
 func TestPlan(t *testing.T) {
-	w := halved()
+	w := halved(t)
 	var p layoutapi.Plan
-	w.must(t, "GET", "/v1/layout/plan?bandwidth=1000000", "", &p)
+	w.must("GET", "/v1/layout/plan?bandwidth=1000000", "", &p)
 	if p.Number != 2 || p.Unchanged || p.Usable.Before != 99e9 || p.Usable.After != 49.5e9 || !p.Confirm {
 		t.Errorf("got %+v", p)
 	}
 	if p.Nodes[0].Name != "there" || p.Nodes[1].Name != "here" {
 		t.Errorf("nodes %+v", p.Nodes)
 	}
-	if w.cluster.adopted != nil {
+	if w.layout().Number != 1 {
 		t.Error("a plan made a version")
 	}
-	w.cluster.want(nil)
+	w.must("POST", "/v1/layout/revert", "", nil)
 	p = layoutapi.Plan{}
-	w.must(t, "GET", "/v1/layout/plan", "", &p)
+	w.must("GET", "/v1/layout/plan", "", &p)
 	if !p.Unchanged {
 		t.Errorf("nothing is staged, and the plan is %+v", p)
 	}
@@ -47,10 +38,10 @@ func TestPlan(t *testing.T) {
 // TestApplyRequiresConfirmation checks that a layout with unconfirmed warnings is never applied, and that the
 // error gives the reason, the remedy and the confirmation codes.
 func TestApplyRequiresConfirmation(t *testing.T) {
-	w := halved()
+	w := halved(t)
 	var e route.Error
-	status, text := w.do(t, "POST", "/v1/layout/apply", "", &e)
-	if status != http.StatusConflict || e.Code != "confirmation_required" || w.cluster.adopted != nil {
+	status, text := w.do("POST", "/v1/layout/apply", "", &e)
+	if status != http.StatusConflict || e.Code != "confirmation_required" || w.layout().Number != 1 {
 		t.Fatalf("%d %s", status, text)
 	}
 	if !slices.ContainsFunc(e.Notices, func(n plan.Notice) bool { return n.Code == plan.UsableCapacityReduced }) ||
@@ -58,13 +49,13 @@ func TestApplyRequiresConfirmation(t *testing.T) {
 		!strings.Contains(e.Hint, "--confirm usable_capacity_reduced") {
 		t.Errorf("%+v", e)
 	}
-	if status, _ := w.do(t, "POST", "/v1/layout/apply", `{"confirm":["idle_node"]}`, nil); status != 409 {
+	if status, _ := w.do("POST", "/v1/layout/apply", `{"confirm":["idle_node"]}`, nil); status != 409 {
 		t.Errorf("confirmed by another code: %d", status)
 	}
 	for _, body := range []string{`{"confirm":["idle_node","usable_capacity_reduced"]}`, `{"yes":true}`} {
-		w.cluster.adopted = nil
-		w.must(t, "POST", "/v1/layout/apply", body, nil)
-		if w.cluster.adopted == nil {
+		w := halved(t)
+		w.must("POST", "/v1/layout/apply", body, nil)
+		if w.layout().Number != 2 {
 			t.Errorf("%s applies nothing", body)
 		}
 	}
@@ -73,55 +64,58 @@ func TestApplyRequiresConfirmation(t *testing.T) {
 // TestReducedFaultToleranceRequiresConfirmation checks that a layout that no longer survives the loss of a
 // zone needs confirmation, that the error describes the impact, and that reverting needs no confirmation.
 func TestReducedFaultToleranceRequiresConfirmation(t *testing.T) {
-	w := clusterOf(t, 3, "paris", "lyon", "lille")
-	move := func(from, to layout.ZoneName) {
-		w.cluster.want(func(r *layout.Role) {
-			if r.Zone == from {
-				r.Zone = to
-			}
-		})
-	}
-	move("lille", "paris")
+	w := startNodes(t, options(3, "a@paris", "b@lyon", "c@lille")).form()
+	w.must("POST", "/v1/layout/assign", `{"node":"c","zone":"paris"}`, nil)
 	var e route.Error
-	w.do(t, "POST", "/v1/layout/apply", "", &e)
+	w.do("POST", "/v1/layout/apply", "", &e)
 	const why = "the loss of any node; without zone paris, everything stops. Now it survives the loss of any zone"
 	if !strings.Contains(e.Message, why) || !strings.Contains(e.Hint, "--confirm fault_tolerance_reduced") ||
-		w.cluster.adopted != nil {
+		w.layout().Number != 1 {
 		t.Errorf("%+v", e)
 	}
-	w.must(t, "POST", "/v1/layout/apply", `{"confirm":["fault_tolerance_reduced"]}`, nil)
-	w.cluster.status.Layout = w.cluster.adopted
-	w.cluster.status.Nodes[2].Zone = "lille"
-	w.cluster.want(nil)
-	w.must(t, "POST", "/v1/layout/apply", "", nil)
+	w.must("POST", "/v1/layout/apply", `{"confirm":["fault_tolerance_reduced"]}`, nil)
+	w.check(w.Sched.RunUntil(time.Hour, w.LayoutSettled))
+	w.must("POST", "/v1/layout/assign", `{"node":"c","zone":"lille"}`, nil)
+	w.must("POST", "/v1/layout/apply", "", nil)
 }
 
 func TestExplain(t *testing.T) {
-	w := halved()
+	w := halved(t)
 	var e layoutapi.LayoutExplanation
-	w.must(t, "GET", "/v1/layout/explain", "", &e)
+	w.must("GET", "/v1/layout/explain", "", &e)
 	if e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
 		t.Errorf("the live layout is explained as %d: %s", e.Number, e.Text)
 	}
-	w.must(t, "GET", "/v1/layout/explain/there", "", &e)
+	w.must("GET", "/v1/layout/explain/there", "", &e)
 	if !strings.HasPrefix(e.Text, "there, in zone lyon, has a capacity of 99 GB") {
 		t.Errorf("a node is explained: %s", e.Text)
 	}
-	w = newWorld()
-	w.cluster.want(nil)
+
+	// The first layout is applied automatically, but not at once.
+	w = startNodes(t, twoNodes())
+	w.must("POST", "/v1/init", `{"replicas":1,"partitions":8}`, nil)
 	e = layoutapi.LayoutExplanation{}
-	w.must(t, "GET", "/v1/layout/explain", "", &e)
-	if e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
+	w.must("GET", "/v1/layout/explain", "", &e)
+	if w.layout() != nil || e.Number != 1 || !strings.Contains(e.Text, "The layout holds 99 GB") {
 		t.Errorf("before the first layout: %s", e.Text)
 	}
+}
+
+// withIdleMember is like halved, but has a third member without a role. Only that one has no encrypted disks.
+func withIdleMember(t *testing.T) *cluster {
+	o := options(2, "here@paris", "there@lyon", "idle@nice")
+	o.Gateways = []string{"idle"}
+	w := startNodes(t, o, "here", "there").form()
+	w.must("POST", "/v1/layout/remove", `{"node":"idle"}`, nil)
+	w.must("POST", "/v1/layout/apply", "", nil)
+	return w.stageCapacity(49.5e9)
 }
 
 // TestSimulate checks that a simulation starts from the live or staged layout, and neither stages nor applies
 // changes.
 func TestSimulate(t *testing.T) {
-	w := halved()
-	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
-		membership.NodeStatus{ID: [32]byte{3}, Member: membership.MemberInfo{Name: "idle"}, Zone: "nice"})
+	w := withIdleMember(t)
+	before := w.must("GET", "/v1/layout", "", nil)
 	for body, want := range map[string]layoutapi.LayoutSimulation{
 		`{}`:              {Usable: 99e9},
 		`{"staged":true}`: {Usable: 49.5e9},
@@ -132,7 +126,7 @@ func TestSimulate(t *testing.T) {
 			Usable: 144e9, Moves: 10},
 	} {
 		var s layoutapi.LayoutSimulation
-		w.must(t, "POST", "/v1/layout/simulate", body, &s)
+		w.must("POST", "/v1/layout/simulate", body, &s)
 		if s.Usable != want.Usable || want.Moves != 0 && s.Moves != want.Moves {
 			t.Errorf("%s: usable %d, %d moves, want %d, %d", body, s.Usable, s.Moves, want.Usable, want.Moves)
 		}
@@ -140,7 +134,7 @@ func TestSimulate(t *testing.T) {
 			t.Errorf("%s: %+v", body, s)
 		}
 	}
-	if w.cluster.adopted != nil || w.cluster.role.Capacity != 0 {
+	if w.must("GET", "/v1/layout", "", nil) != before {
 		t.Error("a simulation changed something")
 	}
 }
@@ -148,14 +142,9 @@ func TestSimulate(t *testing.T) {
 // TestSimulateEncrypted checks that adding a member without a key ends encryption, while adding a
 // hypothetical node does not.
 func TestSimulateEncrypted(t *testing.T) {
-	w := halved()
-	for i := range w.cluster.status.Nodes {
-		w.cluster.status.Nodes[i].Member.Encrypted = true
-	}
-	w.cluster.status.Nodes = append(w.cluster.status.Nodes,
-		membership.NodeStatus{ID: [32]byte{3}, Member: membership.MemberInfo{Name: "idle"}, Zone: "nice"})
+	w := withIdleMember(t)
 	for name, ends := range map[string]bool{"idle": true, "new": false} {
-		code, text := w.do(t, "POST", "/v1/layout/simulate",
+		code, text := w.do("POST", "/v1/layout/simulate",
 			`{"add":[{"name":"`+name+`","zone":"nice","capacity_bytes":99000000000}]}`, nil)
 		if code != 200 || strings.Contains(text, "unencrypted_node") != ends {
 			t.Errorf("with %s: %d %s", name, code, text)
@@ -165,9 +154,9 @@ func TestSimulateEncrypted(t *testing.T) {
 
 // TestSimulationFieldsAreStable pins the JSON fields that external programs read.
 func TestSimulationFieldsAreStable(t *testing.T) {
-	w := halved()
+	w := halved(t)
 	var fields map[string]json.RawMessage
-	w.must(t, "POST", "/v1/layout/simulate", `{}`, &fields)
+	w.must("POST", "/v1/layout/simulate", `{}`, &fields)
 	for _, name := range []string{"usable", "bound", "partition_size", "limiting", "prices", "moves",
 		"table"} {
 		if _, ok := fields[name]; !ok {

@@ -1,98 +1,61 @@
-package admin
+package admin_test
 
 import (
-	"context"
-	"net/http/httptest"
-	"reflect"
+	"fmt"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
-	"granary/core/api/admin/accessapi"
+	"granary/core/api/admin"
 	"granary/core/api/admin/bucketapi"
-	"granary/core/internal/service/assignment"
-	"granary/core/rt"
-	"granary/core/service/replication"
-	"granary/core/store/bucket"
+	"granary/sim/world"
 )
 
-// fakeCopies puts where a bucket is copied to into the fake buckets.
-type fakeCopies struct{ w *world }
-
-func (f fakeCopies) SetDestination(_ context.Context, b bucket.Bucket, to *bucket.ReplicationTarget) error {
-	for i := range f.w.buckets.buckets {
-		if f.w.buckets.buckets[i].Name == b.Name {
-			f.w.buckets.buckets[i].Replication = to
+// TestReplicationStatus checks that no response contains the secret of the target, and that the read scope sees the
+// backlog but no object keys. The target is another bucket of the same node, and refuses one object.
+func TestReplicationStatus(t *testing.T) {
+	w := startNodes(t, options(1, "here@paris")).form()
+	w.must("POST", "/v1/buckets", `{"name":"copy"}`, nil)
+	w.Outside["target"] = http.HandlerFunc(func(resp http.ResponseWriter, r *http.Request) {
+		if r.Method == "PUT" && strings.Contains(r.URL.Path, "salaries") {
+			http.Error(resp, "salaries.pdf is refused", http.StatusForbidden)
+			return
 		}
-	}
-	return nil
-}
-
-func (f fakeCopies) Status(context.Context, bucket.BucketID) (replication.Status, error) {
-	return replication.Status{Backlog: 2, Since: epoch.UnixMilli() - 9000, Failed: 1, Unsupported: []string{"tags"},
-		Pending: []replication.PendingKey{{Key: "k", Since: epoch.UnixMilli(), Error: "refused"}}}, nil
-}
-
-func (fakeCopies) Lags(context.Context, []rt.NodeID) []assignment.Lag { return nil }
-
-// TestReplicationHidesSecret checks that no response contains the secret of the replication target.
-func TestReplicationHidesSecret(t *testing.T) {
-	w := newWorld()
-	w.reconfigure(func(c *Config) { c.Replicator = fakeCopies{w} })
+		w.Machines[0].Node.S3().ServeHTTP(resp, r)
+	})
 	const path = "/v1/buckets/photos/replication"
-	var to bucketapi.ReplicationTarget
-	text := w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, &to)
-	text += w.must(t, "GET", path, "", &to) + w.must(t, "GET", "/v1/buckets/photos", "", nil)
-	want := bucketapi.ReplicationTarget{Endpoint: "https://a", Bucket: "b", Key: "GKX",
-		State: &bucketapi.ReplicationStatus{Pending: 2, Lag: 9,
-			Failed: 1, PendingKeys: []bucketapi.PendingKey{{Key: "k", Since: epoch, Error: "refused"}},
-			Unsupported: []string{"tags"}}}
-	if !reflect.DeepEqual(to, want) {
-		t.Errorf("%+v, want %+v", to, want)
-	}
-	if strings.Contains(text, "hush") {
-		t.Errorf("the secret is told: %s", text)
-	}
-	w.must(t, "DELETE", path, "", nil)
-	if text := w.must(t, "GET", path, "", nil); strings.Contains(text, "endpoint") {
-		t.Errorf("after the end: %s", text)
-	}
-}
+	text := w.must("PUT", path, fmt.Sprintf(`{"endpoint":"http://target","bucket":"copy","region":%q,"key":"GKA",`+
+		`"secret":%q}`, world.Region, aSecret), nil)
+	w.wait(time.Minute)
+	w.must("PUT", s3Path("/photos/salaries.pdf"), "data", nil)
+	w.wait(time.Minute)
 
-// stalledCopies is a replication whose errors name an object.
-type stalledCopies struct{ fakeCopies }
+	var got bucketapi.ReplicationTarget
+	text += w.must("GET", path, "", &got) + w.must("GET", "/v1/buckets/photos", "", nil)
+	if s := got.State; got.Endpoint != "http://target" || got.Bucket != "copy" || got.Key != "GKA" || s.Pending != 1 ||
+		s.Lag != 60 || s.Failed != 1 || len(s.PendingKeys) != 1 || s.PendingKeys[0].Key != "salaries.pdf" ||
+		!w.endsIn(s.PendingKeys[0].Since, -time.Minute) || s.PendingKeys[0].Error == "" {
+		t.Errorf("got %s", text)
+	}
+	if strings.Contains(text, aSecret) {
+		t.Errorf("the secret is shown: %s", text)
+	}
 
-func (stalledCopies) Status(context.Context, bucket.BucketID) (replication.Status, error) {
-	const failure = `PUT "salaries.pdf": status 500`
-	return replication.Status{Backlog: 1, Error: failure,
-		Pending: []replication.PendingKey{{Key: "salaries.pdf", Error: failure}}}, nil
-}
-
-// TestReplicationStatusHidesKeys checks that the read scope sees the replication backlog but no object keys.
-func TestReplicationStatusHidesKeys(t *testing.T) {
-	w := newWorld()
-	w.reconfigure(func(c *Config) { c.Replicator = stalledCopies{fakeCopies{w}} })
-	const path = "/v1/buckets/photos/replication"
-	w.must(t, "PUT", path, `{"endpoint":"https://a","bucket":"b","key":"GKX","secret":"hush"}`, nil)
+	// After a restart, the node cannot even probe the target, which is an error of the whole replication.
+	delete(w.Outside, "target")
+	w.Restart(w.Machines[0], w.Machines[0].Env)
+	w.wait(3 * time.Minute)
+	w.reconfigure(func(*admin.Config) {})
 	for scope, sees := range map[string]bool{"read": false, "keys": true} {
-		var token accessapi.Token
-		w.must(t, "POST", "/v1/tokens", `{"name":"`+scope+`","scope":"`+scope+`"}`, &token)
-		r, rec := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
-		r.Header.Set("Authorization", "Bearer "+token.Secret)
-		w.api.WithTokenAuth().ServeHTTP(rec, r)
-		if text := rec.Body.String(); !strings.Contains(text, `"pending":1`) ||
-			!strings.Contains(text, `"error"`) || strings.Contains(text, "salaries") != sees {
+		text := w.ask("GET", path, w.tokens[scope]).Body.String()
+		if !strings.Contains(text, `"pending":1`) || !strings.Contains(text, `"error"`) ||
+			strings.Contains(text, "salaries") != sees || strings.Contains(text, "no server answers") != sees {
 			t.Errorf("scope %s: %s", scope, text)
 		}
 	}
-}
-
-// TestReplicationWithoutReplicator checks that a node without a Replicator rejects changes to replication.
-func TestReplicationWithoutReplicator(t *testing.T) {
-	w := newWorld()
-	for method, body := range map[string]string{"PUT": `{"endpoint":"https://a","bucket":"b"}`, "DELETE": ""} {
-		_, text := w.do(t, method, "/v1/buckets/photos/replication", body, nil)
-		if !strings.Contains(text, "does not replicate buckets") {
-			t.Errorf("%s: got %s, want an error that replication is unavailable", method, text)
-		}
+	w.must("DELETE", path, "", nil)
+	if text := w.must("GET", path, "", nil); strings.Contains(text, "endpoint") {
+		t.Errorf("after the end: %s", text)
 	}
 }

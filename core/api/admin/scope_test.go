@@ -1,4 +1,4 @@
-package admin
+package admin_test
 
 import (
 	"context"
@@ -12,30 +12,26 @@ import (
 	"testing"
 	"time"
 
+	"granary/core/api/admin"
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/mailapi"
 	"granary/core/api/admin/route"
 	"granary/core/api/audit"
-	"granary/core/cluster/quorum"
 	"granary/core/lib/golden"
-	"granary/core/store/identity"
 )
 
-// ask sends a request from far away with a token, and returns the status.
-func (w *world) ask(method, path, token string) int {
-	r := httptest.NewRequest(method, path, strings.NewReader("{}"))
-	r.RemoteAddr = "192.0.2.1:9"
-	r.Header.Set("Authorization", "Bearer "+token)
-	rec := httptest.NewRecorder()
-	w.api.WithTokenAuth().ServeHTTP(rec, r)
-	return rec.Code
+// allRoutes returns the operations, and the route that answers all other paths.
+func allRoutes() []*route.Description {
+	return slices.Concat(admin.Operations(), []*route.Description{{Path: "/", Scope: route.ScopeMetrics}})
 }
 
 // TestScopes checks that a token can use the routes of its own and all lower scopes. The golden file lists
 // the scope of every route, so that changes show up in review.
 func TestScopes(t *testing.T) {
+	w := newCluster(t)
 	var list []string
-	for pattern, needed := range newWorld().routeScopes() {
+	for _, d := range allRoutes() {
+		pattern, needed := d.Pattern(), d.Scope
 		list = append(list, fmt.Sprintf("%-8s%s\n", needed, pattern))
 		method, path, ok := strings.Cut(pattern, " ")
 		if !ok {
@@ -46,9 +42,10 @@ func TestScopes(t *testing.T) {
 		}
 		for i, scope := range route.Scopes {
 			has := route.ScopeMetrics + route.Scope(i)
-			code := newWorld().ask(method, strings.NewReplacer("{", "", "}", "").Replace(path), "for "+scope)
-			if refused := code == http.StatusForbidden; refused != (has < needed) {
-				t.Errorf("%s with the scope %s: %d", pattern, scope, code)
+			rec := w.ask(method, placeholders.Replace(path), w.tokens[scope])
+			refused := rec.Code == http.StatusForbidden && strings.Contains(rec.Body.String(), `"code":"forbidden"`)
+			if refused != (has < needed) {
+				t.Errorf("%s with the scope %s: %d %s", pattern, scope, rec.Code, rec.Body)
 			}
 		}
 	}
@@ -59,28 +56,28 @@ func TestScopes(t *testing.T) {
 // TestTokensWithoutQuorum checks that a partitioned node, which cannot learn of revocations, rejects tokens
 // for changes and secrets but still reports its state.
 func TestTokensWithoutQuorum(t *testing.T) {
-	w := newWorld()
-	w.buckets.stale = quorum.ErrUnavailable
+	w := newClusterOfThree(t).stopOthers()
 	for path, want := range map[string]int{"/metrics": 200, "/v1/status": 200, "/v1/keys/GKA/secret": 503} {
-		if got := w.ask("GET", path, "for admin"); got != want {
+		if got := w.ask("GET", path, w.tokens["admin"]).Code; got != want {
 			t.Errorf("GET %s: %d, want %d", path, got, want)
 		}
 	}
 }
 
-// deleting is a body that deletes the token "for admin" when it is read.
+// deleting is a body that deletes the token admin when it is read.
 type deleting struct {
 	io.Reader
-	w *world
+	w *cluster
 }
 
 func (d deleting) Read(p []byte) (int, error) {
-	d.w.buckets.DeleteToken(context.Background(), "for admin")
+	m := d.w.Machines[0]
+	m.Node.Identities().DeleteToken(m.Env.Background(), "admin")
 	return d.Reader.Read(p)
 }
 
 // lateMail is a gateway whose answers come after the token was deleted.
-type lateMail struct{ w *world }
+type lateMail struct{ w *cluster }
 
 func (lateMail) Prepare(context.Context) error { return nil }
 
@@ -91,21 +88,22 @@ func (m lateMail) Do(*http.Request) (*http.Response, error) {
 // TestRevocationAbortsRequestsInFlight checks that a request that began before its token was revoked can
 // neither create a token nor keep reading mail.
 func TestRevocationAbortsRequestsInFlight(t *testing.T) {
-	serve := func(w *world, r *http.Request) (rec *httptest.ResponseRecorder, aborted any) {
-		defer func() { aborted = recover() }()
+	serve := func(w *cluster, r *http.Request) (rec *httptest.ResponseRecorder, aborted any) {
 		rec = httptest.NewRecorder()
-		r.Header.Set("Authorization", "Bearer for admin")
-		w.api.WithTokenAuth().ServeHTTP(rec, r)
-		return rec, nil
+		r.Header.Set("Authorization", "Bearer "+w.tokens["admin"])
+		w.run(func(ctx context.Context) {
+			aborted = recovered(func() { w.api().WithTokenAuth().ServeHTTP(rec, r.WithContext(ctx)) })
+		})
+		return rec, aborted
 	}
-	w := newWorld()
+	w := newCluster(t)
 	rec, _ := serve(w, httptest.NewRequest("POST", "/v1/tokens",
 		deleting{strings.NewReader(`{"name":"next","scope":"admin"}`), w}))
-	if _, err := w.buckets.Token("next"); rec.Code != http.StatusUnauthorized || err == nil {
+	if rec.Code != http.StatusUnauthorized || strings.Contains(w.must("GET", "/v1/tokens", "", nil), "next") {
 		t.Errorf("a late body: %d %s", rec.Code, rec.Body)
 	}
-	w = newWorld()
-	w.reconfigure(func(c *Config) { c.Mail = lateMail{w} })
+	w = newCluster(t)
+	w.reconfigure(func(c *admin.Config) { c.Mail = lateMail{w} })
 	rec, aborted := serve(w, httptest.NewRequest("GET", mailapi.MailProxyPath+"s3/bucket/key", nil))
 	if aborted != http.ErrAbortHandler || rec.Body.Len() > 0 {
 		t.Errorf("a late answer: %q, %v", rec.Body, aborted)
@@ -115,12 +113,12 @@ func TestRevocationAbortsRequestsInFlight(t *testing.T) {
 // TestTokens checks that a token is created with a name, scope and expiry, that its secret is shown once, and
 // that the audit log names it.
 func TestTokens(t *testing.T) {
-	w := newWorld()
+	w := newCluster(t)
 	var noted []audit.Entry
-	w.reconfigure(func(c *Config) { c.Audit = func(e audit.Entry) { noted = append(noted, e) } })
+	w.reconfigure(func(c *admin.Config) { c.Audit = func(e audit.Entry) { noted = append(noted, e) } })
 	var made accessapi.Token
-	w.must(t, "POST", "/v1/tokens", `{"name":"monitor","scope":"metrics","valid_seconds":3600}`, &made)
-	if made.Secret == "" || made.Scope != "metrics" || !made.Expires.Equal(epoch.Add(time.Hour)) {
+	w.must("POST", "/v1/tokens", `{"name":"monitor","scope":"metrics","valid_seconds":3600}`, &made)
+	if made.Secret == "" || made.Scope != "metrics" || !w.endsIn(made.Expires, time.Hour) {
 		t.Errorf("created %+v", made)
 	}
 	for body, want := range map[string]string{
@@ -128,22 +126,22 @@ func TestTokens(t *testing.T) {
 		`{"name":"x","scope":"read","valid_seconds":-1}`:                  "valid for -1 seconds",
 		`{"name":"x","scope":"read","valid_seconds":9000000000000000000}`: "want 1 to",
 	} {
-		code, text := w.do(t, "POST", "/v1/tokens", body, nil)
+		code, text := w.do("POST", "/v1/tokens", body, nil)
 		if code != 400 || !strings.Contains(text, want) {
 			t.Errorf("%s: %d %s", body, code, text)
 		}
 	}
 	noted = nil
-	w.ask("GET", "/v1/status", "monitor")
-	w.ask("GET", "/v1/status", "for read")
+	w.ask("GET", "/v1/status", made.Secret)
+	w.ask("GET", "/v1/status", w.tokens["read"])
 	w.ask("GET", "/v1/status", "guessed")
-	w.must(t, "DELETE", "/v1/tokens/monitor", "", nil)
-	w.ask("GET", "/v1/status", "monitor")
+	w.must("DELETE", "/v1/tokens/monitor", "", nil)
+	w.ask("GET", "/v1/status", made.Secret)
 	var got []string
 	for _, e := range noted {
 		got = append(got, fmt.Sprint(e.Key, " ", e.Verified, " ", e.Status))
 	}
-	want := []string{"monitor true 403", "for read true 200", " false 401", " true 200", " false 401"}
+	want := []string{"monitor true 403", "read true 200", " false 401", " true 200", " false 401"}
 	if !slices.Equal(got, want) {
 		t.Errorf("the audit has %q, want %q", got, want)
 	}
@@ -151,49 +149,53 @@ func TestTokens(t *testing.T) {
 
 // TestKeyImportIsIdempotent checks that a repeated import keeps the rotation overlap and quota.
 func TestKeyImportIsIdempotent(t *testing.T) {
-	w := newWorld()
-	want := identity.Key{ID: "AKIA1", Secret: "sixteencharacters", Created: epoch, PreviousSecret: "former",
-		PreviousSecretUntil: epoch.Add(time.Hour), QuotaBytes: 7}
-	w.buckets.keys = []identity.Key{want}
-	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`, nil)
-	w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters","name":"new"}`, nil)
+	w := newCluster(t)
+	var rotated accessapi.Key
+	w.must("POST", "/v1/keys/GKA/rotate", `{"overlap_seconds":3600}`, &rotated)
+	w.must("PUT", "/v1/keys/GKA/quota", `{"quota_bytes":7}`, nil)
+	keys := w.Machines[0].Node.Identities()
+	want, err := keys.LocalKey("GKA")
+	w.check(err)
+
+	w.must("POST", "/v1/keys/import", `{"id":"GKA","secret":"`+rotated.Secret+`"}`, nil)
+	w.must("POST", "/v1/keys/import", `{"id":"GKA","secret":"`+rotated.Secret+`","name":"new"}`, nil)
 	want.Name = "new"
-	if !reflect.DeepEqual(w.buckets.keys, []identity.Key{want}) {
-		t.Errorf("the keys are %v, want one in which only the name has changed", w.buckets.keys)
+	got, err := keys.LocalKey("GKA")
+	if err != nil || got.PreviousSecret != aSecret || got.QuotaBytes != 7 || !reflect.DeepEqual(got, want) {
+		t.Errorf("the key is %v, %v; want one in which only the name has changed", got, err)
 	}
 }
 
 // TestKeyExpiryAndRotation checks that keys can be created with an expiry and rotated with an overlap, and
-// that expired keys are still listed.
+// that expired keys can still be inspected.
 func TestKeyExpiryAndRotation(t *testing.T) {
-	w := newWorld()
+	w := newCluster(t)
 	var k accessapi.Key
-	w.must(t, "POST", "/v1/keys", `{"name":"b","valid_seconds":60}`, &k)
-	if !k.Expires.Equal(epoch.Add(time.Minute)) {
+	w.must("POST", "/v1/keys", `{"name":"b","valid_seconds":60}`, &k)
+	if !w.endsIn(k.Expires, time.Minute) {
 		t.Errorf("created %+v", k)
 	}
 	k = accessapi.Key{}
-	w.must(t, "POST", "/v1/keys/a/rotate", `{"overlap_seconds":60}`, &k)
-	if k.Secret != "rotated secret" || !k.OldSecretExpires.Equal(epoch.Add(time.Minute)) {
+	w.must("POST", "/v1/keys/a/rotate", `{"overlap_seconds":60}`, &k)
+	if k.Secret == "" || k.Secret == aSecret || !w.endsIn(k.OldSecretExpires, time.Minute) {
 		t.Errorf("rotated %+v", k)
 	}
 	var imported accessapi.Key
 	for _, end := range []string{`,"valid_seconds":60`, ""} {
 		imported = accessapi.Key{}
-		w.must(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"`+end+"}", &imported)
+		w.must("POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"`+end+"}", &imported)
 	}
-	if !imported.Expires.Equal(epoch.Add(time.Minute)) {
+	if !w.endsIn(imported.Expires, time.Minute) {
 		t.Errorf("imported again: %+v", imported)
 	}
-	for i := range w.buckets.keys {
-		w.buckets.keys[i].Expires = epoch
-	}
-	if code, text := w.do(t, "POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`,
+
+	w.wait(time.Minute)
+	w.must("GET", "/v1/keys/AKIA1", "", nil)
+	if code, text := w.do("POST", "/v1/keys/import", `{"id":"AKIA1","secret":"sixteencharacters"}`,
 		nil); code != 409 {
 		t.Errorf("import a key that has expired: %d %s", code, text)
 	}
-	w.buckets.err = identity.ErrKeyExpired
-	if code, text := w.do(t, "POST", "/v1/keys/GKA/rotate", "{}", nil); code != 409 ||
+	if code, text := w.do("POST", "/v1/keys/AKIA1/rotate", "{}", nil); code != 409 ||
 		!strings.Contains(text, "key_expired") {
 		t.Errorf("rotate a key that has expired: %d %s", code, text)
 	}

@@ -1,51 +1,51 @@
-package admin
+package admin_test
 
 import (
-	"net/http"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"granary/core/api/admin/nodeinfo"
 	"granary/core/api/admin/repairapi"
-	"granary/core/api/admin/route"
-	"granary/core/api/admin/statusapi"
-	"granary/core/store/block/local"
-	"granary/core/store/block/repair"
+	"granary/core/store/block"
+	"granary/core/store/table/replica"
+	"granary/core/store/table/rowkey"
 )
 
+// TestScrub checks that a request starts the scrubs of both blocks and rows, and that the status reports the former.
 func TestScrub(t *testing.T) {
-	w := newWorld()
+	w := newCluster(t)
 	var s repairapi.ScrubStatus
-	w.must(t, "GET", "/v1/scrub", "", &s)
+	w.must("GET", "/v1/scrub", "", &s)
 	if s.Current != nil || s.Last != nil {
 		t.Errorf("before any: %+v", s)
 	}
-	w.blocks.now = repair.ScrubPass{Began: epoch.UnixMilli(), Missing: 4, Healed: 3,
-		Disks: []local.ScrubResult{{Name: "/mnt/a", Checked: 10, Bad: 2}, {Name: "/mnt/b", Failed: "gone"}}}
-	w.must(t, "POST", "/v1/scrub", "", &s)
-	if w.blocks.started != 1 || w.rows.started != 1 {
-		t.Errorf("%d scrubs of blocks and %d of rows began, want one each", w.blocks.started, w.rows.started)
+
+	content, m := strings.Repeat("a", 100_000), w.Machines[0]
+	w.must("PUT", s3Path("/photos/a"), content, nil)
+	w.wait(time.Second)
+	m.Disk.FlipBit(block.HashOf([]byte(content)), 999)
+	w.corruptRow(replica.Object)
+	w.must("POST", "/v1/scrub", "", nil)
+	started := w.Env.Wall()
+	w.wait(time.Minute)
+	text := w.must("GET", "/v1/scrub", "", &s)
+	if p := s.Current; p == nil || s.Last == nil || p.Started.Sub(started).Abs() > time.Second || p.Ended == nil ||
+		p.Repaired != 1 || p.Disks[0].Corrupt != 1 {
+		t.Errorf("after a scrub: %s", text)
 	}
-	if s.Current == nil || s.Current.Ended != nil || !s.Current.Started.Equal(epoch) || s.Current.Missing != 4 ||
-		s.Current.Repaired != 3 || s.Current.Disks[0].Corrupt != 2 || s.Current.Disks[1].Failed != "gone" {
-		t.Errorf("%+v", s.Current)
+	if s := w.status(); !strings.Contains(s.Warnings.String(), "has returned 1 corrupt row") {
+		t.Errorf("warnings %q", s.Warnings)
 	}
-	w.blocks.last, w.blocks.now.Ended = w.blocks.now, epoch.UnixMilli()
-	w.must(t, "GET", "/v1/scrub", "", &s)
-	if s.Current.Ended == nil || s.Last == nil {
-		t.Errorf("%+v", s)
-	}
-	w.facts.Disks = []nodeinfo.Disk{{Path: "/mnt/a"}, {Path: "/mnt/b", Error: "is it mounted?"}}
-	w.facts.DiskFaults = []nodeinfo.DiskFault{{Path: "/mnt/b", Kind: nodeinfo.DiskAbsent, Cause: "is it mounted?"}}
-	var status statusapi.Status
-	w.must(t, "GET", "/v1/status", "", &status)
-	if len(status.Storage.Disks) != 2 ||
-		!strings.Contains(status.Warnings.String(), "/mnt/b is offline") {
-		t.Errorf("%+v", status)
-	}
-	w.reconfigure(func(c *Config) { c.Blocks = nil })
-	var refused route.Error
-	if code, _ := w.do(t, "GET", "/v1/scrub", "", &refused); code != http.StatusNotFound {
-		t.Errorf("%d %+v", code, refused)
-	}
+}
+
+// corruptRow flips a bit of the first row of a table on the first node.
+func (w *cluster) corruptRow(table replica.TableID) {
+	var key []byte
+	image := w.Machines[0].KV
+	image.Reader().Ascend([]byte{rowkey.First}, nil, func(k, _ []byte) bool {
+		key = slices.Clone(k)
+		return replica.TableID(k[3]) != table
+	})
+	image.FlipValueBitFrom(key, func() uint64 { return 0 })
 }

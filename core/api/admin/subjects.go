@@ -34,64 +34,63 @@ type subjects struct {
 }
 
 // newSubjects gives each subject the components that it needs. A subject uses only those that precede it.
-func newSubjects(c Config, auth *route.Authenticator, peers *peer.Client) *subjects {
+func newSubjects(n Components, c Config, auth *route.Authenticator, peers *peer.Client) *subjects {
 	s := &subjects{}
 	s.access = &accessapi.Handler{
-		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, ProcessInfo: c.ProcessInfo, Objects: c.Objects, S3: c.S3,
-		Audit: c.Audit, Console: c.Console, MailKey: c.MailKey, Auth: auth, Sessions: auth.Sessions,
+		Env: n.Env, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo, Objects: n.Objects, S3: c.S3,
+		Audit: c.Audit, Console: c.Console, MailKey: n.MailKey, Auth: auth, Sessions: auth.Sessions,
 	}
 
 	s.lock = &lockapi.Handler{
-		Env: c.Env, Cluster: c.Cluster, Buckets: c.Buckets, ObjectLockDelay: c.ObjectLockDelay,
+		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, ObjectLockDelay: c.ObjectLockDelay,
 		Sessions: auth.Sessions,
 	}
 
 	s.buckets = &bucketapi.Handler{
-		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, Usage: c.Usage, Previews: c.Previews, Lifecycle: c.Lifecycle,
-		CodeEnabled: c.CodeEnabled, Webhooks: c.Webhooks, Replicator: c.Replicator, Peers: peers, Access: s.access,
+		Env: n.Env, Buckets: n.Buckets, Keys: n.Keys, Usage: n.Usage, Previews: n.Previews, Lifecycle: n.Lifecycle,
+		CodeEnabled: n.CodeEnabled, Webhooks: n.Webhooks, Replicator: n.Replicator, Peers: peers, Access: s.access,
 	}
 
 	s.layout = &layoutapi.Handler{
-		Env: c.Env, Cluster: c.Cluster, ProcessInfo: c.ProcessInfo, Health: c.Health, Delays: s.lock,
+		Env: n.Env, Cluster: n.Cluster, ProcessInfo: c.ProcessInfo, Health: n.Health, Delays: s.lock,
 	}
 	s.status = &statusapi.Handler{
-		Env: c.Env, Cluster: c.Cluster, Buckets: c.Buckets, Keys: c.Keys, ProcessInfo: c.ProcessInfo,
-		Ready: c.Ready, Blocks: c.Blocks, Rows: c.Rows, Usage: c.Usage, Webhooks: c.Webhooks,
-		Replicator: c.Replicator, Health: c.Health, Verifier: c.Verifier, Alerts: c.Alerts, Merger: c.Merger,
-		GarbageBytes: c.GarbageBytes, Jobs: c.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
-		Passwords: c.Passwords,
+		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Keys: n.Keys, ProcessInfo: c.ProcessInfo,
+		Ready: c.Ready, Blocks: n.Blocks, Tables: n.Tables, Usage: n.Usage, Webhooks: n.Webhooks,
+		Replicator: n.Replicator, Health: n.Health, Verifier: n.Verifier, Alerts: n.Alerts, Merger: n.Merger,
+		GarbageBytes: n.GarbageBytes, Jobs: n.Jobs, Console: c.Console, Delays: s.lock, BucketInfo: s.buckets,
+		Passwords: n.Passwords,
 	}
 
 	s.cluster = &clusterapi.Handler{
-		Env: c.Env, Cluster: c.Cluster, ProcessInfo: c.ProcessInfo, Permits: c.Permits, Merger: c.Merger,
-		CheckPort: c.CheckPort, OnJoin: c.OnJoin, Delays: s.lock, Status: s.status,
+		Env: n.Env, Cluster: n.Cluster, ProcessInfo: c.ProcessInfo, Health: n.Health, Permits: n.Permits,
+		Merger: n.Merger, CheckPort: n.CheckPort, OnJoin: c.OnJoin, Delays: s.lock, Status: s.status,
 	}
 
 	s.people = &peopleapi.Handler{
-		Env: c.Env, Buckets: c.Buckets, Keys: c.Keys, Directory: c.Directory, Places: c.Places,
-		ProcessInfo: c.ProcessInfo, Accounts: c.Accounts, OIDC: c.OIDC, Usage: c.Usage, Objects: c.Objects,
-		Console: c.Console, AllowHTTPPasswords: c.AllowHTTPPasswords, Auth: auth, Sessions: auth.Sessions,
-		Limits: peopleapi.NewLimits(c.Env), Access: s.access,
+		Env: n.Env, Buckets: n.Buckets, Accounts: n.Keys, ProcessInfo: c.ProcessInfo, OIDC: n.OIDC, Usage: n.Usage,
+		Objects: n.Objects, Console: c.Console, AllowHTTPPasswords: c.AllowHTTPPasswords, Auth: auth,
+		Sessions: auth.Sessions, Limits: peopleapi.NewLimits(n.Env), Access: s.access,
 	}
 
-	s.trash = &trashapi.Handler{Env: c.Env, Buckets: c.Buckets, Objects: c.Versions, Auth: auth}
+	s.trash = &trashapi.Handler{Env: n.Env, Buckets: n.Buckets, Objects: n.Objects, Auth: auth}
 
 	s.repair = &repairapi.Handler{
-		Env: c.Env, Cluster: c.Cluster, Buckets: c.Buckets, Blocks: c.Blocks, Rows: c.Rows, Verifier: c.Verifier,
-		Losses: c.Losses, TakeSnapshot: c.TakeSnapshot, Peers: peers, Delays: s.lock,
+		Env: n.Env, Cluster: n.Cluster, Buckets: n.Buckets, Blocks: n.Blocks, Tables: n.Tables, Verifier: n.Verifier,
+		Losses: n.Losses, TakeSnapshot: c.TakeSnapshot, Peers: peers, Delays: s.lock,
 	}
 
 	s.monitor = &monitorapi.Handler{
-		Env: c.Env, Cluster: c.Cluster, Ready: c.Ready, Alerts: c.Alerts, Jobs: c.Jobs, Peers: peers,
-		Audit: c.Audit, Recent: c.Recent, Tracer: c.Tracer, Metrics: c.Metrics, OpenAPI: c.OpenAPI, Delays: s.lock,
+		Env: n.Env, Cluster: n.Cluster, Ready: c.Ready, Alerts: n.Alerts, Jobs: n.Jobs, Peers: peers,
+		Audit: c.Audit, Recent: c.Recent, Tracer: n.Tracer, Metrics: c.Metrics, OpenAPI: c.OpenAPI, Delays: s.lock,
 		Access: s.access,
 	}
 
-	s.backup = &backupapi.Handler{
-		Buckets: c.Buckets, Layouts: s.layout, Destinations: s.monitor,
-	}
-	s.mail = &mailapi.Handler{
-		ProcessInfo: c.ProcessInfo, Audit: c.Audit, Mail: c.Mail, Auth: auth,
+	s.backup = &backupapi.Handler{Buckets: n.Buckets, Alerts: n.Alerts, Layouts: s.layout, Monitor: s.monitor}
+	s.mail = &mailapi.Handler{ProcessInfo: c.ProcessInfo, Audit: c.Audit, Mail: c.Mail, Auth: auth}
+
+	for _, h := range s.handlers() {
+		requireFields(h)
 	}
 	return s
 }

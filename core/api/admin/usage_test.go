@@ -1,66 +1,84 @@
-package admin
+package admin_test
 
 import (
-	"context"
 	"errors"
-	"slices"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"granary/core/api/admin/accessapi"
 	"granary/core/api/admin/bucketapi"
-	"granary/core/api/admin/statusapi"
 	"granary/core/internal/service/quota"
-	"granary/core/store/bucket"
 	"granary/core/store/object"
 	"granary/core/store/table/merkle"
+	"granary/core/store/table/replica"
+	"granary/sim/testtier"
 )
-
-// fakeUsages gives every bucket the same usage.
-type fakeUsages struct{ err error }
-
-func (f *fakeUsages) Usage(context.Context, bucket.BucketID) (quota.Usage, error) {
-	objects := object.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Metadata: 500}
-	return quota.Usage{Usage: objects, Items: merkle.Usage{Count: 6, Bytes: 70, Metadata: 8000}}, f.err
-}
 
 // TestUsage checks that bucket details and the status include usage. If the replicas do not respond, they
 // report that error along with the other fields.
 func TestUsage(t *testing.T) {
-	w, usages := newWorld(), &fakeUsages{}
-	w.reconfigure(func(c *Config) { c.Usage = usages })
-	w.must(t, "POST", "/v1/buckets", `{"name":"docs","owner":"GKA"}`, nil)
+	o := twoNodes()
+	o.Replicas, o.Gateways = 1, []string{"here"}
+	w := startNodes(t, o).form()
+	w.must("POST", "/v1/buckets", `{"name":"docs"}`, nil)
+	w.must("PUT", s3Path("/photos/a"), "1234", nil)
+	w.must("PUT", s3Path("/docs/a"), "12", nil)
 	var b bucketapi.Bucket
-	w.must(t, "GET", "/v1/buckets/photos", "", &b)
-	if b.Usage == nil || *b.Usage != (bucketapi.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4,
-		Items: 6, ItemBytes: 70, MetadataBytes: 8500, ChargedBytes: 8604}) || b.Quota != (bucketapi.Quota{}) {
-		t.Errorf("%+v", b)
+	text := w.must("GET", "/v1/buckets/photos", "", &b)
+	if b.Usage == nil || b.Usage.Objects != 1 || b.Usage.Bytes != 4 || b.Quota != (bucketapi.Quota{}) {
+		t.Errorf("got %s", text)
 	}
-	var s statusapi.Status
-	w.must(t, "GET", "/v1/status", "", &s)
-	if s.Stored == nil || s.Stored.Buckets < 2 || s.Stored.Bytes != 30*int64(s.Stored.Buckets) {
-		t.Errorf("%+v", s.Stored)
+	if s := w.status().Stored; s.Buckets != 2 || s.Usage == nil || s.Bytes != 6 {
+		t.Errorf("%+v", s)
 	}
-	usages.err = errors.New("no quorum")
-	b, s = bucketapi.Bucket{}, statusapi.Status{}
-	w.must(t, "GET", "/v1/buckets/photos", "", &b)
-	w.must(t, "GET", "/v1/status", "", &s)
-	if b.Usage != nil || b.UsageError != "no quorum" ||
-		s.Stored.Usage != nil || s.Stored.Error != "no quorum" {
-		t.Errorf("%+v, %+v", b, s.Stored)
+
+	w.wait(time.Minute) // the usage is cached
+	w.intercept = func(method string) error {
+		if strings.HasSuffix(method, "usage") {
+			return errors.New("no answer")
+		}
+		return nil
 	}
-	usages.err, s = nil, statusapi.Status{}
-	w.buckets.buckets = slices.Repeat(w.buckets.buckets[:1], 1001)
-	if w.must(t, "GET", "/v1/status", "", &s); s.Stored.Usage != nil || s.Stored.Buckets != 1001 {
-		t.Errorf("with many buckets: %+v", s.Stored)
+	b = bucketapi.Bucket{}
+	w.must("GET", "/v1/buckets/photos", "", &b)
+	if s := w.status().Stored; b.Usage != nil || b.UsageError == "" || s.Usage != nil || s.Error == "" {
+		t.Errorf("%+v, %+v", b, s)
 	}
-	w.buckets.err = errors.New("an unreadable row")
-	if w.must(t, "GET", "/v1/status", "", &s); s.Stored.Error != "an unreadable row" {
-		t.Errorf("%+v", s.Stored)
+}
+
+// TestUsageOfManyBuckets checks that the status does not add up more than 1000 buckets.
+func TestUsageOfManyBuckets(t *testing.T) {
+	testtier.SkipSlow(t)
+	w := startNodes(t, options(1, "here@paris")).form()
+	for i := range 1000 {
+		w.must("POST", "/v1/buckets", fmt.Sprintf(`{"name":"bucket-%d"}`, i), nil)
+	}
+	if s := w.status().Stored; s.Usage != nil || s.Buckets != 1001 {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestStatusWithUnreadableBucket(t *testing.T) {
+	w := startNodes(t, options(1, "here@paris")).form()
+	w.corruptRow(replica.Bucket)
+	if s := w.status().Stored; s.Error == "" {
+		t.Errorf("%+v, want the error", s)
+	}
+}
+
+func TestUsageOf(t *testing.T) {
+	objects := object.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Metadata: 500}
+	got := bucketapi.UsageOf(quota.Usage{Usage: objects, Items: merkle.Usage{Count: 6, Bytes: 70, Metadata: 8000}})
+	if *got != (bucketapi.Usage{Objects: 2, Versions: 3, Bytes: 30, Uploads: 1, UploadBytes: 4, Items: 6,
+		ItemBytes: 70, MetadataBytes: 8500, ChargedBytes: 8604}) {
+		t.Errorf("%+v", got)
 	}
 }
 
 func TestQuotas(t *testing.T) {
-	w := newWorld()
+	w := newCluster(t)
 	var b bucketapi.Bucket
 	for _, c := range []struct {
 		in   string
@@ -70,13 +88,13 @@ func TestQuotas(t *testing.T) {
 		{in: `{"quota_bytes":200}`, want: bucketapi.Quota{Bytes: 200, Objects: 5}},
 		{in: `{"quota_objects":0}`, want: bucketapi.Quota{Bytes: 200, Objects: 0}},
 	} {
-		if w.must(t, "PUT", "/v1/buckets/photos/quota", c.in, &b); b.Quota != c.want {
+		if w.must("PUT", "/v1/buckets/photos/quota", c.in, &b); b.Quota != c.want {
 			t.Errorf("%s: %+v, want %+v", c.in, b.Quota, c.want)
 		}
 		b = bucketapi.Bucket{}
 	}
 	var k accessapi.Key
-	if w.must(t, "PUT", "/v1/keys/GKA/quota", `{"quota_bytes":7}`, &k); k.QuotaBytes != 7 {
+	if w.must("PUT", "/v1/keys/GKA/quota", `{"quota_bytes":7}`, &k); k.QuotaBytes != 7 {
 		t.Errorf("%+v", k)
 	}
 }

@@ -148,6 +148,7 @@ func (c *placeCluster) serveAdmin(at int, bearer, method, path string, body any)
 	config := admin.Config{ProcessInfo: func(context.Context) nodeinfo.Process { return nodeinfo.Process{} },
 		Audit: func(e audit.Entry) { c.audit = append(c.audit, e) }}
 	if c.runOn(at, func(ctx context.Context, m *simworld.Machine) error {
+		config.Ready = m.Node.Ready
 		if h := m.Node.Admin(config); bearer == byOperator {
 			r.Header.Del("Authorization")
 			h.WithoutAuth().ServeHTTP(rec, r.WithContext(ctx))

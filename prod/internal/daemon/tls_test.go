@@ -204,7 +204,8 @@ func TestExpiringCertificateCausesAWarning(t *testing.T) {
 	d := start(t, opts)
 	expectWarnings := func(want int) {
 		t.Helper()
-		list, err := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo}).LocalWarnings(t.Context())
+		api := d.node.Admin(admin.Config{ProcessInfo: d.collectProcessInfo, Ready: d.checkReady})
+		list, err := api.LocalWarnings(t.Context())
 		if err != nil || strings.Count(list.String(), cert+" expires on") != want {
 			t.Errorf("warnings %q, %v; want %d about the certificate", list, err, want)
 		}

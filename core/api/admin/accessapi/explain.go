@@ -16,9 +16,6 @@ import (
 // hasPublicReadACL reports whether the current version of an object has the ACL public-read. A missing object
 // counts as private.
 func (h *Handler) hasPublicReadACL(ctx context.Context, b *bucket.Bucket, key string) (bool, error) {
-	if h.Objects == nil {
-		return false, nil
-	}
 	info, err := h.Objects.Head(ctx, b.ID, object.Key(key), "")
 	if errors.Is(err, object.ErrNoSuchKey) || errors.Is(err, object.ErrBadKey) {
 		return false, nil

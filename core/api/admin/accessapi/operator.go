@@ -30,12 +30,6 @@ type OperatorS3Query struct {
 // and the token's name follow.
 const operatorKeyID = "operator"
 
-// OperatorEndpoint serves the S3 requests of operators. *s3.OperatorHandler implements it.
-type OperatorEndpoint interface {
-	// ServeOperator serves an unsigned S3 request on behalf of an operator.
-	ServeOperator(http.ResponseWriter, *http.Request, signer.Operator)
-}
-
 // isOperatorKeyID reports whether an access key ID is reserved for operators.
 func isOperatorKeyID(id string) bool {
 	return id == operatorKeyID || strings.HasPrefix(id, operatorKeyID+":")

@@ -58,7 +58,7 @@ func (h *Handler) CreateBackup(r route.Request, _ route.NoBody) (Backup, error) 
 				Provider: one.Provider, Deleted: one.Deleted, Setting: one.Setting})
 	}
 
-	alerts, err := h.Destinations.AllDestinations()
+	alerts, err := h.Alerts.Destinations()
 	for _, d := range alerts {
 		out.Entries = append(out.Entries, BackupEntry{Alert: d.Name, Row: []byte(d.URL)})
 	}
@@ -73,7 +73,7 @@ func (h *Handler) RestoreBackupEntry(r route.Request, in BackupEntry) (RestoreRe
 			"or an identity provider or a setting")
 	}
 	if in.Alert != "" {
-		_, err := h.Destinations.PutAlertDestination(r, in.Alert, string(in.Row))
+		_, err := h.Monitor.PutAlertDestination(r, in.Alert, string(in.Row))
 		return RestoreResult{}, err
 	}
 

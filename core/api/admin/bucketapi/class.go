@@ -6,7 +6,6 @@ import (
 
 	"granary/core/api/admin/peer"
 	"granary/core/api/admin/route"
-	"granary/core/rt"
 	"granary/core/s3/lifecycle"
 	"granary/core/store/bucket"
 )
@@ -28,15 +27,7 @@ func (h *Handler) SetStorageClass(r route.Request, in SetStorageClassRequest) (B
 // describeStorageClass fills in a bucket's default storage class, and the code that applies to the coded classes.
 func (h *Handler) describeStorageClass(b *bucket.Bucket, out *Bucket) {
 	out.StorageClass = cmp.Or(b.StorageClass, lifecycle.ClassStandard)
-	out.ErasureCoding = h.CodeEnabled != nil && h.CodeEnabled()
-}
-
-// LifecycleRunner applies lifecycle rules on demand. *expiration.Worker implements it.
-type LifecycleRunner interface {
-	// NodeFor returns the node that applies the rules of a bucket.
-	NodeFor(bucket.BucketID) (rt.NodeID, error)
-	// RequestScan makes this node apply the rules of the named bucket now.
-	RequestScan(name string)
+	out.ErasureCoding = h.CodeEnabled()
 }
 
 // RunLifecycle asks the node that is responsible for a bucket to apply its lifecycle rules now.
@@ -44,9 +35,6 @@ func (h *Handler) RunLifecycle(r route.Request, _ route.NoBody) (peer.NodeRef, e
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	if err != nil {
 		return peer.NodeRef{}, err
-	}
-	if h.Lifecycle == nil {
-		return peer.NodeRef{}, errNoLifecycleJob()
 	}
 	node, err := h.Lifecycle.NodeFor(b.ID)
 	if err != nil {
@@ -59,14 +47,3 @@ func (h *Handler) RunLifecycle(r route.Request, _ route.NoBody) (peer.NodeRef, e
 	}
 	return peer.AskNamed[peer.NodeRef](r.Ctx, h.Peers, name, peer.Request{Action: peer.ActionRunLifecycle, Job: b.Name})
 }
-
-// RequestLifecycleScan starts a scan of the named bucket on this node.
-func (h *Handler) RequestLifecycleScan(name string) error {
-	if h.Lifecycle == nil {
-		return errNoLifecycleJob()
-	}
-	h.Lifecycle.RequestScan(name)
-	return nil
-}
-
-func errNoLifecycleJob() error { return route.BadRequest("this node does not apply lifecycle rules") }

@@ -40,7 +40,7 @@ func (h *Handler) PreviewLifecycle(r route.Request, q LifecyclePreviewQuery) (Li
 			"response")
 	}
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || h.Previews == nil {
+	if err != nil {
 		return LifecyclePreview{}, err
 	}
 	part, err := h.Previews.PreviewExpiration(r.Ctx, &b, h.Env.Wall(), from)
@@ -69,7 +69,7 @@ func (h *Handler) PreviewLifecycleRule(r route.Request, in lifecycle.Rule) (out 
 		return out, err
 	}
 	b, err := h.Buckets.ByNameFromQuorum(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || h.Previews == nil {
+	if err != nil {
 		return out, err
 	}
 	rule, expires := b.Lifecycle.AddedExpirations(in)

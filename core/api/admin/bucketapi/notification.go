@@ -63,7 +63,7 @@ func describeDestination(rules ...bucket.NotificationRule) NotificationDestinati
 func (h *Handler) GetNotifications(r route.Request, _ route.NoBody) (Notifications, error) {
 	out := Notifications{Destinations: []NotificationDestination{}}
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || h.Webhooks == nil {
+	if err != nil {
 		return out, err
 	}
 	for _, feed := range b.NotificationFeeds().Split() {

@@ -61,7 +61,7 @@ func ReplicationTargetOf(c *bucket.ReplicationTarget) ReplicationTarget {
 // GetReplication returns a bucket's replication target and backlog.
 func (h *Handler) GetReplication(r route.Request, _ route.NoBody) (ReplicationTarget, error) {
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
-	if err != nil || b.Replication == nil || h.Replicator == nil {
+	if err != nil || b.Replication == nil {
 		return ReplicationTarget{}, err
 	}
 	s, err := h.Replicator.Status(r.Ctx, b.ID)
@@ -109,9 +109,6 @@ func (h *Handler) DisableReplication(r route.Request, _ route.NoBody) (route.Emp
 }
 
 func (h *Handler) updateReplication(r route.Request, to *bucket.ReplicationTarget) error {
-	if h.Replicator == nil {
-		return route.ErrMissingComponent("does not replicate buckets")
-	}
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	if err != nil {
 		return err

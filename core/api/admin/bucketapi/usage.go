@@ -23,9 +23,6 @@ func UsageOf(u quota.Usage) *Usage {
 // DescribeBucketWithUsage returns the description of a bucket, including its usage.
 func (h *Handler) DescribeBucketWithUsage(ctx context.Context, b bucket.Bucket) Bucket {
 	out := h.bucketOf(b)
-	if h.Usage == nil {
-		return out
-	}
 	ctx, cancel := h.Env.WithTimeout(ctx, UsageTimeout)
 	defer cancel()
 	u, err := h.Usage.Usage(ctx, b.ID)

@@ -127,11 +127,8 @@ func (h *Handler) JoinCluster(r route.Request, in JoinRequest) (statusapi.Status
 	return s, err
 }
 
-// checkOwnPort has a member dial this node back. It returns nil if the node has no such check.
+// checkOwnPort has a member dial this node back.
 func (h *Handler) checkOwnPort(r route.Request, by rt.NodeID) *statusapi.PortCheck {
-	if h.CheckPort == nil {
-		return nil
-	}
 	check, err := h.CheckPort(r.Ctx, by)
 	out := &statusapi.PortCheck{By: members.Namer(h.Cluster.Status())(by), Address: check.Addr, Result: "open"}
 	switch {

@@ -26,13 +26,8 @@ type MergeResult struct {
 	WaitingFor []string `json:"waiting_for,omitempty"`
 }
 
-func errNoMerger() error { return route.ErrMissingComponent("cannot merge replicas") }
-
 // MergeReplicas serves POST /v1/merge.
 func (h *Handler) MergeReplicas(r route.Request, in MergeRequest) (out MergeResult, err error) {
-	if h.Merger == nil {
-		return out, errNoMerger()
-	}
 	if !in.Yes {
 		e := route.BadRequest("%s that no node has any more would be lost permanently: confirmation is required",
 			statusapi.MergeLosses)
@@ -62,9 +57,6 @@ func (h *Handler) MergeReplicas(r route.Request, in MergeRequest) (out MergeResu
 
 // ConfirmMerge serves POST /v1/merge/confirm.
 func (h *Handler) ConfirmMerge(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	if h.Merger == nil {
-		return route.EmptyResponse{}, errNoMerger()
-	}
 	return route.EmptyResponse{}, h.Delays.RunProtected(r, lockapi.Operation{Text: "resume expiration after a merge"},
 		func() error { return h.Merger.Confirm(r.Ctx) })
 }

@@ -21,13 +21,13 @@ type StopCheckQuery struct {
 // defaults to the local node. If the check passes, a POST also reserves stop permits, which keep conflicting
 // nodes from stopping.
 func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (statusapi.StopCheck, error) {
-	c := h.Status.StatusWithMissingBlocks(r.Ctx)
+	c := h.Health.Status(r.Ctx)
 	nodes, err := h.nodesToStop(c, q.Node, q.Zone)
 	if err != nil {
 		return statusapi.StopCheck{}, err
 	}
 	out := h.Status.EvaluateStop(r, c, nodes)
-	if !out.OKToStop || c.Layout == nil || h.Permits == nil {
+	if !out.OKToStop || c.Layout == nil {
 		return out, nil
 	}
 	d, err := h.Permits.RequestStop(r.Ctx, nodes, r.HTTP.Method == http.MethodPost)
@@ -36,13 +36,10 @@ func (h *Handler) CheckStop(r route.Request, q StopCheckQuery) (statusapi.StopCh
 
 // RestartNode restarts a node if both the local node and the target node consider it safe to stop.
 func (h *Handler) RestartNode(r route.Request, _ route.NoBody) (statusapi.StopCheck, error) {
-	c := h.Status.StatusWithMissingBlocks(r.Ctx)
+	c := h.Health.Status(r.Ctx)
 	nodes, err := h.nodesToStop(c, r.HTTP.PathValue("node"), "")
 	if err != nil {
 		return statusapi.StopCheck{}, err
-	}
-	if h.Permits == nil {
-		return statusapi.StopCheck{}, route.ErrMissingComponent("cannot restart nodes")
 	}
 	out := h.Status.EvaluateStop(r, c, nodes)
 	if !out.OKToStop {
@@ -57,9 +54,6 @@ func (h *Handler) CheckRestart(r route.Request, _ route.NoBody) (route.EmptyResp
 	nodes, err := h.nodesToStop(h.Cluster.Status(), r.HTTP.PathValue("node"), "")
 	if err != nil {
 		return route.EmptyResponse{}, err
-	}
-	if h.Permits == nil {
-		return route.EmptyResponse{}, route.ErrMissingComponent("cannot restart nodes")
 	}
 	return route.EmptyResponse{}, h.Permits.CheckStart(r.Ctx, nodes[0])
 }

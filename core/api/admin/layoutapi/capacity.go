@@ -15,9 +15,7 @@ import (
 // plannerInputWithDiskSizes is plannerInput plus the sizes of the disks of the nodes that respond.
 func (h *Handler) plannerInputWithDiskSizes(r route.Request, c membership.Status) plan.ReportInput {
 	in := plannerInput(h.Env.Self(), c)
-	if h.Health != nil {
-		in.DiskBytes, _ = h.Health.DiskSizes(r.Ctx) // fails only if the request has ended
-	}
+	in.DiskBytes, _ = h.Health.DiskSizes(r.Ctx) // fails only if the request has ended
 	return in
 }
 

@@ -82,9 +82,6 @@ func plannerInput(self rt.NodeID, c membership.Status) plan.ReportInput {
 // rejects a layout that is too small to hold the data, and the sizes of the nodes' disks.
 func (h *Handler) plannerInputWithDataSize(r route.Request, c membership.Status) plan.ReportInput {
 	in := h.plannerInputWithDiskSizes(r, c)
-	if h.Health == nil {
-		return in
-	}
 	if s, err := h.Health.Survey(r.Ctx); err == nil && c.Layout != nil && s.EstimatePartitionBytes() > 0 {
 		in.PartitionBytes = slices.Repeat([]uint64{uint64(s.EstimatePartitionBytes())}, c.Layout.Params.Partitions)
 	}

@@ -28,8 +28,6 @@ type SetAlertDestinationRequest struct {
 	URL string `json:"url"`
 }
 
-func errNoAlerts() error { return route.ErrMissingComponent("does not send alerts") }
-
 func (h *Handler) describeAlertDestination(d alert.Destination) AlertDestination {
 	s := h.Alerts.Status(d)
 	out := AlertDestination{Name: d.Name, Pending: s.Pending, PendingSeconds: int64(s.Age / time.Second)}
@@ -44,9 +42,6 @@ func (h *Handler) describeAlertDestination(d alert.Destination) AlertDestination
 
 // ListAlertDestinations serves GET /v1/alerts.
 func (h *Handler) ListAlertDestinations(route.Request, route.NoBody) ([]AlertDestination, error) {
-	if h.Alerts == nil {
-		return nil, errNoAlerts()
-	}
 	all, err := h.Alerts.Destinations()
 	out := []AlertDestination{}
 	for _, d := range all {
@@ -67,9 +62,6 @@ func (h *Handler) SetAlertDestination(r route.Request, in SetAlertDestinationReq
 // PutAlertDestination adds a destination, or changes its URL. A change silences the former recipient, so it is
 // protected like a removal.
 func (h *Handler) PutAlertDestination(r route.Request, name, url string) (d alert.Destination, err error) {
-	if h.Alerts == nil {
-		return d, errNoAlerts()
-	}
 	set := func() (err error) {
 		d, err = h.Alerts.SetDestination(r.Ctx, name, url)
 		return err
@@ -87,9 +79,6 @@ func (h *Handler) PutAlertDestination(r route.Request, name, url string) (d aler
 
 // RemoveAlertDestination is a protected operation, because a waiting period helps only if somebody hears of it.
 func (h *Handler) RemoveAlertDestination(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	if h.Alerts == nil {
-		return route.EmptyResponse{}, errNoAlerts()
-	}
 	d, err := h.Alerts.ReadDestination(r.Ctx, r.HTTP.PathValue("name"))
 	if err != nil {
 		return route.EmptyResponse{}, err
@@ -100,16 +89,5 @@ func (h *Handler) RemoveAlertDestination(r route.Request, _ route.NoBody) (route
 
 // TestAlertDestination serves POST /v1/alerts/{name}/test.
 func (h *Handler) TestAlertDestination(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	if h.Alerts == nil {
-		return route.EmptyResponse{}, errNoAlerts()
-	}
 	return route.EmptyResponse{}, h.Alerts.SendTest(r.Ctx, r.HTTP.PathValue("name"))
-}
-
-// AllDestinations returns the alert destinations with their secret URLs, for a backup.
-func (h *Handler) AllDestinations() ([]alert.Destination, error) {
-	if h.Alerts == nil {
-		return nil, nil
-	}
-	return h.Alerts.Destinations()
 }

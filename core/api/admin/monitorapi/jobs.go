@@ -47,10 +47,8 @@ func (h *Handler) ListJobs(route.Request, route.NoBody) ([]Job, error) { return 
 // LocalJobs lists the background jobs of this node.
 func (h *Handler) LocalJobs() []Job {
 	list := []Job{}
-	if h.Jobs != nil {
-		for _, s := range h.Jobs.States() {
-			list = append(list, jobOf(s))
-		}
+	for _, s := range h.Jobs.States() {
+		list = append(list, jobOf(s))
 	}
 	return list
 }
@@ -83,11 +81,9 @@ func (h *Handler) ThrottleJob(r route.Request, in ThrottleJobRequest) (Job, erro
 
 // UpdateJob calls f with the named job of this node, and returns the new state of the job.
 func (h *Handler) UpdateJob(name string, f func(*job.Job)) (Job, error) {
-	if h.Jobs != nil {
-		if j := h.Jobs.Find(name); j != nil {
-			f(j)
-			return jobOf(j.State()), nil
-		}
+	if j := h.Jobs.Find(name); j != nil {
+		f(j)
+		return jobOf(j.State()), nil
 	}
 	return Job{}, &route.Error{Status: http.StatusNotFound, Code: "no_such_job",
 		Message: fmt.Sprintf("no job named %q on this node", name), Hint: "see granary job list"}

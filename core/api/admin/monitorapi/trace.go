@@ -33,9 +33,6 @@ type TraceQuery struct {
 
 // TraceRequests serves GET /v1/trace.
 func (h *Handler) TraceRequests(r route.Request, q TraceQuery) (batch tracing.TraceBatch, err error) {
-	if h.Tracer == nil {
-		return batch, route.ErrMissingComponent("does not trace requests")
-	}
 	filter, err := h.parseTraceFilter(q)
 	if err != nil {
 		return batch, err

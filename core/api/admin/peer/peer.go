@@ -104,8 +104,7 @@ func NewEndpoint(endpoint *rpc.Endpoint) *Endpoint {
 
 // Client sends requests to the members of the cluster, including this node.
 type Client struct {
-	Env rt.Env
-	// Endpoint reaches the other members. If nil, they are reported as offline.
+	Env      rt.Env
 	Endpoint *Endpoint
 	// Members describes the cluster as this node sees it.
 	Members func() membership.Status
@@ -114,11 +113,7 @@ type Client struct {
 }
 
 // Listen makes c serve the requests of other nodes, in place of any earlier Client of the same Endpoint.
-func (c *Client) Listen() {
-	if c.Endpoint != nil {
-		c.Endpoint.local.Store(c)
-	}
-}
+func (c *Client) Listen() { c.Endpoint.local.Store(c) }
 
 // serve performs a request on this node. A failure of the request is part of the response, so that the calling node
 // can pass it on to the operator unchanged.
@@ -139,7 +134,7 @@ func Ask[T any](ctx context.Context, c *Client, n membership.NodeStatus, req Req
 	switch {
 	case n.ID == c.Env.Self():
 		resp, err = c.serve(ctx, &req)
-	case !n.Connected || c.Endpoint == nil:
+	case !n.Connected:
 		err = errors.New("offline")
 	default:
 		resp, err = methodPeer.Call(ctx, c.Endpoint.rpc, n.ID, &req)

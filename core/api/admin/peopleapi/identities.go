@@ -1,7 +1,6 @@
 package peopleapi
 
 import (
-	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -9,40 +8,8 @@ import (
 
 	"granary/core/api/admin/route"
 	"granary/core/s3/policy"
-	"granary/core/store/bucket"
 	"granary/core/store/identity"
 )
-
-// Directory provides the operations on users, groups and roles. *identity.Store implements it.
-type Directory interface {
-	// Identities lists the rows of one kind, ordered by ID.
-	Identities(identity.Kind) ([]identity.Key, error)
-	// Children lists the access keys and share links of a user.
-	Children(parent identity.KeyID) ([]identity.Key, error)
-	// CreateIdentity creates a user, group or role.
-	CreateIdentity(context.Context, identity.Key) (identity.Key, error)
-	// UpdateIdentity changes the policy, groups, trust rules, scope, status or permissions of a row.
-	UpdateIdentity(ctx context.Context, id identity.KeyID, change func(*identity.Key) error) (identity.Key, error)
-	// EndSessions ends the sessions of a role, or of a user and its access keys. A share link gets a new URL.
-	EndSessions(context.Context, identity.KeyID) error
-	// Tokens lists the admin tokens.
-	Tokens() ([]identity.AdminToken, error)
-	// Providers lists the identity providers.
-	Providers() ([]identity.Provider, error)
-}
-
-// PlaceStore provides the places and quotas of users and groups. *bucket.Store implements it.
-type PlaceStore interface {
-	// CreatePlace creates the place of a user or group, or changes its quota.
-	CreatePlace(ctx context.Context, name string, owner identity.KeyID, quotaBytes int64) (bucket.Bucket, error)
-	// Places lists the places of a user or group.
-	Places(owner identity.KeyID) ([]bucket.Bucket, error)
-	// KeyQuota returns the quota of a user, and the buckets that count toward it.
-	KeyQuota(identity.KeyID) (bucket.Quota, []bucket.BucketID, error)
-	// DefaultQuota returns the quota of new users and places in bytes, and SetDefaultQuota replaces it.
-	DefaultQuota() (int64, error)
-	SetDefaultQuota(ctx context.Context, bytes int64) error
-}
 
 // Identity is a user, group or role. Some operations also describe access keys and share links in this form.
 type Identity struct {
@@ -153,14 +120,6 @@ func identityOf(k identity.Key, providers []identity.Provider) Identity {
 	return out
 }
 
-// knownProviders returns the identity providers, and fails on a node without a Directory.
-func (h *Handler) knownProviders() ([]identity.Provider, error) {
-	if h.Directory == nil {
-		return nil, route.ErrMissingComponent("has no users")
-	}
-	return h.Directory.Providers()
-}
-
 // ListIdentities serves GET /v1/identities.
 func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity, error) {
 	kinds, ok := map[string][]identity.Kind{"": {identity.KindGroup, identity.KindRole, identity.KindUser},
@@ -169,11 +128,11 @@ func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity,
 	if !ok {
 		return nil, route.BadRequest("invalid kind %.40q: want user, group, role or link", in.Kind)
 	}
-	providers, err := h.knownProviders()
+	providers, err := h.Accounts.Providers()
 	list := []Identity{}
 	for i := 0; i < len(kinds) && err == nil; i++ {
 		var all []identity.Key
-		all, err = h.Directory.Identities(kinds[i])
+		all, err = h.Accounts.Identities(kinds[i])
 		for _, k := range all {
 			list = append(list, identityOf(k, providers))
 		}
@@ -183,14 +142,14 @@ func (h *Handler) ListIdentities(_ route.Request, in IdentityQuery) ([]Identity,
 
 // findIdentity returns the row of any kind that the request path names, and the providers.
 func (h *Handler) findIdentity(r route.Request) (k identity.Key, providers []identity.Provider, err error) {
-	if providers, err = h.knownProviders(); err != nil {
+	if providers, err = h.Accounts.Providers(); err != nil {
 		return k, nil, err
 	}
 	id, err := h.Access.ResolveKeyID(r.HTTP.PathValue("id"))
 	if err != nil {
 		return k, nil, err
 	}
-	k, err = h.Keys.Key(r.Ctx, id)
+	k, err = h.Accounts.Key(r.Ctx, id)
 	if k.ID != "" { // an expired key is returned with an error
 		err = nil
 	}
@@ -204,7 +163,7 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 		return Identity{}, err
 	}
 	out := identityOf(k, providers)
-	places, err := h.Places.Places(k.ID)
+	places, err := h.Buckets.Places(k.ID)
 	if err != nil {
 		return out, err
 	}
@@ -219,12 +178,12 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 	out.Names = map[string]string{}
 	for _, rule := range k.Trust {
 		if rule.Key != "" {
-			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Keys.KeyName(rule.Key)})
+			out.addDisplayName(identity.Key{ID: rule.Key, Name: h.Accounts.KeyName(rule.Key)})
 		}
 	}
 
 	if k.Kind() != identity.KindGroup {
-		children, err := h.Directory.Children(k.ID)
+		children, err := h.Accounts.Children(k.ID)
 		for _, child := range children {
 			out.Keys = append(out.Keys, string(child.ID))
 			out.addDisplayName(child)
@@ -234,7 +193,7 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 
 	// Memberships are stored with the members, so all of them must be examined.
 	for _, kind := range [...]identity.Kind{identity.KindUser, identity.KindRole, identity.KindAccessKey} {
-		all, err := h.Directory.Identities(kind)
+		all, err := h.Accounts.Identities(kind)
 		if err != nil {
 			return out, err
 		}
@@ -250,17 +209,17 @@ func (h *Handler) GetIdentity(r route.Request, _ route.NoBody) (Identity, error)
 
 // CreateIdentity serves POST /v1/identities.
 func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Identity, error) {
-	providers, err := h.knownProviders()
+	providers, err := h.Accounts.Providers()
 	k := identity.Key{ID: identity.KeyID(in.ID)}
 	if err == nil && k.Kind() == identity.KindUser {
-		k.QuotaBytes, err = h.Places.DefaultQuota()
+		k.QuotaBytes, err = h.Buckets.DefaultQuota()
 	}
 	assignIfSet(&k.QuotaBytes, in.QuotaBytes)
 	if err == nil {
 		err = h.applyIdentityChange(r, &k, in.IdentityChange, providers)
 	}
 	if err == nil {
-		k, err = h.Directory.CreateIdentity(r.Ctx, k)
+		k, err = h.Accounts.CreateIdentity(r.Ctx, k)
 	}
 	return identityOf(k, providers), err
 }
@@ -269,7 +228,7 @@ func (h *Handler) CreateIdentity(r route.Request, in CreateIdentityRequest) (Ide
 func (h *Handler) UpdateIdentity(r route.Request, in IdentityChange) (Identity, error) {
 	k, providers, err := h.findIdentity(r)
 	if err == nil {
-		k, err = h.Directory.UpdateIdentity(r.Ctx, k.ID,
+		k, err = h.Accounts.UpdateIdentity(r.Ctx, k.ID,
 			func(k *identity.Key) error { return h.applyIdentityChange(r, k, in, providers) })
 	}
 	return identityOf(k, providers), err
@@ -284,7 +243,7 @@ func (h *Handler) DeleteIdentity(r route.Request, _ route.NoBody) (route.EmptyRe
 	if err := h.checkScopeHolder(r, id); err != nil {
 		return route.EmptyResponse{}, err
 	}
-	return route.EmptyResponse{}, h.Keys.DeleteKey(r.Ctx, id)
+	return route.EmptyResponse{}, h.Accounts.DeleteKey(r.Ctx, id)
 }
 
 // SignOutIdentity serves POST /v1/identities/{id}/sign-out.
@@ -297,7 +256,7 @@ func (h *Handler) SignOutIdentity(r route.Request, _ route.NoBody) (route.EmptyR
 		err = h.checkScopeHolder(r, k.ID)
 	}
 	if err == nil && (k.Expires.IsZero() || h.Env.Wall().Before(k.Expires)) {
-		err = h.Directory.EndSessions(r.Ctx, k.ID)
+		err = h.Accounts.EndSessions(r.Ctx, k.ID)
 	}
 	return route.EmptyResponse{}, err
 }
@@ -318,7 +277,7 @@ func (h *Handler) checkScopeHolder(r route.Request, id identity.KeyID) error {
 	if route.HasScope(r.HTTP, route.ScopeAdmin) {
 		return nil
 	}
-	k, err := h.Keys.Key(r.Ctx, id)
+	k, err := h.Accounts.Key(r.Ctx, id)
 	if err != nil {
 		return err
 	}
@@ -328,7 +287,7 @@ func (h *Handler) checkScopeHolder(r route.Request, id identity.KeyID) error {
 // checkScopedGroups requires the scope admin if any of the IDs names a group that has a scope.
 func (h *Handler) checkScopedGroups(r route.Request, ids []identity.KeyID) error {
 	for i := 0; i < len(ids) && !route.HasScope(r.HTTP, route.ScopeAdmin); i++ {
-		k, err := h.Keys.Key(r.Ctx, ids[i])
+		k, err := h.Accounts.Key(r.Ctx, ids[i])
 		if err != nil {
 			return err
 		}

@@ -58,8 +58,6 @@ func (h *Handler) invitationOrigin() string { return cmp.Or(h.Console.Members, h
 
 func (h *Handler) checkInviteRequest(r route.Request, in InviteUserRequest) error {
 	switch {
-	case h.Accounts == nil:
-		return route.ErrMissingComponent("has no users")
 	case in.ValidSeconds < 0 || in.ValidSeconds > invitationSecondsMax:
 		return route.BadRequest("an invitation cannot be valid for %d seconds: want at most 30 days", in.ValidSeconds)
 	case h.invitationOrigin() == "":
@@ -109,7 +107,7 @@ func (h *Handler) countIssued(user identity.KeyID) (int, error) {
 
 // tokensOf returns the sorted names of the admin tokens that a user has created, directly or through other tokens.
 func (h *Handler) tokensOf(user identity.KeyID) (names []string, err error) {
-	tokens, err := h.Directory.Tokens()
+	tokens, err := h.Accounts.Tokens()
 	for _, t := range tokens {
 		if t.Owner.User == user {
 			names = append(names, t.Name)

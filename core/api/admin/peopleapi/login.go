@@ -94,9 +94,6 @@ func findLoginProvider(all []identity.Provider) (p identity.Provider, ok bool) {
 
 // GetLoginOptions reads only this node's copy, so that the sign-in page also loads without a quorum.
 func (h *Handler) GetLoginOptions(r route.Request, _ route.NoBody) (LoginOptions, error) {
-	if h.Accounts == nil {
-		return LoginOptions{}, nil
-	}
 	out := LoginOptions{HTTPPasswords: h.AllowHTTPPasswords, PasskeyURL: h.passkeyURL(r),
 		MembersOnly: route.IsMembersListener(r.Ctx)}
 	all, err := h.Accounts.Providers()

@@ -66,7 +66,7 @@ func passkeyChallengeOf(p passkey.RelyingParty, challenge []byte) PasskeyChallen
 // relyingParty returns the console's identity in WebAuthn. It comes from the configuration, never from the request.
 func (h *Handler) relyingParty(r route.Request) (passkey.RelyingParty, error) {
 	p, ok := passkey.NewRelyingParty(h.listenerURL(r))
-	if !ok || h.Accounts == nil {
+	if !ok {
 		return p, &route.Error{Status: http.StatusConflict, Code: "passkeys_not_configured",
 			Message: "passkeys require a console with HTTPS and a host name",
 			Hint:    "set admin.console_url or admin.members_url to a URL such as https://files.example.org"}

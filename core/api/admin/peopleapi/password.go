@@ -49,10 +49,7 @@ func (h *Handler) isSecure(r *http.Request) bool {
 // admitPassword checks that a request may carry a password or an invitation. The returned context names the
 // client's address, for the limits on attempts.
 func (h *Handler) admitPassword(r route.Request) (context.Context, error) {
-	switch {
-	case h.Accounts == nil:
-		return nil, route.ErrMissingComponent("has no users")
-	case !h.isSecure(r.HTTP):
+	if !h.isSecure(r.HTTP) {
 		return nil, &route.Error{Status: http.StatusForbidden, Code: "https_required",
 			Message: "passwords are accepted only over HTTPS",
 			Hint:    "the operator must configure a certificate, or list the HTTPS proxy in s3.trusted_proxies"}
@@ -83,7 +80,7 @@ func (h *Handler) LoginWithPassword(r route.Request, in PasswordLoginRequest) (L
 // auditedUser returns the user whom a sign-in names. An unknown name is omitted, because it may be a password that
 // was typed into the wrong field.
 func (h *Handler) auditedUser(in PasswordLoginRequest) string {
-	if h.Accounts == nil || identity.CheckIdentityName(in.userName()) != nil {
+	if identity.CheckIdentityName(in.userName()) != nil {
 		return ""
 	}
 	user, _ := h.Accounts.LocalKey(identity.UserID(in.userName()))

@@ -49,39 +49,27 @@ func placeOf(b bucket.Bucket) Place {
 
 // CreatePlace serves POST /v1/places.
 func (h *Handler) CreatePlace(r route.Request, in Place) (Place, error) {
-	if h.Directory == nil {
-		return Place{}, route.ErrMissingComponent("has no users")
-	}
 	if in.TrashDays != 0 {
 		return Place{}, route.BadRequest("trash_days cannot be chosen")
 	}
 	owner := identity.KeyID(in.Owner)
-	b, err := h.Places.CreatePlace(r.Ctx, in.Bucket, owner, in.QuotaBytes)
+	b, err := h.Buckets.CreatePlace(r.Ctx, in.Bucket, owner, in.QuotaBytes)
 	return placeOf(b), err
 }
 
 // GetDefaultQuota serves GET /v1/default-quota.
 func (h *Handler) GetDefaultQuota(route.Request, route.NoBody) (DefaultQuota, error) {
-	if h.Directory == nil {
-		return DefaultQuota{}, route.ErrMissingComponent("has no users")
-	}
-	bytes, err := h.Places.DefaultQuota()
+	bytes, err := h.Buckets.DefaultQuota()
 	return DefaultQuota{bytes}, err
 }
 
 // SetDefaultQuota serves PUT /v1/default-quota.
 func (h *Handler) SetDefaultQuota(r route.Request, in DefaultQuota) (DefaultQuota, error) {
-	if h.Directory == nil {
-		return DefaultQuota{}, route.ErrMissingComponent("has no users")
-	}
-	return in, h.Places.SetDefaultQuota(r.Ctx, in.QuotaBytes)
+	return in, h.Buckets.SetDefaultQuota(r.Ctx, in.QuotaBytes)
 }
 
 // ListMyUsage serves GET /v1/my/usage.
 func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBody) (out []MyUsage, err error) {
-	if h.Directory == nil || h.Usage == nil {
-		return nil, route.ErrMissingComponent("does not report usage")
-	}
 	owners := []identity.KeyID{c.Principal.ID}
 	for _, g := range c.Groups {
 		owners = append(owners, g.ID)
@@ -89,7 +77,7 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 
 	var counted [][]bucket.BucketID // the buckets of each entry of out
 	for _, owner := range owners {
-		places, err := h.Places.Places(owner)
+		places, err := h.Buckets.Places(owner)
 		if err != nil {
 			return nil, err
 		}
@@ -100,7 +88,7 @@ func (h *Handler) ListMyUsage(r route.Request, c *identity.Caller, _ route.NoBod
 		}
 	}
 
-	limit, owned, err := h.Places.KeyQuota(c.Principal.ID)
+	limit, owned, err := h.Buckets.KeyQuota(c.Principal.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -58,17 +58,10 @@ func (h *Handler) providerOf(p identity.Provider) Provider {
 
 // currentProviders returns the providers, including all changes that are older than a lease.
 func (h *Handler) currentProviders(ctx context.Context) ([]identity.Provider, error) {
-	if h.Accounts == nil {
-		return nil, errNoAccounts()
-	}
 	if err := h.Buckets.AwaitLease(ctx); err != nil {
 		return nil, err
 	}
 	return h.Accounts.Providers()
-}
-
-func errNoAccounts() *route.Error {
-	return route.ErrMissingComponent("has no users, providers or share links")
 }
 
 // ListProviders serves GET /v1/providers.
@@ -82,9 +75,6 @@ func (h *Handler) ListProviders(r route.Request, _ route.NoBody) (out []Provider
 
 // SetProvider serves PUT /v1/providers/{name}.
 func (h *Handler) SetProvider(r route.Request, in SetProviderRequest) (Provider, error) {
-	if h.Accounts == nil {
-		return Provider{}, errNoAccounts()
-	}
 	p := identity.Provider{Name: r.HTTP.PathValue("name"), Issuer: in.Issuer, Audience: in.Audience,
 		ClientID: in.ClientID, ClientSecret: in.ClientSecret, Scopes: in.Scopes, UsernameClaim: in.UsernameClaim,
 		JWKS: in.JWKS}

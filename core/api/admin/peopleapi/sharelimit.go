@@ -20,18 +20,12 @@ type ShareLimits struct {
 
 // GetShareLimits serves GET /v1/share-limits.
 func (h *Handler) GetShareLimits(route.Request, route.NoBody) (ShareLimits, error) {
-	if h.Accounts == nil {
-		return ShareLimits{}, errNoAccounts()
-	}
 	seconds, err := h.Buckets.MaxLinkSeconds()
 	return ShareLimits{seconds}, err
 }
 
 // SetShareLimits serves PUT /v1/share-limits.
 func (h *Handler) SetShareLimits(r route.Request, in ShareLimits) (ShareLimits, error) {
-	if h.Accounts == nil {
-		return in, errNoAccounts()
-	}
 	if _, err := h.Access.ExpiryAfter(in.MaxLifetimeSeconds); err != nil {
 		return in, err
 	}

@@ -124,7 +124,7 @@ func (h *Handler) checkShareable(r route.Request, owner *identity.Caller, b *buc
 // checkTargetExists refuses a link to a missing file, or to a folder without objects.
 func (h *Handler) checkTargetExists(r route.Request, owner *identity.Caller, b *bucket.Bucket, s ShareSettings) error {
 	prefix := s.Prefix
-	if prefix == "" || h.Objects == nil || b.Source != nil { // an import may not have reached the folder yet
+	if prefix == "" || b.Source != nil { // an import may not have reached the folder yet
 		return nil
 	}
 	if h.checkShareable(r, owner, b, ShareSettings{Bucket: b.Name, Prefix: prefix}) != nil {
@@ -198,9 +198,6 @@ func (h *Handler) putShareLink(r route.Request, owner *identity.Caller, in Creat
 
 // CreateShareLink serves POST /v1/share-links.
 func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (ShareLink, error) {
-	if h.Accounts == nil {
-		return ShareLink{}, errNoAccounts()
-	}
 	id, err := h.Access.ResolveKeyID(in.Owner)
 	if err == nil && id == "" {
 		var b bucket.Bucket
@@ -225,24 +222,18 @@ func (h *Handler) CreateShareLink(r route.Request, in CreateShareLinkRequest) (S
 
 // ListShareLinks serves GET /v1/share-links.
 func (h *Handler) ListShareLinks(route.Request, route.NoBody) (out []ShareLink, err error) {
-	if h.Accounts == nil {
-		return nil, errNoAccounts()
-	}
 	all, err := h.Accounts.Identities(identity.KindShareLink)
 	if err == nil {
 		out, err = h.describeLinks(all)
 	}
 	for i := range out {
-		out[i].OwnerName = h.Keys.KeyName(all[i].Parent)
+		out[i].OwnerName = h.Accounts.KeyName(all[i].Parent)
 	}
 	return out, err
 }
 
 // DeleteShareLink serves DELETE /v1/share-links/{id}.
 func (h *Handler) DeleteShareLink(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	if h.Accounts == nil {
-		return route.EmptyResponse{}, errNoAccounts()
-	}
 	id := identity.KeyID(r.HTTP.PathValue("id"))
 	k, err := h.Accounts.Key(r.Ctx, id)
 	switch {

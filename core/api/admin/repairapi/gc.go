@@ -1,10 +1,6 @@
 package repairapi
 
-import (
-	"net/http"
-
-	"granary/core/api/admin/route"
-)
+import "granary/core/api/admin/route"
 
 // ExpediteGCRequest is a request to reclaim the space of overwritten and deleted data within minutes. Yes
 // confirms that long-running requests may fail in the meantime.
@@ -14,14 +10,10 @@ type ExpediteGCRequest struct {
 
 // ExpediteGC serves POST /v1/gc.
 func (h *Handler) ExpediteGC(r route.Request, in ExpediteGCRequest) (route.EmptyResponse, error) {
-	if h.Rows == nil {
-		return route.EmptyResponse{}, &route.Error{Status: http.StatusNotFound, Code: "no_metadata",
-			Message: "this node stores no metadata"}
-	}
 	if !in.Yes {
 		return route.EmptyResponse{},
 			route.BadRequest("for 15 minutes, uploads and downloads that take longer than a minute would " +
 				"fail: confirmation is required")
 	}
-	return route.EmptyResponse{}, h.Rows.ExpediteClusterGC(r.Ctx)
+	return route.EmptyResponse{}, h.Tables.ExpediteClusterGC(r.Ctx)
 }

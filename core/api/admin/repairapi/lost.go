@@ -122,7 +122,7 @@ func (h *Handler) LocalLostBlocks(start []string) (out LostBlocks, err error) {
 	if err == nil && len(after) != 1 {
 		err = route.BadRequest("%d hashes to start after, want one", len(after))
 	}
-	if err != nil || h.Blocks == nil {
+	if err != nil {
 		return out, err
 	}
 
@@ -207,9 +207,6 @@ func (h *Handler) MarkLostLocally(ctx context.Context, blocks []string) (out Mar
 	list, err := parseHashes(blocks)
 	if err != nil {
 		return out, err
-	}
-	if h.Blocks == nil {
-		return out, route.ErrMissingComponent("stores no blocks")
 	}
 
 	causes, err := h.Blocks.MarkLost(ctx, list)

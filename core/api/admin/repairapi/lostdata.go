@@ -22,9 +22,6 @@ type DiscardLostRequest struct {
 
 // ListLostData serves GET /v1/lost.
 func (h *Handler) ListLostData(r route.Request, q LostDataQuery) (loss.Page, error) {
-	if h.Losses == nil {
-		return loss.Page{}, route.ErrMissingComponent("stores no metadata")
-	}
 	page, err := h.Losses.List(r.Ctx, q.Cursor)
 	return page, explainBadCursor(err)
 }
@@ -33,8 +30,6 @@ func (h *Handler) ListLostData(r route.Request, q LostDataQuery) (loss.Page, err
 // that enables object lock for its bucket.
 func (h *Handler) DiscardLostRows(r route.Request, in DiscardLostRequest) (result loss.DiscardResult, err error) {
 	switch {
-	case h.Losses == nil:
-		return result, route.ErrMissingComponent("stores no metadata")
 	case route.TokenOf(r.HTTP).Name != "":
 		return result, &route.Error{Status: http.StatusConflict, Code: "not_local",
 			Message: "lost rows can be discarded only on the node's own machine",

@@ -1,7 +1,6 @@
 package repairapi
 
 import (
-	"net/http"
 	"time"
 
 	"granary/core/api/admin/route"
@@ -43,22 +42,14 @@ type ScrubDisk struct {
 
 // GetScrubStatus serves GET /v1/scrub.
 func (h *Handler) GetScrubStatus(route.Request, route.NoBody) (ScrubStatus, error) {
-	if h.Blocks == nil {
-		return ScrubStatus{}, &route.Error{Status: http.StatusNotFound, Code: "no_blocks",
-			Message: "this node stores no blocks"}
-	}
 	now, last := h.Blocks.ScrubStatus()
 	return ScrubStatus{Current: scrubPassOf(now), Last: scrubPassOf(last)}, nil
 }
 
 // StartScrub serves POST /v1/scrub.
 func (h *Handler) StartScrub(r route.Request, _ route.NoBody) (ScrubStatus, error) {
-	if h.Blocks != nil {
-		h.Blocks.StartScrub()
-	}
-	if h.Rows != nil {
-		h.Rows.StartScrub()
-	}
+	h.Blocks.StartScrub()
+	h.Tables.Repairer.StartScrub()
 	return h.GetScrubStatus(r, nil)
 }
 

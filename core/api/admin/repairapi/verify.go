@@ -17,16 +17,10 @@ func (VerifyRequest) BodyIsOptional() {}
 
 // StartVerification serves POST /v1/verify.
 func (h *Handler) StartVerification(r route.Request, in VerifyRequest) (*verify.Report, error) {
-	if h.Verifier == nil {
-		return nil, route.ErrMissingComponent("does not run verifications")
-	}
 	return h.Verifier.BeginVerification(r.Ctx, in.Bucket, in.Full)
 }
 
 // CancelVerification serves DELETE /v1/verify.
 func (h *Handler) CancelVerification(r route.Request, _ route.NoBody) (route.EmptyResponse, error) {
-	if h.Verifier == nil {
-		return route.EmptyResponse{}, route.ErrMissingComponent("does not run verifications")
-	}
 	return route.EmptyResponse{}, h.Verifier.Cancel(r.Ctx)
 }

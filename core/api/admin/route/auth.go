@@ -17,26 +17,13 @@ import (
 // Authenticator verifies the bearer tokens of requests: admin tokens, console sessions from sign-in links, and the
 // sessions of people. It is safe for concurrent use.
 type Authenticator struct {
-	Tokens   TokenStore
-	Sessions *Sessions
-	// People verifies the sessions of people. If nil, nobody can sign in with an account.
-	People PersonStore
+	// Identities holds the admin tokens, and verifies the sessions of people.
+	Identities *identity.Store
+	Sessions   *Sessions
 	// Origins lists the configured origins of the console.
 	Origins []string
 	// AwaitLease blocks until this node has seen all revocations that are older than a few seconds.
 	AwaitLease func(context.Context) error
-}
-
-// TokenStore holds the admin tokens. *identity.Store implements it.
-type TokenStore interface {
-	// Token looks up an admin token by its secret in this node's local state.
-	Token(secret string) (identity.AdminToken, error)
-}
-
-// PersonStore verifies the sessions of people. *identity.Store implements it.
-type PersonStore interface {
-	// ConsoleCaller returns the person whose session is the given bearer token, with their current groups.
-	ConsoleCaller(ctx context.Context, bearer string) (*identity.Caller, error)
 }
 
 // ReauthorizeOnRead wraps a body so that reads fail with an *Error once the request's token is no longer valid.
@@ -87,7 +74,7 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 	if secret == "" && !IsMembersListener(r.Context()) {
 		return t, errUnauthorized()
 	}
-	if a.People != nil && identity.IsConsoleBearer(secret) {
+	if identity.IsConsoleBearer(secret) {
 		return a.authorizePerson(r, needed)
 	}
 	if IsMembersListener(r.Context()) {
@@ -97,11 +84,11 @@ func (a *Authenticator) authorize(r *http.Request, needed Scope) (t identity.Adm
 
 	t, isSession := a.Sessions.Find(secret, false)
 	if !isSession {
-		t, err = a.Tokens.Token(secret)
+		t, err = a.Identities.Token(secret)
 	}
 	if !isSession && err == nil && needed > ScopeRead { // the token may have been revoked on another node
 		if err = a.AwaitLease(r.Context()); err == nil {
-			t, err = a.Tokens.Token(secret)
+			t, err = a.Identities.Token(secret)
 		}
 	}
 	if errors.Is(err, identity.ErrNoSuchToken) {
@@ -160,17 +147,17 @@ func (a *Authenticator) IsTokenValid(secret string) bool {
 	if _, isSession := a.Sessions.Find(secret, false); isSession {
 		return true
 	}
-	_, err := a.Tokens.Token(secret)
+	_, err := a.Identities.Token(secret)
 	return err == nil
 }
 
 // FindPerson returns the person whose session is the request's bearer token, with their current groups.
 func (a *Authenticator) FindPerson(ctx context.Context, r *http.Request) (*identity.Caller, error) {
 	secret := BearerSecret(r)
-	if a.People == nil || !identity.IsConsoleBearer(secret) {
+	if !identity.IsConsoleBearer(secret) {
 		return nil, errNotPerson()
 	}
-	caller, err := a.People.ConsoleCaller(ctx, secret)
+	caller, err := a.Identities.ConsoleCaller(ctx, secret)
 	if errors.Is(err, identity.ErrInvalidSession) || errors.Is(err, identity.ErrSessionExpired) ||
 		errors.Is(err, identity.ErrDenied) || errors.Is(err, identity.ErrNoSuchKey) {
 		return nil, &Error{Status: http.StatusUnauthorized, Code: "unauthorized", Message: err.Error(),

@@ -1,8 +1,11 @@
 package route
 
 import (
+	"context"
+	"fmt"
 	"testing"
 
+	"granary/core/cluster/membership"
 	"granary/core/cluster/quorum"
 	"granary/core/lib/rpc"
 )
@@ -14,6 +17,16 @@ func TestUnknownOutcomeIsNotHidden(t *testing.T) {
 		err := &quorum.Error{Op: "write", Unknown: true, Causes: []quorum.ReplicaCause{{Node: "b", Err: cause}}}
 		if got := ToError(err).Code; got != "outcome_unknown" {
 			t.Errorf("%v: the code is %s, want outcome_unknown", cause, got)
+		}
+	}
+}
+
+// TestRareErrors covers the codes that the tests of the whole API do not provoke.
+func TestRareErrors(t *testing.T) {
+	for err, want := range map[error]string{context.DeadlineExceeded: "504 timeout",
+		membership.ErrTokenRefused: "403 join_token_refused", quorum.ErrUnknown: "503 outcome_unknown"} {
+		if e := ToError(fmt.Errorf("here: %w", err)); fmt.Sprint(e.Status, " ", e.Code) != want {
+			t.Errorf("%v: %+v, want %s", err, e, want)
 		}
 	}
 }

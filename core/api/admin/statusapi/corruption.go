@@ -21,27 +21,23 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 			"objects that appear to be lost, because they may still be recoverable", f.MetadataFaults)
 	}
 
-	if h.Jobs != nil {
-		if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
-			if s := j.State(); s.Total > s.Done {
-				list.Add("rows-unreadable", "", "%d rows of this node fail their checksum, and will be repaired if "+
-					"an intact replica exists: check the disk", s.Total-s.Done)
-			}
+	if j := h.Jobs.Find(repair.RowRepairJob); j != nil {
+		if s := j.State(); s.Total > s.Done {
+			list.Add("rows-unreadable", "", "%d rows of this node fail their checksum, and will be repaired if "+
+				"an intact replica exists: check the disk", s.Total-s.Done)
 		}
 	}
 
-	if h.Rows != nil {
-		lost := h.Rows.CountLostRows()
-		list.AddIf(lost > 0, "rows-lost", "", "no replica can repair at least %s of this node: see granary lost "+
-			"list; copy damaged files in metadata.db-values back from a snapshot if you can, or stop the node and "+
-			"recover the objects from its snapshots with granary salvage; "+
-			"otherwise overwrite or delete the lost data, or give it up for good with granary lost discard --yes",
-			phrase.Count(int64(lost), "row"))
-		if err := h.Rows.UnsupportedRowError(); err != nil {
-			list.Add("rows-unsupported", "", "since it started, this node has found rows that its version of granary "+
-				"cannot read, and has left them unchanged: install the newest version that the cluster has run (%v)",
-				err)
-		}
+	lost := h.Tables.Repairer.CountLostRows()
+	list.AddIf(lost > 0, "rows-lost", "", "no replica can repair at least %s of this node: see granary lost "+
+		"list; copy damaged files in metadata.db-values back from a snapshot if you can, or stop the node and "+
+		"recover the objects from its snapshots with granary salvage; "+
+		"otherwise overwrite or delete the lost data, or give it up for good with granary lost discard --yes",
+		phrase.Count(int64(lost), "row"))
+	if err := h.Tables.Store.UnsupportedRowError(); err != nil {
+		list.Add("rows-unsupported", "", "since it started, this node has found rows that its version of granary "+
+			"cannot read, and has left them unchanged: install the newest version that the cluster has run (%v)",
+			err)
 	}
 
 	if c.GossipError != nil {
@@ -64,23 +60,19 @@ func (h *Handler) corruptionWarnings(f nodeinfo.Process, c membership.Status) (l
 func (h *Handler) scrubWarnings() (list health.Warnings) {
 	const remedy = "check the disk and its cable, and replace it if this recurs; to clear this warning, run granary " +
 		"scrub start on this node"
-	if h.Blocks != nil {
-		for _, d := range h.Blocks.CorruptDisks() {
-			disk := "the data disk of this node"
-			if d.Name != "" {
-				disk = "the disk at " + d.Name
-			}
-			list.Add("disk-corruption", d.Name, "%s has returned %s: %s", disk,
-				phrase.Count(d.Blocks, "corrupt block"), remedy)
+	for _, d := range h.Blocks.CorruptDisks() {
+		disk := "the data disk of this node"
+		if d.Name != "" {
+			disk = "the disk at " + d.Name
 		}
+		list.Add("disk-corruption", d.Name, "%s has returned %s: %s", disk,
+			phrase.Count(d.Blocks, "corrupt block"), remedy)
 	}
 
-	if h.Rows != nil {
-		rows, err := h.Rows.CorruptRows()
-		list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)
-		list.AddIf(rows > 0, "metadata-corruption", "", "the metadata disk of this node has returned %s: %s",
-			phrase.Count(rows, "corrupt row"), remedy)
-	}
+	rows, err := h.Tables.Repairer.CorruptRows()
+	list.AddIf(err != nil, "metadata-corruption", "", "the state of the row scrub is unreadable: %v", err)
+	list.AddIf(rows > 0, "metadata-corruption", "", "the metadata disk of this node has returned %s: %s",
+		phrase.Count(rows, "corrupt row"), remedy)
 	return list
 }
 

@@ -21,7 +21,8 @@ const ConnectGracePeriod = 15 * time.Second
 
 // faultTolerance reports which failures the cluster can currently survive. It returns nil if the node is not
 // in a cluster.
-func (h *Handler) faultTolerance(f nodeinfo.Process, c membership.Status) (*FaultTolerance, error) {
+func faultTolerance(f nodeinfo.Process, c membership.Status,
+	listBuckets func() ([]bucket.Bucket, error)) (*FaultTolerance, error) {
 	switch {
 	case len(c.ID) == 0 || c.Removed:
 		return nil, nil
@@ -48,7 +49,7 @@ func (h *Handler) faultTolerance(f nodeinfo.Process, c membership.Status) (*Faul
 	if survey.Now.Reads+survey.Now.Writes == 0 || survey.Now == all {
 		return s, nil
 	}
-	buckets, err := h.Buckets.LocalBuckets()
+	buckets, err := listBuckets()
 	if err != nil {
 		return nil, err
 	}

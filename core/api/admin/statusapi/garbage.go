@@ -42,10 +42,7 @@ func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list
 		return n.Partitions > 0 && !n.Connected && !n.Lost
 	})
 	if len(offline) > 0 && hasCurrentLayout(f, c) && len(connectingNodes(f, c)) == 0 {
-		waiting := h.recentGarbage()
-		if h.Blocks != nil {
-			waiting += h.Blocks.TrimBacklog().Bytes
-		}
+		waiting := h.recentGarbage() + h.Blocks.TrimBacklog().Bytes
 		if waiting > 0 {
 			list.Add("gc-stalled", "", "%d MB of deleted, overwritten or converted objects are waiting, but no space "+
 				"is freed in partitions with an offline replica: bring %s back online, or replace the lost nodes",
@@ -54,12 +51,10 @@ func (h *Handler) garbageWarnings(f nodeinfo.Process, c membership.Status) (list
 		}
 	}
 
-	if h.Jobs != nil {
-		if j := h.Jobs.Find(gc.JobName); j != nil {
-			cause := j.State().Error
-			list.AddIf(cause != "", "gc-stalled", "",
-				"the space of overwritten and deleted data is not being reclaimed: %s", cause)
-		}
+	if j := h.Jobs.Find(gc.JobName); j != nil {
+		cause := j.State().Error
+		list.AddIf(cause != "", "gc-stalled", "",
+			"the space of overwritten and deleted data is not being reclaimed: %s", cause)
 	}
 	return list
 }

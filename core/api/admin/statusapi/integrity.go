@@ -37,7 +37,7 @@ type Integrity struct {
 
 // GetIntegrity serves GET /v1/verify.
 func (h *Handler) GetIntegrity(r route.Request, _ route.NoBody) (Integrity, error) {
-	s, err := h.surveyHealth(r.Ctx)
+	s, err := h.Health.Survey(r.Ctx)
 	if err != nil {
 		return Integrity{}, err
 	}

@@ -26,13 +26,8 @@ func (h *Handler) lagWarnings(ctx context.Context) (warnings health.Warnings) {
 			nodes = append(nodes, n.ID)
 		}
 	}
-	if h.Webhooks != nil {
-		warnings = describeLags(h.Webhooks.Lags(ctx, nodes), "notify")
-	}
-	if h.Replicator != nil {
-		warnings = append(warnings, describeLags(h.Replicator.Lags(ctx, nodes), "replicate")...)
-	}
-	return warnings
+	warnings = describeLags(h.Webhooks.Lags(ctx, nodes), "notify")
+	return append(warnings, describeLags(h.Replicator.Lags(ctx, nodes), "replicate")...)
 }
 
 // describeLags turns lags into warnings that refer to a subcommand of granary bucket.

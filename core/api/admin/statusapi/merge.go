@@ -14,7 +14,7 @@ const MergeLosses = "recent writes, deletions, revocations, legal holds and exte
 // mergeWarnings returns the operator's next step if the replicas need a merge, or have had one.
 func mergeWarnings(m *merge.Merger, c membership.Status) (list health.Warnings) {
 	switch {
-	case m == nil || c.Removed:
+	case c.Removed:
 	case c.Deadlocked && !m.IsApproved():
 		list.Add("replicas-deadlocked", "", "too many nodes were rolled back or emptied for any of them to catch up, "+
 			"so requests fail: start all nodes, then run granary node merge-replicas --yes, which keeps all data "+

@@ -48,26 +48,10 @@ const (
 	usageReportTimeout = 20 * time.Second
 )
 
-func (h *Handler) surveyHealth(ctx context.Context) (health.ClusterSurvey, error) {
-	if h.Health == nil {
-		return health.ClusterSurvey{}, route.ErrMissingComponent("does not measure usage or health")
-	}
-	return h.Health.Survey(ctx)
-}
-
-// StatusWithMissingBlocks returns the cluster status, including the blocks missing on each node if a health monitor is
-// configured.
-func (h *Handler) StatusWithMissingBlocks(ctx context.Context) membership.Status {
-	if h.Health != nil {
-		return h.Health.Status(ctx)
-	}
-	return h.Cluster.Status()
-}
-
 // addHealthToStatus adds space usage and data integrity to a status.
 func (h *Handler) addHealthToStatus(ctx context.Context, to *Status) error {
-	s, err := h.surveyHealth(ctx)
-	if h.Health == nil || errors.Is(err, membership.ErrNoLayout) {
+	s, err := h.Health.Survey(ctx)
+	if errors.Is(err, membership.ErrNoLayout) {
 		return nil
 	}
 	if err != nil {
@@ -123,7 +107,7 @@ func spaceWarnings(nodes []health.NodeSpace) health.Warnings {
 
 // GetUsage serves GET /v1/usage.
 func (h *Handler) GetUsage(r route.Request, _ route.NoBody) (out UsageReport, err error) {
-	s, err := h.surveyHealth(r.Ctx)
+	s, err := h.Health.Survey(r.Ctx)
 	if err != nil {
 		return out, err
 	}
@@ -220,9 +204,6 @@ const totalUsageBucketsMax = 1000
 // totalUsage sums the usage of all buckets. Errors are reported in the result so that they do not fail the
 // status request.
 func (h *Handler) totalUsage(ctx context.Context) *TotalUsage {
-	if h.Usage == nil {
-		return nil
-	}
 	if n, err := h.Buckets.CountBuckets(bucket.Set{}); err == nil && n > totalUsageBucketsMax {
 		return &TotalUsage{Buckets: n, Error: "there are too many buckets to add up here: see granary usage"}
 	}

@@ -14,7 +14,7 @@ import (
 
 // GetStatus serves GET /v1/status.
 func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
-	f, c := h.ProcessInfo(r.Ctx), h.StatusWithMissingBlocks(r.Ctx)
+	f, c := h.ProcessInfo(r.Ctx), h.Health.Status(r.Ctx)
 	scheme := "http"
 	if f.S3TLS {
 		scheme = "https"
@@ -33,7 +33,7 @@ func (h *Handler) GetStatus(r route.Request, q StatusQuery) (Status, error) {
 
 	// The order matters: the warnings rest on the space and the integrity, and the health on the warnings.
 	var err error
-	if s.FaultTolerance, err = h.faultTolerance(f, c); err != nil {
+	if s.FaultTolerance, err = faultTolerance(f, c, h.Buckets.LocalBuckets); err != nil {
 		return s, err
 	}
 	if err := h.addHealthToStatus(r.Ctx, &s); err != nil {
@@ -93,7 +93,7 @@ func (h *Handler) describeNodes(f nodeinfo.Process, c membership.Status) []Node 
 		})
 
 		list[len(list)-1].setLiveCapacity(c, n)
-		if h.Health != nil && !n.Connected {
+		if !n.Connected {
 			list[len(list)-1].LastContact = h.Health.LastContact(n.ID)
 		}
 	}
@@ -145,7 +145,7 @@ func migrationProgress(c membership.Status) *MigrationProgress {
 
 // ListNodes serves GET /v1/nodes.
 func (h *Handler) ListNodes(r route.Request, _ route.NoBody) ([]Node, error) {
-	list := h.describeNodes(h.ProcessInfo(r.Ctx), h.StatusWithMissingBlocks(r.Ctx))
+	list := h.describeNodes(h.ProcessInfo(r.Ctx), h.Health.Status(r.Ctx))
 	if list == nil {
 		list = []Node{}
 	}

@@ -23,10 +23,7 @@ func (h *Handler) collectWarnings(ctx context.Context, f nodeinfo.Process, c mem
 	local, err := h.localWarnings(f, c)
 	list := slices.Concat(local, mergeWarnings(h.Merger, c), layoutWarnings(f, c), h.peerWarnings(c),
 		DuplicateNameWarnings(s.Nodes), h.Delays.DelayedRequestWarnings(), h.lagWarnings(ctx), h.tokenWarnings(),
-		peerCorruptionWarnings(s.Nodes), h.policyWarnings())
-	if h.Alerts != nil {
-		list = append(list, h.Alerts.Warnings()...)
-	}
+		peerCorruptionWarnings(s.Nodes), h.policyWarnings(), h.Alerts.Warnings())
 	if s.Space != nil {
 		list = slices.Concat(list, spaceWarnings(s.Space.Nodes), s.Integrity.unreadableWarnings())
 	}
@@ -41,17 +38,11 @@ func (h *Handler) localWarnings(f nodeinfo.Process, c membership.Status) (health
 		c.ClockOffset.Round(time.Millisecond))
 	list = append(list, panicWarnings("this node", h.Env.PanicCount())...)
 	list = append(list, dateWarnings(c.Date)...)
-	if h.Passwords != nil {
-		list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
-	}
-	var err error
-	if h.Blocks != nil {
-		var lost int64
-		lost, err = h.Blocks.CountUnavailable()
-		list.AddIf(lost > 0, "blocks-unavailable", "", "%d blocks that objects need are on no reachable node: "+
-			"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
-			"lost lists", lost)
-	}
+	list = append(list, guessingWarnings(h.Passwords.RecentFailures())...)
+	lost, err := h.Blocks.CountUnavailable()
+	list.AddIf(lost > 0, "blocks-unavailable", "", "%d blocks that objects need are on no reachable node: "+
+		"bring any offline node or disk back online; otherwise upload or delete the objects that granary block "+
+		"lost lists", lost)
 	list = slices.Concat(list, h.scrubWarnings(), h.garbageWarnings(f, c), recoveryWarnings(h.Buckets.Recoveries()),
 		certificateWarnings(f.Certificates, h.Env.Wall()))
 	return list.ObservedBy(h.Env.Self().String()), err
@@ -233,11 +224,9 @@ func replacementRemedy(c membership.Status, n membership.NodeStatus) string {
 func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
 	f := h.ProcessInfo(ctx)
 	list, err := h.localWarnings(f, h.Cluster.Status())
-	if h.Health != nil {
-		self := health.NodeSpace{ID: h.Env.Self().String(), Name: f.Name, SpaceUsage: h.Health.LocalSpace(ctx)}
-		if !self.Unknown {
-			list = append(list, spaceWarnings([]health.NodeSpace{self})...)
-		}
+	self := health.NodeSpace{ID: h.Env.Self().String(), Name: f.Name, SpaceUsage: h.Health.LocalSpace(ctx)}
+	if !self.Unknown {
+		list = append(list, spaceWarnings([]health.NodeSpace{self})...)
 	}
 	return list, err
 }
@@ -246,7 +235,7 @@ func (h *Handler) LocalWarnings(ctx context.Context) (health.Warnings, error) {
 //
 // Cost: a round trip to every node.
 func (h *Handler) StatusWarnings(ctx context.Context) (health.Warnings, error) {
-	f, c := h.ProcessInfo(ctx), h.StatusWithMissingBlocks(ctx)
+	f, c := h.ProcessInfo(ctx), h.Health.Status(ctx)
 	s := Status{Nodes: h.describeNodes(f, c)}
 	surveyErr := h.addHealthToStatus(ctx, &s)
 	list, err := h.collectWarnings(ctx, f, c, &s)

@@ -31,17 +31,9 @@ const (
 // use.
 type Handler struct {
 	Env     rt.Env
-	Buckets Buckets
-	// Objects is the cluster's object store. If nil, all operations fail.
-	Objects trash.Objects
-	// Auth verifies the sessions of people.
-	Auth *route.Authenticator
-}
-
-// Buckets holds the methods of *bucket.Store that this package uses.
-type Buckets interface {
-	// ByName looks up a bucket by name.
-	ByName(context.Context, string) (bucket.Bucket, error)
+	Buckets *bucket.Store
+	Objects *object.Store
+	Auth    *route.Authenticator
 }
 
 // access is the trash in a request's path, together with the caller.
@@ -53,9 +45,6 @@ type access struct {
 
 // openTrash looks up the trash in a request's path. person is nil for an operator's request.
 func (h *Handler) openTrash(r route.Request, person *identity.Caller) (access, error) {
-	if h.Objects == nil {
-		return access{}, route.ErrMissingComponent("has no objects")
-	}
 	b, err := h.Buckets.ByName(r.Ctx, r.HTTP.PathValue("name"))
 	switch {
 	case err != nil:

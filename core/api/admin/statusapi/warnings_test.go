@@ -1,0 +1,105 @@
+package statusapi
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"granary/core/api/admin/nodeinfo"
+	"granary/core/cluster/membership"
+	"granary/core/cluster/migration"
+	"granary/core/layout"
+	"granary/core/rt"
+	"granary/sim/sched"
+)
+
+// TestWarnings checks the warning for each risky setting or state, in a cluster of two nodes.
+func TestWarnings(t *testing.T) {
+	s := sched.New(sched.Options{Seed: 1})
+	defer s.Stop()
+	h := &Handler{Env: s.NewEnv(rt.NodeID{1}, "paris-1")}
+	const undecided = "2 of 3 zones must be heard, missing zone lyon"
+	var f nodeinfo.Process
+	var c membership.Status
+	for want, change := range map[string]func(){
+		"1 of 8 partitions have no replica": func() { c.Copies = []int{1, 0, 7} },
+		"2 of 8 partitions have only one replica that is complete and reachable: the syncing nodes": func() {
+			c.Copies = []int{0, 2, 6}
+		},
+		"to replace a permanently lost node, add a new one, then run granary layout remove": func() {
+			c.Copies, c.Nodes[1].Connected = []int{0, 8}, false
+		},
+		"if that is impossible, granary node accept-loss": func() {
+			c.Copies, c.Nodes[1].Connected, c.Undecided = []int{0, 8}, false, undecided
+		},
+		"add replacements for the nodes that are marked lost": func() { c.Copies, c.Nodes[1].Lost = []int{0, 8}, true },
+		"lyon-2 (zone lyon) is offline: bring it back online; if it is permanently lost, add a new node with " +
+			"granary node invite, then run granary layout remove aiaaaaaa and granary layout apply": func() {
+			c.Nodes[1].Connected = false
+		},
+		"if it is permanently lost, granary node accept-loss aiaaaaaa --yes": func() {
+			c.Nodes[1].Connected, c.Undecided = false, undecided
+		},
+		"changed until nodes are back online: 2 of 3 zones": func() { c.Undecided = undecided },
+		"lyon-2 is full, so the node rejects new data":      func() { c.Nodes[1].Disks = membership.DisksFull },
+		"lyon-2 failed or is read-only: run granary status": func() { c.Nodes[1].Disks = membership.DisksFailed },
+
+		"is still syncing":       func() { c.Nodes[1].Synced = 0 },
+		"is marked lost":         func() { c.Nodes[1].Lost = true },
+		"only one replica":       func() { c.Layout.Params.Replicas = 1 },
+		"one zone":               func() { c.Nodes[1].Zone = "paris" },
+		"staged but not applied": func() { c.Pending = []layout.RoleChange{{}} },
+		"metadata.fsync is off":  func() { f.MetadataFsync = false },
+		"data.fsync is off":      func() { f.BlocksFsync = false },
+		"without TLS":            func() { f.S3Plain = true },
+		"the disk is full":       func() { f.DiskFree = 100 },
+		"small objects":          func() { f.MetadataFull = "why" },
+		"nearly full":            func() { f.DiskFree = 1e9 },
+		"space is unknown":       func() { f.DiskError = "gone" },
+
+		"": func() { c.Copies, c.Removed = []int{8}, true }, // the view of a removed node is stale
+	} {
+		f, c = healthyProcess, clusterOf(t, 2, "paris", "lyon")
+		change()
+		got := slices.Concat(processWarnings(f, c), layoutWarnings(f, c), h.peerWarnings(c))
+		if !strings.Contains(got.String(), want) || want == "" && len(got) > 0 {
+			t.Errorf("got the warnings %q, want %q", got, want)
+		}
+	}
+}
+
+// Only a node that stores data, or is about to, makes the lack of encryption on the others a warning.
+func TestEncryptionWarningIgnoresFormerNodes(t *testing.T) {
+	for name, n := range map[string]membership.NodeStatus{"joined": {Capacity: 1}, "retired": {},
+		"removed": {Partitions: 1, Removed: true, Lost: true}} {
+		c := clusterOf(t, 2, "paris", "lyon")
+		n.Member.Encrypted = true
+		c.Nodes = append(c.Nodes, n)
+		got := layoutWarnings(healthyProcess, c).String()
+		if strings.Contains(got, "without encryption") != (name == "joined") {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+// TestDuplicateNodeNames checks the warning about duplicate node names, and that a removed node's name can be reused.
+func TestDuplicateNodeNames(t *testing.T) {
+	for _, removed := range []bool{false, true} {
+		text := DuplicateNameWarnings([]Node{{ID: "a", Name: "attic"}, {ID: "b", Name: "attic", Removed: removed}})
+		if strings.Contains(text.String(), "nodes a and b share the name attic") == removed {
+			t.Errorf("removed %v: %q", removed, text)
+		}
+	}
+}
+
+func TestMigrationProgress(t *testing.T) {
+	c := clusterOf(t, 2, "paris", "lyon")
+	c.Change = &migration.Progress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []rt.NodeID{{2}}}
+	want := &MigrationProgress{From: 1, To: 2, Parts: 9, Readable: 3, Retired: 1, Syncing: []string{"lyon-2"},
+		Transferring: []string{}, Fencing: []string{}}
+	if d := cmp.Diff(want, migrationProgress(c)); d != "" {
+		t.Errorf("(-want +got):\n%s", d)
+	}
+}
